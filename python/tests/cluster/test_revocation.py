@@ -6,6 +6,7 @@ import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 
 import pytest
 
@@ -34,11 +35,16 @@ PROMISE, WRITES = "x-objstore-direct-placement", "x-amz-rdma-writes"
 DECLINED = b"<Error><Code>NotImplemented</Code><Reason>penalty</Reason></Error>"
 
 
+def unplaced(call):
+    """Hides the promise from the node, which would report open writes if another node were slow."""
+    return replace(call, headers={k: v for k, v in call.headers.items() if k != PROMISE}).forward()
+
+
 class Rig:
     """A client with a registered buffer, behind a proxy that passes each token to `handle`."""
 
     def __init__(self, stack, cluster, bucket):
-        self.bucket, self.calls, self.handle = bucket, [], Call.forward
+        self.bucket, self.calls, self.handle = bucket, [], unplaced
         self.regions = set(region._registered)  # of other tests
         url = stack.enter_context(proxy(cluster.endpoints[0], self._serve))
         self.client = stack.enter_context(Client(url, devices=RAIL))
@@ -84,12 +90,12 @@ class Rig:
         def hold(call):
             arrived.set()
             released.wait(PATIENCE_SECONDS)
-            return call.forward()
+            return unplaced(call)
 
         self.handle = hold
         read = self.pool.submit(self.get, size, at)
         assert arrived.wait(PATIENCE_SECONDS)
-        self.handle = Call.forward
+        self.handle = unplaced
         try:
             yield self.calls[-1]
         finally:
@@ -181,7 +187,7 @@ def test_a_key_outlives_only_a_confirmed_response(rig, writes):
         return rig.calls[-1]
 
     for read in (rig.get, rig.batch, absent):
-        rig.handle = Call.forward
+        rig.handle = unplaced
         rig.get(1)
         rig.handle = reporting(writes)
         assert is_valid(read()) == (writes == "ended")
@@ -228,7 +234,7 @@ def test_a_failed_revocation_fails_a_successful_read(cluster, rig):
 def test_a_node_gets_no_promise_while_its_responses_lack_the_header(rig):
     rig.handle = reporting(None)
     calls = [rig.get(), rig.get()]
-    rig.handle = Call.forward
+    rig.handle = unplaced
     calls += [rig.get(), rig.get()]
     assert [PROMISE in call.headers for call in calls] == [True, False, False, True]
     assert [is_valid(call) for call in calls] == [False, True, True, True]
@@ -261,7 +267,7 @@ def test_the_least_recently_used_keys_are_closed(rig, monkeypatch):
 def test_an_unanswered_read_revokes_one_slice(rig, pool, slice_size, size, read):
     rig.register(pool)
     before = set(region._registered)
-    rig.handle = lambda call: None if call is rig.calls[0] else call.forward()
+    rig.handle = lambda call: None if call is rig.calls[0] else unplaced(call)
     read(rig, size, *([0, pool // 2] if read is Rig.scatter else []), pool - size)
     assert not is_valid(rig.calls[0])
     assert [r._size for r in before - region._registered] == [slice_size]

@@ -166,6 +166,7 @@ def test_ctrl_c_during_a_transfer_leaves_a_whole_object(cluster, start, run, url
         interrupted.set()
         assert script.wait() != 0
     assert "KeyboardInterrupt" in script.output()
+    wait_until(lambda: cluster.metric("objstore_s3_requests_in_flight") == 0, "idle nodes")
     run(SCRIPT, name, "load", url, 1, 2)
 
 
