@@ -23,18 +23,23 @@ from .errors import NotFoundError, PreconditionError, ProtocolError, S3Error
 T = TypeVar("T")
 Range = tuple[int, Memory]  # an offset in the object, and the memory to fill from there
 
-SMALL_BYTES = 256 << 10  # below this, a copy is much cheaper than a request
-SCRATCH_BYTES = 2 << 20
+_SMALL_BYTES = 256 << 10  # below this, a copy is much cheaper than a request
+_SCRATCH_BYTES = 2 << 20
 NO_BATCHES_SECONDS = 60
 
 
-def plan_reads(ranges: Sequence[Range], part_size: int) -> list[list[Range]]:
+def plan_reads(
+    ranges: Sequence[Range],
+    part_size: int,
+    small_bytes: int = _SMALL_BYTES,
+    scratch_bytes: int = _SCRATCH_BYTES,
+) -> list[list[Range]]:
     """Return the ranges of each request. Large ranges are cut, and small ones grouped."""
     large: list[list[Range]] = []
     small: list[list[Range]] = []
     room = 0
     for offset, memory in sorted(ranges, key=lambda item: item[0]):
-        if memory.size >= SMALL_BYTES:
+        if memory.size >= small_bytes:
             large += [
                 [(offset + at, memory.slice(at, min(part_size, memory.size - at)))]
                 for at in range(0, memory.size, part_size)
@@ -42,7 +47,7 @@ def plan_reads(ranges: Sequence[Range], part_size: int) -> list[list[Range]]:
         elif memory.size:
             if memory.size > room or len(small[-1]) == MAX_ENTRIES:
                 small.append([])
-                room = SCRATCH_BYTES
+                room = scratch_bytes
             small[-1].append((offset, memory))
             room -= memory.size
     return large + small

@@ -21,12 +21,12 @@ from support import (
 
 from harness import PATIENCE_SECONDS, wait_until
 from objstore_rdma import Client
-from objstore_rdma._torch import loader, reader, reads
+from objstore_rdma._torch import loader, reader, reads, safetensors_header
 from objstore_rdma.checkpoint import StorageReader
 from objstore_rdma.safetensors import iter_weights, load_into, save_file
 from proxy import RAIL, as_other_store, proxy
 
-LARGE = 1 << 16  # A tensor with this many floats gets a request of its own.
+LARGE = reads.SMALL_BYTES // 4  # A tensor with this many floats gets a request of its own.
 
 pytestmark = pytest.mark.filterwarnings(SINGLE_PROCESS, "ignore:.*use of fork")
 
@@ -95,6 +95,35 @@ def test_small_files_share_requests(cluster, client, bucket, tmp_path):
             source = StorageReader(f"s3://{bucket}/{folder}", counted)
             assert_same(load_checkpoint(blank(tensors), source, planner=planner), tensors)
             assert len(calls) == count
+
+
+@pytest.mark.parametrize(("size", "requests"), [(LARGE - 1, 0), (LARGE, 3)])
+def test_only_large_tensors_get_their_own_requests(cluster, client, bucket, size, requests):
+    tensors, calls = put_shards(client, bucket, 3, size), []
+    with through(cluster, lambda call: calls.append(call) or call.forward()) as counted:
+        source = StorageReader(f"s3://{bucket}", counted)
+        assert_same(load_checkpoint(blank(tensors), source), tensors)
+    assert sum(map(reads_tensor, calls)) == requests
+
+
+@pytest.mark.parametrize("missing", [0, 1])
+def test_only_a_header_beyond_the_guess_takes_another_request(
+    cluster, client, bucket, monkeypatch, missing
+):
+    tensors, calls = {"a longer name": torch.rand(9), "b": torch.rand(9)}, []
+    files = []
+    for name, tensor in tensors.items():
+        save_file(client, bucket, name, {name: tensor})
+        files.append(client.head(bucket, name))
+    expected = [(file, safetensors_header.read(client, bucket, file)) for file in files]
+    end = expected[0][1].tensors["a longer name"].start
+    monkeypatch.setattr(safetensors_header, "_guess_end", lambda _: end - missing)
+    with (
+        through(cluster, lambda call: calls.append(call) or call.forward()) as counted,
+        reads.Reads(counted, bucket) as load,
+    ):
+        assert list(safetensors_header.read_all(load, files).items()) == expected
+    assert len(calls) == 1 + missing
 
 
 def test_a_store_without_batches(cluster, client, bucket):

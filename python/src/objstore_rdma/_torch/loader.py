@@ -22,17 +22,15 @@ import torch
 from .. import ObjectInfo
 from .._download import Range
 from .._memory import Memory
-from .reads import Reads, Ticket
+from .reads import SMALL_BYTES, Reads, Ticket
 from .tensors import Spans, StoredTensor, is_transferable, row_major_strides
 
 # Asking for one more range puts more bytes on the wire than reading across a gap of this size.
 _MAX_GAP_BYTES = 128
 # The Python objects that describe one range, here and in the client.
 _RANGE_BYTES = 512
-# The client batches shorter ranges through scratch memory of its own.
-_SMALL_RUN_BYTES = 256 << 10
 _WINDOWS = 8
-_MIN_WINDOW_BYTES = 2 << 20
+_MIN_WINDOW_BYTES = 4 << 20
 _MAX_WINDOW_BYTES = 32 << 20
 _SCRATCH_ALIGNMENT = 64
 
@@ -136,7 +134,7 @@ class Loader:
         grid, run_length, dense = _find_runs(source)
         runs, run_bytes = math.prod(grid), run_length * source.dtype.itemsize
         in_place = direct and dense and target.dtype == source.dtype and is_transferable(target)
-        copies = (not in_place) + (run_bytes < _SMALL_RUN_BYTES)
+        copies = (not in_place) + (run_bytes < SMALL_BYTES)
         cost = runs * (_RANGE_BYTES + copies * run_bytes)
         if cost > self._budget:
             for half in _halves(source, target):

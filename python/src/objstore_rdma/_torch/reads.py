@@ -19,15 +19,7 @@ from functools import partial
 
 from .. import BatchEntry, BatchResult, Client, ObjectInfo
 from .._batch import MAX_ENTRIES, BatchesUnsupportedError, send_batch
-from .._download import (
-    NO_BATCHES_SECONDS,
-    SCRATCH_BYTES,
-    SMALL_BYTES,
-    Download,
-    Range,
-    merge_runs,
-    plan_reads,
-)
+from .._download import NO_BATCHES_SECONDS, Download, Range, merge_runs, plan_reads
 from .._job import CancelledError
 from .._memory import Memory, copy_all, synchronize_all
 from .._pipeline import Pipeline
@@ -37,6 +29,10 @@ from ..errors import S3Error
 Ranges = Mapping[ObjectInfo, list[Range]]
 _Task = Callable[[Transport], None]
 
+# Shorter ranges share requests, through scratch memory. The limit is higher than the client's own,
+# because a load's tensors are not registered: each request would also have to register one.
+SMALL_BYTES = 1 << 20
+_SCRATCH_BYTES = 8 << 20
 # `fetch` reads groups of about this size.
 _FETCH_BYTES = 8 << 20
 _ABANDON_SECONDS = 2
@@ -201,18 +197,20 @@ def _has_batches(transport: Transport) -> bool:
 
 def _plan(ranges: Ranges, part_size: int, *, batches: bool) -> list[Ranges]:
     """Returns the ranges of each request, joining the short ones of different objects."""
+    if not batches:
+        return [{v: group} for v, own in ranges.items() for group in plan_reads(own, part_size)]
     requests: list[Ranges] = []
     shared: dict[ObjectInfo, list[Range]] = {}
     free_bytes = free_entries = 0
     for version, all_ranges in ranges.items():
-        for group in plan_reads(all_ranges, part_size):
-            if not batches or group[0][1].size >= SMALL_BYTES:
+        for group in plan_reads(all_ranges, part_size, SMALL_BYTES, _SCRATCH_BYTES):
+            if group[0][1].size >= SMALL_BYTES:
                 requests.append({version: group})
                 continue
             size = sum(memory.size for _, memory in group)
             if size > free_bytes or len(group) > free_entries:
                 requests.append(shared := {})
-                free_bytes, free_entries = SCRATCH_BYTES, MAX_ENTRIES
+                free_bytes, free_entries = _SCRATCH_BYTES, MAX_ENTRIES
             shared.setdefault(version, []).extend(group)
             free_bytes -= size
             free_entries -= len(group)

@@ -22,6 +22,7 @@ METADATA_KEY = "__metadata__"
 
 _LENGTH_BYTES = 8
 _MAX_HEADER_BYTES = 100_000_000  # as in the safetensors library
+_MAX_GUESS_BYTES = 32 << 10  # about 300 tensors
 _MAX_DIMENSIONS = 64
 
 # Bits per element, and PyTorch's name for the type.
@@ -114,17 +115,29 @@ def read(client: Client, bucket: str, version: ObjectInfo) -> Header:
 
 
 def read_all(reads: Reads, files: Sequence[ObjectInfo]) -> dict[ObjectInfo, Header]:
-    """Does as `read` for many files, usually with two requests in all."""
-    starts = reads.fetch((file, 0, min(file.size, _LENGTH_BYTES)) for file in files)
-    texts = reads.fetch(
-        (file, _LENGTH_BYTES, _parse_length(reads.bucket, file, bytes(first)))
-        for file, first in zip(files, starts, strict=True)
-    )
-    headers = {}
-    for file, text in zip(files, texts, strict=True):
+    """Does as `read` for many files. Only a header that is longer than guessed is read twice."""
+    headers: dict[ObjectInfo, Header] = {}
+    longer: list[tuple[ObjectInfo, int, int]] = []
+
+    def add(file: ObjectInfo, text: bytearray) -> None:
         with _naming(reads.bucket, file):
             headers[file] = parse(bytes(text), file.size)
-    return headers
+
+    starts = reads.fetch((file, 0, _guess_end(file.size)) for file in files)
+    for file, start in zip(files, starts, strict=True):
+        length = _parse_length(reads.bucket, file, bytes(start[:_LENGTH_BYTES]))
+        if _LENGTH_BYTES + length <= len(start):
+            add(file, start[_LENGTH_BYTES : _LENGTH_BYTES + length])
+        else:
+            longer.append((file, _LENGTH_BYTES, length))
+    for (file, _, _), text in zip(longer, reads.fetch(longer), strict=True):
+        add(file, text)
+    return {file: headers[file] for file in files}
+
+
+def _guess_end(file_bytes: int) -> int:
+    """Returns a length that covers most headers, and wastes at most 1 % of the file."""
+    return min(file_bytes, _LENGTH_BYTES + file_bytes // 100, _MAX_GUESS_BYTES)
 
 
 def _parse_length(bucket: str, version: ObjectInfo, first: bytes) -> int:
