@@ -1,0 +1,180 @@
+package admin
+
+import (
+	"context"
+	"net/url"
+	"time"
+)
+
+// BacklogKind says what a bucket's changes are delivered for.
+type BacklogKind string
+
+// The values of BacklogKind.
+const (
+	BacklogReplication  BacklogKind = "replication"
+	BacklogNotification BacklogKind = "notification"
+)
+
+// BacklogState summarises a Backlog. Later releases may add states.
+type BacklogState string
+
+// The values of BacklogState. A backlog has the first one that applies.
+const (
+	BacklogPaused     BacklogState = "paused"     // see Backlog.PausedBy
+	BacklogFailing    BacklogState = "failing"    // changes wait, and the last attempt failed
+	BacklogIncomplete BacklogState = "incomplete" // some keys were not copied, or events were missed
+	BacklogWalking    BacklogState = "walking"    // the whole bucket is being compared with its copy
+	BacklogPending    BacklogState = "pending"    // changes wait for their turn
+	BacklogCurrent    BacklogState = "current"    // everything has been delivered
+)
+
+// The values of Backlog.PausedBy.
+const (
+	PausedByOperator = "operator"
+	PausedByRecovery = "recovery"
+)
+
+// Backlog is what one bucket has yet to deliver to one target.
+type Backlog struct {
+	Kind          BacklogKind  `json:"kind"`
+	Bucket        string       `json:"bucket"`
+	BucketDeleted bool         `json:"bucket_deleted,omitempty"` // its last events are still delivered
+	Target        string       `json:"target"`
+	Destination   string       `json:"destination,omitempty"` // the bucket that holds the copies
+	Group         uint32       `json:"group"`
+	State         BacklogState `json:"state"`
+
+	// Pending counts the logged changes that are not yet recorded as delivered, including those that
+	// a filter will drop. AgeSeconds is the age of the oldest.
+	Pending    uint64  `json:"pending"`
+	AgeSeconds float64 `json:"age_seconds"`
+	LogBytes   uint64  `json:"log_bytes"` // of the bucket's change log, which its backlogs share
+
+	// Gaps counts the overflows of the log, and Missed the changes that they dropped. A walk makes up
+	// for them in replication. Those of notifications stay until they are acknowledged.
+	Gaps   uint64 `json:"gaps"`
+	Missed uint64 `json:"missed"`
+
+	Walk     *ReplicationWalk `json:"walk,omitempty"`
+	PausedBy string           `json:"paused_by,omitempty"`
+	Failed   uint64           `json:"failed"` // the entries of Client.ReplicationFailures
+
+	// The group's leader holds these in memory, so an election clears them. LastError can quote the
+	// target's response and an object's name. FailingSeconds is 0 once an attempt has succeeded.
+	LastError      string    `json:"last_error,omitempty"`
+	LastErrorAt    time.Time `json:"last_error_at,omitzero"`
+	FailingSeconds float64   `json:"failing_seconds,omitempty"`
+
+	Steps []Step `json:"steps,omitempty"` // what the operator should do, if anything
+}
+
+// ReplicationWalk is an unfinished comparison of a whole bucket with its copy, in key order.
+type ReplicationWalk struct {
+	Keys    uint64 `json:"keys"`               // that it has passed
+	LastKey string `json:"last_key,omitempty"` // empty before the first
+}
+
+// BacklogQuery selects a page of backlogs. An empty field matches all.
+type BacklogQuery struct {
+	Kind   BacklogKind
+	Bucket string
+	After  string // the previous page's Next
+}
+
+// BacklogList is a page of backlogs, ordered by bucket, kind and target.
+type BacklogList struct {
+	Backlogs []Backlog `json:"backlogs"`
+	// Unanswered lists the metadata groups that could not be read. Their backlogs are unknown.
+	Unanswered []UnansweredGroup `json:"unanswered"`
+	Next       string            `json:"next,omitempty"` // empty on the last page
+}
+
+// The values of ReplicationFailure.Reason.
+const (
+	FailureRefused  = "refused"  // an attempt failed, and is repeated automatically
+	FailureConflict = "conflict" // the key has changed at both sites
+	FailureSkipped  = "skipped"  // a version is encrypted with a customer's key (SSE-C)
+)
+
+// ReplicationFailure is a key with versions that were not copied.
+type ReplicationFailure struct {
+	Key       string    `json:"key"`
+	VersionID string    `json:"version_id,omitempty"` // if only one version is affected
+	Reason    string    `json:"reason"`
+	Error     string    `json:"error"`
+	Since     time.Time `json:"since,omitzero"`
+}
+
+// ReplicationFailures is a page of failures, ordered by key.
+type ReplicationFailures struct {
+	Bucket   string               `json:"bucket"`
+	Failures []ReplicationFailure `json:"failures"`
+	Next     string               `json:"next,omitempty"` // empty on the last page
+}
+
+// ReplicationProgress says how far replication is from a mark, which is a point in a bucket's history.
+type ReplicationProgress struct {
+	Mark string `json:"mark"`
+	// Arrived means that the destination has everything that the rule covered at the mark.
+	Arrived bool `json:"arrived"`
+	// Remaining counts the logged changes before the mark. It leaves out a walk and the failures.
+	Remaining uint64 `json:"remaining"`
+	// Retrying and Blocked count the failures from before the mark: those that are retried
+	// automatically, and those that need the operator.
+	Retrying uint64  `json:"retrying"`
+	Blocked  uint64  `json:"blocked"`
+	Backlog  Backlog `json:"backlog"`
+}
+
+// ReplicationOp is an operator's change to the replication of a bucket.
+type ReplicationOp string
+
+// The values of ReplicationOp.
+const (
+	ReplicationPause  ReplicationOp = "pause"
+	ReplicationResume ReplicationOp = "resume"
+	ReplicationResync ReplicationOp = "resync"
+)
+
+// Acknowledgement says how many missed events were acknowledged.
+type Acknowledgement struct {
+	Missed uint64 `json:"missed"`
+}
+
+// Backlogs returns one page of backlogs.
+func (c *Client) Backlogs(ctx context.Context, q BacklogQuery) (BacklogList, error) {
+	var v BacklogList
+	query := url.Values{"kind": {string(q.Kind)}, "bucket": {q.Bucket}, "after": {q.After}}
+	return v, c.call(ctx, "GET", "/v1/backlogs", signedQuery(query), &v)
+}
+
+// ReplicationFailures returns one page of what was not copied. after is empty, or the previous
+// page's Next.
+func (c *Client) ReplicationFailures(ctx context.Context, bucket, after string) (ReplicationFailures, error) {
+	var v ReplicationFailures
+	query := url.Values{"bucket": {bucket}, "after": {after}}
+	return v, c.call(ctx, "GET", "/v1/replication/failures", signedQuery(query), &v)
+}
+
+// ReplicationProgress returns at once. An empty mark stands for now: to wait, call again with the
+// answer's Mark until Arrived is true. The error is NoSuchEntity if the bucket has no rule, and
+// Conflict if the mark belongs to another rule.
+func (c *Client) ReplicationProgress(ctx context.Context, bucket, mark string) (ReplicationProgress, error) {
+	var v ReplicationProgress
+	query := url.Values{"bucket": {bucket}, "mark": {mark}}
+	return v, c.call(ctx, "GET", "/v1/replication/progress", signedQuery(query), &v)
+}
+
+// ChangeReplication pauses, resumes or resyncs a bucket, and returns its backlog afterwards.
+func (c *Client) ChangeReplication(ctx context.Context, bucket string, op ReplicationOp) (Backlog, error) {
+	var v Backlog
+	query := url.Values{"bucket": {bucket}, "op": {string(op)}}
+	return v, c.call(ctx, "POST", "/v1/replication", signedQuery(query), &v)
+}
+
+// AcknowledgeMissed clears a bucket's count of missed events for one target, or for all if target is empty.
+func (c *Client) AcknowledgeMissed(ctx context.Context, bucket, target string) (Acknowledgement, error) {
+	var v Acknowledgement
+	query := url.Values{"bucket": {bucket}, "target": {target}}
+	return v, c.change(ctx, "POST", "/v1/notification/acknowledge", signedQuery(query), nil, &v)
+}
