@@ -17,6 +17,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/signer"
 
+	"objstore/e2e/internal/stores"
 	"objstore/internal/test/testcluster"
 )
 
@@ -32,7 +33,7 @@ const (
 // The cases share two servers, and each has its own buckets.
 func TestFromMinIO(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, minioKMS("default"))
+	r := newRig(t, stores.MinIOKMS("default"))
 	for name, test := range map[string]func(*rig){
 		"odd objects arrive unchanged":          oddObjects,
 		"histories arrive and catch up":         histories,
@@ -56,31 +57,31 @@ func TestFromMinIO(t *testing.T) {
 }
 
 func oddObjects(r *rig) {
-	r.put(r.old, "odd", "")
+	r.Put(r.old, "odd", "")
 	for _, key := range []string{"a-b", "a.b/c", "a/b", "a/A", "a0", "a b+c%20&d?#", "日本語/ü", "tab\tesc\x1b", "<x>"} {
-		r.put(r.old, "odd/"+key, key)
+		r.Put(r.old, "odd/"+key, key)
 	}
 	for _, key := range []string{"a/", "a.b/", "folder/", "empty"} {
-		r.put(r.old, "odd/"+key, "")
+		r.Put(r.old, "odd/"+key, "")
 	}
-	r.put(r.old, "odd/headers", "not really gzip", "Content-Encoding", "gzip", "Content-Type", "text/css",
+	r.Put(r.old, "odd/headers", "not really gzip", "Content-Encoding", "gzip", "Content-Type", "text/css",
 		"Cache-Control", "max-age=1,  public", "Content-Disposition", `attachment; filename="ü.css"`,
 		"Expires", "Wed, 21 Oct 2037 07:28:00 GMT", "X-Amz-Meta-Who", "Zoë", "X-Amz-Meta-Content-Type", "x",
 		"X-Amz-Tagging", "a=b%20c&d=e%2Bf")
-	r.put(r.old, "odd/full", "x", "X-Amz-Meta-Big", strings.Repeat("m", 2000))
-	r.put(r.old, "odd/opaque-encrypted", string(noise(100_000)), "X-Amz-Server-Side-Encryption", "aws:kms")
-	r.put(r.old, "odd/reduced", "x", "X-Amz-Storage-Class", "REDUCED_REDUNDANCY")
-	r.putParts("odd", "parts", 5<<20+1, 5<<20, 7)
-	r.putParts("odd", "one-part", 7)
-	r.putParts("odd", "opaque-gaps", 0, 5<<20, 0, 7)
+	r.Put(r.old, "odd/full", "x", "X-Amz-Meta-Big", strings.Repeat("m", 2000))
+	r.Put(r.old, "odd/opaque-encrypted", string(stores.Noise(100_000)), "X-Amz-Server-Side-Encryption", "aws:kms")
+	r.Put(r.old, "odd/reduced", "x", "X-Amz-Storage-Class", "REDUCED_REDUNDANCY")
+	r.PutParts(r.old, "odd", "parts", 5<<20+1, 5<<20, 7)
+	r.PutParts(r.old, "odd", "one-part", 7)
+	r.PutParts(r.old, "odd", "opaque-gaps", 0, 5<<20, 0, 7)
 	summing, err := minio.New(r.old.EndpointURL().Host, &minio.Options{TrailingHeaders: true,
-		Creds: credentials.NewStaticV4(r.old.accessKey, r.old.secretKey, "")})
-	r.check(err)
+		Creds: credentials.NewStaticV4(r.old.AccessKey, r.old.SecretKey, "")})
+	r.Check(err)
 	summed := map[string]int{"summed": 9, "summed-parts": 5<<20 + 9}
 	for key, size := range summed {
-		_, err := summing.PutObject(r.Context(), "odd", key, bytes.NewReader(noise(size)), int64(size),
+		_, err := summing.PutObject(r.Context(), "odd", key, bytes.NewReader(stores.Noise(size)), int64(size),
 			minio.PutObjectOptions{PartSize: 5 << 20, Checksum: minio.ChecksumCRC32C})
-		r.check(err)
+		r.Check(err)
 	}
 
 	planned := r.counted(0, "--bucket=odd", "--dry-run")
@@ -94,13 +95,13 @@ func oddObjects(r *rig) {
 	for key := range summed {
 		r.sameChecksum("odd/"+key, "X-Amz-Checksum-Crc32c")
 	}
-	r.mentions(r.migrate(0, "--bucket=odd", "--verify"), "versions 0 ", "Read back     22",
+	r.Mentions(r.migrate(0, "--bucket=odd", "--verify"), "versions 0 ", "Read back     22",
 		"random ETag", "REDUCED_REDUNDANCY", "CORS", "new version IDs")
 
-	r.put(r.old, "odd/a0", "a0", "X-Amz-Meta-Only", "the metadata is new")
-	r.put(r.old, "odd/a/b", "new")
-	r.remove(r.old, "odd/a-b", "")
-	r.mentions(r.migrate(3, "--bucket=odd"), "odd/a-b", "--delete")
+	r.Put(r.old, "odd/a0", "a0", "X-Amz-Meta-Only", "the metadata is new")
+	r.Put(r.old, "odd/a/b", "new")
+	r.Remove(r.old, "odd/a-b", "")
+	r.Mentions(r.migrate(3, "--bucket=odd"), "odd/a-b", "--delete")
 	r.migrate(0, "--bucket=odd", "--delete", "--dry-run")
 	r.holds("odd/a-b", "", "a-b")
 	r.migrate(0, "--bucket=odd", "--delete")
@@ -108,25 +109,25 @@ func oddObjects(r *rig) {
 }
 
 func histories(r *rig) {
-	r.put(r.old, "history", "")
-	r.put(r.old, "history/k", "from before versioning")
+	r.Put(r.old, "history", "")
+	r.Put(r.old, "history/k", "from before versioning")
 	r.migrate(0, "--bucket=history")
-	r.check(r.old.EnableVersioning(r.Context(), "history"))
-	older := r.put(r.old, "history/k", "twin", "X-Amz-Tagging", "n=1")
-	newer := r.put(r.old, "history/k", "twin", "X-Amz-Tagging", "n=2")
-	r.remove(r.old, "history/k", "")
-	r.put(r.old, "history/k", "twin")
-	r.put(r.old, "history/k2/", "")
-	only := r.put(r.old, "history/marker", "x")
-	r.remove(r.old, "history/marker", "")
-	r.remove(r.old, "history/marker", only)
+	r.Check(r.old.EnableVersioning(r.Context(), "history"))
+	older := r.Put(r.old, "history/k", "twin", "X-Amz-Tagging", "n=1")
+	newer := r.Put(r.old, "history/k", "twin", "X-Amz-Tagging", "n=2")
+	r.Remove(r.old, "history/k", "")
+	r.Put(r.old, "history/k", "twin")
+	r.Put(r.old, "history/k2/", "")
+	only := r.Put(r.old, "history/marker", "x")
+	r.Remove(r.old, "history/marker", "")
+	r.Remove(r.old, "history/marker", only)
 	r.migrate(0, "--bucket=history")
 	r.same("history")
 
-	r.remove(r.old, "history/k", older)
-	r.set(r.old, "history/k", "tagging&"+newer, tagSet("n", "3"))
-	r.remove(r.old, "history/k", "")
-	r.put(r.old, "history/marker", "back")
+	r.Remove(r.old, "history/k", older)
+	r.Set(r.old, "history/k", "tagging&"+newer, stores.TagSet("n", "3"))
+	r.Remove(r.old, "history/k", "")
+	r.Put(r.old, "history/marker", "back")
 	want := counts{Versions: 1, Markers: 1, Updated: 1, Removed: 1}
 	for _, dry := range []string{"--dry-run", "--dry-run=false"} {
 		if got := r.counted(0, "--bucket=history", "--delete", dry); got != want {
@@ -135,13 +136,13 @@ func histories(r *rig) {
 	}
 	r.same("history")
 
-	r.check(r.old.SuspendVersioning(r.Context(), "history"))
+	r.Check(r.old.SuspendVersioning(r.Context(), "history"))
 	for _, body := range []string{"null", "null again"} {
-		r.put(r.old, "history/k", body)
+		r.Put(r.old, "history/k", body)
 		r.migrate(0, "--bucket=history")
 		r.same("history")
 	}
-	r.remove(r.old, "history/k", "")
+	r.Remove(r.old, "history/k", "")
 	r.migrate(0, "--bucket=history", "--delete")
 	r.same("history")
 	r.settled(0, "--bucket=history")
@@ -150,29 +151,29 @@ func histories(r *rig) {
 
 func locks(r *rig) {
 	r.lockedBucket("locks")
-	r.put(r.old, "locks/free", "x")
-	r.put(r.old, "locks/compliance", "x", retained("COMPLIANCE")...)
-	r.put(r.old, "locks/governance", "x", retained("GOVERNANCE")...)
-	r.put(r.old, "locks/held", "x", "X-Amz-Object-Lock-Legal-Hold", "ON")
-	r.set(r.old, "locks", "object-lock", complianceDefault)
-	r.put(r.old, "locks/default", "x")
+	r.Put(r.old, "locks/free", "x")
+	r.Put(r.old, "locks/compliance", "x", stores.Retained("COMPLIANCE")...)
+	r.Put(r.old, "locks/governance", "x", stores.Retained("GOVERNANCE")...)
+	r.Put(r.old, "locks/held", "x", "X-Amz-Object-Lock-Legal-Hold", "ON")
+	r.Set(r.old, "locks", "object-lock", complianceDefault)
+	r.Put(r.old, "locks/default", "x")
 	r.migrate(0, "--bucket=locks")
 	r.same("locks")
 	r.holds("locks", "object-lock", "<Days>3000</Days>")
 
 	// The default is now in force here, and must not reach a version whose retention has ended.
-	r.put(r.old, "locks/expired", "x")
-	r.set(r.old, "locks/held", "legal-hold", "<LegalHold><Status>OFF</Status></LegalHold>")
-	r.set(r.old, "locks/compliance", "retention",
+	r.Put(r.old, "locks/expired", "x")
+	r.Set(r.old, "locks/held", "legal-hold", "<LegalHold><Status>OFF</Status></LegalHold>")
+	r.Set(r.old, "locks/compliance", "retention",
 		"<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>2090-01-01T00:00:00Z</RetainUntilDate></Retention>")
 	r.viaSource(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
-		edit(w, q, pass, func(h http.Header, _ []byte) {
+		stores.Edit(w, q, pass, func(h http.Header, _ []byte) {
 			if q.URL.Path == "/locks/expired" {
 				h.Set("X-Amz-Object-Lock-Retain-Until-Date", "2020-01-01T00:00:00Z")
 			}
 		})
 	}).migrate(0, "--bucket=locks")
-	if got := r.contents(r.new, "locks")["expired"]; got == "" || strings.Contains(got, "ANCE") {
+	if got := r.Contents(r.new, "locks")["expired"]; got == "" || strings.Contains(got, "ANCE") {
 		r.Errorf("the copy of a version with an expired retention is %q", got)
 	}
 	r.migrate(0, "--bucket=locks")
@@ -183,64 +184,64 @@ func locks(r *rig) {
 func changesHere(r *rig) {
 	r.versionedBucket("both")
 	for _, key := range []string{"written", "deleted", "tagged", "restored", "gap", "edited"} {
-		r.put(r.old, "both/"+key, "1", "X-Amz-Tagging", "by=them")
+		r.Put(r.old, "both/"+key, "1", "X-Amz-Tagging", "by=them")
 	}
 	r.migrate(0, "--bucket=both")
 	header := func(key, name string) string {
-		h, _ := r.call(r.new, http.MethodHead, "both/"+key, "", "")
+		h, _ := r.Call(r.new, http.MethodHead, "both/"+key, "", "")
 		return h.Get(name)
 	}
 	gap, restored := header("gap", "X-Amz-Version-Id"), header("restored", "X-Amz-Version-Id")
-	r.put(r.old, "both/gap", "2")
-	r.put(r.old, "both/restored", "2")
+	r.Put(r.old, "both/gap", "2")
+	r.Put(r.old, "both/restored", "2")
 	r.migrate(0, "--bucket=both")
 
 	const stamp = "X-Amz-Meta-Objstore-Source"
-	r.put(r.new, "both/written", "ours")
-	r.put(r.new, "both/edited", "2", stamp, header("edited", stamp))
-	r.put(r.new, "both/restored", "", "X-Amz-Copy-Source", "both/restored?versionId="+restored)
-	own := r.put(r.new, "both/own", "", "X-Amz-Copy-Source", "both/tagged")
-	r.remove(r.new, "both/deleted", "")
-	r.remove(r.new, "both/gap", "versionId="+gap)
-	r.set(r.new, "both/tagged", "tagging", tagSet("by", "us"))
-	r.put(r.old, "both/written", "2")
-	r.put(r.old, "both/deleted", "2")
-	before := fmt.Sprint(r.contents(r.new, "both"))
-	r.mentions(r.migrate(1, "--bucket=both", "--delete"), "both/deleted, both/written", "both/gap",
+	r.Put(r.new, "both/written", "ours")
+	r.Put(r.new, "both/edited", "2", stamp, header("edited", stamp))
+	r.Put(r.new, "both/restored", "", "X-Amz-Copy-Source", "both/restored?versionId="+restored)
+	own := r.Put(r.new, "both/own", "", "X-Amz-Copy-Source", "both/tagged")
+	r.Remove(r.new, "both/deleted", "")
+	r.Remove(r.new, "both/gap", "versionId="+gap)
+	r.Set(r.new, "both/tagged", "tagging", stores.TagSet("by", "us"))
+	r.Put(r.old, "both/written", "2")
+	r.Put(r.old, "both/deleted", "2")
+	before := fmt.Sprint(r.Contents(r.new, "both"))
+	r.Mentions(r.migrate(1, "--bucket=both", "--delete"), "both/deleted, both/written", "both/gap",
 		"both/tagged", "both/edited, both/restored", "Keep the source")
-	if after := fmt.Sprint(r.contents(r.new, "both")); after != before {
+	if after := fmt.Sprint(r.Contents(r.new, "both")); after != before {
 		r.Fatalf("the bucket changed from\n%s\nto\n%s", before, after)
 	}
 	r.migrate(0, "--bucket=both", "--delete", "--overwrite")
 	r.holds("both/own", "", "1")
-	r.remove(r.new, "both/own", own)
+	r.Remove(r.new, "both/own", own)
 	r.same("both")
 }
 
 func settings(r *rig) {
 	r.versionedBucket("settings")
-	r.put(r.old, "settings/k", "x")
-	r.set(r.old, "settings", "policy", fmt.Sprintf(publicRead, "settings"))
+	r.Put(r.old, "settings/k", "x")
+	r.Set(r.old, "settings", "policy", fmt.Sprintf(publicRead, "settings"))
 	for days := 30; days < 33; days++ {
-		r.set(r.old, "settings", "tagging", tagSet("days", fmt.Sprint(days)))
-		r.set(r.old, "settings", "lifecycle", fmt.Sprintf(expireAfter, days, ""))
-		r.mentions(r.migrate(0, "--bucket=settings"), "days from the source's times")
+		r.Set(r.old, "settings", "tagging", stores.TagSet("days", fmt.Sprint(days)))
+		r.Set(r.old, "settings", "lifecycle", fmt.Sprintf(expireAfter, days, ""))
+		r.Mentions(r.migrate(0, "--bucket=settings"), "days from the source's times")
 		r.holds("settings", "lifecycle", fmt.Sprintf("<Days>%d<", days))
 		r.holds("settings", "tagging", fmt.Sprintf("<Value>%d<", days))
 	}
 	r.settled(0, "--bucket=settings")
-	anonymous := r.connect(r.new.url, "", "")
+	anonymous := r.Connect(r.new.URL, "", "")
 	_, err := anonymous.StatObject(r.Context(), "settings", "k", minio.StatObjectOptions{})
-	r.check(err)
+	r.Check(err)
 
-	r.remove(r.old, "settings", "policy")
-	r.set(r.new, "settings", "lifecycle", fmt.Sprintf(expireAfter, 99, ""))
-	r.set(r.old, "settings", "lifecycle", fmt.Sprintf(expireAfter, 7, `<Rule><ID>vendor</ID><Status>Enabled</Status>
+	r.Remove(r.old, "settings", "policy")
+	r.Set(r.new, "settings", "lifecycle", fmt.Sprintf(expireAfter, 99, ""))
+	r.Set(r.old, "settings", "lifecycle", fmt.Sprintf(expireAfter, 7, `<Rule><ID>vendor</ID><Status>Enabled</Status>
 <Filter/><DelMarkerExpiration><Days>1</Days></DelMarkerExpiration></Rule>`))
 	r.mc("encrypt", "set", "sse-s3", "old/settings")
 	r.mc("version", "enable", "old/settings", "--excluded-prefixes", "tmp/")
 	report := r.migrate(3, "--bucket=settings")
-	r.mentions(report, "lifecycle setting was changed here", "DelMarkerExpiration", "ExcludedPrefixes")
+	r.Mentions(report, "lifecycle setting was changed here", "DelMarkerExpiration", "ExcludedPrefixes")
 	r.holds("settings", "encryption", "AES256")
 	r.holds("settings", "lifecycle", "<Days>99<")
 	if policy, err := r.new.GetBucketPolicy(r.Context(), "settings"); policy != "" || err != nil {
@@ -251,12 +252,12 @@ func settings(r *rig) {
 }
 
 func unrelatedBucket(r *rig) {
-	for _, s := range []server{r.old, r.new} {
-		r.put(s, "taken", "")
-		r.put(s, "taken/equal", "x")
-		r.put(s, "taken/other-metadata", "x", "X-Amz-Meta-Store", s.url)
+	for _, s := range []stores.Server{r.old, r.new} {
+		r.Put(s, "taken", "")
+		r.Put(s, "taken/equal", "x")
+		r.Put(s, "taken/other-metadata", "x", "X-Amz-Meta-Store", s.URL)
 	}
-	r.mentions(r.migrate(1, "--bucket=taken,missing"), "was not migrated from this source", "does not exist")
+	r.Mentions(r.migrate(1, "--bucket=taken,missing"), "was not migrated from this source", "does not exist")
 	if c := r.counted(0, "--bucket=taken", "--overwrite"); c.Versions != 1 {
 		r.Errorf("%+v, want only the object that differs", c)
 	}
@@ -264,64 +265,64 @@ func unrelatedBucket(r *rig) {
 }
 
 func quotas(r *rig) {
-	r.put(r.old, "quota", "")
-	r.put(r.old, "quota/over", "12345")
+	r.Put(r.old, "quota", "")
+	r.Put(r.old, "quota/over", "12345")
 	administer := func(args ...string) string {
-		out, _ := r.run(0, r.command(r.cluster.Binary,
+		out, _ := r.Exec(0, r.command(r.cluster.Binary,
 			append([]string{"admin", "bucket", "--dir", r.cluster.Dir}, args...)...))
 		return out
 	}
-	has := func(bytes string) { r.mentions(administer("show", "quota", "--json"), `"quota_bytes": `+bytes+",") }
+	has := func(bytes string) { r.Mentions(administer("show", "quota", "--json"), `"quota_bytes": `+bytes+",") }
 	r.mc("quota", "set", "old/quota", "--size", "3")
 	r.migrate(0, "--bucket=quota")
 	has("3")
 
 	r.mc("quota", "set", "old/quota", "--size", "1000")
-	r.mentions(r.migrate(3, "--bucket=quota", "--endpoint", r.new.url), "--admin-endpoint")
-	r.put(r.old, "quota/more", "12345")
+	r.Mentions(r.migrate(3, "--bucket=quota", "--endpoint", r.new.URL), "--admin-endpoint")
+	r.Put(r.old, "quota/more", "12345")
 	r.migrate(0, "--bucket=quota", "--dry-run")
 	has("3")
 	r.migrate(0, "--bucket=quota")
 	has("1000")
 
 	administer("quota", "quota", "1MiB")
-	r.mentions(r.migrate(3, "--bucket=quota"), "quota setting was changed here")
+	r.Mentions(r.migrate(3, "--bucket=quota"), "quota setting was changed here")
 	has("1048576")
 }
 
 func httpsSource(r *rig) {
-	r.put(r.old, "tls", "")
-	r.put(r.old, "tls/k", "x")
+	r.Put(r.old, "tls", "")
+	r.Put(r.old, "tls/k", "x")
 	front := httptest.NewTLSServer(httputil.NewSingleHostReverseProxy(r.old.EndpointURL()))
 	defer front.Close()
-	r.old.url, r.home = front.URL, r.TempDir()
-	_, refusal := r.run(1, r.migrateCommand("--bucket=tls"))
-	r.mentions(refusal, "SSL_CERT_FILE")
+	r.old.URL, r.Home = front.URL, r.TempDir()
+	_, refusal := r.Exec(1, r.migrateCommand("--bucket=tls"))
+	r.Mentions(refusal, "SSL_CERT_FILE")
 
-	ca := r.home + "/ca.crt"
-	r.check(os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: front.Certificate().Raw}), 0o600))
+	ca := r.Home + "/ca.crt"
+	r.Check(os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: front.Certificate().Raw}), 0o600))
 	cmd := r.migrateCommand("--bucket=tls")
 	cmd.Env = append(cmd.Env, "SSL_CERT_FILE="+ca)
-	r.run(0, cmd)
+	r.Exec(0, cmd)
 	r.holds("tls/k", "", "x")
 
-	r.check(os.MkdirAll(r.home+"/.mc/certs/CAs", 0o700))
-	r.check(os.Rename(ca, r.home+"/.mc/certs/CAs/old.crt"))
+	r.Check(os.MkdirAll(r.Home+"/.mc/certs/CAs", 0o700))
+	r.Check(os.Rename(ca, r.Home+"/.mc/certs/CAs/old.crt"))
 	r.settled(0, "--bucket=tls")
 }
 
 func manyPages(r *rig) {
 	r.versionedBucket("pages")
 	for i := range 24 {
-		r.put(r.old, fmt.Sprint("pages/", i%3, "/", i%4), fmt.Sprint(i))
-		r.put(r.old, fmt.Sprint("pages/", i%3, "-x"), fmt.Sprint(i))
-		r.put(r.old, fmt.Sprint("pages/", i%3, "/"), "")
+		r.Put(r.old, fmt.Sprint("pages/", i%3, "/", i%4), fmt.Sprint(i))
+		r.Put(r.old, fmt.Sprint("pages/", i%3, "-x"), fmt.Sprint(i))
+		r.Put(r.old, fmt.Sprint("pages/", i%3, "/"), "")
 	}
 	paged := r.viaSource(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
 		if query := q.URL.Query(); query.Has("versions") {
 			query.Set("max-keys", "5")
 			q.URL.RawQuery = query.Encode()
-			q = signer.SignV4(*q, r.old.accessKey, r.old.secretKey, "", "us-east-1")
+			q = signer.SignV4(*q, r.old.AccessKey, r.old.SecretKey, "", "us-east-1")
 		}
 		pass.ServeHTTP(w, q)
 	})
@@ -332,26 +333,26 @@ func manyPages(r *rig) {
 
 func TestFromAnotherS3Store(t *testing.T) {
 	t.Parallel()
-	r := &rig{T: t, home: t.TempDir()}
-	source, old := r.startCluster("OBJ_S3_ETAG=fast")
+	r := &rig{Rig: stores.New(t)}
+	source, old := r.StartCluster("OBJ_S3_ETAG=fast")
 	r.old = old
-	r.cluster, r.new = r.startCluster("OBJ_S3_ETAG=fast")
+	r.cluster, r.new = r.StartCluster("OBJ_S3_ETAG=fast")
 	r.lockedBucket("any")
 	for _, key := range []string{" ", "a", "a/b", "a//b", "/lead", "../up", "./", "line\nfeed", strings.Repeat("k", 1024)} {
-		r.put(r.old, "any/"+key, key, "Expires", "0", "X-Amz-Meta-Who", "Zoë")
+		r.Put(r.old, "any/"+key, key, "Expires", "0", "X-Amz-Meta-Who", "Zoë")
 	}
-	r.put(r.old, "any/a", "2", append(retained("COMPLIANCE"), "X-Amz-Tagging", "a=b")...)
-	r.remove(r.old, "any/markers", "")
-	r.remove(r.old, "any/markers", "")
-	r.putParts("any", "opaque-parts", 5<<20, 9)
-	_, err := r.old.PutObject(r.Context(), "any", "opaque", bytes.NewReader(noise(20_000)), 20_000, minio.PutObjectOptions{})
-	r.check(err)
-	r.set(r.old, "any", "cors", `<CORSConfiguration><CORSRule><AllowedOrigin>https://app.example</AllowedOrigin>
+	r.Put(r.old, "any/a", "2", append(stores.Retained("COMPLIANCE"), "X-Amz-Tagging", "a=b")...)
+	r.Remove(r.old, "any/markers", "")
+	r.Remove(r.old, "any/markers", "")
+	r.PutParts(r.old, "any", "opaque-parts", 5<<20, 9)
+	_, err := r.old.PutObject(r.Context(), "any", "opaque", bytes.NewReader(stores.Noise(20_000)), 20_000, minio.PutObjectOptions{})
+	r.Check(err)
+	r.Set(r.old, "any", "cors", `<CORSConfiguration><CORSRule><AllowedOrigin>https://app.example</AllowedOrigin>
 <AllowedMethod>GET</AllowedMethod></CORSRule></CORSConfiguration>`)
-	r.set(r.old, "any", "policy", fmt.Sprintf(publicRead, "any"))
-	r.set(r.old, "any", "publicAccessBlock", `<PublicAccessBlockConfiguration><BlockPublicPolicy>true</BlockPublicPolicy>
+	r.Set(r.old, "any", "policy", fmt.Sprintf(publicRead, "any"))
+	r.Set(r.old, "any", "publicAccessBlock", `<PublicAccessBlockConfiguration><BlockPublicPolicy>true</BlockPublicPolicy>
 <RestrictPublicBuckets>true</RestrictPublicBuckets></PublicAccessBlockConfiguration>`)
-	r.mentions(r.migrate(0), "another ETag")
+	r.Mentions(r.migrate(0), "another ETag")
 	r.same("any")
 	r.holds("any", "cors", "app.example")
 	r.holds("any", "publicAccessBlock", "<RestrictPublicBuckets>true")
@@ -360,20 +361,20 @@ func TestFromAnotherS3Store(t *testing.T) {
 	t.Run("a bucket stays empty without its Deny", func(t *testing.T) {
 		r := r.with(t)
 		addUser := func(d *testcluster.Dev) {
-			r.run(0, r.command(d.Binary, "admin", "user", "add", "eve", "--dir", d.Dir))
+			r.Exec(0, r.command(d.Binary, "admin", "user", "add", "eve", "--dir", d.Dir))
 		}
 		addUser(source)
-		r.put(r.old, "guarded", "")
-		r.put(r.old, "guarded/k", "secret")
-		r.set(r.old, "guarded", "policy", `{"Version":"2012-10-17","Statement":[{"Effect":"Deny",
+		r.Put(r.old, "guarded", "")
+		r.Put(r.old, "guarded/k", "secret")
+		r.Set(r.old, "guarded", "policy", `{"Version":"2012-10-17","Statement":[{"Effect":"Deny",
 "Principal":{"AWS":"arn:aws:iam:::user/eve"},"Action":"s3:*","Resource":"arn:aws:s3:::guarded/*"}]}`)
-		r.mentions(r.migrate(1, "--bucket=guarded"), "restricts access")
+		r.Mentions(r.migrate(1, "--bucket=guarded"), "restricts access")
 		r.empty("guarded")
 		addUser(r.cluster)
 		r.migrate(0, "--bucket=guarded")
 		r.same("guarded")
-		r.remove(r.new, "guarded", "policy")
-		r.mentions(r.migrate(1, "--bucket=guarded"), "no such restriction")
+		r.Remove(r.new, "guarded", "policy")
+		r.Mentions(r.migrate(1, "--bucket=guarded"), "no such restriction")
 	})
 	t.Run("the cluster is not its own source", func(t *testing.T) {
 		r := r.with(t)
@@ -388,10 +389,10 @@ func TestFromAnotherS3Store(t *testing.T) {
 func TestAnObjectTooLargeForOnePut(t *testing.T) {
 	testcluster.Soak(t)
 	r := newRig(t)
-	r.put(r.old, "large", "")
+	r.Put(r.old, "large", "")
 	const size = 5<<30 + 1
 	_, err := r.old.PutObject(r.Context(), "large", "k", io.LimitReader(rand.NewChaCha8([32]byte{}), size), size,
 		minio.PutObjectOptions{DisableContentSha256: true})
-	r.check(err)
-	r.mentions(r.migrate(0, "--verify"), "versions 1 (5.0 GiB)", "Read back     1")
+	r.Check(err)
+	r.Mentions(r.migrate(0, "--verify"), "versions 1 (5.0 GiB)", "Read back     1")
 }

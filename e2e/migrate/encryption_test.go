@@ -1,7 +1,6 @@
 package migrate
 
 import (
-	"encoding/base64"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -11,6 +10,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 
+	"objstore/e2e/internal/stores"
 	"objstore/internal/sse/ssetest"
 	"objstore/internal/test/testcluster"
 )
@@ -22,38 +22,33 @@ const (
 	twoParts     = 5<<20 + 16
 )
 
-// minioKMS gives MinIO a master key of this name.
-func minioKMS(name string) string {
-	return "MINIO_KMS_SECRET_KEY=" + name + ":" + base64.StdEncoding.EncodeToString(noise(32))
-}
-
 func (r *rig) addMasterKey(name string) {
-	r.run(0, r.command(r.cluster.Binary, "admin", "kms", "add", name, "--dir", r.cluster.Dir))
+	r.Exec(0, r.command(r.cluster.Binary, "admin", "kms", "add", name, "--dir", r.cluster.Dir))
 }
 
 func (r *rig) withKMS(name string) minio.PutObjectOptions {
 	e, err := encrypt.NewSSEKMS(name, map[string]string{"team": "vision"})
-	r.check(err)
+	r.Check(err)
 	return minio.PutObjectOptions{ServerSideEncryption: e}
 }
 
 // putMarked writes an object that repeats the marker.
-func (r *rig) putMarked(s server, path string, size int, o minio.PutObjectOptions) {
+func (r *rig) putMarked(s stores.Server, path string, size int, o minio.PutObjectOptions) {
 	r.Helper()
 	c, err := minio.New(s.EndpointURL().Host, &minio.Options{TrailingHeaders: o.Checksum.IsSet(),
-		Creds: credentials.NewStaticV4(s.accessKey, s.secretKey, "")})
-	r.check(err)
+		Creds: credentials.NewStaticV4(s.AccessKey, s.SecretKey, "")})
+	r.Check(err)
 	bucket, key, _ := strings.Cut(path, "/")
 	body := strings.NewReader(strings.Repeat(marker, size/len(marker)))
 	o.PartSize = 5 << 20
 	_, err = c.PutObject(r.Context(), bucket, key, body, body.Size(), o)
-	r.check(err)
+	r.Check(err)
 }
 
 // encrypted requires the algorithm and key name of an object at the destination.
 func (r *rig) encrypted(path, want string) {
 	r.Helper()
-	h, _ := r.call(r.new, http.MethodHead, path, "", "")
+	h, _ := r.Call(r.new, http.MethodHead, path, "", "")
 	if got := strings.TrimSpace(h.Get(sseHeader) + " " + h.Get(kmsKeyHeader)); got != want {
 		r.Errorf("%s has the encryption %q, want %q", path, got, want)
 	}
@@ -61,20 +56,20 @@ func (r *rig) encrypted(path, want string) {
 
 func (r *rig) empty(bucket string) {
 	r.Helper()
-	if got := r.contents(r.new, bucket); len(got) > 0 {
+	if got := r.Contents(r.new, bucket); len(got) > 0 {
 		r.Fatalf("copied %v", got)
 	}
 }
 
 // markedFile stops the destination, and returns one of its files with the marker, or "".
 func (r *rig) markedFile() string {
-	r.check(r.cluster.Stop())
+	r.Check(r.cluster.Stop())
 	return ssetest.Search(r.T, r.cluster.Dir, marker)[marker]
 }
 
 func TestEncryptedCopiesLeaveNoPlaintext(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, minioKMS("tenant"))
+	r := newRig(t, stores.MinIOKMS("tenant"))
 	t.Run("a missing key can be replaced", func(t *testing.T) { missingKey(r.with(t)) })
 	r.addMasterKey("tenant")
 	for name, test := range map[string]func(*rig){
@@ -91,19 +86,19 @@ func TestEncryptedCopiesLeaveNoPlaintext(t *testing.T) {
 }
 
 func missingKey(r *rig) {
-	r.put(r.old, "missing", "")
+	r.Put(r.old, "missing", "")
 	r.putMarked(r.old, "missing/opaque", twoParts, r.withKMS("tenant"))
-	r.mentions(r.migrate(0, "--bucket=missing", "--dry-run"), `KMS key "tenant"`)
+	r.Mentions(r.migrate(0, "--bucket=missing", "--dry-run"), `KMS key "tenant"`)
 	unread := r.viaSource(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
 		if q.Header.Get("Range") != "" {
 			r.Error("a part was read although its key is missing")
 		}
 		pass.ServeHTTP(w, q)
 	})
-	r.mentions(unread.migrate(1, "--bucket=missing"), "missing/opaque", "tenant", "--kms-key")
-	r.put(r.old, "missing/opaque-plain", marker)
+	r.Mentions(unread.migrate(1, "--bucket=missing"), "missing/opaque", "tenant", "--kms-key")
+	r.Put(r.old, "missing/opaque-plain", marker)
 	r.mc("encrypt", "set", "sse-kms", "tenant", "old/missing")
-	r.mentions(r.migrate(1, "--bucket=missing"), "default encryption is not in force", "tenant")
+	r.Mentions(r.migrate(1, "--bucket=missing"), "default encryption is not in force", "tenant")
 	r.empty("missing")
 
 	r.migrate(2, "--kms-key=default", "--ignore-encryption")
@@ -125,8 +120,8 @@ func keptEncryption(r *rig) {
 	}
 	summed.Checksum = minio.ChecksumCRC64NVME // of the whole object
 	r.putMarked(r.old, "kept/opaque-crc", twoParts, summed)
-	r.put(r.old, "kept/plain", "x")
-	r.mentions(r.migrate(0, "--bucket=kept", "--verify"), "Read back     14", "no default encryption")
+	r.Put(r.old, "kept/plain", "x")
+	r.Mentions(r.migrate(0, "--bucket=kept", "--verify"), "Read back     14", "no default encryption")
 	r.settled(0, "--bucket=kept", "--delete", "--overwrite")
 	check := func(r *rig) {
 		r.same("kept")
@@ -140,7 +135,7 @@ func keptEncryption(r *rig) {
 
 	onward := r.with(r.T) // from objstore, whose ETags differ from MinIO's
 	onward.old = r.new
-	onward.cluster, onward.new = r.startCluster()
+	onward.cluster, onward.new = r.StartCluster()
 	onward.addMasterKey("tenant")
 	onward.migrate(0, "--bucket=kept")
 	onward.settled(0, "--bucket=kept", "--verify")
@@ -148,15 +143,15 @@ func keptEncryption(r *rig) {
 }
 
 func plainIntoEncrypted(r *rig) {
-	r.put(r.old, "plain", "")
-	r.put(r.new, "plain", "")
+	r.Put(r.old, "plain", "")
+	r.Put(r.new, "plain", "")
 	r.mc("encrypt", "set", "sse-kms", "tenant", "new/plain")
 	r.putMarked(r.old, "plain/opaque", 100_000, minio.PutObjectOptions{})
 	r.putMarked(r.old, "plain/opaque-parts", 5<<20+100_000, minio.PutObjectOptions{})
-	r.putParts("plain", "opaque-one-part", 100_000)
+	r.PutParts(r.old, "plain", "opaque-one-part", 100_000)
 	var flips atomic.Int64
 	r.viaSource(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
-		edit(w, q, pass, func(_ http.Header, body []byte) {
+		stores.Edit(w, q, pass, func(_ http.Header, body []byte) {
 			if len(body) == 100_000 {
 				body[flips.Add(1)]++
 			}
@@ -165,7 +160,7 @@ func plainIntoEncrypted(r *rig) {
 	r.empty("plain")
 
 	for _, text := range []string{"first", "later"} {
-		r.put(r.old, "plain/opaque-edited", text)
+		r.Put(r.old, "plain/opaque-edited", text)
 		r.migrate(0, "--bucket=plain")
 		r.settled(0, "--bucket=plain", "--verify", "--overwrite")
 		r.same("plain")
@@ -174,10 +169,10 @@ func plainIntoEncrypted(r *rig) {
 
 	// An edit that keeps the metadata and the size is not taken for the copy.
 	const stamp = "X-Amz-Meta-Objstore-Source"
-	h, _ := r.call(r.new, http.MethodHead, "plain/opaque-edited", "", "")
-	r.put(r.new, "plain/opaque-edited", "local", stamp, h.Get(stamp),
+	h, _ := r.Call(r.new, http.MethodHead, "plain/opaque-edited", "", "")
+	r.Put(r.new, "plain/opaque-edited", "local", stamp, h.Get(stamp),
 		"X-Amz-Checksum-Crc32c", minio.ChecksumCRC32C.EncodeToString([]byte("local")))
-	r.remove(r.old, "plain/opaque-edited", "")
+	r.Remove(r.old, "plain/opaque-edited", "")
 	r.migrate(0, "--bucket=plain", "--delete")
 	r.holds("plain/opaque-edited", "", "local")
 }
@@ -185,10 +180,10 @@ func plainIntoEncrypted(r *rig) {
 func killedWithRandomETags(r *rig) {
 	r.lockedBucket("killed")
 	r.mc("encrypt", "set", "sse-kms", "tenant", "old/killed")
-	r.put(r.old, "killed/opaque", marker, retained("COMPLIANCE")...)
-	r.put(r.old, "killed/opaque", marker, retained("COMPLIANCE")...)
-	r.remove(r.old, "killed/opaque", "")
-	for kills := 0; r.killAt(func(q *http.Request) bool { return !reads(q) }, "--bucket=killed"); kills++ {
+	r.Put(r.old, "killed/opaque", marker, stores.Retained("COMPLIANCE")...)
+	r.Put(r.old, "killed/opaque", marker, stores.Retained("COMPLIANCE")...)
+	r.Remove(r.old, "killed/opaque", "")
+	for kills := 0; r.killAt(func(q *http.Request) bool { return !stores.Reads(q) }, "--bucket=killed"); kills++ {
 		if kills > 30 {
 			r.Fatal("the migration makes no progress")
 		}
@@ -206,10 +201,10 @@ func killedWithRandomETags(r *rig) {
 
 func earlierPlainCopy(r *rig) {
 	r.versionedBucket("earlier")
-	r.put(r.old, "earlier/k", "1", sseHeader, "AES256")
-	r.put(r.old, "earlier/k", "2", sseHeader, "AES256")
+	r.Put(r.old, "earlier/k", "1", sseHeader, "AES256")
+	r.Put(r.old, "earlier/k", "2", sseHeader, "AES256")
 	r.migrate(0, "--bucket=earlier", "--ignore-encryption")
-	r.mentions(r.migrate(3, "--bucket=earlier"), "earlier copy is unencrypted")
+	r.Mentions(r.migrate(3, "--bucket=earlier"), "earlier copy is unencrypted")
 	if c := r.counted(0, "--bucket=earlier", "--overwrite"); c != (counts{Versions: 2, Removed: 2}) {
 		r.Errorf("%+v, want two replacements", c)
 	}
@@ -219,16 +214,16 @@ func earlierPlainCopy(r *rig) {
 
 func TestAClusterWithoutAKeyGetsPlaintextOnlyOnRequest(t *testing.T) {
 	t.Parallel()
-	r := &rig{T: t, home: t.TempDir()}
-	r.old = r.startMinIO(minioKMS("tenant"))
-	r.cluster, r.new = r.startCluster("OBJ_KMS_KEY_FILE=")
-	r.put(r.old, "keyless", "")
-	r.put(r.old, "keyless/k", marker, sseHeader, "AES256")
-	r.mentions(r.migrate(1), "OBJ_KMS_KEY_FILE", "--ignore-encryption")
+	r := &rig{Rig: stores.New(t)}
+	r.old = r.startMinIO(stores.MinIOKMS("tenant"))
+	r.cluster, r.new = r.StartCluster("OBJ_KMS_KEY_FILE=")
+	r.Put(r.old, "keyless", "")
+	r.Put(r.old, "keyless/k", marker, sseHeader, "AES256")
+	r.Mentions(r.migrate(1), "OBJ_KMS_KEY_FILE", "--ignore-encryption")
 	r.mc("encrypt", "set", "sse-s3", "old/keyless")
-	r.mentions(r.migrate(1), "OBJ_KMS_KEY_FILE", "--ignore-encryption")
+	r.Mentions(r.migrate(1), "OBJ_KMS_KEY_FILE", "--ignore-encryption")
 	r.empty("keyless")
-	r.mentions(r.migrate(0, "--ignore-encryption"), "stored unencrypted")
+	r.Mentions(r.migrate(0, "--ignore-encryption"), "stored unencrypted")
 	r.same("keyless")
 	if r.markedFile() == "" {
 		t.Error("the search misses plaintext")
@@ -237,25 +232,25 @@ func TestAClusterWithoutAKeyGetsPlaintextOnlyOnRequest(t *testing.T) {
 
 func TestObjectsWithCustomerKeysAreReported(t *testing.T) {
 	t.Parallel()
-	r := &rig{T: t, home: t.TempDir(), minioTLS: true}
-	r.old = r.startMinIO()
+	r := &rig{Rig: stores.New(t)}
+	r.old = r.StartMinIO(stores.MinIO{TLS: true})
 	n := testcluster.StartHTTPS(t, "OBJ_ROOT_ACCESS_KEY=root-key", "OBJ_ROOT_SECRET_KEY=root-secret")
 	r.cluster = &testcluster.Dev{Binary: n.Binary, Dir: n.Dirs[0]}
-	r.new = r.connect(r.withoutTLS(n.S3(), n.TLS), "root-key", "root-secret")
-	key, err := encrypt.NewSSEC(noise(32))
-	r.check(err)
+	r.new = r.Connect(r.WithoutTLS(n.S3(), n.TLS), "root-key", "root-secret")
+	key, err := encrypt.NewSSEC(stores.Noise(32))
+	r.Check(err)
 	withKey := minio.PutObjectOptions{ServerSideEncryption: key}
-	r.put(r.old, "customer", "")
-	r.put(r.old, "customer/plain", "x")
+	r.Put(r.old, "customer", "")
+	r.Put(r.old, "customer/plain", "x")
 	r.putMarked(r.old, "customer/parts", twoParts, withKey)
 	r.putMarked(r.old, "customer/whole", 16, withKey)
 	for _, flag := range []string{"--dry-run", "--ignore-encryption"} {
-		r.mentions(r.migrate(1, "--endpoint", r.new.url, flag), "customer/parts, customer/whole", "SSE-C")
+		r.Mentions(r.migrate(1, "--endpoint", r.new.URL, flag), "customer/parts, customer/whole", "SSE-C")
 	}
 	r.holds("customer/plain", "", "x")
 	for _, path := range []string{"customer/parts", "customer/whole"} { // as the report advises
 		r.putMarked(r.new, path, 16, withKey)
-		r.remove(r.old, path, "")
+		r.Remove(r.old, path, "")
 	}
-	r.settled(0, "--endpoint", r.new.url, "--delete", "--overwrite")
+	r.settled(0, "--endpoint", r.new.URL, "--delete", "--overwrite")
 }

@@ -8,66 +8,25 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/minio/minio-go/v7"
 
-	"objstore/internal/test/testcluster"
+	"objstore/e2e/internal/stores"
 )
 
-// fault handles a request in place of a store. pass forwards it.
-type fault func(w http.ResponseWriter, q *http.Request, pass http.Handler)
-
-func (r *rig) proxy(s server, f fault) *httptest.Server {
-	pass := httputil.NewSingleHostReverseProxy(s.EndpointURL())
-	pass.Transport = &http.Transport{DisableCompression: true}
-	pass.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
-	p := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) { f(w, q, pass) }))
-	r.Cleanup(p.Close)
-	return p
-}
-
-// withoutTLS returns the URL of a plain HTTP proxy to an HTTPS server.
-func (r *rig) withoutTLS(endpoint string, cert *testcluster.Certificate) string {
-	target, err := url.Parse(endpoint)
-	r.check(err)
-	pass := httputil.NewSingleHostReverseProxy(target)
-	pass.Transport = cert.Transport()
-	p := httptest.NewServer(pass)
-	r.Cleanup(p.Close)
-	return p.URL
-}
-
 // viaSource returns a rig whose commands reach the source through f, and may only read it.
-func (r *rig) viaSource(f fault) *rig {
+func (r *rig) viaSource(f stores.Fault) *rig {
 	sub := *r
-	sub.old.url = r.proxy(r.old, func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
-		if !reads(q) {
+	sub.old.URL = r.Proxy(r.old, func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+		if !stores.Reads(q) {
 			r.Errorf("the source got %s %s", q.Method, q.URL.Path)
 		}
 		f(w, q, pass)
 	}).URL
 	return &sub
-}
-
-func reads(q *http.Request) bool { return q.Method == http.MethodGet || q.Method == http.MethodHead }
-
-func writesObject(q *http.Request) bool {
-	return !reads(q) && strings.Contains(strings.Trim(q.URL.Path, "/"), "/")
-}
-
-// edit forwards a request, and changes the response in place.
-func edit(w http.ResponseWriter, q *http.Request, pass http.Handler, change func(http.Header, []byte)) {
-	answer := httptest.NewRecorder()
-	pass.ServeHTTP(answer, q)
-	change(answer.Header(), answer.Body.Bytes())
-	maps.Copy(w.Header(), answer.Header())
-	w.WriteHeader(answer.Code)
-	_, _ = answer.Body.WriteTo(w) // the client may have left
 }
 
 // killAt kills a migration when the chosen request has taken effect, but is not yet answered. It
@@ -77,8 +36,8 @@ func (r *rig) killAt(chosen func(*http.Request) bool, flags ...string) bool {
 	reached, signal := context.WithCancel(r.Context())
 	defer signal()
 	exited := make(chan struct{})
-	p := r.proxy(r.new, func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
-		edit(w, q, pass, func(http.Header, []byte) {
+	p := r.Proxy(r.new, func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+		stores.Edit(w, q, pass, func(http.Header, []byte) {
 			if chosen(q) {
 				signal()
 				<-exited
@@ -90,7 +49,7 @@ func (r *rig) killAt(chosen func(*http.Request) bool, flags ...string) bool {
 	var out bytes.Buffer
 	cmd := r.migrateCommand(append(flags, "--endpoint", p.URL, "--admin-endpoint", r.cluster.Nodes[0].Admin)...)
 	cmd.Stdout, cmd.Stderr = &out, &out
-	r.check(cmd.Start())
+	r.Check(cmd.Start())
 	defer context.AfterFunc(reached, func() { _ = cmd.Process.Kill() })()
 	if err := cmd.Wait(); err != nil && reached.Err() == nil {
 		r.Fatalf("%v\n%s", err, &out)
@@ -102,7 +61,7 @@ func (r *rig) killAt(chosen func(*http.Request) bool, flags ...string) bool {
 func (r *rig) killMigration(afterWrites int, flags ...string) {
 	r.Helper()
 	var writes atomic.Int64
-	if !r.killAt(func(q *http.Request) bool { return writesObject(q) && writes.Add(1) == int64(afterWrites) }, flags...) {
+	if !r.killAt(func(q *http.Request) bool { return stores.WritesObject(q) && writes.Add(1) == int64(afterWrites) }, flags...) {
 		r.Fatalf("the migration ended after %d writes", writes.Load())
 	}
 }
@@ -111,18 +70,18 @@ func (r *rig) killMigration(afterWrites int, flags ...string) {
 // from which no locked duplicate could be removed.
 func (r *rig) lockedTwins(bucket string) {
 	r.lockedBucket(bucket)
-	r.put(r.old, bucket+"/k", "twin")
-	r.set(r.old, bucket, "object-lock", complianceDefault)
-	r.put(r.old, bucket+"/k", "twin", append(retained("COMPLIANCE"), "X-Amz-Object-Lock-Legal-Hold", "ON")...)
-	r.remove(r.old, bucket+"/k", "")
-	r.put(r.old, bucket+"/k", "twin")
+	r.Put(r.old, bucket+"/k", "twin")
+	r.Set(r.old, bucket, "object-lock", complianceDefault)
+	r.Put(r.old, bucket+"/k", "twin", append(stores.Retained("COMPLIANCE"), "X-Amz-Object-Lock-Legal-Hold", "ON")...)
+	r.Remove(r.old, bucket+"/k", "")
+	r.Put(r.old, bucket+"/k", "twin")
 }
 
 func killedAtEveryWrite(r *rig) {
 	r.lockedTwins("killed")
-	r.set(r.old, "killed", "lifecycle", fmt.Sprintf(expireAfter, 30, ""))
+	r.Set(r.old, "killed", "lifecycle", fmt.Sprintf(expireAfter, 30, ""))
 	kills := 0
-	for r.killAt(func(q *http.Request) bool { return !reads(q) }, "--bucket=killed") {
+	for r.killAt(func(q *http.Request) bool { return !stores.Reads(q) }, "--bucket=killed") {
 		if kills++; kills > 30 {
 			r.Fatal("the migration makes no progress")
 		}
@@ -133,10 +92,10 @@ func killedAtEveryWrite(r *rig) {
 	r.same("killed")
 	r.holds("killed", "lifecycle", "<Days>30<")
 
-	r.putParts("killed", "k", 5<<20, 1)
+	r.PutParts(r.old, "killed", "k", 5<<20, 1)
 	core := minio.Core{Client: r.new.Client}
 	users, err := core.NewMultipartUpload(r.Context(), "killed", "k", minio.PutObjectOptions{})
-	r.check(err)
+	r.Check(err)
 	r.killMigration(3, "--bucket=killed")
 	r.migrate(0, "--bucket=killed")
 	r.same("killed")
@@ -148,9 +107,9 @@ func killedAtEveryWrite(r *rig) {
 
 func lostResponses(r *rig) {
 	r.lockedTwins("lost")
-	r.putParts("lost", "parts", 9)
-	p := r.proxy(r.new, func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
-		edit(w, q, pass, func(http.Header, []byte) {
+	r.PutParts(r.old, "lost", "parts", 9)
+	p := r.Proxy(r.new, func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+		stores.Edit(w, q, pass, func(http.Header, []byte) {
 			if q.Header.Get("If-Match") != "" || q.Method == http.MethodPost && q.URL.Query().Has("uploadId") {
 				panic(http.ErrAbortHandler)
 			}
@@ -165,7 +124,7 @@ func lateWrite(r *rig) {
 	r.lockedTwins("late")
 	var held atomic.Bool
 	deliver := make(chan func(http.ResponseWriter), 1)
-	p := r.proxy(r.new, func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+	p := r.Proxy(r.new, func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
 		if q.Header.Get("If-Match") == "" || held.Swap(true) {
 			pass.ServeHTTP(w, q)
 			return
@@ -187,42 +146,42 @@ func lateWrite(r *rig) {
 }
 
 func concurrentWrite(r *rig) {
-	r.put(r.old, "race", "")
-	r.put(r.old, "race/k", "theirs")
+	r.Put(r.old, "race", "")
+	r.Put(r.old, "race/k", "theirs")
 	write := sync.OnceValue(func() error {
 		_, err := r.new.PutObject(r.Context(), "race", "k", strings.NewReader("ours"), 4, minio.PutObjectOptions{})
 		return err
 	})
-	p := r.proxy(r.new, func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
-		if !writesObject(q) || write() == nil {
+	p := r.Proxy(r.new, func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+		if !stores.WritesObject(q) || write() == nil {
 			pass.ServeHTTP(w, q)
 		}
 	})
-	r.mentions(r.migrate(1, "--bucket=race", "--endpoint", p.URL), "written or deleted here")
+	r.Mentions(r.migrate(1, "--bucket=race", "--endpoint", p.URL), "written or deleted here")
 	r.holds("race/k", "", "ours")
 }
 
 func faultySource(r *rig) {
 	r.lockedBucket("faulty")
-	r.put(r.old, "faulty/whole", string(noise(100_000)))
-	r.putParts("faulty", "parts", 100_000)
-	r.set(r.old, "faulty", "lifecycle", fmt.Sprintf(expireAfter, 30, ""))
+	r.Put(r.old, "faulty/whole", string(stores.Noise(100_000)))
+	r.PutParts(r.old, "faulty", "parts", 100_000)
+	r.Set(r.old, "faulty", "lifecycle", fmt.Sprintf(expireAfter, 30, ""))
 	var flips atomic.Int64
 	corrupt := r.viaSource(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
-		edit(w, q, pass, func(_ http.Header, body []byte) {
+		stores.Edit(w, q, pass, func(_ http.Header, body []byte) {
 			if len(body) == 100_000 {
 				body[flips.Add(1)]++
 			}
 		})
 	})
-	r.mentions(corrupt.migrate(1, "--bucket=faulty"), "do not match its ETag", "faulty/parts")
-	if got := r.contents(r.new, "faulty"); len(got) > 0 {
+	r.Mentions(corrupt.migrate(1, "--bucket=faulty"), "do not match its ETag", "faulty/parts")
+	if got := r.Contents(r.new, "faulty"); len(got) > 0 {
 		r.Fatalf("corrupt data was committed: %v", got)
 	}
 
 	var cut sync.Map // each object and listing breaks off once
 	r.viaSource(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
-		edit(w, q, pass, func(h http.Header, body []byte) {
+		stores.Edit(w, q, pass, func(h http.Header, body []byte) {
 			if len(body) != 100_000 && !q.URL.Query().Has("versions") {
 				return
 			}
@@ -235,7 +194,7 @@ func faultySource(r *rig) {
 		})
 	}).migrate(0, "--bucket=faulty")
 	r.same("faulty")
-	r.mentions(corrupt.migrate(1, "--bucket=faulty", "--verify"), "differ from the source's")
+	r.Mentions(corrupt.migrate(1, "--bucket=faulty", "--verify"), "differ from the source's")
 
 	for _, refused := range []string{"versions", "versioning", "lifecycle", "policy", "retention", "versionId"} {
 		r.viaSource(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
@@ -253,8 +212,8 @@ func faultySource(r *rig) {
 			pass.ServeHTTP(w, q)
 		}
 	})
-	r.mentions(forgetful.migrate(0, "--bucket=faulty", "--delete"), "Already here  2;")
-	r.mentions(forgetful.migrate(1, "--bucket=faulty", "--delete", "--listed-only"), "does not list")
+	r.Mentions(forgetful.migrate(0, "--bucket=faulty", "--delete"), "Already here  2;")
+	r.Mentions(forgetful.migrate(1, "--bucket=faulty", "--delete", "--listed-only"), "does not list")
 	r.same("faulty")
 	r.holds("faulty", "lifecycle", "<Days>30<")
 }

@@ -18,6 +18,8 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/signer"
+
+	"objstore/e2e/internal/stores"
 )
 
 var guardedObjects = []string{"data/a.csv", "data/secret/k", "data/home/ann/k", "data/home/Ann/k", "web-logs/k"}
@@ -25,7 +27,7 @@ var guardedObjects = []string{"data/a.csv", "data/secret/k", "data/home/ann/k", 
 // createGuardedData stores two locked versions of each object, and makes one bucket partly public.
 func (r *rig) createGuardedData() {
 	for _, bucket := range []string{"data", "web-logs"} {
-		r.check(r.old.MakeBucket(r.Context(), bucket, minio.MakeBucketOptions{ObjectLocking: true}))
+		r.Check(r.old.MakeBucket(r.Context(), bucket, minio.MakeBucketOptions{ObjectLocking: true}))
 	}
 	for _, path := range slices.Repeat(guardedObjects, 2) {
 		bucket, key, _ := strings.Cut(path, "/")
@@ -34,12 +36,12 @@ func (r *rig) createGuardedData() {
 		_, err := r.old.PutObject(r.Context(), bucket, key, body, body.Size(), minio.PutObjectOptions{
 			UserTags: map[string]string{"class": class}, SendContentMd5: true,
 			Mode: minio.Compliance, RetainUntilDate: time.Now().Add(24 * time.Hour)})
-		r.check(err)
+		r.Check(err)
 	}
 	document := string(minioPolicy("Allow * data/*", "Allow GetObject data/*", "Allow ListBucket data", "Deny GetObject data/secret/*"))
 	document = strings.Replace(document, `{"Effect"`, `{"Principal":{"AWS":["arn:aws:iam:::user/nobody"]},"Effect"`, 1)
 	document = strings.ReplaceAll(document, `{"Effect"`, `{"Principal":"*","Effect"`)
-	r.check(r.old.SetBucketPolicy(r.Context(), "data", document))
+	r.Check(r.old.SetBucketPolicy(r.Context(), "data", document))
 }
 
 // accessProbe is one request that every key sends.
@@ -51,7 +53,7 @@ type accessProbe struct {
 
 // accessProbes returns the same requests for either server, with that server's version IDs. None
 // changes the answer to another.
-func (r *rig) accessProbes(s server) []accessProbe {
+func (r *rig) accessProbes(s stores.Server) []accessProbe {
 	list := []accessProbe{{method: "GET", path: ""}}
 	for _, bucket := range []string{"data", "web-logs"} {
 		list = append(list, accessProbe{method: "HEAD", path: bucket})
@@ -63,7 +65,7 @@ func (r *rig) accessProbes(s server) []accessProbe {
 		bucket, key, _ := strings.Cut(path, "/")
 		var version string // the oldest, after the loop
 		for v := range s.ListObjects(r.Context(), bucket, minio.ListObjectsOptions{Prefix: key, WithVersions: true}) {
-			r.check(v.Err)
+			r.Check(v.Err)
 			if v.Key == key {
 				version = path + "?versionId=" + v.VersionID
 				list = append(list, accessProbe{method: "GET", path: version, content: true, current: v.IsLatest})
@@ -133,12 +135,12 @@ func (r *rig) compareAccess(secrets map[string]string) {
 		for i, p := range there {
 			var want string
 			var source sync.WaitGroup
-			source.Go(func() { want = p.send(r.old.url, key, secrets[key]) })
-			got := here[i].send(r.new.url, key, secrets[key])
+			source.Go(func() { want = p.send(r.old.URL, key, secrets[key]) })
+			got := here[i].send(r.new.URL, key, secrets[key])
 			if source.Wait(); got != want && p.current && key == "missing-keys" {
 				// Whoever may read an object here may also name its current version, as mc does.
 				p.path, _, _ = strings.Cut(p.path, "?")
-				want = p.send(r.old.url, key, secrets[key])
+				want = p.send(r.old.URL, key, secrets[key])
 			}
 			if got != want {
 				r.Errorf("%q: %s /%s %s: MinIO: %s; objstore: %s", key, p.method, p.path, p.tags, want, got)
@@ -156,32 +158,32 @@ func (r *rig) compareAccess(secrets map[string]string) {
 
 // signByEveryMethod uses headers, chunks, URLs and forms of both signature versions, and a session.
 func (r *rig) signByEveryMethod(key, secret string) {
-	session, err := credentials.NewSTSAssumeRole(r.new.url, credentials.STSAssumeRoleOptions{AccessKey: key, SecretKey: secret})
-	r.check(err)
+	session, err := credentials.NewSTSAssumeRole(r.new.URL, credentials.STSAssumeRoleOptions{AccessKey: key, SecretKey: secret})
+	r.Check(err)
 	for name, creds := range map[string]*credentials.Credentials{"session": session,
 		"v2": credentials.NewStaticV2(key, secret, ""), "v4": credentials.NewStaticV4(key, secret, "")} {
 		c, err := minio.New(r.new.EndpointURL().Host, &minio.Options{Creds: creds, Region: "us-east-1"})
-		r.check(err)
+		r.Check(err)
 		_, err = c.PutObject(r.Context(), "data", name, strings.NewReader(key), int64(len(key)), minio.PutObjectOptions{})
-		r.check(err)
+		r.Check(err)
 		url, err := c.PresignedGetObject(r.Context(), "data", name, time.Hour, nil)
-		r.check(err)
+		r.Check(err)
 		if got := (accessProbe{content: true}).outcome(http.Get(url.String())); got != "ok "+key {
 			r.Errorf("%s URL of %s: %s", name, key, got)
 		}
 		policy := minio.NewPostPolicy()
-		r.check(policy.SetBucket("data"))
-		r.check(policy.SetKey(name))
-		r.check(policy.SetExpires(time.Now().UTC().Add(time.Hour)))
+		r.Check(policy.SetBucket("data"))
+		r.Check(policy.SetKey(name))
+		r.Check(policy.SetExpires(time.Now().UTC().Add(time.Hour)))
 		url, fields, err := c.PresignedPostPolicy(r.Context(), policy)
-		r.check(err)
+		r.Check(err)
 		var body bytes.Buffer
 		form := multipart.NewWriter(&body)
 		for field, value := range fields {
-			r.check(form.WriteField(field, value))
+			r.Check(form.WriteField(field, value))
 		}
-		r.check(form.WriteField("file", "x"))
-		r.check(form.Close())
+		r.Check(form.WriteField("file", "x"))
+		r.Check(form.Close())
 		if got := (accessProbe{}).outcome(http.Post(url.String(), form.FormDataContentType(), &body)); got != "ok" {
 			r.Errorf("%s form of %s: %s", name, key, got)
 		}
@@ -195,7 +197,7 @@ func TestMinIOsKeysReadAndAreRefusedTheSameHere(t *testing.T) {
 	secrets := r.createIdentities()
 	secrets[""] = "" // anonymous
 	migrate := func(flags ...string) string {
-		out, errs := r.run(0, r.migrateCommand(flags...))
+		out, errs := r.Exec(0, r.migrateCommand(flags...))
 		if strings.Contains(out+errs, "hunter") {
 			t.Errorf("a secret is in the output:\n%s%s", out, errs)
 		}
@@ -208,7 +210,7 @@ func TestMinIOsKeysReadAndAreRefusedTheSameHere(t *testing.T) {
 			t.Errorf("the report lacks %q:\n%s", want, report)
 		}
 	}
-	if got := (accessProbe{method: "PUT", path: "new"}).send(r.new.url, mailKey, secrets[mailKey]); got != "refused" {
+	if got := (accessProbe{method: "PUT", path: "new"}).send(r.new.URL, mailKey, secrets[mailKey]); got != "refused" {
 		t.Fatalf("after a dry run: %s", got)
 	}
 	r.killMigration(len(guardedObjects), "--iam", "first.zip")

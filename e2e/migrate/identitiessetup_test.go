@@ -103,8 +103,8 @@ func (r *rig) createIdentities() map[string]string {
 	account("sa-off", mailKey)
 	account("sa-of-off", "off")
 	account("sa-of-off-member", "off-member")
-	account("sa-root", r.old.accessKey)
-	account("sa-root-limited", r.old.accessKey, "Allow GetObject,ListBucket data/*")
+	account("sa-root", r.old.AccessKey)
+	account("sa-root-limited", r.old.AccessKey, "Allow GetObject,ListBucket data/*")
 
 	var archive bytes.Buffer
 	z := zip.NewWriter(&archive)
@@ -114,11 +114,11 @@ func (r *rig) createIdentities() map[string]string {
 		"group_mappings": table{"dev team": table{"policy": "deny-folder"}, "closed": table{"policy": "readonly"}},
 	}) {
 		w, err := z.Create("iam-assets/" + name + ".json")
-		r.check(err)
-		r.check(json.NewEncoder(w).Encode(content))
+		r.Check(err)
+		r.Check(json.NewEncoder(w).Encode(content))
 	}
-	r.check(z.Close())
-	r.check(os.WriteFile(filepath.Join(r.home, "setup.zip"), archive.Bytes(), 0o600))
+	r.Check(z.Close())
+	r.Check(os.WriteFile(filepath.Join(r.Home, "setup.zip"), archive.Bytes(), 0o600))
 	r.mc("admin", "cluster", "iam", "import", "old", "setup.zip")
 	r.mc("admin", "group", "disable", "old", "closed")
 	r.mc("admin", "user", "svcacct", "disable", "old", "sa-off")

@@ -1,21 +1,18 @@
 package migrate
 
 import (
-	"bytes"
 	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/minio/minio-go/v7"
-	"golang.org/x/sync/errgroup"
 
-	"objstore/internal/parse"
+	"objstore/e2e/internal/stores"
 )
 
 var (
@@ -30,9 +27,11 @@ func TestCompareWithMirror(t *testing.T) {
 	}
 	for name := range strings.SplitSeq(*mirrorCases, ",") {
 		t.Run(name, func(t *testing.T) {
-			r := &rig{T: t, home: t.TempDir()}
+			r := &rig{Rig: stores.New(t)}
 			r.old = r.startMinIO()
-			objects := r.fill(name)
+			objects, size := r.Workload(name)
+			r.Put(r.old, "bench", "")
+			r.Fill(r.old, "bench", objects, size)
 			var ratios []float64
 			for round := range *mirrorRounds {
 				seconds := map[string]float64{}
@@ -48,40 +47,18 @@ func TestCompareWithMirror(t *testing.T) {
 	}
 }
 
-// fill creates the bucket of a case, and returns its number of objects.
-func (r *rig) fill(name string) int {
-	countText, sizeText, _ := strings.Cut(name, "x")
-	count, err := strconv.Atoi(countText)
-	r.check(err)
-	size, err := parse.Size(sizeText)
-	r.check(err)
-	r.put(r.old, "bench", "")
-	data := noise(int(size))
-	var g errgroup.Group
-	g.SetLimit(8)
-	for i := range count {
-		g.Go(func() error {
-			_, err := r.old.PutObject(r.Context(), "bench", fmt.Sprintf("%d/%d", i/500, i),
-				bytes.NewReader(data), size, minio.PutObjectOptions{DisableContentSha256: true})
-			return err
-		})
-	}
-	r.check(g.Wait())
-	return count
-}
-
 func (r *rig) timeCopy(tool string, objects int) float64 {
-	r.cluster, r.new = r.startCluster()
-	r.put(r.new, "bench", "")
+	r.cluster, r.new = r.StartCluster()
+	r.Put(r.new, "bench", "")
 	cmd := r.migrateCommand()
 	if tool == "mc" {
-		cmd = r.command(r.tool("mc"), "mirror", "--quiet", "old/bench", "new/bench")
+		cmd = r.command(r.Tool("mc"), "mirror", "--quiet", "old/bench", "new/bench")
 	}
 	began := time.Now()
 	peakKiB := r.peakMemory(cmd)
 	seconds := time.Since(began).Seconds()
 	for o := range r.new.ListObjectsIter(r.Context(), "bench", minio.ListObjectsOptions{Recursive: true}) {
-		r.check(o.Err)
+		r.Check(o.Err)
 		objects--
 	}
 	if objects != 0 {
@@ -95,19 +72,19 @@ func (r *rig) timeCopy(tool string, objects int) float64 {
 // peakMemory runs a command. It reads /proc, because a child's rusage starts at its parent's peak.
 func (r *rig) peakMemory(cmd *exec.Cmd) (kib int) {
 	cmd.Stderr = os.Stderr
-	r.check(cmd.Start())
+	r.Check(cmd.Start())
 	done := make(chan error, 1)
 	go func() { done <- cmd.Wait() }()
 	for tick := time.Tick(50 * time.Millisecond); ; {
 		select {
 		case err := <-done:
-			r.check(err)
+			r.Check(err)
 			return kib
 		case <-tick:
 			status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", cmd.Process.Pid)) // it may have ended
 			if _, rest, found := strings.Cut(string(status), "VmHWM:"); found {
 				_, err := fmt.Sscan(rest, &kib)
-				r.check(err)
+				r.Check(err)
 			}
 		}
 	}

@@ -16,7 +16,7 @@ func policiesByHand(r *rig) {
 		t.Helper()
 		cmd := r.command(r.cluster.Binary, append(strings.Fields("admin "+line), "--dir", r.cluster.Dir)...)
 		cmd.Stdin = strings.NewReader(input)
-		out, errs := r.run(status, cmd)
+		out, errs := r.Exec(status, cmd)
 		if !strings.Contains(out+errs, want) {
 			t.Errorf("%s printed no %q:\n%s%s", line, want, out, errs)
 		}
@@ -33,7 +33,7 @@ func policiesByHand(r *rig) {
 		t.Errorf("the warning is part of the document: %s", out)
 	}
 	r.mc("mb", "--with-versioning", "new/data")
-	r.check(r.new.SetBucketPolicy(t.Context(), "data", `{"Statement":{"Effect":"Allow","Principal":"*",`+list))
+	r.Check(r.new.SetBucketPolicy(t.Context(), "data", `{"Statement":{"Effect":"Allow","Principal":"*",`+list))
 	administer(0, "bucket show data", "", fix)
 	if out := administer(0, "info", "", "objstore admin policy show lister"); !strings.Contains(out, "objstore admin bucket show data") {
 		t.Errorf("the status does not name the bucket:\n%s", out)
@@ -42,16 +42,16 @@ func policiesByHand(r *rig) {
 	versions := map[string]string{}
 	for _, body := range []string{"old", "new"} {
 		put, err := r.new.PutObject(t.Context(), "data", "key", strings.NewReader(body), 3, minio.PutObjectOptions{})
-		r.check(err)
+		r.Check(err)
 		versions[body] = put.VersionID
 	}
 	administer(0, "user add reader --policy readonly", "", "reader")
 	var key admin.Key
-	r.check(json.Unmarshal([]byte(administer(0, "key create reader --json", "", "reader")), &key))
-	r.new = r.connect(r.new.url, key.AccessKey, key.Secret)
+	r.Check(json.Unmarshal([]byte(administer(0, "key create reader --json", "", "reader")), &key))
+	r.new = r.Connect(r.new.URL, key.AccessKey, key.Secret)
 	r.mc("cp", "new/data/key", "copy")
 	if got := r.mc("cat", "new/data/key", "copy"); got != "newnew" {
 		t.Errorf("mc read %q", got)
 	}
-	r.run(1, r.command(r.tool("mc"), "cat", "--version-id", versions["old"], "new/data/key"))
+	r.Exec(1, r.command(r.Tool("mc"), "cat", "--version-id", versions["old"], "new/data/key"))
 }

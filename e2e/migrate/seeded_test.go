@@ -16,6 +16,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"objstore/e2e/internal/stores"
 	"objstore/internal/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -69,7 +70,7 @@ type scenario struct {
 func newScenario(r *rig, seed uint64) *scenario {
 	s := &scenario{rig: r, rand: rand.New(rand.NewPCG(seed, 51)), bucket: fmt.Sprint("seed-", seed),
 		shared: seed/3%3 > 0, own: map[listed]bool{}, tagged: map[listed]bool{}}
-	s.put(s.old, s.bucket, "")
+	s.Put(s.old, s.bucket, "")
 	for _, state := range []string{versioningOn, versioningSuspended}[:seed%3] {
 		s.changeObject(s.old)
 		s.setVersioning(s.old, state)
@@ -110,29 +111,29 @@ func (s *scenario) play() {
 
 func (s *scenario) existsHere() bool {
 	exists, err := s.new.BucketExists(s.Context(), s.bucket)
-	s.check(err)
+	s.Check(err)
 	return exists
 }
 
-func (s *scenario) nameOf(store server) string {
-	if store.url == s.old.url {
+func (s *scenario) nameOf(store stores.Server) string {
+	if store.URL == s.old.URL {
 		return "source"
 	}
 	return "here"
 }
 
-func (s *scenario) versioning(store server) string {
+func (s *scenario) versioning(store stores.Server) string {
 	config, err := store.GetBucketVersioning(s.Context(), s.bucket)
-	s.check(err)
+	s.Check(err)
 	return config.Status
 }
 
-func (s *scenario) setVersioning(store server, state string) {
+func (s *scenario) setVersioning(store stores.Server, state string) {
 	s.Logf("%s: versioning %s", s.nameOf(store), state)
-	s.check(store.SetBucketVersioning(s.Context(), s.bucket, minio.BucketVersioningConfiguration{Status: state}))
+	s.Check(store.SetBucketVersioning(s.Context(), s.bucket, minio.BucketVersioningConfiguration{Status: state}))
 }
 
-func (s *scenario) toggleVersioning(store server) (state string) {
+func (s *scenario) toggleVersioning(store stores.Server) (state string) {
 	if state = versioningOn; s.versioning(store) == versioningOn {
 		state = versioningSuspended
 	}
@@ -159,7 +160,7 @@ func (s *scenario) changeHere() {
 	case n == 1 && all != nil:
 		v := all[s.rand.IntN(len(all))]
 		s.Logf("here: tag %v", v)
-		s.set(s.new, s.bucket+"/"+v.key, "tagging&versionId="+v.id, tagSet("by", "user"))
+		s.Set(s.new, s.bucket+"/"+v.key, "tagging&versionId="+v.id, stores.TagSet("by", "user"))
 		s.tagged[v] = true
 	default:
 		s.changeObject(s.new)
@@ -177,7 +178,7 @@ func (s *scenario) newBody() string {
 }
 
 // changeObject does one of the things that clients do to a key.
-func (s *scenario) changeObject(store server) {
+func (s *scenario) changeObject(store stores.Server) {
 	key := fmt.Sprint("k", s.rand.IntN(scenarioKeys))
 	path, versions := s.bucket+"/"+key, s.list(store)[key]
 	var v listed
@@ -188,27 +189,27 @@ func (s *scenario) changeObject(store server) {
 	switch n := s.rand.IntN(20); {
 	case n < 5:
 		did = "delete"
-		s.remove(store, path, "")
+		s.Remove(store, path, "")
 	case n < 8 && versions != nil:
 		did = "remove " + v.String()
-		s.remove(store, path, "versionId="+v.id)
+		s.Remove(store, path, "versionId="+v.id)
 	case n == 8 && v.etag != "" && v.id != "null":
 		did = "restore " + v.String()
-		s.put(store, path, "", "X-Amz-Copy-Source", path+"?versionId="+v.id)
-	case n == 9 && store.url == s.old.url:
+		s.Put(store, path, "", "X-Amz-Copy-Source", path+"?versionId="+v.id)
+	case n == 9 && store.URL == s.old.URL:
 		did = "upload in parts"
-		s.putParts(s.bucket, key, 9)
+		s.PutParts(s.old, s.bucket, key, 9)
 	case n == 9 && v.etag != "":
 		did = "edit the metadata of " + v.String() // clients send back the entries that they do not know
-		h, _ := s.call(store, http.MethodHead, path, "versionId="+v.id, "")
-		s.put(store, path, "", "X-Amz-Copy-Source", path+"?versionId="+v.id, "X-Amz-Metadata-Directive", "REPLACE",
+		h, _ := s.Call(store, http.MethodHead, path, "versionId="+v.id, "")
+		s.Put(store, path, "", "X-Amz-Copy-Source", path+"?versionId="+v.id, "X-Amz-Metadata-Directive", "REPLACE",
 			"X-Amz-Meta-Objstore-Source", h.Get("X-Amz-Meta-Objstore-Source"), "X-Amz-Meta-Edited", s.newBody())
 	case n < 12:
 		did = "put a twin" // ETags cannot tell these apart
-		s.put(store, path, "twin")
+		s.Put(store, path, "twin")
 	default:
 		did = "put"
-		s.put(store, path, s.newBody())
+		s.Put(store, path, s.newBody())
 	}
 	s.Logf("%s: %s: %s, leaving %v", s.nameOf(store), key, did, s.list(store)[key])
 }
@@ -247,17 +248,17 @@ func (s *scenario) execute(run *checkedRun) {
 	exited, body := make(chan struct{}), s.newBody()
 	var writes atomic.Int64
 	var killed atomic.Bool
-	p := s.proxy(s.new, func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
-		counts := run.event == killEvent && !reads(q) || run.event != "" && writesObject(q)
+	p := s.Proxy(s.new, func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+		counts := run.event == killEvent && !stores.Reads(q) || run.event != "" && stores.WritesObject(q)
 		chosen := counts && writes.Add(1) == run.at
-		if store, races := map[runEvent]server{raceEvent: s.new, sourceEvent: s.old}[run.event]; chosen && races {
+		if store, races := map[runEvent]stores.Server{raceEvent: s.new, sourceEvent: s.old}[run.event]; chosen && races {
 			key := strings.TrimPrefix(q.URL.Path, "/"+s.bucket+"/")
 			info, err := store.PutObject(ctx, s.bucket, key, strings.NewReader(body), int64(len(body)), minio.PutObjectOptions{})
 			if run.raced.Store(&info); err != nil {
 				s.Error(err)
 			}
 		}
-		edit(w, q, pass, func(http.Header, []byte) {
+		stores.Edit(w, q, pass, func(http.Header, []byte) {
 			if chosen && run.event == killEvent {
 				killed.Store(true)
 				kill()
@@ -271,7 +272,7 @@ func (s *scenario) execute(run *checkedRun) {
 	cmd := s.migrateCommand(append([]string{"--bucket", s.bucket, "--concurrency=1", "--verbose",
 		"--endpoint", p.URL, "--admin-endpoint", s.cluster.Nodes[0].Admin}, run.flags...)...)
 	cmd.Stdout, cmd.Stderr = &out, &out
-	s.check(cmd.Start())
+	s.Check(cmd.Start())
 	defer context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })()
 	err := cmd.Wait()
 	run.status = cmd.ProcessState.ExitCode()

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
+
+	"objstore/e2e/internal/stores"
 )
 
 // listed is a version, or a delete marker if it has no ETag.
@@ -24,21 +26,21 @@ func (v listed) String() string {
 // listing has each key's versions, oldest first.
 type listing map[string][]listed
 
-func (r *rig) listVersions(store server, bucket string) listing {
+func (r *rig) listVersions(store stores.Server, bucket string) listing {
 	r.Helper()
 	keys := listing{}
 	for o := range store.ListObjectsIter(r.Context(), bucket, minio.ListObjectsOptions{Recursive: true, WithVersions: true}) {
 		if minio.ToErrorResponse(o.Err).Code == "NoSuchBucket" {
 			break
 		}
-		r.check(o.Err)
+		r.Check(o.Err)
 		v := listed{o.Key, cmp.Or(o.VersionID, "null"), o.ETag, o.LastModified.UnixMilli()}
 		keys[o.Key] = slices.Insert(keys[o.Key], 0, v)
 	}
 	return keys
 }
 
-func (s *scenario) list(store server) listing { return s.listVersions(store, s.bucket) }
+func (s *scenario) list(store stores.Server) listing { return s.listVersions(store, s.bucket) }
 
 // objects returns the versions that are not markers, in a fixed order.
 func (l listing) objects() (all []listed) {

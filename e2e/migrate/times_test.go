@@ -4,16 +4,15 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"objstore/e2e/internal/stores"
 	"objstore/internal/patience"
 	"objstore/internal/test/testcluster"
-	"objstore/internal/test/testenv"
 )
 
 func TestProgramsThatCompareTimesDecideAsBefore(t *testing.T) {
@@ -24,31 +23,26 @@ func TestProgramsThatCompareTimesDecideAsBefore(t *testing.T) {
 }
 
 // awsSync runs aws s3 sync against a store, and returns the sorted lines of what it did.
-func (r *rig) awsSync(s server, args ...string) []string {
+func (r *rig) awsSync(s stores.Server, args ...string) []string {
 	r.Helper()
-	program, err := exec.LookPath("aws")
-	if err != nil {
-		testenv.Missing(r, "aws is not installed: apt-get install awscli")
-	}
-	cmd := r.command(program, append([]string{"--endpoint-url", s.url, "s3", "sync", "--no-progress"}, args...)...)
-	cmd.Env = append(cmd.Env, "AWS_ACCESS_KEY_ID="+s.accessKey, "AWS_SECRET_ACCESS_KEY="+s.secretKey,
-		"AWS_DEFAULT_REGION=us-east-1", "AWS_EC2_METADATA_DISABLED=true")
-	out, _ := r.run(0, cmd)
+	cmd := r.command(r.AWS(), append([]string{"--endpoint-url", s.URL, "s3", "sync", "--no-progress"}, args...)...)
+	cmd.Env = append(cmd.Env, s.Keys()...)
+	out, _ := r.Exec(0, cmd)
 	return slices.Sorted(strings.Lines(out))
 }
 
 func syncDecides(r *rig) {
-	r.put(r.old, "sync", "")
-	r.check(os.Mkdir(filepath.Join(r.home, "files"), 0o700))
+	r.Put(r.old, "sync", "")
+	r.Check(os.Mkdir(filepath.Join(r.Home, "files"), 0o700))
 	write := func(name, body string, at time.Time) {
-		path := filepath.Join(r.home, "files", name)
-		r.check(os.WriteFile(path, []byte(body), 0o600))
-		r.check(os.Chtimes(path, at, at))
+		path := filepath.Join(r.Home, "files", name)
+		r.Check(os.WriteFile(path, []byte(body), 0o600))
+		r.Check(os.Chtimes(path, at, at))
 	}
-	r.put(r.old, "sync/edited", "first")
-	r.put(r.old, "sync/unchanged", "first")
-	r.putParts("sync", "edited-parts", 5)
-	r.putParts("sync", "unchanged-parts", 5)
+	r.Put(r.old, "sync/edited", "first")
+	r.Put(r.old, "sync/unchanged", "first")
+	r.PutParts(r.old, "sync", "edited-parts", 5)
+	r.PutParts(r.old, "sync", "unchanged-parts", 5)
 
 	// Each edit keeps the size, and lies between the upload and the migration.
 	var lastEdit time.Time
@@ -61,7 +55,7 @@ func syncDecides(r *rig) {
 		lastEdit = uploaded.Add(time.Second) // edited-parts is the later upload
 		write(v.key, "again", lastEdit)
 	}
-	r.check(testcluster.Poll(r.Context(), patience.Limit, "the time of the edits", func() error {
+	r.Check(testcluster.Poll(r.Context(), patience.Limit, "the time of the edits", func() error {
 		if time.Since(lastEdit) < time.Second {
 			return fmt.Errorf("it is not yet a second after %v", lastEdit)
 		}
@@ -84,10 +78,10 @@ func syncDecides(r *rig) {
 func newestCheckpoint(r *rig) {
 	r.versionedBucket("checkpoints")
 	for _, step := range []int{100, 800, 1600, 3200, 4000} {
-		r.put(r.old, fmt.Sprint("checkpoints/step-", step), "weights")
-		r.put(r.old, "checkpoints/latest", fmt.Sprint(step))
+		r.Put(r.old, fmt.Sprint("checkpoints/step-", step), "weights")
+		r.Put(r.old, "checkpoints/latest", fmt.Sprint(step))
 	}
-	r.remove(r.old, "checkpoints/step-100", "")
+	r.Remove(r.old, "checkpoints/step-100", "")
 	r.migrate(0, "--bucket=checkpoints")
 
 	want, got := r.listVersions(r.old, "checkpoints"), r.listVersions(r.new, "checkpoints")

@@ -1,0 +1,80 @@
+package stores
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"objstore/internal/test/testenv"
+)
+
+// Rig is a test with a folder for the commands that it runs.
+type Rig struct {
+	*testing.T
+	Home string // the home and working folder of commands
+}
+
+// New returns a Rig with an empty folder.
+func New(t *testing.T) Rig { return Rig{T: t, Home: t.TempDir()} }
+
+// Check ends the test if err is not nil.
+func (r *Rig) Check(err error) {
+	r.Helper()
+	if err != nil {
+		r.Fatal(err)
+	}
+}
+
+// Mentions requires a report to contain each of the texts.
+func (r *Rig) Mentions(report string, texts ...string) {
+	r.Helper()
+	for _, text := range texts {
+		if !strings.Contains(report, text) {
+			r.Fatalf("no %q in:\n%s", text, report)
+		}
+	}
+}
+
+// Tool returns the path of a program that scripts/test-apps-tools installs.
+func (r *Rig) Tool(name string) string {
+	cache, err := os.UserCacheDir()
+	r.Check(err)
+	path := filepath.Join(cache, "objstore-e2e", "apps", "conda", "bin", name)
+	if _, err := os.Stat(path); err != nil {
+		testenv.Missing(r, "%v; run scripts/test-apps-tools", err)
+	}
+	return path
+}
+
+// AWS returns the path of the AWS CLI.
+func (r *Rig) AWS() string {
+	program, err := exec.LookPath("aws")
+	if err != nil {
+		testenv.Missing(r, "aws is not installed: apt-get install awscli")
+	}
+	return program
+}
+
+// Command prepares a program that knows no endpoint and no key, and that ends with the test.
+func (r *Rig) Command(program string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(r.Context(), program, args...)
+	cmd.Dir, cmd.SysProcAttr = r.Home, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.Env = []string{"HOME=" + r.Home, "PATH=" + os.Getenv("PATH"), "MC_UPDATE=off",
+		"AWS_DEFAULT_REGION=us-east-1", "AWS_EC2_METADATA_DISABLED=true"}
+	return cmd
+}
+
+// Exec requires an exit status, and returns the standard output and the standard error.
+func (r *Rig) Exec(status int, cmd *exec.Cmd) (stdout, stderr string) {
+	r.Helper()
+	var out, errs bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &errs
+	if err := cmd.Run(); cmd.ProcessState.ExitCode() != status {
+		r.Fatalf("%q: %v, want status %d\n%.6000s\n%s", cmd.Args[1:], err, status, &out, &errs)
+	}
+	return out.String(), errs.String()
+}
