@@ -114,6 +114,7 @@ type Command struct {
 
 	IAM       *IAMChange       `json:"iam,omitempty"`
 	MasterKey *MasterKeyChange `json:"master_key,omitempty"`
+	Target    *Target          `json:"target,omitempty"`
 
 	// These need format.KeyRotation. A new access key or join token names the generation that it was made with.
 	KeyGeneration uint32        `json:"key_generation,omitempty"`

@@ -26,10 +26,14 @@ var opLevels = map[Op]uint32{
 	OpPutProvider: format.WebIdentity, OpDeleteProvider: format.WebIdentity, OpPutRole: format.WebIdentity, OpDeleteRole: format.WebIdentity,
 	OpRotateKeys: format.KeyRotation, OpResealKeys: format.KeyRotation,
 	OpRetireProfile: format.Reencoding, OpReopenProfile: format.Reencoding, OpFinishRetirement: format.Reencoding,
+	OpPutTarget: format.Targets, OpDeleteTarget: format.Targets,
 }
 
 // level returns the lowest cluster format level at which every member understands the command.
 func (c *Command) level() uint32 {
+	if c.Target != nil {
+		return format.Targets
+	}
 	if c.AbandonShards {
 		return format.Reencoding
 	}

@@ -20,10 +20,12 @@ type Rekeying struct {
 	Backup *View
 }
 
-// Rekeyed says what Rekey did to the access keys.
+// Rekeyed says what Rekey did to the access keys and targets.
 type Rekeyed struct {
 	Removed []string // their secrets could not be opened
 	NewRoot string   // created because no enabled root key was left
+
+	LostTargets []string // their secrets could not be opened, and must be set again
 }
 
 // Rekey seals group 0 under the survivors' keys, and ends any key rotation. The rows may be from before a rotation, and the
@@ -53,7 +55,8 @@ func (e *RecoveryEditor) Rekey(k Rekeying, now time.Time) (done Rekeyed, err err
 		s.put(textKey(rowSetting, settingUnsealed), "0")
 	}
 	s.endRotation(k, now)
-	return done, nil
+	done.LostTargets, err = s.rekeyTargets(k)
+	return done, err
 }
 
 func (k Rekeying) open(c *Credential, cluster ident.ID) (SecretString, bool) {

@@ -39,7 +39,7 @@ func (v *View) NeedsReseal() bool {
 			return true
 		}
 	}
-	return len(v.Secrets().GossipKey) > 0
+	return len(v.Secrets().GossipKey) > 0 || v.targetToReseal() != nil
 }
 
 // OpenSecretWith is OpenSecret with any of a node's seal keys. The error is Unavailable if the node
@@ -57,7 +57,7 @@ func (c *Credential) OpenSecretWith(keys pki.Keyring, cluster ident.ID) (secret 
 	return "", err
 }
 
-// Reseal seals every access key's secret with the seal key in use, and removes the gossip key from
+// Reseal seals the secrets of access keys and targets with the seal key in use, and removes the gossip key from
 // group 0: each node has it in its credentials. It may be interrupted and repeated.
 func Reseal(ctx context.Context, src Source, creds *pki.Credentials) error {
 	const op = "cluster.reseal"
@@ -66,6 +66,9 @@ func Reseal(ctx context.Context, src Source, creds *pki.Credentials) error {
 		var cmd *Command
 		if cmd, err = resealCommand(v, creds.Keyring()); err == nil {
 			_, err = exec(ctx, src, cmd)
+			if cmd.Op == OpPutTarget && oerr.Is(err, oerr.Conflict) { // the target was changed meanwhile
+				_, err = src.Sync(ctx)
+			}
 		}
 		err = errors.Join(err, ctx.Err())
 	}
@@ -81,6 +84,9 @@ func resealCommand(v *View, keys pki.Keyring) (*Command, error) {
 	g := keys.Find(v.Rotation.Generation)
 	if g == nil {
 		return nil, oerr.Errorf(op, oerr.Unavailable, "this node does not have key generation %d", v.Rotation.Generation)
+	}
+	if t := v.targetToReseal(); t != nil {
+		return resealTarget(*t, keys, *g, v.ClusterID)
 	}
 	cmd := &Command{Op: OpResealKeys, KeyGeneration: g.Number}
 	for _, c := range v.Keys {

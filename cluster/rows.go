@@ -44,6 +44,7 @@ const (
 	// From format level 4 on.
 	rowRotation    = 'z'
 	rowRetirements = 'f'
+	rowTarget      = 'h'
 )
 
 const (
@@ -240,6 +241,8 @@ func (s *State) loadRow(key, value []byte) error {
 		err = loadInto(value, s.putRole)
 	case rowMasterKey:
 		err = loadInto(value, s.putMasterKey)
+	case rowTarget:
+		err = loadInto(value, s.putTarget)
 	case rowRotation:
 		err = loadInto(value, s.putRotation)
 	case rowRetirements:

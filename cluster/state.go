@@ -71,6 +71,7 @@ const (
 	partOwned
 	partWebIdentity
 	partMasterKeys
+	partTargets
 	partAll = 1<<iota - 1
 )
 
@@ -83,6 +84,7 @@ func NewState() *State {
 			Users: map[string]*User{}, UsersByID: map[string]*User{}, UserGroups: map[string]*UserGroup{},
 			Policies: map[string]*Policy{}, Access: map[ident.ID]*BucketAccess{}, Owned: map[string]OwnerUse{},
 			Providers: map[string]*Provider{}, Roles: map[string]*Role{}, MasterKeys: map[string]*MasterKey{},
+			Targets: map[string]*Target{},
 		},
 		tokens:  map[string]tokenRow{},
 		uuids:   map[ident.ID]ident.Drive{},
@@ -163,6 +165,8 @@ func (s *State) dispatch(cmd *Command) CommandResult {
 		return s.applyRaiseFormat(cmd)
 	case OpSetMasterKey:
 		return s.applySetMasterKey(cmd)
+	case OpPutTarget, OpDeleteTarget:
+		return s.applyTarget(cmd)
 	case OpRotateKeys:
 		return s.applyRotateKeys(cmd)
 	case OpResealKeys:
@@ -227,6 +231,9 @@ func (s *State) own(want parts) {
 	}
 	if todo&partMasterKeys != 0 {
 		v.MasterKeys = maps.Clone(v.MasterKeys)
+	}
+	if todo&partTargets != 0 {
+		v.Targets = maps.Clone(v.Targets)
 	}
 	if todo&partWebIdentity != 0 {
 		v.Providers, v.Roles = maps.Clone(v.Providers), maps.Clone(v.Roles)

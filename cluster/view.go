@@ -10,6 +10,7 @@
 // format.go guards the format level; retire.go keeps replica IDs unique; replica.go plans membership changes
 // before formation and at format level 1, and meta*.go afterwards; tolerance.go counts what any layout survives;
 // iam*.go hold users, groups, access keys, policies and the access settings of buckets; masterkey.go lists master keys;
+// target*.go hold the receivers of replicas and notifications;
 // rotation.go and reseal.go replace the cluster's own keys; profileretire.go ends the placement groups of an old profile;
 // identity.go, lock.go and device.go (the only ones that touch a disk) say whose data folder a folder is.
 //
@@ -52,6 +53,7 @@ type View struct {
 	Providers  map[string]*Provider       // by FoldName
 	Roles      map[string]*Role           // by FoldName
 	MasterKeys map[string]*MasterKey      // by name
+	Targets    map[string]*Target         // by name, which is in lower case
 
 	Recovery *Recovery // the last disaster recovery; nil if there was none
 	Rotation KeyRotation

@@ -191,6 +191,7 @@ type Deps struct {
 	Authority *iam.Authority
 	Audit     audit.Recorder // may be nil
 	KeyGrants KeyGrants      // needs Authority; if nil, only root may name a master key
+	Targets   Targets        // needs Authority; if nil, no rule can name a target
 }
 
 func (d *Deps) validate() error {

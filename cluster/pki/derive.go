@@ -14,6 +14,7 @@ type Purpose string
 const (
 	PurposeSecret  Purpose = "objstore access key secret" // seals the secret of one access key
 	PurposeSession Purpose = "objstore session token"     // seals the token of one session
+	PurposeTarget  Purpose = "objstore target secret"     // seals the credentials of one target
 )
 
 // DeriveKey returns a key for Seal that serves one purpose and one subject, such as an access key.

@@ -125,14 +125,7 @@ func (a *Authority) decide(v *cluster.View, who *Identity, req *Request) error {
 		e.allowed = true // root
 	default:
 		e.allowed = e.allowed || req.Action == policy.ActionAssumeRole || req.Action == policy.ActionUseRDMA
-		e.applyRights(user.Rights)
-		for _, name := range user.Groups {
-			if g := v.UserGroups[name]; g != nil {
-				e.applyRights(g.Rights)
-			} else {
-				e.fail(oerr.Errorf("iam.authorize", oerr.Internal, "group %s of user %s is missing", name, user.Name))
-			}
-		}
+		e.applyUser(user)
 	}
 	e.requireAllow("policy or grant")
 	// The caller writes its session policy. So that is evaluated only after the user's Allow, or its
@@ -219,6 +212,18 @@ func (e *evaluation) applyBucketPolicy() {
 	}
 	if e.request.Survey && access.Public {
 		e.allowed = false
+	}
+}
+
+// applyUser applies the rights of a user and of its groups.
+func (e *evaluation) applyUser(user *cluster.User) {
+	e.applyRights(user.Rights)
+	for _, name := range user.Groups {
+		if g := e.view.UserGroups[name]; g != nil {
+			e.applyRights(g.Rights)
+		} else {
+			e.fail(oerr.Errorf("iam.authorize", oerr.Internal, "group %s of user %s is missing", name, user.Name))
+		}
 	}
 }
 

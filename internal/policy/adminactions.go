@@ -8,7 +8,9 @@ func AdminActions() []string { return append(releasedAdminActions(), newAdminAct
 
 // newAdminActions are those that release 0.3 does not know.
 func newAdminActions() []string {
-	return []string{"admin:SetObjectTime", "admin:CreateMasterKeys", "admin:UpdateMasterKeys", "admin:DeleteMasterKeys", "admin:UpdateClusterKeys"}
+	return []string{"admin:SetObjectTime", "admin:CreateMasterKeys", "admin:UpdateMasterKeys", "admin:DeleteMasterKeys", "admin:UpdateClusterKeys",
+		"admin:ListTargets", "admin:CheckTarget", "admin:CreateTarget", "admin:UpdateTarget", "admin:DeleteTarget",
+		"admin:ListBacklogs", "admin:UpdateBacklog"}
 }
 
 func releasedAdminActions() []string {

@@ -119,7 +119,8 @@ func (s *Server) Start(d Deps) error {
 		RDMA:        rdma.Config{Off: set.S3RDMA == "off", DeclineOK: set.S3RDMADecline == "ok", ClientTimeout: set.S3RDMAClientTimeout},
 		MemoryBytes: set.RequestBudgetBytes()},
 		s3.Deps{Buckets: d.Engine, Objects: d.Engine, Uploads: d.Engine, Parts: d.Engine, Authority: d.Authority, Audit: d.Audit, Health: d.Health,
-			Logger: access, Metrics: s3Metrics{d.Metrics}, RDMA: d.RDMA, ObserveRDMA: d.Metrics.S3RDMA, ObserveStart: d.Metrics.S3Begin, KeyGrants: d.Authority})
+			Logger: access, Metrics: s3Metrics{d.Metrics}, RDMA: d.RDMA, ObserveRDMA: d.Metrics.S3RDMA, ObserveStart: d.Metrics.S3Begin, KeyGrants: d.Authority,
+			Targets: d.Authority})
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,8 @@
+// Package target manages the services outside the cluster that receive replicas and notifications.
+// It speaks none of their protocols: the node passes in the connection checks.
+//
+// registry.go opens targets for senders, and endpoint.go is what they get. manage.go serves the
+// admin API, edit.go applies a request to a target, and address.go reads URLs.
+//
+// A Registry is safe for concurrent use.
+package target
