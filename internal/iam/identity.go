@@ -42,6 +42,7 @@ type keyRef struct {
 	role       string // folded; set instead of accessKey
 	generation ident.ID
 	userID     string
+	keyless    bool // only the user counts; see IdentifyUser
 }
 
 // SameKey reports whether two identities come from the same access key, and neither that key nor
@@ -84,6 +85,20 @@ func (a *Authority) Identify(ctx context.Context, accessKey, sessionToken string
 	return nil, oerr.E("iam.identify", oerr.PermissionDenied, ErrUnknownKey)
 }
 
+// IdentifyUser returns the identity with which the cluster itself acts for a user, given the
+// canonical ID. It depends on no access key, and has no secret. The error is PermissionDenied.
+func (a *Authority) IdentifyUser(id string) (*Identity, error) {
+	ref := keyRef{userID: id, keyless: true}
+	switch u, valid := a.resolve(a.cfg.Source.View(), ref); {
+	case !valid:
+		return nil, oerr.Errorf("iam.identify", oerr.PermissionDenied, "the user is disabled or has been deleted")
+	case u == nil:
+		return &Identity{Principal: policy.Principal{Root: true, Name: RootName, ID: RootID}, key: ref}, nil
+	default:
+		return &Identity{Principal: policy.Principal{Name: u.Name, ID: u.ID}, key: ref}, nil
+	}
+}
+
 // lookup returns the identity of an access key or a session, or nil if this node's copy has no valid key for it.
 func (a *Authority) lookup(accessKey string, s *session) (*Identity, error) {
 	v := a.cfg.Source.View()
@@ -100,6 +115,10 @@ func (a *Authority) lookup(accessKey string, s *session) (*Identity, error) {
 // resolve is the one check of whether the key or role behind an identity is still valid. It returns
 // the user, which is nil for root. A role is valid only with a user, so it never acts as root.
 func (a *Authority) resolve(v *cluster.View, ref keyRef) (user *cluster.User, valid bool) {
+	if ref.keyless {
+		u := v.UsersByID[ref.userID]
+		return u, ref.userID == RootID || u != nil && !u.Disabled
+	}
 	if ref.role == "" {
 		c, u := a.validKey(v, ref.accessKey)
 		return u, c != nil && refOf(c, u) == ref

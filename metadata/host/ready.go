@@ -87,6 +87,7 @@ func (c *core) roleChanged(r *replica, s *raft.SoftState) {
 		clear(r.commits)
 		clear(r.full)
 		r.shared.full.Store(0)
+		r.publish() // whoever hears of the event may ask for the status
 		c.event(EventLeaderLost, r, 0, "")
 	}
 	if r.leader && (!was || r.term != term) {
@@ -95,6 +96,7 @@ func (c *core) roleChanged(r *replica, s *raft.SoftState) {
 		clear(r.sending)
 		c.resetFull(r)
 		r.hashTicks, r.hashAfter = c.cfg.HashTicks, 0
+		r.publish()
 		c.event(EventLeader, r, 0, "")
 	}
 	r.publish()
