@@ -15,6 +15,7 @@
 //	isolate.go  RunIsolated: each test of a package in its own process and network namespace
 //	isolateone.go  Isolate: the same for one test
 //	lan.go      LAN: one network namespace for each node, with links that can be cut
+//	nats.go     NATS: a broker that receives notifications
 //	python.go   the interpreter for tests of the Python package
 //	testing.go  Start, Manage and Soak, for tests; the other files return errors instead
 //
