@@ -15,6 +15,9 @@ var credentialParams = patterns{"x-amz-algorithm", "x-amz-credential", "x-amz-si
 
 // identify sets q.grant for a signed or an anonymous request, and takes a request slot.
 func (q *request) identify(path string) error {
+	if l := q.localReader(); l != nil {
+		return q.identifyLocal(l)
+	}
 	if !auth.Anonymous(q.r.Header, q.query) || q.r.Header["X-Amz-Security-Token"] != nil ||
 		slices.ContainsFunc(q.query, func(p auth.Param) bool { return credentialParams.match(p.Name) }) {
 		return q.authenticate(path)

@@ -51,6 +51,9 @@ func (c *conditionKeys) Values(key string) ([]string, error) {
 	case policy.KeyTLSVersion:
 		return c.known(forwarded.Of(r).TLSVersion())
 	case policy.KeySourceIP:
+		if c.q.localReader() != nil { // as in AWS, a service that acts for a user has no address
+			return nil, nil
+		}
 		return c.known(forwarded.Of(r).SourceIP())
 	case policy.KeyUserAgent:
 		return c.one(r.UserAgent())

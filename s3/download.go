@@ -83,6 +83,12 @@ func (d *download) offerPrefix(deadline time.Time) error {
 }
 
 func (d *download) offer(p []byte, deadline time.Time) (int, error) {
+	if pipe, ok := d.w.ResponseWriter.(*localPipe); ok {
+		d.w.slot.pause()
+		n, err := pipe.offer(p, deadline)
+		d.w.bytes += int64(n)
+		return n, d.w.note(err)
+	}
 	if !d.paced {
 		return d.w.writeBlocking(p)
 	}
@@ -92,6 +98,10 @@ func (d *download) offer(p []byte, deadline time.Time) (int, error) {
 
 // Wait implements object.PacedWriter.
 func (d *download) Wait(ctx context.Context) error {
+	if pipe, ok := d.w.ResponseWriter.(*localPipe); ok {
+		defer d.w.slot.resume()
+		return pipe.wait(ctx)
+	}
 	if !d.paced {
 		return nil
 	}
