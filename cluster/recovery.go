@@ -60,6 +60,16 @@ type RecoveredBucket struct {
 	Renamed bool `json:"renamed,omitempty"`
 }
 
+// RecoveryTime returns when the last disaster recovery began, in Unix milliseconds, or 0 if there was
+// none. It stays after the recovery has ended. A recovery may take a change log's positions back, so
+// event IDs and sequencers start with this time.
+func (v *View) RecoveryTime() int64 {
+	if v.Recovery == nil {
+		return 0
+	}
+	return v.Recovery.Began
+}
+
 // Excluded reports whether a recovery has shut a node out. Such a node stays in the map until it is replaced or removed.
 func (v *View) Excluded(n ident.Node) bool { return v.Recovery != nil && v.Recovery.Excludes(n) }
 

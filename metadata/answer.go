@@ -88,6 +88,8 @@ func (q *Query) Append(b []byte) []byte {
 		b = appendList(b, q.Lookups, appendLookup)
 	case QueryEncryption:
 		b = appendStr(b, q.KeyName)
+	case QueryChanges:
+		b = binary.AppendUvarint(b, q.Position)
 	}
 	return b
 }
@@ -112,6 +114,8 @@ func DecodeQuery(b []byte) (*Query, error) {
 		q.Lookups = list(d, minLookup, readLookup)
 	case QueryEncryption:
 		q.KeyName = d.str()
+	case QueryChanges:
+		q.Position = d.uv()
 	}
 	if err := d.end(); err != nil {
 		return nil, err
@@ -127,7 +131,7 @@ const (
 	answerHasBucketState // after the version
 	answerHasListings    // Versions and Buckets, at the end
 	answerHasFound       // after those
-	answerHasEncryption  // DefaultEncryption and Keys, last
+	answerHasEncryption  // DefaultEncryption and Keys. Later additions are numbered blocks after them
 )
 
 // countsSize is the fixed place of the two counts that a listing fills in after its scan.
@@ -218,7 +222,7 @@ func (a *Answer) appendRest(b []byte) []byte {
 	if flags&answerHasEncryption != 0 {
 		b = appendList(a.DefaultEncryption.append(b), a.Keys, appendBucketKey)
 	}
-	return b
+	return a.appendLogs(b)
 }
 
 // DecodeAnswer reads what Append or AskEncoded wrote. Body is part of b itself; everything else is a copy.
@@ -270,6 +274,7 @@ func DecodeAnswer(b []byte) (*Answer, error) {
 	if flags&answerHasEncryption != 0 {
 		a.DefaultEncryption, a.Keys = readDefaultEncryption(d), list(d, minBucketKey, readBucketKey)
 	}
+	a.readLogs(d)
 	if err := d.end(); err != nil {
 		return nil, err
 	}

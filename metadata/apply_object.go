@@ -149,5 +149,6 @@ func (t *txn) deleteCurrent(key string, marker ident.ID) error {
 		return err
 	}
 	t.res.Version = change.latest.Version
+	t.noteChange(t.c.removalKind(), key, &change.latest)
 	return t.setCurrent(key, true, nil)
 }

@@ -164,7 +164,7 @@ func (t *txn) garbageDone() error {
 		}
 		t.sp.Garbage--
 		t.dirty = true
-		t.gone = t.sp.Dropped && t.sp.Garbage == 0
+		t.gone = t.sp.finished()
 		return true, t.rw.Delete(key)
 	})
 }

@@ -120,7 +120,7 @@ func (t *txn) dropUploads() (all bool, err error) {
 	return false, nil
 }
 
-// dropSpan removes every row of a sealed span but g/ rows; the span's own row stays as long as there are any.
+// dropSpan removes every row of a sealed span but g/ and j/ rows; the span's own row stays as long as there are any.
 func (t *txn) dropSpan() error {
 	if !t.sp.Sealed {
 		return refuse(oerr.InvalidArgument, "bucket %s is not sealed", t.sp.Bucket)
@@ -135,10 +135,17 @@ func (t *txn) dropSpan() error {
 	if err := t.rw.DeleteRange(bytes.Clone(t.k.prefix), garbage); err != nil {
 		return err
 	}
+	if t.sp.Log.Subscribers > 0 {
+		log, afterLog := t.k.bounds(tagLog)
+		if err := t.rw.DeleteRange(after, log); err != nil {
+			return err
+		}
+		after = afterLog
+	}
 	if err := t.rw.DeleteRange(after, successor(t.k.prefix)); err != nil {
 		return err
 	}
 	t.sp.Dropped, t.dirty = true, true
-	t.gone = t.sp.Garbage == 0
-	return nil
+	t.gone = t.sp.finished()
+	return t.markLogDeleted()
 }

@@ -21,13 +21,14 @@ const secondVersion = 2
 const indexedVersion = 3
 
 // newestVersion declares the command versions of each op: this binary applies 1 up to the result. An op that is not
-// listed has none, so a replica stops at it. Some ops also have statedVersion and writeIDVersion.
+// listed has none, so a replica stops at it. Some ops also have statedVersion, writeIDVersion and originVersion.
 func newestVersion(op Op) byte {
 	switch op {
 	case OpCreateSpan, OpSealSpan, OpDropSpan, OpSetMinEpoch, OpPut, OpDelete, OpCreateUpload, OpPutPart, OpAbortUpload,
 		OpReportBad, OpRepairDone, OpGarbageDone,
 		OpDeleteVersion, OpSetTags, OpSetRetention, OpSetLegalHold, OpConfigure, OpExpire, OpCountUsage, OpIndexBlobs,
-		OpSetDefaultEncryption, OpSetBucketKey, OpReplaceBlob, OpTrimWrites:
+		OpSetDefaultEncryption, OpSetBucketKey, OpReplaceBlob, OpTrimWrites,
+		OpSetNotifications, OpRenewWatch, OpAdvanceCursor, OpTrimLog, OpAcknowledgeGaps:
 		return commandVersion
 	case OpLanded, OpAbandon:
 		return secondVersion
@@ -40,6 +41,9 @@ func newestVersion(op Op) byte {
 func hasSecond(op Op) bool { return newestVersion(op) >= secondVersion }
 
 func (c *Command) version() byte {
+	if c.hasOrigin() {
+		return originVersion
+	}
 	if c.hasWriteID() {
 		return writeIDVersion
 	}
@@ -79,12 +83,7 @@ func (c *Command) Append(b []byte) []byte {
 	b = binary.AppendUvarint(b, c.Generation)
 	b = binary.AppendUvarint(b, c.Epoch)
 	b = appendStr(b, c.Key)
-	if b = c.appendOp(b); c.hasWriteID() {
-		b = c.appendWriteID(b)
-	} else if c.statesTime() {
-		b = appendInt(b, c.StatedTime)
-	}
-	return b
+	return c.appendTrailer(c.appendOp(b))
 }
 
 // Growth is what a command adds to the drives of its group.
@@ -167,6 +166,8 @@ func (c *Command) appendOp(b []byte) []byte {
 		b = appendBytes(appendBucketKey(b, orZero(c.BucketKey)), c.OldWrapped)
 	case OpReplaceBlob:
 		b = appendBlob(append(b, c.OldBlob[:]...), orZero(c.NewBlob))
+	case OpSetNotifications, OpRenewWatch, OpAdvanceCursor, OpTrimLog, OpAcknowledgeGaps:
+		b = c.Log.append(b)
 	}
 	return b
 }
@@ -211,11 +212,8 @@ func DecodeCommand(b []byte) (*Command, error) {
 	c.Generation = d.uv()
 	c.Epoch = d.uv()
 	c.Key = d.str()
-	if c.readOp(d); b[0] == statedVersion {
-		c.StatedTime = readStatedTime(d)
-	} else if b[0] == writeIDVersion {
-		c.readWriteID(d)
-	}
+	c.readOp(d)
+	c.readTrailer(d, b[0])
 	if err := d.end(); err != nil {
 		return nil, err
 	}
@@ -281,6 +279,8 @@ func (c *Command) readOp(d *dec) {
 		c.BucketKey, c.OldWrapped = new(readBucketKey(d)), d.bytes()
 	case OpReplaceBlob:
 		c.OldBlob, c.NewBlob = d.id(), new(readBlob(d))
+	case OpSetNotifications, OpRenewWatch, OpAdvanceCursor, OpTrimLog, OpAcknowledgeGaps:
+		c.Log = readLogCommand(d)
 	default:
 		d.unknownf("read op %d, expected one of version %d", c.Op, commandVersion)
 	}

@@ -25,6 +25,7 @@ const (
 	tagDone        = 'f' // <upload> → a completed upload
 	tagGarbage     = 'g' // <blob>
 	tagPGIndex     = 'i' // <PG 4> <blob> → the b row and the blob
+	tagLog         = 'j' // <kind 1> … → the change log and its subscribers; see logDirectoryRow
 	tagBucketKey   = 'k' // <master key's name>
 	tagCurrent     = 'l' // <key as it is>
 	tagParts       = 'm' // <version> <chunk 2> → part list

@@ -22,6 +22,11 @@ type Machine struct {
 	// OnApplied, when set before the Machine is used, is called after a batch of entries is applied and visible. It
 	// must not block.
 	OnApplied func(group ident.Group, index uint64)
+	// OnLogChanged, when set before the Machine is used, is called on every replica when an entry
+	// gives the readers of a bucket's change log something to do: a change, a gap, other subscribers
+	// or the bucket's deletion. The entry is committed but not yet visible, so follow it with a
+	// linearizable query. Snapshots cause no call. It must not block.
+	OnLogChanged func(group ident.Group, bucket ident.ID)
 }
 
 var _ host.StateMachine = (*Machine)(nil)
@@ -61,7 +66,7 @@ func refuse(kind oerr.Kind, format string, args ...any) error {
 // Apply applies one entry and returns an encoded Result. After an error the replica must stop without skipping the
 // entry. NotImplemented means that the entry, or a row that it needs, has a format that this binary does not know. Any
 // other error means that the store failed or a row is corrupt.
-func (m *Machine) Apply(rw host.ReadWriter, _ ident.Group, index uint64, data []byte) ([]byte, error) {
+func (m *Machine) Apply(rw host.ReadWriter, group ident.Group, index uint64, data []byte) ([]byte, error) {
 	c, err := DecodeCommand(data)
 	if unknown := needsUpgrade(err); unknown != nil {
 		return nil, oerr.Errorf("metadata.apply", oerr.NotImplemented, "entry %d: %w", index, unknown)
@@ -80,6 +85,9 @@ func (m *Machine) Apply(rw host.ReadWriter, _ ident.Group, index uint64, data []
 	t.reset(rw, index, c)
 	defer m.txns.Put(t)
 	out, err := t.apply()
+	if t.wake && m.OnLogChanged != nil {
+		m.OnLogChanged(group, c.Bucket)
+	}
 	t.reset(nil, 0, nil)
 	if unknown := needsUpgrade(err); unknown != nil {
 		return nil, oerr.Errorf("metadata.apply", oerr.NotImplemented, "entry %d needs a stored row: %w", index, unknown)
@@ -103,12 +111,17 @@ type txn struct {
 	kb    []byte // for keys that are not under the span
 
 	writeKey []byte // of the command's w/ row
+
+	changes []Change // for the log, if the command succeeds
+	wake    bool     // call Machine.OnLogChanged
 }
 
 func (t *txn) reset(rw host.ReadWriter, index uint64, c *Command) {
 	t.reader.r, t.reader.sp = rw, nil
 	t.rw, t.c, t.index, t.dirty, t.gone = rw, c, index, false, false
 	t.res = Result{Index: index}
+	clear(t.changes)
+	t.changes, t.wake = t.changes[:0], false
 }
 
 // recorded says whether an op's result goes to the dedup window. Repair and garbage outcomes name no span and may be
@@ -128,6 +141,9 @@ func (t *txn) apply() ([]byte, error) {
 		}
 	}
 	err := t.dispatch()
+	if err == nil {
+		err = t.appendChanges()
+	}
 	var no *refused
 	if errors.As(err, &no) {
 		t.res = Result{Code: 1 + uint8(no.kind), Detail: no.detail, Index: t.index}
@@ -240,6 +256,14 @@ func (t *txn) dispatch() error {
 		return t.dropSpan()
 	case OpSetMinEpoch:
 		return t.setMinEpoch()
+	case OpRenewWatch:
+		return t.renewWatch()
+	case OpAdvanceCursor:
+		return t.advance(t.c.Log.Advance)
+	case OpTrimLog:
+		return t.trimLog()
+	case OpAcknowledgeGaps:
+		return t.acknowledgeGaps()
 	}
 	if sp.Sealed {
 		return refuse(oerr.NoSuchBucket, "bucket %s is being deleted", t.c.Bucket)
@@ -292,6 +316,8 @@ func (t *txn) execute() error {
 		return t.replaceBlob()
 	case OpTrimWrites:
 		return t.trimWrites()
+	case OpSetNotifications:
+		return t.replaceSubscribers(SubscriberNotification, t.c.Log.Subscribers)
 	}
 	return refuse(oerr.InvalidArgument, "op %d is none that apply knows", t.c.Op)
 }

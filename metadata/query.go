@@ -52,6 +52,8 @@ func ask(r host.Reader, q *Query, a *Answer) error {
 		return askOpenSpans(r, q, a, func(sp *spanState) (bool, error) { return !sp.Index.Complete, nil })
 	case QueryUntrimmed:
 		return askUntrimmed(r, q, a)
+	case QueryLogs:
+		return askLogs(r, q, a)
 	case QueryBlobOrder:
 		return askBlobOrder(r, q, a)
 	case QuerySpans, QueryRepairCount:
@@ -74,6 +76,8 @@ func ask(r host.Reader, q *Query, a *Answer) error {
 		return x.askBucket(a)
 	case QueryEncryption:
 		return x.askEncryption(q, a)
+	case QueryChanges, QueryLog:
+		return x.askLog(q, a)
 	case QueryUploads:
 		return x.uploads(q, a)
 	case QueryUpload:
@@ -104,7 +108,7 @@ func openSpan(r host.Reader, q *Query) (*reader, error) {
 		return nil, oerr.Errorf(askOp, oerr.NoSuchBucket, "bucket %s has no span for this key in this group", q.Bucket)
 	case q.Generation != sp.Generation:
 		return nil, oerr.Errorf(askOp, oerr.StaleEpoch, "span generation %d, expected %d", q.Generation, sp.Generation)
-	case sp.Sealed:
+	case sp.Sealed && !q.outlivesBucket(sp):
 		return nil, oerr.Errorf(askOp, oerr.NoSuchBucket, "bucket %s is being deleted", q.Bucket)
 	}
 	x := &reader{r: r}

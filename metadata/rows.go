@@ -181,7 +181,7 @@ func decodeUploadRow(b []byte) (Upload, error) {
 // spanState is a row of the span table: the span, and counts that say whether it is worth looking for its rows.
 type spanState struct {
 	Span
-	Dropped   bool   // only g/ rows are left
+	Dropped   bool   // only g/ and j/ rows are left
 	Pending   uint64 // r/ rows still to be worked off
 	Lost      uint64 // r/ rows that are lost
 	Garbage   uint64 // g/ rows
@@ -189,7 +189,11 @@ type spanState struct {
 	spanSettings
 	Index      pgIndex // left out while it is zero
 	Encryption spanEncryption
+	Log        spanLog
 }
+
+// finished reports whether the span's own row is all that is left of a deleted bucket.
+func (s *spanState) finished() bool { return s.Dropped && s.Garbage == 0 && s.Log.Subscribers == 0 }
 
 func (s *spanState) append(b []byte) []byte {
 	b = appendSpan(append(b, rowVersion), &s.Span)
@@ -207,6 +211,9 @@ func (s *spanState) append(b []byte) []byte {
 	if s.Encryption != (spanEncryption{}) {
 		b = s.Encryption.append(b)
 	}
+	if s.Log != (spanLog{}) {
+		b = s.Log.append(b)
+	}
 	return b
 }
 
@@ -219,8 +226,11 @@ func decodeSpanState(b []byte) (*spanState, error) {
 	if d.left() > 0 && d.b[d.pos] == pgIndexBlock {
 		s.Index = readPGIndex(d)
 	}
-	if d.left() > 0 {
+	if d.left() > 0 && d.b[d.pos] == encryptionBlock {
 		s.Encryption = readSpanEncryption(d)
+	}
+	if d.left() > 0 {
+		s.Log = readSpanLog(d)
 	}
 	return s, d.end()
 }

@@ -105,7 +105,7 @@ type Op uint8
 const (
 	OpCreateSpan     Op = 1  // Span
 	OpSealSpan       Op = 2  // bucket delete: seals if there is no l/ and no v/ row, else BucketNotEmpty; open uploads go to g/
-	OpDropSpan       Op = 3  // after group 0 removed the bucket: drops what a sealed span still has, but its g/ rows
+	OpDropSpan       Op = 3  // after group 0 removed the bucket: drops what a sealed span still has, but its g/ and j/ rows
 	OpSetMinEpoch    Op = 4  // raises the span's minimum map epoch
 	OpPut            Op = 5  // Key, Version, Body (inline), Precondition
 	OpDelete         Op = 6  // Key, Precondition: removes the current version, or with versioning adds a delete marker. Absent is success
@@ -173,6 +173,9 @@ type Command struct {
 	// WriteID, unless zero, makes OpPut, OpDelete or OpDeleteVersion take effect at most once.
 	// Set it only in a cluster at format.WriteIDs or higher.
 	WriteID WriteID
+	// Origin and PutKind describe a write in the change log; see SetOrigin. They imply IndexParts.
+	Origin  Origin
+	PutKind ChangeKind // ChangePost or ChangeCopy; 0 is ChangePut
 
 	Target           VersionID
 	Expect           ident.ID // unless zero, Target must resolve to the version with this Version.ID
@@ -192,6 +195,8 @@ type Command struct {
 
 	OldBlob ident.ID
 	NewBlob *Blob // has the same bytes as OldBlob, and an ID from SuccessorID
+
+	Log LogCommand
 
 	first bool // version 1 of an op that has a second one: it has the effect of that time
 }
@@ -376,6 +381,7 @@ type Query struct {
 	PGs         []ident.PG // ascending
 	Lookups     []Lookup
 	KeyName     string // of a master key
+	Position    uint64 // in the change log
 }
 
 // Answer holds what the query asked for; the rest is zero.
@@ -402,6 +408,9 @@ type Answer struct {
 
 	DefaultEncryption DefaultEncryption
 	Keys              []BucketKey
+
+	Logs    []LogState
+	Changes []Change
 }
 
 // BlobRef is a blob and the row that references it.

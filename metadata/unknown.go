@@ -25,6 +25,7 @@ func checkHeader(data []byte) error {
 		return unknownFormat(fmt.Sprintf("unknown command version %d", data[0]))
 	case len(data) > 1 && data[0] == statedVersion && canStateTime(Op(data[1])):
 	case len(data) > 1 && data[0] == writeIDVersion && takesWriteID(Op(data[1])):
+	case len(data) > 1 && data[0] == originVersion && takesOrigin(Op(data[1])):
 	case len(data) > 1 && (data[0] == 0 || data[0] > newestVersion(Op(data[1]))):
 		return unknownFormat(fmt.Sprintf("unknown command: op %d, version %d", data[1], data[0]))
 	}

@@ -38,6 +38,9 @@ func (c *Command) Validate() error {
 	if err := c.validateWriteID(); err != nil {
 		return err
 	}
+	if err := c.validateOrigin(); err != nil {
+		return err
+	}
 	if err := c.Precondition.validate(); err != nil {
 		return err
 	}
@@ -92,8 +95,10 @@ func (c *Command) validateOp() error {
 		return orZero(c.BucketKey).validate()
 	case OpReplaceBlob:
 		return c.validateReplacement()
+	case OpSetNotifications, OpRenewWatch, OpAdvanceCursor, OpTrimLog, OpAcknowledgeGaps:
+		return c.Log.validate(c.Op)
 	}
-	return invalid("read op %d, expected 1 to %d", c.Op, OpTrimWrites)
+	return invalid("read op %d, expected 1 to %d", c.Op, OpAcknowledgeGaps)
 }
 
 func validKey(key string) error {
@@ -352,8 +357,8 @@ func (c *Command) validateBatch() error {
 // Validate checks limits and that Op has what it names. The error is InvalidArgument.
 func (q *Query) Validate() error {
 	switch {
-	case q.Op < QueryGet || q.Op > QueryUntrimmed:
-		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryUntrimmed)
+	case q.Op < QueryGet || q.Op > QueryLogs:
+		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryLogs)
 	case q.Max < 0 || q.Max > MaxListKeys:
 		return invalid("query %d: at most %d rows asked for, expected 0 to %d", q.Op, q.Max, MaxListKeys)
 	case len(q.Key) > MaxKeyLen:

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"math"
+	"slices"
 
 	"objstore/internal/oerr"
 	"objstore/metadata/host"
@@ -202,6 +203,7 @@ func (t *txn) addVersion(key string, v *Version, c change) error {
 	s := summarize(v, chunkIndex{})
 	t.report(s)
 	t.res.ModTime, t.res.ETag = v.ModTime, v.ETag
+	t.noteChange(t.c.additionKind(), key, &s)
 	return t.setCurrent(key, c.hasCurrent(), &s)
 }
 
@@ -253,8 +255,12 @@ func (t *txn) dropVersion(key string, s summary) error {
 	if err != nil {
 		return err
 	}
-	if err := t.removeVersion(key, s); err != nil || latest.Seq != s.Seq {
+	if err := t.removeVersion(key, s); err != nil {
 		return err
+	}
+	t.noteChange(t.c.removalKind(), key, &s)
+	if latest.Seq != s.Seq {
+		return nil
 	}
 	var next *summary
 	if t.sp.Versioning != VersioningOff {
@@ -312,6 +318,7 @@ func (t *txn) updateVersion() error {
 	if err != nil {
 		return err
 	}
+	tags, lock := v.Tags, v.Lock
 	switch c.Op {
 	case OpSetTags:
 		v.Tags = c.Tags
@@ -325,6 +332,9 @@ func (t *txn) updateVersion() error {
 		v.Lock.Retention = next
 	}
 	t.report(s)
+	if v.Lock != lock || !slices.Equal(v.Tags, tags) {
+		t.noteChange(c.updateKind(), c.Key, &s)
+	}
 	if index.parts > 0 {
 		t.buf = appendChunkedRow(t.buf[:0], &v, index)
 	} else {

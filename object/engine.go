@@ -59,6 +59,10 @@ type Config struct {
 
 	// KeyCacheTime is how long an unwrapped bucket key is used without asking the KMS; 5 min.
 	KeyCacheTime time.Duration
+
+	// ChangeLogBytes limits the change log of a bucket that gets a subscriber through this engine.
+	// Zero keeps the bucket's limit, which is metadata.DefaultLogLimit at first.
+	ChangeLogBytes int64
 }
 
 const minPool = 32 << 20 // bytes
@@ -252,6 +256,7 @@ func (e *Engine) command(ctx context.Context, bucket string, cmd *metadata.Comma
 	if err := e.requireChecksumLevel(ctx, cmd.ChecksumLevel()); err != nil {
 		return metadata.Result{}, err
 	}
+	e.addOrigin(ctx, cmd)
 	return e.d.Router.Command(ctx, bucket, cmd)
 }
 
@@ -262,6 +267,7 @@ func (e *Engine) commandByID(ctx context.Context, bucket ident.ID, cmd *metadata
 	if err := e.requireChecksumLevel(ctx, cmd.ChecksumLevel()); err != nil {
 		return metadata.Result{}, err
 	}
+	e.addOrigin(ctx, cmd)
 	return e.d.Router.CommandByID(ctx, bucket, cmd)
 }
 

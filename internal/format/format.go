@@ -58,5 +58,6 @@ const (
 	PausedWrites  = 4 // a shard's writer may pause, and holds no connection or buffer meanwhile
 	Reencoding    = 4 // a profile can be retired, and its blobs replaced by blobs of another profile
 	WriteIDs      = 4 // a client may repeat a PUT or DELETE, and it takes effect only once
+	ChangeLog     = 4 // a bucket logs its changes for subscribers, and a write names its origin
 	Targets       = 4 // group 0 lists the receivers of replicas and notifications
 )
