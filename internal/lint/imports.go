@@ -9,7 +9,7 @@ import (
 // layer ranks a folder: a package may import its own rank and what is below. Unknown folders are refused, so that a new
 // one is placed on purpose.
 func layer(dir string) (int, bool) {
-	for _, service := range []string{"blob", "iam", "kms", "lifecycle", "placement"} {
+	for _, service := range []string{"blob", "event", "iam", "kms", "lifecycle", "placement"} {
 		if under(dir, "internal/"+service) { // built on cluster and metadata, but no public API
 			return 3, true
 		}
