@@ -10,6 +10,7 @@
 //	settings.go   a bucket's settings and usage; quota.go: the quota check before a large body is read
 //	put.go        Put, Delete, the commit of a blob; writeid.go: writes that a client repeats
 //	versions.go   opening, deleting, listing and updating versions
+//	changelog.go  a bucket's change log and subscribers; the origin of a write
 //	get.go        Open; readlease.go: what keeps its blobs readable
 //	send.go       ranges on their way to a client; parts.go: their blobs
 //	openbatch.go  OpenBatch; batchlookup.go: its lookups

@@ -165,7 +165,7 @@ func copyObject(q *request) error {
 		}
 		return nil
 	}
-	res, err := q.h.deps.Objects.Copy(q.ctx(), req)
+	res, err := q.h.deps.Objects.Copy(q.writeCtxAs(metadata.ChangeCopy), req)
 	if err := q.finishCopy(&res.Source, err); err != nil {
 		return err
 	}

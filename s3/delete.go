@@ -44,14 +44,14 @@ func deleteObject(q *request) error {
 
 func (q *request) deleteVersion(req *object.DeleteRequest) (object.DeleteResult, error) {
 	if versions, ok := q.h.deps.Objects.(Versions); ok {
-		res, err := versions.DeleteVersion(q.ctx(), req)
+		res, err := versions.DeleteVersion(q.writeCtx(), req)
 		q.auditDelete(req, res, err)
 		return res, err
 	}
 	if err := q.checkAddressable(req.Version); err != nil {
 		return object.DeleteResult{}, err
 	}
-	return object.DeleteResult{}, q.h.deps.Objects.Delete(q.ctx(), req.Bucket, req.Key, req.Precondition)
+	return object.DeleteResult{}, q.h.deps.Objects.Delete(q.writeCtx(), req.Bucket, req.Key, req.Precondition)
 }
 
 // deleteObjects deletes up to 1,000 keys, each on its own: the answer lists what was deleted and what was not.

@@ -55,7 +55,7 @@ func (u *formUpload) store(q *request) (metadata.Version, error) {
 		return metadata.Version{}, err
 	}
 	u.put.Body.Seal = u.payload.seal
-	result, err := q.h.deps.Objects.Put(q.ctx(), &u.put)
+	result, err := q.h.deps.Objects.Put(q.writeCtxAs(metadata.ChangePost), &u.put)
 	return result.Version, err
 }
 
@@ -149,5 +149,5 @@ func (u *formUpload) storeParts(q *request) (version metadata.Version, err error
 		return version, err
 	}
 	complete.Seal = func(*metadata.Upload, []metadata.Part) (object.Sealed, error) { return u.payload.seal() }
-	return uploads.Complete(q.ctx(), &complete)
+	return uploads.Complete(q.writeCtxAs(metadata.ChangePost), &complete)
 }

@@ -192,7 +192,7 @@ func completeMultipartUpload(q *request) error {
 	if err := s.readParts(in.Parts); err != nil {
 		return err
 	}
-	v, err := q.h.deps.Uploads.Complete(q.ctx(), &object.CompleteRequest{Bucket: q.bucket, Key: q.key, UploadID: id, Parts: s.parts,
+	v, err := q.h.deps.Uploads.Complete(q.writeCtx(), &object.CompleteRequest{Bucket: q.bucket, Key: q.key, UploadID: id, Parts: s.parts,
 		MinPartSize: MinPartSize, Precondition: pre, Seal: s.seal, CustomerKey: key, StatedTime: q.access.statedTime})
 	if err != nil {
 		return uploadError(err)

@@ -184,7 +184,7 @@ func (q *request) updateVersion(req *object.UpdateRequest) (err error) {
 		return err
 	}
 	req.Bucket, req.Key, req.Expect = q.bucket, q.key, q.authorizedVersion()
-	id, err := versions.UpdateVersion(q.ctx(), req)
+	id, err := versions.UpdateVersion(q.writeCtx(), req)
 	q.auditUpdate(req, id, err)
 	if oerr.Is(err, oerr.PreconditionFailed) { // the client set no condition, and a retry is authorized anew
 		return apierr.Errorf(apierr.ServiceUnavailable, "The object was replaced during the request. Try again.")

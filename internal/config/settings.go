@@ -53,6 +53,8 @@ type Settings struct {
 	MemoryLimitBytes int64 // soft limit of the Go heap; 0 leaves it to GOMEMLIMIT
 	GCPercent        int   // heap growth between collections, per cent
 
+	ChangeLogBytes int64 // limit of each bucket's change log
+
 	// Objects.
 	InlineBytes int64         // bodies up to this live inside their metadata row
 	PutGrace    time.Duration // least wait for the last shards before an early acknowledgement

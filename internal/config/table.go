@@ -123,6 +123,8 @@ func engineTable(s *Settings) []entry {
 	return []entry{
 		bytesEntry("OBJ_INLINE_BYTES", &s.InlineBytes, 8*kib, 0, 8*kib,
 			"Objects up to this size are stored in their metadata row."), // at most metadata.MaxInline
+		bytesEntry("OBJ_CHANGE_LOG_BYTES", &s.ChangeLogBytes, 256*mib, 64*kib, gib, // the bounds in metadata/changelog.go
+			"Size limit of each bucket's change log, which feeds replication and notifications. Beyond it, the oldest changes are dropped and counted as a gap."),
 		durationEntry("OBJ_PUT_GRACE", &s.PutGrace, 20*time.Millisecond, time.Millisecond, 10*time.Second,
 			"Minimum wait for the slowest shards before an upload is acknowledged with k + ⌈m/2⌉ shards (k data, m parity)."),
 		durationEntry("OBJ_HEDGE_AFTER", &s.HedgeAfter, 50*time.Millisecond, time.Millisecond, time.Minute,

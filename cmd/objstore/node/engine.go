@@ -73,7 +73,7 @@ func newEngine(cfg Config, ports *ports, s *storage, keys sse.KMS, confirmed fun
 	responsive := func(id ident.Node) bool { return hint.Alive(id) && !s.router.Silent(id) && !hint.losesData(id) }
 	engine, err := object.New(object.Config{Node: s.id.Node.ID, StartID: s.id.Node.StartID, MaxInline: inline, GraceMin: set.PutGrace, HedgeMin: set.HedgeAfter,
 		MetadataTimeout: set.RetryDeadline + 2*time.Second, MaxStreams: transport.MaxStreamedUploads, CacheBytes: set.GetCacheBytes,
-		KeyCacheTime: set.KMSCacheTime},
+		KeyCacheTime: set.KMSCacheTime, ChangeLogBytes: set.ChangeLogBytes},
 		object.Deps{Router: s.router, Cluster: s.group0, Dialer: s.meteredDialer(ports), Buckets: buckets{s.bucketDeps()}, KMS: keys,
 			Pool: s.transport.ObjectPool(), Alive: responsive, Slow: slow, CountShard: ports.metrics.CountShard, OnEvent: onEvent, ViewConfirmed: confirmed})
 	if err != nil {
