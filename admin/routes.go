@@ -43,7 +43,7 @@ func (a *api) routes() []route {
 	const lines = "application/x-ndjson"
 	upgrades, scales, recovers := a.cfg.Upgrader != nil, a.scaler != nil, a.recoverer != nil
 	identities, buckets := a.cfg.Authority != nil, a.cfg.Buckets != nil
-	return []route{
+	return slices.Concat([]route{
 		{"GET /v1/info", "admin:GetInfo", unlogged, true, a.reply(a.info)},
 		{"GET /v1/config", "admin:GetConfig", unlogged, true, a.reply(a.config)},
 		a.nodeReportRoute(),
@@ -105,7 +105,7 @@ func (a *api) routes() []route {
 		{"GET /debug/pprof/profile", "admin:Profile", audit.Allowed, a.cfg.Pprof, exclusive(profile(pprof.Profile))},
 		{"GET /debug/pprof/symbol", "admin:Profile", audit.Allowed, a.cfg.Pprof, profile(pprof.Symbol)},
 		{"GET /debug/pprof/trace", "admin:Profile", audit.Allowed, a.cfg.Pprof, exclusive(profile(pprof.Trace))},
-	}
+	}, a.targetRoutes())
 }
 
 // register puts each route behind authorization. It refuses a route without a known action.

@@ -36,7 +36,7 @@ func newAdmin(e env) *cobra.Command {
 	addGroup(c, "Change the cluster", newAdminNode(e), newAdminDrive(e), newAdminRebalance(e), newAdminProfile(e), newAdminUpgrade(e),
 		newAdminCluster(e))
 	addGroup(c, "Manage access and buckets", newAdminUser(e), newAdminGroup(e), newAdminKey(e), newAdminPolicy(e),
-		newAdminProvider(e), newAdminRole(e), newAdminBucket(e), newAdminKMS(e))
+		newAdminProvider(e), newAdminRole(e), newAdminBucket(e), newAdminKMS(e), newAdminTarget(e))
 	addGroup(c, "Back up and recover", newAdminBackup(e), newAdminRecovery(e))
 	return c
 }

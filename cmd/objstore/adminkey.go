@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -165,11 +166,11 @@ func (f *keyFlags) resolve(s *session) (admin.KeyRequest, error) {
 func readKeyFile(text string) (admin.KeyRequest, error) {
 	var key admin.KeyRequest
 	if text = parse.Trim(text); strings.HasPrefix(text, "{") {
-		var saved admin.Key
+		var saved map[string]any
 		if json.Unmarshal([]byte(text), &saved) != nil {
 			return key, errors.New("the file is not valid JSON")
 		}
-		key.AccessKey, key.Secret, text = parse.Trim(saved.AccessKey), saved.Secret, ""
+		key, text = keyInJSON(saved), ""
 	}
 	fields := map[string]*string{"aws_access_key_id": &key.AccessKey, "aws_secret_access_key": &key.Secret}
 	for line := range strings.Lines(text) {
@@ -187,6 +188,25 @@ func readKeyFile(text string) (admin.KeyRequest, error) {
 		return admin.KeyRequest{}, errors.New("the file needs JSON with access_key and secret_key, or the lines AWS_ACCESS_KEY_ID=... and AWS_SECRET_ACCESS_KEY=... with values")
 	}
 	return key, nil
+}
+
+// keyInJSON finds the key in the output of objstore, mc or the AWS CLI, which spell the fields differently.
+func keyInJSON(object map[string]any) (key admin.KeyRequest) {
+	for _, name := range slices.Sorted(maps.Keys(object)) {
+		text, _ := object[name].(string)
+		switch strings.ToLower(strings.ReplaceAll(name, "_", "")) {
+		case "accesskey", "accesskeyid":
+			key.AccessKey = parse.Trim(text)
+		case "secretkey", "secretaccesskey":
+			key.Secret = text
+		}
+	}
+	for _, name := range []string{"key", "AccessKey"} { // admin user create, and aws iam create-access-key
+		if inner, ok := object[name].(map[string]any); ok && key.Secret == "" {
+			return keyInJSON(inner)
+		}
+	}
+	return key
 }
 
 // unquote undoes shellword.Quote, or removes double quotes.

@@ -24,6 +24,7 @@ import (
 	"objstore/cmd/objstore/internal/server/replicas"
 	"objstore/cmd/objstore/internal/server/s3rdma"
 	"objstore/cmd/objstore/internal/server/sealing"
+	"objstore/cmd/objstore/internal/server/target"
 	"objstore/cmd/objstore/internal/server/traffic"
 	"objstore/cmd/objstore/internal/server/transport"
 	"objstore/internal/fabric"
@@ -55,6 +56,7 @@ type services struct {
 	authority  *iam.Authority
 	masterKeys *masterkey.Service
 	sealer     *sealing.Sealer
+	targets    *target.Registry
 }
 
 // adminAPI implements admin.Node.
@@ -69,6 +71,7 @@ type adminAPI struct {
 	admin.KeyManager
 	admin.BucketKeyAbandoner
 	admin.KeyRotator
+	admin.TargetManager
 }
 
 // The admin API looks for these at run time.
@@ -95,6 +98,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	}
 	keyring := kms.NewKeyring(ports.masterKeys, s.group0)
 	v.authority = iam.New(iam.Config{Source: s.group0, Keys: s.id.Credentials.Keyring, MaxAge: cfg.Settings.AuthMaxAge})
+	v.targets = newTargets(s, v)
 	v.outliers = s.newOutliers(cfg.Log, func(ctx context.Context, id ident.Drive) error { return v.control.ProbeDrive(ctx, id) })
 	if v.engine, err = newEngine(cfg, ports, s, keyring, v.authority.ConfirmedWithin, v.outliers.Avoids); err != nil {
 		return nil, err
@@ -231,6 +235,6 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 		Authority: v.authority, Audit: ports.audit.Record, SignOn: consoleSignOn(p.cfg.Settings, ports, v.authority),
 		Buckets: v.control, Upgrader: v.control, Health: control.NewProbes(ctx, v.control), RDMA: overRDMA,
 		Admin: adminAPI{v.control, s.transport, v.fabric, v.backup, lossreport.New(s.router, s.group0, s.transport.Dialer(), v.masterKeys),
-			v.traffic, v.reports, v.masterKeys, v.masterKeys, v.rotation},
+			v.traffic, v.reports, v.masterKeys, v.masterKeys, v.rotation, v.targets},
 		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
 }

@@ -189,6 +189,10 @@ func (p *Plan) describeKeys(before cluster.KeyRotation, use uint32, done cluster
 	if len(done.Removed) > 0 {
 		add("These access keys are REMOVED, because the keys that sealed their secrets are lost: %s.", listNames(done.Removed))
 	}
+	if len(done.LostTargets) > 0 {
+		add("These targets have lost their secrets, and receive nothing until objstore admin target set gives their URL and key again: %s.",
+			listNames(done.LostTargets))
+	}
 	if done.NewRoot != "" {
 		add("Root gets a new access key, which is saved in this node's %s.", folder.RootCredentialFile)
 	}

@@ -1,0 +1,30 @@
+package admin
+
+import (
+	"io"
+	"strings"
+
+	"objstore/internal/cli/terminal"
+	"objstore/internal/parse"
+)
+
+// WriteTable prints the list for people.
+func (l TargetList) WriteTable(w io.Writer) error {
+	return writeRows(w, "TARGET\tARN\tURL\tUSERS\tSETTINGS", l, func(t Target) []string {
+		return []string{t.Name, t.ARN, terminal.Line(t.URL), listText(t.Users), listText(t.settings())}
+	})
+}
+
+func (t *Target) settings() (list []string) {
+	add := func(set bool, text string) {
+		if set {
+			list = append(list, terminal.Line(strings.TrimSpace(text)))
+		}
+	}
+	add(t.Subject != "", "subject "+t.Subject)
+	add(t.Region != "", "region "+t.Region)
+	add(t.BytesPerSecond > 0, "rate "+parse.FormatSize(t.BytesPerSecond)+"/s")
+	add(t.Auth != "none", strings.ReplaceAll(t.Auth, "_", " ")+" "+t.AccessKey)
+	add(t.CASHA256 != "", "own CA")
+	return list
+}
