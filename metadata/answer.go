@@ -222,7 +222,10 @@ func (a *Answer) appendRest(b []byte) []byte {
 	if flags&answerHasEncryption != 0 {
 		b = appendList(a.DefaultEncryption.append(b), a.Keys, appendBucketKey)
 	}
-	return a.appendLogs(b)
+	if b = a.appendLogs(b); a.Replication != nil {
+		b = a.Replication.append(b)
+	}
+	return b
 }
 
 // DecodeAnswer reads what Append or AskEncoded wrote. Body is part of b itself; everything else is a copy.
@@ -274,7 +277,9 @@ func DecodeAnswer(b []byte) (*Answer, error) {
 	if flags&answerHasEncryption != 0 {
 		a.DefaultEncryption, a.Keys = readDefaultEncryption(d), list(d, minBucketKey, readBucketKey)
 	}
-	a.readLogs(d)
+	if a.readLogs(d); d.left() > 0 {
+		a.Replication = readReplicationAnswer(d)
+	}
 	if err := d.end(); err != nil {
 		return nil, err
 	}

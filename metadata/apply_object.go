@@ -96,6 +96,9 @@ func (t *txn) removeVersion(key string, cur summary) error {
 	if err := t.checkRemovable(key, cur); err != nil {
 		return err
 	}
+	if err := t.removeSkipped(key, cur.Seq); err != nil {
+		return err
+	}
 	if !cur.Versioned && t.sp.Versioning != VersioningOff {
 		if err := t.rw.Delete(t.k.null(key)); err != nil {
 			return err

@@ -145,7 +145,7 @@ func (t *txn) dropSpan() error {
 	if err := t.rw.DeleteRange(after, successor(t.k.prefix)); err != nil {
 		return err
 	}
-	t.sp.Dropped, t.dirty = true, true
+	t.sp.Dropped, t.sp.Replicates, t.dirty = true, false, true
 	t.gone = t.sp.finished()
 	return t.markLogDeleted()
 }

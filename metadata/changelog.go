@@ -219,6 +219,11 @@ func (t *txn) dropOldest(dir *logDirectory, keepBytes uint64) error {
 	}
 	for i := range dir.Subscribers {
 		if s := &dir.Subscribers[i]; s.Cursor < low {
+			if s.Kind == SubscriberReplication {
+				if err := t.replicationGap(s.Cursor+1, low); err != nil {
+					return err
+				}
+			}
 			s.skipTo(low)
 			t.wake = true
 		}

@@ -28,7 +28,8 @@ func newestVersion(op Op) byte {
 		OpReportBad, OpRepairDone, OpGarbageDone,
 		OpDeleteVersion, OpSetTags, OpSetRetention, OpSetLegalHold, OpConfigure, OpExpire, OpCountUsage, OpIndexBlobs,
 		OpSetDefaultEncryption, OpSetBucketKey, OpReplaceBlob, OpTrimWrites,
-		OpSetNotifications, OpRenewWatch, OpAdvanceCursor, OpTrimLog, OpAcknowledgeGaps:
+		OpSetNotifications, OpRenewWatch, OpAdvanceCursor, OpTrimLog, OpAcknowledgeGaps,
+		OpSetReplication, OpControlReplication, OpReplicationProgress:
 		return commandVersion
 	case OpLanded, OpAbandon:
 		return secondVersion
@@ -168,6 +169,8 @@ func (c *Command) appendOp(b []byte) []byte {
 		b = appendBlob(append(b, c.OldBlob[:]...), orZero(c.NewBlob))
 	case OpSetNotifications, OpRenewWatch, OpAdvanceCursor, OpTrimLog, OpAcknowledgeGaps:
 		b = c.Log.append(b)
+	case OpSetReplication, OpControlReplication, OpReplicationProgress:
+		b = c.appendReplication(b)
 	}
 	return b
 }
@@ -281,6 +284,8 @@ func (c *Command) readOp(d *dec) {
 		c.OldBlob, c.NewBlob = d.id(), new(readBlob(d))
 	case OpSetNotifications, OpRenewWatch, OpAdvanceCursor, OpTrimLog, OpAcknowledgeGaps:
 		c.Log = readLogCommand(d)
+	case OpSetReplication, OpControlReplication, OpReplicationProgress:
+		c.readReplication(d)
 	default:
 		d.unknownf("read op %d, expected one of version %d", c.Op, commandVersion)
 	}

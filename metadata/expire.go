@@ -108,6 +108,9 @@ func (t *txn) expireOne(e *Expiration, position int) (done bool, err error) {
 	if err != nil || v.ID != e.ID || TagsHash(v.Tags) != e.Tags {
 		return false, err
 	}
+	if owed, err := t.awaitsReplication(&v); owed || err != nil {
+		return false, err
+	}
 	if e.Kind == ExpireNoncurrent { // without its successor, the version may have been current again in the meantime
 		if ok, err := t.has(t.k.version(e.Key, e.Successor)); !ok || err != nil || e.Successor <= e.Seq {
 			return false, err

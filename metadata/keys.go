@@ -24,6 +24,7 @@ const (
 	tagDoneAt      = 'e' // <completed at 8> <upload> → nothing: the order in which f rows are trimmed
 	tagDone        = 'f' // <upload> → a completed upload
 	tagGarbage     = 'g' // <blob>
+	tagReplication = 'h' // <row 1> → the state of replication, or its S3 document
 	tagPGIndex     = 'i' // <PG 4> <blob> → the b row and the blob
 	tagLog         = 'j' // <kind 1> … → the change log and its subscribers; see logDirectoryRow
 	tagBucketKey   = 'k' // <master key's name>
@@ -32,10 +33,12 @@ const (
 	tagNull        = 'n' // <key as it is> → sequence number of the null version
 	tagPart        = 'p' // <upload> <number 2>
 	tagRepair      = 'r' // <priority 1> <blob> <index 1>
+	tagRetry       = 't' // <key as it is> → a key that replication has to try again
 	tagUpload      = 'u' // <key>\0\1 <upload> → an open upload
 	tagVersion     = 'v' // <key>\0\1 <inverted seq 8>
 	tagWrite       = 'w' // <deadline 8> <hash of ID and key 16> → the outcome of a write ID
 	tagWriteWindow = 'y' // → which w rows exist, and which were trimmed
+	tagSkipped     = 'z' // <key>\0\1 <seq 8> → a version that replication cannot copy
 )
 
 // Inside row keys a \0 of the user's key is written \0\xff and its end \0\1: order is kept and no key's encoding is a

@@ -318,6 +318,8 @@ func (t *txn) execute() error {
 		return t.trimWrites()
 	case OpSetNotifications:
 		return t.replaceSubscribers(SubscriberNotification, t.c.Log.Subscribers)
+	case OpSetReplication, OpControlReplication, OpReplicationProgress:
+		return t.applyReplication()
 	}
 	return refuse(oerr.InvalidArgument, "op %d is none that apply knows", t.c.Op)
 }

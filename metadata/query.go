@@ -78,6 +78,8 @@ func ask(r host.Reader, q *Query, a *Answer) error {
 		return x.askEncryption(q, a)
 	case QueryChanges, QueryLog:
 		return x.askLog(q, a)
+	case QueryReplication, QueryRetries, QueryWalk:
+		return x.askReplication(q, a)
 	case QueryUploads:
 		return x.uploads(q, a)
 	case QueryUpload:

@@ -190,6 +190,7 @@ type spanState struct {
 	Index      pgIndex // left out while it is zero
 	Encryption spanEncryption
 	Log        spanLog
+	Replicates bool // there are h/ rows
 }
 
 // finished reports whether the span's own row is all that is left of a deleted bucket.
@@ -214,6 +215,9 @@ func (s *spanState) append(b []byte) []byte {
 	if s.Log != (spanLog{}) {
 		b = s.Log.append(b)
 	}
+	if s.Replicates {
+		b = append(b, replicationSpanBlock)
+	}
 	return b
 }
 
@@ -229,8 +233,11 @@ func decodeSpanState(b []byte) (*spanState, error) {
 	if d.left() > 0 && d.b[d.pos] == encryptionBlock {
 		s.Encryption = readSpanEncryption(d)
 	}
-	if d.left() > 0 {
+	if d.left() > 0 && d.b[d.pos] == logBlock {
 		s.Log = readSpanLog(d)
+	}
+	if s.Replicates = d.left() > 0; s.Replicates {
+		d.version(replicationSpanBlock)
 	}
 	return s, d.end()
 }

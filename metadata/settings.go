@@ -54,7 +54,7 @@ type Setting uint8
 
 // The settings.
 const (
-	SetVersioning Setting = 1 // InvalidBucketState when it suspends a bucket with object lock
+	SetVersioning Setting = 1 // InvalidBucketState when it suspends a bucket with object lock or replication
 	SetLock       Setting = 2 // InvalidBucketState unless versioning is enabled; object lock cannot be disabled
 	SetQuota      Setting = 3
 	SetLifecycle  Setting = 4
@@ -186,6 +186,9 @@ func (t *txn) configure() error {
 	case SetVersioning:
 		if sp.Lock.Enabled && s.Versioning != VersioningEnabled {
 			return refuse(oerr.InvalidBucketState, "versioning cannot be suspended in a bucket with object lock")
+		}
+		if sp.Replicates && s.Versioning != VersioningEnabled {
+			return refuseSuspension()
 		}
 		sp.Versioning = s.Versioning
 	case SetLock:

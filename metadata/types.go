@@ -80,6 +80,10 @@ type Version struct {
 	Encryption Encryption
 	// Bucket is not stored with the version. Answers have it, and the object engine fills it in after a write.
 	Bucket BucketState
+	// Replication is not stored either. The object engine fills it in when it opens one version.
+	Replication ReplicationStatus
+
+	changed lastChange // assigned in apply
 }
 
 // Multipart reports whether the object was made by CompleteMultipartUpload.
@@ -196,7 +200,8 @@ type Command struct {
 	OldBlob ident.ID
 	NewBlob *Blob // has the same bytes as OldBlob, and an ID from SuccessorID
 
-	Log LogCommand
+	Log         LogCommand
+	Replication *ReplicationCommand
 
 	first bool // version 1 of an op that has a second one: it has the effect of that time
 }
@@ -411,6 +416,8 @@ type Answer struct {
 
 	Logs    []LogState
 	Changes []Change
+
+	Replication *ReplicationAnswer
 }
 
 // BlobRef is a blob and the row that references it.

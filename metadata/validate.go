@@ -97,8 +97,10 @@ func (c *Command) validateOp() error {
 		return c.validateReplacement()
 	case OpSetNotifications, OpRenewWatch, OpAdvanceCursor, OpTrimLog, OpAcknowledgeGaps:
 		return c.Log.validate(c.Op)
+	case OpSetReplication, OpControlReplication, OpReplicationProgress:
+		return c.validateReplication()
 	}
-	return invalid("read op %d, expected 1 to %d", c.Op, OpAcknowledgeGaps)
+	return invalid("read op %d, expected 1 to %d", c.Op, OpReplicationProgress)
 }
 
 func validKey(key string) error {
@@ -357,8 +359,8 @@ func (c *Command) validateBatch() error {
 // Validate checks limits and that Op has what it names. The error is InvalidArgument.
 func (q *Query) Validate() error {
 	switch {
-	case q.Op < QueryGet || q.Op > QueryLogs:
-		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryLogs)
+	case q.Op < QueryGet || q.Op > QueryWalk:
+		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryWalk)
 	case q.Max < 0 || q.Max > MaxListKeys:
 		return invalid("query %d: at most %d rows asked for, expected 0 to %d", q.Op, q.Max, MaxListKeys)
 	case len(q.Key) > MaxKeyLen:

@@ -131,7 +131,8 @@ const (
 	versionIndexed // rows only: the size of each m/ row's parts follows
 	versionVersioned
 	versionAttributes // an attribute block follows the checksums
-	versionFlags      = versionDeleteMarker | versionInline | versionChunked | versionVersioned | versionAttributes
+	versionChanged    // a lastChange follows the attributes
+	versionFlags      = versionDeleteMarker | versionInline | versionChunked | versionVersioned | versionAttributes | versionChanged
 )
 
 // appendVersionHead writes all of v but its parts.
@@ -143,6 +144,7 @@ func appendVersionHead(b []byte, v *Version, flags byte) []byte {
 		flags |= versionInline
 	}
 	flags |= flagIf(v.Versioned, versionVersioned) | flagIf(hasAttributes(v.Tags, v.Lock, &v.Encryption), versionAttributes)
+	flags |= flagIf(v.changed != lastChange{}, versionChanged)
 	b = append(b, flags)
 	b = append(b, v.ID[:]...)
 	b = binary.AppendUvarint(b, v.Seq)
@@ -154,6 +156,9 @@ func appendVersionHead(b []byte, v *Version, flags byte) []byte {
 	b = appendList(b, v.Checksums, appendChecksum)
 	if flags&versionAttributes != 0 {
 		b = appendAttributes(b, v.Tags, v.Lock, &v.Encryption)
+	}
+	if flags&versionChanged != 0 {
+		b = v.changed.append(b)
 	}
 	return b
 }
@@ -179,6 +184,9 @@ func readVersionHead(d *dec, known byte) (v Version, flags byte) {
 	v.Versioned = flags&versionVersioned != 0
 	if flags&versionAttributes != 0 {
 		v.Tags, v.Lock, v.Encryption = readAttributes(d)
+	}
+	if flags&versionChanged != 0 {
+		v.changed = readLastChange(d)
 	}
 	return v, flags
 }

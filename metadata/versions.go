@@ -103,7 +103,11 @@ func (x *reader) resolve(key string, id VersionID) (s summary, ok bool, err erro
 // get answers the queries for one version. A delete marker is returned like any other version.
 func (x *reader) get(q *Query, a *Answer) error {
 	v, body, err := x.lookup(q)
+	if err != nil {
+		return err
+	}
 	a.Version, a.Body = v, bytes.Clone(body)
+	a.Replication, err = x.versionReplication(v)
 	return err
 }
 
@@ -188,7 +192,7 @@ func (t *txn) addVersion(key string, v *Version, c change) error {
 	t.sp.Seq++
 	t.dirty = true
 	v.Key, v.Seq, v.ModTime = key, t.sp.Seq, modTime
-	v.Versioned = t.sp.Versioning == VersioningEnabled
+	v.Versioned, v.changed = t.sp.Versioning == VersioningEnabled, t.nextChange(false)
 	if !v.DeleteMarker && v.Lock.Retention.Mode == NoRetention {
 		v.Lock.Retention = t.sp.Lock.retention(max(v.ModTime, t.c.Now)) // a stated time must not shorten it
 	}
@@ -333,6 +337,7 @@ func (t *txn) updateVersion() error {
 	}
 	t.report(s)
 	if v.Lock != lock || !slices.Equal(v.Tags, tags) {
+		v.changed = t.nextChange(true)
 		t.noteChange(c.updateKind(), c.Key, &s)
 	}
 	if index.parts > 0 {

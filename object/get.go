@@ -35,6 +35,7 @@ func (e *Engine) open(ctx context.Context, bucket string, q *metadata.Query) (*O
 		return nil, err
 	}
 	o := &Object{Version: *v, Close: release}
+	o.Version.Replication = e.replicationStatus(ans.Replication)
 	locked := e.lock(bucket, &o.Version, ans.Body)
 	if locked != nil {
 		o.Unlock = locked.unlock

@@ -192,6 +192,8 @@ type Deps struct {
 	Audit     audit.Recorder // may be nil
 	KeyGrants KeyGrants      // needs Authority; if nil, only root may name a master key
 	Targets   Targets        // needs Authority; if nil, no rule can name a target
+	// Replication needs Targets. If either is nil, PutBucketReplication answers 501.
+	Replication ReplicationProber
 }
 
 func (d *Deps) validate() error {

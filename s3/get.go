@@ -63,6 +63,7 @@ func (q *request) read(body bool) error {
 	q.setEncryption(&v.Encryption)
 	q.setTagCount(v)
 	q.setLockHeaders(v.Lock)
+	q.setReplicationStatus(v)
 	if !q.query.Has("versionId") {
 		q.setExpiration(v)
 	}

@@ -29,7 +29,12 @@ func (q *request) isMinIOAdminCall() bool {
 		strings.Contains(q.r.Header.Get("Authorization"), "//s3/aws4_request"))
 }
 
-func noMinIOAdmin() error {
+func (q *request) noMinIOAdmin() error {
+	if strings.Contains(q.key, "-remote-target") { // mc replicate
+		return apierr.Errorf(apierr.NotImplemented, "This server is objstore, which does not have MinIO's admin API. "+
+			"Register the destination with `objstore admin target add`, and use its ARN as the Role in `aws s3api put-bucket-replication`. "+
+			"`objstore admin replication status` shows the progress.")
+	}
 	return apierr.Errorf(apierr.NotImplemented, "This server is objstore, which does not have MinIO's admin API. "+
 		"Manage users, policies, quotas and nodes with `objstore admin`.")
 }
@@ -37,7 +42,7 @@ func noMinIOAdmin() error {
 // explainMinIOAdmin replaces the error that other clients get for an admin path.
 func (q *request) explainMinIOAdmin(err error) error {
 	if q.hasMinIOAdminPath() && apierr.From(err).Code == apierr.NoSuchBucket {
-		return noMinIOAdmin()
+		return q.noMinIOAdmin()
 	}
 	return err
 }
@@ -48,7 +53,7 @@ func (q *request) serveMinIOAdmin(path string) error {
 	settings, ok := q.h.deps.Buckets.(BucketSettings)
 	if !ok || q.r.Method != http.MethodGet || !strings.HasSuffix(q.key, "/datausageinfo") {
 		q.op = nil
-		return noMinIOAdmin()
+		return q.noMinIOAdmin()
 	}
 	q.target, q.op = target{}, q.h.routes.match(onService, http.MethodGet, nil, nil)
 	if err := q.identify(path); err != nil {

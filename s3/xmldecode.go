@@ -50,6 +50,8 @@ func limitsOf(v any) xmlLimits {
 	case *lifecycle.Element:
 		l.item, l.maxItems, l.maxElements = "Rule", lifecycle.MaxRules, 48*lifecycle.MaxRules
 		l.itemBytes, l.tooMany = 2048, apierr.InvalidRequest
+	case *replicationXML:
+		l.item, l.maxItems, l.tooMany = "Rule", metadata.MaxReplicationFilters, apierr.InvalidRequest
 	case *corsConfig:
 		l.item, l.maxItems = "CORSRule", maxCORSRules
 	case *createBucketXML:

@@ -52,6 +52,12 @@ func (who *Identity) SameKey(other *Identity) bool {
 	return who != nil && other != nil && who.key == other.key
 }
 
+// HasUserRights reports whether the caller has all rights of its user. A session policy narrows
+// them, and a role's user is shared by everybody who may assume the role.
+func (who *Identity) HasUserRights() bool {
+	return who != nil && who.Role == "" && (who.session == nil || who.session.inline == nil && len(who.session.policyNames) == 0)
+}
+
 // The causes of Identify's PermissionDenied errors.
 var (
 	ErrUnknownKey   = errors.New("the access key does not exist, is disabled or has expired")

@@ -1,0 +1,141 @@
+package s3
+
+import (
+	"context"
+	"net/http"
+
+	"objstore/internal/arn"
+	"objstore/metadata"
+	"objstore/object"
+	"objstore/s3/apierr"
+)
+
+// ReplicatedBuckets is an optional extension of Buckets. Without it, no bucket has a replication rule.
+type ReplicatedBuckets interface {
+	SetReplication(ctx context.Context, bucket string, rule *metadata.ReplicationRule, document []byte) error
+	Replication(ctx context.Context, bucket string) (*metadata.ReplicationAnswer, error)
+}
+
+var _ ReplicatedBuckets = (*object.Engine)(nil)
+
+// ReplicationProber tests a rule's destination before the rule is stored.
+type ReplicationProber interface {
+	// ProbeReplication gets a rule with at least one filter. The error is InvalidArgument with the
+	// cause, or Unavailable.
+	ProbeReplication(ctx context.Context, bucket string, rule *metadata.ReplicationRule) error
+}
+
+func getBucketReplication(q *request) error {
+	buckets, ok := q.h.deps.Buckets.(ReplicatedBuckets)
+	if !ok {
+		return getAbsent(apierr.ReplicationConfigurationNotFound)(q)
+	}
+	if err := q.hold(3 * metadata.MaxReplicationDocument); err != nil { // the answer, and two copies in its decoder
+		return err
+	}
+	stored, err := buckets.Replication(q.ctx(), q.bucket)
+	if err != nil {
+		return err
+	}
+	if stored == nil {
+		return apierr.New(apierr.ReplicationConfigurationNotFound)
+	}
+	q.shrink(int64(cap(stored.Document)))
+	q.send(http.StatusOK, "application/xml", stored.Document)
+	return nil
+}
+
+func deleteBucketReplication(q *request) error {
+	buckets, ok := q.h.deps.Buckets.(ReplicatedBuckets)
+	if !ok {
+		return deleteAbsent(q)
+	}
+	if err := buckets.SetReplication(q.ctx(), q.bucket, nil, nil); err != nil {
+		return err
+	}
+	return q.sendEmpty(http.StatusNoContent)
+}
+
+func putBucketReplication(q *request) error {
+	buckets, ok := q.h.deps.Buckets.(ReplicatedBuckets)
+	if !ok || q.h.deps.Targets == nil || q.h.deps.Replication == nil {
+		return q.notBuilt()
+	}
+	var in replicationXML
+	if err := q.readRequiredXML(metadata.MaxReplicationDocument, false, &in); err != nil {
+		return err
+	}
+	rule, err := in.configuration()
+	if err != nil {
+		return err
+	}
+	if err := q.resolveReplication(rule); err != nil {
+		return err
+	}
+	if err := q.checkReplicationSource(rule); err != nil {
+		return err
+	}
+	if len(rule.Filters) > 0 { // rules can be disabled while the destination is down
+		if err := q.h.deps.Replication.ProbeReplication(q.ctx(), q.bucket, rule); err != nil {
+			return err
+		}
+		if err := q.authorizeAgain(); err != nil { // the probe may have taken long
+			return err
+		}
+	}
+	if err := buckets.SetReplication(q.ctx(), q.bucket, rule, in.document()); err != nil {
+		return err
+	}
+	return q.sendEmpty(http.StatusOK)
+}
+
+// resolveReplication fills in a rule's author and target. The copier gets all rights of the author's
+// user, so a caller who may have fewer cannot be an author.
+func (q *request) resolveReplication(rule *metadata.ReplicationRule) error {
+	if q.anonymous() || !q.grant.Identity.HasUserRights() {
+		return apierr.Errorf(apierr.AccessDenied, "Access Denied: replication reads with all rights of the user who sets it up. "+
+			"Use that user's access key, not a role session or a session with a session policy.")
+	}
+	t, err := q.h.deps.Targets.ResolveTarget(q.ctx(), q.grant.Identity, rule.Target)
+	if err != nil {
+		return err
+	}
+	if t.Kind != arn.S3 {
+		return apierr.Errorf(apierr.InvalidArgument, "Target %s receives notifications. Role must name a target that was added with --s3.", t.Name)
+	}
+	rule.Target, rule.Incarnation, rule.Author = t.Name, t.Incarnation, q.grant.Identity.ID
+	return nil
+}
+
+// checkReplicationSource refuses a rule that could copy nothing, before the destination is contacted.
+// Apply checks versioning again, and each of the copier's reads is authorized when it happens.
+func (q *request) checkReplicationSource(rule *metadata.ReplicationRule) error {
+	status, err := q.bucketStatus()
+	if err != nil {
+		return err
+	}
+	if status.Settings.Versioning != metadata.VersioningEnabled {
+		return apierr.Errorf(apierr.InvalidRequest, "Versioning must be 'Enabled' on the bucket. Enable it with PutBucketVersioning first.")
+	}
+	reads := []string{"s3:GetObjectVersion", "s3:GetObjectVersionTagging"}
+	if status.Settings.Lock.Enabled {
+		reads = append(reads, "s3:GetObjectRetention", "s3:GetObjectLegalHold")
+	}
+	for _, f := range rule.Filters {
+		bucket := permission{target: q.target, prefix: f.Prefix}
+		if err := q.requireAll(bucket, "s3:ListBucketVersions", "s3:GetBucketVersioning", "s3:GetBucketObjectLockConfiguration"); err != nil {
+			return err
+		}
+		if err := q.requireAll(permission{target: target{q.bucket, f.Prefix + "*"}}, reads...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// setReplicationStatus adds x-amz-replication-status.
+func (q *request) setReplicationStatus(v *metadata.Version) {
+	if v.Replication != metadata.NotReplicated {
+		q.w.set("X-Amz-Replication-Status", v.Replication.String())
+	}
+}
