@@ -102,6 +102,7 @@ type api struct {
 	reporter  TrafficReporter
 	keys      KeyManager
 	rotator   KeyRotator
+	backlogs  BacklogManager
 }
 
 // New returns the handler of the admin port.
@@ -118,6 +119,7 @@ func New(cfg Config, node Node) (http.Handler, error) {
 	a.reporter, _ = node.(TrafficReporter)
 	a.keys, _ = node.(KeyManager)
 	a.rotator, _ = node.(KeyRotator)
+	a.backlogs, _ = node.(BacklogManager)
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", admitScrapes(promhttp.HandlerFor(cfg.Metrics, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})))
 	mux.HandleFunc("GET /-/live", func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("ok\n")) })

@@ -21,7 +21,7 @@ type BacklogState string
 // The values of BacklogState. A backlog has the first one that applies.
 const (
 	BacklogPaused     BacklogState = "paused"     // see Backlog.PausedBy
-	BacklogFailing    BacklogState = "failing"    // changes wait, and the last attempt failed
+	BacklogFailing    BacklogState = "failing"    // the last attempt failed, or the target is missing
 	BacklogIncomplete BacklogState = "incomplete" // some keys were not copied, or events were missed
 	BacklogWalking    BacklogState = "walking"    // the whole bucket is being compared with its copy
 	BacklogPending    BacklogState = "pending"    // changes wait for their turn
@@ -32,6 +32,7 @@ const (
 const (
 	PausedByOperator = "operator"
 	PausedByRecovery = "recovery"
+	PausedByRule     = "rule" // each of the bucket's rules has the status Disabled
 )
 
 // Backlog is what one bucket has yet to deliver to one target.
@@ -40,18 +41,19 @@ type Backlog struct {
 	Bucket        string       `json:"bucket"`
 	BucketDeleted bool         `json:"bucket_deleted,omitempty"` // its last events are still delivered
 	Target        string       `json:"target"`
-	Destination   string       `json:"destination,omitempty"` // the bucket that holds the copies
+	TargetMissing bool         `json:"target_missing,omitempty"` // it was removed, or a recovery lost it
+	Destination   string       `json:"destination,omitempty"`    // the bucket that holds the copies
 	Group         uint32       `json:"group"`
 	State         BacklogState `json:"state"`
 
 	// Pending counts the logged changes that are not yet recorded as delivered, including those that
-	// a filter will drop. AgeSeconds is the age of the oldest.
+	// a filter will drop. AgeSeconds is the age of the oldest, or of an unfinished walk if that is older.
 	Pending    uint64  `json:"pending"`
 	AgeSeconds float64 `json:"age_seconds"`
 	LogBytes   uint64  `json:"log_bytes"` // of the bucket's change log, which its backlogs share
 
-	// Gaps counts the overflows of the log, and Missed the changes that they dropped. A walk makes up
-	// for them in replication. Those of notifications stay until they are acknowledged.
+	// Gaps counts the overflows of the log, and Missed the changes that they dropped. They are reset
+	// when a walk has made up for them or, for notifications, when they are acknowledged.
 	Gaps   uint64 `json:"gaps"`
 	Missed uint64 `json:"missed"`
 
@@ -70,8 +72,40 @@ type Backlog struct {
 
 // ReplicationWalk is an unfinished comparison of a whole bucket with its copy, in key order.
 type ReplicationWalk struct {
-	Keys    uint64 `json:"keys"`               // that it has passed
+	Keys    uint64 `json:"keys"`               // that it has compared
 	LastKey string `json:"last_key,omitempty"` // empty before the first
+}
+
+// BacklogSummary adds up the backlogs of a cluster.
+type BacklogSummary struct {
+	Targets []BacklogTotal `json:"targets"`
+	// Complete is false if a metadata group did not answer. The numbers are then too low.
+	Complete bool `json:"complete"`
+}
+
+// BacklogTotal adds up the backlogs of one target. State and AgeSeconds are the worst among them.
+type BacklogTotal struct {
+	Kind       BacklogKind  `json:"kind"`
+	Target     string       `json:"target"`
+	Buckets    int          `json:"buckets"`
+	State      BacklogState `json:"state"`
+	Pending    uint64       `json:"pending"`
+	AgeSeconds float64      `json:"age_seconds"`
+	Failed     uint64       `json:"failed"`
+	Missed     uint64       `json:"missed"`
+}
+
+// The kinds of notice about backlogs. None makes a cluster unhealthy, because it serves as before.
+const (
+	KindBacklogStuck      FindingKind = "backlog_stuck"      // deliveries fail, or are far behind
+	KindBacklogGap        FindingKind = "backlog_gap"        // a change log overflowed
+	KindReplicationFailed FindingKind = "replication_failed" // some keys were not copied
+	KindReplicationPaused FindingKind = "replication_paused" // by an operator or a recovery
+)
+
+// AboutBacklog reports whether the finding is about replication or notifications.
+func (f Finding) AboutBacklog() bool {
+	return f.Kind == KindBacklogStuck || f.Kind == KindBacklogGap || f.Kind == KindReplicationFailed || f.Kind == KindReplicationPaused
 }
 
 // BacklogQuery selects a page of backlogs. An empty field matches all.
@@ -81,7 +115,7 @@ type BacklogQuery struct {
 	After  string // the previous page's Next
 }
 
-// BacklogList is a page of backlogs, ordered by bucket, kind and target.
+// BacklogList is a page of backlogs. Each page is sorted by itself, and can be empty though more follow.
 type BacklogList struct {
 	Backlogs []Backlog `json:"backlogs"`
 	// Unanswered lists the metadata groups that could not be read. Their backlogs are unknown.
@@ -93,7 +127,7 @@ type BacklogList struct {
 const (
 	FailureRefused  = "refused"  // an attempt failed, and is repeated automatically
 	FailureConflict = "conflict" // the key has changed at both sites
-	FailureSkipped  = "skipped"  // a version is encrypted with a customer's key (SSE-C)
+	FailureSkipped  = "skipped"  // a version cannot be copied, such as one with SSE-C
 )
 
 // ReplicationFailure is a key with versions that were not copied.
@@ -105,7 +139,7 @@ type ReplicationFailure struct {
 	Since     time.Time `json:"since,omitzero"`
 }
 
-// ReplicationFailures is a page of failures, ordered by key.
+// ReplicationFailures is a page of failures: first the keys, then the skipped versions.
 type ReplicationFailures struct {
 	Bucket   string               `json:"bucket"`
 	Failures []ReplicationFailure `json:"failures"`
@@ -117,10 +151,12 @@ type ReplicationProgress struct {
 	Mark string `json:"mark"`
 	// Arrived means that the destination has everything that the rule covered at the mark.
 	Arrived bool `json:"arrived"`
+	// Attempted means that whatever has not arrived is in the list of failures.
+	Attempted bool `json:"attempted"`
 	// Remaining counts the logged changes before the mark. It leaves out a walk and the failures.
 	Remaining uint64 `json:"remaining"`
-	// Retrying and Blocked count the failures from before the mark: those that are retried
-	// automatically, and those that need the operator.
+	// Retrying and Blocked count the failures that are retried automatically, and those that need the
+	// operator. They can include later failures if there is one from before the mark.
 	Retrying uint64  `json:"retrying"`
 	Blocked  uint64  `json:"blocked"`
 	Backlog  Backlog `json:"backlog"`

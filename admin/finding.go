@@ -78,7 +78,7 @@ func (f Finding) Notice() bool { return f.Status == HealthHealthy }
 
 // inHeadline reports whether the finding is a notice that the health line names.
 func (f Finding) inHeadline() bool {
-	return f.Kind == KindUnneeded || f.Kind == KindUnderprotected || f.Kind == KindRetiring
+	return f.Kind == KindUnneeded || f.Kind == KindUnderprotected || f.Kind == KindRetiring || f.AboutBacklog()
 }
 
 // Advice returns the steps as text. A command ends its line, so that it can be copied.
@@ -98,6 +98,8 @@ func (f Finding) Advice() string {
 // the table of drives do not show.
 func (f Finding) Warnings() []string {
 	switch {
+	case f.AboutBacklog():
+		return f.Causes
 	case f.inHeadline() || f.Kind == KindDrive || f.Kind == KindDriveFull:
 		return nil
 	case !f.Notice():

@@ -107,6 +107,7 @@ func (i *Info) writeSummary(w io.Writer, healthy bool) {
 	}
 	row("buckets", strconv.Itoa(i.Buckets))
 	row("stored", i.Stored.text())
+	i.Backlogs.writeRows(row)
 	row("master keys", masterKeysText(i.MasterKeys))
 	if i.Format != 0 && i.Format < i.NewestFormat {
 		row("upgrade", fmt.Sprintf("not finalized, format level %d of %d; see objstore admin upgrade status", i.Format, i.NewestFormat))

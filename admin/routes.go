@@ -42,7 +42,7 @@ const unlogged audit.Outcome = ""
 func (a *api) routes() []route {
 	const lines = "application/x-ndjson"
 	upgrades, scales, recovers := a.cfg.Upgrader != nil, a.scaler != nil, a.recoverer != nil
-	identities, buckets := a.cfg.Authority != nil, a.cfg.Buckets != nil
+	identities, buckets, backlogs := a.cfg.Authority != nil, a.cfg.Buckets != nil, a.backlogs != nil
 	return slices.Concat([]route{
 		{"GET /v1/info", "admin:GetInfo", unlogged, true, a.reply(a.info)},
 		{"GET /v1/config", "admin:GetConfig", unlogged, true, a.reply(a.config)},
@@ -99,6 +99,12 @@ func (a *api) routes() []route {
 		{"GET /v1/buckets", "admin:ListBuckets", unlogged, buckets, a.replyTo(a.buckets)},
 		{"GET /v1/bucket", "admin:GetBucket", unlogged, buckets, a.replyTo(a.bucket)},
 		{"PUT /v1/bucket/quota", "admin:SetBucketQuota", audit.Changed, buckets, a.replyTo(a.setQuota)},
+
+		{"GET /v1/backlogs", "admin:ListBacklogs", unlogged, backlogs, reserving(pageBytes, a.replyTo(a.listBacklogs))},
+		{"GET /v1/replication/failures", "admin:ListBacklogs", unlogged, backlogs, reserving(pageBytes, a.replyForBucket("after", a.replicationFailures))},
+		{"GET /v1/replication/progress", "admin:ListBacklogs", unlogged, backlogs, a.replyForBucket("mark", a.replicationProgress)},
+		{"POST /v1/replication", "admin:UpdateBacklog", audit.Changed, backlogs, a.replyForBucket("op", a.changeReplication)},
+		{"POST /v1/notification/acknowledge", "admin:UpdateBacklog", audit.Changed, backlogs, reserving(pageBytes, a.replyForBucket("target", a.acknowledgeMissed))},
 
 		{"GET /debug/pprof/", "admin:Profile", audit.Allowed, a.cfg.Pprof, profile(pprof.Index)},
 		{"GET /debug/pprof/cmdline", "admin:Profile", audit.Allowed, a.cfg.Pprof, profile(pprof.Cmdline)},

@@ -62,6 +62,8 @@ type Info struct {
 	Stored     *Stored    `json:"stored,omitempty"`    // nil from those releases, and at format level 1, which keeps no counts
 
 	MasterKeys []string `json:"master_keys,omitempty"` // with the version in use, such as "default (vault:v2)"
+
+	Backlogs *BacklogSummary `json:"backlogs,omitempty"` // nil if no bucket has a replication or notification rule
 }
 
 // NodeInfo is one node.

@@ -36,7 +36,8 @@ func newAdmin(e env) *cobra.Command {
 	addGroup(c, "Change the cluster", newAdminNode(e), newAdminDrive(e), newAdminRebalance(e), newAdminProfile(e), newAdminUpgrade(e),
 		newAdminCluster(e))
 	addGroup(c, "Manage access and buckets", newAdminUser(e), newAdminGroup(e), newAdminKey(e), newAdminPolicy(e),
-		newAdminProvider(e), newAdminRole(e), newAdminBucket(e), newAdminKMS(e), newAdminTarget(e))
+		newAdminProvider(e), newAdminRole(e), newAdminBucket(e), newAdminKMS(e))
+	addGroup(c, "Replicate and notify", newAdminTarget(e), newAdminReplication(e), newAdminNotification(e))
 	addGroup(c, "Back up and recover", newAdminBackup(e), newAdminRecovery(e))
 	return c
 }

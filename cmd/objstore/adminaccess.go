@@ -17,13 +17,14 @@ import (
 
 // accessCommand describes a subcommand of admin user, group, key, policy or bucket.
 type accessCommand struct {
-	use     string // the name and the arguments; an optional one is in brackets
-	short   string
-	long    string
-	example string // without "objstore admin"
-	absent  string // when the exit status is 3; "" is never
-	flags   func(*cobra.Command)
-	run     func(ctx context.Context, s *session, args []string) error
+	use      string // the name and the arguments; an optional one is in brackets
+	short    string
+	long     string
+	example  string   // without "objstore admin"
+	absent   string   // when the exit status is 3; "" is never
+	statuses []string // the exit statuses above 3
+	flags    func(*cobra.Command)
+	run      func(ctx context.Context, s *session, args []string) error
 }
 
 // session is what an accessCommand runs with.
@@ -51,6 +52,7 @@ func (d accessCommand) command(e env) *cobra.Command {
 	if d.absent != "" {
 		statuses = append(statuses, "3  "+d.absent)
 	}
+	statuses = append(statuses, d.statuses...)
 	o := &adminOptions{}
 	c := &cobra.Command{Use: d.use, Short: d.short, Long: help(d.long, statuses...), Example: "  objstore admin " + d.example, Args: d.checkArguments,
 		RunE: func(c *cobra.Command, args []string) error {

@@ -60,7 +60,7 @@ func redactInfo(info admin.Info) *admin.Info {
 	texts := []*string{&info.Health.Summary, &info.Health.NextAction}
 	if info.Health.Findings != nil {
 		for n, f := range *info.Health.Findings { // only their causes quote errors
-			if f.Kind == admin.KindRevealedKeys { // these name users
+			if f.Kind == admin.KindRevealedKeys || f.AboutBacklog() { // these name users, or quote a target
 				info.Warnings = slices.DeleteFunc(info.Warnings, func(w string) bool { return slices.Contains(f.Causes, w) })
 				(*info.Health.Findings)[n].Causes = nil
 			}

@@ -1,4 +1,4 @@
-// Package watch follows the cluster's moves from a command until they end, and shows their progress.
+// Package watch follows moves or replication from a command until the work ends, and shows its progress.
 package watch
 
 import (

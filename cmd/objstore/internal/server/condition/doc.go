@@ -19,5 +19,6 @@
 //	info.go      admin.Info, and the protection verdict
 //	health.go    the order of the findings, the status and the outages
 //	nodes.go, links.go, slow.go, drives.go, replicas.go, rebuild.go, recovery.go, notices.go  the findings
+//	backlogs.go  the state, advice and findings of replication and notifications
 //	text.go      names and lists
 package condition

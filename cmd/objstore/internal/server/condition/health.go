@@ -76,14 +76,14 @@ func (a *advisor) faults() []finding {
 
 func (a *advisor) health() admin.Health {
 	faults, unneeded, notices := a.faults(), a.unneeded(), a.notices()
-	profiles := a.profileNotices()
+	headline := slices.Concat(faults, a.profileNotices(), a.in.Backlogs.notices(), unneeded)
 	h := admin.Health{Status: admin.HealthHealthy}
 	worse := []admin.HealthStatus{admin.HealthHealthy, admin.HealthUnknown, admin.HealthDegraded, admin.HealthCritical, admin.HealthForming}
 	var clauses []string
 	if len(faults) == 0 {
 		clauses = a.wellClauses(len(unneeded) > 0)
 	}
-	for _, f := range slices.Concat(faults, profiles, unneeded) {
+	for _, f := range headline {
 		if slices.Index(worse, f.Status) > slices.Index(worse, h.Status) {
 			h.Status = f.Status
 		}
@@ -99,7 +99,7 @@ func (a *advisor) health() admin.Health {
 	default:
 		h.NextAction = "No action needed."
 	}
-	all := append([]finding{}, slices.Concat(faults, profiles, unneeded, notices)...)
+	all := append([]finding{}, slices.Concat(headline, notices)...)
 	for i := range all {
 		for _, s := range all[i].Steps {
 			all[i].Command = cmp.Or(all[i].Command, s.Command)

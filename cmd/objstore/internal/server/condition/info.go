@@ -17,7 +17,7 @@ func (c *Cluster) Info() admin.Info {
 		PGs:        countFunc(v.PGs, func(p cluster.PG) bool { return p.State != cluster.PGRetired }),
 		AnsweredBy: uint32(c.in.Self), Buckets: len(v.Buckets), Recovering: v.Recovering(), Time: c.in.Now,
 		Moves: unfinishedMoves(v), StoppedReplicas: slices.Clone(c.stopped), Repair: c.repairs(), Redundancy: &redundancy,
-		Unreadable: c.in.Unreadable, MasterKeys: kms.Labels(v, nil)}
+		Unreadable: c.in.Unreadable, MasterKeys: kms.Labels(v, nil), Backlogs: c.in.Backlogs.summary()}
 	if v.Formed {
 		info.Profile, info.Survives = v.Profile.String(), cluster.DescribeLayout(AfterRetiring(v, c.in.Empty...))
 	}

@@ -30,6 +30,8 @@ type Input struct {
 	// Empty has the older profiles that are known to hold no data now.
 	Empty []erasure.Profile
 	Usage Usage // only Info needs it
+
+	Backlogs Backlogs // only Info needs them
 }
 
 // Report is a node's account of itself. It is sent between nodes, and older releases omit fields.

@@ -5,6 +5,7 @@
 //	tiles.go      the row of key figures
 //	capacity.go   raw and usable space
 //	moves.go      repairs, rebuilds, drains and balancing
+//	backlogs.go   the pages of replication and notification backlogs
 //	traffic.go    which charts there are
 //	chart.go      their axes and lines
 //	hardware.go   the tables of nodes and drives
@@ -47,6 +48,8 @@ const (
 func Section() ui.Section {
 	return ui.Section{Name: "overview", Title: "Overview", Path: ui.URL("overview"), Action: "admin:GetInfo", Files: files, Routes: []ui.Route{
 		{Pattern: "GET /console/overview", Handle: show},
+		{Pattern: "GET /console/backlogs", Handle: showBacklogs},
+		{Pattern: "GET /console/backlogs/failed", Handle: showFailures},
 	}}
 }
 
@@ -65,6 +68,7 @@ type page struct {
 	Health      health
 	Tiles       []tile
 	Moves       *moves
+	Backlogs    *admin.BacklogSummary
 	Traffic     traffic
 	Hardware    *hardware
 }
@@ -127,6 +131,7 @@ func newPage(a answers, query url.Values) page {
 	p.Health = newHealth(a.info)
 	p.Tiles = newTiles(a.info, a.traffic)
 	p.Moves = newMoves(a.info, a.rebalance, a.rebalanceProblem)
+	p.Backlogs = a.info.Backlogs
 	p.Hardware = newHardware(a.info, query)
 	return p
 }

@@ -1,0 +1,54 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"objstore/internal/oerr"
+)
+
+// BacklogManager is an optional extension of Node. Its methods are described at Client.
+type BacklogManager interface {
+	Backlogs(ctx context.Context, q BacklogQuery) (BacklogList, error)
+	ReplicationFailures(ctx context.Context, bucket, after string) (ReplicationFailures, error)
+	ReplicationProgress(ctx context.Context, bucket, mark string) (ReplicationProgress, error)
+	ChangeReplication(ctx context.Context, bucket string, op ReplicationOp) (Backlog, error)
+	AcknowledgeMissed(ctx context.Context, bucket, target string) (Acknowledgement, error)
+}
+
+func (a *api) listBacklogs(ctx context.Context, c *call) (any, error) {
+	q := c.URL.Query()
+	kind := BacklogKind(q.Get("kind"))
+	if !slices.Contains([]BacklogKind{"", BacklogReplication, BacklogNotification}, kind) {
+		return nil, oerr.Errorf("admin", oerr.InvalidArgument, "kind: invalid value %.40q; use replication or notification", kind)
+	}
+	return a.backlogs.Backlogs(ctx, BacklogQuery{Kind: kind, Bucket: q.Get("bucket"), After: q.Get("after")})
+}
+
+// replyForBucket serves a call that requires the parameter bucket, and has one other.
+func (a *api) replyForBucket(other string, f func(ctx context.Context, bucket, other string) (any, error)) handler {
+	return a.replyTo(func(ctx context.Context, c *call) (any, error) {
+		q := c.URL.Query()
+		if q.Get("bucket") == "" {
+			return nil, oerr.Errorf("admin", oerr.InvalidArgument, "the parameter bucket is required")
+		}
+		c.resource = "bucket/" + q.Get("bucket")
+		return f(ctx, q.Get("bucket"), q.Get(other))
+	})
+}
+
+func (a *api) replicationFailures(ctx context.Context, bucket, after string) (any, error) {
+	return a.backlogs.ReplicationFailures(ctx, bucket, after)
+}
+
+func (a *api) replicationProgress(ctx context.Context, bucket, mark string) (any, error) {
+	return a.backlogs.ReplicationProgress(ctx, bucket, mark)
+}
+
+func (a *api) changeReplication(ctx context.Context, bucket, op string) (any, error) {
+	return a.backlogs.ChangeReplication(ctx, bucket, ReplicationOp(op))
+}
+
+func (a *api) acknowledgeMissed(ctx context.Context, bucket, target string) (any, error) {
+	return a.backlogs.AcknowledgeMissed(ctx, bucket, target)
+}

@@ -1,0 +1,190 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"objstore/internal/cli/terminal"
+	"objstore/internal/plural"
+)
+
+// Add appends a page. Afterwards l has no nil list.
+func (l *BacklogList) Add(page BacklogList) {
+	if l.Backlogs == nil {
+		l.Backlogs, l.Unanswered = []Backlog{}, append([]UnansweredGroup{}, l.Unanswered...)
+	}
+	l.Backlogs, l.Next = append(l.Backlogs, page.Backlogs...), page.Next
+	for _, g := range page.Unanswered {
+		if !slices.ContainsFunc(l.Unanswered, func(u UnansweredGroup) bool { return u.Group == g.Group }) {
+			l.Unanswered = append(l.Unanswered, g)
+		}
+	}
+}
+
+// Sort orders the backlogs by bucket and target.
+func (l *BacklogList) Sort() {
+	slices.SortStableFunc(l.Backlogs, func(a, b Backlog) int {
+		return cmp.Or(cmp.Compare(a.Bucket, b.Bucket), cmp.Compare(a.Target, b.Target))
+	})
+}
+
+// WriteTable prints the backlogs for people, and below them the details of those that have any.
+func (l *BacklogList) WriteTable(w io.Writer) error {
+	return writeReport(w, func(w io.Writer) {
+		if len(l.Backlogs) > 0 {
+			fmt.Fprintln(w, "BUCKET\tTARGET\tSTATE\tPENDING\tOLDEST\tLOG\tUNDELIVERED")
+		}
+		for _, b := range l.Backlogs {
+			size := "0 B"
+			if b.LogBytes > 0 {
+				size = human(b.LogBytes)
+			}
+			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s\t%s\n", b.From(), b.To(), b.State, b.Pending, cmp.Or(b.Total().Age(), "-"), size,
+				cmp.Or(b.Total().Undelivered(), "-"))
+		}
+		for _, b := range l.Backlogs {
+			lines := b.Details()
+			if len(b.Steps) > 0 {
+				lines = append(lines, strings.Split(nextLine(Finding{Steps: b.Steps}.Advice()), "\n")...)
+			}
+			if len(lines) > 0 {
+				fmt.Fprintf(w, "\n%s to %s:\n  %s\n", b.From(), b.To(), strings.Join(lines, "\n  "))
+			}
+		}
+		for _, g := range l.Unanswered {
+			fmt.Fprintf(w, "Metadata group %d did not answer, so its backlogs are unknown: %s\n", g.Group, terminal.Line(g.Error))
+		}
+	})
+}
+
+// WriteTable prints the backlog for people.
+func (b *Backlog) WriteTable(w io.Writer) error {
+	return (&BacklogList{Backlogs: []Backlog{*b}}).WriteTable(w)
+}
+
+// From names the bucket for people.
+func (b *Backlog) From() string {
+	if b.BucketDeleted {
+		return b.Bucket + " (deleted)"
+	}
+	return b.Bucket
+}
+
+// To names the target for people, with the destination bucket if there is one.
+func (b *Backlog) To() string {
+	return terminal.Quote(strings.TrimSuffix(b.Target+"/"+b.Destination, "/"))
+}
+
+// Details describes the pause, the walk, the gaps and the last error, each in one printable line.
+func (b *Backlog) Details() (lines []string) {
+	add := func(format string, args ...any) { lines = append(lines, terminal.Line(fmt.Sprintf(format, args...))) }
+	switch b.PausedBy {
+	case PausedByOperator:
+		add("Paused by an operator.")
+	case PausedByRecovery:
+		add("Paused by a disaster recovery.")
+	case PausedByRule:
+		add("Every rule of the bucket is disabled.")
+	}
+	if b.Walk != nil && b.Walk.LastKey == "" {
+		add("A walk of the whole bucket is at its start.")
+	} else if b.Walk != nil {
+		add("A walk of the whole bucket has compared %s, up to %q.", plural.Count(int(b.Walk.Keys), "key"), b.Walk.LastKey)
+	}
+	if b.Gaps > 0 {
+		add("Missed %s of the log, in %s.", plural.Count(int(b.Missed), "change"), plural.Count(int(b.Gaps), "gap"))
+	}
+	if b.TargetMissing {
+		add("The target does not exist.")
+	} else if b.FailingSeconds > 0 {
+		add("Failing for %s: %s", wholeSeconds(b.FailingSeconds), b.LastError)
+	} else if b.LastError != "" {
+		add("Last error, at %s: %s", utc(b.LastErrorAt), b.LastError)
+	}
+	return lines
+}
+
+func wholeSeconds(seconds float64) time.Duration { return time.Duration(seconds) * time.Second }
+
+// Total returns the sum of this backlog alone.
+func (b *Backlog) Total() BacklogTotal {
+	return BacklogTotal{Kind: b.Kind, Target: b.Target, Buckets: 1, State: b.State, Pending: b.Pending, AgeSeconds: b.AgeSeconds,
+		Failed: b.Failed, Missed: b.Missed}
+}
+
+// Age is the age of the oldest pending change for people, or "" if there is none.
+func (t BacklogTotal) Age() string {
+	if t.Pending == 0 && t.AgeSeconds == 0 {
+		return ""
+	}
+	return wholeSeconds(t.AgeSeconds).String()
+}
+
+// Undelivered counts, for people, what delivery has passed over. It is "" if there is nothing.
+func (t BacklogTotal) Undelivered() string {
+	switch {
+	case t.Failed > 0:
+		return plural.Count(int(t.Failed), "failed key")
+	case t.Missed > 0 && t.Kind == BacklogNotification:
+		return plural.Count(int(t.Missed), "missed event")
+	}
+	return ""
+}
+
+// writeRows adds a line for each target to the summary of an Info.
+func (s *BacklogSummary) writeRows(row func(label, text string)) {
+	if s == nil {
+		return
+	}
+	for _, t := range s.Targets {
+		text := fmt.Sprintf("%s to %s: %s", plural.Count(t.Buckets, "bucket"), t.Target, t.State)
+		if t.Pending > 0 {
+			text += fmt.Sprintf(", %s and %s behind", plural.Count(int(t.Pending), "change"), t.Age())
+		}
+		row(string(t.Kind), strings.TrimSuffix(text+", "+t.Undelivered(), ", "))
+	}
+	if !s.Complete {
+		row("backlogs", "some are unknown, because a metadata group did not answer")
+	}
+}
+
+// Steps says what to do about each reason that occurs in the list.
+func (f *ReplicationFailures) Steps() (steps []Step) {
+	resync := "objstore admin replication resync " + f.Bucket
+	for _, advice := range []struct{ reason, text, command string }{
+		{FailureRefused, "A refused key is retried automatically. Remove the cause that its error names.", ""},
+		{FailureConflict, "A key with a conflict has changed at both sites. Save what you need of the versions that only the " +
+			"destination has, delete them there by version ID, and compare again", resync},
+		{FailureSkipped, "A skipped version is not retried. If it uses SSE-C, upload it again with another encryption, and delete " +
+			"the skipped version by its ID. Otherwise remove the cause, and compare again", resync},
+	} {
+		if slices.ContainsFunc(f.Failures, func(x ReplicationFailure) bool { return x.Reason == advice.reason }) {
+			steps = append(steps, Step{Text: advice.text, Command: advice.command})
+		}
+	}
+	return steps
+}
+
+// WriteTable prints the failures for people.
+func (f *ReplicationFailures) WriteTable(w io.Writer) error {
+	return writeReport(w, func(w io.Writer) {
+		if len(f.Failures) == 0 {
+			fmt.Fprintf(w, "No key has failed. To see what is still pending: objstore admin replication status %s\n", f.Bucket)
+			return
+		}
+		fmt.Fprintln(w, "KEY\tVERSION ID\tREASON\tSINCE\tERROR")
+		for _, x := range f.Failures {
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", terminal.Quote(x.Key), cmp.Or(x.VersionID, "-"), x.Reason, utc(x.Since), terminal.Line(x.Error))
+		}
+		for _, s := range f.Steps() {
+			fmt.Fprintf(w, "\n%s\n", Finding{Steps: []Step{s}}.Advice())
+		}
+		if f.Next != "" {
+			fmt.Fprintf(w, "\nThe list continues. Run the command again with --after %s\n", f.Next)
+		}
+	})
+}
