@@ -80,7 +80,7 @@ func (t *targetFlags) register(c *cobra.Command) {
 		region, err := parse.OrAuto("", parse.Name)(text)
 		return &region, err
 	}, "sign requests to an S3 target for this `region` (default auto)")
-	parse.Var(f, &t.req.BytesPerSecond, "rate", "", readRate, "send at most this `size` per second to an S3 target, such as 100MiB (default off)")
+	parse.Var(f, &t.req.BytesPerSecond, "rate", "", readRate, "let each node send at most this `size` per second to an S3 target, such as 100MiB (default off)")
 	parse.RepeatedVar(f, &t.req.AddUsers, "user", parse.Name, "let the user with this `name` use the target; may be repeated")
 	parse.BoolVar(f, &t.req.NoCheck, "no-check", false, "save the target without connecting to it")
 }

@@ -1,12 +1,13 @@
 package node
 
 import (
+	"objstore/cmd/objstore/internal/server/notify"
 	"objstore/cmd/objstore/internal/server/target"
 	"objstore/internal/arn"
 )
 
 func newTargets(s *storage, v *services) *target.Registry {
 	return target.New(target.Deps{Source: s.group0, Keys: s.id.Credentials.Keyring, Authority: v.authority, NodeName: s.id.Node.Name,
-		Checks: map[arn.Kind]target.Check{},
+		Checks: map[arn.Kind]target.Check{arn.Webhook: notify.CheckWebhook, arn.NATS: notify.CheckNATS},
 	})
 }
