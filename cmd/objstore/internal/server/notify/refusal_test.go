@@ -1,0 +1,45 @@
+package notify
+
+import (
+	"io"
+	"strconv"
+	"testing"
+	"time"
+)
+
+func TestAnEventIsGivenUpOnlyIfItAloneIsAtFault(t *testing.T) {
+	r, now := newRefusals(), time.Unix(0, 0)
+	for _, step := range []struct {
+		why      string
+		after    time.Duration
+		key      string
+		position uint64
+		err      error
+		want     bool
+	}{
+		{"accepted", 0, "good", 1, nil, false},
+		{"first refusal", 0, "bad", 2, errInvalid, false},
+		{"the receiver may be refusing everything", time.Hour, "bad", 2, errInvalid, false},
+		{"accepted", 0, "good", 9, nil, false},
+		{"an outage is no verdict", time.Hour, "bad", 2, io.EOF, false},
+		{"the wait starts again", 0, "bad", 2, errInvalid, false},
+		{"too early", giveUpAfter - 1, "bad", 2, errInvalid, false},
+		{"given up", 1, "bad", 2, errInvalid, true},
+		{"the key's next event does not wait", 0, "bad", 3, errInvalid, true},
+		{"another key does", 0, "other", 4, errInvalid, false},
+		{"accepted", 0, "bad", 5, nil, false},
+		{"success has cleared the key", 0, "bad", 6, errInvalid, false},
+	} {
+		now = now.Add(step.after)
+		if got := r.record(step.key, step.position, step.err, now); got != step.want {
+			t.Fatalf("%+v: got %t", step, got)
+		}
+	}
+	for i := range 3 * maxRefusedKeys {
+		r.record(strconv.Itoa(i), 7, errInvalid, now)
+		r.record(strconv.Itoa(i), 7, errInvalid, now.Add(giveUpAfter))
+	}
+	if len(r.keys) > maxRefusedKeys {
+		t.Errorf("%d keys are remembered", len(r.keys))
+	}
+}
