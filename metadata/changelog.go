@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 
 	"objstore/internal/oerr"
@@ -127,9 +128,9 @@ func (c *Command) additionKind() ChangeKind {
 	case OpDelete:
 		return ChangeMarker
 	case OpCompleteUpload:
-		return ChangeComplete
+		return cmp.Or(c.PutKind, ChangeComplete)
 	}
-	return max(ChangePut, c.PutKind)
+	return cmp.Or(c.PutKind, ChangePut)
 }
 
 // removalKind is the kind of change when the command removes a version without replacing it.

@@ -135,6 +135,7 @@ func oneOfEach() []*Command {
 	out = append(out, statedCommands()...)
 	out = append(out, &Command{Op: OpReplaceBlob, Key: "k", OldBlob: sampleBlob().ID, NewBlob: successorOf(sampleBlob(), 300, 1)})
 	out = append(out, writeIDCommands()...)
+	out = append(out, logCommands()...)
 	for i, c := range out {
 		c.RequestID, c.Bucket, c.Generation, c.Epoch = testID('R', i), testID('b', 1), 7, 300
 		c.FirstIndex, c.Now = 1000, 1_700_000_000_000
@@ -228,6 +229,7 @@ func TestEncodingsAreAsTheGoldenFileSays(t *testing.T) {
 	out.WriteString(versioningEncodings())
 	outcome, window := writeIDRows()
 	fmt.Fprintf(&out, "w %x\ny %x\nkey-w %x\n", outcome, window, k.write(nil, testWriteID(1, 60), "k"))
+	out.WriteString(logEncodings())
 	path := filepath.Join("testdata", "encodings.golden")
 	if *update {
 		if err := os.MkdirAll("testdata", 0o755); err != nil {

@@ -25,7 +25,8 @@ func FuzzDecodeCommand(f *testing.F) {
 		store := hosttest.NewRows()
 		mustApply(t, m, store, 1, (&Command{Op: OpCreateSpan, RequestID: testID('R', 0), Bucket: testID('b', 1),
 			Span: &Span{Bucket: testID('b', 1), Generation: 7}}).Append(nil))
-		mustApply(t, m, store, 2, m.Stamp(b, 1))
+		(&group{t: t, m: m, store: store, index: 1, ids: 1000}).must(subscribeCommand("a"))
+		mustApply(t, m, store, 3, m.Stamp(b, 1))
 	})
 }
 
@@ -47,6 +48,7 @@ func FuzzDecodeQuery(f *testing.F) {
 		f.Add(q.Append(nil))
 	}
 	f.Add(manyQuery("a", "b").Append(nil))
+	f.Add(changesQuery().Append(nil))
 	f.Add(pgQuery().Append(nil))
 	f.Add(selectedQuery().Append(nil))
 	f.Add((&Query{Op: QuerySpans}).Append(nil))
@@ -74,6 +76,7 @@ func FuzzDecodeQuery(f *testing.F) {
 func FuzzDecodeAnswer(f *testing.F) {
 	f.Add(bigAnswer().Append(nil))
 	f.Add(versionedAnswer().Append(nil))
+	f.Add(logAnswer().Append(nil))
 	f.Add(manyAnswer().Append(nil))
 	f.Add(selectedAnswer().Append(nil))
 	f.Add((&Answer{}).Append(nil))
@@ -112,6 +115,10 @@ func FuzzDecodeRows(f *testing.F) {
 	outcome, window := writeIDRows()
 	f.Add(outcome)
 	f.Add(window)
+	change, directory, span := logRows()
+	f.Add(change)
+	f.Add(directory)
+	f.Add(span)
 	f.Add(appendKeyPart(nil, "a\x00b"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		same := func(name string, err error, again func() []byte) {
@@ -154,6 +161,10 @@ func FuzzDecodeRows(f *testing.F) {
 		same("w", err, func() []byte { return appendWriteRow(nil, shape, res) })
 		window, err := decodeWriteWindow(b)
 		same("y", err, func() []byte { return window.append(nil) })
+		change, offset, err := decodeChangeRow(b)
+		same("change", err, func() []byte { return appendChangeRow(nil, &change, offset) })
+		directory, err := decodeLogDirectory(b)
+		same("directory", err, func() []byte { return directory.append(nil) })
 		st, err := decodeRepairState(b)
 		same("r", err, func() []byte { return st.append(nil) })
 		if sp, err := decodeSpanState(b); err == nil {

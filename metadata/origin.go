@@ -32,7 +32,7 @@ func (c *Command) SetOrigin(o Origin, putKind ChangeKind) {
 	if takesOrigin(c.Op) {
 		c.Origin = Origin{clipOrigin(o.RequestID), clipOrigin(o.Caller), clipOrigin(o.Address), o.Replica}
 	}
-	if c.Op == OpPut {
+	if c.Op == OpPut || c.Op == OpCompleteUpload { // a large form upload is stored in parts
 		c.PutKind = putKind
 	}
 }

@@ -35,7 +35,7 @@ func TestAnUnknownOpOrVersionStopsTheReplica(t *testing.T) {
 	for _, c := range oneOfEach() {
 		known[[2]byte(c.Append(nil))] = true
 	}
-	for version := range byte(6) {
+	for version := range byte(originVersion + 2) {
 		for op := range 256 {
 			data := (&Command{Op: Op(op)}).Append(nil)
 			data[0] = version

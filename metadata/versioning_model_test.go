@@ -45,6 +45,7 @@ type versionedBucket struct {
 	keys       map[string][]*modelVersion // newest first
 	gone       []VersionID
 	lifecycle  ident.ID
+	last       *Command
 	seen       map[string]int // how often each case occurred
 }
 
@@ -52,7 +53,7 @@ var modelKeys = []string{"a", "a/1", "a/2", "a\x00", "b/c/d", "b/e", "z"}
 
 func (b *versionedBucket) expect(name string, c *Command, refusal oerr.Kind, refused bool) Result {
 	b.t.Helper()
-	c.Now = b.now
+	c.Now, b.last = b.now, c
 	if got, err := DecodeCommand(b.fill(c).Append(nil)); err != nil || !reflect.DeepEqual(got, c) {
 		b.t.Fatalf("%+v decodes to %+v, %v", c, got, err)
 	}
