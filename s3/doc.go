@@ -35,6 +35,7 @@
 //	rdmarefusal.go                   responses to RDMA requests that are denied, declined, meet overload or fail
 //	body.go checksum.go crc.go       bodies: modes, digests, verdicts; x-amz-checksum-*; combining CRCs
 //	writeid.go                       writes that are safe to repeat; x-objstore-features
+//	origin.go                        what the change log records of a request
 //	etag.go                          ETags: MD5, or opaque
 //	meta.go condition.go httprange.go  stored headers; If-*; Range and partNumber
 //	response.go fail.go              writing with deadlines; errors as XML
