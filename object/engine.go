@@ -176,6 +176,8 @@ type Engine struct {
 	land chan landing
 	bad  badShards
 
+	watches *watches
+
 	ctx    context.Context // of background work; ends at Close
 	cancel context.CancelFunc
 	mu     struct {
@@ -212,7 +214,7 @@ func New(cfg Config, deps Deps) (*Engine, error) {
 	if deps.Alive == nil {
 		deps.Alive = func(ident.Node) bool { return true }
 	}
-	e := &Engine{cfg: cfg.withDefaults(), d: deps, land: make(chan landing, maxLandings)}
+	e := &Engine{cfg: cfg.withDefaults(), d: deps, land: make(chan landing, maxLandings), watches: newWatches()}
 	e.newBlobLayer()
 	e.keys = newExpiring[bucketKeyRef, *unwrappedKey](e, e.cfg.KeyCacheTime)
 	e.defaults = newExpiring[ident.ID, metadata.DefaultEncryption](e, defaultTTL)

@@ -95,7 +95,7 @@ func (r *router) checkParams(row *route, q auth.Query) error {
 			continue
 		}
 		for _, earlier := range q[:i] {
-			if earlier.Name == p.Name {
+			if earlier.Name == p.Name && p.Name != "events" { // a watch repeats it for each kind
 				return apierr.Errorf(apierr.InvalidArgument, "The query parameter %q is given twice.", p.Name).With("ArgumentName", p.Name)
 			}
 		}

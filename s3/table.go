@@ -73,6 +73,7 @@ func operations() []operation {
 		{name: "GetBucketMetricsConfiguration", method: get, level: onBucket, query: "metrics id", action: "s3:GetMetricsConfiguration", handle: getAbsent(apierr.NoSuchConfiguration), note: absentNote},
 		{name: "ListBucketMetricsConfigurations", method: get, level: onBucket, query: "metrics", action: "s3:GetMetricsConfiguration", params: "continuation-token", handle: listAbsent("ListMetricsConfigurationsResult"), note: absentNote},
 		{name: "GetBucketNotificationConfiguration", method: get, level: onBucket, query: "notification", action: "s3:GetBucketNotification", handle: getBucketNotification},
+		{name: "ListenBucketNotification", method: get, level: onBucket, query: "events", params: "prefix suffix ping", action: "s3:ListenBucketNotification", handle: listenBucketNotification, note: "MinIO's extension for [`mc watch`](operations/notifications.md#watch-a-bucket)."},
 		{name: "GetBucketOwnershipControls", method: get, level: onBucket, query: "ownershipControls", action: "s3:GetBucketOwnershipControls", handle: getOwnershipControls},
 		{name: "GetBucketPolicy", method: get, level: onBucket, query: "policy", action: "s3:GetBucketPolicy", handle: getBucketPolicy},
 		{name: "GetBucketPolicyStatus", method: get, level: onBucket, query: "policyStatus", action: "s3:GetBucketPolicyStatus", handle: getBucketPolicyStatus},

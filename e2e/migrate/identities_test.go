@@ -205,7 +205,7 @@ func TestMinIOsKeysReadAndAreRefusedTheSameHere(t *testing.T) {
 	}
 	r.mc("admin", "cluster", "iam", "export", "old", "--output", "first.zip")
 	report := migrate("--iam", "first.zip", "--dry-run")
-	for _, want := range []string{"admin actions", "s3:ListenBucketNotification", "named principals", "called dev_team_"} {
+	for _, want := range []string{"admin actions", "s3:HeadBucket", "named principals", "called dev_team_"} {
 		if !strings.Contains(report, want) {
 			t.Errorf("the report lacks %q:\n%s", want, report)
 		}

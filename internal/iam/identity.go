@@ -105,6 +105,14 @@ func (a *Authority) IdentifyUser(id string) (*Identity, error) {
 	}
 }
 
+// StillValid reports whether Identify would still accept a caller's credentials. Authorize does not
+// notice the end of a session, which matters to requests that last indefinitely.
+func (a *Authority) StillValid(who *Identity) bool {
+	_, valid := a.resolve(a.cfg.Source.View(), who.key)
+	s := who.session
+	return valid && (s == nil || a.cfg.Now().Unix() < s.expires && a.cfg.Keys().Has(s.sealedUnder))
+}
+
 // lookup returns the identity of an access key or a session, or nil if this node's copy has no valid key for it.
 func (a *Authority) lookup(accessKey string, s *session) (*Identity, error) {
 	v := a.cfg.Source.View()

@@ -51,7 +51,7 @@ func Actions() []string {
 	for name := range strings.FieldsSeq(s3Actions) {
 		all = append(all, "s3:"+name)
 	}
-	return append(append(all, ActionAssumeRole, ActionUseRDMA), AdminActions()...)
+	return append(append(all, actionWatch, ActionAssumeRole, ActionUseRDMA), AdminActions()...)
 }
 
 var errUnknownAction = errors.New("matches no known action")

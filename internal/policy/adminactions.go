@@ -35,14 +35,14 @@ func releasedAdminActions() []string {
 func (p *Policy) NewAction() string {
 	var released []string
 	for _, action := range Actions() {
-		if !slices.Contains(newAdminActions(), action) {
+		if !slices.Contains(newAdminActions(), action) && action != actionWatch {
 			released = append(released, lower(action))
 		}
 	}
 	for i := range p.statements {
 		s := &p.statements[i]
 		for j, entry := range s.actions {
-			if !slices.ContainsFunc(released, func(action string) bool { return match(entry, action) }) {
+			if !isWatch(s.actionNames[j]) && !slices.ContainsFunc(released, func(action string) bool { return match(entry, action) }) {
 				return s.actionNames[j]
 			}
 		}

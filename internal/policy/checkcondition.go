@@ -27,7 +27,7 @@ func carrierOf(a knownAction) (c carrier) {
 		return 0
 	}
 	switch name := strings.TrimPrefix(a.name, "s3:"); {
-	case hasPrefix(name, "listbucket"):
+	case hasPrefix(name, "listbucket") || isWatch(a.name):
 		c = listing
 	case name == "createbucket" || name == "tagresource" || hasPrefix(name, "putbucket"):
 		c = bucketWrite

@@ -14,6 +14,7 @@ import (
 // than the author meant: a Deny of MinIO's admin:CreatePolicy would leave admin:PutPolicy open.
 
 // minioUnserved are MinIO's own S3 actions whose operations do not exist here. A Deny of them holds.
+// The first does exist; see parseStatement.
 const minioUnserved = `s3:ListenBucketNotification s3:ListenNotification s3:ForceDeleteBucket
 s3:PutObjectFanOut s3:ResetBucketReplicationState`
 
@@ -73,6 +74,9 @@ func foreignAdvice(name string) string {
 	if ours := minioRenamed[lower(name)]; ours != "" {
 		return "that request needs " + ours
 	}
+	if isWatch(name) {
+		return "to allow mc watch, give it a bucket's ARN as Resource, and only supported conditions"
+	}
 	if strings.HasPrefix(lower(name), "admin:") {
 		return "see the built-in policy monitor, and the admin actions in docs/authentication.md"
 	}
@@ -85,6 +89,9 @@ func (p *Policy) ForeignAction() string {
 	for i := range p.statements {
 		if names := p.statements[i].foreign; len(names) > 0 {
 			return names[0]
+		}
+		if slices.ContainsFunc(p.statements[i].actionNames, isWatch) {
+			return actionWatch
 		}
 	}
 	return ""

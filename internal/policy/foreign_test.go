@@ -9,8 +9,8 @@ import (
 
 func TestForeignActionsGrantNothing(t *testing.T) {
 	for statement, granted := range map[string]string{
-		acting("s3:HeadBucket s3:ListenBucketNotification s3:GetObject", "*"): "s3:GetObject",
-		acting("admin:ServerInfo admin:Profiling", "*"):                       "",
+		acting("s3:HeadBucket s3:ListenNotification s3:GetObject", "*"): "s3:GetObject",
+		acting("admin:ServerInfo admin:Profiling", "*"):                 "",
 		`"Action":"kms:*"`: "",
 		`"Action":"kms:Decrypt","Resource":"arn:aws:kms:r:1:key/*","Condition":{"StringLike":{"kms:ViaService":"s3.*"}}`: "",
 		`"Action":["kms:Decrypt","s3:GetObject"],"Resource":"arn:aws:kms:r:1:*"`:                                         "",
@@ -30,7 +30,7 @@ func TestForeignActionsGrantNothing(t *testing.T) {
 
 func TestAForeignActionCannotPassForARestriction(t *testing.T) {
 	for action, accepted := range map[string]bool{
-		"admin:CreatePolicy": false, "s3:HeadBucket": false, "s4:GetObject": false, "s3:ListenBucketNotification": true,
+		"admin:CreatePolicy": false, "s3:HeadBucket": false, "s4:GetObject": false, "s3:ListenNotification": true,
 	} {
 		for _, start := range []string{`"Effect":"Deny","Action":"`, `"Effect":"Allow","NotAction":"`} {
 			doc := document(start + action + `","Resource":"*"`)

@@ -68,7 +68,7 @@ func parseDocument(document []byte, kind Kind, bucket string) ([]statement, erro
 	return statements, nil
 }
 
-func (ps *parser) parseStatement(s *statement, v any) error {
+func (ps *parser) parseElements(s *statement, v any) error {
 	o, ok := v.(object)
 	if !ok {
 		return errors.New("a statement must be a JSON object")

@@ -23,7 +23,7 @@ var minioActions = [...][]string{
 		s3:ListAllMyBuckets s3:ListBucket s3:ListBucketMultipartUploads s3:ListBucketVersions
 		s3:PutBucketCors s3:DeleteBucketCors s3:PutBucketNotification s3:PutBucketObjectLockConfiguration
 		s3:PutBucketPolicy s3:PutBucketTagging s3:PutBucketVersioning s3:PutEncryptionConfiguration
-		s3:PutLifecycleConfiguration s3:PutReplicationConfiguration`),
+		s3:PutLifecycleConfiguration s3:PutReplicationConfiguration s3:ListenBucketNotification`),
 	onObject: strings.Fields(`s3:AbortMultipartUpload s3:BypassGovernanceRetention s3:DeleteObject
 		s3:DeleteObjectTagging s3:DeleteObjectVersion s3:GetObject s3:GetObjectAttributes
 		s3:GetObjectLegalHold s3:GetObjectRetention s3:GetObjectTagging s3:GetObjectVersionAttributes
