@@ -17,7 +17,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/signer"
 
-	"objstore/e2e/internal/stores"
+	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )
 

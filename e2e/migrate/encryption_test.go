@@ -10,8 +10,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 
-	"objstore/e2e/internal/stores"
 	"objstore/internal/sse/ssetest"
+	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )
 

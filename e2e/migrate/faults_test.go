@@ -14,7 +14,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"objstore/e2e/internal/stores"
+	"objstore/internal/test/stores"
 )
 
 // viaSource returns a rig whose commands reach the source through f, and may only read it.

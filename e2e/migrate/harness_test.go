@@ -4,7 +4,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"objstore/e2e/internal/stores"
+	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/e2e/internal/stores"
+	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/signer"
 
-	"objstore/e2e/internal/stores"
+	"objstore/internal/test/stores"
 )
 
 var guardedObjects = []string{"data/a.csv", "data/secret/k", "data/home/ann/k", "data/home/Ann/k", "web-logs/k"}

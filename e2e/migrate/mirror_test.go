@@ -12,7 +12,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"objstore/e2e/internal/stores"
+	"objstore/internal/test/stores"
 )
 
 var (

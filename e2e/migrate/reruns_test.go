@@ -16,7 +16,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/signer"
 
 	"objstore/e2e/internal/release"
-	"objstore/e2e/internal/stores"
+	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )
 

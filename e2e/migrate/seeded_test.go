@@ -16,8 +16,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"objstore/e2e/internal/stores"
 	"objstore/internal/patience"
+	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )
 

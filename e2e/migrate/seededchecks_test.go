@@ -9,7 +9,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"objstore/e2e/internal/stores"
+	"objstore/internal/test/stores"
 )
 
 // listed is a version, or a delete marker if it has no ETag.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"objstore/e2e/internal/stores"
+	"objstore/internal/test/stores"
 )
 
 const publicListing = `{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":{"AWS":["*"]},

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"objstore/e2e/internal/stores"
 	"objstore/internal/patience"
+	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )
 

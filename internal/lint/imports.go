@@ -15,7 +15,7 @@ func layer(dir string) (int, bool) {
 		}
 	}
 	top, _, _ := strings.Cut(dir, "/")
-	if dir == "internal/test/testcluster" { // shared by scripts and e2e
+	if dir == "internal/test/testcluster" || dir == "internal/test/stores" { // shared by scripts and e2e
 		top = "e2e"
 	}
 	switch top {
@@ -48,7 +48,7 @@ func forbiddenImports() []forbidden {
 	return []forbidden{
 		{path: "unsafe", except: []string{"internal/verbs"}, why: "unsafe code lives in internal/verbs only", tests: true},
 		{path: "C", why: "the one binary builds with CGO_ENABLED=0", tests: true},
-		{path: "net/http", except: []string{"s3", "admin", "cmd", "scripts", "e2e", "client", "internal/forwarded", "internal/kms", "internal/oidc", "internal/test/testcluster"}, why: "HTTP ends at s3 and admin"},
+		{path: "net/http", except: []string{"s3", "admin", "cmd", "scripts", "e2e", "client", "internal/forwarded", "internal/kms", "internal/oidc", "internal/test/stores", "internal/test/testcluster"}, why: "HTTP ends at s3 and admin"},
 		{dir: "admin", path: "objstore/s3", why: "admin gets authentication as a function"},
 		{dir: "s3", path: "objstore/admin", why: "the two ports know nothing of each other"},
 		{dir: "s3", path: "objstore/shard/rdma", why: "shard transports are below the engine"},
