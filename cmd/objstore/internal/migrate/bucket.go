@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"objstore/cmd/objstore/internal/copier"
 	"objstore/internal/lifecycle"
 )
 
@@ -19,7 +20,7 @@ type bucketSync struct {
 	*migration
 	name     string // at the source
 	created  string // digest of the creation time at the source; empty if unknown
-	src, dst storedBucket
+	src, dst copier.Bucket
 	search   *hiddenSearch // nil if there is none
 
 	record          record
@@ -36,7 +37,7 @@ type bucketSync struct {
 	expiry       *lifecycle.Schedule // of the bucket here; nil if it has none, or copies get new times
 	sourceExpiry bool                // those rules are the source's
 
-	defaultEncryption encryption // of the bucket here
+	defaultEncryption copier.Encryption // of the bucket here
 	probes            probes
 }
 
@@ -59,8 +60,8 @@ func (b *bucketSync) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	dstVersioning, _, err := b.dst.load(ctx)
-	if b.dst.absent = response(err).Code == "NoSuchBucket"; err != nil && !b.dst.absent {
+	dstVersioning, _, err := b.dst.Load(ctx)
+	if b.dst.Absent = copier.Response(err).Code == "NoSuchBucket"; err != nil && !b.dst.Absent {
 		return err
 	}
 	if err := b.identify(ctx); err != nil {
@@ -72,7 +73,7 @@ func (b *bucketSync) run(ctx context.Context) error {
 	} else if b.currentOnly {
 		b.leaveOut(b.name, "the source does not reveal whether it keeps older versions; only current ones are copied")
 	}
-	have := dstVersioning.child("Status").Text
+	have := dstVersioning.Child("Status").Text
 	final, err := b.finalVersioning(srcVersioning, have)
 	if err != nil {
 		return err
@@ -110,15 +111,15 @@ func (b *bucketSync) readSource(ctx context.Context) ([]*setting, map[string]str
 
 // create creates the bucket if it is absent, and gives it the source's tags unless they are nil.
 func (b *bucketSync) create(ctx context.Context, tags map[string]string) error {
-	if b.dst.absent && !b.DryRun {
-		err := withRetries(ctx, func() error {
-			_, _, err := b.dst.send(ctx, request{method: http.MethodPut, to: b.dst.self()})
+	if b.dst.Absent && !b.DryRun {
+		err := copier.WithRetries(ctx, func() error {
+			_, _, err := b.dst.Send(ctx, copier.Call{Method: http.MethodPut, To: b.dst.Self()})
 			return err
 		})
-		if err != nil && response(err).Code != "BucketAlreadyOwnedByYou" {
+		if err != nil && copier.Response(err).Code != "BucketAlreadyOwnedByYou" {
 			return fmt.Errorf("create the bucket: %w", err)
 		}
-		b.dst.absent = false
+		b.dst.Absent = false
 	}
 	if tags == nil {
 		return nil
@@ -172,12 +173,12 @@ func (b *bucketSync) copyWithSettings(ctx context.Context, settings []*setting) 
 
 func (b *bucketSync) copyKeys(ctx context.Context) error {
 	if !b.DryRun {
-		_, lock, err := b.dst.load(ctx)
+		_, lock, err := b.dst.Load(ctx)
 		if err != nil {
 			return err
 		}
-		b.defaultRetention = lock.child("Rule").Children != nil
-		if b.defaultRetention && (!b.src.locking || !b.copiesSettings()) {
+		b.defaultRetention = lock.Child("Rule").Children != nil
+		if b.defaultRetention && (!b.src.Locking || !b.copiesSettings()) {
 			b.note(Changed, "copies have their originals' retention or none, not the default retention here")
 		}
 		if err := b.abortLeftovers(ctx); err != nil {
@@ -191,7 +192,7 @@ func (b *bucketSync) copyKeys(ctx context.Context) error {
 		b.note(Changed, "MinIO does not list a key below another object, such as a/b beside a; any such key may be missing")
 	}
 	b.copyAll(ctx, func(enqueue func(pair)) {
-		err = merge(b.src.histories(ctx), b.dst.histories(ctx), func(p pair) {
+		err = merge(b.src.Histories(ctx), b.dst.Histories(ctx), func(p pair) {
 			if enqueue(p); b.search != nil && p.src != nil { // a key outside the selection hides others too
 				b.search.below(p.key)
 			}

@@ -13,16 +13,13 @@
 //	versioning.go  versioning and object lock of the bucket
 //	settings.go    its other settings; document.go compares and translates them
 //	quota.go       MinIO's bucket quota
-//	listing.go     listings, grouped by key and merged
+//	merge.go       the two listings, merged by key
 //	hidden.go      keys that MinIO does not list, with patterns.go and inspect.go
 //	plan.go        what to do with one key, as a pure function; key.go does it
 //	remove.go      every removal of a version, and its proof
-//	stamp.go       how a copy names its original
 //	times.go       modification times; expiry.go, their effect on lifecycle rules
-//	copy.go        one version's bytes; multipart.go for those in parts
-//	checksum.go    what a copy is checked against
+//	copy.go        one version, which package copier transfers
 //	encryption.go  the encryption of buckets and copies
 //	attributes.go  tags, retention and legal holds
-//	store.go       requests to either store; transport.go bounds them
 //	report.go      the result
 package migrate

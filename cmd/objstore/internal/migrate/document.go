@@ -1,73 +1,18 @@
 package migrate
 
 import (
-	"bytes"
 	"encoding/json"
 	"encoding/xml"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
+
+	"objstore/cmd/objstore/internal/copier"
 )
-
-// element is any XML element. Settings are handled in this form so that an unknown element reaches
-// the destination and is refused there. Dropping one could widen a lifecycle rule.
-type element struct {
-	XMLName  xml.Name
-	Text     string    `xml:",chardata"`
-	Children []element `xml:",any"`
-}
-
-func newElement(name, text string, children ...element) element {
-	return element{xml.Name{Local: name}, text, children}
-}
-
-func (e element) child(name string) element {
-	for _, c := range e.Children {
-		if c.XMLName.Local == name {
-			return c
-		}
-	}
-	return element{}
-}
-
-func (e element) bytes() []byte {
-	var b bytes.Buffer
-	b.WriteString("<" + e.XMLName.Local + ">")
-	if len(e.Children) == 0 {
-		_ = xml.EscapeText(&b, []byte(e.Text)) // a Buffer does not fail
-	}
-	for _, c := range e.Children {
-		b.Write(c.bytes())
-	}
-	b.WriteString("</" + e.XMLName.Local + ">")
-	return b.Bytes()
-}
-
-// fingerprint is equal for elements that differ only in layout, order and empty elements.
-func (e element) fingerprint() string {
-	var parts []string
-	for _, c := range e.Children {
-		if f := c.fingerprint(); f != "" {
-			parts = append(parts, f)
-		}
-	}
-	if date, err := time.Parse(time.RFC3339, e.Text); err == nil && e.XMLName.Local == "Date" {
-		e.Text = date.UTC().Format(timeLayout)
-	}
-	if len(e.Children) == 0 && e.Text != "" {
-		parts = []string{e.Text}
-	}
-	if parts == nil {
-		return ""
-	}
-	slices.Sort(parts)
-	return digest(append(parts, e.XMLName.Local)...)
-}
 
 // fingerprint identifies the meaning of a setting in XML or JSON. It is empty for none.
 func fingerprint(doc []byte) string {
-	var e element
+	var e copier.Element
 	var v any
 	switch {
 	case len(doc) == 0:
@@ -75,10 +20,10 @@ func fingerprint(doc []byte) string {
 	case json.Unmarshal(doc, &v) == nil:
 		return jsonFingerprint(v)
 	case xml.Unmarshal(doc, &e) == nil:
-		e.remove("ObjectLockEnabled") // only a default retention counts as a setting
-		return e.fingerprint()
+		e.Remove("ObjectLockEnabled") // only a default retention counts as a setting
+		return e.Fingerprint()
 	}
-	return digest(string(doc))
+	return copier.Digest(string(doc))
 }
 
 // jsonFingerprint ignores order: the lists of a policy are sets, which MinIO shuffles.
@@ -97,51 +42,36 @@ func jsonFingerprint(v any) string {
 		parts = []string{fmt.Sprint(v)}
 	}
 	slices.Sort(parts)
-	return digest(parts...)
-}
-
-// remove deletes the children with these names, and returns the names of those that had an effect.
-func (e *element) remove(names ...string) (removed []string) {
-	e.Children = slices.DeleteFunc(e.Children, func(c element) bool {
-		found := slices.Contains(names, c.XMLName.Local)
-		if found {
-			e.Text = "" // the space between the children
-			if c.fingerprint() != "" && c.Text != "false" {
-				removed = append(removed, c.XMLName.Local)
-			}
-		}
-		return found
-	})
-	return removed
+	return copier.Digest(parts...)
 }
 
 // translateLifecycle leaves out the actions and rules that objstore refuses, and says which. The
 // result never deletes more than the original. It is nil if no rule is left.
 func translateLifecycle(doc []byte) (translated []byte, dropped []string, err error) {
-	var config element
+	var config copier.Element
 	if err := xml.Unmarshal(doc, &config); err != nil {
 		return nil, nil, err
 	}
-	config.remove("ExpiryUpdatedAt")
-	var rules []element
+	config.Remove("ExpiryUpdatedAt")
+	var rules []copier.Element
 	for _, rule := range config.Children {
-		names := rule.remove("Transition", "NoncurrentVersionTransition", "DelMarkerExpiration",
+		names := rule.Remove("Transition", "NoncurrentVersionTransition", "DelMarkerExpiration",
 			"AllVersionsExpiration")
 		acts := false
 		for i := range rule.Children {
 			c := &rule.Children[i]
-			names = append(names, c.remove("ExpiredObjectAllVersions")...)
+			names = append(names, c.Remove("ExpiredObjectAllVersions")...)
 			selects := slices.Contains([]string{"ID", "Status", "Filter", "Prefix"}, c.XMLName.Local)
-			acts = acts || !selects && c.fingerprint() != ""
+			acts = acts || !selects && c.Fingerprint() != ""
 		}
 		for _, name := range names {
-			dropped = append(dropped, fmt.Sprintf("lifecycle rule %q: %s is not supported", rule.child("ID").Text, name))
+			dropped = append(dropped, fmt.Sprintf("lifecycle rule %q: %s is not supported", rule.Child("ID").Text, name))
 		}
 		if !acts {
 			continue
 		}
-		if _, err := parseLifecycle(newElement("LifecycleConfiguration", "", rule).bytes()); err != nil {
-			dropped = append(dropped, fmt.Sprintf("lifecycle rule %q is left out: %s", rule.child("ID").Text,
+		if _, err := parseLifecycle(copier.NewElement("LifecycleConfiguration", "", rule).Bytes()); err != nil {
+			dropped = append(dropped, fmt.Sprintf("lifecycle rule %q is left out: %s", rule.Child("ID").Text,
 				strings.TrimPrefix(err.Error(), "Lifecycle rule 1: ")))
 		} else {
 			rules = append(rules, rule)
@@ -150,7 +80,7 @@ func translateLifecycle(doc []byte) (translated []byte, dropped []string, err er
 	if rules == nil {
 		return nil, dropped, nil
 	}
-	return newElement("LifecycleConfiguration", "", rules...).bytes(), dropped, nil
+	return copier.NewElement("LifecycleConfiguration", "", rules...).Bytes(), dropped, nil
 }
 
 // mayDeny reports whether a policy has anything but Allow statements.

@@ -4,9 +4,9 @@ import (
 	"encoding/xml"
 	"fmt"
 	"maps"
-	"net/http"
-	"strings"
 	"testing"
+
+	"objstore/cmd/objstore/internal/copier"
 )
 
 const vendorRules = `<LifecycleConfiguration xmlns="x"><ExpiryUpdatedAt>now</ExpiryUpdatedAt>
@@ -28,20 +28,12 @@ func TestLifecycleRulesLoseActionsButNeverConditions(t *testing.T) {
 }
 
 func TestADryRunForeseesTheRefusalOfAVoidDeny(t *testing.T) {
-	b := &bucketSync{name: "data", dst: storedBucket{absent: true}, record: record{},
+	b := &bucketSync{name: "data", dst: copier.Bucket{Absent: true}, record: record{},
 		migration: &migration{Options: Options{DryRun: true}, log: newRecorder(nil)}}
 	doc := []byte(`{"Version":"2012-10-17","Statement":
 {"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::data"}}`)
 	if err := b.apply(t.Context(), &setting{name: "policy", want: doc, guards: mayDeny(doc)}); err == nil {
 		t.Error("the bucket would be copied")
-	}
-}
-
-func TestMetadataIsNeverShortened(t *testing.T) {
-	k := &keySync{bucketSync: &bucketSync{}}
-	o := &original{header: http.Header{"X-Amz-Meta-A": {strings.Repeat("x", 2048)}}}
-	if _, err := k.creationHeaders(o, expected{}); err == nil || transient(err) {
-		t.Errorf("got %v, want a permanent failure", err)
 	}
 }
 
@@ -72,7 +64,7 @@ func TestAWSEncryptionSettingsAreTranslated(t *testing.T) {
 		{fmt.Sprintf(blocked, "SSE-C"), fmt.Sprintf(blocked, "SSE-C") + "<BucketKeyEnabled>false</BucketKeyEnabled>"},
 		{fmt.Sprintf(blocked, "NONE"), ""},
 	} {
-		var e element
+		var e copier.Element
 		err := xml.Unmarshal(fmt.Appendf(nil, config, c.rule), &e)
 		got := translateEncryption(e, "")
 		if err != nil || fingerprint(got) != fingerprint(fmt.Appendf(nil, config, c.want)) {

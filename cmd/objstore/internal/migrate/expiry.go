@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"objstore/cmd/objstore/internal/copier"
 	"objstore/internal/lifecycle"
 	"objstore/metadata"
 )
@@ -30,10 +31,10 @@ func parseLifecycle(doc []byte) (*lifecycle.Config, error) {
 // loadExpiry reads the lifecycle rules that are in force while the objects are copied. earlier is
 // the digest of those that an earlier run wrote, which a dry run leaves in force.
 func (b *bucketSync) loadExpiry(ctx context.Context, earlier string) error {
-	if !b.keepTimes || b.dst.absent {
+	if !b.keepTimes || b.dst.Absent {
 		return nil
 	}
-	doc, err := b.dst.document(ctx, b.dst.self(), "lifecycle")
+	doc, err := b.dst.Document(ctx, b.dst.Self(), "lifecycle")
 	if len(doc) == 0 {
 		return err
 	}
@@ -50,14 +51,14 @@ func (b *bucketSync) loadExpiry(ctx context.Context, earlier string) error {
 }
 
 // dueRule returns the rule that would delete a version now, or nil. newer is the rest of its history.
-func (k *keySync) dueRule(v version, newer []version, tags map[string]string) *lifecycle.Rule {
-	subject := lifecycle.Version{Key: k.dst.stored(k.key), Size: v.size, DeleteMarker: v.marker}
+func (k *keySync) dueRule(v copier.Version, newer []copier.Version, tags map[string]string) *lifecycle.Rule {
+	subject := lifecycle.Version{Key: k.dst.Stored(k.key), Size: v.Size, DeleteMarker: v.Marker}
 	for name, value := range tags {
 		subject.Tags = append(subject.Tags, metadata.Pair{Name: name, Value: value})
 	}
-	expiry := k.expiry.Current(subject, v.modified.UnixMilli())
+	expiry := k.expiry.Current(subject, v.Modified.UnixMilli())
 	if len(newer) > 0 {
-		expiry = k.expiry.Noncurrent(subject, newer[0].modified.UnixMilli(), len(newer)-1)
+		expiry = k.expiry.Noncurrent(subject, newer[0].Modified.UnixMilli(), len(newer)-1)
 	}
 	if !expiry.Reached(time.Now().UnixMilli()) {
 		return nil
@@ -66,12 +67,12 @@ func (k *keySync) dueRule(v version, newer []version, tags map[string]string) *l
 }
 
 // checkExpiry refuses a copy that a rule made here would delete at once.
-func (k *keySync) checkExpiry(o *original, newer []version) error {
+func (k *keySync) checkExpiry(o *copier.Original, newer []copier.Version) error {
 	if k.expiry == nil || k.sourceExpiry {
 		return nil
 	}
-	if rule := k.dueRule(o.version, newer, o.attrs.tags); rule != nil {
-		return permanentf("it is so old that the lifecycle rule %q here would delete it at once; "+
+	if rule := k.dueRule(o.Version, newer, o.Attrs.Tags); rule != nil {
+		return copier.Permanentf("it is so old that the lifecycle rule %q here would delete it at once; "+
 			"change the rule, or pass --new-times", rule.ID)
 	}
 	return nil
@@ -79,8 +80,8 @@ func (k *keySync) checkExpiry(o *original, newer []version) error {
 
 // withoutExpired drops the start of the source's history if the source's own rules have deleted it
 // here. The source does the same when its scanner gets there, which can be days later.
-func (k *keySync) withoutExpired(src []version, dst []*local) []version {
-	if k.expiry == nil || !k.sourceExpiry || k.src.locking || len(dst) == 0 {
+func (k *keySync) withoutExpired(src []copier.Version, dst []*local) []copier.Version {
+	if k.expiry == nil || !k.sourceExpiry || k.src.Locking || len(dst) == 0 {
 		return src
 	}
 	n := slices.IndexFunc(src, dst[0].copies)

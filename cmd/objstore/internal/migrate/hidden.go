@@ -13,6 +13,8 @@ import (
 	"sync"
 
 	"golang.org/x/sync/errgroup"
+
+	"objstore/cmd/objstore/internal/copier"
 )
 
 const (
@@ -22,7 +24,7 @@ const (
 	indexFile     = "/xl.meta"
 )
 
-var errDeeper = permanentf("there are files at a deeper level")
+var errDeeper = copier.Permanentf("there are files at a deeper level")
 
 // hiddenSearch finds the keys that MinIO serves but does not list.
 //
@@ -33,7 +35,7 @@ var errDeeper = permanentf("there are files at a deeper level")
 //
 // The files only supply keys, version IDs and times. Whether a version exists is asked through S3.
 type hiddenSearch struct {
-	bucket   *storedBucket
+	bucket   *copier.Bucket
 	drives   []string // as they start the names of inspected files
 	cover    patternCover
 	requests *errgroup.Group
@@ -45,10 +47,10 @@ type hiddenSearch struct {
 }
 
 // startHiddenSearch fails unless MinIO finds a known file by a pattern. The caller must call finish.
-func startHiddenSearch(ctx context.Context, b *storedBucket) (*hiddenSearch, error) {
-	s := &hiddenSearch{bucket: b, cover: patternCover{literal: len(b.prefix)}}
+func startHiddenSearch(ctx context.Context, b *copier.Bucket) (*hiddenSearch, error) {
+	s := &hiddenSearch{bucket: b, cover: patternCover{literal: len(b.Prefix)}}
 	s.mu.keys = map[string]bool{}
-	err := b.inspect(ctx, ".minio.sys", "forma?.json", func(name string, _ io.Reader) error {
+	err := inspect(ctx, b.Store, ".minio.sys", "forma?.json", func(name string, _ io.Reader) error {
 		if drive, ok := strings.CutSuffix(name, ".minio.sys/format.json"); ok {
 			s.drives = append(s.drives, drive)
 		}
@@ -76,7 +78,7 @@ func (s *hiddenSearch) descend(ctx context.Context, pattern string) error {
 			return err
 		}
 		// The object's own data is one level higher, in KEY/UUID/part.1.
-		err := s.bucket.inspect(ctx, s.bucket.bucket, pattern+"/*/*", func(name string, _ io.Reader) error {
+		err := inspect(ctx, s.bucket.Store, s.bucket.Bucket, pattern+"/*/*", func(name string, _ io.Reader) error {
 			if _, inBucket := s.pathOf(name); inBucket {
 				return errDeeper
 			}
@@ -93,7 +95,7 @@ func (s *hiddenSearch) found(key string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.mu.keys) == maxHiddenKeys && !s.mu.keys[key] {
-		return permanentf("over %d keys are below other objects", maxHiddenKeys)
+		return copier.Permanentf("over %d keys are below other objects", maxHiddenKeys)
 	}
 	s.mu.keys[key] = true
 	return nil
@@ -110,14 +112,14 @@ func (s *hiddenSearch) finish() ([]string, error) {
 
 // indexes visits each drive's xl.meta of the objects that match a pattern, with the key as its name.
 func (s *hiddenSearch) indexes(ctx context.Context, pattern string, visit fileVisitor) error {
-	return s.bucket.inspect(ctx, s.bucket.bucket, pattern+indexFile, func(name string, content io.Reader) error {
+	return inspect(ctx, s.bucket.Store, s.bucket.Bucket, pattern+indexFile, func(name string, content io.Reader) error {
 		path, isIndex := strings.CutSuffix(name, indexFile)
 		if !isIndex {
 			return nil
 		}
 		key, inBucket := s.pathOf(path)
 		if !inBucket {
-			return permanentf("%q is on a drive that was offline when the search began", name)
+			return copier.Permanentf("%q is on a drive that was offline when the search began", name)
 		}
 		if folder, ok := strings.CutSuffix(key, folderSuffix); ok {
 			key = folder + "/"
@@ -129,7 +131,7 @@ func (s *hiddenSearch) indexes(ctx context.Context, pattern string, visit fileVi
 // pathOf returns the path of an inspected file within the bucket.
 func (s *hiddenSearch) pathOf(name string) (path string, inBucket bool) {
 	for _, drive := range s.drives {
-		if path, ok := strings.CutPrefix(name, drive+s.bucket.bucket+"/"); ok {
+		if path, ok := strings.CutPrefix(name, drive+s.bucket.Bucket+"/"); ok {
 			return path, true
 		}
 	}
@@ -137,45 +139,45 @@ func (s *hiddenSearch) pathOf(name string) (path string, inBucket bool) {
 }
 
 // candidates returns the versions of a key that any drive has, oldest first.
-func (s *hiddenSearch) candidates(ctx context.Context, key string) ([]version, error) {
-	byID := map[string]version{}
+func (s *hiddenSearch) candidates(ctx context.Context, key string) ([]copier.Version, error) {
+	byID := map[string]copier.Version{}
 	err := s.indexes(ctx, quoteGlob(drivePath(key)), func(_ string, content io.Reader) error {
-		file, err := io.ReadAll(io.LimitReader(content, maxDocumentBytes)) // inline data follows the index
+		file, err := io.ReadAll(io.LimitReader(content, copier.MaxDocumentBytes)) // inline data follows the index
 		if err != nil {
 			return err
 		}
 		versions, err := parseVersionIndex(file)
 		for _, v := range versions {
-			if v.modified.After(byID[v.id].modified) {
-				byID[v.id] = v
+			if v.Modified.After(byID[v.ID].Modified) {
+				byID[v.ID] = v
 			}
 		}
 		return err
 	})
-	return slices.SortedFunc(maps.Values(byID), func(a, b version) int {
-		return cmp.Or(a.modified.Compare(b.modified), cmp.Compare(a.id, b.id))
+	return slices.SortedFunc(maps.Values(byID), func(a, b copier.Version) int {
+		return cmp.Or(a.Modified.Compare(b.Modified), cmp.Compare(a.ID, b.ID))
 	}), err
 }
 
 // lookup returns the history of a key without a listing.
-func (s *hiddenSearch) lookup(ctx context.Context, key string) (versions []version, err error) {
+func (s *hiddenSearch) lookup(ctx context.Context, key string) (versions []copier.Version, err error) {
 	candidates, err := s.candidates(ctx, key)
 	if err != nil {
 		return nil, err
 	}
 	for _, v := range candidates {
-		if !s.bucket.versioned {
-			v.id = ""
+		if !s.bucket.Versioned {
+			v.ID = ""
 		}
-		h, err := s.bucket.head(ctx, s.bucket.at(key, v), 0)
-		switch status := response(err).StatusCode; {
+		h, err := s.bucket.Head(ctx, s.bucket.At(key, v), 0)
+		switch status := copier.Response(err).StatusCode; {
 		case status == http.StatusNotFound: // removed, or left on a drive that needs healing
 			continue
 		case status == http.StatusMethodNotAllowed:
-			v.marker, err = true, nil
+			v.Marker, err = true, nil
 		case err == nil:
-			v.etag = etagOf(h)
-			v.size, err = strconv.ParseInt(h.Get("Content-Length"), 10, 64)
+			v.ETag = copier.ETagOf(h)
+			v.Size, err = strconv.ParseInt(h.Get("Content-Length"), 10, 64)
 		}
 		if err != nil {
 			return nil, err

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"objstore/cmd/objstore/internal/copier"
 )
 
 // An address does not identify a source: a port forward or a new installation can put another store
@@ -18,8 +20,6 @@ import (
 // are this source's, and a run replaces or removes no others.
 
 const (
-	idLength = 8
-
 	acceptAdvice = "check the source's address; if it is right, --accept-source lets this source's objects " +
 		"replace the earlier copies, and with --delete, remove all that it lacks"
 )
@@ -60,7 +60,7 @@ func (b *bucketSync) confirmSource(ctx context.Context) error {
 	}
 	all, err, _ := b.bucketListing.Do("", func() (any, error) { return b.sourceBuckets(ctx) })
 	if err == nil && creationDigest(all.(map[string]time.Time)[b.name]) != b.created {
-		err = permanentf("the source's bucket %s was replaced or removed during the run; check the source's address", b.name)
+		err = copier.Permanentf("the source's bucket %s was replaced or removed during the run; check the source's address", b.name)
 		b.stop(err)
 	}
 	return err
@@ -71,26 +71,26 @@ func creationDigest(created time.Time) string {
 	if created.Unix() <= 0 {
 		return ""
 	}
-	return digest(created.UTC().Format(timeLayout))
+	return copier.Digest(created.UTC().Format(copier.TimeLayout))
 }
 
 // path is the value of pathField. Copying a/x/ to b/x/ is a part of copying a/ to b/, so both get
 // the same value, and share their copies and the mark of --finish.
 func (b *bucketSync) path() string {
-	from, to := strings.SplitAfter(b.dst.sourceFolder, "/"), strings.SplitAfter(b.dst.folder, "/")
+	from, to := strings.SplitAfter(b.dst.SourceFolder, "/"), strings.SplitAfter(b.dst.Folder, "/")
 	for len(from) > 0 && len(to) > 0 && from[len(from)-1] == to[len(to)-1] {
 		from, to = from[:len(from)-1], to[:len(to)-1]
 	}
-	if b.dst.bucket == b.name && len(from)+len(to) == 0 {
+	if b.dst.Bucket == b.name && len(from)+len(to) == 0 {
 		return ""
 	}
-	return digest(b.name, strings.Join(from, ""), strings.Join(to, ""))
+	return copier.Digest(b.name, strings.Join(from, ""), strings.Join(to, ""))
 }
 
 // loadRecord finds the source's record among the tags, or starts one and leaves b.recordName empty.
 // unproven is true if only the address ties the record to the source.
 func (b *bucketSync) loadRecord(tags map[string]string) (unproven bool, err error) {
-	records, address := recordsIn(tags), digest(b.src.url.Host)
+	records, address := recordsIn(tags), copier.Digest(b.src.URL.Host)
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(records)),
 		func(name string) bool { return records[name][pathField] != b.path() })
 	find := func(field, value string) int {
@@ -125,10 +125,10 @@ func (b *bucketSync) loadRecord(tags map[string]string) (unproven bool, err erro
 func (b *bucketSync) newID(records map[string]record) string {
 	id := b.created
 	if id == "" {
-		id = b.src.url.Host
+		id = b.src.URL.Host
 	}
 	for {
-		id = digest(id, b.path())[:idLength]
+		id = copier.Digest(id, b.path())[:copier.IDLength]
 		if records[guestTag+id] == nil && records[recordTag][idField] != id {
 			return id
 		}
@@ -137,14 +137,14 @@ func (b *bucketSync) newID(records map[string]record) string {
 
 // identify finds out what the source is, and what the bucket here is to it.
 func (b *bucketSync) identify(ctx context.Context) error {
-	everything := storedBucket{store: b.dst.store, bucket: b.dst.bucket, absent: b.dst.absent, versioned: b.dst.versioned}
-	there, here, anyHere := b.src.first(ctx), b.dst.first(ctx), everything.first(ctx)
+	everything := copier.Bucket{Store: b.dst.Store, Bucket: b.dst.Bucket, Absent: b.dst.Absent, Versioned: b.dst.Versioned}
+	there, here, anyHere := b.src.First(ctx), b.dst.First(ctx), everything.First(ctx)
 	if err := errors.Join(there.Err, here.Err, anyHere.Err); err != nil {
 		return err
 	}
 	b.empty = anyHere.Key == ""
 	// A proxy may replace the Server header.
-	b.minio = b.src.transport.sawMinIO.Load() || b.Identities != nil ||
+	b.minio = b.src.SawMinIO() || b.Identities != nil ||
 		there.Owner.DisplayName == "minio" || there.Owner.ID == "minio"
 	tags, err := b.tagsHere(ctx)
 	if err != nil {
@@ -200,18 +200,18 @@ func (b *bucketSync) findOriginal(ctx context.Context) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	errFound, copies := errors.New("found"), false
-	err := merge(b.src.histories(ctx), b.dst.histories(ctx), func(p pair) {
+	err := merge(b.src.Histories(ctx), b.dst.Histories(ctx), func(p pair) {
 		if ctx.Err() != nil || copies && p.src == nil {
 			return
 		}
 		k := b.newKeySync(p)
 		for _, v := range p.dst {
 			switch l, err := k.inspect(ctx, v); {
-			case errors.Is(err, errChanged) || response(err).StatusCode == http.StatusNotFound:
+			case errors.Is(err, copier.ErrChanged) || copier.Response(err).StatusCode == http.StatusNotFound:
 			case err != nil:
 				stop(err)
 			case !l.own():
-			case slices.ContainsFunc(p.src, l.stamp.names) || slices.ContainsFunc(b.selected(p.src), l.stamp.names):
+			case slices.ContainsFunc(p.src, l.Stamp.Names) || slices.ContainsFunc(b.selected(p.src), l.Stamp.Names):
 				stop(errFound)
 			default:
 				copies = true
@@ -234,10 +234,10 @@ func (b *bucketSync) findOriginal(ctx context.Context) error {
 
 // refuseSameObject tells an object that both addresses lead to from a copy with its original's time.
 func (b *bucketSync) refuseSameObject(ctx context.Context, key string) error {
-	there, err := b.src.head(ctx, b.src.at(key, version{}), 0)
+	there, err := b.src.Head(ctx, b.src.At(key, copier.Version{}), 0)
 	if err == nil {
-		here, err := b.dst.head(ctx, b.dst.at(key, version{}), 0)
-		if err == nil && here.Get(stampHeader) != there.Get(stampHeader) {
+		here, err := b.dst.Head(ctx, b.dst.At(key, copier.Version{}), 0)
+		if err == nil && here.Get(copier.StampHeader) != there.Get(copier.StampHeader) {
 			return nil
 		}
 	}

@@ -15,13 +15,15 @@ import (
 
 	"github.com/secure-io/sio-go"
 	"github.com/tinylib/msgp/msgp"
+
+	"objstore/cmd/objstore/internal/copier"
 )
 
-var errUnknownFormat = permanentf("MinIO's answer has an unknown format")
+var errUnknownFormat = copier.Permanentf("MinIO's answer has an unknown format")
 
 // minioAdmin returns a read of MinIO's admin API.
-func minioAdmin(call string, query url.Values) request {
-	return request{method: http.MethodGet, to: address{bucket: "minio", key: "admin/v3/" + call}, query: query}
+func minioAdmin(call string, query url.Values) copier.Call {
+	return copier.Call{Method: http.MethodGet, To: copier.Address{Bucket: "minio", Key: "admin/v3/" + call}, Query: query}
 }
 
 // fileVisitor gets a file or folder of an archive. content is valid until it returns.
@@ -29,22 +31,22 @@ type fileVisitor func(name string, content io.Reader) error
 
 // inspect reads the files that match a pattern on any of MinIO's drives, as mc support inspect does.
 // The answer also has some files about the cluster. After a retry, visit sees files again.
-func (s *store) inspect(ctx context.Context, bucket, pattern string, visit fileVisitor) error {
-	return withRetries(ctx, func() error {
-		body, _, err := s.stream(ctx, minioAdmin("inspect-data", url.Values{"volume": {bucket}, "file": {pattern}}))
+func inspect(ctx context.Context, s *copier.Store, bucket, pattern string, visit fileVisitor) error {
+	return copier.WithRetries(ctx, func() error {
+		body, _, err := s.Stream(ctx, minioAdmin("inspect-data", url.Values{"volume": {bucket}, "file": {pattern}}))
 		if err != nil {
 			return err
 		}
 		defer body.Close()
 		var head [1 + 32]byte // the format, and the key of the zip archive that follows
 		if _, err := io.ReadFull(body, head[:]); err != nil {
-			return s.wrap(err)
+			return s.Wrap(err)
 		}
 		cipher, err := sio.AES_256_GCM.Stream(head[1:])
 		if err != nil || head[0] != 1 {
 			return errUnknownFormat
 		}
-		return s.wrap(walkZip(cipher.DecryptReader(body, make([]byte, cipher.NonceSize()), nil), visit))
+		return s.Wrap(walkZip(cipher.DecryptReader(body, make([]byte, cipher.NonceSize()), nil), visit))
 	})
 }
 
@@ -98,7 +100,7 @@ func walkZip(archive io.Reader, visit fileVisitor) error {
 
 // parseVersionIndex returns the IDs and times in an xl.meta file of format 1.3. That is MessagePack:
 // a byte string with two format numbers, a count, and a header and a body for each version.
-func parseVersionIndex(file []byte) (versions []version, err error) {
+func parseVersionIndex(file []byte) (versions []copier.Version, err error) {
 	rest, known := bytes.CutPrefix(file, []byte("XL2 \x01\x00\x03\x00"))
 	rest, _, err = msgp.ReadBytesZC(rest)
 	var count int
@@ -123,7 +125,7 @@ func parseVersionIndex(file []byte) (versions []version, err error) {
 }
 
 // parseVersionHeader reads an array that starts with a UUID and a time in nanoseconds.
-func parseVersionHeader(header []byte) (v version, ok bool) {
+func parseVersionHeader(header []byte) (v copier.Version, ok bool) {
 	var id [16]byte
 	_, rest, err := msgp.ReadArrayHeaderBytes(header)
 	if err == nil {
@@ -133,9 +135,9 @@ func parseVersionHeader(header []byte) (v version, ok bool) {
 		return v, false
 	}
 	nanoseconds, _, err := msgp.ReadInt64Bytes(rest)
-	v = version{id: nullVersion, modified: time.Unix(0, nanoseconds)}
+	v = copier.Version{ID: copier.NullVersion, Modified: time.Unix(0, nanoseconds)}
 	if id != [16]byte{} {
-		v.id = fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
+		v.ID = fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 	}
 	return v, err == nil
 }

@@ -3,14 +3,13 @@ package migrate
 import (
 	"context"
 	"errors"
-	"net/http"
 	"slices"
 	"sync/atomic"
+
+	"objstore/cmd/objstore/internal/copier"
 )
 
 const maxRounds = 4 // of planning a key that changes meanwhile
-
-var errChanged = permanentf("it changed while it was copied; run the command again")
 
 // keySync brings one key up to date.
 //
@@ -21,17 +20,20 @@ var errChanged = permanentf("it changed while it was copied; run the command aga
 // place, so that a second copy can always be removed.
 type keySync struct {
 	*bucketSync
-	pair    pair
-	key     string
-	known   map[string]*local     // by origin of the local version
-	wrote   map[string]attributes // by stamp.attempt: the originals' attributes
-	copied  int64
-	blocked bool         // a version that failed has newer ones
-	done    atomic.Int64 // the work that already counts as progress
+	transfer *copier.Transfer
+	pair     pair
+	key      string
+	known    map[string]*local            // by origin of the local version
+	wrote    map[string]copier.Attributes // by stamp.attempt: the originals' attributes
+	copied   int64
+	blocked  bool         // a version that failed has newer ones
+	done     atomic.Int64 // the work that already counts as progress
 }
 
 func (b *bucketSync) newKeySync(p pair) *keySync {
-	return &keySync{bucketSync: b, pair: p, key: p.key, known: map[string]*local{}, wrote: map[string]attributes{}}
+	k := &keySync{bucketSync: b, pair: p, key: p.key, known: map[string]*local{}, wrote: map[string]copier.Attributes{}}
+	k.transfer = k.newTransfer()
+	return k
 }
 
 func (k *keySync) note(level Level, text string) { k.log.note(level, k.name+"/"+k.key, text) }
@@ -44,7 +46,7 @@ func (k *keySync) advance(workBytes int64) {
 func (k *keySync) run(ctx context.Context) error {
 	listed := k.pair.src != nil
 	for round := 1; ; round++ {
-		err := withRetries(ctx, func() (err error) {
+		err := copier.WithRetries(ctx, func() (err error) {
 			if k.pair.unsure {
 				if k.pair.src, err = k.lookupSource(ctx); err != nil {
 					return err
@@ -52,7 +54,7 @@ func (k *keySync) run(ctx context.Context) error {
 				if !listed && !k.pair.hidden && k.pair.src != nil {
 					return nil // it is listed elsewhere, hidden or new
 				}
-				if k.pair.dst, err = k.dst.lookup(ctx, k.key); err != nil {
+				if k.pair.dst, err = k.dst.Lookup(ctx, k.key); err != nil {
 					return err
 				}
 			}
@@ -62,21 +64,18 @@ func (k *keySync) run(ctx context.Context) error {
 			}
 			return k.sync(ctx)
 		})
-		r := response(err)
-		again := errors.Is(err, errChanged) || r.Code == "BadDigest" ||
-			r.StatusCode == http.StatusPreconditionFailed || r.StatusCode == http.StatusNotFound
-		if again && round < maxRounds {
+		if copier.Outdated(err) && round < maxRounds {
 			continue
 		}
-		if r.Code == "BadDigest" {
+		if copier.Response(err).Code == "BadDigest" {
 			return errors.New("the source's bytes do not match its ETag or checksum; check the object there")
 		}
 		return err
 	}
 }
 
-func (k *keySync) lookupSource(ctx context.Context) ([]version, error) {
-	versions, err := k.src.lookup(ctx, k.key)
+func (k *keySync) lookupSource(ctx context.Context) ([]copier.Version, error) {
+	versions, err := k.src.Lookup(ctx, k.key)
 	if err != nil || versions != nil || k.search == nil {
 		return k.selected(versions), err
 	}
@@ -104,19 +103,19 @@ func (k *keySync) sync(ctx context.Context) error {
 			return err
 		}
 		// With one version the condition was exact, and the response has confirmed the copy.
-		if !k.Verify && !k.dst.locking && len(k.pair.src) == 1 && k.pair.dst == nil ||
-			k.DryRun && !k.dst.versioned {
+		if !k.Verify && !k.dst.Locking && len(k.pair.src) == 1 && k.pair.dst == nil ||
+			k.DryRun && !k.dst.Versioned {
 			return nil
 		}
 		if !k.DryRun {
-			if k.pair.dst, err = k.dst.lookup(ctx, k.key); err != nil {
+			if k.pair.dst, err = k.dst.Lookup(ctx, k.key); err != nil {
 				return err
 			}
 			if p, err = k.plan(ctx); err != nil {
 				return err
 			}
 			if len(p.missing) > 0 {
-				return errChanged
+				return copier.ErrChanged
 			}
 		}
 	}
@@ -156,70 +155,66 @@ func (k *keySync) plan(ctx context.Context) (p plan, err error) {
 	}
 }
 
-func (k *keySync) inspect(ctx context.Context, v version) (*local, error) {
+func (k *keySync) inspect(ctx context.Context, v copier.Version) (*local, error) {
 	// Without versioning, a copy and its replacement can have the same time and ETag.
-	if l := k.known[v.origin()]; l != nil && v.id != "" {
+	if l := k.known[v.Origin()]; l != nil && v.ID != "" {
 		return l, nil
 	}
-	l := &local{version: v, checked: v.marker}
-	if !v.marker {
-		h, err := k.dst.head(ctx, k.dst.at(k.key, v), 0)
-		if errors.Is(err, errCustomerKey) {
-			k.known[v.origin()] = l // a user wrote it
+	l := &local{Inspected: copier.Inspected{Version: v}, checked: v.Marker}
+	if !v.Marker {
+		err := k.dst.ReadStamp(ctx, k.key, &l.Inspected)
+		if errors.Is(err, copier.ErrCustomerKey) {
+			k.known[v.Origin()] = l // a user wrote it
 			return l, nil
+		}
+		if err == nil {
+			l.Attrs, err = k.dst.Attributes(ctx, k.dst.At(k.key, v), l.AttributeHeaders, false)
 		}
 		if err != nil {
 			return nil, err
 		}
-		if etagOf(h) != v.etag {
-			return nil, errChanged
-		}
-		if l.attrs, err = k.dst.attributes(ctx, k.dst.at(k.key, v), h, false); err != nil {
-			return nil, err
-		}
-		content := v.etag
-		if l.encryption = encryptionOf(h); l.encryption.opaque() {
-			content = checksumOf(h).value
-		}
-		l.stamp, l.headers = parseStamp(h.Get(stampHeader), k.dst.bucket, k.dst.stored(k.key), content), headersDigest(h)
-		l.otherSource = l.stamped() && l.stamp.source != k.record[idField]
-		l.original, l.written = k.wrote[l.stamp.attempt]
+		l.otherSource = l.Stamped() && l.Stamp.Source != k.record[idField]
+		l.original, l.written = k.wrote[l.Stamp.Attempt]
 		l.checked = l.written && !k.Verify
 	}
-	k.known[v.origin()] = l
+	k.known[v.Origin()] = l
 	return l, nil
 }
 
 // compare checks a copy's headers and, if asked, its bytes.
-func (k *keySync) compare(ctx context.Context, v version, l *local) error {
+func (k *keySync) compare(ctx context.Context, v copier.Version, l *local) error {
 	if l.checked {
 		return nil
 	}
-	h, err := k.src.head(ctx, k.src.at(k.key, v), 0)
+	h, err := k.src.Head(ctx, k.src.At(k.key, v), 0)
 	if err != nil {
 		return err
 	}
-	o, err := k.describe(ctx, v, h)
+	o, err := k.transfer.Describe(ctx, v, h)
 	if err != nil {
 		return err
 	}
-	same := l.size == v.size && l.headers == headersDigest(h)
-	exposed := o.encrypted() && l.encryption.algorithm == "" && !k.IgnoreEncryption
+	k.limitAttributes(o)
+	same := l.Size == v.Size && l.Headers == copier.HeadersDigest(h)
+	exposed := o.Encrypted() && l.Encryption.Algorithm == "" && !k.IgnoreEncryption
 	if exposed && k.Overwrite && k.protection(l) == "" && !l.otherSource {
 		same = false
 	}
 	if same && k.Verify {
-		if same, err = k.sameBytes(ctx, o, l); err != nil {
+		if same, err = k.transfer.SameBytes(ctx, o, l.Version); err != nil {
 			return err
+		}
+		if same {
+			k.log.add(Counts{Verified: 1})
 		}
 	}
 	if same && !l.written {
-		k.noteChanges(o, l.etag, l.encryption)
+		k.noteChanges(o, l.ETag, l.Encryption)
 	}
 	if !l.written {
 		k.advance(versionWorkBytes)
 	}
-	l.original, l.checked, l.differs = o.attrs, true, !same
+	l.original, l.checked, l.differs = o.Attrs, true, !same
 	return nil
 }
 
@@ -230,44 +225,40 @@ func (k *keySync) checkConflicts(p *plan) error {
 	}
 	for _, l := range p.misplaced {
 		if reason := k.protection(l); reason != "" {
-			return permanentf("its history here differs from the source's; %s", reason)
+			return copier.Permanentf("its history here differs from the source's; %s", reason)
 		}
 	}
 	switch {
 	case slices.ContainsFunc(p.foreign, fromOtherSource):
-		return permanentf("another source's object has this key here, and no flag replaces it; " +
+		return copier.Permanentf("another source's object has this key here, and no flag replaces it; " +
 			"copy into another folder with --to, leave the key out with --exclude, or delete it here")
 	case k.Overwrite:
 	case slices.ContainsFunc(p.misplaced, func(l *local) bool { return l.differs }):
-		return permanentf("the bytes or metadata here differ from the source's; " +
+		return copier.Permanentf("the bytes or metadata here differ from the source's; " +
 			"--overwrite replaces them with the source's, and --exclude keeps them")
 	case p.foreign != nil:
-		return permanentf("it was written or deleted here; --overwrite discards that permanently, and --exclude keeps it")
-	case !k.dst.versioned && !k.Delete && slices.ContainsFunc(p.stale, (*local).retagged):
-		return permanentf("it was replaced at the source, but its tags may have been changed here; " +
+		return copier.Permanentf("it was written or deleted here; --overwrite discards that permanently, and --exclude keeps it")
+	case !k.dst.Versioned && !k.Delete && slices.ContainsFunc(p.stale, (*local).Retagged):
+		return copier.Permanentf("it was replaced at the source, but its tags may have been changed here; " +
 			"--delete replaces the copy and its tags")
 	case p.misplaced != nil:
-		return permanentf("an older version is missing here; --overwrite copies the history again, in place of the one here")
+		return copier.Permanentf("an older version is missing here; --overwrite copies the history again, in place of the one here")
 	}
 	return nil
 }
 
 // append adds versions in order. It stops at the first failure, because a gap cannot be filled.
-func (k *keySync) append(ctx context.Context, missing []version) (err error) {
+func (k *keySync) append(ctx context.Context, missing []copier.Version) (err error) {
 	var current string // the ETag here; empty if the key is absent or deleted
 	if n := len(k.pair.dst); n > 0 {
-		current = k.pair.dst[n-1].etag
+		current = k.pair.dst[n-1].ETag
 	}
 	for i, v := range missing {
 		done := Counts{Markers: 1}
-		if v.marker {
-			h := http.Header{}
-			if current != "" {
-				h = condition(current)
-			}
-			current, err = "", k.delete(ctx, version{}, k.stateTime(h, v))
+		if v.Marker {
+			current, err = "", k.transfer.CopyMarker(ctx, v, current)
 		} else {
-			done = Counts{Versions: 1, Bytes: v.size}
+			done = Counts{Versions: 1, Bytes: v.Size}
 			current, err = k.copy(ctx, v, missing[i+1:], current)
 		}
 		if k.blocked = err != nil && i < len(missing)-1; err != nil {

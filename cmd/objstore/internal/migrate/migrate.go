@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"objstore/admin"
+	"objstore/cmd/objstore/internal/copier"
 	"objstore/cmd/objstore/internal/minioiam"
 	"objstore/internal/retry"
 )
@@ -28,6 +29,9 @@ const (
 
 // ErrSameStore is returned before anything is written.
 var ErrSameStore = errors.New("the source and the destination are the same store")
+
+// Endpoint says how to reach a store.
+type Endpoint = copier.Endpoint
 
 // Options describe a migration.
 type Options struct {
@@ -71,7 +75,7 @@ type Options struct {
 // migration is what the buckets of a run share.
 type migration struct {
 	Options
-	source, destination *store
+	source, destination *copier.Store
 	log                 *recorder
 	partSlots, queued   *semaphore.Weighted
 	bucketListing       singleflight.Group // of the source, which the workers share
@@ -92,14 +96,14 @@ func Run(ctx context.Context, o Options) (_ *Report, err error) {
 	}
 	m := &migration{Options: o, log: newRecorder(o.OnNote), queued: semaphore.NewWeighted(maxQueuedVersions),
 		partSlots: semaphore.NewWeighted(int64(o.Concurrency))}
-	if m.source, err = openStore(ctx, errSource, o.Source, true); err != nil {
+	if m.source, err = copier.OpenStore(ctx, copier.ErrSource, o.Source, true); err != nil {
 		return nil, err
 	}
-	defer m.source.close()
-	if m.destination, err = openStore(ctx, errDestination, o.Destination, o.DryRun); err != nil {
+	defer m.source.Close()
+	if m.destination, err = copier.OpenStore(ctx, copier.ErrDestination, o.Destination, o.DryRun); err != nil {
 		return nil, err
 	}
-	defer m.destination.close()
+	defer m.destination.Close()
 	buckets, err := m.chooseBuckets(ctx)
 	if err == nil {
 		err = m.preflight(ctx, buckets)
@@ -121,7 +125,7 @@ func Run(ctx context.Context, o Options) (_ *Report, err error) {
 	}
 	if o.Identities != nil { // first, because bucket policies name users
 		r, err := minioiam.Import(ctx, o.Admin, o.Identities, minioiam.Options{DryRun: o.DryRun,
-			Source: m.source.url.Host, SourceKey: o.Source.AccessKey, AcceptSource: o.AcceptSource,
+			Source: m.source.URL.Host, SourceKey: o.Source.AccessKey, AcceptSource: o.AcceptSource,
 			Endpoint: o.Destination.URL, Region: o.Destination.Region})
 		m.log.imported(r.Notes)
 		report.Identities = &Identities{r.Users, r.Groups, r.Keys, r.Policies, r.Changes}
@@ -159,13 +163,13 @@ func (m *migration) whole() bool { return m.Prefix == "" && m.ToBucket == "" && 
 // newBucketSync takes the bucket's creation time at the source, which is zero if unknown.
 func (m *migration) newBucketSync(name string, created time.Time) *bucketSync {
 	b := &bucketSync{migration: m, name: name, created: creationDigest(created),
-		src: storedBucket{store: m.source, bucket: name, prefix: m.Prefix,
-			limited: m.Source.Anonymous || m.Current && !m.whole()},
-		dst: storedBucket{store: m.destination, bucket: cmp.Or(m.ToBucket, name), prefix: m.Prefix}}
+		src: copier.Bucket{Store: m.source, Bucket: name, Prefix: m.Prefix,
+			Limited: m.Source.Anonymous || m.Current && !m.whole()},
+		dst: copier.Bucket{Store: m.destination, Bucket: cmp.Or(m.ToBucket, name), Prefix: m.Prefix}}
 	if m.ToFolder != "" {
-		b.dst.sourceFolder, b.dst.folder = m.Folder, m.ToFolder
+		b.dst.SourceFolder, b.dst.Folder = m.Folder, m.ToFolder
 	}
-	b.probes.results = map[encryption]error{}
+	b.probes.results = map[copier.Encryption]error{}
 	return b
 }
 
@@ -175,9 +179,9 @@ func (m *migration) sourceBuckets(ctx context.Context) (map[string]time.Time, er
 	if m.Source.Anonymous {
 		return all, nil
 	}
-	there, err := m.source.client.ListBuckets(ctx)
-	if err != nil && (len(m.Buckets) == 0 || response(err).Code != "AccessDenied") {
-		return nil, fmt.Errorf("list the buckets of %s: %w", m.Source.URL, m.source.wrap(err))
+	there, err := m.source.Client.ListBuckets(ctx)
+	if err != nil && (len(m.Buckets) == 0 || copier.Response(err).Code != "AccessDenied") {
+		return nil, fmt.Errorf("list the buckets of %s: %w", m.Source.URL, m.source.Wrap(err))
 	}
 	for _, b := range there {
 		all[b.Name] = b.CreationDate
@@ -194,9 +198,9 @@ func (m *migration) chooseBuckets(ctx context.Context) (chosen []*bucketSync, er
 	if err != nil {
 		return nil, err
 	}
-	here, err := m.destination.client.ListBuckets(ctx)
+	here, err := m.destination.Client.ListBuckets(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("list the buckets of %s: %w", m.Destination.URL, m.destination.wrap(err))
+		return nil, fmt.Errorf("list the buckets of %s: %w", m.Destination.URL, m.destination.Wrap(err))
 	}
 	existsHere := map[string]bool{}
 	for _, b := range here {
@@ -206,8 +210,8 @@ func (m *migration) chooseBuckets(ctx context.Context) (chosen []*bucketSync, er
 			return nil, ErrSameStore
 		}
 		if !exists && len(m.Buckets) == 0 && !m.excludesBucket(b.Name) {
-			tags, err := m.destination.tags(ctx, address{bucket: b.Name})
-			if err == nil && parseRecord(tags[recordTag])[addressField] == digest(m.source.url.Host) {
+			tags, err := m.destination.Tags(ctx, copier.Address{Bucket: b.Name})
+			if err == nil && parseRecord(tags[recordTag])[addressField] == copier.Digest(m.source.URL.Host) {
 				m.log.note(Skipped, b.Name, "the source no longer lists this bucket; it is kept")
 			}
 		}
@@ -226,15 +230,15 @@ func (m *migration) chooseBuckets(ctx context.Context) (chosen []*bucketSync, er
 			continue
 		}
 		b := m.newBucketSync(name, all[name])
-		b.dst.absent = !existsHere[b.dst.bucket]
+		b.dst.Absent = !existsHere[b.dst.Bucket]
 		chosen = append(chosen, b)
 	}
 	return chosen, nil
 }
 
-func work(versions []version) (bytes int64) {
+func work(versions []copier.Version) (bytes int64) {
 	for _, v := range versions {
-		bytes += v.size + versionWorkBytes
+		bytes += v.Size + versionWorkBytes
 	}
 	return bytes
 }
@@ -248,12 +252,12 @@ func (m *migration) count(ctx context.Context, buckets []*bucketSync) {
 	for _, copying := range buckets {
 		b := m.newBucketSync(copying.name, time.Time{})
 		if _, err := b.loadSource(ctx); err == nil {
-			for h, err := range b.src.histories(ctx) {
+			for h, err := range b.src.Histories(ctx) {
 				if err != nil {
 					break
 				}
-				if !b.excludes(h.key) {
-					total += work(b.selected(h.versions))
+				if !b.excludes(h.Key) {
+					total += work(b.selected(h.Versions))
 				}
 			}
 		}

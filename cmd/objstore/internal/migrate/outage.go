@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"objstore/cmd/objstore/internal/copier"
 )
 
 const (
@@ -18,7 +20,7 @@ const (
 // A damaged object gets the same retryable error as an outage, and such slow failures finish
 // together however scattered they are. So a series of them only causes a probe, which decides.
 func (m *migration) watchOutage(err error, probe func() error) {
-	failure, ok := errors.AsType[outageError](err)
+	failure, ok := errors.AsType[copier.OutageError](err)
 	if !ok {
 		m.outages.Store(0)
 		return
@@ -29,7 +31,7 @@ func (m *migration) watchOutage(err error, probe func() error) {
 	}
 	if err := probe(); err != nil {
 		m.stop(fmt.Errorf("stopped, because a store is unavailable: %w", err))
-	} else if n >= maxFailedWrites && !errors.Is(failure.error, errSource) {
+	} else if n >= maxFailedWrites && !errors.Is(failure.Cause, copier.ErrSource) {
 		m.stop(fmt.Errorf("stopped after %d failures in a row: %w", n, failure))
 	}
 }
@@ -39,9 +41,9 @@ func (b *bucketSync) probeStores(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, outageProbeTimeout)
 	defer cancel()
 	dst := b.dst
-	dst.absent = false // NoSuchBucket is an answer too
-	for _, s := range []*storedBucket{&b.src, &dst} {
-		if err := s.first(ctx).Err; transient(err) {
+	dst.Absent = false // NoSuchBucket is an answer too
+	for _, s := range []*copier.Bucket{&b.src, &dst} {
+		if err := s.First(ctx).Err; copier.Transient(err) {
 			return err
 		}
 	}

@@ -2,49 +2,38 @@ package migrate
 
 import (
 	"slices"
-	"strings"
 	"time"
+
+	"objstore/cmd/objstore/internal/copier"
 )
 
 // local is a version at the destination.
 type local struct {
-	version
-	stamp       stamp  // zero on markers, and on what users wrote
-	otherSource bool   // the stamp is from another source than this run's
-	headers     string // digest of the stored headers
-	encryption  encryption
-	attrs       attributes // as they are here
-	original    attributes // as they are at the source, once checked
-	checked     bool       // compared with its original, or written, in this run
-	written     bool       // by this run
-	differs     bool       // the comparison failed
+	copier.Inspected
+	otherSource bool              // the stamp is from another source than this run's
+	original    copier.Attributes // as they are at the source, once checked
+	checked     bool              // compared with its original, or written, in this run
+	written     bool              // by this run
+	differs     bool              // the comparison failed
 }
 
-func (l *local) stamped() bool { return l.stamp != stamp{} }
-
 // own reports whether l is a copy from this run's source.
-func (l *local) own() bool { return l.stamped() && !l.otherSource }
-
-// rewritten reports whether a user changed a copy's headers, and kept its bytes and its stamp.
-func (l *local) rewritten() bool { return !strings.HasPrefix(l.headers, l.stamp.headers) }
-
-// retagged reports whether a copy's tags or lock have changed since it was made, by a user or by a run.
-func (l *local) retagged() bool { return l.attrs.digest() != l.stamp.attributes }
+func (l *local) own() bool { return l.Stamped() && !l.otherSource }
 
 func fromOtherSource(l *local) bool { return l.otherSource }
 
 // copies reports whether l stands for a version at the source. Without this source's stamp, equal
 // content decides: another tool or source made the copy, or its metadata left no room.
-func (l *local) copies(v version) bool {
+func (l *local) copies(v copier.Version) bool {
 	switch {
 	case l.differs:
 		return false
-	case l.marker || v.marker:
-		return l.marker == v.marker
-	case l.stamped() && l.stamp.names(v):
+	case l.Marker || v.Marker:
+		return l.Marker == v.Marker
+	case l.Stamped() && l.Stamp.Names(v):
 		return true
 	}
-	return !l.own() && l.etag != "" && l.etag == v.etag && l.size == v.size
+	return !l.own() && l.ETag != "" && l.ETag == v.ETag && l.Size == v.Size
 }
 
 // planRules are the facts about a bucket that its plans depend on.
@@ -62,7 +51,7 @@ type planRules struct {
 // exactly one list.
 type plan struct {
 	matched []*local // matched[i] is the copy of the source's version i
-	missing []version
+	missing []copier.Version
 
 	history   []*local // with currentOnly: what a run with all versions left, which is not selected
 	redundant []*local // second copies and, with replacesNull, copies of an overwritten null version
@@ -71,12 +60,12 @@ type plan struct {
 	foreign   []*local // from another source, or written here as far as can be known
 }
 
-func (r planRules) makePlan(src []version, dst []*local) plan {
+func (r planRules) makePlan(src []copier.Version, dst []*local) plan {
 	index, nullExists := make(map[string]int, len(src)), false
 	for i, v := range src {
-		index[v.origin()], nullExists = i, nullExists || v.null() && !v.marker
-		if v.id = ""; !v.marker {
-			index[v.origin()] = i // as a run with currentOnly names it
+		index[v.Origin()], nullExists = i, nullExists || v.Null() && !v.Marker
+		if v.ID = ""; !v.Marker {
+			index[v.Origin()] = i // as a run with currentOnly names it
 		}
 	}
 	restored := restoredVersions(dst)
@@ -91,36 +80,36 @@ func (r planRules) makePlan(src []version, dst []*local) plan {
 		top--
 	}
 	removed := len(src) == 0 && top > 0 &&
-		!slices.ContainsFunc(dst[top:], func(l *local) bool { return !l.marker })
+		!slices.ContainsFunc(dst[top:], func(l *local) bool { return !l.Marker })
 	var hidden *local // the matched marker directly below, above which another one hides nothing
 	for at, l := range dst {
-		if !l.marker {
+		if !l.Marker {
 			hidden = nil
 		}
 		if n := len(p.matched); n < len(src) && l.copies(src[n]) {
-			if p.matched = append(p.matched, l); l.marker {
+			if p.matched = append(p.matched, l); l.Marker {
 				hidden = l
 			}
 			continue
 		}
-		i, exists := index[l.stamp.origin]
+		i, exists := index[l.Stamp.Origin]
 		list := &p.foreign
 		switch {
-		case hidden != nil && !hidden.copiedMarker() && !l.copiedMarker():
+		case hidden != nil && !hidden.CopiedMarker() && !l.CopiedMarker():
 			list = &p.redundant
-		case hidden != nil && l.copiedMarker() && l.modified.Sub(hidden.modified) <= time.Millisecond:
+		case hidden != nil && l.CopiedMarker() && l.Modified.Sub(hidden.Modified) <= time.Millisecond:
 			list = &p.redundant // the same write again
-		case l.marker:
+		case l.Marker:
 			// A marker has no stamp. One on top may be a user's deletion of what the source has.
-			ours := l.copiedMarker() && (top > 0 || len(src) > 0 || !r.shared)
+			ours := l.CopiedMarker() && (top > 0 || len(src) > 0 || !r.shared)
 			if p.foreign == nil && (at < top || removed || ours) {
 				list = &p.stale
 			}
 		case l.otherSource:
 		case l.differs:
 			list = &p.misplaced
-		case !l.stamped() || restored[l] || l.rewritten():
-		case !exists && l.stamp.id == nullVersion && nullExists && r.replacesNull && !l.retagged():
+		case !l.Stamped() || restored[l] || l.Rewritten():
+		case !exists && l.Stamp.ID == copier.NullVersion && nullExists && r.replacesNull && !l.Retagged():
 			list = &p.redundant
 		case !exists:
 			list = &p.stale
@@ -137,9 +126,9 @@ func (r planRules) makePlan(src []version, dst []*local) plan {
 
 // restoredVersions returns those that a user made of an older copy, with CopyObject.
 func restoredVersions(dst []*local) map[*local]bool {
-	restored, seen := map[*local]bool{}, map[stamp]bool{}
+	restored, seen := map[*local]bool{}, map[copier.Stamp]bool{}
 	for _, l := range dst {
-		restored[l], seen[l.stamp] = seen[l.stamp], true
+		restored[l], seen[l.Stamp] = seen[l.Stamp], true
 	}
 	return restored
 }
@@ -147,13 +136,13 @@ func restoredVersions(dst []*local) map[*local]bool {
 // historyLength counts the versions up to the last that was copied as part of a history. That one
 // does not count if it is the copy of the source's current version. A bucket without versioning
 // has no history: the next write replaces its object, so the plan must account for that.
-func historyLength(src []version, dst []*local, restored map[*local]bool) int {
+func historyLength(src []copier.Version, dst []*local, restored map[*local]bool) int {
 	for i, l := range slices.Backward(dst) {
-		if l.copiedMarker() {
+		if l.CopiedMarker() {
 			return i + 1
 		}
-		if l.id != "" && l.own() && !restored[l] && l.stamp.id != currentID {
-			if slices.ContainsFunc(src, l.stamp.names) && (i == len(dst)-1 || !dst[len(dst)-1].own()) {
+		if l.ID != "" && l.own() && !restored[l] && l.Stamp.ID != copier.CurrentID {
+			if slices.ContainsFunc(src, l.Stamp.Names) && (i == len(dst)-1 || !dst[len(dst)-1].own()) {
 				return i
 			}
 			return i + 1

@@ -4,26 +4,27 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"slices"
 	"strings"
 	"testing"
+
+	"objstore/cmd/objstore/internal/copier"
 )
 
 // A history is written oldest first: a letter is a version, - a marker and ! a user's object.
-func originals(text string) (versions []version) {
+func originals(text string) (versions []copier.Version) {
 	for _, c := range text {
-		versions = append(versions, version{id: string(c), etag: "all alike", marker: c == '-'})
+		versions = append(versions, copier.Version{ID: string(c), ETag: "all alike", Marker: c == '-'})
 	}
 	return versions
 }
 
 func copiesOf(text string) (locals []*local) {
 	for _, v := range originals(text) {
-		l := &local{version: v}
-		if v.id == "!" {
-			l.etag = "a user's"
-		} else if !v.marker {
-			l.stamp = newStamp(v, attributes{})
+		l := &local{Inspected: copier.Inspected{Version: v}}
+		if v.ID == "!" {
+			l.ETag = "a user's"
+		} else if !v.Marker {
+			l.Stamp = copier.NewStamp(v, copier.Attributes{})
 		}
 		locals = append(locals, l)
 	}
@@ -32,7 +33,7 @@ func copiesOf(text string) (locals []*local) {
 
 func spell(locals []*local) (text string) {
 	for _, l := range locals {
-		text += l.id
+		text += l.ID
 	}
 	return text
 }
@@ -60,13 +61,13 @@ func TestAPlanAccountsForEveryVersion(t *testing.T) {
 }
 
 // listing has a key for each letter, and fails at !.
-func listing(keys string) iter.Seq2[history, error] {
-	return func(yield func(history, error) bool) {
+func listing(keys string) iter.Seq2[copier.History, error] {
+	return func(yield func(copier.History, error) bool) {
 		for _, c := range keys {
 			if c == '!' {
-				yield(history{}, errors.New("failed"))
+				yield(copier.History{}, errors.New("failed"))
 			}
-			if c == '!' || !yield(history{string(c), []version{{latest: true}}}, nil) {
+			if c == '!' || !yield(copier.History{Key: string(c), Versions: []copier.Version{{Latest: true}}}, nil) {
 				return
 			}
 		}
@@ -88,33 +89,4 @@ func TestMergeTrustsNeitherOrderNorAFailedListing(t *testing.T) {
 			t.Errorf("%q and %q: got %s, want %s", c[0], c[1], got, c[2])
 		}
 	}
-}
-
-func TestEvenPartsStayWithinTheLimitsOfS3(t *testing.T) {
-	for _, size := range []int64{1, usualPartBytes, maxPutBytes + 1, 10_000 * usualPartBytes, 5 << 40} {
-		parts := evenParts(size)
-		last := parts[len(parts)-1]
-		if len(parts) > 10_000 || last.offset+last.size != size ||
-			slices.ContainsFunc(parts, func(s span) bool { return s.size > maxPutBytes }) {
-			t.Errorf("%d bytes: %d parts, the last %+v", size, len(parts), last)
-		}
-	}
-}
-
-func FuzzStamp(f *testing.F) {
-	f.Add("an ID+%", "key")
-	f.Fuzz(func(t *testing.T, id, key string) {
-		s := newStamp(version{id: id}, attributes{})
-		s.source = digest(key)[:len(key)%2*idLength]
-		text := s.format("b", key, "etag")
-		if got := parseStamp(text, "b", key, "etag"); got != s {
-			t.Errorf("got %+v, want %+v", got, s)
-		}
-		for _, void := range []stamp{parseStamp(text, "b", key+"2", "etag"),
-			parseStamp(text, "b", key, "edited"), parseStamp(id, "b", key, id)} {
-			if void != (stamp{}) {
-				t.Errorf("accepted %+v", void)
-			}
-		}
-	})
 }

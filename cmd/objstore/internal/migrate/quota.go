@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net/url"
 	"strconv"
+
+	"objstore/cmd/objstore/internal/copier"
 )
 
 // syncQuota gives the bucket MinIO's quota, unless another was set here.
@@ -16,14 +18,14 @@ func (b *bucketSync) syncQuota(ctx context.Context) {
 	}
 	var quota struct{ Quota, Size int64 } // the name depends on the release
 	var doc []byte
-	err := withRetries(ctx, func() (err error) {
-		doc, _, err = b.src.send(ctx, minioAdmin("get-bucket-quota", url.Values{"bucket": {b.name}}))
+	err := copier.WithRetries(ctx, func() (err error) {
+		doc, _, err = b.src.Send(ctx, minioAdmin("get-bucket-quota", url.Values{"bucket": {b.name}}))
 		return err
 	})
 	if err == nil {
 		err = json.Unmarshal(doc, &quota)
 	}
-	if err != nil && response(err).Code != "XMinioAdminNoSuchQuotaConfiguration" {
+	if err != nil && copier.Response(err).Code != "XMinioAdminNoSuchQuotaConfiguration" {
 		b.note(Skipped, fmt.Sprintf("could not check for a quota: %v", err))
 	} else if err := b.setQuota(ctx, max(quota.Quota, quota.Size)); err != nil {
 		b.note(Skipped, fmt.Sprintf("the quota was not copied: %v", err))
@@ -46,7 +48,7 @@ func (b *bucketSync) setQuota(ctx context.Context, want int64) error {
 		return errors.New("it needs an administrator's key and --admin-endpoint")
 	}
 	var have int64
-	if !b.dst.absent {
+	if !b.dst.Absent {
 		here, err := b.Admin.Bucket(ctx, b.name)
 		if err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"objstore/cmd/objstore/internal/copier"
 	"objstore/metadata"
 )
 
@@ -77,14 +78,14 @@ func tagsDigest(tags map[string]string) string {
 	if len(tags) == 0 {
 		return ""
 	}
-	return digest(fmt.Sprintf("%q", tags))
+	return copier.Digest(fmt.Sprintf("%q", tags))
 }
 
 func (b *bucketSync) tagsHere(ctx context.Context) (map[string]string, error) {
-	if b.dst.absent {
+	if b.dst.Absent {
 		return map[string]string{}, nil
 	}
-	return b.dst.tags(ctx, b.dst.self())
+	return b.dst.Tags(ctx, b.dst.Self())
 }
 
 // updateTags stores the record together with a change to the bucket's other tags.
@@ -97,12 +98,12 @@ func (b *bucketSync) updateTags(ctx context.Context, change func(tags map[string
 	change(tags)
 	delete(tags, guestTag+b.record[idField]) // it may have moved to recordTag
 	if tags[b.recordName] = b.record.String(); len(tags) > metadata.MaxBucketTags {
-		return fmt.Errorf("bucket %s has no room for another tag; remove one, or use another bucket", b.dst.bucket)
+		return fmt.Errorf("bucket %s has no room for another tag; remove one, or use another bucket", b.dst.Bucket)
 	}
 	if b.DryRun || maps.Equal(tags, before) {
 		return nil
 	}
-	return b.dst.setTags(ctx, b.dst.self(), tags)
+	return b.dst.SetTags(ctx, b.dst.Self(), tags)
 }
 
 func (b *bucketSync) saveRecord(ctx context.Context) error {
@@ -129,7 +130,7 @@ func (b *bucketSync) syncTags(ctx context.Context, want map[string]string) error
 
 func (b *bucketSync) sourceTags(ctx context.Context) (map[string]string, error) {
 	const room = metadata.MaxBucketTags - 2 // for the record and the mark of --finish
-	tags, err := b.src.tags(ctx, b.src.self())
+	tags, err := b.src.Tags(ctx, b.src.Self())
 	tags = userTags(tags)
 	for _, key := range slices.Sorted(maps.Keys(tags)) {
 		if strings.HasPrefix(key, "aws:") || len(tags) > room {
@@ -141,7 +142,7 @@ func (b *bucketSync) sourceTags(ctx context.Context) (map[string]string, error) 
 }
 
 func (b *bucketSync) finishedName(prefix string) string {
-	return finishedTag + digest(b.record[idField], prefix)
+	return finishedTag + copier.Digest(b.record[idField], prefix)
 }
 
 // finish marks the run's prefix as finished. A tag could not hold every prefix, so it holds the length.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http"
 	"slices"
+
+	"objstore/cmd/objstore/internal/copier"
 )
 
 // mayDestroy reports whether carrying out a plan can replace or remove a version here.
@@ -26,7 +28,7 @@ func (k *keySync) removeSurplus(ctx context.Context, p *plan) error {
 	default:
 		k.note(Skipped, "has versions or delete markers that the source lacks; --overwrite removes them permanently")
 	}
-	if n := len(p.history); n > 0 && len(k.pair.src) == 0 && !p.history[n-1].marker {
+	if n := len(p.history); n > 0 && len(k.pair.src) == 0 && !p.history[n-1].Marker {
 		k.note(Skipped, "deleted at the source, but its history is here; run without --current")
 	}
 	if k.Delete {
@@ -44,7 +46,7 @@ func (k *keySync) removeSurplus(ctx context.Context, p *plan) error {
 			k.note(Skipped, "has a version that the source lacks; "+reason)
 			return nil // the markers above it must stay too
 		}
-		if err := k.remove(ctx, l); err != nil {
+		if err := k.transfer.Remove(ctx, &l.Inspected); err != nil {
 			return err
 		}
 		k.log.add(Counts{Removed: 1})
@@ -55,11 +57,11 @@ func (k *keySync) removeSurplus(ctx context.Context, p *plan) error {
 // protection says which lock keeps this run from removing a version. It is empty for none.
 func (k *keySync) protection(l *local) string {
 	switch {
-	case l.attrs.irremovable():
+	case l.Attrs.Irremovable():
 		return "it is locked by a legal hold or a compliance retention"
-	case l.attrs.mode == "" || l.attrs.placeholder():
+	case l.Attrs.Mode == "" || l.Attrs.Placeholder():
 		return ""
-	case l.retagged() && (!k.Overwrite || !k.BypassGovernance):
+	case l.Retagged() && (!k.Overwrite || !k.BypassGovernance):
 		return "it is locked by a governance retention that may have been set here, " +
 			"which only --overwrite with --bypass-governance overrides"
 	case !k.BypassGovernance:
@@ -68,41 +70,21 @@ func (k *keySync) protection(l *local) string {
 	return ""
 }
 
-// remove deletes a version by its ID or, in a bucket without versioning, if it still has its ETag.
-func (k *keySync) remove(ctx context.Context, l *local) error {
-	h := http.Header{}
-	if l.id == "" {
-		h = condition(l.etag)
-	} else if l.attrs.mode != "" { // a retention that is set meanwhile must hold
-		h.Set(bypassHeader, "true")
-	}
-	return k.delete(ctx, l.version, h)
-}
-
-func (k *keySync) delete(ctx context.Context, v version, h http.Header) error {
-	if k.DryRun {
-		return nil
-	}
-	a := k.dst.at(k.key, v)
-	_, _, err := k.dst.send(ctx, request{method: http.MethodDelete, to: a, query: a.query(""), header: h})
-	return err
-}
-
 // confirmRemoved asks for a copy's original: a store with failed drives may list too little.
 func (k *keySync) confirmRemoved(ctx context.Context, l *local) error {
-	a := k.src.at(k.key, version{})
-	id := l.stamp.id
-	switch current := id == currentID || k.currentOnly; {
-	case l.marker, id == nullVersion && slices.ContainsFunc(k.pair.src, version.null), current && k.pair.src != nil:
+	a := k.src.At(k.key, copier.Version{})
+	id := l.Stamp.ID
+	switch current := id == copier.CurrentID || k.currentOnly; {
+	case l.Marker, id == copier.NullVersion && slices.ContainsFunc(k.pair.src, copier.Version.Null), current && k.pair.src != nil:
 		return nil // a listed version has taken its place
-	case k.src.versioned && !current:
-		a.version = id
+	case k.src.Versioned && !current:
+		a.Version = id
 	}
-	_, err := k.src.head(ctx, a, 0)
+	_, err := k.src.Head(ctx, a, 0)
 	if err == nil {
-		return permanentf("the source has a version that it does not list; the copy is kept")
+		return copier.Permanentf("the source has a version that it does not list; the copy is kept")
 	}
-	if s := response(err).StatusCode; s == http.StatusNotFound || s == http.StatusMethodNotAllowed {
+	if s := copier.Response(err).StatusCode; s == http.StatusNotFound || s == http.StatusMethodNotAllowed {
 		return nil // gone, or replaced by a null marker
 	}
 	return err

@@ -3,10 +3,11 @@ package migrate
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"regexp"
 	"strings"
 	"sync/atomic"
+
+	"objstore/cmd/objstore/internal/copier"
 )
 
 // A run can be limited to a prefix, to the keys that no pattern excludes, and to current versions.
@@ -82,16 +83,16 @@ func (b *bucketSync) selects(key string) bool {
 
 // selected returns the part of a key's history at the source that is copied. A current version
 // has no ID then, as in a source whose versions cannot be listed.
-func (b *bucketSync) selected(versions []version) []version {
+func (b *bucketSync) selected(versions []copier.Version) []copier.Version {
 	if !b.currentOnly || versions == nil {
 		return versions
 	}
 	current := versions[len(versions)-1]
-	if current.marker {
+	if current.Marker {
 		return nil
 	}
-	current.id = ""
-	return []version{current}
+	current.ID = ""
+	return []copier.Version{current}
 }
 
 func (b *bucketSync) emptyPrefixError() error {
@@ -101,22 +102,20 @@ func (b *bucketSync) emptyPrefixError() error {
 // searches reports whether the run looks for the keys that MinIO does not list.
 func (b *bucketSync) searches() bool { return b.minio && !b.ListedOnly && !b.Source.Anonymous }
 
-func denied(err error) bool { return response(err).StatusCode == http.StatusForbidden }
-
 // loadSource reads the bucket's configuration, and finds out how it can be listed.
-func (b *bucketSync) loadSource(ctx context.Context) (versioning element, err error) {
-	versioning, _, err = b.src.load(ctx)
-	unknown := err != nil && !b.src.versioned
-	if denied(err) && b.src.limited {
-		b.src.locksUnknown, err = true, nil
+func (b *bucketSync) loadSource(ctx context.Context) (versioning copier.Element, err error) {
+	versioning, _, err = b.src.Load(ctx)
+	unknown := err != nil && !b.src.Versioned
+	if copier.Denied(err) && b.src.Limited {
+		b.src.LocksUnknown, err = true, nil
 	}
-	if err == nil && b.src.limited && b.src.versioned && denied(b.src.first(ctx).Err) {
-		b.src.versioned, unknown = false, true
+	if err == nil && b.src.Limited && b.src.Versioned && copier.Denied(b.src.First(ctx).Err) {
+		b.src.Versioned, unknown = false, true
 	}
-	if denied(err) {
+	if copier.Denied(err) {
 		err = fmt.Errorf("%w; use the source's root key, or copy only the objects with --current and --to", err)
 	}
-	b.currentOnly = unknown || b.Current && b.src.versioned
+	b.currentOnly = unknown || b.Current && b.src.Versioned
 	return versioning, err
 }
 
@@ -125,7 +124,7 @@ func (b *bucketSync) loadSource(ctx context.Context) (versioning element, err er
 func (b *bucketSync) objectAbovePrefix(ctx context.Context) (string, error) {
 	for i, c := range b.Prefix {
 		if c == '/' && i > 0 {
-			if versions, err := b.src.lookup(ctx, b.Prefix[:i]); err != nil || versions != nil {
+			if versions, err := b.src.Lookup(ctx, b.Prefix[:i]); err != nil || versions != nil {
 				return b.Prefix[:i], err
 			}
 		}

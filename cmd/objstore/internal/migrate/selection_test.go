@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf8"
+
+	"objstore/cmd/objstore/internal/copier"
 )
 
 func TestExclusionsMatchKeysAsPeopleWriteThem(t *testing.T) {
@@ -32,8 +34,8 @@ func FuzzExclusion(f *testing.F) {
 }
 
 func TestARecordFitsIntoOneTag(t *testing.T) {
-	d := digest()
-	r := record{idField: d[:idLength], addressField: d, createdField: d, versioningField: "E"}
+	d := copier.Digest()
+	r := record{idField: d[:copier.IDLength], addressField: d, createdField: d, versioningField: "E"}
 	for name := range strings.FieldsSeq("tagging policy publicAccessBlock cors lifecycle object-lock encryption") {
 		r[name] = d
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"objstore/cmd/objstore/internal/copier"
 	"objstore/cmd/objstore/internal/minioiam"
 	"objstore/internal/policy"
 )
@@ -37,12 +38,12 @@ func (b *bucketSync) noteOmittedSettings(ctx context.Context) {
 	if b.whole() {
 		b.note(Skipped, "its settings are not copied, because they would apply to other objects here")
 	} else {
-		b.note(Changed, "only objects are copied; the settings of bucket "+b.dst.bucket+" here apply to them")
+		b.note(Changed, "only objects are copied; the settings of bucket "+b.dst.Bucket+" here apply to them")
 	}
 	if b.Source.Anonymous {
 		return
 	}
-	if doc, err := b.src.document(ctx, b.src.self(), "policy"); err == nil && mayDeny(doc) {
+	if doc, err := b.src.Document(ctx, b.src.Self(), "policy"); err == nil && mayDeny(doc) {
 		b.note(Skipped, "its policy has a Deny, which is not copied; check who can read the copies here")
 	}
 }
@@ -63,15 +64,15 @@ func (b *bucketSync) readSettings(ctx context.Context) (settings []*setting, err
 	policy, block := &setting{name: "policy"}, &setting{name: "publicAccessBlock"}
 	cors, lifecycle := &setting{name: "cors"}, &setting{name: "lifecycle"}
 	settings = []*setting{policy, block, cors, lifecycle}
-	if b.src.locking {
+	if b.src.Locking {
 		settings = append(settings, &setting{name: "object-lock"})
 	}
 	for _, s := range settings {
 		if s != block || !b.minio {
-			s.want, err = b.src.document(ctx, b.src.self(), s.name)
+			s.want, err = b.src.Document(ctx, b.src.Self(), s.name)
 		}
-		if err == nil && !b.dst.absent {
-			s.have, err = b.dst.document(ctx, b.dst.self(), s.name)
+		if err == nil && !b.dst.Absent {
+			s.have, err = b.dst.Document(ctx, b.dst.Self(), s.name)
 		}
 		if err != nil {
 			return nil, err
@@ -117,7 +118,7 @@ func (b *bucketSync) apply(ctx context.Context, s *setting) error {
 			"set an equivalent one here: %w", s.name, err)
 	}
 	level := Failed
-	if status := response(err).StatusCode; s.have == nil &&
+	if status := copier.Response(err).StatusCode; s.have == nil &&
 		(status == http.StatusBadRequest || status == http.StatusNotImplemented) {
 		level = Skipped
 	}
@@ -127,8 +128,8 @@ func (b *bucketSync) apply(ctx context.Context, s *setting) error {
 
 // write makes a setting follow the source, if it may. s.have is then the one in force.
 func (b *bucketSync) write(ctx context.Context, s *setting) (err error) {
-	if !s.early && !b.dst.absent { // hours may have passed
-		if s.have, err = b.dst.document(ctx, b.dst.self(), s.name); err != nil {
+	if !s.early && !b.dst.Absent { // hours may have passed
+		if s.have, err = b.dst.Document(ctx, b.dst.Self(), s.name); err != nil {
 			return err
 		}
 	}
@@ -145,10 +146,10 @@ func (b *bucketSync) write(ctx context.Context, s *setting) (err error) {
 		}
 	}
 	if have != want && !b.DryRun {
-		if err := b.dst.setDocument(ctx, b.dst.self(), s.name, s.want); err != nil {
+		if err := b.dst.SetDocument(ctx, b.dst.Self(), s.name, s.want); err != nil {
 			return err
 		}
-		stored, err := b.dst.document(ctx, b.dst.self(), s.name) // it may have been normalized
+		stored, err := b.dst.Document(ctx, b.dst.Self(), s.name) // it may have been normalized
 		if err != nil {
 			return err
 		}
@@ -182,18 +183,21 @@ func (b *bucketSync) noteUnsupported(ctx context.Context) {
 		b.note(Skipped, fmt.Sprintf("could not check for %s: %v", what, err))
 	}
 	for _, name := range []string{"notification", "replication", "website", "logging", "acl"} {
-		var e element
-		switch err := b.src.decode(ctx, b.src.self(), name, &e); {
+		var e copier.Element
+		switch err := b.src.Decode(ctx, b.src.Self(), name, &e); {
 		case err != nil:
 			unknown("a setting that is not supported", err)
-		case name == "acl" && len(e.child("AccessControlList").Children) > 1:
+		case name == "acl" && len(e.Child("AccessControlList").Children) > 1:
 			b.note(Skipped, "ACL grants are not supported; use a bucket policy")
-		case name != "acl" && e.fingerprint() != "":
+		case (name == "notification" || name == "replication") && e.Fingerprint() != "":
+			b.note(Skipped, "the "+name+" setting is not copied; "+
+				"add a target with 'objstore admin target add', and put the rules again")
+		case name != "acl" && e.Fingerprint() != "":
 			b.note(Skipped, "the "+name+" setting is not supported")
 		}
 	}
-	if page, err := b.src.client.ListMultipartUploads(ctx, b.name, "", "", "", "", 1); err != nil {
-		unknown("unfinished uploads", b.src.wrap(err))
+	if page, err := b.src.Client.ListMultipartUploads(ctx, b.name, "", "", "", "", 1); err != nil {
+		unknown("unfinished uploads", b.src.Wrap(err))
 	} else if len(page.Uploads) > 0 {
 		b.note(Changed, "unfinished multipart uploads stay at the source")
 	}

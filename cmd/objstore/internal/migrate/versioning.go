@@ -4,25 +4,9 @@ import (
 	"context"
 	"errors"
 	"strings"
-)
 
-const (
-	enabled   = "Enabled"
-	suspended = "Suspended"
+	"objstore/cmd/objstore/internal/copier"
 )
-
-// load reads the bucket's versioning and object lock configuration.
-func (b *storedBucket) load(ctx context.Context) (versioning, lock element, err error) {
-	if err = b.decode(ctx, b.self(), "versioning", &versioning); err != nil {
-		return versioning, lock, err
-	}
-	status := versioning.child("Status").Text
-	if b.versioned = status == enabled || status == suspended; b.versioned {
-		err = b.decode(ctx, b.self(), "object-lock", &lock)
-	}
-	b.locking = lock.child("ObjectLockEnabled").Text == enabled
-	return versioning, lock, err
-}
 
 // mayConfigure reports whether versioning and object lock may be enabled. Neither can be undone, so
 // a run that only adds objects does not impose them on those that are already here.
@@ -31,15 +15,15 @@ func (b *bucketSync) mayConfigure() bool { return b.copiesSettings() || b.empty 
 func initial(status string) string { return status[:min(1, len(status))] }
 
 // finalVersioning returns the state that the bucket must have after the run.
-func (b *bucketSync) finalVersioning(source element, have string) (string, error) {
-	if have == enabled && b.record[suspendField] != "" && !b.dst.locking {
-		have = suspended // an earlier run was interrupted
+func (b *bucketSync) finalVersioning(source copier.Element, have string) (string, error) {
+	if have == copier.Enabled && b.record[suspendField] != "" && !b.dst.Locking {
+		have = copier.Suspended // an earlier run was interrupted
 	}
 	if !b.copiesSettings() {
-		history := b.src.versioned && !b.currentOnly
+		history := b.src.Versioned && !b.currentOnly
 		switch {
-		case b.empty && (b.src.locking || history && have == ""):
-			return enabled, nil
+		case b.empty && (b.src.Locking || history && have == ""):
+			return copier.Enabled, nil
 		case history && have == "":
 			return "", errors.New("the source keeps versions, and the bucket here does not; " +
 				"enable its versioning, or copy only the current versions with --current")
@@ -47,14 +31,14 @@ func (b *bucketSync) finalVersioning(source element, have string) (string, error
 		return have, nil
 	}
 	for _, c := range source.Children {
-		if c.XMLName.Local != "Status" && c.fingerprint() != "" && c.Text != "Disabled" && c.Text != "false" {
+		if c.XMLName.Local != "Status" && c.Fingerprint() != "" && c.Text != "Disabled" && c.Text != "false" {
 			b.note(Skipped, "the versioning option "+c.XMLName.Local+" is not supported")
 		}
 	}
-	want := source.child("Status").Text
+	want := source.Child("Status").Text
 	written := b.record[versioningField]
 	follows := strings.Contains(written, initial(have)) || b.mayReplace("versioning", initial(have), initial(want), written)
-	if b.src.locking || follows && want != "" && !b.dst.locking {
+	if b.src.Locking || follows && want != "" && !b.dst.Locking {
 		// The record and the state cannot change together. Until enableVersions has changed the state, the
 		// record names both, so that an interrupted run leaves nothing that looks like a change made here.
 		if b.record[versioningField] = initial(want); have != want {
@@ -62,22 +46,22 @@ func (b *bucketSync) finalVersioning(source element, have string) (string, error
 		}
 		have = want
 	}
-	b.replacesNull = have == suspended && want == suspended && !b.currentOnly
+	b.replacesNull = have == copier.Suspended && want == copier.Suspended && !b.currentOnly
 	return have, nil
 }
 
 // enableVersions lets the bucket take versions and locks. A suspended bucket is enabled until
 // suspendAgain, because a copy would otherwise replace the key's null version.
 func (b *bucketSync) enableVersions(ctx context.Context, have, final string) error {
-	if delete(b.record, suspendField); final == suspended {
+	if delete(b.record, suspendField); final == copier.Suspended {
 		b.note(Changed, "null versions get an ID, so a write keeps them although versioning is suspended")
 		b.record[suspendField] = "1"
 	}
 	if err := b.saveRecord(ctx); err != nil {
 		return err
 	}
-	if final != "" && have != enabled {
-		if err := b.setVersioning(ctx, enabled); err != nil {
+	if final != "" && have != copier.Enabled {
+		if err := b.setVersioning(ctx, copier.Enabled); err != nil {
 			return err
 		}
 	}
@@ -87,9 +71,9 @@ func (b *bucketSync) enableVersions(ctx context.Context, have, final string) err
 			return err
 		}
 	}
-	if b.src.locking && !b.dst.locking && b.mayConfigure() && !b.DryRun {
-		doc := newElement("ObjectLockConfiguration", "", newElement("ObjectLockEnabled", enabled))
-		return b.dst.setDocument(ctx, b.dst.self(), "object-lock", doc.bytes())
+	if b.src.Locking && !b.dst.Locking && b.mayConfigure() && !b.DryRun {
+		doc := copier.NewElement("ObjectLockConfiguration", "", copier.NewElement("ObjectLockEnabled", copier.Enabled))
+		return b.dst.SetDocument(ctx, b.dst.Self(), "object-lock", doc.Bytes())
 	}
 	return nil
 }
@@ -98,7 +82,7 @@ func (b *bucketSync) enableVersions(ctx context.Context, have, final string) err
 // another source may have written the bucket's tags at the same moment as this one.
 func (b *bucketSync) suspendAgain(ctx context.Context) error {
 	if b.record[suspendField] != "" {
-		if err := b.setVersioning(ctx, suspended); err != nil {
+		if err := b.setVersioning(ctx, copier.Suspended); err != nil {
 			return err
 		}
 		delete(b.record, suspendField)
@@ -110,6 +94,6 @@ func (b *bucketSync) setVersioning(ctx context.Context, status string) error {
 	if b.DryRun {
 		return nil
 	}
-	doc := newElement("VersioningConfiguration", "", newElement("Status", status))
-	return b.dst.setDocument(ctx, b.dst.self(), "versioning", doc.bytes())
+	doc := copier.NewElement("VersioningConfiguration", "", copier.NewElement("Status", status))
+	return b.dst.SetDocument(ctx, b.dst.Self(), "versioning", doc.Bytes())
 }

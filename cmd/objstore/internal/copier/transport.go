@@ -1,4 +1,4 @@
-package migrate
+package copier
 
 import (
 	"bytes"
@@ -18,7 +18,7 @@ import (
 
 const (
 	stallTimeout     = 2 * time.Minute
-	maxDocumentBytes = 32 << 20 // of a listing page or a setting
+	MaxDocumentBytes = 32 << 20 // of a listing page or a setting
 	rawExpiresHeader = "X-Objstore-Raw-Expires"
 )
 
@@ -50,7 +50,7 @@ func newTransport(secure, readOnly bool, stall time.Duration) (*transport, error
 
 func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if t.readOnly && r.Method != http.MethodGet && r.Method != http.MethodHead {
-		return nil, permanentf("refused to send %s to a store that is only read", r.Method)
+		return nil, Permanentf("refused to send %s to a store that is only read", r.Method)
 	}
 	if t.anonymous {
 		r = unsigned(r)
@@ -90,9 +90,9 @@ func unsigned(r *http.Request) *http.Request {
 // readDocument reads and closes a response body that is not object data.
 func readDocument(body io.ReadCloser) ([]byte, error) {
 	defer body.Close()
-	doc, err := io.ReadAll(io.LimitReader(body, maxDocumentBytes+1))
-	if len(doc) > maxDocumentBytes {
-		return nil, fmt.Errorf("the response exceeds %d bytes", maxDocumentBytes)
+	doc, err := io.ReadAll(io.LimitReader(body, MaxDocumentBytes+1))
+	if len(doc) > MaxDocumentBytes {
+		return nil, fmt.Errorf("the response exceeds %d bytes", MaxDocumentBytes)
 	}
 	return doc, err
 }

@@ -1,4 +1,4 @@
-package migrate
+package copier
 
 import (
 	"crypto/md5"
@@ -39,11 +39,11 @@ func checksumOf(h http.Header) checksum {
 }
 
 // keptChecksum returns an original's checksum, if the destination can store it.
-func (k *keySync) keptChecksum(o *original) checksum {
-	c := checksumOf(o.header)
+func (t *Transfer) keptChecksum(o *Original) checksum {
+	c := checksumOf(o.Header)
 	isNew := func(a minio.ChecksumType) bool { return a.String() == c.algorithm }
-	if !k.newestFormat && slices.ContainsFunc(level4Algorithms, isNew) {
-		k.note(Changed, "its "+c.algorithm+" checksum is not kept")
+	if !t.NewestFormat && slices.ContainsFunc(level4Algorithms, isNew) {
+		t.OnChange("its " + c.algorithm + " checksum is not kept")
 		return checksum{}
 	}
 	return c

@@ -1,4 +1,4 @@
-package migrate
+package copier
 
 import (
 	"bytes"
@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	maxAttempts = 8 // with 25 s of pauses, which outlast an election
+	MaxAttempts = 8 // with 25 s of pauses, which outlast an election
 
 	// unreadableCode is MinIO's retryable answer for a damaged object. minio-go repeats each read ten times.
 	unreadableCode     = "SlowDownRead"
@@ -34,8 +34,8 @@ const (
 
 // Each error of a store wraps one of these.
 var (
-	errSource      = errors.New("source")
-	errDestination = errors.New("destination")
+	ErrSource      = errors.New("source")
+	ErrDestination = errors.New("destination")
 )
 
 // Endpoint says how to reach a store.
@@ -49,22 +49,24 @@ type Endpoint struct {
 	Anonymous bool // send no credentials
 }
 
-// store is the source or the destination. Both are read with minio-go. Writes use send, because
+// Store is the source or the destination. Both are read with minio-go. Writes use Send, because
 // minio-go would repeat one whose outcome is unknown, and alters the headers that it is given.
-type store struct {
-	name      error // errSource or errDestination
-	url       *url.URL
-	client    *minio.Core
-	transport *transport
-	identity  *sigv4.Source
+type Store struct {
+	name        error // ErrSource or ErrDestination
+	URL         *url.URL
+	Client      *minio.Core
+	transport   *transport
+	identity    *sigv4.Source
+	replicating bool // the caller retries, and changes of attributes carry replicaHeader
 }
 
-func openStore(ctx context.Context, name error, e Endpoint, readOnly bool) (*store, error) {
+// OpenStore sends no request. name is ErrSource or ErrDestination.
+func OpenStore(ctx context.Context, name error, e Endpoint, readOnly bool) (*Store, error) {
 	u, err := url.Parse(e.URL)
 	if err != nil {
 		return nil, err
 	}
-	s, secure := &store{name: name, url: u}, u.Scheme == "https"
+	s, secure := &Store{name: name, URL: u}, u.Scheme == "https"
 	if s.transport, err = newTransport(secure, readOnly, stallTimeout); err != nil {
 		return nil, err
 	}
@@ -76,12 +78,13 @@ func openStore(ctx context.Context, name error, e Endpoint, readOnly bool) (*sto
 		e.Credentials = sigv4.Credentials{AccessKey: "anonymous", SecretKey: "anonymous"}
 	}
 	s.identity = sigv4.NewSource(cmp.Or(e.Region, "us-east-1"), e.Credentials, e.Fetch)
-	s.client, err = minio.NewCore(u.Host, &minio.Options{Secure: secure, Region: e.Region,
+	s.Client, err = minio.NewCore(u.Host, &minio.Options{Secure: secure, Region: e.Region,
 		Transport: s.transport, Creds: credentials.New(provider{ctx, s.identity})})
-	return s, s.wrap(err)
+	return s, s.Wrap(err)
 }
 
-func (s *store) close() {
+// Close closes the idle connections.
+func (s *Store) Close() {
 	s.identity.Close()
 	s.transport.CloseIdleConnections()
 }
@@ -104,8 +107,8 @@ func (p provider) RetrieveWithCredContext(*credentials.CredContext) (credentials
 		SessionToken: id.SessionToken, SignerType: credentials.SignatureV4}, nil
 }
 
-// wrap names the store in an error, and drops the URL, which may hold a signature.
-func (s *store) wrap(err error) error {
+// Wrap names the store in an error, and drops the URL, which may hold a signature.
+func (s *Store) Wrap(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -113,73 +116,73 @@ func (s *store) wrap(err error) error {
 		err = e.Err
 	}
 	if errors.As(err, new(x509.UnknownAuthorityError)) {
-		err = permanentf("%w; set SSL_CERT_FILE to the certificate of its CA", err)
+		err = Permanentf("%w; set SSL_CERT_FILE to the certificate of its CA", err)
 	}
 	return fmt.Errorf("%w: %w", s.name, err)
 }
 
-// address names a bucket, a key or one of its versions.
-type address struct{ bucket, key, version string }
+// Address names a bucket, a key or one of its versions.
+type Address struct{ Bucket, Key, Version string }
 
 // query returns the parameters that select a subresource, which may be empty.
-func (a address) query(subresource string) url.Values {
+func (a Address) query(subresource string) url.Values {
 	q := url.Values{}
 	if subresource != "" {
 		q.Set(subresource, "")
 	}
-	if a.version != "" {
-		q.Set("versionId", a.version)
+	if a.Version != "" {
+		q.Set("versionId", a.Version)
 	}
 	return q
 }
 
 // get opens an object, or a range of it.
-func (s *store) get(ctx context.Context, a address, h http.Header) (io.ReadCloser, http.Header, error) {
-	if strings.TrimSpace(a.key) == "" { // valid in S3, but not for GetObject
+func (s *Store) get(ctx context.Context, a Address, h http.Header) (io.ReadCloser, http.Header, error) {
+	if strings.TrimSpace(a.Key) == "" { // valid in S3, but not for GetObject
 		return s.presigned(ctx, http.MethodGet, a, a.query(""), h)
 	}
-	opts := minio.GetObjectOptions{VersionID: a.version}
+	opts := minio.GetObjectOptions{VersionID: a.Version}
 	for name := range h {
 		opts.Set(name, h.Get(name))
 	}
-	body, _, header, err := s.client.GetObject(ctx, a.bucket, a.key, opts)
-	if strings.Contains(response(err).Message, "stored using a form of Server Side Encryption") { // S3 has no code for it
-		err = errCustomerKey
+	body, _, header, err := s.Client.GetObject(ctx, a.Bucket, a.Key, opts)
+	if strings.Contains(Response(err).Message, "stored using a form of Server Side Encryption") { // S3 has no code for it
+		err = ErrCustomerKey
 	}
-	return body, header, s.wrap(err)
+	return body, header, s.Wrap(err)
 }
 
-// head returns the headers of an object or, unless part is 0, of a part.
-func (s *store) head(ctx context.Context, a address, part int) (http.Header, error) {
-	if strings.TrimSpace(a.key) == "" {
+// Head returns the headers of an object or, unless part is 0, of a part.
+func (s *Store) Head(ctx context.Context, a Address, part int) (http.Header, error) {
+	if strings.TrimSpace(a.Key) == "" {
 		_, header, err := s.presigned(ctx, http.MethodHead, a, a.query(""),
 			http.Header{"X-Amz-Checksum-Mode": {"ENABLED"}})
 		return header, err
 	}
-	info, err := s.client.StatObject(ctx, a.bucket, a.key,
-		minio.StatObjectOptions{VersionID: a.version, PartNumber: part, Checksum: part == 0})
-	if part == 0 && response(err).StatusCode == http.StatusBadRequest { // only a GET's answer says why
+	info, err := s.Client.StatObject(ctx, a.Bucket, a.Key,
+		minio.StatObjectOptions{VersionID: a.Version, PartNumber: part, Checksum: part == 0})
+	if part == 0 && Response(err).StatusCode == http.StatusBadRequest { // only a GET's answer says why
 		body, _, cause := s.get(ctx, a, nil)
 		if cause != nil {
 			return nil, cause
 		}
 		body.Close()
 	}
-	return info.Headers, s.wrap(err)
+	return info.Headers, s.Wrap(err)
 }
 
-// document returns a subresource as the store wrote it: minio-go's types would drop the elements
+// Document returns a subresource as the store wrote it: minio-go's types would drop the elements
 // that they do not know. It returns nil only if the store says that there is none.
-func (s *store) document(ctx context.Context, a address, subresource string) (doc []byte, err error) {
-	err = withRetries(ctx, func() error {
+func (s *Store) Document(ctx context.Context, a Address, subresource string) (doc []byte, err error) {
+	err = s.retry(ctx, func() error {
 		body, _, err := s.presigned(ctx, http.MethodGet, a, a.query(subresource), nil)
 		if err != nil {
 			return err
 		}
 		doc, err = readDocument(body)
-		return s.wrap(err)
+		return s.Wrap(err)
 	})
-	switch response(err).Code {
+	switch Response(err).Code {
 	case "NotImplemented", "NoSuchTagSet", "NoSuchTagSetError", "NoSuchBucketPolicy",
 		"NoSuchCORSConfiguration", "NoSuchLifecycleConfiguration", "NoSuchWebsiteConfiguration",
 		"NoSuchObjectLockConfiguration", "ObjectLockConfigurationNotFoundError",
@@ -193,25 +196,25 @@ func (s *store) document(ctx context.Context, a address, subresource string) (do
 	return doc, nil
 }
 
-// decode reads an XML subresource into v, which stays unchanged if there is none.
-func (s *store) decode(ctx context.Context, a address, subresource string, v any) error {
-	doc, err := s.document(ctx, a, subresource)
+// Decode reads an XML subresource into v, which stays unchanged if there is none.
+func (s *Store) Decode(ctx context.Context, a Address, subresource string, v any) error {
+	doc, err := s.Document(ctx, a, subresource)
 	if len(doc) == 0 {
 		return err
 	}
-	return s.wrap(xml.Unmarshal(doc, v))
+	return s.Wrap(xml.Unmarshal(doc, v))
 }
 
 // presigned makes a request for which minio-go has no call. It still finds the host and region.
-func (s *store) presigned(ctx context.Context, method string, a address, q url.Values, h http.Header,
+func (s *Store) presigned(ctx context.Context, method string, a Address, q url.Values, h http.Header,
 ) (io.ReadCloser, http.Header, error) {
-	u, err := s.client.PresignHeader(ctx, method, a.bucket, a.key, 15*time.Minute, q, h)
+	u, err := s.Client.PresignHeader(ctx, method, a.Bucket, a.Key, 15*time.Minute, q, h)
 	if err != nil {
-		return nil, nil, s.wrap(err)
+		return nil, nil, s.Wrap(err)
 	}
 	r, err := http.NewRequestWithContext(ctx, method, u.String(), nil)
 	if err != nil {
-		return nil, nil, s.wrap(err)
+		return nil, nil, s.Wrap(err)
 	}
 	if h != nil {
 		r.Header = h
@@ -219,10 +222,10 @@ func (s *store) presigned(ctx context.Context, method string, a address, q url.V
 	return s.roundTrip(r)
 }
 
-func (s *store) roundTrip(r *http.Request) (io.ReadCloser, http.Header, error) {
+func (s *Store) roundTrip(r *http.Request) (io.ReadCloser, http.Header, error) {
 	resp, err := s.transport.RoundTrip(r)
 	if err != nil {
-		return nil, nil, s.wrap(err)
+		return nil, nil, s.Wrap(err)
 	}
 	if resp.StatusCode < http.StatusMultipleChoices {
 		return resp.Body, resp.Header, nil
@@ -232,21 +235,21 @@ func (s *store) roundTrip(r *http.Request) (io.ReadCloser, http.Header, error) {
 		_ = xml.Unmarshal(doc, &refusal) // without XML, the status is the message
 	}
 	refusal.StatusCode = resp.StatusCode
-	return nil, nil, s.wrap(refusal)
+	return nil, nil, s.Wrap(refusal)
 }
 
-// request is a call that is sent exactly once.
-type request struct {
-	method string
-	to     address
-	query  url.Values
+// Call is a request that is sent exactly once.
+type Call struct {
+	Method string
+	To     Address
+	Query  url.Values
 	header http.Header
 	body   io.Reader
 	size   int64
 }
 
 // withDocument gives the request a body and its MD5.
-func (q request) withDocument(doc []byte) request {
+func (q Call) withDocument(doc []byte) Call {
 	if q.header == nil {
 		q.header = http.Header{}
 	}
@@ -256,32 +259,33 @@ func (q request) withDocument(doc []byte) request {
 	return q
 }
 
-func (s *store) send(ctx context.Context, q request) ([]byte, http.Header, error) {
-	body, header, err := s.stream(ctx, q)
+// Send makes a call, and returns the body and the headers of its response.
+func (s *Store) Send(ctx context.Context, q Call) ([]byte, http.Header, error) {
+	body, header, err := s.Stream(ctx, q)
 	if err != nil {
 		return nil, nil, err
 	}
 	doc, err := readDocument(body)
-	return doc, header, s.wrap(err)
+	return doc, header, s.Wrap(err)
 }
 
-// stream is send for an answer of any size.
-func (s *store) stream(ctx context.Context, q request) (io.ReadCloser, http.Header, error) {
+// Stream is Send for an answer of any size.
+func (s *Store) Stream(ctx context.Context, q Call) (io.ReadCloser, http.Header, error) {
 	id, err := s.identity.Current(ctx)
 	if err != nil {
-		return nil, nil, s.wrap(err)
+		return nil, nil, s.Wrap(err)
 	}
-	signed := sigv4.Request{Method: q.method, Host: s.url.Host, Path: "/" + q.to.bucket,
-		Query: sigv4.CanonicalQuery(q.query), Hash: sigv4.UnsignedPayload}
-	if q.to.key != "" {
-		signed.Path += "/" + sigv4.Escape(q.to.key)
+	signed := sigv4.Request{Method: q.Method, Host: s.URL.Host, Path: "/" + q.To.Bucket,
+		Query: sigv4.CanonicalQuery(q.Query), Hash: sigv4.UnsignedPayload}
+	if q.To.Key != "" {
+		signed.Path += "/" + sigv4.Escape(q.To.Key)
 	}
 	if q.size == 0 {
 		q.body, signed.Hash = nil, sigv4.EmptyPayload
 	}
-	r, err := http.NewRequestWithContext(ctx, q.method, s.url.String()+signed.Path, q.body)
+	r, err := http.NewRequestWithContext(ctx, q.Method, s.URL.String()+signed.Path, q.body)
 	if err != nil {
-		return nil, nil, s.wrap(err)
+		return nil, nil, s.Wrap(err)
 	}
 	r.URL.RawQuery, r.ContentLength = signed.Query, q.size
 	if q.header != nil {
@@ -302,23 +306,23 @@ func (s *store) stream(ctx context.Context, q request) (io.ReadCloser, http.Head
 	return s.roundTrip(r)
 }
 
-// setDocument replaces a subresource, or deletes it if doc is nil. Both can be repeated safely.
-func (s *store) setDocument(ctx context.Context, a address, subresource string, doc []byte) error {
-	q := request{method: http.MethodPut, to: a, query: a.query(subresource)}
+// SetDocument replaces a subresource, or deletes it if doc is nil. Both can be repeated safely.
+func (s *Store) SetDocument(ctx context.Context, a Address, subresource string, doc []byte) error {
+	q := Call{Method: http.MethodPut, To: a, Query: a.query(subresource)}
 	if doc == nil {
-		q.method = http.MethodDelete
+		q.Method = http.MethodDelete
 	}
 	if subresource == "retention" {
 		q.header = http.Header{bypassHeader: {"true"}}
 	}
-	return withRetries(ctx, func() error {
-		_, _, err := s.send(ctx, q.withDocument(doc))
+	return s.retry(ctx, func() error {
+		_, _, err := s.Send(ctx, q.withDocument(doc))
 		return err
 	})
 }
 
-// response returns the S3 error in err, or zero.
-func response(err error) minio.ErrorResponse {
+// Response returns the S3 error in err, or zero.
+func Response(err error) minio.ErrorResponse {
 	e, _ := errors.AsType[minio.ErrorResponse](err)
 	return e
 }
@@ -326,18 +330,22 @@ func response(err error) minio.ErrorResponse {
 // permanentError is a failure that another attempt would repeat.
 type permanentError struct{ error }
 
-func permanentf(format string, args ...any) error {
+// Permanentf returns an error that is not Transient.
+func Permanentf(format string, args ...any) error {
 	return permanentError{fmt.Errorf(format, args...)}
 }
 
-// outageError is a failure that outlasted all attempts. Outer retry loops do not multiply them.
-type outageError struct{ error }
+// OutageError is a failure that outlasted all attempts. Outer retry loops do not multiply them.
+type OutageError struct{ Cause error }
 
-func transient(err error) bool {
-	if err == nil || errors.As(err, new(permanentError)) || errors.As(err, new(outageError)) {
+func (e OutageError) Error() string { return e.Cause.Error() }
+
+// Transient reports whether another attempt may succeed.
+func Transient(err error) bool {
+	if err == nil || errors.As(err, new(permanentError)) || errors.As(err, new(OutageError)) {
 		return false
 	}
-	switch r := response(err); r.StatusCode {
+	switch r := Response(err); r.StatusCode {
 	case 0, http.StatusTooManyRequests, http.StatusInternalServerError, http.StatusBadGateway,
 		http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return true
@@ -346,15 +354,29 @@ func transient(err error) bool {
 	}
 }
 
-func withRetries(ctx context.Context, try func() error) error {
+func (s *Store) retry(ctx context.Context, try func() error) error {
+	if s.replicating {
+		return try()
+	}
+	return WithRetries(ctx, try)
+}
+
+// WithRetries repeats try while its failure is transient, at most MaxAttempts times.
+func WithRetries(ctx context.Context, try func() error) error {
 	for attempt := 1; ; attempt++ {
 		switch err := try(); {
-		case !transient(err):
+		case !Transient(err):
 			return err
-		case attempt == maxAttempts, attempt >= unreadableAttempts && response(err).Code == unreadableCode:
-			return outageError{err}
+		case attempt == MaxAttempts, attempt >= unreadableAttempts && Response(err).Code == unreadableCode:
+			return OutageError{err}
 		case !retry.Pause(ctx, firstPause<<(attempt-1)):
 			return context.Cause(ctx)
 		}
 	}
 }
+
+// Denied reports whether a store answered with status 403.
+func Denied(err error) bool { return Response(err).StatusCode == http.StatusForbidden }
+
+// SawMinIO reports whether any response so far came from MinIO.
+func (s *Store) SawMinIO() bool { return s.transport.sawMinIO.Load() }

@@ -1,0 +1,14 @@
+// Package copier copies object versions between two S3 stores, for objstore migrate and for
+// replication. It uses only the S3 API, and keeps no state but a stamp on each copy.
+//
+// A Store and a Bucket may be used concurrently. A Transfer belongs to one key.
+//
+//	store.go       requests to either store; transport.go bounds them; element.go is their XML
+//	listing.go     listings, grouped by key
+//	stamp.go       how a copy names its original; inspect.go reads that
+//	copy.go        one version's bytes; multipart.go for those in parts
+//	checksum.go    what a copy is checked against
+//	encryption.go  the encryption of copies
+//	attributes.go  tags, retention and legal holds
+//	times.go       modification times
+package copier

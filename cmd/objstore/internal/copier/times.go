@@ -1,0 +1,43 @@
+package copier
+
+import (
+	"context"
+	"net/http"
+
+	"objstore/metadata"
+)
+
+const (
+	statedTimeHeader  = "X-Amz-Objstore-Last-Modified"
+	statedProbeHeader = "X-Amz-Objstore-Stated-Times"
+)
+
+// stateTime adds an original's time to the headers of the write that commits its copy.
+func (t *Transfer) stateTime(h http.Header, original Version) http.Header {
+	if t.KeepTimes && original.Modified.UnixMilli() > 0 {
+		h.Set(statedTimeHeader, original.Modified.UTC().Format(TimeLayout))
+	}
+	return h
+}
+
+// CopiedMarker reports whether v is a delete marker that a copier wrote. A marker has no metadata
+// for a stamp, but its ID shows whether its time was stated, which an ordinary deletion does not do.
+func (v Version) CopiedMarker() bool {
+	id, err := metadata.ParseVersionID(v.ID)
+	return v.Marker && err == nil && id.IsStatedMarker()
+}
+
+// StatedTimes asks what a write that states its time would do. objstore answers "allowed", "denied"
+// or "upgrade", and other stores nothing. Without a bucket, the caller must be allowed to list them.
+func (s *Store) StatedTimes(ctx context.Context, bucket string) (verdict string, err error) {
+	q := Call{Method: http.MethodGet, To: Address{Bucket: bucket}, header: http.Header{statedTimeHeader: {"probe"}}}
+	if bucket != "" {
+		q.Method = http.MethodHead
+	}
+	err = s.retry(ctx, func() error {
+		_, answer, err := s.Send(ctx, q)
+		verdict = answer.Get(statedProbeHeader)
+		return err
+	})
+	return verdict, err
+}
