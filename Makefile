@@ -20,6 +20,7 @@
 # make bench           S3 over HTTP, into bench.json and bench.md
 # make bench-peer      large objects compared with MinIO (PEER=path of its binary), into bench.json, bench.md and bench.svg
 # make bench-migrate   objstore migrate compared with mc mirror: time and peak memory
+# make bench-replication   a backlog's drain against objstore migrate, its memory, and the lag against MinIO's
 # make bench-scale     CPU per request at 200,000 and at 2 million objects
 # make bench-s3rdma    CPU cost of S3 over emulated RDMA and over HTTP, into bench-s3rdma.md
 # make bench-model     share of 400 Gb/s ports that the design fills, in a model, into bin/model/results.md
@@ -47,7 +48,7 @@ DEMO_ARGS ?=
 # Per package. It only ends a run that hangs.
 export TEST_TIMEOUT ?= 40m
 
-.PHONY: build binary install uninstall dist dev presubmit generate test test-all test-slow test-rest test-nvidia soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma test-python double check bench bench-peer bench-migrate bench-scale bench-s3rdma bench-model bench-python bench-softroce clean
+.PHONY: build binary install uninstall dist dev presubmit generate test test-all test-slow test-rest test-nvidia soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma test-python double check bench bench-peer bench-migrate bench-replication bench-scale bench-s3rdma bench-model bench-python bench-softroce clean
 
 build: binary
 	$(BUILD) -o bin/pfc-check ./scripts/pfc-check
@@ -156,6 +157,10 @@ bench-peer: binary
 bench-migrate:
 	scripts/test-apps-tools
 	CI=true $(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/migrate -run TestCompareWithMirror -args -mirror 5000x4KiB,20000x4KiB,16x64MiB $(BENCH_ARGS)
+
+bench-replication:
+	scripts/test-apps-tools
+	CI=true $(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/replication -run TestCompareWithMigrateAndMinIO -args -backlogs 5000x4KiB,64x16MiB $(BENCH_ARGS)
 
 bench-scale: binary
 	$(GO) run ./scripts/bench -binary bin/objstore -preset scale $(BENCH_ARGS)
