@@ -14,9 +14,9 @@ const (
 
 // refusals decides when a subscription gives an event up.
 //
-// Delivery runs only a bounded window ahead of its oldest unacknowledged event. One object with a
-// name that the receiver rejects would therefore stop the whole bucket. But a broken receiver may
-// reject everything, and must find its events again after the repair.
+// An event that is refused for ever holds the cursor, and enough of them fill the scanner's window
+// and stop the whole bucket. But a broken receiver may refuse everything, and must find its events
+// again after the repair.
 //
 // Invariant: an event is given up only if the receiver has called its key's events invalid for
 // giveUpAfter, and has accepted a later event. The scanner counts it as missed.
