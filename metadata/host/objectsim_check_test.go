@@ -111,7 +111,10 @@ func (l *objects) Applied(g ident.Group, index uint64, data, result []byte) {
 		l.w.Failf("invariant 6: request %s (op %d) took effect at index %d, but was refused: %s", cmd.RequestID, cmd.Op, index, why)
 	}
 	l.seen.effects[cmd.RequestID] = index
-	if old := l.followVersions(cmd, res); res.Seq != 0 && !old {
+	if l.writes != nil {
+		l.followLog(cmd, res)
+	}
+	if old := l.followVersions(cmd, res); res.Seq != 0 && !old && cmd.Op != metadata.OpAdvanceCursor {
 		if last := l.seen.seq[cmd.Bucket]; res.Seq <= last {
 			l.w.Failf("invariant 7: sequence number %d at index %d, %d before it", res.Seq, index, last)
 		}
@@ -239,6 +242,9 @@ func (l *objects) Check() error {
 		}
 	}
 	if err := l.checkHistory(); err != nil {
+		return err
+	}
+	if err := l.checkLog(); err != nil {
 		return err
 	}
 	if err := l.checkVersions(); err != nil {

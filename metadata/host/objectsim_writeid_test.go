@@ -53,7 +53,7 @@ func TestWritesTakeEffectOnceInSimulatedSchedules(t *testing.T) {
 	}
 	for _, e := range []moveEvent{repeatedInline, repeatedBlob, repeatedDelete, repeatedConditional, repeatedRefusal,
 		repeatedOverwritten, repeatedPastWindow, requestForgotten, expiredUndecided, expiredDuplicate, revivedDuplicate,
-		deadlineTooFar, idReplaced} {
+		deadlineTooFar, idReplaced, changeDelivered} {
 		if t.Logf("%s: %d", e, did[e]); did[e] == 0 && schedules >= writeSchedules {
 			t.Errorf("never happened: %s", e)
 		}
@@ -70,6 +70,7 @@ type writeSim struct {
 	latestMS  int64    // the highest time in the log
 	stepsBack bool     // clocks step both ways, not only forward
 	lastStep  int64    // ms
+	log       logSim
 }
 
 type hungAttempt struct {
@@ -94,6 +95,7 @@ type simWrite struct {
 
 func (l *objects) startWrites(seed uint64) {
 	l.writes = &writeSim{attempts: map[ident.ID]*operation{}, changed: map[objectKey]uint64{}, stepsBack: seed%5 != 0}
+	l.writes.log.delivered = map[uint64]metadata.Change{}
 	l.w.StepClocks(1 << 40) // leaves room to step back
 }
 
@@ -185,7 +187,7 @@ func (l *objects) identify(c *call, cmd *metadata.Command) {
 	}
 }
 
-// stirWrites steps the clocks, trims outcomes, and resumes hung attempts.
+// stirWrites steps the clocks, trims outcomes, delivers changes, and resumes hung attempts.
 func (l *objects) stirWrites(gw *gateway) {
 	s := l.writes
 	if l.chance(12) {
@@ -200,6 +202,9 @@ func (l *objects) stirWrites(gw *gateway) {
 	}
 	if b := spanOf(l.buckets[0].id); l.chance(15) {
 		l.command(gw, nil, &metadata.Command{Op: metadata.OpTrimWrites, Bucket: b.id, Generation: b.gen}, func(*metadata.Result, error) {})
+	}
+	if l.chance(15) {
+		l.stirLog(gw)
 	}
 	l.release(func(*simWrite) bool { return l.chance(3) })
 }
