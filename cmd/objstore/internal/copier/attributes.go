@@ -115,7 +115,8 @@ func (b *Bucket) Attributes(ctx context.Context, at Address, h http.Header, sour
 			return a, err
 		}
 	}
-	if !b.Locking {
+	// A Replicator outlives the settings that it has read, and object lock can be enabled meanwhile.
+	if !b.Locking && (!b.replicating || h.Get(modeHeader)+h.Get(holdHeader) == "") {
 		return a, nil
 	}
 	lock := struct{ Mode, RetainUntilDate, Status string }{

@@ -49,6 +49,16 @@ func (t *Transfer) keptChecksum(o *Original) checksum {
 	return c
 }
 
+// partAlgorithm returns the algorithm for the parts of an upload with the checksum c, which may be zero.
+func (c checksum) partAlgorithm() minio.ChecksumType {
+	for _, a := range checksumAlgorithms {
+		if a.String() == c.algorithm {
+			return a
+		}
+	}
+	return addedChecksum
+}
+
 // composite reports whether c is a checksum of the parts' checksums, which holds only for the same parts.
 func (c checksum) composite() bool { return strings.Contains(c.value, "-") }
 
@@ -67,20 +77,20 @@ func (c checksum) uploadType() string {
 type expected struct {
 	etag     string   // empty if it will be random
 	checksum checksum // has a value if etag is empty
-	parts    []sums   // set for a multipart upload if etag is empty
+	parts    []sums   // set for a multipart upload if each part must state its sums
 }
 
 func (e expected) confirmedBy(etag string) bool {
 	return etag != "" && (e.etag == "" || e.etag == etag)
 }
 
-// sums are the MD5 and the addedChecksum of an object or a part.
+// sums are the MD5 and a checksum of an object or a part.
 type sums struct{ md5, added []byte }
 
 // readSums reads and closes a body, which must have this size.
-func readSums(body io.ReadCloser, size int64) (sums, error) {
+func readSums(body io.ReadCloser, size int64, algorithm minio.ChecksumType) (sums, error) {
 	defer body.Close()
-	added := addedChecksum.Hasher()
+	added := algorithm.Hasher()
 	sum, err := hashBody(md5.New(), io.NopCloser(io.TeeReader(body, added)), size)
 	return sums{sum, added.Sum(nil)}, err
 }

@@ -48,6 +48,11 @@ type WriteRules struct {
 	IgnoreEncryption  bool       // copies get the default encryption, which may be none
 }
 
+// needsPlaceholder reports whether the copy of a version starts with the placeholder retention.
+func (r *WriteRules) needsPlaceholder(a Attributes) bool {
+	return r.DefaultRetention || a.Mode != "" || a.Hold
+}
+
 // Transfer copies versions of one key, one at a time.
 type Transfer struct {
 	WriteRules
@@ -57,6 +62,8 @@ type Transfer struct {
 	Wrote    map[string]Attributes                      // receives the originals' attributes, by the attempt in each stamp
 	OnChange func(text string)                          // told how a copy differs from its original
 	OnRead   func(ctx context.Context, bytes int) error // called concurrently for the bytes to send; may wait
+
+	committed http.Header // of the response that last added or removed a version
 }
 
 // Original is a version at the source, with what a read says about it.
@@ -147,7 +154,11 @@ func (t *Transfer) creationHeaders(o *Original, want expected) (http.Header, err
 	if metadataBytes(h) > metadata.MaxUserMeta {
 		h.Del(StampHeader) // an equal ETag then identifies the copy
 		if metadataBytes(h) > metadata.MaxUserMeta || want.etag != o.ETag {
-			return nil, Permanentf("its metadata does not fit into 2 KiB; shorten it at the source, or use --exclude")
+			fix := "shorten it at the source, or use --exclude"
+			if t.Dst.replicating {
+				fix = "write it again with room for a stamp of 200 bytes, and delete this version"
+			}
+			return nil, Permanentf("its metadata does not fit into 2 KiB; %s", fix)
 		}
 		t.OnChange("its metadata has no room for the original time and version ID")
 	}
@@ -163,7 +174,7 @@ func (t *Transfer) creationHeaders(o *Original, want expected) (http.Header, err
 		}
 		h.Set("X-Amz-Tagging", sigv4.CanonicalQuery(tags))
 	}
-	if t.DefaultRetention || o.Attrs.Mode != "" || o.Attrs.Hold {
+	if t.needsPlaceholder(o.Attrs) {
 		h.Set(modeHeader, governance)
 		h.Set(untilHeader, placeholderUntil)
 	}
@@ -178,6 +189,10 @@ func condition(current string) http.Header {
 	return http.Header{"If-Match": {`"` + current + `"`}}
 }
 
+func (v Version) inParts() bool {
+	return strings.Contains(v.ETag, "-") && v.Size > 0 || v.Size > maxPutBytes
+}
+
 // Copy adds a version on top of the current ETag, and returns the new one. admit sees the
 // original before anything is written.
 //
@@ -189,8 +204,7 @@ func (t *Transfer) Copy(ctx context.Context, v Version, current string, admit fu
 ) (o *Original, etag string, err error) {
 	var body io.ReadCloser
 	var h http.Header
-	inParts := strings.Contains(v.ETag, "-") && v.Size > 0 || v.Size > maxPutBytes
-	if inParts || t.DryRun {
+	if v.inParts() || t.DryRun {
 		h, err = t.Src.Head(ctx, t.Src.At(t.Key, v), 0)
 	} else {
 		body, h, err = t.Src.get(ctx, t.Src.At(t.Key, v), http.Header{"X-Amz-Checksum-Mode": {"ENABLED"}})
@@ -207,11 +221,11 @@ func (t *Transfer) Copy(ctx context.Context, v Version, current string, admit fu
 	switch {
 	case err != nil:
 	case t.DryRun:
-		if !o.Target.Opaque() {
+		if !t.randomETag(o.Target) {
 			etag = o.ETag
 		}
 		_, err = t.creationHeaders(o, expected{etag: etag})
-	case inParts:
+	case v.inParts():
 		etag, err = t.copyParts(ctx, o, current)
 	default:
 		etag, err = t.copyWhole(ctx, o, body, current)
@@ -227,9 +241,9 @@ func (t *Transfer) copyWhole(ctx context.Context, o *Original, body io.ReadClose
 	}
 	sum, err := hex.DecodeString(o.ETag)
 	needsMD5 := err != nil || len(sum) != md5.Size || o.Encrypted()
-	needsChecksum := o.Target.Opaque() && want.checksum.value == ""
+	needsChecksum := t.randomETag(o.Target) && want.checksum.value == ""
 	if needsMD5 || needsChecksum {
-		read, err := readSums(body, o.Size)
+		read, err := readSums(body, o.Size, addedChecksum)
 		if err != nil {
 			return "", t.Src.Wrap(err)
 		}
@@ -244,7 +258,7 @@ func (t *Transfer) copyWhole(ctx context.Context, o *Original, body io.ReadClose
 		}
 		defer body.Close()
 	}
-	if !o.Target.Opaque() {
+	if !t.randomETag(o.Target) {
 		want.etag = hex.EncodeToString(sum)
 	}
 	h, err := t.creationHeaders(o, want)
@@ -273,8 +287,13 @@ func (t *Transfer) put(ctx context.Context, query url.Values, h http.Header, bod
 			return "", err
 		}
 		body = bytes.NewReader(data)
+	} else if t.Dst.replicating {
+		ctx, body = withPacedBody(ctx, body)
 	}
 	_, answer, err := t.Dst.Send(ctx, Call{http.MethodPut, t.Dst.At(t.Key, Version{}), query, h, body, size})
+	if query == nil {
+		t.committed = answer
+	}
 	return ETagOf(answer), err
 }
 
@@ -376,11 +395,11 @@ func (t *Transfer) Remove(ctx context.Context, l *Inspected) error {
 	return t.delete(ctx, l.Version, h)
 }
 
-func (t *Transfer) delete(ctx context.Context, v Version, h http.Header) error {
+func (t *Transfer) delete(ctx context.Context, v Version, h http.Header) (err error) {
 	if t.DryRun {
 		return nil
 	}
 	a := t.Dst.At(t.Key, v)
-	_, _, err := t.Dst.Send(ctx, Call{Method: http.MethodDelete, To: a, Query: a.query(""), header: h})
+	_, t.committed, err = t.Dst.Send(ctx, Call{Method: http.MethodDelete, To: a, Query: a.query(""), header: h})
 	return err
 }

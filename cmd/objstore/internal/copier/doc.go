@@ -11,4 +11,12 @@
 //	encryption.go  the encryption of copies
 //	attributes.go  tags, retention and legal holds
 //	times.go       modification times
+//
+// Migrate makes two histories equal, and has its own plan. Replication only adds to one:
+//
+//	replicator.go      the API, the buckets' settings, and the classes of errors
+//	probe.go           whether a store and a bucket can be a destination
+//	survey.go          which versions of a key to read
+//	plan.go            what to do with the key, without I/O; sync.go does it
+//	syncattributes.go  which store's tags and locks win
 package copier

@@ -2,10 +2,13 @@ package copier
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"net/http"
 	"strings"
 
 	"objstore/internal/policy"
+	"objstore/metadata"
 )
 
 const (
@@ -62,4 +65,25 @@ func (t *Transfer) encryptionFor(h http.Header) Encryption {
 		return e.Translate(t.KMSKey)
 	}
 	return t.DefaultEncryption
+}
+
+// randomETag reports whether the ETag of a copy is unknown before it is written. objstore keeps
+// the MD5 under SSE-S3, which other stores need not do.
+func (t *Transfer) randomETag(e Encryption) bool {
+	return e.Opaque() || t.Dst.otherVendor && e.Algorithm != ""
+}
+
+// tryEncryption fails if the destination refuses or ignores e. It sends no data of an object.
+func (t *Transfer) tryEncryption(ctx context.Context, e Encryption) error {
+	id, err := t.StartUpload(ctx, e.Header())
+	if err != nil {
+		return fmt.Errorf("encrypted objects need a master key at the destination: %w", err)
+	}
+	defer t.AbortUpload(ctx, id)
+	q := Call{Method: http.MethodPut, To: t.Dst.At(t.Key, Version{}), Query: partQuery(id, metadata.MaxParts)}
+	_, answer, err := t.Dst.Send(ctx, q.withDocument(t.UploadMark))
+	if err == nil && EncryptionOf(answer).Algorithm == "" {
+		err = Permanentf("the destination ignores requests to encrypt; set up server-side encryption there")
+	}
+	return err
 }

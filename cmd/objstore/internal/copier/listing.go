@@ -142,14 +142,21 @@ func (b *Bucket) Histories(ctx context.Context) iter.Seq2[History, error] {
 // Lookup lists one key. A key sorts before all others that it is a prefix of, but not every store
 // keeps to that order, so lookup reads a little further.
 func (b *Bucket) Lookup(ctx context.Context, key string) ([]Version, error) {
+	return b.newest(ctx, key, maxKeyVersions+1, lookupEntries)
+}
+
+// newest is Lookup for at most limit versions, in pages of this size.
+func (b *Bucket) newest(ctx context.Context, key string, limit, page int) ([]Version, error) {
 	h, others := History{}, 0
-	for o := range b.entries(ctx, key, lookupEntries) {
+	for o := range b.entries(ctx, key, page) {
 		if o.Err == nil && o.Key != key {
-			if others++; others == lookupEntries/2 {
+			if others++; others == page/2 {
 				break
 			}
 		} else if err := b.add(&h, &o); err != nil {
 			return nil, err
+		} else if len(h.Versions) == limit {
+			break
 		}
 	}
 	slices.Reverse(h.Versions)

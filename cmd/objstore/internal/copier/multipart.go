@@ -33,7 +33,8 @@ var errWrongParts = Permanentf("two reads of the source gave different bytes")
 // copyParts copies an object with the parts that it was uploaded in, which keeps its ETag.
 func (t *Transfer) copyParts(ctx context.Context, o *Original, current string) (string, error) {
 	want := expected{checksum: t.keptChecksum(o)}
-	if o.Target.Opaque() && strings.HasSuffix(o.ETag, "-1") && o.Size <= maxPutBytes && !want.checksum.composite() {
+	if strings.HasSuffix(o.ETag, "-1") && o.Size <= maxPutBytes && !want.checksum.composite() &&
+		(t.randomETag(o.Target) || t.Src.replicating && t.writtenWhole(ctx, o)) {
 		body, err := t.open(ctx, o, span{0, o.Size}) // the ETag cannot be kept, and one PUT is cheaper
 		if err != nil {
 			return "", err
@@ -49,36 +50,51 @@ func (t *Transfer) copyParts(ctx context.Context, o *Original, current string) (
 	if !sameParts {
 		parts = evenParts(o.Size)
 	}
-	if c := want.checksum; c.value != "" && (c.uploadType() == "" || c.composite() && !sameParts && o.Target.Opaque()) {
+	if c := want.checksum; c.value != "" && (c.uploadType() == "" || c.composite() && !sameParts && t.randomETag(o.Target)) {
 		t.OnChange("its " + c.algorithm + " checksum is not kept")
 		want.checksum = checksum{}
 	}
-	if sameParts && !o.Encrypted() && !o.Target.Opaque() {
+	if sameParts && !t.statesPartChecksums(want) && !o.Encrypted() && !t.randomETag(o.Target) {
 		want.etag = o.ETag
 		if etag, err := t.upload(ctx, o, parts, want, current); !errors.Is(err, errWrongParts) {
 			return etag, err
 		}
 	}
-	read, err := t.readParts(ctx, o, parts)
+	read, err := t.readParts(ctx, o, parts, want.checksum.partAlgorithm())
 	if err != nil {
 		return "", err
 	}
-	if o.Target.Opaque() {
+	if t.randomETag(o.Target) {
 		want.parts, want.checksum = read, cmp.Or(want.checksum, multipartChecksum(read))
 	} else {
 		want.etag = multipartETag(read)
 	}
+	if t.statesPartChecksums(want) {
+		want.parts = read
+	}
 	return t.upload(ctx, o, parts, want, current)
 }
 
-func (t *Transfer) readParts(ctx context.Context, o *Original, parts []span) ([]sums, error) {
+// writtenWhole tells a fast ETag of objstore, which is random, from that of an upload with one part.
+func (t *Transfer) writtenWhole(ctx context.Context, o *Original) bool {
+	h, err := t.Src.Head(ctx, t.Src.At(t.Key, o.Version), 1)
+	return err == nil && h.Get("X-Amz-Mp-Parts-Count") == ""
+}
+
+// statesPartChecksums reports whether each part must bring its checksum. objstore computes them.
+func (t *Transfer) statesPartChecksums(want expected) bool {
+	return t.Dst.otherVendor && want.checksum.value != ""
+}
+
+func (t *Transfer) readParts(ctx context.Context, o *Original, parts []span, algorithm minio.ChecksumType,
+) ([]sums, error) {
 	read := make([]sums, len(parts))
 	return read, t.eachPart(ctx, len(parts), func(ctx context.Context, i int) error {
 		body, err := t.open(ctx, o, parts[i])
 		if err != nil {
 			return err
 		}
-		read[i], err = readSums(body, parts[i].size)
+		read[i], err = readSums(body, parts[i].size, algorithm)
 		return t.Src.Wrap(err)
 	})
 }
@@ -128,7 +144,7 @@ func (t *Transfer) eachPart(ctx context.Context, n int, do func(context.Context,
 	for i := 0; i < n && t.PartSlots.Acquire(partCtx, 1) == nil; i++ {
 		g.Go(func() error {
 			defer t.PartSlots.Release(1)
-			return t.Dst.retry(partCtx, func() error { return do(partCtx, i) })
+			return t.Dst.retryPart(partCtx, func() error { return do(partCtx, i) })
 		})
 	}
 	return cmp.Or(g.Wait(), ctx.Err())
@@ -164,10 +180,14 @@ func (t *Transfer) upload(ctx context.Context, o *Original, parts []span, want e
 	if c.value != "" && (!c.composite() || want.etag == o.ETag || want.etag == "") {
 		q.header.Set(checksumPrefix+c.algorithm, c.value)
 	}
-	doc, _, err := t.Dst.Send(ctx, q.withDocument(NewElement("CompleteMultipartUpload", "", listed...).Bytes()))
+	if t.statesPartChecksums(want) {
+		q.header.Set("X-Amz-Checksum-Type", c.uploadType())
+	}
+	doc, answer, err := t.Dst.Send(ctx, q.withDocument(NewElement("CompleteMultipartUpload", "", listed...).Bytes()))
 	if err != nil {
 		return "", err
 	}
+	t.committed = answer
 	var completed struct{ ETag string }
 	err = xml.Unmarshal(doc, &completed)
 	if etag = strings.Trim(completed.ETag, `"`); err != nil || !want.confirmedBy(etag) {
@@ -176,11 +196,18 @@ func (t *Transfer) upload(ctx context.Context, o *Original, parts []span, want e
 	return etag, nil
 }
 
+func partQuery(uploadID string, n int) url.Values {
+	return url.Values{"uploadId": {uploadID}, "partNumber": {strconv.Itoa(n)}}
+}
+
 // putParts sends the UploadMark and the parts, and returns the list for the completion.
 func (t *Transfer) putParts(ctx context.Context, o *Original, id string, parts []span, want expected,
 ) ([]Element, error) {
-	part := func(n int) url.Values { return url.Values{"uploadId": {id}, "partNumber": {strconv.Itoa(n)}} }
-	mark := Call{Method: http.MethodPut, To: t.Dst.At(t.Key, Version{}), Query: part(metadata.MaxParts)}
+	mark := Call{Method: http.MethodPut, To: t.Dst.At(t.Key, Version{}), Query: partQuery(id, metadata.MaxParts)}
+	algorithm := want.checksum.partAlgorithm()
+	if t.statesPartChecksums(want) {
+		mark.header = http.Header{algorithm.KeyCapitalized(): {algorithm.EncodeToString(t.UploadMark)}}
+	}
 	if _, _, err := t.Dst.Send(ctx, mark.withDocument(t.UploadMark)); err != nil {
 		return nil, err
 	}
@@ -195,11 +222,17 @@ func (t *Transfer) putParts(ctx context.Context, o *Original, id string, parts [
 		if want.parts != nil {
 			h = http.Header{"Content-Md5": {base64.StdEncoding.EncodeToString(want.parts[i].md5)}}
 		}
-		etag, err := t.put(ctx, part(i+1), h, body, parts[i].size)
+		if t.statesPartChecksums(want) {
+			h.Set(algorithm.Key(), base64.StdEncoding.EncodeToString(want.parts[i].added))
+		}
+		etag, err := t.put(ctx, partQuery(id, i+1), h, body, parts[i].size)
 		if err != nil {
 			return err
 		}
 		listed[i] = NewElement("Part", "", NewElement("PartNumber", strconv.Itoa(i+1)), NewElement("ETag", etag))
+		if sum := h.Get(algorithm.Key()); sum != "" {
+			listed[i].Children = append(listed[i].Children, NewElement("Checksum"+algorithm.String(), sum))
+		}
 		stored[i].md5, err = hex.DecodeString(etag)
 		return err
 	})

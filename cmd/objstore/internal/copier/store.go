@@ -24,6 +24,9 @@ import (
 )
 
 const (
+	defaultRegion = "us-east-1"
+	versionHeader = "X-Amz-Version-Id"
+
 	MaxAttempts = 8 // with 25 s of pauses, which outlast an election
 
 	// unreadableCode is MinIO's retryable answer for a damaged object. minio-go repeats each read ten times.
@@ -47,6 +50,8 @@ type Endpoint struct {
 	Fetch func(context.Context) (sigv4.Credentials, error) // replaces Credentials; may be nil
 
 	Anonymous bool // send no credentials
+
+	Transport http.RoundTripper // if set, carries the requests, and RootCAs is unused
 }
 
 // Store is the source or the destination. Both are read with minio-go. Writes use Send, because
@@ -56,37 +61,50 @@ type Store struct {
 	URL         *url.URL
 	Client      *minio.Core
 	transport   *transport
+	pool        *http.Transport // nil with an Endpoint.Transport
 	identity    *sigv4.Source
-	replicating bool // the caller retries, and changes of attributes carry replicaHeader
+	replicating bool // the caller retries, and writes carry replicaHeader
 }
 
 // OpenStore sends no request. name is ErrSource or ErrDestination.
 func OpenStore(ctx context.Context, name error, e Endpoint, readOnly bool) (*Store, error) {
-	u, err := url.Parse(e.URL)
-	if err != nil {
-		return nil, err
+	s := &Store{name: name}
+	return s, s.open(ctx, e, readOnly)
+}
+
+func (s *Store) open(ctx context.Context, e Endpoint, readOnly bool) (err error) {
+	if s.URL, err = url.Parse(e.URL); err != nil {
+		return err
 	}
-	s, secure := &Store{name: name, URL: u}, u.Scheme == "https"
-	if s.transport, err = newTransport(secure, readOnly, stallTimeout); err != nil {
-		return nil, err
+	secure, stall, attempts := s.URL.Scheme == "https", stallTimeout, minio.MaxRetry
+	if s.replicating {
+		stall, attempts = replicationStallTimeout, 1
 	}
-	if secure && e.RootCAs != nil {
-		s.transport.TLSClientConfig.RootCAs = e.RootCAs
+	if e.Transport == nil {
+		if s.pool, err = newPool(secure, stall); err != nil {
+			return err
+		}
+		if e.Transport = s.pool; secure && e.RootCAs != nil {
+			s.pool.TLSClientConfig.RootCAs = e.RootCAs
+		}
 	}
+	s.transport = &transport{next: e.Transport, readOnly: readOnly}
 	if s.transport.anonymous = e.Anonymous; e.Anonymous {
 		// minio-go builds the URL of a subresource only by signing it. The transport removes the signature.
 		e.Credentials = sigv4.Credentials{AccessKey: "anonymous", SecretKey: "anonymous"}
 	}
-	s.identity = sigv4.NewSource(cmp.Or(e.Region, "us-east-1"), e.Credentials, e.Fetch)
-	s.Client, err = minio.NewCore(u.Host, &minio.Options{Secure: secure, Region: e.Region,
+	s.identity = sigv4.NewSource(cmp.Or(e.Region, defaultRegion), e.Credentials, e.Fetch)
+	s.Client, err = minio.NewCore(s.URL.Host, &minio.Options{Secure: secure, Region: e.Region, MaxRetries: attempts,
 		Transport: s.transport, Creds: credentials.New(provider{ctx, s.identity})})
-	return s, s.Wrap(err)
+	return s.Wrap(err)
 }
 
 // Close closes the idle connections.
 func (s *Store) Close() {
 	s.identity.Close()
-	s.transport.CloseIdleConnections()
+	if s.pool != nil {
+		s.pool.CloseIdleConnections()
+	}
 }
 
 // provider gives minio-go the current credentials of a source, which caches and renews them.
@@ -115,7 +133,7 @@ func (s *Store) Wrap(err error) error {
 	if e, ok := errors.AsType[*url.Error](err); ok {
 		err = e.Err
 	}
-	if errors.As(err, new(x509.UnknownAuthorityError)) {
+	if errors.As(err, new(x509.UnknownAuthorityError)) && !s.replicating {
 		err = Permanentf("%w; set SSL_CERT_FILE to the certificate of its CA", err)
 	}
 	return fmt.Errorf("%w: %w", s.name, err)
@@ -291,6 +309,9 @@ func (s *Store) Stream(ctx context.Context, q Call) (io.ReadCloser, http.Header,
 	if q.header != nil {
 		r.Header = q.header.Clone()
 	}
+	if s.replicating {
+		r.Header.Set(replicaHeader, "true")
+	}
 	if id.SessionToken != "" {
 		r.Header.Set(sigv4.TokenHeader, id.SessionToken)
 	}
@@ -308,12 +329,12 @@ func (s *Store) Stream(ctx context.Context, q Call) (io.ReadCloser, http.Header,
 
 // SetDocument replaces a subresource, or deletes it if doc is nil. Both can be repeated safely.
 func (s *Store) SetDocument(ctx context.Context, a Address, subresource string, doc []byte) error {
-	q := Call{Method: http.MethodPut, To: a, Query: a.query(subresource)}
+	q := Call{Method: http.MethodPut, To: a, Query: a.query(subresource), header: http.Header{}}
 	if doc == nil {
 		q.Method = http.MethodDelete
 	}
 	if subresource == "retention" {
-		q.header = http.Header{bypassHeader: {"true"}}
+		q.header.Set(bypassHeader, "true")
 	}
 	return s.retry(ctx, func() error {
 		_, _, err := s.Send(ctx, q.withDocument(doc))
@@ -359,6 +380,15 @@ func (s *Store) retry(ctx context.Context, try func() error) error {
 		return try()
 	}
 	return WithRetries(ctx, try)
+}
+
+// retryPart also repeats a part for replication, whose caller could only start the whole object again.
+func (s *Store) retryPart(ctx context.Context, try func() error) error {
+	err := s.retry(ctx, try)
+	for n := 1; n < replicationPartAttempts && Transient(err) && retry.Pause(ctx, firstPause<<(n-1)); n++ {
+		err = try()
+	}
+	return err
 }
 
 // WithRetries repeats try while its failure is transient, at most MaxAttempts times.

@@ -36,7 +36,7 @@ func TestAConnectionFailsOnlyWhenNothingMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
-		c, began := &stallConn{near, time.Minute}, time.Now()
+		c, began := &stallConn{Conn: near, timeout: time.Minute}, time.Now()
 		go func() { _, _ = io.Copy(io.Discard, far) }()
 		time.AfterFunc(50*time.Second, func() { _, _ = c.Write([]byte("a slow upload")) })
 		_, err := c.Read(make([]byte, 1))

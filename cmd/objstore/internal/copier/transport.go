@@ -3,10 +3,14 @@ package copier
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -17,7 +21,9 @@ import (
 )
 
 const (
-	stallTimeout     = 2 * time.Minute
+	stallTimeout            = 2 * time.Minute
+	replicationStallTimeout = 20 * time.Second
+
 	MaxDocumentBytes = 32 << 20 // of a listing page or a setting
 	rawExpiresHeader = "X-Objstore-Raw-Expires"
 )
@@ -25,13 +31,23 @@ const (
 // transport carries every request to one store. The source's is read-only, so that no mistake
 // elsewhere can change the source.
 type transport struct {
-	*http.Transport
+	next      http.RoundTripper
 	readOnly  bool
 	anonymous bool
 	sawMinIO  atomic.Bool
 }
 
-func newTransport(secure, readOnly bool, stall time.Duration) (*transport, error) {
+// NewTransport returns a connection pool that Replicators can share as their Endpoint.Transport.
+// config may be nil.
+func NewTransport(config *tls.Config) (*http.Transport, error) {
+	t, err := newPool(false, replicationStallTimeout)
+	if err == nil {
+		t.TLSClientConfig = config
+	}
+	return t, err
+}
+
+func newPool(secure bool, stall time.Duration) (*http.Transport, error) {
 	t, err := minio.DefaultTransport(secure) // which leaves Content-Encoding: gzip alone
 	if err != nil {
 		return nil, err
@@ -42,10 +58,11 @@ func newTransport(secure, readOnly bool, stall time.Duration) (*transport, error
 		if err != nil {
 			return nil, err
 		}
-		return &stallConn{c, stall}, nil
+		return &stallConn{Conn: c, timeout: stall}, nil
 	}
 	t.MaxIdleConnsPerHost, t.ResponseHeaderTimeout = t.MaxIdleConns, 0
-	return &transport{Transport: t, readOnly: readOnly}, nil
+	t.IdleConnTimeout = min(t.IdleConnTimeout, stall/2) // or a request could meet the deadline of an idle read
+	return t, nil
 }
 
 func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -55,7 +72,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if t.anonymous {
 		r = unsigned(r)
 	}
-	resp, err := t.Transport.RoundTrip(r)
+	resp, err := t.next.RoundTrip(r)
 	if err != nil {
 		return nil, err
 	}
@@ -102,13 +119,18 @@ func readDocument(body io.ReadCloser) ([]byte, error) {
 type stallConn struct {
 	net.Conn
 	timeout time.Duration
+	starved atomic.Int32 // positive while a request waits for its own body, which is no stall
 }
 
 func (c *stallConn) Read(p []byte) (int, error) {
-	if err := c.SetDeadline(time.Now().Add(c.timeout)); err != nil {
-		return 0, err
+	for {
+		if err := c.SetDeadline(time.Now().Add(c.timeout)); err != nil {
+			return 0, err
+		}
+		if n, err := c.Conn.Read(p); n > 0 || c.starved.Load() == 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
+			return n, err
+		}
 	}
-	return c.Conn.Read(p)
 }
 
 func (c *stallConn) Write(p []byte) (int, error) {
@@ -127,4 +149,31 @@ func (c *stallConn) ReadFrom(r io.Reader) (int64, error) {
 	buf := copyBuffers.Get().(*copyBuffer)
 	defer copyBuffers.Put(buf)
 	return io.CopyBuffer(struct{ io.Writer }{c}, r, buf[:])
+}
+
+// pacedBody is a request body that may wait for a long time, under a low byte rate.
+type pacedBody struct {
+	io.Reader
+	conn atomic.Pointer[stallConn]
+}
+
+// withPacedBody keeps the waits of a body from counting as a stall of the request's connection.
+func withPacedBody(ctx context.Context, body io.Reader) (context.Context, io.Reader) {
+	b := &pacedBody{Reader: body}
+	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
+		if secure, ok := info.Conn.(*tls.Conn); ok {
+			info.Conn = secure.NetConn()
+		}
+		if c, ok := info.Conn.(*stallConn); ok {
+			b.conn.Store(c)
+		}
+	}}), b
+}
+
+func (b *pacedBody) Read(p []byte) (int, error) {
+	if c := b.conn.Load(); c != nil {
+		c.starved.Add(1)
+		defer c.starved.Add(-1)
+	}
+	return b.Reader.Read(p)
 }

@@ -1,0 +1,284 @@
+package copier
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// relation says why two versions in different stores are the same.
+type relation int
+
+const (
+	alike    relation = iota // no stamp ties them: they are markers or have equal content, in the same place
+	sent                     // the destination has the copy
+	received                 // the source has the copy, or both have copies of one original
+)
+
+// entry is a version or a marker in either history.
+type entry struct {
+	Inspected
+	read        bool // its headers have been read
+	customerKey bool // it uses SSE-C, so they cannot be
+
+	// makePlan sets the rest.
+	index     int
+	peer      *entry // the same version in the other store
+	relation  relation
+	duplicate bool // a copier wrote it, although an older entry is a copy of the same original
+	restored  bool // a user made it from an older entry with CopyObject, which keeps the stamp
+}
+
+func (e *entry) isCopy() bool { return e.Stamped() && !e.restored }
+
+// created returns when a user wrote the version, in whichever store.
+func (e *entry) created() time.Time {
+	if at, err := time.Parse(TimeLayout, e.Stamp.modified); err == nil && e.isCopy() {
+		return at
+	}
+	return e.Modified
+}
+
+// origins returns the values of Stamp.Origin that name v: as a version, and as a current object.
+func (v Version) origins() []string {
+	return []string{v.Origin(), Version{ETag: v.ETag, Modified: v.Modified}.Origin()}
+}
+
+func link(s, d *entry, r relation) { s.peer, d.peer, s.relation, d.relation = d, s, r, r }
+
+// histories are the newest entries of a key in both stores, oldest first.
+type histories struct {
+	src, dst       []*entry
+	srcCut, dstCut bool // older entries may exist
+}
+
+// plan is what replication must do for one key.
+//
+// Both stores delete versions on their own, so their histories need not be equal. But versions are
+// copied in order. The newest one that both have, the anchor, therefore proves that all older ones
+// have been copied, and only those above it can be missing. For example, with a b d at the source
+// and b c at the destination, b is the anchor, a has expired there, c was deleted here, and d is
+// missing.
+//
+// Invariant: a copy never hides a version that a user wrote at the destination, and never leaves
+// the key with an older current version than the destination had.
+type plan struct {
+	duplicates []*entry // at the destination, written by this source
+	missing    []*entry
+	skipped    []Skip
+	conflict   error // if set, missing must not be copied
+}
+
+const (
+	skipCustomerKey = "it is encrypted with a customer's key (SSE-C), which only the key's owner can copy"
+	skipBelowNewer  = "the destination lacks it, but already has a newer version; " +
+		"save it under another key if it is needed, and delete it by its ID"
+	skipUnencrypted = "it is encrypted, but an earlier copy at the destination is not; " +
+		"delete all versions of the key there"
+)
+
+// makePlan needs the headers that survey reads. It does no I/O, and may be called only once.
+func (h *histories) makePlan(sourceID string) (p plan) {
+	markRepeats(h.src)
+	markRepeats(h.dst)
+	anchor := h.linkByStamps()
+	if anchor < 0 {
+		anchor = h.linkLeadingMarkers()
+	}
+	var absent []*entry // since the last linked version
+	next := 0           // in dst, above the last linked entry
+	for i, s := range h.src {
+		if s.customerKey {
+			p.skipped = append(p.skipped, Skip{s.ID, skipCustomerKey})
+		}
+		if s.peer == nil && (s.customerKey || s.duplicate) {
+			continue
+		}
+		if s.peer == nil && p.missing == nil {
+			h.linkAlike(s, next)
+		}
+		switch {
+		case s.peer != nil:
+			if !s.Marker {
+				p.skipped, absent = append(p.skipped, h.neverCopied(absent, s)...), nil
+			}
+			if s.relation == sent && s.exposedBy(s.peer) {
+				p.skipped = append(p.skipped, Skip{s.ID, skipUnencrypted})
+			}
+			next = max(next, s.peer.index+1)
+		case i > anchor:
+			p.missing = append(p.missing, s)
+		default:
+			absent = append(absent, s)
+		}
+	}
+	for _, d := range h.dst {
+		if d.peer == nil && (d.duplicate && d.Stamp.Source == sourceID && !d.Rewritten() || h.lateMarker(d, sourceID)) {
+			p.duplicates = append(p.duplicates, d)
+		}
+	}
+	if p.missing != nil {
+		p.conflict = h.conflict(next, p.missing[len(p.missing)-1])
+	}
+	return p
+}
+
+func (e *entry) exposedBy(copied *entry) bool {
+	return e.Encryption.Algorithm != "" && copied.Encryption.Algorithm == ""
+}
+
+// markRepeats numbers a history, and finds the entries whose original already has an older copy.
+func markRepeats(history []*entry) {
+	origins, stamps := map[string]bool{}, map[Stamp]bool{}
+	for i, e := range history {
+		if e.index = i; e.Stamped() {
+			e.restored = stamps[e.Stamp]
+			e.duplicate = origins[e.Stamp.Origin] && !e.restored
+			origins[e.Stamp.Origin], stamps[e.Stamp] = true, true
+		}
+	}
+}
+
+// linkByStamps links originals and copies, and returns the anchor's index in src, or -1.
+func (h *histories) linkByStamps() (anchor int) {
+	copies, originals := map[string]*entry{}, map[string]*entry{}
+	for _, d := range h.dst {
+		if d.isCopy() && !d.duplicate {
+			copies[d.Stamp.Origin] = d
+		}
+		if d.read {
+			for _, origin := range d.origins() {
+				originals[origin] = d
+			}
+		}
+	}
+	anchor, next := -1, 0
+	for i, s := range h.src {
+		for _, origin := range s.origins() {
+			if d := copies[origin]; d != nil && d.peer == nil && s.peer == nil {
+				link(s, d, sent)
+			}
+		}
+		if s.peer == nil && s.isCopy() && !s.Rewritten() {
+			if d := cmp.Or(originals[s.Stamp.Origin], copies[s.Stamp.Origin]); d != nil && d.index >= next {
+				link(s, d, received)
+			}
+		}
+		if s.peer != nil {
+			anchor, next = i, max(next, s.peer.index+1)
+		}
+	}
+	return anchor
+}
+
+// linkLeadingMarkers finds an anchor by its stated time, after all versions below it have expired.
+func (h *histories) linkLeadingMarkers() (anchor int) {
+	anchor = -1
+	for _, d := range h.dst {
+		if !d.Marker {
+			break
+		}
+		i, found := slices.BinarySearchFunc(h.src, d.Modified,
+			func(s *entry, at time.Time) int { return s.Modified.Compare(at) })
+		if found && h.src[i].Marker && (d.CopiedMarker() || h.src[i].CopiedMarker()) {
+			link(h.src[i], d, alike)
+			anchor = i
+		}
+	}
+	return anchor
+}
+
+// linkAlike looks for s among the unlinked entries that start at dst[from]. That finds markers, and
+// copies that another tool made or whose metadata left no room for a stamp.
+func (h *histories) linkAlike(s *entry, from int) {
+	var match *entry
+	for _, d := range h.dst[from:] {
+		if d.peer != nil || match != nil && !d.Marker && d.created().After(s.created()) {
+			break
+		}
+		switch {
+		case d.duplicate:
+		case s.Marker && d.Marker:
+			match = cmp.Or(match, d)
+		case s.Marker:
+			match = nil // a marker below an older version stands for an earlier deletion
+		case s.read && d.read && d.ETag == s.ETag && d.Size == s.Size && d.Headers == s.Headers &&
+			!s.exposedBy(d) && (!d.Stamped() || d.created().Equal(s.created())):
+			link(s, d, alike)
+			return
+		}
+	}
+	if match != nil {
+		link(s, match, alike)
+	}
+}
+
+// neverCopied returns those absent versions below a linked one that cannot have expired at the
+// destination. They lost a conflict, or migrate --current left them out.
+func (h *histories) neverCopied(absent []*entry, above *entry) (skipped []Skip) {
+	if absent == nil || above.relation == sent && above.peer.Stamp.ID != CurrentID {
+		return nil
+	}
+	olderKept := false
+	for _, d := range slices.Backward(h.dst[:above.peer.index]) {
+		if !d.Marker && !d.read {
+			return nil // it may be one of them
+		}
+		if olderKept = !d.Marker && d.peer != nil; olderKept {
+			break
+		}
+	}
+	if !olderKept && h.dstCut {
+		return nil
+	}
+	lost := olderKept || above.relation == sent
+	for _, s := range slices.Backward(absent) {
+		if s.Marker {
+			lost = lost || !s.CopiedMarker() // a user's marker is how a conflict is settled
+		} else if above.relation == sent || !s.isCopy() && (lost || s.Modified.After(above.created())) {
+			skipped = append(skipped, Skip{s.ID, skipBelowNewer})
+		}
+	}
+	return skipped
+}
+
+// lateMarker reports whether d repeats an older marker, and now hides one of this source's copies.
+// Its condition passed because that copy has the same ETag as the one that it was meant for. The
+// destination then had to raise its stated time, to exactly 1 ms after the copy's.
+func (h *histories) lateMarker(d *entry, sourceID string) bool {
+	if !d.CopiedMarker() || !h.raised(d) {
+		return false
+	}
+	hidden := h.dst[d.index-1]
+	if hidden.peer == nil || hidden.Stamp.Source != sourceID {
+		return false
+	}
+	for i := 1; i < hidden.index; i++ {
+		if m := h.dst[i]; m.CopiedMarker() && m.peer != nil && h.dst[i-1].ETag == hidden.ETag {
+			return true
+		}
+	}
+	return false
+}
+
+func (h *histories) raised(d *entry) bool {
+	return d.index > 0 && d.Modified.Sub(h.dst[d.index-1].Modified) == time.Millisecond
+}
+
+// conflict says why copies up to newest must not go on top of dst[from:], which the source lacks.
+func (h *histories) conflict(from int, newest *entry) error {
+	deleted := false
+	for _, d := range slices.Backward(h.dst[from:]) {
+		switch deleted = deleted || d.Marker; {
+		case (d.isCopy() || d.CopiedMarker() && !h.raised(d)) && d.created().After(newest.Modified):
+			return fmt.Errorf("%w: the destination has the copy of a newer version, which the source lacks; "+
+				"write the key again at the source, or delete its version %s there", ErrConflict, newest.ID)
+		case !deleted && !d.isCopy():
+			return fmt.Errorf("%w: version %s was written at the destination, and the source lacks it; "+
+				"to let the source win, delete the key at the destination without a version ID, "+
+				"which keeps that version", ErrConflict, d.ID)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,281 @@
+package copier
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+const (
+	maxRounds    = 4  // of planning a key that changes meanwhile
+	firstEntries = 16 // of a history, which are enough for most plans
+	maxEntries   = 100_000
+)
+
+var errNeedsHTTPS = Permanentf("encrypted objects travel decrypted, so they need a target with an https address")
+
+// keySync is one call of Sync.
+//
+// A write whose response is lost, or that an old leader sent, can take effect at any time. So no
+// write is repeated without a new plan, and each is conditional on the ETag below it. Versions can
+// share an ETag, so a listing then confirms the copy's place. Only after that does the copy get its
+// lock, which leaves every duplicate removable.
+type keySync struct {
+	Request
+	*settings
+	replicator *Replicator
+	transfer   *Transfer
+	result     Result
+}
+
+func (k *keySync) run(ctx context.Context) error {
+	limit := firstEntries
+	for round := 1; ; {
+		err := k.attempt(ctx, limit)
+		k.Fresh, k.History = false, nil
+		switch cut := errors.Is(err, errCut); {
+		case cut && limit == firstEntries:
+			limit = pageEntries
+		case cut && limit == pageEntries:
+			if err := k.replicator.longHistory.Acquire(ctx, 1); err != nil {
+				return err
+			}
+			defer k.replicator.longHistory.Release(1)
+			limit = maxEntries
+		case cut:
+			return Permanentf("it has %d or more versions in one of the stores; remove old ones", maxEntries)
+		case Outdated(err) && round < maxRounds:
+			round++
+		case errors.Is(err, ErrChanged):
+			return Permanentf("it kept changing while it was copied")
+		default:
+			return err
+		}
+	}
+}
+
+// attempt plans with the newest limit entries of each history, and carries the plan out.
+func (k *keySync) attempt(ctx context.Context, limit int) (err error) {
+	k.result.Skipped = nil
+	h := &histories{src: newEntries(k.History)}
+	if h.src == nil {
+		if h.src, h.srcCut, err = k.list(ctx, &k.src, limit); err != nil {
+			return err
+		}
+	}
+	if k.Fresh && len(h.src) == 1 && !h.src[0].Marker && !k.minioFolder() {
+		return k.append(ctx, h.src, Version{})
+	}
+	k.Fresh = false
+	if h.dst, h.dstCut, err = k.list(ctx, &k.dst, limit); err != nil {
+		return err
+	}
+	if k.minioFolder() {
+		return k.syncFolder(ctx, h)
+	}
+	if !k.Markers {
+		h.src = slices.DeleteFunc(h.src, func(e *entry) bool { return e.Marker })
+	}
+	if len(h.src) == 0 && !h.srcCut && !k.dst.Locking {
+		return nil
+	}
+	if err := k.survey(ctx, h); err != nil {
+		return err
+	}
+	p := h.makePlan(k.rules.SourceID)
+	k.result.Skipped = p.skipped
+	if err := k.removeDuplicates(ctx, p.duplicates); err != nil {
+		return err
+	}
+	var top Version
+	var refused error // of an older version's tags or lock, which must not hold back new data
+	for _, d := range h.dst {
+		top = d.Version
+		err := k.syncAttributes(ctx, d)
+		if Transient(err) {
+			return err
+		}
+		refused = cmp.Or(refused, err)
+	}
+	if p.conflict != nil || p.missing == nil {
+		return cmp.Or(p.conflict, refused)
+	}
+	// If versioning has been suspended since the settings were read, a write replaces a null version.
+	if slices.ContainsFunc(h.dst, (*entry).Null) {
+		if _, err := loadDestination(ctx, k.dst.Store, k.dst.Bucket); err != nil {
+			return unavailable(err)
+		}
+	}
+	return cmp.Or(k.append(ctx, p.missing, top), refused)
+}
+
+func newEntries(versions []Version) (entries []*entry) {
+	for _, v := range versions {
+		entries = append(entries, &entry{Inspected: Inspected{Version: v}})
+	}
+	return entries
+}
+
+func (k *keySync) list(ctx context.Context, b *Bucket, limit int) (_ []*entry, cut bool, err error) {
+	versions, err := b.newest(ctx, k.Key, limit, min(limit, pageEntries))
+	if b == &k.src && Transient(err) {
+		err = unavailable(err)
+	}
+	return newEntries(versions), len(versions) == limit, err
+}
+
+func (k *keySync) readHeaders(ctx context.Context, b *Bucket, e *entry) error {
+	err := b.ReadStamp(ctx, k.Key, &e.Inspected)
+	if e.customerKey = errors.Is(err, ErrCustomerKey); e.customerKey {
+		return nil
+	}
+	return err
+}
+
+func (k *keySync) survey(ctx context.Context, h *histories) error {
+	v := survey{histories: h, readHeaders: func(e *entry, source bool) error {
+		if source {
+			return k.readHeaders(ctx, &k.src, e)
+		}
+		return k.readHeaders(ctx, &k.dst, e)
+	}}
+	if k.Full {
+		return v.all()
+	}
+	return v.changes(slices.Concat(k.Changed, k.Relayed))
+}
+
+// removeDuplicates returns ErrChanged if it has removed any.
+func (k *keySync) removeDuplicates(ctx context.Context, duplicates []*entry) (err error) {
+	var changed error
+	for _, d := range duplicates {
+		if d.Attrs, err = k.dst.Attributes(ctx, k.dst.At(k.Key, d.Version), d.AttributeHeaders, false); err != nil {
+			return err
+		}
+		if d.Attrs.Hold || d.Attrs.Mode != "" && !d.Attrs.Placeholder() {
+			k.result.Skipped = append(k.result.Skipped,
+				Skip{d.Stamp.ID, "its second copy " + d.ID + " has been locked at the destination; unlock or delete it there"})
+			continue
+		}
+		if err := k.transfer.Remove(ctx, &d.Inspected); err != nil {
+			return fmt.Errorf("remove the duplicate %s: %w", d.ID, needs(err, "s3:DeleteObjectVersion"))
+		}
+		k.result.Removed++
+		changed = ErrChanged
+	}
+	return changed
+}
+
+// append copies versions in order, on top of the destination's newest entry, which may be zero.
+func (k *keySync) append(ctx context.Context, missing []*entry, top Version) error {
+	for _, s := range missing {
+		want, err := k.write(ctx, s.Version, top.ETag)
+		if errors.Is(err, ErrCustomerKey) {
+			k.result.Skipped = append(k.result.Skipped, Skip{s.ID, skipCustomerKey})
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		written := Version{ID: k.transfer.committed.Get(versionHeader)}
+		if written.Null() && !k.minioFolder() {
+			k.replicator.settings.Store(nil)
+			return unavailable(errUnversioned)
+		}
+		locked := !s.Marker && k.rules.needsPlaceholder(want)
+		if k.Fresh && !locked {
+			return nil
+		}
+		if top, err = k.confirm(ctx, top); err != nil {
+			return err
+		}
+		if locked {
+			have := Attributes{Tags: want.Tags, Mode: governance, Until: placeholderUntil}
+			if err := k.dst.SetAttributes(ctx, k.dst.At(k.Key, written), have, want.Unexpired()); err != nil {
+				return fmt.Errorf("lock the copy: %w", err)
+			}
+		}
+	}
+	return nil
+}
+
+// write adds one version or marker, and returns the original's attributes.
+func (k *keySync) write(ctx context.Context, v Version, current string) (Attributes, error) {
+	if v.Marker {
+		err := k.transfer.CopyMarker(ctx, v, current)
+		if err == nil {
+			k.result.Markers++
+		}
+		return Attributes{}, err
+	}
+	o, _, err := k.transfer.Copy(ctx, v, current, func(o *Original) error { return k.admit(ctx, o) })
+	if err != nil {
+		return Attributes{}, err
+	}
+	k.result.Versions++
+	k.result.Bytes += v.Size
+	return o.Attrs, nil
+}
+
+// confirm returns the destination's newest entry, if that is the only one above below.
+func (k *keySync) confirm(ctx context.Context, below Version) (Version, error) {
+	versions, err := k.dst.newest(ctx, k.Key, 2, 2)
+	switch n := len(versions); {
+	case err != nil:
+		return Version{}, err
+	case n == 0 || versions[n-1].ID == below.ID:
+		return Version{}, Permanentf("the destination accepted a copy, but does not list it as the newest version")
+	case n == 1 && below.ID == "", n == 2 && versions[0].ID == below.ID:
+		return versions[n-1], nil
+	}
+	return Version{}, ErrChanged
+}
+
+// admit decides whether an original may be sent.
+func (k *keySync) admit(ctx context.Context, o *Original) error {
+	if k.Fresh && !k.Full && o.Header.Get(StampHeader) != "" {
+		return ErrChanged // it may have come from the destination, and lie below a marker there
+	}
+	if err := k.checkLockable(o.Attrs); err != nil {
+		return err
+	}
+	if o.Encrypted() {
+		if k.dst.URL.Scheme != "https" {
+			return errNeedsHTTPS
+		}
+		if k.dst.otherVendor && !k.encrypts.Load() {
+			if err := k.transfer.tryEncryption(ctx, o.Target); err != nil {
+				return err
+			}
+			k.encrypts.Store(true)
+		}
+	}
+	if k.Fresh || !o.inParts() {
+		return nil
+	}
+	// An earlier attempt of this term may have failed to abort its upload. No other is running.
+	return k.dst.AbortMarked(ctx, k.Key, func(key string) bool { return key == k.Key },
+		append(k.replicator.earlierMarks(), k.rules.UploadMark)...)
+}
+
+func (k *keySync) minioFolder() bool { return strings.HasSuffix(k.Key, "/") && k.dst.SawMinIO() }
+
+// syncFolder handles a key that ends in a slash, of which MinIO keeps no history: a write replaces
+// the object, and a deletion removes it. So an empty object is copied once, and stays.
+func (k *keySync) syncFolder(ctx context.Context, h *histories) error {
+	if h.srcCut {
+		return errCut
+	}
+	var newest []*entry
+	for _, s := range h.src {
+		if s.Size > 0 {
+			k.result.Skipped = append(k.result.Skipped, Skip{s.ID, "MinIO keeps no versions of a key that ends in a slash"})
+		} else if !s.Marker && h.dst == nil {
+			newest = []*entry{s}
+		}
+	}
+	return k.append(ctx, newest, Version{})
+}

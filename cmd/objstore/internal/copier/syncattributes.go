@@ -1,0 +1,97 @@
+package copier
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Tags and locks have no history, so the two values alone do not say which is newer. The change log
+// does: a user's change always goes to the other store. A change that replication made never goes
+// back, because it could overwrite a newer one. Without the log, the original wins, unless only the
+// copy has been changed since it was made.
+
+var errNeedsLocking = Permanentf("locked objects need object lock on the destination's bucket; enable it there")
+
+func (s *settings) checkLockable(a Attributes) error {
+	if (a.Mode != "" || a.Hold) && !s.dst.Locking {
+		return errNeedsLocking
+	}
+	return nil
+}
+
+// unfinished reports whether a copy still has the placeholder retention.
+func (e *entry) unfinished() bool {
+	until, err := time.Parse(time.RFC3339, e.AttributeHeaders.Get(untilHeader))
+	return err == nil && until.UTC().Format(TimeLayout) == placeholderUntil
+}
+
+// syncAttributes updates the tags and the lock of a version at the destination, if they are due.
+func (k *keySync) syncAttributes(ctx context.Context, d *entry) (err error) {
+	s, at := d.peer, k.dst.At(k.Key, d.Version)
+	due := s != nil && (k.Full || d.relation == alike || slices.Contains(k.Changed, s.ID) || slices.Contains(k.Relayed, s.ID))
+	if d.Marker || !due && !d.unfinished() {
+		return nil
+	}
+	if d.Attrs, err = k.dst.Attributes(ctx, at, d.AttributeHeaders, false); err != nil {
+		return err
+	}
+	want := Attributes{Tags: d.Attrs.Tags}
+	if s != nil {
+		if !s.read {
+			if err := k.readHeaders(ctx, &k.src, s); err != nil {
+				return err
+			}
+		}
+		if s.Attrs, err = k.src.Attributes(ctx, k.src.At(k.Key, s.Version), s.AttributeHeaders, true); err != nil {
+			return err
+		}
+		want = k.wantedAttributes(s, d)
+	} else if d.Stamp.Source != k.rules.SourceID || d.Attrs.Hold || want.Digest() != d.Stamp.attributes {
+		return nil // the original is gone, and only its stamp could show that it had no lock
+	}
+	if d.Attrs.Mode == Compliance { // which can only be extended
+		want.Mode, want.Until = Compliance, d.Attrs.Extend(want).Until
+	}
+	if want.Digest() == d.Attrs.Digest() {
+		return nil
+	}
+	if err := k.checkLockable(want); err != nil {
+		return err
+	}
+	if err := k.dst.SetAttributes(ctx, at, d.Attrs, want); err != nil {
+		return fmt.Errorf("update the tags or the lock of %s: %w", d.ID, err)
+	}
+	k.result.Updated++
+	return nil
+}
+
+// wantedAttributes returns the attributes that d should have, given its counterpart s.
+func (q *Request) wantedAttributes(s, d *entry) Attributes {
+	switch {
+	case s.Attrs.Placeholder():
+		return d.Attrs
+	case d.Attrs.Placeholder():
+		return s.Attrs
+	case q.Restored && (s.relation != sent || d.Retagged()):
+		return d.Attrs
+	case slices.Contains(q.Changed, s.ID):
+		return s.Attrs
+	case s.relation == sent && (q.Full || strings.HasPrefix(s.Stamp.Source, replicaPrefix)):
+		return s.Attrs // a relayed change of a replica came from a third store
+	case s.relation == alike && !slices.Contains(q.Relayed, s.ID):
+		return d.Attrs.Extend(s.Attrs).withTags(s.Attrs.Extend(d.Attrs).Tags)
+	case s.relation != received || !q.Full || !s.Retagged():
+		return d.Attrs
+	case d.Attrs.Digest() == s.Stamp.attributes:
+		return s.Attrs
+	}
+	return d.Attrs.Extend(s.Attrs).withTags(s.Attrs.Tags) // both have changed: keep the stronger lock
+}
+
+func (a Attributes) withTags(tags map[string]string) Attributes {
+	a.Tags = tags
+	return a
+}
