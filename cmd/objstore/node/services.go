@@ -11,6 +11,7 @@ import (
 	"objstore/cmd/objstore/internal/server/backupsvc"
 	"objstore/cmd/objstore/internal/server/certrenew"
 	"objstore/cmd/objstore/internal/server/control"
+	"objstore/cmd/objstore/internal/server/delivery"
 	"objstore/cmd/objstore/internal/server/drives"
 	"objstore/cmd/objstore/internal/server/fabricwatch"
 	"objstore/cmd/objstore/internal/server/folder"
@@ -22,6 +23,7 @@ import (
 	"objstore/cmd/objstore/internal/server/nodereport"
 	"objstore/cmd/objstore/internal/server/outlier"
 	"objstore/cmd/objstore/internal/server/replicas"
+	"objstore/cmd/objstore/internal/server/replicator"
 	"objstore/cmd/objstore/internal/server/s3rdma"
 	"objstore/cmd/objstore/internal/server/sealing"
 	"objstore/cmd/objstore/internal/server/target"
@@ -57,6 +59,8 @@ type services struct {
 	masterKeys *masterkey.Service
 	sealer     *sealing.Sealer
 	targets    *target.Registry
+	delivery   *delivery.Scanner
+	replicator *replicator.Service
 }
 
 // adminAPI implements admin.Node.
@@ -99,6 +103,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	keyring := kms.NewKeyring(ports.masterKeys, s.group0)
 	v.authority = iam.New(iam.Config{Source: s.group0, Keys: s.id.Credentials.Keyring, MaxAge: cfg.Settings.AuthMaxAge})
 	v.targets = newTargets(s, v)
+	v.delivery, v.replicator = newDelivery(cfg, ports, s, v.targets)
 	v.outliers = s.newOutliers(cfg.Log, func(ctx context.Context, id ident.Drive) error { return v.control.ProbeDrive(ctx, id) })
 	if v.engine, err = newEngine(cfg, ports, s, keyring, v.authority.ConfirmedWithin, v.outliers.Avoids); err != nil {
 		return nil, err
@@ -210,6 +215,7 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	if err := p.serveClients(ctx, ports, s, v); err != nil {
 		return err
 	}
+	p.background(ctx, v.delivery.Run) // replication reads through the S3 handler
 	p.background(ctx, func(ctx context.Context) {
 		select {
 		case <-s.formed:
@@ -233,7 +239,7 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 	}
 	return ports.http.Start(httpserver.Deps{Settings: p.cfg.Settings, NodeName: self.Name, MaxFiles: ports.openFiles, Engine: v.engine,
 		Authority: v.authority, Audit: ports.audit.Record, SignOn: consoleSignOn(p.cfg.Settings, ports, v.authority),
-		Buckets: v.control, Upgrader: v.control, Health: control.NewProbes(ctx, v.control), RDMA: overRDMA,
+		Buckets: v.control, Upgrader: v.control, Health: control.NewProbes(ctx, v.control), RDMA: overRDMA, Prober: v.replicator,
 		Admin: adminAPI{v.control, s.transport, v.fabric, v.backup, lossreport.New(s.router, s.group0, s.transport.Dialer(), v.masterKeys),
 			v.traffic, v.reports, v.masterKeys, v.masterKeys, v.rotation, v.targets},
 		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})

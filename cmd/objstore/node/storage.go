@@ -7,9 +7,11 @@ import (
 	"net"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/server/delivery"
 	"objstore/cmd/objstore/internal/server/drives"
 	"objstore/cmd/objstore/internal/server/folder"
 	"objstore/cmd/objstore/internal/server/membership"
@@ -64,6 +66,7 @@ type storage struct {
 	changer   *replicas.Changer
 	keeper    *replicas.Keeper
 	drives    *drives.Manager
+	scanner   atomic.Pointer[delivery.Scanner] // nil until the services exist, which is after the hosts have started
 
 	formed     chan struct{} // closed when the view first shows a formed cluster
 	publishing sync.Mutex    // several replicas of group 0 may publish views
@@ -91,6 +94,7 @@ func (p *process) openStorage(ctx context.Context, ports *ports, o *owner) (*sto
 	}
 	caller := s.transport.Client()
 	s.hosts = replicas.New(replicas.Config{Self: self, Settings: cfg.Settings, Drives: count, OpenFiles: ports.openFiles, Caller: caller,
+		OnLeader: s.wakeScanner, OnLogChanged: s.logChanged,
 		OnView: func(v *cluster.View) { s.publish(ports, v) }, OnStopped: func() { s.drives.Wake() }, Event: ports.metrics.Event, Log: cfg.Log})
 	followed := func() { ports.metrics.Event("leader_followed") }
 	s.group0 = router.NewGroup0(router.Group0Deps{Self: self, Caller: caller, Replicas: s.hosts.Of, OnFollow: followed}, o.InitialView())
@@ -142,6 +146,7 @@ func (s *storage) publish(ports *ports, v *cluster.View) {
 	s.keeper.Wake()
 	s.drives.Wake()
 	s.member.ViewChanged()
+	s.wakeScanner()
 	if v.Formed && !wasFormed {
 		close(s.formed)
 	}

@@ -171,7 +171,7 @@ func (r *run) checkView(ctx context.Context) error {
 	}
 	r.view = view
 	target, err := r.feed.permittedTarget(ctx, &r.sub.Subscriber)
-	if err == nil && !sameSettings(r.sub.Target, target) {
+	if err == nil && !SameSettings(r.sub.Target, target) {
 		return ErrRestart
 	}
 	return err

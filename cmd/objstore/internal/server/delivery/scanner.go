@@ -117,7 +117,7 @@ func (s *Scanner) Run(ctx context.Context) {
 			continue
 		}
 		if v != seen {
-			retargeted := !maps.EqualFunc(v.Targets, seen.Targets, sameSettings)
+			retargeted := !maps.EqualFunc(v.Targets, seen.Targets, SameSettings)
 			for _, g := range *s.groups.Load() {
 				g.viewChanged(retargeted)
 			}
@@ -154,9 +154,9 @@ func (s *Scanner) follow(ctx context.Context, running *sync.WaitGroup) {
 	}
 }
 
-// sameSettings reports whether a consumer of target a can go on with b. A grant for another user
+// SameSettings reports whether a consumer of target a can go on with b. A grant for another user
 // or a resealed secret must not interrupt a long copy.
-func sameSettings(a, b *cluster.Target) bool {
+func SameSettings(a, b *cluster.Target) bool {
 	return a.Incarnation == b.Incarnation && a.SecretID == b.SecretID && a.CA == b.CA &&
 		a.Region == b.Region && a.Subject == b.Subject && a.BytesPerSec == b.BytesPerSec
 }

@@ -54,6 +54,7 @@ type Deps struct {
 	Health    s3.Health
 	Admin     admin.Node
 	Upgrader  admin.Upgrader
+	Prober    s3.ReplicationProber
 	RDMA      rdma.Server    // nil declines S3 over RDMA
 	SignOn    console.SignOn // of the console
 	Metrics   *admin.Metrics
@@ -68,6 +69,7 @@ type Server struct {
 	proxies                   *forwarded.Proxies
 	s3Listener, adminListener net.Listener
 	s3Server, adminServer     *http.Server // nil until Start
+	s3Handler                 http.Handler // likewise
 	unsent                    *fair.Pool   // bytes that responses on both ports may have waiting for fast clients
 	idleTimeout               time.Duration
 	serving                   sync.WaitGroup
@@ -107,6 +109,9 @@ func (s *Server) Scheme() string {
 // It may be called at any time, from any goroutine.
 func (s *Server) ProxyWarnings() []forwarded.Warning { return s.proxies.Warnings() }
 
+// S3Handler returns the handler of the S3 port, for requests within the process. Call it after Start.
+func (s *Server) S3Handler() http.Handler { return s.s3Handler }
+
 // Start builds the handlers and serves both ports in the background.
 func (s *Server) Start(d Deps) error {
 	set := d.Settings
@@ -120,10 +125,11 @@ func (s *Server) Start(d Deps) error {
 		MemoryBytes: set.RequestBudgetBytes()},
 		s3.Deps{Buckets: d.Engine, Objects: d.Engine, Uploads: d.Engine, Parts: d.Engine, Authority: d.Authority, Audit: d.Audit, Health: d.Health,
 			Logger: access, Metrics: s3Metrics{d.Metrics}, RDMA: d.RDMA, ObserveRDMA: d.Metrics.S3RDMA, ObserveStart: d.Metrics.S3Begin, KeyGrants: d.Authority,
-			Targets: d.Authority})
+			Targets: d.Authority, Replication: d.Prober})
 	if err != nil {
 		return err
 	}
+	s.s3Handler = h
 	verifier, err := auth.New(auth.Config{Region: set.Region(), AnyRegion: set.S3Region == "", RelaxedV4: true, Identify: d.Authority.Identify})
 	if err != nil {
 		return err

@@ -28,7 +28,6 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
-	"objstore/metadata"
 	"objstore/metadata/host"
 )
 
@@ -48,6 +47,10 @@ type Config struct {
 	OnStopped func()              // called when a replica stops; must not block
 	Event     func(name string)   // counts an event
 	Log       *slog.Logger
+
+	// These two may be nil, and must not block.
+	OnLeader     func()                               // a replica has gained or lost leadership
+	OnLogChanged func(g ident.Group, bucket ident.ID) // a change of a bucket's change log has become visible
 }
 
 // Hosts is the node's open Raft hosts.
@@ -55,7 +58,6 @@ type Hosts struct {
 	cfg     Config
 	limits  host.Limits
 	cache   *pebble.Cache
-	machine *metadata.Machine
 	table   atomic.Pointer[table]
 	tableMu sync.Mutex    // serializes changes of table and sharing
 	sharing []ident.Drive // the drives that use cache, at most cfg.Drives
@@ -85,7 +87,7 @@ type driveHost struct {
 
 // New returns an empty table.
 func New(cfg Config) *Hosts {
-	h := &Hosts{cfg: cfg, limits: hostLimits(cfg.Settings, cfg.Drives, cfg.OpenFiles), machine: metadata.NewMachine()}
+	h := &Hosts{cfg: cfg, limits: hostLimits(cfg.Settings, cfg.Drives, cfg.OpenFiles)}
 	h.cache = host.NewCache(h.limits, cfg.Drives)
 	h.table.Store(&table{})
 	return h
@@ -155,6 +157,7 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 		}
 		h.cfg.OnView(v)
 	})
+	machine := newMetadataMachine(h.cfg.OnLogChanged)
 	limits, cache := h.memoryFor(f.Drive)
 	limits = fitToDrive(limits, s, driveSize(f.Dir), ballastSize(f.Dir))
 	var err error
@@ -169,7 +172,7 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 			if g == 0 {
 				return zero
 			}
-			return h.machine
+			return machine
 		},
 		Sender: sender{h}, Full: h.room(f.Drive).full, Admit: admit, Fatal: failed, Cache: cache, Limits: limits,
 		OnEvent: func(e host.Event) { h.logEvent(f.Drive, e) },
@@ -274,10 +277,8 @@ func (h *Hosts) LeadsConfig() bool {
 // Leads lists the metadata groups that this node leads, without group 0.
 func (h *Hosts) Leads() []ident.Group {
 	var groups []ident.Group
-	for _, s := range h.Status() {
-		if s.Group != 0 && leading(&s) {
-			groups = append(groups, s.Group)
-		}
+	for _, l := range h.Leaders() {
+		groups = append(groups, l.Group)
 	}
 	return groups
 }
@@ -316,6 +317,9 @@ func (h *Hosts) HostStats() []admin.HostStats {
 // logEvent counts every event and logs those that an operator may need.
 func (h *Hosts) logEvent(d ident.Drive, e host.Event) {
 	h.cfg.Event("raft_" + e.Kind.String())
+	if h.cfg.OnLeader != nil && (e.Kind == host.EventLeader || e.Kind == host.EventLeaderLost) {
+		h.cfg.OnLeader()
+	}
 	log := h.cfg.Log
 	switch e.Kind {
 	case host.EventStopped:
