@@ -136,6 +136,7 @@ func oneOfEach() []*Command {
 	out = append(out, &Command{Op: OpReplaceBlob, Key: "k", OldBlob: sampleBlob().ID, NewBlob: successorOf(sampleBlob(), 300, 1)})
 	out = append(out, writeIDCommands()...)
 	out = append(out, logCommands()...)
+	out = append(out, replicationCommands()...)
 	for i, c := range out {
 		c.RequestID, c.Bucket, c.Generation, c.Epoch = testID('R', i), testID('b', 1), 7, 300
 		c.FirstIndex, c.Now = 1000, 1_700_000_000_000
@@ -230,6 +231,7 @@ func TestEncodingsAreAsTheGoldenFileSays(t *testing.T) {
 	outcome, window := writeIDRows()
 	fmt.Fprintf(&out, "w %x\ny %x\nkey-w %x\n", outcome, window, k.write(nil, testWriteID(1, 60), "k"))
 	out.WriteString(logEncodings())
+	fmt.Fprintf(&out, "rows-replication %x\nanswer-replication %x\n", replicationRows(), replicationAnswer().Append(nil))
 	path := filepath.Join("testdata", "encodings.golden")
 	if *update {
 		if err := os.MkdirAll("testdata", 0o755); err != nil {

@@ -109,6 +109,9 @@ func FuzzDecodeRows(f *testing.F) {
 	f.Add(repairState{Created: 1, Checked: true}.append(nil))
 	sp := spanState{Span: a.Spans[0], Pending: 1}
 	f.Add(sp.append(nil))
+	for _, row := range replicationRows() {
+		f.Add(row)
+	}
 	for _, row := range indexRows() {
 		f.Add(row)
 	}

@@ -23,13 +23,13 @@ func appendKeys(b []byte, keys []string) []byte {
 }
 
 func (c lastChange) append(b []byte) []byte {
-	return appendBool(binary.AppendUvarint(b, c.position), c.update)
+	return appendBool(appendBool(binary.AppendUvarint(b, c.position), c.update), c.replica)
 }
 
 func readLastChange(d *dec) lastChange {
-	c := lastChange{d.uv(), d.bool()}
-	if c.position == 0 {
-		d.failf("read a change at position 0, expected a later one")
+	c := lastChange{d.uv(), d.bool(), d.bool()}
+	if c == (lastChange{}) {
+		d.failf("read an empty last change, expected none")
 	}
 	return c
 }

@@ -36,18 +36,22 @@ func (a *ReplicationAnswer) StatusFor(incarnation ident.ID, recovery int64) Repl
 	return a.Status
 }
 
-// lastChange is a version's last change under a replication rule. It is zero if there was none.
+// lastChange is a version's last change under a replication rule. Its position is 0 if there was none.
 type lastChange struct {
 	position uint64
 	update   bool // of tags or locks, so the version was created at an unknown earlier position
+	replica  bool // another store's replication created the version; this needs no rule
 }
 
+// IsReplica reports whether the request that created v said that it came from replication.
+func (v *Version) IsReplica() bool { return v.changed.replica }
+
 // nextChange returns the lastChange for a v/ row whose change is about to be logged.
-func (t *txn) nextChange(update bool) lastChange {
+func (t *txn) nextChange(update, replica bool) lastChange {
 	if !t.sp.Replicates {
-		return lastChange{}
+		return lastChange{replica: replica}
 	}
-	return lastChange{t.sp.Log.End + uint64(len(t.changes)) + 1, update}
+	return lastChange{t.sp.Log.End + uint64(len(t.changes)) + 1, update, replica}
 }
 
 func (w *Walk) covers(position uint64) bool {

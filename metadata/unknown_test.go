@@ -60,7 +60,7 @@ func firstDifference(a, b []byte) int {
 
 func TestAnUnknownFlagStopsTheReplica(t *testing.T) {
 	// The commands of a pair differ first in the flags byte.
-	firstUnknown := []int{6, 4, 3} // of each pair's flags; rows alone may have bit 3 of a version
+	firstUnknown := []int{7, 4, 3} // of each pair's flags; rows alone may have bit 3 of a version
 	for i, pair := range [][2]Command{
 		{{Op: OpPut, Version: &Version{}}, {Op: OpPut, Version: &Version{Inline: true}}},
 		{{Op: OpPutPart, Part: &Part{}}, {Op: OpPutPart, Part: &Part{Blob: sampleBlob()}}},

@@ -192,7 +192,7 @@ func (t *txn) addVersion(key string, v *Version, c change) error {
 	t.sp.Seq++
 	t.dirty = true
 	v.Key, v.Seq, v.ModTime = key, t.sp.Seq, modTime
-	v.Versioned, v.changed = t.sp.Versioning == VersioningEnabled, t.nextChange(false)
+	v.Versioned, v.changed = t.sp.Versioning == VersioningEnabled, t.nextChange(false, t.c.Origin.Replica)
 	if !v.DeleteMarker && v.Lock.Retention.Mode == NoRetention {
 		v.Lock.Retention = t.sp.Lock.retention(max(v.ModTime, t.c.Now)) // a stated time must not shorten it
 	}
@@ -337,7 +337,7 @@ func (t *txn) updateVersion() error {
 	}
 	t.report(s)
 	if v.Lock != lock || !slices.Equal(v.Tags, tags) {
-		v.changed = t.nextChange(true)
+		v.changed = t.nextChange(true, v.IsReplica())
 		t.noteChange(c.updateKind(), c.Key, &s)
 	}
 	if index.parts > 0 {

@@ -17,45 +17,21 @@ func (e *Engine) SetReplication(ctx context.Context, bucket string, rule *metada
 			return err
 		}
 	}
-	return e.replicationCommand(ctx, bucket, metadata.OpSetReplication, metadata.ReplicationCommand{Rule: rule, Document: document})
-}
-
-// ControlReplication pauses, resumes or resyncs a bucket. Without a rule, the error is InvalidBucketState.
-func (e *Engine) ControlReplication(ctx context.Context, bucket string, action metadata.ReplicationAction) error {
-	return e.replicationCommand(ctx, bucket, metadata.OpControlReplication, metadata.ReplicationCommand{Action: action})
-}
-
-func (e *Engine) replicationCommand(ctx context.Context, bucket string, op metadata.Op, args metadata.ReplicationCommand) error {
-	args.Recovery = e.d.Cluster.View().RecoveryTime()
-	_, err := e.logCommand(ctx, bucket, "replication", &metadata.Command{Op: op, Replication: &args})
-	return oerr.Wrap("object.configure_replication", err)
+	args := &metadata.ReplicationCommand{Rule: rule, Document: document, Recovery: e.d.Cluster.View().RecoveryTime()}
+	_, err := e.logCommand(ctx, bucket, "replication", &metadata.Command{Op: metadata.OpSetReplication, Replication: args})
+	return oerr.Wrap("object.set_replication", err)
 }
 
 // Replication returns a bucket's replication state and S3 document, or nil if it has no rule.
 func (e *Engine) Replication(ctx context.Context, bucket string) (*metadata.ReplicationAnswer, error) {
-	a, _, err := e.replicationQuery(ctx, bucket, &metadata.Query{Op: metadata.QueryReplication, WithBody: true})
-	return a, err
-}
-
-// ReplicationRetries returns a page of a bucket's retry rows, or of its skipped versions. next is the
-// opaque, binary value of after for the following page, and empty after the last.
-func (e *Engine) ReplicationRetries(ctx context.Context, bucket string, skipped bool, after string, limit int) (rows []metadata.Retry, next string, err error) {
-	a, next, err := e.replicationQuery(ctx, bucket, &metadata.Query{Op: metadata.QueryRetries, WithBody: skipped, After: after, Max: limit})
-	if a == nil {
-		return nil, "", err
-	}
-	return a.Retries, next, nil
-}
-
-func (e *Engine) replicationQuery(ctx context.Context, bucket string, q *metadata.Query) (_ *metadata.ReplicationAnswer, next string, err error) {
 	if ok, err := e.canReplicate(ctx, bucket); !ok {
-		return nil, "", err
+		return nil, err
 	}
-	ans, err := e.query(ctx, bucket, q)
+	ans, err := e.query(ctx, bucket, &metadata.Query{Op: metadata.QueryReplication, WithBody: true})
 	if err != nil {
-		return nil, "", oerr.Wrap("object.replication", err)
+		return nil, oerr.Wrap("object.replication", err)
 	}
-	return ans.Replication, ans.Next, nil
+	return ans.Replication, nil
 }
 
 // canReplicate reports whether the format level allows rules. If not, it checks that the bucket exists.

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"objstore/internal/arn"
+	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/apierr"
@@ -77,7 +78,7 @@ func putBucketReplication(q *request) error {
 	}
 	if len(rule.Filters) > 0 { // rules can be disabled while the destination is down
 		if err := q.h.deps.Replication.ProbeReplication(q.ctx(), q.bucket, rule); err != nil {
-			return err
+			return explainProbe(err)
 		}
 		if err := q.authorizeAgain(); err != nil { // the probe may have taken long
 			return err
@@ -89,6 +90,14 @@ func putBucketReplication(q *request) error {
 	return q.sendEmpty(http.StatusOK)
 }
 
+// explainProbe passes the cause of a failed probe on to the client.
+func explainProbe(err error) error {
+	if oerr.Is(err, oerr.InvalidArgument) || oerr.Is(err, oerr.Unavailable) {
+		return &apierr.Error{Code: apierr.From(err).Code, Err: err, Detail: "Cannot replicate: " + oerr.Message(err) + "."}
+	}
+	return err
+}
+
 // resolveReplication fills in a rule's author and target. The copier gets all rights of the author's
 // user, so a caller who may have fewer cannot be an author.
 func (q *request) resolveReplication(rule *metadata.ReplicationRule) error {
@@ -96,7 +105,7 @@ func (q *request) resolveReplication(rule *metadata.ReplicationRule) error {
 		return apierr.Errorf(apierr.AccessDenied, "Access Denied: replication reads with all rights of the user who sets it up. "+
 			"Use that user's access key, not a role session or a session with a session policy.")
 	}
-	t, err := q.h.deps.Targets.ResolveTarget(q.ctx(), q.grant.Identity, rule.Target)
+	t, err := q.resolveTarget(rule.Target)
 	if err != nil {
 		return err
 	}
@@ -133,9 +142,12 @@ func (q *request) checkReplicationSource(rule *metadata.ReplicationRule) error {
 	return nil
 }
 
-// setReplicationStatus adds x-amz-replication-status.
+// setReplicationStatus adds x-amz-replication-status. A replica that a rule copies on has the
+// status of that copy, because it decides whether the version can expire.
 func (q *request) setReplicationStatus(v *metadata.Version) {
 	if v.Replication != metadata.NotReplicated {
 		q.w.set("X-Amz-Replication-Status", v.Replication.String())
+	} else if v.IsReplica() {
+		q.w.set("X-Amz-Replication-Status", "REPLICA")
 	}
 }

@@ -99,7 +99,8 @@ func putBucketVersioning(q *request) error {
 	}
 	err = q.configureBucket(metadata.SetVersioning, metadata.BucketSettings{Versioning: state})
 	if oerr.Is(err, oerr.InvalidBucketState) {
-		return apierr.Errorf(apierr.InvalidBucketState, "Versioning cannot be suspended in a bucket with object lock.")
+		return apierr.Errorf(apierr.InvalidBucketState, "Versioning cannot be suspended in a bucket with object lock or replication. "+
+			"DeleteBucketReplication ends replication; object lock is permanent.")
 	}
 	if err != nil {
 		return err

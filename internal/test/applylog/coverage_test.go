@@ -47,11 +47,13 @@ func inspect(t *testing.T, patterns []string, visit func(ast.Node) bool) {
 // What the format level above format.Frozen adds, and no release can have logged. Freezing a release empties these lists.
 var (
 	unreleasedOps = []metadata.Op{metadata.OpReplaceBlob, metadata.OpTrimWrites,
-		metadata.OpSetNotifications, metadata.OpRenewWatch, metadata.OpAdvanceCursor, metadata.OpTrimLog, metadata.OpAcknowledgeGaps}
+		metadata.OpSetNotifications, metadata.OpRenewWatch, metadata.OpAdvanceCursor, metadata.OpTrimLog, metadata.OpAcknowledgeGaps,
+		metadata.OpSetReplication, metadata.OpControlReplication, metadata.OpReplicationProgress}
 	unreleasedVersions = map[metadata.Op][]byte{metadata.OpPut: {4, 5, 6}, metadata.OpDelete: {4, 5, 6},
 		metadata.OpCompleteUpload: {4, 6}, metadata.OpDeleteVersion: {5, 6},
 		metadata.OpSetTags: {6}, metadata.OpSetRetention: {6}, metadata.OpSetLegalHold: {6}} // of released ops
-	unreleasedQueries    = []metadata.QueryOp{metadata.QueryUntrimmed, metadata.QueryChanges, metadata.QueryLog, metadata.QueryLogs}
+	unreleasedQueries = []metadata.QueryOp{metadata.QueryUntrimmed, metadata.QueryChanges, metadata.QueryLog, metadata.QueryLogs,
+		metadata.QueryReplication, metadata.QueryRetries, metadata.QueryWalk}
 	unreleasedClusterOps = []cluster.Op{cluster.OpRotateKeys, cluster.OpResealKeys,
 		cluster.OpRetireProfile, cluster.OpReopenProfile, cluster.OpFinishRetirement}
 	unreleasedFields = []string{".key_generation", ".key_step", ".resealed", ".resealed.access_key", ".resealed.old", ".resealed.sealed",
@@ -59,6 +61,7 @@ var (
 		".iam.role.claims.pattern"} // JSON paths in a cluster.Command, such as ".iam.role.name"
 	unreleasedFiles = []string{"cluster/rotation.go", "cluster/reseal.go", "cluster/sealedinit.go", "cluster/failedmount.go",
 		"metadata/changelog_command.go", "metadata/subscriber.go", "metadata/origin.go",
+		"metadata/replication_apply.go", "metadata/replication_codec.go",
 		"cluster/profileretire.go", "cluster/recoverypgs.go", "metadata/replaceblob.go", "metadata/writeid.go"} // these refuse commands only at the new level, such as "cluster/owner.go"
 )
 
