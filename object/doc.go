@@ -11,6 +11,7 @@
 //	put.go        Put, Delete, the commit of a blob; writeid.go: writes that a client repeats
 //	versions.go   opening, deleting, listing and updating versions
 //	changelog.go  a bucket's change log and subscribers; the origin of a write
+//	watch*.go     clients that follow a change log, and the one reader that they share
 //	get.go        Open; readlease.go: what keeps its blobs readable
 //	send.go       ranges on their way to a client; parts.go: their blobs
 //	openbatch.go  OpenBatch; batchlookup.go: its lookups

@@ -21,6 +21,7 @@
 //	encryptionheaders.go bucketencryption.go   the headers of encryption; a bucket's default
 //	lifecycle.go                     lifecycle rules and the headers that they cause
 //	notification.go                  the rules that send events to targets
+//	watch.go                         the stream of events for mc watch
 //	cors.go corsrules.go             CORS; its rules and their cache
 //	post.go poststore.go             form uploads, which internal/form parses
 //	batch.go batchauthorize.go       batched GET; the decisions on its entries

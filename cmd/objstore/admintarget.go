@@ -77,9 +77,9 @@ func (t *targetFlags) register(c *cobra.Command) {
 	parse.Var(f, &t.keyFile, "key-file", "", parse.Path, "read the target's credentials from this `file` (- is standard input)")
 	parse.Var(f, &t.caFile, "ca-file", "", parse.Path, "for this target, trust only the certificates in this PEM `file`")
 	parse.Var(f, &t.req.Region, "region", "", func(text string) (*string, error) {
-		region, err := parse.OrAuto("", parse.Name)(text)
+		region, err := parse.Name(text)
 		return &region, err
-	}, "sign requests to an S3 target for this `region` (default auto)")
+	}, "sign requests to an S3 target for this `region` (default us-east-1)")
 	parse.Var(f, &t.req.BytesPerSecond, "rate", "", readRate, "let each node send at most this `size` per second to an S3 target, such as 100MiB (default off)")
 	parse.RepeatedVar(f, &t.req.AddUsers, "user", parse.Name, "let the user with this `name` use the target; may be repeated")
 	parse.BoolVar(f, &t.req.NoCheck, "no-check", false, "save the target without connecting to it")

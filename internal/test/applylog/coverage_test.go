@@ -54,12 +54,15 @@ var (
 		metadata.OpSetTags: {6}, metadata.OpSetRetention: {6}, metadata.OpSetLegalHold: {6}} // of released ops
 	unreleasedQueries = []metadata.QueryOp{metadata.QueryUntrimmed, metadata.QueryChanges, metadata.QueryLog, metadata.QueryLogs,
 		metadata.QueryReplication, metadata.QueryRetries, metadata.QueryWalk}
-	unreleasedClusterOps = []cluster.Op{cluster.OpRotateKeys, cluster.OpResealKeys,
+	unreleasedClusterOps = []cluster.Op{cluster.OpRotateKeys, cluster.OpResealKeys, cluster.OpPutTarget, cluster.OpDeleteTarget,
 		cluster.OpRetireProfile, cluster.OpReopenProfile, cluster.OpFinishRetirement}
 	unreleasedFields = []string{".key_generation", ".key_step", ".resealed", ".resealed.access_key", ".resealed.old", ".resealed.sealed",
 		".abandon_shards", ".drive.failed_mount", ".drives.failed_mount", ".pgs.State",
+		".target", ".target.name", ".target.kind", ".target.incarnation", ".target.revision", ".target.url", ".target.region",
+		".target.bytes_per_sec", ".target.subject", ".target.ca", ".target.users", ".target.sealed", ".target.secret_id",
+		".target.created_under", ".target.sealed_under",
 		".iam.role.claims.pattern"} // JSON paths in a cluster.Command, such as ".iam.role.name"
-	unreleasedFiles = []string{"cluster/rotation.go", "cluster/reseal.go", "cluster/sealedinit.go", "cluster/failedmount.go",
+	unreleasedFiles = []string{"cluster/rotation.go", "cluster/reseal.go", "cluster/sealedinit.go", "cluster/failedmount.go", "cluster/target.go",
 		"metadata/changelog_command.go", "metadata/subscriber.go", "metadata/origin.go",
 		"metadata/replication_apply.go", "metadata/replication_codec.go",
 		"cluster/profileretire.go", "cluster/recoverypgs.go", "metadata/replaceblob.go", "metadata/writeid.go"} // these refuse commands only at the new level, such as "cluster/owner.go"

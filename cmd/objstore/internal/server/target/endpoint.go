@@ -14,6 +14,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/arn"
 	"objstore/internal/ident"
+	"objstore/internal/oerr"
 )
 
 // Endpoint is a target with its secrets unsealed. It prints only its name.
@@ -52,7 +53,7 @@ func (e Endpoint) Explain(err error) error {
 	if err == nil {
 		return nil
 	}
-	text := e.redact(err.Error())
+	text := e.redact(oerr.Message(err))
 	if fix := advice(err); fix != "" && !strings.Contains(text, fix) {
 		text += ": " + fix
 	}
