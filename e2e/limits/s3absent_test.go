@@ -17,8 +17,8 @@ func s3AbsentCases() map[string]s3Case {
 		cases["DeleteBucket"+name] = s3Case{status: http.StatusNoContent}
 	}
 	for name, root := range map[string]string{"Abac": "AbacStatus", "Logging": "BucketLoggingStatus",
-		"AccelerateConfiguration": "AccelerateConfiguration", "NotificationConfiguration": "NotificationConfiguration",
-		"RequestPayment": "RequestPaymentConfiguration"} {
+		"AccelerateConfiguration": "AccelerateConfiguration",
+		"RequestPayment":          "RequestPaymentConfiguration"} {
 		cases["GetBucket"+name] = s3Case{}
 		cases["PutBucket"+name] = s3Case{enlarge: withXML("<"+root+"/>", configBytes)}
 	}

@@ -17,6 +17,7 @@ func s3Cases() map[string]s3Case {
 	cases := s3BucketCases()
 	maps.Copy(cases, s3ObjectCases())
 	maps.Copy(cases, s3AbsentCases())
+	maps.Copy(cases, s3NotificationCases())
 	// For these, the plain request already gets the largest answer.
 	for status, names := range map[int]string{
 		http.StatusOK: `GetBucketLocation GetBucketVersioning GetBucketAcl GetBucketCors GetBucketOwnershipControls
