@@ -99,6 +99,8 @@ const (
 	MethodKeyRotation Method = 72 // the called node saves the keys of a rotation's step, and reports them (keyrotation)
 
 	MethodOutliers Method = 76 // the caller's measurements; the reply lists the slow drives and nodes (outlier)
+
+	MethodBacklogErrors Method = 80 // the last delivery errors of some buckets of a group that the called node leads (backlog)
 )
 
 // Role says what a peer's certificate allows.

@@ -17,6 +17,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/server/auditlog"
+	"objstore/cmd/objstore/internal/server/backlog"
 	"objstore/cmd/objstore/internal/server/certrenew"
 	"objstore/cmd/objstore/internal/server/masterkey"
 	"objstore/cmd/objstore/internal/server/outlier"
@@ -37,6 +38,7 @@ var update = flag.Bool("update", false, "rewrite docs/metrics.md")
 var metricSections = []struct{ name, prefixes string }{
 	{"s3-rdma", "s3_rdma"}, {"textfile", "pfc_check"}, {"fabric", "pfc"}, {"rdma", "rdma"}, {"requests", "s3|shard|audit"},
 	{"cluster", "cluster|kms"}, {"drives", "drive"}, {"metadata", "meta"}, {"repair", "repair"}, {"buckets", "bucket|lifecycle"},
+	{"backlogs", "backlog"},
 }
 
 func TestTheMetricsPageIsCurrent(t *testing.T) {
@@ -96,6 +98,7 @@ func everyMetric(t *testing.T) string {
 	must(t, registry.Register(newLifecycleCollector(filled[func() repair.LifecycleStats]())))
 	must(t, registry.Register(transport.LinkCollector(func() []transport.Link { return nil })))
 	must(t, registry.Register(outlier.Collector(filled[func() []outlier.Slow]())))
+	must(t, registry.Register(backlog.Collector(filled[func() backlog.Stats]())))
 	registry.MustRegister(masterkey.New(masterkey.Deps{Keyring: kms.NewKeyring(nil, nil)}).Collectors()...)
 	audit, err := auditlog.Open("", "n1", slog.New(slog.DiscardHandler))
 	must(t, err)

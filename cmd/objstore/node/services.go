@@ -8,6 +8,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/cmd/objstore/internal/server/backlog"
 	"objstore/cmd/objstore/internal/server/backupsvc"
 	"objstore/cmd/objstore/internal/server/certrenew"
 	"objstore/cmd/objstore/internal/server/control"
@@ -60,6 +61,7 @@ type services struct {
 	sealer     *sealing.Sealer
 	targets    *target.Registry
 	delivery   *delivery.Scanner
+	backlogs   *backlog.Service
 	replicator *replicator.Service
 }
 
@@ -76,6 +78,7 @@ type adminAPI struct {
 	admin.BucketKeyAbandoner
 	admin.KeyRotator
 	admin.TargetManager
+	admin.BacklogManager
 }
 
 // The admin API looks for these at run time.
@@ -104,6 +107,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	v.authority = iam.New(iam.Config{Source: s.group0, Keys: s.id.Credentials.Keyring, MaxAge: cfg.Settings.AuthMaxAge})
 	v.targets = newTargets(s, v)
 	v.delivery, v.replicator = newDelivery(cfg, ports, s, v.targets)
+	v.backlogs = backlog.New(backlog.Deps{Source: s.group0, Router: s.router, Caller: caller, Leads: s.hosts.Leads, Facts: v.delivery.Facts})
 	v.outliers = s.newOutliers(cfg.Log, func(ctx context.Context, id ident.Drive) error { return v.control.ProbeDrive(ctx, id) })
 	if v.engine, err = newEngine(cfg, ports, s, keyring, v.authority.ConfirmedWithin, v.outliers.Avoids); err != nil {
 		return nil, err
@@ -129,7 +133,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Pool: s.transport.RepairPool(), Engine: v.engine, Repair: v.repair, Progress: v.repair.MoveProgress,
 		StaleKeys: v.authority.Stale, UserName: v.authority.UserName, Providers: v.authority.ProviderOutages, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info,
 		Links: s.transport.Links, Twins: s.guard.Twins, Sealing: v.sealer.State, S3Failing: ports.metrics.S3Failing, S3Throttled: ports.metrics.S3Throttled,
-		Proxies: ports.http.ProxyWarnings, Slow: v.outliers.List,
+		Proxies: ports.http.ProxyWarnings, Slow: v.outliers.List, Backlogs: v.backlogs,
 		KeyProblem: v.masterKeys.Problem, NamedKeys: v.masterKeys.NamedProblems, KeyReady: v.masterKeys.Ready,
 		Metrics: ports.registry, Log: cfg.Log})
 	v.reports = nodereport.New(nodereport.Deps{Self: self.ID, Version: cfg.Version, Settings: cfg.Settings, View: s.group0.View, Caller: caller,
@@ -143,7 +147,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		SetGossipKeys: s.member.SetGossipKeys, Save: s.saveCredentials, Now: time.Now, Log: cfg.Log})
 	ports.registry.MustRegister(v.renewer.Collectors()...)
 	ports.registry.MustRegister(v.masterKeys.Collectors()...)
-	ports.registry.MustRegister(transport.LinkCollector(s.transport.Links), outlier.Collector(v.outliers.List))
+	ports.registry.MustRegister(transport.LinkCollector(s.transport.Links), outlier.Collector(v.outliers.List), backlog.Collector(v.backlogs.Stats))
 
 	s.router.Serve(handle)
 	s.group0.Serve(handle)
@@ -153,6 +157,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	handle(wire.MethodReadLeases, wire.RoleNode, v.engine.ServeReadLeases)
 	handle(wire.MethodRepairStatus, wire.RoleNode, v.repair.ServeStatus)
 	handle(wire.MethodOutliers, wire.RoleNode, v.outliers.Handle)
+	handle(wire.MethodBacklogErrors, wire.RoleNode, v.backlogs.Handle)
 	v.repair.ServeMoves(handle)
 	s.member.Serve(handle)
 	s.guard.Attach(s.guardDeps(v), handle)
@@ -209,7 +214,7 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.essential(ctx, func(ctx context.Context) error { return s.member.Run(ctx, s.group0, s.drives, p.cfg.Forsake) })
 	p.essential(ctx, v.controller.Run)
 	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.control.Run, v.fabric.Run, v.renewer.Run, v.authority.Run,
-		v.authority.RetryProviders, v.outliers.Run,
+		v.authority.RetryProviders, v.outliers.Run, v.backlogs.Run,
 		control.NewRebalancer(v.control, time.Now).Run, v.traffic.Run, v.sealer.Run, v.masterKeys.Run,
 		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.leaderHints(v.outliers)) })
 	if err := p.serveClients(ctx, ports, s, v); err != nil {
@@ -241,6 +246,6 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 		Authority: v.authority, Audit: ports.audit.Record, SignOn: consoleSignOn(p.cfg.Settings, ports, v.authority),
 		Buckets: v.control, Upgrader: v.control, Health: control.NewProbes(ctx, v.control), RDMA: overRDMA, Prober: v.replicator,
 		Admin: adminAPI{v.control, s.transport, v.fabric, v.backup, lossreport.New(s.router, s.group0, s.transport.Dialer(), v.masterKeys),
-			v.traffic, v.reports, v.masterKeys, v.masterKeys, v.rotation, v.targets},
+			v.traffic, v.reports, v.masterKeys, v.masterKeys, v.rotation, v.targets, v.backlogs},
 		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
 }

@@ -9,6 +9,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/server/condition"
+	"objstore/internal/arn"
 	"objstore/internal/kms"
 	"objstore/metadata/host"
 )
@@ -144,6 +145,13 @@ func (p *Plan) notes() []string {
 	}
 	if keys := p.masterKeys(); len(keys) > 0 {
 		add("To read encrypted objects, the nodes need these master keys: %s.", strings.Join(keys, ", "))
+	}
+	for _, t := range p.view.Targets {
+		if t.Kind == arn.S3 {
+			add("Replication of every bucket is PAUSED, because its destination may be newer. " +
+				"Copy back what you need, and then run objstore admin replication resume BUCKET.")
+			break
+		}
 	}
 	add("No shard is deleted until you run objstore admin recovery finish.")
 	return notes

@@ -23,8 +23,8 @@ var (
 
 const (
 	firstPoll = 100 * time.Millisecond // short, because a failover holds up writes while it waits
-	// refusedLimit is how long only refused keys may remain without becoming fewer. It outlasts the
-	// longest pause between their retries.
+	// refusedLimit is how long only refused keys may remain without becoming fewer. That is usually
+	// enough for several retries of each.
 	refusedLimit = 2 * time.Minute
 )
 

@@ -66,6 +66,8 @@ type Report struct {
 	NamedKeyProblems map[string]string `json:"named_key_problems,omitempty"`
 	// Sealing is the state of the secrets in the node's data folders.
 	Sealing Sealing `json:"sealing,omitempty"`
+	// Delivering means that the node leads a bucket with a replication or notification rule.
+	Delivering bool `json:"delivering,omitempty"`
 }
 
 // PortInternode is the Link.Port that carries calls, Raft and shards.

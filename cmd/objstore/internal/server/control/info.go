@@ -44,9 +44,24 @@ func (s *Service) assess(ctx context.Context, v *cluster.View) admin.Info {
 	counted.Go(func() { in.Unreadable = s.countUnreadable(ctx, v, observed) })
 	counted.Go(func() { in.Policies = s.policies.Review(v, time.Now().Add(reviewTime)) })
 	counted.Go(func() { in.Usage = s.countUsage(ctx, v) })
+	counted.Go(func() { in.Backlogs = s.sumBacklogs(ctx, v, in.Reports) })
 	in.Queues = askGroups(ctx, v, s.readQueue)
 	counted.Wait()
 	return condition.New(in).Info()
+}
+
+// sumBacklogs asks nothing of a cluster without targets, unless a rule has outlasted the last one.
+func (s *Service) sumBacklogs(ctx context.Context, v *cluster.View, reports map[ident.Node]condition.Report) condition.Backlogs {
+	used := len(v.Targets) > 0
+	for _, r := range reports {
+		used = used || r.Delivering
+	}
+	if !used || s.deps.Backlogs == nil {
+		return condition.Backlogs{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*statusTimeout)
+	defer cancel()
+	return s.deps.Backlogs.Summary(ctx, v)
 }
 
 // askGroups asks all metadata groups that hold objects at once, and returns the answers that came in time.

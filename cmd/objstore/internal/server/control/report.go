@@ -31,6 +31,7 @@ func (s *Service) ownStatus() condition.Report {
 	if s.deps.Slow != nil {
 		st.Slow = s.deps.Slow()
 	}
+	st.Delivering = s.deps.Backlogs != nil && s.deps.Backlogs.Delivering()
 	st.Proxies = s.deps.Proxies()
 	st.Reaches, st.Broken = describeLinks(s.deps.Links(), time.Now())
 	for _, t := range s.deps.Twins() {

@@ -61,6 +61,12 @@ type Router interface {
 	GroupQuery(ctx context.Context, g ident.Group, q *metadata.Query) (*metadata.Answer, error)
 }
 
+// Backlogs describes what replication and notifications have yet to deliver.
+type Backlogs interface {
+	Delivering() bool // on this node
+	Summary(context.Context, *cluster.View) condition.Backlogs
+}
+
 // Deps is what a Service needs. Every field is required.
 type Deps struct {
 	Self         ident.Node
@@ -97,6 +103,7 @@ type Deps struct {
 	NamedKeys    func() (problems map[string]string)
 	KeyReady     func() error                  // fails while other nodes should serve in place of this one
 	Providers    func() map[string]oidc.Outage // may be nil
+	Backlogs     Backlogs                      // may be nil
 	Metrics      prometheus.Gatherer
 	Log          *slog.Logger
 }
