@@ -19,4 +19,5 @@
 //	survey.go          which versions of a key to read
 //	plan.go            what to do with the key, without I/O; sync.go does it
 //	syncattributes.go  which store's tags and locks win
+//	minio.go           where MinIO differs from S3
 package copier

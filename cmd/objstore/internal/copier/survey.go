@@ -80,7 +80,16 @@ func (v *survey) newest() error {
 	case match == v.dst[len(v.dst)-1] && match.Stamp.Names(v.src[at].Version):
 		return nil // all that follows at the source is missing
 	}
-	return v.read(true, v.src[at:]...)
+	for _, s := range v.src[at:] {
+		err := v.read(true, s)
+		if err == nil && s != v.src[at] && !s.Modified.Equal(s.created()) {
+			_, err = v.findAtSource(s) // it may be a duplicate, which must not be sent back
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // findAtSource returns the index of d's original or of its oldest copy, or -1.

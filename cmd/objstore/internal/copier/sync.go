@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 )
 
 const (
@@ -73,11 +72,18 @@ func (k *keySync) attempt(ctx context.Context, limit int) (err error) {
 	if h.dst, h.dstCut, err = k.list(ctx, &k.dst, limit); err != nil {
 		return err
 	}
+	if h.dst == nil && h.src != nil {
+		if err := k.checkUnlisted(ctx); err != nil {
+			return err
+		}
+	}
 	if k.minioFolder() {
 		return k.syncFolder(ctx, h)
 	}
 	if !k.Markers {
 		h.src = slices.DeleteFunc(h.src, func(e *entry) bool { return e.Marker })
+	} else if !k.addsMarker(Version{}) {
+		h.src = slices.CompactFunc(h.src, func(a, b *entry) bool { return a.Marker && b.Marker })
 	}
 	if len(h.src) == 0 && !h.srcCut && !k.dst.Locking {
 		return nil
@@ -172,6 +178,9 @@ func (k *keySync) removeDuplicates(ctx context.Context, duplicates []*entry) (er
 // append copies versions in order, on top of the destination's newest entry, which may be zero.
 func (k *keySync) append(ctx context.Context, missing []*entry, top Version) error {
 	for _, s := range missing {
+		if s.Marker && !k.addsMarker(top) {
+			continue
+		}
 		want, err := k.write(ctx, s.Version, top.ETag)
 		if errors.Is(err, ErrCustomerKey) {
 			k.result.Skipped = append(k.result.Skipped, Skip{s.ID, skipCustomerKey})
@@ -226,7 +235,9 @@ func (k *keySync) confirm(ctx context.Context, below Version) (Version, error) {
 	switch n := len(versions); {
 	case err != nil:
 		return Version{}, err
-	case n == 0 || versions[n-1].ID == below.ID:
+	case n == 0:
+		return Version{}, errUnlisted
+	case versions[n-1].ID == below.ID:
 		return Version{}, Permanentf("the destination accepted a copy, but does not list it as the newest version")
 	case n == 1 && below.ID == "", n == 2 && versions[0].ID == below.ID:
 		return versions[n-1], nil
@@ -259,23 +270,4 @@ func (k *keySync) admit(ctx context.Context, o *Original) error {
 	// An earlier attempt of this term may have failed to abort its upload. No other is running.
 	return k.dst.AbortMarked(ctx, k.Key, func(key string) bool { return key == k.Key },
 		append(k.replicator.earlierMarks(), k.rules.UploadMark)...)
-}
-
-func (k *keySync) minioFolder() bool { return strings.HasSuffix(k.Key, "/") && k.dst.SawMinIO() }
-
-// syncFolder handles a key that ends in a slash, of which MinIO keeps no history: a write replaces
-// the object, and a deletion removes it. So an empty object is copied once, and stays.
-func (k *keySync) syncFolder(ctx context.Context, h *histories) error {
-	if h.srcCut {
-		return errCut
-	}
-	var newest []*entry
-	for _, s := range h.src {
-		if s.Size > 0 {
-			k.result.Skipped = append(k.result.Skipped, Skip{s.ID, "MinIO keeps no versions of a key that ends in a slash"})
-		} else if !s.Marker && h.dst == nil {
-			newest = []*entry{s}
-		}
-	}
-	return k.append(ctx, newest, Version{})
 }

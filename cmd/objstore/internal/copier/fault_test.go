@@ -1,0 +1,184 @@
+package copier
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"objstore/internal/test/stores"
+	"objstore/metadata"
+)
+
+// refuse answers the requests that match with an S3 error.
+func (s *site) refuse(status int, code string, match func(*http.Request) bool) {
+	s.inject(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+		if !match(q) {
+			pass.ServeHTTP(w, q)
+			return
+		}
+		w.Header().Set("Location", s.endpoint.URL+"/elsewhere")
+		http.Error(w, "<Error><Code>"+code+"</Code></Error>", status)
+	})
+}
+
+func (s *site) loseResponses() {
+	s.inject(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+		if !stores.Reads(q) {
+			defer w.WriteHeader(http.StatusBadGateway)
+			w = httptest.NewRecorder()
+		}
+		pass.ServeHTTP(w, q)
+	})
+}
+
+func survivesLostResponses(r *rig) {
+	r.withLocks()
+	r.a.write("k", "aa-a", append(stores.Retained(Compliance), holdHeader, "ON")...)
+	r.b.loseResponses()
+	for range 3*3 + 1 { // each version has its bytes, a hold and a retention
+		r.fails(r.forward, "k", ErrUnavailable, "")
+	}
+	r.equal()
+}
+
+// delay fails the key's next write, and returns a function that lets it arrive.
+func (r *rig) delay(key string) func() {
+	late := make(chan func(), 1)
+	r.b.inject(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+		if stores.Reads(q) {
+			pass.ServeHTTP(w, q)
+			return
+		}
+		body, _ := io.ReadAll(q.Body) // a short one fails later
+		q = q.Clone(r.Context())
+		q.Body = io.NopCloser(bytes.NewReader(body))
+		late <- func() { pass.ServeHTTP(httptest.NewRecorder(), q) }
+		w.WriteHeader(http.StatusGatewayTimeout)
+	})
+	defer r.b.heal()
+	r.fails(r.forward, key, ErrUnavailable, "")
+	return <-late
+}
+
+func removesLateWrites(r *rig) {
+	r.withLocks()
+	cases := [][2]string{{"a", "a"}, {"", "a-"}, {"a", "bca"}} // what is copied before the late write, and after
+	if !r.minio {
+		cases = append(cases, [2]string{"a", "-a"})
+	}
+	for i, c := range cases {
+		key := strconv.Itoa(i)
+		r.a.write(key, c[0])
+		r.sync(r.forward, Request{Key: key})
+		r.a.write(key, c[1], stores.Retained(Compliance)...)
+		arrive := r.delay(key)
+		r.sync(r.forward, Request{Key: key})
+		arrive()
+		r.b.has(key, c[0]+c[1]+c[1][:1])
+		r.sync(r.forward, Request{Key: key})
+	}
+
+	// This one arrives between the next attempt's plan and its write.
+	r.a.write("0", "a", stores.Retained(Compliance)...)
+	arrive := sync.OnceFunc(r.delay("0"))
+	r.b.inject(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+		if !stores.Reads(q) {
+			arrive()
+		}
+		pass.ServeHTTP(w, q)
+	})
+	if result := r.sync(r.forward, Request{Key: "0"}); result.Removed != 1 {
+		r.Errorf("%+v, want one removal", result)
+	}
+	r.equal()
+}
+
+func classifiesRefusals(r *rig) {
+	r.a.write("k", "a", sseHeader, "AES256")
+	for status, class := range map[int]error{http.StatusForbidden: nil, http.StatusInternalServerError: nil,
+		http.StatusServiceUnavailable: ErrUnavailable, http.StatusTemporaryRedirect: ErrUnavailable} {
+		var refused atomic.Int64
+		r.b.refuse(status, "Refused", func(q *http.Request) bool {
+			return (q.URL.Query().Has("versions") || q.URL.Path == "/elsewhere") && refused.Add(1) > 0
+		})
+		if r.fails(r.forward, "k", class, ""); refused.Load() != 1 {
+			r.Errorf("status %d was followed by %d more requests", status, refused.Load()-1)
+		}
+	}
+	if r.minio {
+		r.b.inject(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+			stores.Edit(w, q, pass, func(h http.Header, _ []byte) { h.Del(sseHeader) })
+		})
+		r.fails(r.forward, "k", nil, "ignores requests to encrypt")
+		plain := &site{bucket: r.b.bucket, endpoint: Endpoint{URL: r.b.server.URL, Credentials: r.b.endpoint.Credentials}}
+		r.fails(r.a.replicatorTo(plain), "k", nil, "https")
+	}
+	r.b.heal()
+	locked := newSite(r.Rig, r.a.server, true)
+	locked.write("k", "a", holdHeader, "ON")
+	r.fails(locked.replicatorTo(r.b), "k", nil, "object lock")
+	r.b.has("k", "")
+	r.sync(r.forward, Request{Key: "k"})
+
+	r.Set(r.b.server, r.b.bucket, "versioning", strings.Replace(versioningOn, Enabled, Suspended, 1))
+	r.a.write("k", "bc")
+	r.fails(r.forward, "k", ErrUnavailable, "versioning")
+	r.b.versioned()
+	r.sync(r.forward, Request{Key: "k"})
+	r.b.has("k", "abc")
+}
+
+func abortsOwnUploads(r *rig) {
+	s, err := r.forward.load(r.Context())
+	r.Check(err)
+	for _, mark := range [][]byte{r.forward.uploadMark(3), r.forward.uploadMark(5), r.forward.uploadMark(6),
+		r.back.uploadMark(3), []byte("a user's")} {
+		id, err := s.newTransfer("k").StartUpload(r.Context(), nil)
+		r.Check(err)
+		r.Call(r.b.server, http.MethodPut, r.b.bucket+"/k", partQuery(id, metadata.MaxParts).Encode(), string(mark))
+	}
+	r.Check(r.forward.AbortStaleUploads(r.Context()))
+	if n := r.b.uploads("k"); n != 4 {
+		r.Errorf("%d uploads are left, want all but the earlier term's", n)
+	}
+	r.a.upload("k", minio.ChecksumNone, nil, 9)
+	r.sync(r.forward, Request{Key: "k"})
+	if n := r.b.uploads("k"); n != 3 {
+		r.Errorf("%d uploads are left, want those of the later term, the other owner and the user", n)
+	}
+}
+
+func TestWaitingForTheBodyIsNoStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		defer far.Close()
+		go func() { _, _ = io.Copy(io.Discard, far) }()
+		pool := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
+			return &stallConn{Conn: near, timeout: time.Minute}, nil
+		}}
+		slow, feed := io.Pipe()
+		const wait = 150 * time.Second
+		time.AfterFunc(wait, func() { feed.Close() })
+		ctx, body := withPacedBody(t.Context(), slow)
+		q, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://127.0.0.1", body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		if _, err = pool.RoundTrip(q); err == nil || time.Since(began) != wait+time.Minute {
+			t.Errorf("%v after %s", err, time.Since(began))
+		}
+	})
+}

@@ -1,0 +1,204 @@
+package copier
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"objstore/internal/test/testcluster"
+	"objstore/metadata"
+)
+
+// model is one key in two stores. Each version's Headers name the user's write that it stands for.
+type model struct {
+	stores    [2][]Inspected
+	clock     int64
+	keepTimes bool
+	reads     int // of headers at the destination
+}
+
+func (m *model) add(side int, v Inspected, stated bool) {
+	m.clock += 10
+	id := metadata.VersionID{Seq: uint64(m.clock)}
+	if history := m.stores[side]; !stated {
+		v.Modified, id.ID = time.UnixMilli(m.clock), id.ID.WithTime(1)
+	} else if n := len(history); n > 0 && !v.Modified.After(history[n-1].Modified) {
+		v.Modified = history[n-1].Modified.Add(time.Millisecond)
+	}
+	v.ID = id.String()
+	m.stores[side] = append(m.stores[side], v)
+}
+
+func (m *model) write(side int, name string) {
+	v := Inspected{Headers: name, Version: Version{Marker: name == "-"}}
+	if !v.Marker {
+		v.ETag = "all alike"
+	}
+	m.add(side, v, false)
+}
+
+func (m *model) copy(from int, v Inspected) {
+	if !v.Marker {
+		v.Stamp = NewStamp(v.Version, Attributes{})
+		v.Stamp.Source = strconv.Itoa(from)
+	}
+	m.add(1-from, v, m.keepTimes)
+}
+
+func (m *model) find(side int, id string) int {
+	return slices.IndexFunc(m.stores[side], func(v Inspected) bool { return v.ID == id })
+}
+
+func (m *model) purge(side, i int) { m.stores[side] = slices.Delete(m.stores[side], i, i+1) }
+
+func (m *model) spell(side int) (text string) {
+	for _, v := range m.stores[side] {
+		text += v.Headers
+	}
+	return text
+}
+
+// plan starts with short listings, and shows only the headers that the survey asks for.
+func (m *model) plan(from int, full bool) plan {
+	for limit := 3; ; limit *= 4 {
+		list := func(side int) (entries []*entry, cut bool) {
+			for _, v := range m.stores[side][max(0, len(m.stores[side])-limit):] {
+				entries = append(entries, &entry{Inspected: Inspected{Version: v.Version}})
+			}
+			return entries, len(entries) == limit
+		}
+		v := survey{histories: &histories{}, readHeaders: func(e *entry, source bool) error {
+			side := from
+			if !source {
+				side, m.reads = 1-from, m.reads+1
+			}
+			e.Inspected = m.stores[side][m.find(side, e.ID)]
+			return nil
+		}}
+		v.src, v.srcCut = list(from)
+		v.dst, v.dstCut = list(1 - from)
+		if full && v.all() == nil || !full && v.newest() == nil {
+			return v.makePlan(strconv.Itoa(from))
+		}
+	}
+}
+
+func (m *model) sync(from int, full bool) plan {
+	p := m.plan(from, full)
+	for ; p.duplicates != nil; p = m.plan(from, full) {
+		m.purge(1-from, m.find(1-from, p.duplicates[0].ID))
+	}
+	for i := 0; i < len(p.missing) && p.conflict == nil; i++ {
+		m.copy(from, m.stores[from][m.find(from, p.missing[i].ID)])
+	}
+	return p
+}
+
+// Users write to one store at a time. Either the stores change roles, or they delete versions.
+func TestEachVersionIsCopiedOnceAndInOrder(t *testing.T) {
+	for seed := range uint64(testcluster.SoakSize(100, 5000)) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		m, from, deletes := &model{keepTimes: seed&1 == 0}, 0, seed&2 == 0
+		for step := range 16 {
+			want, old := m.spell(1-from), len(m.stores[from])
+			for i := range 1 + random.IntN(3) {
+				name := string(rune('A' + 3*step + i))
+				// A marker that the source has deleted stands in for one that follows directly.
+				if random.IntN(3) == 0 && (!deletes || want != "" && !strings.HasSuffix(want, "-")) {
+					name = "-"
+				}
+				m.write(from, name)
+				want += name
+			}
+			check := func(side int) {
+				t.Helper()
+				source, before := m.spell(from), m.spell(1-from)
+				if p := m.sync(side, random.IntN(4) == 0); p.conflict != nil || p.skipped != nil || m.spell(1-from) != want || m.spell(from) != source {
+					t.Fatalf("seed %d: %s and %s became %s and %s, want %s: %+v", seed, source, before, m.spell(from), m.spell(1-from), want, p)
+				}
+			}
+			check(from)
+			if late := m.stores[from][old]; !late.Marker && random.IntN(3) == 0 {
+				m.copy(from, late)
+			}
+			if !deletes {
+				if p := m.plan(1-from, false); p.missing != nil {
+					t.Fatalf("seed %d: %s would go back to %s", seed, m.spell(1-from), m.spell(from))
+				}
+				check(from)
+				if random.IntN(8) == 0 { // a new, empty cluster
+					m.stores[from] = nil
+					m.sync(1-from, true)
+				}
+				check(1 - from)
+				from = random.IntN(2)
+				continue
+			}
+			check(from)
+			side, i := 0, random.IntN(len(m.stores[0]))
+			if random.IntN(2) == 0 {
+				side, i = 1, 0
+			}
+			rest := strings.NewReplacer(m.stores[side][i].Headers, "", "-", "").Replace(m.spell(side))
+			if strings.ContainsAny(m.spell(1-side), rest) { // they still have a version in common
+				m.purge(side, i)
+				want = m.spell(1)
+				check(from)
+			}
+		}
+	}
+}
+
+func TestPlansForHistoriesThatHaveDiverged(t *testing.T) {
+	for name, c := range map[string]struct {
+		change   func(m *model) // after "ab" has been copied
+		want     string
+		conflict bool
+		skipped  int
+	}{
+		"written on both sides":            {func(m *model) { m.write(1, "x"); m.write(0, "c") }, "abx", true, 0},
+		"written there, deleted here":      {func(m *model) { m.write(1, "x"); m.write(0, "-") }, "abx", true, 0},
+		"written only there":               {func(m *model) { m.write(1, "x") }, "abx", false, 0},
+		"expired there":                    {func(m *model) { m.write(1, "-"); m.write(0, "c") }, "ab-c", false, 0},
+		"a user's restore is no duplicate": {func(m *model) { m.add(1, m.stores[1][0], false); m.write(0, "c") }, "aba", true, 0},
+		"another source's duplicate stays": {func(m *model) { m.copy(0, m.stores[0][1]); m.stores[1][2].Stamp.Source = "other" }, "abb", false, 0},
+		"an old backup":                    {func(m *model) { m.purge(0, 1); m.purge(1, 0) }, "b", true, 0},
+		"a write after an old backup":      {func(m *model) { m.purge(0, 1); m.purge(1, 0); m.write(0, "c") }, "bac", false, 0},
+		"only the marker is left":          {func(m *model) { m.write(0, "-"); m.sync(0, false); m.purge(1, 0); m.purge(1, 0) }, "-", false, 0},
+		"seeded by migrate":                {func(m *model) { m.stores[1][1].Stamp.Source = ""; m.write(0, "c") }, "abc", false, 0},
+		"seeded by migrate --current": {func(m *model) {
+			m.purge(1, 0)
+			m.stores[1][0].Stamp.ID, m.stores[1][0].Stamp.Origin = CurrentID, m.stores[0][1].origins()[1]
+			m.write(0, "c")
+		}, "bc", false, 1},
+		"an unencrypted copy": {func(m *model) { m.stores[0][1].Encryption.Algorithm = sseKMS; m.write(1, "-") }, "ab-", false, 1},
+	} {
+		for _, full := range []bool{false, true} {
+			m := &model{keepTimes: true}
+			m.write(0, "a")
+			m.write(0, "b")
+			m.sync(0, false)
+			c.change(m)
+			if p := m.sync(0, full); m.spell(1) != c.want || (p.conflict != nil) != c.conflict || len(p.skipped) != c.skipped {
+				t.Errorf("%s, full=%t: got %s, want %s: %+v", name, full, m.spell(1), c.want, p)
+			}
+		}
+	}
+}
+
+func TestALongHistoryIsNotRead(t *testing.T) {
+	for from := range 2 {
+		m := &model{keepTimes: true}
+		for i := range 200 {
+			m.write(0, strconv.Itoa(i))
+		}
+		m.sync(0, false)
+		m.write(from, "new")
+		if p := m.plan(from, false); len(p.missing) != 1 || m.reads > 2 {
+			t.Errorf("from store %d: %d reads for %+v", from, m.reads, p)
+		}
+	}
+}
