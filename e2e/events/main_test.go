@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"objstore/admin"
-	"objstore/e2e/internal/stores"
 	"objstore/internal/patience"
+	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )
 
