@@ -33,7 +33,7 @@ func TestEveryActionHasARoute(t *testing.T) {
 }
 
 func TestReadOnlyActionsOnlyReadAndChangesAreAudited(t *testing.T) {
-	probes := []string{"admin:RunSpeedtest", "admin:RunPFCCheck", "admin:ReportRecovery"}
+	probes := []string{"admin:RunSpeedtest", "admin:RunPFCCheck", "admin:ReportRecovery", "admin:CheckTarget"}
 	for _, r := range new(api).routes() {
 		get := strings.HasPrefix(r.pattern, "GET ")
 		if (strings.HasPrefix(r.action, "admin:Get") || strings.HasPrefix(r.action, "admin:List")) && (!get || r.success != unlogged) {
