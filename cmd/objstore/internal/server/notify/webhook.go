@@ -17,7 +17,7 @@ import (
 
 const (
 	sendTimeout  = 30 * time.Second // for one attempt
-	checkTimeout = 5 * time.Second  // for one step of a check, and for connecting
+	checkTimeout = 10 * time.Second // for one step of a check, and for connecting
 
 	maxResponseBytes   = 64 << 10 // of the headers, and of the body
 	maxIdleConnections = 64
@@ -100,7 +100,7 @@ func (w *webhook) statusError(status int, body string) error {
 func CheckWebhook(ctx context.Context, e target.Endpoint) (err error) {
 	w := newWebhook(e)
 	defer w.close()
-	ctx, cancel := context.WithTimeout(ctx, 2*checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	for _, records := range [][]event.Record{{}, {event.TestRecord(time.Now())}} {
 		if err = w.publish(ctx, testEventID, event.TestMessage(time.Now(), records)); err == nil {
