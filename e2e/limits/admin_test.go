@@ -104,6 +104,8 @@ func adminRoutes(t *testing.T, n *node) (routes []route) {
 			r.body = largestAdminBody(t, largestProvider(oidctest.New(t)))
 		case r.path == "/v1/role":
 			r.body = largestAdminBody(t, largestRole("subject"))
+		case strings.HasPrefix(r.path, "/v1/replication"), strings.HasPrefix(r.path, "/v1/notification"):
+			r.query = "bucket=subject&op=resume"
 		case r.path == "/v1/policy":
 			r.body = policyOfSize(20 << 10)
 		case r.path == "/debug/pprof/":

@@ -74,15 +74,17 @@ func consoleCases() map[string]consoleCase {
 	// Deletions of one bucket turn each other away. Their largest page is that of a refused quota.
 	noBucket := func(*testing.T, *node) string { return "bucket=absent" }
 	return map[string]consoleCase{
-		"GET static/{name}": {},
-		"GET {$}":           {status: moved},
-		"GET sign-in":       {query: longNext},
-		"POST sign-in":      {status: moved},
-		"POST sign-out":     {status: moved},
-		"GET overview":      {},
-		"GET rdma":          {},
-		"GET rdma/check":    {},
-		"POST rdma/check":   {},
+		"GET static/{name}":   {},
+		"GET {$}":             {status: moved},
+		"GET sign-in":         {query: longNext},
+		"POST sign-in":        {status: moved},
+		"POST sign-out":       {status: moved},
+		"GET backlogs":        {},
+		"GET backlogs/failed": {status: http.StatusNotFound, query: inEmptyBucket},
+		"GET overview":        {},
+		"GET rdma":            {},
+		"GET rdma/check":      {},
+		"POST rdma/check":     {},
 
 		"GET buckets":                  {},
 		"POST buckets":                 {status: invalid, body: "name="},
