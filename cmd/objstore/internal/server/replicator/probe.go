@@ -47,7 +47,7 @@ func (s *Service) ProbeReplication(ctx context.Context, bucket string, rule *met
 		return err
 	}
 	// Also for an outage: clients would repeat a 503 for minutes before they show its cause.
-	return oerr.Errorf("replicator.probe", oerr.InvalidArgument, "cannot replicate to bucket %s of target %s: %s",
+	return oerr.Errorf("replicator.probe", oerr.InvalidArgument, "bucket %s of target %s: %s",
 		rule.Bucket, rule.Target, dest.Explain(err).Error())
 }
 
