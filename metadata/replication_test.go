@@ -316,3 +316,56 @@ func TestADeletedBucketLeavesNoReplicationRows(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestReplicationStartsAfreshAtAnotherDestination(t *testing.T) {
+	for _, edit := range []func(*ReplicationRule){
+		func(r *ReplicationRule) { r.Target = "other" },
+		func(r *ReplicationRule) { r.Incarnation = testID('I', 1) },
+		func(r *ReplicationRule) { r.Bucket = "other" },
+	} {
+		g, rule := newReplicatedGroup(t), ruleFor("")
+		g.newVersion("k")
+		g.catchUp()
+		edit(rule)
+		g.setRule(rule)
+		g.expectStatus("PENDING")
+	}
+}
+
+func TestANarrowerReplicationRuleForgetsSkippedVersions(t *testing.T) {
+	g := newReplicatedGroup(t)
+	g.must(g.progress(ReplicationProgress{Skipped: []SkippedVersion{{Key: "k", Version: g.newVersion("k")}}}))
+	g.setRule(ruleFor("other"))
+	if a := g.ask(&Query{Op: QueryRetries, WithBody: true}).Replication; len(a.Retries) > 0 || a.State.Skipped > 0 {
+		t.Errorf("still listed: %+v", a)
+	}
+}
+
+func TestAReplicationWalkDoesNotSearchAVeryLongHistory(t *testing.T) {
+	g := newReplicableGroup(t)
+	g.setRule(ruleFor(""))
+	for range 2*MaxListKeys + 1 {
+		g.must(&Command{Op: OpDelete, Key: "k"})
+	}
+	if keys := g.ask(&Query{Op: QueryWalk}).Replication.Keys; !slices.Equal(keys, []string{"k"}) {
+		t.Errorf("the walk has %q", keys)
+	}
+}
+
+func TestStaleReplicationProgressIsRefused(t *testing.T) {
+	g := newReplicatedGroup(t)
+	g.newVersion("k")
+	for _, meanwhile := range []func(){
+		func() {}, // only the new leader's progress
+		func() { g.control(ReplicationCommand{Action: ResyncReplication}) },
+		func() { g.setRule(nil); g.setRule(ruleFor("")) },
+	} {
+		stale := g.progress(ReplicationProgress{Resolved: []string{"k"}})
+		meanwhile()
+		g.catchUp(Retry{Key: "k", Reason: RetryRefused})
+		g.refused(oerr.PreconditionFailed, stale)
+		g.refused(oerr.PreconditionFailed, &Command{Op: OpControlReplication,
+			Replication: &ReplicationCommand{Action: RetargetReplication, Progress: stale.Replication.Progress}})
+		g.expectStatus("FAILED")
+	}
+}
