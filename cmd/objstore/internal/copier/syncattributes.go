@@ -77,6 +77,9 @@ func (q *Request) wantedAttributes(s, d *entry) Attributes {
 		return s.Attrs
 	case q.Restored && (s.relation != sent || d.Retagged()):
 		return d.Attrs
+	case q.Restored:
+		// An unchanged copy may still be newer, if it was made after the state that was restored.
+		return d.Attrs.Extend(s.Attrs)
 	case slices.Contains(q.Changed, s.ID):
 		return s.Attrs
 	case s.relation == sent && (q.Full || strings.HasPrefix(s.Stamp.Source, replicaPrefix)):
