@@ -181,8 +181,9 @@ func (s *watchStream) send(changes []metadata.Change) error {
 			return err
 		}
 		r := s.source.Record(&changes[i], "watch")
-		r.EventName = "s3:" + r.EventName // unlike S3's messages; mc needs it
-		if s.q.anonymous() {              // a public bucket does not publish who writes to it
+		// Unlike receivers of S3's messages, mc expects this prefix, and does not decode the key.
+		r.EventName, r.S3.Object.Key = "s3:"+r.EventName, changes[i].Key
+		if s.q.anonymous() { // a public bucket does not publish who writes to it
 			r.UserIdentity.PrincipalID, r.RequestParameters.SourceIPAddress = "", ""
 		}
 		if err := s.write(watchLine{Records: []event.Record{r}}); err != nil {

@@ -93,7 +93,7 @@ func TestWatchersGetFilteredEventsAndPingsAndHoldNoSlot(t *testing.T) {
 	for _, key := range []string{"out/a.txt", "in/a.jpg", "in/a%20b.txt"} {
 		s.expect(s.root, "(200)", "PUT /bucket/"+key, "data")
 	}
-	if r := w.sees("s3:ObjectCreated:Put", "in/a+b.txt"); r.RequestParameters.SourceIPAddress == "" || *r.S3.Object.Size != 4 {
+	if r := w.sees("s3:ObjectCreated:Put", "in/a b.txt"); r.RequestParameters.SourceIPAddress == "" || *r.S3.Object.Size != 4 {
 		t.Errorf("%+v", r)
 	}
 	if r := public.sees("s3:ObjectCreated:Put", "out/a.txt"); r.RequestParameters.SourceIPAddress+r.UserIdentity.PrincipalID != "" {
