@@ -157,9 +157,10 @@ func (a *api) replyTo(f func(context.Context, *call) (any, error)) handler {
 	}
 }
 
-func (a *api) info(ctx context.Context, _ *http.Request) (any, error) {
+func (a *api) info(ctx context.Context, r *http.Request) (any, error) {
 	info, err := a.node.Info(ctx)
 	info.NewestFormat = format.Newest
+	a.hideBacklogErrors(r, &info)
 	return info, err
 }
 

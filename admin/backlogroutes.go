@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"net/http"
 	"slices"
 
 	"objstore/internal/oerr"
@@ -14,6 +15,19 @@ type BacklogManager interface {
 	ReplicationProgress(ctx context.Context, bucket, mark string) (ReplicationProgress, error)
 	ChangeReplication(ctx context.Context, bucket string, op ReplicationOp) (Backlog, error)
 	AcknowledgeMissed(ctx context.Context, bucket, target string) (Acknowledgement, error)
+}
+
+// hideBacklogErrors removes the errors of deliveries, which name objects, unless the caller may list them.
+func (a *api) hideBacklogErrors(r *http.Request, info *Info) {
+	for i, f := range info.Health.All() {
+		if !f.AboutBacklog() || len(f.Causes) == 0 {
+			continue
+		}
+		if _, err := a.authorize(r, "admin:ListBacklogs"); err != nil {
+			info.Warnings = slices.DeleteFunc(info.Warnings, func(w string) bool { return slices.Contains(f.Causes, w) })
+			(*info.Health.Findings)[i].Causes = nil
+		}
+	}
 }
 
 func (a *api) listBacklogs(ctx context.Context, c *call) (any, error) {

@@ -157,8 +157,8 @@ func (f *ReplicationFailures) Steps() (steps []Step) {
 	resync := "objstore admin replication resync " + f.Bucket
 	for _, advice := range []struct{ reason, text, command string }{
 		{FailureRefused, "A refused key is retried automatically. Remove the cause that its error names.", ""},
-		{FailureConflict, "A key with a conflict has changed at both sites. Save what you need of the versions that only the " +
-			"destination has, delete them there by version ID, and compare again", resync},
+		{FailureConflict, "A key with a conflict has changed at both sites. Read both versions before you follow its error's advice. " +
+			"It leaves this list with its next automatic retry.", ""},
 		{FailureSkipped, "A skipped version is not retried. If it uses SSE-C, upload it again with another encryption, and delete " +
 			"the skipped version by its ID. Otherwise remove the cause, and compare again", resync},
 	} {

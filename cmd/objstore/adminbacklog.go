@@ -31,8 +31,8 @@ To start replicating, add a target with objstore admin target add, and call PutB
 		backlogStatusCommand(admin.BacklogReplication), replicationWaitCommand(), replicationFailedCommand(),
 		replicationChangeCommand(admin.ReplicationResync, "compare the whole bucket with its copy again", `
 Start a walk that compares every version with the destination, and copies what is missing there. Use it after the
-destination has lost data, or after you have resolved a conflict. It deletes nothing. The command returns at once;
-objstore admin replication wait follows the walk.`),
+destination has lost data. It deletes no version, but sets the copies' tags and locks to the source's. The command
+returns at once; objstore admin replication wait follows the walk.`),
 		replicationChangeCommand(admin.ReplicationPause, "stop copying a bucket for now", `
 Stop copying until objstore admin replication resume. Copies in progress may still arrive. Writes to the bucket go on,
 and are copied later. Until then, lifecycle rules do not expire them.`),

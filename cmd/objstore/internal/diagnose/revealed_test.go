@@ -15,3 +15,11 @@ func TestTheListOfRevealedKeysIsLeftOut(t *testing.T) {
 		t.Errorf("got %s, %v", text, err)
 	}
 }
+
+func TestATargetsErrorIsLeftOut(t *testing.T) {
+	f := admin.Finding{Kind: admin.KindBacklogStuck, Status: admin.HealthHealthy, Text: "it is failing", Causes: []string{"PUT salaries.csv: 500"}}
+	text, err := json.Marshal(redactInfo(admin.Info{Health: admin.Health{Status: admin.HealthHealthy, Findings: &[]admin.Finding{f}}, Warnings: f.Warnings()}))
+	if err != nil || strings.Contains(string(text), "salaries") || !strings.Contains(string(text), f.Text) {
+		t.Errorf("got %s, %v", text, err)
+	}
+}

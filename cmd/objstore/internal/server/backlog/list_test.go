@@ -18,7 +18,7 @@ func TestAnyNodeShowsTheLeadersErrorUntilItsCauseEnds(t *testing.T) {
 		r.create("a", 1, "bus", "hook")
 		r.put("a")
 		r.fail("a", "hook")
-		<-time.After(time.Minute)
+		r.elapse(time.Minute)
 		r.expect(query{}, "a bus pending 1 0; a hook failing 1 0")
 		r.expect(query{Kind: admin.BacklogReplication}, "")
 		if b := r.list(query{Bucket: "a"}).Backlogs[1]; b.AgeSeconds != 60 || b.FailingSeconds != 60 || b.LastError != "refused" || b.LogBytes == 0 {

@@ -86,6 +86,9 @@ func (r *rig) GroupCommand(_ context.Context, g ident.Group, cmd *metadata.Comma
 	return *res, nil
 }
 
+// elapse lets simulated time pass.
+func (r *rig) elapse(d time.Duration) { time.Sleep(d) }
+
 func (r *rig) check(err error) {
 	r.t.Helper()
 	if err != nil {

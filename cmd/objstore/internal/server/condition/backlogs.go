@@ -23,9 +23,9 @@ const (
 	pausedByRecovery backlogProblem = iota
 	targetMissing
 	deliveryFails
+	pausedByOperator
 	keysFailed
 	eventsMissed
-	pausedByOperator
 	walkAfterGap
 	farBehind
 )
@@ -83,6 +83,8 @@ func backlogProblems(b *admin.Backlog) map[backlogProblem]finding {
 		add(pausedByRecovery, admin.KindReplicationPaused, "was paused by a disaster recovery",
 			"The destination may have versions that this cluster has lost. Copy back what you need, and then continue", "replication resume "+b.Bucket)
 	case b.PausedBy == admin.PausedByRule: // the owner's choice, like having no rule
+	case b.TargetMissing && b.BucketDeleted:
+		add(targetMissing, admin.KindBacklogStuck, "has lost its target", "The events are dropped within a day, unless you add the target again", "target add --help")
 	case b.TargetMissing:
 		add(targetMissing, admin.KindBacklogStuck, "has lost its target", "Delete the bucket's rule, or add the target again", "target add --help")
 	case b.PausedBy != "":

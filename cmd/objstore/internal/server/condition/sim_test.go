@@ -34,6 +34,8 @@ const capacity = 1 << 40
 // sim is the real cluster map and the real control plane of node n1. It plays the layer below: the
 // other nodes' reports, gossip, and the metadata groups' answers.
 type sim struct {
+	backlogs backlogs
+
 	control.Members
 	t        *testing.T
 	state    *cluster.State
@@ -88,7 +90,7 @@ func newSim(t *testing.T, l layout) *sim {
 
 // node returns a control plane that has cached nothing.
 func (s *sim) node(self ident.Node) *control.Service {
-	return control.New(control.Deps{Self: self, Scheme: "http://", TokenTTL: time.Hour, RebuildAfter: time.Hour, Source: s, Caller: s,
+	return control.New(control.Deps{Backlogs: s.backlogs, Self: self, Scheme: "http://", TokenTTL: time.Hour, RebuildAfter: time.Hour, Source: s, Caller: s,
 		Router: s, Members: s, Dialer: s, Repair: repair.New(repair.Config{}, repair.Deps{Source: s, Dialer: s, Alive: s.Alive, Pool: new(shard.Pool)}),
 		Metrics: prometheus.NewRegistry(), Log: slog.New(slog.DiscardHandler),
 		Progress: func(context.Context) (repair.MoveProgress, error) { return repair.MoveProgress{}, nil }})

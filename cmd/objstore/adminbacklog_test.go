@@ -1,0 +1,88 @@
+package main
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"objstore/admin"
+	"objstore/internal/config"
+	"objstore/internal/oerr"
+)
+
+const foreignText = "a\x1b[2J\nforged\tb"
+
+// backlogNode answers according to the bucket's name. Its lists have two pages.
+type backlogNode struct {
+	fakeNode
+	admin.BacklogManager
+}
+
+func (backlogNode) Backlogs(_ context.Context, q admin.BacklogQuery) (list admin.BacklogList, _ error) {
+	switch {
+	case q.Bucket == "plain":
+	case q.After == "" && q.Bucket == "silent":
+		list.Next, list.Unanswered = "2", []admin.UnansweredGroup{{Group: 3, Error: foreignText}}
+	case q.After == "":
+		list.Next = "2"
+	case q.Bucket == "":
+		list.Backlogs = []admin.Backlog{{Bucket: "second", LastError: foreignText, Walk: &admin.ReplicationWalk{LastKey: foreignText}}}
+	}
+	return list, nil
+}
+
+func (backlogNode) ReplicationFailures(_ context.Context, _, after string) (admin.ReplicationFailures, error) {
+	if after == "" {
+		return admin.ReplicationFailures{Next: "2", Failures: []admin.ReplicationFailure{{Key: foreignText, Error: foreignText}}}, nil
+	}
+	return admin.ReplicationFailures{Failures: []admin.ReplicationFailure{{Key: "k", Reason: admin.FailureSkipped}}}, nil
+}
+
+func (backlogNode) ReplicationProgress(_ context.Context, bucket, _ string) (admin.ReplicationProgress, error) {
+	if kind, ok := map[string]oerr.Kind{"plain": oerr.NoSuchEntity, "replaced": oerr.Conflict}[bucket]; ok {
+		return admin.ReplicationProgress{}, oerr.Errorf("test", kind, "the cause")
+	}
+	return map[string]admin.ReplicationProgress{"arrived": {Arrived: true}, "blocked": {Attempted: true, Blocked: 1},
+		"paused": {Backlog: admin.Backlog{PausedBy: admin.PausedByOperator, LastError: foreignText}}}[bucket], nil
+}
+
+func TestBacklogCommandsHaveTheirExitStatusesAndEscapeForeignText(t *testing.T) {
+	handler, err := admin.New(admin.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(),
+		Authenticate: func(*http.Request) error { return nil }}, backlogNode{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := httptest.NewServer(handler)
+	defer server.Close()
+	_, dir := adminServer(t, nil)
+	for _, tc := range []struct {
+		command string
+		status  int
+		text    string
+	}{
+		{"replication status", 0, "second"},
+		{"replication status plain", 0, "has no replication rule"},
+		{"replication status plain --json", 0, `"backlogs": []`},
+		{"notification status silent", 3, "group 3 did not answer"},
+		{"replication failed photos", 0, "replication resync photos"},
+		{"replication failed photos --limit 1", 0, "--after 2"},
+		{"replication failed photos --limit 0", 2, "--limit"},
+		{"replication wait s3://arrived/", 0, "has arrived"},
+		{"replication wait arrived --timeout=-1s", 2, "--timeout"},
+		{"replication wait plain", 3, "the cause"},
+		{"replication wait replaced", 3, "the cause"},
+		{"replication wait slow --timeout 20ms", 4, "timed out after 20ms"},
+		{"replication wait paused", 5, "Paused by an operator"},
+		{"replication wait blocked --json", 6, `"arrived": false`},
+	} {
+		status, out, errs := run(t, nil, append(strings.Fields("admin "+tc.command), "--dir", dir, "--endpoint", server.URL)...)
+		out += errs
+		if status != tc.status || !strings.Contains(out, tc.text) || strings.Contains(out, "\x1b") || strings.Contains(out, "[2J\n") {
+			t.Errorf("%s: status %d, want %d and %q:\n%s", tc.command, status, tc.status, tc.text, out)
+		}
+	}
+}
