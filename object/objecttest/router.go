@@ -51,6 +51,13 @@ func (r *Router) AfterCommand(f func(*metadata.Command) error) { r.after.Store(&
 // AfterQuery has f called when the answer is made and not given yet.
 func (r *Router) AfterQuery(f func(*metadata.Query)) { r.queried.Store(&f) }
 
+// OnLogChanged sets metadata.Machine.OnLogChanged. Any query that f causes sees the change.
+func (r *Router) OnLogChanged(f func(ident.Group, ident.ID)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.m.OnLogChanged = f
+}
+
 // Rows returns a copy of the group's rows.
 func (r *Router) Rows() map[string]string {
 	r.mu.Lock()

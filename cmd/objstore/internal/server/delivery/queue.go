@@ -35,8 +35,6 @@ type Queue struct {
 	ready   []*lane // in order of arrival
 	failed  []*lane // by lane.due
 	running int
-	// At most one running task waits in each of the node's pools, so that buckets take turns.
-	awaitsSlot, awaitsProbe bool
 
 	changes int    // in all lanes
 	read    uint64 // the last position that was read
@@ -46,6 +44,8 @@ type Queue struct {
 	streak   int    // keys that have failed since the last answer
 	probes   int    // tasks started since the target went down
 	probeDue time.Time
+
+	progressed bool // Release was called
 }
 
 type lane struct {
@@ -85,10 +85,11 @@ func (q *Queue) Add(key string, job Job) {
 }
 
 // Release lets the cursor pass all changes of a key whose task is running, and returns them. The
-// consumer's next checkpoint must record that they are owed.
+// consumer's next checkpoint must record that they are owed. The task counts as making progress.
 func (q *Queue) Release(key string) []metadata.Change {
 	l := q.lanes[key]
 	released := l.changes
+	q.progressed = true
 	l.changes, q.changes = nil, q.changes-len(released)
 	return released
 }
@@ -140,21 +141,21 @@ func (q *Queue) skipTo(cursor uint64) {
 func (q *Queue) down() bool { return q.streak >= downAfter }
 
 // next starts a task. If none may start, it returns nil, and the time at which one may, if known.
-func (q *Queue) next(now time.Time) (*Task, time.Time) {
-	mayRetry := len(q.failed) > 0 && !q.awaitsProbe
+// admit takes a slot for the task, if there is one.
+func (q *Queue) next(now time.Time, admit func(probe bool) bool) (*Task, time.Time) {
+	retryDue := len(q.failed) > 0 && !now.Before(q.failed[0].due)
 	var l *lane
 	switch {
-	case q.running >= q.parallel || q.down() && q.awaitsProbe:
+	case q.running >= q.parallel:
 		return nil, time.Time{}
 	case q.down() && now.Before(q.probeDue):
 		return nil, q.probeDue
-	case q.down() && len(q.ready) > 0: // a new key is the better probe: the failed ones may be to blame
-		l, q.ready = q.ready[0], q.ready[1:]
-	case mayRetry && !now.Before(q.failed[0].due):
+	// While the target is down, a new key is the better probe: the failed ones may be to blame.
+	case retryDue && (!q.down() || len(q.ready) == 0) && admit(true):
 		l, q.failed = q.failed[0], q.failed[1:]
-	case len(q.ready) > 0 && !q.awaitsSlot:
+	case len(q.ready) > 0 && admit(q.down()):
 		l, q.ready = q.ready[0], q.ready[1:]
-	case mayRetry:
+	case len(q.failed) > 0 && !retryDue:
 		return nil, q.failed[0].due
 	default:
 		return nil, time.Time{}

@@ -50,9 +50,11 @@ type run struct {
 	active     time.Time
 	nextCommit time.Time
 	committing bool
+	queued     [slotKinds]bool
+	spare      grant // just granted, and returned unless the next dispatch uses it
 
 	goroutines sync.WaitGroup
-	admitted   chan bool // whether the task is a probe
+	granted    chan grant
 	finished   chan finishedTask
 	committed  chan error
 }
@@ -68,7 +70,7 @@ func newRun(f *feed, sub Subscription, consumer Consumer, view *cluster.View) *r
 	parallel := s.cfg.Slots / subscriberShare
 	return &run{feed: f, scanner: s, sub: sub, consumer: consumer, queue: newQueue(&sub.Subscriber, parallel),
 		caller: fair.Name(sub.Target.Name, sub.Subscriber.Author), view: view, tried: f.tried, limit: readLimit(&sub.Subscriber),
-		admitted: make(chan bool, 2), finished: make(chan finishedTask, parallel), committed: make(chan error, 1)}
+		granted: make(chan grant, slotKinds), finished: make(chan finishedTask, parallel), committed: make(chan error, 1)}
 }
 
 // loop returns the reason why it has ended, which is never nil.
@@ -91,8 +93,8 @@ func (r *run) loop(term context.Context) error {
 		case <-timer.C:
 		case <-r.feed.wake:
 			changed = true
-		case probe := <-r.admitted:
-			*r.waiting(probe) = false
+		case r.spare = <-r.granted:
+			r.queued[r.spare.kind] = false
 		case done := <-r.finished:
 			r.finish(ctx, done)
 		case err := <-r.committed:
@@ -109,10 +111,7 @@ func (r *run) loop(term context.Context) error {
 // repeats.
 func (r *run) close() {
 	r.goroutines.Wait()
-	close(r.finished)
-	for done := range r.finished {
-		done.slot.Release()
-	}
+	r.releaseSlots()
 	r.window.Release()
 	r.feed.interrupted = len(r.queue.lanes) > 0
 	if r.term.Err() != nil || r.committing && (len(r.committed) == 0 || <-r.committed != nil) {
@@ -137,6 +136,10 @@ func (r *run) step(ctx context.Context, changed bool) (due time.Time, err error)
 	}
 	if due, err = r.consumer.Plan(r.queue, changed); err != nil {
 		return due, err
+	}
+	if r.queue.progressed { // a long copy ends an outage before it finishes
+		r.queue.progressed = false
+		r.feed.record(Outcome{})
 	}
 	now := time.Now()
 	due = Earliest(due, r.dispatch(ctx, now), r.commit(now))
@@ -226,47 +229,31 @@ func (r *run) read() error {
 	return nil
 }
 
-func (r *run) waiting(probe bool) *bool {
-	if probe {
-		return &r.queue.awaitsProbe
-	}
-	return &r.queue.awaitsSlot
-}
-
 // dispatch starts tasks, and returns when a backoff ends, or zero.
 func (r *run) dispatch(ctx context.Context, now time.Time) time.Time {
+	defer r.spare.slot.Release()
 	for ctx.Err() == nil {
-		task, due := r.queue.next(now)
+		var slot fair.Lease
+		var isProbe bool
+		task, due := r.queue.next(now, func(probe bool) bool {
+			slot, isProbe = r.takeSlot(ctx, probe), probe
+			return slot.Size() > 0
+		})
 		if task == nil {
 			return due
 		}
-		if n := len(task.Changes); n > 0 {
-			task.Tried = task.Tried || task.Changes[0].Position <= r.tried
-			r.feed.tried = max(r.feed.tried, task.Changes[n-1].Position)
-		}
-		r.start(ctx, task)
+		r.start(ctx, task, slot, isProbe)
 	}
 	return time.Time{}
 }
 
-func (r *run) start(ctx context.Context, task *Task) {
-	pool, caller, probe := r.scanner.slots, r.caller, task.Failures > 0 || r.queue.down()
-	if probe {
-		pool = r.scanner.probes
-	} else if r.queue.running == 1 { // long copies in a user's other buckets must leave this one a slot
-		caller += " first"
+func (r *run) start(ctx context.Context, task *Task, slot fair.Lease, probe bool) {
+	if n := len(task.Changes); n > 0 {
+		task.Tried = task.Tried || task.Changes[0].Position <= r.tried
+		r.feed.tried = max(r.feed.tried, task.Changes[n-1].Position)
 	}
-	slot, granted := pool.TryAcquire(caller, 1)
-	*r.waiting(probe) = !granted
 	attempt := r.consumer.Start(task)
 	r.goroutines.Go(func() {
-		if !granted {
-			var err error
-			if slot, err = pool.Acquire(ctx, caller, 1); err != nil {
-				return // the run has ended
-			}
-			r.admitted <- probe
-		}
 		attempt.Run(ctx)
 		if !probe {
 			slot.Release()
