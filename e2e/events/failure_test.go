@@ -24,6 +24,8 @@ func TestEventsSurviveFailuresOfLeadersAndBrokers(t *testing.T) {
 	r.subtest("broker restart", func(r *rig) { r.restartBroker(testcluster.SoakSize(60, 2000)) })
 	r.subtest("deleted bucket", func(r *rig) { r.deleteBucket(testcluster.SoakSize(30, 2000)) })
 	r.subtest("killed leaders", func(r *rig) { r.killLeaders(testcluster.SoakSize(200, 2000), testcluster.SoakSize(1, 4)) })
+	r.subtest("mc mirror", (*rig).mirrorWithWatch)
+	r.subtest("mc watch", (*rig).watchThroughFailures) // last: it leaves two nodes down
 }
 
 // load writes versions to a few keys in the background, through any node that works.
