@@ -1,7 +1,6 @@
 package copier
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"net"
@@ -61,9 +60,7 @@ func (r *rig) delay(key string) func() {
 			pass.ServeHTTP(w, q)
 			return
 		}
-		body, _ := io.ReadAll(q.Body) // a short one fails later
 		q = q.Clone(r.Context())
-		q.Body = io.NopCloser(bytes.NewReader(body))
 		late <- func() { pass.ServeHTTP(httptest.NewRecorder(), q) }
 		w.WriteHeader(http.StatusGatewayTimeout)
 	})

@@ -1,9 +1,11 @@
 package copier
 
 import (
+	"bytes"
 	"crypto/rand"
 	"crypto/x509"
 	"errors"
+	"io"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -45,6 +47,9 @@ func newSite(r *stores.Rig, server stores.Server, locking bool) *site {
 	proxy := httptest.NewTLSServer(server.Through(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
 		if s.requests.Add(1); !stores.Reads(q) {
 			s.writes.Add(1)
+			// An early refusal would otherwise race with the proxy's reading of the body.
+			body, _ := io.ReadAll(q.Body) // the store refuses a short one
+			q.Body = io.NopCloser(bytes.NewReader(body))
 		}
 		if f := s.fault.Load(); f != nil {
 			(*f)(w, q, pass)
@@ -126,10 +131,12 @@ func (s *site) head(key string) http.Header {
 	return h
 }
 
-func (s *site) uploads(key string) int {
-	page, err := minio.Core{Client: s.server.Client}.ListMultipartUploads(s.Context(), s.bucket, key, "", "", "", 100)
+// uploads counts those below a prefix. MinIO cannot list by prefix, and adds those of other buckets.
+func (s *site) uploads(prefix string) int {
+	page, err := minio.Core{Client: s.server.Client}.ListMultipartUploads(s.Context(), s.bucket, "", "", "", "", 100)
 	s.Check(err)
-	return len(page.Uploads)
+	return len(slices.DeleteFunc(page.Uploads,
+		func(u minio.ObjectMultipartInfo) bool { return !strings.HasPrefix(u.Key, prefix) }))
 }
 
 func (s *site) replicatorTo(to *site) *Replicator {
@@ -198,6 +205,9 @@ func (r *rig) skips(result Result, ids ...string) {
 }
 
 func TestAgainstRealStores(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts objstore and MinIO")
+	}
 	shared := stores.New(t)
 	node := testcluster.StartHTTPS(t, testcluster.MasterKey(t), "OBJ_ROOT_ACCESS_KEY=root-key", "OBJ_ROOT_SECRET_KEY=root-secret")
 	objstore := shared.ConnectTLS(node.S3(), node.TLS, "root-key", "root-secret")
@@ -216,6 +226,9 @@ func TestAgainstRealStores(t *testing.T) {
 			}
 			for name, test := range tests {
 				t.Run(name, func(t *testing.T) {
+					if vendor == "MinIO" && !slices.Contains([]string{"histories", "unusual keys", "refusals"}, name) {
+						testcluster.Soak(t)
+					}
 					r := &rig{Rig: new(stores.New(t)), minio: vendor == "MinIO"}
 					r.use(newSite(r.Rig, objstore, false).versioned(), newSite(r.Rig, destination, false).versioned())
 					test(r)

@@ -144,7 +144,7 @@ func (t *Transfer) eachPart(ctx context.Context, n int, do func(context.Context,
 	for i := 0; i < n && t.PartSlots.Acquire(partCtx, 1) == nil; i++ {
 		g.Go(func() error {
 			defer t.PartSlots.Release(1)
-			return t.Dst.retryPart(partCtx, func() error { return do(partCtx, i) })
+			return t.Dst.retryBriefly(partCtx, func() error { return do(partCtx, i) })
 		})
 	}
 	return cmp.Or(g.Wait(), ctx.Err())

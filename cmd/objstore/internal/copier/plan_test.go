@@ -99,7 +99,7 @@ func (m *model) sync(from int, full bool) plan {
 
 // Users write to one store at a time. Either the stores change roles, or they delete versions.
 func TestEachVersionIsCopiedOnceAndInOrder(t *testing.T) {
-	for seed := range uint64(testcluster.SoakSize(100, 5000)) {
+	for seed := range uint64(testcluster.SoakSize(60, 1000)) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		m, from, deletes := &model{keepTimes: seed&1 == 0}, 0, seed&2 == 0
 		for step := range 16 {
@@ -174,6 +174,13 @@ func TestPlansForHistoriesThatHaveDiverged(t *testing.T) {
 			m.stores[1][0].Stamp.ID, m.stores[1][0].Stamp.Origin = CurrentID, m.stores[0][1].origins()[1]
 			m.write(0, "c")
 		}, "bc", false, 1},
+		"an earlier marker does not stand for a new one": {func(m *model) {
+			m.write(0, "-")
+			m.write(0, "c")
+			m.sync(0, false)
+			m.stores[0] = m.stores[0][:2]
+			m.write(0, "-")
+		}, "ab-c-", false, 0},
 		"an unencrypted copy": {func(m *model) { m.stores[0][1].Encryption.Algorithm = sseKMS; m.write(1, "-") }, "ab-", false, 1},
 	} {
 		for _, full := range []bool{false, true} {

@@ -179,14 +179,19 @@ func (p *probe) checkWrites(ctx context.Context) error {
 		return errors.New("the destination's ETags are not MD5 sums; " +
 			"if it encrypts all objects, set that as the default encryption of its bucket")
 	}
-	if _, err := p.Dst.Head(ctx, p.Dst.At(p.Key, v), 0); err != nil {
-		return needs(err, "s3:GetObjectVersion")
-	}
 	for _, wrong := range []string{"", strings.Repeat("0", 2*md5.Size)} {
-		if _, err := p.write(ctx, wrong); Response(err).StatusCode != http.StatusPreconditionFailed {
+		// A store that refuses a write before reading its body may drop the connection.
+		err := p.Dst.retryBriefly(ctx, func() error {
+			_, err := p.write(ctx, wrong)
+			return err
+		})
+		if Response(err).StatusCode != http.StatusPreconditionFailed {
 			return fmt.Errorf("replication needs conditional writes (If-Match and If-None-Match): %w",
 				cmp.Or(err, errors.New("the destination ignores them; upgrade it")))
 		}
+	}
+	if _, err := p.Dst.Head(ctx, p.Dst.At(p.Key, v), 0); err != nil {
+		return needs(err, "s3:GetObjectVersion")
 	}
 	if err := p.checkAttributes(ctx, p.Dst.At(p.Key, v)); err != nil {
 		return err
@@ -217,7 +222,8 @@ func (p *probe) checkAttributes(ctx context.Context, at Address) error {
 	if err == nil {
 		err = cmp.Or(p.Dst.SetTags(ctx, at, tags), p.Dst.SetTags(ctx, at, nil))
 	}
-	return needs(err, "s3:GetObjectVersionTagging, s3:PutObjectVersionTagging and s3:DeleteObjectVersionTagging")
+	return needs(err, "s3:GetObjectVersionTagging, s3:PutObjectVersionTagging and s3:DeleteObjectVersionTagging; "+
+		`in MinIO, their names lack "Version"`)
 }
 
 // cleanUp removes the probe's versions, including those whose response was lost.

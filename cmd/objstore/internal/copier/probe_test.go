@@ -15,8 +15,8 @@ func probes(r *rig) {
 	gives := func(s *site, want string) {
 		r.Helper()
 		r.Mentions(fmt.Sprint(Probe(r.Context(), s.endpoint, s.bucket, all)), want)
-		if left := r.Contents(s.server, s.bucket); len(left) > 0 || s.uploads("") > 0 {
-			r.Fatalf("the probe left %v and %d uploads", left, s.uploads(""))
+		if left := r.Contents(s.server, s.bucket); len(left) > 0 || s.uploads(all.Prefix) > 0 {
+			r.Fatalf("the probe left %v and %d uploads", left, s.uploads(all.Prefix))
 		}
 	}
 	gives(r.b, "object lock")

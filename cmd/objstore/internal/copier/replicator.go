@@ -26,7 +26,7 @@ const (
 	settingsLifetime        = time.Minute
 	suspectSettingsLifetime = time.Second // after a failure
 	replicationParts        = 8           // in flight for one bucket
-	replicationPartAttempts = 3
+	briefAttempts           = 3
 	markedTerms             = 256 // how many terms back an upload is recognized
 	pageEntries             = 1000
 )

@@ -382,10 +382,11 @@ func (s *Store) retry(ctx context.Context, try func() error) error {
 	return WithRetries(ctx, try)
 }
 
-// retryPart also repeats a part for replication, whose caller could only start the whole object again.
-func (s *Store) retryPart(ctx context.Context, try func() error) error {
+// retryBriefly is retry, with a few attempts for replication too. It is for steps such as a part,
+// after which the caller could only start all over.
+func (s *Store) retryBriefly(ctx context.Context, try func() error) error {
 	err := s.retry(ctx, try)
-	for n := 1; n < replicationPartAttempts && Transient(err) && retry.Pause(ctx, firstPause<<(n-1)); n++ {
+	for n := 1; n < briefAttempts && Transient(err) && retry.Pause(ctx, firstPause<<(n-1)); n++ {
 		err = try()
 	}
 	return err
