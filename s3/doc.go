@@ -22,6 +22,7 @@
 //	lifecycle.go                     lifecycle rules and the headers that they cause
 //	notification.go                  the rules that send events to targets
 //	watch.go                         the stream of events for mc watch
+//	local.go localpipe.go            replication's reads within the process; their responses
 //	cors.go corsrules.go             CORS; its rules and their cache
 //	post.go poststore.go             form uploads, which internal/form parses
 //	batch.go batchauthorize.go       batched GET; the decisions on its entries

@@ -2,8 +2,8 @@
 //
 // Hosts is the table of open hosts (hosts.go), their messages (send.go) and the creation of replicas (create.go). Keeper makes
 // the replicas follow the cluster map (keeper.go, balance.go). Changer carries out the controller's membership changes. Mirror
-// supplies the cluster map while no local replica can. room.go has the rules for full drives. Exported
-// methods are safe for concurrent use.
+// supplies the cluster map while no local replica can. room.go has the rules for full drives, and changelog.go
+// serves the scanner of the change logs. Exported methods are safe for concurrent use.
 package replicas
 
 import (

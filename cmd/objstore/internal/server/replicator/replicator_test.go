@@ -82,7 +82,7 @@ func TestAFailingKeyGetsARetryRowUntilItIsCopied(t *testing.T) {
 			row := r.Ask(&metadata.Query{Op: metadata.QueryRetries, Max: 1}).Replication.Retries[0]
 			dt.Expect(r.T, "row", fmt.Sprint(row.Reason, row.Error), fmt.Sprint(reason, err.Error()))
 			r.Lead(2)
-			r.Pass(time.Hour)
+			r.Pass(5 * time.Minute)
 			r.fail("", nil)
 			r.arrivesIn(15 * time.Second)
 		})
@@ -156,6 +156,20 @@ func TestAWalkRunsBesideTheLogAndResumesUnderANewLeader(t *testing.T) {
 		dt.Expect(r.T, "aborts of stale uploads", r.aborts.Load(), 1)
 		r.Pass(time.Minute)
 		dt.Between(r.T, "rechecks", len(r.take()), 24, maxRechecks)
+	})
+}
+
+func TestAWalkDoesNotPassAnUnfinishedKey(t *testing.T) {
+	test(t, func(r *rig) {
+		r.fill("old", 100)
+		r.behave(func(ctx context.Context, key string, send func(int) error) error {
+			return sendFor(ctx, 60*strings.Count(key, "40"), send)
+		})
+		r.setRule("")
+		r.Pass(30 * time.Second)
+		dt.Expect(r.T, "keys compared", r.state().Walk.Keys, 99)
+		dt.Expect(r.T, "position", r.state().Walk.After, "old00039")
+		r.arrivesIn(time.Minute)
 	})
 }
 
