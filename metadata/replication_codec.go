@@ -23,11 +23,12 @@ func appendKeys(b []byte, keys []string) []byte {
 }
 
 func (c lastChange) append(b []byte) []byte {
-	return appendBool(appendBool(binary.AppendUvarint(b, c.position), c.update), c.replica)
+	b = binary.AppendUvarint(b, c.position)
+	return appendBool(appendBool(appendBool(b, c.update), c.replica), c.relayed)
 }
 
 func readLastChange(d *dec) lastChange {
-	c := lastChange{d.uv(), d.bool(), d.bool()}
+	c := lastChange{d.uv(), d.bool(), d.bool(), d.bool()}
 	if c == (lastChange{}) {
 		d.failf("read an empty last change, expected none")
 	}

@@ -14,7 +14,7 @@ func replicationAnswer() *Answer {
 	state := ReplicationState{*ruleFor("a/"), testID('R', 1), 2, 3, 4, true, Walk{5, 6, 7, 8, "w", 9}, Walk{10, 11, 12, 13, "", 0},
 		14, 15, 16, 17, RetryTotal{18, 19, 20}, RetryTotal{21, 22, 23}, RetryTotal{24, 25, 26}}
 	retry := Retry{"k", RetryConflict, 1, 2, 3, 4, 5, "error", VersionID{Null: true}}
-	return &Answer{Version: &Version{ID: testID('V', 1), changed: lastChange{300, true, false}},
+	return &Answer{Version: &Version{ID: testID('V', 1), changed: lastChange{300, true, false, true}},
 		Replication: &ReplicationAnswer{ReplicationFailed, state, []byte("<x/>"), []Retry{retry}, []string{"k"}}}
 }
 

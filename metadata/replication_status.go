@@ -27,10 +27,15 @@ func (s ReplicationStatus) String() string {
 	return ""
 }
 
-// StatusFor returns Status, given what only group 0 knows: the target's present incarnation and the
+// Outdated compares the state with what only group 0 knows: the target's present incarnation and the
 // last disaster recovery. After a change of either, earlier copies prove nothing.
+func (s *ReplicationState) Outdated(incarnation ident.ID, recovery int64) bool {
+	return s.Rule.Incarnation != incarnation || s.Recovery != recovery
+}
+
+// StatusFor returns Status, but PENDING instead of COMPLETED if the state is outdated.
 func (a *ReplicationAnswer) StatusFor(incarnation ident.ID, recovery int64) ReplicationStatus {
-	if a.Status == ReplicationCompleted && (a.State.Rule.Incarnation != incarnation || a.State.Recovery != recovery) {
+	if a.Status == ReplicationCompleted && a.State.Outdated(incarnation, recovery) {
 		return ReplicationPending
 	}
 	return a.Status
@@ -41,17 +46,27 @@ type lastChange struct {
 	position uint64
 	update   bool // of tags or locks, so the version was created at an unknown earlier position
 	replica  bool // another store's replication created the version; this needs no rule
+	relayed  bool // another store's replication made the update
 }
 
 // IsReplica reports whether the request that created v said that it came from replication.
 func (v *Version) IsReplica() bool { return v.changed.replica }
+
+// EditPosition returns the log position of v's last change if that was a user's change of its tags
+// or locks under a replication rule, and otherwise 0.
+func (v *Version) EditPosition() uint64 {
+	if !v.changed.update || v.changed.relayed {
+		return 0
+	}
+	return v.changed.position
+}
 
 // nextChange returns the lastChange for a v/ row whose change is about to be logged.
 func (t *txn) nextChange(update, replica bool) lastChange {
 	if !t.sp.Replicates {
 		return lastChange{replica: replica}
 	}
-	return lastChange{t.sp.Log.End + uint64(len(t.changes)) + 1, update, replica}
+	return lastChange{t.sp.Log.End + uint64(len(t.changes)) + 1, update, replica, update && t.c.Origin.Replica}
 }
 
 func (w *Walk) covers(position uint64) bool {

@@ -262,7 +262,10 @@ func keepsNewerTags(r *rig) {
 	r.equal()
 	r.b.tag("k", copied[0], "4")
 	r.idle(r.forward, Request{Key: "k", Relayed: original})
-	r.idle(r.forward, Request{Key: "k", Full: true, Changed: original, Restored: true})
+	r.idle(r.forward, Request{Key: "k", Full: true, Restored: true})
+	r.sync(r.forward, Request{Key: "k", Full: true, Changed: original, Restored: true})
+	r.equal()
+	r.b.tag("k", copied[0], "5")
 	r.sync(r.forward, Request{Key: "k", Full: true})
 	r.equal()
 }

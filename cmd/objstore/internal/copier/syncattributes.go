@@ -73,15 +73,13 @@ func (q *Request) wantedAttributes(s, d *entry) Attributes {
 	switch {
 	case s.Attrs.Placeholder():
 		return d.Attrs
-	case d.Attrs.Placeholder():
+	case d.Attrs.Placeholder(), slices.Contains(q.Changed, s.ID):
 		return s.Attrs
 	case q.Restored && (s.relation != sent || d.Retagged()):
 		return d.Attrs
 	case q.Restored:
 		// An unchanged copy may still be newer, if it was made after the state that was restored.
 		return d.Attrs.Extend(s.Attrs)
-	case slices.Contains(q.Changed, s.ID):
-		return s.Attrs
 	case s.relation == sent && (q.Full || strings.HasPrefix(s.Stamp.Source, replicaPrefix)):
 		return s.Attrs // a relayed change of a replica came from a third store
 	case s.relation == alike && !slices.Contains(q.Relayed, s.ID):

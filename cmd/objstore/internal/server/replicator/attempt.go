@@ -20,8 +20,6 @@ const (
 	// maxIsolated is how often a key may find the destination unavailable while it answers for
 	// others. The key then counts as refused.
 	maxIsolated = 8
-	// maxHistory is the longest history that is read from the metadata instead of an S3 listing.
-	maxHistory = 16
 )
 
 // attempt brings one key up to date at the destination.
@@ -33,6 +31,9 @@ type attempt struct {
 	walked   *walkJob  // or nil
 	retried  *retryJob // or nil
 	unseen   bool      // no other attempt has had the key since the walk listed it
+	// editsFrom, unless 0, is the position from which changes of tags and locks may be owed although
+	// the task does not have them.
+	editsFrom uint64
 	// released is the retry row that stands for changes which the cursor has passed during this
 	// attempt, or nil.
 	released *metadata.Retry
@@ -53,7 +54,7 @@ func (c *consumer) Start(t *delivery.Task) delivery.Attempt {
 		change := &t.Changes[i]
 		switch a.position = min(a.position, change.Position); {
 		case change.Kind.AddsVersion():
-		case change.Origin.Replica:
+		case change.Origin.Replica, change.Position < c.state.RestoredBefore: // the other store may be newer
 			r.Relayed = append(r.Relayed, change.Version.String())
 		default:
 			r.Changed = append(r.Changed, change.Version.String())
@@ -70,7 +71,9 @@ func (c *consumer) Start(t *delivery.Task) delivery.Attempt {
 		}
 	}
 	r.Changed, r.Relayed = distinct(r.Changed), distinct(r.Relayed)
-	r.Full = a.walked != nil || a.retried != nil
+	if r.Full = a.walked != nil || a.retried != nil; r.Full {
+		a.editsFrom = max(a.position, c.state.RestoredBefore)
+	}
 	r.Restored = a.position < c.state.RestoredBefore
 	r.Fresh = !t.Tried && !r.Restored && len(t.Jobs) == 0 && t.Changes[0].Kind.AddsVersion()
 	a.unseen = c.walk.see(t.Key) && !t.Tried && a.walked != nil && len(t.Jobs) == 1
@@ -104,34 +107,13 @@ func (a *attempt) Run(ctx context.Context) {
 	if a.unseen {
 		a.request.Fresh = a.walked.absent(ctx, c.copier)
 	}
-	a.request.History = c.history(a.task.Key)
+	if a.err = a.completeRequest(); a.err != nil {
+		return
+	}
 	a.result, a.err = c.copier.Sync(context.WithValue(ctx, attemptKey{}, a), a.request)
 	if a.err == nil && c.staleUploads.Swap(false) {
 		_ = c.copier.AbortStaleUploads(ctx) // they only take space, and the next leader tries again
 	}
-}
-
-// history returns all versions of a key, oldest first, or nil to leave the listing to the copier.
-// It does that for delete markers, because only the listing checks the author's right to see them.
-func (c *consumer) history(key string) (history []copier.Version) {
-	for _, limit := range []int{2, maxHistory + 1} { // most keys have one version
-		a, err := c.sub.Ask(&metadata.Query{Op: metadata.QueryVersions, Prefix: key, Max: limit})
-		if err != nil {
-			return nil
-		}
-		versions := slices.DeleteFunc(a.Versions, func(v metadata.VersionEntry) bool { return v.Key != key })
-		if a.Truncated && a.Next == key {
-			continue
-		}
-		for _, v := range slices.Backward(versions) {
-			if v.DeleteMarker {
-				return nil
-			}
-			history = append(history, copier.Version{ID: v.VersionID().String(), ETag: v.ETag, Size: v.Size, Modified: time.UnixMilli(v.ModTime)})
-		}
-		break
-	}
-	return history
 }
 
 // release replaces the key's pending changes by a retry row, and by a job that follows this attempt.

@@ -8,6 +8,7 @@
 //	destination.go  the connections and the byte rate of a target
 //	consumer.go     one bucket's replication, and the jobs that it adds to the log's changes
 //	attempt.go      the copy of one key, and what follows from its result
+//	request.go      what the version rows add to the request for that copy
 //	walk.go         the pass over existing keys
 //	retries.go      the passes over retry rows, and rechecks for late writes
 //	progress.go     what the next commit records
