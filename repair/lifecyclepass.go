@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"objstore/cluster"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/lifecycle"
 	"objstore/internal/oerr"
@@ -92,7 +94,11 @@ func (s *bucketScanner) readPage(ctx context.Context, b *bucketTask, p *lifecycl
 // expire sends expirations in batches.
 func (s *bucketScanner) expire(ctx context.Context, b *bucketTask, all []metadata.Expiration) error {
 	for len(all) > 0 {
-		if _, err := s.w.deletionView(ctx); err != nil {
+		v, err := s.w.deletionView(ctx)
+		if err != nil {
+			return err
+		}
+		if all, err = s.withoutUnreplicated(ctx, v, b, all); err != nil || len(all) == 0 {
 			return err
 		}
 		batch := all[:min(len(all), metadata.MaxExpirations)]
@@ -111,6 +117,27 @@ func (s *bucketScanner) expire(ctx context.Context, b *bucketTask, all []metadat
 		all = all[len(res.Live):] // apply stops early after many blobs
 	}
 	return nil
+}
+
+// withoutUnreplicated leaves out the versions under a replication rule whose state is outdated. Apply
+// skips other pending versions itself, but cannot know of a recovery or of a target's new address.
+func (s *bucketScanner) withoutUnreplicated(ctx context.Context, v *cluster.View, b *bucketTask, all []metadata.Expiration) ([]metadata.Expiration, error) {
+	if v.Format < format.ChangeLog {
+		return all, nil
+	}
+	// QueryReplication would read every retry row.
+	a, err := s.w.bucketQuery(ctx, b.status.Bucket, &metadata.Query{Op: metadata.QueryRetries, Max: 1})
+	if err != nil || a.Replication == nil {
+		return all, err
+	}
+	state := &a.Replication.State
+	if t := v.Targets[state.Rule.Target]; t != nil && !state.Outdated(t.Incarnation, v.RecoveryTime()) {
+		return all, nil
+	}
+	return slices.DeleteFunc(all, func(e metadata.Expiration) bool {
+		_, selected := state.Rule.Match(e.Key)
+		return selected && e.Kind != metadata.ExpireUpload
+	}), nil
 }
 
 // lifecyclePage turns the rows of one page into expirations.
