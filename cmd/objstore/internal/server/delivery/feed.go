@@ -128,6 +128,9 @@ func (f *feed) deliver(ctx context.Context, span metadata.Span) error {
 	sub := Subscription{Group: g.Group, Term: g.Term, Bucket: span.Bucket, BucketName: log.BucketName,
 		BucketCreated: log.BucketCreated, Subscriber: *subscriber, Interrupted: f.interrupted, group: g, span: span}
 	view := g.scanner.cfg.View()
+	if b := view.ByID[span.Bucket]; b != nil { // a recovery can rename a bucket
+		sub.BucketName = b.Name
+	}
 	if sub.Target, err = f.permittedTarget(ctx, subscriber); err != nil {
 		return err
 	}
