@@ -169,3 +169,41 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has not finished the lifecycle scan of a bucket for two days: look for lifecycle_failed in its log"
+      # docs/operations/backlogs.md#alerts says what to do about the next alerts. A backlog's series move with its group's leader,
+      # and can be absent for a scrape. last_over_time keeps that from restarting an alert's wait.
+      - alert: ObjstoreDeliveryFailing
+        expr: max by (job, kind, target) (last_over_time(objstore_backlog_failing[2m])) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "deliveries to target {{ $labels.target }} fail: objstore admin {{ $labels.kind }} status gives the error"
+      # For replication, set the threshold to the period of writes that you can afford to lose with this site.
+      - alert: ObjstoreBacklogOld
+        expr: max by (job, kind, target) (last_over_time(objstore_backlog_age_seconds[2m])) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "target {{ $labels.target }} is {{ $value | humanizeDuration }} behind: run objstore admin {{ $labels.kind }} status"
+      - alert: ObjstoreChangeLogOverflowed
+        expr: max by (job, kind, bucket, target) (last_over_time(objstore_backlog_missed_changes[2m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "the log of bucket {{ $labels.bucket }} dropped {{ $value }} changes before target {{ $labels.target }} got them: run objstore admin {{ $labels.kind }} status"
+      - alert: ObjstoreReplicationIncomplete
+        expr: max by (job, bucket) (last_over_time(objstore_backlog_failed_keys[2m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} keys were not copied: run objstore admin replication failed {{ $labels.bucket }}"
+      - alert: ObjstoreReplicationPaused
+        expr: max by (job, bucket) (last_over_time(objstore_backlog_paused[2m])) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "replication is paused, so new versions have no copy: run objstore admin replication status {{ $labels.bucket }}"
+      - alert: ObjstoreBacklogsUnknown
+        expr: objstore_backlog_unknown_groups > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read the backlogs of {{ $value }} metadata groups that it leads: run objstore admin info"

@@ -95,3 +95,18 @@ func TestAlertsThatNeedHistoryFireOnRealEvents(t *testing.T) {
 func TestAnUnusableMasterKeyRaisesAnAlert(t *testing.T) {
 	expectAlerts(t, history{"objstore_kms_key_unusable{}": "0 1 1 1"}, "1m", "3m", "ObjstoreMasterKeyUnusable")
 }
+
+func TestBacklogAlertsOutlastElectionsButIgnoreShortFaults(t *testing.T) {
+	backlog := func(shape string) history {
+		h := history{}
+		for name, value := range map[string]string{"failing": "1", "age_seconds": "901", "failed_keys": "3", "paused": "1"} {
+			h["objstore_backlog_"+name+`{kind="replication",bucket="b",target="dr"}`] = strings.ReplaceAll(shape, "V", value)
+		}
+		return h
+	}
+	expectAlerts(t, backlog(strings.Repeat("V V V stale ", 17)+"V"), "1m", "65m",
+		"ObjstoreDeliveryFailing", "ObjstoreBacklogOld", "ObjstoreReplicationIncomplete", "ObjstoreReplicationPaused")
+	expectAlerts(t, backlog("V V V 0+0x5 V V stale"), "1m", "80m")
+	expectAlerts(t, history{"objstore_backlog_missed_changes{}": "0 7 0", "objstore_backlog_unknown_groups{}": "1+0x10"}, "1m", "10m",
+		"ObjstoreChangeLogOverflowed", "ObjstoreBacklogsUnknown")
+}

@@ -4,12 +4,18 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/notification"
 
 	"objstore/admin"
 	"objstore/internal/verbs/double"
@@ -34,6 +40,7 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 	api, err := admin.NewClient([]string{c.nodes[0].admin()}, c.accessKey, c.secretKey, "us-east-1")
 	must(t, err)
 	c.poll("a quota", func() error { return api.SetQuota(t.Context(), "bucket", 4*size) })
+	c.notifyWebhook(api, "bucket")
 
 	// No object has been written or read yet, so a series that appears only with its first event is missing.
 	c.poll("the series of all queries", func() error {
@@ -69,6 +76,18 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 		}
 		return eachQuery(panels, checkResult)
 	})
+}
+
+// notifyWebhook gives a bucket a backlog, which has series whether or not its events arrive.
+func (c *cluster) notifyWebhook(api *admin.Client, bucket string) {
+	hook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	c.t.Cleanup(hook.Close)
+	target, err := api.AddTarget(c.t.Context(), "hook", admin.TargetRequest{Kind: "webhook", URL: hook.URL, NoCheck: true})
+	c.check(err)
+	stock, err := minio.New(strings.TrimPrefix(c.nodes[0].url(), "http://"), &minio.Options{Creds: credentials.NewStaticV4(c.accessKey, c.secretKey, "")})
+	c.check(err)
+	rule := notification.QueueConfig{Queue: target.ARN, Config: notification.Config{Events: []notification.EventType{notification.ObjectRemovedAll}}}
+	c.check(stock.SetBucketNotification(c.t.Context(), bucket, notification.Configuration{QueueConfigs: []notification.QueueConfig{rule}}))
 }
 
 // clockEvent matches the event of a wrong clock. No node of a healthy cluster has that series.
