@@ -217,7 +217,7 @@ func TestAgainstRealStores(t *testing.T) {
 				"histories": copiesHistories, "unusual keys": copiesUnusualKeys, "parts and encryption": copiesPartsAndEncryption,
 				"locks": copiesLocks, "deletions": outlivesDeletions, "requests": needsFewRequests,
 				"conflicts": listsConflicts, "lost responses": survivesLostResponses, "late writes": removesLateWrites,
-				"refusals": classifiesRefusals, "uploads": abortsOwnUploads, "probe": probes,
+				"refusals": classifiesRefusals, "uploads": abortsOwnUploads, "probe": probes, "owed": namesOwedVersions,
 			}
 			if own := stores.New(t); vendor == "MinIO" {
 				destination = own.StartMinIO(stores.MinIO{Env: []string{stores.MinIOKMS("default")}})

@@ -76,6 +76,11 @@ type Result struct {
 	Removed           int // duplicates
 	Bytes             int64
 	Skipped           []Skip // complete only for a Full request
+
+	// Owed, unless empty, narrows down the failure of a Full request: all versions but these and the
+	// skipped ones are up to date. With OwesNewer, that holds only for those older than all of these.
+	Owed      []string
+	OwesNewer bool
 }
 
 // Skip is a version that cannot be copied, and does not hold back newer ones.

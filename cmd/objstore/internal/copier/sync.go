@@ -28,6 +28,7 @@ type keySync struct {
 	replicator *Replicator
 	transfer   *Transfer
 	result     Result
+	copying    string // ID of the version that append has reached
 }
 
 func (k *keySync) run(ctx context.Context) error {
@@ -58,7 +59,7 @@ func (k *keySync) run(ctx context.Context) error {
 
 // attempt plans with the newest limit entries of each history, and carries the plan out.
 func (k *keySync) attempt(ctx context.Context, limit int) (err error) {
-	k.result.Skipped = nil
+	k.result.Skipped, k.result.Owed, k.result.OwesNewer = nil, nil, false
 	h := &histories{src: newEntries(k.History)}
 	if h.src == nil {
 		if h.src, h.srcCut, err = k.list(ctx, &k.src, limit); err != nil {
@@ -98,24 +99,33 @@ func (k *keySync) attempt(ctx context.Context, limit int) (err error) {
 	}
 	var top Version
 	var refused error // of an older version's tags or lock, which must not hold back new data
+	var owed []string
 	for _, d := range h.dst {
 		top = d.Version
 		err := k.syncAttributes(ctx, d)
 		if Transient(err) {
 			return err
 		}
-		refused = cmp.Or(refused, err)
+		if refused = cmp.Or(refused, err); err != nil && d.peer != nil {
+			owed = append(owed, d.peer.ID)
+		}
 	}
-	if p.conflict != nil || p.missing == nil {
-		return cmp.Or(p.conflict, refused)
+	if p.conflict != nil {
+		return p.conflict
 	}
 	// If versioning has been suspended since the settings were read, a write replaces a null version.
-	if slices.ContainsFunc(h.dst, (*entry).Null) {
+	if p.missing != nil && slices.ContainsFunc(h.dst, (*entry).Null) {
 		if _, err := loadDestination(ctx, k.dst.Store, k.dst.Bucket); err != nil {
 			return unavailable(err)
 		}
 	}
-	return cmp.Or(k.append(ctx, p.missing, top), refused)
+	if err = k.append(ctx, p.missing, top); err != nil {
+		owed = append(owed, k.copying)
+	}
+	if k.Full {
+		k.result.Owed, k.result.OwesNewer = owed, err != nil
+	}
+	return cmp.Or(err, refused)
 }
 
 func newEntries(versions []Version) (entries []*entry) {
@@ -178,6 +188,7 @@ func (k *keySync) removeDuplicates(ctx context.Context, duplicates []*entry) (er
 // append copies versions in order, on top of the destination's newest entry, which may be zero.
 func (k *keySync) append(ctx context.Context, missing []*entry, top Version) error {
 	for _, s := range missing {
+		k.copying = s.ID
 		if s.Marker && !k.addsMarker(top) {
 			continue
 		}

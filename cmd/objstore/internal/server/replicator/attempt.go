@@ -180,6 +180,7 @@ func (a *attempt) record() delivery.Outcome {
 		return delivery.Outcome{Unavailable: true, Err: fmt.Errorf("too many keys have failed, so replication waits: %w", err)}
 	}
 	row := metadata.Retry{Key: t.Key, Reason: metadata.RetryRefused, Position: a.position, Attempts: 1, Error: delivery.ErrorText(err)}
+	row.FirstSeq, row.LastSeq = a.owedVersions()
 	if errors.Is(err, copier.ErrConflict) {
 		row.Reason = metadata.RetryConflict
 	}
@@ -188,4 +189,24 @@ func (a *attempt) record() delivery.Outcome {
 	}
 	c.progress.put(row, a.hasRow())
 	return delivery.Outcome{Done: true, Err: err}
+}
+
+// owedVersions returns the bounds of a failed attempt's retry row, so that the key's other versions
+// count as copied. Zero is no bound.
+func (a *attempt) owedVersions() (first, last uint64) {
+	if a.released != nil || len(a.result.Owed) == 0 { // released changes may be newer than the attempt
+		return 0, 0
+	}
+	first = math.MaxUint64
+	for _, text := range a.result.Owed {
+		id, err := metadata.ParseVersionID(text)
+		if err != nil || id.Null {
+			return 0, 0
+		}
+		first, last = min(first, id.Seq), max(last, id.Seq)
+	}
+	if a.result.OwesNewer {
+		last = 0
+	}
+	return first, last
 }
