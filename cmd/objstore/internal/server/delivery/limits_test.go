@@ -78,3 +78,25 @@ func TestManyBucketsSendFewRequestsToADeadTarget(t *testing.T) {
 		dt.Expect(r, "events", r.events.Load(), buckets+10)
 	})
 }
+
+func TestLongRetriesOfOneBucketLeaveRoomForAnothers(t *testing.T) {
+	test(t, delivery.Config{}, func(r *rig) {
+		r.behave(dead)
+		slow, other := fill(r.bucket(), 40), r.bucket()
+		r.Pass(time.Second)
+		besideSlow := func(b behavior) {
+			r.behave(func(ctx context.Context, sub *delivery.Subscription, c *metadata.Change) error {
+				if sub.Bucket == slow.ID {
+					return stalled(ctx, sub, c)
+				}
+				return b(ctx, sub, c)
+			})
+			r.Pass(2 * time.Minute)
+		}
+		besideSlow(dead)
+		fill(other, 5)
+		r.Pass(time.Second)
+		besideSlow(healthy)
+		dt.Expect(r, "cursor", cursor(other), 5)
+	})
+}

@@ -50,6 +50,7 @@ type run struct {
 	active     time.Time
 	nextCommit time.Time
 	committing bool
+	probing    int // running attempts that have a probe slot
 	queued     [slotKinds]bool
 	spare      grant // just granted, and returned unless the next dispatch uses it
 
@@ -252,6 +253,9 @@ func (r *run) start(ctx context.Context, task *Task, slot fair.Lease, probe bool
 		task.Tried = task.Tried || task.Changes[0].Position <= r.tried
 		r.feed.tried = max(r.feed.tried, task.Changes[n-1].Position)
 	}
+	if probe {
+		r.probing++
+	}
 	attempt := r.consumer.Start(task)
 	r.goroutines.Go(func() {
 		attempt.Run(ctx)
@@ -266,6 +270,9 @@ func (r *run) finish(ctx context.Context, done finishedTask) {
 	if ctx.Err() != nil { // the attempt was cancelled, which says nothing about the target
 		done.slot.Release()
 		return
+	}
+	if done.slot.Size() > 0 {
+		r.probing--
 	}
 	o := done.attempt.Finish()
 	r.queue.finish(done.task, o, time.Now())

@@ -14,7 +14,9 @@ const (
 	// copies in a user's other buckets leave each bucket a slot.
 	firstSlot slotKind = iota
 	furtherSlot
-	probeSlot // for an attempt that follows a failure
+	// The same two for attempts that follow a failure, which can be long copies too.
+	firstProbeSlot
+	furtherProbeSlot
 	slotKinds
 )
 
@@ -28,12 +30,15 @@ type grant struct {
 // in each queue, so buckets take turns. That place belongs to no task, so no key depends on it.
 func (r *run) takeSlot(ctx context.Context, probe bool) (slot fair.Lease) {
 	kind, pool, caller := furtherSlot, r.scanner.slots, r.caller
-	if probe {
-		kind, pool = probeSlot, r.scanner.probes
-	} else if r.queue.running == 0 {
+	switch {
+	case probe && r.probing == 0:
+		kind, pool, caller = firstProbeSlot, r.scanner.probes, caller+" first"
+	case probe:
+		kind, pool = furtherProbeSlot, r.scanner.probes
+	case r.queue.running == 0:
 		kind, caller = firstSlot, caller+" first"
 	}
-	if r.spare.slot.Size() > 0 && probe == (r.spare.kind == probeSlot) {
+	if r.spare.slot.Size() > 0 && probe == (r.spare.kind >= firstProbeSlot) {
 		slot, r.spare = r.spare.slot, grant{}
 		return slot
 	}

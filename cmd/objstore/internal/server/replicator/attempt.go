@@ -99,10 +99,11 @@ func noteSending(ctx context.Context) {
 // Run implements delivery.Attempt.
 func (a *attempt) Run(ctx context.Context) {
 	c := a.c
-	if a.err = c.dest.streams.Acquire(ctx, 1); a.err != nil {
+	stream, err := c.dest.streams.Acquire(ctx, c.sub.Subscriber.Author, 1)
+	if a.err = err; err != nil {
 		return
 	}
-	defer c.dest.streams.Release(1)
+	defer stream.Release()
 	a.began = time.Now()
 	if a.unseen {
 		a.request.Fresh = a.walked.absent(ctx, c.copier)

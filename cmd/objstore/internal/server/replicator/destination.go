@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"strings"
 
-	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"objstore/cluster"
@@ -14,6 +13,7 @@ import (
 	"objstore/cmd/objstore/internal/server/delivery"
 	"objstore/cmd/objstore/internal/server/target"
 	"objstore/internal/arn"
+	"objstore/internal/fair"
 	"objstore/internal/oerr"
 	"objstore/internal/sigv4"
 )
@@ -22,6 +22,7 @@ const (
 	// minStreamRate is the part of a target's byte rate that each copy gets at least. Stores drop
 	// uploads that trickle, so a low rate allows fewer copies at once.
 	minStreamRate = 64 << 10
+	minStreams    = 3 // of which one user gets two
 	minBurstBytes = 32 << 10
 )
 
@@ -31,8 +32,8 @@ type destination struct {
 	row       *cluster.Target
 	transport *http.Transport
 	limiter   *rate.Limiter // nil without a byte rate
-	streams   *semaphore.Weighted
-	users     int // guarded by Service.mu
+	streams   *fair.Pool    // by author, so that one user's long copies leave room for others
+	users     int           // guarded by Service.mu
 }
 
 // acquire returns the destination of a target, which must be released.
@@ -74,10 +75,10 @@ func newDestination(e target.Endpoint) (d *destination, err error) {
 	if e.Kind != arn.S3 {
 		return nil, oerr.Errorf("replicator.open", oerr.NoSuchEntity, "target %s is not an S3 store: add it again with --s3, or change the rule", e.Name)
 	}
-	d = &destination{Endpoint: e, streams: semaphore.NewWeighted(math.MaxInt64)}
+	d = &destination{Endpoint: e, streams: fair.New(math.MaxInt32)}
 	if e.BytesPerSec > 0 {
 		d.limiter = rate.NewLimiter(rate.Limit(e.BytesPerSec), int(max(e.BytesPerSec/10, minBurstBytes)))
-		d.streams = semaphore.NewWeighted(max(e.BytesPerSec/minStreamRate, 2))
+		d.streams = fair.New(max(e.BytesPerSec/minStreamRate, minStreams))
 	}
 	d.transport, err = copier.NewTransport(e.TLS)
 	return d, err
