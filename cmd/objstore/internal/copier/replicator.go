@@ -64,6 +64,7 @@ type Request struct {
 	// takes a single request. False is always safe.
 	Fresh bool
 	// Restored says that the source may be older than its copies, whose changed tags and locks are kept.
+	// It does not apply to the versions in Changed.
 	Restored bool
 	// History, unless empty, is all of the key's versions, oldest first. It saves a listing.
 	History []Version
