@@ -3,6 +3,7 @@ package s3
 import (
 	"context"
 	"net/http"
+	"strings"
 
 	"objstore/internal/arn"
 	"objstore/internal/oerr"
@@ -53,6 +54,9 @@ func deleteBucketReplication(q *request) error {
 	}
 	if err := buckets.SetReplication(q.ctx(), q.bucket, nil, nil); err != nil {
 		return err
+	}
+	if strings.Contains(q.r.UserAgent(), "minio-go/") { // mc replicate rm reports S3's 204 as a failure
+		return q.sendEmpty(http.StatusOK)
 	}
 	return q.sendEmpty(http.StatusNoContent)
 }

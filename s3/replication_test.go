@@ -9,6 +9,8 @@ import (
 
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/minio/minio-go/v7"
+	miniocreds "github.com/minio/minio-go/v7/pkg/credentials"
 
 	"objstore/cluster"
 	"objstore/internal/arn"
@@ -191,6 +193,17 @@ func TestReplicationSendsNothingNewBelowItsFormatLevel(t *testing.T) {
 		t.Errorf("%s, then %s", before, after)
 	}
 	s.refuses(s.root, "NotImplemented", "level 4", replicationDocument(""))
+}
+
+func TestMinIOClientDeletesReplication(t *testing.T) {
+	s := startReplicating(t)
+	s.expect(s.root, "(200)", putReplication, replicationDocument(""))
+	client, err := minio.New(s.Listener.Addr().String(), &minio.Options{Region: DefaultRegion, Transport: s.Client().Transport,
+		Creds: miniocreds.NewStaticV4(s.root.AccessKey, string(s.root.Secret), "")})
+	s.check(client, err)
+	s.check(nil, client.RemoveBucketReplication(t.Context(), "bucket"))
+	s.expect(s.root, "ReplicationConfigurationNotFoundError", "GET /bucket?replication", "")
+	s.expect(s.root, "(200)", "DELETE /bucket?replication", "", "User-Agent", "MinIO (linux; amd64) minio-go/v7.0.90")
 }
 
 func TestMinIOReplicationCommandsPointToOurs(t *testing.T) {
