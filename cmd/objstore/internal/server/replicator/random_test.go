@@ -10,6 +10,7 @@ import (
 
 	"objstore/cmd/objstore/internal/copier"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/metadata"
 )
 
@@ -57,7 +58,7 @@ func (r *rig) injectFaults(seed uint64) {
 		if c.Op != metadata.OpReplicationProgress {
 			return nil
 		}
-		if <-time.After(300 * time.Millisecond); oneIn(30) {
+		if retry.Pause(r.Context(), 300*time.Millisecond); oneIn(30) { // in simulated time
 			return oerr.Errorf("test", oerr.OutcomeUnknown, "lost")
 		}
 		return nil
