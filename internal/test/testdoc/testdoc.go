@@ -1,4 +1,5 @@
-// Package testdoc keeps the generated sections of the manual equal to the code.
+// Package testdoc keeps the generated sections of the manual equal to the code, and gives tests the
+// examples of a page.
 package testdoc
 
 import (

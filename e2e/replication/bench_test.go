@@ -1,0 +1,215 @@
+package replication
+
+import (
+	"bytes"
+	"context"
+	"flag"
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"golang.org/x/sync/errgroup"
+
+	"objstore/internal/patience"
+	"objstore/internal/retry"
+	"objstore/internal/test/benchprobe"
+	"objstore/internal/test/stores"
+)
+
+var (
+	backlogs = flag.String("backlogs", "", "measure with these backlogs, such as 5000x4KiB,48x16MiB")
+	rounds   = flag.Int("rounds", 3, "runs of replication and of migrate on each backlog")
+	lagTime  = flag.Duration("lag-time", 15*time.Second, "how long each store takes writes while its lag is measured")
+)
+
+const (
+	lagSamples = 500 // at most; watching every object would double the destination's load
+	lagWriters = 64
+	minLagPoll = 2 * time.Millisecond
+)
+
+// Each site is one node with one drive and plain HTTP, and every run has new processes. Memory and
+// lag are measured with the first backlog's objects.
+func TestCompareWithMigrateAndMinIO(t *testing.T) {
+	if *backlogs == "" {
+		t.Skip("a benchmark: run make bench-replication")
+	}
+	run := func(name string, measure func(*rig)) {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			r.cert = nil
+			measure(r)
+		})
+	}
+	parser := stores.New(t)
+	for i, name := range strings.Split(*backlogs, ",") {
+		count, size := parser.Workload(name)
+		var rates, ratios []float64
+		for round := range *rounds {
+			run("drain-"+name, func(r *rig) {
+				drain, migrate := r.compareWithMigrate(count, size, round%2 == 0)
+				rates, ratios = append(rates, float64(count)/drain), append(ratios, migrate/drain)
+			})
+		}
+		rate := benchprobe.Median(rates)
+		t.Logf("%s drains at %.0f objects/s (%.1f MiB/s), %.2f times as fast as migrate (median of %.2f)",
+			name, rate, rate*float64(size)/(1<<20), benchprobe.Median(ratios), ratios)
+		if i > 0 || rate == 0 {
+			continue
+		}
+		run("memory-1x", func(r *rig) { r.measureMemory(count, size) })
+		run("memory-10x", func(r *rig) { r.measureMemory(10*count, size) })
+		run("lag-objstore", func(r *rig) { r.measureLag(r.objstorePair(), rate/2, size) })
+		run("lag-MinIO", func(r *rig) { r.measureLag(r.minioPair(), rate/2, size) })
+	}
+}
+
+// pair is two sites that replicate the bucket "bench" to "replica", without a proxy.
+type pair struct{ from, to *site }
+
+func (r *rig) objstorePair(env ...string) pair {
+	p := pair{r.startSite(1, append(env, benchprobe.NoScrub)...), r.startDestination(benchprobe.NoScrub)}
+	r.versionedBucket(p.from, "bench")
+	r.versionedBucket(p.to, "replica")
+	r.admin(p.from, "target", "add", "dr", "--s3", p.to.URL, "--key-file", p.to.keyFile)
+	r.Set(p.from.Server, "bench", "replication", rule("dr", "replica", ""))
+	r.wait(p.from, "bench", arrived)
+	return p
+}
+
+func (r *rig) minioPair() pair {
+	p := pair{&site{Server: r.StartMinIO(stores.MinIO{})}, &site{Server: r.StartMinIO(stores.MinIO{})}}
+	r.versionedBucket(p.from, "bench")
+	r.versionedBucket(p.to, "replica")
+	_, withKeys, _ := strings.Cut(p.to.Alias("dr"), "=")
+	r.mc(p.from, "replicate", "add", "site/bench", "--remote-bucket", withKeys+"/replica")
+	return p
+}
+
+func (r *rig) buildBacklog(p pair, count int, size int64) {
+	r.admin(p.from, "replication", "pause", "bench")
+	r.Fill(p.from.Server, "bench", count, size)
+}
+
+// timeCopy returns the seconds that work takes to fill a bucket at the destination. The source's
+// data comes from its drive, so that the first copy does not warm the cache for the second.
+func (r *rig) timeCopy(p pair, bucket string, count int, work func()) float64 {
+	dir := p.from.Nodes[0].Dirs[0]
+	r.Check(benchprobe.Sync(dir))
+	r.Check(benchprobe.Evict(dir))
+	if early := len(r.versions(p.to, bucket, "")); early > 0 {
+		r.Fatalf("%d versions arrived before the start", early)
+	}
+	began := time.Now()
+	work()
+	seconds := time.Since(began).Seconds()
+	if got := len(r.versions(p.to, bucket, "")); got != count {
+		r.Fatalf("%d versions arrived, want %d", got, count)
+	}
+	return seconds
+}
+
+// timeDrain includes the time until the source has recorded the copies and wait has noticed.
+func (r *rig) timeDrain(p pair, count int) float64 {
+	return r.timeCopy(p, "replica", count, func() {
+		r.admin(p.from, "replication", "resume", "bench")
+		r.admin(p.from, "replication", "wait", "bench")
+	})
+}
+
+func (r *rig) compareWithMigrate(count int, size int64, drainFirst bool) (drain, migrate float64) {
+	p := r.objstorePair()
+	r.buildBacklog(p, count, size)
+	r.versionedBucket(p.to, "migrated")
+	if drainFirst {
+		drain = r.timeDrain(p, count)
+	}
+	migrate = r.timeCopy(p, "migrated", count, func() {
+		cmd := r.command(p.to, r.binary, "migrate", "old/bench", "--to", "migrated", "--endpoint", p.to.URL)
+		cmd.Env = append(cmd.Env, p.from.Alias("old"))
+		r.Exec(0, cmd)
+	})
+	if !drainFirst {
+		drain = r.timeDrain(p, count)
+	}
+	r.Logf("replication %.2f s, migrate %.2f s", drain, migrate)
+	return drain, migrate
+}
+
+// measureMemory restarts the source before the drain, so that the writes' memory does not count.
+// The metadata cache has its smallest size, because any read of a larger bucket fills more of it.
+func (r *rig) measureMemory(count int, size int64) {
+	p := r.objstorePair("OBJ_META_CACHE_BYTES=8MiB")
+	r.buildBacklog(p, count, size)
+	r.Check(p.from.Stop())
+	r.restart(p.from)
+	proc := fmt.Sprint("/proc/", p.from.Nodes[0].Process.PID())
+	peakMiB := func() (kib int) {
+		status, err := os.ReadFile(proc + "/status")
+		r.Check(err)
+		_, rest, _ := strings.Cut(string(status), "VmHWM:")
+		_, err = fmt.Sscan(rest, &kib)
+		r.Check(err)
+		return kib >> 10
+	}
+	before := peakMiB()
+	seconds := r.timeDrain(p, count)
+	r.Logf("%d objects in %.1f s: the source's peak memory is %d MiB, and was %d MiB before the drain",
+		count, seconds, peakMiB(), before)
+}
+
+// measureLag writes on a fixed schedule. An object's lag runs from the source's response until a
+// HEAD finds it at the destination. A store that cannot keep the schedule shows a lower rate.
+func (r *rig) measureLag(p pair, perSecond float64, size int64) {
+	ctx, cancel := context.WithTimeout(r.Context(), *lagTime+patience.Limit)
+	defer cancel()
+	data := stores.Noise(int(size))
+	r.Put(p.from.Server, "bench/first", "x")
+	_, err := arrival(ctx, p.to, "first", time.Now())
+	r.Check(err)
+	r.Check(benchprobe.Sync(r.Home))
+
+	stride := int(perSecond*lagTime.Seconds())/lagSamples + 1
+	var writers, watchers errgroup.Group
+	writers.SetLimit(lagWriters)
+	lags, count, began := make([]time.Duration, lagSamples+1), 0, time.Now()
+	for ; time.Since(began) < *lagTime; count++ {
+		i, key := count, fmt.Sprintf("%d/%d", count/500, count)
+		writers.Go(func() error {
+			_, err := p.from.PutObject(ctx, "bench", key, bytes.NewReader(data), size,
+				minio.PutObjectOptions{DisableContentSha256: true})
+			if acknowledged := time.Now(); err == nil && i%stride == 0 {
+				watchers.Go(func() (err error) {
+					lags[i/stride], err = arrival(ctx, p.to, key, acknowledged)
+					return err
+				})
+			}
+			return err
+		})
+		retry.Pause(ctx, time.Duration(float64(i+1)/perSecond*float64(time.Second))-time.Since(began))
+	}
+	r.Check(writers.Wait())
+	achieved := float64(count) / time.Since(began).Seconds()
+	r.Check(watchers.Wait())
+	lags = lags[:(count-1)/stride+1]
+	slices.Sort(lags)
+	r.Logf("%.0f writes/s of %.0f offered: lag p50 %d ms, p99 %d ms (%d samples)", achieved, perSecond,
+		lags[len(lags)/2].Milliseconds(), lags[len(lags)*99/100].Milliseconds(), len(lags))
+}
+
+// arrival polls for an object. Pauses grow with the lag, so that polling adds little to the load of
+// a store that has fallen behind; they add at most a quarter to the result.
+func arrival(ctx context.Context, s *site, key string, since time.Time) (time.Duration, error) {
+	for retry.Pause(ctx, max(minLagPoll, time.Since(since)/4)) {
+		_, err := s.StatObject(ctx, "replica", key, minio.StatObjectOptions{})
+		if minio.ToErrorResponse(err).StatusCode != http.StatusNotFound {
+			return time.Since(since), err
+		}
+	}
+	return 0, fmt.Errorf("wait for %s: %w", key, ctx.Err())
+}

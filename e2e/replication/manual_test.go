@@ -1,0 +1,163 @@
+package replication
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"objstore/admin"
+	"objstore/internal/test/stores"
+	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testdoc"
+)
+
+const page = "../../docs/operations/replication.md"
+
+// documentedPolicy returns the page's first JSON block.
+func (r *rig) documentedPolicy() string {
+	blocks := testdoc.Blocks(r.T, page)
+	return blocks[slices.IndexFunc(blocks, func(b testdoc.Block) bool { return b.Language == "json" })].Text
+}
+
+// leastPolicy returns a file with the page's policy, for all buckets. Only objstore knows the
+// action of the last statement, which keeps times.
+func (r *rig) leastPolicy(keepTimes bool) string {
+	var policy struct {
+		Version   string
+		Statement []json.RawMessage
+	}
+	r.Check(json.Unmarshal([]byte(strings.ReplaceAll(r.documentedPolicy(), "photos", "*")), &policy))
+	if !keepTimes {
+		policy.Statement = policy.Statement[:len(policy.Statement)-1]
+	}
+	text, err := json.Marshal(policy)
+	r.Check(err)
+	return r.file(string(text))
+}
+
+// operator follows the page. The first line of each shell block names the site where it runs.
+type operator struct {
+	*rig
+	main, dr *site
+	done     map[testdoc.Block]bool
+}
+
+// follow runs the shell blocks under a heading.
+func (o *operator) follow(heading string) {
+	o.Helper()
+	for _, b := range testdoc.Blocks(o.T, page) {
+		if b.Heading != heading || b.Language != "sh" {
+			continue
+		}
+		where, commands, _ := strings.Cut(b.Text, "\n")
+		s := map[string]*site{"# At main": o.main, "# At dr": o.dr}[where]
+		if s == nil {
+			o.Fatalf("a block under %q names no site:\n%s", heading, b.Text)
+		}
+		commands = strings.NewReplacer("https://main.example:9000", o.main.URL, "https://dr.example:9000", o.dr.URL).Replace(commands)
+		script := fmt.Sprintf("objstore() { %q \"$@\" --endpoint %s; }\naws() { %q --endpoint-url %s \"$@\"; }\n%s",
+			o.binary, s.Nodes[0].Admin(), o.AWS(), s.URL, commands)
+		o.Exec(0, o.command(s, "bash", "-euc", script))
+		o.done[b] = true
+	}
+}
+
+// agree requires both sites to have the same versions with the same times, and no more than were written.
+func (o *operator) agree(written int) {
+	o.Helper()
+	o.HasContents(o.main.Server, "photos", o.Contents(o.dr.Server, "photos"))
+	versions := o.versions(o.dr, "photos", "")
+	o.sameTimes(o.versions(o.main, "photos", ""), versions)
+	if len(versions) != written {
+		o.Fatalf("%d versions, want %d", len(versions), written)
+	}
+}
+
+func TestTheManualFailsOverAndBack(t *testing.T) {
+	testcluster.Soak(t)
+	t.Parallel()
+	r := newRig(t)
+	trust := "SSL_CERT_FILE=" + r.cert.File
+	o := &operator{rig: r, main: r.startSite(1, trust), dr: r.startSite(1, trust), done: map[testdoc.Block]bool{}}
+	r.Check(os.WriteFile(filepath.Join(r.Home, "replicator.json"), []byte(r.documentedPolicy()), 0o600))
+	r.lockedBucket(o.main, "photos")
+	for _, key := range []string{"cat.jpg", "edited", "deleted", "tagged", "stranded"} {
+		r.Put(o.main.Server, "photos/"+key, "twin", stores.Retained("COMPLIANCE")...)
+	}
+	r.Put(o.main.Server, "photos/opaque", "secret", sseHeader, "aws:kms")
+	o.follow("Prepare the destination")
+	o.follow("Start replicating")
+	o.follow("Check the copy")
+	o.follow("Pause and resync")
+	o.agree(6)
+
+	o.follow("Fail over")
+	r.Put(o.main.Server, "photos/stranded", "written at main only")
+	r.wait(o.main, "photos", timedOut)
+	o.main.Nodes[0].Kill()
+	r.Put(o.dr.Server, "photos/edited", "twin")
+	r.Put(o.dr.Server, "photos/new", "x", holdHeader, "ON")
+	r.Remove(o.dr.Server, "photos/deleted", "")
+	r.Set(o.dr.Server, "photos/tagged", "tagging", stores.TagSet("by", "dr"))
+	r.restart(o.main)
+	o.follow("Fail back")
+	o.follow("Replicate from the old cluster again")
+	r.Put(o.main.Server, "photos/edited", "twin")
+	o.follow("Pause and resync")
+	o.agree(11)
+	r.Mentions(r.Contents(o.main.Server, "photos")["tagged"], `"by":"dr"`)
+
+	r.destroy(o.main)
+	o.follow("Fail over")
+	r.Put(o.dr.Server, "photos/edited", "twin")
+	o.main = r.startSite(1, trust)
+	r.lockedBucket(o.main, "photos")
+	o.follow("Fail back")
+	o.follow("Replicate from a new cluster")
+	r.Put(o.main.Server, "photos/edited", "twin")
+	o.follow("Start replicating")
+	o.agree(13)
+
+	for _, b := range testdoc.Blocks(t, page) {
+		if b.Language == "sh" && !o.done[b] {
+			t.Errorf("no test runs this block under %q:\n%s", b.Heading, b.Text)
+		}
+	}
+}
+
+// conflicts applies each of the page's remedies to one key.
+func conflicts(l *link) {
+	l.start()
+	l.put("sender-wins", "common")
+	l.drain()
+	sent, received := map[string]string{}, map[string]string{}
+	for key, lock := range map[string][]string{"sender-wins": nil, "receiver-wins": nil, "locked": stores.Retained("COMPLIANCE")} {
+		received[key] = l.Put(l.to.Server, l.replica+"/"+key, "receiver", lock...)
+		sent[key] = l.put(key, "sender")
+	}
+	holds := func(bodies map[string]string) {
+		for key, want := range bodies {
+			if _, got := l.Call(l.to.Server, http.MethodGet, l.replica+"/"+key, "", ""); string(got) != want {
+				l.Errorf("%s holds the %s's version", key, got)
+			}
+		}
+	}
+	l.wait(l.from, l.bucket, blocked)
+	listed := l.failures(l.from, l.bucket)
+	if len(listed) != 3 || slices.ContainsFunc(listed, func(f admin.ReplicationFailure) bool { return f.Reason != admin.FailureConflict }) {
+		l.Fatalf("want three conflicts, got %+v", listed)
+	}
+	holds(map[string]string{"sender-wins": "receiver", "receiver-wins": "receiver", "locked": "receiver"})
+
+	l.Remove(l.to.Server, l.replica+"/sender-wins", received["sender-wins"])
+	l.Remove(l.to.Server, l.replica+"/locked", "")
+	l.remove("receiver-wins", sent["receiver-wins"])
+	l.await(l.from, "an empty list", func() bool { return len(l.failures(l.from, l.bucket)) == 0 })
+	l.drain()
+	holds(map[string]string{"sender-wins": "sender", "receiver-wins": "receiver", "locked": "sender"})
+}

@@ -1,0 +1,88 @@
+package replication
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"objstore/admin"
+	"objstore/internal/patience"
+	"objstore/internal/test/testcluster"
+)
+
+// fetch returns an anonymous page, which must have status 200.
+func (r *rig) fetch(url string) string {
+	r.Helper()
+	client := http.Client{Transport: r.cert.Transport(), Timeout: patience.Limit}
+	defer client.CloseIdleConnections()
+	response, err := client.Get(url)
+	r.Check(err)
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode != http.StatusOK {
+		r.Fatalf("%s: status %d, %v: %s", url, response.StatusCode, err, body)
+	}
+	return string(body)
+}
+
+func TestEveryNodeReportsADeadTargetAndAWaitOutlastsItsNode(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	source := r.startSite(3)
+	l := r.newLink(source, r.startDestination())
+	l.start()
+	l.inject(unreachable)
+	l.put("before", "x")
+	r.await(source, "a finding in a healthy cluster", func() bool {
+		health := adminJSON[admin.Info](r, source, "info").Health
+		return health.Status == admin.HealthHealthy && slices.ContainsFunc(health.All(), admin.Finding.AboutBacklog)
+	})
+	series := fmt.Sprintf(`objstore_backlog_failing{bucket=%q,kind="replication",target=%[1]q} 1`, l.bucket)
+	r.await(source, "ready nodes that all report the error, and its metric on one", func() bool {
+		reporting, exporting := 0, 0
+		for _, n := range source.Nodes {
+			out, _ := r.Exec(0, r.command(source, n.Binary, "admin", "replication", "status", "--endpoint", n.Admin()))
+			reporting += strings.Count(out, "Failing for")
+			exporting += strings.Count(r.fetch(n.Admin()+"/metrics"), series)
+			if n.Ready(r.Context()) != nil {
+				return false
+			}
+		}
+		return reporting == len(source.Nodes) && exporting == 1
+	})
+
+	leader := r.leader(source)
+	other := source.Nodes[slices.IndexFunc(source.Nodes, func(n *testcluster.Node) bool { return n != leader })]
+	wait := r.command(source, r.binary, "admin", "replication", "wait", l.bucket,
+		"--timeout", patience.Limit.String(), "--endpoint", leader.Admin()+","+other.Admin())
+	pipe, err := wait.StderrPipe()
+	r.Check(err)
+	r.Check(wait.Start())
+	progress := bufio.NewReader(pipe)
+	for line := ""; !strings.HasPrefix(line, "waiting for"); { // the wait then has its mark
+		line, err = progress.ReadString('\n')
+		r.Check(err)
+	}
+	l.put("later", "x")
+	leader.Kill()
+	l.inject(refusing("later", http.StatusForbidden, "AccessDenied"))
+	rest, err := io.ReadAll(progress)
+	r.Check(err)
+	if err := wait.Wait(); err != nil {
+		t.Fatalf("%v: %s", err, rest)
+	}
+	if copies := r.versions(l.to, l.replica, ""); len(copies) != 1 || copies[0].Key != "before" {
+		t.Errorf("the destination has %+v", copies)
+	}
+
+	l.inject(healthy)
+	r.await(source, "the end of the findings", func() bool {
+		info := adminJSON[admin.Info](r, source, "info")
+		return info.Backlogs.Complete && info.Backlogs.Targets[0].State == admin.BacklogCurrent &&
+			!slices.ContainsFunc(info.Health.All(), admin.Finding.AboutBacklog)
+	})
+}
