@@ -15,6 +15,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"golang.org/x/sync/errgroup"
 
+	"objstore/admin"
 	"objstore/internal/patience"
 	"objstore/internal/retry"
 	"objstore/internal/test/benchprobe"
@@ -31,6 +32,7 @@ const (
 	lagSamples = 500 // at most; watching every object would double the destination's load
 	lagWriters = 64
 	minLagPoll = 2 * time.Millisecond
+	usagePoll  = 25 * time.Millisecond
 )
 
 // Each site is one node with one drive and plain HTTP, and every run has new processes. Memory and
@@ -53,7 +55,7 @@ func TestCompareWithMigrateAndMinIO(t *testing.T) {
 		for round := range *rounds {
 			run("drain-"+name, func(r *rig) {
 				drain, migrate := r.compareWithMigrate(count, size, round%2 == 0)
-				rates, ratios = append(rates, float64(count)/drain), append(ratios, migrate/drain)
+				rates, ratios = append(rates, float64(count)/drain.stored), append(ratios, migrate.stored/drain.stored)
 			})
 		}
 		rate := benchprobe.Median(rates)
@@ -96,33 +98,52 @@ func (r *rig) buildBacklog(p pair, count int, size int64) {
 	r.Fill(p.from.Server, "bench", count, size)
 }
 
-// timeCopy returns the seconds that work takes to fill a bucket at the destination. The source's
-// data comes from its drive, so that the first copy does not warm the cache for the second.
-func (r *rig) timeCopy(p pair, bucket string, count int, work func()) float64 {
+// copyTime is in seconds. Replication records its progress about once a second, so the end of its
+// command lags by a constant that says nothing about its rate.
+type copyTime struct {
+	stored   float64 // until the destination counts all versions
+	reported float64 // until the command has ended
+}
+
+// timeCopy times work, which fills a bucket at the destination. The source's data comes from its
+// drive, so that the first copy does not warm the page cache for the second.
+func (r *rig) timeCopy(p pair, bucket string, count int, work func()) (took copyTime) {
 	dir := p.from.Nodes[0].Dirs[0]
 	r.Check(benchprobe.Sync(dir))
 	r.Check(benchprobe.Evict(dir))
 	if early := len(r.versions(p.to, bucket, "")); early > 0 {
 		r.Fatalf("%d versions arrived before the start", early)
 	}
+	api, err := admin.NewClient([]string{p.to.Nodes[0].Admin()}, p.to.AccessKey, p.to.SecretKey, "us-east-1")
+	r.Check(err)
 	began := time.Now()
+	var watcher errgroup.Group
+	watcher.Go(func() error {
+		for retry.Pause(r.Context(), usagePoll) {
+			if b, err := api.Bucket(r.Context(), bucket); err != nil || b.Status != nil && b.Status.Versions >= int64(count) {
+				took.stored = time.Since(began).Seconds()
+				return err
+			}
+		}
+		return r.Context().Err()
+	})
 	work()
-	seconds := time.Since(began).Seconds()
+	took.reported = time.Since(began).Seconds()
 	if got := len(r.versions(p.to, bucket, "")); got != count {
 		r.Fatalf("%d versions arrived, want %d", got, count)
 	}
-	return seconds
+	r.Check(watcher.Wait())
+	return took
 }
 
-// timeDrain includes the time until the source has recorded the copies and wait has noticed.
-func (r *rig) timeDrain(p pair, count int) float64 {
+func (r *rig) timeDrain(p pair, count int) copyTime {
 	return r.timeCopy(p, "replica", count, func() {
 		r.admin(p.from, "replication", "resume", "bench")
 		r.admin(p.from, "replication", "wait", "bench")
 	})
 }
 
-func (r *rig) compareWithMigrate(count int, size int64, drainFirst bool) (drain, migrate float64) {
+func (r *rig) compareWithMigrate(count int, size int64, drainFirst bool) (drain, migrate copyTime) {
 	p := r.objstorePair()
 	r.buildBacklog(p, count, size)
 	r.versionedBucket(p.to, "migrated")
@@ -137,7 +158,8 @@ func (r *rig) compareWithMigrate(count int, size int64, drainFirst bool) (drain,
 	if !drainFirst {
 		drain = r.timeDrain(p, count)
 	}
-	r.Logf("replication %.2f s, migrate %.2f s", drain, migrate)
+	r.Logf("replication %.2f s (wait ended at %.2f s), migrate %.2f s (ended at %.2f s)",
+		drain.stored, drain.reported, migrate.stored, migrate.reported)
 	return drain, migrate
 }
 
@@ -158,7 +180,7 @@ func (r *rig) measureMemory(count int, size int64) {
 		return kib >> 10
 	}
 	before := peakMiB()
-	seconds := r.timeDrain(p, count)
+	seconds := r.timeDrain(p, count).stored
 	r.Logf("%d objects in %.1f s: the source's peak memory is %d MiB, and was %d MiB before the drain",
 		count, seconds, peakMiB(), before)
 }

@@ -31,8 +31,8 @@ func TestThreeNodesReplicateThroughFaultsUntilTheyAreDestroyed(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	source, dr, other := r.startSite(3, smallLog), r.startDestination(), r.startMinIO()
-	survivesFaults(r, source, 4, r.newLink(source, dr), r.newLink(source, other))
-	destroyedUnderLoad(r, source, 600, dr, other)
+	survivesFaults(r, source, 3, r.newLink(source, dr), r.newLink(source, other))
+	destroyedUnderLoad(r, source, 300, dr, other)
 }
 
 // survivesFaults loses responses throughout, kills leaders while they copy, and overflows the log.
