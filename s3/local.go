@@ -8,6 +8,7 @@ import (
 
 	"objstore/internal/bucketpin"
 	"objstore/internal/ident"
+	"objstore/internal/stack"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
 )
@@ -46,6 +47,7 @@ func (l *LocalReader) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	pipe := newLocalPipe(ctx, cancel)
 	go func() {
+		stack.Grow()
 		var err error
 		defer func() {
 			if p := recover(); p != nil { // as net/http does; this is how a handler aborts a body

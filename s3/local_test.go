@@ -57,6 +57,19 @@ func TestALocalReaderHasTheRightsOfItsUser(t *testing.T) {
 	expectLocal(t, l, 403, "HEAD", "/bucket/open/large")
 }
 
+func TestOnlyALocalReaderWhoMaySeeTagsIsToldThatThereAreNone(t *testing.T) {
+	s := startTeam(t)
+	for who, want := range map[*iam.Identity]string{s.root: "0", s.user(allowing("s3:GetObject", "*")): ""} {
+		resp, err := s.localReader(who).RoundTrip(httptest.NewRequest(http.MethodHead, "/bucket/key", nil))
+		s.check(resp, err)
+		resp.Body.Close()
+		client := s.expect(who, "(200)", "GET /bucket/key", "").Header.Get("X-Amz-Tagging-Count")
+		if got := resp.Header.Get("X-Amz-Tagging-Count"); got != want || client != "" {
+			t.Errorf("%s: count %q, expected %q; a client gets %q", who.Name, got, want, client)
+		}
+	}
+}
+
 func TestALocalReaderOnlyReadsItsBucket(t *testing.T) {
 	s := startTeam(t)
 	s.expect(s.root, "(200)", "PUT /other", "")

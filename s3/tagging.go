@@ -159,9 +159,10 @@ func (q *request) sendTags(tags []metadata.Pair) error {
 	return q.sendXML(http.StatusOK, x)
 }
 
-// setTagCount adds x-amz-tagging-count, if the caller may read the tags.
+// setTagCount adds x-amz-tagging-count, if the caller may read the tags. S3 leaves out a count of 0.
+// A LocalReader gets it, and so needs no second request to tell absent tags from hidden ones.
 func (q *request) setTagCount(v *metadata.Version) {
-	if len(v.Tags) == 0 {
+	if len(v.Tags) == 0 && q.localReader() == nil {
 		return
 	}
 	action := "s3:GetObjectTagging"

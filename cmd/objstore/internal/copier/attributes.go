@@ -110,7 +110,7 @@ func (b *Bucket) Attributes(ctx context.Context, at Address, h http.Header, sour
 		}
 		return err
 	}
-	if h.Get(TagCountHeader) != "" || source && !servedByMinIO(h) { // MinIO always counts
+	if count := h.Get(TagCountHeader); count != "0" && (count != "" || source && !servedByMinIO(h)) { // MinIO always counts
 		if a.Tags, err = b.Tags(ctx, at); tolerate(err) != nil {
 			return a, err
 		}

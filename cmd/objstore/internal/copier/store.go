@@ -61,6 +61,7 @@ type Store struct {
 	URL         *url.URL
 	Client      *minio.Core
 	transport   *transport
+	unsigned    *minio.Core     // spares an anonymous GetObject the signature; may be nil
 	pool        *http.Transport // nil with an Endpoint.Transport
 	identity    *sigv4.Source
 	replicating bool // the caller retries, and writes carry replicaHeader
@@ -96,6 +97,10 @@ func (s *Store) open(ctx context.Context, e Endpoint, readOnly bool) (err error)
 	s.identity = sigv4.NewSource(cmp.Or(e.Region, defaultRegion), e.Credentials, e.Fetch)
 	s.Client, err = minio.NewCore(s.URL.Host, &minio.Options{Secure: secure, Region: e.Region, MaxRetries: attempts,
 		Transport: s.transport, Creds: credentials.New(provider{ctx, s.identity})})
+	if err == nil && e.Anonymous {
+		s.unsigned, err = minio.NewCore(s.URL.Host, &minio.Options{Secure: secure, Region: e.Region, MaxRetries: attempts,
+			Transport: s.transport, Creds: credentials.NewStaticV4("", "", "")})
+	}
 	return s.Wrap(err)
 }
 
@@ -163,7 +168,7 @@ func (s *Store) get(ctx context.Context, a Address, h http.Header) (io.ReadClose
 	for name := range h {
 		opts.Set(name, h.Get(name))
 	}
-	body, _, header, err := s.Client.GetObject(ctx, a.Bucket, a.Key, opts)
+	body, _, header, err := cmp.Or(s.unsigned, s.Client).GetObject(ctx, a.Bucket, a.Key, opts)
 	if strings.Contains(Response(err).Message, "stored using a form of Server Side Encryption") { // S3 has no code for it
 		err = ErrCustomerKey
 	}

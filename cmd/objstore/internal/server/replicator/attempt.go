@@ -11,6 +11,7 @@ import (
 
 	"objstore/cmd/objstore/internal/copier"
 	"objstore/cmd/objstore/internal/server/delivery"
+	"objstore/internal/stack"
 	"objstore/metadata"
 )
 
@@ -98,6 +99,7 @@ func noteSending(ctx context.Context) {
 
 // Run implements delivery.Attempt.
 func (a *attempt) Run(ctx context.Context) {
+	stack.Grow()
 	c := a.c
 	stream, err := c.dest.streams.Acquire(ctx, c.sub.Subscriber.Author, 1)
 	if a.err = err; err != nil {
