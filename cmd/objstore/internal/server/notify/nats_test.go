@@ -65,7 +65,7 @@ func TestOnlyAStreamAcknowledgesAndNothingIsBuffered(t *testing.T) {
 	silent, err := b.connection(ctx)
 	wantError(t, err, "")
 	n.Process.Signal(syscall.SIGSTOP)
-	for err == nil {
+	for err == nil || errors.Is(err, context.DeadlineExceeded) { // the time may end before the publish
 		short, cancel := context.WithTimeout(ctx, 20*time.Millisecond)
 		err = b.publish(short, "frozen", nil)
 		cancel()
