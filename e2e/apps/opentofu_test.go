@@ -1,6 +1,8 @@
 package apps
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"testing"
 
@@ -20,6 +22,10 @@ func TestOpenTofuCreatesChangesAndDestroysABucket(t *testing.T) {
 	f.check(err)
 	f.writeTree(".", tree{"bucket.tf": config})
 	f.becomeUser("--policy", "own-buckets")
+	hook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer hook.Close()
+	f.run(testcluster.MustBinary(f), "admin", "target", "add", "ingest", "--webhook", hook.URL, "--user", f.bucket,
+		"--dir", f.cluster.Nodes[0].Data[0]+"/../..")
 	f.env = append(f.env, "CHECKPOINT_DISABLE=1", "TF_CLI_ARGS=-no-color -input=false", "AWS_ENDPOINT_URL="+f.endpoint,
 		"TF_VAR_endpoint="+f.endpoint, "TF_VAR_bucket="+f.bucket)
 	f.run(tofu, "init", "-plugin-dir", f.cachedTool("opentofu/plugins"))

@@ -104,3 +104,12 @@ resource "aws_s3_object" "hello" {
   tags       = { team = var.team }
   depends_on = [aws_s3_bucket_policy.b, aws_s3_bucket_versioning.b, aws_s3_bucket_server_side_encryption_configuration.b]
 }
+
+resource "aws_s3_bucket_notification" "b" {
+  bucket = aws_s3_bucket.b.id
+  queue {
+    queue_arn     = "arn:objstore:sqs::ingest:webhook"
+    events        = ["s3:ObjectCreated:*", "s3:ObjectRemoved:Delete"]
+    filter_prefix = "${var.team}/"
+  }
+}
