@@ -160,7 +160,7 @@ bench-migrate:
 
 bench-replication:
 	scripts/test-apps-tools
-	CI=true $(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/replication -run TestCompareWithMigrateAndMinIO -args -backlogs 5000x4KiB,64x16MiB $(BENCH_ARGS)
+	CI=true $(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/replication -run TestCompareWithMigrateAndMinIO -args -backlogs 4000x4KiB,48x16MiB $(BENCH_ARGS)
 
 bench-scale: binary
 	$(GO) run ./scripts/bench -binary bin/objstore -preset scale $(BENCH_ARGS)

@@ -20,6 +20,7 @@ import (
 	"objstore/internal/retry"
 	"objstore/internal/test/benchprobe"
 	"objstore/internal/test/stores"
+	"objstore/internal/test/testcluster"
 )
 
 var (
@@ -33,6 +34,7 @@ const (
 	lagWriters = 64
 	minLagPoll = 2 * time.Millisecond
 	usagePoll  = 25 * time.Millisecond
+	heapPoll   = 250 * time.Millisecond
 )
 
 // Each site is one node with one drive and plain HTTP, and every run has new processes. Memory and
@@ -165,8 +167,9 @@ func (r *rig) compareWithMigrate(count int, size int64, drainFirst bool) (drain,
 
 // measureMemory restarts the source before the drain, so that the writes' memory does not count.
 // The metadata cache has its smallest size, because any read of a larger bucket fills more of it.
+// The collector runs early, because a short drain would not use up its usual allowance of garbage.
 func (r *rig) measureMemory(count int, size int64) {
-	p := r.objstorePair("OBJ_META_CACHE_BYTES=8MiB")
+	p := r.objstorePair("OBJ_META_CACHE_BYTES=8MiB", "OBJ_GC_PERCENT=100")
 	r.buildBacklog(p, count, size)
 	r.Check(p.from.Stop())
 	r.restart(p.from)
@@ -180,9 +183,22 @@ func (r *rig) measureMemory(count int, size int64) {
 		return kib >> 10
 	}
 	before := peakMiB()
-	seconds := r.timeDrain(p, count).stored
-	r.Logf("%d objects in %.1f s: the source's peak memory is %d MiB, and was %d MiB before the drain",
-		count, seconds, peakMiB(), before)
+	r.admin(p.from, "replication", "resume", "bench")
+	wait, err := testcluster.StartProcess(r.adminCommand(p.from, "replication", "wait", "bench"), r.file(""))
+	r.Check(err)
+	var liveMiB []float64
+	for wait.Err() == nil && retry.Pause(r.Context(), heapPoll) {
+		var goal float64 // twice the live heap, at this GC percentage
+		_, rest, _ := strings.Cut(r.fetch(p.from.Nodes[0].Admin()+"/metrics"), "\ngo_memstats_next_gc_bytes")
+		_, err := fmt.Sscan(rest, &goal)
+		r.Check(err)
+		liveMiB = append(liveMiB, goal/2/(1<<20))
+	}
+	if got := len(r.versions(p.to, "replica", "")); got != count {
+		r.Fatalf("%d versions arrived, want %d: %v", got, count, wait.Err())
+	}
+	r.Logf("%d objects: the source's peak memory is %d MiB (%d MiB before the drain), and its median live heap %.0f MiB",
+		count, peakMiB(), before, benchprobe.Median(liveMiB))
 }
 
 // measureLag writes on a fixed schedule. An object's lag runs from the source's response until a
