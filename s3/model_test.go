@@ -113,7 +113,7 @@ func needsOptionalDeps(name string) bool {
 			return true
 		}
 	}
-	return slices.Contains([]string{"PutBucketVersioning", "PutBucketEncryption", "PutBucketAcl", "PutObjectAcl", "PutObjectTagging", "DeleteObjectTagging"}, name)
+	return slices.Contains([]string{"PutBucketVersioning", "PutBucketEncryption", "PutBucketReplication", "PutBucketAcl", "PutObjectAcl", "PutObjectTagging", "DeleteObjectTagging"}, name)
 }
 
 func TestEveryModelOperationIsServedOrAnswered501(t *testing.T) {
@@ -137,7 +137,7 @@ func TestEveryModelOperationIsServedOrAnswered501(t *testing.T) {
 }
 
 func TestEveryModelOperationWithAHandlerIsServedByAFullNode(t *testing.T) {
-	s, routes := startTeam(t), newRouter(operations())
+	s, routes := startReplicating(t), newRouter(operations())
 	for name, r := range modelRequests(t) {
 		row := routeOf(t, routes, r)
 		if row.handle == nil {

@@ -102,6 +102,13 @@ func adminRoutes(t *testing.T, n *node) (routes []route) {
 			r.query, r.body = "name=subject", fmt.Appendf(nil, "%-65536s", imported)
 		case r.path == "/v1/provider":
 			r.body = largestAdminBody(t, largestProvider(oidctest.New(t)))
+		case r.path == "/v1/target":
+			hook := admin.TargetRequest{Kind: "webhook", URL: n.Nodes[0].S3, NoCheck: true}
+			if r.method == http.MethodPost { // every later request then finds that the name is taken
+				_, err := n.admin.AddTarget(t.Context(), "subject", hook)
+				check(t, err)
+			}
+			r.body = largestAdminBody(t, hook)
 		case r.path == "/v1/role":
 			r.body = largestAdminBody(t, largestRole("subject"))
 		case strings.HasPrefix(r.path, "/v1/replication"), strings.HasPrefix(r.path, "/v1/notification"):

@@ -12,7 +12,7 @@ func s3AbsentCases() map[string]s3Case {
 	for name := range strings.FieldsSeq(listed) {
 		cases["ListBucket"+name+"s"] = s3Case{}
 	}
-	for name := range strings.FieldsSeq(listed + " Replication Website MetadataConfiguration MetadataTableConfiguration") {
+	for name := range strings.FieldsSeq(listed + " Website MetadataConfiguration MetadataTableConfiguration") {
 		cases["GetBucket"+name] = s3Case{status: http.StatusNotFound}
 		cases["DeleteBucket"+name] = s3Case{status: http.StatusNoContent}
 	}

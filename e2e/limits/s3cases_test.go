@@ -18,6 +18,7 @@ func s3Cases() map[string]s3Case {
 	maps.Copy(cases, s3ObjectCases())
 	maps.Copy(cases, s3AbsentCases())
 	maps.Copy(cases, s3NotificationCases())
+	maps.Copy(cases, s3ReplicationCases())
 	// For these, the plain request already gets the largest answer.
 	for status, names := range map[int]string{
 		http.StatusOK: `GetBucketLocation GetBucketVersioning GetBucketAcl GetBucketCors GetBucketOwnershipControls
