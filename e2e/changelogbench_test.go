@@ -37,7 +37,7 @@ func BenchmarkLoggedPut(b *testing.B) {
 	out, err := c.try("admin", "target", "add", "hook", "--webhook", hook.URL, "--json", "--dir", c.dir)
 	must(out, err)
 	var target struct{ ARN string }
-	must(nil, json.Unmarshal([]byte(out), &target))
+	must(nil, json.Unmarshal(out, &target))
 	client := c.sdk(c.Nodes[0], 5)
 	for _, bucket := range []string{"plain", "logged"} {
 		must(client.CreateBucket(b.Context(), &s3.CreateBucketInput{Bucket: &bucket}))

@@ -222,7 +222,8 @@ func TestAgainstRealStores(t *testing.T) {
 			if own := stores.New(t); vendor == "MinIO" {
 				destination = own.StartMinIO(stores.MinIO{Env: []string{stores.MinIOKMS("default")}})
 			} else {
-				maps.Copy(tests, map[string]func(*rig){"failover": failsOverAndBack, "tags both ways": keepsNewerTags})
+				maps.Copy(tests, map[string]func(*rig){"failover": failsOverAndBack, "tags both ways": keepsNewerTags,
+					"probe objects": skipsOnlyProbeObjects})
 			}
 			for name, test := range tests {
 				t.Run(name, func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,9 +28,10 @@ const (
 	probeCleanupTimeout = 20 * time.Second
 )
 
-// isProbeKey recognizes the object of a Probe, which a rule in the other direction must not copy.
-func isProbeKey(key string) bool {
-	return strings.HasSuffix(key[:max(0, len(key)-probeIDLength)], probeName)
+// isProbe recognizes the history of a Probe's object, which a rule in the other direction must not copy.
+func isProbe(key string, history []*entry) bool {
+	return strings.HasSuffix(key[:max(0, len(key)-probeIDLength)], probeName) &&
+		!slices.ContainsFunc(history, func(e *entry) bool { return !e.Marker && e.Size != int64(len(probeName)) })
 }
 
 // Check fails unless an S3 store answers at the endpoint, and knows the key. The key needs no rights.

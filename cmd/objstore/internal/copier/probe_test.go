@@ -9,6 +9,16 @@ import (
 	"objstore/internal/test/testcluster"
 )
 
+func skipsOnlyProbeObjects(r *rig) {
+	const key = "p/" + probeName + "0123456789ABCDEF"
+	r.Put(r.a.server, r.a.bucket+"/"+key, probeName)
+	r.idle(r.forward, Request{Key: key, Fresh: true})
+	r.a.purge(key, 0)
+	r.a.write(key, "a")
+	r.sync(r.forward, Request{Key: key})
+	r.b.has(key, "a")
+}
+
 func probes(r *rig) {
 	all := Needs{Prefix: "p/", Markers: true, Locks: true, Encryption: true,
 		InSource: func(_ context.Context, key string) (bool, error) { return r.a.versions(key) != nil, nil }}

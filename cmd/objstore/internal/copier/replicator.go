@@ -137,9 +137,6 @@ func (r *Replicator) Close() {
 // Sync copies what the destination lacks of a key. If it returns nil, each version that the source
 // had at the call has been copied with its tags and locks, or was reported in Result.Skipped.
 func (r *Replicator) Sync(ctx context.Context, q Request) (Result, error) {
-	if isProbeKey(q.Key) {
-		return Result{}, nil
-	}
 	s, err := r.load(ctx)
 	if err != nil {
 		return Result{}, err

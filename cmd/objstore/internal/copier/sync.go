@@ -66,6 +66,9 @@ func (k *keySync) attempt(ctx context.Context, limit int) (err error) {
 			return err
 		}
 	}
+	if isProbe(k.Key, h.src) {
+		return nil
+	}
 	if k.Fresh && len(h.src) == 1 && !h.src[0].Marker && !k.minioFolder() {
 		return k.append(ctx, h.src, Version{})
 	}
