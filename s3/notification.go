@@ -116,6 +116,10 @@ func (q *request) readNotificationRules() (event.Rules, error) {
 func (q *request) notificationSubscribers(rules event.Rules) (subscribers []metadata.Subscriber, _ error) {
 	names, byTarget := map[string]string{}, map[string]event.Rules{}
 	for _, r := range rules {
+		// Events name keys, so a Deny of listing applies as it does to a watch.
+		if err := q.requireAll(permission{target: q.target, prefix: r.Prefix, implied: true}, "s3:ListBucket"); err != nil {
+			return nil, err
+		}
 		if names[r.ARN] == "" {
 			t, err := q.resolveTarget(r.ARN)
 			if err != nil {

@@ -90,6 +90,15 @@ func TestNotificationRulesNeedTheActionAndAGrantForEachTarget(t *testing.T) {
 	}
 }
 
+func TestNotificationRulesHonorADenyOfListing(t *testing.T) {
+	s := startNotifying(t, format.ChangeLog)
+	user := s.user(allowing("s3:*", "*"), denying("s3:ListBucket", "bucket", onCondition("StringNotLike", "s3:prefix", "mine/*")))
+	s.register("hook", arn.Webhook, user.ID)
+	s.refuses(user, notificationDocument("", "hook"), "AccessDenied", "s3:ListBucket")
+	s.expect(user, "(200)", putNotification, notificationDocument("mine/", "hook"))
+	s.expect(user, "(200)", putNotification, notificationDocument(""))
+}
+
 func TestNotificationRulesAreRefusedWithTheirCause(t *testing.T) {
 	s := startNotifying(t, format.ChangeLog)
 	s.register("dr", arn.S3)
