@@ -66,4 +66,8 @@ func TestExplainHidesSecretsAndKeepsTheCause(t *testing.T) {
 	if text := fmt.Sprintf("%v %+v %#v", echo, e, &e); strings.Contains(text, "hunter2") {
 		t.Error(text)
 	}
+	e.User, e.Password = "me", "hunter2"
+	if err := e.Explain(errors.New("401: Basic bWU6aHVudGVyMg==")); err.Error() != "401: Basic ***" {
+		t.Error(err)
+	}
 }

@@ -3,6 +3,7 @@ package target
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/base64"
 	"errors"
 	"io"
 	"net"
@@ -73,7 +74,8 @@ func (e explained) Unwrap() error { return e.cause }
 const minSecretLen = 6
 
 func (e Endpoint) redact(text string) string {
-	secrets := []string{string(e.SecretKey), string(e.Password), string(e.Token)}
+	secrets := []string{string(e.SecretKey), string(e.Password), string(e.Token),
+		base64.StdEncoding.EncodeToString([]byte(e.User + ":" + string(e.Password)))} // as in basic authentication
 	if u, err := url.Parse(e.URL); err == nil && e.Kind == arn.Webhook && u.RequestURI() != "/" {
 		text = strings.ReplaceAll(text, u.String(), u.Scheme+"://"+u.Host+hiddenPath)
 		secrets = append(secrets, u.RawQuery, u.EscapedPath(), u.Path)
