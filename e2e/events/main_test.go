@@ -82,12 +82,17 @@ func (r *rig) mc(args ...string) string {
 	return out
 }
 
-// leader returns the name of the node that leads a metadata group.
+// leader returns the name of the node that leads a metadata group, once all groups can do without it.
 func (r *rig) leader(group uint32) (name string) {
 	r.Helper()
 	r.await("a leader", func() error {
 		var info admin.Info
 		err := r.tryAdmin(&info, "info")
+		for _, g := range info.Groups {
+			if len(slices.DeleteFunc(g.Members, func(m admin.MemberInfo) bool { return m.Learner })) < min(3, len(info.Nodes)) {
+				return errors.New("a group lacks a voter")
+			}
+		}
 		for _, g := range info.Groups {
 			for _, n := range info.Nodes {
 				if g.ID == group && g.Leader == n.ID {

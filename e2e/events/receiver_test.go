@@ -72,6 +72,10 @@ const invalidKey = "invalid"
 func (r *rig) addWebhook(name string, flags ...string) *receiver {
 	h, seen, last := new(receiver), map[string]string{}, map[string]string{}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
+		if q.URL.Path != "/"+name { // for an earlier receiver that had this port
+			http.NotFound(w, q)
+			return
+		}
 		var m event.Message
 		if json.NewDecoder(q.Body).Decode(&m) != nil || h.down.Load() { // a killed node sends half a body
 			h.refused.Add(1)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -107,6 +108,9 @@ func (r *rig) findsNoSecret() {
 	r.objstore("admin", "diagnose", diagnosis, "--no-speedtest")
 	audited := false
 	r.Check(filepath.WalkDir(r.cluster.Dir, func(path string, entry fs.DirEntry, err error) error {
+		if errors.Is(err, fs.ErrNotExist) { // the node has removed a folder
+			return nil
+		}
 		if err != nil || !entry.Type().IsRegular() || strings.Contains(path, "ballast") {
 			return err
 		}

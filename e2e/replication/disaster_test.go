@@ -62,6 +62,9 @@ func survivesFaults(r *rig, source *site, kills int, links ...*link) {
 			l.inject(dropping(7, &dropped[i]))
 		}
 		release()
+		for _, l := range links { // a later write would leave a duplicate until the key's recheck
+			r.await(source, "the end of the dead leader's requests", func() bool { return l.open.Load() == 0 })
+		}
 		r.restart(source)
 		for _, l := range links {
 			l.converges()

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"bytes"
 	"crypto/rand"
 	"crypto/tls"
 	"fmt"
@@ -33,6 +34,7 @@ type link struct {
 
 	fault            atomic.Pointer[stores.Fault]
 	requests, writes atomic.Int64 // that have reached the proxy
+	open             atomic.Int64 // requests that are still in the proxy
 }
 
 // newLink creates both buckets with object lock, and the target, but no rule.
@@ -44,8 +46,13 @@ func (r *rig) newLink(from, to *site) *link {
 	l.inject(healthy)
 	proxy := httptest.NewUnstartedServer(to.Through(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
 		l.requests.Add(1)
+		l.open.Add(1)
+		defer l.open.Add(-1)
 		if !stores.Reads(q) {
 			l.writes.Add(1)
+			// An early refusal would otherwise race with the proxy's reading of the body.
+			body, _ := io.ReadAll(q.Body) // the store refuses a short one
+			q.Body = io.NopCloser(bytes.NewReader(body))
 		}
 		(*l.fault.Load())(w, q, pass)
 	}))

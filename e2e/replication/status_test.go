@@ -45,8 +45,11 @@ func TestEveryNodeReportsADeadTargetAndAWaitOutlastsItsNode(t *testing.T) {
 	r.await(source, "ready nodes that all report the error, and its metric on one", func() bool {
 		reporting, exporting := 0, 0
 		for _, n := range source.Nodes {
-			out, _ := r.Exec(0, r.command(source, n.Binary, "admin", "replication", "status", "--endpoint", n.Admin()))
-			reporting += strings.Count(out, "Failing for")
+			out, err := r.command(source, n.Binary, "admin", "replication", "status", "--endpoint", n.Admin()).Output()
+			if err != nil { // an election leaves the backlog unknown
+				return false
+			}
+			reporting += strings.Count(string(out), "Failing for")
 			exporting += strings.Count(r.fetch(n.Admin()+"/metrics"), series)
 			if n.Ready(r.Context()) != nil {
 				return false
