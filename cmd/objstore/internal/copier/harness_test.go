@@ -218,6 +218,7 @@ func TestAgainstRealStores(t *testing.T) {
 				"locks": copiesLocks, "deletions": outlivesDeletions, "requests": needsFewRequests,
 				"conflicts": listsConflicts, "lost responses": survivesLostResponses, "late writes": removesLateWrites,
 				"refusals": classifiesRefusals, "uploads": abortsOwnUploads, "probe": probes, "owed": namesOwedVersions,
+				"locks of the copy": keepsLocksOfTheCopy,
 			}
 			if own := stores.New(t); vendor == "MinIO" {
 				destination = own.StartMinIO(stores.MinIO{Env: []string{stores.MinIOKMS("default")}})

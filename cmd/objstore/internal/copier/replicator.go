@@ -60,6 +60,11 @@ type Request struct {
 	Relayed []string // and of those that another store's replication has changed
 	Full    bool     // compare all versions
 
+	// Unlocks names, by version ID, the locks that the source may have released or shortened. No
+	// others are weakened at the destination, where someone may have set them, unless Resync is set.
+	Unlocks map[string]Locks
+	Resync  bool
+
 	// Fresh promises that nobody has tried to copy these changes before. A key with one version then
 	// takes a single request. False is always safe.
 	Fresh bool
@@ -69,6 +74,15 @@ type Request struct {
 	// History, unless empty, is all of the key's versions, oldest first. It saves a listing.
 	History []Version
 }
+
+// Locks is a set of the kinds of object lock.
+type Locks uint8
+
+// The kinds of object lock.
+const (
+	LegalHold Locks = 1 << iota
+	Retention
+)
 
 // Result is what Sync did, also if it then failed.
 type Result struct {

@@ -159,7 +159,8 @@ func copiesLocks(r *rig) {
 	r.equal()
 	r.Set(r.a.server, r.a.bucket+"/k", "legal-hold&versionId="+held, "<LegalHold><Status>OFF</Status></LegalHold>")
 	r.Set(r.a.server, r.a.bucket+"/k", "retention&versionId="+governed, "<Retention/>")
-	r.sync(r.forward, Request{Key: "k", Changed: []string{held, governed}})
+	r.sync(r.forward, Request{Key: "k", Changed: []string{held, governed},
+		Unlocks: map[string]Locks{held: LegalHold, governed: Retention}})
 	r.equal()
 }
 

@@ -49,6 +49,9 @@ func (k *keySync) syncAttributes(ctx context.Context, d *entry) (err error) {
 			return err
 		}
 		want = k.wantedAttributes(s, d)
+		if !k.Resync {
+			want = want.keepLocks(d.Attrs, k.Unlocks[s.ID])
+		}
 	} else if d.Stamp.Source != k.rules.SourceID || d.Attrs.Hold || want.Digest() != d.Stamp.attributes {
 		return nil // the original is gone, and only its stamp could show that it had no lock
 	}
@@ -90,6 +93,18 @@ func (q *Request) wantedAttributes(s, d *entry) Attributes {
 		return s.Attrs
 	}
 	return d.Attrs.Extend(s.Attrs).withTags(s.Attrs.Tags) // both have changed: keep the stronger lock
+}
+
+// keepLocks returns a with the stronger of its locks and those of have, except for the unlocked kinds.
+func (a Attributes) keepLocks(have Attributes, unlocked Locks) Attributes {
+	stronger := have.Extend(a)
+	if unlocked&LegalHold == 0 {
+		a.Hold = stronger.Hold
+	}
+	if unlocked&Retention == 0 {
+		a.Mode, a.Until = stronger.Mode, stronger.Until
+	}
+	return a
 }
 
 func (a Attributes) withTags(tags map[string]string) Attributes {

@@ -35,6 +35,8 @@ type attempt struct {
 	// editsFrom, unless 0, is the position from which changes of tags and locks may be owed although
 	// the task does not have them.
 	editsFrom uint64
+	// awaitsWalk says that a walk has yet to make up for changes before those of the task.
+	awaitsWalk bool
 	// released is the retry row that stands for changes which the cursor has passed during this
 	// attempt, or nil.
 	released *metadata.Retry
@@ -51,8 +53,16 @@ func (c *consumer) Start(t *delivery.Task) delivery.Attempt {
 	filter, _ := c.state.Rule.Match(t.Key)
 	a := &attempt{c: c, task: t, request: copier.Request{Key: t.Key, Markers: filter.DeleteMarkers}, position: math.MaxUint64}
 	r := &a.request
+	r.Unlocks = map[string]copier.Locks{}
 	for i := range t.Changes {
 		change := &t.Changes[i]
+		switch change.Kind {
+		case metadata.ChangeLegalHold:
+			r.Unlocks[change.Version.String()] |= copier.LegalHold
+		case metadata.ChangeRetention:
+			r.Unlocks[change.Version.String()] |= copier.Retention
+		default:
+		}
 		switch a.position = min(a.position, change.Position); {
 		case change.Kind.AddsVersion():
 		case change.Origin.Replica, change.Position < c.state.RestoredBefore: // the other store may be newer
@@ -69,12 +79,17 @@ func (c *consumer) Start(t *delivery.Task) delivery.Attempt {
 			a.retried, a.position = job, min(a.position, job.position)
 		case recheckJob:
 			r.Changed, a.position = append(r.Changed, job.changed...), min(a.position, job.position)
+			for id, locks := range job.unlocks {
+				r.Unlocks[id] |= locks
+			}
 		}
 	}
 	r.Changed, r.Relayed = distinct(r.Changed), distinct(r.Relayed)
 	if r.Full = a.walked != nil || a.retried != nil; r.Full {
 		a.editsFrom = max(a.position, c.state.RestoredBefore)
+		r.Resync = a.editsFrom == 0
 	}
+	a.awaitsWalk = c.state.Walk.Active() && t.Key > c.state.Walk.After || c.state.NextWalk.Active()
 	r.Restored = a.position < c.state.RestoredBefore
 	r.Fresh = !t.Tried && !r.Restored && len(t.Jobs) == 0 && t.Changes[0].Kind.AddsVersion()
 	a.unseen = c.walk.see(t.Key) && !t.Tried && a.walked != nil && len(t.Jobs) == 1

@@ -17,7 +17,7 @@ const maxHistory = 16
 // completeRequest adds what only the key's version rows can tell.
 func (a *attempt) completeRequest() error {
 	a.request.History = a.c.history(a.task.Key)
-	if err := errors.Join(a.findEdits(), a.findCustomerKeys()); err != nil {
+	if err := errors.Join(a.findEdits(), a.findUnlocksInGap(), a.findCustomerKeys()); err != nil {
 		return fmt.Errorf("%w: %w: %w", copier.ErrUnavailable, copier.ErrSource, err)
 	}
 	return nil
@@ -38,16 +38,44 @@ func (a *attempt) findEdits() error {
 			if e.Key != key {
 				return nil
 			}
-			v, err := a.version(e.VersionID())
+			v, owed, err := a.version(e.VersionID())
 			if err != nil {
 				return err
 			}
-			if v.EditPosition() >= a.editsFrom {
+			edited := v.EditPosition() >= a.editsFrom
+			if edited || owed { // a relayed change has no EditPosition
+				r.Unlocks[e.VersionID().String()] |= possibleUnlocks(v)
+			}
+			if edited {
 				r.Changed = append(r.Changed, e.VersionID().String())
 			}
 			q.After, q.Target.Seq = key, e.Seq
 		}
 		more = page.Truncated
+	}
+	return nil
+}
+
+// possibleUnlocks returns the locks that changes of an unknown kind may have released. A released
+// hold is recorded as off, but a removed retention leaves no trace.
+func possibleUnlocks(v *metadata.Version) copier.Locks {
+	if v.Lock.Hold == metadata.HoldOff {
+		return copier.Retention | copier.LegalHold
+	}
+	return copier.Retention
+}
+
+// findUnlocksInGap lets an edit that overtakes a walk carry the version's earlier releases. The
+// version counts as replicated once its last change has arrived.
+func (a *attempt) findUnlocksInGap() error {
+	for i := 0; i < len(a.task.Changes) && a.awaitsWalk; i++ {
+		if change := &a.task.Changes[i]; !change.Kind.AddsVersion() {
+			v, _, err := a.version(change.Version)
+			if err != nil {
+				return err
+			}
+			a.request.Unlocks[change.Version.String()] |= possibleUnlocks(v)
+		}
 	}
 	return nil
 }
@@ -59,7 +87,7 @@ func (a *attempt) findCustomerKeys() error {
 	r := &a.request
 	for i := 0; i < len(a.task.Changes) && !r.Full && len(r.History) != 1; i++ {
 		if change := &a.task.Changes[i]; change.Kind.AddsVersion() {
-			v, err := a.version(change.Version)
+			v, _, err := a.version(change.Version)
 			if err != nil {
 				return err
 			}
@@ -72,16 +100,17 @@ func (a *attempt) findCustomerKeys() error {
 }
 
 // version reads a version of the key without its parts. One that has been deleted is zero.
-func (a *attempt) version(id metadata.VersionID) (*metadata.Version, error) {
+// owed says that its last change is not known to have arrived.
+func (a *attempt) version(id metadata.VersionID) (_ *metadata.Version, owed bool, _ error) {
 	answer, err := a.c.sub.Ask(&metadata.Query{Op: metadata.QueryGetVersion, Key: a.task.Key, Target: id,
 		Select: metadata.PartSelection{By: metadata.SelectNone}})
 	switch {
 	case oerr.Is(err, oerr.NoSuchVersion):
-		return new(metadata.Version), nil
+		return new(metadata.Version), false, nil
 	case err != nil:
-		return nil, err
+		return nil, false, err
 	}
-	return answer.Version, nil
+	return answer.Version, answer.Replication != nil && answer.Replication.Status != metadata.ReplicationCompleted, nil
 }
 
 // history returns all versions of a key, oldest first, or nil to leave the listing to the copier.

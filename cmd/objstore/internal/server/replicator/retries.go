@@ -3,6 +3,7 @@ package replicator
 import (
 	"time"
 
+	"objstore/cmd/objstore/internal/copier"
 	"objstore/cmd/objstore/internal/server/delivery"
 	"objstore/internal/retry"
 	"objstore/metadata"
@@ -89,6 +90,7 @@ type recheckJob struct {
 	key      string
 	position uint64
 	changed  []string // as in copier.Request
+	unlocks  map[string]copier.Locks
 	due      time.Time
 }
 
@@ -103,7 +105,8 @@ func (c *consumer) scheduleRecheck(a *attempt) {
 	default:
 		return
 	}
-	c.rechecks = append(c.rechecks, recheckJob{a.task.Key, a.position, a.request.Changed, time.Now().Add(recheckDelay)})
+	c.rechecks = append(c.rechecks, recheckJob{a.task.Key, a.position, a.request.Changed, a.request.Unlocks,
+		time.Now().Add(recheckDelay)})
 }
 
 // planRechecks adds the rechecks that are due, and returns when the next is, or zero.
