@@ -219,6 +219,7 @@ func TestAgainstRealStores(t *testing.T) {
 				"conflicts": listsConflicts, "lost responses": survivesLostResponses, "late writes": removesLateWrites,
 				"refusals": classifiesRefusals, "uploads": abortsOwnUploads, "probe": probes, "owed": namesOwedVersions,
 				"locks of the copy": keepsLocksOfTheCopy,
+				"relayed locks":     relaysStrongerLocks,
 			}
 			if own := stores.New(t); vendor == "MinIO" {
 				destination = own.StartMinIO(stores.MinIO{Env: []string{stores.MinIOKMS("default")}})

@@ -87,6 +87,10 @@ func (q *Request) wantedAttributes(s, d *entry) Attributes {
 		return s.Attrs // a relayed change of a replica came from a third store
 	case s.relation == alike && !slices.Contains(q.Relayed, s.ID):
 		return d.Attrs.Extend(s.Attrs).withTags(s.Attrs.Extend(d.Attrs).Tags)
+	case s.relation != received && slices.Contains(q.Relayed, s.ID):
+		// It may be the destination's own change, a third store's, or a client's. Locks that only
+		// grow cannot go back and forth.
+		return d.Attrs.Extend(s.Attrs).withTags(d.Attrs.Tags)
 	case s.relation != received || !q.Full || !s.Retagged():
 		return d.Attrs
 	case d.Attrs.Digest() == s.Stamp.attributes:

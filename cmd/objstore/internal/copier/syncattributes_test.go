@@ -34,3 +34,19 @@ func keepsLocksOfTheCopy(r *rig) {
 	r.sync(r.forward, Request{Key: "k", Full: true, Resync: true})
 	r.equal()
 }
+
+func relaysStrongerLocks(r *rig) {
+	r.withLocks()
+	id := r.a.write("k", "a")
+	r.sync(r.forward, Request{Key: "k"})
+	relayed := Request{Key: "k", Relayed: []string{id}, Unlocks: map[string]Locks{id: LegalHold | Retention}}
+	r.a.lock()
+	r.sync(r.forward, relayed)
+	r.b.hasLocks(LegalHold | Retention)
+	r.Set(r.a.server, r.a.bucket+"/k", "legal-hold&versionId="+id, "<LegalHold><Status>OFF</Status></LegalHold>")
+	r.a.tag("k", id, "1")
+	r.idle(r.forward, relayed)
+	if !r.minio { // the copy's hold does not come back
+		r.idle(r.back, Request{Key: "k", Relayed: []string{r.b.versions("k")[0].VersionID}})
+	}
+}
