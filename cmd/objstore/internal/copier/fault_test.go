@@ -102,6 +102,37 @@ func removesLateWrites(r *rig) {
 	r.equal()
 }
 
+func hidesNoConcurrentWrite(r *rig) {
+	// A user writes just before the marker arrives, or just after it.
+	for i, c := range []struct{ copied, before, after, want string }{
+		{"", "x", "", "x"}, {"a-", "x", "", "a-x"}, {"a", "a", "", "aa"}, {"a", "", "x", "a-x"}, {"", "x-", "", "x--"},
+		{"a", "x-", "", map[bool]string{false: "ax-", true: "ax"}[r.minio]}, // MinIO answers with the user's marker
+	} {
+		if r.minio && c.copied != "a" {
+			continue // it gets no marker
+		}
+		key := strconv.Itoa(i)
+		r.a.write(key, c.copied)
+		r.sync(r.forward, Request{Key: key})
+		r.a.write(key, "-")
+		r.b.inject(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+			if stores.Reads(q) {
+				pass.ServeHTTP(w, q)
+				return
+			}
+			r.b.heal()
+			r.b.write(key, c.before)
+			stores.Edit(w, q, pass, func(http.Header, []byte) { r.b.write(key, c.after) })
+		})
+		if c.before != "" && !strings.HasSuffix(c.want, "-") {
+			r.fails(r.forward, key, ErrConflict, "written at the destination")
+		} else {
+			r.sync(r.forward, Request{Key: key})
+		}
+		r.b.has(key, c.want)
+	}
+}
+
 func classifiesRefusals(r *rig) {
 	r.a.write("k", "a", sseHeader, "AES256")
 	for status, class := range map[int]error{http.StatusForbidden: nil, http.StatusInternalServerError: nil,

@@ -220,6 +220,7 @@ func TestAgainstRealStores(t *testing.T) {
 				"refusals": classifiesRefusals, "uploads": abortsOwnUploads, "probe": probes, "owed": namesOwedVersions,
 				"locks of the copy": keepsLocksOfTheCopy,
 				"relayed locks":     relaysStrongerLocks,
+				"concurrent writes": hidesNoConcurrentWrite,
 			}
 			if own := stores.New(t); vendor == "MinIO" {
 				destination = own.StartMinIO(stores.MinIO{Env: []string{stores.MinIOKMS("default")}})

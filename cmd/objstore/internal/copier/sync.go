@@ -212,7 +212,11 @@ func (k *keySync) append(ctx context.Context, missing []*entry, top Version) err
 		if k.Fresh && !locked {
 			return nil
 		}
-		if top, err = k.confirm(ctx, top); err != nil {
+		below := top
+		if top, err = k.confirm(ctx, below); err != nil {
+			if s.Marker {
+				err = cmp.Or(k.withdrawMarker(ctx, written, below), err)
+			}
 			return err
 		}
 		if locked {
@@ -257,6 +261,24 @@ func (k *keySync) confirm(ctx context.Context, below Version) (Version, error) {
 		return versions[n-1], nil
 	}
 	return Version{}, ErrChanged
+}
+
+// withdrawMarker removes a new marker if it hides another version than the planned one. S3 has no
+// condition for a deletion that requires the key to be absent, so a user's write can come first.
+func (k *keySync) withdrawMarker(ctx context.Context, marker, planned Version) error {
+	return k.dst.retryBriefly(ctx, func() error { // a later attempt would not know the marker
+		versions, err := k.dst.newest(ctx, k.Key, firstEntries, firstEntries)
+		i := slices.IndexFunc(versions, func(v Version) bool { return v.Marker && v.ID == marker.ID })
+		if i < 1 || versions[i-1].Marker || versions[i-1].ID == planned.ID {
+			return err
+		}
+		if err := k.transfer.Remove(ctx, &Inspected{Version: marker}); err != nil {
+			return fmt.Errorf("remove the delete marker %s, which hides a version written at the destination: %w",
+				marker.ID, needs(err, "s3:DeleteObjectVersion"))
+		}
+		k.result.Markers--
+		return nil
+	})
 }
 
 // admit decides whether an original may be sent.
