@@ -15,6 +15,7 @@
 // Migrate makes two histories equal, and has its own plan. Replication only adds to one:
 //
 //	replicator.go      the API, the buckets' settings, and the classes of errors
+//	bounds.go          limits on the destination's responses
 //	probe.go           whether a store and a bucket can be a destination
 //	survey.go          which versions of a key to read
 //	plan.go            what to do with the key, without I/O; sync.go does it

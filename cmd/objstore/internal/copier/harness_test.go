@@ -221,6 +221,7 @@ func TestAgainstRealStores(t *testing.T) {
 				"locks of the copy": keepsLocksOfTheCopy,
 				"relayed locks":     relaysStrongerLocks,
 				"concurrent writes": hidesNoConcurrentWrite,
+				"bounds":            boundsResponses,
 			}
 			if own := stores.New(t); vendor == "MinIO" {
 				destination = own.StartMinIO(stores.MinIO{Env: []string{stores.MinIOKMS("default")}})

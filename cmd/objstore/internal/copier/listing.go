@@ -80,7 +80,7 @@ func (b *Bucket) entries(ctx context.Context, prefix string, page int) iter.Seq[
 		if b.Absent {
 			return
 		}
-		for o := range b.Client.ListObjectsIter(ctx, b.Bucket, minio.ListObjectsOptions{
+		for o := range b.Client.ListObjectsIter(b.listingContext(ctx), b.Bucket, minio.ListObjectsOptions{
 			Recursive: true, WithVersions: b.Versioned, Prefix: b.Stored(prefix), MaxKeys: page}) {
 			if o.Key = b.atSource(o.Key); o.Key == "" && o.Err == nil {
 				continue // the folder's own object, which no key of the source becomes

@@ -274,8 +274,12 @@ func isUploadMark(p minio.ObjectPart, mark []byte) bool {
 // AbortMarked aborts the uploads of selected keys that have one of these marks. They can then no
 // longer complete, even if their writer is still running.
 func (b *Bucket) AbortMarked(ctx context.Context, prefix string, selects func(key string) bool, marks ...[]byte) error {
+	listing, size := b.listingContext(ctx), 0
+	if b.replicating {
+		size = pageEntries // a store's default may be larger
+	}
 	for key, id := "", ""; ; {
-		page, err := b.Client.ListMultipartUploads(ctx, b.Bucket, b.Stored(prefix), key, id, "", 0)
+		page, err := b.Client.ListMultipartUploads(listing, b.Bucket, b.Stored(prefix), key, id, "", size)
 		if err != nil {
 			return b.Wrap(err)
 		}

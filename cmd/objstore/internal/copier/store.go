@@ -89,7 +89,7 @@ func (s *Store) open(ctx context.Context, e Endpoint, readOnly bool) (err error)
 			s.pool.TLSClientConfig.RootCAs = e.RootCAs
 		}
 	}
-	s.transport = &transport{next: e.Transport, readOnly: readOnly}
+	s.transport = &transport{next: e.Transport, readOnly: readOnly, bounded: s.replicating && errors.Is(s.name, ErrDestination)}
 	if s.transport.anonymous = e.Anonymous; e.Anonymous {
 		// minio-go builds the URL of a subresource only by signing it. The transport removes the signature.
 		e.Credentials = sigv4.Credentials{AccessKey: "anonymous", SecretKey: "anonymous"}

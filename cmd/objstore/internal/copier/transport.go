@@ -34,6 +34,7 @@ type transport struct {
 	next      http.RoundTripper
 	readOnly  bool
 	anonymous bool
+	bounded   bool // it leads to a destination of replication
 	sawMinIO  atomic.Bool
 }
 
@@ -42,7 +43,7 @@ type transport struct {
 func NewTransport(config *tls.Config) (*http.Transport, error) {
 	t, err := newPool(false, replicationStallTimeout)
 	if err == nil {
-		t.TLSClientConfig = config
+		t.TLSClientConfig, t.MaxResponseHeaderBytes = config, smallDocumentBytes
 	}
 	return t, err
 }
@@ -72,7 +73,13 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if t.anonymous {
 		r = unsigned(r)
 	}
+	if err := countPage(r); err != nil {
+		return nil, err
+	}
 	resp, err := t.next.RoundTrip(r)
+	if err == nil && t.bounded {
+		err = boundResponse(r, resp)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +92,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		delete(resp.Header, "Expires")
 	}
 	// It also repeats a listing request only if it fails here, not while the page is decoded.
-	if r.URL.Query().Has("encoding-type") {
+	if !t.bounded && r.URL.Query().Has("encoding-type") {
 		page, err := readDocument(resp.Body)
 		if err != nil {
 			return nil, err
