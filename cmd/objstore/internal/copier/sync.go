@@ -294,7 +294,11 @@ func (k *keySync) admit(ctx context.Context, o *Original) error {
 			return errNeedsHTTPS
 		}
 		if k.dst.otherVendor && !k.encrypts.Load() {
-			if err := k.transfer.tryEncryption(ctx, o.Target); err != nil {
+			trial := *k.transfer
+			if k.minioFolder() { // which cannot have an upload
+				trial.Key += probeName
+			}
+			if err := trial.tryEncryption(ctx, o.Target); err != nil {
 				return err
 			}
 			k.encrypts.Store(true)
