@@ -48,5 +48,31 @@ func (k *keySync) syncFolder(ctx context.Context, h *histories) error {
 			newest = []*entry{s}
 		}
 	}
-	return k.append(ctx, newest, Version{})
+	if h.dst == nil {
+		return k.append(ctx, newest, Version{})
+	}
+	return k.skipFolderChanges(ctx, h.src, h.dst[len(h.dst)-1])
+}
+
+// skipFolderChanges reports the empty versions whose tags or locks differ from those of d, which is
+// the one object that stands for them all.
+func (k *keySync) skipFolderChanges(ctx context.Context, versions []*entry, d *entry) error {
+	if !d.Marker {
+		if err := k.readAttributes(ctx, &k.dst, d); err != nil {
+			return err
+		}
+	}
+	for i, s := range versions {
+		if s.Marker || s.Size > 0 || !k.compares(s.ID) && i < len(versions)-1 {
+			continue
+		}
+		if err := k.readAttributes(ctx, &k.src, s); err != nil {
+			return err
+		}
+		if s.Attrs.Digest() != d.Attrs.Digest() {
+			k.result.Skipped = append(k.result.Skipped,
+				Skip{s.ID, "MinIO keeps one version of a key that ends in a slash, and that has other tags or locks"})
+		}
+	}
+	return nil
 }

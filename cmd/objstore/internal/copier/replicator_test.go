@@ -78,6 +78,23 @@ func copiesUnusualKeys(r *rig) {
 	if len(r.b.versions("folder/")) == 0 {
 		r.Error("the folder is missing")
 	}
+	r.withLocks()
+	for key, header := range map[string][]string{"tagged/": {"X-Amz-Tagging", "t=1"}, "encrypted/": {sseHeader, "AES256"}} {
+		r.Put(r.a.server, r.a.bucket+"/"+key, "", header...)
+		r.sync(r.forward, Request{Key: key})
+		r.skips(r.idle(r.forward, Request{Key: key, Full: true}))
+		id := r.a.versions(key)[0].VersionID
+		if key == "tagged/" {
+			r.a.tag(key, id, "2")
+		} else {
+			r.Set(r.a.server, r.a.bucket+"/"+key, "legal-hold&versionId="+id, "<LegalHold><Status>ON</Status></LegalHold>")
+		}
+		if result := r.sync(r.forward, Request{Key: key, Changed: []string{id}}); r.minio {
+			r.skips(result, id)
+		} else {
+			r.equal()
+		}
+	}
 }
 
 // upload writes an object in parts of these sizes, with a checksum.

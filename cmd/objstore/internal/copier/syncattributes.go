@@ -28,10 +28,25 @@ func (e *entry) unfinished() bool {
 	return err == nil && until.UTC().Format(TimeLayout) == placeholderUntil
 }
 
+// compares reports whether the request covers the tags and locks of a version.
+func (q *Request) compares(id string) bool {
+	return q.Full || slices.Contains(q.Changed, id) || slices.Contains(q.Relayed, id)
+}
+
+func (k *keySync) readAttributes(ctx context.Context, b *Bucket, e *entry) (err error) {
+	if !e.read {
+		if err := k.readHeaders(ctx, b, e); err != nil {
+			return err
+		}
+	}
+	e.Attrs, err = b.Attributes(ctx, b.At(k.Key, e.Version), e.AttributeHeaders, b == &k.src)
+	return err
+}
+
 // syncAttributes updates the tags and the lock of a version at the destination, if they are due.
 func (k *keySync) syncAttributes(ctx context.Context, d *entry) (err error) {
 	s, at := d.peer, k.dst.At(k.Key, d.Version)
-	due := s != nil && (k.Full || d.relation == alike || slices.Contains(k.Changed, s.ID) || slices.Contains(k.Relayed, s.ID))
+	due := s != nil && (d.relation == alike || k.compares(s.ID))
 	if d.Marker || !due && !d.unfinished() {
 		return nil
 	}
@@ -40,12 +55,7 @@ func (k *keySync) syncAttributes(ctx context.Context, d *entry) (err error) {
 	}
 	want := Attributes{Tags: d.Attrs.Tags}
 	if s != nil {
-		if !s.read {
-			if err := k.readHeaders(ctx, &k.src, s); err != nil {
-				return err
-			}
-		}
-		if s.Attrs, err = k.src.Attributes(ctx, k.src.At(k.Key, s.Version), s.AttributeHeaders, true); err != nil {
+		if err := k.readAttributes(ctx, &k.src, s); err != nil {
 			return err
 		}
 		want = k.wantedAttributes(s, d)
