@@ -14,6 +14,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/server/condition"
+	"objstore/internal/arn"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -110,7 +111,7 @@ func (s *Service) Summary(ctx context.Context, v *cluster.View) (sum condition.B
 }
 
 // BucketsUsing returns the buckets that have a rule for a target, or that were deleted and still
-// have events to send there. It fails unless every group answers.
+// have events to send there, named as in the status table. It fails unless every group answers.
 func (s *Service) BucketsUsing(ctx context.Context, target string) (buckets []string, err error) {
 	v, err := s.view(ctx)
 	if err != nil {
@@ -119,7 +120,8 @@ func (s *Service) BucketsUsing(ctx context.Context, target string) (buckets []st
 	unanswered := s.eachLog(ctx, v, func(log *bucketLog) {
 		for _, sub := range log.Subscribers {
 			if sub.Target == target && (log.Deleted == 0 || sub.Cursor < log.End) {
-				buckets = append(buckets, bucketName(v, &log.LogState))
+				b := admin.Backlog{Bucket: bucketName(v, &log.LogState), BucketDeleted: log.Deleted != 0}
+				buckets = append(buckets, b.From())
 			}
 		}
 	})
@@ -197,7 +199,8 @@ func (s *Service) pageOfLogs(ctx context.Context, v *cluster.View, first ident.G
 	return logs, unanswered, ""
 }
 
-// logsOf returns the log of a bucket. If there is no such bucket, it looks for deleted ones.
+// logsOf returns the log of a bucket. If there is no such bucket, it looks for deleted ones. Those
+// can be in any group, and the status of an existing bucket must depend only on its own group.
 func (s *Service) logsOf(ctx context.Context, v *cluster.View, name string) (
 	logs map[ident.Group][]metadata.LogState, unanswered []admin.UnansweredGroup, err error) {
 	logs = map[ident.Group][]metadata.LogState{}
@@ -250,6 +253,11 @@ func (s *Service) readLog(ctx context.Context, log *bucketLog) error {
 // AcknowledgeMissed implements admin.BacklogManager. It covers deleted buckets of the same name too,
 // whose warnings could otherwise not be cleared. Events that are missed meanwhile stay counted.
 func (s *Service) AcknowledgeMissed(ctx context.Context, bucket, target string) (done admin.Acknowledgement, err error) {
+	if target != "" {
+		if target, _, err = arn.Parse(target); err != nil {
+			return done, oerr.E(op, oerr.InvalidArgument, err)
+		}
+	}
 	v, err := s.view(ctx)
 	if err != nil {
 		return done, err

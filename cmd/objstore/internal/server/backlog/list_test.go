@@ -110,6 +110,33 @@ func TestMissedEventsStayUntilAcknowledgedEvenInADeletedBucket(t *testing.T) {
 	})
 }
 
+func TestAcknowledgeTakesAnARN(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.create("a", 1, "bus", "hook")
+		r.put("a")
+		r.overflow("a")
+		_, err := r.AcknowledgeMissed(r.t.Context(), "a", "arn:objstore:sqs:::webhook")
+		r.refused(err, oerr.InvalidArgument, "not the ARN of a target")
+		_, err = r.AcknowledgeMissed(r.t.Context(), "a", "arn:objstore:sqs::hook:webhook")
+		r.check(err)
+		r.expect(query{}, "a bus incomplete 0 1; a hook current 0 0")
+	})
+}
+
+func TestADeletedBucketIsDistinctFromANewOneOfItsName(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.create("a", 1, "hook")
+		r.put("a")
+		r.remove("a")
+		r.create("a", 2, "bus")
+		r.expect(query{Bucket: "a"}, "a bus current 0 0")
+		r.expect(query{}, "a bus current 0 0; a (deleted) hook pending 2 0")
+		if names, err := r.BucketsUsing(r.t.Context(), "hook"); err != nil || !slices.Equal(names, []string{"a (deleted)"}) {
+			t.Errorf("got %q, %v", names, err)
+		}
+	})
+}
+
 func TestAnOlderFormatLevelIsAskedNothing(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.v.Format--
