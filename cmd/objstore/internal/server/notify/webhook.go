@@ -67,9 +67,12 @@ func (w *webhook) publish(ctx context.Context, id string, message []byte) error 
 		return fmt.Errorf("no response from the webhook at %s: %w", q.URL.Host, err)
 	}
 	defer resp.Body.Close()
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes)) // the status alone decides
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes)) // the status alone decides
 	if resp.StatusCode/100 == 2 {
 		return nil
+	}
+	if err != nil || len(body) == maxResponseBytes { // the last word may be the start of a secret
+		body = body[:bytes.LastIndexAny(body, " \n\"")+1]
 	}
 	return w.statusError(resp.StatusCode, string(body))
 }

@@ -115,3 +115,20 @@ func TestTheWebhookCheckPassesOrdinaryReceiversAndNamesMistakes(t *testing.T) {
 		t.Error("a receiver that accepts the empty test got a record")
 	}
 }
+
+func TestABodyThatIsCutShortShowsNoPartOfASecret(t *testing.T) {
+	for name, body := range map[string]string{
+		"by the connection":    "unknown secret",
+		"by the read limit":    fmt.Sprintf("%*s-query", maxResponseBytes, "unknown secret"),
+		"by the message limit": strings.Repeat("x", 145) + " unknown secret-query ",
+	} {
+		w := serveWebhook(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Length", strconv.Itoa(len(body)+1))
+			w.WriteHeader(http.StatusNotFound)
+			fmt.Fprint(w, body)
+		})
+		if text := fmt.Sprint(w.publish(t.Context(), "1", nil)); strings.Contains(text, "secret") || !strings.Contains(text, "unknown") {
+			t.Errorf("%s: %s", name, text)
+		}
+	}
+}

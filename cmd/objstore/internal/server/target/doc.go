@@ -2,7 +2,8 @@
 // It speaks none of their protocols: the node passes in the connection checks.
 //
 // registry.go opens targets for senders, and endpoint.go is what they get. manage.go serves the
-// admin API, edit.go applies a request to a target, and address.go reads URLs.
+// admin API, edit.go applies a request to a target, and address.go reads URLs. redact.go keeps
+// secrets out of errors.
 //
 // A Registry is safe for concurrent use.
 package target

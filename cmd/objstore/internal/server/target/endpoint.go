@@ -3,12 +3,10 @@ package target
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/base64"
 	"errors"
 	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"strings"
 	"syscall"
 
@@ -68,29 +66,6 @@ type explained struct {
 
 func (e explained) Error() string { return e.text }
 func (e explained) Unwrap() error { return e.cause }
-
-// minSecretLen is the length from which a secret is searched for in messages. A shorter one matches
-// ordinary words, and the gaps would spell it out.
-const minSecretLen = 6
-
-func (e Endpoint) redact(text string) string {
-	secrets := []string{string(e.SecretKey), string(e.Password), string(e.Token),
-		base64.StdEncoding.EncodeToString([]byte(e.User + ":" + string(e.Password)))} // as in basic authentication
-	if u, err := url.Parse(e.URL); err == nil && e.Kind == arn.Webhook && u.RequestURI() != "/" {
-		text = strings.ReplaceAll(text, u.String(), u.Scheme+"://"+u.Host+hiddenPath)
-		secrets = append(secrets, u.RawQuery, u.EscapedPath(), u.Path)
-		text = strings.ReplaceAll(text, "//", "\x00") // the path /events is not the host in //events.example
-	}
-	for _, s := range secrets {
-		if len(s) >= minSecretLen {
-			text = strings.NewReplacer(s, "***", strings.ReplaceAll(s, "//", "\x00"), "***").Replace(text)
-		}
-	}
-	return strings.ReplaceAll(text, "\x00", "//")
-}
-
-// hiddenPath stands for a webhook's path and query.
-const hiddenPath = "/***"
 
 // advice returns the fix for a failure below the target's protocol, or "".
 func advice(err error) string {

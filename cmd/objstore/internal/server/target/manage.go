@@ -171,8 +171,21 @@ func (r *Registry) checkUnused(ctx context.Context, name string) error {
 	if len(buckets) > maxNamedBuckets {
 		names += ", ..."
 	}
-	return oerr.Errorf(op, oerr.Conflict, "target %s is used by %s (%s): remove the rules that name it, or pass --force to stop their deliveries",
-		name, plural.Count(len(buckets), "bucket"), names)
+	return oerr.Errorf(op, oerr.Conflict, "target %s is used by %s (%s): %s, or pass --force to stop their deliveries",
+		name, plural.Count(len(buckets), "bucket"), names, removalAdvice(buckets))
+}
+
+// removalAdvice says how to end the buckets' use of a target. A deleted bucket has no rule to remove.
+func removalAdvice(buckets []string) string {
+	deleted := func(name string) bool { return strings.HasSuffix(name, " (deleted)") }
+	var steps []string
+	if slices.ContainsFunc(buckets, func(name string) bool { return !deleted(name) }) {
+		steps = append(steps, "remove the rules that name it")
+	}
+	if slices.ContainsFunc(buckets, deleted) {
+		steps = append(steps, "wait until the events of deleted buckets are sent or expire (at most a day)")
+	}
+	return strings.Join(steps, " and ")
 }
 
 // find returns the target with a name or ARN, as of the call.

@@ -180,3 +180,16 @@ func TestATargetIsNotRemovedWhileItsUseIsUnknown(t *testing.T) {
 	r.must(r.RemoveTarget(t.Context(), "arn:objstore:sqs::hook:webhook", true))
 	r.refuses(r.MayUse(t.Context(), iam.RootID, "hook"), oerr.NoSuchEntity, "there is no target")
 }
+
+func TestARefusedRemovalAdvisesWaitingForDeletedBuckets(t *testing.T) {
+	r := newRig(t)
+	deleted := (&admin.Backlog{Bucket: "a", BucketDeleted: true}).From()
+	for advice, buckets := range map[string][]string{
+		"): remove the rules that name it, or pass --force": {"a"},
+		"): wait until": {deleted},
+		"): remove the rules that name it and wait until": {deleted, "b"},
+	} {
+		r.deps.Buckets = func(context.Context, string) ([]string, error) { return buckets, nil }
+		r.refuses(r.RemoveTarget(t.Context(), "hook", false), oerr.Conflict, advice)
+	}
+}

@@ -24,8 +24,8 @@ type Deps struct {
 
 	NodeName string
 	Checks   map[arn.Kind]Check
-	// Buckets returns the names of the buckets whose rules name a target. It fails if a metadata
-	// group does not answer.
+	// Buckets returns the names of the buckets whose rules name a target, and "NAME (deleted)" for a
+	// deleted one with events to send there. It fails if a metadata group does not answer.
 	Buckets func(ctx context.Context, target string) ([]string, error)
 }
 
