@@ -199,7 +199,7 @@ func (g *group) update(ctx context.Context, log *metadata.LogState) {
 	}
 }
 
-// trim removes lapsed subscribers, and enforces the group's limit. It returns how long it has
+// trim removes lapsed subscribers, and enforces the group's limits. It returns how long it has
 // nothing to do if no log changes.
 func (g *group) trim(ctx context.Context) (wait time.Duration, err error) {
 	keep := g.keepBytes()
@@ -209,7 +209,7 @@ func (g *group) trim(ctx context.Context) (wait time.Duration, err error) {
 		}
 		keep = g.keepBytes()
 	}
-	wait = idlePause
+	wait, err = idlePause, g.evictDeleted(ctx)
 	limit, began := g.scanner.cfg.LogBytes, time.Now()
 	for bucket, log := range g.logs {
 		if time.Since(began) > trimInterval/4 { // other buckets' feeds may wait to be started

@@ -10,7 +10,7 @@ import (
 )
 
 func (r *rig) logs() int {
-	a, err := r.Router.GroupQuery(r.Context(), 1, &metadata.Query{Op: metadata.QueryLogs, Max: 10})
+	a, err := r.Router.GroupQuery(r.Context(), 1, &metadata.Query{Op: metadata.QueryLogs, Max: metadata.MaxListKeys})
 	dt.Expect(r, "error", err, nil)
 	return len(a.Logs)
 }
@@ -69,15 +69,49 @@ func TestAWatchIsRemovedWhenItIsNoLongerRenewed(t *testing.T) {
 	})
 }
 
+// deletedBucket leaves two events.
+func (r *rig) deletedBucket(author string) dt.Bucket {
+	b := r.subscribe(r.NewBucket(), "hook", author, "")
+	b.Put("key")
+	b.Do(&metadata.Command{Op: metadata.OpDelete, Key: "key"})
+	b.Do(&metadata.Command{Op: metadata.OpSealSpan})
+	b.Do(&metadata.Command{Op: metadata.OpDropSpan})
+	return b
+}
+
+func TestTheUserWithTheMostDeletedBucketsLosesTheOldestLogs(t *testing.T) {
+	const limit = 512
+	test(t, delivery.Config{}, func(r *rig) {
+		r.behave(dead)
+		live, others := fill(r.bucket(), 1), r.deletedBucket("bob")
+		r.Pass(time.Second)
+		oldest, withGap := r.deletedBucket("ann"), r.deletedBucket("ann")
+		withGap.Do(&metadata.Command{Op: metadata.OpTrimLog, Log: metadata.LogCommand{KeepBytes: 1}})
+		r.Pass(time.Second)
+		for range limit - 3 {
+			r.deletedBucket("ann")
+		}
+		r.Pass(2 * time.Second)
+		dt.Expect(r, "logs at the limit", r.logs(), 1+limit)
+		kept := map[dt.Bucket]bool{live: true, others: true, oldest: false, withGap: false,
+			r.deletedBucket("ann"): true, r.deletedBucket("bob"): true}
+		r.Pass(2 * time.Second)
+		dt.Expect(r, "logs beyond the limit", r.logs(), 1+limit)
+		dt.Expect(r, "open senders", r.open.Load(), 1+limit)
+		for b, want := range kept {
+			dt.Expect(r, "the bucket has a feed", b.Fact().Bucket == b.ID, want)
+		}
+		r.behave(healthy)
+		r.Pass(10 * time.Second)
+		dt.Expect(r, "events", r.events.Load(), 1+2*limit)
+	})
+}
+
 func TestADeletedBucketsLogStaysUntilItIsDeliveredOrADayHasPassed(t *testing.T) {
 	test(t, delivery.Config{}, func(r *rig) {
 		for _, user := range []string{"ann", "bob"} {
 			r.Revoke(user, true)
-			b := r.subscribe(r.NewBucket(), "hook", user, "")
-			b.Put("key")
-			b.Do(&metadata.Command{Op: metadata.OpDelete, Key: "key"})
-			b.Do(&metadata.Command{Op: metadata.OpSealSpan})
-			b.Do(&metadata.Command{Op: metadata.OpDropSpan})
+			r.deletedBucket(user)
 		}
 		r.Pass(24*time.Hour - time.Minute)
 		dt.Expect(r, "logs", r.logs(), 2)
