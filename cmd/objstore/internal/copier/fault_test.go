@@ -2,6 +2,7 @@ package copier
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -143,6 +144,21 @@ func classifiesRefusals(r *rig) {
 		})
 		if r.fails(r.forward, "k", class, ""); refused.Load() != 1 {
 			r.Errorf("status %d was followed by %d more requests", status, refused.Load()-1)
+		}
+	}
+	for _, c := range []struct {
+		status         int
+		reads, answers bool
+	}{
+		{http.StatusBadGateway, false, true},
+		{http.StatusBadGateway, true, false},
+		{http.StatusServiceUnavailable, false, false},
+		{http.StatusInsufficientStorage, false, false},
+	} {
+		r.b.refuse(c.status, "Refused", func(q *http.Request) bool { return c.reads || !stores.Reads(q) })
+		result, err := r.a.replicatorTo(r.b).Sync(r.Context(), Request{Key: "k"})
+		if !errors.Is(err, ErrUnavailable) || result.Answered != c.answers {
+			r.Errorf("%+v: got %+v, %v", c, result, err)
 		}
 	}
 	if r.minio {

@@ -96,6 +96,10 @@ type Result struct {
 	// skipped ones are up to date. With OwesNewer, that holds only for those older than all of these.
 	Owed      []string
 	OwesNewer bool
+
+	// Answered qualifies ErrUnavailable: the request was lost, although the destination had just
+	// answered others. A proxy that drops large bodies has that effect on only some keys.
+	Answered bool
 }
 
 // Skip is a version that cannot be copied, and does not hold back newer ones.
@@ -155,6 +159,7 @@ func (r *Replicator) Sync(ctx context.Context, q Request) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+	answered := time.Since(s.loaded) < suspectSettingsLifetime
 	k := &keySync{Request: q, replicator: r, settings: s, transfer: s.newTransfer(q.Key)}
 	if r.cfg.Pace != nil {
 		k.transfer.OnRead = r.cfg.Pace
@@ -164,6 +169,7 @@ func (r *Replicator) Sync(ctx context.Context, q Request) (Result, error) {
 	}
 	s.suspect.Store(true)
 	if ctx.Err() != nil || affectsAllKeys(err) {
+		k.result.Answered = answered && lostInTransit(err)
 		err = unavailable(err)
 	}
 	return k.result, err
@@ -191,6 +197,12 @@ func affectsAllKeys(err error) bool {
 	}
 	return !errors.Is(err, ErrSource) && (Transient(err) && r.StatusCode != http.StatusInternalServerError ||
 		redirected(err) || r.StatusCode == http.StatusInsufficientStorage)
+}
+
+// lostInTransit is true for a transient failure in which the store does not say that it is busy.
+func lostInTransit(err error) bool {
+	status := Response(err).StatusCode
+	return Transient(err) && status != http.StatusTooManyRequests && status != http.StatusServiceUnavailable
 }
 
 func (r *Replicator) load(ctx context.Context) (*settings, error) {

@@ -90,7 +90,7 @@ type Task struct {
 	// Tried says that an earlier attempt, here or on another leader, may have done some of this.
 	Tried bool
 	// Failures counts the key's consecutive failures. Isolated counts those among them that
-	// followed an answer for another key, which suggests that the target is not to blame.
+	// followed an answer from the target, which suggests that the key is to blame.
 	Failures, Isolated int
 }
 
@@ -109,6 +109,9 @@ type Outcome struct {
 	Done bool
 	Err  error
 	// Unavailable says that other keys would probably fail too.
-	Unavailable      bool
+	Unavailable bool
+	// Answered says that the target is up in spite of that. Other keys are then tried without delay,
+	// because a whole folder can fail, and good keys may wait behind it.
+	Answered         bool
 	Delivered, Bytes uint64 // see Fact
 }

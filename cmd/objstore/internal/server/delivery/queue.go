@@ -178,6 +178,9 @@ func (q *Queue) finish(t *Task, o Outcome, now time.Time) {
 	l := q.lanes[t.Key]
 	q.running--
 	switch {
+	case o.Answered:
+		l.isolated++
+		fallthrough
 	case !o.Unavailable:
 		q.answers++
 		q.streak, q.probes, q.probeDue = 0, 0, time.Time{}

@@ -32,6 +32,15 @@ func stalled(ctx context.Context, _ *delivery.Subscription, _ *metadata.Change) 
 	return ctx.Err()
 }
 
+func refuse(err error) behavior {
+	return func(_ context.Context, _ *delivery.Subscription, c *metadata.Change) error {
+		if strings.HasPrefix(c.Key, "bad") {
+			return err
+		}
+		return nil
+	}
+}
+
 // rig has senders whose Config is a prefix of keys. Each attempt takes 10 ms.
 type rig struct {
 	*dt.Group
@@ -168,14 +177,6 @@ func TestAnIdleGroupCostsNothing(t *testing.T) {
 
 func TestFailingKeysHoldTheCursorButNoOtherKey(t *testing.T) {
 	test(t, delivery.Config{}, func(r *rig) {
-		refuse := func(err error) behavior {
-			return func(_ context.Context, _ *delivery.Subscription, c *metadata.Change) error {
-				if strings.HasPrefix(c.Key, "bad") {
-					return err
-				}
-				return nil
-			}
-		}
 		r.behave(refuse(errDown))
 		b := fill(r.bucket(), 3)
 		for i := range 10 {
@@ -190,6 +191,41 @@ func TestFailingKeysHoldTheCursorButNoOtherKey(t *testing.T) {
 		r.Pass(5 * time.Second)
 		dt.Expect(r, "cursor", cursor(b), 1513)
 		dt.Expect(r, "missed", b.Log().Subscribers[0].Missed, 10)
+	})
+}
+
+func TestAFolderOfInvalidEventsIsNoOutage(t *testing.T) {
+	test(t, delivery.Config{}, func(r *rig) {
+		r.behave(refuse(delivery.ErrInvalid))
+		b := r.bucket()
+		for i := range 900 {
+			b.Put(fmt.Sprint("bad", i))
+		}
+		b.Put("good")
+		r.Pass(2 * time.Second)
+		dt.Expect(r, "events", r.events.Load(), 1)
+		before := r.tries.Load()
+		r.Pass(5 * time.Second)
+		dt.Between(r, "attempts in 5 s", r.tries.Load()-before, 1, 5*128)
+		dt.Between(r, "failing for", time.Since(b.Fact().FailingSince), 5*time.Second, 7*time.Second)
+	})
+}
+
+func TestTheEventAtTheCursorCanBeGivenUpAfterThousandsOfLaterOnes(t *testing.T) {
+	test(t, delivery.Config{}, func(r *rig) {
+		var repaired atomic.Bool
+		r.behave(func(_ context.Context, _ *delivery.Subscription, c *metadata.Change) error {
+			if c.Position == 1 && !repaired.Load() {
+				return errDown
+			}
+			return delivery.ErrGiveUp
+		})
+		b := fill(r.bucket(), 4100)
+		r.Pass(10 * time.Second)
+		dt.Expect(r, "cursor", cursor(b), 0)
+		repaired.Store(true)
+		r.Pass(time.Minute)
+		dt.Expect(r, "missed", b.Log().Subscribers[0].Missed, 4100)
 	})
 }
 

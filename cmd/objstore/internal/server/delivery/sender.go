@@ -9,10 +9,16 @@ import (
 	"objstore/metadata"
 )
 
-// ErrGiveUp, wrapped in the error of Sender.Send, passes the change and counts it as missed.
-var ErrGiveUp = errors.New("the event is dropped")
+// The error of Sender.Send can wrap these.
+var (
+	// ErrInvalid is a receiver's verdict on the event itself, as opposed to a fault of its own.
+	ErrInvalid = errors.New("the event was refused as invalid")
+	// ErrGiveUp passes the change, and counts it as missed.
+	ErrGiveUp = errors.New("the event is dropped")
+)
 
-// maxGivenUp limits the dropped events that wait for the cursor to pass them.
+// maxGivenUp limits the dropped events that wait for the cursor to pass them. Earlier events are
+// exempt, because they hold the cursor; there is at most one window of those.
 const maxGivenUp = 4096
 
 // Sender is a consumer that sends each change once, and has no durable state but its cursor.
@@ -75,9 +81,9 @@ func (a *sendAttempt) Finish() Outcome {
 	switch {
 	case a.err == nil:
 		return Outcome{Done: true, Delivered: 1}
-	case errors.Is(a.err, ErrGiveUp) && len(a.c.givenUp) < maxGivenUp:
+	case errors.Is(a.err, ErrGiveUp) && (len(a.c.givenUp) < maxGivenUp || a.change.Position < slices.Max(a.c.givenUp)):
 		a.c.givenUp = append(a.c.givenUp, a.change.Position)
 		return Outcome{Done: true, Err: a.err}
 	}
-	return Outcome{Err: a.err, Unavailable: true}
+	return Outcome{Err: a.err, Unavailable: true, Answered: errors.Is(a.err, ErrInvalid)}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"objstore/cmd/objstore/internal/server/delivery"
 	"objstore/cmd/objstore/internal/server/target"
 	"objstore/internal/event"
 )
@@ -80,7 +81,7 @@ func (b *broker) request(ctx context.Context, message []byte, header jetstream.P
 	case err == nil:
 		return nil
 	case errors.Is(err, nats.ErrMaxPayload), hasCode(err, codeMessageTooLarge):
-		return fmt.Errorf("%w: %w", errInvalid, err)
+		return fmt.Errorf("%w: %w", delivery.ErrInvalid, err)
 	case errors.Is(err, jetstream.ErrNoStreamResponse):
 		return fmt.Errorf("no JetStream stream takes the subject %q; create one, or correct the subject (%w)", subject, err)
 	case errors.Is(err, context.DeadlineExceeded):

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/server/delivery"
 	"objstore/cmd/objstore/internal/server/target"
 	"objstore/internal/patience"
 	"objstore/internal/test/testcluster"
@@ -49,7 +50,7 @@ func TestOnlyAStreamAcknowledgesAndNothingIsBuffered(t *testing.T) {
 	wantError(t, b.publish(ctx, "repeated", nil), "")
 	wantError(t, b.publish(ctx, "repeated", nil), "")
 	for _, size := range []int{8 << 10, 2 << 20} { // the limits of the stream and of the server
-		if err := b.publish(ctx, "large", make([]byte, size)); !errors.Is(err, errInvalid) {
+		if err := b.publish(ctx, "large", make([]byte, size)); !errors.Is(err, delivery.ErrInvalid) {
 			t.Errorf("%d bytes: %v", size, err)
 		}
 	}

@@ -66,7 +66,7 @@ func TestTheScannerHearsOfAnEventThatIsGivenUp(t *testing.T) {
 	w := serveWebhook(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadRequest) })
 	s := openSender(t, notifierFor(&w.endpoint))
 	defer s.Close()
-	s.refusals.record("bad", 1, errInvalid, time.Now().Add(-giveUpAfter))
+	s.refusals.record("bad", 1, delivery.ErrInvalid, time.Now().Add(-giveUpAfter))
 	for _, want := range []bool{false, true} {
 		err := s.Send(t.Context(), &metadata.Change{Kind: metadata.ChangePut, Key: "bad", Position: 1})
 		if wantError(t, err, `key "bad"`); errors.Is(err, delivery.ErrGiveUp) != want {

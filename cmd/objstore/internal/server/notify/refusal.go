@@ -5,6 +5,8 @@ import (
 	"maps"
 	"sync"
 	"time"
+
+	"objstore/cmd/objstore/internal/server/delivery"
 )
 
 const (
@@ -38,7 +40,7 @@ func (r *refusals) record(key string, position uint64, err error, now time.Time)
 	if err == nil {
 		r.accepted = max(r.accepted, position)
 	}
-	if !errors.Is(err, errInvalid) {
+	if !errors.Is(err, delivery.ErrInvalid) {
 		delete(r.keys, key)
 		return false
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"objstore/cmd/objstore/internal/server/delivery"
 	"objstore/cmd/objstore/internal/server/target"
 	"objstore/internal/event"
 )
@@ -25,9 +26,6 @@ const (
 	eventIDHeader = "X-Objstore-Event-Id"
 	testEventID   = "test"
 )
-
-// errInvalid marks a receiver's verdict on the event itself, as opposed to a fault of its own.
-var errInvalid = errors.New("the event was refused as invalid")
 
 // webhook posts events to one URL. It uses a Transport without a Client or a proxy, so neither a
 // redirect nor the environment can send an event or the token elsewhere.
@@ -86,7 +84,7 @@ func (w *webhook) statusError(status int, body string) error {
 	}
 	switch status {
 	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity:
-		return fmt.Errorf("%w: %s", errInvalid, text)
+		return fmt.Errorf("%w: %s", delivery.ErrInvalid, text)
 	case http.StatusUnauthorized, http.StatusForbidden:
 		text += "; check the target's token or password"
 	case http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented:

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"objstore/cmd/objstore/internal/server/delivery"
 	"objstore/cmd/objstore/internal/server/target"
 	"objstore/internal/arn"
 	"objstore/internal/event"
@@ -46,7 +47,7 @@ func TestOnly2xxAcknowledgesAndNoRedirectIsFollowed(t *testing.T) {
 	})
 	for _, status := range []int{200, 202, 204, 301, 302, 304, 307, 308, 400, 401, 404, 413, 422, 429, 500, 503} {
 		err := w.publish(t.Context(), strconv.Itoa(status), []byte("{}"))
-		if (err == nil) != (status < 300) || errors.Is(err, errInvalid) != (status == 400 || status == 413 || status == 422) {
+		if (err == nil) != (status < 300) || errors.Is(err, delivery.ErrInvalid) != (status == 400 || status == 413 || status == 422) {
 			t.Errorf("status %d: %v", status, err)
 		}
 		if text := fmt.Sprint(err); strings.Contains(text, "secret") || strings.ContainsAny(text, "\x1b\n") {

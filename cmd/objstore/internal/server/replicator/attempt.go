@@ -18,8 +18,8 @@ import (
 const (
 	// longCopy is the age from which a copy that is still sending no longer holds the cursor.
 	longCopy = 5 * time.Second
-	// maxIsolated is how often a key may find the destination unavailable while it answers for
-	// others. The key then counts as refused.
+	// maxIsolated is how often a key may find the destination unavailable while it answers other
+	// requests. The key then counts as refused.
 	maxIsolated = 8
 )
 
@@ -193,7 +193,7 @@ func (a *attempt) record() delivery.Outcome {
 		return delivery.Outcome{Done: true}
 	case errors.Is(err, copier.ErrUnavailable) && t.Isolated < maxIsolated:
 		// A retry row comes up again in the next pass, and a recheck is only a precaution.
-		return delivery.Outcome{Done: len(t.Changes) == 0 && a.walked == nil, Err: err, Unavailable: true}
+		return delivery.Outcome{Done: len(t.Changes) == 0 && a.walked == nil, Err: err, Unavailable: true, Answered: a.result.Answered}
 	case !a.hasRow() && !c.hasRoomForRow():
 		return delivery.Outcome{Unavailable: true, Err: fmt.Errorf("too many keys have failed, so replication waits: %w", err)}
 	}

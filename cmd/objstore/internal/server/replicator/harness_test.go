@@ -23,7 +23,10 @@ import (
 	"objstore/metadata"
 )
 
-var errRefused = errors.New("access denied")
+var (
+	errRefused = errors.New("access denied")
+	errReset   = fmt.Errorf("%w: connection reset by a proxy", copier.ErrUnavailable) // see copier.Result.Answered
+)
 
 // behavior decides how a copy ends. send passes bytes through the target's rate.
 type behavior func(ctx context.Context, key string, send func(int) error) error
@@ -190,7 +193,7 @@ func (c *modelCopier) Sync(ctx context.Context, q copier.Request) (result copier
 	c.mu.Unlock()
 	retry.Pause(ctx, 10*time.Millisecond)
 	if err := errors.Join((*c.behavior.Load())(ctx, q.Key, func(n int) error { return c.cfg.Pace(ctx, n) }), ctx.Err()); err != nil {
-		return result, err
+		return copier.Result{Answered: errors.Is(err, errReset)}, err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

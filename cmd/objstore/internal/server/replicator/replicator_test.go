@@ -89,6 +89,29 @@ func TestAFailingKeyGetsARetryRowUntilItIsCopied(t *testing.T) {
 	}
 }
 
+func TestAFolderThatAProxyDropsDoesNotHoldUpTheKeysBehindIt(t *testing.T) {
+	// Each count is more than a walk or the log's window has in progress.
+	for walk, count := range map[bool]int{true: 50, false: 1030} {
+		test(t, func(r *rig) {
+			r.fail("big", errReset)
+			if !walk {
+				r.setRule("")
+				r.Pass(2 * time.Second)
+			}
+			r.fill("big", count)
+			small := r.Put("small")
+			if walk {
+				r.setRule("")
+			}
+			r.Pass(3 * time.Minute)
+			dt.Expect(r.T, "status", r.status("small", small), metadata.ReplicationCompleted)
+			dt.Expect(r.T, "retry rows", int(r.state().Retries), count)
+			r.fail("", nil)
+			r.arrivesIn(maxCostPause)
+		})
+	}
+}
+
 func TestTheCursorWaitsAtTheLimitOfRetryRows(t *testing.T) {
 	test(t, func(r *rig) {
 		const room = 600 // more than one command takes
