@@ -18,6 +18,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
@@ -64,6 +65,7 @@ type Transfer struct {
 	OnRead   func(ctx context.Context, bytes int) error // called concurrently for the bytes to send; may wait
 
 	committed http.Header // of the response that last added or removed a version
+	below     time.Time   // of the entry that the next copy goes on top of, if known
 }
 
 // Original is a version at the source, with what a read says about it.
@@ -145,7 +147,7 @@ func metadataBytes(h http.Header) (n int) {
 
 // creationHeaders returns the headers that create a copy.
 func (t *Transfer) creationHeaders(o *Original, want expected) (http.Header, error) {
-	h, s := storedHeaders(o.Header), NewStamp(o.Version, o.Attrs)
+	h, s := storedHeaders(o.Header), t.newStamp(o.Version, o.Attrs)
 	s.Source, s.headers = t.SourceID, HeadersDigest(o.Header)[:IDLength]
 	if t.CurrentOnly {
 		s.ID = CurrentID

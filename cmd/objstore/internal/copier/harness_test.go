@@ -227,7 +227,7 @@ func TestAgainstRealStores(t *testing.T) {
 				destination = own.StartMinIO(stores.MinIO{Env: []string{stores.MinIOKMS("default")}})
 			} else {
 				maps.Copy(tests, map[string]func(*rig){"failover": failsOverAndBack, "tags both ways": keepsNewerTags,
-					"probe objects": skipsOnlyProbeObjects})
+					"probe objects": skipsOnlyProbeObjects, "repeated content": failsBackRepeatedContent})
 			}
 			for name, test := range tests {
 				t.Run(name, func(t *testing.T) {

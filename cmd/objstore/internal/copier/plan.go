@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -40,6 +41,19 @@ func (e *entry) created() time.Time {
 	return e.Modified
 }
 
+// redated reports whether e is later than the time that its stamp says the copy has kept.
+// A user's restore is, and so is a duplicate.
+func (e *entry) redated() bool {
+	return strings.HasPrefix(e.Stamp.Attempt, keptTimePrefix) &&
+		e.Modified.UTC().Format(TimeLayout) > e.Stamp.modified
+}
+
+// restoredOver reports whether a user restored e after its original had been replaced. above are the
+// entries above that original. Unlike markRepeats, it works after the true copy has expired.
+func (e *entry) restoredOver(above []*entry) bool {
+	return e.redated() && !e.duplicate && len(above) > 0 && !above[0].created().After(e.Modified)
+}
+
 // origins returns the values of Stamp.Origin that name v: as a version, and as a current object.
 func (v Version) origins() []string {
 	return []string{v.Origin(), Version{ETag: v.ETag, Modified: v.Modified}.Origin()}
@@ -62,7 +76,8 @@ type histories struct {
 // missing.
 //
 // Invariant: a copy never hides a version that a user wrote at the destination, and never leaves
-// the key with an older current version than the destination had.
+// the key with an older current version than the destination had. The source's current version
+// is not linked to an entry that was already hidden when a user wrote that version.
 type plan struct {
 	duplicates []*entry // at the destination, written by this source
 	missing    []*entry
@@ -157,12 +172,16 @@ func (h *histories) linkByStamps() (anchor int) {
 	for i, s := range h.src {
 		for _, origin := range s.origins() {
 			if d := copies[origin]; d != nil && d.peer == nil && s.peer == nil {
-				link(s, d, sent)
+				if d.restored = d.restoredOver(h.src[i+1:]); !d.restored {
+					link(s, d, sent)
+				}
 			}
 		}
 		if s.peer == nil && s.isCopy() && !s.Rewritten() {
 			if d := cmp.Or(originals[s.Stamp.Origin], copies[s.Stamp.Origin]); d != nil && d.index >= next {
-				link(s, d, received)
+				if s.restored = s.restoredOver(h.dst[d.index+1:]); !s.restored {
+					link(s, d, received)
+				}
 			}
 		}
 		if s.peer != nil {
@@ -204,7 +223,7 @@ func (h *histories) linkAlike(s *entry, from int) {
 		case s.Marker:
 			match = nil // a marker below an older version stands for an earlier deletion
 		case s.read && d.read && d.ETag == s.ETag && d.Size == s.Size && d.Headers == s.Headers &&
-			!s.exposedBy(d) && (!d.Stamped() || d.created().Equal(s.created())):
+			!s.exposedBy(d) && (!d.Stamped() || d.created().Equal(s.created())) && !h.writtenAgain(s, d):
 			link(s, d, alike)
 			return
 		}
@@ -212,6 +231,30 @@ func (h *histories) linkAlike(s *entry, from int) {
 	if match != nil {
 		link(s, match, alike)
 	}
+}
+
+// writtenAgain reports whether s is a new write of d's content, because d was already hidden at the
+// time of s. Copies that did not keep their times are that late too, but there the entries that hide
+// d also follow s.
+func (h *histories) writtenAgain(s, d *entry) (hidden bool) {
+	if d.Stamped() && !s.redated() {
+		return false // the stamp has the time at which s was written
+	}
+	for _, above := range h.dst[d.index+1:] {
+		if above.duplicate {
+			continue
+		}
+		if !above.created().Before(s.Modified) {
+			break
+		}
+		if slices.ContainsFunc(h.src[s.index+1:], func(e *entry) bool {
+			return e.peer == above || e.Marker == above.Marker && e.ETag == above.ETag
+		}) {
+			return false
+		}
+		hidden = true
+	}
+	return hidden
 }
 
 // neverCopied returns those absent versions below a linked one that cannot have expired at the

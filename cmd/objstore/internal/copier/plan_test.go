@@ -17,7 +17,8 @@ type model struct {
 	stores    [2][]Inspected
 	clock     int64
 	keepTimes bool
-	reads     int // of headers at the destination
+	unstamped bool // copies have no room for a stamp
+	reads     int  // of headers at the destination
 }
 
 func (m *model) add(side int, v Inspected, stated bool) {
@@ -41,8 +42,12 @@ func (m *model) write(side int, name string) {
 }
 
 func (m *model) copy(from int, v Inspected) {
-	if !v.Marker {
-		v.Stamp = NewStamp(v.Version, Attributes{})
+	if !v.Marker && !m.unstamped {
+		t := Transfer{WriteRules: WriteRules{KeepTimes: m.keepTimes}}
+		if history := m.stores[1-from]; len(history) > 0 {
+			t.below = history[len(history)-1].Modified
+		}
+		v.Stamp = t.newStamp(v.Version, Attributes{})
 		v.Stamp.Source = strconv.Itoa(from)
 	}
 	m.add(1-from, v, m.keepTimes)
@@ -191,6 +196,90 @@ func TestPlansForHistoriesThatHaveDiverged(t *testing.T) {
 			c.change(m)
 			if p := m.sync(0, full); m.spell(1) != c.want || (p.conflict != nil) != c.conflict || len(p.skipped) != c.skipped {
 				t.Errorf("%s, full=%t: got %s, want %s: %+v", name, full, m.spell(1), c.want, p)
+			}
+		}
+	}
+}
+
+// play runs steps such as 0a, in which store 0 writes a. Instead of a name, > syncs to the other
+// store, ! copies only the oldest entry, ^ restores that entry, and ~ expires all but the newest.
+func (m *model) play(steps string, full bool) (last plan) {
+	for step := range strings.FieldsSeq(steps) {
+		side := int(step[0] - '0')
+		for _, c := range step[1:] {
+			switch history := m.stores[side]; c {
+			case '>':
+				last = m.sync(side, full)
+			case '!':
+				m.copy(side, history[0])
+			case '^':
+				m.add(side, history[0], false)
+			case '~':
+				m.stores[side] = history[len(history)-1:]
+			default:
+				if m.write(side, string(c)); c != '-' {
+					m.stores[side][len(history)].ETag = string(c)
+				}
+			}
+		}
+	}
+	return last
+}
+
+func TestANewWriteIsNotTakenForAHiddenVersion(t *testing.T) {
+	timed := []model{{keepTimes: true}}
+	stamped := []model{{keepTimes: true}, {}}
+	all := []model{{keepTimes: true}, {}, {keepTimes: true, unstamped: true}, {unstamped: true}}
+	for name, c := range map[string]struct {
+		models      []model
+		steps, want string
+		conflict    bool
+	}{
+		"restored":                       {timed, "0ab> 1^~>", "ab a", true},
+		"restored at the destination":    {timed, "0ab> 1^~ 0>", "ab a", true},
+		"restored over a marker":         {timed, "0a-> 1^~> 0>", "a-a a", false},
+		"restored, and resolved":         {timed, "0ab> 1^~> 0- 1> 0c> 1>", "ab-ac ac", false},
+		"restored without expiry":        {stamped, "0ab> 1^> 0>", "aba aba", false},
+		"restored while current":         {stamped, "0a> 1^~> 0b>", "ab ab", false},
+		"written again":                  {all, "0ab> 1a~>", "ab a", true},
+		"written again over a marker":    {stamped, "0x- 1x> 0>", "x-x x", false},
+		"written again, then replaced":   {all, "0x- 1x>>y>", "x-xy xy", false},
+		"written again, and resolved":    {stamped, "0ab> 1a~> 0- 1> 0c>", "ab-ac ac", false},
+		"replaced after the copy":        {all, "0a>b 1> 0>", "ab ab", false},
+		"replaced before the copy":       {all[:3], "0ab! 1>", "ab a", false},
+		"deleted before the copy":        {all[:3], "0a-! 1> 0>", "a- a-", false},
+		"a copy with a raised time":      {stamped, "0a- 1x- 0! 1~> 0>", "a- a-", false},
+		"a history that was copied late": {all, "0aaba-> 1> 0>", "aaba- aaba-", false},
+		"a marker between late copies":   {all[:3], "0ab-a-> 1> 0>", "ab-a- ab-a-", false},
+	} {
+		for _, full := range []bool{false, true} {
+			for i, m := range c.models {
+				p := m.play(c.steps, full)
+				if got := m.spell(0) + " " + m.spell(1); got != c.want || (p.conflict != nil) != c.conflict {
+					t.Errorf("%s, model %d, full=%t: got %s, want %s: %+v", name, i, full, got, c.want, p)
+				}
+			}
+		}
+	}
+}
+
+// The stores change roles and expire versions, while users repeat and restore content.
+func TestTheLatestWriteArrivesOrIsAConflict(t *testing.T) {
+	for seed := range uint64(testcluster.SoakSize(2000, 50_000)) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		m, played := &model{keepTimes: true}, "0ab>"
+		m.play(played, false)
+		for range 8 {
+			step := strconv.Itoa(random.IntN(2))
+			for range 1 + random.IntN(2) {
+				step += string("ab-^"[random.IntN(4)])
+			}
+			step += []string{">", ">", "~>", ">~"}[random.IntN(4)]
+			if played += " " + step; m.play(step, seed&1 == 0).conflict != nil {
+				break
+			}
+			if a, b := m.spell(0), m.spell(1); a[len(a)-1] != b[len(b)-1] {
+				t.Fatalf("seed %d: %s ended with %s and %s", seed, played, a, b)
 			}
 		}
 	}

@@ -267,6 +267,25 @@ func failsOverAndBack(r *rig) {
 	r.idle(r.back, Request{Key: "echo", Fresh: true})
 }
 
+func failsBackRepeatedContent(r *rig) {
+	for _, key := range []string{"restored", "written"} {
+		r.a.write(key, "ab")
+		r.sync(r.forward, Request{Key: key})
+		if path := r.b.bucket + "/" + key; key == "restored" {
+			r.Put(r.b.server, path, "", "X-Amz-Copy-Source", path+"?versionId="+r.b.versions(key)[0].VersionID)
+		} else {
+			r.b.write(key, "a")
+		}
+		r.b.purge(key, 0)
+		r.b.purge(key, 0)
+		r.fails(r.back, key, ErrConflict, "written at the destination")
+		r.a.write(key, "-")
+		r.sync(r.back, Request{Key: key})
+		r.a.has(key, "ab-a")
+		r.idle(r.forward, Request{Key: key})
+	}
+}
+
 func keepsNewerTags(r *rig) {
 	original := []string{r.a.write("k", "a")}
 	r.sync(r.forward, Request{Key: "k"})

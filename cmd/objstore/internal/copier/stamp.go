@@ -15,6 +15,10 @@ const (
 	TimeLayout  = "2006-01-02T15:04:05.000Z"
 	IDLength    = 8         // of the source and the headers in a stamp
 	CurrentID   = "current" // in place of the ID, if the original was copied as the key's current version
+
+	// keptTimePrefix starts the Attempt of a copy that was to get exactly its original's time.
+	// The random characters are never in lower case.
+	keptTimePrefix = "t"
 )
 
 // Stamp is the metadata entry that ties a copy to its original.

@@ -51,6 +51,8 @@ func (v *survey) all() error {
 func (v *survey) newest() error {
 	var match *entry
 	at, confirmed := -1, false // at is the index of match in src
+	anchored := false          // src[at] has a link that the plan cannot reject as a restore
+	repeated := false          // an older entry also stands for src[at], so match may be a restore
 	for _, d := range slices.Backward(v.dst) {
 		if d.Marker {
 			continue
@@ -67,17 +69,24 @@ func (v *survey) newest() error {
 			if match == nil && i >= 0 {
 				match, at = d, i
 			}
+			if i >= 0 && i == at {
+				copied := v.src[i]
+				if d.Stamp.Names(copied.Version) {
+					copied = d
+				}
+				anchored, repeated = anchored || !copied.redated(), d != match
+			}
 		}
 		if confirmed {
 			break
 		}
 	}
 	switch v.compared = at; {
-	case match == nil:
+	case !anchored:
 		return v.all()
 	case !confirmed && v.dstCut:
 		return errCut
-	case match == v.dst[len(v.dst)-1] && match.Stamp.Names(v.src[at].Version):
+	case !repeated && match == v.dst[len(v.dst)-1] && match.Stamp.Names(v.src[at].Version):
 		return nil // all that follows at the source is missing
 	}
 	for _, s := range v.src[at:] {

@@ -191,7 +191,7 @@ func (k *keySync) removeDuplicates(ctx context.Context, duplicates []*entry) (er
 // append copies versions in order, on top of the destination's newest entry, which may be zero.
 func (k *keySync) append(ctx context.Context, missing []*entry, top Version) error {
 	for _, s := range missing {
-		k.copying = s.ID
+		k.copying, k.transfer.below = s.ID, top.Modified
 		if s.Marker && !k.addsMarker(top) {
 			continue
 		}

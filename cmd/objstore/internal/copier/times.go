@@ -20,6 +20,16 @@ func (t *Transfer) stateTime(h http.Header, original Version) http.Header {
 	return h
 }
 
+// newStamp returns the stamp for a copy, and records in it whether the copy keeps its time.
+// The destination raises a time that is not later than that of the entry below.
+func (t *Transfer) newStamp(original Version, a Attributes) Stamp {
+	s := NewStamp(original, a)
+	if t.KeepTimes && original.Modified.UnixMilli() > max(0, t.below.UnixMilli()) {
+		s.Attempt = keptTimePrefix + s.Attempt[len(keptTimePrefix):]
+	}
+	return s
+}
+
 // CopiedMarker reports whether v is a delete marker that a copier wrote. A marker has no metadata
 // for a stamp, but its ID shows whether its time was stated, which an ordinary deletion does not do.
 func (v Version) CopiedMarker() bool {
