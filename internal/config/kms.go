@@ -32,7 +32,7 @@ var keyOrToken = regexp.MustCompile(`^((0x)?[[:xdigit:]]{60,}|(hv)?[sb]\.[\w.-]{
 
 // readSecretPath refuses a secret given in place of its file, because settings are logged.
 func readSecretPath(v string) (string, error) {
-	if keyOrToken.MatchString(v) {
+	if keyOrToken.MatchString(strings.TrimRight(v, "/")) {
 		if _, err := os.Lstat(v); err != nil {
 			return "", errors.New("this looks like the secret itself: put it into a file, and give that file's path")
 		}

@@ -89,7 +89,8 @@ func TestASecretWithALineEndingGetsOneErrorThatNamesTheCause(t *testing.T) {
 }
 
 func FuzzSettingsAreShownExactly(f *testing.F) {
-	for _, seed := range []string{"TRUE", "0.1GB", "1.5d", "0x10", "a, b", "10.0.0.0/8", "http://a.b/"} {
+	for _, seed := range []string{"TRUE", "0.1GB", "1.5d", "0x10", "a, b", "10.0.0.0/8", "http://a.b/",
+		"a /", `","`, `""","""`, `"a,,b"`, strings.Repeat("0", 64) + "/"} {
 		f.Add(seed)
 	}
 	s := Default()

@@ -16,6 +16,7 @@ import (
 var (
 	hostName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_-]*(\.[\pL\pN_][\pL\pN_-]*)*\.?$`)
 	digits   = regexp.MustCompile(`^[0-9]+$`)
+	zoneName = regexp.MustCompile(`^[\w.:+=~-]*$`) // an interface's name or index, as a URL can hold it
 )
 
 // Addr is a network address. Parts that were not given are empty.
@@ -86,8 +87,13 @@ func splitAddress(rest string) (a Addr, err error) {
 	return a, checkHost(a.Host)
 }
 
+func isIP(text string) bool {
+	a, err := netip.ParseAddr(text)
+	return err == nil && zoneName.MatchString(a.Zone())
+}
+
 func checkHost(host string) error {
-	if _, err := netip.ParseAddr(host); err == nil || host == "" {
+	if isIP(host) || host == "" {
 		return nil
 	}
 	if !hostName.MatchString(host) || strings.Trim(host, "0123456789.") == "" {
@@ -102,7 +108,7 @@ func IP(text string) (string, error) {
 	if strings.HasPrefix(ip, "[") && strings.HasSuffix(ip, "]") {
 		ip = ip[1 : len(ip)-1]
 	}
-	if a, err := netip.ParseAddr(ip); err != nil || strings.ContainsAny(a.Zone(), "[]") {
+	if !isIP(ip) {
 		return "", invalidAddress(text, "use an IP address, such as 127.0.0.1")
 	}
 	return ip, nil

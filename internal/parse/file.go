@@ -2,7 +2,6 @@ package parse
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/unicode"
@@ -34,7 +34,11 @@ func Path(text string) (string, error) {
 			text = trimmed
 		}
 	}
-	return cmp.Or(strings.TrimRight(text, "/"), "/"), nil
+	name := strings.TrimRight(text, "/")
+	if last, _ := utf8.DecodeLastRuneInString(name); name == "" || name != text && Trim(string(last)) == "" {
+		name += "/" // without it, a second reading would trim "a /" to "a"
+	}
+	return name, nil
 }
 
 // RemotePath reads an absolute path on another machine and returns it cleaned.

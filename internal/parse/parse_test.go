@@ -83,7 +83,8 @@ func roundTrip[T comparable](t *testing.T, text string, read Func[T], format fun
 }
 
 func FuzzValues(f *testing.F) {
-	for _, seed := range []string{"ON", "010", "1.5 GiB", "1,5G", "1w 2d3h", "http://h:1/", "[::1%a]:1", "/mnt//d/", `a, "b"`} {
+	for _, seed := range []string{"ON", "010", "1.5 GiB", "1,5G", "1w 2d3h", "http://h:1/", "[::1%a]:1", "/mnt//d/", `a, "b"`,
+		"[::%\xb3]", "[::% ]", "a /", `""","""`} {
 		f.Add(seed)
 	}
 	same := func(s string) string { return s }
@@ -92,6 +93,8 @@ func FuzzValues(f *testing.F) {
 		roundTrip(t, text, Size, FormatSize)
 		roundTrip(t, text, Duration, FormatDuration)
 		roundTrip(t, text, Joined(Choice("a", "b", "on")), same)
+		roundTrip(t, text, Joined(Name), same)
+		roundTrip(t, text, Path, same)
 		roundTrip(t, text, Peer, same)
 		roundTrip(t, text, Endpoint("1"), same)
 		roundTrip(t, text, RemotePath, func(p string) string { return p + "/" })

@@ -124,6 +124,10 @@ func List[T any](read Func[T]) Func[[]T] {
 func Joined(read Func[string]) Func[string] {
 	return func(text string) (string, error) {
 		items, err := List(read)(text)
+		for err == nil && strings.Contains(text, `"`) { // the result has no quotes, so a quoted comma separates too
+			text = strings.Join(items, ",")
+			items, err = List(read)(text)
+		}
 		return strings.Join(items, ","), err
 	}
 }
