@@ -61,6 +61,7 @@ func TestScriptsReportEveryFailure(t *testing.T) {
 		{"FAIL='invariants.*Moves|FuzzOne' scripts/soak sim,fuzz", 1,
 			`To replay.*\n  MOVE_SIM_SEED=\d+ .* -tags invariants .*\n  go test -run '\^FuzzOne\$' ./e2e .*\nFAIL: sim fuzz\.`},
 		{"FUZZ=absent scripts/soak fuzz", 1, `no fuzz target matches`},
+		{"SOAK_PACKAGES=absent scripts/soak cluster", 1, `no package with soak tests matches`},
 		{"FUZZ_TIME=10 scripts/soak fuzz", 2, `FUZZ_TIME is '10'`},
 		{"scripts/soak fuz", 2, `unknown name 'fuz'; choose from: sim fuzz`},
 	} {
