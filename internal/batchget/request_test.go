@@ -31,7 +31,7 @@ var badRequests = []struct{ body, want string }{
 	{`{"head":true,"head":false}`, `"head" is given twice`},
 	{`{"capacity":-1,"entries":[{"key":"a"}]}`, `"capacity" is negative`},
 	{`{"entries":{}}`, "must be an array"},
-	{`{"entries":[{"key":"a"}]`, "unexpected EOF"},
+	{`{"entries":[{"key":"a"}]`, "invalid JSON: unexpected"}, // the rest depends on the Go version
 	{`{"entries":[{"key":"a"}]}{}`, "continues after"},
 	{withEntries(`{"key":"a"},`), "invalid JSON"},
 	{withEntries(`"a"`), "entry 0: expected an object"},
