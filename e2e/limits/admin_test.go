@@ -109,6 +109,8 @@ func adminRoutes(t *testing.T, n *node) (routes []route) {
 				check(t, err)
 			}
 			r.body = largestAdminBody(t, hook)
+		case row.Pattern == "POST /v1/kms/key": // likewise
+			check(t, n.admin.AddMasterKey(t.Context(), "subject"))
 		case r.path == "/v1/role":
 			r.body = largestAdminBody(t, largestRole("subject"))
 		case strings.HasPrefix(r.path, "/v1/replication"), strings.HasPrefix(r.path, "/v1/notification"):
@@ -125,9 +127,10 @@ func adminRoutes(t *testing.T, n *node) (routes []route) {
 			t.Errorf("%s needs a case: status %d, %v: %s", row.Pattern, status, err, body)
 		}
 		routes = append(routes, route{name: strings.NewReplacer(" ", "", "/", "_").Replace(row.Pattern), status: status,
-			inCI:    r.path == "/v1/identities" || row.Pattern == "PATCH /v1/user",
-			callers: 96, // twice the users' slots
-			prepare: func(*testing.T, *node) sender { return n.signed(r) }})
+			inCI:      r.path == "/v1/identities" || row.Pattern == "PATCH /v1/user",
+			conflicts: row.Pattern == "PATCH /v1/target",
+			callers:   96, // twice the users' slots
+			prepare:   func(*testing.T, *node) sender { return n.signed(r) }})
 	}
 	return routes
 }

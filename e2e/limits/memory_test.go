@@ -87,6 +87,9 @@ func checkMemory(t *testing.T, n *node, users []user, routes []route) {
 			t.Logf("answers by status: %v", counts)
 			n.checkPeak(t)
 			maps.DeleteFunc(counts, func(status, _ int) bool { return status != r.status && turnedAway(status) })
+			if r.conflicts {
+				delete(counts, http.StatusConflict)
+			}
 			if counts[r.status] == 0 || len(counts) > 1 {
 				status, body, err := n.do(send(users[0]))
 				t.Errorf("expected status %d; one more request got %d, %v: %.400s", r.status, status, err, body)

@@ -25,6 +25,8 @@ type route struct {
 	name   string
 	status int  // of the answer, when the node has room for the request
 	inCI   bool // the others run only in soak
+	// conflicts says that a request gets 409 if a concurrent one changes its subject first.
+	conflicts bool
 	// callers, if set, limits the requests to a route that costs much time. It must be enough to
 	// fill the pools that the route uses.
 	callers int
