@@ -23,6 +23,8 @@ program scripts/test-tools true
 program scripts/test-apps-tools true
 grep -ohE '\b(Test|Fuzz)[A-Z]\w+' scripts/test scripts/soak | sed 's/.*/func &() {}/' >e2e/a_test.go
 printf 'func FuzzOne() {}\nfunc TestLong() {\n\ttestcluster.%s(t)\n}\n' Soak >e2e/b_test.go
+mkdir -p s3 metadata/host
+echo 'func TestA() {}' | tee s3/a_test.go >metadata/host/a_test.go
 unset EVENTS QUICK_TIMEOUT FAIL GO RACE FUZZ FUZZ_TIME SIM_SCHEDULES POWER_CUTS; PATH=$PWD/fake:$PATH
 `
 
@@ -31,7 +33,16 @@ func TestScriptsReportEveryFailure(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const passed = `{"Action":"pass","Package":"objstore/s3","Elapsed":1}` + "\n"
+	const passed = `{"Action":"pass","Package":"objstore/s3","Elapsed":1}
+{"Action":"pass","Package":"objstore/metadata/host","Elapsed":1}
+{"Action":"skip","Package":"objstore/metadata/host","Test":"TestHost"}
+`
+	runsAgain := func(tests string) string {
+		return regexp.QuoteMeta("-run ^("+tests+")$") + ` -skip \S+ objstore/metadata/host objstore/s3\n … PASS`
+	}
+	usesShort := func(declaration string) string { // in two pieces, so that scripts/test does not find it here
+		return "echo '" + declaration + "() { testing." + "Short() }' >s3/b_test.go; "
+	}
 	quickThenRest := func(events string) string {
 		return "EVENTS='" + events + "' scripts/test quick >/dev/null; scripts/test rest"
 	}
@@ -49,10 +60,13 @@ func TestScriptsReportEveryFailure(t *testing.T) {
 		{"FAIL=ENV OBJ_TYPO=1 AWS_PROFILE=x scripts/test quick", 0, `-timeout 9m .* -short … -timeout 9m .*TestPythonPackage … PASS`},
 		{"EVENTS='panic: test timed out' scripts/test quick", 1, `a test has hung … FAIL: smoke\.`},
 		{"scripts/test rest", 2, `Run that first`},
-		{quickThenRest(passed), 0, `-skip \S+ objstore/metadata/host\n … PASS`},
-		{quickThenRest(""), 0, `-skip \S+ objstore/metadata/host objstore/s3\n … PASS`},
-		{quickThenRest(passed + `{"Action":"skip","Package":"objstore/s3","Test":"T"}`), 0, `-skip \S+ objstore/metadata/host objstore/s3\n`},
-		{"mkdir s3; echo 'testing.Short()' >s3/a_test.go; " + quickThenRest(passed), 0, `-skip \S+ objstore/metadata/host objstore/s3\n`},
+		{quickThenRest(passed), 0, `-run \^\(TestHost\)\$ -skip \S+ objstore/metadata/host\n … PASS`},
+		{quickThenRest(""), 0, runsAgain(`.*`)},
+		{quickThenRest(passed + `{"Action":"skip","Package":"objstore/s3","Test":"TestA/b"}`), 0, runsAgain("TestA|TestHost")},
+		{usesShort("func TestB") + quickThenRest(passed), 0, runsAgain("TestB|TestHost")},
+		{usesShort("func seeds") + quickThenRest(passed), 0, runsAgain("TestA|TestHost")},
+		{usesShort("func TestMain") + quickThenRest(passed), 0, runsAgain("TestA|TestHost|TestMain")},
+		{"mkdir e2e/x; grep PowerLoss e2e/a_test.go >e2e/x/a_test.go; scripts/test alone", 0, `\$ ./e2e ./e2e/x\n`},
 		{"EVENTS='too busy to check a time limit' scripts/soak deadlines", 1, `on an idle machine\nFAIL: deadlines\.`},
 		{"FAIL='^build -race' scripts/test race demo", 1, `demo +0:\d\d +0:\d\d +ok … FAIL: race\.`},
 		{"sed -i /TestPowerLoss/d e2e/a_test.go; scripts/test alone", 1, `no test is named TestPowerLoss`},
