@@ -35,6 +35,7 @@ func TestRepeatedRunsDestroyNothingWithoutProof(t *testing.T) {
 		"expired versions leave no gap":             expiredHere,
 		"without stated times, a run warns":         withoutStatedTimes,
 		"edits in place outlast an overwrite there": editsInPlace,
+		"a restore outlasts its original":           restoredHere,
 		"release 0.3's copies are recognized":       copiesOfRelease03,
 	} {
 		t.Run(name, func(t *testing.T) { test(r.with(t)) })
@@ -211,6 +212,32 @@ func editsInPlace(r *rig) {
 	r.holds("in-place/chmod", "", "in-place/chmod")
 	r.migrate(0, "--bucket=in-place", "--overwrite")
 	r.same("in-place")
+}
+
+func restoredHere(r *rig) {
+	r.versionedBucket("restored")
+	for _, key := range []string{"gone", "replaced"} {
+		r.Put(r.old, "restored/"+key, "first")
+	}
+	r.Put(r.old, "restored/replaced", "second")
+	r.migrate(0, "--bucket=restored")
+	for key, copies := range r.listVersions(r.new, "restored") {
+		path := "restored/" + key
+		r.Put(r.new, path, "", "X-Amz-Copy-Source", path+"?versionId="+copies[0].id)
+		r.Remove(r.old, path, "versionId="+r.listVersions(r.old, "restored")[key][0].id)
+	}
+	for range 2 { // the first run must leave what the second needs to recognize a restore
+		r.migrate(3, "--bucket=restored", "--delete")
+		r.holds("restored/gone", "", "first")
+		r.holds("restored/replaced", "", "first")
+	}
+	r.migrate(0, "--bucket=restored", "--delete", "--overwrite")
+	r.holds("restored/gone", "", "first")
+	r.holds("restored/replaced", "", "second")
+
+	r.Remove(r.new, "restored/gone", "versionId="+r.listVersions(r.new, "restored")["gone"][1].id)
+	r.migrate(0, "--bucket=restored", "--delete")
+	r.same("restored")
 }
 
 func copiedMarkers(r *rig) {

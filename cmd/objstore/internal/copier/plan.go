@@ -24,11 +24,12 @@ type entry struct {
 	customerKey bool // it uses SSE-C, so they cannot be
 
 	// makePlan sets the rest.
-	index     int
-	peer      *entry // the same version in the other store
-	relation  relation
-	duplicate bool // a copier wrote it, although an older entry is a copy of the same original
-	restored  bool // a user made it from an older entry with CopyObject, which keeps the stamp
+	index        int
+	peer         *entry // the same version in the other store
+	relation     relation
+	duplicate    bool // a copier wrote it, although an older entry is a copy of the same original
+	restored     bool // a user made it from an older entry with CopyObject, which keeps the stamp
+	restoredFrom bool // it is that older entry; without it, the restore would look like a copier's write
 }
 
 func (e *entry) isCopy() bool { return e.Stamped() && !e.restored }
@@ -129,7 +130,7 @@ func (h *histories) makePlan(sourceID string) (p plan) {
 		}
 	}
 	for _, d := range h.dst {
-		if d.peer == nil && (d.duplicate && d.Stamp.Source == sourceID && !d.Rewritten() || h.lateMarker(d, sourceID)) {
+		if d.peer == nil && (d.duplicate && !d.restoredFrom && d.Stamp.Source == sourceID && !d.Rewritten() || h.lateMarker(d, sourceID)) {
 			p.duplicates = append(p.duplicates, d)
 		}
 	}
@@ -145,12 +146,14 @@ func (e *entry) exposedBy(copied *entry) bool {
 
 // markRepeats numbers a history, and finds the entries whose original already has an older copy.
 func markRepeats(history []*entry) {
-	origins, stamps := map[string]bool{}, map[Stamp]bool{}
+	origins, stamps := map[string]bool{}, map[Stamp]*entry{}
 	for i, e := range history {
 		if e.index = i; e.Stamped() {
-			e.restored = stamps[e.Stamp]
+			if older := stamps[e.Stamp]; older != nil {
+				e.restored, older.restoredFrom = true, true
+			}
 			e.duplicate = origins[e.Stamp.Origin] && !e.restored
-			origins[e.Stamp.Origin], stamps[e.Stamp] = true, true
+			origins[e.Stamp.Origin], stamps[e.Stamp] = true, e
 		}
 	}
 }

@@ -169,6 +169,7 @@ func TestPlansForHistoriesThatHaveDiverged(t *testing.T) {
 		"written only there":               {func(m *model) { m.write(1, "x") }, "abx", false, 0},
 		"expired there":                    {func(m *model) { m.write(1, "-"); m.write(0, "c") }, "ab-c", false, 0},
 		"a user's restore is no duplicate": {func(m *model) { m.add(1, m.stores[1][0], false); m.write(0, "c") }, "aba", true, 0},
+		"a restore of a duplicate stays":   {func(m *model) { m.copy(0, m.stores[0][0]); m.add(1, m.stores[1][2], false) }, "abaa", false, 0},
 		"another source's duplicate stays": {func(m *model) { m.copy(0, m.stores[0][1]); m.stores[1][2].Stamp.Source = "other" }, "abb", false, 0},
 		"an old backup":                    {func(m *model) { m.purge(0, 1); m.purge(1, 0) }, "b", true, 0},
 		"a write after an old backup":      {func(m *model) { m.purge(0, 1); m.purge(1, 0); m.write(0, "c") }, "bac", false, 0},

@@ -57,7 +57,7 @@ type plan struct {
 	redundant []*local // second copies and, with replacesNull, copies of an overwritten null version
 	stale     []*local // copies of what the source no longer has
 	misplaced []*local // copies that are wrong, or have a missing version below them
-	foreign   []*local // from another source, or written here as far as can be known
+	foreign   []*local // from another source, written here as far as can be known, or the source of a restore
 }
 
 func (r planRules) makePlan(src []copier.Version, dst []*local) plan {
@@ -68,7 +68,7 @@ func (r planRules) makePlan(src []copier.Version, dst []*local) plan {
 			index[v.Origin()] = i // as a run with currentOnly names it
 		}
 	}
-	restored := restoredVersions(dst)
+	restored, restoredFrom := restoredVersions(dst)
 	start := 0
 	if r.currentOnly {
 		start = historyLength(src, dst, restored)
@@ -109,12 +109,13 @@ func (r planRules) makePlan(src []copier.Version, dst []*local) plan {
 		case l.differs:
 			list = &p.misplaced
 		case !l.Stamped() || restored[l] || l.Rewritten():
+		case exists && i >= len(p.matched):
+			list = &p.misplaced
+		case restoredFrom[l]:
 		case !exists && l.Stamp.ID == copier.NullVersion && nullExists && r.replacesNull && !l.Retagged():
 			list = &p.redundant
 		case !exists:
 			list = &p.stale
-		case i >= len(p.matched):
-			list = &p.misplaced
 		default:
 			list = &p.redundant
 		}
@@ -124,13 +125,20 @@ func (r planRules) makePlan(src []copier.Version, dst []*local) plan {
 	return p
 }
 
-// restoredVersions returns those that a user made of an older copy, with CopyObject.
-func restoredVersions(dst []*local) map[*local]bool {
-	restored, seen := map[*local]bool{}, map[copier.Stamp]bool{}
+// restoredVersions returns those that a user made of an older copy, with CopyObject, and those copies.
+// Only the repeated stamp shows a restore. So the older copy must stay as long as the restore does:
+// without it, the next run would take the user's version for its own, and could remove it.
+func restoredVersions(dst []*local) (restored, restoredFrom map[*local]bool) {
+	restored, restoredFrom = map[*local]bool{}, map[*local]bool{}
+	oldest := map[copier.Stamp]*local{}
 	for _, l := range dst {
-		restored[l], seen[l.Stamp] = seen[l.Stamp], true
+		if older := oldest[l.Stamp]; older == nil {
+			oldest[l.Stamp] = l
+		} else if restored[l] = true; !l.Rewritten() { // changed headers are proof enough
+			restoredFrom[older] = true
+		}
 	}
-	return restored
+	return restored, restoredFrom
 }
 
 // historyLength counts the versions up to the last that was copied as part of a history. That one

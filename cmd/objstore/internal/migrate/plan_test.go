@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -11,6 +12,7 @@ import (
 )
 
 // A history is written oldest first: a letter is a version, - a marker and ! a user's object.
+// A digit is a user's restore of the version at that index.
 func originals(text string) (versions []copier.Version) {
 	for _, c := range text {
 		versions = append(versions, copier.Version{ID: string(c), ETag: "all alike", Marker: c == '-'})
@@ -23,6 +25,8 @@ func copiesOf(text string) (locals []*local) {
 		l := &local{Inspected: copier.Inspected{Version: v}}
 		if v.ID == "!" {
 			l.ETag = "a user's"
+		} else if i, err := strconv.Atoi(v.ID); err == nil {
+			l.Stamp = locals[i].Stamp
 		} else if !v.Marker {
 			l.Stamp = copier.NewStamp(v, copier.Attributes{})
 		}
@@ -50,6 +54,11 @@ func TestAPlanAccountsForEveryVersion(t *testing.T) {
 		{"a", "a-!", "a||||-!"},
 		{"", "a!-", "||a||!-"},
 		{"", "-", "||||-"},
+		{"", "ab0", "||b||a0"},
+		{"b", "ab0", "b||||a0"},
+		{"ab", "ab0", "ab||||0"},
+		{"ab", "aab1", "ab||||a1"},
+		{"ab", "b0", "|||b|0"},
 	} {
 		p := planRules{}.makePlan(originals(c[0]), copiesOf(c[1]))
 		got := strings.Join([]string{spell(p.matched), spell(p.redundant), spell(p.stale),
