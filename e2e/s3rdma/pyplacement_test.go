@@ -14,7 +14,7 @@ import (
 
 func TestPythonWithDirectPlacement(t *testing.T) {
 	needPlacementMemory(t)
-	python := testcluster.Python(t, "pytest", "botocore")
+	python := clusterPython(t, "pytest", "botocore")
 	r := newOrderingRig(start(t, 4))
 	const placed = `objstore_s3_rdma_direct_bytes_total{path="direct"}`
 

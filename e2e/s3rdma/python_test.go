@@ -45,7 +45,7 @@ func TestPythonUnits(t *testing.T) {
 }
 
 func TestPythonPackage(t *testing.T) {
-	python := testcluster.Python(t, "pytest", "botocore", "numpy")
+	python := clusterPython(t, "pytest", "botocore", "numpy")
 	start(t, 4).runPython(python, "-m pytest "+cmp.Or(*pytestArgs, "tests/cluster"))
 }
 
@@ -54,19 +54,10 @@ func TestPythonWithPyTorch(t *testing.T) {
 	start(t, 4).runPython(python, "-m pytest "+cmp.Or(*pytestArgs, "tests/pytorch tests/filesystem"))
 }
 
-// TestPythonSoak adds the tests that are marked soak, and gives all the newer Python and botocore.
-func TestPythonSoak(t *testing.T) {
-	testcluster.Soak(t)
-	python := testcluster.Python(t, "pytest", "botocore", "torch", "safetensors", "s3fs")
-	start(t, 4).runPython(python, "-m pytest tests/cluster tests/pytorch tests/filesystem")
-}
-
-// The placement tests need a cluster on which no other test has provoked an access error.
-func TestPythonSoakWithDirectPlacement(t *testing.T) {
-	testcluster.Soak(t)
-	needPlacementMemory(t)
-	python := testcluster.Python(t, "pytest", "botocore", "torch", "safetensors")
-	start(t, 4).runPython(python, "-m pytest tests/placement")
+// clusterPython returns a Python with these modules. In a soak run it has PyTorch and s3fs too, which tests marked soak need.
+func clusterPython(t *testing.T, modules ...string) string {
+	t.Helper()
+	return testcluster.Python(t, append(testcluster.SoakSize(nil, []string{"torch", "safetensors", "s3fs"}), modules...)...)
 }
 
 // TestWhatPythonClientsCost does not judge the figures. It fails if a transfer brings wrong bytes.
