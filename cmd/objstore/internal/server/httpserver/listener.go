@@ -47,13 +47,15 @@ type fairListener struct {
 	net.Listener
 	log       *slog.Logger
 	warn      rate.Sometimes
-	open      chan struct{} // one for each place that is taken
+	limit     int           // places
+	freed     chan struct{} // see wakeWaiterLocked
 	protected *fair.Pool
 	tailTime  time.Duration
 	closed    context.Context
 	cancel    context.CancelFunc
 	mu        struct {
 		sync.Mutex
+		taken  int                   // the places of all connections
 		owners map[string]*connOwner // by name; each has a connection
 	}
 }
@@ -70,7 +72,7 @@ type connOwner struct {
 
 func newFairListener(inner net.Listener, connections int, log *slog.Logger) *fairListener {
 	l := &fairListener{Listener: inner, log: log, warn: rate.Sometimes{Interval: failureEvery},
-		open: make(chan struct{}, connections), tailTime: tailTime,
+		limit: connections, freed: make(chan struct{}, 1), tailTime: tailTime,
 		protected: fair.NewWithFactor(int64(connections*3/4), protectedFactor)}
 	l.closed, l.cancel = context.WithCancel(context.Background())
 	l.mu.owners = map[string]*connOwner{}
@@ -87,57 +89,73 @@ func (l *fairListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !l.makeRoom(nil) {
+	c := &fairConn{Conn: socket, listener: l, places: 1}
+	address := newcomers.Origin(socket.RemoteAddr()).String()
+	if !l.takePlace(nil, func() { c.accepted = time.Now(); c.attachLocked(address) }) {
 		abort(socket)
 		return nil, net.ErrClosed
 	}
-	c := &fairConn{Conn: socket, listener: l, accepted: time.Now(), places: 1}
-	address := newcomers.Origin(socket.RemoteAddr()).String()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	c.attachLocked(address)
 	return c, nil
 }
 
-// makeRoom takes a place for c, which is nil for a new connection. It reports false once the
+// takePlace waits for a place for c, which is nil for a new connection. It reports false once the
 // listener or c is closed.
-func (l *fairListener) makeRoom(c *fairConn) bool {
-	for c == nil || !c.removed() {
-		select {
-		case l.open <- struct{}{}:
-			return true
-		default:
+//
+// It evicts, takes the place and calls assignLocked in one step. A place that was taken but had no
+// owner yet would make a greedy client look small, and another client would be evicted.
+func (l *fairListener) takePlace(c *fairConn, assignLocked func()) bool {
+	wantedLocked := func() bool { return c == nil || c.element != nil }
+	for {
+		var victim *fairConn
+		var wait time.Duration
+		l.mu.Lock()
+		if wantedLocked() && l.mu.taken == l.limit {
+			victim, wait = l.removeVictimLocked()
 		}
-		victim, wait := l.removeVictim()
+		taken := wantedLocked() && wait == 0
+		if taken {
+			l.mu.taken++
+			assignLocked()
+		}
+		l.wakeWaiterLocked()
+		l.mu.Unlock()
 		if victim != nil {
 			abort(victim.Conn)
 			l.warn.Do(func() {
 				l.log.Warn("too many connections; closing idle and stalled ones of the client that has the most",
-					"listener", l.Addr().String(), "limit", cap(l.open),
+					"listener", l.Addr().String(), "limit", l.limit,
 					"client", fair.User(victim.owner.name), "remote", victim.RemoteAddr().String())
 			})
-			continue
+		}
+		if wait == 0 {
+			return taken
 		}
 		select {
-		case l.open <- struct{}{}:
-			return true
+		case <-l.freed:
+		case <-time.After(wait):
 		case <-l.closed.Done():
 			return false
-		case <-time.After(wait):
 		}
 	}
-	return false
 }
 
-// removeVictim frees the place of the connection to evict, or says when to try again.
-func (l *fairListener) removeVictim() (victim *fairConn, wait time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+// wakeWaiterLocked wakes one caller of takePlace if a place is free. That one wakes the next.
+func (l *fairListener) wakeWaiterLocked() {
+	if l.mu.taken < l.limit {
+		select {
+		case l.freed <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// removeVictimLocked frees the places of the connection to evict, or says when to try again.
+func (l *fairListener) removeVictimLocked() (victim *fairConn, wait time.Duration) {
 	victim = l.nextVictimLocked()
 	for victim != nil && victim.protectTailLocked() {
 		victim = l.nextVictimLocked()
 	}
-	if victim == nil { // they have just been closed
+	if victim == nil {
 		return nil, newConnGrace
 	}
 	if wait = newConnGrace - time.Since(victim.accepted); wait > 0 {
@@ -195,30 +213,18 @@ func (c *fairConn) Close() error {
 	c.listener.mu.Lock()
 	defer c.listener.mu.Unlock()
 	c.removeLocked()
+	c.listener.wakeWaiterLocked()
 	return err
-}
-
-func (c *fairConn) removed() bool {
-	c.listener.mu.Lock()
-	defer c.listener.mu.Unlock()
-	return c.element == nil
 }
 
 // grow waits for one more place, which the connection keeps until its request ends. It returns
 // without one if the connection or the listener is closed.
 func (c *fairConn) grow() {
-	if !c.listener.makeRoom(c) {
-		return
-	}
-	c.listener.mu.Lock()
-	defer c.listener.mu.Unlock()
-	if c.element == nil {
-		<-c.listener.open
-		return
-	}
-	c.unprotectLocked()
-	c.places++
-	c.owner.evictable++
+	c.listener.takePlace(c, func() {
+		c.unprotectLocked()
+		c.places++
+		c.owner.evictable++
+	})
 }
 
 // claim gives the connection to the user of its current request, and reports whether that may run.
@@ -233,7 +239,7 @@ func (c *fairConn) claim(user string) bool {
 		c.detachLocked()
 		c.attachLocked(user)
 	}
-	modest := c.owner.requests < max(cap(l.open)/modestParts, 2)
+	modest := c.owner.requests < max(l.limit/modestParts, 2)
 	if c.claimed = c.protectLocked() || modest; c.claimed {
 		c.owner.requests++
 	}
@@ -278,13 +284,14 @@ func (c *fairConn) endRequest() {
 	if c.element != nil && c.tail == nil {
 		c.unprotectLocked()
 		c.shrinkLocked(1)
+		c.listener.wakeWaiterLocked()
 	}
 }
 
 func (c *fairConn) shrinkLocked(places int) {
 	for ; c.places > places; c.places-- {
 		c.owner.evictable--
-		<-c.listener.open
+		c.listener.mu.taken--
 	}
 }
 

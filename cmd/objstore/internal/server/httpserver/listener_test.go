@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -108,6 +109,44 @@ func TestAFullListenerEvictsOnlyTheGreedyClient(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Heads that wait for a place must not make the listener look full after their owner has lost its connections.
+func TestANewConnectionEvictsOneOtherWhileManyHeadsWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const places = 16
+		pipes := &pipeListener{backlog: make(chan net.Conn, 1)}
+		pipes.open, pipes.cancel = context.WithCancel(t.Context())
+		l := newFairListener(pipes, places, slog.New(slog.DiscardHandler))
+		defer l.Close()
+		accept := func() *fairConn {
+			_, accepted := net.Pipe()
+			pipes.backlog <- accepted
+			conn, err := l.Accept()
+			if err != nil {
+				t.Fatal(err)
+			}
+			return fairConnOf(conn)
+		}
+		var conns []*fairConn
+		for range places {
+			conns = append(conns, accept())
+		}
+		for _, c := range conns {
+			go c.grow()
+		}
+		synctest.Wait()
+		l.mu.Lock()
+		for _, c := range conns {
+			c.accepted = time.Time{} // the grace ends, and Accept is the first to notice
+		}
+		l.mu.Unlock()
+		accept()
+		synctest.Wait()
+		if left := slices.DeleteFunc(conns, (*fairConn).removed); len(left) != places-1 {
+			t.Errorf("%d of %d connections are left", len(left), places)
+		}
+	})
 }
 
 func TestAUserLosesIdleConnectionsBeforeRunningRequests(t *testing.T) {
@@ -240,8 +279,8 @@ func TestTrackingARequestAllocatesNothingAndLeavesNothing(t *testing.T) {
 	c.Close()
 	c.grow()
 	c.claim("late")
-	if len(l.mu.owners) > 0 || len(l.open) > 0 || l.protected.Used() > 0 {
-		t.Errorf("owners %v, %d open, %d protected", l.mu.owners, len(l.open), l.protected.Used())
+	if len(l.mu.owners) > 0 || l.mu.taken != 0 || l.protected.Used() > 0 {
+		t.Errorf("owners %v, %d open, %d protected", l.mu.owners, l.mu.taken, l.protected.Used())
 	}
 }
 
@@ -281,4 +320,10 @@ func TestPlainHTTPToATLSPortIsExplained(t *testing.T) {
 	if body := expectStatus(t, c, http.StatusBadRequest); !strings.Contains(body, "HTTPS") {
 		t.Errorf("the answer is %q", body)
 	}
+}
+
+func (c *fairConn) removed() bool {
+	c.listener.mu.Lock()
+	defer c.listener.mu.Unlock()
+	return c.element == nil
 }
