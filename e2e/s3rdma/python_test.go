@@ -93,7 +93,7 @@ func runLogged(t *testing.T, cmd *exec.Cmd) {
 	}
 	select {
 	case <-process.Exited():
-	case <-time.After(pythonLimit):
+	case <-time.After(testcluster.SoakSize(pythonLimit, 3*pythonLimit)):
 		process.Kill()
 	}
 	t.Log("\n" + process.Output())
