@@ -116,7 +116,11 @@ func (p *portPlan) mapDSCP() {
 		p.add("dcb apptrust set dev DEV order dscp")
 	}
 	if listed && p.driver != profileMLX5 { // mlx5 replaces the entry itself
-		p.add(fmt.Sprintf("dcb app del dev DEV dscp-prio %d:%d", p.dscp, old))
+		for _, app := range p.dcb.Apps { // the kernel's table may hold several entries for one DSCP
+			if app.Selector == selectorDSCP && int(app.Protocol) == p.dscp {
+				p.add(fmt.Sprintf("dcb app del dev DEV dscp-prio %d:%d", p.dscp, app.Priority))
+			}
+		}
 		if p.driver == profileIRDMA && len(mapped) == 1 {
 			p.resetICE()
 		}

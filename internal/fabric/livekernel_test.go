@@ -135,7 +135,9 @@ func liveChanges(t *testing.T) {
 	for _, c := range []struct{ do, check string }{
 		{"dcb pfc set dev lossless0 prio-pfc all:off", "qos.pfc"},
 		{"dcb app del dev lossless0 dscp-prio 26:3", "qos.trust"},
-		{"dcb app replace dev lossless0 dscp-prio 26:5", "qos.dscp"},
+		// Not "dcb app replace": it exits with 0 even if it fails half way.
+		{"dcb app del dev lossless0 dscp-prio 26:3; dcb app add dev lossless0 dscp-prio 26:5", "qos.dscp"},
+		{"dcb app add dev lossless0 dscp-prio 26:4 26:5", "qos.dscp"}, // 26:3 stays in the table
 		{"dcb buffer set dev lossless0 prio-buffer 3:0", "qos.buffer"},
 		{"dcb ets set dev lossless0 tc-bw 0:100 3:0", "qos.ets"},
 	} {
