@@ -74,6 +74,8 @@ func TestScriptsReportEveryFailure(t *testing.T) {
 		{"scripts/soak", 0, `-fuzz \^FuzzOne\$ … POWER_CUTS=100 … test-fabric … -run \^\(TestLong\)\$ ./e2e\n … PASS`},
 		{"FAIL='invariants.*Moves|FuzzOne' scripts/soak sim,fuzz", 1,
 			`To replay.*\n  MOVE_SIM_SEED=\d+ .* -tags invariants .*\n  go test -run '\^FuzzOne\$' ./e2e .*\nFAIL: sim fuzz\.`},
+		{"EVENTS='gathering baseline coverage: 31/34 completed' scripts/soak fuzz", 1, `FUZZ='./e2e FuzzOne' .* no new input … FAIL: fuzz\.`},
+		{"EVENTS='gathering baseline coverage: 34/34 completed, now fuzzing' scripts/soak fuzz", 0, `PASS`},
 		{"FUZZ=absent scripts/soak fuzz", 1, `no fuzz target matches`},
 		{"SOAK_PACKAGES=absent scripts/soak cluster", 1, `no package with soak tests matches`},
 		{"FUZZ_TIME=10 scripts/soak fuzz", 2, `FUZZ_TIME is '10'`},
