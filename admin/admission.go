@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"objstore/internal/fair"
-	"objstore/internal/forwarded"
+	"objstore/internal/base/fair"
+	"objstore/internal/edge/forwarded"
 	"objstore/internal/oerr"
 )
 

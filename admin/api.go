@@ -13,12 +13,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"objstore/internal/audit"
+	"objstore/internal/base/parse"
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/format"
+	"objstore/internal/iam/audit"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
 )
 
 const (

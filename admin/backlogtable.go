@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/cli/terminal"
-	"objstore/internal/plural"
+	"objstore/internal/base/cli/terminal"
+	"objstore/internal/base/plural"
 )
 
 // Add appends a page. Afterwards l has no nil list.

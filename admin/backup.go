@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"strconv"
 
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
-	"objstore/internal/sigv4"
 )
 
 // MinBackupRateBytes is the lowest pace of a backup, in bytes per second. A slower one would let its snapshots expire.

@@ -14,9 +14,9 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/audit"
-	"objstore/internal/cli/terminal"
-	"objstore/internal/forwarded"
+	"objstore/internal/base/cli/terminal"
+	"objstore/internal/edge/forwarded"
+	"objstore/internal/iam/audit"
 	"objstore/internal/oerr"
 )
 

@@ -18,10 +18,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/base/parse"
 	"objstore/internal/config"
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
-	"objstore/internal/sigv4"
 )
 
 const (

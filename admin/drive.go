@@ -10,8 +10,8 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
-	"objstore/internal/sigv4"
 )
 
 // What can be asked of a drive.

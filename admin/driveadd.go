@@ -6,7 +6,7 @@ import (
 	"io"
 	"net/http"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 // DriveAdder is an optional extension of Node. It serves POST /v1/drive/add.

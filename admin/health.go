@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"objstore/internal/plural"
+	"objstore/internal/base/plural"
 )
 
 // HealthStatus is the overall condition of a cluster.

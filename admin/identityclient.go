@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
-	"objstore/internal/sigv4"
 )
 
 func nameQuery(name string) string { return "name=" + sigv4.EscapeQuery(name) }

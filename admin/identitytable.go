@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/cli/terminal"
+	"objstore/internal/base/cli/terminal"
 )
 
 // Lists that print as tables.

@@ -11,8 +11,8 @@ import (
 	"time"
 	"unicode"
 
-	"objstore/internal/cli/terminal"
-	"objstore/internal/plural"
+	"objstore/internal/base/cli/terminal"
+	"objstore/internal/base/plural"
 )
 
 const awaitsRestart = "replaced, waiting for a node restart"

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"objstore/internal/audit"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
+	"objstore/internal/iam/audit"
 )
 
 // KeyManager is an optional extension of Node. It serves the routes for master keys.

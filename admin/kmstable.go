@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"objstore/internal/plural"
+	"objstore/internal/base/plural"
 )
 
 // WriteTable prints the keys for people.

@@ -11,9 +11,9 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"objstore/internal/cli/terminal"
-	"objstore/internal/plural"
-	"objstore/internal/sigv4"
+	"objstore/internal/base/cli/terminal"
+	"objstore/internal/base/plural"
+	"objstore/internal/edge/sigv4"
 )
 
 // LostLister is an optional extension of Node. It serves GET /v1/lost.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"objstore/internal/cli/terminal"
+	"objstore/internal/base/cli/terminal"
 )
 
 // UnreadableObjects counts the entries that LostReport.Unreadable would have.

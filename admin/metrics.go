@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"objstore/internal/meter"
+	"objstore/internal/edge/meter"
 )
 
 // Metrics are the hooks that components call as they work. Every name begins with objstore_, units are seconds and

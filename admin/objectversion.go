@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
-	"objstore/internal/sigv4"
 )
 
 // VersionInspector is an optional extension of Node. It serves GET /v1/object with a version_id.

@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"strconv"
 
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
-	"objstore/internal/sigv4"
 )
 
 // maxQuestion bounds the body of a question of pfc-check, in bytes: it travels in the query, below the limit of a head.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/plural"
+	"objstore/internal/base/plural"
 )
 
 // RDMAInfo is one node's RDMA to other nodes. Sizes are bytes.

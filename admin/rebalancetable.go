@@ -10,7 +10,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"objstore/internal/plural"
+	"objstore/internal/base/plural"
 )
 
 const maxETASeconds = 1e9 // fits a time.Duration

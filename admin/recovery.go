@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
-	"objstore/internal/sigv4"
 )
 
 // Recoverer is an optional extension of Node. It serves the routes under /v1/recovery.

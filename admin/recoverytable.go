@@ -10,8 +10,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"objstore/internal/cli/terminal"
-	"objstore/internal/plural"
+	"objstore/internal/base/cli/terminal"
+	"objstore/internal/base/plural"
 )
 
 // WriteTable prints the state of the recovery, the next action, and the time that each group may have lost.

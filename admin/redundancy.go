@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"objstore/internal/plural"
+	"objstore/internal/base/plural"
 )
 
 // Values of DriveInfo.State, besides StateMissing and StateUnknown.

@@ -7,8 +7,8 @@ import (
 	"io"
 	"time"
 
-	"objstore/internal/cli/terminal"
-	"objstore/internal/parse"
+	"objstore/internal/base/cli/terminal"
+	"objstore/internal/base/parse"
 )
 
 // Providers and roles that print as tables.

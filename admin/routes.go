@@ -6,8 +6,8 @@ import (
 	"net/http/pprof"
 	"slices"
 
-	"objstore/internal/audit"
-	"objstore/internal/policy"
+	"objstore/internal/iam/audit"
+	"objstore/internal/iam/policy"
 )
 
 // Route is a call of the admin API, and the action that its caller needs.

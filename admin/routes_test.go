@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"objstore/internal/audit"
+	"objstore/internal/iam/audit"
+	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 )
 
 func TestARouteNeedsAKnownAction(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"objstore/internal/cli/terminal"
+	"objstore/internal/base/cli/terminal"
 )
 
 const uncountedShards = "; shards on drives that are unavailable or still being inventoried are not counted"

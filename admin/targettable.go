@@ -4,8 +4,8 @@ import (
 	"io"
 	"strings"
 
-	"objstore/internal/cli/terminal"
-	"objstore/internal/parse"
+	"objstore/internal/base/cli/terminal"
+	"objstore/internal/base/parse"
 )
 
 // WriteTable prints the list for people.

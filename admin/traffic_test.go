@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"objstore/internal/meter"
+	"objstore/internal/edge/meter"
 	"objstore/internal/oerr"
 	"objstore/s3/rdma"
 )

@@ -3,8 +3,8 @@ package admin
 import (
 	"net/http"
 
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
-	"objstore/internal/sigv4"
 )
 
 // NewTransportClient returns a client that sends its requests through transport. endpoint has the form http[s]://HOST[:PORT].

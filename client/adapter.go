@@ -11,8 +11,8 @@ import (
 
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
-	"objstore/internal/rdmaport"
 	"objstore/internal/verbs"
+	"objstore/internal/verbs/rdmaport"
 	"objstore/s3/rdma"
 )
 

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"objstore/internal/batchget"
+	"objstore/internal/edge/batchget"
 	"objstore/internal/oerr"
 )
 

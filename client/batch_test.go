@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/batchget"
+	"objstore/internal/edge/batchget"
 )
 
 const goodManifest = `{"results":[{"status":200,"etag":"e","size":9,"length":3},` +

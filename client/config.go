@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
-	"objstore/internal/sigv4"
 	"objstore/s3/rdma"
 )
 

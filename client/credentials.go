@@ -7,8 +7,8 @@ import (
 	"os"
 	"time"
 
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
-	"objstore/internal/sigv4"
 )
 
 // Credentials are an access key with its secret and, if they are temporary, their session token.

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
-	"objstore/internal/sigv4"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 // resolveEvery is how long the addresses of a name are used before it is looked up again.

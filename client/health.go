@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"time"
 
-	"objstore/internal/retry"
+	"objstore/internal/base/retry"
 )
 
 const livePath = "/-/live"

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 func TestAnAnswerIsTakenForDoneOnlyWhenAllOfItSaysSo(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"objstore/internal/batchget"
+	"objstore/internal/edge/batchget"
 )
 
 // batchReadBuffer lets one system call read many small bodies. Larger bodies bypass it.

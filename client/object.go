@@ -12,8 +12,8 @@ import (
 	"strings"
 	"unicode"
 
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
-	"objstore/internal/sigv4"
 )
 
 // maxSmallPut is the size in bytes up to which a node stores a body with its metadata by default.

@@ -11,8 +11,8 @@ import (
 	"slices"
 
 	"objstore/internal/config"
-	"objstore/internal/rdmaport"
 	"objstore/internal/verbs"
+	"objstore/internal/verbs/rdmaport"
 	routing "objstore/shard/adapter"
 )
 

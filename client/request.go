@@ -16,8 +16,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
-	"objstore/internal/sigv4"
 	"objstore/s3/rdma"
 )
 

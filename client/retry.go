@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
-	"objstore/internal/retry"
 )
 
 const (

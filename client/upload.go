@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"strconv"
 
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
-	"objstore/internal/sigv4"
 )
 
 // MinPart is the least size in bytes of every part but the last.

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/parse"
-	"objstore/internal/sigv4"
+	"objstore/internal/base/parse"
+	"objstore/internal/edge/sigv4"
 )
 
 // WebIdentity exchanges an OIDC token, such as a Kubernetes service account's, for temporary

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"objstore/erasure"
-	"objstore/internal/plural"
+	"objstore/internal/base/plural"
 )
 
 // Arithmetic is what a layout can lose. Counts are of failure domains that are down, whichever they are.

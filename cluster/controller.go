@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"objstore/internal/cadence"
+	"objstore/internal/base/cadence"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

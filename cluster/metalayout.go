@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"objstore/erasure"
+	"objstore/internal/base/plural"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/plural"
 )
 
 const (

@@ -3,7 +3,7 @@ package cluster
 import (
 	"slices"
 
-	"objstore/internal/arn"
+	"objstore/internal/edge/arn"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"

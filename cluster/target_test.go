@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"objstore/cluster/pki"
-	"objstore/internal/arn"
+	"objstore/internal/edge/arn"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 )

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"objstore/erasure"
+	"objstore/internal/base/plural"
 	"objstore/internal/ident"
-	"objstore/internal/plural"
 )
 
 const unitRack = "rack"

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // putMany stores enough objects for every drive to get some.

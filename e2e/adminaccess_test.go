@@ -19,8 +19,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 
 	"objstore/admin"
-	"objstore/internal/patience"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
 

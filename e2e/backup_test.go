@@ -18,7 +18,7 @@ import (
 
 	"objstore/cluster/pki"
 	"objstore/internal/backup"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // backupKey creates a key and returns the path of its secret half.

@@ -21,7 +21,7 @@ import (
 	"github.com/aws/smithy-go"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testrand"
 )
 

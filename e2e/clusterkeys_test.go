@@ -30,7 +30,7 @@ import (
 	"objstore/cluster/pki"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/wire"
 )

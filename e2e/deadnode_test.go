@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // groupsInfo is what admin info says of metadata groups, and what it warns of.

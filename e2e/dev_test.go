@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // TestDevJSONSaysWhereReadyNodesAre reads dev.json strictly: programs depend on each name in it.

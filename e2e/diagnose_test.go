@@ -28,7 +28,7 @@ import (
 
 	"objstore/e2e/internal/diagnosed"
 	"objstore/internal/config"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // driveState asks for the state and the number of the drive at a path.

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/admin"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // healingSettings make repair and the comparison of replicas prompt. The scrub is off, so it cannot hide a missing inventory.

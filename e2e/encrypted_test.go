@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"objstore/internal/sse/ssetest"
+	"objstore/internal/keys/sse/ssetest"
 )
 
 // An encrypted object can be lost in more ways than a plain one: its row has a salt, its key is in

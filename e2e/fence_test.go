@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // TestANodeStartsWithADriveThatCannotBeOpened: the drive is fenced, the cluster hears of it, and everything goes on. So it does

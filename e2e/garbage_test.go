@@ -15,7 +15,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // slowGetBytes is well above what sockets and the gateway's read-ahead hold, so most shards are read late.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // waitHealth waits until the output of admin info starts with a match of pattern, and returns the output.

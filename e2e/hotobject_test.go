@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // dataFolderBytes returns the size of all files in the nodes' data folders.

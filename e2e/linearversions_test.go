@@ -17,8 +17,8 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"objstore/internal/patience"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/patience"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // lostObject is one entry of `admin lost --json`.

@@ -19,7 +19,7 @@ import (
 
 	"objstore/admin"
 	"objstore/e2e/internal/diagnosed"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // awaitAdmin repeats an admin command until it has the outcome and prints all the texts.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"objstore/internal/loadgen"
-	"objstore/internal/patience"
 	"objstore/internal/test/benchprobe"
+	"objstore/internal/test/patience"
 )
 
 // The benchmark in this file kills the last of seven nodes. Run it with -benchtime 1x on an idle machine.

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
 

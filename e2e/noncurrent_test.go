@@ -17,7 +17,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/admin"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // noncurrent is a versioned bucket in which only noncurrent versions have shards.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // pfcReport is what the tests read of pfc-check's JSON.

@@ -25,8 +25,8 @@ import (
 
 	"objstore/cluster/pki"
 	"objstore/e2e/internal/diagnosed"
-	"objstore/internal/patience"
-	"objstore/internal/sse/ssetest"
+	"objstore/internal/keys/sse/ssetest"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
 

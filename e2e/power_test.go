@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testenv"
 )
 

@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
 

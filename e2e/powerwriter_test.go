@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // powerWriter writes keys that nobody else writes, one after the other. Its fields belong to run while that runs.

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/patience"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/patience"
 )
 
 const maxRawBody = 64 << 20 // bytes of an answer

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // disasterWriter puts objects into one bucket, one after the other, until it is stopped.

@@ -9,8 +9,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 
 	"objstore/admin"
-	"objstore/internal/oidc/oidctest"
-	"objstore/internal/patience"
+	"objstore/internal/iam/oidc/oidctest"
+	"objstore/internal/test/patience"
 )
 
 // backedUpAccess is the part of a restore scenario that follows users, keys, policies and roles. It uses the buckets of fillBuckets.

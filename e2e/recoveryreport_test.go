@@ -16,7 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/admin"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // recoveryReport runs admin recovery report until everything answers. It returns the findings as sorted lines.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // relinkedBlobs is the number of blobs that newRelinkScenario stores, besides those of its extra keys.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // TestALostNodeIsReplaced loses all that the founder of the cluster had, for good. A new one takes its place and is given

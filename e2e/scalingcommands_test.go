@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // adminSays checks the exit status of an admin command, and a text in its output or its error. It repeats the command,

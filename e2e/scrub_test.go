@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 func TestAScrubResumesAfterARestart(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // awaitInfo polls admin info at a node until check accepts it.

@@ -14,7 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"golang.org/x/sync/errgroup"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // pausedReader blocks until it is closed, and then is empty.

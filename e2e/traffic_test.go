@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 func (c *cluster) awaitTraffic(t *testing.T, what string, check func(*admin.Traffic) error) {

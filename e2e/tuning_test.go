@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/admin"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 func TestTheSettingsForDirectReadsAndMutexProfilesReachTheNode(t *testing.T) {

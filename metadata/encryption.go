@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 
 	"objstore/internal/ident"
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 )
 
 // Limits of encryption parameters, in bytes.

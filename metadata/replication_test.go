@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 	"objstore/metadata/host/hosttest"
 )
 

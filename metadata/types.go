@@ -7,7 +7,7 @@ package metadata
 
 import (
 	"objstore/internal/ident"
-	"objstore/internal/sse"
+	"objstore/internal/keys/sse"
 )
 
 // Limits, enforced in Validate of each command. All in bytes unless said otherwise.

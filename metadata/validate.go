@@ -4,8 +4,8 @@ import (
 	"math/bits"
 	"strings"
 
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 )
 
 // More limits, enforced in Validate.

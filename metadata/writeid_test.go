@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"objstore/internal/ident"
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 	"objstore/metadata/host/hosttest"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"objstore/internal/ident"
-	"objstore/internal/sse"
+	"objstore/internal/keys/sse"
 	"objstore/metadata"
 )
 

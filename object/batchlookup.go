@@ -12,11 +12,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"objstore/internal/base/fair"
 	"objstore/internal/blob"
-	"objstore/internal/fair"
+	"objstore/internal/blob/readlease"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
-	"objstore/internal/readlease"
 	"objstore/metadata"
 )
 

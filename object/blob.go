@@ -3,10 +3,10 @@ package object
 import (
 	"context"
 
+	"objstore/internal/base/fair"
 	"objstore/internal/blob"
 	"objstore/internal/blob/read"
 	"objstore/internal/blob/write"
-	"objstore/internal/fair"
 	"objstore/internal/ident"
 )
 

@@ -8,9 +8,9 @@ import (
 
 	"objstore/internal/format"
 	"objstore/internal/ident"
-	"objstore/internal/kms"
+	"objstore/internal/keys/kms"
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 	"objstore/metadata"
 )
 

@@ -12,8 +12,8 @@ import (
 	"objstore/cluster"
 	"objstore/internal/format"
 	"objstore/internal/ident"
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 	"objstore/metadata"
 )
 

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"objstore/internal/kms"
+	"objstore/internal/keys/kms"
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 	"objstore/metadata"
 )
 

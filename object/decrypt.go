@@ -9,7 +9,7 @@ import (
 	"objstore/internal/blob"
 	"objstore/internal/blob/read"
 	"objstore/internal/ident"
-	"objstore/internal/sse"
+	"objstore/internal/keys/sse"
 )
 
 // decrypter turns the stored bytes that a download fetches into the plaintext of its ranges.

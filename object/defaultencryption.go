@@ -7,8 +7,8 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/format"
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 	"objstore/metadata"
 )
 

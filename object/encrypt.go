@@ -3,7 +3,7 @@ package object
 import (
 	"slices"
 
-	"objstore/internal/sse"
+	"objstore/internal/keys/sse"
 )
 
 // encrypter fills the slabs of one blob with ciphertext. It implements write.Transform.

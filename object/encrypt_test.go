@@ -11,9 +11,9 @@ import (
 	"testing/iotest"
 
 	"objstore/erasure"
+	"objstore/internal/keys/sse"
+	"objstore/internal/keys/sse/ssetest"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
-	"objstore/internal/sse/ssetest"
 	"objstore/metadata"
 	"objstore/shard"
 )

@@ -8,8 +8,8 @@ import (
 	"objstore/internal/blob/write"
 	"objstore/internal/format"
 	"objstore/internal/ident"
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 	"objstore/metadata"
 )
 

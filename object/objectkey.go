@@ -4,8 +4,8 @@ import (
 	"context"
 	"crypto/subtle"
 
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 	"objstore/metadata"
 )
 

@@ -5,8 +5,8 @@ import (
 	"encoding/hex"
 	"slices"
 
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 	"objstore/metadata"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 	"objstore/metadata"
 )
 

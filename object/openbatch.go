@@ -5,9 +5,9 @@ import (
 	"io"
 	"sync"
 
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 	"objstore/metadata"
 )
 

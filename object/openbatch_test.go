@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"objstore/erasure"
+	"objstore/internal/blob/readlease"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
-	"objstore/internal/readlease"
 	"objstore/metadata"
 )
 

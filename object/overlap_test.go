@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"objstore/erasure"
+	"objstore/internal/keys/sse"
+	"objstore/internal/keys/sse/ssetest"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
-	"objstore/internal/sse/ssetest"
 	"objstore/shard"
 )
 

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"objstore/erasure"
+	"objstore/internal/blob/readlease"
 	"objstore/internal/ident"
-	"objstore/internal/readlease"
-	"objstore/internal/sse/ssetest"
+	"objstore/internal/keys/sse/ssetest"
 	"objstore/shard"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"objstore/internal/blob/write"
 	"objstore/internal/ident"
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 	"objstore/metadata"
 )
 

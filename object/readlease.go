@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"objstore/internal/blob/readlease"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/readlease"
 	"objstore/internal/wire"
 	"objstore/metadata"
 )

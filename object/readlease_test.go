@@ -9,9 +9,9 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/blob/readlease"
 	"objstore/internal/format"
 	"objstore/internal/ident"
-	"objstore/internal/readlease"
 	"objstore/metadata"
 	"objstore/shard"
 )

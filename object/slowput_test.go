@@ -19,8 +19,8 @@ import (
 	"objstore/erasure"
 	"objstore/internal/format"
 	"objstore/internal/ident"
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 	"objstore/shard"
 	"objstore/shard/shardtest"
 )

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"objstore/cluster"
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

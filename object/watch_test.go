@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"objstore/erasure"
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/bucketpin"
+	"objstore/internal/iam/bucketpin"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/retry"
+	"objstore/internal/base/retry"
 	"objstore/metadata"
 	"objstore/shard/store"
 )

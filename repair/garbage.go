@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/blob/readlease"
 	"objstore/internal/ident"
-	"objstore/internal/readlease"
 	"objstore/metadata"
 )
 

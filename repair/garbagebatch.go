@@ -10,9 +10,9 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/blob"
+	"objstore/internal/blob/readlease"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/readlease"
 	"objstore/metadata"
 	"objstore/shard"
 )

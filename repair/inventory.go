@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/base/retry"
 	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/retry"
 	"objstore/metadata"
 	"objstore/shard"
 )

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/edge/lifecycle"
 	"objstore/internal/format"
 	"objstore/internal/ident"
-	"objstore/internal/lifecycle"
 	"objstore/metadata"
 	"objstore/object/objecttest"
 	"objstore/shard"

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/edge/lifecycle"
 	"objstore/internal/format"
 	"objstore/internal/ident"
-	"objstore/internal/lifecycle"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/edge/lifecycle"
 	"objstore/internal/ident"
-	"objstore/internal/lifecycle"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )

@@ -8,8 +8,8 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
-	"objstore/internal/retry"
 	"objstore/metadata"
 )
 

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/retry"
 	"objstore/metadata"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
-	"objstore/internal/retry"
 	"objstore/internal/wire"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
-	"objstore/internal/retry"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/shard"

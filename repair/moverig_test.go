@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/blob/readlease"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/readlease"
 	"objstore/internal/wire"
 	"objstore/metadata"
 	"objstore/metadata/router"

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
-	"objstore/internal/retry"
 	"objstore/internal/wire"
 	"objstore/metadata"
 )

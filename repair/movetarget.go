@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/base/retry"
 	"objstore/internal/blob"
 	"objstore/internal/blob/read"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/retry"
 	"objstore/internal/wire"
 	"objstore/metadata"
 	"objstore/shard"

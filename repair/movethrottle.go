@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"objstore/cluster"
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
-	"objstore/internal/retry"
 	"objstore/internal/wire"
 )
 

@@ -8,11 +8,11 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/base/retry"
+	"objstore/internal/blob/readlease"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/readlease"
-	"objstore/internal/retry"
 	"objstore/metadata"
 	"objstore/shard"
 )

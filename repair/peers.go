@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/blob/placement"
 	"objstore/internal/ident"
-	"objstore/internal/placement"
 	"objstore/internal/wire"
 	"objstore/shard/store"
 )

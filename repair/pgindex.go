@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/base/retry"
 	"objstore/internal/format"
 	"objstore/internal/ident"
-	"objstore/internal/retry"
 	"objstore/metadata"
 )
 

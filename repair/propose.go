@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"objstore/internal/base/parallel"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/parallel"
 	"objstore/metadata"
 )
 

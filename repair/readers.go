@@ -5,9 +5,9 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/blob/readlease"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/readlease"
 )
 
 const (

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/base/retry"
+	"objstore/internal/blob/readlease"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/readlease"
-	"objstore/internal/retry"
 	"objstore/internal/wire"
 	"objstore/metadata"
 	"objstore/object"

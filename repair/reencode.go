@@ -11,9 +11,9 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/blob/placement"
 	"objstore/internal/blob/read"
 	"objstore/internal/oerr"
-	"objstore/internal/placement"
 	"objstore/internal/wire"
 	"objstore/metadata"
 	"objstore/shard"

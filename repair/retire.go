@@ -11,9 +11,9 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/blob/readlease"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/readlease"
 	"objstore/metadata"
 )
 

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/base/retry"
 	"objstore/internal/format"
 	"objstore/internal/ident"
-	"objstore/internal/retry"
 	"objstore/metadata"
 	"objstore/shard"
 	"objstore/shard/shardtest"

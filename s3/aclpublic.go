@@ -3,10 +3,10 @@ package s3
 import (
 	"errors"
 
-	"objstore/internal/forwarded"
+	"objstore/internal/edge/forwarded"
 	"objstore/internal/iam"
+	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 	"objstore/s3/apierr"
 )
 

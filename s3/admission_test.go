@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/format"
 	"objstore/internal/iam"
 	"objstore/internal/oerr"

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"objstore/internal/audit"
-	"objstore/internal/forwarded"
+	"objstore/internal/edge/forwarded"
+	"objstore/internal/iam/audit"
 	"objstore/s3/apierr"
 )
 

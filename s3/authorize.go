@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"objstore/internal/iam"
+	"objstore/internal/iam/policy"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 	"objstore/metadata"
 	"objstore/s3/apierr"
 )

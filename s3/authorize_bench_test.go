@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"objstore/internal/iam"
-	"objstore/internal/policy"
+	"objstore/internal/iam/policy"
 )
 
 // BenchmarkAuthorizationOverhead compares the CPU time of a 4 KiB GET with and without an Authority. The user has an

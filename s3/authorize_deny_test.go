@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/batchget"
+	"objstore/internal/edge/batchget"
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamtest"
-	"objstore/internal/policy"
+	"objstore/internal/iam/policy"
 )
 
 func TestABucketPolicyWithAVoidDenyIsRefused(t *testing.T) {

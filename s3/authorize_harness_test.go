@@ -17,11 +17,11 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/audit"
 	"objstore/internal/iam"
+	"objstore/internal/iam/audit"
 	"objstore/internal/iam/iamtest"
 	"objstore/internal/ident"
-	"objstore/internal/sse/ssetest"
+	"objstore/internal/keys/sse/ssetest"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/object/objecttest"

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/audit"
 	"objstore/internal/iam"
+	"objstore/internal/iam/audit"
+	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 )
 
 // sampleRequest is a request for an operation, with the actions that docs/authentication.md lists for it.

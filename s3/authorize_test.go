@@ -16,8 +16,8 @@ import (
 
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamtest"
+	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/rdma"

@@ -3,7 +3,7 @@ package s3
 import (
 	"testing"
 
-	"objstore/internal/batchget"
+	"objstore/internal/edge/batchget"
 	"objstore/internal/iam"
 )
 

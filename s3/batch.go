@@ -5,9 +5,9 @@ import (
 	"context"
 	"net/http"
 
-	"objstore/internal/batchget"
+	"objstore/internal/edge/batchget"
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/apierr"

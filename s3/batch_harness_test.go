@@ -7,7 +7,7 @@ import (
 	"net/http/httptest"
 	"slices"
 
-	"objstore/internal/batchget"
+	"objstore/internal/edge/batchget"
 	"objstore/internal/iam"
 	"objstore/s3/rdma"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/batchget"
+	"objstore/internal/edge/batchget"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"

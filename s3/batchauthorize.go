@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"objstore/internal/iam"
-	"objstore/internal/policy"
+	"objstore/internal/iam/policy"
 	"objstore/metadata"
 	"objstore/s3/apierr"
 )

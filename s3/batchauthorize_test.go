@@ -10,11 +10,11 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 
-	"objstore/internal/audit"
-	"objstore/internal/batchget"
+	"objstore/internal/edge/batchget"
 	"objstore/internal/iam"
+	"objstore/internal/iam/audit"
+	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 	"objstore/metadata"
 )
 

@@ -6,7 +6,7 @@ import (
 	"io"
 	"time"
 
-	"objstore/internal/batchget"
+	"objstore/internal/edge/batchget"
 	"objstore/object"
 	"objstore/s3/apierr"
 )

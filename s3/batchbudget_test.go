@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"objstore/internal/batchget"
+	"objstore/internal/edge/batchget"
 	"objstore/metadata"
 )
 

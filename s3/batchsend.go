@@ -6,7 +6,7 @@ import (
 	"io"
 	"net/http"
 
-	"objstore/internal/batchget"
+	"objstore/internal/edge/batchget"
 	"objstore/s3/rdma"
 	"objstore/shard"
 )

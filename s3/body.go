@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"objstore/internal/hash/md5sha256"
+	"objstore/internal/base/hash/md5sha256"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/apierr"

@@ -6,8 +6,8 @@ import (
 	"net/http"
 
 	"objstore/internal/iam"
+	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 	"objstore/s3/apierr"
 )
 

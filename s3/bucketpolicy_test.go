@@ -7,9 +7,9 @@ import (
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
-	"objstore/internal/audit"
 	"objstore/internal/iam"
-	"objstore/internal/policy"
+	"objstore/internal/iam/audit"
+	"objstore/internal/iam/policy"
 )
 
 func TestABucketPolicyIsStoredEnforcedAndRemoved(t *testing.T) {

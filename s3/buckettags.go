@@ -3,7 +3,7 @@ package s3
 import (
 	"slices"
 
-	"objstore/internal/bucketpin"
+	"objstore/internal/iam/bucketpin"
 	"objstore/metadata"
 	"objstore/s3/apierr"
 )

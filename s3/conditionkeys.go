@@ -10,11 +10,11 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/forwarded"
+	"objstore/internal/edge/forwarded"
 	"objstore/internal/iam"
+	"objstore/internal/iam/policy"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 	"objstore/metadata"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"

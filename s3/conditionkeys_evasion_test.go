@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/policy"
+	"objstore/internal/iam/policy"
 	"objstore/s3/auth"
 )
 

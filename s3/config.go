@@ -7,8 +7,8 @@ import (
 	"log/slog"
 	"time"
 
-	"objstore/internal/audit"
 	"objstore/internal/iam"
+	"objstore/internal/iam/audit"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/object"

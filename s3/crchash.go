@@ -7,7 +7,7 @@ import (
 
 	"github.com/minio/crc64nvme"
 
-	"objstore/internal/hash/crc32c"
+	"objstore/internal/base/hash/crc32c"
 	"objstore/object"
 )
 

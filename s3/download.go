@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"time"
 
-	"objstore/internal/fair"
-	"objstore/internal/pace"
+	"objstore/internal/base/fair"
+	"objstore/internal/edge/pace"
 	"objstore/object"
 	"objstore/s3/apierr"
 )

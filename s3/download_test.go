@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/fair"
-	"objstore/internal/pace"
-	"objstore/internal/patience"
+	"objstore/internal/base/fair"
+	"objstore/internal/edge/pace"
+	"objstore/internal/test/patience"
 	"objstore/object"
 	"objstore/s3/auth/authtest"
 )

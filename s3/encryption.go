@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/apierr"

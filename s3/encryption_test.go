@@ -17,9 +17,9 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/format"
+	"objstore/internal/iam/policy"
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
-	"objstore/internal/sse"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/auth/authtest"

@@ -8,9 +8,9 @@ import (
 	"regexp"
 	"strings"
 
-	"objstore/internal/forwarded"
-	"objstore/internal/policy"
-	"objstore/internal/sse"
+	"objstore/internal/edge/forwarded"
+	"objstore/internal/iam/policy"
+	"objstore/internal/keys/sse"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/apierr"

@@ -11,8 +11,8 @@ import (
 
 	"objstore/erasure"
 	"objstore/internal/ident"
-	"objstore/internal/sse"
-	"objstore/internal/sse/ssetest"
+	"objstore/internal/keys/sse"
+	"objstore/internal/keys/sse/ssetest"
 	metarouter "objstore/metadata/router"
 	"objstore/object"
 	"objstore/object/objecttest"

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"os"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/s3/apierr"
 )
 

@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/internal/oerr"
 	"objstore/s3/apierr"
 	"objstore/s3/auth/authtest"

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"time"
 
+	"objstore/internal/edge/lifecycle"
 	"objstore/internal/ident"
-	"objstore/internal/lifecycle"
 	"objstore/metadata"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"

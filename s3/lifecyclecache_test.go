@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/lifecycle"
+	"objstore/internal/edge/lifecycle"
 	"objstore/metadata"
 )
 

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"net/http"
 
-	"objstore/internal/bucketpin"
+	"objstore/internal/base/stack"
+	"objstore/internal/iam/bucketpin"
 	"objstore/internal/ident"
-	"objstore/internal/stack"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
 )

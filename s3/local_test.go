@@ -10,10 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"objstore/internal/bucketpin"
 	"objstore/internal/iam"
+	"objstore/internal/iam/bucketpin"
+	"objstore/internal/iam/policy"
 	"objstore/internal/ident"
-	"objstore/internal/policy"
 	"objstore/object"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"objstore/internal/retry"
+	"objstore/internal/base/retry"
 )
 
 // localPipeBytes is what object.PacedWriter promises to take without waiting.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/metadata"
 	"objstore/s3/apierr"
 )

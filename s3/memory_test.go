@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/format"
 	"objstore/metadata"
 	"objstore/s3/apierr"

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"slices"
 
-	"objstore/internal/arn"
-	"objstore/internal/event"
+	"objstore/internal/edge/arn"
+	"objstore/internal/edge/event"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"

@@ -10,7 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/cluster"
-	"objstore/internal/arn"
+	"objstore/internal/edge/arn"
 	"objstore/internal/format"
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamtest"

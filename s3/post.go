@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"objstore/internal/forwarded"
+	"objstore/internal/edge/forwarded"
 	"objstore/metadata"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 )
 
 // interimResponse is the probe. Every HTTP/1.1 client must skip it (RFC 9110, 15.2), but minio-cpp does so only for

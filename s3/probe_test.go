@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/patience"
 	"objstore/internal/test/partition"
+	"objstore/internal/test/patience"
 )
 
 func TestAWaitingClientAcknowledgesProbesAndGetsItsResponse(t *testing.T) {

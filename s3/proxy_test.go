@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/fair"
-	"objstore/internal/forwarded"
+	"objstore/internal/base/fair"
+	"objstore/internal/edge/forwarded"
 	"objstore/s3/rdma"
 )
 

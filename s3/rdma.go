@@ -4,8 +4,8 @@ import (
 	"crypto/sha256"
 	"net/http"
 
-	"objstore/internal/clientwait"
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
+	"objstore/internal/edge/clientwait"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
 	"objstore/s3/rdma"

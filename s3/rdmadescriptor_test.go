@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"objstore/internal/iam"
-	"objstore/internal/policy"
+	"objstore/internal/iam/policy"
 	"objstore/s3/auth/authtest"
 	"objstore/s3/rdma"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/internal/oerr"
 	"objstore/object"
 	"objstore/s3/apierr"

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/object"
 	"objstore/s3/rdma"
 )

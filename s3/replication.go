@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strings"
 
-	"objstore/internal/arn"
+	"objstore/internal/edge/arn"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"

@@ -13,13 +13,13 @@ import (
 	miniocreds "github.com/minio/minio-go/v7/pkg/credentials"
 
 	"objstore/cluster"
-	"objstore/internal/arn"
-	"objstore/internal/audit"
+	"objstore/internal/edge/arn"
 	"objstore/internal/format"
 	"objstore/internal/iam"
+	"objstore/internal/iam/audit"
+	"objstore/internal/iam/oidc/oidctest"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/oidc/oidctest"
 	"objstore/metadata"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"objstore/internal/pace"
+	"objstore/internal/edge/pace"
 )
 
 // responseWriter counts, and limits the time of a response: a client that takes nothing for the idle time

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"objstore/internal/fair"
-	"objstore/internal/forwarded"
-	"objstore/internal/newcomers"
+	"objstore/internal/base/fair"
+	"objstore/internal/base/newcomers"
+	"objstore/internal/edge/forwarded"
 	"objstore/s3/apierr"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamapi"
+	"objstore/internal/iam/oidc"
 	"objstore/internal/oerr"
-	"objstore/internal/oidc"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
 )

@@ -19,7 +19,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/format"
 	"objstore/internal/iam"
-	"objstore/internal/oidc/oidctest"
+	"objstore/internal/iam/oidc/oidctest"
 )
 
 func webIdentityForm(role, token string) string {

@@ -3,7 +3,7 @@ package s3
 import (
 	"net/http"
 
-	"objstore/internal/batchget"
+	"objstore/internal/edge/batchget"
 	"objstore/s3/apierr"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"objstore/internal/forwarded"
+	"objstore/internal/edge/forwarded"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/object"

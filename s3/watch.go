@@ -8,10 +8,10 @@ import (
 	"strconv"
 	"time"
 
-	"objstore/internal/event"
+	"objstore/internal/edge/event"
 	"objstore/internal/iam"
+	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/apierr"

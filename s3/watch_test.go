@@ -13,11 +13,11 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/event"
+	"objstore/internal/edge/event"
 	"objstore/internal/format"
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamtest"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/metadata"
 	"objstore/s3/auth/authtest"
 )

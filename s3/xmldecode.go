@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"objstore/internal/lifecycle"
+	"objstore/internal/edge/lifecycle"
 	"objstore/metadata"
 	"objstore/s3/apierr"
 )

@@ -3,7 +3,7 @@ package shard
 import (
 	"context"
 
-	"objstore/internal/parallel"
+	"objstore/internal/base/parallel"
 )
 
 // BatchDepth is how many reads of one batch may wait for a node's drives at a time.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"objstore/internal/hash/crc32c"
+	"objstore/internal/base/hash/crc32c"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"objstore/internal/retry"
+	"objstore/internal/base/retry"
 )
 
 // firstReads measures PUTs of new objects, and then one GET of each.

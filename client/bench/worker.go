@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"objstore/client"
-	"objstore/internal/retry"
+	"objstore/internal/base/retry"
 )
 
 // putGrace is how long a PUT in flight may continue after the run is cancelled.

@@ -11,7 +11,7 @@ import (
 	"net/url"
 	"slices"
 
-	"objstore/internal/claim"
+	"objstore/internal/base/claim"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"

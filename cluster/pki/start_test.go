@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/claim"
+	"objstore/internal/base/claim"
 	"objstore/internal/ident"
 )
 

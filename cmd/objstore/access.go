@@ -12,9 +12,9 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/devcluster"
+	"objstore/internal/base/parse"
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/iam/iamapi"
-	"objstore/internal/parse"
-	"objstore/internal/sigv4"
 )
 
 // access says how a command reaches a cluster and as whom.

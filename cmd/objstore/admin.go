@@ -12,9 +12,9 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/devcluster"
-	"objstore/internal/cli/shellword"
+	"objstore/internal/base/cli/shellword"
+	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
 )
 
 // Exit statuses of the admin commands that only read.

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
 )
 
 // accessCommand describes a subcommand of admin user, group, key, policy or bucket.

@@ -14,8 +14,8 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/devcluster"
-	"objstore/internal/cli/shellword"
-	"objstore/internal/parse"
+	"objstore/internal/base/cli/shellword"
+	"objstore/internal/base/parse"
 )
 
 func TestAccessCommandsRefuseMistakesBeforeAnyRequest(t *testing.T) {

@@ -10,9 +10,9 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/watch"
+	"objstore/internal/base/parse"
+	"objstore/internal/base/plural"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
-	"objstore/internal/plural"
 )
 
 // Exit statuses of admin replication wait.

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
-	"objstore/internal/parse"
-	"objstore/internal/retry"
+	"objstore/internal/base/parse"
+	"objstore/internal/base/retry"
 )
 
 // rotationPause is the time between two calls while a key rotation stays at one step.

@@ -14,9 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
-	"objstore/internal/cli/shellword"
+	"objstore/internal/base/cli/shellword"
+	"objstore/internal/base/parse"
 	"objstore/internal/iam"
-	"objstore/internal/parse"
 )
 
 const noSuchKey = "no such access key"

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"objstore/internal/parse"
-	"objstore/internal/sse"
+	"objstore/internal/base/parse"
+	"objstore/internal/keys/sse"
 )
 
 func newAdminKMS(e env) *cobra.Command {

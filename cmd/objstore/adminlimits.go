@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
-	"objstore/internal/cli/shellword"
-	"objstore/internal/parse"
+	"objstore/internal/base/cli/shellword"
+	"objstore/internal/base/parse"
 )
 
 func registerLimitFlags(c *cobra.Command, l *admin.LimitsChange) {

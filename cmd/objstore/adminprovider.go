@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 const defaultAudience = "objstore"

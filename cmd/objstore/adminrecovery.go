@@ -11,8 +11,8 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/watch"
+	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
 )
 
 // findingsBatch is how many findings are sorted and printed at a time. It bounds the command's memory.

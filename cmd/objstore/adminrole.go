@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/internal/base/parse"
 	"objstore/internal/iam"
-	"objstore/internal/parse"
 )
 
 func newAdminRole(e env) *cobra.Command {

@@ -12,9 +12,9 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/devcluster"
+	"objstore/internal/base/parse"
 	"objstore/internal/iam"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
 )
 
 // rotation holds the flags of admin key rotate-root.

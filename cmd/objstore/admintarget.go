@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
-	"objstore/internal/arn"
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
+	"objstore/internal/edge/arn"
 )
 
 const noSuchTarget = "no such target"

@@ -18,14 +18,14 @@ import (
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/devcluster"
 	"objstore/cmd/objstore/internal/newfile"
-	"objstore/cmd/objstore/internal/nodekey"
-	"objstore/cmd/objstore/internal/recovery"
 	"objstore/cmd/objstore/internal/watch"
 	"objstore/internal/backup"
-	"objstore/internal/cli/terminal"
+	"objstore/internal/base/cli/terminal"
+	"objstore/internal/base/parse"
 	"objstore/internal/ident"
+	"objstore/internal/keys/nodekey"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
+	"objstore/node"
 )
 
 type backupOptions struct {
@@ -230,7 +230,7 @@ func runBackupVerify(ctx context.Context, e env, o *backupVerifyOptions, name st
 		if err != nil {
 			return usage(fmt.Errorf("--dir: %s; use a node's data folder", oerr.StripOps(oerr.Message(err))))
 		}
-		opts.Origin = new(recovery.OriginOf(credentials))
+		opts.Origin = new(node.BackupOrigin(credentials))
 	}
 	f, err := os.Open(path)
 	if err != nil {

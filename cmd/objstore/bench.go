@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"objstore/internal/cli/terminal"
+	"objstore/internal/base/cli/terminal"
+	"objstore/internal/base/parse"
 	"objstore/internal/config"
 	"objstore/internal/loadgen"
-	"objstore/internal/parse"
 )
 
 // benchOptions are the flags of objstore bench.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 func newCluster(e env) *cobra.Command {

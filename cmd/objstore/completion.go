@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 func newCompletion(e env) *cobra.Command {

@@ -6,9 +6,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/internal/base/machine"
+	"objstore/internal/base/parse"
 	"objstore/internal/config"
-	"objstore/internal/machine"
-	"objstore/internal/parse"
 )
 
 // configOptions are the flags of objstore config.

@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"objstore/cmd/objstore/internal/secretfile"
 	"objstore/internal/config"
-	"objstore/internal/kms"
+	"objstore/internal/keys/kms"
+	"objstore/internal/keys/secretfile"
 )
 
 // checkFiles tries every file that a setting names, with the rights of this user. It changes none,

@@ -9,7 +9,7 @@ import (
 	"os/exec"
 	"time"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 const maxCredentialOutput = 64 << 10 // bytes

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/cmd/objstore/devcluster"
-	"objstore/internal/cli/shellword"
+	"objstore/internal/base/cli/shellword"
+	"objstore/internal/base/parse"
 	"objstore/internal/config"
-	"objstore/internal/parse"
 )
 
 // devOptions are the flags of objstore dev.

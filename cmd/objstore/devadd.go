@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/cmd/objstore/devcluster"
-	"objstore/internal/cli/shellword"
-	"objstore/internal/parse"
+	"objstore/internal/base/cli/shellword"
+	"objstore/internal/base/parse"
 )
 
 func newDevAdd(e env) *cobra.Command {

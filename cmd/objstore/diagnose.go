@@ -16,8 +16,8 @@ import (
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/diagnose"
 	"objstore/cmd/objstore/internal/newfile"
+	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
 )
 
 const (

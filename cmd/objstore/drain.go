@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 // subject is what the drain, activate and remove commands act on: nodes or drives.

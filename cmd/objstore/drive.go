@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/internal/base/parse"
+	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
-	"objstore/internal/retry"
 )
 
 const drivePoll = time.Second // between two questions how far a task came

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
 )
 
 type driveAddOptions struct {

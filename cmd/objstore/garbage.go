@@ -6,9 +6,9 @@ import (
 	"runtime/metrics"
 	"time"
 
-	"objstore/internal/cadence"
+	"objstore/internal/base/cadence"
+	"objstore/internal/base/retry"
 	"objstore/internal/config"
-	"objstore/internal/retry"
 )
 
 // minGCPercent bounds the CPU time that limitGarbage can cost.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
 )
 
 // healthOptions are the flags of objstore healthcheck.

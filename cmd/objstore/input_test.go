@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
 )
 
 func TestEveryFlagUsesASharedParser(t *testing.T) {
@@ -21,7 +21,7 @@ func TestEveryFlagUsesASharedParser(t *testing.T) {
 	walk = func(c *cobra.Command) {
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			if _, ok := f.Value.(*parse.Value); !ok {
-				t.Errorf("%s --%s is not defined with internal/parse", c.CommandPath(), f.Name)
+				t.Errorf("%s --%s is not defined with internal/base/parse", c.CommandPath(), f.Name)
 			} else if err := f.Value.Set(" " + f.DefValue + "\r"); err != nil && f.DefValue != "" {
 				t.Errorf("%s --%s: %v", c.CommandPath(), f.Name, err)
 			}

@@ -12,8 +12,8 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/watch"
+	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
 )
 
 // Exit statuses of the commands that follow moves.

@@ -12,9 +12,9 @@ import (
 	"objstore/cmd/objstore/internal/migrate"
 	"objstore/cmd/objstore/internal/minioiam"
 	"objstore/cmd/objstore/internal/watch"
-	"objstore/internal/cli/terminal"
-	"objstore/internal/parse"
-	"objstore/internal/sigv4"
+	"objstore/internal/base/cli/terminal"
+	"objstore/internal/base/parse"
+	"objstore/internal/edge/sigv4"
 )
 
 // migrateOptions are the flags of objstore migrate.

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"objstore/cmd/objstore/internal/migrate"
-	"objstore/internal/parse"
-	"objstore/internal/sigv4"
+	"objstore/internal/base/parse"
+	"objstore/internal/edge/sigv4"
 )
 
 const sourceKeyAdvice = "set SOURCE_ACCESS_KEY_ID and SOURCE_SECRET_ACCESS_KEY, or name an alias of mc"

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"objstore/internal/ident"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // listenAsSystemd sets NOTIFY_SOCKET. The function it returns reads messages up to the first that starts with last.

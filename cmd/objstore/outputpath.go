@@ -5,7 +5,7 @@ import (
 	"os"
 	"strings"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 // outputPath reads the name of something to write. A trailing slash means a folder, so it must not become a file's name.

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 func newAdminProfile(e env) *cobra.Command {

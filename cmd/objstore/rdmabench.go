@@ -15,9 +15,9 @@ import (
 	"objstore/client"
 	"objstore/client/bench"
 	"objstore/cmd/objstore/internal/estimate"
+	"objstore/internal/base/parse"
 	"objstore/internal/config"
 	"objstore/internal/loadgen"
-	"objstore/internal/parse"
 )
 
 // rdmaBenchOptions are the flags of objstore rdma-bench.

@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/client"
+	"objstore/internal/base/machine"
+	"objstore/internal/base/parse"
 	"objstore/internal/config"
-	"objstore/internal/machine"
-	"objstore/internal/parse"
 	"objstore/s3/rdma"
 )
 

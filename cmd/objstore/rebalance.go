@@ -8,7 +8,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/watch"
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 func newAdminRebalance(e env) *cobra.Command {

@@ -11,25 +11,23 @@ import (
 	"math"
 	"net"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/recovery"
+	"objstore/internal/base/parse"
 	"objstore/internal/config"
 	"objstore/internal/ident"
-	"objstore/internal/parse"
+	"objstore/node"
 )
 
 // recoverOptions are the flags of objstore recover.
 type recoverOptions struct {
-	wait, dryRun, yes       bool
+	wait, yes               bool
 	internode               parse.Addr
 	lost, peers             [][]string
 	lostDrives, emptyGroups [][]int
-	backup                  recovery.BackupOptions
-	dirs                    []string
+	cfg                     node.RecoverConfig // the flags that need no conversion
 }
 
 func newRecover(e env) *cobra.Command {
@@ -54,7 +52,7 @@ Recovery finalizes an unfinished upgrade, so the previous release refuses the fo
   objstore recover --lost n1,n2 --dry-run /mnt/drive1 /mnt/drive2
   objstore recover --lost n1,n2 --backup metadata.backup --key-file backup.key /mnt/drive1 /mnt/drive2`,
 		Args: func(_ *cobra.Command, args []string) error {
-			o.dirs = args
+			o.cfg.Dirs = args
 			return usage(o.validate())
 		},
 		RunE: func(c *cobra.Command, _ []string) error { return runRecover(c.Context(), e, c.InOrStdin(), o) },
@@ -64,13 +62,13 @@ Recovery finalizes an unfinished upgrade, so the previous release refuses the fo
 	parse.Var(f, &o.internode, "internode", ":9002", parse.Listen("9002"), "`ADDR:PORT` to wait on; use the node's usual internode address")
 	parse.RepeatedVar(f, &o.lost, "lost", parse.List(parse.Name), "names or numbers of the `NODES` that will never return, separated by commas")
 	parse.RepeatedVar(f, &o.lostDrives, "lost-drives", parse.List(parse.IntIn(1, math.MaxInt32)), "numbers of the `DRIVES` that surviving nodes have lost")
-	parse.Var(f, &o.backup.Path, "backup", "", parse.Path, "backup `file`, for groups without a surviving replica")
-	parse.Var(f, &o.backup.KeyFile, "key-file", "", parse.Path, "`file` with the backup's secret key")
-	parse.Var(f, &o.backup.CAFingerprint, "ca-fingerprint", "", parseFingerprint, "`SHA256` of the cluster's CA, from admin backup; required with --backup if the node has lost every node.json")
-	parse.BoolVar(f, &o.backup.NewKeys, "new-keys", false, "give the cluster new keys, if the node key is lost or the backup's keys were rotated out; pass it on every node, with the same --backup")
+	parse.Var(f, &o.cfg.Backup.Path, "backup", "", parse.Path, "backup `file`, for groups without a surviving replica")
+	parse.Var(f, &o.cfg.Backup.KeyFile, "key-file", "", parse.Path, "`file` with the backup's secret key")
+	parse.Var(f, &o.cfg.Backup.CAFingerprint, "ca-fingerprint", "", parseFingerprint, "`SHA256` of the cluster's CA, from admin backup; required with --backup if the node has lost every node.json")
+	parse.BoolVar(f, &o.cfg.Backup.NewKeys, "new-keys", false, "give the cluster new keys, if the node key is lost or the backup's keys were rotated out; pass it on every node, with the same --backup")
 	parse.RepeatedVar(f, &o.emptyGroups, "empty-groups", parse.List(parse.IntIn(1, cluster.MaxGroups)), "`GROUPS` to recreate empty if neither a replica nor a backup has them")
 	parse.RepeatedVar(f, &o.peers, "peers", parse.List(parse.Peer), "`HOST:PORT` of waiting nodes whose addresses have changed, separated by commas")
-	parse.BoolVar(f, &o.dryRun, "dry-run", false, "print the plan and change nothing")
+	parse.BoolVar(f, &o.cfg.DryRun, "dry-run", false, "print the plan and change nothing")
 	parse.BoolVar(f, &o.yes, "yes", false, "apply the plan without asking")
 	return c
 }
@@ -87,37 +85,42 @@ func parseFingerprint(s string) (string, error) {
 // validate returns every problem at once.
 func (o *recoverOptions) validate() error {
 	var p []error
-	if len(o.dirs) == 0 || len(o.dirs) > maxFolders {
-		p = append(p, fmt.Errorf("give 1 to %d data folders, not %d (objstore recover --help)", maxFolders, len(o.dirs)))
+	if len(o.cfg.Dirs) == 0 || len(o.cfg.Dirs) > maxFolders {
+		p = append(p, fmt.Errorf("give 1 to %d data folders, not %d (objstore recover --help)", maxFolders, len(o.cfg.Dirs)))
 	}
-	for i, d := range o.dirs {
+	for i, d := range o.cfg.Dirs {
 		abs, err := dataFolder(d)
 		if err != nil {
 			p = append(p, fmt.Errorf("data folder: %w", err))
-		} else if o.dirs[i] = abs; slices.Contains(o.dirs[:i], abs) {
+		} else if o.cfg.Dirs[i] = abs; slices.Contains(o.cfg.Dirs[:i], abs) {
 			p = append(p, fmt.Errorf("data folder %s is given twice", abs))
 		}
 	}
-	if (o.backup.Path == "") != (o.backup.KeyFile == "") {
+	if (o.cfg.Backup.Path == "") != (o.cfg.Backup.KeyFile == "") {
 		p = append(p, errors.New("--backup and --key-file must be given together"))
 	}
-	if o.backup.CAFingerprint != "" && o.backup.Path == "" {
+	if o.cfg.Backup.CAFingerprint != "" && o.cfg.Backup.Path == "" {
 		p = append(p, errors.New("--ca-fingerprint needs --backup"))
 	}
-	if o.backup.NewKeys && o.backup.Path == "" {
+	if o.cfg.Backup.NewKeys && o.cfg.Backup.Path == "" {
 		p = append(p, errors.New("--new-keys needs --backup"))
 	}
-	if o.wait && (o.dryRun || o.yes || len(o.lost)+len(o.lostDrives)+len(o.emptyGroups)+len(o.peers) > 0) {
+	if o.wait && (o.cfg.DryRun || o.yes || len(o.lost)+len(o.lostDrives)+len(o.emptyGroups)+len(o.peers) > 0) {
 		p = append(p, errors.New("--wait takes only --internode, --backup, --key-file, --ca-fingerprint and --new-keys: give the other flags to the node that runs without --wait"))
 	}
-	if o.dryRun && o.yes {
+	if o.cfg.DryRun && o.yes {
 		p = append(p, errors.New("--dry-run and --yes cannot be combined"))
 	}
 	return errors.Join(p...)
 }
 
-func (o *recoverOptions) decisions() recovery.Options {
-	d := recovery.Options{Lost: slices.Concat(o.lost...)}
+func (o *recoverOptions) config() node.RecoverConfig {
+	cfg := o.cfg
+	if o.wait {
+		cfg.WaitOn = o.internode.HostPort()
+	}
+	d := &cfg.Decisions
+	d.Lost = slices.Concat(o.lost...)
 	for _, id := range slices.Concat(o.lostDrives...) {
 		d.LostDrives = append(d.LostDrives, ident.Drive(id))
 	}
@@ -130,7 +133,7 @@ func (o *recoverOptions) decisions() recovery.Options {
 		}
 		d.Peers = append(d.Peers, addr)
 	}
-	return d
+	return cfg
 }
 
 func runRecover(ctx context.Context, e env, in io.Reader, o *recoverOptions) error {
@@ -138,50 +141,16 @@ func runRecover(ctx context.Context, e env, in io.Reader, o *recoverOptions) err
 	if err != nil {
 		return usage(err)
 	}
-	fmt.Fprintln(e.err, "Reading and verifying the metadata.")
-	node, err := recovery.Open(o.dirs, settings.NodeKeyFile, o.backup)
-	if err != nil {
-		return unchanged(err)
+	cfg := o.config()
+	cfg.Settings = settings
+	cfg.Out = e.out
+	cfg.Progress = e.err
+	cfg.Confirm = func() bool { return o.yes || confirmRecovery(ctx, e, in) }
+	err = node.Recover(ctx, cfg)
+	if errors.As(err, new(node.Refused)) {
+		return usage(err)
 	}
-	defer node.Close()
-	if o.wait {
-		return waitForRecovery(ctx, e, node, o.internode.HostPort())
-	}
-	plan, err := node.Plan(ctx, o.decisions(), time.Now())
-	if errors.Is(err, recovery.ErrRecovered) {
-		fmt.Fprintln(e.out, "This recovery is already complete. Stop objstore recover --wait on the other nodes, and start all nodes.")
-		return nil
-	} else if err != nil {
-		return unchanged(err)
-	}
-	fmt.Fprintln(e.out, plan)
-	if o.dryRun {
-		fmt.Fprintln(e.out, "This was a dry run. Nothing was changed.")
-		return nil
-	}
-	if !o.yes && !confirmRecovery(ctx, e, in) {
-		return unchanged(errors.New("the plan was not confirmed; in a script, pass --yes"))
-	}
-	if err := plan.Apply(ctx, settings.Region(), func(what string) { fmt.Fprintf(e.err, "  %s\n", what) }); err != nil {
-		return err
-	}
-	fmt.Fprintf(e.out, "Recovered. Start objstore on every surviving node, then run: objstore admin recovery status --dir %s\n", o.dirs[0])
-	return nil
-}
-
-func unchanged(err error) error { return fmt.Errorf("%w\nnothing was changed", err) }
-
-func waitForRecovery(ctx context.Context, e env, node *recovery.Node, addr string) error {
-	l, err := net.Listen("tcp", addr)
-	if err != nil {
-		return usage(fmt.Errorf("--internode: %w", err))
-	}
-	fmt.Fprintf(e.out, "Node %s is waiting on %s. Leave this running, and run objstore recover without --wait on one other node.\n", node.Name(), l.Addr())
-	if err := node.Wait(ctx, l); err != nil {
-		return fmt.Errorf("stopped before the recovery was complete: %w", err)
-	}
-	fmt.Fprintln(e.out, "Recovered. Start objstore on this node.")
-	return nil
+	return err
 }
 
 // confirmRecovery asks the operator. An interrupt counts as no.

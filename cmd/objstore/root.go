@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"objstore/internal/cli/subcommand"
-	"objstore/internal/cli/terminal"
+	"objstore/internal/base/cli/subcommand"
+	"objstore/internal/base/cli/terminal"
+	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
 )
 
 // Exit statuses that every command shares; each help text lists the ones that it has.

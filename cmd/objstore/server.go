@@ -13,13 +13,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"objstore/cmd/objstore/internal/server/startguard"
-	"objstore/cmd/objstore/node"
+	"objstore/internal/base/parse"
 	"objstore/internal/config"
+	"objstore/internal/edge/lifecycle"
 	"objstore/internal/ident"
-	"objstore/internal/lifecycle"
-	"objstore/internal/parse"
 	"objstore/metadata/host"
+	"objstore/node"
 )
 
 const maxFolders = 64
@@ -245,7 +244,7 @@ func runServer(ctx context.Context, e env, o *serverOptions) error {
 	if refused := (node.Refused{}); errors.As(err, &refused) {
 		return usage(err)
 	}
-	if twin := (*startguard.TwinError)(nil); errors.As(err, &twin) {
+	if node.IsDuplicate(err) {
 		return &exitError{exitTwin, err}
 	}
 	return err

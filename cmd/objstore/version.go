@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 // version is set at link time (-ldflags "-X main.version=…", Makefile); a plain go build has none.

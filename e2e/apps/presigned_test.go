@@ -11,7 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // presignedURLs is the output of the presigning scripts. All URLs are for the same key.

@@ -9,7 +9,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/iam/iamapi"
-	"objstore/internal/oidc/oidctest"
+	"objstore/internal/iam/oidc/oidctest"
 	"objstore/internal/test/testcluster"
 )
 

@@ -20,7 +20,7 @@ import (
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
-	"objstore/internal/sse"
+	"objstore/internal/keys/sse"
 	"objstore/internal/test/testcluster"
 )
 

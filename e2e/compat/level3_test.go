@@ -10,7 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 
 	"objstore/admin"
-	"objstore/internal/oidc/oidctest"
+	"objstore/internal/iam/oidc/oidctest"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/format"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"objstore/admin"
 	"objstore/e2e/internal/browser"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // accessTab is a browser in the Access section.

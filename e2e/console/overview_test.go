@@ -19,7 +19,7 @@ import (
 	"objstore/admin"
 	"objstore/cmd/objstore/devcluster"
 	"objstore/e2e/internal/browser"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // overviewTest is one cluster, and one overview that is never reloaded.

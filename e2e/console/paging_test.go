@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/e2e/internal/browser"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/testcluster"
 )
 

@@ -98,7 +98,7 @@ func changesNothing(path string) bool { return path == "/console/share" || path 
 // postRoutes returns the paths of the sections' POST routes, from their source code.
 func postRoutes(t *testing.T) map[string]bool {
 	t.Helper()
-	source, routes := os.DirFS("../../cmd/objstore/internal/server/console"), map[string]bool{}
+	source, routes := os.DirFS("../../console/internal"), map[string]bool{}
 	files, err := fs.Glob(source, "*/*.go")
 	check(t, err)
 	for _, file := range files {

@@ -17,8 +17,8 @@ import (
 
 	"objstore/admin"
 	"objstore/e2e/internal/browser"
-	"objstore/internal/audit"
-	"objstore/internal/oidc/oidctest"
+	"objstore/internal/iam/audit"
+	"objstore/internal/iam/oidc/oidctest"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
 )

@@ -12,7 +12,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/config"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testrand"
 )

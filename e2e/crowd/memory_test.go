@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
 

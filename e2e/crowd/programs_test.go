@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
 )

@@ -19,9 +19,9 @@ import (
 	"syscall"
 	"time"
 
-	"objstore/internal/batchget"
-	"objstore/internal/patience"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/batchget"
+	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/s3/auth/authtest"
 )

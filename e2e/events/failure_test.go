@@ -14,7 +14,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"golang.org/x/sync/errgroup"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
 

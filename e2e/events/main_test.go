@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"objstore/admin"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )

@@ -16,8 +16,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"objstore/admin"
-	"objstore/internal/event"
-	"objstore/internal/patience"
+	"objstore/internal/edge/event"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/signer"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )

@@ -13,8 +13,8 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/backup"
+	"objstore/internal/iam/oidc/oidctest"
 	"objstore/internal/oerr"
-	"objstore/internal/oidc/oidctest"
 	"objstore/internal/test/testcluster"
 )
 

@@ -55,12 +55,12 @@ func (n *node) signIn(t *testing.T, u user) (s consoleSession) {
 }
 
 // consoleTable reads the routes, such as "GET buckets", from the source of the console, whose
-// packages are internal to the command.
+// packages are internal to the console.
 func consoleTable(t *testing.T) (names []string) {
 	pattern := regexp.MustCompile(`(?:Pattern: |mux\.Handle(?:Func)?\()"(\w+) /console/(\S+)"`)
-	files, err := filepath.Glob("../../cmd/objstore/internal/server/console/*/*.go")
+	files, err := filepath.Glob("../../console/internal/*/*.go")
 	check(t, err)
-	for _, file := range append(files, "../../cmd/objstore/internal/server/console/console.go") {
+	for _, file := range append(files, "../../console/console.go") {
 		code, err := os.ReadFile(file)
 		check(t, err)
 		for _, match := range pattern.FindAllStringSubmatch(string(code), -1) {

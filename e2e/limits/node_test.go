@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/admin"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
 

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/patience"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/patience"
 )
 
 // route is one case of a route table, on any port.

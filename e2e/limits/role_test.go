@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"objstore/admin"
-	"objstore/internal/oidc/oidctest"
+	"objstore/internal/iam/oidc/oidctest"
 )
 
 // largestProvider has as many keys as are allowed.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 // s3Cases has the largest request or answer of each operation.

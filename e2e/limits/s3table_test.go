@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/batchget"
+	"objstore/internal/edge/batchget"
 )
 
 // s3Row is a row of the S3 table that has a handler.

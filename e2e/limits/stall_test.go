@@ -14,8 +14,8 @@ import (
 	"sync"
 	"testing"
 
-	"objstore/internal/batchget"
-	"objstore/internal/patience"
+	"objstore/internal/edge/batchget"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 const trusted = "OBJ_TRUSTED_PROXIES=" + proxySource

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/patience"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
 

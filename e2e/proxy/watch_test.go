@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // A proxy must pass each event at once, and must not turn an abort into a clean end.

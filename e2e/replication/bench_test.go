@@ -16,9 +16,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
-	"objstore/internal/patience"
-	"objstore/internal/retry"
+	"objstore/internal/base/retry"
 	"objstore/internal/test/benchprobe"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )

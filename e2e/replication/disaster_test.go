@@ -17,8 +17,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 
 	"objstore/admin"
-	"objstore/internal/retry"
-	"objstore/internal/sse/ssetest"
+	"objstore/internal/base/retry"
+	"objstore/internal/keys/sse/ssetest"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )

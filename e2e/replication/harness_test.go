@@ -16,7 +16,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"objstore/admin"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"objstore/client"
+	"objstore/internal/base/machine"
 	"objstore/internal/config"
-	"objstore/internal/machine"
 	"objstore/internal/verbs/double"
 )
 

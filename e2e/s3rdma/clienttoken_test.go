@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 	"objstore/s3/rdma"
 )
 

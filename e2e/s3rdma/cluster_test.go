@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"objstore/client"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )

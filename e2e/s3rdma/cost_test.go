@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/base/parse"
 	"objstore/internal/config"
-	"objstore/internal/parse"
 	"objstore/internal/test/benchprobe"
 )
 

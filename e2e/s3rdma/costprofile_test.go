@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 // profile begins to collect every node's CPU profile.

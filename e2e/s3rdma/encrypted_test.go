@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"objstore/client"
-	"objstore/internal/sigv4"
-	"objstore/internal/sse/ssetest"
+	"objstore/internal/edge/sigv4"
+	"objstore/internal/keys/sse/ssetest"
 	"objstore/internal/test/testcluster"
 	"objstore/shard"
 )

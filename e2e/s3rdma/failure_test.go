@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"objstore/client"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 	"objstore/s3/rdma"
 )
 

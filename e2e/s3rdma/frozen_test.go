@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/client"
-	"objstore/internal/machine"
-	"objstore/internal/sigv4"
+	"objstore/internal/base/machine"
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/verbs"
 	"objstore/internal/verbs/double"
 	"objstore/s3/rdma"

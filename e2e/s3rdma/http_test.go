@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"objstore/client"
-	"objstore/internal/patience"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/patience"
 )
 
 // hangs is when a request has no answer any more. What a client waits for is judged by the time that the answer took.

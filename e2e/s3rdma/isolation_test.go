@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"objstore/client"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 var isolationRounds = flag.Int("isolation", 0, "measure how a burst delays another client, in this many `rounds`")

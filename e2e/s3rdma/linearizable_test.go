@@ -18,7 +18,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"objstore/client"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/s3/rdma/mover"
 )
 

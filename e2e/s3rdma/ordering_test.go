@@ -14,7 +14,7 @@ import (
 
 	"objstore/client"
 	"objstore/e2e/internal/release"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )

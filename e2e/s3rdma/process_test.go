@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"objstore/client"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/verbs/double"
 )
 

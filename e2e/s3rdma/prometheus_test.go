@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testenv"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"objstore/client"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )

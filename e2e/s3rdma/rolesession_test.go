@@ -11,7 +11,7 @@ import (
 
 	"objstore/admin"
 	"objstore/client"
-	"objstore/internal/oidc/oidctest"
+	"objstore/internal/iam/oidc/oidctest"
 	"objstore/s3/rdma"
 )
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"objstore/client"
+	"objstore/internal/base/machine"
 	"objstore/internal/config"
-	"objstore/internal/machine"
 )
 
 const unstagedBytes = "objstore_s3_rdma_unstaged_bytes_total"

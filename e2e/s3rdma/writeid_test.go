@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/client"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/testcluster"
 )
 

@@ -23,7 +23,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster/pki"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
 

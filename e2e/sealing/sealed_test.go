@@ -11,7 +11,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster/pki"
 	"objstore/e2e/internal/release"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
 

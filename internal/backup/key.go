@@ -10,7 +10,7 @@ import (
 
 	"filippo.io/age"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 // PublicKey encrypts backups. It cannot decrypt them.

@@ -6,7 +6,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"objstore/erasure"
-	"objstore/internal/hash/crc32c"
+	"objstore/internal/base/hash/crc32c"
 	"objstore/internal/ident"
 	"objstore/shard"
 )

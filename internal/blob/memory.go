@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"objstore/erasure"
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/oerr"
 	"objstore/shard"
 )

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/oerr"
 	"objstore/shard"
 )

@@ -3,6 +3,6 @@
 //
 // settings.go has the typed result, table.go the table, load.go reads the environment, show.go prints the effective
 // values, derive.go sizes a node for its machine.
-// The package imports only the standard library and internal/parse. A *Settings is plain data: read it from anywhere, change it
+// The package imports only the standard library and internal/base/parse. A *Settings is plain data: read it from anywhere, change it
 // nowhere after Load.
 package config

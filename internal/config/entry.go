@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 // entry is one row of the table, bound to a field. set parses and checks a value and stores it; show gives the field's

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 // Auto is the value of a numeric setting that the node reads from the host.

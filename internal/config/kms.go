@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 func kmsTable(s *Settings) []entry {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 // Prefix starts the name of every setting.

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"strings"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 // ParseProxies reads OBJ_TRUSTED_PROXIES: addresses and networks, separated by commas or spaces.

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 // Row is one setting as it is shown.

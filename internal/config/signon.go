@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 func signOnTable(s *Settings) []entry {

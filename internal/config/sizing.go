@@ -3,7 +3,7 @@ package config
 import (
 	"fmt"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 // sizing records which settings are derived, and from what.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 // spellings maps other ways to type a value of e to the way it is shown.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 const (

@@ -23,10 +23,10 @@ import (
 	"sync"
 	"time"
 
-	"objstore/internal/newcomers"
+	"objstore/internal/base/newcomers"
+	"objstore/internal/base/parse"
+	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
-	"objstore/internal/retry"
 )
 
 const (

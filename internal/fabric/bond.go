@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"objstore/internal/bond"
+	"objstore/internal/verbs/bond"
 )
 
 // Bond is how a bond chooses among its members. All readings are NotMeasured from older agents.

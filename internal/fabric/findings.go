@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/plural"
+	"objstore/internal/base/plural"
 )
 
 // maxMerged bounds the results that a SavedResults holds. The worst stay.

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/retry"
 )
 
 const (

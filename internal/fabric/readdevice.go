@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"objstore/internal/bond"
+	"objstore/internal/verbs/bond"
 )
 
 const (

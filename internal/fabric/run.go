@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
-	"objstore/internal/retry"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"io"
 	"strings"
 
-	"objstore/internal/plural"
+	"objstore/internal/base/plural"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/iam/oidc"
 	"objstore/internal/ident"
-	"objstore/internal/oidc"
 )
 
 // Config is what an Authority needs.

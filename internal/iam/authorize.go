@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/bucketpin"
 	"objstore/internal/format"
+	"objstore/internal/iam/bucketpin"
+	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 )
 
 // Request is one action that a caller wants to perform.

@@ -10,8 +10,8 @@ import (
 	"objstore/cluster"
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamtest"
+	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 )
 
 func must(t testing.TB, err error) {

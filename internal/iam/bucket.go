@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"objstore/cluster"
-	"objstore/internal/bucketpin"
 	"objstore/internal/format"
+	"objstore/internal/iam/bucketpin"
+	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 )
 
 // PublicAccessBlock is a bucket's public access block. The two ACL fields are only stored, because ACLs are disabled.

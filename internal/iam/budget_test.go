@@ -8,7 +8,7 @@ import (
 
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamtest"
-	"objstore/internal/policy"
+	"objstore/internal/iam/policy"
 )
 
 type longValues struct{}

@@ -12,8 +12,8 @@ import (
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamapi"
 	"objstore/internal/iam/iamtest"
+	"objstore/internal/iam/oidc/oidctest"
 	"objstore/internal/oerr"
-	"objstore/internal/oidc/oidctest"
 )
 
 func TestWildcardsInAClaimCountOnlyIfAskedFor(t *testing.T) {

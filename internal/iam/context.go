@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/policy"
+	"objstore/internal/iam/policy"
 )
 
 // evaluationPool recycles evaluations, which escape to the heap as a policy.Context.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/base/retry"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
-	"objstore/internal/retry"
 )
 
 const (

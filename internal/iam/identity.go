@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"objstore/cluster"
+	"objstore/internal/iam/policy"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 )
 
 // RootID is the canonical ID of root, which owns the buckets that root created.

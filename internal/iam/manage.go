@@ -11,9 +11,9 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/format"
+	"objstore/internal/iam/policy"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 )
 
 // Every change in this file is one group 0 command. A missing entity is NoSuchEntity. One that exists already, or is

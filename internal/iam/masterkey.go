@@ -6,8 +6,8 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/format"
+	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 )
 
 // MayUseKey decides whether a caller may name a master key in a request or as a bucket's default.

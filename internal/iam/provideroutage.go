@@ -5,7 +5,7 @@ import (
 	"maps"
 	"time"
 
-	"objstore/internal/oidc"
+	"objstore/internal/iam/oidc"
 )
 
 const providerRetryInterval = time.Minute

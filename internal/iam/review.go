@@ -10,7 +10,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/format"
-	"objstore/internal/policy"
+	"objstore/internal/iam/policy"
 )
 
 // usersOf returns the argument of policy.Check for a view.

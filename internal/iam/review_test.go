@@ -11,8 +11,8 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamtest"
+	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 )
 
 // storeUnchecked stores a bucket policy as release 0.2 did.

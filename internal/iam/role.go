@@ -11,8 +11,8 @@ import (
 	"objstore/cluster"
 	"objstore/internal/format"
 	"objstore/internal/iam/iamapi"
+	"objstore/internal/iam/oidc"
 	"objstore/internal/oerr"
-	"objstore/internal/oidc"
 )
 
 // PutProvider creates or replaces a provider. If its keys come from a new place, they are fetched

@@ -13,8 +13,8 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/iam/iamapi"
+	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 )
 
 // Limits of a session's lifetime.

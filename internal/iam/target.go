@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"objstore/cluster"
-	"objstore/internal/arn"
+	"objstore/internal/edge/arn"
 	"objstore/internal/format"
+	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 )
 
 // actionAnyTarget marks the administrators who may use every target: they could grant it to

@@ -11,9 +11,9 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/format"
+	"objstore/internal/iam/oidc"
+	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
-	"objstore/internal/oidc"
-	"objstore/internal/policy"
 )
 
 // IdentifyWeb returns the identity that a provider's token has in a role, for NewSession. The role

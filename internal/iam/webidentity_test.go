@@ -11,9 +11,9 @@ import (
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamapi"
 	"objstore/internal/iam/iamtest"
+	"objstore/internal/iam/oidc"
+	"objstore/internal/iam/oidc/oidctest"
 	"objstore/internal/oerr"
-	"objstore/internal/oidc"
-	"objstore/internal/oidc/oidctest"
 )
 
 // webRig is a cluster with the user, provider and role "job".

@@ -25,12 +25,12 @@ func sleepingTests() map[string]string {
 		"shard/rdma:TestInFlightBytesNeverExceedTheBudget":     latency,
 		"shard/rdma:TestOneReaderOfThreeSendersKeepsItsBudget": latency,
 
-		"e2e/softroce/guest:Read":                                                            pace,
-		"internal/pace:TestBodiesArriveIntactUnderRandomPauses":                              pace,
-		"internal/pace:TestAClientThatBreaksALimitIsReset":                                   pace,
-		"internal/pace:TestASlowClientWithinTheLimitsFinishes":                               pace,
-		"internal/pace:TestAClosingConnectionWaitsWhileItsClientReads":                       pace,
-		"cmd/objstore/internal/server/httpserver:TestAClosingConnectionSendsItsLastResponse": pace,
+		"e2e/softroce/guest:Read":                                                     pace,
+		"internal/edge/pace:TestBodiesArriveIntactUnderRandomPauses":                  pace,
+		"internal/edge/pace:TestAClientThatBreaksALimitIsReset":                       pace,
+		"internal/edge/pace:TestASlowClientWithinTheLimitsFinishes":                   pace,
+		"internal/edge/pace:TestAClosingConnectionWaitsWhileItsClientReads":           pace,
+		"node/internal/network/httpserver:TestAClosingConnectionSendsItsLastResponse": pace,
 	}
 }
 

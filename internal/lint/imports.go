@@ -2,35 +2,62 @@ package lint
 
 import (
 	"fmt"
+	"path"
 	"strconv"
 	"strings"
 )
 
-// layer ranks a folder: a package may import its own rank and what is below. Unknown folders are refused, so that a new
-// one is placed on purpose.
+// layers ranks the folders: a package may import its own rank and what is below. A folder that is
+// not listed has the rank of its parent.
+var layers = map[string]int{
+	"internal":                1,
+	"internal/blob/readlease": 1,
+	"internal/iam/audit":      1,
+	"internal/iam/bucketpin":  1,
+	"internal/iam/oidc":       1,
+	"internal/iam/policy":     1,
+	"shard/internal/splice":   1,
+
+	"cluster":  2,
+	"erasure":  2,
+	"metadata": 2,
+	"shard":    2,
+
+	"internal/blob":           3,
+	"internal/edge/event":     3,
+	"internal/edge/lifecycle": 3,
+	"internal/iam":            3,
+	"internal/keys/kms":       3,
+
+	"repair": 4,
+
+	"object": 5,
+
+	"admin":  6,
+	"client": 6,
+	"s3":     6,
+
+	"console":                  7,
+	"internal/copier":          7,
+	"internal/keys/nodekey":    7,
+	"internal/keys/secretfile": 7,
+	"replication":              7,
+
+	"node": 8,
+
+	"cmd":                       9,
+	"e2e":                       9,
+	"internal/test/stores":      9,
+	"internal/test/testcluster": 9,
+	"scripts":                   9,
+}
+
+// layer returns a folder's rank. Unknown top-level folders have none, so that a new one is placed on purpose.
 func layer(dir string) (int, bool) {
-	for _, service := range []string{"blob", "event", "iam", "kms", "lifecycle", "placement"} {
-		if under(dir, "internal/"+service) { // built on cluster and metadata, but no public API
-			return 3, true
+	for ; dir != "."; dir = path.Dir(dir) {
+		if rank, ok := layers[dir]; ok {
+			return rank, true
 		}
-	}
-	top, _, _ := strings.Cut(dir, "/")
-	if dir == "internal/test/testcluster" || dir == "internal/test/stores" { // shared by scripts and e2e
-		top = "e2e"
-	}
-	switch top {
-	case "internal":
-		return 1, true
-	case "erasure", "shard", "metadata", "cluster":
-		return 2, true
-	case "repair":
-		return 4, true
-	case "object":
-		return 5, true
-	case "s3", "admin", "client":
-		return 6, true
-	case "cmd", "scripts", "e2e":
-		return 7, true
 	}
 	return 0, false
 }
@@ -47,9 +74,14 @@ type forbidden struct {
 func forbiddenImports() []forbidden {
 	return []forbidden{
 		{path: "unsafe", except: []string{"internal/verbs"}, why: "unsafe code lives in internal/verbs only", tests: true},
+		{dir: "internal/verbs/bond", path: "unsafe", why: "it does not call libibverbs", tests: true},
+		{dir: "internal/verbs/rdmaport", path: "unsafe", why: "it reaches libibverbs through package verbs", tests: true},
 		{path: "C", why: "the one binary builds with CGO_ENABLED=0", tests: true},
-		{path: "net/http", except: []string{"s3", "admin", "cmd", "scripts", "e2e", "client", "internal/forwarded", "internal/kms", "internal/oidc", "internal/test/stores", "internal/test/testcluster"}, why: "HTTP ends at s3 and admin"},
+		{path: "net/http", except: []string{"s3", "admin", "cmd", "node", "console", "replication", "scripts", "e2e", "client", "internal/copier",
+			"internal/edge/forwarded", "internal/keys/kms", "internal/iam/oidc", "internal/test/stores", "internal/test/testcluster"}, why: "HTTP ends at s3 and admin"},
 		{dir: "admin", path: "objstore/s3", why: "admin gets authentication as a function"},
+		{dir: "console", path: "objstore/replication", why: "the console uses only the admin and S3 APIs"},
+		{dir: "replication", path: "objstore/console", why: "replication has no pages"},
 		{dir: "s3", path: "objstore/admin", why: "the two ports know nothing of each other"},
 		{dir: "s3", path: "objstore/shard/rdma", why: "shard transports are below the engine"},
 		{dir: "s3", path: "objstore/metadata/host", why: "the edge reaches metadata through the engine"},
@@ -61,9 +93,9 @@ func forbiddenImports() []forbidden {
 		{dir: "shard", path: "objstore/metadata", why: "shards know no keys"},
 		{dir: "internal/lint", path: "objstore", why: "the lint test imports nothing that it judges"},
 		{path: "log", except: []string{"cluster/gossip"}, why: "engines return errors and emit events; the node logs through slog"},
-		{path: "log/slog", except: []string{"cmd", "s3", "admin", "cluster/gossip", "internal/config", "scripts", "e2e"}, why: "engines return errors and emit events; the node logs"},
+		{path: "log/slog", except: []string{"cmd", "node", "replication", "s3", "admin", "cluster/gossip", "internal/config", "scripts", "e2e"}, why: "engines return errors and emit events; the node logs"},
 		{path: "github.com/prometheus/client_golang/prometheus/promauto", why: "no global registry"},
-		{path: "github.com/prometheus/client_golang", except: []string{"admin", "cmd"}, why: "metrics are plain structs below admin"},
+		{path: "github.com/prometheus/client_golang", except: []string{"admin", "node"}, why: "metrics are plain structs below admin"},
 		{path: "math/rand", except: []string{"math/rand/v2"}, why: "use math/rand/v2 with a seed, or crypto/rand", tests: true},
 	}
 }

@@ -11,7 +11,7 @@ import (
 // modelClockDir replaces the runtime's clock, which is global by nature. Only the build for the rate model links it.
 const modelClockDir = "internal/verbs/double/testdata/modeltime"
 
-// CheckState finds mutable state at package level and init functions. Outside cmd a package-level var must be a
+// CheckState finds mutable state at package level and init functions. In most packages, such a var must be a
 // sentinel, a compiled table, an embedded file, a sync.Pool (a cache without meaning) or a blank check of an interface,
 // and nothing may assign to it.
 func CheckState(files []*File) []Problem {
@@ -28,13 +28,18 @@ func CheckState(files []*File) []Problem {
 					out = append(out, Problem{f.Path, f.line(d.Pos()), "func init: nothing happens at import"})
 				}
 			case *ast.GenDecl:
-				if d.Tok == token.VAR && !under(f.Dir(), "cmd") && !under(f.Dir(), "scripts") {
+				if d.Tok == token.VAR && !mayDeclareVars(f.Dir()) {
 					out = append(out, f.checkVars(d, written[f.Dir()])...)
 				}
 			}
 		}
 	}
 	return out
+}
+
+// mayDeclareVars exempts the programs, and two packages whose sentinel errors are pointers to their own types.
+func mayDeclareVars(dir string) bool {
+	return under(dir, "cmd") || under(dir, "scripts") || under(dir, "console") || dir == "internal/copier"
 }
 
 func (f *File) checkVars(d *ast.GenDecl, written map[string]bool) []Problem {

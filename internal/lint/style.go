@@ -129,7 +129,7 @@ func looksAtClock(n ast.Node) bool {
 	return found
 }
 
-// CheckSettings finds settings that nothing reads: accepted and not obeyed would be a lie. Only cmd and admin see
+// CheckSettings finds settings that nothing reads: accepted and not obeyed would be a lie. Only the top layers see
 // config.Settings; the packages below have fields of the same names in configurations of their own.
 func CheckSettings(files []*File) []Problem {
 	var fields []Problem // Text is the field's name
@@ -138,7 +138,8 @@ func CheckSettings(files []*File) []Problem {
 		if f.AST == nil || f.Test() {
 			continue
 		}
-		inConfig, reader := f.Dir() == "internal/config", under(f.Dir(), "cmd") || under(f.Dir(), "admin")
+		inConfig := f.Dir() == "internal/config"
+		reader := under(f.Dir(), "cmd") || under(f.Dir(), "node") || under(f.Dir(), "admin") || f.Dir() == "replication"
 		ast.Inspect(f.AST, func(n ast.Node) bool {
 			switch n := n.(type) {
 			case *ast.SelectorExpr:

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 // Request is one request of a Batch. Path and Query are escaped already. Hash is the hexadecimal

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 // Ops are the operations of Config.Op.

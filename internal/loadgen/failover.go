@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 // A connection stays away from its failed endpoint for minAway, plus awayFactor times what the

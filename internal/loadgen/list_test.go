@@ -6,7 +6,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 // S3 may return fewer keys than a page holds, or none. MinIO sometimes ends a listing with an empty

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 const (

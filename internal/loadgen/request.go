@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 // client issues signed requests over one connection.

@@ -9,7 +9,7 @@ import (
 	"io"
 	"strings"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 const (

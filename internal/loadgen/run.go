@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 // Run prepares, measures and cleans up. An error means that nothing could be measured; failed operations are counted

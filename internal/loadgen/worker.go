@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"objstore/internal/retry"
-	"objstore/internal/sigv4"
+	"objstore/internal/base/retry"
+	"objstore/internal/edge/sigv4"
 )
 
 // run is what the workers of one phase share.

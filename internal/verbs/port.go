@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"objstore/internal/bond"
 	"objstore/internal/oerr"
+	"objstore/internal/verbs/bond"
 )
 
 // MTU is a path MTU in the encoding of the verbs: 1 is 256 bytes, each step doubles, 5 is 4096. 0 is none.

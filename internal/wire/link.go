@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/retry"
 )
 
 // link is the client's side of one connection to one peer. It is down, dialling, or up; a failed dial keeps it down

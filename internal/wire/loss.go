@@ -8,9 +8,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"objstore/internal/cadence"
+	"objstore/internal/base/cadence"
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
-	"objstore/internal/retry"
 )
 
 const (

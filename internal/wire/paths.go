@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"objstore/internal/cadence"
+	"objstore/internal/base/cadence"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )

@@ -12,10 +12,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/base/newcomers"
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
-	"objstore/internal/newcomers"
 	"objstore/internal/oerr"
-	"objstore/internal/retry"
 )
 
 // Defaults of ServerConfig.
@@ -42,7 +42,7 @@ type ServerConfig struct {
 	MaxFrame         int           // bytes of payload
 	MaxInFlight      int           // bytes of requests being handled, and of replies queued, for each connection
 	MaxConns         int           // open connections; shard connections cannot take those reserved for RPCs (limits.go)
-	MaxPending       int           // connections that have not authenticated yet; more take the place of others (internal/newcomers)
+	MaxPending       int           // connections that have not authenticated yet; more take the place of others (internal/base/newcomers)
 	HandshakeTimeout time.Duration // from accept to the end of the handshake
 	IdleTimeout      time.Duration // an rpc connection on which nothing is read
 	// Members returns the number of nodes in the cluster, which raises MaxPending and the reserve for RPCs. It may be nil,

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"objstore/internal/cadence"
+	"objstore/internal/base/cadence"
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/retry"
 )
 
 // maxRelaysTried bounds the relays that one search asks. They are chosen at random, which spreads the load.

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"objstore/internal/cadence"
+	"objstore/internal/base/cadence"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )

@@ -8,8 +8,8 @@ import (
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/ident"
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
-	"objstore/internal/sse"
 	"objstore/metadata"
 )
 

@@ -9,10 +9,10 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/blob/placement"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/placement"
 	"objstore/metadata"
 	"objstore/metadata/host"
 )

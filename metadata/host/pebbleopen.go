@@ -11,7 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"objstore/internal/compaction"
+	"objstore/internal/base/compaction"
 	"objstore/internal/oerr"
 )
 

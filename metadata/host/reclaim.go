@@ -9,8 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
-	"objstore/internal/retry"
 )
 
 // Pebble frees deleted rows when later writes cause flushes and compactions, but a full drive

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"objstore/internal/claim"
+	"objstore/internal/base/claim"
 	"objstore/internal/ident"
 )
 

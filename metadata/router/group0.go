@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"objstore/cluster"
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"

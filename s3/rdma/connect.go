@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/forwarded"
+	"objstore/internal/edge/forwarded"
 	"objstore/internal/ident"
 )
 

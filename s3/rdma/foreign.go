@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strings"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 )
 
 // Headers of the protocol that is spoken.

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"objstore/internal/base/parse"
 	"objstore/internal/config"
 	"objstore/internal/loadgen"
-	"objstore/internal/parse"
 )
 
 // The stores that a run can measure.

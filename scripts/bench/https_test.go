@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"objstore/cmd/objstore/devcluster"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 func TestTheLoadTrustsTheClustersCertificateAndSendsUnsignedPayloads(t *testing.T) {

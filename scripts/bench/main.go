@@ -25,7 +25,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 // options are the flags.

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 // startProfiles records a CPU profile of each node for d, into PREFIX-NODE.pprof. wait returns when all are saved.

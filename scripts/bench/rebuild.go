@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 const (

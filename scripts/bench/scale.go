@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 const (

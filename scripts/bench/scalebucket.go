@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"objstore/cmd/objstore/devcluster"
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/loadgen"
-	"objstore/internal/sigv4"
 )
 
 const (

@@ -15,13 +15,13 @@ import (
 	"objstore/admin"
 	"objstore/admin/pfccheck"
 	"objstore/cmd/objstore/devcluster"
-	"objstore/internal/cli/terminal"
+	"objstore/internal/base/cli/terminal"
+	"objstore/internal/base/parse"
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/fabric/cli"
 	"objstore/internal/iam/iamapi"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
 )
 
 // version is set at link time.

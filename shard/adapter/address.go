@@ -6,8 +6,8 @@ import (
 	"net/netip"
 
 	"objstore/internal/oerr"
-	"objstore/internal/rdmaport"
 	"objstore/internal/verbs"
+	"objstore/internal/verbs/rdmaport"
 )
 
 // Inactive is why a port carries nothing now. It is no reason not to open it: a switch may be up later than its hosts.

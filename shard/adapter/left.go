@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"objstore/internal/retry"
+	"objstore/internal/base/retry"
 )
 
 // MaxUnclosed is how many devices of a port that failed and could not be closed may stay open beside the one in use.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/internal/verbs"
 	"objstore/shard/internal/staged"
 )

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"time"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
 	"objstore/shard/internal/clientport"
@@ -25,7 +25,7 @@ const (
 )
 
 // Deadlines, counted from when the request's headers had been read. Known clients give up after 10 s and reuse memory
-// and keys: a write that lands later corrupts their next request. These are the defaults; internal/clientwait extends them.
+// and keys: a write that lands later corrupts their next request. These are the defaults; internal/edge/clientwait extends them.
 const (
 	PostWindow = 5 * time.Second // nothing is posted later
 	KillAfter  = 8 * time.Second // the initiator goes to ERR, and what was posted stops

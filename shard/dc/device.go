@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"objstore/internal/fair"
-	"objstore/internal/retry"
+	"objstore/internal/base/fair"
+	"objstore/internal/base/retry"
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
 	"objstore/shard/internal/clientport"

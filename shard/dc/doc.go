@@ -4,7 +4,7 @@
 // keys of objects; it must not import s3.
 //
 // An Order is one transfer, owned by one goroutine. It borrows staging memory for each work request and an initiator for
-// each batch. What is posted completes, or is stopped, before its Close returns: when the permit of internal/clientwait or
+// each batch. What is posted completes, or is stopped, before its Close returns: when the permit of internal/edge/clientwait or
 // the context ends, the initiator goes to ERR, which is the only way to stop posted work. A success of Close
 // means that every byte has been acknowledged, and that what the client has in memory was read back where that was due.
 //

@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/shard/internal/clientport"
 	"objstore/shard/internal/rdmadev"
 	"objstore/shard/internal/staged"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/internal/verbs"
 	"objstore/shard"
 	"objstore/shard/internal/staged"

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
 	"objstore/shard/internal/staged"

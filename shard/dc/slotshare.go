@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 )
 
 // StagingShare lends staging memory to one transfer, within the share of its client's address.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/internal/verbs"
 	"objstore/shard/dc"
 	"objstore/shard/internal/staged"

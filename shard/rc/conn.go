@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"objstore/internal/retry"
+	"objstore/internal/base/retry"
 	"objstore/internal/verbs"
 	"objstore/shard/dc"
 	"objstore/shard/internal/clientport"

@@ -8,7 +8,7 @@
 // put the queue pair into ERR, and that ends the connection. A transfer that fails, a port that goes down and a device that
 // reports a fatal error end connections; the client makes a new one.
 //
-// Nothing is posted without a permit of internal/clientwait; when the permit or the context ends with work posted, the queue
+// Nothing is posted without a permit of internal/edge/clientwait; when the permit or the context ends with work posted, the queue
 // pair goes to ERR. When Transfer.Close has returned, nothing is posted any more. The last WRITE of a transfer carries the
 // number of bytes as immediate data, so that the client learns from its own adapter that all of them are there.
 //

@@ -6,7 +6,7 @@ import (
 	"math"
 	"sync/atomic"
 
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"

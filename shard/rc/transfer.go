@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/shard/dc"
 	"objstore/shard/internal/staged"
 )

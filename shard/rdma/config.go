@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"objstore/internal/ident"
-	"objstore/internal/rdmaport"
 	"objstore/internal/verbs"
+	"objstore/internal/verbs/rdmaport"
 	"objstore/internal/wire"
 	"objstore/shard"
 )

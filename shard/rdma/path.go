@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"objstore/internal/cadence"
+	"objstore/internal/base/cadence"
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
-	"objstore/internal/retry"
 	"objstore/internal/verbs"
 	"objstore/shard"
 )

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
-	"objstore/internal/retry"
 	"objstore/internal/verbs"
 	"objstore/shard"
 )

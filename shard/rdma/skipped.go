@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"objstore/internal/retry"
+	"objstore/internal/base/retry"
 	"objstore/internal/verbs"
 )
 

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/shard"

@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 
-	"objstore/internal/compaction"
+	"objstore/internal/base/compaction"
 	"objstore/internal/oerr"
 )
 

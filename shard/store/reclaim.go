@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"objstore/internal/cadence"
+	"objstore/internal/base/cadence"
 	"objstore/internal/oerr"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"objstore/internal/oerr"
-	"objstore/internal/splice"
 	"objstore/shard"
+	"objstore/shard/internal/splice"
 )
 
 // maxPipes limits the ranges of one store that wait in pipes. Each takes two file descriptors. Together they take half of

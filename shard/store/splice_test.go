@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"objstore/internal/oerr"
-	"objstore/internal/splice"
-	"objstore/internal/splice/splicetest"
 	"objstore/shard"
+	"objstore/shard/internal/splice"
+	"objstore/shard/internal/splice/splicetest"
 )
 
 func (f *faultFile) splice(off int64, n int) (*splice.Pipe, error) {

@@ -6,8 +6,8 @@ import (
 	"os"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
-	"objstore/internal/retry"
 )
 
 // maxSlowDials is how many dials of one operation may time out while the peer's other connections work.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"strconv"
 
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/ident"
 	"objstore/shard"
 )

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"objstore/internal/parallel"
+	"objstore/internal/base/parallel"
 	"objstore/shard"
 )
 

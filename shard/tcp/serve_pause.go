@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/shard"

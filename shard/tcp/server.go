@@ -8,7 +8,7 @@ import (
 	"net"
 	"time"
 
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
 	"objstore/shard"

@@ -8,8 +8,8 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/splice/splicetest"
 	"objstore/shard"
+	"objstore/shard/internal/splice/splicetest"
 	"objstore/shard/speed"
 	"objstore/shard/store"
 )

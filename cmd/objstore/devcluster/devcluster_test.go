@@ -22,7 +22,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"objstore/internal/retry"
+	"objstore/internal/base/retry"
 	"objstore/internal/test/testenv"
 )
 

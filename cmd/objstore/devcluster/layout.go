@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 // layout is layout.json: what the folder was made with, and what has changed since.

@@ -10,7 +10,7 @@ import (
 
 	"objstore/cmd/objstore/internal/newfile"
 	settings "objstore/internal/config"
-	"objstore/internal/sse"
+	"objstore/internal/keys/sse"
 )
 
 const masterKeyFile = "master.key"

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"objstore/internal/base/parse"
 	settings "objstore/internal/config"
-	"objstore/internal/parse"
 )
 
 // withSmallSizes adds the sizes that keep a node with one drive under 512 MiB of memory and its empty drive small.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/internal/parse"
-	"objstore/internal/retry"
+	"objstore/internal/base/parse"
+	"objstore/internal/base/retry"
 )
 
 const (

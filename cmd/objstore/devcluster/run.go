@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"objstore/internal/retry"
+	"objstore/internal/base/retry"
 )
 
 // Cluster is a running dev cluster.

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
-	"objstore/internal/retry"
+	"objstore/internal/base/retry"
 )
 
 const tokenTTL = 10 * time.Minute

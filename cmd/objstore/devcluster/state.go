@@ -8,8 +8,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"objstore/cmd/objstore/internal/nodekey"
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
+	"objstore/internal/keys/nodekey"
 )
 
 // State is dev.json: what a running dev cluster is and how to reach it. It exists only while every node was ready.

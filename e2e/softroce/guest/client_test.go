@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 const (

@@ -16,5 +16,5 @@
 //	check_test.go    the checks themselves: they can fail
 //	refuse_test.go   starts that are refused, and require mode
 //
-// Of objstore it imports erasure (how long a shard is), internal/sigv4 and internal/test/testcluster.
+// Of objstore it imports erasure (how long a shard is), internal/edge/sigv4 and internal/test/testcluster.
 package guest

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"objstore/client"
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 func (n *node) config() client.Config {

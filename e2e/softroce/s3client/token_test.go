@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/ident"
-	"objstore/internal/sigv4"
 	"objstore/s3/rdma"
 )
 

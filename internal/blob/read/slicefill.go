@@ -5,9 +5,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/base/parallel"
 	"objstore/internal/blob"
 	"objstore/internal/ident"
-	"objstore/internal/parallel"
 	"objstore/shard"
 )
 

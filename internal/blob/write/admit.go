@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"objstore/erasure"
+	"objstore/internal/base/fair"
 	"objstore/internal/blob"
-	"objstore/internal/fair"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/shard"

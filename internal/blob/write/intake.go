@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/oerr"
 	"objstore/shard"
 )

@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"slices"
 
-	"objstore/internal/parallel"
+	"objstore/internal/base/parallel"
 )
 
 // One core encrypts or encodes a few GB/s, and a 400 Gb/s port delivers 50. So a large slab that

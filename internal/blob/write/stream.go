@@ -10,10 +10,10 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sync/errgroup"
 
+	"objstore/internal/base/fair"
+	"objstore/internal/base/retry"
 	"objstore/internal/blob"
-	"objstore/internal/fair"
 	"objstore/internal/oerr"
-	"objstore/internal/retry"
 	"objstore/shard"
 )
 

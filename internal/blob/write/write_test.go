@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"objstore/erasure"
+	"objstore/internal/base/fair"
 	"objstore/internal/blob"
-	"objstore/internal/fair"
 	"objstore/internal/test/testrand"
 	"objstore/shard"
 )

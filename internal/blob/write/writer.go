@@ -23,8 +23,8 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"objstore/internal/base/fair"
 	"objstore/internal/blob"
-	"objstore/internal/fair"
 	"objstore/internal/ident"
 	"objstore/metadata"
 )

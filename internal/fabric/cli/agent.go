@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/internal/base/parse"
 	"objstore/internal/fabric"
-	"objstore/internal/parse"
 )
 
 // agentOptions are the flags of pfc-check agent.

@@ -8,11 +8,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"objstore/internal/cli/subcommand"
+	"objstore/internal/base/cli/subcommand"
+	"objstore/internal/base/machine"
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/fabric/load"
-	"objstore/internal/machine"
 	"objstore/internal/oerr"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/internal/base/parse"
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
 )
 
 // clusterOptions are the flags of pfc-check cluster.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/internal/base/parse"
 	"objstore/internal/fabric"
-	"objstore/internal/parse"
 )
 
 func newExplain(e Env) *cobra.Command {

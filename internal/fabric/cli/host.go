@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/internal/base/parse"
 	"objstore/internal/fabric"
-	"objstore/internal/parse"
 )
 
 // hostOptions are the flags of pfc-check host.

@@ -13,9 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/internal/base/parse"
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
 )
 
 // judging are the flags that say what is expected and where the report goes.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
 )
 
 // savedOptions are the flags of pfc-check saved.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/internal/base/parse"
 	"objstore/internal/fabric"
-	"objstore/internal/parse"
 )
 
 // watchOptions are the flags of pfc-check watch.

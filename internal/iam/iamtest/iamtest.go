@@ -11,8 +11,8 @@ import (
 	"objstore/cluster/pki"
 	"objstore/internal/format"
 	"objstore/internal/iam"
+	"objstore/internal/iam/oidc/oidctest"
 	"objstore/internal/ident"
-	"objstore/internal/oidc/oidctest"
 )
 
 // Root's first key, unless Options has another.

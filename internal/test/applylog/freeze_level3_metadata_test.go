@@ -2,7 +2,7 @@ package applylog
 
 import (
 	"objstore/internal/ident"
-	"objstore/internal/sse"
+	"objstore/internal/keys/sse"
 	"objstore/metadata"
 )
 

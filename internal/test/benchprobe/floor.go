@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"objstore/internal/hash/crc32c"
+	"objstore/internal/base/hash/crc32c"
 )
 
 const (

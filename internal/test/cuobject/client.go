@@ -16,7 +16,7 @@ import (
 	"strings"
 	"syscall"
 
-	"objstore/internal/sigv4"
+	"objstore/internal/edge/sigv4"
 )
 
 // MaxBody is the size of the driver's registered buffer, and so the largest body of one request.

@@ -21,8 +21,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/signer"
 	"golang.org/x/sync/errgroup"
 
-	"objstore/internal/parse"
-	"objstore/internal/sigv4"
+	"objstore/internal/base/parse"
+	"objstore/internal/edge/sigv4"
 )
 
 // Try sends a request, which the server may refuse. header lists names and values.

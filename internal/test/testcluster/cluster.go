@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"syscall"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // Cluster is a set of nodes that the caller starts and stops one by one.

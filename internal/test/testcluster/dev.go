@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"objstore/cmd/objstore/devcluster"
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 )
 
 // devLimit is longer than dev's own limit for a start, so that dev reports what it waited for.

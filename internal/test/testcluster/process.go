@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
-	"objstore/internal/patience"
-	"objstore/internal/retry"
+	"objstore/internal/base/retry"
+	"objstore/internal/test/patience"
 	"objstore/internal/test/testenv"
 )
 

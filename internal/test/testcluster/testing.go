@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"objstore/internal/sse"
+	"objstore/internal/keys/sse"
 )
 
 // EnvSoak is set to 1 to run the tests that call Soak.

@@ -8,7 +8,7 @@ import (
 	"os"
 	"testing"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/verbs"
 )
 

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"testing"
 
-	"objstore/internal/patience"
+	"objstore/internal/test/patience"
 	"objstore/internal/verbs"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"objstore/internal/base/machine"
 	"objstore/internal/config"
-	"objstore/internal/machine"
 )
 
 func TestSysfsShowsRateAndLinkLayer(t *testing.T) {

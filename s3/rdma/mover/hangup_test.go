@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 )
 
 func TestAHangUpIsNoFailureOfTheTransport(t *testing.T) {

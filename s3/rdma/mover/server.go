@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"time"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/internal/verbs"
 	"objstore/s3/rdma"
 	"objstore/s3/rdma/rc"

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 	"objstore/s3/rdma"

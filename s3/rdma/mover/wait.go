@@ -5,7 +5,7 @@ import (
 	"errors"
 	"net/netip"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/s3/rdma"
 	"objstore/shard/dc"
 )

@@ -1,7 +1,7 @@
 package rc
 
 import (
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/ident"
 	"objstore/shard/dc"
 )

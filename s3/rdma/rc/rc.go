@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/ident"
 	"objstore/s3/rdma"
 	"objstore/shard"

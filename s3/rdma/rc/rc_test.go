@@ -12,7 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/ident"
 	"objstore/s3/rdma"
 	"objstore/shard/dc"

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"

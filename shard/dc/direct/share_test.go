@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
 )
 
 // withSlots returns a server that can only share slots. Of five, one client may hold four.

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"objstore/internal/clientwait"
-	"objstore/internal/fair"
+	"objstore/internal/base/fair"
+	"objstore/internal/edge/clientwait"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/internal/verbs"
 	"objstore/shard/internal/staged"
 )

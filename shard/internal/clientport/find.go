@@ -6,8 +6,8 @@ import (
 	"net/netip"
 
 	"objstore/internal/oerr"
-	"objstore/internal/rdmaport"
 	"objstore/internal/verbs"
+	"objstore/internal/verbs/rdmaport"
 	"objstore/shard/adapter"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"objstore/internal/oerr"
-	"objstore/internal/rdmaport"
 	"objstore/internal/verbs"
+	"objstore/internal/verbs/rdmaport"
 	"objstore/shard/adapter"
 )
 

@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"objstore/internal/cadence"
+	"objstore/internal/base/cadence"
+	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
-	"objstore/internal/retry"
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
 )

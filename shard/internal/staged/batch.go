@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/internal/verbs"
 )
 

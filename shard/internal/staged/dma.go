@@ -3,7 +3,7 @@ package staged
 import (
 	"time"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/internal/verbs"
 	"objstore/shard"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/shard"
 	"objstore/shard/internal/staged"
 )

@@ -3,7 +3,7 @@ package staged
 import (
 	"io"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/internal/verbs"
 )
 

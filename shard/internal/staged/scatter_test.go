@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/internal/verbs"
 	"objstore/shard"
 	"objstore/shard/internal/staged"

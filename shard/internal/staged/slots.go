@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 )
 
 // idleCheck is how long an owner may stay away, at least, before waiting streams get its slots. A reclaimed READ has to

@@ -23,7 +23,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/internal/verbs"
 	"objstore/shard"
 )

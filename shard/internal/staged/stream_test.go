@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/internal/verbs"
 	"objstore/shard/dc"
 	"objstore/shard/internal/staged"

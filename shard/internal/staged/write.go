@@ -1,7 +1,7 @@
 package staged
 
 import (
-	"objstore/internal/clientwait"
+	"objstore/internal/edge/clientwait"
 	"objstore/internal/verbs"
 )
 

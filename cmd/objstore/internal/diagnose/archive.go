@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/internal/cli/terminal"
+	"objstore/internal/base/cli/terminal"
 	"objstore/internal/fabric"
 )
 

@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
+	"objstore/internal/base/plural"
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
-	"objstore/internal/plural"
 )
 
 const (

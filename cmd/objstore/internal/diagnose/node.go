@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/cmd/objstore/internal/server/nodereport"
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
+	localnode "objstore/node"
 )
 
 const thisMachine = "this machine"
@@ -162,7 +162,7 @@ func (a *Archive) readLocal(ctx context.Context) *node {
 		n.report.Settings, system.Settings = settings.Rows(), fabric.SettingsOf(settings)
 	}
 	var err error
-	if n.report.Machine, err = new(nodereport.Machine).Read(ctx); err != nil {
+	if n.report.Machine, err = localnode.ReadMachine(ctx); err != nil {
 		a.miss(n.Name, "the machine and its adapters", err)
 		return n // pfc-check would wait for the same driver
 	}

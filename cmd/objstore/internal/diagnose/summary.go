@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/internal/cli/terminal"
+	"objstore/internal/base/cli/terminal"
+	"objstore/internal/base/plural"
 	"objstore/internal/fabric"
-	"objstore/internal/plural"
 )
 
 const (

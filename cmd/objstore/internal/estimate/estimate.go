@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"objstore/erasure"
-	"objstore/internal/parse"
+	"objstore/internal/base/parse"
 )
 
 // Example is a description that Parse accepts.

@@ -3,7 +3,7 @@ package migrate
 import (
 	"context"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 )
 
 // syncAttributes gives a copy its original's attributes. If they are no longer those that it was

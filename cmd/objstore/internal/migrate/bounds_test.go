@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 )
 
 func TestFailuresInARowEndTheRunOnlyInAnOutage(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"objstore/cmd/objstore/internal/copier"
-	"objstore/internal/lifecycle"
+	"objstore/internal/copier"
+	"objstore/internal/edge/lifecycle"
 )
 
 // bucketSync migrates one bucket.

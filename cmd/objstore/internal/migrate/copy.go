@@ -3,7 +3,7 @@ package migrate
 import (
 	"context"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 )
 
 // newTransfer returns the copier of the key's versions.

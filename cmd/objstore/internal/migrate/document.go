@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 )
 
 // fingerprint identifies the meaning of a setting in XML or JSON. It is empty for none.

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"testing"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 )
 
 const vendorRules = `<LifecycleConfiguration xmlns="x"><ExpiryUpdatedAt>now</ExpiryUpdatedAt>

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"sync"
 
-	"objstore/cmd/objstore/internal/copier"
-	"objstore/internal/sse"
+	"objstore/internal/copier"
+	"objstore/internal/keys/sse"
 )
 
 // The source decrypts what it serves, so a plain copy would lose the protection unnoticed. Each

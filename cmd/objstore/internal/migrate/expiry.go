@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"objstore/cmd/objstore/internal/copier"
-	"objstore/internal/lifecycle"
+	"objstore/internal/copier"
+	"objstore/internal/edge/lifecycle"
 	"objstore/metadata"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 )
 
 // An address does not identify a source: a port forward or a new installation can put another store

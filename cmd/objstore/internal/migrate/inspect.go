@@ -16,7 +16,7 @@ import (
 	"github.com/secure-io/sio-go"
 	"github.com/tinylib/msgp/msgp"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 )
 
 var errUnknownFormat = copier.Permanentf("MinIO's answer has an unknown format")

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 )
 
 const maxRounds = 4 // of planning a key that changes meanwhile

@@ -3,7 +3,7 @@ package migrate
 import (
 	"iter"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 )
 
 // pair is a key's history in both stores.

@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"objstore/admin"
-	"objstore/cmd/objstore/internal/copier"
 	"objstore/cmd/objstore/internal/minioiam"
-	"objstore/internal/retry"
+	"objstore/internal/base/retry"
+	"objstore/internal/copier"
 )
 
 const (

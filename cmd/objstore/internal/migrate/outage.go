@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 )
 
 const (

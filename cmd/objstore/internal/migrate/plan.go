@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 )
 
 // local is a version at the destination.

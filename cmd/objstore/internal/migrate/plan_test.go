@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 )
 
 // A history is written oldest first: a letter is a version, - a marker and ! a user's object.

@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"strconv"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 )
 
 // syncQuota gives the bucket MinIO's quota, unless another was set here.

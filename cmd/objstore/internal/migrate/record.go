@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 	"objstore/metadata"
 )
 

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"slices"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 )
 
 // mayDestroy reports whether carrying out a plan can replace or remove a version here.

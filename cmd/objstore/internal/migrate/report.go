@@ -11,7 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"objstore/cmd/objstore/internal/minioiam"
-	"objstore/internal/cli/terminal"
+	"objstore/internal/base/cli/terminal"
 )
 
 const (

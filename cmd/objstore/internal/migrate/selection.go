@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 )
 
 // A run can be limited to a prefix, to the keys that no pattern excludes, and to current versions.

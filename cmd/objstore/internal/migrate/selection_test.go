@@ -5,7 +5,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 )
 
 func TestExclusionsMatchKeysAsPeopleWriteThem(t *testing.T) {

@@ -8,9 +8,9 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"objstore/cmd/objstore/internal/copier"
 	"objstore/cmd/objstore/internal/minioiam"
-	"objstore/internal/policy"
+	"objstore/internal/copier"
+	"objstore/internal/iam/policy"
 )
 
 // follows reports whether a setting here may be replaced by the source's, given their digests.

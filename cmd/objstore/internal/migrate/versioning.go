@@ -5,7 +5,7 @@ import (
 	"errors"
 	"strings"
 
-	"objstore/cmd/objstore/internal/copier"
+	"objstore/internal/copier"
 )
 
 // mayConfigure reports whether versioning and object lock may be enabled. Neither can be undone, so

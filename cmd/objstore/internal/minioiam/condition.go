@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"objstore/internal/policy"
+	"objstore/internal/iam/policy"
 )
 
 const (

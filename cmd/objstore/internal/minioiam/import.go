@@ -12,10 +12,10 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/internal/cli/terminal"
+	"objstore/internal/base/cli/terminal"
+	"objstore/internal/edge/sigv4"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
-	"objstore/internal/sigv4"
 )
 
 // Options are the choices of Import.

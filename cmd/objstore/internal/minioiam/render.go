@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"objstore/internal/policy"
+	"objstore/internal/iam/policy"
 )
 
 // uploadKey is a condition key that only uploads have.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/policy"
+	"objstore/internal/iam/policy"
 )
 
 // doc returns a policy. Each statement is "EFFECT ACTION RESOURCE [CONDITION]"; ! negates an element.

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/term"
 
 	"objstore/admin"
-	"objstore/internal/cli/terminal"
+	"objstore/internal/base/cli/terminal"
 	"objstore/internal/oerr"
 )
 

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/internal/cli/terminal"
+	"objstore/internal/base/cli/terminal"
+	"objstore/internal/base/plural"
+	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
-	"objstore/internal/plural"
-	"objstore/internal/retry"
 )
 
 // The reasons why a wait for replication ends early, besides ErrInterrupted.

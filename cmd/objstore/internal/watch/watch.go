@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/internal/retry"
+	"objstore/internal/base/retry"
 )
 
 const (

@@ -1,7 +1,7 @@
 """A port's rate. Unlike ibv_query_port, sysfs knows the newest speeds.
 
 An adapter that offloads a Linux bond shows one RDMA port, which reports the rate of one member.
-The rules for recognizing such a bond are those of the server's package internal/bond.
+The rules for recognizing such a bond are those of the server's package internal/verbs/bond.
 """
 
 from __future__ import annotations

@@ -1,0 +1,192 @@
+package kms
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"objstore/internal/base/parse"
+	"objstore/internal/keys/sse"
+	"objstore/internal/oerr"
+)
+
+const (
+	vaultTimeout     = 5 * time.Second // of one call, including its wait for a connection
+	vaultConnections = 32
+	maxVaultReply    = 16 << 10
+	maxWrapped       = 512 // bytes that group 0 and buckets store of a wrapped key
+)
+
+// vault calls a transit engine. It never calls encrypt, which creates a key if the name is
+// mistyped. It does not retry: S3 clients do.
+type vault struct {
+	url    string // of the engine's mount
+	token  secretFile
+	client *http.Client
+}
+
+func tokenFile(cfg Config) secretFile {
+	return newSecretFile("OBJ_KMS_VAULT_TOKEN_FILE", cfg.VaultTokenFile, cfg.DataDirs)
+}
+
+func readToken(f secretFile) (string, error) {
+	token, err := f.read()
+	if token = parse.Trim(token); err == nil && len(strings.Fields(token)) != 1 {
+		err = fmt.Errorf("%s: %s must contain one token and nothing else", f.setting, f.path)
+	}
+	return token, err
+}
+
+// readRoots returns nil, the system's roots, for an empty path.
+func readRoots(path string) (*x509.CertPool, error) {
+	if path == "" {
+		return nil, nil
+	}
+	pem, err := parse.PEMFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("OBJ_KMS_VAULT_CA_FILE: %w", err)
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("OBJ_KMS_VAULT_CA_FILE: %s has no PEM certificate", path)
+	}
+	return roots, nil
+}
+
+func openVault(cfg Config) (Backend, error) {
+	token := tokenFile(cfg)
+	if _, err := token.read(); err != nil && !errors.Is(err, fs.ErrNotExist) { // the agent may still be logging in
+		return nil, err
+	}
+	roots, err := readRoots(cfg.VaultCAFile)
+	if err != nil {
+		return nil, err
+	}
+	return &vault{cfg.VaultURL, token, &http.Client{
+		Timeout: vaultTimeout,
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, TLSHandshakeTimeout: vaultTimeout,
+			DialContext:     (&net.Dialer{Timeout: vaultTimeout}).DialContext,
+			MaxConnsPerHost: vaultConnections, IdleConnTimeout: time.Minute, MaxResponseHeaderBytes: maxVaultReply},
+		// A redirect would take the token to another server.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}}, nil
+}
+
+// vaultData is the body of a request, and the result in a reply.
+type vaultData struct {
+	Plaintext  []byte `json:"plaintext,omitempty"`
+	Ciphertext string `json:"ciphertext,omitempty"`
+}
+
+func (d vaultData) hasKey() bool { return len(d.Plaintext) == len(sse.Key{}) }
+func (d vaultData) hasWrapped() bool {
+	return strings.HasPrefix(Version([]byte(d.Ciphertext)), "vault:")
+}
+
+func (v *vault) generate(ctx context.Context, name, _ string) (sse.Key, []byte, error) {
+	d, err := v.call(ctx, "datakey/plaintext", name, nil, func(d vaultData) bool { return d.hasKey() && d.hasWrapped() })
+	if err != nil {
+		return sse.Key{}, nil, err
+	}
+	return sse.Key(d.Plaintext), []byte(d.Ciphertext), nil
+}
+
+func (v *vault) unwrap(ctx context.Context, name string, wrapped []byte) (sse.Key, error) {
+	d, err := v.call(ctx, "decrypt", name, wrapped, vaultData.hasKey)
+	if err != nil {
+		return sse.Key{}, err
+	}
+	return sse.Key(d.Plaintext), nil
+}
+
+func (v *vault) rewrap(ctx context.Context, name, _ string, wrapped []byte) ([]byte, error) {
+	d, err := v.call(ctx, "rewrap", name, wrapped, vaultData.hasWrapped)
+	return []byte(d.Ciphertext), err
+}
+
+// DisabledInVault reports whether a version is known to be below its key's min_decryption_version.
+// The nodes' token may not read that setting, but Vault checks it before it looks at a ciphertext.
+func (r *Keyring) DisabledInVault(ctx context.Context, name, version string) bool {
+	v, ok := r.backend.(*vault)
+	if !ok {
+		return false
+	}
+	_, err := v.unwrap(ctx, name, []byte(version+":AA=="))
+	return err != nil && strings.Contains(Explain(err), "(too old)")
+}
+
+func (v *vault) call(ctx context.Context, action, name string, wrapped []byte, complete func(vaultData) bool) (vaultData, error) {
+	request := vaultData{Ciphertext: string(wrapped)}
+	if wrapped != nil && !request.hasWrapped() {
+		return vaultData{}, lacks(Version(wrapped), "this node uses Vault, but needs version %s")
+	}
+	token, err := readToken(v.token)
+	if err != nil {
+		return vaultData{}, fail(oerr.KMSUnavailable, err, "this node cannot read its Vault token")
+	}
+	status, body, err := v.post(ctx, action+"/"+url.PathEscape(name), token, request)
+	if err != nil {
+		return vaultData{}, fail(oerr.KMSUnavailable, err, "this node cannot reach Vault")
+	}
+	var reply struct {
+		Data   vaultData
+		Errors []string
+	}
+	if json.Unmarshal(body, &reply) == nil && status == http.StatusOK && complete(reply.Data) {
+		if n := len(reply.Data.Ciphertext); n > maxWrapped {
+			return vaultData{}, fail(oerr.KMSRefused, nil, "Vault's key %q wraps a key into %d bytes, as large RSA keys do, "+
+				"but at most %d can be stored: create it with the type aes256-gcm96", name, n, maxWrapped)
+		}
+		return reply.Data, nil
+	}
+	return vaultData{}, vaultError(action, name, status, strings.ReplaceAll(strings.Join(reply.Errors, "; "), token, "[token]"))
+}
+
+// vaultError tells a revoked key from a fault of the node. Vault answers 403 both to a dead token
+// and to a key that its policy denies, and only its text differs.
+func vaultError(action, name string, status int, said string) error {
+	cause := fmt.Errorf("%s answered %d %.200q", action, status, strings.Join(strings.Fields(said), " "))
+	switch status {
+	case http.StatusForbidden:
+		if strings.Contains(said, "invalid token") {
+			return fail(oerr.KMSUnavailable, cause, "this node's Vault token has expired or is invalid")
+		}
+		return fail(oerr.KMSRefused, cause, "this node's Vault token may not use master key %q", name)
+	case http.StatusBadRequest, http.StatusNotFound:
+		return fail(oerr.KMSRefused, cause, "master key %q is missing, wrong or revoked in Vault", name)
+	case http.StatusTemporaryRedirect:
+		return fail(oerr.KMSUnavailable, cause, "Vault answered with a redirect, as a standby does, and nodes follow none: "+
+			"set OBJ_KMS_VAULT_URL to the active server or to a local Vault Proxy")
+	}
+	return fail(oerr.KMSUnavailable, cause, "Vault gave no usable answer for master key %q", name)
+}
+
+func (v *vault) post(ctx context.Context, path, token string, data vaultData) (status int, body []byte, err error) {
+	if body, err = json.Marshal(data); err != nil {
+		return 0, nil, err
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, v.url+"/"+path, bytes.NewReader(body))
+	if err != nil {
+		return 0, nil, err
+	}
+	request.Header = http.Header{"X-Vault-Token": {token}, "X-Vault-Request": {"true"}, "Content-Type": {"application/json"},
+		"Idempotency-Key": nil} // not sent; lets net/http replace an idle connection that Vault has closed
+	response, err := v.client.Do(request)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer response.Body.Close()
+	body, err = io.ReadAll(io.LimitReader(response.Body, maxVaultReply))
+	return response.StatusCode, body, err
+}

@@ -1,0 +1,100 @@
+package traffic
+
+import (
+	"context"
+	"maps"
+	"testing"
+	"time"
+
+	"objstore/internal/edge/meter"
+	"objstore/internal/ident"
+	"objstore/shard"
+	"objstore/shard/shardtest"
+)
+
+// threeNodes has a local node, one that is reached by TCP, and one whose reads fall back from RDMA after a quarter.
+type threeNodes struct{}
+
+func (threeNodes) Endpoint(node ident.Node, _ uint64) (shard.Endpoint, string) {
+	switch node {
+	case 1:
+		return plainEndpoint{}, "local"
+	case 2:
+		return plainEndpoint{}, "tcp"
+	}
+	return fallingEndpoint{}, "rdma"
+}
+
+type plainEndpoint struct{ shard.Endpoint }
+
+func (plainEndpoint) Read(context.Context, shard.ReadRequest, []byte) ([]uint32, error) {
+	return nil, nil
+}
+
+type fallingEndpoint struct {
+	shard.Endpoint
+	count shard.Count
+}
+
+func (fallingEndpoint) Counted(count shard.Count) shard.Endpoint {
+	return fallingEndpoint{count: count}
+}
+
+func (e fallingEndpoint) ReadChecked(_ context.Context, _ shard.ReadRequest, dst []byte) error {
+	e.count("rdma", len(dst)/4, 0)
+	e.count("tcp", len(dst)-len(dst)/4, 0)
+	return nil
+}
+
+func TestBytesCountForThePeerAndTheTransportThatCarriedThem(t *testing.T) {
+	d := Dialer{threeNodes{}, new(meter.Meter)}
+	metric := map[string]int{}
+	for _, node := range []ident.Node{1, 2, 3} {
+		ep, transport := d.Endpoint(node, 0)
+		ep = shard.Counted(ep, transport, func(transport string, bytes int, _ time.Duration) { metric[transport] += bytes })
+		var err error
+		if checked, ok := ep.(shard.CheckedReader); ok {
+			err = checked.ReadChecked(t.Context(), shard.ReadRequest{}, make([]byte, 100))
+		} else {
+			_, err = ep.Read(t.Context(), shard.ReadRequest{}, make([]byte, 100))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if peers := d.Meter.Read().Peers; !maps.Equal(peers, map[ident.Node]meter.PeerBytes{2: {TCP: 100}, 3: {RDMA: 25, TCP: 75}}) {
+		t.Errorf("peers: %v", peers)
+	}
+	if !maps.Equal(metric, map[string]int{"local": 100, "tcp": 175, "rdma": 25}) {
+		t.Errorf("the metric got %v", metric)
+	}
+}
+
+// BenchmarkDialer shows what counting adds to one shard transfer.
+func BenchmarkDialer(b *testing.B) {
+	for name, d := range map[string]shard.Dialer{"plain": threeNodes{}, "metered": Dialer{threeNodes{}, new(meter.Meter)}} {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				ep, transport := d.Endpoint(2, 0)
+				_, _ = shard.Counted(ep, transport, func(string, int, time.Duration) {}).Read(b.Context(), shard.ReadRequest{}, nil)
+			}
+		})
+	}
+}
+
+// shard.Pause does nothing for a wrapper that has lost the method, so only its effect can tell.
+func TestAPausePassesThroughTheMeter(t *testing.T) {
+	nodes := shardtest.NewCluster(2)
+	nodes.Local = 1
+	for _, node := range []ident.Node{1, 2} {
+		ep, transport := Dialer{nodes, new(meter.Meter)}.Endpoint(node, shard.BlockSize)
+		ep = shard.Counted(ep, transport, func(string, int, time.Duration) {})
+		w, err := ep.Create(t.Context(), shard.Spec{Ref: shard.Ref{Drive: ident.Drive(node), Incarnation: 1}, Length: shard.BlockSize})
+		if err == nil {
+			err = shard.Pause(t.Context(), w)
+		}
+		if err != nil || nodes.ActiveWriters() != 0 {
+			t.Errorf("%s: %d writers are active after a pause (error %v)", transport, nodes.ActiveWriters(), err)
+		}
+	}
+}

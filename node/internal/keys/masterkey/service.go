@@ -1,0 +1,160 @@
+// Package masterkey serves objstore admin kms, and watches whether this node can use its master keys.
+//
+//	service.go  adding and removing keys
+//	status.go   the status, and which versions may be deleted
+//	lost.go     bucket keys that cannot be unwrapped
+//	peers.go    what all nodes are asked
+//	buckets.go  passes over all bucket keys
+//	rotate.go   rotation
+//	watch.go    the periodic check, the node's readiness, log messages and metrics
+package masterkey
+
+import (
+	"context"
+	"iter"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+
+	"objstore/cluster"
+	"objstore/internal/format"
+	"objstore/internal/ident"
+	"objstore/internal/keys/kms"
+	"objstore/internal/keys/sse"
+	"objstore/internal/oerr"
+	"objstore/internal/wire"
+	"objstore/metadata"
+)
+
+// Buckets has the bucket keys of the whole cluster.
+type Buckets interface {
+	BucketKeys(context.Context) iter.Seq2[metadata.BucketKey, error]
+	RewrapBucketKey(context.Context, metadata.BucketKey) error
+	SetWrapping(ctx context.Context, old metadata.BucketKey, wrapped []byte) error
+	BucketKeyUsed(context.Context, metadata.BucketKey) (bool, error)
+}
+
+// Caller reaches every node, including this one.
+type Caller interface {
+	Call(ctx context.Context, to ident.Node, method wire.Method, request []byte) ([]byte, error)
+}
+
+// Deps is what a Service needs. Every field is required.
+type Deps struct {
+	Keyring *kms.Keyring
+	Source  cluster.Source
+	Buckets Buckets
+	Caller  Caller
+	Leading func() bool // this node leads group 0
+	Log     *slog.Logger
+}
+
+// Service implements admin.KeyManager and BucketKeyAbandoner. It is safe for concurrent use.
+type Service struct {
+	deps Deps
+	// These admit one probe and one status, which leaves connections to Vault for S3 requests.
+	probing, checking turn
+	health            atomic.Pointer[health]
+}
+
+// turn is a lock whose wait ends with a context.
+type turn chan struct{}
+
+func (t turn) take(ctx context.Context) error {
+	select {
+	case t <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return oerr.Errorf("kms.check", oerr.Busy, "another check of the master keys is still running")
+	}
+}
+
+func (t turn) release() { <-t }
+
+// New returns a service. Run keeps Problem current.
+func New(deps Deps) *Service {
+	s := &Service{deps: deps, probing: make(turn, 1), checking: make(turn, 1)}
+	s.health.Store(new(health))
+	return s
+}
+
+func (s *Service) view(ctx context.Context) (*cluster.View, error) {
+	v, err := s.deps.Source.Sync(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return v, v.Require(format.Encryption, "encryption")
+}
+
+// InUse names every version of a master key that the cluster needs. It works without the keys.
+func (s *Service) InUse(ctx context.Context) ([]string, error) {
+	buckets, err := s.countBuckets(ctx, nil)
+	return kms.Labels(s.deps.Source.View(), buckets.uses), err
+}
+
+// AddMasterKey implements admin.KeyManager.
+func (s *Service) AddMasterKey(ctx context.Context, name string) error {
+	if err := s.deps.Keyring.Add(ctx, name); err != nil {
+		return oerr.Errorf("kms.add", oerr.KindOf(err), "%s", kms.Explain(err))
+	}
+	return nil
+}
+
+// RemoveMasterKey implements admin.KeyManager.
+func (s *Service) RemoveMasterKey(ctx context.Context, name string, force bool) error {
+	const op = "kms.remove"
+	v, err := s.view(ctx)
+	if err != nil {
+		return err
+	}
+	row := v.MasterKeys[name]
+	if row == nil {
+		return oerr.Errorf(op, oerr.NoSuchEntity, "there is no master key %.80q: see objstore admin kms status", name)
+	}
+	if name == sse.DefaultKeyName {
+		if err := s.checkReplaceable(ctx, v, row); err != nil {
+			return err
+		}
+	}
+	if force {
+		return s.deps.Keyring.Remove(ctx, row)
+	}
+	keys, err := s.keysUnder(ctx, name)
+	if err != nil {
+		return err
+	}
+	var buckets []string
+	unused, v := s.unused(ctx, keys), s.deps.Source.View()
+	for _, key := range keys {
+		if b := v.ByID[key.Bucket]; b != nil && !unused[key.ID] && !kms.Abandoned(key.Wrapped) {
+			buckets = append(buckets, b.Name)
+		}
+	}
+	if len(buckets) > 0 {
+		return oerr.Errorf(op, oerr.Conflict, "these buckets use master key %s, or could not be searched in time: %s; "+
+			"pass --force to make what they encrypted with it unreadable", name, strings.Join(shorten(buckets), ", "))
+	}
+	return s.deps.Keyring.Remove(ctx, row)
+}
+
+// checkReplaceable guards the removal of the default key, after which the cluster adopts the key of
+// whichever node comes first. One node with a wrong key must not displace the right one.
+func (s *Service) checkReplaceable(ctx context.Context, v *cluster.View, row *cluster.MasterKey) error {
+	if nodes := s.survey(ctx, v, nil); nodes.usable[row.Name] && nodes.newest[row.Name] == "" {
+		return oerr.Errorf("kms.remove", oerr.Conflict, "master key %s is not lost, because some nodes can use it; fix the others: %s",
+			row.Name, strings.Join(shorten(nodes.problems), "; "))
+	}
+	return nil
+}
+
+func (s *Service) keysUnder(ctx context.Context, name string) (keys []metadata.BucketKey, _ error) {
+	for key, err := range s.deps.Buckets.BucketKeys(ctx) {
+		if err != nil {
+			return nil, err
+		}
+		if key.Name == name {
+			keys = append(keys, key)
+		}
+	}
+	return keys, nil
+}

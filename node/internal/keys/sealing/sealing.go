@@ -1,0 +1,145 @@
+// Package sealing converts the secrets in a running node's data folders from plaintext to the node key
+// (docs/decisions/0036-sealed-secrets.md).
+//
+// The previous release cannot read sealed files, so a node that has a key waits for format.SealedSecrets. It then records
+// in group 0 that the cluster's keys have been on a drive in plaintext, and only afterwards seals: a crash in between
+// repeats the record, and never loses it. Each file is replaced atomically, and a start accepts any mix of both forms.
+package sealing
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"objstore/cluster"
+	"objstore/cluster/pki"
+	"objstore/internal/base/cadence"
+	"objstore/internal/base/retry"
+	"objstore/internal/format"
+	"objstore/node/internal/health/condition"
+	"objstore/node/internal/storage/folder"
+)
+
+const (
+	checkInterval = time.Second // reads only memory, unless something is to be done
+	fileInterval  = time.Minute // between two looks at the root credential, which operators replace by hand
+	execTimeout   = 30 * time.Second
+)
+
+// Drives writes the node's state files.
+type Drives interface {
+	// Share stores a file in every folder, including those that open later. It encodes value at each write.
+	Share(ctx context.Context, name string, value any) error
+	EachFolder(ctx context.Context, write func(dir string) error) error
+}
+
+// Config holds what a Sealer needs.
+type Config struct {
+	Key         *pki.NodeKey // nil if the node has none
+	Region      string       // the only one that the node accepts, or ""
+	Credentials *pki.Credentials
+	Source      cluster.Source
+	Drives      Drives
+	Log         *slog.Logger
+}
+
+// Sealer keeps one node's folders sealed. Only State may be called concurrently.
+type Sealer struct {
+	cfg       Config
+	sealed    atomic.Bool // the conversion is complete
+	shared    bool        // this process has written the sealed credentials
+	keys      folder.Keys // as last saved
+	filesSeen time.Time
+}
+
+// New returns a Sealer. Run starts it.
+func New(cfg Config) *Sealer {
+	s := &Sealer{cfg: cfg}
+	s.sealed.Store(cfg.Credentials.Sealed())
+	return s
+}
+
+// State returns what the node reports of its folders.
+func (s *Sealer) State() condition.Sealing {
+	switch {
+	case s.sealed.Load():
+		return condition.Sealed
+	case s.cfg.Key != nil:
+		return condition.SealingDue
+	}
+	return condition.NotSealed
+}
+
+// Run calls Check until ctx ends, and less often while that fails.
+func (s *Sealer) Run(ctx context.Context) {
+	for wait := time.Duration(0); retry.Pause(ctx, cadence.Align(wait)); {
+		if err := s.Check(ctx, time.Now()); err != nil && ctx.Err() == nil {
+			s.cfg.Log.Warn("could not update the sealed secrets; retrying", "error", err)
+			wait = min(max(2*wait, checkInterval), fileInterval)
+		} else {
+			wait = checkInterval
+		}
+	}
+}
+
+// Check does whatever is left to do. A drive that fails does not keep it from the other steps.
+func (s *Sealer) Check(ctx context.Context, now time.Time) error {
+	ctx, cancel := context.WithTimeout(ctx, execTimeout)
+	defer cancel()
+	creds, v := s.cfg.Credentials, s.cfg.Source.View()
+	if s.cfg.Key != nil && !creds.Sealed() && v.Format >= format.SealedSecrets {
+		if err := cluster.RecordUnsealed(ctx, s.cfg.Source); err != nil {
+			return err
+		}
+		creds.SealWith(s.cfg.Key)
+	}
+	err := s.saveKeysFile(ctx)
+	if !creds.Sealed() {
+		return err
+	}
+	err = errors.Join(err, s.sealFiles(ctx, now))
+	if v.Format >= format.SealedSecrets && len(v.Secrets().GossipKey) > 0 { // Reseal removes it with the first root key's plaintext
+		err = errors.Join(err, cluster.Reseal(ctx, s.cfg.Source, creds))
+	}
+	return err
+}
+
+func (s *Sealer) saveKeysFile(ctx context.Context) error {
+	keys := folder.KeysOf(s.cfg.Credentials)
+	if keys == s.keys {
+		return nil
+	}
+	if err := s.cfg.Drives.Share(ctx, folder.KeysFile, folder.LiveKeys{Of: s.cfg.Credentials}); err != nil {
+		return err
+	}
+	s.keys = keys
+	return nil
+}
+
+// sealFiles rewrites the credentials once in each process, because a folder may have missed the conversion, and the key
+// file may have a new line.
+func (s *Sealer) sealFiles(ctx context.Context, now time.Time) error {
+	if s.shared && now.Sub(s.filesSeen) < fileInterval {
+		return nil
+	}
+	var err error
+	if !s.shared {
+		err = s.cfg.Drives.Share(ctx, pki.CredentialsFile, s.cfg.Credentials)
+		s.shared = err == nil
+	}
+	err = errors.Join(err, s.cfg.Drives.EachFolder(ctx, func(dir string) error {
+		if err := folder.SealRootCredential(dir, s.cfg.Key, s.cfg.Region); !errors.Is(err, pki.ErrNodeKey) {
+			return err
+		}
+		return nil // it is sealed, with a key that was lost
+	}))
+	if err != nil {
+		return err
+	}
+	if s.filesSeen = now; !s.sealed.Swap(true) {
+		s.cfg.Log.Info("sealed the secrets in the data folders with the node key")
+	}
+	return nil
+}

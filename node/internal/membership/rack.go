@@ -1,0 +1,26 @@
+package membership
+
+import (
+	"context"
+
+	"objstore/cluster"
+	"objstore/internal/format"
+	"objstore/node/internal/storage/propose"
+)
+
+// recordRack makes the cluster map show this node's rack. It reports false while the format level is too low for that.
+func (m *Member) recordRack(ctx context.Context, source cluster.Source) (done bool) {
+	v, self := m.view(), m.id.Node.ID
+	if v.Nodes[self].Rack == m.id.rack {
+		return true
+	}
+	if v.Format < format.Moves {
+		return false
+	}
+	if err := propose.Command(ctx, source, m.log, &cluster.Command{Op: cluster.OpSetRack, Node: &cluster.Node{ID: self, Rack: m.id.rack}}); err != nil {
+		m.log.Warn("could not record this node's rack; retrying", "error", err)
+		return false
+	}
+	m.log.Info("recorded this node's rack", "rack", m.id.rack)
+	return true
+}

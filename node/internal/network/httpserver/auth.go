@@ -1,0 +1,103 @@
+package httpserver
+
+import (
+	"errors"
+	"net/http"
+
+	"objstore/admin"
+	"objstore/internal/base/fair"
+	"objstore/internal/edge/forwarded"
+	"objstore/internal/iam"
+	"objstore/internal/oerr"
+	"objstore/s3/apierr"
+	"objstore/s3/auth"
+)
+
+// rotatedHint tells the holder of an outdated credentials.json what to do.
+const rotatedHint = "If the root key was rotated, put the new key into the credentials.json of --dir, " +
+	"or use --endpoint with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."
+
+// adminGuard authenticates and authorizes the requests of the admin port.
+type adminGuard struct {
+	verifier  *auth.Verifier
+	authority *iam.Authority
+}
+
+// authorize implements admin.Config.Authorize.
+func (g adminGuard) authorize(r *http.Request, action string) (admin.Caller, error) {
+	const op = "admin.auth"
+	q, err := auth.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		return admin.Caller{}, oerr.E(op, oerr.InvalidArgument, err)
+	}
+	grant, err := g.verifier.Verify(r.Context(), r, r.URL.EscapedPath(), q)
+	if err != nil {
+		return unauthenticated(apierr.From(err))
+	}
+	who := grant.Identity
+	fair.ClaimConnection(r.Context(), who.Name)
+	caller := admin.Caller{User: who.Name, AccessKey: grant.AccessKey, Root: who.Root && !who.Temporary,
+		Role: who.Role, Subject: who.Subject}
+	if grant.Mode == auth.Literal {
+		caller.BodySHA256 = grant.SHA256
+	}
+	if grant.Presigned { // it was made for whoever has the URL, who is no administrator
+		return caller, oerr.Errorf(op, oerr.PermissionDenied, "a presigned URL may not administer")
+	}
+	caller.Permit = adminPermit{g.authority, who, r, action}
+	return caller, g.authority.Authorize(r.Context(), who, &iam.Request{Action: action, Context: requestContext{r}})
+}
+
+// adminPermit implements admin.Permit with this node's copy of group 0.
+type adminPermit struct {
+	authority *iam.Authority
+	who       *iam.Identity
+	r         *http.Request
+	action    string
+}
+
+func (p adminPermit) Revoked() error {
+	req := &iam.Request{Action: p.action, Context: requestContext{p.r}, Optional: true}
+	if err := p.authority.Authorize(p.r.Context(), p.who, req); oerr.Is(err, oerr.PermissionDenied) {
+		return err
+	}
+	return nil
+}
+
+// unauthenticated returns the access key that a refused request claimed, and the error for its sender.
+func unauthenticated(refusal *apierr.Error) (admin.Caller, error) {
+	var caller admin.Caller
+	for _, field := range refusal.Fields {
+		if field.Name == "AWSAccessKeyId" {
+			caller.AccessKey = field.Value
+		}
+	}
+	switch {
+	case refusal.Code.Status() == http.StatusServiceUnavailable:
+		return caller, oerr.E("admin.auth", oerr.Unavailable, refusal)
+	case refusal.Code == apierr.InvalidAccessKeyID:
+		// The cause is left out: it could say whether a key is unknown or only disabled.
+		return caller, oerr.E("admin.auth", oerr.PermissionDenied, errors.New(refusal.Code.String()+": "+refusal.Text()+" "+rotatedHint))
+	}
+	return caller, oerr.E("admin.auth", oerr.PermissionDenied, refusal)
+}
+
+// requestContext supplies the condition keys of an admin request.
+type requestContext struct{ r *http.Request }
+
+// Values implements policy.Context.
+func (c requestContext) Values(key string) ([]string, error) {
+	switch key {
+	case "aws:sourceip":
+		addr, err := forwarded.Of(c.r).SourceIP()
+		return []string{addr}, err
+	case "aws:securetransport":
+		secure, err := forwarded.Of(c.r).SecureTransport()
+		return []string{secure}, err
+	case "aws:useragent":
+		return c.r.Header.Values("User-Agent"), nil
+	case "aws:referer":
+		return c.r.Header.Values("Referer"), nil
+	}
+	return nil, nil
+}

@@ -1,0 +1,130 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"objstore/cluster/pki"
+	"objstore/internal/ident"
+	"objstore/internal/wire"
+	"objstore/node/internal/storage/folder"
+)
+
+const surveyCalls = 64 // at a time
+
+// survivor is a node that takes part.
+type survivor struct {
+	participant
+	*report
+	addr string // where it waits; empty for the coordinator
+}
+
+// survey is what the coordinator has found.
+type survey struct {
+	survivors []*survivor  // by node number
+	addresses folder.Seeds // of every node that a survivor or the backup knows
+}
+
+// survey collects the reports of all waiting nodes. It calls every address that it hears of, whichever node had it.
+func (n *Node) survey(ctx context.Context, extra []string) (*survey, error) {
+	own, err := n.do(ctx, &request{Step: stepReport})
+	if err != nil {
+		return nil, err
+	}
+	s := &survey{addresses: folder.Seeds{}}
+	todo := slices.Clone(extra)
+	learn := func(addresses folder.Seeds) {
+		for id, addr := range addresses {
+			if !n.excludes(id) {
+				s.addresses[id], todo = addr, append(todo, addr)
+			}
+		}
+	}
+	if n.backup != nil {
+		learn(folder.SeedsOf(n.backup.view, 0))
+	}
+	called := map[string]bool{}
+	for found := []*survivor{{participant: n, report: own.Report}}; len(found) > 0; {
+		for _, f := range found {
+			if other := s.find(f.Node); other == nil {
+				s.survivors = append(s.survivors, f)
+				learn(f.Addresses)
+			} else if other.Session != f.Session {
+				return nil, fmt.Errorf("objstore recover runs twice for node %s: stop the one with the older copy of its folders", f.Name)
+			}
+		}
+		next := slices.DeleteFunc(todo, func(addr string) bool { was := called[addr]; called[addr] = true; return was })
+		if found, err = n.callAll(ctx, next); err != nil {
+			return nil, err
+		}
+		todo = nil
+	}
+	slices.SortFunc(s.survivors, func(a, b *survivor) int { return int(a.Node) - int(b.Node) })
+	return s, nil
+}
+
+func (s *survey) find(id ident.Node) *survivor {
+	for _, v := range s.survivors {
+		if v.Node == id {
+			return v
+		}
+	}
+	return nil
+}
+
+// callAll returns the nodes that wait at the addresses. A member that answers but does not wait is an error.
+func (n *Node) callAll(ctx context.Context, addrs []string) ([]*survivor, error) {
+	var mu sync.Mutex
+	var found []*survivor
+	problems := map[ident.Node]error{}
+	var calls errgroup.Group
+	calls.SetLimit(surveyCalls)
+	for _, addr := range addrs {
+		calls.Go(func() error {
+			id := n.identify(ctx, addr)
+			if id == 0 || n.excludes(id) {
+				return nil
+			}
+			p := &peer{creds: n.creds, addr: addr, accept: func(other ident.Node) error {
+				if other != id {
+					return fmt.Errorf("node %d answers in place of node %d", other, id)
+				}
+				return nil
+			}}
+			r, err := p.do(ctx, &request{Step: stepReport})
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case wire.UnknownMethod(err):
+				problems[id] = fmt.Errorf("node %d is still running at %s: stop it; if it has survived, run objstore recover --wait there", id, addr)
+			case err != nil:
+				problems[id] = fmt.Errorf("node %d answers at %s, but does not take part: %w", id, addr, err)
+			case r.Report == nil || r.Report.Node != id:
+				problems[id] = fmt.Errorf("node %d at %s sent no valid report", id, addr)
+			default:
+				found = append(found, &survivor{participant: p, report: r.Report, addr: addr})
+			}
+			return nil
+		})
+	}
+	errs := []error{calls.Wait(), ctx.Err()}
+	for _, id := range slices.Sorted(maps.Keys(problems)) {
+		errs = append(errs, problems[id])
+	}
+	return found, errors.Join(errs...)
+}
+
+// identify returns the member that listens at addr, or 0.
+func (n *Node) identify(ctx context.Context, addr string) (id ident.Node) {
+	conf := n.creds.MemberConfig(pki.ProtoRPC, func(peer ident.Node) error { id = peer; return nil })
+	if c, err := wire.DialTLS(ctx, addr, conf, pki.ProtoRPC, dialTimeout, wire.DefaultHandshakeTimeout); err == nil {
+		_ = c.Close() // nothing was sent
+	}
+	return id
+}

@@ -1,0 +1,114 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sys/unix"
+
+	"objstore/admin"
+	"objstore/cluster"
+	"objstore/cluster/pki"
+	"objstore/internal/ident"
+	"objstore/internal/keys/kms"
+	"objstore/internal/keys/secretfile"
+	"objstore/node/internal/control/auditlog"
+	"objstore/node/internal/health/nodereport"
+	"objstore/node/internal/membership"
+	"objstore/node/internal/network/httpserver"
+	"objstore/node/internal/network/rdmasetup"
+	"objstore/node/internal/network/s3rdma"
+)
+
+// ports is what a node acquires before it writes to its data folders. A first start that failed on any of it later would
+// leave a cluster behind, whose size cannot be changed.
+type ports struct {
+	addresses  cluster.Node // as other nodes reach them, with the start ID
+	gossipBind string
+	internode  net.Listener
+	http       *httpserver.Server
+	rdma       *rdmasetup.RDMA // nil if RDMA between nodes is off
+	openFiles  int             // the process's limit
+	registry   *prometheus.Registry
+	metrics    *admin.Metrics
+	audit      *auditlog.Log
+	rdmaLog    nodereport.Log
+	masterKeys kms.Backend  // nil if none is configured
+	nodeKey    *pki.NodeKey // the same
+
+	clientSecret func() (string, error) // of the console's single sign-on
+}
+
+func (p *process) openPorts(ctx context.Context) (*ports, error) {
+	cfg := p.cfg
+	var limit unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil { // Go has raised it to the hard limit
+		return nil, fmt.Errorf("the limit of open files: %w", err)
+	}
+	o := &ports{openFiles: int(min(limit.Cur, 1<<30)), registry: prometheus.NewRegistry()}
+	var err error
+	if o.metrics, err = admin.NewMetrics(o.registry, cfg.Settings.AdminRuntime); err != nil {
+		return nil, err
+	}
+	declareSeries(o.metrics)
+	if o.masterKeys, err = kms.Open(kms.Config{KeyFile: cfg.Settings.KMSKeyFile, VaultURL: cfg.Settings.KMSVaultURL,
+		VaultTokenFile: cfg.Settings.KMSVaultTokenFile, VaultCAFile: cfg.Settings.KMSVaultCAFile, DataDirs: cfg.Dirs}); err != nil {
+		return nil, Refused{err}
+	}
+	if o.nodeKey, err = secretfile.ReadNodeKey(cfg.Settings.NodeKeyFile, cfg.Dirs); err != nil {
+		return nil, Refused{err}
+	}
+	if o.clientSecret, err = kms.SecretReader("OBJ_CONSOLE_OIDC_SECRET_FILE", cfg.Settings.ConsoleOIDCSecretFile, cfg.Dirs); err != nil {
+		return nil, Refused{err}
+	}
+	if o.audit, err = auditlog.Open(cfg.Settings.AuditLog, cfg.Name, cfg.Log); err != nil {
+		return nil, Refused{err}
+	}
+	p.onClose(o.audit.Close)
+	o.registry.MustRegister(o.audit.Collectors()...)
+	if o.internode, err = net.Listen("tcp", cfg.Internode); err != nil {
+		return nil, Refused{fmt.Errorf("--internode: %w", err)}
+	}
+	p.onClose(func() error { _ = o.internode.Close(); return nil }) // its server has closed it, unless the start failed
+	if o.http, err = httpserver.Listen(httpserver.Config{S3Addr: cfg.S3, AdminAddr: cfg.Admin, TLSCert: cfg.TLSCert, TLSKey: cfg.TLSKey,
+		TrustedProxies: cfg.Settings.TrustedProxies, Version: cfg.Version, Log: cfg.Log}); err != nil {
+		return nil, Refused{err}
+	}
+	p.drain = o.http.Shutdown
+	if o.gossipBind, err = checkGossipAddress(cfg.Gossip); err != nil {
+		return nil, Refused{fmt.Errorf("--gossip: %w", err)}
+	}
+	if err := s3rdma.CheckPorts(cfg.Settings); err != nil {
+		return nil, Refused{err}
+	}
+	advertise := func(addr string) string { return membership.Advertise(addr, cfg.Join, cfg.Existing) }
+	o.addresses = cluster.Node{Name: cfg.Name, StartID: ident.New(), S3: advertise(cfg.S3), Admin: advertise(cfg.Admin),
+		Internode: advertise(cfg.Internode), Gossip: advertise(o.gossipBind)}
+	o.rdma, err = rdmasetup.Open(ctx, rdmasetup.Config{Settings: cfg.Settings, StartID: o.addresses.StartID, Host: membership.HostOf(o.addresses.Internode),
+		Metrics: o.metrics, Out: cfg.Out, Log: o.rdmaLog.Tee(cfg.Log)})
+	if err != nil {
+		return nil, Refused{err}
+	}
+	p.onClose(o.rdma.Close)
+	return o, nil
+}
+
+// checkGossipAddress verifies that gossip can bind addr for TCP and UDP. It returns addr, with an IP address for a host name.
+func checkGossipAddress(addr string) (string, error) {
+	tcp, err := net.Listen("tcp", addr)
+	if err != nil {
+		return "", err
+	}
+	bound := tcp.Addr().String()
+	udp, err := net.ListenPacket("udp", bound)
+	if err == nil {
+		err = udp.Close()
+	}
+	if host, _, _ := net.SplitHostPort(addr); host != "" && !membership.HostOf(addr).IsValid() {
+		addr = bound
+	}
+	return addr, errors.Join(err, tcp.Close())
+}

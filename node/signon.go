@@ -1,0 +1,14 @@
+package node
+
+import (
+	"strings"
+
+	"objstore/console"
+	"objstore/internal/config"
+	"objstore/internal/iam"
+)
+
+func consoleSignOn(s *config.Settings, ports *ports, authority *iam.Authority) console.SignOn {
+	return console.SignOn{Provider: s.ConsoleOIDCProvider, ClientID: s.ConsoleOIDCClientID, Scopes: strings.Fields(s.ConsoleOIDCScopes),
+		ClientSecret: ports.clientSecret, Directory: authority}
+}

@@ -1,0 +1,103 @@
+package replicator
+
+import (
+	"context"
+	"math"
+	"net/http"
+	"strings"
+
+	"golang.org/x/time/rate"
+
+	"objstore/cluster"
+	"objstore/internal/base/fair"
+	"objstore/internal/copier"
+	"objstore/internal/edge/arn"
+	"objstore/internal/edge/sigv4"
+	"objstore/internal/oerr"
+	"objstore/replication/internal/delivery"
+	"objstore/replication/internal/target"
+)
+
+const (
+	// minStreamRate is the part of a target's byte rate that each copy gets at least. Stores drop
+	// uploads that trickle, so a low rate allows fewer copies at once.
+	minStreamRate = 64 << 10
+	minStreams    = 3 // of which one user gets two
+	minBurstBytes = 32 << 10
+)
+
+// destination is what all buckets on this node share of one target.
+type destination struct {
+	target.Endpoint
+	row       *cluster.Target
+	transport *http.Transport
+	limiter   *rate.Limiter // nil without a byte rate
+	streams   *fair.Pool    // by author, so that one user's long copies leave room for others
+	users     int           // guarded by Service.mu
+}
+
+// acquire returns the destination of a target, which must be released.
+func (s *Service) acquire(t *cluster.Target) (*destination, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d := s.mu.destinations[t.Name]
+	if d == nil || !delivery.SameSettings(d.row, t) {
+		endpoint, err := s.deps.Targets(t.Name)
+		if err != nil {
+			return nil, err
+		}
+		if endpoint.Revision != t.Revision {
+			return nil, delivery.ErrRestart
+		}
+		if d, err = newDestination(endpoint); err != nil {
+			return nil, err
+		}
+		d.row, s.mu.destinations[t.Name] = t, d
+	}
+	d.users++
+	return d, nil
+}
+
+func (s *Service) release(d *destination) {
+	s.mu.Lock()
+	d.users--
+	unused := d.users == 0
+	if unused && s.mu.destinations[d.Name] == d {
+		delete(s.mu.destinations, d.Name)
+	}
+	s.mu.Unlock()
+	if unused {
+		d.transport.CloseIdleConnections()
+	}
+}
+
+func newDestination(e target.Endpoint) (d *destination, err error) {
+	if e.Kind != arn.S3 {
+		return nil, oerr.Errorf("replicator.open", oerr.NoSuchEntity, "target %s is not an S3 store: add it again with --s3, or change the rule", e.Name)
+	}
+	d = &destination{Endpoint: e, streams: fair.New(math.MaxInt32)}
+	if e.BytesPerSec > 0 {
+		d.limiter = rate.NewLimiter(rate.Limit(e.BytesPerSec), int(max(e.BytesPerSec/10, minBurstBytes)))
+		d.streams = fair.New(max(e.BytesPerSec/minStreamRate, minStreams))
+	}
+	d.transport, err = copier.NewTransport(e.TLS)
+	return d, err
+}
+
+func (d *destination) endpoint() copier.Endpoint {
+	return copier.Endpoint{URL: d.URL, Region: d.Region, Transport: d.transport,
+		Credentials: sigv4.Credentials{AccessKey: d.AccessKey, SecretKey: string(d.SecretKey)}}
+}
+
+func (d *destination) secure() bool { return strings.HasPrefix(d.URL, "https://") }
+
+// pace waits until the byte rate allows n more bytes.
+func (d *destination) pace(ctx context.Context, n int) error {
+	for ; d.limiter != nil && n > 0; n -= d.limiter.Burst() {
+		if err := d.limiter.WaitN(ctx, min(n, d.limiter.Burst())); err != nil {
+			return err
+		}
+	}
+	noteSending(ctx)
+	return nil
+}
