@@ -37,7 +37,10 @@ func (p *pipePort) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-func (p *pipePort) Close() error                                     { close(p.conns); return nil }
+func (p *pipePort) Close() error {
+	close(p.conns)
+	return nil
+}
 func (p *pipePort) DirectoryBytes() int                              { return 2 * answerBytes }
 func (p *pipePort) DeleteKey(context.Context, string) error          { return nil }
 func (p *pipePort) KeyOwner(context.Context, string) (string, error) { return "alice", nil }
@@ -87,9 +90,12 @@ func (p *pipePort) stall(count int, user, line string, bodyBytes int) (conns []n
 func (p *pipePort) expect(user, line string, status int, wait time.Duration) {
 	p.t.Helper()
 	method, target, _ := strings.Cut(line, " ")
-	r, w, began := httptest.NewRequest(method, target, nil), httptest.NewRecorder(), time.Now()
+	r := httptest.NewRequest(method, target, nil)
+	w := httptest.NewRecorder()
+	began := time.Now()
 	r.Header.Set("User", user)
-	if p.handler.ServeHTTP(w, r); w.Code != status || time.Since(began) != wait {
+	p.handler.ServeHTTP(w, r)
+	if w.Code != status || time.Since(began) != wait {
 		p.t.Errorf("%s of %s: %d after %s, want %d after %s", line, user, w.Code, time.Since(began), status, wait)
 	}
 }
@@ -118,7 +124,8 @@ func TestLargeAnswersWaitForMemory(t *testing.T) {
 		}
 		p.expect("root", list, 200, 0)
 		p.expect("bob", list, 200, stallTimeout)
-		if synctest.Wait(); p.built.Load() != 3 {
+		synctest.Wait()
+		if p.built.Load() != 3 {
 			p.t.Errorf("%d directories were built, want none for the clients that left", p.built.Load())
 		}
 		p.stall(100, "alice", list, 0)
@@ -165,7 +172,8 @@ func TestALongListIsNotEncodedAheadOfItsClient(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	writeJSON(goneClient{httptest.NewRecorder()}, http.StatusOK, list)
-	if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > 1<<20 {
+	runtime.ReadMemStats(&after)
+	if after.TotalAlloc-before.TotalAlloc > 1<<20 {
 		t.Errorf("allocated %d bytes", after.TotalAlloc-before.TotalAlloc)
 	}
 }

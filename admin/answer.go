@@ -32,7 +32,8 @@ func (s stallWriter) Write(p []byte) (written int, _ error) {
 	for part := range slices.Chunk(p, answerPartBytes) {
 		_ = control.SetWriteDeadline(time.Now().Add(min(stallTimeout, time.Until(s.end))))
 		n, err := s.ResponseWriter.Write(part)
-		if written += n; err != nil {
+		written += n
+		if err != nil {
 			return written, err
 		}
 	}

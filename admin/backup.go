@@ -29,7 +29,7 @@ type BackupRequest struct {
 func (a *api) backup(r *http.Request, w io.Writer) error {
 	q := r.URL.Query()
 	rate, err := strconv.ParseInt(q.Get("rate"), 10, 64)
-	if err != nil || rate != 0 && rate < MinBackupRateBytes {
+	if err != nil || (rate != 0 && rate < MinBackupRateBytes) {
 		return oerr.Errorf("admin.backup", oerr.InvalidArgument, "rate: invalid value %.40q; use 0, or at least %d bytes per second", q.Get("rate"), MinBackupRateBytes)
 	}
 	return a.backups.WriteBackup(r.Context(), BackupRequest{PublicKey: q.Get("key"), RateBytes: rate}, w)

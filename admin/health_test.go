@@ -46,8 +46,11 @@ func TestTheFirstReleaseGetsACoarseVerdict(t *testing.T) {
 		"DEGRADED: metadata groups that lack voters: 1":      func(i *Info) { i.Groups[0].Members[2].Learner = true },
 		"DEGRADED: nodes with an RDMA rail down: 1":          func(i *Info) { i.RDMA = []RDMAInfo{{Node: 1, Rails: []RDMARail{{Rail: "mlx5_0:1"}}}} },
 		"DEGRADED: shards that await repair: 7":              func(i *Info) { i.Repair.Pending = 7 },
-		"CRITICAL: nodes that do not answer: 2;":             func(i *Info) { killNodes(i, 2, 3); i.Groups[0].Leader = 0 },
-		"CRITICAL: shards that cannot be rebuilt: 1":         func(i *Info) { i.Repair.Lost = 1 },
+		"CRITICAL: nodes that do not answer: 2;": func(i *Info) {
+			killNodes(i, 2, 3)
+			i.Groups[0].Leader = 0
+		},
+		"CRITICAL: shards that cannot be rebuilt: 1": func(i *Info) { i.Repair.Lost = 1 },
 	} {
 		info := healthyInfo(4, "2+2")
 		change(&info)
@@ -64,7 +67,7 @@ func FuzzAssessNeverCallsADeadNodeHealthy(f *testing.F) {
 		info := healthyInfo(4, profile)
 		info.Warnings, info.Drives[0].State = []string{warning}, state
 		killNodes(&info, 3)
-		if h := info.Assess(); h.Status != HealthDegraded && h.Status != HealthCritical || h.NextAction == "" {
+		if h := info.Assess(); (h.Status != HealthDegraded && h.Status != HealthCritical) || h.NextAction == "" {
 			t.Errorf("%+v", h)
 		}
 	})
@@ -106,7 +109,8 @@ func TestOnlyRequestsThatKeepFailingAreReported(t *testing.T) {
 			{time.Second, 200, 3}, {failureAge, 200, 0},
 		} {
 			<-time.After(step.after)
-			if m.S3("GetObject", step.code, 0, 0, 0); m.S3Failing() != step.want {
+			m.S3("GetObject", step.code, 0, 0, 0)
+			if m.S3Failing() != step.want {
 				t.Errorf("step %d: %d, want %d", i, m.S3Failing(), step.want)
 			}
 		}

@@ -80,7 +80,7 @@ func (i *Info) write(w io.Writer, verbose bool) {
 
 // writeLaterSteps prints the commands of the findings that are neither the next action nor a warning.
 func writeLaterSteps(w io.Writer, h Health) {
-	advised := slices.DeleteFunc(h.All(), func(f Finding) bool { return len(f.Steps) == 0 || f.Notice() && !f.inHeadline() })
+	advised := slices.DeleteFunc(h.All(), func(f Finding) bool { return len(f.Steps) == 0 || (f.Notice() && !f.inHeadline()) })
 	for _, f := range advised[min(len(advised), 1):] {
 		if !strings.Contains(h.NextAction, f.Command) { // also if it has none
 			fmt.Fprintf(w, "Later (%s): %s\n", f.Subject, f.Advice())

@@ -77,7 +77,11 @@ func TestInfoPrintsNamesAndPathsAsText(t *testing.T) {
 	const text = "a\x1b[2J\u202e\r\n9\tb"
 	info := healthyInfo(1, "1+0")
 	node, drive := &info.Nodes[0], &info.Drives[0]
-	node.Name, node.Rack, node.Version, drive.Path, drive.Cause = text, text, text, text, text
+	node.Name = text
+	node.Rack = text
+	node.Version = text
+	drive.Path = text
+	drive.Cause = text
 	info.Warnings = []string{text}
 	for _, write := range []func(io.Writer) error{info.WriteTable, info.WriteVerbose, info.WriteNodes, info.WriteDrives} {
 		if got := printed(t, write); strings.ContainsAny(got, "\x1b\u202e\r") || !strings.Contains(got, `a\x1b[2J`) {

@@ -141,7 +141,8 @@ func (c *Client) RotateMasterKeys(ctx context.Context) (KMSRotation, error) {
 	for total := 0; ; {
 		var v KMSRotation
 		err := c.call(ctx, "POST", "/v1/kms/rotate", "", &v)
-		if total += v.Rewrapped; err != nil || !v.More || v.Rewrapped == 0 {
+		total += v.Rewrapped
+		if err != nil || !v.More || v.Rewrapped == 0 {
 			v.Rewrapped = total
 			return v, err
 		}

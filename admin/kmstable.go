@@ -50,7 +50,8 @@ func (r *KMSRotation) WriteTable(w io.Writer) error {
 	return writeReport(w, func(w io.Writer) {
 		r.write(w)
 		fmt.Fprintf(w, "\nRewrapped %s.\n", plural.Count(r.Rewrapped, "bucket key"))
-		if r.writeRetirable(w); !r.HasRetirable() {
+		r.writeRetirable(w)
+		if !r.HasRetirable() {
 			fmt.Fprintln(w, "Keep every version.")
 		}
 	})

@@ -111,7 +111,7 @@ func (r *LostReport) WriteTable(w io.Writer) error {
 		}
 		fmt.Fprintln(tw)
 	}
-	if slices.ContainsFunc(r.Objects, func(o LostObject) bool { return o.Noncurrent || o.VersionID != "" && o.VersionID != "null" }) {
+	if slices.ContainsFunc(r.Objects, func(o LostObject) bool { return o.Noncurrent || (o.VersionID != "" && o.VersionID != "null") }) {
 		fmt.Fprintln(tw, "In a versioned bucket, a lost version stays until it is deleted by its version ID. A locked one cannot be deleted until its lock ends.")
 	}
 	r.writeUnreadable(tw)

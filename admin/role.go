@@ -63,7 +63,8 @@ func (a *api) putProvider(ctx context.Context, c *call) (any, error) {
 	if err != nil {
 		return nil, err // without detail: a refused key set may hold a private key
 	}
-	if req.Keys = p.Keys; req.CA != "" {
+	req.Keys = p.Keys
+	if req.CA != "" {
 		req.CA = fmt.Sprintf("sha256=%x", sha256.Sum256([]byte(req.CA)))
 	}
 	return p, c.describe(req)

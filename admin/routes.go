@@ -41,8 +41,12 @@ const unlogged audit.Outcome = ""
 // routes is the route table.
 func (a *api) routes() []route {
 	const lines = "application/x-ndjson"
-	upgrades, scales, recovers := a.cfg.Upgrader != nil, a.scaler != nil, a.recoverer != nil
-	identities, buckets, backlogs := a.cfg.Authority != nil, a.cfg.Buckets != nil, a.backlogs != nil
+	upgrades := a.cfg.Upgrader != nil
+	scales := a.scaler != nil
+	recovers := a.recoverer != nil
+	identities := a.cfg.Authority != nil
+	buckets := a.cfg.Buckets != nil
+	backlogs := a.backlogs != nil
 	return slices.Concat([]route{
 		{"GET /v1/info", "admin:GetInfo", unlogged, true, a.reply(a.info)},
 		{"GET /v1/config", "admin:GetConfig", unlogged, true, a.reply(a.config)},

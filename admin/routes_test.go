@@ -79,7 +79,7 @@ func TestAChangeGoesToTheNextNodeOnlyIfItHadNoEffect(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, err = c.CreateKey(context.Background(), "alice", KeyRequest{})
-			if asked.Load() != tc.next || (err == nil) != tc.next || err != nil && !oerr.Is(err, tc.want) {
+			if asked.Load() != tc.next || (err == nil) != tc.next || (err != nil && !oerr.Is(err, tc.want)) {
 				t.Errorf("second node asked: %t, error: %v", asked.Load(), err)
 			}
 		})

@@ -40,7 +40,9 @@ func streamingClient(t *testing.T, n streamingNode, denial error) (*Client, *htt
 		t.Fatal(err)
 	}
 	server := httptest.NewUnstartedServer(handler)
-	server.Config.ReadTimeout, server.Config.WriteTimeout, server.Config.ReadHeaderTimeout = streamServerLimit, streamServerLimit, time.Minute
+	server.Config.ReadTimeout = streamServerLimit
+	server.Config.WriteTimeout = streamServerLimit
+	server.Config.ReadHeaderTimeout = time.Minute
 	server.Start()
 	t.Cleanup(server.Close)
 	c, err := NewClient([]string{server.URL}, "access", "secret", "region")
@@ -98,7 +100,10 @@ func TestAReportThatEndsEarlyIsAnError(t *testing.T) {
 	}}, nil)
 	run := func(end func() error) (RecoverySummary, error) {
 		return c.RecoveryReport(t.Context(), RecoveryObserver{
-			Finding: func(RecoveryFinding) error { ends <- end; return nil },
+			Finding: func(RecoveryFinding) error {
+				ends <- end
+				return nil
+			},
 			Progress: func(p RecoveryProgress) {
 				select {
 				case seen <- p:
@@ -107,13 +112,19 @@ func TestAReportThatEndsEarlyIsAnError(t *testing.T) {
 			}})
 	}
 	var progress RecoveryProgress
-	if s, err := run(func() error { progress = <-seen; return nil }); err != nil || s.Readable != 1 || progress.Checked != 7 {
+	if s, err := run(func() error {
+		progress = <-seen
+		return nil
+	}); err != nil || s.Readable != 1 || progress.Checked != 7 {
 		t.Errorf("a complete report: %+v after %+v, %v", s, progress, err)
 	}
 	if _, err := run(func() error { return oerr.Errorf("test", oerr.PreconditionFailed, "finished") }); !oerr.Is(err, oerr.PreconditionFailed) {
 		t.Errorf("a failed report: %v", err)
 	}
-	if _, err := run(func() error { server.CloseClientConnections(); return nil }); !oerr.Is(err, oerr.Unavailable) {
+	if _, err := run(func() error {
+		server.CloseClientConnections()
+		return nil
+	}); !oerr.Is(err, oerr.Unavailable) {
 		t.Errorf("a broken connection: %v", err)
 	}
 }

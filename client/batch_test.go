@@ -110,7 +110,8 @@ func TestANodeThatLacksBatchesIsAskedForThemLast(t *testing.T) {
 	if n := c.Nodes()[0].Requests; n != 1 {
 		t.Fatalf("the old node got %d batches", n)
 	}
-	if err := runOperation(t, c, "head"); c.Nodes()[0].Requests != 2 {
+	err := runOperation(t, c, "head")
+	if c.Nodes()[0].Requests != 2 {
 		t.Errorf("the old node lost its turn for another request: %v, %+v", err, c.Nodes())
 	}
 }

@@ -50,7 +50,7 @@ func parseEndpoints(list string) ([]*url.URL, error) {
 			text = endpoint
 		}
 		u, err := url.Parse(text)
-		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || strings.Trim(u.Path, "/") != "" {
+		if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") || strings.Trim(u.Path, "/") != "" {
 			return nil, fmt.Errorf("endpoint %q, expected http://HOST:PORT, or several separated by commas", text)
 		}
 		return u, nil

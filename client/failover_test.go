@@ -39,14 +39,16 @@ func clientOf(t *testing.T, cfg Config, handlers ...http.HandlerFunc) *Client {
 	for _, handler := range handlers {
 		server := httptest.NewServer(handler)
 		t.Cleanup(server.Close)
-		if cfg.Endpoint += server.URL + ", "; handler == nil {
+		cfg.Endpoint += server.URL + ", "
+		if handler == nil {
 			down = append(down, server)
 		}
 	}
 	for _, server := range down {
 		server.Close()
 	}
-	if cfg.Retries = cmp.Or(cfg.Retries, -1); cfg.Credentials == nil {
+	cfg.Retries = cmp.Or(cfg.Retries, -1)
+	if cfg.Credentials == nil {
 		cfg.AccessKey, cfg.SecretKey = "a", "b"
 	}
 	c, err := New(cfg)
@@ -177,7 +179,8 @@ func TestAFailedNodeGetsNoRequestUntilItIsReady(t *testing.T) {
 	var ready atomic.Bool
 	var seen atomic.Int64
 	c := clientOf(t, Config{HTTPOnly: true}, func(w http.ResponseWriter, _ *http.Request) {
-		if seen.Add(1); !ready.Load() {
+		seen.Add(1)
+		if !ready.Load() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	}, succeed)

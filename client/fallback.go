@@ -88,7 +88,7 @@ func (c *Client) overBestTransport(ctx context.Context, q call, l *lease) (outco
 		return c.overConnection(ctx, q, l)
 	}
 	out, err := c.overDC(ctx, q, l)
-	if c.cfg.Transport == TransportDC || out.reason != reasonSelfTest && out.reason != rdma.ReasonNoDevice {
+	if c.cfg.Transport == TransportDC || (out.reason != reasonSelfTest && out.reason != rdma.ReasonNoDevice) {
 		return out, err
 	}
 	second, err := c.overConnection(ctx, q, l)

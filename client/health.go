@@ -142,7 +142,7 @@ func (s *nodeSet) startLivenessCheck(n *node, k *link) *livenessCheck {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	check := k.liveness
-	if check == nil || !check.ended.IsZero() && time.Since(check.ended) >= s.timing.checkEvery {
+	if check == nil || (!check.ended.IsZero() && time.Since(check.ended) >= s.timing.checkEvery) {
 		check = &livenessCheck{done: make(chan struct{})}
 		k.liveness = check
 		if s.ctx.Err() == nil {
@@ -187,5 +187,7 @@ func (s *nodeSet) checkLiveness(n *node, k *link, check *livenessCheck) {
 	failure, failed := errors.AsType[*url.Error](err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	check.hung, check.answered, check.ended = failed && failure.Timeout(), err == nil, time.Now()
+	check.hung = failed && failure.Timeout()
+	check.answered = err == nil
+	check.ended = time.Now()
 }

@@ -30,7 +30,8 @@ const minSliceCost = 1 << 20
 // 100 GB again after each revocation would stall reads of a few MiB, so requests register their
 // slices until those have cost as much. The caller holds the key.
 func (k *lastingKey) worthRegistering(n, regionBytes int) bool {
-	if k.sliced += max(n, minSliceCost); k.sliced < regionBytes {
+	k.sliced += max(n, minSliceCost)
+	if k.sliced < regionBytes {
 		return false
 	}
 	k.sliced = 0

@@ -55,7 +55,7 @@ func TestARequestMovesOnOnlyIfItsKeyWasRevoked(t *testing.T) {
 			b := bufferOf(t, c, 100)
 			injectFault(t, fault)
 			res, err := c.Get(t.Context(), "bucket", "key", b, 0, 0)
-			if got := summarize(c, err); got != want || res.RDMA || err != nil && !errors.Is(err, ErrNotRevoked) {
+			if got := summarize(c, err); got != want || res.RDMA || (err != nil && !errors.Is(err, ErrNotRevoked)) {
 				t.Errorf("got %q, expected %q: %+v, %v", got, want, res, err)
 			}
 		})

@@ -106,7 +106,7 @@ func (s *nodeSet) pickLink(n *node, r *route, tried []*link) (best *link, more b
 	now := time.Now()
 	trusted := func(k *link) bool { return k == n.links[0] || !k.health.workedAt.IsZero() }
 	left := slices.DeleteFunc(slices.Clone(n.links), func(k *link) bool {
-		return slices.Contains(tried, k) || k.avoidedLocked(now) && !trusted(k)
+		return slices.Contains(tried, k) || (k.avoidedLocked(now) && !trusted(k))
 	})
 	if len(left) == 0 {
 		return nil, false

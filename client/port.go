@@ -75,8 +75,8 @@ func (cfg Config) portNames() (names []rdmaport.Name, err error) {
 // adapter would only slow transfers down, so it must be named. So must an InfiniBand port: if it is
 // on another fabric, its LID means another host to the nodes, which would send the data there.
 func (c candidate) addsTo(open []*adapter, cfg Config) bool {
-	needsName := c.device.Soft && !open[0].device.Soft || c.port.LinkLayer != verbs.LinkEthernet
-	if _, one := cfg.onePort(); one || cfg.Adapters == "" && needsName {
+	needsName := (c.device.Soft && !open[0].device.Soft) || c.port.LinkLayer != verbs.LinkEthernet
+	if _, one := cfg.onePort(); one || (cfg.Adapters == "" && needsName) {
 		return false
 	}
 	return !slices.ContainsFunc(open, func(a *adapter) bool { return a.gid.GID == c.gid.GID })

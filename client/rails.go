@@ -138,7 +138,7 @@ func (c *Client) tryRails(ctx context.Context, q call, try attempt) error {
 			}
 			silent = true
 		}
-		if d, ok := errors.AsType[*railDecline](err); ok && (k == primary || declined == nil && d.unregistered != nil) {
+		if d, ok := errors.AsType[*railDecline](err); ok && (k == primary || (declined == nil && d.unregistered != nil)) {
 			declined = d
 		} else if k == primary {
 			verdict = err

@@ -39,7 +39,9 @@ func TestConfigSelectsTheRails(t *testing.T) {
 		}
 	}
 	for _, cfg := range []Config{{Adapters: "mlx5_0:x"}, {Adapters: "mlx5_0", Device: "mlx5_0"}} {
-		cfg.Endpoint, cfg.AccessKey, cfg.SecretKey = "http://127.0.0.1", "a", "b"
+		cfg.Endpoint = "http://127.0.0.1"
+		cfg.AccessKey = "a"
+		cfg.SecretKey = "b"
 		if _, err := New(cfg); !IsInvalidArgument(err) {
 			t.Errorf("%+v: %v", cfg, err)
 		}

@@ -78,7 +78,7 @@ func (c *Client) sendBody(ctx context.Context, op string, q call, lost oerr.Kind
 			err = oerr.E(op, lost, err)
 			return nil
 		}
-		if r.StatusCode == http.StatusOK || r.StatusCode == http.StatusPartialContent && q.method == http.MethodGet {
+		if r.StatusCode == http.StatusOK || (r.StatusCode == http.StatusPartialContent && q.method == http.MethodGet) {
 			return nil
 		}
 		err = fmt.Errorf("%s: %w", op, failure(r))

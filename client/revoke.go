@@ -28,7 +28,7 @@ type tokenFunc func(mr *verbs.MR, offset, n int) string
 // remembers of a node decides only whether it promises.
 func (c *Client) sendLeased(ctx context.Context, q call, l *lease, token tokenFunc) (out outcome, known bool, err error) {
 	dcRead := q.dc && q.reads
-	if err := l.register(q.relaxed || !dcRead && l.region.wantsRelaxed()); err != nil {
+	if err := l.register(q.relaxed || (!dcRead && l.region.wantsRelaxed())); err != nil {
 		return outcome{declined: true, unregistered: err}, true, nil
 	}
 	promised := dcRead && l.n >= minPlaced && !q.node.limits.noWrites.Load() && !l.rail.noWindows.Load()

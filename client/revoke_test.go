@@ -56,7 +56,8 @@ func TestAPromiseIsKeptBeforeEachRetryFallbackAndReturn(t *testing.T) {
 					}
 					owed = ""
 					if r.Header.Get(rdma.HeaderDirectPlacement) == "revocable; mbps=200000" {
-						if promises++; writes != "ended" {
+						promises++
+						if writes != "ended" {
 							owed = token
 						}
 					}
@@ -73,7 +74,7 @@ func TestAPromiseIsKeptBeforeEachRetryFallbackAndReturn(t *testing.T) {
 					_, _ = c.Get(t.Context(), "bucket", "key", b, 0, 0)
 				}
 				mu.Lock()
-				if kept := lastingMR(b) == first; promises == 0 || kept != (writes == "ended") || owed != "" && registrations(c) > 0 {
+				if kept := lastingMR(b) == first; promises == 0 || kept != (writes == "ended") || (owed != "" && registrations(c) > 0) {
 					t.Errorf("%s, %q, batch=%t: %d promises, key kept: %t", name, writes, batch, promises, kept)
 				}
 				mu.Unlock()

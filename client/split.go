@@ -120,7 +120,7 @@ func (c *Client) inPieces(ctx context.Context, b *Buffer, n int, transfer pieceF
 	add := func(res Result, err error) (goOn bool) {
 		mu.Lock()
 		defer mu.Unlock()
-		if err != nil && failed == nil || errors.Is(err, ErrNotRevoked) {
+		if (err != nil && failed == nil) || errors.Is(err, ErrNotRevoked) {
 			failed = errors.Join(failed, err)
 			cancel()
 		}

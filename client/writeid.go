@@ -88,7 +88,7 @@ func (w *write) prepare(n *node) bool {
 // withWriteID runs an attempt of q.write on one node, with the ID if the node supports that.
 func (c *Client) withWriteID(ctx context.Context, q call, try attempt) error {
 	w, n := q.write, q.node
-	if n.features.Load() == nil || w.pinned && !n.takesWriteIDs() {
+	if n.features.Load() == nil || (w.pinned && !n.takesWriteIDs()) {
 		if err := c.askFeatures(ctx, q); err != nil {
 			return err
 		}
@@ -109,7 +109,8 @@ func (c *Client) withWriteID(ctx context.Context, q call, try attempt) error {
 		case !answered || errors.Is(err, ErrNotRevoked):
 			return err
 		case e.Code == "WriteDeadlineExceeded" || e.Code == "InvalidWriteDeadline":
-			if w.id = ""; time.Since(began) > w.lifetime/2 {
+			w.id = ""
+			if time.Since(began) > w.lifetime/2 {
 				w.lifetime = 0 // it is too slow for the next deadline too
 			}
 		case e.Code == "SignatureDoesNotMatch": // a proxy may have removed the signed headers

@@ -66,7 +66,8 @@ func (l *writeLog) node(script string) http.HandlerFunc {
 		} else if step == "level" {
 			list = "none"
 		}
-		if w.Header().Set("Date", now.UTC().Format(http.TimeFormat)); !old && step != "proxy" {
+		w.Header().Set("Date", now.UTC().Format(http.TimeFormat))
+		if !old && step != "proxy" {
 			w.Header().Set(featuresHeader, list)
 		}
 		deadline, err := strconv.ParseInt(r.Header.Get(writeDeadlineHeader), 10, 64)

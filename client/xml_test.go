@@ -18,7 +18,7 @@ func FuzzResponseWithAnyCharacterInTheKey(f *testing.F) {
 			return
 		}
 		want := string(r)
-		if r < ' ' && r != '\t' && r != '\n' && r != '\r' || r == 0xfffe || r == 0xffff {
+		if (r < ' ' && r != '\t' && r != '\n' && r != '\r') || r == 0xfffe || r == 0xffff {
 			want = "\ufffd"
 		}
 		for _, reference := range []string{fmt.Sprintf("&#x%x;", r), fmt.Sprintf("&#x%04X;", r)} {

@@ -36,7 +36,7 @@ func (v *View) CheckAccessKey(accessKey string) error {
 // CheckSecret reports whether a new key may have this secret. Apply sees secrets only sealed, so
 // the rule is the same at every format level.
 func CheckSecret(secret string) error {
-	control := func(r rune) bool { return r < ' ' || r >= 0x7f && r < 0xa0 }
+	control := func(r rune) bool { return r < ' ' || (r >= 0x7f && r < 0xa0) }
 	if len(secret) < minSecret || len(secret) > maxSecret || !utf8.ValidString(secret) ||
 		strings.ContainsFunc(secret, control) || secret != strings.TrimSpace(secret) {
 		return oerr.Errorf("cluster.seal_secret", oerr.InvalidArgument,

@@ -61,7 +61,7 @@ func (a Admitter) removeAbandoned(ctx context.Context, v *View, req *pki.JoinReq
 	var abandoned []ident.Node
 	for _, id := range members {
 		n := v.Nodes[id]
-		if n.Name != req.Name && n.Internode != req.Internode || !a.stopped(v, n, req) {
+		if (n.Name != req.Name && n.Internode != req.Internode) || !a.stopped(v, n, req) {
 			continue // add_node refuses a running member's name or address
 		}
 		if storesData(v, id) {

@@ -74,7 +74,11 @@ func (c *joinCluster) request(i int, replaces ident.Node) *pki.JoinRequest {
 		c.t.Fatal(err)
 	}
 	n, req := testNode(i), pki.NewJoinRequest(token, csr)
-	req.Name, req.S3, req.Admin, req.Internode, req.Gossip = n.Name, n.S3, n.Admin, n.Internode, n.Gossip
+	req.Name = n.Name
+	req.S3 = n.S3
+	req.Admin = n.Admin
+	req.Internode = n.Internode
+	req.Gossip = n.Gossip
 	req.Drives = []pki.JoinDrive{{UUID: ident.New(), Path: "/d1", Capacity: 1 << 40}, {UUID: ident.New(), Path: "/d2", Capacity: 1 << 40}}
 	req.Levels = &pki.JoinLevels{Oldest: format.Oldest, Newest: format.Newest}
 	req.StartID = req.ResumeID()
@@ -129,7 +133,8 @@ func TestAJoinResumesAfterAnyCommandWithoutTheDedupWindow(t *testing.T) {
 				c.ok(Command{Op: OpForm})
 				req, left := c.request(5, replaces), commands
 				c.onExec = func(*Command) error {
-					if left--; left < 0 {
+					left--
+					if left < 0 {
 						return oerr.Errorf("test", oerr.Unavailable, "the member was killed")
 					}
 					return nil

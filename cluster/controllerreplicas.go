@@ -26,7 +26,8 @@ func (c *Controller) replicas(ctx context.Context, v *View) {
 		if g.ID != 0 && !needsStep(v, g, want) {
 			continue
 		}
-		if done++; done > maxGroupsPass {
+		done++
+		if done > maxGroupsPass {
 			c.next = ident.Group((int(c.next) + i) % len(ids))
 			return
 		}
@@ -181,7 +182,7 @@ func (c *Controller) choice(g ident.Group) choice {
 // taken from it: the learner gets that drive's next ID. If the empty replica is on the member's own drive, the member is gone.
 func (c *Controller) blindNode(ctx context.Context, v *View, st host.GroupStatus) step {
 	now := c.cfg.Now()
-	if len(st.Silent) == 0 || !c.blindAt.IsZero() && now.Sub(c.blindAt) < blindCheckInterval {
+	if len(st.Silent) == 0 || (!c.blindAt.IsZero() && now.Sub(c.blindAt) < blindCheckInterval) {
 		return step{}
 	}
 	silent := slices.Sorted(slices.Values(st.Silent))

@@ -33,7 +33,9 @@ func (a *activity) notePass(v *View, now time.Time) {
 // Invariant: no pass is skipped after a change of group 0, while a node or one of that group's
 // members is silent, or while a bucket or a metadata group is changing.
 func (c *Controller) resting(ctx context.Context) bool {
-	v, now, last := c.cfg.Source.View(), c.cfg.Now(), c.activity
+	v := c.cfg.Source.View()
+	now := c.cfg.Now()
+	last := c.activity
 	if now.Sub(last.passedAt)+c.cfg.Interval/2 >= restInterval || now.Sub(last.busyAt) < restAfter ||
 		v.Index != last.index || len(c.halfDone) > 0 || !c.cfg.Leading() {
 		return false
@@ -46,7 +48,7 @@ func (c *Controller) resting(ctx context.Context) bool {
 	for id, g := range v.Groups {
 		w := c.watches[id]
 		if w == nil || now.Sub(w.quietAt) >= auditInterval || len(w.silentSince) > 0 ||
-			id != 0 && countVoters(g.Replicas) != len(g.Replicas) {
+			(id != 0 && countVoters(g.Replicas) != len(g.Replicas)) {
 			return false
 		}
 	}

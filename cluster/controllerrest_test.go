@@ -15,12 +15,15 @@ func TestTheControllerRestsOnlyWhileNothingHappens(t *testing.T) {
 		"group 0 changes":        func(s *simulation) { s.setOut(false, 1) },
 	} {
 		s := simulate(t, 1, 3, 1)
-		c, now, alive := s.controller, s.controller.cfg.Now(), s.controller.cfg.Alive
+		c := s.controller
+		now := s.controller.cfg.Now()
+		alive := s.controller.cfg.Alive
 		c.cfg.Interval, c.cfg.Now = interval, func() time.Time { return now }
 		c.forget() // all groups are audited now, and not again before the test ends
 		run := func(d time.Duration) (passes int) {
 			for range d / interval {
-				if now = now.Add(interval); !c.resting(t.Context()) {
+				now = now.Add(interval)
+				if !c.resting(t.Context()) {
 					pass(t, c, s.raft, 1)
 					passes++
 				}

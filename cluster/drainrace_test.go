@@ -12,7 +12,8 @@ func TestLearnersThatAppearAfterADrainDoNotHoldUpTheRemoval(t *testing.T) {
 	node := s.addNode(1)
 	drives := s.drivesOf(node)
 	for n := 0; !slices.ContainsFunc(s.raft.groups[1], func(m host.Member) bool { return m.Node == node }); n++ {
-		if pass(t, s.controller, s.raft, 1); n == 100 {
+		pass(t, s.controller, s.raft, 1)
+		if n == 100 {
 			t.Fatal("the new node gets no replica")
 		}
 	}
@@ -28,7 +29,8 @@ func TestLearnersThatAppearAfterADrainDoNotHoldUpTheRemoval(t *testing.T) {
 	if recorded > 0 || most == 0 {
 		t.Fatalf("%d replicas at the drain and up to %d afterwards; want learners that are recorded late", recorded, most)
 	}
-	if s.expect(3, drives...); s.s.View().VotersOn(s.drivesOf(1, 2, 3, 4)) != 3*len(s.raft.groups) {
+	s.expect(3, drives...)
+	if s.s.View().VotersOn(s.drivesOf(1, 2, 3, 4)) != 3*len(s.raft.groups) {
 		t.Error("VotersOn does not count the votes of the other nodes")
 	}
 }

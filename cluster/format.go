@@ -37,7 +37,7 @@ func (c *Command) level() uint32 {
 	if c.AbandonShards {
 		return format.Reencoding
 	}
-	if c.Drive != nil && c.Drive.hasFailedMount() || slices.ContainsFunc(c.Drives, Drive.hasFailedMount) {
+	if (c.Drive != nil && c.Drive.hasFailedMount()) || slices.ContainsFunc(c.Drives, Drive.hasFailedMount) {
 		return format.FailedMounts
 	}
 	if c.IAM != nil && c.IAM.Role.HasClaimPatterns() {
@@ -49,7 +49,7 @@ func (c *Command) level() uint32 {
 	if c.KeyGeneration != 0 || c.KeyStep != "" || len(c.Resealed) > 0 || opLevels[c.Op] == format.KeyRotation {
 		return format.KeyRotation
 	}
-	if c.MasterKey != nil || c.IAM != nil && len(c.IAM.GrantKMSKeys)+len(c.IAM.RevokeKMSKeys) > 0 {
+	if c.MasterKey != nil || (c.IAM != nil && len(c.IAM.GrantKMSKeys)+len(c.IAM.RevokeKMSKeys) > 0) {
 		return format.Encryption
 	}
 	if c.IAM != nil && (c.IAM.ByRoot || c.IAM.Limits != OwnerLimitsChange{}) {
@@ -59,14 +59,14 @@ func (c *Command) level() uint32 {
 		return format.WebIdentity
 	}
 	hasGeneration := func(d Drive) bool { return d.Generation != 0 }
-	if len(c.Retire) > 0 || c.LastNode != 0 && c.Op != OpRaiseFormat ||
-		c.Drive != nil && hasGeneration(*c.Drive) || slices.ContainsFunc(c.Drives, hasGeneration) ||
+	if len(c.Retire) > 0 || (c.LastNode != 0 && c.Op != OpRaiseFormat) ||
+		(c.Drive != nil && hasGeneration(*c.Drive)) || slices.ContainsFunc(c.Drives, hasGeneration) ||
 		slices.ContainsFunc(c.Replicas, func(r Replica) bool { return r.Retired }) {
 		return max(opLevels[c.Op], format.FreshReplicaIDs)
 	}
 	if c.Epoch != 0 || c.Mode != 0 || len(c.Moves)+len(c.Finished)+len(c.DriveIDs)+len(c.PGs) > 0 ||
-		c.Node != nil && (c.Node.Rack != "" || c.Node.Maintenance) ||
-		c.Drive != nil && c.Drive.hasLayout() || slices.ContainsFunc(c.Drives, Drive.hasLayout) {
+		(c.Node != nil && (c.Node.Rack != "" || c.Node.Maintenance)) ||
+		(c.Drive != nil && c.Drive.hasLayout()) || slices.ContainsFunc(c.Drives, Drive.hasLayout) {
 		return max(opLevels[c.Op], format.Moves)
 	}
 	if c.CreateLocked {

@@ -77,7 +77,8 @@ func TestRowsOfANewerBinaryAreNotMistakenForDamage(t *testing.T) {
 func TestTheFormatLevelOnlyRises(t *testing.T) {
 	d := formed(t, 1, 1)
 	for _, step := range [][2]uint32{{1, 1}, {2, 2}, {2, 2}, {1, 2}} {
-		if d.ok(raiseTo(step[0])); d.s.View().Format != step[1] {
+		d.ok(raiseTo(step[0]))
+		if d.s.View().Format != step[1] {
 			t.Fatalf("after raising to %d the level is %d", step[0], d.s.View().Format)
 		}
 	}
@@ -94,7 +95,8 @@ func TestAJoinAndAFinalizeThatRaceCannotBothWin(t *testing.T) {
 	for _, order := range [][2]Command{{checked, join}, {join, checked}} {
 		d := formed(t, 4, 1)
 		d.ok(Command{Op: OpAddToken, Token: join.Token, Expires: 1 << 50})
-		if d.ok(order[0]); d.apply(order[1]).Code == 0 {
+		d.ok(order[0])
+		if d.apply(order[1]).Code == 0 {
 			t.Fatalf("%s was accepted after %s", order[1].Op, order[0].Op)
 		}
 		if order[1].Op == OpAddNode { // the token is still good for a newer binary

@@ -28,12 +28,16 @@ func randomIAMCommand(rng *rand.Rand, step int) Command {
 		c.Grant = append(c.Grant, Grant{Bucket: bucket})
 	}
 	if rng.IntN(3) == 0 {
-		c.Disabled, c.Public, c.Block = new(rng.IntN(2) == 0), true, &PublicAccessBlock{BlockPublicPolicy: true}
+		c.Disabled = new(rng.IntN(2) == 0)
+		c.Public = true
+		c.Block = &PublicAccessBlock{BlockPublicPolicy: true}
 		c.RDMANetworks = new([]netip.Prefix{netip.MustParsePrefix("fd00::/8")}[:rng.IntN(2)])
 	}
 	c.Provider = &Provider{Name: name(), Issuer: name(), Audiences: []string{name()}, Keys: c.Document}
 	c.Role = &Role{Name: name(), Provider: name(), User: name(), Subjects: []string{name()}}
-	c.KeepSessions, c.WithRoles, c.NoKey = rng.IntN(4) == 0, rng.IntN(4) == 0, rng.IntN(4) == 0
+	c.KeepSessions = rng.IntN(4) == 0
+	c.WithRoles = rng.IntN(4) == 0
+	c.NoKey = rng.IntN(4) == 0
 	return Command{Op: iamOps()[rng.IntN(len(iamOps()))], Bucket: "data", BucketID: testID(7), IAM: c}
 }
 
@@ -68,7 +72,7 @@ func TestIdentityRowsReproduceTheState(t *testing.T) {
 		published, c := m.mu.state.View(), randomIAMCommand(rng, step)
 		before, ok := describe(published), apply(c)
 		s := m.mu.state
-		if describe(published) != before || !ok && describe(&s.view) != before {
+		if describe(published) != before || (!ok && describe(&s.view) != before) {
 			t.Fatalf("step %d: %s changed a published view, or changed the state although it was refused", step, c.Op)
 		}
 		for _, r := range s.view.Roles {

@@ -116,7 +116,8 @@ func (s *State) applyChangeKey(cmd *Command) CommandResult {
 		return CommandResult{}
 	}
 	row := c.row()
-	if row.Disabled = revoke; revoke {
+	row.Disabled = revoke
+	if revoke {
 		row.Generation = cmd.RequestID
 	}
 	s.putCredential(row)

@@ -49,7 +49,9 @@ func (s *State) applyBucketAccess(cmd *Command) CommandResult {
 	if b == nil {
 		return res
 	}
-	c, old, next := cmd.IAM, s.view.Access[b.ID], BucketAccess{Bucket: b.ID}
+	c := cmd.IAM
+	old := s.view.Access[b.ID]
+	next := BucketAccess{Bucket: b.ID}
 	if old != nil {
 		next = *old
 	}

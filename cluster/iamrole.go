@@ -139,7 +139,9 @@ func (s *State) applyPutRole(cmd *Command, r Role) CommandResult {
 	if res := checkName("role", r.Name); res.Code != 0 {
 		return res
 	}
-	r.Provider, r.User, r.Generation = FoldName(r.Provider), FoldName(r.User), cmd.RequestID
+	r.Provider = FoldName(r.Provider)
+	r.User = FoldName(r.User)
+	r.Generation = cmd.RequestID
 	old := s.view.Roles[FoldName(r.Name)]
 	switch {
 	case r.User == RootName:

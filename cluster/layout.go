@@ -128,12 +128,12 @@ func (s *State) applyAddPGs(cmd *Command) CommandResult {
 			return refuseRetiring("add placement groups", p.Profile)
 		}
 		continues := p.Set == last.Set && p.Profile == last.Profile
-		shaped := p.State == PGOpen && len(p.Drives) == p.Profile.N() || restore && p.State == PGRetired && len(p.Drives) == 0
-		if p.Profile.K == 0 || p.Profile.N() > maxShards || !shaped || len(p.Moves) > 0 || p.Set != p.ID && !continues {
+		shaped := (p.State == PGOpen && len(p.Drives) == p.Profile.N()) || (restore && p.State == PGRetired && len(p.Drives) == 0)
+		if p.Profile.K == 0 || p.Profile.N() > maxShards || !shaped || len(p.Moves) > 0 || (p.Set != p.ID && !continues) {
 			return refuse(oerr.InvalidArgument, "add placement groups: group %d is malformed", p.ID)
 		}
 		for slot, id := range p.Drives {
-			if d := s.view.Drives[id]; d == nil || d.State == DriveRemoved || !restore && !d.TakesData() || slices.Contains(p.Drives[:slot], id) {
+			if d := s.view.Drives[id]; d == nil || d.State == DriveRemoved || (!restore && !d.TakesData()) || slices.Contains(p.Drives[:slot], id) {
 				return refuse(oerr.PreconditionFailed, "add placement groups: group %d cannot use drive %d", p.ID, id)
 			}
 		}

@@ -41,16 +41,22 @@ type balanceSearch struct {
 // followLayout makes the groups follow the map, from format.Moves on. It takes one step for each of a few groups, and
 // then starts at most one balance move.
 func (c *Controller) followLayout(ctx context.Context, v *View) {
-	l, ids, now := newMetaLayout(v), sortedKeys(v.Groups), c.cfg.Now()
-	start, visited, moving, busy := int(c.next), 0, 0, map[ident.Node]bool{}
+	l := newMetaLayout(v)
+	ids := sortedKeys(v.Groups)
+	now := c.cfg.Now()
+	start := int(c.next)
+	visited := 0
+	moving := 0
+	busy := map[ident.Node]bool{}
 	for i := range ids {
 		at := (start + i) % len(ids)
 		g := v.Groups[ids[at]]
 		w := c.watch(g.ID)
-		changing := w.quietAt.IsZero() || g.ID != 0 && (countVoters(g.Replicas) != len(g.Replicas) || c.assumedPlan(l, g).next().kind != stepNone)
-		if g.ID == 0 || visited < maxGroupsPass && (changing || len(g.Replicas) > l.voters || now.Sub(w.quietAt) >= auditInterval) {
+		changing := w.quietAt.IsZero() || (g.ID != 0 && (countVoters(g.Replicas) != len(g.Replicas) || c.assumedPlan(l, g).next().kind != stepNone))
+		if g.ID == 0 || (visited < maxGroupsPass && (changing || len(g.Replicas) > l.voters || now.Sub(w.quietAt) >= auditInterval)) {
 			c.visitGroup(ctx, l, g, nil)
-			if visited += btoi(g.ID != 0); visited == maxGroupsPass && g.ID != 0 {
+			visited += btoi(g.ID != 0)
+			if visited == maxGroupsPass && g.ID != 0 {
 				c.next = ident.Group(at + 1)
 			}
 		}
@@ -78,7 +84,8 @@ func (c *Controller) assumedPlan(l *metaLayout, g *Group) *groupPlan {
 	st := host.GroupStatus{Progress: map[uint64]uint64{}}
 	down := func(r Replica) bool { return !c.cfg.Alive(r.Node) }
 	for _, r := range g.Replicas {
-		if st.Progress[r.ID] = 0; down(r) {
+		st.Progress[r.ID] = 0
+		if down(r) {
 			st.Silent = append(st.Silent, r.ID)
 		}
 	}
@@ -125,7 +132,8 @@ func (c *Controller) visitGroup(ctx context.Context, l *metaLayout, g *Group, bu
 		c.takeStep(ctx, l.v, g.ID, s)
 		return
 	}
-	if w.quietAt = now; g.ID != 0 && len(g.Replicas) == l.voters && len(p.staying) == l.voters {
+	w.quietAt = now
+	if g.ID != 0 && len(g.Replicas) == l.voters && len(p.staying) == l.voters {
 		clear(w.silentSince) // the next visit is too far away to continue these observations
 	}
 }
@@ -153,7 +161,8 @@ func (c *Controller) startBalanceMove(ctx context.Context, l *metaLayout, ids []
 			best, most = g, gain
 		}
 	}
-	if c.search.fruitless += maxBalanceSearch; best != nil || len(busy) > 0 {
+	c.search.fruitless += maxBalanceSearch
+	if best != nil || len(busy) > 0 {
 		c.search.fruitless = 0
 	}
 	if best != nil {

@@ -48,7 +48,7 @@ func TestADrainIsRefusedIfMetadataCannotDoWithoutTheDrives(t *testing.T) {
 		d.setOut(true, tc.out...)
 		d.ok(Command{Op: OpDriveMode, Mode: ModeDrain, DriveIDs: tc.draining})
 		err := d.s.View().CheckMetadataDrain(tc.drain)
-		if (err == nil) != (tc.refusal == "") || err != nil && (!oerr.Is(err, oerr.PreconditionFailed) || !strings.Contains(err.Error(), tc.refusal)) {
+		if (err == nil) != (tc.refusal == "") || (err != nil && (!oerr.Is(err, oerr.PreconditionFailed) || !strings.Contains(err.Error(), tc.refusal))) {
 			t.Errorf("%s: got %v, want %q", name, err, tc.refusal)
 		}
 	}

@@ -111,13 +111,13 @@ func (p *groupPlan) useless(r Replica) bool {
 	if p.id != 0 {
 		return !p.stays(r) || p.stalled(r)
 	}
-	return !p.exists(r) || (!p.stays(r) || p.stalled(r)) && p.redundant(r)
+	return !p.exists(r) || ((!p.stays(r) || p.stalled(r)) && p.redundant(r))
 }
 
 // redundant reports whether r's node follows group 0 through another replica that is at least as well placed.
 func (p *groupPlan) redundant(r Replica) bool {
 	return slices.ContainsFunc(p.members, func(o Replica) bool {
-		return o.ID != r.ID && o.Node == r.Node && p.ready(o) && (p.stays(o) || !p.stays(r) && !p.failed(o) && o.Learner)
+		return o.ID != r.ID && o.Node == r.Node && p.ready(o) && (p.stays(o) || (!p.stays(r) && !p.failed(o) && o.Learner))
 	})
 }
 
@@ -126,7 +126,9 @@ func (p *groupPlan) grow() step {
 	if s := p.dropReplaced(); s.kind != stepNone {
 		return s
 	}
-	voters, draining, failed := countVoters(p.members), 0, 0
+	voters := countVoters(p.members)
+	draining := 0
+	failed := 0
 	for _, r := range p.leaving {
 		failed += btoi(p.failed(r))
 		draining += btoi(!p.failed(r) && !p.stays(r))
@@ -136,7 +138,7 @@ func (p *groupPlan) grow() step {
 	}
 	// An even number of voters survives no more failures than one less, and has one more that can fail. A second copy is
 	// worth that only if the data has parity.
-	byTwo := voters == minSafeVoters || voters == 1 && p.profile.M == 0
+	byTwo := voters == minSafeVoters || (voters == 1 && p.profile.M == 0)
 	if byTwo && voters < p.want && failed+draining == 0 && p.openDomains() < 2 {
 		return p.dismissLearner()
 	}
@@ -159,7 +161,7 @@ func (p *groupPlan) grow() step {
 	for _, r := range p.leaving {
 		d := p.v.Drives[r.Drive]
 		removed := d.State == DriveRemoved
-		if removed || p.failed(r) && d.Mode == ModeDrain && voters > p.minVoters {
+		if removed || (p.failed(r) && d.Mode == ModeDrain && voters > p.minVoters) {
 			return p.drop(r)
 		}
 	}
@@ -217,13 +219,15 @@ func (p *groupPlan) newReplica() (best Replica, ok bool) {
 	for _, r := range p.candidates() {
 		d := p.v.Drives[r.Drive]
 		standby := d.Mode == ModeStandby
-		if p.room(r.Node) == 0 || standby && len(p.leaving) == 0 && len(p.staying) == minSafeVoters {
+		if p.room(r.Node) == 0 || (standby && len(p.leaving) == 0 && len(p.staying) == minSafeVoters) {
 			continue
 		}
 		more, _ := p.may(d)
 		cost := slices.Concat([]int{btoi(more >= refusedLoad), btoi(standby)}, p.crowding(p.staying, r), []int{more}, p.load(r))
 		if !ok || slices.Compare(cost, least) < 0 {
-			best, least, ok = r, cost, true
+			best = r
+			least = cost
+			ok = true
 		}
 	}
 	return best, ok
@@ -273,7 +277,9 @@ func (p *groupPlan) leastNeeded(voters []Replica) Replica {
 // drop takes a voter's vote if the group is no less safe afterwards. A voter that works goes only while all others answer,
 // unless it is its node's extra vote in an even group: the majority then shrinks with it.
 func (p *groupPlan) drop(r Replica) step {
-	others, answering, siblings := 0, 0, 0
+	others := 0
+	answering := 0
+	siblings := 0
 	for _, o := range slices.Concat(p.staying, p.leaving) {
 		if o.ID != r.ID {
 			others++
@@ -415,7 +421,9 @@ func (l *metaLayout) leaderChange(up func(Replica) bool) (ident.Group, []Replica
 		for i, r := range replicas {
 			gain := []int{nodeLeads[first.Node] - btoi(r.Node != first.Node) - nodeLeads[r.Node], driveLeads[first.Drive] - 1 - driveLeads[r.Drive]}
 			if slices.Compare(gain, most) > 0 {
-				group, order, most = id, slices.Clone(replicas), gain
+				group = id
+				order = slices.Clone(replicas)
+				most = gain
 				order[0], order[i] = r, first
 			}
 		}

@@ -39,7 +39,10 @@ func layoutSim(t *testing.T, nodes, drives int) *simulation {
 	s.raft.dead = map[ident.Node]bool{}
 	s.controller = controllerOf(t, s.driver, s.raft, nil)
 	now := time.Unix(0, 0)
-	s.controller.cfg.Now = func() time.Time { now = now.Add(10 * time.Millisecond); return now }
+	s.controller.cfg.Now = func() time.Time {
+		now = now.Add(10 * time.Millisecond)
+		return now
+	}
 	s.controller.cfg.Alive = func(n ident.Node) bool { return !s.raft.dead[n] }
 	s.controller.cfg.PGCount = 16
 	s.rest()
@@ -68,13 +71,15 @@ func (s *simulation) rest() (moving int) {
 			if first[g] == 0 {
 				first[g], least[g] = voters, voters
 			}
-			if least[g] = min(least[g], voters); up <= voters/2 {
+			least[g] = min(least[g], voters)
+			if up <= voters/2 {
 				s.t.Fatalf("CLUSTER_SEED=%d: group %d has no live majority: %+v", s.seed, g, members)
 			}
 		}
 		moving = max(moving, learners)
 		pass(s.t, s.controller, s.raft, 1)
-		if quiet++; s.s.View().Index != index || len(s.raft.changed) > 0 {
+		quiet++
+		if s.s.View().Index != index || len(s.raft.changed) > 0 {
 			quiet = 0
 		}
 	}
@@ -135,7 +140,7 @@ func (s *simulation) expect(voters int, without ...ident.Drive) {
 	s.t.Helper()
 	v := s.s.View()
 	for id, g := range v.Groups {
-		if countVoters(g.Replicas) != voters || id != 0 && len(g.Replicas) != voters {
+		if countVoters(g.Replicas) != voters || (id != 0 && len(g.Replicas) != voters) {
 			s.t.Fatalf("CLUSTER_SEED=%d: group %d has %+v, expected %d voters", s.seed, id, g.Replicas, voters)
 		}
 	}
@@ -165,7 +170,8 @@ func (s *simulation) expectEven() {
 		for id, g := range v.Groups {
 			leads += btoi(id != 0 && g.Replicas[0].Node == n)
 		}
-		if replicas, leaders = append(replicas, l.nodeLoad[n]), append(leaders, leads); width(drives) > 1 {
+		replicas, leaders = append(replicas, l.nodeLoad[n]), append(leaders, leads)
+		if width(drives) > 1 {
 			s.t.Errorf("CLUSTER_SEED=%d: the drives of node %d have %v replicas", s.seed, n, drives)
 		}
 	}
@@ -178,7 +184,8 @@ func TestReplicasLeaveANodeThatIsOutAndReturnWithIt(t *testing.T) {
 	s := layoutSim(t, 7, 2)
 	s.raft.dead[1] = true
 	before := fmt.Sprint(s.raft.groups)
-	if s.rest(); fmt.Sprint(s.raft.groups) != before {
+	s.rest()
+	if fmt.Sprint(s.raft.groups) != before {
 		t.Fatal("replicas moved before the node was out")
 	}
 	s.kill(1)
@@ -240,7 +247,8 @@ func TestADrainWaitsWhileAnotherVoterIsDownOrMovesArePaused(t *testing.T) {
 	s.setRebalance(RebalancePaused)
 	s.setMode(ModeDrain, 2)
 	before := fmt.Sprint(s.raft.groups)
-	if s.rest(); fmt.Sprint(s.raft.groups) != before {
+	s.rest()
+	if fmt.Sprint(s.raft.groups) != before {
 		t.Fatal("a paused drain moved replicas")
 	}
 	s.setRebalance(RebalanceCancelled)
@@ -265,14 +273,20 @@ func TestAStandbyDriveGetsAReplicaOnlyAsALastResort(t *testing.T) {
 	s.addNode(1)
 	s.addNode(1)
 	s.setMode(ModeStandby, 5, 6)
-	onStandby := func() int { s.rest(); l := newMetaLayout(s.s.View()); return l.driveLoad[5] + l.driveLoad[6] }
+	onStandby := func() int {
+		s.rest()
+		l := newMetaLayout(s.s.View())
+		return l.driveLoad[5] + l.driveLoad[6]
+	}
 	if onStandby() != 0 {
 		t.Fatal("replicas spread to standby drives")
 	}
-	if s.kill(1); onStandby() != 0 {
+	s.kill(1)
+	if onStandby() != 0 {
 		t.Fatal("a standby drive was preferred")
 	}
-	if s.kill(2); onStandby() != DefaultGroupCount {
+	s.kill(2)
+	if onStandby() != DefaultGroupCount {
 		t.Fatalf("the groups were not restored: %v", layout(s.s.View()))
 	}
 }
@@ -294,7 +308,8 @@ func TestALearnerThatDiesDoesNotBlockItsGroup(t *testing.T) {
 			}
 		}
 		for n := 0; hasReplica(s.s.View().Groups[group], 1); n++ {
-			if pass(t, s.controller, s.raft, 1); n == 2000 {
+			pass(t, s.controller, s.raft, 1)
+			if n == 2000 {
 				t.Fatalf("gossip knows %t: group %d has %+v", gossipKnows, group, s.raft.groups[group])
 			}
 		}
@@ -388,7 +403,8 @@ func TestVotersSpreadOverRacksOnceEveryNodeHasOne(t *testing.T) {
 	s := layoutSim(t, 9, 1)
 	before := fmt.Sprint(s.raft.groups)
 	for n := range ident.Node(9) {
-		if s.rest(); fmt.Sprint(s.raft.groups) != before {
+		s.rest()
+		if fmt.Sprint(s.raft.groups) != before {
 			t.Fatalf("replicas moved with %d racks set", n)
 		}
 		s.ok(Command{Op: OpSetRack, Node: &Node{ID: n + 1, Rack: fmt.Sprint("r", n/3)}})
@@ -399,7 +415,8 @@ func TestVotersSpreadOverRacksOnceEveryNodeHasOne(t *testing.T) {
 	for id, g := range v.Groups {
 		votes := map[string]int{}
 		for _, r := range g.Replicas {
-			if votes[v.Nodes[r.Node].Rack] += btoi(!r.Learner); votes[v.Nodes[r.Node].Rack] > 2 {
+			votes[v.Nodes[r.Node].Rack] += btoi(!r.Learner)
+			if votes[v.Nodes[r.Node].Rack] > 2 {
 				t.Errorf("group %d has a majority in one rack: %+v", id, g.Replicas)
 			}
 		}

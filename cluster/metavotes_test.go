@@ -27,7 +27,8 @@ func (f *fakeRaft) votes() map[ident.Group]map[ident.Node]int {
 // one, except in a cluster that began as one node and has fewer nodes than voters.
 func voteShare(v *View, g ident.Group) (want, share int) {
 	l := newMetaLayout(v)
-	if want = l.voters; g == 0 {
+	want = l.voters
+	if g == 0 {
 		want = l.voters0
 	}
 	switch {
@@ -46,7 +47,9 @@ func (f *fakeRaft) checkNewVote(g ident.Group, n ident.Node) error {
 	if !followsLayout(v) {
 		return nil
 	}
-	l, all, own := newMetaLayout(v), 0, 0
+	l := newMetaLayout(v)
+	all := 0
+	own := 0
 	for _, m := range f.groups[g] {
 		if !m.Learner && l.stays(Replica{ID: m.Replica, Node: m.Node, Drive: host.ReplicaDrive(m.Replica)}) {
 			all, own = all+1, own+btoi(m.Node == n)
@@ -128,7 +131,8 @@ func TestAVoterThatRestartsDuringAMoveBetweenTwoDrivesKeepsItsVote(t *testing.T)
 	s := layoutSim(t, 3, 1)
 	s.ok(Command{Op: OpAddDrive, Drive: &Drive{Node: 1, UUID: testID(9), Path: "/new"}})
 	for n := 0; !s.raft.dead[2]; n++ {
-		if pass(t, s.controller, s.raft, 1); n == 1000 {
+		pass(t, s.controller, s.raft, 1)
+		if n == 1000 {
 			t.Fatal("no voter moved to the new drive")
 		}
 		for _, votes := range s.raft.votes() {
@@ -201,19 +205,25 @@ func TestTheBalanceSearchRestsUntilSomethingChanges(t *testing.T) {
 	s.rest()
 	now, asked := s.controller.cfg.Now(), 0
 	s.controller.cfg.Now = func() time.Time { return now }
-	s.controller.cfg.Alive = func(n ident.Node) bool { asked += btoi(n == 6); return !s.raft.dead[n] }
+	s.controller.cfg.Alive = func(n ident.Node) bool {
+		asked += btoi(n == 6)
+		return !s.raft.dead[n]
+	}
 	searches := func() bool { // a search considers each drive of node 6 for each group
 		asked = 0
 		pass(t, s.controller, s.raft, 1)
 		return asked >= 4*DefaultGroupCount
 	}
-	if searches(); searches() {
+	searches()
+	if searches() {
 		t.Error("searched although nothing had changed")
 	}
-	if s.setRebalance(""); !searches() {
+	s.setRebalance("")
+	if !searches() {
 		t.Error("did not search after the map changed")
 	}
-	if now = now.Add(auditInterval); !searches() {
+	now = now.Add(auditInterval)
+	if !searches() {
 		t.Error("did not search after the audit interval")
 	}
 	s.raft.dead[6] = false

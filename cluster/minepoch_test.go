@@ -25,7 +25,11 @@ type slowSpans struct {
 	calls  int
 }
 
-func (s *slowSpans) View() *View                         { s.Lock(); defer s.Unlock(); return s.view }
+func (s *slowSpans) View() *View {
+	s.Lock()
+	defer s.Unlock()
+	return s.view
+}
 func (s *slowSpans) Sync(context.Context) (*View, error) { return s.View(), nil }
 func (s *slowSpans) Exec(context.Context, *Command) (CommandResult, error) {
 	return CommandResult{}, context.Canceled
@@ -91,7 +95,8 @@ func TestTenThousandBucketsGetANewEpochInThreePasses(t *testing.T) {
 			t.Fatalf("%d spans are behind after %d round trips", n, took/proposalLatency)
 		}
 		calls := s.calls
-		if c.minEpochs(t.Context(), s.view); s.calls != calls {
+		c.minEpochs(t.Context(), s.view)
+		if s.calls != calls {
 			t.Errorf("%d calls with nothing to do", s.calls-calls)
 		}
 	})

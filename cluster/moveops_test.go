@@ -174,7 +174,8 @@ func TestCancelReversesDrainsAndBalancingButNoRebuild(t *testing.T) {
 	if v.Drives[draining].Mode != ModeIn || v.Drives[7].Mode != ModeDrain || v.Setting[SettingRebalance] != "" {
 		t.Errorf("modes %s and %s, state %q; only the unfinished drain must end", v.Drives[draining].Mode, v.Drives[7].Mode, v.Setting[SettingRebalance])
 	}
-	if d.ok(Command{Op: OpCancelMoves}); !reflect.DeepEqual(d.s.View().PGs, v.PGs) {
+	d.ok(Command{Op: OpCancelMoves})
+	if !reflect.DeepEqual(d.s.View().PGs, v.PGs) {
 		t.Error("a second cancel reversed the first")
 	}
 
@@ -192,7 +193,8 @@ func TestCancelPutsNoTwoShardsOnOneNode(t *testing.T) {
 	sibling := d.ok(Command{Op: OpAddDrive, Drive: &Drive{Node: source.Node, UUID: testID(7), Path: "/sibling", Capacity: 1 << 40}}).Drive
 	d.ok(d.startCommand(0, 0, 5, MoveBalance))
 	d.ok(d.startCommand(0, 1, sibling, MoveRebuild)) // as is planned while the source is out
-	if d.ok(Command{Op: OpCancelMoves}); d.s.View().PGs[0].Drives[0] != 5 {
+	d.ok(Command{Op: OpCancelMoves})
+	if d.s.View().PGs[0].Drives[0] != 5 {
 		t.Errorf("drives %d and %d are on one node: %+v", source.ID, sibling, d.s.View().PGs[0])
 	}
 }
@@ -249,7 +251,8 @@ func TestANewProfileNeedsItsPlacementGroups(t *testing.T) {
 	d.refusedUnchanged("a drive twice", oerr.PreconditionFailed, add(4, 4, 1, 2, 3, 4, 5, 5))
 	d.ok(add(4, 4, 1, 2, 3, 4, 5, 6))
 	d.ok(add(5, 4, 2, 3, 4, 5, 6, 7))
-	if d.ok(Command{Op: OpSetProfile, Profile: wide}); d.s.View().Profile != wide {
+	d.ok(Command{Op: OpSetProfile, Profile: wide})
+	if d.s.View().Profile != wide {
 		t.Errorf("the profile is %s", d.s.View().Profile)
 	}
 }

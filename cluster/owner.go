@@ -64,7 +64,8 @@ func (s *State) charge(b *Bucket, buckets, accessBytes int) {
 	use := s.view.Owned[b.Owner]
 	use.Buckets += int64(buckets)
 	use.AccessBytes += int64(accessBytes)
-	if s.view.Owned[b.Owner] = use; use.Buckets == 0 {
+	s.view.Owned[b.Owner] = use
+	if use.Buckets == 0 {
 		delete(s.view.Owned, b.Owner)
 	}
 }

@@ -111,7 +111,8 @@ func TestAnOwnerLeavesRoomForBucketsOfOthers(t *testing.T) {
 
 func TestOwnerLimitsAndOwnershipNeedLevelThree(t *testing.T) {
 	o := newOwners(t, format.Identities)
-	if _, err := o.fill(testToken(0)); o.s.view.AccessBytes() != MaxAccessBytes {
+	_, err := o.fill(testToken(0))
+	if o.s.view.AccessBytes() != MaxAccessBytes {
 		t.Errorf("level 2 refused early: %v", err)
 	}
 	for o.buckets <= DefaultOwnerBuckets {

@@ -104,7 +104,8 @@ func (s *State) finishRetirement(running *Retirement, cmd *Command) CommandResul
 	}
 	next, all := *running, s.otherRetirements(running.Profile)
 	next.Done = append(slices.Clone(next.Done), cmd.Group)
-	if slices.Sort(next.Done); len(next.Done) == len(s.view.Groups)-1 { // group 0 has no blobs
+	slices.Sort(next.Done)
+	if len(next.Done) == len(s.view.Groups)-1 { // group 0 has no blobs
 		s.changePGs(next.Profile, PGClosing, PGRetired)
 	} else {
 		all = append(all, next)
@@ -120,7 +121,8 @@ func (s *State) changePGs(profile erasure.Profile, from, to PGState) {
 		if p.Profile != profile || p.State != from {
 			continue
 		}
-		if p.State = to; to == PGRetired {
+		p.State = to
+		if to == PGRetired {
 			for _, m := range p.Moves {
 				s.resweep(m.Sources)
 			}

@@ -46,7 +46,7 @@ func (e *RecoveryEditor) View() *View { return e.s.View() }
 // drive is the highest that its folder has seen. Afterwards the drive's next replica ID is unused.
 func (e *RecoveryEditor) AddSurvivor(n Node, drives []Drive) error {
 	s := e.s
-	if old := s.view.Nodes[n.ID]; s.view.Excluded(n.ID) || old != nil && old.Removed {
+	if old := s.view.Nodes[n.ID]; s.view.Excluded(n.ID) || (old != nil && old.Removed) {
 		return fmt.Errorf("node %d (%s) was removed from the cluster and cannot take part: stop objstore recover there", n.ID, n.Name)
 	} else if old == nil {
 		s.putNode(&n)
@@ -96,13 +96,15 @@ func (e *RecoveryEditor) ShutOut(survivors []ident.Node, lostDrives []ident.Driv
 	}
 	for _, id := range sortedKeys(s.view.Drives) {
 		d := *s.view.Drives[id]
-		if d.State == DriveRemoved || !x.Excludes(d.Node) && !slices.Contains(lostDrives, id) {
+		if d.State == DriveRemoved || (!x.Excludes(d.Node) && !slices.Contains(lostDrives, id)) {
 			continue
 		}
 		if !x.Excludes(d.Node) && !slices.Contains(x.LostDrives, d.UUID) {
 			x.LostDrives = append(x.LostDrives, d.UUID)
 		}
-		d.State, d.Out, d.DownSince = DriveFenced, true, cmp.Or(d.DownSince, now.UnixMilli())
+		d.State = DriveFenced
+		d.Out = true
+		d.DownSince = cmp.Or(d.DownSince, now.UnixMilli())
 		s.putDrive(&d)
 	}
 	for _, id := range sortedKeys(s.view.Nodes) {

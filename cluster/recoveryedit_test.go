@@ -131,7 +131,10 @@ func TestARecoveryMatchesBucketsWithSpans(t *testing.T) {
 		state(name, id, BucketDeleting)
 		c.apply(Command{Op: OpRemoveBucket, Bucket: name, BucketID: id})
 	}
-	both, spanless, deleted, sealed := testID(21), testID(22), testID(23), testID(24)
+	both := testID(21)
+	spanless := testID(22)
+	deleted := testID(23)
+	sealed := testID(24)
 	for name, id := range map[string]ident.ID{"both": both, "spanless": spanless, "deleted": deleted} {
 		c.apply(Command{Op: OpCreateBucket, Bucket: name, BucketID: id, Owner: "o"})
 		state(name, id, BucketActive)
@@ -155,7 +158,8 @@ func TestARecoveryMatchesBucketsWithSpans(t *testing.T) {
 	if err := ValidateBucketName(renamed); err != nil || v.Buckets[renamed].Spans[0].Group != 2 {
 		t.Errorf("%+v: %v", v.Buckets[renamed], err)
 	}
-	if remove(renamed, deleted); c.view().Buckets[renamed] != nil {
+	remove(renamed, deleted)
+	if c.view().Buckets[renamed] != nil {
 		t.Error("the renamed bucket cannot be deleted")
 	}
 }

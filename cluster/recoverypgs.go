@@ -47,7 +47,9 @@ func (s *State) reopenPGs(pgs []PG) CommandResult {
 			}
 		}
 		next := s.view.PGs[p.ID]
-		next.State, next.Profile, next.Drives = s.view.liveState(p.Profile), p.Profile, p.Drives
+		next.State = s.view.liveState(p.Profile)
+		next.Profile = p.Profile
+		next.Drives = p.Drives
 		changed[p.ID] = next
 	}
 	s.putMoved(changed)

@@ -21,7 +21,8 @@ func TestARecoveryRestartsARetirement(t *testing.T) {
 	c.apply(Command{Op: OpAddPGs, PGs: []PG{{ID: id, Set: id, Profile: mirror, Drives: []ident.Drive{1, second}}}})
 	c.apply(Command{Op: OpRetireProfile, Profile: mirror})
 	report := Command{Op: OpFinishRetirement, Profile: mirror, Epoch: c.view().Epoch, Group: 1}
-	if c.apply(report); len(c.view().Retirement(mirror).Done) != 1 {
+	c.apply(report)
+	if len(c.view().Retirement(mirror).Done) != 1 {
 		t.Fatal("the group's report was not recorded")
 	}
 	v = c.edit(recovery)

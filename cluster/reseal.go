@@ -124,7 +124,9 @@ func (s *State) applyResealKeys(cmd *Command) CommandResult {
 	for _, k := range cmd.Resealed {
 		if c := s.view.Keys[k.AccessKey]; c != nil && c.sealedHash() == k.Old {
 			row := c.row()
-			row.Secret, row.Sealed, row.SealedUnder = "", k.Sealed, cmd.KeyGeneration
+			row.Secret = ""
+			row.Sealed = k.Sealed
+			row.SealedUnder = cmd.KeyGeneration
 			s.putCredential(row)
 		}
 	}

@@ -35,7 +35,10 @@ func simulate(t *testing.T, seed uint64, nodes, drives int) *simulation {
 	s := &simulation{driver: d, raft: newFakeRaft(seed, d.s), seed: seed}
 	s.controller = controllerOf(t, d, s.raft, nil)
 	now := time.Unix(0, 0)
-	s.controller.cfg.Now = func() time.Time { now = now.Add(100 * time.Millisecond); return now }
+	s.controller.cfg.Now = func() time.Time {
+		now = now.Add(100 * time.Millisecond)
+		return now
+	}
 	s.settle("formation")
 	return s
 }
@@ -44,7 +47,8 @@ func simulate(t *testing.T, seed uint64, nodes, drives int) *simulation {
 func (s *simulation) settle(after string) {
 	s.t.Helper()
 	for range 1000 {
-		if pass(s.t, s.controller, s.raft, 1); checkMembership(s.s.View(), s.raft) == nil {
+		pass(s.t, s.controller, s.raft, 1)
+		if checkMembership(s.s.View(), s.raft) == nil {
 			return
 		}
 	}

@@ -117,9 +117,14 @@ func (s *State) applyRotateKeys(cmd *Command) CommandResult {
 			return refuse(oerr.InvalidArgument, "rotate keys: the CA's certificate and key need 1 to %d bytes each", maxCABytes)
 		}
 		if r.Phase == "" {
-			r.Began, r.SessionsEnd, r.Finished = cmd.Now, 0, 0
+			r.Began = cmd.Now
+			r.SessionsEnd = 0
+			r.Finished = 0
 		}
-		r.Phase, r.Next, r.NextCACert, r.NextCAKey = PhaseTrust, cmd.KeyGeneration, Bytes(cmd.CACert), Bytes(cmd.CAKey)
+		r.Phase = PhaseTrust
+		r.Next = cmd.KeyGeneration
+		r.NextCACert = Bytes(cmd.CACert)
+		r.NextCAKey = Bytes(cmd.CAKey)
 	case StepUse:
 		s.useNextKeys(&r)
 	case StepWait:
@@ -168,7 +173,7 @@ func (s *State) useNextKeys(r *KeyRotation) {
 // checkSealGeneration refuses a new secret whose seal key the nodes may forget before it is resealed.
 func (s *State) checkSealGeneration(generation uint32) CommandResult {
 	r := &s.view.Rotation
-	if generation == r.Generation || generation == r.Previous && r.Phase == PhaseUse && r.SessionsEnd == 0 {
+	if generation == r.Generation || (generation == r.Previous && r.Phase == PhaseUse && r.SessionsEnd == 0) {
 		return CommandResult{}
 	}
 	return keysReplaced()

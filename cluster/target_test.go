@@ -73,7 +73,9 @@ func TestTargetsAreBoundedAndFenced(t *testing.T) {
 func TestARecoveryResealsTargetsOrReportsTheirSecretsLost(t *testing.T) {
 	d := formed(t, 1, 1)
 	id := d.s.head.ClusterID
-	known, gone, next := pki.Generation{SealKey: pki.NewSealKey()}, pki.Generation{SealKey: pki.NewSealKey()}, pki.Generation{Number: 2, SealKey: pki.NewSealKey()}
+	known := pki.Generation{SealKey: pki.NewSealKey()}
+	gone := pki.Generation{SealKey: pki.NewSealKey()}
+	next := pki.Generation{Number: 2, SealKey: pki.NewSealKey()}
 	put := func(name string, g pki.Generation, secretID int) {
 		target := &Target{Name: name, URL: "https://a", SecretID: testID(secretID)}
 		if err := target.Seal(g, id, SecretString(name)); err != nil {
@@ -94,11 +96,12 @@ func TestARecoveryResealsTargetsOrReportsTheirSecretsLost(t *testing.T) {
 	v := d.s.View()
 	for name, target := range v.Targets {
 		secret, err := target.OpenSecret(pki.Keyring{Current: next}, id)
-		if isLost := name == "replaced"; oerr.Is(err, oerr.PreconditionFailed) != isLost || !isLost && string(secret) != name {
+		if isLost := name == "replaced"; oerr.Is(err, oerr.PreconditionFailed) != isLost || (!isLost && string(secret) != name) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if v.Rotation.Generation = next.Number; v.targetToReseal() != nil {
+	v.Rotation.Generation = next.Number
+	if v.targetToReseal() != nil {
 		t.Error("a lost secret would hold up the next rotation")
 	}
 }

@@ -77,7 +77,8 @@ func toleranceOf(v *View, unit string) tolerance {
 func mayLose(held map[any]int, spare int) int {
 	n := 0
 	for _, size := range slices.Backward(slices.Sorted(maps.Values(held))) {
-		if spare -= size; spare < 0 {
+		spare -= size
+		if spare < 0 {
 			break
 		}
 		n++
@@ -108,7 +109,7 @@ func DescribeLayout(v *View) []string {
 	}
 	t := toleranceOf(v, unit)
 	lines := Describe(a)
-	if unit != a.Unit || moves > 0 || len(t.reads) > 1 || t.shards > 1 || t.votes > 1 && newMetaLayout(v).byDrive {
+	if unit != a.Unit || moves > 0 || len(t.reads) > 1 || t.shards > 1 || (t.votes > 1 && newMetaLayout(v).byDrive) {
 		lines = describeTolerance(v, t, unit, moves)
 	}
 	if nodes > 1 && hasRacks(v) {

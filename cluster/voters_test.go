@@ -45,7 +45,8 @@ func TestGroupsGrowToFiveVotersAfterFinalizing(t *testing.T) {
 		s := &simulation{driver: d, raft: newFakeRaft(seedOf(t), d.s)}
 		s.controller = controllerOf(t, d, s.raft, nil)
 		s.settle("formation")
-		if pass(t, s.controller, s.raft, 10); countVoters(d.s.View().Groups[1].Replicas) != 3 {
+		pass(t, s.controller, s.raft, 10)
+		if countVoters(d.s.View().Groups[1].Replicas) != 3 {
 			t.Fatalf("%v: group 1 grew at level 1", size)
 		}
 		d.ok(raiseTo(format.FiveReplicas))
@@ -74,7 +75,8 @@ func TestGroupZeroGetsA17thMemberOnlyAfterFinalizing(t *testing.T) {
 		t.Fatalf("group 0 has %d members at level 1; the last event was %v", n, last)
 	}
 	s.ok(raiseTo(format.LargeClusters))
-	if pass(t, s.controller, s.raft, 40); !s.s.View().Formed {
+	pass(t, s.controller, s.raft, 40)
+	if !s.s.View().Formed {
 		t.Fatalf("not formed; group 0 has %d members", len(s.raft.groups[0]))
 	}
 }
@@ -82,7 +84,8 @@ func TestGroupZeroGetsA17thMemberOnlyAfterFinalizing(t *testing.T) {
 func TestANodeThatIsStillStartingHoldsUpNobodyAndKeepsItsFirstDrive(t *testing.T) {
 	s := unformed(t, format.Newest, 6, 2)
 	s.raft.down = map[ident.Node]bool{2: true, 4: true}
-	if pass(t, s.controller, s.raft, 30); len(s.raft.groups[0]) != 4 {
+	pass(t, s.controller, s.raft, 30)
+	if len(s.raft.groups[0]) != 4 {
 		t.Fatalf("group 0 has %+v while two nodes are down", s.raft.groups[0])
 	}
 	s.raft.down = nil

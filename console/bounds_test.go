@@ -42,7 +42,10 @@ func TestManyAddressesGetNoMoreAttempts(t *testing.T) {
 		first string
 		want  int
 	}{"IPv4": {"10.0.0.0", maxClients + failureBurst}, "one IPv6 network": {"2001:db8::", failureBurst}} {
-		l, now, addr, allowed := newLimiter(), time.Now(), netip.MustParseAddr(c.first), 0
+		l := newLimiter()
+		now := time.Now()
+		addr := netip.MustParseAddr(c.first)
+		allowed := 0
 		for range maxClients + 100 {
 			if wait := l.admit(addr, "alice", true, now); wait == 0 {
 				allowed++

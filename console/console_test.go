@@ -130,7 +130,9 @@ func TestOnlyBrowsersAndConsolePathsLeaveTheAdminAPI(t *testing.T) {
 }
 
 func TestSignInNeedsTLSExceptOnLoopback(t *testing.T) {
-	remote, named, proxied := from("192.0.2.7:1"), host("n1.example.net:9001"), header("X-Forwarded-Proto", "https")
+	remote := from("192.0.2.7:1")
+	named := host("n1.example.net:9001")
+	proxied := header("X-Forwarded-Proto", "https")
 	own, bound := from("192.0.2.1:1"), listeningOn("[::ffff:192.0.2.1]:9001")
 	for name, c := range map[string]struct {
 		options                    []option
@@ -250,7 +252,7 @@ func TestAPageStopsAskingAfterAServerError(t *testing.T) {
 		method, page, _ := strings.Cut(route, " ")
 		f.requests.Store(0)
 		w := f.send(method, ui.URL(page, "bucket", "photos", "key", "k", "name", "n"), form, cookie)
-		if body := w.Body.String(); f.requests.Load() != 1 || !strings.Contains(body, `class="alert bad"`) && !strings.Contains(body, "is unknown:") || strings.Contains(body, ">None<") {
+		if body := w.Body.String(); f.requests.Load() != 1 || (!strings.Contains(body, `class="alert bad"`) && !strings.Contains(body, "is unknown:")) || strings.Contains(body, ">None<") {
 			t.Errorf("%s made %d requests, and shows:\n%.3000s", route, f.requests.Load(), body)
 		}
 	}

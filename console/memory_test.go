@@ -18,7 +18,9 @@ import (
 func (f *fixture) holdDownloads(cookie option) (end func()) {
 	var downloads sync.WaitGroup
 	const attempts = minMemoryBytes / ui.RequestCost
-	started, ended, release := make(chan struct{}), make(chan int, attempts), make(chan struct{})
+	started := make(chan struct{})
+	ended := make(chan int, attempts)
+	release := make(chan struct{})
 	end = sync.OnceFunc(func() {
 		close(release)
 		downloads.Wait()
@@ -58,7 +60,8 @@ func TestStalledTransfersLeaveRoomForOtherUsers(t *testing.T) {
 	if root, _ := f.signIn(f.iam.Root()); !f.signedIn(root) {
 		t.Error("two users shut root out")
 	}
-	if end(); !f.signedIn(second) {
+	end()
+	if !f.signedIn(second) {
 		t.Error("finished downloads kept their memory")
 	}
 }

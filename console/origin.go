@@ -15,7 +15,7 @@ import (
 // proxy on this machine. The last needs no listing, because it decides nothing about policies.
 func encrypted(r *http.Request) bool {
 	client := forwarded.Of(r)
-	return client.Secure || !client.Proxied && fromThisMachine(r) && strings.EqualFold(r.Header.Get("X-Forwarded-Proto"), "https")
+	return client.Secure || (!client.Proxied && fromThisMachine(r) && strings.EqualFold(r.Header.Get("X-Forwarded-Proto"), "https"))
 }
 
 // local reports whether the browser is on this machine, or behind a tunnel to it. A proxy on this machine connects in the
@@ -38,7 +38,7 @@ func fromThisMachine(r *http.Request) bool {
 // isThisMachine knows that a local connection to an address other than loopback has that address at both ends.
 func isThisMachine(r *http.Request, addr netip.Addr) bool {
 	own := adminPort(r)
-	return addr.IsLoopback() || own != nil && addr == own.AddrPort().Addr().Unmap().WithZone("")
+	return addr.IsLoopback() || (own != nil && addr == own.AddrPort().Addr().Unmap().WithZone(""))
 }
 
 // peer returns the browser's address, or the zero address.

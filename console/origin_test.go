@@ -34,7 +34,7 @@ func TestBehindATrustedProxySignInNeedsTheBrowsersTLS(t *testing.T) {
 	} {
 		w := newProxiedFixture(t).trySignIn(iamtest.RootAccessKey, iamtest.RootSecret, c.options...)
 		cookie, err := http.ParseSetCookie(w.Header().Get("Set-Cookie"))
-		if (err == nil) != c.allowed || c.allowed && cookie.Secure != c.secure {
+		if (err == nil) != c.allowed || (c.allowed && cookie.Secure != c.secure) {
 			t.Errorf("%s: status %d with cookie %v", name, w.Code, cookie)
 		}
 		if !c.allowed && !strings.Contains(w.Body.String(), "OBJ_TRUSTED_PROXIES") {

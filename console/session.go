@@ -92,7 +92,7 @@ func (t *sessionTable) victimLocked(now time.Time) *session {
 		if !now.Before(own[0].expires) {
 			return own[0]
 		}
-		if len(own) > len(most) || len(own) == len(most) && own[0].expires.Before(most[0].expires) {
+		if len(own) > len(most) || (len(own) == len(most) && own[0].expires.Before(most[0].expires)) {
 			most = own
 		}
 	}
@@ -102,7 +102,8 @@ func (t *sessionTable) victimLocked(now time.Time) *session {
 func (t *sessionTable) removeLocked(s *session) {
 	delete(t.mu.byID, s.id)
 	own := slices.DeleteFunc(t.mu.byUser[s.owner()], func(other *session) bool { return other == s })
-	if t.mu.byUser[s.owner()] = own; len(own) == 0 {
+	t.mu.byUser[s.owner()] = own
+	if len(own) == 0 {
 		delete(t.mu.byUser, s.owner())
 	}
 }

@@ -103,7 +103,10 @@ func hasSecret(who *iam.Identity, secret string) bool {
 }
 
 func (c *console) record(r *http.Request, e audit.Event) {
-	e.Time, e.API, e.Action, e.Remote = c.cfg.Now(), "console", "console:SignIn", forwarded.Of(r).Remote
+	e.Time = c.cfg.Now()
+	e.API = "console"
+	e.Action = "console:SignIn"
+	e.Remote = forwarded.Of(r).Remote
 	c.cfg.Audit(e)
 }
 
@@ -132,7 +135,10 @@ func (c *console) authenticate(call *ui.Call) error {
 	call.Viewer = &ui.Viewer{User: who.Name, UserID: who.ID, AccessKey: who.AccessKey, Secret: string(who.Secret), CSRFToken: s.csrfToken, SwapNotice: s.swapNotice,
 		Can: func(action, bucket, key string) bool { return c.cfg.Can(call.R, who, action, bucket, key) }}
 	if s.token != "" {
-		call.Viewer.Token, call.Viewer.Role, call.Viewer.Person, call.Viewer.Expires = s.token, who.Role, s.person, s.expires
+		call.Viewer.Token = s.token
+		call.Viewer.Role = who.Role
+		call.Viewer.Person = s.person
+		call.Viewer.Expires = s.expires
 	}
 	return nil
 }

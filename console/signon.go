@@ -252,7 +252,7 @@ func (s *signOn) finish(call *ui.Call, p pending, idToken, chosen string) error 
 			"The provider knows you as %q, with the subject %q, but no role admits you. Ask an administrator for one, or use another account.",
 			token.Name(), token.Subject)}
 	}
-	i := slices.IndexFunc(roles, func(r iam.Role) bool { return r.Name == chosen || chosen == "" && len(roles) == 1 })
+	i := slices.IndexFunc(roles, func(r iam.Role) bool { return r.Name == chosen || (chosen == "" && len(roles) == 1) })
 	if i < 0 {
 		if chosen != "" {
 			call.Problem = &ui.Error{Status: http.StatusForbidden, Message: "That role does not admit you. Choose another."}

@@ -35,8 +35,12 @@ func newSignOnFixture(t *testing.T) *signOnFixture {
 	var auditing sync.Mutex
 	sts := http.HandlerFunc(f.serveSTS)
 	f.cfg = Config{Backend: ui.Backend{Admin: sts, S3: sts}, AllowHTTP: true, Identify: f.iam.Authority.Identify,
-		Can:    func(*http.Request, *iam.Identity, string, string, string) bool { return true },
-		Audit:  func(e audit.Event) { auditing.Lock(); defer auditing.Unlock(); f.events = append(f.events, e) },
+		Can: func(*http.Request, *iam.Identity, string, string, string) bool { return true },
+		Audit: func(e audit.Event) {
+			auditing.Lock()
+			defer auditing.Unlock()
+			f.events = append(f.events, e)
+		},
 		Now:    func() time.Time { return f.now },
 		SignOn: SignOn{Provider: "corp", Directory: f.iam.Authority, ClientSecret: func() (string, error) { return "", nil }}}
 	f.restart()
@@ -44,7 +48,8 @@ func newSignOnFixture(t *testing.T) *signOnFixture {
 }
 
 func (f *signOnFixture) check(err error) {
-	if f.Helper(); err != nil {
+	f.Helper()
+	if err != nil {
 		f.Fatal(err)
 	}
 }
@@ -148,7 +153,8 @@ func TestOnlyTheBrowserThatStartedCompletesASignOn(t *testing.T) {
 	for _, cookies := range [][]option{nil, {sending(other)}, {sending(own), sending(other)}} {
 		for _, query := range []string{"", "&error=x&error_description=call+this+number"} {
 			w := f.send(http.MethodGet, back.RequestURI()+query, nil, cookies...)
-			if f.wantRefusal(w, errNotPending.Message); w.Header().Get("Set-Cookie") != "" {
+			f.wantRefusal(w, errNotPending.Message)
+			if w.Header().Get("Set-Cookie") != "" {
 				t.Errorf("a stranger's link changed a cookie: %v", w.Header())
 			}
 		}
@@ -193,18 +199,23 @@ func TestAPersonChoosesAmongTheRolesThatAdmit(t *testing.T) {
 
 func TestARoleSessionEnds(t *testing.T) {
 	for name, end := range map[string]func(*signOnFixture) error{
-		"with its role's longest session": func(f *signOnFixture) error { f.now = f.now.Add(time.Hour); return nil },
-		"with its role":                   func(f *signOnFixture) error { return f.iam.Authority.DeleteRole(f.Context(), "readers") },
-		"with its provider":               func(f *signOnFixture) error { return f.iam.Authority.DeleteProvider(f.Context(), "corp", true) },
-		"when its provider changes":       func(f *signOnFixture) error { return errors.Join(f.putProvider("other"), f.putProvider("console")) },
+		"with its role's longest session": func(f *signOnFixture) error {
+			f.now = f.now.Add(time.Hour)
+			return nil
+		},
+		"with its role":             func(f *signOnFixture) error { return f.iam.Authority.DeleteRole(f.Context(), "readers") },
+		"with its provider":         func(f *signOnFixture) error { return f.iam.Authority.DeleteProvider(f.Context(), "corp", true) },
+		"when its provider changes": func(f *signOnFixture) error { return errors.Join(f.putProvider("other"), f.putProvider("console")) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newSignOnFixture(t)
 			_, w := f.signOn("p-1")
-			if f.now = f.now.Add(time.Hour); !f.signedIn(sending(sessionOf(w))) {
+			f.now = f.now.Add(time.Hour)
+			if !f.signedIn(sending(sessionOf(w))) {
 				t.Fatal("it ended too soon")
 			}
-			if f.check(end(f)); f.signedIn(sending(sessionOf(w))) {
+			f.check(end(f))
+			if f.signedIn(sending(sessionOf(w))) {
 				t.Error("it still works")
 			}
 		})
@@ -232,14 +243,18 @@ func TestAMistakeInTheSetupShowsOnlyInTheAuditLog(t *testing.T) {
 			f.cfg.SignOn.ClientSecret = func() (string, error) { return "", errors.New("/etc/secret is empty") }
 		},
 		"answered 502": func(f *signOnFixture) {
-			f.provider.Intercept.Store(new(func(w http.ResponseWriter, _ *http.Request) bool { w.WriteHeader(http.StatusBadGateway); return true }))
+			f.provider.Intercept.Store(new(func(w http.ResponseWriter, _ *http.Request) bool {
+				w.WriteHeader(http.StatusBadGateway)
+				return true
+			}))
 		},
 	} {
 		f := newSignOnFixture(t)
 		spoil(f)
 		f.restart()
 		w := f.send(http.MethodPost, "/console/sign-in/start", nil)
-		if f.wantRefusal(w, "audit log"); strings.Contains(html.UnescapeString(w.Body.String()), want) || !strings.Contains(fmt.Sprint(f.events), want) {
+		f.wantRefusal(w, "audit log")
+		if strings.Contains(html.UnescapeString(w.Body.String()), want) || !strings.Contains(fmt.Sprint(f.events), want) {
 			t.Errorf("want %q only in %v", want, f.events)
 		}
 		f.signIn(f.iam.Root())

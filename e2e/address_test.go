@@ -5,7 +5,10 @@ import "testing"
 func TestAClusterSurvivesAddressChanges(t *testing.T) {
 	t.Parallel()
 	c := newHosts(t)
-	n1, n2, n3, n4 := c.all[0], c.all[1], c.all[2], c.all[3]
+	n1 := c.all[0]
+	n2 := c.all[1]
+	n3 := c.all[2]
+	n4 := c.all[3]
 	c.launch(n1, 11, "--bootstrap-expect", "4")
 	for i, h := range c.all[1:] {
 		c.launch(h, 12+i, "--join", n1.Internode, "--token-file", c.token())

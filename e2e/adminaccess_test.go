@@ -43,7 +43,9 @@ func (o operator) admin(status int, line string, want ...string) string {
 	}
 	cmd := exec.CommandContext(within(o.t, patience.Limit), o.bin, args...)
 	var stderr bytes.Buffer
-	cmd.Env, cmd.Stdin, cmd.Stderr = append(testcluster.Environ(), o.env...), strings.NewReader(o.stdin), &stderr
+	cmd.Env = append(testcluster.Environ(), o.env...)
+	cmd.Stdin = strings.NewReader(o.stdin)
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	all := string(out) + stderr.String()
 	if cmd.ProcessState.ExitCode() != status {
@@ -73,7 +75,10 @@ func (o operator) as(key admin.Key, more ...string) operator {
 	return o
 }
 
-func (o operator) input(text string) operator { o.stdin = text; return o }
+func (o operator) input(text string) operator {
+	o.stdin = text
+	return o
+}
 
 // put checks the status of a PutObject at the node that the commands use.
 func (o operator) put(status int, key admin.Key, bucket string) {
@@ -81,7 +86,7 @@ func (o operator) put(status int, key admin.Key, bucket string) {
 	client := s3.New(s3.Options{BaseEndpoint: &o.Nodes[0].S3, Region: o.Region, UsePathStyle: true,
 		Credentials: credentials.NewStaticCredentialsProvider(key.AccessKey, key.Secret, "")})
 	err := putObject(o.t, client, bucket, "object", []byte("12345"))
-	if a, _ := answered(err); (err == nil) != (status == http.StatusOK) || err != nil && a.status != status {
+	if a, _ := answered(err); (err == nil) != (status == http.StatusOK) || (err != nil && a.status != status) {
 		o.t.Errorf("PUT in %s as %s: %v, want status %d", bucket, key.AccessKey, err, status)
 	}
 }

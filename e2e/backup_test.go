@@ -54,7 +54,10 @@ func adminTap(t *testing.T, n node, limit int64) (endpoint string, traffic func(
 	}
 	server := httptest.NewServer(proxy)
 	t.Cleanup(server.Close)
-	return server.URL, func() []byte { server.Close(); return seen.Bytes() }
+	return server.URL, func() []byte {
+		server.Close()
+		return seen.Bytes()
+	}
 }
 
 // backupRows returns the keys and values of all rows of a backup, joined.
@@ -72,7 +75,10 @@ func backupRows(t *testing.T, file, keyFile string, credentials *pki.Credentials
 	var all []byte
 	for range summary.Snapshots {
 		_, err := r.NextGroup()
-		if err := errors.Join(err, r.Rows(func(k, v []byte) error { all = append(append(all, k...), v...); return nil })); err != nil {
+		if err := errors.Join(err, r.Rows(func(k, v []byte) error {
+			all = append(append(all, k...), v...)
+			return nil
+		})); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -85,7 +91,9 @@ func TestAnOnlineBackupIsCompleteSecretAndAtomic(t *testing.T) {
 		t.Skip("starts a cluster")
 	}
 	c := startCluster(t, options{env: patientEnv()})
-	cl, key, dir := c.sdk(c.node("n1"), 5), c.backupKey(), t.TempDir()
+	cl := c.sdk(c.node("n1"), 5)
+	key := c.backupKey()
+	dir := t.TempDir()
 	file, data := filepath.Join(dir, "a.backup"), c.node("n1").Data[0]
 	credentials, err := pki.ReadCredentials(data)
 	if err != nil {
@@ -133,7 +141,8 @@ func TestAnOnlineBackupIsCompleteSecretAndAtomic(t *testing.T) {
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) != 1 || !bytes.Equal(readLog(file), first) || bytes.Contains(traffic(), []byte("AGE-SECRET")) {
 		t.Errorf("after the refusals the folder has %v, or the secret key was sent: %v", entries, err)
 	}
-	if out := c.run("admin", "backup", file, "--force", "--key-file", key, "--dir", c.dir); bytes.Equal(readLog(file), first) {
+	out := c.run("admin", "backup", file, "--force", "--key-file", key, "--dir", c.dir)
+	if bytes.Equal(readLog(file), first) {
 		t.Errorf("--force left the old file:\n%s", out)
 	}
 }

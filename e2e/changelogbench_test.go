@@ -47,7 +47,9 @@ func BenchmarkLoggedPut(b *testing.B) {
 			{QueueArn: &target.ARN, Events: []types.Event{"s3:ObjectCreated:*"}}}}}))
 	hung.Store(true)
 
-	puts, keys, body := 2000, 0, make([]byte, 1024)
+	puts := 2000
+	keys := 0
+	body := make([]byte, 1024)
 	if testing.Short() {
 		puts = 100
 	}
@@ -83,7 +85,9 @@ func BenchmarkLoggedPut(b *testing.B) {
 		first := cpuPerPut("plain")
 		middle := cpuPerPut("logged") + cpuPerPut("logged")
 		outer := first + cpuPerPut("plain")
-		ratios, without, with = append(ratios, middle/outer), without+outer, with+middle
+		ratios = append(ratios, middle/outer)
+		without = without + outer
+		with = with + middle
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(without/float64(2*len(ratios))*1e6, "cpu-µs/put")

@@ -334,7 +334,11 @@ func startHistory(t *testing.T, c *lan, seed uint64) (check func()) {
 			backoff: chaosBackoff, problem: t.Errorf}
 		clients.Go(func() { client.run(ctx) })
 	}
-	stop := func() { cancel(); clients.Wait(); rc.close() }
+	stop := func() {
+		cancel()
+		clients.Wait()
+		rc.close()
+	}
 	t.Cleanup(stop)
 	return func() {
 		rec.awaitEveryOutcome(t)

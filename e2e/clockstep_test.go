@@ -183,7 +183,9 @@ func TestALockedVersionSurvivesAClockStepOnItsLeader(t *testing.T) {
 	t.Parallel()
 	const tenYears = 10 * 365 * 24 * time.Hour
 	r, ctx := startClockRig(t), t.Context()
-	vault, young, key := new("vault"), new("young"), new("locked")
+	vault := new("vault")
+	young := new("young")
+	key := new("locked")
 	r.createLockBucket(vault, 1, nil)
 	r.createLockBucket(young, 30_000, &types.ObjectLockRule{DefaultRetention: &types.DefaultRetention{Mode: "COMPLIANCE", Days: aws.Int32(1)}})
 	version := r.put(s3.PutObjectInput{Bucket: vault, Key: key, ObjectLockMode: "COMPLIANCE", ObjectLockRetainUntilDate: new(time.Now().Add(24 * time.Hour))})

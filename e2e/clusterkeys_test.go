@@ -86,7 +86,10 @@ func (r *keyRig) load(via ...node) (stop func()) {
 			}
 		})
 	}
-	stop = func() { cancel(); workers.Wait() }
+	stop = func() {
+		cancel()
+		workers.Wait()
+	}
 	r.t.Cleanup(stop)
 	return stop
 }
@@ -149,7 +152,7 @@ func (r *keyRig) wantCode(code string, key aws.CredentialsProvider) {
 	r.t.Helper()
 	for _, n := range r.Nodes {
 		_, err := r.sdk(n, 5).ListBuckets(r.t.Context(), nil, func(o *s3.Options) { o.Credentials = key })
-		if a, _ := answered(err); a.code != code || code == "" && err != nil {
+		if a, _ := answered(err); a.code != code || (code == "" && err != nil) {
 			r.t.Errorf("%s answered %v, expected %q", n.Name, err, code)
 		}
 	}
@@ -188,11 +191,17 @@ func (r *keyRig) gossipWith(n node, creds, nodes *pki.Credentials) error {
 	number, err := strconv.Atoi(port)
 	must(r.t, err)
 	conf := memberlist.DefaultLocalConfig()
-	conf.Name, conf.BindAddr, conf.BindPort, conf.AdvertisePort, conf.LogOutput = "test", host, 0, 0, io.Discard
+	conf.Name = "test"
+	conf.BindAddr = host
+	conf.BindPort = 0
+	conf.AdvertisePort = 0
+	conf.LogOutput = io.Discard
 	conf.Label, conf.TCPTimeout = "objstore/"+creds.Cluster.String(), patience.Limit
 	conf.Keyring, err = memberlist.NewKeyring([][]byte{nodes.Gossip}, creds.Gossip)
 	must(r.t, err)
-	conf.ProbeInterval, conf.GossipInterval, conf.PushPullInterval = 0, 0, 0
+	conf.ProbeInterval = 0
+	conf.GossipInterval = 0
+	conf.PushPullInterval = 0
 	list, err := memberlist.Create(conf)
 	must(r.t, err)
 	defer func() { _ = list.Shutdown() }()
@@ -206,7 +215,9 @@ func inPhase(phase string) func(admin.ClusterKeys) bool {
 
 func TestAKeyRotationSurvivesAKillInEachPhase(t *testing.T) {
 	r := newKeyRig(t, options{args: []string{"--drives", "2"}})
-	n1, n2, n4 := r.Nodes[0], r.Nodes[1], r.Nodes[3]
+	n1 := r.Nodes[0]
+	n2 := r.Nodes[1]
+	n4 := r.Nodes[3]
 	var alice admin.Key
 	must(t, json.Unmarshal(r.run("admin", "user", "add", "alice", "--policy", "read-only", "--json", "--dir", r.dir), &alice))
 	oldSession, oldToken := r.session(n1), r.run("cluster", "token", "--dir", r.dir)
@@ -348,7 +359,10 @@ func TestANodeIsReplacedWhileARotationWaitsForSessions(t *testing.T) {
 
 	for generation := 1; generation <= 2; generation++ {
 		var out string
-		r.await("the rotation", func() (err error) { out, err = rotate("--now"); return err })
+		r.await("the rotation", func() (err error) {
+			out, err = rotate("--now")
+			return err
+		})
 		fingerprint := fmt.Sprintf("%x", pki.Fingerprint(r.credentials(n4.Data[0]).CACert))
 		for _, want := range []string{"ROTATED", fmt.Sprint("Generation:  ", generation), fingerprint, "objstore admin backup", r.AccessKey} {
 			if !strings.Contains(out, want) {

@@ -38,7 +38,9 @@ func TestStatusAndProbesAgreeOnACutLinkFullDrivesAndALostMajority(t *testing.T) 
 		return
 	}
 	c := startLAN(t, lanOptions{nodes: 3, driveBytes: smallDriveBytes})
-	n1, n2, n3 := c.all[0], c.all[1], c.all[2]
+	n1 := c.all[0]
+	n2 := c.all[1]
+	n3 := c.all[2]
 	l := c.newLedger(1)
 	l.awaitServing(c.all...)
 	c.awaitStatus(n1, "the stored totals", func(i *admin.Info) bool { return i.Stored != nil && i.Stored.Complete && i.Stored.Bytes > 0 })

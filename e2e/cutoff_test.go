@@ -50,7 +50,10 @@ func (l *ledger) busyClients(via []*machine, pause time.Duration, sizes ...int) 
 			})
 		}
 	}
-	stop = func() { cancel(); clients.Wait() }
+	stop = func() {
+		cancel()
+		clients.Wait()
+	}
 	l.tb.Cleanup(stop)
 	return stop
 }
@@ -68,7 +71,9 @@ func TestWaitingRequestsFollowTheNewLeaderWhenANodeIsCutOff(t *testing.T) {
 	victim := c.leaderOfGroup0()
 	others := c.running(victim)
 
-	began, stored, acknowledged := time.Now(), l.countVersions(others[0]), len(l.acknowledged())
+	began := time.Now()
+	stored := l.countVersions(others[0])
+	acknowledged := len(l.acknowledged())
 	stop := l.busyClients(others, 500*time.Millisecond, inlineSize, shardedSize)
 	c.partition(victim)
 	c.must(l.round(others...))

@@ -119,7 +119,10 @@ func startDiagnosis(t *testing.T) *diagnosis {
 		d.launch(h, 1, append(flags, "--tls-cert", d.cert, "--tls-key", key)...)
 		h.S3, h.Admin = "https://"+d.address(1, 0), "https://"+d.address(1, 1)
 		d.port += 10 // the certificate has only one address
-		d.await(h.Name+" to join", func() error { _, err := os.Stat(filepath.Join(h.Data[0], "endpoints.json")); return err })
+		d.await(h.Name+" to join", func() error {
+			_, err := os.Stat(filepath.Join(h.Data[0], "endpoints.json"))
+			return err
+		})
 	}
 	d.await("a healthy cluster", func() error {
 		out, err := d.try("admin", "info", "--dir", d.dir)
@@ -140,7 +143,9 @@ func startDiagnosis(t *testing.T) *diagnosis {
 		if err := json.Unmarshal(readLog(filepath.Join(h.Data[0], "node.json")), &keys); err != nil {
 			t.Fatal(err)
 		}
-		d.secrets["the key of "+h.Name], d.secrets["the seal key"], d.secrets["the gossip key"] = string(keys.Key), string(keys.Seal), string(keys.Gossip)
+		d.secrets["the key of "+h.Name] = string(keys.Key)
+		d.secrets["the seal key"] = string(keys.Seal)
+		d.secrets["the gossip key"] = string(keys.Gossip)
 	}
 	return d
 }
@@ -148,7 +153,9 @@ func startDiagnosis(t *testing.T) *diagnosis {
 // plantClientSecrets stores an object and adds a user. It returns the environment of one of that user's sessions.
 func (d *diagnosis) plantClientSecrets() []string {
 	t, endpoint := d.t, d.all[0].S3
-	d.secrets["an object's name"], d.secrets["an object's contents"], d.secrets["a user's name"] = "planted-object-name", "planted-object-contents", "planted-user"
+	d.secrets["an object's name"] = "planted-object-name"
+	d.secrets["an object's contents"] = "planted-object-contents"
+	d.secrets["a user's name"] = "planted-user"
 	user := operator{cluster: d.cluster, t: t}.newKey("user add planted-user --policy monitor")
 	d.secrets["a user's access key"], d.secrets["a user's secret key"] = user.AccessKey, user.Secret
 
@@ -167,7 +174,9 @@ func (d *diagnosis) plantClientSecrets() []string {
 		t.Fatal(err)
 	}
 	c := role.Credentials
-	d.secrets["a session's access key"], d.secrets["a session's secret key"], d.secrets["a session token"] = *c.AccessKeyId, *c.SecretAccessKey, *c.SessionToken
+	d.secrets["a session's access key"] = *c.AccessKeyId
+	d.secrets["a session's secret key"] = *c.SecretAccessKey
+	d.secrets["a session token"] = *c.SessionToken
 	return []string{"AWS_ACCESS_KEY_ID=" + *c.AccessKeyId, "AWS_SECRET_ACCESS_KEY=" + *c.SecretAccessKey, "AWS_SESSION_TOKEN=" + *c.SessionToken}
 }
 
@@ -188,7 +197,8 @@ func (d *diagnosis) diagnose(t *testing.T, status int, key []string) diagnosed.F
 		var stderr strings.Builder
 		cmd.Stderr = &stderr
 		out, err := cmd.Output()
-		if path = filepath.Join(cmd.Dir, strings.TrimSpace(string(out))); cmd.ProcessState.ExitCode() != status {
+		path = filepath.Join(cmd.Dir, strings.TrimSpace(string(out)))
+		if cmd.ProcessState.ExitCode() != status {
 			return fmt.Errorf("%v\n%s", err, &stderr) //nolint:errorlint // err may be nil
 		}
 		return nil

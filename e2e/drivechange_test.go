@@ -18,7 +18,9 @@ func TestANodeStartsWithAnotherNodesDriveInOneBay(t *testing.T) {
 		return
 	}
 	c := startLAN(t, lanOptions{nodes: 3, drives: 2})
-	l, a, b := c.newLedger(2), c.all[1], c.all[2]
+	l := c.newLedger(2)
+	a := c.all[1]
+	b := c.all[2]
 	l.awaitServing(c.all...)
 	c.shutdown(a)
 	c.shutdown(b)

@@ -153,7 +153,10 @@ func TestANodeStartsWithFourBadDrivesAndGetsThemBack(t *testing.T) {
 	need(t, "mkfs.ext4", "e2fsprogs")
 	dir := t.TempDir()
 	at := func(drive int) string { return filepath.Join(dir, "n2", fmt.Sprint("d", drive)) }
-	noIdentity, readOnly, ioErrors, noManifest := at(1), at(2), at(3), at(4)
+	noIdentity := at(1)
+	readOnly := at(2)
+	ioErrors := at(3)
+	noManifest := at(4)
 	for drive := 1; drive <= 5; drive++ { // drives of one size get equal shares of the data
 		mountNewDrive(t, at(drive))
 	}

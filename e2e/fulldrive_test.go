@@ -56,9 +56,15 @@ func (c *lan) fillDrive(dir string) (free func()) {
 		}
 		return err
 	})
-	stop := func() { cancel(); c.must(g.Wait()) }
+	stop := func() {
+		cancel()
+		c.must(g.Wait())
+	}
 	c.tb.Cleanup(stop)
-	return func() { stop(); c.must(os.Remove(path)) }
+	return func() {
+		stop()
+		c.must(os.Remove(path))
+	}
 }
 
 // appendZeros appends n bytes to a file, or as many as fit.
@@ -87,7 +93,10 @@ func (c *lan) exhaustDrive(dir string) (free func()) {
 	c.awaitBallast(dir, false)
 	rest := filepath.Join(dir, "rest")
 	c.must(appendZeros(rest, c.options.driveBytes))
-	return func() { freeFirst(); c.must(os.Remove(rest)) }
+	return func() {
+		freeFirst()
+		c.must(os.Remove(rest))
+	}
 }
 
 func (c *lan) awaitBallast(dir string, want bool) {
@@ -185,7 +194,10 @@ func TestAClusterThatIsFullEverywhereDeletesAndRecovers(t *testing.T) {
 		if i == 0 { // this one falls behind first
 			c.awaitNoLeaderOn(m)
 			for _, bucket := range l.buckets {
-				c.await("a write", func() error { _, err := l.put(c.all[1], bucket, inlineSize); return err })
+				c.await("a write", func() error {
+					_, err := l.put(c.all[1], bucket, inlineSize)
+					return err
+				})
 			}
 		}
 	}

@@ -84,10 +84,14 @@ func TestAGetThatProgressesSurvivesAnOverwriteAndADelete(t *testing.T) {
 	}
 	const bucket, parts = "leases", 6
 	c := startCluster(t, options{env: []string{"OBJ_GARBAGE_GRACE=1s"}})
-	s, rc, url := seed(t), newRawClient(c, patience.Limit), c.Nodes[0].S3
+	s := seed(t)
+	rc := newRawClient(c, patience.Limit)
+	url := c.Nodes[0].S3
 	defer rc.close()
 	makeRawBucket(t, rc, url, bucket)
-	single, multi, newer := randomBytes(s, 1, slowGetBytes), randomBytes(s, 2, slowGetBytes), randomBytes(s, 3, 1<<20)
+	single := randomBytes(s, 1, slowGetBytes)
+	multi := randomBytes(s, 2, slowGetBytes)
+	newer := randomBytes(s, 3, 1<<20)
 	mustAnswer(t, rc.settled(t, url, "PUT", bucket, "single", single), http.StatusOK)
 	mustAnswer(t, rc.settled(t, url, "PUT", bucket, "unread", newer), http.StatusOK)
 	putInParts(t, c.sdk(c.Nodes[0], 5), bucket, "multi", multi, parts)
@@ -141,7 +145,9 @@ func TestAFullClusterTakesWritesWithinAMinuteOfDeletes(t *testing.T) {
 		t.Cleanup(func() { _ = syscall.Unmount(drive, syscall.MNT_DETACH) })
 	}
 	c := startCluster(t, options{defaults: true, dir: dir, args: []string{"--drives", "1"}, env: []string{"OBJ_DRIVE_BALLAST_BYTES=auto", "OBJ_DRIVE_SEGMENT_BYTES=auto"}})
-	s, rc, url := seed(t), newRawClient(c, patience.Limit), c.Nodes[0].S3
+	s := seed(t)
+	rc := newRawClient(c, patience.Limit)
+	url := c.Nodes[0].S3
 	defer rc.close()
 	makeRawBucket(t, rc, url, bucket)
 	inUse := randomBytes(s, 0, slowGetBytes)
@@ -170,7 +176,9 @@ func TestAFullClusterTakesWritesWithinAMinuteOfDeletes(t *testing.T) {
 	for i := kept; i < full; i++ {
 		mustAnswer(t, rc.settled(t, url, "DELETE", bucket, fmt.Sprint("k", i), nil), http.StatusNoContent)
 	}
-	clock, deleted, next := patience.Start(), time.Now(), kept
+	clock := patience.Start()
+	deleted := time.Now()
+	next := kept
 	poll(t, time.Now().Add(2*patience.Limit), "space from the deletes", func() error {
 		get.read(t, 16<<10)
 		for ; next < kept+refill; next++ {

@@ -50,7 +50,9 @@ func TestGoClientPageWorksInAnotherModule(t *testing.T) {
 			script := regexp.MustCompile(`http://\S+`).ReplaceAllLiteralString(text, c.Nodes[0].Admin)
 			var stderr bytes.Buffer
 			cmd := exec.CommandContext(t.Context(), "sh", "-ec", script)
-			cmd.Dir, cmd.Env, cmd.Stderr = module, env, &stderr
+			cmd.Dir = module
+			cmd.Env = env
+			cmd.Stderr = &stderr
 			if output, err = cmd.Output(); err != nil {
 				t.Fatalf("%s%v\n%s", script, err, &stderr)
 			}

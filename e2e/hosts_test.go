@@ -64,8 +64,13 @@ func (c *hosts) internode(ip int) string { return c.address(ip, 2) }
 func (c *hosts) launch(h *host, ip int, flags ...string) {
 	c.t.Helper()
 	s := h.server
-	s.Host, s.Port, s.Dirs, s.Env = c.network.Host(ip), c.port, h.Data, c.env
-	h.S3, h.Admin, h.Internode = s.S3(), s.Admin(), s.Internode()
+	s.Host = c.network.Host(ip)
+	s.Port = c.port
+	s.Dirs = h.Data
+	s.Env = c.env
+	h.S3 = s.S3()
+	h.Admin = s.Admin()
+	h.Internode = s.Internode()
 	must(c.t, s.Start(append([]string{"--allow-shared-device"}, flags...)...))
 }
 
@@ -94,7 +99,8 @@ func (c *hosts) awaitLog(h *host, text string) {
 func (c *hosts) awaitExit(h *host, text string) {
 	c.t.Helper()
 	must(c.t, h.server.Process.Wait())
-	if h.kill(); !strings.Contains(h.output(), text) {
+	h.kill()
+	if !strings.Contains(h.output(), text) {
 		c.t.Fatalf("%s did not end with %q", h.Name, text)
 	}
 }
@@ -110,7 +116,8 @@ func (c *hosts) awaitServing() (ids []int) {
 			if err != nil {
 				return err
 			}
-			if resp.Body.Close(); resp.StatusCode != http.StatusOK {
+			resp.Body.Close()
+			if resp.StatusCode != http.StatusOK {
 				return errors.New(resp.Status)
 			}
 			ids, err = c.members(h)

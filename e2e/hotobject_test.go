@@ -54,7 +54,8 @@ func TestAHotObjectIsFetchedFewTimesAndNeverServedStale(t *testing.T) {
 		}
 		must(t, ranks.Wait())
 		fetched := (metric(remote) - before) / float64(size)
-		if t.Logf("%d readers fetched the object %.2f times", readers, fetched); fetched == 0 || fetched > 3 {
+		t.Logf("%d readers fetched the object %.2f times", readers, fetched)
+		if fetched == 0 || fetched > 3 {
 			t.Error("want at most 3 times")
 		}
 	}

@@ -92,7 +92,10 @@ func (c *hosts) wipe(h *host) {
 func TestInterruptedFirstStartsFinishAndCertificatesRenew(t *testing.T) {
 	t.Parallel()
 	c := newHosts(t)
-	n1, n2, n3, n4 := c.all[0], c.all[1], c.all[2], c.all[3]
+	n1 := c.all[0]
+	n2 := c.all[1]
+	n3 := c.all[2]
+	n4 := c.all[3]
 
 	t.Log("the founder stops between its two identities")
 	c.interrupt(n1, "objstore.json", 11, "--bootstrap-expect", "4")

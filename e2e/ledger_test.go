@@ -195,7 +195,10 @@ func (l *ledger) load(via ...*machine) (stop func()) {
 			}
 		})
 	}
-	stop = func() { cancel(); clients.Wait() }
+	stop = func() {
+		cancel()
+		clients.Wait()
+	}
 	l.tb.Cleanup(stop)
 	return stop
 }

@@ -39,7 +39,10 @@ func TestLifecycleRulesFreeSpace(t *testing.T) {
 	}
 	const size = 6 << 20 // each shard gets a file of its own
 	c := startCluster(t, options{env: append(patientEnv(), "OBJ_META_GROUPS=2", "OBJ_LIFECYCLE_DAY=1s", "OBJ_LIFECYCLE_INTERVAL=1s", "OBJ_GARBAGE_GRACE=1s")})
-	cl, ctx, bucket, body := c.sdk(c.Nodes[0], 5), within(t, 4*patience.Limit), new("expiry"), randomBytes(seed(t), 0, size)
+	cl := c.sdk(c.Nodes[0], 5)
+	ctx := within(t, 4*patience.Limit)
+	bucket := new("expiry")
+	body := randomBytes(seed(t), 0, size)
 	check := func(_ any, err error) {
 		t.Helper()
 		if err != nil {

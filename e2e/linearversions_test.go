@@ -112,7 +112,8 @@ func (h *versionHistory) switchTo(endpoint, bucket string, kind versionKind) ver
 	out := versionOut{status: a.status}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if op.Output = out; bucket == switchedBucket && a.status != statusNotSent {
+	op.Output = out
+	if bucket == switchedBucket && a.status != statusNotSent {
 		h.switches = append(h.switches, op)
 	}
 	return out
@@ -156,7 +157,10 @@ func (h *versionHistory) one(rnd *rand.Rand, endpoint, name string) {
 
 // do performs and records one operation, and reports whether it was answered.
 func (h *versionHistory) do(endpoint string, k *versionedKey, in versionIn, body []byte) bool {
-	method, key, query, header := http.MethodGet, k.name, "", []string{}
+	method := http.MethodGet
+	key := k.name
+	query := ""
+	header := []string{}
 	switch in.kind {
 	case versionPutIfAbsent:
 		header = []string{"If-None-Match", "*"}
@@ -175,7 +179,7 @@ func (h *versionHistory) do(endpoint string, k *versionedKey, in versionIn, body
 	op, a := h.send(in, func() (rawAnswer, error) {
 		return h.rc.do(context.Background(), endpoint, method, k.bucket, key, query, body, header...)
 	})
-	if a.status == statusNotSent || a.status == 0 && in.kind.reads() {
+	if a.status == statusNotSent || (a.status == 0 && in.kind.reads()) {
 		return false
 	}
 	out, err := readVersionOut(in.kind, a)
@@ -198,7 +202,7 @@ func (h *versionHistory) do(endpoint string, k *versionedKey, in versionIn, body
 		k.unknown++
 	case in.kind == versionList:
 		k.seen = slices.Clone(out.versions)
-	case in.kind == versionDelete || in.kind.puts() && a.status == http.StatusOK:
+	case in.kind == versionDelete || (in.kind.puts() && a.status == http.StatusOK):
 		k.seen = append(k.seen, out.objectVersion)
 	}
 	return a.status != 0

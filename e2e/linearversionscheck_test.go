@@ -65,7 +65,7 @@ func versionModel(history []porcupine.Operation) porcupine.Model {
 	issued := map[string]int{nullVersion: 1} // IDs that answered writes returned
 	for _, op := range history {
 		in, out := op.Input.(versionIn), op.Output.(versionOut)
-		if in.kind.puts() && out.status == http.StatusOK || in.kind == versionDelete && out.status != 0 {
+		if (in.kind.puts() && out.status == http.StatusOK) || (in.kind == versionDelete && out.status != 0) {
 			issued[out.id]++
 		}
 	}
@@ -140,7 +140,7 @@ func (s *keyVersions) write(in versionIn, out versionOut, issued map[string]int)
 		i := s.find(in.target.id)
 		marker := i >= 0 && s.versions[i].etag == ""
 		s.remove(in.target.id)
-		return out.status == 0 || out.status == http.StatusNoContent && out.marker == marker
+		return out.status == 0 || (out.status == http.StatusNoContent && out.marker == marker)
 	case in.kind == versionPutIfMatch && current == "":
 		return answered(http.StatusNotFound)
 	case in.kind == versionPutIfMatch && current != in.target.etag, in.kind == versionPutIfAbsent && current != "":
@@ -156,7 +156,7 @@ func (s *keyVersions) write(in versionIn, out versionOut, issued map[string]int)
 		added.id = out.id
 	}
 	s.versions = slices.Concat([]objectVersion{added}, s.versions)
-	return out.status == 0 || out.status == success && out.objectVersion == added && out.marker == (in.kind == versionDelete)
+	return out.status == 0 || (out.status == success && out.objectVersion == added && out.marker == (in.kind == versionDelete))
 }
 
 func describeVersionOps(ops []porcupine.Operation) string {
@@ -174,7 +174,11 @@ func TestTheVersionCheckerSeesWhatIsWrong(t *testing.T) {
 	op := func(in versionIn, out versionOut) porcupine.Operation {
 		return porcupine.Operation{Input: in, Output: out}
 	}
-	a, b, m, nullA, nullB := objectVersion{"A", "a"}, objectVersion{"B", "b"}, objectVersion{"M", ""}, objectVersion{nullVersion, "a"}, objectVersion{nullVersion, "b"}
+	a := objectVersion{"A", "a"}
+	b := objectVersion{"B", "b"}
+	m := objectVersion{"M", ""}
+	nullA := objectVersion{nullVersion, "a"}
+	nullB := objectVersion{nullVersion, "b"}
 	answer := func(status int, v objectVersion) versionOut {
 		return versionOut{status: status, objectVersion: v, marker: v == m}
 	}
@@ -228,7 +232,8 @@ func TestTheVersionCheckerSeesWhatIsWrong(t *testing.T) {
 	} {
 		for name, history := range cases {
 			for i := range history {
-				if history[i].Call, history[i].Return = int64(2*i), int64(2*i+1); history[i].Output.(versionOut).status == 0 {
+				history[i].Call, history[i].Return = int64(2*i), int64(2*i+1)
+				if history[i].Output.(versionOut).status == 0 {
 					history[i].Return = outcomeUnknown
 				}
 			}

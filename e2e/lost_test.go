@@ -65,7 +65,9 @@ func TestAdminLostListsUnreadableObjects(t *testing.T) {
 	}
 	const size, oddKey = 5 << 20, "clear \x1b[2J\nscreen"
 	c := startCluster(t, options{})
-	cl, body, begin := c.sdk(c.node("n1"), 5), randomBytes(seed(t), 0, size), time.Now()
+	cl := c.sdk(c.node("n1"), 5)
+	body := randomBytes(seed(t), 0, size)
+	begin := time.Now()
 	createBucket(t, cl, "first")
 	createBucket(t, cl, "second")
 	if err := errors.Join(putObject(t, cl, "first", oddKey, body), putObject(t, cl, "first", "repairable", body)); err != nil {

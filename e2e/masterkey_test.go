@@ -43,7 +43,7 @@ func awaitAnswer(t *testing.T, status int, text string, request func() error) {
 	t.Helper()
 	poll(t, time.Now().Add(patience.Limit), fmt.Sprintf("the answer %d %q", status, text), func() error {
 		err := request()
-		if a, _ := answered(err); err == nil && status == http.StatusOK || a.status == status && strings.Contains(a.message, text) {
+		if a, _ := answered(err); (err == nil && status == http.StatusOK) || (a.status == status && strings.Contains(a.message, text)) {
 			return nil
 		}
 		return cmp.Or(err, errors.New("the request succeeded"))
@@ -107,7 +107,7 @@ func awaitReady(t *testing.T, ready bool, nodes ...node) {
 			}
 			body, _ := io.ReadAll(response.Body)
 			response.Body.Close()
-			if ready && response.StatusCode != http.StatusOK || !ready && !bytes.Contains(body, []byte("cannot use the master key")) {
+			if (ready && response.StatusCode != http.StatusOK) || (!ready && !bytes.Contains(body, []byte("cannot use the master key"))) {
 				return fmt.Errorf("node %s: %s: %s", n.Name, response.Status, body)
 			}
 		}
@@ -222,7 +222,10 @@ func TestVaultKeysSurviveRotationOutageAndRecovery(t *testing.T) {
 	t.Parallel()
 	v := startVault(t)
 	c := startCluster(t, options{env: append(v.settings(), "OBJ_VERIFY_INTERVAL=0")})
-	n1, n2, n3, n4 := c.Nodes[0], c.Nodes[1], c.Nodes[2], c.Nodes[3]
+	n1 := c.Nodes[0]
+	n2 := c.Nodes[1]
+	n3 := c.Nodes[2]
+	n4 := c.Nodes[3]
 
 	// A mistyped name creates no key, even if the token may.
 	v.setPolicy(`path "objstore/*" { capabilities = ["create", "update"] }`)
@@ -233,7 +236,9 @@ func TestVaultKeysSurviveRotationOutageAndRecovery(t *testing.T) {
 	v.setPolicy("")
 	v.write("objstore/keys/finance", nil)
 	c.awaitAdmin("kms add finance", true)
-	shared, finance, plain := newUnderKey(c, "shared", "default"), newUnderKey(c, "finance", "finance"), newStored(t, c, "plain")
+	shared := newUnderKey(c, "shared", "default")
+	finance := newUnderKey(c, "finance", "finance")
+	plain := newStored(t, c, "plain")
 	key, backup := filepath.Join(t.TempDir(), "key"), filepath.Join(t.TempDir(), "backup")
 	c.run("admin", "backup", "keygen", key)
 
@@ -313,7 +318,9 @@ func TestANodeWithItsOwnKeyProblemLeavesTheLoadBalancer(t *testing.T) {
 	t.Parallel()
 	v := startVault(t)
 	c := startCluster(t, options{nodes: 3, env: v.settings()})
-	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	n1 := c.Nodes[0]
+	n2 := c.Nodes[1]
+	n3 := c.Nodes[2]
 	shared := newUnderKey(c, "shared", "default")
 
 	// Without its settings.

@@ -27,7 +27,12 @@ func startBenchNodes(b *testing.B, nodes int, env ...string) *cluster {
 }
 
 func (c *cluster) benchLoad(b *testing.B, cfg loadgen.Config) loadgen.Result {
-	cfg.AccessKey, cfg.SecretKey, cfg.Region, cfg.Bucket, cfg.Keep, cfg.Unsigned = c.AccessKey, c.SecretKey, c.Region, "bench", true, true
+	cfg.AccessKey = c.AccessKey
+	cfg.SecretKey = c.SecretKey
+	cfg.Region = c.Region
+	cfg.Bucket = "bench"
+	cfg.Keep = true
+	cfg.Unsigned = true
 	for _, n := range c.Nodes {
 		cfg.Endpoints = append(cfg.Endpoints, n.S3)
 	}

@@ -70,7 +70,7 @@ func (s *stored) retrying(via node, method, key string, body []byte) (rawAnswer,
 		if err == nil && method == http.MethodGet {
 			return a, a.checkEncryption()
 		}
-		if err == nil || a.status > http.StatusOK && a.status != http.StatusServiceUnavailable || !waitUnlessDone(ctx, 100*time.Millisecond) {
+		if err == nil || (a.status > http.StatusOK && a.status != http.StatusServiceUnavailable) || !waitUnlessDone(ctx, 100*time.Millisecond) {
 			return a, err
 		}
 	}
@@ -181,7 +181,10 @@ func (c *cluster) recordHistory(t *testing.T, via []node) (check func()) {
 		client := &linearClient{id: id, rnd: rand.New(rand.NewPCG(seed(t), uint64(id))), rc: rc, rec: rec, endpoints: endpoints, problem: t.Errorf}
 		wg.Go(func() { client.run(ctx) })
 	}
-	t.Cleanup(func() { wg.Wait(); rc.close() })
+	t.Cleanup(func() {
+		wg.Wait()
+		rc.close()
+	})
 	return func() {
 		rec.awaitEveryOutcome(t)
 		cancel()

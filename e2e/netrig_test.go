@@ -106,7 +106,9 @@ func (c *lan) newMachine(name string) *machine {
 		s.Dirs = append(s.Dirs, dir)
 	}
 	m := &machine{server: s, port: port, node: node{Name: name, S3: s.S3(), Admin: s.Admin(), Internode: s.Internode(), Data: s.Dirs}}
-	c.all, c.Nodes, c.servers.Nodes = append(c.all, m), append(c.Nodes, m.node), append(c.servers.Nodes, s)
+	c.all = append(c.all, m)
+	c.Nodes = append(c.Nodes, m.node)
+	c.servers.Nodes = append(c.servers.Nodes, s)
 	return m
 }
 

@@ -50,7 +50,8 @@ func storeNoncurrent(t *testing.T, c *cluster, size int) *noncurrent {
 			parts = 2
 		}
 		body := randomBytes(1, uint64(n.blobs), parts*size)
-		if n.blobs += parts; multipart {
+		n.blobs += parts
+		if multipart {
 			putInParts(t, cl, n.bucket, key, body, parts)
 		} else {
 			must(t, putObject(t, cl, n.bucket, key, body))
@@ -136,7 +137,9 @@ func (n *noncurrent) damage() (expectRepaired func()) {
 
 // expectLostUntilDeleted destroys a version and follows the operator's procedure. Nothing else may be lost.
 func (n *noncurrent) expectLostUntilDeleted() {
-	t, c, v := n.t, n.c, n.versions[len(n.versions)-1]
+	t := n.t
+	c := n.c
+	v := n.versions[len(n.versions)-1]
 	for _, s := range n.shards(v)[:3] {
 		must(t, os.Remove(s.Path))
 	}
@@ -166,7 +169,9 @@ type lockedBucket struct {
 }
 
 func storeLocked(t *testing.T, c *cluster) *lockedBucket {
-	b, cl, ctx := &lockedBucket{noncurrent: storeNoncurrent(t, c, smallVersion)}, c.sdk(c.Nodes[0], 5), within(t, patience.Limit)
+	b := &lockedBucket{noncurrent: storeNoncurrent(t, c, smallVersion)}
+	cl := c.sdk(c.Nodes[0], 5)
+	ctx := within(t, patience.Limit)
 	_, err := cl.PutObjectLockConfiguration(ctx, &s3.PutObjectLockConfigurationInput{Bucket: &b.bucket,
 		ObjectLockConfiguration: &types.ObjectLockConfiguration{ObjectLockEnabled: types.ObjectLockEnabledEnabled}})
 	must(t, err)
@@ -185,7 +190,9 @@ func (b *lockedBucket) putInline() (id string) {
 }
 
 func (b *lockedBucket) expectRestored() {
-	t, cl, ctx := b.t, b.c.sdk(b.c.Nodes[0], 5), within(b.t, patience.Limit)
+	t := b.t
+	cl := b.c.sdk(b.c.Nodes[0], 5)
+	ctx := within(b.t, patience.Limit)
 	expectStatus := func(what string, err error, status int) {
 		if a, _ := answered(err); a.status != status {
 			t.Errorf("%s: got %v, want status %d", what, err, status)

@@ -194,7 +194,8 @@ func TestADeadNodeOrDriveIsGivenUpWithExactlyTheListedLoss(t *testing.T) {
 			n4 := c.all[3]
 			n4.crash()
 			c.must(os.RemoveAll(n4.Data[0]))
-			if n4.server.Dirs = n4.Data[1:]; drives > 1 {
+			n4.server.Dirs = n4.Data[1:]
+			if drives > 1 {
 				c.boot(n4)
 			}
 			listed := c.awaitListed(l)

@@ -10,7 +10,9 @@ import (
 )
 
 func limitAnOwner(o operator) {
-	t, ctx, bucket := o.t, o.t.Context(), new("team-data")
+	t := o.t
+	ctx := o.t.Context()
+	bucket := new("team-data")
 	key := o.newKey("user add tenant --policy own-buckets --max-buckets 1 --max-policy-bytes 50 --bucket-quota 4")
 	team := s3.New(s3.Options{BaseEndpoint: &o.Nodes[0].S3, Region: o.Region, UsePathStyle: true,
 		Credentials: credentials.NewStaticCredentialsProvider(key.AccessKey, key.Secret, "")})

@@ -86,7 +86,8 @@ func (c *secureCluster) send(method, url string, header http.Header, body []byte
 	res, err := c.http.Do(req)
 	must(c.t, err)
 	defer res.Body.Close()
-	if text, _ := io.ReadAll(res.Body); res.StatusCode >= 300 {
+	text, _ := io.ReadAll(res.Body)
+	if res.StatusCode >= 300 {
 		c.t.Fatalf("%s: %s: %s", method, res.Status, text)
 	}
 }
@@ -122,12 +123,18 @@ func (c *secureCluster) postForm(bucket, key string, fields http.Header, body []
 
 // uploadEveryWay stores body by each path of the S3 API, and reads it back. Enc is nil for the bucket's default.
 func (c *secureCluster) uploadEveryWay(bucket string, enc encrypt.ServerSide, body []byte) {
-	t, ctx, core, size := c.t, c.t.Context(), minio.Core{Client: c.secure}, int64(len(body))
-	options, headers, copyHeaders := minio.PutObjectOptions{ServerSideEncryption: enc}, http.Header{}, http.Header{}
+	t := c.t
+	ctx := c.t.Context()
+	core := minio.Core{Client: c.secure}
+	size := int64(len(body))
+	options := minio.PutObjectOptions{ServerSideEncryption: enc}
+	headers := http.Header{}
+	copyHeaders := http.Header{}
 	var customer encrypt.ServerSide
 	chunkSigner := c.plain
 	if enc != nil {
-		if enc.Marshal(headers); enc.Type() == encrypt.SSEC {
+		enc.Marshal(headers)
+		if enc.Type() == encrypt.SSEC {
 			customer, chunkSigner = enc, c.secure
 			enc.Marshal(copyHeaders)
 			encrypt.SSECopy(enc).Marshal(copyHeaders)
@@ -176,7 +183,10 @@ func (c *secureCluster) uploadEveryWay(bucket string, enc encrypt.ServerSide, bo
 
 func TestNoUploadPathLeavesPlaintextOrKeysBehind(t *testing.T) {
 	t.Parallel()
-	marker, control, masterKey, customerKey := rand.Text(), rand.Text(), rand.Text()+"master", rand.Text()+"client"
+	marker := rand.Text()
+	control := rand.Text()
+	masterKey := rand.Text() + "master"
+	customerKey := rand.Text() + "client"
 	c, ctx := startSecureCluster(t, masterKey), t.Context()
 	byKMS, err := encrypt.NewSSEKMS("default", map[string]string{"team": "vision"})
 	must(t, err)

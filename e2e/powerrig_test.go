@@ -243,7 +243,10 @@ func startSyncWriters(t *testing.T, dir string) *syncWriters {
 		t.Fatal(err)
 	}
 	s := &syncWriters{}
-	t.Cleanup(func() { s.dead.Store(true); s.wg.Wait() })
+	t.Cleanup(func() {
+		s.dead.Store(true)
+		s.wg.Wait()
+	})
 	for id := range s.acked {
 		perFile, preallocate := []int{1, 64, 64}[id%3], id%3 == 2
 		s.wg.Go(func() {

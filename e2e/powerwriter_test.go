@@ -95,7 +95,8 @@ func (w *powerWriter) run(ctx context.Context, endpoints []string, acked chan<- 
 			waitUnlessDone(ctx, 100*time.Millisecond)
 			continue
 		}
-		if w.acks[v.kind]++; !v.deleted && v.encryption() != nil {
+		w.acks[v.kind]++
+		if !v.deleted && v.encryption() != nil {
 			w.acks["encrypted"]++
 		}
 		select {

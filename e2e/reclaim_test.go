@@ -105,7 +105,10 @@ func fillAndFree(t *testing.T, o lanOptions) {
 		})
 		t.Logf("%d MiB were deleted, and %s has %d MiB free", deleted>>20, m.Name, c.freeBytes(m.Data[0])>>20)
 	}
-	c.await("a large write", func() error { _, err := l.put(via, l.buckets[0], 2_500_000); return err })
+	c.await("a large write", func() error {
+		_, err := l.put(via, l.buckets[0], 2_500_000)
+		return err
+	})
 	l.awaitServing(c.all...)
 	c.awaitHealthy()
 	via.crash()

@@ -52,7 +52,10 @@ func startWriters(t *testing.T, rc *rawClient, via node, buckets []string) (writ
 			}
 		})
 	}
-	stop = sync.OnceFunc(func() { close(done); running.Wait() })
+	stop = sync.OnceFunc(func() {
+		close(done)
+		running.Wait()
+	})
 	t.Cleanup(stop)
 	return writers, func() {
 		var goals []int64
@@ -121,7 +124,9 @@ func TestTwoOfFourNodesAreDestroyedUnderWrites(t *testing.T) {
 	c.waitGroups(3, c.Nodes[0])
 	buckets, names := fillBuckets(t, c)
 	nodes := twoWithMostVotes(t, c)
-	lost, behind, learner := nodes[:2], nodes[2], nodes[3]
+	lost := nodes[:2]
+	behind := nodes[2]
+	learner := nodes[3]
 	lostFlag := "--lost=" + lost[0].Name + "," + lost[1].Name
 	rc := buckets[0].rc
 	writers, progress, stopWriters := startWriters(t, rc, lost[0], names)
@@ -194,7 +199,8 @@ func checkAcknowledged(t *testing.T, c *cluster, writers []*disasterWriter, buck
 		for _, key := range w.acked {
 			body := disasterBody(w.bucket, key)
 			if a := s.rc.settled(t, via.S3, "HEAD", w.bucket, key, nil); a.status == http.StatusNotFound {
-				if forgotten = true; len(body) > 8<<10 { // an inline object leaves no trace
+				forgotten = true
+				if len(body) > 8<<10 { // an inline object leaves no trace
 					unrecorded = append(unrecorded, w.bucket+"/"+key)
 				}
 				continue

@@ -53,7 +53,10 @@ func (c *cluster) shardFiles(bucket, key string) (paths []string) {
 }
 
 func existingFiles(paths []string) []string {
-	return slices.DeleteFunc(slices.Clone(paths), func(path string) bool { _, err := os.Stat(path); return err != nil })
+	return slices.DeleteFunc(slices.Clone(paths), func(path string) bool {
+		_, err := os.Stat(path)
+		return err != nil
+	})
 }
 
 func waitDeleted(t *testing.T, paths []string) {
@@ -164,7 +167,7 @@ func (s *reportScenario) checkLoad(findings []string) []string {
 		a := s.rc.settled(s.t, s.c.Nodes[0].S3, "GET", "load", key, nil)
 		listed := slices.Contains(findings, fmt.Sprintf("unrecorded load/%s %d true none", key, len(body)))
 		readable, lost := a.status == http.StatusOK && bytes.Equal(a.body, body), a.status == http.StatusNotFound && i >= s.saved
-		if inline := len(body) <= 8<<10; !readable && !lost || listed != (lost && !inline) {
+		if inline := len(body) <= 8<<10; (!readable && !lost) || listed != (lost && !inline) {
 			s.t.Errorf("write %d of the load, with %d before the backup: status %d, listed %t", i, s.saved, a.status, listed)
 		}
 	}

@@ -29,7 +29,8 @@ func (c *cluster) benchRetire(b *testing.B, profile string, bytes int64, sample 
 		if err != nil || time.Since(began) > time.Hour {
 			b.Fatalf("%.0f of %d bytes after %s: %v", done, bytes, time.Since(began), err)
 		}
-		if sample(); int64(done) >= bytes {
+		sample()
+		if int64(done) >= bytes {
 			break
 		}
 	}

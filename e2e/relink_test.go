@@ -58,7 +58,8 @@ func (s *reportScenario) convert(from, to string) {
 func (s *reportScenario) restoreOn(survivors []node, spared string, flags ...string) {
 	t, c := s.t, s.c
 	for _, n := range c.Nodes {
-		if c.kill(n.Name); n.Name != spared {
+		c.kill(n.Name)
+		if n.Name != spared {
 			must(t, os.RemoveAll(filepath.Join(n.Data[0], "meta")))
 		}
 	}

@@ -181,7 +181,9 @@ func TestTwoOfThreeNodesFailTheirDrivesAndReturnThroughARecovery(t *testing.T) {
 		return
 	}
 	c := startLAN(t, lanOptions{nodes: 3, ext4: true})
-	n1, failed, l := c.all[0], drivesOf(c.all[1:]...), c.newLedger(4)
+	n1 := c.all[0]
+	failed := drivesOf(c.all[1:]...)
+	l := c.newLedger(4)
 	l.awaitServing(c.all...)
 	stop := l.load(c.all...)
 	for _, dir := range failed {

@@ -48,7 +48,7 @@ func TestRevokedKeysStopWorkingOnEveryNode(t *testing.T) {
 		for _, n := range nodes {
 			poll(t, time.Now().Add(patience.Limit), fmt.Sprintf("%s to answer %q", n.Name, code), func() error {
 				err := request(n, key)
-				if a, _ := answered(err); a.code != code || code == "" && err != nil {
+				if a, _ := answered(err); a.code != code || (code == "" && err != nil) {
 					return fmt.Errorf("got error %w", err)
 				}
 				return nil

@@ -17,7 +17,9 @@ func TestARestoredNodeAndAStaleOneLoseNoWritesInAColdStart(t *testing.T) {
 		return
 	}
 	c := startLAN(t, lanOptions{nodes: 3, env: []string{"OBJ_META_GROUPS=2"}})
-	intact, restored, stale := c.all[0], c.all[1], c.all[2]
+	intact := c.all[0]
+	restored := c.all[1]
+	stale := c.all[2]
 	l := c.newLedger(2)
 	l.awaitServing(intact)
 
@@ -28,7 +30,10 @@ func TestARestoredNodeAndAStaleOneLoseNoWritesInAColdStart(t *testing.T) {
 	c.boot(restored)
 	for _, bucket := range l.buckets {
 		for range 3 {
-			c.await("a write", func() error { _, err := l.put(intact, bucket, inlineSize); return err })
+			c.await("a write", func() error {
+				_, err := l.put(intact, bucket, inlineSize)
+				return err
+			})
 		}
 	}
 	c.shutdown(restored)

@@ -116,7 +116,8 @@ func TestAClusterGrowsAndShrinksUnderLoadWhileNodesAreKilled(t *testing.T) {
 	share := float64(objects*shards) / 7
 	for _, name := range []string{"n1", "n2", "n3", "n4", "n5", "n7", "n8"} {
 		ratio := float64(shardsOn(info, name)) / share
-		if t.Logf("%s has %.3f of its share", name, ratio); math.Abs(ratio-1) > 0.1 {
+		t.Logf("%s has %.3f of its share", name, ratio)
+		if math.Abs(ratio-1) > 0.1 {
 			t.Errorf("%s is not within 10 %% of its share", name)
 		}
 	}

@@ -35,7 +35,9 @@ func TestOperatorChangesTheProfileAndDrainsANodeAfterAPause(t *testing.T) {
 		t.Skip("starts a cluster and moves data")
 	}
 	c := startCluster(t, options{nodes: 5, env: []string{"OBJ_META_GROUPS=2"}})
-	cl, objects, base := c.sdk(c.node("n1"), 5), map[string]digest{}, seed(t)
+	cl := c.sdk(c.node("n1"), 5)
+	objects := map[string]digest{}
+	base := seed(t)
 	createBucket(t, cl, "scaling")
 	put := func(key, wantProfile string) {
 		t.Helper()

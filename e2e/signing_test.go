@@ -33,7 +33,7 @@ func TestSigningSettingsReachBothPorts(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer response.Body.Close()
-				if body, err := io.ReadAll(response.Body); err != nil || response.StatusCode != http.StatusOK && !strings.Contains(string(body), fix) {
+				if body, err := io.ReadAll(response.Body); err != nil || (response.StatusCode != http.StatusOK && !strings.Contains(string(body), fix)) {
 					t.Errorf("%s: the refusal does not name %q: %s, %v", url, fix, body, err)
 				}
 				return response.StatusCode

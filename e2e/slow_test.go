@@ -77,7 +77,10 @@ func slowDriveFault() slowFault {
 }
 
 func lossyNodeFault() slowFault {
-	return slowFault{"loses packets", func(c *lan, m *machine) func() { c.losePackets(m, 15); return c.heal }}
+	return slowFault{"loses packets", func(c *lan, m *machine) func() {
+		c.losePackets(m, 15)
+		return c.heal
+	}}
 }
 
 func TestASlowDriveIsSetAsideAndReturns(t *testing.T) { testSetAside(t, slowDriveFault(), true) }
@@ -133,7 +136,10 @@ func testSetAside(t *testing.T, fault slowFault, ext4 bool) {
 		}
 		return err
 	})
-	c.await("a streamed PUT", func() error { _, err := l.put(others[0], l.buckets[0], 9<<20); return err })
+	c.await("a streamed PUT", func() error {
+		_, err := l.put(others[0], l.buckets[0], 9<<20)
+		return err
+	})
 	l.awaitServing(others...)
 	stop()
 	l.verify(others...)

@@ -54,7 +54,8 @@ func BenchmarkOneSlowPart(b *testing.B) {
 	}
 	b.ReportMetric(float64(len(l.failures(time.Time{}))), "failed-requests")
 	aside := setAsideUnderOverload(b, c, l, stored)
-	if b.ReportMetric(aside, "set-aside-in-overload"); aside > 0 {
+	b.ReportMetric(aside, "set-aside-in-overload")
+	if aside > 0 {
 		b.Errorf("a uniform overload set %v parts aside", aside)
 	}
 	l.verify(c.all...)

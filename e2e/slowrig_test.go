@@ -56,7 +56,10 @@ func (c *lan) stutter(set func(halted bool) error) (stop func()) {
 			}
 		}
 	})
-	stop = func() { cancel(); running.Wait() }
+	stop = func() {
+		cancel()
+		running.Wait()
+	}
 	c.tb.Cleanup(stop)
 	return stop
 }

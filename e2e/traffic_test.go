@@ -103,7 +103,7 @@ func TestTrafficAgreesWithTheClientsAndTheMetrics(t *testing.T) {
 			reads, writes = reads+s.Reads.Count, writes+s.Writes.Count
 		}
 		retried := reads+writes > 2*objects
-		if received < stored || sent < stored || !retried && received+sent != 2*stored || len(traffic.Nodes[0].Peers) != 3 {
+		if received < stored || sent < stored || (!retried && received+sent != 2*stored) || len(traffic.Nodes[0].Peers) != 3 {
 			return fmt.Errorf("received %v and sent %v of %v bytes; the writer's peers are %v", received, sent, stored, traffic.Nodes[0].Peers)
 		}
 		return errors.Join(c.checkNodeTraffic(traffic), equalsMetrics(received, c.Nodes, receivedByPut), equalsMetrics(sent, c.Nodes, sentByGet),

@@ -30,7 +30,7 @@ func TestTheSettingsForDirectReadsAndMutexProfilesReachTheNode(t *testing.T) {
 			must(t, putObject(t, cl, "bucket", "key", body))
 			must(t, readBack(t, cl, "bucket", "key", digestBytes(body)))
 			direct, err := nodeMetric(c.Nodes[0], "objstore_drive_direct_read_bytes_total")
-			if err != nil || (direct > 0) != want.direct && readsDirectly(t) {
+			if err != nil || ((direct > 0) != want.direct && readsDirectly(t)) {
 				t.Errorf("%v bytes were read with O_DIRECT: %v", direct, err)
 			}
 			if profile := c.mutexProfile(t); !strings.Contains(profile, "sampling period="+want.period+"\n") {

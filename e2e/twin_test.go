@@ -98,7 +98,9 @@ func TestACopyWaitsWhileTheOriginalMayHaveAMajority(t *testing.T) {
 		return
 	}
 	c := startLAN(t, lanOptions{nodes: 3})
-	n1, n2, n3 := c.all[0], c.all[1], c.all[2]
+	n1 := c.all[0]
+	n2 := c.all[1]
+	n3 := c.all[2]
 	l := c.newLedger(4)
 	c.shutdown(n3)
 	twin := c.copyOf(n3)
@@ -107,7 +109,10 @@ func TestACopyWaitsWhileTheOriginalMayHaveAMajority(t *testing.T) {
 	c.boot(twin)
 	write := func(via *machine) {
 		for _, bucket := range l.buckets {
-			c.await("a write through "+via.Internode, func() error { _, err := l.put(via, bucket, inlineSize); return err })
+			c.await("a write through "+via.Internode, func() error {
+				_, err := l.put(via, bucket, inlineSize)
+				return err
+			})
 		}
 	}
 	write(n1)
@@ -203,12 +208,15 @@ func TestNodesThatExchangeTheirDrivesAreNoTwins(t *testing.T) {
 		return
 	}
 	c := startLAN(t, lanOptions{nodes: 4})
-	l, a, b := c.newLedger(2), c.all[2], c.all[3]
+	l := c.newLedger(2)
+	a := c.all[2]
+	b := c.all[3]
 	l.awaitServing(c.all...)
 	for range testcluster.SoakSize(3, 20) {
 		c.shutdown(a)
 		c.shutdown(b)
-		a.Name, a.Data, b.Name, b.Data = b.Name, b.Data, a.Name, a.Data
+		a.Name, b.Name = b.Name, a.Name
+		a.Data, b.Data = b.Data, a.Data
 		for _, m := range []*machine{a, b} {
 			m.server.Name, m.server.Dirs = m.Name, m.Data
 			c.boot(m)

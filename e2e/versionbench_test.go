@@ -17,7 +17,9 @@ import (
 // of that key costs before and after the removal, relative to one of a key that never existed.
 func BenchmarkRemoveVersionsOfOneKey(b *testing.B) {
 	c := startBenchCluster(b)
-	client, ctx, key := c.sdk(c.Nodes[0], 5), b.Context(), aws.String("key")
+	client := c.sdk(c.Nodes[0], 5)
+	ctx := b.Context()
+	key := aws.String("key")
 	must := func(_ any, err error) {
 		if err != nil {
 			b.Fatal(err)

@@ -74,7 +74,7 @@ func (t *txn) setBucketKey() error {
 	switch {
 	case err != nil:
 		return err
-	case !bytes.Equal(old.Wrapped, t.c.OldWrapped) || exists && old.ID != key.ID:
+	case !bytes.Equal(old.Wrapped, t.c.OldWrapped) || (exists && old.ID != key.ID):
 		return refuse(oerr.PreconditionFailed, "the bucket key for master key %q was set by another request", key.Name)
 	case exists:
 	case t.sp.Encryption.Keys >= MaxBucketKeys:

@@ -45,7 +45,7 @@ const (
 
 // AddsVersion reports whether the change made a new version or delete marker.
 func (k ChangeKind) AddsVersion() bool {
-	return ChangePut <= k && k <= ChangeComplete || k == ChangeMarker || k == ChangeExpiryMarker
+	return (ChangePut <= k && k <= ChangeComplete) || k == ChangeMarker || k == ChangeExpiryMarker
 }
 
 // Change is one row of a span's change log. It keeps no data alive, so its version may be gone.
@@ -248,7 +248,7 @@ func (t *txn) trimDelivered(dir *logDirectory) (err error) {
 		}
 		log.Trimmed = lowest
 	}
-	if dead := log.TrimmedOffset - log.PurgedOffset; dead == 0 || dead < purgeBytes && len(dir.Subscribers) > 0 {
+	if dead := log.TrimmedOffset - log.PurgedOffset; dead == 0 || (dead < purgeBytes && len(dir.Subscribers) > 0) {
 		return nil
 	}
 	lower := bytes.Clone(t.k.logChange(log.Purged + 1))

@@ -117,7 +117,8 @@ func (m *logModel) read(name string) {
 			m.commit(name)
 			c.run = 0
 		}
-		if c.read, c.run = change.Position, c.run+1; change.Key != m.keys[c.read-1] {
+		c.read, c.run = change.Position, c.run+1
+		if change.Key != m.keys[c.read-1] {
 			m.t.Fatalf("read %+v, expected key %q", change, m.keys[c.read-1])
 		}
 	}
@@ -131,7 +132,8 @@ func (m *logModel) step() {
 	c := m.consumers[name]
 	switch n := m.rand.IntN(100); {
 	case c == nil || n < 3:
-		if delete(m.consumers, name); c == nil {
+		delete(m.consumers, name)
+		if c == nil {
 			m.consumers[name] = &modelConsumer{start: end, read: end, committed: map[uint64]bool{}}
 		}
 		subscribe := subscribeCommand(slices.Sorted(maps.Keys(m.consumers))...)
@@ -169,13 +171,14 @@ func (m *logModel) check() {
 		var gaps, missed uint64
 		for p := c.start + 1; p <= s.Cursor; p++ {
 			if !c.committed[p] {
-				if missed++; p == c.start+1 || c.committed[p-1] {
+				missed++
+				if p == c.start+1 || c.committed[p-1] {
 					gaps++
 				}
 			}
 		}
 		if s.Gaps != gaps || s.Missed != missed || s.Cursor-c.start != missed+uint64(len(c.committed)) ||
-			s.Cursor < log.End && s.OldestTime != int64(s.Cursor+1) {
+			(s.Cursor < log.End && s.OldestTime != int64(s.Cursor+1)) {
 			m.t.Fatalf("%+v, expected %d gaps of %d changes and %d deliveries", s, gaps, missed, len(c.committed))
 		}
 		lowest = min(lowest, s.Cursor)

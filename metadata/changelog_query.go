@@ -84,7 +84,8 @@ func (x *reader) logState(op QueryOp) (LogState, error) {
 			if err != nil {
 				return state, err
 			}
-			if s.OldestTime = next.Time; s.Cursor == log.Trimmed {
+			s.OldestTime = next.Time
+			if s.Cursor == log.Trimmed {
 				state.OldestTime = next.Time
 			}
 		}

@@ -68,8 +68,12 @@ func TestOnlyChangesAreLoggedAndWakeTheScanner(t *testing.T) {
 	g, _ := newLoggedGroup(t, "a")
 	woken := false
 	g.m.OnLogChanged = func(_ ident.Group, bucket ident.ID) { woken = bucket == bucketA }
-	x, id, tags := g.blob(0), testWriteID(1, 60), []Pair{{"t", "1"}}
-	put, complete, form := g.big("k", x), g.uploadParts("parts", Upload{}, 1), g.uploadParts("form", Upload{}, 1)
+	x := g.blob(0)
+	id := testWriteID(1, 60)
+	tags := []Pair{{"t", "1"}}
+	put := g.big("k", x)
+	complete := g.uploadParts("parts", Upload{}, 1)
+	form := g.uploadParts("form", Upload{}, 1)
 	completeAgain, copied := *complete, g.inline("parts", "x")
 	copied.SetOrigin(Origin{}, ChangeCopy)
 	form.SetOrigin(Origin{}, ChangePost)
@@ -99,7 +103,8 @@ func TestOnlyChangesAreLoggedAndWakeTheScanner(t *testing.T) {
 		woken = false
 		g.must(step.command)
 		got, changed := g.changesAfter(end), step.want != 0
-		if end += uint64(len(got)); woken != changed || !changed && len(got) > 0 || changed && (len(got) != 1 || got[0].Kind != step.want) {
+		end += uint64(len(got))
+		if woken != changed || (!changed && len(got) > 0) || (changed && (len(got) != 1 || got[0].Kind != step.want)) {
 			t.Errorf("%s: logged %+v, woken %t; expected kind %d", step.name, got, woken, step.want)
 		}
 	}
@@ -198,11 +203,13 @@ func TestWatchesAreLimitedAndLapse(t *testing.T) {
 		t.Fatalf("after the others have lapsed: %+v", log)
 	}
 	g.must(watchCommand("more", 1500, 0))
-	if g.must(&Command{Op: OpTrimLog, Now: 1999}); logRowBytes(rows) != 0 {
+	g.must(&Command{Op: OpTrimLog, Now: 1999})
+	if logRowBytes(rows) != 0 {
 		t.Errorf("left %+v", g.changeLog())
 	}
 	g.must(watchCommand("wrong clock", yearSeconds*1000, 500))
-	if g.must(&Command{Op: OpTrimLog, Now: 2000}); logRowBytes(rows) != 0 {
+	g.must(&Command{Op: OpTrimLog, Now: 2000})
+	if logRowBytes(rows) != 0 {
 		t.Errorf("left %+v", g.changeLog())
 	}
 }
@@ -255,7 +262,8 @@ func TestAGroupListsItsLogsInPages(t *testing.T) {
 	for i := range 9 {
 		c := subscribeCommand("a")
 		c.Bucket = testID('c', i)
-		if g.must(&Command{Op: OpCreateSpan, Bucket: c.Bucket, Span: &Span{Bucket: c.Bucket, Generation: 7}}); i%2 == 0 {
+		g.must(&Command{Op: OpCreateSpan, Bucket: c.Bucket, Span: &Span{Bucket: c.Bucket, Generation: 7}})
+		if i%2 == 0 {
 			g.must(c)
 			want = append(want, c.Bucket)
 		}
@@ -291,9 +299,18 @@ type storeCalls struct {
 	reads, sets, tombstones int
 }
 
-func (s *storeCalls) Get(key []byte) ([]byte, bool, error) { s.reads++; return s.ReadWriter.Get(key) }
-func (s *storeCalls) Set(key, value []byte) error          { s.sets++; return s.ReadWriter.Set(key, value) }
-func (s *storeCalls) Delete(key []byte) error              { s.tombstones++; return s.ReadWriter.Delete(key) }
+func (s *storeCalls) Get(key []byte) ([]byte, bool, error) {
+	s.reads++
+	return s.ReadWriter.Get(key)
+}
+func (s *storeCalls) Set(key, value []byte) error {
+	s.sets++
+	return s.ReadWriter.Set(key, value)
+}
+func (s *storeCalls) Delete(key []byte) error {
+	s.tombstones++
+	return s.ReadWriter.Delete(key)
+}
 
 func (s *storeCalls) Iter(lower, upper []byte) (host.Iterator, error) {
 	s.reads++

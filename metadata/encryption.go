@@ -91,7 +91,7 @@ func (e *Encryption) validate() error {
 		return invalid("encryption mode %d, expected 1 to %d with a salt and a key ID", e.Mode, SSEC)
 	case e.Mode.UsesKMS() != (e.KeyName != "") || len(e.KeyName) > MaxKeyName:
 		return invalid("encryption mode %d with a key name of %d bytes", e.Mode, len(e.KeyName))
-	case e.Context != "" && e.Mode != SSEKMS || len(e.Context) > MaxEncryptionContext:
+	case (e.Context != "" && e.Mode != SSEKMS) || len(e.Context) > MaxEncryptionContext:
 		return invalid("encryption mode %d with a context of %d bytes", e.Mode, len(e.Context))
 	}
 	return nil
@@ -103,7 +103,7 @@ func (e *Encryption) matches(p *Part) bool { return p.encrypted() == (e.Encrypte
 // validateEncryption checks the encryption of an OpPut.
 func (c *Command) validateEncryption() error {
 	v := c.Version
-	if len(v.Parts) > 0 && (!v.Encryption.matches(&v.Parts[0]) || v.Encryption.Encrypted() && len(c.Body) > 0) {
+	if len(v.Parts) > 0 && (!v.Encryption.matches(&v.Parts[0]) || (v.Encryption.Encrypted() && len(c.Body) > 0)) {
 		return invalid("put: the part does not match encryption mode %d", v.Encryption.Mode)
 	}
 	return v.Encryption.validate()
@@ -127,7 +127,7 @@ func readDefaultEncryption(d *dec) DefaultEncryption {
 }
 
 func (e *DefaultEncryption) validate() error {
-	if e.Mode > SSEKMS || e.KeyName != "" && e.Mode != SSEKMS || len(e.KeyName) > MaxKeyName {
+	if e.Mode > SSEKMS || (e.KeyName != "" && e.Mode != SSEKMS) || len(e.KeyName) > MaxKeyName {
 		return invalid("default encryption mode %d with a key name of %d bytes", e.Mode, len(e.KeyName))
 	}
 	return nil
@@ -158,7 +158,7 @@ func readSpanEncryption(d *dec) spanEncryption {
 // has a default, nothing new is unencrypted. Nothing ever depends on a key that the span lacks.
 func (t *txn) checkEncryption(e *Encryption) error {
 	def := &t.sp.Encryption.Default
-	if !e.Encrypted() && def.Mode != Unencrypted || e.Mode == SSEC && def.BlockCustomerKeys {
+	if (!e.Encrypted() && def.Mode != Unencrypted) || (e.Mode == SSEC && def.BlockCustomerKeys) {
 		return refuse(oerr.EncryptionChanged, "the bucket's default encryption changed during the upload; send it again")
 	}
 	if !e.Mode.UsesKMS() {

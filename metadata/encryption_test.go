@@ -62,7 +62,9 @@ func setKey(name string, id int, wrapped, old string) *Command {
 
 func (g *group) encrypted(enc Encryption) *Command {
 	c := g.inline("k", strings.Repeat("x", int(enc.StoredSize(MaxInline))))
-	c.Version.Encryption, c.Version.Size, c.Version.ETag = enc, MaxInline, "e"
+	c.Version.Encryption = enc
+	c.Version.Size = MaxInline
+	c.Version.ETag = "e"
 	return c
 }
 
@@ -126,7 +128,8 @@ func TestAPartIsEncryptedExactlyIfItsUploadIs(t *testing.T) {
 	g := newGroup(t, hosttest.NewRows())
 	for i, enc := range []Encryption{{}, sampleCustomer} {
 		id, part := testID('U', i+1), &Part{Number: 1, Blob: g.blob(0)}
-		if part.Size = part.Blob.Size; !enc.Encrypted() {
+		part.Size = part.Blob.Size
+		if !enc.Encrypted() {
 			part.Size, part.Salt = part.Size-sse.TagSize, sse.Salt{1}
 		}
 		g.must(&Command{Op: OpCreateUpload, Key: "k", Upload: &Upload{ID: id, Encryption: enc}})

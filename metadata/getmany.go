@@ -49,7 +49,8 @@ func (r *LookupResult) Footprint() int {
 		}
 	}
 	for i := range v.Parts {
-		if n += perPart; v.Parts[i].Blob != nil {
+		n += perPart
+		if v.Parts[i].Blob != nil {
 			n += perShard * len(v.Parts[i].Blob.Digests)
 		}
 	}
@@ -72,7 +73,7 @@ func (x *reader) getMany(q *Query, a *Answer) error {
 	a.Found = make([]LookupResult, 0, len(q.Lookups))
 	room := lookupPageBytes
 	for i, l := range q.Lookups {
-		if room <= 0 || l.Key < x.sp.Start || x.sp.End != "" && l.Key >= x.sp.End {
+		if room <= 0 || l.Key < x.sp.Start || (x.sp.End != "" && l.Key >= x.sp.End) {
 			break
 		}
 		v, body, err := x.lookup(&Query{Op: QueryGetVersion, Key: l.Key, Target: l.Target, Select: l.Select, WithBody: q.WithBody})

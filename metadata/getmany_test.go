@@ -55,7 +55,7 @@ func TestManyLookupsAnswerAsSingleOnesInBoundedPages(t *testing.T) {
 			}
 			for _, got := range both(t, g.store, q).Found {
 				want, err := Ask(g.store, &Query{Op: QueryGet, Bucket: bucketA, Generation: 7, Key: rest[0], WithBody: withBody})
-				if !reflect.DeepEqual(got.Err, err) || err == nil && (!reflect.DeepEqual(got.Version, want.Version) || !bytes.Equal(got.Body, want.Body)) {
+				if !reflect.DeepEqual(got.Err, err) || (err == nil && (!reflect.DeepEqual(got.Version, want.Version) || !bytes.Equal(got.Body, want.Body))) {
 					t.Fatalf("key %s: got %+v, want %+v and %v", rest[0], got, want, err)
 				}
 				rest = rest[1:]
@@ -114,7 +114,7 @@ func TestInvalidLookupsAndPagesAreRefused(t *testing.T) {
 	for _, bodies := range []string{"bod", "body", "body!"} {
 		a := manyAnswer()
 		a.Body = []byte(bodies)
-		if got, err := DecodeAnswer(a.Append(nil)); (err == nil) != (bodies == "body") || err == nil && !reflect.DeepEqual(got, a) {
+		if got, err := DecodeAnswer(a.Append(nil)); (err == nil) != (bodies == "body") || (err == nil && !reflect.DeepEqual(got, a)) {
 			t.Errorf("bodies %q: %+v, %v", bodies, got, err)
 		}
 	}

@@ -38,7 +38,10 @@ func readVersionEntry(d *dec) (e VersionEntry) {
 	row := readCurrent(d)
 	row.fill(&e.Entry)
 	e.Seq, e.Versioned = row.Seq, row.Versioned
-	e.DeleteMarker, e.Latest, e.Tags, e.Lock = d.bool(), d.bool(), list(d, minPair, readPair), readLock(d)
+	e.DeleteMarker = d.bool()
+	e.Latest = d.bool()
+	e.Tags = list(d, minPair, readPair)
+	e.Lock = readLock(d)
 	return e
 }
 
@@ -104,7 +107,8 @@ func (x *reader) listVersions(q *Query, a *Answer) (err error) {
 	}
 	defer func() {
 		host.CompactIfSparse(it)
-		if closeErr := it.Close(); err == nil {
+		closeErr := it.Close()
+		if err == nil {
 			err = closeErr
 		}
 	}()

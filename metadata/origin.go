@@ -89,7 +89,10 @@ func (c *Command) appendTrailer(b []byte) []byte {
 
 func (c *Command) readTrailer(d *dec, version byte) {
 	if version == originVersion {
-		if c.Origin, c.PutKind, version = readOrigin(d), readChangeKind(d), d.u8(); !c.hasOrigin() {
+		c.Origin = readOrigin(d)
+		c.PutKind = readChangeKind(d)
+		version = d.u8()
+		if !c.hasOrigin() {
 			d.failf("read an empty origin, expected none")
 		}
 	} else if version < statedVersion {

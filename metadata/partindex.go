@@ -61,7 +61,7 @@ func (v *Version) PartOffset(position int) int64 {
 // HasPartsFor reports whether none of the n body bytes from offset off is in an omitted part.
 func (v *Version) HasPartsFor(off, n int64) bool {
 	start := v.Omitted.BytesBefore
-	return v.Omitted == OmittedParts{} || off >= start && off+n <= start+totalSize(v.Parts)
+	return v.Omitted == OmittedParts{} || (off >= start && off+n <= start+totalSize(v.Parts))
 }
 
 func totalSize(parts []Part) (size int64) {
@@ -198,7 +198,7 @@ func (w *partWalk) selects(size int64) bool {
 // Without, it reads from the first chunk up to the last one needed.
 func (x *reader) selectedVersion(key string, seq uint64, selection PartSelection) (*Version, error) {
 	v, index, err := x.head(key, seq)
-	if err != nil || index.parts == 0 && !v.Multipart() {
+	if err != nil || (index.parts == 0 && !v.Multipart()) {
 		return &v, err
 	}
 	inRow, count := v.Parts, max(index.parts, len(v.Parts))
@@ -249,7 +249,7 @@ func (x *reader) selectFromChunk(v *Version, index chunkIndex, walk *partWalk) e
 	if err := d.end(); err != nil {
 		return err
 	}
-	if size := walk.at.offset - start.offset; parts != min(chunkParts, index.parts-start.position) || index.sizes != nil && size != index.sizes[n] {
+	if size := walk.at.offset - start.offset; parts != min(chunkParts, index.parts-start.position) || (index.sizes != nil && size != index.sizes[n]) {
 		return oerr.Errorf(askOp, oerr.Corrupt, "version %s: chunk %d has %d parts of %d bytes, which contradicts the version's row", v.ID, n, parts, size)
 	}
 	return nil

@@ -25,8 +25,8 @@ func modelSelection(whole *Version, s PartSelection) *Version {
 	v.Parts = nil
 	for i, p := range whole.Parts {
 		wanted := s.By == SelectAll ||
-			s.By == SelectPositions && int64(i) >= s.Start && int64(i)-s.Start < s.Count ||
-			s.By == SelectBytes && s.Count > 0 && offset < whole.Size && offset+p.Size > s.Start && offset-s.Start < s.Count
+			(s.By == SelectPositions && int64(i) >= s.Start && int64(i)-s.Start < s.Count) ||
+			(s.By == SelectBytes && s.Count > 0 && offset < whole.Size && offset+p.Size > s.Start && offset-s.Start < s.Count)
 		if wanted {
 			if v.Parts == nil {
 				v.Omitted = OmittedParts{Before: i, BytesBefore: offset}

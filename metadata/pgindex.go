@@ -22,14 +22,15 @@ type pgIndex struct {
 }
 
 func (p *pgIndex) covers(blob ident.ID) bool {
-	return p.Complete || !p.Through.IsZero() && blob.Compare(p.Through) <= 0
+	return p.Complete || (!p.Through.IsZero() && blob.Compare(p.Through) <= 0)
 }
 
 // pgIndexBlock starts an encoded pgIndex, which follows the settings in a span's row.
 const pgIndexBlock = 2
 
 func (p *pgIndex) append(b []byte) []byte {
-	if b = appendBool(append(b, pgIndexBlock), p.Complete); p.Complete {
+	b = appendBool(append(b, pgIndexBlock), p.Complete)
+	if p.Complete {
 		return b
 	}
 	return append(b, p.Through[:]...)

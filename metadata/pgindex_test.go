@@ -26,7 +26,9 @@ func allBlobs(t testing.TB, r host.Reader, q Query) (blobs []BlobRef, pages int)
 		if a.Truncated && a.Next <= q.After {
 			t.Fatalf("the cursor went from %q to %q", q.After, a.Next)
 		}
-		blobs, more, q.After = append(blobs, a.Blobs...), a.Truncated, a.Next
+		blobs = append(blobs, a.Blobs...)
+		more = a.Truncated
+		q.After = a.Next
 	}
 	return blobs, pages
 }
@@ -124,11 +126,14 @@ func TestTheIndexEqualsTheBlobs(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			w, rng := newWorld(seed), rand.New(rand.NewPCG(seed, 2))
-			indexed, plain, m := hosttest.NewRows(), hosttest.NewRows(), NewMachine()
+			indexed := hosttest.NewRows()
+			plain := hosttest.NewRows()
+			m := NewMachine()
 			for i := range 900 {
 				c := w.next()
 				got, want := mustApply(t, m, indexed, w.index, c.Append(nil)), mustApply(t, m, plain, w.index, c.Append(nil))
-				if w.m.apply(c, w.index); !reflect.DeepEqual(got, want) {
+				w.m.apply(c, w.index)
+				if !reflect.DeepEqual(got, want) {
 					t.Fatalf("command %d: result %+v, without the index %+v", i, got, want)
 				}
 				open := both(t, indexed, &Query{Op: QueryUnindexed}).Spans
@@ -339,7 +344,8 @@ func BenchmarkFindOnePG(b *testing.B) {
 			for pg := ident.PG(0); b.Loop(); pg++ {
 				worst = max(worst, rowsPerBlob(b, r, way.op, pg%pgs))
 			}
-			if b.ReportMetric(worst, "rows/blob"); way.op == QueryPGBlobs && worst > 2 {
+			b.ReportMetric(worst, "rows/blob")
+			if way.op == QueryPGBlobs && worst > 2 {
 				b.Errorf("read %.2f rows for each blob, want at most 2", worst)
 			}
 		})

@@ -150,7 +150,8 @@ func (p *pgPage) addSpan(sp *spanState) error {
 
 // fullAfter counts a blob, and ends the page after it if that was the last one that fits.
 func (p *pgPage) fullAfter(blob ident.ID) bool {
-	if p.left--; p.left <= 0 {
+	p.left--
+	if p.left <= 0 {
 		p.a.Truncated, p.a.Next = true, string(p.k.byID(tagBlob, blob))
 	}
 	return p.a.Truncated
@@ -181,7 +182,8 @@ func (p *pgPage) merge(from []byte) error {
 	}
 	for heap.Init(&heads); len(heads) > 0; {
 		b := heads[0]
-		if p.a.Blobs = append(p.a.Blobs, *b); p.fullAfter(b.Blob.ID) {
+		p.a.Blobs = append(p.a.Blobs, *b)
+		if p.fullAfter(b.Blob.ID) {
 			return nil
 		}
 		pg, ok, err := p.seek(b.Blob.PG, append(b.Blob.ID[:], 0))

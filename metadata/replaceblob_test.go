@@ -14,7 +14,10 @@ import (
 func successorOf(old *Blob, pg ident.PG, attempt byte) *Blob {
 	next := *old
 	next.ID, next.PG = SuccessorID(old.ID, pg, ident.ID{15: attempt}), pg
-	next.K, next.M, next.Missing, next.Digests = 2, 1, 0, []uint64{7, 8, 9}
+	next.K = 2
+	next.M = 1
+	next.Missing = 0
+	next.Digests = []uint64{7, 8, 9}
 	return &next
 }
 
@@ -27,7 +30,8 @@ func (w *world) replaceOp(b ident.ID) Command {
 	w.ids++
 	var unique ident.ID
 	binary.BigEndian.PutUint32(unique[successorPGEnd:], uint32(w.ids))
-	if next.ID = SuccessorID(old.ID, next.PG, unique); w.chance(95) {
+	next.ID = SuccessorID(old.ID, next.PG, unique)
+	if w.chance(95) {
 		next.Size = old.Size
 	}
 	w.blobs, w.homes[next.ID] = append(w.blobs, next), b
@@ -93,7 +97,9 @@ func TestReplacingBlobsChangesNothingElseOfALockedNoncurrentVersion(t *testing.T
 		g.must(g.inline("k", "newer"))
 		get := &Query{Op: QueryGetVersion, Key: "k", Target: VersionID{Seq: res.Seq, ID: res.Version}}
 		list := &Query{Op: QueryVersions, Max: 9}
-		want, listed, usage := g.ask(get).Version, g.ask(list), g.usage()
+		want := g.ask(get).Version
+		listed := g.ask(list)
+		usage := g.usage()
 		for i, p := range want.Parts {
 			want.Parts[i].Blob = successorOf(p.Blob, 9, byte(i))
 			c := replacement(p.Blob, want.Parts[i].Blob)

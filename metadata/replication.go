@@ -171,7 +171,7 @@ func (s *ReplicationState) Stopped(recovery int64) bool { return s.Paused || s.R
 
 // Attempted reports whether each change up to a position has been copied, or is listed as failed.
 func (s *ReplicationState) Attempted(position uint64) bool {
-	walks := s.Walk.Active() && s.Walk.First <= position || s.NextWalk.Active() && s.NextWalk.First <= position
+	walks := (s.Walk.Active() && s.Walk.First <= position) || (s.NextWalk.Active() && s.NextWalk.First <= position)
 	return s.Cursor >= position && !walks && !s.Copying.Owes(position)
 }
 

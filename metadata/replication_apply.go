@@ -161,7 +161,8 @@ func (t *txn) controlReplication(s *ReplicationState) error {
 		s.Paused = true
 		return nil
 	case ResumeReplication:
-		if s.Paused = false; s.Recovery == c.Recovery {
+		s.Paused = false
+		if s.Recovery == c.Recovery {
 			return nil
 		}
 		s.Recovery, s.RestoredBefore = c.Recovery, t.sp.Log.End+1
@@ -221,7 +222,8 @@ func (t *txn) updateRetries(s *ReplicationState, p *ReplicationProgress) error {
 		if err != nil {
 			return err
 		}
-		if r.Since = cmp.Or(r.Since, t.c.Now); ok {
+		r.Since = cmp.Or(r.Since, t.c.Now)
+		if ok {
 			r.Position, r.Since = min(r.Position, old.Position), min(r.Since, old.Since)
 		}
 		if err := t.rw.Set(t.k.retry(r.Key), appendRetry([]byte{rowVersion}, &r)); err != nil {

@@ -137,7 +137,8 @@ func (c *Command) appendReplication(b []byte) []byte {
 		b = appendInt(append(b, byte(r.Action)), r.Recovery)
 		return appendUvarints(append(b, r.Incarnation[:]...), r.Progress.Revision)
 	}
-	if b = appendBool(b, r.Rule != nil); r.Rule == nil {
+	b = appendBool(b, r.Rule != nil)
+	if r.Rule == nil {
 		return b
 	}
 	return c.Log.append(appendInt(appendBytes(r.Rule.append(b), r.Document), r.Recovery))
@@ -149,12 +150,17 @@ func (c *Command) readReplication(d *dec) {
 	case c.Op == OpReplicationProgress:
 		r.Progress = readReplicationProgress(d)
 	case c.Op == OpControlReplication:
-		r.Action, r.Recovery, r.Incarnation, r.Progress.Revision = ReplicationAction(d.u8()), d.int(), d.id(), d.uv()
+		r.Action = ReplicationAction(d.u8())
+		r.Recovery = d.int()
+		r.Incarnation = d.id()
+		r.Progress.Revision = d.uv()
 		if r.Action > RetargetReplication {
 			d.unknownf("read replication action %d, expected at most %d", r.Action, RetargetReplication)
 		}
 	case d.bool():
-		r.Rule, r.Document, r.Recovery = new(readReplicationRule(d)), d.bytes(), d.int()
+		r.Rule = new(readReplicationRule(d))
+		r.Document = d.bytes()
+		r.Recovery = d.int()
 		c.Log = readLogCommand(d)
 	}
 }
@@ -176,7 +182,9 @@ func readReplicationAnswer(d *dec) *ReplicationAnswer {
 	for _, t := range [...]*RetryTotal{&s.Copying, &s.Refused, &s.Conflicts} {
 		*t = RetryTotal{d.uv(), d.uv(), d.int()}
 	}
-	a.Document, a.Retries, a.Keys = d.bytes(), list(d, minRetry, readRetry), list(d, 1, (*dec).str)
+	a.Document = d.bytes()
+	a.Retries = list(d, minRetry, readRetry)
+	a.Keys = list(d, 1, (*dec).str)
 	return a
 }
 

@@ -93,7 +93,8 @@ func FuzzReplicationEncodings(f *testing.F) {
 			same(appendRetry([]byte{rowVersion}, &r))
 		}
 		d := newDec("test", oerr.InvalidArgument, b)
-		if a := readReplicationAnswer(d); d.end() == nil {
+		a := readReplicationAnswer(d)
+		if d.end() == nil {
 			same(a.append(nil))
 		}
 		if c, err := DecodeCommand(b); err == nil && c.Replication != nil {

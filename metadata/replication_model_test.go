@@ -128,7 +128,9 @@ func (m *replicationModel) work(failures bool) *ReplicationProgress {
 		for _, key := range a.Replication.Keys {
 			sync(key, VersionID{}, s.Walk.First)
 		}
-		p.WalkID, p.WalkAfter, p.WalkDone = s.Walk.ID, a.Next, !a.Truncated
+		p.WalkID = s.Walk.ID
+		p.WalkAfter = a.Next
+		p.WalkDone = !a.Truncated
 	}
 	return p
 }
@@ -156,8 +158,8 @@ func (m *replicationModel) check(drained bool) {
 	for _, v := range m.versions {
 		status, owed := m.statusOf(v.key, v.id), m.selected(v) && v.copied < len(v.changes)
 		m.seen[status]++
-		if m.selected(v) != (status != NotReplicated) || drained && m.selected(v) && status != ReplicationCompleted ||
-			owed && (status == ReplicationCompleted || s.Arrived(v.changes[v.copied])) {
+		if m.selected(v) != (status != NotReplicated) || (drained && m.selected(v) && status != ReplicationCompleted) ||
+			(owed && (status == ReplicationCompleted || s.Arrived(v.changes[v.copied]))) {
 			m.t.Fatalf("entry %d: %+v is %q in %+v", m.index, *v, status, s)
 		}
 	}
@@ -176,7 +178,8 @@ func TestReplicationNeverClaimsMoreThanTheDestinationHas(t *testing.T) {
 				m.check(false)
 			}
 			for rounds := 0; m.rule != nil && !m.replicationState().Arrived(m.logEnd()); rounds++ {
-				if m.must(progressCommand(*m.work(false))); rounds == 200 {
+				m.must(progressCommand(*m.work(false)))
+				if rounds == 200 {
 					t.Fatalf("the backlog does not drain: %+v", m.replicationState())
 				}
 			}

@@ -106,7 +106,8 @@ func (x *reader) addBacklog(s *ReplicationState) error {
 	if err != nil {
 		return err
 	}
-	if s.Cursor, s.End = sub.Cursor, x.sp.Log.End; s.Retries == 0 {
+	s.Cursor, s.End = sub.Cursor, x.sp.Log.End
+	if s.Retries == 0 {
 		return nil
 	}
 	return x.eachRetry(func(r Retry) {

@@ -75,7 +75,7 @@ func (w *Walk) covers(position uint64) bool {
 
 // needs reports whether any change of a version may be in the walk's range.
 func (w *Walk) needs(c lastChange) bool {
-	return w.covers(c.position) || c.update && c.position > w.Last
+	return w.covers(c.position) || (c.update && c.position > w.Last)
 }
 
 func (r *Retry) covers(v *Version) bool {

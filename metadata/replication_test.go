@@ -183,7 +183,8 @@ func TestEachOverflowOfTheLogStartsAReplicationWalk(t *testing.T) {
 	for _, limitFirst := range []bool{true, false} {
 		g := newReplicatedGroup(t)
 		lowerLimit := ruleCommand(ruleFor(""))
-		if lowerLimit.Log.LimitBytes = MinLogLimit; limitFirst {
+		lowerLimit.Log.LimitBytes = MinLogLimit
+		if limitFirst {
 			g.must(new(*lowerLimit))
 		}
 		for range 70 {
@@ -204,7 +205,9 @@ func TestUnreplicatedVersionsDoNotExpire(t *testing.T) {
 		"rule narrowed": func(g *group) { g.setRule(ruleFor("other")) },
 	} {
 		g := newReplicatedGroup(t)
-		old, current, marker := g.newVersion("k"), g.newVersion("k"), g.must(&Command{Op: OpDelete, Key: "m"})
+		old := g.newVersion("k")
+		current := g.newVersion("k")
+		marker := g.must(&Command{Op: OpDelete, Key: "m"})
 		expire := func(when string, kept bool) {
 			r := g.must(&Command{Op: OpExpire, LifecycleID: g.setLifecycle("rules"), Expirations: []Expiration{
 				{Kind: ExpireNoncurrent, Key: "k", ID: old.ID, Seq: old.Seq, Successor: current.Seq, Tags: TagsHash(nil)},
@@ -220,7 +223,8 @@ func TestUnreplicatedVersionsDoNotExpire(t *testing.T) {
 		g.catchUp(Retry{Key: "k", Reason: RetryRefused}, Retry{Key: "m", Reason: RetryCopying})
 		expire("to be retried", true)
 		release(g)
-		if expire(name, false); name == "copied" { // the new marker is the third change of its command
+		expire(name, false)
+		if name == "copied" { // the new marker is the third change of its command
 			s := g.replicationState()
 			g.must(progressCommand(ReplicationProgress{Revision: s.Revision, Cursor: s.End - 1}))
 			g.expectStatus("PENDING,COMPLETED")
@@ -251,7 +255,8 @@ func TestOnlyResumingRestartsReplicationAfterARecovery(t *testing.T) {
 	const recovery = 77
 	g.must(&Command{Op: OpSetReplication, Replication: &ReplicationCommand{Rule: ruleFor(""), Recovery: recovery}})
 	g.control(ReplicationCommand{Action: ResyncReplication, Recovery: recovery})
-	if g.catchUp(); !g.replicationState().Stopped(recovery) {
+	g.catchUp()
+	if !g.replicationState().Stopped(recovery) {
 		t.Fatal("replication continues after a recovery")
 	}
 	g.control(ReplicationCommand{Action: ResumeReplication, Recovery: recovery})
@@ -358,7 +363,10 @@ func TestStaleReplicationProgressIsRefused(t *testing.T) {
 	for _, meanwhile := range []func(){
 		func() {}, // only the new leader's progress
 		func() { g.control(ReplicationCommand{Action: ResyncReplication}) },
-		func() { g.setRule(nil); g.setRule(ruleFor("")) },
+		func() {
+			g.setRule(nil)
+			g.setRule(ruleFor(""))
+		},
 	} {
 		stale := g.progress(ReplicationProgress{Resolved: []string{"k"}})
 		meanwhile()

@@ -201,7 +201,8 @@ func (t *txn) configure() error {
 	case SetQuota:
 		sp.QuotaBytes = s.QuotaBytes
 	case SetLifecycle:
-		if sp.LifecycleID = (ident.ID{}); len(s.Lifecycle) > 0 {
+		sp.LifecycleID = (ident.ID{})
+		if len(s.Lifecycle) > 0 {
 			sp.LifecycleID = t.c.RequestID
 		}
 		err = t.setDocument(SetLifecycle, len(s.Lifecycle) > 0, appendBytes([]byte{rowVersion}, s.Lifecycle))

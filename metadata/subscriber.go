@@ -153,7 +153,7 @@ func (t *txn) ended(dir *logDirectory, s *Subscriber) bool {
 		return false
 	}
 	return s.Kind == SubscriberReplication || t.c.Now >= dir.Deleted+DeletedLogLifetimeMS ||
-		s.Cursor == t.sp.Log.End && s.Missed == 0
+		(s.Cursor == t.sp.Log.End && s.Missed == 0)
 }
 
 func (t *txn) removeSubscribers(dir *logDirectory, remove func(*Subscriber) bool) error {
@@ -164,7 +164,8 @@ func (t *txn) removeSubscribers(dir *logDirectory, remove func(*Subscriber) bool
 			kept = append(kept, *s)
 			continue
 		}
-		if t.wake = true; s.Kind != SubscriberWatch {
+		t.wake = true
+		if s.Kind != SubscriberWatch {
 			if err := t.rw.Delete(t.k.logConfig(s)); err != nil {
 				return err
 			}
@@ -195,7 +196,8 @@ func (t *txn) storeSubscribers(dir *logDirectory) error {
 		}
 	}
 	log.Subscribers, t.dirty = uint64(len(dir.Subscribers)), true
-	if t.gone = t.sp.finished(); log.Subscribers == 0 {
+	t.gone = t.sp.finished()
+	if log.Subscribers == 0 {
 		return t.rw.Delete(t.k.logDirectory())
 	}
 	t.buf = dir.append(t.buf[:0])
@@ -204,7 +206,9 @@ func (t *txn) storeSubscribers(dir *logDirectory) error {
 
 // addSubscriber adds a subscriber at the end of the log.
 func (t *txn) addSubscriber(dir *logDirectory, kind SubscriberKind, name string) *Subscriber {
-	dir.BucketName, dir.BucketCreated, t.wake = t.c.Log.BucketName, t.c.Log.BucketCreated, true
+	dir.BucketName = t.c.Log.BucketName
+	dir.BucketCreated = t.c.Log.BucketCreated
+	t.wake = true
 	dir.Subscribers = append(dir.Subscribers, Subscriber{Kind: kind, Name: name, ID: t.c.RequestID, Cursor: t.sp.Log.End})
 	return &dir.Subscribers[len(dir.Subscribers)-1]
 }
@@ -213,7 +217,7 @@ func (t *txn) addSubscriber(dir *logDirectory, kind SubscriberKind, name string)
 // keeps its ID, cursor and gaps. It never refuses.
 func (t *txn) replaceSubscribers(kind SubscriberKind, wanted []Subscriber) error {
 	dir, err := t.subscribers()
-	if err != nil || len(wanted) == 0 && dir.ofKind(kind) == nil {
+	if err != nil || (len(wanted) == 0 && dir.ofKind(kind) == nil) {
 		return err
 	}
 	err = t.removeSubscribers(dir, func(s *Subscriber) bool {
@@ -228,7 +232,10 @@ func (t *txn) replaceSubscribers(kind SubscriberKind, wanted []Subscriber) error
 		if s == nil {
 			s = t.addSubscriber(dir, kind, w.Name)
 		}
-		s.Target, s.Author, s.Revision, t.wake = w.Target, w.Author, t.c.RequestID, true
+		s.Target = w.Target
+		s.Author = w.Author
+		s.Revision = t.c.RequestID
+		t.wake = true
 		t.buf = appendBytes(append(t.buf[:0], rowVersion), w.Config)
 		if err := t.rw.Set(t.k.logConfig(s), t.buf); err != nil {
 			return err

@@ -31,7 +31,7 @@ func (v *modelVersion) id() VersionID { return versionIDOf(!v.null, v.seq, v.raw
 
 func (v *modelVersion) protected(now int64, bypass bool) bool {
 	r := v.lock.Retention
-	return v.lock.Hold == HoldOn || r.Mode == Compliance && now < r.Until || r.Mode == Governance && now < r.Until && !bypass
+	return v.lock.Hold == HoldOn || (r.Mode == Compliance && now < r.Until) || (r.Mode == Governance && now < r.Until && !bypass)
 }
 
 // versionedBucket sends random commands to a group, and keeps what S3 says their effect is: a list of versions per key.
@@ -81,7 +81,9 @@ func (b *versionedBucket) statedTime() int64 {
 
 func (b *versionedBucket) add(key string, v *modelVersion, stated int64) {
 	b.seq++
-	v.seq, v.null, v.time = b.seq, b.versioning != VersioningEnabled, b.now
+	v.seq = b.seq
+	v.null = b.versioning != VersioningEnabled
+	v.time = b.now
 	if stated != 0 {
 		v.time = min(stated, b.now)
 	} else if len(b.keys[key]) > 0 {
@@ -128,11 +130,15 @@ func (b *versionedBucket) put(key string) {
 	if b.lock {
 		v.lock = b.randomLock()
 	}
-	v.raw, v.size, c.Version.Tags, c.Version.Lock = c.Version.ID, c.Version.Size, v.tags, v.lock
+	v.raw = c.Version.ID
+	v.size = c.Version.Size
+	c.Version.Tags = v.tags
+	c.Version.Lock = v.lock
 	c.Precondition.IfNoneMatchAny, c.StatedTime = b.rand.IntN(5) == 0, b.statedTime()
 	exists := len(b.keys[key]) > 0 && !b.keys[key][0].marker
 	if res := b.expect("put", c, oerr.PreconditionFailed, exists && c.Precondition.IfNoneMatchAny); !res.Version.IsZero() {
-		if b.add(key, v, c.StatedTime); res.VersionID() != v.id() {
+		b.add(key, v, c.StatedTime)
+		if res.VersionID() != v.id() {
 			b.t.Fatalf("put returned version %s, want %s", res.VersionID(), v.id())
 		}
 	}
@@ -169,7 +175,8 @@ func (b *versionedBucket) update(key string, v *modelVersion) {
 	default:
 		binding := (&modelVersion{lock: Lock{Retention: old}}).protected(b.now, c.BypassGovernance)
 		weaker := binding && (next.Mode != old.Mode || next.Until < old.Until)
-		if b.expect("retention", c, oerr.ObjectLocked, weaker); !weaker {
+		b.expect("retention", c, oerr.ObjectLocked, weaker)
+		if !weaker {
 			v.lock.Retention = next
 		}
 	}
@@ -217,7 +224,8 @@ func (b *versionedBucket) configure() {
 		return
 	}
 	refused := b.lock && c.Settings.Versioning == VersioningSuspended
-	if b.expect("versioning", c, oerr.InvalidBucketState, refused); !refused {
+	b.expect("versioning", c, oerr.InvalidBucketState, refused)
+	if !refused {
 		b.versioning = c.Settings.Versioning
 	}
 }
@@ -250,14 +258,14 @@ func (b *versionedBucket) checkReads() {
 	for _, key := range modelKeys {
 		versions := b.keys[key]
 		a, err := b.tryAsk(&Query{Op: QueryGet, Key: key})
-		if len(versions) == 0 != oerr.Is(err, oerr.NoSuchKey) || len(versions) > 0 && (err != nil || a.Version.ID != versions[0].raw) {
+		if len(versions) == 0 != oerr.Is(err, oerr.NoSuchKey) || (len(versions) > 0 && (err != nil || a.Version.ID != versions[0].raw)) {
 			b.t.Fatalf("newest of %q: %+v, %v; the model has %d versions", key, a, err, len(versions))
 		}
 		for _, v := range versions {
 			a := b.ask(&Query{Op: QueryGetVersion, Key: key, Target: v.id(), WithBody: true})
 			got := a.Version
 			if got.ID != v.raw || got.ModTime != v.time || got.DeleteMarker != v.marker || got.Lock != v.lock || !slices.Equal(got.Tags, v.tags) ||
-				v.blob.IsZero() && int64(len(a.Body)) != v.size || got.Bucket != (BucketState{b.versioning, b.lifecycle}) {
+				(v.blob.IsZero() && int64(len(a.Body)) != v.size) || got.Bucket != (BucketState{b.versioning, b.lifecycle}) {
 				b.t.Fatalf("version %s of %q is %+v, want %+v", v.id(), key, got, v)
 			}
 		}
@@ -286,9 +294,13 @@ func (b *versionedBucket) checkListing() {
 	}
 	for more := true; more; {
 		a := b.ask(q)
-		more, q.After, q.Target, gotPrefixes = a.Truncated, a.Next, VersionID{}, append(gotPrefixes, a.Prefixes...)
+		more = a.Truncated
+		q.After = a.Next
+		q.Target = VersionID{}
+		gotPrefixes = append(gotPrefixes, a.Prefixes...)
 		for _, e := range a.Versions {
-			if got, q.Target = append(got, fmt.Sprint(e.Key, e.VersionID(), e.DeleteMarker, e.Latest, e.ModTime)), (VersionID{}); e.Key == a.Next {
+			got, q.Target = append(got, fmt.Sprint(e.Key, e.VersionID(), e.DeleteMarker, e.Latest, e.ModTime)), (VersionID{})
+			if e.Key == a.Next {
 				q.Target = e.VersionID()
 			}
 		}
@@ -303,7 +315,11 @@ func (b *versionedBucket) checkListing() {
 
 // checkRows compares the current listing, the usage, the referenced blobs and the number of rows with the model.
 func (b *versionedBucket) checkRows(rows *hosttest.Rows) {
-	usage, current, blobs, inline, nulls := Usage{Complete: true}, []string{}, map[ident.ID]bool{}, 0, 0
+	usage := Usage{Complete: true}
+	current := []string{}
+	blobs := map[ident.ID]bool{}
+	inline := 0
+	nulls := 0
 	for _, key := range slices.Sorted(maps.Keys(b.keys)) {
 		for i, v := range b.keys[key] {
 			usage.add(versionUsage(v.marker, v.size), added)

@@ -94,7 +94,8 @@ func TestALockedVersionSurvivesEveryWayOfRemovingIt(t *testing.T) {
 			g.must(&Command{Op: OpAbandon, Key: "k", Blobs: []ident.ID{want.Parts[0].Blob.ID}})
 
 			got := g.ask(&Query{Op: QueryGetVersion, Key: "k", Target: null}).Version
-			if got.Bucket = want.Bucket; !reflect.DeepEqual(got, want) || len(g.ask(&Query{Op: QueryGarbage}).Garbage) != 0 {
+			got.Bucket = want.Bucket
+			if !reflect.DeepEqual(got, want) || len(g.ask(&Query{Op: QueryGarbage}).Garbage) != 0 {
 				t.Fatalf("got %+v, want %+v and no garbage", got, want)
 			}
 			g.must(&Command{Op: OpSetLegalHold, Key: "k", Target: null, Lock: Lock{Hold: HoldOff}})

@@ -64,7 +64,7 @@ func (x *reader) latest(key string) (s summary, ok bool, err error) {
 // nullSeq returns the sequence number of a key's null version.
 func (x *reader) nullSeq(key string) (seq uint64, ok bool, err error) {
 	cur, ok, err := x.current(key)
-	if err != nil || ok && !cur.Versioned {
+	if err != nil || (ok && !cur.Versioned) {
 		return cur.Seq, ok, err
 	}
 	row, ok, err := x.r.Get(x.k.null(key))
@@ -122,7 +122,7 @@ func (x *reader) lookup(q *Query) (v *Version, body []byte, err error) {
 	case !ok:
 		return nil, nil, oerr.Errorf(askOp, oerr.NoSuchVersion, "key %q has no version %s", q.Key, q.Target)
 	}
-	if q.Op == QueryGet || q.Select.By == SelectAll && q.Op == QueryGetVersion {
+	if q.Op == QueryGet || (q.Select.By == SelectAll && q.Op == QueryGetVersion) {
 		v, err = x.version(q.Key, s.Seq)
 	} else {
 		v, err = x.selectedVersion(q.Key, s.Seq, q.Select)
@@ -191,7 +191,9 @@ func (t *txn) addVersion(key string, v *Version, c change) error {
 	}
 	t.sp.Seq++
 	t.dirty = true
-	v.Key, v.Seq, v.ModTime = key, t.sp.Seq, modTime
+	v.Key = key
+	v.Seq = t.sp.Seq
+	v.ModTime = modTime
 	v.Versioned, v.changed = t.sp.Versioning == VersioningEnabled, t.nextChange(false, t.c.Origin.Replica)
 	if !v.DeleteMarker && v.Lock.Retention.Mode == NoRetention {
 		v.Lock.Retention = t.sp.Lock.retention(max(v.ModTime, t.c.Now)) // a stated time must not shorten it
@@ -235,7 +237,10 @@ func (t *txn) setCurrent(key string, had bool, latest *summary) error {
 
 // report names a version in the command's result.
 func (t *txn) report(s summary) {
-	t.res.Version, t.res.Seq, t.res.Versioned, t.res.DeleteMarker = s.Version, s.Seq, s.Versioned, s.DeleteMarker
+	t.res.Version = s.Version
+	t.res.Seq = s.Seq
+	t.res.Versioned = s.Versioned
+	t.res.DeleteMarker = s.DeleteMarker
 	t.res.Bucket = t.sp.bucketState()
 }
 

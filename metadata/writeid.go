@@ -56,7 +56,8 @@ func (c *Command) readWriteID(d *dec) {
 		d.failf("read a write ID of zeros, expected a random one")
 	}
 	if d.bool() {
-		if c.StatedTime = readStatedTime(d); !canStateTime(c.Op) {
+		c.StatedTime = readStatedTime(d)
+		if !canStateTime(c.Op) {
 			d.failf("read a stated time with op %d, expected none", c.Op)
 		}
 	}

@@ -61,7 +61,10 @@ func (g *group) writeState() writeWindow {
 	}
 	var extra int64
 	lower, upper := x.k.bounds(tagWrite)
-	err = scan(g.store, lower, upper, func(_, _ []byte) (bool, error) { extra++; return true, nil })
+	err = scan(g.store, lower, upper, func(_, _ []byte) (bool, error) {
+		extra++
+		return true, nil
+	})
 	for _, p := range w.periods {
 		extra -= p.rows
 	}
@@ -105,19 +108,22 @@ func TestALateAttemptGetsTheFirstResultAndChangesNothing(t *testing.T) {
 						g.configure(SetVersioning, BucketSettings{Versioning: versioning})
 					}
 					want := g.do(attemptAt(0, id, write(g)))
-					if refused := name == "if-match" || name == "create" && exists; want.Repeated || refused != (want.Code != 0) {
+					if refused := name == "if-match" || (name == "create" && exists); want.Repeated || refused != (want.Code != 0) {
 						t.Fatalf("the first attempt got %+v", want)
 					}
 					g.index += 3 * dedupEpoch
 					g.must(g.inline("k", "later"))
 					before := rows.Dump()
 					got := g.do(attemptAt(61, id, write(g)))
-					if want.Repeated, want.Index, want.Detail = true, got.Index, ""; !reflect.DeepEqual(got, want) {
+					want.Repeated = true
+					want.Index = got.Index
+					want.Detail = ""
+					if !reflect.DeepEqual(got, want) {
 						t.Errorf("got %+v, want %+v", got, want)
 					}
 					after := rows.Dump()
 					for key, value := range after {
-						if key[0] != groupDedup && before[key] != value || len(after) != len(before)+1 {
+						if (key[0] != groupDedup && before[key] != value) || len(after) != len(before)+1 {
 							t.Fatalf("row %q changed, or one was removed", key)
 						}
 					}
@@ -161,7 +167,8 @@ func TestNoClockAppliesAWriteTwice(t *testing.T) {
 		var applied []WriteID
 		var now int64
 		for n := range 200 {
-			if step := steps[rng.IntN(len(steps))]; rng.Uint64N(10) < seed%11 {
+			step := steps[rng.IntN(len(steps))]
+			if rng.Uint64N(10) < seed%11 {
 				now -= step
 			} else {
 				now += step

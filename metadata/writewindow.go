@@ -61,7 +61,9 @@ func (w *writeWindow) add(deadline int64) bool {
 	if p.rows >= maxPeriodWrites {
 		return false
 	}
-	p.first, p.last, p.rows = min(p.first, deadline), max(p.last, deadline), p.rows+1
+	p.first = min(p.first, deadline)
+	p.last = max(p.last, deadline)
+	p.rows = p.rows + 1
 	return true
 }
 
@@ -74,7 +76,7 @@ func (w *writeWindow) markTrimmed(added deadlineRange, now int64) {
 	joined := w.trimmed[:1]
 	for _, r := range w.trimmed[1:] {
 		prev := &joined[len(joined)-1]
-		if r.first <= prev.last || r.first <= now && r.first-prev.last <= MaxWriteLifetimeSeconds {
+		if r.first <= prev.last || (r.first <= now && r.first-prev.last <= MaxWriteLifetimeSeconds) {
 			prev.last = max(prev.last, r.last)
 		} else {
 			joined = append(joined, r)

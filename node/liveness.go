@@ -36,7 +36,7 @@ func (l liveness) Alive(id ident.Node) bool {
 // Running is for garbage collection, which needs to know whether a node may be reading. A node whose
 // ports are all closed answers nobody, but can still call others and read their shards.
 func (l liveness) Running(id ident.Node) (running, known bool) {
-	if l.answers(id) || time.Since(l.heard(id)) < heardWithin && l.allowed(id) {
+	if l.answers(id) || (time.Since(l.heard(id)) < heardWithin && l.allowed(id)) {
 		return true, true
 	}
 	return l.gossip(id)

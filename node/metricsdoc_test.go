@@ -131,7 +131,10 @@ type listingRegistry struct {
 
 func (r *listingRegistry) Register(c prometheus.Collector) error {
 	descs := make(chan *prometheus.Desc)
-	go func() { c.Describe(descs); close(descs) }()
+	go func() {
+		c.Describe(descs)
+		close(descs)
+	}()
 	for d := range descs {
 		r.described = append(r.described, regexp.MustCompile(`objstore_\w+`).FindString(d.String()))
 	}

@@ -72,7 +72,10 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 	if o.internode, err = net.Listen("tcp", cfg.Internode); err != nil {
 		return nil, Refused{fmt.Errorf("--internode: %w", err)}
 	}
-	p.onClose(func() error { _ = o.internode.Close(); return nil }) // its server has closed it, unless the start failed
+	p.onClose(func() error {
+		_ = o.internode.Close()
+		return nil
+	}) // its server has closed it, unless the start failed
 	if o.http, err = httpserver.Listen(httpserver.Config{S3Addr: cfg.S3, AdminAddr: cfg.Admin, TLSCert: cfg.TLSCert, TLSKey: cfg.TLSKey,
 		TrustedProxies: cfg.Settings.TrustedProxies, Version: cfg.Version, Log: cfg.Log}); err != nil {
 		return nil, Refused{err}

@@ -93,7 +93,10 @@ type fabricChecker interface {
 
 // newServices constructs the services and registers their internode handlers. It starts nothing.
 func (p *process) newServices(ports *ports, s *storage) (*services, error) {
-	cfg, self, caller, handle := p.cfg, s.id.Node, s.transport.Client(), s.transport.Handle
+	cfg := p.cfg
+	self := s.id.Node
+	caller := s.transport.Client()
+	handle := s.transport.Handle
 	v := &services{mirror: replicas.NewMirror(s.hosts, s.group0, s.member.Peers)}
 	var err error
 	if v.controller, err = newController(cfg, ports, s); err != nil {
@@ -107,7 +110,10 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	if v.engine, err = newEngine(cfg, ports, s, keyring, v.authority.ConfirmedWithin, v.outliers.Avoids); err != nil {
 		return nil, err
 	}
-	p.onClose(func() error { v.engine.Close(); return nil })
+	p.onClose(func() error {
+		v.engine.Close()
+		return nil
+	})
 	v.masterKeys = masterkey.New(masterkey.Deps{Keyring: keyring, Source: s.group0, Buckets: v.engine, Caller: caller,
 		Leading: s.hosts.LeadsConfig, Log: cfg.Log})
 	v.cursors = repair.NewFileCursors(func() []string { return repair.WritableFolders(s.shards.Status()) })

@@ -20,7 +20,10 @@ func TestAShutdownTimeoutNamesTheComponentAndEndsWithTheCause(t *testing.T) {
 				}
 				return nil
 			}
-			if _, err := step(p, name, func() (int, error) { p.onClose(stop); return 0, nil }); err != nil {
+			if _, err := step(p, name, func() (int, error) {
+				p.onClose(stop)
+				return 0, nil
+			}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -43,7 +43,10 @@ func (p *process) claimFolders(ctx context.Context, ports *ports) (*owner, error
 	if err != nil {
 		return nil, Refused{folder.AdviseNodeKey(err)}
 	}
-	p.onClose(func() error { set.Close(); return nil })
+	p.onClose(func() error {
+		set.Close()
+		return nil
+	})
 	var dirs []string
 	for _, f := range set.Usable() {
 		dirs = append(dirs, f.Dir)
@@ -75,7 +78,9 @@ type storage struct {
 }
 
 func (p *process) openStorage(ctx context.Context, ports *ports, o *owner) (*storage, error) {
-	cfg, self, count := p.cfg, o.Node.ID, len(o.folders.Entries)
+	cfg := p.cfg
+	self := o.Node.ID
+	count := len(o.folders.Entries)
 	s := &storage{id: o.Identity, formed: make(chan struct{})}
 	// The cluster map says where the other nodes are, and it comes from them. No constructor calls view.
 	view := func() *cluster.View { return s.group0.View() }

@@ -59,7 +59,8 @@ func (e *Engine) lookUpBatch(ctx context.Context, bucket string, entries []Batch
 		if err == nil && !b.torn() {
 			return b, nil
 		}
-		if b.close(); err != nil {
+		b.close()
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -78,12 +79,13 @@ func (b *batchLookup) plan(entries []BatchEntry, maxGap int64) {
 	for _, i := range order {
 		entry := entries[i]
 		if last == nil || last.Key != entry.Key || last.Target != entry.Version ||
-			b.withBody && max(entry.Offset, 0)-(last.Select.Start+last.Select.Count) > maxGap {
+			(b.withBody && max(entry.Offset, 0)-(last.Select.Start+last.Select.Count) > maxGap) {
 			none := metadata.PartSelection{By: metadata.SelectNone}
 			b.lookups = append(b.lookups, metadata.Lookup{Key: entry.Key, Target: entry.Version, Select: none})
 			last = &b.lookups[len(b.lookups)-1]
 		}
-		if b.ofEntry[i] = len(b.lookups) - 1; b.withBody {
+		b.ofEntry[i] = len(b.lookups) - 1
+		if b.withBody {
 			last.Select = widen(last.Select, entry)
 		}
 	}
@@ -105,7 +107,7 @@ func (b *batchLookup) torn() bool {
 		if b.lookups[i].Key != b.lookups[i-1].Key || b.lookups[i].Target != b.lookups[i-1].Target {
 			continue
 		}
-		if v, w := b.found[i-1].Version, b.found[i].Version; (v == nil) != (w == nil) || v != nil && v.ID != w.ID {
+		if v, w := b.found[i-1].Version, b.found[i].Version; (v == nil) != (w == nil) || (v != nil && v.ID != w.ID) {
 			return true
 		}
 	}
@@ -253,7 +255,8 @@ func (b *batchLookup) close() {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.memory.Release(); b.parking != nil {
+	b.memory.Release()
+	if b.parking != nil {
 		b.parking.Stop()
 	}
 }

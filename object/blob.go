@@ -36,10 +36,14 @@ func WithCaller(ctx context.Context, name string) context.Context {
 // newBlobLayer divides the pool, and connects the reader and the writer to the metadata.
 func (e *Engine) newBlobLayer() {
 	const smallShare = 8 // one part in so many is for small buffers
-	cfg, pool, budget := &e.cfg, e.d.Pool, e.d.Pool.Budget()
+	cfg := &e.cfg
+	pool := e.d.Pool
+	budget := e.d.Pool.Budget()
 	e.drives = &blob.Drives{Self: cfg.Node, Cluster: e.d.Cluster, Dialer: e.d.Dialer, Alive: e.d.Alive, Slow: e.d.Slow,
 		Count: e.d.CountShard, OnEvent: e.emit, SyncTimeout: cfg.MetadataTimeout}
-	slabs, windows, decoding := budget/2, budget/16*5, blob.NewMemory(pool, budget/16*3, 0)
+	slabs := budget / 2
+	windows := budget / 16 * 5
+	decoding := blob.NewMemory(pool, budget/16*3, 0)
 	e.waiting, e.lookups = fair.NewWithFactor(slabs, blob.ShareFactor), fair.New(max(minLookupMemory, budget/8))
 	e.reader = read.New(read.Config{HedgeMin: cfg.HedgeMin, HedgeMax: cfg.HedgeMax, HedgeCold: cfg.HedgeCold,
 		ReadTimeout: cfg.ReadTimeout, AdmitTimeout: cfg.AdmitTimeout, WindowTime: cfg.WindowTime, CacheBytes: cfg.CacheBytes,

@@ -71,7 +71,8 @@ func TestAKMSOutageStopsReadsAndWritesAfterTheCacheTime(t *testing.T) {
 		defer batch.Close()
 		batch.Unlock(t.Context(), nil)
 		h.refuses(oerr.KMSUnavailable, batch.Results[0].Err)
-		if h.must(batch.Results[2].Err); kms.Calls.Load() != calls+1 {
+		h.must(batch.Results[2].Err)
+		if kms.Calls.Load() != calls+1 {
 			t.Error("the batch waited for the KMS twice")
 		}
 		h.refuses(oerr.KMSUnavailable, h.open("key").WriteRange(t.Context(), &verifier{}, 0, 1))
@@ -122,12 +123,13 @@ func TestEveryGatewayFollowsADefaultOnceItIsSet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, _ := newEncrypting(t, twoPlusTwo)
 		other, unmarked := h.secondGateway(), h.source.View()
-		if other.put("key", nil); h.router.Queries.Load() != 0 {
+		other.put("key", nil)
+		if h.router.Queries.Load() != 0 {
 			t.Error("a PUT to an unencrypted bucket asked for its default")
 		}
 		for _, def := range []metadata.DefaultEncryption{defaultToS3, {}, {Mode: metadata.SSEKMS, KeyName: "tenant", BlockCustomerKeys: true}} {
 			h.must(h.e.SetDefaultEncryption(t.Context(), testBucket, def))
-			if got := other.put("key", nil).Version.Encryption; got.Mode != def.Mode || def.KeyName != "" && got.KeyName != def.KeyName {
+			if got := other.put("key", nil).Version.Encryption; got.Mode != def.Mode || (def.KeyName != "" && got.KeyName != def.KeyName) {
 				t.Errorf("default %+v gave %+v", def, got)
 			}
 		}

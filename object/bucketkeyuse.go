@@ -85,7 +85,8 @@ func (u keyUse) inVersions(ctx context.Context) error {
 		}
 		var lookups []*metadata.Query
 		for _, v := range page.Versions {
-			if q.After, q.Target = v.Key, v.VersionID(); !v.DeleteMarker {
+			q.After, q.Target = v.Key, v.VersionID()
+			if !v.DeleteMarker {
 				lookups = append(lookups, &metadata.Query{Op: metadata.QueryGetVersion, Key: v.Key, Target: v.VersionID(),
 					Select: metadata.PartSelection{By: metadata.SelectNone}})
 			}

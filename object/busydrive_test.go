@@ -16,7 +16,11 @@ import (
 // busyGateway returns a 2+2 gateway with the default time limits, and the body of two objects.
 func busyGateway(t *testing.T) (*harness, []byte) {
 	h := newHarnessWithPool(t, 256<<20, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) {
-		c.HedgeMin, c.HedgeCold, c.HedgeMax, c.ReadTimeout, c.AdmitTimeout = 50*time.Millisecond, 0, 0, 0, 0
+		c.HedgeMin = 50 * time.Millisecond
+		c.HedgeCold = 0
+		c.HedgeMax = 0
+		c.ReadTimeout = 0
+		c.AdmitTimeout = 0
 		c.CacheBytes = -1
 	})
 	body := randomBody(1, 32<<10)

@@ -146,7 +146,8 @@ func TestACachedWindowCountsOnlyTowardsItsReader(t *testing.T) {
 				return len(p), nil
 			})
 			err := h.open("key").WriteRange(WithCaller(t.Context(), user), client, 0, 2<<20)
-			if synctest.Wait(); err != nil || h.admitted() != 0 {
+			synctest.Wait()
+			if err != nil || h.admitted() != 0 {
 				t.Errorf("after %s has read, %d bytes are admitted: %v", user, h.admitted(), err)
 			}
 		}
@@ -177,10 +178,12 @@ func TestAWindowThatAnAdapterKeepsStaysAdmitted(t *testing.T) {
 		if err := h.open("key").WriteRange(t.Context(), a, 0, 2<<20); !errors.Is(err, errHungUp) {
 			t.Fatal(err)
 		}
-		if synctest.Wait(); h.admitted() != 2<<20 {
+		synctest.Wait()
+		if h.admitted() != 2<<20 {
 			t.Errorf("the adapter has %d bytes, of which %d are admitted", h.pool.InUse(), h.admitted())
 		}
-		if a.kept.Release(); h.admitted() != 0 {
+		a.kept.Release()
+		if h.admitted() != 0 {
 			t.Errorf("%d bytes stay admitted", h.admitted())
 		}
 	})
@@ -197,7 +200,8 @@ func TestReadersOutliveTheOneWhoseFetchTheyJoined(t *testing.T) {
 		first := make(chan error, 1)
 		go func() { first <- h.open("key").WriteRange(ctx, io.Discard, 0, int64(len(body))) }()
 		synctest.Wait()
-		if slowestOf(h, body, 16); asked.Load() != 2*int64(len(body)) {
+		slowestOf(h, body, 16)
+		if asked.Load() != 2*int64(len(body)) {
 			t.Errorf("%d bytes were fetched, want the body twice", asked.Load())
 		}
 		if err := <-first; err == nil {
@@ -242,7 +246,7 @@ func TestRandomReadersGetTheirBytesThroughTheCache(t *testing.T) {
 					ctx, cancel := context.WithTimeout(t.Context(), limit)
 					defer cancel()
 					err := h.open("key").WriteRange(ctx, w, int64(off), int64(len(v.want)))
-					if err == nil && len(v.want) > 0 || err != nil && (limit == time.Hour || ctx.Err() == nil) {
+					if (err == nil && len(v.want) > 0) || (err != nil && (limit == time.Hour || ctx.Err() == nil)) {
 						t.Errorf("read at %d: %d bytes are missing, %v", off, len(v.want), err)
 					}
 				})

@@ -47,7 +47,9 @@ func (e *Engine) logCommand(ctx context.Context, bucket, feature string, cmd *me
 		if err != nil {
 			return metadata.Result{}, err
 		}
-		cmd.Log.BucketName, cmd.Log.BucketCreated, cmd.Log.LimitBytes = b.Name, b.Created, e.cfg.ChangeLogBytes
+		cmd.Log.BucketName = b.Name
+		cmd.Log.BucketCreated = b.Created
+		cmd.Log.LimitBytes = e.cfg.ChangeLogBytes
 		// After NoSuchBucket the router has refreshed the view, where the name may have a new bucket.
 		if res, err := e.commandByID(ctx, b.ID, cmd); retried || !oerr.Is(err, oerr.NoSuchBucket) {
 			return res, err

@@ -113,7 +113,8 @@ func TestScatteredDamageDoesNotWaitForASilentDrive(t *testing.T) {
 			h.mem(b, i).Corrupt(h.ref(b, i), uint64(i)*shard.BlockSize)
 		}
 		began := time.Now()
-		if h.expect("key", body); time.Since(began) > h.e.cfg.HedgeMax {
+		h.expect("key", body)
+		if time.Since(began) > h.e.cfg.HedgeMax {
 			t.Errorf("the read took %s", time.Since(began))
 		}
 		h.eventually("the corrupt shards have repair rows", func() bool { return h.pending() == 3 })

@@ -78,7 +78,8 @@ func (x bodyRange) inEncryptedBlobs() bool { return x.key != nil && !x.v.Inline 
 // decrypt prepares a download to deliver plaintext ranges, and returns the stored ranges to fetch.
 // Those may be the same slice. The caller must close the download's outbox.
 func decrypt(download *read.Download, ranges []bodyRange) []bodyRange {
-	if download.Filter = nil; !slices.ContainsFunc(ranges, bodyRange.inEncryptedBlobs) {
+	download.Filter = nil
+	if !slices.ContainsFunc(ranges, bodyRange.inEncryptedBlobs) {
 		return ranges
 	}
 	stored, total := slices.Clone(ranges), int64(0)
@@ -196,9 +197,12 @@ func (d *decrypter) consume(p []byte) ([]byte, error) {
 func (d *decrypter) seek(x bodyRange) int64 {
 	off := x.off - x.v.Omitted.BytesBefore
 	for off-d.partAt >= x.v.Parts[d.part].Size {
-		d.part, d.partAt, d.cipher = d.part+1, d.partAt+x.v.Parts[d.part].Size, nil
+		d.partAt += x.v.Parts[d.part].Size
+		d.part++
+		d.cipher = nil
 	}
-	if p := &x.v.Parts[d.part]; d.cipher == nil {
+	p := &x.v.Parts[d.part]
+	if d.cipher == nil {
 		d.cipher = &partCipher{x.key.Body(p.Salt, p.Size), x.v.Key, p.Blob.ID}
 	}
 	return off - d.partAt
@@ -218,7 +222,9 @@ func (d *decrypter) assemble(p []byte, size int) (segment, rest []byte) {
 
 func (d *decrypter) advance(n int64) {
 	if n == d.ranges[0].n {
-		d.part, d.partAt, d.cipher = 0, 0, nil
+		d.part = 0
+		d.partAt = 0
+		d.cipher = nil
 	}
 	d.ranges = skipBytes(d.ranges, n)
 }
@@ -226,12 +232,16 @@ func (d *decrypter) advance(n int64) {
 // flush sends or queues the plaintext. A queued buffer belongs to the outbox.
 func (d *decrypter) flush() error {
 	out := d.out
-	if d.out = d.out[:0]; len(out) == 0 {
+	d.out = d.out[:0]
+	if len(out) == 0 {
 		return nil
 	}
-	if sealed := d.sealed; d.queues() {
+	sealed := d.sealed
+	if d.queues() {
 		d.outbox.Queue(d.buf, len(out), func() error { return openAll(sealed) })
-		d.buf, d.out, d.sealed = nil, nil, nil
+		d.buf = nil
+		d.out = nil
+		d.sealed = nil
 		return nil
 	}
 	return d.download.Send(d.buf, [][]byte{out})

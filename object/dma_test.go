@@ -27,7 +27,7 @@ func TestBodiesMoveByDMAInSlabsThatSuitTheirSize(t *testing.T) {
 			h.putByDMA("key", body, src)
 			h.expectByDMA("key", 0, body, dst)
 			for d, largest := range map[*fakeDMA]int{src: c.put, dst: c.get} {
-				if d.largest != largest || !c.unreachable && d.total != c.size {
+				if d.largest != largest || (!c.unreachable && d.total != c.size) {
 					t.Errorf("%d bytes moved by DMA, at most %d at once; expected at most %d", d.total, d.largest, largest)
 				}
 			}

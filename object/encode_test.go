@@ -37,7 +37,9 @@ func TestEncodingComputesTheBodysCRCWithoutItsPadding(t *testing.T) {
 	data := randomBody(1, 9<<20)
 	// The last stripes have empty cells, cells of one block, and cells of several.
 	for _, size := range []int{9000, 600_001, 8<<20 + 1, 9<<20 - 40_001} {
-		body, first, second := data[:size], &testCRC{}, &testCRC{}
+		body := data[:size]
+		first := &testCRC{}
+		second := &testCRC{}
 		req := &PutRequest{Bucket: testBucket, Key: "key",
 			Body: Body{Reader: bytes.NewReader(body), Length: int64(size), Digests: []hash.Hash{first, second}}}
 		if _, err := h.e.Put(t.Context(), req); err != nil {

@@ -37,7 +37,8 @@ func (x *encrypter) Plan(off int64, pieces [][]byte, scratch []byte) ([][]byte, 
 		tail = pieces[0][:sse.StoredSegment]
 	}
 	s := &sealer{cipher: x.cipher.Clone(), stored: pieces, plain: slices.Clone(pieces), overlap: tail == nil}
-	if s.plain.skip(segments*sse.TagSize + len(tail)); tail != nil {
+	s.plain.skip(segments*sse.TagSize + len(tail))
+	if tail != nil {
 		s.plain = append(s.plain, tail)
 	}
 	return s.plain, func(sum func([]byte)) {

@@ -43,7 +43,8 @@ func TestShardsHoldExactlyTheSpecifiedCiphertext(t *testing.T) {
 				copy(body[size/2:], randomBody(1, size/4))
 				req, dma := h.request("key", body), &fakeDMA{t: t, Buffer: *bytes.NewBuffer(body)}
 				req.Encryption, req.Body.Digests = withOwnKey, append(req.Body.Digests, sum, crc32.NewIEEE())
-				if req.Body.Reader = iotest.HalfReader(req.Body.Reader); byDMA {
+				req.Body.Reader = iotest.HalfReader(req.Body.Reader)
+				if byDMA {
 					req.Body.Reader, req.Body.Pulled = dma, true
 				}
 				res, err := h.e.Put(t.Context(), req)
@@ -79,7 +80,8 @@ func TestAnEncryptedBodyOfTheWrongLengthIsRefused(t *testing.T) {
 		req := h.request("key", randomBody(1, sent))
 		req.Encryption, req.Body.Length = withS3, 100_000
 		_, err := h.e.Put(t.Context(), req)
-		if h.refuses(oerr.InvalidArgument, err); !strings.Contains(err.Error(), " 100000") {
+		h.refuses(oerr.InvalidArgument, err)
+		if !strings.Contains(err.Error(), " 100000") {
 			t.Errorf("the error does not count plaintext: %v", err)
 		}
 	}
@@ -107,7 +109,9 @@ func TestEncryptedRangesReadBackByEveryPathWhileDegraded(t *testing.T) {
 				var all []byte
 				for round := range 8 * len(sizes) {
 					i := round % len(sizes)
-					key, off, n := fmt.Sprint(i), int64(0), int64(sizes[i])
+					key := fmt.Sprint(i)
+					off := int64(0)
+					n := int64(sizes[i])
 					if round != i {
 						off = r.Int64N(n + 1)
 						n = r.Int64N((n-off)>>r.IntN(8) + 1)
@@ -137,7 +141,8 @@ func (h *harness) expectByEveryPath(key string, off int64, want []byte, encrypte
 		h.t.Fatalf("%q, %d+%d: %v, %d bytes missing, mode %d", key, off, n, err, len(rest.want), o.Encryption.Mode)
 	}
 	dma := &fakeDMA{t: h.t.(*testing.T)}
-	if h.expectByDMA(key, int(off), want, dma); encrypted && !o.Inline && dma.total != len(want) {
+	h.expectByDMA(key, int(off), want, dma)
+	if encrypted && !o.Inline && dma.total != len(want) {
 		h.t.Errorf("%q: %d of %d bytes went by DMA", key, dma.total, n)
 	}
 	gathered := newBatchClient(want, 4<<20)

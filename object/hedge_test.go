@@ -19,7 +19,10 @@ const hedgeBurst = 6 // as in blob/read
 // It has the memory for 200 reads at once.
 func hedging(t *testing.T) (*harness, []byte) {
 	h := newHarnessWithPool(t, 256<<20, erasure.Profile{K: 8, M: 4}, 0, func(c *Config) {
-		c.HedgeMin, c.HedgeCold, c.HedgeMax, c.ReadTimeout = 50*time.Millisecond, 0, 0, 0
+		c.HedgeMin = 50 * time.Millisecond
+		c.HedgeCold = 0
+		c.HedgeMax = 0
+		c.ReadTimeout = 0
 	})
 	body := randomBody(1, 112<<10)
 	h.put("key", body)

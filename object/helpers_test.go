@@ -130,7 +130,10 @@ func crowd(t *testing.T, request func(context.Context)) (end func()) {
 		running.Go(func() { request(ctx) })
 	}
 	synctest.Wait()
-	return func() { cancel(); running.Wait() }
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }
 
 // roundTrip puts and gets a body as a user, and fails if that takes longer than limit.
@@ -158,7 +161,10 @@ func bothLevels(t *testing.T, f func(t *testing.T, level uint32)) {
 func (h *harness) occupySlabs() (release func()) {
 	m := h.e.writer.Slabs
 	bulk, small := occupy(m.Bulk, m.Bulk.Capacity()), occupy(m.Small, m.Small.Capacity())
-	return func() { bulk(); small() }
+	return func() {
+		bulk()
+		small()
+	}
 }
 
 // occupy takes size bytes of a share, in the names of as many users as that needs.

@@ -123,7 +123,10 @@ func TestASearchFindsAShardThatMovesWhileItRuns(t *testing.T) {
 			m.source.Set(m.started)
 			for i, d := range m.from {
 				m.source.Edit(func(v *cluster.View) { v.Drives[d].Out = out })
-				m.nodes.Node(ident.Node(d)).SetFault(func(context.Context, shardtest.Call) error { m.carry(i); return nil })
+				m.nodes.Node(ident.Node(d)).SetFault(func(context.Context, shardtest.Call) error {
+					m.carry(i)
+					return nil
+				})
 			}
 			m.expect("key", m.body)
 			m.expectNoReports()

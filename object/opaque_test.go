@@ -43,7 +43,7 @@ func (h *harness) expectSums(got ...metadata.Checksum) {
 func (h *harness) expectUnlocks(key *sse.Key, repeats int) {
 	h.t.Helper()
 	o := h.open("key")
-	if len(o.Checksums) > 0 || len(o.Parts) > 0 && o.Parts[0].Checksum != nil {
+	if len(o.Checksums) > 0 || (len(o.Parts) > 0 && o.Parts[0].Checksum != nil) {
 		h.t.Error("a locked object shows checksums")
 	}
 	h.must(o.Unlock(h.t.Context(), key, false))
@@ -91,7 +91,8 @@ func TestOpaqueUploadsCompareTheirChecksumsInPlaintext(t *testing.T) {
 	for _, enc := range []Encryption{withKMS, withOwnKey} {
 		req := h.uploadTelltale(enc, 5)
 		page, err := h.e.ListParts(t.Context(), testBucket, "key", req.UploadID, 0, 10)
-		if h.must(err); page.Parts[0].Checksum != nil {
+		h.must(err)
+		if page.Parts[0].Checksum != nil {
 			t.Error("a locked page shows checksums")
 		}
 		h.must(page.Unlock(t.Context(), enc.CustomerKey))

@@ -89,7 +89,7 @@ func TestABatchFindsWhatSingleLookupsFindAtEachFormatLevel(t *testing.T) {
 			o, err := h.e.OpenVersion(t.Context(), testBucket, entries[i].Key, entries[i].Version, false, metadata.PartSelection{})
 			var marker *DeleteMarkerError
 			if oerr.KindOf(got.Err) != oerr.KindOf(err) || errors.As(got.Err, &marker) != errors.As(err, &marker) ||
-				err == nil && (got.Version.ID != o.ID || got.Version.Bucket != o.Bucket) {
+				(err == nil && (got.Version.ID != o.ID || got.Version.Bucket != o.Bucket)) {
 				t.Errorf("level %d, %+v: got %+v, want %+v and %v", level, entries[i], got, o, err)
 			}
 		}
@@ -103,7 +103,8 @@ func TestABatchLooksUpEachKeyOnceAndNeverTakesUnknownForAbsent(t *testing.T) {
 			h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0).atLevel(level)
 			entries, want := h.putMany(150, metadata.MaxInline)
 			h.router.Queries.Store(0)
-			if h.expectBatch(slices.Repeat(entries, 2), bytes.Repeat(want, 2)); h.router.Queries.Load() != queries {
+			h.expectBatch(slices.Repeat(entries, 2), bytes.Repeat(want, 2))
+			if h.router.Queries.Load() != queries {
 				t.Errorf("%d queries, want %d", h.router.Queries.Load(), queries)
 			}
 			h.router.AfterQuery(func(*metadata.Query) { h.router.QueryDelay.Store(int64(time.Hour)) })
@@ -221,7 +222,8 @@ func TestAStalledBatchLeavesTheMemoryForLookupsToOthers(t *testing.T) {
 			go func() { done <- h.writeBatch(c, list) }()
 			<-time.After(time.Minute)
 			used := h.e.lookups.Used()
-			if freeWaiting(); used == 0 {
+			freeWaiting()
+			if used == 0 {
 				t.Error("the batch is charged to no budget")
 			}
 			<-time.After(2 * h.e.cfg.WindowTime)

@@ -39,7 +39,8 @@ func (c *batchClient) Reaches(buf *shard.Buf) bool { return c.reaches == nil || 
 func (c *batchClient) WriteSpans(spans []shard.Span) error {
 	size := 0
 	for _, s := range spans {
-		if size += len(s.Data); !c.Reaches(s.Buf) {
+		size += len(s.Data)
+		if !c.Reaches(s.Buf) {
 			return errors.New("a span is not registered")
 		}
 	}
@@ -78,7 +79,8 @@ func TestAnEncryptedGETKeepsAsMuchInFlightAsThePortNeeds(t *testing.T) {
 			t.Errorf("transfers of %v bytes, expected %d between the first and the last", c.batches, full)
 		}
 		small := newBatchClient(body[:2<<20], inFlight)
-		if h.must(small.get(t.Context(), h)); len(small.batches) > 0 || len(c.want)+len(small.want) > 0 {
+		h.must(small.get(t.Context(), h))
+		if len(small.batches) > 0 || len(c.want)+len(small.want) > 0 {
 			t.Errorf("a small range used the outbox for %v bytes, or bytes are missing", small.batches)
 		}
 	})
@@ -177,19 +179,25 @@ func TestAnRDMAPUTReadsTheNextSlabWhileSeveralCoresWork(t *testing.T) {
 			req.Body.Reader, req.Body.Pulled = dma, true
 			req.Encryption, req.Body.Digests = encryption, append(req.Body.Digests, sum)
 			done := make(chan error)
-			go func() { _, err := h.e.Put(t.Context(), req); done <- err }()
+			go func() {
+				_, err := h.e.Put(t.Context(), req)
+				done <- err
+			}()
 			synctest.Wait()
 			if read := dma.read.Load(); read <= slab || read > 2*slab || sum.calls.Load() != cores {
 				t.Errorf("%d bytes are read and %d lanes work, expected two slabs and %d", read, sum.calls.Load(), cores)
 			}
 			close(sum.open)
 			h.must(<-done)
-			if h.expect("key", body); uint32(sum.crc) != crc32.ChecksumIEEE(body) {
+			h.expect("key", body)
+			if uint32(sum.crc) != crc32.ChecksumIEEE(body) {
 				t.Error("the CRC is not that of the body")
 			}
 
 			req = h.request("short", body) // fails while the first slab is being encoded
-			req.Body.Reader, req.Body.Pulled, req.Encryption = bytes.NewReader(body[:slab+1]), true, encryption
+			req.Body.Reader = bytes.NewReader(body[:slab+1])
+			req.Body.Pulled = true
+			req.Encryption = encryption
 			_, err := h.e.Put(t.Context(), req)
 			h.refuses(oerr.InvalidArgument, err)
 			h.expectNoKey("short")

@@ -96,11 +96,13 @@ func (s slowStart) Read(p []byte) (int, error) {
 func (h *harness) putCells(enc Encryption, key string, body []byte, cell uint32) {
 	h.t.Helper()
 	req := h.request(key, body)
-	if req.Encryption = enc; cell == shard.BlockSize {
+	req.Encryption = enc
+	if cell == shard.BlockSize {
 		req.Body.Reader = io.MultiReader(slowStart{bytes.NewReader(body[:40<<10])}, bytes.NewReader(body[40<<10:]))
 	}
 	_, err := h.e.Put(h.t.Context(), req)
-	if h.must(err); h.blob(key).CellSize != cell {
+	h.must(err)
+	if h.blob(key).CellSize != cell {
 		h.t.Fatalf("cells of %d bytes, want %d", h.blob(key).CellSize, cell)
 	}
 }
@@ -112,18 +114,23 @@ func TestAStalledDownloadHoldsItsLeaseAndNoMemory(t *testing.T) {
 			body := randomBody(1, manySlabs)
 			h.must(h.putWith(enc, "key", body))
 			blobs := []readlease.Blob{{ID: h.blob("key").ID, KeyHash: readlease.HashKey("key")}}
-			o, c, done := h.open("key"), newPacedClient(body[7:], 0), make(chan error)
+			o := h.open("key")
+			c := newPacedClient(body[7:], 0)
+			done := make(chan error)
 			defer o.Close()
 			go func() { done <- o.WriteRange(t.Context(), c, 7, o.Size-7) }()
-			if synctest.Wait(); h.pool.InUse() == 0 {
+			synctest.Wait()
+			if h.pool.InUse() == 0 {
 				t.Error("no window is being offered")
 			}
 			time.Sleep(h.e.cfg.WindowTime)
-			if synctest.Wait(); h.pool.InUse() != 0 || h.admitted() != 0 {
+			synctest.Wait()
+			if h.pool.InUse() != 0 || h.admitted() != 0 {
 				t.Errorf("the download holds %d bytes, and %d are admitted", h.pool.InUse(), h.admitted())
 			}
 			h.put("key", []byte("new"))
-			if time.Sleep(time.Hour); !h.e.leases.InUse(t.Context(), blobs)[0] {
+			time.Sleep(time.Hour)
+			if !h.e.leases.InUse(t.Context(), blobs)[0] {
 				t.Error("its blob may be collected")
 			}
 			c.resume()
@@ -164,7 +171,8 @@ func TestWindowsGrowBackAndReadAheadResumes(t *testing.T) {
 		c := newPacedClient(body, 0)
 		var held []int64 // at each offer after the stall
 		c.onOffer = func() {
-			if synctest.Wait(); c.stalls > 0 {
+			synctest.Wait()
+			if c.stalls > 0 {
 				held = append(held, h.pool.InUse())
 			}
 		}
@@ -202,7 +210,8 @@ func (c *erraticClient) Offer(p []byte, deadline time.Time) (int, error) {
 }
 
 func (c *erraticClient) Wait(context.Context) error {
-	if c.onWait(); c.rng.IntN(4) == 0 {
+	c.onWait()
+	if c.rng.IntN(4) == 0 {
 		time.Sleep(time.Duration(c.rng.IntN(2000)) * time.Millisecond)
 	}
 	c.room, c.stalled = backlogBytes, false
@@ -227,7 +236,8 @@ func (h *harness) putEveryKind() (bodies [][]byte) {
 			h.must(h.e.SetDefaultEncryption(h.t.Context(), testBucket, defaultToS3))
 		}
 		key, body = add(2<<20 + 99)
-		if h.putParts(key, body, 1<<20+7); h.open(key).Encryption.Mode != enc.Mode {
+		h.putParts(key, body, 1<<20+7)
+		if h.open(key).Encryption.Mode != enc.Mode {
 			h.t.Fatal("the parts have the wrong encryption")
 		}
 	}
@@ -282,7 +292,8 @@ func TestErraticClientsGetExactlyTheirBytes(t *testing.T) {
 						if clients > 1 {
 							return
 						}
-						if synctest.Wait(); h.admitted() != 0 || h.pool.InUse() != h.e.CacheStats().IdleBytes {
+						synctest.Wait()
+						if h.admitted() != 0 || h.pool.InUse() != h.e.CacheStats().IdleBytes {
 							t.Errorf("round %d: a download waits with %d bytes admitted", round, h.admitted())
 						}
 					}
@@ -305,7 +316,8 @@ func TestTheWidestProfilesAreReadAndDecodedWithBothCellSizes(t *testing.T) {
 			h := newHarness(t, erasure.Profile{K: 14, M: 4}, 0)
 			h.putCells(Encryption{}, "key", body, cell)
 			asked := h.delayReads(0)
-			if h.expect("key", body); asked.Load() > int64(len(body))+14*shard.BlockSize {
+			h.expect("key", body)
+			if asked.Load() > int64(len(body))+14*shard.BlockSize {
 				t.Errorf("%d bytes were read for a body of %d", asked.Load(), len(body))
 			}
 			h.mem(h.blob("key"), 0).SetDown(true)

@@ -36,14 +36,19 @@ func (c *partCursor) next(ctx context.Context) (x read.Extent, err error) {
 			return x, nil
 		}
 		r := &c.later[0]
-		c.v, c.off, c.end, c.part, c.at = r.v, r.off, r.off+r.n, 0, r.v.Omitted.BytesBefore
+		c.v = r.v
+		c.off = r.off
+		c.end = r.off + r.n
+		c.part = 0
+		c.at = r.v.Omitted.BytesBefore
 		c.shift, c.later = r.at-r.off, c.later[1:]
 	}
 	for v := c.v; c.part < len(v.Parts); {
 		p := &v.Parts[c.part]
 		size := v.Encryption.StoredSize(p.Size)
 		x.Off, x.N = c.off-c.at, min(c.end, c.at+size)-c.off
-		if c.part, c.at = c.part+1, c.at+size; x.N <= 0 {
+		c.part, c.at = c.part+1, c.at+size
+		if x.N <= 0 {
 			continue
 		}
 		if p.Blob == nil || p.Blob.Size != size {

@@ -52,7 +52,10 @@ func (c *rdmaClient) PlacementLimits() (int, int)         { return 4, 48 }
 func (c *rdmaClient) InFlightBytes() int64                { return 48 << 20 }
 func (c *rdmaClient) Reaches(*shard.Buf) bool             { return true }
 func (c *rdmaClient) ReadInto(*shard.Buf, [][]byte) error { return errors.ErrUnsupported }
-func (c *rdmaClient) At(at int64) error                   { c.at = at; return nil }
+func (c *rdmaClient) At(at int64) error {
+	c.at = at
+	return nil
+}
 
 func (c *rdmaClient) Locate(at, n int64) (offset, adjacent int64) {
 	for _, d := range c.destinations {
@@ -125,7 +128,8 @@ func (c *rdmaClient) PlaceBatch(ctx context.Context, node ident.Node, ps []shard
 		data[i] = make([]byte, p.Read.Length)
 		reads.Go(func() { errs[i] = shard.ReadChecked(ctx, ep, p.Read, data[i]) })
 	}
-	if reads.Wait(); errors.Join(errs...) != nil {
+	reads.Wait()
+	if errors.Join(errs...) != nil {
 		return oerr.Errorf("test", oerr.Busy, "not placed") // the mover does not pass the cause on
 	}
 	<-time.After(c.delay)
@@ -182,7 +186,8 @@ func TestOnlyRangesWithEnoughBytesPerShardArePlaced(t *testing.T) {
 			h.expectPlaced(least, key, 5, body[5:][:least])
 		}
 		c := h.rdmaClient(body[:9])
-		if c.always = true; c.get("small cells", 0) != 9 {
+		c.always = true
+		if c.get("small cells", 0) != 9 {
 			t.Error("a client that is not selective had a small range sent by the gateway")
 		}
 	})
@@ -256,7 +261,8 @@ func TestBytesThatHTTPReadersHaveCachedAreNotPlaced(t *testing.T) {
 		h.verify("key", 0, body)
 		h.expectPlaced(0, "key", 0, body)
 		c := h.rdmaClient(body)
-		if c.always = true; c.get("key", 0) != len(body) {
+		c.always = true
+		if c.get("key", 0) != len(body) {
 			t.Error("a client that is not selective was served from the cache")
 		}
 	})

@@ -32,7 +32,8 @@ func TestEveryByteArrivesOnceWhateverIsPlaced(t *testing.T) {
 				}
 				h.nodes.Node(node).SetFault(pick(rng, nil, nil, shardtest.Hang(), shardtest.Fail(oerr.Unavailable),
 					shardtest.Delay(250*time.Millisecond)))
-				if e := entries[0]; len(entries) == 1 {
+				e := entries[0]
+				if len(entries) == 1 {
 					c.expectComplete(h.open(e.Key).WriteRange(t.Context(), c, e.Offset, e.Length))
 				} else {
 					c.expectComplete(h.writeBatch(c, entries))
@@ -65,7 +66,7 @@ func TestUnplacedBytesArePipelinedAcrossParts(t *testing.T) {
 			fault(c)
 			took := simulatedTime(func() { c.get("key", 0) })
 			placed, sent := int(c.placed.Load()), int(c.unstaged.Load())
-			if took > 4*time.Millisecond || sent == 0 || placed+sent != len(body) || name != "dead" && sent > len(body)/4 {
+			if took > 4*time.Millisecond || sent == 0 || placed+sent != len(body) || (name != "dead" && sent > len(body)/4) {
 				t.Errorf("a node is %s: %d bytes placed and %d by DMA in %v", name, placed, sent, took)
 			}
 			h.dead.Clear()
@@ -131,7 +132,8 @@ func TestADriveThatHangsAfterServingAnotherReadIsHedged(t *testing.T) {
 		b, c := h.blob("key"), h.rdmaClient(body)
 		h.mem(b, 1).SetFault(shardtest.Hang())
 		time.AfterFunc(time.Millisecond, func() { h.e.drives.Health(h.ref(b, 1).Drive).Served(time.Now(), time.Now()) })
-		if took := simulatedTime(func() { c.get("key", 0) }); c.stops.Load() != 1 {
+		took := simulatedTime(func() { c.get("key", 0) })
+		if c.stops.Load() != 1 {
 			t.Errorf("the read took %v, with %d stops", took, c.stops.Load())
 		}
 	})

@@ -12,8 +12,12 @@ func TestAPulledBodyQueuesUnreadForItsOwnTimeout(t *testing.T) {
 	bothLevels(t, func(t *testing.T, level uint32) {
 		h := newHarness(t, twoPlusTwo, 0, func(c *Config) { c.AdmitTimeout = time.Second }).atLevel(level)
 		release, body := h.occupySlabs(), randomBody(1, 5<<20)
-		req, reader, began := h.request("key", body), bytes.NewReader(body), time.Now()
-		req.Body.Reader, req.Body.Pulled, req.Body.AdmitTimeout = reader, true, time.Minute
+		req := h.request("key", body)
+		reader := bytes.NewReader(body)
+		began := time.Now()
+		req.Body.Reader = reader
+		req.Body.Pulled = true
+		req.Body.AdmitTimeout = time.Minute
 		_, err := h.e.Put(t.Context(), req)
 		took := time.Since(began).Round(5 * time.Second)
 		if !oerr.Is(err, oerr.Busy) || took != time.Minute || reader.Len() != len(body) {

@@ -40,7 +40,7 @@ func TestLargeUploadsOverQuotaAreRefusedBeforeTheBodyIsRead(t *testing.T) {
 			} else {
 				_, err = h.e.PutPart(ctx, &PutPartRequest{Bucket: testBucket, Key: key, UploadID: upload, Number: part, Body: body})
 			}
-			if size == limit && !errors.Is(err, errRead) || size > limit && !oerr.Is(err, oerr.QuotaExceeded) {
+			if (size == limit && !errors.Is(err, errRead)) || (size > limit && !oerr.Is(err, oerr.QuotaExceeded)) {
 				t.Errorf("key %s, part %d, %d bytes over the limit: %v", key, part, size-limit, err)
 			}
 		}

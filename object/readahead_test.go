@@ -90,9 +90,12 @@ func TestReadAheadCrossesPartsAsDeepAsThePortNeeds(t *testing.T) {
 }
 
 func TestWindowsAreNotWideWithoutTheMemoryToDecodeThem(t *testing.T) {
-	h, body, dst := newHarnessWithPool(t, 64<<20, twoPlusTwo, 0), randomBody(1, 17<<20), &fakeDMA{t: t}
+	h := newHarnessWithPool(t, 64<<20, twoPlusTwo, 0)
+	body := randomBody(1, 17<<20)
+	dst := &fakeDMA{t: t}
 	h.putByDMA("key", body, &fakeDMA{t: t})
-	if h.expectByDMA("key", 0, body, dst); dst.largest != 2<<20 {
+	h.expectByDMA("key", 0, body, dst)
+	if dst.largest != 2<<20 {
 		t.Errorf("transfers of %d bytes, expected one stripe", dst.largest)
 	}
 }

@@ -52,7 +52,8 @@ func TestAnRDMAGetHoldsItsLeaseUntilItIsClosed(t *testing.T) {
 			if err := o.WriteRange(t.Context(), dst, 0, o.Size); err != nil || !leased() {
 				t.Errorf("%T: the read returned %v; leased before Close: %t", dst, err, leased())
 			}
-			if o.Close(); leased() {
+			o.Close()
+			if leased() {
 				t.Errorf("%T: the lease outlived Close", dst)
 			}
 		}

@@ -20,7 +20,7 @@ import (
 // the next Sync brings the view that f returned.
 func (h *harness) beforeCommits(n int, f func(v *cluster.View, b *metadata.Blob) *cluster.View) {
 	h.router.OnCommand(func(c *metadata.Command) error {
-		if n == 0 || c.Op != metadata.OpPut && c.Op != metadata.OpPutPart {
+		if n == 0 || (c.Op != metadata.OpPut && c.Op != metadata.OpPutPart) {
 			return nil
 		}
 		n--
@@ -109,7 +109,10 @@ func TestAMovedShardThatCannotBeCopiedIsMissing(t *testing.T) {
 	} {
 		inBubble(t, name, func(t *testing.T) {
 			h := newHarness(t, erasure.Profile{K: 2, M: 2}, 4)
-			h.beforeCommits(1, func(v *cluster.View, b *metadata.Blob) *cluster.View { harm(h, b); return moveAllSlots(v, b) })
+			h.beforeCommits(1, func(v *cluster.View, b *metadata.Blob) *cluster.View {
+				harm(h, b)
+				return moveAllSlots(v, b)
+			})
 			h.put("key", randomBody(1, oneSlab))
 			h.expectShards("key", 1<<1)
 		})

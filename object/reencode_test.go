@@ -47,7 +47,8 @@ func TestOnlyTheCommittedBytesAreReencoded(t *testing.T) {
 
 		synctest.Wait()
 		h.dial(h.nodes)
-		if h.must(reencode()); h.blob("key").ID == old.Blob.ID {
+		h.must(reencode())
+		if h.blob("key").ID == old.Blob.ID {
 			t.Error("the blob was not replaced")
 		}
 		h.expect("key", body)

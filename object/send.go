@@ -88,7 +88,7 @@ func (s sender) sendStored(ctx context.Context, ranges []bodyRange) (err error) 
 // planSlice takes bytes from the front of ranges until the slice is full or a range is large.
 func (s sender) planSlice(ctx context.Context, slice *read.Slice, ranges []bodyRange) error {
 	for i, r := range ranges {
-		if !r.isSmall() || r.v.Inline && !slice.AddBytes(r.inline[r.off:][:r.n]) {
+		if !r.isSmall() || (r.v.Inline && !slice.AddBytes(r.inline[r.off:][:r.n])) {
 			return nil
 		}
 		parts := partCursor{e: s.e, bucket: s.bucket, later: ranges[i : i+1]}
@@ -106,7 +106,8 @@ func (s sender) sendSingly(ctx context.Context, ranges []bodyRange, n int64) (er
 	for ; n > 0 && err == nil; ranges = ranges[1:] {
 		r := ranges[0]
 		r.n = min(r.n, n)
-		if n -= r.n; r.v.Inline {
+		n -= r.n
+		if r.v.Inline {
 			err = s.SendBytes(ctx, r.inline[r.off:][:r.n])
 		} else {
 			err = s.Stream(ctx, s.e.extents(s.bucket, r))

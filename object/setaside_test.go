@@ -13,7 +13,12 @@ import (
 // withSlowNode returns a 2+2 gateway with a node's default delays. Node 3 takes a second to commit or read.
 func withSlowNode(t *testing.T) *harness {
 	h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) {
-		c.GraceMin, c.GraceMax, c.GraceCold, c.LateMax, c.WriteIdle, c.ReadTimeout = 0, 0, 0, 0, 0, 0
+		c.GraceMin = 0
+		c.GraceMax = 0
+		c.GraceCold = 0
+		c.LateMax = 0
+		c.WriteIdle = 0
+		c.ReadTimeout = 0
 	})
 	h.nodes.Node(3).SetFault(shardtest.Delay(time.Second, shardtest.OpCommit, shardtest.OpRead))
 	return h
@@ -60,7 +65,8 @@ func TestARaisedGraceAlsoCoversADriveThatIsSetAside(t *testing.T) {
 		h := withSlowNode(t)
 		h.e.writer.GraceMin = 2 * time.Second
 		h.e.drives.Slow = func(node ident.Node, _ ident.Drive) bool { return node == 3 }
-		if h.put("key", randomBody(1, oneSlab)); h.blob("key").Missing != 0 {
+		h.put("key", randomBody(1, oneSlab))
+		if h.blob("key").Missing != 0 {
 			t.Error("the PUT did not wait for its last shard")
 		}
 	})

@@ -30,7 +30,8 @@ func TestARequestWaitsForASilentNodeOnlyBriefly(t *testing.T) {
 			briefly := func(what string, f func()) {
 				<-time.After(time.Minute) // the engine forgets the silence
 				began := time.Now()
-				if f(); time.Since(began) > h.e.cfg.Laggard {
+				f()
+				if time.Since(began) > h.e.cfg.Laggard {
 					t.Errorf("%s took %s", what, time.Since(began))
 				}
 			}

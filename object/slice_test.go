@@ -95,7 +95,10 @@ func TestStridedRangesReadEachBlockOnceWithOneCallToEachNode(t *testing.T) {
 		entries, want = append(entries, BatchEntry{Key: "key", Offset: off, Length: 1000}), append(want, body[off:][:1000]...)
 	}
 	var reads atomic.Int64
-	h.nodes.SetFault(func(context.Context, shardtest.Call) error { reads.Add(1); return nil })
+	h.nodes.SetFault(func(context.Context, shardtest.Call) error {
+		reads.Add(1)
+		return nil
+	})
 	h.expectBatch(entries, want)
 	if got := h.shardBytes()["tcp get"]; got != 4<<20 || counter.calls.Load() != 2 || reads.Load() != 4<<20/(256<<10) {
 		t.Errorf("%d shard bytes in %d reads and %d calls", got, reads.Load(), counter.calls.Load())
@@ -121,14 +124,16 @@ func TestABatchGetsAroundBadShardsAndDrives(t *testing.T) {
 		h.nodes.Node(3).SetFault(shardtest.Hang(shardtest.OpRead))
 		for _, limit := range []time.Duration{h.e.cfg.HedgeMax, 0} {
 			began := time.Now()
-			if h.expectBatch(entries, want); time.Since(began) > limit {
+			h.expectBatch(entries, want)
+			if time.Since(began) > limit {
 				t.Errorf("the batch took %s of fake time, want at most %s", time.Since(began), limit)
 			}
 		}
 	})
 	run("overload causes no further reads", func(t *testing.T, h *harness, entries []BatchEntry, want []byte) {
 		asked := h.delayReads(h.e.cfg.HedgeCold)
-		if h.expectBatch(entries, want); asked.Load() != 20*4*(8<<10+16<<10) {
+		h.expectBatch(entries, want)
+		if asked.Load() != 20*4*(8<<10+16<<10) {
 			t.Errorf("asked for %d bytes, want each data shard once", asked.Load())
 		}
 	})
@@ -142,7 +147,8 @@ func TestABatchGetsAroundBadShardsAndDrives(t *testing.T) {
 			}
 			return nil
 		})
-		if h.expectBatch(entries, want); h.pool.InUse() < int64(len(want)) {
+		h.expectBatch(entries, want)
+		if h.pool.InUse() < int64(len(want)) {
 			t.Errorf("only %d bytes are held while the drive may write to the slice", h.pool.InUse())
 		}
 	})
@@ -175,11 +181,13 @@ func TestABatchGetsAroundBadShardsAndDrives(t *testing.T) {
 				_ = b.WriteRanges(ctx, newPacedClient(want, 0), ranges)
 			})
 		}
-		if synctest.Wait(); !h.e.reader.Windows.Scarce() {
+		synctest.Wait()
+		if !h.e.reader.Windows.Scarce() {
 			t.Error("the stalled clients did not use up the memory")
 		}
 		h.expectBatch(entries, want)
-		if <-time.After(2 * h.e.cfg.WindowTime); h.pool.InUse() != 0 {
+		<-time.After(2 * h.e.cfg.WindowTime)
+		if h.pool.InUse() != 0 {
 			t.Errorf("the stalled clients hold %d bytes", h.pool.InUse())
 		}
 		cancel()
@@ -204,14 +212,21 @@ func TestABatchSalvagesScatteredDamage(t *testing.T) {
 
 func TestABatchFollowsMovedShards(t *testing.T) {
 	for name, move := range map[string]func(*moving){
-		"during the move": func(m *moving) { m.source.Set(m.started); m.carry(0) },
-		"on an old map":   func(m *moving) { m.source.SetNext(m.started); m.carryAll() },
+		"during the move": func(m *moving) {
+			m.source.Set(m.started)
+			m.carry(0)
+		},
+		"on an old map": func(m *moving) {
+			m.source.SetNext(m.started)
+			m.carryAll()
+		},
 	} {
 		inBubble(t, name, func(t *testing.T) {
 			m := newMoving(t, erasure.Profile{K: 2, M: 2}, 200_000)
 			move(m)
 			m.expectBatch([]BatchEntry{{Key: "key", Length: -1}}, m.body)
-			if <-time.After(time.Second); m.pending() != 0 || m.events.count(EventDegraded) != 0 {
+			<-time.After(time.Second)
+			if m.pending() != 0 || m.events.count(EventDegraded) != 0 {
 				t.Errorf("%d repair rows and %d rebuilds for healthy shards", m.pending(), m.events.count(EventDegraded))
 			}
 		})

@@ -41,7 +41,9 @@ func steady(burst int) *uploader {
 
 // send makes s the client of req.
 func (s *uploader) send(req *PutRequest) *PutRequest {
-	s.r, s.left, s.cut = req.Body.Reader, req.Body.Length, make(chan struct{})
+	s.r = req.Body.Reader
+	s.left = req.Body.Length
+	s.cut = make(chan struct{})
 	req.Body.Reader, req.Body.Interrupt = s, func() { close(s.cut) }
 	return req
 }
@@ -119,9 +121,15 @@ type discardWriter struct {
 	active int64
 }
 
-func (w *discardWriter) setActive(n int64) { w.d.active.Add(n - w.active); w.active = n }
+func (w *discardWriter) setActive(n int64) {
+	w.d.active.Add(n - w.active)
+	w.active = n
+}
 
-func (w *discardWriter) Pause(context.Context) error { w.setActive(0); return nil }
+func (w *discardWriter) Pause(context.Context) error {
+	w.setActive(0)
+	return nil
+}
 
 func (w *discardWriter) Append(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
 	w.setActive(1)
@@ -137,7 +145,9 @@ func (w *discardWriter) Commit(ctx context.Context) (shard.Ack, error) {
 func TestAHundredSlowUploadsHoldLittleMemoryAndNoConnection(t *testing.T) {
 	data := randomBody(1, large)
 	for i := range 8 {
-		p, enc, burst := []erasure.Profile{twoPlusTwo, {K: 8, M: 4}}[i%2], []Encryption{{}, withS3}[i/2%2], i/4<<20
+		p := []erasure.Profile{twoPlusTwo, {K: 8, M: 4}}[i%2]
+		enc := []Encryption{{}, withS3}[i/2%2]
+		burst := i / 4 << 20
 		if testing.Short() && bits.OnesCount(uint(i))%2 == 0 {
 			continue
 		}
@@ -193,9 +203,12 @@ func TestBodiesReadBackWhateverTheirPaceAndTheMemory(t *testing.T) {
 				level, pool = format.PausedWrites-1, 320<<20
 			}
 			h := newHarnessWithPool(t, pool, p, 0, func(c *Config) {
-				c.MaxStreams, c.SlabTime, c.AdmitTimeout = pick(r, 0, 192), time.Hour, time.Hour
+				c.MaxStreams = pick(r, 0, 192)
+				c.SlabTime = time.Hour
+				c.AdmitTimeout = time.Hour
 			}).atLevel(level)
-			if w := h.e.writer; level == format.Newest { // one kind of memory may be exhausted
+			w := h.e.writer
+			if level == format.Newest { // one kind of memory may be exhausted
 				share := pick(r, w.Slabs.Bulk, w.Inboxes)
 				defer occupy(share, share.Capacity()*r.Int64N(2))()
 			}
@@ -233,7 +246,7 @@ func (h *harness) putAndCompare(req *PutRequest, body []byte, sum *testCRC) erro
 	}
 	sealed, _ := req.Body.Seal()
 	if sealed.ETag != etagOf(body) || uint32(sum.crc) != crc32.ChecksumIEEE(body) ||
-		req.Encryption.CustomerKey == nil && res.Version.ETag != sealed.ETag {
+		(req.Encryption.CustomerKey == nil && res.Version.ETag != sealed.ETag) {
 		return fmt.Errorf("%d bytes: wrong digests", len(body))
 	}
 	o, err := h.e.Open(ctx, testBucket, req.Key, true)
@@ -291,7 +304,8 @@ func TestASlowUploadSurvivesOneFaultyDriveButNotTwo(t *testing.T) {
 			h.nodes.Node(3).SetFault(fault)
 			h.refuses(kind, <-h.upload("refused", body, steady(0)))
 			h.expectNoKey("refused")
-			if <-time.After(time.Minute); h.nodes.Shards() != shards {
+			<-time.After(time.Minute)
+			if h.nodes.Shards() != shards {
 				t.Errorf("%d shards were left behind", h.nodes.Shards()-shards)
 			}
 		})
@@ -311,7 +325,7 @@ func TestASlowUploadThatEndsWronglyCommitsNoShard(t *testing.T) {
 					h.expectNoKey("key")
 					<-time.After(time.Minute)
 					commits := h.nodes.Node(1).Calls(shardtest.OpCommit)
-					if h.nodes.Shards() > 0 || commits > 0 && name != "seal refuses" {
+					if h.nodes.Shards() > 0 || (commits > 0 && name != "seal refuses") {
 						t.Errorf("%d shards are left after %d commits", h.nodes.Shards(), commits)
 					}
 				})

@@ -115,14 +115,16 @@ func (e *Engine) DeleteVersion(ctx context.Context, req *DeleteRequest) (DeleteR
 		case err != nil:
 			return DeleteResult{}, err
 		case ok:
-			cmd.Op, cmd.Target, cmd.BypassGovernance = metadata.OpDeleteVersion, req.Version, req.BypassGovernance
+			cmd.Op = metadata.OpDeleteVersion
+			cmd.Target = req.Version
+			cmd.BypassGovernance = req.BypassGovernance
 		case !req.Version.Null:
 			_, err := e.bucket(ctx, req.Bucket)
 			return DeleteResult{}, err
 		}
 	}
 	res, err := e.command(ctx, req.Bucket, cmd)
-	if err != nil || req.Version.IsZero() && !res.DeleteMarker {
+	if err != nil || (req.Version.IsZero() && !res.DeleteMarker) {
 		return DeleteResult{Repeated: res.Repeated}, oerr.Wrap("object.delete", err)
 	}
 	return DeleteResult{Version: res.VersionID(), DeleteMarker: res.DeleteMarker, ModTime: res.ModTime, Repeated: res.Repeated}, nil

@@ -29,7 +29,8 @@ func TestReadingANullVersionNeedsNoGroup0(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: %v", when, err)
 			}
-			if o.Close(); o.ID != null {
+			o.Close()
+			if o.ID != null {
 				t.Errorf("%s: opened version %s, want %s", when, o.ID, null)
 			}
 		}

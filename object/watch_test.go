@@ -87,13 +87,16 @@ func TestAStalledWatchEndsAndDelaysNoOther(t *testing.T) {
 	for _, c := range []struct{ bytes, kept int }{{watchQueueBytes, watchQueueLen}, {1, 1}} {
 		withWatches(t, func(h *harness) {
 			h.e.watches.queued = fair.New(int64(c.bytes))
-			stalled, closed, reading := h.watch(), h.watch(), h.watch()
+			stalled := h.watch()
+			closed := h.watch()
+			reading := h.watch()
 			for range c.kept + 1 {
 				h.put("k", nil)
 				h.sees(reading, "k", "")
 			}
 			h.sees(stalled, "k"+strings.Repeat(" k", c.kept-1), "too slowly")
-			if closed.Close(); h.e.watches.queued.Used() != 0 {
+			closed.Close()
+			if h.e.watches.queued.Used() != 0 {
 				t.Error("queued bytes were not released")
 			}
 		})

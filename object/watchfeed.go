@@ -98,7 +98,8 @@ func (f *feed) follow(ctx context.Context) error {
 		} else if time.Since(renewed) >= watchLifetime || oerr.Is(err, oerr.Corrupt) {
 			return err
 		}
-		if pause = min(max(2*pause, minWatchPause), maxWatchPause); len(changes) > 0 {
+		pause = min(max(2*pause, minWatchPause), maxWatchPause)
+		if len(changes) > 0 {
 			pause = minWatchPause
 		}
 		if f.at.Position >= state.End {
@@ -137,7 +138,8 @@ func (f *feed) publish(changes []metadata.Change, state *metadata.LogState) erro
 			f.removeLocked(w, oerr.Errorf(op, oerr.Busy, "the client reads events too slowly: read faster, or narrow the filter"))
 		}
 	}
-	if f.at.Position += uint64(len(changes)); state.Deleted != 0 && f.at.Position == state.End {
+	f.at.Position += uint64(len(changes))
+	if state.Deleted != 0 && f.at.Position == state.End {
 		return oerr.Errorf(op, oerr.NoSuchBucket, "bucket %q was deleted", f.bucket.Name)
 	}
 	return nil

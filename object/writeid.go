@@ -33,7 +33,10 @@ func (e *Engine) putResult(ctx context.Context, req *PutRequest, own metadata.Ve
 		return PutResult{Version: own}, nil
 	}
 	first := own
-	first.ETag, first.Checksums, first.Encryption, first.Parts = res.ETag, res.Checksums, res.Encryption, nil
+	first.ETag = res.ETag
+	first.Checksums = res.Checksums
+	first.Encryption = res.Encryption
+	first.Parts = nil
 	// Without a mode in the request, the bucket's default may have changed between the attempts.
 	if req.Encryption.Mode != metadata.Unencrypted && req.Encryption.Mode != first.Encryption.Mode {
 		return PutResult{}, oerr.Errorf(op, oerr.WriteMismatch, "the write ID was used with another mode of encryption")

@@ -15,7 +15,8 @@ import (
 
 func (h *harness) setRecovering(on bool) {
 	h.source.Edit(func(v *cluster.View) {
-		if v.Format, v.Setting = format.Recovery, nil; on {
+		v.Format, v.Setting = format.Recovery, nil
+		if on {
 			v.Setting = map[string]string{cluster.SettingRecovery: "open"}
 		}
 	})
@@ -53,9 +54,16 @@ func (h *harness) copyToTarget(b *metadata.Blob, i int) {
 
 func TestNothingIsDeletedDuringARecovery(t *testing.T) {
 	for name, prepare := range map[string]func(h *harness){
-		"garbage":     func(h *harness) { h.put("key", 20<<10); h.delete("key") },
-		"orphan":      func(h *harness) { h.orphaned("key") },
-		"gone bucket": func(h *harness) { h.orphaned("key"); h.seal(); h.source.Edit(withoutBuckets) },
+		"garbage": func(h *harness) {
+			h.put("key", 20<<10)
+			h.delete("key")
+		},
+		"orphan": func(h *harness) { h.orphaned("key") },
+		"gone bucket": func(h *harness) {
+			h.orphaned("key")
+			h.seal()
+			h.source.Edit(withoutBuckets)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, options{config: everyMinute}, func(h *harness) {
@@ -63,11 +71,13 @@ func TestNothingIsDeletedDuringARecovery(t *testing.T) {
 				commands := h.router.Commands.Load()
 				h.hideFromLocalView(func() { h.setRecovering(true) })
 				h.run()
-				if pass(time.Hour); h.nodes.Shards() != 4 || h.router.Commands.Load() != commands {
+				pass(time.Hour)
+				if h.nodes.Shards() != 4 || h.router.Commands.Load() != commands {
 					t.Fatalf("%d of 4 shards are left after %d commands", h.nodes.Shards(), h.router.Commands.Load()-commands)
 				}
 				h.setRecovering(false)
-				if pass(time.Hour); h.nodes.Node(1).Shards() != 0 {
+				pass(time.Hour)
+				if h.nodes.Node(1).Shards() != 0 {
 					t.Error("the shard is still there after the recovery")
 				}
 			})
@@ -89,7 +99,8 @@ func TestAStuckWriterIsNotCancelledDuringARecovery(t *testing.T) {
 		h.report("key", 1)
 		h.setRecovering(true)
 		h.run()
-		if pass(30 * time.Minute); h.nodes.Writers() != 1 {
+		pass(30 * time.Minute)
+		if h.nodes.Writers() != 1 {
 			t.Error("the writer was cancelled")
 		}
 		h.setRecovering(false)
@@ -104,7 +115,8 @@ func TestGarbageWaitsForGroupZeroOnceSlotsCanMove(t *testing.T) {
 		h.setRecovering(false)
 		h.source.FailSync(oerr.E("test", oerr.Unavailable, nil))
 		h.run()
-		if pass(time.Hour); h.nodes.Shards() != 4 {
+		pass(time.Hour)
+		if h.nodes.Shards() != 4 {
 			t.Errorf("%d of 4 shards are left", h.nodes.Shards())
 		}
 	})
@@ -117,7 +129,8 @@ func TestGarbageIsDeletedOnAllHoldersOfTheCurrentMap(t *testing.T) {
 		h.hideFromLocalView(func() { h.copyToTarget(b, 0) })
 		h.delete("key")
 		h.run()
-		if pass(20 * time.Minute); h.nodes.Shards() != 0 || h.garbage() != 0 {
+		pass(20 * time.Minute)
+		if h.nodes.Shards() != 0 || h.garbage() != 0 {
 			t.Errorf("%d shards and %d rows are left", h.nodes.Shards(), h.garbage())
 		}
 	})
@@ -131,11 +144,13 @@ func TestADeadSourceKeepsAGarbageRowUntilItsMoveEnds(t *testing.T) {
 		h.startMove(b, 0)
 		h.delete("key")
 		h.run()
-		if pass(20 * time.Minute); h.nodes.Shards() != 1 || h.garbage() != 1 {
+		pass(20 * time.Minute)
+		if h.nodes.Shards() != 1 || h.garbage() != 1 {
 			t.Fatalf("%d shards and %d rows, expected one of each", h.nodes.Shards(), h.garbage())
 		}
 		h.finishMove(b, 0)
-		if pass(5 * time.Minute); h.garbage() != 0 {
+		pass(5 * time.Minute)
+		if h.garbage() != 0 {
 			t.Error("the row is still there")
 		}
 	})
@@ -157,12 +172,14 @@ func TestARowWithoutPlacementWaitsOnlyForDrivesThatHoldData(t *testing.T) {
 					if _, err := h.router.CommandByID(context.Background(), h.bucket(), cmd); err != nil {
 						t.Fatal(err)
 					}
-					if h.nodes.Node(5).SetDown(true); hinted {
+					h.nodes.Node(5).SetDown(true)
+					if hinted {
 						h.dead.Store(ident.Node(5), true)
 					}
 					h.source.Edit(c.edit)
 					h.run()
-					if pass(20 * time.Minute); h.garbage() != c.rows {
+					pass(20 * time.Minute)
+					if h.garbage() != c.rows {
 						t.Errorf("%d rows, expected %d", h.garbage(), c.rows)
 					}
 				})

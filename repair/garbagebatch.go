@@ -80,7 +80,10 @@ func (b *garbageBatch) confirm(ctx context.Context) bool {
 	}
 	if v != b.view {
 		rows := b.rows
-		b.view, b.rows, b.shards, b.anywhere = v, nil, 0, nil
+		b.view = v
+		b.rows = nil
+		b.shards = 0
+		b.anywhere = nil
 		for _, r := range rows {
 			b.addRow(r)
 		}
@@ -118,7 +121,8 @@ func (b *garbageBatch) canUse(d *cluster.Drive) bool {
 	usable, decided := b.usable[d.ID]
 	if !decided {
 		usable = d.State == cluster.DriveActive && b.c.w.deps.Alive(d.Node) && b.c.w.drives.Health(d.ID).Admit(blob.Deletes)
-		if b.usable[d.ID] = usable; !usable {
+		b.usable[d.ID] = usable
+		if !usable {
 			b.c.pass.missed[d.ID] = true
 		}
 	}
@@ -228,7 +232,8 @@ func (b *garbageBatch) deleteOn(ctx context.Context, d *cluster.Drive, list []re
 				bad = err
 			}
 		}
-		if list = list[n:]; ctx.Err() != nil {
+		list = list[n:]
+		if ctx.Err() != nil {
 			break
 		}
 		w.drives.Health(d.ID).Note(blob.Deletes, bad)

@@ -53,7 +53,8 @@ func TestAllGroupsTogetherLeaveRoomForWritersOnAReleasedDrive(t *testing.T) {
 			}
 		})
 		h.run()
-		if pass(20 * time.Minute); h.nodes.Shards() != 0 {
+		pass(20 * time.Minute)
+		if h.nodes.Shards() != 0 {
 			t.Errorf("%d shards are left", h.nodes.Shards())
 		}
 	})

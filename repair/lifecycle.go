@@ -87,7 +87,7 @@ func (s *bucketScanner) name() string { return fmt.Sprint("lifecycle/", s.group)
 // round works until no bucket has anything to do.
 func (s *bucketScanner) round(ctx context.Context) {
 	for ctx.Err() == nil {
-		if v := s.w.deps.Source.View(); s.nextAdopt.IsZero() || v.Index != s.viewIndex && !time.Now().Before(s.nextAdopt) {
+		if v := s.w.deps.Source.View(); s.nextAdopt.IsZero() || (v.Index != s.viewIndex && !time.Now().Before(s.nextAdopt)) {
 			s.adopt(v)
 		}
 		if !time.Now().Before(s.nextSurvey) {
@@ -145,7 +145,8 @@ func (s *bucketScanner) survey(ctx context.Context) error {
 				s.setStatus(b, status)
 			}
 		}
-		if after, more = a.Next, a.Truncated; more {
+		after, more = a.Next, a.Truncated
+		if more {
 			restAfterPage(ctx, began)
 		}
 	}
@@ -217,7 +218,8 @@ func (s *bucketScanner) takeTurn(ctx context.Context, b *bucketTask) {
 		b.retry.at = time.Now().Add(b.retry.delay)
 		s.failed(ctx, "bucket "+b.name, err)
 	}
-	if s.dequeue(b); s.hasWork(b) {
+	s.dequeue(b)
+	if s.hasWork(b) {
 		b.turn = s.queue.PushBack(b)
 	}
 }

@@ -56,8 +56,15 @@ func withLifecycleRig(t *testing.T, f func(t *testing.T, r *lifecycleRig)) {
 func (r *lifecycleRig) run() {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
-	go func() { defer close(done); r.w.loop(ctx, nil, r.w.lifecycleRound) }()
-	r.stop = func() { cancel(); <-done; r.w.bucketScanners.wait() }
+	go func() {
+		defer close(done)
+		r.w.loop(ctx, nil, r.w.lifecycleRound)
+	}()
+	r.stop = func() {
+		cancel()
+		<-done
+		r.w.bucketScanners.wait()
+	}
 }
 
 func (r *lifecycleRig) scanner(pageSize int) *bucketScanner {
@@ -77,7 +84,9 @@ func (r *lifecycleRig) do(bucket string, c *metadata.Command) metadata.Result {
 
 func (r *lifecycleRig) createBuckets(names ...string) {
 	r.source.Edit(func(v *cluster.View) {
-		v.Index, v.Buckets, v.ByID = v.Index+1, maps.Clone(v.Buckets), maps.Clone(v.ByID)
+		v.Index = v.Index + 1
+		v.Buckets = maps.Clone(v.Buckets)
+		v.ByID = maps.Clone(v.ByID)
 		for _, name := range names {
 			b := &cluster.Bucket{ID: ident.New(), Name: name, State: cluster.BucketActive, Spans: []cluster.SpanRef{{Generation: 1, Group: 1}}}
 			v.Buckets[name], v.ByID[b.ID] = b, b
@@ -147,11 +156,13 @@ func TestUsageIsCountedOnceAndAnIdleGroupGetsNoCommands(t *testing.T) {
 		r.setRules(testBucket, "<Prefix>absent</Prefix>"+expireAtOnce)
 		commands := r.router.Commands.Load()
 		r.elsewhere.Store(true)
-		if pass(2 * time.Second); len(r.w.LifecycleStats().Buckets) != 0 {
+		pass(2 * time.Second)
+		if len(r.w.LifecycleStats().Buckets) != 0 {
 			t.Error("a node that does not lead the group reports its buckets")
 		}
 		r.elsewhere.Store(false)
-		if pass(time.Minute); r.router.Commands.Load() != commands || len(r.w.LifecycleStats().Buckets) != 1 {
+		pass(time.Minute)
+		if r.router.Commands.Load() != commands || len(r.w.LifecycleStats().Buckets) != 1 {
 			t.Errorf("%d commands in an idle group; %+v", r.router.Commands.Load()-commands, r.w.LifecycleStats())
 		}
 	})
@@ -186,7 +197,8 @@ func TestNothingHappensAtFormatLevelOne(t *testing.T) {
 		r.source.Edit(func(v *cluster.View) { v.Format = format.Oldest })
 		commands := r.router.Commands.Load()
 		r.run()
-		if pass(time.Minute); r.router.Commands.Load() != commands || r.router.Queries.Load() != 0 {
+		pass(time.Minute)
+		if r.router.Commands.Load() != commands || r.router.Queries.Load() != 0 {
 			t.Error("the group was asked something that a released node does not know")
 		}
 	})
@@ -226,7 +238,8 @@ func TestIntervalOffStopsExpiryButNotCounting(t *testing.T) {
 		r.setRules(testBucket, expireAtOnce)
 		r.run()
 		pass(time.Minute)
-		if r.expectVersions(testBucket, 1); len(r.w.LifecycleStats().Buckets) != 2 {
+		r.expectVersions(testBucket, 1)
+		if len(r.w.LifecycleStats().Buckets) != 2 {
 			t.Errorf("%+v", r.w.LifecycleStats())
 		}
 	})
@@ -283,7 +296,8 @@ func TestRulesThatKeepChangingStillReachEveryKey(t *testing.T) {
 		change(0)
 		pages := r.recordPages(change)
 		r.scanner(2).round(t.Context())
-		if r.expectVersions(testBucket, 10); (*pages)[5] != "z>" {
+		r.expectVersions(testBucket, 10)
+		if (*pages)[5] != "z>" {
 			t.Errorf("read %q", *pages)
 		}
 	})
@@ -311,7 +325,8 @@ func TestALargeOrFailingBucketDoesNotStarveTheOthers(t *testing.T) {
 		})
 		s := r.scanner(1)
 		s.round(t.Context())
-		if r.expectVersions(testBucket, 0); tries != 1 || !strings.Contains(r.events.text(), "bucket failing: injected") {
+		r.expectVersions(testBucket, 0)
+		if tries != 1 || !strings.Contains(r.events.text(), "bucket failing: injected") {
 			t.Errorf("%d tries; events: %s", tries, r.events.text())
 		}
 		r.router.OnCommand(func(*metadata.Command) error { return nil })
@@ -338,7 +353,8 @@ func TestUnreadableRulesStopOnlyTheirBucket(t *testing.T) {
 		}
 		r.setRules(testBucket, expireAtOnce)
 		pass(5 * time.Second)
-		if r.expectVersions(testBucket, 0); r.w.LifecycleStats().Unreadable != 0 {
+		r.expectVersions(testBucket, 0)
+		if r.w.LifecycleStats().Unreadable != 0 {
 			t.Error("the new rules count as unreadable")
 		}
 	})
@@ -353,7 +369,8 @@ func TestNothingExpiresDuringARecovery(t *testing.T) {
 		r.source.SetNext(&recovering) // this node learns of it only by asking
 		r.run()
 		pass(time.Minute)
-		if r.expectVersions(testBucket, 1); r.w.LifecycleStats().Errors > 1 {
+		r.expectVersions(testBucket, 1)
+		if r.w.LifecycleStats().Errors > 1 {
 			t.Errorf("events: %s", r.events.text())
 		}
 		r.source.Edit(func(v *cluster.View) { v.Setting = nil })
@@ -395,7 +412,8 @@ func TestALockedVersionGetsAMarkerAndCausesNoCommandsUntilItsLockEnds(t *testing
 		commands := r.router.Commands.Load()
 		pass(9 * lifecycle.Day)
 		s.round(t.Context())
-		if r.expectVersions(testBucket, 2); r.router.Commands.Load() != commands {
+		r.expectVersions(testBucket, 2)
+		if r.router.Commands.Load() != commands {
 			t.Error("the scanner tried to remove the locked version, or its marker")
 		}
 		pass(lifecycle.Day)

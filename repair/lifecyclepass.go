@@ -76,7 +76,9 @@ func (s *bucketScanner) readPage(ctx context.Context, b *bucketTask, p *lifecycl
 	}
 	if p.at.Seq != 0 || !p.at.Upload.IsZero() {
 		// Unlike a version ID, a sequence number keeps its place after a null version is removed.
-		q.After, q.Target.Seq, q.AfterUpload = string(p.at.Key), p.at.Seq, p.at.Upload
+		q.After = string(p.at.Key)
+		q.Target.Seq = p.at.Seq
+		q.AfterUpload = p.at.Upload
 	}
 	a, err := s.w.bucketQuery(ctx, b.status.Bucket, q)
 	if err != nil {

@@ -76,7 +76,7 @@ func (m *lifecycleModel) content() bucketContent {
 func (m *lifecycleModel) allows(v *metadata.VersionEntry, due func(modelRule) bool) bool {
 	return slices.ContainsFunc(m.rules, func(r modelRule) bool {
 		return strings.HasPrefix(v.Key, r.prefix) && (r.largerThan == 0 || v.Size > r.largerThan) &&
-			(r.tag == "" || len(v.Tags) == 1 && v.Tags[0].Value == r.tag) && due(r)
+			(r.tag == "" || (len(v.Tags) == 1 && v.Tags[0].Value == r.tag)) && due(r)
 	})
 }
 
@@ -106,8 +106,8 @@ func (m *lifecycleModel) checkExpired(before, after bucketContent) {
 		marked := len(left) > 0 && left[0].Seq > all[0].Seq
 		for i, v := range all {
 			at, stays := slices.BinarySearchFunc(left, v.Seq, func(e metadata.VersionEntry, seq uint64) int { return int(seq) - int(e.Seq) })
-			replaced := i > 0 && marked && !left[0].Versioned && !v.Versioned                          // by a null marker, as a delete would
-			if (!stays && !replaced || i == 0 && marked) && !m.due(all, i, max(at, 1), len(left)-at) { // a lone marker goes last
+			replaced := i > 0 && marked && !left[0].Versioned && !v.Versioned                              // by a null marker, as a delete would
+			if ((!stays && !replaced) || (i == 0 && marked)) && !m.due(all, i, max(at, 1), len(left)-at) { // a lone marker goes last
 				m.t.Fatalf("at %s, version %d of %q expired early\nrules %+v\nbefore %+v\nafter %+v", time.Now(), i, key, m.rules, all, left)
 			}
 		}
@@ -203,7 +203,8 @@ func (m *lifecycleModel) play() {
 	var restart context.CancelFunc
 	chaos := 0 // how many more times clients interfere with this round
 	interfere := func() {
-		if chaos--; chaos >= 0 {
+		chaos--
+		if chaos >= 0 {
 			for range m.rng.IntN(4) {
 				m.mutate()
 			}
@@ -224,7 +225,8 @@ func (m *lifecycleModel) play() {
 		if c.Op != metadata.OpExpire {
 			return nil
 		}
-		if m.checkExpired(before, m.content()); chaos > 0 && m.rng.IntN(10) == 0 {
+		m.checkExpired(before, m.content())
+		if chaos > 0 && m.rng.IntN(10) == 0 {
 			return errors.New("the answer was lost")
 		}
 		return nil
@@ -237,7 +239,8 @@ func (m *lifecycleModel) play() {
 		var ctx context.Context
 		ctx, restart = context.WithCancel(m.t.Context())
 		chaos = 8
-		if s.round(ctx); ctx.Err() != nil {
+		s.round(ctx)
+		if ctx.Err() != nil {
 			s = m.scanner(1 + m.rng.IntN(4))
 		}
 		restart()
@@ -268,7 +271,8 @@ func TestLifecycleExpiresAllThatIsDueAndNothingEarly(t *testing.T) {
 			})
 		})
 	}
-	if t.Logf("%+v", total); min(total.Current, total.Noncurrent, total.Markers, total.Uploads) == 0 {
+	t.Logf("%+v", total)
+	if min(total.Current, total.Noncurrent, total.Markers, total.Uploads) == 0 {
 		t.Error("a kind of expiry never happened")
 	}
 }

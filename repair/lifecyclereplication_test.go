@@ -25,7 +25,9 @@ func (r *lifecycleRig) replicateAll(prefix string) {
 
 func TestReplicatedVersionsDoNotExpireWhileTheirCopiesProveNothing(t *testing.T) {
 	current := func(v *cluster.View) {
-		v.Format, v.Targets, v.Recovery = format.ChangeLog, map[string]*cluster.Target{"dr": {}}, nil
+		v.Format = format.ChangeLog
+		v.Targets = map[string]*cluster.Target{"dr": {}}
+		v.Recovery = nil
 	}
 	for name, outdate := range map[string]func(*cluster.View){
 		"ended recovery": func(v *cluster.View) { v.Recovery = &cluster.Recovery{Began: 1} },

@@ -69,8 +69,11 @@ func (w *Worker) search(v *cluster.View, b *metadata.BlobRef, index uint8, ask f
 		at := Location{Drive: d}
 		if d.Failed() && t.Source && !t.Health.Admit(blob.Reads) {
 			at.Err = oerr.Errorf("repair.check", oerr.Unavailable, "drive %d has failed, and its shards are being rebuilt", d.ID)
-		} else if at.Info, at.Err = ask(d); d.Failed() {
-			t.Health.Note(blob.Reads, at.Err)
+		} else {
+			at.Info, at.Err = ask(d)
+			if d.Failed() {
+				t.Health.Note(blob.Reads, at.Err)
+			}
 		}
 		if at.State = w.Judge(b, index, at.Info, at.Err); at.State == shard.StateOK {
 			return at

@@ -21,19 +21,31 @@ func TestChecksLookForAShardOnAllHolders(t *testing.T) {
 		mem *shardtest.Mem // the source
 		old shard.Ref
 	}
-	carry := func(s scene) { s.copyToTarget(s.b, 0); s.mem.Drop(s.old) }
+	carry := func(s scene) {
+		s.copyToTarget(s.b, 0)
+		s.mem.Drop(s.old)
+	}
 	for name, c := range map[string]struct {
 		prepare  func(s scene)
 		state    shard.State
 		onSource bool
 	}{
-		"not moved yet":     {func(s scene) { s.startMove(s.b, 0) }, shard.StateOK, true},
-		"on both":           {func(s scene) { s.copyToTarget(s.b, 0) }, shard.StateOK, false},
-		"moved":             {carry, shard.StateOK, false},
-		"the map is old":    {func(s scene) { s.hideFromLocalView(func() { carry(s) }) }, shard.StateOK, false},
-		"the source is bad": {func(s scene) { s.startMove(s.b, 0); s.mem.Corrupt(s.old, 3) }, shard.StateCorrupt, true},
-		"the source is off": {func(s scene) { s.startMove(s.b, 0); s.mem.SetDown(true) }, shard.StateUnknown, true},
-		"nowhere":           {func(s scene) { s.startMove(s.b, 0); s.mem.Drop(s.old) }, shard.StateMissing, false},
+		"not moved yet":  {func(s scene) { s.startMove(s.b, 0) }, shard.StateOK, true},
+		"on both":        {func(s scene) { s.copyToTarget(s.b, 0) }, shard.StateOK, false},
+		"moved":          {carry, shard.StateOK, false},
+		"the map is old": {func(s scene) { s.hideFromLocalView(func() { carry(s) }) }, shard.StateOK, false},
+		"the source is bad": {func(s scene) {
+			s.startMove(s.b, 0)
+			s.mem.Corrupt(s.old, 3)
+		}, shard.StateCorrupt, true},
+		"the source is off": {func(s scene) {
+			s.startMove(s.b, 0)
+			s.mem.SetDown(true)
+		}, shard.StateUnknown, true},
+		"nowhere": {func(s scene) {
+			s.startMove(s.b, 0)
+			s.mem.Drop(s.old)
+		}, shard.StateMissing, false},
 		"the map is unknown": {func(s scene) {
 			s.startMove(s.b, 0)
 			s.mem.Drop(s.old)
@@ -42,7 +54,11 @@ func TestChecksLookForAShardOnAllHolders(t *testing.T) {
 		"it moves during the search": {func(s scene) {
 			data, _ := s.mem.Data(s.old)
 			s.startMove(s.b, 0)
-			s.mem.SetFault(func(context.Context, shardtest.Call) error { s.write(s.b, 0, data); s.mem.Drop(s.old); return nil })
+			s.mem.SetFault(func(context.Context, shardtest.Call) error {
+				s.write(s.b, 0, data)
+				s.mem.Drop(s.old)
+				return nil
+			})
 		}, shard.StateOK, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -60,7 +76,8 @@ func TestChecksLookForAShardOnAllHolders(t *testing.T) {
 				}
 				bad := c.state == shard.StateMissing || c.state == shard.StateCorrupt
 				h.run()
-				if pass(10 * time.Second); h.w.Metrics.BadShards.Load() > 0 != bad {
+				pass(10 * time.Second)
+				if h.w.Metrics.BadShards.Load() > 0 != bad {
 					t.Errorf("the scrub found %d bad shards", h.w.Metrics.BadShards.Load())
 				}
 				h.stop()

@@ -45,7 +45,8 @@ func (p *orphanPass) misplaced(ctx context.Context, list []shard.Info, a *metada
 	v := p.w.deps.Source.View()
 	for i := range list {
 		s, ok := rows[list[i].Blob]
-		if s.info = &list[i]; ok && s.misplacedIn(v) {
+		s.info = &list[i]
+		if ok && s.misplacedIn(v) {
 			found = append(found, &s)
 		}
 	}
@@ -69,7 +70,9 @@ func (p *orphanPass) misplaced(ctx context.Context, list []shard.Info, a *metada
 
 // secure has the slot's drive verify its copy of a misplaced shard. If that drive has no good copy, it gets this one.
 func (p *orphanPass) secure(ctx context.Context, v *cluster.View, s *misplacedShard) error {
-	w, index, pg := p.w, s.info.Index, &v.PGs[s.blob.PG]
+	w := p.w
+	index := s.info.Index
+	pg := &v.PGs[s.blob.PG]
 	d := v.Drives[pg.Drives[index]]
 	if d == nil || d.Failed() || !w.deps.Alive(d.Node) || !w.drives.Health(d.ID).Admit(blob.Writes) {
 		return nil
@@ -133,7 +136,7 @@ func (p *orphanPass) removeMisplaced(ctx context.Context, found []*misplacedShar
 	for _, s := range found {
 		switch d := s.verified; {
 		case !s.misplacedIn(v):
-		case s.row == nil || d != nil && v.Placed(s.blob.PG, s.info.Index, d.ID, d.Incarnation) && !v.Drives[d.ID].Failed():
+		case s.row == nil || (d != nil && v.Placed(s.blob.PG, s.info.Index, d.ID, d.Incarnation) && !v.Drives[d.ID].Failed()):
 			ref := s.info.Ref
 			ref.Epoch = v.Epoch
 			refs = append(refs, ref)

@@ -51,7 +51,10 @@ func TestASweepDeletesAMisplacedShardOnceItsSlotHasAGoodCopy(t *testing.T) {
 		"the target has it":      func(*leftover) {},
 		"the target lost it":     func(l *leftover) { l.target().Drop(l.now) },
 		"the target's is broken": func(l *leftover) { l.target().Corrupt(l.now, 7) },
-		"both copies are bad":    func(l *leftover) { l.target().Drop(l.now); l.oldDrive().Corrupt(l.old, 7) },
+		"both copies are bad": func(l *leftover) {
+			l.target().Drop(l.now)
+			l.oldDrive().Corrupt(l.old, 7)
+		},
 	} {
 		for _, size := range []int{20 << 10, 3 << 20} {
 			t.Run(fmt.Sprint(name, "/", size), func(t *testing.T) {
@@ -64,7 +67,8 @@ func TestASweepDeletesAMisplacedShardOnceItsSlotHasAGoodCopy(t *testing.T) {
 						return nil
 					})
 					l.run()
-					if pass(time.Minute); l.gone() {
+					pass(time.Minute)
+					if l.gone() {
 						t.Fatal("deleted without a request")
 					}
 					l.requestSweep()
@@ -104,14 +108,18 @@ func TestASweepKeepsAMisplacedShardUntilItIsSafeToDelete(t *testing.T) {
 		"the target is down": func(l *leftover, on bool) { l.target().SetDown(on) },
 		"the target is out":  edit(func(l *leftover, v *cluster.View, on bool) { v.Drives[l.now.Drive].Out = on }),
 		"a recovery is open": func(l *leftover, on bool) { l.setRecovering(on) },
-		"the target is full": func(l *leftover, on bool) { l.target().Drop(l.now); l.target().SetFull(l.now.Drive, on) },
+		"the target is full": func(l *leftover, on bool) {
+			l.target().Drop(l.now)
+			l.target().SetFull(l.now.Drive, on)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withLeftover(t, 20<<10, func(l *leftover) {
 				l.requestSweep()
 				hinder(l, true)
 				l.run()
-				if pass(10 * time.Minute); l.gone() {
+				pass(10 * time.Minute)
+				if l.gone() {
 					t.Fatal("the old copy was deleted")
 				}
 				if n := l.oldDrive().Calls(shardtest.OpList); n > 30 {
@@ -145,7 +153,8 @@ func TestASweepKeepsAShardIfTheMapChangesDuringTheCheck(t *testing.T) {
 				})
 				l.requestSweep()
 				l.run()
-				if pass(time.Minute); l.gone() || !changed.Load() {
+				pass(time.Minute)
+				if l.gone() || !changed.Load() {
 					t.Errorf("deleted: %t, map changed: %t", l.gone(), changed.Load())
 				}
 			})
@@ -158,7 +167,8 @@ func TestTheOrphanPassFindsMisplacedShardsOnlyAtLevelTwo(t *testing.T) {
 		withLeftover(t, 20<<10, func(l *leftover) {
 			l.source.Edit(func(v *cluster.View) { v.Format = level })
 			l.run()
-			if pass(firstOrphans + time.Minute); l.gone() != (level == format.Moves) {
+			pass(firstOrphans + time.Minute)
+			if l.gone() != (level == format.Moves) {
 				t.Errorf("level %d: deleted is %t", level, l.gone())
 			}
 		})
@@ -174,7 +184,8 @@ func TestAFinishedSweepIsNotRepeatedAfterARestart(t *testing.T) {
 		lists := l.oldDrive().Calls(shardtest.OpList)
 		l.w = New(l.w.cfg, l.w.deps)
 		l.run()
-		if pass(time.Minute); !l.gone() || l.oldDrive().Calls(shardtest.OpList) != lists {
+		pass(time.Minute)
+		if !l.gone() || l.oldDrive().Calls(shardtest.OpList) != lists {
 			t.Fatalf("deleted: %t, %d listings after the restart", l.gone(), l.oldDrive().Calls(shardtest.OpList)-lists)
 		}
 		l.requestSweep()
@@ -209,7 +220,8 @@ func TestADriveWithoutSlotsEndsEmpty(t *testing.T) {
 		h.w.cfg.Self = ident.Node(old)
 		for _, pg := range h.source.View().PGs {
 			for slot, d := range pg.Drives {
-				if other := (&metadata.Blob{PG: pg.ID, Digests: b.Digests}); d == old {
+				other := (&metadata.Blob{PG: pg.ID, Digests: b.Digests})
+				if d == old {
 					h.source.Set(objecttest.Moved(h.source.View(), other.PG, slot, 15-pg.Drives[0]-pg.Drives[1]-pg.Drives[2]-pg.Drives[3])) // the unused one of 1 to 5
 					h.finishMove(other, slot)
 				}

@@ -82,7 +82,8 @@ func (m *mover) run(ctx context.Context) {
 		if len(v.Retirements) > 0 {
 			return moveInterval
 		}
-		if m.reencoded.Store(0); !hasMoves(v) {
+		m.reencoded.Store(0)
+		if !hasMoves(v) {
 			return roundInterval
 		}
 		return moveInterval
@@ -211,11 +212,15 @@ func (g *groupMover) forget(v *cluster.View) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	kicks := g.w.kicked.Load()
-	ended := func(id moveID) bool { m, _ := findMove(v, id); return m == nil || slices.Contains(m.Done, g.group) }
+	ended := func(id moveID) bool {
+		m, _ := findMove(v, id)
+		return m == nil || slices.Contains(m.Done, g.group)
+	}
 	maps.DeleteFunc(g.mu.stuck, func(id moveID, _ stuckMove) bool { return kicks != g.kicks || ended(id) })
 	maps.DeleteFunc(g.mu.handled, func(id moveID, _ int64) bool { return ended(id) })
 	maps.DeleteFunc(g.mu.resume, func(id moveID, _ resumePoint) bool { return ended(id) })
-	if g.kicks = kicks; g.mu.finished > 0 && !hasMoves(v) {
+	g.kicks = kicks
+	if g.mu.finished > 0 && !hasMoves(v) {
 		g.mu.finished = 0
 	}
 }
@@ -291,14 +296,14 @@ func (m *mover) minEpoch(ctx context.Context, group ident.Group, v *cluster.View
 
 // outranked reports whether another group on this node is working on a more urgent class.
 func (g *groupMover) outranked(class int32) (yes bool) {
-	g.groups.each(func(other *groupMover) { yes = yes || other != g && other.class.Load() < class })
+	g.groups.each(func(other *groupMover) { yes = yes || (other != g && other.class.Load() < class) })
 	return yes
 }
 
 // rebuilding reports whether a group on this node is working on PGs that have lost a shard. A
 // retry does not count, because it may fail for as long as a drive is away.
 func (m *mover) rebuilding() (yes bool) {
-	m.groups.each(func(g *groupMover) { yes = yes || g.class.Load() < classIntact && !g.retry.Load() })
+	m.groups.each(func(g *groupMover) { yes = yes || (g.class.Load() < classIntact && !g.retry.Load()) })
 	return yes
 }
 

@@ -61,7 +61,8 @@ func TestARebuildReadsEvenlyFromTheSurvivors(t *testing.T) {
 		r.markOut(4)
 		began := time.Now()
 		r.begin(r.slotsOn(4, 5, cluster.MoveRebuild))
-		if r.done(); time.Since(began) > 2*roundInterval || r.View().Drives[4].Sweep == 0 {
+		r.done()
+		if time.Since(began) > 2*roundInterval || r.View().Drives[4].Sweep == 0 {
 			t.Errorf("took %s, and the dead drive has sweep %d", time.Since(began), r.View().Drives[4].Sweep)
 		}
 		for pg := range reads { // each survivor expects 67 reads, with a standard deviation under 8
@@ -78,7 +79,8 @@ func TestASourceThatHangsIsNotWaitedForAgainAndAgain(t *testing.T) {
 		r.nodes.Node(4).SetFault(shardtest.Hang())
 		began := time.Now()
 		r.drain(4, 5)
-		if r.done(); time.Since(began) > 6*callTimeout { // 25 if every shard waited
+		r.done()
+		if time.Since(began) > 6*callTimeout { // 25 if every shard waited
 			t.Errorf("took %s", time.Since(began))
 		}
 	})
@@ -88,7 +90,8 @@ func TestAMoveWaitsUntilSpansRefuseTheOldMap(t *testing.T) {
 	inMoveRig(t, rigOptions{}, func(r *moveRig) {
 		r.fill("key", 3, small)
 		r.exec(cluster.Command{Op: cluster.OpStartMoves, Epoch: r.View().Epoch, Moves: r.slotsOn(4, 5, cluster.MoveDrain)})
-		if pass(time.Minute); r.moving() != rigPGs || r.shardsOn(5) != 0 || len(r.progress().Waiting) != 1 {
+		pass(time.Minute)
+		if r.moving() != rigPGs || r.shardsOn(5) != 0 || len(r.progress().Waiting) != 1 {
 			t.Errorf("%d moves and %d shards on the target; %+v", r.moving(), r.shardsOn(5), r.progress())
 		}
 		r.raise()
@@ -115,7 +118,8 @@ func TestAnOldCopyStaysUntilTheNewOneReadsBack(t *testing.T) {
 			return err
 		})
 		r.drain(4, 5)
-		if pass(time.Minute); r.shardsOn(4) != 1 || r.moving() != 1 {
+		pass(time.Minute)
+		if r.shardsOn(4) != 1 || r.moving() != 1 {
 			t.Errorf("%d shards on the source and %d moves, expected 1 and 1", r.shardsOn(4), r.moving())
 		}
 		target.SetFault(nil)
@@ -196,7 +200,8 @@ func TestAStuckMoveDoesNotHoldUpTheOthers(t *testing.T) {
 		"node 6 is down":          func(r *moveRig, stuck bool) { r.setDown(6, stuck) },
 		"drive 6 does not answer": func(r *moveRig, stuck bool) { r.nodes.Node(6).SetDriveDown(6, stuck) },
 		"drive 6 does not": func(r *moveRig, stuck bool) {
-			if r.nodes.Node(6).SetFault(nil); stuck {
+			r.nodes.Node(6).SetFault(nil)
+			if stuck {
 				r.nodes.Node(6).SetFault(shardtest.Hang())
 			}
 		},
@@ -206,7 +211,8 @@ func TestAStuckMoveDoesNotHoldUpTheOthers(t *testing.T) {
 			set(r, true)
 			r.begin(r.slotsOn(3, 6, cluster.MoveDrain), r.slotsOn(4, 5, cluster.MoveDrain))
 			r.within(2*callTimeout, "the other moves end", func() bool { return r.moving() == rigPGs })
-			if pass(time.Minute); r.shardsOn(3) != 60 || r.moving() != rigPGs || !slices.ContainsFunc(r.progress().Waiting, func(s string) bool { return strings.HasPrefix(s, reason) }) {
+			pass(time.Minute)
+			if r.shardsOn(3) != 60 || r.moving() != rigPGs || !slices.ContainsFunc(r.progress().Waiting, func(s string) bool { return strings.HasPrefix(s, reason) }) {
 				t.Errorf("%s: %d shards on the source, %d moves, %+v", reason, r.shardsOn(3), r.moving(), r.progress())
 			}
 			set(r, false)
@@ -226,11 +232,13 @@ func TestAnUnreadableBlobBlocksOnlyItsMoveAndALostOneNone(t *testing.T) {
 		r.setDown(4, true)
 		r.markOut(4)
 		r.begin(r.slotsOn(4, 5, cluster.MoveRebuild))
-		if pass(5 * time.Minute); r.moving() != 1 || r.shardsOn(5) != 40 || r.blob("lost").Missing&(1<<slot) != 0 {
+		pass(5 * time.Minute)
+		if r.moving() != 1 || r.shardsOn(5) != 40 || r.blob("lost").Missing&(1<<slot) != 0 {
 			t.Errorf("while the source may come back: %d moves, %d shards moved, missing %#x", r.moving(), r.shardsOn(5), r.blob("lost").Missing)
 		}
 		r.exec(cluster.Command{Op: cluster.OpDriveState, Drive: &cluster.Drive{ID: 4, Incarnation: 1, State: cluster.DriveRemoved}})
-		if r.done(); r.blob("lost").Missing&(1<<slot) == 0 {
+		r.done()
+		if r.blob("lost").Missing&(1<<slot) == 0 {
 			t.Error("the lost shard has no repair row")
 		}
 	})
@@ -297,7 +305,8 @@ func TestMovesDeleteNothingDuringARecovery(t *testing.T) {
 		r.delete("deleted")
 		r.set(cluster.SettingRecovery, "open")
 		r.drain(4, 5)
-		if r.done(); r.shardsOn(4) != 11 || r.View().Drives[4].Sweep == 0 {
+		r.done()
+		if r.shardsOn(4) != 11 || r.View().Drives[4].Sweep == 0 {
 			t.Errorf("%d shards on the source, sweep %d", r.shardsOn(4), r.View().Drives[4].Sweep)
 		}
 	})
@@ -327,7 +336,8 @@ func TestRepairReadsTheSourcesOfOtherSlots(t *testing.T) {
 		r.setDown(3, true)
 		r.setDown(4, true)
 		r.report("key0", int(ref.Index))
-		if pass(time.Minute); r.count().Lost != 0 {
+		pass(time.Minute)
+		if r.count().Lost != 0 {
 			t.Error("the shard is lost although two holders did not answer")
 		}
 		r.setDown(4, false)
@@ -351,7 +361,8 @@ func TestAShardIsNotLostBecauseRepairHasAnOldMap(t *testing.T) {
 		r.report("key0", int(ref.Index))
 		r.restart(1)
 		r.within(time.Hour, "the repair rows end", r.repaired)
-		if r.whole("key0"); r.events.count("shard_lost") != 0 {
+		r.whole("key0")
+		if r.events.count("shard_lost") != 0 {
 			t.Errorf("events: %s", r.events.text())
 		}
 	})
@@ -371,7 +382,8 @@ func TestAFailedFinishIsRepeatedWithoutAnotherScan(t *testing.T) {
 		count := func(ident.Node, []moveShard) { calls.Add(1) }
 		r.onExec.Store(&refuse)
 		r.onCall.Store(&count)
-		if r.clean(); calls.Load() > 1 {
+		r.clean()
+		if calls.Load() > 1 {
 			t.Errorf("%d batches, expected one", calls.Load())
 		}
 	})
@@ -411,7 +423,8 @@ func TestTheRateAndAPauseApplyWithinALargeShard(t *testing.T) {
 		r.drain(4, 5)
 		pass(3 * time.Second)
 		r.set(cluster.SettingRebalance, cluster.RebalancePaused)
-		if pass(time.Minute); r.shardsOn(5) != 0 || r.nodes.Node(4).Calls(shardtest.OpRead) > 4 || r.nodes.Writers() != 0 {
+		pass(time.Minute)
+		if r.shardsOn(5) != 0 || r.nodes.Node(4).Calls(shardtest.OpRead) > 4 || r.nodes.Writers() != 0 {
 			t.Errorf("%d shards moved with %d reads; %d writers", r.shardsOn(5), r.nodes.Node(4).Calls(shardtest.OpRead), r.nodes.Writers())
 		}
 		r.set(cluster.SettingRebalance, "")
@@ -448,7 +461,7 @@ func TestProgressHasATotalARateAndTheProfiles(t *testing.T) {
 		r.drain(4, 5)
 		for done := int64(0); r.moving() > 0; pass(time.Second) {
 			p := r.progress()
-			if !p.Counted || r.moving() > 0 && (p.TotalBytes != 100*small/2 || p.DoneBytes < done || p.DoneBytes > int64(r.shardsOn(5))*small/2) {
+			if !p.Counted || (r.moving() > 0 && (p.TotalBytes != 100*small/2 || p.DoneBytes < done || p.DoneBytes > int64(r.shardsOn(5))*small/2)) {
 				t.Fatalf("after %d bytes, with %d shards moved: %+v", done, r.shardsOn(5), p)
 			}
 			if done = p.DoneBytes; done > 50*small/2 && (p.BytesPerSecond < small/2 || p.BytesPerSecond > 2*small) {

@@ -36,10 +36,10 @@ func (c *census) covers(v *cluster.View) bool {
 	if c == nil {
 		return false
 	}
-	return c.all || !hasOtherProfiles(v) && !slices.ContainsFunc(movingPGs(v), func(pg ident.PG) bool {
+	return c.all || (!hasOtherProfiles(v) && !slices.ContainsFunc(movingPGs(v), func(pg ident.PG) bool {
 		_, counted := slices.BinarySearch(c.only, pg)
 		return !counted
-	})
+	}))
 }
 
 func movingPGs(v *cluster.View) []ident.PG {
@@ -69,7 +69,7 @@ func (c *counter) request() bool {
 
 func (c *counter) round(ctx context.Context) {
 	last := c.latest.Load()
-	if !c.wanted.Load() && (last != nil && time.Since(last.ended) < idleCountLife*last.life() || !hasOtherProfiles(c.w.deps.Source.View())) {
+	if !c.wanted.Load() && ((last != nil && time.Since(last.ended) < idleCountLife*last.life()) || !hasOtherProfiles(c.w.deps.Source.View())) {
 		return
 	}
 	defer c.wanted.Store(false)
@@ -94,7 +94,8 @@ func (c *counter) round(ctx context.Context) {
 			next.shardBytes[b.PG] += shardLength(b)
 			addUsage(next.profiles, ProfileUsage{Profile: erasure.Profile{K: b.K, M: b.M}, Blobs: 1, Bytes: b.Size})
 		}
-		if q.After = a.Next; !a.Truncated {
+		q.After = a.Next
+		if !a.Truncated {
 			break
 		}
 		retry.Pause(ctx, max(countPause*took, c.w.mover.throttle.scanPause(took)))

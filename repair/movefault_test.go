@@ -36,8 +36,11 @@ func TestARefillMakesRowsForEverySlotThatItsDriveHolds(t *testing.T) {
 		drive   ident.Drive
 		rows    int64
 	}{
-		"the source of a rebuild": {func(r *moveRig) { r.markOut(4); r.begin(r.slotsOn(4, 5, cluster.MoveRebuild)) }, 4, 10},
-		"the source of a drain":   {func(r *moveRig) { r.drain(4, 5) }, 4, 10},
+		"the source of a rebuild": {func(r *moveRig) {
+			r.markOut(4)
+			r.begin(r.slotsOn(4, 5, cluster.MoveRebuild))
+		}, 4, 10},
+		"the source of a drain": {func(r *moveRig) { r.drain(4, 5) }, 4, 10},
 		"the source of two slots": {func(r *moveRig) {
 			r.drain(4, 5)
 			r.drain(3, 4)
@@ -78,7 +81,8 @@ func TestGarbageThatCannotMoveDoesNotFailARebuild(t *testing.T) {
 		r.setDown(4, true)
 		r.markOut(4)
 		r.begin(r.slotsOn(4, 5, cluster.MoveRebuild))
-		if r.done(); r.View().Drives[4].Sweep == 0 {
+		r.done()
+		if r.View().Drives[4].Sweep == 0 {
 			t.Error("the source keeps the shard, but is not to be swept")
 		}
 	})
@@ -92,7 +96,8 @@ func TestGarbageIsNotCopiedBecauseANodeRestarts(t *testing.T) {
 		r.drain(4, 5)
 		pass(silenceLimit / 2)
 		r.setDown(7, false)
-		if r.done(); r.shardsOn(4) != 0 || r.shardsOn(5) != 0 {
+		r.done()
+		if r.shardsOn(4) != 0 || r.shardsOn(5) != 0 {
 			t.Errorf("%d shards on the source and %d on the target", r.shardsOn(4), r.shardsOn(5))
 		}
 	})
@@ -126,7 +131,8 @@ func TestAMoveResumesBeforeItsFirstFailure(t *testing.T) {
 			keep := func(ref shard.Ref) bool { return ref.Blob == first.ID && ref.Drive == 3 }
 			r.delayed.Store(&keep)
 			r.begin(r.slotsOn(4, 5, cluster.MoveDrain), r.slotsOn(3, 6, cluster.MoveDrain))
-			if pass(10 * time.Second); r.moving() == 0 {
+			pass(10 * time.Second)
+			if r.moving() == 0 {
 				t.Errorf("%s: the move ended without its shard", name)
 			}
 			if kind == oerr.DriveFull { // the next pass also has new moves, which need all rows
@@ -136,7 +142,8 @@ func TestAMoveResumesBeforeItsFirstFailure(t *testing.T) {
 				r.set(cluster.SettingRebalance, "")
 			}
 			r.nodes.Node(6).SetFault(nil)
-			if r.done(); again.Load() != 0 || r.View().Drives[3].Sweep == 0 {
+			r.done()
+			if again.Load() != 0 || r.View().Drives[3].Sweep == 0 {
 				t.Errorf("%s: %d batches were sent again; sweep %d", name, again.Load(), r.View().Drives[3].Sweep)
 			}
 		})
@@ -153,10 +160,12 @@ func TestAMoveWaitsForAnotherWriterOfItsShard(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.raise()
-		if pass(moveTries * 10 * time.Second); len(r.progress().Waiting) != 0 {
+		pass(moveTries * 10 * time.Second)
+		if len(r.progress().Waiting) != 0 {
 			t.Errorf("the move has failed: %v", r.progress().Waiting)
 		}
-		if pass(2 * time.Minute); len(r.progress().Waiting) != 1 {
+		pass(2 * time.Minute)
+		if len(r.progress().Waiting) != 1 {
 			t.Errorf("a writer that never ends is not reported: %v", r.progress().Waiting)
 		}
 		w.Abort(context.Canceled)

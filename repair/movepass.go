@@ -134,7 +134,8 @@ func (p *movePass) step(ctx context.Context) error {
 	if recoveryOf(p.g.w.deps.Source.View()) != p.recovery || len(p.mu.moves) == 0 {
 		return errInterrupted // the saved cursor stays
 	}
-	if p.after = next; len(next) == 0 {
+	p.after = next
+	if len(next) == 0 {
 		p.phase++
 	}
 	switch took := time.Since(began); {

@@ -69,7 +69,7 @@ type nodeProgress struct {
 // finished moves stay in the figures until the map has no move left, or until their group gets a new leader.
 func (w *Worker) MoveProgress(ctx context.Context) (MoveProgress, error) {
 	v := w.deps.Source.View()
-	if w.deps.Peers == nil || !hasMoves(v) && !hasOtherProfiles(v) {
+	if w.deps.Peers == nil || (!hasMoves(v) && !hasOtherProfiles(v)) {
 		return MoveProgress{Counted: true}, nil
 	}
 	sum, groups := MoveProgress{Counted: true}, map[ident.Group]groupProgress{}
@@ -98,7 +98,9 @@ func (w *Worker) MoveProgress(ctx context.Context) (MoveProgress, error) {
 		if !answered {
 			g.Waiting = []string{fmt.Sprintf("metadata group %d has no leader that answers", id)}
 		}
-		sum.DoneBytes, sum.TotalBytes, sum.Counted = sum.DoneBytes+g.Done, sum.TotalBytes+g.Total, sum.Counted && g.Counted
+		sum.DoneBytes = sum.DoneBytes + g.Done
+		sum.TotalBytes = sum.TotalBytes + g.Total
+		sum.Counted = sum.Counted && g.Counted
 		sum.Waiting = append(sum.Waiting, g.Waiting...)
 		for _, u := range g.Profiles {
 			addUsage(profiles, u)
@@ -176,7 +178,8 @@ func (g *groupMover) progress(v *cluster.View, count *census) groupProgress {
 	if g.mu.waiting != "" {
 		p.Waiting = append(p.Waiting, g.mu.waiting)
 	}
-	if p.Waiting = firstReasons(p.Waiting); hasOtherProfiles(v) && count.all {
+	p.Waiting = firstReasons(p.Waiting)
+	if hasOtherProfiles(v) && count.all {
 		p.Profiles = slices.Collect(maps.Values(count.profiles))
 	}
 	return p

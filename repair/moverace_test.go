@@ -41,7 +41,8 @@ func TestALateDeleteCannotTakeTheLastCopyOfAReversedMove(t *testing.T) {
 		late := r.reverseDuringDelete()
 		r.done()
 		r.deliver(late)
-		if r.whole("key0"); r.shardsOn(5) != 0 {
+		r.whole("key0")
+		if r.shardsOn(5) != 0 {
 			t.Error("the first target kept its copy")
 		}
 	})
@@ -76,11 +77,13 @@ func TestATargetDeletesNothingOnceItsMoveHasChanged(t *testing.T) {
 				before := r.shardsOn(4)
 				r.set(cluster.SettingRebalance, cluster.RebalancePaused)
 				change(r)
-				if pass(time.Minute); r.shardsOn(4) != before {
+				pass(time.Minute)
+				if r.shardsOn(4) != before {
 					t.Errorf("the source went from %d to %d shards", before, r.shardsOn(4))
 				}
 				r.set(cluster.SettingRebalance, "")
-				if r.done(); r.nodes.Shards() != 40*profile22.N() {
+				r.done()
+				if r.nodes.Shards() != 40*profile22.N() {
 					t.Errorf("%d shards for 40 objects", r.nodes.Shards())
 				}
 			})
@@ -93,7 +96,8 @@ func TestACopyThatLandsAfterItsMoveWasReversedIsSwept(t *testing.T) {
 		r.fill("key", 1, small)
 		r.once(5, shardtest.OpCommit, func(shard.Ref) { r.begin(r.slotsOn(5, 4, cluster.MoveRevert)) })
 		r.drain(4, 5)
-		if r.done(); r.View().Drives[5].Sweep == 0 {
+		r.done()
+		if r.View().Drives[5].Sweep == 0 {
 			t.Error("the first target is not swept")
 		}
 	})
@@ -116,7 +120,8 @@ func TestABlobThatIsCollectedDuringItsCopyLeavesNoShard(t *testing.T) {
 					}
 				})
 				r.drain(4, 5)
-				if r.clean(); r.events.text() != "" {
+				r.clean()
+				if r.events.text() != "" {
 					t.Errorf("events: %s", r.events.text())
 				}
 			})
@@ -139,7 +144,10 @@ func TestGarbageLeavesTheSourcesAndStaysReadableForItsReaders(t *testing.T) {
 			}
 		}
 		r.finishRead(o, body)
-		r.within(2*time.Hour, "the garbage is collected", func() bool { pass(time.Minute); return r.garbage() == 0 })
+		r.within(2*time.Hour, "the garbage is collected", func() bool {
+			pass(time.Minute)
+			return r.garbage() == 0
+		})
 		r.clean()
 	})
 }
@@ -175,7 +183,8 @@ func TestAnUploadThatCompletesDuringItsMoveKeepsItsParts(t *testing.T) {
 				}
 			}
 		}
-		if r.expect("key", bytes.Repeat(body, 4)); r.shardsOn(4) != 0 {
+		r.expect("key", bytes.Repeat(body, 4))
+		if r.shardsOn(4) != 0 {
 			t.Errorf("%d shards on the source", r.shardsOn(4))
 		}
 	})

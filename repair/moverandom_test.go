@@ -62,7 +62,9 @@ func (r *moveRig) randomStep(rng *rand.Rand, step int) {
 		pass(time.Duration(rng.IntN(5000)) * time.Millisecond)
 		r.setDown(node, false)
 	default:
-		pg, slot, to := &r.View().PGs[rng.IntN(2)], rng.IntN(2), ident.Drive(node)
+		pg := &r.View().PGs[rng.IntN(2)]
+		slot := rng.IntN(2)
+		to := ident.Drive(node)
 		if m := pg.Move(uint8(slot)); m != nil && rng.IntN(2) == 0 {
 			to = m.Sources[0]
 		}

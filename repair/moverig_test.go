@@ -109,7 +109,11 @@ func (r *moveRig) restart(node ident.Node) {
 		old.stop()
 	}
 	cfg, deps := r.config, r.w.deps
-	cfg.Self, deps.Source, deps.Peers, deps.Dialer, deps.Router = node, r, r, r, groupRouter{r.router, len(r.groups)}
+	cfg.Self = node
+	deps.Source = r
+	deps.Peers = r
+	deps.Dialer = r
+	deps.Router = groupRouter{r.router, len(r.groups)}
 	if r.change != nil {
 		r.change(&deps)
 	}
@@ -131,13 +135,17 @@ func (r *moveRig) restart(node ident.Node) {
 	w := &rigWorker{Worker: New(cfg, deps), handlers: map[wire.Method]wire.Handler{wire.MethodReadLeases: new(readlease.Table).Serve}}
 	w.mover.throttle.streams = 0.1 // whatever this machine has
 	w.ServeMoves(func(m wire.Method, _ wire.Role, h wire.Handler) { w.handlers[m] = h })
-	if w.handlers[wire.MethodRepairStatus] = w.ServeStatus; node == 1 {
+	w.handlers[wire.MethodRepairStatus] = w.ServeStatus
+	if node == 1 {
 		w.handlers[wire.MethodReadLeases] = r.e.ServeReadLeases
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { w.Run(ctx) })
-	w.stop = func() { cancel(); wg.Wait() }
+	w.stop = func() {
+		cancel()
+		wg.Wait()
+	}
 	r.workers[node].Store(w)
 }
 
@@ -246,7 +254,8 @@ func (r *moveRig) drain(from, to ident.Drive) { r.begin(r.slotsOn(from, to, clus
 
 func (r *moveRig) setDown(node ident.Node, down bool) {
 	r.nodes.Node(node).SetDown(down)
-	if r.dead.Delete(node); down {
+	r.dead.Delete(node)
+	if down {
 		r.dead.Store(node, true)
 	}
 }

@@ -82,7 +82,7 @@ func (p *movePass) stillWanted(queue []moveShard) []moveShard {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		m := p.mu.moves[s.move()]
-		return m == nil || m.failed != "" && (s.tries > 0 || !s.busy.IsZero()) // retries cannot save a move that has failed
+		return m == nil || (m.failed != "" && (s.tries > 0 || !s.busy.IsZero())) // retries cannot save a move that has failed
 	})
 }
 

@@ -97,10 +97,13 @@ func (b *moveBatch) move(ctx context.Context, s *targetShard) {
 	if err == nil {
 		err = b.place(ctx, s)
 	}
-	if s.written || err != nil && s.drive != nil && !errors.As(err, new(targetError)) {
+	if s.written || (err != nil && s.drive != nil && !errors.As(err, new(targetError))) {
 		// Garbage collection may have visited the target before the copy was made, or have taken the sources.
 		if s.deleted = b.collected(s); s.deleted {
-			s.verified, s.unclean, s.result, err = false, false, shardResult{}, nil
+			s.verified = false
+			s.unclean = false
+			s.result = shardResult{}
+			err = nil
 		}
 	}
 	switch {
@@ -143,7 +146,8 @@ func (b *moveBatch) place(ctx context.Context, s *targetShard) error {
 		}
 		there, err = b.stat(ctx, s, true)
 	}
-	if s.verified = there; there || err != nil {
+	s.verified = there
+	if there || err != nil {
 		return err
 	}
 	s.trusted = time.Time{}
@@ -197,11 +201,11 @@ func (b *moveBatch) hasOldCopy(ctx context.Context, s *targetShard) bool {
 		}
 		info, err := w.stat(ctx, &s.BlobRef, s.slot, d, false)
 		w.note(ctx, d.ID, blob.Reads, err)
-		if oerr.IsCorrupt(err) || err == nil && info.State != shard.StateMissing {
+		if oerr.IsCorrupt(err) || (err == nil && info.State != shard.StateMissing) {
 			s.unclean = false // the delete goes to all sources
 			return true
 		}
-		s.unclean = s.unclean || err != nil && !blob.IsAnswer(err)
+		s.unclean = s.unclean || (err != nil && !blob.IsAnswer(err))
 	}
 	return false
 }
@@ -231,7 +235,8 @@ func (b *moveBatch) write(ctx context.Context, s *targetShard) error {
 	r.Between = func(ctx context.Context, left int64) error {
 		charge()
 		b.throttle.waitWithin(ctx, left, callTimeout)
-		if began = time.Now(); !runnable(w.deps.Source.View(), s.move()) {
+		began = time.Now()
+		if !runnable(w.deps.Source.View(), s.move()) {
 			return errMoveChanged
 		}
 		return nil
@@ -321,7 +326,8 @@ func (b *moveBatch) deleteCopies(ctx context.Context, pending []*targetShard) (u
 	for _, s := range pending {
 		switch m, target := findMove(v, s.move()); {
 		case m == nil || target.Failed():
-			if s.result = (shardResult{State: shardRefused, Why: errMoveChanged.Error()}); s.written {
+			s.result = (shardResult{State: shardRefused, Why: errMoveChanged.Error()})
+			if s.written {
 				strays = append(strays, s.drive.ID) // the next move may be past this blob
 			}
 		case s.deleted && v.Recovering():

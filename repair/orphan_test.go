@@ -86,7 +86,8 @@ func TestTheOrphansOfADeletedBucketGoWhileANodeIsDown(t *testing.T) {
 		h.connect().fail(3, oerr.Unavailable)
 		h.dead.Store(ident.Node(3), true)
 		h.run()
-		if pass(3 * time.Hour); h.nodes.Node(1).Shards() != 0 {
+		pass(3 * time.Hour)
+		if h.nodes.Node(1).Shards() != 0 {
 			t.Error("the orphan is still there")
 		}
 	})

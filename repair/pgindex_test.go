@@ -85,7 +85,8 @@ func TestIndexingStartsWithLevel3AndSurvivesFailures(t *testing.T) {
 			}
 		})
 		r.begin(r.slotsOn(4, 5, cluster.MoveDrain, 0))
-		if r.done(); commands.Load() != 0 {
+		r.done()
+		if commands.Load() != 0 {
 			t.Fatal("indexing began at level 2")
 		}
 		r.exec(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.PGIndex})
@@ -95,7 +96,8 @@ func TestIndexingStartsWithLevel3AndSurvivesFailures(t *testing.T) {
 				return known && spans == want
 			})
 		}
-		if pass(3 * roundMax); commands.Load() != 3 || !r.indexed() {
+		pass(3 * roundMax)
+		if commands.Load() != 3 || !r.indexed() {
 			t.Errorf("%d commands, want two and one that failed", commands.Load())
 		}
 	})
@@ -116,7 +118,8 @@ func TestAPassContinuesAcrossTheUpgrade(t *testing.T) {
 		}
 		r.onCall.Store(&upgrade)
 		r.drain(4, 5)
-		if r.clean(); sent.Load() != int64(len(r.bodies)) {
+		r.clean()
+		if sent.Load() != int64(len(r.bodies)) {
 			t.Errorf("sent %d shards of %d", sent.Load(), len(r.bodies))
 		}
 	})

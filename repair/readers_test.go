@@ -279,7 +279,8 @@ func TestTheGraceIsShortOnlyWhenSpaceIsShortAndAllReadersAreKnown(t *testing.T) 
 				h.delete("key")
 				gone := func() bool { return h.nodes.Node(1).Shards() == 0 }
 				if !c.quick {
-					if pass(h.w.cfg.GarbageGrace - time.Second); gone() {
+					pass(h.w.cfg.GarbageGrace - time.Second)
+					if gone() {
 						t.Fatal("the shard was removed within the grace period")
 					}
 					pass(time.Minute)
@@ -297,7 +298,8 @@ func TestWithUnknownReadersAWrongStampDoesNotChangeTheGrace(t *testing.T) {
 			h.router.Ahead.Store(int64(ahead))
 			h.delete("key")
 			h.run()
-			if pass(14 * time.Minute); h.nodes.Shards() != 4 {
+			pass(14 * time.Minute)
+			if h.nodes.Shards() != 4 {
 				t.Errorf("stamp off by %s: shards were removed within the grace period", ahead)
 			}
 			h.within(3*time.Minute, "the row is gone", func() bool { return h.garbage() == 0 })
@@ -320,7 +322,8 @@ func TestNodesAreNotPolledWithoutGarbage(t *testing.T) {
 		net := h.connect()
 		h.put("key", 20<<10)
 		h.run()
-		if pass(time.Hour); net.calls.Load() != 0 {
+		pass(time.Hour)
+		if net.calls.Load() != 0 {
 			t.Errorf("%d calls to other nodes", net.calls.Load())
 		}
 	})

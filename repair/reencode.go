@@ -137,7 +137,10 @@ func (m *mover) admitBlob(ctx context.Context, size int64) (release func(), ok b
 		m.reencodeRoom.Release(size)
 		return nil, false
 	}
-	return func() { done(); m.reencodeRoom.Release(size) }, true
+	return func() {
+		done()
+		m.reencodeRoom.Release(size)
+	}, true
 }
 
 // reencode replaces one blob, within the throttle.
@@ -180,7 +183,8 @@ func (m *mover) diagnose(ctx context.Context, b *metadata.BlobRef, cause error) 
 		switch at := w.Locate(ctx, b, i); {
 		case at.State == shard.StateOK:
 		case at.State == shard.StateMissing, at.State == shard.StateCorrupt, at.Drive != nil && at.Drive.State == cluster.DriveRemoved:
-			if bad++; b.Blob.Missing>>i&1 == 0 {
+			bad++
+			if b.Blob.Missing>>i&1 == 0 {
 				reports = append(reports, metadata.Report{Key: b.Key, Version: b.Version, Blob: b.Blob.ID, Index: i})
 			}
 		default:

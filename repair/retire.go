@@ -79,7 +79,8 @@ func (r *retirer) round(ctx context.Context) {
 	why := r.advance(ctx)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.mu.waiting, r.mu.advanced = "", false; why != nil {
+	r.mu.waiting, r.mu.advanced = "", false
+	if why != nil {
 		r.mu.waiting = oerr.StripOps(why.Error())
 	}
 }
@@ -105,7 +106,8 @@ func (r *retirer) advance(ctx context.Context) error {
 		r.mu.Unlock()
 		err = r.report(ctx, pgs)
 	}
-	if r.backoff.at = time.Now().Add(min(pause(roundInterval, time.Since(began)), maxRetireDelay)); err != nil || !found {
+	r.backoff.at = time.Now().Add(min(pause(roundInterval, time.Since(began)), maxRetireDelay))
+	if err != nil || !found {
 		return err
 	}
 	return r.runPass(ctx, pgs)

@@ -178,7 +178,8 @@ func TestARebuildThatKeepsFailingDoesNotHoldReencoding(t *testing.T) {
 		r.begin(r.slotsOn(2, 5, cluster.MoveRebuild))
 		pass(10 * time.Minute)
 		for range 200 {
-			if pass(time.Second); r.moving() == 0 || r.workers[1].Load().mover.rebuilding() {
+			pass(time.Second)
+			if r.moving() == 0 || r.workers[1].Load().mover.rebuilding() {
 				t.Fatalf("with %d moves left, a retry counts as a rebuild", r.moving())
 			}
 		}
@@ -211,7 +212,8 @@ func TestAStalledPutNeverCommitsIntoAClosedPG(t *testing.T) {
 				if c.Op == metadata.OpPut && once.CompareAndSwap(false, true) {
 					r.setProfile(profile21)
 					r.exec(cluster.Command{Op: cluster.OpRetireProfile, Profile: profile22})
-					if pass(5 * time.Second); fenced { // the group looks empty all this time
+					pass(5 * time.Second)
+					if fenced { // the group looks empty all this time
 						r.onExec.Store(new(func(*cluster.Command) error { return context.DeadlineExceeded }))
 						r.raise()
 					}
@@ -219,7 +221,7 @@ func TestAStalledPutNeverCommitsIntoAClosedPG(t *testing.T) {
 				return nil
 			})
 			body, err := r.tryPut("late", 20<<10)
-			if fenced && !oerr.Is(err, oerr.Unavailable) || !fenced && err != nil {
+			if (fenced && !oerr.Is(err, oerr.Unavailable)) || (!fenced && err != nil) {
 				t.Fatalf("with a fence %t, the PUT ended with %v", fenced, err)
 			}
 			if !fenced {

@@ -36,7 +36,8 @@ func (q *blobQueue) take(n int) (batch []metadata.BlobRef) {
 func (q *blobQueue) giveBack(b metadata.BlobRef, res shardResult) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.blobs = append(q.blobs, b); res.State == shardRefused {
+	q.blobs = append(q.blobs, b)
+	if res.State == shardRefused {
 		q.refusal = res.Why
 	}
 }

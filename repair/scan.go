@@ -64,7 +64,8 @@ func (c *Cursor) advance(ctx context.Context, step scanStep) (ended, ok bool) {
 	if len(c.After) == 0 {
 		c.Began = began
 	}
-	if c.After = next; len(next) == 0 {
+	c.After = next
+	if len(next) == 0 {
 		c.Ended = time.Now()
 	}
 	return len(next) == 0, true

@@ -60,7 +60,8 @@ func TestAScrubReachesItsEndDespiteInterruptions(t *testing.T) {
 					t.Error("the last blob was never checked")
 				}
 				checked := h.w.Metrics.VerifiedShards.Load()
-				if pass(time.Minute); h.w.Metrics.VerifiedShards.Load() != checked {
+				pass(time.Minute)
+				if h.w.Metrics.VerifiedShards.Load() != checked {
 					t.Error("a new pass began before the interval had passed")
 				}
 			})
@@ -97,7 +98,10 @@ func TestTheScrubRateIsSharedOnlyWithNodesThatScrub(t *testing.T) {
 }
 
 func TestAShardThatWasCollectedDuringAScrubIsNotBad(t *testing.T) {
-	inBubble(t, options{config: func(c *Config) { slowScrub(c); c.GarbageGrace = 0 }}, func(h *harness) {
+	inBubble(t, options{config: func(c *Config) {
+		slowScrub(c)
+		c.GarbageGrace = 0
+	}}, func(h *harness) {
 		h.putMany(10, 4<<10)
 		h.run()
 		pass(time.Second)

@@ -109,7 +109,10 @@ func TestARebuildFollowsASourceThatMovesMeanwhile(t *testing.T) {
 		data, _ := from.Data(old)
 		h.startMove(b, 1)
 		h.source.Edit(func(v *cluster.View) { v.Drives[old.Drive].Out = true }) // so the target is asked first
-		carry := sync.OnceFunc(func() { h.write(b, 1, data); from.Drop(old) })
+		carry := sync.OnceFunc(func() {
+			h.write(b, 1, data)
+			from.Drop(old)
+		})
 		from.SetFault(func(_ context.Context, c shardtest.Call) error {
 			if c.Op == shardtest.OpRead && c.Offset > 0 {
 				carry()
@@ -142,7 +145,9 @@ func TestALargeBlobWithSmallCellsIsRebuilt(t *testing.T) {
 		inBubble(t, options{profile: p}, func(h *harness) {
 			h.put("key", 1)
 			b := h.blob("key")
-			b.ID, b.Size, b.CellSize = ident.New(), int64(p.K)*(shard.SegmentLimit+5000), 64<<10
+			b.ID = ident.New()
+			b.Size = int64(p.K) * (shard.SegmentLimit + 5000)
+			b.CellSize = 64 << 10
 			shards := make([][]byte, p.N())
 			for i := range shards {
 				shards[i] = testrand.Bytes(int(shardLength(b)), i, 0)
@@ -158,8 +163,9 @@ func TestALargeBlobWithSmallCellsIsRebuilt(t *testing.T) {
 			h.mem(b, 0).Drop(h.ref(b, 0))
 			h.mem(b, 1).Corrupt(h.ref(b, 1), 0) // two bad blocks in one step
 			h.mem(b, 2).Corrupt(h.ref(b, 2), shard.BlockSize)
-			if _, _, err := h.rebuildOnce(b); !h.has(b, 0) {
-				t.Errorf("%s: %v", p, err)
+			_, _, rebuildErr := h.rebuildOnce(b)
+			if !h.has(b, 0) {
+				t.Errorf("%s: %v", p, rebuildErr)
 			}
 		})
 	}

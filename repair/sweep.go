@@ -70,7 +70,10 @@ func (s *sweeper) round(ctx context.Context) {
 		if state == (sweepState{Done: request}) || !s.due(v, request) {
 			return
 		}
-		s.started, s.request, s.kicks, p.unfinished = true, request, w.kicked.Load(), false
+		s.started = true
+		s.request = request
+		s.kicks = w.kicked.Load()
+		p.unfinished = false
 	}
 	if !p.scan(ctx, sweepName(p.drive), 0) {
 		return
@@ -84,7 +87,7 @@ func (s *sweeper) round(ctx context.Context) {
 // due reports whether a pass may start. The pause starts over once no move can raise the request again, and when a node
 // returns that an unfinished pass may have been waiting for.
 func (s *sweeper) due(v *cluster.View, request uint64) bool {
-	if request != s.request && v.Loads()[s.pass.drive].Outgoing == 0 || s.pass.unfinished && s.kicks != s.pass.w.kicked.Load() {
+	if (request != s.request && v.Loads()[s.pass.drive].Outgoing == 0) || (s.pass.unfinished && s.kicks != s.pass.w.kicked.Load()) {
 		s.pause = min(s.pause, sweepPauseMin)
 	}
 	return time.Since(s.ended) >= s.pause

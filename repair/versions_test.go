@@ -71,7 +71,8 @@ func TestTheScrubRepairsNoncurrentVersionsAndNothingCollectsThem(t *testing.T) {
 		}
 		h.run()
 		h.within(5*time.Minute, "the shards are rebuilt", func() bool { return h.hasAll(blobs) })
-		if pass(time.Hour); !h.hasAll(blobs) || h.w.Metrics.Rebuilt.Load() != int64(len(blobs)) {
+		pass(time.Hour)
+		if !h.hasAll(blobs) || h.w.Metrics.Rebuilt.Load() != int64(len(blobs)) {
 			h.t.Errorf("%d shards are left after %d rebuilds", h.nodes.Shards(), h.w.Metrics.Rebuilt.Load())
 		}
 	})
@@ -110,7 +111,8 @@ func TestNoncurrentVersionsMove(t *testing.T) {
 					r.markOut(4)
 				}
 				r.begin(r.slotsOn(4, 5, reason))
-				if r.done(); !r.hasAll(blobs) || r.shardsOn(5) != len(blobs) {
+				r.done()
+				if !r.hasAll(blobs) || r.shardsOn(5) != len(blobs) {
 					t.Errorf("the target has %d shards, expected %d", r.shardsOn(5), len(blobs))
 				}
 			})

@@ -20,7 +20,8 @@ func TestIdleBucketsLoseTheirWriteIDsAndThenGetNoCommands(t *testing.T) {
 			r.w.loop(ctx, nil, r.w.trimWritesRound)
 			return r.router.Commands.Load() - before
 		}
-		if commandsIn(time.Hour); r.router.Queries.Load() != 0 {
+		commandsIn(time.Hour)
+		if r.router.Queries.Load() != 0 {
 			t.Error("a leader below the format level got the query")
 		}
 		r.source.Edit(func(v *cluster.View) { v.Format = format.WriteIDs })

@@ -50,7 +50,7 @@ func (q *request) checkACLHeaders() error {
 		classify(p.Name, p.Value)
 	}
 	switch {
-	case !public && !other || !q.hasPolicies():
+	case (!public && !other) || !q.hasPolicies():
 		return nil
 	case q.op.name == "CreateBucket":
 		return apierr.New(apierr.InvalidBucketACLWithObjectOwnership)

@@ -40,7 +40,8 @@ func (q *request) decideAnonymousRead(action string) (*anonymousRead, error) {
 	read := &anonymousRead{q: q}
 	err := q.h.deps.Authority.Authorize(q.ctx(), nil,
 		&iam.Request{Action: action, Bucket: q.bucket, Key: q.key, Context: read, Arrived: q.access.arrived})
-	if read.allowed = err == nil; oerr.Is(err, oerr.PermissionDenied) && !errors.Is(err, policy.ErrTooMuchWork) {
+	read.allowed = err == nil
+	if oerr.Is(err, oerr.PermissionDenied) && !errors.Is(err, policy.ErrTooMuchWork) {
 		err = nil
 	}
 	return read, err
@@ -66,7 +67,7 @@ func (q *request) requirePublic() error {
 	}
 	action := q.ownPermission(q.aclReadAction()).action
 	read, err := q.decideAnonymousRead(action)
-	if err != nil || read.allowed && !read.byReader {
+	if err != nil || (read.allowed && !read.byReader) {
 		return err
 	}
 	return apierr.Errorf(apierr.AccessControlListNotSupported, "The bucket does not allow ACLs. "+
@@ -88,7 +89,7 @@ func (q *request) requirePrivate() error {
 		if err != nil {
 			return err
 		}
-		if read.allowed || access.Public && (read.byReader || read.byTransport && !forwarded.Of(q.r).Secure) {
+		if read.allowed || (access.Public && (read.byReader || (read.byTransport && !forwarded.Of(q.r).Secure))) {
 			return apierr.Errorf(apierr.AccessControlListNotSupported, "An ACL cannot make %s private, "+
 				"because the bucket policy admits anonymous callers. Change the policy.", q.arn())
 		}

@@ -77,7 +77,9 @@ func withCrowd(t *testing.T, cfg Config, test func(*testing.T, *crowd)) {
 		c := &crowd{t: t, signers: map[string]*authtest.Signer{}}
 		c.browserServer = newBrowserServer(t, cfg, format.Newest, func(d *Deps) {
 			c.engine = gatedEngine{d.Objects.(*object.Engine), make(chan struct{}), new(atomic.Int64)}
-			d.Objects, d.Uploads, d.RDMA = c.engine, &smallParts{Engine: c.engine.Engine}, &memory{}
+			d.Objects = c.engine
+			d.Uploads = &smallParts{Engine: c.engine.Engine}
+			d.RDMA = &memory{}
 		})
 		c.finish = sync.OnceFunc(func() { close(c.engine.gate) })
 		defer synctest.Wait()
@@ -147,7 +149,8 @@ func (c *crowd) flood(count int, who, line string) (all []*exchange) {
 func (c *crowd) expectServed(all ...*exchange) {
 	c.t.Helper()
 	for _, x := range all {
-		if <-x.done; x.Code >= http.StatusMultipleChoices {
+		<-x.done
+		if x.Code >= http.StatusMultipleChoices {
 			c.t.Fatalf("%d after %v: %s", x.Code, x.took, x.Body)
 		}
 	}
@@ -156,7 +159,8 @@ func (c *crowd) expectServed(all ...*exchange) {
 func (c *crowd) expectServedAtOnce(who string) {
 	c.t.Helper()
 	x := c.flood(1, who, quickRequest)[0]
-	if c.expectServed(x); x.took > 0 {
+	c.expectServed(x)
+	if x.took > 0 {
 		c.t.Errorf("%s waited for %v", who, x.took)
 	}
 }
@@ -238,7 +242,8 @@ func TestOneAnonymousHostLeavesSlotsAndMemoryToOthers(t *testing.T) {
 			c.flood(24, "[2001:db8::1]:1", line)
 			before := c.engine.entered.Load()
 			sameNetwork := c.flood(1, "[2001:db8::2]:2", line)
-			if c.flood(1, "[2001:db8:1::1]:1", line); c.engine.entered.Load() != before+1 {
+			c.flood(1, "[2001:db8:1::1]:1", line)
+			if c.engine.entered.Load() != before+1 {
 				t.Errorf("%s: %d more requests work, want that of the other network", line, c.engine.entered.Load()-before)
 			}
 			c.expectServedAtOnce("192.0.2.1:1")
@@ -290,7 +295,8 @@ func TestStalledRequestsOfManyUsersHoldNoSlots(t *testing.T) {
 					if r[0] == "form" {
 						who = fmt.Sprintf("192.0.2.%d:1", i)
 					}
-					if req := c.build(who, r[1], r[2], r[3:]...); r[2] == "" {
+					req := c.build(who, r[1], r[2], r[3:]...)
+					if r[2] == "" {
 						stalled = append(stalled, c.start(req, gate))
 					} else {
 						stalled = append(stalled, c.start(stallBody(req, gate), nil))
@@ -314,7 +320,8 @@ func TestARequestThatHasBegunWaitsForASlotButNeverFailsForIt(t *testing.T) {
 		c.flood(1, "user", slowRequest)
 		<-time.After(time.Second)
 		close(gate)
-		if c.expectServed(upload, batch); upload.took != time.Second || batch.took < time.Second+queueWait {
+		c.expectServed(upload, batch)
+		if upload.took != time.Second || batch.took < time.Second+queueWait {
 			t.Errorf("the upload took %v, and the batch %v", upload.took, batch.took)
 		}
 	})
@@ -387,7 +394,10 @@ func TestAQueuedUploadIsStillAskedForItsBody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := startOn(t, Config{MaxRequests: 1, IdleTimeout: time.Second}, newPipes())
 		ts.engine.set(func() {
-			ts.engine.onOpen = func(context.Context) error { <-time.After(queueWait / 2); return nil }
+			ts.engine.onOpen = func(context.Context) error {
+				<-time.After(queueWait / 2)
+				return nil
+			}
 		})
 		dial(t, ts, wireHead(t, ts, "HEAD", "/bucket/k", authtest.Hash(nil))+"\r\n")
 		synctest.Wait()

@@ -67,13 +67,18 @@ func (q *request) record(e audit.Event) {
 	if q.h.deps.Audit == nil {
 		return
 	}
-	e.Time, e.API, e.Remote, e.RequestID = q.start, "s3", forwarded.Of(q.r).Remote, q.id
+	e.Time = q.start
+	e.API = "s3"
+	e.Remote = forwarded.Of(q.r).Remote
+	e.RequestID = q.id
 	if strings.HasPrefix(e.Action, "sts:") {
 		e.API = "sts"
 	}
 	if q.grant != nil && q.grant.Identity != nil {
 		who := q.grant.Identity
-		e.User, e.Role, e.Subject = who.Name, who.Role, who.Subject
+		e.User = who.Name
+		e.Role = who.Role
+		e.Subject = who.Subject
 	}
 	if !q.anonymous() {
 		e.AccessKey = q.grant.AccessKey

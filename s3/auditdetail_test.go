@@ -19,7 +19,8 @@ func (s *teamServer) expectAudit(want ...string) {
 		}
 		got = append(got, string(e.Outcome)+" "+strings.TrimPrefix(e.Resource, "arn:aws:s3:::")+" "+e.Detail)
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		s.t.Errorf("events:\n%q\nwant:\n%q", got, want)
 	}
 }

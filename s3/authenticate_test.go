@@ -92,7 +92,8 @@ func TestSigV2NeverReachesRDMA(t *testing.T) {
 	refused := func(r *http.Request) {
 		t.Helper()
 		w := httptest.NewRecorder()
-		if h.ServeHTTP(w, r); w.Code < http.StatusBadRequest || !strings.Contains(w.Body.String(), "requires Signature Version 4") {
+		h.ServeHTTP(w, r)
+		if w.Code < http.StatusBadRequest || !strings.Contains(w.Body.String(), "requires Signature Version 4") {
 			t.Errorf("%s %s %v: %d %s", r.Method, r.URL, r.Header, w.Code, w.Body)
 		}
 	}

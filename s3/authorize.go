@@ -172,7 +172,7 @@ func (q *request) authorizeAttributes(own permission) error {
 // comparesETag reports whether a write has a condition whose result tells the caller about the existing object's content.
 func (q *request) comparesETag() bool {
 	pre, err := precondition(q.r.Header)
-	return err == nil && (len(pre.IfNoneMatch) > 0 || len(pre.IfMatch) > 0 && pre.IfMatch[0] != "*")
+	return err == nil && (len(pre.IfNoneMatch) > 0 || (len(pre.IfMatch) > 0 && pre.IfMatch[0] != "*"))
 }
 
 // authorizeETag authorizes a condition on the ETag of a key. It is safe for concurrent use.
@@ -219,7 +219,9 @@ func (q *request) authorizeOpened(_ string, v *metadata.Version) error {
 	}
 	tags := &q.access.tags
 	stale := tags.used && !slices.Equal(tags.pairs, v.Tags)
-	tags.known, tags.pairs, tags.version = true, v.Tags, v.ID
+	tags.known = true
+	tags.pairs = v.Tags
+	tags.version = v.ID
 	if stale {
 		if err := q.authorizeSubject(); err != nil {
 			return err

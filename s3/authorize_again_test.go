@@ -19,7 +19,8 @@ type beforeEnd struct {
 
 func (r *beforeEnd) Read(p []byte) (int, error) {
 	n, err := r.ReadCloser.Read(p)
-	if r.left -= int64(n); n > 0 && r.left == 0 {
+	r.left -= int64(n)
+	if n > 0 && r.left == 0 {
 		r.call()
 	}
 	return n, err
@@ -49,7 +50,8 @@ func TestASlowBodyDoesNotCarryRightsOverToANewBucket(t *testing.T) {
 			s.expect(second, "(200)", "PUT /shared", "")
 			s.expect(second, "(200)", "PUT /shared/key", "secret")
 		}}
-		if s.Config.Handler.ServeHTTP(w, r); w.Code != http.StatusForbidden {
+		s.Config.Handler.ServeHTTP(w, r)
+		if w.Code != http.StatusForbidden {
 			t.Errorf("%s: %d %s", line, w.Code, w.Body)
 		}
 		s.expect(second, "(204)", "DELETE /shared/key", "")

@@ -139,7 +139,8 @@ func TestListBucketsStopsWhenItsClientHasGone(t *testing.T) {
 	defer leave()
 	decisions := 0 // each reads the clock once
 	s := startTeamWith(t, Config{}, iamtest.Options{Now: func() time.Time {
-		if decisions++; decisions == 10 {
+		decisions++
+		if decisions == 10 {
 			leave()
 		}
 		return time.Now()

@@ -55,7 +55,11 @@ type teamEngine struct {
 
 func (e teamEngine) publish(_ *cluster.Bucket, err error) error {
 	current := e.deps.Source.View()
-	e.source.Edit(func(v *cluster.View) { v.Format, v.Buckets, v.ByID = current.Format, current.Buckets, current.ByID })
+	e.source.Edit(func(v *cluster.View) {
+		v.Format = current.Format
+		v.Buckets = current.Buckets
+		v.ByID = current.ByID
+	})
 	return err
 }
 

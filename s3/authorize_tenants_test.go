@@ -36,7 +36,8 @@ func TestAnAuthorizedUploadDoesNotReachANewBucketOfTheSameName(t *testing.T) {
 	s.check(handler, err)
 	r, w := s.build(first, "PUT /shared/key", strings.Repeat("x", 64<<10)), httptest.NewRecorder()
 	r.RemoteAddr = "127.0.0.1:1"
-	if handler.ServeHTTP(w, r); w.Code != http.StatusServiceUnavailable {
+	handler.ServeHTTP(w, r)
+	if w.Code != http.StatusServiceUnavailable {
 		t.Errorf("got %d %s, want 503", w.Code, w.Body)
 	}
 	s.expect(second, "(204)", "DELETE /shared", "")

@@ -125,8 +125,12 @@ func TestBypassingGovernanceNeedsItsAction(t *testing.T) {
 	s := startTeam(t)
 	s.expect(s.root, "(200)", "PUT /vault", "", lockEnabledHeader, "true")
 	all := allowing("s3:*", "*")
-	limited, full, ctx := s.sdk(s.user(all, denying("s3:BypassGovernanceRetention", "vault/locked"))), s.sdk(s.user(all)), t.Context()
-	bucket, key, yes := new("vault"), new("locked"), new(true)
+	limited := s.sdk(s.user(all, denying("s3:BypassGovernanceRetention", "vault/locked")))
+	full := s.sdk(s.user(all))
+	ctx := t.Context()
+	bucket := new("vault")
+	key := new("locked")
+	yes := new(true)
 	for name, call := range map[string]func(*awss3.Client, *string) (any, error){
 		"DeleteObject": func(c *awss3.Client, id *string) (any, error) {
 			return c.DeleteObject(ctx, &awss3.DeleteObjectInput{Bucket: bucket, Key: key, VersionId: id, BypassGovernanceRetention: yes})
@@ -162,7 +166,8 @@ func TestDeleteObjectsAuthorizesEachKey(t *testing.T) {
 	s.takeEvents()
 	out, err := s.sdk(who).DeleteObjects(t.Context(), &awss3.DeleteObjectsInput{Bucket: new("bucket"), Delete: &types.Delete{
 		Objects: []types.ObjectIdentifier{{Key: new("key")}, {Key: new("mine/a")}, {Key: new("mine/b"), VersionId: new("null")}}}})
-	if s.check(out, err); len(out.Deleted) != 1 || len(out.Errors) != 2 || *out.Errors[0].Code != accessDenied || *out.Errors[1].Code != accessDenied {
+	s.check(out, err)
+	if len(out.Deleted) != 1 || len(out.Errors) != 2 || *out.Errors[0].Code != accessDenied || *out.Errors[1].Code != accessDenied {
 		t.Errorf("deleted %d, errors %d", len(out.Deleted), len(out.Errors))
 	}
 	if e := s.takeEvents(); len(e) != 1 || !strings.Contains(e[0].Detail, "1 more") {
@@ -218,7 +223,8 @@ func TestADecisionOnTagsHoldsForTheObjectThatIsUsed(t *testing.T) {
 	s.expect(careful, "ServiceUnavailable", "DELETE /bucket/key?tagging", "")
 
 	before := s.router.Queries.Load()
-	if s.expect(s.user(allowing("s3:*", "*")), "(200)", "GET /bucket/key", ""); s.router.Queries.Load() != before+1 {
+	s.expect(s.user(allowing("s3:*", "*")), "(200)", "GET /bucket/key", "")
+	if s.router.Queries.Load() != before+1 {
 		t.Error("tags were looked up although no policy asks for them")
 	}
 }
@@ -346,7 +352,8 @@ func TestALockThatStopsDeleteObjectsIsAudited(t *testing.T) {
 	s.takeEvents()
 	out, err := root.DeleteObjects(t.Context(), &awss3.DeleteObjectsInput{Bucket: new("vault"), Delete: &types.Delete{
 		Objects: []types.ObjectIdentifier{{Key: new("other")}, {Key: new("held"), VersionId: held.VersionId}}}})
-	if s.check(out, err); len(out.Errors) != 1 {
+	s.check(out, err)
+	if len(out.Errors) != 1 {
 		t.Fatalf("errors: %+v", out.Errors)
 	}
 	if e := s.takeEvents(); len(e) != 1 || e[0].Action != "s3:DeleteObjectVersion" || e[0].Resource != "arn:aws:s3:::vault/held" || !strings.Contains(e[0].Detail, "object lock") {

@@ -160,7 +160,7 @@ func (b *batch) resolveAll(indexes []int, key *sse.Key) error {
 		if found := b.opened.Results[position]; found.Err == nil {
 			b.items[i].err = b.authorizeOpened(i, found.Version)
 			mode := found.Version.Encryption.Mode
-			locked = locked || mode == metadata.SSEC || mode != metadata.Unencrypted && !b.Head
+			locked = locked || mode == metadata.SSEC || (mode != metadata.Unencrypted && !b.Head)
 		}
 	}
 	if locked {

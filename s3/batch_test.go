@@ -88,7 +88,7 @@ func TestABatchThatFailsMidwayNeverLooksComplete(t *testing.T) {
 				}
 			})
 			a := s.send(t, s.build(s.root, postBatch, s.encode(batchOf("key", "key"))))
-			if written == 0 && a.StatusCode != http.StatusInternalServerError || written > 0 && a.err == nil {
+			if (written == 0 && a.StatusCode != http.StatusInternalServerError) || (written > 0 && a.err == nil) {
 				t.Errorf("%v after %d bodies: status %d, read error %v", failure, written, a.StatusCode, a.err)
 			}
 		}

@@ -92,7 +92,8 @@ func TestEachBatchEntryIsAnsweredLikeASingleGet(t *testing.T) {
 			if got.results[i] != want || got.bodies[i] != body {
 				t.Errorf("%s, %+v: got %+v with %.20q, want %+v with %.20q", name, e, got.results[i], got.bodies[i], want, body)
 			}
-			if want.At, want.Length = 0, 0; heads.results[i] != want {
+			want.At, want.Length = 0, 0
+			if heads.results[i] != want {
 				t.Errorf("%s, head of %+v: got %+v, want %+v", name, e, heads.results[i], want)
 			}
 		}
@@ -169,7 +170,8 @@ func TestABatchWritesNothingAndIsAuditedAsARead(t *testing.T) {
 	s := startTeam(t)
 	who := s.user(allowing("s3:GetObject", "bucket/key"))
 	before := s.router.Commands.Load()
-	if s.batch(who, batchOf("key")); s.router.Commands.Load() != before {
+	s.batch(who, batchOf("key"))
+	if s.router.Commands.Load() != before {
 		t.Error("the batch changed metadata")
 	}
 	s.batch(who, batchOf("key", "a", "b"))

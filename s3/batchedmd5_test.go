@@ -16,7 +16,8 @@ func TestConcurrentUploadsGetAndVerifyTheirOwnMD5(t *testing.T) {
 			promised = nil
 		}
 		wg.Go(func() {
-			if a := ts.do(t, "PUT", key, body, "Content-MD5", md5B64(promised)); !wrong {
+			a := ts.do(t, "PUT", key, body, "Content-MD5", md5B64(promised))
+			if !wrong {
 				checkETag(t, key+" "+a.code(), a.Header.Get("Etag"), body, false)
 			} else if a.code() != "BadDigest" {
 				t.Errorf("%s with a wrong MD5: %s", key, a.code())

@@ -53,7 +53,7 @@ func (in *encryptionConfigXML) config() (c metadata.DefaultEncryption, err error
 	}
 	for _, name := range rule.Blocked.Types {
 		name = strings.ToUpper(strings.TrimSpace(name))
-		if len(rule.Blocked.Types) > 1 || name != "SSE-C" && name != "NONE" {
+		if len(rule.Blocked.Types) > 1 || (name != "SSE-C" && name != "NONE") {
 			return c, apierr.Errorf(apierr.MalformedXML, "BlockedEncryptionTypes must be either SSE-C or NONE.")
 		}
 		c.BlockCustomerKeys = name == "SSE-C"

@@ -14,7 +14,10 @@ import (
 
 func TestABucketPolicyIsStoredEnforcedAndRemoved(t *testing.T) {
 	s := startTeam(t)
-	c, ctx, bucket, guest := s.sdk(s.root), t.Context(), new("bucket"), s.user()
+	c := s.sdk(s.root)
+	ctx := t.Context()
+	bucket := new("bucket")
+	guest := s.user()
 	s.fails("NoSuchBucketPolicy")(c.GetBucketPolicy(ctx, &awss3.GetBucketPolicyInput{Bucket: bucket}))
 	s.fails("NoSuchBucketPolicy")(c.GetBucketPolicyStatus(ctx, &awss3.GetBucketPolicyStatusInput{Bucket: bucket}))
 	for principal, public := range map[string]bool{toEveryone: true, `"Principal":{"AWS":"arn:aws:iam:::user/` + guest.Name + `"}`: false} {
@@ -45,7 +48,9 @@ func TestABucketPolicyIsStoredEnforcedAndRemoved(t *testing.T) {
 
 func TestThePublicAccessBlock(t *testing.T) {
 	s := startTeam(t)
-	c, ctx, bucket := s.sdk(s.root), t.Context(), new("bucket")
+	c := s.sdk(s.root)
+	ctx := t.Context()
+	bucket := new("bucket")
 	block := func(config types.PublicAccessBlockConfiguration) {
 		s.check(c.PutPublicAccessBlock(ctx, &awss3.PutPublicAccessBlockInput{Bucket: bucket, PublicAccessBlockConfiguration: &config}))
 	}
@@ -70,7 +75,10 @@ func TestThePublicAccessBlock(t *testing.T) {
 
 func TestACLsAreDisabled(t *testing.T) {
 	s := startTeam(t)
-	c, ctx, bucket, key := s.sdk(s.root), t.Context(), new("bucket"), new("key")
+	c := s.sdk(s.root)
+	ctx := t.Context()
+	bucket := new("bucket")
+	key := new("key")
 	const unsupported = "AccessControlListNotSupported"
 	for _, header := range [][]string{{"x-amz-acl", "public-read"}, {"x-amz-grant-read", "id=1"}, {"x-amz-acl", "private", "x-amz-acl", "public-read"}} {
 		for _, line := range []string{"PUT /bucket/new", "POST /bucket/new?uploads", "PUT /bucket/key?acl", "PUT /bucket?acl"} {
@@ -93,7 +101,8 @@ func TestACLsAreDisabled(t *testing.T) {
 	s.expect(s.root, "MalformedACLError", "PUT /bucket/key?acl", "<")
 
 	controls, err := c.GetBucketOwnershipControls(ctx, &awss3.GetBucketOwnershipControlsInput{Bucket: bucket})
-	if s.check(controls, err); controls.OwnershipControls.Rules[0].ObjectOwnership != types.ObjectOwnershipBucketOwnerEnforced {
+	s.check(controls, err)
+	if controls.OwnershipControls.Rules[0].ObjectOwnership != types.ObjectOwnershipBucketOwnerEnforced {
 		t.Errorf("%+v", controls.OwnershipControls)
 	}
 	put := &awss3.PutBucketOwnershipControlsInput{Bucket: bucket, OwnershipControls: controls.OwnershipControls}
@@ -182,7 +191,10 @@ func TestDenialsAndBucketChangesAreAudited(t *testing.T) {
 			continue
 		}
 		e := events[0]
-		c.want.Time, c.want.Remote, c.want.Detail, c.want.RequestID = e.Time, e.Remote, e.Detail, a.Header.Get("X-Amz-Request-Id")
+		c.want.Time = e.Time
+		c.want.Remote = e.Remote
+		c.want.Detail = e.Detail
+		c.want.RequestID = a.Header.Get("X-Amz-Request-Id")
 		if e != *c.want || e.Time.IsZero() || !strings.HasPrefix(e.Remote, "127.0.0.1:") || e.Detail == "" || strings.Contains(e.Detail, string(root.Secret)) {
 			t.Errorf("%s: %+v, expected %+v", c.line, e, *c.want)
 		}

@@ -67,7 +67,8 @@ func TestChangesBeyondTheBurstArePaced(t *testing.T) {
 		expect("alice", changeBurst, 0)
 		expect("bob", 1, 0)
 		expect("alice", changesPerSecond, time.Second)
-		if expect("carol", 1, 0); len(limits.mu.byCaller) != 2 {
+		expect("carol", 1, 0)
+		if len(limits.mu.byCaller) != 2 {
 			t.Error("an idle caller was kept")
 		}
 	})

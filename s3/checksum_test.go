@@ -162,7 +162,9 @@ func TestLaterChecksumsOfMultipartUploads(t *testing.T) {
 // The SDK computes only SHA512 by itself. Over HTTPS it sends it as a trailer.
 func TestTheSDKUsesLaterChecksums(t *testing.T) {
 	s := startEncrypting(t)
-	c, bucket, key := s.sdk(s.root), aws.String("bucket"), aws.String("sdk")
+	c := s.sdk(s.root)
+	bucket := aws.String("bucket")
+	key := aws.String("sdk")
 	sum := sha512.Sum512([]byte("data"))
 	s.check(c.PutObject(t.Context(), &awss3.PutObjectInput{Bucket: bucket, Key: key, Body: strings.NewReader("data"),
 		ChecksumAlgorithm: types.ChecksumAlgorithmSha512}))

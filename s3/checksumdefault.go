@@ -20,7 +20,7 @@ const (
 // defaultChecksum returns the algorithm for an object of n bytes that has none, or nil. withMD5 says
 // that its MD5 is computed, which dwarfs the CRC unless it is batched.
 func defaultChecksum(n int64, withMD5 bool) *algorithm {
-	if n <= maxDefaultTableCRC || hasFastCRC() && (n <= maxDefaultCRC || withMD5 && n < minBatchedMD5) {
+	if n <= maxDefaultTableCRC || (hasFastCRC() && (n <= maxDefaultCRC || (withMD5 && n < minBatchedMD5))) {
 		return algorithmByName("CRC64NVME")
 	}
 	return nil

@@ -24,7 +24,7 @@ func browserOrigin(origin string) (string, error) {
 	host, path, _ := strings.Cut(host, "/")
 	wildcard := strings.Contains(scheme+host, "*")
 	switch {
-	case path != "" && path != "*" || strings.ContainsAny(host, "?#@,;\"'\\%"):
+	case (path != "" && path != "*") || strings.ContainsAny(host, "?#@,;\"'\\%"):
 		return "", errors.New("give only one scheme, host and port, as in https://app.example:8443")
 	case scheme+host == "null" || scheme+host == "file://": // sandboxed pages, local files and web views
 		return scheme + host, nil

@@ -43,7 +43,8 @@ func (q *request) sendDownload(status int, prefix []byte, n int64, engine func(i
 		if !d.paced {
 			return
 		}
-		if tail := q.w.paced.Finish(); err == nil { // a fault of the node is never put down to the client
+		tail := q.w.paced.Finish()
+		if err == nil { // a fault of the node is never put down to the client
 			err = q.w.note(tail)
 		}
 	}()

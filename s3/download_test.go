@@ -66,7 +66,8 @@ func startPaced(t *testing.T, cfg Config) (*testServer, []byte, logLines, <-chan
 					return err
 				}
 				n, err := paced.Offer(body, time.Now().Add(100*time.Millisecond))
-				if body = body[n:]; err != nil {
+				body = body[n:]
+				if err != nil {
 					return err
 				}
 				select {

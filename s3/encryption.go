@@ -108,7 +108,7 @@ func (q *request) uploadKey() (*sse.Key, error) {
 		return asked.CustomerKey, err
 	}
 	actual, err := q.uploadEncryption()
-	if err == nil && (asked.Mode != actual.Mode || asked.KeyName != "" && asked.KeyName != actual.KeyName) {
+	if err == nil && (asked.Mode != actual.Mode || (asked.KeyName != "" && asked.KeyName != actual.KeyName)) {
 		err = invalidHeader(sseHeader, "omitted here, or ask for the algorithm and key of CreateMultipartUpload")
 	}
 	return nil, err
@@ -189,7 +189,7 @@ func (q *request) unlock(obj *object.Object, body, checksums bool) error {
 		q.setEncryption(&obj.Encryption) // the response to a HEAD has no message
 		return apierr.Errorf(apierr.InvalidRequest, "The object was stored using a form of Server Side Encryption. "+
 			"The correct parameters must be provided to retrieve the object. Send its customer key (SSE-C).")
-	case obj.Unlock != nil && (body || mode == metadata.SSEC || checksums && mode.Opaque()):
+	case obj.Unlock != nil && (body || mode == metadata.SSEC || (checksums && mode.Opaque())):
 		return q.unlockInTime(func(ctx context.Context) error { return obj.Unlock(ctx, key, checksums) })
 	}
 	return nil
@@ -199,7 +199,7 @@ func (q *request) unlock(obj *object.Object, body, checksums bool) error {
 // key, an upload is listed without them.
 func (q *request) unlockParts(list *object.ListPartsResult, key *sse.Key) error {
 	needsKMS := list.Upload.Encryption.Mode == metadata.SSEKMS && list.Upload.Algorithm != 0
-	if list.Unlock == nil || key == nil && !needsKMS {
+	if list.Unlock == nil || (key == nil && !needsKMS) {
 		return nil
 	}
 	return uploadError(list.Unlock(q.ctx(), key))

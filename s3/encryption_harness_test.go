@@ -43,7 +43,7 @@ func (testGrants) MayUseKey(_ context.Context, who *iam.Identity, name string) e
 	switch {
 	case name == "unknowable":
 		return oerr.E("test", oerr.Unavailable, nil)
-	case name == "models" || who != nil && who.Root:
+	case name == "models" || (who != nil && who.Root):
 		return nil
 	}
 	return oerr.E("test", oerr.PermissionDenied, nil)

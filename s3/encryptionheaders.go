@@ -59,7 +59,9 @@ func headerValue(h http.Header, name string) string {
 // parse returns the key, or nil if the request has none of the headers.
 func (c customerHeaders) parse(r *http.Request) (*sse.Key, error) {
 	h := r.Header
-	algorithm, text, digest := headerValue(h, c.algorithm), headerValue(h, c.key), headerValue(h, c.md5)
+	algorithm := headerValue(h, c.algorithm)
+	text := headerValue(h, c.key)
+	digest := headerValue(h, c.md5)
 	switch {
 	case algorithm == "" && text == "" && digest == "":
 		return nil, nil

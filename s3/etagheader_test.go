@@ -21,7 +21,7 @@ func withETag(kind string) func(*awss3.Options) {
 
 func checkETag(t *testing.T, what, etag string, body []byte, opaque bool) {
 	t.Helper()
-	if opaque && !opaqueETag.MatchString(etag) || !opaque && etag != quotedMD5(body) {
+	if (opaque && !opaqueETag.MatchString(etag)) || (!opaque && etag != quotedMD5(body)) {
 		t.Errorf("%s: ETag %s, expected an opaque one: %v", what, etag, opaque)
 	}
 }
@@ -84,8 +84,12 @@ func TestOnlyASignedETagHeaderCounts(t *testing.T) {
 
 func TestTheSDKCompletesAnUploadWithBothKindsOfETag(t *testing.T) {
 	ts := startEngine(t)
-	c, body, tail := awsClient(t, ts), random(MinPartSize), random(md5Always+1)
-	bucket, key, id := aws.String("bucket"), aws.String("key"), aws.String(startUpload(t, ts, "key"))
+	c := awsClient(t, ts)
+	body := random(MinPartSize)
+	tail := random(md5Always + 1)
+	bucket := aws.String("bucket")
+	key := aws.String("key")
+	id := aws.String(startUpload(t, ts, "key"))
 	var parts []types.CompletedPart
 	for i, kind := range []string{"fast", "md5"} {
 		number := aws.Int32(int32(i + 1))

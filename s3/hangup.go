@@ -22,7 +22,7 @@ func (q *request) attribute(err error) error {
 	switch {
 	case errors.Is(q.w.err, os.ErrDeadlineExceeded):
 		return &apierr.Error{Code: apierr.RequestTimeout, Err: err}
-	case q.w.err != nil || errors.Is(err, errClientClosed) && !errors.Is(err, clientwait.ErrPaused):
+	case q.w.err != nil || (errors.Is(err, errClientClosed) && !errors.Is(err, clientwait.ErrPaused)):
 		return &apierr.Error{Code: apierr.ClientClosed, Err: err}
 	case q.r.Context().Err() != nil && !q.w.readExpired.Load() && followsHangUp(err):
 		return &apierr.Error{Code: apierr.ClientClosed, Err: err}

@@ -48,7 +48,9 @@ func (l logLines) expect(t *testing.T, parts ...string) {
 }
 
 func TestAClientThatHangsUpIsNoError(t *testing.T) {
-	s, lines, metrics := startTeam(t), make(logLines, 16), &fakeMetrics{}
+	s := startTeam(t)
+	lines := make(logLines, 16)
+	metrics := &fakeMetrics{}
 	big := string(make([]byte, 24<<20)) // more than the sockets hold
 	s.expect(s.root, "(200)", "PUT /bucket/big", big)
 	upload := s.beginUpload(s.root)
@@ -115,7 +117,9 @@ func skipThrough(t *testing.T, br *bufio.Reader, prefix string) {
 // startLogging serves the fake engine, with the object k, over connections in memory.
 func startLogging(t *testing.T, edit func(*Deps)) (*testServer, logLines) {
 	ts := &testServer{engine: newFake(), metrics: &fakeMetrics{}, health: &fakeHealth{}}
-	lines, p, deps := make(logLines, 16), newPipes(), ts.deps()
+	lines := make(logLines, 16)
+	p := newPipes()
+	deps := ts.deps()
 	deps.Logger = lines.logger()
 	edit(&deps)
 	h, err := New(Config{}, deps)
@@ -158,7 +162,12 @@ func TestOnlyErrorsThatAHangUpExplainsArePutDownToTheClient(t *testing.T) {
 		} {
 			for _, hangUp := range []bool{true, false} {
 				left := make(chan struct{})
-				ts.engine.set(func() { ts.engine.onOpen = func(context.Context) error { <-left; return c.err } })
+				ts.engine.set(func() {
+					ts.engine.onOpen = func(context.Context) error {
+						<-left
+						return c.err
+					}
+				})
 				conn, br := dial(t, ts, wireHead(t, ts, "GET", "/bucket/k", authtest.Hash(nil), withToken...)+"\r\n")
 				var reader sync.WaitGroup
 				reader.Go(func() { _, _ = io.Copy(io.Discard, br) })

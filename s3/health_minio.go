@@ -25,7 +25,7 @@ func (h *Handler) serveMinIOHealth(w http.ResponseWriter, r *http.Request, path,
 	default:
 		return false
 	}
-	if r.Method != http.MethodGet && r.Method != http.MethodHead || virtualBucket(r.Host, h.cfg.Domain) != "" {
+	if (r.Method != http.MethodGet && r.Method != http.MethodHead) || virtualBucket(r.Host, h.cfg.Domain) != "" {
 		return false
 	}
 	query, err := auth.ParseQuery(rawQuery)

@@ -126,13 +126,13 @@ func FuzzMetaValue(f *testing.F) {
 	for _, seed := range []string{"plain", "Köln", "=?UTF-8?b?S8O2bG4=?=", "=?UTF-8?b?YQ==?=", "=?UTF-8?b?DQo=?=", "a\r\nb"} {
 		f.Add(seed)
 	}
-	unprintable := func(r rune) bool { return r > '~' || r < ' ' && r != '\t' }
+	unprintable := func(r rune) bool { return r > '~' || (r < ' ' && r != '\t') }
 	f.Fuzz(func(t *testing.T, sent string) {
 		if stored := decodeMetaValue(sent); stored != sent && strings.ContainsAny(stored, "\x00\r\n") {
 			t.Errorf("%q is stored as %q", sent, stored)
 		}
 		got := encodeMetaValue(decodeMetaValue(sent))
-		if !strings.ContainsFunc(sent, unprintable) && got != sent || utf8.ValidString(sent) && strings.ContainsFunc(got, unprintable) {
+		if (!strings.ContainsFunc(sent, unprintable) && got != sent) || (utf8.ValidString(sent) && strings.ContainsFunc(got, unprintable)) {
 			t.Errorf("%q came back as %q", sent, got)
 		}
 	})

@@ -36,7 +36,8 @@ type watchedStatus struct {
 }
 
 func (w *watchedStatus) BucketStatus(ctx context.Context, bucket string) (metadata.BucketStatus, error) {
-	if w.reads.Add(1); w.fail.Load() {
+	w.reads.Add(1)
+	if w.fail.Load() {
 		return metadata.BucketStatus{}, errors.New("injected")
 	}
 	return w.Engine.BucketStatus(ctx, bucket)

@@ -38,7 +38,7 @@ func sizeOfPage[E any](entries []E, key func(*E) string, prefixes []string, trun
 func readPage[P any](q *request, limit int, read func(limit int) (P, pageSize, error)) (none P, _ error) {
 	if most := int64(limit) * maxEntryBytes; !q.tryHold(most) {
 		if page, size, err := read(min(limit, shortPage)); err != nil ||
-			(limit <= shortPage || !size.truncated) && q.tryHold(size.bytes) {
+			((limit <= shortPage || !size.truncated) && q.tryHold(size.bytes)) {
 			return page, err
 		}
 		if err := q.hold(most); err != nil {

@@ -102,7 +102,8 @@ func (q *request) describeEntries(engine BatchOpener, entries []listedVersion) (
 			*e.Entry = metadata.Entry{Key: e.Key, Version: v.ID, Size: v.Size, ETag: v.ETag, ModTime: v.ModTime}
 		}
 		text, err := q.describeEntry(e, v)
-		if size += len(text); err != nil || size > maxDescribedBytes && i > 0 {
+		size += len(text)
+		if err != nil || (size > maxDescribedBytes && i > 0) {
 			return false, err
 		}
 		q.described[e.Entry] = text
@@ -135,7 +136,7 @@ func (q *request) describeEntry(e listedVersion, v *metadata.Version) (string, e
 // userMetadata writes each header as an element, in MinIO's letter case. It omits a header that XML
 // cannot hold, which would make the whole page unreadable.
 func (x *xmlBuf) userMetadata(headers []metadata.Pair) {
-	notText := func(r rune) bool { return unicode.IsControl(r) && r != '\t' || r == 0xfffe || r == 0xffff }
+	notText := func(r rune) bool { return (unicode.IsControl(r) && r != '\t') || r == 0xfffe || r == 0xffff }
 	x.open("UserMetadata")
 	if !slices.ContainsFunc(headers, func(h metadata.Pair) bool { return h.Name == "Content-Type" }) {
 		x.elem("content-type", defaultContentType)

@@ -41,7 +41,10 @@ func (l *LocalReader) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	ctx, cancel := context.WithCancel(context.WithValue(r.Context(), localKey{}, l))
 	in := r.Clone(ctx)
-	in.Host, in.RemoteAddr, in.Body, in.ContentLength = "", localName, http.NoBody, 0
+	in.Host = ""
+	in.RemoteAddr = localName
+	in.Body = http.NoBody
+	in.ContentLength = 0
 	if l.Secure {
 		in.TLS = &tls.ConnectionState{Version: tls.VersionTLS12} // the lowest that a target may use
 	}

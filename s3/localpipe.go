@@ -71,7 +71,8 @@ func (p *localPipe) offer(b []byte, deadline time.Time) (n int, _ error) {
 		p.mu.buffer.Write(part)
 		p.mu.Unlock()
 		retry.Signal(p.filled)
-		if n += len(part); n == len(b) {
+		n += len(part)
+		if n == len(b) {
 			return n, nil
 		}
 		if expired == nil && !deadline.IsZero() {

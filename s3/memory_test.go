@@ -109,7 +109,9 @@ func TestARequestWaitsForMemoryOnlyWhileItHoldsNone(t *testing.T) {
 			}
 			return q
 		}
-		first, second, start := holding(slotBytes*3/2), holding(slotBytes*3/2), time.Now()
+		first := holding(slotBytes * 3 / 2)
+		second := holding(slotBytes * 3 / 2)
+		start := time.Now()
 		if err := second.hold(connectionBytes + 2*slotBytes); err == nil || apierr.From(err).Code != apierr.SlowDown || time.Since(start) > 0 {
 			t.Errorf("growing ended with %v after %v", err, time.Since(start))
 		}

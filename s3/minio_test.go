@@ -104,7 +104,8 @@ func TestLargeMetadataShortensPagesAndLosesNoKey(t *testing.T) {
 	for _, versions := range []bool{false, true} {
 		found := 0
 		for o := range s.minioGo(s.root).ListObjectsIter(t.Context(), "bucket", minio.ListObjectsOptions{WithMetadata: true, WithVersions: versions}) {
-			if s.check(o, o.Err); o.UserMetadata["X-Amz-Meta-A"] == value {
+			s.check(o, o.Err)
+			if o.UserMetadata["X-Amz-Meta-A"] == value {
 				found++
 			}
 		}

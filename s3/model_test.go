@@ -85,7 +85,8 @@ func modelRequests(t *testing.T) map[string]*http.Request {
 		}
 		recorder.last = nil
 		out := method.Call([]reflect.Value{reflect.ValueOf(t.Context()), input})
-		if requests[name] = recorder.last; recorder.last == nil {
+		requests[name] = recorder.last
+		if recorder.last == nil {
 			t.Fatalf("%s made no request: %v", name, out[1])
 		}
 	}
@@ -130,7 +131,7 @@ func TestEveryModelOperationIsServedOrAnswered501(t *testing.T) {
 		}
 		a := ts.do(t, r.Method, r.URL.RequestURI(), nil, headers...)
 		refused := a.StatusCode == http.StatusNotImplemented && strings.Contains(a.element("Message"), name)
-		if served := row.handle != nil && !needsOptionalDeps(name); !served && !refused || served && a.StatusCode >= 500 {
+		if served := row.handle != nil && !needsOptionalDeps(name); (!served && !refused) || (served && a.StatusCode >= 500) {
 			t.Errorf("%s: %d %s", name, a.StatusCode, a.body)
 		}
 	}

@@ -66,7 +66,8 @@ func TestNotificationRulesReadBackAsTheyWerePut(t *testing.T) {
 		s.check(s.sdk(s.root).PutBucketNotificationConfiguration(t.Context(), &awss3.PutBucketNotificationConfigurationInput{
 			Bucket: new("bucket"), NotificationConfiguration: &want, SkipDestinationValidation: new(true)}))
 		got, err := s.sdk(s.root).GetBucketNotificationConfiguration(t.Context(), &awss3.GetBucketNotificationConfigurationInput{Bucket: new("bucket")})
-		if s.check(got, err); !reflect.DeepEqual(want, types.NotificationConfiguration{QueueConfigurations: got.QueueConfigurations,
+		s.check(got, err)
+		if !reflect.DeepEqual(want, types.NotificationConfiguration{QueueConfigurations: got.QueueConfigurations,
 			TopicConfigurations: got.TopicConfigurations, LambdaFunctionConfigurations: got.LambdaFunctionConfigurations}) {
 			t.Errorf("got %s", s.expect(s.root, "(200)", getNotification, "").body)
 		}
@@ -85,7 +86,8 @@ func TestNotificationRulesNeedTheActionAndAGrantForEachTarget(t *testing.T) {
 	s.expect(writer, "(200)", putNotification, notificationDocument("", "granted"))
 	s.refuses(writer, notificationDocument("", "granted", "private"), "AccessDenied", "no grant for target")
 	log, err := s.store.ChangeLog(t.Context(), "bucket")
-	if s.check(log, err); len(log.Subscribers) != 1 || log.Subscribers[0].Author != writer.ID {
+	s.check(log, err)
+	if len(log.Subscribers) != 1 || log.Subscribers[0].Author != writer.ID {
 		t.Errorf("the subscribers are %+v", log.Subscribers)
 	}
 }

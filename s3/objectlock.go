@@ -159,7 +159,7 @@ type retentionXML struct {
 
 // retention returns zero for an empty document, which removes the retention.
 func (in *retentionXML) retention(now time.Time) (r metadata.Retention, err error) {
-	if err := refuseUnknown("Retention", in.Other); err != nil || in.Mode == "" && in.Until == "" {
+	if err := refuseUnknown("Retention", in.Other); err != nil || (in.Mode == "" && in.Until == "") {
 		return r, err
 	}
 	if r.Mode = parseRetentionMode(in.Mode); r.Mode == metadata.NoRetention {

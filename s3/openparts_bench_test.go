@@ -178,7 +178,8 @@ func (c *partsCluster) measure(b *testing.B, r *rand.Rand, kind comparison, set 
 	start := processCPU(b)
 	for _, request := range requests {
 		w := &nullWriter{h: http.Header{}}
-		if c.handler.ServeHTTP(w, request); w.status != want {
+		c.handler.ServeHTTP(w, request)
+		if w.status != want {
 			b.Fatalf("%s %s: status %d", kind.method, request.URL, w.status)
 		}
 	}

@@ -119,7 +119,7 @@ func (s *levelServer) run(t *testing.T, req readRequest) outcome {
 	}
 	before := s.router.Queries.Load()
 	a := s.do(t, req.method, "/bucket/key"+req.query, nil, req.headers...)
-	if n := s.router.Queries.Load() - before; a.err != nil || n != 1 && !slices.Contains(req.headers, `"stale"`) {
+	if n := s.router.Queries.Load() - before; a.err != nil || (n != 1 && !slices.Contains(req.headers, `"stale"`)) {
 		t.Fatalf("%+v: %d queries, %v", req, n, a.err)
 	}
 	for _, name := range []string{"Date", "Last-Modified", "X-Amz-Request-Id"} {
@@ -141,7 +141,9 @@ func TestReadsAreTheSameAtEveryFormatLevel(t *testing.T) {
 			parts[i] = random(r.IntN(4) * r.IntN(300)) // a quarter are empty
 		}
 		whole := slices.Concat(parts...)
-		old, indexed, upgraded := startAtLevel(t, format.Oldest), startAtLevel(t, format.PartIndex), startAtLevel(t, format.Oldest)
+		old := startAtLevel(t, format.Oldest)
+		indexed := startAtLevel(t, format.PartIndex)
+		upgraded := startAtLevel(t, format.Oldest)
 		for _, s := range []*levelServer{old, indexed, upgraded} {
 			s.uploadParts(t, "/bucket/key", []string{"SHA256", "CRC64NVME"}[seed%2], parts...)
 		}

@@ -24,7 +24,8 @@ func subscribeToOrigins(t *testing.T, engine *object.Engine, caller string) func
 		want := metadata.Origin{RequestID: a.Header.Get("X-Amz-Request-Id"), Caller: caller, Address: "127.0.0.1",
 			Replica: kind == metadata.ChangeTagsDeleted}
 		got, state, err := engine.Changes(t.Context(), &log, log.End, 0)
-		if log.LogState = state; err != nil || len(got) != 1 || got[0].Kind != kind || got[0].Origin != want {
+		log.LogState = state
+		if err != nil || len(got) != 1 || got[0].Kind != kind || got[0].Origin != want {
 			t.Fatalf("logged %+v, %v; expected kind %d from %+v", got, err, kind, want)
 		}
 	}

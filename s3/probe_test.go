@@ -70,7 +70,8 @@ func TestAProbeFailsWhenTheClientIsGone(t *testing.T) {
 			defer func() { _ = conn.Close() }()
 			_, err = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: node\r\n\r\n")
 			err = errors.Join(err, c.leave(conn))
-			if close(left); errors.Is(err, os.ErrPermission) && os.Geteuid() != 0 {
+			close(left)
+			if errors.Is(err, os.ErrPermission) && os.Geteuid() != 0 {
 				t.Skip("this kernel lets only root filter a TCP socket")
 			} else if err != nil {
 				t.Fatal(err)

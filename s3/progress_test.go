@@ -80,7 +80,10 @@ func TestObjectDataIsObservedWhileTheRequestRuns(t *testing.T) {
 	const half = 3 << 20
 	body := random(2 * half)
 	var midway int64
-	note := readFunc(func([]byte) (int, error) { midway = m.received.Load(); return 0, io.EOF })
+	note := readFunc(func([]byte) (int, error) {
+		midway = m.received.Load()
+		return 0, io.EOF
+	})
 	put := s.request(t, "PUT", "/bucket/key", body)
 	rootSigner().Sign(put, authtest.Hash(body))
 	put.Body = io.NopCloser(io.MultiReader(iotest.HalfReader(bytes.NewReader(body[:half])), note, bytes.NewReader(body[half:])))

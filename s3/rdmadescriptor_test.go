@@ -90,7 +90,8 @@ func TestADescriptorNeedsAllThreeHeadersSigned(t *testing.T) {
 			t.Errorf("%s with the three in the query: %d %s", method, a.StatusCode, a.body)
 		}
 	}
-	if ts.expectContent(t, "/bucket/key", "old"); mem.seen.Direction != 0 {
+	ts.expectContent(t, "/bucket/key", "old")
+	if mem.seen.Direction != 0 {
 		t.Error("a request reached the RDMA server")
 	}
 }

@@ -116,7 +116,9 @@ func (q *request) resolveReplication(rule *metadata.ReplicationRule) error {
 	if t.Kind != arn.S3 {
 		return apierr.Errorf(apierr.InvalidArgument, "Target %s receives notifications. Role must name a target that was added with --s3.", t.Name)
 	}
-	rule.Target, rule.Incarnation, rule.Author = t.Name, t.Incarnation, q.grant.Identity.ID
+	rule.Target = t.Name
+	rule.Incarnation = t.Incarnation
+	rule.Author = q.grant.Identity.ID
 	return nil
 }
 

@@ -32,7 +32,8 @@ type replicatingServer struct {
 }
 
 func (s *replicatingServer) ProbeReplication(_ context.Context, _ string, rule *metadata.ReplicationRule) error {
-	if s.probes.Add(1); rule.Bucket != "copy" {
+	s.probes.Add(1)
+	if rule.Bucket != "copy" {
 		return oerr.Errorf("probe", oerr.InvalidArgument, "the target has no bucket %s", rule.Bucket)
 	}
 	return nil
@@ -99,7 +100,8 @@ func TestSDKReadsBackItsReplicationConfiguration(t *testing.T) {
 		t.Errorf("audited as %+v", e)
 	}
 	got, err := client.GetBucketReplication(t.Context(), &awss3.GetBucketReplicationInput{Bucket: bucket})
-	if s.check(got, err); !reflect.DeepEqual(got.ReplicationConfiguration, want) {
+	s.check(got, err)
+	if !reflect.DeepEqual(got.ReplicationConfiguration, want) {
 		t.Errorf("got %+v, expected %+v", got.ReplicationConfiguration, want)
 	}
 	s.versioning("InvalidBucketState", "Suspended")

@@ -142,7 +142,7 @@ func (e *replicationXML) rule() (replicationRule, error) {
 	}
 	// S3's first schema, which has no Filter, replicates delete markers.
 	markers := e.text("DeleteMarkerReplication", "Status")
-	r.DeleteMarkers = markers == "Enabled" || markers == "" && e.find("Filter") == nil
+	r.DeleteMarkers = markers == "Enabled" || (markers == "" && e.find("Filter") == nil)
 	if f := strings.Split(r.bucket, ":"); len(f) == 6 && f[0] == "arn" && f[2] == "s3" {
 		r.bucket = f[5]
 	}
@@ -210,7 +210,8 @@ func (e *replicationXML) configuration() (*metadata.ReplicationRule, error) {
 	slices.SortStableFunc(rules, func(a, b replicationRule) int { return cmp.Compare(b.priority, a.priority) })
 	config, size := &metadata.ReplicationRule{Target: role, Bucket: rules[0].bucket}, 0
 	for _, r := range rules {
-		if size += len(r.Prefix); r.enabled {
+		size += len(r.Prefix)
+		if r.enabled {
 			config.Filters = append(config.Filters, r.ReplicationFilter)
 		}
 	}
@@ -232,7 +233,8 @@ func (e *replicationXML) document() []byte {
 func (x *xmlBuf) replicationChildren(e *replicationXML) {
 	for i := range e.Children {
 		child := &e.Children[i]
-		if name := child.XMLName.Local; len(child.Children) == 0 {
+		name := child.XMLName.Local
+		if len(child.Children) == 0 {
 			x.elem(name, child.Text)
 		} else {
 			x.open(name)

@@ -48,7 +48,7 @@ func (q *request) authorizeStatedTime() error {
 		return q.answerStatedTimeProbe()
 	case !q.op.writes():
 		return nil
-	case !datedWrites.includes(&q.op.operation) || q.op.name == "DeleteObject" && q.query.Get("versionId") != "":
+	case !datedWrites.includes(&q.op.operation) || (q.op.name == "DeleteObject" && q.query.Get("versionId") != ""):
 		return apierr.Errorf(apierr.InvalidArgument, "Send x-amz-objstore-last-modified only with PutObject, CopyObject, "+
 			"CompleteMultipartUpload, or DeleteObject without a version ID.").With("ArgumentName", "x-amz-objstore-last-modified")
 	}
@@ -82,7 +82,8 @@ func (q *request) answerStatedTimeProbe() error {
 		if err != nil {
 			return err
 		}
-		if answer = "denied"; allowed {
+		answer = "denied"
+		if allowed {
 			answer = "allowed"
 		}
 	case !oerr.Is(err, oerr.NotImplemented):

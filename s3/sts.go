@@ -146,7 +146,8 @@ func parseAssumeRole(params auth.Query) (*iam.SessionRequest, error) {
 		switch {
 		case inertParam.MatchString(p.Name):
 		case p.Name == "RoleSessionName":
-			if req.Name = p.Value; !sessionName.MatchString(p.Value) {
+			req.Name = p.Value
+			if !sessionName.MatchString(p.Value) {
 				return nil, stsInvalid("RoleSessionName must have 2 to 64 letters, digits or characters of _+=,.@-")
 			}
 		case p.Name == "DurationSeconds":
@@ -165,7 +166,8 @@ func parseAssumeRole(params auth.Query) (*iam.SessionRequest, error) {
 			if strings.HasPrefix(name, "arn:") {
 				_, name, _ = strings.Cut(name, ":policy/")
 			}
-			if req.PolicyNames = append(req.PolicyNames, name); name == "" {
+			req.PolicyNames = append(req.PolicyNames, name)
+			if name == "" {
 				return nil, stsInvalid("Each of PolicyArns must have the form arn:aws:iam::%s:policy/NAME.", stsAccount)
 			}
 		case p.Value == "" && contains([]string{"PolicyArns", "Tags", "TransitiveTagKeys", "ProvidedContexts"}, p.Name): // an empty list

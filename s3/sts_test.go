@@ -179,7 +179,9 @@ func TestSTSRefusesParametersByName(t *testing.T) {
 func TestSTSNeedsItsOwnSignatureOverTheBody(t *testing.T) {
 	s := startBrowserServer(t, Config{SigV2: true, RelaxedV4: true, AnyRegion: true}, format.Newest)
 	const body, unsigned = "Action=AssumeRole", "UNSIGNED-PAYLOAD"
-	root, now, hash := s.rootKey(), time.Now(), authtest.Hash([]byte(body))
+	root := s.rootKey()
+	now := time.Now()
+	hash := authtest.Hash([]byte(body))
 	s.expectOK(t, "GET", "/", "") // puts the key for S3 in the cache
 	for i, c := range []struct {
 		code string

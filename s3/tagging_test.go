@@ -150,7 +150,9 @@ func TestBucketTags(t *testing.T) {
 // expectValidCommand fails if a parser accepted what the metadata group would refuse.
 func expectValidCommand(t *testing.T, cmd *metadata.Command) {
 	t.Helper()
-	cmd.RequestID, cmd.Bucket, cmd.Generation = ident.New(), ident.New(), 1
+	cmd.RequestID = ident.New()
+	cmd.Bucket = ident.New()
+	cmd.Generation = 1
 	if err := cmd.Validate(); err != nil {
 		t.Fatalf("%+v: %v", cmd, err)
 	}

@@ -22,7 +22,7 @@ var (
 	writeRequests  = scope{"PUT, POST, DELETE", (*operation).writes}
 	bodyRequests   = scope{"operations with a body", func(op *operation) bool { return op.body }}
 	storeRequests  = scope{"uploads, copies, CreateBucket", func(op *operation) bool {
-		return op.method == http.MethodPut || op.method == http.MethodPost && op.level == onObject
+		return op.method == http.MethodPut || (op.method == http.MethodPost && op.level == onObject)
 	}}
 	unconditionalWrites = scope{"writes other than the [conditional writes](#supported-operations)", func(op *operation) bool { return op.writes() && !op.ifs }}
 	copyRequests        = scope{"copies", func(op *operation) bool { return op.header == "X-Amz-Copy-Source" }}
@@ -45,7 +45,7 @@ type patterns []string
 func (ps patterns) match(text string) bool {
 	for _, p := range ps {
 		prefix, wildcard := strings.CutSuffix(p, "*")
-		if (len(text) == len(prefix) || wildcard && len(text) > len(prefix)) && strings.EqualFold(text[:len(prefix)], prefix) {
+		if (len(text) == len(prefix) || (wildcard && len(text) > len(prefix))) && strings.EqualFold(text[:len(prefix)], prefix) {
 			return true
 		}
 	}

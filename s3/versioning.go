@@ -184,7 +184,9 @@ func (q *request) updateVersion(req *object.UpdateRequest) (err error) {
 	if err := q.authorizeAgain(); err != nil {
 		return err
 	}
-	req.Bucket, req.Key, req.Expect = q.bucket, q.key, q.authorizedVersion()
+	req.Bucket = q.bucket
+	req.Key = q.key
+	req.Expect = q.authorizedVersion()
 	id, err := versions.UpdateVersion(q.writeCtx(), req)
 	q.auditUpdate(req, id, err)
 	if oerr.Is(err, oerr.PreconditionFailed) { // the client set no condition, and a retry is authorized anew
@@ -208,7 +210,7 @@ func (q *request) setVersionID(v *metadata.Version) {
 
 // shownVersionID returns the ID that setVersionID sends, or "".
 func (q *request) shownVersionID(v *metadata.Version) string {
-	if v.Versioned || v.Bucket.Versioning != metadata.VersioningOff && !q.op.writes() {
+	if v.Versioned || (v.Bucket.Versioning != metadata.VersioningOff && !q.op.writes()) {
 		return v.VersionID().String()
 	}
 	return ""

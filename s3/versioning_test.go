@@ -94,7 +94,8 @@ func TestDeleteMarkersHideAKeyUntilTheyAreRemoved(t *testing.T) {
 	for method, codes := range map[string][2]string{"GET": {"NoSuchKey", "MethodNotAllowed"}, "HEAD": {"(404)", "(405)"}} {
 		s.expectHeaders(s.call(codes[0], method, "/bucket/key", ""), markerHeader, "true", versionHeader, marker)
 		a := s.call(codes[1], method, "/bucket/key?versionId="+marker, "")
-		if s.expectHeaders(a, markerHeader, "true", versionHeader, marker, "Allow", "DELETE"); a.Header.Get("Last-Modified") == "" {
+		s.expectHeaders(a, markerHeader, "true", versionHeader, marker, "Allow", "DELETE")
+		if a.Header.Get("Last-Modified") == "" {
 			t.Errorf("%s of a delete marker has no Last-Modified", method)
 		}
 		s.expectHeaders(s.call(codes[0], method, "/bucket/never", ""), markerHeader, "", versionHeader, "")
@@ -136,8 +137,12 @@ func TestNullVersionsAcrossEnablingAndSuspension(t *testing.T) {
 
 func TestListObjectVersionsPagesThroughVersionsMarkersAndPrefixes(t *testing.T) {
 	s := startVersioned(t)
-	old, marker, current := s.put("a +&", "1"), s.remove("a +&"), s.put("a +&", "2")
-	nested, deleted, last := s.put("d/1", "3"), s.remove("e/\x01"), s.put("ü", "4")
+	old := s.put("a +&", "1")
+	marker := s.remove("a +&")
+	current := s.put("a +&", "2")
+	nested := s.put("d/1", "3")
+	deleted := s.remove("e/\x01")
+	last := s.put("ü", "4")
 	first := []string{"a +& " + current + " latest", "a +& " + marker + " marker", "a +& " + old}
 	s.expectHistory(append(first, "d/1 "+nested+" latest", "e/\x01 "+deleted+" marker latest", "ü "+last+" latest")...)
 	if got, want := s.history("", "/"), strings.Join(append(first, "d/", "e/", "ü "+last+" latest"), "\n"); got != want {
@@ -199,7 +204,10 @@ func TestARepeatedCompletionReturnsTheFirstVersion(t *testing.T) {
 
 func TestDeleteObjectsReportsVersionsAndMarkers(t *testing.T) {
 	s := startVersioned(t)
-	a, b, marker, absent := s.put("a", "1"), s.put("b", "2"), s.remove("c"), absentVersion()
+	a := s.put("a", "1")
+	b := s.put("b", "2")
+	marker := s.remove("c")
+	absent := absentVersion()
 	out, err := s.client.DeleteObjects(t.Context(), &awss3.DeleteObjectsInput{Bucket: new("bucket"), Delete: &types.Delete{Objects: []types.ObjectIdentifier{
 		{Key: new("a")}, {Key: new("b"), VersionId: &b}, {Key: new("c"), VersionId: &marker}, {Key: new("b"), VersionId: &b}, {Key: new("a"), VersionId: &absent}}}})
 	if err != nil || len(out.Deleted) != 5 {

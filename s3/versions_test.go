@@ -36,16 +36,20 @@ func TestListObjectVersionsPagesThroughAnUnversionedBucket(t *testing.T) {
 					t.Fatalf("%+v, %v", page, err)
 				}
 				for _, v := range page.Versions {
-					if got = append(got, decode(v.Key)); *v.VersionId != "null" || !*v.IsLatest || *v.Size != 4 || v.ETag == nil || v.Owner == nil {
+					got = append(got, decode(v.Key))
+					if *v.VersionId != "null" || !*v.IsLatest || *v.Size != 4 || v.ETag == nil || v.Owner == nil {
 						t.Errorf("%+v", v)
 					}
 				}
 				for _, p := range page.CommonPrefixes {
 					got = append(got, decode(p.Prefix))
 				}
-				in.KeyMarker, in.VersionIdMarker, more = new(decode(page.NextKeyMarker)), page.NextVersionIdMarker, *page.IsTruncated
+				in.KeyMarker = new(decode(page.NextKeyMarker))
+				in.VersionIdMarker = page.NextVersionIdMarker
+				more = *page.IsTruncated
 			}
-			if slices.Sort(got); !slices.Equal(got, tc.want) {
+			slices.Sort(got)
+			if !slices.Equal(got, tc.want) {
 				t.Errorf("%+v in pages of %d: %q", tc, size, got)
 			}
 		}

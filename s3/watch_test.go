@@ -131,7 +131,9 @@ func TestAWatchEndsWithItsKeyItsSessionOrItsRight(t *testing.T) {
 	var ahead atomic.Int64
 	s := startTeamWith(t, Config{}, iamtest.Options{Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }})
 	authority, may := s.cluster.Authority, allowing(watchAction, "bucket")
-	revoked, demoted, staying := s.user(may), s.user(may), s.user(may)
+	revoked := s.user(may)
+	demoted := s.user(may)
+	staying := s.user(may)
 	session, err := authority.NewSession(t.Context(), staying, &iam.SessionRequest{Name: "job"})
 	s.check(nil, err)
 	r := s.build(nil, watchAll, "", "X-Amz-Security-Token", string(session.Token))
@@ -158,7 +160,10 @@ func TestAWatchGetsADeletedBucketsLastEventsAndNoneOfItsSuccessor(t *testing.T) 
 	s.setBucketPolicy(allowing(watchAction, "bucket", toEveryone))
 	w := s.watch(nil, "&ping=1")
 	held, release := make(chan struct{}), make(chan struct{})
-	hold := sync.OnceFunc(func() { close(held); <-release })
+	hold := sync.OnceFunc(func() {
+		close(held)
+		<-release
+	})
 	s.router.AfterQuery(func(q *metadata.Query) {
 		if q.Op == metadata.QueryChanges {
 			hold()
@@ -181,7 +186,10 @@ func TestAWatchGetsADeletedBucketsLastEventsAndNoneOfItsSuccessor(t *testing.T) 
 type watchPipes chan net.Conn
 
 func (l watchPipes) Addr() net.Addr { return &net.TCPAddr{} }
-func (l watchPipes) Close() error   { close(l); return nil }
+func (l watchPipes) Close() error {
+	close(l)
+	return nil
+}
 
 func (l watchPipes) Accept() (net.Conn, error) {
 	if conn, ok := <-l; ok {
@@ -193,7 +201,9 @@ func (l watchPipes) Accept() (net.Conn, error) {
 func TestAWatcherThatReadsNothingEndsAtTheIdleTimeOrAShutdown(t *testing.T) {
 	t.Parallel()
 	for _, idle := range []time.Duration{time.Second, time.Hour} {
-		s, pipes, closed := startTeam(t), make(watchPipes, 1), make(chan struct{})
+		s := startTeam(t)
+		pipes := make(watchPipes, 1)
+		closed := make(chan struct{})
 		s.serve(Config{IdleTimeout: idle}, func(*Deps) {})
 		srv := &http.Server{Handler: s.Config.Handler, ConnState: func(_ net.Conn, state http.ConnState) {
 			if state == http.StateClosed {
@@ -203,7 +213,10 @@ func TestAWatcherThatReadsNothingEndsAtTheIdleTimeOrAShutdown(t *testing.T) {
 		ConfigureServer(srv)
 		go func() { _ = srv.Serve(pipes) }()
 		client, server := net.Pipe()
-		t.Cleanup(func() { client.Close(); srv.Close() })
+		t.Cleanup(func() {
+			client.Close()
+			srv.Close()
+		})
 		pipes <- server
 		s.check(nil, s.build(s.root, watchAll, "").Write(client))
 		ctx, cancel := context.WithTimeout(t.Context(), patience.Limit)

@@ -67,7 +67,9 @@ func TestARepeatedPutReportsTheFirstValues(t *testing.T) {
 }
 
 func TestAttemptsAreComparedByTheDigestsThatBothHave(t *testing.T) {
-	s, id, body := startTeam(t), withWriteID(), strings.Repeat("a", max(md5Always, minBatchedMD5)+1)
+	s := startTeam(t)
+	id := withWriteID()
+	body := strings.Repeat("a", max(md5Always, minBatchedMD5)+1)
 	first := s.expect(s.root, "(200)", "PUT /bucket/key", body, id...)
 	expectRepeat(t, first, s.expect(s.root, "(200)", "PUT /bucket/key", body, append(id, etagHeader, "fast")...))
 	s.expect(s.root, "WriteIdMismatch", "PUT /bucket/key", "b"+body[1:], id...)
@@ -121,7 +123,9 @@ type repeatMetrics struct {
 func (m *repeatMetrics) ObserveRepeatedWrite(string) { m.repeats.Add(1) }
 
 func TestRepeatedWritesAreCounted(t *testing.T) {
-	s, id, m := startTeam(t), withWriteID(), new(repeatMetrics)
+	s := startTeam(t)
+	id := withWriteID()
+	m := new(repeatMetrics)
 	s.serve(Config{}, func(d *Deps) { d.Metrics = m })
 	for want := range int64(3) {
 		s.expect(s.root, "(204)", "DELETE /bucket/absent", "", id...)

@@ -42,22 +42,34 @@ func limitsOf(v any) xmlLimits {
 	l := xmlLimits{tooMany: apierr.MalformedXML, maxElements: maxConfigXMLTags, elementBytes: 160}
 	switch v := v.(type) {
 	case *deleteXML:
-		l.item, l.maxItems, l.maxElements = "Object", MaxDeleteKeys, 16*MaxDeleteKeys
+		l.item = "Object"
+		l.maxItems = MaxDeleteKeys
+		l.maxElements = 16 * MaxDeleteKeys
 		l.itemBytes, l.elementBytes = 512, 0
 	case *completeXML:
-		l.item, l.maxItems, l.maxElements = "Part", metadata.MaxParts, 16*metadata.MaxParts
+		l.item = "Part"
+		l.maxItems = metadata.MaxParts
+		l.maxElements = 16 * metadata.MaxParts
 		l.itemBytes, l.elementBytes = 2*partBytes, 0 // as listed, and as stored
 	case *lifecycle.Element:
-		l.item, l.maxItems, l.maxElements = "Rule", lifecycle.MaxRules, 48*lifecycle.MaxRules
+		l.item = "Rule"
+		l.maxItems = lifecycle.MaxRules
+		l.maxElements = 48 * lifecycle.MaxRules
 		l.itemBytes, l.tooMany = 2048, apierr.InvalidRequest
 	case *replicationXML:
-		l.item, l.maxItems, l.tooMany = "Rule", metadata.MaxReplicationFilters, apierr.InvalidRequest
+		l.item = "Rule"
+		l.maxItems = metadata.MaxReplicationFilters
+		l.tooMany = apierr.InvalidRequest
 	case *corsConfig:
 		l.item, l.maxItems = "CORSRule", maxCORSRules
 	case *createBucketXML:
-		l.item, l.maxItems, l.tooMany = "Tag", metadata.MaxBucketTags, apierr.InvalidTag
+		l.item = "Tag"
+		l.maxItems = metadata.MaxBucketTags
+		l.tooMany = apierr.InvalidTag
 	case *taggingXML:
-		l.item, l.maxItems, l.tooMany = "Tag", cmp.Or(v.limit, metadata.MaxBucketTags), apierr.InvalidTag
+		l.item = "Tag"
+		l.maxItems = cmp.Or(v.limit, metadata.MaxBucketTags)
+		l.tooMany = apierr.InvalidTag
 	}
 	return l
 }

@@ -79,7 +79,7 @@ func (s *xmlSource) readUTF16(order binary.ByteOrder) (rune, error) {
 	}
 	second, err := unit()
 	r := utf16.DecodeRune(first, second)
-	if errors.Is(err, io.EOF) || err == nil && r == utf8.RuneError {
+	if errors.Is(err, io.EOF) || (err == nil && r == utf8.RuneError) {
 		err = errors.New("invalid UTF-16")
 	}
 	return r, err
@@ -87,7 +87,8 @@ func (s *xmlSource) readUTF16(order binary.ByteOrder) (rune, error) {
 
 // ReadByte implements io.ByteReader, which keeps the decoder from reading ahead.
 func (s *xmlSource) ReadByte() (byte, error) {
-	if s.tokenBytes++; s.tokenBytes > maxXMLToken {
+	s.tokenBytes++
+	if s.tokenBytes > maxXMLToken {
 		return 0, fmt.Errorf("a tag, text or comment is longer than the limit of %d bytes", maxXMLToken)
 	}
 	if s.decode == nil {

@@ -86,7 +86,8 @@ func (a *arena) freeShared(mem []byte) bool {
 	if offset >= uintptr(len(a.mu.pages)) {
 		return false
 	}
-	if a.mu.buffers--; a.mu.buffers == 0 {
+	a.mu.buffers--
+	if a.mu.buffers == 0 {
 		_ = unix.Munmap(a.mu.mapping)
 		a.mu.mapping, a.mu.pages = nil, nil
 		return true
@@ -94,7 +95,8 @@ func (a *arena) freeShared(mem []byte) bool {
 	at := int(offset)
 	a.mu.extents.give(at, len(mem))
 	for page := at / hugePage; page*hugePage < at+len(mem); page++ {
-		if a.mu.users[page]--; a.mu.users[page] == 0 {
+		a.mu.users[page]--
+		if a.mu.users[page] == 0 {
 			// This happens under the lock because it would erase a buffer that had been allocated there.
 			_ = unix.Madvise(a.mu.pages[page*hugePage:][:hugePage], unix.MADV_DONTNEED)
 		}

@@ -105,7 +105,8 @@ func (d *drivePins) acquire(ctx context.Context, size int64, stalled bool) bool 
 func (p *pins) addToTotal(d *drivePins, b *Buf) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if size := int64(len(b.mem)); p.mu.bufs[b] == 0 {
+	size := int64(len(b.mem))
+	if p.mu.bufs[b] == 0 {
 		if p.mu.bytes+size > p.limit { // never wait for other drives
 			d.room.Release(size)
 			return false
@@ -123,7 +124,8 @@ func (p *pins) leave(drive ident.Drive, b *Buf) {
 	defer p.mu.Unlock()
 	d, size := p.mu.drives[drive], int64(len(b.mem))
 	c := d.charges[b]
-	if c.reads--; c.reads > 0 {
+	c.reads--
+	if c.reads > 0 {
 		return
 	}
 	delete(d.charges, b)
@@ -131,7 +133,8 @@ func (p *pins) leave(drive ident.Drive, b *Buf) {
 		return
 	}
 	d.room.Release(size)
-	if p.mu.bufs[b]--; p.mu.bufs[b] == 0 {
+	p.mu.bufs[b]--
+	if p.mu.bufs[b] == 0 {
 		delete(p.mu.bufs, b)
 		p.mu.bytes -= size
 	}

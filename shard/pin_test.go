@@ -86,7 +86,8 @@ func TestABufferIsChargedOncePerDriveAndOnceInTheTotal(t *testing.T) {
 		if pinNew(t, p, 1, 4<<20) != nil || p.pins.mu.bytes != 4<<20 {
 			t.Fatal("the charge ended before the last read")
 		}
-		if b.Unpin(1); p.pins.mu.bytes != 0 || p.InUse() != 0 {
+		b.Unpin(1)
+		if p.pins.mu.bytes != 0 || p.InUse() != 0 {
 			t.Fatalf("%d bytes are still pinned, and %d in use", p.pins.mu.bytes, p.InUse())
 		}
 	})
@@ -106,7 +107,8 @@ func TestReadsIntoOneBufferWaitForOneCharge(t *testing.T) {
 			for range 4 {
 				go func() { got <- b.Pin(t.Context(), 1) }()
 			}
-			if synctest.Wait(); answers {
+			synctest.Wait()
+			if answers {
 				earlier.Unpin(1)
 			}
 			for i := range 4 {

@@ -78,7 +78,9 @@ func describeSaved(name string, report admin.NodeReport) fabric.SavedOnNode {
 		}
 	}
 	if check := report.Machine.SavedCheck; check != nil {
-		s.Verdict, s.Mode, s.Taken = check.Verdict, check.Mode, check.Taken
+		s.Verdict = check.Verdict
+		s.Mode = check.Mode
+		s.Taken = check.Taken
 		s.AgeSeconds, s.Drift = int64(report.Time.Sub(check.Taken).Seconds()), report.Machine.SavedDrift
 		if len(s.Drift) > maxDrift {
 			s.Drift = append(s.Drift[:maxDrift:maxDrift], "and more")

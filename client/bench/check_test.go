@@ -19,7 +19,11 @@ func TestPutGetTouchesNoObjectTwiceAndLeavesNone(t *testing.T) {
 		s.ServeHTTP(w, r)
 	}))
 	defer once.Close()
-	cfg.Endpoints, cfg.Op, cfg.Rounds, cfg.Verify, cfg.Sizes = []string{once.URL}, PutGet, 1, true, []int64{10, 70_000}
+	cfg.Endpoints = []string{once.URL}
+	cfg.Op = PutGet
+	cfg.Rounds = 1
+	cfg.Verify = true
+	cfg.Sizes = []int64{10, 70_000}
 	rep, err := Run(t.Context(), cfg)
 	s.mu.Lock()
 	defer s.mu.Unlock()

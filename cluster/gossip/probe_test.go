@@ -31,7 +31,9 @@ func (l *probeLog) count(text string) int {
 func TestPortProbesAreAnsweredAndNotTakenForStrangers(t *testing.T) {
 	var log probeLog
 	var refused atomic.Int32
-	cluster, seedsA, seedsB := ident.New(), &seeds{}, &seeds{} // the two never join
+	cluster := ident.New()
+	seedsA := &seeds{}
+	seedsB := &seeds{} // the two never join
 	cfg := config(2, cluster, 1, seedsB)
 	cfg.Refused = func() { refused.Add(1) }
 	cfg.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))

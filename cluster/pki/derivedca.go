@@ -25,7 +25,10 @@ func DeriveCA(cluster ident.ID, seed []byte, made time.Time) (ca *CA, sealKey, g
 	if err != nil {
 		return nil, nil, nil, oerr.E(op, oerr.Internal, err)
 	}
-	sealKey, gossipKey, scalar, number := bytes[:32:32], bytes[32:64:64], bytes[64:96], bytes[96:]
+	sealKey = bytes[:32:32]
+	gossipKey = bytes[32:64:64]
+	scalar := bytes[64:96]
+	number := bytes[96:]
 	scalar[0] &= 0x7f // below the order of the curve
 	key, err1 := ecdsa.ParseRawPrivateKey(elliptic.P256(), scalar)
 	model, err2 := NewCA(cluster, made)
@@ -33,7 +36,10 @@ func DeriveCA(cluster ident.ID, seed []byte, made time.Time) (ca *CA, sealKey, g
 		return nil, nil, nil, oerr.E(op, oerr.Internal, err)
 	}
 	tmpl := model.Cert
-	tmpl.SerialNumber, tmpl.PublicKey, tmpl.SubjectKeyId, tmpl.AuthorityKeyId = new(big.Int).SetBytes(number), nil, nil, nil
+	tmpl.SerialNumber = new(big.Int).SetBytes(number)
+	tmpl.PublicKey = nil
+	tmpl.SubjectKeyId = nil
+	tmpl.AuthorityKeyId = nil
 	cert, err1 := x509.CreateCertificate(rand.Reader, tmpl, tmpl, key.Public(), deterministicSigner{key})
 	keyDER, err2 := x509.MarshalPKCS8PrivateKey(key)
 	if err := errors.Join(err1, err2); err != nil {

@@ -61,7 +61,7 @@ func (k Keyring) Accepted() []*Generation {
 
 // Has reports whether Find would find a generation. It does not allocate.
 func (k Keyring) Has(number uint32) bool {
-	return k.Current.Number == number || k.Next != nil && k.Next.Number == number || k.Previous != nil && k.Previous.Number == number
+	return k.Current.Number == number || (k.Next != nil && k.Next.Number == number) || (k.Previous != nil && k.Previous.Number == number)
 }
 
 // Find returns the generation with this number, or nil.
@@ -136,7 +136,7 @@ func newRing(cluster ident.ID, node ident.Node, k Keyring) (*ring, error) {
 			return nil, oerr.Errorf(op, oerr.Corrupt, "seal key of %d bytes, expected %d", len(g.SealKey), SealKeySize)
 		}
 	}
-	if k.Next != nil && k.Next.Number <= k.Current.Number || k.Previous != nil && k.Previous.Number >= k.Current.Number {
+	if (k.Next != nil && k.Next.Number <= k.Current.Number) || (k.Previous != nil && k.Previous.Number >= k.Current.Number) {
 		return nil, oerr.Errorf(op, oerr.Corrupt, "the key generations are out of order: %v", k.Accepted())
 	}
 	return r, nil
@@ -173,11 +173,15 @@ func (c *Credentials) Keyring() Keyring {
 	var k Keyring
 	if c.ring != nil {
 		r := c.ring.Load()
-		if k = r.Keyring; r.pair.Leaf != c.initial {
+		k = r.Keyring
+		if r.pair.Leaf != c.initial {
 			return k
 		}
 	}
-	k.Current.CACert, k.Current.Cert, k.Current.SealKey, k.Current.GossipKey = c.CACert, c.Cert, c.SealKey, c.Gossip
+	k.Current.CACert = c.CACert
+	k.Current.Cert = c.Cert
+	k.Current.SealKey = c.SealKey
+	k.Current.GossipKey = c.Gossip
 	return k
 }
 

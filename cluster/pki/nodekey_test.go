@@ -69,7 +69,9 @@ func TestADerivedCADependsOnlyOnItsSeed(t *testing.T) {
 		credentials(t, ca, 1, made)
 		return [][]byte{ca.Cert.Raw, ca.Cert.RawSubjectPublicKeyInfo, sealKey, gossipKey}
 	}
-	first, again, other := derive("first"), derive("first"), derive("other")
+	first := derive("first")
+	again := derive("first")
+	other := derive("other")
 	for i := range first {
 		if !bytes.Equal(first[i], again[i]) || bytes.Equal(first[i], other[i]) {
 			t.Errorf("part %d does not follow the seed", i)

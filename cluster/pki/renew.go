@@ -25,7 +25,7 @@ func (c *Credentials) RenewalDue(now time.Time) bool {
 	if now.Before(ca.NotBefore) || now.After(ca.NotAfter) {
 		return false
 	}
-	return now.Before(leaf.NotBefore) || leaf.NotAfter.Sub(now) < renewBefore && leaf.NotAfter.Before(ca.NotAfter)
+	return now.Before(leaf.NotBefore) || (leaf.NotAfter.Sub(now) < renewBefore && leaf.NotAfter.Before(ca.NotAfter))
 }
 
 // Renew signs a new certificate for the node's key. New connections use it, and Write saves it. Open connections

@@ -83,7 +83,7 @@ func TestExpiryIsADurationOrADate(t *testing.T) {
 	for text, want := range map[string]string{"30d": "2030-01-31T12:00:00Z", " 2 Weeks": "2030-01-15T12:00:00Z", "2031-02-03": "2031-02-03T00:00:00Z",
 		"2031-02-03t04:00:00+02:00": "2031-02-03T02:00:00Z", "Never": "0001-01-01T00:00:00Z", "0s": "", "-1h": "", "30": "", "03/02/2031": "", "0001-01-01": ""} {
 		got, err := parse.Expiry(text, now)
-		if (err != nil) != (want == "") || err == nil && got.Format(time.RFC3339) != want {
+		if (err != nil) != (want == "") || (err == nil && got.Format(time.RFC3339) != want) {
 			t.Errorf("%q: got %s, %v; want %q", text, got, err, want)
 		}
 	}
@@ -99,7 +99,7 @@ func TestKeyFilesInEachUsualForm(t *testing.T) {
 		"hidden=": false,
 	} {
 		key, err := readKeyFile(text)
-		if valid && key != (admin.KeyRequest{AccessKey: "AK", Secret: "hidden="}) || !valid && (err == nil || strings.Contains(err.Error(), "hidden")) {
+		if (valid && key != (admin.KeyRequest{AccessKey: "AK", Secret: "hidden="})) || (!valid && (err == nil || strings.Contains(err.Error(), "hidden"))) {
 			t.Errorf("%q: got %+v, %v", text, key, err)
 		}
 	}

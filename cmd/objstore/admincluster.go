@@ -77,7 +77,7 @@ func runRotateKeys(ctx context.Context, e env, o *rotateKeysOptions) error {
 		if keys, err = c.RotateClusterKeys(ctx, req); err != nil {
 			return err
 		}
-		if keys.Waiting == admin.WaitSessions || keys.Phase == "" && (!req.Start || keys.Generation != req.From) {
+		if keys.Waiting == admin.WaitSessions || (keys.Phase == "" && (!req.Start || keys.Generation != req.From)) {
 			break
 		}
 		if progress := rotationProgress(keys); progress != shown {

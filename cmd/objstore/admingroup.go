@@ -22,7 +22,10 @@ A group gives its buckets and policies to its members. Add a member with: objsto
 		accessCommand{use: "set NAME", short: "change a group's buckets or policies",
 			long:    "Change a group, all at once or not at all. What no flag names stays as it is.",
 			example: "group set analysts --bucket reports --access read-write", absent: "no such group or policy",
-			flags: func(c *cobra.Command) { edited.register(c); edited.registerRemovals(c) },
+			flags: func(c *cobra.Command) {
+				edited.register(c)
+				edited.registerRemovals(c)
+			},
 			run: func(ctx context.Context, s *session, args []string) error {
 				return s.changeGroup(ctx, args[0], edited.resolveEdit, s.UpdateGroup)
 			}},

@@ -57,9 +57,13 @@ Add an access key to a user, or to root, and print it as shell commands. The sec
 }
 
 func keySwitchCommand(disabled bool) accessCommand {
-	verb, short, long := "enable", "let a disabled access key work again", "Enable an access key and its presigned URLs. An expired key stays expired."
+	verb := "enable"
+	short := "let a disabled access key work again"
+	long := "Enable an access key and its presigned URLs. An expired key stays expired."
 	if disabled {
-		verb, short, long = "disable", "stop an access key until it is enabled", "Disable an access key and its presigned URLs, and end its sessions."
+		verb = "disable"
+		short = "stop an access key until it is enabled"
+		long = "Disable an access key and its presigned URLs, and end its sessions."
 	}
 	return accessCommand{use: verb + " ACCESS_KEY", short: short, long: long, example: "key " + verb + " OBJEXAMPLEKEY", absent: noSuchKey,
 		run: func(ctx context.Context, s *session, args []string) error {

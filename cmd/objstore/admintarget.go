@@ -133,7 +133,7 @@ func (t *targetFlags) set(ctx context.Context, s *session, args []string) error 
 // resolve reads the files that the flags name, and returns the request.
 func (t *targetFlags) resolve(s *session) (admin.TargetRequest, error) {
 	req := t.req
-	if t.noKey && t.keyFile != "" || t.noCA && t.caFile != "" {
+	if (t.noKey && t.keyFile != "") || (t.noCA && t.caFile != "") {
 		return req, usage(errors.New("--no-key contradicts --key-file, and --no-ca contradicts --ca-file"))
 	}
 	secretURL, urlErr := s.readOptionalFile("--webhook-file", t.webhookFile)

@@ -26,7 +26,7 @@ func TestTargetKeyFiles(t *testing.T) {
 		"u\nhunter2":        {},
 	} {
 		got, err := readTargetKey(text)
-		if got != want || (err != nil) != (want == admin.TargetKey{}) || err != nil && strings.Contains(err.Error(), "hunter2") {
+		if got != want || (err != nil) != (want == admin.TargetKey{}) || (err != nil && strings.Contains(err.Error(), "hunter2")) {
 			t.Errorf("%q: %+v, %v", text, got, err)
 		}
 	}
@@ -43,7 +43,7 @@ func FuzzReadTargetKey(f *testing.F) {
 
 func TestTargetRates(t *testing.T) {
 	for text, want := range map[string]int64{"100MiB": 100 << 20, "1 GB/s": 1e9, "off": 0, "0": 0, "100": -1, "1Gb/s": -1, "1Gbit": -1} {
-		if got, err := readRate(text); (err != nil) != (want < 0) || err == nil && *got != want {
+		if got, err := readRate(text); (err != nil) != (want < 0) || (err == nil && *got != want) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}

@@ -102,7 +102,9 @@ func userSetCommand() accessCommand {
 }
 
 func userSwitchCommand(disabled bool) accessCommand {
-	verb, short, long := "enable", "let a disabled user work again", "Enable a user. Keys that were disabled one by one stay disabled."
+	verb := "enable"
+	short := "let a disabled user work again"
+	long := "Enable a user. Keys that were disabled one by one stay disabled."
 	if disabled {
 		verb, short = "disable", "stop all of a user's access keys and roles"
 		long = "Disable a user. Its access keys and roles stop working until it is enabled, and its sessions end."

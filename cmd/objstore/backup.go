@@ -163,7 +163,10 @@ func runBackupKeygen(e env, asJSON bool, name string) error {
 		return err
 	}
 	write := func(path, text string) error {
-		return newfile.Write(path, false, func(w io.Writer) error { _, err := io.WriteString(w, text); return err })
+		return newfile.Write(path, false, func(w io.Writer) error {
+			_, err := io.WriteString(w, text)
+			return err
+		})
 	}
 	if err = write(path, secret); err == nil {
 		if err = write(path+".pub", key.Public().String()+"\n"); err != nil {

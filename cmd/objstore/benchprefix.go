@@ -16,7 +16,10 @@ const (
 
 // loadConfig returns what a benchmark needs to reach the store.
 func (r *reached) loadConfig(cfg loadgen.Config, allAddresses bool) loadgen.Config {
-	cfg.Endpoints, cfg.AccessKey, cfg.SecretKey, cfg.Region = r.s3, r.accessKey, r.secretKey, r.region
+	cfg.Endpoints = r.s3
+	cfg.AccessKey = r.accessKey
+	cfg.SecretKey = r.secretKey
+	cfg.Region = r.region
 	cfg.SessionToken, cfg.FetchCredentials = r.sessionToken, r.fetch
 	cfg.Failover, cfg.AllAddresses = true, allAddresses
 	return cfg

@@ -11,7 +11,9 @@ import (
 
 func TestConfigChecksEveryFileThatASettingNames(t *testing.T) {
 	dir := t.TempDir()
-	good, empty, missing := filepath.Join(dir, "good"), filepath.Join(dir, "empty"), filepath.Join(dir, "no", "file")
+	good := filepath.Join(dir, "good")
+	empty := filepath.Join(dir, "empty")
+	missing := filepath.Join(dir, "no", "file")
 	for path, text := range map[string]string{good: strings.Repeat("ab", 32), empty: ""} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)

@@ -20,7 +20,9 @@ func credentialProcess(command string, stderr io.Writer) func(context.Context) (
 	return func(ctx context.Context) (sigv4.Credentials, error) {
 		var output credentialOutput
 		cmd := exec.CommandContext(ctx, "/bin/sh", "-c", command)
-		cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &output, stderr, 5*time.Second
+		cmd.Stdout = &output
+		cmd.Stderr = stderr
+		cmd.WaitDelay = 5 * time.Second
 		if err := cmd.Run(); err != nil {
 			return sigv4.Credentials{}, fmt.Errorf("--credential-process: %w", err)
 		}

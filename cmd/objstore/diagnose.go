@@ -119,7 +119,7 @@ func archivePath(arg string) (string, error) {
 	if path == "-" {
 		return "", errors.New("the archive cannot go to standard output; name a file")
 	}
-	if info, err := os.Stat(path); path == "" || err == nil && info.IsDir() {
+	if info, err := os.Stat(path); path == "" || (err == nil && info.IsDir()) {
 		path = filepath.Join(path, diagnose.Name(time.Now())+".tar.gz")
 	}
 	if _, err := os.Lstat(path); err == nil {

@@ -88,7 +88,7 @@ func (d docCommand) check() error {
 	if _, noValue := errors.AsType[*pflag.ValueRequiredError](err); noValue && d.inline {
 		err = nil
 	}
-	if err != nil || flags.NArg() == 0 && (d.inline || flags.Changed("help")) {
+	if err != nil || (flags.NArg() == 0 && (d.inline || flags.Changed("help"))) {
 		return err
 	}
 	return cmd.ValidateArgs(flags.Args())

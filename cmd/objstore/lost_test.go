@@ -43,7 +43,8 @@ func TestAdminLostFollowsPagesUpToTheLimit(t *testing.T) {
 		for _, o := range report.Objects {
 			got += o.Key + " "
 		}
-		if got += report.Next; got != want {
+		got += report.Next
+		if got != want {
 			t.Errorf("%s: got keys and cursor %q, want %q", flag, got, want)
 		}
 	}

@@ -139,7 +139,7 @@ func (o *migrateOptions) complete(e env, source string) (err error) {
 	if o.adminEndpoint != "" {
 		r.admin = []string{o.adminEndpoint}
 	}
-	if r.fetch == nil && (o.adminEndpoint != "" || o.dir != "" && o.endpoint == "") {
+	if r.fetch == nil && (o.adminEndpoint != "" || (o.dir != "" && o.endpoint == "")) {
 		if o.run.Admin, err = r.client(); err != nil {
 			return err
 		}

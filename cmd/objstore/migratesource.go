@@ -26,7 +26,7 @@ func resolveSource(e env, text string, anonymous bool) (s migrate.Endpoint, path
 	}
 	name, path, _ := strings.Cut(text[host:], "/")
 	switch {
-	case strings.Contains(name, "@") || strings.Contains(name, ":") && strings.Contains(path, "@"):
+	case strings.Contains(name, "@") || (strings.Contains(name, ":") && strings.Contains(path, "@")):
 		return s, "", errors.New("other users can see keys on the command line: " + sourceKeyAdvice +
 			"; give a folder whose name has an @ with --prefix")
 	case text[:host] == "s3://":
@@ -45,7 +45,8 @@ func resolveSource(e env, text string, anonymous bool) (s migrate.Endpoint, path
 		s.URL, s.AccessKey = text, parse.Trim(e.get("SOURCE_ACCESS_KEY_ID"))
 		s.SecretKey, s.SessionToken = e.get("SOURCE_SECRET_ACCESS_KEY"), parse.Trim(e.get("SOURCE_SESSION_TOKEN"))
 	}
-	if s.Anonymous = anonymous; anonymous {
+	s.Anonymous = anonymous
+	if anonymous {
 		s.Credentials = sigv4.Credentials{}
 	} else if s.AccessKey == "" || s.SecretKey == "" {
 		return s, "", fmt.Errorf("no credentials for the source %q: %s; for a public bucket, pass --anonymous", text, sourceKeyAdvice)
@@ -110,6 +111,9 @@ func mcAlias(e env, name string) (s migrate.Endpoint, err error) {
 		return s, fmt.Errorf("%s: %w", path, err)
 	}
 	a := config.Aliases[name]
-	s.URL, s.AccessKey, s.SecretKey, s.SessionToken = a.URL, a.AccessKey, a.SecretKey, a.SessionToken
+	s.URL = a.URL
+	s.AccessKey = a.AccessKey
+	s.SecretKey = a.SecretKey
+	s.SessionToken = a.SessionToken
 	return s, nil
 }

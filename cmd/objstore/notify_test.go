@@ -49,7 +49,10 @@ func TestAFormingNodeReportsReadinessWhenItsPortsAnswer(t *testing.T) {
 	s3, admin := args[slices.Index(args, "--s3")+1], args[slices.Index(args, "--admin")+1]
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan struct{})
-	defer func() { stop(); <-done }()
+	defer func() {
+		stop()
+		<-done
+	}()
 	go func() {
 		defer close(done)
 		execute(ctx, args, env{environ: []string{"OBJ_DRIVE_BALLAST_BYTES=16MiB", "OBJ_DRIVE_SEGMENT_BYTES=4MiB"}, out: io.Discard, err: t.Output()})

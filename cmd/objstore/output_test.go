@@ -70,7 +70,8 @@ func TestCommandsDoNotRepeatSecrets(t *testing.T) {
 	} {
 		environ := []string{"AWS_ACCESS_KEY_ID=other", "AWS_SECRET_ACCESS_KEY=other", c.variable}
 		_, out, errs := run(t, environ, strings.Fields(c.command)...)
-		if out += errs; strings.Contains(out, secret) || !strings.Contains(out, c.want) {
+		out += errs
+		if strings.Contains(out, secret) || !strings.Contains(out, c.want) {
 			t.Errorf("%s %s printed %q, want %q", c.variable, c.command, out, c.want)
 		}
 	}
@@ -99,7 +100,7 @@ func TestACommentAfterAValueIsRefused(t *testing.T) {
 	} {
 		environ := []string{"OBJ_ROOT_ACCESS_KEY=root", "OBJ_ROOT_SECRET_KEY=#with#hashes", variable}
 		code, _, errs := run(t, environ, "config")
-		if code != want || want != exitOK && !strings.Contains(errs, "line of its own") {
+		if code != want || (want != exitOK && !strings.Contains(errs, "line of its own")) {
 			t.Errorf("%s: status %d: %s", variable, code, errs)
 		}
 	}

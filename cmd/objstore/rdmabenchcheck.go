@@ -51,7 +51,9 @@ func (o *rdmaBenchOptions) applyExpect(flags *pflag.FlagSet) error {
 			return usage(fmt.Errorf("--expect writes --count objects over RDMA and reads each once; remove --%s", name))
 		}
 	}
-	o.cfg.Op, o.cfg.Via, o.cfg.Rounds = bench.PutGet, []string{bench.RDMA}, 1
+	o.cfg.Op = bench.PutGet
+	o.cfg.Via = []string{bench.RDMA}
+	o.cfg.Rounds = 1
 	if !flags.Changed("sizes") {
 		o.cfg.Sizes = []int64{64 << 20}
 	}

@@ -37,7 +37,9 @@ func (p *rdmaBenchPath) flags(c *cobra.Command) {
 
 func (p *rdmaBenchPath) apply(cfg *client.Config) {
 	transports := map[string]client.Transport{"auto": client.TransportAny, "dc": client.TransportDC, "rc": client.TransportRC}
-	cfg.Transport, cfg.Timeout, cfg.PKey = transports[p.transport], p.timeout, p.pkey
+	cfg.Transport = transports[p.transport]
+	cfg.Timeout = p.timeout
+	cfg.PKey = p.pkey
 	cfg.StrictOrdering = p.strictOrdering
 	if p.trafficClass != config.Auto {
 		cfg.TrafficClass = new(uint8(p.trafficClass))

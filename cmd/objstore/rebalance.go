@@ -84,7 +84,7 @@ func runRebalanceStatus(ctx context.Context, e env, o *layoutOptions) error {
 		return show(e.out, o.json, &status)
 	}
 	last, err := o.follow(ctx, e, c, watch.Idle)
-	if last == nil || errors.Is(err, watch.ErrInterrupted) && !o.json {
+	if last == nil || (errors.Is(err, watch.ErrInterrupted) && !o.json) {
 		return layoutError(err)
 	}
 	return errors.Join(layoutError(err), show(e.out, o.json, last))

@@ -92,7 +92,10 @@ func (o *recoverOptions) validate() error {
 		abs, err := dataFolder(d)
 		if err != nil {
 			p = append(p, fmt.Errorf("data folder: %w", err))
-		} else if o.cfg.Dirs[i] = abs; slices.Contains(o.cfg.Dirs[:i], abs) {
+			continue
+		}
+		o.cfg.Dirs[i] = abs
+		if slices.Contains(o.cfg.Dirs[:i], abs) {
 			p = append(p, fmt.Errorf("data folder %s is given twice", abs))
 		}
 	}

@@ -32,7 +32,8 @@ func TestOpenTofuCreatesChangesAndDestroysABucket(t *testing.T) {
 	for _, team := range []string{"vision", "speech"} {
 		f.run(tofu, "apply", "-auto-approve", "-var", "team="+team)
 		tags, err := f.verifier.GetBucketTagging(f.Context(), &s3.GetBucketTaggingInput{Bucket: &f.bucket})
-		if f.check(err); len(tags.TagSet) != 1 || *tags.TagSet[0].Value != team {
+		f.check(err)
+		if len(tags.TagSet) != 1 || *tags.TagSet[0].Value != team {
 			t.Fatalf("the bucket has the tags %+v, want team=%s", tags.TagSet, team)
 		}
 		f.run(tofu, "plan", "-detailed-exitcode", "-var", "team="+team) // fails unless the plan is empty

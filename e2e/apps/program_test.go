@@ -74,7 +74,9 @@ func (f *fixture) try(program string, args ...string) (out, errOut []byte, err e
 	defer cancel()
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Dir, cmd.Env, cmd.Stderr = f.dir, f.env, &stderr
+	cmd.Dir = f.dir
+	cmd.Env = f.env
+	cmd.Stderr = &stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err = cmd.Output()
 	return out, stderr.Bytes(), err

@@ -17,7 +17,9 @@ func (m manifest) verifyBatches(t *testing.T, via *node) {
 	check(t, err)
 	defer c.Close()
 	for bucket, contents := range m {
-		entries, places, total := []client.BatchEntry{{Key: "absent"}}, map[string][2]int{}, 0
+		entries := []client.BatchEntry{{Key: "absent"}}
+		places := map[string][2]int{}
+		total := 0
 		for key, o := range contents.Objects {
 			if strings.HasPrefix(key, sseC) { // this client has no customer key
 				continue

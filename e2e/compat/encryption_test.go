@@ -86,7 +86,9 @@ func (c *testCluster) useEncryption() {
 		pem, err := os.ReadFile(created.File)
 		keyPEM, keyErr := os.ReadFile(created.KeyFile)
 		check(t, errors.Join(err, keyErr))
-		certificate.Certificate, certificate.pem, certificate.keyPEM = created, pem, keyPEM
+		certificate.Certificate = created
+		certificate.pem = pem
+		certificate.keyPEM = keyPEM
 	}
 	own, dir := *certificate.Certificate, t.TempDir()
 	own.File, own.KeyFile = filepath.Join(dir, "public.crt"), filepath.Join(dir, "private.key")

@@ -56,7 +56,9 @@ func (c *testCluster) awaitLargeRepaired() {
 
 func TestFoldersOfRelease03Open(t *testing.T) {
 	c, m, features := unpackEncrypted(t)
-	n1, n2, n4 := c.nodes[0], c.nodes[1], c.nodes[3]
+	n1 := c.nodes[0]
+	n2 := c.nodes[1]
+	n4 := c.nodes[3]
 	var frozen admin.KMSStatus
 	c.load(kmsFile, &frozen)
 	c.renewCertificates()

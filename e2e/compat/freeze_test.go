@@ -111,7 +111,10 @@ func TestFreezeLevel1(t *testing.T) {
 // freezeUsed archives a cluster with a long history. It ends with n4 down, so that shards are missing and garbage is pending.
 func freezeUsed(t *testing.T, name string, signal syscall.Signal) {
 	c, m := newCluster(t), manifest{}
-	n1, n2, n3, n4 := c.nodes[0], c.nodes[1], c.nodes[2], c.nodes[3]
+	n1 := c.nodes[0]
+	n2 := c.nodes[1]
+	n3 := c.nodes[2]
+	n4 := c.nodes[3]
 	n2.Env = append(n2.Env, "OBJ_S3_ETAG=fast")
 	c.bootstrap(release01, release01, release01, release01)
 	m.writer(t, n1, bucketName(0)).writeAll("old/")

@@ -90,7 +90,9 @@ func (f *level2) putVersion(w writer, key string, size int) {
 
 // addVersions writes a key with several versions, one of which is deleted again, and a key behind a delete marker.
 func (f *level2) addVersions(w writer, prefix string) {
-	ctx, changed, hidden := w.t.Context(), prefix+"changed", prefix+"hidden"
+	ctx := w.t.Context()
+	changed := prefix + "changed"
+	hidden := prefix + "hidden"
 	f.putVersion(w, changed, fileSize)
 	w.put(changed, 1)
 	_, err := w.s3.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: w.bucket, Key: &changed, VersionId: new(w.currentVersion(changed))})

@@ -67,7 +67,9 @@ func (m manifest) writeOwner(t *testing.T, via *node) {
 }
 
 func verifyOwner(t *testing.T, via *node) {
-	ctx, bucket, key := t.Context(), new(ownedBucket), new(sseKMS+"granted")
+	ctx := t.Context()
+	bucket := new(ownedBucket)
+	key := new(sseKMS + "granted")
 	all, err := via.admin.Identities(ctx)
 	check(t, err)
 	wantJSON(t, "the user's limits", all.Users[slices.IndexFunc(all.Users, func(u admin.User) bool { return u.Name == owner })].Owns,

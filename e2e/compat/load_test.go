@@ -53,7 +53,10 @@ func (c *testCluster) underLoad(m manifest, f func(*load)) {
 	var clients sync.WaitGroup
 	var writers [groupCount]writer
 	var digests [groupCount]map[string]string
-	stop := sync.OnceFunc(func() { close(done); clients.Wait() })
+	stop := sync.OnceFunc(func() {
+		close(done)
+		clients.Wait()
+	})
 	defer stop()
 	for i := range groupCount {
 		writers[i], digests[i] = m.writer(c.t, c.nodes[0], loadBucket(i)), map[string]string{}
@@ -79,7 +82,9 @@ func (c *testCluster) underLoad(m manifest, f func(*load)) {
 }
 
 func (l *load) run(client int, bucket *string, digests map[string]string, done <-chan struct{}) error {
-	ctx, api, tick := l.c.t.Context(), l.c.balancedClient(), time.Tick(loadPause)
+	ctx := l.c.t.Context()
+	api := l.c.balancedClient()
+	tick := time.Tick(loadPause)
 	read := func(key string) error {
 		out, err := api.GetObject(ctx, &s3.GetObjectInput{Bucket: bucket, Key: &key})
 		if err != nil {

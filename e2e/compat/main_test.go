@@ -48,7 +48,8 @@ func TestMain(m *testing.M) {
 	if testcluster.Isolated() {
 		os.Exit(m.Run())
 	}
-	if flag.Parse(); flag.Lookup("test.bench").Value.String() != "" { // benchmarks reserve their own addresses; pass -run '^$'
+	flag.Parse()
+	if flag.Lookup("test.bench").Value.String() != "" { // benchmarks reserve their own addresses; pass -run '^$'
 		os.Exit(m.Run())
 	}
 	os.Exit(testcluster.RunIsolated(nil))

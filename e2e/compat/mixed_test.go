@@ -118,7 +118,8 @@ func (c *testCluster) exerciseMixed(m manifest) {
 		return len(leads) == 2
 	})
 	for i := range groupCount {
-		if first := m.writer(t, c.nodes[i], bucketName(i)); i < 2 { // once through each version
+		first := m.writer(t, c.nodes[i], bucketName(i))
+		if i < 2 { // once through each version
 			first.writeAll("first/")
 		} else {
 			first.writeBasic("first/")

@@ -34,7 +34,9 @@ func TestFoldersOfRelease02AreIndexedAndDrained(t *testing.T) {
 // indexAndDrain finalizes the upgrade of frozen folders, and then moves all shards of the second
 // node to a new drive. A blob that the index lacks would stay behind.
 func (c *testCluster) indexAndDrain(m manifest) {
-	t, n1, n2 := c.t, c.nodes[0], c.nodes[1]
+	t := c.t
+	n1 := c.nodes[0]
+	n2 := c.nodes[1]
 	c.renewCertificates()
 	for _, n := range c.nodes {
 		c.start(n, current, "--existing", "--allow-shared-device")
@@ -79,7 +81,8 @@ func (n *node) expectIndexRows(t *testing.T) {
 		}
 	})
 	slices.Sort(ids['b'])
-	if slices.Sort(ids['i']); len(ids['b']) == 0 || !slices.Equal(ids['b'], ids['i']) {
+	slices.Sort(ids['i'])
+	if len(ids['b']) == 0 || !slices.Equal(ids['b'], ids['i']) {
 		t.Errorf("%s has %d blobs and %d index rows, or they differ", n.Name, len(ids['b']), len(ids['i']))
 	}
 }

@@ -28,7 +28,9 @@ func BenchmarkIndexedPut(b *testing.B) {
 		first := plain.cpuPerPut()
 		middle := indexed.cpuPerPut() + indexed.cpuPerPut()
 		outer := first + plain.cpuPerPut()
-		ratios, without, with = append(ratios, middle/outer), without+outer, with+middle
+		ratios = append(ratios, middle/outer)
+		without = without + outer
+		with = with + middle
 	}
 	slices.Sort(ratios)
 	b.ReportMetric(0, "ns/op")
@@ -46,7 +48,9 @@ type putCluster struct {
 }
 
 func startPutCluster(b *testing.B, finalize bool) *putCluster {
-	c, network, dir := &putCluster{b: b}, testcluster.MustReserve(b), b.TempDir()
+	c := &putCluster{b: b}
+	network := testcluster.MustReserve(b)
+	dir := b.TempDir()
 	for i := range nodeCount {
 		name := fmt.Sprint("n", i+1)
 		n := &testcluster.Node{Name: name, Binary: release02.binary(), Host: network.Host(i + 1), Dirs: []string{filepath.Join(dir, name)},

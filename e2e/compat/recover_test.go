@@ -68,7 +68,10 @@ func (c *testCluster) awaitVoters(want int) {
 func TestAClusterOfRelease01Recovers(t *testing.T) {
 	testcluster.Soak(t)
 	c := newCluster(t)
-	n1, n2, n3, n4 := c.nodes[0], c.nodes[1], c.nodes[2], c.nodes[3]
+	n1 := c.nodes[0]
+	n2 := c.nodes[1]
+	n3 := c.nodes[2]
+	n4 := c.nodes[3]
 	c.bootstrap(release01, release01, release01, release01)
 	m := manifest{}
 	for i := range groupCount {

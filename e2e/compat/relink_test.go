@@ -45,7 +45,9 @@ func TestDataOfRelease01RestoresAfterReencoding(t *testing.T) {
 // reencodeAndRestore converts an unpacked cluster twice. It then destroys all metadata and the last
 // node, and recovers from the release's backup.
 func (c *testCluster) reencodeAndRestore() {
-	t, n1, last := c.t, c.nodes[0], len(c.nodes)-1
+	t := c.t
+	n1 := c.nodes[0]
+	last := len(c.nodes) - 1
 	c.setenv("OBJ_GARBAGE_GRACE=1s")
 	c.restoreBackup() // unlike renewCertificates, this keeps the CA that signed the backup
 	c.finishRecovery()

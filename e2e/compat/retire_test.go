@@ -33,7 +33,9 @@ const manyParts = "many-parts"
 // gainParity grows one node of a version to four, and retires 1+0 without a master key.
 func gainParity(t *testing.T, old version) {
 	c, m := newCluster(t), manifest{}
-	n1, n2, n4 := c.nodes[0], c.nodes[1], c.nodes[3]
+	n1 := c.nodes[0]
+	n2 := c.nodes[1]
+	n4 := c.nodes[3]
 	encrypts := old == current || old == release03
 	if encrypts {
 		c.useEncryption()
@@ -71,7 +73,8 @@ func gainParity(t *testing.T, old version) {
 	c.retireBesideStalledRequests(w)
 	c.awaitHealthy()
 
-	if c.stop(syscall.SIGKILL, c.nodes...); encrypts {
+	c.stop(syscall.SIGKILL, c.nodes...)
+	if encrypts {
 		c.setenv("OBJ_KMS_KEY_FILE=" + c.keyFile())
 	}
 	c.restart(current, c.nodes...)

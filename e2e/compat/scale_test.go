@@ -13,7 +13,9 @@ import (
 func TestAClusterOfRelease01HealsGrowsAndShrinks(t *testing.T) {
 	testcluster.Soak(t)
 	c := newCluster(t)
-	n1, n3, n4 := c.nodes[0], c.nodes[2], c.nodes[3]
+	n1 := c.nodes[0]
+	n3 := c.nodes[2]
+	n4 := c.nodes[3]
 	c.bootstrap(release01, release01, release01, release01)
 	c.awaitHealthy()
 	m := manifest{}

@@ -20,7 +20,7 @@ func (c *testCluster) checkMixedTraffic() {
 			}
 			for i, n := range c.nodes {
 				got := traffic.Nodes[i]
-				if n.version == release01 && !strings.Contains(got.Error, "upgrade") || n.version != release01 && (got.ClientHTTP.TotalBytes < fileSize || len(got.Peers) != nodeCount-1) {
+				if (n.version == release01 && !strings.Contains(got.Error, "upgrade")) || (n.version != release01 && (got.ClientHTTP.TotalBytes < fileSize || len(got.Peers) != nodeCount-1)) {
 					return fmt.Errorf("%s (%s) has %+v", n.Name, n.version, got)
 				}
 			}

@@ -21,7 +21,10 @@ import (
 // version reads the other's encrypted objects, completes its uploads and accepts its sessions.
 func TestRollingUpgradeFromRelease03UnderLoad(t *testing.T) {
 	c, m := newCluster(t), manifest{}
-	n1, n2, n3, n4 := c.nodes[0], c.nodes[1], c.nodes[2], c.nodes[3]
+	n1 := c.nodes[0]
+	n2 := c.nodes[1]
+	n3 := c.nodes[2]
+	n4 := c.nodes[3]
 	c.useEncryption()
 	c.setenv("OBJ_LIFECYCLE_INTERVAL=off")
 	c.bootstrap(release03, release03, release03, release03)
@@ -66,7 +69,10 @@ func TestRollingUpgradeFromRelease03UnderLoad(t *testing.T) {
 // As from release 0.3, one node goes back halfway.
 func TestRollingUpgradeFromRelease02UnderLoad(t *testing.T) {
 	c, m := newCluster(t), manifest{}
-	n1, n2, n3, n4 := c.nodes[0], c.nodes[1], c.nodes[2], c.nodes[3]
+	n1 := c.nodes[0]
+	n2 := c.nodes[1]
+	n3 := c.nodes[2]
+	n4 := c.nodes[3]
 	c.setenv("OBJ_LIFECYCLE_INTERVAL=off")
 	c.bootstrap(release02, release02, release02, release02)
 	for i := range groupCount {
@@ -116,7 +122,10 @@ func TestUpgradeFromRelease01(t *testing.T) {
 func TestRollingUpgradeRollbackAndFinalizeFromRelease01UnderLoad(t *testing.T) {
 	testcluster.Soak(t)
 	c := newCluster(t)
-	n1, n2, n3, n4 := c.nodes[0], c.nodes[1], c.nodes[2], c.nodes[3]
+	n1 := c.nodes[0]
+	n2 := c.nodes[1]
+	n3 := c.nodes[2]
+	n4 := c.nodes[3]
 	c.bootstrap(release01, release01, release01, release01)
 	c.awaitHealthy()
 	m := manifest{}

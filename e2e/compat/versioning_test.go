@@ -27,7 +27,9 @@ func (w writer) enableVersioning() error {
 
 // expectNoVersioning checks that format level 1 refuses everything that the release could not read after a rollback.
 func (w writer) expectNoVersioning() {
-	t, ctx, key := w.t, w.t.Context(), new("inline")
+	t := w.t
+	ctx := w.t.Context()
+	key := new("inline")
 	tags := &types.Tagging{TagSet: []types.Tag{{Key: new("a"), Value: new("b")}}}
 	wantCode(t, w.enableVersioning(), "NotImplemented")
 	_, err := w.s3.PutObjectTagging(ctx, &s3.PutObjectTaggingInput{Bucket: w.bucket, Key: key, Tagging: tags})
@@ -127,7 +129,8 @@ func (c *testCluster) awaitUsage(want map[string]int) {
 					matches++
 				}
 			}
-			if seen = append(seen, lines...); matches == len(want) {
+			seen = append(seen, lines...)
+			if matches == len(want) {
 				return nil
 			}
 		}

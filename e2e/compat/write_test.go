@@ -98,7 +98,9 @@ func (w writer) put(key string, size int) { w.putWith(key, size, s3.PutObjectInp
 
 func (w writer) putWith(key string, size int, in s3.PutObjectInput) {
 	data := body(key, size)
-	in.Bucket, in.Key, in.Body = w.bucket, &key, bytes.NewReader(data)
+	in.Bucket = w.bucket
+	in.Key = &key
+	in.Body = bytes.NewReader(data)
 	_, err := w.s3.PutObject(w.t.Context(), &in)
 	check(w.t, err)
 	w.record(key, digest(data))

@@ -181,7 +181,8 @@ func TestAccessKeys(t *testing.T) {
 	b.Click(row(first) + ".delete button")
 	b.submit(row(second)+".delete button", "Deleted access key") // so the session's key still works
 	b.awaitS3(second, http.MethodGet, "access-keys", "InvalidAccessKeyId")
-	if b.Follow(row(first) + ".delete button"); b.Count(".sign-in") != 1 {
+	b.Follow(row(first) + ".delete button")
+	if b.Count(".sign-in") != 1 {
 		t.Errorf("after deleting the session's key, the page shows: %s", b.Text("main"))
 	}
 }

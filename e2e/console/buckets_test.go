@@ -66,7 +66,8 @@ func TestCreateConfigureAndDeleteABucket(t *testing.T) {
 		t.Errorf("a new bucket's policy, lock and lifecycle are %q", got)
 	}
 	submitField(b, "#quota", "1,5 MiB")
-	if requireShown(t, b, "#problem", "comma"); fieldValue(b, "[name=quota]") != "1,5 MiB" {
+	requireShown(t, b, "#problem", "comma")
+	if fieldValue(b, "[name=quota]") != "1,5 MiB" {
 		t.Error("a refused quota was not kept")
 	}
 	submitField(b, "#quota", " 1.5 mib ")
@@ -77,7 +78,8 @@ func TestCreateConfigureAndDeleteABucket(t *testing.T) {
 		func(o *s3.Options) { o.BaseEndpoint = &c.Nodes[0].S3 }) // other nodes learn of a policy a moment later
 	check(t, err)
 	stored, err := c.admin(t).Bucket(t.Context(), bucket)
-	if check(t, err); stored.Status.QuotaBytes != 1536<<10 || stored.Status.Versioning != "enabled" {
+	check(t, err)
+	if stored.Status.QuotaBytes != 1536<<10 || stored.Status.Versioning != "enabled" {
 		t.Fatalf("the stored settings are %+v", stored.Status)
 	}
 	b.Open(c.page("bucket?bucket=" + bucket))
@@ -86,7 +88,8 @@ func TestCreateConfigureAndDeleteABucket(t *testing.T) {
 	b.Open(c.page("buckets"))
 	b.Screenshot("buckets")
 	submitField(b, "#filter", "NING-DA")
-	if requireShown(t, b, "#buckets tbody", bucket, "1.4 MiB", "1.5 MiB", "On", "root"); b.Count("#buckets tbody tr") != 1 {
+	requireShown(t, b, "#buckets tbody", bucket, "1.4 MiB", "1.5 MiB", "On", "root")
+	if b.Count("#buckets tbody tr") != 1 {
 		t.Errorf("the filter left %s", b.Text("#buckets tbody"))
 	}
 
@@ -101,7 +104,8 @@ func TestCreateConfigureAndDeleteABucket(t *testing.T) {
 	b.Follow(".delete")
 	b.Follow("#settings")
 	b.Follow("#delete button")
-	if requireShown(t, b, "#notice", "Deleted the bucket"); slices.Contains(b.Texts("#buckets .key"), bucket) {
+	requireShown(t, b, "#notice", "Deleted the bucket")
+	if slices.Contains(b.Texts("#buckets .key"), bucket) {
 		t.Error("the deleted bucket is still listed")
 	}
 	for _, page := range []string{"bucket", "objects"} {
@@ -122,14 +126,17 @@ func TestBucketPagesOfferOnlyWhatAUserMayDo(t *testing.T) {
 	check(t, c.admin(t).PutPolicy(t.Context(), "ana-folder", fmt.Appendf(nil, `{"Version": "2012-10-17", "Statement": [
 		{"Effect": "Allow", "Action": "s3:ListBucket", "Resource": "arn:aws:s3:::%[1]s", "Condition": {"StringLike": {"s3:prefix": "ana/*"}}},
 		{"Effect": "Allow", "Action": ["s3:GetObject", "s3:DeleteObject"], "Resource": "arn:aws:s3:::%[1]s/ana/draft*"}]}`, bucket)))
-	reader, monitor, ana := c.addUser(t, "report-reader", "read-only"), c.addUser(t, "report-monitor", "monitor"), c.addUser(t, "report-ana", "ana-folder")
+	reader := c.addUser(t, "report-reader", "read-only")
+	monitor := c.addUser(t, "report-monitor", "monitor")
+	ana := c.addUser(t, "report-ana", "ana-folder")
 
 	const changes = "main form[method=post], main input[type=checkbox], #upload, #new-folder"
 	pages := map[string]string{"buckets": "buckets", "settings": "bucket?bucket=" + bucket, "objects": "objects?bucket=" + bucket,
 		"versions": "objects?versions=1&bucket=" + bucket, "object": "object?key=summary.txt&bucket=" + bucket}
 	b := c.signIn(t, c.root())
 	for name, page := range pages {
-		if b.Open(c.page(page)); b.Count(changes) == 0 {
+		b.Open(c.page(page))
+		if b.Count(changes) == 0 {
 			t.Errorf("root is offered no change on the %s page", name)
 		}
 	}

@@ -28,7 +28,8 @@ var shared struct {
 }
 
 func TestMain(m *testing.M) {
-	if flag.Parse(); testing.Short() {
+	flag.Parse()
+	if testing.Short() {
 		return // every test starts a cluster and a browser
 	}
 	if err := runTests(m); err != nil {

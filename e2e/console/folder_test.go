@@ -144,7 +144,8 @@ func TestDeletingAVersionedFolderSaysWhatRemains(t *testing.T) {
 	b.Screenshot("folder-refused")
 	c.requireKeys(t, bucket, "other")
 	left, err := client.ListObjectVersions(t.Context(), &s3.ListObjectVersionsInput{Bucket: new(bucket), Prefix: new("d/")})
-	if check(t, err); len(left.Versions) != 1 || len(left.DeleteMarkers) != 1 {
+	check(t, err)
+	if len(left.Versions) != 1 || len(left.DeleteMarkers) != 1 {
 		t.Errorf("%d versions and %d markers remain, want one of each", len(left.Versions), len(left.DeleteMarkers))
 	}
 }

@@ -25,7 +25,8 @@ func (c *cluster) requireRules(t *testing.T, bucket string, rules ...types.Lifec
 	got, err := json.Marshal([]any{stored.Rules, stored.TransitionDefaultMinimumObjectSize})
 	check(t, err)
 	want, err := json.Marshal([]any{rules, transitionSize})
-	if check(t, err); string(got) != string(want) {
+	check(t, err)
+	if string(got) != string(want) {
 		t.Fatalf("the stored rules are\n%s, want\n%s", got, want)
 	}
 }

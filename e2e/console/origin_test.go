@@ -68,7 +68,8 @@ func TestAStoredPageCannotUseTheSession(t *testing.T) {
 	if status := b.Follow("button"); status != http.StatusForbidden {
 		t.Errorf("the page's form got status %d", status)
 	}
-	if b.Open(c.page("buckets")); b.Text("#user") != "root" {
+	b.Open(c.page("buckets"))
+	if b.Text("#user") != "root" {
 		t.Error("the page signed the user out")
 	}
 }

@@ -36,7 +36,8 @@ func TestEditABucketPolicy(t *testing.T) {
 	requireStored := func(want string) {
 		t.Helper()
 		got, err := c.s3(c.root()).GetBucketPolicy(t.Context(), &s3.GetBucketPolicyInput{Bucket: new(bucket)})
-		if check(t, err); *got.Policy != want {
+		check(t, err)
+		if *got.Policy != want {
 			t.Fatalf("the stored policy is %s, want %s", *got.Policy, want)
 		}
 	}

@@ -86,7 +86,8 @@ func TestNetworkCheckShowsFindingsWithFixes(t *testing.T) {
 func TestNetworkCheckNeedsItsPermission(t *testing.T) {
 	c := sharedCluster(t)
 	b := c.signIn(t, c.addUser(t, "rdma-monitor", "monitor"))
-	if b.Open(c.page("rdma/check")); b.Count("#run-check") != 0 || b.Count("#saved tbody tr") == 0 {
+	b.Open(c.page("rdma/check"))
+	if b.Count("#run-check") != 0 || b.Count("#saved tbody tr") == 0 {
 		t.Errorf("a monitor sees the button, or no saved results: %s", b.Text("main"))
 	}
 	status := browser.Eval[int](b, `async () => (await fetch(location.href, {method: "POST",

@@ -117,7 +117,10 @@ func postRoutes(t *testing.T) map[string]bool {
 // addOneOfEverything gives every kind of form something to act on. It returns the ID of an unfinished upload of data/new.
 func (c *cluster) addOneOfEverything(t *testing.T) string {
 	t.Helper()
-	ctx, client, api, bucket := t.Context(), c.s3(c.root()), c.admin(t), aws.String("data")
+	ctx := t.Context()
+	client := c.s3(c.root())
+	api := c.admin(t)
+	bucket := aws.String("data")
 	c.addBucket(t, "data")
 	c.addBucket(t, "empty")
 	_, err := client.PutBucketVersioning(ctx, &s3.PutBucketVersioningInput{Bucket: bucket, VersioningConfiguration: &types.VersioningConfiguration{Status: "Enabled"}})

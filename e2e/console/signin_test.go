@@ -33,12 +33,14 @@ func TestSignInAndOut(t *testing.T) {
 	}
 
 	b.SignIn(c.Nodes[1].Admin, c.AccessKey, c.SecretKey)
-	if b.Open(c.page("buckets")); b.Text("#user") != "root" {
+	b.Open(c.page("buckets"))
+	if b.Text("#user") != "root" {
 		t.Error("signing in to another port of the host ended the first session")
 	}
 
 	b.Follow("#sign-out")
-	if b.Open(c.page("buckets")); b.Count(".sign-in") != 1 {
+	b.Open(c.page("buckets"))
+	if b.Count(".sign-in") != 1 {
 		t.Errorf("after signing out, the page shows: %s", b.Text("main"))
 	}
 }
@@ -53,7 +55,8 @@ func TestDisablingAUserEndsItsSessionForGood(t *testing.T) {
 		_, err := c.admin(t).UpdateUser(t.Context(), "on-leave", admin.AccessChange{Disabled: &disabled})
 		check(t, err)
 	}
-	if b.Open(page); b.Count(".sign-in") != 1 {
+	b.Open(page)
+	if b.Count(".sign-in") != 1 {
 		t.Errorf("the old session shows: %s", b.Text("main"))
 	}
 	b.SignIn(c.Nodes[0].Admin, key.AccessKey, key.Secret)

@@ -158,7 +158,8 @@ func TestSingleSignOnGivesOnlyTheRolesRights(t *testing.T) {
 	r.requireAudited("s3:GetObject", audit.Denied, "photographers", "alice")
 
 	r.run("role remove photographers")
-	if b.Open(r.page("buckets")); b.Count(".sign-in") != 1 || !strings.Contains(fetch(), "InvalidToken") {
+	b.Open(r.page("buckets"))
+	if b.Count(".sign-in") != 1 || !strings.Contains(fetch(), "InvalidToken") {
 		t.Errorf("without the role, the link gives %s, and the page shows: %s", fetch(), b.Text("main"))
 	}
 	b.Click("#sign-on") // the provider remembers her
@@ -198,7 +199,8 @@ func TestSingleSignOnWithAClientSecretAndSeveralRoles(t *testing.T) {
 
 	b.Follow("#sign-out")
 	requireShown(t, b, "#left", "sign out of your provider")
-	if b.Open(r.page("buckets")); b.Count(".sign-in") != 1 {
+	b.Open(r.page("buckets"))
+	if b.Count(".sign-in") != 1 {
 		t.Errorf("after signing out, the page shows: %s", b.Text("main"))
 	}
 	r.signOn("#other-account", "alice")
@@ -214,7 +216,10 @@ func TestTheOverviewWarnsAboutAProviderThatIsDown(t *testing.T) {
 	check(t, err)
 	role, err := client.PutRole(t.Context(), "job", admin.RoleRequest{Provider: "k8s", User: "job", Subjects: []string{"pod"}})
 	check(t, err)
-	provider.Intercept.Store(new(func(w http.ResponseWriter, _ *http.Request) bool { w.WriteHeader(http.StatusBadGateway); return true }))
+	provider.Intercept.Store(new(func(w http.ResponseWriter, _ *http.Request) bool {
+		w.WriteHeader(http.StatusBadGateway)
+		return true
+	}))
 	_, err = sts.New(sts.Options{BaseEndpoint: &c.Nodes[0].S3, Region: c.Region, Retryer: aws.NopRetryer{}}).AssumeRoleWithWebIdentity(t.Context(),
 		&sts.AssumeRoleWithWebIdentityInput{RoleArn: &role.ARN, RoleSessionName: new("job"), WebIdentityToken: new(provider.Token("pod", nil))})
 	if err == nil || !strings.Contains(err.Error(), "IDPCommunicationError") {

@@ -54,7 +54,9 @@ func (c *cluster) requireStored(t *testing.T, bucket, prefix string, files map[s
 }
 
 func TestUploadAndDownload(t *testing.T) {
-	c, bucket, prefix := sharedCluster(t), "transfer", "in/\r\n../"
+	c := sharedCluster(t)
+	bucket := "transfer"
+	prefix := "in/\r\n../"
 	// The default retention makes sure that uploads also satisfy a bucket with object lock.
 	_, err := c.s3(c.root()).CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: &bucket, ObjectLockEnabledForBucket: aws.Bool(true)})
 	check(t, err)
@@ -177,7 +179,9 @@ func TestObjectContentsNeverRender(t *testing.T) {
 }
 
 func TestShare(t *testing.T) {
-	c, bucket, key := sharedCluster(t), "shared", "reports/<b>Q3 + käse.html"
+	c := sharedCluster(t)
+	bucket := "shared"
+	key := "reports/<b>Q3 + käse.html"
 	c.addBucket(t, bucket)
 	c.put(t, bucket, key, []byte("the report"))
 	user := c.addUser(t, "share-reader", "read-only")

@@ -101,7 +101,8 @@ func startCluster(t *testing.T, l layout, settings ...string) *cluster {
 			Binary: testcluster.MustBinary(t), Host: c.network.Host(i), Port: testcluster.BasePort,
 			Dirs: []string{filepath.Join(dir, name)}})
 	}
-	if c.gateway = nodes.Nodes[l.nodes-1]; l.encrypted {
+	c.gateway = nodes.Nodes[l.nodes-1]
+	if l.encrypted {
 		c.gateway.TLS = testcluster.NewCertificate(t, c.gateway.Host)
 	}
 	testcluster.Manage(t, nodes)
@@ -193,7 +194,8 @@ func (c *cluster) storeSmall(t *testing.T, count int) {
 func (c *cluster) storeLarge(t *testing.T, count int) {
 	t.Helper()
 	for ; c.storedLarge < count; c.storedLarge++ {
-		if o := largeObject(c.storedLarge); c.storedLarge%2 == 0 {
+		o := largeObject(c.storedLarge)
+		if c.storedLarge%2 == 0 {
 			check(t, c.user.put(o))
 		} else {
 			check(t, c.user.putParts(o, 11*mib+1, nil))

@@ -264,7 +264,8 @@ func verify(r io.Reader, bodies ...[]byte) error {
 			if !bytes.Equal(buffer[:n], want[:n]) {
 				return fmt.Errorf("wrong data in the %d bytes at offset %d of the answer", n, offset)
 			}
-			if offset += n; err != nil {
+			offset += n
+			if err != nil {
 				return fmt.Errorf("the answer ended after %d bytes: %w", offset, err)
 			}
 		}

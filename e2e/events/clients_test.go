@@ -56,7 +56,8 @@ n.put(NotificationConfiguration={"QueueConfigurations": n.queue_configurations, 
 		r.mc("event", "add", "n1/photos", hook.arn, "--suffix", ".png")
 	}
 	listed := r.mc("event", "ls", "n1/photos")
-	if r.Mentions(listed, `prefix="incoming/"`, `suffix=".png"`); strings.Count(listed, hook.arn) != 2 {
+	r.Mentions(listed, `prefix="incoming/"`, `suffix=".png"`)
+	if strings.Count(listed, hook.arn) != 2 {
 		r.Fatalf("want two rules:\n%s", listed)
 	}
 	for _, key := range []string{"incoming/a.jpg", "incoming/b.txt", "c.jpg", "d.png"} {
@@ -139,7 +140,8 @@ func (r *rig) postForm(bucket, key string) {
 	r.Check(form.Close())
 	resp, err := http.Post(u.String(), form.FormDataContentType(), &body)
 	r.Check(err)
-	if resp.Body.Close(); resp.StatusCode != http.StatusNoContent {
+	resp.Body.Close()
+	if resp.StatusCode != http.StatusNoContent {
 		r.Fatal(resp.Status)
 	}
 }

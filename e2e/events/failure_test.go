@@ -51,7 +51,8 @@ func (r *rig) startLoad(bucket string, count int) *load {
 				err = testcluster.Poll(r.Context(), patience.Limit, "a write", func() error {
 					info, err := clients[node%len(clients)].PutObject(r.Context(), bucket, fmt.Sprint(i%23), strings.NewReader("x"), 1,
 						minio.PutObjectOptions{DisableContentSha256: true})
-					if l.versions[i] = info.VersionID; err != nil {
+					l.versions[i] = info.VersionID
+					if err != nil {
 						node++
 					}
 					return err
@@ -200,7 +201,9 @@ func (r *rig) restoreBackup() {
 	const bucket = "restored"
 	hook := r.addWebhook("restored")
 	r.newBucket(bucket, hook.arn)
-	key, backup, dir := filepath.Join(r.Home, "key"), filepath.Join(r.Home, "backup"), r.cluster.Nodes[0].Data[0]
+	key := filepath.Join(r.Home, "key")
+	backup := filepath.Join(r.Home, "backup")
+	dir := r.cluster.Nodes[0].Data[0]
 	r.Exec(0, r.Command(r.cluster.Binary, "admin", "backup", "keygen", key))
 	r.objstore("admin", "backup", backup, "--key-file", key)
 	r.Put(r.nodes[0], bucket+"/key", "lost")

@@ -70,7 +70,9 @@ type receiver struct {
 const invalidKey = "invalid"
 
 func (r *rig) addWebhook(name string, flags ...string) *receiver {
-	h, seen, last := new(receiver), map[string]string{}, map[string]string{}
+	h := new(receiver)
+	seen := map[string]string{}
+	last := map[string]string{}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 		if q.URL.Path != "/"+name { // for an earlier receiver that had this port
 			http.NotFound(w, q)
@@ -92,7 +94,9 @@ func (r *rig) addWebhook(name string, flags ...string) *receiver {
 		case seen[e.id] != "" || sequencer <= last[e.key]:
 			r.Errorf("%+v reuses an ID, or follows the sequencer %s", e, last[e.key])
 		default:
-			h.events, seen[e.id], last[e.key] = append(h.events, e), sequencer, sequencer
+			h.events = append(h.events, e)
+			seen[e.id] = sequencer
+			last[e.key] = sequencer
 		}
 	}))
 	r.Cleanup(s.Close)

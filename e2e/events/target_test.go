@@ -118,7 +118,8 @@ func (r *rig) findsNoSecret() {
 		if unzipped, err := gzip.NewReader(bytes.NewReader(data)); err == nil {
 			data, _ = io.ReadAll(unzipped)
 		}
-		if audited = audited || bytes.Contains(data, []byte("target/ingest")); bytes.Contains(data, []byte(targetSecret)) {
+		audited = audited || bytes.Contains(data, []byte("target/ingest"))
+		if bytes.Contains(data, []byte(targetSecret)) {
 			r.Errorf("%s has the secret", path)
 		}
 		return nil

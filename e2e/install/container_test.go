@@ -83,7 +83,10 @@ func boot(t *testing.T, files string) *container {
 		Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNET | syscall.CLONE_NEWIPC | syscall.CLONE_NEWUTS}
 	require(t, cmd.Start())
 	exited := make(chan struct{})
-	go func() { _ = cmd.Wait(); close(exited) }() // it is killed when the test ends
+	go func() {
+		_ = cmd.Wait()
+		close(exited)
+	}() // it is killed when the test ends
 	t.Cleanup(func() { <-exited })
 
 	c := &container{t, fmt.Sprint(cmd.Process.Pid)}

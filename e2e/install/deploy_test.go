@@ -62,7 +62,7 @@ func TestNoAlertTakesMissingHistoryForAnEvent(t *testing.T) {
 	rules := mustShell(t, repository, "cat deploy/prometheus/*")
 	for _, name := range regexp.MustCompile(`objstore_\w+`).FindAllString(rules, -1) {
 		value := values[name+"{}"]
-		if strings.HasSuffix(name, "_total") || strings.HasSuffix(name, "_seconds") && !strings.Contains(name, "_age_") {
+		if strings.HasSuffix(name, "_total") || (strings.HasSuffix(name, "_seconds") && !strings.Contains(name, "_age_")) {
 			value = 1e9
 		}
 		values[name+"{}"] = value

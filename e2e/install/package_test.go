@@ -134,7 +134,9 @@ func checkUpgrade(c *container, m manager) {
 }
 
 func checkRemoval(c *container, m manager) {
-	user, settings, pid := c.run("id objstore"), c.run("cat /etc/objstore/objstore.env"), c.property("MainPID")
+	user := c.run("id objstore")
+	settings := c.run("cat /etc/objstore/objstore.env")
+	pid := c.property("MainPID")
 	c.run(m.remove)
 	c.run(`test ! -e /proc/$1; test ! -e /usr/bin/objstore; test ! -e /usr/share/objstore
 		test ! -L /etc/systemd/system/multi-user.target.wants/objstore.service`, pid)

@@ -23,7 +23,9 @@ const gitHistory = `export GIT_CONFIG_GLOBAL=/dev/null GIT_CONFIG_SYSTEM=/dev/nu
 
 func TestVersionsAscendForDpkgAndRPM(t *testing.T) {
 	requirePrograms(t, "dpkg", "rpm")
-	script, dir, previous := versionScript(t), t.TempDir(), "0"
+	script := versionScript(t)
+	dir := t.TempDir()
+	previous := "0"
 	for _, step := range []struct{ change, want string }{
 		{"git init -q; commit", `0\.0\.0\+1\.g\w{7}`},
 		{"for i in 2 3 4 5 6 7 8 9; do commit; done", `0\.0\.0\+9\.g\w{7}`},

@@ -170,7 +170,9 @@ func TestSpeedTestsStayWithinTheNodesMemory(t *testing.T) {
 func TestStalledAdminRoutesLeaveRoomForOthers(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
-	routes, staller, other := adminRoutes(t, n), n.addUser(t, "staller", "admin"), n.addUser(t, "operator", "admin")
+	routes := adminRoutes(t, n)
+	staller := n.addUser(t, "staller", "admin")
+	other := n.addUser(t, "operator", "admin")
 	for _, r := range routes {
 		t.Run(r.name, func(t *testing.T) {
 			if r.name != "PATCH_v1_user" {

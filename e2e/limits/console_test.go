@@ -47,7 +47,8 @@ func (n *node) signIn(t *testing.T, u user) (s consoleSession) {
 	s.cookie, _, _ = strings.Cut(res.Header.Get("Set-Cookie"), ";")
 	status, page, err := n.do(n.consoleRequest(s, http.MethodGet, "/console/objects?bucket="+n.emptyBucket(t, "lobby")[1:]))
 	token := regexp.MustCompile(`name="csrf" value="(\w+)"`).FindSubmatch(page)
-	if check(t, err); status != http.StatusOK || token == nil {
+	check(t, err)
+	if status != http.StatusOK || token == nil {
 		t.Fatalf("%s signed in with status %d, and got a page with status %d: %.2000s", u.name, res.StatusCode, status, page)
 	}
 	s.token = string(token[1])
@@ -72,7 +73,9 @@ func consoleTable(t *testing.T) (names []string) {
 
 // consoleRoutes returns a route for each page and action, for these users with the policy admin.
 func consoleRoutes(t *testing.T, n *node, users ...user) (routes []route) {
-	cases, sessions, spare := consoleCases(), map[user]consoleSession{}, map[user]consoleSession{}
+	cases := consoleCases()
+	sessions := map[user]consoleSession{}
+	spare := map[user]consoleSession{}
 	for _, u := range users {
 		sessions[u], spare[u] = n.signIn(t, u), n.signIn(t, u)
 	}

@@ -68,7 +68,9 @@ func inLargeDirectory(name string) consoleQuery {
 // consoleCases prefers refused changes: they can be repeated, and their page repeats the form.
 func consoleCases() map[string]consoleCase {
 	const moved, invalid, missing, conflict = http.StatusSeeOther, http.StatusBadRequest, http.StatusNotFound, http.StatusConflict
-	present, absent, data := inLargeDirectory("large0"), inLargeDirectory("absent"), strings.Repeat("d", 2<<20)
+	present := inLargeDirectory("large0")
+	absent := inLargeDirectory("absent")
+	data := strings.Repeat("d", 2<<20)
 	longNext := func(*testing.T, *node) string { return "next=" + strings.Repeat("'", 20_000) }
 	noUpload := func(t *testing.T, n *node) string { return inEmptyBucket(t, n) + "&upload=absent" }
 	// Deletions of one bucket turn each other away. Their largest page is that of a refused quota.

@@ -51,7 +51,8 @@ func turnedAway(status int) bool {
 func (n *node) checkPeak(t *testing.T) {
 	t.Helper()
 	peak := n.peakMiB(t)
-	if t.Logf("peak of %d MiB", peak); peak >= promisedMiB {
+	t.Logf("peak of %d MiB", peak)
+	if peak >= promisedMiB {
 		t.Errorf("the node used %d MiB, expected less than %d", peak, promisedMiB)
 	}
 }

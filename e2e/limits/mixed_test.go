@@ -46,7 +46,8 @@ func TestAllPortsAtOnceStayWithinTheNodesMemory(t *testing.T) {
 			t.Errorf("%s: status %d, expected %d", r.name, status, r.status)
 		}
 	}
-	if t.Logf("served, by port: %v", served); len(served) != 2 {
+	t.Logf("served, by port: %v", served)
+	if len(served) != 2 {
 		t.Error("a port served nothing")
 	}
 	n.checkPeak(t)

@@ -135,7 +135,9 @@ func batchJSON(character string) string {
 func s3ObjectCases() map[string]s3Case {
 	return map[string]s3Case{
 		"Preflight": {enlarge: func(_ *testing.T, _ *node, r *request) {
-			r.anonymous, r.header["Origin"], r.header["Access-Control-Request-Method"] = true, "https://100.example", "GET"
+			r.anonymous = true
+			r.header["Origin"] = "https://100.example"
+			r.header["Access-Control-Request-Method"] = "GET"
 		}},
 		"GetObjectAttributes": {enlarge: func(_ *testing.T, _ *node, r *request) {
 			r.header["X-Amz-Object-Attributes"] = "ETag,Checksum,ObjectParts,StorageClass,ObjectSize"
@@ -145,7 +147,9 @@ func s3ObjectCases() map[string]s3Case {
 		"PutObjectRetention": {enlarge: withXML(retentionXML, configBytes)},
 		"PutObjectTagging":   {enlarge: withXML(taggingXML(10), 256<<10)},
 		"PutObject": {enlarge: func(t *testing.T, n *node, r *request) { // a longer body uses the same buffers
-			r.path, r.header, r.body = n.emptyBucket(t, "written")+"/"+longKey(0), largestMetadata(), make([]byte, 5<<20)
+			r.path = n.emptyBucket(t, "written") + "/" + longKey(0)
+			r.header = largestMetadata()
+			r.body = make([]byte, 5<<20)
 		}},
 		"CopyObject": {callers: 96, enlarge: func(t *testing.T, n *node, r *request) {
 			r.header["X-Amz-Copy-Source"] = sigv4.Escape(r.path)

@@ -119,7 +119,9 @@ func (n *node) configuredBucket(t *testing.T, name string) string {
 // Their bodies are short enough for one batch to read them all.
 func (n *node) fullBucket(t *testing.T) string {
 	return n.once("full page", func() string {
-		bucket, header, body := n.emptyBucket(t, "full"), largestMetadata(), make([]byte, 2<<10)
+		bucket := n.emptyBucket(t, "full")
+		header := largestMetadata()
+		body := make([]byte, 2<<10)
 		n.fill(t, pageItems, func(i int) request {
 			return request{method: http.MethodPut, path: bucket + "/" + longKey(i), header: header, body: body}
 		})

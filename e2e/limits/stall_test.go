@@ -71,10 +71,12 @@ func (n *node) awaitQuiet(t *testing.T) {
 		var read, written int64
 		_, err = fmt.Sscanf(string(counters), "rchar: %d\nwchar: %d", &read, &written)
 		check(t, err)
-		if quiet++; read+written-before > 16<<10 {
+		quiet++
+		if read+written-before > 16<<10 {
 			quiet = 0
 		}
-		if before = read + written; quiet < 3 {
+		before = read + written
+		if quiet < 3 {
 			return fmt.Errorf("it has moved %d bytes", before)
 		}
 		return nil

@@ -82,7 +82,8 @@ func killedAtEveryWrite(r *rig) {
 	r.Set(r.old, "killed", "lifecycle", fmt.Sprintf(expireAfter, 30, ""))
 	kills := 0
 	for r.killAt(func(q *http.Request) bool { return !stores.Reads(q) }, "--bucket=killed") {
-		if kills++; kills > 30 {
+		kills++
+		if kills > 30 {
 			r.Fatal("the migration makes no progress")
 		}
 	}
@@ -110,7 +111,7 @@ func lostResponses(r *rig) {
 	r.PutParts(r.old, "lost", "parts", 9)
 	p := r.Proxy(r.new, func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
 		stores.Edit(w, q, pass, func(http.Header, []byte) {
-			if q.Header.Get("If-Match") != "" || q.Method == http.MethodPost && q.URL.Query().Has("uploadId") {
+			if q.Header.Get("If-Match") != "" || (q.Method == http.MethodPost && q.URL.Query().Has("uploadId")) {
 				panic(http.ErrAbortHandler)
 			}
 		})

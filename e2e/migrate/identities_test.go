@@ -137,7 +137,8 @@ func (r *rig) compareAccess(secrets map[string]string) {
 			var source sync.WaitGroup
 			source.Go(func() { want = p.send(r.old.URL, key, secrets[key]) })
 			got := here[i].send(r.new.URL, key, secrets[key])
-			if source.Wait(); got != want && p.current && key == "missing-keys" {
+			source.Wait()
+			if got != want && p.current && key == "missing-keys" {
 				// Whoever may read an object here may also name its current version, as mc does.
 				p.path, _, _ = strings.Cut(p.path, "?")
 				want = p.send(r.old.URL, key, secrets[key])

@@ -73,7 +73,9 @@ func (r *rig) createIdentities() map[string]string {
 		attached[name] = name
 	}
 	secrets := map[string]string{}
-	users, mappings, accounts := table{}, table{}, table{}
+	users := table{}
+	mappings := table{}
+	accounts := table{}
 	for name, policies := range attached {
 		secrets[name] = fmt.Sprintf("hunter%02d", len(secrets))
 		if name == wideKey {

@@ -75,7 +75,9 @@ func (r *rig) portForward() func(stores.Server) *rig {
 }
 
 func anotherStore(r *rig) {
-	first, second, forward := r.old, r.startMinIO(), r.portForward()
+	first := r.old
+	second := r.startMinIO()
+	forward := r.portForward()
 	for _, s := range []stores.Server{first, second} {
 		r.Put(s, "swapped", "")
 		r.Put(s, "swapped/config", s.URL)

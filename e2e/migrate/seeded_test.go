@@ -103,7 +103,8 @@ func (s *scenario) play() {
 
 	// Whatever happened, the flags that the reports advise lead to a complete copy.
 	last := &checkedRun{flags: []string{"--delete", "--overwrite"}}
-	if s.migrateChecked(last); last.status != 0 {
+	s.migrateChecked(last)
+	if last.status != 0 {
 		s.Fatalf("the last run has exit status %d", last.status)
 	}
 	s.settled(0, "--bucket="+s.bucket, "--verify")
@@ -134,7 +135,8 @@ func (s *scenario) setVersioning(store stores.Server, state string) {
 }
 
 func (s *scenario) toggleVersioning(store stores.Server) (state string) {
-	if state = versioningOn; s.versioning(store) == versioningOn {
+	state = versioningOn
+	if s.versioning(store) == versioningOn {
 		state = versioningSuspended
 	}
 	s.setVersioning(store, state)
@@ -154,7 +156,8 @@ func (s *scenario) changeHere() {
 	before := s.list(s.new)
 	switch n, all := s.rand.IntN(10), before.objects(); {
 	case n == 0:
-		if s.chosen = s.toggleVersioning(s.new); !s.inStep { // a killed run's state is not the user's
+		s.chosen = s.toggleVersioning(s.new)
+		if !s.inStep { // a killed run's state is not the user's
 			s.chosen = ""
 		}
 	case n == 1 && all != nil:
@@ -249,12 +252,13 @@ func (s *scenario) execute(run *checkedRun) {
 	var writes atomic.Int64
 	var killed atomic.Bool
 	p := s.Proxy(s.new, func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
-		counts := run.event == killEvent && !stores.Reads(q) || run.event != "" && stores.WritesObject(q)
+		counts := (run.event == killEvent && !stores.Reads(q)) || (run.event != "" && stores.WritesObject(q))
 		chosen := counts && writes.Add(1) == run.at
 		if store, races := map[runEvent]stores.Server{raceEvent: s.new, sourceEvent: s.old}[run.event]; chosen && races {
 			key := strings.TrimPrefix(q.URL.Path, "/"+s.bucket+"/")
 			info, err := store.PutObject(ctx, s.bucket, key, strings.NewReader(body), int64(len(body)), minio.PutObjectOptions{})
-			if run.raced.Store(&info); err != nil {
+			run.raced.Store(&info)
+			if err != nil {
 				s.Error(err)
 			}
 		}
@@ -291,7 +295,8 @@ func TestAKilledRunStillFollowsTheSourcesVersioning(t *testing.T) {
 			want := s.toggleVersioning(s.old)
 			s.migrateChecked(&checkedRun{event: killEvent, at: write})
 			resumed := &checkedRun{}
-			if s.migrateChecked(resumed); resumed.status != 0 || s.versioning(s.new) != want {
+			s.migrateChecked(resumed)
+			if resumed.status != 0 || s.versioning(s.new) != want {
 				t.Fatalf("after a kill at write %d: exit status %d, and versioning is %s instead of %s", write, resumed.status, s.versioning(s.new), want)
 			}
 		}

@@ -96,7 +96,8 @@ func (s *scenario) migrateChecked(run *checkedRun) {
 		return
 	}
 	s.checkRacingWrite(run, after)
-	if s.inStep = run.status >= 0; run.has("--overwrite") {
+	s.inStep = run.status >= 0
+	if run.has("--overwrite") {
 		s.chosen = ""
 		clear(s.tagged)
 	} else {
@@ -147,7 +148,7 @@ func (s *scenario) checkUsersChanges(run *checkedRun, before, after listing) {
 	}
 	for key, versions := range before {
 		top := versions[len(versions)-1]
-		if !s.own[top] || run.event == raceEvent && run.racedAt(key) {
+		if !s.own[top] || (run.event == raceEvent && run.racedAt(key)) {
 			continue
 		}
 		// A user's change that equals one at the source stands for it, and newer ones may follow.
@@ -176,7 +177,7 @@ func (s *scenario) checkCopiesStay(source, before, after listing, mayFollow bool
 
 // checkStatus holds the exit status against the stores.
 func (s *scenario) checkStatus(run *checkedRun, source, after listing) {
-	if !s.shared && (run.status == 1 || run.status == 3 && run.has("--delete") && run.raced.Load() == nil) {
+	if !s.shared && (run.status == 1 || (run.status == 3 && run.has("--delete") && run.raced.Load() == nil)) {
 		s.Errorf("exit status %d, although nothing was changed here", run.status)
 	}
 	if run.status != 0 && run.status != 3 {
@@ -207,7 +208,7 @@ func (s *scenario) checkStatus(run *checkedRun, source, after listing) {
 // A marker may be older: it also stands for one that has since taken its original's place.
 func (r *rig) checkTimes(got, want []listed) {
 	for i, v := range got {
-		if late := v.unixMS - want[i].unixMS; late < 0 && v.etag != "" || late > int64(len(want)) {
+		if late := v.unixMS - want[i].unixMS; (late < 0 && v.etag != "") || late > int64(len(want)) {
 			r.Errorf("%s: %v is the copy of %v, and has another time", v.key, v, want[i])
 		}
 	}

@@ -59,7 +59,8 @@ func (s *store) expectClient(t *testing.T, p *proxy) {
 	sum, encode := md5.Sum(key), base64.StdEncoding.EncodeToString
 	const sse = "x-amz-server-side-encryption-customer-"
 	ssec := []string{sse + "algorithm", "AES256", sse + "key", encode(key), sse + "key-md5", encode(sum[:])}
-	if put := c.signed(t, "PUT", "/open/secret", "plaintext", ssec...); secure {
+	put := c.signed(t, "PUT", "/open/secret", "plaintext", ssec...)
+	if secure {
 		put.expect(t, 200)
 		c.signed(t, "GET", "/open/secret", "", ssec...).expect(t, 200, "plaintext")
 	} else {

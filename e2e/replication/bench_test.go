@@ -122,7 +122,7 @@ func (r *rig) timeCopy(p pair, bucket string, count int, work func()) (took copy
 	var watcher errgroup.Group
 	watcher.Go(func() error {
 		for retry.Pause(r.Context(), usagePoll) {
-			if b, err := api.Bucket(r.Context(), bucket); err != nil || b.Status != nil && b.Status.Versions >= int64(count) {
+			if b, err := api.Bucket(r.Context(), bucket); err != nil || (b.Status != nil && b.Status.Versions >= int64(count)) {
 				took.stored = time.Since(began).Seconds()
 				return err
 			}
@@ -215,13 +215,16 @@ func (r *rig) measureLag(p pair, perSecond float64, size int64) {
 	stride := int(perSecond*lagTime.Seconds())/lagSamples + 1
 	var writers, watchers errgroup.Group
 	writers.SetLimit(lagWriters)
-	lags, count, began := make([]time.Duration, lagSamples+1), 0, time.Now()
+	lags := make([]time.Duration, lagSamples+1)
+	count := 0
+	began := time.Now()
 	for ; time.Since(began) < *lagTime; count++ {
 		i, key := count, fmt.Sprintf("%d/%d", count/500, count)
 		writers.Go(func() error {
 			_, err := p.from.PutObject(ctx, "bench", key, bytes.NewReader(data), size,
 				minio.PutObjectOptions{DisableContentSha256: true})
-			if acknowledged := time.Now(); err == nil && i%stride == 0 {
+			acknowledged := time.Now()
+			if err == nil && i%stride == 0 {
 				watchers.Go(func() (err error) {
 					lags[i/stride], err = arrival(ctx, p.to, key, acknowledged)
 					return err

@@ -30,7 +30,9 @@ func TestThreeNodesReplicateThroughFaultsUntilTheyAreDestroyed(t *testing.T) {
 	testcluster.Soak(t)
 	t.Parallel()
 	r := newRig(t)
-	source, dr, other := r.startSite(3, smallLog), r.startDestination(), r.startMinIO()
+	source := r.startSite(3, smallLog)
+	dr := r.startDestination()
+	other := r.startMinIO()
 	survivesFaults(r, source, 3, r.newLink(source, dr), r.newLink(source, other))
 	destroyedUnderLoad(r, source, 300, dr, other)
 }
@@ -138,7 +140,8 @@ func (l *load) run(ctx context.Context) {
 		w := nthVersion(i)
 		// Requests fail once the source is destroyed.
 		info, err := l.from.PutObject(ctx, l.bucket, w.key, strings.NewReader(w.body), int64(len(w.body)), w.options)
-		if w.version = info.VersionID; err == nil {
+		w.version = info.VersionID
+		if err == nil {
 			pending = append(pending, w)
 		}
 		for len(pending) > 0 {

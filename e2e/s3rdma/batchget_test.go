@@ -69,7 +69,9 @@ func (r *batchRig) expectServed(entries ...client.BatchEntry) {
 	r.t.Helper()
 	results, transfer, err := r.read(entries...)
 	r.check(err)
-	want, end, total := bytes.Clone(r.canary), 0, 0
+	want := bytes.Clone(r.canary)
+	end := 0
+	total := 0
 	for i, e := range entries {
 		body, exists := r.objects[e.Key]
 		if exists != (results[i].Err == nil) {
@@ -77,7 +79,8 @@ func (r *batchRig) expectServed(entries ...client.BatchEntry) {
 		} else if !exists {
 			continue
 		}
-		if body = body[e.Offset:]; e.Length > 0 {
+		body = body[e.Offset:]
+		if e.Length > 0 {
 			body = body[:e.Length]
 		}
 		at := (end + 63) / 64 * 64

@@ -23,7 +23,9 @@ func TestLaterChecksumsAgreeWithTheAWSCRT(t *testing.T) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, python, "testdata/boto3_checksums.py")
 	var stderr bytes.Buffer
-	cmd.Env, cmd.Stdin, cmd.Stderr = withoutAdapter(t, c.pythonEnv()), bytes.NewReader(body), &stderr
+	cmd.Env = withoutAdapter(t, c.pythonEnv())
+	cmd.Stdin = bytes.NewReader(body)
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil || bytes.Count(out, []byte("\n")) != 5 {
 		t.Fatalf("%v: %s%s", err, out, &stderr)

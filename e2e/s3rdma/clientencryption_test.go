@@ -142,7 +142,8 @@ func (c *cluster) checkEveryRead(cl *client.Client, bucket, key string, want []b
 	for _, offset := range []int64{0, head.Size * 9 / 10} {
 		check := func(res client.Result, err error) {
 			c.t.Helper()
-			if c.check(servedAsAsked(cl, res, err)); !bytes.Equal(b.Bytes()[:res.Bytes], want[offset:]) {
+			c.check(servedAsAsked(cl, res, err))
+			if !bytes.Equal(b.Bytes()[:res.Bytes], want[offset:]) {
 				c.t.Errorf("%s from %d: %+v brought other bytes", key, offset, res)
 			}
 			clear(b.Bytes())
@@ -191,7 +192,8 @@ func (c *cluster) checkKMSOutage(want []byte) {
 	for range 4 {
 		b := c.buffer(both, len(want))
 		res, err := both.Get(c.t.Context(), "by-default", "parts", b, 0, 0)
-		if c.check(servedAsAsked(both, res, err)); !bytes.Equal(b.Bytes(), want) {
+		c.check(servedAsAsked(both, res, err))
+		if !bytes.Equal(b.Bytes(), want) {
 			c.t.Error("the failover brought other bytes")
 		}
 	}

@@ -43,7 +43,7 @@ func (c *cluster) expectBodies(devices, transport string, valid func(double.Acce
 		c.t.Fatalf("the device reports no access: %v", err)
 	}
 	for _, a := range all[len(before):] {
-		if a.Transport != transport || valid != nil && !valid(a) {
+		if a.Transport != transport || (valid != nil && !valid(a)) {
 			c.t.Fatalf("from %s with %v: unexpected access %+v", devices, flags, a)
 		}
 	}

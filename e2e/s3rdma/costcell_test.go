@@ -174,7 +174,7 @@ func (c costCell) measure(volume int64, profile bool) costSample {
 	fromDrive := float64(p.driveReads()-read) / bodies
 	profiles.Wait()
 	c.checkTransport(carried, p.carried(), bodies)
-	if (c.op == "get" || c.readsSet()) && fromDrive > 0.05 || c.op == "get-cold" && fromDrive < 0.99 {
+	if ((c.op == "get" || c.readsSet()) && fromDrive > 0.05) || (c.op == "get-cold" && fromDrive < 0.99) {
 		p.t.Errorf("%s on %s: %.0f %% of the bytes came from the drive", c.name(), p.nodes[0].Binary, 100*fromDrive)
 	}
 	gib := bodies / (1 << 30)
@@ -207,7 +207,7 @@ func (c costCell) checkTransport(before, after carriedBytes, bodies float64) {
 	got := carriedBytes{after.tcp - before.tcp, after.rdma - before.rdma, after.direct - before.direct, after.unstaged - before.unstaged}
 	expected := got.tcp
 	byDefault := c.path.edge == "default" && c.isGet() && c.size >= rdmaFrom && c.path.nodes[0].Binary == c.path.bin
-	if c.path.edge == "direct" || byDefault || c.path.edge == "default" && got.direct > 0 {
+	if c.path.edge == "direct" || byDefault || (c.path.edge == "default" && got.direct > 0) {
 		expected = got.direct
 	} else if c.path.shards == "rdma" && c.size >= rdmaFrom {
 		expected = got.rdma

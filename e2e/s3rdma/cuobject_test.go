@@ -193,7 +193,7 @@ func (c cuObjectCase) expect(responses, op string, rdmaBytes int, request cuObje
 			failed = failed || a.Status != 0
 		}
 	}
-	if failed != strings.HasPrefix(responses, "500") || moved < rdmaBytes || moved > rdmaBytes && !failed {
+	if failed != strings.HasPrefix(responses, "500") || moved < rdmaBytes || (moved > rdmaBytes && !failed) {
 		c.t.Errorf("the device moved %d bytes (failure: %v), expected %d", moved, failed, rdmaBytes)
 	}
 	return result

@@ -130,10 +130,10 @@ func TestASegmentForgedOnADriveNeverReachesAClient(t *testing.T) {
 			byHTTP, httpErr := c.raw(t.Context(), gateway, clientAddr, "GET", "/bucket/key", "", sigv4.UnsignedPayload)
 			byRDMA, err := c.getVia(t.Context(), gateway, "key", c.b, int64(len(body)), 0, 0)
 			c.check(err)
-			if byHTTP.status == 200 && !bytes.HasPrefix(body, byHTTP.body) || !bytes.HasPrefix(body, bytes.TrimRight(c.b.Bytes(), "\x00")) {
+			if (byHTTP.status == 200 && !bytes.HasPrefix(body, byHTTP.body)) || !bytes.HasPrefix(body, bytes.TrimRight(c.b.Bytes(), "\x00")) {
 				t.Fatalf("%s: a client got forged bytes", name)
 			}
-			if byHTTP.status == 200 && httpErr == nil || byRDMA.status < 500 {
+			if (byHTTP.status == 200 && httpErr == nil) || byRDMA.status < 500 {
 				return errorf("status %d and %d", byHTTP.status, byRDMA.status)
 			}
 			return nil

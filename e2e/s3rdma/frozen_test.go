@@ -165,14 +165,17 @@ func TestAFrozenStorageNodeCannotChangeAReusedBuffer(t *testing.T) {
 	}
 	holds(t, "the control", b, r.body)
 	copy(b.Bytes(), reused)
-	if r.thaw(); bytes.Equal(b.Bytes(), reused) {
+	r.thaw()
+	if bytes.Equal(b.Bytes(), reused) {
 		t.Error("the late write changed nothing even without a revocation")
 	}
 }
 
 // holdGet starts a read, and holds it between making its token and sending it.
 func (r *placementRig) holdGet(cl *client.Client, b *client.Buffer) (finish func() error) {
-	held, release, done := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	held := make(chan struct{})
+	release := make(chan struct{})
+	done := make(chan error, 1)
 	hold := sync.OnceFunc(func() {
 		close(held)
 		<-release

@@ -165,7 +165,8 @@ func (c *cluster) checkGoClientSessions() {
 		cfg.AccessKey, cfg.SecretKey = "", ""
 		cfg.Credentials = &client.CredentialSource{Fetch: func(context.Context) (client.Credentials, error) {
 			s := c.newSession()
-			switch fetches++; fetches {
+			fetches++
+			switch fetches {
 			case 1:
 				s.SessionToken = c.newSession().SessionToken
 			case 2:

@@ -81,7 +81,8 @@ func (c *cluster) checkGoClientFailover(fail, restore func(*node)) {
 		c.poll("the node to serve again", func() error {
 			served := cl.Nodes()[victim]
 			res, err := cl.Get(ctx, "bucket", "copy1", b, 0, 0)
-			if c.check(err); !bytes.Equal(b.Bytes(), body[size:][:size]) {
+			c.check(err)
+			if !bytes.Equal(b.Bytes(), body[size:][:size]) {
 				t.Fatal("the copy has wrong bytes")
 			}
 			if now := cl.Nodes()[victim]; now.Requests-now.Failures == served.Requests-served.Failures {

@@ -15,7 +15,11 @@ func TestGoClientMovesOneObjectOverTheRailsThatWork(t *testing.T) {
 	c.bucket(c.client(0, nil), "bucket")
 	body := random(seed(t), 16<<20+12345)
 	allRails := func(transport client.Transport) *client.Client {
-		return c.client(0, func(cfg *client.Config) { cfg.Device, cfg.Address, cfg.Transport = "", netip.Addr{}, transport })
+		return c.client(0, func(cfg *client.Config) {
+			cfg.Device = ""
+			cfg.Address = netip.Addr{}
+			cfg.Transport = transport
+		})
 	}
 	roundTrip := func(cl *client.Client) []client.RailStatus {
 		t.Helper()
@@ -49,7 +53,8 @@ func TestGoClientMovesOneObjectOverTheRailsThatWork(t *testing.T) {
 	small := c.buffer(cl, 4096)
 	c.poll("the rail to be used again", func() error {
 		res, err := cl.Get(t.Context(), "bucket", "key", small, 0, 4096)
-		if c.check(servedAsAsked(cl, res, err)); cl.Rails()[1].Avoided {
+		c.check(servedAsAsked(cl, res, err))
+		if cl.Rails()[1].Avoided {
 			return errors.New("it is avoided")
 		}
 		return nil

@@ -78,7 +78,10 @@ func (c *cluster) slowestDuringBurst(cl *client.Client, b *client.Buffer, token,
 	for i := range errs {
 		burst.Go(func() { errs[i] = c.getAsBurst(token, reply) })
 	}
-	go func() { burst.Wait(); close(done) }()
+	go func() {
+		burst.Wait()
+		close(done)
+	}()
 	for running := true; running; {
 		began := time.Now()
 		if res, err := cl.Get(c.t.Context(), "bucket", "there", b, 0, 0); err != nil || !res.RDMA {

@@ -83,7 +83,7 @@ func (c slowCluster) putAndGet(t *testing.T, key string, r slowRequest, b *clien
 	expect := func(a answer, err error) {
 		t.Helper()
 		advised := a.status == 503 && a.reply == "501" && strings.Contains(string(a.body), "use smaller ranges or parts")
-		if err != nil || r.served && a.bytes() != slowBody || !r.served && !advised {
+		if err != nil || (r.served && a.bytes() != slowBody) || (!r.served && !advised) {
 			t.Fatalf("%v, %v; expected served=%v", a, err, r.served)
 		}
 	}

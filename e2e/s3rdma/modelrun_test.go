@@ -141,7 +141,8 @@ func (c *modelCluster) run(row modelRow, streams []*modelStream, clock *double.C
 		for len(results) > 0 {
 			r := <-results
 			c.check(r.err)
-			if done++; done == (len(streams)+1)/2 {
+			done++
+			if done == (len(streams)+1)/2 {
 				warm = c.mark()
 			}
 			if unsent := row.requests() - len(streams) - (done - 1); unsent > 0 {

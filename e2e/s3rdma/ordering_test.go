@@ -224,13 +224,16 @@ func TestOnlyNodesWithTheClosingReadPlaceInRelaxedMemory(t *testing.T) {
 	}))
 	data, _ := r.roles(r.key) // in the order of the nodes
 	for i := 0; len(data) != 2 || !isOld(data[0]) || isOld(data[1]); i++ {
-		if r.key = fmt.Sprint("key", i); i == 50 {
+		r.key = fmt.Sprint("key", i)
+		if i == 50 {
 			t.Fatal("no object has data shards on nodes of both versions")
 		}
 		r.put(r.key, r.body)
 		data, _ = r.roles(r.key)
 	}
-	old, current, gateway := data[0], data[1], 2
+	old := data[0]
+	current := data[1]
+	gateway := 2
 	if gateway == current {
 		gateway++
 	}

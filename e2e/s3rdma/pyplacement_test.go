@@ -23,7 +23,8 @@ func TestPythonWithDirectPlacement(t *testing.T) {
 		t.Errorf("storage nodes wrote %.0f bytes to the released package", n)
 	}
 	r.poll("placement for the current package", func() error {
-		if r.readKept(python, pythonPath(t)); r.metric(0, placed) == 0 {
+		r.readKept(python, pythonPath(t))
+		if r.metric(0, placed) == 0 {
 			return errorf("the gateway sent everything")
 		}
 		return nil

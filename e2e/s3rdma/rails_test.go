@@ -151,7 +151,9 @@ func TestTwoRailsCarryBurstsWithoutReconnecting(t *testing.T) {
 	if n := c.sum("objstore_shard_fallback_total") - fallbacks; n != 0 {
 		t.Errorf("%v shards fell back to TCP", n)
 	}
-	carried, paths, vectors := map[string]uint64{}, map[string]bool{}, map[int]bool{}
+	carried := map[string]uint64{}
+	paths := map[string]bool{}
+	vectors := map[int]bool{}
 	for _, a := range c.shardReads() {
 		carried[a.Requester.Device] += a.Bytes
 		paths[fmt.Sprint(a.Requester.GID, a.Responder.GID)] = true
@@ -215,7 +217,7 @@ func TestInfiniBandCarriesShards(t *testing.T) {
 			if end.PKey != 0x8012 || end.SL != 5 || !end.GRH {
 				t.Fatalf("%+v, expected P_Key 0x8012, service level 5 and a GRH", end)
 			}
-			moved = moved || end.LID == 9 && strings.HasPrefix(end.GID.String(), "fec0:")
+			moved = moved || (end.LID == 9 && strings.HasPrefix(end.GID.String(), "fec0:"))
 		}
 	}
 	if !moved {

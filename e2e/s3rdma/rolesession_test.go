@@ -48,7 +48,9 @@ func TestARenewedRoleSessionKeepsItsConnectionsAndPenalties(t *testing.T) {
 	}
 	cl := c.client(0, func(cfg *client.Config) {
 		s := assume("pod-1")
-		cfg.AccessKey, cfg.SecretKey, cfg.SessionToken = *s.AccessKeyId, *s.SecretAccessKey, *s.SessionToken
+		cfg.AccessKey = *s.AccessKeyId
+		cfg.SecretKey = *s.SecretAccessKey
+		cfg.SessionToken = *s.SessionToken
 		cfg.Transport = client.TransportRC
 	})
 	b, body := c.buffer(cl, n), random(seed(t), n)

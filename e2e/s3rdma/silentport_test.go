@@ -66,7 +66,9 @@ func (c *cluster) ip(commands ...string) {
 // attempt sends one request. The error says why RDMA did not carry its body.
 func (c *twoPorts) attempt(op string) error {
 	c.turn++
-	cl, b, ctx := c.clients[c.turn%len(c.clients)], c.buffers[c.turn%len(c.clients)], c.t.Context()
+	cl := c.clients[c.turn%len(c.clients)]
+	b := c.buffers[c.turn%len(c.clients)]
+	ctx := c.t.Context()
 	var res client.Result
 	var err error
 	clear(b.Bytes())
@@ -112,7 +114,8 @@ func (c *twoPorts) expectBothPortsCarry(ops ...string) {
 		after := c.carried()
 		first, second := after["mlx5_0"]-before["mlx5_0"], after["mlx5_1"]-before["mlx5_1"]
 		share := first / (first + second)
-		if c.t.Logf("%s: mlx5_0 carried %.0f %%", op, 100*share); !(share >= 0.3 && share <= 0.7) {
+		c.t.Logf("%s: mlx5_0 carried %.0f %%", op, 100*share)
+		if !(share >= 0.3 && share <= 0.7) {
 			c.t.Errorf("%s: the ports carried %v and %v bytes, expected at least 30 %% each", op, first, second)
 		}
 	}
@@ -128,7 +131,8 @@ func (c *twoPorts) expectFirstAttemptsSucceed(ops ...string) {
 			failures = append(failures, err)
 		}
 	}
-	if c.t.Logf("%d of %d first attempts failed", len(failures), requests); len(failures) > 3+requests/20 {
+	c.t.Logf("%d of %d first attempts failed", len(failures), requests)
+	if len(failures) > 3+requests/20 {
 		c.t.Fatal(errors.Join(failures...))
 	}
 }
@@ -146,7 +150,7 @@ func (c *twoPorts) expectSilent(port string) {
 	info := c.portReport("silent 1 "+port, "port "+port+" of node 1 reaches no client; another port reaches client "+clientAddr)
 	for _, p := range info.Ports {
 		silent, noAnswers := c.metric(0, `objstore_s3_rdma_port_silent{port="`+p.Name+`"}`), p.Paths.NoAnswers
-		if want := p.Name == port; (p.PathFault() != "") != want || (silent == 1) != want || want && noAnswers == 0 {
+		if want := p.Name == port; (p.PathFault() != "") != want || (silent == 1) != want || (want && noAnswers == 0) {
 			c.t.Errorf("%s has the paths %+v and the gauge %v, and only %s is silent", p.Name, p.Paths, silent, port)
 		}
 	}

@@ -58,7 +58,8 @@ func TestWritesAreRepeatedOnlyAfterAnUpgradeIsFinalized(t *testing.T) {
 	})
 	c.poll("a running client to notice", func() error {
 		res, err := write()
-		if c.check(err); res.RDMA {
+		c.check(err)
+		if res.RDMA {
 			return errorf("a small upload went over RDMA")
 		}
 		return nil
@@ -243,7 +244,10 @@ func (c *cluster) checkResumedNode() {
 		c.check(w.first.sendRest())
 	}
 	without := c.writer(c.client(0, nil), "ready", shardedSize)
-	c.poll("the other nodes to take writes", func() error { _, err := without(); return err })
+	c.poll("the other nodes to take writes", func() error {
+		_, err := without()
+		return err
+	})
 	close(frozen)
 	c.check(clients.Wait())
 	for _, w := range writes {

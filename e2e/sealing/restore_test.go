@@ -107,7 +107,8 @@ func (d *disaster) runRecover(env, flags []string, notes ...string) {
 		t.Cleanup(p.Kill)
 		waiting = append(waiting, p)
 		d.await(n.Name+" to wait", func() error {
-			if must(t, p.Err()); !strings.Contains(p.Output(), "is waiting") {
+			must(t, p.Err())
+			if !strings.Contains(p.Output(), "is waiting") {
 				return errors.New(p.Output())
 			}
 			return nil
@@ -181,7 +182,8 @@ func TestBackupsRestoreInTheMiddleOfARotation(t *testing.T) {
 	t.Parallel()
 	for _, taken := range []string{"before", "during"} {
 		t.Run(taken, func(t *testing.T) {
-			if t.Parallel(); taken == "before" {
+			t.Parallel()
+			if taken == "before" {
 				testcluster.Soak(t) // the recovery package has each phase without processes
 			}
 			d := newDisaster(t)

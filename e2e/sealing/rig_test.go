@@ -157,7 +157,7 @@ func (r *rig) awaitStatus(texts ...string) {
 			return err
 		}
 		got := slices.DeleteFunc(info.Health.All(), func(f admin.Finding) bool {
-			return f.Notice() && f.Kind != admin.KindUnsealed && f.Kind != admin.KindRevealedKeys || f.Kind == admin.KindRecovery
+			return (f.Notice() && f.Kind != admin.KindUnsealed && f.Kind != admin.KindRevealedKeys) || f.Kind == admin.KindRecovery
 		})
 		if !slices.EqualFunc(got, texts, func(f admin.Finding, text string) bool { return strings.Contains(f.Text, text) }) {
 			return fmt.Errorf("got %+v", got)
@@ -248,7 +248,8 @@ func wantUnchanged(t *testing.T, dir string, f func()) {
 		return all
 	}
 	before := sums()
-	if f(); !maps.Equal(before, sums()) {
+	f()
+	if !maps.Equal(before, sums()) {
 		t.Fatalf("files in %s have changed", dir)
 	}
 }

@@ -18,7 +18,9 @@ import (
 func TestNoDriveOfASealedClusterHoldsASecret(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, testcluster.MustBinary(t))
-	n1, n2, n3 := r.Nodes[0], r.Nodes[1], r.Nodes[2]
+	n1 := r.Nodes[0]
+	n2 := r.Nodes[1]
+	n3 := r.Nodes[2]
 	useKey(r.key.path, n1, n2)
 	must(t, n1.Start("--bootstrap-expect", "3", shared))
 	must(t, r.Join(t.Context(), n2, "", shared))
@@ -79,9 +81,13 @@ func TestAClusterOfRelease03AdoptsTheNodeKey(t *testing.T) {
 	old, err := release.Binary(release.V03)
 	must(t, err)
 	r := newRig(t, old)
-	n1, n2, n3 := r.Nodes[0], r.Nodes[1], r.Nodes[2]
+	n1 := r.Nodes[0]
+	n2 := r.Nodes[1]
+	n3 := r.Nodes[2]
 	d := r.formAndBackUp()
-	alice, root, before := d.alice, r.rootKey(), d.secrets
+	alice := d.alice
+	root := r.rootKey()
+	before := d.secrets
 	r.awaitStatus()
 	roll := func(n *testcluster.Node, binary, key string) {
 		r.stop(n)

@@ -75,7 +75,7 @@ func TestAFallbackDoesNotExcuseADrainWithoutRDMA(t *testing.T) {
 		{"no PUT", "", byRDMA, "put bytes"},
 	} {
 		err := checkTransports(c.puts + drainMark + "\n" + c.drain)
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: got %v, want %q", c.name, err, c.want)
 		}
 	}

@@ -102,7 +102,10 @@ func readAll(r *Reader) (groups []group, err error) {
 		} else if err != nil {
 			return nil, err
 		}
-		if err := r.Rows(func(k, v []byte) error { g.rows = append(g.rows, row{string(k), string(v)}); return nil }); err != nil {
+		if err := r.Rows(func(k, v []byte) error {
+			g.rows = append(g.rows, row{string(k), string(v)})
+			return nil
+		}); err != nil {
 			return nil, err
 		}
 		groups = append(groups, g)
@@ -263,7 +266,8 @@ func TestEachRefusalHasItsOwnReason(t *testing.T) {
 	expectRefusal(t, "no origin", err, ErrOtherCluster)
 	failure := errors.New("input/output error")
 	_, err = Verify(io.MultiReader(bytes.NewReader(good[:len(good)-200]), iotest.ErrReader(failure)), VerifyOptions{Key: f.key})
-	if expectRefusal(t, "a read error", err, nil); !errors.Is(err, failure) {
+	expectRefusal(t, "a read error", err, nil)
+	if !errors.Is(err, failure) {
 		t.Errorf("a read error became %v", err)
 	}
 }

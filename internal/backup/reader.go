@@ -54,7 +54,10 @@ func countRows(frames *frameReader, key *Key) ([]GroupSummary, error) {
 		} else if err != nil {
 			return nil, err
 		}
-		if err := r.Rows(func(_, _ []byte) error { g.Rows++; return nil }); err != nil {
+		if err := r.Rows(func(_, _ []byte) error {
+			g.Rows++
+			return nil
+		}); err != nil {
 			return nil, err
 		}
 		groups = append(groups, g)
@@ -112,10 +115,12 @@ func newReader(frames *frameReader, key *Key) (*Reader, error) {
 // start reads the keys, which are the first record.
 func (r *Reader) start(content io.Reader) error {
 	r.content = bufio.NewReader(content)
-	if r.advance(); r.err != nil || r.kind != recordKeys || json.Unmarshal(r.value, &r.keys) != nil {
+	r.advance()
+	if r.err != nil || r.kind != recordKeys || json.Unmarshal(r.value, &r.keys) != nil {
 		return r.fail("the keys are missing")
 	}
-	if r.advance(); r.err != nil || r.kind != recordGroup {
+	r.advance()
+	if r.err != nil || r.kind != recordGroup {
 		return r.fail("the first group is missing")
 	}
 	return nil

@@ -70,7 +70,9 @@ func (w *Writer) BeginGroup(s Snapshot) error {
 	if err := w.endGroup(); err != nil {
 		return err
 	}
-	w.todo, w.inGroup, w.order = w.todo[1:], true, keyOrder{}
+	w.todo = w.todo[1:]
+	w.inGroup = true
+	w.order = keyOrder{}
 	b := binary.LittleEndian.AppendUint32(nil, uint32(s.Group))
 	for _, n := range []uint64{s.Index, s.Term, uint64(s.Time.UnixMilli())} {
 		b = binary.LittleEndian.AppendUint64(b, n)

@@ -32,8 +32,12 @@ type Copy struct {
 
 // Run makes the copy, and replaces an older one on that drive.
 func (c *Copy) Run(ctx context.Context) (err error) {
-	c.Mismatch, c.Sealing, c.TargetErr = false, false, nil
-	spec, length, span := c.Spec, int64(c.Spec.Length), c.Span
+	c.Mismatch = false
+	c.Sealing = false
+	c.TargetErr = nil
+	spec := c.Spec
+	length := int64(c.Spec.Length)
+	span := c.Span
 	spec.Attempt, spec.Repair = 2, true
 	if length <= shard.SegmentLimit { // its writer may keep each buffer until the commit
 		span = length
@@ -62,7 +66,8 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 			c.TargetErr = shard.AppendChecked(call, w, buf, buf.B[:n], crcs[first:])
 			cancel()
 		}
-		if buf.Release(); c.TargetErr != nil {
+		buf.Release()
+		if c.TargetErr != nil {
 			return oerr.Wrap("blob.copy", c.TargetErr)
 		}
 	}

@@ -48,10 +48,13 @@ func newCopyScene(t *testing.T, length int) *copyScene {
 	s.Blob = &metadata.Blob{ID: s.source.Blob, Digests: []uint64{store(s.from, s.data), 0}}
 	s.Spec.Drive = 2
 	store(s.to, s.old)
-	s.To, s.Timeout, s.Span = s.to, time.Second, 4*shard.BlockSize
+	s.To = s.to
+	s.Timeout = time.Second
+	s.Span = 4 * shard.BlockSize
 	memory := NewMemory(s.pool, s.pool.Budget(), 0)
 	s.From(s.from, s.source, func(ctx context.Context, n int) (*Buffer, error) {
-		if s.reads++; s.pool.InUse() != 0 {
+		s.reads++
+		if s.pool.InUse() != 0 {
 			t.Error("the copy asked for a buffer while it held one")
 		}
 		return memory.Get(ctx, n, time.Second)

@@ -50,7 +50,9 @@ func (d *Digester) Add(index int, p []byte) {
 			s.crc = shard.Seed(d.id, uint8(index), uint64(s.off/shard.BlockSize))
 		}
 		n := min(len(p), shard.BlockSize-within)
-		s.crc, s.off, p = crc32c.Update(s.crc, p[:n]), s.off+int64(n), p[n:]
+		s.crc = crc32c.Update(s.crc, p[:n])
+		s.off = s.off + int64(n)
+		p = p[n:]
 		if within+n == shard.BlockSize || s.off == length {
 			var b [4]byte
 			binary.LittleEndian.PutUint32(b[:], s.crc)

@@ -78,7 +78,8 @@ func (h *Health) Answered() {
 func (h *Health) Served(began, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.mu.served = now; began.After(h.mu.newest) {
+	h.mu.served = now
+	if began.After(h.mu.newest) {
 		h.mu.newest = began
 	}
 }
@@ -112,7 +113,8 @@ func (h *Health) Failed(err error, now time.Time) {
 func (h *Health) Overtaken(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.mu.slow++; h.mu.slow >= slowAfter {
+	h.mu.slow++
+	if h.mu.slow >= slowAfter {
 		h.mu.suspect = now.Add(suspectFor)
 	}
 }
@@ -235,7 +237,8 @@ type percentile struct {
 
 func (l *percentile) add(d time.Duration) {
 	l.ring[l.n%len(l.ring)] = d
-	if l.n++; l.n%minSamples != 0 {
+	l.n++
+	if l.n%minSamples != 0 {
 		return
 	}
 	var first, second time.Duration

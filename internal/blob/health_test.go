@@ -40,23 +40,29 @@ func TestSuspicionComesAndGoes(t *testing.T) {
 	var h Health
 	now := time.Now()
 	h.Overtaken(now)
-	if h.Overtaken(now); h.Suspect(now) {
+	h.Overtaken(now)
+	if h.Suspect(now) {
 		t.Error("two late reads made the drive suspect")
 	}
-	if h.Overtaken(now); !h.Suspect(now) {
+	h.Overtaken(now)
+	if !h.Suspect(now) {
 		t.Error("three late reads did not make the drive suspect")
 	}
-	if h.Took(ClassRead, 1); h.Suspect(now) {
+	h.Took(ClassRead, 1)
+	if h.Suspect(now) {
 		t.Error("a success did not clear it")
 	}
-	if h.Failed(oerr.E("x", oerr.Unavailable, nil), now); !h.Suspect(now) || h.Suspect(now.Add(suspectFor)) {
+	h.Failed(oerr.E("x", oerr.Unavailable, nil), now)
+	if !h.Suspect(now) || h.Suspect(now.Add(suspectFor)) {
 		t.Error("a failure must make it suspect, for a while")
 	}
 	h.Took(ClassRead, 1)
-	if h.Failed(oerr.E("x", oerr.DriveFull, nil), now); h.Suspect(now) || !h.Full(now) {
+	h.Failed(oerr.E("x", oerr.DriveFull, nil), now)
+	if h.Suspect(now) || !h.Full(now) {
 		t.Error("a full drive is full, not suspect")
 	}
-	if h.Failed(context.Canceled, now); h.Suspect(now) {
+	h.Failed(context.Canceled, now)
+	if h.Suspect(now) {
 		t.Error("a cancelled request says nothing about the drive")
 	}
 }

@@ -55,7 +55,8 @@ func (d *Drives) Search(v *cluster.View, b *metadata.Blob, index uint8, sourcesF
 	}
 	order := slices.Concat(first, []Target{to}, last)
 	for i := range order {
-		if order[i].Moving = b.Epoch < m.Epoch; i > 0 {
+		order[i].Moving = b.Epoch < m.Epoch
+		if i > 0 {
 			order[i-1].Next = &order[i]
 		}
 	}
@@ -65,7 +66,7 @@ func (d *Drives) Search(v *cluster.View, b *metadata.Blob, index uint8, sourcesF
 // Damaged reports whether a read's error shows a missing or corrupt shard. A source need not have
 // the shard, and the target of a move need not have it yet.
 func (t *Target) Damaged(err error) bool {
-	return oerr.IsCorrupt(err) || oerr.Is(err, oerr.ShardMissing) && !t.Source && !t.Moving
+	return oerr.IsCorrupt(err) || (oerr.Is(err, oerr.ShardMissing) && !t.Source && !t.Moving)
 }
 
 // IsAnswer reports whether err is a drive's own word that a shard is missing or corrupt. After any

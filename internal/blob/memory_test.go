@@ -43,10 +43,12 @@ func TestABufferIsAdmittedForWhatItTakesOfThePoolUntilItsLastReference(t *testin
 			t.Fatal(err)
 		}
 		b.Retain()
-		if b.Release(); len(b.B) != n || b.Size != m.Pool.InUse() || b.Size != all-m.Free() {
+		b.Release()
+		if len(b.B) != n || b.Size != m.Pool.InUse() || b.Size != all-m.Free() {
 			t.Errorf("%d bytes take %d of the pool, and %d are admitted", n, m.Pool.InUse(), all-m.Free())
 		}
-		if b.Release(); m.Free() != all {
+		b.Release()
+		if m.Free() != all {
 			t.Errorf("%d bytes stay admitted", all-m.Free())
 		}
 	}

@@ -91,7 +91,7 @@ func TestDerivedSizes(t *testing.T) {
 					t.Errorf("%s is %s, want %s", name, rowOf(s, name).Value, want)
 				}
 			}
-			if got := strings.Join(s.Warnings(), "\n"); !strings.Contains(got, c.warning) || c.warning == "" && got != "" {
+			if got := strings.Join(s.Warnings(), "\n"); !strings.Contains(got, c.warning) || (c.warning == "" && got != "") {
 				t.Errorf("warnings %q, want %q", got, c.warning)
 			}
 		})
@@ -160,7 +160,7 @@ func TestDerivedSizesFitTheMachineAndTheirBounds(t *testing.T) {
 		total, pinned := usage(s, m)
 		check(total <= max(min(m.MemoryBytes, m.AvailableBytes)/4*3, leastTotal), "exceeds 3/4 of the memory")
 		check(pinned <= max(m.MemlockBytes, leastPinned), "exceeds memlock")
-		check(total <= m.MemoryBytes && pinned <= m.MemlockBytes || len(s.Warnings()) > 0, "no warning")
+		check((total <= m.MemoryBytes && pinned <= m.MemlockBytes) || len(s.Warnings()) > 0, "no warning")
 		check(min(m.MemoryBytes, m.AvailableBytes) < gib || s.MaxRequests >= 512, "too few requests")
 
 		var shown []string

@@ -21,7 +21,9 @@ func TestThePackagedEnvironmentFileShowsTheDefaults(t *testing.T) {
 		t.Fatalf("found %d settings; write each as #NAME=DEFAULT", len(lines))
 	}
 	for _, line := range lines {
-		comment, name, value := line[1], line[2], line[3]
+		comment := line[1]
+		name := line[2]
+		value := line[3]
 		switch def, known := defaults[name]; {
 		case !known:
 			t.Errorf("%s is not a setting", name)

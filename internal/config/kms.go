@@ -46,7 +46,7 @@ func readVaultURL(v string) (string, error) {
 		v = "https://" + v
 	}
 	u, err := url.Parse(v)
-	if err != nil || u.Hostname() == "" || u.User != nil || strings.ContainsAny(v, "?#") || u.Scheme != "https" && u.Scheme != "http" {
+	if err != nil || u.Hostname() == "" || u.User != nil || strings.ContainsAny(v, "?#") || (u.Scheme != "https" && u.Scheme != "http") {
 		return "", errors.New("invalid URL: use the form https://vault.example.net:8200/v1/transit")
 	}
 	if ip, _ := netip.ParseAddr(u.Hostname()); u.Scheme == "http" && !ip.IsLoopback() && !strings.EqualFold(u.Hostname(), "localhost") {

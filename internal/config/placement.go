@@ -27,7 +27,8 @@ func (s *Settings) PlacementBytes() (size, additional int64) {
 		size = min(size, placementBytesPer100G*max(mbps, assumedMbps)/100_000,
 			(s.machine.MemlockBytes-p.pinnedBytes())/registrations)
 	}
-	if size -= size % mib; size < minPlacementBytes {
+	size -= size % mib
+	if size < minPlacementBytes {
 		return 0, 0
 	}
 	return size, size

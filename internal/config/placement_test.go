@@ -9,7 +9,7 @@ func TestDefaultPlacementMemoryTakesOnlyWhatMemlockLeaves(t *testing.T) {
 		auto, off := derive(t, m), derive(t, m, "OBJ_S3_RDMA_DIRECT=off")
 		size, additional := auto.PlacementBytes()
 		pinned := newPlan(auto).pinnedBytes() + 4*additional
-		if auto.S3RDMABufferBytes != off.S3RDMABufferBytes || size != additional || size > 0 && pinned > limit {
+		if auto.S3RDMABufferBytes != off.S3RDMABufferBytes || size != additional || (size > 0 && pinned > limit) {
 			t.Fatalf("memlock %d: %d bytes of staging, %d for placement, %d pinned", limit, auto.S3RDMABufferBytes, size, pinned)
 		}
 	}

@@ -23,7 +23,9 @@ func TestLimitsOnClientsGrowWithSpareMemoryAndAreInThePlan(t *testing.T) {
 		{512 * gib, "OBJ_MEMORY_LIMIT_BYTES=64MiB", 2048, 16, 64},
 	} {
 		s := derive(t, server(c.memory, 2, 1), strings.Fields(c.env)...)
-		connections, budget, heap := s.MaxS3Connections(), s.RequestBudgetBytes()/mib, s.MemoryLimitBytes/mib
+		connections := s.MaxS3Connections()
+		budget := s.RequestBudgetBytes() / mib
+		heap := s.MemoryLimitBytes / mib
 		if connections != c.connections || budget != c.budgetMiB || heap != c.heapMiB {
 			t.Errorf("%d connections, a budget of %d MiB and a heap of %d MiB; want %+v", connections, budget, heap, c)
 		}

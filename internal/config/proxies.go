@@ -35,7 +35,7 @@ func parseProxy(item string) (netip.Prefix, error) {
 	switch {
 	case err != nil || network.Addr().Is4In6():
 		return network, expected(item, "a proxy's IP address or network, such as 10.0.0.5 or 10.0.0.0/29, without a name or port")
-	case network.Bits() == 0 || network.IsSingleIP() && network.Addr().IsUnspecified():
+	case network.Bits() == 0 || (network.IsSingleIP() && network.Addr().IsUnspecified()):
 		return network, fmt.Errorf("%q stands for every address, so any client could choose its own: list only the proxies", item)
 	case network != network.Masked():
 		return network, fmt.Errorf("%q has host bits set: use %s for the proxy, or %s if that network has only proxies", item, network.Addr(), network.Masked())

@@ -59,7 +59,7 @@ func (a Attributes) Extend(b Attributes) Attributes {
 	maps.Copy(tags, b.Tags)
 	maps.Copy(tags, a.Tags)
 	a.Tags, a.Hold = tags, a.Hold || b.Hold
-	if a.Placeholder() || b.Until >= a.Until && (a.Mode != Compliance || b.Mode == Compliance) {
+	if a.Placeholder() || (b.Until >= a.Until && (a.Mode != Compliance || b.Mode == Compliance)) {
 		a.Mode, a.Until = b.Mode, b.Until
 	}
 	return a
@@ -110,7 +110,7 @@ func (b *Bucket) Attributes(ctx context.Context, at Address, h http.Header, sour
 		}
 		return err
 	}
-	if count := h.Get(TagCountHeader); count != "0" && (count != "" || source && !servedByMinIO(h)) { // MinIO always counts
+	if count := h.Get(TagCountHeader); count != "0" && (count != "" || (source && !servedByMinIO(h))) { // MinIO always counts
 		if a.Tags, err = b.Tags(ctx, at); tolerate(err) != nil {
 			return a, err
 		}
@@ -128,7 +128,8 @@ func (b *Bucket) Attributes(ctx context.Context, at Address, h http.Header, sour
 	if source && lock.Status == "" && err == nil {
 		err = tolerate(b.Decode(ctx, at, "legal-hold", &lock))
 	}
-	if a.Hold = strings.EqualFold(lock.Status, "ON"); lock.Mode == "" || err != nil {
+	a.Hold = strings.EqualFold(lock.Status, "ON")
+	if lock.Mode == "" || err != nil {
 		return a, err
 	}
 	until, err := time.Parse(time.RFC3339, lock.RetainUntilDate)

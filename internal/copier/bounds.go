@@ -53,7 +53,7 @@ func boundResponse(r *http.Request, resp *http.Response) error {
 	defer resp.Body.Close()
 	query, refused := r.URL.Query(), resp.StatusCode >= http.StatusMultipleChoices
 	listing, entries := query.Has("encoding-type") && !refused, 0
-	if listing || r.URL.Path == "/" && !refused { // Check lists the buckets
+	if listing || (r.URL.Path == "/" && !refused) { // Check lists the buckets
 		if entries, _ = strconv.Atoi(query.Get("max-keys")); entries == 0 {
 			entries = pageEntries
 		}
@@ -73,7 +73,9 @@ func boundResponse(r *http.Request, resp *http.Response) error {
 
 // fitsPage reports whether a document has at most the elements of a page with that many entries.
 func fitsPage(doc []byte, entries int) bool {
-	children, elements, depth := entries+entryElements, (entries+1)*entryElements, 0
+	children := entries + entryElements
+	elements := (entries + 1) * entryElements
+	depth := 0
 	for d := xml.NewDecoder(bytes.NewReader(doc)); children >= 0 && elements >= 0; {
 		token, err := d.RawToken()
 		if err != nil {
@@ -82,7 +84,8 @@ func fitsPage(doc []byte, entries int) bool {
 		switch token.(type) {
 		case xml.StartElement:
 			elements--
-			if depth++; depth == 2 {
+			depth++
+			if depth == 2 {
 				children--
 			}
 		case xml.EndElement:

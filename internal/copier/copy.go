@@ -88,7 +88,7 @@ func (o *Original) Encrypted() bool { return o.Header.Get(sseHeader) != "" }
 func (t *Transfer) Describe(ctx context.Context, v Version, h http.Header) (o *Original, err error) {
 	o = &Original{Version: v, Header: h, Target: t.encryptionFor(h)}
 	size := h.Get("Content-Length")
-	if ETagOf(h) != v.ETag && !o.Encrypted() || size != "" && size != strconv.FormatInt(v.Size, 10) {
+	if (ETagOf(h) != v.ETag && !o.Encrypted()) || (size != "" && size != strconv.FormatInt(v.Size, 10)) {
 		return nil, ErrChanged
 	}
 	o.Attrs, err = t.Src.Attributes(ctx, t.Src.At(t.Key, v), h, true)
@@ -192,7 +192,7 @@ func condition(current string) http.Header {
 }
 
 func (v Version) inParts() bool {
-	return strings.Contains(v.ETag, "-") && v.Size > 0 || v.Size > maxPutBytes
+	return (strings.Contains(v.ETag, "-") && v.Size > 0) || v.Size > maxPutBytes
 }
 
 // Copy adds a version on top of the current ETag, and returns the new one. admit sees the

@@ -70,7 +70,7 @@ func (t *Transfer) encryptionFor(h http.Header) Encryption {
 // randomETag reports whether the ETag of a copy is unknown before it is written. objstore keeps
 // the MD5 under SSE-S3, which other stores need not do.
 func (t *Transfer) randomETag(e Encryption) bool {
-	return e.Opaque() || t.Dst.otherVendor && e.Algorithm != ""
+	return e.Opaque() || (t.Dst.otherVendor && e.Algorithm != "")
 }
 
 // tryEncryption fails if the destination refuses or ignores e. It sends no data of an object.

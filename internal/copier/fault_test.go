@@ -142,7 +142,8 @@ func classifiesRefusals(r *rig) {
 		r.b.refuse(status, "Refused", func(q *http.Request) bool {
 			return (q.URL.Query().Has("versions") || q.URL.Path == "/elsewhere") && refused.Add(1) > 0
 		})
-		if r.fails(r.forward, "k", class, ""); refused.Load() != 1 {
+		r.fails(r.forward, "k", class, "")
+		if refused.Load() != 1 {
 			r.Errorf("status %d was followed by %d more requests", status, refused.Load()-1)
 		}
 	}

@@ -45,7 +45,8 @@ func newSite(r *stores.Rig, server stores.Server, locking bool) *site {
 	s := &site{Rig: r, server: server, bucket: strings.ToLower(rand.Text())}
 	r.Check(server.MakeBucket(r.Context(), s.bucket, minio.MakeBucketOptions{ObjectLocking: locking}))
 	proxy := httptest.NewTLSServer(server.Through(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
-		if s.requests.Add(1); !stores.Reads(q) {
+		s.requests.Add(1)
+		if !stores.Reads(q) {
 			s.writes.Add(1)
 			// An early refusal would otherwise race with the proxy's reading of the body.
 			body, _ := io.ReadAll(q.Body) // the store refuses a short one
@@ -93,7 +94,8 @@ func (s *site) write(key, history string, header ...string) (id string) {
 // versions lists a key, oldest first.
 func (s *site) versions(key string) (versions []minio.ObjectInfo) {
 	for o := range s.server.ListObjectsIter(s.Context(), s.bucket, minio.ListObjectsOptions{Prefix: key, Recursive: true, WithVersions: true}) {
-		if s.Check(o.Err); o.Key == key {
+		s.Check(o.Err)
+		if o.Key == key {
 			versions = append(versions, o)
 		}
 	}
@@ -148,7 +150,10 @@ func (s *site) replicatorTo(to *site) *Replicator {
 }
 
 func (r *rig) use(a, b *site) {
-	r.a, r.b, r.forward, r.back = a, b, a.replicatorTo(b), b.replicatorTo(a)
+	r.a = a
+	r.b = b
+	r.forward = a.replicatorTo(b)
+	r.back = b.replicatorTo(a)
 }
 
 // withLocks changes to buckets with object lock.
@@ -223,7 +228,8 @@ func TestAgainstRealStores(t *testing.T) {
 				"concurrent writes": hidesNoConcurrentWrite,
 				"bounds":            boundsResponses,
 			}
-			if own := stores.New(t); vendor == "MinIO" {
+			own := stores.New(t)
+			if vendor == "MinIO" {
 				destination = own.StartMinIO(stores.MinIO{Env: []string{stores.MinIOKMS("default")}})
 			} else {
 				maps.Copy(tests, map[string]func(*rig){"failover": failsOverAndBack, "tags both ways": keepsNewerTags,

@@ -38,7 +38,8 @@ func (b *Bucket) ReadStamp(ctx context.Context, key string, l *Inspected) error 
 		return ErrChanged
 	}
 	for _, content := range []string{l.ETag, checksumOf(h).value} {
-		if l.Stamp = parseStamp(h.Get(StampHeader), b.Bucket, b.Stored(key), content); l.Stamped() {
+		l.Stamp = parseStamp(h.Get(StampHeader), b.Bucket, b.Stored(key), content)
+		if l.Stamped() {
 			break
 		}
 	}

@@ -110,7 +110,9 @@ func (b *Bucket) add(h *History, o *minio.ObjectInfo) error {
 	}
 	v := Version{ETag: o.ETag, Size: o.Size, Modified: o.LastModified, Latest: true}
 	if b.Versioned {
-		v.ID, v.Marker, v.Latest = cmp.Or(o.VersionID, NullVersion), o.IsDeleteMarker, o.IsLatest
+		v.ID = cmp.Or(o.VersionID, NullVersion)
+		v.Marker = o.IsDeleteMarker
+		v.Latest = o.IsLatest
 	}
 	h.Key, h.Versions = o.Key, append(h.Versions, v)
 	return o.Err
@@ -150,7 +152,8 @@ func (b *Bucket) newest(ctx context.Context, key string, limit, page int) ([]Ver
 	h, others := History{}, 0
 	for o := range b.entries(ctx, key, page) {
 		if o.Err == nil && o.Key != key {
-			if others++; others == page/2 {
+			others++
+			if others == page/2 {
 				break
 			}
 		} else if err := b.add(&h, &o); err != nil {

@@ -63,7 +63,7 @@ func (k *keySync) skipFolderChanges(ctx context.Context, versions []*entry, d *e
 		}
 	}
 	for i, s := range versions {
-		if s.Marker || s.Size > 0 || !k.compares(s.ID) && i < len(versions)-1 {
+		if s.Marker || s.Size > 0 || (!k.compares(s.ID) && i < len(versions)-1) {
 			continue
 		}
 		if err := k.readAttributes(ctx, &k.src, s); err != nil {

@@ -34,7 +34,7 @@ var errWrongParts = Permanentf("two reads of the source gave different bytes")
 func (t *Transfer) copyParts(ctx context.Context, o *Original, current string) (string, error) {
 	want := expected{checksum: t.keptChecksum(o)}
 	if strings.HasSuffix(o.ETag, "-1") && o.Size <= maxPutBytes && !want.checksum.composite() &&
-		(t.randomETag(o.Target) || t.Src.replicating && t.writtenWhole(ctx, o)) {
+		(t.randomETag(o.Target) || (t.Src.replicating && t.writtenWhole(ctx, o))) {
 		body, err := t.open(ctx, o, span{0, o.Size}) // the ETag cannot be kept, and one PUT is cheaper
 		if err != nil {
 			return "", err
@@ -50,7 +50,7 @@ func (t *Transfer) copyParts(ctx context.Context, o *Original, current string) (
 	if !sameParts {
 		parts = evenParts(o.Size)
 	}
-	if c := want.checksum; c.value != "" && (c.uploadType() == "" || c.composite() && !sameParts && t.randomETag(o.Target)) {
+	if c := want.checksum; c.value != "" && (c.uploadType() == "" || (c.composite() && !sameParts && t.randomETag(o.Target))) {
 		t.OnChange("its " + c.algorithm + " checksum is not kept")
 		want.checksum = checksum{}
 	}
@@ -117,7 +117,7 @@ func (t *Transfer) originalParts(ctx context.Context, o *Original) ([]span, erro
 	}
 	var offset int64
 	for i, p := range parts {
-		if p.size <= 0 || p.size > maxPutBytes || p.size < minPartBytes && i < n-1 {
+		if p.size <= 0 || p.size > maxPutBytes || (p.size < minPartBytes && i < n-1) {
 			return nil, nil
 		}
 		parts[i].offset = offset
@@ -266,9 +266,9 @@ func (t *Transfer) StartUpload(ctx context.Context, h http.Header) (string, erro
 // isUploadMark recognizes the part by its ETag or, where that is random, by its checksum.
 func isUploadMark(p minio.ObjectPart, mark []byte) bool {
 	return strings.Contains(p.ETag, fmt.Sprintf("%x", md5.Sum(mark))) ||
-		p.Size == int64(len(mark)) && slices.ContainsFunc(checksumAlgorithms, func(a minio.ChecksumType) bool {
+		(p.Size == int64(len(mark)) && slices.ContainsFunc(checksumAlgorithms, func(a minio.ChecksumType) bool {
 			return p.Checksum(a) == a.EncodeToString(mark)
-		})
+		}))
 }
 
 // AbortMarked aborts the uploads of selected keys that have one of these marks. They can then no

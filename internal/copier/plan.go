@@ -60,7 +60,12 @@ func (v Version) origins() []string {
 	return []string{v.Origin(), Version{ETag: v.ETag, Modified: v.Modified}.Origin()}
 }
 
-func link(s, d *entry, r relation) { s.peer, d.peer, s.relation, d.relation = d, s, r, r }
+func link(s, d *entry, r relation) {
+	s.peer = d
+	d.peer = s
+	s.relation = r
+	d.relation = r
+}
 
 // histories are the newest entries of a key in both stores, oldest first.
 type histories struct {
@@ -130,7 +135,7 @@ func (h *histories) makePlan(sourceID string) (p plan) {
 		}
 	}
 	for _, d := range h.dst {
-		if d.peer == nil && (d.duplicate && !d.restoredFrom && d.Stamp.Source == sourceID && !d.Rewritten() || h.lateMarker(d, sourceID)) {
+		if d.peer == nil && ((d.duplicate && !d.restoredFrom && d.Stamp.Source == sourceID && !d.Rewritten()) || h.lateMarker(d, sourceID)) {
 			p.duplicates = append(p.duplicates, d)
 		}
 	}
@@ -148,7 +153,8 @@ func (e *entry) exposedBy(copied *entry) bool {
 func markRepeats(history []*entry) {
 	origins, stamps := map[string]bool{}, map[Stamp]*entry{}
 	for i, e := range history {
-		if e.index = i; e.Stamped() {
+		e.index = i
+		if e.Stamped() {
 			if older := stamps[e.Stamp]; older != nil {
 				e.restored, older.restoredFrom = true, true
 			}
@@ -216,7 +222,7 @@ func (h *histories) linkLeadingMarkers() (anchor int) {
 func (h *histories) linkAlike(s *entry, from int) {
 	var match *entry
 	for _, d := range h.dst[from:] {
-		if d.peer != nil || match != nil && !d.Marker && d.created().After(s.created()) {
+		if d.peer != nil || (match != nil && !d.Marker && d.created().After(s.created())) {
 			break
 		}
 		switch {
@@ -251,7 +257,7 @@ func (h *histories) writtenAgain(s, d *entry) (hidden bool) {
 			break
 		}
 		if slices.ContainsFunc(h.src[s.index+1:], func(e *entry) bool {
-			return e.peer == above || e.Marker == above.Marker && e.ETag == above.ETag
+			return e.peer == above || (e.Marker == above.Marker && e.ETag == above.ETag)
 		}) {
 			return false
 		}
@@ -263,7 +269,7 @@ func (h *histories) writtenAgain(s, d *entry) (hidden bool) {
 // neverCopied returns those absent versions below a linked one that cannot have expired at the
 // destination. They lost a conflict, or migrate --current left them out.
 func (h *histories) neverCopied(absent []*entry, above *entry) (skipped []Skip) {
-	if absent == nil || above.relation == sent && above.peer.Stamp.ID != CurrentID {
+	if absent == nil || (above.relation == sent && above.peer.Stamp.ID != CurrentID) {
 		return nil
 	}
 	olderKept := false
@@ -282,7 +288,7 @@ func (h *histories) neverCopied(absent []*entry, above *entry) (skipped []Skip) 
 	for _, s := range slices.Backward(absent) {
 		if s.Marker {
 			lost = lost || !s.CopiedMarker() // a user's marker is how a conflict is settled
-		} else if above.relation == sent || !s.isCopy() && (lost || s.Modified.After(above.created())) {
+		} else if above.relation == sent || (!s.isCopy() && (lost || s.Modified.After(above.created()))) {
 			skipped = append(skipped, Skip{s.ID, skipBelowNewer})
 		}
 	}
@@ -317,7 +323,7 @@ func (h *histories) conflict(from int, newest *entry) error {
 	deleted := false
 	for _, d := range slices.Backward(h.dst[from:]) {
 		switch deleted = deleted || d.Marker; {
-		case (d.isCopy() || d.CopiedMarker() && !h.raised(d)) && d.created().After(newest.Modified):
+		case (d.isCopy() || (d.CopiedMarker() && !h.raised(d))) && d.created().After(newest.Modified):
 			return fmt.Errorf("%w: the destination has the copy of a newer version, which the source lacks; "+
 				"write the key again at the source, or delete its version %s there", ErrConflict, newest.ID)
 		case !deleted && !d.isCopy():

@@ -24,7 +24,8 @@ type model struct {
 func (m *model) add(side int, v Inspected, stated bool) {
 	m.clock += 10
 	id := metadata.VersionID{Seq: uint64(m.clock)}
-	if history := m.stores[side]; !stated {
+	history := m.stores[side]
+	if !stated {
 		v.Modified, id.ID = time.UnixMilli(m.clock), id.ID.WithTime(1)
 	} else if n := len(history); n > 0 && !v.Modified.After(history[n-1].Modified) {
 		v.Modified = history[n-1].Modified.Add(time.Millisecond)
@@ -85,7 +86,7 @@ func (m *model) plan(from int, full bool) plan {
 		}}
 		v.src, v.srcCut = list(from)
 		v.dst, v.dstCut = list(1 - from)
-		if full && v.all() == nil || !full && v.newest() == nil {
+		if (full && v.all() == nil) || (!full && v.newest() == nil) {
 			return v.makePlan(strconv.Itoa(from))
 		}
 	}
@@ -106,13 +107,15 @@ func (m *model) sync(from int, full bool) plan {
 func TestEachVersionIsCopiedOnceAndInOrder(t *testing.T) {
 	for seed := range uint64(testcluster.SoakSize(60, 1000)) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		m, from, deletes := &model{keepTimes: seed&1 == 0}, 0, seed&2 == 0
+		m := &model{keepTimes: seed&1 == 0}
+		from := 0
+		deletes := seed&2 == 0
 		for step := range 16 {
 			want, old := m.spell(1-from), len(m.stores[from])
 			for i := range 1 + random.IntN(3) {
 				name := string(rune('A' + 3*step + i))
 				// A marker that the source has deleted stands in for one that follows directly.
-				if random.IntN(3) == 0 && (!deletes || want != "" && !strings.HasSuffix(want, "-")) {
+				if random.IntN(3) == 0 && (!deletes || (want != "" && !strings.HasSuffix(want, "-"))) {
 					name = "-"
 				}
 				m.write(from, name)
@@ -164,17 +167,50 @@ func TestPlansForHistoriesThatHaveDiverged(t *testing.T) {
 		conflict bool
 		skipped  int
 	}{
-		"written on both sides":            {func(m *model) { m.write(1, "x"); m.write(0, "c") }, "abx", true, 0},
-		"written there, deleted here":      {func(m *model) { m.write(1, "x"); m.write(0, "-") }, "abx", true, 0},
-		"written only there":               {func(m *model) { m.write(1, "x") }, "abx", false, 0},
-		"expired there":                    {func(m *model) { m.write(1, "-"); m.write(0, "c") }, "ab-c", false, 0},
-		"a user's restore is no duplicate": {func(m *model) { m.add(1, m.stores[1][0], false); m.write(0, "c") }, "aba", true, 0},
-		"a restore of a duplicate stays":   {func(m *model) { m.copy(0, m.stores[0][0]); m.add(1, m.stores[1][2], false) }, "abaa", false, 0},
-		"another source's duplicate stays": {func(m *model) { m.copy(0, m.stores[0][1]); m.stores[1][2].Stamp.Source = "other" }, "abb", false, 0},
-		"an old backup":                    {func(m *model) { m.purge(0, 1); m.purge(1, 0) }, "b", true, 0},
-		"a write after an old backup":      {func(m *model) { m.purge(0, 1); m.purge(1, 0); m.write(0, "c") }, "bac", false, 0},
-		"only the marker is left":          {func(m *model) { m.write(0, "-"); m.sync(0, false); m.purge(1, 0); m.purge(1, 0) }, "-", false, 0},
-		"seeded by migrate":                {func(m *model) { m.stores[1][1].Stamp.Source = ""; m.write(0, "c") }, "abc", false, 0},
+		"written on both sides": {func(m *model) {
+			m.write(1, "x")
+			m.write(0, "c")
+		}, "abx", true, 0},
+		"written there, deleted here": {func(m *model) {
+			m.write(1, "x")
+			m.write(0, "-")
+		}, "abx", true, 0},
+		"written only there": {func(m *model) { m.write(1, "x") }, "abx", false, 0},
+		"expired there": {func(m *model) {
+			m.write(1, "-")
+			m.write(0, "c")
+		}, "ab-c", false, 0},
+		"a user's restore is no duplicate": {func(m *model) {
+			m.add(1, m.stores[1][0], false)
+			m.write(0, "c")
+		}, "aba", true, 0},
+		"a restore of a duplicate stays": {func(m *model) {
+			m.copy(0, m.stores[0][0])
+			m.add(1, m.stores[1][2], false)
+		}, "abaa", false, 0},
+		"another source's duplicate stays": {func(m *model) {
+			m.copy(0, m.stores[0][1])
+			m.stores[1][2].Stamp.Source = "other"
+		}, "abb", false, 0},
+		"an old backup": {func(m *model) {
+			m.purge(0, 1)
+			m.purge(1, 0)
+		}, "b", true, 0},
+		"a write after an old backup": {func(m *model) {
+			m.purge(0, 1)
+			m.purge(1, 0)
+			m.write(0, "c")
+		}, "bac", false, 0},
+		"only the marker is left": {func(m *model) {
+			m.write(0, "-")
+			m.sync(0, false)
+			m.purge(1, 0)
+			m.purge(1, 0)
+		}, "-", false, 0},
+		"seeded by migrate": {func(m *model) {
+			m.stores[1][1].Stamp.Source = ""
+			m.write(0, "c")
+		}, "abc", false, 0},
 		"seeded by migrate --current": {func(m *model) {
 			m.purge(1, 0)
 			m.stores[1][0].Stamp.ID, m.stores[1][0].Stamp.Origin = CurrentID, m.stores[0][1].origins()[1]
@@ -187,7 +223,10 @@ func TestPlansForHistoriesThatHaveDiverged(t *testing.T) {
 			m.stores[0] = m.stores[0][:2]
 			m.write(0, "-")
 		}, "ab-c-", false, 0},
-		"an unencrypted copy": {func(m *model) { m.stores[0][1].Encryption.Algorithm = sseKMS; m.write(1, "-") }, "ab-", false, 1},
+		"an unencrypted copy": {func(m *model) {
+			m.stores[0][1].Encryption.Algorithm = sseKMS
+			m.write(1, "-")
+		}, "ab-", false, 1},
 	} {
 		for _, full := range []bool{false, true} {
 			m := &model{keepTimes: true}
@@ -218,7 +257,8 @@ func (m *model) play(steps string, full bool) (last plan) {
 			case '~':
 				m.stores[side] = history[len(history)-1:]
 			default:
-				if m.write(side, string(c)); c != '-' {
+				m.write(side, string(c))
+				if c != '-' {
 					m.stores[side][len(history)].ETag = string(c)
 				}
 			}
@@ -276,7 +316,8 @@ func TestTheLatestWriteArrivesOrIsAConflict(t *testing.T) {
 				step += string("ab-^"[random.IntN(4)])
 			}
 			step += []string{">", ">", "~>", ">~"}[random.IntN(4)]
-			if played += " " + step; m.play(step, seed&1 == 0).conflict != nil {
+			played += " " + step
+			if m.play(step, seed&1 == 0).conflict != nil {
 				break
 			}
 			if a, b := m.spell(0), m.spell(1); a[len(a)-1] != b[len(b)-1] {

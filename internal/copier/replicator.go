@@ -195,7 +195,7 @@ func affectsAllKeys(err error) bool {
 	case "NoSuchBucket", "InvalidAccessKeyId", "ExpiredToken", "RequestTimeTooSkewed", "AuthorizationHeaderMalformed":
 		return true
 	}
-	return !errors.Is(err, ErrSource) && (Transient(err) && r.StatusCode != http.StatusInternalServerError ||
+	return !errors.Is(err, ErrSource) && ((Transient(err) && r.StatusCode != http.StatusInternalServerError) ||
 		redirected(err) || r.StatusCode == http.StatusInsufficientStorage)
 }
 
@@ -207,7 +207,7 @@ func lostInTransit(err error) bool {
 
 func (r *Replicator) load(ctx context.Context) (*settings, error) {
 	if s := r.settings.Load(); s != nil {
-		if age := time.Since(s.loaded); age < suspectSettingsLifetime || age < settingsLifetime && !s.suspect.Load() {
+		if age := time.Since(s.loaded); age < suspectSettingsLifetime || (age < settingsLifetime && !s.suspect.Load()) {
 			return s, nil
 		}
 	}
@@ -221,7 +221,9 @@ func (r *Replicator) load(ctx context.Context) (*settings, error) {
 			return nil, err
 		}
 		s.rules.SourceID = (replicaPrefix + Digest(r.cfg.Owner))[:IDLength]
-		s.rules.UploadMark, s.rules.PartSlots, s.loaded = r.uploadMark(r.cfg.Term), r.partSlots, time.Now()
+		s.rules.UploadMark = r.uploadMark(r.cfg.Term)
+		s.rules.PartSlots = r.partSlots
+		s.loaded = time.Now()
 		r.settings.Store(s)
 		return s, nil
 	})

@@ -53,7 +53,8 @@ func copiesUnusualKeys(r *rig) {
 		r.idle(r.forward, Request{Key: key, Full: true})
 	}
 	for _, key := range []string{"q/below", "q/new"} {
-		if r.a.write(key, "c-"); !r.minio {
+		r.a.write(key, "c-")
+		if !r.minio {
 			r.sync(r.forward, Request{Key: key})
 			continue
 		}
@@ -89,7 +90,8 @@ func copiesUnusualKeys(r *rig) {
 		} else {
 			r.Set(r.a.server, r.a.bucket+"/"+key, "legal-hold&versionId="+id, "<LegalHold><Status>ON</Status></LegalHold>")
 		}
-		if result := r.sync(r.forward, Request{Key: key, Changed: []string{id}}); r.minio {
+		result := r.sync(r.forward, Request{Key: key, Changed: []string{id}})
+		if r.minio {
 			r.skips(result, id)
 		} else {
 			r.equal()
@@ -119,7 +121,10 @@ func copiesPartsAndEncryption(r *rig) {
 	kms, err := encrypt.NewSSEKMS("default", nil)
 	r.Check(err)
 	var paced, copied atomic.Int64
-	r.forward.cfg.Pace = func(_ context.Context, n int) error { paced.Add(int64(n)); return nil }
+	r.forward.cfg.Pace = func(_ context.Context, n int) error {
+		paced.Add(int64(n))
+		return nil
+	}
 	for key, write := range map[string]func(key string){
 		"parts":            func(key string) { r.a.upload(key, minio.ChecksumNone, nil, 9) },
 		"composite":        func(key string) { r.a.upload(key, minio.ChecksumCRC32, nil, minPartBytes, 9) },
@@ -135,13 +140,14 @@ func copiesPartsAndEncryption(r *rig) {
 		write(key)
 		copied.Add(r.sync(r.forward, Request{Key: key}).Bytes)
 		a, b := r.a.head(key), r.b.head(key)
-		if c := checksumOf(a); c.value != "" && c != checksumOf(b) || a.Get(sseHeader) != b.Get(sseHeader) {
+		if c := checksumOf(a); (c.value != "" && c != checksumOf(b)) || a.Get(sseHeader) != b.Get(sseHeader) {
 			r.Errorf("%s: the copy has %v, and the original %v", key, b, a)
 		}
 		r.a.write(key, "z") // its condition is the copy's ETag
 		copied.Add(r.sync(r.forward, Request{Key: key}).Bytes)
 	}
-	if r.equal(); paced.Load() != copied.Load() {
+	r.equal()
+	if paced.Load() != copied.Load() {
 		r.Errorf("paced %d bytes, and copied %d", paced.Load(), copied.Load())
 	}
 
@@ -271,7 +277,8 @@ func failsBackRepeatedContent(r *rig) {
 	for _, key := range []string{"restored", "written"} {
 		r.a.write(key, "ab")
 		r.sync(r.forward, Request{Key: key})
-		if path := r.b.bucket + "/" + key; key == "restored" {
+		path := r.b.bucket + "/" + key
+		if key == "restored" {
 			r.Put(r.b.server, path, "", "X-Amz-Copy-Source", path+"?versionId="+r.b.versions(key)[0].VersionID)
 		} else {
 			r.b.write(key, "a")

@@ -77,7 +77,9 @@ func (s *Store) open(ctx context.Context, e Endpoint, readOnly bool) (err error)
 	if s.URL, err = url.Parse(e.URL); err != nil {
 		return err
 	}
-	secure, stall, attempts := s.URL.Scheme == "https", stallTimeout, minio.MaxRetry
+	secure := s.URL.Scheme == "https"
+	stall := stallTimeout
+	attempts := minio.MaxRetry
 	if s.replicating {
 		stall, attempts = replicationStallTimeout, 1
 	}
@@ -85,12 +87,14 @@ func (s *Store) open(ctx context.Context, e Endpoint, readOnly bool) (err error)
 		if s.pool, err = newPool(secure, stall); err != nil {
 			return err
 		}
-		if e.Transport = s.pool; secure && e.RootCAs != nil {
+		e.Transport = s.pool
+		if secure && e.RootCAs != nil {
 			s.pool.TLSClientConfig.RootCAs = e.RootCAs
 		}
 	}
 	s.transport = &transport{next: e.Transport, readOnly: readOnly, bounded: s.replicating && errors.Is(s.name, ErrDestination)}
-	if s.transport.anonymous = e.Anonymous; e.Anonymous {
+	s.transport.anonymous = e.Anonymous
+	if e.Anonymous {
 		// minio-go builds the URL of a subresource only by signing it. The transport removes the signature.
 		e.Credentials = sigv4.Credentials{AccessKey: "anonymous", SecretKey: "anonymous"}
 	}

@@ -120,7 +120,8 @@ func (v *survey) findAtSource(d *entry) (int, error) {
 			return -1, err
 		}
 		if s.receivedAs(d) {
-			if found = i; s.Modified.Equal(s.created()) { // a repeat would have a later time
+			found = i
+			if s.Modified.Equal(s.created()) { // a repeat would have a later time
 				return found, nil
 			}
 		}

@@ -59,7 +59,9 @@ func (k *keySync) run(ctx context.Context) error {
 
 // attempt plans with the newest limit entries of each history, and carries the plan out.
 func (k *keySync) attempt(ctx context.Context, limit int) (err error) {
-	k.result.Skipped, k.result.Owed, k.result.OwesNewer = nil, nil, false
+	k.result.Skipped = nil
+	k.result.Owed = nil
+	k.result.OwesNewer = false
 	h := &histories{src: newEntries(k.History)}
 	if h.src == nil {
 		if h.src, h.srcCut, err = k.list(ctx, &k.src, limit); err != nil {
@@ -109,7 +111,8 @@ func (k *keySync) attempt(ctx context.Context, limit int) (err error) {
 		if Transient(err) {
 			return err
 		}
-		if refused = cmp.Or(refused, err); err != nil && d.peer != nil {
+		refused = cmp.Or(refused, err)
+		if err != nil && d.peer != nil {
 			owed = append(owed, d.peer.ID)
 		}
 	}
@@ -174,7 +177,7 @@ func (k *keySync) removeDuplicates(ctx context.Context, duplicates []*entry) (er
 		if d.Attrs, err = k.dst.Attributes(ctx, k.dst.At(k.Key, d.Version), d.AttributeHeaders, false); err != nil {
 			return err
 		}
-		if d.Attrs.Hold || d.Attrs.Mode != "" && !d.Attrs.Placeholder() {
+		if d.Attrs.Hold || (d.Attrs.Mode != "" && !d.Attrs.Placeholder()) {
 			k.result.Skipped = append(k.result.Skipped,
 				Skip{d.Stamp.ID, "its second copy " + d.ID + " has been locked at the destination; unlock or delete it there"})
 			continue

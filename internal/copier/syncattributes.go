@@ -47,7 +47,7 @@ func (k *keySync) readAttributes(ctx context.Context, b *Bucket, e *entry) (err 
 func (k *keySync) syncAttributes(ctx context.Context, d *entry) (err error) {
 	s, at := d.peer, k.dst.At(k.Key, d.Version)
 	due := s != nil && (d.relation == alike || k.compares(s.ID))
-	if d.Marker || !due && !d.unfinished() {
+	if d.Marker || (!due && !d.unfinished()) {
 		return nil
 	}
 	if d.Attrs, err = k.dst.Attributes(ctx, at, d.AttributeHeaders, false); err != nil {

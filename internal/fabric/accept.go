@@ -17,7 +17,7 @@ func (r Result) Name() string {
 
 func shellWord(s string) string {
 	return strings.Map(func(r rune) rune {
-		if 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune(".:@+-/", r) {
+		if ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9') || strings.ContainsRune(".:@+-/", r) {
 			return r
 		}
 		return '_'
@@ -40,7 +40,7 @@ func ParseAccept(value string) (string, error) {
 // accepts reports whether a finding is left out of the verdict. A check's name never covers a FAIL: accepting an UNKNOWN
 // today must not hide a fault that appears later or on another port.
 func (r *Report) accepts(x Result) bool {
-	return x.Verdict != Pass && (slices.Contains(r.Accepted, x.Name()) || x.Verdict != Fail && slices.Contains(r.Accepted, x.Check))
+	return x.Verdict != Pass && (slices.Contains(r.Accepted, x.Name()) || (x.Verdict != Fail && slices.Contains(r.Accepted, x.Check)))
 }
 
 // AcceptErrors explains each accepted name that missed its aim: a finding that is not in the report, or a check that FAILs.
@@ -73,7 +73,9 @@ func (r *Report) AcceptErrors() []error {
 func similarCheck(id string) string {
 	best, most := "", len(id)/2
 	for _, c := range Checks() {
-		limit, prefix, suffix := min(len(id), len(c.ID)), 0, 0
+		limit := min(len(id), len(c.ID))
+		prefix := 0
+		suffix := 0
 		for prefix < limit && id[prefix] == c.ID[prefix] {
 			prefix++
 		}

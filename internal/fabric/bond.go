@@ -135,7 +135,9 @@ func (s *subject) judgeMembers(b *Netdev) answer {
 
 // judgeSpread finds an offloaded bond that leaves links idle.
 func judgeSpread(b *Netdev) answer {
-	mode, policy, aggregated := b.Bond.Mode, b.Bond.HashPolicy, b.Bond.Aggregated
+	mode := b.Bond.Mode
+	policy := b.Bond.HashPolicy
+	aggregated := b.Bond.Aggregated
 	look := "look at: cat /proc/net/bonding/" + b.Name
 	up := int64(0) // qos.bond reports the others
 	for _, member := range b.Physical() {

@@ -92,7 +92,11 @@ func (p *portPlan) takeOwnership() bool {
 }
 
 // resetICE records that ice has returned to its defaults, without PFC (ice_dcb_sw_dflt_cfg).
-func (p *portPlan) resetICE() { p.dcb, p.pfc, p.dscpMode = DCB{ETS: &ETS{Willing: true}}, 0, false }
+func (p *portPlan) resetICE() {
+	p.dcb = DCB{ETS: &ETS{Willing: true}}
+	p.pfc = 0
+	p.dscpMode = false
+}
 
 func (p *portPlan) disablePause() {
 	switch {
@@ -109,7 +113,7 @@ func (p *portPlan) disablePause() {
 func (p *portPlan) mapDSCP() {
 	mapped, _ := p.dcb.DSCPs()
 	old, listed := mapped[uint8(p.dscp)]
-	if p.dscpMode && listed && int(old) == p.prio || !p.dscpMode && p.keepPCP {
+	if (p.dscpMode && listed && int(old) == p.prio) || (!p.dscpMode && p.keepPCP) {
 		return
 	}
 	if len(p.dcb.Trust) > 0 && !p.dscpMode {

@@ -52,7 +52,7 @@ func (n *nic) dscpMode() bool { return len(n.dscp) > 0 && !n.trustPCP }
 
 // writable is the first test of ice_dcbnl_set{ets,pfc,app} and bnxt_dcbnl_ieee_set{ets,pfc,app}.
 func (n *nic) writable() error {
-	if n.driver == modelICE && n.dcbx&0x02 != 0 || n.driver == modelBNXT && n.dcbx&0x01 == 0 {
+	if (n.driver == modelICE && n.dcbx&0x02 != 0) || (n.driver == modelBNXT && n.dcbx&0x01 == 0) {
 		return errors.New("EINVAL: the firmware owns DCB")
 	}
 	return nil
@@ -103,7 +103,8 @@ func (n *nic) setBuffers(of, sizes []int) error {
 			return err
 		}
 	}
-	if n.sizes = sizes; sumOf(sizes) > n.bufferTotal {
+	n.sizes = sizes
+	if sumOf(sizes) > n.bufferTotal {
 		return errors.New("EINVAL: the buffers exceed the port's memory")
 	}
 	return n.checkHeadroom()
@@ -153,7 +154,8 @@ func (n *nic) deleteDSCP(dscp, prio int) error {
 	if old, listed := n.dscp[dscp]; !listed || old != prio {
 		return errors.New("ENOENT: no such APP entry")
 	}
-	if delete(n.dscp, dscp); n.driver == modelICE && len(n.dscp) == 0 {
+	delete(n.dscp, dscp)
+	if n.driver == modelICE && len(n.dscp) == 0 {
 		n.resetICE()
 	}
 	return n.writable()
@@ -210,7 +212,10 @@ func (n *nic) lossless(prio int) error {
 // loadNIC reads an interface from a fixture's text.
 func loadNIC(f *fixture, name string) *nic {
 	said := func(word string) string { return f.said[name+" "+word] }
-	pfc, ets, buffer, pause := fields(said("pfc")), fields(said("ets")), fields(said("buffer")), fields(said("pause"))
+	pfc := fields(said("pfc"))
+	ets := fields(said("ets"))
+	buffer := fields(said("buffer"))
+	pause := fields(said("pause"))
 	n := &nic{name: name, mtu: sumOf(list(f.netFile(name, "mtu"))), gbps: sumOf(list(f.netFile(name, "speed"))) / 1000,
 		cable: sumOf(list(pfc["delay"])), dcbx: sumOf(list(said("dcbx"))), pfc: make([]int, 8), pfcCap: sumOf(list(pfc["cap"])),
 		ets:  etsConfig{ets["willing"] == "1", list(ets["class"]), list(ets["bw"]), list(ets["alg"])},

@@ -36,10 +36,11 @@ func (h *Host) classOn(opt Options, p *Port, n *Netdev) (Class, error) {
 	for _, m := range candidates {
 		c, err := n.resolve(m.TrafficClass, m.ServiceLevel)
 		prio, verdict := n.egress(c)
-		if !m.explicit() || err != nil || verdict != Pass || prio == 0 || opt.Priority > 0 && prio != opt.Priority {
+		if !m.explicit() || err != nil || verdict != Pass || prio == 0 || (opt.Priority > 0 && prio != opt.Priority) {
 			continue
 		}
-		if c.Priority = prio; n.Physical()[0].trust() == trustPCP {
+		c.Priority = prio
+		if n.Physical()[0].trust() == trustPCP {
 			c.DSCP, c.Tagged = -1, true
 		}
 		return c, nil

@@ -70,7 +70,8 @@ func (s *SavedResults) Merge(results []Result) {
 		seen[r] = true
 	}
 	for _, r := range results {
-		if r.printable(); r.Verdict != Pass && !seen[r] {
+		r.printable()
+		if r.Verdict != Pass && !seen[r] {
 			seen[r] = true
 			s.Results = append(s.Results, r)
 		}

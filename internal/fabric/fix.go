@@ -16,7 +16,11 @@ func (s *subject) fill(fix string) string {
 	if s.class.Tagged {
 		class = s.class.TrafficClass
 	}
-	dev, iface, rdma, port, pci := "DEV", "DEV", "DEVICE", "1", "PCI"
+	dev := "DEV"
+	iface := "DEV"
+	rdma := "DEVICE"
+	port := "1"
+	pci := "PCI"
 	if s.iface != nil {
 		iface, dev = s.iface.Name, s.iface.Physical()[0].Name
 	} else if s.port != nil && len(s.port.Netdev) > 0 {
@@ -52,7 +56,7 @@ func planned(check func(*subject) answer) func(*subject) answer {
 func (s *subject) plan() *dcbPlan {
 	prio, dscp := s.wanted()
 	allPCP := !slices.ContainsFunc(s.iface.Physical(), func(n *Netdev) bool { return n.trust() != trustPCP || n.profile().PriorityFromToS })
-	return &dcbPlan{prio: prio, dscp: dscp, keepPCP: s.class.Tagged && s.class.Priority == prio || s.iface.Tag() != nil && allPCP}
+	return &dcbPlan{prio: prio, dscp: dscp, keepPCP: (s.class.Tagged && s.class.Priority == prio) || (s.iface.Tag() != nil && allPCP)}
 }
 
 // wanted returns the priority and DSCP that a fix should set. The flags come first, then the host's own class.

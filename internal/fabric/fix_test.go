@@ -108,7 +108,7 @@ func applyFixes(t *testing.T, name string, load func() *fixture) (manual []strin
 			t.Errorf("%s: lossy after %q: %v", name, line, err)
 		}
 		for _, x := range Judge(f.host(t.Context()), f.opt) {
-			if x.Verdict == Fail || x.Verdict != Pass && slices.Contains(findings, x.Name()) {
+			if x.Verdict == Fail || (x.Verdict != Pass && slices.Contains(findings, x.Name())) {
 				t.Errorf("%s: after %q, %s is %s: %s", name, line, x.Name(), x.Verdict, x.Read)
 			}
 		}

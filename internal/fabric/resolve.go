@@ -69,7 +69,9 @@ func (n *Netdev) resolve(trafficClass, serviceLevel int) (Class, error) {
 	case trafficClass == Auto:
 		c = lossless
 	case err == nil && lossless.Tagged: // the traffic class does not select the priority
-		c.Priority, c.DSCP, c.Tagged = lossless.Priority, -1, true
+		c.Priority = lossless.Priority
+		c.DSCP = -1
+		c.Tagged = true
 	default:
 		c.Priority = n.priorityOfDSCP(c.DSCP)
 	}
@@ -86,7 +88,7 @@ func (n *Netdev) priorityOfDSCP(dscp int) int {
 	for i, p := range n.Physical() {
 		mapped, _ := p.DCB.Value.DSCPs()
 		to := int(mapped[uint8(dscp)])
-		if p.trust() != trustDSCP || i > 0 && to != prio {
+		if p.trust() != trustDSCP || (i > 0 && to != prio) {
 			return 0
 		}
 		prio = to

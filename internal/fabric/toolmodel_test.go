@@ -96,7 +96,10 @@ func toolValues(text string) []int {
 }
 
 func (f *fixture) dcbTool(n *nic, verb string, args []string) error {
-	ets, pfc, of, sizes := n.ets.clone(), slices.Clone(n.pfc), slices.Clone(n.bufferOf), slices.Clone(n.sizes)
+	ets := n.ets.clone()
+	pfc := slices.Clone(n.pfc)
+	of := slices.Clone(n.bufferOf)
+	sizes := slices.Clone(n.sizes)
 	switch line := verb + " " + strings.Join(args, " "); {
 	case line == "dcbx set host ieee":
 		return n.setDCBX(0x09)

@@ -190,7 +190,7 @@ func (e *evaluation) apply(p compiled, kind, name string) {
 
 func (e *evaluation) applyBucketPolicy() {
 	action := e.request.Action
-	if e.bucket == nil || !strings.HasPrefix(action, "s3:") && action != policy.ActionUseRDMA {
+	if e.bucket == nil || (!strings.HasPrefix(action, "s3:") && action != policy.ActionUseRDMA) {
 		return
 	}
 	access := e.view.Access[e.bucket.ID]
@@ -236,7 +236,7 @@ func (e *evaluation) applyRights(r cluster.Rights) {
 	}
 	if needsWrite, ok := e.authority.grantActions[e.request.Action]; ok {
 		g, granted := r.GrantFor(e.request.Bucket)
-		e.allowed = granted && (g.Write || !needsWrite) || e.request.Action == "s3:ListAllMyBuckets"
+		e.allowed = (granted && (g.Write || !needsWrite)) || e.request.Action == "s3:ListAllMyBuckets"
 	}
 }
 

@@ -48,7 +48,7 @@ func expect(t *testing.T, c *iamtest.Cluster, who *iam.Identity, requests ...str
 	t.Helper()
 	for _, r := range requests {
 		text, denied := strings.CutPrefix(r, "!")
-		if err := c.Authority.Authorize(t.Context(), who, request(text)); denied != (err != nil) || denied && !oerr.Is(err, oerr.PermissionDenied) {
+		if err := c.Authority.Authorize(t.Context(), who, request(text)); denied != (err != nil) || (denied && !oerr.Is(err, oerr.PermissionDenied)) {
 			t.Errorf("%s: got %v", r, err)
 		}
 	}
@@ -160,7 +160,7 @@ func TestOnlyTheAuthoritySuppliesCallerKeys(t *testing.T) {
 			document(`"Effect":"Deny","Principal":"*","Action":"*","Resource":"arn:aws:s3:::data/*","Condition":{"Null":{"`+key+`":"true"}}`))
 		req := request("s3:GetObject data/k")
 		req.Context = failingContext{unknown}
-		if err := c.Authority.Authorize(t.Context(), c.Root(), req); key == policy.KeySourceIP && !errors.Is(err, unknown) || key != policy.KeySourceIP && err != nil {
+		if err := c.Authority.Authorize(t.Context(), c.Root(), req); (key == policy.KeySourceIP && !errors.Is(err, unknown)) || (key != policy.KeySourceIP && err != nil) {
 			t.Errorf("%s: got %v", key, err)
 		}
 	}
@@ -170,7 +170,9 @@ func TestOnlyTheAuthoritySuppliesCallerKeys(t *testing.T) {
 func allowedGet(t testing.TB) func() {
 	c := withBucket(t, iamtest.Options{MaxAge: time.Hour})
 	must(t, c.Authority.SetBucketPolicy(t.Context(), "data", onData("Deny", "s3:DeleteObject")))
-	key, req, ctx := c.AddUser("alice", attach("read-only", "own-buckets")).AccessKey, request("s3:GetObject data/k"), t.Context()
+	key := c.AddUser("alice", attach("read-only", "own-buckets")).AccessKey
+	req := request("s3:GetObject data/k")
+	ctx := t.Context()
 	return func() {
 		who, err := c.Authority.Identify(ctx, key, "")
 		if err == nil {

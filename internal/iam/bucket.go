@@ -144,7 +144,9 @@ func (a *Authority) currentBucket(ctx context.Context, name string) (*cluster.Vi
 func accessOf(v *cluster.View, b *cluster.Bucket) *BucketAccess {
 	access := &BucketAccess{Owner: ownerOf(b)}
 	if row := v.Access[b.ID]; row != nil {
-		access.Policy, access.Public, access.CORS = string(row.Policy), row.Public, string(row.CORS)
+		access.Policy = string(row.Policy)
+		access.Public = row.Public
+		access.CORS = string(row.CORS)
 		access.Block = (*PublicAccessBlock)(row.Block)
 		access.NoOwnershipControls = row.NoOwnershipControls
 	}

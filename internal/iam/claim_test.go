@@ -74,16 +74,22 @@ func TestAProviderOutageIsReportedUntilItEnds(t *testing.T) {
 	now, server := time.Now(), oidctest.Serve(t)
 	r := newWebRig(t, iamtest.Options{Now: func() time.Time { return now }})
 	fixed := r.provider
-	r.issuer, r.provider.Issuer, r.provider.Keys, r.provider.CA = server.Issuer, server.URL, "", server.CA
+	r.issuer = server.Issuer
+	r.provider.Issuer = server.URL
+	r.provider.Keys = ""
+	r.provider.CA = server.CA
 	must(t, errors.Join(r.putProvider(), r.try("pod", nil)))
 	want := func(when string, n int) {
 		t.Helper()
-		if got := r.Authority.ProviderOutages(); len(got) != n || n > 0 && got["job"].KeysFrom.IsZero() {
+		if got := r.Authority.ProviderOutages(); len(got) != n || (n > 0 && got["job"].KeysFrom.IsZero()) {
 			t.Errorf("%s: %v", when, got)
 		}
 	}
 	fail := func() {
-		server.Intercept.Store(new(func(w http.ResponseWriter, _ *http.Request) bool { w.WriteHeader(http.StatusBadGateway); return true }))
+		server.Intercept.Store(new(func(w http.ResponseWriter, _ *http.Request) bool {
+			w.WriteHeader(http.StatusBadGateway)
+			return true
+		}))
 		now = now.Add(10 * time.Minute)
 		must(t, r.try("pod", nil))
 		want("down", 1)

@@ -18,7 +18,11 @@ func (p *evaluationPool) get(a *Authority, v *cluster.View, who *Identity, req *
 	if !ok {
 		e = new(evaluation)
 	}
-	e.authority, e.view, e.who, e.bucket, e.outer = a, v, who, v.Buckets[req.Bucket], req.Context
+	e.authority = a
+	e.view = v
+	e.who = who
+	e.bucket = v.Buckets[req.Bucket]
+	e.outer = req.Context
 	e.request = policy.Request{Action: req.Action, Bucket: req.Bucket, Key: req.Key, Context: e,
 		Survey: req.Survey, Budget: cmp.Or(req.Budget, &e.budget)}
 	e.creating, e.implied = req.Creating, req.Implied

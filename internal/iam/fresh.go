@@ -153,7 +153,7 @@ func (a *Authority) Stale() error {
 // refresh is Stale, but first reads group 0 if that may help, as it does right after a start. A caller that can do without
 // the read does not repeat one that has failed.
 func (a *Authority) refresh(ctx context.Context, dispensable bool) error {
-	if err := a.Stale(); err == nil || a.fresh.retrying() || dispensable && a.fresh.failing.Load() {
+	if err := a.Stale(); err == nil || a.fresh.retrying() || (dispensable && a.fresh.failing.Load()) {
 		return err
 	}
 	_ = a.confirm(ctx, nil, a.fresh.now()-a.cfg.MaxAge) // Stale reports a failure

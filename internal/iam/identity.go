@@ -55,7 +55,7 @@ func (who *Identity) SameKey(other *Identity) bool {
 // HasUserRights reports whether the caller has all rights of its user. A session policy narrows
 // them, and a role's user is shared by everybody who may assume the role.
 func (who *Identity) HasUserRights() bool {
-	return who != nil && who.Role == "" && (who.session == nil || who.session.inline == nil && len(who.session.policyNames) == 0)
+	return who != nil && who.Role == "" && (who.session == nil || (who.session.inline == nil && len(who.session.policyNames) == 0))
 }
 
 // The causes of Identify's PermissionDenied errors.
@@ -110,7 +110,7 @@ func (a *Authority) IdentifyUser(id string) (*Identity, error) {
 func (a *Authority) StillValid(who *Identity) bool {
 	_, valid := a.resolve(a.cfg.Source.View(), who.key)
 	s := who.session
-	return valid && (s == nil || a.cfg.Now().Unix() < s.expires && a.cfg.Keys().Has(s.sealedUnder))
+	return valid && (s == nil || (a.cfg.Now().Unix() < s.expires && a.cfg.Keys().Has(s.sealedUnder)))
 }
 
 // lookup returns the identity of an access key or a session, or nil if this node's copy has no valid key for it.
@@ -131,7 +131,7 @@ func (a *Authority) lookup(accessKey string, s *session) (*Identity, error) {
 func (a *Authority) resolve(v *cluster.View, ref keyRef) (user *cluster.User, valid bool) {
 	if ref.keyless {
 		u := v.UsersByID[ref.userID]
-		return u, ref.userID == RootID || u != nil && !u.Disabled
+		return u, ref.userID == RootID || (u != nil && !u.Disabled)
 	}
 	if ref.role == "" {
 		c, u := a.validKey(v, ref.accessKey)
@@ -148,7 +148,7 @@ func (a *Authority) resolve(v *cluster.View, ref keyRef) (user *cluster.User, va
 // validKey returns a key that may be used now, and its user. The user is nil for root.
 func (a *Authority) validKey(v *cluster.View, accessKey string) (*cluster.Credential, *cluster.User) {
 	c := v.Keys[accessKey]
-	if c == nil || c.Disabled || c.Expires != 0 && a.cfg.Now().UnixMilli() >= c.Expires {
+	if c == nil || c.Disabled || (c.Expires != 0 && a.cfg.Now().UnixMilli() >= c.Expires) {
 		return nil, nil
 	}
 	if c.Root {

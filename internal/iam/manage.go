@@ -126,8 +126,12 @@ func trimAll(names []string) []string {
 // arguments returns a change as the arguments of a command.
 func arguments(name string, c Change) *cluster.IAMChange {
 	args := named(name)
-	args.Attach, args.Detach, args.Revoke = trimAll(c.Attach), trimAll(c.Detach), trimAll(c.Revoke)
-	args.Join, args.Leave, args.Disabled = trimAll(c.Join), trimAll(c.Leave), c.Disabled
+	args.Attach = trimAll(c.Attach)
+	args.Detach = trimAll(c.Detach)
+	args.Revoke = trimAll(c.Revoke)
+	args.Join = trimAll(c.Join)
+	args.Leave = trimAll(c.Leave)
+	args.Disabled = c.Disabled
 	args.GrantKMSKeys, args.RevokeKMSKeys = trimAll(c.GrantKMSKeys), trimAll(c.RevokeKMSKeys)
 	args.Limits = cluster.OwnerLimitsChange{Buckets: c.Limits.MaxBuckets, AccessBytes: c.Limits.MaxPolicyBytes, BucketQuota: c.Limits.BucketQuota}
 	for _, name := range args.Attach {

@@ -15,7 +15,9 @@ import (
 
 func TestARefusedChangeChangesNothing(t *testing.T) {
 	c := iamtest.New(t, iamtest.Options{})
-	a, ctx, valid := c.Authority, t.Context(), document(`"Effect":"Allow","Action":"*","Resource":"*"`)
+	a := c.Authority
+	ctx := t.Context()
+	valid := document(`"Effect":"Allow","Action":"*","Resource":"*"`)
 	must(t, a.PutPolicy(ctx, "Mine", valid))
 	_, err := a.CreateGroup(ctx, "Team", attach("mine"))
 	must(t, err)
@@ -35,7 +37,10 @@ func TestARefusedChangeChangesNothing(t *testing.T) {
 		_, _, err := a.CreateUser(ctx, name, change, key)
 		return err
 	}
-	update := func(change iam.Change) error { _, err := a.UpdateUser(ctx, "alice@example.com", change); return err }
+	update := func(change iam.Change) error {
+		_, err := a.UpdateUser(ctx, "alice@example.com", change)
+		return err
+	}
 	for kind, errs := range map[oerr.Kind][]error{
 		oerr.InvalidArgument: {create("ROOT", iam.Change{}, iam.KeyRequest{}), create("..", iam.Change{}, iam.KeyRequest{}), create("", iam.Change{}, iam.KeyRequest{}),
 			create("bob", iam.Change{}, iam.KeyRequest{Secret: "short"}), create("bob", iam.Change{}, iam.KeyRequest{AccessKey: "a/b"}),

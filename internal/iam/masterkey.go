@@ -50,7 +50,8 @@ func lostKeyRemoval(v *cluster.View, checked map[PolicyName]*checkedPolicy) (los
 		if name.Kind != policy.Identity {
 			continue
 		}
-		if removals[cluster.FoldName(name.Name)] = c.removal; c.removal.Narrowed() {
+		removals[cluster.FoldName(name.Name)] = c.removal
+		if c.removal.Narrowed() {
 			lost.Policies = append(lost.Policies, name.Name)
 		}
 	}

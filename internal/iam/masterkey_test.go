@@ -10,7 +10,9 @@ import (
 )
 
 func TestOnlyRootAndGranteesMayNameAMasterKey(t *testing.T) {
-	c, ctx, finance := iamtest.New(t, iamtest.Options{}), t.Context(), []string{"finance"}
+	c := iamtest.New(t, iamtest.Options{})
+	ctx := t.Context()
+	finance := []string{"finance"}
 	stale := c.AddNode().Authority
 	c.Exec(&cluster.Command{Op: cluster.OpSetMasterKey,
 		MasterKey: &cluster.MasterKeyChange{MasterKey: cluster.MasterKey{Name: "finance", Check: "check"}}})

@@ -142,7 +142,8 @@ func (r *Reviewer) Review(v *cluster.View, deadline time.Time) (review Review) {
 			c = checkStored(name, document, exists)
 		}
 		c.document = document // an equal text from another replica must not keep the old one alive
-		if r.mu.checked[name] = c; c.worst.Severity >= policy.Slip {
+		r.mu.checked[name] = c
+		if c.worst.Severity >= policy.Slip {
 			review.Void = append(review.Void, VoidPolicy{name, c.worst})
 		}
 	}

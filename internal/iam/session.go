@@ -153,7 +153,10 @@ func (a *Authority) sessionIdentity(v *cluster.View, s *session) (_ *Identity, e
 		return nil, err
 	}
 	who := *owner
-	who.AccessKey, who.Secret, who.Temporary, who.session = s.accessKey, s.secret, true, s
+	who.AccessKey = s.accessKey
+	who.Secret = s.secret
+	who.Temporary = true
+	who.session = s
 	s.last.Store(&who)
 	return &who, nil
 }

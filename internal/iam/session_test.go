@@ -69,7 +69,10 @@ func TestARevokedSessionNeverReturns(t *testing.T) {
 		"disable key": {func(a *iam.Authority) error { return a.SetKeyDisabled(ctx, key.AccessKey, true) },
 			func(a *iam.Authority) error { return a.SetKeyDisabled(ctx, key.AccessKey, false) }},
 		"delete key": {func(a *iam.Authority) error { return a.DeleteKey(ctx, key.AccessKey) },
-			func(a *iam.Authority) error { _, err := a.CreateKey(ctx, "alice", key); return err }},
+			func(a *iam.Authority) error {
+				_, err := a.CreateKey(ctx, "alice", key)
+				return err
+			}},
 		"disable user": {func(a *iam.Authority) error { return disable(a, true) }, func(a *iam.Authority) error { return disable(a, false) }},
 		"delete user":  {func(a *iam.Authority) error { return a.DeleteUser(ctx, "alice") }, create},
 	} {

@@ -81,7 +81,8 @@ func (a *Authority) mayUseTarget(v *cluster.View, userID, name string) error {
 	e := a.evaluations.get(a, v, &Identity{Principal: policy.Principal{Name: user.Name, ID: user.ID}}, &Request{Action: actionAnyTarget})
 	defer a.evaluations.put(e)
 	e.applyUser(user)
-	if e.requireAllow("policy"); oerr.Is(e.err, oerr.PermissionDenied) {
+	e.requireAllow("policy")
+	if oerr.Is(e.err, oerr.PermissionDenied) {
 		return oerr.Errorf(op, oerr.PermissionDenied,
 			"user %s has no grant for target %.80q: an administrator gives one with objstore admin target set NAME --user %[1]s", user.Name, name)
 	}

@@ -43,7 +43,7 @@ func (c *claims) encode() []byte {
 }
 
 func decodeClaims(b []byte) (*claims, bool) {
-	if len(b) == 0 || b[0] != tokenVersion && b[0] != roleVersion {
+	if len(b) == 0 || (b[0] != tokenVersion && b[0] != roleVersion) {
 		return nil, false
 	}
 	version := b[0]

@@ -82,7 +82,7 @@ func checkAdmission(v *cluster.View, r *cluster.Role, token *oidc.Token) error {
 		return fmt.Errorf("subject %q may not assume role %s", token.Subject, r.Name)
 	}
 	for _, c := range r.Claims {
-		fits := func(value string) bool { return value == c.Value || c.Pattern && policy.Like(c.Value, value) }
+		fits := func(value string) bool { return value == c.Value || (c.Pattern && policy.Like(c.Value, value)) }
 		if !slices.ContainsFunc(token.Values(c.Name), fits) {
 			return fmt.Errorf("subject %q lacks the value of claim %q that role %s needs", token.Subject, c.Name, r.Name)
 		}

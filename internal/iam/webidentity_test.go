@@ -101,10 +101,16 @@ func TestAnEndedRoleSessionNeverReturns(t *testing.T) {
 	ctx := t.Context()
 	// After each change, everything is put back as it was.
 	for name, change := range map[string]func(*webRig){
-		"change role":     func(r *webRig) { r.role.Subjects = []string{"other"}; must(r.t, r.putRole()) },
-		"change provider": func(r *webRig) { r.provider.Audiences = []string{"other"}; must(r.t, r.putProvider()) },
-		"delete role":     func(r *webRig) { must(r.t, r.Authority.DeleteRole(ctx, "JOB")) },
-		"disable user":    func(r *webRig) { r.update(iam.Change{Disabled: new(true)}) },
+		"change role": func(r *webRig) {
+			r.role.Subjects = []string{"other"}
+			must(r.t, r.putRole())
+		},
+		"change provider": func(r *webRig) {
+			r.provider.Audiences = []string{"other"}
+			must(r.t, r.putProvider())
+		},
+		"delete role":  func(r *webRig) { must(r.t, r.Authority.DeleteRole(ctx, "JOB")) },
+		"disable user": func(r *webRig) { r.update(iam.Change{Disabled: new(true)}) },
 		"delete provider and reuse its name": func(r *webRig) {
 			wantKind(r.t, r.Authority.DeleteProvider(ctx, "job", false), oerr.Conflict)
 			must(r.t, errors.Join(r.Authority.DeleteProvider(ctx, "job", true), r.putProvider()))

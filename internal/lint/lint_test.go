@@ -16,7 +16,8 @@ func TestTheTreeFollowsTheRules(t *testing.T) {
 		name  string
 		check func([]*File) []Problem
 	}{{"imports", CheckImports}, {"linking", CheckLinking},
-		{"state", CheckState}, {"style", CheckStyle}, {"settings", CheckSettings}, {"text", CheckText}, {"names", CheckNamedFiles}} {
+		{"state", CheckState}, {"style", CheckStyle}, {"settings", CheckSettings}, {"text", CheckText}, {"names", CheckNamedFiles},
+		{"statements", CheckStatements}} {
 		t.Run(rule.name, func(t *testing.T) {
 			for _, p := range rule.check(files) {
 				t.Error(p)
@@ -33,6 +34,11 @@ func TestExceptionsStillExist(t *testing.T) {
 	paths := map[string]bool{}
 	for _, f := range files {
 		paths[f.Path] = true
+	}
+	for path := range firstReleaseFiles(files) {
+		if !paths[path] {
+			t.Errorf("%s lists %s, which is not there", firstReleaseList, path)
+		}
 	}
 	for path, why := range longFiles() {
 		if !paths[path] || why == "" {

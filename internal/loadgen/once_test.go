@@ -7,7 +7,9 @@ import (
 
 func TestOnceReadsEachObjectOnce(t *testing.T) {
 	f, cfg := start(t)
-	cfg.Once, cfg.Keep, cfg.Duration = true, true, time.Minute
+	cfg.Once = true
+	cfg.Keep = true
+	cfg.Duration = time.Minute
 	if res, err := Run(t.Context(), cfg); err != nil || res.Errors > 0 || res.Ops != int64(cfg.Objects) {
 		t.Fatalf("got %+v, %v; want %d reads", res, err, cfg.Objects)
 	}

@@ -34,7 +34,8 @@ func hugePercent(smaps string, addr uint64) (percent int, known bool) {
 		if from, to, header := strings.Cut(first, "-"); header {
 			start, err1 := strconv.ParseUint(from, 16, 64)
 			end, err2 := strconv.ParseUint(to, 16, 64)
-			if size = 0; err1 == nil && err2 == nil && start <= addr && addr < end {
+			size = 0
+			if err1 == nil && err2 == nil && start <= addr && addr < end {
 				size = end - start
 			}
 		} else if size > 0 && first == "AnonHugePages:" {

@@ -14,8 +14,11 @@ type fetched struct {
 	done  chan struct{}
 }
 
-func (f *fetched) Receive(reply []byte) error { f.reply = string(reply); return nil }
-func (f *fetched) Done()                      { close(f.done) }
+func (f *fetched) Receive(reply []byte) error {
+	f.reply = string(reply)
+	return nil
+}
+func (f *fetched) Done() { close(f.done) }
 
 func TestAFetchOnADeadLinkIsRepeatedThroughARelay(t *testing.T) {
 	t.Parallel()

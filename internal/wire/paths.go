@@ -192,7 +192,7 @@ func (ps *Paths) Severed(node ident.Node) bool {
 	defer p.mu.Unlock()
 	silence := min(time.Since(p.mu.heard), time.Since(p.mu.Since))
 	return p.mu.State == PathUnreachable ||
-		p.mu.reaches != nil && !slices.Contains(p.mu.reaches, ps.cfg.Self) && silence > 3*ps.cfg.Interval
+		(p.mu.reaches != nil && !slices.Contains(p.mu.reaches, ps.cfg.Self) && silence > 3*ps.cfg.Interval)
 }
 
 // Drop closes every connection that Dial made to node, and cancels the dials in progress. It does not block.
@@ -267,7 +267,8 @@ func (ps *Paths) set(p *path, to Path) {
 	p.mu.Lock()
 	from := p.mu.Path
 	changed := from.State != to.State || from.Via != to.Via
-	if to.Since = from.Since; changed {
+	to.Since = from.Since
+	if changed {
 		to.Since = time.Now()
 	}
 	to.LargeLost = from.LargeLost && to.State != PathDirect

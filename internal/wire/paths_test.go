@@ -69,7 +69,10 @@ func newCable(t *testing.T, to string) *cable {
 			wg.Go(func() { c.carry(near, far, largeLostDown) })
 		}
 	})
-	t.Cleanup(func() { _ = l.Close(); wg.Wait() })
+	t.Cleanup(func() {
+		_ = l.Close()
+		wg.Wait()
+	})
 	return c
 }
 
@@ -97,7 +100,7 @@ func (c *cable) carry(dst, src net.Conn, largeLost int32) {
 		if fault == slow {
 			<-time.After(probeInterval / 2)
 		}
-		if lost = lost || fault == silent || fault == refusing || fault == largeLost && n > 4000; !lost {
+		if lost = lost || fault == silent || fault == refusing || (fault == largeLost && n > 4000); !lost {
 			if _, err := dst.Write(buf[:n]); err != nil {
 				return
 			}
@@ -209,7 +212,9 @@ func (m *meshNode) awaitEcho(t *testing.T) {
 
 // holdCall starts a call from node 1 to node 2 whose handler waits for release.
 func holdCall(t *testing.T, mesh map[ident.Node]*meshNode) (release func() error) {
-	entered, proceed, result := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	entered := make(chan struct{})
+	proceed := make(chan struct{})
+	result := make(chan error, 1)
 	mesh[2].server.Handle(wire.MethodAdmin, wire.RoleNode, func(ctx context.Context, _ wire.Peer, _ []byte) ([]byte, error) {
 		close(entered)
 		select {
@@ -228,7 +233,10 @@ func holdCall(t *testing.T, mesh map[ident.Node]*meshNode) (release func() error
 	case err := <-result:
 		t.Fatal(err)
 	}
-	return func() error { close(proceed); return <-result }
+	return func() error {
+		close(proceed)
+		return <-result
+	}
 }
 
 func TestABrokenLinkIsBypassedUntilItHeals(t *testing.T) {
@@ -272,7 +280,10 @@ func TestASecondRelayReplacesOneThatFails(t *testing.T) {
 	mesh := newMesh(t, 4)
 	mesh[1].cables[2].fault.Store(silent)
 	var first ident.Node
-	eventually(t, "a relay is found", func() bool { first = mesh[1].paths.Path(2).Via; return first != 0 })
+	eventually(t, "a relay is found", func() bool {
+		first = mesh[1].paths.Path(2).Via
+		return first != 0
+	})
 	mesh[1].awaitEcho(t)
 	mesh[first].cables[2].fault.Store(silent)
 	mesh[1].await(t, 2, wire.PathRelayed, 3+4-first)
@@ -291,7 +302,10 @@ func TestARelayThatRefusesOnlyNewConnectionsIsReplaced(t *testing.T) {
 	mesh := newMesh(t, 4)
 	mesh[1].cables[2].fault.Store(refusing)
 	var first ident.Node
-	eventually(t, "a relay is found", func() bool { first = mesh[1].paths.Path(2).Via; return first != 0 })
+	eventually(t, "a relay is found", func() bool {
+		first = mesh[1].paths.Path(2).Via
+		return first != 0
+	})
 	mesh[first].cables[2].refuseDials(t)
 	mesh[1].awaitEcho(t)
 }

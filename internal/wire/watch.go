@@ -51,7 +51,8 @@ func (w *watcher) check(ctx context.Context) {
 	}
 	before := w.current.via
 	found, whyNotDirect := w.search(ctx)
-	if w.current = found; found == nil {
+	w.current = found
+	if found == nil {
 		w.current = &probe{}
 	}
 	if before == 0 || w.current.via != before {
@@ -113,7 +114,7 @@ type raceResult struct {
 
 func (r *race) start(pr *probe) {
 	r.running++
-	r.redial = r.redial || pr.via == 0 && pr.conn == nil
+	r.redial = r.redial || (pr.via == 0 && pr.conn == nil)
 	go func() {
 		began := time.Now()
 		err := r.ps.ping(r.ctx, r.p, pr)

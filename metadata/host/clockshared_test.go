@@ -103,7 +103,8 @@ func TestALoneLeaderWaitsForOtherClocks(t *testing.T) {
 		}
 		r.leader = false
 		c.clock.tick(c)
-		if r.leader = true; c.clock.allows(c, r) {
+		r.leader = true
+		if c.clock.allows(c, r) {
 			t.Errorf("%s: the leader did not wait in its next term", name)
 		}
 	}

@@ -54,7 +54,10 @@ func TestAnExportHasAllEarlierWritesAndNoLaterOnes(t *testing.T) {
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if err := errors.Join(err, EachRow(chunk, func(k, v []byte) error { rows[string(k)] = string(v); return nil })); err != nil {
+		if err := errors.Join(err, EachRow(chunk, func(k, v []byte) error {
+			rows[string(k)] = string(v)
+			return nil
+		})); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -17,7 +17,10 @@ func TestAFailedReadDoesNotHideASyncInFlight(t *testing.T) {
 			return g.read("table", func() error { return &os.PathError{Op: "read", Path: "table", Err: syscall.EIO} })
 		}
 		if syncing {
-			_ = g.write("log", func() error { _ = read(); return syscall.EIO })
+			_ = g.write("log", func() error {
+				_ = read()
+				return syscall.EIO
+			})
 		} else {
 			_ = read()
 		}

@@ -54,7 +54,7 @@ func (g gaps) trim(lower, upper []byte) (from, to []byte) {
 // foundEmpty records that [lower, upper) has no rows, if that took many steps or extends a gap.
 func (g gaps) foundEmpty(lower, upper []byte, steps int) gaps {
 	i, extends := g.touching(lower)
-	if !extends && steps < minGapSteps || extends && string(upper) <= g[i].upper {
+	if (!extends && steps < minGapSteps) || (extends && string(upper) <= g[i].upper) {
 		return g
 	}
 	merged, end := gap{string(lower), string(upper)}, i

@@ -86,7 +86,8 @@ func TestRemovingTheFirstRowRepeatedlyTakesLinearWork(t *testing.T) {
 		}
 		total += steps
 	}
-	if total += stepsOf(w.lookup); total > 4*stateTestRows {
+	total += stepsOf(w.lookup)
+	if total > 4*stateTestRows {
 		t.Errorf("%d steps for %d rows", total, stateTestRows)
 	}
 }

@@ -173,7 +173,10 @@ func (g *guardFS) OpenDir(name string) (vfs.File, error) {
 
 func (g *guardFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	f := &guardFile{g: g, name: name}
-	if err := g.read(name, func() (err error) { f.file, err = g.FS.Open(name, opts...); return err }); err != nil {
+	if err := g.read(name, func() (err error) {
+		f.file, err = g.FS.Open(name, opts...)
+		return err
+	}); err != nil {
 		return nil, err
 	}
 	return f, nil
@@ -207,12 +210,18 @@ func (g *guardFS) MkdirAll(dir string, perm os.FileMode) error {
 
 // List hides its errors as a write does: an error from the last listing in pebble.Open would leave goroutines behind.
 func (g *guardFS) List(dir string) (names []string, _ error) {
-	err := g.write(dir, func() (err error) { names, err = g.FS.List(dir); return err })
+	err := g.write(dir, func() (err error) {
+		names, err = g.FS.List(dir)
+		return err
+	})
 	return names, err
 }
 
 func (g *guardFS) Stat(name string) (info vfs.FileInfo, _ error) {
-	err := g.read(name, func() (err error) { info, err = g.FS.Stat(name); return err })
+	err := g.read(name, func() (err error) {
+		info, err = g.FS.Stat(name)
+		return err
+	})
 	return info, err
 }
 
@@ -274,18 +283,27 @@ type guardFile struct {
 }
 
 func (f *guardFile) Read(p []byte) (n int, _ error) {
-	err := f.g.read(f.name, func() (err error) { n, err = f.file.Read(p); return err })
+	err := f.g.read(f.name, func() (err error) {
+		n, err = f.file.Read(p)
+		return err
+	})
 	return n, err
 }
 
 func (f *guardFile) ReadAt(p []byte, off int64) (n int, _ error) {
-	err := f.g.read(f.name, func() (err error) { n, err = f.file.ReadAt(p, off); return err })
+	err := f.g.read(f.name, func() (err error) {
+		n, err = f.file.ReadAt(p, off)
+		return err
+	})
 	return n, err
 }
 
 // Stat hides its errors as a write does, because Pebble calls it when it reuses a WAL file.
 func (f *guardFile) Stat() (info vfs.FileInfo, _ error) {
-	err := f.g.write(f.name, func() (err error) { info, err = f.file.Stat(); return err })
+	err := f.g.write(f.name, func() (err error) {
+		info, err = f.file.Stat()
+		return err
+	})
 	if f.g.err() != nil {
 		return emptyFileInfo{}, nil
 	}
@@ -298,14 +316,20 @@ type emptyFileInfo struct{ vfs.FileInfo }
 func (emptyFileInfo) Size() int64 { return 0 }
 
 func (f *guardFile) Write(p []byte) (int, error) {
-	if err := f.g.write(f.name, func() error { _, err := f.file.Write(p); return err }); err != nil {
+	if err := f.g.write(f.name, func() error {
+		_, err := f.file.Write(p)
+		return err
+	}); err != nil {
 		return 0, err
 	}
 	return len(p), nil
 }
 
 func (f *guardFile) WriteAt(p []byte, off int64) (int, error) {
-	if err := f.g.write(f.name, func() error { _, err := f.file.WriteAt(p, off); return err }); err != nil {
+	if err := f.g.write(f.name, func() error {
+		_, err := f.file.WriteAt(p, off)
+		return err
+	}); err != nil {
 		return 0, err
 	}
 	return len(p), nil
@@ -318,7 +342,10 @@ func (f *guardFile) SyncData() error {
 }
 
 func (f *guardFile) SyncTo(length int64) (full bool, _ error) {
-	err := f.g.write(f.name, func() (err error) { full, err = f.file.SyncTo(length); return err })
+	err := f.g.write(f.name, func() (err error) {
+		full, err = f.file.SyncTo(length)
+		return err
+	})
 	return full, err
 }
 

@@ -241,7 +241,10 @@ func TestADisagreementWithoutAMajorityIsReported(t *testing.T) {
 		t.Fatal("equal replicas were reported")
 	}
 	c.addStrayRow(c.hosts[2], "z")
-	c.until("the event", func() bool { _ = c.leader().CheckHashes(c.ctx(), c.group); return reported() })
+	c.until("the event", func() bool {
+		_ = c.leader().CheckHashes(c.ctx(), c.group)
+		return reported()
+	})
 	if a, b := c.hosts[1].Status()[0], c.hosts[2].Status()[0]; a.Stopped+b.Stopped != "" {
 		t.Fatalf("a replica stopped without a majority against it: %+v, %+v", a, b)
 	}

@@ -48,7 +48,10 @@ func openLog(t *testing.T, cfg Config) (*cluster, *testHost) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = h.Close(); <-h.done })
+	t.Cleanup(func() {
+		_ = h.Close()
+		<-h.done
+	})
 	return &cluster{tb: t, group: testLogGroup}, &testHost{Host: h}
 }
 

@@ -20,7 +20,10 @@ func TestAMembershipChangeThatWasRefusedUnderLoadCanBeRetried(t *testing.T) {
 	c.bootstrap(1)
 	c.set(1, 1, "a")
 	h, learner := c.leader(), Member{Replica: replicaOf(2), Node: 2}
-	c.until("a settled leader", func() bool { s := h.Status()[0]; return s.Settled && s.Applied == s.Last })
+	c.until("a settled leader", func() bool {
+		s := h.Status()[0]
+		return s.Settled && s.Applied == s.Last
+	})
 	release := make(chan struct{})
 	drive.armed.Store(&release)
 	large := newWaiter()
@@ -37,7 +40,10 @@ func TestAMembershipChangeThatWasRefusedUnderLoadCanBeRetried(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience/4)
 	defer cancel()
-	c.until("an outcome", func() bool { err = h.AddLearner(ctx, c.group, learner); return !oerr.Is(err, oerr.Busy) })
+	c.until("an outcome", func() bool {
+		err = h.AddLearner(ctx, c.group, learner)
+		return !oerr.Is(err, oerr.Busy)
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,7 +22,7 @@ type logSim struct {
 func (l *objects) followLog(cmd *metadata.Command, res *metadata.Result) {
 	s := &l.writes.log
 	s.subscribed = s.subscribed || cmd.Op == metadata.OpSetNotifications
-	stores := cmd.Op == metadata.OpPut || cmd.Op == metadata.OpCompleteUpload && res.Version == cmd.Version.ID
+	stores := cmd.Op == metadata.OpPut || (cmd.Op == metadata.OpCompleteUpload && res.Version == cmd.Version.ID)
 	if s.subscribed && stores && cmd.Bucket == l.buckets[0].id {
 		s.written = append(s.written, res.Seq)
 	}

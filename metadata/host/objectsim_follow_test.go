@@ -25,7 +25,7 @@ func (p *put) rebase(done func(ok bool)) {
 			done(false)
 			return
 		}
-		if state := v.PGs[p.blob.PG].State; state == cluster.PGRetired || state == cluster.PGClosing && !l.lacks(guardClosed) {
+		if state := v.PGs[p.blob.PG].State; state == cluster.PGRetired || (state == cluster.PGClosing && !l.lacks(guardClosed)) {
 			l.count(putRefusedClosed)
 			done(false)
 			return

@@ -42,7 +42,8 @@ func TestALargeClusterFormsAndServes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for pass := 0; !l.newest.Formed; pass++ {
-		if controller.Pass(t.Context()); pass > 3*nodes || t.Failed() {
+		controller.Pass(t.Context())
+		if pass > 3*nodes || t.Failed() {
 			t.Fatalf("not formed after %d passes: group 0 has %d members", pass, len(l.w.Members(0)))
 		}
 	}

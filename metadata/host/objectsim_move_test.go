@@ -56,7 +56,8 @@ func TestTheSimulatedMovesNeedEveryGuard(t *testing.T) {
 			first := max(1, map[guard]uint64{guardMinEpoch: 5, guardVerify: 3, guardLanding: 45, guardSweep: 35}[g])
 			for seed := first; seed < first+200; seed++ {
 				if err := runMoves(seed, &moveSim{did: map[moveEvent]int{}, without: g}); err != nil {
-					if t.Logf("seed %d: %v", seed, err); !strings.Contains(err.Error(), "invariant") {
+					t.Logf("seed %d: %v", seed, err)
+					if !strings.Contains(err.Error(), "invariant") {
 						t.Error("expected a broken invariant")
 					}
 					return
@@ -184,7 +185,7 @@ func (l *objects) runOne(queue *[]func()) {
 // sync calls f with a current view, or with nil if group 0 does not answer.
 func (l *objects) sync(gw *gateway, f func(*cluster.View)) {
 	lead, start := l.w.Leader(0), gw.start
-	if lead == 0 || lead != gw.id && (l.w.Cut(gw.id, lead) || l.w.Cut(lead, gw.id)) {
+	if lead == 0 || (lead != gw.id && (l.w.Cut(gw.id, lead) || l.w.Cut(lead, gw.id))) {
 		l.tasks = append(l.tasks, gw.unlessCrashed(func() { f(nil) }))
 		return
 	}
@@ -202,7 +203,7 @@ func (l *objects) sync(gw *gateway, f func(*cluster.View)) {
 
 // see gives the process a view, unless it has a newer one.
 func (gw *gateway) see(v *cluster.View) {
-	if gw.view == nil || v != nil && v.Index >= gw.view.Index {
+	if gw.view == nil || (v != nil && v.Index >= gw.view.Index) {
 		gw.view = v
 	}
 }
@@ -250,7 +251,8 @@ func (l *objects) stir() {
 		for range l.rng.IntN(8) {
 			l.runOne(&l.moves.steps)
 		}
-		if l.work(8); l.chance(50) {
+		l.work(8)
+		if l.chance(50) {
 			l.w.Quiet()
 		}
 	}
@@ -336,7 +338,8 @@ func (l *objects) control() bool {
 		case err != nil:
 		case res.Code == 0:
 			for _, m := range moves {
-				if l.count(moveEvent(m.Reason.String())); v.PGs[m.PG].Move(m.Slot) != nil {
+				l.count(moveEvent(m.Reason.String()))
+				if v.PGs[m.PG].Move(m.Slot) != nil {
 					l.count(movedAgain)
 				}
 			}
@@ -392,7 +395,8 @@ func (l *objects) settleMoves() bool {
 			for len(m.steps) > 0 {
 				l.runOne(&m.steps)
 			}
-			if l.w.Quiet(); len(m.steps)+l.reads == 0 {
+			l.w.Quiet()
+			if len(m.steps)+l.reads == 0 {
 				break
 			}
 		}

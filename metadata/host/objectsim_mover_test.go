@@ -93,7 +93,8 @@ func (p *movePass) page(op metadata.QueryOp, after string) {
 		}
 		waiting := 1
 		answered := func() {
-			switch waiting--; {
+			waiting--
+			switch {
 			case waiting > 0:
 			case a.Truncated:
 				p.page(op, a.Next)
@@ -134,7 +135,8 @@ func (p *movePass) send(to *gateway, shards []*movingShard, answered func()) {
 func (p *movePass) reportLost(shards []*movingShard, then func()) {
 	waiting := 1
 	done := func() {
-		if waiting--; waiting == 0 {
+		waiting--
+		if waiting == 0 {
 			then()
 		}
 	}
@@ -263,10 +265,11 @@ func (b *moveBatch) verify() {
 	for _, s := range b.shards {
 		switch {
 		case !s.verify:
-		case b.lacks(guardVerify) || !s.target.away && s.target.shards[s.at].good(s.at):
+		case b.lacks(guardVerify) || (!s.target.away && s.target.shards[s.at].good(s.at)):
 			s.verified = true
 		default:
-			if s.failed = true; !s.target.away && s.target.shards[s.at] != nil {
+			s.failed = true
+			if !s.target.away && s.target.shards[s.at] != nil {
 				b.count(shardBadCopy)
 			}
 		}
@@ -323,7 +326,7 @@ func (l *objects) deleteCopy(gw *gateway, v *cluster.View, d *disk, at shardAt, 
 // whether it began.
 func (l *objects) sweep(d *disk, periodic bool) bool {
 	gw := l.gateways[d.node-1]
-	if gw.view == nil || d.away || !periodic && gw.view.Drives[d.id].Sweep == d.swept {
+	if gw.view == nil || d.away || (!periodic && gw.view.Drives[d.id].Sweep == d.swept) {
 		return false
 	}
 	request := gw.view.Drives[d.id].Sweep

@@ -64,7 +64,8 @@ func TestTheSimulatedReencodingNeedsEveryGuard(t *testing.T) {
 		t.Run(string(g), func(t *testing.T) {
 			for seed := first; seed < first+300; seed++ {
 				if err := runMoves(seed, &moveSim{did: map[moveEvent]int{}, without: g, reencode: true}); err != nil {
-					if t.Logf("seed %d: %v", seed, err); !strings.Contains(err.Error(), "in retired placement group") {
+					t.Logf("seed %d: %v", seed, err)
+					if !strings.Contains(err.Error(), "in retired placement group") {
 						t.Error("expected a blob in a retired placement group")
 					}
 					return

@@ -75,7 +75,7 @@ func (l *objects) checkTime(cmd *metadata.Command, got int64, kept []simVersion)
 		least = kept[0].time + 1
 	}
 	switch {
-	case got < least || cmd.StatedTime != 0 && got != max(stated, least):
+	case got < least || (cmd.StatedTime != 0 && got != max(stated, least)):
 		l.w.Failf("invariant 7: key %q got time %d at %d, stated %d, above %v", cmd.Key, got, cmd.Now, cmd.StatedTime, kept)
 	case got == cmd.StatedTime:
 		l.count(timeKept)
@@ -116,7 +116,8 @@ func (l *objects) followVersions(cmd *metadata.Command, res *metadata.Result) (o
 	case metadata.OpPut:
 		added.etag = cmd.Version.ETag
 	case metadata.OpCompleteUpload:
-		if added.etag = cmd.ETag; m.made[res.Version] { // a repeated request
+		added.etag = cmd.ETag
+		if m.made[res.Version] { // a repeated request
 			return true
 		}
 	case metadata.OpDelete:
@@ -144,7 +145,8 @@ func (l *objects) beginVersionStep(gw *gateway, b *target, key string) {
 	cmd := &metadata.Command{Op: metadata.OpConfigure, Bucket: b.id, Generation: b.gen, Setting: metadata.SetVersioning}
 	ignore := func(*metadata.Result, error) {}
 	if l.chance(15) {
-		if cmd.Settings.Versioning = metadata.VersioningEnabled; l.chance(30) {
+		cmd.Settings.Versioning = metadata.VersioningEnabled
+		if l.chance(30) {
 			cmd.Settings.Versioning = metadata.VersioningSuspended
 		}
 		l.command(gw, nil, cmd, ignore)

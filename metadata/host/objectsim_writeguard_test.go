@@ -27,7 +27,8 @@ func TestTheSimulatedWritesNeedEveryGuard(t *testing.T) {
 		t.Run(string(g), func(t *testing.T) {
 			for seed := uint64(1); seed < 100; seed++ {
 				if err := runMoves(seed, &moveSim{did: map[moveEvent]int{}, without: g, writeIDs: true}); err != nil {
-					if t.Logf("seed %d: %v", seed, err); !regexp.MustCompile(want).MatchString(err.Error()) {
+					t.Logf("seed %d: %v", seed, err)
+					if !regexp.MustCompile(want).MatchString(err.Error()) {
 						t.Errorf("expected %q", want)
 					}
 					return

@@ -54,7 +54,8 @@ func TestWritesTakeEffectOnceInSimulatedSchedules(t *testing.T) {
 	for _, e := range []moveEvent{repeatedInline, repeatedBlob, repeatedDelete, repeatedConditional, repeatedRefusal,
 		repeatedOverwritten, repeatedPastWindow, requestForgotten, expiredUndecided, expiredDuplicate, revivedDuplicate,
 		deadlineTooFar, idReplaced, changeDelivered} {
-		if t.Logf("%s: %d", e, did[e]); did[e] == 0 && schedules >= writeSchedules {
+		t.Logf("%s: %d", e, did[e])
+		if did[e] == 0 && schedules >= writeSchedules {
 			t.Errorf("never happened: %s", e)
 		}
 	}
@@ -200,7 +201,8 @@ func (l *objects) stirWrites(gw *gateway) {
 		s.lastStep = step
 		l.w.StepClocks(step)
 	}
-	if b := spanOf(l.buckets[0].id); l.chance(15) {
+	b := spanOf(l.buckets[0].id)
+	if l.chance(15) {
 		l.command(gw, nil, &metadata.Command{Op: metadata.OpTrimWrites, Bucket: b.id, Generation: b.gen}, func(*metadata.Result, error) {})
 	}
 	if l.chance(15) {
@@ -265,7 +267,9 @@ func (l *objects) followWrites(index uint64, cmd *metadata.Command, res *metadat
 	case late:
 		l.w.Failf("invariant 6: write %v was decided after its deadline, at %d", cmd.WriteID, cmd.Now)
 	default:
-		w.outcome, w.request, w.index = res, cmd.RequestID, index
+		w.outcome = res
+		w.request = cmd.RequestID
+		w.index = index
 		if op.made != nil {
 			l.hist.made[op.etag] = op.made
 		}

@@ -140,10 +140,14 @@ func (o *Offline) replay(b *pebble.Batch, r *StoredReplica, uncommitted bool) er
 		return nil
 	}
 	reset, why := reconcile(l, meta.entryID)
-	if r.Unusable = why; why != "" {
+	r.Unusable = why
+	if why != "" {
 		return nil
 	}
-	r.Term, r.LastTerm, r.LastIndex, r.Configs = l.hs.term, l.last.term, l.last.index, [][]Member{meta.members}
+	r.Term = l.hs.term
+	r.LastTerm = l.last.term
+	r.LastIndex = l.last.index
+	r.Configs = [][]Member{meta.members}
 	if reset {
 		return nil // the stored entries belong to an older state
 	}

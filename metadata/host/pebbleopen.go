@@ -117,7 +117,8 @@ func (m *pebbleMonitor) backgroundError(err error) {
 		m.mu.errors = 0
 	}
 	m.mu.last = time.Now()
-	if m.mu.errors++; m.mu.errors >= maxBackgroundErrors {
+	m.mu.errors++
+	if m.mu.errors >= maxBackgroundErrors {
 		m.fs.fail(fmt.Errorf("%d flushes or compactions failed: %w", m.mu.errors, err))
 	}
 }
@@ -128,7 +129,10 @@ func (m *pebbleMonitor) flushEnd(info pebble.FlushInfo) {
 	defer m.mu.Unlock()
 	if !shortage(info.Err) {
 		m.mu.shortFlushes = 0
-	} else if m.mu.shortFlushes++; m.mu.shortFlushes >= maxBackgroundErrors {
+		return
+	}
+	m.mu.shortFlushes++
+	if m.mu.shortFlushes >= maxBackgroundErrors {
 		m.fs.fail(fmt.Errorf("%d flushes failed: %w", m.mu.shortFlushes, info.Err))
 	}
 }

@@ -43,7 +43,8 @@ const (
 func (h *Host) runReclaimer() {
 	interval := reclaimTicks * h.cfg.TickInterval
 	for pause := interval; retry.Pause(h.ctx, pause); {
-		if pause = interval; !h.cfg.LowSpace() {
+		pause = interval
+		if !h.cfg.LowSpace() {
 			h.stores.floor.bytes.Store(0)
 			continue
 		}

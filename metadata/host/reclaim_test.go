@@ -31,7 +31,9 @@ func storesWithRows(t *testing.T) (*stores, *fixedFreeFS) {
 	fs := &fixedFreeFS{FS: vfs.NewMem()}
 	fs.free.Store(1 << 30)
 	s := emptyStores(t, fs)
-	w, random, value := newTestWriter(t, s), rand.NewChaCha8([32]byte{}), make([]byte, reclaimTestRowBytes)
+	w := newTestWriter(t, s)
+	random := rand.NewChaCha8([32]byte{})
+	value := make([]byte, reclaimTestRowBytes)
 	for i := range reclaimTestRows {
 		_, err := random.Read(value)
 		mustSucceed(t, errors.Join(err, w.Set(stateTestKey(i), value)))
@@ -73,7 +75,8 @@ func TestReclaimingFreesDeletedRowsAndThenRests(t *testing.T) {
 			}
 			wantRest := func(when string) {
 				before := db.Metrics()
-				if reclaimAll(t, s, db); db.Metrics().Flush.Count != before.Flush.Count || db.Metrics().Compact.Count != before.Compact.Count {
+				reclaimAll(t, s, db)
+				if db.Metrics().Flush.Count != before.Flush.Count || db.Metrics().Compact.Count != before.Compact.Count {
 					t.Errorf("it flushed or compacted %s", when)
 				}
 			}

@@ -48,7 +48,10 @@ func (c *cluster) keepWriting(key string) (stop func()) {
 			}
 		})
 	}
-	return func() { cancel(); wg.Wait() }
+	return func() {
+		cancel()
+		wg.Wait()
+	}
 }
 
 func TestOneSnapshotIsEnoughHoweverManyEntriesItTakes(t *testing.T) {
@@ -60,7 +63,10 @@ func TestOneSnapshotIsEnoughHoweverManyEntriesItTakes(t *testing.T) {
 	defer c.keepWriting("k")()
 	c.addLearner(2)
 	var installed uint64
-	c.until("a snapshot", func() bool { installed = c.hosts[2].AppliedIndex(c.group); return installed > 0 })
+	c.until("a snapshot", func() bool {
+		installed = c.hosts[2].AppliedIndex(c.group)
+		return installed > 0
+	})
 	head := c.hosts[1].AppliedIndex(c.group)
 	c.until("the learner to follow", func() bool { return c.hosts[2].Status()[0].Last >= head })
 	if n := c.hosts[2].Metrics().SnapshotsIn; n > 1 {

@@ -78,7 +78,8 @@ func (c *core) tickFull(r *replica) {
 		f.paused = f.level >= NoRoom && withRoom >= majority && id != r.id && r.group != 0
 		r.full[id] = f
 	}
-	if slices.Sort(levels); len(levels) > 0 {
+	slices.Sort(levels)
+	if len(levels) > 0 {
 		r.shared.full.Store(uint32(levels[min(majority, len(levels))-1]))
 	}
 }

@@ -74,7 +74,9 @@ func (s *rowScan) next() bool {
 func (s *rowScan) reopen() (err error) {
 	if s.it != nil {
 		s.from = append(append(prefix(s.group, stateRow), s.key...), 0)
-		err, s.it, s.bytes = s.it.Close(), nil, 0
+		err = s.it.Close()
+		s.it = nil
+		s.bytes = 0
 	}
 	if err == nil {
 		s.it, err = s.snapshot.NewIter(&pebble.IterOptions{LowerBound: s.from, UpperBound: groupEnd(s.group)})

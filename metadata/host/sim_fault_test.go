@@ -116,7 +116,8 @@ func (w *world) fault() {
 func (w *world) run(rounds int) {
 	for round := 0; round < rounds && w.err == nil; round++ {
 		for _, x := range w.nodes {
-			if x.crashAfterInstall = false; x.replica(simGroup).leader && round%3 == 0 {
+			x.crashAfterInstall = false
+			if x.replica(simGroup).leader && round%3 == 0 {
 				w.load.(*registerLoad).set(x)
 			}
 		}
@@ -128,12 +129,14 @@ func (w *world) run(rounds int) {
 func (w *world) serves(rounds int, nodes ...*simNode) bool {
 	for before := w.stats.Acked; rounds > 0 && w.err == nil; rounds-- {
 		for _, x := range nodes {
-			if x.crashAfterInstall = false; x.replica(simGroup).leader {
+			x.crashAfterInstall = false
+			if x.replica(simGroup).leader {
 				w.load.(*registerLoad).set(x)
 			}
 		}
 		w.tick(nodes...)
-		if w.quiet(); w.stats.Acked > before {
+		w.quiet()
+		if w.stats.Acked > before {
 			return true
 		}
 	}
@@ -294,7 +297,8 @@ func (w *world) recreate(x *simNode) {
 	w.must("create", x.create(simGroup, id, nil))
 	w.change(pb.ConfChangeAddLearnerNode, Member{Replica: id, Node: x.id})
 	for round := 0; x.replica(simGroup).applied.index == 0 && w.err == nil; round++ {
-		if w.settle(1); round > maxHealRounds {
+		w.settle(1)
+		if round > maxHealRounds {
 			w.failf("node %d gets no snapshot%s", x.id, w.describe())
 		}
 	}
@@ -311,7 +315,8 @@ func (w *world) endFault() error {
 		}
 	}
 	for _, x := range w.nodes {
-		if x.restored = false; x.replica(simGroup).stopped {
+		x.restored = false
+		if x.replica(simGroup).stopped {
 			w.recreate(x)
 		}
 	}

@@ -135,7 +135,9 @@ func (w *world) endTwins() {
 func TestATwinWaitsForEveryOtherVoter(t *testing.T) {
 	for _, voters := range []int{3, 5} {
 		needsGuard(t, voters, guardClaim, func(w *world) {
-			a, original, others := w.nodes[0], w.nodes[1], w.nodes[2:]
+			a := w.nodes[0]
+			original := w.nodes[1]
+			others := w.nodes[2:]
 			w.copyNode(original, w.nodes)
 			w.twins.unreachable[twinLink{w.twins.copy, a.id}] = true
 			w.announceCopy()

@@ -43,7 +43,7 @@ type startCheck struct {
 
 // behind orders entries as a Raft election orders the logs that end with them.
 func (e entryID) behind(o entryID) bool {
-	return e.term < o.term || e.term == o.term && e.index < o.index
+	return e.term < o.term || (e.term == o.term && e.index < o.index)
 }
 
 func newest(a, b entryID) entryID {

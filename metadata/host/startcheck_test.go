@@ -22,7 +22,8 @@ func scripted(t *testing.T, voters int, without guard) *world {
 		t.Fatal(err)
 	}
 	w.nodes[0].core.campaign(simGroup, newWaiter())
-	if w.settle(3); w.leader(simGroup) != w.nodes[0] {
+	w.settle(3)
+	if w.leader(simGroup) != w.nodes[0] {
 		t.Fatalf("the first node does not lead: %v", w.err)
 	}
 	return w
@@ -68,7 +69,9 @@ func TestARestoredHostHelpsToElectNoLeaderThatLacksAnAcknowledgedEntry(t *testin
 
 func TestARestoredReplicaWaitsForTheVoterThatKnowsMore(t *testing.T) {
 	needsGuard(t, 3, guardAwait, func(w *world) {
-		a, b, c := w.nodes[0], w.nodes[1], w.nodes[2]
+		a := w.nodes[0]
+		b := w.nodes[1]
+		c := w.nodes[2]
 		disk := b.snapshotDisk()
 		w.cutOff(c)
 		w.serves(maxHealRounds, w.nodes...)
@@ -81,7 +84,9 @@ func TestARestoredReplicaWaitsForTheVoterThatKnowsMore(t *testing.T) {
 
 func TestAReportedCommitBindsARestoredReplicaForGood(t *testing.T) {
 	needsGuard(t, 3, guardCommitted, func(w *world) {
-		a, b, c := w.nodes[0], w.nodes[1], w.nodes[2]
+		a := w.nodes[0]
+		b := w.nodes[1]
+		c := w.nodes[2]
 		disk := b.snapshotDisk()
 		w.cutOff(c)
 		w.serves(maxHealRounds, w.nodes...)
@@ -125,7 +130,9 @@ func (w *world) exchange(a, b *simNode) {
 
 func TestARestoredReplicaDoesNotVoteTwiceInATerm(t *testing.T) {
 	needsGuard(t, 3, guardTerm, func(w *world) {
-		a, b, c := w.nodes[0], w.nodes[1], w.nodes[2]
+		a := w.nodes[0]
+		b := w.nodes[1]
+		c := w.nodes[2]
 		w.cutOff(w.nodes...)
 		w.settle(3 * a.core.cfg.ElectionTicks) // nobody leads
 		clear(w.cut)
@@ -149,7 +156,9 @@ func TestARestoredReplicaDoesNotVoteTwiceInATerm(t *testing.T) {
 
 func TestARestoredReplicaDoesNotFollowALeaderThatItHelpedToReplace(t *testing.T) {
 	needsGuard(t, 3, guardAwait, func(w *world) {
-		a, b, c := w.nodes[0], w.nodes[1], w.nodes[2]
+		a := w.nodes[0]
+		b := w.nodes[1]
+		c := w.nodes[2]
 		disk := b.snapshotDisk()
 		w.cutOff(a)
 		w.serves(maxHealRounds, b, c) // a stands still, and believes that it leads
@@ -176,7 +185,9 @@ func TestAGroupStartsWithoutASilentVoter(t *testing.T) {
 
 func TestALossThatNoGuardPreventsIsReported(t *testing.T) {
 	w := scripted(t, 3, "")
-	a, b, c := w.nodes[0], w.nodes[1], w.nodes[2]
+	a := w.nodes[0]
+	b := w.nodes[1]
+	c := w.nodes[2]
 	disk := b.snapshotDisk()
 	w.cutOff(c)
 	w.serves(maxHealRounds, w.nodes...)
@@ -186,7 +197,8 @@ func TestALossThatNoGuardPreventsIsReported(t *testing.T) {
 	w.cutOff(a)
 	w.serves(maxHealRounds, b, c)
 	clear(w.cut)
-	if w.settle(3); !a.replica(simGroup).stopped || !strings.Contains(w.err.Error(), overwritten) {
+	w.settle(3)
+	if !a.replica(simGroup).stopped || !strings.Contains(w.err.Error(), overwritten) {
 		t.Fatalf("%v%s", w.err, w.describe())
 	}
 }
@@ -213,7 +225,9 @@ func TestALongerLogBlocksNoElectionForGood(t *testing.T) {
 // Only c can win, and only b can tell it of the term that a began before it died.
 func TestAReportedTermBlocksNoElectionForGood(t *testing.T) {
 	w := scripted(t, 3, "")
-	a, b, c := w.nodes[0], w.nodes[1], w.nodes[2]
+	a := w.nodes[0]
+	b := w.nodes[1]
+	c := w.nodes[2]
 	w.cutOff(b)
 	w.serves(maxHealRounds, w.nodes...)
 	w.cutOff(w.nodes...)
@@ -279,7 +293,8 @@ func TestAnAnswerToAnEarlierStartDoesNotCount(t *testing.T) {
 	w.tick(b)
 	w.deliverOnly(b, a)
 	w.must("crash", b.crash())
-	if w.deliverOnly(a, b); b.replica(simGroup).silentVoters() != 2 {
+	w.deliverOnly(a, b)
+	if b.replica(simGroup).silentVoters() != 2 {
 		t.Fatalf("%+v", b.replica(simGroup).check)
 	}
 }
@@ -292,7 +307,8 @@ func TestAFailedCampaignIsRetriedEarlyOnce(t *testing.T) {
 	w.cutOff(b)
 	var at []int
 	for tick := 0; len(at) < 3; tick++ {
-		if w.tick(b); r.campaigns > len(at) {
+		w.tick(b)
+		if r.campaigns > len(at) {
 			at = append(at, tick)
 		}
 		w.quiet()

@@ -10,8 +10,11 @@ func TestBufferedTableWritesReachTheFileBeforeASyncOrClose(t *testing.T) {
 	for name, finish := range map[string]func(vfs.File) error{
 		"Sync":     vfs.File.Sync,
 		"SyncData": vfs.File.SyncData,
-		"SyncTo":   func(f vfs.File) error { _, err := f.SyncTo(5); return err },
-		"Close":    vfs.File.Close,
+		"SyncTo": func(f vfs.File) error {
+			_, err := f.SyncTo(5)
+			return err
+		},
+		"Close": vfs.File.Close,
 	} {
 		t.Run(name, func(t *testing.T) {
 			fs := tableFS{vfs.NewMem()}

@@ -41,7 +41,8 @@ func TestAScanOverDeletedRowsMakesTheNextOneCheap(t *testing.T) {
 		mustSucceed(t, s.state.commit(w.b))
 	}
 	write(func(w *writer, i int) error { return w.Set(stateTestKey(i), nil) })
-	if scanAsQuery(t, s); s.state.db.Metrics().Flush.Count != 0 {
+	scanAsQuery(t, s)
+	if s.state.db.Metrics().Flush.Count != 0 {
 		t.Fatal("a scan over live rows caused a compaction")
 	}
 	mustSucceed(t, s.state.flush())

@@ -30,11 +30,12 @@ func (r *replica) verifies(reports map[uint64]hashReport, hash uint64) bool {
 		if rep.hash != hash {
 			continue
 		}
-		if same++; !rep.copied {
+		same++
+		if !rep.copied {
 			witnesses++
 		}
 	}
-	return same >= r.voters() || same > r.voters()/2 && witnesses >= 2
+	return same >= r.voters() || (same > r.voters()/2 && witnesses >= 2)
 }
 
 // rangeVerified is told that one of the replica's own hashes equals the verified one.

@@ -20,7 +20,8 @@ func TestAWrongRowAndItsCopyAreReportedAndTheMarkSurvivesACrash(t *testing.T) {
 	w.settle(3)
 	reported := false
 	a.core.onEvent = func(e Event) { reported = reported || e.Kind == EventHashDisagreement }
-	if w.compare(true); !reported || !b.hasWrongRow() || w.err != nil {
+	w.compare(true)
+	if !reported || !b.hasWrongRow() || w.err != nil {
 		t.Fatalf("reported: %t, copied: %t, %v", reported, b.hasWrongRow(), w.err)
 	}
 }
@@ -40,7 +41,9 @@ func TestHealthyReplicasOutvoteAWrongRowAndItsCopy(t *testing.T) {
 
 func TestCopiesOfTheOnlyGoodReplicaBecomeWitnessesAfterAPass(t *testing.T) {
 	w := scripted(t, 3, "")
-	a, b, c := w.nodes[0], w.nodes[1], w.nodes[2]
+	a := w.nodes[0]
+	b := w.nodes[1]
+	c := w.nodes[2]
 	for range 100 { // several ranges
 		w.load.(*registerLoad).set(a)
 		w.quiet()
@@ -54,7 +57,8 @@ func TestCopiesOfTheOnlyGoodReplicaBecomeWitnessesAfterAPass(t *testing.T) {
 	}
 	clear(w.cut)
 	w.settle(3)
-	if w.compare(false); b.replica(simGroup).copied == nil {
+	w.compare(false)
+	if b.replica(simGroup).copied == nil {
 		t.Fatal("a copy was verified by its source alone, or by one range")
 	}
 	for len(a.replica(simGroup).hashFrom) > 0 {
@@ -67,7 +71,8 @@ func TestCopiesOfTheOnlyGoodReplicaBecomeWitnessesAfterAPass(t *testing.T) {
 	w.serves(maxHealRounds, w.nodes...)
 	a.setWrongRow(true)
 	w.compare(true)
-	if w.settle(3); !a.replica(simGroup).stopped || w.err != nil {
+	w.settle(3)
+	if !a.replica(simGroup).stopped || w.err != nil {
 		t.Fatalf("the former copies did not outvote a wrong row: %v%s", w.err, w.describe())
 	}
 }
@@ -77,7 +82,8 @@ func TestACopyIsComparedSoonAfterItsSnapshot(t *testing.T) {
 	a, b := w.nodes[0], w.nodes[1]
 	a.core.cfg.HashTicks, a.replica(simGroup).hashTicks = 6000, 6000
 	w.recreate(b)
-	if w.settle(3); b.replica(simGroup).copied != nil || w.err != nil {
+	w.settle(3)
+	if b.replica(simGroup).copied != nil || w.err != nil {
 		t.Fatalf("the copy is not verified: %v", w.err)
 	}
 }

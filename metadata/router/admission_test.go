@@ -40,7 +40,8 @@ func TestAFloodOfChangesLeavesRoomInGroup0(t *testing.T) {
 			ctx, hangUp := context.WithCancel(t.Context())
 			defer hangUp()
 			go func() { _, _ = g.Exec(ctx, &cluster.Command{Op: cluster.OpSetCORS, Bucket: "flooded", IAM: rules}) }()
-			if synctest.Wait(); i < 100 {
+			synctest.Wait()
+			if i < 100 {
 				hangUp()
 			}
 		}

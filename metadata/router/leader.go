@@ -101,14 +101,16 @@ func (l *leaders) route(ctx context.Context, g ident.Group, window time.Duration
 	began := time.Now()
 	next := l.likely(g)
 	if next != 0 { // the common case: the leader is known, and answers
-		if l.try(ctx, g, next, f, &o); o.done {
+		l.try(ctx, g, next, f, &o)
+		if o.done {
 			return o
 		}
 	}
 	ctx, cancel := context.WithDeadline(ctx, began.Add(window))
 	defer cancel()
 	for backoff := backoffMin; ctx.Err() == nil; backoff = min(2*backoff, backoffMax) {
-		if l.round(ctx, g, f, &o); o.done {
+		l.round(ctx, g, f, &o)
+		if o.done {
 			return o
 		}
 		pause, stop := l.untilReplaced(ctx, g, l.likely(g), backoff)
@@ -138,7 +140,8 @@ func (l *leaders) round(ctx context.Context, g ident.Group, f attempt, o *outcom
 			next = members[i]
 		}
 		tried[next] = true
-		if next = l.try(ctx, g, next, f, o); o.done || ctx.Err() != nil {
+		next = l.try(ctx, g, next, f, o)
+		if o.done || ctx.Err() != nil {
 			return
 		}
 	}

@@ -60,7 +60,11 @@ func (n *network) Call(ctx context.Context, node ident.Node, m wire.Method, req 
 	n.mu.Lock()
 	n.calls[node]++
 	n.recordLocked(m, req)
-	leader, silent, killed, names, delay := n.leader, n.silent[node], n.killed[node], n.names[node], n.delay
+	leader := n.leader
+	silent := n.silent[node]
+	killed := n.killed[node]
+	names := n.names[node]
+	delay := n.delay
 	n.mu.Unlock()
 	switch {
 	case killed:
@@ -143,7 +147,9 @@ func (n *network) gateway(kind string, replica bool) func(context.Context) error
 		return nil
 	}
 	v := viewWith(ident.New(), 1)
-	v.Index, v.Groups[0], v.Nodes = 5000, v.Groups[7], map[ident.Node]*cluster.Node{}
+	v.Index = 5000
+	v.Groups[0] = v.Groups[7]
+	v.Nodes = map[ident.Node]*cluster.Node{}
 	for id := range ident.Node(30) {
 		v.Nodes[id+1] = &cluster.Node{ID: id + 1}
 	}
@@ -190,10 +196,14 @@ func eachCall(t *testing.T, f func(t *testing.T, n *network, replica bool, withi
 
 func TestAWaitingCallFollowsTheNewLeader(t *testing.T) {
 	for name, fault := range map[string]func(*network){
-		"cut off":                        func(n *network) { n.silent[2] = true },
-		"killed":                         func(n *network) { n.killed[2] = true },
-		"another member is silent, too":  func(n *network) { n.silent[2], n.silent[3] = true, true },
-		"other members name the old one": func(n *network) { n.silent[2], n.names[1], n.names[3] = true, 2, 2 },
+		"cut off":                       func(n *network) { n.silent[2] = true },
+		"killed":                        func(n *network) { n.killed[2] = true },
+		"another member is silent, too": func(n *network) { n.silent[2], n.silent[3] = true, true },
+		"other members name the old one": func(n *network) {
+			n.silent[2] = true
+			n.names[1] = 2
+			n.names[3] = 2
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			eachCall(t, func(t *testing.T, n *network, _ bool, within func(time.Duration)) {
@@ -245,7 +255,9 @@ func TestAnIdleGatewayDoesNotWaitForALeaderThatWasReplaced(t *testing.T) {
 
 func TestACallStaysWithASlowLeaderWhateverOthersSay(t *testing.T) {
 	eachCall(t, func(t *testing.T, n *network, _ bool, within func(time.Duration)) {
-		n.delay, n.names[3], n.names[4] = 2*time.Second, 4, 3
+		n.delay = 2 * time.Second
+		n.names[3] = 4
+		n.names[4] = 3
 		within(n.delay)
 		if n.calls[2] != 1 {
 			t.Errorf("%d calls to the leader, expected 1", n.calls[2])
@@ -294,7 +306,8 @@ func TestALeaderThatWasWaitedForInVainIsSilentForAMoment(t *testing.T) {
 		if _, err := r.Command(t.Context(), "b", deleteCmd()); err != nil || !r.Silent(2) || r.Silent(4) {
 			t.Errorf("node 2 silent: %t, node 4 silent: %t, %v", r.Silent(2), r.Silent(4), err)
 		}
-		if <-time.After(silentFor); r.Silent(2) {
+		<-time.After(silentFor)
+		if r.Silent(2) {
 			t.Error("the hint does not expire")
 		}
 	})

@@ -28,7 +28,7 @@ func isInformational(name string) bool {
 // isVacuousPayload reports whether a request's x-amz-content-sha256 promises nothing about its body.
 func isVacuousPayload(r *http.Request) bool {
 	value := r.Header.Get("X-Amz-Content-Sha256")
-	return value == unsignedPayload || value == EmptySHA256 && r.ContentLength == 0
+	return value == unsignedPayload || (value == EmptySHA256 && r.ContentLength == 0)
 }
 
 // mayBeUnsigned reports whether an x-amz-* header, named in lower case, need not be among the signed ones.
@@ -108,7 +108,7 @@ func v2Coverages(r *http.Request, headers map[string]string) []map[string]string
 	signed := make(map[string]string, len(headers))
 	for name, value := range headers {
 		vacuous := name == "x-amz-content-sha256" && isVacuousPayload(r)
-		if !vacuous && !isInformational(name) || r.Header.Get(name) == "" { // the latter comes from the URL
+		if (!vacuous && !isInformational(name)) || r.Header.Get(name) == "" { // the latter comes from the URL
 			signed[name] = value
 		}
 	}

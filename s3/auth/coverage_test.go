@@ -109,10 +109,11 @@ func TestAProxyMayRemoveSignedTransportHeaders(t *testing.T) {
 		exampleSigner().Sign(r, unsignedPayload, c.name)
 		r.Header.Del(c.name)
 		_, err := verify(v, r)
-		if code(err) != c.want || err != nil && !strings.Contains(err.Error(), c.name) || r.Header.Get(c.name) != "" {
+		if code(err) != c.want || (err != nil && !strings.Contains(err.Error(), c.name)) || r.Header.Get(c.name) != "" {
 			t.Errorf("without %s: %v, expected %s", c.name, err, c.want)
 		}
-		if r.URL.Path = "/b/other"; c.want == "<nil>" {
+		r.URL.Path = "/b/other"
+		if c.want == "<nil>" {
 			if _, err := verify(v, r); code(err) != "SignatureDoesNotMatch" || strings.Contains(err.Error(), c.name) {
 				t.Errorf("without %s, for another key: %v", c.name, err)
 			}

@@ -34,7 +34,10 @@ func AnonymousForm(fields map[string]string) bool {
 // VerifyForm verifies the signature of a POST upload. fields has the form's fields by lower-case name. The signature
 // covers only the policy field: the caller must check the policy's expiration and conditions. Every error is an *apierr.Error.
 func (v *Verifier) VerifyForm(ctx context.Context, fields map[string]string) (*Grant, error) {
-	has := func(name string) bool { _, ok := fields[name]; return ok }
+	has := func(name string) bool {
+		_, ok := fields[name]
+		return ok
+	}
 	v2, required := slices.ContainsFunc(v2FormFields[:], has), v4FormFields[:]
 	if v2 {
 		if slices.ContainsFunc(v4FormFields[:], has) {

@@ -21,7 +21,7 @@ func (v *Verifier) sessionToken(h http.Header, q Query) (string, error) {
 	if inQuery == 0 {
 		token = header[0]
 	}
-	if v.identify == nil || token == "" || inQuery > 1 || len(header) > 1 || len(header) == 1 && header[0] != token {
+	if v.identify == nil || token == "" || inQuery > 1 || len(header) > 1 || (len(header) == 1 && header[0] != token) {
 		return "", apierr.New(apierr.InvalidToken)
 	}
 	return token, nil

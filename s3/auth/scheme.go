@@ -30,9 +30,11 @@ func Anonymous(h http.Header, q Query) bool {
 
 // schemeOf fails unless the request has exactly one credential.
 func schemeOf(h http.Header, q Query) (scheme, error) {
-	header, v4, v2 := h["Authorization"], hasV4Query(q), hasV2Query(q)
+	header := h["Authorization"]
+	v4 := hasV4Query(q)
+	v2 := hasV2Query(q)
 	switch {
-	case len(header) > 1 || len(header) == 1 && (v4 || v2) || v4 && v2:
+	case len(header) > 1 || (len(header) == 1 && (v4 || v2)) || (v4 && v2):
 		return 0, apierr.Errorf(apierr.InvalidArgument, "Only one auth mechanism allowed; only the X-Amz-Algorithm query parameter, Signature query string parameter or the Authorization header should be specified")
 	case v4:
 		return v4Query, nil

@@ -116,7 +116,8 @@ func FuzzSigV2Query(f *testing.F) {
 		got := map[string]string{}
 		for _, p := range q {
 			if name := strings.ToLower(p.Name); isAmz(name) || IsV2Subresource(p.Name) {
-				if got[name] = p.Value; p.Value != want[name] || len(name) != len(p.Name) {
+				got[name] = p.Value
+				if p.Value != want[name] || len(name) != len(p.Name) {
 					t.Fatalf("accepted %q", p)
 				}
 			}

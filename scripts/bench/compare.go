@@ -32,7 +32,9 @@ func ratios(ours, others []row, against string) []ratio {
 		b := others[i]
 		r := ratio{Against: against, TLS: a.TLS, workload: a.workload, ours: a.CPUMSByRun, other: b.CPUMSByRun}
 		if a.Errors+b.Errors == 0 && b.OpsPerS > 0 && b.CPUMSPerOp > 0 {
-			r.Throughput, r.CPU, r.Valid = a.OpsPerS/b.OpsPerS, a.CPUMSPerOp/b.CPUMSPerOp, true
+			r.Throughput = a.OpsPerS / b.OpsPerS
+			r.CPU = a.CPUMSPerOp / b.CPUMSPerOp
+			r.Valid = true
 		}
 		out = append(out, r)
 	}

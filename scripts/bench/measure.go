@@ -137,13 +137,17 @@ func (c *cluster) prepare(ctx context.Context, l loadgen.Config) error {
 	if l.Op == "put" {
 		l.Prefix = "warm-up-" + l.Prefix
 	}
-	l.NoPrepare, l.Duration, l.Concurrency = slices.Contains(c.stored, l.Prefix), warmUp, 8
+	l.NoPrepare = slices.Contains(c.stored, l.Prefix)
+	l.Duration = warmUp
+	l.Concurrency = 8
 	c.prepared, c.stored = need, append(c.stored, l.Prefix)
 	if err := runChecked(ctx, l); err != nil || l.Op != "get" || l.Once {
 		return err
 	}
 	// Nodes may read different shards of one object, so each node reads every object into the page cache.
-	l.NoPrepare, l.Once, l.Duration = true, true, time.Hour
+	l.NoPrepare = true
+	l.Once = true
+	l.Duration = time.Hour
 	for _, endpoint := range l.Endpoints {
 		l.Endpoints = []string{endpoint}
 		if err := benchprobe.Warm(func() (requested, fromDrive int64, err error) {

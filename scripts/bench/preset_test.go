@@ -24,7 +24,8 @@ func measureOnDev(t *testing.T, args string) *report {
 		for _, cell := range s.cells {
 			cell.Size = min(cell.Size, 64<<10)
 			c.prepared = preparation{cell.Op, cell.Size, false, cell.Gateways, cell.load(o, s.store, c, 0).Encryption}
-			if l := cell.load(o, s.store, c, 0); cell.isGet() { // warming needs a page cache that holds still
+			l := cell.load(o, s.store, c, 0)
+			if cell.isGet() { // warming needs a page cache that holds still
 				l.NoPrepare = false
 				if err := runChecked(t.Context(), l); err != nil {
 					t.Fatal(err)

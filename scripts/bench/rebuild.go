@@ -64,7 +64,8 @@ func (c *cluster) movedBytes(ctx context.Context) (sum int64, err error) {
 			return 0, err
 		}
 		for line := range strings.Lines(string(text)) {
-			if fields := strings.Fields(line); strings.HasPrefix(line, "objstore_repair_moved_bytes_total") {
+			fields := strings.Fields(line)
+			if strings.HasPrefix(line, "objstore_repair_moved_bytes_total") {
 				value, err := strconv.ParseFloat(fields[len(fields)-1], 64)
 				if err != nil {
 					return 0, err

@@ -100,7 +100,8 @@ func runScale(ctx context.Context, o *options) (err error) {
 			return startErr
 		}
 		defer func() {
-			if err = errors.Join(err, c.stop()); !s.keep {
+			err = errors.Join(err, c.stop())
+			if !s.keep {
 				err = errors.Join(err, os.RemoveAll(dir))
 			}
 		}()

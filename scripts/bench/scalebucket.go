@@ -78,7 +78,9 @@ func (b *scaleBucket) request(op string, i int) loadgen.Request {
 		r.Path, r.Query = scalePath, "list-type=2&max-keys=1000&start-after="+sigv4.EscapeQuery(key)
 	case "put", opOverwrite:
 		content := b.bodies[rand.IntN(len(b.bodies))]
-		r.Method, r.Hash, r.Body = http.MethodPut, content.hash, content.data
+		r.Method = http.MethodPut
+		r.Hash = content.hash
+		r.Body = content.data
 	}
 	return r
 }
@@ -159,7 +161,8 @@ func (b *scaleBucket) waitIdle(ctx context.Context) (usage, error) {
 		}
 		previous := last.servers
 		last, err = readUsage(b.State)
-		if idle++; last.servers-previous > idleCPU.Seconds()*float64(len(b.Nodes)) {
+		idle++
+		if last.servers-previous > idleCPU.Seconds()*float64(len(b.Nodes)) {
 			idle = 0
 		}
 	}

@@ -41,7 +41,7 @@ func RouteFrom(source, dest netip.Addr) (SourceRoute, error) {
 		return SourceRoute{}, fmt.Errorf("no interface has the address %s", source)
 	}
 	route, err := getRoute(fd, routeRequest(source, dest, local.iface))
-	if err == nil && (route.kind != unix.RTN_UNICAST || route.iface != 0 && route.iface != local.iface) {
+	if err == nil && (route.kind != unix.RTN_UNICAST || (route.iface != 0 && route.iface != local.iface)) {
 		err = unix.EHOSTUNREACH // IPv6 treats the interface as a preference only
 	}
 	if err != nil {
@@ -61,7 +61,9 @@ func routeRequest(source, dest netip.Addr, iface uint32) []byte {
 	order.PutUint16(b[4:], unix.RTM_GETROUTE)
 	order.PutUint16(b[6:], unix.NLM_F_REQUEST)
 	message := b[unix.SizeofNlMsghdr:]
-	message[0], message[1], message[2] = family, byte(dest.BitLen()), byte(source.BitLen())
+	message[0] = family
+	message[1] = byte(dest.BitLen())
+	message[2] = byte(source.BitLen())
 	order.PutUint32(message[8:], unix.RTM_F_FIB_MATCH|unix.RTM_F_LOOKUP_TABLE)
 	add := func(kind uint16, value []byte) { // every value is a multiple of four bytes long
 		b = order.AppendUint16(b, uint16(unix.SizeofRtAttr+len(value)))
@@ -99,7 +101,9 @@ func parseRoute(b []byte) (SourceRoute, error) {
 	if len(b) < unix.SizeofNlMsghdr+unix.SizeofRtMsg {
 		return SourceRoute{}, errRouteReply
 	}
-	length, kind, body := order.Uint32(b), order.Uint16(b[4:]), b[unix.SizeofNlMsghdr:]
+	length := order.Uint32(b)
+	kind := order.Uint16(b[4:])
+	body := b[unix.SizeofNlMsghdr:]
 	if kind == unix.NLMSG_ERROR {
 		return SourceRoute{}, syscall.Errno(-int32(order.Uint32(body)))
 	}

@@ -59,7 +59,9 @@ func TestAnUnstagedTransferStaysInsideItsWindowAndItsBuffer(t *testing.T) {
 	f, pool := openWithBuffers(t)
 	unregistered := shard.NewPool(1 << 20)
 	defer unregistered.Close()
-	buf, other, outside := must(pool.Get(t.Context(), 5000))(t), must(pool.Get(t.Context(), 100))(t), must(unregistered.Get(t.Context(), 100))(t)
+	buf := must(pool.Get(t.Context(), 5000))(t)
+	other := must(pool.Get(t.Context(), 100))(t)
+	outside := must(unregistered.Get(t.Context(), 100))(t)
 	defer outside.Release()
 	for name, c := range map[string]struct {
 		buf   *shard.Buf

@@ -97,7 +97,9 @@ func TestARefusedWriteIsNotTakenForARefusedRead(t *testing.T) {
 func TestRelaxedMemoryNeverGoesWithoutTheClosingRead(t *testing.T) {
 	m := clientMemory(t, "mlx5_1", 1<<20, everything)
 	f := openFabric(t, Config{})
-	strict, relaxed, body := m.spec(0, 5000), m.spec(0, 5000), pattern(5000, 1)
+	strict := m.spec(0, 5000)
+	relaxed := m.spec(0, 5000)
+	body := pattern(5000, 1)
 	relaxed.Window.Relaxed = true
 
 	faults(t, "error read 10 2") // remote access error, as for memory that forbids READs

@@ -45,7 +45,8 @@ func TestOnlyTheLastWriteCountsTheBodyHoweverStagedAndUnstagedWritesMix(t *testi
 			q.set(func(p *fakePair) { p.mu.posted = nil })
 			tr := w.begin(c, len(body)+spare)
 			for i, step := range steps { // Close reports any error
-				if copy(buf.B, body[i*n:]); step == 's' {
+				copy(buf.B, body[i*n:])
+				if step == 's' {
 					_, _ = tr.Write(buf.B)
 				} else {
 					_ = tr.WriteFrom(buf, slices.Collect(slices.Chunk(buf.B, 2)))
@@ -84,12 +85,17 @@ func TestAStuckQueuePairKeepsItsBufferUntilItIsDestroyed(t *testing.T) {
 		defer w.end()
 		tr := w.begin(w.connect(), 10)
 		q := w.a.pair(0)
-		q.set(func(p *fakePair) { p.mu.hold, p.mu.lost, p.mu.stuck = true, true, verbs.ErrStuck })
+		q.set(func(p *fakePair) {
+			p.mu.hold = true
+			p.mu.lost = true
+			p.mu.stuck = verbs.ErrStuck
+		})
 		q.cq.done <- verbs.Completion{ID: 0, Status: verbs.StatusRetryExceeded} // the second request never ends
 		if err := errors.Join(tr.ReadInto(buf, [][]byte{buf.B[:5], buf.B[5:]}), tr.Close()); !errors.Is(err, verbs.StatusRetryExceeded) {
 			t.Errorf("%v, expected the first request's error", err)
 		}
-		if buf.Release(); pool.InUse() == 0 {
+		buf.Release()
+		if pool.InUse() == 0 {
 			t.Error("the buffer is free while the adapter may write to it")
 		}
 		q.set(func(p *fakePair) { p.mu.stuck = nil })

@@ -122,7 +122,7 @@ func (r *railPlan) readAddress(dev device, port verbs.Port, pkey uint16) (portAd
 	a := portAddress{lid: port.LID}
 	for _, s := range r.sources {
 		i := slices.IndexFunc(table, func(e verbs.GIDEntry) bool {
-			return e.Type == r.kind && (e.GID == s.gid || r.kind == verbs.GIDTypeIB && bytes.Equal(e.GID[8:], s.gid[8:]))
+			return e.Type == r.kind && (e.GID == s.gid || (r.kind == verbs.GIDTypeIB && bytes.Equal(e.GID[8:], s.gid[8:])))
 		})
 		if i >= 0 {
 			s.gid = table[i].GID

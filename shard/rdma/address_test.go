@@ -13,7 +13,10 @@ import (
 func infiniBandHosts(first, second []uint16) *testHosts {
 	h := newTestHosts("fe80::1", "fe80::2")
 	a, b := h.devices["n1d0"], h.devices["n2d0"]
-	a.lid, a.pkeys, b.lid, b.pkeys = 1, first, 2, second
+	a.lid = 1
+	a.pkeys = first
+	b.lid = 2
+	b.pkeys = second
 	return h
 }
 

@@ -54,7 +54,7 @@ func parseDescriptors(b []byte) (primary, backup descriptor, err error) {
 func (f *Fabric) pullWithBackup(ctx context.Context, node ident.Node, primary, backup *descriptor, at int) error {
 	began := time.Now()
 	err := f.pullOrReport(ctx, node, primary, at)
-	if err == nil || ctx.Err() != nil || !f.cfg.Require && time.Since(began) > failoverWithin {
+	if err == nil || ctx.Err() != nil || (!f.cfg.Require && time.Since(began) > failoverWithin) {
 		return err
 	}
 	return f.pullOrReport(ctx, node, backup, at)

@@ -54,7 +54,8 @@ func (h *testHosts) start(t *testing.T, o testOptions) (a, b *testNode) {
 	o.lib = func(id ident.Node) opener { return h.only(h.names[id]...) }
 	config := o.config
 	o.config = func(id ident.Node, cfg *Config) {
-		if cfg.subnets = h.subnets; config != nil {
+		cfg.subnets = h.subnets
+		if config != nil {
 			config(id, cfg)
 		}
 	}

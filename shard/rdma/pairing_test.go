@@ -140,8 +140,18 @@ func TestOnlyUnusedPortsAreSkipped(t *testing.T) {
 		{"no address", func(_, d *doubleDevice) { d.noGID = true }, "0 addresses fit"},
 		{"no lossless class", func(_, d *doubleDevice) { d.hard = true }, "OBJ_RDMA_TRAFFIC_CLASS"},
 		{"an address but no link", func(_, d *doubleDevice) { d.active = false }, ""},
-		{"uncabled InfiniBand", func(a, b *doubleDevice) { a.lid, a.pkeys, b.lid, b.active = 1, []uint16{0xffff}, 2, false }, "no link"},
-		{"the InfiniBand switch is off", func(a, b *doubleDevice) { a.lid, a.active, b.lid, b.active = 1, false, 2, false }, ""},
+		{"uncabled InfiniBand", func(a, b *doubleDevice) {
+			a.lid = 1
+			a.pkeys = []uint16{0xffff}
+			b.lid = 2
+			b.active = false
+		}, "no link"},
+		{"the InfiniBand switch is off", func(a, b *doubleDevice) {
+			a.lid = 1
+			a.active = false
+			b.lid = 2
+			b.active = false
+		}, ""},
 	} {
 		h := newTestHosts("10.0.0.1 10.0.1.1")
 		c.change(h.devices["n1d0"], h.devices["n1d1"])

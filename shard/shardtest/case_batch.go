@@ -43,7 +43,8 @@ func testReadBatch(s *suite) {
 	}
 
 	misfit := batchRead(spec.Ref, 1, 4096)
-	if shard.ReadBatch(s.ctx, s.Endpoint, []*shard.BatchRead{misfit, good[0]}); good[0].Err != nil {
+	shard.ReadBatch(s.ctx, s.Endpoint, []*shard.BatchRead{misfit, good[0]})
+	if good[0].Err != nil {
 		s.Errorf("read behind an unaligned one: %v", good[0].Err)
 	}
 	s.wantKind("unaligned read", misfit.Err, oerr.InvalidArgument)

@@ -47,7 +47,8 @@ func RandomDamage(rng *rand.Rand, k, m int, length int64) *Damage {
 			continue
 		}
 		for _, x := range rng.Perm(len(rest))[:room] {
-			if s := &d.shards[rest[x]]; rng.IntN(4) == 0 {
+			s := &d.shards[rest[x]]
+			if rng.IntN(4) == 0 {
 				s.failing = append(s.failing, row)
 			} else {
 				s.flipped = append(s.flipped, row)

@@ -46,7 +46,8 @@ func (c *blockCheck) extend(data []byte, crcs []uint32) error {
 func readCached(e *fdEntry, dst []byte, off int64, check *blockCheck) (done int) {
 	for check != nil && e.crcs != nil && len(dst)-done > checkStep {
 		n := e.f.PreadCached(dst[done:][:checkStep], off+int64(done))
-		if done += n; n < checkStep {
+		done += n
+		if n < checkStep {
 			return done
 		}
 		if check.extend(dst[:done], e.crcs[check.req.Offset/shard.BlockSize:]) != nil {

@@ -49,7 +49,7 @@ func TestADeleteFenceStopsADeleteThatWaitsForItsClaim(t *testing.T) {
 			must(t, err)
 		}
 	}
-	if after, err := r.Stat(testCtx(t), second.Ref, false); err != nil || before.State == shard.StateOK && after.State != shard.StateOK {
+	if after, err := r.Stat(testCtx(t), second.Ref, false); err != nil || (before.State == shard.StateOK && after.State != shard.StateOK) {
 		t.Errorf("state %s after the fence, and then %s, %v", before.State, after.State, err)
 	}
 }

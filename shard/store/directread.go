@@ -54,7 +54,7 @@ func (f *osFile) uncached(off int64) bool {
 	}
 	var b [1]byte
 	_, err := unix.Preadv2(f.fd, [][]byte{b[:]}, off, unix.RWF_NOWAIT)
-	return errors.Is(err, unix.EAGAIN) || err == nil && f.cachestat(off)
+	return errors.Is(err, unix.EAGAIN) || (err == nil && f.cachestat(off))
 }
 
 // cachestat reports whether cachestat(2) works and finds the page at off.
@@ -107,7 +107,8 @@ func (d *drive) pread(e *fdEntry, src *readSource, b []byte, pos int64) (int, er
 func preadInSteps(f File, b []byte, pos int64) (done int, err error) {
 	for step := range slices.Chunk(b, fillStep) {
 		n, err := f.Pread(step, pos+int64(done))
-		if done += n; err != nil || n < len(step) {
+		done += n
+		if err != nil || n < len(step) {
 			return done, err
 		}
 	}

@@ -52,14 +52,17 @@ func (r *rig) wantRead(spec *shard.Spec, want string) {
 		wantDirect = int64(spec.Length)
 	}
 	direct, device := after.DirectReadBytes-before.DirectReadBytes, after.DeviceReads-before.DeviceReads
-	if direct != wantDirect || want == "cached" && device > 0 {
+	if direct != wantDirect || (want == "cached" && device > 0) {
 		r.t.Fatalf("%d bytes took %d device reads with %d direct bytes, want a %s read", spec.Length, device, direct, want)
 	}
 }
 
 // directRig returns a store on a disk that supports O_DIRECT.
 func directRig(t *testing.T, fs FS, limits Limits) *rig {
-	r := newRig(t, 1, func(c *Config) { onDisk(t)(c); c.FS, c.Limits = fs, limits })
+	r := newRig(t, 1, func(c *Config) {
+		onDisk(t)(c)
+		c.FS, c.Limits = fs, limits
+	})
 	if !r.Status()[0].DirectIO {
 		t.Skip("the temporary folder does not support O_DIRECT")
 	}

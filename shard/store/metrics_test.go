@@ -33,7 +33,8 @@ func TestRefusalsOfEveryQueueAreCounted(t *testing.T) {
 	refused := func(queue string, err error) {
 		t.Helper()
 		wantKind(t, err, oerr.Busy)
-		if want++; r.Metrics()[0].Rejected != want {
+		want++
+		if r.Metrics()[0].Rejected != want {
 			t.Fatalf("after a refusal of %s, %d are counted, expected %d", queue, r.Metrics()[0].Rejected, want)
 		}
 	}

@@ -25,7 +25,9 @@ func isNewer(err error) bool { return oerr.Is(err, oerr.NotImplemented) }
 
 // checkPrefixKnown checks the version, kind and flags of a block whose checksum is valid.
 func checkPrefixKnown(what string, b []byte) error {
-	version, kind, flags := le.Uint16(b[8:]), b[10], b[11]
+	version := le.Uint16(b[8:])
+	kind := b[10]
+	flags := b[11]
 	if kind == kindRecord || kind == kindFile {
 		flags &^= flagRepair
 	}

@@ -103,7 +103,9 @@ func TestAPausedWriterHoldsNoBufferWorkerOrPlaceOfOtherWriters(t *testing.T) {
 func TestOnlyCommittedShardsSurviveACrashWhetherTheyPausedOrNot(t *testing.T) {
 	for _, loseIndex := range []bool{false, true} {
 		r := newRig(t, 1, nil)
-		done, open, old := specOf(1, pausedRecord), specOf(1, pausedRecord), specOf(1, pausedRecord)
+		done := specOf(1, pausedRecord)
+		open := specOf(1, pausedRecord)
+		old := specOf(1, pausedRecord)
 		must(t, r.finishPaused(testCtx(t), r.mustPause(&done), &done))
 		r.mustPut(old)
 		repair := old
@@ -210,7 +212,9 @@ func TestAHungDriveDoesNotHoldAPauseOrTheCommitAfterIt(t *testing.T) {
 func BenchmarkPause(b *testing.B) {
 	for name, length := range map[string]uint64{"record": pausedRecord, "file": pausedFile} {
 		b.Run(name, func(b *testing.B) {
-			r, ctx, block := newRig(b, 1, onDisk(b)), b.Context(), make([]byte, shard.BlockSize)
+			r := newRig(b, 1, onDisk(b))
+			ctx := b.Context()
+			block := make([]byte, shard.BlockSize)
 			var w shard.Writer
 			var spec shard.Spec
 			var off uint64
@@ -223,7 +227,8 @@ func BenchmarkPause(b *testing.B) {
 				}
 				must(b, r.append(ctx, w, &spec, off, block))
 				must(b, shard.Pause(ctx, w))
-				if off += shard.BlockSize; off == length {
+				off += shard.BlockSize
+				if off == length {
 					w.Abort(nil)
 				}
 			}

@@ -46,8 +46,14 @@ func (w *recordWriter) Pause(ctx context.Context) error {
 		w.cancel(err)
 		return err
 	}
-	s, pieces, bufs, from, to := w.spool, w.pieces, w.bufs, w.spooled, w.have
-	w.pieces, w.bufs, w.spooled = nil, nil, to
+	s := w.spool
+	pieces := w.pieces
+	bufs := w.bufs
+	from := w.spooled
+	to := w.have
+	w.pieces = nil
+	w.bufs = nil
+	w.spooled = to
 	w.mu.Unlock()
 	_, err = inSlot(ctx, w.d, w.d.writes, slot, func() (none struct{}, err error) {
 		err = s.write(pieces, int64(from), int64(to-from))
@@ -65,7 +71,9 @@ func (w *recordWriter) Pause(ctx context.Context) error {
 // unspool puts the spooled cells in front of those that were appended since.
 func (w *recordWriter) unspool(ctx context.Context) error {
 	w.mu.Lock()
-	s, n, crcs := w.spool, w.spooled, w.row.crcs
+	s := w.spool
+	n := w.spooled
+	crcs := w.row.crcs
 	w.mu.Unlock()
 	buf, err := w.d.copies.Get(ctx, int(n))
 	if err != nil {

@@ -25,7 +25,10 @@ func TestALateSyncFencesItsDriveOnlyIfItFails(t *testing.T) {
 				return outcome
 			})
 			late, syncs := specOf(1, size), fs.count("fdatasync")
-			go func() { _, err := r.put(t.Context(), late, 1<<20); ended <- err }()
+			go func() {
+				_, err := r.put(t.Context(), late, 1<<20)
+				ended <- err
+			}()
 			eventually(t, "the drive is stalled", func() bool { return fs.count("fdatasync") > syncs && r.Status()[0].State == "stalled" })
 			_, err := r.Create(t.Context(), specOf(1, size))
 			wantKind(t, err, oerr.DriveFenced)

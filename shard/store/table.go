@@ -85,7 +85,8 @@ func (s *Store) lateLoad(d *drive) error {
 	}
 	select {
 	case err := <-late.(chan error):
-		if s.late.Delete(d.owner); isUnreadable(err) {
+		s.late.Delete(d.owner)
+		if isUnreadable(err) {
 			return err
 		}
 		return nil

@@ -108,7 +108,7 @@ func TestDrivesAreAddedAndRemovedUnderLoad(t *testing.T) {
 	for range 10 {
 		must(t, r.Add(flapping))
 		a, b := acked[1].Load(), acked[2].Load()
-		eventually(t, "both drives take writes", func() bool { return t.Failed() || acked[1].Load() > a && acked[2].Load() > b+4 })
+		eventually(t, "both drives take writes", func() bool { return t.Failed() || (acked[1].Load() > a && acked[2].Load() > b+4) })
 		must(t, r.Remove(2))
 		if open := openUnder(flapping.Path); len(open) > 0 || len(r.Status()) != 1 {
 			t.Fatalf("after Remove: open files %v, status %v", open, r.Status())
@@ -215,7 +215,10 @@ func TestRemoveAbandonsAHangingDriveWhichThenLeavesItsPathAlone(t *testing.T) {
 	file.Repair = true // renames a file when the sync returns
 	hung, release := hangOn(t, fs, "fdatasync", dc.Path)
 	ended := make(chan error, 2)
-	go func() { _, err := r.put(context.Background(), file, 256<<10); ended <- err }()
+	go func() {
+		_, err := r.put(context.Background(), file, 256<<10)
+		ended <- err
+	}()
 	go func() { ended <- r.Delete(context.Background(), []shard.Ref{record.Ref})[0] }()
 	eventually(t, "both syncs hang", func() bool { return hung.Load() == 2 })
 	fs.set(nil)
@@ -233,7 +236,9 @@ func TestRemoveAbandonsAHangingDriveWhichThenLeavesItsPathAlone(t *testing.T) {
 	must(t, os.Rename(dc.Path, moved))
 	t.Cleanup(func() { must(t, os.RemoveAll(moved)) })
 	must(t, os.Mkdir(dc.Path, 0o700))
-	dc.Incarnation, dc.UUID, file.Incarnation = 2, ident.New(), 2
+	dc.Incarnation = 2
+	dc.UUID = ident.New()
+	file.Incarnation = 2
 	must(t, Format(nil, r.cfg.Cluster, dc))
 	must(t, r.Add(dc))
 	r.mustPut(file)

@@ -35,7 +35,10 @@ func noError(t *testing.T, err error) {
 // A shard of maxOffers MiB is written and read back. The pulls wait until every offer has arrived.
 func TestOffersThatArriveTogetherAreAnsweredInOneWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, mover, pool, offers := t.Context(), shardtest.NewMemory(), shard.NewPool(16<<20), shard.NewPool(16<<20)
+		ctx := t.Context()
+		mover := shardtest.NewMemory()
+		pool := shard.NewPool(16 << 20)
+		offers := shard.NewPool(16 << 20)
 		defer pool.Close()
 		defer offers.Close()
 		server, err := NewServer(shardtest.NewMem(3), pool, ServerConfig{Mover: mover, Offers: offers})

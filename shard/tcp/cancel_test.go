@@ -78,7 +78,7 @@ func TestAWriteThatIsCancelledWhileItOffersAbandonsNothing(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if err := appendAll(t, w, s); err == nil || !c.concurrent && !oerr.Is(err, oerr.Canceled) {
+				if err := appendAll(t, w, s); err == nil || (!c.concurrent && !oerr.Is(err, oerr.Canceled)) {
 					t.Fatalf("the write ended with %v", err)
 				}
 			}

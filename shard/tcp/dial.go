@@ -26,7 +26,9 @@ type dialResult struct {
 // So a dial belongs to the pool: it outlives its caller, and at most wire.MaxShardDials are running.
 // Closing the client cancels them, which drains the queue.
 func (p *peer) queueDial(ctx context.Context, fresh bool) (*link, error) {
-	queued, turn, freed := time.Now(), p.dials, p.freed
+	queued := time.Now()
+	turn := p.dials
+	freed := p.freed
 	if fresh {
 		freed = nil
 	}
@@ -42,7 +44,8 @@ func (p *peer) queueDial(ctx context.Context, fresh bool) (*link, error) {
 			turn = nil
 			p.c.spawn(func() { p.dialFor(queued, result, left) })
 		case r := <-result:
-			if tries++; !r.slow || tries == maxSlowDials {
+			tries++
+			if !r.slow || tries == maxSlowDials {
 				return r.l, r.err
 			}
 			turn = p.dials
@@ -70,7 +73,9 @@ func (p *peer) dialFor(queued time.Time, result chan<- dialResult, left <-chan s
 func (p *peer) dial(queued time.Time) dialResult {
 	const op = "shard.tcp.dial"
 	p.mu.Lock()
-	wait, why, closed := queued.Before(p.mu.notUntil), p.mu.why, p.mu.closed
+	wait := queued.Before(p.mu.notUntil)
+	why := p.mu.why
+	closed := p.mu.closed
 	p.mu.Unlock()
 	switch {
 	case closed:

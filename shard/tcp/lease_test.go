@@ -56,7 +56,9 @@ func TestAPausedWriterLivesAsLongAsItsNodeRenewsIt(t *testing.T) {
 			t.Fatal(err)
 		}
 		p := piped(t, func(c net.Conn) { srv.ServeConn(context.Background(), c, wire.Peer{Node: 1}) })
-		kept, lost, orphan := appended(t, p, 0), appended(t, p, 1), appended(t, p, 2)
+		kept := appended(t, p, 0)
+		lost := appended(t, p, 1)
+		orphan := appended(t, p, 2)
 		for _, w := range []*writer{kept, lost, orphan} {
 			if err := w.Pause(t.Context()); err != nil {
 				t.Fatal(err)

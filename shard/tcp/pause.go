@@ -149,7 +149,8 @@ func (p *peer) sendLeases(r renewal) {
 			return err
 		})
 		cancel()
-		if p.c.n.count(err); err != nil {
+		p.c.n.count(err)
+		if err != nil {
 			return
 		}
 	}

@@ -162,7 +162,9 @@ func TestASmallShardThatIsPulledInPiecesKeepsNoBufferBetweenThem(t *testing.T) {
 }
 
 func TestAPausedShardFallsBackOnce(t *testing.T) {
-	m, mover, counts := shardtest.NewMem(3), shardtest.NewMemory(), newTally()
+	m := shardtest.NewMem(3)
+	mover := shardtest.NewMemory()
+	counts := newTally()
 	n := start(t, m, options{mover: mover, client: tcp.Config{Fallback: counts.reason}})
 	w := beginSlow(t, shard.Counted(n.ep, "rdma", counts.count), largeShard).mustStep()
 	mover.SetFault(func(_ context.Context, pull bool, _ uint64, _ []byte) error {
@@ -227,7 +229,10 @@ func TestOnlyItsOwnNodeContinuesAPausedWriterAndOnlyWhereItPaused(t *testing.T) 
 	var once sync.Once
 	entered, release := make(chan struct{}), make(chan struct{})
 	m.SetFault(func(context.Context, shardtest.Call) error {
-		once.Do(func() { close(entered); <-release })
+		once.Do(func() {
+			close(entered)
+			<-release
+		})
 		return nil
 	})
 	twin, stepped := copyOf(n.client, w.at), make(chan error, 1)
@@ -282,7 +287,8 @@ func BenchmarkPause(b *testing.B) {
 			w := beginSlow(b, n.ep, length)
 			b.ReportAllocs()
 			for b.Loop() {
-				if w.mustStep(); w.at == len(w.data) {
+				w.mustStep()
+				if w.at == len(w.data) {
 					b.StopTimer()
 					w.Abort(nil)
 					w = beginSlow(b, n.ep, length)

@@ -110,7 +110,9 @@ func (c *serverConn) serveReads(ctx context.Context, first shard.ReadRequest) er
 	defer buf.Release()
 	rest := buf.B
 	for i, req := range reqs {
-		reads[i].req, reads[i].data, rest = req, rest[:req.Length:req.Length], rest[req.Length:]
+		reads[i].req = req
+		reads[i].data = rest[:req.Length:req.Length]
+		rest = rest[req.Length:]
 	}
 	parallel.For(len(reads), shard.BatchDepth, func(i int) {
 		r := &reads[i]

@@ -32,7 +32,10 @@ func TestOffersThatArriveTogetherAreStoredUpToTheFirstFailure(t *testing.T) {
 		"offers stop":         {refuseFrom: 2, upTo: 9, pulled: 1 << 20, appends: 4},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ctx, mover, drive, carried := within(t, patience), shardtest.NewMemory(), shardtest.NewMem(3), newTally()
+			ctx := within(t, patience)
+			mover := shardtest.NewMemory()
+			drive := shardtest.NewMem(3)
+			carried := newTally()
 			var offers, appends atomic.Int64
 			drive.SetFault(func(_ context.Context, call shardtest.Call) error {
 				if call.Op == shardtest.OpAppend {

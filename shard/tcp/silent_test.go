@@ -51,7 +51,9 @@ func TestASilentNodeLeavesBuffersToTheOthers(t *testing.T) {
 	const poolBytes, shardBytes, flood = 8 << 20, 1 << 20, 12
 	for _, op := range []string{"write", "read"} {
 		t.Run(op, func(t *testing.T) {
-			heal, memory, counts := make(chan struct{}), shardtest.NewMemory(), newTally()
+			heal := make(chan struct{})
+			memory := shardtest.NewMemory()
+			counts := newTally()
 			silent := &silentMover{Mover: memory, node: map[string]ident.Node{"write": 3, "read": 2}[op], heal: heal}
 			n := start(t, shardtest.NewMem(3), options{mover: memory, pool: poolBytes, server: tcp.ServerConfig{Mover: silent}})
 			unreachable, healthy := n.clientAs(t, 3, silent, newTally()), n.clientAs(t, 4, memory, counts)
@@ -66,8 +68,11 @@ func TestASilentNodeLeavesBuffersToTheOthers(t *testing.T) {
 					var err error
 					if op == "write" {
 						err = putShard(ctx, ep, s, fresh, crcs)
-					} else if _, err = ep.Read(ctx, shard.ReadRequest{Ref: stored.Ref, Length: shardBytes}, fresh); !bytes.Equal(fresh, data) {
-						t.Error("read wrong bytes")
+					} else {
+						_, err = ep.Read(ctx, shard.ReadRequest{Ref: stored.Ref, Length: shardBytes}, fresh)
+						if !bytes.Equal(fresh, data) {
+							t.Error("read wrong bytes")
+						}
 					}
 					if err != nil {
 						t.Error(err)
@@ -124,7 +129,8 @@ func TestOnlyAShardThatIsStillWantedCountsAsAFallback(t *testing.T) {
 					return shard.Unmoved("test", shard.ReasonPermit, "injected")
 				})
 				var err error
-				if s, data, crcs := randomSpec(rng, 1<<20); c.write {
+				s, data, crcs := randomSpec(rng, 1<<20)
+				if c.write {
 					err = putShard(ctx, n.ep, s, data, crcs)
 				} else {
 					_, err = n.ep.Read(ctx, shard.ReadRequest{Ref: stored.Ref, Length: stored.Length}, data)

@@ -54,7 +54,8 @@ func (s *driveSlots) release(q *driveQueue) {
 func (s *driveSlots) leave(q *driveQueue) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if q.users--; q.users == 0 && len(s.mu.queues) > keptQueues {
+	q.users--
+	if q.users == 0 && len(s.mu.queues) > keptQueues {
 		delete(s.mu.queues, q.drive)
 	}
 }

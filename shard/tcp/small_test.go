@@ -218,7 +218,7 @@ func FuzzServeSmallRead(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, req []byte) {
 		reply, err := server.ServeSmallRead(t.Context(), wire.Peer{}, req)
-		if len(reply) > 128<<10+8 || err != nil && !oerr.Is(err, oerr.InvalidArgument) {
+		if len(reply) > 128<<10+8 || (err != nil && !oerr.Is(err, oerr.InvalidArgument)) {
 			t.Errorf("a reply of %d bytes: %v", len(reply), err)
 		}
 	})

@@ -35,7 +35,7 @@ func (s *spec) errRemoved() error {
 func (c *Cluster) dropRemoved(ctx context.Context) {
 	for retry.Pause(ctx, removalInterval) {
 		for _, ch := range c.members() {
-			if id, witnesses := c.missedBy(ch); ch.knowsRemoval() || len(witnesses) > 0 && c.confirmRemoval(ctx, id, witnesses) {
+			if id, witnesses := c.missedBy(ch); ch.knowsRemoval() || (len(witnesses) > 0 && c.confirmRemoval(ctx, id, witnesses)) {
 				if err := c.drop(ch); err != nil {
 					fmt.Fprintf(c.cfg.Out, "warning: %v\n", err)
 				}
@@ -100,7 +100,7 @@ func (c *Cluster) awaitRemoval(ctx context.Context, ch *child) bool {
 	ctx, cancel := context.WithTimeout(ctx, removalWait)
 	defer cancel()
 	for !c.removed(ch) {
-		if _, witnesses := c.missedBy(ch); len(witnesses) == 0 && !ch.knowsRemoval() || !retry.Pause(ctx, pollInterval) {
+		if _, witnesses := c.missedBy(ch); (len(witnesses) == 0 && !ch.knowsRemoval()) || !retry.Pause(ctx, pollInterval) {
 			return false
 		}
 	}

@@ -51,8 +51,11 @@ func newFixture(t *testing.T, options iamtest.Options) *fixture {
 	f.must(err)
 	backend := &ui.Backend{Admin: api, Region: "us-east-1", S3URL: func(*http.Request) string { return "http://[::1]:9000" }}
 	viewer := &ui.Viewer{User: iam.RootName, AccessKey: iamtest.RootAccessKey, Secret: iamtest.RootSecret,
-		Can:        func(string, string, string) bool { return true },
-		SwapNotice: func(notice string) (old string) { old, f.notice = f.notice, notice; return old }}
+		Can: func(string, string, string) bool { return true },
+		SwapNotice: func(notice string) (old string) {
+			old, f.notice = f.notice, notice
+			return old
+		}}
 	for _, route := range Section().Routes {
 		f.mux.HandleFunc(route.Pattern, func(w http.ResponseWriter, r *http.Request) {
 			f.must(r.ParseForm())
@@ -147,7 +150,8 @@ func TestEditingReportsAnotherChangeBeforeReplacingIt(t *testing.T) {
 		if got := f.document("p"); got != before {
 			t.Errorf("%s: the policy became %s", reason, got)
 		}
-		if f.send(editor, mine(page), http.StatusSeeOther); f.document("p") != examplePolicy {
+		f.send(editor, mine(page), http.StatusSeeOther)
+		if f.document("p") != examplePolicy {
 			t.Errorf("%s: saving again stored %q", reason, f.document("p"))
 		}
 	}
@@ -219,7 +223,8 @@ func TestAMembershipCanBeEndedFromEitherPage(t *testing.T) {
 		f.send("user?name=alice", url.Values{"join": {"team"}}, http.StatusSeeOther)
 		form := f.match(`(?s)(action="[^"]*" data-confirm="Remove alice from group team\?".*?</form>)`, f.send(name, nil, http.StatusOK))
 		button := url.Values{f.match(`<button [^>]*name="(\w+)"`, form): {f.match(`<button [^>]*value="(\w+)"`, form)}}
-		if f.send(f.match(`action="/console/([^"]*)"`, form), button, http.StatusSeeOther); len(f.directory().Users[0].Groups) > 0 {
+		f.send(f.match(`action="/console/([^"]*)"`, form), button, http.StatusSeeOther)
+		if len(f.directory().Users[0].Groups) > 0 {
 			t.Errorf("the form of %s left the user in the group: %s", name, form)
 		}
 	}

@@ -87,13 +87,13 @@ func FuzzFormsAndQueries(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		form, _ := url.ParseQuery(text)
 		page, p := paginate("users", form, items, func(i int) []string { return []string{fmt.Sprint(i)} })
-		if len(page) > pageSize || (len(page) == 0) != (p.Total == 0) || p.Next != "" && len(page) < pageSize ||
-			p.Filter == "" && (p.Next == "") != (page[len(page)-1] == len(items)-1) {
+		if len(page) > pageSize || (len(page) == 0) != (p.Total == 0) || (p.Next != "" && len(page) < pageSize) ||
+			(p.Filter == "" && (p.Next == "") != (page[len(page)-1] == len(items)-1)) {
 			t.Errorf("%d items with %+v", len(page), p)
 		}
 		change, err := readChange(form)
-		if err == nil && (change.RDMANetworks != nil && !form.Has("networks") || change.Disabled != nil && !form.Has("disabled") ||
-			len(change.Grant) > 0 && change.Grant[0].Write && form.Get("access") != "read-write") {
+		if err == nil && ((change.RDMANetworks != nil && !form.Has("networks")) || (change.Disabled != nil && !form.Has("disabled")) ||
+			(len(change.Grant) > 0 && change.Grant[0].Write && form.Get("access") != "read-write")) {
 			t.Errorf("the form does not ask for %+v", change)
 		}
 	})

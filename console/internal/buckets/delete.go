@@ -112,7 +112,8 @@ func deleteEach(targets []entry, message func(error) string, remove func(*entry)
 			if report.status == 0 {
 				report.status = ui.StatusOf(err)
 			}
-			if reason, stopped = message(err), ui.StatusOf(err) >= http.StatusInternalServerError; stopped {
+			reason, stopped = message(err), ui.StatusOf(err) >= http.StatusInternalServerError
+			if stopped {
 				reason = "The delete may still take effect. " + reason
 			}
 		}

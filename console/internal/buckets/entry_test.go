@@ -18,7 +18,7 @@ func FuzzTarget(f *testing.F) {
 		}
 		for _, want := range []entry{{Key: text}, {Key: text, Version: "null", ETag: `"9f-2"`}, {Key: text, Version: "1", Marker: true}} {
 			got, err := parseTarget(want.Target())
-			if (err != nil) != (text == "") || err == nil && got != want || strings.ContainsAny(want.Target(), "\r\n\x00 ") {
+			if (err != nil) != (text == "") || (err == nil && got != want) || strings.ContainsAny(want.Target(), "\r\n\x00 ") {
 				t.Fatalf("%+v became %q, then %+v, %v", want, want.Target(), got, err)
 			}
 		}

@@ -87,7 +87,8 @@ func (d *folderDeletion) step(deadline time.Time) error {
 		if err := d.run(batch); err != nil {
 			return err
 		}
-		if left -= len(batch); left > 0 && time.Now().After(deadline) {
+		left -= len(batch)
+		if left > 0 && time.Now().After(deadline) {
 			return nil
 		}
 	}

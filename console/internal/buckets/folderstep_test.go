@@ -26,7 +26,7 @@ type versionStore struct {
 func (s *versionStore) list(after string) (page listPage, _ error) {
 	version, name, _ := strings.Cut(after, ":")
 	for i, e := range s.entries {
-		if e.Key < "d/"+name || e.Key == "d/"+name && (version == "" || e.Version <= version) {
+		if e.Key < "d/"+name || (e.Key == "d/"+name && (version == "" || e.Version <= version)) {
 			continue
 		}
 		if len(page.entries) == s.pageSize {
@@ -67,7 +67,7 @@ func (s *versionStore) fill(random *rand.Rand) (kept []entry) {
 			anyLocked = anyLocked || s.locked[version]
 		}
 		for i, e := range s.entries[first:] {
-			if s.locked[e.Version] || i == 0 && anyLocked {
+			if s.locked[e.Version] || (i == 0 && anyLocked) {
 				kept = append(kept, e)
 			}
 		}
@@ -79,14 +79,17 @@ func TestDeletingAllVersionsNeverUncoversAnOldOne(t *testing.T) {
 	for seed := range 40 {
 		s := &versionStore{t: t, locked: map[string]bool{}, failOnce: map[string]bool{}, pageSize: 2 + seed}
 		kept := s.fill(rand.New(rand.NewPCG(uint64(seed), 0)))
-		total, deadline, limit := len(s.entries), time.Time{}, 2*deleteWorkers
+		total := len(s.entries)
+		deadline := time.Time{}
+		limit := 2 * deleteWorkers
 		if seed%2 == 0 {
 			deadline, limit = time.Now().Add(time.Hour), 2*s.pageSize
 		}
 		d := folderDeletion{folderProgress: &folderProgress{}, prefix: "d/", versions: true, list: s.list, remove: s.remove}
 		for steps := 0; !d.Done; steps++ {
 			before := len(s.entries)
-			if err := d.step(deadline); before-len(s.entries) > limit || steps > 3*total {
+			err := d.step(deadline)
+			if before-len(s.entries) > limit || steps > 3*total {
 				t.Fatalf("seed %d: step %d deleted %d versions: %v", seed, steps, before-len(s.entries), err)
 			}
 		}
@@ -110,7 +113,7 @@ func FuzzProgressStaysInItsFolder(f *testing.F) {
 	f.Fuzz(func(t *testing.T, state string) {
 		p, err := parseProgress(state)
 		query := (&listRequest{prefix: "d/", after: p.After}).query()
-		if err == nil && (p.Done || query.Get("prefix") != "d/" || query.Has("marker") && !strings.HasPrefix(query.Get("marker"), "d/")) {
+		if err == nil && (p.Done || query.Get("prefix") != "d/" || (query.Has("marker") && !strings.HasPrefix(query.Get("marker"), "d/"))) {
 			t.Errorf("%s lists %v", state, query)
 		}
 	})

@@ -73,7 +73,9 @@ func showObject(c *ui.Call, bucket string) error {
 }
 
 func (v *objectView) loadVersions(c *ui.Call) {
-	bucket, key, query := v.Object.Bucket, v.Object.Key, c.R.URL.Query()
+	bucket := v.Object.Bucket
+	key := v.Object.Key
+	query := c.R.URL.Query()
 	page, err := listVersions(c, bucket, key, position(query), pageSize)
 	if err != nil {
 		v.VersionsProblem = c.Message(err)
@@ -150,7 +152,8 @@ func lockFacts(header http.Header, can func(action string) bool, now time.Time) 
 	if mode := header.Get("X-Amz-Object-Lock-Mode"); mode != "" {
 		retention = "Locked in " + strings.ToLower(mode) + " mode"
 		if until, err := time.Parse(time.RFC3339, header.Get("X-Amz-Object-Lock-Retain-Until-Date")); err == nil {
-			if retention += " until " + ui.Time(until); until.Before(now) {
+			retention += " until " + ui.Time(until)
+			if until.Before(now) {
 				retention = "Ended " + ui.Time(until)
 			}
 		}

@@ -67,7 +67,9 @@ func listingURL(page, bucket, prefix string, versions bool) string {
 func showsVersions(c *ui.Call) bool { return c.Query("versions") == "1" }
 
 func showObjects(c *ui.Call, bucket string) error {
-	query, prefix, versions := c.R.URL.Query(), c.Query("prefix"), showsVersions(c)
+	query := c.R.URL.Query()
+	prefix := c.Query("prefix")
+	versions := showsVersions(c)
 	page, err := list(c, &listRequest{bucket: bucket, prefix: prefix, delimiter: "/", versions: versions, after: position(query), limit: pageSize})
 	denied := err != nil && ui.StatusOf(err) == http.StatusForbidden
 	if err != nil && !denied {
@@ -81,7 +83,7 @@ func showObjects(c *ui.Call, bucket string) error {
 		DeleteURL: samePage(listingURL("objects/delete", bucket, prefix, versions), query)}
 	v.Filter, v.Crumbs = prefix[len(v.Prefix):], breadcrumbs(bucket, v.Prefix, versions)
 	v.CanUpload = c.Viewer.Can("s3:PutObject", bucket, v.Prefix+"file")
-	if versions || v.Versioning != versioningOff && c.Viewer.Can("s3:ListBucketVersions", bucket, "") {
+	if versions || (v.Versioning != versioningOff && c.Viewer.Can("s3:ListBucketVersions", bucket, "")) {
 		v.SwitchURL = listingURL("objects", bucket, prefix, !versions)
 	}
 	for _, name := range page.folders {

@@ -32,7 +32,7 @@ func TestPagerGoesBackAsFarAsItsBoundedTrail(t *testing.T) {
 			visit := func(link string, number int) ui.Pager {
 				query := queryOf(t, link)
 				p := newPager(first, query, startOf(number+1))
-				if p.Label != "Page "+strconv.Itoa(number) || number > 1 && (position(query) != startOf(number) || p.First != first) || len(link) > test.maxLength {
+				if p.Label != "Page "+strconv.Itoa(number) || (number > 1 && (position(query) != startOf(number) || p.First != first)) || len(link) > test.maxLength {
 					t.Fatalf("page %d has the label %q and the URL %s", number, p.Label, link)
 				}
 				if samePage(first, query) != link {

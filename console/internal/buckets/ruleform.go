@@ -24,7 +24,8 @@ type ruleField struct {
 // optional returns the field of an element that an empty field leaves out.
 func optional[T any](name, label string, value **T, format func(T) string, read parse.Func[T]) ruleField {
 	f := ruleField{name: name, label: label, set: func(text string) error {
-		if *value = nil; text == "" {
+		*value = nil
+		if text == "" {
 			return nil
 		}
 		parsed, err := read(text)

@@ -77,7 +77,10 @@ func (v *settingsView) loadUsage(c *ui.Call) (*admin.BucketStatus, error) {
 }
 
 func (v *settingsView) setStatus(s *admin.BucketStatus) {
-	v.Versioning, v.Locked, v.Lock, v.Lifecycle = versioning(s.Versioning), s.ObjectLock, "None", "None"
+	v.Versioning = versioning(s.Versioning)
+	v.Locked = s.ObjectLock
+	v.Lock = "None"
+	v.Lifecycle = "None"
 	if s.ObjectLock {
 		v.Lock = "On"
 	}
@@ -98,7 +101,9 @@ func (v *settingsView) loadSettings(c *ui.Call) error {
 	if errorCode(lock) == "NoSuchBucket" {
 		return lock
 	}
-	v.Versioning, v.Locked, v.Lock = knownVersioning(c, v.Bucket), lock == nil, describe(lock, "On")
+	v.Versioning = knownVersioning(c, v.Bucket)
+	v.Locked = lock == nil
+	v.Lock = describe(lock, "On")
 	v.Lifecycle = describe(getSetting(c, v.Bucket, "lifecycle", "s3:GetLifecycleConfiguration"), "Set")
 	return nil
 }
@@ -160,7 +165,8 @@ func parseQuota(text string) (int64, error) {
 
 // finishChange returns to the settings with the notice, or with the error.
 func finishChange(c *ui.Call, bucket string, err error, notice string) error {
-	if c.Problem = err; err != nil {
+	c.Problem = err
+	if err != nil {
 		return showSettings(c, bucket)
 	}
 	return c.Redirect(settingsURL(bucket), notice)

@@ -55,7 +55,9 @@ func newUsage(s *admin.BucketStatus) *usage {
 	}
 	size := float64(s.Bytes + s.UploadBytes)
 	u.Size, u.Uploads = bound+ui.Bytes(size), bound+ui.Bytes(float64(s.UploadBytes))
-	u.Objects, u.Versions, u.Markers = bound+humanize.Comma(s.Objects), bound+humanize.Comma(s.Versions), bound+humanize.Comma(s.DeleteMarkers)
+	u.Objects = bound + humanize.Comma(s.Objects)
+	u.Versions = bound + humanize.Comma(s.Versions)
+	u.Markers = bound + humanize.Comma(s.DeleteMarkers)
 	if s.QuotaBytes > 0 && s.Usage == admin.UsageExact {
 		u.Meter = &meter{Percent: int(100 * size / float64(s.QuotaBytes)), Tone: "info"}
 		if u.Meter.Percent >= 100 {

@@ -122,7 +122,8 @@ func (t timeline) chart(id, title, idle string, s scale, all ...series) chart {
 			if sample.Nodes > 0 {
 				v = one.value(sample)
 			}
-			if values[i] = append(values[i], v); v > peak {
+			values[i] = append(values[i], v)
+			if v > peak {
 				peak = v
 			}
 		}
@@ -163,7 +164,7 @@ func (t timeline) trace(values []float64, top float64) (path, area, dots string)
 			paths.WriteString(run)
 			fmt.Fprintf(&areas, "%sV100H%gZ", run, t.x(t.samples[first].Time))
 		}
-		if len(points) == 1 || len(points) > 1 && i == len(values) {
+		if len(points) == 1 || (len(points) > 1 && i == len(values)) {
 			fmt.Fprintf(&marks, "M%sh0", points[len(points)-1])
 		}
 	}

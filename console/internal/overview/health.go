@@ -108,7 +108,7 @@ func (l *findings) add(f admin.Finding) {
 		out.Steps = append(out.Steps, step{s.Text, s.Command, fmt.Sprint(l.ID, "-", l.len(), "-", i)})
 	}
 	switch {
-	case len(l.Shown) < shownFindings || f.Status == admin.HealthCritical && len(l.Shown) < maxFindings:
+	case len(l.Shown) < shownFindings || (f.Status == admin.HealthCritical && len(l.Shown) < maxFindings):
 		l.Shown = append(l.Shown, out)
 	case l.len() < maxFindings:
 		l.Folded = append(l.Folded, out)

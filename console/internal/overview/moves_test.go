@@ -21,7 +21,10 @@ func TestMoves(t *testing.T) {
 		want      string
 	}{
 		{func(*admin.Info) {}, nil, ""},
-		{func(i *admin.Info) { drain(i); i.Drives[0].Unplaced = true }, nil, ""},
+		{func(i *admin.Info) {
+			drain(i)
+			i.Drives[0].Unplaced = true
+		}, nil, ""},
 		{func(i *admin.Info) { i.Repair.Pending = 1200 }, nil, "Rebuild|Repairing||[{Pending repairs 1,200} {Lost shards 0}]|"},
 		{func(i *admin.Info) { i.Repair = admin.RepairInfo{Lost: 2} }, nil, "Rebuild|Data lost||[{Pending repairs Unknown} {Lost shards At least 2}]|"},
 		{due, nil, "Rebuild|Waiting||[{Automatic rebuild Starts in 29 min} {Pending repairs None queued} {Lost shards 0}]|"},

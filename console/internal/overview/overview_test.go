@@ -104,7 +104,9 @@ func (a *adminAPI) call(t *testing.T, w http.ResponseWriter, site *ui.Site, s ui
 }
 
 func TestPageShowsWhatItCouldFindOut(t *testing.T) {
-	moving, noQuorum, rdma := testInfo(4, 1), testInfo(4, 1), testInfo(4, 1)
+	moving := testInfo(4, 1)
+	noQuorum := testInfo(4, 1)
+	rdma := testInfo(4, 1)
 	turnOnRDMA(rdma)
 	moving.Moves.ByReason = map[string]int{"drain": 7}
 	noQuorum.Moves, noQuorum.Repair.Known = moving.Moves, false

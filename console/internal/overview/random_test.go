@@ -56,12 +56,15 @@ func fill(random *rand.Rand, v reflect.Value) {
 
 // randomAPI answers with a healthy cluster of which some parts are replaced.
 func randomAPI(random *rand.Rand) (*adminAPI, *admin.Info) {
-	info, traffic, rebalance := testInfo(1+random.IntN(4), 1), &admin.Traffic{}, &admin.Rebalance{}
+	info := testInfo(1+random.IntN(4), 1)
+	traffic := &admin.Traffic{}
+	rebalance := &admin.Rebalance{}
 	if random.IntN(2) == 0 {
 		turnOnRDMA(info)
 	}
 	for i := range reflect.TypeFor[admin.Info]().NumField() {
-		if field := reflect.ValueOf(info).Elem().Field(i); random.IntN(4) == 0 {
+		field := reflect.ValueOf(info).Elem().Field(i)
+		if random.IntN(4) == 0 {
 			field.SetZero()
 			fill(random, field)
 		}
@@ -108,7 +111,7 @@ func TestBothPagesRenderAnyAnswersAndAgree(t *testing.T) {
 			}
 			has := func(tone string) bool { return strings.Contains(details, "card verdict "+tone) }
 			tone := tileTone.FindStringSubmatch(overview)[1]
-			if (tone == bad) != has(bad) || (tone == bad || tone == warning) != (has(bad) || has(warning)) || tone == good && (!has(good) || has(unknown)) {
+			if (tone == bad) != has(bad) || (tone == bad || tone == warning) != (has(bad) || has(warning)) || (tone == good && (!has(good) || has(unknown))) {
 				t.Errorf("the tile is %q, but the RDMA page says %q", tone, regexp.MustCompile(`card verdict \w+`).FindAllString(details, -1))
 			}
 			if strings.Contains(overview, ">Full</strong>") && info.Protection.State != admin.ProtectionFull {

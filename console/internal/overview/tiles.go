@@ -49,7 +49,10 @@ func usableTile(info *admin.Info, s space) tile {
 	case !info.Formed:
 		t.Detail = "It depends on the erasure profile."
 	case known:
-		t.Value, t.Unit, t.Tone, t.Detail = ui.Bytes(bytes), "free", "", "Estimate for new objects, after parity and drive reserves."
+		t.Value = ui.Bytes(bytes)
+		t.Unit = "free"
+		t.Tone = ""
+		t.Detail = "Estimate for new objects, after parity and drive reserves."
 		if s.silent > 0 {
 			t.Detail = "Estimate after parity, without " + ui.Plural(int64(s.silent), "drive") + " of unknown usage."
 		} else if sharesHost(info.Nodes) {
@@ -77,7 +80,9 @@ func rawTile(s space) tile {
 	t := tile{ID: "raw", Title: "Raw capacity", Value: ui.Bytes(s.total), Meter: newMeter(s.used, s.measured)}
 	switch {
 	case s.total == 0:
-		t.Value, t.Tone, t.Detail = "Unknown", unknown, "No drive reported its size."
+		t.Value = "Unknown"
+		t.Tone = unknown
+		t.Detail = "No drive reported its size."
 	case t.Meter == nil:
 		t.Detail = "No drive reported its usage."
 	case s.silent > 0:
@@ -150,7 +155,9 @@ func storedTile(s *admin.Stored) tile {
 		t.Value, t.Tone = ui.Bytes(float64(s.Bytes)), ""
 		t.Detail = ui.Plural(s.Objects, "object") + ". The size includes old versions, but no parity."
 	case s.Objects > 0 || s.Bytes > 0:
-		t.Value, t.Unit, t.Tone = ui.Bytes(float64(s.Bytes)), "or more", ""
+		t.Value = ui.Bytes(float64(s.Bytes))
+		t.Unit = "or more"
+		t.Tone = ""
 		t.Detail = "At least " + ui.Plural(s.Objects, "object") + ". Some buckets are not counted."
 	}
 	return t

@@ -35,7 +35,7 @@ func TestUsableSpace(t *testing.T) {
 	} {
 		info := testInfo(c.nodes, c.drives)
 		c.change(info)
-		if got, known := usableBytes(info); known != (c.wantGiB != notKnown) || known && math.Abs(got/gib-c.wantGiB) > 1e-6 {
+		if got, known := usableBytes(info); known != (c.wantGiB != notKnown) || (known && math.Abs(got/gib-c.wantGiB) > 1e-6) {
 			t.Errorf("%s: got %v GiB, known %v; want %v", name, got/gib, known, c.wantGiB)
 		}
 	}
@@ -104,11 +104,23 @@ func TestTiles(t *testing.T) {
 		{func(*admin.Info) {}, peer(0, 9), "rdma: Off: TCP carries all data."},
 		{func(i *admin.Info) { stopNode(i, 1) }, peer(0, 9), "rdma: Off: No node that answered uses it."},
 		{rdmaOn, nil, "rdma: Unknown"},
-		{func(i *admin.Info) { rdmaOn(i); i.RDMA[0].Rails[0].Up = false }, peer(0, 0), "rdma: Impaired"},
-		{func(i *admin.Info) { rdmaOn(i); i.RDMA = i.RDMA[:3] }, peer(9, 0), "rdma: Impaired: Between nodes: TCP fallback on 6 of 12 paths."},
+		{func(i *admin.Info) {
+			rdmaOn(i)
+			i.RDMA[0].Rails[0].Up = false
+		}, peer(0, 0), "rdma: Impaired"},
+		{func(i *admin.Info) {
+			rdmaOn(i)
+			i.RDMA = i.RDMA[:3]
+		}, peer(9, 0), "rdma: Impaired: Between nodes: TCP fallback on 6 of 12 paths."},
 		{pathDown, peer(9, 0), "rdma: Impaired"},
-		{func(i *admin.Info) { pathDown(i); i.RDMA[0].Fallback = "require" }, peer(9, 0), "rdma: Failing"},
-		{func(i *admin.Info) { pathDown(i); stopNode(i, 2) }, peer(9, 0), "rdma: Unknown: Some nodes do not respond."},
+		{func(i *admin.Info) {
+			pathDown(i)
+			i.RDMA[0].Fallback = "require"
+		}, peer(9, 0), "rdma: Failing"},
+		{func(i *admin.Info) {
+			pathDown(i)
+			stopNode(i, 2)
+		}, peer(9, 0), "rdma: Unknown: Some nodes do not respond."},
 		{rdmaOn, &admin.NodeTraffic{Fallbacks: []admin.ReasonCount{{Reason: "ended", Recent: 2}}}, "rdma: Ready"},
 		{rdmaOn, peer(0, 0), "rdma: Ready: Between nodes: RDMA is ready, with no traffic yet."},
 		{rdmaOn, peer(1, 999), "rdma: Ready: Between nodes: RDMA is ready, but most shards are small."},

@@ -170,7 +170,9 @@ func newSavedRow(n fabric.SavedOnNode) savedRow {
 	if n.Verdict == 0 {
 		return row
 	}
-	row.Verdict, row.Mode, row.Age = verdictBadge(n.Verdict), n.Mode, age(time.Duration(n.AgeSeconds)*time.Second)
+	row.Verdict = verdictBadge(n.Verdict)
+	row.Mode = n.Mode
+	row.Age = age(time.Duration(n.AgeSeconds) * time.Second)
 	if doubt := n.Doubt(); doubt != "" {
 		row.Notes = append(row.Notes, "Run the check again: "+doubt+".")
 	}

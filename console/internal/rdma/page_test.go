@@ -46,7 +46,9 @@ func (a *answers) page(rows, columns string) transportPage {
 // move sets the traffic of both hops on n1.
 func (a *answers) move(rdma, other admin.Flow) {
 	n := &a.traffic.Nodes[0]
-	n.Peers, n.ClientRDMA, n.ClientHTTP = []admin.PeerTraffic{{Node: 2, RDMA: rdma, TCP: other}}, rdma, other
+	n.Peers = []admin.PeerTraffic{{Node: 2, RDMA: rdma, TCP: other}}
+	n.ClientRDMA = rdma
+	n.ClientHTTP = other
 }
 
 func (a *answers) breakPath(from int, to uint32, state, why string) {
@@ -142,10 +144,19 @@ func TestTheVerdictBetweenNodesGivesTheFirstReason(t *testing.T) {
 			a.traffic.Nodes[0].Fallbacks = counted("no_rail", 9, 0)
 		}, normal, []string{"Earlier, shards fell back"}},
 		{"traffic unknown", func(a *answers) { a.traffic = admin.Traffic{} }, unknown, []string{"traffic is unknown", "|[]"}},
-		{"a dead node", func(a *answers) { a.move(moving(900), moving(1)); a.killLast() }, unknown, []string{"The state of n3 is unknown", ">99%"}},
+		{"a dead node", func(a *answers) {
+			a.move(moving(900), moving(1))
+			a.killLast()
+		}, unknown, []string{"The state of n3 is unknown", ">99%"}},
 		{"a dead node's paths", func(a *answers) { a.killLast() }, normal, []string{"All known paths"}},
-		{"an older node", func(a *answers) { a.move(moving(9), moving(1)); a.traffic.Nodes[2].Error = "too old" }, unknown, []string{"traffic of n3 is unknown"}},
-		{"all others dead", func(a *answers) { *a = *idleCluster(2); a.killLast() }, unknown, []string{"No other node responds"}},
+		{"an older node", func(a *answers) {
+			a.move(moving(9), moving(1))
+			a.traffic.Nodes[2].Error = "too old"
+		}, unknown, []string{"traffic of n3 is unknown"}},
+		{"all others dead", func(a *answers) {
+			*a = *idleCluster(2)
+			a.killLast()
+		}, unknown, []string{"No other node responds"}},
 	})
 }
 
@@ -164,7 +175,9 @@ func TestTheVerdictForClientsGivesTheFirstReason(t *testing.T) {
 			a.info.S3RDMA[1] = admin.S3RDMAInfo{Node: 2, State: admin.S3RDMADeclining, Reason: "no device"}
 		}, normal, []string{"2 of 3 nodes", "adapter on n2", "no device"}},
 		{"failures on the nodes that serve", func(a *answers) {
-			a.info.S3RDMA[1].State, a.info.S3RDMA[1].Ports, a.traffic.Nodes[0].Failures = admin.S3RDMAOff, nil, counted("mtu", 3, 2)
+			a.info.S3RDMA[1].State = admin.S3RDMAOff
+			a.info.S3RDMA[1].Ports = nil
+			a.traffic.Nodes[0].Failures = counted("mtu", 3, 2)
 		}, warning, []string{"transfers failed", "MTUs differ"}},
 		{"starting", func(a *answers) { a.info.S3RDMA[1] = admin.S3RDMAInfo{Node: 2, State: admin.S3RDMADeclining} }, warning, []string{"yet on n2"}},
 		{"self-test", func(a *answers) {
@@ -176,9 +189,15 @@ func TestTheVerdictForClientsGivesTheFirstReason(t *testing.T) {
 		{"declines", func(a *answers) { a.traffic.Nodes[0].Declines = counted("window", 3, 1) }, warning, []string{"1 request ", "larger buffer"}},
 		{"failures", func(a *answers) { a.traffic.Nodes[0].Failures = counted("mtu", 3, 2) }, warning, []string{"2 transfers", "MTUs differ"}},
 		{"a newer node's reason", func(a *answers) { a.traffic.Nodes[0].Declines = counted("new", 1, 1) }, warning, []string{"does not know the reason `new`"}},
-		{"an older node", func(a *answers) { a.move(moving(9), moving(1)); a.traffic.Nodes[2].Error = "too old" }, unknown, []string{"traffic of n3 is unknown"}},
+		{"an older node", func(a *answers) {
+			a.move(moving(9), moving(1))
+			a.traffic.Nodes[2].Error = "too old"
+		}, unknown, []string{"traffic of n3 is unknown"}},
 		{"older nodes", func(a *answers) { a.info.S3RDMA = nil }, unknown, []string{"No node reports"}},
-		{"a dead node", func(a *answers) { a.move(moving(3), moving(1)); a.killLast() }, unknown, []string{"n3 is unknown"}},
+		{"a dead node", func(a *answers) {
+			a.move(moving(3), moving(1))
+			a.killLast()
+		}, unknown, []string{"n3 is unknown"}},
 	})
 }
 
@@ -263,7 +282,9 @@ func TestEmulatedDevicesAreMarked(t *testing.T) {
 func TestNamesAndReasonsFromNodesStayText(t *testing.T) {
 	const text = "\"><script>\u202e"
 	a := idleCluster(2)
-	a.info.Nodes[0].Name, a.info.RDMA[0].Fabric, a.traffic.Nodes[0].Declines = text, []string{text}, counted(text, 1, 1)
+	a.info.Nodes[0].Name = text
+	a.info.RDMA[0].Fabric = []string{text}
+	a.traffic.Nodes[0].Declines = counted(text, 1, 1)
 	a.info.RDMA[0].Rails[0] = admin.RDMARail{Rail: text, State: text}
 	if html := render(t, "rdma.html", a.page("", "")); strings.Contains(html, "<script>") || strings.Contains(html, "\u202e") {
 		t.Errorf("the page contains the raw text:\n%s", html)

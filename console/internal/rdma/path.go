@@ -126,7 +126,8 @@ func groupPaths(nodes []*node) []pathGroup {
 				index[p], groups = len(groups), append(groups, pathGroup{path: p})
 			}
 			g := &groups[index[p]]
-			if g.Count++; g.Count <= maxNames {
+			g.Count++
+			if g.Count <= maxNames {
 				g.examples = append(g.examples, from.Name+"\u00a0→\u00a0"+to.Name)
 			}
 		}

@@ -33,7 +33,9 @@ func listPorts(nodes []*node) []port {
 				p := port{Node: n.Name, Name: r.Rail, Serves: "Nodes", Emulated: r.Soft || n.EmulatedRDMA, Tone: good, State: "Up",
 					Link: strings.TrimSpace(r.LinkLayer + " " + r.NetDev), Address: strings.TrimPrefix(r.GID, "::ffff:"), MTUBytes: r.MTU}
 				if !r.Up {
-					p.Tone, p.State, p.Detail = bad, "Down", r.State
+					p.Tone = bad
+					p.State = "Down"
+					p.Detail = r.State
 				}
 				ports = append(ports, p)
 			}
@@ -65,16 +67,22 @@ func clientPort(n *node, s admin.S3RDMAPort) port {
 		}
 	}
 	if why, failed := pathFailure(s); failed {
-		p.Tone, p.State, p.Detail = warning, "Partly silent", why
+		p.Tone = warning
+		p.State = "Partly silent"
+		p.Detail = why
 		if s.Paths.Silent {
 			p.Tone, p.State = bad, "Silent"
 		}
 	}
 	if why, failed := selfTestFailure(s); failed {
-		p.Tone, p.State, p.Detail = warning, "Partly up", why
+		p.Tone = warning
+		p.State = "Partly up"
+		p.Detail = why
 	}
 	if !s.Up {
-		p.Tone, p.State, p.Detail = bad, "Down", s.Reason
+		p.Tone = bad
+		p.State = "Down"
+		p.Detail = s.Reason
 	}
 	return p
 }

@@ -21,7 +21,7 @@ func Summarize(info admin.Info, traffic admin.Traffic) Summary {
 	betweenNodes := len(nodes) > 1 && len(info.RDMA) > 0
 	toClients := slices.ContainsFunc(nodes, func(n *node) bool { return n.s3 != nil && n.servesClients() })
 	urgency := []tone{normal, good, unknown, warning, bad}
-	if more := slices.Index(urgency, clients.Tone) - slices.Index(urgency, v.Tone); more > 0 || more == 0 && !betweenNodes {
+	if more := slices.Index(urgency, clients.Tone) - slices.Index(urgency, v.Tone); more > 0 || (more == 0 && !betweenNodes) {
 		v = clients
 	}
 	s := Summary{Detail: v.Hop + ": " + v.Headline + ".", Tone: string(v.Tone), Emulated: v.Emulated}
@@ -40,9 +40,13 @@ func Summarize(info admin.Info, traffic admin.Traffic) Summary {
 	case betweenNodes || toClients:
 		s.State, s.Tone = "Ready", ""
 	case silent:
-		s.State, s.Tone, s.Detail = "Off", string(unknown), "No node that answered uses it."
+		s.State = "Off"
+		s.Tone = string(unknown)
+		s.Detail = "No node that answered uses it."
 	default:
-		s.State, s.Tone, s.Detail = "Off", string(unknown), "TCP carries all data."
+		s.State = "Off"
+		s.Tone = string(unknown)
+		s.Detail = "TCP carries all data."
 	}
 	return s
 }

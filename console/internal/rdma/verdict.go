@@ -95,7 +95,7 @@ func (j judgement) withUnknown(missing []*node) judgement {
 // withUncounted notes the nodes that respond but report no traffic, such as older ones. They may be falling back unnoticed.
 func (j judgement) withUncounted(nodes []*node) judgement {
 	missing := filter(nodes, func(n *node) bool { return !n.silent() && n.traffic == nil })
-	if len(missing) == 0 || j.Tone != good && j.Tone != normal {
+	if len(missing) == 0 || (j.Tone != good && j.Tone != normal) {
 		return j
 	}
 	j.Tone = unknown

@@ -70,7 +70,8 @@ func (a *attachment) FlushError() error {
 }
 
 func (a *attachment) WriteHeader(status int) {
-	if a.status = status; !a.succeeded() {
+	a.status = status
+	if !a.succeeded() {
 		return
 	}
 	h := a.browser.Header()

@@ -44,14 +44,17 @@ type Backend struct {
 // IsLoopback reports whether a host name or address always means the machine that uses it.
 func IsLoopback(host string) bool {
 	addr, err := netip.ParseAddr(host)
-	return err == nil && addr.Unmap().IsLoopback() || strings.EqualFold(strings.TrimSuffix(host, "."), "localhost")
+	return (err == nil && addr.Unmap().IsLoopback()) || strings.EqualFold(strings.TrimSuffix(host, "."), "localhost")
 }
 
 // serve hands a request to one of the node's handlers. The request keeps the browser's address, TLS state and user agent,
 // so policy conditions and the audit log apply to the browser.
 func (c *Call) serve(h http.Handler, w http.ResponseWriter, r *http.Request) {
 	r = r.Clone(forwarded.NewContext(r.Context(), forwarded.Of(c.R)))
-	r.Host, r.RequestURI, r.RemoteAddr, r.TLS = localHost, r.URL.RequestURI(), c.R.RemoteAddr, c.R.TLS
+	r.Host = localHost
+	r.RequestURI = r.URL.RequestURI()
+	r.RemoteAddr = c.R.RemoteAddr
+	r.TLS = c.R.TLS
 	r.Header.Set("User-Agent", c.R.UserAgent())
 	if r.Body == nil {
 		r.Body = http.NoBody
@@ -86,7 +89,8 @@ func (t handlerTransport) exchange(r *http.Request) (w *responseBuffer, err erro
 	}
 	w = &responseBuffer{header: http.Header{}, body: t.call.newBuffer(DecodedCost)}
 	defer func() {
-		if cause := recover(); w.err != nil { // a handler may abort after a failed write
+		cause := recover()
+		if w.err != nil { // a handler may abort after a failed write
 			err = w.err
 		} else if cause != nil {
 			err = fmt.Errorf("panic serving %s: %v", r.URL.Path, cause)

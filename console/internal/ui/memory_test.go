@@ -41,7 +41,10 @@ func TestAPageEscapesALongFieldOnlyWithTheMemoryForIt(t *testing.T) {
 	}{"letters": {strings.Repeat("a", 100<<10), true}, "quotes": {strings.Repeat(`"`, 100<<10), false}} {
 		escaped := false
 		page := template.Must(template.New("layout.html").Funcs(template.FuncMap{
-			"field": func() string { escaped = true; return c.field }}).Parse("{{field}}"))
+			"field": func() string {
+				escaped = true
+				return c.field
+			}}).Parse("{{field}}"))
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, Root, http.NoBody)
 		r.PostForm = url.Values{"document": {c.field}}
 		call := &Call{W: httptest.NewRecorder(), R: r, Backend: &Backend{}, Memory: NewBudget(1<<20).Reserve(t.Context(), "alice"),

@@ -117,7 +117,7 @@ func (req *S3Request) path() string {
 }
 
 func (c *Call) signS3(req *S3Request) (*http.Request, error) {
-	if req.Bucket == "-" || req.Bucket == "" && req.Key != "" { // neither path would address a bucket
+	if req.Bucket == "-" || (req.Bucket == "" && req.Key != "") { // neither path would address a bucket
 		return nil, Invalid("%q is not a bucket name.", req.Bucket)
 	}
 	signed := sigv4.Request{Method: req.Method, Host: localHost, Path: req.path(), Query: sigv4.CanonicalQuery(req.Query), Hash: sigv4.UnsignedPayload}

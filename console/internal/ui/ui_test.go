@@ -42,8 +42,14 @@ type deadlineRecorder struct {
 	read, write time.Time
 }
 
-func (d *deadlineRecorder) SetReadDeadline(t time.Time) error  { d.read = t; return nil }
-func (d *deadlineRecorder) SetWriteDeadline(t time.Time) error { d.write = t; return nil }
+func (d *deadlineRecorder) SetReadDeadline(t time.Time) error {
+	d.read = t
+	return nil
+}
+func (d *deadlineRecorder) SetWriteDeadline(t time.Time) error {
+	d.write = t
+	return nil
+}
 
 func TestALongActionKeepsItsConnection(t *testing.T) {
 	w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}

@@ -30,7 +30,8 @@ func Unpack(t testing.TB, archive string) Files {
 		}
 		content, err := fs.ReadFile(root, path)
 		_, name, _ := strings.Cut(path, "/")
-		if files[name] = string(content); strings.HasSuffix(name, ".json") && !json.Valid(content) {
+		files[name] = string(content)
+		if strings.HasSuffix(name, ".json") && !json.Valid(content) {
 			t.Errorf("%s is not valid JSON", name)
 		}
 		return err

@@ -17,7 +17,9 @@ func (p pausingReader) Read(b []byte) (int, error) {
 
 // testSlowUpload is slow enough for the gateway to pause its shard writers between slabs.
 func testSlowUpload(t *testing.T, c *cluster) {
-	cl, n, o := newClient(), c.nodes[0], object{key: "slow", body: body{newNoise(2), 1, 4*mib + 7}}
+	cl := newClient()
+	n := c.nodes[0]
+	o := object{key: "slow", body: body{newNoise(2), 1, 4*mib + 7}}
 	before := n.counted(t)
 	if err := cl.do(bigLimit, n, "PUT", o.key, "", pausingReader{o.body.reader(0, o.body.size)}, o.body.size, drain); err != nil {
 		t.Fatal(err)

@@ -20,7 +20,8 @@ func TestTasksFallInStepAndNeverWaitLonger(t *testing.T) {
 			if wait > pause || wait < pause*3/4 {
 				t.Fatalf("at %v, a pause of %v became %v", now, pause, wait)
 			}
-			if now += wait; round >= 4 {
+			now += wait
+			if round >= 4 {
 				if now%pause != 0 {
 					t.Fatalf("round %d with a pause of %v is at %v", round, pause, now)
 				}

@@ -62,7 +62,9 @@ func (s Start) SameLock(o Start) bool { return !s.Lock.IsZero() && s.Lock == o.L
 // Restart returns s as the next start of last's claim. It is only valid if s has last's address or lock. It keeps a higher
 // Count of s.
 func (s Start) Restart(last Start) Start {
-	s.Claim, s.Claimant, s.Readdressed = last.Claim, last.Claimant, last.Readdressed
+	s.Claim = last.Claim
+	s.Claimant = last.Claimant
+	s.Readdressed = last.Readdressed
 	s.Count = max(s.Count, last.Count+1)
 	if last.Address != "" && last.Address != s.Address {
 		s.Readdressed++
@@ -72,14 +74,17 @@ func (s Start) Restart(last Start) Start {
 
 // Takeover returns s with a new claim that supersedes newest.
 func (s Start) Takeover(newest Start) Start {
-	s.Claim, s.Claimant, s.Readdressed, s.Count = newest.Claim+1, s.ID, 0, newest.Count+1
+	s.Claim = newest.Claim + 1
+	s.Claimant = s.ID
+	s.Readdressed = 0
+	s.Count = newest.Count + 1
 	return s
 }
 
 // Accepts reports whether a peer that remembers known may talk to the process s. If so, the peer remembers s instead.
 func Accepts(known, s Start) bool {
 	order := s.Compare(known)
-	return order > 0 || order == 0 && s.ID == known.ID
+	return order > 0 || (order == 0 && s.ID == known.ID)
 }
 
 // Missing lists the peers for which a new claim of self still has to wait, in ascending order. groups has the node of

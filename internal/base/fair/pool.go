@@ -235,7 +235,8 @@ func (p *Pool) admitsLocked(a *account, n, earmark int64) bool {
 
 func (p *Pool) addLocked(a *account, n int64) {
 	p.used.Add(n)
-	if a.held += n; a.user != a {
+	a.held += n
+	if a.user != a {
 		a.user.held += n
 	}
 }

@@ -103,9 +103,13 @@ func TestALargeFirstLeaseLeavesTheReserveToSmallRequests(t *testing.T) {
 func TestWaitingCallersTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(1)
-		a1, a2, a3, b := start(t, p, "a", 1), start(t, p, "a", 1), start(t, p, "a", 1), start(t, p, "b", 1)
+		a1 := start(t, p, "a", 1)
+		a2 := start(t, p, "a", 1)
+		a3 := start(t, p, "a", 1)
+		b := start(t, p, "b", 1)
 		for turn, c := range []*call{a1, a2, b, a3} {
-			if synctest.Wait(); c.lease.Size() == 0 {
+			synctest.Wait()
+			if c.lease.Size() == 0 {
 				t.Fatalf("turn %d did not go to %s", turn, c.caller)
 			}
 			c.lease.Release()
@@ -122,7 +126,8 @@ func TestAWaiterThatIsGrantedAsItLeavesLosesNoUnit(t *testing.T) {
 		p.addLocked(holder.lease.account, -1)
 		p.grantLocked()
 		p.mu.Unlock()
-		if synctest.Wait(); p.Used() != waiter.lease.Size() {
+		synctest.Wait()
+		if p.Used() != waiter.lease.Size() {
 			t.Errorf("the pool counts %d, and the waiter holds %d", p.Used(), waiter.lease.Size())
 		}
 	})
@@ -175,7 +180,8 @@ func TestALeaseGrowsPastTheQueueButNotPastItsShare(t *testing.T) {
 		if l.TryGrow(385) || !l.TryGrow(384) || !l.TryGrow(1) || l.Size() != 384 {
 			t.Errorf("the lease has %d, want 384", l.Size())
 		}
-		if l.Release(); l.TryGrow(1) || new(Lease).TryGrow(1) {
+		l.Release()
+		if l.TryGrow(1) || new(Lease).TryGrow(1) {
 			t.Error("an empty lease has grown")
 		}
 	})
@@ -232,16 +238,19 @@ func runHistory(t *testing.T, rng *rand.Rand) {
 		if step < 200 && (len(calls) == 0 || rng.IntN(2) == 0) {
 			caller := Name(fmt.Sprint(rng.IntN(4)), []string{"", "a", "b"}[rng.IntN(3)])
 			calls = append(calls, start(t, p, caller, 1+rng.Int64N(p.Largest())>>rng.IntN(8)))
-		} else if i := rng.IntN(len(calls)); rng.IntN(4) == 0 {
-			calls[i].lease.Shrink(1 + rng.Int64N(calls[i].n))
-		} else if rng.IntN(4) == 0 {
-			calls[i].lease.TryGrow(rng.Int64N(2*p.capacity) >> rng.IntN(8))
 		} else {
-			calls[i].cancel()
-			synctest.Wait()
-			calls[i].lease.Release()
-			calls[i].lease.Release()
-			calls = slices.Delete(calls, i, i+1)
+			i := rng.IntN(len(calls))
+			if rng.IntN(4) == 0 {
+				calls[i].lease.Shrink(1 + rng.Int64N(calls[i].n))
+			} else if rng.IntN(4) == 0 {
+				calls[i].lease.TryGrow(rng.Int64N(2*p.capacity) >> rng.IntN(8))
+			} else {
+				calls[i].cancel()
+				synctest.Wait()
+				calls[i].lease.Release()
+				calls[i].lease.Release()
+				calls = slices.Delete(calls, i, i+1)
+			}
 		}
 		synctest.Wait()
 		checkInvariants(t, p, calls)
@@ -274,7 +283,7 @@ func checkInvariants(t *testing.T, p *Pool, calls []*call) {
 			used, p.capacity, waiting, p.Used(), p.Waiting())
 	}
 	for caller, n := range next {
-		if free := p.capacity - used; used == 0 || held[User(caller)] == 0 && n <= free*3/4 {
+		if free := p.capacity - used; used == 0 || (held[User(caller)] == 0 && n <= free*3/4) {
 			t.Fatalf("a first lease of %d waits although %d are free", n, free)
 		}
 		if !p.WantedFrom(caller) {

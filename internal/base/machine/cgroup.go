@@ -61,7 +61,7 @@ func cgroupDirs(root fs.FS, controller string) []string {
 		// proc(5): ID PARENT DEVICE ROOT MOUNTPOINT OPTIONS… - TYPE SOURCE SUPEROPTIONS
 		before, after, _ := strings.Cut(line, " - ")
 		mount, super := strings.Fields(before), strings.Fields(after)
-		if len(mount) < 5 || len(super) < 2 || super[0] != fsType || fsType == "cgroup" && !listed(super[len(super)-1], controller) {
+		if len(mount) < 5 || len(super) < 2 || super[0] != fsType || (fsType == "cgroup" && !listed(super[len(super)-1], controller)) {
 			continue
 		}
 		below, ok := strings.CutPrefix(group+"/", strings.TrimSuffix(unescape.Replace(mount[3]), "/")+"/")

@@ -24,7 +24,8 @@ func TestStepsThatWaitOverlapUpToTheLimit(t *testing.T) {
 				<-open
 				calls[i]++
 			})
-			if <-open; !slices.Equal(calls, slices.Repeat([]int{1}, n)) {
+			<-open
+			if !slices.Equal(calls, slices.Repeat([]int{1}, n)) {
 				t.Errorf("the steps ran %v times", calls)
 			}
 		})

@@ -15,7 +15,7 @@ func TestExpiryInMonthsYearsAndPrintedTimes(t *testing.T) {
 		"2031-02-03 04:05": "", "0 years": "", "-1y": "", "1.5 years": "", "year": "", "99999999999999999999y": "", "": "",
 	} {
 		got, err := parse.Expiry(text, now)
-		if (err != nil) != (want == "") || err == nil && got.Format(time.RFC3339) != want {
+		if (err != nil) != (want == "") || (err == nil && got.Format(time.RFC3339) != want) {
 			t.Errorf("%q: got %s, %v; want %q", text, got, err, want)
 		}
 	}

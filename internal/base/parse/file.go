@@ -35,7 +35,7 @@ func Path(text string) (string, error) {
 		}
 	}
 	name := strings.TrimRight(text, "/")
-	if last, _ := utf8.DecodeLastRuneInString(name); name == "" || name != text && Trim(string(last)) == "" {
+	if last, _ := utf8.DecodeLastRuneInString(name); name == "" || (name != text && Trim(string(last)) == "") {
 		name += "/" // without it, a second reading would trim "a /" to "a"
 	}
 	return name, nil

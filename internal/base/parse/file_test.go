@@ -41,7 +41,7 @@ func FuzzText(f *testing.F) {
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		text, err := Text(bytes.NewReader(raw))
 		plain := !bytes.ContainsFunc(raw, func(r rune) bool { return r == 0 || r == '\r' || r > '~' })
-		if bytes.ContainsAny(text, "\r\x00") || plain && !bytes.Equal(text, raw) {
+		if bytes.ContainsAny(text, "\r\x00") || (plain && !bytes.Equal(text, raw)) {
 			t.Fatalf("%q became %q, %v", raw, text, err)
 		}
 	})

@@ -39,7 +39,7 @@ func IntIn(lo, hi int) Func[int] { return inRange(Int[int], strconv.Itoa, lo, hi
 func inRange[T cmp.Ordered](read Func[T], format func(T) string, lo, hi T) Func[T] {
 	return func(text string) (T, error) {
 		v, err := read(text)
-		if err != nil || lo <= v && v <= hi {
+		if err != nil || (lo <= v && v <= hi) {
 			return v, err
 		}
 		shown := strconv.Quote(text)

@@ -20,7 +20,11 @@ func TestWaitEndsWithTheFirstOfTimeSignalAndContext(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), c.cancel)
 			defer cancel()
 			wake, began := make(chan struct{}, 1), time.Now()
-			defer time.AfterFunc(c.signal, func() { Signal(wake); Signal(wake); Signal(wake) }).Stop()
+			defer time.AfterFunc(c.signal, func() {
+				Signal(wake)
+				Signal(wake)
+				Signal(wake)
+			}).Stop()
 			if got := Wait(ctx, wake, c.limit); got != c.want || time.Since(began) != soon {
 				t.Errorf("%+v: %t after %s", c, got, time.Since(began))
 			}

@@ -160,7 +160,7 @@ func (l *leveler) fill(to *drive, makeRoom bool) bool {
 		if s.rank(from) <= s.rank(to) {
 			break
 		}
-		needed := s.over(from, 0) || s.under(to, 0) || makeRoom && s.excess(from) > 0 && s.excess(to) < 0
+		needed := s.over(from, 0) || s.under(to, 0) || (makeRoom && s.excess(from) > 0 && s.excess(to) < 0)
 		if needed && !s.under(from, 1) && s.excess(from)-s.excess(to) > 1+epsilon && l.transfer(from, to) {
 			l.order = slices.DeleteFunc(l.order, func(d *drive) bool { return d == from || d == to })
 			for _, d := range []*drive{from, to} {

@@ -183,7 +183,8 @@ func (c *testCluster) finish(match func() bool) (unfinished int) {
 	var moves []cluster.FinishedMove
 	for _, pg := range c.view().PGs {
 		for _, m := range pg.Moves {
-			if unfinished++; match() {
+			unfinished++
+			if match() {
 				moves = append(moves, cluster.FinishedMove{PG: pg.ID, Slot: m.Slot, Epoch: m.Epoch})
 			}
 		}

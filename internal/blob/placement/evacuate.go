@@ -115,7 +115,7 @@ func (p *planner) relocate(pg *cluster.PG, slot int, reason cluster.MoveReason) 
 	// is more likely to return, and would fill the others, so its slots wait until their drives are given up.
 	givenUp := slices.ContainsFunc(pg.Holders(uint8(slot)), func(id ident.Drive) bool { return p.byID[id].givenUp() })
 	lasting := to == nil && cause != OtherMove
-	if to == nil && (givenUp || reason == cluster.MoveRebuild && from.in[levelRack].has(func(d *drive) bool { return d.takes })) {
+	if to == nil && (givenUp || (reason == cluster.MoveRebuild && from.in[levelRack].has(func(d *drive) bool { return d.takes }))) {
 		for to == nil && l[levelRack] < len(pg.Drives) {
 			l[levelRack]++
 			to, cause = p.target(pg, slot, from.in[levelDrive], l)

@@ -74,7 +74,9 @@ func settle(in Input, plan func(*planner) Result) (Result, *planner) {
 	for round := 1; ; round++ {
 		p := newPlanner(in)
 		res := plan(p)
-		sum.Moves, sum.Blocked, sum.Crowded = append(sum.Moves, res.Moves...), res.Blocked, sum.Crowded+res.Crowded
+		sum.Moves = append(sum.Moves, res.Moves...)
+		sum.Blocked = res.Blocked
+		sum.Crowded = sum.Crowded + res.Crowded
 		if round == maxRounds || !p.moving() {
 			return sum, p
 		}
@@ -172,7 +174,9 @@ func (p *planner) result() Result {
 
 // move adds a move to the plan and starts it in the planner's table.
 func (p *planner) move(pg *cluster.PG, slot int, to *drive, reason cluster.MoveReason) {
-	s, from, bytes := p.setOf[pg.ID], p.byID[pg.Drives[slot]], p.slotBytes(pg, slot)
+	s := p.setOf[pg.ID]
+	from := p.byID[pg.Drives[slot]]
+	bytes := p.slotBytes(pg, slot)
 	m := cluster.SlotMove{PG: pg.ID, Slot: uint8(slot), From: from.ID, To: to.ID, Reason: reason}
 	p.moves = append(p.moves, Move{SlotMove: m, Bytes: uint64(bytes + 0.5)})
 

@@ -183,7 +183,8 @@ func TestAFrozenDriveOnlyDrains(t *testing.T) {
 	c.addNode(equal(2)...)
 	c.frozen[1], c.frozen[13] = true, true
 	on := c.slotsOn(1)
-	if c.converge(); c.slotsOn(1) != on || c.slotsOn(13) != 0 || c.slotsOn(14) == 0 {
+	c.converge()
+	if c.slotsOn(1) != on || c.slotsOn(13) != 0 || c.slotsOn(14) == 0 {
 		t.Fatalf("slots: %v", c.view().Loads())
 	}
 	c.setMode(cluster.ModeDrain, 1)
@@ -192,7 +193,8 @@ func TestAFrozenDriveOnlyDrains(t *testing.T) {
 	if slices.ContainsFunc(Plan(in).Moves, func(m Move) bool { return m.From == 1 }) {
 		t.Fatal("drained without Input.Drain")
 	}
-	if c.converge(); c.slotsOn(1, 13) != 0 {
+	c.converge()
+	if c.slotsOn(1, 13) != 0 {
 		t.Fatalf("slots after the drain: %v", c.view().Loads())
 	}
 }
@@ -232,7 +234,8 @@ func TestOnlyTheRebuildOfAPartOfARackMayCrowdAnother(t *testing.T) {
 		t.Fatalf("one node: blocked %v, up to %d shards in a rack", res.Blocked, c.mostIn(rackOf, 0))
 	}
 	c.setOut(false, c.drivesOf(1)...)
-	if c.converge(); c.mostIn(rackOf, 0) != 2 {
+	c.converge()
+	if c.mostIn(rackOf, 0) != 2 {
 		t.Fatalf("the node has returned: up to %d shards in a rack", c.mostIn(rackOf, 0))
 	}
 }
@@ -249,7 +252,8 @@ func TestNoDriveIsPlannedPastNinetyPercent(t *testing.T) {
 	if res = c.plan(); len(res.Moves) != 40 {
 		t.Fatalf("%d moves with 50 incoming, want 40", len(res.Moves))
 	}
-	if c.converge(); c.slotsOn(spare) != 90 {
+	c.converge()
+	if c.slotsOn(spare) != 90 {
 		t.Fatalf("%d slots on the spare", c.slotsOn(spare))
 	}
 }

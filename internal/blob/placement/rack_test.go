@@ -30,7 +30,8 @@ func TestALostRackIsGivenUpAndANewOneRestoresTheSpread(t *testing.T) {
 		if r.IntN(2) == 0 {
 			c.setOut(true, c.drivesOf(lost...)...)
 		}
-		if c.converge(); c.mostIn(rackOf, 0) != spread {
+		c.converge()
+		if c.mostIn(rackOf, 0) != spread {
 			t.Fatal("the other racks are crowded before the lost one is given up")
 		}
 
@@ -38,7 +39,8 @@ func TestALostRackIsGivenUpAndANewOneRestoresTheSpread(t *testing.T) {
 		for left := lost; len(left) > 0; { // in batches, whose moves may still run
 			n := 1 + r.IntN(len(left))
 			drives := c.drivesOf(left[:n]...)
-			if left = left[n:]; r.IntN(3) == 0 {
+			left = left[n:]
+			if r.IntN(3) == 0 {
 				for _, id := range drives {
 					c.exec(cluster.Command{Op: cluster.OpDriveState, Drive: &cluster.Drive{ID: id, Incarnation: 1, State: cluster.DriveFenced}})
 				}
@@ -66,7 +68,8 @@ func TestALostRackIsGivenUpAndANewOneRestoresTheSpread(t *testing.T) {
 		for range spread {
 			c.setRack(c.addNode(terabyte), racks)
 		}
-		if c.converge(); c.mostIn(rackOf, 0) != spread {
+		c.converge()
+		if c.mostIn(rackOf, 0) != spread {
 			t.Fatalf("with a new rack: up to %d shards in a rack, want %d", c.mostIn(rackOf, 0), spread)
 		}
 	})

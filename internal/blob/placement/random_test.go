@@ -101,7 +101,10 @@ func rule(v *cluster.View, n int) (perNode, perRack int) {
 		}
 		return rounds
 	}
-	nodes, racks, rack, loads := map[string]int{}, map[string]int{}, map[string]string{}, v.Loads()
+	nodes := map[string]int{}
+	racks := map[string]int{}
+	rack := map[string]string{}
+	loads := v.Loads()
 	for id, d := range v.Drives {
 		if d.TakesData() || loads[id].Slots > 0 {
 			nodes[nodeOf(v, id)]++
@@ -120,7 +123,9 @@ func rule(v *cluster.View, n int) (perNode, perRack int) {
 
 // checkMoves checks each move against the table that the moves before it leave.
 func (c *testCluster) checkMoves(in Input, moves []Move) {
-	v, rules, pgs := in.View, map[int][2]int{}, map[ident.PG][][]ident.Drive{}
+	v := in.View
+	rules := map[int][2]int{}
+	pgs := map[ident.PG][][]ident.Drive{}
 	for _, m := range moves {
 		pg := &v.PGs[m.PG]
 		n := len(pg.Drives)
@@ -156,7 +161,7 @@ func (c *testCluster) checkMoves(in Input, moves []Move) {
 			c.Fatalf("%+v: the target does not work", m)
 		case others(func(_ *cluster.View, id ident.Drive) string { return fmt.Sprint(id) }) > 0:
 			c.Fatalf("%+v: the target holds another shard of %v", m, holders)
-		case others(nodeOf) >= rules[n][0] || others(rackOf) >= rules[n][1] && !mayCrowd:
+		case others(nodeOf) >= rules[n][0] || (others(rackOf) >= rules[n][1] && !mayCrowd):
 			c.Fatalf("%+v: exceeds the limits %v in %v", m, rules[n], holders)
 		case m.Reason == cluster.MoveBalance && (!fromWorks || !from.TakesData() || len(holders[m.Slot]) > 1),
 			m.Reason == cluster.MoveRebuild && !from.Out,

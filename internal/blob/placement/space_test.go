@@ -35,7 +35,8 @@ func (c *testCluster) advance(r *rand.Rand, end bool) {
 			bytes := min(r.Uint64N(2*slotSize), slotSize-c.copied[id], space.Free)
 			space.Free -= bytes
 			in.Working[to], started = space, append(started, id)
-			if c.copied[id] += bytes; c.copied[id] == slotSize && end {
+			c.copied[id] += bytes
+			if c.copied[id] == slotSize && end {
 				complete = append(complete, id)
 			}
 		}
@@ -138,7 +139,8 @@ func TestMovesLeaveADriveBeforeItIsFull(t *testing.T) {
 	c.start(c.plan().Moves)
 	c.free[5] = 3 * slotSize
 	res := c.plan()
-	if c.start(res.Moves); len(res.Moves) == 0 || res.Stuck > 0 || c.view().Loads()[5].Incoming > 0 {
+	c.start(res.Moves)
+	if len(res.Moves) == 0 || res.Stuck > 0 || c.view().Loads()[5].Incoming > 0 {
 		t.Fatalf("%d moves, %d stuck, load %+v", len(res.Moves), res.Stuck, c.view().Loads()[5])
 	}
 }

@@ -41,7 +41,7 @@ func (p *planner) shardsIn(pg *cluster.PG, except int, dom *domain) (placed, lea
 
 // fitIn checks one domain. A slot may always stay in the domain that it is in.
 func (p *planner) fitIn(pg *cluster.PG, slot int, dom *domain, l limits) fit {
-	if l[dom.level] >= len(pg.Drives) && dom.level > levelDrive || p.byID[pg.Drives[slot]].in[dom.level] == dom {
+	if (l[dom.level] >= len(pg.Drives) && dom.level > levelDrive) || p.byID[pg.Drives[slot]].in[dom.level] == dom {
 		return fitsNow
 	}
 	switch placed, leaving := p.shardsIn(pg, slot, dom); {
@@ -86,7 +86,7 @@ func (p *planner) target(pg *cluster.PG, slot int, leave *domain, l limits) (*dr
 func (q *search) visit(parent *domain, above fit) {
 	for _, dom := range parent.children {
 		d := dom.drive
-		if dom == q.leave || d != nil && (!d.available() || q.best != nil && !q.better(d, q.best)) {
+		if dom == q.leave || (d != nil && (!d.available() || (q.best != nil && !q.better(d, q.best)))) {
 			continue
 		}
 		switch f := max(above, q.fitIn(q.pg, q.slot, dom, q.limits)); {

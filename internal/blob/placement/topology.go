@@ -47,7 +47,7 @@ func (d *drive) available() bool { return d.takes && d.working }
 // givenUp reports whether nobody waits for the drive to work again: it is fenced or removed, or the
 // operator drains it while it is down.
 func (d *drive) givenUp() bool {
-	return d.State != cluster.DriveActive || d.Mode == cluster.ModeDrain && (d.Out || !d.working)
+	return d.State != cluster.DriveActive || (d.Mode == cluster.ModeDrain && (d.Out || !d.working))
 }
 
 // counts reports whether the drive counts when the shards of a placement group are divided among the failure domains.

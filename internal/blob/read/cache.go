@@ -126,7 +126,8 @@ func (c *windowCache) add(ctx context.Context, x Extent, w *loaded) *loaded {
 	c.mu.slots[slot] = append(c.mu.slots[slot], w)
 	w.cache, w.cacheState = c, cacheState{slot: slot, users: 1, listed: true}
 	w.hot = x.hot || c.mu.ghosts[0][ghost] || c.mu.ghosts[1][ghost]
-	if c.mu.ghosts[0][ghost] = true; len(c.mu.ghosts[0]) == maxGhosts {
+	c.mu.ghosts[0][ghost] = true
+	if len(c.mu.ghosts[0]) == maxGhosts {
 		c.ageGhostsLocked()
 	}
 	c.scheduleLocked()
@@ -146,7 +147,8 @@ func (w *loaded) forget() {
 func (c *windowCache) keeps(w *loaded) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if w.users--; w.users > 0 {
+	w.users--
+	if w.users > 0 {
 		return true
 	}
 	if !w.listed || !w.hot || c.mu.closed || w.main.Size > c.limit {
@@ -212,7 +214,8 @@ func (c *windowCache) tick() {
 	}
 	c.shrinkLocked(fresh)
 	c.ageGhostsLocked()
-	if c.mu.timer = nil; c.mu.lru.Len() > 0 || len(c.mu.ghosts[1]) > 0 {
+	c.mu.timer = nil
+	if c.mu.lru.Len() > 0 || len(c.mu.ghosts[1]) > 0 {
 		c.scheduleLocked()
 	}
 }
@@ -220,7 +223,8 @@ func (c *windowCache) tick() {
 func (c *windowCache) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.closed = true; c.mu.timer != nil {
+	c.mu.closed = true
+	if c.mu.timer != nil {
 		c.mu.timer.Stop()
 	}
 	c.shrinkLocked(0)

@@ -31,7 +31,9 @@ func (f *fetch) relocate(ctx context.Context) {
 	for i := range f.reads {
 		if r := &f.reads[i]; r.needed {
 			if r.narrow != nil {
-				r.data, r.lo, r.narrow = r.narrow, r.narrowLo, nil
+				r.data = r.narrow
+				r.lo = r.narrowLo
+				r.narrow = nil
 			}
 			r.data = append(f.region(buf, f.mainRegion(i))[:0], r.data...)
 		}
@@ -49,7 +51,8 @@ func (f *fetch) awaitCancelled() {
 		select {
 		case res := <-f.results:
 			f.open--
-			if r := &f.reads[res.i]; res.err == nil {
+			r := &f.reads[res.i]
+			if res.err == nil {
 				r.state = readGood
 			} else {
 				r.state, r.err = readBad, res.err

@@ -75,7 +75,9 @@ func (d *Download) Sent() int64 { return d.sent }
 
 // Stream sends the extents in order. An error of extents is returned after the bytes before it.
 func (d *Download) Stream(ctx context.Context, extents Extents) error {
-	d.todo, d.more, d.err = d.todo[:0], extents, nil
+	d.todo = d.todo[:0]
+	d.more = extents
+	d.err = nil
 	defer d.dropAhead()
 	for d.peek(ctx) || len(d.ahead) > 0 {
 		first, err := d.next(ctx)
@@ -136,7 +138,8 @@ func (d *Download) await(ctx context.Context, c *claim) bool {
 		case <-ctx.Done():
 			return false
 		case _, open := <-d.added:
-			if d.readAhead(ctx); !open {
+			d.readAhead(ctx)
+			if !open {
 				d.added = nil
 			}
 		}

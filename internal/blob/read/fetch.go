@@ -145,7 +145,7 @@ func (f *fetch) fillRange(ctx context.Context, holders []blob.Target, out [][]by
 	defer f.cancel()
 	for i := range f.reads {
 		r := &f.reads[i]
-		if r.needed = out[i] != nil; f.salvaging() || r.needed && !r.at.LastResort {
+		if r.needed = out[i] != nil; f.salvaging() || (r.needed && !r.at.LastResort) {
 			f.askScratch(i)
 		}
 	}
@@ -166,8 +166,12 @@ func (f *fetch) askScratch(i int) bool {
 		taken := slices.ContainsFunc(f.reads, func(r shardRead) bool {
 			return (r.state == readOpen || r.state == readGood) && &r.data[0] == &region[0]
 		})
-		if r := &f.reads[i]; !taken && len(region) == f.size() {
-			r.lo, r.hi, r.buf, r.data = f.lo, f.hi, f.decoding, region
+		if !taken && len(region) == f.size() {
+			r := &f.reads[i]
+			r.lo = f.lo
+			r.hi = f.hi
+			r.buf = f.decoding
+			r.data = region
 			f.launch(i)
 			return true
 		}
@@ -256,7 +260,9 @@ func (f *fetch) ask(i int, buf *blob.Buffer, region int, lo, hi int64) {
 // launch starts shard i's read on its present drive.
 func (f *fetch) launch(i int) {
 	r := &f.reads[i]
-	r.state, r.late, r.began = readOpen, false, time.Now()
+	r.state = readOpen
+	r.late = false
+	r.began = time.Now()
 	r.due = r.began.Add(f.patience(r.at))
 	f.open++
 	r.buf.Retain()
@@ -338,7 +344,9 @@ func (f *fetch) handle(res readResult) {
 		}
 		return
 	}
-	r.state, r.err, r.corrupt = readBad, res.err, r.corrupt || oerr.IsCorrupt(res.err)
+	r.state = readBad
+	r.err = res.err
+	r.corrupt = r.corrupt || oerr.IsCorrupt(res.err)
 	r.unknown = r.unknown || !blob.IsAnswer(res.err)
 	if f.rebuild == nil { // a rebuild keeps its own record
 		t.Health.Failed(res.err, time.Now())
@@ -387,7 +395,7 @@ func (f *fetch) askNext() bool {
 		} else if r.state != readIdle {
 			continue
 		}
-		if rank < bestRank || rank == bestRank && r.turn < f.reads[best].turn {
+		if rank < bestRank || (rank == bestRank && r.turn < f.reads[best].turn) {
 			best, bestRank = i, rank
 		}
 	}
@@ -398,7 +406,8 @@ func (f *fetch) askNext() bool {
 		return f.askScratch(best)
 	}
 	buf, region := f.main, 0
-	if r := &f.reads[best]; f.src.g.K == 1 && !f.beingRead(f.main) {
+	r := &f.reads[best]
+	if f.src.g.K == 1 && !f.beingRead(f.main) {
 		// Any shard is the body: one at a time takes the only region.
 	} else if r.needed && r.state == readIdle && r.narrow == nil && f.src.g.K > 1 {
 		region = f.mainRegion(best)

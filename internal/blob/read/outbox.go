@@ -84,7 +84,7 @@ func (o *Outbox) Borrow(ctx context.Context, n int) (*blob.Buffer, error) {
 		o.awaitOldest()
 	}
 	for bulk := o.d.r.Windows.Bulk; o.err == nil; o.awaitOldest() {
-		if o.open < minOutputs || o.open < cap(o.queue) && bulk.Used() < bulk.Capacity()/2 {
+		if o.open < minOutputs || (o.open < cap(o.queue) && bulk.Used() < bulk.Capacity()/2) {
 			if buf := o.d.Borrow(ctx, n); buf != nil || o.open == 0 {
 				return buf, nil
 			}

@@ -233,7 +233,7 @@ func (x *Placing) holders(run Extent, failed []atomic.Bool) (_ []*blob.Target, r
 		switch holders[i] = x.r.healthyHolder(src, ts, i, now); {
 		case holders[i] == nil:
 			return nil, 0, false
-		case failed[i].Load() || x.client != nil && !x.client.Places(holders[i].Node):
+		case failed[i].Load() || (x.client != nil && !x.client.Places(holders[i].Node)):
 			refused |= 1 << i
 		default:
 			ok = true

@@ -35,7 +35,8 @@ func (x *Placing) watch(jobs []placeJob, began time.Time) (stop func()) {
 		x.client.StopPlacing()
 	})
 	return func() {
-		if cancel(); timer.Stop() {
+		cancel()
+		if timer.Stop() {
 			x.running.Done()
 		}
 	}

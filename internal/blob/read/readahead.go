@@ -74,7 +74,8 @@ func (d *Download) claim(w *loaded, joined bool) *claim {
 	x := &d.todo[0]
 	c := &claim{Extent: *x, w: w, joined: joined}
 	c.N = min(x.N, w.off+w.n-x.Off, d.limit)
-	if x.skip(c.N); x.N == 0 {
+	x.skip(c.N)
+	if x.N == 0 {
 		d.todo = slices.Delete(d.todo, 0, 1)
 	}
 	return c
@@ -115,7 +116,7 @@ func (d *Download) readAhead(ctx context.Context) {
 		room -= c.N
 	}
 	for d.keepsUp() && !d.r.Windows.Scarce() && d.peek(ctx) &&
-		(len(d.ahead) == 0 || room > 0 && len(d.ahead) < maxAhead && bulk.Used() < bulk.Capacity()/2) {
+		(len(d.ahead) == 0 || (room > 0 && len(d.ahead) < maxAhead && bulk.Used() < bulk.Capacity()/2)) {
 		c := d.startNext(ctx)
 		if c == nil {
 			return

@@ -89,7 +89,11 @@ type Extent struct {
 }
 
 // skip removes the first n bytes.
-func (x *Extent) skip(n int64) { x.Off, x.At, x.N = x.Off+n, x.At+n, x.N-n }
+func (x *Extent) skip(n int64) {
+	x.Off = x.Off + n
+	x.At = x.At + n
+	x.N = x.N - n
+}
 
 // Extents returns the next extent of a read, or the zero Extent whenever it has none.
 type Extents func(ctx context.Context) (Extent, error)

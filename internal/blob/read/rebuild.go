@@ -70,7 +70,9 @@ func rebuildStep(k, span int) int {
 
 // RebuildMemory returns how many bytes of its pool a Rebuild uses while its target keeps up.
 func RebuildMemory(g erasure.Geometry) int64 {
-	k, span, buffers := int(g.K), int(g.ShardLen()), int64(1)
+	k := int(g.K)
+	span := int(g.ShardLen())
+	buffers := int64(1)
 	if span > shard.SegmentLimit {
 		span, buffers = RebuildSpan, 2 // one is filled while the one before is sent
 	}
@@ -84,12 +86,15 @@ func (b *Rebuild) Run(ctx context.Context) (err error) {
 	if b.src, err = b.r.Open(ctx, b.Blob, Owner{}); err != nil {
 		return err
 	}
-	b.Span, b.Read, b.shards = RebuildSpan, b.span, make([]history, b.src.g.N())
+	b.Span = RebuildSpan
+	b.Read = b.span
+	b.shards = make([]history, b.src.g.N())
 	for i := range b.shards {
 		b.shards[i].skip = map[ident.Drive]error{}
 	}
 	for {
-		if err := b.Copy.Run(ctx); !b.Mismatch || !b.audit(ctx) {
+		err := b.Copy.Run(ctx)
+		if !b.Mismatch || !b.audit(ctx) {
 			return err
 		}
 	}
@@ -134,7 +139,8 @@ func (b *Rebuild) fill(ctx context.Context, buf *blob.Buffer, scratch, dst []byt
 		} else if err != nil {
 			b.Lost, b.Readable = f.reads[own].absent() && possible < int(b.src.g.K), good
 		}
-		if off = f.hi; err != nil {
+		off = f.hi
+		if err != nil {
 			return err
 		}
 	}
@@ -149,7 +155,7 @@ func (b *Rebuild) record(f *fetch) (good, possible int) {
 	}
 	for i := range f.reads {
 		r, h := &f.reads[i], &b.shards[i]
-		h.failed = h.failed || r.err != nil && r.state != readGood
+		h.failed = h.failed || (r.err != nil && r.state != readGood)
 		if !r.absent() {
 			possible++
 		}
@@ -173,7 +179,8 @@ func (b *Rebuild) holders() ([]blob.Target, error) {
 	holders[own] = b.Drives.Target(b.view, b.view.Drives[b.Spec.Drive], b.Blob.ID, own)
 	holders[own].LastResort = true
 	for _, t := range slices.Backward(b.Drives.Search(b.view, b.Blob, own, false)) {
-		if next := holders[own]; t.Ref.Drive != b.Spec.Drive {
+		next := holders[own]
+		if t.Ref.Drive != b.Spec.Drive {
 			t.LastResort, t.Next = false, &next
 			holders[own] = t
 		}
@@ -184,7 +191,8 @@ func (b *Rebuild) holders() ([]blob.Target, error) {
 // shuffle orders the shards of equal rank. A move rebuilds whole drives, so each of its blobs has
 // an order of its own, which spreads the reads over all surviving shards.
 func (b *Rebuild) shuffle(f *fetch) {
-	if id := b.Blob.ID[:]; b.view.PGs[b.Blob.PG].Move(b.Spec.Index) != nil {
+	id := b.Blob.ID[:]
+	if b.view.PGs[b.Blob.PG].Move(b.Spec.Index) != nil {
 		seed := rand.NewPCG(binary.LittleEndian.Uint64(id), binary.LittleEndian.Uint64(id[8:]))
 		for i, turn := range rand.New(seed).Perm(len(f.reads)) {
 			f.reads[i].turn = uint8(turn)
@@ -254,7 +262,8 @@ func (b *Rebuild) audit(ctx context.Context) (found bool) {
 	for i := range b.shards {
 		h := &b.shards[i]
 		t := h.used
-		if h.used = nil; t == nil {
+		h.used = nil
+		if t == nil {
 			continue
 		}
 		call, cancel := context.WithTimeout(ctx, b.CallTimeout)

@@ -98,7 +98,8 @@ func (r *recentRuns) release(runs []*recentRun) {
 		size += run.size()
 	}
 	for _, run := range runs {
-		switch run.readers--; {
+		run.readers--
+		switch {
 		case run.readers > 0:
 		case size > r.limit: // a repetition would evict the end of the read before it got there
 			r.removeLocked(run)
@@ -124,7 +125,8 @@ func (r *recentRuns) removeLocked(run *recentRun) {
 	r.unparkLocked(run)
 	r.mu.count--
 	rest := slices.DeleteFunc(r.mu.slots[run.slot], func(x *recentRun) bool { return x == run })
-	if r.mu.slots[run.slot] = rest; len(rest) == 0 {
+	r.mu.slots[run.slot] = rest
+	if len(rest) == 0 {
 		delete(r.mu.slots, run.slot)
 	}
 }

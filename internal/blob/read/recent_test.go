@@ -23,7 +23,8 @@ func TestRecentRunsAreBoundedAndKeepTheNewest(t *testing.T) {
 	held, hot := r.visit(x, held)
 	r.release(held)
 	r.limit = 0
-	if r.evictLocked(); !hot || r.mu.count != 0 || len(r.mu.slots) != 0 {
+	r.evictLocked()
+	if !hot || r.mu.count != 0 || len(r.mu.slots) != 0 {
 		t.Errorf("the newest run was hot: %t; %d runs in %d slots have leaked", hot, r.mu.count, len(r.mu.slots))
 	}
 }

@@ -98,7 +98,7 @@ func (s *Slice) AddExtent(x Extent) bool {
 			block := window{off - skip, min(shard.BlockSize, shardLen-(off-skip))}
 			n, key := min(end-off, block.n-skip), blobOffset{x.Source.Blob.ID, bodyOff - skip}
 			at, known := s.blocks[key]
-			if s.length+n > s.limit || !known && s.size+block.n > s.limit {
+			if s.length+n > s.limit || (!known && s.size+block.n > s.limit) {
 				return false
 			}
 			if !known {

@@ -52,7 +52,9 @@ func (q *unplaced) push(x Extent) {
 	}
 	if from > 0 && x.continues(all[from-1]) {
 		from--
-		x.Off, x.At, x.N = all[from].Off, all[from].At, all[from].N+x.N
+		x.Off = all[from].Off
+		x.At = all[from].At
+		x.N = all[from].N + x.N
 	}
 	q.mu.extents = slices.Replace(all, from, to, x)
 	signal(q.added)

@@ -10,7 +10,8 @@ import (
 func TestUnplacedCellsMergeInAnyOrder(t *testing.T) {
 	q, src := newUnplaced(), &Source{}
 	for _, i := range rand.New(rand.NewPCG(1, 2)).Perm(100) {
-		if off := int64(i) * 10; i != 60 {
+		off := int64(i) * 10
+		if i != 60 {
 			q.push(Extent{Source: src, Off: off, N: 10, At: off + 7})
 		}
 	}
@@ -34,7 +35,8 @@ func TestPlanningWaitsWhileTheQueueIsFull(t *testing.T) {
 			}
 		}()
 		for want := int64(maxUnplaced); want < maxUnplaced+2; want++ {
-			if synctest.Wait(); pushed.Load() != want {
+			synctest.Wait()
+			if pushed.Load() != want {
 				t.Errorf("%d extents were queued, want %d", pushed.Load(), want)
 			}
 			_, _ = q.pop(t.Context())

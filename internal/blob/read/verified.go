@@ -30,7 +30,8 @@ func (v *verifiedBody) Read(p []byte) (int, error) {
 		return 0, oerr.Errorf("blob.verify", oerr.Corrupt, "blob %s is longer than its row says", v.src.Blob.ID)
 	}
 	v.shards.AddBody(v.off, p[:n])
-	if v.off += int64(n); err != io.EOF {
+	v.off += int64(n)
+	if err != io.EOF {
 		return n, err
 	}
 	if v.off < v.src.g.BodyLen {

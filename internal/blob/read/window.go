@@ -29,7 +29,9 @@ func floorPowerOfTwo(n int64) int64 { return 1 << (bits.Len64(uint64(n)) - 1) }
 // windowAt returns a window of at most size bytes at the start of x. Windows end where stripes,
 // cells and blocks do, so that few shards hold one, and so that readers of a blob can share them.
 func windowAt(x Extent, size int64) window {
-	g, from, end := x.Source.g, int64(0), x.Off+x.N // windows are counted from from
+	g := x.Source.g
+	from := int64(0) // windows are counted from here
+	end := x.Off + x.N
 	if stripe := g.StripeSize(); size >= stripe {
 		size = floorPowerOfTwo(size/stripe) * stripe
 	} else {

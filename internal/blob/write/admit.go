@@ -111,7 +111,10 @@ func (u *upload) admit(ctx context.Context) (err error) {
 		return oerr.E("blob.write", oerr.Internal, err)
 	}
 	u.stripes = u.width() * blob.SlabStripes(u.g)
-	narrow, canPause, quick, inbox := u.narrowed(), v.Format >= format.PausedWrites, true, true
+	narrow := u.narrowed()
+	canPause := v.Format >= format.PausedWrites
+	quick := true
+	inbox := true
 	if u.req.Origin == FromClient {
 		n := narrow.slabBody()
 		if u.slabCount() == 1 && u.weight() <= blob.SmallBuffer && u.Slabs.Scarce() {
@@ -125,7 +128,7 @@ func (u *upload) admit(ctx context.Context) (err error) {
 	var lease fair.Lease
 	waitsForClient := u.req.Origin == FromClient && u.in.left > 0
 	switch {
-	case u.in.left == 0 || !waitsForClient && u.weight() <= blob.SmallBuffer:
+	case u.in.left == 0 || (!waitsForClient && u.weight() <= blob.SmallBuffer):
 		lease, err = u.Slabs.AdmitSmall(ctx, u.weight(), u.timeout())
 	case !canPause && u.slabMemory() > u.Slabs.Bulk.Capacity():
 		return oerr.Errorf("blob.admit", oerr.Unavailable, "profile %s needs %d bytes of buffers for a put, this node has %d",
@@ -155,7 +158,8 @@ func (u *upload) admit(ctx context.Context) (err error) {
 
 // admitNarrow chooses narrow slabs. It returns a base only if one of them holds the whole body.
 func (u *upload) admitNarrow(ctx context.Context) (base fair.Lease, err error) {
-	if u.layout = u.narrowed(); u.slabCount() == 1 {
+	u.layout = u.narrowed()
+	if u.slabCount() == 1 {
 		return u.Slabs.AdmitSmall(ctx, u.weight(), u.timeout()-u.queued)
 	}
 	if u.req.Origin == FromStore { // a copy keeps read memory, so it must not wait for that with a slab
@@ -252,7 +256,9 @@ func (u *upload) evict(ctx context.Context, reads int64) bool {
 func watch(idle time.Duration, progress *atomic.Int64, stalled func(progress int64) bool) (stop func()) {
 	var mu sync.Mutex
 	var timer *time.Timer
-	seen, since, period := progress.Load(), time.Now(), idle/10
+	seen := progress.Load()
+	since := time.Now()
+	period := idle / 10
 	mu.Lock()
 	defer mu.Unlock()
 	timer = time.AfterFunc(period, func() {

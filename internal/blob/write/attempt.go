@@ -62,7 +62,10 @@ type outcome struct {
 // The caller has found the bucket in an earlier view. The blob's map is therefore at least as new as
 // its bucket, and a move need not scan buckets that were created after it started.
 func (u *upload) place() (*attempt, error) {
-	v, g, id, now := u.Drives.Cluster.View(), u.g, u.NewID(), time.Now()
+	v := u.Drives.Cluster.View()
+	g := u.g
+	id := u.NewID()
+	now := time.Now()
 	if v.Profile != g.Profile { // the default has just changed; the old groups serve unless they are closed
 		old := *v
 		old.Profile = g.Profile
@@ -145,7 +148,8 @@ func (a *attempt) await(ctx context.Context) error {
 		}
 		wait := time.Until(until)
 		if wait <= 0 && mayMove {
-			if a.movable, a.next = false, a.betterPlace(); a.next == nil {
+			a.movable, a.next = false, a.betterPlace()
+			if a.next == nil {
 				continue
 			}
 		}
@@ -219,7 +223,10 @@ func (a *attempt) handle(o outcome) {
 // quorumError says what became of each shard. It is DriveFull if full drives alone are the cause,
 // and Busy if limits on paused writers are, which are no fault.
 func (a *attempt) quorumError() error {
-	kind, usable, willing, errs := oerr.Unavailable, a.g.N(), a.g.N(), slices.Clone(a.errs)
+	kind := oerr.Unavailable
+	usable := a.g.N()
+	willing := a.g.N()
+	errs := slices.Clone(a.errs)
 	for i := range errs {
 		if a.isAcked(i) {
 			errs[i] = nil

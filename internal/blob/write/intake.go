@@ -46,7 +46,8 @@ type intake struct {
 
 // Read reads from r, where another goroutine can watch it.
 func (in *intake) Read(p []byte) (int, error) {
-	if got := in.length - in.left; in.patience > 0 && in.left > 0 {
+	got := in.length - in.left
+	if in.patience > 0 && in.left > 0 {
 		if now := time.Now(); in.due > 0 && now.After(in.deadline) && in.inbox.TryGrow(got) {
 			return 0, errSlow
 		} else if got >= in.due {
@@ -56,7 +57,8 @@ func (in *intake) Read(p []byte) (int, error) {
 	in.reads.Add(1)
 	n, err := in.r.Read(p)
 	in.reads.Add(1)
-	if in.left -= int64(n); err != nil && !errors.Is(err, io.EOF) && in.evicted.Load() {
+	in.left -= int64(n)
+	if err != nil && !errors.Is(err, io.EOF) && in.evicted.Load() {
 		err = oerr.Errorf("blob.body", oerr.Busy, "the upload has stalled while others wait for its memory")
 	}
 	return n, err
@@ -106,8 +108,11 @@ func (in *intake) fill(buf *shard.Buf, pieces iter.Seq[[]byte]) (err error) {
 			}
 		}
 	}
-	if in.patience = 0; errors.Is(err, errSlow) { // gather the body again, from the pieces
-		r, got, filled := in.r, in.length-in.left, net.Buffers(slices.Collect(pieces))
+	in.patience = 0
+	if errors.Is(err, errSlow) { // gather the body again, from the pieces
+		r := in.r
+		got := in.length - in.left
+		filled := net.Buffers(slices.Collect(pieces))
 		in.r, in.left = &filled, in.length
 		_ = in.gather(got) // they hold that much
 		in.r = r
@@ -119,9 +124,12 @@ func (in *intake) fill(buf *shard.Buf, pieces iter.Seq[[]byte]) (err error) {
 func (in *intake) take(p []byte) (n int) {
 	for n < len(p) && len(in.chunks) > 0 {
 		copied := copy(p[n:], in.chunks[0][in.start:min(in.end, chunkBytes)])
-		if n, in.start = n+copied, in.start+copied; in.start == min(in.end, chunkBytes) {
+		n, in.start = n+copied, in.start+copied
+		if in.start == min(in.end, chunkBytes) {
 			in.pool.Put(in.chunks[0])
-			in.chunks, in.start, in.end = slices.Delete(in.chunks, 0, 1), 0, max(0, in.end-chunkBytes)
+			in.chunks = slices.Delete(in.chunks, 0, 1)
+			in.start = 0
+			in.end = max(0, in.end-chunkBytes)
 		}
 	}
 	return n

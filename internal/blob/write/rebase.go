@@ -33,7 +33,8 @@ func (a *attempt) rebase(ctx context.Context) bool {
 	}
 	if len(moved) > 0 { // a late shard must not land on its old drive, where nothing would look for it
 		a.cancel()
-		if a.drain(); a.open > 0 {
+		a.drain()
+		if a.open > 0 {
 			return false
 		}
 	}
@@ -42,7 +43,8 @@ func (a *attempt) rebase(ctx context.Context) bool {
 			a.lose(i, oerr.Errorf("blob.rebase", oerr.WrongIncarnation, "drive %d was replaced or removed", was.Drive))
 		}
 	}
-	if a.follow(ctx, v, now, moved); a.acks() < a.quorum() {
+	a.follow(ctx, v, now, moved)
+	if a.acks() < a.quorum() {
 		return false
 	}
 	a.blob.Missing, a.blob.Epoch = a.missing(), v.Epoch
@@ -58,11 +60,15 @@ func (a *attempt) lose(i int, cause error) {
 // follow copies the shards of the moved slots to their drives in now, and deletes the old copies.
 // The blob is not committed, so nobody else uses its shards. No shard goroutine may be running.
 func (a *attempt) follow(ctx context.Context, v *cluster.View, now []blob.Target, moved []int) {
-	old, copyErrs, deleteErrs := slices.Clone(a.targets), make([]error, len(now)), make([]error, len(now))
+	old := slices.Clone(a.targets)
+	copyErrs := make([]error, len(now))
+	deleteErrs := make([]error, len(now))
 	var wg sync.WaitGroup
 	for _, i := range moved {
 		from, sealed := &old[i], a.sealing.Load()>>i&1 == 1
-		from.Ref.Epoch, from.Alive, a.targets[i] = v.Epoch, a.Drives.Alive(from.Node), now[i]
+		from.Ref.Epoch = v.Epoch
+		from.Alive = a.Drives.Alive(from.Node)
+		a.targets[i] = now[i]
 		wg.Go(func() {
 			if a.isAcked(i) {
 				copyErrs[i] = a.copyShard(ctx, i, from)

@@ -52,7 +52,8 @@ func (a *attempt) readBack(ctx context.Context) error {
 			t.Ref.Epoch = a.blob.Epoch
 			ep, _ := a.Drives.Dialer.Endpoint(t.Node, 0)
 			info, err := ep.Stat(ctx, t.Ref, true)
-			if errs[i] = err; err == nil && (info.State != shard.StateOK || info.Digest != a.blob.Digests[i]) {
+			errs[i] = err
+			if err == nil && (info.State != shard.StateOK || info.Digest != a.blob.Digests[i]) {
 				errs[i] = oerr.Errorf("blob.write", oerr.Corrupt, "the drive does not return what was just written")
 			}
 		})

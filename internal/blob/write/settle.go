@@ -21,7 +21,7 @@ const rebaseTries = 16
 // only after their blob's commit can never be applied.
 func (a *attempt) commit(ctx context.Context) error {
 	var err error
-	for try := 0; try == 0 || try <= rebaseTries && oerr.Is(err, oerr.StaleEpoch) && a.rebase(ctx); try++ {
+	for try := 0; try == 0 || (try <= rebaseTries && oerr.Is(err, oerr.StaleEpoch) && a.rebase(ctx)); try++ {
 		if err = a.readBack(ctx); err != nil {
 			a.refused(err)
 			return err
@@ -59,10 +59,17 @@ func (a *attempt) leave(announce bool) {
 		a.cancel()
 		return
 	}
-	end := func(bytes int64) { a.cancel(); a.lateShards.Release(shards); a.lateBytes.Release(bytes) }
+	end := func(bytes int64) {
+		a.cancel()
+		a.lateShards.Release(shards)
+		a.lateBytes.Release(bytes)
+	}
 	if !a.lateBytes.TryAcquire(bytes) {
 		end(0)
-	} else if !a.Go(func(ctx context.Context) { a.finishLate(ctx, announce); end(bytes) }) {
+	} else if !a.Go(func(ctx context.Context) {
+		a.finishLate(ctx, announce)
+		end(bytes)
+	}) {
 		end(bytes)
 	}
 }
@@ -85,7 +92,8 @@ func (a *attempt) finishLate(ctx context.Context, announce bool) {
 				a.targets[o.i].Health.Outlived(-1)
 				late[o.i] = false
 			}
-			if a.handle(o); announce && a.isAcked(o.i) {
+			a.handle(o)
+			if announce && a.isAcked(o.i) {
 				a.emit(blob.EventLanded, o.i, nil)
 				a.OnLanded(a.req.Bucket, a.blob.PG, metadata.Landing{Key: a.req.Key, Blob: a.blob.ID, Index: uint8(o.i),
 					Drive: o.ack.Drive, Incarnation: o.ack.Incarnation, Digest: o.ack.Digest})
@@ -114,7 +122,10 @@ func (a *attempt) refused(cause error) {
 	case a.open == 0 && a.sealing.Load() == 0:
 	case !a.cleanups.TryAcquire(1):
 		a.Drives.OnEvent(blob.Event{Kind: blob.EventLeftOrphan, Blob: a.blob.ID, Err: cause})
-	case !a.Go(func(ctx context.Context) { a.abandon(ctx); a.cleanups.Release(1) }):
+	case !a.Go(func(ctx context.Context) {
+		a.abandon(ctx)
+		a.cleanups.Release(1)
+	}):
 		a.cleanups.Release(1)
 	}
 }

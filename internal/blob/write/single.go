@@ -30,7 +30,7 @@ func (a *attempt) writeSingle(ctx context.Context) (*attempt, error) {
 	}
 	a.movable = true
 	err = a.await(ctx)
-	if err == nil || ctx.Err() != nil || !a.quorumLost() && a.next == nil {
+	if err == nil || ctx.Err() != nil || (!a.quorumLost() && a.next == nil) {
 		if a.next != nil {
 			a.next.refused(nil)
 		}
@@ -58,7 +58,9 @@ func (a *attempt) writeSingle(ctx context.Context) (*attempt, error) {
 // startSingle sends the one slab to all drives.
 func (a *attempt) startSingle(ctx context.Context, s *slab, crcs [][]uint32) {
 	a.ctx, a.cancel = context.WithTimeout(context.WithoutCancel(ctx), a.WriteIdle)
-	a.class, a.sent, a.open = blob.ClassShard, time.Now(), a.g.N()
+	a.class = blob.ClassShard
+	a.sent = time.Now()
+	a.open = a.g.N()
 	if s.per > blob.SlabBytes { // a wide slab takes longer than a small shard
 		a.class = blob.ClassTail
 	}

@@ -107,7 +107,9 @@ func (s *slab) pad() {
 		return
 	}
 	last := s.g.Stripes() - 1
-	at, cell, body := int(last-s.first)*s.g.CellSize, s.g.Cell(last), int(s.g.StripeBody(last))
+	at := int(last-s.first) * s.g.CellSize
+	cell := s.g.Cell(last)
+	body := int(s.g.StripeBody(last))
 	for i := range int(s.g.K) {
 		clear(s.region(i)[at+max(0, min(cell, body-i*cell)) : at+cell])
 	}

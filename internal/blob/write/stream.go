@@ -68,7 +68,8 @@ func (a *attempt) writeStream(ctx context.Context) error {
 		a.blob.Digests[i] = st.table.Sum64()
 		close(st.in)
 	}
-	if d.finish(); err == nil {
+	d.finish()
+	if err == nil {
 		err = a.req.Seal()
 	}
 	if err != nil {
@@ -84,7 +85,10 @@ func (p *pipeline) writeSlab(ctx context.Context, num int64, d *digester, sum CR
 	if err != nil {
 		return err
 	}
-	s, err := p.nextSlab(ctx, num, func() { freed(); retry.Signal(p.wake) })
+	s, err := p.nextSlab(ctx, num, func() {
+		freed()
+		retry.Signal(p.wake)
+	})
 	if err != nil {
 		return err
 	}
@@ -93,7 +97,10 @@ func (p *pipeline) writeSlab(ctx context.Context, num int64, d *digester, sum CR
 		return err
 	}
 	p.slabs.Add(1)
-	s.done = func() { p.slabs.Add(-1); retry.Signal(p.wake) }
+	s.done = func() {
+		p.slabs.Add(-1)
+		retry.Signal(p.wake)
+	}
 	d.feed(s)
 	if num == 0 { // a new shard holds a connection, so it must not wait for memory or the client
 		p.open = len(p.streams)
@@ -189,7 +196,10 @@ func (p *pipeline) tryRoom(ctx context.Context) (freed func()) {
 		lease, _ = p.Slabs.TryAdmit(ctx, p.weight())
 	case p.baseOut.CompareAndSwap(false, true):
 		p.base.retain(1) // until the buffer is free, which may be after the upload
-		return func() { p.baseOut.Store(false); p.base.release() }
+		return func() {
+			p.baseOut.Store(false)
+			p.base.release()
+		}
 	case !p.isWide() || p.stalled || bulk.Used()+size < bulk.Capacity()/2:
 		lease, _ = bulk.TryAcquire(fair.Of(ctx), size)
 	}
@@ -215,7 +225,7 @@ func (p *pipeline) dropLaggards(num int64, waited time.Duration) {
 	}
 	for _, i := range late {
 		t := &p.targets[i]
-		if left < p.quorum() || waited < p.Laggard && t.Prompt(time.Now()) {
+		if left < p.quorum() || (waited < p.Laggard && t.Prompt(time.Now())) {
 			continue
 		}
 		p.streams[i].cancel()
@@ -255,7 +265,8 @@ func (p *pipeline) run(i int, st *stream) {
 		if err = ctx.Err(); err == nil { // a cancelled shard must not be committed
 			err = f(ctx)
 		}
-		if failure := err; err != nil {
+		failure := err
+		if err != nil {
 			st.failure.Store(&failure)
 			retry.Signal(p.wake)
 			if w != nil {

@@ -80,10 +80,12 @@ func TestASplitSlabStaysAdmittedWhileItsParityIsHeld(t *testing.T) {
 			t.Errorf("width %d: admitted as %d bytes, takes %d", width, size, pool.InUse())
 		}
 		parity.Retain()
-		if s.release(); freed {
+		s.release()
+		if freed {
 			t.Error("the slab counts as free while a writer holds its parity")
 		}
-		if parity.Release(); !freed || pool.InUse() != 0 {
+		parity.Release()
+		if !freed || pool.InUse() != 0 {
 			t.Errorf("freed: %t, with %d bytes in use", freed, pool.InUse())
 		}
 	}
@@ -149,7 +151,10 @@ func TestASlowFirstSlabReturnsToTheInboxOnlyIfThatCanGrow(t *testing.T) {
 func TestAWatchCallsOnlyWithoutProgressAndUntilItIsStopped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var progress, calls atomic.Int64
-		stop := watch(time.Second, &progress, func(int64) bool { calls.Add(1); return false })
+		stop := watch(time.Second, &progress, func(int64) bool {
+			calls.Add(1)
+			return false
+		})
 		for range 10 {
 			<-time.After(850 * time.Millisecond)
 			progress.Add(1)
@@ -160,8 +165,12 @@ func TestAWatchCallsOnlyWithoutProgressAndUntilItIsStopped(t *testing.T) {
 		<-time.After(2 * time.Second)
 		stop()
 		before := calls.Load()
-		defer watch(time.Second, &progress, func(int64) bool { calls.Add(1); return true })()
-		if <-time.After(time.Hour); before < 2 || calls.Load() != before+1 {
+		defer watch(time.Second, &progress, func(int64) bool {
+			calls.Add(1)
+			return true
+		})()
+		<-time.After(time.Hour)
+		if before < 2 || calls.Load() != before+1 {
 			t.Errorf("%d calls before the stop and %d after it, expected several and one", before, calls.Load()-before)
 		}
 	})

@@ -14,7 +14,7 @@ func TestParse(t *testing.T) {
 		"https://u:hunter2@host": " ",
 	} {
 		name, kind, err := Parse(text)
-		if name+" "+string(kind) != want || (err != nil) != (name == "") || err != nil && strings.Contains(err.Error(), "hunter2") {
+		if name+" "+string(kind) != want || (err != nil) != (name == "") || (err != nil && strings.Contains(err.Error(), "hunter2")) {
 			t.Errorf("%q: %q, %q, %v", text, name, kind, err)
 		}
 	}

@@ -35,7 +35,7 @@ func FuzzReadManifest(f *testing.F) {
 			return
 		}
 		for i := range 2 {
-			if r := m.Results[i]; r.Status == 0 || r.At < 0 || r.At+r.Length < r.At || !r.OK() && r.Length != 0 {
+			if r := m.Results[i]; r.Status == 0 || r.At < 0 || r.At+r.Length < r.At || (!r.OK() && r.Length != 0) {
 				t.Fatalf("accepted %+v", r)
 			}
 		}

@@ -39,7 +39,9 @@ func TestSequencersRiseAndIDsDifferWhenPositionsStartAgain(t *testing.T) {
 			if next <= last {
 				t.Errorf("%s follows %s", next, last)
 			}
-			last, ids[s.ID(c, "one")], ids[s.ID(c, "two")] = next, true, true
+			last = next
+			ids[s.ID(c, "one")] = true
+			ids[s.ID(c, "two")] = true
 		}
 	}
 	if len(ids) != 3*4*2 {

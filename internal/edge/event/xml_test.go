@@ -49,7 +49,7 @@ func TestTheFirstMatchingRuleSelectsAChange(t *testing.T) {
 		{metadata.ChangePut, "a &+/x.JPG", ""}, {metadata.ChangePut, "x.jpg", ""}, {metadata.ChangeExpired, "x", ""},
 		{metadata.ChangeTagsPut, "a &+/x.jpg", ""}, {metadata.ChangeRetention, "a &+/x.jpg", ""}, {200, "x", ""},
 	} {
-		if r := rules.Match(&metadata.Change{Kind: c.kind, Key: c.key}); (r == nil) != (c.want == "") || r != nil && r.ID != c.want {
+		if r := rules.Match(&metadata.Change{Kind: c.kind, Key: c.key}); (r == nil) != (c.want == "") || (r != nil && r.ID != c.want) {
 			t.Errorf("%+v: got %+v", c, r)
 		}
 	}

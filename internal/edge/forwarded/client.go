@@ -59,7 +59,7 @@ func NewContext(ctx context.Context, c Client) context.Context {
 // make it true, so it may only take rights away.
 func ThroughProxy(ctx context.Context, h http.Header) bool {
 	c, ok := ctx.Value(clientKey{}).(*Client)
-	return ok && c.Proxied || namesProxy(h)
+	return (ok && c.Proxied) || namesProxy(h)
 }
 
 // direct returns the other end of the connection.
@@ -117,7 +117,7 @@ func (c Client) SecureTransport() (string, error) {
 func (c Client) TLSVersion() (string, error) {
 	c.warnIfRelayed()
 	switch {
-	case c.noScheme || c.Secure && c.Proxied:
+	case c.noScheme || (c.Secure && c.Proxied):
 		return "", c.unknown(NoTLSVersion, c.peer, "s3:TlsVersion, which is unknown behind a proxy")
 	case c.Secure:
 		return strings.TrimPrefix(tls.VersionName(c.tlsVersion), "TLS "), nil

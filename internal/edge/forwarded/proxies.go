@@ -87,7 +87,8 @@ func statedScheme(lines []string, hops int) (secure, unknown bool) {
 		if !strings.EqualFold(entry, "https") {
 			return false, !strings.EqualFold(entry, "http")
 		}
-		if hops--; hops == 0 {
+		hops--
+		if hops == 0 {
 			break
 		}
 	}

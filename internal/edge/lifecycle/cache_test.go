@@ -21,7 +21,9 @@ func TestRulesThatDoNotFitAreReloadedAtALimitedRate(t *testing.T) {
 	decoded := new(Cache).Load(ident.ID{1}, stored, Day)
 	const buckets, devNode = 100, 26 << 20
 	for size, mostLoads := range map[int64]int{minCacheBytes: buckets + 30, devNode: buckets} {
-		c, now, loads := Cache{MaxBytes: size}, time.Unix(1, 0), 0
+		c := Cache{MaxBytes: size}
+		now := time.Unix(1, 0)
+		loads := 0
 		for request := range 20 * buckets {
 			if id := (ident.ID{1, byte(request % buckets)}); c.Get(id) == nil && c.ShouldLoad(id, now) {
 				c.insert(id, decoded)

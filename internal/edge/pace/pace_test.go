@@ -65,7 +65,8 @@ func (e *exchange) held() (backlog, unsent int) {
 func (e *exchange) fill(p []byte) []byte {
 	for {
 		n, err := e.Offer(p, time.Now().Add(patience))
-		if p = p[n:]; n == 0 || err != nil {
+		p = p[n:]
+		if n == 0 || err != nil {
 			return p
 		}
 	}
@@ -88,8 +89,14 @@ func (l listener) Accept() (net.Conn, error) {
 	}
 	c, err := NewConn(tcp.(*net.TCPConn), l.s.budget)
 	once, all := c.tryOnce, c.tryAll
-	c.tryOnce = func(fd uintptr) { l.s.calls.Add(1); once(fd) }
-	c.tryAll = func(fd uintptr) bool { l.s.calls.Add(1); return all(fd) }
+	c.tryOnce = func(fd uintptr) {
+		l.s.calls.Add(1)
+		once(fd)
+	}
+	c.tryAll = func(fd uintptr) bool {
+		l.s.calls.Add(1)
+		return all(fd)
+	}
 	return c, err
 }
 
@@ -118,7 +125,8 @@ func overBoth(t *testing.T, budget int64, test func(*testing.T, *server)) {
 				s.Start()
 			}
 			t.Cleanup(func() {
-				if s.Close(); s.budget.Used() != 0 {
+				s.Close()
+				if s.budget.Used() != 0 {
 					t.Errorf("%d bytes of the budget were never returned", s.budget.Used())
 				}
 			})
@@ -235,10 +243,12 @@ func TestBodiesArriveIntactUnderRandomPauses(t *testing.T) {
 					for len(body) > 0 {
 						window := bytes.Clone(body[:min(len(body), 1+writes.IntN(1<<writes.IntN(22)))])
 						n, err := e.Offer(window, time.Now().Add(time.Duration(writes.IntN(3))*time.Millisecond))
-						if clear(window); err == nil && n < len(window) {
+						clear(window)
+						if err == nil && n < len(window) {
 							err = e.Wait(t.Context())
 						}
-						if body = body[n:]; err != nil {
+						body = body[n:]
+						if err != nil {
 							return err
 						}
 					}
@@ -270,7 +280,7 @@ func TestAllowancesAreSharedAndReturned(t *testing.T) {
 			for i, want := range wants {
 				c, allowance, held := s.stall(strconv.Itoa(user), 3<<20)
 				if allowance > 0 != want || held > max(allowance+64<<10, smallBufferBytes+smallUnsent) ||
-					want && held <= smallBufferBytes+smallUnsent {
+					(want && held <= smallBufferBytes+smallUnsent) {
 					t.Fatalf("download %d of user %d holds %d bytes, with an allowance of %d", i, user, held, allowance)
 				}
 				stalled = append(stalled, c)
@@ -292,7 +302,8 @@ func TestAllowancesShrinkBeforeAUserIsRefused(t *testing.T) {
 	for {
 		w := Writer{Config: Config{Conn: conn, Response: &exchange{user: "user"}}}
 		w.Begin(1<<30, false)
-		if w.takeAllowance(); w.allowance == 0 {
+		w.takeAllowance()
+		if w.allowance == 0 {
 			break
 		}
 		last = w.allowance
@@ -318,7 +329,8 @@ func TestOnlyAQuickClientBorrowsForALongPiece(t *testing.T) {
 		if paid := w.Conn.budget.Used(); room != c.want || paid != int64(m.allowed+room) {
 			t.Errorf("%s: %d bytes pay for a piece of %d and %d in the kernel", name, paid, room, m.allowed)
 		}
-		if w.observe(); w.Conn.budget.Used() != minAllowance {
+		w.observe()
+		if w.Conn.budget.Used() != minAllowance {
 			t.Errorf("%s: %d bytes stay charged without a backlog", name, w.Conn.budget.Used())
 		}
 	}
@@ -367,7 +379,8 @@ func TestASlowClientLosesItsAllowanceAndAFastOneRegainsIt(t *testing.T) {
 				err = e.Wait(t.Context())
 			}
 			e.written = e.earnedAt
-			if e.takeAllowance(); e.allowance == 0 {
+			e.takeAllowance()
+			if e.allowance == 0 {
 				return fmt.Errorf("no allowance after it was earned: %w", err)
 			}
 			return e.send(body[n+1:])
@@ -384,14 +397,18 @@ func TestASlowClientLosesItsAllowanceAndAFastOneRegainsIt(t *testing.T) {
 
 func TestAClientThatBreaksALimitIsReset(t *testing.T) {
 	for name, step := range map[string]func() int64{
-		"idle":         nil,
-		"minimum rate": func() int64 { <-time.After(10 * time.Millisecond); return 16 << 10 },
+		"idle": nil,
+		"minimum rate": func() int64 {
+			<-time.After(10 * time.Millisecond)
+			return 16 << 10
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			overBoth(t, 4<<20, func(t *testing.T, s *server) {
 				c := s.dial()
 				c.ask(len(s.data), false, func(e *exchange, body []byte) error {
-					if e.IdleTimeout = time.Second; step != nil {
+					e.IdleTimeout = time.Second
+					if step != nil {
 						e.MinRate = 1 << 30
 					}
 					return e.send(body)
@@ -476,7 +493,8 @@ func TestShortWritesShareOneSystemCall(t *testing.T) {
 				return err
 			})
 			// A new socket may refuse a part of a longer body.
-			if client.expect(c.size, atOnce); calls != 1 && c.size < smallLowWater {
+			client.expect(c.size, atOnce)
+			if calls != 1 && c.size < smallLowWater {
 				t.Errorf("%+v: %d system calls", c, calls)
 			}
 		}
@@ -497,7 +515,10 @@ func newPair(t *testing.T) (near *Conn, far net.Conn, written int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { far.Close(); tcp.Close() })
+	t.Cleanup(func() {
+		far.Close()
+		tcp.Close()
+	})
 	if near, err = NewConn(tcp, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -518,7 +539,10 @@ func TestCloseLeavesNoUnsentBytesInTheKernel(t *testing.T) {
 	}
 
 	near, far, written := newPair(t)
-	go func() { near.AwaitSent(limit); near.Close() }()
+	go func() {
+		near.AwaitSent(limit)
+		near.Close()
+	}()
 	if n, err := io.Copy(io.Discard, far); err != nil || n != int64(written) {
 		t.Errorf("a client that read in time got %d of %d bytes: %v", n, written, err)
 	}
@@ -530,7 +554,10 @@ func TestAClosingConnectionWaitsWhileItsClientReads(t *testing.T) {
 	near.setLowWaterLocked(maxAllowance) // a long tail, of which the client can take many parts
 	_ = near.SetWriteDeadline(time.Now().Add(4 * patience))
 	more, _ := near.Write(make([]byte, maxAllowance))
-	go func() { near.AwaitSent(idle); near.Close() }()
+	go func() {
+		near.AwaitSent(idle)
+		near.Close()
+	}()
 	var got int64
 	for range 10 {
 		<-time.After(idle / 8)
@@ -555,7 +582,10 @@ func TestOtherWritesNeitherBlockNorGrowWithoutBound(t *testing.T) {
 		return near.writeAll(fd)
 	}
 	_, err := near.Write(make([]byte, smallBufferBytes))
-	go func() { _, err := near.flush(limit); ended <- err }()
+	go func() {
+		_, err := near.flush(limit)
+		ended <- err
+	}()
 	receive(t, waiting)
 	for n := 0; err == nil && n < 1<<20; n += 27 {
 		_, err = near.Write(make([]byte, 27))

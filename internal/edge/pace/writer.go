@@ -83,7 +83,9 @@ type Writer struct {
 // Begin starts a body of the given length, or a part of one. Finish must follow. With fragments,
 // short writes stay in the backlog until it is worth a system call, or until Wait.
 func (w *Writer) Begin(length int64, fragments bool) {
-	w.left, w.fragments, w.small = length, fragments, length <= smallBody
+	w.left = length
+	w.fragments = fragments
+	w.small = length <= smallBody
 }
 
 // Offer writes a prefix of p. It returns a short count without an error if the client has not made
@@ -105,7 +107,8 @@ func (w *Writer) Offer(p []byte, deadline time.Time) (total int, err error) {
 		if err == nil && w.left == 0 {
 			err = w.Response.Flush()
 		}
-		if w.observe(); err != nil {
+		w.observe()
+		if err != nil {
 			return total, err
 		}
 	}
@@ -189,7 +192,9 @@ func (w *Writer) giveUpAllowance() {
 // drain reports whether the backlog became empty before the deadline. It closes the connection of
 // a client that breaks the time limits.
 func (w *Writer) drain(ctx context.Context, deadline time.Time) (bool, error) {
-	began, movedAt, acknowledged := w.waited, w.waited, int64(-1)
+	began := w.waited
+	movedAt := w.waited
+	acknowledged := int64(-1)
 	for step := patience; ; step = min(stallTime, w.IdleTimeout/8) {
 		done, err := w.Conn.flush(until(deadline, step))
 		w.observe()
@@ -232,13 +237,15 @@ func (w *Writer) checkLimits(idle time.Duration) error {
 // observe accounts for what the Conn has done since the last call.
 func (w *Writer) observe() {
 	p := w.Conn.report()
-	if w.refused = p.refused; !p.pending {
+	w.refused = p.refused
+	if !p.pending {
 		w.queued = 0
 		if w.allowance > 0 {
 			w.charge.Shrink(int64(w.allowance)) // what plan has borrowed
 		}
 	}
-	if w.waited += p.blocked; w.waited-w.delayedAt >= patience {
+	w.waited += p.blocked
+	if w.waited-w.delayedAt >= patience {
 		w.delayedAt = w.waited
 		w.Response.Delayed()
 	}

@@ -25,7 +25,7 @@ func (i *issuer) fetch(ctx context.Context) (Credentials, error) {
 func expectKey(t *testing.T, s *Source, want string) *Identity {
 	t.Helper()
 	id, err := s.Current(t.Context())
-	if (err != nil) != (want == "") || err == nil && id.AccessKey != want {
+	if (err != nil) != (want == "") || (err == nil && id.AccessKey != want) {
 		t.Errorf("got %+v, %v; expected the key %q", id, err, want)
 	}
 	return id

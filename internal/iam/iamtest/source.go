@@ -74,7 +74,8 @@ func (s *Source) Exec(_ context.Context, cmd *cluster.Command) (cluster.CommandR
 		return cluster.CommandResult{}, err
 	}
 	stamped := *cmd
-	if stamped.Now = time.Now().UnixMilli(); stamped.RequestID.IsZero() {
+	stamped.Now = time.Now().UnixMilli()
+	if stamped.RequestID.IsZero() {
 		stamped.RequestID = ident.New()
 	}
 	entry, err := stamped.Encode()

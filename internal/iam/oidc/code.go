@@ -111,7 +111,7 @@ func (v *Verifier) oauthConfig(ctx context.Context, s *SignIn) (*oauth2.Config, 
 	// x/oauth2 could try both styles, but it would then report the error of the wrong one.
 	style := oauth2.AuthStyleInHeader
 	if s.ClientSecret == "" ||
-		slices.Contains(found.AuthMethods, "client_secret_post") && !slices.Contains(found.AuthMethods, "client_secret_basic") {
+		(slices.Contains(found.AuthMethods, "client_secret_post") && !slices.Contains(found.AuthMethods, "client_secret_basic")) {
 		style = oauth2.AuthStyleInParams
 	}
 	others := slices.DeleteFunc(slices.Clone(s.Scopes), func(scope string) bool { return scope == "openid" })

@@ -88,7 +88,10 @@ func TestTheClientSecretGoesOnlyToTheTokenEndpoint(t *testing.T) {
 			fmt.Fprint(w, `{"error": "invalid_client", "error_description": "s3cret is wrong"}`)
 		},
 	} {
-		p.Intercept.Store(new(func(w http.ResponseWriter, r *http.Request) bool { answer(w, r); return true }))
+		p.Intercept.Store(new(func(w http.ResponseWriter, r *http.Request) bool {
+			answer(w, r)
+			return true
+		}))
 		if text := fmt.Sprint(redeem(t, p, v, s, nil)); !strings.Contains(text, want) || strings.Contains(text, "s3cret") {
 			t.Errorf("got %s, want %s", text, want)
 		}

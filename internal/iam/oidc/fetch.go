@@ -132,7 +132,7 @@ func (f *fetcher) discover(ctx context.Context) (*discovery, error) {
 	}
 	found := new(discovery)
 	// Fields that only a browser's sign-in needs must not keep the keys from being found.
-	if err := json.Unmarshal(document, found); err != nil && !errors.As(err, new(*json.UnmarshalTypeError)) || found.KeysURL == "" {
+	if err := json.Unmarshal(document, found); (err != nil && !errors.As(err, new(*json.UnmarshalTypeError))) || found.KeysURL == "" {
 		return nil, fmt.Errorf("%s is not an OpenID configuration", location)
 	}
 	if found.Issuer != f.issuer {

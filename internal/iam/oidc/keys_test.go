@@ -37,7 +37,9 @@ func TestASkippedKeyIsExplained(t *testing.T) {
 	member := func(i *oidctest.Issuer) string {
 		return strings.TrimSuffix(strings.TrimPrefix(i.Keys(), `{"keys":[`), "]}")
 	}
-	p, good, other := startProvider(t), oidctest.New(t), oidctest.New(t)
+	p := startProvider(t)
+	good := oidctest.New(t)
+	other := oidctest.New(t)
 	for reason, change := range map[string][2]string{
 		`"use"`:          {`"x"`, `"use":"enc","x"`},
 		`"alg"`:          {`"x"`, `"alg":"ECDH-ES","x"`},

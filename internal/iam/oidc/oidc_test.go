@@ -125,7 +125,8 @@ func startProvider(t *testing.T) *provider {
 	})
 	mux.HandleFunc("/forbidden", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) })
 	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) {
-		if p.fetches.Add(1); p.keys.Load() == "" {
+		p.fetches.Add(1)
+		if p.keys.Load() == "" {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 		fmt.Fprint(w, p.keys.Load())
@@ -137,7 +138,9 @@ func startProvider(t *testing.T) *provider {
 }
 
 func TestKeysAreFetchedRarelyAndOutlastAnOutage(t *testing.T) {
-	p, old, next := startProvider(t), oidctest.New(t), oidctest.New(t)
+	p := startProvider(t)
+	old := oidctest.New(t)
+	next := oidctest.New(t)
 	v := must(New(p.Config, func() time.Time { return p.now }))
 	for _, step := range []struct {
 		name    string
@@ -203,7 +206,10 @@ func TestACallerThatHangsUpDoesNotSpoilTheFetch(t *testing.T) {
 	p.keys.Store(oidctest.New(t).Keys())
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	v := must(New(p.Config, func() time.Time { cancel(); return p.now })) // called just before the fetch
+	v := must(New(p.Config, func() time.Time {
+		cancel()
+		return p.now
+	})) // called just before the fetch
 	if err := v.Check(ctx); err != nil {
 		t.Error(err)
 	}
@@ -248,8 +254,8 @@ func FuzzKeysAndTokens(f *testing.F) {
 			return
 		}
 		token, err := must(New(Config{Issuer: issuer.URL, Keys: compact}, time.Now)).Verify(t.Context(), raw, audiences)
-		if err == nil && (token.Subject != "pod" || slices.Contains(token.Values(claim), "absent")) ||
-			err != nil && !errors.Is(err, ErrInvalid) && !errors.Is(err, ErrExpired) {
+		if (err == nil && (token.Subject != "pod" || slices.Contains(token.Values(claim), "absent"))) ||
+			(err != nil && !errors.Is(err, ErrInvalid) && !errors.Is(err, ErrExpired)) {
 			t.Fatalf("%+v, %v", token, err)
 		}
 	})

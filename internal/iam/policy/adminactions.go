@@ -90,7 +90,7 @@ type KeyRemoval struct {
 
 // Narrowed reports whether the policy withholds a right that its author may have meant to give.
 func (r KeyRemoval) Narrowed() bool {
-	return !r.Explicit && !r.Before.Denied && (r.Before.Allowed && !r.Now.Allowed || r.Now.Denied)
+	return !r.Explicit && !r.Before.Denied && ((r.Before.Allowed && !r.Now.Allowed) || r.Now.Denied)
 }
 
 // KeyRemoval describes an identity policy.
@@ -112,6 +112,6 @@ func (p *Policy) KeyRemoval() (r KeyRemoval) {
 func (r *Right) add(s *statement, action string) {
 	if s.covers(action) {
 		r.Allowed = r.Allowed || s.effect == Allow
-		r.Denied = r.Denied || s.effect == Deny && len(s.conditions) == 0
+		r.Denied = r.Denied || (s.effect == Deny && len(s.conditions) == 0)
 	}
 }

@@ -76,12 +76,15 @@ func (p *Policy) Check(exists func(Principal) bool) []Finding {
 		}
 	}
 	for i := range p.statements {
-		c.number, c.s, c.listed = i+1, &p.statements[i], 0
+		c.number = i + 1
+		c.s = &p.statements[i]
+		c.listed = 0
 		for _, resource := range c.s.resources {
 			c.listed |= resource.scope()
 		}
 		c.checkPrincipals()
-		if c.checkActions(); len(c.entries) == 0 {
+		c.checkActions()
+		if len(c.entries) == 0 {
 			continue
 		}
 		c.checkResources()
@@ -170,7 +173,8 @@ func (c *checker) checkActions() {
 	}
 	c.entries = nil
 	if s.notAction {
-		if c.addEntry("what NotAction leaves", s.covers); len(c.entries) == 0 {
+		c.addEntry("what NotAction leaves", s.covers)
+		if len(c.entries) == 0 {
 			c.add(Void, "NotAction leaves no action; use Action")
 		}
 		return

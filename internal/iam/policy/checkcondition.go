@@ -217,7 +217,7 @@ func joinARN(parts []pattern) (whole pattern) {
 
 // choiceProblem requires p to match one of a key's values.
 func choiceProblem(p pattern, values []string, fold bool) problem {
-	if slices.ContainsFunc(values, func(v string) bool { return match(p, v) || fold && match(p, lower(v)) }) {
+	if slices.ContainsFunc(values, func(v string) bool { return match(p, v) || (fold && match(p, lower(v))) }) {
 		return problem{}
 	}
 	for _, v := range values {
@@ -234,7 +234,7 @@ func formProblem(cond *condition, p pattern) problem {
 	text := p.literals()
 	switch cond.key {
 	case KeySourceIP:
-		if addr, err := netip.ParseAddr(text); strings.Contains(text, "/") || p.fixed() && (err != nil || addr.String() != text) {
+		if addr, err := netip.ParseAddr(text); strings.Contains(text, "/") || (p.fixed() && (err != nil || addr.String() != text)) {
 			return problemf(Void, "can never match as text; use IpAddress or NotIpAddress")
 		}
 	case KeyLocationConstraint:

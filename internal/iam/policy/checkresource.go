@@ -98,12 +98,13 @@ func bucketProblem(prefix, path string, p pattern) problem {
 			whole = false
 			continue
 		}
-		if name += bucketOf(t.text); strings.Contains(t.text, "/") {
+		name += bucketOf(t.text)
+		if strings.Contains(t.text, "/") {
 			break
 		}
 	}
 	valid := func(name string) bool {
-		return bucketParts.MatchString(name) && (!whole || bucketName.MatchString(name) && !reservedBucket.MatchString(name))
+		return bucketParts.MatchString(name) && (!whole || (bucketName.MatchString(name) && !reservedBucket.MatchString(name)))
 	}
 	if valid(name) {
 		return problem{}

@@ -35,7 +35,7 @@ func (c *checker) checkPrincipals() {
 // nameProblem suggests no similar name, because a bucket's owner may not list the users.
 func (c *checker) nameProblem(p pattern, exception bool) problem {
 	name := p.literals()
-	if !userNameParts.MatchString(name) || p.fixed() && !userName.MatchString(name) {
+	if !userNameParts.MatchString(name) || (p.fixed() && !userName.MatchString(name)) {
 		return problemf(Void, "can match no user; a name has 1 to 64 letters, digits and _+=,.@-")
 	}
 	if !p.fixed() || c.exists == nil || c.exists(Principal{Name: name}) {
@@ -51,7 +51,7 @@ func (c *checker) nameProblem(p pattern, exception bool) problem {
 func (c *checker) idProblem(p pattern, exception bool) problem {
 	const advice = "objstore admin user show prints a user's ID"
 	switch id := p.literals(); {
-	case !userIDParts.MatchString(id) || p.fixed() && !userID.MatchString(id):
+	case !userIDParts.MatchString(id) || (p.fixed() && !userID.MatchString(id)):
 		return problemf(Void, "can match no canonical ID, which has 64 characters of 0-9 and a-f; %s", advice)
 	case !p.fixed() || c.exists == nil || c.exists(Principal{ID: id}):
 		return problem{}

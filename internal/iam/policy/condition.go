@@ -46,7 +46,8 @@ func (ps *parser) parseConditions(v any) ([]condition, error) {
 			if c.key, err = parseKey(key); err != nil {
 				return nil, err
 			}
-			if c.keyName = key; strings.Contains(key, "/") {
+			c.keyName = key
+			if strings.Contains(key, "/") {
 				c.anyCase = c.key + anyCaseMark
 			}
 			if err := c.parseOperands(keys[key], ps.variables); err != nil {
@@ -69,7 +70,7 @@ func parseOperator(name string) (condition, error) {
 	}
 	base, c.ifExists = strings.CutSuffix(base, "IfExists")
 	var known bool
-	if c.operator, known = operators[base]; !known || c.family == null && base != name {
+	if c.operator, known = operators[base]; !known || (c.family == null && base != name) {
 		return c, fmt.Errorf("condition operator %q is not supported; docs/authentication.md lists the operators", name)
 	}
 	return c, nil
@@ -144,7 +145,7 @@ func (c *condition) holdsFor(e *evaluation, effect Decision, values []string) (_
 		return true, nil
 	}
 	// Without a set operator, a negated operator is the exact opposite of the plain one. It holds for a missing key.
-	all := c.set == forAllValues || c.set == noSetOperator && c.negated
+	all := c.set == forAllValues || (c.set == noSetOperator && c.negated)
 	for _, text := range values {
 		var ok bool
 		if v, valid := c.family.parseValue(text); valid {

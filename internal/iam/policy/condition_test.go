@@ -52,9 +52,12 @@ func TestOperatorsWithMissingKeysNegationAndSets(t *testing.T) {
 		{"IpAddress", "NotIpAddress", `"fe80::/10"`, "fe80::1%eth0", "192.0.2.1"},
 	} {
 		for _, negated := range []bool{false, true} {
-			op, yes, no := tt.operator, tt.hit, tt.miss
+			op := tt.operator
+			yes := tt.hit
+			no := tt.miss
 			if negated {
-				op, yes, no = tt.negation, no, yes
+				op = tt.negation
+				yes, no = no, yes
 			}
 			if op == "" {
 				continue

@@ -70,7 +70,9 @@ func TestTheDocumentedExamplesDoWhatTheySay(t *testing.T) {
 	if len(docs) != 4 {
 		t.Fatalf("%d examples, expected 4", len(docs))
 	}
-	home, network, tls := docs[0], docs[1], docs[2]
+	home := docs[0]
+	network := docs[1]
+	tls := docs[2]
 	ctx := keys{policy.KeyUsername: {"alice"}, policy.KeyPrefix: {"home/alice/"}, policy.KeySourceIP: {"192.0.2.1"}, policy.KeySecureTransport: {"true"}}
 	other := keys{policy.KeyUsername: {"bob"}, policy.KeyPrefix: {"home/alice/"}, policy.KeySourceIP: {"192.0.3.1"}, policy.KeySecureTransport: {"false"}}
 	for _, tt := range []struct {

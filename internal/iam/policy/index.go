@@ -37,7 +37,7 @@ func newIndex(kind Kind, statements []statement) (x index) {
 
 func (x *index) add(s *statement, resource pattern) {
 	start, _, whole := strings.Cut(resource.head(), "/")
-	if !whole && len(resource) > 1 || start == "" {
+	if (!whole && len(resource) > 1) || start == "" {
 		if !slices.Contains(x.lengths, len(start)) {
 			x.lengths = append(x.lengths, len(start))
 		}

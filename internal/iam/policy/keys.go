@@ -103,7 +103,8 @@ func MatchesTag(asked, name string) bool {
 // parseKey returns a key as Context.Values expects it.
 func parseKey(name string) (string, error) {
 	key, tag, tagged := strings.Cut(name, "/")
-	if key = lower(key); tagged {
+	key = lower(key)
+	if tagged {
 		key += "/"
 	}
 	if !slices.Contains(Keys(), key) {

@@ -143,7 +143,7 @@ func FuzzParse(f *testing.F) {
 			for _, bucket := range []string{"b", "other"} {
 				got, err := p.Evaluate(request(alice, "s3:GetObject", bucket+"/"+value, sameValue(value)))
 				negated := strings.Contains(doc, "NotResource") || strings.Contains(doc, `\u`)
-				if err != nil || kind == policy.Bucket && bucket != "b" && got != none && !negated {
+				if err != nil || (kind == policy.Bucket && bucket != "b" && got != none && !negated) {
 					t.Fatalf("bucket %s: decision %d, %v", bucket, got, err)
 				}
 			}

@@ -149,7 +149,8 @@ func (p pattern) resolve(e *evaluation, buf pattern) (pattern, bool, error) {
 			case len(values) > 1 || !t.hasDefault:
 				return nil, false, nil
 			}
-			if t.kind = literal; t.fold {
+			t.kind = literal
+			if t.fold {
 				t.text = lower(t.text)
 			}
 		}
@@ -182,7 +183,8 @@ func match[T text](p pattern, s T) bool { return matchWithin(new(math.MaxInt), p
 func matchWithin[T text](steps *int, p pattern, s T) bool {
 	star, starEnd := -1, 0 // the last *, and the end of the text that it covers
 	for i, at := 0, 0; ; {
-		if *steps--; *steps < 0 {
+		*steps--
+		if *steps < 0 {
 			return false
 		}
 		switch {

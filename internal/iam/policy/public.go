@@ -34,7 +34,7 @@ func narrow(network netip.Prefix) bool {
 	if network.Addr().Is4() {
 		return network.Bits() >= 8
 	}
-	return network.Bits() >= 32 || network.Addr().IsPrivate() && network.Bits() >= 7
+	return network.Bits() >= 32 || (network.Addr().IsPrivate() && network.Bits() >= 7)
 }
 
 // fixedCaller reports whether an operand names one caller who is not anonymous.

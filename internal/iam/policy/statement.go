@@ -38,7 +38,7 @@ func (s *statement) hasPrincipal(who Principal) bool {
 	// As in AWS, a Deny for the account covers its users. An Allow or an exception for it covers only root.
 	wholeAccount := s.effect == Deny && !s.notPrincipal
 	listed := p.everyone ||
-		p.account && (who.Root || wholeAccount && who != Principal{}) ||
+		(p.account && (who.Root || (wholeAccount && who != Principal{}))) ||
 		slices.ContainsFunc(p.users, who.hasName) || slices.Contains(p.ids, who.ID)
 	return listed != s.notPrincipal
 }

@@ -22,14 +22,15 @@ func (ps *parser) parseStatement(s *statement, v any) error {
 	}
 	former := *ps
 	former.actions = slices.DeleteFunc(slices.Clone(ps.actions), isWatch)
-	if *s = (statement{}); former.parseElements(s, v) != nil {
+	*s = (statement{})
+	if former.parseElements(s, v) != nil {
 		return err
 	}
 	if !s.restricts() {
 		return nil
 	}
 	p, _, err := ps.parseAction(actionWatch)
-	s.anyResource = s.anyResource || len(s.actions) == 0 && !s.notAction
+	s.anyResource = s.anyResource || (len(s.actions) == 0 && !s.notAction)
 	s.actions, s.actionNames = append(s.actions, p), append(s.actionNames, actionWatch)
 	return err
 }

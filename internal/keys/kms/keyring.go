@@ -81,7 +81,7 @@ func (r *Keyring) Settle(ctx context.Context) error {
 // Unwrap implements sse.KMS. It refuses a named key that was removed.
 func (r *Keyring) Unwrap(ctx context.Context, name string, wrapped []byte) (_ sse.Key, err error) {
 	defer r.count(ctx, name, &err)
-	if r.backend == nil || name != sse.DefaultKeyName && r.source.View().MasterKeys[name] == nil {
+	if r.backend == nil || (name != sse.DefaultKeyName && r.source.View().MasterKeys[name] == nil) {
 		if _, err := r.current(ctx, name); err != nil {
 			return sse.Key{}, err
 		}

@@ -131,7 +131,9 @@ func TestANodeWithAnotherKeyGeneratesNothing(t *testing.T) {
 
 func TestOnlyWhatEveryNodeWouldRefuseIsRefused(t *testing.T) {
 	c, ctx := iamtest.New(t, iamtest.Options{}), t.Context()
-	right, wrong, none := NewKeyring(openFile(t, oldLine), c.Source), NewKeyring(openFile(t, newLine), c.Source), NewKeyring(nil, c.Source)
+	right := NewKeyring(openFile(t, oldLine), c.Source)
+	wrong := NewKeyring(openFile(t, newLine), c.Source)
+	none := NewKeyring(nil, c.Source)
 	unwrap := func(r *Keyring, name string, wrapped []byte) error {
 		_, err := r.Unwrap(ctx, name, wrapped)
 		return err

@@ -49,7 +49,8 @@ func (b *Body) PlainLen(segment int64) int {
 
 func (b *Body) nonceOf(segment int64) []byte {
 	binary.BigEndian.PutUint64(b.nonce[3:], uint64(segment))
-	if b.nonce[11] = 0; segment == Segments(b.size)-1 {
+	b.nonce[11] = 0
+	if segment == Segments(b.size)-1 {
 		b.nonce[11] = 1
 	}
 	return b.nonce[:]

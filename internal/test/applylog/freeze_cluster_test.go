@@ -20,7 +20,10 @@ func clusterScripts() []script[clusterLog] {
 		{"2-nodes", func(l clusterLog) { l.form(2, 2) }}, {"7-nodes", func(l clusterLog) { l.form(7, 3) }},
 		{"16-nodes", func(l clusterLog) { l.form(16, 2) }},
 		{"unknown-field", func(l clusterLog) { l.record([]byte(`{"future":1}`), 1, false) }},
-		{"unknown-op", func(l clusterLog) { l.ok(initCluster(1)); l.refused(cluster.Command{Op: "unknown"}) }},
+		{"unknown-op", func(l clusterLog) {
+			l.ok(initCluster(1))
+			l.refused(cluster.Command{Op: "unknown"})
+		}},
 	}
 }
 

@@ -48,7 +48,9 @@ func indexed(c metadata.Command) metadata.Command {
 func (l metadataLog) versions() {
 	null := metadata.VersionID{Null: true}
 	l.ok(putInline("k", 1, "gone"), deleteVersion(null), putBlob("k", 2), versioning(metadata.VersioningEnabled))
-	first, second, marker := l.version(putBlob("k", 3)), l.version(putInline("k", 4, "body")), l.version(deleteKey("k"))
+	first := l.version(putBlob("k", 3))
+	second := l.version(putInline("k", 4, "body"))
+	marker := l.version(deleteKey("k"))
 	conditional := deleteVersion(first)
 	conditional.Precondition.IfMatch = []string{"other"}
 	l.refused(conditional, deleteVersion(metadata.VersionID{}), metadata.Command{Op: metadata.OpSealSpan})

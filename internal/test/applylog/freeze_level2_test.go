@@ -5,7 +5,10 @@ import "testing"
 func TestFreezeLevel2(t *testing.T) {
 	freezeLogs(t, []script[clusterLog]{
 		{"raise-format", clusterLog.raiseFormat}, {"retire", clusterLog.retire},
-		{"one-node-grows", func(l clusterLog) { l.formLevel2(1, 4); l.join(2, 1) }},
+		{"one-node-grows", func(l clusterLog) {
+			l.formLevel2(1, 4)
+			l.join(2, 1)
+		}},
 		{"5-nodes-level-2", func(l clusterLog) { l.formLevel2(5, 1) }},
 		{"20-nodes-level-2", func(l clusterLog) { l.formLevel2(20, 2) }},
 		{"moves", clusterLog.moves}, {"cancel-moves", clusterLog.cancelMoves}, {"sources", clusterLog.sources},

@@ -136,7 +136,10 @@ func (l metadataLog) invalidEncryption() {
 		func(c *metadata.Command) { c.Version.Encryption.Context = long(metadata.MaxEncryptionContext + 1) },
 		func(c *metadata.Command) { c.Version.Parts[0].Blob.Size-- },
 		func(c *metadata.Command) { c.Version.Size++ },
-		func(c *metadata.Command) { p := &c.Version.Parts[0]; p.Salt, p.Size = sse.Salt{}, p.Blob.Size },
+		func(c *metadata.Command) {
+			p := &c.Version.Parts[0]
+			p.Salt, p.Size = sse.Salt{}, p.Blob.Size
+		},
 	)...)
 	upload := encrypted(metadata.SSEC, createUpload(1))
 	upload.Upload.Encryption.KeyName = masterKey

@@ -28,7 +28,9 @@ func bucketID() ident.ID { return ident.ID{'b'} }
 // encode fills in the fields that every command has, unless they are set.
 func (l metadataLog) encode(c metadata.Command) []byte {
 	c.RequestID, c.Bucket = cmp.Or(c.RequestID, rawID(len(l.entries))), cmp.Or(c.Bucket, bucketID())
-	c.Generation, c.Epoch, c.Now = cmp.Or(c.Generation, 1), cmp.Or(c.Epoch, 1), l.nowMS
+	c.Generation = cmp.Or(c.Generation, 1)
+	c.Epoch = cmp.Or(c.Epoch, 1)
+	c.Now = l.nowMS
 	return c.Append(nil)
 }
 

@@ -45,7 +45,7 @@ var nowStops = map[string]bool{"cluster/unknown-field": true, "cluster/unknown-o
 // validates the op, and its encoder sets only known flags. The fixtures made them by hand.
 func mustStop(t *testing.T, log raftLog, e entry) bool {
 	t.Helper()
-	if log.Name != "metadata/malformed" && log.Name != "metadata/invalid-commands" || len(e.Command) < 2 {
+	if (log.Name != "metadata/malformed" && log.Name != "metadata/invalid-commands") || len(e.Command) < 2 {
 		return false
 	}
 	op := metadata.Op(e.Command[1])

@@ -8,7 +8,8 @@ func TestWarmRepeatsUntilTheDrivesAreQuiet(t *testing.T) {
 	for _, coldPasses := range []int{0, 2, maxWarmPasses} {
 		passes := 0
 		err := Warm(func() (requested, fromDrive int64, err error) {
-			if passes++; passes <= coldPasses {
+			passes++
+			if passes <= coldPasses {
 				return 1000, 20, nil
 			}
 			return 1000, 5, nil

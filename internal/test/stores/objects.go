@@ -133,8 +133,8 @@ func (r *Rig) Contents(s Server, bucket string) map[string]string {
 		kept := map[string]string{}
 		for name := range h {
 			if strings.HasPrefix(name, "Content-") || name == "Cache-Control" || name == "Expires" ||
-				strings.HasPrefix(name, "X-Amz-Meta-") && name != "X-Amz-Meta-Objstore-Source" ||
-				name == "Etag" && !strings.HasPrefix(o.Key, "opaque") {
+				(strings.HasPrefix(name, "X-Amz-Meta-") && name != "X-Amz-Meta-Objstore-Source") ||
+				(name == "Etag" && !strings.HasPrefix(o.Key, "opaque")) {
 				kept[name], _ = new(mime.WordDecoder).DecodeHeader(h.Get(name))
 			}
 		}

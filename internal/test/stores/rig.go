@@ -73,7 +73,8 @@ func (r *Rig) Exec(status int, cmd *exec.Cmd) (stdout, stderr string) {
 	r.Helper()
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
-	if err := cmd.Run(); cmd.ProcessState.ExitCode() != status {
+	err := cmd.Run()
+	if cmd.ProcessState.ExitCode() != status {
 		r.Fatalf("%q: %v, want status %d\n%.6000s\n%s", cmd.Args[1:], err, status, &out, &errs)
 	}
 	return out.String(), errs.String()

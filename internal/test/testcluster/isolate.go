@@ -130,7 +130,9 @@ func runOne(self, pattern string, env func(base []string, dir string) []string) 
 		cmd.Env = env(cmd.Env, dir)
 	}
 	var output bytes.Buffer
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = &output, &output, double.Namespace()
+	cmd.Stdout = &output
+	cmd.Stderr = &output
+	cmd.SysProcAttr = double.Namespace()
 	cmd.WaitDelay = readyTimeout // a process that the test left behind may hold the pipe
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("create a network namespace (run as root, or allow user namespaces): %w", err)

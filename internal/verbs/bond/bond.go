@@ -30,7 +30,7 @@ func Hashes(mode string) bool { return mode == BalanceXOR || mode == LACP }
 // buses, so a device that its driver has named as a bond, such as mlx5_bond_0, is trusted.
 func Covers(device, devicePCI, memberPCI string) bool {
 	card, _, isPCI := strings.Cut(devicePCI, ".")
-	return isPCI && strings.HasPrefix(memberPCI, card+".") || strings.Contains(device, "_bond")
+	return (isPCI && strings.HasPrefix(memberPCI, card+".")) || strings.Contains(device, "_bond")
 }
 
 // Mbps returns the rate in Mbit/s of the hardware bond behind an RDMA port. That is the sum of the

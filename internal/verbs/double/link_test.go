@@ -21,7 +21,8 @@ const envLimited = "RDMA_DOUBLE_TEST_LIMITED"
 
 // onLimitedFabric runs the test again on a new fabric of limitedDevices, and returns true there.
 func onLimitedFabric(t *testing.T) bool {
-	if Need(t); os.Getenv(envLimited) != "" {
+	Need(t)
+	if os.Getenv(envLimited) != "" {
 		return true
 	}
 	cmd := withDevice(t.Context(), t.TempDir(), limitedDevices, must(os.Executable())(t), "-test.run=^"+t.Name()+"$")
@@ -65,7 +66,9 @@ func TestProcessesShareAPortsRateEqually(t *testing.T) {
 	if !onLimitedFabric(t) {
 		return
 	}
-	a, b, c := open(t, "a", remoteAll), open(t, "b", remoteAll), open(t, "c", remoteAll)
+	a := open(t, "a", remoteAll)
+	b := open(t, "b", remoteAll)
+	c := open(t, "c", remoteAll)
 	if os.Getenv(envChild) != "" {
 		in := json.NewDecoder(os.Stdin)
 		check(t, in.Decode(new(bool)))
@@ -87,7 +90,9 @@ func TestASlowReceiverLeavesTheSendersRateToOthers(t *testing.T) {
 	if !onLimitedFabric(t) {
 		return
 	}
-	a, b, slow := open(t, "a", remoteAll), open(t, "b", remoteAll), open(t, "slow", remoteAll)
+	a := open(t, "a", remoteAll)
+	b := open(t, "b", remoteAll)
+	slow := open(t, "slow", remoteAll)
 	clock := stopClock(t)
 	check(t, clock.Step(10*time.Millisecond)) // idle time earns no credit
 	stuck := a.post(t, verbs.OpWrite, slow, 1, 4<<20, 1)
@@ -103,7 +108,9 @@ func TestAReadLoadsTheRespondersEgress(t *testing.T) {
 	if !onLimitedFabric(t) {
 		return
 	}
-	a, b, c := open(t, "a", remoteAll), open(t, "b", remoteAll), open(t, "c", remoteAll)
+	a := open(t, "a", remoteAll)
+	b := open(t, "b", remoteAll)
+	c := open(t, "c", remoteAll)
 	clock := stopClock(t)
 	fill(a.mem.Bytes(), 1)
 	b.post(t, verbs.OpRead, a, 16, 4<<20, 16)

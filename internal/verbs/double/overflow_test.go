@@ -36,7 +36,9 @@ func overflow(t *testing.T, from, to *side, post func(id uint64, local verbs.SGE
 
 func TestARefusedDCPostChangesNothing(t *testing.T) {
 	a, b := open(t, "mlx5_0", remoteAll), open(t, "mlx5_1", remoteAll)
-	dct, dci, ah := b.target(t, remoteAll), a.initiator(t), a.handle(t, b)
+	dct := b.target(t, remoteAll)
+	dci := a.initiator(t)
+	ah := a.handle(t, b)
 	overflow(t, a, b, func(id uint64, local verbs.SGE, remote verbs.Remote) error {
 		return dci.Post(verbs.DCWR{ID: id, Op: verbs.OpWrite, Local: local, Remote: remote, AH: ah, Target: dct.Num(), Key: testKey})
 	})
@@ -49,7 +51,9 @@ func TestARefusedRCPostChangesNothing(t *testing.T) {
 
 func TestADCSendQueueGetsAllItsRoomBack(t *testing.T) {
 	a, b := open(t, "mlx5_0", remoteAll), open(t, "mlx5_1", remoteAll)
-	dct, dci, ah := b.target(t, remoteAll), a.initiator(t), a.handle(t, b)
+	dct := b.target(t, remoteAll)
+	dci := a.initiator(t)
+	ah := a.handle(t, b)
 	wr := verbs.DCWR{ID: 77, Op: verbs.OpWrite, Local: must(a.mr.SGE(0, 1))(t), Remote: must(b.mr.Remote(0, 1))(t),
 		AH: ah, Target: dct.Num(), Key: testKey, Unsignaled: true}
 	full := slices.Repeat([]verbs.DCWR{wr}, 16)

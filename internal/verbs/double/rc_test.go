@@ -131,7 +131,9 @@ func TestAnAccessErrorFailsTheRCResponder(t *testing.T) {
 
 func TestLoopbackHasItsOwnFaultsAndReport(t *testing.T) {
 	dir := Need(t)
-	accesses, loopbacks, connects := len(must(Accesses(dir))(t)), len(must(Loopbacks(dir))(t)), len(must(Connects(dir))(t))
+	accesses := len(must(Accesses(dir))(t))
+	loopbacks := len(must(Loopbacks(dir))(t))
+	connects := len(must(Connects(dir))(t))
 	a, b := rocePair(t, "mlx5_0", "mlx5_0")
 	inject(t, "error any 11 -1", "error dc-loopback 11 -1")
 	a.expectWrite(t, b, verbs.StatusSuccess)

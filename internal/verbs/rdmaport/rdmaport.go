@@ -146,7 +146,7 @@ func Usable(table []verbs.GIDEntry, kind verbs.GIDType, only netip.Addr) []verbs
 		case e.Type != kind || e.GID.IsZero():
 		case only.IsValid() && e.GID == verbs.GIDFromAddr(only):
 			return []verbs.GIDEntry{e}
-		case only.IsValid() || kind != verbs.GIDTypeIB && e.GID.LinkLocal():
+		case only.IsValid() || (kind != verbs.GIDTypeIB && e.GID.LinkLocal()):
 		case e.GID.Addr().Is4():
 			v4 = append(v4, e)
 		default:

@@ -47,7 +47,8 @@ func (s *Service) Buckets(ctx context.Context) (admin.BucketList, error) {
 			continue
 		}
 		bucket := s.describeBucket(object.BucketInfo{Name: b.Name, Created: b.Created, Owner: b.Owner})
-		if bucket.Status = statuses[b.ID]; !counted {
+		bucket.Status = statuses[b.ID]
+		if !counted {
 			bucket.Status = describeStatus(&metadata.BucketStatus{}, false)
 		}
 		list.Buckets = append(list.Buckets, bucket)
@@ -99,7 +100,8 @@ func (s *Service) eachBucket(ctx context.Context, g ident.Group, visit func(*met
 		for i := range page.Buckets {
 			visit(&page.Buckets[i])
 		}
-		if after = page.Next; !page.Truncated {
+		after = page.Next
+		if !page.Truncated {
 			return nil
 		}
 	}
@@ -184,7 +186,9 @@ func describeRetention(lock metadata.LockConfig) string {
 	if lock.Mode == metadata.NoRetention {
 		return ""
 	}
-	mode, count, unit := "governance", lock.Days, "day"
+	mode := "governance"
+	count := lock.Days
+	unit := "day"
 	if lock.Mode == metadata.Compliance {
 		mode = "compliance"
 	}

@@ -121,7 +121,9 @@ func (s *Service) ownDrive(ctx context.Context, d *cluster.Drive, req admin.Driv
 	if added && oldPath != d.Path {
 		t.Note += fmt.Sprintf("; before node %s next starts, put %s in place of %s on its command line", nodeName(v, d.Node), d.Path, oldPath)
 	}
-	t.Drive, t.Node, t.State = uint32(d.ID), uint32(s.deps.Self), d.State.String()
+	t.Drive = uint32(d.ID)
+	t.Node = uint32(s.deps.Self)
+	t.State = d.State.String()
 	if req.Op != admin.DriveStatus {
 		return t, nil
 	}

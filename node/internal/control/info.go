@@ -32,7 +32,9 @@ func (s *Service) Info(ctx context.Context) (admin.Info, error) {
 	counted.Go(func() { stored = s.countStored(ctx, v) })
 	info := s.assess(ctx, v)
 	counted.Wait()
-	info.Version, info.Transport, info.Stored = s.deps.Version, s.shardBytes(), stored
+	info.Version = s.deps.Version
+	info.Transport = s.shardBytes()
+	info.Stored = stored
 	return info, nil
 }
 
@@ -126,7 +128,9 @@ func (s *Service) countStored(ctx context.Context, v *cluster.View) *admin.Store
 		}
 	}
 	for _, n := range sums {
-		total.Objects, total.Bytes, incomplete = total.Objects+n.objects, total.Bytes+n.bytes, incomplete-n.complete
+		total.Objects = total.Objects + n.objects
+		total.Bytes = total.Bytes + n.bytes
+		incomplete = incomplete - n.complete
 	}
 	total.Complete = incomplete == 0
 	return total

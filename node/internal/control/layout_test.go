@@ -72,7 +72,9 @@ func TestAnUnsafeDrainIsRefused(t *testing.T) {
 	c.refuses(drain, oerr.PreconditionFailed, "lack space")
 
 	c = newCluster(t, 9, 1)
-	c.down[2], c.down[3], c.down[4] = true, true, true
+	c.down[2] = true
+	c.down[3] = true
+	c.down[4] = true
 	c.refuses(drain, oerr.PreconditionFailed, "cannot be read without drives 2 (n2), 3 (n3) and 4 (n4)")
 
 	newClusterAt(t, format.Newest, erasure.Profile{K: 1, M: 1}, 3, 1).refuses(drain, oerr.PreconditionFailed, "metadata needs 3 nodes")
@@ -97,7 +99,8 @@ func TestADrainGivesUpIfTheMapKeepsChanging(t *testing.T) {
 		attempts++
 		return oerr.Errorf("test", oerr.StaleEpoch, "stale")
 	}
-	if c.refuses(onNodes(admin.LayoutDrain, "n5"), oerr.Busy, "run the command again"); attempts != maxAttempts {
+	c.refuses(onNodes(admin.LayoutDrain, "n5"), oerr.Busy, "run the command again")
+	if attempts != maxAttempts {
 		t.Errorf("%d attempts", attempts)
 	}
 }
@@ -144,7 +147,9 @@ func TestCancelEndsADrainThatHasOnlyReplicasLeft(t *testing.T) {
 
 func TestPauseAndCancelTellWhatTheyDo(t *testing.T) {
 	c := newCluster(t, 5, 1)
-	pause, resume, cancel := admin.LayoutRequest{Op: admin.LayoutPause}, admin.LayoutRequest{Op: admin.LayoutResume}, admin.LayoutRequest{Op: admin.LayoutCancel}
+	pause := admin.LayoutRequest{Op: admin.LayoutPause}
+	resume := admin.LayoutRequest{Op: admin.LayoutResume}
+	cancel := admin.LayoutRequest{Op: admin.LayoutCancel}
 	c.accepts(resume, "Nothing to resume")
 	c.accepts(cancel, "Nothing to cancel")
 	c.accepts(pause, "never stops a rebuild")
@@ -215,7 +220,8 @@ func TestANewProfileIsCheckedAndSurvivesAnInterruption(t *testing.T) {
 	c.refuses(set("4+0"), oerr.PreconditionFailed, "no parity")
 	old, commands := len(c.View().PGs), 0
 	c.beforeExec = func(*cluster.Command) error {
-		if commands++; commands == 2 {
+		commands++
+		if commands == 2 {
 			return oerr.Errorf("test", oerr.Unavailable, "no quorum")
 		}
 		return nil
@@ -231,7 +237,8 @@ func TestANewProfileIsCheckedAndSurvivesAnInterruption(t *testing.T) {
 	c.reports(admin.RebalanceIdle, "not counted yet")
 	c.progress = repair.MoveProgress{Counted: true, Profiles: []repair.ProfileUsage{{Profile: erasure.Profile{K: 2, M: 2}, Bytes: 5 << 20}}}
 	c.reports(admin.RebalanceIdle, "0 B, the default", "5.0 MiB, older objects only")
-	if c.accepts(set("2+2")); len(c.View().PGs) != total {
+	c.accepts(set("2+2"))
+	if len(c.View().PGs) != total {
 		t.Error("going back to a profile added placement groups")
 	}
 }

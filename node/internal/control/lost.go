@@ -163,7 +163,9 @@ func (s *Service) lostObjects(ctx context.Context, blobs []metadata.BlobRef) (ob
 			o.Bucket = b.Name
 		}
 		if row.UploadID.IsZero() {
-			o.Version, o.Size, o.VersionInfo = row.Version.String(), versions[row.Version].size, versions[row.Version].VersionInfo
+			o.Version = row.Version.String()
+			o.Size = versions[row.Version].size
+			o.VersionInfo = versions[row.Version].VersionInfo
 		} else {
 			o.UploadID = row.UploadID.String()
 		}

@@ -171,7 +171,7 @@ func TestWhatDoesNotAnswerIsReportedAsUnknown(t *testing.T) {
 				r.hangs = func(q *metadata.Query) bool { return q.Op == c.hangs }
 				got, _ := r.list()
 				same := func(g admin.UnansweredGroup, id uint32) bool { return g.Group == id && g.Error != "" }
-				if !slices.EqualFunc(got.Unanswered, c.unanswered, same) || len(got.Objects) != c.objects || c.objects > 0 && got.Objects[0].Size != nil {
+				if !slices.EqualFunc(got.Unanswered, c.unanswered, same) || len(got.Objects) != c.objects || (c.objects > 0 && got.Objects[0].Size != nil) {
 					t.Errorf("got %+v, want groups %v unanswered and %d objects without a size", got, c.unanswered, c.objects)
 				}
 			})
@@ -201,7 +201,7 @@ func FuzzParseCursor(f *testing.F) {
 		}
 		again, err := parseCursor(c.String())
 		if err != nil || !reflect.DeepEqual(again, c) || slices.ContainsFunc(c.steps, func(s step) bool { return s.group == 0 }) ||
-			c.steps[0].kind == lostRows && c.row[:1] != metadata.LostRepairsCursor {
+			(c.steps[0].kind == lostRows && c.row[:1] != metadata.LostRepairsCursor) {
 			t.Fatalf("%q parses as %+v, and then as %+v, %v", text, c, again, err)
 		}
 	})

@@ -73,10 +73,14 @@ func (s *Service) RepairStats() admin.RepairStats {
 	st := admin.RepairStats{Pending: s.pending.Load(), Lost: s.lost.Load()}
 	m := &s.deps.Repair.Metrics
 	count := func(c *atomic.Int64) uint64 { return uint64(max(c.Load(), 0)) }
-	st.Landed, st.Rebuilt, st.Superseded = count(&m.Landed), count(&m.Rebuilt), count(&m.Superseded)
+	st.Landed = count(&m.Landed)
+	st.Rebuilt = count(&m.Rebuilt)
+	st.Superseded = count(&m.Superseded)
 	st.GivenUp, st.Failed = count(&m.Lost), count(&m.Failed)
 	st.GarbageBlobs, st.Orphans = count(&m.GarbageBlobs), count(&m.Orphans)
-	st.Verified, st.Bad, st.Unknown = count(&m.VerifiedShards), count(&m.BadShards), count(&m.UnknownShards)
+	st.Verified = count(&m.VerifiedShards)
+	st.Bad = count(&m.BadShards)
+	st.Unknown = count(&m.UnknownShards)
 	st.MovedShards, st.MovedBytes = count(&m.MovedShards), count(&m.MovedBytes)
 	st.ReencodedBytes = count(&m.ReencodedBytes)
 	st.GarbageWaiting, st.GarbageWaitingBytes = s.deps.Repair.GarbageWaiting()

@@ -115,7 +115,9 @@ func countByReason(started, queued []placement.Move) []admin.MoveCount {
 }
 
 func driveShares(in placement.Input, started, queued []placement.Move) []admin.DriveShare {
-	v, loads, ideal := in.View, in.View.Loads(), placement.Shares(in.View)
+	v := in.View
+	loads := in.View.Loads()
+	ideal := placement.Shares(in.View)
 	total := 0
 	for _, load := range loads {
 		total += load.Slots

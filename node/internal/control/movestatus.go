@@ -85,7 +85,8 @@ func (w *work) addMoves(r *admin.Rebalance, a condition.Assessment, started []pl
 		in := a.Input
 		in.Drain, in.Balance = true, !cancelled(v)
 		queued = placement.Plan(in).Moves
-		if held := len(queued) - w.running; v.Paused() {
+		held := len(queued) - w.running
+		if v.Paused() {
 			w.paused = max(held, 0)
 		} else if held > 0 {
 			r.Holds = append(r.Holds, "only rebuilds run while a disaster recovery is open; end the recovery first")
@@ -116,7 +117,8 @@ func (w *work) addMoves(r *admin.Rebalance, a condition.Assessment, started []pl
 		return
 	}
 	r.MovedBytes = uint64(max(progress.DoneBytes, 0))
-	if w.running -= a.Plan.Stuck; w.running == 0 { // stuck moves have a hold
+	w.running -= a.Plan.Stuck
+	if w.running == 0 { // stuck moves have a hold
 		return
 	}
 	r.Holds = append(r.Holds, progress.Waiting...)
@@ -142,7 +144,8 @@ func (w *work) addDrives(r *admin.Rebalance, a condition.Assessment) {
 		if d.Mode == cluster.ModeDrain {
 			replicas := v.ReplicasOn([]ident.Drive{d.ID})
 			r.Draining = append(r.Draining, admin.DrainingDrive{DriveRef: driveRef(v, d), Slots: slots, Replicas: replicas, Drained: slots+replicas == 0})
-			if w.replicas += replicas; replicas > 0 {
+			w.replicas += replicas
+			if replicas > 0 {
 				withReplicas = append(withReplicas, d.ID)
 			}
 		}
@@ -158,7 +161,7 @@ func (w *work) addDrives(r *admin.Rebalance, a condition.Assessment) {
 			down.Since = time.UnixMilli(d.DownSince).UTC()
 		}
 		// An empty drive matters too if it would get data when it answers.
-		if wait, ok := waiting[d.ID]; ok && (slots > 0 || d.TakesData() && !cancelled(v)) {
+		if wait, ok := waiting[d.ID]; ok && (slots > 0 || (d.TakesData() && !cancelled(v))) {
 			if !wait.Held {
 				down.RebuildAt, w.due = wait.Due.UTC(), append(w.due, d.ID)
 			} else if slots == 0 { // the others have a hold

@@ -119,7 +119,9 @@ func (s *Service) inspect(ctx context.Context, bucket string, q *metadata.Query)
 func (s *Service) checkShard(ctx context.Context, ref *metadata.BlobRef, index int) (report admin.ShardReport, bad bool) {
 	report = admin.ShardReport{Part: int(ref.Part), Blob: ref.Blob.ID.String(), Index: index, State: admin.ShardUnknown}
 	at := s.deps.Repair.Locate(ctx, ref, uint8(index))
-	d, info, err := at.Drive, at.Info, at.Err
+	d := at.Drive
+	info := at.Info
+	err := at.Err
 	if d == nil {
 		report.Detail = "the placement group has no such drive"
 		return report, false
@@ -128,7 +130,9 @@ func (s *Service) checkShard(ctx context.Context, ref *metadata.BlobRef, index i
 	if nd := s.deps.Source.View().Nodes[d.Node]; nd != nil {
 		report.Node = nd.Name
 	}
-	report.Path, report.Offset, report.Length = info.Path, int64(info.Offset), int64(info.Size)
+	report.Path = info.Path
+	report.Offset = int64(info.Offset)
+	report.Length = int64(info.Size)
 	report.State = at.State.String()
 	switch {
 	case err != nil:

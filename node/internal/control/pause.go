@@ -13,7 +13,7 @@ import (
 )
 
 func (s *Service) maintenance(ctx context.Context, v *cluster.View, req admin.LayoutRequest) (admin.LayoutChange, error) {
-	if len(req.Drives) > 0 || req.AllNodes && len(req.Nodes) > 0 {
+	if len(req.Drives) > 0 || (req.AllNodes && len(req.Nodes) > 0) {
 		return admin.LayoutChange{}, oerr.Errorf(opLayout, oerr.InvalidArgument, "maintenance takes either some nodes or all nodes")
 	}
 	sel := selection{nodes: members(v), name: "all nodes"}

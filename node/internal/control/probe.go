@@ -206,7 +206,10 @@ func (s *Service) probeGroups(ctx context.Context, v *cluster.View, enough int) 
 	for range len(v.Groups) - 1 {
 		if err := <-results; err != nil {
 			failure = err
-		} else if enough--; enough == 0 {
+			continue
+		}
+		enough--
+		if enough == 0 {
 			return nil
 		}
 	}

@@ -104,7 +104,9 @@ type fourNodes struct {
 
 func (f fourNodes) View() *cluster.View {
 	v := viewtest.New(2, 2)
-	v.Groups[0], v.Groups[2], v.Groups[3] = v.Groups[1], v.Groups[1], v.Groups[1]
+	v.Groups[0] = v.Groups[1]
+	v.Groups[2] = v.Groups[1]
+	v.Groups[3] = v.Groups[1]
 	return v
 }
 
@@ -144,7 +146,9 @@ func TestANodeStaysReadyWhileItServesWhatTheOthersDo(t *testing.T) {
 			c := NewProbes(t.Context(), newService(Deps{Source: tc.fourNodes, Router: tc.fourNodes, Drives: tc.fourNodes,
 				StaleKeys: func() error { return tc.staleKeys }, KeyReady: func() error { return tc.masterKey }}, tc.drive))
 			for range 10 { // the answers must not depend on chance
-				ready, reads, all := c.Ready(t.Context()), c.ClusterReads(t.Context()), c.Cluster(t.Context())
+				ready := c.Ready(t.Context())
+				reads := c.ClusterReads(t.Context())
+				all := c.Cluster(t.Context())
 				if [3]bool{ready == nil, reads == nil, all == nil} != tc.want {
 					t.Fatalf("%s: ready: %v; reads: %v; cluster: %v", name, ready, reads, all)
 				}

@@ -36,7 +36,8 @@ func profileUse(v *cluster.View, perSlot uint64, progress repair.MoveProgress) [
 	profiles, pgs := []erasure.Profile{v.Profile}, map[erasure.Profile]int{}
 	for pg := range v.LivePGs() {
 		p := pg.Profile
-		if pgs[p]++; !slices.Contains(profiles, p) {
+		pgs[p]++
+		if !slices.Contains(profiles, p) {
 			profiles = append(profiles, p)
 		}
 	}

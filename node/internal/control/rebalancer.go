@@ -69,7 +69,9 @@ func (r *Rebalancer) Run(ctx context.Context) {
 	for retry.Pause(ctx, max(cadence.Align(checkInterval), planShare*r.planned)) {
 		v := r.node.deps.Source.View()
 		if !r.node.deps.Replicas.LeadsConfig() {
-			r.seen, r.holds, r.planned = nil, nil, 0
+			r.seen = nil
+			r.holds = nil
+			r.planned = 0
 			continue
 		}
 		interval := r.delay(surveyInterval)
@@ -212,14 +214,15 @@ func (r *Rebalancer) judge(d *cluster.Drive, due bool, now time.Time) cluster.Dr
 	if (d.DownSince == 0 || d.DownSince > now.UnixMilli()) && (fenced || lasted >= r.delay(noteDelay)) {
 		next.DownSince = now.Add(-lasted).UnixMilli()
 	}
-	next.Out = d.Out || due && (fenced || lasted >= r.delay(confirmDelay))
+	next.Out = d.Out || (due && (fenced || lasted >= r.delay(confirmDelay)))
 	return next
 }
 
 func (r *Rebalancer) logHolds(holds []condition.Hold) {
 	messages := make([]string, len(holds))
 	for i, h := range holds {
-		if messages[i] = h.Message; !slices.Contains(r.holds, h.Message) {
+		messages[i] = h.Message
+		if !slices.Contains(r.holds, h.Message) {
 			r.node.deps.Log.Warn("data cannot move", "reason", h.Message)
 		}
 	}

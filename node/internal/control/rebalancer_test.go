@@ -129,7 +129,8 @@ func TestTheWaitForADeadNodeSurvivesChangesOfLeader(t *testing.T) {
 	if w.View().Drives[3].Out {
 		t.Fatal("the drive is out early")
 	}
-	if w.run(4 * time.Minute); w.slots(3) != 0 {
+	w.run(4 * time.Minute)
+	if w.slots(3) != 0 {
 		t.Errorf("the dead drive still has %d slots", w.slots(3))
 	}
 }
@@ -152,14 +153,17 @@ func TestAFencedDriveIsRebuiltAtOnceAndGetsItsSlotsBack(t *testing.T) {
 	w := newWorld(t, 7, format.Moves)
 	had := w.slots(3)
 	w.exec(cluster.Command{Op: cluster.OpDriveState, Drive: &cluster.Drive{ID: 3, Incarnation: 1, State: cluster.DriveFenced}})
-	if w.run(0); w.slots(3) != 0 {
+	w.run(0)
+	if w.slots(3) != 0 {
 		t.Fatalf("the fenced drive still has %d slots", w.slots(3))
 	}
 	w.exec(cluster.Command{Op: cluster.OpDriveState, Drive: &cluster.Drive{ID: 3, Incarnation: 1}})
-	if w.run(returnDelay / 2); !w.View().Drives[3].Out {
+	w.run(returnDelay / 2)
+	if !w.View().Drives[3].Out {
 		t.Error("the drive is trusted again at once")
 	}
-	if w.run(2 * returnDelay); w.slots(3) != had {
+	w.run(2 * returnDelay)
+	if w.slots(3) != had {
 		t.Errorf("the drive has %d of its %d slots", w.slots(3), had)
 	}
 }
@@ -173,7 +177,10 @@ func TestARebuildIsHeldAndSaysWhy(t *testing.T) {
 		prepare func(*world)
 	}{
 		{condition.HoldFormat, 7, 1, "upgrade finalize", func(*world) {}},
-		{condition.HoldOff, 7, format.Moves, "OBJ_REBUILD_AFTER", func(w *world) { w.after = 0; w.elect() }},
+		{condition.HoldOff, 7, format.Moves, "OBJ_REBUILD_AFTER", func(w *world) {
+			w.after = 0
+			w.elect()
+		}},
 		{condition.HoldMaintenance, 7, format.Moves, "drive 3 (n3)", func(w *world) {
 			w.exec(cluster.Command{Op: cluster.OpSetMaintenance, Node: &cluster.Node{ID: 3, Maintenance: true}})
 		}},
@@ -222,15 +229,18 @@ func TestGrowthWaitsForOtherJoinersAndForTheOperator(t *testing.T) {
 		w.run(time.Minute)
 		w.exec(cluster.Command{Op: cluster.OpSetSetting, Settings: setting})
 		first := w.join()
-		if w.run(time.Minute); w.slots(first) != 0 {
+		w.run(time.Minute)
+		if w.slots(first) != 0 {
 			t.Errorf("data moves while %s", name)
 		}
 		w.exec(cluster.Command{Op: cluster.OpSetSetting, Settings: map[string]string{cluster.SettingRebalance: "", cluster.SettingRecovery: ""}})
 		second := w.join()
-		if w.run(settleDelay / 2); w.slots(first) != 0 {
+		w.run(settleDelay / 2)
+		if w.slots(first) != 0 {
 			t.Error("data moves while drives are still joining")
 		}
-		if w.run(settleDelay); w.slots(first) == 0 || w.slots(second) == 0 {
+		w.run(settleDelay)
+		if w.slots(first) == 0 || w.slots(second) == 0 {
 			t.Errorf("the new drives have %d and %d slots", w.slots(first), w.slots(second))
 		}
 	}

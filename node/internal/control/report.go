@@ -42,7 +42,7 @@ func (s *Service) ownStatus() condition.Report {
 	}
 	for _, r := range s.deps.Replicas.Status() {
 		leading := r.Leader == r.Replica
-		if leading || r.Stopped != "" && r.Cause != host.StopRemoved {
+		if leading || (r.Stopped != "" && r.Cause != host.StopRemoved) {
 			g := groupInfo(r, leading)
 			g.ScrubEnded = s.deps.Repair.ScrubEnded(r.Group)
 			st.Groups = append(st.Groups, g)

@@ -171,7 +171,7 @@ func judgeRetirements(v *cluster.View, r *admin.Reencoding) (state admin.Rebalan
 	switch {
 	case v.Paused():
 		return admin.RebalancePaused, what + " will continue after a resume.", actionResume
-	case v.Recovering() || r.Unreadable > 0 && r.BytesPerSecond == 0:
+	case v.Recovering() || (r.Unreadable > 0 && r.BytesPerSecond == 0):
 		return admin.RebalanceBlocked, what + " cannot finish.", "Fix the cause below. The work then goes on by itself."
 	case r.Known && r.RemainingBytes == 0: // the garbage grace may be long, and is no stall
 		return admin.RebalanceMoving, what + " ends when its old shards are deleted.", actionWatch

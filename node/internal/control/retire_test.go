@@ -140,7 +140,8 @@ func TestAnEmptyProfileIsRetiredOnlyIfItIsInTheWay(t *testing.T) {
 	c = withOlderProfile(t, format.Newest, 5, 3, 2, "4+1")
 	c.blobs.empty = true
 	c.markOut(5)
-	if c.moveShards(); len(c.View().Retirements) > 0 {
+	c.moveShards()
+	if len(c.View().Retirements) > 0 {
 		t.Error("a profile was retired, although the default holds the rebuild too")
 	}
 
@@ -151,7 +152,8 @@ func TestAnEmptyProfileIsRetiredOnlyIfItIsInTheWay(t *testing.T) {
 	c.markOut(4)
 	for _, empty := range []bool{false, true} {
 		c.blobs.empty = empty
-		if c.moveShards(); (len(c.View().Retirements) > 0) != empty {
+		c.moveShards()
+		if (len(c.View().Retirements) > 0) != empty {
 			t.Errorf("a held rebuild, empty %t: retirements %v", empty, c.View().Retirements)
 		}
 	}
@@ -161,7 +163,7 @@ func TestAbandoningOverrulesOnlyTheNeedForShards(t *testing.T) {
 	c := withOlderProfile(t, format.Newest, 4, 1, 0, "2+2")
 	want := func(err error, text string) {
 		t.Helper()
-		if (err == nil) != (text == "") || err != nil && !strings.Contains(oerr.Message(err), text) {
+		if (err == nil) != (text == "") || (err != nil && !strings.Contains(oerr.Message(err), text)) {
 			t.Errorf("got %v, want %q", err, text)
 		}
 	}

@@ -37,7 +37,9 @@ func resolve(v *cluster.View, named admin.Selection) (selection, error) {
 		case n.Removed:
 			return s, oerr.Errorf(opLayout, oerr.InvalidArgument, "node %s was removed from the cluster", n.Name)
 		case !slices.Contains(s.nodes, n):
-			s.nodes, s.drives, nodes = append(s.nodes, n), append(s.drives, drivesOf(v, n.ID)...), append(nodes, n.Name)
+			s.nodes = append(s.nodes, n)
+			s.drives = append(s.drives, drivesOf(v, n.ID)...)
+			nodes = append(nodes, n.Name)
 		}
 	}
 	for _, id := range named.Drives {

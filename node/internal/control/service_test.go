@@ -24,7 +24,11 @@ type peers struct {
 // newService returns the service of node 1, whose surveys find the drives as described.
 func newService(deps Deps, drive func(*cluster.Drive) *admin.DriveInfo) *Service {
 	p := peers{source: deps.Source, drive: drive}
-	deps.Self, deps.Scheme, deps.Caller, deps.Members, deps.Log = 1, "http://", p, p, slog.New(slog.DiscardHandler)
+	deps.Self = 1
+	deps.Scheme = "http://"
+	deps.Caller = p
+	deps.Members = p
+	deps.Log = slog.New(slog.DiscardHandler)
 	return New(deps)
 }
 

@@ -46,7 +46,9 @@ func TestALostRackIsDrainedNodeByNodeAndRemoved(t *testing.T) {
 		c.apply(cluster.Command{Op: cluster.OpSetRack, Node: &cluster.Node{ID: id, Rack: []string{"a", "b", "c"}[id%3]}})
 	}
 	c.moveShards()
-	c.down[2], c.down[5], c.down[8] = true, true, true
+	c.down[2] = true
+	c.down[5] = true
+	c.down[8] = true
 	c.reports(admin.RebalanceBlocked, "3 nodes vanished", "objstore admin node drain n2 n5 n8")
 	plan, err := c.RebalancePlan(t.Context(), admin.Selection{Nodes: []string{"n2", "n5", "n8"}})
 	if err != nil || !slices.Equal(plan.Notes, []string{condition.RackWarning}) {

@@ -159,7 +159,7 @@ func (s *search) judge(ctx context.Context, b metadata.BlobRef) unreadable {
 		ambiguous = ambiguous || len(u.drives) > before+1
 	}
 	slices.Sort(u.drives)
-	if u.drives = slices.Compact(u.drives); u.needed > len(u.drives) || u.needed > 0 && ambiguous {
+	if u.drives = slices.Compact(u.drives); u.needed > len(u.drives) || (u.needed > 0 && ambiguous) {
 		u.needed = len(u.drives)
 	}
 	return u

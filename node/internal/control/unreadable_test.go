@@ -26,7 +26,12 @@ import (
 func newOutageRig(t *testing.T, level uint32, groups ...ident.Group) *lostRig {
 	r := newLostRig(t, groups...)
 	wide := objecttest.NewSource(erasure.Profile{K: 2, M: 2}, 7).View()
-	r.source.Edit(func(v *cluster.View) { v.Format, v.PGs, v.Nodes, v.Drives = level, wide.PGs, wide.Nodes, wide.Drives })
+	r.source.Edit(func(v *cluster.View) {
+		v.Format = level
+		v.PGs = wide.PGs
+		v.Nodes = wide.Nodes
+		v.Drives = wide.Drives
+	})
 	if level >= format.PGIndex {
 		r.apply(metadata.Command{Op: metadata.OpIndexBlobs})
 	}
@@ -57,11 +62,12 @@ func (r *lostRig) expectUnreadable(want ...string) {
 			r.t.Errorf("%+v lacks its bucket or size", o)
 		}
 	}
-	if slices.Sort(want); !slices.Equal(got, want) {
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		r.t.Errorf("with %+v the list has\n%q, want\n%q", r.outage, got, want)
 	}
 	count := admin.UnreadableObjects{Objects: int64(len(want)), Complete: true, Drives: slices.Compact(slices.Sorted(slices.Values(drives)))}
-	if got := r.count(r.lister(), r.outage); got != nil && !reflect.DeepEqual(*got, count) || got == nil && len(want) > 0 {
+	if got := r.count(r.lister(), r.outage); (got != nil && !reflect.DeepEqual(*got, count)) || (got == nil && len(want) > 0) {
 		r.t.Errorf("with %+v the count is %+v, want %+v", r.outage, got, count)
 	}
 }
@@ -95,7 +101,8 @@ func TestRandomOutagesListExactlyTheObjectsWithTooFewShards(t *testing.T) {
 							good++
 						}
 					}
-					if slices.Sort(away); good < 2 && len(away) > 0 {
+					slices.Sort(away)
+					if good < 2 && len(away) > 0 {
 						want = append(want, fmt.Sprintf("%03d %d %d", i, away, min(2-good, len(away))))
 					}
 				}

@@ -70,7 +70,9 @@ func (s *search) outage() string {
 func (s *search) count(ctx context.Context) admin.UnreadableObjects {
 	type object struct{ bucket, version, upload ident.ID }
 	var mu sync.Mutex
-	objects, drives, complete := map[object]bool{}, map[uint32]bool{}, true
+	objects := map[object]bool{}
+	drives := map[uint32]bool{}
+	complete := true
 	add := func(found []unreadable, next string, err error) (more bool) {
 		mu.Lock()
 		defer mu.Unlock()

@@ -125,7 +125,10 @@ func callAll(ctx context.Context, v *cluster.View, timeout time.Duration, call f
 			if err != nil {
 				n.Error = oerr.Message(err)
 			}
-			n.Version, n.OldestFormat, n.NewestFormat, n.FolderFormat = r.Version, r.Oldest, r.Newest, r.Folders
+			n.Version = r.Version
+			n.OldestFormat = r.Oldest
+			n.NewestFormat = r.Newest
+			n.FolderFormat = r.Folders
 		})
 	}
 	calls.Wait()

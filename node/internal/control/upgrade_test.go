@@ -102,7 +102,7 @@ func (c *upgradeRig) Call(ctx context.Context, id ident.Node, method wire.Method
 	case m.hung:
 		<-ctx.Done()
 		return nil, ctx.Err()
-	case m.released || raising && id == c.rolledBack:
+	case m.released || (raising && id == c.rolledBack):
 		return nil, oerr.Errorf("wire.serve", oerr.NotImplemented, "method %d is not known here", method)
 	}
 	m.service.Serve(func(served wire.Method, _ wire.Role, h wire.Handler) {
@@ -181,7 +181,10 @@ func TestAnInterruptedFinalizeKeepsTheLevelAndCanBeRepeated(t *testing.T) {
 			interrupt(c)
 			c.expectRefusal(cause, "run objstore admin upgrade finalize again")
 			c.expectStatus("Finalizing has begun, so nodes n1")
-			c.rolledBack, c.members[3].diskErr, c.members[3].drivesFailed, c.execErr = 0, nil, false, nil
+			c.rolledBack = 0
+			c.members[3].diskErr = nil
+			c.members[3].drivesFailed = false
+			c.execErr = nil
 			c.expectFinalized()
 		})
 	}

@@ -67,7 +67,9 @@ func (p *Plan) request(s step, to *survivor) *request {
 	case stepConfig:
 		g := &p.groups[0]
 		i := slices.IndexFunc(g.members, func(r cluster.Replica) bool { return r.Node == to.Node })
-		req.Restarts, req.Rows, req.Changes = []host.Restart{g.restart(i)}, p.rows, p.changes
+		req.Restarts = []host.Restart{g.restart(i)}
+		req.Rows = p.rows
+		req.Changes = p.changes
 	case stepGroups:
 		for _, g := range p.groups[1:] {
 			switch {
@@ -82,7 +84,7 @@ func (p *Plan) request(s step, to *survivor) *request {
 		for _, g := range p.groups {
 			for _, r := range g.held {
 				drive := host.ReplicaDrive(r.Replica)
-				stays := slices.ContainsFunc(g.members, func(m cluster.Replica) bool { return m.ID == r.Replica || g.restarted() && m.Drive == drive })
+				stays := slices.ContainsFunc(g.members, func(m cluster.Replica) bool { return m.ID == r.Replica || (g.restarted() && m.Drive == drive) })
 				if r.on == to && !stays && r.SetAside == "" {
 					req.Destroy = append(req.Destroy, replicaRef{g.ID, drive})
 				}

@@ -129,7 +129,7 @@ func (n *Node) restore(groups []groupPlan) error {
 	fromBackup := map[ident.Group]ident.Drive{}
 	err := n.withStores(func(store storeOf) error {
 		for _, g := range groups {
-			if g.ID == 0 || g.source != cluster.SourceBackup && g.source != cluster.SourceEmpty {
+			if g.ID == 0 || (g.source != cluster.SourceBackup && g.source != cluster.SourceEmpty) {
 				continue
 			}
 			restarts = append(restarts, g.restart(0))

@@ -123,7 +123,8 @@ func (b *backupFile) issue(node ident.Node, newKeys bool) (*pki.Credentials, err
 			return nil, err
 		}
 	}
-	if g.CACert = ca.Cert.Raw; g.Number != 0 {
+	g.CACert = ca.Cert.Raw
+	if g.Number != 0 {
 		der, err := ca.KeyDER()
 		if err != nil {
 			return nil, err

@@ -24,7 +24,7 @@ func (p *Plan) checkLost(ctx context.Context) error {
 	for _, word := range p.options.Lost {
 		var matches []ident.Node
 		for id := range known {
-			if word == strconv.Itoa(int(id)) || v.Nodes[id] != nil && v.Nodes[id].Name == word {
+			if word == strconv.Itoa(int(id)) || (v.Nodes[id] != nil && v.Nodes[id].Name == word) {
 				matches = append(matches, id)
 			}
 		}

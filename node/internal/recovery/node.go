@@ -70,7 +70,7 @@ type replicaReport struct {
 
 // ahead reports whether r would win a Raft election against o.
 func (r *replicaReport) ahead(o *replicaReport) bool {
-	return r.LastTerm > o.LastTerm || r.LastTerm == o.LastTerm && r.LastIndex > o.LastIndex
+	return r.LastTerm > o.LastTerm || (r.LastTerm == o.LastTerm && r.LastIndex > o.LastIndex)
 }
 
 // Open locks a node's folders, and reads and verifies their metadata and the backup, if one is given. It changes nothing.
@@ -169,7 +169,9 @@ func (n *Node) inspectLocked() (*report, error) {
 	if newest.view != nil {
 		maps.Copy(r.Addresses, folder.SeedsOf(newest.view, 0))
 	}
-	n.mu.report, n.mu.config, n.mu.dirty = r, newest.rows, false
+	n.mu.report = r
+	n.mu.config = newest.rows
+	n.mu.dirty = false
 	return r, nil
 }
 

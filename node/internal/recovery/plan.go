@@ -165,7 +165,8 @@ func (p *Plan) loadConfig(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if p.level = v.Format; !v.Formed {
+	p.level = v.Format
+	if !v.Formed {
 		return p.unformedError()
 	}
 	if p.editor, err = cluster.NewRecoveryEditor(rows); err != nil {
@@ -232,7 +233,9 @@ func (p *Plan) chooseSource(id ident.Group) groupPlan {
 		}
 	}
 	if g.best != nil {
-		g.source, g.newest, g.spans = cluster.SourceSurvivor, g.best.Newest, g.best.Spans
+		g.source = cluster.SourceSurvivor
+		g.newest = g.best.Newest
+		g.spans = g.best.Spans
 		if g.hasMajority() {
 			g.source = cluster.SourceMajority
 		}
@@ -243,7 +246,9 @@ func (p *Plan) chooseSource(id ident.Group) groupPlan {
 		s, ok := b.groups[id]
 		saved := replicaReport{StoredReplica: host.StoredReplica{LastTerm: s.Term, LastIndex: s.Index}}
 		if ok && (refill || g.best == nil || saved.ahead(g.best.replicaReport)) {
-			g.source, g.newest, g.spans = cluster.SourceBackup, s.Time.UnixMilli(), b.spans[id]
+			g.source = cluster.SourceBackup
+			g.newest = s.Time.UnixMilli()
+			g.spans = b.spans[id]
 		}
 		g.term, g.index = max(g.term, s.Term), max(g.index, s.Index)
 	}
@@ -351,7 +356,8 @@ func (p *Plan) configMembers(v *cluster.View) []cluster.Replica {
 func writable(v *cluster.View, s *survivor) []ident.Drive {
 	var all, active []ident.Drive
 	for _, d := range s.Drives {
-		if all = append(all, d.ID); v.Drives[d.ID].State == cluster.DriveActive {
+		all = append(all, d.ID)
+		if v.Drives[d.ID].State == cluster.DriveActive {
 			active = append(active, d.ID)
 		}
 	}

@@ -125,9 +125,13 @@ func (p *Plan) notes() []string {
 			add("Bucket %s has LOST all its objects, and is recreated empty.", b.Name)
 		}
 	}
-	after, live, gone, moving := condition.Recovered(p.view), 0, 0, 0
+	after := condition.Recovered(p.view)
+	live := 0
+	gone := 0
+	moving := 0
 	for pg := range p.view.LivePGs() {
-		if live++; after.Gone(pg) > int(pg.Profile.M) {
+		live++
+		if after.Gone(pg) > int(pg.Profile.M) {
 			gone++
 		} else if after.Lacking(pg) > int(pg.Profile.M) {
 			moving++

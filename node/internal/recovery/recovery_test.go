@@ -98,7 +98,8 @@ func (s site) checkRecovered(names string) (v *cluster.View) {
 				s.t.Errorf("group %d has no majority", id)
 			}
 		}
-		if slices.Sort(have); !slices.Equal(have, slices.Sorted(slices.Values(want))) || !v.Recovering() {
+		slices.Sort(have)
+		if !slices.Equal(have, slices.Sorted(slices.Values(want))) || !v.Recovering() {
 			s.t.Errorf("the folders have replicas %v, and group 0 lists %v; recovering: %t", have, want, v.Recovering())
 		}
 	})

@@ -49,7 +49,8 @@ func TestASecondRecoveryCoversBothPeriodsOfLoss(t *testing.T) {
 		{entry(empty, 0), entry(saved, 30), entry(saved, 30)},
 	} {
 		r := cluster.Recovery{Groups: slices.Clone(c[1])}
-		if mergeOpen(&r, &cluster.Recovery{Began: 50, Groups: c[0]}, nil); !slices.Equal(r.Groups, c[2]) {
+		mergeOpen(&r, &cluster.Recovery{Began: 50, Groups: c[0]}, nil)
+		if !slices.Equal(r.Groups, c[2]) {
 			t.Errorf("%v and then %v is recorded as %v", c[0], c[1], r.Groups)
 		}
 	}

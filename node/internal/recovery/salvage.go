@@ -91,7 +91,8 @@ func inspectStore(dir string) (c storeContent, _ error) {
 		if !oerr.IsCorrupt(err) {
 			return c, err
 		}
-		if c.damage = oerr.Message(err); len(c.replicas) == done {
+		c.damage = oerr.Message(err)
+		if len(c.replicas) == done {
 			return c, nil
 		}
 	}

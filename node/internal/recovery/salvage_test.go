@@ -27,7 +27,8 @@ func (s site) damageGroup(name string, g ident.Group) {
 		check(s.t, store.Replace(to, func(rw host.ReadWriter) (err error) {
 			for i := 0; i < 500 && err == nil; i++ {
 				value := make([]byte, 1024)
-				if rand.Read(value); i == 250 {
+				rand.Read(value)
+				if i == 250 {
 					copy(value[500:], marker)
 				}
 				err = rw.Set(fmt.Appendf(nil, "\xfe%03d", i), value)
@@ -76,7 +77,8 @@ func TestOneCorruptBlockCostsOnlyItsGroup(t *testing.T) {
 			if text := fmt.Sprint(err); strings.Count(text, "(buckets:") != 1 || !strings.Contains(text, "group 2 (") || !strings.Contains(text, "is damaged") {
 				t.Fatalf("the refusal is: %v", err)
 			}
-			if o.EmptyGroups = []ident.Group{2}; at != "" {
+			o.EmptyGroups = []ident.Group{2}
+			if at != "" {
 				s.interrupt("n3 n4", o, at)
 			}
 			_, err = s.recover("n3 n4", o)

@@ -59,7 +59,11 @@ func (n *Node) survey(ctx context.Context, extra []string) (*survey, error) {
 				return nil, fmt.Errorf("objstore recover runs twice for node %s: stop the one with the older copy of its folders", f.Name)
 			}
 		}
-		next := slices.DeleteFunc(todo, func(addr string) bool { was := called[addr]; called[addr] = true; return was })
+		next := slices.DeleteFunc(todo, func(addr string) bool {
+			was := called[addr]
+			called[addr] = true
+			return was
+		})
 		if found, err = n.callAll(ctx, next); err != nil {
 			return nil, err
 		}
@@ -122,7 +126,10 @@ func (n *Node) callAll(ctx context.Context, addrs []string) ([]*survivor, error)
 
 // identify returns the member that listens at addr, or 0.
 func (n *Node) identify(ctx context.Context, addr string) (id ident.Node) {
-	conf := n.creds.MemberConfig(pki.ProtoRPC, func(peer ident.Node) error { id = peer; return nil })
+	conf := n.creds.MemberConfig(pki.ProtoRPC, func(peer ident.Node) error {
+		id = peer
+		return nil
+	})
 	if c, err := wire.DialTLS(ctx, addr, conf, pki.ProtoRPC, dialTimeout, wire.DefaultHandshakeTimeout); err == nil {
 		_ = c.Close() // nothing was sent
 	}

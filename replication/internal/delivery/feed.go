@@ -68,7 +68,8 @@ func newFeed(g *group, log *metadata.LogState, sub *metadata.Subscriber) *feed {
 func (f *feed) start(ctx context.Context, span metadata.Span) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.mu.span = span; !f.mu.running {
+	f.mu.span = span
+	if !f.mu.running {
 		f.mu.running = true
 		f.group.running.Go(func() { f.supervise(ctx) })
 	}
@@ -95,7 +96,8 @@ func (f *feed) supervise(ctx context.Context) {
 		case ctx.Err() != nil:
 			return
 		case errors.Is(err, ErrIdle), oerr.Is(err, oerr.NoSuchBucket):
-			if f.record(Outcome{}); f.stop() {
+			f.record(Outcome{})
+			if f.stop() {
 				return
 			}
 		case errors.Is(err, ErrRestart):
@@ -122,7 +124,7 @@ func (f *feed) deliver(ctx context.Context, span metadata.Span) error {
 	}
 	log := &a.Logs[0]
 	subscriber := f.id.in(log)
-	if subscriber == nil || subscriber.Kind == metadata.SubscriberNotification && subscriber.Cursor == log.End {
+	if subscriber == nil || (subscriber.Kind == metadata.SubscriberNotification && subscriber.Cursor == log.End) {
 		return ErrIdle
 	}
 	sub := Subscription{Group: g.Group, Term: g.Term, Bucket: span.Bucket, BucketName: log.BucketName,

@@ -222,7 +222,7 @@ func (g *group) trim(ctx context.Context) (wait time.Duration, err error) {
 		}
 		wait = min(wait, untilLapse(log))
 		resized := limit != 0 && limit != log.LimitBytes && log.Bytes > 0 // a held cursor commits nothing
-		if resized || untilLapse(log) <= 0 || keep > 0 && log.Bytes > keep {
+		if resized || untilLapse(log) <= 0 || (keep > 0 && log.Bytes > keep) {
 			_, failure := g.command(ctx, log.Span, &metadata.Command{Op: metadata.OpTrimLog, Log: metadata.LogCommand{KeepBytes: keep}})
 			if !oerr.Is(failure, oerr.NoSuchBucket) {
 				err = errors.Join(err, failure)
@@ -260,7 +260,9 @@ func (g *group) keepBytes() int64 {
 }
 
 func (g *group) ask(span metadata.Span, q *metadata.Query) (*metadata.Answer, error) {
-	q.Bucket, q.Generation, q.Key = span.Bucket, span.Generation, max(q.Key, span.Start)
+	q.Bucket = span.Bucket
+	q.Generation = span.Generation
+	q.Key = max(q.Key, span.Start)
 	return g.Ask(q)
 }
 
@@ -271,6 +273,9 @@ func (g *group) command(ctx context.Context, span metadata.Span, cmd *metadata.C
 	}
 	defer s.commands.Release(1)
 	defer g.touch(span.Bucket, false) // the log has shrunk
-	cmd.Bucket, cmd.Generation, cmd.Key, cmd.Log.LimitBytes = span.Bucket, span.Generation, span.Start, s.cfg.LogBytes
+	cmd.Bucket = span.Bucket
+	cmd.Generation = span.Generation
+	cmd.Key = span.Start
+	cmd.Log.LimitBytes = s.cfg.LogBytes
 	return s.cfg.Router.GroupCommand(ctx, g.Group, cmd)
 }

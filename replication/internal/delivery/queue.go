@@ -183,7 +183,9 @@ func (q *Queue) finish(t *Task, o Outcome, now time.Time) {
 		fallthrough
 	case !o.Unavailable:
 		q.answers++
-		q.streak, q.probes, q.probeDue = 0, 0, time.Time{}
+		q.streak = 0
+		q.probes = 0
+		q.probeDue = time.Time{}
 	case l.failedAt != q.answers:
 		q.streak++
 		l.isolated++
@@ -193,7 +195,9 @@ func (q *Queue) finish(t *Task, o Outcome, now time.Time) {
 		if n := len(t.Changes); n > 0 {
 			q.drop(l, t.Changes[n-1].Position)
 		}
-		l.jobs, l.failures, l.isolated = l.jobs[len(t.Jobs):], 0, 0
+		l.jobs = l.jobs[len(t.Jobs):]
+		l.failures = 0
+		l.isolated = 0
 	}
 	switch {
 	case q.removeIfEmpty(l):

@@ -115,7 +115,7 @@ func (r *run) close() {
 	r.releaseSlots()
 	r.window.Release()
 	r.feed.interrupted = len(r.queue.lanes) > 0
-	if r.term.Err() != nil || r.committing && (len(r.committed) == 0 || <-r.committed != nil) {
+	if r.term.Err() != nil || (r.committing && (len(r.committed) == 0 || <-r.committed != nil)) {
 		return
 	}
 	if commit := r.consumer.Checkpoint(r.queue); commit != nil {
@@ -222,7 +222,8 @@ func (r *run) read() error {
 	q.skipTo(stored.Cursor)
 	for i := range min(room, len(a.Changes)) {
 		if c := &a.Changes[i]; c.Position > q.read {
-			if q.read = c.Position; r.consumer.Wants(c) {
+			q.read = c.Position
+			if r.consumer.Wants(c) {
 				q.push(c)
 			}
 		}

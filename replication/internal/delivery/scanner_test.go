@@ -145,7 +145,8 @@ func TestCommitsAreRareAndDelayNoEvent(t *testing.T) {
 			if c.Op != metadata.OpAdvanceCursor {
 				return nil
 			}
-			if time.Sleep(200 * time.Millisecond); commits.Add(1) == 2 {
+			time.Sleep(200 * time.Millisecond)
+			if commits.Add(1) == 2 {
 				return oerr.Errorf("test", oerr.Unavailable, "no quorum")
 			}
 			return nil

@@ -29,10 +29,14 @@ type grant struct {
 // takeSlot returns a slot, or the zero Lease after it has queued for one. A run has at most one place
 // in each queue, so buckets take turns. That place belongs to no task, so no key depends on it.
 func (r *run) takeSlot(ctx context.Context, probe bool) (slot fair.Lease) {
-	kind, pool, caller := furtherSlot, r.scanner.slots, r.caller
+	kind := furtherSlot
+	pool := r.scanner.slots
+	caller := r.caller
 	switch {
 	case probe && r.probing == 0:
-		kind, pool, caller = firstProbeSlot, r.scanner.probes, caller+" first"
+		kind = firstProbeSlot
+		pool = r.scanner.probes
+		caller = caller + " first"
 	case probe:
 		kind, pool = furtherProbeSlot, r.scanner.probes
 	case r.queue.running == 0:

@@ -71,7 +71,8 @@ func TestOnlyAStreamAcknowledgesAndNothingIsBuffered(t *testing.T) {
 		err = b.publish(short, "frozen", nil)
 		cancel()
 	}
-	if wantError(t, err, "in time"); !silent.IsClosed() {
+	wantError(t, err, "in time")
+	if !silent.IsClosed() {
 		t.Error("a silent connection stays in use")
 	}
 	n.Process.Signal(syscall.SIGCONT)
@@ -111,7 +112,10 @@ func TestNATSWithATokenOrACredsFile(t *testing.T) {
 	operator, _ := nkeys.CreateOperator()
 	account, _ := nkeys.CreateAccount()
 	user, _ := nkeys.CreateUser()
-	public := func(k nkeys.KeyPair) string { text, _ := k.PublicKey(); return text }
+	public := func(k nkeys.KeyPair) string {
+		text, _ := k.PublicKey()
+		return text
+	}
 	jwt := func(issuer, subject nkeys.KeyPair, claims string) string {
 		encode := base64.RawURLEncoding.EncodeToString
 		text := encode([]byte(`{"typ":"JWT","alg":"ed25519-nkey"}`)) + "." +

@@ -88,7 +88,8 @@ func (n *Notifier) release(e target.Endpoint) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	p := n.mu.publishers[e.Revision]
-	if p.senders--; p.senders == 0 {
+	p.senders--
+	if p.senders == 0 {
 		delete(n.mu.publishers, e.Revision)
 	}
 	return p.senders == 0

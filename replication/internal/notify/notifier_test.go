@@ -43,7 +43,8 @@ func TestSendersShareAPublisherUntilTheTargetChanges(t *testing.T) {
 		t.Error("publishers are not shared by revision")
 	}
 	for i, s := range []*sender{first, second, changed} {
-		if s.Close(); len(n.mu.publishers) != 2-i {
+		s.Close()
+		if len(n.mu.publishers) != 2-i {
 			t.Errorf("%d publishers are left after %d senders have closed", len(n.mu.publishers), i+1)
 		}
 	}
@@ -69,7 +70,8 @@ func TestTheScannerHearsOfAnEventThatIsGivenUp(t *testing.T) {
 	s.refusals.record("bad", 1, delivery.ErrInvalid, time.Now().Add(-giveUpAfter))
 	for _, want := range []bool{false, true} {
 		err := s.Send(t.Context(), &metadata.Change{Kind: metadata.ChangePut, Key: "bad", Position: 1})
-		if wantError(t, err, `key "bad"`); errors.Is(err, delivery.ErrGiveUp) != want {
+		wantError(t, err, `key "bad"`)
+		if errors.Is(err, delivery.ErrGiveUp) != want {
 			t.Errorf("%v; want given up = %t", err, want)
 		}
 		s.refusals.record("good", 2, nil, time.Now())

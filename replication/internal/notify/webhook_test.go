@@ -22,7 +22,7 @@ import (
 // wantError requires an error that contains text, or none if text is empty.
 func wantError(t *testing.T, err error, text string) {
 	t.Helper()
-	if (err == nil) != (text == "") || err != nil && !strings.Contains(err.Error(), text) {
+	if (err == nil) != (text == "") || (err != nil && !strings.Contains(err.Error(), text)) {
 		t.Fatalf("got the error %v, want %q", err, text)
 	}
 }

@@ -89,7 +89,7 @@ func (c *consumer) Start(t *delivery.Task) delivery.Attempt {
 		a.editsFrom = max(a.position, c.state.RestoredBefore)
 		r.Resync = a.editsFrom == 0
 	}
-	a.awaitsWalk = c.state.Walk.Active() && t.Key > c.state.Walk.After || c.state.NextWalk.Active()
+	a.awaitsWalk = (c.state.Walk.Active() && t.Key > c.state.Walk.After) || c.state.NextWalk.Active()
 	r.Restored = a.position < c.state.RestoredBefore
 	r.Fresh = !t.Tried && !r.Restored && len(t.Jobs) == 0 && t.Changes[0].Kind.AddsVersion()
 	a.unseen = c.walk.see(t.Key) && !t.Tried && a.walked != nil && len(t.Jobs) == 1
@@ -117,7 +117,8 @@ func (a *attempt) Run(ctx context.Context) {
 	stack.Grow()
 	c := a.c
 	stream, err := c.dest.streams.Acquire(ctx, c.sub.Subscriber.Author, 1)
-	if a.err = err; err != nil {
+	a.err = err
+	if err != nil {
 		return
 	}
 	defer stream.Release()

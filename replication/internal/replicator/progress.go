@@ -71,7 +71,7 @@ func (p *progress) skip(key string, versions []copier.Skip) error {
 
 // updates reports whether the stored row of a key is about to change.
 func (p *progress) updates(key string) bool {
-	return p.rows[key] != rowUpdate{} || p.inFlight != nil && p.inFlight.rows[key] != rowUpdate{}
+	return p.rows[key] != rowUpdate{} || (p.inFlight != nil && p.inFlight.rows[key] != rowUpdate{})
 }
 
 // settle reports whether the commit in flight has finished, and then forgets it.

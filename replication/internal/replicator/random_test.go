@@ -58,7 +58,8 @@ func (r *rig) injectFaults(seed uint64) {
 		if c.Op != metadata.OpReplicationProgress {
 			return nil
 		}
-		if retry.Pause(r.Context(), 300*time.Millisecond); oneIn(30) { // in simulated time
+		retry.Pause(r.Context(), 300*time.Millisecond)
+		if oneIn(30) { // in simulated time
 			return oerr.Errorf("test", oerr.OutcomeUnknown, "lost")
 		}
 		return nil

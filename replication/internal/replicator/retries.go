@@ -75,7 +75,8 @@ func (c *consumer) planRetries(q *delivery.Queue, now time.Time) (time.Time, err
 			p.add(q, row)
 		}
 	}
-	if p.after = a.Next; a.Truncated {
+	p.after = a.Next
+	if a.Truncated {
 		return now, nil
 	}
 	p.passes++

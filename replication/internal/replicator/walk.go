@@ -78,7 +78,8 @@ func (c *consumer) planWalk(q *delivery.Queue, now time.Time) (time.Time, error)
 			w.next++
 			continue
 		}
-		if w.fed = w.page.last; now.Before(w.due) {
+		w.fed = w.page.last
+		if now.Before(w.due) {
 			return w.due, nil
 		}
 		if err := c.readWalkPage(now); err != nil {
@@ -135,7 +136,10 @@ func (w *walk) checkpoint(p *metadata.ReplicationProgress) {
 	}
 	w.ended = w.exhausted() && len(w.pending) == 0
 	if w.ended || after != w.After || w.done > 0 {
-		p.WalkID, p.WalkAfter, p.WalkKeys, p.WalkDone = w.ID, after, w.done, w.ended
+		p.WalkID = w.ID
+		p.WalkAfter = after
+		p.WalkKeys = w.done
+		p.WalkDone = w.ended
 		w.After, w.done = after, 0
 	}
 }

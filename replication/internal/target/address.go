@@ -69,7 +69,7 @@ func splitOne(kind arn.Kind, text string) (origin, path string, err error) {
 
 func validHost(host string) bool {
 	const allowed = "abcdefghijklmnopqrstuvwxyz0123456789-_."
-	return net.ParseIP(host) != nil || host != "" && strings.Trim(strings.ToLower(host), allowed) == ""
+	return net.ParseIP(host) != nil || (host != "" && strings.Trim(strings.ToLower(host), allowed) == "")
 }
 
 // isWord reports whether text has only visible ASCII characters.

@@ -35,7 +35,7 @@ func TestURLs(t *testing.T) {
 		{arn.NATS, "a.example/objects", "--subject"},
 	} {
 		origin, path, err := splitURL(c.kind, c.text)
-		if err == nil && origin+" "+path != c.want || err != nil && (!strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hunter2")) {
+		if (err == nil && origin+" "+path != c.want) || (err != nil && (!strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hunter2"))) {
 			t.Errorf("%q: %q, %q, %v", c.text, origin, path, err)
 		}
 	}

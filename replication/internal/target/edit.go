@@ -23,7 +23,7 @@ type draft struct {
 // edit applies a request. Its errors describe bad input, and quote no secret.
 func (d *draft) edit(v *cluster.View, req admin.TargetRequest) error {
 	switch {
-	case !d.Kind.Valid() || d.URL == "" && req.URL == "":
+	case !d.Kind.Valid() || (d.URL == "" && req.URL == ""):
 		return errors.New("a target needs a URL and a kind, which is s3, webhook or nats")
 	case req.Kind != "" && arn.Kind(req.Kind) != d.Kind:
 		return fmt.Errorf("target %s is of kind %s, which cannot change: add another target", d.Name, d.Kind)

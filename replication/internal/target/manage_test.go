@@ -140,7 +140,7 @@ func TestWhoMayUseATarget(t *testing.T) {
 		t.Helper()
 		_, err := r.Authority.ResolveTarget(ctx, who, "arn:objstore:sqs::hook:webhook")
 		for _, err := range []error{err, r.MayUse(ctx, who.ID, "hook")} {
-			if want && err != nil || !want && !oerr.Is(err, oerr.PermissionDenied) {
+			if (want && err != nil) || (!want && !oerr.Is(err, oerr.PermissionDenied)) {
 				t.Errorf("%s: %v", who.Name, err)
 			}
 		}

@@ -120,7 +120,8 @@ func malformed(err error) error {
 func (f *Form) expand(filename string) error {
 	size := 0
 	for name, value := range f.Fields {
-		if size += len(value) + strings.Count(value, filenameVariable)*len(filename); size > MaxFields {
+		size += len(value) + strings.Count(value, filenameVariable)*len(filename)
+		if size > MaxFields {
 			return tooLarge()
 		}
 		f.Fields[name] = strings.ReplaceAll(value, filenameVariable, filename)

@@ -98,7 +98,7 @@ func FuzzForm(f *testing.F) {
 			return
 		}
 		content, err := io.ReadAll(form)
-		if err == nil && (int64(len(content)) < form.MinSize || !strings.Contains(body, string(content)+"\r\n--b") && !strings.Contains(body, string(content)+"\n--b")) {
+		if err == nil && (int64(len(content)) < form.MinSize || (!strings.Contains(body, string(content)+"\r\n--b") && !strings.Contains(body, string(content)+"\n--b"))) {
 			t.Fatalf("the file %q does not end at a boundary", content)
 		}
 	})
@@ -168,7 +168,8 @@ func TestPolicyChecksEveryField(t *testing.T) {
 	for name, value := range map[string]string{"bucket": "B", "key": "$in/a", "success_action_status": "", "content-type": "image/png,text/html",
 		"x-amz-meta-other": "", "x-amz-security-token": "other"} {
 		fields := maps.Clone(valid)
-		if fields[name] = value; value == "" && valid[name] != "" {
+		fields[name] = value
+		if value == "" && valid[name] != "" {
 			delete(fields, name)
 		}
 		if err := p.Check(fields, expiration); code(err) != "AccessDenied" || !strings.Contains(err.Error(), name) || strings.Contains(err.Error(), "secret") {

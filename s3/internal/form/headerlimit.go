@@ -22,7 +22,8 @@ type headerLimit struct {
 func (h *headerLimit) Read(p []byte) (int, error) {
 	n, err := h.Reader.Read(p)
 	for piece := range bytes.Lines(p[:n]) {
-		if h.line = append(h.line, piece...); piece[len(piece)-1] != '\n' {
+		h.line = append(h.line, piece...)
+		if piece[len(piece)-1] != '\n' {
 			break
 		}
 		switch {

@@ -140,7 +140,9 @@ func newFastCluster(t *testing.T) *fastCluster {
 	t.Cleanup(func() { check(t, mr.Close()) })
 	c.token, err = rdma.ParseToken(r.token)
 	check(t, err)
-	c.token.Addr, c.token.Size, c.token.RKey = mr.Addr(0), multipartBytes, uint32(mr.RKey())
+	c.token.Addr = mr.Addr(0)
+	c.token.Size = multipartBytes
+	c.token.RKey = uint32(mr.RKey())
 
 	buffers := mapMemory(t, 320<<20) // the engine's default on two cores
 	c.fabric, err = dc.Open(context.Background(), dc.Config{Ports: []dc.Port{{Device: "mlx5_0"}}, Buffers: buffers, StagingBytes: 192 << 20}, nil)

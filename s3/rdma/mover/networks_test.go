@@ -31,7 +31,7 @@ func TestAUsersNetworksNarrowTheRuleAndNeverWidenIt(t *testing.T) {
 		s := New(rule, Deps{Node: func(netip.Addr) bool { return false }})
 		s.keeper = &fakeKeeper{order: brokenOrder{}, gid: gid}
 		expect := func(what string, no *rdma.Refusal) {
-			if no == nil && c.reason != "" || no != nil && (no.Reason != c.reason || !no.Denied) {
+			if (no == nil && c.reason != "") || (no != nil && (no.Reason != c.reason || !no.Denied)) {
 				t.Errorf("%s: %+v: %v", what, c, no)
 			}
 		}

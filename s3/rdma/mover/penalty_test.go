@@ -17,7 +17,9 @@ import (
 )
 
 func TestPenaltiesDoubleUpToALimitAndReset(t *testing.T) {
-	p, now, client := newPenalties(), time.Unix(1_000_000, 0), rc.Owner{AccessKey: "key"}
+	p := newPenalties()
+	now := time.Unix(1_000_000, 0)
+	client := rc.Owner{AccessKey: "key"}
 	offend := func(every time.Duration) (penalty time.Duration) {
 		for range penaltyErrors {
 			now = now.Add(every)

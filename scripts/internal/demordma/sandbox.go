@@ -52,7 +52,8 @@ func runInSandbox() (err error) {
 	if err != nil {
 		return namespaceError(err)
 	}
-	if err = cmd.Wait(); cmd.ProcessState.ExitCode() == 1 {
+	err = cmd.Wait()
+	if cmd.ProcessState.ExitCode() == 1 {
 		return errReported
 	}
 	return err

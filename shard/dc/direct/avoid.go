@@ -110,7 +110,8 @@ func (a *avoidance) record(client clientKey, reason Reason) {
 			a.mu.clients[client] = &outage{}
 		}
 		o := a.mu.clients[client]
-		if o.failed = time.Now(); o.lifted {
+		o.failed = time.Now()
+		if o.lifted {
 			o.lifted, o.probed = false, o.failed
 		}
 	}
@@ -148,7 +149,9 @@ func (tr *Transfer) avoids(node ident.Node, r *remote) bool {
 func (tr *Transfer) probe(node ident.Node, r *remote) {
 	o := tr.newOrder([]shard.Placement{{Read: shard.ReadRequest{Length: 1}, Pieces: []shard.Piece{{Len: 1}}}})
 	needsNewRelease := o.extended()
-	o.probe, o.transfer, o.remaining = true, ident.New(), Budget
+	o.probe = true
+	o.transfer = ident.New()
+	o.remaining = Budget
 	res := tr.g.send(node, r, o)
 	if ReasonOf(res.err) == ReasonClock {
 		res = tr.g.send(node, r, o)

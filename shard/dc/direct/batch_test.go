@@ -44,7 +44,8 @@ func TestANodeThatRefusesBatchesGetsSinglePlacementsUntilItIsUpgraded(t *testing
 		var sizes []int
 		upgraded := false
 		g := NewGateway(&scripted{reply: func(_ context.Context, o *order) (*answer, error) {
-			if sizes = append(sizes, len(o.placements)); len(o.placements) > 1 && !upgraded {
+			sizes = append(sizes, len(o.placements))
+			if len(o.placements) > 1 && !upgraded {
 				return nil, oerr.Errorf("test", oerr.InvalidArgument, "expected version 1")
 			}
 			return done()
@@ -70,7 +71,10 @@ func TestANodeThatRefusesBatchesGetsSinglePlacementsUntilItIsUpgraded(t *testing
 func TestTheLinkBoundsTheBytesOrderedForAClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		s := &scripted{reply: func(context.Context, *order) (*answer, error) { <-release; return done() }}
+		s := &scripted{reply: func(context.Context, *order) (*answer, error) {
+			<-release
+			return done()
+		}}
 		tr := NewGatewayFor(s, func() int64 { return 48 << 20 }).Begin(t.Context(), target())
 		defer tr.Close()
 		size, _ := tr.PlacementLimits()

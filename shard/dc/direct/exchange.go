@@ -52,7 +52,8 @@ func (tr *Transfer) exchange(node ident.Node, r *remote, ps []shard.Placement) (
 			return result{err: notPlaced(ReasonStopped, "the request has ended")}
 		}
 		sent := time.Now()
-		if o.remaining = Budget; !o.revocable {
+		o.remaining = Budget
+		if !o.revocable {
 			o.remaining = min(Budget, tr.postBy.Sub(sent)).Truncate(time.Millisecond)
 		}
 		if o.remaining < leastBudget {
@@ -61,7 +62,7 @@ func (tr *Transfer) exchange(node ident.Node, r *remote, ps []shard.Placement) (
 		res = tr.g.send(node, r, o)
 		reason := ReasonOf(res.err)
 		queued := o.revocable && reason == ReasonBusy && time.Since(sent) >= shareWait
-		if res.open || reason != ReasonClock && !queued {
+		if res.open || (reason != ReasonClock && !queued) {
 			break
 		}
 	}

@@ -54,7 +54,8 @@ func TestWritesEndOnlyWithProof(t *testing.T) {
 			if took := time.Since(began); tr.WritesEnded() != c.ended || took != min(c.delay, patience) {
 				t.Errorf("%s: ended is %t after %s", name, tr.WritesEnded(), took)
 			}
-			if <-time.After(time.Minute); tr.WritesEnded() != c.ended {
+			<-time.After(time.Minute)
+			if tr.WritesEnded() != c.ended {
 				t.Errorf("%s: time changed the verdict", name)
 			}
 		})
@@ -78,7 +79,8 @@ func TestAFailingNodeDelaysOneGetAndReturnsAfterAProbe(t *testing.T) {
 				for range n {
 					began, tr := time.Now(), g.Begin(t.Context(), revocable())
 					err = tr.Place(t.Context(), 2, placementOf(1))
-					if tr.Close(); time.Since(began) > 0 {
+					tr.Close()
+					if time.Since(began) > 0 {
 						delays++
 					}
 					<-time.After(time.Second)
@@ -158,7 +160,10 @@ func TestAStatedRateIsBoundedAndBindsOnlyItsUser(t *testing.T) {
 	for mbps, want := range map[int]int{1: 4, 100_000: 12, 400_000: 48, 1<<31 - 1: 54} {
 		synctest.Test(t, func(t *testing.T) {
 			release := make(chan struct{})
-			s := &scripted{reply: func(context.Context, *order) (*answer, error) { <-release; return done() }}
+			s := &scripted{reply: func(context.Context, *order) (*answer, error) {
+				<-release
+				return done()
+			}}
 			g := NewGateway(s)
 			var wg sync.WaitGroup
 			flood := func(user string, mbps int) (sent int) {

@@ -47,22 +47,28 @@ func TestAClientThatOrdersMuchLeavesOthersTheirShare(t *testing.T) {
 			t.Fatal("more than there is")
 		}
 		ctx, stop := context.WithCancel(t.Context())
-		go func() { _, err := s.takeSlots(ctx, "1", 1, shareWait); mine <- err }()
+		go func() {
+			_, err := s.takeSlots(ctx, "1", 1, shareWait)
+			mine <- err
+		}()
 		synctest.Wait()
 		held.Shrink(3)
-		if synctest.Wait(); len(mine) > 0 {
+		synctest.Wait()
+		if len(mine) > 0 {
 			t.Fatal("the one that had three of five got the last")
 		}
 		third := s.take(t, 3, 1)
 		if third.Size() != 1 {
 			t.Fatal("another was refused")
 		}
-		if stop(); <-mine == nil {
+		stop()
+		if <-mine == nil {
 			t.Fatal("given to somebody who had left")
 		}
 		held.Release()
 		other.Release()
-		if third.Release(); s.shares.Used() != 0 || s.shares.Waiting() != 0 {
+		third.Release()
+		if s.shares.Used() != 0 || s.shares.Waiting() != 0 {
 			t.Errorf("%d slots are held, and %d orders wait", s.shares.Used(), s.shares.Waiting())
 		}
 	})
@@ -74,7 +80,8 @@ func TestAWaitingBatchGetsAllItsSlotsAtOnce(t *testing.T) {
 		held := s.take(t, 1, 4)
 		go func() { got <- s.take(t, 1, 4).Size() }()
 		for free := range 4 {
-			if synctest.Wait(); len(got) > 0 {
+			synctest.Wait()
+			if len(got) > 0 {
 				t.Fatalf("it began with %d free slots", free)
 			}
 			held.Shrink(held.Size() - 1)
@@ -128,7 +135,8 @@ func TestWaitersThatGiveUpLeaveTheQueue(t *testing.T) {
 		if n := s.take(t, 1, 1).Size(); n != 1 || time.Since(began) != 2*time.Millisecond {
 			t.Fatalf("got %d slots after %s, expected 1 when the first waiter left", n, time.Since(began))
 		}
-		if synctest.Wait(); s.shares.Used() != 2 {
+		synctest.Wait()
+		if s.shares.Used() != 2 {
 			t.Errorf("%d slots are held, expected 2", s.shares.Used())
 		}
 	})

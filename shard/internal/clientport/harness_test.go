@@ -76,7 +76,9 @@ type server struct {
 
 func openServer(t *testing.T, transport string, cfg dc.Config, devices ...string) *server {
 	t.Helper()
-	cfg.Initiators, cfg.StagingBytes, cfg.RetryPause = 2, 8<<20, 50*time.Millisecond
+	cfg.Initiators = 2
+	cfg.StagingBytes = 8 << 20
+	cfg.RetryPause = 50 * time.Millisecond
 	for _, d := range devices {
 		cfg.Ports = append(cfg.Ports, dc.Port{Device: d})
 	}
@@ -167,7 +169,9 @@ func (s *server) serve(c client) error {
 			return err
 		}
 		defer conn.Retire(io.EOF)
-		path.DGID, path.DLID, path.Global = side.GID, side.LID, path.Global || side.Global
+		path.DGID = side.GID
+		path.DLID = side.LID
+		path.Global = path.Global || side.Global
 		path.TrafficClass, path.SL = side.TrafficClass, side.ServiceLevel
 		check(t, qp.Init(verbs.InitAttr{Port: 1, Access: clientport.RemoteAccess}))
 		check(t, qp.RTR(verbs.RTRAttr{Path: path, MTU: side.MTU, DestQPN: side.QPN, RecvPSN: side.PSN, MaxDestRdAtomic: 1}))

@@ -140,7 +140,9 @@ func (h *Health) Failed(path Path, number uint32) {
 		p.failures[path.Client] = f
 		h.mu.paths++
 	}
-	f.last, f.target, f.excused = now, number, false
+	f.last = now
+	f.target = number
+	f.excused = false
 	if !p.suspect() && !slices.Contains(p.streak, path.Client) {
 		p.streak, p.retry = append(p.streak, path.Client), h.newSchedule(now)
 	}

@@ -55,7 +55,9 @@ func TestOnlySilenceCountsAgainstAPath(t *testing.T) {
 		{name: "success", answers: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			h, healthy, failed := NewHealth(0, nil), pathOf("a", 1), pathOf("a", 2)
+			h := NewHealth(0, nil)
+			healthy := pathOf("a", 1)
+			failed := pathOf("a", 2)
 			h.Failed(failed, 7)
 			for _, path := range []Path{healthy, failed} {
 				ctx, hangUp := context.WithCancel(t.Context())
@@ -65,13 +67,14 @@ func TestOnlySilenceCountsAgainstAPath(t *testing.T) {
 					t.Cleanup(cancel)
 				}
 				err := h.Attempt(ctx, path, 7, func() error {
-					if <-time.After(c.after); c.hangUp {
+					<-time.After(c.after)
+					if c.hangUp {
 						hangUp()
 					}
 					return c.result
 				})
 				hangUp()
-				if at, ok := errors.AsType[*PortError](err); !errors.Is(err, c.result) || err != nil && (!ok || at.Port != "a") {
+				if at, ok := errors.AsType[*PortError](err); !errors.Is(err, c.result) || (err != nil && (!ok || at.Port != "a")) {
 					t.Errorf("%s: %v, expected %v with the port", c.name, err, c.result)
 				}
 			}
@@ -168,12 +171,17 @@ func TestRetriesOfAPathAreSpacedByTimeAndByTransfers(t *testing.T) {
 
 func TestASilentTargetGetsOneBatchAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, path, results := NewHealth(0, nil), pathOf("a", 1), make(chan error)
+		h := NewHealth(0, nil)
+		path := pathOf("a", 1)
+		results := make(chan error)
 		running, ended := make(chan struct{}, 100), make(chan error, 100)
 		start := func(n int, path Path, number uint32) {
 			for range n {
 				go func() {
-					ended <- h.Attempt(t.Context(), path, number, func() error { running <- struct{}{}; return <-results })
+					ended <- h.Attempt(t.Context(), path, number, func() error {
+						running <- struct{}{}
+						return <-results
+					})
 				}()
 			}
 		}
@@ -219,7 +227,9 @@ func TestASilentTargetGetsOneBatchAtATime(t *testing.T) {
 // One process keeps using RC connections whose queue pairs are gone, while another on its host is healthy.
 func TestADeadConnectionFailsNoOtherConnectionOfItsAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, path, retries := NewHealth(0, nil), pathOf("a", 1), make(chan error)
+		h := NewHealth(0, nil)
+		path := pathOf("a", 1)
+		retries := make(chan error)
 		defer close(retries)
 		h.ends(path, AnyConnection, noAnswer)
 		h.expectGrade(t, path, pathFailed) // it still counts for the choice of a port

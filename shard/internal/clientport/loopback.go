@@ -108,7 +108,8 @@ func transfer(begin func() (io.ReadWriteCloser, error), want []byte, move func(i
 		return err
 	}
 	got, err := move(t)
-	if closeErr := t.Close(); err == nil {
+	closeErr := t.Close()
+	if err == nil {
 		err = closeErr
 	}
 	if err == nil && !bytes.Equal(got, want) {

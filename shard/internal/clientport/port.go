@@ -91,7 +91,8 @@ func (p *Port[D]) refresh(d D) bool {
 	if down == nil || len(old.GIDs) == 0 {
 		p.mu.state = now
 	}
-	if p.mu.down = down; down != nil {
+	p.mu.down = down
+	if down != nil {
 		p.gate.Reset()
 	}
 	p.mu.Unlock()

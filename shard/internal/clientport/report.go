@@ -36,7 +36,7 @@ func (h *Health) Report(port string) PathReport {
 			r.Broken++
 			r.Clients = append(r.Clients, client.String())
 		}
-		r.Silent = r.Silent || p.suspect() || f.broken && p.answered.Before(f.first)
+		r.Silent = r.Silent || p.suspect() || (f.broken && p.answered.Before(f.first))
 	}
 	slices.Sort(r.Clients)
 	r.Clients = r.Clients[:min(len(r.Clients), maxNamed)]

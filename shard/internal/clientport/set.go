@@ -84,7 +84,7 @@ func (s *Set[D]) Open(names []Name, requireAll bool) error {
 		}
 		s.Ports = append(s.Ports, p)
 	}
-	if len(s.Ports) == 0 || requireAll && len(errs) > 0 {
+	if len(s.Ports) == 0 || (requireAll && len(errs) > 0) {
 		return oerr.Errorf("clientport.Open", oerr.Unavailable, "%w: no port fits: %w",
 			verbs.ErrNoDevice, errors.Join(errs...))
 	}
@@ -135,7 +135,8 @@ func (s *Set[D]) Enter() error {
 func (s *Set[D]) Leave() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.users--; s.mu.closed && s.mu.users == 0 {
+	s.mu.users--
+	if s.mu.closed && s.mu.users == 0 {
 		close(s.mu.quiet)
 	}
 }
@@ -151,7 +152,8 @@ func (s *Set[D]) Close() error {
 func (s *Set[D]) close() error {
 	s.stopSelfTests()
 	s.mu.Lock()
-	if s.mu.closed = true; s.mu.users == 0 {
+	s.mu.closed = true
+	if s.mu.users == 0 {
 		close(s.mu.quiet)
 	}
 	s.mu.Unlock()

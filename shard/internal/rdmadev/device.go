@@ -100,7 +100,8 @@ func (h *Hold) Release() {
 	if !h.quarantined {
 		d.mu.active--
 	}
-	if d.mu.users--; d.mu.users == 0 && d.mu.givenUp != nil {
+	d.mu.users--
+	if d.mu.users == 0 && d.mu.givenUp != nil {
 		close(d.unused)
 	}
 }

@@ -35,7 +35,8 @@ func TestUnstagedBatchesFollowTheClientsSpeed(t *testing.T) {
 			var got []int
 			perChunk, next := c.first, uint64(0)
 			link := func(ctx context.Context, _ time.Time, batch []staged.Request) error {
-				if got = append(got, len(batch)); batch[0].Offset != next {
+				got = append(got, len(batch))
+				if batch[0].Offset != next {
 					t.Errorf("%s: a batch at %d, expected %d", name, batch[0].Offset, next)
 				}
 				select {

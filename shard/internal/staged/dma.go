@@ -79,8 +79,11 @@ func (s *Stream) transfer(op verbs.Opcode, spans []shard.Span, at []int64) error
 		}
 	}
 	if op == verbs.OpWrite && s.cfg.Immediate && len(requests) > 0 {
-		if last := &requests[len(requests)-1]; end == s.cfg.Window {
-			last.Op, last.Total, s.last = verbs.OpWriteImm, uint32(end), nil
+		last := &requests[len(requests)-1]
+		if end == s.cfg.Window {
+			last.Op = verbs.OpWriteImm
+			last.Total = uint32(end)
+			s.last = nil
 		} else { // more may follow, so Close sends the immediate data
 			s.last = append(s.last[:0], last.Data[last.Length-1])
 		}

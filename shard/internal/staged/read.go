@@ -23,7 +23,8 @@ func (s *Stream) Read(dst []byte) (int, error) {
 		return 0, err
 	}
 	p := s.pieces[0]
-	if <-p.done; !p.held {
+	<-p.done
+	if !p.held {
 		return 0, s.failure()
 	}
 	n := copy(dst, s.cfg.Pool.Slot(p.Slot)[s.offset-p.Offset:p.Length])

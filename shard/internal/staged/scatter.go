@@ -78,7 +78,9 @@ func (s *Stream) scatter(requests []Request) []Request {
 	for _, r := range requests {
 		i := s.extentOf(r.Offset)
 		for done := 0; done < r.Length; i++ {
-			e, at, part := s.extents[i], r.Offset+uint64(done), r
+			e := s.extents[i]
+			at := r.Offset + uint64(done)
+			part := r
 			part.Offset = e.offset + (at - e.start)
 			part.Length = int(min(uint64(r.Length-done), e.end-at))
 			if r.Buf == nil {
@@ -86,7 +88,8 @@ func (s *Stream) scatter(requests []Request) []Request {
 			} else {
 				part.Data = r.Data[done:][:part.Length]
 			}
-			if done += part.Length; done < r.Length {
+			done += part.Length
+			if done < r.Length {
 				part.Op = verbs.OpWrite
 			}
 			parts = append(parts, part)

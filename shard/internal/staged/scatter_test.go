@@ -81,7 +81,7 @@ func scatterRandomly(t *testing.T, seed byte) {
 	}
 	for i, r := range executed {
 		last := immediate && i == len(executed)-1
-		if last != (r.Op == verbs.OpWriteImm) || last && int(r.Total) != len(body) {
+		if last != (r.Op == verbs.OpWriteImm) || (last && int(r.Total) != len(body)) {
 			t.Fatalf("seed %d: request %d of %d is %v with a total of %d", seed, i+1, len(executed), r.Op, r.Total)
 		}
 	}

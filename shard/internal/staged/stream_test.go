@@ -53,7 +53,8 @@ func (r *remote) link(ctx context.Context, postBy time.Time, batch []staged.Requ
 	}
 	<-time.After(r.delay)
 	for _, req := range batch {
-		if local := r.pool.Slot(req.Slot)[:req.Length]; req.Op == verbs.OpRead {
+		local := r.pool.Slot(req.Slot)[:req.Length]
+		if req.Op == verbs.OpRead {
 			copy(local, r.memory[req.Offset:])
 		} else {
 			copy(r.memory[req.Offset:], local)
@@ -81,7 +82,9 @@ func moveRandomly(t *testing.T, seed uint64, pool *dc.Staging, engine chan struc
 	s := r.open(t.Context(), clientwait.Config{Timeout: time.Hour}, immediate)
 	move := s.Write
 	if reads {
-		r.memory, local, move = body, got, s.Read
+		r.memory = body
+		local = got
+		move = s.Read
 	}
 	admit := sync.OnceFunc(func() { engine <- struct{}{} })
 	for len(local) > 0 {
@@ -99,7 +102,7 @@ func moveRandomly(t *testing.T, seed uint64, pool *dc.Staging, engine chan struc
 	}
 	for i, req := range r.executed {
 		last := immediate && i == len(r.executed)-1
-		if last != (req.Op == verbs.OpWriteImm) || last && int(req.Offset)+req.Length != len(body) {
+		if last != (req.Op == verbs.OpWriteImm) || (last && int(req.Offset)+req.Length != len(body)) {
 			t.Errorf("seed %d: request %d of %d is %+v", seed, i+1, len(r.executed), req)
 		}
 	}

@@ -36,7 +36,7 @@ func (s *Stream) write(src []byte) (done int, err error) {
 
 // makeRoom ensures that filling has room for another byte.
 func (s *Stream) makeRoom() error {
-	if err := s.failure(); err != nil || s.filling != nil && s.filling.Length < s.cfg.Chunk {
+	if err := s.failure(); err != nil || (s.filling != nil && s.filling.Length < s.cfg.Chunk) {
 		return err
 	}
 	s.flush()

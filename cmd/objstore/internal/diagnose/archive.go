@@ -128,7 +128,9 @@ func (w *writer) node(dir string, n *node) {
 	if len(report.RDMALog) > 0 {
 		w.text(dir+"rdma.log", terminal.Text(strings.Join(report.RDMALog, "\n")+"\n"))
 	}
-	report.Settings, report.Metrics, report.RDMALog = nil, "", nil
+	report.Settings = nil
+	report.Metrics = ""
+	report.RDMALog = nil
 	if report.Machine != nil {
 		report.Machine = new(*report.Machine)
 		w.check(dir+"pfc-check-saved", report.Machine.SavedCheck)

@@ -142,7 +142,11 @@ func (a *Archive) findCluster(ctx context.Context) error {
 	errs := a.eachEndpoint(func(i int, client *admin.Client) error {
 		info, err := ask(ctx, client.Info)
 		if err == nil {
-			found.Do(func() { a.endpoint, a.client, a.info = a.opts.Endpoints[i], client, redactInfo(info) })
+			found.Do(func() {
+				a.endpoint = a.opts.Endpoints[i]
+				a.client = client
+				a.info = redactInfo(info)
+			})
 			cancel()
 		}
 		return err
@@ -194,7 +198,10 @@ func eachNode(ctx context.Context, nodes []*node, f func(context.Context, *node)
 	for _, alive := range []bool{true, false} {
 		for _, n := range nodes {
 			if (n.State == admin.StateAlive) == alive {
-				group.Go(func() error { f(ctx, n); return nil })
+				group.Go(func() error {
+					f(ctx, n)
+					return nil
+				})
 			}
 		}
 	}

@@ -72,7 +72,7 @@ func TestRDMAIsMeasuredOnlyWhereItIsOnAndMarkedIfEitherEndIsEmulated(t *testing.
 	counts := map[string]int{}
 	for _, m := range planSpeedTest(nodes, time.Minute) {
 		counts[m.Transport]++
-		if m.Transport == rdma && (m.From == 1 || m.To == 1) || m.Emulated != (m.Transport == rdma && (m.From == 2 || m.To == 2)) {
+		if (m.Transport == rdma && (m.From == 1 || m.To == 1)) || m.Emulated != (m.Transport == rdma && (m.From == 2 || m.To == 2)) {
 			t.Errorf("%+v", m)
 		}
 	}

@@ -140,10 +140,16 @@ func (a *Archive) GapLines() []string {
 func nodeTable(nodes []*node) []string {
 	lines := []string{"NAME\tID\tSTATE\tVERSION\tUP FOR\tCLOCK\tMEMLOCK\tCORES\tMEMORY\tKERNEL\tSYSTEM"}
 	for _, n := range nodes {
-		id, state, up, clock := fmt.Sprint(n.ID), n.State, unknown, unknown
+		id := fmt.Sprint(n.ID)
+		state := n.State
+		up := unknown
+		clock := unknown
 		switch {
 		case n.ID == 0:
-			id, state, up, clock = "-", "-", "-", "-"
+			id = "-"
+			state = "-"
+			up = "-"
+			clock = "-"
 		case !n.report.Time.IsZero():
 			up, clock = n.report.Time.Sub(n.report.Started).Round(time.Second).String(), fmt.Sprintf("%+ds", int64(n.clockOffset.Round(time.Second).Seconds()))
 		}

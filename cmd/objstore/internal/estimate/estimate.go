@@ -117,14 +117,20 @@ type Limit struct {
 // clientGbps Gbit/s in all, and that many concurrent requests. Either is 0 if it is unknown.
 func (h Hardware) Limits(path Path, clientGbps float64, requests int) []Limit {
 	remote, stored := (h.Nodes-1)/h.Nodes, (h.K+h.M)/h.K
-	crossings, drive, cpu := 1.0, h.Read, getCPU
+	crossings := 1.0
+	drive := h.Read
+	cpu := getCPU
 	switch path {
 	case GatewayGet:
 		crossings = 1 + remote
 	case Put:
-		crossings, drive, cpu = 1+stored*remote, h.Write/stored, putCPU
+		crossings = 1 + stored*remote
+		drive = h.Write / stored
+		cpu = putCPU
 	case FastPut:
-		crossings, drive, cpu = 1+stored*remote, h.Write/stored, fastPutCPU
+		crossings = 1 + stored*remote
+		drive = h.Write / stored
+		cpu = fastPutCPU
 	}
 	nodes := h.Nodes / h.Clients
 	limits := []Limit{

@@ -44,7 +44,8 @@ func (k *keySync) syncAttributes(ctx context.Context, l *local) error {
 			return err
 		}
 	}
-	if l.Attrs = want; !l.written && have.Digest() != want.Digest() {
+	l.Attrs = want
+	if !l.written && have.Digest() != want.Digest() {
 		k.log.add(Counts{Updated: 1})
 	}
 	return nil

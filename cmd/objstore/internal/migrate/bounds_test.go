@@ -25,10 +25,15 @@ func TestFailuresInARowEndTheRunOnlyInAnOutage(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, stop := context.WithCancelCause(t.Context())
 			defer stop(nil)
-			m, keys, attempts := &migration{stop: stop}, 0, 0
+			m := &migration{stop: stop}
+			keys := 0
+			attempts := 0
 			for ; ctx.Err() == nil && keys < 2*maxFailedWrites; keys++ {
 				m.watchOutage(copier.WithRetries(ctx, func() error {
-					return copier.WithRetries(ctx, func() error { attempts++; return errors.Join(c.store, io.EOF) })
+					return copier.WithRetries(ctx, func() error {
+						attempts++
+						return errors.Join(c.store, io.EOF)
+					})
 				}), func() error { return c.probe })
 			}
 			if keys != c.keys || attempts != keys*copier.MaxAttempts {

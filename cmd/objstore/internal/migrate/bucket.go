@@ -193,7 +193,8 @@ func (b *bucketSync) copyKeys(ctx context.Context) error {
 	}
 	b.copyAll(ctx, func(enqueue func(pair)) {
 		err = merge(b.src.Histories(ctx), b.dst.Histories(ctx), func(p pair) {
-			if enqueue(p); b.search != nil && p.src != nil { // a key outside the selection hides others too
+			enqueue(p)
+			if b.search != nil && p.src != nil { // a key outside the selection hides others too
 				b.search.below(p.key)
 			}
 		})
@@ -271,7 +272,7 @@ func (b *bucketSync) copyKey(ctx context.Context, p pair) {
 	err := k.run(ctx)
 	b.progress.done.Add(work(p.src) - k.done.Load())
 	if err != nil && ctx.Err() == nil {
-		if k.pair.dst != nil || k.copied > 0 || len(k.pair.src) > 1 && len(k.wrote) > 0 {
+		if k.pair.dst != nil || k.copied > 0 || (len(k.pair.src) > 1 && len(k.wrote) > 0) {
 			b.outdated.Store(true)
 		}
 		text := err.Error()

@@ -29,7 +29,9 @@ func (k *keySync) limitAttributes(o *copier.Original) {
 	}
 	if (o.Attrs.Mode != "" || o.Attrs.Hold) && !k.dst.Locking && !k.mayConfigure() {
 		k.note(Skipped, "its retention or legal hold is not kept; enable object lock on the bucket here")
-		o.Attrs.Mode, o.Attrs.Until, o.Attrs.Hold = "", "", false
+		o.Attrs.Mode = ""
+		o.Attrs.Until = ""
+		o.Attrs.Hold = false
 	}
 }
 

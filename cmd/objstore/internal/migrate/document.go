@@ -62,7 +62,7 @@ func translateLifecycle(doc []byte) (translated []byte, dropped []string, err er
 			c := &rule.Children[i]
 			names = append(names, c.Remove("ExpiredObjectAllVersions")...)
 			selects := slices.Contains([]string{"ID", "Status", "Filter", "Prefix"}, c.XMLName.Local)
-			acts = acts || !selects && c.Fingerprint() != ""
+			acts = acts || (!selects && c.Fingerprint() != "")
 		}
 		for _, name := range names {
 			dropped = append(dropped, fmt.Sprintf("lifecycle rule %q: %s is not supported", rule.Child("ID").Text, name))

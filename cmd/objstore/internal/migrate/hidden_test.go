@@ -87,7 +87,7 @@ func TestATruncatedArchiveIsNeverTakenForAShorterOne(t *testing.T) {
 			names += name
 			return nil
 		})
-		if err == nil && names != "firstfolder/last" || err != nil && n == len(archive) {
+		if (err == nil && names != "firstfolder/last") || (err != nil && n == len(archive)) {
 			t.Fatalf("%d bytes: %q, %v", n, names, err)
 		}
 	}

@@ -112,10 +112,12 @@ func (b *bucketSync) loadRecord(tags map[string]string) (unproven bool, err erro
 	if unproven && b.created != "" && b.record[createdField] != "" {
 		return false, errOtherSource
 	}
-	if b.record[addressField] = address; b.created != "" || b.AcceptSource {
+	b.record[addressField] = address
+	if b.created != "" || b.AcceptSource {
 		b.record[createdField] = b.created
 	}
-	if b.readFinished(tags); b.finished(b.Prefix) {
+	b.readFinished(tags)
+	if b.finished(b.Prefix) {
 		return false, errFinished
 	}
 	return unproven, nil
@@ -138,7 +140,9 @@ func (b *bucketSync) newID(records map[string]record) string {
 // identify finds out what the source is, and what the bucket here is to it.
 func (b *bucketSync) identify(ctx context.Context) error {
 	everything := copier.Bucket{Store: b.dst.Store, Bucket: b.dst.Bucket, Absent: b.dst.Absent, Versioned: b.dst.Versioned}
-	there, here, anyHere := b.src.First(ctx), b.dst.First(ctx), everything.First(ctx)
+	there := b.src.First(ctx)
+	here := b.dst.First(ctx)
+	anyHere := everything.First(ctx)
 	if err := errors.Join(there.Err, here.Err, anyHere.Err); err != nil {
 		return err
 	}
@@ -185,7 +189,7 @@ func (b *bucketSync) chooseRecordName(records map[string]record) error {
 		return errors.New("a bucket of this name has objects here, and was not migrated from this source; " +
 			"--to NAME adds only the objects to this bucket or another, and --accept-source continues the " +
 			"migration of a source that has moved; --overwrite merges the two, and discards what differs here")
-	case b.whole() && (b.empty || !b.shared && (b.Overwrite || b.record[firstField] != "")):
+	case b.whole() && (b.empty || (!b.shared && (b.Overwrite || b.record[firstField] != ""))):
 		b.recordName = recordTag
 		delete(b.record, firstField)
 	default:
@@ -201,7 +205,7 @@ func (b *bucketSync) findOriginal(ctx context.Context) error {
 	defer stop(nil)
 	errFound, copies := errors.New("found"), false
 	err := merge(b.src.Histories(ctx), b.dst.Histories(ctx), func(p pair) {
-		if ctx.Err() != nil || copies && p.src == nil {
+		if ctx.Err() != nil || (copies && p.src == nil) {
 			return
 		}
 		k := b.newKeySync(p)

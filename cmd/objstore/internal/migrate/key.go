@@ -103,8 +103,8 @@ func (k *keySync) sync(ctx context.Context) error {
 			return err
 		}
 		// With one version the condition was exact, and the response has confirmed the copy.
-		if !k.Verify && !k.dst.Locking && len(k.pair.src) == 1 && k.pair.dst == nil ||
-			k.DryRun && !k.dst.Versioned {
+		if (!k.Verify && !k.dst.Locking && len(k.pair.src) == 1 && k.pair.dst == nil) ||
+			(k.DryRun && !k.dst.Versioned) {
 			return nil
 		}
 		if !k.DryRun {
@@ -214,7 +214,9 @@ func (k *keySync) compare(ctx context.Context, v copier.Version, l *local) error
 	if !l.written {
 		k.advance(versionWorkBytes)
 	}
-	l.original, l.checked, l.differs = o.Attrs, true, !same
+	l.original = o.Attrs
+	l.checked = true
+	l.differs = !same
 	return nil
 }
 
@@ -261,7 +263,8 @@ func (k *keySync) append(ctx context.Context, missing []copier.Version) (err err
 			done = Counts{Versions: 1, Bytes: v.Size}
 			current, err = k.copy(ctx, v, missing[i+1:], current)
 		}
-		if k.blocked = err != nil && i < len(missing)-1; err != nil {
+		k.blocked = err != nil && i < len(missing)-1
+		if err != nil {
 			return err
 		}
 		k.log.add(done)

@@ -32,7 +32,8 @@ func merge(src, dst iter.Seq2[copier.History, error], visit func(pair)) error {
 			return dstErr
 		}
 		p := pair{key: s.Key, src: s.Versions, unsure: s.Key <= highest || !s.Whole()}
-		if highest = max(highest, s.Key); more && d.Key == s.Key {
+		highest = max(highest, s.Key)
+		if more && d.Key == s.Key {
 			p.dst = d.Versions
 			d, dstErr, more = next()
 		}

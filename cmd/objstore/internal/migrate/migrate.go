@@ -164,7 +164,7 @@ func (m *migration) whole() bool { return m.Prefix == "" && m.ToBucket == "" && 
 func (m *migration) newBucketSync(name string, created time.Time) *bucketSync {
 	b := &bucketSync{migration: m, name: name, created: creationDigest(created),
 		src: copier.Bucket{Store: m.source, Bucket: name, Prefix: m.Prefix,
-			Limited: m.Source.Anonymous || m.Current && !m.whole()},
+			Limited: m.Source.Anonymous || (m.Current && !m.whole())},
 		dst: copier.Bucket{Store: m.destination, Bucket: cmp.Or(m.ToBucket, name), Prefix: m.Prefix}}
 	if m.ToFolder != "" {
 		b.dst.SourceFolder, b.dst.Folder = m.Folder, m.ToFolder

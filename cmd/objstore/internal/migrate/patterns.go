@@ -34,7 +34,7 @@ type patternCover struct {
 func depth(path string) int { return strings.Count(path, "/") }
 
 func (c *patternCover) add(path string) {
-	for len(c.pending) == maxPatternKeys || len(c.pending) > 0 && depth(c.pending[0]) != depth(path) {
+	for len(c.pending) == maxPatternKeys || (len(c.pending) > 0 && depth(c.pending[0]) != depth(path)) {
 		c.emitFirst(path)
 	}
 	c.pending = append(c.pending, path)
@@ -50,8 +50,8 @@ func (c *patternCover) flush() {
 func (c *patternCover) emitFirst(next string) {
 	first, end := c.pending[0], min(c.literal, len(c.pending[0]))
 	shared := func() bool {
-		return c.previous != "" && strings.HasPrefix(c.previous, first[:end]) ||
-			next != "" && strings.HasPrefix(next, first[:end])
+		return (c.previous != "" && strings.HasPrefix(c.previous, first[:end])) ||
+			(next != "" && strings.HasPrefix(next, first[:end]))
 	}
 	for end < len(first) && (shared() || !utf8.RuneStart(first[end])) {
 		end++

@@ -63,8 +63,9 @@ type plan struct {
 func (r planRules) makePlan(src []copier.Version, dst []*local) plan {
 	index, nullExists := make(map[string]int, len(src)), false
 	for i, v := range src {
-		index[v.Origin()], nullExists = i, nullExists || v.Null() && !v.Marker
-		if v.ID = ""; !v.Marker {
+		index[v.Origin()], nullExists = i, nullExists || (v.Null() && !v.Marker)
+		v.ID = ""
+		if !v.Marker {
 			index[v.Origin()] = i // as a run with currentOnly names it
 		}
 	}
@@ -87,7 +88,8 @@ func (r planRules) makePlan(src []copier.Version, dst []*local) plan {
 			hidden = nil
 		}
 		if n := len(p.matched); n < len(src) && l.copies(src[n]) {
-			if p.matched = append(p.matched, l); l.Marker {
+			p.matched = append(p.matched, l)
+			if l.Marker {
 				hidden = l
 			}
 			continue
@@ -132,9 +134,13 @@ func restoredVersions(dst []*local) (restored, restoredFrom map[*local]bool) {
 	restored, restoredFrom = map[*local]bool{}, map[*local]bool{}
 	oldest := map[copier.Stamp]*local{}
 	for _, l := range dst {
-		if older := oldest[l.Stamp]; older == nil {
+		older := oldest[l.Stamp]
+		if older == nil {
 			oldest[l.Stamp] = l
-		} else if restored[l] = true; !l.Rewritten() { // changed headers are proof enough
+			continue
+		}
+		restored[l] = true
+		if !l.Rewritten() { // changed headers are proof enough
 			restoredFrom[older] = true
 		}
 	}

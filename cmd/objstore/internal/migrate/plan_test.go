@@ -94,7 +94,8 @@ func TestMergeTrustsNeitherOrderNorAFailedListing(t *testing.T) {
 		err := merge(listing(c[0]), listing(c[1]), func(p pair) {
 			got += fmt.Sprintf("%s%d%d%s ", p.key, len(p.src), len(p.dst), map[bool]string{true: "?"}[p.unsure])
 		})
-		if got += fmt.Sprint(err); got != c[2] {
+		got += fmt.Sprint(err)
+		if got != c[2] {
 			t.Errorf("%q and %q: got %s, want %s", c[0], c[1], got, c[2])
 		}
 	}

@@ -97,7 +97,8 @@ func (b *bucketSync) updateTags(ctx context.Context, change func(tags map[string
 	before := maps.Clone(tags)
 	change(tags)
 	delete(tags, guestTag+b.record[idField]) // it may have moved to recordTag
-	if tags[b.recordName] = b.record.String(); len(tags) > metadata.MaxBucketTags {
+	tags[b.recordName] = b.record.String()
+	if len(tags) > metadata.MaxBucketTags {
 		return fmt.Errorf("bucket %s has no room for another tag; remove one, or use another bucket", b.dst.Bucket)
 	}
 	if b.DryRun || maps.Equal(tags, before) {

@@ -10,8 +10,8 @@ import (
 
 // mayDestroy reports whether carrying out a plan can replace or remove a version here.
 func (k *keySync) mayDestroy(p *plan) bool {
-	return p.redundant != nil || p.stale != nil && (k.Delete || len(p.missing) > 0) ||
-		k.Overwrite && k.pair.src != nil && (p.misplaced != nil || p.foreign != nil)
+	return p.redundant != nil || (p.stale != nil && (k.Delete || len(p.missing) > 0)) ||
+		(k.Overwrite && k.pair.src != nil && (p.misplaced != nil || p.foreign != nil))
 }
 
 // removeSurplus runs after all the source's versions are here, so a kill cannot lose one.

@@ -55,7 +55,7 @@ func (m *migration) excludesBucket(name string) (excluded bool) {
 func (b *bucketSync) excludes(key string) (excluded bool) {
 	for _, e := range b.Exclude {
 		if e.pattern.MatchString(key) || e.pattern.MatchString(strings.TrimPrefix(key, b.Folder)) ||
-			strings.Contains(e.text, "/") && e.pattern.MatchString(b.name+"/"+key) {
+			(strings.Contains(e.text, "/") && e.pattern.MatchString(b.name+"/"+key)) {
 			e.used.Store(true)
 			excluded = true
 		}
@@ -115,7 +115,7 @@ func (b *bucketSync) loadSource(ctx context.Context) (versioning copier.Element,
 	if copier.Denied(err) {
 		err = fmt.Errorf("%w; use the source's root key, or copy only the objects with --current and --to", err)
 	}
-	b.currentOnly = unknown || b.Current && b.src.Versioned
+	b.currentOnly = unknown || (b.Current && b.src.Versioned)
 	return versioning, err
 }
 

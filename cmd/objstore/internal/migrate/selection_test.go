@@ -27,7 +27,7 @@ func FuzzExclusion(f *testing.F) {
 	f.Add(`a\\?`)
 	f.Fuzz(func(t *testing.T, text string) {
 		e, err := ParseExclusion(text)
-		if err == nil && !e.pattern.MatchString(text) || err != nil && text != "" && len(text) < 1024 && utf8.ValidString(text) {
+		if (err == nil && !e.pattern.MatchString(text)) || (err != nil && text != "" && len(text) < 1024 && utf8.ValidString(text)) {
 			t.Errorf("%q does not match itself: %v", text, err)
 		}
 	})

@@ -155,7 +155,8 @@ func (b *bucketSync) write(ctx context.Context, s *setting) (err error) {
 		}
 		want = fingerprint(stored)
 	}
-	if s.have = s.want; have != want {
+	s.have = s.want
+	if have != want {
 		b.log.add(Counts{Settings: 1})
 	}
 	if b.record[s.name] == want {

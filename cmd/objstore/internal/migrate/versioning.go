@@ -22,7 +22,7 @@ func (b *bucketSync) finalVersioning(source copier.Element, have string) (string
 	if !b.copiesSettings() {
 		history := b.src.Versioned && !b.currentOnly
 		switch {
-		case b.empty && (b.src.Locking || history && have == ""):
+		case b.empty && (b.src.Locking || (history && have == "")):
 			return copier.Enabled, nil
 		case history && have == "":
 			return "", errors.New("the source keeps versions, and the bucket here does not; " +
@@ -38,10 +38,11 @@ func (b *bucketSync) finalVersioning(source copier.Element, have string) (string
 	want := source.Child("Status").Text
 	written := b.record[versioningField]
 	follows := strings.Contains(written, initial(have)) || b.mayReplace("versioning", initial(have), initial(want), written)
-	if b.src.Locking || follows && want != "" && !b.dst.Locking {
+	if b.src.Locking || (follows && want != "" && !b.dst.Locking) {
 		// The record and the state cannot change together. Until enableVersions has changed the state, the
 		// record names both, so that an interrupted run leaves nothing that looks like a change made here.
-		if b.record[versioningField] = initial(want); have != want {
+		b.record[versioningField] = initial(want)
+		if have != want {
 			b.record[versioningField] = initial(have) + initial(want)
 		}
 		have = want
@@ -53,7 +54,8 @@ func (b *bucketSync) finalVersioning(source copier.Element, have string) (string
 // enableVersions lets the bucket take versions and locks. A suspended bucket is enabled until
 // suspendAgain, because a copy would otherwise replace the key's null version.
 func (b *bucketSync) enableVersions(ctx context.Context, have, final string) error {
-	if delete(b.record, suspendField); final == copier.Suspended {
+	delete(b.record, suspendField)
+	if final == copier.Suspended {
 		b.note(Changed, "null versions get an ID, so a write keeps them although versioning is suspended")
 		b.record[suspendField] = "1"
 	}

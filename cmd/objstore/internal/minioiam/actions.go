@@ -46,7 +46,7 @@ var alsoGoverns = map[string]string{
 
 // namesAction reports whether MinIO takes an entry of Action or NotAction to cover an action.
 func namesAction(entry, action string) bool {
-	return match(entry, action) || entry == "s3:GetObjectVersion" && action == "s3:GetObject"
+	return match(entry, action) || (entry == "s3:GetObjectVersion" && action == "s3:GetObject")
 }
 
 // actionsAt returns the actions of one level that the statement covers in MinIO.

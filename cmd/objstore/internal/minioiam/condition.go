@@ -79,7 +79,9 @@ func (t *translator) setConditions(r *rule, block map[string]map[string]texts) b
 		for _, key := range sortedKeys(block[operator]) {
 			c, ok := t.condition(*r, condition{operator, key, sortedSet(block[operator][key])})
 			probe := *r // an Allow has to parse, but may be void
-			probe.deny, probe.conditions, probe.resources = false, []condition{c}, r.resources[:1]
+			probe.deny = false
+			probe.conditions = []condition{c}
+			probe.resources = r.resources[:1]
 			ok = ok && t.storable(probe)
 			if ok && c.key == nameKey && (t.user != "" || t.bucket != "") {
 				if !c.holds(t.user) {
@@ -93,7 +95,9 @@ func (t *translator) setConditions(r *rule, block map[string]map[string]texts) b
 					return false
 				}
 			}
-			probe.deny, probe.actions, probe.conditions = r.deny, r.actions, conditions
+			probe.deny = r.deny
+			probe.actions = r.actions
+			probe.conditions = conditions
 			if ok && len(conditions) > 0 && t.storable(probe) && r.require(conditions...) {
 				continue
 			}
@@ -109,7 +113,9 @@ func (t *translator) setConditions(r *rule, block map[string]map[string]texts) b
 
 // actionsWithKey returns the actions of a Deny whose requests can have a condition key.
 func (t *translator) actionsWithKey(r rule, key string) []string {
-	r.resources, r.except, r.conditions = []string{t.everything(r.level)}, false, []condition{present(key)}
+	r.resources = []string{t.everything(r.level)}
+	r.except = false
+	r.conditions = []condition{present(key)}
 	if t.storable(r) {
 		return r.actions
 	}

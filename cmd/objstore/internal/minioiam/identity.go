@@ -22,13 +22,14 @@ func (a *applier) checkArchive(ctx context.Context) error {
 			continue
 		}
 		secret, exported := a.export.secretOf(accessKey)
-		if k.Disabled || a.have.users[fold(k.User)].Disabled || !k.Expires.IsZero() && k.Expires.Before(time.Now()) {
+		if k.Disabled || a.have.users[fold(k.User)].Disabled || (!k.Expires.IsZero() && k.Expires.Before(time.Now())) {
 			if exported {
 				return nil
 			}
 			continue
 		}
-		if working++; exported {
+		working++
+		if exported {
 			if same, err := a.signs(ctx, admin.KeyRequest{AccessKey: accessKey, Secret: secret}); same || err != nil {
 				return err
 			}

@@ -21,7 +21,8 @@ func (t *translator) intersect(a, b []rule) []rule {
 	pairs := 0
 	for _, x := range a {
 		for _, y := range b {
-			if pairs += len(x.resources) * len(y.resources); pairs > maxPatternPairs {
+			pairs += len(x.resources) * len(y.resources)
+			if pairs > maxPatternPairs {
 				t.skip("its policy and its parent's are too large to combine, so it gets fewer rights")
 				return rules
 			}
@@ -83,10 +84,11 @@ func intersectPatterns(a, b string) (patterns []string, ok bool) {
 	steps := maxPatternSteps
 	var walk func(done []byte, a, b string)
 	walk = func(done []byte, a, b string) {
-		if steps--; steps < 0 {
+		steps--
+		if steps < 0 {
 			return
 		}
-		if b == "*" || a != "*" && strings.HasPrefix(b, "*") {
+		if b == "*" || (a != "*" && strings.HasPrefix(b, "*")) {
 			a, b = b, a
 		}
 		x, xLen := utf8.DecodeRuneInString(a)
@@ -109,7 +111,8 @@ func intersectPatterns(a, b string) (patterns []string, ok bool) {
 			walk(append(done, b[:yLen]...), a[xLen:], b[yLen:])
 		}
 	}
-	if walk(nil, a, b); steps < 0 {
+	walk(nil, a, b)
+	if steps < 0 {
 		return nil, false
 	}
 	return sortedSet(patterns), true

@@ -127,8 +127,8 @@ func (n *namespace) claim(name string) string {
 	candidate := name
 	for i := 0; ; i++ {
 		next := fmt.Sprintf("%.50s_%.6s", clean, digest(fmt.Sprint(n.salt, i, name)))
-		valid := i > 0 || clean == name && name != "" && len(name) <= cluster.MaxNameLen
-		if valid && !n.given[candidate] && (n.owns(candidate) || !n.taken[fold(candidate)] && !n.owns(next)) {
+		valid := i > 0 || (clean == name && name != "" && len(name) <= cluster.MaxNameLen)
+		if valid && !n.given[candidate] && (n.owns(candidate) || (!n.taken[fold(candidate)] && !n.owns(next))) {
 			n.taken[fold(candidate)], n.given[candidate] = true, true
 			return candidate
 		}

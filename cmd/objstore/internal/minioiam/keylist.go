@@ -43,7 +43,8 @@ func (a *applier) putKeyLists(ctx context.Context) {
 	var added []string
 	for _, name := range sortedKeys(a.users) {
 		for _, k := range a.users[name].keys {
-			if needed[digest(k.AccessKey)] = true; !a.have.ownsKey(k.AccessKey) {
+			needed[digest(k.AccessKey)] = true
+			if !a.have.ownsKey(k.AccessKey) {
 				added = append(added, digest(k.AccessKey))
 			}
 		}
@@ -55,7 +56,8 @@ func (a *applier) putKeyLists(ctx context.Context) {
 		}
 		list := filter(old, func(d string) bool { return needed[d] })
 		n := min(len(added), max(0, maxListedKeys-len(list)))
-		if list, added = append(list, added[:n]...), added[n:]; slices.Equal(list, old) {
+		list, added = append(list, added[:n]...), added[n:]
+		if slices.Equal(list, old) {
 			continue
 		}
 		name := a.have.keyListName(i)

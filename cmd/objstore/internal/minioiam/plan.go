@@ -48,7 +48,9 @@ type planner struct {
 
 func (p *planner) build() {
 	p.plan = plan{map[string]string{}, map[string][]string{}, map[string]*user{}}
-	p.rules, p.storedAs, p.memberOf = map[string][]rule{}, map[string][]string{}, map[string][]string{}
+	p.rules = map[string][]rule{}
+	p.storedAs = map[string][]string{}
+	p.memberOf = map[string][]string{}
 	p.groupAs, p.userAs = map[string]string{}, map[string]string{}
 	v := p.have
 	p.userNames = newNamespace(v.marker, v.users, v.ownsUser, cluster.RootName)
@@ -179,7 +181,9 @@ func (p *planner) planGroup(name string) {
 
 // noteLimits warns of what the cluster will refuse, so that a dry run shows it too.
 func (p *planner) noteLimits() {
-	keys, size, policies := len(p.have.keys), 0, len(p.policyNames.taken)
+	keys := len(p.have.keys)
+	size := 0
+	policies := len(p.policyNames.taken)
 	for _, u := range p.users {
 		keys += len(filter(u.keys, func(k admin.KeyRequest) bool { return p.have.keys[k.AccessKey].User == "" }))
 	}

@@ -80,7 +80,7 @@ func (p *planner) usable(about string, k admin.KeyRequest) bool {
 func (p *planner) shareRights(u *user, name, here string) bool {
 	for _, policy := range p.allPolicies(name) {
 		confuses := func(r rule) bool { return r.confusesName(name) }
-		if here != name && p.namesUser(policy) || slices.ContainsFunc(p.rules[policy], confuses) {
+		if (here != name && p.namesUser(policy)) || slices.ContainsFunc(p.rules[policy], confuses) {
 			return false
 		}
 	}
@@ -151,7 +151,7 @@ func (p *planner) planAccount(accessKey string) {
 	case a.Claims.RoleARN+a.Claims.Subject+a.Claims.LDAPUser != "" || len(without(a.Groups, p.memberOf[a.Parent])) > 0:
 		p.skip(t.subject, "its rights come from LDAP or OpenID; create a user for it")
 		return
-	case a.Parent == "" || !ofUser && a.Parent != p.sourceKey:
+	case a.Parent == "" || (!ofUser && a.Parent != p.sourceKey):
 		p.skip(t.subject, "its parent %.80q is not in the archive; if that is MinIO's root, migrate with root's key", a.Parent)
 		return
 	case !p.usable(t.subject, key):
@@ -166,7 +166,7 @@ func (p *planner) planAccount(accessKey string) {
 	here := p.claim(p.userNames, "service account", accessKey)
 	p.note(t.subject, "it becomes a user of its own, so disabling or changing %.80q here does not affect it", a.Parent)
 	u := &user{keys: []admin.KeyRequest{key}}
-	u.disabled = !enabled(a.Status) || ofUser && !p.active(a.Parent) || p.have.disabledHere(parent)
+	u.disabled = !enabled(a.Status) || (ofUser && !p.active(a.Parent)) || p.have.disabledHere(parent)
 	p.users[here] = u
 	if ofUser && !a.restricted() && p.shareRights(u, a.Parent, here) {
 		return

@@ -137,7 +137,8 @@ func pack(statements []statement) [][]statement {
 			}
 			return
 		}
-		if used += size; used > room {
+		used += size
+		if used > room {
 			parts, used = append(parts, nil), size
 		}
 		parts[len(parts)-1] = append(parts[len(parts)-1], s)

@@ -54,7 +54,7 @@ func (t *translator) substitute(text string) (result string, exact bool) {
 	exact = true
 	result = variable.ReplaceAllStringFunc(text, func(v string) string {
 		switch {
-		case v != nameVariable && v != "${aws:userid}" || t.bucket != "" || strings.Contains(t.user, "$"):
+		case (v != nameVariable && v != "${aws:userid}") || t.bucket != "" || strings.Contains(t.user, "$"):
 			exact = false
 			return "*"
 		case t.user != "":
@@ -143,7 +143,7 @@ func (t *translator) patternsAt(l level, p string) (patterns []string, exact boo
 
 func matchesObjects(p string) bool {
 	_, key, hasSlash := strings.Cut(p, "/")
-	return key != "" || strings.Contains(p, "*") || !hasSlash && strings.Contains(p, "?")
+	return key != "" || strings.Contains(p, "*") || (!hasSlash && strings.Contains(p, "?"))
 }
 
 // bucketPatterns translates a resource of an identity policy for the actions on buckets. MinIO
@@ -179,7 +179,8 @@ func (t *translator) storablePattern(r rule, p string) string {
 	}
 	r.conditions, r.actions = nil, minioActions[r.level][:1]
 	for _, candidate := range candidates {
-		if r.resources = []string{candidate}; t.storable(r) {
+		r.resources = []string{candidate}
+		if t.storable(r) {
 			return candidate
 		}
 	}

@@ -60,8 +60,8 @@ func decode(data []byte) (doc document, ok bool) {
 		return doc, false
 	}
 	return doc, !slices.ContainsFunc(doc.Statement, func(s statement) bool {
-		return s.Effect != allow && s.Effect != deny || len(s.Action)+len(s.NotAction) == 0 ||
-			len(s.Resource) > 0 && len(s.NotResource) > 0
+		return (s.Effect != allow && s.Effect != deny) || len(s.Action)+len(s.NotAction) == 0 ||
+			(len(s.Resource) > 0 && len(s.NotResource) > 0)
 	})
 }
 

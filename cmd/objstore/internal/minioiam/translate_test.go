@@ -52,7 +52,7 @@ func TestWhatCannotBeTranslatedFailsClosedAndIsReported(t *testing.T) {
 		must(t, err)
 		for key, want := range map[string]bool{c.refused: false, c.allowed: true} {
 			got, err := p.Evaluate(&policy.Request{Action: "s3:GetObjectVersion", Bucket: "data", Key: key})
-			if err != nil || key != "" && (got == policy.Allow) != want {
+			if err != nil || (key != "" && (got == policy.Allow) != want) {
 				t.Errorf("%s\nbecame %s\nwhich says %v, %v for %q", c.policy, document, got, err, key)
 			}
 		}
@@ -60,7 +60,7 @@ func TestWhatCannotBeTranslatedFailsClosedAndIsReported(t *testing.T) {
 		if slices.ContainsFunc(tr.notes, func(n Note) bool { return n.Skipped }) == exact {
 			t.Errorf("%s: notes %v, but only lost rights count as not carried over", c.policy, tr.notes)
 		}
-		if !strings.Contains(fmt.Sprint(tr.notes), c.note) || c.note == "" && len(tr.notes) > 0 {
+		if !strings.Contains(fmt.Sprint(tr.notes), c.note) || (c.note == "" && len(tr.notes) > 0) {
 			t.Errorf("%s: notes %v, want %q", c.policy, tr.notes, c.note)
 		}
 	}

@@ -65,7 +65,8 @@ func TestADumbTerminalGetsPlainLinesAndAQuietPipeNothing(t *testing.T) {
 		t.Errorf("a dumb terminal got %q", got)
 	}
 	var pipe strings.Builder
-	if NewDisplay(&pipe, "xterm", true).status(&r); pipe.Len() > 0 {
+	NewDisplay(&pipe, "xterm", true).status(&r)
+	if pipe.Len() > 0 {
 		t.Errorf("a quiet pipe got %q", pipe.String())
 	}
 }

@@ -31,7 +31,7 @@ func (m *Meter) Items(share float64, n int64, noun string) {
 }
 
 func (m *Meter) show(share float64, amount func(seconds float64) string) {
-	if since := time.Since(m.shown); since < redrawInterval || m.display.terminal == nil && since < lineInterval {
+	if since := time.Since(m.shown); since < redrawInterval || (m.display.terminal == nil && since < lineInterval) {
 		return
 	}
 	m.shown, share = time.Now(), min(max(share, 0), 0.99)

@@ -50,7 +50,9 @@ func (w Replication) Run(ctx context.Context) (*admin.ReplicationProgress, error
 	var last *admin.ReplicationProgress
 	var total uint64
 	var advanced time.Time // when the wait was last for more than the same refused keys
-	mark, answered, cause := "", time.Now(), "no node answered; check objstore admin info"
+	mark := ""
+	answered := time.Now()
+	cause := "no node answered; check objstore admin info"
 	for pause := firstPoll; ; pause = min(pause+firstPoll/2, pollInterval) {
 		p, err := w.Progress(ctx, mark)
 		switch {
@@ -58,7 +60,10 @@ func (w Replication) Run(ctx context.Context) (*admin.ReplicationProgress, error
 			if last == nil || !last.Attempted || p.Retrying < last.Retrying {
 				advanced = time.Now()
 			}
-			last, mark, answered, total = &p, p.Mark, time.Now(), max(total, p.Remaining)
+			last = &p
+			mark = p.Mark
+			answered = time.Now()
+			total = max(total, p.Remaining)
 			if err := obstacle(&p, time.Since(advanced)); p.Arrived || err != nil {
 				return last, err
 			}

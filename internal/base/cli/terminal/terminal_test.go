@@ -44,7 +44,7 @@ func FuzzWriter(f *testing.F) {
 		document, _ := json.Marshal(s)
 		var back string
 		err := json.Unmarshal([]byte(Text(string(document))), &back)
-		if err != nil || utf8.ValidString(s) && back != s {
+		if err != nil || (utf8.ValidString(s) && back != s) {
 			t.Errorf("the JSON of %q reads as %q: %v", s, back, err)
 		}
 	})

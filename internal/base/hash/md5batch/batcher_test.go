@@ -27,7 +27,11 @@ func timedWrite(h *Hash) time.Duration {
 func TestConcurrentStreamsGetTheirOwnMD5(t *testing.T) {
 	seed := rand.Uint64()
 	t.Log("seed", seed)
-	for _, b := range []func() *Batcher{New, func() *Batcher { b := New(); b.kernel = nil; return b }} {
+	for _, b := range []func() *Batcher{New, func() *Batcher {
+		b := New()
+		b.kernel = nil
+		return b
+	}} {
 		synctest.Test(t, func(t *testing.T) {
 			var wg sync.WaitGroup
 			for i, h := range newHashes(b(), 4*lanes) {
@@ -56,7 +60,10 @@ func TestWritesThatArriveApartShareOneStep(t *testing.T) {
 	vector := needKernels(t)[0]
 	synctest.Test(t, func(t *testing.T) {
 		b, steps := New(), 0
-		b.kernel = func(s *state, p *[lanes][]byte, n int) { steps++; vector(s, p, n) }
+		b.kernel = func(s *state, p *[lanes][]byte, n int) {
+			steps++
+			vector(s, p, n)
+		}
 		hs := newHashes(b, 2*lanes)
 		b.mu.active.noteWrites(lanes)
 		var wg sync.WaitGroup
@@ -127,8 +134,14 @@ func TestNobodyWaitsForClosedStreams(t *testing.T) {
 func TestEveryEightWritesGetAWorkerUpToTheLimit(t *testing.T) {
 	vector := needKernels(t)[0]
 	synctest.Test(t, func(t *testing.T) {
-		b, entered, release := New(), make(chan struct{}, 4*lanes), make(chan struct{})
-		b.kernel = func(s *state, p *[lanes][]byte, n int) { entered <- struct{}{}; <-release; vector(s, p, n) }
+		b := New()
+		entered := make(chan struct{}, 4*lanes)
+		release := make(chan struct{})
+		b.kernel = func(s *state, p *[lanes][]byte, n int) {
+			entered <- struct{}{}
+			<-release
+			vector(s, p, n)
+		}
 		b.maxWorkers = 3
 		hs := newHashes(b, 4*lanes)
 		b.mu.active.noteWrites(lanes)

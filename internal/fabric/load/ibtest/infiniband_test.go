@@ -25,7 +25,10 @@ func connect(t *testing.T, readerKey, sourceKey uint16) (fabric.LoadEnd, error) 
 	t.Helper()
 	var ends []fabric.LoadEnd
 	for _, spec := range []fabric.LoadSpec{{Device: "mlx5_1", PKey: readerKey, Reads: true}, {Device: "mlx5_0", PKey: sourceKey}} {
-		spec.Port, spec.ServiceLevel, spec.Bytes, spec.Chunk = 1, serviceLevel, 1<<20, 1<<14
+		spec.Port = 1
+		spec.ServiceLevel = serviceLevel
+		spec.Bytes = 1 << 20
+		spec.Chunk = 1 << 14
 		end, err := load.New().Open(t.Context(), spec)
 		if err != nil {
 			return nil, err

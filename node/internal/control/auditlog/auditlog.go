@@ -121,7 +121,7 @@ func (l *Log) Record(e audit.Event) {
 		}
 	}
 	// One user's flood must not hide another user, so each has one more line in every interval.
-	if _, seen := l.denied.LoadOrStore(e.User, true); limit.Allow() || !seen && e.User != "" {
+	if _, seen := l.denied.LoadOrStore(e.User, true); limit.Allow() || (!seen && e.User != "") {
 		select {
 		case l.denials <- clip(e, maxDenialField):
 			return

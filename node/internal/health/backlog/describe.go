@@ -58,8 +58,8 @@ func (s *Service) describeAll(ctx context.Context, v *cluster.View, g ident.Grou
 	for i := range logs {
 		log := &bucketLog{logs[i], g}
 		for _, sub := range log.Subscribers {
-			if sub.Kind == metadata.SubscriberReplication && states[i] != nil ||
-				sub.Kind == metadata.SubscriberNotification && kind != admin.BacklogReplication {
+			if (sub.Kind == metadata.SubscriberReplication && states[i] != nil) ||
+				(sub.Kind == metadata.SubscriberNotification && kind != admin.BacklogReplication) {
 				backlogs = append(backlogs, describe(v, log, &sub, states[i], facts))
 			}
 		}

@@ -186,13 +186,14 @@ func (s *Service) pageOfLogs(ctx context.Context, v *cluster.View, first ident.G
 	})
 	logs, taken := map[ident.Group][]metadata.LogState{}, 0
 	for i, page := range pages {
-		if page == nil || len(page.Logs) == 0 && !page.Truncated {
+		if page == nil || (len(page.Logs) == 0 && !page.Truncated) {
 			continue
 		}
 		if taken >= pageLogs {
 			return logs, unanswered, formatCursor(uint32(groups[i]), "")
 		}
-		if logs[groups[i]], taken = page.Logs, taken+len(page.Logs); page.Truncated {
+		logs[groups[i]], taken = page.Logs, taken+len(page.Logs)
+		if page.Truncated {
 			return logs, unanswered, formatCursor(uint32(groups[i]), page.Next)
 		}
 	}
@@ -265,7 +266,7 @@ func (s *Service) AcknowledgeMissed(ctx context.Context, bucket, target string) 
 	var logs []bucketLog
 	unanswered := s.eachLog(ctx, v, func(log *bucketLog) {
 		log.Subscribers = slices.DeleteFunc(log.Subscribers, func(sub metadata.Subscriber) bool {
-			return sub.Kind != metadata.SubscriberNotification || target != "" && !strings.EqualFold(sub.Target, target)
+			return sub.Kind != metadata.SubscriberNotification || (target != "" && !strings.EqualFold(sub.Target, target))
 		})
 		if len(log.Subscribers) > 0 && bucketName(v, &log.LogState) == bucket {
 			logs = append(logs, *log)

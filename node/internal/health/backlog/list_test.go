@@ -142,7 +142,8 @@ func TestAnOlderFormatLevelIsAskedNothing(t *testing.T) {
 		r.v.Format--
 		_, err := r.Backlogs(r.t.Context(), query{})
 		r.refused(err, oerr.NotImplemented, "upgrade finalize")
-		if r.leader.refresh(r.t.Context()); r.queries > 0 {
+		r.leader.refresh(r.t.Context())
+		if r.queries > 0 {
 			t.Errorf("%d queries", r.queries)
 		}
 	})

@@ -90,7 +90,9 @@ func (s *Service) Stats() (st Stats) {
 		case !slices.Contains(leads, ident.Group(b.Group)):
 		case seen: // a deleted bucket of the same name; a repeated series would be an error
 			m := &st.Backlogs[i]
-			m.Pending, m.Missed, m.LogBytes = m.Pending+b.Pending, m.Missed+b.Missed, m.LogBytes+b.LogBytes
+			m.Pending = m.Pending + b.Pending
+			m.Missed = m.Missed + b.Missed
+			m.LogBytes = m.LogBytes + b.LogBytes
 			m.AgeSeconds = max(m.AgeSeconds, b.AgeSeconds)
 		default:
 			index[key], st.Backlogs = len(st.Backlogs), append(st.Backlogs, Measured{Backlog: b})
@@ -100,7 +102,9 @@ func (s *Service) Stats() (st Stats) {
 	for _, f := range s.deps.Facts() {
 		if bucket := v.ByID[f.Bucket]; bucket != nil {
 			if i, ok := index[labels{f.Kind.String(), bucket.Name, f.Target}]; ok {
-				st.Backlogs[i].Delivered, st.Backlogs[i].Bytes, st.Backlogs[i].Errors = f.Delivered, f.Bytes, f.Errors
+				st.Backlogs[i].Delivered = f.Delivered
+				st.Backlogs[i].Bytes = f.Bytes
+				st.Backlogs[i].Errors = f.Errors
 			}
 		}
 	}

@@ -66,7 +66,8 @@ func TestTheLimitOfSeriesKeepsTheWorstBacklogs(t *testing.T) {
 func TestWithoutTargetsOnlyALeftoverSubscriberCausesQueries(t *testing.T) {
 	withRig(t, func(r *rig) {
 		clear(r.v.Targets)
-		if r.leader.refresh(r.t.Context()); r.queries > 0 {
+		r.leader.refresh(r.t.Context())
+		if r.queries > 0 {
 			t.Errorf("%d queries", r.queries)
 		}
 		r.create("a", 1, "hook")

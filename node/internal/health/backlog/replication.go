@@ -171,7 +171,9 @@ func (s *Service) ReplicationFailures(ctx context.Context, bucket, cursor string
 	const pageRows = 200
 	for part < partEnd && len(list.Failures) < pageRows {
 		q := log.Query(metadata.QueryRetries)
-		q.After, q.Max, q.WithBody = after, pageRows, part == partSkipped
+		q.After = after
+		q.Max = pageRows
+		q.WithBody = part == partSkipped
 		a, err := s.deps.Router.GroupQuery(ctx, log.group, q)
 		if err != nil {
 			return list, err
@@ -184,7 +186,8 @@ func (s *Service) ReplicationFailures(ctx context.Context, bucket, cursor string
 				list.Failures = append(list.Failures, describeFailure(&r))
 			}
 		}
-		if after = a.Next; !a.Truncated {
+		after = a.Next
+		if !a.Truncated {
 			part, after = part+1, ""
 		}
 	}

@@ -31,7 +31,8 @@ func randomSim(t *testing.T, seed uint64) *sim {
 	r := rand.New(rand.NewPCG(seed, 0))
 	l := []layout{{nodes: 1, drives: 4, k: 2, m: 2}, {nodes: 2, drives: 1, k: 1, m: 1}, {nodes: 3, drives: 2, k: 2, m: 1}, standard(4), standard(5),
 		{nodes: 6, drives: 2, k: 2, m: 2}, {nodes: 7, drives: 1, k: 4, m: 2}, {nodes: 9, drives: 1, racks: 3, k: 4, m: 2}}[r.IntN(8)]
-	if l.level = format.Newest; r.IntN(6) == 0 && l.racks == 0 {
+	l.level = format.Newest
+	if r.IntN(6) == 0 && l.racks == 0 {
 		l.level = format.Oldest
 	}
 	if r.IntN(20) == 0 {
@@ -43,7 +44,8 @@ func randomSim(t *testing.T, seed uint64) *sim {
 		if v := s.View(); !v.Formed || v.Format < format.Moves || r.IntN(2) == 0 {
 			continue
 		}
-		if s.startMoves(); r.IntN(2) == 0 {
+		s.startMoves()
+		if r.IntN(2) == 0 {
 			s.finishMoves()
 			if r.IntN(2) == 0 {
 				s.dropVoters(r)
@@ -272,7 +274,8 @@ func (s *sim) follow(ran map[string]int) error {
 				continue
 			}
 			name, err := s.runAndUndo(step.Command)
-			if ran[name]++; err != nil {
+			ran[name]++
+			if err != nil {
 				return fmt.Errorf("%s: %w\n%s", step.Command, err, s.text())
 			}
 		}

@@ -135,7 +135,10 @@ func (s *Backlogs) Add(b *admin.Backlog) {
 	}
 	key, sum := b.Target+" "+string(b.Kind), b.Total()
 	if t, ok := s.totals[key]; ok {
-		sum.Buckets, sum.Pending, sum.Failed, sum.Missed = t.Buckets+1, t.Pending+b.Pending, t.Failed+b.Failed, t.Missed+b.Missed
+		sum.Buckets = t.Buckets + 1
+		sum.Pending = t.Pending + b.Pending
+		sum.Failed = t.Failed + b.Failed
+		sum.Missed = t.Missed + b.Missed
 		sum.AgeSeconds = max(t.AgeSeconds, b.AgeSeconds)
 		sum.State = slices.MinFunc([]admin.BacklogState{t.State, b.State}, CompareBacklogStates)
 	}
@@ -145,7 +148,8 @@ func (s *Backlogs) Add(b *admin.Backlog) {
 			continue
 		}
 		shared := s.problems[p]
-		if shared.backlogs++; f.Text <= cmp.Or(shared.example.Text, f.Text) {
+		shared.backlogs++
+		if f.Text <= cmp.Or(shared.example.Text, f.Text) {
 			shared.example = f
 		}
 		s.problems[p] = shared

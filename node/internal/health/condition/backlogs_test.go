@@ -27,7 +27,8 @@ func (list backlogs) Summary(context.Context, *cluster.View) (sum condition.Back
 
 func TestBacklogsAreReportedWithoutMakingTheClusterUnhealthy(t *testing.T) {
 	s := caseSim(t, func(s *sim) { s.reform(int(format.ChangeLog), 4, 2, 2) })
-	if s.backlogs = (backlogs{{}}); s.info().Backlogs != nil {
+	s.backlogs = (backlogs{{}})
+	if s.info().Backlogs != nil {
 		t.Error("a cluster without targets asked for its backlogs")
 	}
 	s.apply(cluster.Command{Op: cluster.OpPutTarget, Target: &cluster.Target{Name: "dr", Kind: arn.S3, URL: "https://dr.example", Sealed: "x"}})

@@ -114,7 +114,9 @@ func (c *Cluster) describeDrive(mapped *cluster.Drive) admin.DriveInfo {
 	case mapped.State == cluster.DriveRemoved:
 		d = admin.DriveInfo{State: stateRemoved}
 	case slices.Contains(report.Replaced, mapped.ID), at >= 0 && d.Incarnation < uint32(mapped.Incarnation):
-		d.State, d.AwaitsRestart, d.CapacityBytes = cmp.Or(d.State, admin.StateMissing), true, mapped.Capacity
+		d.State = cmp.Or(d.State, admin.StateMissing)
+		d.AwaitsRestart = true
+		d.CapacityBytes = mapped.Capacity
 	case !answered, d.Incarnation > uint32(mapped.Incarnation): // in the second case, this map is old
 		d = admin.DriveInfo{State: admin.StateUnknown, CapacityBytes: mapped.Capacity}
 	case at < 0:
@@ -122,7 +124,10 @@ func (c *Cluster) describeDrive(mapped *cluster.Drive) admin.DriveInfo {
 	case mapped.State != cluster.DriveActive:
 		d.State = mapped.State.String()
 	}
-	d.ID, d.Node, d.Incarnation, d.Path = uint32(mapped.ID), uint32(mapped.Node), uint32(mapped.Incarnation), mapped.Path
+	d.ID = uint32(mapped.ID)
+	d.Node = uint32(mapped.Node)
+	d.Incarnation = uint32(mapped.Incarnation)
+	d.Path = mapped.Path
 	d.NearlyFull, d.Out = d.LowOnSpace(), mapped.Out && mapped.State != cluster.DriveRemoved
 	if mapped.Mode != cluster.ModeIn {
 		d.Mode = mapped.Mode.String()
@@ -247,7 +252,7 @@ func (c *Cluster) voters(g ident.Group) []admin.MemberInfo {
 func (c *Cluster) replicaLost(g ident.Group, m admin.MemberInfo) bool {
 	drive := ident.Drive(m.Drive)
 	return slices.ContainsFunc(c.stopped, func(s admin.StoppedReplica) bool {
-		return s.Group == uint32(g) && !left(s) && (s.Drive == m.Drive || s.Drive == 0 && s.Node == m.Node) // older nodes name no drive
+		return s.Group == uint32(g) && !left(s) && (s.Drive == m.Drive || (s.Drive == 0 && s.Node == m.Node)) // older nodes name no drive
 	}) || slices.ContainsFunc(c.v.Groups[g].Replicas, func(r cluster.Replica) bool {
 		return r.Drive == drive && !r.Learner && (r.Retired || host.ReplicaIncarnation(r.ID) != c.v.Drives[drive].Incarnation)
 	})

@@ -57,7 +57,9 @@ func TestWhatEachStateOfADriveIsGoodFor(t *testing.T) {
 		"removed":                  {cluster.Drive{State: cluster.DriveRemoved}, &report{State: "active"}, "-------"},
 	} {
 		v, in := viewtest.New(2, 2), condition.Input{}
-		tc.mapped.ID, tc.mapped.Node, tc.mapped.Incarnation = 1, 1, max(1, tc.mapped.Incarnation)
+		tc.mapped.ID = 1
+		tc.mapped.Node = 1
+		tc.mapped.Incarnation = max(1, tc.mapped.Incarnation)
 		v.Drives[1], in.View = &tc.mapped, v
 		if r := tc.report; r != nil {
 			r.ID, r.Incarnation = max(1, r.ID), max(1, r.Incarnation)
@@ -74,7 +76,7 @@ func TestWhatEachStateOfADriveIsGoodFor(t *testing.T) {
 		if string(got) != tc.want {
 			t.Errorf("%s: got %s, want %s", name, got, tc.want)
 		}
-		if shown := c.Info().Drives[0]; shown.AcceptsShards() != d.Writable || shown.LacksShards() == d.Complete && shown.State != "novel" {
+		if shown := c.Info().Drives[0]; shown.AcceptsShards() != d.Writable || (shown.LacksShards() == d.Complete && shown.State != "novel") {
 			t.Errorf("%s: the methods of %+v disagree with %+v", name, shown, d)
 		}
 	}
@@ -132,7 +134,10 @@ func TestOnlyPlacementGroupsOfTheDefaultProfileMakeAClusterWritable(t *testing.T
 
 func TestADriveIsGivenUpOnlyWhenOthersMakeUpForIt(t *testing.T) {
 	const tooFewVotes, tooFewShards = "metadata group 1 has 3 voters, and 1 would be left", "placement group 0 has only 1 shard available on other drives"
-	withMove := func(v *cluster.View) { *v = *moving(); v.Groups = nil }
+	withMove := func(v *cluster.View) {
+		*v = *moving()
+		v.Groups = nil
+	}
 	for name, tc := range map[string]struct {
 		k, m  uint8
 		drive ident.Drive
@@ -167,7 +172,7 @@ func TestADriveIsGivenUpOnlyWhenOthersMakeUpForIt(t *testing.T) {
 			tc.view(v)
 		}
 		_, err := observed(v, tc.edit, tc.down...).ReplaceDrive(tc.drive)
-		if tc.want == "" && err != nil || tc.want != "" && (!oerr.Is(err, oerr.Unavailable) || !strings.Contains(err.Error(), tc.want)) {
+		if (tc.want == "" && err != nil) || (tc.want != "" && (!oerr.Is(err, oerr.Unavailable) || !strings.Contains(err.Error(), tc.want))) {
 			t.Errorf("%s: %v, expected %q", name, err, tc.want)
 		}
 	}

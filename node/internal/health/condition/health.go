@@ -75,7 +75,9 @@ func (a *advisor) faults() []finding {
 }
 
 func (a *advisor) health() admin.Health {
-	faults, unneeded, notices := a.faults(), a.unneeded(), a.notices()
+	faults := a.faults()
+	unneeded := a.unneeded()
+	notices := a.notices()
 	headline := slices.Concat(faults, a.profileNotices(), a.in.Backlogs.notices(), unneeded)
 	h := admin.Health{Status: admin.HealthHealthy}
 	worse := []admin.HealthStatus{admin.HealthHealthy, admin.HealthUnknown, admin.HealthDegraded, admin.HealthCritical, admin.HealthForming}

@@ -91,7 +91,9 @@ func (c *Cluster) explainBlocked(widest erasure.Profile, drives []ident.Drive, b
 	if !slices.ContainsFunc(blocked, func(b placement.Blocked) bool { return b.Cause != placement.NoSpace }) {
 		return refusef("the other drives lack space for the data. Add a drive or a node, or delete objects")
 	}
-	survey, nodes, usable := c.Survey(), map[ident.Node]bool{}, 0
+	survey := c.Survey()
+	nodes := map[ident.Node]bool{}
+	usable := 0
 	var unused []ident.Drive
 	for _, id := range DrivesOf(c.v, c.members()...) {
 		switch _, works := survey[id]; {
@@ -150,13 +152,16 @@ func draining(v *cluster.View, drives []ident.Drive) bool {
 func (c *Cluster) checkRemove(drives []ident.Drive, name, drainCommand string, abandon bool) (notes []string, err error) {
 	const watch = "objstore admin rebalance status --wait"
 	loads, survey := c.v.Loads(), c.Survey()
-	slots, outgoing, replicas, alive := 0, 0, c.v.VotersOn(drives), false
+	slots := 0
+	outgoing := 0
+	replicas := c.v.VotersOn(drives)
+	alive := false
 	fix := "Wait for the moves to finish: " + watch
 	for _, id := range drives {
 		d, load := c.v.Drives[id], loads[id]
 		_, works := survey[id]
 		slots, outgoing = slots+load.Slots, outgoing+load.Outgoing
-		alive = alive || load.Outgoing > 0 && (works || !d.Failed())
+		alive = alive || (load.Outgoing > 0 && (works || !d.Failed()))
 		if d.Mode != cluster.ModeDrain && !d.Out && (load != cluster.DriveLoad{} || c.v.VotersOn([]ident.Drive{id}) > 0) {
 			fix = "First run: " + drainCommand
 		}

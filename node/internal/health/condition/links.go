@@ -111,7 +111,7 @@ func (a *advisor) leaderFault() *finding {
 	failing := countFunc(a.info.Groups, func(g admin.GroupInfo) bool {
 		_, answered := a.in.Queues[ident.Group(g.ID)]
 		link := a.brokenLink(ident.Node(g.Leader))
-		return g.ID != 0 && !answered && (g.Leader == 0 && someSilent || link.Peer != 0 && !link.Relayed)
+		return g.ID != 0 && !answered && ((g.Leader == 0 && someSilent) || (link.Peer != 0 && !link.Relayed))
 	})
 	if failing == 0 {
 		return nil

@@ -38,7 +38,7 @@ func (c *Cluster) witnesses(id ident.Node) []ident.Node {
 // vacated reports whether the cluster has given up or drained a drive, and no longer depends on it.
 func (c *Cluster) vacated(id ident.Drive) bool {
 	d := c.drives[id]
-	if !d.Unplaced || !d.Out && c.v.Drives[id].Mode != cluster.ModeDrain && d.State != stateRemoved {
+	if !d.Unplaced || (!d.Out && c.v.Drives[id].Mode != cluster.ModeDrain && d.State != stateRemoved) {
 		return false
 	}
 	for g := range c.groups {

@@ -62,7 +62,8 @@ func (a *advisor) notices() (notices []finding) {
 			notices = append(notices, notice(admin.KindFolder, "node "+a.name(id), fmt.Sprintf("node %s: %s", a.name(id), w)))
 		}
 		for _, t := range a.in.Reports[id].Twins {
-			if node := "node " + a.name(t.Node); !twins[t.Node] {
+			node := "node " + a.name(t.Node)
+			if !twins[t.Node] {
 				twins[t.Node] = true
 				notices = append(notices, notice(admin.KindTwin, node, fmt.Sprintf("a second process of %s was refused at %s, because the node runs at %s", node, t.Refused, t.Running),
 					say("It uses a copy of the node's data folders: keep it stopped, or empty them.")))

@@ -17,7 +17,9 @@ const maxPolicyNotices = 5
 func (a *advisor) policyNotices() (notices []finding) {
 	void := a.in.Policies.Void
 	for _, p := range void[:min(len(void), maxPolicyNotices)] {
-		noun, holder, effect := "policy", "policy", "an Allow"
+		noun := "policy"
+		holder := "policy"
+		effect := "an Allow"
 		if p.Kind == policy.Bucket {
 			noun, holder = "bucket", "the policy of bucket"
 		}

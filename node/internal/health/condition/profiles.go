@@ -32,7 +32,9 @@ func AfterRetiring(v *cluster.View, profiles ...erasure.Profile) *cluster.View {
 	after.PGs = slices.Clone(v.PGs)
 	for p := range after.LivePGs() {
 		if slices.Contains(profiles, p.Profile) {
-			p.State, p.Drives, p.Moves = cluster.PGRetired, nil, nil
+			p.State = cluster.PGRetired
+			p.Drives = nil
+			p.Moves = nil
 		}
 	}
 	return &after
@@ -69,7 +71,7 @@ func widestProfile(v *cluster.View) erasure.Profile {
 // failure domains: the ones that need more domains, or more metadata replicas, than the default.
 func Dispensable(v *cluster.View, empty []erasure.Profile) []erasure.Profile {
 	return slices.DeleteFunc(slices.Clone(empty), func(p erasure.Profile) bool {
-		return p.N() <= v.Profile.N() && p.M <= v.Profile.M || CheckRetire(v, p) != nil
+		return (p.N() <= v.Profile.N() && p.M <= v.Profile.M) || CheckRetire(v, p) != nil
 	})
 }
 

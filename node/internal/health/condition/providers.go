@@ -16,7 +16,7 @@ func (a *advisor) providerNotices() (notices []finding) {
 	for _, id := range a.members() {
 		for name, outage := range a.in.Reports[id].Providers {
 			nodes[name] = append(nodes[name], id)
-			if from := oldest[name].KeysFrom; from.IsZero() || !outage.KeysFrom.IsZero() && outage.KeysFrom.Before(from) {
+			if from := oldest[name].KeysFrom; from.IsZero() || (!outage.KeysFrom.IsZero() && outage.KeysFrom.Before(from)) {
 				oldest[name] = outage
 			}
 		}

@@ -24,7 +24,9 @@ func TestStatusLeadsThroughARemountAndToARecoveryOnlyWithoutAQuorum(t *testing.T
 		s := caseSim(t, func(s *sim) {
 			for i, stage := range tc.stages {
 				s.drives[ident.Drive(i+1)] = func(d *admin.DriveInfo) {
-					d.State, d.MetadataFault, d.PermanentFence = "fenced", "closed", true
+					d.State = "fenced"
+					d.MetadataFault = "closed"
+					d.PermanentFence = true
 					d.Remount, d.MountPoint = stage, "/mnt/a b"
 				}
 			}

@@ -62,7 +62,8 @@ func (c *Cluster) lose(what string, drives []ident.Drive) (*Loss, error) {
 	}
 	for p := range c.usedPGs() {
 		away := l.after.lacking(p, trusted)
-		if l.away = max(l.away, away); away > int(p.Profile.M) && concerns(p, drives) {
+		l.away = max(l.away, away)
+		if away > int(p.Profile.M) && concerns(p, drives) {
 			return nil, neededf("%s cannot be replaced: placement group %d has only %s available on other drives, and a rebuild needs %d",
 				what, p.ID, count(len(p.Drives)-away, "shard"), p.Profile.K)
 		}
@@ -138,7 +139,10 @@ func (l *Loss) endangers(b *metadata.Blob) bool {
 	exists := func(id ident.Drive) bool {
 		return v.Drives[id].State != cluster.DriveRemoved && !v.GivenUp(v.Drives[id])
 	}
-	p, kept, given, doubtful := &v.PGs[b.PG], 0, 0, 0
+	p := &v.PGs[b.PG]
+	kept := 0
+	given := 0
+	doubtful := 0
 	for slot := range p.Drives {
 		switch {
 		case b.Missing&(1<<slot) != 0:
@@ -167,7 +171,7 @@ func (c *Cluster) advisable(l *Loss, refusal error) bool {
 		return false
 	}
 	for _, q := range c.in.Queues {
-		if done, err := l.CheckRepairs(q.Head); err != nil || !done && q.More {
+		if done, err := l.CheckRepairs(q.Head); err != nil || (!done && q.More) {
 			return false
 		}
 	}
@@ -177,7 +181,7 @@ func (c *Cluster) advisable(l *Loss, refusal error) bool {
 // nothingToSave reports whether every object is known to be readable.
 func (c *Cluster) nothingToSave() bool {
 	r, u := c.repairs(), c.in.Unreadable
-	return r.Known && r.Lost == 0 && (u == nil || u.Complete && u.Objects == 0) && c.redundancy().UnreadablePGs == 0
+	return r.Known && r.Lost == 0 && (u == nil || (u.Complete && u.Objects == 0)) && c.redundancy().UnreadablePGs == 0
 }
 
 // canTakeOffline reports whether drives that still work can be stopped without failing a request.

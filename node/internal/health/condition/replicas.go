@@ -17,7 +17,7 @@ func left(s admin.StoppedReplica) bool { return s.Reason == "destroyed" }
 // on the Raft library's message.
 func rolledBack(s admin.StoppedReplica) bool {
 	return strings.Contains(s.Reason, "restored from an old copy") ||
-		strings.Contains(s.Reason, "tocommit(") && strings.Contains(s.Reason, "is out of range")
+		(strings.Contains(s.Reason, "tocommit(") && strings.Contains(s.Reason, "is out of range"))
 }
 
 // replicaFaults has one cause for each drive and reason, and the steps for the first.

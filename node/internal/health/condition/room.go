@@ -22,7 +22,8 @@ func (a *advisor) roomNotices() (notices []finding) {
 		var largest string
 		for owner, use := range a.v.Owned {
 			used := room.used(use)
-			if total += used; used > most || used == most && owner < largest {
+			total += used
+			if used > most || (used == most && owner < largest) {
 				most, largest = used, owner
 			}
 		}

@@ -296,7 +296,7 @@ func (s *sim) Call(_ context.Context, node ident.Node, _ wire.Method, _ []byte) 
 func (s *sim) Send(ident.Node, wire.Method, []byte) bool { return false }
 
 func (s *sim) GroupQuery(_ context.Context, g ident.Group, q *metadata.Query) (*metadata.Answer, error) {
-	if !s.quorum(g) || g == s.mute || s.unlisted && q.Op == metadata.QueryRepair {
+	if !s.quorum(g) || g == s.mute || (s.unlisted && q.Op == metadata.QueryRepair) {
 		return nil, errNoAnswer
 	}
 	a := &metadata.Answer{}
@@ -305,7 +305,7 @@ func (s *sim) GroupQuery(_ context.Context, g ident.Group, q *metadata.Query) (*
 			a.Buckets = append(a.Buckets, metadata.BucketStatus{Bucket: b.ID, Usage: s.usage})
 		}
 	}
-	if g != 1 || q.Op != metadata.QueryRepair && q.Op != metadata.QueryRepairCount {
+	if g != 1 || (q.Op != metadata.QueryRepair && q.Op != metadata.QueryRepairCount) {
 		return a, nil
 	}
 	for _, row := range s.rows {
@@ -320,7 +320,8 @@ func (s *sim) GroupQuery(_ context.Context, g ident.Group, q *metadata.Query) (*
 		from = int(a.Pending)
 	}
 	to := min(len(s.rows), from+q.Max)
-	if a.Repairs, a.Truncated = s.rows[from:to], to < len(s.rows); a.Truncated {
+	a.Repairs, a.Truncated = s.rows[from:to], to < len(s.rows)
+	if a.Truncated {
 		a.Next = strconv.Itoa(to)
 	}
 	return a, nil

@@ -48,7 +48,8 @@ func (a *advisor) profileNotices() (notices []finding) {
 		notices = append(notices, notice(admin.KindUnderprotected, "profile "+p.String(), a.underprotectedText(p), a.retireSteps(p)...))
 	}
 	for _, r := range a.v.Retirements {
-		if subject := "profile " + r.Profile.String(); !slices.Contains(weak, r.Profile) {
+		subject := "profile " + r.Profile.String()
+		if !slices.Contains(weak, r.Profile) {
 			notices = append(notices, notice(admin.KindRetiring, subject, subject+" is being retired", a.retireSteps(r.Profile)...))
 		}
 	}

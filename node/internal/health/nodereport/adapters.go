@@ -64,9 +64,13 @@ func queryPort(device *verbs.Device, out *admin.AdapterPort) error {
 	if err != nil {
 		return err
 	}
-	out.State, out.LinkLayer, out.Mbps = p.State.String(), p.LinkLayer.String(), p.Mbps
+	out.State = p.State.String()
+	out.LinkLayer = p.LinkLayer.String()
+	out.Mbps = p.Mbps
 	out.ActiveMTUBytes, out.MaxMTUBytes = p.ActiveMTU.Bytes(), p.MaxMTU.Bytes()
-	out.LID, out.SMLID, out.GRHRequired = p.LID, p.SMLID, p.GRHRequired
+	out.LID = p.LID
+	out.SMLID = p.SMLID
+	out.GRHRequired = p.GRHRequired
 	gids, err := device.GIDs(out.Number)
 	for _, g := range gids {
 		out.GIDs = append(out.GIDs, strings.TrimSpace(g.String()))

@@ -64,7 +64,9 @@ func (m *Machine) read(ctx context.Context) *admin.MachineReport {
 	}
 	resources, err := machine.Read(1)
 	note("memory and cores", err)
-	r.Cores, r.MemoryBytes, r.MemlockBytes = resources.Cores, resources.MemoryBytes, machine.MemlockBytes()
+	r.Cores = resources.Cores
+	r.MemoryBytes = resources.MemoryBytes
+	r.MemlockBytes = machine.MemlockBytes()
 	if r.MemlockBytes == config.Unlimited {
 		r.MemlockBytes = -1
 	}

@@ -72,7 +72,10 @@ func TestAReadThatHangsIsReportedAndNotRepeated(t *testing.T) {
 		var m Machine
 		hang := make(chan struct{})
 		defer close(hang)
-		m.reading.DoChan("", func() (any, error) { <-hang; return nil, t.Context().Err() })
+		m.reading.DoChan("", func() (any, error) {
+			<-hang
+			return nil, t.Context().Err()
+		})
 		if report, err := m.Read(t.Context()); report != nil || err == nil || !strings.Contains(err.Error(), "dmesg") {
 			t.Errorf("%v, %v", report, err)
 		}

@@ -95,9 +95,14 @@ func (j *judge) next(v *cluster.View, current []Slow, now time.Time) (list []Slo
 // find applies the rule to the reports. A node is judged by the median of its links, because a bad
 // node also spoils one link of each of its peers.
 func (j *judge) find(current []Slow) map[Part]Slow {
-	drives, delays, losses := map[Part]measure{}, map[Part]measure{}, map[Part]measure{}
+	drives := map[Part]measure{}
+	delays := map[Part]measure{}
+	losses := map[Part]measure{}
 	type byNode = map[ident.Node][]float64
-	typical, high, lossIn, lossOut := byNode{}, byNode{}, byNode{}, byNode{}
+	typical := byNode{}
+	high := byNode{}
+	lossIn := byNode{}
+	lossOut := byNode{}
 	for from, r := range j.reports {
 		for id, m := range r.Drives {
 			drives[Part{from, id}] = m
@@ -142,7 +147,8 @@ func isMinority(v *cluster.View, list []Slow) bool {
 	var aside, all int
 	for id, d := range v.Drives {
 		if inService(d) {
-			if all++; covers(list, d.Node, id) {
+			all++
+			if covers(list, d.Node, id) {
 				aside++
 			}
 		}

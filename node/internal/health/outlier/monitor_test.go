@@ -69,7 +69,8 @@ func (n *simNode) segments(to ident.Node) (sent, lost int) {
 func (n *simNode) drives() map[ident.Drive]Activity {
 	var oldest time.Duration
 	if s := n.state.Load(); n.probing.Swap(false) || !slices.Contains(s.idleDrives, n.id) {
-		if n.done++; slices.Contains(s.slowDrives, n.id) {
+		n.done++
+		if slices.Contains(s.slowDrives, n.id) {
 			oldest = 500 * time.Millisecond
 		}
 	}
@@ -86,7 +87,10 @@ func simulate(t *testing.T, f func(*sim)) {
 				View:   func() *cluster.View { return view },
 				Leader: func() ident.Node { return max(1, s.state.Load().leader) },
 				Path:   func(ident.Node) wire.Path { return wire.Path{State: wire.PathDirect} },
-				Probe:  func(context.Context, ident.Drive) error { n.probing.Store(true); return nil }})
+				Probe: func(context.Context, ident.Drive) error {
+					n.probing.Store(true)
+					return nil
+				}})
 		}
 		var running sync.WaitGroup
 		t.Cleanup(running.Wait)

@@ -30,7 +30,7 @@ func outliers[K comparable](parts map[K]measure, floor float64, aside func(K) bo
 		limit = max(floor, factor*highs[len(highs)/2])
 	}
 	for id, m := range parts {
-		if enough && m.Typical > limit || aside(id) && m.Typical > limit/2 {
+		if (enough && m.Typical > limit) || (aside(id) && m.Typical > limit/2) {
 			found = append(found, id)
 		}
 	}

@@ -49,7 +49,8 @@ func TestPropertiesOfTheRule(t *testing.T) {
 		}
 		found := outliers(alike, floor, none)
 		slices.Sort(bad)
-		if slices.Sort(found); !slices.Equal(found, bad) {
+		slices.Sort(found)
+		if !slices.Equal(found, bad) {
 			t.Fatalf("seed %d: found %v, expected %v", seed, found, bad)
 		}
 	}

@@ -61,7 +61,10 @@ func (m *Monitor) sampleDrives(ctx context.Context) {
 				measured[id] = delay
 			}
 			if m.needsProbes(id) && d.probing.CompareAndSwap(false, true) {
-				probes.Go(func() { m.probe(ctx, id); d.probing.Store(false) })
+				probes.Go(func() {
+					m.probe(ctx, id)
+					d.probing.Store(false)
+				})
 			}
 		}
 		m.mu.Lock()

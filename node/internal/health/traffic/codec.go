@@ -121,7 +121,9 @@ func (d *decoder) sample() (s sample) {
 func (d *decoder) bucket() bucket { return bucket{uint8(d.upTo(meter.Buckets - 1)), d.number()} }
 
 func (d *decoder) event() (e eventCount) {
-	e.Kind, e.total, e.recent = meter.EventKind(d.upTo(math.MaxUint8)), d.number(), d.number()
+	e.Kind = meter.EventKind(d.upTo(math.MaxUint8))
+	e.total = d.number()
+	e.recent = d.number()
 	n := d.length(maxReasonBytes)
 	e.Reason, d.rest = string(d.rest[:n]), d.rest[n:]
 	return e

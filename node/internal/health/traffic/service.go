@@ -124,7 +124,10 @@ func (s *Service) gather(ctx context.Context) []answer {
 	var calls errgroup.Group
 	calls.SetLimit(maxCalls)
 	for _, a := range append(up, down...) {
-		calls.Go(func() error { s.ask(ctx, a); return nil })
+		calls.Go(func() error {
+			s.ask(ctx, a)
+			return nil
+		})
 	}
 	_ = calls.Wait() // the errors are in the answers
 	return answers

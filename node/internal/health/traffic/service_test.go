@@ -133,7 +133,8 @@ func TestCallersShareOneGatheringEvenIfTheFirstLeaves(t *testing.T) {
 		if calls := n.calls.Load(); calls != 2 || results[0].Nodes[1].Error != "" || !reflect.DeepEqual(results[0], results[19]) {
 			t.Errorf("%d calls gave %+v and %+v", calls, results[0], results[19])
 		}
-		if traffic(t, s); n.calls.Load() != 4 {
+		traffic(t, s)
+		if n.calls.Load() != 4 {
 			t.Errorf("a second later there were %d calls, want 4", n.calls.Load())
 		}
 	})

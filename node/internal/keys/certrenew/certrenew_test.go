@@ -80,17 +80,21 @@ func TestTheCertificateStaysValidForTheLifeOfTheCA(t *testing.T) {
 func TestRunRetriesUntilTheKeyIsThereAndTheCertificateIsSaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg, dir := newConfig(t)
-		view, save, failures := cfg.View, cfg.Save, 6
+		view := cfg.View
+		save := cfg.Save
+		failures := 6
 		saved := make(chan struct{})
 		cfg.Now = func() time.Time { return time.Now().Add(11 * year) }
 		cfg.View = func() *cluster.View {
-			if failures--; failures >= 3 {
+			failures--
+			if failures >= 3 {
 				return cluster.NewState().View()
 			}
 			return view()
 		}
 		cfg.Save = func(ctx context.Context) error {
-			if failures--; failures >= 0 {
+			failures--
+			if failures >= 0 {
 				return errors.New("the drive is full")
 			}
 			defer close(saved)

@@ -199,7 +199,9 @@ func (s *Service) reseal(ctx context.Context, v *cluster.View) (admin.RotationWa
 
 // propose commits a step, unless the cluster has gained a member since v.
 func (s *Service) propose(ctx context.Context, v *cluster.View, cmd *cluster.Command) error {
-	cmd.Op, cmd.RequestID, cmd.LastNode = cluster.OpRotateKeys, ident.New(), slices.Max(slices.Collect(maps.Keys(v.Nodes)))
+	cmd.Op = cluster.OpRotateKeys
+	cmd.RequestID = ident.New()
+	cmd.LastNode = slices.Max(slices.Collect(maps.Keys(v.Nodes)))
 	res, err := s.deps.Source.Exec(ctx, cmd)
 	if err = cmp.Or(err, res.Err()); err == nil {
 		s.deps.Log.Info("key rotation advanced", "step", cmd.KeyStep, "generation", cmd.KeyGeneration)

@@ -73,7 +73,7 @@ func (s *Service) settle(ctx context.Context, req request) (report, error) {
 	k := creds.Keyring()
 	if k.Rotated() && !reflect.DeepEqual(k, before) {
 		s.unsaved = true
-		s.stale = s.stale || k.Previous == nil && (before.Previous != nil || before.Current.Number != k.Current.Number)
+		s.stale = s.stale || (k.Previous == nil && (before.Previous != nil || before.Current.Number != k.Current.Number))
 		s.deps.Log.Info("cluster keys changed", "generation", k.Current.Number, "accepted", fmt.Sprint(k.Accepted()))
 	}
 	if err := s.commit(ctx, k); err != nil {

@@ -130,7 +130,11 @@ func (r *rig) join(via *member, token pki.Token) error {
 	must(r.t, err)
 	req, number := pki.NewJoinRequest(token, csr), len(r.view().Nodes)+1
 	addr := fmt.Sprintf("10.0.0.%d:1", number)
-	req.Name, req.S3, req.Admin, req.Internode, req.Gossip = fmt.Sprint("n", number), addr, addr, addr, addr
+	req.Name = fmt.Sprint("n", number)
+	req.S3 = addr
+	req.Admin = addr
+	req.Internode = addr
+	req.Gossip = addr
 	req.Drives = []pki.JoinDrive{{UUID: ident.New(), Path: "/d", Capacity: 1 << 40}}
 	req.Levels = &pki.JoinLevels{Oldest: format.Oldest, Newest: format.Newest}
 	reply, err := cluster.Admitter{Source: via, Credentials: via.creds}.Admit(r.t.Context(), r.now, req)
@@ -204,10 +208,15 @@ func (n *member) durable() (newest *pki.Credentials) {
 }
 
 func (n *member) start() {
-	n.creds, n.view, n.down = n.durable(), n.saved, false
+	n.creds = n.durable()
+	n.view = n.saved
+	n.down = false
 	n.gossip = n.creds.Keyring().GossipKeys()
 	n.Service = New(Deps{Credentials: n.creds, Source: n, Caller: n, Connections: n, Save: n.save, Now: func() time.Time { return n.r.now },
-		SetGossipKeys: func(keys [][]byte) error { n.gossip = keys; return nil }, Log: slog.New(slog.DiscardHandler)})
+		SetGossipKeys: func(keys [][]byte) error {
+			n.gossip = keys
+			return nil
+		}, Log: slog.New(slog.DiscardHandler)})
 }
 
 func (n *member) faults(point string) bool { return n.r.fault != nil && n.r.fault(n, point) }
@@ -255,7 +264,8 @@ func (n *member) Exec(_ context.Context, cmd *cluster.Command) (cluster.CommandR
 		return cluster.CommandResult{}, err
 	}
 	res := n.r.apply(cmd)
-	if n.view = n.r.view(); n.crashes("after " + string(cmd.Op)) {
+	n.view = n.r.view()
+	if n.crashes("after " + string(cmd.Op)) {
 		return cluster.CommandResult{}, errDown
 	}
 	return res, nil
@@ -277,4 +287,7 @@ func (n *member) Call(ctx context.Context, id ident.Node, _ wire.Method, req []b
 func (n *member) Send(ident.Node, wire.Method, []byte) bool { return false }
 func (n *member) RetireConnections()                        {}
 func (n *member) CloseRetired() int                         { return n.retiring }
-func (n *member) CloseRefused(context.Context) error        { n.refused++; return nil }
+func (n *member) CloseRefused(context.Context) error {
+	n.refused++
+	return nil
+}

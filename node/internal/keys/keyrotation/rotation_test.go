@@ -54,7 +54,10 @@ func TestOldCertificatesAndSessionsWorkUntilTheDrop(t *testing.T) {
 		must(t, err)
 		s, err := authority.NewSession(t.Context(), root, &iam.SessionRequest{})
 		must(t, err)
-		return func() error { _, err := authority.Identify(t.Context(), s.AccessKey, string(s.Token)); return err }
+		return func() error {
+			_, err := authority.Identify(t.Context(), s.AccessKey, string(s.Token))
+			return err
+		}
 	}
 	for round := range 2 {
 		copied, oldSession := r.nodes[2].durable(), newSession()
@@ -96,7 +99,8 @@ func TestTheDropWaitsForSessionsAndTransfers(t *testing.T) {
 		r.now, r.nodes[2].retiring = r.now.Add(c.after), c.retiring
 		keys, err := r.nodes[1].RotateClusterKeys(t.Context(), admin.RotateRequest{Start: true, AllowUnsealed: true})
 		must(t, err)
-		if r.wantPhase(c.phase); keys.Waiting != c.waiting {
+		r.wantPhase(c.phase)
+		if keys.Waiting != c.waiting {
 			t.Fatalf("waiting for %q, want %q", keys.Waiting, c.waiting)
 		}
 	}
@@ -109,7 +113,8 @@ func TestEveryStepWaitsForADeadNodeUntilItIsRemoved(t *testing.T) {
 		before := r.view().Index
 		r.nodes[3].down = true
 		_, err := r.step(r.nodes[1])
-		if wantError(t, err, oerr.PreconditionFailed, "node n3", "replace or remove"); r.view().Index != before {
+		wantError(t, err, oerr.PreconditionFailed, "node n3", "replace or remove")
+		if r.view().Index != before {
 			t.Fatalf("step %d wrote to group 0 without node 3", done+1)
 		}
 		r.remove(r.nodes[3])
@@ -171,7 +176,7 @@ func TestAccessKeysMadeDuringTheRotation(t *testing.T) {
 	r.steps(2)
 	var races []func()
 	r.fault = func(_ *member, point string) bool {
-		if point == "before reseal_keys" && len(races) > 0 || point == "before rotate_keys" && len(races) > 0 {
+		if (point == "before reseal_keys" && len(races) > 0) || (point == "before rotate_keys" && len(races) > 0) {
 			races[0]()
 			races = races[1:]
 		}

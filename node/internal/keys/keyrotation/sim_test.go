@@ -28,7 +28,8 @@ func (r *rig) checkInvariants() {
 	r.t.Helper()
 	var states []pki.Keyring
 	for _, n := range r.members() {
-		if states = append(states, n.durableKeys()); !n.down {
+		states = append(states, n.durableKeys())
+		if !n.down {
 			states = append(states, n.creds.Keyring())
 			if !slices.EqualFunc(n.gossip, n.creds.Keyring().GossipKeys(), bytes.Equal) {
 				r.t.Fatalf("node %d gossips with other keys than it has", n.id)
@@ -154,7 +155,8 @@ func TestRotationsSurviveCrashesJoinsAndNewKeys(t *testing.T) {
 				n.start()
 			}
 			for i := 0; s.view().Rotation.Phase != "" || s.view().Rotation.Generation == 0; i++ {
-				if s.steps(1); i == 5 {
+				s.steps(1)
+				if i == 5 {
 					t.Fatalf("with all nodes running, the rotation stays in phase %q", s.view().Rotation.Phase)
 				}
 				s.checkInvariants()

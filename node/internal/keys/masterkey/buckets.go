@@ -166,7 +166,8 @@ func (k failedKey) describe(bucket string) string {
 
 // shorten sorts texts, and limits their number.
 func shorten(texts []string) []string {
-	if slices.Sort(texts); len(texts) > maxBucketProblems {
+	slices.Sort(texts)
+	if len(texts) > maxBucketProblems {
 		return append(texts[:maxBucketProblems], fmt.Sprintf("and %d more", len(texts)-maxBucketProblems))
 	}
 	return texts

@@ -190,7 +190,8 @@ func (s *Service) survey(ctx context.Context, v *cluster.View, samples []sample)
 		}
 	}
 	for name, list := range versions {
-		if slices.Sort(list); len(list) > 1 {
+		slices.Sort(list)
+		if len(list) > 1 {
 			result.problems = append(result.problems, fmt.Sprintf("key %s: the newest version is %s; give every node the same keys",
 				name, strings.Join(list, " but ")))
 		}

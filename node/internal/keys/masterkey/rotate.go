@@ -44,7 +44,9 @@ func (s *Service) RotateMasterKeys(ctx context.Context) (r admin.KMSRotation, _ 
 		if err != nil {
 			return r, err
 		}
-		r.Rewrapped, r.More, e.keys = rewrapped.done, rewrapped.left > 0, s.judge(ctx, rewrapped.failed)
+		r.Rewrapped = rewrapped.done
+		r.More = rewrapped.left > 0
+		e.keys = s.judge(ctx, rewrapped.failed)
 	}
 	if e.buckets, err = s.countBuckets(ctx, e.keys.ignored); err != nil {
 		return r, err

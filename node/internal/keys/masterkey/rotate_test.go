@@ -207,7 +207,10 @@ func TestAnInterruptedRotationContinues(t *testing.T) {
 		r.install("ab", 1, 2)
 		r.onRewrap = func() error { return errors.New("no quorum") }
 		r.rotate(false, "key default of bucket data: no quorum")
-		r.onRewrap = func() error { <-time.After(2 * passTime); return nil }
+		r.onRewrap = func() error {
+			<-time.After(2 * passTime)
+			return nil
+		}
 		part := r.rotate(false, "")
 		if !part.More || part.Rewrapped == 0 {
 			t.Fatalf("after the time ran out: %+v", part)
@@ -332,7 +335,8 @@ func TestALineStaysWhileAKeyThatWasGivenUpWorksAgain(t *testing.T) {
 	r.tryRotate(true, "given up")
 	r.check(r.nodes[1].AddMasterKey(t.Context(), "finance"))
 	status := r.status()
-	if r.wantRetirable(status); !strings.Contains(fmt.Sprint(status.Problems), "works again") {
+	r.wantRetirable(status)
+	if !strings.Contains(fmt.Sprint(status.Problems), "works again") {
 		t.Errorf("%+v", status)
 	}
 	r.rotate(true, "Rewrapped 1")

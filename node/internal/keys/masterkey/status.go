@@ -58,7 +58,8 @@ func (s *Service) KMSStatus(ctx context.Context) (status admin.KMSStatus, _ erro
 		}
 		return errReturned
 	})
-	if settling.Wait(); err != nil {
+	settling.Wait()
+	if err != nil {
 		return status, err
 	}
 	e.keys = s.judge(ctx, tried.failed)
@@ -148,7 +149,7 @@ func (e *evidence) retirable(key *cluster.MasterKey, lines []string) (versions [
 		return nil // another rotation is running
 	}
 	for _, version := range key.Former {
-		free := !kms.InFile(version) || key.Name == sse.DefaultKeyName && slices.Contains(lines, version) && !e.buckets.uses.has(version)
+		free := !kms.InFile(version) || (key.Name == sse.DefaultKeyName && slices.Contains(lines, version) && !e.buckets.uses.has(version))
 		if free && version != kms.Version([]byte(key.Check)) {
 			versions = append(versions, version)
 		}

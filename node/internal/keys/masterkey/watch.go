@@ -121,7 +121,7 @@ func checkValue(v *cluster.View, name string) cluster.Bytes {
 func (w watch) isDue(v *cluster.View, name string) bool {
 	k := w.keys[name]
 	return k == nil || k.check != checkValue(v, name) || !time.Now().Before(k.due) ||
-		k.problem == "" && time.Since(k.at) >= retryInterval && w.deps.Keyring.TakeFailure(name)
+		(k.problem == "" && time.Since(k.at) >= retryInterval && w.deps.Keyring.TakeFailure(name))
 }
 
 func (w watch) checkKeys(ctx context.Context, v *cluster.View, names []string) {
@@ -138,7 +138,8 @@ func (w watch) checkKeys(ctx context.Context, v *cluster.View, names []string) {
 		}
 		k := &watched{check: checkValue(v, name), problem: kms.Explain(errs[i]), own: old.own && errs[i] != nil}
 		w.logChange(name, old.problem, k.problem)
-		if w.keys[name] = k; k.problem != "" && k.check != "" {
+		w.keys[name] = k
+		if k.problem != "" && k.check != "" {
 			failed = append(failed, sample{Name: name, Wrapped: []byte(k.check), Only: true})
 		}
 	}

@@ -138,7 +138,8 @@ func (s *Sealer) sealFiles(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if s.filesSeen = now; !s.sealed.Swap(true) {
+	s.filesSeen = now
+	if !s.sealed.Swap(true) {
 		s.cfg.Log.Info("sealed the secrets in the data folders with the node key")
 	}
 	return nil

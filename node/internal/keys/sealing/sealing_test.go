@@ -67,7 +67,10 @@ func (n *node) View() *cluster.View                         { return n.state.Vie
 func (n *node) Sync(context.Context) (*cluster.View, error) { return n.View(), nil }
 
 func (n *node) Exec(_ context.Context, cmd *cluster.Command) (res cluster.CommandResult, _ error) {
-	err := n.write(func() error { res = n.state.Apply(cmd); return nil })
+	err := n.write(func() error {
+		res = n.state.Apply(cmd)
+		return nil
+	})
 	return res, err
 }
 
@@ -97,7 +100,8 @@ func (n *node) start(key *pki.NodeKey) (*Sealer, error) {
 func (n *node) countSealed(name string, key *pki.NodeKey) (count int) {
 	for _, dir := range n.dirs {
 		file, err := os.ReadFile(filepath.Join(dir, name))
-		if must(n.t, err); key.Wrote(file) {
+		must(n.t, err)
+		if key.Wrote(file) {
 			count++
 		}
 	}
@@ -149,13 +153,15 @@ func TestNothingIsWrittenWithoutAKeyOrBeforeTheLevel(t *testing.T) {
 	n.writes = 0
 	s, err := n.start(newNodeKey())
 	must(t, err)
-	if must(t, s.Check(t.Context(), time.Now())); s.State() != condition.SealingDue {
+	must(t, s.Check(t.Context(), time.Now()))
+	if s.State() != condition.SealingDue {
 		t.Errorf("state %q", s.State())
 	}
 	n.raise(format.SealedSecrets)
 	plain, err := n.start(nil)
 	must(t, err)
-	if must(t, plain.Check(t.Context(), time.Now())); plain.State() != condition.NotSealed {
+	must(t, plain.Check(t.Context(), time.Now()))
+	if plain.State() != condition.NotSealed {
 		t.Errorf("state %q", plain.State())
 	}
 	n.writes = -1

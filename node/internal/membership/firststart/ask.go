@@ -109,7 +109,7 @@ func isRefusal(err error) bool {
 func isOtherService(err error) bool {
 	var notTLS tls.RecordHeaderError
 	var alert *net.OpError // crypto/tls does not export the type of a received alert
-	return errors.As(err, &notTLS) || errors.As(err, &alert) && alert.Err.Error() == "tls: no application protocol"
+	return errors.As(err, &notTLS) || (errors.As(err, &alert) && alert.Err.Error() == "tls: no application protocol")
 }
 
 // isOtherCluster reports whether the handshake failed because the server's certificate is not from the token's CA.

@@ -111,7 +111,8 @@ func newMember(t *testing.T, released bool) *member {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	m.addr = l.Addr().String()
-	if m.advertised.Store(m.addr); !released {
+	m.advertised.Store(m.addr)
+	if !released {
 		server.Handle(wire.MethodStanding, wire.RoleNone, StandingHandler(func(ident.Node) Standing { return Standing{Internode: m.advertised.Load().(string)} }))
 	}
 	go func() { _ = server.Serve(l) }()
@@ -243,10 +244,16 @@ func TestAFoundingFinishesAfterAnInterruptionAtEachWrite(t *testing.T) {
 
 func TestAJoinWhoseReplyWasLostResumes(t *testing.T) {
 	for name, next := range map[string]func(*member, Config) Config{
-		"the same command":    func(_ *member, cfg Config) Config { return cfg },
-		"a new token":         (*member).invite,
-		"no token file":       func(_ *member, cfg Config) Config { cfg.TokenFile += ".deleted"; return cfg },
-		"another own address": func(_ *member, cfg Config) Config { cfg.Self.Internode = "moved:1"; return cfg },
+		"the same command": func(_ *member, cfg Config) Config { return cfg },
+		"a new token":      (*member).invite,
+		"no token file": func(_ *member, cfg Config) Config {
+			cfg.TokenFile += ".deleted"
+			return cfg
+		},
+		"another own address": func(_ *member, cfg Config) Config {
+			cfg.Self.Internode = "moved:1"
+			return cfg
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -388,7 +395,7 @@ func FuzzStandingRequest(f *testing.F) {
 	handle := StandingHandler(func(n ident.Node) Standing { return Standing{Removed: n == 7, Internode: "n1:1"} })
 	f.Fuzz(func(t *testing.T, req []byte) {
 		reply, err := handle(t.Context(), wire.Peer{}, req)
-		if (err == nil) != (len(req) == 4) || err == nil && (reply[0] == 1) != (string(req) == "\x07\x00\x00\x00") {
+		if (err == nil) != (len(req) == 4) || (err == nil && (reply[0] == 1) != (string(req) == "\x07\x00\x00\x00")) {
 			t.Fatalf("request %x: reply %x, %v", req, reply, err)
 		}
 	})

@@ -43,7 +43,7 @@ func Join(ctx context.Context, cfg Config) (*Result, error) {
 		resumeOnly := !earlier.hasToken(cfg.TokenFile)
 		result, err := earlier.join(ctx, cfg, resumeOnly)
 		var refusal *refusedError
-		if !errors.As(err, &refusal) || !refusal.byMember && !resumeOnly {
+		if !errors.As(err, &refusal) || (!refusal.byMember && !resumeOnly) {
 			return result, err
 		}
 		cfg.Log.Info("the interrupted join was refused; making a new request", "error", err)
@@ -133,7 +133,10 @@ func (s *savedJoin) join(ctx context.Context, cfg Config, resumeOnly bool) (*Res
 	}
 	req := s.Request
 	req.ResumeOnly = resumeOnly
-	req.S3, req.Admin, req.Internode, req.Gossip = cfg.Self.S3, cfg.Self.Admin, cfg.Self.Internode, cfg.Self.Gossip
+	req.S3 = cfg.Self.S3
+	req.Admin = cfg.Self.Admin
+	req.Internode = cfg.Self.Internode
+	req.Gossip = cfg.Self.Gossip
 	reply, err := ask(ctx, cfg, token, req)
 	if err != nil {
 		return nil, err

@@ -24,7 +24,7 @@ func isOwnAddress(ctx context.Context, cfg Config) bool {
 	bound := cfg.Listener.Addr().Unmap()
 	return err == nil && !slices.ContainsFunc(ips, func(ip netip.Addr) bool {
 		ip = ip.Unmap()
-		own := ip == bound || bound.IsUnspecified() && isLocal(ip)
+		own := ip == bound || (bound.IsUnspecified() && isLocal(ip))
 		return !own
 	})
 }

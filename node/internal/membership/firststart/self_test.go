@@ -33,7 +33,10 @@ func TestAJoinThroughTheOwnAddressIsRefusedAtOnce(t *testing.T) {
 
 type writerFunc func(line string)
 
-func (f writerFunc) Write(b []byte) (int, error) { f(string(b)); return len(b), nil }
+func (f writerFunc) Write(b []byte) (int, error) {
+	f(string(b))
+	return len(b), nil
+}
 
 func TestAJoinThroughADeadMemberRepeatsTheCause(t *testing.T) {
 	cfg := newMember(t, false).invite(newConfig(t, "n2"))
@@ -43,7 +46,8 @@ func TestAJoinThroughADeadMemberRepeatsTheCause(t *testing.T) {
 	causes := 0
 	cfg.Log = slog.New(slog.NewTextHandler(writerFunc(func(line string) {
 		if strings.Contains(line, "connection refused") && strings.Contains(line, "--join") {
-			if causes++; causes == 2 {
+			causes++
+			if causes == 2 {
 				cancel()
 			}
 		}

@@ -82,7 +82,9 @@ func (g *Guard) handle(ctx context.Context, from wire.Peer, raw []byte) ([]byte,
 		g.noteTwin(from.Node, req.Start, r.Known)
 	case req.Op == opSurvey && !own:
 		v := g.deps.View()
-		r.Index, r.Partners, r.Addresses = v.Index, partners(v, from.Node), g.addresses()
+		r.Index = v.Index
+		r.Partners = partners(v, from.Node)
+		r.Addresses = g.addresses()
 		r.Running = r.Known.Address != "" && r.Known.Address != req.Start.Address && g.runsAt(ctx, r.Known.Address, from.Node, req.Start.ID)
 		if !r.Running {
 			g.noteCaller(from.Node, req.Start.Address)

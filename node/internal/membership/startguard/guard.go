@@ -201,7 +201,9 @@ func (g *Guard) become(self claim.Start, p phase) error {
 	g.mu.Lock()
 	g.mu.self, g.mu.phase = self, p
 	if p == holding {
-		shown, g.mu.saved.Own, g.mu.unsaved = &self, self, true
+		shown = &self
+		g.mu.saved.Own = self
+		g.mu.unsaved = true
 	}
 	g.mu.Unlock()
 	retry.Signal(g.changed)

@@ -126,7 +126,10 @@ func TestAClaimWaitsForAPeer(t *testing.T) {
 		},
 		"that cannot store it": func(p *process) func() *process {
 			p.full.Store(true)
-			return func() *process { p.full.Store(false); return p }
+			return func() *process {
+				p.full.Store(false)
+				return p
+			}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -208,7 +211,8 @@ func TestFoldersThatWereRestoredInPlaceStart(t *testing.T) {
 			restored := site.start(now).joined()
 			eventually(t, "the survey to end", restored.watching.Load)
 			n1 = n1.start()
-			if restored.joined(n1); len(n1.guard.Twins()) > 0 {
+			restored.joined(n1)
+			if len(n1.guard.Twins()) > 0 {
 				t.Errorf("the peer reports %+v", n1.guard.Twins())
 			}
 		})
@@ -231,7 +235,9 @@ func TestAReleaseWithoutStartsIsAPeerAndARival(t *testing.T) {
 	t.Parallel()
 	sites := newSites(t, 3)
 	sites[0].release, sites[2].release = true, true
-	n1, n2, n3 := sites[0].start(), sites[1].start(), sites[2].start()
+	n1 := sites[0].start()
+	n2 := sites[1].start()
+	n3 := sites[2].start()
 	n2.joined(n1, n3)
 	must(t, n1.ping(2))
 	upgraded := n3.copied().readdressed()
@@ -283,7 +289,8 @@ func TestPeersDoNotPassOnTheAddressOfATwin(t *testing.T) {
 		_, err = n1.guard.handle(t.Context(), wire.Peer{Node: 3}, req)
 		must(t, err)
 	}
-	if survey(); n1.guard.addresses()[3] == twin.Address {
+	survey()
+	if n1.guard.addresses()[3] == twin.Address {
 		t.Error("a refused twin has replaced the node's address")
 	}
 
@@ -307,7 +314,8 @@ func TestFoldersWithoutStartsOrAMapAskTheirPeers(t *testing.T) {
 	n2.stop()
 	n3.stop()
 	n3 = n3.blank().start().joined(n1)
-	if n3.stop(); n3.guard.lastOwn().Claim != 0 {
+	n3.stop()
+	if n3.guard.lastOwn().Claim != 0 {
 		t.Error("a restart has made a claim")
 	}
 

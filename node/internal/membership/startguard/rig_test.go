@@ -268,6 +268,8 @@ func (p *process) wantEnd(want TwinError) {
 func startAll(t *testing.T) (n1, n2, n3 *process) {
 	t.Parallel()
 	sites := newSites(t, 3)
-	n1, n2, n3 = sites[0].start(), sites[1].start(), sites[2].start()
+	n1 = sites[0].start()
+	n2 = sites[1].start()
+	n3 = sites[2].start()
 	return n1.joined(n2, n3), n2.joined(n1, n3), n3.joined(n1, n2)
 }

@@ -39,7 +39,10 @@ func (g *Guard) call(ctx context.Context, addr string, o op) (answer, error) {
 		return answer{}, err
 	}
 	a := answer{addr: addr}
-	note := func(id ident.Node) error { a.node = id; return nil }
+	note := func(id ident.Node) error {
+		a.node = id
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	raw, err := wire.CallOnce(ctx, addr, g.cfg.Credentials.MemberConfig(pki.ProtoClaim, note), pki.ProtoClaim, wire.MethodStart, req)
@@ -57,7 +60,7 @@ func (g *Guard) call(ctx context.Context, addr string, o op) (answer, error) {
 
 // isRival reports whether the answer comes from a process that acts as node, other than the start newcomer.
 func (a answer) isRival(node ident.Node, newcomer ident.ID) bool {
-	return a.node == node && (a.old || a.Active && a.Self.ID != newcomer)
+	return a.node == node && (a.old || (a.Active && a.Self.ID != newcomer))
 }
 
 // runsAt reports whether a process of node other than newcomer answers at addr.
@@ -123,7 +126,7 @@ func (g *Guard) callAll(ctx context.Context, o op, addrs []string, enough func(a
 // shutOut reports whether a node was removed, or lost in a disaster. Its word does not count.
 func (g *Guard) shutOut(id ident.Node) bool {
 	v := g.deps.View()
-	return v.Nodes[id] != nil && v.Nodes[id].Removed || v.Excluded(id)
+	return (v.Nodes[id] != nil && v.Nodes[id].Removed) || v.Excluded(id)
 }
 
 // targets returns every address at which another node, or this node's earlier process, may be.

@@ -169,5 +169,5 @@ func (b *Book) signal() {
 
 func removed(v *cluster.View, id ident.Node) bool {
 	n := v.Nodes[id]
-	return n != nil && n.Removed || v.Excluded(id)
+	return (n != nil && n.Removed) || v.Excluded(id)
 }

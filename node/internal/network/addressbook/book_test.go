@@ -22,7 +22,7 @@ func TestOneMembersAddressReconnectsAClusterThatMoved(t *testing.T) {
 	nodes = append(nodes, c.listen(1, member, member).run()) // last, and naming itself
 	waitConnected(t, nodes...)
 	for _, n := range nodes {
-		if seeds := n.GossipSeeds(); n.addr != member && !slices.Contains(seeds, member) || len(seeds) != 4 || n.changes.Load() < 4 {
+		if seeds := n.GossipSeeds(); (n.addr != member && !slices.Contains(seeds, member)) || len(seeds) != 4 || n.changes.Load() < 4 {
 			t.Errorf("node %d: gossip seeds %v after %d changes", n.cfg.Self.ID, seeds, n.changes.Load())
 		}
 		must(t, n.Register(t.Context(), n))
@@ -98,7 +98,9 @@ func TestHintsYieldToTheMap(t *testing.T) {
 		c.apply(cluster.Command{Op: cluster.OpUpdateNode, Node: &node})
 		n.catchUp()
 	}
-	older, current, newer := describe(2, "older:1"), describe(2, "current:1"), describe(2, "newer:1")
+	older := describe(2, "older:1")
+	current := describe(2, "current:1")
+	newer := describe(2, "newer:1")
 	n.record(2, locationOf(&current))
 	register(older)
 	expect("while an earlier start is replayed", "current:1")

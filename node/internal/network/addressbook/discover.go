@@ -33,7 +33,9 @@ const (
 // Run exchanges addresses with other nodes until ctx ends. It makes no calls while this node is registered, the map
 // agrees with every hint, and no node has just come back.
 func (b *Book) Run(ctx context.Context, src cluster.Source) {
-	pause, lastAnswer, warnAfter := minPause, time.Now(), firstWarning
+	pause := minPause
+	lastAnswer := time.Now()
+	warnAfter := firstWarning
 	for ctx.Err() == nil {
 		b.restoreAddress(ctx, src)
 		targets := b.targets()
@@ -72,7 +74,7 @@ func (b *Book) targets() []string {
 	for _, id := range b.peers(v) {
 		b.mu.RLock()
 		h, hasHint := b.mu.hints[id]
-		wanted := all || b.mu.greet[id] || hasHint && !h.superseded
+		wanted := all || b.mu.greet[id] || (hasHint && !h.superseded)
 		b.mu.RUnlock()
 		if !wanted {
 			continue

@@ -83,7 +83,9 @@ func (c *certificate) loadLocked() error {
 	if left := time.Until(pair.Leaf.NotAfter); left <= 0 {
 		return fmt.Errorf("%s: expired at %s", c.certFile, pair.Leaf.NotAfter.Format(time.RFC3339))
 	}
-	c.pair, c.stamps, c.looked = &pair, s, time.Now()
+	c.pair = &pair
+	c.stamps = s
+	c.looked = time.Now()
 	c.log.Info("loaded TLS certificate", "file", c.certFile, "names", pair.Leaf.DNSNames, "addresses", pair.Leaf.IPAddresses, "expires", pair.Leaf.NotAfter)
 	return nil
 }

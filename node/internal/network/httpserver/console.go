@@ -64,7 +64,7 @@ func (s *Server) s3URL(r *http.Request) string {
 	s3, _ := s.s3Listener.Addr().(*net.TCPAddr)
 	reached, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	client, host := forwarded.Of(r), s3.IP.String()
-	if client.Proxied || s3.IP.IsUnspecified() || reached != nil && reached.IP.Equal(s3.IP) {
+	if client.Proxied || s3.IP.IsUnspecified() || (reached != nil && reached.IP.Equal(s3.IP)) {
 		host = (&url.URL{Host: r.Host}).Hostname()
 	}
 	return client.Scheme() + "://" + net.JoinHostPort(host, strconv.Itoa(s3.Port))

@@ -28,14 +28,18 @@ const (
 // lines, and fails if the server asks for more of a head that is already too long.
 func limitHeaders(srv *http.Server, l net.Listener) net.Listener {
 	type wrapper interface{ head() *headConn }
-	connContext, connState, next := srv.ConnContext, srv.ConnState, srv.Handler
+	connContext := srv.ConnContext
+	connState := srv.ConnState
+	next := srv.Handler
 	srv.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
 		return connContext(ctx, c.(wrapper).head().Conn)
 	}
 	srv.ConnState = func(c net.Conn, state http.ConnState) {
 		head := c.(wrapper).head()
 		if state == http.StateActive || state == http.StateIdle { // no Read is running
-			head.inBody, head.lines, head.unpaid = state == http.StateActive, 0, 0
+			head.inBody = state == http.StateActive
+			head.lines = 0
+			head.unpaid = 0
 		}
 		connState(head.Conn, state)
 	}

@@ -33,7 +33,10 @@ func dialS3Listener(t *testing.T, secure bool) net.Conn {
 		t.Fatal(err)
 	}
 	server := s.serve(s.s3Listener, http.NotFoundHandler(), 8, s3.ConfigureServer, func(err error) { t.Error(err) })
-	t.Cleanup(func() { server.Close(); _ = s.Shutdown(context.Background()) })
+	t.Cleanup(func() {
+		server.Close()
+		_ = s.Shutdown(context.Background())
+	})
 	conn, err := net.Dial("tcp", s.s3Listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)

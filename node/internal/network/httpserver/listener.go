@@ -91,7 +91,10 @@ func (l *fairListener) Accept() (net.Conn, error) {
 	}
 	c := &fairConn{Conn: socket, listener: l, places: 1}
 	address := newcomers.Origin(socket.RemoteAddr()).String()
-	if !l.takePlace(nil, func() { c.accepted = time.Now(); c.attachLocked(address) }) {
+	if !l.takePlace(nil, func() {
+		c.accepted = time.Now()
+		c.attachLocked(address)
+	}) {
 		abort(socket)
 		return nil, net.ErrClosed
 	}
@@ -235,7 +238,8 @@ func (c *fairConn) claim(user string) bool {
 	if c.element == nil || c.claimed {
 		return c.claimed
 	}
-	if c.unprotectLocked(); c.owner.name != user {
+	c.unprotectLocked()
+	if c.owner.name != user {
 		c.detachLocked()
 		c.attachLocked(user)
 	}
@@ -263,7 +267,8 @@ func (c *fairConn) protectTailLocked() bool {
 	if !c.mayTail || c.claimed || !isTCP {
 		return false
 	}
-	if c.mayTail = false; socket.Unsent() == 0 || !c.protectLocked() {
+	c.mayTail = false
+	if socket.Unsent() == 0 || !c.protectLocked() {
 		return false
 	}
 	c.tail = time.AfterFunc(c.listener.tailTime, func() {

@@ -28,7 +28,10 @@ type pipeListener struct {
 }
 
 func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
-func (l *pipeListener) Close() error   { l.cancel(); return nil }
+func (l *pipeListener) Close() error {
+	l.cancel()
+	return nil
+}
 
 func (l *pipeListener) Accept() (net.Conn, error) {
 	select {
@@ -51,7 +54,10 @@ func servePipes(t *testing.T, log io.Writer) (dial func(text string) net.Conn) {
 		}
 		_, _ = io.Copy(io.Discard, r.Body)
 	}), 16, func(*http.Server) {}, func(err error) { t.Error(err) })
-	t.Cleanup(func() { server.Close(); <-time.After(time.Second) }) // net/http pauses after an unread body
+	t.Cleanup(func() {
+		server.Close()
+		<-time.After(time.Second)
+	}) // net/http pauses after an unread body
 	return func(text string) net.Conn {
 		client, accepted := net.Pipe()
 		t.Cleanup(func() { client.Close() })
@@ -251,7 +257,10 @@ func TestALongHeadTakesSeveralPlacesUntilItsRequestEnds(t *testing.T) {
 			for range 12 {
 				c := dial(longHead() + end)
 				open.Add(1)
-				go func() { _, _ = io.Copy(io.Discard, c); open.Add(-1) }()
+				go func() {
+					_, _ = io.Copy(io.Discard, c)
+					open.Add(-1)
+				}()
 				<-time.After(2 * newConnGrace)
 			}
 			if got := int(open.Load()); got != want {
@@ -271,7 +280,10 @@ func TestTrackingARequestAllocatesNothingAndLeavesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := fairConnOf(conn)
-	if n := testing.AllocsPerRun(100, func() { c.claim("user"); c.endRequest() }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() {
+		c.claim("user")
+		c.endRequest()
+	}); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 	c.grow()

@@ -36,7 +36,10 @@ func TestAClosingConnectionSendsItsLastResponse(t *testing.T) {
 			}
 			_, _ = w.Write(make([]byte, size))
 		}), 8, s3.ConfigureServer, func(err error) { t.Error(err) })
-		t.Cleanup(func() { server.Close(); _ = s.Shutdown(context.Background()) })
+		t.Cleanup(func() {
+			server.Close()
+			_ = s.Shutdown(context.Background())
+		})
 		client := http.Client{Timeout: patience.Limit, Transport: &http.Transport{DisableKeepAlives: true,
 			TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 			DialContext: (&net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {

@@ -50,7 +50,10 @@ func answer(t *testing.T, l *fairListener, n int) (client net.Conn, served *fair
 		t.Fatal(err)
 	}
 	served = accepted.(*fairConn)
-	t.Cleanup(func() { client.Close(); abort(served.Conn) })
+	t.Cleanup(func() {
+		client.Close()
+		abort(served.Conn)
+	})
 	served.accepted = time.Time{} // past newConnGrace
 	_ = served.SetDeadline(time.Now().Add(patience.Limit))
 	if !served.claim("user") {
@@ -82,7 +85,8 @@ func TestAFullListenerLetsASlowClientReadTheEndOfItsResponse(t *testing.T) {
 	if !served.claim("other") {
 		t.Fatal("the next request was refused")
 	}
-	if served.endRequest(); l.protected.Used() != 0 {
+	served.endRequest()
+	if l.protected.Used() != 0 {
 		t.Errorf("%d places are protected without a request", l.protected.Used())
 	}
 }

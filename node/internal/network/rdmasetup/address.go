@@ -25,7 +25,7 @@ func warnOfSharedAddresses(out io.Writer, sysfs fs.FS, s *config.Settings) {
 		for _, port := range shared.Ports {
 			names = append(names, port.String())
 			port.Addr = shared.Addr
-			used = used || s.RDMAInternode && selects(s.RDMADevices, port) || s3 && selects(s.S3RDMADevices, port)
+			used = used || (s.RDMAInternode && selects(s.RDMADevices, port)) || (s3 && selects(s.S3RDMADevices, port))
 		}
 		if used {
 			fmt.Fprintf(out, "RDMA: warning: the address %s is on %s, so packets may reach the wrong adapter and be dropped; "+

@@ -32,7 +32,7 @@ func TestANodeWarnsOfOneAddressOnTwoDevices(t *testing.T) {
 		var out strings.Builder
 		warnOfSharedAddresses(&out, sysfs, &c.settings)
 		got := out.String()
-		if c.warns != (got != "") || c.warns && (strings.Count(got, "\n") != 1 || !strings.Contains(got, "10.1.0.1 is on mlx5_0:1 and mlx5_1:1")) {
+		if c.warns != (got != "") || (c.warns && (strings.Count(got, "\n") != 1 || !strings.Contains(got, "10.1.0.1 is on mlx5_0:1 and mlx5_1:1"))) {
 			t.Errorf("%s: printed %q", c.name, got)
 		}
 	}

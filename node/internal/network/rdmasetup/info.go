@@ -76,7 +76,9 @@ func (r *RDMA) AddFacts(f *fabric.NodeFacts) {
 		return
 	}
 	backing := r.mem.Backing()
-	f.PoolBytes, f.Pages, f.HugePages = int64(r.mem.Len()), r.pages, backing == verbs.BackingHugeTLB
+	f.PoolBytes = int64(r.mem.Len())
+	f.Pages = r.pages
+	f.HugePages = backing == verbs.BackingHugeTLB
 	for _, rail := range r.fabric.Rails() {
 		f.Rails = append(f.Rails, fmt.Sprintf("%s:%d@%s", rail.Device, rail.Port, rail.GID))
 	}

@@ -50,7 +50,7 @@ func TestAKeptCheckThatFailedForbidsRDMAUnlessOverridden(t *testing.T) {
 		}
 		n := &RDMA{}
 		n.kept.Store(r)
-		if k := n.KeptCheck(); (k != nil) != (c.keep != nil) || k != nil && (k.Verdict != c.keep.Verdict.String() || len(k.Drift) == 0) {
+		if k := n.KeptCheck(); (k != nil) != (c.keep != nil) || (k != nil && (k.Verdict != c.keep.Verdict.String() || len(k.Drift) == 0)) {
 			t.Errorf("%s: admin info has %+v, expected the verdict and that this host was not the one that was checked", c.name, k)
 		}
 	}

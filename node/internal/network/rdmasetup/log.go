@@ -31,7 +31,7 @@ type pathWarnings struct {
 // due reports whether e deserves a warning: the peer refused the connection, or it failed several times in a row. Single
 // failures are normal while nodes start.
 func (w *pathWarnings) due(e rdma.Event, now time.Time) bool {
-	if e.Kind != "path_failed" || e.Reason != shard.ReasonPeer && e.Reason != shard.ReasonCircuit {
+	if e.Kind != "path_failed" || (e.Reason != shard.ReasonPeer && e.Reason != shard.ReasonCircuit) {
 		return false
 	}
 	key := pathFailure{e.Rail, e.Peer, e.Reason}

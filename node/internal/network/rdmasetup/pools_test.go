@@ -13,7 +13,7 @@ func TestTheTransferMemoryIsDividedInProportionAndNeverOverdrawn(t *testing.T) {
 		var sum int64
 		for name, n := range r.parts {
 			sum += n
-			if n < least[name] || (mib <= 560 || name == PoolRepair) && n > want[name] || mib >= 560 && n < want[name] || n%poolUnit != 0 {
+			if n < least[name] || ((mib <= 560 || name == PoolRepair) && n > want[name]) || (mib >= 560 && n < want[name]) || n%poolUnit != 0 {
 				t.Errorf("%d MiB: %s has %d bytes, expected %d to %d", mib, name, n, least[name], want[name])
 			}
 		}

@@ -100,7 +100,10 @@ func (s *Service) Stats() *admin.S3RDMAStats {
 		out.WrittenBytes += st.WrittenBytes
 		out.UnstagedBytes += st.UnstagedBytes
 		out.Stuck += st.Stuck
-		out.Connections, out.ConnectionsMade, out.ConnectionsFailed, out.ConnectionsEnded = st.Open, st.Made, st.Failed, st.Ended
+		out.Connections = st.Open
+		out.ConnectionsMade = st.Made
+		out.ConnectionsFailed = st.Failed
+		out.ConnectionsEnded = st.Ended
 	}
 	return out
 }
@@ -109,7 +112,9 @@ func (s *Service) Stats() *admin.S3RDMAStats {
 func (s *Service) Info() admin.S3RDMAInfo {
 	info := admin.S3RDMAInfo{Node: uint32(s.deps.Self), State: admin.S3RDMADeclining}
 	if c := s.active.Load(); c != nil {
-		info.State, info.Ports, info.Direct = admin.S3RDMAServing, c.ports(), c.directInfo()
+		info.State = admin.S3RDMAServing
+		info.Ports = c.ports()
+		info.Direct = c.directInfo()
 		serving := slices.ContainsFunc(info.Ports, func(p admin.S3RDMAPort) bool { return p.Up })
 		if !serving && slices.ContainsFunc(info.Ports, admin.S3RDMAPort.FailedSelfTest) {
 			info.State, info.Reason = admin.S3RDMADeclining, "no port has passed its self-test"

@@ -162,7 +162,11 @@ func (s *Service) Start(ctx context.Context) (rdma.Server, error) {
 	watching, stop := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() { s.watchAddresses(watching, c) })
-	s.closing(func() error { stop(); watcher.Wait(); return nil })
+	s.closing(func() error {
+		stop()
+		watcher.Wait()
+		return nil
+	})
 	for _, p := range c.ports() {
 		s.deps.Log.Info("S3 over RDMA", "port", p.Name, "address", p.Address, "rdma_mtu", p.MTUBytes, "firmware", p.Firmware, "initiators", p.Initiators, "soft", p.Soft, "up", p.Up)
 	}

@@ -21,7 +21,9 @@ func TestFifteenLargeGatewaysFitTheDefaultInternodePort(t *testing.T) {
 // Narrow slabs are small, so even modest buffers admit the most uploads that a gateway may stream.
 func TestEachStreamedUploadHasAConnectionWithModestBuffers(t *testing.T) {
 	s := config.Default()
-	s.PutBufferBytes, s.GetBufferBytes, s.RDMAInternode = 128<<20, 128<<20, false
+	s.PutBufferBytes = 128 << 20
+	s.GetBufferBytes = 128 << 20
+	s.RDMAInternode = false
 	if got, want := peerConnLimit(s), tcp.DefaultMaxConns+MaxStreamedUploads; got != want {
 		t.Errorf("%d connections to each peer, want %d", got, want)
 	}

@@ -82,7 +82,7 @@ func (t *Transport) pathChanged(id ident.Node, from, to wire.Path) {
 }
 
 func (t *Transport) logChange(from wire.PathState, l Link) {
-	if from == l.State && l.State != wire.PathRelayed || from == wire.PathUnknown && l.State == wire.PathDirect {
+	if (from == l.State && l.State != wire.PathRelayed) || (from == wire.PathUnknown && l.State == wire.PathDirect) {
 		return
 	}
 	level, attrs := slog.LevelInfo, []any{"node", l.Peer, "port", l.Port, "state", l.State}

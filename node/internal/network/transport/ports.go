@@ -59,7 +59,8 @@ func (t *Transport) watchPorts(ctx context.Context, g GossipProber, slow func(co
 				probes.Go(func() error {
 					path := probePort(ctx, func(ctx context.Context) error { return ping(ctx, id, n.Gossip) },
 						func() bool { return slow(ctx, id) })
-					if l := (Link{Peer: id, Port: port, Path: path}); path.State != wire.PathUnknown && ctx.Err() == nil {
+					l := (Link{Peer: id, Port: port, Path: path})
+					if path.State != wire.PathUnknown && ctx.Err() == nil {
 						t.logChange(t.ports.setGossip(l), l)
 					}
 					return nil
@@ -162,7 +163,8 @@ func (s *portStates) setRails(peers []admin.RDMAPeer) {
 
 // dated returns now with the time since which its state has held.
 func dated(before, now wire.Path) wire.Path {
-	if now.Since = before.Since; now.State != before.State {
+	now.Since = before.Since
+	if now.State != before.State {
 		now.Since = time.Now()
 	}
 	return now

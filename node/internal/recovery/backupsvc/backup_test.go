@@ -78,7 +78,10 @@ func newNode(t *testing.T) *node {
 		n.view.Groups[g] = &cluster.Group{ID: g, Replicas: []cluster.Replica{{ID: 1, Node: 1}}}
 		must(0, h.Bootstrap(t.Context(), g, 1, []host.Member{{Replica: 1, Node: 1}}))
 		for i := range rows {
-			must(0, persist(t.Context(), func() error { _, err := h.Propose(t.Context(), g, []byte{byte(i + 1)}); return err }))
+			must(0, persist(t.Context(), func() error {
+				_, err := h.Propose(t.Context(), g, []byte{byte(i + 1)})
+				return err
+			}))
 		}
 	}
 	n.Service = New(Config{Source: n, Caller: n, Credentials: &pki.Credentials{CACert: ca.Cert.Raw, SealKey: seal},
@@ -113,7 +116,8 @@ func TestABackupIsPacedAndSurvivesLostReplies(t *testing.T) {
 	n := newNode(t)
 	chunks := 0
 	n.intercept = func(m wire.Method, reply []byte) error {
-		if chunks++; m == wire.MethodExportRead && len(reply) > 0 && chunks%4 == 2 {
+		chunks++
+		if m == wire.MethodExportRead && len(reply) > 0 && chunks%4 == 2 {
 			return oerr.Errorf("test", oerr.Unavailable, "the connection broke")
 		}
 		return nil
@@ -132,7 +136,10 @@ func TestABackupIsPacedAndSurvivesLostReplies(t *testing.T) {
 func TestAFailedBackupIsNeverSignedAndSaysWhy(t *testing.T) {
 	n := newNode(t)
 	for want, intercept := range map[string]func(wire.Method, []byte) error{
-		"metadata group 1: the export was stopped": func(wire.Method, []byte) error { n.exports[len(n.exports)-1].Close(); return nil },
+		"metadata group 1: the export was stopped": func(wire.Method, []byte) error {
+			n.exports[len(n.exports)-1].Close()
+			return nil
+		},
 		"changed during the backup": func(wire.Method, []byte) error {
 			n.view = new(*n.view)
 			n.view.Format++

@@ -157,7 +157,8 @@ func (l *list) fill(ctx context.Context, pageSize int) {
 			page, more, err = l.fetch(ctx, l.last)
 			return err
 		})
-		if l.ended = err != nil || !more || len(page) == 0; err != nil {
+		l.ended = err != nil || !more || len(page) == 0
+		if err != nil {
 			l.fail(err)
 		} else if len(page) > 0 {
 			l.buffer, l.last = append(l.buffer, page...), new(page[len(page)-1])
@@ -171,7 +172,10 @@ func (m *merge) next(ctx context.Context) ([]*blob, error) {
 	var calls errgroup.Group
 	calls.SetLimit(maxCalls)
 	for _, l := range m.lists {
-		calls.Go(func() error { l.fill(ctx, m.pageSize); return ctx.Err() })
+		calls.Go(func() error {
+			l.fill(ctx, m.pageSize)
+			return ctx.Err()
+		})
 	}
 	if err := calls.Wait(); err != nil {
 		return nil, err

@@ -73,7 +73,8 @@ func (x *scan) restoredTable(v *cluster.View) (table, reopened []cluster.PG, _ e
 		}
 	}
 	for i := len(v.PGs); i < len(table); i++ {
-		if table[i].Set = table[i].ID; i > len(v.PGs) && table[i].Profile == table[i-1].Profile {
+		table[i].Set = table[i].ID
+		if i > len(v.PGs) && table[i].Profile == table[i-1].Profile {
 			table[i].Set = table[i-1].Set
 		}
 	}

@@ -33,7 +33,8 @@ func TestMissingPlacementGroupsAreRestoredAndBlockTheFinishUntilThen(t *testing.
 		t.Fatalf("a finish before the report: %+v", s)
 	}
 	w.groupErr = oerr.Errorf("test", oerr.Internal, "no leader")
-	if w.run(8); w.commands != nil {
+	w.run(8)
+	if w.commands != nil {
 		t.Fatalf("with a group that is down: %+v", w.commands[0])
 	}
 	w.groupErr = nil

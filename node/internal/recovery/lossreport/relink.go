@@ -85,7 +85,9 @@ func (x *scan) relink(ctx context.Context, generations []*blob) (settled bool) {
 			return false
 		}
 		x.add(&x.mu.summary.Relinked, 1)
-		s.record, s.group, rank = old.record, old.group, s.rank
+		s.record = old.record
+		s.group = old.group
+		rank = s.rank
 		s.record.Blob = s.layout
 		old.record, old.garbage = nil, true
 	}

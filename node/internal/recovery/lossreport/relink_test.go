@@ -61,7 +61,8 @@ func (w *world) recordIn(r *objecttest.Router, key string) metadata.Blob {
 func (w *world) expectRecord(key string, want metadata.Blob) {
 	w.t.Helper()
 	got := w.recordIn(w.router, key)
-	if want.Epoch = got.Epoch; !reflect.DeepEqual(got, want) {
+	want.Epoch = got.Epoch
+	if !reflect.DeepEqual(got, want) {
 		w.t.Errorf("the record of %s is %+v, want %+v", key, got, want)
 	}
 }
@@ -184,7 +185,10 @@ func TestTheBestProtectedGenerationIsKept(t *testing.T) {
 		"nothing is collected":          {func(*world, []metadata.Blob) {}, 0},
 		"the first is partly collected": {func(w *world, b []metadata.Blob) { w.drop(b[0], 1) }, 2},
 		"the first is retired":          {func(w *world, b []metadata.Blob) { w.retire(b[0].PG) }, 2},
-		"the last is partly written":    {func(w *world, b []metadata.Blob) { w.drop(b[0], 0, 1); w.drop(b[2], 0, 1) }, 1},
+		"the last is partly written": {func(w *world, b []metadata.Blob) {
+			w.drop(b[0], 0, 1)
+			w.drop(b[2], 0, 1)
+		}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, data := newWorld(t), content(size)
@@ -260,7 +264,8 @@ func TestARetiredGroupIsReopenedOnlyForAReadableRecord(t *testing.T) {
 	if s, _ := w.run(8, confirmNone); !s.Status.Open {
 		t.Errorf("with enough shards: %+v", s)
 	}
-	if w.run(8); len(w.commands) != 1 || len(w.commands[0].PGs) != 1 || w.commands[0].PGs[0].ID != intact.PG {
+	w.run(8)
+	if len(w.commands) != 1 || len(w.commands[0].PGs) != 1 || w.commands[0].PGs[0].ID != intact.PG {
 		t.Errorf("the report proposed %+v", w.commands)
 	}
 }
@@ -270,7 +275,8 @@ func TestAMoveStartsAgainForARecordThatWasRelinkedBehindIt(t *testing.T) {
 	_, next := w.converted("k", size)
 	w.restore(cluster.SourceBackup)
 	w.Edit(func(v *cluster.View) { *v = *objecttest.Moved(v, next.PG, 0, 6) })
-	if w.run(8); len(w.commands) != 1 || !slices.Equal(w.commands[0].Moves, []cluster.SlotMove{{PG: next.PG, From: 1}}) {
+	w.run(8)
+	if len(w.commands) != 1 || !slices.Equal(w.commands[0].Moves, []cluster.SlotMove{{PG: next.PG, From: 1}}) {
 		t.Errorf("the report proposed %+v", w.commands)
 	}
 }
@@ -287,7 +293,8 @@ func TestAWindowHasAllGenerationsOfItsBlobs(t *testing.T) {
 	for s.pageSize = 1; s.pageSize <= 8; s.pageSize++ {
 		for m, total := s.newMerge(w.View()), 0; total < 30; {
 			window, err := m.next(t.Context())
-			if total += len(window); err != nil || len(window) == 0 || len(window)%3 != 0 {
+			total += len(window)
+			if err != nil || len(window) == 0 || len(window)%3 != 0 {
 				t.Fatalf("pages of %d: a window of %d blobs: %v", s.pageSize, len(window), err)
 			}
 		}

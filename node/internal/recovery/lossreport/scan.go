@@ -124,7 +124,7 @@ func (x *scan) judgeRecord(ctx context.Context, b *blob) *admin.RecoveryFinding 
 	v, r := x.source.View(), b.record
 	f := &admin.RecoveryFinding{Kind: admin.FindingUnreadable, Key: r.Key, Part: int(r.Part), Size: r.Blob.Size, Needed: int(r.Blob.K)}
 	found, retired := b.found(), isRetired(v, r.Blob.PG)
-	missing := int(r.Blob.PG) >= len(v.PGs) || retired && bits.OnesCount32(found) >= f.Needed
+	missing := int(r.Blob.PG) >= len(v.PGs) || (retired && bits.OnesCount32(found) >= f.Needed)
 	fits := missing || retired || len(v.PGs[r.Blob.PG].Drives) == len(r.Blob.Digests)
 	if missing {
 		x.noteMissingPG(b)
@@ -159,7 +159,9 @@ func (x *scan) judgeRecord(ctx context.Context, b *blob) *admin.RecoveryFinding 
 	if !r.UploadID.IsZero() && f.Detail == "" {
 		f.Detail = "a part of an open upload"
 	}
-	f.Bucket, f.Blob, f.VersionInfo = bucketName(v, r.Bucket), b.id.String(), x.version(ctx, r)
+	f.Bucket = bucketName(v, r.Bucket)
+	f.Blob = b.id.String()
+	f.VersionInfo = x.version(ctx, r)
 	return f
 }
 
@@ -296,7 +298,11 @@ func (x *scan) judgeShards(ctx context.Context, b *blob) *admin.RecoveryFinding 
 	if header.Key != "" && x.writtenSince(v, &header) {
 		return nil // in progress, or committed after its group was listed
 	}
-	f.Bucket, f.Key, f.Part, f.Size, f.Needed = bucketName(v, header.Bucket), header.Key, int(header.Part), int64(header.BodyLen), int(header.K)
+	f.Bucket = bucketName(v, header.Bucket)
+	f.Key = header.Key
+	f.Part = int(header.Part)
+	f.Size = int64(header.BodyLen)
+	f.Needed = int(header.K)
 	switch {
 	case header.Key == "" || x.lostNothing(group, header.Bucket):
 		x.add(&x.mu.summary.Garbage, 1) // a write that failed
@@ -306,7 +312,9 @@ func (x *scan) judgeShards(ctx context.Context, b *blob) *admin.RecoveryFinding 
 	case known:
 		f.Kind, f.Current = admin.FindingUnrecorded, x.current(ctx, &header)
 	default:
-		f.Kind, f.Current, f.Detail = admin.FindingUnrecorded, admin.CurrentNone, "the cluster does not have its bucket"
+		f.Kind = admin.FindingUnrecorded
+		f.Current = admin.CurrentNone
+		f.Detail = "the cluster does not have its bucket"
 	}
 	return f
 }

@@ -65,7 +65,10 @@ func (w *world) engineOn(source cluster.Source, r *objecttest.Router, start iden
 	e, err := object.New(object.Config{Node: 1, StartID: start, MaxInline: -1, GraceMin: long, GraceCold: long, GraceMax: long, Laggard: long, WriteIdle: 2 * long, LateMax: long},
 		object.Deps{Router: r, Cluster: source, NewID: newID, Dialer: w.drives, Pool: pool, Buckets: noBuckets{}, Alive: func(ident.Node) bool { return true }})
 	w.must(err)
-	w.t.Cleanup(func() { e.Close(); pool.Close() })
+	w.t.Cleanup(func() {
+		e.Close()
+		pool.Close()
+	})
 	return e
 }
 
@@ -90,7 +93,8 @@ func (w *world) restore(source cluster.RecoverySource, lost ...ident.Node) {
 	nextMillisecond()
 	w.Edit(func(v *cluster.View) {
 		for id := range v.Nodes {
-			if w.drives.Node(id).SetDown(slices.Contains(lost, id)); !slices.Contains(lost, id) {
+			w.drives.Node(id).SetDown(slices.Contains(lost, id))
+			if !slices.Contains(lost, id) {
 				r.Survivors = append(r.Survivors, id)
 			}
 		}
@@ -192,7 +196,9 @@ func (w *world) misplace(b metadata.Blob) ident.Drive {
 func (w *world) run(pageSize int, confirm ...string) (admin.RecoverySummary, string) {
 	w.t.Helper()
 	s := New(w, w, w.drives, w)
-	s.pageSize, w.commands, w.reported = pageSize, nil, ""
+	s.pageSize = pageSize
+	w.commands = nil
+	w.reported = ""
 	var lines []string
 	o := admin.RecoveryObserver{Progress: func(admin.RecoveryProgress) {}, Finding: func(f admin.RecoveryFinding) error {
 		lines = append(lines, strings.TrimSpace(fmt.Sprintf("%s %s/%s#%d %dB %d/%d %s", f.Kind, f.Bucket, f.Key, f.Part, f.Size, f.Shards, f.Needed, f.Current)))
@@ -380,7 +386,8 @@ func TestAWindowIsBoundedByThePageSize(t *testing.T) {
 	for m := s.newMerge(w.View()); total < 300; {
 		window, err := m.next(t.Context())
 		held := slices.MaxFunc(m.lists, func(a, b *list) int { return len(a.buffer) - len(b.buffer) })
-		if total += len(window); err != nil || len(window) == 0 || len(window) > 2*s.pageSize || len(held.buffer) > 2*s.pageSize {
+		total += len(window)
+		if err != nil || len(window) == 0 || len(window) > 2*s.pageSize || len(held.buffer) > 2*s.pageSize {
 			t.Fatalf("a window of %d and a buffer of %d after %d blobs: %v", len(window), len(held.buffer), total, err)
 		}
 	}
@@ -399,11 +406,13 @@ func TestAGroupThatLostNothingListsOnlyTheUnreadablePartsOfOpenUploads(t *testin
 func TestOnlyAReportWithoutBlockersMovesTheAdviceOn(t *testing.T) {
 	w := newWorld(t)
 	w.restore(cluster.SourceSurvivor)
-	if w.run(8); w.reported == "" || w.reported != w.View().Setting[cluster.SettingRecovery] {
+	w.run(8)
+	if w.reported == "" || w.reported != w.View().Setting[cluster.SettingRecovery] {
 		t.Errorf("marked %q", w.reported)
 	}
 	w.groupErr = errors.New("down")
-	if w.run(8); w.reported != "" {
+	w.run(8)
+	if w.reported != "" {
 		t.Errorf("with a group that is down, marked %q", w.reported)
 	}
 }

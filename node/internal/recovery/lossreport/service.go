@@ -96,7 +96,8 @@ func statusOf(v *cluster.View) admin.RecoveryStatus {
 			Buckets: append([]string{}, buckets[g.Group]...)}
 		slices.Sort(group.Buckets)
 		if !group.Complete {
-			if group.To = status.Began; g.Newest != 0 {
+			group.To = status.Began
+			if g.Newest != 0 {
 				group.From = time.UnixMilli(g.Newest).UTC()
 			}
 		}
@@ -181,7 +182,9 @@ func (s *Service) compare(ctx context.Context, reconcile bool, o admin.RecoveryO
 		cause = x.restorePGs(ctx, s.source.View())
 	}
 	summary := x.mu.summary
-	summary.Unchecked, summary.Blockers, summary.Misplaced = []admin.Unchecked{}, []string{}, len(x.mu.misplaced)
+	summary.Unchecked = []admin.Unchecked{}
+	summary.Blockers = []string{}
+	summary.Misplaced = len(x.mu.misplaced)
 	if n := int(summary.Unlinked); n > 0 {
 		problem := "Finishing would delete the re-encoded shards of " + plural.Count(n, "record")
 		summary.Blockers = append(summary.Blockers, needsReport(problem, x.mu.relinkErr))
@@ -220,8 +223,11 @@ func conclude(summary *admin.RecoverySummary, v *cluster.View, m *merge) {
 		what := fmt.Sprint("metadata group ", l.group)
 		if l.drive == nil {
 			summary.Blockers = append(summary.Blockers, "Metadata group "+fmt.Sprint(l.group)+" did not answer. Check objstore admin info.")
-		} else if what = fmt.Sprintf("drive %d of node %s", l.drive.ID, nodeName(v, l.drive.Node)); !v.Drives[l.drive.ID].Failed() {
-			summary.Blockers = append(summary.Blockers, fmt.Sprintf("Bring back %s, or give it up with: objstore admin drive fence %d", what, l.drive.ID))
+		} else {
+			what = fmt.Sprintf("drive %d of node %s", l.drive.ID, nodeName(v, l.drive.Node))
+			if !v.Drives[l.drive.ID].Failed() {
+				summary.Blockers = append(summary.Blockers, fmt.Sprintf("Bring back %s, or give it up with: objstore admin drive fence %d", what, l.drive.ID))
+			}
 		}
 		summary.Unchecked = append(summary.Unchecked, admin.Unchecked{What: what, Error: oerr.StripOps(oerr.Message(l.failure()))})
 	}

@@ -25,7 +25,10 @@ func TestTheReportNamesAnUnreadableNoncurrentVersion(t *testing.T) {
 
 	var findings []admin.RecoveryFinding
 	summary, err := New(w, w, w.drives, w).RecoveryReport(t.Context(), admin.RecoveryObserver{Progress: func(admin.RecoveryProgress) {},
-		Finding: func(f admin.RecoveryFinding) error { findings = append(findings, f); return nil }})
+		Finding: func(f admin.RecoveryFinding) error {
+			findings = append(findings, f)
+			return nil
+		}})
 	w.must(err)
 	var table strings.Builder
 	w.must(admin.WriteFindings(&table, findings))

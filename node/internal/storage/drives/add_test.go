@@ -72,7 +72,11 @@ func (r *addRig) remove(id ident.Drive) {
 
 func (r *addRig) stepAll() {
 	for _, d := range r.all() {
-		_ = d.do(r.t.Context(), func() error { d.closedAt = time.Time{}; d.step(); return nil }) // a step may end the goroutine
+		_ = d.do(r.t.Context(), func() error {
+			d.closedAt = time.Time{}
+			d.step()
+			return nil
+		}) // a step may end the goroutine
 	}
 }
 
@@ -136,7 +140,10 @@ func TestAnInterruptedAdditionIsFinishedOnlyIfTheClusterHasTheDrive(t *testing.T
 			dir := t.TempDir()
 			r := newAddRig(t)
 			var proposed *cluster.Command
-			r.onExec = func(cmd *cluster.Command) error { proposed = cmd; return errors.New("no reply") }
+			r.onExec = func(cmd *cluster.Command) error {
+				proposed = cmd
+				return errors.New("no reply")
+			}
 			if _, err := r.add(dir); err == nil || !strings.Contains(err.Error(), "repeat the command") {
 				t.Fatalf("got %v", err)
 			}
@@ -176,17 +183,26 @@ func TestAnAddedDriveThatLostItsIdentityIsNotFormattedAgain(t *testing.T) {
 }
 
 func TestAFolderThatCannotBeAddedIsRefusedUnchanged(t *testing.T) {
-	mkdir := func(r *addRig, dir string) string { r.must(os.MkdirAll(dir, 0o700)); return dir }
+	mkdir := func(r *addRig, dir string) string {
+		r.must(os.MkdirAll(dir, 0o700))
+		return dir
+	}
 	identity := func(r *addRig, dir string, id cluster.Identity) string {
 		r.must(cluster.WriteIdentity(dir, id))
 		return dir
 	}
 	for want, prepare := range map[string]func(r *addRig, dir string) string{
-		"does not exist":    func(_ *addRig, dir string) string { return filepath.Join(dir, "gone") },
-		"is not a folder":   func(*addRig, string) string { return os.DevNull },
-		"absolute path":     func(*addRig, string) string { return "d2" },
-		`contains "photos"`: func(r *addRig, dir string) string { mkdir(r, filepath.Join(dir, "photos")); return dir },
-		`contains "shards"`: func(r *addRig, dir string) string { mkdir(r, filepath.Join(dir, "shards")); return dir },
+		"does not exist":  func(_ *addRig, dir string) string { return filepath.Join(dir, "gone") },
+		"is not a folder": func(*addRig, string) string { return os.DevNull },
+		"absolute path":   func(*addRig, string) string { return "d2" },
+		`contains "photos"`: func(r *addRig, dir string) string {
+			mkdir(r, filepath.Join(dir, "photos"))
+			return dir
+		},
+		`contains "shards"`: func(r *addRig, dir string) string {
+			mkdir(r, filepath.Join(dir, "shards"))
+			return dir
+		},
 		"another cluster": func(r *addRig, dir string) string {
 			id := r.folder.Identity
 			id.ClusterID = ident.New()
@@ -199,7 +215,11 @@ func TestAFolderThatCannotBeAddedIsRefusedUnchanged(t *testing.T) {
 			r.must(os.Symlink(mkdir(r, r.path("new")), filepath.Join(dir, "link")))
 			return filepath.Join(dir, "link")
 		},
-		"--allow-shared-device": func(r *addRig, dir string) string { r.shared = false; r.restart(true); return dir },
+		"--allow-shared-device": func(r *addRig, dir string) string {
+			r.shared = false
+			r.restart(true)
+			return dir
+		},
 		"upgrade finalize": func(r *addRig, dir string) string {
 			r.publish(func(v *cluster.View) { v.Format = format.Oldest })
 			return dir
@@ -273,7 +293,8 @@ func TestAnAddedDriveGetsTheClaimsAndOneCopyIsEnough(t *testing.T) {
 	if share() == nil {
 		t.Error("success although no folder is writable")
 	}
-	if r.stop(); share() == nil {
+	r.stop()
+	if share() == nil {
 		t.Error("success although no folder is open")
 	}
 }

@@ -95,7 +95,11 @@ func (d *drive) do(ctx context.Context, f func() error) error {
 	const op = "drives.request"
 	result := make(chan error, 1)
 	select {
-	case d.requests <- func() { err := f(); d.publish(); result <- err }:
+	case d.requests <- func() {
+		err := f()
+		d.publish()
+		result <- err
+	}:
 	case <-d.done:
 		return oerr.Errorf(op, oerr.Unavailable, "data folder %s is no longer in use", d.dir)
 	case <-ctx.Done():
@@ -158,7 +162,7 @@ func (d *drive) open() {
 		d.mount = folder.MountOf(d.dir)
 	}
 	if d.Lock == nil {
-		d.removed = d.removed || !d.adding && removedFrom(d.m.cfg.Source.View(), d.m.cfg.Self, d.Folder)
+		d.removed = d.removed || (!d.adding && removedFrom(d.m.cfg.Source.View(), d.m.cfg.Self, d.Folder))
 		return
 	}
 	if closed {
@@ -253,7 +257,9 @@ func (d *drive) openMetadata() {
 		}
 		return
 	}
-	d.metaOpen, d.metaErr, d.metaFailure = true, nil, failure
+	d.metaOpen = true
+	d.metaErr = nil
+	d.metaFailure = failure
 	d.m.cfg.OnOpen()
 }
 

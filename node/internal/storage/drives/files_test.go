@@ -24,7 +24,9 @@ func TestAFolderThatOpensLateKeepsItsNewerKeys(t *testing.T) {
 	r := newRig(t)
 	old, next := r.newGeneration(1), r.newGeneration(2)
 	key, otherKey := pki.NewNodeKey("", [][]byte{pki.NewSealKey()}), pki.NewNodeKey("", [][]byte{pki.NewSealKey()})
-	before, trusting, after := pki.Keyring{Current: old}, pki.Keyring{Current: old, Next: &next}, pki.Keyring{Current: next}
+	before := pki.Keyring{Current: old}
+	trusting := pki.Keyring{Current: old, Next: &next}
+	after := pki.Keyring{Current: next}
 	credentials := func(k pki.Keyring, key *pki.NodeKey) *pki.Credentials {
 		c, err := pki.NewCredentialsFrom(r.folder.ClusterID, r.folder.Node, k)
 		r.must(err)
@@ -57,11 +59,14 @@ func TestAFolderThatOpensLateKeepsItsNewerKeys(t *testing.T) {
 		saved := files()
 		r.setShared(folder.KeysFile, folder.LiveKeys{Of: c.own})
 		err := r.ShareAll(t.Context(), pki.CredentialsFile, c.own)
-		if (err != nil) != c.stays || err != nil && !strings.Contains(err.Error(), "restart the node") {
+		if (err != nil) != c.stays || (err != nil && !strings.Contains(err.Error(), "restart the node")) {
 			t.Errorf("%s: saving the keys: %v", name, err)
 		}
 		d := r.all()[0]
-		r.must(d.do(t.Context(), func() error { d.reopen(); return nil }))
+		r.must(d.do(t.Context(), func() error {
+			d.reopen()
+			return nil
+		}))
 		if stays := files() == saved; stays != c.stays {
 			t.Errorf("%s: the folder has kept its keys: %v, want %v", name, stays, c.stays)
 		}

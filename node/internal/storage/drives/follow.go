@@ -70,7 +70,7 @@ func mapsPath(v *cluster.View, node ident.Node, path string) bool {
 // removedFrom reports whether v has removed the drive in f. A folder without an identity is matched by its path.
 func removedFrom(v *cluster.View, node ident.Node, f folder.Folder) bool {
 	for _, mapped := range v.Drives {
-		if mapped.Node == node && mapped.State == cluster.DriveRemoved && (mapped.ID == f.Drive || f.Drive == 0 && mapped.Path == f.Dir) {
+		if mapped.Node == node && mapped.State == cluster.DriveRemoved && (mapped.ID == f.Drive || (f.Drive == 0 && mapped.Path == f.Dir)) {
 			return f.Drive != 0 || !mapsPath(v, node, f.Dir)
 		}
 	}
@@ -139,7 +139,7 @@ func (d *drive) mustFence(v *cluster.View) error {
 		return errors.New(f.Cause)
 	}
 	// Before the upgrade is finalized, only a fence moves damaged replicas.
-	if d.m.registered.Load() && v.Format < format.FreshReplicaIDs || d.erasedTooOften() {
+	if (d.m.registered.Load() && v.Format < format.FreshReplicaIDs) || d.erasedTooOften() {
 		return d.damage
 	}
 	return nil
@@ -156,7 +156,7 @@ func (d *drive) reportFences(ctx context.Context, v *cluster.View) error {
 		holder := d.m.find(mapped.ID)
 		own := holder == d && (d.Drive == 0 || d.Incarnation == mapped.Incarnation)
 		var failure *folder.Failure
-		if holder == nil || holder == d && d.Drive == 0 {
+		if holder == nil || (holder == d && d.Drive == 0) {
 			failure = d.m.failure(folder.Folder{Identity: cluster.Identity{Drive: mapped.ID, Incarnation: mapped.Incarnation}}, 0)
 		} else if own {
 			failure = d.failure()

@@ -15,7 +15,9 @@ import (
 )
 
 func TestTheStoreFollowsFencesInTheClusterMap(t *testing.T) {
-	fenced, active, replaced := driveIs(cluster.DriveFenced, 1), driveIs(cluster.DriveActive, 1), driveIs(cluster.DriveActive, 2)
+	fenced := driveIs(cluster.DriveFenced, 1)
+	active := driveIs(cluster.DriveActive, 1)
+	replaced := driveIs(cluster.DriveActive, 2)
 	type edits = []func(*cluster.View)
 	loseSuperblock := func(r *rig) { r.must(os.Truncate(r.path("shardstore"), 0)) }
 	for name, tc := range map[string]struct {
@@ -126,11 +128,13 @@ func TestAFailedDriveIsClosedWhenItIsUnmounted(t *testing.T) {
 	if err = w.Append(t.Context(), buf, buf.B, shard.AppendCRCs(nil, blob, 0, 0, buf.B)); err == nil {
 		_, err = w.Commit(t.Context())
 	}
-	if r.step(); err == nil || r.info().State != "fenced" || r.info().Unreadable {
+	r.step()
+	if err == nil || r.info().State != "fenced" || r.info().Unreadable {
 		t.Fatalf("after the write, which ended with %v, the drive is %+v", err, r.info())
 	}
 	r.must(os.Rename(r.folder.Dir, t.TempDir()+"/away"))
-	if r.step(); !r.info().Unreadable {
+	r.step()
+	if !r.info().Unreadable {
 		t.Errorf("the drive is still open: %+v", r.info())
 	}
 }

@@ -81,7 +81,9 @@ func (d *drive) eraseStore(v *cluster.View) error {
 	}
 	d.m.cfg.Event("metadata_store_erased")
 	d.m.cfg.Log.Warn("replaced a corrupt metadata store with an empty one; all its groups have a quorum elsewhere", "drive", d.Drive)
-	d.damage, d.metaErr, d.erasures = nil, nil, append(d.erasures, time.Now())
+	d.damage = nil
+	d.metaErr = nil
+	d.erasures = append(d.erasures, time.Now())
 	d.openMetadata()
 	return nil
 }

@@ -76,7 +76,10 @@ func TestADriveThatKeepsCorruptingItsMetadataIsFenced(t *testing.T) {
 		}
 		r.must(d.do(t.Context(), func() error { return d.closeMetadata(nil) }))
 		r.corruptStore()
-		r.must(d.do(t.Context(), func() error { d.openMetadata(); return nil }))
+		r.must(d.do(t.Context(), func() error {
+			d.openMetadata()
+			return nil
+		}))
 		r.step()
 	}
 	if !r.sent(cluster.OpDriveState) {

@@ -36,7 +36,9 @@ func TestOnlyAFolderThatWasGivenUpIsAdvisedToBeEmptied(t *testing.T) {
 				v.Drives[removed].State = cluster.DriveRemoved
 			})
 			id := r.folder.Identity
-			id.Drive, id.Incarnation, id.DriveUUID = tc.drive, tc.incarnation, ident.New()
+			id.Drive = tc.drive
+			id.Incarnation = tc.incarnation
+			id.DriveUUID = ident.New()
 			if mapped := r.View().Drives[tc.drive]; mapped != nil && mapped.Incarnation == tc.incarnation {
 				id.DriveUUID = mapped.UUID
 			}

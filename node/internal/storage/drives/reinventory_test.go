@@ -79,7 +79,8 @@ func TestADriveKeepsARequestThatItCannotRecordYet(t *testing.T) {
 	obstacle := r.path(folder.RefillFile+".tmp", "x")
 	r.must(os.MkdirAll(obstacle, 0o700))
 	r.RestartInventories("test")
-	if r.step(); r.exists(folder.RefillFile) {
+	r.step()
+	if r.exists(folder.RefillFile) {
 		t.Fatal("the obstacle has no effect")
 	}
 	r.wantInventory("while the file cannot be written", true, false)
@@ -87,7 +88,8 @@ func TestADriveKeepsARequestThatItCannotRecordYet(t *testing.T) {
 		t.Error("the request counts as recorded")
 	}
 	r.must(os.RemoveAll(r.path(folder.RefillFile + ".tmp")))
-	if r.step(); !r.exists(folder.RefillFile) || !r.InventoriesRecorded() {
+	r.step()
+	if !r.exists(folder.RefillFile) || !r.InventoriesRecorded() {
 		t.Error("the request was lost")
 	}
 }
@@ -105,7 +107,10 @@ func TestAnInventoryDoesNotAnswerALaterRequest(t *testing.T) {
 		gate.finish <- struct{}{}
 		running.Wait()
 	}
-	request := func() { r.RestartInventories("test"); r.step() }
+	request := func() {
+		r.RestartInventories("test")
+		r.step()
+	}
 	request()
 	inventory(request)
 	r.wantInventory("after the first inventory", true, false)
@@ -135,7 +140,10 @@ func TestCorruptionAfterAnInventoryGetsAnother(t *testing.T) {
 	d := r.all()[0]
 	r.must(d.do(t.Context(), func() error { return d.closeMetadata(nil) }))
 	r.corruptStore()
-	r.must(d.do(t.Context(), func() error { d.openMetadata(); return nil }))
+	r.must(d.do(t.Context(), func() error {
+		d.openMetadata()
+		return nil
+	}))
 	r.step()
 	r.wantInventory("after the erasure", false, true)
 }

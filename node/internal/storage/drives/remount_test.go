@@ -41,7 +41,10 @@ func TestARestartWithoutARemountTrustsNoFailedStore(t *testing.T) {
 		r := newRig(t)
 		stop, mount := r.start(), folder.MountOf(r.folder.Dir).ID
 		d := r.all()[0]
-		r.must(d.do(t.Context(), func() error { d.metaFailure.Store(new(error(syscall.EIO))); return nil }))
+		r.must(d.do(t.Context(), func() error {
+			d.metaFailure.Store(new(error(syscall.EIO)))
+			return nil
+		}))
 		stop()
 		if level < format.FailedMounts {
 			r.must(os.Remove(r.path(folder.FailuresFile))) // as an older release leaves it
@@ -119,7 +122,10 @@ func TestALiftWaitsForItsCheckUnlessFencesStopWrites(t *testing.T) {
 		})
 		tasks := NewTasks(r.Manager, failingRepairer{}, "n1", nil)
 		r.must(tasks.Lift(t.Context(), r.View().Drives[1]))
-		r.await("the lift", func() bool { last := tasks.Last(1); return last.Op != admin.DriveLift || !last.Running })
+		r.await("the lift", func() bool {
+			last := tasks.Last(1)
+			return last.Op != admin.DriveLift || !last.Running
+		})
 		if lifted := r.sentState(cluster.DriveActive, ""); lifted != outage || r.verifiesShards() != outage {
 			t.Errorf("outage %t: lifted %t, checked afterwards %t", outage, lifted, r.verifiesShards())
 		}
@@ -130,7 +136,10 @@ func TestReplicasRunAgainAfterAFailedRead(t *testing.T) {
 	r := newRig(t)
 	stop := r.start()
 	d := r.all()[0]
-	r.must(d.do(t.Context(), func() error { d.metaFailure.Store(new(error(&os.PathError{Op: "read", Err: syscall.EIO}))); return nil }))
+	r.must(d.do(t.Context(), func() error {
+		d.metaFailure.Store(new(error(&os.PathError{Op: "read", Err: syscall.EIO})))
+		return nil
+	}))
 	stop()
 	r.start()
 	if info := r.info(); len(r.hosts.Of(0)) != 1 || info.State != "fenced" {

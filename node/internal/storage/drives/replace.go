@@ -60,7 +60,10 @@ func (t *Tasks) Replace(ctx context.Context, mapped *cluster.Drive, path string,
 		if d.dir == dir { // it may still remember the old drive's fault, which it must not report against the new one
 			e.Added = d.snapshot().Added
 			wait, cancel := context.WithTimeout(ctx, replyTimeout)
-			_ = d.do(wait, func() error { d.reopen(); return nil }) // if it hangs, it reports nothing either
+			_ = d.do(wait, func() error {
+				d.reopen()
+				return nil
+			}) // if it hangs, it reports nothing either
 			cancel()
 		}
 	}
@@ -101,7 +104,7 @@ func (t *Tasks) checkEmpty(mapped *cluster.Drive, dir string, canSpare func() er
 		return next, nil
 	case err != nil:
 		return next, err
-	case begun.Drive != mapped.ID || begun.UUID != mapped.UUID && begun.Incarnation != next.Incarnation:
+	case begun.Drive != mapped.ID || (begun.UUID != mapped.UUID && begun.Incarnation != next.Incarnation):
 		return next, fmt.Errorf("data folder %s was partly formatted as incarnation %d of drive %d, expected incarnation %d of drive %d: empty it",
 			dir, begun.Incarnation, begun.Drive, next.Incarnation, mapped.ID)
 	}
@@ -153,7 +156,7 @@ func (m *Manager) swap(ctx context.Context, op string, e folder.Entry) error {
 		return oerr.Errorf(op, oerr.Unavailable, "the node is stopping; start it with %s", e.Dir)
 	}
 	m.mu.drives = append(slices.DeleteFunc(m.mu.drives, func(d *drive) bool {
-		replaced := d.dir == e.Dir || e.Drive != 0 && d.snapshot().Drive == e.Drive
+		replaced := d.dir == e.Dir || (e.Drive != 0 && d.snapshot().Drive == e.Drive)
 		if replaced {
 			old = append(old, d)
 		}

@@ -46,7 +46,9 @@ func newRig(t *testing.T) *rig {
 	t.Helper()
 	r := &rig{t: t, settings: config.Default(), view: cluster.NewState().View(), folder: folder.Folder{Dir: t.TempDir(),
 		Identity: cluster.Identity{ClusterID: ident.New(), Node: 1, NodeName: "n1", Drive: 1, Incarnation: 1, DriveUUID: ident.New()}}}
-	r.settings.DriveBallastBytes, r.settings.DriveSegmentBytes, r.settings.DriveReserveBytes = 1<<20, 16<<20, 1<<20
+	r.settings.DriveBallastBytes = 1 << 20
+	r.settings.DriveSegmentBytes = 16 << 20
+	r.settings.DriveReserveBytes = 1 << 20
 	r.must(store.Format(nil, r.folder.ClusterID, r.folder.StoreConfig(r.settings)))
 	r.must(cluster.WriteIdentity(r.folder.Dir, r.folder.Identity))
 	return r
@@ -141,7 +143,10 @@ func driveIs(state cluster.DriveState, incarnation ident.Incarnation) func(*clus
 func (r *rig) step() {
 	r.t.Helper()
 	d := r.all()[0]
-	r.must(d.do(r.t.Context(), func() error { d.step(); return nil }))
+	r.must(d.do(r.t.Context(), func() error {
+		d.step()
+		return nil
+	}))
 }
 
 func (r *rig) register() {

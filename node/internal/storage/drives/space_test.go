@@ -43,7 +43,10 @@ func TestAShardStoreThatStoppedForLackOfSpaceIsReopenedAndNotFenced(t *testing.T
 	}
 	fs.full.Store(false)
 	d := r.all()[0]
-	r.must(d.do(t.Context(), func() error { d.closedAt = time.Time{}; return nil }))
+	r.must(d.do(t.Context(), func() error {
+		d.closedAt = time.Time{}
+		return nil
+	}))
 	r.step()
 	r.must(r.writeShard())
 }

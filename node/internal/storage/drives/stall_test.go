@@ -38,11 +38,18 @@ func TestADriveThatOpensLateIsCheckedButNotFenced(t *testing.T) {
 	}
 	d := r.all()[0]
 	retry := func() {
-		r.must(d.do(t.Context(), func() error { d.closedAt = time.Time{}; d.step(); return nil }))
+		r.must(d.do(t.Context(), func() error {
+			d.closedAt = time.Time{}
+			d.step()
+			return nil
+		}))
 	}
 	retry() // the first attempt still hangs
 	resume()
-	r.await("the drive", func() bool { retry(); return r.info().State == "active" && r.info().MetadataFault == "" })
+	r.await("the drive", func() bool {
+		retry()
+		return r.info().State == "active" && r.info().MetadataFault == ""
+	})
 	if r.sent(cluster.OpDriveState) || !r.exists(folder.RefillFile) {
 		t.Errorf("commands %v, drive %+v", r.commands, r.info())
 	}
@@ -55,7 +62,10 @@ func TestAnOpenThatFailsLateIsAFailure(t *testing.T) {
 	r.start()
 	d := r.all()[0]
 	r.await("the record", func() bool {
-		r.must(d.do(t.Context(), func() error { d.open(); return nil }))
+		r.must(d.do(t.Context(), func() error {
+			d.open()
+			return nil
+		}))
 		if r.exists(folder.FailuresFile) {
 			return true
 		}

@@ -66,13 +66,19 @@ func (m *Manager) Status() (drives []admin.DriveInfo, warnings []string) {
 			info.MountPoint = s.mount.Point
 		}
 		if st, ok := open[f.Drive]; ok && s.shardsOpen {
-			info.State, info.Unreadable, info.Cause = st.State, false, cmp.Or(info.Cause, st.Cause)
+			info.State = st.State
+			info.Unreadable = false
+			info.Cause = cmp.Or(info.Cause, st.Cause)
 			info.CapacityBytes, info.FreeBytes = uint64(max(st.Capacity, 0)), uint64(max(st.Free, 0))
-			info.Unverified = (!s.startNoted || doubted || s.refilling && s.precaution) && s.broken() == nil
+			info.Unverified = (!s.startNoted || doubted || (s.refilling && s.precaution)) && s.broken() == nil
 			info.ReserveBytes, info.NoInodes = uint64(max(st.Reserve, 0)), st.NoInodes
-			info.Shards, info.ShardBytes, info.DirectIO = uint64(max(st.Shards, 0)), uint64(max(st.Used, 0)), st.DirectIO
+			info.Shards = uint64(max(st.Shards, 0))
+			info.ShardBytes = uint64(max(st.Used, 0))
+			info.DirectIO = st.DirectIO
 			if stall := m.stall(st); stall != "" && s.broken() == nil {
-				info.State, info.Cause, info.MetadataFault = admin.StateStalled, stall, stall
+				info.State = admin.StateStalled
+				info.Cause = stall
+				info.MetadataFault = stall
 			}
 		}
 		switch {

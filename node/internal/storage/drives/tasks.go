@@ -130,7 +130,9 @@ func (t *Tasks) begin(id ident.Drive, op string, f func(ctx context.Context, not
 		err := f(ctx, func(s repair.Tally) {
 			t.mu.Lock()
 			defer t.mu.Unlock()
-			run.status.Checked, run.status.Bad, run.status.Unknown = s.Checked, s.Bad, s.Unknown
+			run.status.Checked = s.Checked
+			run.status.Bad = s.Bad
+			run.status.Unknown = s.Unknown
 		})
 		t.m.cfg.Log.Info("drive task finished", "drive", id, "task", op, "error", err)
 		t.mu.Lock()
@@ -223,7 +225,10 @@ func (t *Tasks) Lift(ctx context.Context, mapped *cluster.Drive) error {
 	return t.begin(id, admin.DriveLift, func(ctx context.Context, note func(repair.Tally)) error {
 		var err error
 		if fencesStopWrites(t.m.cfg.Source.View(), id) {
-			err = d.do(ctx, func() error { d.rechecked = false; return d.recheck("its fence is being lifted") })
+			err = d.do(ctx, func() error {
+				d.rechecked = false
+				return d.recheck("its fence is being lifted")
+			})
 		} else {
 			err = t.check(ctx, id, note)
 		}

@@ -31,7 +31,9 @@ func (s *Set) rejectForeign(name string) {
 	for _, f := range members {
 		counts[f.owner()]++
 		if n := counts[f.owner()]; n >= most {
-			self, most, tie = f.owner(), n, n == most
+			self = f.owner()
+			tie = n == most
+			most = n
 		}
 	}
 	if tie {

@@ -10,7 +10,9 @@ import (
 
 func TestForeignDrivesAreSkippedIfTheNodeIsKnown(t *testing.T) {
 	id := ident.New()
-	own1, own2, otherCluster := formatted(t, id, 1, 1), formatted(t, id, 2, 1), formatted(t, ident.New(), 1, 1)
+	own1 := formatted(t, id, 1, 1)
+	own2 := formatted(t, id, 2, 1)
+	otherCluster := formatted(t, ident.New(), 1, 1)
 	otherNode := t.TempDir()
 	if err := cluster.WriteIdentity(otherNode, cluster.Identity{ClusterID: id, Node: 2, NodeName: "n2", Drive: 3, DriveUUID: ident.New(), Incarnation: 1}); err != nil {
 		t.Fatal(err)
@@ -40,7 +42,8 @@ func TestForeignDrivesAreSkippedIfTheNodeIsKnown(t *testing.T) {
 			}
 			for _, e := range set.Entries[tc.usable:] {
 				again := Probe(e.Dir)
-				if again.Release(); again.Err != nil || !strings.Contains(e.Err.Error(), "mount the right drive") {
+				again.Release()
+				if again.Err != nil || !strings.Contains(e.Err.Error(), "mount the right drive") {
 					t.Errorf("%s has the fault %v, and locking it gives %v", e.Dir, e.Err, again.Err)
 				}
 			}

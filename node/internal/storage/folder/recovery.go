@@ -45,7 +45,10 @@ func (s *Set) readRecovery() {
 		if err := ReadState(e.Dir, RecoveryFile, &r); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			e.Release()
 			e.Err = err
-		} else if pending = pending || r.Pending; r.LastNode > s.Recovery.LastNode {
+			continue
+		}
+		pending = pending || r.Pending
+		if r.LastNode > s.Recovery.LastNode {
 			s.Recovery = r
 		}
 	}

@@ -80,7 +80,7 @@ func TestAnOldCopyOfTheRecordsReopensNoFailureAndHidesNone(t *testing.T) {
 	expect := func(err error, want *Failure) {
 		t.Helper()
 		got := ReadFailures(drive, stale).Open(drive, drive.Returned())
-		if err != nil || (got == nil) != (want == nil) || got != nil && *got != *want {
+		if err != nil || (got == nil) != (want == nil) || (got != nil && *got != *want) {
 			t.Fatalf("the open failure is %+v, want %+v: %v", got, want, err)
 		}
 	}

@@ -260,7 +260,7 @@ func (s *Set) addReplacements() {
 		}
 		for _, r := range list {
 			named := slices.ContainsFunc(s.Entries, func(e Entry) bool {
-				return e.Dir == r.Path || r.Drive != 0 && e.Drive == r.Drive && e.Incarnation >= r.Incarnation
+				return e.Dir == r.Path || (r.Drive != 0 && e.Drive == r.Drive && e.Incarnation >= r.Incarnation)
 			})
 			if !named && !slices.Contains(dirs, r.Path) {
 				dirs = append(dirs, r.Path)

@@ -82,7 +82,10 @@ func TestAnUnreadableFolderNeverLeadsToANewCluster(t *testing.T) {
 
 func TestAReplacementIsFoundAndTheOldFolderIgnored(t *testing.T) {
 	id := ident.New()
-	first, old, next, reused := formatted(t, id, 1, 1), formatted(t, id, 2, 1), formatted(t, id, 2, 2), formatted(t, ident.New(), 3, 2)
+	first := formatted(t, id, 1, 1)
+	old := formatted(t, id, 2, 1)
+	next := formatted(t, id, 2, 2)
+	reused := formatted(t, ident.New(), 3, 2)
 	if err := WriteState(first, ReplacementsFile, []Replacement{{2, 2, next}, {3, 2, reused}}); err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +129,7 @@ func FuzzReadState(f *testing.F) {
 	f.Add([]byte(`[{"drive": 2, "incarnation": 2, "path": "/mnt/new"}]`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var list []Replacement
-		if err := ReadState(withFile(t, ReplacementsFile, string(data)), ReplacementsFile, &list); err != nil && !oerr.IsCorrupt(err) || errors.Is(err, os.ErrNotExist) {
+		if err := ReadState(withFile(t, ReplacementsFile, string(data)), ReplacementsFile, &list); (err != nil && !oerr.IsCorrupt(err)) || errors.Is(err, os.ErrNotExist) {
 			t.Errorf("a damaged file is reported as %v", err)
 		}
 	})

@@ -121,7 +121,7 @@ func SealRootCredential(dir string, key *pki.NodeKey, region string) error {
 		return nil
 	}
 	root, err := ReadRootCredential(dir, key)
-	if err != nil || key.Wrote(file) && (region == "" || region == root.Region) {
+	if err != nil || (key.Wrote(file) && (region == "" || region == root.Region)) {
 		return err
 	}
 	root.Region = cmp.Or(region, root.Region)
@@ -159,12 +159,14 @@ func (s *Set) Credentials(key *pki.NodeKey) (newest *pki.Credentials, _ error) {
 			err = fmt.Errorf("%s: credentials of node %d in cluster %s, expected node %d in %s", f.Dir, c.Node, c.Cluster, f.Node, f.ClusterID)
 		}
 		if err != nil {
-			if errs = append(errs, err); locked == nil && errors.Is(err, pki.ErrNodeKey) {
+			errs = append(errs, err)
+			if locked == nil && errors.Is(err, pki.ErrNodeKey) {
 				locked = err
 			}
 			continue
 		}
-		if sealed = sealed || c.Sealed(); newest == nil || newer(c, newest) {
+		sealed = sealed || c.Sealed()
+		if newest == nil || newer(c, newest) {
 			newest = c
 		}
 	}
@@ -180,7 +182,7 @@ func (s *Set) Credentials(key *pki.NodeKey) (newest *pki.Credentials, _ error) {
 }
 
 func newer(a, b *pki.Credentials) bool {
-	return a.Keyring().Newer(b.Keyring()) || !b.Keyring().Newer(a.Keyring()) && a.Expiry().After(b.Expiry())
+	return a.Keyring().Newer(b.Keyring()) || (!b.Keyring().Newer(a.Keyring()) && a.Expiry().After(b.Expiry()))
 }
 
 // AdviseNodeKey adds the way forward to an error that is pki.ErrNodeKey.

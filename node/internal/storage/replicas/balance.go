@@ -36,7 +36,8 @@ func (h Hints) cutOff(v *cluster.View) bool {
 	var severed, members int
 	for id, n := range v.Nodes {
 		if !n.Removed {
-			if members++; h.Severed(id) {
+			members++
+			if h.Severed(id) {
 				severed++
 			}
 		}
@@ -61,7 +62,7 @@ func (h *Hosts) Balance(ctx context.Context, source cluster.Source, hints Hints)
 			for _, s := range d.Status() {
 				mayGiveWay := cutOff && time.Since(gaveWay[s.Group]) >= cutOffInterval
 				to, urgent := nextLeader(v, &s, hints, mayGiveWay)
-				if to == 0 || !urgent && !due {
+				if to == 0 || (!urgent && !due) {
 					continue
 				}
 				transfer, cancel := context.WithTimeout(ctx, transferTimeout)

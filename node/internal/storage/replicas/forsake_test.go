@@ -43,7 +43,7 @@ func TestOnlyDrivesThatAreLostAreForsaken(t *testing.T) {
 		{"a node that is up", []ident.Drive{3}, "which still answers at " + up},
 	} {
 		err := h.checkLost(t.Context(), v, folders, c.lost)
-		if c.wants == "" && err != nil || c.wants != "" && (err == nil || !strings.Contains(err.Error(), c.wants)) {
+		if (c.wants == "" && err != nil) || (c.wants != "" && (err == nil || !strings.Contains(err.Error(), c.wants))) {
 			t.Errorf("%s: %v, expected %q", c.name, err, c.wants)
 		}
 	}

@@ -297,7 +297,7 @@ func groupStats(replicas []host.GroupStatus) []admin.GroupStats {
 		g := &out[index[s.Group]]
 		g.Leader, g.Known = g.Leader || s.Leader == s.Replica, g.Known || s.Leader != 0
 		g.Applied, g.Commit = max(g.Applied, s.Applied), max(g.Commit, s.Commit)
-		g.Stopped = g.Stopped || s.Stopped != "" && s.Cause != host.StopRemoved
+		g.Stopped = g.Stopped || (s.Stopped != "" && s.Cause != host.StopRemoved)
 	}
 	return out
 }
@@ -361,7 +361,10 @@ func (m *configMachine) start(h *host.Host) error {
 		if s.Group != 0 || s.Stopped != "" {
 			continue
 		}
-		err := h.View(0, func(r host.Reader) error { _, err := m.Load(r); return err })
+		err := h.View(0, func(r host.Reader) error {
+			_, err := m.Load(r)
+			return err
+		})
 		if oerr.Is(err, oerr.Unavailable) { // the replica has stopped in the meantime
 			return nil
 		}

@@ -127,7 +127,8 @@ func (k *Keeper) dropRemoved(ctx context.Context, v *cluster.View, now time.Time
 			}
 			leader := func() (host.GroupStatus, error) { return k.changer.Status(ctx, s.Group) }
 			drop := left(v, &s, leader)
-			if key := (replicaKey{s.Group, s.Replica}); !drop && v.Format >= format.Moves && s.Group != 0 && s.Applied == 0 {
+			key := (replicaKey{s.Group, s.Replica})
+			if !drop && v.Format >= format.Moves && s.Group != 0 && s.Applied == 0 {
 				// A learner that was removed before it received anything never hears of that.
 				empty[key] = cmp.Or(k.emptySince[key], now)
 				drop = now.Sub(empty[key]) >= emptyGrace && unknownToLeader(&s, leader)
@@ -135,7 +136,7 @@ func (k *Keeper) dropRemoved(ctx context.Context, v *cluster.View, now time.Time
 			if drop {
 				errs = append(errs, d.DestroyReplica(ctx, s.Group, s.Replica))
 			}
-			pending = pending || !drop && v.Format >= format.Moves
+			pending = pending || (!drop && v.Format >= format.Moves)
 		}
 	}
 	k.emptySince = empty
@@ -148,7 +149,7 @@ func (k *Keeper) dropRemoved(ctx context.Context, v *cluster.View, now time.Time
 func left(v *cluster.View, s *host.GroupStatus, leader func() (host.GroupStatus, error)) bool {
 	g := v.Groups[s.Group]
 	empty := s.Applied == 0 || len(s.Members) == 0
-	if empty && s.Stopped == "" || g == nil || hasReplica(g.Replicas, s.Replica) {
+	if (empty && s.Stopped == "") || g == nil || hasReplica(g.Replicas, s.Replica) {
 		return false
 	}
 	if !empty && !member(s, s.Replica) {

@@ -31,7 +31,10 @@ func TestAnEmptyReplicaThatWasNeverFilledIsDeleted(t *testing.T) {
 	must(t, drive(1).create(ctx, 1, founders[0].ID, founders))
 	spare := drive(2)
 	must(t, spare.create(ctx, 1, host.ReplicaID(2, 1), nil))
-	must(t, propose.Until(ctx, slog.New(slog.DiscardHandler), "", func(ctx context.Context) error { _, err := changer.Status(ctx, 1); return err }))
+	must(t, propose.Until(ctx, slog.New(slog.DiscardHandler), "", func(ctx context.Context) error {
+		_, err := changer.Status(ctx, 1)
+		return err
+	}))
 
 	keeper, now := NewKeeper(h, source, changer), time.Now()
 	for _, step := range []struct {

@@ -79,7 +79,7 @@ func admit(g ident.Group, data []byte, level uint8) error {
 	if level == levelRoom || g == 0 {
 		return nil
 	}
-	if growth := metadata.GrowthOf(data); growth == metadata.GrowsNot || growth == metadata.GrowsRows && level < levelNoRows {
+	if growth := metadata.GrowthOf(data); growth == metadata.GrowsNot || (growth == metadata.GrowsRows && level < levelNoRows) {
 		return nil
 	}
 	return oerr.Errorf("node.room", oerr.DriveFull, "too many drives with the metadata of group %d are full", g)
@@ -126,7 +126,8 @@ func (k *Keeper) leaveFullDrives(ctx context.Context, v *cluster.View, now time.
 		}
 		_, err := k.source.Exec(ctx, &cluster.Command{Op: cluster.OpRetireReplicas, RequestID: ident.New(),
 			Drive: &cluster.Drive{ID: d.ID, Incarnation: d.Incarnation}, Retire: list})
-		if errs = append(errs, err); err == nil {
+		errs = append(errs, err)
+		if err == nil {
 			cfg.Event("replicas_retired")
 			cfg.Log.Warn("a drive stays full; its metadata replicas will be recreated where there is room", "drive", d.ID, "replicas", len(list))
 		}

@@ -80,7 +80,8 @@ func TestADriveRemembersForHowLongItWasFull(t *testing.T) {
 	if r.fullFor(0, now) || r.takesReplica(true, now) || !r.takesReplica(true, now.Add(returnDelay)) {
 		t.Error("a group must return after the delay, and not before")
 	}
-	if r.look(0, 100, now); r.fullFor(time.Second, now) {
+	r.look(0, 100, now)
+	if r.fullFor(time.Second, now) {
 		t.Error("an earlier period counts")
 	}
 }
@@ -131,7 +132,8 @@ func TestMetadataIsFreedEagerlyNearTheReserveButNotWithoutInodes(t *testing.T) {
 	const reserve = 4 << 30
 	var room metadataRoom
 	for free, want := range map[int64]bool{0: false, 4096: true, reserve + lowSpaceMargin - 1: true, reserve + lowSpaceMargin: false} {
-		if room.look(free, reserve, time.Now()); room.low.Load() != want {
+		room.look(free, reserve, time.Now())
+		if room.low.Load() != want {
 			t.Errorf("%d bytes free: got %t", free, !want)
 		}
 	}

@@ -43,7 +43,9 @@ func New(t *testing.T) *Group {
 
 // Start completes cfg, and runs a scanner as the leader of term 1 until the test ends.
 func (g *Group) Start(cfg delivery.Config) {
-	cfg.Router, cfg.View, cfg.Log = g.Router, g.Source.View, slog.New(slog.DiscardHandler)
+	cfg.Router = g.Router
+	cfg.View = g.Source.View
+	cfg.Log = slog.New(slog.DiscardHandler)
 	cfg.Leads = func() []delivery.Leadership {
 		if term := g.term.Load(); term != 0 {
 			return []delivery.Leadership{{Group: 1, Term: term, Ask: g.ask}}
