@@ -89,6 +89,7 @@ func checkAPIPage(t *testing.T, section, text string) {
 	testdoc.Section{Page: "../docs/admin-api.md", Name: section, Command: "make generate"}.Check(t, text, *update)
 }
 
+//test:generate
 func TestTheAPIPageListsEveryRoute(t *testing.T) {
 	var table strings.Builder
 	table.WriteString("| Route | Action | Purpose and parameters |\n|---|---|---|\n")
@@ -104,6 +105,7 @@ func TestTheAPIPageListsEveryRoute(t *testing.T) {
 	checkAPIPage(t, "routes", table.String())
 }
 
+//test:generate
 func TestTheAPIPageListsEveryErrorStatus(t *testing.T) {
 	kinds := map[int][]string{}
 	for k := oerr.Internal; k <= oerr.EncryptionChanged; k++ {

@@ -41,6 +41,8 @@ func TestWhatEachLayoutSurvives(t *testing.T) {
 }
 
 // The sentences rest on the arithmetic; this checks the arithmetic against every set of nodes that can be down.
+//
+//test:norace
 func TestTheArithmeticIsTrueOfThePlan(t *testing.T) {
 	for nodes := 1; nodes <= 12; nodes++ {
 		v := formed(t, nodes, 2).s.View()

@@ -228,6 +228,8 @@ func (w *world) client(seed uint64, steps int) {
 // TestBucketsSurviveFaultsAndRaces: whatever clients and controllers do to each other, once the faults end every bucket
 // is active over an open span that refuses what was placed before the last drive was replaced, every span has a bucket, and
 // nothing that held objects was dropped.
+//
+//test:race-soak
 func TestBucketsSurviveFaultsAndRaces(t *testing.T) {
 	base := seedOf(t)
 	for i := range uint64(400) {

@@ -374,6 +374,7 @@ func TestANodeThatNeverStartedHoldsFormationUp(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestReplicasOfFailedDrivesAreReplacedOneAtATime(t *testing.T) {
 	base := seedOf(t)
 	for i := range uint64(60) {
@@ -402,6 +403,8 @@ func TestReplicasOfFailedDrivesAreReplacedOneAtATime(t *testing.T) {
 }
 
 // TestAReplicaIDThatLeftNeverComesBack fences, activates and formats drives again, one at a time, over and over.
+//
+//test:race-soak
 func TestAReplicaIDThatLeftNeverComesBack(t *testing.T) {
 	base := seedOf(t)
 	for i := range uint64(40) {

@@ -42,6 +42,8 @@ func randomIAMCommand(rng *rand.Rand, step int) Command {
 }
 
 // Snapshots, backups and the mirror copy rows, so the state that they give must equal the one that apply built.
+//
+//test:norace
 func TestIdentityRowsReproduceTheState(t *testing.T) {
 	rows, index := formedRows(t)
 	m, rng := NewMachine(MachineConfig{}), rand.New(rand.NewPCG(1, 2))
@@ -142,6 +144,7 @@ func TestApplyStoresNoWebIdentityBelowLevelThree(t *testing.T) {
 	}
 }
 
+//test:race-soak
 func TestBucketSettingsAndPoliciesHaveSeparateSizeLimits(t *testing.T) {
 	d := formed(t, 1, 1)
 	d.ok(Command{Op: OpRaiseFormat, Format: format.Identities})

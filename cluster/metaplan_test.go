@@ -424,6 +424,8 @@ func TestVotersSpreadOverRacksOnceEveryNodeHasOne(t *testing.T) {
 }
 
 // Each change interrupts the moves of the one before. The leader of group 0 changes too.
+//
+//test:norace
 func TestGroupsComeToRestAfterRandomLayoutChanges(t *testing.T) {
 	base := seedOf(t)
 	for seed := base; seed != base+8; seed++ {

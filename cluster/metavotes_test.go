@@ -84,6 +84,7 @@ func grownSim(t *testing.T, nodes, drives int) *simulation {
 	return s
 }
 
+//test:norace
 func TestAnOutageGivesNoNodeMoreVotes(t *testing.T) {
 	r := rand.New(rand.NewPCG(seedOf(t), 23))
 	for _, size := range [][2]int{{3, 2}, {3, 3}, {4, 3}, {5, 3}} {

@@ -47,6 +47,7 @@ func (o *owners) fill(owner string) (*Bucket, error) {
 	}
 }
 
+//test:norace
 func TestAnOwnerLeavesRoomForPoliciesOfOthers(t *testing.T) {
 	o := newOwners(t, format.OwnerLimits)
 	o.ok(Command{Op: OpUpdateUser, IAM: &IAMChange{Name: "user1", Limits: OwnerLimitsChange{AccessBytes: new(int64(MaxUserAccessBytes))}}})
@@ -109,6 +110,7 @@ func TestAnOwnerLeavesRoomForBucketsOfOthers(t *testing.T) {
 	expectLimit(RootID, 2, MaxBuckets)
 }
 
+//test:norace
 func TestOwnerLimitsAndOwnershipNeedLevelThree(t *testing.T) {
 	o := newOwners(t, format.Identities)
 	_, err := o.fill(testToken(0))

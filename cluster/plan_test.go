@@ -103,6 +103,7 @@ func checkGroups(t *testing.T, v *View, domains []domain, p erasure.Profile, gro
 	}
 }
 
+//test:norace
 func TestPlanSpreadsOverDistinctDomainsInProportionToCapacity(t *testing.T) {
 	for nodes := 1; nodes <= 40; nodes++ {
 		for _, drives := range []int{1, 4} {
@@ -123,6 +124,7 @@ func TestPlanSpreadsOverDistinctDomainsInProportionToCapacity(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestPlanHoldsForRandomClusters(t *testing.T) {
 	seed := rand.Uint64()
 	r := rand.New(rand.NewPCG(seed, 0))

@@ -171,6 +171,8 @@ func seedOf(t *testing.T) uint64 {
 
 // Two machines apply the same log; one of them is thrown away and made anew from its rows now and then. After each
 // entry their rows are byte-identical, the invariants hold, and ids once handed out are never handed out again.
+//
+//test:norace
 func TestRandomCommandsKeepTheInvariants(t *testing.T) {
 	seed := seedOf(t)
 	accepted := 0

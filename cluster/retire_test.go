@@ -167,6 +167,8 @@ func TestTheLastVoterIsNeverRemoved(t *testing.T) {
 }
 
 // The fake fails the test if an ID is added to a group that it has left.
+//
+//test:norace
 func TestReplicaIDsStayUniqueThroughRetirementsAndFences(t *testing.T) {
 	base := seedOf(t)
 	for seed := base; seed != base+20; seed++ {

@@ -10,6 +10,7 @@ import (
 	"objstore/internal/iam/policy"
 )
 
+//test:race-soak
 func TestSessionsAreBoundedForEachUserAndInAll(t *testing.T) {
 	table, now := newSessionTable(), time.Now()
 	start := func(user string) string {

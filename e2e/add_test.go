@@ -36,6 +36,7 @@ func (c *cluster) awaitFilled(t *testing.T, paths ...string) *admin.Info {
 	})
 }
 
+//test:race-nodes-soak
 func TestAnAddedDriveGetsDataThoughItsNodeIsKilledDuringTheAddition(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{nodes: 1, args: []string{"--drives", "3"}, env: healingSettings()})

@@ -207,6 +207,7 @@ func refusal(t *testing.T, env []string, names []string, args ...string) {
 	}
 }
 
+//test:smoke
 func TestSettingsAndFoldersThatAreWrongAreRefusedByName(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -361,6 +362,9 @@ func fillDrives(t *testing.T, cl *s3.Client, s uint64, size int) (stored map[str
 func strp(s string) *string { return &s }
 
 // TestTooFewNodesAnswer503Soon kills three of four nodes. What cannot be known is neither absent nor waited for.
+//
+//test:alone
+//test:deadline
 func TestTooFewNodesAnswer503Soon(t *testing.T) {
 	const retry = 4 * time.Second  // OBJ_RETRY_DEADLINE
 	const bound = 30 * time.Second // on a machine that has time

@@ -130,6 +130,9 @@ func victims(fileSize, largeSize int) (list []victim) {
 
 // TestDamagedShardsReadRightAndHealByThemselves damages one shard of each of many objects. Each object reads back right
 // at once, and the background check alone finds and repairs them all: nobody looks at their state meanwhile.
+//
+//test:smoke
+//test:race-nodes-soak
 func TestDamagedShardsReadRightAndHealByThemselves(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{env: []string{"OBJ_VERIFY_INTERVAL=2s", "OBJ_VERIFY_RATE_BYTES=1GiB", "OBJ_GARBAGE_GRACE=1s"}})
@@ -224,6 +227,8 @@ func (c *cluster) waitVerified(t *testing.T, shards int) {
 }
 
 // TestRepairIsDoneSoonAfterANodeIsBack writes while a node is dead and expects its shards within 60 s of its return.
+//
+//test:deadline
 func TestRepairIsDoneSoonAfterANodeIsBack(t *testing.T) {
 	testcluster.Soak(t)
 	c := startCluster(t, options{defaults: true, env: []string{"OBJ_GET_CACHE_BYTES=0"}})

@@ -62,6 +62,9 @@ func TestDevJSONSaysWhereReadyNodesAre(t *testing.T) {
 }
 
 // TestDevKillsAndStartsOneNode: a killed node stays dead until it is started, and dev.json follows.
+//
+//test:smoke
+//test:race-nodes
 func TestDevKillsAndStartsOneNode(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{})
@@ -108,6 +111,9 @@ func TestDevKillsAndStartsOneNode(t *testing.T) {
 }
 
 // TestDevContinuesWithItsData stops a cluster, one node of which is frozen, and finds everything again.
+//
+//test:alone
+//test:deadline
 func TestDevContinuesWithItsData(t *testing.T) {
 	c := startCluster(t, options{})
 	s, cl := seed(t), c.sdk(c.node("n1"), 5)

@@ -124,6 +124,8 @@ func (s *stored) whole() {
 }
 
 // TestAFencedDriveIsLiftedOrReplaced takes the only drive of a node through both: the node's metadata is on it, too.
+//
+//test:race-nodes-soak
 func TestAFencedDriveIsLiftedOrReplaced(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{env: []string{"OBJ_REPAIR_AGE=1s", "OBJ_VERIFY_INTERVAL=0"}})

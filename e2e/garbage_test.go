@@ -128,6 +128,9 @@ func TestAGetThatProgressesSurvivesAnOverwriteAndADelete(t *testing.T) {
 }
 
 // The grace period keeps its default of 15 minutes.
+//
+//test:alone
+//test:deadline
 func TestAFullClusterTakesWritesWithinAMinuteOfDeletes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("fills a cluster")

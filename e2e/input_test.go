@@ -11,6 +11,8 @@ import (
 )
 
 // Decimal sizes are not multiples of a page or a block.
+//
+//test:smoke
 func TestAClusterRunsWithSettingsAsPeopleTypeThem(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{host: "http://" + testcluster.MustReserve(t).Host(1) + "/", env: []string{

@@ -33,6 +33,9 @@ const (
 
 // TestPowerLossLosesNothingThatWasAcknowledged cuts the power of all four nodes at once, with writes in flight. Every
 // acknowledged object and part must read back right, and no acknowledged delete may be undone. See docs/testing.md.
+//
+//test:alone
+//test:power
 func TestPowerLossLosesNothingThatWasAcknowledged(t *testing.T) { forEachPowerFS(t, powerLoss) }
 
 func powerLoss(t *testing.T, fs string, cuts int, seed uint64) {

@@ -156,6 +156,9 @@ func (rig *powerRig) cycle(kill, gone func()) {
 }
 
 // TestPowerCutsKeepSyncedWritesAndLoseOthers is the control for the power-loss test. It runs without objstore.
+//
+//test:alone
+//test:power
 func TestPowerCutsKeepSyncedWritesAndLoseOthers(t *testing.T) {
 	forEachPowerFS(t, func(t *testing.T, fs string, cuts int, seed uint64) {
 		busy, idle := t.TempDir(), t.TempDir()

@@ -9,6 +9,7 @@ import (
 	miniosigner "github.com/minio/minio-go/v7/pkg/signer"
 )
 
+//test:smoke
 func TestSigningSettingsReachBothPorts(t *testing.T) {
 	t.Parallel()
 	type statuses struct{ s3V2, adminV2, s3OtherRegion, adminOtherRegion int }

@@ -26,6 +26,8 @@ func (p pausedReader) Read([]byte) (int, error) {
 }
 
 // Large put buffers admit more streamed uploads than the transport's default of 64 connections to a peer.
+//
+//test:alone
 func TestOpenUploadsLeaveConnectionsForReads(t *testing.T) {
 	// An upload connects after its first 2 MiB, and sends 1 MiB to each of three peers. It may give up a slow one.
 	const uploads, connected, sentBytes, remoteBytes = 80, 72, 5 << 19, 3 << 20
@@ -82,6 +84,7 @@ func putStream(t *testing.T, cl *s3.Client, key string, body io.Reader, length i
 	return nil
 }
 
+//test:alone
 func TestADevNodeStaysUnder512MiB(t *testing.T) {
 	c := startCluster(t, options{defaults: true})
 	cl, body := c.sdk(c.Nodes[0], 10), randomBytes(1, 2, 8<<20)

@@ -12,6 +12,8 @@ import (
 )
 
 // TestClientsSpeakHTTPS has awscli, the admin commands and a health check use a node that was given a certificate.
+//
+//test:smoke
 func TestClientsSpeakHTTPS(t *testing.T) {
 	t.Parallel()
 	need(t, "aws", "awscli")

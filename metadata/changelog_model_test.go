@@ -48,6 +48,7 @@ func (b *versionedBucket) difference(before, after map[uint64]keyedVersion) (Cha
 	return 0, keyedVersion{}
 }
 
+//test:norace
 func TestTheLogHasExactlyTheChangesOfTheModel(t *testing.T) {
 	kinds := map[ChangeKind]int{}
 	for seed := range uint64(16) {
@@ -188,6 +189,7 @@ func (m *logModel) check() {
 	}
 }
 
+//test:norace
 func TestEachChangeIsDeliveredOrCountedExactly(t *testing.T) {
 	takenBack := 0
 	for seed := range uint64(12) {

@@ -352,6 +352,7 @@ func TestDeletesLeaveNoRowsInTheWayOfListings(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestSealingABucketWithVeryManyPartsTakesSeveralEntries(t *testing.T) {
 	store := newPebbleStore(t)
 	g := newGroup(t, store)

@@ -88,6 +88,7 @@ func (g *group) multipart(parts int, indexed bool, empty func(position int) bool
 	return a.Version
 }
 
+//test:norace
 func TestSelectionsMatchTheModel(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	for _, parts := range []int{1, chunkParts, chunkParts + 1, 3 * chunkParts, 4*chunkParts + 5} {
@@ -129,6 +130,7 @@ func selectQuery(s PartSelection) *Query {
 	return q
 }
 
+//test:norace
 func TestASelectionReadsOnlyItsChunks(t *testing.T) {
 	for _, indexed := range []bool{false, true} {
 		g := newGroup(t, newPebbleStore(t))

@@ -121,6 +121,8 @@ func withoutIndex(t *testing.T, rows *hosttest.Rows) map[string]string {
 
 // Random commands of every kind run while the index grows. A second group gets the same commands
 // without the index, and must give the same results and other rows.
+//
+//test:norace
 func TestTheIndexEqualsTheBlobs(t *testing.T) {
 	partial, complete := 0, 0
 	for seed := range uint64(8) {
@@ -315,6 +317,7 @@ func rowsPerBlob(tb testing.TB, r host.Reader, op QueryOp, pgs ...ident.PG) floa
 	return float64(counter.rows) / float64(len(inPGs(blobs, pgs)))
 }
 
+//test:race-soak
 func TestFindingTheBlobsOfAPGReadsAtMostTwiceAsManyRows(t *testing.T) {
 	r := storeWithBlobs(t, 3000, 64)
 	for _, pgs := range [][]ident.PG{{0}, {63}, {3, 4, 20, 50}} {

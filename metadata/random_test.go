@@ -371,6 +371,7 @@ func mustApply(t testing.TB, m *Machine, rw host.ReadWriter, index uint64, data 
 	return *res
 }
 
+//test:norace
 func TestApplyDoesWhatTheModelDoes(t *testing.T) {
 	const ops = 1400
 	seen := map[string]int{}
@@ -421,6 +422,7 @@ func TestApplyDoesWhatTheModelDoes(t *testing.T) {
 	}
 }
 
+//test:race-soak
 func TestPebbleAndMemoryHoldTheSameRows(t *testing.T) {
 	for _, seed := range []uint64{101, 102} {
 		w, mem, peb := newWorld(seed), hosttest.NewRows(), newPebbleStore(t)

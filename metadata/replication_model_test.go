@@ -168,6 +168,7 @@ func (m *replicationModel) check(drained bool) {
 	}
 }
 
+//test:norace
 func TestReplicationNeverClaimsMoreThanTheDestinationHas(t *testing.T) {
 	seen := map[ReplicationStatus]int{}
 	for seed := range uint64(40) {

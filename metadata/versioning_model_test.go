@@ -355,6 +355,7 @@ func (b *versionedBucket) checkRows(rows *hosttest.Rows) {
 	}
 }
 
+//test:norace
 func TestVersionedBucketsFollowTheModel(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range uint64(16) {

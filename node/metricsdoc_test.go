@@ -41,6 +41,7 @@ var metricSections = []struct{ name, prefixes string }{
 	{"backlogs", "backlog"},
 }
 
+//test:generate
 func TestTheMetricsPageIsCurrent(t *testing.T) {
 	parser := expfmt.NewTextParser(model.LegacyValidation)
 	families, err := parser.TextToMetricFamilies(strings.NewReader(everyMetric(t)))

@@ -22,6 +22,8 @@ import (
 func defaultTimes(c *Config) { *c = Config{Node: c.Node, StartID: c.StartID} }
 
 // DAMAGE_SEED replays one case.
+//
+//test:race-soak
 func TestAReadSucceedsWheneverEachRowHasKGoodBlocks(t *testing.T) {
 	first, cases := rand.Uint64(), uint64(60)
 	if seed, err := strconv.ParseUint(os.Getenv("DAMAGE_SEED"), 10, 64); err == nil {

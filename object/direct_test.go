@@ -104,6 +104,7 @@ func (m *memPlacer) expect(what string, want []byte) {
 	}
 }
 
+//test:race-soak
 func TestHealthyBodiesArePlacedByTheirNodesAndTheRestIsWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		seed := rand.Uint64()
@@ -175,6 +176,7 @@ func TestPlacingEndsWithItsContext(t *testing.T) {
 	})
 }
 
+//test:race-soak
 func TestPlacementsForOneNodeAreBatchedAndARefusedBatchIsWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)

@@ -6,6 +6,7 @@ import (
 	"objstore/erasure"
 )
 
+//test:race-soak
 func TestBodiesMoveByDMAInSlabsThatSuitTheirSize(t *testing.T) {
 	for _, c := range []struct {
 		name           string

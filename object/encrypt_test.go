@@ -33,6 +33,8 @@ func (h *harness) storedBody(b *metadata.Blob) (body []byte) {
 }
 
 // The plaintext passes through data cells, padding and parity, so all shards are searched.
+//
+//test:race-soak
 func TestShardsHoldExactlyTheSpecifiedCiphertext(t *testing.T) {
 	const marker, seg = "marker-7", sse.PlainSegment
 	for p, large := range map[erasure.Profile]int{{K: 1}: 3 << 20, {K: 1, M: 2}: 1 << 20, {K: 3, M: 1}: 4<<20 + 5, {K: 8, M: 4}: 8 << 20} {
@@ -88,6 +90,7 @@ func TestAnEncryptedBodyOfTheWrongLengthIsRefused(t *testing.T) {
 	h.expectNoKey("key")
 }
 
+//test:race-soak
 func TestEncryptedRangesReadBackByEveryPathWhileDegraded(t *testing.T) {
 	for _, p := range []erasure.Profile{twoPlusTwo, {K: 5, M: 2}} {
 		inBubble(t, p.String(), func(t *testing.T) {

@@ -20,6 +20,7 @@ func (h *harness) stalledPut(length int64, sent int) func(context.Context) {
 	}
 }
 
+//test:race-soak
 func TestOneUsersStalledUploadsDelayNoOtherUser(t *testing.T) {
 	body := randomBody(1, 5<<20)
 	for name, c := range map[string]struct{ length, sent int }{

@@ -42,6 +42,7 @@ var ailments = []struct {
 	}},
 }
 
+//test:race-soak
 func TestEachShardMayAilInEachWay(t *testing.T) {
 	for _, p := range []erasure.Profile{{K: 1, M: 2}, {K: 2, M: 2}, {K: 4, M: 2}} {
 		for _, a := range ailments {
@@ -126,6 +127,7 @@ func TestACopyThatStandsInIsReadFromItsOwnMemory(t *testing.T) {
 	})
 }
 
+//test:race-soak
 func TestAnyMShardsMayAilAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		seed := rand.Uint64()

@@ -89,6 +89,7 @@ func (m *moving) expectNoReports() {
 	}
 }
 
+//test:race-soak
 func TestReadsFindShardsAtEveryStageOfAMove(t *testing.T) {
 	for _, p := range []erasure.Profile{{K: 1, M: 1}, {K: 2, M: 1}, {K: 4, M: 2}} {
 		inBubble(t, p.String(), func(t *testing.T) {

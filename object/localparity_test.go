@@ -75,6 +75,7 @@ func (d rdmaDialer) Endpoint(node ident.Node, length uint64) (shard.Endpoint, st
 	return ep, transport
 }
 
+//test:race-soak
 func TestLocalParityIsNotUsedWhereItCostsMore(t *testing.T) {
 	const cell = 1 << 20
 	body := randomBody(1, 8*cell)
@@ -107,6 +108,7 @@ func TestLocalParityIsNotUsedWhereItCostsMore(t *testing.T) {
 	}
 }
 
+//test:race-soak
 func TestAReadWithLocalParitySurvivesAnyTwoFaults(t *testing.T) {
 	p := erasure.Profile{K: 2, M: 2}
 	body := randomBody(1, oneSlab)

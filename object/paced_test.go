@@ -266,6 +266,7 @@ func (h *harness) readErratically(c *erraticClient, bodies [][]byte) error {
 	return o.WriteRange(h.t.Context(), c, entries[0].Offset, entries[0].Length)
 }
 
+//test:race-soak
 func TestErraticClientsGetExactlyTheirBytes(t *testing.T) {
 	for p, pool := range map[erasure.Profile]int64{
 		{K: 1, M: 1}: 192 << 20, {K: 2, M: 2}: minPool, {K: 3, M: 2}: 192 << 20, {K: 8, M: 4}: 64 << 20,
@@ -309,6 +310,7 @@ func TestErraticClientsGetExactlyTheirBytes(t *testing.T) {
 	}
 }
 
+//test:race-soak
 func TestTheWidestProfilesAreReadAndDecodedWithBothCellSizes(t *testing.T) {
 	body := randomBody(1, 21<<20)
 	for _, cell := range []uint32{shard.BlockSize, 1 << 20} {

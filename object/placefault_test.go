@@ -14,6 +14,7 @@ import (
 	"objstore/shard/shardtest"
 )
 
+//test:race-soak
 func TestEveryByteArrivesOnceWhateverIsPlaced(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

@@ -24,6 +24,7 @@ func sizesFor(p erasure.Profile) []int {
 	return append(sizes, k*2<<20+12345)
 }
 
+//test:race-soak
 func TestEveryBodySizeComesBackUnderEveryProfile(t *testing.T) {
 	for _, p := range profiles {
 		inBubble(t, p.String(), func(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 	"objstore/shard/shardtest"
 )
 
+//test:race-soak
 func TestRandomBatchesDeliverTheirRangesInOrder(t *testing.T) {
 	for _, p := range []erasure.Profile{{K: 1, M: 2}, {K: 3, M: 2}, {K: 8, M: 4}} {
 		inBubble(t, p.String(), func(t *testing.T) {

@@ -142,6 +142,7 @@ func (w *discardWriter) Commit(ctx context.Context) (shard.Ack, error) {
 	return w.sinkWriter.Commit(ctx)
 }
 
+//test:race-soak
 func TestAHundredSlowUploadsHoldLittleMemoryAndNoConnection(t *testing.T) {
 	data := randomBody(1, large)
 	for i := range 8 {
@@ -188,6 +189,7 @@ func TestAHundredSlowUploadsHoldLittleMemoryAndNoConnection(t *testing.T) {
 	}
 }
 
+//test:race-soak
 func TestBodiesReadBackWhateverTheirPaceAndTheMemory(t *testing.T) {
 	data := randomBody(1, 20<<20)
 	seeds := uint64(60)

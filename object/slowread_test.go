@@ -48,6 +48,7 @@ func (h *harness) timedRead(user, key string, body []byte) time.Duration {
 	return time.Since(began)
 }
 
+//test:race-soak
 func TestCrowdsOfSlowReadersKeepNobodyOutAndNoneFails(t *testing.T) {
 	const leastRate = 4 << 10 // that the S3 edge allows
 	body := randomBody(1, 9<<20)

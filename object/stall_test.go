@@ -18,6 +18,8 @@ import (
 
 // TestGoodUploadsGetThroughACrowdOfStalledOnes has uploads that send the beginning of a body and then nothing, at a node with
 // the memory that it has by default.
+//
+//test:race-soak
 func TestGoodUploadsGetThroughACrowdOfStalledOnes(t *testing.T) {
 	const (
 		buffers = (192 + 128) << 20 // OBJ_PUT_BUFFER_BYTES and OBJ_GET_BUFFER_BYTES
@@ -70,6 +72,7 @@ func (h *harness) stallUsers(n, sent int) (end func()) {
 	return func() { cancel(); wg.Wait() }
 }
 
+//test:race-soak
 func TestStalledUploadsOfManyUsersKeepOutNoKindOfWrite(t *testing.T) {
 	body := randomBody(1, 9<<20)
 	for _, sent := range []int{100 << 10, 300 << 10, 2<<20 + 100<<10} {

@@ -43,6 +43,7 @@ func (h *harness) damageAtRandom(key string, rng *rand.Rand) *shardtest.Damage {
 	return damage
 }
 
+//test:race-soak
 func TestShardsAreRebuiltWheneverEachRowHasKGoodBlocks(t *testing.T) {
 	profiles := []erasure.Profile{{K: 1, M: 1}, {K: 1, M: 2}, {K: 2, M: 1}, {K: 2, M: 2}, {K: 4, M: 2}, {K: 5, M: 3}}
 	eachDamageSeed(t, 30, func(t *testing.T, rng *rand.Rand) {

@@ -153,6 +153,7 @@ func TestABlobOfUnknownPlaceIsAskedOfEveryDrive(t *testing.T) {
 	})
 }
 
+//test:race-soak
 func TestManyGarbageRowsGoAtHundredsPerSecond(t *testing.T) {
 	inBubble(t, options{}, func(h *harness) {
 		for i := range 1000 {

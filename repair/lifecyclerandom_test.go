@@ -254,6 +254,7 @@ func (m *lifecycleModel) play() {
 	m.checkNothingIsDue()
 }
 
+//test:race-soak
 func TestLifecycleExpiresAllThatIsDueAndNothingEarly(t *testing.T) {
 	seeds, total := uint64(100), LifecycleStats{}
 	if testing.Short() {

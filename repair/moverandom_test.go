@@ -17,6 +17,8 @@ import (
 )
 
 // Slots move and move back while objects come and go, nodes stop, and workers restart.
+//
+//test:race-soak
 func TestRandomMovesNeitherLoseNorLeakAShard(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

@@ -12,6 +12,8 @@ import (
 
 // A pass takes as long as the fullest drive needs at the rate, however many drives there are; of a node that leads a part of
 // the groups it takes that part of the rate, and the others' passes take the rest.
+//
+//test:race-soak
 func TestTheVerifyRateIsOfEachDriveAndOfAllNodesTogether(t *testing.T) {
 	for _, c := range []struct {
 		groups   int

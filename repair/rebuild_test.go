@@ -17,6 +17,7 @@ import (
 	"objstore/shard/shardtest"
 )
 
+//test:race-soak
 func TestARowFromACommitIsLeftAloneUntilItsAgeAndThenRebuilt(t *testing.T) {
 	for _, p := range []erasure.Profile{{K: 1, M: 2}, {K: 2, M: 2}, {K: 4, M: 2}} {
 		for _, size := range []int{1, 20 << 10, 3<<20 + 17, 9<<20 + 4097} {
@@ -376,6 +377,7 @@ func (h *harness) slowly() {
 	h.router.QueryDelay.Store(int64(5 * time.Millisecond))
 }
 
+//test:race-soak
 func TestThousandsOfSmallRowsGoAtHundredsPerSecond(t *testing.T) {
 	inBubble(t, options{}, func(h *harness) {
 		const rows = 2000
@@ -423,6 +425,7 @@ func TestAStuckDriveDoesNotHoldUpTheOthers(t *testing.T) {
 	})
 }
 
+//test:race-soak
 func TestRowsThatWaitAreNotScannedAllTheTime(t *testing.T) {
 	inBubble(t, options{}, func(h *harness) {
 		h.nodes.Node(4).SetDown(true)

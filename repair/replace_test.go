@@ -143,6 +143,7 @@ func TestARefillIsNotHeldUpByTheVerifyRateAndGoesOnWhereItWas(t *testing.T) {
 	})
 }
 
+//test:race-soak
 func TestAnInventoryChargesABlockForAShardThatIsNotThere(t *testing.T) {
 	inBubble(t, options{config: func(c *Config) { c.VerifyRate = 1 << 20 }}, func(h *harness) {
 		const objects = 64
@@ -168,6 +169,7 @@ func TestAnInventoryChargesABlockForAShardThatIsNotThere(t *testing.T) {
 	})
 }
 
+//test:race-soak
 func TestBlobsWithinTheirGraceAreNoOrphans(t *testing.T) {
 	inBubble(t, options{config: func(c *Config) { c.VerifyInterval = time.Minute }}, func(h *harness) {
 		for i := range 20 {

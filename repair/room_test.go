@@ -13,6 +13,7 @@ import (
 	"objstore/shard/shardtest"
 )
 
+//test:race-soak
 func TestRebuildsKeepToTheRegisteredPartOfTheirPool(t *testing.T) {
 	const region = 8 << 20
 	for _, k := range []uint8{2, 4} {

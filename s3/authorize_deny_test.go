@@ -117,6 +117,7 @@ func TestAllDecisionsOfARequestShareOneBudget(t *testing.T) {
 	}
 }
 
+//test:race-soak
 func TestCostlyBucketPoliciesDoNotFailTheListOfOthers(t *testing.T) {
 	s := startTeam(t)
 	s.addBuckets(100)

@@ -59,6 +59,7 @@ func sampleRequests(uploadID string) []sampleRequest {
 	return samples
 }
 
+//test:race-soak
 func TestEveryOperationNeedsExactlyItsActions(t *testing.T) {
 	s := startTeam(t)
 	s.expect(s.root, "(200)", "PUT /bucket/source", "data")

@@ -40,6 +40,7 @@ func TestBadBatchesAreRefusedAsAWhole(t *testing.T) {
 	s.expectOf("XAmzContentSHA256Mismatch", changed)
 }
 
+//test:race-soak
 func TestTheLargestBatchFitsTheSmallestNode(t *testing.T) {
 	s := startTeam(t)
 	s.restart(Config{MaxRequests: 1}, func(*Deps) {})

@@ -121,6 +121,7 @@ func TestLaterChecksumsOfWholeObjects(t *testing.T) {
 	})
 }
 
+//test:race-soak
 func TestLaterChecksumsOfMultipartUploads(t *testing.T) {
 	first := string(random(MinPartSize))
 	eachLaterChecksum(t, func(s *teamServer, name, header string, mode sseMode) {
@@ -236,6 +237,7 @@ func TestStoringALaterChecksumNeedsItsFormatLevel(t *testing.T) {
 	}
 }
 
+//test:race-soak
 func TestAnUploadOfMaxPartsWithSHA512Completes(t *testing.T) {
 	s, sum := startTeam(t), sha512.Sum512(nil)
 	id, err := s.store.CreateUpload(t.Context(), &object.CreateUploadRequest{Bucket: "bucket", Key: "k", Algorithm: metadata.SHA512, Composite: true})

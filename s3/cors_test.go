@@ -267,6 +267,7 @@ func TestResponsesAndErrorsHaveCORSHeaders(t *testing.T) {
 	}
 }
 
+//test:race-soak
 func TestCORSCacheParsesOnceAndIsBounded(t *testing.T) {
 	var cache corsCache
 	document := corsXML(corsAllow(strings.Repeat("a", 60<<10), "GET"))

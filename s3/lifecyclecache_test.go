@@ -35,6 +35,7 @@ func startWithRules(t testing.TB, buckets int, cacheBytes int64, now func() time
 	return s
 }
 
+//test:race-soak
 func TestRequestsDoNotReloadEvictedRulesEachTime(t *testing.T) {
 	const buckets = 100 // about 80 fit
 	now := time.Now()   // it stands still, so the allowance for reloads is never refilled

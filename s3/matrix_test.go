@@ -70,6 +70,7 @@ func (p *matrixPage) addOperations(ops []operation) {
 	slices.Sort(p.Unsupported)
 }
 
+//test:generate
 func TestTheMatrixInDocsIsTheTable(t *testing.T) {
 	page := matrixPage{Headers: featureRows(unsupportedHeaders), Params: featureRows(unsupportedParams),
 		Subresources: subresources(operations()).names.markdown(), Options: checksumOptions.markdown()}

@@ -33,6 +33,7 @@ func deletionOf(count int) string {
 	return "<Delete>" + b.String() + "</Delete>"
 }
 
+//test:race-soak
 func TestOnlyLargeRequestsNeedTheBudget(t *testing.T) {
 	t.Parallel() // it spends queueWait idle
 	s := startTeam(t)

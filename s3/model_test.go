@@ -198,6 +198,7 @@ func (f *fakeEngine) snapshot() string {
 	return fmt.Sprint(state)
 }
 
+//test:race-soak
 func TestNoModelSubresourceIsTakenForAPlainRequest(t *testing.T) {
 	ts, routes := start(t, Config{}), newRouter(operations())
 	ts.expectOK(t, "PUT", "/bucket/key", "data")

@@ -132,6 +132,7 @@ func (s *levelServer) run(t *testing.T, req readRequest) outcome {
 	return outcome{a.code(), a.Header, string(a.body)}
 }
 
+//test:race-soak
 func TestReadsAreTheSameAtEveryFormatLevel(t *testing.T) {
 	seen := map[string]bool{}
 	for seed, count := range []int{1, 3, 32, 33, 100} {

@@ -262,6 +262,7 @@ func TestAWSSDKChecksumsOfEveryAlgorithm(t *testing.T) {
 	}
 }
 
+//test:race-soak
 func TestAWSSDKMultipartWithEveryChecksum(t *testing.T) {
 	ts := start(t, Config{})
 	c := awsClient(t, ts)
@@ -423,6 +424,7 @@ func TestAWSSDKPresignedRequests(t *testing.T) {
 	}
 }
 
+//test:race-soak
 func TestMinioGoAllOperations(t *testing.T) {
 	t.Setenv("AWS_CA_BUNDLE", "")
 	ts := start(t, Config{})

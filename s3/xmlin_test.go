@@ -48,6 +48,7 @@ func TestWhatFollowsADocumentIsRefused(t *testing.T) {
 	}
 }
 
+//test:race-soak
 func TestTheLargestCompleteFits(t *testing.T) {
 	var b bytes.Buffer
 	b.WriteString(`<?xml version="1.0"?><CompleteMultipartUpload xmlns="http://s3.amazonaws.com/doc/2006-03-01/">` + "\n")

@@ -29,6 +29,7 @@ type overviewTest struct {
 	b *browser.Browser
 }
 
+//test:deadline
 func TestOverviewFollowsTheCluster(t *testing.T) {
 	c := startCluster(t, 4, "OBJ_META_GROUPS=16", "OBJ_MOVE_RATE_BYTES=256KiB") // so that the rebuild lasts
 	o := overviewTest{c, t, c.signIn(t, c.root())}

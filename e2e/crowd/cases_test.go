@@ -15,6 +15,8 @@ import (
 )
 
 // CI runs the encrypted layout here, because it runs the plain one in TestOneNodeServesACrowd.
+//
+//test:alone
 func TestBurstsAndStallsFailNoOtherRequest(t *testing.T) {
 	for _, l := range []layout{{4, "2+2", true}, {4, "2+2", false}} {
 		t.Run(l.String(), func(t *testing.T) {
@@ -162,6 +164,8 @@ func awaitRemoval(t *testing.T, what string, files []string) {
 
 // One address asks for more downloads than the node has connections for, so some must be refused.
 // The bystander's requests include an anonymous one from another address.
+//
+//test:alone
 func TestOneAddressCannotCloseAPublicBucket(t *testing.T) {
 	const clients, leastServed = 1400, 1000
 	// With this limit, the node keeps 2,048 connections, of which one address may have over half.

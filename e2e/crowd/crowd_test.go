@@ -20,6 +20,8 @@ const (
 var processors sync.Mutex
 
 // CI runs the first layout, with less data and shorter slow phases.
+//
+//test:alone
 func TestOneNodeServesACrowd(t *testing.T) {
 	for i, l := range []layout{{4, "2+2", false}, {12, "8+4", false}, {4, "2+2", true}, {12, "8+4", true}} {
 		t.Run(l.String(), func(t *testing.T) {

@@ -15,6 +15,8 @@ import (
 )
 
 // The requests are those of an unmodified third-party client: no timeout header, no retry, no fallback.
+//
+//test:alone
 func TestBurstsAndHugeBodiesAreServedWithDefaultSettings(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs up to 4 GiB of memory and 8 GiB of disk space")

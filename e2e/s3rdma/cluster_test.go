@@ -15,6 +15,7 @@ import (
 	"objstore/internal/verbs/double"
 )
 
+//test:smoke
 func TestFourNodesServeWholeObjectsRangesAndParts(t *testing.T) {
 	r := seed(t)
 	c := start(t, 4)

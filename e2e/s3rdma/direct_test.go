@@ -176,6 +176,7 @@ func (c *placedCluster) healthy(t *testing.T, gateway int, key string, body []by
 	})
 }
 
+//test:deadline
 func TestNodesPlaceBodiesThemselvesAndTheGatewayWhatTheyDoNot(t *testing.T) {
 	r := seed(t)
 	c := startPlaced(t, 64<<20)

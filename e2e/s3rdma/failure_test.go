@@ -212,6 +212,7 @@ func TestFailuresAreNeverSuccessNorVisible(t *testing.T) {
 	})
 }
 
+//test:deadline
 func TestNothingLandsAfterTheAnswer(t *testing.T) {
 	r := seed(t)
 	c := start(t, 1)

@@ -36,6 +36,7 @@ const (
 	pythonDevices = "mlx5_0@" + clientAddr + ",mlx5_1@" + mismatched
 )
 
+//test:smoke
 func TestPythonUnits(t *testing.T) {
 	cmd := exec.Command(testcluster.Python(t, "pytest", "botocore", "numpy"), "-m", "pytest", "tests/unit")
 	double.Need(t) // the ABI tests need the same compiler and headers
@@ -44,6 +45,7 @@ func TestPythonUnits(t *testing.T) {
 	runLogged(t, cmd)
 }
 
+//test:smoke
 func TestPythonPackage(t *testing.T) {
 	python := clusterPython(t, "pytest", "botocore", "numpy")
 	start(t, 4).runPython(python, "-m pytest "+cmp.Or(*pytestArgs, "tests/cluster"))

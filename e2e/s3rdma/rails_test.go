@@ -138,6 +138,7 @@ func (c *railCluster) burstWithFault(fault string) {
 
 const twoRailsAndASparePort = "mlx5_0@10.81.0.N,mlx5_0:2@,mlx5_1@10.82.0.N"
 
+//test:smoke
 func TestTwoRailsCarryBurstsWithoutReconnecting(t *testing.T) {
 	// A transfer that is cancelled because another shard was faster may count as a fallback, so wait for every shard.
 	c := startRails(t, twoRailsAndASparePort, 2, "OBJ_HEDGE_AFTER=1m", "OBJ_PUT_GRACE=10s")
@@ -168,6 +169,7 @@ func TestTwoRailsCarryBurstsWithoutReconnecting(t *testing.T) {
 	}
 }
 
+//test:alone
 func TestLosingARailLosesNoRequest(t *testing.T) {
 	for _, fallback := range []string{"allow", "require"} {
 		t.Run(fallback, func(t *testing.T) {

@@ -27,6 +27,8 @@ const (
 const docTableHead = "| Setting | Default | Accepted | Description |\n|---|---|---|---|\n"
 
 // TestTheTableInTheDocsIsCurrent compares docs/configuration.md with the table; -update rewrites it.
+//
+//test:generate
 func TestTheTableInTheDocsIsCurrent(t *testing.T) {
 	rest := table(Default())
 	for _, section := range []struct{ name, settings string }{

@@ -81,6 +81,8 @@ func worked(t *testing.T) time.Duration {
 
 // TestTwoHundredHostsAreReadable simulates a cluster in which some hosts are wrong in a few ways: equal findings are one
 // block, the worst comes first, and it takes seconds at most.
+//
+//test:race-soak
 func TestTwoHundredHostsAreReadable(t *testing.T) {
 	const hosts, limit = 200, 5 * time.Second
 	kinds := []*fixture{edited(t, "mlx5", "", ""), edited(t, "mlx5", "ens1f0np0 pfc cap=8 en=", ""), edited(t, "mlx5", "", "sys/class/net/ens1f0np0/mtu = 1500"),

@@ -116,6 +116,7 @@ func applyFixes(t *testing.T, name string, load func() *fixture) (manual []strin
 	return manual
 }
 
+//test:race-soak
 func TestEveryPrintedFixMakesItsFixtureLossless(t *testing.T) {
 	var used []string
 	for _, file := range fixtures(t, "cases") {
@@ -130,6 +131,8 @@ func TestEveryPrintedFixMakesItsFixtureLossless(t *testing.T) {
 }
 
 // TestRandomMisconfigurationsAreFoundAndFixed reaches each state through commands that the driver model accepts.
+//
+//test:norace
 func TestRandomMisconfigurationsAreFoundAndFixed(t *testing.T) {
 	commands := []string{
 		"dcb pfc set dev DEV prio-pfc all:off", "dcb pfc set dev DEV prio-pfc all:off N:on", "dcb pfc set dev DEV prio-pfc N:on",

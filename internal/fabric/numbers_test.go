@@ -29,6 +29,8 @@ func numberSpans(text []byte) (spans [][2]int) {
 
 // FuzzAgentNumbers replaces one number in an agent's answer. No value may crash the coordinator.
 // The seeds put one extreme value in each position.
+//
+//test:norace
 func FuzzAgentNumbers(f *testing.F) {
 	extremes := []string{"-1", "0", "8", "64", "255", "65535",
 		strconv.Itoa(math.MinInt64), strconv.Itoa(math.MaxInt64), "18446744073709551615"}

@@ -98,6 +98,7 @@ func against(t *testing.T, s *schema, b []byte) []string {
 	return s.check(s, "result", v)
 }
 
+//test:race-soak
 func TestEveryReportFollowsThePublishedSchema(t *testing.T) {
 	s := loadSchema(t)
 	for _, name := range slices.Concat(fixtures(t, "base"), fixtures(t, "cases")) {
@@ -139,6 +140,8 @@ func TestTheSchemaRefusesWhatIsNotAReport(t *testing.T) {
 }
 
 // TestAHostIsJudgedTheSameAfterTheWayThroughJSON: agents send facts, the coordinator judges.
+//
+//test:race-soak
 func TestAHostIsJudgedTheSameAfterTheWayThroughJSON(t *testing.T) {
 	for _, name := range slices.Concat(fixtures(t, "base"), fixtures(t, "cases")) {
 		f := loadFixture(t, name)

@@ -48,6 +48,8 @@ func spoil(v any, more string) any {
 }
 
 // TestNothingThatAnAgentSaysHarmsATerminal: an agent answers with harmful texts everywhere.
+//
+//test:race-soak
 func TestNothingThatAnAgentSaysHarmsATerminal(t *testing.T) {
 	for name, more := range map[string]string{"characters": evil, "length": strings.Repeat("x", 1<<20)} {
 		var members []Member

@@ -4,6 +4,7 @@ import (
 	"testing"
 )
 
+//test:norace
 func TestTheTreeFollowsTheRules(t *testing.T) {
 	files, err := Load("../..")
 	if err != nil {

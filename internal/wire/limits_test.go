@@ -47,6 +47,7 @@ func fillWithShards(t *testing.T, p *pair) (served int64) {
 	}
 }
 
+//test:race-soak
 func TestEveryMemberCanOpenRPCConnectionsToAPortFullOfShards(t *testing.T) {
 	p := newLargeClusterPair(t, 1024)
 	if served := fillWithShards(t, p); served < 512 {

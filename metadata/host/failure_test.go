@@ -213,6 +213,7 @@ func listing(tb testing.TB, dir string) map[string]string {
 	return files
 }
 
+//test:race-full
 func TestAHangingDriveHoldsUpNeitherCallersNorClose(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for Close to give up")
@@ -261,6 +262,7 @@ func TestAHangingDriveHoldsUpNeitherCallersNorClose(t *testing.T) {
 	}
 }
 
+//test:race-full
 func TestTheLocksAreHeldUntilAHangingWriteReturns(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for Close to give up")
@@ -336,6 +338,7 @@ func TestCloseReportsAVanishedFolder(t *testing.T) {
 	}
 }
 
+//test:race-soak
 func TestOpenTellsDamageFromOtherErrors(t *testing.T) {
 	zero := func(b []byte) { clear(b) }
 	garble := func(pattern string, change func([]byte)) func(*faultyDrive) {

@@ -126,6 +126,8 @@ func (s *steadyFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.
 }
 
 // TestForsakingMayBeCutShort ends it before each thing that is written: called again, it does what is left to do.
+//
+//test:race-soak
 func TestForsakingMayBeCutShort(t *testing.T) {
 	disks := map[ident.Node]*vfs.MemFS{}
 	c := newCluster(t, 2, crashable(disks))

@@ -63,6 +63,7 @@ func entrySizes(n, size int) []int {
 	return sizes
 }
 
+//test:race-soak
 func TestOpenDoesNotReadTheAppliedLog(t *testing.T) {
 	const entries, size = 200, 64 << 10 // one block each
 	cfg := writeLog(t, vfs.NewMem(), entrySizes(entries, size))

@@ -25,6 +25,9 @@ import (
 const moveSchedules = 500
 
 // TestObjectsSurviveSimulatedMoves runs MOVE_SIM_SCHEDULES schedules in worlds of 25; world i has seed MOVE_SIM_SEED + i.
+//
+//test:sim
+//test:race-soak
 func TestObjectsSurviveSimulatedMoves(t *testing.T) {
 	schedules, first := envInt("MOVE_SIM_SCHEDULES", moveSchedules), envInt("MOVE_SIM_SEED", 1)
 	if testing.Short() {
@@ -46,6 +49,8 @@ func TestObjectsSurviveSimulatedMoves(t *testing.T) {
 }
 
 // TestTheSimulatedMovesNeedEveryGuard shows that the checks notice a protocol that lacks one step.
+//
+//test:sim
 func TestTheSimulatedMovesNeedEveryGuard(t *testing.T) {
 	if testing.Short() {
 		t.Skip("searches for failing schedules")

@@ -34,6 +34,9 @@ const (
 
 // TestObjectsSurviveSimulatedReencoding runs REENCODE_SIM_SCHEDULES schedules in worlds of 25; world i
 // has seed REENCODE_SIM_SEED + i.
+//
+//test:sim
+//test:race-soak
 func TestObjectsSurviveSimulatedReencoding(t *testing.T) {
 	schedules, first := envInt("REENCODE_SIM_SCHEDULES", reencodeSchedules), envInt("REENCODE_SIM_SEED", 1)
 	if testing.Short() {
@@ -55,6 +58,7 @@ func TestObjectsSurviveSimulatedReencoding(t *testing.T) {
 	}
 }
 
+//test:sim
 func TestTheSimulatedReencodingNeedsEveryGuard(t *testing.T) {
 	if testing.Short() {
 		t.Skip("searches for failing schedules")

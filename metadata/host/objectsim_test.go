@@ -48,6 +48,9 @@ func envInt(name string, def uint64) uint64 {
 
 // TestObjectsSurviveSimulatedSchedules runs OBJECT_SIM_SCHEDULES schedules in worlds of 25; world i has seed
 // OBJECT_SIM_SEED + i.
+//
+//test:sim
+//test:race-soak
 func TestObjectsSurviveSimulatedSchedules(t *testing.T) {
 	schedules := envInt("OBJECT_SIM_SCHEDULES", 2000)
 	seed := envInt("OBJECT_SIM_SEED", 1)

@@ -17,6 +17,7 @@ const (
 	guardTrimMark    guard = "refuse trimmed deadlines"
 )
 
+//test:sim
 func TestTheSimulatedWritesNeedEveryGuard(t *testing.T) {
 	if testing.Short() {
 		t.Skip("searches for failing schedules")

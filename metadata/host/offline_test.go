@@ -113,6 +113,8 @@ func TestInspectionWritesNothing(t *testing.T) {
 }
 
 // TestARestartSurvivesAPowerCutAtAnyWrite expects the replica to keep all its rows, and a second restart to work.
+//
+//test:race-soak
 func TestARestartSurvivesAPowerCutAtAnyWrite(t *testing.T) {
 	disks := map[ident.Node]*vfs.MemFS{}
 	c, n := withUncommittedTail(t, disks)

@@ -75,6 +75,7 @@ func TestOneSnapshotIsEnoughHoweverManyEntriesItTakes(t *testing.T) {
 	c.until("the log to be cut again", func() bool { return c.hosts[1].cutTo() > head })
 }
 
+//test:race-soak
 func TestARestartedReplicaCatchesUpFromTheLog(t *testing.T) {
 	c := newLearnerPair(t, func(*Config) {})
 	c.addLearner(2)
@@ -108,6 +109,7 @@ func (endlessSnapshots) SendSnapshot(ctx context.Context, _ ident.Node, _ func()
 	return ctx.Err()
 }
 
+//test:race-soak
 func TestTheLogKeptForASnapshotIsBoundedByFreeSpace(t *testing.T) {
 	c := newLearnerPair(t, func(cfg *Config) {
 		cfg.FS, cfg.Sender = smallDrive{cfg.FS}, endlessSnapshots{cfg.Sender.(clusterSender)}

@@ -49,6 +49,7 @@ func TestCompactionsThatLackSpaceDoNotFailTheHost(t *testing.T) {
 	d.reopen("during")
 }
 
+//test:race-full
 func TestASuccessfulFlushResetsTheCountOfShortages(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for many retries")

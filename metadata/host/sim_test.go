@@ -28,6 +28,8 @@ func envInt(name string, def uint64) uint64 {
 
 // TestALogIsNotCutBelowASnapshotThatIsBeingInstalled: a cut decided by what the log in memory showed was written behind
 // the reset, put the log's beginning back to before it, and the store could not be loaded again.
+//
+//test:norace
 func TestALogIsNotCutBelowASnapshotThatIsBeingInstalled(t *testing.T) {
 	w := scripted(t, 3, "")
 	a, c := w.nodes[0], w.nodes[2]
@@ -63,6 +65,7 @@ func TestALogIsNotCutBelowASnapshotThatIsBeingInstalled(t *testing.T) {
 	}
 }
 
+//test:sim
 func TestSimulatedSchedulesKeepTheInvariants(t *testing.T) {
 	schedules := envInt("HOST_SIM_SCHEDULES", 1000)
 	seed := envInt("HOST_SIM_SEED", 1)

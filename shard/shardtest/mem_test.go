@@ -9,6 +9,7 @@ import (
 	"objstore/shard/shardtest"
 )
 
+//test:race-soak
 func TestMemPassesTheSuite(t *testing.T) {
 	shardtest.Run(t, func(t *testing.T) shardtest.Subject {
 		m := shardtest.NewMem(3)

@@ -93,6 +93,8 @@ func flipCell(t *testing.T, ep shard.Endpoint, ref shard.Ref, offset uint64) boo
 func TestTheStorePassesTheShardSuite(t *testing.T) { shardtest.Run(t, subject) }
 
 // The transport passes the whole suite over memory, the store by itself; what only the two together can show is here.
+//
+//test:race-soak
 func TestTheStorePassesTheShardSuiteOverPlaintextTCP(t *testing.T) {
 	shardtest.Run(t, func(t *testing.T) shardtest.Subject {
 		s := subject(t)

@@ -30,6 +30,7 @@ func flip(t testing.TB, path string, off int64) {
 	}
 }
 
+//test:race-soak
 func TestOneFlippedByteAnywhereIsFound(t *testing.T) {
 	for _, n := range []uint64{4 << 10, 200 << 10, 1 << 20, 2<<20 + 8192} {
 		r := newRig(t, 1, nil)
@@ -115,6 +116,8 @@ func TestAFailedRepairLeavesTheOldShard(t *testing.T) {
 }
 
 // TestAStaleOrMissingIndexIsRebuilt takes the index away, or puts back an old one, under every mixture of operations.
+//
+//test:race-soak
 func TestAStaleOrMissingIndexIsRebuilt(t *testing.T) {
 	for _, c := range []string{"missing", "stale", "damaged", "intact"} {
 		t.Run(c, func(t *testing.T) {
@@ -191,6 +194,8 @@ func TestAStaleOrMissingIndexIsRebuilt(t *testing.T) {
 }
 
 // TestATornTailIsIgnoredAndWhatFollowsIsFound tears records in the middle of the log that the index has lost.
+//
+//test:race-soak
 func TestATornTailIsIgnoredAndWhatFollowsIsFound(t *testing.T) {
 	for _, c := range []struct {
 		name string

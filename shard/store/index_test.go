@@ -69,6 +69,7 @@ func (s *paddedStore) flush() {
 	s.settle()
 }
 
+//test:race-soak
 func TestTheIndexCachesBlocksWhenItsMemtablesAreFullSize(t *testing.T) {
 	s := newPaddedStore(t)
 	for s.index.db.Metrics().MemTable.Size+s.index.db.Metrics().MemTable.ZombieSize < 2*indexTableBytes {

@@ -62,6 +62,7 @@ func unfencedRig(t *testing.T) (r *rig, record, file shard.Spec) {
 	return r, record, file
 }
 
+//test:race-soak
 func TestRecoveryStopsAtANewerBlockAndKeepsIt(t *testing.T) {
 	r, record, file := unfencedRig(t)
 	deleted := specOf(1, 4096)

@@ -40,6 +40,8 @@ type history struct {
 
 // TestAcknowledgedShardsSurvivePowerLoss writes, repairs and deletes with many goroutines, cuts the power under them, and looks at what
 // is there afterwards, several times on one drive.
+//
+//test:race-soak
 func TestAcknowledgedShardsSurvivePowerLoss(t *testing.T) {
 	rounds := 3
 	if testing.Short() {

@@ -62,6 +62,7 @@ func loopFS(t *testing.T, fstype string, size int64) string {
 	return dev
 }
 
+//test:race-soak
 func TestADriveOf256MiBWorksWithItsDefaults(t *testing.T) {
 	for _, fstype := range []string{"ext4", "tmpfs", "xfs"} {
 		t.Run(fstype, func(t *testing.T) {

@@ -18,11 +18,13 @@ import (
 	"objstore/shard/tcp"
 )
 
+//test:race-soak
 func TestMovedCellsPassTheSuite(t *testing.T) {
 	t.Parallel()
 	movedSuite(t, nil, nil)
 }
 
+//test:race-soak
 func TestMovedCellsPassTheSuiteInPlaintext(t *testing.T) {
 	t.Parallel()
 	shardtest.Run(t, func(t *testing.T) shardtest.Subject { return movedSubject(t, true, nil) })

@@ -18,6 +18,7 @@ import (
 	"objstore/shard/tcp"
 )
 
+//test:race-soak
 func TestSmallReadsPassTheSuite(t *testing.T) { suite(t, options{small: true}) }
 
 // gatedDrives answers every read with its offset's block number. Reads of drives other than 0 wait for open.

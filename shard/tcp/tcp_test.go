@@ -134,7 +134,9 @@ func start(t testing.TB, ep shard.Endpoint, o options) *node {
 	return n
 }
 
-func TestTLSPassesTheSuite(t *testing.T)       { suite(t, options{}) }
+func TestTLSPassesTheSuite(t *testing.T) { suite(t, options{}) }
+
+//test:race-soak
 func TestPlaintextPassesTheSuite(t *testing.T) { suite(t, options{plain: true}) }
 
 func suite(t *testing.T, o options) {

@@ -84,6 +84,7 @@ func randomAPI(random *rand.Rand) (*adminAPI, *admin.Info) {
 	return api, info
 }
 
+//test:race-soak
 func TestBothPagesRenderAnyAnswersAndAgree(t *testing.T) {
 	site, err := ui.NewSite(Section(), rdma.Section())
 	if err != nil {

@@ -42,6 +42,8 @@ func TestUsableSpace(t *testing.T) {
 }
 
 // The model stores objects of one byte per shard on the emptiest domains, until one does not fit.
+//
+//test:norace
 func TestFillableAgreesWithStoringObjects(t *testing.T) {
 	for seed := range uint64(200) {
 		random := rand.New(rand.NewPCG(seed, 0))

@@ -64,6 +64,7 @@ func nowDefined(t *testing.T, log raftLog, e entry) bool {
 		func(part string) bool { return strings.Contains(text, part) })
 }
 
+//test:norace
 func TestApplyMatchesTheReleases(t *testing.T) {
 	const advice = "a released command must keep its effect; see docs/compatibility.md"
 	for _, log := range frozenLogs(t) {

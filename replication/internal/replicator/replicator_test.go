@@ -89,6 +89,7 @@ func TestAFailingKeyGetsARetryRowUntilItIsCopied(t *testing.T) {
 	}
 }
 
+//test:race-soak
 func TestAFolderThatAProxyDropsDoesNotHoldUpTheKeysBehindIt(t *testing.T) {
 	// Each count is more than a walk or the log's window has in progress.
 	for walk, count := range map[bool]int{true: 50, false: 1030} {
@@ -112,6 +113,7 @@ func TestAFolderThatAProxyDropsDoesNotHoldUpTheKeysBehindIt(t *testing.T) {
 	}
 }
 
+//test:race-soak
 func TestTheCursorWaitsAtTheLimitOfRetryRows(t *testing.T) {
 	test(t, func(r *rig) {
 		const room = 600 // more than one command takes

@@ -158,6 +158,7 @@ func (r *rig) check(t *testing.T, text string, token rdma.Token, d rdma.Directio
 	}
 }
 
+//test:race-soak
 func TestForgedTokensTouchNothingOutsideTheirWindow(t *testing.T) {
 	r := need(t)
 	earlier, err := double.Accesses(r.dir) // other tests have regions of their own

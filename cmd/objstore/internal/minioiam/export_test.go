@@ -44,6 +44,7 @@ func repeat(n int, format string) string {
 	return strings.Join(items, ",")
 }
 
+//test:race-soak
 func TestABadArchiveIsRefusedWithoutQuotingIt(t *testing.T) {
 	for want, data := range map[string][]byte{
 		"not a valid zip":        []byte("hunter2"),

@@ -150,6 +150,7 @@ func after() files {
 	return f
 }
 
+//test:race-soak
 func TestAnInterruptedImportGivesEachKeyItsOldRightsItsNewOnesOrNone(t *testing.T) {
 	first := map[string]string{"ann:hunter-1": "d", "bob:hunter-1": "d", "cat:hunter-1": "d", "eve:hunter-1": "a",
 		"job:hunter-1": "d", "gone:hunter-1": "d"}

@@ -141,6 +141,7 @@ func TestAnOutlierIsSetAsideUntilItRecovers(t *testing.T) {
 	}
 }
 
+//test:race-soak
 func TestNothingIsSetAsideWithoutAnOutlier(t *testing.T) {
 	all := nodes{1, 2, 3, 4, 5}
 	for name, c := range map[string]state{

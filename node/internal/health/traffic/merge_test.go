@@ -41,6 +41,8 @@ func randomReport(r *rand.Rand, samples, peers int) *report {
 }
 
 // Nodes have started at different times, sample at different instants, and answer at different times.
+//
+//test:race-soak
 func TestEachMergedSampleSumsTheClosestSampleOfEveryNode(t *testing.T) {
 	origin := time.Unix(1_800_000_000, 0)
 	for seed := range uint64(200) {

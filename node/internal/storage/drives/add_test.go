@@ -182,6 +182,7 @@ func TestAnAddedDriveThatLostItsIdentityIsNotFormattedAgain(t *testing.T) {
 	}
 }
 
+//test:race-soak
 func TestAFolderThatCannotBeAddedIsRefusedUnchanged(t *testing.T) {
 	mkdir := func(r *addRig, dir string) string {
 		r.must(os.MkdirAll(dir, 0o700))
