@@ -2,9 +2,9 @@
 // it only rises. A node proposes an entry or writes a format only if the cluster's level has it, so the previous release
 // can read everything until the upgrade is finalized.
 //
-// Levels 1 to 3 are released, and therefore frozen: a binary that reports one of them must understand everything that
-// is written at it. Every change to a stored format, a Raft command or its result goes into level 4, and gets a
-// constant of that level. See docs/compatibility.md.
+// Levels 1 to 4 are released, and therefore frozen: a binary that reports one of them must understand everything that
+// is written at it. The next change to a stored format, a Raft command or its result goes into level 5: raise Newest,
+// and give the feature a constant of that level. See docs/compatibility.md.
 package format
 
 // The range of levels that this binary supports.
@@ -13,9 +13,9 @@ const (
 	Newest = 4 // new clusters start here
 )
 
-// Frozen is the newest level that has been released, in release 0.3. Nothing may be added to it or to a lower level.
+// Frozen is the newest level that has been released, in release 0.4. Nothing may be added to it or to a lower level.
 // It rises with releases, so code and tests that mean one particular level use a feature's constant.
-const Frozen = 3
+const Frozen = 4
 
 // The features of level 2. This list is closed.
 const (
@@ -44,7 +44,7 @@ const (
 	Encryption   = 3 // encrypted bodies, bucket keys, default encryption and master keys
 )
 
-// The features of level 4, which is not released yet.
+// The features of level 4. This list is closed.
 const (
 	StatedTimes   = 4 // a write may state the Last-Modified of its version or delete marker
 	MoreChecksums = 4 // objects have SHA-512, MD5 and xxHash checksums

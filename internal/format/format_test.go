@@ -46,6 +46,8 @@ func TestReleasedLevelsAreClosed(t *testing.T) {
 		1: "",
 		2: "FiveReplicas FreshReplicaIDs Identities LargeClusters Moves PartIndex RangeHashes Recovery Versioning",
 		3: "BatchLookups CopyMarks Encryption OtherActions OwnerLimits Ownership PGIndex WebIdentity WideAccessKeys",
+		4: "AbandonedKeys ChangeLog ClaimPatterns FailedMounts KeyRotation MoreChecksums NewActions " +
+			"PausedWrites Reencoding ResizedDrives SealedSecrets StatedTimes Targets WriteIDs",
 	}
 	if len(released) != Frozen+1 {
 		t.Fatalf("this test lists %d levels, but %d are frozen", len(released)-1, Frozen)

@@ -225,7 +225,7 @@ func TestNewKeysGoToAnUnsealedNodeOnlyOnRequest(t *testing.T) {
 }
 
 func TestARotationNeedsLevel4(t *testing.T) {
-	r := newRig(t, format.Frozen, 2)
+	r := newRig(t, format.KeyRotation-1, 2)
 	_, err := r.step(r.nodes[1])
 	wantError(t, err, oerr.NotImplemented, "upgrade finalize")
 	must(t, r.newKey(r.nodes[1], "key")())
