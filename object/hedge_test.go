@@ -110,7 +110,7 @@ func TestTwoHungDrivesFailNoReadUnderOverload(t *testing.T) {
 		h.spendHedges(body)
 		for drive := range ident.Drive(12) {
 			for range 64 {
-				h.e.drives.Health(drive+1).Took(blob.ClassRead, 700*time.Millisecond)
+				h.e.drives.Health(drive+1).RecordLatency(blob.ClassRead, 700*time.Millisecond)
 			}
 		}
 		for _, shard := range []int{0, 8} {

@@ -132,7 +132,7 @@ func TestADriveThatHangsAfterServingAnotherReadIsHedged(t *testing.T) {
 		h.put("key", body)
 		b, c := h.blob("key"), h.rdmaClient(body)
 		h.mem(b, 1).SetFault(shardtest.Hang())
-		time.AfterFunc(time.Millisecond, func() { h.e.drives.Health(h.ref(b, 1).Drive).Served(time.Now(), time.Now()) })
+		time.AfterFunc(time.Millisecond, func() { h.e.drives.Health(h.ref(b, 1).Drive).RecordRead(time.Now(), time.Now()) })
 		took := simulatedTime(func() { c.get("key", 0) })
 		if c.stops.Load() != 1 {
 			t.Errorf("the read took %v, with %d stops", took, c.stops.Load())

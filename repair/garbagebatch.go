@@ -212,7 +212,7 @@ func (b *garbageBatch) deleteOn(ctx context.Context, d *cluster.Drive, list []re
 	share := max(deleteBurst/max(len(groupsOf(b.view)), 1), 1)
 	for len(list) > 0 {
 		n, timeout := min(len(list), share), deleteTimeout
-		if !w.drives.Health(d.ID).Well(blob.Deletes) {
+		if !w.drives.Health(d.ID).Healthy(blob.Deletes) {
 			n, timeout = 1, probeTimeout
 		}
 		refs := make([]shard.Ref, n)
@@ -228,7 +228,7 @@ func (b *garbageBatch) deleteOn(ctx context.Context, d *cluster.Drive, list []re
 				continue
 			}
 			failed = append(failed, list[i])
-			if bad == nil || blob.Unfit(err) {
+			if bad == nil || blob.IsDriveFault(err) {
 				bad = err
 			}
 		}
@@ -236,14 +236,14 @@ func (b *garbageBatch) deleteOn(ctx context.Context, d *cluster.Drive, list []re
 		if ctx.Err() != nil {
 			break
 		}
-		w.drives.Health(d.ID).Note(blob.Deletes, bad)
+		w.drives.Health(d.ID).RecordResult(blob.Deletes, bad)
 		switch {
 		case oerr.Is(bad, oerr.StaleEpoch):
 			w.refresh(ctx)
 		case bad != nil && !expected(bad):
 			w.failed(ctx, "garbage", bad)
 		}
-		if blob.Unfit(bad) {
+		if blob.IsDriveFault(bad) {
 			break
 		}
 	}

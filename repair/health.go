@@ -11,7 +11,7 @@ import (
 // note records the outcome of a call for its drive, unless the call ended because ctx did.
 func (w *Worker) note(ctx context.Context, d ident.Drive, work blob.Work, err error) {
 	if ctx.Err() == nil {
-		w.drives.Health(d).Note(work, err)
+		w.drives.Health(d).RecordResult(work, err)
 	}
 }
 

@@ -127,7 +127,7 @@ func (w *Worker) inventory(ctx context.Context, x *inventory) (Tally, error) {
 	if !w.deps.Source.View().Formed || len(groups) == 0 {
 		return x.sum, oerr.Errorf("repair.inventory", oerr.Unavailable, "the map has no metadata groups: it is not known what drive %d ought to have", x.drive)
 	}
-	w.drives.Health(x.drive).Note(blob.Reads, nil) // a failed source is skipped after an error, but this one may work again
+	w.drives.Health(x.drive).RecordResult(blob.Reads, nil) // a failed source is skipped after an error, but this one may work again
 	for _, g := range groups {
 		if g < x.from.Group {
 			continue

@@ -72,7 +72,7 @@ func (w *Worker) search(v *cluster.View, b *metadata.BlobRef, index uint8, ask f
 		} else {
 			at.Info, at.Err = ask(d)
 			if d.Failed() {
-				t.Health.Note(blob.Reads, at.Err)
+				t.Health.RecordResult(blob.Reads, at.Err)
 			}
 		}
 		if at.State = w.Judge(b, index, at.Info, at.Err); at.State == shard.StateOK {

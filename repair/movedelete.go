@@ -69,7 +69,7 @@ func (w *Worker) deleteOldCopies(ctx context.Context, v *cluster.View, shards []
 			if !v.Recovering() && d.State == cluster.DriveActive && w.deps.Alive(d.Node) && w.drives.Health(d.ID).Admit(blob.Deletes) {
 				ep, _ := w.deps.Dialer.Endpoint(d.Node, 0)
 				err = cmp.Or(ep.Delete(ctx, refs)...)
-				w.drives.Health(d.ID).Note(blob.Deletes, err)
+				w.drives.Health(d.ID).RecordResult(blob.Deletes, err)
 			}
 			if err != nil {
 				mu.Lock()

@@ -180,7 +180,7 @@ func TestTheCheckOfAFailedSourceAsksItDespiteEarlierErrors(t *testing.T) {
 		r.markOut(4)
 		r.begin(r.slotsOn(4, 5, cluster.MoveRebuild))
 		w := r.workers[4].Load()
-		w.drives.Health(4).Note(blob.Reads, oerr.Errorf("test", oerr.Unavailable, "the drive hung"))
+		w.drives.Health(4).RecordResult(blob.Reads, oerr.Errorf("test", oerr.Unavailable, "the drive hung"))
 		if sum, err := w.Inventory(r.t.Context(), 4, func(Tally) {}); err != nil || sum != (Tally{Checked: 10}) {
 			t.Errorf("%+v, %v", sum, err)
 		}

@@ -251,7 +251,7 @@ func (b *moveBatch) write(ctx context.Context, s *targetShard) error {
 	case oerr.Is(r.TargetErr, oerr.DriveFull) && s.garbage: // the move can finish without this shard
 	case oerr.Is(r.TargetErr, oerr.DriveFull):
 		return targetError{fmt.Errorf("drive %d is full", s.drive.ID)}
-	case blob.Unfit(r.TargetErr):
+	case blob.IsDriveFault(r.TargetErr):
 		return targetError{fmt.Errorf("drive %d takes no shards: %w", s.drive.ID, r.TargetErr)}
 	case r.TargetErr == nil && oerr.Is(err, oerr.Unavailable):
 		// The key goes only to admin rebalance status. An error of this kind is not logged.

@@ -194,7 +194,7 @@ func TestAShardThatItsDriveCannotReadIsReadElsewhereAndRebuiltInAnotherPlace(t *
 			if st := nodes.stores[0].Status()[0]; st.State != "ok" || st.Shards != 2 {
 				t.Errorf("the drive is %s with %d shards, %s", st.State, st.Shards, st.Cause)
 			}
-			if h.w.Metrics.UnknownShards.Load() != 0 || !h.w.drives.Health(1).Well(blob.Writes) || !h.w.drives.Health(1).Well(blob.Reads) {
+			if h.w.Metrics.UnknownShards.Load() != 0 || !h.w.drives.Health(1).Healthy(blob.Writes) || !h.w.drives.Health(1).Healthy(blob.Reads) {
 				t.Error("one unreadable place was taken for a drive that fails")
 			}
 		})
@@ -228,7 +228,7 @@ func TestOfADriveThatCannotReadAtAllNothingIsKnown(t *testing.T) {
 	}
 	h.report("small", func() int { i, _ := h.onFirst("small"); return i }())
 	h.run()
-	soon(t, "the drive is known to ail", func() bool { return !h.w.drives.Health(1).Well(blob.Writes) })
+	soon(t, "the drive is known to ail", func() bool { return !h.w.drives.Health(1).Healthy(blob.Writes) })
 	if n := h.count().Pending; n != 1 || h.w.Metrics.Rebuilt.Load() != 0 {
 		t.Errorf("%d repair rows and %d rebuilt, expected the one that a test made and none", n, h.w.Metrics.Rebuilt.Load())
 	}

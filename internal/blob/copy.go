@@ -57,7 +57,8 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 		}
 		crcs = shard.AppendCRCs(crcs, spec.Blob, spec.Index, uint64(first), buf.B[:n])
 		if w == nil {
-			if w, c.TargetErr = c.To.Create(ctx, spec); c.TargetErr != nil {
+			w, c.TargetErr = c.To.Create(ctx, spec)
+			if c.TargetErr != nil {
 				w = nil
 			}
 		}

@@ -40,7 +40,7 @@ type Health struct {
 	mu struct {
 		sync.Mutex
 		latency [classes]percentile
-		late    int       // shards that outlived their write and have not ended
+		late    int       // shards that are still being written after their blob's commit
 		slow    int       // reads in a row that lost against their hedges
 		suspect time.Time // until when
 		full    time.Time // until when
@@ -59,23 +59,23 @@ func (d *Drives) Health(id ident.Drive) *Health {
 	return h.(*Health)
 }
 
-// Took records a success.
-func (h *Health) Took(class Class, d time.Duration) {
+// RecordLatency records a request that succeeded after the time d.
+func (h *Health) RecordLatency(class Class, d time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.latency[class].add(d)
 	h.mu.slow, h.mu.suspect = 0, time.Time{}
 }
 
-// Answered records a success whose latency is not typical.
-func (h *Health) Answered() {
+// RecordSuccess records a success whose latency is not typical.
+func (h *Health) RecordSuccess() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.slow = 0
 }
 
-// Served records that the drive has answered a read, however late.
-func (h *Health) Served(began, now time.Time) {
+// RecordRead records that the drive has answered a read, however late.
+func (h *Health) RecordRead(began, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.served = now
@@ -98,19 +98,19 @@ func (h *Health) Silence(now time.Time, limit time.Duration) time.Duration {
 	return min(now.Sub(h.mu.served), limit)
 }
 
-// Failed records the error of a request.
-func (h *Health) Failed(err error, now time.Time) {
+// RecordFailure records the error of a request.
+func (h *Health) RecordFailure(err error, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if oerr.Is(err, oerr.DriveFull) {
 		h.mu.full = now.Add(fullFor)
-	} else if Unfit(err) {
+	} else if IsDriveFault(err) {
 		h.mu.suspect = now.Add(suspectFor)
 	}
 }
 
-// Overtaken records a read that lost against its hedge.
-func (h *Health) Overtaken(now time.Time) {
+// RecordLostHedge records a read that lost against its hedge.
+func (h *Health) RecordLostHedge(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.slow++
@@ -119,8 +119,8 @@ func (h *Health) Overtaken(now time.Time) {
 	}
 }
 
-// Outlived counts the shards that are still being written after their blob's commit.
-func (h *Health) Outlived(delta int) {
+// AddLateWrites changes the count of shards that are still being written after their blob's commit.
+func (h *Health) AddLateWrites(delta int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.late += delta
@@ -147,9 +147,9 @@ func (h *Health) Full(now time.Time) bool {
 	return now.Before(h.mu.full)
 }
 
-// Patience is how long to wait for one request: four times the 99th percentile within [lo, hi],
+// Timeout is how long to wait for one request: four times the 99th percentile within [lo, hi],
 // or cold while too little is known. A drive that already keeps others waiting gets lo.
-func (h *Health) Patience(class Class, lo, hi, cold time.Duration) time.Duration {
+func (h *Health) Timeout(class Class, lo, hi, cold time.Duration) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch l := &h.mu.latency[class]; {
@@ -193,19 +193,20 @@ func (h *Health) Admit(work Work) bool {
 	return true
 }
 
-// Well reports whether the drive answered when it was last asked.
-func (h *Health) Well(work Work) bool {
+// Healthy reports whether the drive answered when it was last asked.
+func (h *Health) Healthy(work Work) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.mu.holds[work].delay == 0
 }
 
-// Note records the outcome of background work. Calls that failed together lengthen the hold once.
-func (h *Health) Note(work Work, err error) {
+// RecordResult records the outcome of background work. Calls that failed together lengthen the
+// hold once.
+func (h *Health) RecordResult(work Work, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	x, now := &h.mu.holds[work], time.Now()
-	if !Unfit(err) {
+	if !IsDriveFault(err) {
 		*x = hold{}
 	} else if now.Sub(x.raised) >= x.delay {
 		x.delay, x.raised = min(max(2*x.delay, HoldMin), HoldMax), now
@@ -213,8 +214,8 @@ func (h *Health) Note(work Work, err error) {
 	x.until = now.Add(x.delay)
 }
 
-// Unfit reports whether an error is about the drive or its node, rather than about one shard.
-func Unfit(err error) bool {
+// IsDriveFault reports whether an error is about the drive or its node, rather than about one shard.
+func IsDriveFault(err error) bool {
 	return oerr.Is(err, oerr.Unavailable) || oerr.Is(err, oerr.DeadlineExceeded) ||
 		oerr.Is(err, oerr.DriveFenced) || oerr.Is(err, oerr.DriveFull)
 }
@@ -223,7 +224,7 @@ func Unfit(err error) bool {
 func (d *Drives) EndHolds() {
 	for _, h := range d.health.Range {
 		for work := range works {
-			h.(*Health).Note(work, nil)
+			h.(*Health).RecordResult(work, nil)
 		}
 	}
 }
@@ -252,7 +253,7 @@ func (l *percentile) add(d time.Duration) {
 type Latency struct {
 	Drive             ident.Drive
 	Shard, Tail, Read time.Duration
-	Late              int // shards that outlived their write and have not ended
+	Late              int // shards that are still being written after their blob's commit
 	Suspect           bool
 }
 

@@ -8,17 +8,17 @@ import (
 	"objstore/internal/oerr"
 )
 
-func TestPatienceFollowsTheSlowTail(t *testing.T) {
+func TestTheTimeoutFollowsTheSlowTail(t *testing.T) {
 	const lo, hi, cold = time.Millisecond, time.Second, 77 * time.Millisecond
 	var h Health
 	took := func(n int, d time.Duration) {
 		for range n {
-			h.Took(ClassRead, d)
+			h.RecordLatency(ClassRead, d)
 		}
 	}
 	expect := func(what string, lo, want time.Duration) {
 		t.Helper()
-		if got := h.Patience(ClassRead, lo, hi, cold); got != want {
+		if got := h.Timeout(ClassRead, lo, hi, cold); got != want {
 			t.Errorf("%s: %s, expected %s", what, got, want)
 		}
 	}
@@ -29,9 +29,9 @@ func TestPatienceFollowsTheSlowTail(t *testing.T) {
 	expect("steady drive with one outlier", lo, 40*time.Millisecond)
 	took(64, time.Minute)
 	expect("slow drive", lo, hi)
-	h.Outlived(1)
+	h.AddLateWrites(1)
 	expect("drive with a late shard", lo, lo)
-	h.Outlived(-1)
+	h.AddLateWrites(-1)
 	took(64, time.Microsecond)
 	expect("fast drive", lo, lo)
 }
@@ -39,29 +39,29 @@ func TestPatienceFollowsTheSlowTail(t *testing.T) {
 func TestSuspicionComesAndGoes(t *testing.T) {
 	var h Health
 	now := time.Now()
-	h.Overtaken(now)
-	h.Overtaken(now)
+	h.RecordLostHedge(now)
+	h.RecordLostHedge(now)
 	if h.Suspect(now) {
 		t.Error("two late reads made the drive suspect")
 	}
-	h.Overtaken(now)
+	h.RecordLostHedge(now)
 	if !h.Suspect(now) {
 		t.Error("three late reads did not make the drive suspect")
 	}
-	h.Took(ClassRead, 1)
+	h.RecordLatency(ClassRead, 1)
 	if h.Suspect(now) {
 		t.Error("a success did not clear it")
 	}
-	h.Failed(oerr.E("x", oerr.Unavailable, nil), now)
+	h.RecordFailure(oerr.E("x", oerr.Unavailable, nil), now)
 	if !h.Suspect(now) || h.Suspect(now.Add(suspectFor)) {
 		t.Error("a failure must make it suspect, for a while")
 	}
-	h.Took(ClassRead, 1)
-	h.Failed(oerr.E("x", oerr.DriveFull, nil), now)
+	h.RecordLatency(ClassRead, 1)
+	h.RecordFailure(oerr.E("x", oerr.DriveFull, nil), now)
 	if h.Suspect(now) || !h.Full(now) {
 		t.Error("a full drive is full, not suspect")
 	}
-	h.Failed(context.Canceled, now)
+	h.RecordFailure(context.Canceled, now)
 	if h.Suspect(now) {
 		t.Error("a cancelled request says nothing about the drive")
 	}

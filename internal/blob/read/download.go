@@ -294,12 +294,12 @@ func (d *Download) SendBytes(ctx context.Context, p []byte) error {
 // holds all pieces, or is nil.
 func (d *Download) offer(ctx context.Context, buf *blob.Buffer, pieces [][]byte, n int64) (err error) {
 	// A small window is cheap to read again, and its memory is what queued reads wait for.
-	patience := d.r.WindowTime / time.Duration(min(max(blob.SlabBytes/n, 1), 8))
+	timeout := d.r.WindowTime / time.Duration(min(max(blob.SlabBytes/n, 1), 8))
 	if d.r.Windows.Small.Waiting() > 0 {
-		patience /= 4
+		timeout /= 4
 	}
 	began := time.Now()
-	d.deadline = began.Add(patience)
+	d.deadline = began.Add(timeout)
 	if d.Filter != nil {
 		err = d.Filter(ctx, pieces, n)
 	} else {
@@ -307,7 +307,7 @@ func (d *Download) offer(ctx context.Context, buf *blob.Buffer, pieces [][]byte,
 	}
 	if errors.Is(err, ErrStalled) {
 		d.limit = minWindow
-	} else if d.waited+time.Since(began) < patience/4 {
+	} else if d.waited+time.Since(began) < timeout/4 {
 		d.limit = min(2*d.limit, MaxWindow)
 	}
 	d.waited = 0

@@ -113,7 +113,7 @@ func (f *fetch) fill(ctx context.Context) error {
 	f.r.hedges.fetches.Add(1)
 	f.start()
 	err := f.run(ctx)
-	f.noteOvertaken()
+	f.recordLostHedges()
 	if err == nil && f.beingRead(f.main) && f.missing() {
 		err = f.takeDecoding() // finish cannot decode into a region that is still being read
 	}
@@ -263,7 +263,7 @@ func (f *fetch) launch(i int) {
 	r.state = readOpen
 	r.late = false
 	r.began = time.Now()
-	r.due = r.began.Add(f.patience(r.at))
+	r.due = r.began.Add(f.hedgeDelay(r.at))
 	f.open++
 	r.buf.Retain()
 	go f.read(i, r.at, r.buf, r.lo, f.pinnable(r), r.data, r.began)
@@ -337,7 +337,7 @@ func (f *fetch) handle(res readResult) {
 	r := &f.reads[res.i]
 	t := r.at
 	if res.err == nil {
-		f.noteSuccess(res)
+		f.recordSuccess(res)
 		r.state, r.late = readGood, false
 		if f.degraded {
 			f.more() // what it got may be too narrow to decode from
@@ -349,7 +349,7 @@ func (f *fetch) handle(res readResult) {
 	r.corrupt = r.corrupt || oerr.IsCorrupt(res.err)
 	r.unknown = r.unknown || !blob.IsAnswer(res.err)
 	if f.rebuild == nil { // a rebuild keeps its own record
-		t.Health.Failed(res.err, time.Now())
+		t.Health.RecordFailure(res.err, time.Now())
 		if t.Damaged(res.err) && f.src.Blob.Missing>>res.i&1 == 0 {
 			f.r.OnDamage(f.src, t, res.err)
 		}

@@ -46,9 +46,9 @@ func (b *hedgeBudget) take(now time.Time) bool {
 	return true
 }
 
-// patience returns how long a read from t may take before it is overdue.
-func (f *fetch) patience(t *blob.Target) time.Duration {
-	return t.Health.Patience(blob.ClassRead, f.r.HedgeMin, f.r.HedgeMax, f.r.HedgeCold)
+// hedgeDelay returns how long a read from t may take before it is overdue.
+func (f *fetch) hedgeDelay(t *blob.Target) time.Duration {
+	return t.Health.Timeout(blob.ClassRead, f.r.HedgeMin, f.r.HedgeMax, f.r.HedgeCold)
 }
 
 // nextLate returns how long it is until markLate has to look at an open read.
@@ -99,11 +99,11 @@ func (f *fetch) markLate(began, now time.Time) bool {
 		}
 		t := r.at
 		f.overdue |= 1 << i
-		longest := t.Health.Patience(blob.ClassRead, min(f.r.HedgeMax, half), half, 0)
+		longest := t.Health.Timeout(blob.ClassRead, min(f.r.HedgeMax, half), half, 0)
 		left := longest - f.waited(t, began, now)
 		stuck := t.Health.ServedAfter(r.began.Add(longest))
 		if left > 0 && !stuck && !t.Health.Slow() && !f.r.hedges.take(now) {
-			r.due = now.Add(min(left, f.patience(t)))
+			r.due = now.Add(min(left, f.hedgeDelay(t)))
 			continue
 		}
 		r.late, found = true, true
@@ -113,23 +113,23 @@ func (f *fetch) markLate(began, now time.Time) bool {
 	return found
 }
 
-// noteSuccess records a good read for its drive. If the read alone was overdue and got no hedge, its
-// latency is left out: it would raise the patience with a slow drive until that is never hedged.
-func (f *fetch) noteSuccess(res readResult) {
+// recordSuccess records a good read for its drive. If the read alone was overdue and got no hedge, its
+// latency is left out: it would raise the hedge delay of a slow drive until that is never hedged.
+func (f *fetch) recordSuccess(res readResult) {
 	r := &f.reads[res.i]
-	r.at.Health.Served(r.began, r.began.Add(res.took))
+	r.at.Health.RecordRead(r.began, r.began.Add(res.took))
 	if f.overdue == 1<<res.i && !r.late {
-		r.at.Health.Answered()
+		r.at.Health.RecordSuccess()
 	} else {
-		r.at.Health.Took(blob.ClassRead, res.took)
+		r.at.Health.RecordLatency(blob.ClassRead, res.took)
 	}
 }
 
-// noteOvertaken records the hedged reads that are still open at the end of the fetch.
-func (f *fetch) noteOvertaken() {
+// recordLostHedges records the hedged reads that are still open at the end of the fetch.
+func (f *fetch) recordLostHedges() {
 	for i := range f.reads {
 		if r := &f.reads[i]; r.state == readOpen && r.late {
-			r.at.Health.Overtaken(time.Now())
+			r.at.Health.RecordLostHedge(time.Now())
 		}
 	}
 }

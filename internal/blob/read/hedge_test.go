@@ -24,7 +24,7 @@ func TestWithoutATokenAStuckReadIsHedgedAndAQueuedOneIsNot(t *testing.T) {
 			r.hedges.take(now)
 		}
 		drive := &blob.Target{Health: new(blob.Health)}
-		drive.Health.Served(c.answered, now)
+		drive.Health.RecordRead(c.answered, now)
 		f := &fetch{r: r, reads: []shardRead{{state: readOpen, at: drive, began: began}}}
 		if hedged := f.markLate(began, now); hedged != c.hedged {
 			t.Errorf("%s: hedged is %t", name, hedged)

@@ -207,7 +207,7 @@ func (x *Placing) placeRun(run Extent, offset int64, failed []atomic.Bool) bool 
 			switch job := (placeJob{p: p, holder: h, run: run, offset: offset, failed: &failed[i]}); {
 			case p == nil:
 			case refused>>i&1 == 1:
-				x.leave(job)
+				x.fallBack(job)
 			default:
 				x.add(job)
 			}

@@ -40,8 +40,9 @@ func (job placeJob) extent(piece shard.Piece) Extent {
 	return x
 }
 
-// leave queues the jobs' bytes for the gateway. Its fetch reports a shard that is missing or corrupt.
-func (x *Placing) leave(jobs ...placeJob) {
+// fallBack queues the jobs' bytes for the gateway. Its fetch reports a shard that is missing or
+// corrupt.
+func (x *Placing) fallBack(jobs ...placeJob) {
 	for _, job := range jobs {
 		for _, piece := range job.p.Pieces {
 			x.left.push(job.extent(piece))
@@ -65,7 +66,7 @@ func (x *Placing) add(job placeJob) {
 // start waits for room and runs a batch on its own goroutine.
 func (x *Placing) start(jobs []placeJob) {
 	if x.room.Acquire(x.orders, int64(len(jobs))) != nil {
-		x.leave(jobs...)
+		x.fallBack(jobs...)
 		return
 	}
 	x.running.Go(func() {
@@ -73,7 +74,7 @@ func (x *Placing) start(jobs []placeJob) {
 		wanted := jobs[:0]
 		for _, job := range jobs {
 			if job.failed.Load() {
-				x.leave(job)
+				x.fallBack(job)
 			} else {
 				wanted = append(wanted, job)
 			}
@@ -93,10 +94,10 @@ func (x *Placing) runBatch(jobs []placeJob) {
 	for _, job := range jobs {
 		if !placed {
 			job.failed.Store(true)
-			x.leave(job)
+			x.fallBack(job)
 		} else if job.holder.Next == nil {
-			job.holder.Health.Served(began, time.Now())
-			job.holder.Health.Answered()
+			job.holder.Health.RecordRead(began, time.Now())
+			job.holder.Health.RecordSuccess()
 		}
 	}
 }
@@ -114,7 +115,7 @@ func (x *Placing) placeBatch(jobs []placeJob) bool {
 	err := x.p.(BatchPlacer).PlaceBatch(x.orders, first.holder.Node, ps)
 	if oerr.Is(err, oerr.Unavailable) {
 		for _, job := range jobs {
-			job.holder.Health.Failed(err, time.Now())
+			job.holder.Health.RecordFailure(err, time.Now())
 		}
 	}
 	return err == nil
@@ -126,7 +127,7 @@ func (x *Placing) place(src *Source, t *blob.Target, p *shard.Placement) bool {
 	for {
 		err := x.p.Place(x.orders, t.Node, p)
 		if oerr.Is(err, oerr.Unavailable) { // else it may have been the client that did not answer
-			t.Health.Failed(err, time.Now())
+			t.Health.RecordFailure(err, time.Now())
 		}
 		if err == nil || t.Next == nil || x.r.rank(src, t.Next, time.Now()) > rankGood {
 			return err == nil

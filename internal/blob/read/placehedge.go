@@ -19,14 +19,14 @@ func (x *Placing) watch(jobs []placeJob, began time.Time) (stop func()) {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(x.orders)
-	patience := jobs[0].holder.Health.Patience(blob.ClassRead, x.r.HedgeMin, x.r.HedgeMax, x.r.HedgeCold)
+	hedgeDelay := jobs[0].holder.Health.Timeout(blob.ClassRead, x.r.HedgeMin, x.r.HedgeMax, x.r.HedgeCold)
 	x.running.Add(1)
-	timer := time.AfterFunc(patience, func() {
+	timer := time.AfterFunc(hedgeDelay, func() {
 		defer x.running.Done()
-		for since := began; !x.anyDriveIsLate(ctx, jobs, since); patience *= 2 {
+		for since := began; !x.anyDriveIsLate(ctx, jobs, since); hedgeDelay *= 2 {
 			since = time.Now() // a drive may stall just after it has answered another read
 			select {
-			case <-time.After(patience):
+			case <-time.After(hedgeDelay):
 			case <-ctx.Done():
 				return
 			}

@@ -208,7 +208,7 @@ func (b *Rebuild) rank(t *blob.Target, rank int) int {
 		return rankLocal
 	case b.shards[t.Ref.Index].failed:
 		return rankLast
-	case !t.Health.Well(blob.Reads) || b.view.Drives[t.Ref.Drive].Out:
+	case !t.Health.Healthy(blob.Reads) || b.view.Drives[t.Ref.Drive].Out:
 		return max(rank, rankSuspect)
 	}
 	return rank
@@ -232,7 +232,7 @@ func (b *Rebuild) read(f *fetch, t *blob.Target, off int64, dst []byte) error {
 	if f.ctx.Err() != nil {
 		return err
 	}
-	t.Health.Note(blob.Reads, err)
+	t.Health.RecordResult(blob.Reads, err)
 	mayArrive := !t.Source && b.view.PGs[b.Blob.PG].Move(i) != nil
 	switch {
 	case oerr.IsCorrupt(err): // its other blocks may be good

@@ -40,7 +40,7 @@ func (s *Slice) fill(ctx context.Context, buf *blob.Buffer) bool {
 		if s.reads[i].Err != nil {
 			missing = append(missing, &s.reads[i])
 		} else {
-			s.r.Drives.Health(s.reads[i].Ref.Drive).Served(began, now)
+			s.r.Drives.Health(s.reads[i].Ref.Drive).RecordRead(began, now)
 		}
 	}
 	var failed atomic.Bool

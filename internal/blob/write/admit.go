@@ -145,7 +145,7 @@ func (u *upload) admit(ctx context.Context) (err error) {
 			u.queued = time.Since(began)
 		}
 		if lease.Size() > 0 && waitsForClient {
-			u.in.patience = 2 * u.HeadTime
+			u.in.timeout = 2 * u.HeadTime
 		} else if lease.Size() == 0 {
 			lease, err = u.admitNarrow(ctx)
 		}
@@ -168,8 +168,8 @@ func (u *upload) admitNarrow(ctx context.Context) (base fair.Lease, err error) {
 	return base, cmp.Or(err, blob.Ended(ctx, "blob.admit"))
 }
 
-// probe reads the beginning of a client's body: one chunk for nothing, and then up to n bytes if it
-// gets an inbox for them. It reports whether they came quickly.
+// probe reads the beginning of a client's body. The first chunk is read without reserving memory.
+// If it then gets an inbox, it reads up to n bytes, and reports whether they came quickly.
 func (u *upload) probe(ctx context.Context, n int64) (quick, inbox bool, err error) {
 	if err := u.in.gather(chunkBytes); err != nil || u.in.left == 0 {
 		return true, true, err
@@ -243,7 +243,8 @@ func (u *upload) awaitBody(read func() error) error {
 // evict is the last resort. It interrupts an upload with a base, whose client has sent nothing for
 // SlabTime, if others wait for that memory. It reports whether it did.
 func (u *upload) evict(ctx context.Context, reads int64) bool {
-	if reads%2 == 0 || !u.Slabs.Bulk.WantedFrom(fair.Of(ctx)) {
+	blockedInRead := reads%2 == 1 // see intake.reads
+	if !blockedInRead || !u.Slabs.Bulk.WantedFrom(fair.Of(ctx)) {
 		return false
 	}
 	u.in.evicted.Store(true)

@@ -71,21 +71,21 @@ func (u *upload) place() (*attempt, error) {
 		old.Profile = g.Profile
 		v = &old
 	}
-	pg, err := v.ChoosePG(id, func(pg *cluster.PG) (sick int) {
-		if u.isFutile(v, pg, now) {
+	pg, err := v.ChoosePG(id, func(pg *cluster.PG) (unhealthy int) {
+		if u.cannotSucceed(v, pg, now) {
 			return g.N() + 1
 		}
 		for _, drive := range pg.Drives {
-			if d := v.Drives[drive]; d == nil || d.State != cluster.DriveActive || !u.isWell(u.Drives.Target(v, d, id, 0), now) {
-				sick++
+			if d := v.Drives[drive]; d == nil || d.State != cluster.DriveActive || !u.isHealthy(u.Drives.Target(v, d, id, 0), now) {
+				unhealthy++
 			}
 		}
-		return sick
+		return unhealthy
 	})
 	if err != nil {
 		return nil, err
 	}
-	if u.isFutile(v, pg, now) {
+	if u.cannotSucceed(v, pg, now) {
 		return nil, oerr.Errorf("blob.place", oerr.Unavailable,
 			"re-encoding to %s needs all %d drives of a placement group, but some are down or full", g.Profile, g.N())
 	}
@@ -103,8 +103,8 @@ func (u *upload) place() (*attempt, error) {
 	return a, nil
 }
 
-// isWell reports whether a drive is likely to take a shard without delay.
-func (*upload) isWell(t blob.Target, now time.Time) bool {
+// isHealthy reports whether a drive is likely to take a shard without delay.
+func (*upload) isHealthy(t blob.Target, now time.Time) bool {
 	return t.Prompt(now) && !t.Health.Full(now)
 }
 
@@ -148,7 +148,7 @@ func (a *attempt) await(ctx context.Context) error {
 		}
 		wait := time.Until(until)
 		if wait <= 0 && mayMove {
-			a.movable, a.next = false, a.betterPlace()
+			a.movable, a.next = false, a.avoidStalledDrives()
 			if a.next == nil {
 				continue
 			}
@@ -179,19 +179,19 @@ func (a *attempt) await(ctx context.Context) error {
 }
 
 // graceEnd is when the last of the open shards stops being waited for. A drive's own record would
-// adapt to its fault, so it gets at most twice the patience that the drives of the quorum have earned.
+// adapt to its fault, so it gets at most twice the timeout of the drives in the quorum.
 func (a *attempt) graceEnd() time.Time {
 	var peers, longest time.Duration
 	for i := range a.targets {
 		if a.isAcked(i) {
-			peers = max(peers, a.targets[i].Health.Patience(a.class, a.GraceMin, a.GraceMax, a.GraceCold))
+			peers = max(peers, a.targets[i].Health.Timeout(a.class, a.GraceMin, a.GraceMax, a.GraceCold))
 		}
 	}
 	for i := range a.targets {
 		switch t := &a.targets[i]; {
 		case !a.isAwaited(i) || !t.Alive:
 		case !t.Slow:
-			longest = max(longest, t.Health.Patience(a.class, a.GraceMin, min(a.GraceMax, 2*peers), a.GraceCold))
+			longest = max(longest, t.Health.Timeout(a.class, a.GraceMin, min(a.GraceMax, 2*peers), a.GraceCold))
 		case a.GraceMin > DefaultGraceMin: // the operator has chosen redundancy over latency
 			longest = max(longest, a.GraceMin)
 		}
@@ -208,14 +208,14 @@ func (a *attempt) handle(o outcome) {
 	}
 	if err == nil {
 		a.acked |= 1 << o.i
-		t.Health.Took(a.class, o.took)
+		t.Health.RecordLatency(a.class, o.took)
 		return
 	}
 	if a.errs[o.i] == nil {
 		a.errs[o.i] = err
 	}
 	if !oerr.Is(err, oerr.Canceled) {
-		t.Health.Failed(err, time.Now())
+		t.Health.RecordFailure(err, time.Now())
 		a.emit(blob.EventShardFailed, o.i, err)
 	}
 }
@@ -225,7 +225,7 @@ func (a *attempt) handle(o outcome) {
 func (a *attempt) quorumError() error {
 	kind := oerr.Unavailable
 	usable := a.g.N()
-	willing := a.g.N()
+	notBusy := a.g.N()
 	errs := slices.Clone(a.errs)
 	for i := range errs {
 		if a.isAcked(i) {
@@ -235,12 +235,12 @@ func (a *attempt) quorumError() error {
 		} else if oerr.Is(errs[i], oerr.DriveFull) {
 			usable--
 		} else if a.unpaused.Load()>>i&1 == 1 {
-			willing--
+			notBusy--
 		}
 	}
 	if usable < a.quorum() {
 		kind = oerr.DriveFull
-	} else if willing < a.quorum() {
+	} else if notBusy < a.quorum() {
 		kind = oerr.Busy
 	}
 	return oerr.Errorf("blob.write", kind, "blob %s: %d of %d shards durable, expected at least %d: %w",

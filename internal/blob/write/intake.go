@@ -36,7 +36,7 @@ type intake struct {
 	start, end int // of the gathered bytes, counted from the first chunk
 	inbox      fair.Lease
 
-	patience time.Duration // for each further inbox of bytes in the first slab; 0 is no limit
+	timeout  time.Duration // for each further inbox of bytes in the first slab; 0 is no limit
 	due      int64         // bytes of the body that must have been read by the deadline
 	deadline time.Time
 
@@ -47,11 +47,11 @@ type intake struct {
 // Read reads from r, where another goroutine can watch it.
 func (in *intake) Read(p []byte) (int, error) {
 	got := in.length - in.left
-	if in.patience > 0 && in.left > 0 {
+	if in.timeout > 0 && in.left > 0 {
 		if now := time.Now(); in.due > 0 && now.After(in.deadline) && in.inbox.TryGrow(got) {
 			return 0, errSlow
 		} else if got >= in.due {
-			in.due, in.deadline = got+in.inbox.Size(), now.Add(in.patience)
+			in.due, in.deadline = got+in.inbox.Size(), now.Add(in.timeout)
 		}
 	}
 	in.reads.Add(1)
@@ -108,7 +108,7 @@ func (in *intake) fill(buf *shard.Buf, pieces iter.Seq[[]byte]) (err error) {
 			}
 		}
 	}
-	in.patience = 0
+	in.timeout = 0
 	if errors.Is(err, errSlow) { // gather the body again, from the pieces
 		r := in.r
 		got := in.length - in.left

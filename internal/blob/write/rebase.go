@@ -40,10 +40,10 @@ func (a *attempt) rebase(ctx context.Context) bool {
 	}
 	for i := range a.targets {
 		if was := &a.targets[i].Ref; a.isAcked(i) && !v.Current(was.Drive, was.Incarnation) {
-			a.lose(i, oerr.Errorf("blob.rebase", oerr.WrongIncarnation, "drive %d was replaced or removed", was.Drive))
+			a.markMissing(i, oerr.Errorf("blob.rebase", oerr.WrongIncarnation, "drive %d was replaced or removed", was.Drive))
 		}
 	}
-	a.follow(ctx, v, now, moved)
+	a.copyMovedShards(ctx, v, now, moved)
 	if a.acks() < a.quorum() {
 		return false
 	}
@@ -51,15 +51,15 @@ func (a *attempt) rebase(ctx context.Context) bool {
 	return true
 }
 
-// lose withdraws the acknowledgement of a shard.
-func (a *attempt) lose(i int, cause error) {
+// markMissing withdraws the acknowledgement of a shard.
+func (a *attempt) markMissing(i int, cause error) {
 	a.acked &^= 1 << i
 	a.errs[i] = cause
 }
 
-// follow copies the shards of the moved slots to their drives in now, and deletes the old copies.
-// The blob is not committed, so nobody else uses its shards. No shard goroutine may be running.
-func (a *attempt) follow(ctx context.Context, v *cluster.View, now []blob.Target, moved []int) {
+// copyMovedShards copies the shards of the moved slots to their drives in now, and deletes the old
+// copies. The blob is not committed, so nobody else uses its shards. No shard goroutine may be running.
+func (a *attempt) copyMovedShards(ctx context.Context, v *cluster.View, now []blob.Target, moved []int) {
 	old := slices.Clone(a.targets)
 	copyErrs := make([]error, len(now))
 	deleteErrs := make([]error, len(now))
@@ -85,7 +85,7 @@ func (a *attempt) follow(ctx context.Context, v *cluster.View, now []blob.Target
 			a.deleting = append(a.deleting, old[i].Ref)
 		}
 		if copyErrs[i] != nil {
-			a.lose(i, copyErrs[i])
+			a.markMissing(i, copyErrs[i])
 			a.emit(blob.EventShardFailed, i, copyErrs[i])
 		}
 	}

@@ -30,8 +30,8 @@ func (u *upload) quorum() int {
 	return u.g.WriteQuorum()
 }
 
-// isFutile reports whether a replacement in pg is known to fail, because one drive takes no shard.
-func (u *upload) isFutile(v *cluster.View, pg *cluster.PG, now time.Time) bool {
+// cannotSucceed reports whether a replacement in pg is known to fail, because one drive takes no shard.
+func (u *upload) cannotSucceed(v *cluster.View, pg *cluster.PG, now time.Time) bool {
 	return u.isReplacement() && slices.ContainsFunc(pg.Drives, func(id ident.Drive) bool {
 		d := v.Drives[id]
 		return d == nil || d.Failed() || !u.Drives.Alive(d.Node) || u.Drives.Health(id).Full(now)

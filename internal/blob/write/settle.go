@@ -21,17 +21,24 @@ const rebaseTries = 16
 // only after their blob's commit can never be applied.
 func (a *attempt) commit(ctx context.Context) error {
 	var err error
-	for try := 0; try == 0 || (try <= rebaseTries && oerr.Is(err, oerr.StaleEpoch) && a.rebase(ctx)); try++ {
+	for try := 0; ; try++ {
 		if err = a.readBack(ctx); err != nil {
-			a.refused(err)
+			a.abort(err)
 			return err
 		}
 		err = a.req.Commit(ctx, &a.blob)
+		if !oerr.Is(err, oerr.StaleEpoch) || try == rebaseTries {
+			break
+		}
+		rebased := a.rebase(ctx)
+		if !rebased {
+			break
+		}
 	}
 	if isRefusal(err) {
-		a.refused(err)
+		a.abort(err)
 	} else {
-		a.leave(err == nil)
+		a.finishInBackground(err == nil)
 	}
 	return err
 }
@@ -49,9 +56,9 @@ func isRefusal(err error) bool {
 	return false
 }
 
-// leave ends an attempt whose blob is or may be referred to. Open shards go on in the background,
+// finishInBackground ends an attempt whose blob is or may be referred to. Open shards go on,
 // within a budget. Their landing is announced only after a known commit; otherwise repair finds it.
-func (a *attempt) leave(announce bool) {
+func (a *attempt) finishInBackground(announce bool) {
 	a.inFlight.Delete(a.blob.WriterPut)
 	defer a.base.release()
 	shards, bytes := int64(a.open), int64(a.slots())*a.slabMemory()
@@ -80,7 +87,7 @@ func (a *attempt) finishLate(ctx context.Context, announce bool) {
 	late := make([]bool, len(a.targets))
 	for i := range late {
 		if late[i] = a.isAwaited(i); late[i] {
-			a.targets[i].Health.Outlived(1)
+			a.targets[i].Health.AddLateWrites(1)
 		}
 	}
 	timer := time.NewTimer(a.LateMax)
@@ -89,7 +96,7 @@ func (a *attempt) finishLate(ctx context.Context, announce bool) {
 		select {
 		case o := <-a.results:
 			if late[o.i] {
-				a.targets[o.i].Health.Outlived(-1)
+				a.targets[o.i].Health.AddLateWrites(-1)
 				late[o.i] = false
 			}
 			a.handle(o)
@@ -101,7 +108,7 @@ func (a *attempt) finishLate(ctx context.Context, announce bool) {
 		case <-timer.C:
 			for i := range late {
 				if late[i] {
-					a.targets[i].Health.Failed(context.DeadlineExceeded, time.Now())
+					a.targets[i].Health.RecordFailure(context.DeadlineExceeded, time.Now())
 				}
 			}
 			a.cancel()
@@ -109,9 +116,9 @@ func (a *attempt) finishLate(ctx context.Context, announce bool) {
 	}
 }
 
-// refused ends an attempt whose blob this process will never commit. Open writers are cancelled,
+// abort ends an attempt whose blob this process will never commit. Open writers are cancelled,
 // and what may have been sealed is abandoned and deleted in the background.
-func (a *attempt) refused(cause error) {
+func (a *attempt) abort(cause error) {
 	a.inFlight.Delete(a.blob.WriterPut)
 	defer a.base.release()
 	if a.ctx == nil {
@@ -130,6 +137,8 @@ func (a *attempt) refused(cause error) {
 	}
 }
 
+// abandon deletes the shards that may exist, but only once the metadata group has promised to
+// refuse the blob's commit.
 func (a *attempt) abandon(ctx context.Context) {
 	a.drain()
 	sealed := a.sealing.Load()

@@ -32,7 +32,7 @@ func (a *attempt) writeSingle(ctx context.Context) (*attempt, error) {
 	err = a.await(ctx)
 	if err == nil || ctx.Err() != nil || (!a.quorumLost() && a.next == nil) {
 		if a.next != nil {
-			a.next.refused(nil)
+			a.next.abort(nil)
 		}
 		return a, err
 	}
@@ -42,12 +42,12 @@ func (a *attempt) writeSingle(ctx context.Context) (*attempt, error) {
 				return a, err
 			}
 		}
-		if a.next = a.elsewhere(); a.next == nil {
+		if a.next = a.tryOtherPG(); a.next == nil {
 			return a, err
 		}
 	}
 	b, crcs := a.next, make([][]uint32, a.g.N())
-	a.refused(err)
+	a.abort(err)
 	for i := range crcs { // checksums depend on the blob's ID
 		crcs[i] = shard.AppendCRCs(nil, b.blob.ID, uint8(i), 0, s.region(i))
 	}
@@ -91,31 +91,31 @@ func (a *attempt) runSingle(i int, s *slab, crcs []uint32) {
 	a.results <- outcome{i, ack, err, took}
 }
 
-// betterPlace marks the drives that keep the attempt from its quorum as suspect, and looks
-// elsewhere. With 2+1, one silent node would otherwise hold a write for WriteIdle.
-func (a *attempt) betterPlace() *attempt {
+// avoidStalledDrives marks the drives that keep the attempt from its quorum as suspect, and tries
+// another placement group. With 2+1, one silent node would otherwise hold a write for WriteIdle.
+func (a *attempt) avoidStalledDrives() *attempt {
 	for i := range a.targets {
 		if a.isAwaited(i) {
-			a.targets[i].Health.Failed(context.DeadlineExceeded, time.Now())
+			a.targets[i].Health.RecordFailure(context.DeadlineExceeded, time.Now())
 		}
 	}
-	return a.elsewhere()
+	return a.tryOtherPG()
 }
 
-// elsewhere returns a new attempt, or nil if its drives would not make a quorum either.
-func (a *attempt) elsewhere() *attempt {
+// tryOtherPG returns a new attempt, or nil if its drives would not make a quorum either.
+func (a *attempt) tryOtherPG() *attempt {
 	b, err := a.place()
 	if err != nil {
 		return nil
 	}
-	well := 0
+	healthy := 0
 	for _, t := range b.targets {
-		if b.isWell(t, time.Now()) {
-			well++
+		if b.isHealthy(t, time.Now()) {
+			healthy++
 		}
 	}
-	if well < b.quorum() {
-		b.refused(nil)
+	if healthy < b.quorum() {
+		b.abort(nil)
 		return nil
 	}
 	return b

@@ -90,7 +90,7 @@ func (u *upload) nextSlab(ctx context.Context, num int64, freed func()) (_ *slab
 		s.release()
 		return nil, err
 	}
-	if u.base != nil { // the inbox is empty, and only its free chunk is used from now on
+	if u.base != nil { // the inbox is empty, and only the unreserved chunk is used from now on
 		u.in.inbox.Release()
 	}
 	isLarge := u.slabCount() > 1 || u.slabMemory() > blob.SmallBuffer

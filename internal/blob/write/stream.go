@@ -230,7 +230,7 @@ func (p *pipeline) dropLaggards(num int64, waited time.Duration) {
 		}
 		p.streams[i].cancel()
 		p.errs[i] = oerr.Errorf("blob.write", oerr.DeadlineExceeded, "shard %d held the put up for %s", i, waited.Round(time.Millisecond))
-		t.Health.Failed(p.errs[i], time.Now())
+		t.Health.RecordFailure(p.errs[i], time.Now())
 		p.emit(blob.EventShardDropped, i, p.errs[i])
 	}
 }

@@ -123,7 +123,7 @@ func (r slowReader) Read(p []byte) (int, error) {
 
 func TestASlowFirstSlabReturnsToTheInboxOnlyIfThatCanGrow(t *testing.T) {
 	for _, c := range []struct {
-		patience time.Duration
+		timeout  time.Duration
 		capacity int64
 		want     error
 	}{{time.Second, 1 << 20, errSlow}, {2 * time.Second, 1 << 20, nil}, {time.Second, 3 * chunkBytes, nil}} {
@@ -132,7 +132,7 @@ func TestASlowFirstSlabReturnsToTheInboxOnlyIfThatCanGrow(t *testing.T) {
 			r := io.MultiReader(bytes.NewReader(body[:100_000]), slowReader{bytes.NewReader(body[100_000:])})
 			in, got := newIntake(r, len(body)), make([]byte, len(body))
 			in.inbox, _ = inboxes.TryAcquire("", 2*chunkBytes)
-			in.patience = c.patience
+			in.timeout = c.timeout
 			err := in.fill(nil, slices.Chunk(got, 2*chunkBytes))
 			if !errors.Is(err, c.want) || int64(in.end) > inboxes.Used() {
 				t.Fatalf("%+v: %v, with %d bytes in an inbox of %d", c, err, in.end, inboxes.Used())

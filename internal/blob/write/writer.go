@@ -144,7 +144,7 @@ func (u *upload) writeShards(ctx context.Context) (*attempt, error) {
 		err = a.writeStream(ctx)
 	}
 	if err != nil {
-		a.refused(err)
+		a.abort(err)
 	}
 	return a, err
 }
