@@ -26,6 +26,13 @@ import (
 // plaintext fills the bodies of encrypted objects.
 const plaintext = "plaintext-marker"
 
+func TestAnotherNodeTakesOverFromALeaderThatDiesWhileCopying(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	source := r.startSite(3, smallLog)
+	survivesFaults(r, source, 1, r.newLink(source, r.startDestination()))
+}
+
 func TestThreeNodesReplicateThroughFaultsUntilTheyAreDestroyed(t *testing.T) {
 	testcluster.Soak(t)
 	t.Parallel()

@@ -79,7 +79,6 @@ func (o *operator) agree(written int) {
 }
 
 func TestTheManualFailsOverAndBack(t *testing.T) {
-	testcluster.Soak(t)
 	t.Parallel()
 	r := newRig(t)
 	trust := "SSL_CERT_FILE=" + r.cert.File
@@ -112,6 +111,9 @@ func TestTheManualFailsOverAndBack(t *testing.T) {
 	o.agree(11)
 	r.Mentions(r.Contents(o.main.Server, "photos")["tagged"], `"by":"dr"`)
 
+	if toNewCluster := testcluster.SoakSize(false, true); !toNewCluster {
+		return
+	}
 	r.destroy(o.main)
 	o.follow("Fail over")
 	r.Put(o.dr.Server, "photos/edited", "twin")

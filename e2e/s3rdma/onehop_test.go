@@ -111,7 +111,7 @@ func (c *cluster) startPythonReader(python string, body []byte) func(key string)
 
 // The soak run has twelve nodes, so 8+4.
 //
-//test:alone
+//test:alone because a node that starves for a second loses its placements
 func TestAFirstGetCrossesTheFabricOnce(t *testing.T) {
 	needPlacementMemory(t)
 	python := testcluster.Python(t, "pytest", "botocore", "numpy")
@@ -144,7 +144,7 @@ func TestAFirstGetCrossesTheFabricOnce(t *testing.T) {
 	}
 }
 
-//test:alone
+//test:alone because a node that starves for a second loses its placements
 func TestHotObjectsAndBatchesWithDirectPlacement(t *testing.T) {
 	needPlacementMemory(t)
 	c := start(t, 4, defaultCache, noHedge, "OBJ_PUT_GRACE=10s", testcluster.MasterKey(t))

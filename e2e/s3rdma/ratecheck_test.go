@@ -12,7 +12,7 @@ import (
 	"objstore/internal/verbs/double"
 )
 
-//test:alone
+//test:alone because a node that starves for a second loses its placements
 func TestTheDocumentedRateCheckUsesAllNodesAndAdapters(t *testing.T) {
 	needPlacementMemory(t)
 	c := start(t, 4, "OBJ_GET_CACHE_BYTES=auto", noHedge, "OBJ_PUT_GRACE=10s")

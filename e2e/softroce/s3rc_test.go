@@ -44,8 +44,6 @@ func s3Machines(t *testing.T, count int, skips bool) {
 }
 
 // TestS3OverConnectionsOnOneMachine: a node and a client on one machine, which the link's faults do not reach.
-//
-//test:smoke
 func TestS3OverConnectionsOnOneMachine(t *testing.T) {
 	s3Machines(t, 1, true)
 }

@@ -26,7 +26,7 @@ const moveSchedules = 500
 
 // TestObjectsSurviveSimulatedMoves runs MOVE_SIM_SCHEDULES schedules in worlds of 25; world i has seed MOVE_SIM_SEED + i.
 //
-//test:sim
+//test:sim MOVE
 //test:race-soak
 func TestObjectsSurviveSimulatedMoves(t *testing.T) {
 	schedules, first := envInt("MOVE_SIM_SCHEDULES", moveSchedules), envInt("MOVE_SIM_SEED", 1)

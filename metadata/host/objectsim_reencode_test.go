@@ -35,7 +35,7 @@ const (
 // TestObjectsSurviveSimulatedReencoding runs REENCODE_SIM_SCHEDULES schedules in worlds of 25; world i
 // has seed REENCODE_SIM_SEED + i.
 //
-//test:sim
+//test:sim REENCODE
 //test:race-soak
 func TestObjectsSurviveSimulatedReencoding(t *testing.T) {
 	schedules, first := envInt("REENCODE_SIM_SCHEDULES", reencodeSchedules), envInt("REENCODE_SIM_SEED", 1)

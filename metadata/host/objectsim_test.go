@@ -49,7 +49,7 @@ func envInt(name string, def uint64) uint64 {
 // TestObjectsSurviveSimulatedSchedules runs OBJECT_SIM_SCHEDULES schedules in worlds of 25; world i has seed
 // OBJECT_SIM_SEED + i.
 //
-//test:sim
+//test:sim OBJECT
 //test:race-soak
 func TestObjectsSurviveSimulatedSchedules(t *testing.T) {
 	schedules := envInt("OBJECT_SIM_SCHEDULES", 2000)

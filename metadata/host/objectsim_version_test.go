@@ -13,7 +13,7 @@ import (
 // TestVersionsSurviveSimulatedSchedules repeats the simulation with moves, while the first bucket's versioning is enabled and
 // suspended and noncurrent versions are read and removed. World i has seed VERSION_SIM_SEED + i.
 //
-//test:sim
+//test:sim VERSION
 //test:race-soak
 func TestVersionsSurviveSimulatedSchedules(t *testing.T) {
 	schedules, seed := envInt("VERSION_SIM_SCHEDULES", 500), envInt("VERSION_SIM_SEED", 1)

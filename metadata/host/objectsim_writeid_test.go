@@ -40,7 +40,7 @@ const (
 // TestWritesTakeEffectOnceInSimulatedSchedules runs WRITE_SIM_SCHEDULES schedules in worlds of 25; world i
 // has seed WRITE_SIM_SEED + i.
 //
-//test:sim
+//test:sim WRITE
 //test:race-soak
 func TestWritesTakeEffectOnceInSimulatedSchedules(t *testing.T) {
 	schedules, first := envInt("WRITE_SIM_SCHEDULES", writeSchedules), envInt("WRITE_SIM_SEED", 1)

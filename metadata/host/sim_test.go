@@ -65,7 +65,7 @@ func TestALogIsNotCutBelowASnapshotThatIsBeingInstalled(t *testing.T) {
 	}
 }
 
-//test:sim
+//test:sim HOST
 func TestSimulatedSchedulesKeepTheInvariants(t *testing.T) {
 	schedules := envInt("HOST_SIM_SCHEDULES", 1000)
 	seed := envInt("HOST_SIM_SEED", 1)

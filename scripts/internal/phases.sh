@@ -24,13 +24,33 @@ check_names() {
   done
 }
 
-# named NAME… prints a pattern for -run or -skip. It fails if a test has been renamed, which go test would not notice.
-named() {
-  local name IFS='|'
-  for name; do
-    grep -rqs --include='*_test.go' "^func $name(" . || { echo "$0: no test is named $name" >&2; return 1; }
-  done
-  echo "^($*)\$"
+# test_files PATTERN prints the test files that match, outside test data.
+test_files() { grep -rlE --include='*_test.go' --exclude-dir={testdata,node_modules,.git} "$1" . | sort; }
+
+# list_marked MARK [FILE…] prints the tests that have the comment //test:MARK. MARK may be several, as in 'slow|sim'.
+list_marked() {
+  local mark="^//test:($1)( |\$)" files=("${@:2}")
+  [ ${#files[@]} -gt 0 ] || mapfile -t files < <(test_files "$mark")
+  awk -F '[ (]' -v mark="$mark" '$0 ~ mark { found = 1 } /^func / && found { print $2; found = 0 }' "${files[@]}" </dev/null
+}
+
+# as_pattern turns the names on its input into a pattern for -run or -skip.
+as_pattern() { echo "^($(paste -sd '|'))\$"; }
+
+# marked MARK prints the pattern of the tests with a mark. It fails if there are none, which go test would not notice.
+marked() {
+  local names
+  names=$(list_marked "$1")
+  [ -n "$names" ] || { echo "$0: no test is marked //test:$1" >&2; return 1; }
+  as_pattern <<<"$names"
+}
+
+# select_marked MARK sets $selection to the arguments with which go test runs only the tests with a mark.
+select_marked() {
+  local pattern packages
+  pattern=$(marked "$1") || return
+  mapfile -t packages < <(test_files "^//test:($1)( |\$)" | xargs dirname | sort -u)
+  selection=(-run "$pattern" "${packages[@]}")
 }
 
 # attempt COMMAND… runs a command. If it fails, the phase goes on, but has failed.

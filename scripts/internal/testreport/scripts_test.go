@@ -21,13 +21,22 @@ program fake/gotestsum 'while [ "$1" != -- ]; do [ "$1" != --jsonfile ] || echo 
 program scripts/go-tool 'echo gotestsum'
 program scripts/test-tools true
 program scripts/test-apps-tools true
-grep -ohE '\b(Test|Fuzz)[A-Z]\w+' scripts/test scripts/soak | sed 's/.*/func &() {}/' >e2e/a_test.go
+marked() { name=$1; shift; printf '//test:%s\n' "$@"; echo "func $name() {}"; }
+{
+	marked TestPowerLoss 'alone for a reason' power deadline
+	marked TestPythonPackage smoke race-nodes
+	marked TestSimulated 'sim HOST' 'sim OBJECT' 'sim VERSION' 'sim REENCODE' 'sim WRITE' norace
+	marked TestMoves 'sim MOVE' race-soak
+	marked TestFaults race-full race-nodes-soak
+	echo 'func TestUnmarked() {}'
+} >e2e/a_test.go
 printf 'func FuzzOne() {}\nfunc TestLong() {\n\ttestcluster.%s(t)\n}\n' Soak >e2e/b_test.go
 mkdir -p s3 metadata/host
 echo 'func TestA() {}' | tee s3/a_test.go >metadata/host/a_test.go
-unset EVENTS QUICK_TIMEOUT FAIL GO RACE FUZZ FUZZ_TIME SIM_SCHEDULES POWER_CUTS; PATH=$PWD/fake:$PATH
+unset EVENTS QUICK_TIMEOUT FAIL GO RACE RACE_ALL FUZZ FUZZ_TIME SIM_SCHEDULES POWER_CUTS; PATH=$PWD/fake:$PATH
 `
 
+//test:slow
 func TestScriptsReportEveryFailure(t *testing.T) {
 	scripts, err := filepath.Abs("../..")
 	if err != nil {
@@ -64,12 +73,16 @@ func TestScriptsReportEveryFailure(t *testing.T) {
 		{quickThenRest(""), 0, runsAgain(`.*`)},
 		{quickThenRest(passed + `{"Action":"skip","Package":"objstore/s3","Test":"TestA/b"}`), 0, runsAgain("TestA|TestHost")},
 		{usesShort("func TestB") + quickThenRest(passed), 0, runsAgain("TestB|TestHost")},
+		{"marked TestB slow >s3/b_test.go; scripts/test quick", 0, `-short -skip \^\(TestSimulated\|TestMoves\|TestB\)\$ `},
+		{"marked TestB slow >s3/b_test.go; " + quickThenRest(passed), 0, runsAgain("TestB|TestHost")},
+		{"scripts/test race", 0, `-skip \^\(TestSimulated\|TestMoves\) … -run \^\(TestFaults\) … -run \^\(TestPythonPackage\)`},
+		{"RACE_ALL=1 scripts/test race", 0, `-skip \^\(TestSimulated\) … -run \^\(TestPythonPackage\|TestFaults\)`},
 		{usesShort("func seeds") + quickThenRest(passed), 0, runsAgain("TestA|TestHost")},
 		{usesShort("func TestMain") + quickThenRest(passed), 0, runsAgain("TestA|TestHost|TestMain")},
-		{"mkdir e2e/x; grep PowerLoss e2e/a_test.go >e2e/x/a_test.go; scripts/test alone", 0, `\$ ./e2e ./e2e/x\n`},
+		{"mkdir e2e/x; marked TestX alone >e2e/x/a_test.go; scripts/test alone", 0, `\$ ./e2e ./e2e/x\n`},
 		{"EVENTS='too busy to check a time limit' scripts/soak deadlines", 1, `on an idle machine\nFAIL: deadlines\.`},
 		{"FAIL='^build -race' scripts/test race demo", 1, `demo +0:\d\d +0:\d\d +ok … FAIL: race\.`},
-		{"sed -i /TestPowerLoss/d e2e/a_test.go; scripts/test alone", 1, `no test is named TestPowerLoss`},
+		{"sed -i /alone/d e2e/a_test.go; scripts/test alone", 1, `no test is marked //test:alone`},
 		{"scripts/test rase", 2, `unknown name 'rase'; choose from: .* race`},
 		{"scripts/soak", 0, `-fuzz \^FuzzOne\$ … POWER_CUTS=100 … test-fabric … -run \^\(TestLong\)\$ ./e2e\n … PASS`},
 		{"FAIL='invariants.*Moves|FuzzOne' scripts/soak sim,fuzz", 1,
