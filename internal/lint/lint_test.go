@@ -18,7 +18,8 @@ func TestTheTreeFollowsTheRules(t *testing.T) {
 		check func([]*File) []Problem
 	}{{"imports", CheckImports}, {"linking", CheckLinking},
 		{"state", CheckState}, {"style", CheckStyle}, {"settings", CheckSettings}, {"text", CheckText}, {"names", CheckNamedFiles},
-		{"statements", CheckStatements}} {
+		{"statements", CheckStatements}, {"marks", CheckMarks}, {"folders", CheckFolders},
+		{"introductions", CheckIntroductions}, {"interfaces", CheckOptionalInterfaces}} {
 		t.Run(rule.name, func(t *testing.T) {
 			for _, p := range rule.check(files) {
 				t.Error(p)
