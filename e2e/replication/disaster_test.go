@@ -74,6 +74,11 @@ func survivesFaults(r *rig, source *site, kills int, links ...*link) {
 		for _, l := range links { // a later write would leave a duplicate until the key's recheck
 			r.await(source, "the end of the dead leader's requests", func() bool { return l.open.Load() == 0 })
 		}
+		for _, l := range links {
+			if len(source.Running()) > 0 { // the new leader needs nothing from the dead one
+				l.drain()
+			}
+		}
 		r.restart(source)
 		for _, l := range links {
 			l.converges()

@@ -45,7 +45,6 @@ func TestPythonUnits(t *testing.T) {
 	runLogged(t, cmd)
 }
 
-//test:smoke
 func TestPythonPackage(t *testing.T) {
 	python := clusterPython(t, "pytest", "botocore", "numpy")
 	start(t, 4).runPython(python, "-m pytest "+cmp.Or(*pytestArgs, "tests/cluster"))
