@@ -1,6 +1,16 @@
 // Package console serves the web console on the admin port. It has no authority of its own: a page signs ordinary admin and S3
 // requests with the signed-in user's key or role session (see package ui).
 //
+// Deleting an object takes this path:
+//
+//  1. console.go checks the request's origin, its session and its CSRF token.
+//  2. internal/buckets/delete.go reads the form, and asks for an S3 request (internal/ui/s3.go).
+//  3. internal/ui/backend.go hands the signed request to the node's S3 handler, which authorizes it
+//     like any other.
+//  4. internal/ui/call.go redirects the browser, or renders the error.
+//
+// This package has what all pages share:
+//
 //	console.go   the routes, and the checks before every handler
 //	signin.go    signing in and out, and the cookie
 //	signon.go    signing in through an OpenID Connect provider
@@ -8,7 +18,7 @@
 //	limiter.go   the limit on failed sign-ins
 //	origin.go    which connections may use the console
 //
-// The other packages in this folder are the console's sections. The handler is safe for concurrent use.
+// Apart from ui, the packages in internal are the console's sections. The handler is safe for concurrent use.
 //
 // The cookie holds only a random session ID. It is HttpOnly and SameSite=Strict, and Secure over HTTPS.
 // Every change needs the session's CSRF token and the console's own origin. The content security policy

@@ -1,8 +1,3 @@
-// Package metadata is the state of metadata groups: which rows there are and how they are encoded (rows.go, keys.go),
-// what a log entry does to them (apply.go), and what can be asked of them (query.go). Apply is a pure function of the
-// group's state and the entry: no copy of group 0, no clock, no randomness, no map iteration order (PROTOCOLS A).
-//
-// It knows no Raft (metadata/host drives it), no network (metadata/router finds the leader) and no drives.
 package metadata
 
 import (

@@ -3,6 +3,9 @@
 //
 // A Store and a Bucket may be used concurrently. A Transfer belongs to one key.
 //
+// To replicate one key, survey.go reads its versions in both stores, plan.go pairs them by their
+// stamps, and sync.go has copy.go send each one that the destination lacks.
+//
 //	store.go       requests to either store; transport.go bounds them; element.go is their XML
 //	listing.go     listings, grouped by key
 //	stamp.go       how a copy names its original; inspect.go reads that

@@ -1,6 +1,11 @@
 // Package iam authenticates callers, decides what they may do, and manages users, groups, access keys and policies.
 // Its state is in group 0. It knows nothing of HTTP. An Authority is safe for concurrent use.
 //
+// For a signed GET, identity.go finds the holder of the access key, and fresh.go checks that this
+// node's copy of the keys is recent. authorize.go then has package policy evaluate the user's and the
+// bucket's policies. Package bucketpin ties the request to the bucket that was judged, and a denial
+// becomes an event of package audit. Package oidc verifies the tokens of outside providers.
+//
 //	identity.go   Identify: who holds an access key
 //	session.go    temporary credentials; token.go is their format
 //	role.go       OpenID Connect providers and roles; webidentity.go admits their tokens

@@ -5,6 +5,10 @@
 // member for its report, has package condition judge them, and proposes changes to group 0. Its
 // exported methods are safe for concurrent use.
 //
+// For example, a drain enters through layout.go. survey.go gathers the reports, and drain.go has the
+// drive marked in group 0 if the cluster can do without it. On that group's leader, rebalancer.go then
+// starts the moves, which package repair carries out. Package auditlog records who asked.
+//
 //	service.go            the dependencies
 //	report.go, links.go   this node's report; survey.go gathers those of all nodes
 //	info.go, metrics.go   admin info and the cluster-wide metrics

@@ -1,9 +1,3 @@
-// Package membership makes a node a member of its cluster and tracks the other members.
-//
-// Establish reads the node's identity, or creates or joins a cluster (identity.go). Member registers each start in
-// group 0 and resolves the other nodes' addresses (member.go), and hears which nodes are up (gossip.go). Admitter answers
-// the join requests of new nodes (admit.go). rack.go records the node's rack, and removed.go stops a node that was removed.
-// Exported methods are safe for concurrent use.
 package membership
 
 import (

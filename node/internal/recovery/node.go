@@ -1,10 +1,3 @@
-// Package recovery implements objstore recover, which restarts the Raft groups that have lost their majority
-// (docs/decisions/0012-offline-recovery.md).
-//
-// Every surviving node is stopped and opens its folders as a Node (node.go, salvage.go, steps.go). One of them coordinates, and the
-// others wait for it (peer.go). The coordinator collects their reports (survey.go), reads the backup (backup.go), makes a
-// plan (plan.go, keys.go, print.go), and applies it in rounds (apply.go). Nothing is written before the first round. A plan depends
-// only on what the folders hold, so an interrupted recovery is simply run again.
 package recovery
 
 import (

@@ -1,0 +1,13 @@
+// Package base groups small building blocks that know nothing of objects or shards. It has no code
+// of its own, and every layer may import its packages.
+//
+//	fair, newcomers   share slots, bytes and connections among callers
+//	retry, cadence    pause between attempts, and between periodic tasks
+//	parallel, stack   run short steps on goroutines
+//	parse, plural     read what people type; count things in messages
+//	cli               subcommands, shell quoting and terminal output
+//	hash              fast CRC32C, MD5 and SHA-256
+//	machine           the cores, memory and links that the process may use
+//	compaction        schedules Pebble's compactions
+//	claim             decides which of several processes may act as a node
+package base
