@@ -70,7 +70,7 @@ func (s *nodeSet) markAvoided(n *node) bool {
 }
 
 func (s *nodeSet) backOffLocked(n *node) {
-	n.backoff = min(max(2*n.backoff, s.timing.firstBackoff), s.timing.maxBackoff)
+	n.backoff = retry.Next(n.backoff, s.timing.firstBackoff, s.timing.maxBackoff)
 	n.recheckAt = time.Now().Add(n.backoff)
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/verbs"
 )
 
@@ -53,7 +54,7 @@ func (h *health) fail(began time.Time, t healthTiming, factor int) {
 	}
 	h.failedAt = time.Now()
 	least, most := time.Duration(factor)*t.firstBackoff, time.Duration(factor)*t.maxBackoff
-	h.backoff = min(max(2*h.backoff, least, 5*h.failedAt.Sub(began)), most)
+	h.backoff = retry.Next(h.backoff, max(least, 5*h.failedAt.Sub(began)), most)
 	h.retryAt = h.failedAt.Add(h.backoff)
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"strconv"
 	"time"
@@ -44,13 +43,15 @@ func parseRetryAfter(value string) time.Duration {
 
 // retrySlowDown calls attempt until it reports no SlowDown or the retries are used up. It fails only if ctx ends in a pause.
 func retrySlowDown(ctx context.Context, retries int, attempt func() *Error) error {
-	for backoff := firstBackoff; ; backoff, retries = min(2*backoff, maxBackoff), retries-1 {
+	for backoff := firstBackoff; ; backoff = retry.Next(backoff, firstBackoff, maxBackoff) {
 		slowDown := attempt()
 		if slowDown == nil || retries <= 0 || slowDown.retryAfter > maxRetryAfter {
 			return nil
 		}
+		retries--
+		// Jitter spreads a burst that was refused together. It only adds, to respect Retry-After.
 		pause := max(backoff, slowDown.retryAfter)
-		if !retry.Pause(ctx, pause+rand.N(pause/2)) { // the jitter spreads a burst that was refused together
+		if !retry.Pause(ctx, pause/2+retry.Jitter(pause)) {
 			return oerr.E("client.retry", oerr.KindOf(ctx.Err()), fmt.Errorf("%w after %w", ctx.Err(), slowDown))
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/base/retry"
 	"objstore/internal/iam/bucketpin"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -98,7 +99,7 @@ func (f *feed) follow(ctx context.Context) error {
 		} else if time.Since(renewed) >= watchLifetime || oerr.Is(err, oerr.Corrupt) {
 			return err
 		}
-		pause = min(max(2*pause, minWatchPause), maxWatchPause)
+		pause = retry.Next(pause, minWatchPause, maxWatchPause)
 		if len(changes) > 0 {
 			pause = minWatchPause
 		}

@@ -214,7 +214,7 @@ func (s *bucketScanner) takeTurn(ctx context.Context, b *bucketTask) {
 	case oerr.Is(err, oerr.PreconditionFailed): // the rules have changed
 		b.stale = true
 	default:
-		b.retry.delay = min(max(2*b.retry.delay, backoffMin), backoffMax)
+		b.retry.delay = retry.Next(b.retry.delay, backoffMin, backoffMax)
 		b.retry.at = time.Now().Add(b.retry.delay)
 		s.failed(ctx, "bucket "+b.name, err)
 	}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"objstore/cluster"
+	"objstore/internal/base/retry"
 	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
@@ -316,7 +317,7 @@ func (g *groupMover) backOff(id moveID, why string, took time.Duration) {
 	if !again {
 		took = 0
 	}
-	s.delay = min(max(2*s.delay, blob.HoldMin), blob.HoldMax)
+	s.delay = retry.Next(s.delay, blob.HoldMin, blob.HoldMax)
 	s.handled = max(s.handled, g.mu.handled[id])
 	s.at, s.why = time.Now().Add(max(s.delay, took)), why
 	g.mu.stuck[id] = s

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/base/retry"
 	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/metadata"
@@ -170,7 +171,7 @@ func (w *Worker) backOffLocked(id rowID, lost bool) {
 			break
 		}
 	}
-	r.delay = min(max(2*r.delay, backoffMin), backoffMax)
+	r.delay = retry.Next(r.delay, backoffMin, backoffMax)
 	if lost {
 		r.delay = backoffMax
 	}

@@ -11,6 +11,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/base/retry"
 	"objstore/internal/blob/readlease"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -155,7 +156,7 @@ func (r *retirer) runPass(ctx context.Context, pgs []ident.PG) (err error) {
 	if r.mu.advanced {
 		r.backoff = backoff{}
 	} else { // blobs that keep failing take at most half of the time
-		r.backoff.delay = min(max(2*r.backoff.delay, roundInterval), maxRetireDelay)
+		r.backoff.delay = retry.Next(r.backoff.delay, roundInterval, maxRetireDelay)
 		r.backoff.at = time.Now().Add(max(r.backoff.delay, time.Since(began)))
 	}
 	return refused

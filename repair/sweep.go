@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/base/retry"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 )
@@ -78,7 +79,7 @@ func (s *sweeper) round(ctx context.Context) {
 	if !p.scan(ctx, sweepName(p.drive), 0) {
 		return
 	}
-	s.ended, s.pause = time.Now(), min(max(2*s.pause, sweepPauseMin), sweepPauseMax)
+	s.ended, s.pause = time.Now(), retry.Next(s.pause, sweepPauseMin, sweepPauseMax)
 	if s.started && !p.unfinished && !s.hasLeftovers(ctx) {
 		w.saveSweep(p.drive, sweepState{Done: s.request})
 	}

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/edge/clientwait"
 )
 
@@ -85,7 +86,8 @@ func (c probedConn) Probe(ctx context.Context) error {
 	if err := c.conn.SetWriteDeadline(time.Time{}); err != nil {
 		return err
 	}
-	for wait := 250 * time.Microsecond; ; wait = min(2*wait, maxAckPoll) {
+	const first = 250 * time.Microsecond
+	for wait := first; ; wait = retry.Next(wait, first, maxAckPoll) {
 		if done, err := c.acknowledged(); done || err != nil {
 			return err
 		}

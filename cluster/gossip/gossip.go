@@ -21,6 +21,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -199,7 +200,7 @@ func (g *Gossip) join(ctx context.Context) {
 	wait := firstJoin
 	for {
 		g.joinMissing(ctx)
-		t := time.NewTimer(wait)
+		t := time.NewTimer(retry.Jitter(wait))
 		select {
 		case <-ctx.Done():
 			t.Stop()
@@ -208,7 +209,7 @@ func (g *Gossip) join(ctx context.Context) {
 			t.Stop()
 			wait = firstJoin
 		case <-t.C:
-			wait = min(2*wait, rejoinEvery)
+			wait = retry.Next(wait, firstJoin, rejoinEvery)
 		}
 	}
 }

@@ -33,6 +33,7 @@ const (
 	unreadableCode     = "SlowDownRead"
 	unreadableAttempts = 2
 	firstPause         = 200 * time.Millisecond
+	maxPause           = 15 * time.Second
 )
 
 // Each error of a store wraps one of these.
@@ -395,7 +396,9 @@ func (s *Store) retry(ctx context.Context, try func() error) error {
 // after which the caller could only start all over.
 func (s *Store) retryBriefly(ctx context.Context, try func() error) error {
 	err := s.retry(ctx, try)
-	for n := 1; n < briefAttempts && Transient(err) && retry.Pause(ctx, firstPause<<(n-1)); n++ {
+	pause := firstPause
+	for n := 1; n < briefAttempts && Transient(err) && retry.Pause(ctx, pause); n++ {
+		pause = retry.Next(pause, firstPause, maxPause)
 		err = try()
 	}
 	return err
@@ -403,13 +406,15 @@ func (s *Store) retryBriefly(ctx context.Context, try func() error) error {
 
 // WithRetries repeats try while its failure is transient, at most MaxAttempts times.
 func WithRetries(ctx context.Context, try func() error) error {
+	var pause time.Duration
 	for attempt := 1; ; attempt++ {
+		pause = retry.Next(pause, firstPause, maxPause) // without jitter: MaxAttempts relies on the sum
 		switch err := try(); {
 		case !Transient(err):
 			return err
 		case attempt == MaxAttempts, attempt >= unreadableAttempts && Response(err).Code == unreadableCode:
 			return OutageError{err}
-		case !retry.Pause(ctx, firstPause<<(attempt-1)):
+		case !retry.Pause(ctx, pause):
 			return context.Cause(ctx)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -108,7 +109,7 @@ func (l *leaders) route(ctx context.Context, g ident.Group, window time.Duration
 	}
 	ctx, cancel := context.WithDeadline(ctx, began.Add(window))
 	defer cancel()
-	for backoff := backoffMin; ctx.Err() == nil; backoff = min(2*backoff, backoffMax) {
+	for backoff := backoffMin; ctx.Err() == nil; backoff = retry.Next(backoff, backoffMin, backoffMax) {
 		l.round(ctx, g, f, &o)
 		if o.done {
 			return o

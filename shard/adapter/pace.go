@@ -3,6 +3,8 @@ package adapter
 import (
 	"cmp"
 	"time"
+
+	"objstore/internal/base/retry"
 )
 
 // Limits of the pauses before a device that failed is opened again.
@@ -30,6 +32,6 @@ func (p *Pace) Next(now time.Time) time.Duration {
 		p.pause = 0
 	}
 	p.opened = time.Time{}
-	p.pause = min(max(2*p.pause, cmp.Or(p.First, FirstPause)), MaxPause)
+	p.pause = retry.Next(p.pause, cmp.Or(p.First, FirstPause), MaxPause)
 	return p.pause
 }

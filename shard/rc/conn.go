@@ -251,7 +251,8 @@ func (c *Conn) release() {
 // bury destroys a retired connection that carries nothing. A queue pair that cannot be destroyed is tried again for as long
 // as the fabric lives.
 func (c *Conn) bury(ctx context.Context) {
-	for pause := c.f.cfg.RetryPause / 2; ; pause = min(2*pause, maxPause) {
+	first := c.f.cfg.RetryPause / 2
+	for pause := first; ; pause = retry.Next(pause, first, maxPause) {
 		err := c.destroy()
 		if err == nil {
 			break

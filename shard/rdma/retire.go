@@ -86,7 +86,7 @@ func (e *endpoint) persist(f func() error) bool {
 			e.r.reportStuck(err)
 		}
 		if retry.Pause(e.r.f.ctx, wait) {
-			wait = min(2*wait, maxCooldown)
+			wait = retry.Next(wait, first, maxCooldown)
 			continue
 		}
 		if late++; late == closingTries {

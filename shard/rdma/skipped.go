@@ -29,7 +29,8 @@ func noLinkError(port RailConfig) error {
 
 // retrySkipped makes a port a rail once it is usable: its link, address or DCB state may appear after the node has started.
 func (f *Fabric) retrySkipped(port SkippedPort) {
-	for pause := f.cfg.RetryPause / 2; retry.Pause(f.ctx, pause); pause = min(2*pause, maxCooldown) {
+	first := f.cfg.RetryPause / 2
+	for pause := first; retry.Pause(f.ctx, pause); pause = retry.Next(pause, first, maxCooldown) {
 		plan, err := inspect(&f.cfg, f.lib, port.Port, port.number)
 		if err == nil && plan.kind == verbs.GIDTypeIB && plan.atStart.State != verbs.PortActive {
 			err = noLinkError(port.Port)

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	backoff "objstore/internal/base/retry"
 	"objstore/internal/oerr"
 )
 
@@ -99,7 +100,8 @@ func (d *drive) release() error {
 
 // waitZero polls until n is zero. It returns false if timeout fires first.
 func waitZero(n *atomic.Int64, timeout <-chan time.Time) bool {
-	for wait := 50 * time.Microsecond; n.Load() != 0; wait = min(2*wait, 10*time.Millisecond) {
+	const first = 50 * time.Microsecond
+	for wait := first; n.Load() != 0; wait = backoff.Next(wait, first, 10*time.Millisecond) {
 		select {
 		case <-time.After(wait):
 		case <-timeout:

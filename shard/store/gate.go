@@ -3,6 +3,8 @@ package store
 import (
 	"sync/atomic"
 	"time"
+
+	backoff "objstore/internal/base/retry"
 )
 
 // gate lets the reclaimer wait until every read that began before a moment has ended, at the price of two atomic
@@ -38,7 +40,8 @@ func (g *gate) drain(within time.Duration) bool {
 }
 
 func (g *gate) empty(side uint32, deadline time.Time) bool {
-	for wait := 50 * time.Microsecond; g.in[side].Load() != 0; wait = min(2*wait, 20*time.Millisecond) {
+	const first = 50 * time.Microsecond
+	for wait := first; g.in[side].Load() != 0; wait = backoff.Next(wait, first, 20*time.Millisecond) {
 		if time.Now().After(deadline) {
 			return false
 		}

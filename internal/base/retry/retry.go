@@ -34,12 +34,27 @@ func Signal(ch chan<- struct{}) {
 	}
 }
 
-// Backoff returns the pause after one or more consecutive failures. It starts at first and doubles,
-// at most ten times, up to limit. It is then shortened at random by up to half, so that nodes that
-// lost a peer together do not come back together.
+// Next returns the delay that follows previous in an exponential back-off: twice as long, but at
+// least first and at most limit. A caller starts over by passing 0.
+//
+// The result is exact, which suits local polling and times that are promised. A retry that many
+// nodes may make at once waits for Jitter of it.
+func Next(previous, first, limit time.Duration) time.Duration {
+	return min(max(2*previous, first), limit)
+}
+
+// Jitter shortens a delay at random by up to half, so that nodes that lost a peer together do not
+// come back together.
+func Jitter(d time.Duration) time.Duration { return d/2 + rand.N(d/2+1) }
+
+// Backoff combines Next and Jitter for callers that count consecutive failures, starting at 1. The
+// delay doubles at most ten times.
 func Backoff(failures int, first, limit time.Duration) time.Duration {
-	d := min(first<<min(failures-1, maxDoublings), limit)
-	return d/2 + rand.N(d/2+1)
+	var d time.Duration
+	for range min(failures, 1+maxDoublings) {
+		d = Next(d, first, limit)
+	}
+	return Jitter(d)
 }
 
 // Transient reports whether a call that failed with err may succeed later.

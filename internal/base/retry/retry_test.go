@@ -42,6 +42,17 @@ func TestAnEndedContextWinsOverAnElapsedPause(t *testing.T) {
 	}
 }
 
+func TestNextDoublesExactlyBetweenItsBounds(t *testing.T) {
+	for previous, want := range map[time.Duration]time.Duration{0: 4, 1: 4, 4: 8, 8: 16, 16: 20, 20: 20} {
+		if got := Next(previous, 4, 20); got != want {
+			t.Errorf("after %s: %s, expected %s", previous, got, want)
+		}
+	}
+	if got := Next(0, 30, 20); got != 20 {
+		t.Errorf("a first delay above the limit: %s, expected the limit", got)
+	}
+}
+
 func TestBackoffDoublesUpToItsLimitWithJitter(t *testing.T) {
 	for failures, most := range map[int]time.Duration{1: 4, 2: 8, 3: 16, 4: 20, 1 << 30: 20} {
 		low, high := most, time.Duration(0)

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/s3/rdma"
 	"objstore/s3/rdma/rc"
 )
@@ -79,7 +80,7 @@ func (p *penalties) record(client rc.Owner, began, now time.Time) time.Duration 
 	if now.Sub(o.until) >= penaltyReset {
 		o.penalty = 0
 	}
-	o.penalty = min(max(2*o.penalty, firstPenalty), maxPenalty)
+	o.penalty = retry.Next(o.penalty, firstPenalty, maxPenalty)
 	o.errors, o.until = nil, now.Add(o.penalty)
 	return o.penalty
 }

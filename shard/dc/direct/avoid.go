@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/shard"
 	"objstore/shard/dc"
@@ -73,7 +74,7 @@ func (a *avoidance) probed(o *outage) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.mu.probing = false
-	o.probed, o.pause = time.Now(), min(max(2*o.pause, firstProbePause), maxProbePause)
+	o.probed, o.pause = time.Now(), retry.Next(o.pause, firstProbePause, maxProbePause)
 }
 
 // replied records a sign of life, which may be a refusal.

@@ -53,7 +53,8 @@ func (r *Renewer) Run(ctx context.Context) {
 		wait := checkInterval
 		if err := r.Check(ctx); err != nil {
 			r.cfg.Log.Warn("could not renew the node certificate; retrying", "expires", r.cfg.Credentials.Expiry(), "error", err)
-			wait, backoff = backoff, min(2*backoff, checkInterval)
+			wait = retry.Jitter(backoff)
+			backoff = retry.Next(backoff, firstRetry, checkInterval)
 		} else {
 			backoff = firstRetry
 		}

@@ -27,7 +27,7 @@ func (s *Service) Run(ctx context.Context) {
 	for pause := followInterval; retry.Pause(ctx, cadence.Align(pause)); {
 		if _, err := s.settle(ctx, request{}); err != nil && ctx.Err() == nil {
 			s.deps.Log.Warn("could not update this node's cluster keys; retrying", "error", err)
-			pause = min(2*pause, maxFollowPause)
+			pause = retry.Next(pause, followInterval, maxFollowPause)
 		} else {
 			pause = followInterval
 		}

@@ -77,7 +77,7 @@ func (s *Sealer) Run(ctx context.Context) {
 	for wait := time.Duration(0); retry.Pause(ctx, cadence.Align(wait)); {
 		if err := s.Check(ctx, time.Now()); err != nil && ctx.Err() == nil {
 			s.cfg.Log.Warn("could not update the sealed secrets; retrying", "error", err)
-			wait = min(max(2*wait, checkInterval), fileInterval)
+			wait = retry.Next(wait, checkInterval, fileInterval)
 		} else {
 			wait = checkInterval
 		}

@@ -31,7 +31,7 @@ func (e *refusedError) Unwrap() error { return e.error }
 
 // ask sends the request until the member admits or refuses it, or ctx ends.
 func ask(ctx context.Context, cfg Config, token pki.Token, req pki.JoinRequest) (*pki.JoinReply, error) {
-	wait := time.Second
+	var wait time.Duration
 	for {
 		if err := checkMember(ctx, cfg, token); err != nil {
 			return nil, err
@@ -53,10 +53,10 @@ func ask(ctx context.Context, cfg Config, token pki.Token, req pki.JoinRequest) 
 		}
 		cfg.Log.Warn("join failed; retrying until it succeeds: if that member is down, start it, or give --join the address of another",
 			"member", cfg.Member, "error", err)
-		if !retry.Pause(ctx, wait) {
+		wait = retry.Next(wait, time.Second, maxBackoff)
+		if !retry.Pause(ctx, retry.Jitter(wait)) {
 			return nil, context.Cause(ctx)
 		}
-		wait = min(2*wait, maxBackoff)
 	}
 }
 

@@ -147,7 +147,7 @@ func (w *watcher) notePending() {
 // settle returns when this process holds a claim that no answering peer refuses, or ctx ends.
 func (w *watcher) settle(ctx context.Context) error {
 	began, warnAfter := time.Now(), firstWarning
-	for pause := claimPause; ; pause = min(2*pause, watchInterval) {
+	for pause := claimPause; ; pause = retry.Next(pause, claimPause, watchInterval) {
 		missing, cause, err := w.attempt(ctx)
 		if _, p := w.current(); err != nil || p == holding {
 			return err

@@ -55,8 +55,8 @@ func (b *Book) Run(ctx context.Context, src cluster.Source) {
 			b.cfg.Log.Warn(noPeersWarning, "cluster", v.ClusterID, "tried", targets[:min(len(targets), 8)], "error", r.err)
 			warnAfter += min(warnAfter, maxWarningGap)
 		}
-		retry.Pause(ctx, pause)
-		pause = min(2*pause, maxPause)
+		retry.Pause(ctx, retry.Jitter(pause))
+		pause = retry.Next(pause, minPause, maxPause)
 	}
 }
 
