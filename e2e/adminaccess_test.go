@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/credentials"
@@ -21,6 +20,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
 )
 
@@ -137,11 +137,7 @@ func checkEveryAdminRoute(o operator) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if key.Secret != "" {
-				date, signature := sigv4.New(key.AccessKey, key.Secret, o.Region, admin.Service).Sign(time.Now(),
-					sigv4.Request{Method: method, Host: r.Host, Path: path, Query: r.URL.RawQuery, Hash: sigv4.EmptyPayload})
-				r.Header = http.Header{"X-Amz-Date": {date}, "Authorization": {signature}, "X-Amz-Content-Sha256": {sigv4.EmptyPayload}}
-			}
+			testclient.Client{AccessKey: key.AccessKey, SecretKey: key.Secret, Region: o.Region}.Sign(r, sigv4.EmptyPayload)
 			resp, err := http.DefaultClient.Do(r)
 			if err != nil {
 				t.Fatal(err)

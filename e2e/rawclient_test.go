@@ -4,12 +4,10 @@ import (
 	"bytes"
 	"context"
 	"crypto/md5"
-	"crypto/sha256"
 	"encoding/hex"
 	"encoding/xml"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -19,17 +17,15 @@ import (
 
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testclient"
 )
-
-const maxRawBody = 64 << 20 // bytes of an answer
 
 // errNotSent marks a request that no server can have seen: the connection could not be opened.
 var errNotSent = errors.New("not sent")
 
 // rawClient speaks S3 without retries: a history is worth something only when every request is one attempt.
 type rawClient struct {
-	signer *sigv4.Signer
-	http   *http.Client
+	client testclient.Client
 }
 
 // rawAnswer is a whole answer.
@@ -41,17 +37,17 @@ type rawAnswer struct {
 }
 
 func newRawClient(c *cluster, timeout time.Duration) *rawClient {
-	return &rawClient{
-		signer: sigv4.New(c.AccessKey, c.SecretKey, c.Region, "s3"),
-		http: &http.Client{Timeout: timeout, Transport: &http.Transport{
+	return &rawClient{testclient.Client{
+		AccessKey: c.AccessKey, SecretKey: c.SecretKey, Region: c.Region,
+		HTTP: &http.Client{Timeout: timeout, Transport: &http.Transport{
 			DialContext:         (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
 			MaxIdleConnsPerHost: 64,
 			DisableCompression:  true,
 		}},
-	}
+	}}
 }
 
-func (rc *rawClient) close() { rc.http.CloseIdleConnections() }
+func (rc *rawClient) close() { rc.client.HTTP.CloseIdleConnections() }
 
 // do sends one request. An error other than errNotSent leaves the outcome unknown; so does a status of 500 and more.
 func (rc *rawClient) do(ctx context.Context, endpoint, method, bucket, key, query string, body []byte, header ...string) (rawAnswer, error) {
@@ -63,35 +59,12 @@ func (rc *rawClient) do(ctx context.Context, endpoint, method, bucket, key, quer
 	if query != "" {
 		target += "?" + query
 	}
-	req, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
-	if err != nil {
-		return rawAnswer{}, err
+	resp, err := rc.client.Do(ctx, method, target, body, header...)
+	var op *net.OpError
+	if errors.As(err, &op) && op.Op == "dial" {
+		err = fmt.Errorf("%w: %w", errNotSent, err)
 	}
-	sum := sha256.Sum256(body)
-	hash := hex.EncodeToString(sum[:])
-	signed := sigv4.Request{Method: method, Host: req.URL.Host, Path: path, Query: query, Hash: hash}
-	for i := 0; i+1 < len(header); i += 2 {
-		req.Header.Set(header[i], header[i+1])
-		if name := strings.ToLower(header[i]); strings.HasPrefix(name, "x-amz-") {
-			signed.Extra = append(signed.Extra, sigv4.Header{Name: name, Value: header[i+1]})
-		}
-	}
-	date, auth := rc.signer.Sign(time.Now(), signed)
-	req.Header.Set("X-Amz-Date", date)
-	req.Header.Set("X-Amz-Content-Sha256", hash)
-	req.Header.Set("Authorization", auth)
-	res, err := rc.http.Do(req)
-	if err != nil {
-		var op *net.OpError
-		if errors.As(err, &op) && op.Op == "dial" {
-			return rawAnswer{}, fmt.Errorf("%w: %w", errNotSent, err)
-		}
-		return rawAnswer{}, err
-	}
-	defer res.Body.Close()
-	a := rawAnswer{status: res.StatusCode, etag: strings.Trim(res.Header.Get("ETag"), `"`), header: res.Header}
-	a.body, err = io.ReadAll(io.LimitReader(res.Body, maxRawBody))
-	return a, err
+	return rawAnswer{status: resp.Status, etag: resp.ETag(), body: resp.Body, header: resp.Header}, err
 }
 
 // settled is do for those who want the answer and keep no history: a request is made again as long as it has none, or is

@@ -1,16 +1,13 @@
 package e2e
 
 import (
-	"io"
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
-	"objstore/admin"
-	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/testclient"
 )
 
 func TestTheSettingsForDirectReadsAndMutexProfilesReachTheNode(t *testing.T) {
@@ -48,15 +45,8 @@ func readsDirectly(t *testing.T) bool {
 }
 
 func (c *cluster) mutexProfile(t *testing.T) string {
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, c.Nodes[0].Admin+"/debug/pprof/mutex?debug=1", nil)
+	client := testclient.Client{AccessKey: c.AccessKey, SecretKey: c.SecretKey, Region: c.Region}
+	resp, err := client.Do(t.Context(), http.MethodGet, c.Nodes[0].Admin+"/debug/pprof/mutex?debug=1", nil)
 	must(t, err)
-	date, signature := sigv4.New(c.AccessKey, c.SecretKey, c.Region, admin.Service).Sign(time.Now(),
-		sigv4.Request{Method: r.Method, Host: r.Host, Path: r.URL.Path, Query: r.URL.RawQuery, Hash: sigv4.EmptyPayload})
-	r.Header = http.Header{"X-Amz-Date": {date}, "Authorization": {signature}, "X-Amz-Content-Sha256": {sigv4.EmptyPayload}}
-	resp, err := http.DefaultClient.Do(r)
-	must(t, err)
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	must(t, err)
-	return string(text)
+	return string(resp.Body)
 }

@@ -2,43 +2,32 @@ package console
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"objstore/e2e/internal/browser"
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
 )
 
-// putEmpty stores n empty objects. It signs its own requests, because the AWS SDK would use more CPU than the cluster.
+// putEmpty stores n empty objects. It avoids the AWS SDK, which would use more CPU than the cluster.
 func (c *cluster) putEmpty(t *testing.T, bucket string, n int, key func(int) string) {
 	t.Helper()
 	const workers = 128
 	transport := &http.Transport{MaxIdleConnsPerHost: workers}
 	defer transport.CloseIdleConnections()
-	signer := sigv4.New(c.AccessKey, c.SecretKey, c.Region, "s3")
+	client := testclient.Client{AccessKey: c.AccessKey, SecretKey: c.SecretKey, Region: c.Region,
+		HTTP: &http.Client{Transport: transport}}
 	group, ctx := errgroup.WithContext(t.Context())
 	put := func(key string) error {
-		r, err := http.NewRequestWithContext(ctx, http.MethodPut, c.Nodes[len(c.Nodes)-1].S3+"/"+bucket+"/"+sigv4.Escape(key), http.NoBody)
-		if err != nil {
-			return err
-		}
-		date, authorization := signer.Sign(time.Now(), sigv4.Request{Method: r.Method, Host: r.Host, Path: r.URL.EscapedPath(), Hash: sigv4.EmptyPayload})
-		r.Header = http.Header{"X-Amz-Date": {date}, "X-Amz-Content-Sha256": {sigv4.EmptyPayload}, "Authorization": {authorization}}
-		response, err := transport.RoundTrip(r)
-		if err != nil {
-			return err
-		}
-		defer response.Body.Close()
-		body, err := io.ReadAll(response.Body)
-		if response.StatusCode != http.StatusOK {
-			return fmt.Errorf("put %s: %s: %s", key, response.Status, body)
+		resp, err := client.Do(ctx, http.MethodPut, c.Nodes[len(c.Nodes)-1].S3+"/"+bucket+"/"+sigv4.Escape(key), nil)
+		if err == nil && resp.Status != http.StatusOK {
+			return fmt.Errorf("put %s: status %d: %s", key, resp.Status, resp.Body)
 		}
 		return err
 	}

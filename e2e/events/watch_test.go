@@ -12,9 +12,6 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/minio/minio-go/v7/pkg/signer"
-
-	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )
@@ -117,10 +114,9 @@ func (r *rig) watchThroughFailures() {
 func (r *rig) stopWatchedNode(i int) {
 	s := r.nodes[i]
 	r.Call(s, "PUT", "quiet", "", "")
-	q, err := http.NewRequestWithContext(r.Context(), http.MethodGet, s.URL+"/quiet?events=s3%3AObjectCreated%3APut", nil)
+	q, err := s.Raw().NewRequest(r.Context(), http.MethodGet, s.URL+"/quiet?events=s3%3AObjectCreated%3APut", nil)
 	r.Check(err)
-	q.Header.Set("X-Amz-Content-Sha256", sigv4.EmptyPayload)
-	resp, err := new(http.Transport).RoundTrip(signer.SignV4(*q, s.AccessKey, s.SecretKey, "", "us-east-1"))
+	resp, err := new(http.Transport).RoundTrip(q)
 	r.Check(err)
 	defer resp.Body.Close()
 	r.Check(r.cluster.Refresh())

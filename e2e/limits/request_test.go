@@ -8,7 +8,6 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -18,6 +17,7 @@ import (
 
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testclient"
 )
 
 // route is one case of a route table, on any port.
@@ -56,44 +56,30 @@ func (n *node) signed(r request) sender {
 	}
 	sha, sum := sha256.Sum256(r.body), md5.Sum(r.body)
 	return func(u user) *http.Request {
-		s := sigv4.Request{Method: r.method, Path: sigv4.Escape(r.path), Query: sigv4.CanonicalQuery(query),
-			Hash: hex.EncodeToString(sha[:])}
-		target := strings.TrimSuffix(cmp.Or(r.endpoint, n.Nodes[0].S3)+s.Path+"?"+s.Query, "?")
-		req, err := http.NewRequest(r.method, target, bytes.NewReader(r.body))
+		target := cmp.Or(r.endpoint, n.Nodes[0].S3) + sigv4.Escape(r.path) + "?" + sigv4.CanonicalQuery(query)
+		req, err := http.NewRequest(r.method, strings.TrimSuffix(target, "?"), bytes.NewReader(r.body))
 		if err != nil {
 			panic(err)
 		}
 		for name, value := range r.header {
 			req.Header.Set(name, value)
-			if name = strings.ToLower(name); strings.HasPrefix(name, "x-amz-") {
-				s.Extra = append(s.Extra, sigv4.Header{Name: name, Value: value})
-			}
 		}
 		if r.anonymous {
 			return req
 		}
+		client := testclient.Client{AccessKey: u.accessKey, SecretKey: u.secretKey, Region: n.Region, Service: r.service}
+		client.Sign(req, hex.EncodeToString(sha[:]))
 		if len(r.body) > 0 {
 			req.Header.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum[:]))
 		}
-		s.Host = req.Host
-		signer := sigv4.New(u.accessKey, u.secretKey, n.Region, cmp.Or(r.service, "s3"))
-		date, authorization := signer.Sign(time.Now(), s)
-		req.Header.Set("X-Amz-Date", date)
-		req.Header.Set("X-Amz-Content-Sha256", s.Hash)
-		req.Header.Set("Authorization", authorization)
 		return req
 	}
 }
 
 // do sends a request once, and reads the whole answer.
 func (n *node) do(req *http.Request) (status int, body []byte, err error) {
-	res, err := n.client.Do(req)
-	if err != nil {
-		return 0, nil, err
-	}
-	defer res.Body.Close()
-	body, err = io.ReadAll(res.Body)
-	return res.StatusCode, body, err
+	resp, err := testclient.Client{HTTP: n.client}.Send(req)
+	return resp.Status, resp.Body, err
 }
 
 // try is do for a request that has to succeed.

@@ -15,9 +15,9 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
-	"github.com/minio/minio-go/v7/pkg/signer"
 
 	"objstore/internal/test/stores"
+	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
 )
 
@@ -322,7 +322,7 @@ func manyPages(r *rig) {
 		if query := q.URL.Query(); query.Has("versions") {
 			query.Set("max-keys", "5")
 			q.URL.RawQuery = query.Encode()
-			q = signer.SignV4(*q, r.old.AccessKey, r.old.SecretKey, "", "us-east-1")
+			r.old.Raw().Sign(q, q.Header.Get(testclient.HashHeader))
 		}
 		pass.ServeHTTP(w, q)
 	})

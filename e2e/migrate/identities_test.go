@@ -17,9 +17,9 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
-	"github.com/minio/minio-go/v7/pkg/signer"
 
 	"objstore/internal/test/stores"
+	"objstore/internal/test/testclient"
 )
 
 var guardedObjects = []string{"data/a.csv", "data/secret/k", "data/home/ann/k", "data/home/Ann/k", "web-logs/k"}
@@ -98,10 +98,7 @@ func (p accessProbe) send(url, key, secret string) string {
 	if p.tags != "" {
 		req.Header.Set("X-Amz-Tagging", p.tags)
 	}
-	if key != "" {
-		req.Header.Set("X-Amz-Content-Sha256", fmt.Sprintf("%x", sha256.Sum256([]byte(p.body))))
-		req = signer.SignV4(*req, key, secret, "", "us-east-1")
-	}
+	testclient.Client{AccessKey: key, SecretKey: secret}.Sign(req, fmt.Sprintf("%x", sha256.Sum256([]byte(p.body))))
 	return p.outcome(http.DefaultClient.Do(req))
 }
 

@@ -13,10 +13,10 @@ import (
 	"testing"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/signer"
 
 	"objstore/e2e/internal/release"
 	"objstore/internal/test/stores"
+	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
 )
 
@@ -113,7 +113,7 @@ func anotherStore(r *rig) {
 		}
 		if swapped.Load() {
 			pass = httputil.NewSingleHostReverseProxy(second.EndpointURL())
-			q = signer.SignV4(*q, second.AccessKey, second.SecretKey, "", "us-east-1")
+			second.Raw().Sign(q, q.Header.Get(testclient.HashHeader))
 		}
 		pass.ServeHTTP(w, q)
 	}).migrate(1, "--bucket=swapped", "--delete"), "Keep the source")

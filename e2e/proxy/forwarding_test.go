@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/testclient"
 )
 
 const trusted = "OBJ_TRUSTED_PROXIES=" + proxySource
@@ -189,7 +190,7 @@ func TestTheConsoleAndTheAdminPortSeeTheClient(t *testing.T) {
 	key, secret := find(t, `AWS_ACCESS_KEY_ID=(\S+)`, created), find(t, `AWS_SECRET_ACCESS_KEY=(\S+)`, created)
 
 	for address, allowed := range map[string]bool{s.internal: true, s.client: false} {
-		newClient(s.node.Admin(), nil, proxySource).signedBy(t, sigv4.New(key, secret, "us-east-1", "s3"), "GET", "/v1/info", "",
+		newClient(s.node.Admin(), nil, proxySource).signedBy(t, testclient.Client{AccessKey: key, SecretKey: secret}, "GET", "/v1/info", "",
 			"x-forwarded-for", address, "x-forwarded-proto", "https").expect(t, statusIf(allowed))
 	}
 	s.awaitLine(t, s.auditLog, `"api":"admin"`, `"remote":"`+s.client+":")

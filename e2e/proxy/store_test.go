@@ -6,16 +6,15 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
 )
 
@@ -124,11 +123,21 @@ type response struct {
 // send sends a request without a signature. headers are names and values.
 func (c client) send(t *testing.T, method, target, body string, headers ...string) response {
 	t.Helper()
+	return c.signedBy(t, testclient.Client{}, method, target, body, headers...)
+}
+
+func (c client) signedBy(t *testing.T, signer testclient.Client, method, target, body string, headers ...string) response {
+	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, c.endpoint+target, strings.NewReader(body))
 	check(t, err)
 	for header := range slices.Chunk(headers, 2) {
 		r.Header.Add(header[0], header[1])
 	}
+	hash := sigv4.UnsignedPayload
+	if body == "" {
+		hash = sigv4.EmptyPayload
+	}
+	signer.Sign(r, hash)
 	answer, err := c.Do(r)
 	check(t, err)
 	defer answer.Body.Close()
@@ -137,25 +146,10 @@ func (c client) send(t *testing.T, method, target, body string, headers ...strin
 	return response{answer, string(text)}
 }
 
-// signed sends a request as root, and signs all its headers. Their names must be in lower case.
+// signed sends a request as root, and signs all its headers.
 func (c client) signed(t *testing.T, method, target, body string, headers ...string) response {
 	t.Helper()
-	return c.signedBy(t, sigv4.New(accessKey, secretKey, "us-east-1", "s3"), method, target, body, headers...)
-}
-
-func (c client) signedBy(t *testing.T, signer *sigv4.Signer, method, target, body string, headers ...string) response {
-	t.Helper()
-	u, err := url.Parse(c.endpoint + target)
-	check(t, err)
-	r := sigv4.Request{Method: method, Host: u.Host, Path: u.EscapedPath(), Query: u.RawQuery, Hash: sigv4.UnsignedPayload}
-	if body == "" {
-		r.Hash = sigv4.EmptyPayload
-	}
-	for header := range slices.Chunk(headers, 2) {
-		r.Extra = append(r.Extra, sigv4.Header{Name: header[0], Value: header[1]})
-	}
-	date, authorization := signer.Sign(time.Now(), r)
-	return c.send(t, method, target, body, append(headers, "X-Amz-Date", date, "X-Amz-Content-Sha256", r.Hash, "Authorization", authorization)...)
+	return c.signedBy(t, testclient.Client{AccessKey: accessKey, SecretKey: secretKey}, method, target, body, headers...)
 }
 
 // expect requires a status, and texts in the body.

@@ -1,9 +1,9 @@
 package s3rdma
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/testclient"
 )
 
 // profile begins to collect every node's CPU profile.
@@ -34,26 +34,12 @@ func (p *costPath) profile(wg *sync.WaitGroup, name string) {
 const profileSeconds = "6"
 
 func (p *costPath) profileNode(nd *node, path string) error {
-	r, err := http.NewRequest(http.MethodGet, nd.admin()+"/debug/pprof/profile?seconds="+profileSeconds, nil)
-	if err != nil {
-		return err
+	cl := testclient.Client{AccessKey: p.accessKey, SecretKey: p.secretKey, HTTP: &http.Client{Timeout: 30 * time.Second}}
+	resp, err := cl.Do(context.Background(), http.MethodGet, nd.admin()+"/debug/pprof/profile?seconds="+profileSeconds, nil)
+	if err != nil || resp.Status != http.StatusOK {
+		return fmt.Errorf("status %d, %w: %.200s", resp.Status, err, resp.Body)
 	}
-	date, auth := sigv4.New(p.accessKey, p.secretKey, "us-east-1", "s3").Sign(time.Now(), sigv4.Request{Method: r.Method, Host: r.URL.Host, Path: r.URL.Path,
-		Query: "seconds=" + profileSeconds, Hash: sigv4.UnsignedPayload})
-	r.Header.Set("X-Amz-Date", date)
-	r.Header.Set("X-Amz-Content-Sha256", sigv4.UnsignedPayload)
-	r.Header.Set("Authorization", auth)
-	cl := http.Client{Timeout: 30 * time.Second}
-	resp, err := cl.Do(r)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("status %d, %w: %.200s", resp.StatusCode, err, body)
-	}
-	return os.WriteFile(path, body, 0o644)
+	return os.WriteFile(path, resp.Body, 0o644)
 }
 
 // perf records the nodes' user and kernel stacks while load runs.

@@ -1,7 +1,6 @@
 package s3rdma
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -9,12 +8,12 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"objstore/client"
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testclient"
 )
 
 // hangs is when a request has no answer any more. What a client waits for is judged by the time that the answer took.
@@ -79,20 +78,7 @@ func (c *cluster) rawAfter(ctx context.Context, i int, from, first, method, path
 	if query != "" {
 		target += "?" + query
 	}
-	r, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
-	if err != nil {
-		return answer{}, err
-	}
-	var extra []sigv4.Header
-	for h := range slices.Chunk(headers, 2) {
-		extra = append(extra, sigv4.Header{Name: h[0], Value: h[1]})
-		r.Header.Set(h[0], h[1])
-	}
-	date, auth := sigv4.New(c.accessKey, c.secretKey, "us-east-1", "s3").Sign(time.Now(),
-		sigv4.Request{Method: method, Host: host, Path: path, Query: query, Hash: hash, Extra: extra})
-	r.Header.Set("X-Amz-Date", date)
-	r.Header.Set("X-Amz-Content-Sha256", hash)
-	r.Header.Set("Authorization", auth)
+	headers = append([]string{testclient.HashHeader, hash}, headers...)
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := d.DialContext(ctx, network, addr)
@@ -101,16 +87,12 @@ func (c *cluster) rawAfter(ctx context.Context, i int, from, first, method, path
 		}
 		return conn, err
 	}
-	cl := http.Client{Timeout: hangs, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true, DisableCompression: true}}
+	cl := testclient.Client{AccessKey: c.accessKey, SecretKey: c.secretKey,
+		HTTP: &http.Client{Timeout: hangs, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true, DisableCompression: true}}}
 	clock := patience.Start()
-	resp, err := cl.Do(r)
-	if err != nil {
-		return answer{}, err
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	return answer{status: resp.StatusCode, reply: resp.Header.Get("x-amz-rdma-reply"), count: resp.Header.Get("x-amz-rdma-bytes-transferred"),
-		etag: strings.Trim(resp.Header.Get("Etag"), `"`), ranged: resp.Header.Get("Content-Range"), header: resp.Header, body: text, took: clock.Elapsed()}, err
+	resp, err := cl.Do(ctx, method, target, body, headers...)
+	return answer{status: resp.Status, reply: resp.Header.Get("x-amz-rdma-reply"), count: resp.Header.Get("x-amz-rdma-bytes-transferred"),
+		etag: resp.ETag(), ranged: resp.Header.Get("Content-Range"), header: resp.Header, body: resp.Body, took: clock.Elapsed()}, err
 }
 
 // unsigned sends a PUT whose token came after the signature.
@@ -119,19 +101,11 @@ func (c *cluster) unsigned(host, token, hash string) (answer, error) {
 	if err != nil {
 		return answer{}, err
 	}
-	date, auth := sigv4.New(c.accessKey, c.secretKey, "us-east-1", "s3").Sign(time.Now(), sigv4.Request{Method: r.Method, Host: host, Path: "/bucket/key", Hash: hash})
-	r.Header.Set("X-Amz-Date", date)
-	r.Header.Set("X-Amz-Content-Sha256", hash)
-	r.Header.Set("Authorization", auth)
+	cl := testclient.Client{AccessKey: c.accessKey, SecretKey: c.secretKey, HTTP: &http.Client{Timeout: hangs}}
+	cl.Sign(r, hash)
 	r.Header.Set("X-Amz-Rdma-Token", token)
-	cl := http.Client{Timeout: hangs}
-	resp, err := cl.Do(r)
-	if err != nil {
-		return answer{}, err
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	return answer{status: resp.StatusCode, reply: resp.Header.Get("x-amz-rdma-reply"), body: text}, err
+	resp, err := cl.Send(r)
+	return answer{status: resp.Status, reply: resp.Header.Get("x-amz-rdma-reply"), body: resp.Body}, err
 }
 
 // do is raw with what most requests have, for tests that expect an answer.

@@ -48,6 +48,7 @@ var layers = map[string]int{
 	"cmd":                       9,
 	"e2e":                       9,
 	"internal/test/stores":      9,
+	"internal/test/testclient":  9,
 	"internal/test/testcluster": 9,
 	"scripts":                   9,
 }
@@ -78,7 +79,8 @@ func forbiddenImports() []forbidden {
 		{dir: "internal/verbs/rdmaport", path: "unsafe", why: "it reaches libibverbs through package verbs", tests: true},
 		{path: "C", why: "the one binary builds with CGO_ENABLED=0", tests: true},
 		{path: "net/http", except: []string{"s3", "admin", "cmd", "node", "console", "replication", "scripts", "e2e", "client", "internal/copier",
-			"internal/edge/forwarded", "internal/keys/kms", "internal/iam/oidc", "internal/test/stores", "internal/test/testcluster"}, why: "HTTP ends at s3 and admin"},
+			"internal/edge/forwarded", "internal/keys/kms", "internal/iam/oidc", "internal/test/stores", "internal/test/testclient",
+			"internal/test/testcluster"}, why: "HTTP ends at s3 and admin"},
 		{dir: "admin", path: "objstore/s3", why: "admin gets authentication as a function"},
 		{dir: "console", path: "objstore/replication", why: "the console uses only the admin and S3 APIs"},
 		{dir: "replication", path: "objstore/console", why: "replication has no pages"},

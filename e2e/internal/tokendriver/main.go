@@ -21,6 +21,7 @@ import (
 	"objstore/client"
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/cuobject"
+	"objstore/internal/test/testclient"
 	"objstore/s3/rdma"
 )
 
@@ -42,7 +43,7 @@ func main() {
 
 type driver struct {
 	endpoint string
-	signer   *sigv4.Signer
+	s3       testclient.Client
 	buffer   *client.Buffer
 	results  *bufio.Writer
 	byName   bool // the configuration lists a device name, not an address
@@ -69,7 +70,7 @@ func run(endpoint string, requests *bufio.Reader, results io.Writer) (err error)
 		return err
 	}
 	defer func() { err = errors.Join(err, cl.Close()) }()
-	d := driver{endpoint: endpoint, signer: sigv4.New(cfg.AccessKey, cfg.SecretKey, "us-east-1", "s3"),
+	d := driver{endpoint: endpoint, s3: testclient.Client{AccessKey: cfg.AccessKey, SecretKey: cfg.SecretKey},
 		results: bufio.NewWriter(results), byName: cfg.Device != ""}
 	if d.buffer, err = cl.Alloc(cuobject.MaxBody); err != nil {
 		return err
@@ -155,44 +156,27 @@ func (d *driver) sendWithToken(r request) (http.Header, error) {
 	if d.byName && token.LID == 0 { // given the name of a RoCE device, cuFile uses a link-local GID
 		token.GID = netip.MustParseAddr("fe80::1").As16()
 	}
-	return d.send(r, nil, sigv4.Header{Name: "x-amz-rdma-token", Value: token.String()})
+	return d.send(r, nil, "x-amz-rdma-token", token.String())
 }
 
 // send makes one HTTP request, reports the response and returns its headers.
-func (d *driver) send(r request, body []byte, headers ...sigv4.Header) (http.Header, error) {
+func (d *driver) send(r request, body []byte, headers ...string) (http.Header, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, r.method, d.endpoint+r.path, bytes.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
+	headers = append(headers, testclient.HashHeader, sigv4.UnsignedPayload)
 	if r.byteRange != "-" {
-		headers = append(headers, sigv4.Header{Name: "range", Value: "bytes=" + r.byteRange})
+		headers = append(headers, "range", "bytes="+r.byteRange)
 	}
 	if r.method != http.MethodGet {
-		headers = append(headers, sigv4.Header{Name: "content-type", Value: "application/octet-stream"})
+		headers = append(headers, "content-type", "application/octet-stream")
 	}
-	for _, h := range headers {
-		req.Header.Set(h.Name, h.Value)
-	}
-	date, authorization := d.signer.Sign(time.Now(), sigv4.Request{Method: r.method, Host: req.URL.Host,
-		Path: req.URL.EscapedPath(), Query: req.URL.RawQuery, Hash: sigv4.UnsignedPayload, Extra: headers})
-	req.Header.Set("X-Amz-Date", date)
-	req.Header.Set("X-Amz-Content-Sha256", sigv4.UnsignedPayload)
-	req.Header.Set("Authorization", authorization)
-
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	received, err := io.ReadAll(io.LimitReader(resp.Body, cuobject.MaxBody+1)) // the caller refuses more
+	resp, err := d.s3.Do(ctx, r.method, d.endpoint+r.path, body, headers...)
 	if err != nil {
 		return nil, err
 	}
 	field := func(name string) string { return cmp.Or(resp.Header.Get(name), "-") }
-	_, err = fmt.Fprintf(d.results, "response %d %s %s %s %d\n%s", resp.StatusCode,
-		field(rdma.HeaderReply), field(rdma.HeaderReason), field("Etag"), len(received), received)
+	_, err = fmt.Fprintf(d.results, "response %d %s %s %s %d\n%s", resp.Status,
+		field(rdma.HeaderReply), field(rdma.HeaderReason), field("Etag"), len(resp.Body), resp.Body)
 	return resp.Header, err
 }
 

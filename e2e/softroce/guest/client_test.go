@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/testclient"
 )
 
 const (
@@ -25,12 +26,11 @@ const (
 
 // client speaks S3 without trying again: what is judged is every single request.
 type client struct {
-	signer *sigv4.Signer
-	http   *http.Client
+	http *http.Client
 }
 
 func newClient() *client {
-	return &client{sigv4.New(accessKey, secretKey, region, "s3"), &http.Client{Transport: &http.Transport{
+	return &client{&http.Client{Transport: &http.Transport{
 		DialContext: (&net.Dialer{Timeout: dialLimit}).DialContext, MaxIdleConnsPerHost: maxIdlePerEnd, DisableCompression: true}}}
 }
 
@@ -76,10 +76,7 @@ func (c *client) once(ctx context.Context, n *node, method, key, query string, s
 		return err
 	}
 	req.ContentLength = size
-	date, auth := c.signer.Sign(time.Now(), sigv4.Request{Method: method, Host: req.URL.Host, Path: path, Query: query, Hash: sigv4.UnsignedPayload})
-	req.Header.Set("X-Amz-Date", date)
-	req.Header.Set("X-Amz-Content-Sha256", sigv4.UnsignedPayload)
-	req.Header.Set("Authorization", auth)
+	testclient.Client{AccessKey: accessKey, SecretKey: secretKey, Region: region}.Sign(req, sigv4.UnsignedPayload)
 	for i := 0; i+1 < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])
 	}

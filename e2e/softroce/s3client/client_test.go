@@ -5,21 +5,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/netip"
 	"os"
 	"os/exec"
-	"slices"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
 	"objstore/client"
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/testclient"
 )
 
 func (n *node) config() client.Config {
@@ -125,34 +123,17 @@ func (n *node) raw(t *testing.T, from, to, method, path, token string, headers .
 
 func (n *node) send(t *testing.T, from, to, method, path, hash string, body []byte, headers ...string) answer {
 	t.Helper()
-	host := to + ":9000"
-	r, err := http.NewRequestWithContext(limited(t, 30*time.Second), method, "http://"+host+path, bytes.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var extra []sigv4.Header
-	for h := range slices.Chunk(headers, 2) {
-		extra = append(extra, sigv4.Header{Name: h[0], Value: h[1]})
-		r.Header.Set(h[0], h[1])
-	}
-	date, auth := sigv4.New(n.accessKey, n.secretKey, "us-east-1", "s3").Sign(time.Now(), sigv4.Request{Method: method, Host: host, Path: path, Hash: hash, Extra: extra})
-	r.Header.Set("X-Amz-Date", date)
-	r.Header.Set("X-Amz-Content-Sha256", hash)
-	r.Header.Set("Authorization", auth)
+	headers = append([]string{testclient.HashHeader, hash}, headers...)
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
-	cl := http.Client{Transport: &http.Transport{DialContext: d.DialContext, DisableKeepAlives: true, DisableCompression: true}}
+	cl := testclient.Client{AccessKey: n.accessKey, SecretKey: n.secretKey,
+		HTTP: &http.Client{Transport: &http.Transport{DialContext: d.DialContext, DisableKeepAlives: true, DisableCompression: true}}}
 	began := time.Now()
-	resp, err := cl.Do(r)
+	resp, err := cl.Do(limited(t, 30*time.Second), method, "http://"+to+":9000"+path, body, headers...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return answer{resp.StatusCode, resp.Header.Get("x-amz-rdma-reply"), resp.Header.Get("x-amz-rdma-bytes-transferred"),
-		strings.Trim(resp.Header.Get("Etag"), `"`), text, time.Since(began)}
+	return answer{resp.Status, resp.Header.Get("x-amz-rdma-reply"), resp.Header.Get("x-amz-rdma-bytes-transferred"),
+		resp.ETag(), resp.Body, time.Since(began)}
 }
 
 func (n *node) absent(t *testing.T, key string) {

@@ -7,45 +7,41 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
-	"io"
 	"maps"
 	"mime"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/signer"
 	"golang.org/x/sync/errgroup"
 
 	"objstore/internal/base/parse"
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/testclient"
 )
+
+// Raw returns a client that signs with the server's key, and follows no redirect.
+func (s Server) Raw() testclient.Client {
+	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	return testclient.Client{AccessKey: s.AccessKey, SecretKey: s.SecretKey,
+		HTTP: &http.Client{Transport: s.transport, CheckRedirect: stay}}
+}
 
 // Try sends a request, which the server may refuse. header lists names and values.
 func (r *Rig) Try(s Server, method, path, query, body string, header ...string) (int, http.Header, []byte) {
 	r.Helper()
-	q, err := http.NewRequestWithContext(r.Context(), method,
-		s.URL+"/"+sigv4.Escape(path)+"?"+query, strings.NewReader(body))
-	r.Check(err)
-	q.Header.Set("X-Amz-Content-Sha256", sigv4.UnsignedPayload)
+	defaults := []string{testclient.HashHeader, sigv4.UnsignedPayload, "Accept-Encoding", "identity"}
 	if body != "" {
 		sum := md5.Sum([]byte(body))
-		q.Header.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum[:]))
+		defaults = append(defaults, "Content-Md5", base64.StdEncoding.EncodeToString(sum[:]))
 	}
-	q.Header.Set("Accept-Encoding", "identity")
-	for pair := range slices.Chunk(header, 2) {
-		q.Header.Set(pair[0], pair[1])
-	}
-	resp, err := s.transport.RoundTrip(signer.SignV4(*q, s.AccessKey, s.SecretKey, "", "us-east-1"))
+	resp, err := s.Raw().Do(r.Context(), method, s.URL+"/"+sigv4.Escape(path)+"?"+query, []byte(body),
+		append(defaults, header...)...)
 	r.Check(err)
-	defer resp.Body.Close()
-	data, err := io.ReadAll(resp.Body)
-	r.Check(err)
-	return resp.StatusCode, resp.Header, data
+	return resp.Status, resp.Header, resp.Body
 }
 
 // Call is Try for a request that must succeed.
