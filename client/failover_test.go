@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs/double"
 	"objstore/s3/rdma"
 )
@@ -67,17 +68,6 @@ func bufferOf(t *testing.T, c *Client, n int) *Buffer {
 	must(t, err)
 	t.Cleanup(func() { must(t, b.Close()) })
 	return b
-}
-
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for deadline, tick := time.After(time.Minute), time.Tick(time.Millisecond); !holds(); {
-		select {
-		case <-tick:
-		case <-deadline:
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
 }
 
 func succeed(w http.ResponseWriter, _ *http.Request) {
@@ -189,14 +179,14 @@ func TestAFailedNodeGetsNoRequestUntilItIsReady(t *testing.T) {
 		must(t, runOperation(t, c, "head"))
 		return c.Nodes()[0].Requests
 	}
-	eventually(t, "three health checks", func() bool {
+	testwait.Until(t, "three health checks", func() bool {
 		if n := requestsToFirst(); n != 1 {
 			t.Fatalf("the failed node got %d requests", n)
 		}
 		return seen.Load() > 3
 	})
 	ready.Store(true)
-	eventually(t, "the node to be used again", func() bool { return requestsToFirst() > 1 })
+	testwait.Until(t, "the node to be used again", func() bool { return requestsToFirst() > 1 })
 }
 
 func hang(_ http.ResponseWriter, r *http.Request) {

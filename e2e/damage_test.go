@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // shardInfo is one shard of `admin object --json`.
@@ -26,23 +28,23 @@ type shardInfo struct {
 }
 
 // shards asks where an object's shards are and how they are, again where that could not be found out in time.
-func (c *cluster) shards(bucket, key string) ([]shardInfo, error) {
-	for deadline := time.Now().Add(patience.Limit); ; <-time.After(time.Second) {
+func (c *cluster) shards(bucket, key string) (shards []shardInfo, err error) {
+	testwait.Poll(context.Background(), patience.Limit, time.Second, func() bool {
 		var o struct {
 			Shards []shardInfo `json:"shards"`
 		}
-		out, err := c.try("admin", "object", bucket+"/"+key, "--json", "--dir", c.dir)
+		var out []byte
+		out, err = c.try("admin", "object", bucket+"/"+key, "--json", "--dir", c.dir)
 		if err == nil {
 			err = json.Unmarshal(out, &o)
 		}
-		if err == nil && len(o.Shards) == 0 {
-			return nil, fmt.Errorf("admin object %s/%s: no shards", bucket, key)
-		}
-		unknown := slices.ContainsFunc(o.Shards, func(s shardInfo) bool { return s.State == "unknown" })
-		if err == nil && !unknown || time.Now().After(deadline) {
-			return o.Shards, err
-		}
+		shards = o.Shards
+		return err == nil && !slices.ContainsFunc(shards, func(s shardInfo) bool { return s.State == "unknown" })
+	})
+	if err == nil && len(shards) == 0 {
+		return nil, fmt.Errorf("admin object %s/%s: no shards", bucket, key)
 	}
+	return shards, err
 }
 
 // allOK asks once for the state of an object's shards.

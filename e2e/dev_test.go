@@ -2,10 +2,9 @@ package e2e
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -16,6 +15,8 @@ import (
 	"time"
 
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testclient"
+	"objstore/internal/test/testwait"
 )
 
 // TestDevJSONSaysWhereReadyNodesAre reads dev.json strictly: programs depend on each name in it.
@@ -171,22 +172,19 @@ func running(pid int) bool {
 // ready asks a node's readiness, again where its disk or another node did not answer in time: a node that has become ready may
 // say so on a busy machine, and one that has not gives other reasons.
 func ready(n node) error {
-	client := http.Client{Timeout: 20 * time.Second}
-	for deadline := time.Now().Add(patience.Limit); ; <-time.After(time.Second) {
-		resp, err := client.Get(n.S3 + "/-/ready")
-		if err != nil {
-			return fmt.Errorf("%s: %w", n.Name, err)
-		}
-		text, err := io.ReadAll(resp.Body)
-		if err := errors.Join(err, resp.Body.Close()); err != nil {
-			return err
-		}
-		if resp.StatusCode == http.StatusOK {
-			return nil
-		}
-		late := bytes.Contains(text, []byte("could not be written")) || bytes.Contains(text, []byte("did not answer"))
-		if !late || time.Now().After(deadline) {
-			return fmt.Errorf("%s: ready: read status %d, expected 200: %s", n.Name, resp.StatusCode, text)
-		}
+	client := testclient.Client{HTTP: &http.Client{Timeout: 20 * time.Second}}
+	var resp testclient.Response
+	var err error
+	testwait.Poll(context.Background(), patience.Limit, time.Second, func() bool {
+		resp, err = client.Do(context.Background(), http.MethodGet, n.S3+"/-/ready", nil)
+		late := bytes.Contains(resp.Body, []byte("could not be written")) || bytes.Contains(resp.Body, []byte("did not answer"))
+		return err != nil || resp.Status == http.StatusOK || !late
+	})
+	if err != nil {
+		return fmt.Errorf("%s: %w", n.Name, err)
 	}
+	if resp.Status != http.StatusOK {
+		return fmt.Errorf("%s: ready: read status %d, expected 200: %s", n.Name, resp.Status, resp.Body)
+	}
+	return nil
 }

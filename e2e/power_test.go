@@ -17,6 +17,7 @@ import (
 
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testwait"
 )
 
 const (
@@ -191,17 +192,16 @@ func (k *powerKey) read(t *testing.T, rc *rawClient, endpoint, key string) (*pow
 	t.Helper()
 	var a rawAnswer
 	var err error
-	deadline := time.Now().Add(patience.Limit)
-	for try := 0; ; try++ {
+	logged := false
+	testwait.Poll(context.Background(), patience.Limit, time.Second, func() bool {
 		a, err = rc.do(context.Background(), endpoint, "GET", powerBucket, key, "", nil)
-		if a.status != 0 && a.status != 503 || time.Now().After(deadline) || t.Failed() {
-			break
-		}
-		if try == 0 {
+		final := (a.status != 0 && a.status != 503) || t.Failed()
+		if !final && !logged {
 			t.Logf("retrying %s via %s: status %d, error %v: %q", key, endpoint, a.status, err, tail(a.body, 400))
+			logged = true
 		}
-		<-time.After(time.Second)
-	}
+		return final
+	})
 	for _, v := range []*powerVersion{k.now, k.open} {
 		if v != nil && err == nil && (v.deleted && a.status == 404 || !v.deleted && a.status == 200 && bytes.Equal(a.body, v.body())) {
 			return v, a.checkEncryption()

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 )
 
 func get(t *testing.T, p *Pool, n int) *Buf {
@@ -30,16 +31,13 @@ func address(b []byte) uintptr { return reflect.ValueOf(b).Pointer() }
 // waiting polls until n Gets wait.
 func waiting(t *testing.T, p *Pool, n int) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); ; <-time.After(100 * time.Microsecond) {
+	have := func() int {
 		p.mu.Lock()
-		have := len(p.mu.waiters)
-		p.mu.Unlock()
-		if have == n {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatalf("%d Gets wait, expected %d", have, n)
-		}
+		defer p.mu.Unlock()
+		return len(p.mu.waiters)
+	}
+	if !testwait.Within(10*time.Second, func() bool { return have() == n }) {
+		t.Fatalf("%d Gets wait, expected %d", have(), n)
 	}
 }
 

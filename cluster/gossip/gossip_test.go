@@ -14,6 +14,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 )
 
 // TestMain looks for leaked goroutines under a deadline of its own: memberlist's Shutdown does not wait for a probe that
@@ -63,20 +64,6 @@ func start(t *testing.T, cfg Config, s *seeds) *Gossip {
 	return g
 }
 
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.After(time.Minute)
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-deadline:
-			t.Fatalf("not within a minute: %s", what)
-		case <-tick.C:
-		}
-	}
-}
-
 func sees(g *Gossip, n ident.Node, alive bool) func() bool {
 	return func() bool { a, known := g.Alive(n); return known && a == alive }
 }
@@ -98,7 +85,7 @@ func TestNodesSeeEachOtherComeGoAndComeBack(t *testing.T) {
 	b, c := start(t, config(2, cluster, 1, s), s), start(t, config(3, cluster, 1, s), s)
 	for _, g := range []*Gossip{a, b, c} {
 		for n := ident.Node(1); n <= 3; n++ {
-			eventually(t, fmt.Sprintf("node %d sees node %d", g.cfg.Node, n), sees(g, n, true))
+			testwait.Until(t, fmt.Sprintf("node %d sees node %d", g.cfg.Node, n), sees(g, n, true))
 		}
 	}
 	if id, ok := a.StartID(2); !ok || id != b.cfg.StartID {
@@ -107,9 +94,9 @@ func TestNodesSeeEachOtherComeGoAndComeBack(t *testing.T) {
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "node 1 sees node 2 leave", sees(a, 2, false))
+	testwait.Until(t, "node 1 sees node 2 leave", sees(a, 2, false))
 	again := start(t, config(2, cluster, 1, s), s) // another port, another start id
-	eventually(t, "node 1 sees node 2 again", func() bool {
+	testwait.Until(t, "node 1 sees node 2 again", func() bool {
 		id, _ := a.StartID(2)
 		return sees(a, 2, true)() && id == again.cfg.StartID
 	})
@@ -123,14 +110,14 @@ func TestNodesSeeEachOtherComeGoAndComeBack(t *testing.T) {
 func TestANodeThatDiesIsNoticed(t *testing.T) {
 	cluster, s := ident.New(), &seeds{}
 	a, b := start(t, config(1, cluster, 1, s), s), start(t, config(2, cluster, 1, s), s)
-	eventually(t, "node 1 sees node 2", sees(a, 2, true))
+	testwait.Until(t, "node 1 sees node 2", sees(a, 2, true))
 	b.cancel()
 	<-b.done
 	if err := b.list.Shutdown(); err != nil { // no good-bye
 		t.Fatal(err)
 	}
 	b.once.Do(func() {})
-	eventually(t, "node 1 sees node 2 dead", sees(a, 2, false))
+	testwait.Until(t, "node 1 sees node 2 dead", sees(a, 2, false))
 }
 
 func TestOtherKeysAndOtherClustersStayOutside(t *testing.T) {

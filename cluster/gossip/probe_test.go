@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"objstore/internal/ident"
+	"objstore/internal/test/testwait"
 )
 
 type probeLog struct {
@@ -46,8 +47,8 @@ func TestPortProbesAreAnsweredAndNotTakenForStrangers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the streams are accepted", func() bool { return log.count("Stream connection") >= streams })
-	eventually(t, "a UDP ping is answered", func() bool { return a.PingUDP(t.Context(), 2, addr) == nil })
+	testwait.Until(t, "the streams are accepted", func() bool { return log.count("Stream connection") >= streams })
+	testwait.Until(t, "a UDP ping is answered", func() bool { return a.PingUDP(t.Context(), 2, addr) == nil })
 	if refused.Load() > 0 || log.count("level=WARN") > 0 {
 		t.Errorf("the probes caused %d refusals and %d warnings", refused.Load(), log.count("level=WARN"))
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"objstore/internal/ident"
+	"objstore/internal/test/testwait"
 )
 
 // silentSeeds adds seeds that accept connections and never answer. A test receives each connection and closes it to
@@ -56,7 +57,7 @@ func TestRejoinSkipsTheOldSeeds(t *testing.T) {
 	s.mu.Unlock()
 	a.Rejoin()
 	first.Close()
-	eventually(t, "node 1 sees node 2", sees(a, 2, true))
+	testwait.Until(t, "node 1 sees node 2", sees(a, 2, true))
 	if n := count.Load(); n >= 5 {
 		t.Errorf("%d silent seeds were contacted before the new one", n)
 	}

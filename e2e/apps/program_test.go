@@ -12,6 +12,7 @@ import (
 
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testwait"
 )
 
 // systemProgram returns the path of a program that scripts/test-tools installs.
@@ -105,14 +106,18 @@ func startDaemon(t *testing.T, cmd *exec.Cmd, ready func() error) {
 			t.Logf("output of %q:\n%s", cmd.Args, &output)
 		}
 	})
-	deadline := time.After(patience.Limit)
-	for err := ready(); err != nil; err = ready() {
+	err := testwait.Retry(patience.Limit, func() error {
+		err := ready()
 		select {
 		case <-exited:
-			t.Fatalf("%q exited before it was ready: %v", cmd.Args, exitErr)
-		case <-deadline:
-			t.Fatalf("%q is not ready after %s: %v", cmd.Args, patience.Limit, err)
-		case <-time.After(100 * time.Millisecond):
+			if err != nil {
+				t.Fatalf("%q exited before it was ready: %v", cmd.Args, exitErr)
+			}
+		default:
 		}
+		return err
+	})
+	if err != nil {
+		t.Fatalf("%q is not ready after %s: %v", cmd.Args, patience.Limit, err)
 	}
 }

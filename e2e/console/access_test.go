@@ -14,6 +14,7 @@ import (
 	"objstore/admin"
 	"objstore/e2e/internal/browser"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // accessTab is a browser in the Access section.
@@ -52,8 +53,8 @@ func (b accessTab) shownKey() admin.Key {
 // awaitS3 waits until another node allows or refuses a key's GET or PUT of the object "file". code is "" for success.
 func (b accessTab) awaitS3(key admin.Key, method, bucket, code string) {
 	b.t.Helper()
-	for deadline := time.Now().Add(patience.Limit); ; <-time.After(50 * time.Millisecond) {
-		var err error
+	var err error
+	answered := func() bool {
 		if method == http.MethodPut {
 			_, err = b.c.s3(key).PutObject(b.t.Context(), &s3.PutObjectInput{Bucket: &bucket, Key: new("file"), Body: strings.NewReader("text")})
 		} else {
@@ -63,12 +64,10 @@ func (b accessTab) awaitS3(key admin.Key, method, bucket, code string) {
 				out.Body.Close()
 			}
 		}
-		if (err == nil) == (code == "") && (err == nil || strings.Contains(err.Error(), code)) {
-			return
-		}
-		if time.Now().After(deadline) {
-			b.t.Fatalf("%s in %s: got %v, want %q", method, bucket, err, code)
-		}
+		return (err == nil) == (code == "") && (err == nil || strings.Contains(err.Error(), code))
+	}
+	if !testwait.Poll(b.t.Context(), patience.Limit, testwait.Slow, answered) {
+		b.t.Fatalf("%s in %s: got %v, want %q", method, bucket, err, code)
 	}
 }
 

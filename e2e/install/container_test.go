@@ -16,6 +16,7 @@ import (
 
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testwait"
 )
 
 // container is a running system with systemd as process 1.
@@ -161,12 +162,8 @@ func (c *container) fail(err error) {
 
 func poll(t *testing.T, condition func() error) {
 	t.Helper()
-	deadline := time.Now().Add(patience.Limit)
-	for err := condition(); err != nil; err = condition() {
-		if time.Now().After(deadline) {
-			t.Fatalf("after %s: %v", patience.Limit, err)
-		}
-		time.Sleep(100 * time.Millisecond)
+	if err := testwait.Retry(patience.Limit, condition); err != nil {
+		t.Fatalf("after %s: %v", patience.Limit, err)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/testwait"
 	"objstore/s3/rdma"
 )
 
@@ -18,18 +19,9 @@ import (
 func (c *cluster) quiet(b *client.Buffer, delay time.Duration) {
 	c.t.Helper()
 	before := bytes.Clone(b.Bytes())
-	end := time.After(delay + time.Second)
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		if !bytes.Equal(before, b.Bytes()) {
-			c.t.Fatal("memory changed after the answer")
-		}
-		select {
-		case <-end:
-			return
-		case <-tick.C:
-		}
+	changed := func() bool { return !bytes.Equal(before, b.Bytes()) }
+	if testwait.Poll(context.Background(), delay+time.Second, 50*time.Millisecond, changed) {
+		c.t.Fatal("memory changed after the answer")
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs/double"
 	"objstore/shard/dc"
 )
@@ -127,17 +128,9 @@ func (c *placedCluster) reused(n int, delay time.Duration) {
 	for i := range b {
 		b[i] = 0x5a
 	}
-	end, tick := time.After(delay), time.NewTicker(50*time.Millisecond)
-	defer tick.Stop()
-	for {
-		if len(bytes.Trim(b, "\x5a")) > 0 {
-			c.t.Fatal("memory changed after the answer")
-		}
-		select {
-		case <-end:
-			return
-		case <-tick.C:
-		}
+	changed := func() bool { return len(bytes.Trim(b, "\x5a")) > 0 }
+	if testwait.Poll(context.Background(), delay, 50*time.Millisecond, changed) {
+		c.t.Fatal("memory changed after the answer")
 	}
 }
 

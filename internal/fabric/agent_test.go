@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 )
 
 func TestAnAgentAnswersOnlyThoseWithItsKey(t *testing.T) {
@@ -110,11 +111,8 @@ func TestWhatACoordinatorLeavesOpenEndsWithItsConnection(t *testing.T) {
 		t.Fatalf("%d ends are open", n)
 	}
 	p.Close()
-	for deadline := time.Now().Add(time.Minute); open() > 0; {
-		if time.Now().After(deadline) {
-			t.Fatalf("%d ends are still open", open())
-		}
-		time.Sleep(10 * time.Millisecond)
+	if !testwait.Within(time.Minute, func() bool { return open() <= 0 }) {
+		t.Fatalf("%d ends are still open", open())
 	}
 }
 

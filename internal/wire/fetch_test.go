@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/internal/wire"
 )
 
@@ -43,7 +44,7 @@ func TestAnAbandonedFetchEndsWhenItsPeerStaysSilent(t *testing.T) {
 		<-t.Context().Done()
 		return nil, nil
 	})
-	eventually(t, "a fetch was sent, and its connection closed", func() bool {
+	testwait.Until(t, "a fetch was sent, and its connection closed", func() bool {
 		f := &fetched{done: make(chan struct{})}
 		if err := p.client.Fetch(within(t, 50*time.Millisecond), 2, wire.MethodShardRead, nil, f); !oerr.Is(err, oerr.DeadlineExceeded) {
 			t.Fatalf("got %v, want DeadlineExceeded", err)

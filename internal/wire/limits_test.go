@@ -7,6 +7,7 @@ import (
 	"net"
 	"testing"
 
+	"objstore/internal/test/testwait"
 	"objstore/internal/wire"
 )
 
@@ -41,7 +42,7 @@ func fillWithShards(t *testing.T, p *pair) (served int64) {
 			t.Fatal(err)
 		}
 		if _, err := c.Read(make([]byte, 1)); err != nil {
-			eventually(t, "the refused connection ends", func() bool { return p.server.Metrics().Conns == served })
+			testwait.Until(t, "the refused connection ends", func() bool { return p.server.Metrics().Conns == served })
 			return served
 		}
 	}
@@ -72,7 +73,7 @@ func TestShardDialsOfAllMembersDoNotEvictAnRPCHandshake(t *testing.T) {
 	for range dials {
 		dialTCP(t, p)
 	}
-	eventually(t, "all dials are accepted", func() bool { return p.server.Metrics().Accepted == dials+1 })
+	testwait.Until(t, "all dials are accepted", func() bool { return p.server.Metrics().Accepted == dials+1 })
 	cfg := p.pki.Client(1)
 	cfg.NextProtos = []string{wire.ALPNRPC}
 	err := tls.Client(rpc, cfg).HandshakeContext(within(t, patience))
@@ -87,7 +88,7 @@ func TestPendingConnectionsOfALargeClusterCannotFillASmallPort(t *testing.T) {
 	for range maxConns {
 		dialTCP(t, p)
 	}
-	eventually(t, "most dials are evicted", func() bool {
+	testwait.Until(t, "most dials are evicted", func() bool {
 		m := p.server.Metrics()
 		return m.Accepted == maxConns && m.Conns <= maxConns/4
 	})

@@ -15,6 +15,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/testport"
+	"objstore/internal/test/testwait"
 	"objstore/internal/wire"
 	"objstore/internal/wire/wiretest"
 )
@@ -189,7 +190,7 @@ func newMesh(t *testing.T, n ident.Node, old ...ident.Node) map[ident.Node]*mesh
 
 func (m *meshNode) await(t *testing.T, to ident.Node, state wire.PathState, via ident.Node) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("the path to node %d is %s, via %d", to, state, via), func() bool {
+	testwait.Until(t, fmt.Sprintf("the path to node %d is %s, via %d", to, state, via), func() bool {
 		p := m.paths.Path(to)
 		return p.State == state && p.Via == via
 	})
@@ -200,7 +201,7 @@ func (m *meshNode) awaitEcho(t *testing.T) {
 	t.Helper()
 	req := bytes.Repeat([]byte("0123456"), 50_000)
 	var reply []byte
-	eventually(t, "node 2 answers", func() bool {
+	testwait.Until(t, "node 2 answers", func() bool {
 		var err error
 		reply, err = m.client.Call(within(t, patience), 2, methodEcho, req)
 		return err == nil
@@ -260,7 +261,7 @@ func TestABrokenLinkIsBypassedUntilItHeals(t *testing.T) {
 			if err := release(); err != nil {
 				t.Errorf("the return to the direct path broke a call: %v", err)
 			}
-			eventually(t, "the relay is idle", func() bool { return mesh[3].paths.Relaying() == 0 })
+			testwait.Until(t, "the relay is idle", func() bool { return mesh[3].paths.Relaying() == 0 })
 		})
 	}
 }
@@ -280,7 +281,7 @@ func TestASecondRelayReplacesOneThatFails(t *testing.T) {
 	mesh := newMesh(t, 4)
 	mesh[1].cables[2].fault.Store(silent)
 	var first ident.Node
-	eventually(t, "a relay is found", func() bool {
+	testwait.Until(t, "a relay is found", func() bool {
 		first = mesh[1].paths.Path(2).Via
 		return first != 0
 	})
@@ -302,7 +303,7 @@ func TestARelayThatRefusesOnlyNewConnectionsIsReplaced(t *testing.T) {
 	mesh := newMesh(t, 4)
 	mesh[1].cables[2].fault.Store(refusing)
 	var first ident.Node
-	eventually(t, "a relay is found", func() bool {
+	testwait.Until(t, "a relay is found", func() bool {
 		first = mesh[1].paths.Path(2).Via
 		return first != 0
 	})
@@ -314,7 +315,7 @@ func TestARelayThatCannotDialItsTargetStopsOfferingIt(t *testing.T) {
 	t.Parallel()
 	mesh := newMesh(t, 3)
 	mesh[3].cables[2].refuseDials(t)
-	eventually(t, "node 3 gives up its direct path", func() bool {
+	testwait.Until(t, "node 3 gives up its direct path", func() bool {
 		if c, err := mesh[1].paths.DialRelay(t.Context(), 3, 2, patience); err == nil {
 			_ = c.Close()
 		}
@@ -345,7 +346,7 @@ func TestAPeerThatAnswersNoProbeKeepsItsConnections(t *testing.T) {
 	})
 	mesh[1].await(t, 2, wire.PathUnreachable, 0)
 	mesh[2].paths.Serve(mesh[2].server)
-	eventually(t, "node 2 answers again", func() bool { return mesh[1].paths.Path(2).State != wire.PathUnreachable })
+	testwait.Until(t, "node 2 answers again", func() bool { return mesh[1].paths.Path(2).State != wire.PathUnreachable })
 	if err := release(); err != nil {
 		t.Error(err)
 	}
@@ -361,12 +362,12 @@ func TestNobodyIsAskedToRelayToADeadNode(t *testing.T) {
 	mesh[3].await(t, 2, wire.PathUnreachable, 0)
 	for range 5 { // a search sends up to two probes, so a whole one has brought node 3's new report
 		last := mesh[3].paths.Heard(1)
-		eventually(t, "node 1 probes node 3", func() bool { return mesh[3].paths.Heard(1).After(last) })
+		testwait.Until(t, "node 1 probes node 3", func() bool { return mesh[3].paths.Heard(1).After(last) })
 	}
 	awaitSearches := func(n int32) {
 		dials := &mesh[1].cables[2].accepted
 		end := dials.Load() + n
-		eventually(t, "node 1 tries node 2 again", func() bool { return dials.Load() >= end })
+		testwait.Until(t, "node 1 tries node 2 again", func() bool { return dials.Load() >= end })
 	}
 	awaitSearches(2) // the one that began with the old report has ended
 	before := mesh[1].relaysAsked.Load()
@@ -432,7 +433,7 @@ func TestARelayConnectsOnlyToAnotherMemberThatItReachesDirectly(t *testing.T) {
 	t.Parallel()
 	mesh := newMesh(t, 4)
 	mesh[3].cables[4].fault.Store(refusing)
-	eventually(t, "node 3 needs a relay itself", func() bool { return mesh[3].paths.Path(4).State == wire.PathRelayed })
+	testwait.Until(t, "node 3 needs a relay itself", func() bool { return mesh[3].paths.Path(4).State == wire.PathRelayed })
 	ask := func(target ident.Node) error {
 		c, err := mesh[1].paths.DialRelay(t.Context(), 3, target, patience)
 		if err == nil {
@@ -440,7 +441,7 @@ func TestARelayConnectsOnlyToAnotherMemberThatItReachesDirectly(t *testing.T) {
 		}
 		return err
 	}
-	eventually(t, "node 3 relays to node 2", func() bool { return ask(2) == nil })
+	testwait.Until(t, "node 3 relays to node 2", func() bool { return ask(2) == nil })
 	for _, target := range []ident.Node{0, 1, 3, 4, 99} {
 		if err := ask(target); !oerr.Is(err, oerr.Unavailable) {
 			t.Errorf("node %d: got %v, expected Unavailable", target, err)
@@ -465,5 +466,5 @@ func TestANodeThatCannotBeReachedIsStillHeard(t *testing.T) {
 	mesh[1].cables[2].fault.Store(refusing)
 	mesh[1].await(t, 2, wire.PathUnreachable, 0)
 	since := mesh[1].paths.Path(2).Since
-	eventually(t, "a probe from node 2 arrives", func() bool { return mesh[1].paths.Heard(2).After(since) })
+	testwait.Until(t, "a probe from node 2 arrives", func() bool { return mesh[1].paths.Heard(2).After(since) })
 }

@@ -6,6 +6,7 @@ import (
 	"net"
 	"testing"
 
+	"objstore/internal/test/testwait"
 	"objstore/internal/wire"
 )
 
@@ -43,7 +44,7 @@ func TestShardConnectionsLeaveRoomForRPC(t *testing.T) {
 					served++
 				}
 			}
-			eventually(t, "refused connections end", func() bool { return p.server.Metrics().Conns == int64(served) })
+			testwait.Until(t, "refused connections end", func() bool { return p.server.Metrics().Conns == int64(served) })
 			if _, err := p.client.Call(within(t, patience), 2, wire.MethodPing, nil); err != nil || served != wantServed {
 				t.Errorf("RPC beside %d shard connections, want %d: %v", served, wantServed, err)
 			}

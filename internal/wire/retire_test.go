@@ -1,6 +1,10 @@
 package wire_test
 
-import "testing"
+import (
+	"testing"
+
+	"objstore/internal/test/testwait"
+)
 
 func TestRetiredConnectionsFinishTheirCallsAndClose(t *testing.T) {
 	t.Parallel()
@@ -16,9 +20,9 @@ func TestRetiredConnectionsFinishTheirCallsAndClose(t *testing.T) {
 	if err := release(); err != nil {
 		t.Error(err)
 	}
-	eventually(t, "the old connection is closed", func() bool { return n.paths.Retiring() == 0 })
+	testwait.Until(t, "the old connection is closed", func() bool { return n.paths.Retiring() == 0 })
 
 	n.paths.RetireAll() // no call comes by to notice this
 	n.client.CloseRetired()
-	eventually(t, "the idle connection is closed", func() bool { return n.paths.Retiring() == 0 })
+	testwait.Until(t, "the idle connection is closed", func() bool { return n.paths.Retiring() == 0 })
 }

@@ -21,6 +21,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/testport"
+	"objstore/internal/test/testwait"
 	"objstore/internal/wire"
 	"objstore/internal/wire/wiretest"
 )
@@ -88,15 +89,6 @@ func within(t testing.TB, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	t.Cleanup(cancel)
 	return ctx
-}
-
-func eventually(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !f(); <-time.After(2 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", patience, what)
-		}
-	}
 }
 
 func TestCallsOfEverySizeComeBackWhole(t *testing.T) {
@@ -258,7 +250,7 @@ func TestAnUnreachableNodeFailsFastAndThenAtOnce(t *testing.T) {
 			t.Fatalf("call %d: %v, expected unavailable", i, err)
 		}
 	}
-	eventually(t, "few dials", func() bool { return p.client.Metrics().Dials < 30 })
+	testwait.Until(t, "few dials", func() bool { return p.client.Metrics().Dials < 30 })
 	p.client.Reset(2)
 	before := p.client.Metrics().Dials
 	p.client.Call(within(t, patience), 2, wire.MethodPing, nil)
@@ -291,7 +283,7 @@ func TestABrokenConnectionFailsItsCallsAndIsDialledAgain(t *testing.T) {
 	}
 	s2.Handle(wire.MethodPing, wire.RoleNode, func(context.Context, wire.Peer, []byte) ([]byte, error) { return nil, nil })
 	p.addr = listen(t, s2)
-	eventually(t, "a call to the restarted node", func() bool {
+	testwait.Until(t, "a call to the restarted node", func() bool {
 		_, err := p.client.Call(within(t, patience), 2, wire.MethodPing, nil)
 		return err == nil
 	})
@@ -332,7 +324,7 @@ func TestMoreThanMaxConcurrentCallsAreBusy(t *testing.T) {
 			results <- err
 		}()
 	}
-	eventually(t, "two calls running", func() bool { return running.Load() == 2 })
+	testwait.Until(t, "two calls running", func() bool { return running.Load() == 2 })
 	if _, err := p.client.Call(within(t, patience), 2, wire.MethodQuery, nil); !oerr.Is(err, oerr.Busy) {
 		t.Errorf("third call: %v, expected busy", err)
 	}
@@ -364,7 +356,7 @@ func TestRequestsInFlightAreBoundedInBytes(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "three calls running", func() bool { return running.Load() >= 3 })
+	testwait.Until(t, "three calls running", func() bool { return running.Load() >= 3 })
 	// The fourth is not read before one of the three ends; give a wrong implementation the time to show itself.
 	<-time.After(50 * time.Millisecond)
 	if n := running.Load(); n != 3 {
@@ -412,7 +404,7 @@ func TestWhoMayCallWhat(t *testing.T) {
 			t.Errorf("%s: got %q, %v, expected %v", c.name, r, err, c.kind)
 		}
 	}
-	eventually(t, "refusals counted", func() bool {
+	testwait.Until(t, "refusals counted", func() bool {
 		m := p.server.Metrics()
 		return m.Denied == 1 && m.Ended[wire.ReasonIdentity] >= 1 && m.Ended[wire.ReasonProtocol] >= 1 && m.Ended[wire.ReasonHandshake] >= 1
 	})
@@ -466,17 +458,17 @@ func TestGarbageIsClosedAndCounted(t *testing.T) {
 		}
 	}
 	send(p, "GET / HTTP/1.1\r\n\r\n")
-	eventually(t, "plaintext refused", func() bool { return p.server.Metrics().Ended[wire.ReasonPlaintext] == 1 })
+	testwait.Until(t, "plaintext refused", func() bool { return p.server.Metrics().Ended[wire.ReasonPlaintext] == 1 })
 	p.server.HandlePlain("objshrd1", func(context.Context, net.Conn) {})
 	send(p, "GET / HTTP/1.1\r\n\r\n")
 	send(p, "objshrdX")
-	eventually(t, "garbage counted", func() bool { return p.server.Metrics().Ended[wire.ReasonGarbage] == 2 })
+	testwait.Until(t, "garbage counted", func() bool { return p.server.Metrics().Ended[wire.ReasonGarbage] == 2 })
 	send(p, "\x16\x03\x01garbage")
-	eventually(t, "a handshake that is none counted", func() bool { return p.server.Metrics().Ended[wire.ReasonHandshake] == 1 })
+	testwait.Until(t, "a handshake that is none counted", func() bool { return p.server.Metrics().Ended[wire.ReasonHandshake] == 1 })
 	impatient := newPair(t, wire.ServerConfig{HandshakeTimeout: 200 * time.Millisecond}, wire.ClientConfig{})
 	send(impatient, "\x16\x03\x01") // and then nothing: the handshake deadline ends it
 	send(impatient, "")
-	eventually(t, "silence counted", func() bool { return impatient.server.Metrics().Ended[wire.ReasonHandshake] == 2 })
+	testwait.Until(t, "silence counted", func() bool { return impatient.server.Metrics().Ended[wire.ReasonHandshake] == 2 })
 
 	conn, err := wire.DialTLS(within(t, patience), p.addr, p.pki.Client(1), wire.ALPNRPC, patience, patience)
 	if err != nil {
@@ -488,7 +480,7 @@ func TestGarbageIsClosedAndCounted(t *testing.T) {
 	if _, err := conn.Read(make([]byte, 1)); err == nil {
 		t.Error("garbage inside TLS got an answer")
 	}
-	eventually(t, "garbage in TLS counted", func() bool { return p.server.Metrics().Ended[wire.ReasonGarbage] == 3 })
+	testwait.Until(t, "garbage in TLS counted", func() bool { return p.server.Metrics().Ended[wire.ReasonGarbage] == 3 })
 	if _, err := p.client.Call(within(t, patience), 2, wire.MethodPing, nil); err != nil {
 		t.Errorf("a good call afterwards: %v", err)
 	}
@@ -503,7 +495,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 		}
 		defer c.Close()
 	}
-	eventually(t, "third silent connection refused", func() bool { return p.server.Metrics().Ended[wire.ReasonTooManyNew] == 1 })
+	testwait.Until(t, "third silent connection refused", func() bool { return p.server.Metrics().Ended[wire.ReasonTooManyNew] == 1 })
 	if n := p.server.Metrics().Conns; n != 2 {
 		t.Errorf("%d connections are open, expected 2", n)
 	}
@@ -519,7 +511,7 @@ func TestIdleConnectionsCloseAndComeBack(t *testing.T) {
 	}
 	ping()
 	p.client.CloseIdle()
-	eventually(t, "connection closed at both ends", func() bool { return p.server.Metrics().Conns == 0 && p.client.Metrics().Conns == 0 })
+	testwait.Until(t, "connection closed at both ends", func() bool { return p.server.Metrics().Conns == 0 && p.client.Metrics().Conns == 0 })
 	ping()
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 )
 
 // patience is what a loaded machine may take for anything that has to happen. On such a one leaders also change by themselves:
@@ -170,18 +171,15 @@ func (c *cluster) ctx() context.Context {
 // until polls a condition under a deadline.
 func (c *cluster) until(what string, f func() bool) {
 	c.tb.Helper()
-	deadline := time.Now().Add(patience)
-	for !f() {
-		if time.Now().After(deadline) {
-			for n, h := range c.hosts {
-				if !h.down.Load() {
-					c.tb.Logf("node %d: %+v", n, h.Status())
-				}
-			}
-			c.tb.Fatalf("not reached: %s", what)
-		}
-		<-time.After(2 * time.Millisecond)
+	if testwait.Within(patience, f) {
+		return
 	}
+	for n, h := range c.hosts {
+		if !h.down.Load() {
+			c.tb.Logf("node %d: %+v", n, h.Status())
+		}
+	}
+	c.tb.Fatalf("not reached: %s", what)
 }
 
 // leader waits until a host leads and serves reads.

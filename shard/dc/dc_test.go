@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/internal/verbs/double"
 )
@@ -119,18 +120,6 @@ func pattern(n int, seed byte) []byte {
 	return b
 }
 
-// await polls until ok, under a deadline.
-func await(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(patience); !ok(); <-tick.C {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within %v", what, patience)
-		}
-	}
-}
-
 // whileThereIsTime runs f with more and more time until it was enough: ErrLate says that it was over too soon.
 func whileThereIsTime(t *testing.T, f func(left time.Duration) error) {
 	t.Helper()
@@ -192,7 +181,7 @@ func TestAnOrderReadsAndWritesExactlyItsWindow(t *testing.T) {
 	if s := f.Stats(); s.ProbeRight != 2 || s.ProbeWrong != 0 {
 		t.Errorf("%d read-backs were right and %d wrong, expected one of a byte and one of more for the target", s.ProbeRight, s.ProbeWrong)
 	}
-	await(t, "mending", f.pooled)
+	testwait.Until(t, "mending", f.pooled)
 	if s := f.Stats(); s.StagedFree != s.StagingBytes {
 		t.Errorf("%d of %d bytes of staging memory came back", s.StagedFree, s.StagingBytes)
 	}
@@ -201,7 +190,7 @@ func TestAnOrderReadsAndWritesExactlyItsWindow(t *testing.T) {
 func TestWhatIsNotDeliveredIsNotAcknowledged(t *testing.T) {
 	f := openFabric(t, Config{})
 	deliver := func(m *memory) error {
-		await(t, "mending", f.pooled)
+		testwait.Until(t, "mending", f.pooled)
 		o := must(f.leased(context.Background(), m.spec(0, 5000)))(t)
 		_, err := o.Write(pattern(5000, 1))
 		return errors.Join(err, o.Close())
@@ -232,7 +221,7 @@ func TestShortWritesThatArriveDoNotProveLongOnes(t *testing.T) {
 		n  int
 		ok bool
 	}{{200, true}, {5000, false}, {200, true}, {slotSize + 200, false}, {4*slotSize - 1, false}} {
-		await(t, "mending", f.pooled)
+		testwait.Until(t, "mending", f.pooled)
 		o := must(f.leased(context.Background(), m.spec(0, 4<<20)))(t)
 		_, err := o.Write(pattern(c.n, 1))
 		if err = errors.Join(err, o.Close()); (err == nil) != c.ok {
@@ -256,7 +245,7 @@ func TestMemoryThatMayNotBeReadBackIsCountedNotFailed(t *testing.T) {
 	if s := f.Stats(); s.ProbeRefused != 1 {
 		t.Errorf("%+v", s)
 	}
-	await(t, "mending", f.pooled)
+	testwait.Until(t, "mending", f.pooled)
 }
 
 func TestNothingIsPostedWhenItsTimeIsOver(t *testing.T) {
@@ -277,7 +266,7 @@ func TestNothingIsPostedWhenItsTimeIsOver(t *testing.T) {
 	if _, err := o.Write(pattern(100, 1)); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "the end of the time", func() bool { return time.Since(s.Began) > PostWindow })
+	testwait.Until(t, "the end of the time", func() bool { return time.Since(s.Began) > PostWindow })
 	if err := o.Close(); !errors.Is(err, ErrLate) {
 		t.Errorf("closing with unsent bytes after the time: %v", err)
 	}
@@ -324,7 +313,7 @@ func TestAnOrderStopsAtItsDeadlineAndWhenItsContextEnds(t *testing.T) {
 		t.Errorf("when its context ended: %v", err)
 	}
 	faults(t)
-	await(t, "mending", f.pooled)
+	testwait.Until(t, "mending", f.pooled)
 }
 
 func TestPostedWorkIsStoppedWhileItsOwnerIsElsewhere(t *testing.T) {
@@ -337,9 +326,9 @@ func TestPostedWorkIsStoppedWhileItsOwnerIsElsewhere(t *testing.T) {
 	if _, err := o.Write(pattern(slotSize, 1)); err != nil { // a whole slot is sent at once
 		t.Fatal(err)
 	}
-	await(t, "the write to be posted", func() bool { return f.Stats().Requests > 0 })
+	testwait.Until(t, "the write to be posted", func() bool { return f.Stats().Requests > 0 })
 	cancel()
-	await(t, "its initiator to be stopped and restarted", func() bool { return f.Stats().Mended == 1 })
+	testwait.Until(t, "its initiator to be stopped and restarted", func() bool { return f.Stats().Mended == 1 })
 	if len(bytes.TrimLeft(m.mem.Bytes(), "\x00")) > 0 {
 		t.Error("a write landed after the client had gone")
 	}
@@ -364,7 +353,7 @@ func TestAnOrderIsClosedOnlyWhenNothingOfItMovesAnyMore(t *testing.T) {
 			t.Fatal(err)
 		}
 		begun := time.Now().Add(begins)
-		await(t, "the adapter to begin", func() bool { return time.Now().After(begun) })
+		testwait.Until(t, "the adapter to begin", func() bool { return time.Now().After(begun) })
 		cancel()
 		if err := o.Close(); !errors.Is(err, ErrStopped) {
 			t.Errorf("closing: %v", err)
@@ -372,7 +361,7 @@ func TestAnOrderIsClosedOnlyWhenNothingOfItMovesAnyMore(t *testing.T) {
 		after = bytes.Clone(m.mem.Bytes())
 	}
 	until := time.Now().Add(800 * time.Millisecond)
-	await(t, "the fault", func() bool { return time.Now().After(until) })
+	testwait.Until(t, "the fault", func() bool { return time.Now().After(until) })
 	if !bytes.Equal(after, m.mem.Bytes()) {
 		t.Error("a write landed after the order was closed")
 	}
@@ -393,7 +382,7 @@ func TestALostCompletionCostsItsOrderAndNothingElse(t *testing.T) {
 	if err := o.Close(); !errors.Is(err, ErrStopped) {
 		t.Errorf("closing: %v", err)
 	}
-	await(t, "mending", f.pooled)
+	testwait.Until(t, "mending", f.pooled)
 	if s := f.Stats(); s.Stuck != 0 || s.StagedFree != s.StagingBytes {
 		t.Errorf("%+v", s)
 	}
@@ -437,12 +426,12 @@ func TestAPortThatIsDownIsNotUsed(t *testing.T) {
 	m := clientMemory(t, "mlx5_1", 1<<20, everything)
 	f := openFabric(t, Config{})
 	faults(t, "down any 0 -1")
-	await(t, "the port to be down", func() bool { return !f.Stats().Rails[0].Up })
+	testwait.Until(t, "the port to be down", func() bool { return !f.Stats().Rails[0].Up })
 	if _, err := f.Lease(context.Background(), m.spec(0, 1)); !errors.Is(err, ErrDown) {
 		t.Errorf("%v", err)
 	}
 	faults(t)
-	await(t, "the port to be up", func() bool { return f.Stats().Rails[0].Up })
+	testwait.Until(t, "the port to be up", func() bool { return f.Stats().Rails[0].Up })
 	o := must(f.leased(context.Background(), m.spec(0, 1)))(t)
 	if err := o.Close(); err != nil {
 		t.Error(err)
@@ -457,7 +446,7 @@ func TestHandlesOfOnePeerAreSeveral(t *testing.T) {
 		if err := must(f.leased(context.Background(), m.spec(0, 1)))(t).Close(); err != nil {
 			t.Fatal(err)
 		}
-		await(t, "a handle", func() bool { n := f.Stats().Handles; return n > before || n == handlesOfPeer })
+		testwait.Until(t, "a handle", func() bool { n := f.Stats().Handles; return n > before || n == handlesOfPeer })
 	}
 	if n := f.Stats().Handles; n != handlesOfPeer {
 		t.Errorf("%d handles, expected %d", n, handlesOfPeer)

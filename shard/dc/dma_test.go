@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/shard"
 	"objstore/shard/internal/staged"
@@ -91,7 +92,7 @@ func TestAnErrorInAnUnsignaledRequestFailsTheTransfer(t *testing.T) {
 	if err := o.ReadInto(buf, [][]byte{buf.B[:100], buf.B[100:]}); !errors.Is(err, verbs.StatusRetryExceeded) || o.Close() == nil {
 		t.Errorf("%v, expected the first request's error", err)
 	}
-	await(t, "mending", f.pooled)
+	testwait.Until(t, "mending", f.pooled)
 }
 
 func TestAStuckInitiatorKeepsItsBufferUntilItIsDestroyed(t *testing.T) {
@@ -108,7 +109,7 @@ func TestAStuckInitiatorKeepsItsBufferUntilItIsDestroyed(t *testing.T) {
 		t.Error("the buffer is free while the adapter may write to it")
 	}
 	faults(t)
-	await(t, "the buffer's release", func() bool { return pool.InUse() == 0 })
+	testwait.Until(t, "the buffer's release", func() bool { return pool.InUse() == 0 })
 }
 
 func TestSpansOfSeveralBuffersArriveInOrder(t *testing.T) {
@@ -137,12 +138,12 @@ func TestTheLongestBatchCanBeStopped(t *testing.T) {
 	ctx, hangUp := context.WithCancel(t.Context())
 	o, done := must(f.leased(ctx, m.spec(0, len(buf.B))))(t), make(chan error)
 	go func() { done <- errors.Join(o.WriteFrom(buf, slices.Collect(slices.Chunk(buf.B, 1))), o.Close()) }()
-	await(t, "the batch", func() bool { return f.Stats().Requests == staged.MaxBatch+1 })
+	testwait.Until(t, "the batch", func() bool { return f.Stats().Requests == staged.MaxBatch+1 })
 	hangUp()
 	if err := <-done; !errors.Is(err, ErrStopped) || errors.Is(err, staged.ErrStuck) {
 		t.Errorf("%v, expected that it was stopped and drained", err)
 	}
-	await(t, "mending", f.pooled)
+	testwait.Until(t, "mending", f.pooled)
 }
 
 func TestConcurrentBatchesShareThePort(t *testing.T) {

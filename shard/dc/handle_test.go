@@ -5,6 +5,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"objstore/internal/test/testwait"
 )
 
 func TestANewClientWaitsForAnAddressHandleWorker(t *testing.T) {
@@ -35,5 +37,5 @@ func TestANewClientWaitsForAnAddressHandleWorker(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	await(t, "the worker to be free again", func() bool { return len(h.workers) == handleWorkers-1 })
+	testwait.Until(t, "the worker to be free again", func() bool { return len(h.workers) == handleWorkers-1 })
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/shard"
 )
@@ -99,5 +100,5 @@ func TestManyPlacementsAskOnceForAReadBackThatIsRefused(t *testing.T) {
 	if s := f.Stats(); s.ProbeRefused != 1 {
 		t.Errorf("%d read-backs were refused, expected 1", s.ProbeRefused)
 	}
-	await(t, "mending", f.pooled)
+	testwait.Until(t, "mending", f.pooled)
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 )
 
@@ -33,19 +34,19 @@ func TestADeviceThatFailsIsOpenedAgain(t *testing.T) {
 	}
 	before := f.lib.Stats()
 	faults(t, "fatal any 0 1", "gone any 0 -1")
-	await(t, "the device's end", func() bool { return f.lib.Stats().Devices == 0 })
+	testwait.Until(t, "the device's end", func() bool { return f.lib.Stats().Devices == 0 })
 	if s := f.Stats().Rails[0]; s.Up || s.Free != 0 || s.DeviceFailures != 1 || s.Reopened != 0 {
 		t.Errorf("%+v, expected a device that failed once", s)
 	}
 	if got := f.lib.Stats(); got != (verbs.Stats{}) || before.Devices != 1 || before.QPs != 2 || before.MRs != 1 {
 		t.Errorf("%+v after %+v, expected nothing to be left of the device", got, before)
 	}
-	await(t, "a try to open the device", func() bool { return strings.Contains(f.Stats().Rails[0].Why, "opening mlx5_0") })
+	testwait.Until(t, "a try to open the device", func() bool { return strings.Contains(f.Stats().Rails[0].Why, "opening mlx5_0") })
 	if err := f.write(t, m, 5000); !errors.Is(err, ErrDown) || !strings.Contains(err.Error(), "opening mlx5_0") {
 		t.Errorf("%v, expected that no port is active, and why", err)
 	}
 	faults(t)
-	await(t, "the device to be back", func() bool { s := f.Stats().Rails[0]; return s.Up && s.Reopened == 1 && f.pooled() })
+	testwait.Until(t, "the device to be back", func() bool { s := f.Stats().Rails[0]; return s.Up && s.Reopened == 1 && f.pooled() })
 	if err := f.write(t, m, 6000); err != nil {
 		t.Error(err)
 	}
@@ -65,7 +66,7 @@ func TestAnOrderEndsWhenItsDeviceFails(t *testing.T) {
 	if err := f.write(t, m, 5000); !errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), "device fatal") {
 		t.Errorf("%v, expected that the device's failure stopped it", err)
 	}
-	await(t, "the device to be back", func() bool { s := f.Stats().Rails[0]; return s.Reopened == 1 && s.Unclosed == 0 && f.pooled() })
+	testwait.Until(t, "the device to be back", func() bool { s := f.Stats().Rails[0]; return s.Reopened == 1 && s.Unclosed == 0 && f.pooled() })
 	faults(t)
 	if err := f.write(t, m, 5000); err != nil {
 		t.Error(err)
@@ -86,7 +87,7 @@ func TestAFailedDeviceThatCannotBeClosedKeepsOnlyWhatItMayTouch(t *testing.T) {
 	if err := f.write(t, m, 5000); !errors.Is(err, ErrStopped) {
 		t.Errorf("%v, expected that the device's failure stopped it", err)
 	}
-	await(t, "the device to be back", func() bool { s := f.Stats().Rails[0]; return s.Reopened == 1 && s.Free == 1 })
+	testwait.Until(t, "the device to be back", func() bool { s := f.Stats().Rails[0]; return s.Reopened == 1 && s.Free == 1 })
 	if s := f.Stats(); s.StagedFree != s.StagingBytes-slotSize || s.Stuck != 1 || s.Rails[0].Initiators != 1 || s.Rails[0].Unclosed != 1 {
 		t.Errorf("%+v, expected a slot, an initiator's probe buffer and the device to be kept", s)
 	}
@@ -95,7 +96,7 @@ func TestAFailedDeviceThatCannotBeClosedKeepsOnlyWhatItMayTouch(t *testing.T) {
 		t.Errorf("by the new device: %v", err)
 	}
 	faults(t)
-	await(t, "the old device to be closed", func() bool { return f.Stats().Rails[0].Unclosed == 0 })
+	testwait.Until(t, "the old device to be closed", func() bool { return f.Stats().Rails[0].Unclosed == 0 })
 	if got := f.lib.Stats(); got.Devices != before.Devices || got.MRs != before.MRs || got.PDs != before.PDs || got.QPs != 1 {
 		t.Errorf("%+v, expected the new device alone", got)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"objstore/internal/ident"
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 )
 
@@ -68,7 +69,7 @@ func TestAPathThatCannotWorkSaysWhy(t *testing.T) {
 			h := infiniBandHosts([]uint16{c.a}, []uint16{c.b})
 			h.devices["n1d0"].grh = true
 			a, _ := h.start(t, testOptions{config: c.config})
-			eventually(t, "the path says "+c.says, func() bool {
+			testwait.Until(t, "the path says "+c.says, func() bool {
 				p := a.fabric.Paths()[0]
 				return p.State == "peer" && strings.Contains(p.Why, c.says)
 			})
@@ -94,7 +95,7 @@ func TestChangesByTheSubnetManagerAreFollowed(t *testing.T) {
 	} {
 		before := b.fabric.Paths()[0].Generation
 		h.change("n2d0", event, change)
-		eventually(t, "the old connection is closed", func() bool { return b.fabric.Paths()[0].Generation != before })
+		testwait.Until(t, "the old connection is closed", func() bool { return b.fabric.Paths()[0].Generation != before })
 		agreed(t, a, b)
 		check(t, roundTrip(t, a, 1<<20))
 	}

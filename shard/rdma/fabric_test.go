@@ -15,6 +15,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/testport"
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/internal/wire"
 	"objstore/internal/wire/wiretest"
@@ -175,7 +176,7 @@ func (n *testNode) slabs() []region {
 
 func (n *testNode) waitReady(t testing.TB, peer ident.Node) {
 	t.Helper()
-	eventually(t, "the path is ready", func() bool {
+	testwait.Until(t, "the path is ready", func() bool {
 		for _, p := range n.fabric.paths(peer) {
 			if ready, _, _ := p.usable(); ready {
 				return true
@@ -183,15 +184,6 @@ func (n *testNode) waitReady(t testing.TB, peer ident.Node) {
 		}
 		return false
 	})
-}
-
-func eventually(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !f(); <-time.After(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", patience, what)
-		}
-	}
 }
 
 func within(t testing.TB, d time.Duration) context.Context {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"objstore/internal/ident"
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/shard"
 	"objstore/shard/shardtest"
@@ -93,7 +94,7 @@ func getShard(ctx context.Context, n *testNode, ep shard.Endpoint, s shard.Spec,
 // agreed waits until both sides have the same connection.
 func agreed(t testing.TB, a, b *testNode) {
 	t.Helper()
-	eventually(t, "both sides have the same connection", func() bool {
+	testwait.Until(t, "both sides have the same connection", func() bool {
 		x, y := a.fabric.Paths()[0], b.fabric.Paths()[0]
 		return x.State == "ready" && y.State == "ready" && x.Generation == y.Generation
 	})
@@ -154,7 +155,7 @@ func TestAFailingFabricCostsTimeAndNeverData(t *testing.T) {
 				d.setFault(nil)
 				agreed(t, a, b)
 				want, got := fmt.Sprintf("rdma %d tcp 0", length), ""
-				eventually(t, "RDMA carries a whole shard again", func() bool { // the first may still meet the old generation
+				testwait.Until(t, "RDMA carries a whole shard again", func() bool { // the first may still meet the old generation
 					check(t, getShard(ctx, a, ep, s, data))
 					got = counts.take()
 					return got == want
@@ -173,7 +174,7 @@ func TestARestartedNodeIsConnectedAgainAndOldDescriptorsAreRefused(t *testing.T)
 	check(t, err)
 	before := b.fabric.Paths()[0].Generation
 	b.fabric.paths(1)[0].drop(shard.ReasonEnded, nil) // as a restart: what it had is gone
-	eventually(t, "a new generation is ready on both sides", func() bool {
+	testwait.Until(t, "a new generation is ready on both sides", func() bool {
 		x, y := a.fabric.Paths()[0], b.fabric.Paths()[0]
 		return x.State == "ready" && y.State == "ready" && x.Generation == y.Generation && x.Generation != before
 	})
@@ -207,7 +208,7 @@ func TestAbandonedMemoryIsKeptUntilNobodyCanReadIt(t *testing.T) {
 	check(t, err)
 	pulled := make(chan error, 1)
 	go func() { pulled <- a.fabric.Pull(within(t, patience), 2, o.Descriptor(), dst.B) }()
-	eventually(t, "the pull has begun", reading.Load)
+	testwait.Until(t, "the pull has begun", reading.Load)
 	e := o.(*offer).e
 	o.Abandon()
 	buf.Release()
@@ -216,7 +217,7 @@ func TestAbandonedMemoryIsKeptUntilNobodyCanReadIt(t *testing.T) {
 	case <-time.After(patience):
 		t.Fatal("the endpoint of an abandoned offer lives on")
 	}
-	eventually(t, "the memory is back", func() bool { return b.offering.InUse() == 0 })
+	testwait.Until(t, "the memory is back", func() bool { return b.offering.InUse() == 0 })
 	if q := b.fabric.Rails()[0].QuarantinedBytes; q != 0 {
 		t.Errorf("%d bytes are in quarantine at the end", q)
 	}
@@ -247,7 +248,7 @@ func TestAPullReturnsOnlyWhenNothingCanWriteToItsMemory(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- a.fabric.Pull(ctx, 2, o.Descriptor(), dst.B) }()
-	eventually(t, "READs are posted", func() bool { return posted.Load() > 0 })
+	testwait.Until(t, "READs are posted", func() bool { return posted.Load() > 0 })
 	e := a.fabric.paths(2)[0].mu.ready
 	cancel()
 	err = <-done
@@ -349,7 +350,7 @@ func TestAPeerThatStandsStillLeavesTheBudgetToTheOthers(t *testing.T) {
 	for range cap(ended) {
 		go func() { ended <- pull(2) }()
 	}
-	eventually(t, "the slow path takes what it may", func() bool { return reader.fabric.Rails()[0].InflightBytes == 1<<20 })
+	testwait.Until(t, "the slow path takes what it may", func() bool { return reader.fabric.Rails()[0].InflightBytes == 1<<20 })
 	for range 3 {
 		if err := pull(3); err != nil {
 			t.Errorf("beside a path that stands still: %v", err)
@@ -421,7 +422,7 @@ func TestWhatAHostileNodeOffersIsRefusedOrFailsAndHarmsNobodyElse(t *testing.T) 
 		if c.want == shard.ReasonAccess { // the pull returns a moment before its connection is given up
 			used, err := parseDescriptor(c.desc)
 			check(t, err)
-			eventually(t, "the connection is another one", func() bool { return a.fabric.Paths()[0].Generation != used.gen })
+			testwait.Until(t, "the connection is another one", func() bool { return a.fabric.Paths()[0].Generation != used.gen })
 		}
 	}
 	if err := a.fabric.Pull(within(t, patience), 2, good(), make([]byte, 1<<20)); shard.ReasonOf(err) != shard.ReasonUnregistered {
@@ -433,7 +434,7 @@ func TestWhatAHostileNodeOffersIsRefusedOrFailsAndHarmsNobodyElse(t *testing.T) 
 	if s := a.fabric.Rails()[0].Stopped; s != 0 {
 		t.Errorf("who reads counts %d queue pairs as stopped by the other side", s)
 	}
-	eventually(t, "who was asked counts what its device refused", func() bool { return b.fabric.Rails()[0].Stopped >= 3 })
+	testwait.Until(t, "who was asked counts what its device refused", func() bool { return b.fabric.Rails()[0].Stopped >= 3 })
 }
 
 func TestWhenBothSidesSayHelloAtOnceOneConnectionComesOfIt(t *testing.T) {
@@ -466,7 +467,7 @@ func TestWhenBothSidesSayHelloAtOnceOneConnectionComesOfIt(t *testing.T) {
 			t.Errorf("they agreed after %v: one waited until a connection expired that the other did not have", took)
 		}
 	}
-	eventually(t, "only its queue pairs are left", func() bool {
+	testwait.Until(t, "only its queue pairs are left", func() bool {
 		return a.fabric.Rails()[0].QueuePairs == queuePairs && b.fabric.Rails()[0].QueuePairs == queuePairs
 	})
 }
@@ -519,21 +520,21 @@ func TestALoweredMTUAMovedAddressAndALostPortAreFollowed(t *testing.T) {
 		}
 	}
 	set(func() { dev.mtu = 3 })
-	eventually(t, "the path has the lower MTU", both(1024))
+	testwait.Until(t, "the path has the lower MTU", both(1024))
 	set(func() { dev.noGID = true })
-	eventually(t, "the rail is out of rotation", func() bool { return !b.fabric.Rails()[0].Up && b.fabric.Usable(1) != nil })
+	testwait.Until(t, "the rail is out of rotation", func() bool { return !b.fabric.Rails()[0].Up && b.fabric.Usable(1) != nil })
 	if r := shard.ReasonOf(b.fabric.Usable(1)); r != shard.ReasonNoRail {
 		t.Errorf("the reason is %s, expected %s", r, shard.ReasonNoRail)
 	}
 	set(func() { dev.noGID, dev.mtu = false, 5 })
-	eventually(t, "the path is back, with the whole MTU", both(4096))
+	testwait.Until(t, "the path is back, with the whole MTU", both(4096))
 	set(func() { dev.active = false })
-	eventually(t, "the rail is out of rotation", func() bool { return !b.fabric.Rails()[0].Up })
+	testwait.Until(t, "the rail is out of rotation", func() bool { return !b.fabric.Rails()[0].Up })
 	set(func() { dev.active = true })
-	eventually(t, "the path is back", both(4096))
+	testwait.Until(t, "the path is back", both(4096))
 	dev.events <- verbs.AsyncEvent{Type: verbs.EventDeviceFatal}
-	eventually(t, "the device was opened again", func() bool { return b.fabric.Rails()[0].Reopened == 1 })
-	eventually(t, "the path is back", both(4096))
+	testwait.Until(t, "the device was opened again", func() bool { return b.fabric.Rails()[0].Reopened == 1 })
+	testwait.Until(t, "the path is back", both(4096))
 }
 
 func TestACircuitOpensAfterFailuresInARowAndClosesAgain(t *testing.T) {
@@ -541,7 +542,7 @@ func TestACircuitOpensAfterFailuresInARowAndClosesAgain(t *testing.T) {
 	_, a, _, _ := doublePairOf(t, d, testOptions{fallback: counts.reason})
 	d.setFault(func(_, _ string, n uint32) (verbs.Status, bool) { return verbs.StatusRetryExceeded, true })
 	a.fabric.paths(2)[0].drop(shard.ReasonTransport, nil)
-	eventually(t, "the circuit is open", func() bool { return shard.ReasonOf(a.fabric.Usable(2)) == shard.ReasonCircuit })
+	testwait.Until(t, "the circuit is open", func() bool { return shard.ReasonOf(a.fabric.Usable(2)) == shard.ReasonCircuit })
 	s, data, crcs := testShard(1, 2<<20)
 	check(t, put(within(t, patience), a, a.shards.Moved(2), s, data, crcs))
 	if got := counts.take(); !strings.Contains(got, "circuit_open 1") {
@@ -563,7 +564,7 @@ func TestSidesThatDisagreeOnTheConnectionAgreeAgain(t *testing.T) {
 	p.mu.Unlock()
 	s, data, crcs := testShard(1, 2<<20)
 	check(t, put(within(t, patience), a, a.shards.Moved(2), s, data, crcs))
-	eventually(t, "offers are taken again", func() bool {
+	testwait.Until(t, "offers are taken again", func() bool {
 		counts.take()
 		check(t, getShard(within(t, patience), a, a.shards.Moved(2), s, data))
 		return counts.take() == "rdma 0 tcp 0"

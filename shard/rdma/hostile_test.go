@@ -10,6 +10,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/internal/wire"
 	"objstore/shard"
@@ -75,7 +76,7 @@ func (r *hostileRig) work(t *testing.T) {
 func (r *hostileRig) undisturbed(t *testing.T) {
 	t.Helper()
 	before := r.moved.Load()
-	eventually(t, "good shards are carried to the end", func() bool { return r.moved.Load() >= before+2 || t.Failed() })
+	testwait.Until(t, "good shards are carried to the end", func() bool { return r.moved.Load() >= before+2 || t.Failed() })
 	r.stop()
 	if got := r.counts.take(); got != "rdma 0 tcp 0" {
 		t.Errorf("shards of good nodes fell back: %s", got)
@@ -161,8 +162,8 @@ func TestDeviceRefusesWhatAHostileNodePosts(t *testing.T) {
 	}
 	h.hangUp(t)
 	r.b.fabric.SetPeers([]ident.Node{r.a.id, r.b.id})
-	eventually(t, "what was refused is counted", func() bool { return r.b.fabric.Rails()[0].Stopped-before >= stopped })
-	eventually(t, "only the good connection's queue pairs are left", func() bool { return r.b.fabric.Rails()[0].QueuePairs == queuePairs })
+	testwait.Until(t, "what was refused is counted", func() bool { return r.b.fabric.Rails()[0].Stopped-before >= stopped })
+	testwait.Until(t, "only the good connection's queue pairs are left", func() bool { return r.b.fabric.Rails()[0].QueuePairs == queuePairs })
 	r.undisturbed(t)
 }
 
@@ -237,7 +238,7 @@ func TestDeviceRefusesWhatAHostileNodeOffers(t *testing.T) {
 	}
 	h.hangUp(t)
 	b.fabric.SetPeers([]ident.Node{r.a.id, b.id})
-	eventually(t, "only the good connection's queue pairs are left", func() bool { return b.fabric.Rails()[0].QueuePairs == queuePairs })
+	testwait.Until(t, "only the good connection's queue pairs are left", func() bool { return b.fabric.Rails()[0].QueuePairs == queuePairs })
 	if slices.ContainsFunc(dst.B, func(x byte) bool { return x != 0 }) {
 		t.Error("bytes came after the pull had returned")
 	}
@@ -316,7 +317,7 @@ func TestDeviceRefusesHellosThatNoCorrectNodeSends(t *testing.T) {
 	h.connect(t)
 	h.hangUp(t)
 	b.fabric.SetPeers([]ident.Node{r.a.id, b.id})
-	eventually(t, "only the good connection's queue pairs are left", func() bool { return b.fabric.Rails()[0].QueuePairs == queuePairs })
+	testwait.Until(t, "only the good connection's queue pairs are left", func() bool { return b.fabric.Rails()[0].QueuePairs == queuePairs })
 	if _, err := h.call(t, wire.MethodRDMAHello, again); err == nil {
 		t.Error("a node that left the cluster was answered")
 	}
@@ -343,7 +344,7 @@ func TestDeviceHelloWithTheQueuePairsOfAnotherHarmsNobody(t *testing.T) {
 	h.hangUp(t)
 	r.b.fabric.SetPeers([]ident.Node{r.a.id, r.b.id})
 	before := r.moved.Load()
-	eventually(t, "good shards are carried to the end", func() bool { return r.moved.Load() >= before+2 || t.Failed() })
+	testwait.Until(t, "good shards are carried to the end", func() bool { return r.moved.Load() >= before+2 || t.Failed() })
 	r.stop()
 	t.Logf("%d good shards went both ways, by %s", r.moved.Load(), r.counts.take())
 }

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/ident"
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/shard"
 )
@@ -45,31 +46,31 @@ func TestADeviceThatDestroysNothingIsReplacedAndKeepsOnlyWhatItMayTouch(t *testi
 	})
 	pulled := make(chan error, 1)
 	go func() { pulled <- b.fabric.Pull(within(t, time.Minute), 1, offer.Descriptor(), dst.B) }()
-	eventually(t, "a READ is posted that does not complete", func() bool { return hits.Load() > 0 })
+	testwait.Until(t, "a READ is posted that does not complete", func() bool { return hits.Load() > 0 })
 
 	old := d.devices["d2"].breakDown(unix.EIO)
 	t.Cleanup(old.mend)
 	read.Abandon()
 	abandoned.Release()
 	d.devices["d2"].events <- verbs.AsyncEvent{Type: verbs.EventDeviceFatal}
-	eventually(t, "another device is open beside it", func() bool {
+	testwait.Until(t, "another device is open beside it", func() bool {
 		s := b.fabric.Rails()[0]
 		return s.Up && s.Reopened == 1 && s.Unclosed == 1
 	})
 	agreed(t, a, b)
 	ep := shard.Counted(a.shards.Moved(2), "rdma", counts.count)
-	eventually(t, "RDMA carries whole shards both ways", func() bool { // the first may still meet the old generation
+	testwait.Until(t, "RDMA carries whole shards both ways", func() bool { // the first may still meet the old generation
 		counts.take()
 		s, data, crcs := testShard(1, 4*n)
 		check(t, put(within(t, patience), a, ep, s, data, crcs))
 		check(t, getShard(within(t, patience), a, ep, s, data))
 		return counts.take() == fmt.Sprintf("rdma %d tcp 0", 2*len(data))
 	})
-	eventually(t, "only what the old device may touch is kept", func() bool { return b.offering.InUse() == n })
+	testwait.Until(t, "only what the old device may touch is kept", func() bool { return b.offering.InUse() == n })
 	if s := b.fabric.Rails()[0]; s.QuarantinedBytes != n || s.Unclosed != 1 {
 		t.Errorf("%d bytes are in quarantine with %d devices, expected %d with one", s.QuarantinedBytes, s.Unclosed, n)
 	}
-	eventually(t, "the READ is not waited for any more", func() bool { return b.fabric.Rails()[0].Undrained > 0 && stuck.Load() > 0 })
+	testwait.Until(t, "the READ is not waited for any more", func() bool { return b.fabric.Rails()[0].Undrained > 0 && stuck.Load() > 0 })
 	select {
 	case err := <-pulled:
 		t.Errorf("a pull returned although its memory may still be written to: %v", err)
@@ -77,7 +78,7 @@ func TestADeviceThatDestroysNothingIsReplacedAndKeepsOnlyWhatItMayTouch(t *testi
 	}
 
 	old.mend()
-	eventually(t, "the old device is closed, and its memory is back", func() bool {
+	testwait.Until(t, "the old device is closed, and its memory is back", func() bool {
 		s := b.fabric.Rails()[0]
 		return s.Unclosed == 0 && s.QuarantinedBytes == 0 && s.QueuePairs == queuePairs && b.offering.InUse() == 0
 	})
@@ -91,7 +92,7 @@ func TestCloseDoesNotWaitForADeviceThatDestroysNothing(t *testing.T) {
 	_, _, b, _ := doublePairOf(t, d, testOptions{})
 	t.Cleanup(d.devices["d2"].breakDown(unix.EIO).hangUp)
 	d.devices["d2"].events <- verbs.AsyncEvent{Type: verbs.EventDeviceFatal}
-	eventually(t, "the device is given up", func() bool { return !b.fabric.Rails()[0].Up })
+	testwait.Until(t, "the device is given up", func() bool { return !b.fabric.Rails()[0].Up })
 	closed := make(chan error, 1)
 	go func() { closed <- b.fabric.Close() }()
 	select {

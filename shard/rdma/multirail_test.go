@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/internal/ident"
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/shard"
 	"objstore/shard/shardtest"
@@ -94,7 +95,7 @@ func connections(a, b *testNode) string {
 
 func waitConnections(t *testing.T, a, b *testNode, want string) {
 	t.Helper()
-	eventually(t, "the connections are "+want, func() bool { return connections(a, b) == want })
+	testwait.Until(t, "the connections are "+want, func() bool { return connections(a, b) == want })
 }
 
 // roundTrip writes a shard to node 2, reads it back and compares it.
@@ -196,7 +197,7 @@ func TestAWriterLearnsThatThePeerLostARail(t *testing.T) {
 	waitConnections(t, a, b, "n1d0-n2d0")
 	s, data, crcs := testShard(1, 2<<20)
 	check(t, put(within(t, patience), a, a.shards.Moved(2), s, data, crcs))
-	eventually(t, "the writer gives the connection up", func() bool { return a.fabric.Paths()[1].State != "ready" })
+	testwait.Until(t, "the writer gives the connection up", func() bool { return a.fabric.Paths()[1].State != "ready" })
 }
 
 func TestAnAbandonedOfferCannotBeReadOnAnyRail(t *testing.T) {
@@ -208,7 +209,7 @@ func TestAnAbandonedOfferCannotBeReadOnAnyRail(t *testing.T) {
 	check(t, err)
 	src.Release()
 	o.Abandon()
-	eventually(t, "the memory is free", func() bool { return a.offering.InUse() == 0 })
+	testwait.Until(t, "the memory is free", func() bool { return a.offering.InUse() == 0 })
 	if err := b.fabric.Pull(ctx, a.id, o.Descriptor(), testBuffer(t, b).B); err == nil {
 		t.Error("the peer read memory that was given back")
 	}
@@ -221,7 +222,7 @@ func TestAGenerationMismatchHealsWhileAnotherRailIsDown(t *testing.T) {
 	waitConnections(t, a, b, "n1d0-n2d0")
 	dst, gen := testBuffer(t, b), b.fabric.Paths()[0].Generation
 	unknown := descriptor{gen: gen + 1000, count: 1, pieces: [maxPieces]piece{{length: shard.BlockSize}}}
-	eventually(t, "the remaining connection is replaced", func() bool {
+	testwait.Until(t, "the remaining connection is replaced", func() bool {
 		return b.fabric.Pull(t.Context(), a.id, unknown.append(nil), dst.B) != nil && b.fabric.Paths()[0].Generation != gen
 	})
 	waitConnections(t, a, b, "n1d0-n2d0")

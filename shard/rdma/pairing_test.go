@@ -13,6 +13,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/internal/wire"
 	"objstore/shard"
@@ -97,7 +98,7 @@ func TestOffersOnALostRailDoNotCountAgainstAnother(t *testing.T) {
 	o := a.fabric.paths(b.id)[1].current().offer(src, Reserved, shard.BlockSize)
 	defer o.Withdraw()
 	h.change("n2d1", verbs.EventPortError, func(d *doubleDevice) { d.active = false })
-	eventually(t, "the connection is lost", func() bool { return len(b.fabric.Rails()[1].Lost) > 0 })
+	testwait.Until(t, "the connection is lost", func() bool { return len(b.fabric.Rails()[1].Lost) > 0 })
 	if err := b.fabric.Pull(within(t, patience), a.id, o.Descriptor(), testBuffer(t, b).B); shard.ReasonOf(err) != shard.ReasonNoRail {
 		t.Errorf("the pull ended with %v, expected no_rail", err)
 	}
@@ -123,12 +124,12 @@ func TestOnlyFailuresOfTheFabricAreReportedAsLasting(t *testing.T) {
 	c := newTestCluster(t)
 	a, b := c.start(t, 1, shardtest.NewMem(1), o), c.start(t, 2, shardtest.NewMem(2), o)
 	a.fabric.SetPeers([]ident.Node{b.id})
-	eventually(t, "several attempts fail", func() bool { return failures.Load() >= circuitAfter })
+	testwait.Until(t, "several attempts fail", func() bool { return failures.Load() >= circuitAfter })
 	if lasting.Load() != 0 {
 		t.Error("a peer that is still starting was reported as a failure of the fabric")
 	}
 	b.fabric.SetPeers([]ident.Node{a.id})
-	eventually(t, "the failed probe is reported", func() bool { return lasting.Load() > 0 })
+	testwait.Until(t, "the failed probe is reported", func() bool { return lasting.Load() > 0 })
 }
 
 func TestOnlyUnusedPortsAreSkipped(t *testing.T) {

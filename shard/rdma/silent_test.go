@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/shard"
 )
@@ -23,7 +24,7 @@ func TestASilentRailIsAvoidedNamedAndTriedAgain(t *testing.T) {
 	})
 	check(t, roundTrip(t, a, 4<<20))
 	for _, n := range []*testNode{a, b} {
-		eventually(t, "both nodes say what is wrong with the rail", func() bool {
+		testwait.Until(t, "both nodes say what is wrong with the rail", func() bool {
 			p := firstPath(n)
 			return p.State != "ready" && p.Why != ""
 		})

@@ -9,6 +9,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 )
 
@@ -67,7 +68,7 @@ func TestALatePortThatCannotPinMemoryStaysSkipped(t *testing.T) {
 	h.devices["n1d1"].refuses = verbs.ErrMemlock
 	a, b := h.start(t, testOptions{require: true})
 	h.change("n1d1", verbs.EventPortActive, linkUp)
-	eventually(t, "the reason is the memlock limit", func() bool { return errors.Is(a.fabric.Skipped()[0].Why, verbs.ErrMemlock) })
+	testwait.Until(t, "the reason is the memlock limit", func() bool { return errors.Is(a.fabric.Skipped()[0].Why, verbs.ErrMemlock) })
 	waitConnections(t, a, b, "n1d0-n2d0")
 	check(t, roundTrip(t, a, 1<<20))
 }

@@ -14,6 +14,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/testrand"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
@@ -134,10 +135,8 @@ func runCase(t *testing.T, f Factory, run func(*suite)) {
 // eventually polls until f holds; failing that it ends the case.
 func (s *suite) eventually(what string, f func() bool) {
 	s.Helper()
-	for end := time.Now().Add(s.Limit); !f(); <-time.After(time.Millisecond) {
-		if time.Now().After(end) {
-			s.Fatalf("not within %v: %s", s.Limit, what)
-		}
+	if !testwait.Within(s.Limit, f) {
+		s.Fatalf("not within %v: %s", s.Limit, what)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
@@ -29,7 +30,7 @@ func TestDeletesWaitForRoomAndLeaveWritersTheirs(t *testing.T) {
 		go func() { deleted <- r.Delete(testCtx(t), []shard.Ref{ref})[0] }()
 	}
 	d := r.all()[0]
-	eventually(t, "all deletes have begun", func() bool { return d.met.deletes.Load()+d.calls.Load()+int64(len(deleted)) >= 2*writers })
+	testwait.Until(t, "all deletes have begun", func() bool { return d.met.deletes.Load()+d.calls.Load()+int64(len(deleted)) >= 2*writers })
 	for range writers {
 		ctx, cancel := context.WithCancel(testCtx(t))
 		defer cancel()
@@ -43,7 +44,7 @@ func TestDeletesWaitForRoomAndLeaveWritersTheirs(t *testing.T) {
 	ctx, cancel := context.WithCancel(testCtx(t))
 	calls, canceled := d.calls.Load(), make(chan error, 1)
 	go func() { canceled <- r.Delete(ctx, refs[:1])[0] }()
-	eventually(t, "one more delete waits", func() bool { return d.calls.Load() > calls || len(canceled) > 0 })
+	testwait.Until(t, "one more delete waits", func() bool { return d.calls.Load() > calls || len(canceled) > 0 })
 	cancel()
 	wantKind(t, <-canceled, oerr.Canceled)
 

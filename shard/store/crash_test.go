@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
@@ -104,7 +105,7 @@ func TestAFailedRepairLeavesTheOldShard(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.Abort(nil)
-		eventually(t, "the claim is gone", func() bool { return r.all()[0].claims.len() == 0 })
+		testwait.Until(t, "the claim is gone", func() bool { return r.all()[0].claims.len() == 0 })
 		r.mustCheck(&spec)
 		r.crash()
 		r.open()

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
@@ -37,9 +38,9 @@ func TestADeleteFenceStopsADeleteThatWaitsForItsClaim(t *testing.T) {
 	defer release()
 	d, deleted := r.all()[0], make(chan error, 2)
 	go func() { deleted <- r.Delete(testCtx(t), []shard.Ref{first.Ref})[0] }()
-	eventually(t, "the first delete is queued", func() bool { return d.met.deletes.Load() == 1 && d.calls.Load() == 0 })
+	testwait.Until(t, "the first delete is queued", func() bool { return d.met.deletes.Load() == 1 && d.calls.Load() == 0 })
 	go func() { deleted <- r.Delete(testCtx(t), []shard.Ref{second.Ref})[0] }()
-	eventually(t, "the second delete waits", func() bool { return d.calls.Load() > 0 || len(deleted) > 0 })
+	testwait.Until(t, "the second delete waits", func() bool { return d.calls.Load() > 0 || len(deleted) > 0 })
 	must(t, r.FenceDeletes(1, second.Epoch+1))
 	before, err := r.Stat(testCtx(t), second.Ref, false)
 	must(t, err)

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
@@ -93,7 +94,7 @@ func TestOnlyRangesThatAreReadAgainEnterThePageCache(t *testing.T) {
 			t.Skip("the temporary folder does not support both cachestat and RWF_NOWAIT")
 		}
 		for range 3 {
-			eventually(t, "the marker is evicted", func() bool {
+			testwait.Until(t, "the marker is evicted", func() bool {
 				f.Fadvise(0, 0, unix.FADV_DONTNEED)
 				return !f.cachestat(marker)
 			})
@@ -184,7 +185,7 @@ func TestAHungReadKeepsItsBufferOutOfThePool(t *testing.T) {
 	queued, giveUp := context.WithCancel(testCtx(t))
 	result := make(chan error, 1)
 	go func() { result <- r.readBuf(queued, &spec) }()
-	eventually(t, "a second read waits for the slot", func() bool { return d.reads.waiting.Load() == 1 })
+	testwait.Until(t, "a second read waits for the slot", func() bool { return d.reads.waiting.Load() == 1 })
 	giveUp()
 	shard.AwaitRead(<-result) // returns, because that read never reached the drive
 

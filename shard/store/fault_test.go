@@ -15,6 +15,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
@@ -68,7 +69,7 @@ func TestAFailedWriteOrSyncFencesTheDriveForGood(t *testing.T) {
 			wantKind(t, r.Delete(testCtx(t), []shard.Ref{small.Ref})[0], oerr.DriveFenced)
 			r.mustCheck(&small)
 			r.mustCheck(&large)
-			eventually(t, "OnFence was called", func() bool { return fences.Load() == 1 })
+			testwait.Until(t, "OnFence was called", func() bool { return fences.Load() == 1 })
 			if st := r.Status()[0]; st.State != "fenced" || st.Cause == "" {
 				t.Fatalf("status %+v, expected fenced with a cause", st)
 			}
@@ -88,7 +89,7 @@ func TestNoSpaceAtAWriteIsAFullDriveAndNoMore(t *testing.T) {
 			_, err := r.put(testCtx(t), spec, 1<<20)
 			wantKind(t, err, oerr.DriveFull)
 			fs.set(nil)
-			eventually(t, "the claim is gone", func() bool { return r.all()[0].claims.len() == 0 })
+			testwait.Until(t, "the claim is gone", func() bool { return r.all()[0].claims.len() == 0 })
 			if info := r.state(&spec, true); info.State != shard.StateMissing {
 				t.Fatalf("state %v, expected missing", info.State)
 			}
@@ -180,7 +181,7 @@ func TestAnUnreadablePlaceIsOneCorruptShardUntilARepairReplacesIt(t *testing.T) 
 				r.mustCheck(&spec)
 				r.mustCheck(&other)
 				if n < shard.SegmentLimit {
-					eventually(t, "the old place is given back", func() bool { return r.Metrics()[0].PunchedBytes-free == int64(info.Size) })
+					testwait.Until(t, "the old place is given back", func() bool { return r.Metrics()[0].PunchedBytes-free == int64(info.Size) })
 				}
 				if fences.Load() != 0 || r.Metrics()[0].Fenced {
 					t.Fatal("a failed read fenced the drive")
@@ -358,7 +359,7 @@ func TestNothingOutlivesItsDeadlineOnAHangingDrive(t *testing.T) {
 		_, err := r.put(short(), specOf(1, n), 1<<20)
 		wantKind(t, err, oerr.DeadlineExceeded)
 	}
-	eventually(t, "three operations count as stuck", func() bool {
+	testwait.Until(t, "three operations count as stuck", func() bool {
 		if r.Status()[0].Stuck >= 3 {
 			return true
 		}
@@ -367,18 +368,18 @@ func TestNothingOutlivesItsDeadlineOnAHangingDrive(t *testing.T) {
 		return false
 	})
 	r.all()[0].limits.FenceAfter = time.Millisecond // not before, or a slow disk would be fenced while it works
-	eventually(t, "the drive refuses writes", func() bool {
+	testwait.Until(t, "the drive refuses writes", func() bool {
 		_, err := r.put(short(), specOf(1, 4096), 1<<20)
 		return oerr.Is(err, oerr.DriveFenced)
 	})
 	release()
-	eventually(t, "the stall ends", func() bool { return r.Status()[0].State == "ok" && fences.Load() == 0 })
+	testwait.Until(t, "the stall ends", func() bool { return r.Status()[0].State == "ok" && fences.Load() == 0 })
 	for i := range dst {
 		if dst[i] != 0 {
 			t.Fatal("a read that was given up wrote into the caller's buffer later")
 		}
 	}
-	eventually(t, "every buffer is back", func() bool { return r.pool.InUse() == 0 && r.all()[0].bounce.InUse() == 0 })
+	testwait.Until(t, "every buffer is back", func() bool { return r.pool.InUse() == 0 && r.all()[0].bounce.InUse() == 0 })
 }
 
 func TestAWriterThatWasGivenUpReleasesWhatAHangingDriveHasNotTaken(t *testing.T) {
@@ -395,7 +396,7 @@ func TestAWriterThatWasGivenUpReleasesWhatAHangingDriveHasNotTaken(t *testing.T)
 		if err := r.append(ctx, w, &spec, i<<20, content(&spec)[i<<20:(i+1)<<20]); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the first piece is being written", func() bool { return fs.count("pwritev") > before })
+		testwait.Until(t, "the first piece is being written", func() bool { return fs.count("pwritev") > before })
 	}
 	w.Abort(nil)
 	if held := r.pool.InUse(); held != 1<<20 {
@@ -413,7 +414,7 @@ func TestAShardThatIsBeingDeletedIsNotSaidToBeThere(t *testing.T) {
 	ctx, cancel := context.WithCancel(testCtx(t))
 	deleted := make(chan error, 1)
 	go func() { deleted <- r.Delete(ctx, []shard.Ref{spec.Ref})[0] }()
-	eventually(t, "the delete is under way", func() bool { return r.all()[0].claims.len() > 0 })
+	testwait.Until(t, "the delete is under way", func() bool { return r.all()[0].claims.len() > 0 })
 	cancel()
 	if err := <-deleted; !oerr.Is(err, oerr.Canceled) {
 		t.Errorf("the delete: %v", err)
@@ -422,7 +423,7 @@ func TestAShardThatIsBeingDeletedIsNotSaidToBeThere(t *testing.T) {
 		t.Errorf("its state is %s, %v, expected %s", info.State, err, shard.StateWriting)
 	}
 	release()
-	eventually(t, "it is gone", func() bool {
+	testwait.Until(t, "it is gone", func() bool {
 		info, err := r.Stat(testCtx(t), spec.Ref, false)
 		return err == nil && info.State == shard.StateMissing
 	})
@@ -565,5 +566,5 @@ func TestOnlyAFenceThatWasToldCanBeLifted(t *testing.T) {
 	wantKind(t, r.Unfence(1), oerr.DriveFenced)
 	_, err = r.put(testCtx(t), specOf(1, 64<<10), 1<<20)
 	wantKind(t, err, oerr.DriveFenced)
-	eventually(t, "OnFence was called once for each fence", func() bool { return fences.Load() == 3 })
+	testwait.Until(t, "OnFence was called once for each fence", func() bool { return fences.Load() == 3 })
 }

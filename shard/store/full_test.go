@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
@@ -91,7 +92,7 @@ func TestDeletesFreeADriveThatHasNoFreeBlock(t *testing.T) {
 				must(t, r.Delete(testCtx(t), []shard.Ref{spec.Ref})[0])
 			}
 			for _, length := range []uint64{512 << 10, 4 << 20} {
-				eventually(t, "a write succeeds", func() bool {
+				testwait.Until(t, "a write succeeds", func() bool {
 					_, err := r.put(testCtx(t), specOf(1, length), 1<<20)
 					if err != nil {
 						wantKind(t, err, oerr.DriveFull)
@@ -117,7 +118,7 @@ func TestAHoleThatCouldNotBePunchedIsTriedAgain(t *testing.T) {
 		return nil
 	})
 	must(t, r.Delete(testCtx(t), []shard.Ref{spec.Ref})[0])
-	eventually(t, "the hole is punched", func() bool { return r.Metrics()[0].PunchedBytes > 0 })
+	testwait.Until(t, "the hole is punched", func() bool { return r.Metrics()[0].PunchedBytes > 0 })
 }
 
 func TestADriveWithoutInodesIsFull(t *testing.T) {
@@ -154,6 +155,6 @@ func TestAnIndexThatCannotFlushRefusesWritesInsteadOfBlocking(t *testing.T) {
 	must(t, x.db.Delete([]byte(keyClean), pebble.NoSync))
 	wantKind(t, r.Delete(testCtx(t), []shard.Ref{spec.Ref})[0], oerr.DriveFull)
 	must(t, os.Remove(foreign))
-	eventually(t, "the delete succeeds", func() bool { return r.Delete(testCtx(t), []shard.Ref{spec.Ref})[0] == nil })
+	testwait.Until(t, "the delete succeeds", func() bool { return r.Delete(testCtx(t), []shard.Ref{spec.Ref})[0] == nil })
 	must(t, r.Liftable(1))
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/ident"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
@@ -56,7 +57,7 @@ func (s *paddedStore) lookUp(i int) {
 
 // settle waits for the index's flushes and compactions.
 func (s *paddedStore) settle() {
-	eventually(s.t, "the index is idle", func() bool {
+	testwait.Until(s.t, "the index is idle", func() bool {
 		m := s.index.db.Metrics()
 		return m.Flush.NumInProgress == 0 && m.Compact.NumInProgress == 0
 	})

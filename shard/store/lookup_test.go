@@ -10,6 +10,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
@@ -53,7 +54,7 @@ func TestLookupsEndAtTheirDeadlineWhileTheIndexHangs(t *testing.T) {
 	}
 	first := make(chan error, 1)
 	go func() { first <- r.check(&spec) }()
-	eventually(t, "the drive is seen to be slow", r.all()[0].slow)
+	testwait.Until(t, "the drive is seen to be slow", r.all()[0].slow)
 
 	for name, call := range map[string]func(ctx context.Context) error{
 		"read": func(ctx context.Context) error {

@@ -15,6 +15,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
@@ -118,7 +119,7 @@ func TestANewerShardIsNeitherCorruptNorOverwritten(t *testing.T) {
 			c.spec.Repair = true
 			_, err := r.put(testCtx(t), c.spec, 1<<20)
 			wantNewer(t, "repair, "+how, err)
-			eventually(t, "the writer is gone", func() bool { return d.claims.len() == 0 })
+			testwait.Until(t, "the writer is gone", func() bool { return d.claims.len() == 0 })
 			undo()
 		}
 	}

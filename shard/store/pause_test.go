@@ -10,6 +10,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
@@ -84,7 +85,7 @@ func TestAPausedWriterHoldsNoBufferWorkerOrPlaceOfOtherWriters(t *testing.T) {
 		spec := specOf(1, length)
 		_, err := r.tryPause(testCtx(t), &spec)
 		wantKind(t, err, oerr.Busy)
-		eventually(t, "the refused writer is gone", func() bool { return d.claims.len() == 3 })
+		testwait.Until(t, "the refused writer is gone", func() bool { return d.claims.len() == 3 })
 	}
 	writers = append(writers, r.mustPause(&specs[3]))
 	r.mustPut(specOf(1, 4096))
@@ -94,7 +95,7 @@ func TestAPausedWriterHoldsNoBufferWorkerOrPlaceOfOtherWriters(t *testing.T) {
 	if n := d.claims.paused.Used(); n != 0 || d.claims.mu.writers != 0 {
 		t.Errorf("%d paused and %d other writers are left", n, d.claims.mu.writers)
 	}
-	eventually(t, "the spools are closed", func() bool { return len(r.openShardFiles()) == 0 })
+	testwait.Until(t, "the spools are closed", func() bool { return len(r.openShardFiles()) == 0 })
 	for i := range specs {
 		r.mustCheck(&specs[i])
 	}
@@ -150,7 +151,7 @@ func TestADamagedSpoolIsNeverAcknowledged(t *testing.T) {
 		if got := r.state(&spec, true).State; got != shard.StateMissing {
 			t.Fatalf("the shard is %v", got)
 		}
-		eventually(t, "the spool is closed", func() bool { return len(r.openShardFiles()) == 0 })
+		testwait.Until(t, "the spool is closed", func() bool { return len(r.openShardFiles()) == 0 })
 	}
 }
 
@@ -169,7 +170,7 @@ func TestAFailedPauseEndsTheWriter(t *testing.T) {
 			fs.set(nil)
 			wantKind(t, r.finishPaused(testCtx(t), w, &spec), c.kind)
 			d := r.all()[0]
-			eventually(t, "nothing is held", func() bool { return d.claims.len() == 0 && r.pool.InUse() == 0 && len(r.openShardFiles()) == 0 })
+			testwait.Until(t, "nothing is held", func() bool { return d.claims.len() == 0 && r.pool.InUse() == 0 && len(r.openShardFiles()) == 0 })
 			if fenced := d.fenceCause() != nil; fenced != (c.kind == oerr.DriveFenced) {
 				t.Errorf("%v: fenced is %v", c.err, fenced)
 			}
@@ -193,15 +194,15 @@ func TestAHungDriveDoesNotHoldAPauseOrTheCommitAfterIt(t *testing.T) {
 			}
 			ended <- err
 		}()
-		eventually(t, "the drive hangs", func() bool { return hung.Load() > 0 })
+		testwait.Until(t, "the drive hangs", func() bool { return hung.Load() > 0 })
 		cancel()
-		eventually(t, "the call returns", func() bool { return len(ended) > 0 })
+		testwait.Until(t, "the call returns", func() bool { return len(ended) > 0 })
 		wantKind(t, <-ended, oerr.Canceled)
 		if r.pool.InUse()+r.all()[0].copies.InUse() == 0 {
 			t.Error("the drive's buffer was given back while it is in use")
 		}
 		release()
-		eventually(t, "nothing is held", func() bool {
+		testwait.Until(t, "nothing is held", func() bool {
 			return r.pool.InUse()+r.all()[0].copies.InUse() == 0 && len(r.openShardFiles()) == 0 && r.all()[0].claims.len() == 0
 		})
 		r.wantNoShardFiles()

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 )
 
 // The files of a folder that went away are still open: writes and syncs succeed, and what they wrote is found by nobody.
@@ -49,7 +50,7 @@ func TestADriveWhoseFolderVanishesIsFenced(t *testing.T) {
 						t.Fatal("a shard was acknowledged that nobody will find")
 					}
 				}
-				eventually(t, "OnFence was called", func() bool { return fences.Load() == 1 })
+				testwait.Until(t, "OnFence was called", func() bool { return fences.Load() == 1 })
 				st := r.Status()[0]
 				if st.State != "fenced" || !strings.Contains(st.Cause, path+" was removed, moved or unmounted") {
 					t.Fatalf("status %s: %s", st.State, st.Cause)

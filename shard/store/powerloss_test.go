@@ -12,6 +12,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
@@ -65,7 +66,7 @@ func TestAcknowledgedShardsSurvivePowerLoss(t *testing.T) {
 				h.cut.Store(false)
 				r.workUntilPowerLoss(h, rand.New(rand.NewPCG(seed, uint64(round))), dir)
 				t.Logf("close: %v", r.Store.Close()) // whatever it says: the drive is gone
-				eventually(t, "the unmount", func() bool { return unix.Unmount(dir, 0) == nil })
+				testwait.Until(t, "the unmount", func() bool { return unix.Unmount(dir, 0) == nil })
 				if err := unix.Mount(dev, dir, fstype, 0, ""); err != nil {
 					t.Fatalf("mount after power loss: %v", err)
 				}
@@ -96,7 +97,7 @@ func (r *rig) workUntilPowerLoss(h *history, rng *rand.Rand, dir string) {
 	}
 	m := r.Metrics()[0]
 	goal := m.ShardsWritten + 60 + rng.Int64N(80)
-	eventually(r.t, "enough was written", func() bool { return r.Metrics()[0].ShardsWritten >= goal })
+	testwait.Until(r.t, "enough was written", func() bool { return r.Metrics()[0].ShardsWritten >= goal })
 	h.cut.Store(true) // a cut takes the process too: nobody hears an answer after it
 	shutdown(r.t.(*testing.T), dir)
 	wg.Wait()

@@ -3,6 +3,7 @@ package store
 import (
 	"testing"
 
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
@@ -18,7 +19,7 @@ func TestDirectoriesAreSyncedConcurrentlyAndBeforeTheAcknowledgement(t *testing.
 			ended <- err
 		}()
 	}
-	eventually(t, "both syncs hang", func() bool { return hung.Load() == 2 })
+	testwait.Until(t, "both syncs hang", func() bool { return hung.Load() == 2 })
 	if len(ended) != 0 || r.check(&specs[0]) == nil || r.check(&specs[1]) == nil {
 		t.Error("a shard was acknowledged or readable before its directory was synced")
 	}

@@ -16,6 +16,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
@@ -135,7 +136,7 @@ func fillUp(t *testing.T, r *rig) {
 			t.Fatalf("delete %d on a full drive: %v", i, err)
 		}
 	}
-	eventually(t, "the space is back", func() bool {
+	testwait.Until(t, "the space is back", func() bool {
 		r.all()[0].space.refresh()
 		return r.Status()[0].Free > st.Free+int64(len(specs))*(200<<10)
 	})
@@ -196,15 +197,15 @@ func TestHolesArePunchedAndDeadSegmentsUnlinked(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the first segment is gone", func() bool {
+	testwait.Until(t, "the first segment is gone", func() bool {
 		_, err := os.Stat(first)
 		return err != nil
 	})
-	eventually(t, "the holes of the second are punched", func() bool {
+	testwait.Until(t, "the holes of the second are punched", func() bool {
 		var st syscall.Stat_t
 		return syscall.Stat(info.Path, &st) == nil && st.Blocks*512 < 1<<20
 	})
-	eventually(t, "the index has no holes left", func() bool {
+	testwait.Until(t, "the index has no holes left", func() bool {
 		h, err := d.index.holes(10)
 		return err == nil && len(h) == 0
 	})
@@ -240,12 +241,12 @@ func TestAReadThatMayUseARecordKeepsItFromBeingPunched(t *testing.T) {
 	if err := r.Delete(testCtx(t), []shard.Ref{spec.Ref})[0]; err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the reclaimer waits for the read", func() bool { return d.gate.epoch.Load() != e })
+	testwait.Until(t, "the reclaimer waits for the read", func() bool { return d.gate.epoch.Load() != e })
 	if !first() {
 		t.Fatal("the record was punched under a read")
 	}
 	d.gate.leave(e)
-	eventually(t, "the record is punched", func() bool { return !first() })
+	testwait.Until(t, "the record is punched", func() bool { return !first() })
 }
 
 func TestHolesThatACrashLeftArePunchedLater(t *testing.T) {
@@ -262,7 +263,7 @@ func TestHolesThatACrashLeftArePunchedLater(t *testing.T) {
 	r.crash()
 	r.all()[0].gate.leave(e)
 	r.open()
-	eventually(t, "the hole is punched", func() bool {
+	testwait.Until(t, "the hole is punched", func() bool {
 		b := make([]byte, headerSize)
 		f, err := os.Open(info.Path)
 		if err != nil {
@@ -309,7 +310,7 @@ func TestConcurrentDeletesNeverGiveWrongBytes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the reclaimer is through", func() bool {
+	testwait.Until(t, "the reclaimer is through", func() bool {
 		h, err := r.all()[0].index.holes(1)
 		return err == nil && len(h) == 0
 	})

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 	"objstore/shard/internal/splice"
 	"objstore/shard/internal/splice/splicetest"
@@ -27,7 +28,7 @@ func spliceRig(t *testing.T, limits Limits) (*rig, *faultFS, shard.ReadRequest) 
 	r := newRig(t, 1, func(c *Config) { c.FS, c.Limits = fs, limits })
 	spec := specOf(1, shard.SegmentLimit)
 	r.mustPut(spec)
-	t.Cleanup(func() { eventually(t, "all pipes are closed", func() bool { return r.pipes.Load() == 0 }) })
+	t.Cleanup(func() { testwait.Until(t, "all pipes are closed", func() bool { return r.pipes.Load() == 0 }) })
 	return r, fs, shard.ReadRequest{Ref: spec.Ref, Offset: spec.Length - 2*shard.BlockSize, Length: 2 * shard.BlockSize}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
@@ -29,7 +30,7 @@ func TestALateSyncFencesItsDriveOnlyIfItFails(t *testing.T) {
 				_, err := r.put(t.Context(), late, 1<<20)
 				ended <- err
 			}()
-			eventually(t, "the drive is stalled", func() bool { return fs.count("fdatasync") > syncs && r.Status()[0].State == "stalled" })
+			testwait.Until(t, "the drive is stalled", func() bool { return fs.count("fdatasync") > syncs && r.Status()[0].State == "stalled" })
 			_, err := r.Create(t.Context(), specOf(1, size))
 			wantKind(t, err, oerr.DriveFenced)
 
@@ -38,7 +39,7 @@ func TestALateSyncFencesItsDriveOnlyIfItFails(t *testing.T) {
 				t.Fatalf("the sync returned %v, and the write %v", outcome, err)
 			}
 			fs.set(nil)
-			eventually(t, "the drive is "+state, func() bool { return r.Status()[0].State == state })
+			testwait.Until(t, "the drive is "+state, func() bool { return r.Status()[0].State == state })
 			if _, err := r.put(t.Context(), specOf(1, size), 1<<20); (err == nil) != (outcome == nil) {
 				t.Fatalf("the next write to a drive that is %s: %v", state, err)
 			}

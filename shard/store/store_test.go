@@ -16,6 +16,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/testrand"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
@@ -206,17 +207,6 @@ func wantKind(t testing.TB, err error, kind oerr.Kind) {
 	t.Helper()
 	if !oerr.Is(err, kind) {
 		t.Fatalf("error is %v (%v), expected kind %v", err, oerr.KindOf(err), kind)
-	}
-}
-
-// eventually polls a condition.
-func eventually(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !f(); {
-		if time.Now().After(deadline) {
-			t.Fatalf("not so within %v: %s", patience, what)
-		}
-		time.Sleep(2 * time.Millisecond)
 	}
 }
 
@@ -486,7 +476,7 @@ func TestAWriterDiesWithItsContext(t *testing.T) {
 			t.Fatal(err)
 		}
 		cancel()
-		eventually(t, "the claim is gone and the buffers are back", func() bool {
+		testwait.Until(t, "the claim is gone and the buffers are back", func() bool {
 			return r.all()[0].claims.len() == 0 && r.pool.InUse() == 0
 		})
 		if info := r.state(&spec, false); info.State != shard.StateMissing {
@@ -537,7 +527,7 @@ func TestWhatIsWrongWithAnAppendIsSaid(t *testing.T) {
 		_, err = w.Commit(testCtx(t))
 		wantKind(t, err, oerr.InvalidArgument)
 	}
-	eventually(t, "all claims are gone", func() bool { return r.all()[0].claims.len() == 0 })
+	testwait.Until(t, "all claims are gone", func() bool { return r.all()[0].claims.len() == 0 })
 }
 
 func TestUnalignedAndOwnedDataIsCopied(t *testing.T) {

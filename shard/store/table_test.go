@@ -17,6 +17,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
@@ -108,7 +109,7 @@ func TestDrivesAreAddedAndRemovedUnderLoad(t *testing.T) {
 	for range 10 {
 		must(t, r.Add(flapping))
 		a, b := acked[1].Load(), acked[2].Load()
-		eventually(t, "both drives take writes", func() bool { return t.Failed() || (acked[1].Load() > a && acked[2].Load() > b+4) })
+		testwait.Until(t, "both drives take writes", func() bool { return t.Failed() || (acked[1].Load() > a && acked[2].Load() > b+4) })
 		must(t, r.Remove(2))
 		if open := openUnder(flapping.Path); len(open) > 0 || len(r.Status()) != 1 {
 			t.Fatalf("after Remove: open files %v, status %v", open, r.Status())
@@ -180,11 +181,11 @@ func TestAHangingAddBlocksNoOtherAndCloseEndsIt(t *testing.T) {
 	hung, release := hangOn(t, fs, "readdir", slow.Path)
 	added, closed := make(chan error, 1), make(chan error, 1)
 	go func() { added <- r.Add(slow) }()
-	eventually(t, "the first Add hangs", func() bool { return hung.Load() > 0 })
+	testwait.Until(t, "the first Add hangs", func() bool { return hung.Load() > 0 })
 	must(t, r.Add(r.spare(2)))
 	r.mustPut(specOf(2, 4096))
 	go func() { closed <- r.Close() }()
-	eventually(t, "Close has begun", func() bool { return r.byID(2).stopped("") != nil })
+	testwait.Until(t, "Close has begun", func() bool { return r.byID(2).stopped("") != nil })
 	release()
 	must(t, <-closed)
 	if err, open := <-added, openUnder(slow.Path); !oerr.Is(err, oerr.Closed) || len(open) > 0 {
@@ -201,7 +202,7 @@ func TestAddGivesUpOnAHangingDevice(t *testing.T) {
 		t.Fatalf("Add returned %v", err)
 	}
 	release()
-	eventually(t, "the files are closed", func() bool { return len(openUnder(dc.Path)) == 0 })
+	testwait.Until(t, "the files are closed", func() bool { return len(openUnder(dc.Path)) == 0 })
 }
 
 func TestRemoveAbandonsAHangingDriveWhichThenLeavesItsPathAlone(t *testing.T) {
@@ -220,7 +221,7 @@ func TestRemoveAbandonsAHangingDriveWhichThenLeavesItsPathAlone(t *testing.T) {
 		ended <- err
 	}()
 	go func() { ended <- r.Delete(context.Background(), []shard.Ref{record.Ref})[0] }()
-	eventually(t, "both syncs hang", func() bool { return hung.Load() == 2 })
+	testwait.Until(t, "both syncs hang", func() bool { return hung.Load() == 2 })
 	fs.set(nil)
 	for _, err := range []error{r.Remove(1), <-ended, <-ended, r.check(&record)} {
 		if !oerr.Is(err, oerr.Unavailable) {

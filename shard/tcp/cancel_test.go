@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 	"objstore/shard/shardtest"
 	"objstore/shard/tcp"
@@ -19,7 +20,7 @@ import (
 // cancelled must have its offers answered or withdrawn.
 func wantNothingAbandoned(t *testing.T, mover *shardtest.Memory) {
 	t.Helper()
-	eventually(t, "the offers have ended", func() bool { return mover.Open() == 0 })
+	testwait.Until(t, "the offers have ended", func() bool { return mover.Open() == 0 })
 	if _, offers, abandoned := mover.Moved(); abandoned != 0 {
 		t.Errorf("%d of %d offers were abandoned, expected none", abandoned, offers)
 	}

@@ -15,6 +15,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/testport"
+	"objstore/internal/test/testwait"
 	"objstore/internal/wire"
 	"objstore/shard"
 	"objstore/shard/shardtest"
@@ -166,13 +167,13 @@ func TestADialOutlivesItsCaller(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	result := make(chan error, 1)
 	go func() { result <- readBlock(ctx, client.Endpoint(2), 0, 1, make([]byte, 8)) }()
-	eventually(t, "the dial begins", func() bool { return client.Metrics().Dials == 1 })
+	testwait.Until(t, "the dial begins", func() bool { return client.Metrics().Dials == 1 })
 	cancel()
 	if err := <-result; !oerr.Is(err, oerr.Canceled) {
 		t.Errorf("got %v, want Canceled", err)
 	}
 	outcomes <- nil
-	eventually(t, "the connection joins the pool", func() bool { return client.Metrics().Conns == 1 })
+	testwait.Until(t, "the connection joins the pool", func() bool { return client.Metrics().Conns == 1 })
 }
 
 func TestABurstUsesTheOpenConnectionWhileHandshakesTimeOut(t *testing.T) {
@@ -187,11 +188,11 @@ func TestABurstUsesTheOpenConnectionWhileHandshakesTimeOut(t *testing.T) {
 	for range burst {
 		reads.Go(read)
 	}
-	eventually(t, "the dials begin", func() bool { return client.Metrics().Dials == 1+wire.MaxShardDials })
+	testwait.Until(t, "the dials begin", func() bool { return client.Metrics().Dials == 1+wire.MaxShardDials })
 	drives.open <- struct{}{}
 	drives.await(t, 2)
 	outcomes <- context.DeadlineExceeded
-	eventually(t, "the next dial begins", func() bool { return client.Metrics().Dials == 2+wire.MaxShardDials })
+	testwait.Until(t, "the next dial begins", func() bool { return client.Metrics().Dials == 2+wire.MaxShardDials })
 	close(drives.open)
 	if err := reads.Wait(); err != nil {
 		t.Error(err)

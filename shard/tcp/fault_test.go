@@ -15,6 +15,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/internal/wire"
 	"objstore/internal/wire/wiretest"
 	"objstore/shard"
@@ -179,7 +180,7 @@ func TestABitFlippedOnTheWayInIsNeverStored(t *testing.T) {
 	if g := n.server.Metrics().Garbage; g == 0 {
 		t.Error("no garbage was counted")
 	}
-	eventually(t, "no writer is left", func() bool { return m.Writers() == 0 })
+	testwait.Until(t, "no writer is left", func() bool { return m.Writers() == 0 })
 }
 
 func TestABitFlippedOnTheWayOutIsNeverBelieved(t *testing.T) {
@@ -253,7 +254,7 @@ func TestConnectionsToANodeAreBoundedAndWaitingForOneEndsWithTheContext(t *testi
 			results <- err
 		}()
 	}
-	eventually(t, "two reads under way", func() bool { return waiting.Load() == 2 })
+	testwait.Until(t, "two reads under way", func() bool { return waiting.Load() == 2 })
 	_, err := read(within(t, 30*time.Millisecond), n.ep, s)
 	if !oerr.Is(err, oerr.DeadlineExceeded) {
 		t.Errorf("third read: %v, expected its deadline's end", err)
@@ -365,13 +366,13 @@ func TestAHungPeerCannotHoldBuffers(t *testing.T) {
 	defer c.Close()
 	c.Write(createFrame)
 	c.Write(dataFrame[:100]) // and then nothing
-	eventually(t, "the buffer was taken", func() bool { return n.pool.InUse() > 0 || n.server.Metrics().Broken > 0 })
-	eventually(t, "the buffer is back", func() bool { return n.pool.InUse() == 0 && m.Writers() == 0 && n.server.Metrics().Broken == 1 })
+	testwait.Until(t, "the buffer was taken", func() bool { return n.pool.InUse() > 0 || n.server.Metrics().Broken > 0 })
+	testwait.Until(t, "the buffer is back", func() bool { return n.pool.InUse() == 0 && m.Writers() == 0 && n.server.Metrics().Broken == 1 })
 	d := ticketed(t, n)
 	defer d.Close()
 	d.Write(createFrame)
 	d.Write(dataFrame) // all of it, and no commit
-	eventually(t, "the buffer of a shard that is never committed is back", func() bool {
+	testwait.Until(t, "the buffer of a shard that is never committed is back", func() bool {
 		return n.pool.InUse() == 0 && m.Writers() == 0 && n.server.Metrics().Broken == 2
 	})
 }
@@ -439,12 +440,12 @@ func TestATicketIsGoodOnceAndGarbageClosesTheConnection(t *testing.T) {
 	refused("a ticket used twice", hello)
 	refused("a ticket nobody gave out", append([]byte(tcp.PlainMagic), bytes.Repeat([]byte{7}, 32)...))
 	refused("the second half of a ticket", append([]byte(tcp.PlainMagic), b[32:64]...))
-	eventually(t, "bad tickets counted", func() bool { return n.server.Metrics().BadTickets == 3 })
+	testwait.Until(t, "bad tickets counted", func() bool { return n.server.Metrics().BadTickets == 3 })
 	c.Write(bytes.Repeat([]byte("garbage!"), 100))
 	if rest, err := io.ReadAll(c); len(rest) != 0 {
 		t.Errorf("garbage got %d bytes of answer, %v", len(rest), err)
 	}
-	eventually(t, "garbage counted", func() bool { return n.server.Metrics().Garbage == 1 })
+	testwait.Until(t, "garbage counted", func() bool { return n.server.Metrics().Garbage == 1 })
 	for _, req := range [][]byte{nil, {0}, {17}, {1, 1}} {
 		if _, err := n.rpc.Call(within(t, patience), 2, wire.MethodShardTicket, req); !oerr.Is(err, oerr.InvalidArgument) {
 			t.Errorf("ticket request % x: %v", req, err)
@@ -458,7 +459,7 @@ func TestIdleConnectionsAreReaped(t *testing.T) {
 	if _, err := write(within(t, patience), n.ep, spec(1, 64<<10), 64<<10); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "no connection is open", func() bool { return n.client.Metrics().Conns == 0 && n.server.Metrics().Conns == 0 })
+	testwait.Until(t, "no connection is open", func() bool { return n.client.Metrics().Conns == 0 && n.server.Metrics().Conns == 0 })
 	if _, err := read(within(t, patience), n.ep, spec(1, 64<<10)); err != nil {
 		t.Errorf("read after the connections were reaped: %v", err)
 	}
@@ -480,7 +481,7 @@ func TestACutConnectionIsUnavailableInTheMiddleOfAStream(t *testing.T) {
 	if err := w.Append(ctx, nil, data[:1<<20], crcs[:16]); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the writer is open", func() bool { return m.Writers() == 1 })
+	testwait.Until(t, "the writer is open", func() bool { return m.Writers() == 1 })
 	p.cut()
 	for i := 1; i < 4 && err == nil; i++ {
 		err = w.Append(ctx, nil, data[i<<20:(i+1)<<20], crcs[i*16:(i+1)*16])
@@ -492,7 +493,7 @@ func TestACutConnectionIsUnavailableInTheMiddleOfAStream(t *testing.T) {
 		t.Errorf("a cut stream ended with %v", err)
 	}
 	w.Abort(nil)
-	eventually(t, "the far side dropped the shard", func() bool { return m.Writers() == 0 && m.Shards() == 0 })
+	testwait.Until(t, "the far side dropped the shard", func() bool { return m.Writers() == 0 && m.Shards() == 0 })
 }
 
 func TestCellsDamagedOnTheirWayAreRefusedAndNothingIsKept(t *testing.T) {
@@ -516,7 +517,7 @@ func TestCellsDamagedOnTheirWayAreRefusedAndNothingIsKept(t *testing.T) {
 			t.Errorf("%d bytes: %v, expected corrupt", length, err)
 		}
 	}
-	eventually(t, "nothing is kept", func() bool { return m.Writers() == 0 && m.Shards() == 0 })
+	testwait.Until(t, "nothing is kept", func() bool { return m.Writers() == 0 && m.Shards() == 0 })
 }
 
 func TestAServerThatDoesNotKnowTheTicketIsNotBelieved(t *testing.T) {

@@ -3,7 +3,6 @@ package tcp
 import (
 	"context"
 	"net"
-	"runtime"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -11,6 +10,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/internal/wire"
 	"objstore/shard"
 	"objstore/shard/shardtest"
@@ -153,11 +153,7 @@ func TestALatePauseDoesNotKeepAWriterThatWasGivenUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for l, end := newLink(far), time.Now().Add(time.Minute); !l.hungUp(); runtime.Gosched() {
-		if time.Now().After(end) {
-			t.Fatal("the hang-up has not arrived")
-		}
-	}
+	testwait.Until(t, "the hang-up arrives", newLink(far).hungUp)
 	serve(far)
 	if n := m.Writers(); n != 0 {
 		t.Errorf("%d writers are left", n)

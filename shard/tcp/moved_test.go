@@ -13,6 +13,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/testrand"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 	"objstore/shard/shardtest"
 	"objstore/shard/tcp"
@@ -298,7 +299,7 @@ func TestGivingUpWaitsForPullsInFlightAndAbandonsNothing(t *testing.T) {
 	} else if err != nil && !oerr.Is(err, oerr.Canceled) {
 		t.Errorf("read: %v", err)
 	}
-	eventually(t, "all memory is back", func() bool { return pool.InUse()+n.pool.InUse()+n.offers.InUse() == 0 && mover.Open() == 0 })
+	testwait.Until(t, "all memory is back", func() bool { return pool.InUse()+n.pool.InUse()+n.offers.InUse() == 0 && mover.Open() == 0 })
 	if _, _, abandoned := mover.Moved(); abandoned != 0 {
 		t.Errorf("%d offers were abandoned, expected none: both sides could speak", abandoned)
 	}
@@ -326,7 +327,7 @@ func TestABrokenConnectionAbandonsWhatIsOffered(t *testing.T) {
 		t.Errorf("write on a cut connection: %v", err)
 	}
 	close(release)
-	eventually(t, "the offers have ended", func() bool { return mover.Open() == 0 })
+	testwait.Until(t, "the offers have ended", func() bool { return mover.Open() == 0 })
 	if _, _, abandoned := mover.Moved(); abandoned == 0 {
 		t.Error("an offer on a cut connection was withdrawn, not abandoned")
 	}

@@ -11,6 +11,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 	"objstore/shard/shardtest"
 	"objstore/shard/tcp"
@@ -137,7 +138,7 @@ func TestPausedWritersShareOneConnectionAndHoldNoBuffer(t *testing.T) {
 			for _, w := range writes {
 				w.mustFinish(m)
 			}
-			eventually(t, "the table is empty", func() bool { return n.server.Metrics().Paused == 0 })
+			testwait.Until(t, "the table is empty", func() bool { return n.server.Metrics().Paused == 0 })
 			if got := n.client.Metrics().Dials; got != 1 {
 				t.Errorf("%d dials", got)
 			}
@@ -157,7 +158,7 @@ func TestASmallShardThatIsPulledInPiecesKeepsNoBufferBetweenThem(t *testing.T) {
 	if err := w.append(within(t, patience), shard.BlockSize); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the piece is stored and its buffer is free", func() bool { return w.pool.InUse()+n.pool.InUse() == 0 })
+	testwait.Until(t, "the piece is stored and its buffer is free", func() bool { return w.pool.InUse()+n.pool.InUse() == 0 })
 	w.mustFinish(m)
 }
 
@@ -190,7 +191,7 @@ func TestAPausedWriterOutlivesItsConnectionAndTheDeadlineOfItsPause(t *testing.T
 		t.Errorf("%d dials: an idle connection counted as dead", got)
 	}
 	n.client.CloseIdle(2) // as when its certificate is retired
-	eventually(t, "the server has no connection", func() bool { return n.server.Metrics().Conns == 0 })
+	testwait.Until(t, "the server has no connection", func() bool { return n.server.Metrics().Conns == 0 })
 	w.mustStep().mustFinish(m)
 }
 
@@ -207,7 +208,7 @@ func TestOneNodeCannotFillTheTableOfPausedWriters(t *testing.T) {
 	writes[0].mustStep().mustFinish(m) // in a full table
 	other.mustFinish(m)
 	writes[1].Abort(nil)
-	eventually(t, "there is room again", func() bool { return n.server.Metrics().Paused == 1 && m.Writers() == 1 })
+	testwait.Until(t, "there is room again", func() bool { return n.server.Metrics().Paused == 1 && m.Writers() == 1 })
 	beginSlow(t, n.ep, smallShard).mustStep().mustFinish(m)
 }
 
@@ -268,14 +269,14 @@ func TestAResumeAfterARestartFails(t *testing.T) {
 	if m.Shards() != 0 || n.client.Metrics().Garbage != 0 {
 		t.Errorf("%d shards, metrics %+v", m.Shards(), n.client.Metrics())
 	}
-	eventually(t, "a new shard is written", func() bool { return beginSlow(t, n.ep, smallShard).finish() == nil })
+	testwait.Until(t, "a new shard is written", func() bool { return beginSlow(t, n.ep, smallShard).finish() == nil })
 }
 
 func TestAPausedWriterExpiresWithoutRenewals(t *testing.T) {
 	m := shardtest.NewMem(3)
 	n := start(t, m, options{server: tcp.ServerConfig{PauseLease: time.Millisecond}, client: tcp.Config{RenewEvery: time.Hour}})
 	w := beginSlow(t, n.ep, smallShard).mustStep()
-	eventually(t, "the writer has expired", func() bool { return m.Writers() == 0 && n.server.Metrics().Paused == 0 })
+	testwait.Until(t, "the writer has expired", func() bool { return m.Writers() == 0 && n.server.Metrics().Paused == 0 })
 	wantErr(t, w.finish(), oerr.Unavailable)
 }
 

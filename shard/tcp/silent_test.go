@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"objstore/internal/ident"
+	"objstore/internal/test/testwait"
 	"objstore/internal/wire/wiretest"
 	"objstore/shard"
 	"objstore/shard/shardtest"
@@ -85,7 +86,7 @@ func TestASilentNodeLeavesBuffersToTheOthers(t *testing.T) {
 			for range flood {
 				load.Go(transfer(unreachable))
 			}
-			eventually(t, "all transfers have reached the server, and hold what they may", func() bool {
+			testwait.Until(t, "all transfers have reached the server, and hold what they may", func() bool {
 				return n.server.Metrics().Conns > flood && silent.waiting.Load() >= poolBytes/4*3
 			})
 			transfer(healthy)()
@@ -139,7 +140,7 @@ func TestOnlyAShardThatIsStillWantedCountsAsAFallback(t *testing.T) {
 				if !cancelled && err != nil {
 					t.Fatal(err)
 				}
-				eventually(t, "the offers have ended", func() bool { return mover.Open() == 0 })
+				testwait.Until(t, "the offers have ended", func() bool { return mover.Open() == 0 })
 				if _, reasons := counts.take(); reasons[shard.ReasonPermit] != want || len(reasons) != want {
 					t.Errorf("cancelled %t: counted %v, want %d", cancelled, reasons, want)
 				}

@@ -12,6 +12,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/internal/wire"
 	"objstore/shard"
 	"objstore/shard/shardtest"
@@ -45,7 +46,7 @@ func (g *gatedDrives) Read(ctx context.Context, req shard.ReadRequest, dst []byt
 
 func (g *gatedDrives) await(t *testing.T, reads int64) {
 	t.Helper()
-	eventually(t, "the reads reach the drives", func() bool { return g.arrived.Load() >= reads })
+	testwait.Until(t, "the reads reach the drives", func() bool { return g.arrived.Load() >= reads })
 }
 
 func readBlock(ctx context.Context, ep shard.Endpoint, drive, block int, dst []byte) error {
@@ -67,7 +68,7 @@ func TestOnlyReadsAbove128KiBTakeAConnection(t *testing.T) {
 			t.Errorf("%d bytes: %v, %+v", size, err, m)
 		}
 	}
-	eventually(t, "the server counts the bytes", func() bool { return n.server.Metrics().BytesRead == total })
+	testwait.Until(t, "the server counts the bytes", func() bool { return n.server.Metrics().BytesRead == total })
 	if _, err := n.rpc.Call(within(t, patience), 2, wire.MethodShardTicket, []byte{1}); err != nil || n.rpc.Metrics().Dials != 2 {
 		t.Errorf("a call must have another connection than small reads: %v, %+v", err, n.rpc.Metrics())
 	}
@@ -81,7 +82,7 @@ func TestABurstOfSmallReadsWaitsOnOneConnection(t *testing.T) {
 	for i := range burst {
 		reads.Go(func() error { return readBlock(t.Context(), n.ep, 1+i%16, i, make([]byte, 16<<10)) })
 	}
-	eventually(t, "all reads have begun", func() bool { return n.client.Metrics().Reads == burst })
+	testwait.Until(t, "all reads have begun", func() bool { return n.client.Metrics().Reads == burst })
 	drives.await(t, tcp.SmallPerPeer)
 	for block := range 2 {
 		if err := readBlock(t.Context(), n.ep, 0, block, make([]byte, 8)); err != nil {
@@ -105,7 +106,7 @@ func TestCancelledReadsOfAHungDriveLeaveTheConnectionToOthers(t *testing.T) {
 		for i := range each {
 			go func() { results <- readBlock(ctx, n.ep, 1, i, dst[i*8:][:8]) }()
 		}
-		eventually(t, "all reads have begun", func() bool { return n.client.Metrics().Reads == round*(each+1)+each })
+		testwait.Until(t, "all reads have begun", func() bool { return n.client.Metrics().Reads == round*(each+1)+each })
 		drives.await(t, tcp.SmallPerDrive)
 		if err := readBlock(t.Context(), n.ep, 0, 1, make([]byte, 8)); err != nil {
 			t.Errorf("the healthy drive: %v", err)
@@ -121,7 +122,7 @@ func TestCancelledReadsOfAHungDriveLeaveTheConnectionToOthers(t *testing.T) {
 		t.Errorf("the hung drive has %d reads, want %d", got, tcp.SmallPerDrive)
 	}
 	close(drives.open)
-	eventually(t, "the late answers free their slots", func() bool { return n.client.OpenSmallReads(2) == 0 })
+	testwait.Until(t, "the late answers free their slots", func() bool { return n.client.OpenSmallReads(2) == 0 })
 	if !bytes.Equal(dst, make([]byte, len(dst))) {
 		t.Error("a late answer was written to its caller's memory")
 	}

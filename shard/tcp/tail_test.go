@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 	"objstore/shard/shardtest"
 )
@@ -51,7 +52,7 @@ func TestTheLastCellsAreOfferedByTheCommitAndLetGoByAnAbort(t *testing.T) {
 				t.Errorf("%d MiB were offered, expected 4: the rest was let go", got)
 			}
 		}
-		eventually(t, "all memory is back", func() bool { return pool.InUse()+n.pool.InUse() == 0 && mover.Open() == 0 })
+		testwait.Until(t, "all memory is back", func() bool { return pool.InUse()+n.pool.InUse() == 0 && mover.Open() == 0 })
 	}
 	if moved, _, abandoned := mover.Moved(); abandoned != 0 {
 		t.Errorf("%d offers were abandoned, %d bytes moved; expected none", abandoned, moved)

@@ -155,15 +155,6 @@ func within(t testing.TB, d time.Duration) context.Context {
 	return ctx
 }
 
-func eventually(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !f(); <-time.After(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", patience, what)
-		}
-	}
-}
-
 // restart replaces the server by a new one on the same address: connections are cut, tickets are void.
 func (n *node) restart(t *testing.T, ep shard.Endpoint) {
 	t.Helper()

@@ -24,6 +24,7 @@ import (
 
 	"objstore/internal/base/retry"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testwait"
 )
 
 // patience is what a loaded machine may take for anything that has to happen.
@@ -229,13 +230,14 @@ func TestANodeThatEndsBeforeItIsWatchedIsToldOf(t *testing.T) {
 			}
 		})
 	}()
-	for end := time.Now().Add(patience); !strings.Contains(out.String(), "objstore dev start n2"); retry.Pause(ctx, 5*time.Millisecond) {
+	told := func() bool {
 		if len(done) > 0 {
 			t.Fatalf("the cluster ended with %v, and said %q", <-done, out)
 		}
-		if time.Now().After(end) {
-			t.Fatalf("said %q", out)
-		}
+		return strings.Contains(out.String(), "objstore dev start n2")
+	}
+	if !testwait.Within(patience, told) {
+		t.Fatalf("said %q", out)
 	}
 	cancel()
 	if err := result(done); err != nil {

@@ -5,6 +5,7 @@
 package browser
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -27,6 +28,7 @@ import (
 
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testwait"
 )
 
 const width, height = 1280, 800
@@ -270,12 +272,8 @@ func (b *Browser) poll(step string, done func(context.Context) bool) {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.ctx, b.timeout)
 	defer cancel()
-	for !done(ctx) {
-		select {
-		case <-ctx.Done():
-			b.check(step, ctx.Err())
-		case <-time.After(50 * time.Millisecond):
-		}
+	if !testwait.Poll(ctx, b.timeout, 50*time.Millisecond, func() bool { return done(ctx) }) {
+		b.check(step, cmp.Or(ctx.Err(), context.DeadlineExceeded))
 	}
 }
 

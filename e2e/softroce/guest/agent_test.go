@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 const (
@@ -192,22 +193,8 @@ func (m *machine) reach(t *testing.T) {
 // poll calls f until it succeeds or the limit has passed.
 func poll(t *testing.T, limit time.Duration, what string, f func() error) {
 	t.Helper()
-	if err := try(limit, f); err != nil {
+	if err := testwait.Retry(limit, f); err != nil {
 		t.Fatalf("waiting %s for %s: %v", limit, what, err)
-	}
-}
-
-// try is poll for those who go on after a failure.
-func try(limit time.Duration, f func() error) error {
-	deadline := time.Now().Add(limit)
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := f()
-		if err == nil || time.Now().After(deadline) {
-			return err
-		}
-		<-tick.C
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 const (
@@ -166,7 +167,7 @@ func (n *node) tail() string {
 func (c *cluster) waitReady(t *testing.T, nodes ...*node) {
 	t.Helper()
 	err := all(nodes, func(n *node) error {
-		err := try(readyLimit, func() error {
+		err := testwait.Retry(readyLimit, func() error {
 			if !n.alive() {
 				return nil
 			}
@@ -195,7 +196,7 @@ func (n *node) end(sig syscall.Signal) error {
 	if err := n.signal(sig); err != nil {
 		return err
 	}
-	return try(stopLimit, func() error {
+	return testwait.Retry(stopLimit, func() error {
 		if n.alive() {
 			return fmt.Errorf("%s has not ended after signal %d", n.name, sig)
 		}

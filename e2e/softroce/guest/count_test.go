@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"objstore/internal/test/testwait"
 )
 
 const metricsLimit = 60 * time.Second
@@ -36,7 +38,7 @@ func (n *node) metrics() (samples, error) {
 
 // count is metrics for who cannot go on without: a scrape on a slow machine may need a second try.
 func (n *node) count() (s samples, err error) {
-	if err = try(metricsLimit, func() (err error) { s, err = n.metrics(); return err }); err != nil {
+	if err = testwait.Retry(metricsLimit, func() (err error) { s, err = n.metrics(); return err }); err != nil {
 		err = fmt.Errorf("waiting %s for %s's metrics: %w", metricsLimit, n.name, err)
 	}
 	return s, err

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"objstore/internal/test/testwait"
 )
 
 const (
@@ -190,7 +192,7 @@ func (b *base) run(t *testing.T, f *fault) {
 	begun, acks := time.Now(), l.acks()
 	err := f.begin(t, c)
 	if err == nil {
-		err = try(holdLimit, func() error {
+		err = testwait.Retry(holdLimit, func() error {
 			if time.Since(begun) < f.hold {
 				return fmt.Errorf("held %s of %s", time.Since(begun).Round(time.Second), f.hold)
 			}
@@ -320,7 +322,7 @@ func (b *base) carries(t *testing.T, nodes ...*node) {
 		want, other = other, want
 	}
 	err := all(nodes, func(n *node) error {
-		err := try(settleLimit, func() error { return b.putBy(n, want, other) })
+		err := testwait.Retry(settleLimit, func() error { return b.putBy(n, want, other) })
 		if err != nil {
 			err = fmt.Errorf("waiting %s for %s to put by %s: %w", settleLimit, n.name, want, err)
 		}

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"objstore/internal/test/testwait"
 )
 
 const (
@@ -174,7 +176,7 @@ func (l *load) verify(t *testing.T) {
 // refused or cut short is no answer.
 func (l *load) settle(limit time.Duration, n *node, o object) error {
 	var final error
-	err := try(limit, func() error {
+	err := testwait.Retry(limit, func() error {
 		var status *statusError
 		err := l.cl.get(requestLimit, n, o.key, o.body)
 		if errors.As(err, new(*wrongError)) || errors.As(err, &status) && status.status < 500 {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"objstore/internal/ident"
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/internal/wire"
 	"objstore/internal/wire/wiretest"
@@ -109,14 +110,15 @@ func start(t *testing.T, self ident.Node, ep shard.Endpoint) *node {
 func (n *node) waitReady(t *testing.T) {
 	t.Helper()
 	other := gateway + storage - n.self
-	for end := time.Now().Add(reach); ; <-time.After(50 * time.Millisecond) {
+	ready := func() bool {
 		for _, p := range n.fabric.Paths() {
 			if p.Node == other && p.State == "ready" {
-				return
+				return true
 			}
 		}
-		if time.Now().After(end) {
-			t.Fatalf("not connected within %s: %+v", reach, n.fabric.Paths())
-		}
+		return false
+	}
+	if !testwait.Poll(t.Context(), reach, testwait.Slow, ready) {
+		t.Fatalf("not connected within %s: %+v", reach, n.fabric.Paths())
 	}
 }

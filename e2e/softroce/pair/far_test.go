@@ -13,6 +13,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/internal/wire/wiretest"
 	"objstore/shard"
 	"objstore/shard/shardtest"
@@ -156,7 +157,7 @@ func (r *remote) url(path string) string { return "http://" + address(far, contr
 func (r *remote) authority(t *testing.T) *wiretest.PKI {
 	t.Helper()
 	var pem []byte
-	eventually(t, "machine 2 answers", func() bool {
+	testwait.Until(t, "machine 2 answers", func() bool {
 		resp, err := r.http.Get(r.url("/ca"))
 		if err != nil {
 			return false

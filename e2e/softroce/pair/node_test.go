@@ -14,6 +14,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/internal/wire"
 	"objstore/internal/wire/wiretest"
@@ -69,16 +70,6 @@ func within(t testing.TB, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	t.Cleanup(cancel)
 	return ctx
-}
-
-// eventually polls until f holds.
-func eventually(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !f(); <-time.After(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", patience, what)
-		}
-	}
 }
 
 // node is one node without metadata: what serves and carries shards.
@@ -151,7 +142,7 @@ func start(t *testing.T, pki *wiretest.PKI, id ident.Node, ep shard.Endpoint, fa
 func (n *node) join(t *testing.T) {
 	t.Helper()
 	n.fabric.SetPeers([]ident.Node{near, far})
-	eventually(t, "the path is ready", func() bool {
+	testwait.Until(t, "the path is ready", func() bool {
 		for _, p := range n.fabric.Paths() {
 			if p.State == "ready" {
 				return true

@@ -9,6 +9,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/shard"
 	"objstore/shard/shardtest"
 )
@@ -74,7 +75,7 @@ func (n *node) subject(t *testing.T, r *remote, counts *tally) shardtest.Subject
 	r.ask(t, turn{Switch: "fresh"})
 	n.join(t)
 	t.Cleanup(func() {
-		eventually(t, "the far pools have all buffers back", func() bool { return r.ask(t, turn{Switch: "look"}).InUse == 0 })
+		testwait.Until(t, "the far pools have all buffers back", func() bool { return r.ask(t, turn{Switch: "look"}).InUse == 0 })
 	})
 	set := func(name string) func(bool) { return func(on bool) { r.ask(t, turn{Switch: name, On: on}) } }
 	ep := shard.Counted(n.shards.Moved(far), "rdma", counts.count)

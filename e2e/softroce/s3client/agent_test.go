@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"objstore/internal/test/testwait"
 )
 
 const (
@@ -79,17 +81,8 @@ func local(t *testing.T, line string) {
 // poll calls f until it returns nil.
 func poll(t *testing.T, limit time.Duration, what string, f func() error) {
 	t.Helper()
-	deadline, tick := time.Now().Add(limit), time.NewTicker(100*time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := f()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("waiting for %s: %v", what, err)
-		}
-		<-tick.C
+	if err := testwait.Retry(limit, f); err != nil {
+		t.Fatalf("waiting for %s: %v", what, err)
 	}
 }
 

@@ -24,6 +24,7 @@ import (
 
 	"objstore/internal/base/fair"
 	testtime "objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 const limit = testtime.Limit
@@ -208,15 +209,6 @@ func receive[T any](t *testing.T, from <-chan T) (value T) {
 	return value
 }
 
-func await(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(limit); !done(); <-time.After(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("timed out waiting until " + what)
-		}
-	}
-}
-
 // stall starts a download whose client reads nothing, and returns when the server waits for it.
 func (s *server) stall(user string, size int) (c *client, allowance, held int) {
 	c, filled := s.dial(), make(chan [2]int, 1)
@@ -386,7 +378,7 @@ func TestASlowClientLosesItsAllowanceAndAFastOneRegainsIt(t *testing.T) {
 			return e.send(body[n+1:])
 		})
 		conn := receive(t, filled)
-		await(t, "the low-water mark is small", func() bool {
+		testwait.Until(t, "the low-water mark is small", func() bool {
 			var mark int
 			_ = conn.socket.Control(func(fd uintptr) { mark, _ = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT) })
 			return mark == smallLowWater

@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -9,16 +10,12 @@ import (
 	"syscall"
 	"time"
 
-	"objstore/internal/base/retry"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testwait"
 )
 
-const (
-	minPause  = 100 * time.Millisecond
-	maxPause  = time.Second
-	tailBytes = 6000 // of a log that is quoted
-)
+const tailBytes = 6000 // of a log that is quoted
 
 // Environ returns this process's environment without the settings of objstore and of AWS clients.
 func Environ() []string { return testenv.Environ() }
@@ -115,24 +112,22 @@ func Poll(ctx context.Context, limit time.Duration, what string, try func() erro
 	return poll(ctx, limit, what, func() error { return nil }, try)
 }
 
-// poll is Poll, but gives up at once when fatal fails. A slow try is followed by a longer pause:
-// many run a command, and would take the processors from the nodes that they wait for.
+// poll is Poll, but gives up at once when fatal fails.
 func poll(ctx context.Context, limit time.Duration, what string, fatal, try func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	for {
-		began := time.Now()
-		err := try()
-		if err := fatal(); err != nil {
-			return fmt.Errorf("waiting for %s: %w", what, err)
-		}
-		if err == nil {
-			return nil
-		}
-		if !retry.Pause(ctx, min(max(4*time.Since(began), minPause), maxPause)) {
-			return fmt.Errorf("waiting for %s: %w; last result: %w", what, ctx.Err(), err)
-		}
+	var last, failure error
+	ended := testwait.Poll(ctx, limit, testwait.Slow, func() bool {
+		last = try()
+		failure = fatal()
+		return last == nil || failure != nil
+	})
+	switch {
+	case failure != nil:
+		return fmt.Errorf("waiting for %s: %w", what, failure)
+	case !ended:
+		cause := cmp.Or(ctx.Err(), context.DeadlineExceeded)
+		return fmt.Errorf("waiting for %s: %w; last result: %w", what, cause, last)
 	}
+	return nil
 }
 
 // dataRace returns the first report of the race detector in a log file, as an error.

@@ -16,6 +16,7 @@ import (
 
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testwait"
 )
 
 // withDevice prepares a command that gets the device from the wrapper alone.
@@ -58,11 +59,9 @@ func runPerftest(t *testing.T, fabric string, port int, args ...string) {
 	go func() { served <- run("mlx5_0@10.77.0.1", args...) }()
 
 	listening := fmt.Appendf(nil, ":%04X 00000000:0000 0A", port)
-	for tick := time.Tick(10 * time.Millisecond); ctx.Err() == nil; <-tick {
-		if bytes.Contains(must(os.ReadFile("/proc/net/tcp"))(t), listening) {
-			break
-		}
-	}
+	testwait.Poll(ctx, patience.Limit, 10*time.Millisecond, func() bool {
+		return bytes.Contains(must(os.ReadFile("/proc/net/tcp"))(t), listening)
+	})
 	check(t, run("mlx5_0@10.77.0.2", append(args, "127.0.0.1")...), <-served)
 }
 

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"objstore/internal/test/testwait"
 )
 
 const (
@@ -34,13 +36,15 @@ func Shared(t testing.TB, folder string, make bool) *PKI {
 		}
 		return p
 	}
-	for end := time.Now().Add(sharedWait); ; <-time.After(100 * time.Millisecond) {
-		if b, err := os.ReadFile(name); err == nil {
-			return parse(t, b)
-		} else if time.Now().After(end) {
-			t.Fatalf("no authority within %s: %v", sharedWait, err)
-		}
+	var b []byte
+	err := testwait.Retry(sharedWait, func() (err error) {
+		b, err = os.ReadFile(name)
+		return err
+	})
+	if err != nil {
+		t.Fatalf("no authority within %s: %v", sharedWait, err)
 	}
+	return parse(t, b)
 }
 
 func parse(t testing.TB, b []byte) *PKI {

@@ -14,6 +14,7 @@ import (
 
 	"objstore/internal/base/fair"
 	"objstore/internal/ident"
+	"objstore/internal/test/testwait"
 	"objstore/s3/rdma"
 	"objstore/shard/dc"
 	"objstore/shard/rc"
@@ -115,20 +116,12 @@ func owner(key, source string) Owner { return Owner{key, netip.MustParseAddr(sou
 // gone waits until a connection is off the list: that happens on a goroutine.
 func (w *world) gone(id ident.ID) {
 	w.t.Helper()
-	deadline, tick := time.Now().Add(time.Minute), time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for {
+	testwait.Until(w.t, "the connection is off the list", func() bool {
 		w.Connections.mu.Lock()
+		defer w.Connections.mu.Unlock()
 		_, there := w.Connections.mu.by[id]
-		w.Connections.mu.Unlock()
-		if !there {
-			return
-		}
-		if time.Now().After(deadline) {
-			w.t.Fatal("the connection is still there")
-		}
-		<-tick.C
-	}
+		return !there
+	})
 }
 
 func TestAConnectionIsForTheKeyAndAddressThatAskedForIt(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/internal/verbs/double"
 	"objstore/shard/adapter"
@@ -49,7 +50,7 @@ func TestRouteFromFindsEachPortsOwnRoute(t *testing.T) {
 		{"fd01::1", "fd50::9", main, 32}, {"fd03::1", "fd50::9", 300, 32}, {"fd03::1", "fd60::9", 0, 0},
 	} {
 		source, dest := netip.MustParseAddr(c.source), netip.MustParseAddr(c.dest)
-		await(t, "the kernel to install "+c.source, func() bool { // it adds IPv6 addresses in the background
+		testwait.Until(t, "the kernel to install "+c.source, func() bool { // it adds IPv6 addresses in the background
 			_, err := adapter.RouteFrom(source, dest)
 			return err == nil || c.table == 0 || source.Is4()
 		})
@@ -88,7 +89,7 @@ func TestAPortThatCannotResolveAClientCostsNoRequest(t *testing.T) {
 		paths := dc.NewPathHealth(nil)
 		s, c := openServer(t, transport, dc.Config{Paths: paths}, ethernet, ethernetTwin).awaitUp(), roceClient("10.1.0.9")
 		setFaults(t, "noroute any 1 -1 "+ethernet)
-		await(t, "a request to pick the port", func() bool {
+		testwait.Until(t, "a request to pick the port", func() bool {
 			if got := s.wire(c).Requester.Device; got != ethernetTwin {
 				t.Fatalf("%s served", got)
 			}
@@ -110,9 +111,9 @@ func TestAnUnreachableClientLeavesInitiatorsAndStagingMemoryToOthers(t *testing.
 		results := make(chan error, burst)
 		for i := range int64(burst) {
 			go func() { results <- s.serve(client{device: ethernetTwin, address: "10.1.0.2"}) }()
-			await(t, "a transfer to begin", func() bool { return s.transfers() > i })
+			testwait.Until(t, "a transfer to begin", func() bool { return s.transfers() > i })
 		}
-		await(t, "the burst to take its share", func() bool {
+		testwait.Until(t, "the burst to take its share", func() bool {
 			all, free := s.staging.Bytes()
 			return free <= all/4
 		})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/internal/verbs/double"
 	"objstore/shard/adapter"
@@ -39,15 +40,6 @@ func check(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-func await(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience.Limit); !done(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
 	}
 }
 
@@ -123,7 +115,7 @@ func (s *server) ports() (out []portStatus) {
 
 func (s *server) awaitUp() *server {
 	s.t.Helper()
-	await(s.t, "all ports to serve", func() bool { return !slices.ContainsFunc(s.ports(), func(p portStatus) bool { return p.why != "" }) })
+	testwait.Until(s.t, "all ports to serve", func() bool { return !slices.ContainsFunc(s.ports(), func(p portStatus) bool { return p.why != "" }) })
 	return s
 }
 

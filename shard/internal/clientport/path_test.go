@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/internal/verbs/double"
 	"objstore/shard/dc"
@@ -49,7 +50,7 @@ func TestCachedAddressHandlesFollowANewClass(t *testing.T) {
 	s := openServer(t, "dc", dc.Config{Classes: classifier(func(verbs.GIDEntry) dc.Class { return dc.Class{TrafficClass: uint8(class.Load())} })}, ethernet).awaitUp()
 	check(t, s.serve(roceClient("10.1.0.9")))
 	class.Store(106)
-	await(t, "the new class", func() bool { return s.dc.Stats().Rails[0].Link.Sources[0].TrafficClass == 106 })
+	testwait.Until(t, "the new class", func() bool { return s.dc.Stats().Rails[0].Link.Sources[0].TrafficClass == 106 })
 	for range 4 {
 		if got := s.wire(roceClient("10.1.0.9")).Requester; got.TrafficClass != 106 {
 			t.Errorf("sent from %+v", got)
@@ -109,7 +110,7 @@ func TestANewLIDEndsConnections(t *testing.T) {
 	conn, _, err := s.rc.Connect(t.Context(), rc.Side{LID: 5, QPN: 1, MTU: verbs.MTUOf(1024), RdAtomic: 1})
 	check(t, err)
 	setFaults(t, "lid any 9 -1 "+infiniBand)
-	await(t, "the connection to end", func() bool { return s.rc.Stats().Open == 0 })
+	testwait.Until(t, "the connection to end", func() bool { return s.rc.Stats().Open == 0 })
 	<-conn.Ended()
 }
 

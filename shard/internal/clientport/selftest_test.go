@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/internal/verbs/double"
 	"objstore/shard/dc"
@@ -42,7 +43,7 @@ func TestSelfTestMovesBytesBothWaysAndCountsNothing(t *testing.T) {
 
 func (s *server) expectSelfTestDecline() {
 	s.t.Helper()
-	await(s.t, "the self-test to fail", func() bool { return s.ports()[0].test.Err != nil })
+	testwait.Until(s.t, "the self-test to fail", func() bool { return s.ports()[0].test.Err != nil })
 	if err := s.serve(roceClient("10.1.0.9")); !errors.Is(err, dc.ErrSelfTest) || !errors.Is(err, dc.ErrDown) {
 		s.t.Fatalf("serving a client: %v, expected the self-test's failure", err)
 	}
@@ -64,7 +65,7 @@ func TestAPortIsTestedAgainAfterAnOutage(t *testing.T) {
 			eachTransport(t, func(t *testing.T, transport string) {
 				s := openServer(t, transport, dc.Config{}, ethernet).awaitUp()
 				setFaults(t, outage...)
-				await(t, "the outage", func() bool { return s.ports()[0].why != "" })
+				testwait.Until(t, "the outage", func() bool { return s.ports()[0].why != "" })
 				setFaults(t, "lose loopback 0 -1")
 				s.expectSelfTestDecline()
 			})
@@ -88,7 +89,7 @@ func TestAFailedPortLeavesTheOtherServing(t *testing.T) {
 	eachTransport(t, func(t *testing.T, transport string) {
 		setFaults(t, "lose loopback 0 -1 "+ethernet)
 		s := openServer(t, transport, dc.Config{}, ethernet, ethernetTwin)
-		await(t, "the second port", func() bool { return s.ports()[1].test.Passed })
+		testwait.Until(t, "the second port", func() bool { return s.ports()[1].test.Passed })
 		for range 8 {
 			if got := s.wire(roceClient("10.1.0.9")).Requester.Device; got != ethernetTwin {
 				t.Fatalf("%s served", got)

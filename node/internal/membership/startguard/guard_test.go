@@ -9,6 +9,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/base/claim"
 	"objstore/internal/ident"
+	"objstore/internal/test/testwait"
 	"objstore/internal/wire"
 	"objstore/node/internal/storage/folder"
 )
@@ -33,7 +34,7 @@ func TestACopyAtTheOldAddressYieldsToTheReaddressedNode(t *testing.T) {
 	n3 = n3.readdressed().start().joined(n1, n2)
 	for range 3 { // each start raises its count
 		twin := copied.start()
-		eventually(t, "one to end", func() bool { return closed(twin.ended) || closed(n3.ended) })
+		testwait.Until(t, "one to end", func() bool { return closed(twin.ended) || closed(n3.ended) })
 		n3.joined(n1, n2)
 		twin.wantEnd(TwinError{Name: "n3", Address: n3.addr})
 		twin.stop()
@@ -47,7 +48,7 @@ func TestAReaddressedNodeYieldsToItsCopyAtTheOldAddress(t *testing.T) {
 	readdressed := n3.readdressed()
 	for range 3 {
 		late := readdressed.start()
-		eventually(t, "one to end", func() bool { return closed(twin.ended) || closed(late.ended) })
+		testwait.Until(t, "one to end", func() bool { return closed(twin.ended) || closed(late.ended) })
 		twin.joined(n1, n2)
 		late.wantEnd(TwinError{Name: "n3", Address: twin.addr})
 		late.stop()
@@ -56,7 +57,7 @@ func TestAReaddressedNodeYieldsToItsCopyAtTheOldAddress(t *testing.T) {
 	t.Log("its lock does not show that the copy has ended, so it makes a claim")
 	twin.stop()
 	back := readdressed.start().joined(n1, n2)
-	eventually(t, "an inventory", func() bool { return back.inventories.Load() > 0 })
+	testwait.Until(t, "an inventory", func() bool { return back.inventories.Load() > 0 })
 }
 
 func TestAReaddressedNodeCannotOutrankAClaimThatItMissed(t *testing.T) {
@@ -93,13 +94,13 @@ func TestAClaimEndsTheOpenConnectionsOfTheEarlierProcess(t *testing.T) {
 	n1, n2, n3 := startAll(t)
 	must(t, n3.listener.Close()) // it answers no probe, but keeps its connections
 	twin := n3.copied().readdressed().start()
-	eventually(t, "the claim", twin.isReady)
+	testwait.Until(t, "the claim", twin.isReady)
 	if n3.ping(1) == nil || n3.ping(2) == nil || n1.ping(3) == nil {
 		t.Error("the earlier process still talks to a peer")
 	}
 	twin.joined(n1, n2)
 	n3.wantEnd(TwinError{Name: "n3", Address: twin.addr, Superseded: true})
-	eventually(t, "the inventories", func() bool { return twin.inventories.Load() >= 2 })
+	testwait.Until(t, "the inventories", func() bool { return twin.inventories.Load() >= 2 })
 
 	t.Log("a peer remembers the claim, and the earlier folders cannot start beside their successor")
 	n1.stop()
@@ -115,7 +116,7 @@ func TestAClaimEndsTheOpenConnectionsOfTheEarlierProcess(t *testing.T) {
 	t.Log("they can take the node back when the successor has stopped")
 	twin.stop()
 	back := n3.start().joined(n1, n2)
-	eventually(t, "an inventory", func() bool { return back.inventories.Load() > 0 })
+	testwait.Until(t, "an inventory", func() bool { return back.inventories.Load() > 0 })
 }
 
 func TestAClaimWaitsForAPeer(t *testing.T) {
@@ -137,7 +138,7 @@ func TestAClaimWaitsForAPeer(t *testing.T) {
 			n3.stop()
 			mend := fault(n2)
 			moved := n3.copied().readdressed().start()
-			eventually(t, "the warning", func() bool { return moved.waiting.Load() || moved.isReady() })
+			testwait.Until(t, "the warning", func() bool { return moved.waiting.Load() || moved.isReady() })
 			if moved.isReady() || moved.ping(1) == nil {
 				t.Fatal("it acts as the node")
 			}
@@ -157,9 +158,9 @@ func TestTheOperatorCanVouchForAMove(t *testing.T) {
 	n3.copied().readdressed().start(vouch).wantEnd(TwinError{Name: "n3", Address: n3.addr})
 	n3.stop()
 	moved := n3.copied().readdressed().start(vouch).joined(n1)
-	eventually(t, "the claim's inventories", func() bool { return moved.inventories.Load() == 2 })
+	testwait.Until(t, "the claim's inventories", func() bool { return moved.inventories.Load() == 2 })
 	moved.joined(n2.start())
-	eventually(t, "an inventory after the absent peer is back", func() bool { return moved.inventories.Load() == 3 })
+	testwait.Until(t, "an inventory after the absent peer is back", func() bool { return moved.inventories.Load() == 3 })
 }
 
 func TestAllNodesMoveAtOnce(t *testing.T) {
@@ -209,7 +210,7 @@ func TestFoldersThatWereRestoredInPlaceStart(t *testing.T) {
 			}
 			n1.stop()
 			restored := site.start(now).joined()
-			eventually(t, "the survey to end", restored.watching.Load)
+			testwait.Until(t, "the survey to end", restored.watching.Load)
 			n1 = n1.start()
 			restored.joined(n1)
 			if len(n1.guard.Twins()) > 0 {
@@ -223,7 +224,7 @@ func TestOfTwoCopiesThatStartAtOnceOneRemains(t *testing.T) {
 	n1, n2, n3 := startAll(t)
 	n3.stop()
 	a, b := n3.copied().readdressed().start(), n3.copied().readdressed().start()
-	eventually(t, "one to end", func() bool { return closed(a.ended) || closed(b.ended) })
+	testwait.Until(t, "one to end", func() bool { return closed(a.ended) || closed(b.ended) })
 	if closed(a.ended) {
 		a, b = b, a
 	}
@@ -297,13 +298,13 @@ func TestPeersDoNotPassOnTheAddressOfATwin(t *testing.T) {
 	t.Log("a peer that cannot probe the original corrects the address at the original's next call")
 	must(t, n3.listener.Close())
 	survey()
-	eventually(t, "the original's address", func() bool { return n1.guard.addresses()[3] == n3.addr })
+	testwait.Until(t, "the original's address", func() bool { return n1.guard.addresses()[3] == n3.addr })
 }
 
 func TestFoldersWithoutStartsOrAMapAskTheirPeers(t *testing.T) {
 	n1, n2, n3 := startAll(t)
 	twin := n3.copied().readdressed().blank().start()
-	eventually(t, "the copy to end or act", func() bool { return closed(twin.ended) || twin.isReady() })
+	testwait.Until(t, "the copy to end or act", func() bool { return closed(twin.ended) || twin.isReady() })
 	if twin.isReady() {
 		t.Fatal("the copy acts as the node beside the original")
 	}
@@ -330,7 +331,7 @@ func TestFoldersWithoutStartsOrAMapWaitForAnAnswer(t *testing.T) {
 	t.Parallel()
 	sites := newSites(t, 3)
 	n1 := sites[0].blank().start()
-	eventually(t, "the warning", func() bool { return n1.waiting.Load() || n1.isReady() })
+	testwait.Until(t, "the warning", func() bool { return n1.waiting.Load() || n1.isReady() })
 	if n1.isReady() {
 		t.Fatal("it acts as the node")
 	}
@@ -353,12 +354,12 @@ func TestARestartContinuesTheInventoriesOfAClaim(t *testing.T) {
 			site := n3.copied().readdressed()
 			site.slowDrive = c.slowDrive
 			moved := site.start(func(cfg *Config) { cfg.Settle = c.settle }).joined(n1, n2)
-			eventually(t, "the claim's inventories", func() bool { return moved.inventories.Load() == c.before })
+			testwait.Until(t, "the claim's inventories", func() bool { return moved.inventories.Load() == c.before })
 			moved.stop()
 			site.slowDrive = false
 			moved = site.start().joined(n1, n2)
-			eventually(t, "the inventories after the restart", func() bool { return moved.inventories.Load() == 2 })
-			eventually(t, "nothing to be pending", func() bool { return !load([]string{site.dir}).Inventory })
+			testwait.Until(t, "the inventories after the restart", func() bool { return moved.inventories.Load() == 2 })
+			testwait.Until(t, "nothing to be pending", func() bool { return !load([]string{site.dir}).Inventory })
 		})
 	}
 }
@@ -368,10 +369,10 @@ func TestARestartRemembersThePeersThatMissedAClaim(t *testing.T) {
 	n2.stop()
 	n3.stop()
 	moved := n3.copied().readdressed().start(func(c *Config) { c.Moved = true }).joined(n1)
-	eventually(t, "the claim's inventories", func() bool { return !load([]string{moved.dir}).Inventory })
+	testwait.Until(t, "the claim's inventories", func() bool { return !load([]string{moved.dir}).Inventory })
 	moved.stop()
 	moved = moved.start().joined(n1, n2.start())
-	eventually(t, "an inventory after the absent peer is back", func() bool { return moved.inventories.Load() == 1 })
+	testwait.Until(t, "an inventory after the absent peer is back", func() bool { return moved.inventories.Load() == 1 })
 }
 
 func TestPendingWorkComesFromTheFoldersWithTheNewestStart(t *testing.T) {
@@ -404,6 +405,6 @@ func TestAJoinTargetThatStartsLateLearnsTheNewAddresses(t *testing.T) {
 	target, early := sites[0].copied().readdressed(), sites[1].readdressed()
 	early.noLeader = true
 	n2 = early.start(func(c *Config) { c.Member = target.addr })
-	eventually(t, "the survey to miss the target", n2.watching.Load)
-	eventually(t, "the target's claim to be accepted", target.start().isReady)
+	testwait.Until(t, "the survey to miss the target", n2.watching.Load)
+	testwait.Until(t, "the target's claim to be accepted", target.start().isReady)
 }

@@ -23,6 +23,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testport"
+	"objstore/internal/test/testwait"
 	"objstore/internal/wire"
 	"objstore/node/internal/storage/folder"
 )
@@ -33,19 +34,6 @@ func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick, limit := time.NewTicker(10*time.Millisecond), time.After(patience.Limit)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-limit:
-			t.Fatalf("timed out waiting for %s", what)
-		}
 	}
 }
 
@@ -242,7 +230,7 @@ func (p *process) ping(to ident.Node) error {
 // joined waits until the process acts as its node, the peers answer it, and both have stored that.
 func (p *process) joined(peers ...*process) *process {
 	p.t.Helper()
-	eventually(p.t, "the start to be accepted", func() bool {
+	testwait.Until(p.t, "the start to be accepted", func() bool {
 		if closed(p.ended) {
 			p.t.Fatal(p.err)
 		}
@@ -250,7 +238,7 @@ func (p *process) joined(peers ...*process) *process {
 	})
 	for _, o := range append(peers, p) {
 		if o.guard != nil {
-			eventually(p.t, "the starts to be saved", func() bool { return o.guard.flush(p.t.Context()) == nil })
+			testwait.Until(p.t, "the starts to be saved", func() bool { return o.guard.flush(p.t.Context()) == nil })
 		}
 	}
 	return p
@@ -258,7 +246,7 @@ func (p *process) joined(peers ...*process) *process {
 
 func (p *process) wantEnd(want TwinError) {
 	p.t.Helper()
-	eventually(p.t, "the process to end", func() bool { return closed(p.ended) })
+	testwait.Until(p.t, "the process to end", func() bool { return closed(p.ended) })
 	if got := (*TwinError)(nil); !errors.As(p.err, &got) || *got != want {
 		p.t.Fatalf("ended with %v, want %v", p.err, &want)
 	}

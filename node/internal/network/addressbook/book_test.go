@@ -10,6 +10,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/testport"
+	"objstore/internal/test/testwait"
 )
 
 func TestOneMembersAddressReconnectsAClusterThatMoved(t *testing.T) {
@@ -81,7 +82,7 @@ func TestANodeRestoresItsAddressAfterALatePlaceholder(t *testing.T) {
 	peer.catchUp()
 	waitConnected(t, peer, n) // or Raft could not tell node 1
 	n.run().catchUp()
-	eventually(t, "the address to be restored", func() bool { return c.address(1) == n.addr })
+	testwait.Until(t, "the address to be restored", func() bool { return c.address(1) == n.addr })
 }
 
 func TestHintsYieldToTheMap(t *testing.T) {
@@ -129,7 +130,7 @@ func TestANodeThatMissedTheMoveIsToldWhenItComesBack(t *testing.T) {
 	must(t, moved.Register(t.Context(), moved))
 	moved.run().LivenessChanged(2, true)
 	waitConnected(t, stale, moved)
-	eventually(t, "the greeting to end", func() bool {
+	testwait.Until(t, "the greeting to end", func() bool {
 		moved.mu.RLock()
 		defer moved.mu.RUnlock()
 		return len(moved.mu.greet) == 0
@@ -158,7 +159,7 @@ func TestTheLogSaysWhatToDoWhenNoPeerAnswers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	n := c.listen(1, testport.Reserve(t), "").run()
-	eventually(t, "the warning", func() bool { return n.logged("--existing --join HOST:PORT") })
+	testwait.Until(t, "the warning", func() bool { return n.logged("--existing --join HOST:PORT") })
 }
 
 func FuzzDecodeMessage(f *testing.F) {

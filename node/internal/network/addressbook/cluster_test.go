@@ -20,6 +20,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testport"
+	"objstore/internal/test/testwait"
 	"objstore/internal/wire"
 )
 
@@ -29,19 +30,6 @@ func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick, limit := time.NewTicker(10*time.Millisecond), time.After(patience.Limit)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-limit:
-			t.Fatalf("timed out waiting for %s", what)
-		}
 	}
 }
 
@@ -184,7 +172,7 @@ func waitConnected(t *testing.T, nodes ...*testNode) {
 	t.Helper()
 	for _, from := range nodes {
 		for _, to := range nodes {
-			eventually(t, fmt.Sprintf("node %d to reach node %d", from.cfg.Self.ID, to.cfg.Self.ID), func() bool {
+			testwait.Until(t, fmt.Sprintf("node %d to reach node %d", from.cfg.Self.ID, to.cfg.Self.ID), func() bool {
 				ctx, cancel := context.WithTimeout(t.Context(), patience.Limit)
 				defer cancel()
 				_, err := from.client.Call(ctx, to.cfg.Self.ID, wire.MethodPing, nil)

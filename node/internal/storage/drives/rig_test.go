@@ -16,6 +16,7 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 	"objstore/internal/wire"
 	"objstore/node/internal/storage/folder"
 	"objstore/node/internal/storage/replicas"
@@ -172,11 +173,7 @@ func (r *rig) info() admin.DriveInfo {
 
 func (r *rig) await(what string, done func() bool) {
 	r.t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(patience.Limit); !done(); <-tick.C {
-		if time.Now().After(deadline) {
-			r.t.Fatalf("waiting for %s: the drive is %+v", what, r.info())
-		}
+	if !testwait.Poll(context.Background(), patience.Limit, 20*time.Millisecond, done) {
+		r.t.Fatalf("waiting for %s: the drive is %+v", what, r.info())
 	}
 }
