@@ -316,18 +316,6 @@ func TestRequestsAreCountedByOperationAndStatus(t *testing.T) {
 	}
 }
 
-func BenchmarkMetricsOfOneRequest(b *testing.B) {
-	m, err := NewMetrics(prometheus.NewRegistry(), false)
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.ReportAllocs()
-	for b.Loop() {
-		m.S3("PutObject", 200, 4096, 0, time.Millisecond)
-		m.CountShard("local", "put", 2048, time.Millisecond)
-	}
-}
-
 func TestAClusterThatFormsShowsNoProfile(t *testing.T) {
 	var b bytes.Buffer
 	if err := (&Info{ClusterID: "c", Expect: 4, Nodes: []NodeInfo{{ID: 1}}}).WriteTable(&b); err != nil {

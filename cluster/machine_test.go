@@ -201,29 +201,6 @@ func TestDamagedRowsAreReportedAsCorrupt(t *testing.T) {
 	}
 }
 
-func BenchmarkApplyCreateBucketAmong10000(b *testing.B) {
-	rows, last := formedRows(b)
-	m := NewMachine(MachineConfig{})
-	n := 0
-	create := func() {
-		n++
-		data, err := (&Command{Op: OpCreateBucket, RequestID: testID(1000 + n), Bucket: fmt.Sprintf("bucket-%d", n), BucketID: testID(n), Owner: "root"}).Encode()
-		if err != nil {
-			b.Fatal(err)
-		}
-		if _, err := m.Apply(rows, 0, last+uint64(n), data); err != nil {
-			b.Fatal(err)
-		}
-	}
-	for range 10000 {
-		create()
-	}
-	for b.Loop() {
-		create()
-		m.Applied(0, last+uint64(n))
-	}
-}
-
 func FuzzDecodeCommand(f *testing.F) {
 	f.Add(encoded(f, initCommand(4)))
 	f.Add(encoded(f, Command{Op: OpAddNode, RequestID: testID(1), Node: testNode(1), Token: testToken(1)}))

@@ -135,22 +135,3 @@ func (instantBatches) OpenBatch(_ context.Context, _ string, entries []object.Ba
 	}
 	return &object.Batch{Results: slices.Repeat([]object.BatchResult{found}, len(entries)), WriteRanges: write, Close: func() {}}, nil
 }
-
-// BenchmarkBatchEdge measures the CPU time for one 4 KiB entry without the engine. It includes a
-// user's policy, and a client that discards the response over loopback.
-func BenchmarkBatchEdge(b *testing.B) {
-	const entries = 500
-	s := startTeam(b)
-	s.restart(Config{}, func(d *Deps) { d.Objects = instantBatches{s.store} })
-	who := s.user(allowing("s3:GetObject", "bucket/cache/*"))
-	body := s.encode(batchOf(slices.Repeat([]string{"cache/" + strings.Repeat("0", 64)}, entries)...))
-	start := processCPU(b)
-	for b.Loop() {
-		res, err := s.Client().Do(s.build(who, postBatch, body))
-		succeed(b, err)
-		if n, err := io.Copy(io.Discard, res.Body); err != nil || n < entries*4096 || res.Body.Close() != nil {
-			b.Fatal(res.Status, n, err)
-		}
-	}
-	b.ReportMetric((processCPU(b)-start).Seconds()*1e6/float64(b.N*entries), "cpu-µs/entry")
-}

@@ -9,9 +9,6 @@ import (
 	"objstore/metadata"
 )
 
-// devLifecycleCache is the cache of a dev node, in bytes.
-const devLifecycleCache = 26 << 20
-
 // startWithRules serves the buckets rules-0, rules-1 and so on. Each has 1,000 rules, of which one
 // expires its object "key" and its uploads.
 func startWithRules(t testing.TB, buckets int, cacheBytes int64, now func() time.Time) *teamServer {
@@ -51,22 +48,5 @@ func TestRequestsDoNotReloadEvictedRulesEachTime(t *testing.T) {
 		if known < buckets || known == 2*buckets {
 			t.Errorf("%d of %d responses have %s, want most but not all", known, 2*buckets, c.header)
 		}
-	}
-}
-
-// BenchmarkGetUnderLifecycleRules reads one byte from each bucket in turn. The rules of 100 buckets
-// fit into the cache, and those of 300 do not.
-func BenchmarkGetUnderLifecycleRules(b *testing.B) {
-	for _, buckets := range []int{10, 100, 300} {
-		b.Run(fmt.Sprint(buckets), func(b *testing.B) {
-			s := startWithRules(b, buckets, devLifecycleCache, time.Now)
-			b.ReportAllocs()
-			headers := 0
-			for i := 0; b.Loop(); i++ {
-				a := s.expect(s.root, "(200)", fmt.Sprintf("GET /rules-%d/key", i%buckets), "")
-				headers += len(a.Header["X-Amz-Expiration"])
-			}
-			b.ReportMetric(float64(headers)/float64(b.N), "expirations/op")
-		})
 	}
 }

@@ -226,3 +226,13 @@ func BenchmarkPartCount(b *testing.B) {
 		b.ReportMetric(values[len(values)/2], metric)
 	}
 }
+
+// nullWriter is a ResponseWriter that keeps nothing.
+type nullWriter struct {
+	h      http.Header
+	status int
+}
+
+func (w *nullWriter) Header() http.Header         { return w.h }
+func (w *nullWriter) WriteHeader(s int)           { w.status = s }
+func (w *nullWriter) Write(p []byte) (int, error) { return len(p), nil }

@@ -16,7 +16,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/metadata"
-	"objstore/object"
 	"objstore/s3/auth"
 )
 
@@ -174,16 +173,6 @@ func TestStoredHeaders(t *testing.T) {
 	if got, _ := storedHeaders(http.Header{}); got == nil {
 		t.Error("no headers are nil, which means another thing to a copy")
 	}
-}
-
-// entries makes a page as a real listing has it.
-func entries(n int) object.ListResult {
-	res := object.ListResult{Truncated: true, Next: "last"}
-	for i := range n {
-		res.Entries = append(res.Entries, metadata.Entry{Key: fmt.Sprintf("some/folder/with a name/object-%06d.jpg", i), Size: int64(i) * 1000,
-			ETag: "d41d8cd98f00b204e9800998ecf8427e", ModTime: 1700000000000 + int64(i)*61001, Algorithm: 1})
-	}
-	return res
 }
 
 func TestListingsHaveTheFormAWSDocuments(t *testing.T) {

@@ -368,17 +368,3 @@ func TestCloseEndsWaitersAndLaterGets(t *testing.T) {
 	held.Release()
 	p.Close()
 }
-
-func BenchmarkGetRelease(b *testing.B) {
-	p := NewPool(64 << 20)
-	defer p.Close()
-	ctx := context.Background()
-	b.ReportAllocs()
-	for b.Loop() {
-		x, err := p.Get(ctx, 64<<10)
-		if err != nil {
-			b.Fatal(err)
-		}
-		x.Release()
-	}
-}

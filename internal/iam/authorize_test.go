@@ -189,11 +189,3 @@ func TestAnAllowedRequestAllocatesNothing(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 }
-
-func BenchmarkIdentifyAndAuthorize(b *testing.B) {
-	get := allowedGet(b)
-	b.ReportAllocs()
-	for b.Loop() {
-		get()
-	}
-}

@@ -404,27 +404,3 @@ func registerTooMuch(t *testing.T) {
 		t.Errorf("%+v, expected a limit of 64 KiB with 16 KiB pinned", m)
 	}
 }
-
-func BenchmarkDeviceReadRoundTrip(b *testing.B) {
-	r := newRig(b)
-	local := r.register(b, 0, 1<<20, AccessLocalWrite)
-	remote := r.register(b, 1<<20, 1<<20, AccessRemoteRead)
-	q, _ := r.pair(b, AccessRemoteRead)
-	to, from := must(local.SGE(0, 64))(b), must(remote.Remote(0, 64))(b)
-	buf := make([]Completion, 8)
-	b.ReportAllocs()
-	for b.Loop() {
-		if err := q.PostRead(1, to, from); err != nil {
-			b.Fatal(err)
-		}
-		for {
-			n, err := r.cq.Poll(buf)
-			if err != nil {
-				b.Fatal(err)
-			}
-			if n > 0 {
-				break
-			}
-		}
-	}
-}

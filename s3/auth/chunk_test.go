@@ -3,7 +3,6 @@ package auth
 import (
 	"bytes"
 	"encoding/hex"
-	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -280,26 +279,4 @@ func FuzzChunkReader(f *testing.F) {
 			t.Fatalf("accepted forged bytes %s", hex.EncodeToString(got))
 		}
 	})
-}
-
-func BenchmarkChunkReaderSigned64KiB(b *testing.B) {
-	body := make([]byte, 1<<20)
-	wire := chunked(StreamSigned, body, 64<<10)
-	buf := make([]byte, 1<<20)
-	b.SetBytes(1 << 20)
-	b.ReportAllocs()
-	for b.Loop() {
-		c, _ := grantFor(StreamSigned, exampleSeed).NewReader(bytes.NewReader(wire), 1<<20, nil)
-		for {
-			_, err := c.Read(buf)
-			if err == io.EOF {
-				break
-			}
-			if err != nil {
-				b.Fatal(err)
-			}
-		}
-		c.Release()
-	}
-	_ = fmt.Sprint()
 }

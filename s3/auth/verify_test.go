@@ -324,25 +324,3 @@ func TestTheDateHeaderServesWhenThereIsNoAmzDate(t *testing.T) {
 		t.Error(err)
 	}
 }
-
-func BenchmarkVerifyHeader(b *testing.B) {
-	v := exampleVerifier(b, exampleTime)
-	r := parse(b, published[0].request)
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, err := verify(v, r); err != nil {
-			b.Fatal(err)
-		}
-	}
-}
-
-func BenchmarkVerifyPresigned(b *testing.B) {
-	v := exampleVerifier(b, exampleTime)
-	r := parse(b, published[4].request)
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, err := verify(v, r); err != nil {
-			b.Fatal(err)
-		}
-	}
-}

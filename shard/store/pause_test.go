@@ -208,32 +208,3 @@ func TestAHungDriveDoesNotHoldAPauseOrTheCommitAfterIt(t *testing.T) {
 		r.wantNoShardFiles()
 	}
 }
-
-// BenchmarkPause appends 64 KiB and pauses, on a disk.
-func BenchmarkPause(b *testing.B) {
-	for name, length := range map[string]uint64{"record": pausedRecord, "file": pausedFile} {
-		b.Run(name, func(b *testing.B) {
-			r := newRig(b, 1, onDisk(b))
-			ctx := b.Context()
-			block := make([]byte, shard.BlockSize)
-			var w shard.Writer
-			var spec shard.Spec
-			var off uint64
-			for b.Loop() {
-				var err error
-				if off == spec.Length {
-					spec, off = specOf(1, length), 0
-					w, err = r.Create(ctx, spec)
-					must(b, err)
-				}
-				must(b, r.append(ctx, w, &spec, off, block))
-				must(b, shard.Pause(ctx, w))
-				off += shard.BlockSize
-				if off == length {
-					w.Abort(nil)
-				}
-			}
-			b.Logf("O_DIRECT: %v", r.all()[0].direct)
-		})
-	}
-}

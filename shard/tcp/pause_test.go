@@ -279,23 +279,3 @@ func TestAPausedWriterExpiresWithoutRenewals(t *testing.T) {
 	testwait.Until(t, "the writer has expired", func() bool { return m.Writers() == 0 && n.server.Metrics().Paused == 0 })
 	wantErr(t, w.finish(), oerr.Unavailable)
 }
-
-func BenchmarkPause(b *testing.B) {
-	for name, length := range map[string]uint64{"small": smallShard, "large": largeShard} {
-		b.Run(name, func(b *testing.B) {
-			m := shardtest.NewMem(3)
-			n := start(b, m, options{})
-			w := beginSlow(b, n.ep, length)
-			b.ReportAllocs()
-			for b.Loop() {
-				w.mustStep()
-				if w.at == len(w.data) {
-					b.StopTimer()
-					w.Abort(nil)
-					w = beginSlow(b, n.ep, length)
-					b.StartTimer()
-				}
-			}
-		})
-	}
-}

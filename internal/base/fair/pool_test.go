@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"runtime"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -204,23 +203,6 @@ func TestOnlyAUserThatHoldsNoMoreWantsFromAnother(t *testing.T) {
 		start(t, p, "new", 100)
 		expect(true, true)
 	})
-}
-
-// The user is at its limit, so each release looks at every one of its waiting hosts in vain.
-func BenchmarkReleaseBesideThousandsOfWaitingHosts(b *testing.B) {
-	const hosts = 3000
-	p := New(512)
-	fill(p, "user")
-	for host := range hosts {
-		go func() { _, _ = p.Acquire(b.Context(), Name("user", fmt.Sprint(host)), 1) }()
-	}
-	for p.Waiting() < hosts {
-		runtime.Gosched()
-	}
-	for b.Loop() {
-		l, _ := p.TryAcquire("other", 1)
-		l.Release()
-	}
 }
 
 func TestRandomHistoriesKeepTheInvariants(t *testing.T) {

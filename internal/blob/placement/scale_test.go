@@ -71,34 +71,3 @@ func TestTheRebuildOfOneDriveIsSpreadToo(t *testing.T) {
 		t.Fatal("too many moves, or uneven traffic")
 	}
 }
-
-func BenchmarkPlan(b *testing.B) {
-	for _, bc := range []struct {
-		name   string
-		change func(*testCluster)
-	}{
-		{"idle", func(*testCluster) {}},
-		{"dead-node", func(c *testCluster) { c.setOut(true, c.drivesOf(1)...) }},
-		{"new-node", func(c *testCluster) { c.addNode(equal(12)...) }},
-		{"doubled", func(c *testCluster) {
-			for range 100 {
-				c.addNode(equal(12)...)
-			}
-		}},
-		{"new-racks", func(c *testCluster) {
-			for node := range c.view().Nodes {
-				c.setRack(node, int(node)%3)
-			}
-		}},
-	} {
-		b.Run(bc.name, func(b *testing.B) {
-			c := large(b)
-			bc.change(c)
-			in, moves := c.input(), 0
-			for b.Loop() {
-				moves = len(Plan(in).Moves)
-			}
-			b.ReportMetric(float64(moves), "moves")
-		})
-	}
-}

@@ -89,15 +89,6 @@ func FuzzServe(f *testing.F) {
 	})
 }
 
-func BenchmarkLease(b *testing.B) {
-	var table Table
-	for b.Loop() {
-		l := table.Acquire("key")
-		l.Hold(make([]ident.ID, 1))
-		l.Release()
-	}
-}
-
 func TestLeasesAreFoundInEveryStripe(t *testing.T) {
 	var table Table
 	blobs := make([]Blob, 20*len(table.stripes))
@@ -114,16 +105,4 @@ func TestLeasesAreFoundInEveryStripe(t *testing.T) {
 			t.Fatalf("blob %d: in use is %v", i, used)
 		}
 	}
-}
-
-func BenchmarkParallelReadsOfOneKey(b *testing.B) {
-	var table Table
-	blobs := []ident.ID{ident.New()}
-	b.RunParallel(func(pb *testing.PB) {
-		for pb.Next() {
-			l := table.Acquire("key")
-			l.Hold(blobs)
-			l.Release()
-		}
-	})
 }

@@ -62,10 +62,3 @@ func TestAReadingIsACopyWithoutZeros(t *testing.T) {
 		t.Errorf("peers %v, events %v", r.Peers, r.Events)
 	}
 }
-
-func BenchmarkRequest(b *testing.B) {
-	var m Meter
-	for b.Loop() {
-		m.Request("GetObject", 200, 3*time.Millisecond)
-	}
-}

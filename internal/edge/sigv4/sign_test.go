@@ -43,14 +43,6 @@ func TestEscaping(t *testing.T) {
 	}
 }
 
-func BenchmarkSign(b *testing.B) {
-	s := New("AKIAIOSFODNN7EXAMPLE", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY", "us-east-1", "s3")
-	now := time.Now()
-	for b.Loop() {
-		s.Sign(now, Request{Method: "GET", Host: "127.0.0.1:9000", Path: "/bucket/key", Hash: EmptyPayload})
-	}
-}
-
 func TestMoreHeadersAreSignedInTheirOrder(t *testing.T) {
 	s := New("AKIDEXAMPLE", "secret", "us-east-1", "s3")
 	r := Request{Method: "PUT", Host: "h", Path: "/b/k", Hash: UnsignedPayload, Extra: []Header{{"x-amz-rdma-token", "t"}, {"content-type", "c"}, {"range", "r"}}}

@@ -257,12 +257,3 @@ func TestEvaluateDoesNotAllocate(t *testing.T) {
 		t.Errorf("%v allocations", allocs)
 	}
 }
-
-func BenchmarkEvaluate(b *testing.B) {
-	p, req := typical(b)
-	for b.Loop() {
-		if got, err := p.Evaluate(req); got != allow {
-			b.Fatal(got, err)
-		}
-	}
-}

@@ -70,18 +70,6 @@ func TestBytesCountForThePeerAndTheTransportThatCarriedThem(t *testing.T) {
 	}
 }
 
-// BenchmarkDialer shows what counting adds to one shard transfer.
-func BenchmarkDialer(b *testing.B) {
-	for name, d := range map[string]shard.Dialer{"plain": threeNodes{}, "metered": Dialer{threeNodes{}, new(meter.Meter)}} {
-		b.Run(name, func(b *testing.B) {
-			for b.Loop() {
-				ep, transport := d.Endpoint(2, 0)
-				_, _ = shard.Counted(ep, transport, func(string, int, time.Duration) {}).Read(b.Context(), shard.ReadRequest{}, nil)
-			}
-		})
-	}
-}
-
 // shard.Pause does nothing for a wrapper that has lost the method, so only its effect can tell.
 func TestAPausePassesThroughTheMeter(t *testing.T) {
 	nodes := shardtest.NewCluster(2)

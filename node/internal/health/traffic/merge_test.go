@@ -101,20 +101,3 @@ func TestPercentilesComeFromTheSumOfTheHistograms(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 }
-
-// BenchmarkLargestCluster decodes and merges the reports of 255 busy nodes.
-func BenchmarkLargestCluster(b *testing.B) {
-	reply, now := randomReport(rand.New(rand.NewPCG(1, 0)), maxSamples, 254).encode(), time.Now()
-	answers := make([]answer, 255)
-	for b.Loop() {
-		for i := range answers {
-			r, err := decode(reply)
-			if err != nil {
-				b.Fatal(err)
-			}
-			answers[i] = answer{report: r, made: now}
-		}
-		merge(now, answers)
-	}
-	b.ReportMetric(float64(len(reply)), "B/reply")
-}
