@@ -46,30 +46,16 @@ func inspect(t *testing.T, patterns []string, visit func(ast.Node) bool) {
 
 // What the format level above format.Frozen adds, and no release can have logged. Freezing a release empties these lists.
 var (
-	unreleasedOps = []metadata.Op{metadata.OpReplaceBlob, metadata.OpTrimWrites,
-		metadata.OpSetNotifications, metadata.OpRenewWatch, metadata.OpAdvanceCursor, metadata.OpTrimLog, metadata.OpAcknowledgeGaps,
-		metadata.OpSetReplication, metadata.OpControlReplication, metadata.OpReplicationProgress}
-	unreleasedVersions = map[metadata.Op][]byte{metadata.OpPut: {4, 5, 6}, metadata.OpDelete: {4, 5, 6},
-		metadata.OpCompleteUpload: {4, 6}, metadata.OpDeleteVersion: {5, 6},
-		metadata.OpSetTags: {6}, metadata.OpSetRetention: {6}, metadata.OpSetLegalHold: {6}} // of released ops
-	unreleasedQueries = []metadata.QueryOp{metadata.QueryUntrimmed, metadata.QueryChanges, metadata.QueryLog, metadata.QueryLogs,
-		metadata.QueryReplication, metadata.QueryRetries, metadata.QueryWalk}
-	unreleasedClusterOps = []cluster.Op{cluster.OpRotateKeys, cluster.OpResealKeys, cluster.OpPutTarget, cluster.OpDeleteTarget,
-		cluster.OpRetireProfile, cluster.OpReopenProfile, cluster.OpFinishRetirement}
-	unreleasedFields = []string{".key_generation", ".key_step", ".resealed", ".resealed.access_key", ".resealed.old", ".resealed.sealed",
-		".abandon_shards", ".drive.failed_mount", ".drives.failed_mount", ".pgs.State",
-		".target", ".target.name", ".target.kind", ".target.incarnation", ".target.revision", ".target.url", ".target.region",
-		".target.bytes_per_sec", ".target.subject", ".target.ca", ".target.users", ".target.sealed", ".target.secret_id",
-		".target.created_under", ".target.sealed_under",
-		".iam.role.claims.pattern"} // JSON paths in a cluster.Command, such as ".iam.role.name"
-	unreleasedFiles = []string{"cluster/rotation.go", "cluster/reseal.go", "cluster/sealedinit.go", "cluster/failedmount.go", "cluster/target.go",
-		"metadata/changelog_command.go", "metadata/subscriber.go", "metadata/origin.go",
-		"metadata/replication_apply.go", "metadata/replication_codec.go",
-		"cluster/profileretire.go", "cluster/recoverypgs.go", "metadata/replaceblob.go", "metadata/writeid.go"} // these refuse commands only at the new level, such as "cluster/owner.go"
+	unreleasedOps        []metadata.Op
+	unreleasedVersions   map[metadata.Op][]byte // of released ops
+	unreleasedQueries    []metadata.QueryOp
+	unreleasedClusterOps []cluster.Op
+	unreleasedFields     []string // JSON paths in a cluster.Command, such as ".iam.role.name"
+	unreleasedFiles      []string // these refuse commands only at the new level, such as "cluster/owner.go"
 )
 
 // lastReleasedQuery is the highest query that a leader at format.Frozen must answer.
-const lastReleasedQuery metadata.QueryOp = 24
+const lastReleasedQuery metadata.QueryOp = 31
 
 func TestAdditionsNeedANewLevel(t *testing.T) {
 	additions := len(unreleasedOps) + len(unreleasedVersions) + len(unreleasedQueries) + len(unreleasedClusterOps) + len(unreleasedFields) + len(unreleasedFiles)
@@ -192,6 +178,8 @@ func applyFiles(t *testing.T) []string {
 	files := []string{
 		"metadata/validate.go", "metadata/command.go", "metadata/codec.go", "metadata/values.go",
 		"metadata/attributes.go", "metadata/unknown.go", "cluster/plan.go", "cluster/bucketname.go",
+		"metadata/changelog_command.go", "metadata/changelog_codec.go", "metadata/origin.go",
+		"metadata/replication_codec.go", "metadata/statedtime.go",
 	}
 	for _, dir := range []string{"metadata", "cluster"} {
 		paths, err := filepath.Glob(filepath.Join("../../..", dir, "*.go"))
@@ -208,7 +196,8 @@ func applyFiles(t *testing.T) []string {
 }
 
 // outsideApply lists the functions in those files that apply does not call, besides the methods of Query.
-var outsideApply = []string{"Encode", "String", "lookup", "SealSecret", "CheckEntry", "Require"}
+var outsideApply = []string{"Encode", "String", "lookup", "SealSecret", "CheckEntry", "Require",
+	"OpenSecretWith", "resealCommand", "Target"}
 
 // applyTexts returns the messages in the code that apply runs: every string literal with a space.
 func applyTexts(t *testing.T) []string {
@@ -253,6 +242,10 @@ func TestLogsHoldEveryRefusal(t *testing.T) {
 		"op %d is none that apply knows":                                                           "decoding refuses the op first",
 		"read op %d, expected 1 to %d":                                                             "decoding refuses the op first",
 		"create bucket %s: there is no metadata group":                                             "formation makes at least one",
+		"read an empty last change, expected none":                                                 "concerns rows, not commands",
+		"the bucket has %d write IDs with a similar deadline":                                      "takes 16 million entries",
+
+		"read a change log with positions %d, %d and %d and a limit of %d, expected ascending ones and a limit": "concerns rows, not commands",
 	}
 	var refusals []string
 	for _, log := range frozenLogs(t) {

@@ -5,5 +5,5 @@
 //	replay_test.go          the replay
 //	coverage_test.go        the proof that the logs hold every command, field and refusal
 //	freeze*_test.go         the generator, which scripts/freeze-release runs inside a release's source tree
-//	freeze_level*_test.go   its parts for format levels 2 and 3, which are left out for an older release
+//	freeze_level*_test.go   its parts for format levels 2 to 4, which are left out for an older release
 package applylog
