@@ -125,7 +125,7 @@ func (c *testCluster) awaitJoined(n *node) {
 func (c *testCluster) start(n *node, v version, flags ...string) {
 	n.version, n.Binary = v, v.binary()
 	n.Env = slices.DeleteFunc(n.Env, func(kv string) bool { return kv == testcluster.NoCache })
-	if v == current || v == release03 { // an older release would refuse the setting
+	if v.level() >= release03.level() { // an older release would refuse the setting
 		n.Env = append(n.Env, testcluster.NoCache)
 	}
 	check(c.t, n.Start(flags...))

@@ -11,6 +11,9 @@
 //   - Release 0.3: one cluster of four nodes, a backup of it, and its master keys. It adds objects and open uploads with
 //     SSE-S3, SSE-KMS, SSE-C and both bucket defaults, rotated and removed master keys, a provider, a role and owner limits.
 //     Ciphertext does not compress, so only one of its encrypted objects is large, and that lacks its parity shards.
+//   - Release 0.4: one sealed cluster of four nodes, a backup of it, and its node key. It has a finished and an unfinished
+//     rotation of the cluster's keys, write IDs, a retired profile, a stated time, a SHA-512 checksum, a role with a pattern,
+//     and undelivered backlogs for a second site and a webhook.
 //
-// Tests that need a running cluster of release 0.1 are left to make soak, except for one short upgrade.
+// Tests that need a running cluster of release 0.1 or 0.2 are left to make soak, except for one short upgrade from 0.1.
 package compat

@@ -21,13 +21,16 @@ import (
 
 // Files in an archive, beside the data folders.
 const (
-	manifestFile  = "manifest.json"
-	level2File    = "level2.json"
-	level3File    = "level3.json"
-	kmsFile       = "kms.json"
-	masterKeyFile = "master.key"
-	backupFile    = "frozen.backup"
-	backupKeyFile = "backup.key"
+	manifestFile    = "manifest.json"
+	level2File      = "level2.json"
+	level3File      = "level3.json"
+	level4File      = "level4.json"
+	clusterKeysFile = "cluster-keys.json"
+	nodeKeyFile     = "node.key"
+	kmsFile         = "kms.json"
+	masterKeyFile   = "master.key"
+	backupFile      = "frozen.backup"
+	backupKeyFile   = "backup.key"
 )
 
 func archivePath(v version, name string) string { return fmt.Sprintf("testdata/%s-%s.tar.gz", v, name) }
@@ -59,14 +62,16 @@ func (c *testCluster) renewCertificates() {
 		return cert
 	}
 	for _, n := range c.nodes {
-		creds, err := pki.ReadCredentials(n.Dirs[0])
+		creds, err := pki.OpenCredentials(n.Dirs[0], c.nodeKey())
 		check(c.t, err)
-		ca, leaf := renewed(creds.CACert), renewed(creds.Cert)
+		keys := creds.Keyring()
+		ca, leaf := renewed(keys.Current.CACert), renewed(keys.Current.Cert)
 		ca.PublicKey = caKey.Public()
-		creds.CACert, err = x509.CreateCertificate(rand.Reader, ca, ca, ca.PublicKey, caKey)
+		keys.Current.CACert, err = x509.CreateCertificate(rand.Reader, ca, ca, ca.PublicKey, caKey)
 		check(c.t, err)
-		creds.Cert, err = x509.CreateCertificate(rand.Reader, leaf, ca, leaf.PublicKey, caKey)
+		keys.Current.Cert, err = x509.CreateCertificate(rand.Reader, leaf, ca, leaf.PublicKey, caKey)
 		check(c.t, err)
+		check(c.t, creds.SetKeyring(keys))
 		check(c.t, creds.Write(n.Dirs[0]))
 	}
 }
@@ -74,7 +79,7 @@ func (c *testCluster) renewCertificates() {
 // restoreBackup starts an unpacked cluster from its backup. The nodes lose their metadata and their credentials first, so all
 // but the shards comes from the backup.
 func (c *testCluster) restoreBackup() {
-	creds, err := pki.ReadCredentials(c.nodes[0].Dirs[0])
+	creds, err := pki.OpenCredentials(c.nodes[0].Dirs[0], c.nodeKey())
 	check(c.t, err)
 	origin := backup.Origin{CACert: creds.CACert}
 	for _, n := range c.nodes {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,6 +20,42 @@ func onlyToFreeze(t *testing.T) {
 	if !*freeze {
 		t.Skip("scripts/freeze-release runs this")
 	}
+}
+
+// TestFreezeLevel4 archives a sealed cluster that uses the features of level 4, with a backup and its node key. One rotation
+// of the cluster's keys is complete, and the next waits for sessions to end. Neither target has received anything.
+func TestFreezeLevel4(t *testing.T) {
+	onlyToFreeze(t)
+	c, m := newCluster(t), manifest{}
+	n1, n2 := c.nodes[0], c.nodes[1]
+	c.useNodeKey()
+	c.setenv("OBJ_MOVE_RATE_BYTES=0")
+	c.bootstrap(release04, release04, release04, release04)
+	c.awaitHealthy()
+	c.writeAndRetire(m, n1)
+	features := c.writeLevel4(m, n1, startReceivers(t, release04))
+	c.rotateClusterKeys(n1)
+	c.poll("the next rotation to wait", func() error {
+		keys, err := n1.admin.RotateClusterKeys(t.Context(), admin.RotateRequest{Start: true, From: 1})
+		if err == nil && (keys.Generation != 2 || keys.SessionsEnd.IsZero()) {
+			err = fmt.Errorf("%+v", keys)
+		}
+		return err
+	})
+	keys, err := n1.admin.ClusterKeys(t.Context())
+	check(t, err)
+
+	c.awaitHealthy()
+	m.verify(t, n2)
+	features.verify(t, n2)
+	verifyRetired(t, n2)
+	c.awaitUndelivered(features)
+	c.saveBackup(n1)
+	c.stop(syscall.SIGTERM, n2)
+	c.stop(syscall.SIGKILL, c.running()...)
+	c.save(level4File, features)
+	c.save(clusterKeysFile, keys)
+	c.archive(release04, "sealed", m)
 }
 
 // TestFreezeLevel3 archives a cluster that uses the features of levels 2 and 3, with a backup and its key file. One rotation

@@ -35,7 +35,6 @@ func TestBothVersionsJoinAnOldClusterThroughEachOther(t *testing.T) {
 }
 
 func joinThroughEachOther(t *testing.T, old version) {
-	level := map[version]uint32{release01: 1, release02: 2, release03: 3}[old]
 	c := newCluster(t)
 	c.start(c.nodes[0], old, "--bootstrap-expect", "4")
 	for _, join := range []struct {
@@ -44,7 +43,7 @@ func joinThroughEachOther(t *testing.T, old version) {
 	}{{1, 0, current}, {2, 1, old}, {3, 1, current}} {
 		n := c.nodes[join.node]
 		c.start(n, join.version, "--join", c.nodes[join.through].Host, "--token-file", c.tokenFile(""))
-		c.awaitIdentity(n, level)
+		c.awaitIdentity(n, old.level())
 	}
 	c.awaitReady()
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"objstore/e2e/internal/release"
+	"objstore/internal/format"
 	"objstore/internal/test/testcluster"
 )
 
@@ -18,6 +19,7 @@ const (
 	release01 version = release.V01
 	release02 version = release.V02
 	release03 version = release.V03
+	release04 version = release.V04
 	current   version = "current"
 )
 
@@ -26,12 +28,17 @@ var binaries = map[version]string{}
 
 func (v version) binary() string { return binaries[v] }
 
+// level returns the newest format level that the version supports.
+func (v version) level() uint32 {
+	return map[version]uint32{release01: 1, release02: 2, release03: 3, release04: 4, current: format.Newest}[v]
+}
+
 // findBinaries builds those that are missing.
 func findBinaries() (err error) {
 	if binaries[current], err = testcluster.Binary(); err != nil {
 		return err
 	}
-	for _, v := range []version{release01, release02, release03} {
+	for _, v := range []version{release01, release02, release03, release04} {
 		if binaries[v], err = release.Binary(string(v)); err != nil {
 			return err
 		}
@@ -55,11 +62,16 @@ func TestMain(m *testing.M) {
 	os.Exit(testcluster.RunIsolated(nil))
 }
 
-// eachRelease runs a test against release 0.3, and in a soak run against 0.2 and 0.1 too.
+// eachRelease runs a test against release 0.3, and in a soak run against the others too. CI takes 0.3 because
+// it is the newest release with which this version has to use older formats and messages.
 func eachRelease(t *testing.T, test func(t *testing.T, old version)) {
+	t.Run("0.4", func(t *testing.T) {
+		testcluster.Soak(t) // CI has the rolling upgrade from it
+		test(t, release04)
+	})
 	t.Run("0.3", func(t *testing.T) { test(t, release03) })
 	t.Run("0.2", func(t *testing.T) {
-		testcluster.Soak(t) // CI has the rolling upgrade from it
+		testcluster.Soak(t)
 		test(t, release02)
 	})
 	t.Run("0.1", func(t *testing.T) {

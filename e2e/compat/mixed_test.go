@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"objstore/admin"
+	"objstore/internal/format"
 	"objstore/internal/verbs/double"
 )
 
@@ -51,7 +52,7 @@ func mixInPlaintext(t *testing.T, old version) {
 
 // bootstrapMixed forms a healthy cluster in which the versions alternate. It can encrypt if the release can.
 func (c *testCluster) bootstrapMixed(old version) manifest {
-	if old == release03 {
+	if old.level() >= format.Encryption {
 		c.useEncryption()
 	}
 	c.bootstrap(old, current, old, current)
@@ -65,7 +66,7 @@ func (c *testCluster) bootstrapMixed(old version) manifest {
 
 // exchangeEncrypted has each version read the large encrypted objects of the other, if the release can.
 func (c *testCluster) exchangeEncrypted(m manifest, old version) {
-	if old != release03 {
+	if old.level() < format.Encryption {
 		return
 	}
 	m.createEncryptedBuckets(c.t, c.nodes[0])

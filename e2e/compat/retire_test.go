@@ -16,6 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/admin"
+	"objstore/internal/format"
 	"objstore/internal/test/testcluster"
 )
 
@@ -23,7 +24,7 @@ func TestSingleCopiesOfRelease03GainParity(t *testing.T) { gainParity(t, release
 
 func TestSingleCopiesOfOtherVersionsGainParity(t *testing.T) {
 	testcluster.Soak(t)
-	for _, v := range []version{current, release02, release01} {
+	for _, v := range []version{current, release04, release02, release01} {
 		t.Run(string(v), func(t *testing.T) { gainParity(t, v) })
 	}
 }
@@ -36,7 +37,7 @@ func gainParity(t *testing.T, old version) {
 	n1 := c.nodes[0]
 	n2 := c.nodes[1]
 	n4 := c.nodes[3]
-	encrypts := old == current || old == release03
+	encrypts := old.level() >= format.Encryption
 	if encrypts {
 		c.useEncryption()
 	}
@@ -170,8 +171,10 @@ func TestSixNodesOfAReleaseShrinkToFour(t *testing.T) {
 		if old != release01 { // format level 1 has only one profile
 			n1.expectOutput(t, "", "profile", "set", "2+2")
 		}
-		n1.expectFailure(t, "upgrade finalize", "profile", "retire", "4+2")
-		n1.expectOutput(t, "FINALIZED", "upgrade", "finalize")
+		if old.level() < format.Reencoding {
+			n1.expectFailure(t, "upgrade finalize", "profile", "retire", "4+2")
+			n1.expectOutput(t, "FINALIZED", "upgrade", "finalize")
+		}
 		c.poll("the new profile", func() error { return n1.succeeds(t, "profile", "set", "2+2") })
 		n1.expectOutput(t, "", "profile", "retire", "4+2", "--wait")
 		for _, n := range leaving {

@@ -17,6 +17,46 @@ import (
 	"objstore/internal/test/testcluster"
 )
 
+// Nodes of a sealed cluster go to this version one by one, and one goes back halfway. The versions rotate the cluster's keys
+// and retire a profile together. Both recognize the write IDs from before, and add to a backlog that is delivered at the end.
+func TestRollingUpgradeFromRelease04UnderLoad(t *testing.T) {
+	c, m := newCluster(t), manifest{}
+	n1 := c.nodes[0]
+	n2 := c.nodes[1]
+	n3 := c.nodes[2]
+	n4 := c.nodes[3]
+	c.useNodeKey()
+	c.setenv("OBJ_MOVE_RATE_BYTES=0")
+	c.bootstrap(release04, release04, release04, release04)
+	for i := range groupCount {
+		m.writer(t, n1, bucketName(i))
+	}
+	r := startReceivers(t, release04)
+	features := c.writeLevel4(m, n1, r)
+	c.awaitHealthy()
+
+	c.roll(m, current, n2, n4)
+	features.repeatWrites(t, n2)
+	features.addBacklog(m.writer(t, n2, sourceBucket), "mixed/")
+	c.rotateClusterKeys(n2)
+	c.writeAndRetire(m, n2)
+	c.exerciseMixed(m)
+	c.roll(m, release04, n2)
+	features.repeatWrites(t, n2)
+	features.verify(t, n2)
+	c.awaitUndelivered(features)
+
+	r.start(release04)
+	c.roll(m, current, n1, n2, n3)
+	n3.expectOutput(t, fmt.Sprint("format level ", format.Newest), "upgrade", "finalize")
+	c.awaitDelivered(m, features, r)
+	c.verifyShards(m)
+	features.repeatWrites(t, n3)
+	features.verify(t, n3)
+	verifyRetired(t, n3)
+	m.verify(t, n1)
+}
+
 // Nodes go to this version one by one. Halfway, one goes back, so the release also opens what this version wrote. Each
 // version reads the other's encrypted objects, completes its uploads and accepts its sessions.
 func TestRollingUpgradeFromRelease03UnderLoad(t *testing.T) {
@@ -52,9 +92,11 @@ func TestRollingUpgradeFromRelease03UnderLoad(t *testing.T) {
 	c.addKeyVersion()
 	c.rotate(n2)
 	c.exerciseMixed(m)
+	features.addVersions(m.writer(t, n2, historyBucket), "mixed/")
 	c.roll(m, release03, n2)
 	m.verify(t, n2) // its cache of bucket keys is empty
 	features.verify(t, n2)
+	n4.expectFailure(t, "node n2 supports only level 3", "upgrade", "finalize")
 
 	c.roll(m, current, n1, n2, n3)
 	n3.expectOutput(t, fmt.Sprint("format level ", format.Newest), "upgrade", "finalize")
@@ -68,6 +110,7 @@ func TestRollingUpgradeFromRelease03UnderLoad(t *testing.T) {
 
 // As from release 0.3, one node goes back halfway.
 func TestRollingUpgradeFromRelease02UnderLoad(t *testing.T) {
+	testcluster.Soak(t) // the upgrade from 0.3 takes the same steps in CI
 	c, m := newCluster(t), manifest{}
 	n1 := c.nodes[0]
 	n2 := c.nodes[1]

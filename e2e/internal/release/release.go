@@ -18,9 +18,10 @@ import (
 
 // The commits of the releases. A release's binary reports its commit as its version.
 const (
-	V01 = "7f63dd8" // format level 1
-	V02 = "3d6fd0b" // format level 2
-	V03 = "d34572a" // format level 3
+	V01 = "7f63dd8"  // format level 1
+	V02 = "3d6fd0b"  // format level 2
+	V03 = "d34572a"  // format level 3
+	V04 = "b605a832" // format level 4
 )
 
 // Binary returns the path of a release's binary, and builds it if it is not in the cache. The build may download modules,
