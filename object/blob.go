@@ -6,6 +6,7 @@ import (
 	"objstore/internal/base/fair"
 	"objstore/internal/blob"
 	"objstore/internal/blob/read"
+	"objstore/internal/blob/readlease"
 	"objstore/internal/blob/write"
 	"objstore/internal/ident"
 )
@@ -33,6 +34,12 @@ func WithCaller(ctx context.Context, name string) context.Context {
 	return &fair.Context{Context: ctx, Caller: name}
 }
 
+// layerObserver is the Dialer of package blobtest. Through it, the blob layer's tests get that layer
+// as the engine configures it, without a name in the public API.
+type layerObserver interface {
+	ObserveBlobLayer(*read.Reader, *write.Writer, *readlease.Table)
+}
+
 // newBlobLayer divides the pool, and connects the reader and the writer to the metadata.
 func (e *Engine) newBlobLayer() {
 	const smallShare = 8 // one part in so many is for small buffers
@@ -54,6 +61,9 @@ func (e *Engine) newBlobLayer() {
 		MaxStreams: cfg.MaxStreams, Drives: e.drives, Slabs: blob.NewMemory(pool, slabs, slabs/smallShare), Copies: decoding,
 		Inboxes: e.waiting, NewID: e.d.NewID, OnLanded: e.announce, Abandon: e.abandon,
 		Go: func(f func(context.Context)) bool { return e.background(func() { f(e.ctx) }) }})
+	if o, ok := e.d.Dialer.(layerObserver); ok {
+		o.ObserveBlobLayer(e.reader, e.writer, &e.leases)
+	}
 }
 
 // Disowned reports whether this process is not, or no longer, writing the blob that carries

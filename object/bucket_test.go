@@ -1,4 +1,4 @@
-package object
+package object_test
 
 import (
 	"context"
@@ -6,23 +6,24 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/blob/blobtest"
 	"objstore/internal/oerr"
 )
 
-type takenBuckets struct{ nopBuckets }
+type takenBuckets struct{ blobtest.NopBuckets }
 
 func (takenBuckets) Create(context.Context, string, string) error {
 	return oerr.E("test", oerr.BucketExists, nil)
 }
 
 func TestCreateBucketDoesNotReportADeletedBucketAsExisting(t *testing.T) {
-	h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
-	h.e.d.Buckets = takenBuckets{}
-	next := *h.source.View()
-	next.Buckets = map[string]*cluster.Bucket{testBucket: {State: cluster.BucketDeleting}, "active": {State: cluster.BucketActive}}
-	h.source.SetNext(&next) // this node has not yet heard of the deletion
-	for name, want := range map[string]oerr.Kind{testBucket: oerr.Unavailable, "gone": oerr.Unavailable, "active": oerr.BucketExists} {
-		if err := h.e.CreateBucket(t.Context(), name, "owner"); !oerr.Is(err, want) {
+	h := blobtest.New(t, erasure.Profile{K: 2, M: 2}, 0)
+	h.Engine.Deps().Buckets = takenBuckets{}
+	next := *h.Source.View()
+	next.Buckets = map[string]*cluster.Bucket{blobtest.Bucket: {State: cluster.BucketDeleting}, "active": {State: cluster.BucketActive}}
+	h.Source.SetNext(&next) // this node has not yet heard of the deletion
+	for name, want := range map[string]oerr.Kind{blobtest.Bucket: oerr.Unavailable, "gone": oerr.Unavailable, "active": oerr.BucketExists} {
+		if err := h.Engine.CreateBucket(t.Context(), name, "owner"); !oerr.Is(err, want) {
 			t.Errorf("%s: %v, expected %s", name, err, want)
 		}
 	}

@@ -1,4 +1,4 @@
-package object
+package object_test
 
 import (
 	"bytes"
@@ -10,25 +10,27 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/blob/blobtest"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
 	"objstore/metadata"
+	"objstore/object"
 )
 
 // secondGateway returns a harness for another engine of the same cluster.
-func (h *harness) secondGateway() *harness {
-	e, err := New(h.e.cfg, h.e.d)
-	h.must(err)
-	h.t.Cleanup(e.Close)
-	return &harness{t: h.t, e: e}
+func secondGateway(h *blobtest.Harness) *blobtest.Harness {
+	e, err := object.New(*h.Engine.Config(), *h.Engine.Deps())
+	h.Must(err)
+	h.T.Cleanup(e.Close)
+	return &blobtest.Harness{T: h.T, Engine: e}
 }
 
-func (h *harness) bucketKeys() (keys []metadata.BucketKey) {
-	h.source.Edit(func(v *cluster.View) { v.Groups = map[ident.Group]*cluster.Group{0: {}, 1: {}} })
-	for key, err := range h.e.BucketKeys(h.t.Context()) {
-		h.must(err)
+func bucketKeys(h *blobtest.Harness) (keys []metadata.BucketKey) {
+	h.Source.Edit(func(v *cluster.View) { v.Groups = map[ident.Group]*cluster.Group{0: {}, 1: {}} })
+	for key, err := range h.Engine.BucketKeys(h.T.Context()) {
+		h.Must(err)
 		keys = append(keys, key)
 	}
 	return keys
@@ -36,18 +38,19 @@ func (h *harness) bucketKeys() (keys []metadata.BucketKey) {
 
 func TestRacingGatewaysAgreeOnOneBucketKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, kms := newEncrypting(t, twoPlusTwo)
-		gateways := []*harness{h, h.secondGateway()}
-		h.router.CommandDelay.Store(int64(time.Millisecond))
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
+		kms := h.KMS
+		gateways := []*blobtest.Harness{h, secondGateway(h)}
+		h.Router.CommandDelay.Store(int64(time.Millisecond))
 		var wg sync.WaitGroup
 		errs := make([]error, 20)
 		for i := range errs {
-			wg.Go(func() { errs[i] = gateways[i%2].putWith(withS3, fmt.Sprint(i), []byte("hello")) })
+			wg.Go(func() { errs[i] = gateways[i%2].PutWith(blobtest.WithS3, fmt.Sprint(i), []byte("hello")) })
 		}
 		wg.Wait()
 		for i, err := range errs {
-			h.must(err)
-			gateways[1-i%2].expect(fmt.Sprint(i), []byte("hello"))
+			h.Must(err)
+			gateways[1-i%2].Expect(fmt.Sprint(i), []byte("hello"))
 		}
 		if calls := kms.Calls.Load(); calls != 5 { // each generates and checks one; the loser unwraps the other
 			t.Errorf("%d calls to the KMS", calls)
@@ -57,33 +60,34 @@ func TestRacingGatewaysAgreeOnOneBucketKey(t *testing.T) {
 
 func TestAKMSOutageStopsReadsAndWritesAfterTheCacheTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, kms := newEncrypting(t, twoPlusTwo)
-		body := randomBody(1, 50_000)
-		h.must(h.putWith(withKMS, "key", body))
-		h.must(h.putWith(withS3, "second", body))
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
+		kms := h.KMS
+		body := blobtest.RandomBody(1, 50_000)
+		h.Must(h.PutWith(blobtest.WithKMS, "key", body))
+		h.Must(h.PutWith(blobtest.WithS3, "second", body))
 		kms.Fail(oerr.E("test", oerr.KMSUnavailable, nil))
-		h.expect("key", body)
-		<-time.After(h.e.cfg.KeyCacheTime)
+		h.Expect("key", body)
+		<-time.After(h.Engine.Config().KeyCacheTime)
 
-		h.put("plain", body)
-		calls, shards := kms.Calls.Load(), h.nodes.Shards()
-		batch, _ := h.openBatch([]BatchEntry{{Key: "key"}, {Key: "second"}, {Key: "plain"}})
+		h.Put("plain", body)
+		calls, shards := kms.Calls.Load(), h.Nodes.Shards()
+		batch, _ := h.OpenBatch([]object.BatchEntry{{Key: "key"}, {Key: "second"}, {Key: "plain"}})
 		defer batch.Close()
 		batch.Unlock(t.Context(), nil)
-		h.refuses(oerr.KMSUnavailable, batch.Results[0].Err)
-		h.must(batch.Results[2].Err)
+		h.ExpectError(oerr.KMSUnavailable, batch.Results[0].Err)
+		h.Must(batch.Results[2].Err)
 		if kms.Calls.Load() != calls+1 {
 			t.Error("the batch waited for the KMS twice")
 		}
-		h.refuses(oerr.KMSUnavailable, h.open("key").WriteRange(t.Context(), &verifier{}, 0, 1))
-		h.refuses(oerr.KMSUnavailable, h.putWith(withKMS, "key", body))
-		h.refuses(oerr.KMSUnavailable, h.e.SetDefaultEncryption(t.Context(), testBucket, defaultToS3))
-		if h.nodes.Shards() != shards || kms.Calls.Load() != calls+2 {
-			t.Errorf("%d new shards and %d calls for two keys", h.nodes.Shards()-shards, kms.Calls.Load()-calls)
+		h.ExpectError(oerr.KMSUnavailable, h.Open("key").WriteRange(t.Context(), &blobtest.Verifier{}, 0, 1))
+		h.ExpectError(oerr.KMSUnavailable, h.PutWith(blobtest.WithKMS, "key", body))
+		h.ExpectError(oerr.KMSUnavailable, h.Engine.SetDefaultEncryption(t.Context(), blobtest.Bucket, blobtest.DefaultToS3))
+		if h.Nodes.Shards() != shards || kms.Calls.Load() != calls+2 {
+			t.Errorf("%d new shards and %d calls for two keys", h.Nodes.Shards()-shards, kms.Calls.Load()-calls)
 		}
 		kms.Fail(nil)
-		<-time.After(errorTTL)
-		h.expect("key", body)
+		<-time.After(object.ErrorTTL)
+		h.Expect("key", body)
 	})
 }
 
@@ -94,82 +98,84 @@ func (forgetfulKMS) Unwrap(context.Context, string, []byte) (sse.Key, error) {
 }
 
 func TestAWrappedKeyIsStoredOnlyIfItUnwraps(t *testing.T) {
-	h, kms := newEncrypting(t, twoPlusTwo)
-	h.must(h.putWith(withS3, "key", []byte("hello")))
-	old := h.bucketKeys()[0]
-	h.e.d.KMS = forgetfulKMS{kms}
-	h.refuses(oerr.KMSUnavailable, h.putWith(withKMS, "key", nil))
-	h.refuses(oerr.KMSUnavailable, h.e.RewrapBucketKey(t.Context(), old))
+	h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
+	kms := h.KMS
+	h.Must(h.PutWith(blobtest.WithS3, "key", []byte("hello")))
+	old := bucketKeys(h)[0]
+	h.Engine.Deps().KMS = forgetfulKMS{kms}
+	h.ExpectError(oerr.KMSUnavailable, h.PutWith(blobtest.WithKMS, "key", nil))
+	h.ExpectError(oerr.KMSUnavailable, h.Engine.RewrapBucketKey(t.Context(), old))
 
-	h.e.d.KMS = kms
-	h.must(h.e.RewrapBucketKey(t.Context(), old))
-	if keys := h.bucketKeys(); len(keys) != 1 || bytes.Equal(keys[0].Wrapped, old.Wrapped) {
+	h.Engine.Deps().KMS = kms
+	h.Must(h.Engine.RewrapBucketKey(t.Context(), old))
+	if keys := bucketKeys(h); len(keys) != 1 || bytes.Equal(keys[0].Wrapped, old.Wrapped) {
 		t.Errorf("keys %+v", keys)
 	}
-	h.secondGateway().expect("key", []byte("hello"))
+	secondGateway(h).Expect("key", []byte("hello"))
 }
 
 func TestEncryptionNeedsAKMSAndItsFormatLevel(t *testing.T) {
-	h := newHarness(t, twoPlusTwo, 0).atLevel(format.Encryption - 1)
-	h.refuses(oerr.NotImplemented, h.putWith(withOwnKey, "key", nil))
-	h.refuses(oerr.NotImplemented, h.e.SetDefaultEncryption(t.Context(), testBucket, defaultToS3))
-	h.must(h.e.SetDefaultEncryption(t.Context(), testBucket, metadata.DefaultEncryption{}))
-	h.refuses(oerr.KMSRefused, h.atLevel(format.Encryption).putWith(withS3, "key", nil))
-	h.refuses(oerr.EncryptionMismatch, h.putWith(Encryption{CustomerKey: &sse.Key{}}, "key", nil))
-	h.expectNoKey("key")
+	h := blobtest.New(t, blobtest.TwoPlusTwo, 0).AtLevel(format.Encryption - 1)
+	h.Engine.Deps().KMS = nil
+	h.ExpectError(oerr.NotImplemented, h.PutWith(blobtest.WithOwnKey, "key", nil))
+	h.ExpectError(oerr.NotImplemented, h.Engine.SetDefaultEncryption(t.Context(), blobtest.Bucket, blobtest.DefaultToS3))
+	h.Must(h.Engine.SetDefaultEncryption(t.Context(), blobtest.Bucket, metadata.DefaultEncryption{}))
+	h.ExpectError(oerr.KMSRefused, h.AtLevel(format.Encryption).PutWith(blobtest.WithS3, "key", nil))
+	h.ExpectError(oerr.EncryptionMismatch, h.PutWith(object.Encryption{CustomerKey: &sse.Key{}}, "key", nil))
+	h.ExpectNoKey("key")
 }
 
 func TestEveryGatewayFollowsADefaultOnceItIsSet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, _ := newEncrypting(t, twoPlusTwo)
-		other, unmarked := h.secondGateway(), h.source.View()
-		other.put("key", nil)
-		if h.router.Queries.Load() != 0 {
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
+		other, unmarked := secondGateway(h), h.Source.View()
+		other.Put("key", nil)
+		if h.Router.Queries.Load() != 0 {
 			t.Error("a PUT to an unencrypted bucket asked for its default")
 		}
-		for _, def := range []metadata.DefaultEncryption{defaultToS3, {}, {Mode: metadata.SSEKMS, KeyName: "tenant", BlockCustomerKeys: true}} {
-			h.must(h.e.SetDefaultEncryption(t.Context(), testBucket, def))
-			if got := other.put("key", nil).Version.Encryption; got.Mode != def.Mode || (def.KeyName != "" && got.KeyName != def.KeyName) {
+		for _, def := range []metadata.DefaultEncryption{blobtest.DefaultToS3, {}, {Mode: metadata.SSEKMS, KeyName: "tenant", BlockCustomerKeys: true}} {
+			h.Must(h.Engine.SetDefaultEncryption(t.Context(), blobtest.Bucket, def))
+			if got := other.Put("key", nil).Version.Encryption; got.Mode != def.Mode || (def.KeyName != "" && got.KeyName != def.KeyName) {
 				t.Errorf("default %+v gave %+v", def, got)
 			}
 		}
-		h.refuses(oerr.PermissionDenied, other.putWith(withOwnKey, "key", nil))
+		h.ExpectError(oerr.PermissionDenied, other.PutWith(blobtest.WithOwnKey, "key", nil))
 
-		h.source.Set(unmarked)
-		h.refuses(oerr.EncryptionChanged, h.putWith(Encryption{}, "stale", randomBody(1, 50_000)))
-		h.eventually("the plaintext shards are removed", func() bool { return h.nodes.Shards() == 0 })
-		h.e.d.ViewConfirmed = func(time.Duration) bool { return false }
-		h.put("cut off from group 0", nil)
+		h.Source.Set(unmarked)
+		h.ExpectError(oerr.EncryptionChanged, h.PutWith(object.Encryption{}, "stale", blobtest.RandomBody(1, 50_000)))
+		h.Eventually("the plaintext shards are removed", func() bool { return h.Nodes.Shards() == 0 })
+		h.Engine.Deps().ViewConfirmed = func(time.Duration) bool { return false }
+		h.Put("cut off from group 0", nil)
 	})
 }
 
 func TestTheCacheIsBoundedAndOutlivesACancelledCaller(t *testing.T) {
-	h := newHarness(t, twoPlusTwo, 0)
-	c, release := newExpiring[int, int](h.e, time.Hour), make(chan struct{})
+	h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
+	c, release := object.NewExpiring(h.Engine, time.Hour), make(chan struct{})
 	load := func(ctx context.Context) (int, error) {
 		<-release
 		return 0, ctx.Err()
 	}
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err := c.get(cancelled, 0, load)
-	h.refuses(oerr.Canceled, err)
+	_, err := c.Get(cancelled, 0, load)
+	h.ExpectError(oerr.Canceled, err)
 	close(release)
-	for key := range maxExpiring + 10 {
-		_, err := c.get(t.Context(), key, load)
-		h.must(err)
+	for key := range object.MaxExpiring + 10 {
+		_, err := c.Get(t.Context(), key, load)
+		h.Must(err)
 	}
-	if len(c.mu.entries) > maxExpiring {
-		t.Errorf("%d entries", len(c.mu.entries))
+	if c.Len() > object.MaxExpiring {
+		t.Errorf("%d entries", c.Len())
 	}
 }
 
 func TestAnOutdatedViewDelaysEncryptedReads(t *testing.T) {
-	h, _ := newEncrypting(t, twoPlusTwo)
-	h.must(h.putWith(withKMS, "key", []byte("hello")))
-	ofDeletedBucket := h.open("key")
+	h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
+	h.Must(h.PutWith(blobtest.WithKMS, "key", []byte("hello")))
+	ofDeletedBucket := h.Open("key")
 	ofDeletedBucket.Encryption.KeyID = ident.New()
-	h.refuses(oerr.Unavailable, ofDeletedBucket.Unlock(t.Context(), nil, true))
-	_, err := h.atLevel(format.Encryption-1).e.OpenBatch(t.Context(), testBucket, []BatchEntry{{Key: "key"}}, true)
-	h.refuses(oerr.Unavailable, err)
+	h.ExpectError(oerr.Unavailable, ofDeletedBucket.Unlock(t.Context(), nil, true))
+	_, err := h.AtLevel(format.Encryption-1).Engine.OpenBatch(t.Context(), blobtest.Bucket, []object.BatchEntry{{Key: "key"}}, true)
+	h.ExpectError(oerr.Unavailable, err)
 }

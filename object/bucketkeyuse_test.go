@@ -1,4 +1,4 @@
-package object
+package object_test
 
 import (
 	"bytes"
@@ -7,51 +7,53 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"objstore/internal/blob/blobtest"
 	"objstore/internal/keys/kms"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
 	"objstore/metadata"
+	"objstore/object"
 )
 
 func TestABucketKeyIsUsedByVersionsUploadsAndTheDefault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, _ := newEncrypting(t, twoPlusTwo)
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
 		ctx := t.Context()
-		h.must(h.putWith(withKMS, "z", nil))
-		key := h.bucketKeys()[0]
+		h.Must(h.PutWith(blobtest.WithKMS, "z", nil))
+		key := bucketKeys(h)[0]
 		want := func(used bool) {
 			t.Helper()
-			if got, err := h.e.BucketKeyUsed(ctx, key); got != used || err != nil {
+			if got, err := h.Engine.BucketKeyUsed(ctx, key); got != used || err != nil {
 				t.Fatalf("got %t, %v", got, err)
 			}
 		}
 		for i := range metadata.MaxListKeys + 1 { // so that the searches need a second page
-			h.must(h.putWith(withS3, fmt.Sprint(i), nil))
-			_, err := h.e.CreateUpload(ctx, &CreateUploadRequest{Bucket: testBucket, Key: "z"})
-			h.must(err)
+			h.Must(h.PutWith(blobtest.WithS3, fmt.Sprint(i), nil))
+			_, err := h.Engine.CreateUpload(ctx, &object.CreateUploadRequest{Bucket: blobtest.Bucket, Key: "z"})
+			h.Must(err)
 		}
 		want(true)
-		h.must(h.e.Delete(ctx, testBucket, "z", metadata.Precondition{}))
+		h.Must(h.Engine.Delete(ctx, blobtest.Bucket, "z", metadata.Precondition{}))
 		want(false)
 
-		upload, err := h.e.CreateUpload(ctx, &CreateUploadRequest{Bucket: testBucket, Key: "zz", Encryption: withKMS})
-		h.must(err)
+		upload, err := h.Engine.CreateUpload(ctx, &object.CreateUploadRequest{Bucket: blobtest.Bucket, Key: "zz", Encryption: blobtest.WithKMS})
+		h.Must(err)
 		want(true)
-		h.must(h.e.AbortUpload(ctx, testBucket, "zz", upload))
-		h.must(h.e.SetDefaultEncryption(ctx, testBucket, metadata.DefaultEncryption{Mode: metadata.SSEKMS, KeyName: key.Name}))
+		h.Must(h.Engine.AbortUpload(ctx, blobtest.Bucket, "zz", upload))
+		h.Must(h.Engine.SetDefaultEncryption(ctx, blobtest.Bucket, metadata.DefaultEncryption{Mode: metadata.SSEKMS, KeyName: key.Name}))
 		want(true)
-		h.must(h.e.SetDefaultEncryption(ctx, testBucket, defaultToS3))
+		h.Must(h.Engine.SetDefaultEncryption(ctx, blobtest.Bucket, blobtest.DefaultToS3))
 		want(false)
 
-		h.must(h.e.ConfigureBucket(ctx, testBucket, metadata.SetVersioning, metadata.BucketSettings{Versioning: metadata.VersioningEnabled}))
-		h.must(h.putWith(withKMS, "z", nil))
-		h.must(h.putWith(withS3, "z", nil))
-		h.must(h.e.Delete(ctx, testBucket, "z", metadata.Precondition{}))
+		h.Must(h.Engine.ConfigureBucket(ctx, blobtest.Bucket, metadata.SetVersioning, metadata.BucketSettings{Versioning: metadata.VersioningEnabled}))
+		h.Must(h.PutWith(blobtest.WithKMS, "z", nil))
+		h.Must(h.PutWith(blobtest.WithS3, "z", nil))
+		h.Must(h.Engine.Delete(ctx, blobtest.Bucket, "z", metadata.Precondition{}))
 		want(true)
 
 		cancelled, cancel := context.WithCancel(ctx)
 		cancel()
-		if used, _ := h.e.BucketKeyUsed(cancelled, key); !used {
+		if used, _ := h.Engine.BucketKeyUsed(cancelled, key); !used {
 			t.Error("a search that failed found the key unused")
 		}
 	})
@@ -66,23 +68,23 @@ func (k markedKMS) Unwrap(ctx context.Context, name string, wrapped []byte) (sse
 
 func TestAKeyThatWasGivenUpEncryptsNothingNew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, _ := newEncrypting(t, twoPlusTwo)
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
 		ctx, body := t.Context(), []byte("hello")
-		h.must(h.putWith(withKMS, "old", body))
-		key := h.bucketKeys()[0]
-		h.must(h.e.SetWrapping(ctx, key, kms.Abandon(key.Wrapped)))
-		marked := h.bucketKeys()[0]
-		h.e.d.KMS = markedKMS{h.e.d.KMS}
+		h.Must(h.PutWith(blobtest.WithKMS, "old", body))
+		key := bucketKeys(h)[0]
+		h.Must(h.Engine.SetWrapping(ctx, key, kms.Abandon(key.Wrapped)))
+		marked := bucketKeys(h)[0]
+		h.Engine.Deps().KMS = markedKMS{h.Engine.Deps().KMS}
 
-		uncached := h.secondGateway()
-		uncached.expect("old", body)
-		uncached.refuses(oerr.KMSRefused, uncached.putWith(withKMS, "new", body))
-		_, err := uncached.e.CreateUpload(ctx, &CreateUploadRequest{Bucket: testBucket, Key: "new", Encryption: withKMS})
-		uncached.refuses(oerr.KMSRefused, err)
-		uncached.must(uncached.putWith(withS3, "other", body))
+		uncached := secondGateway(h)
+		uncached.Expect("old", body)
+		uncached.ExpectError(oerr.KMSRefused, uncached.PutWith(blobtest.WithKMS, "new", body))
+		_, err := uncached.Engine.CreateUpload(ctx, &object.CreateUploadRequest{Bucket: blobtest.Bucket, Key: "new", Encryption: blobtest.WithKMS})
+		uncached.ExpectError(oerr.KMSRefused, err)
+		uncached.Must(uncached.PutWith(blobtest.WithS3, "other", body))
 
-		h.must(h.e.SetWrapping(ctx, marked, key.Wrapped)) // as a rotation does
-		uncached.must(uncached.putWith(withKMS, "new", body))
-		h.expect("new", body)
+		h.Must(h.Engine.SetWrapping(ctx, marked, key.Wrapped)) // as a rotation does
+		uncached.Must(uncached.PutWith(blobtest.WithKMS, "new", body))
+		h.Expect("new", body)
 	})
 }

@@ -1,4 +1,4 @@
-package object
+package object_test
 
 import (
 	"testing"
@@ -6,35 +6,37 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/blob/blobtest"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
+	"objstore/object"
 )
 
 func TestAGatewayBelowTheFormatLevelSendsNoOriginButItsWritesAreLogged(t *testing.T) {
-	h := newHarness(t, erasure.Profile{K: 2, M: 1}, 0).atLevel(format.ChangeLog)
-	h.source.Edit(func(v *cluster.View) { v.Recovery = &cluster.Recovery{Began: 77} })
-	h.e.cfg.ChangeLogBytes = metadata.MinLogLimit
+	h := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 0).AtLevel(format.ChangeLog)
+	h.Source.Edit(func(v *cluster.View) { v.Recovery = &cluster.Recovery{Began: 77} })
+	h.Engine.Config().ChangeLogBytes = metadata.MinLogLimit
 	origin := metadata.Origin{Caller: "alice"}
-	ctx := WithOrigin(t.Context(), origin, 0)
-	id, _, err := h.e.RenewWatch(ctx, testBucket, metadata.CursorAdvance{Name: "n1"}, time.Minute)
-	h.must(err)
-	log, err := h.e.ChangeLog(ctx, testBucket)
-	h.must(err)
-	if log.Subscribers[0].ID != id || log.BucketName != testBucket || log.LimitBytes != metadata.MinLogLimit || log.RecoveryTime != 77 {
+	ctx := object.WithOrigin(t.Context(), origin, 0)
+	id, _, err := h.Engine.RenewWatch(ctx, blobtest.Bucket, metadata.CursorAdvance{Name: "n1"}, time.Minute)
+	h.Must(err)
+	log, err := h.Engine.ChangeLog(ctx, blobtest.Bucket)
+	h.Must(err)
+	if log.Subscribers[0].ID != id || log.BucketName != blobtest.Bucket || log.LimitBytes != metadata.MinLogLimit || log.RecoveryTime != 77 {
 		t.Errorf("the log is %+v", log)
 	}
-	_, err = h.e.Put(ctx, &PutRequest{Bucket: testBucket, Key: "k", Body: bodyOf([]byte("x"))})
-	h.must(err)
+	_, err = h.Engine.Put(ctx, &object.PutRequest{Bucket: blobtest.Bucket, Key: "k", Body: blobtest.BodyOf([]byte("x"))})
+	h.Must(err)
 
-	h.atLevel(format.ChangeLog - 1)
-	h.must(h.e.Delete(ctx, testBucket, "k", metadata.Precondition{}))
-	got, _, err := h.e.Changes(ctx, &log, 0, 0)
+	h.AtLevel(format.ChangeLog - 1)
+	h.Must(h.Engine.Delete(ctx, blobtest.Bucket, "k", metadata.Precondition{}))
+	got, _, err := h.Engine.Changes(ctx, &log, 0, 0)
 	if err != nil || len(got) != 2 || got[0].Origin != origin || got[1].Origin != (metadata.Origin{}) {
 		t.Errorf("logged %+v, %v", got, err)
 	}
-	h.refuses(oerr.NotImplemented, h.e.SetNotifications(ctx, testBucket, []metadata.Subscriber{{Name: "hook"}}))
-	if log, err := h.e.ChangeLog(ctx, testBucket); err != nil || log.End != 0 {
+	h.ExpectError(oerr.NotImplemented, h.Engine.SetNotifications(ctx, blobtest.Bucket, []metadata.Subscriber{{Name: "hook"}}))
+	if log, err := h.Engine.ChangeLog(ctx, blobtest.Bucket); err != nil || log.End != 0 {
 		t.Errorf("a leader below the level was asked: %+v, %v", log, err)
 	}
 }

@@ -1,4 +1,4 @@
-package object
+package object_test
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 
 	"objstore/erasure"
+	"objstore/internal/blob/blobtest"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -30,28 +31,28 @@ func (e wrongEndpoint) Read(ctx context.Context, req shard.ReadRequest, dst []by
 }
 
 func TestOnlyTheCommittedBytesAreReencoded(t *testing.T) {
-	bothSizes(t, func(t *testing.T, size int) {
-		h, body := newHarness(t, erasure.Profile{K: 2, M: 1}, 0), randomBody(1, size)
-		v := h.put("key", body).Version
-		old := &metadata.BlobRef{Blob: *h.blob("key"), Bucket: h.source.View().Buckets[testBucket].ID, Key: "key", Version: v.ID}
-		reencode := func() error { return h.e.Reencode(t.Context(), old, func(int64) error { return nil }) }
+	blobtest.BothSizes(t, func(t *testing.T, size int) {
+		h, body := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 0), blobtest.RandomBody(1, size)
+		v := h.Put("key", body).Version
+		old := &metadata.BlobRef{Blob: *h.Blob("key"), Bucket: h.Source.View().Buckets[blobtest.Bucket].ID, Key: "key", Version: v.ID}
+		reencode := func() error { return h.Engine.Reencode(t.Context(), old, func(int64) error { return nil }) }
 
-		h.dial(wrongReads{h.nodes})
+		h.Dial(wrongReads{h.Nodes})
 		if err := reencode(); !oerr.IsCorrupt(err) {
 			t.Errorf("re-encoding wrong bytes: %v", err)
 		}
-		h.expectShards("key", 0)
-		if sealed := h.nodes.Node(1).Calls(shardtest.OpCommit); sealed != 1 {
+		h.ExpectShards("key", 0)
+		if sealed := h.Nodes.Node(1).Calls(shardtest.OpCommit); sealed != 1 {
 			t.Errorf("a drive sealed %d shards, expected only that of the PUT", sealed)
 		}
 
 		synctest.Wait()
-		h.dial(h.nodes)
-		h.must(reencode())
-		if h.blob("key").ID == old.Blob.ID {
+		h.Dial(h.Nodes)
+		h.Must(reencode())
+		if h.Blob("key").ID == old.Blob.ID {
 			t.Error("the blob was not replaced")
 		}
-		h.expect("key", body)
-		h.refuses(oerr.NoSuchKey, reencode())
+		h.Expect("key", body)
+		h.ExpectError(oerr.NoSuchKey, reencode())
 	})
 }

@@ -38,3 +38,18 @@ func TestAReadOutlastsItsHedge(t *testing.T) {
 		t.Errorf("what was set is %s now", c.ReadTimeout)
 	}
 }
+
+func TestReportsAreRememberedWithinBounds(t *testing.T) {
+	var m recentMap
+	now := time.Now()
+	k := badKey{ident.New(), 1}
+	if !m.first(k, now) || m.first(k, now) || !m.first(k, now.Add(badForget)) {
+		t.Error("a report must count once within badForget")
+	}
+	for range 3 * badMemory {
+		m.first(badKey{ident.New(), 0}, now)
+	}
+	if len(m.m) > badMemory {
+		t.Errorf("%d reports remembered", len(m.m))
+	}
+}

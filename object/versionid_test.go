@@ -1,16 +1,18 @@
-package object
+package object_test
 
 import (
 	"testing"
+	"time"
 
 	"objstore/erasure"
+	"objstore/internal/blob/blobtest"
 )
 
 func TestTheVersionIDOfAPutBeginsWithItsTime(t *testing.T) {
-	inBubble(t, "inline", func(t *testing.T) {
-		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
-		now := h.e.nowMS()
-		if id := h.put("key", []byte("body")).Version.ID; id != id.WithTime(now) {
+	blobtest.InBubble(t, "inline", func(t *testing.T) {
+		h := blobtest.New(t, erasure.Profile{K: 2, M: 2}, 0)
+		now := time.Now().UnixMilli()
+		if id := h.Put("key", []byte("body")).Version.ID; id != id.WithTime(now) {
 			t.Errorf("version ID %s does not begin with %012x", id, now)
 		}
 	})

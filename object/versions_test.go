@@ -1,29 +1,31 @@
-package object
+package object_test
 
 import (
 	"testing"
 
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/blob/blobtest"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
+	"objstore/object"
 )
 
 func TestReadingANullVersionNeedsNoGroup0(t *testing.T) {
-	inBubble(t, "old view", func(t *testing.T) {
-		h := newHarness(t, erasure.Profile{K: 2, M: 1}, 0)
-		h.source.Edit(func(v *cluster.View) { v.Format = format.Oldest })
-		h.source.FailSync(oerr.Errorf("test", oerr.Unavailable, "no quorum"))
-		open := func(key string) (*Object, error) {
-			return h.e.OpenVersion(t.Context(), testBucket, key, metadata.VersionID{Null: true}, true, metadata.PartSelection{})
+	blobtest.InBubble(t, "old view", func(t *testing.T) {
+		h := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 0)
+		h.Source.Edit(func(v *cluster.View) { v.Format = format.Oldest })
+		h.Source.FailSync(oerr.Errorf("test", oerr.Unavailable, "no quorum"))
+		open := func(key string) (*object.Object, error) {
+			return h.Engine.OpenVersion(t.Context(), blobtest.Bucket, key, metadata.VersionID{Null: true}, true, metadata.PartSelection{})
 		}
 		command := func(c *metadata.Command) {
-			if _, err := h.router.Command(t.Context(), testBucket, c); err != nil {
+			if _, err := h.Router.Command(t.Context(), blobtest.Bucket, c); err != nil {
 				t.Fatal(err)
 			}
 		}
-		null := h.put("key", []byte("null")).Version.ID
+		null := h.Put("key", []byte("null")).Version.ID
 		expectNull := func(when string) {
 			o, err := open("key")
 			if err != nil {
@@ -39,7 +41,7 @@ func TestReadingANullVersionNeedsNoGroup0(t *testing.T) {
 			t.Errorf("a missing key: %v", err)
 		}
 		command(&metadata.Command{Op: metadata.OpConfigure, Setting: metadata.EnableLock}) // through a node with a newer view
-		h.put("key", []byte("newer"))
+		h.Put("key", []byte("newer"))
 		expectNull("under a newer version")
 		command(&metadata.Command{Op: metadata.OpDelete, Key: "key"})
 		expectNull("under a delete marker")

@@ -1,4 +1,4 @@
-package object
+package object_test
 
 import (
 	"context"
@@ -10,32 +10,34 @@ import (
 
 	"objstore/erasure"
 	"objstore/internal/base/fair"
+	"objstore/internal/blob/blobtest"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
+	"objstore/object"
 )
 
 func everyChange(*metadata.Change) bool { return true }
 
 // withWatches runs a test in simulated time, with the smallest change log.
-func withWatches(t *testing.T, test func(h *harness)) {
+func withWatches(t *testing.T, test func(h *blobtest.Harness)) {
 	synctest.Test(t, func(t *testing.T) {
-		test(newHarness(t, erasure.Profile{K: 2, M: 1}, 0, func(c *Config) { c.ChangeLogBytes = metadata.MinLogLimit }).atLevel(format.ChangeLog))
+		test(blobtest.New(t, erasure.Profile{K: 2, M: 1}, 0, func(c *object.Config) { c.ChangeLogBytes = metadata.MinLogLimit }).AtLevel(format.ChangeLog))
 	})
 }
 
-func (h *harness) watch() *Watch {
-	h.t.Helper()
-	w, err := h.e.Watch(h.t.Context(), testBucket, everyChange)
-	h.must(err)
-	h.t.Cleanup(w.Close)
+func startWatch(h *blobtest.Harness) *object.Watch {
+	h.T.Helper()
+	w, err := h.Engine.Watch(h.T.Context(), blobtest.Bucket, everyChange)
+	h.Must(err)
+	h.T.Cleanup(w.Close)
 	return w
 }
 
 // sees requires the keys that a watch receives within a second, and a part of the error that follows, if any.
-func (h *harness) sees(w *Watch, keys, failure string) {
-	h.t.Helper()
-	ctx, cancel := context.WithTimeout(h.t.Context(), time.Second)
+func sees(h *blobtest.Harness, w *object.Watch, keys, failure string) {
+	h.T.Helper()
+	ctx, cancel := context.WithTimeout(h.T.Context(), time.Second)
 	defer cancel()
 	var got []string
 	var err error
@@ -47,56 +49,57 @@ func (h *harness) sees(w *Watch, keys, failure string) {
 		}
 	}
 	if strings.Join(got, " ") != keys || (err == nil) != (failure == "") || !strings.Contains(oerr.Message(err), failure) {
-		h.t.Fatalf("saw %.20q, %v; want %q, %q", got, err, keys, failure)
+		h.T.Fatalf("saw %.20q, %v; want %q, %q", got, err, keys, failure)
 	}
 }
 
-func (h *harness) hasSubscribers(n int) {
-	h.t.Helper()
-	if log, err := h.e.ChangeLog(h.t.Context(), testBucket); err != nil || len(log.Subscribers) != n || log.Bytes != 0 {
-		h.t.Fatalf("want %d subscribers and no rows: %+v, %v", n, log, err)
+func hasSubscribers(h *blobtest.Harness, n int) {
+	h.T.Helper()
+	if log, err := h.Engine.ChangeLog(h.T.Context(), blobtest.Bucket); err != nil || len(log.Subscribers) != n || log.Bytes != 0 {
+		h.T.Fatalf("want %d subscribers and no rows: %+v, %v", n, log, err)
 	}
 }
 
 func TestWatchesShareOneSubscriberAndSeeOnlyLaterChanges(t *testing.T) {
-	withWatches(t, func(h *harness) {
-		first := h.watch()
+	withWatches(t, func(h *blobtest.Harness) {
+		first := startWatch(h)
 		synctest.Wait()
-		h.put("a", nil)
-		second := h.watch()
-		h.put("b", nil)
-		h.sees(first, "a b", "")
-		h.sees(second, "b", "")
+		h.Put("a", nil)
+		second := startWatch(h)
+		h.Put("b", nil)
+		sees(h, first, "a b", "")
+		sees(h, second, "b", "")
 		first.Close()
-		time.Sleep(2 * watchLifetime)
-		h.hasSubscribers(1)
+		time.Sleep(2 * object.WatchLifetime)
+		hasSubscribers(h, 1)
 
-		h.router.CommandDelay.Store(int64(time.Second))
+		h.Router.CommandDelay.Store(int64(time.Second))
 		second.Close()
-		time.Sleep(2 * maxWatchPause)
-		third := h.watch() // while the subscriber is being removed
-		h.put("c", nil)
-		h.sees(third, "c", "")
+		time.Sleep(2 * object.MaxWatchPause)
+		third := startWatch(h) // while the subscriber is being removed
+		h.Put("c", nil)
+		sees(h, third, "c", "")
 		third.Close()
-		time.Sleep(watchRenewal)
-		h.hasSubscribers(0)
+		time.Sleep(object.WatchRenewal)
+		hasSubscribers(h, 0)
 	})
 }
 
 func TestAStalledWatchEndsAndDelaysNoOther(t *testing.T) {
-	for _, c := range []struct{ bytes, kept int }{{watchQueueBytes, watchQueueLen}, {1, 1}} {
-		withWatches(t, func(h *harness) {
-			h.e.watches.queued = fair.New(int64(c.bytes))
-			stalled := h.watch()
-			closed := h.watch()
-			reading := h.watch()
+	for _, c := range []struct{ bytes, kept int }{{object.WatchQueueBytes, object.WatchQueueLen}, {1, 1}} {
+		withWatches(t, func(h *blobtest.Harness) {
+			queued := fair.New(int64(c.bytes))
+			h.Engine.SetWatchMemory(queued)
+			stalled := startWatch(h)
+			closed := startWatch(h)
+			reading := startWatch(h)
 			for range c.kept + 1 {
-				h.put("k", nil)
-				h.sees(reading, "k", "")
+				h.Put("k", nil)
+				sees(h, reading, "k", "")
 			}
-			h.sees(stalled, "k"+strings.Repeat(" k", c.kept-1), "too slowly")
+			sees(h, stalled, "k"+strings.Repeat(" k", c.kept-1), "too slowly")
 			closed.Close()
-			if h.e.watches.queued.Used() != 0 {
+			if queued.Used() != 0 {
 				t.Error("queued bytes were not released")
 			}
 		})
@@ -104,72 +107,72 @@ func TestAStalledWatchEndsAndDelaysNoOther(t *testing.T) {
 }
 
 func TestALoneWatchMayLagUntilTheLogOverflows(t *testing.T) {
-	withWatches(t, func(h *harness) {
-		w := h.watch()
-		for range watchQueueLen + 1 {
-			h.put("k", nil)
+	withWatches(t, func(h *blobtest.Harness) {
+		w := startWatch(h)
+		for range object.WatchQueueLen + 1 {
+			h.Put("k", nil)
 			time.Sleep(time.Second)
 		}
-		h.sees(w, "k"+strings.Repeat(" k", watchQueueLen), "")
-		h.put("last", nil)
+		sees(h, w, "k"+strings.Repeat(" k", object.WatchQueueLen), "")
+		h.Put("last", nil)
 		time.Sleep(time.Second)
 		for i := range 70 {
-			h.put(fmt.Sprintf("%01000d", i), nil)
+			h.Put(fmt.Sprintf("%01000d", i), nil)
 		}
-		h.sees(w, "last", "overflowed")
-		w = h.watch()
-		h.put("again", nil)
-		h.sees(w, "again", "")
+		sees(h, w, "last", "overflowed")
+		w = startWatch(h)
+		h.Put("again", nil)
+		sees(h, w, "again", "")
 	})
 }
 
 func TestAWatchSurvivesAShortOutageAndReportsALapse(t *testing.T) {
-	withWatches(t, func(h *harness) {
-		h.e.cfg.MetadataTimeout = time.Second
-		w := h.watch()
+	withWatches(t, func(h *blobtest.Harness) {
+		h.Engine.Config().MetadataTimeout = time.Second
+		w := startWatch(h)
 		outage := func(d time.Duration) {
-			h.router.QueryDelay.Store(int64(time.Hour))
-			h.router.CommandDelay.Store(int64(time.Hour))
+			h.Router.QueryDelay.Store(int64(time.Hour))
+			h.Router.CommandDelay.Store(int64(time.Hour))
 			time.Sleep(d)
-			h.router.QueryDelay.Store(0)
-			h.router.CommandDelay.Store(0)
+			h.Router.QueryDelay.Store(0)
+			h.Router.CommandDelay.Store(0)
 			time.Sleep(2 * time.Second)
 		}
-		outage(watchLifetime / 2)
-		h.put("a", nil)
-		h.sees(w, "a", "")
-		outage(2 * watchLifetime)
-		h.sees(w, "", "deadline")
+		outage(object.WatchLifetime / 2)
+		h.Put("a", nil)
+		sees(h, w, "a", "")
+		outage(2 * object.WatchLifetime)
+		sees(h, w, "", "deadline")
 
-		w = h.watch()
+		w = startWatch(h)
 		synctest.Wait()
-		for _, lifetime := range []time.Duration{0, watchLifetime} { // it lapses, and a renewal adds it again
-			_, _, err := h.e.RenewWatch(h.t.Context(), testBucket, metadata.CursorAdvance{Name: w.feed.at.Name}, lifetime)
-			h.must(err)
-			h.put("b", nil)
+		for _, lifetime := range []time.Duration{0, object.WatchLifetime} { // it lapses, and a renewal adds it again
+			_, _, err := h.Engine.RenewWatch(h.T.Context(), blobtest.Bucket, metadata.CursorAdvance{Name: w.Subscriber()}, lifetime)
+			h.Must(err)
+			h.Put("b", nil)
 		}
-		h.sees(w, "", "may have been missed")
+		sees(h, w, "", "may have been missed")
 	})
 }
 
 func TestOneUserCannotTakeAllWatches(t *testing.T) {
-	withWatches(t, func(h *harness) {
-		var last *Watch
-		for range maxWatches / 2 {
-			last = h.watch()
+	withWatches(t, func(h *blobtest.Harness) {
+		var last *object.Watch
+		for range object.MaxWatches / 2 {
+			last = startWatch(h)
 		}
-		_, err := h.e.Watch(h.t.Context(), testBucket, everyChange)
-		h.refuses(oerr.Busy, err)
-		other, err := h.e.Watch(&fair.Context{Context: h.t.Context(), Caller: "other"}, testBucket, everyChange)
-		h.must(err)
+		_, err := h.Engine.Watch(h.T.Context(), blobtest.Bucket, everyChange)
+		h.ExpectError(oerr.Busy, err)
+		other, err := h.Engine.Watch(&fair.Context{Context: h.T.Context(), Caller: "other"}, blobtest.Bucket, everyChange)
+		h.Must(err)
 		other.Close()
 		last.Close()
-		h.watch()
+		startWatch(h)
 
 		time.Sleep(time.Second)
-		before := h.router.Queries.Load()
-		time.Sleep(10 * maxWatchPause)
-		if n := h.router.Queries.Load() - before; n > 11 {
+		before := h.Router.Queries.Load()
+		time.Sleep(10 * object.MaxWatchPause)
+		if n := h.Router.Queries.Load() - before; n > 11 {
 			t.Errorf("%d queries in 10 pauses", n)
 		}
 	})

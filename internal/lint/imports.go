@@ -31,7 +31,8 @@ var layers = map[string]int{
 
 	"repair": 4,
 
-	"object": 5,
+	"internal/blob/blobtest": 5,
+	"object":                 5,
 
 	"admin":  6,
 	"client": 6,

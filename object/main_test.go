@@ -1,0 +1,9 @@
+package object_test
+
+import (
+	"testing"
+
+	"objstore/internal/blob/blobtest"
+)
+
+func TestMain(m *testing.M) { blobtest.Main(m) }
