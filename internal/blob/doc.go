@@ -43,4 +43,6 @@
 //	memory.go   admission to buffer memory
 //	copy.go     writing one shard of an existing blob; digester.go: the digests of its shards
 //	event.go    what an operator may want to count
+//
+// The tests of read and write use the harness in blobtest.
 package blob

@@ -129,7 +129,8 @@ func (c *CRC) Combine(crc uint64, n int64) {
 // CreateUpload opens a multipart upload.
 func (h *Harness) CreateUpload(key string) ident.ID {
 	h.T.Helper()
-	id, err := h.Engine.CreateUpload(h.T.Context(), &object.CreateUploadRequest{Bucket: Bucket, Key: key, Headers: []metadata.Pair{{Name: "Content-Type", Value: "x/y"}}})
+	id, err := h.Engine.CreateUpload(h.T.Context(), &object.CreateUploadRequest{Bucket: Bucket, Key: key,
+		Headers: []metadata.Pair{{Name: "Content-Type", Value: "x/y"}}})
 	if err != nil {
 		h.T.Fatal(err)
 	}
@@ -139,7 +140,8 @@ func (h *Harness) CreateUpload(key string) ident.ID {
 // PutPart stores a part, and returns its entry for CompleteOf.
 func (h *Harness) PutPart(key string, id ident.ID, number int, body []byte) metadata.CompletePart {
 	h.T.Helper()
-	p, err := h.Engine.PutPart(h.T.Context(), &object.PutPartRequest{Bucket: Bucket, Key: key, UploadID: id, Number: number, Body: BodyOf(body)})
+	p, err := h.Engine.PutPart(h.T.Context(), &object.PutPartRequest{Bucket: Bucket, Key: key,
+		UploadID: id, Number: number, Body: BodyOf(body)})
 	if err != nil {
 		h.T.Fatal(err)
 	}

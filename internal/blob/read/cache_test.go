@@ -153,7 +153,8 @@ func (a *brokenAdapter) WriteFrom(buf *shard.Buf, _ [][]byte) error {
 
 func TestAWindowThatAnAdapterKeepsStaysAdmitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, body := blobtest.New(t, blobtest.TwoPlusTwo, 0, cacheOf(8<<20)), blobtest.RandomBody(1, 2<<20)
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0, cacheOf(8<<20))
+		body := blobtest.RandomBody(1, 2<<20)
 		h.Put("key", body)
 		h.Expect("key", body) // the next read makes the window hot
 		a := &brokenAdapter{}

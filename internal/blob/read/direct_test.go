@@ -17,7 +17,7 @@ import (
 	"objstore/shard"
 )
 
-// batchPlacer is a memPlacer that takes batches, and refuses them as a whole.
+// batchPlacer is a MemPlacer that takes batches, and refuses them as a whole.
 type batchPlacer struct {
 	*blobtest.MemPlacer
 	batches atomic.Int64
@@ -50,6 +50,9 @@ func TestHealthyBodiesArePlacedByTheirNodesAndTheRestIsWritten(t *testing.T) {
 		for _, p := range []erasure.Profile{{K: 1, M: 2}, {K: 2, M: 2}, {K: 4, M: 2}} {
 			h := blobtest.New(t, p, 0)
 			for _, size := range []int64{8<<10 + 1, 65536, 300_001, 2<<20 + 5, 9<<20 + 77} {
+				if testing.Short() && size > 3<<20 && p.K != 2 {
+					continue
+				}
 				body := make([]byte, size)
 				source.Read(body)
 				h.Put("key", body)

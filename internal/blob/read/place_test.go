@@ -213,7 +213,8 @@ func TestHotBytesArePlacedOnceAndThenShared(t *testing.T) {
 		"at once, larger than the cache": {1 << 20, 0},
 	} {
 		blobtest.InBubble(t, name, func(t *testing.T) {
-			h, body := blobtest.NewWithPool(t, 1<<30, blobtest.TwoPlusTwo, 0, cacheOf(c.cache)), blobtest.RandomBody(1, 10<<20)
+			h := blobtest.NewWithPool(t, 1<<30, blobtest.TwoPlusTwo, 0, cacheOf(c.cache))
+			body := blobtest.RandomBody(1, 10<<20)
 			h.Put("key", body)
 			asked := delayReads(h, time.Millisecond)
 			var readers sync.WaitGroup
@@ -264,7 +265,8 @@ func TestBytesThatTheCacheCannotServeStayPlaced(t *testing.T) {
 
 func TestBytesThatHTTPReadersHaveCachedAreNotPlaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, body := blobtest.New(t, blobtest.TwoPlusTwo, 0, cacheOf(32<<20)), blobtest.RandomBody(1, 2<<20)
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0, cacheOf(32<<20))
+		body := blobtest.RandomBody(1, 2<<20)
 		h.Put("key", body)
 		h.Verify("key", 0, body)
 		h.Verify("key", 0, body)

@@ -58,7 +58,8 @@ func TestEveryByteArrivesOnceWhateverIsPlaced(t *testing.T) {
 // Time is simulated, so round trips are counted, not measured.
 func TestUnplacedBytesArePipelinedAcrossParts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, body := blobtest.NewWithPool(t, 1<<30, erasure.Profile{K: 4, M: 1}, 0), blobtest.RandomBody(1, 32<<20)
+		h := blobtest.NewWithPool(t, 1<<30, erasure.Profile{K: 4, M: 1}, 0)
+		body := blobtest.RandomBody(1, 32<<20)
 		h.PutParts("key", body, 8<<20)
 		node := h.Source.View().Drives[h.Ref(h.Blob("key"), 1).Drive].Node
 		delayReads(h, time.Millisecond)
@@ -107,7 +108,8 @@ func TestAShardThatFailsItsPlacementGetsARepairRow(t *testing.T) {
 func TestALatePlacementIsHedgedOnlyIfItsDriveIsAtFault(t *testing.T) {
 	for i, fault := range []shardtest.Fault{shardtest.Hang(), shardtest.Delay(900 * time.Millisecond)} {
 		blobtest.InBubble(t, fmt.Sprint(i), func(t *testing.T) {
-			h, body := blobtest.New(t, blobtest.TwoPlusTwo, 0, blobtest.DefaultTimeouts), blobtest.RandomBody(1, 10<<20)
+			h := blobtest.New(t, blobtest.TwoPlusTwo, 0, blobtest.DefaultTimeouts)
+			body := blobtest.RandomBody(1, 10<<20)
 			h.Put("key", body)
 			asked, c := delayReads(h, time.Millisecond), newRDMAClient(h, body)
 			c.delay = 900 * time.Millisecond
@@ -133,7 +135,8 @@ func TestALatePlacementIsHedgedOnlyIfItsDriveIsAtFault(t *testing.T) {
 
 func TestADriveThatHangsAfterServingAnotherReadIsHedged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, body := blobtest.New(t, blobtest.TwoPlusTwo, 0, blobtest.DefaultTimeouts), blobtest.RandomBody(1, 2<<20)
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0, blobtest.DefaultTimeouts)
+		body := blobtest.RandomBody(1, 2<<20)
 		h.Put("key", body)
 		b, c := h.Blob("key"), newRDMAClient(h, body)
 		h.Mem(b, 1).SetFault(shardtest.Hang())

@@ -26,7 +26,8 @@ func TestReadAheadCrossesPartsAsDeepAsThePortNeeds(t *testing.T) {
 			body := blobtest.RandomBody(1, 17<<20)
 			h.PutParts("key", body, 1<<20)
 			delayReads(h, time.Millisecond-1) // a read ends just before the transfer beside it
-			w, began := &blobtest.Gatherer{Verifier: blobtest.Verifier{Want: body}, InFlight: c.inFlight, Delay: time.Millisecond}, time.Now()
+			w, began := &blobtest.Gatherer{Verifier: blobtest.Verifier{Want: body}, InFlight: c.inFlight,
+				Delay: time.Millisecond}, time.Now()
 			if err := h.Open("key").WriteRange(t.Context(), w, 0, int64(len(body))); err != nil || len(w.Want) > 0 {
 				t.Fatalf("%d bytes are missing, %v", len(w.Want), err)
 			}

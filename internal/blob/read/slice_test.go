@@ -95,7 +95,8 @@ func TestStridedRangesReadEachBlockOnceWithOneCallToEachNode(t *testing.T) {
 	var entries []object.BatchEntry
 	var want []byte
 	for off := int64(0); off < 4<<20; off += 4096 {
-		entries, want = append(entries, object.BatchEntry{Key: "key", Offset: off, Length: 1000}), append(want, body[off:][:1000]...)
+		entries, want = append(entries, object.BatchEntry{Key: "key", Offset: off, Length: 1000}),
+			append(want, body[off:][:1000]...)
 	}
 	var reads atomic.Int64
 	h.Nodes.SetFault(func(context.Context, shardtest.Call) error {

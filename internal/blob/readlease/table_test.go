@@ -106,3 +106,13 @@ func TestLeasesAreFoundInEveryStripe(t *testing.T) {
 		}
 	}
 }
+
+func TestAHeldBlobIsInUseWhateverKeyTheQuestionNames(t *testing.T) {
+	var table Table
+	blob := blobOf("")
+	lease := table.Acquire("key")
+	lease.Hold([]ident.ID{blob.ID})
+	expect(t, &table, []Blob{blob}, true)
+	lease.Release()
+	expect(t, &table, []Blob{blob}, false)
+}

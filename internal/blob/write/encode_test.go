@@ -9,7 +9,10 @@ import (
 
 	"objstore/erasure"
 	"objstore/internal/blob/blobtest"
+	"objstore/internal/oerr"
+	"objstore/metadata"
 	"objstore/object"
+	"objstore/shard/shardtest"
 )
 
 func TestEncodingComputesTheBodysCRCWithoutItsPadding(t *testing.T) {
@@ -60,5 +63,21 @@ func TestAWidePutContinuesWhileADriveHoldsItsOnlySlab(t *testing.T) {
 			t.Errorf("slabs of %d body bytes, expected wide ones", src.Largest)
 		}
 		h.Expect("key", body)
+	})
+}
+
+func TestASlabThatCannotBeEncodedIsNotSent(t *testing.T) {
+	blobtest.BothSizes(t, func(t *testing.T, size int) {
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
+		wrong, err := h.Drives.Codecs.Get(erasure.Profile{K: 4, M: 2})
+		h.Must(err)
+		req := newRequest(h, func(*metadata.Blob) error { return nil })
+		req.Length = int64(size)
+		req.Body = bytes.NewReader(make([]byte, size))
+		h.ExpectError(oerr.Internal, h.Writer.WriteWithCodec(t.Context(), req, wrong))
+		synctest.Wait()
+		if n := h.Nodes.Node(1).Calls(shardtest.OpAppend); n != 0 {
+			t.Errorf("a drive got %d appends", n)
+		}
 	})
 }

@@ -2,6 +2,7 @@ package write_test
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,7 +31,8 @@ func beforeCommits(h *blobtest.Harness, n int, f func(v *cluster.View, b *metada
 		}
 		v := f(h.Source.View(), part.Blob)
 		h.Source.SetNext(v)
-		_, err := h.Router.Command(h.T.Context(), blobtest.Bucket, &metadata.Command{Op: metadata.OpSetMinEpoch, MinEpoch: v.Epoch})
+		_, err := h.Router.Command(h.T.Context(), blobtest.Bucket,
+			&metadata.Command{Op: metadata.OpSetMinEpoch, MinEpoch: v.Epoch})
 		return err
 	})
 }
@@ -56,7 +58,8 @@ func TestAPutFollowsSlotsThatMoveBeforeItsCommit(t *testing.T) {
 
 func TestAPartFollowsSlotsThatMoveBeforeItsCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, body := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 3), blobtest.RandomBody(1, blobtest.OneSlab)
+		h := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 3)
+		body := blobtest.RandomBody(1, blobtest.OneSlab)
 		id := h.CreateUpload("key")
 		beforeCommits(h, 1, moveAllSlots)
 		if _, err := h.Engine.Complete(t.Context(), blobtest.CompleteOf("key", id, h.PutPart("key", id, 1, body))); err != nil {
@@ -127,7 +130,8 @@ func TestAShardIsNotCopiedToADriveThatMayStillDeleteIt(t *testing.T) {
 
 func TestAPutKeepsItsProfileWhenTheDefaultChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, body := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 3), blobtest.RandomBody(1, blobtest.OneSlab)
+		h := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 3)
+		body := blobtest.RandomBody(1, blobtest.OneSlab)
 		release := occupySlabs(h)
 		go func() {
 			<-time.After(time.Second) // the put has its geometry and waits for memory
@@ -151,7 +155,8 @@ func TestAPutUsesAMapAtLeastAsNewAsItsBucket(t *testing.T) {
 		h := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 3)
 		next := objecttest.Moved(h.Source.View(), 0, 0, 4)
 		h.Source.Edit(func(v *cluster.View) {
-			v.Buckets = map[string]*cluster.Bucket{blobtest.Bucket: {ID: v.Buckets[blobtest.Bucket].ID, State: cluster.BucketCreating}}
+			v.Buckets = map[string]*cluster.Bucket{blobtest.Bucket: {ID: v.Buckets[blobtest.Bucket].ID,
+				State: cluster.BucketCreating}}
 		})
 		h.Source.SetNext(next)
 		h.Put("key", blobtest.RandomBody(1, blobtest.OneSlab))
@@ -159,4 +164,57 @@ func TestAPutUsesAMapAtLeastAsNewAsItsBucket(t *testing.T) {
 			t.Errorf("placed on map epoch %d, expected %d", b.Epoch, next.Epoch)
 		}
 	})
+}
+
+// A retirement may already have passed the key, and would then end the group under its blob.
+func TestABlobIsNotCommittedToAPlacementGroupThatIsClosing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
+		beforeCommits(h, 1, func(v *cluster.View, b *metadata.Blob) *cluster.View {
+			v = blobtest.NewEpoch(v, v.Epoch+1)
+			v.PGs = slices.Clone(v.PGs)
+			v.PGs[b.PG].State = cluster.PGClosing
+			return v
+		})
+		body := blobtest.RandomBody(1, blobtest.OneSlab)
+		_, err := h.Engine.Put(t.Context(), h.Request("key", body))
+		h.ExpectError(oerr.Unavailable, err)
+		h.ExpectNoKey("key")
+		h.Put("key", body)
+		h.ExpectShards("key", 0)
+	})
+}
+
+func TestABlobIsNotRebasedWhileAShardMayStillLandOnItsOldDrive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 4, blobtest.ShortTimeouts)
+		stuck := make(chan struct{})
+		defer close(stuck)
+		h.Nodes.SetFault(func(_ context.Context, c shardtest.Call) error {
+			if c.Op == shardtest.OpCommit && c.Ref.Index == 1 {
+				<-stuck // even after it is cancelled
+			}
+			return nil
+		})
+		beforeCommits(h, 1, moveAllSlots)
+		_, err := h.Engine.Put(t.Context(), h.Request("key", blobtest.RandomBody(1, blobtest.OneSlab)))
+		h.ExpectError(oerr.Unavailable, err)
+		h.ExpectNoKey("key")
+	})
+}
+
+func TestARebaseDeletesNoShardDuringARecovery(t *testing.T) {
+	for recovery, want := range map[string]int{"": 4, "running": 8} {
+		synctest.Test(t, func(t *testing.T) {
+			h := blobtest.New(t, blobtest.TwoPlusTwo, 4)
+			h.Source.Edit(func(v *cluster.View) {
+				v.Setting = map[string]string{cluster.SettingRecovery: recovery}
+			})
+			beforeCommits(h, 1, moveAllSlots)
+			h.Put("key", blobtest.RandomBody(1, blobtest.OneSlab))
+			if n := h.Nodes.Shards(); n != want {
+				t.Errorf("recovery %q: %d shards, expected %d", recovery, n, want)
+			}
+		})
+	}
 }

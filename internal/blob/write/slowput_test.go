@@ -80,7 +80,8 @@ func upload(h *blobtest.Harness, key string, body []byte, s *uploader) <-chan er
 }
 
 func copyObject(h *blobtest.Harness, dst, src string) error {
-	_, err := h.Engine.Copy(h.T.Context(), &object.CopyRequest{SrcBucket: blobtest.Bucket, SrcKey: src, DstBucket: blobtest.Bucket, DstKey: dst})
+	_, err := h.Engine.Copy(h.T.Context(), &object.CopyRequest{SrcBucket: blobtest.Bucket, SrcKey: src,
+		DstBucket: blobtest.Bucket, DstKey: dst})
 	return err
 }
 
@@ -229,7 +230,8 @@ func TestBodiesReadBackWhateverTheirPaceAndTheMemory(t *testing.T) {
 				put := h.Engine.Put
 				switch r.IntN(5) {
 				case 0:
-					req.Body.Reader, req.Body.Pulled = &blobtest.FakeDMA{T: t, Buffer: *bytes.NewBuffer(body), Unreachable: r.IntN(4) == 0}, true
+					req.Body.Reader, req.Body.Pulled = &blobtest.FakeDMA{T: t, Buffer: *bytes.NewBuffer(body),
+						Unreachable: r.IntN(4) == 0}, true
 				case 1:
 					put = putByCopy(h, body)
 				default:
@@ -360,7 +362,8 @@ func TestASlowUploadThatEndsWronglyCommitsNoShard(t *testing.T) {
 func TestASlowUploadFollowsItsSlotsAndWritesHeadersThatMatchItsRow(t *testing.T) {
 	for _, moves := range []int{0, 1} {
 		synctest.Test(t, func(t *testing.T) {
-			h, body := blobtest.New(t, blobtest.TwoPlusTwo, 4), blobtest.RandomBody(1, blobtest.ManySlabs)
+			h := blobtest.New(t, blobtest.TwoPlusTwo, 4)
+			body := blobtest.RandomBody(1, blobtest.ManySlabs)
 			beforeCommits(h, moves, moveAllSlots)
 			h.Must(<-upload(h, "key", body, steady(1<<20)))
 			h.ExpectShards("key", 0)
@@ -385,7 +388,8 @@ func TestASlowUploadFollowsItsSlotsAndWritesHeadersThatMatchItsRow(t *testing.T)
 
 func TestNothingPausesBeforeItsFormatLevel(t *testing.T) {
 	bothLevels(t, func(t *testing.T, level uint32) {
-		h, body := blobtest.New(t, blobtest.TwoPlusTwo, 0).AtLevel(level), blobtest.RandomBody(1, blobtest.ManySlabs)
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0).AtLevel(level)
+		body := blobtest.RandomBody(1, blobtest.ManySlabs)
 		for _, burst := range []int{0, 1 << 20} {
 			h.Must(<-upload(h, "key", body, steady(burst)))
 			paused, narrow := h.Nodes.Node(1).Calls(shardtest.OpPause) > 0, h.Blob("key").CellSize < 1<<20
@@ -457,7 +461,8 @@ func TestSmallUploadsPassLargeOnesThatWaitForSlabs(t *testing.T) {
 func TestQuickUploadsTurnNarrowBehindSlowClientsButNotBehindSlowDrives(t *testing.T) {
 	for name, slowDrives := range map[string]bool{"slow drives": true, "slow clients": false} {
 		blobtest.InBubble(t, name, func(t *testing.T) {
-			h, body := blobtest.New(t, blobtest.TwoPlusTwo, 0, blobtest.DefaultTimeouts), blobtest.RandomBody(1, blobtest.ManySlabs)
+			h := blobtest.New(t, blobtest.TwoPlusTwo, 0, blobtest.DefaultTimeouts)
+			body := blobtest.RandomBody(1, blobtest.ManySlabs)
 			bulk := h.Writer.Slabs.Bulk
 			defer blobtest.Occupy(bulk, bulk.Capacity()-7<<20)() // leaves one slab
 			holder := &uploader{burst: 3 << 20, step: len(body), pause: 3 * time.Second}
