@@ -20,7 +20,8 @@ func TestCreateBucketDoesNotReportADeletedBucketAsExisting(t *testing.T) {
 	h := blobtest.New(t, erasure.Profile{K: 2, M: 2}, 0)
 	h.Engine.Deps().Buckets = takenBuckets{}
 	next := *h.Source.View()
-	next.Buckets = map[string]*cluster.Bucket{blobtest.Bucket: {State: cluster.BucketDeleting}, "active": {State: cluster.BucketActive}}
+	next.Buckets = map[string]*cluster.Bucket{blobtest.Bucket: {State: cluster.BucketDeleting},
+		"active": {State: cluster.BucketActive}}
 	h.Source.SetNext(&next) // this node has not yet heard of the deletion
 	for name, want := range map[string]oerr.Kind{blobtest.Bucket: oerr.Unavailable, "gone": oerr.Unavailable, "active": oerr.BucketExists} {
 		if err := h.Engine.CreateBucket(t.Context(), name, "owner"); !oerr.Is(err, want) {

@@ -176,6 +176,7 @@ func TestAnOutdatedViewDelaysEncryptedReads(t *testing.T) {
 	ofDeletedBucket := h.Open("key")
 	ofDeletedBucket.Encryption.KeyID = ident.New()
 	h.ExpectError(oerr.Unavailable, ofDeletedBucket.Unlock(t.Context(), nil, true))
-	_, err := h.AtLevel(format.Encryption-1).Engine.OpenBatch(t.Context(), blobtest.Bucket, []object.BatchEntry{{Key: "key"}}, true)
+	_, err := h.AtLevel(format.Encryption-1).Engine.OpenBatch(t.Context(), blobtest.Bucket,
+		[]object.BatchEntry{{Key: "key"}}, true)
 	h.ExpectError(oerr.Unavailable, err)
 }

@@ -36,16 +36,19 @@ func TestABucketKeyIsUsedByVersionsUploadsAndTheDefault(t *testing.T) {
 		h.Must(h.Engine.Delete(ctx, blobtest.Bucket, "z", metadata.Precondition{}))
 		want(false)
 
-		upload, err := h.Engine.CreateUpload(ctx, &object.CreateUploadRequest{Bucket: blobtest.Bucket, Key: "zz", Encryption: blobtest.WithKMS})
+		upload, err := h.Engine.CreateUpload(ctx, &object.CreateUploadRequest{Bucket: blobtest.Bucket,
+			Key: "zz", Encryption: blobtest.WithKMS})
 		h.Must(err)
 		want(true)
 		h.Must(h.Engine.AbortUpload(ctx, blobtest.Bucket, "zz", upload))
-		h.Must(h.Engine.SetDefaultEncryption(ctx, blobtest.Bucket, metadata.DefaultEncryption{Mode: metadata.SSEKMS, KeyName: key.Name}))
+		h.Must(h.Engine.SetDefaultEncryption(ctx, blobtest.Bucket,
+			metadata.DefaultEncryption{Mode: metadata.SSEKMS, KeyName: key.Name}))
 		want(true)
 		h.Must(h.Engine.SetDefaultEncryption(ctx, blobtest.Bucket, blobtest.DefaultToS3))
 		want(false)
 
-		h.Must(h.Engine.ConfigureBucket(ctx, blobtest.Bucket, metadata.SetVersioning, metadata.BucketSettings{Versioning: metadata.VersioningEnabled}))
+		h.Must(h.Engine.ConfigureBucket(ctx, blobtest.Bucket, metadata.SetVersioning,
+			metadata.BucketSettings{Versioning: metadata.VersioningEnabled}))
 		h.Must(h.PutWith(blobtest.WithKMS, "z", nil))
 		h.Must(h.PutWith(blobtest.WithS3, "z", nil))
 		h.Must(h.Engine.Delete(ctx, blobtest.Bucket, "z", metadata.Precondition{}))
@@ -79,7 +82,8 @@ func TestAKeyThatWasGivenUpEncryptsNothingNew(t *testing.T) {
 		uncached := secondGateway(h)
 		uncached.Expect("old", body)
 		uncached.ExpectError(oerr.KMSRefused, uncached.PutWith(blobtest.WithKMS, "new", body))
-		_, err := uncached.Engine.CreateUpload(ctx, &object.CreateUploadRequest{Bucket: blobtest.Bucket, Key: "new", Encryption: blobtest.WithKMS})
+		_, err := uncached.Engine.CreateUpload(ctx, &object.CreateUploadRequest{Bucket: blobtest.Bucket,
+			Key: "new", Encryption: blobtest.WithKMS})
 		uncached.ExpectError(oerr.KMSRefused, err)
 		uncached.Must(uncached.PutWith(blobtest.WithS3, "other", body))
 

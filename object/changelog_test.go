@@ -35,7 +35,8 @@ func TestAGatewayBelowTheFormatLevelSendsNoOriginButItsWritesAreLogged(t *testin
 	if err != nil || len(got) != 2 || got[0].Origin != origin || got[1].Origin != (metadata.Origin{}) {
 		t.Errorf("logged %+v, %v", got, err)
 	}
-	h.ExpectError(oerr.NotImplemented, h.Engine.SetNotifications(ctx, blobtest.Bucket, []metadata.Subscriber{{Name: "hook"}}))
+	h.ExpectError(oerr.NotImplemented, h.Engine.SetNotifications(ctx, blobtest.Bucket,
+		[]metadata.Subscriber{{Name: "hook"}}))
 	if log, err := h.Engine.ChangeLog(ctx, blobtest.Bucket); err != nil || log.End != 0 {
 		t.Errorf("a leader below the level was asked: %+v, %v", log, err)
 	}

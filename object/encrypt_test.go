@@ -49,7 +49,8 @@ func TestShardsHoldExactlyTheSpecifiedCiphertext(t *testing.T) {
 				if byDMA && dma.Total != size {
 					t.Errorf("%s: only %d bytes came by DMA", name, dma.Total)
 				}
-				cipher := sse.NewSecret(blobtest.WithOwnKey.CustomerKey).Object(res.Version.Encryption.Salt, "").Body(part.Salt, part.Size)
+				cipher := sse.NewSecret(blobtest.WithOwnKey.CustomerKey).Object(res.Version.Encryption.Salt,
+					"").Body(part.Salt, part.Size)
 				var want []byte
 				for plain := range slices.Chunk(body, seg) {
 					want = cipher.Seal(want, plain, int64(len(want)/sse.StoredSegment))
@@ -134,7 +135,8 @@ func TestEncryptedRangesReadBackByEveryPathWhileDegraded(t *testing.T) {
 func expectByEveryPath(h *blobtest.Harness, key string, off int64, want []byte, encrypted bool) {
 	h.T.Helper()
 	n := int64(len(want))
-	o, err := h.Engine.OpenParts(h.T.Context(), blobtest.Bucket, key, true, metadata.PartSelection{By: metadata.SelectBytes, Start: off, Count: n})
+	o, err := h.Engine.OpenParts(h.T.Context(), blobtest.Bucket, key, true,
+		metadata.PartSelection{By: metadata.SelectBytes, Start: off, Count: n})
 	h.Must(err)
 	defer o.Close()
 	rest := &blobtest.Verifier{Want: want}

@@ -53,14 +53,16 @@ func expectUnlocks(h *blobtest.Harness, key *sse.Key, repeats int) {
 	h.Must(o.Unlock(h.T.Context(), key, false))
 	h.Must(o.Unlock(h.T.Context(), key, true))
 	expectSums(h, o.Checksums...)
-	h.Must(o.WriteRange(h.T.Context(), &blobtest.Verifier{Want: bytes.Repeat([]byte(telltale), repeats)}, 0, int64(repeats*len(telltale))))
+	h.Must(o.WriteRange(h.T.Context(), &blobtest.Verifier{Want: bytes.Repeat([]byte(telltale), repeats)},
+		0, int64(repeats*len(telltale))))
 }
 
 func TestOpaqueModesStoreNoDigestOfABody(t *testing.T) {
 	h := newOpaque(t)
 	for _, enc := range []object.Encryption{blobtest.WithKMS, blobtest.WithOwnKey} {
 		for _, repeats := range []int{0, 1, 5000} {
-			res, err := h.Engine.Put(t.Context(), &object.PutRequest{Bucket: blobtest.Bucket, Key: "key", Body: telltaleBody(repeats), Encryption: enc})
+			res, err := h.Engine.Put(t.Context(), &object.PutRequest{Bucket: blobtest.Bucket, Key: "key",
+				Body: telltaleBody(repeats), Encryption: enc})
 			h.Must(err)
 			expectSums(h, res.Version.Checksums...)
 			expectUnlocks(h, enc.CustomerKey, repeats)
@@ -70,7 +72,8 @@ func TestOpaqueModesStoreNoDigestOfABody(t *testing.T) {
 
 // uploadTelltale uploads three parts, the second of them empty, and each twice.
 func uploadTelltale(h *blobtest.Harness, enc object.Encryption, algorithm uint8) *object.CompleteRequest {
-	id, err := h.Engine.CreateUpload(h.T.Context(), &object.CreateUploadRequest{Bucket: blobtest.Bucket, Key: "key", Encryption: enc, Algorithm: algorithm})
+	id, err := h.Engine.CreateUpload(h.T.Context(), &object.CreateUploadRequest{Bucket: blobtest.Bucket,
+		Key: "key", Encryption: enc, Algorithm: algorithm})
 	h.Must(err)
 	req := &object.CompleteRequest{Bucket: blobtest.Bucket, Key: "key", UploadID: id, CustomerKey: enc.CustomerKey}
 	req.Seal = func(*metadata.Upload, []metadata.Part) (object.Sealed, error) {
@@ -79,7 +82,8 @@ func uploadTelltale(h *blobtest.Harness, enc object.Encryption, algorithm uint8)
 	for i, repeats := range []int{3000, 0, 1} {
 		var tries [2]metadata.Part
 		for try := range tries {
-			tries[try], err = h.Engine.PutPart(h.T.Context(), &object.PutPartRequest{Bucket: blobtest.Bucket, Key: "key", UploadID: id, Number: i + 1,
+			tries[try], err = h.Engine.PutPart(h.T.Context(), &object.PutPartRequest{Bucket: blobtest.Bucket,
+				Key: "key", UploadID: id, Number: i + 1,
 				Body: telltaleBody(repeats), CustomerKey: enc.CustomerKey})
 			h.Must(err)
 		}
@@ -133,13 +137,15 @@ func TestOnlyTheRightCustomerKeyIsAccepted(t *testing.T) {
 	body, upload := blobtest.RandomBody(1, 50_000), uploadTelltale(h, blobtest.WithOwnKey, 0).UploadID
 	h.Must(h.PutWith(blobtest.WithOwnKey, "key", body))
 	copyTo := func(dst, src string, key *sse.Key) error {
-		_, err := h.Engine.Copy(ctx, &object.CopyRequest{SrcBucket: blobtest.Bucket, SrcKey: src, SrcCustomerKey: key, DstBucket: blobtest.Bucket, DstKey: dst})
+		_, err := h.Engine.Copy(ctx, &object.CopyRequest{SrcBucket: blobtest.Bucket, SrcKey: src,
+			SrcCustomerKey: key, DstBucket: blobtest.Bucket, DstKey: dst})
 		return err
 	}
 	for key, kind := range map[*sse.Key]oerr.Kind{nil: oerr.EncryptionMismatch, {2}: oerr.WrongCustomerKey} {
 		h.ExpectError(kind, h.Open("key").Unlock(ctx, key, true))
 		h.ExpectError(kind, copyTo("plain", "key", key))
-		_, err := h.Engine.PutPart(ctx, &object.PutPartRequest{Bucket: blobtest.Bucket, Key: "key", UploadID: upload, Number: 1, Body: blobtest.BodyOf(body), CustomerKey: key})
+		_, err := h.Engine.PutPart(ctx, &object.PutPartRequest{Bucket: blobtest.Bucket, Key: "key",
+			UploadID: upload, Number: 1, Body: blobtest.BodyOf(body), CustomerKey: key})
 		h.ExpectError(kind, err)
 	}
 	h.ExpectError(oerr.EncryptionMismatch, h.WriteBatch(&blobtest.Verifier{}, []object.BatchEntry{{Key: "key", Length: -1}}))

@@ -30,17 +30,20 @@ func TestABatchFindsWhatSingleLookupsFindAtEachFormatLevel(t *testing.T) {
 			}
 		})
 		entries, want := h.PutMany(20, 100, 20_000, 0)
-		entries = append(entries, object.BatchEntry{Key: "absent"}, object.BatchEntry{Key: "1", Version: metadata.VersionID{Seq: 999, ID: [16]byte{1}}},
+		entries = append(entries, object.BatchEntry{Key: "absent"},
+			object.BatchEntry{Key: "1", Version: metadata.VersionID{Seq: 999, ID: [16]byte{1}}},
 			object.BatchEntry{Key: "0", Version: metadata.VersionID{Null: true}, Offset: 1, Length: math.MaxInt64})
 		want = append(want, want[1:100]...)
 		if level >= format.Versioning {
-			err := h.Engine.ConfigureBucket(t.Context(), blobtest.Bucket, metadata.SetVersioning, metadata.BucketSettings{Versioning: metadata.VersioningEnabled})
+			err := h.Engine.ConfigureBucket(t.Context(), blobtest.Bucket, metadata.SetVersioning,
+				metadata.BucketSettings{Versioning: metadata.VersioningEnabled})
 			old := h.Put("deleted", []byte("old")).Version
 			marker, err2 := h.Engine.DeleteVersion(t.Context(), &object.DeleteRequest{Bucket: blobtest.Bucket, Key: "deleted"})
 			if err != nil || err2 != nil {
 				t.Fatal(err, err2)
 			}
-			entries = append(entries, object.BatchEntry{Key: "deleted"}, object.BatchEntry{Key: "deleted", Version: marker.Version},
+			entries = append(entries, object.BatchEntry{Key: "deleted"},
+				object.BatchEntry{Key: "deleted", Version: marker.Version},
 				object.BatchEntry{Key: "deleted", Version: old.VersionID(), Length: -1})
 			want = append(want, "old"...)
 		}
@@ -50,7 +53,8 @@ func TestABatchFindsWhatSingleLookupsFindAtEachFormatLevel(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i, got := range b.Results {
-			o, err := h.Engine.OpenVersion(t.Context(), blobtest.Bucket, entries[i].Key, entries[i].Version, false, metadata.PartSelection{})
+			o, err := h.Engine.OpenVersion(t.Context(), blobtest.Bucket, entries[i].Key, entries[i].Version,
+				false, metadata.PartSelection{})
 			var marker *object.DeleteMarkerError
 			if oerr.KindOf(got.Err) != oerr.KindOf(err) || errors.As(got.Err, &marker) != errors.As(err, &marker) ||
 				(err == nil && (got.Version.ID != o.ID || got.Version.Bucket != o.Bucket)) {

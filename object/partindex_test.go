@@ -30,7 +30,8 @@ func TestAnObjectOpenedForARangeServesThatRangeOnly(t *testing.T) {
 		}
 
 		const off, n = 31*partSize - 7, 2 * partSize // parts 31 to 33, in two chunks
-		o, err := h.Engine.OpenParts(t.Context(), blobtest.Bucket, "key", true, metadata.PartSelection{By: metadata.SelectBytes, Start: off, Count: n})
+		o, err := h.Engine.OpenParts(t.Context(), blobtest.Bucket, "key", true,
+			metadata.PartSelection{By: metadata.SelectBytes, Start: off, Count: n})
 		if err != nil {
 			t.Fatal(err)
 		}

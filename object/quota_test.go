@@ -40,7 +40,8 @@ func TestLargeUploadsOverQuotaAreRefusedBeforeTheBodyIsRead(t *testing.T) {
 			if part == 0 {
 				_, err = h.Engine.Put(ctx, &object.PutRequest{Bucket: blobtest.Bucket, Key: key, Body: body})
 			} else {
-				_, err = h.Engine.PutPart(ctx, &object.PutPartRequest{Bucket: blobtest.Bucket, Key: key, UploadID: upload, Number: part, Body: body})
+				_, err = h.Engine.PutPart(ctx, &object.PutPartRequest{Bucket: blobtest.Bucket, Key: key,
+					UploadID: upload, Number: part, Body: body})
 			}
 			if (size == limit && !errors.Is(err, errRead)) || (size > limit && !oerr.Is(err, oerr.QuotaExceeded)) {
 				t.Errorf("key %s, part %d, %d bytes over the limit: %v", key, part, size-limit, err)

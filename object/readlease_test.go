@@ -17,6 +17,7 @@ import (
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/shard"
+	"objstore/shard/shardtest"
 )
 
 func TestACopyHoldsItsSourceOnlyWhileItRuns(t *testing.T) {
@@ -25,8 +26,15 @@ func TestACopyHoldsItsSourceOnlyWhileItRuns(t *testing.T) {
 		h.Put("src", blobtest.RandomBody(1, 100<<10))
 		blobs := []readlease.Blob{{ID: h.Blob("src").ID, KeyHash: readlease.HashKey("src")}}
 		leased := func() bool { return h.Leases.InUse(context.Background(), blobs)[0] }
+		h.Nodes.SetFault(func(_ context.Context, c shardtest.Call) error {
+			if c.Op == shardtest.OpRead && !leased() {
+				t.Error("the source is read without a lease")
+			}
+			return nil
+		})
 		for _, refusal := range []error{nil, errors.New("precondition failed")} {
-			_, err := h.Engine.Copy(context.Background(), &object.CopyRequest{SrcBucket: blobtest.Bucket, SrcKey: "src", DstBucket: blobtest.Bucket, DstKey: "dst",
+			_, err := h.Engine.Copy(context.Background(), &object.CopyRequest{SrcBucket: blobtest.Bucket,
+				SrcKey: "src", DstBucket: blobtest.Bucket, DstKey: "dst",
 				SrcCondition: func(*metadata.Version) error {
 					if !leased() {
 						t.Error("the source has no lease during the copy")

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 
 	"objstore/erasure"
+	"objstore/internal/blob"
 	"objstore/internal/blob/blobtest"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -34,7 +35,8 @@ func TestOnlyTheCommittedBytesAreReencoded(t *testing.T) {
 	blobtest.BothSizes(t, func(t *testing.T, size int) {
 		h, body := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 0), blobtest.RandomBody(1, size)
 		v := h.Put("key", body).Version
-		old := &metadata.BlobRef{Blob: *h.Blob("key"), Bucket: h.Source.View().Buckets[blobtest.Bucket].ID, Key: "key", Version: v.ID}
+		old := &metadata.BlobRef{Blob: *h.Blob("key"), Bucket: h.Source.View().Buckets[blobtest.Bucket].ID,
+			Key: "key", Version: v.ID}
 		reencode := func() error { return h.Engine.Reencode(t.Context(), old, func(int64) error { return nil }) }
 
 		h.Dial(wrongReads{h.Nodes})
@@ -54,5 +56,19 @@ func TestOnlyTheCommittedBytesAreReencoded(t *testing.T) {
 		}
 		h.Expect("key", body)
 		h.ExpectError(oerr.NoSuchKey, reencode())
+	})
+}
+
+func TestAnInterruptedReencodingKeepsTheOldBlob(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 0)
+		v := h.Put("key", make([]byte, 2*blob.SlabBytes)).Version
+		old := &metadata.BlobRef{Blob: *h.Blob("key"), Bucket: h.Source.View().Buckets[blobtest.Bucket].ID,
+			Key: "key", Version: v.ID}
+		h.ExpectError(oerr.Unavailable, h.Engine.Reencode(t.Context(), old, func(int64) error { return errNoLeader }))
+		if h.Blob("key").ID != old.Blob.ID {
+			t.Error("the blob was replaced")
+		}
+		h.ExpectShards("key", 0)
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"objstore/erasure"
 	"objstore/internal/blob/blobtest"
 	"objstore/internal/format"
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"
@@ -18,7 +19,8 @@ func TestReadingANullVersionNeedsNoGroup0(t *testing.T) {
 		h.Source.Edit(func(v *cluster.View) { v.Format = format.Oldest })
 		h.Source.FailSync(oerr.Errorf("test", oerr.Unavailable, "no quorum"))
 		open := func(key string) (*object.Object, error) {
-			return h.Engine.OpenVersion(t.Context(), blobtest.Bucket, key, metadata.VersionID{Null: true}, true, metadata.PartSelection{})
+			return h.Engine.OpenVersion(t.Context(), blobtest.Bucket, key, metadata.VersionID{Null: true},
+				true, metadata.PartSelection{})
 		}
 		command := func(c *metadata.Command) {
 			if _, err := h.Router.Command(t.Context(), blobtest.Bucket, c); err != nil {
@@ -46,4 +48,38 @@ func TestReadingANullVersionNeedsNoGroup0(t *testing.T) {
 		command(&metadata.Command{Op: metadata.OpDelete, Key: "key"})
 		expectNull("under a delete marker")
 	})
+}
+
+func deleteVersion(h *blobtest.Harness, id metadata.VersionID) error {
+	req := &object.DeleteRequest{Bucket: blobtest.Bucket, Key: "key", Version: id}
+	return errorOf(h.Engine.DeleteVersion(h.T.Context(), req))
+}
+
+func TestDeletingAVersionRemovesThatVersionOnly(t *testing.T) {
+	h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
+	h.Must(h.Engine.ConfigureBucket(t.Context(), blobtest.Bucket, metadata.EnableLock, metadata.BucketSettings{}))
+	h.Put("key", []byte("first"))
+	second := h.Put("key", []byte("other")).Version
+
+	h.Router.OnCommand(func(*metadata.Command) error { return errNoLeader })
+	h.ExpectError(oerr.Unavailable, deleteVersion(h, second.VersionID()))
+	h.Router.OnCommand(func(*metadata.Command) error { return nil })
+	h.Must(deleteVersion(h, second.VersionID()))
+	h.Expect("key", []byte("first"))
+}
+
+func TestWithoutVersioningOnlyTheNullVersionNamesAnObject(t *testing.T) {
+	h := blobtest.New(t, blobtest.TwoPlusTwo, 0).AtLevel(format.Versioning - 1)
+	body := []byte("body")
+	h.Put("key", body)
+	other := metadata.Version{ID: ident.New(), Seq: 7, Versioned: true}
+	h.Must(deleteVersion(h, other.VersionID()))
+	h.Expect("key", body)
+	h.Must(deleteVersion(h, metadata.VersionID{Null: true}))
+	h.ExpectNoKey("key")
+
+	h.Put("key", body)
+	h.Source.FailSync(errNoLeader) // the cluster may have versioning by now
+	h.ExpectError(oerr.Unavailable, deleteVersion(h, metadata.VersionID{Null: true}))
+	h.Expect("key", body)
 }

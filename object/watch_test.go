@@ -147,7 +147,8 @@ func TestAWatchSurvivesAShortOutageAndReportsALapse(t *testing.T) {
 		w = startWatch(h)
 		synctest.Wait()
 		for _, lifetime := range []time.Duration{0, object.WatchLifetime} { // it lapses, and a renewal adds it again
-			_, _, err := h.Engine.RenewWatch(h.T.Context(), blobtest.Bucket, metadata.CursorAdvance{Name: w.Subscriber()}, lifetime)
+			_, _, err := h.Engine.RenewWatch(h.T.Context(), blobtest.Bucket,
+				metadata.CursorAdvance{Name: w.Subscriber()}, lifetime)
 			h.Must(err)
 			h.Put("b", nil)
 		}

@@ -11,6 +11,7 @@ import (
 	"objstore/internal/blob/blobtest"
 	"objstore/internal/format"
 	"objstore/internal/ident"
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"
@@ -58,4 +59,76 @@ func TestOnlyTheCommitJudgesTheQuotaOfAWriteWithAnID(t *testing.T) {
 		h.ExpectError(oerr.QuotaExceeded, err)
 		h.Must(h.Engine.ConfigureBucket(t.Context(), blobtest.Bucket, metadata.SetQuota, metadata.BucketSettings{}))
 	}
+}
+
+func TestARepeatedWriteIDAcknowledgesOnlyTheSameWrite(t *testing.T) {
+	type attempt struct {
+		etag string
+		sum  byte
+		enc  object.Encryption
+	}
+	otherKey := object.Encryption{Mode: metadata.SSEC, CustomerKey: &sse.Key{2}}
+	for name, c := range map[string]struct{ first, second attempt }{
+		"ETag":               {attempt{etag: "a"}, attempt{etag: "b"}},
+		"checksum":           {attempt{}, attempt{sum: 1}},
+		"encrypted checksum": {attempt{enc: blobtest.WithKMS}, attempt{enc: blobtest.WithKMS, sum: 1}},
+		"encryption":         {attempt{}, attempt{enc: blobtest.WithS3}},
+		"customer key":       {attempt{enc: blobtest.WithOwnKey}, attempt{enc: otherKey}},
+	} {
+		blobtest.InBubble(t, name, func(t *testing.T) {
+			h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
+			id := newWriteID()
+			put := func(a attempt) error {
+				req := h.Request("key", []byte("body"))
+				req.WriteID = id
+				req.Encryption = a.enc
+				req.Body.Seal = func() (object.Sealed, error) {
+					crc := metadata.Checksum{Algorithm: 1, Value: []byte{0, 0, 0, a.sum}}
+					return object.Sealed{ETag: a.etag, Checksums: []metadata.Checksum{crc}}, nil
+				}
+				return errorOf(h.Engine.Put(t.Context(), req))
+			}
+			h.Must(put(c.first))
+			h.ExpectError(oerr.WriteMismatch, put(c.second))
+			h.Must(put(c.first))
+		})
+	}
+}
+
+func TestARepeatedWriteIsNotAcknowledgedWithoutTheKeyToCompareIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
+		req := h.Request("k", []byte("body"))
+		req.WriteID = newWriteID()
+		req.Encryption = blobtest.WithKMS
+		h.Must(errorOf(h.Engine.Put(t.Context(), req)))
+		withoutKMS := secondGateway(h)
+		withoutKMS.Engine.Deps().KMS = nil
+		if _, err := putWithID(withoutKMS, req.WriteID, blobtest.BodyOf([]byte("body"))); err == nil {
+			t.Error("a gateway without the key acknowledged the write")
+		}
+		h.Must(errorOf(putWithID(h, req.WriteID, blobtest.BodyOf([]byte("body")))))
+	})
+}
+
+func TestRepeatingARefusedWriteRepeatsItsRefusal(t *testing.T) {
+	h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
+	h.Put("key", []byte("body"))
+	id := newWriteID()
+	for range 2 {
+		req := h.Request("key", blobtest.RandomBody(1, blobtest.OneSlab))
+		req.WriteID = id
+		req.Precondition.IfNoneMatchAny = true
+		h.ExpectError(oerr.PreconditionFailed, errorOf(h.Engine.Put(t.Context(), req)))
+	}
+}
+
+func TestAWriteIDNeedsItsFormatLevel(t *testing.T) {
+	h := blobtest.New(t, blobtest.TwoPlusTwo, 0).AtLevel(format.WriteIDs - 1)
+	remove := &object.DeleteRequest{Bucket: blobtest.Bucket, Key: "k", WriteID: newWriteID()}
+	h.ExpectError(oerr.NotImplemented, errorOf(putWithID(h, newWriteID(), blobtest.BodyOf(nil))))
+	h.ExpectError(oerr.NotImplemented, errorOf(h.Engine.DeleteVersion(t.Context(), remove)))
+	h.AtLevel(format.WriteIDs)
+	h.Must(errorOf(putWithID(h, newWriteID(), blobtest.BodyOf(nil))))
+	h.Must(errorOf(h.Engine.DeleteVersion(t.Context(), remove)))
 }
