@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -209,7 +210,7 @@ func (h *Health) RecordResult(work Work, err error) {
 	if !IsDriveFault(err) {
 		*x = hold{}
 	} else if now.Sub(x.raised) >= x.delay {
-		x.delay, x.raised = min(max(2*x.delay, HoldMin), HoldMax), now
+		x.delay, x.raised = retry.Next(x.delay, HoldMin, HoldMax), now
 	}
 	x.until = now.Add(x.delay)
 }

@@ -2,8 +2,10 @@ package read
 
 import (
 	"context"
+	"math"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/blob"
 )
 
@@ -23,13 +25,12 @@ func (x *Placing) watch(jobs []placeJob, began time.Time) (stop func()) {
 	x.running.Add(1)
 	timer := time.AfterFunc(hedgeDelay, func() {
 		defer x.running.Done()
-		for since := began; !x.anyDriveIsLate(ctx, jobs, since); hedgeDelay *= 2 {
+		for since := began; !x.anyDriveIsLate(ctx, jobs, since); {
 			since = time.Now() // a drive may stall just after it has answered another read
-			select {
-			case <-time.After(hedgeDelay):
-			case <-ctx.Done():
+			if !retry.Pause(ctx, hedgeDelay) {
 				return
 			}
+			hedgeDelay = retry.Next(hedgeDelay, 0, math.MaxInt64) // only ctx limits it
 		}
 		x.stopOrders()
 		x.client.StopPlacing()
