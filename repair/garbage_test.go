@@ -156,6 +156,7 @@ func TestABlobOfUnknownPlaceIsAskedOfEveryDrive(t *testing.T) {
 //test:race-soak
 func TestManyGarbageRowsGoAtHundredsPerSecond(t *testing.T) {
 	inBubble(t, options{}, func(h *harness) {
+		h.pages.useFull()
 		for i := range 1000 {
 			h.put(fmt.Sprint("key", i), 4<<10)
 		}

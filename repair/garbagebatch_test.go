@@ -42,6 +42,7 @@ func TestAllGroupsTogetherLeaveRoomForWritersOnAReleasedDrive(t *testing.T) {
 		}}
 	}
 	inBubble(t, options{dialer: spy}, func(h *harness) {
+		h.pages.useFull()
 		h.putMany(blobs, 4<<10)
 		for i := range blobs {
 			h.delete(fmt.Sprint("key", i))

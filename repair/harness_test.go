@@ -46,6 +46,7 @@ type harness struct {
 	pool      *shard.Pool // repair's
 	puts      *shard.Pool
 	router    *objecttest.Router
+	pages     *shortPages // router, as the workers see it
 	source    *objecttest.Source
 	events    eventLog
 	start     ident.ID
@@ -96,6 +97,7 @@ func newHarness(t *testing.T, o options) *harness {
 		}
 	})
 	h.router = objecttest.NewRouter(h.source)
+	h.pages = &shortPages{API: h.router}
 	alive := func(n ident.Node) bool { _, dead := h.dead.Load(n); return !dead }
 	var err error
 	var dialer shard.Dialer = h.nodes
@@ -119,7 +121,7 @@ func newHarness(t *testing.T, o options) *harness {
 	if o.dialer != nil {
 		dialer = o.dialer(dialer)
 	}
-	h.w = New(cfg, Deps{Router: h.router, Source: h.source, Dialer: dialer, Pool: h.pool, Leads: h.leads,
+	h.w = New(cfg, Deps{Router: h.pages, Source: h.source, Dialer: dialer, Pool: h.pool, Leads: h.leads,
 		Alive: alive, Count: func(string, string, int, time.Duration) {}, Event: h.events.add,
 		Disowned: func(ctx context.Context, node ident.Node, by shard.WriterID, blob ident.ID) (bool, error) {
 			if h.disown != nil {

@@ -28,6 +28,7 @@ type lifecycleRig struct {
 	w         *Worker
 	source    *objecttest.Source
 	router    *objecttest.Router
+	pages     *shortPages // router, as the worker sees it
 	events    eventLog
 	elsewhere atomic.Bool // another node leads the group
 	stop      func()
@@ -39,8 +40,9 @@ func withLifecycleRig(t *testing.T, f func(t *testing.T, r *lifecycleRig)) {
 		r := &lifecycleRig{t: t, source: objecttest.NewSource(profile22, profile22.N()), stop: func() {}}
 		r.source.Edit(func(v *cluster.View) { v.Format = format.Versioning })
 		r.router = objecttest.NewRouter(r.source)
+		r.pages = &shortPages{API: r.router}
 		r.w = New(Config{LifecycleInterval: time.Hour, LifecycleDay: lifecycle.Day},
-			Deps{Router: r.router, Source: r.source, Event: r.events.add, Pool: new(shard.Pool),
+			Deps{Router: r.pages, Source: r.source, Event: r.events.add, Pool: new(shard.Pool),
 				Leads: func() []ident.Group {
 					if r.elsewhere.Load() {
 						return nil
@@ -170,6 +172,7 @@ func TestUsageIsCountedOnceAndAnIdleGroupGetsNoCommands(t *testing.T) {
 
 func TestManyBucketsCostFewQueriesAndANewOneIsCountedAtOnce(t *testing.T) {
 	withLifecycleRig(t, func(t *testing.T, r *lifecycleRig) {
+		r.pages.useFull()
 		var names []string
 		for i := range 2500 {
 			names = append(names, fmt.Sprint("b", i))
@@ -261,6 +264,7 @@ const expireLater = "<Expiration><Days>9</Days></Expiration>"
 
 func TestAPassReadsOnlyItsPrefixesAndContinuesAfterARestart(t *testing.T) {
 	withLifecycleRig(t, func(t *testing.T, r *lifecycleRig) {
+		r.pages.useFull()
 		for _, prefix := range []string{"a", "b", "c", "d"} {
 			r.fill(testBucket, prefix, 6)
 		}
@@ -285,6 +289,7 @@ func TestAPassReadsOnlyItsPrefixesAndContinuesAfterARestart(t *testing.T) {
 
 func TestRulesThatKeepChangingStillReachEveryKey(t *testing.T) {
 	withLifecycleRig(t, func(t *testing.T, r *lifecycleRig) {
+		r.pages.useFull()
 		r.fill(testBucket, "a", 10)
 		r.fill(testBucket, "z", 1)
 		change := func(n int) {
@@ -424,6 +429,7 @@ func TestALockedVersionGetsAMarkerAndCausesNoCommandsUntilItsLockEnds(t *testing
 
 func TestExpirationsThatApplyLeavesForLaterAreSentAgain(t *testing.T) {
 	withLifecycleRig(t, func(t *testing.T, r *lifecycleRig) {
+		r.pages.useFull()
 		r.fill(testBucket, "", 5)
 		r.setRules(testBucket, expireAtOnce)
 		r.router.OnCommand(func(c *metadata.Command) error { // as apply does after very large objects

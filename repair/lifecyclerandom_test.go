@@ -231,6 +231,7 @@ func (m *lifecycleModel) play() {
 		}
 		return nil
 	})
+	m.pages.useFull() // the scanners ask for one to four rows
 	s := m.scanner(1)
 	for range 12 {
 		for range 8 {

@@ -7,6 +7,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/format"
 	"objstore/internal/ident"
+	"objstore/internal/oerr"
 	"objstore/metadata"
 )
 
@@ -21,6 +22,20 @@ func (r *lifecycleRig) replicateAll(prefix string) {
 	s := &a.Replication.State
 	r.do(testBucket, &metadata.Command{Op: metadata.OpReplicationProgress, Replication: &metadata.ReplicationCommand{
 		Progress: metadata.ReplicationProgress{Revision: s.Revision, WalkID: s.Walk.ID, WalkDone: true}}})
+}
+
+func TestNothingExpiresWhileTheReplicationStateIsUnknown(t *testing.T) {
+	withLifecycleRig(t, func(t *testing.T, r *lifecycleRig) {
+		r.source.Edit(func(v *cluster.View) { v.Format = format.ChangeLog })
+		r.fill(testBucket, "", 1)
+		r.setRules(testBucket, expireAtOnce)
+		r.pages.fail(metadata.QueryRetries, oerr.Unavailable)
+		r.scanner(1).round(t.Context())
+		r.expectVersions(testBucket, 1)
+		r.pages.heal()
+		r.scanner(1).round(t.Context())
+		r.expectVersions(testBucket, 0)
+	})
 }
 
 func TestReplicatedVersionsDoNotExpireWhileTheirCopiesProveNothing(t *testing.T) {

@@ -260,3 +260,46 @@ func TestAnOrphanIsPlacedInAGroupOfItsOwnProfile(t *testing.T) {
 		}
 	})
 }
+
+func TestACopyOnADriveThatWasReplacedSinceItsCheckDoesNotCount(t *testing.T) {
+	withLeftover(t, small, func(l *leftover) {
+		l.target().SetFault(func(context.Context, shardtest.Call) error {
+			l.source.Edit(func(v *cluster.View) { v.Drives[l.now.Drive].Incarnation = 2 })
+			return nil
+		})
+		l.expectAfterOrphanPass(1)
+		l.target().Format(l.now.Drive)
+		l.expectAfterOrphanPass(0)
+		l.whole("key")
+	})
+}
+
+func TestACopyWithGoodChecksumsAndWrongBytesDoesNotCount(t *testing.T) {
+	withLeftover(t, small, func(l *leftover) {
+		l.target().Drop(l.now)
+		l.write(l.b, 0, make([]byte, small/2))
+		l.expectAfterOrphanPass(0)
+		l.whole("key")
+	})
+}
+
+func TestASweepDoesNotTrustItsLocalMap(t *testing.T) {
+	for name, change := range map[string]func(l *leftover){
+		"a recovery is open": func(l *leftover) { l.setRecovering(true) },
+		"the slot of a deleted blob has returned": func(l *leftover) { // the blob may have readers
+			l.delete("key")
+			l.source.Set(objecttest.Moved(l.source.View(), l.b.PG, 0, l.old.Drive))
+			l.finishMove(l.b, 0)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withLeftover(t, small, func(l *leftover) {
+				before := l.source.View()
+				l.hideFromLocalView(func() { change(l) })
+				l.expectAfterOrphanPass(1)
+				l.source.Set(before)
+				l.expectAfterOrphanPass(0)
+			})
+		})
+	}
+}

@@ -24,6 +24,7 @@ const small = 16 << 10 // an object with shards of 8 KiB
 
 func TestADrainCopiesFromItsSourceInOneScan(t *testing.T) {
 	inMoveRig(t, rigOptions{}, func(r *moveRig) {
+		r.pages.useFull()
 		r.fill("small", 20, small)
 		r.fill("large", 1, 5<<20)
 		var scans atomic.Int64
@@ -246,8 +247,7 @@ func TestAnUnreadableBlobBlocksOnlyItsMoveAndALostOneNone(t *testing.T) {
 
 func TestARestartedLeaderResumesOnlyTheMovesThatHadNoFailure(t *testing.T) {
 	inMoveRig(t, rigOptions{}, func(r *moveRig) {
-		const objects = 2 * firstStepRows
-		r.fill("key", objects, small)
+		r.fill("key", 40, small)
 		var mu sync.Mutex
 		sent := map[ident.Node]map[ident.ID]int{5: {}, 6: {}, 7: {}}
 		count := func(node ident.Node, shards []moveShard) {
@@ -267,7 +267,7 @@ func TestARestartedLeaderResumesOnlyTheMovesThatHadNoFailure(t *testing.T) {
 			return shardtest.Delay(100*time.Millisecond, shardtest.OpCommit)(ctx, c)
 		})
 		r.begin(r.slotsOn(4, 5, cluster.MoveDrain), r.slotsOn(3, 6, cluster.MoveDrain))
-		r.within(time.Minute, "the second step has begun", func() bool { return r.shardsOn(5) > firstStepRows })
+		r.within(time.Minute, "the second step has begun", func() bool { return r.shardsOn(5) > 1 })
 		r.workers[1].Load().stop()
 		r.nodes.SetFault(nil)
 		r.begin(r.slotsOn(2, 7, cluster.MoveDrain)) // the cursor was not made for these
@@ -370,6 +370,7 @@ func TestAShardIsNotLostBecauseRepairHasAnOldMap(t *testing.T) {
 
 func TestAFailedFinishIsRepeatedWithoutAnotherScan(t *testing.T) {
 	inMoveRig(t, rigOptions{}, func(r *moveRig) {
+		r.pages.useFull()
 		r.fill("key", 10, small)
 		r.drain(4, 5)
 		var tries, calls atomic.Int64
@@ -398,6 +399,7 @@ func TestTheRateLimitsTargetsAndSources(t *testing.T) {
 	}{
 		"copy": {func(r *moveRig) { r.drain(4, 5) }, bytes},
 		"rebuild": {func(r *moveRig) {
+			r.pages.useFull()
 			r.setDown(4, true)
 			r.drain(4, 5)
 		}, 2 * bytes},
@@ -435,6 +437,7 @@ func TestTheRateAndAPauseApplyWithinALargeShard(t *testing.T) {
 func TestMovesYieldToTheClientsOfAnyNode(t *testing.T) {
 	took := func(rate int64, clients bool) (d time.Duration) {
 		inMoveRig(t, rigOptions{rate: rate}, func(r *moveRig) {
+			r.pages.useFull()
 			r.fill("key", 100, small)
 			r.clients.Store(clients)
 			r.nodes.Node(5).SetFault(shardtest.Delay(50*time.Millisecond, shardtest.OpCommit))
@@ -453,6 +456,7 @@ func TestMovesYieldToTheClientsOfAnyNode(t *testing.T) {
 
 func TestProgressHasATotalARateAndTheProfiles(t *testing.T) {
 	inMoveRig(t, rigOptions{rate: small, groups: 2}, func(r *moveRig) {
+		r.pages.useFull()
 		r.fill("1-", 60, small)
 		r.fill("2-", 40, small)
 		if p := r.progress(); !p.Counted || p.TotalBytes != 0 || p.Profiles != nil {

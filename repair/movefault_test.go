@@ -2,7 +2,7 @@ package repair
 
 import (
 	"context"
-	"maps"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -11,7 +11,6 @@ import (
 	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/wire"
 	"objstore/metadata"
 	"objstore/shard"
 	"objstore/shard/shardtest"
@@ -72,12 +71,7 @@ func TestGarbageThatCannotMoveDoesNotFailARebuild(t *testing.T) {
 			r.nodes.Node(ident.Node(d + 1)).Drop(r.refOn("deleted", d+1))
 		}
 		r.delete("deleted")
-		silent := *r.workers[7].Load()
-		silent.handlers = maps.Clone(silent.handlers)
-		silent.handlers[wire.MethodReadLeases] = func(context.Context, wire.Peer, []byte) ([]byte, error) {
-			return nil, oerr.Errorf("test", oerr.Unavailable, "the node is alive, but does not answer")
-		}
-		r.workers[7].Store(&silent)
+		r.onLeaseQuestion(7, func() error { return oerr.E("test", oerr.Unavailable, nil) })
 		r.setDown(4, true)
 		r.markOut(4)
 		r.begin(r.slotsOn(4, 5, cluster.MoveRebuild))
@@ -106,17 +100,14 @@ func TestGarbageIsNotCopiedBecauseANodeRestarts(t *testing.T) {
 func TestAMoveResumesBeforeItsFirstFailure(t *testing.T) {
 	for name, kind := range map[string]oerr.Kind{"failed": oerr.Busy, "dropped": oerr.DriveFull} {
 		inMoveRig(t, rigOptions{}, func(r *moveRig) {
-			r.fill("key", firstStepRows+20, small)
-			a, _ := r.router.GroupQuery(context.Background(), 1, &metadata.Query{Op: metadata.QueryBlobs, Max: firstStepRows + 1})
-			first, bad := a.Blobs[0].Blob, a.Blobs[firstStepRows].Blob
+			r.fill("key", 60, small)
+			a, _ := r.router.GroupQuery(context.Background(), 1, &metadata.Query{Op: metadata.QueryBlobs})
+			first, later := a.Blobs[0].Blob, a.Blobs[1:] // the first step has one row
+			bad := later[slices.IndexFunc(later, func(b metadata.BlobRef) bool { return b.Blob.PG == first.PG })].Blob
 			var again atomic.Int64 // shards of the first step that were sent after the failure
 			var failed atomic.Bool
-			early := map[ident.ID]bool{}
-			for _, b := range a.Blobs[:firstStepRows] {
-				early[b.Blob.ID] = true
-			}
 			count := func(node ident.Node, shards []moveShard) {
-				if node == 6 && failed.Load() && early[shards[0].Blob.ID] {
+				if node == 6 && failed.Load() && shards[0].Blob.ID == first.ID {
 					again.Add(1)
 				}
 			}

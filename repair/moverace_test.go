@@ -131,6 +131,8 @@ func TestABlobThatIsCollectedDuringItsCopyLeavesNoShard(t *testing.T) {
 
 func TestGarbageLeavesTheSourcesAndStaysReadableForItsReaders(t *testing.T) {
 	inMoveRig(t, rigOptions{}, func(r *moveRig) {
+		r.config.GarbageGrace = 2 * time.Minute // longer than the moves take
+		r.restart(1)
 		body := r.put("read", 3<<20)
 		r.put("unread", small)
 		o := r.open("read")
@@ -144,7 +146,7 @@ func TestGarbageLeavesTheSourcesAndStaysReadableForItsReaders(t *testing.T) {
 			}
 		}
 		r.finishRead(o, body)
-		r.within(2*time.Hour, "the garbage is collected", func() bool {
+		r.within(5*time.Minute, "the garbage is collected", func() bool {
 			pass(time.Minute)
 			return r.garbage() == 0
 		})

@@ -10,40 +10,59 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/erasure"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/shard"
 	"objstore/shard/shardtest"
 )
 
-// Slots move and move back while objects come and go, nodes stop, and workers restart.
+// Slots move and move back while objects come and go, nodes stop, and workers restart. At the
+// format levels that allow it, profiles are retired and reopened meanwhile.
 //
 //test:race-soak
 func TestRandomMovesNeitherLoseNorLeakAShard(t *testing.T) {
+	levels := []uint32{format.Moves, format.PGIndex, format.Reencoding, format.Newest}
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			inMoveRig(t, rigOptions{level: format.Moves + uint32(seed%2)}, func(r *moveRig) {
-				r.config.GarbageGrace, r.config.CommitAge = 0, 0
+			inRetireRig(t, rigOptions{level: levels[int(seed)%len(levels)]}, func(r *retireRig) {
+				r.config.CommitAge = 0
 				r.restart(1)
 				r.fill("first", 30, small)
 				r.nodes.SetFault(func(ctx context.Context, c shardtest.Call) error {
 					return shardtest.Delay(time.Duration(c.Ref.Blob[15]^c.Ref.Index)*time.Millisecond, shardtest.OpRead, shardtest.OpStat, shardtest.OpDelete)(ctx, c)
 				})
 				rng := rand.New(rand.NewPCG(seed, 0))
-				for step := range 80 {
+				for step := range 64 {
+					if r.View().Format >= format.Reencoding && step%10 == 5 {
+						r.randomRetirement(rng)
+					}
 					r.randomStep(rng, step)
 					pass(time.Duration(rng.IntN(3000)) * time.Millisecond)
 					r.expectOnHolders()
 				}
 				r.done()
+				r.retired()
 				r.within(30*time.Minute, "only live shards are left", func() bool {
 					pass(5 * time.Second)
-					return r.nodes.Shards() == len(r.bodies)*profile22.N()
+					return r.nodes.Shards() == len(r.bodies)*r.View().Profile.N()
 				})
 				r.done()
 			})
 		})
 	}
+}
+
+// randomRetirement retires the default profile. If a retirement is still running, it may reverse
+// that one, or start a second.
+func (r *retireRig) randomRetirement(rng *rand.Rand) {
+	from := r.View().Profile
+	to := pickOne(rng, profile22, profile21, erasure.Profile{K: 3, M: 2})
+	if to == from {
+		return
+	}
+	r.exec(cluster.Command{Op: cluster.OpReopenProfile, Profile: to})
+	r.convert(to)
 }
 
 func (r *moveRig) randomStep(rng *rand.Rand, step int) {
@@ -64,7 +83,9 @@ func (r *moveRig) randomStep(rng *rand.Rand, step int) {
 		pass(time.Duration(rng.IntN(5000)) * time.Millisecond)
 		r.setDown(node, false)
 	default:
-		pg := &r.View().PGs[rng.IntN(2)]
+		v := r.View()
+		live := selectPGs(v, func(pg *cluster.PG) bool { return pg.State != cluster.PGRetired })
+		pg := &v.PGs[pickOne(rng, live[0], live[len(live)-1])] // a retirement's source and target
 		slot := rng.IntN(2)
 		to := ident.Drive(node)
 		if m := pg.Move(uint8(slot)); m != nil && rng.IntN(2) == 0 {
@@ -79,6 +100,9 @@ func (r *moveRig) randomStep(rng *rand.Rand, step int) {
 func (r *moveRig) expectOnHolders() {
 	for key := range r.bodies {
 		b := r.blob(key)
+		if inRetiredPG(r.View(), b) {
+			r.t.Fatalf("%q is in the retired placement group %d", key, b.PG)
+		}
 		for i := range uint8(len(b.Digests)) {
 			if b.Missing&(1<<i) == 0 && !slices.ContainsFunc(r.View().PGs[b.PG].Holders(i), func(d ident.Drive) bool {
 				data, _ := r.nodes.Node(ident.Node(d)).Data(shard.Ref{Drive: d, Blob: b.ID, Index: i})

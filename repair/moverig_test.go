@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -19,7 +20,6 @@ import (
 	"objstore/internal/wire"
 	"objstore/metadata"
 	"objstore/metadata/router"
-	"objstore/object/objecttest"
 	"objstore/shard"
 	"objstore/shard/shardtest"
 )
@@ -113,7 +113,7 @@ func (r *moveRig) restart(node ident.Node) {
 	deps.Source = r
 	deps.Peers = r
 	deps.Dialer = r
-	deps.Router = groupRouter{r.router, len(r.groups)}
+	deps.Router = groupRouter{r.pages, len(r.groups)}
 	if r.change != nil {
 		r.change(&deps)
 	}
@@ -151,14 +151,12 @@ func (r *moveRig) restart(node ident.Node) {
 
 // groupRouter divides the rows of the one real group among several.
 type groupRouter struct {
-	*objecttest.Router
+	router.API
 	groups int
 }
 
-var _ router.API = groupRouter{}
-
 func (g groupRouter) GroupQuery(ctx context.Context, group ident.Group, q *metadata.Query) (*metadata.Answer, error) {
-	a, err := g.Router.GroupQuery(ctx, group, q)
+	a, err := g.API.GroupQuery(ctx, group, q)
 	if err == nil && g.groups > 1 {
 		a.Blobs = slices.DeleteFunc(a.Blobs, func(b metadata.BlobRef) bool { return strings.HasPrefix(b.Key, "2") != (group == 2) })
 	}
@@ -307,6 +305,21 @@ func (r *moveRig) once(node ident.Node, op shardtest.Op, f func(shard.Ref)) {
 		}
 		return nil
 	})
+}
+
+// onLeaseQuestion runs f before a node reports its read leases. An error replaces the answer.
+func (r *moveRig) onLeaseQuestion(node ident.Node, f func() error) (undo func()) {
+	old := r.workers[node].Load()
+	w := *old
+	w.handlers = maps.Clone(old.handlers)
+	w.handlers[wire.MethodReadLeases] = func(ctx context.Context, p wire.Peer, req []byte) ([]byte, error) {
+		if err := f(); err != nil {
+			return nil, err
+		}
+		return old.handlers[wire.MethodReadLeases](ctx, p, req)
+	}
+	r.workers[node].Store(&w)
+	return func() { r.workers[node].Store(old) }
 }
 
 // refOn names a key's shard on a drive of its PG.

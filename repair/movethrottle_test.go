@@ -13,6 +13,7 @@ import (
 // out of every period. With old, node 2 answers as release 0.2 does.
 func drainUnderLoad(t *testing.T, busy, period time.Duration, old bool) (took time.Duration) {
 	inMoveRig(t, rigOptions{rate: 1 << 30}, func(r *moveRig) {
+		r.pages.useFull()
 		r.fill("key", 100, small)
 		began := time.Now()
 		w := *r.workers[2].Load()

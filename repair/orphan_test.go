@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"time"
 
@@ -47,7 +48,7 @@ func TestNoSuchBucketDeletesNothingUnlessGroupZeroConfirmsIt(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, options{config: everyMinute}, func(h *harness) {
 				h.put("key", 20<<10)
-				h.w.deps.Router = misrouted{h.router}
+				h.w.deps.Router = misrouted{h.pages}
 				prepare(h)
 				h.run()
 				pass(time.Hour)
@@ -90,5 +91,72 @@ func TestTheOrphansOfADeletedBucketGoWhileANodeIsDown(t *testing.T) {
 		if h.nodes.Node(1).Shards() != 0 {
 			t.Error("the orphan is still there")
 		}
+	})
+}
+
+// expectAfterOrphanPass runs one pass over the worker's drive, and checks how many shards it leaves.
+func (h *harness) expectAfterOrphanPass(shards int) {
+	h.t.Helper()
+	self := h.w.cfg.Self
+	h.w.deps.Cursors = NewFileCursors(func() []string { return nil }) // start from the first shard
+	h.w.newOrphanPass(ident.Drive(self), 0).round(h.t.Context())
+	if n := h.nodes.Node(self).Shards(); n != shards {
+		h.t.Fatalf("the pass left %d shards, expected %d", n, shards)
+	}
+}
+
+// failCommands makes the commands of one kind fail before they are applied.
+func (h *harness) failCommands(op metadata.Op) (undo func()) {
+	h.router.OnCommand(func(c *metadata.Command) error {
+		if c.Op == op {
+			return oerr.E("test", oerr.Unavailable, nil)
+		}
+		return nil
+	})
+	return func() { h.router.OnCommand(func(*metadata.Command) error { return nil }) }
+}
+
+func TestAnOrphanStaysUntilEveryCheckHasPassed(t *testing.T) {
+	for name, hinder := range map[string]func(h *harness) (undo func()){
+		"the lookup fails": func(h *harness) func() {
+			h.pages.fail(metadata.QueryReferenced, oerr.Unavailable)
+			return h.pages.heal
+		},
+		"abandoning fails": func(h *harness) func() { return h.failCommands(metadata.OpAbandon) },
+		"a recovery opens after abandoning": func(h *harness) func() {
+			open := sync.OnceFunc(func() { h.setRecovering(true) })
+			h.router.AfterCommand(func(*metadata.Command) error {
+				h.hideFromLocalView(open)
+				return nil
+			})
+			return func() { h.setRecovering(false) }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, options{}, func(h *harness) {
+				h.orphaned("key")
+				pass(time.Minute) // the writer has ended
+				undo := hinder(h)
+				h.expectAfterOrphanPass(1)
+				undo()
+				h.expectAfterOrphanPass(0)
+			})
+		})
+	}
+}
+
+func TestAReaderOfADeletedBucketSurvivesAShortOutageOfItsNode(t *testing.T) {
+	inBubble(t, options{config: func(c *Config) { c.GarbageGrace = 0 }}, func(h *harness) {
+		net := h.connect()
+		want := h.put("key", small)
+		o := h.open("key")
+		h.delete("key")
+		h.seal()
+		h.source.Edit(withoutBuckets)
+		net.fail(gateway, oerr.Unavailable)
+		time.AfterFunc(silenceLimit/2, net.errs.Clear)
+		h.expectAfterOrphanPass(1)
+		h.finishRead(o, want)
+		h.expectAfterOrphanPass(0)
 	})
 }

@@ -20,6 +20,7 @@ func TestTheVerifyRateIsOfEachDriveAndOfAllNodesTogether(t *testing.T) {
 		min, max time.Duration
 	}{{1, 31 * time.Second, 50 * time.Second}, {4, 125 * time.Second, 170 * time.Second}} {
 		inBubble(t, options{config: func(c *Config) { c.VerifyInterval, c.VerifyRate = time.Hour, 1<<20 }}, func(h *harness) {
+			h.pages.useFull()
 			for i := range 64 {
 				h.put(fmt.Sprint("key", i), 1<<20) // 512 KiB on each drive, so 32 MiB
 			}

@@ -106,7 +106,7 @@ func TestIndexingStartsWithLevel3AndSurvivesFailures(t *testing.T) {
 // The pass keeps its cursor while the level rises and the index becomes complete.
 func TestAPassContinuesAcrossTheUpgrade(t *testing.T) {
 	inMoveRig(t, rigOptions{level: format.PGIndex - 1}, func(r *moveRig) {
-		r.fill("key", firstStepRows+100, small)
+		r.fill("key", 20, small)
 		var sent atomic.Int64
 		upgrade := func(_ ident.Node, shards []moveShard) {
 			if sent.Add(int64(len(shards))) == int64(len(shards)) {

@@ -354,3 +354,31 @@ func TestADriveIsLowOnSpaceNearItsReserve(t *testing.T) {
 		}
 	}
 }
+
+func TestALiveNodeMayHaveReadersHoweverLongItIsSilent(t *testing.T) {
+	inBubble(t, options{}, func(h *harness) {
+		net := h.connect()
+		net.fail(gateway, oerr.Unavailable)
+		for range 3 * silenceLimit / time.Second {
+			if _, cover := h.w.leased(h.t.Context(), nil); cover == coverageAll {
+				h.t.Fatal("the silent node counts as having no readers")
+			}
+			pass(time.Second)
+		}
+		net.errs.Clear()
+		if _, cover := h.w.leased(h.t.Context(), nil); cover != coverageAll {
+			t.Errorf("coverage %d after the node has answered", cover)
+		}
+	})
+}
+
+func TestACancelledQuestionDoesNotShowThatANodeIsStillDead(t *testing.T) {
+	inBubble(t, options{}, func(h *harness) {
+		h.connect().hangUntilDead()
+		ctx, cancel := context.WithCancel(context.Background())
+		cancel()
+		if _, cover := h.w.askNode(ctx, gateway, nil); cover != coverageNone {
+			t.Errorf("coverage %d, expected none", cover)
+		}
+	})
+}

@@ -380,6 +380,7 @@ func (h *harness) slowly() {
 //test:race-soak
 func TestThousandsOfSmallRowsGoAtHundredsPerSecond(t *testing.T) {
 	inBubble(t, options{}, func(h *harness) {
+		h.pages.useFull()
 		const rows = 2000
 		h.nodes.Node(4).SetDown(true)
 		for i := range rows {
@@ -428,6 +429,7 @@ func TestAStuckDriveDoesNotHoldUpTheOthers(t *testing.T) {
 //test:race-soak
 func TestRowsThatWaitAreNotScannedAllTheTime(t *testing.T) {
 	inBubble(t, options{}, func(h *harness) {
+		h.pages.useFull()
 		h.nodes.Node(4).SetDown(true)
 		for i := range 600 {
 			h.put(fmt.Sprint("key", i), 4<<10)

@@ -85,15 +85,18 @@ func (r *retireRig) noOtherShards() {
 func (r *retireRig) waits(old int, why string) {
 	r.t.Helper()
 	pass(time.Minute)
+	// A round that reads only empty pages gives no reason.
+	r.within(2*maxRetireDelay, fmt.Sprintf("the retirement waits for %q", why), func() bool {
+		return strings.Contains(strings.Join(r.progress().Reencoding.Waiting, "; "), why)
+	})
 	left := 0
 	for key := range r.bodies {
 		if profileOf(r.blob(key)) != r.View().Profile {
 			left++
 		}
 	}
-	reasons := strings.Join(r.progress().Reencoding.Waiting, "; ")
-	if len(r.View().Retirements) == 0 || left != old || !strings.Contains(reasons, why) {
-		r.t.Fatalf("retirements %v with %d old blobs wait for %q; expected %d and %q", r.View().Retirements, left, reasons, old, why)
+	if len(r.View().Retirements) == 0 || left != old {
+		r.t.Fatalf("retirements %v with %d old blobs, expected one with %d", r.View().Retirements, left, old)
 	}
 }
 
@@ -191,6 +194,7 @@ func TestARebuildThatKeepsFailingDoesNotHoldReencoding(t *testing.T) {
 func TestReencodingKeepsToTheMoveRate(t *testing.T) {
 	const rate, size, count = 1 << 10, 10 << 10, 200
 	inRetireRig(t, rigOptions{rate: rate}, func(r *retireRig) {
+		r.pages.useFull()
 		r.fill("key", count, size)
 		r.convert(profile21)
 		pass(100 * time.Second)

@@ -102,15 +102,15 @@ func TestAShardThatWasCollectedDuringAScrubIsNotBad(t *testing.T) {
 		slowScrub(c)
 		c.GarbageGrace = 0
 	}}, func(h *harness) {
-		h.putMany(10, 4<<10)
+		h.put("key", 4<<10)
+		h.nodes.SetFault(shardtest.Delay(5*time.Second, shardtest.OpStat))
 		h.run()
 		pass(time.Second)
-		for i := range 10 {
-			h.delete(fmt.Sprint("key", i))
-		}
+		h.delete("key")
+		h.within(3*time.Second, "the shards are collected", func() bool { return h.nodes.Shards() == 0 })
 		pass(time.Minute)
-		if m := &h.w.Metrics; m.BadShards.Load() != 0 || m.VerifiedShards.Load() != 40 {
-			t.Errorf("%d of %d checked shards count as bad, expected none of 40", m.BadShards.Load(), m.VerifiedShards.Load())
+		if m := &h.w.Metrics; m.BadShards.Load() != 0 || m.VerifiedShards.Load() != 4 {
+			t.Errorf("%d of %d checked shards count as bad, expected none of 4", m.BadShards.Load(), m.VerifiedShards.Load())
 		}
 	})
 }
