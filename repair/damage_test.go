@@ -12,6 +12,7 @@ import (
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/ident"
+	"objstore/internal/test/testwait"
 	"objstore/metadata"
 	"objstore/shard"
 	"objstore/shard/shardtest"
@@ -119,7 +120,7 @@ func TestARebuildKeepsTheGoodBlocksOfItsShardOnARealDrive(t *testing.T) {
 		h.expect(key, bodies[key])
 	}
 	h.run()
-	soon(t, "the rows are gone", func() bool { return h.count().Pending == 0 })
+	testwait.Until(t, "the rows are gone", func() bool { return h.count().Pending == 0 })
 	for key := range bodies {
 		for i := range p.N() {
 			if info, err := stat(h.blob(key), i); err != nil || info.State != shard.StateOK {

@@ -20,6 +20,7 @@ import (
 	"objstore/erasure"
 	"objstore/internal/ident"
 	"objstore/internal/test/testrand"
+	"objstore/internal/test/testwait"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/object/objecttest"
@@ -180,11 +181,13 @@ func pass(d time.Duration) { <-time.After(d); synctest.Wait() }
 func (h *harness) within(limit time.Duration, what string, f func() bool) time.Duration {
 	h.t.Helper()
 	began := time.Now()
-	for !f() {
-		if time.Since(began) > limit {
-			h.t.Fatalf("not within %s: %s; %d pending, %d lost, events: %s", limit, what, h.count().Pending, h.count().Lost, h.events.text())
-		}
-		pass(50 * time.Millisecond)
+	const step = 50 * time.Millisecond
+	holds := func() bool {
+		synctest.Wait()
+		return f()
+	}
+	if !f() && !testwait.Poll(context.Background(), limit+step, step, holds) {
+		h.t.Fatalf("not within %s: %s; %d pending, %d lost, events: %s", limit, what, h.count().Pending, h.count().Lost, h.events.text())
 	}
 	return time.Since(began)
 }

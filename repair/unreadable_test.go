@@ -12,6 +12,7 @@ import (
 	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testwait"
 	"objstore/metadata"
 	"objstore/shard"
 	"objstore/shard/store"
@@ -123,16 +124,6 @@ func real(t *testing.T) (h *harness, nodes *realNodes, bodies map[string][]byte)
 	return h, nodes, bodies
 }
 
-// soon polls f in real time.
-func soon(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !f(); <-time.After(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not within a minute: %s", what)
-		}
-	}
-}
-
 // onFirst is the shard of an object that drive 1 has, and the reference to it.
 func (h *harness) onFirst(key string) (index int, ref shard.Ref) {
 	h.t.Helper()
@@ -174,9 +165,9 @@ func TestAShardThatItsDriveCannotReadIsReadElsewhereAndRebuiltInAnotherPlace(t *
 					h.report(key, index)
 				}
 			}
-			soon(t, "both shards have repair rows", func() bool { return h.count().Pending == 2 })
+			testwait.Until(t, "both shards have repair rows", func() bool { return h.count().Pending == 2 })
 			h.run()
-			soon(t, "the rows are gone", h.repaired)
+			testwait.Until(t, "the rows are gone", h.repaired)
 			if n := h.w.Metrics.Rebuilt.Load(); n != 2 {
 				t.Errorf("%d rebuilt, expected both", n)
 			}
@@ -228,7 +219,7 @@ func TestOfADriveThatCannotReadAtAllNothingIsKnown(t *testing.T) {
 	}
 	h.report("small", func() int { i, _ := h.onFirst("small"); return i }())
 	h.run()
-	soon(t, "the drive is known to ail", func() bool { return !h.w.drives.Health(1).Healthy(blob.Writes) })
+	testwait.Until(t, "the drive is known to ail", func() bool { return !h.w.drives.Health(1).Healthy(blob.Writes) })
 	if n := h.count().Pending; n != 1 || h.w.Metrics.Rebuilt.Load() != 0 {
 		t.Errorf("%d repair rows and %d rebuilt, expected the one that a test made and none", n, h.w.Metrics.Rebuilt.Load())
 	}
