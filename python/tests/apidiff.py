@@ -2,7 +2,7 @@
 
     python3 apidiff.py OLD_PACKAGE_FOLDER NEW_PACKAGE_FOLDER
 
-scripts/lint runs this against the last release. It reads the source and imports nothing, so it
+scripts/lint runs this against each release. It reads the source and imports nothing, so it
 needs neither botocore nor PyTorch. Additions pass. Type annotations are not compared.
 
 A module is public unless its path has a name that begins with an underscore. Its public names are
