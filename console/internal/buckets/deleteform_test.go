@@ -1,0 +1,81 @@
+package buckets
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+
+	"objstore/console/internal/ui"
+)
+
+// suspendedBucket answers for a bucket whose versioning is suspended. It has one object, dir/key,
+// which was written in 2020 with the ETag "now".
+type suspendedBucket struct{ writes string }
+
+func (b *suspendedBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	switch query := r.URL.Query(); {
+	case r.Method == http.MethodDelete || r.Method == http.MethodPut:
+		b.writes += strings.TrimSpace(r.Method + " " + r.Header.Get("If-Match"))
+	case query.Has("versioning"):
+		fmt.Fprint(w, "<Result><Status>Suspended</Status></Result>")
+	case query.Get("prefix") == "denied":
+		w.WriteHeader(http.StatusForbidden)
+	default:
+		fmt.Fprint(w, "<Result><Version><Key>dir/key</Key><VersionId>null</VersionId><ETag>now</ETag>"+
+			"<LastModified>2020-06-01T00:00:00Z</LastModified></Version></Result>")
+	}
+}
+
+func TestAFormDeletesOnlyWhatItsPageShowed(t *testing.T) {
+	site, err := ui.NewSite(Section())
+	if err != nil {
+		t.Fatal(err)
+	}
+	const (
+		before    = `&state={"Cutoff":"2019-01-01T00:00:00Z"}`
+		after     = `&state={"Cutoff":"2021-01-01T00:00:00Z"}`
+		undoable  = "&versioning=enabled"
+		confirmed = "prefix=dir/&confirm=delete"
+	)
+	for name, c := range map[string]struct {
+		action       func(*ui.Call, string) error
+		form, writes string
+	}{
+		"an object":                {deleteObjects, "target=:dir/key", "DELETE"},
+		"a delete shown as safe":   {deleteObjects, "target=:dir/key" + undoable, ""},
+		"no key":                   {deleteObjects, "target=:", ""},
+		"a null version":           {deleteObjects, "target=null:dir/key:etag=now", "DELETE now"},
+		"a null marker":            {deleteObjects, "target=null:other:marker", "DELETE"},
+		"a replaced null marker":   {deleteObjects, "target=null:dir/key:marker", ""},
+		"an unchecked null marker": {deleteObjects, "target=null:denied:marker", ""},
+
+		"restoring a version":     {restoreObject, "target=7:dir/key", "PUT"},
+		"removing a marker":       {restoreObject, "target=7:dir/key:marker", "DELETE"},
+		"a marker without an ID":  {restoreObject, "target=:dir/key:marker", ""},
+		"a restore shown as safe": {restoreObject, "target=7:dir/key" + undoable, ""},
+
+		"a folder":                {deleteFolder, confirmed + after, "DELETE now"},
+		"a folder's newer object": {deleteFolder, confirmed + before, ""},
+		"a folder shown as safe":  {deleteFolder, confirmed + after + undoable, ""},
+		"an unconfirmed folder":   {deleteFolder, "prefix=dir/" + after, ""},
+		"a prefix":                {deleteFolder, "prefix=dir&confirm=delete" + after, ""},
+	} {
+		form, err := url.ParseQuery(c.form)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/?"+form.Encode(), http.NoBody)
+		r.PostForm = form
+		bucket := &suspendedBucket{}
+		err = c.action(&ui.Call{W: httptest.NewRecorder(), R: r, Site: site, Backend: &ui.Backend{S3: bucket},
+			Memory: ui.NewBudget(48<<20).Reserve(t.Context(), ""),
+			Viewer: &ui.Viewer{Can: func(_, _, _ string) bool { return true }, SwapNotice: func(string) string { return "" }},
+		}, "bucket")
+		if bucket.writes != c.writes {
+			t.Errorf("%s: sent %q, want %q: %v", name, bucket.writes, c.writes, err)
+		}
+	}
+}
