@@ -67,7 +67,7 @@ func (f *File) longFunctions() []Problem {
 
 // sleeps finds time.Sleep and bare receives from time.After in tests. Two forms are good: the pause of a loop that
 // polls a condition under a deadline, and a synctest bubble, where sleeping takes no time and is deterministic. A file
-// that imports synctest counts as a bubble, and so does a function that calls its package's helper inBubble.
+// that imports synctest counts as a bubble, and so does a function that calls a helper named inBubble or InBubble.
 func (f *File) sleeps() []Problem {
 	if bytes.Contains(f.Src, []byte(`"testing/synctest"`)) {
 		return nil
@@ -78,7 +78,7 @@ func (f *File) sleeps() []Problem {
 		if !ok || fn.Body == nil || sleepingTests()[f.Dir()+":"+fn.Name.Name] != "" {
 			continue
 		}
-		if bytes.Contains(f.source(fn), []byte("inBubble(")) {
+		if bytes.Contains(bytes.ToLower(f.source(fn)), []byte("inbubble(")) {
 			continue
 		}
 		for _, n := range findSleeps(fn) {
