@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"objstore/internal/keys/sse/ssetest"
+	"objstore/internal/test/ssetest"
 )
 
 // An encrypted object can be lost in more ways than a plain one: its row has a salt, its key is in

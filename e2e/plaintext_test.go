@@ -25,8 +25,8 @@ import (
 
 	"objstore/cluster/pki"
 	"objstore/e2e/internal/diagnosed"
-	"objstore/internal/keys/sse/ssetest"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/ssetest"
 	"objstore/internal/test/testcluster"
 )
 

@@ -21,7 +21,7 @@ import (
 	"objstore/internal/iam/audit"
 	"objstore/internal/iam/iamtest"
 	"objstore/internal/ident"
-	"objstore/internal/keys/sse/ssetest"
+	"objstore/internal/test/ssetest"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/object/objecttest"

@@ -12,7 +12,7 @@ import (
 	"objstore/erasure"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
-	"objstore/internal/keys/sse/ssetest"
+	"objstore/internal/test/ssetest"
 	metarouter "objstore/metadata/router"
 	"objstore/object"
 	"objstore/object/objecttest"

@@ -10,7 +10,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 
-	"objstore/internal/keys/sse/ssetest"
+	"objstore/internal/test/ssetest"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )

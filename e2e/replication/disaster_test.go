@@ -18,7 +18,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/base/retry"
-	"objstore/internal/keys/sse/ssetest"
+	"objstore/internal/test/ssetest"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )

@@ -10,7 +10,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/edge/sigv4"
-	"objstore/internal/keys/sse/ssetest"
+	"objstore/internal/test/ssetest"
 	"objstore/internal/test/testcluster"
 	"objstore/shard"
 )

@@ -10,8 +10,8 @@ import (
 	"objstore/erasure"
 	"objstore/internal/blob/blobtest"
 	"objstore/internal/keys/sse"
-	"objstore/internal/keys/sse/ssetest"
 	"objstore/internal/oerr"
+	"objstore/internal/test/ssetest"
 	"objstore/object"
 	"objstore/shard"
 )

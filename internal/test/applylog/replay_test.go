@@ -65,6 +65,7 @@ func nowDefined(t *testing.T, log raftLog, e entry) bool {
 }
 
 //test:norace
+//test:slow
 func TestApplyMatchesTheReleases(t *testing.T) {
 	const advice = "a released command must keep its effect; see docs/compatibility.md"
 	for _, log := range frozenLogs(t) {

@@ -13,8 +13,8 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
+	"objstore/node/internal/retrylog"
 	"objstore/node/internal/storage/drives"
-	"objstore/node/internal/storage/propose"
 )
 
 // driveCallTimeout is how long another node may take to start a task or to format a folder.
@@ -65,7 +65,7 @@ func (s *Service) fenceDrive(ctx context.Context, d *cluster.Drive) (admin.Drive
 	if d.State == cluster.DriveRemoved {
 		return admin.DriveTask{}, oerr.Errorf("admin.drive", oerr.InvalidArgument, "drive %d was permanently removed", d.ID)
 	}
-	if err := propose.Command(ctx, s.deps.Source, s.deps.Log, drives.FenceCommand(d)); err != nil {
+	if err := retrylog.Command(ctx, s.deps.Source, s.deps.Log, drives.FenceCommand(d)); err != nil {
 		return admin.DriveTask{}, err
 	}
 	return admin.DriveTask{Drive: uint32(d.ID), Node: uint32(d.Node), State: cluster.DriveFenced.String(),

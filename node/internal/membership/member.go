@@ -18,8 +18,8 @@ import (
 	"objstore/internal/wire"
 	"objstore/node/internal/membership/firststart"
 	"objstore/node/internal/network/addressbook"
+	"objstore/node/internal/retrylog"
 	"objstore/node/internal/storage/folder"
-	"objstore/node/internal/storage/propose"
 )
 
 // Drives is the part of the drive manager that membership uses.
@@ -87,7 +87,7 @@ func (m *Member) ViewChanged() {
 // Found applies the first commands of a new cluster. The node must have the first replica of group 0.
 func (m *Member) Found(ctx context.Context, source cluster.Source) error {
 	for _, cmd := range m.id.founding {
-		if err := propose.Command(ctx, source, m.log, cmd); err != nil {
+		if err := retrylog.Command(ctx, source, m.log, cmd); err != nil {
 			return fmt.Errorf("creating the cluster: %s: %w", cmd.Op, err)
 		}
 	}
@@ -133,7 +133,7 @@ func (m *Member) register(ctx context.Context, source cluster.Source, drives Dri
 	const notRegistered = "this node is not registered yet; retrying"
 	self := m.id.Node
 	var v *cluster.View
-	err := propose.Until(ctx, m.log, notRegistered, func(ctx context.Context) (err error) {
+	err := retrylog.Until(ctx, m.log, notRegistered, func(ctx context.Context) (err error) {
 		if v, err = source.Sync(ctx); err == nil && v.Nodes[self.ID] == nil {
 			err = oerr.Errorf("membership.register", oerr.Unavailable, "group 0 does not list node %d", self.ID)
 		}
@@ -146,10 +146,10 @@ func (m *Member) register(ctx context.Context, source cluster.Source, drives Dri
 	for _, id := range forsaken {
 		if d := v.Drives[id]; d != nil && d.State == cluster.DriveActive {
 			fence := &cluster.Drive{ID: id, Incarnation: d.Incarnation, State: cluster.DriveFenced}
-			if err := propose.Command(ctx, source, m.log, &cluster.Command{Op: cluster.OpDriveState, Drive: fence}); err != nil {
+			if err := retrylog.Command(ctx, source, m.log, &cluster.Command{Op: cluster.OpDriveState, Drive: fence}); err != nil {
 				return err
 			}
 		}
 	}
-	return propose.Until(ctx, m.log, notRegistered, func(ctx context.Context) error { return m.book.Register(ctx, source) })
+	return retrylog.Until(ctx, m.log, notRegistered, func(ctx context.Context) error { return m.book.Register(ctx, source) })
 }

@@ -5,7 +5,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/format"
-	"objstore/node/internal/storage/propose"
+	"objstore/node/internal/retrylog"
 )
 
 // recordRack makes the cluster map show this node's rack. It reports false while the format level is too low for that.
@@ -17,7 +17,7 @@ func (m *Member) recordRack(ctx context.Context, source cluster.Source) (done bo
 	if v.Format < format.Moves {
 		return false
 	}
-	if err := propose.Command(ctx, source, m.log, &cluster.Command{Op: cluster.OpSetRack, Node: &cluster.Node{ID: self, Rack: m.id.rack}}); err != nil {
+	if err := retrylog.Command(ctx, source, m.log, &cluster.Command{Op: cluster.OpSetRack, Node: &cluster.Node{ID: self, Rack: m.id.rack}}); err != nil {
 		m.log.Warn("could not record this node's rack; retrying", "error", err)
 		return false
 	}

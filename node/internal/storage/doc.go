@@ -6,6 +6,5 @@
 //  2. drives/manager.go gives the drive a goroutine, so that one that hangs delays no other.
 //     drives/drive.go opens its shard store, and has replicas/hosts.go open its Raft host.
 //  3. replicas/keeper.go creates the metadata replicas that the cluster map puts on the drive.
-//  4. If the drive fails, drives/follow.go reports that to group 0. Package propose retries the
-//     node's calls to that group.
+//  4. If the drive fails, drives/follow.go reports that to group 0.
 package storage

@@ -13,8 +13,8 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/node/internal/retrylog"
 	"objstore/node/internal/storage/folder"
-	"objstore/node/internal/storage/propose"
 )
 
 const opAdd = "drives.add"
@@ -72,7 +72,7 @@ func (t *Tasks) Add(ctx context.Context, path string) (Addition, error) {
 		}
 	}
 	remember()
-	proposalErr := propose.Command(ctx, m.cfg.Source, m.cfg.Log, &cluster.Command{Op: cluster.OpAddDrive,
+	proposalErr := retrylog.Command(ctx, m.cfg.Source, m.cfg.Log, &cluster.Command{Op: cluster.OpAddDrive,
 		Drive: &cluster.Drive{Node: m.cfg.Self, UUID: id.DriveUUID, Path: dir, Capacity: folder.Capacity(dir)}})
 	// The folder is watched even after an error, because the proposal may still be applied.
 	err = m.swap(ctx, opAdd, folder.Entry{Folder: folder.Folder{Dir: dir}, Err: folder.ErrUnformatted, Added: result.Unlisted})

@@ -13,8 +13,8 @@ import (
 	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/node/internal/retrylog"
 	"objstore/node/internal/storage/folder"
-	"objstore/node/internal/storage/propose"
 )
 
 const (
@@ -135,7 +135,7 @@ func (t *Tasks) format(ctx context.Context, mapped *cluster.Drive, e folder.Entr
 		m.rememberFolder(ctx, folder.Replacement{Drive: e.Drive, Incarnation: e.Incarnation, Path: e.Dir})
 	}
 	if mapped.UUID != e.DriveUUID {
-		err := propose.Command(ctx, m.cfg.Source, m.cfg.Log, &cluster.Command{Op: cluster.OpDriveState, Drive: &cluster.Drive{ID: e.Drive,
+		err := retrylog.Command(ctx, m.cfg.Source, m.cfg.Log, &cluster.Command{Op: cluster.OpDriveState, Drive: &cluster.Drive{ID: e.Drive,
 			Incarnation: e.Incarnation, UUID: e.DriveUUID, State: cluster.DriveActive, Path: e.Dir, Capacity: folder.Capacity(e.Dir)}})
 		if err != nil {
 			return err

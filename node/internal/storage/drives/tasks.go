@@ -13,8 +13,8 @@ import (
 	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/node/internal/retrylog"
 	"objstore/node/internal/storage/folder"
-	"objstore/node/internal/storage/propose"
 	"objstore/repair"
 )
 
@@ -237,7 +237,7 @@ func (t *Tasks) Lift(ctx context.Context, mapped *cluster.Drive) error {
 		}
 		active := FenceCommand(mapped)
 		active.Drive.State = cluster.DriveActive
-		if err := propose.Command(ctx, t.m.cfg.Source, t.m.cfg.Log, active); err != nil {
+		if err := retrylog.Command(ctx, t.m.cfg.Source, t.m.cfg.Log, active); err != nil {
 			return err
 		}
 		// If the drive has just failed, it fences itself again.

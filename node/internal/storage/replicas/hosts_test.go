@@ -18,8 +18,8 @@ import (
 	"objstore/internal/wire"
 	"objstore/metadata/host"
 	"objstore/metadata/router"
+	"objstore/node/internal/retrylog"
 	"objstore/node/internal/storage/folder"
-	"objstore/node/internal/storage/propose"
 )
 
 // handlers delivers every call to one node's handlers.
@@ -91,16 +91,16 @@ func TestANodeWithoutReplicasFollowsGroup0ThroughAPeer(t *testing.T) {
 	must(t, err)
 	create, err := cluster.Init(ca, pki.NewSealKey(), make([]byte, 32), 1, "ACCESSKEY", "secret-secret-secret")
 	must(t, err)
-	must(t, propose.Command(ctx, source, log, create))
+	must(t, retrylog.Command(ctx, source, log, create))
 
 	blind, copied := newHosts(t, 2, first)
 	mirror := NewMirror(blind, copied, nil)
 	served.chunkBytes = 100
 	for i := range 3 {
 		token := strings.Repeat(fmt.Sprint(i), 64)
-		must(t, propose.Command(ctx, source, log, &cluster.Command{Op: cluster.OpAddToken, Token: token, Expires: time.Now().Add(time.Hour).UnixMilli()}))
+		must(t, retrylog.Command(ctx, source, log, &cluster.Command{Op: cluster.OpAddToken, Token: token, Expires: time.Now().Add(time.Hour).UnixMilli()}))
 		least := source.View().Index // the leader may append an entry of its own at any time
-		must(t, propose.Until(ctx, log, "", func(ctx context.Context) error { return mirror.fetch(ctx, 1) }))
+		must(t, retrylog.Until(ctx, log, "", func(ctx context.Context) error { return mirror.fetch(ctx, 1) }))
 		if got := copied.View(); got.Index < least || !got.HasToken(token, time.Now()) || got.Keys["ACCESSKEY"] == nil {
 			t.Fatalf("copied index %d, want at least %d with the new token", got.Index, least)
 		}

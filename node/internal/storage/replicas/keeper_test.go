@@ -11,8 +11,8 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/test/patience"
 	"objstore/metadata/host"
+	"objstore/node/internal/retrylog"
 	"objstore/node/internal/storage/folder"
-	"objstore/node/internal/storage/propose"
 	"objstore/node/internal/viewtest"
 )
 
@@ -31,7 +31,7 @@ func TestAnEmptyReplicaThatWasNeverFilledIsDeleted(t *testing.T) {
 	must(t, drive(1).create(ctx, 1, founders[0].ID, founders))
 	spare := drive(2)
 	must(t, spare.create(ctx, 1, host.ReplicaID(2, 1), nil))
-	must(t, propose.Until(ctx, slog.New(slog.DiscardHandler), "", func(ctx context.Context) error {
+	must(t, retrylog.Until(ctx, slog.New(slog.DiscardHandler), "", func(ctx context.Context) error {
 		_, err := changer.Status(ctx, 1)
 		return err
 	}))

@@ -1,5 +1,5 @@
-// Package propose retries a node's calls to group 0, and warns while they keep failing.
-package propose
+// Package retrylog retries a node's calls to group 0, and warns while they keep failing.
+package retrylog
 
 import (
 	"context"
