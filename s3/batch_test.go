@@ -118,20 +118,3 @@ func TestADeclinedBatchIsAnErrorOrTheOrdinaryAnswer(t *testing.T) {
 		s.expect(s.root, "InvalidArgument", postBatch, s.encode(req), withToken...)
 	}
 }
-
-// instantBatches finds the same inline object for every entry.
-type instantBatches struct{ teamEngine }
-
-func (instantBatches) OpenBatch(_ context.Context, _ string, entries []object.BatchEntry, _ bool) (*object.Batch, error) {
-	body := make([]byte, 4096)
-	found := object.BatchResult{Version: &metadata.Version{Size: 4096, ETag: strings.Repeat("e", 32), Inline: true}}
-	write := func(_ context.Context, w io.Writer, ranges []object.BatchRange) error {
-		for range ranges {
-			if _, err := w.Write(body); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	return &object.Batch{Results: slices.Repeat([]object.BatchResult{found}, len(entries)), WriteRanges: write, Close: func() {}}, nil
-}

@@ -3,6 +3,7 @@ package store
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -52,7 +53,7 @@ func TestRecoveryRemovesASegmentWithoutAHeaderOnlyIfItIsEmpty(t *testing.T) {
 	r.crash()
 	blank := make([]byte, headerSize)
 	must(t, os.WriteFile(d.segmentPath(1), blank, 0o600))
-	must(t, os.WriteFile(d.segmentPath(2), append(blank, "records"...), 0o600))
+	must(t, os.WriteFile(d.segmentPath(2), slices.Concat(blank, []byte("records")), 0o600))
 	must(t, os.WriteFile(d.segmentPath(3), []byte("a damaged header"), 0o600))
 	r.open()
 	for number, setAside := range map[uint64]bool{1: false, 2: true, 3: true} {
