@@ -117,7 +117,7 @@ class DecoderTest(unittest.TestCase):
         self.assert_rejected(replace(self.long, context=b"{}"), 0)
 
     def test_the_documented_key_unwraps(self) -> None:
-        page = (HERE.parents[2] / "docs/formats/keys.md").read_text(encoding="utf-8")
+        page = (HERE.parents[3] / "docs/formats/keys.md").read_text(encoding="utf-8")
         [wrapped] = re.findall(r"^file:\S+$", page, re.MULTILINE)
         self.assertEqual(unwrap("1" * 64, "default", wrapped), b"\x22" * 32)
         self.assertRaises(InvalidTag, unwrap, "1" * 64, "other", wrapped)
