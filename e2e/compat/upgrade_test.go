@@ -110,7 +110,6 @@ func TestRollingUpgradeFromRelease03UnderLoad(t *testing.T) {
 
 // As from release 0.3, one node goes back halfway.
 func TestRollingUpgradeFromRelease02UnderLoad(t *testing.T) {
-	testcluster.Soak(t) // the upgrade from 0.3 takes the same steps in CI
 	c, m := newCluster(t), manifest{}
 	n1 := c.nodes[0]
 	n2 := c.nodes[1]
