@@ -4,7 +4,7 @@
 //
 // Run (node.go) starts a node in four steps, each built on the one before:
 //
-//  1. ports.go binds the ports and reads the key files (internal/network). Nothing has been written
+//  1. ports.go binds the ports (internal/network) and reads the key files. Nothing has been written
 //     yet, so a mistyped address leaves the folders as they were.
 //  2. storage.go locks the data folders. If they are empty, the node creates or joins a cluster
 //     (internal/membership).

@@ -73,9 +73,9 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 		return nil, Refused{fmt.Errorf("--internode: %w", err)}
 	}
 	p.onClose(func() error {
-		_ = o.internode.Close()
+		_ = o.internode.Close() // its server has closed it, unless the start failed
 		return nil
-	}) // its server has closed it, unless the start failed
+	})
 	if o.http, err = httpserver.Listen(httpserver.Config{S3Addr: cfg.S3, AdminAddr: cfg.Admin, TLSCert: cfg.TLSCert, TLSKey: cfg.TLSKey,
 		TrustedProxies: cfg.Settings.TrustedProxies, Version: cfg.Version, Log: cfg.Log}); err != nil {
 		return nil, Refused{err}

@@ -85,9 +85,9 @@ func boot(t *testing.T, files string) *container {
 	require(t, cmd.Start())
 	exited := make(chan struct{})
 	go func() {
-		_ = cmd.Wait()
+		_ = cmd.Wait() // it is killed when the test ends
 		close(exited)
-	}() // it is killed when the test ends
+	}()
 	t.Cleanup(func() { <-exited })
 
 	c := &container{t, fmt.Sprint(cmd.Process.Pid)}

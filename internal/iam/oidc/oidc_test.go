@@ -206,10 +206,10 @@ func TestACallerThatHangsUpDoesNotSpoilTheFetch(t *testing.T) {
 	p.keys.Store(oidctest.New(t).Keys())
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	v := must(New(p.Config, func() time.Time {
+	v := must(New(p.Config, func() time.Time { // called just before the fetch
 		cancel()
 		return p.now
-	})) // called just before the fetch
+	}))
 	if err := v.Check(ctx); err != nil {
 		t.Error(err)
 	}

@@ -54,10 +54,10 @@ func servePipes(t *testing.T, log io.Writer) (dial func(text string) net.Conn) {
 		}
 		_, _ = io.Copy(io.Discard, r.Body)
 	}), 16, func(*http.Server) {}, func(err error) { t.Error(err) })
-	t.Cleanup(func() {
+	t.Cleanup(func() { // net/http pauses after an unread body
 		server.Close()
 		<-time.After(time.Second)
-	}) // net/http pauses after an unread body
+	})
 	return func(text string) net.Conn {
 		client, accepted := net.Pipe()
 		t.Cleanup(func() { client.Close() })

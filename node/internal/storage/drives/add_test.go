@@ -72,11 +72,11 @@ func (r *addRig) remove(id ident.Drive) {
 
 func (r *addRig) stepAll() {
 	for _, d := range r.all() {
-		_ = d.do(r.t.Context(), func() error {
+		_ = d.do(r.t.Context(), func() error { // a step may end the goroutine
 			d.closedAt = time.Time{}
 			d.step()
 			return nil
-		}) // a step may end the goroutine
+		})
 	}
 }
 

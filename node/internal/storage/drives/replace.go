@@ -60,10 +60,10 @@ func (t *Tasks) Replace(ctx context.Context, mapped *cluster.Drive, path string,
 		if d.dir == dir { // it may still remember the old drive's fault, which it must not report against the new one
 			e.Added = d.snapshot().Added
 			wait, cancel := context.WithTimeout(ctx, replyTimeout)
-			_ = d.do(wait, func() error {
+			_ = d.do(wait, func() error { // if it hangs, it reports nothing either
 				d.reopen()
 				return nil
-			}) // if it hangs, it reports nothing either
+			})
 			cancel()
 		}
 	}
