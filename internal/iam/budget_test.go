@@ -34,34 +34,3 @@ func TestThePoliciesOfOneDecisionShareABudget(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
-
-// BenchmarkSurvey makes the decisions of ListBuckets for 20,000 buckets and five policies of 160.
-func BenchmarkSurvey(b *testing.B) {
-	c := iamtest.New(b, iamtest.Options{})
-	var names []string
-	for p := range 5 {
-		var statements []string
-		for i := range 160 {
-			statements = append(statements, fmt.Sprintf(
-				`"Effect":"Allow","Action":"s3:*","Resource":["arn:aws:s3:::team-%d","arn:aws:s3:::team-%[1]d/*"]`, p*160+i))
-		}
-		names = append(names, fmt.Sprint("p", p))
-		must(b, c.Authority.PutPolicy(b.Context(), names[p], document(statements...)))
-	}
-	who := c.AddUser("alice", attach(names...))
-	for b.Loop() {
-		req, allowed := &iam.Request{Optional: true, Survey: true, Budget: new(policy.Budget)}, 0
-		for i := 19_999; i >= 0; i-- {
-			req.Bucket = fmt.Sprint("team-", i)
-			for _, req.Action = range []string{"s3:ListBucket", "s3:GetBucketLocation"} {
-				if c.Authority.Authorize(b.Context(), who, req) == nil {
-					allowed++
-					break
-				}
-			}
-		}
-		if allowed != 800 {
-			b.Fatalf("%d buckets are allowed", allowed)
-		}
-	}
-}

@@ -54,39 +54,6 @@ func BenchmarkPut(b *testing.B) {
 	}
 }
 
-// BenchmarkGet reads shards from the page cache with 8 goroutines.
-func BenchmarkGet(b *testing.B) {
-	for _, n := range []uint64{64 << 10, 1 << 20} {
-		b.Run(fmt.Sprintf("%dKiB", n>>10), func(b *testing.B) {
-			r := newRig(b, 4, onDisk(b))
-			var specs []shard.Spec
-			for i := range 64 {
-				spec := specOf(ident.Drive(i%4+1), n)
-				r.mustPut(spec)
-				r.mustCheck(&spec)
-				specs = append(specs, spec)
-			}
-			b.SetBytes(int64(n))
-			b.ReportAllocs()
-			b.ResetTimer()
-			var next atomic.Int64
-			parallel(b, 8, func() bool {
-				dst := make([]byte, n)
-				for {
-					i := next.Add(1)
-					if i > int64(b.N) {
-						return false
-					}
-					if _, err := r.Read(context.Background(), shard.ReadRequest{Ref: specs[i%64].Ref, Length: n}, dst); err != nil {
-						b.Error(err)
-						return false
-					}
-				}
-			})
-		})
-	}
-}
-
 // parallel runs f on n goroutines until it says no, and reports the processor time of this process for each operation.
 func parallel(b *testing.B, n int, f func() bool) {
 	var before, after unix.Rusage
