@@ -356,7 +356,7 @@ func TestDeletesLeaveNoRowsInTheWayOfListings(t *testing.T) {
 func TestSealingABucketWithVeryManyPartsTakesSeveralEntries(t *testing.T) {
 	store := newPebbleStore(t)
 	g := newGroup(t, store)
-	parts := maxSealParts + 50
+	parts := 2*maxSealParts + 50
 	for n := 0; n < parts; {
 		id := testID('U', n)
 		g.must(&Command{Op: OpCreateUpload, Key: "k", Upload: &Upload{ID: id}})
@@ -366,6 +366,7 @@ func TestSealingABucketWithVeryManyPartsTakesSeveralEntries(t *testing.T) {
 		}
 	}
 	g.refused(oerr.Busy, &Command{Op: OpSealSpan})
+	g.refused(oerr.Busy, &Command{Op: OpDropSpan})
 	g.refused(oerr.NoSuchBucket, g.inline("k", "x"))
 	g.must(&Command{Op: OpSealSpan})
 	g.must(&Command{Op: OpDropSpan})
