@@ -120,6 +120,9 @@ func (l *objects) group0(gw *gateway, f *bucketFlow, cmd *cluster.Command, next 
 		f.busy = false
 		switch {
 		case err != nil:
+		case res.Code != 0 && f.step == bucketFull && kindOf(res.Code) == oerr.StaleEpoch:
+			// An attempt whose answer was lost has been applied late. DeleteBucket starts over too.
+			f.step = bucketLeaving
 		case res.Code != 0:
 			l.w.Failf("bucket %s: %s was refused: %v", f.name, cmd.Op, res.Err())
 		default:
