@@ -171,8 +171,8 @@ func poll(t *testing.T, condition func() error) {
 func shell(ctx context.Context, dir, script string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "sh", append([]string{"-ec", script, "sh"}, args...)...)
 	cmd.Dir = dir
-	// An outer make must not pass on its variables.
-	cmd.Env = append(testenv.Environ(), "MAKEFLAGS=")
+	// Neither an outer make nor the caller's shell may choose where files are installed.
+	cmd.Env = append(testenv.Environ(), "MAKEFLAGS=", "PREFIX=", "DESTDIR=", "SYSCONFDIR=", "ZSHDIR=")
 	return output(cmd)
 }
 
