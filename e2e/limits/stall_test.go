@@ -173,11 +173,11 @@ func checkStalls(t *testing.T, n *node, staller user, routes []route, inCI ...st
 	})
 }
 
+// CI leaves stalled uploads and downloads to e2e/crowd, where they also hold resources of other nodes.
 func TestStalledS3RoutesLeaveRoomForOthers(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "OBJ_IDLE_TIMEOUT=1h")
-	checkStalls(t, n, n.addUser(t, "staller", "s3-admin"), s3Routes(t),
-		"PutObject/early", "DeleteObjects/early", "GetObject/unread")
+	checkStalls(t, n, n.addUser(t, "staller", "s3-admin"), s3Routes(t), "DeleteObjects/early")
 }
 
 // Stalled transfers also hold connections to other nodes, and buffers there.

@@ -49,7 +49,10 @@ func TestOneNodeReplicates(t *testing.T) {
 			}
 		}
 	})
-	r.subtest("through a kill, lost responses and a gap", func(r *rig) { survivesFaults(r, source, 1, r.newLink(source, dr)) })
+	r.subtest("through a kill, lost responses and a gap", func(r *rig) {
+		testcluster.Soak(r) // CI applies these faults to three nodes
+		survivesFaults(r, source, 1, r.newLink(source, dr))
+	})
 	r.subtest("an old backup changes nothing at the destination", func(r *rig) { restoredBackup(r, source, dr) })
 	r.subtest("until it is destroyed", func(r *rig) { destroyedUnderLoad(r, source, 24, dr, other) })
 }
