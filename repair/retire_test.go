@@ -172,6 +172,7 @@ func TestARebuildGoesBeforeReencoding(t *testing.T) {
 	})
 }
 
+//test:race-soak
 func TestARebuildThatKeepsFailingDoesNotHoldReencoding(t *testing.T) {
 	inRetireRig(t, rigOptions{}, func(r *retireRig) {
 		r.fill("key", 4, 20<<10)
@@ -191,6 +192,7 @@ func TestARebuildThatKeepsFailingDoesNotHoldReencoding(t *testing.T) {
 	})
 }
 
+//test:race-soak
 func TestReencodingKeepsToTheMoveRate(t *testing.T) {
 	const rate, size, count = 1 << 10, 10 << 10, 200
 	inRetireRig(t, rigOptions{rate: rate}, func(r *retireRig) {

@@ -82,6 +82,7 @@ func eachLaterChecksum(t *testing.T, test func(s *teamServer, name, header strin
 	}
 }
 
+//test:race-soak
 func TestLaterChecksumsOfWholeObjects(t *testing.T) {
 	eachLaterChecksum(t, func(s *teamServer, name, header string, mode sseMode) {
 		create := func(headers ...string) []string { return slices.Concat(mode.create, headers) }

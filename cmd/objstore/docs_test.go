@@ -94,6 +94,7 @@ func (d docCommand) check() error {
 	return cmd.ValidateArgs(flags.Args())
 }
 
+//test:norace
 func TestDocumentedCommandsParse(t *testing.T) {
 	root := os.DirFS("../..")
 	pages := []string{"README.md"}

@@ -305,6 +305,8 @@ func TestANewWriteIsNotTakenForAHiddenVersion(t *testing.T) {
 }
 
 // The stores change roles and expire versions, while users repeat and restore content.
+//
+//test:race-soak
 func TestTheLatestWriteArrivesOrIsAConflict(t *testing.T) {
 	for seed := range uint64(testcluster.SoakSize(2000, 50_000)) {
 		random := rand.New(rand.NewPCG(seed, 0))

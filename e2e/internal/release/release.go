@@ -85,7 +85,7 @@ func build(commit, binary string) (err error) {
 	if err := run("tar", "--no-same-owner", "-xf", archive, "-C", source); err != nil {
 		return err
 	}
-	return run("env", "CGO_ENABLED=0", "go", "build", "-C", source, "-trimpath", "-buildvcs=false",
+	return run("env", "CGO_ENABLED=0", "GOGC=400", "go", "build", "-C", source, "-trimpath", "-buildvcs=false",
 		"-ldflags", "-s -w -X main.version="+commit, "-o", binary, "./cmd/objstore")
 }
 

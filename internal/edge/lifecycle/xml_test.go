@@ -145,6 +145,7 @@ func expectRefusal(t *testing.T, err error, code Code, says ...string) {
 	}
 }
 
+//test:norace
 func TestLimitsOfAConfiguration(t *testing.T) {
 	rules := func(n, prefixBytes int) string {
 		return document(slices.Repeat([]string{fmt.Sprintf("<Prefix>%0*d</Prefix>", prefixBytes, 0) + enabled + oneDay + abort + noncurrent("<NoncurrentDays>2</NoncurrentDays>")}, n)...)

@@ -14,6 +14,7 @@ import (
 	"objstore/metadata"
 )
 
+//test:race-soak
 func TestNoFaultMakesAVersionCompletedWithoutItsCopy(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
