@@ -3,14 +3,14 @@
 // can read everything until the upgrade is finalized.
 //
 // Levels 1 to 4 are released, and therefore frozen: a binary that reports one of them must understand everything that
-// is written at it. The next change to a stored format, a Raft command or its result goes into level 5: raise Newest,
-// and give the feature a constant of that level. See docs/compatibility.md.
+// is written at it. The next change to a stored format, a Raft command or its result goes into level 5: give the
+// feature a constant of that level. See docs/compatibility.md.
 package format
 
 // The range of levels that this binary supports.
 const (
 	Oldest = 1 // release 0.1
-	Newest = 4 // new clusters start here
+	Newest = 5 // new clusters start here
 )
 
 // Frozen is the newest level that has been released, in release 0.4. Nothing may be added to it or to a lower level.
@@ -60,4 +60,11 @@ const (
 	WriteIDs      = 4 // a client may repeat a PUT or DELETE, and it takes effect only once
 	ChangeLog     = 4 // a bucket logs its changes for subscribers, and a write names its origin
 	Targets       = 4 // group 0 lists the receivers of replicas and notifications
+)
+
+// The features of level 5.
+const (
+	SevenReplicas = 5 // metadata has seven replicas with three parity shards
+	SafeGrowth    = 5 // racks keep counting when a label is missing, and their limits follow their sizes
+	DrivePaths    = 5 // a drive's path follows its mount point
 )
