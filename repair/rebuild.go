@@ -122,7 +122,7 @@ func geometry(b *metadata.Blob) (erasure.Geometry, error) {
 // Buffers outside that part cannot travel by RDMA. Admitting each buffer instead could deadlock,
 // because a writer keeps a buffer whose offer was refused until it is given the next.
 func (w *Worker) reserve(ctx context.Context, geo erasure.Geometry) (release func(), err error) {
-	n := min(read.RebuildMemory(geo), w.deps.Pool.Region())
+	n := min(w.buffers.Memory(geo), w.deps.Pool.Region())
 	if err := w.room.Acquire(ctx, n); err != nil {
 		return nil, oerr.E("repair.room", oerr.Unavailable, err)
 	}
@@ -138,7 +138,7 @@ func (w *Worker) rebuild(ctx context.Context, r *read.Rebuild, g ident.Group, b 
 	r.Spec = shard.Spec{Ref: ref, K: x.K, M: x.M, CellSize: x.CellSize, Length: uint64(length),
 		BodyLen: uint64(x.Size), Bucket: b.Bucket, Key: b.Key, Version: b.Version, Part: b.Part,
 		Writer: shard.WriterID{Node: x.WriterNode, StartID: x.WriterStart, Put: x.WriterPut}}
-	r.Drives, r.Pool, r.CallTimeout = w.drives, w.deps.Pool, callTimeout
+	r.Drives, r.Pool, r.CallTimeout = w.drives, w.buffers, callTimeout
 	r.OnDamage = func(index uint8) { w.sendReport(ctx, g, b, index) }
 	err := r.Run(ctx)
 	if r.Lost = r.Lost && w.mapIsCurrent(ctx, ref.Epoch); r.Lost {

@@ -28,6 +28,7 @@ import (
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/retry"
 	"objstore/internal/blob"
+	"objstore/internal/blob/read"
 	"objstore/internal/edge/lifecycle"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
@@ -121,6 +122,7 @@ type Worker struct {
 	cfg      Config
 	deps     Deps
 	drives   *blob.Drives
+	buffers  *read.RebuildPool
 	room     *semaphore.Weighted // bytes of the pool's registered region
 	kicks    struct{ repair, garbage chan struct{} }
 	outcomes chan outcome
@@ -172,6 +174,7 @@ func New(cfg Config, deps Deps) *Worker {
 	}
 	w := &Worker{cfg: cfg, deps: deps, outcomes: make(chan outcome, batchRows)}
 	w.room = semaphore.NewWeighted(deps.Pool.Region())
+	w.buffers = read.NewRebuildPool(deps.Pool)
 	w.drives = &blob.Drives{Self: cfg.Self, Cluster: deps.Source, Dialer: deps.Dialer, Alive: deps.Alive,
 		SyncTimeout: queryTimeout, OnEvent: func(blob.Event) {},
 		Count: func(transport, _ string, n int, took time.Duration) { deps.Count(transport, "repair", n, took) }}

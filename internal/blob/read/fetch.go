@@ -33,6 +33,7 @@ type shardRead struct {
 	at      *blob.Target // the drive that is asked, or is next
 	lo, hi  int64        // shard bytes that are needed, in whole blocks; later, that were asked for
 	data    []byte
+	direct  []byte       // if set, fillRange reads into this part of its result, which saves a copy
 	buf     *blob.Buffer // that data is in
 	began   time.Time
 	due     time.Time // when to consider a hedge
@@ -70,7 +71,7 @@ type fetch struct {
 	main     *blob.Buffer // a region of hi-lo bytes for each needed shard, in order
 	decoding *blob.Buffer // n such regions for other shards and for decoding; usually nil
 	parity   *blob.Buffer // one region for startWithLocalParity; usually nil
-	scratch  []byte       // fillRange has no main buffer, and reads into this part of decoding
+	scratch  [][]byte     // fillRange has no main buffer, and reads into these regions
 	rebuild  *Rebuild     // nil in a download
 	unmapped *Unmapped    // if set, it reads the shards
 	results  chan readResult
@@ -131,15 +132,15 @@ func (f *fetch) fill(ctx context.Context) error {
 	return err
 }
 
-// newRangeFetch plans a fetch of shard bytes [lo, hi). scratch lies in buf, and has room for as many
-// such ranges as are read at a time.
-func (r *Reader) newRangeFetch(src *Source, lo, hi int64, buf *blob.Buffer, scratch []byte) *fetch {
+// newRangeFetch plans a fetch of shard bytes [lo, hi). scratch has a region for each read that is
+// open or good at a time. Each open read retains buf.
+func (r *Reader) newRangeFetch(src *Source, lo, hi int64, buf *blob.Buffer, scratch [][]byte) *fetch {
 	reads := make([]shardRead, src.g.N())
 	return &fetch{r: r, src: src, lo: lo, hi: hi, reads: reads, decoding: buf, scratch: scratch}
 }
 
 // fillRange copies the range of shard i, data or parity, to each out[i] that is not nil. Reads that
-// are not waited for may go on writing to the scratch memory, but never to out.
+// are not waited for may go on writing to the scratch memory, but to out only if they are direct.
 func (f *fetch) fillRange(ctx context.Context, holders []blob.Target, out [][]byte) error {
 	f.begin(ctx, holders)
 	defer f.cancel()
@@ -153,7 +154,7 @@ func (f *fetch) fillRange(ctx context.Context, holders []blob.Target, out [][]by
 		return err
 	}
 	for i := range f.reads {
-		if r := &f.reads[i]; r.served() {
+		if r := &f.reads[i]; r.served() && r.direct == nil {
 			copy(out[i], r.data)
 		}
 	}
@@ -162,16 +163,20 @@ func (f *fetch) fillRange(ctx context.Context, holders []blob.Target, out [][]by
 
 // askScratch starts a read of shard i into a free region of the scratch memory, if there is one.
 func (f *fetch) askScratch(i int) bool {
-	for region := range slices.Chunk(f.scratch, f.size()) {
+	regions := f.scratch
+	if direct := f.reads[i].direct; direct != nil {
+		regions = [][]byte{direct}
+	}
+	for _, region := range regions {
 		taken := slices.ContainsFunc(f.reads, func(r shardRead) bool {
 			return (r.state == readOpen || r.state == readGood) && &r.data[0] == &region[0]
 		})
-		if !taken && len(region) == f.size() {
+		if !taken {
 			r := &f.reads[i]
 			r.lo = f.lo
 			r.hi = f.hi
 			r.buf = f.decoding
-			r.data = region
+			r.data = region[:f.size():f.size()]
 			f.launch(i)
 			return true
 		}

@@ -9,21 +9,14 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/erasure"
 	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/shard"
 )
 
-const (
-	// RebuildSpan is how many bytes of a large shard are rebuilt in one buffer.
-	RebuildSpan = 512 << 10
-	rebuildMax  = 4 << 20 // bytes of the largest buffer, whatever k is
-
-	// never is the time limit of a fetch whose reads have deadlines of their own, and are not hedged.
-	never = math.MaxInt64 / 4
-)
+// never is the time limit of a fetch whose reads have deadlines of their own, and are not hedged.
+const never = math.MaxInt64 / 4
 
 // Rebuild is a blob.Copy whose source is whatever is left of the blob. For each range it prefers a
 // copy of the shard on a source of its slot's move, then k other shards, and last the damaged copy
@@ -34,7 +27,7 @@ const (
 type Rebuild struct {
 	blob.Copy   // Run sets Span and Read
 	Drives      *blob.Drives
-	Pool        *shard.Pool
+	Pool        *RebuildPool
 	CallTimeout time.Duration     // of one read from one drive
 	OnDamage    func(index uint8) // called once for each other shard that is missing or corrupt
 	// Between, if set, is called before each span but the first, with the bytes that are left. No
@@ -62,23 +55,6 @@ type history struct {
 	reported bool
 }
 
-// rebuildStep returns how many bytes of each of k shards are in memory at a time, beside a span.
-func rebuildStep(k, span int) int {
-	fit := (rebuildMax - span) / k / shard.BlockSize * shard.BlockSize
-	return min(RebuildSpan, span, max(fit, shard.BlockSize))
-}
-
-// RebuildMemory returns how many bytes of its pool a Rebuild uses while its target keeps up.
-func RebuildMemory(g erasure.Geometry) int64 {
-	k := int(g.K)
-	span := int(g.ShardLen())
-	buffers := int64(1)
-	if span > shard.SegmentLimit {
-		span, buffers = RebuildSpan, 2 // one is filled while the one before is sent
-	}
-	return buffers * blob.SizeOf(span+k*rebuildStep(k, span))
-}
-
 // Run writes the shard. If the result has the wrong digest, it tries again without the sources that
 // explain that.
 func (b *Rebuild) Run(ctx context.Context) (err error) {
@@ -100,29 +76,36 @@ func (b *Rebuild) Run(ctx context.Context) (err error) {
 	}
 }
 
-// span makes bytes [off, off+n) of the shard. It needs one buffer, so it never waits for a second.
+// span makes bytes [off, off+n) of the shard.
 func (b *Rebuild) span(ctx context.Context, off int64, n int) (*shard.Buf, error) {
 	if off > 0 && b.Between != nil {
 		if err := b.Between(ctx, int64(b.Spec.Length)-off); err != nil {
 			return nil, err
 		}
 	}
-	k := int(b.src.g.K)
-	step := rebuildStep(k, n)
-	buf, err := b.Pool.Get(ctx, n+k*step)
+	wait, cancel := context.WithTimeout(ctx, b.Timeout)
+	defer cancel()
+	bufs, err := b.Pool.get(wait, int(b.src.g.K), n)
 	if err != nil {
-		return nil, oerr.Wrap("blob.rebuild", err)
-	}
-	if err := b.fill(ctx, &blob.Buffer{Buf: buf}, buf.B[n:], buf.B[:n], off, step); err != nil {
-		buf.Release()
 		return nil, err
 	}
-	return buf, nil
+	result, sources := bufs[0], bufs[1:]
+	defer releaseAll(sources) // no read outlives fill
+	scratch := make([][]byte, len(sources))
+	for i, buf := range sources {
+		scratch[i] = buf.B
+	}
+	err = b.fill(ctx, &blob.Buffer{Buf: result}, scratch, result.B, off, len(scratch[0]))
+	if err != nil {
+		result.Release()
+		return nil, err
+	}
+	return result, nil
 }
 
 // fill fetches dst, the shard's bytes at off, in steps. It repeats a step that has scattered damage
 // block by block, for the reason given at Reader.salvage.
-func (b *Rebuild) fill(ctx context.Context, buf *blob.Buffer, scratch, dst []byte, off int64, step int) error {
+func (b *Rebuild) fill(ctx context.Context, buf *blob.Buffer, scratch [][]byte, dst []byte, off int64, step int) error {
 	own, out := b.Spec.Index, make([][]byte, len(b.shards))
 	for out[own] = range slices.Chunk(dst, step) {
 		holders, err := b.holders()
@@ -131,6 +114,8 @@ func (b *Rebuild) fill(ctx context.Context, buf *blob.Buffer, scratch, dst []byt
 		}
 		f := b.r.newRangeFetch(b.src, off, off+int64(len(out[own])), buf, scratch)
 		f.rebuild = b
+		// Without hedges at most k reads are open or good, so nothing is decoded while this one is open.
+		f.reads[own].direct = out[own]
 		b.shuffle(f)
 		err = f.fillRange(ctx, holders, out)
 		good, possible := b.record(f)

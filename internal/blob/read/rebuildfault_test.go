@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/erasure"
 	"objstore/internal/blob"
 	"objstore/internal/blob/blobtest"
 	"objstore/internal/blob/read"
@@ -21,7 +22,7 @@ import (
 	"objstore/shard/shardtest"
 )
 
-// rebuilding is a blob at 2+2 whose shard 0 is to be rebuilt.
+// rebuilding is a blob whose shard 0 is to be rebuilt.
 type rebuilding struct {
 	*blobtest.Harness
 	b        *metadata.Blob
@@ -31,8 +32,12 @@ type rebuilding struct {
 }
 
 func newRebuilding(t *testing.T, shardBytes int) *rebuilding {
-	s := &rebuilding{Harness: blobtest.New(t, blobtest.TwoPlusTwo, 4)}
-	s.Put("key", blobtest.RandomBody(1, 2*shardBytes))
+	return newRebuildingAt(t, blobtest.TwoPlusTwo, shardBytes)
+}
+
+func newRebuildingAt(t *testing.T, p erasure.Profile, shardBytes int) *rebuilding {
+	s := &rebuilding{Harness: blobtest.New(t, p, p.N())}
+	s.Put("key", blobtest.RandomBody(1, int(p.K)*shardBytes))
 	s.b = s.Blob("key")
 	s.want = s.data(0)
 	return s
@@ -62,7 +67,7 @@ func (s *rebuilding) run(ctx context.Context) (*read.Rebuild, error) {
 		Length: uint64(len(s.want)), BodyLen: uint64(s.b.Size), Key: "key"}
 	r := &read.Rebuild{
 		Copy:   blob.Copy{Blob: s.b, Spec: spec, To: s.Mem(s.b, 0), Timeout: time.Second},
-		Drives: s.Drives, Pool: s.Pool, CallTimeout: time.Second, Between: s.between,
+		Drives: s.Drives, Pool: read.NewRebuildPool(s.Pool), CallTimeout: time.Second, Between: s.between,
 		OnDamage: func(i uint8) { s.reported.Or(1 << i) },
 	}
 	return r, r.Run(ctx)
@@ -83,6 +88,22 @@ func (s *rebuilding) expectFailure(lost bool) {
 	if err == nil || r.Lost != lost || !bytes.Equal(s.data(0), before) {
 		s.T.Fatalf("the rebuild ended with %v (lost: %t), or changed the old copy", err, r.Lost)
 	}
+}
+
+func TestARebuiltMiBTakesOneReadOfEachSource(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const mib = 3
+		s := newRebuildingAt(t, erasure.Profile{K: 8, M: 4}, mib<<20)
+		s.drop(0)
+		s.expectRebuilt()
+		reads := 0
+		for i := range s.b.Digests {
+			reads += int(s.Mem(s.b, i).Calls(shardtest.OpRead))
+		}
+		if reads != 8*mib {
+			t.Errorf("%d reads for %d MiB at 8+4", reads, mib)
+		}
+	})
 }
 
 func TestAShardIsLostOnlyWhenTheDrivesSaySo(t *testing.T) {

@@ -62,7 +62,8 @@ func (f *fetch) salvageRow(ctx context.Context, holders []blob.Target, lo, hi in
 		return err
 	}
 	defer buf.Release()
-	return f.r.newRangeFetch(f.src, lo, hi, buf, buf.B).fillRange(ctx, holders, out)
+	scratch := slices.Collect(slices.Chunk(buf.B, int(hi-lo)))
+	return f.r.newRangeFetch(f.src, lo, hi, buf, scratch).fillRange(ctx, holders, out)
 }
 
 // salvaging reports whether f reads one row for a download. Such a fetch asks all shards and their

@@ -2,6 +2,7 @@ package read
 
 import (
 	"context"
+	"slices"
 
 	"objstore/erasure"
 	"objstore/internal/blob"
@@ -9,6 +10,9 @@ import (
 	"objstore/metadata"
 	"objstore/shard"
 )
+
+// unmappedMax is the size of the largest buffer that Fill takes, in bytes.
+const unmappedMax = 4 << 20
 
 // Unmapped reads a blob whose shards the caller has found itself. After a disaster, the blob may
 // have no row, and the map may lack its placement group.
@@ -25,7 +29,7 @@ type Unmapped struct {
 // Unavailable if too few shards could be read.
 func (u *Unmapped) Fill(ctx context.Context, off int64, out [][]byte) error {
 	k := int(u.Geometry.K)
-	step := rebuildStep(k, min(len(out[0]), RebuildSpan))
+	step := min(len(out[0]), stepWithin(unmappedMax, k))
 	buf, err := u.Pool.Get(ctx, k*step)
 	if err != nil {
 		return oerr.Wrap("blob.read", err)
@@ -42,12 +46,13 @@ func (u *Unmapped) fill(ctx context.Context, buf *blob.Buffer, off int64, out []
 	for i := range holders {
 		holders[i] = blob.Target{Alive: true, Health: r.Drives.Health(0)}
 	}
+	scratch := slices.Collect(slices.Chunk(buf.B[:int(src.g.K)*step], step))
 	for lo := 0; lo < len(out[0]); lo += step {
 		hi := min(lo+step, len(out[0]))
 		for i := range out {
 			ranges[i] = out[i][lo:hi]
 		}
-		f := r.newRangeFetch(src, off+int64(lo), off+int64(hi), buf, buf.B[:int(src.g.K)*(hi-lo)])
+		f := r.newRangeFetch(src, off+int64(lo), off+int64(hi), buf, scratch)
 		f.unmapped = u
 		err := f.fillRange(ctx, holders, ranges)
 		for ; f.open > 0; f.open-- {
