@@ -24,7 +24,7 @@ func ArithmeticOf(v *View) Arithmetic {
 	if v.Formed {
 		a.Unit, a.Domains, a.Profile = domainUnit(v), formedDomains(v), v.Profile
 	}
-	want := ReplicationFactorAt(v.Format, a.Domains, a.Profile)
+	want := groupSize(v.Format, a.Domains, min(a.Domains, memberNodes(v)), a.Profile)
 	a.RF, a.Voters = want, want
 	if !v.Formed {
 		return a

@@ -262,7 +262,7 @@ func checkMembership(v *View, f *fakeRaft) error {
 			}
 		}
 		a := ArithmeticOf(v)
-		want := ReplicationFactorAt(v.Format, a.Domains, a.Profile)
+		want := groupSize(v.Format, a.Domains, memberNodes(v), a.Profile)
 		if len(g.Replicas) > want+1 && id != 0 {
 			return fmt.Errorf("group %d has replicas %+v, expected %d", id, g.Replicas, want)
 		}

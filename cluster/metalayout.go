@@ -13,7 +13,8 @@ import (
 
 const (
 	minSafeVoters = 3 // the smallest group that survives a failure; a drain never takes a group below it
-	maxVoters     = 5 // the largest result of ReplicationFactorAt
+	mediumVoters  = 5 // the largest group whose voters may share a node
+	maxVoters     = 7 // the largest result of ReplicationFactorAt
 )
 
 // metaLayout is what a formed cluster's map asks of the Raft groups, from format.Moves on.
@@ -58,9 +59,9 @@ func newMetaLayout(v *View) *metaLayout {
 	// Drives that are down count, so that only the operator shrinks a group.
 	in := func(d *Drive) bool { return d.Mode == ModeIn }
 	l.nodes = countNodes(v, in)
-	l.minVoters = min(minSafeVoters, l.votersFor(l.domains(l.inService)))
-	l.voters = max(l.minVoters, l.votersFor(l.domains(in)))
-	l.voters0 = max(l.voters, l.votersFor(l.domains(func(d *Drive) bool { return d.Mode != ModeDrain })))
+	l.minVoters = min(minSafeVoters, l.votersFor(l.inService))
+	l.voters = max(l.minVoters, l.votersFor(in))
+	l.voters0 = max(l.voters, l.votersFor(func(d *Drive) bool { return d.Mode != ModeDrain }))
 	return l
 }
 
@@ -88,18 +89,23 @@ func (l *metaLayout) nodeLimit(voters, nodes int) int {
 	return (voters + nodes - 1) / nodes
 }
 
-// votersFor returns the size of a group on this many failure domains. Two voters stop when either is down, so a cluster
+// votersFor returns the size of a group on the matching drives. Two voters stop when either is down, so a cluster
 // whose data has no parity keeps one.
-func (l *metaLayout) votersFor(domains int) int {
+func (l *metaLayout) votersFor(match func(*Drive) bool) int {
+	domains := l.domains(match)
 	if domains <= 2 && l.profile.M == 0 {
 		return 1
 	}
-	return max(1, ReplicationFactorAt(l.v.Format, domains, l.profile))
+	voters := groupSize(l.v.Format, domains, countNodes(l.v, match), l.profile)
+	if voters == maxVoters && l.racksNeedFiveVoters() {
+		return mediumVoters
+	}
+	return max(1, voters)
 }
 
 // domains counts the failure domains that have a matching drive.
 func (l *metaLayout) domains(match func(*Drive) bool) int {
-	limit := l.nodeLimit(maxVoters, min(countNodes(l.v, match), minSafeVoters))
+	limit := l.nodeLimit(mediumVoters, min(countNodes(l.v, match), minSafeVoters))
 	return l.countDrives(func(ident.Node) int { return limit }, match)
 }
 
@@ -195,7 +201,7 @@ func (v *View) CheckMetadataDrain(drives []ident.Drive) error {
 	if left := countNodes(v, stays); left < minSafeVoters && countNodes(v, l.inService) >= minSafeVoters {
 		return oerr.Errorf(op, oerr.PreconditionFailed, "metadata needs %d nodes to survive the loss of one, but %d would remain: add a node first", minSafeVoters, left)
 	}
-	want := max(l.minVoters, l.votersFor(l.domains(stays)))
+	want := max(l.minVoters, l.votersFor(stays))
 	limit := l.nodeLimit(want, countNodes(v, func(d *Drive) bool { return stays(d) && d.Mode == ModeIn }))
 	if limit == 1 {
 		unit = unitNode

@@ -138,7 +138,7 @@ func (p *groupPlan) grow() step {
 	}
 	// An even number of voters survives no more failures than one less, and has one more that can fail. A second copy is
 	// worth that only if the data has parity.
-	byTwo := voters == minSafeVoters || (voters == 1 && p.profile.M == 0)
+	byTwo := regularSize(voters) || (voters == 1 && p.profile.M == 0)
 	if byTwo && voters < p.want && failed+draining == 0 && p.openDomains() < 2 {
 		return p.dismissLearner()
 	}
@@ -167,6 +167,9 @@ func (p *groupPlan) grow() step {
 	}
 	return step{}
 }
+
+// regularSize reports whether a group of this size survives a failure and has no voter that adds nothing.
+func regularSize(voters int) bool { return voters >= minSafeVoters && voters%2 == 1 }
 
 // dropReplaced drops a voter whose replacement already votes, while other leaving voters still lack one. If a node has too
 // many votes, the voter must be one of its own: dropping any other would raise that node's share.
@@ -215,15 +218,18 @@ func (p *groupPlan) candidates() []Replica {
 
 // newReplica picks the drive for one more voter. A standby drive is the last resort, and never serves growth.
 func (p *groupPlan) newReplica() (best Replica, ok bool) {
+	// A group that grows beyond five voters asks a drive again that has refused, rather than crowd a rack.
+	canWait := len(p.leaving) == 0 && len(p.staying) >= mediumVoters
 	var least []int
 	for _, r := range p.candidates() {
 		d := p.v.Drives[r.Drive]
 		standby := d.Mode == ModeStandby
-		if p.room(r.Node) == 0 || (standby && len(p.leaving) == 0 && len(p.staying) == minSafeVoters) {
+		if p.room(r.Node) == 0 || (standby && len(p.leaving) == 0 && regularSize(len(p.staying))) {
 			continue
 		}
 		more, _ := p.may(d)
-		cost := slices.Concat([]int{btoi(more >= refusedLoad), btoi(standby)}, p.crowding(p.staying, r), []int{more}, p.load(r))
+		avoid := more >= refusedLoad && !canWait
+		cost := slices.Concat([]int{btoi(avoid), btoi(standby)}, p.crowding(p.staying, r), []int{more}, p.load(r))
 		if !ok || slices.Compare(cost, least) < 0 {
 			best = r
 			least = cost

@@ -33,7 +33,13 @@ func (d *driver) setRebalance(state string) {
 // layoutSim is a simulation with 16 metadata groups whose nodes can die.
 func layoutSim(t *testing.T, nodes, drives int) *simulation {
 	t.Helper()
-	s := unformed(t, format.Newest, nodes, drives)
+	return layoutSimAt(t, format.Newest, nodes, drives)
+}
+
+// layoutSimAt is layoutSim at a format level.
+func layoutSimAt(t *testing.T, level uint32, nodes, drives int) *simulation {
+	t.Helper()
+	s := unformed(t, level, nodes, drives)
 	s.seed = seedOf(t)
 	s.raft = newFakeRaft(s.seed, s.s)
 	s.raft.dead = map[ident.Node]bool{}
@@ -293,7 +299,7 @@ func TestAStandbyDriveGetsAReplicaOnlyAsALastResort(t *testing.T) {
 
 func TestALearnerThatDiesDoesNotBlockItsGroup(t *testing.T) {
 	for _, gossipKnows := range []bool{true, false} {
-		s := layoutSim(t, 8, 1)
+		s := layoutSim(t, 10, 1)
 		if !gossipKnows {
 			s.controller.cfg.Alive = func(ident.Node) bool { return true }
 		}
@@ -410,13 +416,13 @@ func TestVotersSpreadOverRacksOnceEveryNodeHasOne(t *testing.T) {
 		s.ok(Command{Op: OpSetRack, Node: &Node{ID: n + 1, Rack: fmt.Sprint("r", n/3)}})
 	}
 	s.rest()
-	s.expect(5)
+	s.expect(7)
 	v := s.s.View()
 	for id, g := range v.Groups {
 		votes := map[string]int{}
 		for _, r := range g.Replicas {
 			votes[v.Nodes[r.Node].Rack] += btoi(!r.Learner)
-			if votes[v.Nodes[r.Node].Rack] > 2 {
+			if votes[v.Nodes[r.Node].Rack] > 3 {
 				t.Errorf("group %d has a majority in one rack: %+v", id, g.Replicas)
 			}
 		}
@@ -430,7 +436,7 @@ func TestGroupsComeToRestAfterRandomLayoutChanges(t *testing.T) {
 	base := seedOf(t)
 	for seed := base; seed != base+8; seed++ {
 		r := rand.New(rand.NewPCG(seed, 17))
-		s := layoutSim(t, []int{1, 3, 4, 6}[r.IntN(4)], 1+r.IntN(3))
+		s := layoutSim(t, []int{1, 3, 4, 6, 8}[r.IntN(5)], 1+r.IntN(3))
 		s.raft.faults, s.seed = true, seed
 		var drained []ident.Drive
 		for range 8 {

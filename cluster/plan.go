@@ -132,7 +132,7 @@ func Plan(v *View, pgCount, groupCount int, p erasure.Profile) ([]PG, []Group, e
 		return nil, nil, oerr.Errorf("cluster.plan", oerr.InvalidArgument, "%d placement groups and %d metadata groups, need 1 to %d and 1 to %d", pgCount, groupCount, MaxPGs, MaxGroups)
 	}
 	seed := binary.BigEndian.Uint64(v.ClusterID[:8])
-	rf := ReplicationFactorAt(v.Format, len(domains), p)
+	rf := groupSize(v.Format, len(domains), activeNodes(v), p)
 	return planPGs(domains, pgCount, p, rng{seed ^ 'P'}), planGroups(domains, groupCount, rf, rng{seed ^ 'G'}), nil
 }
 

@@ -13,16 +13,27 @@ func ReplicationFactor(domains int, p erasure.Profile) int {
 	return ReplicationFactorAt(format.Oldest, domains, p)
 }
 
-// ReplicationFactorAt returns how many voters a Raft group has at a cluster format level. With five or more failure
-// domains and m ≥ 2 (m ≥ 3 at level 1) that is 5. Otherwise it is 3, but never more than there are domains.
+// ReplicationFactorAt returns how many voters a Raft group has at a cluster format level, if the
+// failure domains are nodes. From level 5 on, that is 7 with eight or more domains and m ≥ 3. It is 5
+// with five or more domains and m ≥ 2 (m ≥ 3 at level 1). Otherwise it is 3, but never more than
+// there are domains.
 func ReplicationFactorAt(level uint32, domains int, p erasure.Profile) int {
+	return groupSize(level, domains, domains, p)
+}
+
+// groupSize is ReplicationFactorAt for failure domains that may be drives, on this many nodes. Seven
+// voters never share a node, and leave one node spare to replace a voter.
+func groupSize(level uint32, domains, nodes int, p erasure.Profile) int {
+	if nodes > maxVoters && p.M >= 3 && level >= format.SevenReplicas {
+		return maxVoters
+	}
 	if domains >= 5 && (p.M >= 3 || p.M == 2 && level >= format.FiveReplicas) {
 		return 5
 	}
 	return min(3, domains)
 }
 
-// metaVoters returns how many voters the metadata groups of a formed cluster should have.
+// metaVoters returns how many voters the metadata groups of a formed cluster should have below format.Moves.
 func metaVoters(v *View) int {
 	domains := v.Profile.N() // a lower bound, which saves a scan of the placement groups in large clusters
 	if domains < 5 {

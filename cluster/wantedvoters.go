@@ -7,5 +7,5 @@ func (v *View) WantedVoters() int {
 		return ReplicationFactorAt(v.Format, v.Profile.N(), v.Profile)
 	}
 	l := newMetaLayout(v)
-	return max(l.minVoters, l.votersFor(l.domains((*Drive).TakesData)))
+	return max(l.minVoters, l.votersFor((*Drive).TakesData))
 }
