@@ -94,6 +94,7 @@ func newRepair(cfg Config, ports *ports, s *storage, engine *object.Engine, curs
 			FenceDeletes: s.shards.FenceDeletes, ClientsIdle: ports.metrics.S3Idle,
 			Liveness:    s.liveness().Running,
 			Reencode:    engine.Reencode,
+			DriveHealth: engine.DriveHealth(),
 			FillPercent: func() int { return repair.FillPercent(s.group0.View(), s.shards.Status()) },
 			SpaceShort:  func() bool { return engine.SawFullDrive() || repair.LowOnSpace(s.shards.Status()) },
 			Event: func(kind, detail string) {

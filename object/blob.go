@@ -46,8 +46,9 @@ func (e *Engine) newBlobLayer() {
 	cfg := &e.cfg
 	pool := e.d.Pool
 	budget := e.d.Pool.Budget()
-	e.drives = &blob.Drives{Self: cfg.Node, Cluster: e.d.Cluster, Dialer: e.d.Dialer, Alive: e.d.Alive, Slow: e.d.Slow,
-		Count: e.d.CountShard, OnEvent: e.emit, SyncTimeout: cfg.MetadataTimeout}
+	e.drives = &blob.Drives{Self: cfg.Node, Cluster: e.d.Cluster, Dialer: e.d.Dialer, Alive: e.d.Alive,
+		HealthTable: &blob.HealthTable{Slow: e.d.Slow},
+		Count:       e.d.CountShard, OnEvent: e.emit, SyncTimeout: cfg.MetadataTimeout}
 	slabs := budget / 2
 	windows := budget / 16 * 5
 	decoding := blob.NewMemory(pool, budget/16*3, 0)
@@ -72,6 +73,9 @@ func (e *Engine) newBlobLayer() {
 func (e *Engine) Disowned(start ident.ID, put uint64, blob ident.ID) bool {
 	return start != e.cfg.StartID || !e.writer.Writing(put, blob)
 }
+
+// DriveHealth returns the node's table of drive health, which background work shares.
+func (e *Engine) DriveHealth() *blob.HealthTable { return e.drives.HealthTable }
 
 // InFlight returns the number of blobs this process is writing.
 func (e *Engine) InFlight() int { return e.writer.InFlight() }

@@ -51,8 +51,9 @@ type harness struct {
 	source    *objecttest.Source
 	events    eventLog
 	start     ident.ID
-	dead      sync.Map    // ident.Node → bool: the liveness hint
-	elsewhere atomic.Bool // another node leads the group
+	dead      sync.Map      // ident.Node → bool: the liveness hint
+	setAside  atomic.Uint32 // the drive that the hint calls slow
+	elsewhere atomic.Bool   // another node leads the group
 	stopped   func()
 	patience  time.Duration // that Run may take to end: none in fake time
 	// disown answers for the writers; nil asks the engine.
@@ -111,7 +112,8 @@ func newHarness(t *testing.T, o options) *harness {
 		ocfg.HedgeMin, ocfg.HedgeCold, ocfg.HedgeMax, ocfg.ReadTimeout, ocfg.MetadataTimeout, ocfg.AdmitTimeout = t, t, t, 2*t, t, 2*t
 	}
 	h.e, err = object.New(ocfg,
-		object.Deps{Router: h.router, Cluster: h.source, Dialer: dialer, Pool: h.puts, Buckets: nopBuckets{}, Alive: alive})
+		object.Deps{Router: h.router, Cluster: h.source, Dialer: dialer, Pool: h.puts, Buckets: nopBuckets{}, Alive: alive,
+			Slow: h.isSetAside})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,6 +126,7 @@ func newHarness(t *testing.T, o options) *harness {
 	}
 	h.w = New(cfg, Deps{Router: h.pages, Source: h.source, Dialer: dialer, Pool: h.pool, Leads: h.leads,
 		Alive: alive, Count: func(string, string, int, time.Duration) {}, Event: h.events.add,
+		DriveHealth: h.e.DriveHealth(),
 		Disowned: func(ctx context.Context, node ident.Node, by shard.WriterID, blob ident.ID) (bool, error) {
 			if h.disown != nil {
 				return h.disown(ctx, node, by, blob)

@@ -109,12 +109,12 @@ func (p *orphanPass) restore(ctx context.Context, s *misplacedShard, to *cluster
 		return err
 	}
 	w, limit := p.w, byLength(rebuildTimeout, geo.ShardLen())
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
 	c := blob.Copy{Blob: s.blob, Spec: s.info.Spec, Timeout: limit, Span: read.RebuildSpan,
 		To: w.drives.Endpoint(to.Node, geo.ShardLen(), "repair")}
 	c.Spec.Ref, c.Spec.Length = w.ref(s.blob, s.info.Index, to), uint64(geo.ShardLen())
 	c.From(p.ep, s.info.Ref, func(ctx context.Context, n int) (*blob.Buffer, error) {
+		ctx, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
 		buf, err := w.deps.Pool.Get(ctx, n)
 		return &blob.Buffer{Buf: buf}, err
 	})

@@ -55,10 +55,10 @@ func newMover(w *Worker) *mover {
 
 // ServeMoves registers the internode handlers of moves.
 func (w *Worker) ServeMoves(handle func(wire.Method, wire.Role, wire.Handler)) {
-	handle(wire.MethodMoveShards, wire.RoleNode, w.mover.serveShards)
+	handle(wire.MethodMoveShards, wire.RoleNode, renewable(w.mover.stopped, w.mover.serveShards))
 	handle(wire.MethodMoveProgress, wire.RoleNode, w.mover.serveProgress)
 	handle(wire.MethodMoveYield, wire.RoleNode, w.mover.serveYield)
-	handle(wire.MethodReencode, wire.RoleNode, w.mover.serveReencode)
+	handle(wire.MethodReencode, wire.RoleNode, renewable(w.mover.stopped, w.mover.serveReencode))
 }
 
 func (m *mover) run(ctx context.Context) {

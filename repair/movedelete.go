@@ -67,9 +67,7 @@ func (w *Worker) deleteOldCopies(ctx context.Context, v *cluster.View, shards []
 		wg.Go(func() {
 			err := errNotDeleted
 			if !v.Recovering() && d.State == cluster.DriveActive && w.deps.Alive(d.Node) && w.drives.Health(d.ID).Admit(blob.Deletes) {
-				ep, _ := w.deps.Dialer.Endpoint(d.Node, 0)
-				err = cmp.Or(ep.Delete(ctx, refs)...)
-				w.drives.Health(d.ID).RecordResult(blob.Deletes, err)
+				err = w.deleteOnSource(ctx, d, refs)
 			}
 			if err != nil {
 				mu.Lock()
@@ -80,6 +78,22 @@ func (w *Worker) deleteOldCopies(ctx context.Context, v *cluster.View, shards []
 	}
 	wg.Wait()
 	return unclean, stale
+}
+
+// laggingDelete is how long a move waits for deletes on a lagging drive. A sweep does the rest.
+const laggingDelete = 500 * time.Millisecond
+
+// deleteOnSource deletes old copies. After a timeout, the drive's hold spares later batches the wait.
+func (w *Worker) deleteOnSource(ctx context.Context, d *cluster.Drive, refs []shard.Ref) error {
+	if w.lagging(d) {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, laggingDelete)
+		defer cancel()
+	}
+	ep, _ := w.deps.Dialer.Endpoint(d.Node, 0)
+	err := cmp.Or(ep.Delete(ctx, refs)...)
+	w.drives.Health(d.ID).RecordResult(blob.Deletes, err)
+	return err
 }
 
 var errNotDeleted = errors.New("the drive cannot delete now")

@@ -71,7 +71,7 @@ func TestATargetDeletesNothingOnceItsMoveHasChanged(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inMoveRig(t, rigOptions{}, func(r *moveRig) {
 				r.fill("key", 40, small)
-				r.nodes.Node(4).SetFault(shardtest.Delay(time.Second/3, shardtest.OpRead))
+				r.nodes.SetFault(shardtest.Delay(time.Second/3, shardtest.OpRead))
 				r.drain(4, 5)
 				r.within(time.Minute, "one batch is done and another has begun", func() bool { return r.shardsOn(4) < 40 && r.shardsOn(4)+r.shardsOn(5) > 40 })
 				before := r.shardsOn(4)

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,8 +18,8 @@ import (
 	"objstore/shard/shardtest"
 )
 
-// Slots move and move back while objects come and go, nodes stop, and workers restart. At the
-// format levels that allow it, profiles are retired and reopened meanwhile.
+// Slots move and move back while objects come and go, nodes stop, drives slow down, and workers
+// restart. At the format levels that allow it, profiles are retired and reopened meanwhile.
 //
 //test:race-soak
 func TestRandomMovesNeitherLoseNorLeakAShard(t *testing.T) {
@@ -29,13 +30,22 @@ func TestRandomMovesNeitherLoseNorLeakAShard(t *testing.T) {
 				r.config.CommitAge = 0
 				r.restart(1)
 				r.fill("first", 30, small)
+				var slow atomic.Uint32 // a drive, or 0
 				r.nodes.SetFault(func(ctx context.Context, c shardtest.Call) error {
-					return shardtest.Delay(time.Duration(c.Ref.Blob[15]^c.Ref.Index)*time.Millisecond, shardtest.OpRead, shardtest.OpStat, shardtest.OpDelete)(ctx, c)
+					delay := time.Duration(c.Ref.Blob[15]^c.Ref.Index) * time.Millisecond
+					if uint32(c.Ref.Drive) == slow.Load() {
+						delay += time.Second
+					}
+					return shardtest.Delay(delay, shardtest.OpRead, shardtest.OpStat, shardtest.OpDelete)(ctx, c)
 				})
 				rng := rand.New(rand.NewPCG(seed, 0))
 				for step := range 64 {
 					if r.View().Format >= format.Reencoding && step%10 == 5 {
 						r.randomRetirement(rng)
+					}
+					if step%8 == 0 { // the hint may be right, absent or out of date
+						before := slow.Swap(rng.Uint32N(rigNodes + 1))
+						r.setAside.Store(pickOne(rng, slow.Load(), 0, before))
 					}
 					r.randomStep(rng, step)
 					pass(time.Duration(rng.IntN(3000)) * time.Millisecond)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/blob"
 	"objstore/internal/blob/readlease"
 	"objstore/internal/format"
 	"objstore/internal/ident"
@@ -113,6 +114,7 @@ func (r *moveRig) restart(node ident.Node) {
 	deps.Source = r
 	deps.Peers = r
 	deps.Dialer = r
+	deps.DriveHealth = &blob.HealthTable{Slow: r.isSetAside}
 	deps.Router = groupRouter{r.pages, len(r.groups)}
 	if r.change != nil {
 		r.change(&deps)

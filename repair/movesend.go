@@ -98,7 +98,7 @@ func (p *movePass) call(ctx context.Context, node ident.Node, batch []moveShard)
 
 // callMover sends a request for n items, and returns a result for each. It gives up as soon as the node is believed dead.
 func (w *Worker) callMover(ctx context.Context, node ident.Node, method wire.Method, req []byte, n int, timeout time.Duration) moveReply {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
@@ -109,7 +109,7 @@ func (w *Worker) callMover(ctx context.Context, node ident.Node, method wire.Met
 		cancel()
 	})
 	var reply moveReply
-	raw, err := w.deps.Peers.Call(ctx, node, method, req)
+	raw, err := w.callRenewing(ctx, node, method, req, timeout)
 	if err == nil {
 		reply, err = decodeMoveReply(raw, n)
 	}

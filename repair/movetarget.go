@@ -191,7 +191,7 @@ func (b *moveBatch) stat(ctx context.Context, s *targetShard, verify bool) (bool
 	return info.State == shard.StateOK && info.Digest == s.Blob.Digests[s.slot], nil
 }
 
-// hasOldCopy reports whether a source says that it has the shard. One that does not answer is left to a sweep.
+// hasOldCopy reports whether a source may have the shard. One that does not answer is left to a sweep.
 func (b *moveBatch) hasOldCopy(ctx context.Context, s *targetShard) bool {
 	w := b.w
 	for _, d := range sourcesOf(w.deps.Source.View(), s.move()) {
@@ -199,8 +199,7 @@ func (b *moveBatch) hasOldCopy(ctx context.Context, s *targetShard) bool {
 			s.unclean = true
 			continue
 		}
-		info, err := w.stat(ctx, &s.BlobRef, s.slot, d, false)
-		w.note(ctx, d.ID, blob.Reads, err)
+		info, err := w.statSource(ctx, &s.BlobRef, s.slot, d)
 		if oerr.IsCorrupt(err) || (err == nil && info.State != shard.StateMissing) {
 			s.unclean = false // the delete goes to all sources
 			return true

@@ -49,12 +49,10 @@ func (w *Worker) tryRow(ctx context.Context, j *job, o *outcome) error {
 		return err
 	}
 	defer done()
-	rctx, cancel := context.WithTimeout(ctx, byLength(rebuildTimeout, geo.ShardLen()))
-	defer cancel()
 	b := &metadata.BlobRef{Blob: row.Blob, Bucket: row.Bucket, Key: row.Key, Version: row.Version,
 		Part: row.Part, UploadID: row.UploadID}
 	var rb read.Rebuild
-	if err = w.rebuild(rctx, &rb, j.group, b, ref, ep); rb.TargetErr != nil {
+	if err = w.rebuild(ctx, &rb, j.group, b, ref, ep); rb.TargetErr != nil {
 		w.note(ctx, d.ID, blob.Writes, rb.TargetErr)
 	}
 	switch {

@@ -47,8 +47,8 @@ const (
 	scanShare      = 10               // a scan may take one part in so many of the time
 	queryTimeout   = 15 * time.Second
 	callTimeout    = 10 * time.Second // for one call to one drive
-	rebuildTimeout = 2 * time.Minute  // for one shard, and the time that its bytes take at slowRate
-	slowRate       = 8 << 20          // bytes per second at least expected of a drive and its node
+	rebuildTimeout = 2 * time.Minute  // for one write of a shard, and the time that its bytes take at slowRate
+	slowRate       = blob.SlowRate    // bytes per second at least expected of a drive and its node
 	proposeTimeout = 15 * time.Second
 	rowLife        = time.Minute     // a row read longer ago is read again before it is worked on
 	backoffMin     = 2 * time.Second // before a row is tried again, doubled up to backoffMax
@@ -103,6 +103,8 @@ type Deps struct {
 	ClientsIdle func() time.Duration
 	// Reencode is object.Engine.Reencode. If it is nil, this node re-encodes nothing.
 	Reencode func(ctx context.Context, old *metadata.BlobRef, pace func(n int64) error) error
+	// DriveHealth is from object.Engine.DriveHealth. If it is nil, the worker has a table of its own.
+	DriveHealth *blob.HealthTable
 	// FillPercent is the function of that name for this node's drives. It may be nil.
 	FillPercent func() int
 }
@@ -169,6 +171,9 @@ type backoff struct {
 // New returns a worker.
 func New(cfg Config, deps Deps) *Worker {
 	cfg.Concurrency = max(cfg.Concurrency, 1)
+	if deps.DriveHealth == nil {
+		deps.DriveHealth = new(blob.HealthTable)
+	}
 	if deps.Cursors == nil {
 		deps.Cursors = NewFileCursors(func() []string { return nil })
 	}
@@ -176,7 +181,7 @@ func New(cfg Config, deps Deps) *Worker {
 	w.room = semaphore.NewWeighted(deps.Pool.Region())
 	w.buffers = read.NewRebuildPool(deps.Pool)
 	w.drives = &blob.Drives{Self: cfg.Self, Cluster: deps.Source, Dialer: deps.Dialer, Alive: deps.Alive,
-		SyncTimeout: queryTimeout, OnEvent: func(blob.Event) {},
+		HealthTable: deps.DriveHealth, SyncTimeout: queryTimeout, OnEvent: func(blob.Event) {},
 		Count: func(transport, _ string, n int, took time.Duration) { deps.Count(transport, "repair", n, took) }}
 	w.kicks.repair, w.kicks.garbage = make(chan struct{}, 1), make(chan struct{}, 1)
 	w.scrubSlots, w.status = semaphore.NewWeighted(maxScrubParallel), make(chan clusterStatus, 1)

@@ -88,7 +88,7 @@ func TestARebuildWaitsForAHungHolderOnceAndReportsACorruptOneOnce(t *testing.T) 
 
 func TestARebuildDoesNotHedge(t *testing.T) {
 	inBubble(t, options{}, func(h *harness) {
-		h.put("key", fourSpans)
+		h.put("key", small)
 		b := h.blob("key")
 		h.mem(b, 0).Drop(h.ref(b, 0))
 		h.mem(b, 1).SetFault(shardtest.Delay(callTimeout-time.Second, shardtest.OpRead))

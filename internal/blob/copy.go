@@ -18,7 +18,7 @@ type Copy struct {
 	Blob    *metadata.Blob
 	Spec    shard.Spec // of the new copy
 	To      shard.Endpoint
-	Timeout time.Duration // of each append, and of the commit
+	Timeout time.Duration // of the creation, of each append, and of the commit
 	Span    int64         // bytes of each Read, a multiple of shard.BlockSize
 	// Read returns a buffer that begins with the verified bytes [off, off+n) of the shard. The
 	// copy holds no other buffer while it calls Read, and releases this one.
@@ -42,6 +42,8 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 	if length <= shard.SegmentLimit { // its writer may keep each buffer until the commit
 		span = length
 	}
+	life, kill := context.WithCancel(ctx) // of the writer, which lasts as long as the copy progresses
+	defer kill()
 	var w shard.Writer
 	defer func() {
 		if err != nil && w != nil {
@@ -57,10 +59,7 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 		}
 		crcs = shard.AppendCRCs(crcs, spec.Blob, spec.Index, uint64(first), buf.B[:n])
 		if w == nil {
-			w, c.TargetErr = c.To.Create(ctx, spec)
-			if c.TargetErr != nil {
-				w = nil
-			}
+			w, c.TargetErr = c.create(life, kill, spec)
 		}
 		if w != nil {
 			call, cancel := context.WithTimeout(ctx, c.Timeout)
@@ -87,6 +86,21 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 	}
 	c.TargetErr = err
 	return oerr.Wrap("blob.copy", err)
+}
+
+// create opens the writer, or calls kill to end life after Timeout.
+func (c *Copy) create(life context.Context, kill func(), spec shard.Spec) (shard.Writer, error) {
+	timer := time.AfterFunc(c.Timeout, kill)
+	w, err := c.To.Create(life, spec)
+	inTime := timer.Stop()
+	switch {
+	case err == nil:
+		return w, nil
+	case inTime:
+		return nil, err
+	}
+	return nil, oerr.Errorf("blob.copy", oerr.DeadlineExceeded,
+		"drive %d did not begin the shard within %s", spec.Drive, c.Timeout)
 }
 
 // From makes a copy on one drive the source of c. get returns a buffer of n bytes.

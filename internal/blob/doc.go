@@ -39,7 +39,7 @@
 // Each subfolder maps its own files. This package has what read and write share:
 //
 //	drives.go   the drives of a blob's shards; holders.go: the same while a slot moves
-//	health.go   what this process has seen of each drive
+//	health.go   what this process has seen of each drive; lag.go: which are too slow for repair
 //	memory.go   admission to buffer memory
 //	copy.go     writing one shard of an existing blob; digester.go: the digests of its shards
 //	event.go    what an operator may want to count

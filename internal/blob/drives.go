@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"objstore/cluster"
@@ -15,19 +14,22 @@ import (
 )
 
 // Drives is the cluster's drives as one node sees them: where they are, how to reach them and how
-// they have behaved. All exported fields but Slow are required, and must not change after the first call.
+// they have behaved. All exported fields are required, and must not change after the first call.
+//
+// Client requests and background work each have a Drives, because they count bytes and judge
+// liveness differently. They share the HealthTable.
 type Drives struct {
+	*HealthTable
+
 	Self        ident.Node // its shards are preferred where there is a choice
 	Cluster     cluster.Source
 	Dialer      shard.Dialer
 	Alive       func(ident.Node) bool                                     // a hint
-	Slow        func(ident.Node, ident.Drive) bool                        // a hint: the drive or its node is set aside
 	Count       func(transport, op string, bytes int, took time.Duration) // each shard byte once
 	OnEvent     func(Event)                                               // must not block
 	SyncTimeout time.Duration
 
 	Codecs erasure.Codecs
-	health sync.Map // ident.Drive → *Health; bounded by the drives that group 0 ever named
 }
 
 // Target is one place of one shard, as one view has it.

@@ -36,7 +36,8 @@ const (
 //
 // A drive that hangs costs each request a deadline, unless requests learn from each other. Health
 // is therefore only a hint: it decides which drive is asked first and for how long it is awaited,
-// but never whether a shard exists.
+// but never whether a shard exists. Background work uses what client requests have found out. It
+// records only holds and lag, which client requests ignore.
 type Health struct {
 	mu struct {
 		sync.Mutex
@@ -48,14 +49,23 @@ type Health struct {
 		served  time.Time // of the last good read
 		newest  time.Time // the latest start of a good read
 		holds   [works]hold
+		lag     lagSample
 	}
 }
 
+// HealthTable is a node's one table of drive health. Its zero value is ready for use.
+type HealthTable struct {
+	// Slow is a hint that the drive or its node is set aside. It may be nil.
+	Slow func(ident.Node, ident.Drive) bool
+
+	records sync.Map // ident.Drive → *Health; bounded by the drives that group 0 ever named
+}
+
 // Health returns the record of a drive.
-func (d *Drives) Health(id ident.Drive) *Health {
-	h, ok := d.health.Load(id)
+func (t *HealthTable) Health(id ident.Drive) *Health {
+	h, ok := t.records.Load(id)
 	if !ok {
-		h, _ = d.health.LoadOrStore(id, new(Health))
+		h, _ = t.records.LoadOrStore(id, new(Health))
 	}
 	return h.(*Health)
 }
@@ -194,6 +204,14 @@ func (h *Health) Admit(work Work) bool {
 	return true
 }
 
+// Held reports whether Admit would refuse.
+func (h *Health) Held(work Work, now time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	x := &h.mu.holds[work]
+	return x.delay > 0 && now.Before(x.until)
+}
+
 // Healthy reports whether the drive answered when it was last asked.
 func (h *Health) Healthy(work Work) bool {
 	h.mu.Lock()
@@ -222,8 +240,8 @@ func IsDriveFault(err error) bool {
 }
 
 // EndHolds lets background work ask every drive again.
-func (d *Drives) EndHolds() {
-	for _, h := range d.health.Range {
+func (t *HealthTable) EndHolds() {
+	for _, h := range t.records.Range {
 		for work := range works {
 			h.(*Health).RecordResult(work, nil)
 		}
@@ -259,9 +277,9 @@ type Latency struct {
 }
 
 // Latencies returns what is known of each drive, in order of their numbers.
-func (d *Drives) Latencies() []Latency {
+func (t *HealthTable) Latencies() []Latency {
 	all := []Latency{}
-	for id, value := range d.health.Range {
+	for id, value := range t.records.Range {
 		h := value.(*Health)
 		h.mu.Lock()
 		l := &h.mu.latency
@@ -274,8 +292,8 @@ func (d *Drives) Latencies() []Latency {
 }
 
 // AnyFull reports whether any drive was Full at the given time.
-func (d *Drives) AnyFull(at time.Time) bool {
-	for _, h := range d.health.Range {
+func (t *HealthTable) AnyFull(at time.Time) bool {
+	for _, h := range t.records.Range {
 		if h.(*Health).Full(at) {
 			return true
 		}

@@ -246,7 +246,7 @@ func (f *fetch) start() {
 func (f *fetch) rank(i int, now time.Time) int {
 	rank := f.r.rank(f.src, f.reads[i].at, now)
 	if f.rebuild != nil {
-		return f.rebuild.rank(f.reads[i].at, rank)
+		return f.rebuild.rank(f.reads[i].at, rank, now)
 	}
 	return rank
 }
@@ -342,7 +342,9 @@ func (f *fetch) handle(res readResult) {
 	r := &f.reads[res.i]
 	t := r.at
 	if res.err == nil {
-		f.recordSuccess(res)
+		if f.rebuild == nil { // its latencies must not change when downloads hedge
+			f.recordSuccess(res)
+		}
 		r.state, r.late = readGood, false
 		if f.degraded {
 			f.more() // what it got may be too narrow to decode from

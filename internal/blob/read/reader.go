@@ -12,6 +12,7 @@
 //	hedge.go      late reads; localparity.go: this node's parity in place of a remote shard
 //	decode.go     reconstruction of unread shards; salvage.go: scattered damage
 //	rebuild.go    a whole shard, for repair and moves; verified.go: a whole body, for re-encoding
+//	rebuildpool.go  the buffers of rebuilds
 //	unmapped.go   shards that a recovery has found without the map
 //	slice.go      small ranges that share a buffer; slicefill.go: their reads, node by node
 //	place.go      bytes that storage nodes write to the client; placebatch.go: their messages

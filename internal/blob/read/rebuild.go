@@ -21,6 +21,8 @@ const never = math.MaxInt64 / 4
 // Rebuild is a blob.Copy whose source is whatever is left of the blob. For each range it prefers a
 // copy of the shard on a source of its slot's move, then k other shards, and last the damaged copy
 // that it replaces. It does not hedge. A holder that failed is asked again only if it may serve now.
+// A slow holder is a last resort. Each step has a deadline and the whole has none, so a shard of
+// any size finishes while its sources deliver.
 //
 // Invariant: a shard counts as lost only if, for some block, the drives themselves have answered
 // that it and all but k-1 others are missing or corrupt. Silence never counts as loss.
@@ -44,6 +46,7 @@ type Rebuild struct {
 	r      *Reader
 	src    *Source
 	view   *cluster.View // of the present fetch
+	maxLag float64       // of the present fetch: a holder that lags more is slow
 	shards []history
 }
 
@@ -153,7 +156,8 @@ func (b *Rebuild) record(f *fetch) (good, possible int) {
 	return good, possible
 }
 
-// holders is Drives.Holders by the present view, but the copy that is being replaced comes last.
+// holders is Drives.Holders by the present view, but the shard's own holders are in this order:
+// the prompt sources, the slow ones, and the copy that is being replaced.
 func (b *Rebuild) holders() ([]blob.Target, error) {
 	b.view = b.Drives.Cluster.View()
 	holders, err := b.Drives.Holders(b.view, b.Blob)
@@ -163,14 +167,42 @@ func (b *Rebuild) holders() ([]blob.Target, error) {
 	own := b.Spec.Index
 	holders[own] = b.Drives.Target(b.view, b.view.Drives[b.Spec.Drive], b.Blob.ID, own)
 	holders[own].LastResort = true
-	for _, t := range slices.Backward(b.Drives.Search(b.view, b.Blob, own, false)) {
-		next := holders[own]
-		if t.Ref.Drive != b.Spec.Drive {
-			t.LastResort, t.Next = false, &next
-			holders[own] = t
+	now := time.Now()
+	b.maxLag = b.lagLimit(holders, now)
+	sources := b.Drives.Search(b.view, b.Blob, own, false)
+	for i := range sources {
+		sources[i].LastResort = sources[i].Lags(now, b.maxLag)
+	}
+	for _, slow := range []bool{true, false} {
+		for _, t := range slices.Backward(sources) {
+			if t.Ref.Drive != b.Spec.Drive && t.LastResort == slow {
+				t.Next = new(holders[own])
+				holders[own] = t
+			}
 		}
 	}
 	return holders, nil
+}
+
+// lagLimit returns the lag above which it pays to avoid a holder. Decoding reads k times as much as
+// copying, and runs at the pace of the k-th best shard. So no holder is slow if all are, as on a
+// busy network, or if too few others are left.
+func (b *Rebuild) lagLimit(holders []blob.Target, now time.Time) float64 {
+	lags := make([]float64, 0, len(holders))
+	for i := range holders {
+		t := &holders[i]
+		absent := b.shards[i].failed || b.Blob.Missing>>i&1 == 1
+		if i != int(b.Spec.Index) && !absent && t.Alive && !t.Health.Held(blob.Reads, now) {
+			lag, _ := t.Lag(now)
+			lags = append(lags, lag)
+		}
+	}
+	k := int(b.src.g.K)
+	if len(lags) < k {
+		return math.Inf(1)
+	}
+	slices.Sort(lags)
+	return max(1, blob.LagFactor*lags[k-1])
 }
 
 // shuffle orders the shards of equal rank. A move rebuilds whole drives, so each of its blobs has
@@ -187,12 +219,14 @@ func (b *Rebuild) shuffle(f *fetch) {
 }
 
 // rank adjusts the rank that a download would give t.
-func (b *Rebuild) rank(t *blob.Target, rank int) int {
+func (b *Rebuild) rank(t *blob.Target, rank int, now time.Time) int {
 	switch {
 	case t.Ref.Index == b.Spec.Index && !t.LastResort:
 		return rankLocal
-	case b.shards[t.Ref.Index].failed:
+	case b.shards[t.Ref.Index].failed, t.Lags(now, b.maxLag):
 		return rankLast
+	case t.Health.Held(blob.Reads, now): // it may hang, which is worse than being set aside
+		return max(rank, rankMissing)
 	case !t.Health.Healthy(blob.Reads) || b.view.Drives[t.Ref.Drive].Out:
 		return max(rank, rankSuspect)
 	}
@@ -213,6 +247,7 @@ func (b *Rebuild) read(f *fetch, t *blob.Target, off int64, dst []byte) error {
 	}
 	ctx, cancel := context.WithTimeout(f.ctx, b.CallTimeout)
 	defer cancel()
+	began := time.Now()
 	err := f.readFrom(ctx, t, off, nil, dst)
 	if f.ctx.Err() != nil {
 		return err
@@ -220,12 +255,14 @@ func (b *Rebuild) read(f *fetch, t *blob.Target, off int64, dst []byte) error {
 	t.Health.RecordResult(blob.Reads, err)
 	mayArrive := !t.Source && b.view.PGs[b.Blob.PG].Move(i) != nil
 	switch {
+	case err == nil:
+		t.Health.RecordLag(len(dst), time.Since(began))
 	case oerr.IsCorrupt(err): // its other blocks may be good
 		if t.Source && i == b.Spec.Index {
 			b.CorruptSource = true
 		}
 	case mayArrive && oerr.Is(err, oerr.ShardMissing): // the move may yet bring it here
-	case err != nil:
+	default:
 		h.skip[d.ID] = err
 	}
 	b.report(t, err)

@@ -43,8 +43,9 @@ func (u *Unmapped) fill(ctx context.Context, buf *blob.Buffer, off int64, out []
 	r := &Reader{Config: Config{Drives: &blob.Drives{}, ReadTimeout: never, HedgeMin: 2 * never}}
 	src := &Source{Blob: &metadata.Blob{}, g: u.Geometry, codec: u.Codec}
 	holders, ranges := make([]blob.Target, len(out)), make([][]byte, len(out))
+	unknown := new(blob.Health) // the caller chooses the drives
 	for i := range holders {
-		holders[i] = blob.Target{Alive: true, Health: r.Drives.Health(0)}
+		holders[i] = blob.Target{Alive: true, Health: unknown}
 	}
 	scratch := slices.Collect(slices.Chunk(buf.B[:int(src.g.K)*step], step))
 	for lo := 0; lo < len(out[0]); lo += step {
