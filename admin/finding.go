@@ -62,6 +62,7 @@ const (
 	KindTwin       FindingKind = "twin_refused" // a second process with a node's identity was refused
 	KindFolder     FindingKind = "folder"       // a data folder holds no drive
 	KindThrottled  FindingKind = "throttled"    // a node keeps answering 503 SlowDown
+	KindScrub      FindingKind = "scrub_behind" // a pass takes longer than OBJ_VERIFY_INTERVAL
 	KindVoidPolicy FindingKind = "void_policy"  // a stored policy has an entry that cannot match
 	KindProxy      FindingKind = "proxy"        // a policy's address or TLS condition cannot see the clients of a proxy
 

@@ -74,7 +74,7 @@ func newEngine(cfg Config, ports *ports, s *storage, keys sse.KMS, confirmed fun
 	engine, err := object.New(object.Config{Node: s.id.Node.ID, StartID: s.id.Node.StartID, MaxInline: inline, GraceMin: set.PutGrace, HedgeMin: set.HedgeAfter,
 		MetadataTimeout: set.RetryDeadline + 2*time.Second, MaxStreams: transport.MaxStreamedUploads, CacheBytes: set.GetCacheBytes,
 		KeyCacheTime: set.KMSCacheTime, ChangeLogBytes: set.ChangeLogBytes},
-		object.Deps{Router: s.router, Cluster: s.group0, Dialer: s.meteredDialer(ports), Buckets: buckets{s.bucketDeps()}, KMS: keys,
+		object.Deps{Router: s.router, Cluster: s.group0, Dialer: s.meteredDialer(ports), Buckets: buckets{s.bucketDeps()}, KMS: keys, Load: &s.load,
 			Pool: s.transport.ObjectPool(), Alive: responsive, Slow: slow, CountShard: ports.metrics.CountShard, OnEvent: onEvent, ViewConfirmed: confirmed})
 	if err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func newRepair(cfg Config, ports *ports, s *storage, engine *object.Engine, curs
 		LifecycleInterval: set.LifecycleInterval, LifecycleDay: set.LifecycleDay},
 		repair.Deps{Router: s.router, Source: s.group0, Dialer: s.meteredDialer(ports), Pool: s.transport.RepairPool(), Alive: s.liveness().Alive,
 			Leads: s.hosts.Leads, Disowned: s.transport.Disowned, Count: ports.metrics.CountShard, Peers: s.transport.Client(), Cursors: cursors,
-			FenceDeletes: s.shards.FenceDeletes, ClientsIdle: ports.metrics.S3Idle,
+			FenceDeletes: s.shards.FenceDeletes, ClientLoad: s.load.Load, LocalDrives: s.shards.Status,
 			Liveness:    s.liveness().Running,
 			Reencode:    engine.Reencode,
 			DriveHealth: engine.DriveHealth(),

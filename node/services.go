@@ -134,7 +134,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Pool: s.transport.RepairPool(), Engine: v.engine, Repair: v.repair, Progress: v.repair.MoveProgress,
 		StaleKeys: v.authority.Stale, UserName: v.authority.UserName, Providers: v.authority.ProviderOutages, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info,
 		Links: s.transport.Links, Twins: s.guard.Twins, Sealing: v.sealer.State, S3Failing: ports.metrics.S3Failing, S3Throttled: ports.metrics.S3Throttled,
-		Proxies: ports.http.ProxyWarnings, Slow: v.outliers.List, Backlogs: v.backlogs,
+		Proxies: ports.http.ProxyWarnings, Slow: v.outliers.List, Scrub: v.repair.ScrubWarning, Backlogs: v.backlogs,
 		KeyProblem: v.masterKeys.Problem, NamedKeys: v.masterKeys.NamedProblems, KeyReady: v.masterKeys.Ready,
 		Metrics: ports.registry, Log: cfg.Log})
 	v.reports = nodereport.New(nodereport.Deps{Self: self.ID, Version: cfg.Version, Settings: cfg.Settings, View: s.group0.View, Caller: caller,
@@ -157,6 +157,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	s.transport.ServeDisown(v.engine.Disowned)
 	handle(wire.MethodReadLeases, wire.RoleNode, v.engine.ServeReadLeases)
 	handle(wire.MethodRepairStatus, wire.RoleNode, v.repair.ServeStatus)
+	handle(wire.MethodClientLoad, wire.RoleNode, s.load.Handle)
 	handle(wire.MethodOutliers, wire.RoleNode, v.outliers.Handle)
 	handle(wire.MethodBacklogErrors, wire.RoleNode, v.backlogs.Handle)
 	v.repair.ServeMoves(handle)
@@ -217,6 +218,7 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.control.Run, v.fabric.Run, v.renewer.Run, v.authority.Run,
 		v.authority.RetryProviders, v.outliers.Run, v.backlogs.Run,
 		control.NewRebalancer(v.control, time.Now).Run, v.traffic.Run, v.sealer.Run, v.masterKeys.Run,
+		func(ctx context.Context) { s.load.Run(ctx, s.id.Node.ID, s.group0.View, s.transport.Client().Send) },
 		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.leaderHints(v.outliers)) })
 	if err := p.serveClients(ctx, ports, s, v); err != nil {
 		return err

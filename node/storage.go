@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/blob/clientload"
 	"objstore/internal/config"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -58,6 +59,7 @@ func (p *process) claimFolders(ctx context.Context, ports *ports) (*owner, error
 
 // storage is the node's drives and metadata, and its connections to those of the other nodes.
 type storage struct {
+	load      clientload.Meter
 	id        *membership.Identity
 	member    *membership.Member
 	guard     *startguard.Guard

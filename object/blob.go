@@ -48,7 +48,7 @@ func (e *Engine) newBlobLayer() {
 	budget := e.d.Pool.Budget()
 	e.drives = &blob.Drives{Self: cfg.Node, Cluster: e.d.Cluster, Dialer: e.d.Dialer, Alive: e.d.Alive,
 		HealthTable: &blob.HealthTable{Slow: e.d.Slow},
-		Count:       e.d.CountShard, OnEvent: e.emit, SyncTimeout: cfg.MetadataTimeout}
+		Count:       e.d.CountShard, OnEvent: e.emit, SyncTimeout: cfg.MetadataTimeout, Load: e.d.Load}
 	slabs := budget / 2
 	windows := budget / 16 * 5
 	decoding := blob.NewMemory(pool, budget/16*3, 0)

@@ -10,6 +10,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/base/fair"
 	"objstore/internal/blob"
+	"objstore/internal/blob/clientload"
 	"objstore/internal/blob/read"
 	"objstore/internal/blob/readlease"
 	"objstore/internal/blob/write"
@@ -146,6 +147,8 @@ type Deps struct {
 	KMS  sse.KMS // nil refuses SSE-S3 and SSE-KMS
 	// ViewConfirmed reports whether Cluster.View has every change that is older than age. If nil, it always has.
 	ViewConfirmed func(age time.Duration) bool
+	// Load is told of the clients' operations. It may be nil.
+	Load *clientload.Meter
 
 	Alive      func(ident.Node) bool                                     // a hint; nil: all nodes
 	CountShard func(transport, op string, bytes int, took time.Duration) // each shard byte once, as it travelled; op is put or get
@@ -259,6 +262,7 @@ func (e *Engine) command(ctx context.Context, bucket string, cmd *metadata.Comma
 		return metadata.Result{}, err
 	}
 	e.addOrigin(ctx, cmd)
+	defer e.d.Load.Add(ctx, time.Now(), 1)
 	return e.d.Router.Command(ctx, bucket, cmd)
 }
 
@@ -270,6 +274,7 @@ func (e *Engine) commandByID(ctx context.Context, bucket ident.ID, cmd *metadata
 		return metadata.Result{}, err
 	}
 	e.addOrigin(ctx, cmd)
+	defer e.d.Load.Add(ctx, time.Now(), 1)
 	return e.d.Router.CommandByID(ctx, bucket, cmd)
 }
 
@@ -277,6 +282,7 @@ func (e *Engine) commandByID(ctx context.Context, bucket ident.ID, cmd *metadata
 func (e *Engine) query(ctx context.Context, bucket string, q *metadata.Query) (*metadata.Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, e.cfg.MetadataTimeout)
 	defer cancel()
+	defer e.d.Load.Add(ctx, time.Now(), 1)
 	ans, err := e.d.Router.Query(ctx, bucket, q)
 	if err == nil && ans == nil {
 		return nil, oerr.Errorf("object.query", oerr.Internal, "query %d got no answer and no error", q.Op)

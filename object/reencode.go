@@ -6,20 +6,18 @@ import (
 	"io"
 
 	"objstore/internal/blob"
+	"objstore/internal/blob/clientload"
 	"objstore/internal/blob/read"
 	"objstore/internal/blob/write"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )
 
-// reencodeCaller has a user's share of the engine's memory. No user can have this name.
-const reencodeCaller = "(re-encoding)"
-
 // Reencode replaces a blob by one of the default profile. It copies the stored bytes, so it needs no
 // key, and nothing changes that a client can see. It calls pace after each run of n bytes but the
 // last; an error of pace ends the work. NoSuchKey means that the blob was deleted.
 func (e *Engine) Reencode(ctx context.Context, old *metadata.BlobRef, pace func(n int64) error) error {
-	ctx, cancel := context.WithCancel(WithCaller(ctx, reencodeCaller))
+	ctx, cancel := context.WithCancel(WithCaller(ctx, clientload.Reencoder)) // it gets one user's share of the memory
 	defer cancel()
 	bucket := e.d.Cluster.View().ByID[old.Bucket]
 	if bucket == nil {

@@ -33,7 +33,7 @@ type Place struct {
 }
 
 // Inventory checks every shard that the map gives a drive, over all metadata groups, and has what is missing or corrupt
-// repaired. Each shard that is there is read whole, no faster than the verify rate. note hears of the tally after each page,
+// repaired. Each shard that is there is read whole, within the pacer and Config.VerifyRate. note hears of the tally after each page,
 // from one goroutine. It ends with an error when a group did not answer: then it is not known what the drive ought to have.
 func (w *Worker) Inventory(ctx context.Context, drive ident.Drive, note func(Tally)) (Tally, error) {
 	return w.inventory(ctx, &inventory{w: w, drive: drive, note: func(t Tally, _ Place) { note(t) }})
@@ -174,7 +174,11 @@ func (x *inventory) hasDrive(pg *cluster.PG) bool {
 func (x *inventory) page(ctx context.Context, blobs []metadata.BlobRef) error {
 	var wg sync.WaitGroup
 	x.bad = map[ident.ID][]metadata.Report{}
-	slots := make(chan struct{}, verifyParallel)
+	parallel := verifyParallel
+	if !x.absent {
+		parallel = x.w.pacer.partOf(verifyParallel)
+	}
+	slots := make(chan struct{}, parallel)
 	for i := range blobs {
 		b := &blobs[i]
 		indexes := indexesOn(x.w.deps.Source.View(), &b.Blob, x.drive)
@@ -221,15 +225,34 @@ func (x *inventory) state(ctx context.Context, b *metadata.BlobRef, index uint8,
 		failed := func(d *cluster.Drive) bool { return d.Failed() && d.ID != x.drive }
 		return w.search(w.deps.Source.View(), b, index, exists, failed).State
 	}
-	read := w.pacedStat(ctx, b, index, length, whole)
 	return w.counted(w.locate(ctx, b, index, func(d *cluster.Drive) (shard.Info, error) {
 		info, err := exists(d)
 		if w.Judge(b, index, info, err) == shard.StateOK {
-			return read(d)
+			return x.verify(ctx, b, index, d, length)
 		}
-		w.pace(ctx, d.ID, shard.BlockSize, whole)
+		x.keepToCap(ctx, d.ID, shard.BlockSize)
 		return info, err
 	}).State)
+}
+
+// verify has a drive read a shard. Until then the shard is in doubt, so the check is as urgent as the
+// rebuild of one lost shard.
+func (x *inventory) verify(ctx context.Context, b *metadata.BlobRef, index uint8, d *cluster.Drive, length int64) (shard.Info, error) {
+	x.keepToCap(ctx, d.ID, length)
+	stream, ok := x.w.pacer.acquireCheck(ctx, max(int32(b.Blob.M)-1, 0))
+	if !ok {
+		return shard.Info{}, ctx.Err()
+	}
+	defer stream.release()
+	defer stream.charge(0, length, 1)
+	return x.w.stat(ctx, b, index, d, true)
+}
+
+// keepToCap waits for the rate that the operator has set. A derived rate is only the scrub's.
+func (x *inventory) keepToCap(ctx context.Context, d ident.Drive, bytes int64) {
+	if x.w.cfg.VerifyRate > 0 {
+		x.w.pace(ctx, d, bytes, whole)
+	}
 }
 
 func (x *inventory) take(b *metadata.BlobRef, index uint8, s shard.State) {

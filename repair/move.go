@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -27,13 +28,12 @@ const (
 
 // mover carries out the moves in the map (docs/protocols.md, "Moves"). The leader of each metadata group chooses moves
 // (this file), scans its blobs for them (movepass.go) from a saved position (movecursor.go), and sends the shards to their
-// targets (movesend.go). The target node copies them (movetarget.go) within a throttle (movethrottle.go). movedelete.go
+// targets (movesend.go). The target node copies them (movetarget.go) at the pace of pacer.go. movedelete.go
 // deletes old copies, movewire.go has the messages, and moveprogress.go and movecount.go report progress.
 type mover struct {
 	w        *Worker
 	groups   scanners[ident.Group, *groupMover]
 	counters scanners[ident.Group, *counter]
-	throttle *throttle
 	fences   fences
 	rate     rateMeter
 	recount  chan struct{}   // asks for a round now, to start the counters
@@ -47,7 +47,7 @@ type mover struct {
 }
 
 func newMover(w *Worker) *mover {
-	m := &mover{w: w, throttle: newThrottle(w.cfg.MoveRate, w.cfg.Concurrency), recount: make(chan struct{}, 1),
+	m := &mover{w: w, recount: make(chan struct{}, 1),
 		reencodeRoom: semaphore.NewWeighted(w.cfg.ReencodeBytes)}
 	m.stopped, m.stop = context.WithCancel(context.Background())
 	return m
@@ -57,7 +57,7 @@ func newMover(w *Worker) *mover {
 func (w *Worker) ServeMoves(handle func(wire.Method, wire.Role, wire.Handler)) {
 	handle(wire.MethodMoveShards, wire.RoleNode, renewable(w.mover.stopped, w.mover.serveShards))
 	handle(wire.MethodMoveProgress, wire.RoleNode, w.mover.serveProgress)
-	handle(wire.MethodMoveYield, wire.RoleNode, w.mover.serveYield)
+	handle(wire.MethodMoveYield, wire.RoleNode, w.pacer.serveYield)
 	handle(wire.MethodReencode, wire.RoleNode, renewable(w.mover.stopped, w.mover.serveReencode))
 }
 
@@ -69,9 +69,6 @@ func (m *mover) run(ctx context.Context) {
 	if m.w.deps.Peers == nil {
 		return
 	}
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	wg.Go(func() { m.w.loop(ctx, nil, m.watchClients) })
 	m.w.loop(ctx, m.recount, func(ctx context.Context) time.Duration {
 		leads := m.w.deps.Leads()
 		m.groups.update(ctx, leads, m.newGroup)
@@ -129,13 +126,18 @@ const (
 	classNone   = math.MaxInt32      // there is nothing to do
 )
 
-func classOf(v *cluster.View, pg *cluster.PG) int32 {
-	lost := 0
+// failedSlots has a bit for each slot of which a holder has failed.
+func failedSlots(v *cluster.View, pg *cluster.PG) (slots uint32) {
 	for slot := range pg.Drives {
 		if slices.ContainsFunc(pg.Holders(uint8(slot)), func(id ident.Drive) bool { return v.Drives[id].Failed() }) {
-			lost++
+			slots |= 1 << slot
 		}
 	}
+	return slots
+}
+
+func classOf(v *cluster.View, pg *cluster.PG) int32 {
+	lost := bits.OnesCount32(failedSlots(v, pg))
 	if lost == 0 {
 		return classIntact
 	}

@@ -434,26 +434,6 @@ func TestTheRateAndAPauseApplyWithinALargeShard(t *testing.T) {
 	})
 }
 
-func TestMovesYieldToTheClientsOfAnyNode(t *testing.T) {
-	took := func(rate int64, clients bool) (d time.Duration) {
-		inMoveRig(t, rigOptions{rate: rate}, func(r *moveRig) {
-			r.pages.useFull()
-			r.fill("key", 100, small)
-			r.clients.Store(clients)
-			r.nodes.Node(5).SetFault(shardtest.Delay(50*time.Millisecond, shardtest.OpCommit))
-			began := time.Now()
-			r.drain(4, 5)
-			r.clean()
-			d = time.Since(began)
-		})
-		return d
-	}
-	// The work is 5 s, and the rig allows a tenth of the time.
-	if busy, quiet, off := took(1<<30, true), took(1<<30, false), took(0, true); busy < 45*time.Second || busy > time.Minute || quiet > 6*time.Second || off > 3*time.Second {
-		t.Errorf("%s with clients, %s without, %s with the throttle off", busy, quiet, off)
-	}
-}
-
 func TestProgressHasATotalARateAndTheProfiles(t *testing.T) {
 	inMoveRig(t, rigOptions{rate: small, groups: 2}, func(r *moveRig) {
 		r.pages.useFull()

@@ -98,7 +98,7 @@ func (c *counter) round(ctx context.Context) {
 		if !a.Truncated {
 			break
 		}
-		retry.Pause(ctx, max(countPause*took, c.w.mover.throttle.scanPause(took)))
+		retry.Pause(ctx, max(countPause*took, c.w.pacer.scanPause(took)))
 	}
 	next.ended, next.took = time.Now(), time.Since(began)
 	c.latest.Store(next)

@@ -193,7 +193,7 @@ func (p *movePass) read(ctx context.Context) (shards []moveShard, next []byte, e
 		if len(next) == 0 {
 			break
 		}
-		retry.Pause(ctx, p.g.throttle.scanPause(time.Since(began)))
+		retry.Pause(ctx, p.g.w.pacer.scanPause(time.Since(began)))
 	}
 	return shards, next, nil
 }

@@ -39,7 +39,7 @@ type moveRig struct {
 	groups  []ident.Group
 	cursors *FileCursors
 	bodies  map[string][]byte
-	clients atomic.Bool // node 2 is serving clients
+	load    [rigNodes + 1]atomic.Int64 // of clients, in thousandths
 	fences  [rigNodes + 1]atomic.Uint64
 	workers [rigNodes + 1]atomic.Pointer[rigWorker]
 	onCall  atomic.Pointer[func(ident.Node, []moveShard)]
@@ -127,15 +127,10 @@ func (r *moveRig) restart(node ident.Node) {
 		r.fences[d].Store(max(epoch, r.fences[d].Load()))
 		return nil
 	}
-	deps.ClientsIdle = func() time.Duration {
-		if node == 2 && r.clients.Load() {
-			return 0
-		}
-		return time.Hour
-	}
+	deps.ClientLoad = func() float64 { return float64(r.load[node].Load()) / 1000 }
 	r.fences[node].Store(0)
 	w := &rigWorker{Worker: New(cfg, deps), handlers: map[wire.Method]wire.Handler{wire.MethodReadLeases: new(readlease.Table).Serve}}
-	w.mover.throttle.streams = 0.1 // whatever this machine has
+	w.pacer.least = 0.1 // whatever this machine has
 	w.ServeMoves(func(m wire.Method, _ wire.Role, h wire.Handler) { w.handlers[m] = h })
 	w.handlers[wire.MethodRepairStatus] = w.ServeStatus
 	if node == 1 {

@@ -38,6 +38,7 @@ type moveBatch struct {
 // targetShard is the state of one shard of a moveBatch.
 type targetShard struct {
 	moveShard
+	stream   *stream
 	result   shardResult
 	drive    *cluster.Drive
 	written  bool      // this request tried to write a copy
@@ -66,12 +67,17 @@ func (m *mover) serveShards(ctx context.Context, _ wire.Peer, req []byte) ([]byt
 	for i := range shards {
 		s := &b.shards[i]
 		s.moveShard = shards[i]
-		release, ok := m.throttle.acquire(start)
+		class := int32(classIntact)
+		if runnable(v, s.move()) {
+			class = classOf(v, &v.PGs[s.Blob.PG])
+		}
+		stream, ok := m.w.pacer.acquire(start, class)
 		if !ok {
 			break
 		}
+		s.stream = stream
 		wg.Go(func() {
-			defer release()
+			defer stream.release()
 			b.move(ctx, s)
 		})
 	}
@@ -173,8 +179,7 @@ func (b *moveBatch) stat(ctx context.Context, s *targetShard, verify bool) (bool
 	if verify {
 		bytes = s.length()
 	}
-	began := time.Now()
-	defer func() { b.throttle.charge(began, 0, bytes, 1) }()
+	defer s.stream.charge(0, bytes, 1)
 	if !b.w.drives.Health(s.drive.ID).Admit(blob.Writes) {
 		return false, targetError{fmt.Errorf("drive %d does not answer", s.drive.ID)}
 	}
@@ -209,7 +214,7 @@ func (b *moveBatch) hasOldCopy(ctx context.Context, s *targetShard) bool {
 	return false
 }
 
-// write copies or reconstructs the shard, within the throttle.
+// write copies or reconstructs the shard, at the pace of its stream.
 func (b *moveBatch) write(ctx context.Context, s *targetShard) error {
 	w := b.w
 	geo, err := geometry(&s.Blob)
@@ -222,19 +227,17 @@ func (b *moveBatch) write(ctx context.Context, s *targetShard) error {
 	}
 	defer done()
 	var r read.Rebuild
-	began := time.Now()
 	charge := func() {
 		weight := 1.0
 		if !r.Decoded { // a plain copy, from a source that other targets read too
 			weight = b.fanIn
 		}
-		b.throttle.charge(began, r.Fetched, r.Fetched, weight)
+		s.stream.charge(r.Fetched, r.Fetched, weight)
 		r.Fetched = 0
 	}
 	r.Between = func(ctx context.Context, left int64) error {
 		charge()
-		b.throttle.waitWithin(ctx, left, callTimeout)
-		began = time.Now()
+		s.stream.yield(ctx, left, callTimeout)
 		if !runnable(w.deps.Source.View(), s.move()) {
 			return errMoveChanged
 		}

@@ -20,7 +20,7 @@ import (
 const (
 	listPage      = 256              // shards of a drive's inventory looked at in one go
 	firstOrphans  = 10 * time.Minute // from the start to the first pass, at most
-	orphansEvery  = 24 * time.Hour   // between two passes where nothing is verified
+	orphansEvery  = 24 * time.Hour   // between two passes, at most
 	disownTimeout = 5 * time.Second  // for asking a writer
 	maxGone       = 10000            // buckets remembered as gone
 )
@@ -28,7 +28,7 @@ const (
 // orphanLoop checks that every shard on this node's drives has a reference and belongs there, once in each verify interval
 // or day. The drives are checked in parallel.
 func (w *Worker) orphanLoop(ctx context.Context) {
-	every := w.cfg.VerifyInterval
+	every := min(w.cfg.VerifyInterval, orphansEvery)
 	if every == 0 {
 		every = orphansEvery
 	}

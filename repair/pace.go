@@ -10,15 +10,15 @@ import (
 	"objstore/shard"
 )
 
-// pacer spaces out what checks read of each drive. A drive that is behind delays only work on itself, as far as there are
+// driveClocks spaces out what checks read of each drive. A drive that is behind delays only work on itself, as far as there are
 // slots for others. It holds one time for each drive that was ever asked.
-type pacer struct {
+type driveClocks struct {
 	mu   sync.Mutex
 	free map[ident.Drive]time.Time // when the work that was booked on the drive will be through
 }
 
 // book reserves the drive for this long and returns how long it is until then.
-func (p *pacer) book(d ident.Drive, cost time.Duration, now time.Time) time.Duration {
+func (p *driveClocks) book(d ident.Drive, cost time.Duration, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.free == nil {
@@ -35,10 +35,11 @@ func (p *pacer) book(d ident.Drive, cost time.Duration, now time.Time) time.Dura
 // pace waits so that what is read of a drive stays below this share of its rate; false when ctx ended. Each shard costs a
 // block at least.
 func (w *Worker) pace(ctx context.Context, d ident.Drive, bytes int64, share float64) bool {
-	if w.cfg.VerifyRate <= 0 {
+	rate := w.scrubRate()
+	if rate <= 0 {
 		return ctx.Err() == nil
 	}
-	cost := float64(max(bytes, shard.BlockSize)) / (float64(w.cfg.VerifyRate) * share) * float64(time.Second)
+	cost := float64(max(bytes, shard.BlockSize)) / (rate * share) * float64(time.Second)
 	return retry.Pause(ctx, w.paces.book(d, time.Duration(cost), time.Now()))
 }
 
@@ -48,7 +49,7 @@ const whole = 1.0
 // share is this node's part of each drive's rate. The nodes that are scrubbing divide the rate equally, so a single busy
 // group gets all of it. If it is not known who is scrubbing, every group has an equal part.
 func (w *Worker) share(ctx context.Context) float64 {
-	if w.cfg.VerifyRate <= 0 {
+	if w.scrubRate() <= 0 {
 		return whole
 	}
 	if st := w.clusterStatus(ctx); !st.incomplete {

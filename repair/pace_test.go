@@ -91,7 +91,7 @@ func TestShardsThatCouldNotBeCheckedAreCountedApart(t *testing.T) {
 }
 
 func TestABookedDriveDelaysOnlyItself(t *testing.T) {
-	var p pacer
+	var p driveClocks
 	now := time.Now()
 	for i, c := range []struct {
 		drive      ident.Drive

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"encoding/binary"
 	"slices"
 	"sync"
 	"time"
@@ -42,6 +43,9 @@ func (w *Worker) ServeStatus(context.Context, wire.Peer, []byte) ([]byte, error)
 	if w.deps.FillPercent != nil {
 		fill = []byte{byte(w.deps.FillPercent())}
 	}
+	if fill != nil && w.deps.LocalDrives != nil {
+		fill = binary.LittleEndian.AppendUint64(fill, uint64(scrubBytes(w.deps.LocalDrives())))
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if short {
@@ -81,6 +85,7 @@ func (w *Worker) clusterStatus(ctx context.Context) clusterStatus {
 	}
 	st = clusterStatus{}
 	var mu sync.Mutex
+	var fullest int64
 	eachNode(w.deps.Source.View(), func(node ident.Node) {
 		if !w.deps.Alive(node) {
 			return
@@ -99,10 +104,14 @@ func (w *Worker) clusterStatus(ctx context.Context) clusterStatus {
 		if len(reply) > 1 {
 			st.fillPercent = max(st.fillPercent, int(reply[1]))
 		}
+		if len(reply) >= 10 {
+			fullest = max(fullest, int64(binary.LittleEndian.Uint64(reply[2:])))
+		}
 		if node != w.cfg.Self && reply[0]&statusScrubbing != 0 {
 			st.scrubbers++
 		}
 	})
+	w.scrubBytes.Store(fullest)
 	st.polled = time.Now()
 	return st
 }

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"math/bits"
 
 	"objstore/erasure"
 	"objstore/internal/blob"
@@ -44,6 +45,11 @@ func (w *Worker) tryRow(ctx context.Context, j *job, o *outcome) error {
 	if there || err != nil {
 		return err
 	}
+	stream, ok := w.pacer.acquire(ctx, w.rowClass(row))
+	if !ok {
+		return blob.Ended(ctx, "repair.row")
+	}
+	defer stream.release()
 	done, err := w.reserve(ctx, geo)
 	if err != nil {
 		return err
@@ -52,6 +58,16 @@ func (w *Worker) tryRow(ctx context.Context, j *job, o *outcome) error {
 	b := &metadata.BlobRef{Blob: row.Blob, Bucket: row.Bucket, Key: row.Key, Version: row.Version,
 		Part: row.Part, UploadID: row.UploadID}
 	var rb read.Rebuild
+	charge := func() {
+		stream.charge(rb.Fetched, rb.Fetched, 1)
+		rb.Fetched = 0
+	}
+	defer charge()
+	rb.Between = func(ctx context.Context, left int64) error {
+		charge()
+		stream.yield(ctx, left, callTimeout)
+		return nil
+	}
 	if err = w.rebuild(ctx, &rb, j.group, b, ref, ep); rb.TargetErr != nil {
 		w.note(ctx, d.ID, blob.Writes, rb.TargetErr)
 	}
@@ -65,6 +81,16 @@ func (w *Worker) tryRow(ctx context.Context, j *job, o *outcome) error {
 		o.ended = &metadata.RepairOutcome{Blob: row.Blob.ID, Index: row.Index, State: metadata.RepairLost}
 	}
 	return err
+}
+
+// rowClass is classOf for a repair row, whose blob may also have shards on failed drives.
+func (w *Worker) rowClass(row *metadata.RepairRow) int32 {
+	v := w.deps.Source.View()
+	lost := row.Blob.Missing | 1<<row.Index
+	if int(row.Blob.PG) < len(v.PGs) {
+		lost |= failedSlots(v, &v.PGs[row.Blob.PG])
+	}
+	return int32(max(int(row.Blob.M)-bits.OnesCount32(lost), 0))
 }
 
 // landed asks the drive whether it has the shard as it was committed. While somebody writes it, the row waits: a put whose last shards

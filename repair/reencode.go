@@ -25,7 +25,7 @@ const (
 	reencodeSpan = 16 << 20
 	// A blob above reencodeAlone bytes has its node to itself, so that it ends within maxMoveCall.
 	reencodeAlone = 1 << 30
-	// maxReencodePause bounds one wait for the throttle within a blob, whose shards are open meanwhile.
+	// maxReencodePause bounds one wait for the pacer within a blob, whose shards are open meanwhile.
 	maxReencodePause = time.Second
 )
 
@@ -106,13 +106,13 @@ func (m *mover) serveReencode(ctx context.Context, _ wire.Peer, req []byte) ([]b
 			reply.Results[i] = shardResult{State: shardRefused, Why: err.Error()}
 			break
 		}
-		release, ok := m.admitBlob(start, blobs[i].Blob.Size)
-		if !ok {
+		stream, release := m.admitBlob(start, blobs[i].Blob.Size)
+		if stream == nil {
 			break
 		}
 		wg.Go(func() {
 			defer release()
-			if reply.Results[i] = m.reencode(ctx, &blobs[i]); reply.Results[i].State == shardRefused {
+			if reply.Results[i] = m.reencode(ctx, stream, &blobs[i]); reply.Results[i].State == shardRefused {
 				stop()
 			}
 		})
@@ -121,42 +121,41 @@ func (m *mover) serveReencode(ctx context.Context, _ wire.Peer, req []byte) ([]b
 	return json.Marshal(reply)
 }
 
-// admitBlob waits for the throttle, and for room in the part of the engine's memory that clients
-// can spare. It reports false if ctx ends first.
-func (m *mover) admitBlob(ctx context.Context, size int64) (release func(), ok bool) {
+// admitBlob waits for the pacer, and for room in the part of the engine's memory that clients
+// can spare. It returns nil if ctx ends first.
+func (m *mover) admitBlob(ctx context.Context, size int64) (_ *stream, release func()) {
 	if size > reencodeAlone {
 		size = m.w.cfg.ReencodeBytes
 	} else {
 		size = min(size, reencodeSpan, m.w.cfg.ReencodeBytes)
 	}
 	if m.reencodeRoom.Acquire(ctx, size) != nil {
-		return nil, false
+		return nil, nil
 	}
-	done, ok := m.throttle.acquire(ctx)
+	stream, ok := m.w.pacer.acquire(ctx, classIntact)
 	if !ok {
 		m.reencodeRoom.Release(size)
-		return nil, false
+		return nil, nil
 	}
-	return func() {
-		done()
+	return stream, func() {
+		stream.release()
 		m.reencodeRoom.Release(size)
-	}, true
+	}
 }
 
-// reencode replaces one blob, within the throttle.
-func (m *mover) reencode(ctx context.Context, b *metadata.BlobRef) shardResult {
-	began, left := time.Now(), b.Blob.Size
+// reencode replaces one blob, at the pace of its stream.
+func (m *mover) reencode(ctx context.Context, stream *stream, b *metadata.BlobRef) shardResult {
+	left := b.Blob.Size
 	err := m.w.deps.Reencode(ctx, b, func(n int64) error {
-		m.throttle.charge(began, n, n, 1)
+		stream.charge(n, n, 1)
 		left -= n
-		m.throttle.waitWithin(ctx, left, maxReencodePause)
-		began = time.Now()
+		stream.yield(ctx, left, maxReencodePause)
 		return m.interruption(ctx, profileOf(&b.Blob))
 	})
 	if err != nil {
 		left = 0 // it is not known to have been read
 	}
-	m.throttle.charge(began, left, left, 1)
+	stream.charge(left, left, 1)
 	switch {
 	case err == nil:
 		m.w.Metrics.ReencodedBytes.Add(b.Blob.Size)

@@ -3,7 +3,8 @@
 // a reference (orphan.go). locate.go finds a shard whose slot is moving, misplaced.go deletes the copies that moves left
 // behind, sweep.go says when to look for them, and deletion.go says whether anything may be deleted.
 // inventory.go compares one drive with what it ought to have, pace.go keeps checks within the rate of
-// each drive. queue.go chooses the rows that are due, propose.go writes what came of them in batches, and
+// each drive, and scrubrate.go derives it. pacer.go has background work yield to clients.
+// queue.go chooses the rows that are due, propose.go writes what came of them in batches, and
 // health.go says which errors are expected. scan.go runs the scrub, orphan and garbage passes and resumes them
 // from cursors (cursorfile.go). readers.go asks the gateways for their read leases, and peers.go for their status.
 // move*.go carry out the moves of placement group slots; move.go has their map. lifecycle*.go count the usage of
@@ -35,6 +36,7 @@ import (
 	"objstore/metadata"
 	"objstore/metadata/router"
 	"objstore/shard"
+	"objstore/shard/store"
 )
 
 // Limits of one node's repair.
@@ -62,9 +64,9 @@ type Config struct {
 	Concurrency    int           // shards rebuilt at a time
 	CommitAge      time.Duration // a row that came from a commit is left alone for this long (PROTOCOLS D: 30 s)
 	GarbageGrace   time.Duration // between a delete and the removal of its shards, unless space is short (PROTOCOLS D: 15 min)
-	VerifyInterval time.Duration // between two verify passes over a group, and two looks for orphans; 0 is never, and orphansEvery
+	VerifyInterval time.Duration // between the starts of two verify passes over a group; 0 is never
 	VerifyRate     int64         // bytes per second of shards that the background check has read from each drive; 0 is no limit
-	MoveRate       int64         // bytes per second that moves to this node may read; 0 is no limit, and no yielding to clients
+	MoveRate       int64         // bytes per second that moves and rebuilds on this node may read; 0 is no limit, and no yielding to clients
 	ReencodeBytes  int64         // of blobs that this node has in memory for re-encoding, roughly; 0 is no limit
 
 	LifecycleInterval time.Duration // between two lifecycle passes over a bucket; 0 is never
@@ -99,8 +101,16 @@ type Deps struct {
 	Cursors CursorStore
 	// FenceDeletes makes a local drive refuse deletes from older maps. If it is nil, this node accepts no moves.
 	FenceDeletes func(drive ident.Drive, epoch uint64) error
-	// ClientsIdle is how long this node has served no S3 request. It may be nil.
+	// ClientsIdle is not used.
+	//
+	// Deprecated: set ClientLoad.
 	ClientsIdle func() time.Duration
+	// ClientLoad is the mean number of client operations that this node has recently had in flight.
+	// If it is nil, background work does not yield.
+	ClientLoad func() float64
+	// LocalDrives describes this node's drives. If it is set and VerifyRate is 0, the scrub derives its
+	// rate from the stored bytes.
+	LocalDrives func() []store.Status
 	// Reencode is object.Engine.Reencode. If it is nil, this node re-encodes nothing.
 	Reencode func(ctx context.Context, old *metadata.BlobRef, pace func(n int64) error) error
 	// DriveHealth is from object.Engine.DriveHealth. If it is nil, the worker has a table of its own.
@@ -128,7 +138,8 @@ type Worker struct {
 	room     *semaphore.Weighted // bytes of the pool's registered region
 	kicks    struct{ repair, garbage chan struct{} }
 	outcomes chan outcome
-	paces    pacer // of drives that are checked
+	pacer    *pacer
+	paces    driveClocks // of drives that are checked
 
 	collectors scanners[ident.Group, *collector]
 	scrubbers  scanners[ident.Group, *scrubber]
@@ -136,6 +147,7 @@ type Worker struct {
 	sweepers   scanners[ident.Drive, *sweeper]
 	kicked     atomic.Int64        // calls of Kick
 	scrubbing  atomic.Int32        // scrubbers that are reading shards
+	scrubBytes atomic.Int64        // of the cluster's fullest drive, by the latest poll
 	scrubSlots *semaphore.Weighted // shared by all scrubbers
 	status     chan clusterStatus  // holds the latest poll, except while a caller uses or renews it
 
@@ -186,6 +198,7 @@ func New(cfg Config, deps Deps) *Worker {
 	w.kicks.repair, w.kicks.garbage = make(chan struct{}, 1), make(chan struct{}, 1)
 	w.scrubSlots, w.status = semaphore.NewWeighted(maxScrubParallel), make(chan clusterStatus, 1)
 	w.status <- clusterStatus{}
+	w.pacer = newPacer(cfg, deps.ClientLoad)
 	w.mover = newMover(w)
 	w.mu.retry = map[rowID]backoff{}
 	w.mu.flight = map[rowID]struct{}{}

@@ -15,9 +15,10 @@ import (
 )
 
 const (
-	// A node checks, or waits to check, two shards for each drive of the cluster at a time, within these limits.
+	// A node checks, or waits to check, so many shards for each drive of the cluster at a time, within these limits.
+	scrubsPerDrive   = 4
 	verifyParallel   = 8
-	maxScrubParallel = 256
+	maxScrubParallel = 2048
 
 	// The cursor advances once for each page, so the page size adapts until a page takes about scrubPageTime.
 	firstScrubPage = 16 // blobs
@@ -32,17 +33,19 @@ type scrubber struct {
 	w        *Worker
 	group    ident.Group
 	pageSize int
+	elected  time.Time
 	mu       struct {
 		sync.Mutex
-		since time.Time     // start of the last complete pass, or of the first
-		took  time.Duration // by the last complete pass; 0 before it
+		since  time.Time     // start of the last complete pass, or of the first
+		took   time.Duration // by the last complete pass; 0 before it
+		worked time.Duration // the part of took since elected
 	}
 }
 
 // verifyRound starts a round for each group that this node leads.
 func (w *Worker) verifyRound(ctx context.Context) time.Duration {
 	w.scrubbers.update(ctx, w.deps.Leads(), func(g ident.Group) *scrubber {
-		s := &scrubber{w: w, group: g, pageSize: firstScrubPage}
+		s := &scrubber{w: w, group: g, pageSize: firstScrubPage, elected: time.Now()}
 		s.mu.since = time.Now()
 		if c := w.deps.Cursors.Load(s.name()); !c.Began.IsZero() && (len(c.After) > 0 || time.Since(c.Ended) < w.cfg.VerifyInterval) {
 			s.mu.since = c.Began
@@ -64,7 +67,9 @@ func (w *Worker) ScrubEnded(g ident.Group) time.Time {
 // round continues the group's pass, or starts one if it is due.
 func (s *scrubber) round(ctx context.Context) {
 	w, started := s.w, false
-	ended := w.scan(ctx, s.name(), w.cfg.VerifyInterval, func(after []byte) ([]byte, bool) {
+	last := w.deps.Cursors.Load(s.name())
+	rest := w.cfg.VerifyInterval - max(last.Ended.Sub(last.Began), 0)
+	ended := w.scan(ctx, s.name(), rest, func(after []byte) ([]byte, bool) {
 		if !started {
 			started = true
 			w.scrubbing.Add(1)
@@ -79,6 +84,7 @@ func (s *scrubber) round(ctx context.Context) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.mu.since, s.mu.took = c.Began, c.Ended.Sub(c.Began)
+		s.mu.worked = min(s.mu.took, time.Since(s.elected))
 	}
 }
 
@@ -113,7 +119,7 @@ func (w *Worker) VerifyLag() (took, oldest time.Duration) {
 func (w *Worker) verifyPage(ctx context.Context, g ident.Group, blobs []metadata.BlobRef) bool {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	slot := int64(maxScrubParallel / min(max(2*len(w.deps.Source.View().Drives), verifyParallel), maxScrubParallel))
+	slot := int64(maxScrubParallel / min(max(scrubsPerDrive*len(w.deps.Source.View().Drives), verifyParallel), maxScrubParallel))
 	for i := range blobs {
 		b := &blobs[i]
 		geo, err := geometry(&b.Blob)

@@ -8,6 +8,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/blob/clientload"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/shard"
@@ -28,6 +29,7 @@ type Drives struct {
 	Count       func(transport, op string, bytes int, took time.Duration) // each shard byte once
 	OnEvent     func(Event)                                               // must not block
 	SyncTimeout time.Duration
+	Load        *clientload.Meter // may be nil
 
 	Codecs erasure.Codecs
 }

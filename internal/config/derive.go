@@ -44,17 +44,25 @@ const (
 	maxInflightBytes  = gib
 )
 
-// RepairBufferBytes is the size of a node's buffer pool for repair.
-const RepairBufferBytes = 48 * mib
+// Background work has enough streams to keep the cores or the drives busy, whichever are fewer.
+const (
+	baseRepairBytes   = 48 * mib // also the least
+	repairStreamBytes = 16 * mib // the most that one stream uses
+	minRepairStreams  = 16
+	maxRepairStreams  = 256
+	streamsPerCore    = 2
+	streamsPerDrive   = 8
+)
 
 // Memory that has no setting.
 const (
 	driveBufferBytes  = 56 * mib // per drive, outside the Go heap
 	heapBaseBytes     = 64 * mib
-	heapDriveBytes    = 96 * mib                  // memtables and indexes, with room for garbage
-	heapRequestBytes  = 384 * kib                 // a request and its connections to the client and to peers
-	queueBytes        = 16 * mib                  // pinned queues, per port and use
-	poolOverheadBytes = RepairBufferBytes + 2*mib // repair, and the RDMA transport's probe buffers
+	heapDriveBytes    = 96 * mib  // memtables and indexes, with room for garbage
+	heapRequestBytes  = 384 * kib // a request and its connections to the client and to peers
+	queueBytes        = 16 * mib  // pinned queues, per port and use
+	probeBytes        = 2 * mib   // of the RDMA transport
+	poolOverheadBytes = baseRepairBytes + probeBytes
 
 	basePinnedBytes     = basePutBytes + baseGetBytes + 2*baseShardBytes + poolOverheadBytes + baseStagingBytes
 	minDerivedPoolBytes = (basePutBytes+baseGetBytes+2*baseShardBytes)*int64(minScale)/int64(scaleOne) + poolOverheadBytes
@@ -69,6 +77,10 @@ func (s *Settings) Derive(m Machine) *Settings {
 	m.AvailableBytes = max(m.AvailableBytes-m.AvailableBytes%(2*mib), min(m.AvailableBytes, 1)) // 0 would mean unknown
 	out.machine = &m
 	p := newPlan(&out)
+	if s.auto.streams {
+		streams := min(streamsPerCore*m.Cores, streamsPerDrive*m.Drives)
+		out.RepairConcurrency = min(max(streams, minRepairStreams), maxRepairStreams)
+	}
 
 	budget := m.usableBytes() / 4 * 3 // the rest is for the kernel: sockets and page cache
 	inMemory := largestScale(p.targetScale(), func(c scale) bool {
@@ -145,7 +157,11 @@ func (p plan) targetScale() scale {
 	return max(min(byLinks, byCores, byDrives, maxScale), minScale)
 }
 
+// RepairBufferBytes returns the size of the node's buffer pool for repair.
+func (s *Settings) RepairBufferBytes() int64 { return max(s.repairBytes, baseRepairBytes) }
+
 func (p plan) sizeBuffers(c scale) {
+	p.repairBytes = min(c.times(baseRepairBytes), int64(p.RepairConcurrency)*repairStreamBytes)
 	if p.auto.put {
 		p.PutBufferBytes = min(c.times(basePutBytes), maxBufferBytes)
 	}
@@ -242,7 +258,7 @@ func (p plan) waitingBytes() int64 {
 
 // poolDemandBytes counts the shard buffers twice: received and offered shards have separate pools.
 func (p plan) poolDemandBytes() int64 {
-	return p.PutBufferBytes + p.GetBufferBytes + 2*p.ShardBufferBytes + poolOverheadBytes
+	return p.PutBufferBytes + p.GetBufferBytes + 2*p.ShardBufferBytes + p.RepairBufferBytes() + probeBytes
 }
 
 // totalBytes is the node's memory with every buffer in use.
@@ -254,7 +270,7 @@ func (p plan) totalBytes() int64 {
 	if p.RDMAInternode {
 		return total + p.RDMAPoolBytes
 	}
-	return total + p.PutBufferBytes + p.GetBufferBytes + p.ShardBufferBytes + RepairBufferBytes
+	return total + p.PutBufferBytes + p.GetBufferBytes + p.ShardBufferBytes + p.RepairBufferBytes()
 }
 
 // overPinnedShareBytes is by how much the derived pool and staging memory exceed their share of the machine. The share is

@@ -109,6 +109,11 @@ func autoBytesEntry(name string, p *int64, lo, hi, unit int64, help string) entr
 	}, FormatSize)
 }
 
+// capEntry is an optional limit in bytes. The word auto is stored as the given value.
+func capEntry(name string, p *int64, auto, lo, hi int64, help string) entry {
+	return bindAuto(bytesEntry(name, p, 0, lo, hi, help), p, auto, parse.SizeIn(lo, hi, 1), FormatSize)
+}
+
 func durationEntry(name string, p *time.Duration, def, lo, hi time.Duration, help string) entry {
 	format := parse.FormatDuration
 	e := entry{name: name, kind: "duration", def: format(def), bounds: format(lo) + ".." + format(hi), help: help}

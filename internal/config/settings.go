@@ -102,8 +102,8 @@ type Settings struct {
 	DirectIO          string        // auto, on, off
 	DirectReads       bool
 	VerifyInterval    time.Duration
-	VerifyRateBytes   int64 // bytes per second and drive
-	MoveRateBytes     int64 // bytes per second and node; 0 is no limit
+	VerifyRateBytes   int64 // bytes per second and drive; 0 is auto
+	MoveRateBytes     int64 // bytes per second and node; Unlimited is auto, and 0 is no pacing at all
 	RepairConcurrency int
 	RebuildAfter      time.Duration // 0 is off
 	RepairAge         time.Duration // least age of a repair row that came from a commit

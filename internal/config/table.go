@@ -165,14 +165,14 @@ func driveTable(s *Settings) []entry {
 
 func backgroundTable(s *Settings) []entry {
 	return []entry{
-		durationEntry("OBJ_VERIFY_INTERVAL", &s.VerifyInterval, 24*time.Hour, 0, 365*24*time.Hour,
+		durationEntry("OBJ_VERIFY_INTERVAL", &s.VerifyInterval, 7*24*time.Hour, 0, 365*24*time.Hour,
 			"How often the background scrub reads and checks every shard. 0 turns it off."),
-		bytesEntry("OBJ_VERIFY_RATE_BYTES", &s.VerifyRateBytes, 32*mib, 64*kib, 100*gib,
-			"Bytes per second that the scrub reads from each drive."),
-		bytesEntry("OBJ_MOVE_RATE_BYTES", &s.MoveRateBytes, 2*gib, 0, 100*gib,
-			"Bytes per second that rebuilds, drains and rebalancing may read to fill this node's drives. What the node re-encodes counts too. They all slow down while clients are active. 0 removes the rate limit and this slowdown."),
-		intEntry("OBJ_REPAIR_CONCURRENCY", &s.RepairConcurrency, 16, 1, 256,
-			"Number of blobs (object bodies or parts) that a node repairs at once."),
+		capEntry("OBJ_VERIFY_RATE_BYTES", &s.VerifyRateBytes, 0, 64*kib, 100*gib,
+			"Bytes per second that the scrub or a drive check may read from each drive. With `auto`, the scrub reads fast enough for its interval, and a drive check has no cap."),
+		capEntry("OBJ_MOVE_RATE_BYTES", &s.MoveRateBytes, Unlimited, 0, 100*gib,
+			"Bytes per second that rebuilds, drains and rebalancing may read to fill this node's drives. What the node re-encodes counts too. `auto` sets no cap. 0 sets none either, and also stops background work from yielding to clients."),
+		s.derivable(&s.auto.streams, intEntry("OBJ_REPAIR_CONCURRENCY", &s.RepairConcurrency, minRepairStreams, 1, maxRepairStreams,
+			"Number of shards that an idle node rebuilds, moves or checks at once. `auto` is 2 for each core or 8 for each drive, whichever is less, but at least 16.")),
 		durationEntry("OBJ_REPAIR_AGE", &s.RepairAge, 30*time.Second, 0, 24*time.Hour,
 			"Minimum delay before repair rebuilds the shards that an upload left missing."),
 		durationOrOffEntry("OBJ_REBUILD_AFTER", &s.RebuildAfter, 30*time.Minute, time.Second, 365*24*time.Hour,

@@ -64,6 +64,8 @@ const (
 
 // The features of level 5.
 const (
+	ClientLoad = 5 // a busy gateway tells the other nodes of its load
+
 	SevenReplicas = 5 // metadata has seven replicas with three parity shards
 	SafeGrowth    = 5 // racks keep counting when a label is missing, and their limits follow their sizes
 	DrivePaths    = 5 // a drive's path follows its mount point

@@ -78,7 +78,7 @@ const (
 
 	MethodMoveShards   Method = 46 // copy or rebuild shards onto the called node's drives (repair)
 	MethodMoveProgress Method = 47 // the progress of moves in the groups that the called node leads (repair)
-	MethodMoveYield    Method = 48 // whether the called node is serving S3 requests, to which moves yield (repair)
+	MethodMoveYield    Method = 48 // the called node's client load; only releases up to 0.4 ask (repair)
 	MethodReencode     Method = 49 // replace blobs by blobs of the default profile; needs format.Reencoding (repair)
 
 	MethodAddDrive   Method = 52 // add a folder of the called node as a drive (admin)
@@ -97,6 +97,8 @@ const (
 	MethodStart    Method = 63 // which start of the caller the called node accepts, and a claim to replace it (membership)
 
 	MethodKeyRotation Method = 72 // the called node saves the keys of a rotation's step, and reports them (keyrotation)
+
+	MethodClientLoad Method = 74 // one-way: what the sender's clients ask of the receiver; needs format.ClientLoad
 
 	MethodOutliers Method = 76 // the caller's measurements; the reply lists the slow drives and nodes (outlier)
 

@@ -90,6 +90,7 @@ func (x *Placing) start(jobs []placeJob) {
 func (x *Placing) runBatch(jobs []placeJob) {
 	began := time.Now()
 	defer x.watch(jobs, began)()
+	defer x.r.Drives.Load.Add(x.orders, began, int(jobs[0].run.Source.g.K))
 	placed := x.placeBatch(jobs)
 	for _, job := range jobs {
 		if !placed {

@@ -88,6 +88,7 @@ func (s *Slice) byNode(buf []byte) (nodes []*nodeReads) {
 // keeps a reference to buf, and neither the buffer nor s.reads may be used any more.
 func (s *Slice) askNodes(parent context.Context, buf *blob.Buffer, nodes []*nodeReads) bool {
 	cfg, began := &s.r.Config, time.Now()
+	defer cfg.Drives.Load.Add(parent, began, 1)
 	ctx, cancel := context.WithTimeout(parent, cfg.ReadTimeout)
 	defer cancel()
 	done := make(chan struct{}, len(nodes))

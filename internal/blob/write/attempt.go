@@ -132,6 +132,7 @@ func (a *attempt) quorumLost() bool     { return a.acks()+a.open < a.quorum() }
 
 // await waits for all shards, or for the write quorum once the others' grace has ended.
 func (a *attempt) await(ctx context.Context) error {
+	defer a.Drives.Load.Add(ctx, time.Now(), 1)
 	var lagging time.Time // when the shards after the first k count as stalled
 	stall, quorum := time.Now().Add(a.WriteIdle+a.GraceMax), a.quorum()
 	timer := time.NewTimer(time.Until(stall))

@@ -31,6 +31,9 @@ func (s *Service) ownStatus() condition.Report {
 	if s.deps.Slow != nil {
 		st.Slow = s.deps.Slow()
 	}
+	if s.deps.Scrub != nil {
+		st.ScrubBehind = s.deps.Scrub()
+	}
 	st.Delivering = s.deps.Backlogs != nil && s.deps.Backlogs.Delivering()
 	st.Proxies = s.deps.Proxies()
 	st.Reaches, st.Broken = describeLinks(s.deps.Links(), time.Now())

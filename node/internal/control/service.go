@@ -94,6 +94,7 @@ type Deps struct {
 	S3RDMA       func() admin.S3RDMAInfo
 	Links        func() []transport.Link
 	Slow         func() []outlier.Slow // may be nil
+	Scrub        func() string         // why the scrub is behind; may be nil
 	Twins        func() []startguard.Twin
 	S3Failing    func() int
 	S3Throttled  func() int

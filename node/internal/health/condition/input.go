@@ -56,6 +56,8 @@ type Report struct {
 	Failing int `json:"failing,omitempty"`
 	// Throttled is the same for 503 SlowDown, which Failing leaves out.
 	Throttled int `json:"throttled,omitempty"`
+	// ScrubBehind says why the node's scrub does not keep its interval.
+	ScrubBehind string `json:"scrub_behind,omitempty"`
 	// Proxies has the peers whose requests a policy condition could not judge properly.
 	Proxies []forwarded.Warning `json:"proxies,omitempty"`
 	// KeyProblem says why the node cannot use the default master key.

@@ -53,6 +53,17 @@ func (a *advisor) throttling() []finding {
 		say("If this lasts, check the log of %s for the user and the limit.", nodes))}
 }
 
+// scrubNotices names the nodes whose scrub does not keep its interval.
+func (a *advisor) scrubNotices() []finding {
+	late := slices.DeleteFunc(a.members(), func(id ident.Node) bool { return a.in.Reports[id].ScrubBehind == "" })
+	if len(late) == 0 {
+		return nil
+	}
+	nodes := enumerate("node", a.names(late))
+	return []finding{notice(admin.KindScrub, nodes, "the scrub is behind on "+nodes+": "+a.in.Reports[late[0]].ScrubBehind,
+		say("Raise OBJ_VERIFY_RATE_BYTES or OBJ_VERIFY_INTERVAL on every node."))}
+}
+
 // notices returns what needs attention without being a fault.
 func (a *advisor) notices() (notices []finding) {
 	notices = append(a.roomNotices(), a.throttling()...)
@@ -74,7 +85,7 @@ func (a *advisor) notices() (notices []finding) {
 		notices = append(notices, notice(admin.KindNearlyFull, enumerate("drive", ids), describe("drive", ids, "nearly full, with less than 15 % free"),
 			say("Delete objects, or make room in the file system.")))
 	}
-	return slices.Concat(notices, a.layoutNotices(), a.policyNotices(), a.proxyNotices(), a.providerNotices(), a.sealingNotices(), a.rotationNotices())
+	return slices.Concat(notices, a.scrubNotices(), a.layoutNotices(), a.policyNotices(), a.proxyNotices(), a.providerNotices(), a.sealingNotices(), a.rotationNotices())
 }
 
 // layoutNotices describes the operator's choices that keep data from moving, and the drains that have ended.

@@ -150,7 +150,7 @@ func (r *RDMA) open(s *config.Settings) error {
 		r.cfg.Metrics.Fallback(reason.String(), 0)
 	}
 	r.divide(int64(mem.Len()-rdma.Reserved), map[string]int64{PoolObject: s.PutBufferBytes + s.GetBufferBytes, PoolShards: s.ShardBufferBytes,
-		PoolOffers: s.ShardBufferBytes, PoolRepair: config.RepairBufferBytes})
+		PoolOffers: s.ShardBufferBytes, PoolRepair: s.RepairBufferBytes()})
 	if r.fabric, err = rdma.New(cfg); err != nil {
 		return errors.Join(err, mem.Close())
 	}

@@ -23,7 +23,7 @@ func newPools(s *config.Settings, r *rdmasetup.RDMA) map[string]*shard.Pool {
 	}
 	add(rdmasetup.PoolShards, s.ShardBufferBytes)
 	add(rdmasetup.PoolObject, s.PutBufferBytes+s.GetBufferBytes)
-	add(rdmasetup.PoolRepair, config.RepairBufferBytes)
+	add(rdmasetup.PoolRepair, s.RepairBufferBytes())
 	return pools
 }
 

@@ -1,0 +1,253 @@
+package repair
+
+import (
+	"context"
+	"math"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"objstore/cluster"
+	"objstore/internal/base/retry"
+	"objstore/internal/ident"
+	"objstore/internal/wire"
+)
+
+const (
+	clientsPerStream = 3 // client operations in flight, which leaves a quarter to background work
+	coresPerStream   = 8 // for the streams that a node runs under any load
+
+	maxPieceTime = 100 * time.Millisecond // besides its bytes; a piece that took longer waited for a fault
+	timeCredit   = 50 * time.Millisecond  // of unused time that later pieces may use
+	reviewEvery  = time.Second            // the longest wait before the load is read again
+)
+
+// pacer decides when a node's background work runs: rebuilds, refills, moves, re-encoding and drive
+// checks. A fixed rate would be too slow for large nodes and too fast for small ones. The pacer
+// limits the work in flight instead, because drives, links and cores divide themselves among
+// whatever is in flight.
+//
+// A stream works on one shard, piece by piece, and needs a turn for each piece. The allowance is the
+// mean number of turns. With an allowance of 0.25, for example, a piece of 10 ms is followed by a
+// pause of 30 ms.
+//
+// Invariant: the allowance is never 0. A turn goes first to a stream that has begun, because it holds
+// memory and a writer, and then to the shard with the least parity left.
+type pacer struct {
+	most  float64 // streams of an idle node
+	least float64
+	rate  float64        // Config.MoveRate
+	load  func() float64 // Deps.ClientLoad
+
+	mu struct {
+		sync.Mutex
+		running   int
+		waiting   []*stream // in the order of their turns; each has a goroutine
+		timeFree  time.Time // when the time of the pieces so far is paid for
+		bytesFree time.Time // the same for their bytes
+		timer     *time.Timer
+	}
+}
+
+// stream is the work on one shard or blob. Only one goroutine uses it.
+type stream struct {
+	p      *pacer
+	class  int32
+	capped bool // Config.MoveRate applies
+	turn   chan struct{}
+	began  time.Time // of the work that has not been charged
+}
+
+// classBegun goes before the class of any shard.
+const classBegun = math.MinInt32
+
+func newPacer(cfg Config, load func() float64) *pacer {
+	if load == nil || cfg.MoveRate <= 0 {
+		load = func() float64 { return 0 }
+	}
+	least := float64(min(runtime.GOMAXPROCS(0), cfg.Concurrency)) / coresPerStream
+	return &pacer{most: float64(cfg.Concurrency), least: least, rate: float64(cfg.MoveRate), load: load}
+}
+
+// allowance returns the mean number of streams that may work now. It falls as clients take up the
+// idle hardware. Beyond that point clients only queue, and it rises with them to keep its quarter.
+func (p *pacer) allowance() float64 {
+	quarter := p.load() / clientsPerStream
+	spare := p.least * p.least / quarter // infinite without load
+	return max(min(spare, p.most), min(quarter, p.most/(clientsPerStream+1)))
+}
+
+// acquire waits for the first turn of a stream that writes shards. class is the parity that is
+// left, as classOf gives it. It reports false if ctx ends first.
+func (p *pacer) acquire(ctx context.Context, class int32) (*stream, bool) {
+	return p.start(ctx, &stream{class: class, capped: true})
+}
+
+// acquireCheck is acquire for a stream that only reads. Such work has its own byte cap.
+func (p *pacer) acquireCheck(ctx context.Context, class int32) (*stream, bool) {
+	return p.start(ctx, &stream{class: class})
+}
+
+func (p *pacer) start(ctx context.Context, s *stream) (*stream, bool) {
+	s.p, s.turn = p, make(chan struct{}, 1)
+	s.await(ctx)
+	if ctx.Err() != nil {
+		p.endTurn()
+		return nil, false
+	}
+	return s, true
+}
+
+// await gives up the stream's turn, if it has one, and waits for the next. If ctx ends first, it
+// takes a turn out of order.
+func (s *stream) await(ctx context.Context) {
+	p := s.p
+	p.mu.Lock()
+	if !s.began.IsZero() {
+		s.class = classBegun
+		p.mu.running--
+	}
+	i := len(p.mu.waiting)
+	for i > 0 && p.mu.waiting[i-1].class > s.class {
+		i--
+	}
+	p.mu.waiting = slices.Insert(p.mu.waiting, i, s)
+	p.dispatchLocked()
+	p.mu.Unlock()
+	select {
+	case <-s.turn:
+	case <-ctx.Done():
+		p.mu.Lock()
+		if i := slices.Index(p.mu.waiting, s); i >= 0 {
+			p.grantLocked(i)
+		}
+		p.mu.Unlock()
+		<-s.turn
+	}
+	s.began = time.Now()
+}
+
+// dispatchLocked hands out the turns that are due, and sets the timer for the next.
+func (p *pacer) dispatchLocked() {
+	now, allowance := time.Now(), p.allowance()
+	for i := 0; i < len(p.mu.waiting) && float64(p.mu.running) < allowance && !now.Before(p.mu.timeFree); {
+		if p.mu.waiting[i].capped && now.Before(p.mu.bytesFree) {
+			i++
+		} else {
+			p.grantLocked(i)
+		}
+	}
+	if len(p.mu.waiting) == 0 {
+		return
+	}
+	wait := reviewEvery
+	for _, free := range []time.Time{p.mu.timeFree, p.mu.bytesFree} {
+		if free.After(now) {
+			wait = min(wait, free.Sub(now))
+		}
+	}
+	if p.mu.timer != nil {
+		p.mu.timer.Reset(wait)
+		return
+	}
+	p.mu.timer = time.AfterFunc(wait, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.dispatchLocked()
+	})
+}
+
+func (p *pacer) grantLocked(i int) {
+	p.mu.running++
+	retry.Signal(p.mu.waiting[i].turn)
+	p.mu.waiting = slices.Delete(p.mu.waiting, i, i+1)
+}
+
+func (p *pacer) endTurn() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.running--
+	p.dispatchLocked()
+}
+
+// charge books the work since the last charge. It has read fetched bytes from other drives, and
+// handled so many bytes in all. weight multiplies its cost.
+func (s *stream) charge(fetched, handled int64, weight float64) {
+	p, began := s.p, s.began
+	s.began = time.Now()
+	if p.rate <= 0 {
+		return
+	}
+	book := func(free *time.Time, earliest time.Time, seconds float64) {
+		if free.Before(earliest) {
+			*free = earliest
+		}
+		*free = free.Add(time.Duration(seconds * weight * float64(time.Second)))
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if fetched > 0 {
+		book(&p.mu.bytesFree, began, float64(fetched)/p.rate)
+	}
+	if allowance := p.allowance(); allowance < p.most || weight > 1 {
+		took := min(s.began.Sub(began), byLength(maxPieceTime, handled))
+		book(&p.mu.timeFree, began.Add(-timeCredit), took.Seconds()/allowance)
+	}
+}
+
+// yield waits for the turn of the next piece. It waits for limit at most, because the shard's writer
+// is open, and leaves enough of ctx for the bytes that are left. Later streams pay for the rest.
+func (s *stream) yield(ctx context.Context, left int64, limit time.Duration) {
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline)-byLength(rebuildTimeout/2, left))
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	s.await(ctx)
+}
+
+// release ends the stream.
+func (s *stream) release() {
+	s.charge(0, 0, 1)
+	s.p.endTurn()
+}
+
+// partOf returns how many of n parallel operations on one drive may run now. The allowance alone
+// would let all streams of a loaded node work on that drive.
+func (p *pacer) partOf(n int) int { return int(math.Ceil(float64(n) * p.allowance() / p.most)) }
+
+// scanPause is how long a leader rests after a page of rows that took this long.
+func (p *pacer) scanPause(took time.Duration) time.Duration {
+	return time.Duration(float64(min(took, maxPieceTime)) * max(1/p.allowance()-1, 0))
+}
+
+// serveYield is the handler of wire.MethodMoveYield, with which releases up to 0.4 pace their moves.
+func (p *pacer) serveYield(context.Context, wire.Peer, []byte) ([]byte, error) {
+	load := byte(min(p.load(), 1) * math.MaxUint8)
+	return []byte{min(load, 1), load}, nil
+}
+
+// fanIn is the factor by which a node slows its copies, so that no source sends more than one target may receive. It is
+// the number of nodes that copy from this node's busiest source, divided by the number of this node's sources.
+func fanIn(v *cluster.View, self ident.Node) float64 {
+	targets := map[ident.Node]map[ident.Node]bool{} // by source
+	eachMove(v, func(id moveID, pg *cluster.PG, _ *cluster.Move) {
+		if !runnable(v, id) {
+			return
+		}
+		for _, source := range sourcesOf(v, id) {
+			if targets[source.Node] == nil {
+				targets[source.Node] = map[ident.Node]bool{}
+			}
+			targets[source.Node][v.Drives[pg.Drives[id.Slot]].Node] = true
+		}
+	})
+	busiest, sources := 0, 0
+	for _, nodes := range targets {
+		if nodes[self] {
+			busiest, sources = max(busiest, len(nodes)), sources+1
+		}
+	}
+	return max(float64(busiest)/float64(max(sources, 1)), 1)
+}

@@ -1,0 +1,153 @@
+package repair
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"objstore/internal/wire"
+	"objstore/shard/shardtest"
+)
+
+const noCap = math.MaxInt64
+
+// meanStreams keeps a pacer busy with shards of several pieces. It returns the mean number of
+// streams at work, and the most that were open.
+func meanStreams(p *pacer) (mean float64, open int) {
+	const run = 5 * time.Second
+	ctx, cancel := context.WithCancel(context.Background())
+	time.AfterFunc(run, cancel)
+	var worked atomic.Int64
+	var mu sync.Mutex
+	var now int
+	count := func(n int) {
+		mu.Lock()
+		defer mu.Unlock()
+		now += n
+		open = max(open, now)
+	}
+	var wg sync.WaitGroup
+	for i := range 2 * int(p.most) {
+		piece := time.Duration(20+i%20) * time.Millisecond
+		wg.Go(func() {
+			for s, ok := p.acquire(ctx, 0); ok; s, ok = p.acquire(ctx, 0) {
+				count(1)
+				for n := 0; n < 3 && ctx.Err() == nil; n++ {
+					time.Sleep(piece)
+					worked.Add(int64(piece))
+					s.charge(1<<20, 1<<20, 1)
+					s.yield(ctx, 0, callTimeout)
+				}
+				count(-1)
+				s.release()
+			}
+		})
+	}
+	wg.Wait()
+	return float64(worked.Load()) / float64(run), open
+}
+
+func TestBackgroundWorkGetsIdleHardwareOrAQuarter(t *testing.T) {
+	for name, c := range map[string]struct {
+		cores, streams int
+		rate           int64
+		load, want     float64
+	}{
+		"idle":               {64, 96, noCap, 0, 96},
+		"a trickle":          {64, 96, noCap, 1, 96},
+		"some load":          {64, 96, noCap, 8, 24},
+		"full load":          {64, 96, noCap, 24, 8},
+		"clients queue":      {64, 96, noCap, 60, 20},
+		"a flood":            {64, 96, noCap, 5000, 24},
+		"a small node":       {2, 16, noCap, 0.75, 0.25},
+		"part of a stream":   {2, 16, noCap, 4.5, 1.5},
+		"pacing is set to 0": {64, 96, 0, 24, 96},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPacer(Config{Concurrency: c.streams, MoveRate: c.rate}, func() float64 { return c.load })
+			p.least = float64(c.cores) / coresPerStream
+			if got, open := meanStreams(p); math.Abs(got/c.want-1) > 0.1 || float64(open) > math.Ceil(c.want) {
+				t.Errorf("%s: %.2f streams worked and %d were open, want %v", name, got, open, c.want)
+			}
+		})
+	}
+}
+
+func TestTheShardWithTheLeastParityLeftGoesFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacer(Config{Concurrency: 1, MoveRate: noCap}, nil)
+		first, _ := p.acquire(t.Context(), classIntact)
+		var order []int32
+		for _, class := range []int32{classIntact, 3, 0, 1} {
+			go func() {
+				s, _ := p.acquire(t.Context(), class)
+				order = append(order, class)
+				s.release()
+			}()
+			synctest.Wait()
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if _, ok := p.acquire(ctx, 0); ok {
+			t.Fatal("a second stream started")
+		}
+		first.release()
+		synctest.Wait()
+		if !slices.Equal(order, []int32{0, 1, 3, classIntact}) {
+			t.Errorf("the classes ran in the order %v", order)
+		}
+	})
+}
+
+func TestTheCapOfMovesHoldsUpNeitherACheckNorAnOpenWriterForLong(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, began := newPacer(Config{Concurrency: 2, MoveRate: 1}, nil), time.Now()
+		after := func(what string, want time.Duration) {
+			if took := time.Since(began); took != want {
+				t.Errorf("%s began after %s, want %s", what, took, want)
+			}
+		}
+		move, _ := p.acquire(t.Context(), 0)
+		move.charge(60, 60, 1)
+		check, _ := p.acquireCheck(t.Context(), 1)
+		after("the check", 0)
+		check.release()
+		move.yield(t.Context(), 0, callTimeout)
+		after("the next piece", callTimeout)
+		move.release()
+		p.acquire(t.Context(), 0)
+		after("the next move", time.Minute)
+	})
+}
+
+func TestMovesYieldToTheirOwnNodesLoadUntilItEnds(t *testing.T) {
+	inMoveRig(t, rigOptions{rate: noCap}, func(r *moveRig) {
+		r.pages.useFull()
+		r.fill("key", 100, small)
+		r.load[2].Store(300)
+		r.load[5].Store(300) // which leaves a tenth of the time
+		r.nodes.Node(5).SetFault(shardtest.Delay(50*time.Millisecond, shardtest.OpCommit))
+		r.drain(4, 5)
+		pass(20 * time.Second)
+		if n := r.shardsOn(5); n < 30 || n > 45 {
+			t.Errorf("%d shards have moved, want about 40", n)
+		}
+		r.load[5].Store(0)
+		r.within(3*time.Second, "the rest has moved", func() bool { return r.shardsOn(5) == 100 })
+		r.clean()
+	})
+}
+
+func TestOlderNodesStillLearnTheLoad(t *testing.T) {
+	for load, want := range map[float64][]byte{0: {0, 0}, 0.2: {1, 51}, 30: {1, 255}} {
+		p := newPacer(Config{Concurrency: 1, MoveRate: noCap}, func() float64 { return load })
+		if got, err := p.serveYield(t.Context(), wire.Peer{}, nil); err != nil || !slices.Equal(got, want) {
+			t.Errorf("load %v: got %v, %v, want %v", load, got, err, want)
+		}
+	}
+}
