@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/internal/wire"
+	"objstore/shard"
 	"objstore/shard/shardtest"
 )
 
@@ -150,4 +151,22 @@ func TestOlderNodesStillLearnTheLoad(t *testing.T) {
 			t.Errorf("load %v: got %v, %v, want %v", load, got, err, want)
 		}
 	}
+}
+
+func TestRepairsKeepToTheOperatorsCap(t *testing.T) {
+	inMoveRig(t, rigOptions{rate: small}, func(r *moveRig) {
+		r.pages.useFull()
+		r.fill("key", 30, small)
+		for key := range r.bodies {
+			b := r.blob(key)
+			i := slices.Index(r.View().PGs[b.PG].Drives, 3)
+			if err := r.mem(b, i).Delete(context.Background(), []shard.Ref{r.ref(b, i)})[0]; err != nil {
+				t.Fatal(err)
+			}
+			r.report(key, i)
+		}
+		if took := r.within(time.Minute, "all is repaired", r.repaired); took < 20*time.Second {
+			t.Errorf("30 s of bytes took %s", took)
+		}
+	})
 }

@@ -41,7 +41,7 @@ func newAdminDrive(e env) *cobra.Command {
 		newDriveCommand(e, admin.DriveStatus, "show a drive's state and the progress of its last task", `
 Show the drive's state and the progress of its last task since its node started.`),
 		newDriveCommand(e, admin.DriveCheck, "verify every shard that belongs on a drive", `
-Read every shard that belongs on the drive, at up to OBJ_VERIFY_RATE_BYTES per second. Missing and corrupt shards are
+Read every shard that belongs on the drive, as fast as the client load allows. Missing and corrupt shards are
 queued for repair.`),
 		newDriveCommand(e, admin.DriveLift, "verify a fenced drive and allow writes to it again", `
 Verify the drive as admin drive check does, then lift its fence if the state of every shard is known. Missing and corrupt

@@ -17,7 +17,7 @@ func TestAnEmptyEnvironmentGivesTheDefaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !s.ShardTLS || s.PutBufferBytes != 192<<20 || s.S3Region != "" || s.Region() != "us-east-1" || s.VerifyInterval != 24*time.Hour {
+	if !s.ShardTLS || s.PutBufferBytes != 192<<20 || s.S3Region != "" || s.Region() != "us-east-1" || s.VerifyInterval != 7*24*time.Hour {
 		t.Errorf("defaults: %+v", *s)
 	}
 }

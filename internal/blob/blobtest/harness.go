@@ -13,6 +13,7 @@ import (
 	"objstore/erasure"
 	"objstore/internal/base/fair"
 	"objstore/internal/blob"
+	"objstore/internal/blob/clientload"
 	"objstore/internal/blob/read"
 	"objstore/internal/blob/readlease"
 	"objstore/internal/blob/write"
@@ -101,7 +102,7 @@ func NewWithPool(t testing.TB, size int64, p erasure.Profile, spare int, tune ..
 	dialer := &observer{Dialer: h.Nodes}
 	engine, err := object.New(cfg, object.Deps{Router: h.Router, Cluster: h.Source, Dialer: dialer,
 		Pool: h.Pool, Buckets: NopBuckets{}, KMS: h.KMS, Alive: h.isAlive, CountShard: h.count,
-		OnEvent: h.Events.add})
+		OnEvent: h.Events.add, Load: new(clientload.Meter)})
 	h.Must(err)
 	h.Engine = engine
 	h.Layer = dialer.layer

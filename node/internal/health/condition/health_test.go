@@ -139,6 +139,7 @@ var statusCases = []struct {
 		s.reports[2] = func(r *condition.Report) { r.Failing = 3 }
 	}, "DEGRADED: node n4 is down", nil},
 	{func(s *sim) { s.reports[2] = func(r *condition.Report) { r.Throttled = 3 } }, well, []string{"warning: requests through node n2 get 503 SlowDown"}},
+	{func(s *sim) { s.reports[2] = func(r *condition.Report) { r.ScrubBehind = "why" } }, well, []string{"warning: the scrub is behind on node n2: why"}},
 	{func(s *sim) {
 		for _, node := range []ident.Node{2, 3} {
 			s.reports[node] = func(r *condition.Report) {
