@@ -38,7 +38,6 @@ const (
 	defaultBounceBytes     = 24 << 20
 	defaultOpenFiles       = 256
 	defaultIndexCacheBytes = 8 << 20
-	defaultCheckpointBytes = 512 << 20
 	defaultStuckAfter      = 5 * time.Second
 	defaultFenceAfter      = 30 * time.Second
 	defaultCloseWithin     = 15 * time.Second
@@ -166,7 +165,7 @@ func (l Limits) withDefaults() Limits {
 		BounceBytes:     max(orDefault(l.BounceBytes, defaultBounceBytes), 2*readPiece),
 		OpenFiles:       orDefault(l.OpenFiles, defaultOpenFiles),
 		IndexCacheBytes: orDefault(l.IndexCacheBytes, defaultIndexCacheBytes),
-		CheckpointBytes: orDefault(l.CheckpointBytes, defaultCheckpointBytes),
+		CheckpointBytes: l.CheckpointBytes, // the default depends on the drive: checkpointBytes
 		StuckAfter:      orDefault(l.StuckAfter, defaultStuckAfter),
 		FenceAfter:      orDefault(l.FenceAfter, defaultFenceAfter),
 		CloseWithin:     orDefault(l.CloseWithin, defaultCloseWithin),

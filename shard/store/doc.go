@@ -41,4 +41,5 @@
 //	splice.go  reads without a copy    table.go   Add and Remove                       close.go revoke.go closing a drive
 //	newer.go   formats of later versions                 spool.go   the cells of a paused record
 //	indexopen.go opening the index, and its failures     indexsegment.go its rows for segments and holes
+//	checkpoint.go how often the index is flushed
 package store

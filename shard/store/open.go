@@ -111,6 +111,11 @@ func (d *drive) load() error {
 	if err := d.step(); err != nil {
 		return err
 	}
+	use, err := d.fs.Statfs(d.cfg.Path)
+	if err != nil {
+		return err
+	}
+	d.limits.CheckpointBytes = orDefault(d.limits.CheckpointBytes, checkpointBytes(use.Total))
 	var fresh bool
 	if d.index, fresh, err = openIndex(d.cfg.Path, d.owner, d.limits.IndexCacheBytes, d.abandoned, d.fence); err != nil {
 		return err

@@ -31,6 +31,7 @@ type reclaimer struct {
 		more       bool // further holes are in the index alone
 		checkpoint bool
 	}
+	nextUnlink time.Time // until then, dead segments only get their holes punched
 }
 
 func newReclaimer(d *drive) *reclaimer {
@@ -154,8 +155,9 @@ func (r *reclaimer) round() bool {
 		r.putBack(holes, dead, more)
 		return false
 	}
+	keepDead := more || time.Now().Before(r.nextUnlink)
 	for n, hs := range bySegment {
-		if gone[n] && !more {
+		if gone[n] && !keepDead {
 			continue
 		}
 		if err := r.punchSegment(n, hs); err != nil {
@@ -164,11 +166,14 @@ func (r *reclaimer) round() bool {
 			return true
 		}
 	}
-	if more {
+	if keepDead {
 		for n := range gone {
 			r.dead(n)
 		}
 		d.space.refresh()
+		if !more {
+			return len(gone) == 0
+		}
 		return r.rescan(len(holes) == maxHoles)
 	}
 	if len(gone) > 0 {
@@ -177,6 +182,7 @@ func (r *reclaimer) round() bool {
 			r.putBack(nil, slices.Collect(maps.Keys(gone)), true) // the next round punches their holes, which needs no flush
 			return true
 		}
+		r.nextUnlink = time.Now().Add(unlinkPause(d.limits.CheckpointBytes))
 	}
 	d.space.refresh()
 	return true
