@@ -45,6 +45,7 @@ type bucketScanner struct {
 	viewIndex  uint64              // of the view that buckets follows
 	nextAdopt  time.Time
 	nextSurvey time.Time
+	expiring   time.Duration // what the current turn spent on commands that expired something
 	report     atomic.Pointer[groupReport]
 }
 
@@ -100,13 +101,20 @@ func (s *bucketScanner) round(ctx context.Context) {
 			return
 		}
 		began := time.Now()
+		s.expiring = 0
 		s.takeTurn(ctx, s.queue.Front().Value.(*bucketTask))
-		restAfterPage(ctx, began)
+		// Only the search is paced. Expiry frees space and must keep up with clients, so it counts as rest.
+		searching := time.Since(began) - s.expiring
+		retry.Pause(ctx, max(pageRest(searching)-s.expiring, minPageRest))
 	}
 }
 
 func restAfterPage(ctx context.Context, began time.Time) {
-	retry.Pause(ctx, min(max(scanShare*time.Since(began), minPageRest), maxPageRest))
+	retry.Pause(ctx, pageRest(time.Since(began)))
+}
+
+func pageRest(took time.Duration) time.Duration {
+	return min(max(scanShare*took, minPageRest), maxPageRest)
 }
 
 // adopt makes the set of buckets that of a view. A new bucket goes first, without waiting for a survey.

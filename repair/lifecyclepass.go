@@ -96,6 +96,7 @@ func (s *bucketScanner) readPage(ctx context.Context, b *bucketTask, p *lifecycl
 // expire sends expirations in batches.
 func (s *bucketScanner) expire(ctx context.Context, b *bucketTask, all []metadata.Expiration) error {
 	for len(all) > 0 {
+		began := time.Now()
 		v, err := s.w.deletionView(ctx)
 		if err != nil {
 			return err
@@ -115,6 +116,9 @@ func (s *bucketScanner) expire(ctx context.Context, b *bucketTask, all []metadat
 			if !skipped {
 				s.w.expiries.done[batch[i].Kind].Add(1)
 			}
+		}
+		if slices.Contains(res.Live, false) {
+			s.expiring += time.Since(began)
 		}
 		all = all[len(res.Live):] // apply stops early after many blobs
 	}
