@@ -260,6 +260,22 @@ func (q *Query) pageSize() int {
 	return q.Max
 }
 
+// Limits of a page of garbage whose query gives no size. Each query waits for the entries that were
+// committed before it, so a page must hold more rows than a busy group has entries queued.
+// Otherwise clients make garbage faster than it can be read.
+const (
+	longPageRows  = 16 * MaxListKeys
+	longPageBytes = 4 << 20 // half of an internode frame
+)
+
+// pageFull reports whether a page of askRows ends after so many rows and bytes of them.
+func (q *Query) pageFull(rows, size int) bool {
+	if q.Op == QueryGarbage && q.Max == 0 {
+		return rows == longPageRows || size >= longPageBytes
+	}
+	return rows == q.pageSize()
+}
+
 // askRows pages through all g/ or b/ rows of the group. The cursor is the last row's key.
 func askRows(r host.Reader, q *Query, a *Answer) error {
 	tag := byte(tagBlob)
@@ -275,6 +291,7 @@ func askRows(r host.Reader, q *Query, a *Answer) error {
 	}
 	x := &reader{r: r}
 	last, n := []byte(q.After), 0
+	size := 0
 	var rowErr error
 	err = scanSpans(r, []byte{groupSpan}, func(sp *spanState) bool {
 		x.enter(sp)
@@ -286,11 +303,12 @@ func askRows(r host.Reader, q *Query, a *Answer) error {
 			lower = append(bytes.Clone(last), 0)
 		}
 		for ok := it.SeekGE(lower); ok && bytes.Compare(it.Key(), upper) < 0; ok = it.Next() {
-			if n == q.pageSize() {
+			if q.pageFull(n, size) {
 				a.Truncated, a.Next = true, string(last)
 				return false
 			}
 			n++
+			size += len(it.Value())
 			last = append(last[:0], it.Key()...)
 			if rowErr = x.addRow(a, tag, it.Key(), it.Value()); rowErr != nil {
 				return false

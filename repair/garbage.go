@@ -3,10 +3,15 @@ package repair
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"objstore/cluster"
 	"objstore/internal/blob/readlease"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"
 )
@@ -18,10 +23,13 @@ const (
 	clockStep   = 5 * time.Second  // a larger jump of the wall clock restarts the grace period
 	stampLag    = time.Minute      // bounds the difference between a row's stamp and the time it appears
 
-	// A batch ends with the page that reaches one of these limits.
-	batchPages  = 16
-	batchBlobs  = readlease.MaxBlobs - metadata.MaxListKeys
-	batchShards = 64 << 10
+	stepPages   = 16       // between two positions of the cursor
+	batchShards = 64 << 10 // that one batch deletes at a time
+
+	// Limits of one group's concurrent batches. Each takes a connection for each drive.
+	drivesPerBatch = 36
+	maxBatches     = 8
+	maxPeerDeletes = 96 // connections to a node, on average
 
 	maxSkipped = 16 << 10 // leased blobs that a pass remembers; further ones hold back its swept stamp
 )
@@ -31,10 +39,12 @@ const (
 type collector struct {
 	w     *Worker
 	group ident.Group
-	clock steadyClock
 	kicks int64         // Worker.kicked at the last round
 	took  time.Duration // spent reading rows in the last pass
 	rest  time.Time     // a group that answers slowly is not asked again before this
+
+	mu    sync.Mutex // guards clock and pass while batches are running
+	clock steadyClock
 	pass  garbagePass
 
 	// swept has, for each drive, the stamp up to which the drive has deleted the shards of all rows. It saves repeating
@@ -144,7 +154,27 @@ func (c *collector) grace(ctx context.Context) time.Duration {
 	return c.w.cfg.GarbageGrace
 }
 
-// step reads one batch of due rows and removes those that nobody is reading.
+// separateDeletes is a level at which every node limits its deletes apart from its writers.
+const separateDeletes = format.PausedWrites
+
+// concurrentBatches returns how many batches a group collects at a time.
+func concurrentBatches(v *cluster.View) int {
+	drives := len(v.Drives)
+	if v.Format < separateDeletes || drives <= drivesPerBatch {
+		return 1
+	}
+	wanted := (drives + drivesPerBatch - 1) / drivesPerBatch
+	return max(min(wanted, maxBatches, maxPeerDeletes*len(v.Nodes)/drives), 1)
+}
+
+// step reads some pages, and removes their due rows that nobody is reading.
+//
+// All gateways may replace the objects of one bucket, but only its leader collects them. A batch
+// mostly waits: for the gateways, for its slowest drive and for Raft. So batches overlap with each
+// other, and with the reading of further pages.
+//
+// Invariant: each batch asks for readers and confirms the map after its own rows were read. The
+// cursor moves only if all batches could do so.
 func (c *collector) step(ctx context.Context, after []byte) (next []byte, ok bool) {
 	grace, now := c.grace(ctx), time.Now()
 	if len(after) == 0 {
@@ -152,31 +182,69 @@ func (c *collector) step(ctx context.Context, after []byte) (next []byte, ok boo
 		c.pass.fromStart, c.pass.swept = true, now.Add(-stampLag).UnixMilli()
 	}
 	c.pass.swept = min(c.pass.swept, now.Add(-grace).UnixMilli())
+	width, pageSize := concurrentBatches(c.w.deps.Source.View()), metadata.MaxListKeys
+	if width > 1 {
+		pageSize = 0 // as many as the group gives
+	}
+	var blobs, bytes atomic.Int64 // rows seen and not ended
+	var failed atomic.Bool
+	var running errgroup.Group
+	running.SetLimit(width)
+	start := func(b *garbageBatch) {
+		running.Go(func() error {
+			if failed.Load() || !c.dropLeased(ctx, b) || !b.confirm(ctx) {
+				failed.Store(true)
+				return nil
+			}
+			b.collect(ctx)
+			blobs.Add(-b.endedBlobs.Load())
+			bytes.Add(-b.endedBytes.Load())
+			return nil
+		})
+	}
 	b := c.newBatch()
-	var blobs, bytes int64
 	next = after
-	for range batchPages {
-		a, err := c.w.query(ctx, c.group, &metadata.Query{Op: metadata.QueryGarbage, After: string(next), Max: metadata.MaxListKeys}, &c.pass.took)
+	for range stepPages {
+		q := &metadata.Query{Op: metadata.QueryGarbage, After: string(next), Max: pageSize}
+		a, err := c.w.query(ctx, c.group, q, &c.pass.took)
 		if err != nil {
-			return nil, false
+			failed.Store(true)
+			break
 		}
+		now = time.Now() // after a slow batch, new rows would seem to be from the future
 		for i := range a.Garbage {
 			row := &a.Garbage[i]
-			blobs, bytes = blobs+1, bytes+row.Blob.Size
+			blobs.Add(1)
+			bytes.Add(row.Blob.Size)
 			if olderThan(row.Created, now, grace) {
 				b.add(row)
 			}
+			if len(b.rows) == readlease.MaxBlobs {
+				start(b)
+				b = c.newBatch()
+			}
 		}
-		if next = nextPage(a); len(next) == 0 || len(b.rows) >= batchBlobs || b.shards >= batchShards {
+		if next = nextPage(a); len(next) == 0 || failed.Load() {
 			break
 		}
 	}
-	if len(b.rows) > 0 && (!c.dropLeased(ctx, b) || !b.confirm(ctx)) {
+	if len(b.rows) > 0 {
+		start(b)
+	}
+	_ = running.Wait() // batches return no errors
+	if failed.Load() {
 		return nil, false
 	}
-	c.pass.blobs, c.pass.bytes = c.pass.blobs+blobs, c.pass.bytes+bytes
-	b.collect(ctx)
+	c.pass.blobs += blobs.Load()
+	c.pass.bytes += bytes.Load()
 	return next, true
+}
+
+// miss notes that a drive was unavailable in this pass, or failed a delete.
+func (c *collector) miss(d ident.Drive) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pass.missed[d] = true
 }
 
 // dropLeased takes the rows that may have readers out of a batch. It returns false if the batch must wait.
@@ -189,6 +257,8 @@ func (c *collector) dropLeased(ctx context.Context, b *garbageBatch) bool {
 	if cover == coverageNone {
 		return false
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	now, grace := time.Now(), c.w.cfg.GarbageGrace
 	steady := c.clock.steadyFor(now, now.UnixMilli()) >= grace
 	free := b.rows[:0]

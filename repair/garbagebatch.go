@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -24,6 +25,8 @@ const (
 	// deleteBurst is the most shards that all groups together delete on one drive at a time. A released node has 2,048
 	// claims for a drive's deletes and writers together, and refuses writes when they are taken.
 	deleteBurst = 1024
+	// minDeleteCall is the least share of that from separateDeletes on. Each call waits for two syncs.
+	minDeleteCall = 256
 )
 
 // garbageBatch removes the shards of some due rows from all holders of their slots, including shards that are marked missing.
@@ -32,9 +35,10 @@ type garbageBatch struct {
 	c        *collector
 	view     *cluster.View
 	rows     []dueRow
-	shards   int                  // of rows
 	usable   map[ident.Drive]bool // decided once for each batch
 	anywhere []place              // the places of a blob whose placement is unknown; made on first use
+
+	endedBlobs, endedBytes atomic.Int64
 }
 
 // dueRow is what a batch needs of a garbage row.
@@ -82,7 +86,6 @@ func (b *garbageBatch) confirm(ctx context.Context) bool {
 		rows := b.rows
 		b.view = v
 		b.rows = nil
-		b.shards = 0
 		b.anywhere = nil
 		for _, r := range rows {
 			b.addRow(r)
@@ -105,7 +108,6 @@ func (b *garbageBatch) addRow(r dueRow) {
 	}
 	if unswept || !r.blocked {
 		b.rows = append(b.rows, r)
-		b.shards += len(r.places)
 	}
 }
 
@@ -123,7 +125,7 @@ func (b *garbageBatch) canUse(d *cluster.Drive) bool {
 		usable = d.State == cluster.DriveActive && b.c.w.deps.Alive(d.Node) && b.c.w.drives.Health(d.ID).Admit(blob.Deletes)
 		b.usable[d.ID] = usable
 		if !usable {
-			b.c.pass.missed[d.ID] = true
+			b.c.miss(d.ID)
 		}
 	}
 	return usable
@@ -197,7 +199,8 @@ func (b *garbageBatch) delete(ctx context.Context, selected func(*dueRow, ident.
 				mu.Lock()
 				defer mu.Unlock()
 				for _, f := range failed {
-					f.row.blocked, b.c.pass.missed[d.ID] = f.row.blocked || !f.optional, true
+					f.row.blocked = f.row.blocked || !f.optional
+					b.c.miss(d.ID)
 				}
 			})
 		}
@@ -210,6 +213,9 @@ func (b *garbageBatch) deleteOn(ctx context.Context, d *cluster.Drive, list []re
 	w := b.c.w
 	ep, _ := w.deps.Dialer.Endpoint(d.Node, 0)
 	share := max(deleteBurst/max(len(groupsOf(b.view)), 1), 1)
+	if b.view.Format >= separateDeletes {
+		share = max(share, minDeleteCall)
+	}
 	for len(list) > 0 {
 		n, timeout := min(len(list), share), deleteTimeout
 		if !w.drives.Health(d.ID).Healthy(blob.Deletes) {
@@ -259,7 +265,6 @@ func (b *garbageBatch) endRows(ctx context.Context) {
 			byBucket[r.bucket] = append(byBucket[r.bucket], r)
 		}
 	}
-	var mu sync.Mutex
 	var g errgroup.Group
 	g.SetLimit(proposeParallel)
 	for bucket, all := range byBucket {
@@ -275,10 +280,8 @@ func (b *garbageBatch) endRows(ctx context.Context) {
 					return err
 				}
 				w.Metrics.GarbageBlobs.Add(int64(len(rows)))
-				mu.Lock()
-				defer mu.Unlock()
-				b.c.pass.blobs -= int64(len(rows))
-				b.c.pass.bytes -= bytes
+				b.endedBlobs.Add(int64(len(rows)))
+				b.endedBytes.Add(bytes)
 				return nil
 			})
 		}
