@@ -54,6 +54,13 @@ const (
 	streamsPerDrive   = 8
 )
 
+// A replica that returns after its group's log has moved on needs a snapshot of all rows. Larger
+// nodes write faster and have more rows, so they keep a longer log. It takes no memory.
+const (
+	baseLogEntries = 250_000
+	minLogEntries  = 1_000_000
+)
+
 // Memory that has no setting.
 const (
 	driveBufferBytes  = 56 * mib // per drive, outside the Go heap
@@ -80,6 +87,9 @@ func (s *Settings) Derive(m Machine) *Settings {
 	if s.auto.streams {
 		streams := min(streamsPerCore*m.Cores, streamsPerDrive*m.Drives)
 		out.RepairConcurrency = min(max(streams, minRepairStreams), maxRepairStreams)
+	}
+	if s.auto.logEntries {
+		out.MetaLogEntries = int(max(p.targetScale().times(baseLogEntries), minLogEntries))
 	}
 
 	budget := m.usableBytes() / 4 * 3 // the rest is for the kernel: sockets and page cache

@@ -137,8 +137,8 @@ func engineTable(s *Settings) []entry {
 			"How long a replica waits for a silent leader before it starts an election."),
 		durationEntry("OBJ_META_HASH_INTERVAL", &s.MetaHashInterval, 10*time.Minute, 0, 7*24*time.Hour,
 			"How often the replicas of a metadata group compare hashes of their rows. 0 turns the check off."),
-		intEntry("OBJ_META_LOG_ENTRIES", &s.MetaLogEntries, 1_000_000, 100, 10_000_000,
-			"Raft log entries that each metadata group keeps for lagging replicas. At most 1 GiB is kept, and less on a drive with little free space. While a replica is catching up, the leader exceeds both limits, and all groups on a drive together may use 1/8 of its free space for that."),
+		s.derivable(&s.auto.logEntries, intEntry("OBJ_META_LOG_ENTRIES", &s.MetaLogEntries, minLogEntries, 100, 10_000_000,
+			"Raft log entries that each metadata group keeps for lagging replicas. At most 1 GiB is kept, or 4 GiB on a large node, and less on a drive with little free space. While a replica is catching up, the leader exceeds both limits, and all groups on a drive together may use 1/8 of its free space for that.")),
 		intEntry("OBJ_META_GROUPS", &s.MetaGroups, 16, 1, 256,
 			"Number of metadata groups in a new cluster. Ignored once the cluster has formed."),
 	}

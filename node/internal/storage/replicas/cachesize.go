@@ -32,14 +32,16 @@ const (
 	ballastPerStep     = 256 << 20
 	logMemTableStep    = 16 << 20
 	stateMemTableStep  = 8 << 20
+	logKeepStep        = 1 << 30 // of one group; the host keeps less on a drive that fills up
 	compactionsPerStep = 2
 	coresPerCompaction = 4
 )
 
-// withWriteScale returns l with the memtables and compactions of that many steps.
+// withWriteScale returns l with the memtables, compactions and log size of that many steps.
 func withWriteScale(l host.Limits, steps int64) host.Limits {
 	steps = min(max(steps, 1), maxWriteScale)
 	l.LogMemTable, l.StateMemTable = uint64(steps)*logMemTableStep, uint64(steps)*stateMemTableStep
+	l.LogKeepBytes = uint64(steps) * logKeepStep
 	l.Compactions = max(min(int(steps)*compactionsPerStep, runtime.GOMAXPROCS(0)/coresPerCompaction), compactionsPerStep)
 	return l
 }
