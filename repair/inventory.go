@@ -209,11 +209,21 @@ func (x *inventory) page(ctx context.Context, blobs []metadata.BlobRef) error {
 		return err
 	}
 	for bucket, reports := range x.bad {
-		if err := x.w.Report(ctx, bucket, reports); err != nil && !oerr.Is(err, oerr.NoSuchBucket) {
+		if err := x.report(ctx, bucket, reports); err != nil && !oerr.Is(err, oerr.NoSuchBucket) {
 			return err
 		}
 	}
 	return nil
+}
+
+// report makes repair rows. The inventories of a node take turns, because a group applies one command at a time: with a
+// page from each of twelve replaced drives in its log, landings and client writes would wait twelve times as long.
+func (x *inventory) report(ctx context.Context, bucket ident.ID, reports []metadata.Report) error {
+	if err := x.w.reporting.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer x.w.reporting.Release(1)
+	return x.w.Report(ctx, bucket, reports)
 }
 
 // state asks first whether the shard is there, which costs the drive next to nothing when it is not, and reads it then.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+	"golang.org/x/sync/singleflight"
 
 	"objstore/cluster"
 	"objstore/internal/base/retry"
@@ -28,11 +29,11 @@ const (
 
 // mover carries out the moves in the map (docs/protocols.md, "Moves"). The leader of each metadata group chooses moves
 // (this file), scans its blobs for them (movepass.go) from a saved position (movecursor.go), and sends the shards to their
-// targets (movesend.go). The target node copies them (movetarget.go) at the pace of pacer.go. movedelete.go
+// targets (movestep.go, movesend.go). The target node copies them (movetarget.go) at the pace of pacer.go. movedelete.go
 // deletes old copies, movewire.go has the messages, and moveprogress.go and movecount.go report progress.
 type mover struct {
 	w        *Worker
-	groups   scanners[ident.Group, *groupMover]
+	groups   scanners[groupTarget, *groupMover]
 	counters scanners[ident.Group, *counter]
 	fences   fences
 	rate     rateMeter
@@ -44,18 +45,25 @@ type mover struct {
 	reencodeRoom *semaphore.Weighted // Config.ReencodeBytes
 	reencodeRate rateMeter
 	reencoded    atomic.Int64 // bytes, since the map last had no retirement
+
+	windows  map[ident.Node]*semaphore.Weighted // of the targets since the map last had no move; run owns the map
+	planning singleflight.Group                 // by metadata group
+	rowRate  rateMeter                          // of repair rows that have landed
 }
 
 func newMover(w *Worker) *mover {
 	m := &mover{w: w, recount: make(chan struct{}, 1),
 		reencodeRoom: semaphore.NewWeighted(w.cfg.ReencodeBytes)}
 	m.stopped, m.stop = context.WithCancel(context.Background())
+	m.windows = map[ident.Node]*semaphore.Weighted{}
+	m.rowRate.window = estimateWindow
 	return m
 }
 
-// ServeMoves registers the internode handlers of moves.
+// ServeMoves registers the internode handlers of moves and repairs.
 func (w *Worker) ServeMoves(handle func(wire.Method, wire.Role, wire.Handler)) {
 	handle(wire.MethodMoveShards, wire.RoleNode, renewable(w.mover.stopped, w.mover.serveShards))
+	handle(wire.MethodRepairShards, wire.RoleNode, renewable(w.mover.stopped, w.serveRows))
 	handle(wire.MethodMoveProgress, wire.RoleNode, w.mover.serveProgress)
 	handle(wire.MethodMoveYield, wire.RoleNode, w.pacer.serveYield)
 	handle(wire.MethodReencode, wire.RoleNode, renewable(w.mover.stopped, w.mover.serveReencode))
@@ -71,7 +79,9 @@ func (m *mover) run(ctx context.Context) {
 	}
 	m.w.loop(ctx, m.recount, func(ctx context.Context) time.Duration {
 		leads := m.w.deps.Leads()
-		m.groups.update(ctx, leads, m.newGroup)
+		m.groups.update(ctx, m.groupTargets(leads), m.newGroup)
+		m.groups.each(func(g *groupMover) { g.ownRate.sample(time.Now()) })
+		m.rowRate.sample(time.Now())
 		m.counters.update(ctx, leads, m.newCounter)
 		m.rate.sample(time.Now())
 		m.reencodeRate.sample(time.Now())
@@ -144,10 +154,46 @@ func classOf(v *cluster.View, pg *cluster.PG) int32 {
 	return int32(max(int(pg.Profile.M)-lost, 0))
 }
 
-// groupMover does one metadata group's part of the moves, while this node leads the group.
+// groupTarget names a groupMover.
+type groupTarget struct {
+	group ident.Group
+	node  ident.Node
+}
+
+func targetNode(v *cluster.View, pg *cluster.PG, m *cluster.Move) ident.Node {
+	return v.Drives[pg.Drives[m.Slot]].Node
+}
+
+// groupTargets lists the groupMovers that are needed. One that has finished stays until all moves
+// have, because its bytes are part of the progress.
+func (m *mover) groupTargets(leads []ident.Group) (all []groupTarget) {
+	v := m.w.deps.Source.View()
+	if !hasMoves(v) {
+		clear(m.windows)
+	}
+	eachMove(v, func(_ moveID, pg *cluster.PG, move *cluster.Move) {
+		if node := targetNode(v, pg, move); m.windows[node] == nil {
+			m.windows[node] = semaphore.NewWeighted(int64(m.w.window()))
+		}
+	})
+	for node := range m.windows {
+		for _, group := range leads {
+			all = append(all, groupTarget{group, node})
+		}
+	}
+	return all
+}
+
+// groupMover does one metadata group's part of the moves to one node, while this node leads the group.
+//
+// In a scan for several nodes, all would go at the pace of the slowest. With the PG index, a scan for
+// each node reads no more blobs, and the scans of one large group use several cores.
 type groupMover struct {
 	*mover
-	group ident.Group
+	groupTarget
+	window  *semaphore.Weighted // requests to the node; shared with the other groups
+	ownRate rateMeter           // its part of mover.rate
+
 	class atomic.Int32 // of the running pass
 	retry atomic.Bool  // all moves of that pass have failed before
 	kicks int64        // Worker.kicked at the last round
@@ -170,8 +216,9 @@ type stuckMove struct {
 	handled int64 // the most shard bytes that a failed pass has found on the target
 }
 
-func (m *mover) newGroup(group ident.Group) *groupMover {
-	g := &groupMover{mover: m, group: group}
+func (m *mover) newGroup(id groupTarget) *groupMover {
+	g := &groupMover{mover: m, groupTarget: id, window: m.windows[id.node]}
+	g.ownRate.window = estimateWindow
 	g.class.Store(classNone)
 	g.mu.stuck, g.mu.handled = map[moveID]stuckMove{}, map[moveID]int64{}
 	g.mu.resume = map[moveID]resumePoint{}
@@ -223,9 +270,6 @@ func (g *groupMover) forget(v *cluster.View) {
 	maps.DeleteFunc(g.mu.handled, func(id moveID, _ int64) bool { return ended(id) })
 	maps.DeleteFunc(g.mu.resume, func(id moveID, _ resumePoint) bool { return ended(id) })
 	g.kicks = kicks
-	if g.mu.finished > 0 && !hasMoves(v) {
-		g.mu.finished = 0
-	}
 }
 
 func hasMoves(v *cluster.View) bool {
@@ -238,7 +282,7 @@ func (g *groupMover) due(v *cluster.View) (class int32, moves []moveID) {
 	defer g.mu.Unlock()
 	class, now := classNone, time.Now()
 	eachMove(v, func(id moveID, pg *cluster.PG, m *cluster.Move) {
-		if slices.Contains(m.Done, g.group) || !runnable(v, id) || now.Before(g.mu.stuck[id].at) {
+		if targetNode(v, pg, m) != g.node || slices.Contains(m.Done, g.group) || !runnable(v, id) || now.Before(g.mu.stuck[id].at) {
 			return
 		}
 		c := classOf(v, pg)
@@ -262,15 +306,11 @@ func (g *groupMover) announce(class int32, moves []moveID) {
 
 // plan returns the next pass, or nil if no move is ready.
 func (g *groupMover) plan(ctx context.Context) (*movePass, error) {
-	v, err := g.w.drives.Sync(ctx)
+	v, fence, err := g.fencedView(ctx)
 	if err != nil {
 		return nil, err
 	}
 	class, moves := g.due(v)
-	fence, err := g.minEpoch(ctx, g.group, v)
-	if err != nil {
-		return nil, err
-	}
 	if moves = slices.DeleteFunc(moves, func(id moveID) bool { return id.Epoch > fence }); len(moves) == 0 {
 		if class != classNone {
 			g.setWaiting(errOldMap.Error())
@@ -279,6 +319,25 @@ func (g *groupMover) plan(ctx context.Context) (*movePass, error) {
 	}
 	g.announce(class, moves)
 	return g.newPass(v, class, moves), nil
+}
+
+// fencedView returns the current map and the group's minEpoch. The movers of a group ask at the same
+// time, and share one answer.
+func (g *groupMover) fencedView(ctx context.Context) (*cluster.View, uint64, error) {
+	type answer struct {
+		view  *cluster.View
+		fence uint64
+	}
+	shared, err, _ := g.planning.Do(fmt.Sprint(g.group), func() (any, error) {
+		v, err := g.w.drives.Sync(ctx)
+		if err != nil {
+			return answer{}, err
+		}
+		fence, err := g.minEpoch(ctx, g.group, v)
+		return answer{v, fence}, err
+	})
+	a := shared.(answer)
+	return a.view, a.fence, err
 }
 
 // minEpoch returns the map epoch below which the group accepts no more commits. It skips the same spans as Worker.fenced.
@@ -297,9 +356,13 @@ func (m *mover) minEpoch(ctx context.Context, group ident.Group, v *cluster.View
 	return epoch, nil
 }
 
-// outranked reports whether another group on this node is working on a more urgent class.
+// outranked reports whether another mover on this node is working on a more urgent class. A rebuild
+// gives way only on its own target. So does any move to a retry, which may fail for a long time.
 func (g *groupMover) outranked(class int32) (yes bool) {
-	g.groups.each(func(other *groupMover) { yes = yes || (other != g && other.class.Load() < class) })
+	g.groups.each(func(other *groupMover) {
+		competes := other.node == g.node || (class == classIntact && !other.retry.Load())
+		yes = yes || (competes && other.class.Load() < class)
+	})
 	return yes
 }
 

@@ -22,7 +22,7 @@ import (
 
 const small = 16 << 10 // an object with shards of 8 KiB
 
-func TestADrainCopiesFromItsSourceInOneScan(t *testing.T) {
+func TestADrainCopiesFromItsSourceInOneScanForEachTarget(t *testing.T) {
 	inMoveRig(t, rigOptions{}, func(r *moveRig) {
 		r.pages.useFull()
 		r.fill("small", 20, small)
@@ -35,8 +35,8 @@ func TestADrainCopiesFromItsSourceInOneScan(t *testing.T) {
 		})
 		r.begin(r.slotsOn(4, 5, cluster.MoveDrain), r.slotsOn(3, 6, cluster.MoveDrain))
 		r.clean()
-		if n := r.nodes.Node(1).Calls(shardtest.OpRead) + r.nodes.Node(2).Calls(shardtest.OpRead); n != 0 || scans.Load() != 1 {
-			t.Errorf("%d reads of other slots and %d scans, expected 0 and 1", n, scans.Load())
+		if n := r.nodes.Node(1).Calls(shardtest.OpRead) + r.nodes.Node(2).Calls(shardtest.OpRead); n != 0 || scans.Load() != 2 {
+			t.Errorf("%d reads of other slots and %d scans, expected 0 and 2", n, scans.Load())
 		}
 		if m := &r.workers[5].Load().Metrics; m.MovedShards.Load() != 21 || m.MovedBytes.Load() != (20*small+5<<20)/2 {
 			t.Errorf("counted %d shards and %d bytes", m.MovedShards.Load(), m.MovedBytes.Load())
@@ -267,7 +267,7 @@ func TestARestartedLeaderResumesOnlyTheMovesThatHadNoFailure(t *testing.T) {
 			return shardtest.Delay(100*time.Millisecond, shardtest.OpCommit)(ctx, c)
 		})
 		r.begin(r.slotsOn(4, 5, cluster.MoveDrain), r.slotsOn(3, 6, cluster.MoveDrain))
-		r.within(time.Minute, "the second step has begun", func() bool { return r.shardsOn(5) > 1 })
+		r.within(time.Minute, "the first step has ended", func() bool { return r.shardsOn(5) > 10 })
 		r.workers[1].Load().stop()
 		r.nodes.SetFault(nil)
 		r.begin(r.slotsOn(2, 7, cluster.MoveDrain)) // the cursor was not made for these
@@ -283,11 +283,11 @@ func TestACursorFromBeforeARecoveryIsNotResumed(t *testing.T) {
 	inMoveRig(t, rigOptions{}, func(r *moveRig) {
 		r.workers[1].Load().stop()
 		r.drain(4, 5)
-		g, v := r.workers[1].Load().mover.newGroup(1), *r.View()
+		g, v := r.workers[1].Load().mover.newGroup(groupTarget{1, 5}), *r.View()
 		class, moves := g.due(&v)
 		p := g.newPass(&v, class, moves)
 		p.after = []byte("half-way")
-		p.save()
+		p.saveLocked()
 		if after := g.newPass(&v, class, moves).after; string(after) != "half-way" {
 			t.Fatalf("the pass resumes at %q", after)
 		}

@@ -23,6 +23,7 @@ const (
 type census struct {
 	only       []ident.PG // the PGs that were counted, unless all were
 	all        bool
+	epoch      uint64             // of the map when the count began
 	shardBytes map[ident.PG]int64 // in one slot
 	profiles   map[erasure.Profile]ProfileUsage
 	ended      time.Time
@@ -76,6 +77,7 @@ func (c *counter) round(ctx context.Context) {
 	next := &census{shardBytes: map[ident.PG]int64{}, profiles: map[erasure.Profile]ProfileUsage{}}
 	v := c.w.deps.Source.View()
 	next.only = movingPGs(v)
+	next.epoch = v.Epoch
 	q := blobsQuery(v, next.only, nil, metadata.MaxListKeys)
 	if hasOtherProfiles(v) {
 		q.Op, q.PGs = metadata.QueryBlobs, nil

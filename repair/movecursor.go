@@ -56,7 +56,7 @@ func recoveryOf(v *cluster.View) recoveryState {
 // newPass resumes the saved pass of a class for those of its moves that are still due. If there are none, it takes all
 // due moves and starts at the earliest position that one of them needs.
 func (g *groupMover) newPass(v *cluster.View, class int32, due []moveID) *movePass {
-	p := &movePass{g: g, class: class, recovery: recoveryOf(v), began: time.Now(), rows: firstStepRows}
+	p := &movePass{g: g, class: class, recovery: recoveryOf(v), began: time.Now()}
 	p.mu.moves, p.mu.unclean = map[moveID]*passMove{}, map[ident.Drive]bool{}
 	var saved savedPass
 	c := g.w.deps.Cursors.Load(p.name())
@@ -96,22 +96,19 @@ func (g *groupMover) newPass(v *cluster.View, class int32, due []moveID) *movePa
 	return p
 }
 
-func (p *movePass) name() string { return fmt.Sprintf("move/%d/%d", p.g.group, p.class) }
+func (p *movePass) name() string {
+	return fmt.Sprintf("move/%d/%d/%d", p.g.group, p.class, p.g.node)
+}
 
-// save stores the cursor. It runs between steps.
-func (p *movePass) save() {
+// saveLocked stores the cursor.
+func (p *movePass) saveLocked() {
 	saved := savedPass{Phase: p.phase, Unclean: slices.Sorted(maps.Keys(p.mu.unclean)), Recovery: p.recovery}
-	p.g.mu.Lock()
 	for id, m := range p.mu.moves {
 		if m.failed != "" {
 			continue
 		}
-		if m.done.before(p.passPosition) {
-			m.done, m.bytes = p.passPosition, p.g.mu.handled[id]
-		}
 		saved.Moves = append(saved.Moves, [4]uint64{uint64(id.PG), uint64(id.Slot), id.Epoch, uint64(m.bytes)})
 	}
-	p.g.mu.Unlock()
 	var c Cursor
 	if state, err := json.Marshal(saved); err == nil && len(saved.Moves) > 0 {
 		c = Cursor{After: p.after, Began: p.began, State: state}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/base/retry"
 	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -114,6 +115,7 @@ func TestAMoveResumesBeforeItsFirstFailure(t *testing.T) {
 			r.onCall.Store(&count)
 			r.nodes.Node(6).SetFault(func(_ context.Context, c shardtest.Call) error {
 				if c.Op == shardtest.OpCreate && c.Ref.Blob == bad.ID {
+					retry.Pause(r.t.Context(), time.Millisecond) // the first step ends meanwhile
 					failed.Store(true)
 					return oerr.Errorf("test", kind, "no")
 				}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/metadata/router"
@@ -62,6 +63,7 @@ func TestTheMemoryOfAMoveDoesNotGrowWithTheObjectCount(t *testing.T) {
 	inMoveRig(t, rigOptions{}, func(r *moveRig) {
 		var heap [10]int64 // the least that was live in each tenth of the scan
 		measure := func(first int) {
+			retry.Pause(r.t.Context(), time.Millisecond) // the batches in flight end
 			var m runtime.MemStats
 			runtime.GC()
 			runtime.ReadMemStats(&m)

@@ -17,12 +17,9 @@ import (
 )
 
 const (
-	// The cursor advances once for each step, so the rows in a step adapt until it takes about moveStepTime.
-	firstStepRows = 256
-	minStepRows   = 16
-	maxStepRows   = 16 * metadata.MaxListKeys
-	maxStepShards = 2048 // a step ends with the page that reaches this
-	moveStepTime  = 10 * time.Second
+	// A step ends with the page that fills a batch. Pages may hold few of the wanted blobs, so the
+	// number of pages doubles up to this.
+	maxStepPages = 16
 
 	moveTries      = 3                // for one shard in one pass
 	moveRetryDelay = time.Second      // between those tries
@@ -37,14 +34,13 @@ const (
 	phaseFinish
 )
 
-// movePass is one scan of a metadata group for some moves of one class.
+// movePass is one scan of a metadata group for some moves of one class to one node.
 type movePass struct {
-	g        *groupMover
-	class    int32
-	recovery recoveryState // when the pass began
-	began    time.Time
-	passPosition
-	rows int // in the next step
+	g            *groupMover
+	class        int32
+	recovery     recoveryState // when the pass began
+	began        time.Time
+	passPosition // the cursor
 
 	mu struct {
 		sync.Mutex
@@ -93,61 +89,53 @@ func (p *movePass) scan(ctx context.Context) error {
 			}
 		}
 	})
-	for p.phase != phaseFinish {
-		if err := p.step(ctx); err != nil {
+	line := &pipeline{pass: p, ended: make(chan *moveStep, p.g.w.window()), senders: &wg}
+	for pages, at := 1, p.passPosition; at.phase != phaseFinish; pages = min(2*pages, maxStepPages) {
+		var err error
+		if at, err = p.step(ctx, line, at, pages); err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
-		p.save()
 	}
 	return nil
 }
 
-// step handles the rows after the cursor and advances it.
-func (p *movePass) step(ctx context.Context) error {
+// step sends the shards of the rows after a position, and returns the position after those rows.
+func (p *movePass) step(ctx context.Context, line *pipeline, at passPosition, pages int) (passPosition, error) {
 	if err := p.awaitTurn(ctx); err != nil {
-		return err
+		return at, err
 	}
-	began := time.Now()
-	shards, next, err := p.read(ctx)
-	if err == nil && p.phase == phaseGarbage {
+	shards, end, err := p.read(ctx, at, pages)
+	if err == nil && at.phase == phaseGarbage {
 		shards, err = p.dropGarbage(ctx, shards)
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		err = line.send(ctx, shards, end)
 	}
-	v, byNode := p.g.w.deps.Source.View(), map[ident.Node][]moveShard{}
-	for _, s := range shards {
-		if _, target := findMove(v, s.move()); target != nil {
-			byNode[target.Node] = append(byNode[target.Node], s)
-		} else {
-			p.drop(s.move(), "")
-		}
+	if err == nil && end.phase != at.phase { // phases must not overlap
+		err = line.wait(ctx, 0)
 	}
-	var wg sync.WaitGroup
-	for node, list := range byNode {
-		wg.Go(func() { p.sendAll(ctx, node, list) })
-	}
-	wg.Wait()
-	if err := ctx.Err(); err != nil {
-		return err
-	}
+	return end, err
+}
+
+// advance moves the cursor past a step, and saves it.
+func (p *movePass) advance(step *moveStep) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if recoveryOf(p.g.w.deps.Source.View()) != p.recovery || len(p.mu.moves) == 0 {
 		return errInterrupted // the saved cursor stays
 	}
-	p.after = next
-	if len(next) == 0 {
-		p.phase++
+	p.passPosition = step.end
+	for id, m := range p.mu.moves {
+		if m.failed == "" && m.done.before(step.end) {
+			m.done = step.end
+			m.bytes += step.bytes[id]
+		}
 	}
-	switch took := time.Since(began); {
-	case took < moveStepTime/2:
-		p.rows = min(2*p.rows, maxStepRows)
-	case took > 2*moveStepTime:
-		p.rows = max(int(time.Duration(p.rows)*moveStepTime/took), minStepRows)
-	}
+	p.saveLocked()
 	return nil
 }
 
-// awaitTurn waits while another group on this node works on less redundant data.
+// awaitTurn waits while the pass is outranked.
 func (p *movePass) awaitTurn(ctx context.Context) error {
 	for ctx.Err() == nil && p.g.outranked(p.class) {
 		retry.Pause(ctx, moveInterval)
@@ -156,22 +144,24 @@ func (p *movePass) awaitTurn(ctx context.Context) error {
 }
 
 // read returns the shards of the pass's moves in the next rows, and the position after those rows.
-func (p *movePass) read(ctx context.Context) (shards []moveShard, next []byte, err error) {
-	byPG := map[ident.PG][]moveID{}
-	for id := range p.mu.moves {
+func (p *movePass) read(ctx context.Context, at passPosition, pages int) (shards []moveShard, end passPosition, err error) {
+	byPG, done := map[ident.PG][]moveID{}, map[moveID]passPosition{}
+	p.mu.Lock()
+	for id, m := range p.mu.moves {
 		byPG[id.PG] = append(byPG[id.PG], id)
+		done[id] = m.done
 	}
+	p.mu.Unlock()
 	pgs := slices.Sorted(maps.Keys(byPG))
-	next = p.after
-	for left := p.rows; left > 0 && len(shards) < maxStepShards; left -= metadata.MaxListKeys {
+	for next := at.after; pages > 0 && len(shards) < maxBatchShards; pages-- {
 		began := time.Now()
-		q := blobsQuery(p.g.w.deps.Source.View(), pgs, next, min(left, metadata.MaxListKeys))
-		if p.phase == phaseGarbage { // these rows need no lookup, and do not grow with the stored data
+		q := blobsQuery(p.g.w.deps.Source.View(), pgs, next, metadata.MaxListKeys)
+		if at.phase == phaseGarbage { // these rows need no lookup, and do not grow with the stored data
 			q.Op, q.PGs = metadata.QueryGarbage, nil
 		}
 		a, err := p.g.w.groupQuery(ctx, p.g.group, q)
 		if err != nil {
-			return nil, nil, err
+			return nil, at, err
 		}
 		for _, row := range a.Garbage {
 			if row.Blob.K > 0 { // garbage collection looks on every drive for a blob whose placement is unknown
@@ -179,14 +169,14 @@ func (p *movePass) read(ctx context.Context) (shards []moveShard, next []byte, e
 			}
 		}
 		next = nextPage(a)
-		end := passPosition{p.phase, next}
+		end = passPosition{at.phase, next}
 		if len(next) == 0 {
 			end.phase++
 		}
 		for i := range a.Blobs {
 			for _, id := range byPG[a.Blobs[i].Blob.PG] {
-				if int(id.Slot) < len(a.Blobs[i].Blob.Digests) && p.mu.moves[id].done.before(end) {
-					shards = append(shards, moveShard{BlobRef: a.Blobs[i], slot: id.Slot, epoch: id.Epoch, garbage: p.phase == phaseGarbage})
+				if int(id.Slot) < len(a.Blobs[i].Blob.Digests) && done[id].before(end) {
+					shards = append(shards, moveShard{BlobRef: a.Blobs[i], slot: id.Slot, epoch: id.Epoch, garbage: at.phase == phaseGarbage})
 				}
 			}
 		}
@@ -195,7 +185,7 @@ func (p *movePass) read(ctx context.Context) (shards []moveShard, next []byte, e
 		}
 		retry.Pause(ctx, p.g.w.pacer.scanPause(time.Since(began)))
 	}
-	return shards, next, nil
+	return shards, end, nil
 }
 
 func (p *movePass) markUnclean(drives []ident.Drive) {

@@ -123,15 +123,13 @@ func firstReasons(all []string) []string {
 func (m *mover) serveProgress(ctx context.Context, _ wire.Peer, _ []byte) ([]byte, error) {
 	counts, v := m.counts(ctx), m.w.deps.Source.View()
 	reply := nodeProgress{BytesPerSecond: m.rate.perSecond(time.Now()), Reencoding: m.reencodeProgress()}
-	var groups []*groupMover
-	m.groups.each(func(g *groupMover) { groups = append(groups, g) })
-	for _, g := range groups {
-		reply.Groups = append(reply.Groups, g.progress(v, counts[g.group]))
+	for group, count := range counts {
+		reply.Groups = append(reply.Groups, m.progress(v, group, count))
 	}
 	return json.Marshal(reply)
 }
 
-// counts returns the census of each group that has one. It renews old ones, and waits for that at most countWait.
+// counts returns the census of each group, or nil. It renews old ones, and waits for that at most countWait.
 func (m *mover) counts(ctx context.Context) map[ident.Group]*census {
 	const poll = countWait / 50
 	counts := map[ident.Group]*census{}
@@ -154,30 +152,40 @@ func (m *mover) counts(ctx context.Context) map[ident.Group]*census {
 	}
 }
 
-// progress sums up the group's moves. count may be nil.
-func (g *groupMover) progress(v *cluster.View, count *census) groupProgress {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	p := groupProgress{Group: g.group, Done: g.mu.finished, Total: g.mu.finished, Counted: count.covers(v)}
+// progress sums up a group's moves. count may be nil.
+func (m *mover) progress(v *cluster.View, group ident.Group, count *census) groupProgress {
+	p := groupProgress{Group: group, Counted: count.covers(v)}
 	if count == nil {
 		count = &census{}
 	}
-	eachMove(v, func(id moveID, pg *cluster.PG, m *cluster.Move) {
-		if slices.Contains(m.Done, g.group) {
+	handled, stuck := map[moveID]int64{}, map[moveID]stuckMove{}
+	m.groups.each(func(g *groupMover) {
+		if g.group != group {
 			return
 		}
-		p.Done += g.mu.handled[id]
-		p.Total += max(g.mu.handled[id], count.shardBytes[id.PG])
-		if why := g.mu.stuck[id].why; why != "" {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		maps.Copy(handled, g.mu.handled)
+		maps.Copy(stuck, g.mu.stuck)
+		p.Done += g.mu.finished
+		p.Total += g.mu.finished
+		if g.mu.waiting != "" {
+			p.Waiting = append(p.Waiting, g.mu.waiting)
+		}
+	})
+	eachMove(v, func(id moveID, pg *cluster.PG, move *cluster.Move) {
+		if slices.Contains(move.Done, group) {
+			return
+		}
+		p.Done += handled[id]
+		p.Total += max(handled[id], count.shardBytes[id.PG])
+		if why := stuck[id].why; why != "" {
 			p.Waiting = append(p.Waiting, why)
 		}
 		if target := v.Drives[pg.Drives[id.Slot]]; target.Failed() {
 			p.Waiting = append(p.Waiting, fmt.Sprintf("drive %d has failed while shards were moving to it", target.ID))
 		}
 	})
-	if g.mu.waiting != "" {
-		p.Waiting = append(p.Waiting, g.mu.waiting)
-	}
 	p.Waiting = firstReasons(p.Waiting)
 	if hasOtherProfiles(v) && count.all {
 		p.Profiles = slices.Collect(maps.Values(count.profiles))
@@ -197,9 +205,10 @@ func (g *groupMover) noteFinished(moves []moveID) {
 
 // rateMeter measures the recent rate at which total grows.
 type rateMeter struct {
-	total atomic.Int64
-	mu    sync.Mutex
-	marks [2]rateMark // older, newer
+	window time.Duration // 0 is rateWindow
+	total  atomic.Int64
+	mu     sync.Mutex
+	marks  [2]rateMark // older, newer
 }
 
 type rateMark struct {
@@ -214,13 +223,16 @@ func (r *rateMeter) sample(now time.Time) {
 	switch mark := (rateMark{now, r.total.Load()}); {
 	case mark.total == r.marks[0].total:
 		r.marks = [2]rateMark{mark, mark}
-	case now.Sub(r.marks[1].at) >= rateWindow:
+	case now.Sub(r.marks[1].at) >= cmp.Or(r.window, rateWindow):
 		r.marks = [2]rateMark{r.marks[1], mark}
 	}
 }
 
-func (r *rateMeter) perSecond(now time.Time) int64 {
+func (r *rateMeter) perSecond(now time.Time) int64 { return int64(r.exact(now)) }
+
+// exact is perSecond for rates that may be below 1.
+func (r *rateMeter) exact(now time.Time) float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return int64(float64(r.total.Load()-r.marks[0].total) / max(now.Sub(r.marks[0].at), roundInterval).Seconds())
+	return float64(r.total.Load()-r.marks[0].total) / max(now.Sub(r.marks[0].at), roundInterval).Seconds()
 }

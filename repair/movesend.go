@@ -14,17 +14,18 @@ import (
 	"objstore/metadata"
 )
 
-// sendAll has a node handle its shards of a step, one batch at a time. Unless ctx ends, each shard is handled in the
-// end, or its move has failed.
-func (p *movePass) sendAll(ctx context.Context, node ident.Node, queue []moveShard) {
-	for p.awaitTurn(ctx) == nil {
-		if queue = p.stillWanted(queue); len(queue) == 0 {
+// sendAll has the target handle a batch. Unless ctx ends, each shard is handled in the end, or its
+// move has failed.
+func (p *movePass) sendAll(ctx context.Context, batch []moveShard) {
+	for len(batch) > 0 && p.awaitTurn(ctx) == nil {
+		batch = p.stillWanted(batch)
+		if len(batch) == 0 || p.g.window.Acquire(ctx, 1) != nil {
 			return
 		}
-		batch := queue[:min(len(queue), maxBatchShards)]
 		began := time.Now()
-		reply := p.call(ctx, node, batch)
-		slow := time.Since(began) >= callTimeout // another refusal would hold up the step as long
+		reply := p.call(ctx, p.g.node, batch)
+		p.g.window.Release(1)
+		slow := time.Since(began) >= callTimeout // another refusal would hold up the pass as long
 		if ctx.Err() != nil {
 			return
 		}
@@ -55,8 +56,7 @@ func (p *movePass) sendAll(ctx context.Context, node ident.Node, queue []moveSha
 				p.fail(s.move(), r.Why)
 			}
 		}
-		// Shards that failed go last, so the delay is spent only when nothing else is left.
-		if queue = append(queue[len(batch):], again...); len(queue) == len(again) && len(again) > 0 {
+		if batch = again; len(batch) > 0 {
 			retry.Pause(ctx, delay)
 		}
 	}
@@ -119,6 +119,7 @@ func (w *Worker) callMover(ctx context.Context, node ident.Node, method wire.Met
 			why = fmt.Sprintf("node %d is down", node)
 		}
 		reply = moveReply{Results: slices.Repeat([]shardResult{{State: shardRefused, Why: why}}, n)}
+		reply.unknownMethod = wire.UnknownMethod(err)
 	}
 	return reply
 }
@@ -151,5 +152,6 @@ func (p *movePass) noteHandled(s *moveShard) {
 	p.g.mu.handled[s.move()] += s.length()
 	if p.g.mu.handled[s.move()] > p.g.mu.stuck[s.move()].handled { // a retry that gets no further is no progress
 		p.g.rate.total.Add(s.length())
+		p.g.ownRate.total.Add(s.length())
 	}
 }

@@ -16,7 +16,6 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
-	"objstore/metadata"
 	"objstore/shard"
 )
 
@@ -46,6 +45,8 @@ type targetShard struct {
 	deleted  bool      // the blob was deleted meanwhile, so the new copy must go
 	unclean  bool      // a source may keep a copy
 	trusted  time.Time // old copies stay until then
+	tried    bool
+	err      error // of that try
 }
 
 // serveShards is the handler of wire.MethodMoveShards.
@@ -83,6 +84,10 @@ func (m *mover) serveShards(ctx context.Context, _ wire.Peer, req []byte) ([]byt
 	}
 	wg.Wait()
 	// The copies are settled even if the leader has gone. Nobody else knows that they were written.
+	b.markDeleted(m.stopped)
+	for i := range b.shards {
+		b.setResult(ctx, &b.shards[i])
+	}
 	reply := moveReply{Unclean: b.settle(m.stopped)}
 	for i := range b.shards {
 		reply.Results = append(reply.Results, b.shards[i].result)
@@ -97,26 +102,26 @@ func (e targetError) Unwrap() error { return e.error }
 
 var errMoveChanged = targetError{errors.New("the move has changed or is paused")}
 
-// move brings one shard to its target, and sets its result.
+func isTargetError(err error) bool { return errors.As(err, new(targetError)) }
+
+// move brings one shard to its target.
 func (b *moveBatch) move(ctx context.Context, s *targetShard) {
-	err := b.admit(s)
-	if err == nil {
-		err = b.place(ctx, s)
+	s.tried = true
+	if s.err = b.admit(s); s.err == nil {
+		s.err = b.place(ctx, s)
 	}
-	if s.written || (err != nil && s.drive != nil && !errors.As(err, new(targetError))) {
-		// Garbage collection may have visited the target before the copy was made, or have taken the sources.
-		if s.deleted = b.collected(s); s.deleted {
-			s.verified = false
-			s.unclean = false
-			s.result = shardResult{}
-			err = nil
-		}
-	}
-	switch {
-	case s.result.State == shardLost:
+}
+
+func (b *moveBatch) setResult(ctx context.Context, s *targetShard) {
+	switch err := s.err; {
+	case s.deleted:
+		s.verified = false
+		s.unclean = false
+		s.result.State = shardMoved
+	case !s.tried, s.result.State == shardLost:
 	case err == nil:
 		s.result.State = shardMoved
-	case errors.As(err, new(targetError)):
+	case isTargetError(err):
 		s.result = shardResult{State: shardRefused, Why: err.Error()}
 	case oerr.Is(err, oerr.InProgress):
 		s.result = shardResult{State: shardBusy, Why: err.Error()}
@@ -268,15 +273,6 @@ func (w *Worker) bucketName(id ident.ID) string {
 		return b.Name
 	}
 	return id.String()
-}
-
-// collected reports whether garbage collection may be past the shard's blob.
-func (b *moveBatch) collected(s *targetShard) bool {
-	if !s.garbage {
-		return b.w.superseded(b.stopped, &s.BlobRef)
-	}
-	a, err := b.w.bucketQuery(b.stopped, s.Bucket, &metadata.Query{Op: metadata.QueryReferenced, Key: s.Key, Blobs: []ident.ID{s.Blob.ID}})
-	return err == nil && len(a.Referenced) == 1 && !a.Referenced[0]
 }
 
 // settle deletes the old copies of verified shards and the new copies of deleted blobs. It returns the drives on which

@@ -102,11 +102,17 @@ const (
 type shardResult struct {
 	State shardState `json:"state"`
 	Why   string     `json:"why,omitempty"`
+
+	// The drive that has the shard of a repair row.
+	Drive       ident.Drive       `json:"drive,omitempty"`
+	Incarnation ident.Incarnation `json:"incarnation,omitempty"`
 }
 
 type moveReply struct {
 	Results []shardResult `json:"results"`
 	Unclean []ident.Drive `json:"unclean,omitempty"` // sources that may still have old copies
+
+	unknownMethod bool // the node is too old for the request
 }
 
 func decodeMoveReply(b []byte, shards int) (moveReply, error) {

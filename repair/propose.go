@@ -146,6 +146,7 @@ func (w *Worker) land(ctx context.Context, p *proposal) error {
 		if _, err := w.deps.Router.CommandByID(ctx, p.bucket, &p.cmd); err != nil {
 			return err
 		}
+		w.mover.rowRate.total.Add(int64(len(p.cmd.Landings)))
 	}
 	if gone := n - len(p.cmd.Landings); gone > 0 {
 		return oerr.Errorf("repair.land", oerr.StaleEpoch, "%d of %d shards were acknowledged by drives that were replaced or lost their slots since", gone, n)

@@ -2,7 +2,6 @@ package repair
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -16,19 +15,22 @@ import (
 
 // job is a repair row to work on.
 type job struct {
-	group ident.Group
-	row   metadata.RepairRow
+	group   ident.Group
+	row     metadata.RepairRow
+	overdue bool // it has been tried for eight minutes and more, by a clock that does not step
+
+	// Only the leader knows these.
 	read  time.Time // when the row was read
+	drive ident.Drive
+	probe bool // it is sent although its drive may be failing
 }
 
-// repairRound goes once over the repair rows of every group led here and hands those that are due to the workers. It
-// waits for workers, never for a row: one large shard or stuck drive holds up only itself. Rows are in the order of what is left of
-// their blobs; a round may take days, and what becomes more urgent than the row that it is at is looked for meanwhile.
-func (w *Worker) repairRound(ctx context.Context, jobs chan<- *job) time.Duration {
-	r := &round{w: w, jobs: jobs, looked: time.Now(), look: urgentEvery}
-	for _, g := range w.deps.Leads() {
-		r.group(ctx, g, noPriority)
-	}
+func (j *job) id() rowID { return rowID{j.row.Blob.ID, j.row.Index} }
+
+// repairRound goes once over the repair rows of every group led here, and queues those that are due for their nodes.
+func (w *Worker) repairRound(ctx context.Context) time.Duration {
+	r := &round{w: w}
+	r.run(ctx)
 	w.prune()
 	if r.handed {
 		return pause(roundInterval, r.took)
@@ -38,87 +40,124 @@ func (w *Worker) repairRound(ctx context.Context, jobs chan<- *job) time.Duratio
 
 const noPriority = 1 + math.MaxUint8 // above that of any row
 
-// round is one of repairRound.
+// priorityOf returns a row's place in the order of a scan. Lost rows come last.
+func priorityOf(row *metadata.RepairRow) int {
+	if row.Lost {
+		return math.MaxUint8
+	}
+	return int(row.Priority)
+}
+
+// round is one scan of the repair rows, which are in the order of what is left of their blobs. It may take hours, so
+// it looks for more urgent rows meanwhile.
+//
+// The rows of all nodes are mixed, and a scan that waited for one node would hold up the others. The common round
+// therefore never waits for a queue. A node whose queue is full gets a round of its own, which does.
 type round struct {
 	w      *Worker
-	jobs   chan<- *job
+	only   *rowQueue     // nil in the common round
 	handed bool          // a row was due
 	took   time.Duration // by queries
 	looked time.Time     // when more urgent rows were looked for last
 	look   time.Duration // how long until that is done again
 }
 
+func (r *round) run(ctx context.Context) {
+	r.looked, r.look = time.Now(), urgentEvery
+	for _, g := range r.w.deps.Leads() {
+		r.group(ctx, g, noPriority)
+	}
+}
+
 // group hands over the rows of a group that are due, up to those of a priority.
 func (r *round) group(ctx context.Context, g ident.Group, below int) {
 	for after := ""; ctx.Err() == nil && slices.Contains(r.w.deps.Leads(), g); { // another leader repairs them itself
+		before := r.took
 		a, err := r.w.query(ctx, g, &metadata.Query{Op: metadata.QueryRepair, After: after, Max: pageRows}, &r.took)
 		if err != nil {
 			return // no leader now: the next round finds the new one
 		}
-		read := time.Now()
-		for i := range a.Repairs {
-			row := &a.Repairs[i]
-			priority := int(row.Priority)
-			if row.Lost { // they come last
-				priority = math.MaxUint8
-			}
-			if priority >= below {
-				return
-			}
-			if below == noPriority && time.Since(r.looked) >= r.look {
-				r.urgent(ctx, priority)
-			}
-			if !r.w.take(row) {
-				continue
-			}
-			r.handed = true
-			select {
-			case r.jobs <- &job{group: g, row: *row, read: read}:
-			case <-ctx.Done():
-				return
-			}
+		rows := slices.DeleteFunc(a.Repairs, func(row metadata.RepairRow) bool { return priorityOf(&row) >= below })
+		if len(rows) == 0 {
+			return
 		}
-		if !a.Truncated {
+		if r.hand(ctx, g, rows) == len(rows) { // reading a backlog twice must not take a whole core
+			retry.Pause(ctx, min(countPause*(r.took-before), roundInterval))
+		}
+		r.wait(ctx, priorityOf(&rows[len(rows)-1]))
+		if !a.Truncated || len(rows) < len(a.Repairs) {
 			return
 		}
 		after = a.Next
 	}
 }
 
-// urgent hands over, of all groups, what is more urgent than this priority.
-func (r *round) urgent(ctx context.Context, than int) {
-	before := r.took
-	for _, g := range r.w.deps.Leads() {
-		r.group(ctx, g, than)
+// hand queues the rows that are due. It returns how many the common round has left to other rounds.
+func (r *round) hand(ctx context.Context, g ident.Group, rows []metadata.RepairRow) (left int) {
+	w, read := r.w, time.Now()
+	due := map[*rowQueue][]*job{}
+	for i := range rows {
+		node := w.cfg.Self
+		d := w.drive(&rows[i].Blob, rows[i].Index)
+		if d != nil {
+			node = d.Node
+		}
+		switch q := w.queueOf(node); {
+		case r.only != nil && r.only != q:
+		case r.only == nil && q.ownScan.Load():
+			left++
+		default:
+			if j := (&job{group: g, row: rows[i], read: read}); w.take(j, d) {
+				due[q] = append(due[q], j)
+			}
+		}
 	}
-	r.looked, r.look = time.Now(), max(urgentEvery, scanShare*(r.took-before))
+	for q, jobs := range due {
+		r.handed = true
+		if q.full(noPriority) && q.ownScan.CompareAndSwap(false, true) {
+			w.rowWork.Go(func() {
+				(&round{w: w, only: q}).run(ctx)
+				q.ownScan.Store(false)
+				retry.Signal(w.kicks.repair)
+			})
+		}
+		q.add(ctx, jobs)
+	}
+	return left
 }
 
-// work repairs rows, one at a time.
-func (w *Worker) work(ctx context.Context, jobs <-chan *job) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case j := <-jobs:
-			w.repairRow(ctx, j)
+// wait returns when the round may read on from a row of this priority. Now and then it hands over, of all groups,
+// what is more urgent.
+func (r *round) wait(ctx context.Context, priority int) {
+	for ctx.Err() == nil {
+		if time.Since(r.looked) >= r.look {
+			before := r.took
+			r.looked = time.Now()
+			for _, g := range r.w.deps.Leads() {
+				r.group(ctx, g, priority)
+			}
+			r.looked, r.look = time.Now(), max(urgentEvery, scanShare*(r.took-before))
 		}
+		if r.only == nil || !r.only.full(priority+1) {
+			return
+		}
+		retry.Wait(ctx, r.only.taken, urgentEvery)
 	}
 }
 
 // take says whether a row is to be tried now, and if so keeps others from trying it: it is old enough, not backed off,
-// and its drive is there and answers.
-func (w *Worker) take(row *metadata.RepairRow) bool {
+// and its drive d is there and answers.
+func (w *Worker) take(j *job, d *cluster.Drive) bool {
+	row := &j.row
 	// A row that is younger than it can be was stamped by a clock that has been put right since: it would wait for years.
 	if age := time.Since(time.UnixMilli(row.Created)); !row.Checked && age.Abs() < w.cfg.CommitAge {
 		return false
 	}
-	d := w.drive(&row.Blob, row.Index)
 	newlyLost := !row.Lost && inRetiredPG(w.deps.Source.View(), &row.Blob)
 	if !newlyLost && (d == nil || d.State == cluster.DriveRemoved || !w.deps.Alive(d.Node)) {
 		return false
 	}
-	id := rowID{row.Blob.ID, row.Index}
+	id := j.id()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if _, busy := w.mu.flight[id]; busy {
@@ -127,39 +166,16 @@ func (w *Worker) take(row *metadata.RepairRow) bool {
 	if r, tried := w.mu.retry[id]; tried && time.Now().Before(r.at) {
 		return false
 	}
+	if d != nil {
+		j.drive = d.ID
+	}
+	j.probe = d == nil || !w.drives.Health(d.ID).Healthy(blob.Writes)
 	if !newlyLost && !w.drives.Health(d.ID).Admit(blob.Writes) {
 		return false
 	}
+	j.overdue = w.mu.retry[id].delay == backoffMax
 	w.mu.flight[id] = struct{}{}
 	return true
-}
-
-// repairRow brings one shard back: it asks the drive first (a late shard may have landed), then rebuilds.
-func (w *Worker) repairRow(ctx context.Context, j *job) {
-	row := &j.row
-	id := rowID{row.Blob.ID, row.Index}
-	o := outcome{group: j.group, bucket: row.Bucket, row: id, pg: row.Blob.PG}
-	if time.Since(j.read) > rowLife {
-		w.settle([]rowID{id}, false)
-		return
-	}
-	err := w.tryRow(ctx, j, &o)
-	if blob.IsStale(err) {
-		w.refresh(ctx)
-	}
-	if err != nil {
-		w.mu.Lock()
-		w.backOffLocked(id, row.Lost || o.ended != nil)
-		w.mu.Unlock()
-	}
-	if o.landing != nil || o.ended != nil {
-		w.send(ctx, o)
-		return
-	}
-	w.settle([]rowID{id}, false)
-	if err != nil && !row.Lost && !expected(err) {
-		w.failed(ctx, fmt.Sprintf("shard %s.%d", row.Blob.ID, row.Index), err)
-	}
 }
 
 // backOffLocked makes a row wait, a lost one for long.

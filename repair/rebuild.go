@@ -14,9 +14,9 @@ import (
 	"objstore/shard"
 )
 
-// tryRow asks the drive of a row's shard, and rebuilds the shard if it has to. It sets o's landing when the shard is
-// there, and o.ended when the shard is lost; then there is an error, too.
-func (w *Worker) tryRow(ctx context.Context, j *job, o *outcome) error {
+// tryRow asks the drive of a row's shard, and rebuilds the shard if it has to. It sets result if the shard is
+// there or newly lost, or if its drive fails. Only in the first case is there no error.
+func (w *Worker) tryRow(ctx context.Context, stream *stream, j *job, result *shardResult) error {
 	row := &j.row
 	if int(row.Index) >= len(row.Blob.Digests) {
 		return oerr.Errorf("repair.row", oerr.Internal, "row for shard %d of a blob with %d digests", row.Index, len(row.Blob.Digests))
@@ -28,28 +28,28 @@ func (w *Worker) tryRow(ctx context.Context, j *job, o *outcome) error {
 	d := w.drive(&row.Blob, row.Index)
 	if d == nil {
 		if v, err := w.drives.Sync(ctx); err == nil && inRetiredPG(v, &row.Blob) {
-			o.ended = &metadata.RepairOutcome{Blob: row.Blob.ID, Index: row.Index, State: metadata.RepairLost}
+			result.State = shardLost
 		}
 		return oerr.Errorf("repair.row", oerr.Unavailable, "no drive for shard %d of placement group %d", row.Index, row.Blob.PG)
 	}
-	land := &metadata.Landing{Key: row.Key, Blob: row.Blob.ID, Index: row.Index, Drive: d.ID, Incarnation: d.Incarnation,
-		Digest: row.Blob.Digests[row.Index]}
+	land := shardResult{State: shardMoved, Drive: d.ID, Incarnation: d.Incarnation}
+	note := func(err error) {
+		w.note(ctx, d.ID, blob.Writes, err)
+		if blob.IsDriveFault(err) {
+			result.State = shardRefused
+		}
+	}
 	ref := w.ref(&row.Blob, row.Index, d)
 	ep := w.drives.Endpoint(d.Node, geo.ShardLen(), "repair")
-	there, err := w.landed(ctx, ep, ref, row, geo, land.Digest)
-	w.note(ctx, d.ID, blob.Writes, err)
+	there, err := w.landed(ctx, ep, ref, j, geo)
+	note(err)
 	if there {
 		w.Metrics.Landed.Add(1)
-		o.landing = land
+		*result = land
 	}
 	if there || err != nil {
 		return err
 	}
-	stream, ok := w.pacer.acquire(ctx, w.rowClass(row))
-	if !ok {
-		return blob.Ended(ctx, "repair.row")
-	}
-	defer stream.release()
 	done, err := w.reserve(ctx, geo)
 	if err != nil {
 		return err
@@ -69,16 +69,16 @@ func (w *Worker) tryRow(ctx context.Context, j *job, o *outcome) error {
 		return nil
 	}
 	if err = w.rebuild(ctx, &rb, j.group, b, ref, ep); rb.TargetErr != nil {
-		w.note(ctx, d.ID, blob.Writes, rb.TargetErr)
+		note(rb.TargetErr)
 	}
 	switch {
 	case err == nil:
 		w.Metrics.Rebuilt.Add(1)
-		o.landing = land
+		*result = land
 	case rb.Lost && !row.Lost && !w.superseded(ctx, b):
 		w.Metrics.Lost.Add(1)
 		w.deps.Event("shard_lost", err.Error())
-		o.ended = &metadata.RepairOutcome{Blob: row.Blob.ID, Index: row.Index, State: metadata.RepairLost}
+		result.State = shardLost
 	}
 	return err
 }
@@ -96,7 +96,8 @@ func (w *Worker) rowClass(row *metadata.RepairRow) int32 {
 // landed asks the drive whether it has the shard as it was committed. While somebody writes it, the row waits: a put whose last shards
 // are late, or the leader before this one. Whoever it is may have its commit through by the time that a delete is carried out, and
 // say that the shard is there. Only the writer of a put that has been there for longer than any put can take is ended.
-func (w *Worker) landed(ctx context.Context, ep shard.Endpoint, ref shard.Ref, row *metadata.RepairRow, geo erasure.Geometry, digest uint64) (bool, error) {
+func (w *Worker) landed(ctx context.Context, ep shard.Endpoint, ref shard.Ref, j *job, geo erasure.Geometry) (bool, error) {
+	row := &j.row
 	limit := callTimeout
 	if row.Checked {
 		limit = byLength(callTimeout, geo.ShardLen())
@@ -113,9 +114,9 @@ func (w *Worker) landed(ctx context.Context, ep shard.Endpoint, ref shard.Ref, r
 	}
 	switch info.State {
 	case shard.StateOK:
-		return info.Digest == digest, nil
+		return info.Digest == row.Blob.Digests[row.Index], nil
 	case shard.StateWriting:
-		if !info.Repair && !row.Lost && w.triedLong(rowID{ref.Blob, ref.Index}) {
+		if !info.Repair && !row.Lost && j.overdue {
 			if _, err := w.deletionView(ctx); err != nil {
 				return false, err
 			}
@@ -128,13 +129,6 @@ func (w *Worker) landed(ctx context.Context, ep shard.Endpoint, ref shard.Ref, r
 		return false, nil
 	}
 	return false, oerr.Errorf("repair.row", oerr.Busy, "state of shard %s.%d is %s", ref.Blob, ref.Index, info.State)
-}
-
-// triedLong says that a row has been tried for eight minutes and more, by a clock that does not step.
-func (w *Worker) triedLong(id rowID) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.mu.retry[id].delay == backoffMax
 }
 
 func geometry(b *metadata.Blob) (erasure.Geometry, error) {

@@ -35,7 +35,12 @@ func TestOnlyTheStuckPutOfARepairableShardIsCancelled(t *testing.T) {
 				defer w.Abort(nil)
 				row := metadata.RepairRow{Blob: *b, Bucket: h.bucket(), Key: "key", Lost: c.lost}
 				for range 20 { // enough tries to reach backoffMax
-					h.w.repairRow(h.t.Context(), &job{group: 1, row: row, read: time.Now().Add(-c.rowAge)})
+					j := &job{group: 1, row: row, read: time.Now().Add(-c.rowAge)}
+					if !h.w.take(j, h.w.drive(b, 0)) {
+						break // it has been rebuilt
+					}
+					h.w.queueOf(1).send(h.t.Context(), []*job{j})
+					pass(backoffMax)
 				}
 				if n := h.nodes.Writers(); n != c.writers {
 					t.Errorf("%d writers are open, expected %d", n, c.writers)

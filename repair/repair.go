@@ -9,10 +9,11 @@
 // from cursors (cursorfile.go). readers.go asks the gateways for their read leases, and peers.go for their status.
 // move*.go carry out the moves of placement group slots; move.go has their map. lifecycle*.go count the usage of
 // buckets and apply their lifecycle rules. pgindex.go indexes the blobs of older buckets by placement group.
+// rowsend.go sends repair rows to the nodes of their shards, and rowtarget.go works on them there.
 // writeid.go trims the write IDs of idle buckets.
 // retire.go empties the placement groups of an old profile, whose blobs reencode.go replaces.
 //
-// For each metadata group the node that leads it does the work, driven by rows in the group itself, so a change of
+// For each metadata group the node that leads it directs the work, driven by rows in the group itself, so a change of
 // leader loses nothing. Every loop is bounded and every call has a deadline. It
 // reads and copies shards through internal/blob, and knows no HTTP.
 package repair
@@ -151,7 +152,9 @@ type Worker struct {
 	scrubSlots *semaphore.Weighted // shared by all scrubbers
 	status     chan clusterStatus  // holds the latest poll, except while a caller uses or renews it
 
-	mover *mover
+	mover     *mover
+	rowWork   sync.WaitGroup      // the senders and rounds of the rowQueues
+	reporting *semaphore.Weighted // held by the inventory that is making repair rows
 
 	indexers       scanners[ident.Group, *indexer]
 	bucketScanners scanners[ident.Group, *bucketScanner]
@@ -161,8 +164,9 @@ type Worker struct {
 	Metrics Metrics
 	mu      struct {
 		sync.Mutex
-		retry  map[rowID]backoff      // repair rows that were tried
-		flight map[rowID]struct{}     // rows being worked on: at most Concurrency and what waits to be proposed
+		retry  map[rowID]backoff  // repair rows that were tried
+		flight map[rowID]struct{} // rows that are queued, being worked on, or waiting to be proposed
+		queues map[ident.Node]*rowQueue
 		silent map[ident.Node]silence // nodes that do not answer for their read leases
 		synced time.Time              // when group 0 was last asked for a newer map
 
@@ -201,6 +205,8 @@ func New(cfg Config, deps Deps) *Worker {
 	w.pacer = newPacer(cfg, deps.ClientLoad)
 	w.mover = newMover(w)
 	w.mu.retry = map[rowID]backoff{}
+	w.reporting = semaphore.NewWeighted(1)
+	w.mu.queues = map[ident.Node]*rowQueue{}
 	w.mu.flight = map[rowID]struct{}{}
 	w.mu.silent = map[ident.Node]silence{}
 	return w
@@ -227,14 +233,11 @@ func (w *Worker) Run(ctx context.Context) {
 	defer w.indexers.wait()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	jobs := make(chan *job)
-	for range w.cfg.Concurrency {
-		wg.Go(func() { w.work(ctx, jobs) })
-	}
 	wg.Go(func() { w.proposeLoop(ctx) })
 	wg.Go(func() { w.mover.run(ctx) })
 	wg.Go(func() {
-		w.loop(ctx, w.kicks.repair, func(ctx context.Context) time.Duration { return w.repairRound(ctx, jobs) })
+		w.loop(ctx, w.kicks.repair, w.repairRound)
+		w.rowWork.Wait()
 	})
 	wg.Go(func() { w.loop(ctx, w.kicks.garbage, w.garbageRound) })
 	if w.cfg.VerifyInterval > 0 {

@@ -25,9 +25,11 @@ const fourSpans = 2 * 4 * read.RebuildSpan // an object whose shards take four s
 
 // rebuildOnce tries the repair row of shard 0 once. It returns the outcome, the other shards that
 // were reported, and the error.
-func (h *harness) rebuildOnce(b *metadata.Blob) (o outcome, reported []uint8, err error) {
+func (h *harness) rebuildOnce(b *metadata.Blob) (o shardResult, reported []uint8, err error) {
 	row := metadata.RepairRow{Blob: *b, Bucket: h.bucket(), Key: "key", Version: h.version("key").ID, Checked: true}
-	err = h.w.tryRow(h.t.Context(), &job{group: 1, row: row}, &o)
+	stream, _ := h.w.pacer.acquire(h.t.Context(), 0)
+	defer stream.release()
+	err = h.w.tryRow(h.t.Context(), stream, &job{group: 1, row: row}, &o)
 	for len(h.w.outcomes) > 0 {
 		reported = append(reported, (<-h.w.outcomes).report.Index)
 	}
@@ -63,8 +65,8 @@ func TestOnlyAnswersAndDepartedDrivesCountAsLoss(t *testing.T) {
 			}
 			o, reported, err := h.rebuildOnce(b)
 			want := map[bool]oerr.Kind{true: oerr.Corrupt, false: oerr.Unavailable}[c.lost]
-			if (o.ended != nil) != c.lost || !oerr.Is(err, want) || !slices.Equal(reported, []uint8{1}) {
-				t.Errorf("%s: lost %t, reported %v: %v", name, o.ended != nil, reported, err)
+			if (o.State == shardLost) != c.lost || !oerr.Is(err, want) || !slices.Equal(reported, []uint8{1}) {
+				t.Errorf("%s: lost %t, reported %v: %v", name, o.State == shardLost, reported, err)
 			}
 		})
 	}

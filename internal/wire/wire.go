@@ -80,6 +80,7 @@ const (
 	MethodMoveProgress Method = 47 // the progress of moves in the groups that the called node leads (repair)
 	MethodMoveYield    Method = 48 // the called node's client load; only releases up to 0.4 ask (repair)
 	MethodReencode     Method = 49 // replace blobs by blobs of the default profile; needs format.Reencoding (repair)
+	MethodRepairShards Method = 51 // rebuild the shards of repair rows onto the called node's drives (repair)
 
 	MethodAddDrive   Method = 52 // add a folder of the called node as a drive (admin)
 	MethodNodeReport Method = 53 // the called node describes itself: admin.NodeReport as JSON (admin)
