@@ -17,6 +17,22 @@ type UnfinishedMoves struct {
 	Paused     bool `json:"paused,omitempty"` // only the rebuilding moves run
 }
 
+// Estimate is the time that some work still needs at its recent rate.
+type Estimate struct {
+	ETASeconds float64 `json:"eta_seconds"`
+	AtLeast    bool    `json:"at_least,omitempty"` // a part of the work is not counted yet, or does not advance
+}
+
+func (e *Estimate) text() string {
+	switch {
+	case e == nil:
+		return ""
+	case e.AtLeast:
+		return "full in " + eta(e.ETASeconds).String() + " at the earliest"
+	}
+	return "full in about " + eta(e.ETASeconds).String()
+}
+
 // MoveHold is one reason why data stays on drives that it should leave, now or when their rebuild is due.
 type MoveHold struct {
 	Kind    string   `json:"kind"`    // off, format, maintenance, too_many_nodes, failure_domains or space

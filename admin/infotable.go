@@ -118,6 +118,7 @@ func (i *Info) writeSummary(w io.Writer, healthy bool) {
 	}
 	row("repair", repair)
 	fmt.Fprint(w, i.redundancyRow()+i.movesRow())
+	row("redundancy", i.FullRedundancy.text())
 	row("scrub", i.lastScrub())
 	if len(i.S3RDMA) > 0 && !hasS3RDMAPort(i.S3RDMA) {
 		row("S3 over RDMA", "no node reports a port; --verbose says why")

@@ -54,6 +54,8 @@ type Info struct {
 	Moves UnfinishedMoves `json:"moves,omitzero"`
 	Holds []MoveHold      `json:"holds,omitempty"`
 
+	FullRedundancy *Estimate `json:"full_redundancy,omitempty"` // nil unless a rebuild or repair is advancing
+
 	Recovering bool `json:"recovering,omitempty"` // a disaster recovery is open, so nothing is deleted
 
 	Unreadable *UnreadableObjects `json:"unreadable,omitempty"` // nil if no drive is down, and from release 0.2 and older

@@ -71,6 +71,11 @@ func newMoves(info *admin.Info, r *admin.Rebalance, problem string) *moves {
 	if !due.IsZero() {
 		m.add("Automatic rebuild", startsIn(due.Sub(info.Time)))
 	}
+	if e := info.FullRedundancy; e != nil && e.AtLeast {
+		m.add("Full redundancy", "In "+duration(e.ETASeconds)+" at the earliest")
+	} else if e != nil {
+		m.add("Full redundancy", "In about "+duration(e.ETASeconds))
+	}
 	if refilling > 0 {
 		m.add("Being refilled", ui.Plural(int64(refilling), "drive"))
 	}

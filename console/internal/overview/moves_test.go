@@ -25,6 +25,8 @@ func TestMoves(t *testing.T) {
 			drain(i)
 			i.Drives[0].Unplaced = true
 		}, nil, ""},
+		{func(i *admin.Info) { i.Repair.Pending, i.FullRedundancy = 9, &admin.Estimate{ETASeconds: 600} }, nil,
+			"Rebuild|Repairing||[{Full redundancy In about 10 min} {Pending repairs 9} {Lost shards 0}]|"},
 		{func(i *admin.Info) { i.Repair.Pending = 1200 }, nil, "Rebuild|Repairing||[{Pending repairs 1,200} {Lost shards 0}]|"},
 		{func(i *admin.Info) { i.Repair = admin.RepairInfo{Lost: 2} }, nil, "Rebuild|Data lost||[{Pending repairs Unknown} {Lost shards At least 2}]|"},
 		{due, nil, "Rebuild|Waiting||[{Automatic rebuild Starts in 29 min} {Pending repairs None queued} {Lost shards 0}]|"},

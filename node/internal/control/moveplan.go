@@ -39,7 +39,7 @@ func (s *Service) RebalancePlan(ctx context.Context, drain admin.Selection) (adm
 	}
 	in := everything(v, survey)
 	queued := placement.Plan(in).Moves
-	started := startedMoves(v, slotBytes(v, survey))
+	started := startedMoves(v, survey.SlotBytes(v))
 	plan.Moves = countByReason(started, queued)
 	plan.Drives = driveShares(in, started, queued)
 	if v.Paused() {
@@ -64,16 +64,6 @@ func withDrain(v *cluster.View, drives []ident.Drive) *cluster.View {
 		next.Drives[id] = &d
 	}
 	return &next
-}
-
-// slotBytes estimates the size of one slot from the working drives.
-func slotBytes(v *cluster.View, survey condition.Survey) uint64 {
-	var used, slots uint64
-	loads := v.Loads()
-	for id, space := range survey {
-		used, slots = used+space.Used, slots+uint64(loads[id].Slots)
-	}
-	return used / max(slots, 1)
 }
 
 // startedMoves returns the unfinished moves, each from its oldest source. A move that restores redundancy counts as a rebuild.

@@ -55,7 +55,7 @@ func (s *Service) Rebalance(ctx context.Context) (admin.Rebalance, error) {
 	if err != nil {
 		return admin.Rebalance{}, oerr.Wrap(opLayout, err)
 	}
-	a, perSlot := s.assessMoves(v, c.Survey()), slotBytes(v, c.Survey())
+	a, perSlot := s.assessMoves(v, c.Survey()), c.Survey().SlotBytes(v)
 	r := admin.Rebalance{Paused: v.Paused(), Cancelled: cancelled(v), Profiles: profileUse(v, perSlot, progress)}
 	if emptied := emptiedProfiles(v, progress); len(emptied) > 0 { // their holds end by themselves
 		a.Holds = s.assessMoves(condition.AfterRetiring(v, emptied...), c.Survey()).Holds

@@ -27,7 +27,7 @@ func (s *Service) Profiles(ctx context.Context) (admin.Profiles, error) {
 	if err != nil {
 		return admin.Profiles{}, oerr.Wrap(opLayout, err)
 	}
-	return admin.Profiles{Default: v.Profile.String(), Profiles: profileUse(v, slotBytes(v, c.Survey()), progress),
+	return admin.Profiles{Default: v.Profile.String(), Profiles: profileUse(v, c.Survey().SlotBytes(v), progress),
 		Survives: cluster.DescribeLayout(v), Reencoding: reencoding(v, progress)}, nil
 }
 

@@ -51,6 +51,9 @@ func (s *Service) ownStatus() condition.Report {
 			st.Groups = append(st.Groups, g)
 		}
 	}
+	if len(st.Groups) > 0 {
+		st.Rebuilds = s.deps.Repair.RebuildReport()
+	}
 	v := s.deps.Source.View()
 	for _, d := range st.Drives {
 		for _, r := range s.deps.Replicas.Damaged(v, ident.Drive(d.ID)) {

@@ -53,6 +53,7 @@ func (c *Cluster) Info() admin.Info {
 		}
 		info.Holds = append(info.Holds, hold)
 	}
+	info.FullRedundancy = a.fullRedundancy()
 	info.Health = a.health()
 	for _, f := range info.Health.All() {
 		info.Warnings = append(info.Warnings, f.Warnings()...)

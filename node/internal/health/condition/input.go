@@ -6,6 +6,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/blob/rebuildtime"
 	"objstore/internal/edge/forwarded"
 	"objstore/internal/iam"
 	"objstore/internal/iam/oidc"
@@ -70,6 +71,8 @@ type Report struct {
 	Sealing Sealing `json:"sealing,omitempty"`
 	// Delivering means that the node leads a bucket with a replication or notification rule.
 	Delivering bool `json:"delivering,omitempty"`
+	// Rebuilds is the progress of repairs and rebuilds in the groups that the node leads.
+	Rebuilds rebuildtime.Report `json:"rebuilds,omitzero"`
 }
 
 // PortInternode is the Link.Port that carries calls, Raft and shards.

@@ -78,6 +78,17 @@ func (s Survey) Works(d *cluster.Drive) bool {
 	return ok && d.State == cluster.DriveActive
 }
 
+// SlotBytes estimates the size of one slot from the working drives.
+func (s Survey) SlotBytes(v *cluster.View) uint64 {
+	var used, slots uint64
+	loads := v.Loads()
+	for id, space := range s {
+		used += space.Used
+		slots += uint64(loads[id].Slots)
+	}
+	return used / max(slots, 1)
+}
+
 // Waits lists the drives that will go out, and the holds on those that have data. A fenced drive is due at once.
 func Waits(v *cluster.View, survey Survey, after time.Duration, now time.Time) ([]Waiting, []Hold) {
 	var list []Waiting

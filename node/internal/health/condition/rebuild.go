@@ -8,6 +8,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/internal/blob/rebuildtime"
 	"objstore/internal/ident"
 )
 
@@ -54,6 +55,27 @@ func (a *advisor) planRebuilds() {
 	if len(a.due) > 0 {
 		a.holds = Assess(&future, survey, a.in.RebuildAfter, a.in.Now).Holds
 	}
+}
+
+// fullRedundancy estimates when the repairs and rebuilds end. It returns nil if none advances.
+func (a *advisor) fullRedundancy() *admin.Estimate {
+	if a.info.Repair.Pending == 0 && a.info.Moves.Rebuilding == 0 {
+		return nil
+	}
+	var reports []rebuildtime.Report
+	for _, r := range a.in.Reports {
+		reports = append(reports, r.Rebuilds)
+	}
+	seconds, partial := rebuildtime.Estimate(a.v, reports, a.info.Repair.Pending, int64(a.Survey().SlotBytes(a.v)))
+	if seconds == 0 {
+		return nil
+	}
+	// These shards have neither a repair row nor a move yet.
+	loads := a.v.Loads()
+	unqueued := slices.ContainsFunc(a.info.Drives, func(d admin.DriveInfo) bool {
+		return (d.LacksShards() || d.Out) && loads[ident.Drive(d.ID)].Slots > 0
+	})
+	return &admin.Estimate{ETASeconds: seconds, AtLeast: partial || unqueued || !a.info.Repair.Known}
 }
 
 // holdSteps returns the ways to end a hold.
