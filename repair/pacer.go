@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"maps"
 	"math"
 	"runtime"
 	"slices"
@@ -20,6 +21,7 @@ const (
 
 	maxPieceTime = 100 * time.Millisecond // besides its bytes; a piece that took longer waited for a fault
 	timeCredit   = 50 * time.Millisecond  // of unused time that later pieces may use
+	turnLife     = time.Second            // after which a stream that waits for memory or a drive holds up no other
 	reviewEvery  = time.Second            // the longest wait before the load is read again
 )
 
@@ -42,10 +44,11 @@ type pacer struct {
 
 	mu struct {
 		sync.Mutex
-		running   int
-		waiting   []*stream // in the order of their turns; each has a goroutine
-		timeFree  time.Time // when the time of the pieces so far is paid for
-		bytesFree time.Time // the same for their bytes
+		open      int                   // streams that write shards
+		turns     map[*stream]time.Time // when each was granted
+		waiting   []*stream             // in the order of their turns; each has a goroutine
+		timeFree  time.Time             // when the time of the pieces so far is paid for
+		bytesFree time.Time             // the same for their bytes
 		timer     *time.Timer
 	}
 }
@@ -54,7 +57,7 @@ type pacer struct {
 type stream struct {
 	p      *pacer
 	class  int32
-	capped bool // Config.MoveRate applies
+	writes bool // it needs memory, and Config.MoveRate applies
 	turn   chan struct{}
 	began  time.Time // of the work that has not been charged
 }
@@ -67,7 +70,9 @@ func newPacer(cfg Config, load func() float64) *pacer {
 		load = func() float64 { return 0 }
 	}
 	least := float64(min(runtime.GOMAXPROCS(0), cfg.Concurrency)) / coresPerStream
-	return &pacer{most: float64(cfg.Concurrency), least: least, rate: float64(cfg.MoveRate), load: load}
+	p := &pacer{most: float64(cfg.Concurrency), least: least, rate: float64(cfg.MoveRate), load: load}
+	p.mu.turns = map[*stream]time.Time{}
+	return p
 }
 
 // allowance returns the mean number of streams that may work now. It falls as clients take up the
@@ -81,7 +86,7 @@ func (p *pacer) allowance() float64 {
 // acquire waits for the first turn of a stream that writes shards. class is the parity that is
 // left, as classOf gives it. It reports false if ctx ends first.
 func (p *pacer) acquire(ctx context.Context, class int32) (*stream, bool) {
-	return p.start(ctx, &stream{class: class, capped: true})
+	return p.start(ctx, &stream{class: class, writes: true})
 }
 
 // acquireCheck is acquire for a stream that only reads. Such work has its own byte cap.
@@ -93,7 +98,7 @@ func (p *pacer) start(ctx context.Context, s *stream) (*stream, bool) {
 	s.p, s.turn = p, make(chan struct{}, 1)
 	s.await(ctx)
 	if ctx.Err() != nil {
-		p.endTurn()
+		p.end(s)
 		return nil, false
 	}
 	return s, true
@@ -106,7 +111,7 @@ func (s *stream) await(ctx context.Context) {
 	p.mu.Lock()
 	if !s.began.IsZero() {
 		s.class = classBegun
-		p.mu.running--
+		delete(p.mu.turns, s)
 	}
 	i := len(p.mu.waiting)
 	for i > 0 && p.mu.waiting[i-1].class > s.class {
@@ -131,8 +136,11 @@ func (s *stream) await(ctx context.Context) {
 // dispatchLocked hands out the turns that are due, and sets the timer for the next.
 func (p *pacer) dispatchLocked() {
 	now, allowance := time.Now(), p.allowance()
-	for i := 0; i < len(p.mu.waiting) && float64(p.mu.running) < allowance && !now.Before(p.mu.timeFree); {
-		if p.mu.waiting[i].capped && now.Before(p.mu.bytesFree) {
+	maps.DeleteFunc(p.mu.turns, func(_ *stream, granted time.Time) bool { return now.Sub(granted) >= turnLife })
+	for i := 0; i < len(p.mu.waiting) && float64(len(p.mu.turns)) < allowance && !now.Before(p.mu.timeFree); {
+		s := p.mu.waiting[i]
+		tooMany := s.class != classBegun && float64(p.mu.open) >= p.most
+		if s.writes && (tooMany || now.Before(p.mu.bytesFree)) {
 			i++
 		} else {
 			p.grantLocked(i)
@@ -159,15 +167,22 @@ func (p *pacer) dispatchLocked() {
 }
 
 func (p *pacer) grantLocked(i int) {
-	p.mu.running++
-	retry.Signal(p.mu.waiting[i].turn)
+	s := p.mu.waiting[i]
+	if s.writes && s.class != classBegun {
+		p.mu.open++
+	}
+	p.mu.turns[s] = time.Now()
+	retry.Signal(s.turn)
 	p.mu.waiting = slices.Delete(p.mu.waiting, i, i+1)
 }
 
-func (p *pacer) endTurn() {
+func (p *pacer) end(s *stream) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.running--
+	if s.writes {
+		p.mu.open--
+	}
+	delete(p.mu.turns, s)
 	p.dispatchLocked()
 }
 
@@ -210,7 +225,7 @@ func (s *stream) yield(ctx context.Context, left int64, limit time.Duration) {
 // release ends the stream.
 func (s *stream) release() {
 	s.charge(0, 0, 1)
-	s.p.endTurn()
+	s.p.end(s)
 }
 
 // partOf returns how many of n parallel operations on one drive may run now. The allowance alone

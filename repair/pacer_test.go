@@ -126,6 +126,25 @@ func TestTheCapOfMovesHoldsUpNeitherACheckNorAnOpenWriterForLong(t *testing.T) {
 	})
 }
 
+func TestStreamsThatWaitForMemoryDoNotHoldUpTheOneThatHasIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var load float64
+		p := newPacer(Config{Concurrency: 4, MoveRate: noCap}, func() float64 { return load })
+		var last *stream
+		for range 4 {
+			last, _ = p.acquire(t.Context(), 0)
+		}
+		load = 3
+		began := time.Now()
+		for range 10 {
+			last.yield(t.Context(), 0, callTimeout)
+		}
+		if took := time.Since(began); took != turnLife {
+			t.Errorf("ten pieces waited for %s, want %s", took, turnLife)
+		}
+	})
+}
+
 func TestMovesYieldToTheirOwnNodesLoadUntilItEnds(t *testing.T) {
 	inMoveRig(t, rigOptions{rate: noCap}, func(r *moveRig) {
 		r.pages.useFull()
