@@ -240,9 +240,9 @@ func (b *moveBatch) write(ctx context.Context, s *targetShard) error {
 		s.stream.charge(r.Fetched, r.Fetched, weight)
 		r.Fetched = 0
 	}
-	r.Between = func(ctx context.Context, left int64) error {
+	r.Between = func(ctx context.Context) error {
 		charge()
-		s.stream.yield(ctx, left, callTimeout)
+		s.stream.yield(ctx, callTimeout)
 		if !runnable(w.deps.Source.View(), s.move()) {
 			return errMoveChanged
 		}

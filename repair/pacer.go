@@ -212,11 +212,8 @@ func (s *stream) charge(fetched, handled int64, weight float64) {
 }
 
 // yield waits for the turn of the next piece. It waits for limit at most, because the shard's writer
-// is open, and leaves enough of ctx for the bytes that are left. Later streams pay for the rest.
-func (s *stream) yield(ctx context.Context, left int64, limit time.Duration) {
-	if deadline, ok := ctx.Deadline(); ok {
-		limit = min(limit, time.Until(deadline)-byLength(rebuildTimeout/2, left))
-	}
+// is open. Later streams pay for the rest.
+func (s *stream) yield(ctx context.Context, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	s.await(ctx)

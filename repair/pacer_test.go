@@ -42,7 +42,7 @@ func meanStreams(p *pacer) (mean float64, open int) {
 					time.Sleep(piece)
 					worked.Add(int64(piece))
 					s.charge(1<<20, 1<<20, 1)
-					s.yield(ctx, 0, callTimeout)
+					s.yield(ctx, callTimeout)
 				}
 				count(-1)
 				s.release()
@@ -118,7 +118,7 @@ func TestTheCapOfMovesHoldsUpNeitherACheckNorAnOpenWriterForLong(t *testing.T) {
 		check, _ := p.acquireCheck(t.Context(), 1)
 		after("the check", 0)
 		check.release()
-		move.yield(t.Context(), 0, callTimeout)
+		move.yield(t.Context(), callTimeout)
 		after("the next piece", callTimeout)
 		move.release()
 		p.acquire(t.Context(), 0)
@@ -137,7 +137,7 @@ func TestStreamsThatWaitForMemoryDoNotHoldUpTheOneThatHasIt(t *testing.T) {
 		load = 3
 		began := time.Now()
 		for range 10 {
-			last.yield(t.Context(), 0, callTimeout)
+			last.yield(t.Context(), callTimeout)
 		}
 		if took := time.Since(began); took != turnLife {
 			t.Errorf("ten pieces waited for %s, want %s", took, turnLife)

@@ -63,9 +63,9 @@ func (w *Worker) tryRow(ctx context.Context, stream *stream, j *job, result *sha
 		rb.Fetched = 0
 	}
 	defer charge()
-	rb.Between = func(ctx context.Context, left int64) error {
+	rb.Between = func(ctx context.Context) error {
 		charge()
-		stream.yield(ctx, left, callTimeout)
+		stream.yield(ctx, callTimeout)
 		return nil
 	}
 	if err = w.rebuild(ctx, &rb, j.group, b, ref, ep); rb.TargetErr != nil {

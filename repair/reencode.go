@@ -23,8 +23,6 @@ const (
 	reencodeVersion = 1 // the first byte of a wire.MethodReencode request
 	// reencodeSpan is about the most bytes of one blob that are in memory at a time.
 	reencodeSpan = 16 << 20
-	// A blob above reencodeAlone bytes has its node to itself, so that it ends within maxMoveCall.
-	reencodeAlone = 1 << 30
 	// maxReencodePause bounds one wait for the pacer within a blob, whose shards are open meanwhile.
 	maxReencodePause = time.Second
 )
@@ -124,11 +122,7 @@ func (m *mover) serveReencode(ctx context.Context, _ wire.Peer, req []byte) ([]b
 // admitBlob waits for the pacer, and for room in the part of the engine's memory that clients
 // can spare. It returns nil if ctx ends first.
 func (m *mover) admitBlob(ctx context.Context, size int64) (_ *stream, release func()) {
-	if size > reencodeAlone {
-		size = m.w.cfg.ReencodeBytes
-	} else {
-		size = min(size, reencodeSpan, m.w.cfg.ReencodeBytes)
-	}
+	size = min(size, reencodeSpan, m.w.cfg.ReencodeBytes)
 	if m.reencodeRoom.Acquire(ctx, size) != nil {
 		return nil, nil
 	}
@@ -149,7 +143,7 @@ func (m *mover) reencode(ctx context.Context, stream *stream, b *metadata.BlobRe
 	err := m.w.deps.Reencode(ctx, b, func(n int64) error {
 		stream.charge(n, n, 1)
 		left -= n
-		stream.yield(ctx, left, maxReencodePause)
+		stream.yield(ctx, maxReencodePause)
 		return m.interruption(ctx, profileOf(&b.Blob))
 	})
 	if err != nil {

@@ -32,9 +32,9 @@ type Rebuild struct {
 	Pool        *RebuildPool
 	CallTimeout time.Duration     // of one read from one drive
 	OnDamage    func(index uint8) // called once for each other shard that is missing or corrupt
-	// Between, if set, is called before each span but the first, with the bytes that are left. No
-	// buffer is held meanwhile. An error ends the rebuild.
-	Between func(ctx context.Context, left int64) error
+	// Between, if set, is called before each span but the first. No buffer is held meanwhile.
+	// An error ends the rebuild.
+	Between func(ctx context.Context) error
 
 	// Run sets these.
 	Fetched       int64 // bytes read; Between may reset it
@@ -82,7 +82,7 @@ func (b *Rebuild) Run(ctx context.Context) (err error) {
 // span makes bytes [off, off+n) of the shard.
 func (b *Rebuild) span(ctx context.Context, off int64, n int) (*shard.Buf, error) {
 	if off > 0 && b.Between != nil {
-		if err := b.Between(ctx, int64(b.Spec.Length)-off); err != nil {
+		if err := b.Between(ctx); err != nil {
 			return nil, err
 		}
 	}

@@ -28,7 +28,7 @@ type rebuilding struct {
 	b        *metadata.Blob
 	want     []byte        // of shard 0
 	reported atomic.Uint32 // a bit for each shard that OnDamage has named
-	between  func(context.Context, int64) error
+	between  func(context.Context) error
 }
 
 func newRebuilding(t *testing.T, shardBytes int) *rebuilding {
@@ -183,7 +183,7 @@ func TestARebuildFindsAShardThatArrivesAtTheTargetOfItsMove(t *testing.T) {
 		old := s.Ref(s.b, 1)
 		source := s.startMove(1)
 		s.Drives.Slow = func(_ ident.Node, d ident.Drive) bool { return d == old.Drive } // it is asked last
-		s.between = func(context.Context, int64) error {
+		s.between = func(context.Context) error {
 			s.Forge(s.b, 1, data)
 			source.Drop(old)
 			return nil
