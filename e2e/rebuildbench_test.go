@@ -98,6 +98,7 @@ func measureRebuild(b *testing.B, unpacedFirst bool) map[string]float64 {
 		figures[name+"-throughput"] = res.OpsPerS / alone.OpsPerS
 		figures[name+"-p99"] = res.P99MS / alone.P99MS
 	}
+	figures["check-MiB/s"], figures["check-cpu-s/GiB"] = c.checkDrive()
 	for name, rate := range rates {
 		figures[name+"-rebuild"] = rate / figures["unpaced-MiB/s"]
 	}
@@ -197,6 +198,25 @@ func (c *rebuildBench) during(f func()) (mibPerSecond, cpuPerGiB float64) {
 		cpu += after.cpu - before[i].cpu
 	}
 	return mibPerSecond, cpu / mib * 1024
+}
+
+// checkDrive returns the rate at which the first node checks its drive, and its CPU time for that.
+func (c *rebuildBench) checkDrive() (mibPerSecond, cpuPerGiB float64) {
+	n := c.Nodes[0]
+	sample := func() (mib, cpu float64) {
+		read, _, err := benchprobe.DriveBytes(n.Process.PID())
+		c.must(err)
+		cpu, err = benchprobe.CPUSeconds(n.Process.PID())
+		c.must(err)
+		return float64(read) / (1 << 20), cpu
+	}
+	began := time.Now()
+	mibBefore, cpuBefore := sample()
+	_, err := n.Run(c.b.Context(), "admin", "drive", "check", "1", "--dir", n.Dirs[0])
+	c.must(err)
+	mib, cpu := sample()
+	mib -= mibBefore
+	return mib / time.Since(began).Seconds(), (cpu - cpuBefore) / mib * 1024
 }
 
 // watch opens a request for the events of a prefix that nobody writes to.
