@@ -52,6 +52,9 @@ func (s *State) applyAddNode(cmd *Command) CommandResult {
 	s.setHead(h)
 	added := *n
 	added.ID = h.LastNode
+	if t.Replaces != 0 && s.view.RequiresRack() { // it takes over slots before it can record a label
+		added.Rack = s.view.Nodes[t.Replaces].Rack
+	}
 	s.putNode(&added)
 	res := CommandResult{Node: added.ID}
 	if t.Replaces != 0 {

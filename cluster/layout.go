@@ -46,6 +46,9 @@ func (s *State) applyNodeOption(cmd *Command) CommandResult {
 		return refuse(oerr.InvalidArgument, "%s: the node is not a member", cmd.Op)
 	}
 	next := *s.view.Nodes[cmd.Node.ID]
+	if cmd.Op == OpSetRack && cmd.Node.Rack == "" && s.view.RequiresRack() {
+		return refuse(oerr.PreconditionFailed, "set rack: the cluster uses racks; to stop that, give all nodes the same label")
+	}
 	if cmd.Op == OpSetMaintenance {
 		next.Maintenance = cmd.Node.Maintenance
 	} else if next.Rack = cmd.Node.Rack; next.Rack != "" && !nodeName(next.Rack) {

@@ -27,6 +27,9 @@ type metaLayout struct {
 	racks   bool // every node that takes data has a rack
 	nodes   int  // that take data, or would if they were up
 
+	unlabelled map[ident.Node]bool // see unlabelledNodes
+	racksFirst bool                // voters keep sharing nodes for the sake of racks; see rackvoters.go
+
 	voters, voters0 int // wanted in a metadata group and in group 0
 	minVoters       int // that a drain must leave
 
@@ -58,7 +61,9 @@ func newMetaLayout(v *View) *metaLayout {
 	}
 	// Drives that are down count, so that only the operator shrinks a group.
 	in := func(d *Drive) bool { return d.Mode == ModeIn }
-	l.nodes = countNodes(v, in)
+	l.unlabelled = unlabelledNodes(v)
+	l.nodes = countNodes(v, l.labelled(in))
+	l.racksFirst = l.needsSharedNodes()
 	l.minVoters = min(minSafeVoters, l.votersFor(l.inService))
 	l.voters = max(l.minVoters, l.votersFor(in))
 	l.voters0 = max(l.voters, l.votersFor(func(d *Drive) bool { return d.Mode != ModeDrain }))
@@ -85,6 +90,8 @@ func (l *metaLayout) nodeLimit(voters, nodes int) int {
 		return 1
 	case nodes < minSafeVoters:
 		return math.MaxInt // the group depends on one node anyway
+	case l.racksFirst:
+		return mediumVoters / 2
 	}
 	return (voters + nodes - 1) / nodes
 }
@@ -92,15 +99,13 @@ func (l *metaLayout) nodeLimit(voters, nodes int) int {
 // votersFor returns the size of a group on the matching drives. Two voters stop when either is down, so a cluster
 // whose data has no parity keeps one.
 func (l *metaLayout) votersFor(match func(*Drive) bool) int {
+	match = l.labelled(match)
 	domains := l.domains(match)
 	if domains <= 2 && l.profile.M == 0 {
 		return 1
 	}
 	voters := groupSize(l.v.Format, domains, countNodes(l.v, match), l.profile)
-	if voters == maxVoters && l.racksNeedFiveVoters() {
-		return mediumVoters
-	}
-	return max(1, voters)
+	return max(1, l.rackSafeSize(voters))
 }
 
 // domains counts the failure domains that have a matching drive.
@@ -139,7 +144,7 @@ func countNodes(v *View, match func(*Drive) bool) int {
 func hasRacks(v *View) bool {
 	for _, d := range v.Drives {
 		if d.State != DriveRemoved && d.Mode == ModeIn && v.Nodes[d.Node].Rack == "" {
-			return false
+			return v.RequiresRack() // then this node takes none
 		}
 	}
 	return true
@@ -187,7 +192,7 @@ func (v *View) CheckMetadataDrain(drives []ident.Drive) error {
 		return oerr.Errorf(op, oerr.PreconditionFailed, "the cluster has not formed yet")
 	}
 	l := newMetaLayout(v)
-	stays := func(d *Drive) bool { return d.Mode != ModeDrain && !slices.Contains(drives, d.ID) }
+	stays := l.labelled(func(d *Drive) bool { return d.Mode != ModeDrain && !slices.Contains(drives, d.ID) })
 	unit := unitNode
 	if l.byDrive {
 		unit = unitDrive
@@ -198,7 +203,7 @@ func (v *View) CheckMetadataDrain(drives []ident.Drive) error {
 	if !slices.ContainsFunc(drives, func(id ident.Drive) bool { return v.Drives[id] != nil && !v.Drives[id].Failed() }) {
 		return nil // they protect nothing any more
 	}
-	if left := countNodes(v, stays); left < minSafeVoters && countNodes(v, l.inService) >= minSafeVoters {
+	if left := countNodes(v, stays); left < minSafeVoters && countNodes(v, l.labelled(l.inService)) >= minSafeVoters {
 		return oerr.Errorf(op, oerr.PreconditionFailed, "metadata needs %d nodes to survive the loss of one, but %d would remain: add a node first", minSafeVoters, left)
 	}
 	want := max(l.minVoters, l.votersFor(stays))

@@ -192,7 +192,12 @@ func (p *groupPlan) usableLearners() []Replica {
 }
 
 // room returns how many more staying voters a node may have.
-func (p *groupPlan) room(n ident.Node) int { return p.limit - votesOn(p.staying, n) }
+func (p *groupPlan) room(n ident.Node) int {
+	if p.unlabelled[n] {
+		return 0
+	}
+	return p.limit - votesOn(p.staying, n)
+}
 
 // openDomains counts the failure domains that could get a voter now.
 func (p *groupPlan) openDomains() int {
@@ -239,7 +244,7 @@ func (p *groupPlan) newReplica() (best Replica, ok bool) {
 	return best, ok
 }
 
-// crowding counts the other voters that share r's node, and those that share its rack.
+// crowding counts the other voters that share r's node, and those that share its rack. The more important comes first.
 func (l *metaLayout) crowding(voters []Replica, r Replica) []int {
 	node, rack := 0, 0
 	for _, o := range voters {
@@ -247,6 +252,9 @@ func (l *metaLayout) crowding(voters []Replica, r Replica) []int {
 			node += btoi(o.Node == r.Node)
 			rack += btoi(l.racks && l.v.Nodes[o.Node].Rack == l.v.Nodes[r.Node].Rack)
 		}
+	}
+	if l.racksFirst {
+		return []int{rack, node}
 	}
 	return []int{node, rack}
 }
@@ -337,6 +345,9 @@ func (p *groupPlan) dismissLearner() step {
 // gain returns by how much the cost falls if r replaces the worst voter, or nil if it does not. Each such move lowers the
 // sums of the squares of the counts in cost, in that order, so moves cannot go in a circle.
 func (p *groupPlan) gain(r Replica) []int {
+	if p.unlabelled[r.Node] {
+		return nil
+	}
 	voters := append(slices.Clip(p.staying), r)
 	own := p.cost(voters, r)
 	worst := own

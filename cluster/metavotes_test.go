@@ -32,6 +32,8 @@ func voteShare(v *View, g ident.Group) (want, share int) {
 		want = l.voters0
 	}
 	switch {
+	case l.racksFirst:
+		return want, 2
 	case !l.byDrive || l.nodes >= max(want, 3):
 		return want, 1
 	case l.nodes >= 3:

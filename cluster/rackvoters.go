@@ -1,66 +1,110 @@
 package cluster
 
 import (
+	"cmp"
 	"slices"
 
+	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
-// racksNeedFiveVoters reports whether growing to seven voters would let reads survive fewer rack
-// failures. In racks of five, two and one nodes, for example, five voters spread as 2+2+1, but seven
-// leave a majority in the first rack. That matters only if the shards survive the rack's loss.
+// More voters, or voters on more nodes, can survive fewer rack failures. In racks of five, two and one
+// nodes, five voters spread as 2+2+1, but seven leave a majority in the first rack. That matters only
+// if the shards survive the rack's loss.
 //
 // The invariant is that a new node or an upgrade never trades one protection for another. So groups
-// that already have seven voters keep them.
-func (l *metaLayout) racksNeedFiveVoters() bool {
-	if !l.racks || l.hasSevenVoters() {
-		return false
+// keep their size, and their shared nodes, until the other racks have grown too. They never shrink
+// for the sake of racks.
+
+// guardsRacks reports whether the rules of this file apply.
+func (l *metaLayout) guardsRacks() bool { return l.racks && l.v.Format >= format.SafeGrowth }
+
+// rackSafeSize returns the largest group size, up to voters, that survives as many rack failures as
+// the present size does.
+func (l *metaLayout) rackSafeSize(voters int) int {
+	if !l.guardsRacks() {
+		return voters
 	}
-	racks := l.rackOrder()
-	if len(racks) == 0 {
-		return false
+	present := l.presentSize()
+	for voters > present && l.losesRacks(voters, l.votersSurvive(present, l.racksFirst)) {
+		voters -= 2
 	}
-	survives := func(count, spare int) int {
-		held := map[any]int{}
-		for i := range count {
-			held[racks[i%len(racks)]]++
-		}
-		return mayLose(held, spare)
-	}
-	shards := survives(l.profile.N(), int(l.profile.M))
-	return survives(maxVoters, maxVoters/2) < min(shards, survives(mediumVoters, mediumVoters/2))
+	return voters
 }
 
-// hasSevenVoters reports whether a metadata group has seven voters. Draining ones do not count,
-// because a smaller group has them beside their replacements.
-func (l *metaLayout) hasSevenVoters() bool {
+// needsSharedNodes reports whether five voters that share nodes survive more rack failures than they
+// would on separate nodes.
+func (l *metaLayout) needsSharedNodes() bool {
+	if !l.guardsRacks() || !l.byDrive {
+		return false
+	}
+	survived := 0
+	for _, g := range l.v.Groups {
+		if countVoters(g.Replicas) != mediumVoters {
+			continue
+		}
+		votes := map[any]int{}
+		for _, r := range g.Replicas {
+			votes[l.v.Nodes[r.Node].Rack] += btoi(!r.Learner)
+		}
+		survived = max(survived, mayLose(votes, mediumVoters/2))
+	}
+	return l.losesRacks(mediumVoters, survived)
+}
+
+// losesRacks reports whether this many voters, on as many nodes as possible, survive fewer rack
+// failures than both the groups did before and the shards can.
+func (l *metaLayout) losesRacks(voters, before int) bool {
+	after := l.votersSurvive(voters, false)
+	if after >= before {
+		return false
+	}
+	perNode := 1
+	if l.byDrive {
+		perNode = toleranceOf(l.v, unitNode).shards
+	}
+	return after < mayLose(l.deal(l.profile.N(), perNode, true), int(l.profile.M))
+}
+
+// votersSurvive returns how many rack failures a well spread group of this size survives.
+func (l *metaLayout) votersSurvive(voters int, racksFirst bool) int {
+	return mayLose(l.deal(voters, 1+btoi(l.byDrive), racksFirst), voters/2)
+}
+
+// presentSize returns the size of the largest metadata group, rounded down to a regular size.
+// Draining voters do not count, because a smaller group has them beside their replacements.
+func (l *metaLayout) presentSize() int {
+	size := minSafeVoters
 	for id, g := range l.v.Groups {
 		voters := 0
 		for _, r := range g.Replicas {
 			voters += btoi(!r.Learner && l.v.Drives[r.Drive].Mode != ModeDrain)
 		}
-		if id != 0 && voters >= maxVoters {
-			return true
+		if id != 0 {
+			size = max(size, voters-1+voters%2)
 		}
 	}
-	return false
+	return size
 }
 
-// rackOrder returns the rack of each node that takes data, in the order of an even spread: one node
-// of every rack, then a second one, and so on.
-func (l *metaLayout) rackOrder() []string {
-	nodes := map[ident.Node]bool{}
+// deal spreads voters or shards over the drives that take data, and counts them by rack. Each goes to
+// the emptiest node and then the emptiest rack, or the other way round.
+func (l *metaLayout) deal(count, perNode int, racksFirst bool) map[any]int {
+	room, onNode := map[ident.Node]int{}, map[ident.Node]int{}
 	for _, d := range l.v.Drives {
-		if d.State != DriveRemoved && d.Mode == ModeIn {
-			nodes[d.Node] = true
+		if d.State != DriveRemoved && d.Mode == ModeIn && !l.unlabelled[d.Node] {
+			room[d.Node] = min(room[d.Node]+1, perNode)
 		}
 	}
-	rounds := make([][]string, len(nodes))
-	size := map[string]int{}
-	for _, id := range sortedKeys(nodes) {
-		rack := l.v.Nodes[id].Rack
-		rounds[size[rack]] = append(rounds[size[rack]], rack)
-		size[rack]++
+	inRack, nodes := map[any]int{}, sortedKeys(room)
+	for ; count > 0 && len(nodes) > 0; count-- {
+		best := slices.MinFunc(nodes, func(a, b ident.Node) int {
+			byRack := inRack[l.v.Nodes[a].Rack] - inRack[l.v.Nodes[b].Rack]
+			return cmp.Or(byRack*btoi(racksFirst), onNode[a]-onNode[b], byRack)
+		})
+		onNode[best]++
+		inRack[l.v.Nodes[best].Rack]++
+		nodes = slices.DeleteFunc(nodes, func(n ident.Node) bool { return onNode[n] == room[n] })
 	}
-	return slices.Concat(rounds...)
+	return inRack
 }

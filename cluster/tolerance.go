@@ -113,7 +113,7 @@ func DescribeLayout(v *View) []string {
 		lines = describeTolerance(v, t, unit, moves)
 	}
 	if nodes > 1 && hasRacks(v) {
-		lines = append(lines, "Racks: "+describeService(toleranceOf(v, unitRack), unitRack))
+		lines = append(lines, describeRacks(v))
 	} else if unlabelled := countNodes(v, func(d *Drive) bool { return takesData(d) && v.Nodes[d.Node].Rack == "" }); 0 < unlabelled && unlabelled < nodes {
 		lines = append(lines, fmt.Sprintf("Racks are ignored because OBJ_RACK is not set on %s.", plural.Count(unlabelled, unitNode)))
 	}

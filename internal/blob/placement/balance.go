@@ -10,7 +10,7 @@ import (
 
 // balance first spreads placement groups over more failure domains and then evens out the drives. It converges: each
 // move of the first kind lowers the number of shards above a limit, and each of the second kind leaves that number alone
-// and lowers the sum of the squares of the drives' excesses.
+// and lowers the sum of the squares of the drives' excesses or, from format.SafeGrowth on, the higher of two densities.
 func (p *planner) balance(sets []*set) {
 	for _, s := range sets {
 		total := 0 // without the slots that cannot leave other drives
@@ -32,6 +32,9 @@ func (p *planner) balance(sets []*set) {
 	}
 	for _, s := range sets {
 		p.level(s)
+		if p.safeGrowth() {
+			p.relieve(s)
+		}
 	}
 }
 
@@ -40,10 +43,10 @@ func (p *planner) movable(pg *cluster.PG, slot int) bool {
 	return p.byID[pg.Drives[slot]].available() && pg.Move(uint8(slot)) == nil
 }
 
-// spread moves slots out of the domains of one level that are above their limit.
+// spread moves slots out of the domains of one level that are above their limit, if the policy asks for that.
 func (p *planner) spread(pg *cluster.PG, level int) {
 	s := p.setOf[pg.ID]
-	if s.limits[level] >= len(pg.Drives) {
+	if !s.spreads[level] || s.limits[level] >= len(pg.Drives) {
 		return
 	}
 	var slots []int
@@ -64,7 +67,8 @@ func (p *planner) spread(pg *cluster.PG, level int) {
 		})
 		slots = slices.DeleteFunc(slots, func(i int) bool { return i == slot })
 		if dom := p.byID[pg.Drives[slot]].in[level]; p.crowded(pg, dom) {
-			if to, _ := p.target(pg, slot, dom, s.limits); to != nil {
+			allows := func(d *drive) bool { return !p.weakens(pg, slot, d) }
+			if to, _ := p.target(pg, slot, dom, s.limits, allows); to != nil {
 				p.move(pg, slot, to, cluster.MoveBalance)
 			}
 		}
@@ -91,6 +95,7 @@ type leveler struct {
 	slots [][2][]slotRef // the movable parity and data slots, by drive ID
 	// failed has the pairs between which no slot can move. Further moves of the same plan never change that.
 	failed map[pair]bool
+	allows moveTest
 }
 
 // level moves slots from the fullest drives to the emptiest, until all are within their tolerance or nothing can move.
@@ -99,7 +104,7 @@ func (p *planner) level(s *set) {
 	if !slices.ContainsFunc(p.drives, uneven) {
 		return
 	}
-	l := leveler{planner: p, set: s, slots: make([][2][]slotRef, len(p.byID)), failed: map[pair]bool{}}
+	l := leveler{planner: p, set: s, slots: make([][2][]slotRef, len(p.byID)), failed: map[pair]bool{}, allows: p.evensOut(s)}
 	l.order = slices.DeleteFunc(slices.Clone(p.drives), func(d *drive) bool { return !d.available() })
 	slices.SortFunc(l.order, l.compare)
 	for _, id := range s.pgs {
@@ -161,7 +166,7 @@ func (l *leveler) fill(to *drive, makeRoom bool) bool {
 			break
 		}
 		needed := s.over(from, 0) || s.under(to, 0) || (makeRoom && s.excess(from) > 0 && s.excess(to) < 0)
-		if needed && !s.under(from, 1) && s.excess(from)-s.excess(to) > 1+epsilon && l.transfer(from, to) {
+		if needed && !s.under(from, 1) && s.excess(from)-s.excess(to) > 1+epsilon && l.allows(from, to) && l.transfer(from, to) {
 			l.order = slices.DeleteFunc(l.order, func(d *drive) bool { return d == from || d == to })
 			for _, d := range []*drive{from, to} {
 				at, _ := slices.BinarySearchFunc(l.order, d, l.compare)
@@ -190,7 +195,7 @@ func (l *leveler) transfer(from, to *drive) bool {
 			if l.fitIn(pg, slot, to.in[levelRack], s.limits) != fitsNow || l.fitIn(pg, slot, to.in[levelNode], s.limits) != fitsNow {
 				continue
 			}
-			if l.fitIn(pg, slot, to.in[levelDrive], s.limits) == fitsNow && to.hasRoom(l.slotBytes(pg, slot)) {
+			if l.fitIn(pg, slot, to.in[levelDrive], s.limits) == fitsNow && to.hasRoom(l.slotBytes(pg, slot)) && !l.weakens(pg, slot, to) {
 				l.slots[from.ID][k] = slices.Delete(list, at, at+1)
 				l.move(pg, slot, to, cluster.MoveBalance)
 				return true

@@ -110,7 +110,7 @@ func (p *planner) redirect(pg *cluster.PG, m *cluster.Move) {
 // relocate moves a slot to the best other drive that has room. If there is none, it returns the cause and false.
 func (p *planner) relocate(pg *cluster.PG, slot int, reason cluster.MoveReason) (Cause, bool) {
 	from, l := p.byID[pg.Drives[slot]], p.setOf[pg.ID].limits
-	to, cause := p.target(pg, slot, from.in[levelDrive], l)
+	to, cause := p.target(pg, slot, from.in[levelDrive], l, anyDrive)
 	// A shard in a crowded rack is better than no shard, and balancing corrects it later. A rack that is out as a whole
 	// is more likely to return, and would fill the others, so its slots wait until their drives are given up.
 	givenUp := slices.ContainsFunc(pg.Holders(uint8(slot)), func(id ident.Drive) bool { return p.byID[id].givenUp() })
@@ -118,7 +118,7 @@ func (p *planner) relocate(pg *cluster.PG, slot int, reason cluster.MoveReason) 
 	if to == nil && (givenUp || (reason == cluster.MoveRebuild && from.in[levelRack].has(func(d *drive) bool { return d.takes }))) {
 		for to == nil && l[levelRack] < len(pg.Drives) {
 			l[levelRack]++
-			to, cause = p.target(pg, slot, from.in[levelDrive], l)
+			to, cause = p.target(pg, slot, from.in[levelDrive], l, anyDrive)
 		}
 	}
 	if to == nil {

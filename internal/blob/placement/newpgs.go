@@ -15,7 +15,8 @@ const opNewPGs = "placement.new_pgs"
 // minSlots is the smallest share of a drive for which the tolerance of up to 2 slots is within 10 %.
 const minSlots = 20
 
-// NewPGs returns a new set of placement groups on the working drives, or nil if the table has enough of the profile.
+// NewPGs returns a new set of placement groups on the working drives, or nil if the table has enough of the profile,
+// or if more would lower its usable space.
 // The error says why the profile does not fit. A large set needs several commands, because of cluster.MaxCommandSize.
 func NewPGs(in Input, profile erasure.Profile) ([]cluster.PG, error) {
 	if err := profile.Validate(); err != nil {
@@ -117,15 +118,61 @@ func (p *planner) newSet(profile erasure.Profile, count int) ([]cluster.PG, erro
 	}
 	v := *p.in.View
 	v.PGs = slices.Concat(v.PGs, pgs)
-	_, end := settle(Input{View: &v, Working: working}, func(p *planner) Result {
-		p.balance(p.sets[len(p.sets)-1:])
-		return Result{}
-	})
-	pgs = slices.Clone(end.finished().View.PGs[first:])
+	pol := p.policyFor(profile)
+	pol.spreads = [levelRoot]bool{levelNode: true, levelRack: true}
+	_, end := settle(Input{View: &v, Working: working, fixed: map[erasure.Profile]policy{profile: pol}}, balanceLastSet)
+	pgs = end.pgs[first:]
 	for i := range pgs {
 		if slices.ContainsFunc(pgs[i].Drives, func(id ident.Drive) bool { return end.crowded(&pgs[i], end.byID[id].in[levelNode]) }) {
 			return nil, oerr.Errorf(opNewPGs, oerr.Unavailable, "too few nodes are working for new placement groups of profile %s", profile)
 		}
 	}
-	return pgs, nil
+	if p.safeGrowth() {
+		return p.refine(end.finished(), profile), nil
+	}
+	return slices.Clone(end.finished().View.PGs[first:]), nil
+}
+
+func balanceLastSet(p *planner) Result {
+	p.balance(p.sets[len(p.sets)-1:])
+	return Result{}
+}
+
+// refine returns the new set at the end of in's table, changed so that it lowers neither the
+// protection nor the usable space of its profile. It returns nil if that fails, which it never does
+// for a profile's first set.
+func (p *planner) refine(in Input, profile erasure.Profile) []cluster.PG {
+	first := len(p.pgs)
+	older := p.setsOf(profile)
+	ceiling := negligibleCost * max(p.peak(older...), p.idealPeak(in.fixed[profile].limits))
+	if len(older) > 0 && !p.replaceWeak(in.View.PGs[first:], older[len(older)-1]) {
+		return nil
+	}
+	_, end := settle(in, func(p *planner) Result {
+		sets := p.setsOf(profile)
+		lighter := func(from, to *drive) bool { return density(to, 1, sets...) < density(from, 0, sets...) }
+		p.trim(sets[len(sets)-1], ceiling, lighter, anyDrive)
+		return Result{}
+	})
+	_, end = settle(end.finished(), balanceLastSet)
+	if len(older) > 0 && end.peak(end.setsOf(profile)...) > negligibleCost*negligibleCost*p.peak(older...) {
+		return nil
+	}
+	return slices.Clone(end.finished().View.PGs[first:])
+}
+
+// replaceWeak gives each new placement group that is below the floor the drives of an older one. It
+// reports false if those are not available.
+func (p *planner) replaceWeak(pgs []cluster.PG, older *set) bool {
+	for i := range pgs {
+		for _, level := range []int{levelNode, levelRack} {
+			if s, _ := p.survivalOf(&pgs[i], level); !s.covers(older.floor[level]) {
+				pgs[i].Drives = slices.Clone(p.pgs[older.pgs[i%len(older.pgs)]].Drives)
+			}
+		}
+		if slices.ContainsFunc(pgs[i].Drives, func(id ident.Drive) bool { return !p.byID[id].available() }) {
+			return false
+		}
+	}
+	return true
 }

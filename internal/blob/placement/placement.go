@@ -1,13 +1,15 @@
 // Package placement plans which slots of placement groups move to which drives. It is pure: equal inputs give equal
 // plans. Plans are proposed as explicit moves, so the algorithm is not part of any format.
 //
-// plan.go has the entry points; topology.go the failure domains and their limits; set.go the shares of the drives;
+// plan.go has the entry points; topology.go the failure domains; policy.go their limits; set.go the shares of the drives;
+// peak.go keeps moves from lowering the usable space;
 // space.go the sizes of slots; target.go chooses a drive for a slot; evacuate.go plans rebuilds and drains; balance.go
 // the other moves; newpgs.go new placement groups. docs/formats/cluster.md states the rules.
 package placement
 
 import (
 	"objstore/cluster"
+	"objstore/erasure"
 	"objstore/internal/ident"
 )
 
@@ -25,6 +27,8 @@ type Input struct {
 	Working map[ident.Drive]Space
 	// Drain and Balance allow moves for those reasons. Slots of drives that are out always move.
 	Drain, Balance bool
+
+	fixed map[erasure.Profile]policy // policies that a table with a half-planned set must not change
 }
 
 // Cause says why a slot cannot leave its drive.

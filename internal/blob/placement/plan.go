@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"objstore/cluster"
+	"objstore/erasure"
 	"objstore/internal/ident"
 )
 
@@ -49,8 +50,8 @@ func CheckDrain(in Input, drives []ident.Drive) Result {
 
 // Shares returns the fraction of all slots that each drive should have. Drives that take no data are left out. The sum is
 // below 1 if the others cannot hold every slot.
-func Shares(v *cluster.View) map[ident.Drive]float64 {
-	p, total := newPlanner(Input{View: v}), 0
+func Shares(in Input) map[ident.Drive]float64 {
+	p, total := newPlanner(in), 0
 	for _, s := range p.sets {
 		total += s.slots()
 	}
@@ -119,8 +120,8 @@ func newPlanner(in Input) *planner {
 		if s == nil || pg.Set != p.pgs[s.pgs[0]].Set || pg.Profile != s.profile {
 			n := len(p.byID)
 			s = &set{
-				profile: pg.Profile, limits: p.limitsFor(pg.Profile.N()),
-				load: make([]int, n), data: make([]int, n), ideal: make([]float64, n), tolerance: make([]float64, n),
+				profile: pg.Profile,
+				load:    make([]int, n), data: make([]int, n), ideal: make([]float64, n), tolerance: make([]float64, n),
 			}
 			p.sets = append(p.sets, s)
 		}
@@ -130,7 +131,13 @@ func newPlanner(in Input) *planner {
 		}
 	}
 	p.estimate()
+	policies := map[erasure.Profile]policy{}
+	maps.Copy(policies, in.fixed)
 	for _, s := range p.sets {
+		if _, ok := policies[s.profile]; !ok {
+			policies[s.profile] = p.policyFor(s.profile)
+		}
+		s.policy = policies[s.profile]
 		s.share(p.topology, s.slots())
 	}
 	p.sumExcess()

@@ -137,7 +137,7 @@ func TestASlotWithTooManySourcesWaits(t *testing.T) {
 
 func TestASingleNodeGrowsIntoACluster(t *testing.T) {
 	c := uniform(t, profile(2, 2), 1, 4)
-	for _, step := range []struct{ drives, most int }{{1, 3}, {4, 2}, {4, 1}, {4, 1}} {
+	for _, step := range []struct{ drives, most int }{{1, 4}, {4, 2}, {4, 1}, {4, 1}} {
 		c.addNode(equal(step.drives)...)
 		c.converge()
 		if slots, _ := c.worstShare(); c.mostIn(nodeOf, 0) != step.most || slots > 2 {
@@ -297,7 +297,7 @@ func TestCheckDrain(t *testing.T) {
 func TestSharesFollowCapacityUpToOneShardOfEachGroup(t *testing.T) {
 	c := newCluster(t, profile(1, 1), 0, []uint64{30, 10}, []uint64{2}, []uint64{1, 1}, []uint64{7})
 	c.setMode(cluster.ModeDrain, 6)
-	shares := Shares(c.view())
+	shares := Shares(c.input())
 	for id, want := range []float64{0, 0.375, 0.125, 0.25, 0.125, 0.125, 0} {
 		if got := shares[ident.Drive(id)]; math.Abs(got-want) > 1e-6 {
 			t.Errorf("drive %d: share %v, want %v", id, got, want)

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"objstore/cluster"
+	"objstore/erasure"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
@@ -33,15 +35,16 @@ func randomDrives(r *rand.Rand, n int) []uint64 {
 }
 
 func randomCluster(t *testing.T, r *rand.Rand) *testCluster {
+	level := []uint32{format.SafeGrowth - 1, format.Newest, format.Newest}[r.IntN(3)]
 	p := profile(uint8(1+r.IntN(4)), uint8(r.IntN(3)))
 	if r.IntN(5) == 0 {
-		return newCluster(t, p, 0, randomDrives(r, p.N()+r.IntN(3)))
+		return newClusterAt(t, level, p, 0, randomDrives(r, p.N()+r.IntN(3)))
 	}
 	nodes := make([][]uint64, max(2, p.N()+r.IntN(5)))
 	for i := range nodes {
 		nodes[i] = randomDrives(r, 1+r.IntN(3))
 	}
-	return newCluster(t, p, 128+r.IntN(128), nodes...)
+	return newClusterAt(t, level, p, 128+r.IntN(128), nodes...)
 }
 
 func TestANewTableIsLeftAlone(t *testing.T) {
@@ -88,9 +91,28 @@ func (c *testCluster) change(r *rand.Rand, racks int) {
 	}
 }
 
-// rule computes the limits for n shards independently of the planner, by dealing shards to the emptiest node, and then
+// rule returns the highest limits that the planner may use. From format.SafeGrowth on, they need only
+// survive as many nodes as the lowest ones, and one rack if those do.
+func rule(v *cluster.View, p erasure.Profile) (perNode, perRack int) {
+	perNode, perRack = lowestLimits(v, p.N())
+	if v.Format < format.SafeGrowth {
+		return perNode, perRack
+	}
+	m := int(p.M)
+	switch {
+	case perNode > m:
+		return p.N(), p.N()
+	case perRack <= m:
+		return m / (m / perNode), m
+	case v.Expect == 1 && v.RequiresRack(): // shards may keep sharing nodes for the sake of racks
+		return m, p.N()
+	}
+	return m / (m / perNode), p.N()
+}
+
+// lowestLimits computes the limits for n shards independently of the planner, by dealing shards to the emptiest node, and then
 // to the emptiest rack. Without racks, their limit is n.
-func rule(v *cluster.View, n int) (perNode, perRack int) {
+func lowestLimits(v *cluster.View, n int) (perNode, perRack int) {
 	deal := func(room map[string]int) (rounds int) {
 		for left := n; left > 0 && rounds < n; rounds++ {
 			for _, size := range room {
@@ -104,9 +126,9 @@ func rule(v *cluster.View, n int) (perNode, perRack int) {
 	nodes := map[string]int{}
 	racks := map[string]int{}
 	rack := map[string]string{}
-	loads := v.Loads()
+	loads, requiresRack := v.Loads(), v.RequiresRack()
 	for id, d := range v.Drives {
-		if d.TakesData() || loads[id].Slots > 0 {
+		if (d.TakesData() && (!requiresRack || rackOf(v, id) != "")) || loads[id].Slots > 0 {
 			nodes[nodeOf(v, id)]++
 			rack[nodeOf(v, id)] = rackOf(v, id)
 		}
@@ -124,14 +146,14 @@ func rule(v *cluster.View, n int) (perNode, perRack int) {
 // checkMoves checks each move against the table that the moves before it leave.
 func (c *testCluster) checkMoves(in Input, moves []Move) {
 	v := in.View
-	rules := map[int][2]int{}
+	rules := map[erasure.Profile][2]int{}
 	pgs := map[ident.PG][][]ident.Drive{}
 	for _, m := range moves {
 		pg := &v.PGs[m.PG]
 		n := len(pg.Drives)
-		if _, ok := rules[n]; !ok {
-			perNode, perRack := rule(v, n)
-			rules[n] = [2]int{perNode, perRack}
+		if _, ok := rules[pg.Profile]; !ok {
+			perNode, perRack := rule(v, pg.Profile)
+			rules[pg.Profile] = [2]int{perNode, perRack}
 		}
 		for slot := len(pgs[m.PG]); slot < n; slot++ {
 			pgs[m.PG] = append(pgs[m.PG], pg.Holders(uint8(slot)))
@@ -161,8 +183,8 @@ func (c *testCluster) checkMoves(in Input, moves []Move) {
 			c.Fatalf("%+v: the target does not work", m)
 		case others(func(_ *cluster.View, id ident.Drive) string { return fmt.Sprint(id) }) > 0:
 			c.Fatalf("%+v: the target holds another shard of %v", m, holders)
-		case others(nodeOf) >= rules[n][0] || (others(rackOf) >= rules[n][1] && !mayCrowd):
-			c.Fatalf("%+v: exceeds the limits %v in %v", m, rules[n], holders)
+		case others(nodeOf) >= rules[pg.Profile][0] || (others(rackOf) >= rules[pg.Profile][1] && !mayCrowd):
+			c.Fatalf("%+v: exceeds the limits %v in %v", m, rules[pg.Profile], holders)
 		case m.Reason == cluster.MoveBalance && (!fromWorks || !from.TakesData() || len(holders[m.Slot]) > 1),
 			m.Reason == cluster.MoveRebuild && !from.Out,
 			m.Reason == cluster.MoveDrain && from.Mode == cluster.ModeIn,
@@ -211,7 +233,7 @@ func (c *testCluster) checkEven() {
 	for _, pg := range v.PGs {
 		if pg.Set == pg.ID {
 			sets++
-			perNode, perRack = rule(v, len(pg.Drives))
+			perNode, perRack = rule(v, pg.Profile)
 		}
 		nodes, racks := map[string]int{}, map[string]int{}
 		for _, id := range pg.Drives {

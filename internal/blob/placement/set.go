@@ -14,9 +14,9 @@ const epsilon = 0.05
 // set is the placement groups that were created together. Their slots hold similar amounts of data, so each set is
 // balanced by itself.
 type set struct {
+	policy
 	profile erasure.Profile
 	pgs     []ident.PG
-	limits  limits
 	bytes   float64 // the estimated mean size of a slot
 
 	// The index of these is ident.Drive.
@@ -40,7 +40,7 @@ func (s *set) count(id ident.Drive, slot, by int) {
 // share divides total slots among the drives. The tolerance is the rounding error of cluster.Plan, which rounds a
 // node's share and then the drive's part of that.
 func (s *set) share(t *topology, total int) {
-	v := divider{limits: s.limits, pgs: float64(len(s.pgs)), ideal: s.ideal}
+	v := divider{limits: s.limits, pgs: float64(len(s.pgs)), uses: func(d *drive) bool { return d.takes }, ideal: s.ideal}
 	v.divide(t.root, float64(total), v.pgs/minWeight)
 	for _, node := range t.nodes {
 		sum := 0.0

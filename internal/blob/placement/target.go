@@ -71,14 +71,15 @@ type search struct {
 	limits limits
 	leave  *domain // the slot must leave this domain
 	bytes  float64
+	allows func(*drive) bool
 
 	best  *drive
 	cause Cause // if best is nil
 }
 
-// target returns the best drive for a slot outside the domain leave, or nil and the cause.
-func (p *planner) target(pg *cluster.PG, slot int, leave *domain, l limits) (*drive, Cause) {
-	q := search{planner: p, pg: pg, slot: slot, limits: l, leave: leave, bytes: p.slotBytes(pg, slot)}
+// target returns the best allowed drive for a slot outside the domain leave, or nil and the cause.
+func (p *planner) target(pg *cluster.PG, slot int, leave *domain, l limits, allows func(*drive) bool) (*drive, Cause) {
+	q := search{planner: p, pg: pg, slot: slot, limits: l, leave: leave, bytes: p.slotBytes(pg, slot), allows: allows}
 	q.visit(p.root, fitsNow)
 	return q.best, q.cause
 }
@@ -93,6 +94,7 @@ func (q *search) visit(parent *domain, above fit) {
 		case f == fitsNever:
 		case d == nil:
 			q.visit(dom, f)
+		case !q.allows(d):
 		case !d.hasRoom(q.bytes):
 			q.cause = max(q.cause, NoSpace)
 		case f == fitsLater:
@@ -103,10 +105,13 @@ func (q *search) visit(parent *domain, above fit) {
 	}
 }
 
-// better prefers the drive that is furthest below its share. Among equals it prefers the node with the fewest incoming
-// moves, because a target reads k shards for each one that it rebuilds.
+// better prefers the drive that is furthest below its share, unless it is too small. Among equals it prefers the node
+// with the fewest incoming moves, because a target reads k shards for each one that it rebuilds.
 func (q *search) better(a, b *drive) bool {
 	s := q.setOf[q.pg.ID]
+	if c := cmp.Compare(q.overload(s, a), q.overload(s, b)); c != 0 {
+		return c < 0
+	}
 	if c := cmp.Or(cmp.Compare(s.rank(a), s.rank(b)), cmp.Compare(a.in[levelNode].incoming, b.in[levelNode].incoming)); c != 0 {
 		return c < 0
 	}

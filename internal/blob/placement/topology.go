@@ -66,10 +66,12 @@ const minWeight = 1.0 / (1 << 20)
 
 func newTopology(v *cluster.View) *topology {
 	t := &topology{root: &domain{level: levelRoot}}
-	largest := uint64(1)
+	largest, requiresRack := uint64(1), v.RequiresRack()
 	for _, id := range slices.Sorted(maps.Keys(v.Drives)) {
 		d := &drive{Drive: v.Drives[id]}
-		if d.takes = d.TakesData() && !v.Nodes[d.Node].Removed; d.takes {
+		node := v.Nodes[d.Node]
+		d.takes = d.TakesData() && !node.Removed && (node.Rack != "" || !requiresRack)
+		if d.takes {
 			largest = max(largest, d.Capacity)
 		}
 		t.drives = append(t.drives, d)
@@ -118,15 +120,13 @@ func (d *domain) has(match func(*drive) bool) bool {
 // limits is how many shards of one placement group a domain of each level may have.
 type limits [levelRoot + 1]int
 
-// limitsFor returns the lowest limits that leave room for n shards. Nodes take precedence over racks.
-func (t *topology) limitsFor(n int) limits {
-	l := limits{1, n, n, n}
-	for _, level := range []int{levelNode, levelRack} {
-		for l[level] = 1; l[level] < n && t.root.room(l) < n; {
-			l[level]++
-		}
+// lowestLimit returns the lowest limit of one level that leaves room for all shards beside the other limits.
+func (t *topology) lowestLimit(l limits, level int) int {
+	n := l[levelRoot]
+	for l[level] = 1; l[level] < n && t.root.room(l) < n; {
+		l[level]++
 	}
-	return l
+	return l[level]
 }
 
 // room returns how many shards of one placement group fit into the domain.
@@ -141,11 +141,12 @@ func (d *domain) room(l limits) int {
 	return min(sum, l[d.level])
 }
 
-// divider divides the slots of some placement groups among the drives that take data. Each drive gets rate × weight
+// divider divides the slots of some placement groups among the drives that it uses. Each drive gets rate × weight
 // slots, except in a domain that would exceed its limit: that has a lower rate of its own.
 type divider struct {
 	limits limits
 	pgs    float64
+	uses   func(*drive) bool
 	ideal  []float64 // the result, by drive ID
 }
 
@@ -155,6 +156,14 @@ func (v *divider) divide(d *domain, total, maxRate float64) {
 		v.ideal[d.drive.ID] = total
 		return
 	}
+	rate := v.rate(d, total, maxRate)
+	for _, c := range d.children {
+		v.divide(c, v.slots(c, rate), rate)
+	}
+}
+
+// rate returns the rate, up to maxRate, at which the drives of a domain get total slots.
+func (v *divider) rate(d *domain, total, maxRate float64) float64 {
 	rate := maxRate
 	if v.sum(d, rate) > total {
 		low := 0.0
@@ -166,9 +175,7 @@ func (v *divider) divide(d *domain, total, maxRate float64) {
 			}
 		}
 	}
-	for _, c := range d.children {
-		v.divide(c, v.slots(c, rate), rate)
-	}
+	return rate
 }
 
 func (v *divider) slots(d *domain, rate float64) float64 {
@@ -176,7 +183,7 @@ func (v *divider) slots(d *domain, rate float64) float64 {
 }
 
 func (v *divider) sum(d *domain, rate float64) (sum float64) {
-	if d.level == levelDrive && d.drive.takes {
+	if d.level == levelDrive && v.uses(d.drive) {
 		return rate * d.drive.weight
 	}
 	for _, c := range d.children {

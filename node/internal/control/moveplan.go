@@ -42,6 +42,9 @@ func (s *Service) RebalancePlan(ctx context.Context, drain admin.Selection) (adm
 	started := startedMoves(v, survey.SlotBytes(v))
 	plan.Moves = countByReason(started, queued)
 	plan.Drives = driveShares(in, started, queued)
+	if note := condition.UnlabelledNote(v); note != "" {
+		plan.Notes = append(plan.Notes, note)
+	}
 	if v.Paused() {
 		plan.Notes = append(plan.Notes, "only rebuilds run until objstore admin rebalance resume, because moves are paused")
 	}
@@ -107,7 +110,7 @@ func countByReason(started, queued []placement.Move) []admin.MoveCount {
 func driveShares(in placement.Input, started, queued []placement.Move) []admin.DriveShare {
 	v := in.View
 	loads := in.View.Loads()
-	ideal := placement.Shares(in.View)
+	ideal := placement.Shares(in)
 	total := 0
 	for _, load := range loads {
 		total += load.Slots

@@ -17,6 +17,10 @@ func (m *Member) recordRack(ctx context.Context, source cluster.Source) (done bo
 	if v.Format < format.Moves {
 		return false
 	}
+	if m.id.rack == "" && v.RequiresRack() {
+		m.log.Warn("OBJ_RACK is not set, but the cluster uses racks; keeping the recorded rack", "rack", v.Nodes[self].Rack)
+		return true
+	}
 	if err := retrylog.Command(ctx, source, m.log, &cluster.Command{Op: cluster.OpSetRack, Node: &cluster.Node{ID: self, Rack: m.id.rack}}); err != nil {
 		m.log.Warn("could not record this node's rack; retrying", "error", err)
 		return false

@@ -45,3 +45,11 @@ func TestTheRackIsRecordedOnceTheFormatLevelAllowsIt(t *testing.T) {
 		t.Fatal("an unchanged rack was proposed again")
 	}
 }
+
+func TestANodeThatStartsWithoutItsLabelKeepsIt(t *testing.T) {
+	v := &cluster.View{Formed: true, Format: format.SafeGrowth, Nodes: map[ident.Node]*cluster.Node{1: {Rack: "a"}, 2: {Rack: "b"}}}
+	m := &Member{id: &Identity{Node: cluster.Node{ID: 1}}, view: func() *cluster.View { return v }, log: slog.New(slog.DiscardHandler)}
+	if !m.recordRack(t.Context(), nil) { // it proposes nothing
+		t.Fatal("the node will try again")
+	}
+}

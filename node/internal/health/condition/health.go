@@ -79,6 +79,9 @@ func (a *advisor) health() admin.Health {
 	unneeded := a.unneeded()
 	notices := a.notices()
 	headline := slices.Concat(faults, a.profileNotices(), a.in.Backlogs.notices(), unneeded)
+	if len(faults) == 0 { // what racks survive is counted from a healthy state
+		headline = append(headline, a.rackNotices()...)
+	}
 	h := admin.Health{Status: admin.HealthHealthy}
 	worse := []admin.HealthStatus{admin.HealthHealthy, admin.HealthUnknown, admin.HealthDegraded, admin.HealthCritical, admin.HealthForming}
 	var clauses []string

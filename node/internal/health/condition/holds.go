@@ -52,6 +52,9 @@ func (s shortage) hold(v *cluster.View, drives []ident.Drive) Hold {
 	if s.kind == HoldSpace {
 		why, fix = "the other drives lack space", "add a drive or a node, or delete objects"
 	}
+	if names := awaitingRack(v); len(names) > 0 {
+		fix = labelFix(names) + ", or " + fix
+	}
 	work := "%s cannot be fully drained: %s"
 	switch {
 	case s.target:

@@ -57,9 +57,14 @@ func (c *Cluster) InTheWay(drives []ident.Drive) []erasure.Profile {
 func (c *Cluster) checkRoom(v *cluster.View, drives []ident.Drive) (crowded bool, err error) {
 	plan := placement.CheckDrain(placement.Input{View: v, Working: c.Survey(), Drain: true, Balance: true}, drives)
 	if len(plan.Blocked) > 0 {
-		return false, c.explainBlocked(widestProfile(v), drives, plan.Blocked)
+		err = c.explainBlocked(widestProfile(v), drives, plan.Blocked)
+	} else {
+		err = v.CheckMetadataDrain(drives)
 	}
-	return plan.Crowded > 0, v.CheckMetadataDrain(drives)
+	if note := UnlabelledNote(v); err != nil && note != "" {
+		err = refusef("%w\n%s", err, sentence(note))
+	}
+	return err == nil && plan.Crowded > 0, err
 }
 
 // checkReadable refuses if a placement group on the drives has too few slots to rebuild the others.

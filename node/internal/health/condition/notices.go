@@ -90,6 +90,7 @@ func (a *advisor) notices() (notices []finding) {
 
 // layoutNotices describes the operator's choices that keep data from moving, and the drains that have ended.
 func (a *advisor) layoutNotices() (notices []finding) {
+	notices = a.unlabelledNotices()
 	add := func(subject, text, advice, command string) {
 		f := notice(admin.KindLayout, subject, text)
 		if a.movable() {
