@@ -28,6 +28,7 @@ type ReplicaDemoter interface {
 type groupWatch struct {
 	quietAt     time.Time            // when Raft last agreed with the record and needed no step; zero after a step
 	silentSince map[uint64]time.Time // by replica
+	members     []Replica            // as Raft last listed them; the record lacks a new learner for one more pass
 }
 
 // balanceSearch is the progress of the search for a balance move since the map or the number of live nodes last changed.
@@ -62,7 +63,7 @@ func (c *Controller) followLayout(ctx context.Context, v *View) {
 		}
 		if g.ID != 0 && (changing || w.quietAt.IsZero()) {
 			moving++
-			for _, r := range g.Replicas {
+			for _, r := range slices.Concat(g.Replicas, w.members) {
 				busy[r.Node] = true
 			}
 		}
@@ -103,6 +104,7 @@ func (c *Controller) visitGroup(ctx context.Context, l *metaLayout, g *Group, bu
 	if !ok || len(actual) == 0 {
 		return
 	}
+	w.members = actual
 	if !slices.Equal(actual, g.Replicas) {
 		c.takeStep(ctx, l.v, g.ID, step{kind: stepRecord, members: actual})
 		return

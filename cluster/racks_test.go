@@ -115,3 +115,25 @@ func TestAddingANodeNeverLowersTheFailuresThatVotersSurvive(t *testing.T) {
 		}
 	}
 }
+
+// Two moves to one node can each undo the other's gain, and then start again without end.
+func TestBalanceMovesThatRunTogetherHaveDifferentTargets(t *testing.T) {
+	s := layoutSim(t, 4, 1)
+	for range 9 {
+		s.addNode(1)
+	}
+	s.rest()
+	node := s.addNode(1)
+	for range 100 {
+		pass(t, s.controller, s.raft, 1)
+		learners := 0
+		for g, members := range s.raft.groups {
+			for _, m := range members {
+				learners += btoi(g != 0 && m.Learner && m.Node == node)
+			}
+		}
+		if learners > 1 {
+			t.Fatalf("CLUSTER_SEED=%d: %d groups are moving to the new node", s.seed, learners)
+		}
+	}
+}
