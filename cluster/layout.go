@@ -47,7 +47,7 @@ func (s *State) applyNodeOption(cmd *Command) CommandResult {
 	}
 	next := *s.view.Nodes[cmd.Node.ID]
 	if cmd.Op == OpSetRack && cmd.Node.Rack == "" && s.view.RequiresRack() {
-		return refuse(oerr.PreconditionFailed, "set rack: the cluster uses racks; to stop that, give all nodes the same label")
+		return refuseEmptyRack()
 	}
 	if cmd.Op == OpSetMaintenance {
 		next.Maintenance = cmd.Node.Maintenance

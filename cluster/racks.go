@@ -1,12 +1,11 @@
 package cluster
 
 import (
-	"fmt"
 	"slices"
 
-	"objstore/internal/base/plural"
 	"objstore/internal/format"
 	"objstore/internal/ident"
+	"objstore/internal/oerr"
 )
 
 // RequiresRack reports whether a node needs a rack label to get shards or votes. From format level 5
@@ -15,6 +14,8 @@ import (
 // A node without a label may stand in any rack, so its shards could exceed any rack's limit. The
 // invariant is that a missing label never ends the requirement: such a node gets no slots, a label
 // cannot be removed, and a replacement inherits one. Giving all nodes the same label ends it.
+//
+// Apply depends on the result, so the rule is part of the format.
 func (v *View) RequiresRack() bool {
 	if !v.Formed || v.Format < format.SafeGrowth {
 		return false
@@ -31,6 +32,10 @@ func (v *View) RequiresRack() bool {
 	unlabelled := func(id ident.Drive) bool { return v.Nodes[v.Drives[id].Node].Rack == "" }
 	usesUnlabelled := func(p PG) bool { return slices.ContainsFunc(p.Drives, unlabelled) }
 	return !labels[""] || !slices.ContainsFunc(v.PGs, usesUnlabelled)
+}
+
+func refuseEmptyRack() CommandResult {
+	return refuse(oerr.PreconditionFailed, "set rack: the cluster uses racks; to stop that, give all nodes the same label")
 }
 
 // labelled narrows a match to the drives of nodes that do not wait for a label.
@@ -54,16 +59,4 @@ func unlabelledNodes(v *View) map[ident.Node]bool {
 		}
 	}
 	return nodes
-}
-
-// describeRacks says what the cluster survives in terms of racks. Shards may survive more than
-// metadata does, as in two racks. That costs space too, so it is stated.
-func describeRacks(v *View) string {
-	t := toleranceOf(v, unitRack)
-	text := "Racks: " + describeService(t, unitRack)
-	if reads, _ := t.serves(); t.reads[v.Profile] > reads {
-		text += fmt.Sprintf(" The shards of profile %s survive the loss of any %s.",
-			v.Profile, plural.Count(t.reads[v.Profile], unitRack))
-	}
-	return text
 }

@@ -167,3 +167,15 @@ func describeService(t tolerance, unit string) string {
 	}
 	return part(reads, "reads") + "; " + part(writes, "writes") + "."
 }
+
+// describeRacks says what the cluster survives in terms of racks. Shards may survive more than
+// metadata does, as in two racks. That costs space too, so it is stated.
+func describeRacks(v *View) string {
+	t := toleranceOf(v, unitRack)
+	text := "Racks: " + describeService(t, unitRack)
+	if reads, _ := t.serves(); t.reads[v.Profile] > reads {
+		text += fmt.Sprintf(" The shards of profile %s survive the loss of any %s.",
+			v.Profile, plural.Count(t.reads[v.Profile], unitRack))
+	}
+	return text
+}

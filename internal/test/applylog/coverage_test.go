@@ -51,7 +51,8 @@ var (
 	unreleasedQueries    []metadata.QueryOp
 	unreleasedClusterOps []cluster.Op
 	unreleasedFields     []string // JSON paths in a cluster.Command, such as ".iam.role.name"
-	unreleasedFiles      []string // these refuse commands only at the new level, such as "cluster/owner.go"
+
+	unreleasedFiles = []string{"cluster/racks.go"} // these refuse commands only at the new level
 )
 
 // lastReleasedQuery is the highest query that a leader at format.Frozen must answer.
