@@ -80,7 +80,7 @@ func (d *drive) roll(deletesOnly bool) (err error) {
 		}
 	}
 	if !deletesOnly {
-		return err
+		return d.space.noteRefusal(minSegment, err)
 	}
 	if err = d.newSegment(deleteSegment); oerr.Is(err, oerr.DriveFull) && d.fs.Remove(ballastPath(d.cfg.Path)) == nil {
 		err = d.newSegment(deleteSegment)

@@ -24,6 +24,7 @@ type space struct {
 		total   int64
 		free    int64 // at the last look, less what was let in since
 		pending int64 // let in and not yet allocated on the drive
+		refused int64 // the largest write that was refused and has not fitted since, or 0
 	}
 }
 
@@ -46,6 +47,9 @@ func (s *space) lookLocked() error {
 		}
 		s.mu.at, s.mu.total, s.mu.free = now, int64(use.Total), int64(use.Free)-s.mu.pending
 		s.noInodes.Store(use.NoInodes)
+		if s.mu.free-s.mu.refused >= s.reserveOf(s.mu.total) {
+			s.mu.refused = 0
+		}
 	}
 	return nil
 }
@@ -83,6 +87,30 @@ func (s *space) checkLocked(n int64) error {
 		return oerr.Errorf("store.space", oerr.DriveFull, "%s: %d bytes free of %d, %d asked, %d are reserved", s.path, s.mu.free, s.mu.total, n, r)
 	}
 	return nil
+}
+
+// noteRefusal returns err, and remembers if it refuses n bytes that a shard needs.
+//
+// Shards are refused before they would use the reserve, so the free space alone never shows that a
+// drive is full. It is full from a refusal until that write would fit, and still takes smaller ones.
+// A write of more than half the drive does not count, because no delete might ever make it fit.
+func (s *space) noteRefusal(n int64, err error) error {
+	if !oerr.Is(err, oerr.DriveFull) {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if n <= (s.mu.total-s.reserveOf(s.mu.total))/2 {
+		s.mu.refused = max(s.mu.refused, n)
+	}
+	return err
+}
+
+// full reports whether, by the last statfs, the reserve is in use or a refused write does not fit.
+func (s *space) full() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.free-s.mu.refused < s.reserveOf(s.mu.total)
 }
 
 func (s *space) allocated(n int64) {

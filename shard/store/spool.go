@@ -117,7 +117,7 @@ func (s *spool) write(pieces [][]byte, off, n int64) error {
 		return oerr.E(op, oerr.DriveFenced, cause)
 	}
 	if err := d.space.take(n); err != nil {
-		return err
+		return d.space.noteRefusal(n, err)
 	}
 	defer d.space.allocated(n)
 	if s.mu.f == nil {

@@ -60,7 +60,7 @@ func (d *drive) status() Status {
 		st.State, st.Cause = "stalled", stall.Error()
 	case err != nil:
 		st.State, st.Cause = "failed", err.Error()
-	case st.Free < st.Reserve:
+	case d.space.full():
 		st.State, st.NoInodes = "full", d.space.noInodes.Load()
 	}
 	return st

@@ -164,7 +164,7 @@ func (d *drive) create(ctx context.Context, op string, spec shard.Spec) (shard.W
 		}
 		old, err := d.replaces(ctx, op, &spec)
 		if err == nil && d.log.room() < headerSize+int64(spec.Length) {
-			err = d.space.check(minSegment) // the committer takes it, once for a whole batch
+			err = d.space.noteRefusal(minSegment, d.space.check(minSegment)) // the committer takes it, once for a whole batch
 		}
 		w.old = old
 		return opened(ctx, w, &w.writer, err)
@@ -178,7 +178,7 @@ func (d *drive) create(ctx context.Context, op string, spec shard.Spec) (shard.W
 	old, err := d.replaces(ctx, op, &spec)
 	w.initLocked(old)
 	if err == nil {
-		err = d.space.take(w.size)
+		err = d.space.noteRefusal(w.size, d.space.take(w.size))
 		w.reserved = err == nil
 	}
 	return opened(ctx, w, &w.writer, err)
