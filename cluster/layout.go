@@ -100,6 +100,9 @@ func (s *State) applyDriveHealth(cmd *Command) CommandResult {
 		if judged.Capacity != 0 && s.head.Format >= format.ResizedDrives { // older releases ignore it
 			next.Capacity = judged.Capacity
 		}
+		if drivePath(judged.Path) && s.head.Format >= format.DrivePaths { // likewise
+			next.Path = judged.Path
+		}
 		s.putDrive(&next)
 	}
 	return CommandResult{}
