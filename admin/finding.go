@@ -34,6 +34,7 @@ const (
 	KindRecovery       FindingKind = "recovery_open"
 	KindNodeDown       FindingKind = "node_down"
 	KindLink           FindingKind = "link_broken"
+	KindExhausted      FindingKind = "node_exhausted"
 	KindSlow           FindingKind = "slow"
 	KindLost           FindingKind = "data_lost"
 	KindUnreadable     FindingKind = "objects_unreadable"

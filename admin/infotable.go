@@ -107,6 +107,7 @@ func (i *Info) writeSummary(w io.Writer, healthy bool) {
 	}
 	row("buckets", strconv.Itoa(i.Buckets))
 	row("stored", i.Stored.text())
+	row("usable", i.Usable.String())
 	i.Backlogs.writeRows(row)
 	row("master keys", masterKeysText(i.MasterKeys))
 	if i.Format != 0 && i.Format < i.NewestFormat {

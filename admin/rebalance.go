@@ -87,6 +87,7 @@ type Profiles struct {
 	Profiles   []ProfileUse `json:"profiles"`
 	Survives   []string     `json:"survives"`             // what the default profile survives, in sentences
 	Reencoding *Reencoding  `json:"reencoding,omitempty"` // nil unless a profile is being retired
+	Usable     *UsableSpace `json:"usable,omitempty"`     // as in Info
 }
 
 // RebalancePlan is what would move, whether or not moves are paused or cancelled.
@@ -96,6 +97,8 @@ type RebalancePlan struct {
 	Notes  []string     `json:"notes,omitempty"`
 	// Refusal says why the previewed drain would be refused.
 	Refusal string `json:"refusal,omitempty"`
+	// UsableAfter is what Info.Usable would be after the moves. It is nil if unknown, and with a Refusal.
+	UsableAfter *UsableSpace `json:"usable_after,omitempty"`
 }
 
 // DriveShare compares a drive's slots with its ideal share.

@@ -140,6 +140,7 @@ func (p *RebalancePlan) WriteTable(w io.Writer) error {
 	default:
 		fmt.Fprintf(tw, "%s would move, about %s. This command has changed nothing.\n", plural.Count(moves, "slot"), size(bytes))
 	}
+	fmt.Fprint(tw, p.UsableAfter.line("Usable space afterwards"))
 	for _, n := range p.Notes {
 		fmt.Fprintf(tw, "Note: %s\n", n)
 	}
@@ -162,7 +163,7 @@ func (p *RebalancePlan) WriteTable(w io.Writer) error {
 // WriteTable prints the profiles and what the default survives.
 func (p *Profiles) WriteTable(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(tw, "New objects use profile %s.\n\nPROFILE\tPLACEMENT GROUPS\tDATA\tUSE\n", p.Default)
+	fmt.Fprintf(tw, "New objects use profile %s.\n%s\nPROFILE\tPLACEMENT GROUPS\tDATA\tUSE\n", p.Default, p.Usable.line("Usable space"))
 	for _, u := range p.Profiles {
 		fmt.Fprintf(tw, "%s\t%d\t%s\t%s\n", u.Profile, u.PGs, u.data(), u.role())
 	}

@@ -24,9 +24,11 @@ type RetirementPlan struct {
 	Known         bool     `json:"known"`          // false while Bytes is still being counted
 	NeededBytes   uint64   `json:"needed_bytes"`   // for the new shards
 	ReleasedBytes uint64   `json:"released_bytes"` // by the old shards, after the garbage grace
-	FreeBytes     uint64   `json:"free_bytes"`     // that shards may still use
+	FreeBytes     uint64   `json:"free_bytes"`     // the sum over the drives; UsableAfter says what fits
 	Survives      []string `json:"survives"`       // what the cluster survives afterwards, in sentences
 	Warnings      []string `json:"warnings,omitempty"`
+	// UsableAfter is what Info.Usable would be afterwards. It is nil if unknown.
+	UsableAfter *UsableSpace `json:"usable_after,omitempty"`
 }
 
 // WriteTable prints the sizes, the resulting protection and the warnings.
@@ -38,7 +40,7 @@ func (p *RetirementPlan) WriteTable(w io.Writer) error {
 	} else {
 		fmt.Fprintln(tw, "data\tnot counted yet; run the command again later")
 	}
-	fmt.Fprintf(tw, "free space\t%s\n\nAfterwards:\n%s\n", size(p.FreeBytes), strings.Join(p.Survives, "\n"))
+	fmt.Fprintf(tw, "\nAfterwards:\n%s%s\n", p.UsableAfter.line("Usable space"), strings.Join(p.Survives, "\n"))
 	for _, warning := range p.Warnings {
 		fmt.Fprintf(tw, "Warning: %s\n", warning)
 	}

@@ -63,6 +63,8 @@ type Info struct {
 	Protection Protection `json:"protection,omitzero"` // zero from release 0.2 and older
 	Stored     *Stored    `json:"stored,omitempty"`    // nil from those releases, and at format level 1, which keeps no counts
 
+	Usable *UsableSpace `json:"usable,omitempty"` // nil if no drive is measured, and from release 0.4 and older
+
 	MasterKeys []string `json:"master_keys,omitempty"` // with the version in use, such as "default (vault:v2)"
 
 	Backlogs *BacklogSummary `json:"backlogs,omitempty"` // nil if no bucket has a replication or notification rule
@@ -92,7 +94,7 @@ type DriveInfo struct {
 	Node          uint32 `json:"node"`
 	Incarnation   uint32 `json:"incarnation"`
 	Path          string `json:"path"`
-	State         string `json:"state"` // active, stalled, fenced, removed or missing; unknown when its node did not answer
+	State         string `json:"state"` // active, full, stalled, fenced, removed or missing; unknown when its node did not answer
 	CapacityBytes uint64 `json:"capacity_bytes"`
 	FreeBytes     uint64 `json:"free_bytes"`
 	ReserveBytes  uint64 `json:"reserve_bytes,omitempty"` // of FreeBytes, closed to shards; 0 from an older node

@@ -74,11 +74,7 @@ func (m *mover) hold(ctx context.Context, from erasure.Profile) error {
 	if err := m.interruption(ctx, from); err != nil {
 		return err
 	}
-	// Both encodings exist until the old one is collected, which takes seconds on drives this full.
-	limit := placement.MaxFillPercent
-	if to := m.w.deps.Source.View().Profile; to.N()*int(from.K) < from.N()*int(to.K) {
-		limit = placement.OverFillPercent // each blob frees space
-	}
+	limit := placement.ReencodeLimit(from, m.w.deps.Source.View().Profile)
 	if m.w.clusterStatus(ctx).fillPercent >= limit {
 		return fmt.Errorf("re-encoding waits for space, because a drive is at least %d%% full; add drives or delete objects", limit)
 	}

@@ -3,7 +3,7 @@
 //	overview.go   asks the admin API, and assembles the page
 //	health.go     the status and the node's findings
 //	tiles.go      the row of key figures
-//	capacity.go   raw and usable space
+//	capacity.go   raw space
 //	moves.go      repairs, rebuilds, drains and balancing
 //	backlogs.go   the pages of replication and notification backlogs
 //	traffic.go    which charts there are

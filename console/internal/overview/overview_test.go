@@ -23,7 +23,8 @@ const gib = 1 << 30
 // testInfo is a healthy cluster with profile 2+2. Each drive has 100 GiB, of which 60 are free and 5 of those reserved.
 func testInfo(nodes, drivesEach int) *admin.Info {
 	info := &admin.Info{Formed: true, Profile: "2+2", PGs: 128, Format: 2, NewestFormat: 2, Time: time.Unix(1e9, 0),
-		Repair: admin.RepairInfo{Known: true}, Redundancy: &admin.Redundancy{}}
+		Repair: admin.RepairInfo{Known: true}, Redundancy: &admin.Redundancy{},
+		Usable: &admin.UsableSpace{Bytes: 110 * gib, LimitedBy: admin.DriveRef{Drive: 1, Node: "n1"}}}
 	for n := uint32(1); n <= uint32(nodes); n++ {
 		info.Nodes = append(info.Nodes, admin.NodeInfo{ID: n, Name: fmt.Sprint("n", n), State: admin.StateAlive, Internode: fmt.Sprintf("10.0.0.%d:9002", n)})
 		info.S3RDMA = append(info.S3RDMA, admin.S3RDMAInfo{Node: n, State: admin.S3RDMAOff})

@@ -39,24 +39,23 @@ func newTiles(info *admin.Info, t *admin.Traffic) []tile {
 	for _, d := range presentDrives(info) {
 		s.add(d)
 	}
-	return []tile{storedTile(info.Stored), usableTile(info, s), rawTile(s), nodesTile(info), protectionTile(info), rdmaTile(info, t)}
+	return []tile{storedTile(info.Stored), usableTile(info), rawTile(s), nodesTile(info), protectionTile(info), rdmaTile(info, t)}
 }
 
-func usableTile(info *admin.Info, s space) tile {
+func usableTile(info *admin.Info) tile {
 	t := tile{ID: "usable", Title: "Usable space", Value: "Unknown", Tone: unknown, Detail: "No drive that takes new data reported its space."}
-	bytes, known := usableBytes(info)
-	switch {
+	switch u := info.Usable; {
 	case !info.Formed:
 		t.Detail = "It depends on the erasure profile."
-	case known:
-		t.Value = ui.Bytes(bytes)
+	case u != nil:
+		t.Value = ui.Bytes(float64(u.Bytes))
 		t.Unit = "free"
 		t.Tone = ""
-		t.Detail = "Estimate for new objects, after parity and drive reserves."
-		if s.silent > 0 {
-			t.Detail = "Estimate after parity, without " + ui.Plural(int64(s.silent), "drive") + " of unknown usage."
+		t.Detail = fmt.Sprintf("Limited by drive %d (%s).", u.LimitedBy.Drive, u.LimitedBy.Node)
+		if u.UnmeasuredDrives > 0 {
+			t.Detail += " Estimated without " + ui.Plural(int64(u.UnmeasuredDrives), "drive") + "."
 		} else if sharesHost(info.Nodes) {
-			t.Detail = "After parity. Too high if the drives share a disk."
+			t.Detail += " Too high if drives share a disk."
 		}
 	}
 	return t

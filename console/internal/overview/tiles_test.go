@@ -2,68 +2,11 @@ package overview
 
 import (
 	"fmt"
-	"math"
-	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 
 	"objstore/admin"
 )
-
-func TestUsableSpace(t *testing.T) {
-	const notKnown = -1
-	for name, c := range map[string]struct {
-		nodes, drives int
-		change        func(*admin.Info)
-		wantGiB       float64
-	}{
-		"equal drives":           {4, 1, func(*admin.Info) {}, 110},
-		"one node, four drives":  {1, 4, func(*admin.Info) {}, 110},
-		"no parity":              {1, 1, func(i *admin.Info) { i.Profile = "1+0" }, 55},
-		"shards share nodes":     {3, 2, func(i *admin.Info) { i.Profile = "4+2" }, 220},
-		"one node is larger":     {4, 1, func(i *admin.Info) { i.Drives[0].FreeBytes = 100 * gib }, 110},
-		"the smallest limits":    {4, 1, func(i *admin.Info) { i.Drives[0].FreeBytes = 15 * gib }, 20},
-		"a spare node evens out": {5, 1, func(i *admin.Info) { i.Drives[0].FreeBytes = 15 * gib }, 115},
-		"a full drive":           {4, 1, func(i *admin.Info) { i.Drives[0].State = "full" }, 0},
-		"a silent node":          {4, 1, func(i *admin.Info) { stopNode(i, 1) }, 82.5},
-		"standby":                {5, 1, func(i *admin.Info) { i.Drives[0].Mode = "standby" }, 110},
-		"fenced":                 {5, 1, func(i *admin.Info) { i.Drives[0].State = "fenced" }, 110},
-		"removed":                {5, 1, func(i *admin.Info) { i.Drives[0].State = "removed" }, 110},
-		"nobody answered":        {1, 4, func(i *admin.Info) { stopNode(i, 1) }, notKnown},
-		"no profile":             {4, 1, func(i *admin.Info) { i.Profile = "" }, notKnown},
-	} {
-		info := testInfo(c.nodes, c.drives)
-		c.change(info)
-		if got, known := usableBytes(info); known != (c.wantGiB != notKnown) || (known && math.Abs(got/gib-c.wantGiB) > 1e-6) {
-			t.Errorf("%s: got %v GiB, known %v; want %v", name, got/gib, known, c.wantGiB)
-		}
-	}
-}
-
-// The model stores objects of one byte per shard on the emptiest domains, until one does not fit.
-//
-//test:norace
-func TestFillableAgreesWithStoringObjects(t *testing.T) {
-	for seed := range uint64(200) {
-		random := rand.New(rand.NewPCG(seed, 0))
-		free := make([]float64, 1+random.IntN(8))
-		for i := range free {
-			free[i] = float64(random.IntN(1 + random.IntN(500)))
-		}
-		shards, objects := 1+random.IntN(len(free)), 0
-		got := fillable(slices.Clone(free), shards, 1) / float64(shards)
-		for slices.Sort(free); free[len(free)-shards] > 0; slices.Sort(free) {
-			for i := range shards {
-				free[len(free)-1-i]--
-			}
-			objects++
-		}
-		if int(got+1e-6) != objects {
-			t.Fatalf("seed %d: estimated %v objects, but %d fit", seed, got, objects)
-		}
-	}
-}
 
 func TestTiles(t *testing.T) {
 	protection := func(state admin.ProtectionState) func(*admin.Info) {
@@ -91,8 +34,11 @@ func TestTiles(t *testing.T) {
 		{func(*admin.Info) {}, nil, "raw: 400 GiB: 160 GiB used (40%)"},
 		{func(i *admin.Info) { stopNode(i, 1) }, nil, "raw: 400 GiB: 120 GiB of 300 GiB used. The rest is unknown."},
 		{func(i *admin.Info) { i.Drives[0].State, i.Drives[0].FreeBytes = admin.StateMissing, 0 }, nil, "raw: 400 GiB: 120 GiB of 300 GiB used"},
-		{func(i *admin.Info) { stopNode(i, 1) }, nil, "usable: 82.5 GiB: Estimate after parity, without 1 drive"},
-		{func(i *admin.Info) { i.Nodes[1].Internode = "10.0.0.1:9012" }, nil, "usable: 110 GiB: After parity. Too high if"},
+		{func(*admin.Info) {}, nil, "usable: 110 GiB: Limited by drive 1 (n1).\n"},
+		{func(i *admin.Info) { i.Usable.Bytes = 0 }, nil, "usable: 0 B: Limited by drive 1"},
+		{func(i *admin.Info) { i.Usable = nil }, nil, "usable: Unknown"},
+		{func(i *admin.Info) { i.Usable.UnmeasuredDrives = 1 }, nil, "usable: 110 GiB: Limited by drive 1 (n1). Estimated without 1 drive"},
+		{func(i *admin.Info) { i.Nodes[1].Internode = "10.0.0.1:9012" }, nil, "usable: 110 GiB: Limited by drive 1 (n1). Too high if"},
 		{func(i *admin.Info) { stopNode(i, 1) }, nil, "up: 3 of 4: 3 of 4 drives"},
 		{protection(admin.ProtectionFull), nil, "protection: Full: Because.\n"},
 		{protection(admin.ProtectionReduced), nil, "protection: Reduced: Because."},

@@ -47,6 +47,39 @@ func Settled(in Input) Input {
 	return end.finished()
 }
 
+// ReencodeLimit returns the Space.FillPercent of any one drive at which re-encoding stops. Both
+// encodings exist until the old one is collected, which takes seconds on drives this full.
+func ReencodeLimit(from, to erasure.Profile) int {
+	if to.N()*int(from.K) < from.N()*int(to.K) {
+		return OverFillPercent // each blob frees space
+	}
+	return MaxFillPercent
+}
+
+// Reencoded returns Settled(in) after so many bytes of objects have gone from an older profile to the
+// default one. lacking has the bytes by which drives would exceed ReencodeLimit at some time.
+func Reencoded(in Input, from erasure.Profile, bytes uint64) (after Input, lacking map[ident.Drive]uint64) {
+	after, lacking = Settled(in), map[ident.Drive]uint64{}
+	v := after.View
+	oldSlots, oldData := slotsOf(v, from)
+	newSlots, newData := slotsOf(v, v.Profile)
+	if bytes == 0 || oldData == 0 || newData == 0 {
+		return after, lacking
+	}
+	for id, space := range after.Working {
+		released := uint64(float64(bytes) * oldSlots[id] / oldData)
+		needed := uint64(float64(bytes) * newSlots[id] / newData)
+		used := space.Used - min(released, space.Used) + needed
+		size := space.Used + space.Free
+		limit := size * uint64(ReencodeLimit(from, v.Profile)) / 100
+		if peak := max(used, space.Used); peak > limit && v.Drives[id].TakesData() {
+			lacking[id] = peak - limit
+		}
+		after.Working[id] = Space{Used: min(used, size), Free: size - min(used, size)}
+	}
+	return after, lacking
+}
+
 // slotsOf counts the slots of a profile on each drive, and its data slots on all drives. Their
 // ratio is the bytes that a drive stores for each byte of objects.
 func slotsOf(v *cluster.View, profile erasure.Profile) (slots map[ident.Drive]float64, dataSlots float64) {

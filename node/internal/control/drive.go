@@ -94,6 +94,7 @@ func (s *Service) handleDrive(ctx context.Context, raw []byte) ([]byte, error) {
 }
 
 func (s *Service) ownDrive(ctx context.Context, d *cluster.Drive, req admin.DriveRequest) (admin.DriveTask, error) {
+	var oldPath string
 	var added bool
 	var err error
 	switch req.Op {
@@ -103,6 +104,7 @@ func (s *Service) ownDrive(ctx context.Context, d *cluster.Drive, req admin.Driv
 	case admin.DriveLift:
 		err = s.deps.Tasks.Lift(ctx, d)
 	case admin.DriveReplace:
+		oldPath = s.ownPath(d)
 		added, err = s.deps.Tasks.Replace(ctx, d, req.Path, func() error {
 			return s.CanReplaceDrive(ctx, s.deps.Source.View(), d.ID, req.AbandonShards)
 		})
@@ -112,7 +114,7 @@ func (s *Service) ownDrive(ctx context.Context, d *cluster.Drive, req admin.Driv
 	if err != nil {
 		return admin.DriveTask{}, err
 	}
-	v, oldPath := s.deps.Source.View(), d.Path
+	v := s.deps.Source.View()
 	d = v.Drives[d.ID]
 	t := s.deps.Tasks.Last(d.ID)
 	if req.Op == admin.DriveReplace {
@@ -130,8 +132,8 @@ func (s *Service) ownDrive(ctx context.Context, d *cluster.Drive, req admin.Driv
 	own, _ := s.deps.Drives.Status()
 	switch i := slices.IndexFunc(own, func(o admin.DriveInfo) bool { return o.ID == t.Drive }); {
 	case i < 0 && d.State != cluster.DriveRemoved:
-		t.State, t.Note = admin.StateMissing, bringBack(v, d)
-	case i >= 0 && own[i].Unreadable && d.State == cluster.DriveActive:
+		t.State, t.Note = admin.StateMissing, bringBack(v, d, s.ownPath(d))
+	case i >= 0 && (own[i].Unreadable || own[i].State == "full") && d.State == cluster.DriveActive:
 		t.State, t.Note = own[i].State, own[i].Cause
 	}
 	if !t.Running {
@@ -169,9 +171,9 @@ func (s *Service) answers(ctx context.Context, id ident.Node) bool {
 }
 
 // bringBack says what to do about a drive without which its node was started.
-func bringBack(v *cluster.View, d *cluster.Drive) string {
+func bringBack(v *cluster.View, d *cluster.Drive, path string) string {
 	text := fmt.Sprintf("mount %s and make sure that the command line of node %s names it, or replace the drive (objstore admin drive replace %d --path NEW_FOLDER)",
-		d.Path, nodeName(v, d.Node), d.ID)
+		path, nodeName(v, d.Node), d.ID)
 	if g := v.Groups[0]; g != nil && len(g.Replicas) == 2 { // neither is a majority without the other
 		text += fmt.Sprintf("; if it is permanently lost, first restart only the surviving node with --forsake %d", d.ID)
 	}

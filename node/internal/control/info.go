@@ -45,7 +45,7 @@ func (s *Service) assess(ctx context.Context, v *cluster.View) admin.Info {
 	var counted sync.WaitGroup
 	counted.Go(func() { in.Unreadable = s.countUnreadable(ctx, v, observed) })
 	counted.Go(func() { in.Policies = s.policies.Review(v, time.Now().Add(reviewTime)) })
-	counted.Go(func() { in.Usage = s.countUsage(ctx, v) })
+	counted.Go(func() { in.Usage = s.countUsage(ctx, v, observed) })
 	counted.Go(func() { in.Backlogs = s.sumBacklogs(ctx, v, in.Reports) })
 	in.Queues = askGroups(ctx, v, s.readQueue)
 	counted.Wait()

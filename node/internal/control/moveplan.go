@@ -45,6 +45,9 @@ func (s *Service) RebalancePlan(ctx context.Context, drain admin.Selection) (adm
 	if note := condition.UnlabelledNote(v); note != "" {
 		plan.Notes = append(plan.Notes, note)
 	}
+	if plan.Refusal == "" {
+		plan.UsableAfter = condition.UsableSpace(placement.Settled(in))
+	}
 	if v.Paused() {
 		plan.Notes = append(plan.Notes, "only rebuilds run until objstore admin rebalance resume, because moves are paused")
 	}

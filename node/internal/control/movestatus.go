@@ -66,7 +66,7 @@ func (s *Service) Rebalance(ctx context.Context) (admin.Rebalance, error) {
 	var w work
 	w.addMoves(&r, a, startedMoves(v, perSlot), progress)
 	w.addDrives(&r, a)
-	if r.Reencoding = reencoding(v, progress); r.Reencoding != nil {
+	if r.Reencoding = reencoding(v, c, progress); r.Reencoding != nil {
 		r.Holds = append(r.Holds, r.Reencoding.Holds...)
 	}
 	for _, n := range members(v) {

@@ -92,7 +92,7 @@ type savedUsage struct {
 }
 
 // countUsage returns the size of each profile, if a finding may need it.
-func (s *Service) countUsage(ctx context.Context, v *cluster.View) condition.Usage {
+func (s *Service) countUsage(ctx context.Context, v *cluster.View, c *condition.Cluster) condition.Usage {
 	if len(v.Retirements) == 0 {
 		if len(condition.WeakProfiles(v)) == 0 {
 			return condition.Usage{}
@@ -104,7 +104,7 @@ func (s *Service) countUsage(ctx context.Context, v *cluster.View) condition.Usa
 	ctx, cancel := context.WithTimeout(ctx, 2*statusTimeout)
 	defer cancel()
 	progress, _ := s.deps.Progress(ctx) // after a timeout, it has the groups that answered
-	usage := condition.Usage{Bytes: map[erasure.Profile]uint64{}, Complete: progress.Counted, Reencoding: reencoding(v, progress)}
+	usage := condition.Usage{Bytes: map[erasure.Profile]uint64{}, Complete: progress.Counted, Reencoding: reencoding(v, c, progress)}
 	var life time.Duration
 	for _, u := range progress.Profiles {
 		usage.Bytes[u.Profile] = uint64(max(u.Bytes, 0))

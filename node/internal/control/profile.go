@@ -28,7 +28,8 @@ func (s *Service) Profiles(ctx context.Context) (admin.Profiles, error) {
 		return admin.Profiles{}, oerr.Wrap(opLayout, err)
 	}
 	return admin.Profiles{Default: v.Profile.String(), Profiles: profileUse(v, c.Survey().SlotBytes(v), progress),
-		Survives: cluster.DescribeLayout(v), Reencoding: reencoding(v, progress)}, nil
+		Survives: cluster.DescribeLayout(v), Reencoding: reencoding(v, c, progress),
+		Usable: condition.UsableSpace(everything(v, c.Survey()))}, nil
 }
 
 // profileUse lists the profiles of the table, the default first. The metadata is counted only if there are several.
@@ -78,7 +79,8 @@ func (s *Service) setProfile(ctx context.Context, v *cluster.View, text string) 
 	if v.Retirement(p) != nil {
 		return admin.LayoutChange{}, refusef("cannot set profile %s while it is being retired. First run: %s", p, cancelRetirementCommand(p))
 	}
-	pgs, err := placement.NewPGs(everything(v, s.observe(ctx, v).Survey()), p)
+	survey := s.observe(ctx, v).Survey()
+	pgs, err := placement.NewPGs(everything(v, survey), p)
 	if err != nil {
 		return admin.LayoutChange{}, refusef("cannot change the profile: %w", err)
 	}
@@ -88,7 +90,12 @@ func (s *Service) setProfile(ctx context.Context, v *cluster.View, text string) 
 	if err := s.exec(ctx, &cluster.Command{Op: cluster.OpSetProfile, Profile: p}); err != nil {
 		return admin.LayoutChange{}, err
 	}
+	after := s.deps.Source.View()
+	notes := cluster.DescribeLayout(after)
+	if usable := condition.UsableSpace(everything(after, survey)); usable != nil {
+		notes = append(notes, fmt.Sprintf("Usable space: %s.", usable))
+	}
 	return admin.LayoutChange{Summary: fmt.Sprintf("New objects now use profile %s. Existing objects keep their profile until you retire it.", p),
-		Notes:      cluster.DescribeLayout(s.deps.Source.View()),
+		Notes:      notes,
 		NextAction: "To re-encode the existing objects, run: " + condition.RetireCommand(v.Profile)}, nil
 }

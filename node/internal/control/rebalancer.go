@@ -105,6 +105,7 @@ func (r *Rebalancer) Pass(ctx context.Context) error {
 	survey := observed.Survey()
 	now := r.now()
 	r.note(v, survey, now)
+	r.node.recordPaths(ctx, v, observed)
 	if err := r.recordHealth(ctx, v, survey, observed.Resized(), now); err != nil {
 		return err
 	}

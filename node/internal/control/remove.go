@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"objstore/admin"
 	"objstore/cluster"
@@ -32,7 +33,7 @@ func (s *Service) removeNode(ctx context.Context, v *cluster.View, name string, 
 	sel, c := selection{drives: drivesOf(v, n.ID)}, condition.New(s.gatherData(ctx, v))
 	notes, err := c.CheckRemoveNode(n.ID, abandon)
 	if err != nil {
-		return admin.LayoutChange{}, err
+		return admin.LayoutChange{}, s.explainWait(ctx, err)
 	}
 	if n.ID == s.deps.Self { // the members stop talking to it, so it could not learn the result; a client tries its next endpoint
 		return admin.LayoutChange{}, oerr.Errorf(opLayout, oerr.Unavailable, "node %s cannot remove itself; run the command again with --endpoint %s", n.Name, c.OtherEndpoint())
@@ -57,13 +58,34 @@ func (s *Service) removeDrive(ctx context.Context, v *cluster.View, id uint32, a
 	}
 	node := v.Nodes[d.Node].Name
 	sel := selection{drives: []ident.Drive{d.ID}, name: nameDrives(v, []ident.Drive{d.ID})}
-	notes, err := condition.New(s.gatherData(ctx, v)).CheckRemoveDrive(d.ID, abandon)
+	c := condition.New(s.gatherData(ctx, v))
+	notes, err := c.CheckRemoveDrive(d.ID, abandon)
 	if err != nil {
-		return admin.LayoutChange{}, err
+		return admin.LayoutChange{}, s.explainWait(ctx, err)
 	}
 	if err := s.exec(ctx, &cluster.Command{Op: cluster.OpDriveState, Drive: &cluster.Drive{ID: d.ID, Incarnation: d.Incarnation, State: cluster.DriveRemoved}}); err != nil {
 		return admin.LayoutChange{}, err
 	}
 	return admin.LayoutChange{Summary: fmt.Sprintf("Removed %s.", sel.name), Notes: notes, Drives: sel.numbers(),
-		NextAction: fmt.Sprintf("Take %s off the command line of node %s before it next starts.", d.Path, node)}, nil
+		NextAction: fmt.Sprintf("Take %s off the command line of node %s before it next starts.", c.Path(d.ID), node)}, nil
+}
+
+// explainWait replaces a refusal's advice to wait for the moves by what holds them, if they stand
+// still. The checks cannot tell, because only the movers know some of the holds.
+func (s *Service) explainWait(ctx context.Context, refusal error) error {
+	before, after, waits := strings.Cut(oerr.Message(refusal), condition.WaitForMoves)
+	if !waits {
+		return refusal
+	}
+	r, err := s.Rebalance(ctx)
+	held := r.State == admin.RebalanceBlocked || r.State == admin.RebalancePaused ||
+		(r.State == admin.RebalanceWaiting && len(r.Holds) > 0)
+	if err != nil || !held {
+		return refusal
+	}
+	status := fmt.Sprintf("The moves are %s: %s %s", r.State, r.Summary, r.NextAction)
+	for _, hold := range r.Holds {
+		status += "\nHeld: " + hold
+	}
+	return refusef("%s%s%s", before, status, after)
 }

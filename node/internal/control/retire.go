@@ -3,7 +3,9 @@ package control
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/dustin/go-humanize"
 
@@ -42,22 +44,27 @@ func (s *Service) planRetirement(ctx context.Context, v *cluster.View, p erasure
 	plan := admin.RetirementPlan{Profile: p.String(), Target: v.Profile.String(), Bytes: data, Known: progress.Counted,
 		NeededBytes: withParity(v.Profile), ReleasedBytes: withParity(p),
 		Survives: cluster.DescribeLayout(condition.AfterRetiring(v, p))}
-	var used uint64
-	for id, space := range c.Survey() {
+	survey := c.Survey()
+	for id, space := range survey {
 		if v.Drives[id].TakesData() {
-			used, plan.FreeBytes = used+space.Used, plan.FreeBytes+space.Free
+			plan.FreeBytes += space.Free
 		}
 	}
 	if condition.Weaker(v, v.Profile, p) {
 		plan.Warnings = append(plan.Warnings, fmt.Sprintf("protection drops, because profile %s survives fewer failures than %s.", v.Profile, p))
 	}
-	peak, percent := used, uint64(placement.OverFillPercent) // the re-encoder's limits
-	if plan.NeededBytes >= plan.ReleasedBytes {
-		peak, percent = used+plan.NeededBytes-plan.ReleasedBytes, uint64(placement.MaxFillPercent)
+	after, lacking := placement.Reencoded(everything(v, survey), p, data)
+	if plan.Known {
+		plan.UsableAfter = condition.UsableSpace(after)
 	}
-	if limit := (used + plan.FreeBytes) / 100 * percent; data > 0 && peak > limit {
-		plan.Warnings = append(plan.Warnings, fmt.Sprintf("the work stops when a drive is %d%% full, so it lacks about %s. Add a drive or a node, or delete objects.",
-			percent, humanize.IBytes(peak-limit)))
+	if len(lacking) > 0 {
+		var sum uint64
+		for _, bytes := range lacking {
+			sum += bytes
+		}
+		plan.Warnings = append(plan.Warnings, fmt.Sprintf(
+			"the work stops when a drive is %d%% full, so it lacks about %s on %s. Add a drive or a node, or delete objects.",
+			placement.ReencodeLimit(p, v.Profile), humanize.IBytes(sum), nameDrives(v, slices.Sorted(maps.Keys(lacking)))))
 	}
 	return plan, nil
 }
@@ -133,7 +140,7 @@ func retirementsGoOn(v *cluster.View) (notes []string) {
 }
 
 // reencoding returns the progress of the retirements, or nil if there is none.
-func reencoding(v *cluster.View, progress repair.MoveProgress) *admin.Reencoding {
+func reencoding(v *cluster.View, c *condition.Cluster, progress repair.MoveProgress) *admin.Reencoding {
 	if len(v.Retirements) == 0 {
 		return nil
 	}
@@ -141,7 +148,13 @@ func reencoding(v *cluster.View, progress repair.MoveProgress) *admin.Reencoding
 	r := &admin.Reencoding{DoneBytes: uint64(max(p.DoneBytes, 0)), Known: progress.Counted,
 		BytesPerSecond: float64(p.BytesPerSecond), Unreadable: p.Unreadable, Holds: slices.Clone(p.Waiting)}
 	for _, running := range v.Retirements {
-		r.RemainingBytes += bytesOf(progress, running.Profile)
+		left := bytesOf(progress, running.Profile)
+		r.RemainingBytes += left
+		if hold := c.ReencodingHold(running.Profile); hold != "" && len(p.Waiting) > 0 && (left > 0 || !progress.Counted) {
+			// The workers know only that some drive is too full.
+			r.Holds = slices.DeleteFunc(r.Holds, func(h string) bool { return strings.Contains(h, "waits for space") })
+			r.Holds = append(r.Holds, hold)
+		}
 	}
 	switch {
 	case v.Recovering():

@@ -46,7 +46,7 @@ func stateOf(mapped *cluster.Drive, d *admin.DriveInfo) Drive {
 	s.inService = s.Complete && !mapped.Failed() && d.State != stateFenced
 	s.Trusted = s.inService && !d.Unverified
 	s.Writable = s.Readable && d.State == stateActive
-	s.Room = s.Metadata && d.State != stateFull
+	s.Room = s.Metadata && !usesReserve(d)
 	return s
 }
 
@@ -127,7 +127,7 @@ func (c *Cluster) describeDrive(mapped *cluster.Drive) admin.DriveInfo {
 	d.ID = uint32(mapped.ID)
 	d.Node = uint32(mapped.Node)
 	d.Incarnation = uint32(mapped.Incarnation)
-	d.Path = mapped.Path
+	d.Path = PresentPath(c.v, mapped, report.Drives)
 	d.NearlyFull, d.Out = d.LowOnSpace(), mapped.Out && mapped.State != cluster.DriveRemoved
 	if mapped.Mode != cluster.ModeIn {
 		d.Mode = mapped.Mode.String()
@@ -154,10 +154,10 @@ func (c *Cluster) Survey() Survey {
 	survey := Survey{}
 	for id, d := range c.drives {
 		switch s := c.states[id]; {
-		case s.Writable:
-			survey[id] = placement.SpaceOf(d.ShardBytes, d.FreeBytes, d.ReserveBytes, d.CapacityBytes)
-		case s.Readable && d.State == stateFull:
+		case s.Readable && usesReserve(&d):
 			survey[id] = placement.Space{Used: d.ShardBytes}
+		case s.Writable, s.Readable && takesSmallShards(id, d): // one large PUT must not stop a rebuild
+			survey[id] = placement.SpaceOf(d.ShardBytes, d.FreeBytes, d.ReserveBytes, d.CapacityBytes)
 		}
 	}
 	return survey

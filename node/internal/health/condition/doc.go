@@ -19,6 +19,9 @@
 //	info.go      admin.Info, and the protection verdict
 //	health.go    the order of the findings, the status and the outages
 //	nodes.go, links.go, slow.go, drives.go, replicas.go, rebuild.go, recovery.go, notices.go  the findings
+//	exhausted.go nodes that lack open files or memory for connections
+//	space.go     usable space, and what full drives hold up
+//	paths.go     where each drive is mounted now
 //	backlogs.go  the state, advice and findings of replication and notifications
 //	text.go      names and lists
 package condition

@@ -87,7 +87,7 @@ func (a *advisor) driveSteps(id ident.Drive) []step {
 	case stateFenced:
 		return a.fencedSteps(id)
 	case stateFull:
-		return []step{say("Free space in the file system of %s on node %s, or delete objects. Their space is released within a minute, "+
+		return []step{say("Free space in the file system of %s on node %s, add a drive to that node, or delete objects. Their space is released within a minute, "+
 			"or after OBJ_GARBAGE_GRACE if a running node cannot report its reads.", d.Path, node)}
 	case driveNoInodes:
 		return []step{say("Free inodes in the file system of %s on node %s: remove other programs' files, enlarge it, or delete large objects.", d.Path, node)}
@@ -134,7 +134,7 @@ func (a *advisor) forsakeSteps(id ident.Drive) []step {
 	d := a.v.Drives[id]
 	node, all := a.name(d.Node), DrivesOf(a.v, d.Node)
 	if a.survivor([]ident.Drive{id}) == d.Node {
-		return []step{say("If the drive is permanently lost, restart node %s with --forsake %d and without %s, and then replace the drive.", node, id, d.Path)}
+		return []step{say("If the drive is permanently lost, restart node %s with --forsake %d and without %s, and then replace the drive.", node, id, a.Path(id))}
 	}
 	if survivor := a.survivor(all); survivor != 0 && a.survivor([]ident.Drive{id}) == survivor {
 		return []step{say("If the drive is permanently lost, power off node %s first, then restart only node %s with --forsake %s, and replace node %s.",

@@ -172,6 +172,8 @@ func (c *Cluster) Outage() *admin.Finding {
 	writes := "writes may fail"
 	if writable == 0 && cramped == len(c.groups)-1 {
 		writes = "all writes fail"
+	} else if writable == 0 && len(c.drivesWhere(takesSmallShards)) > 0 {
+		writes = "large writes fail"
 	} else if writable == 0 {
 		writes = "all writes above 8 KiB fail"
 	}
@@ -262,5 +264,5 @@ func (a *advisor) repairFaults() []finding {
 		return nil
 	}
 	return []finding{degraded(admin.KindRepair, "objects", "repair is pending for "+count(a.info.Repair.Pending, "shard"),
-		say("Wait; repair runs automatically. If the count does not fall, check the node logs."))}
+		a.repairStep())}
 }

@@ -21,6 +21,7 @@ func (c *Cluster) Info() admin.Info {
 	if v.Formed {
 		info.Profile, info.Survives = v.Profile.String(), cluster.DescribeLayout(AfterRetiring(v, c.in.Empty...))
 	}
+	info.Usable = UsableSpace(plannerInput(v, c.Survey()))
 	info.Repair.Incomplete = redundancy.UnavailableDrives > 0 || info.Moves.Rebuilding > 0
 	leads := map[ident.Node]int{}
 	for _, id := range sortedKeys(c.groups) {

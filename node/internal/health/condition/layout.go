@@ -154,14 +154,16 @@ func draining(v *cluster.View, drives []ident.Drive) bool {
 	return !slices.ContainsFunc(drives, func(id ident.Drive) bool { return v.Drives[id].Mode != cluster.ModeDrain })
 }
 
+// WaitForMoves is the advice in the refusal of a removal that only needs the moves to end.
+const WaitForMoves = "Wait for the moves to finish: objstore admin rebalance status --wait"
+
 func (c *Cluster) checkRemove(drives []ident.Drive, name, drainCommand string, abandon bool) (notes []string, err error) {
-	const watch = "objstore admin rebalance status --wait"
 	loads, survey := c.v.Loads(), c.Survey()
 	slots := 0
 	outgoing := 0
 	replicas := c.v.VotersOn(drives)
 	alive := false
-	fix := "Wait for the moves to finish: " + watch
+	fix := WaitForMoves
 	for _, id := range drives {
 		d, load := c.v.Drives[id], loads[id]
 		_, works := survey[id]
@@ -188,9 +190,9 @@ func (c *Cluster) checkRemove(drives []ident.Drive, name, drainCommand string, a
 		}
 		return nil, refusef("cannot remove %s: it holds %s. %s", name, count(replicas, "metadata replica"), fix)
 	case outgoing > 0 && !abandon:
-		return nil, refusef("cannot remove %s: the rebuild of %s is unfinished and may need its shards. Wait for it: %s\n"+
+		return nil, refusef("cannot remove %s: the rebuild of %s is unfinished and may need its shards. %s\n"+
 			"If the rebuild cannot finish and the shards will never return, add --abandon-shards. Objects that have too few other shards are then lost permanently; objstore admin lost lists them.",
-			name, count(outgoing, "slot"), watch)
+			name, count(outgoing, "slot"), WaitForMoves)
 	case outgoing > 0:
 		notes = []string{fmt.Sprintf("Gave up its shards of %s. Objects that have too few other shards are lost; objstore admin lost lists them once repair has found them.",
 			count(outgoing, "slot"))}

@@ -59,11 +59,14 @@ func (a *advisor) linkFaults() (faults []finding) {
 }
 
 func (a *advisor) brokenOn(port string, skip map[pair]bool) (b brokenLinks) {
-	found := map[pair]bool{}
+	found, exhausted := map[pair]bool{}, a.exhaustedNodes()
 	for _, from := range sortedKeys(a.in.Reports) {
 		for _, l := range a.in.Reports[from].Broken {
 			p := pair{min(from, l.Peer), max(from, l.Peer)}
 			if (l.Port == PortInternode) != (port == PortInternode) || !a.answered(l.Peer) || skip[p] {
+				continue
+			}
+			if slices.Contains(exhausted, from) || slices.Contains(exhausted, l.Peer) {
 				continue
 			}
 			if !found[p] {

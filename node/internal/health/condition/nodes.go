@@ -73,7 +73,7 @@ func (a *advisor) nodeFaults() []finding {
 			down = append(down, id)
 		}
 	}
-	var faults []finding
+	faults := a.exhaustionFaults() // first, because they can make other nodes seem to be down
 	if len(down) > 0 {
 		faults = append(faults, a.downFault(down))
 	}
@@ -85,6 +85,9 @@ func (a *advisor) nodeFaults() []finding {
 		f := degraded(admin.KindLink, nodes, fmt.Sprintf("node %s gets no answer from %s, which other nodes reach", self, nodes),
 			say("Check the network between node %s and the internode port of %s. For more of the picture, ask another node with --endpoint.", self, nodes))
 		f.Causes = a.silences(cutOff)
+		if slices.Contains(a.exhaustedNodes(), a.in.Self) {
+			f.Steps = nil
+		}
 		faults = append(faults, f)
 	}
 	if len(excluded) > 0 {

@@ -16,6 +16,7 @@ func TestStatusLeadsThroughARemountAndToARecoveryOnlyWithoutAQuorum(t *testing.T
 	}{
 		{[]string{admin.RemountUnmount}, ": umount --lazy '/mnt/a b'", "drive lift"},
 		{[]string{admin.RemountMount}, ": mount '/mnt/a b'", "umount"},
+		{[]string{admin.RemountMount}, "do not run xfs_repair first", "umount"},
 		{[]string{admin.RemountReboot}, "reboot the machine of node n1", "umount"},
 		{[]string{done}, "returns by itself", "objstore recover"},
 		{[]string{done, admin.RemountMount}, ": mount '/mnt/a b'", "objstore recover /"},
