@@ -84,7 +84,11 @@ func (w *Worker) tryRow(ctx context.Context, stream *stream, j *job, result *sha
 }
 
 // rowClass is classOf for a repair row, whose blob may also have shards on failed drives.
+// A lost row goes last, as in the leader's queue, because it may be retried for ever.
 func (w *Worker) rowClass(row *metadata.RepairRow) int32 {
+	if row.Lost {
+		return classIntact
+	}
 	v := w.deps.Source.View()
 	lost := row.Blob.Missing | 1<<row.Index
 	if int(row.Blob.PG) < len(v.PGs) {

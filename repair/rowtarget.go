@@ -1,9 +1,11 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync"
 
 	"objstore/internal/blob"
@@ -30,14 +32,21 @@ func (w *Worker) repairRows(ctx context.Context, jobs []*job) []shardResult {
 	start, cancel := context.WithTimeout(ctx, batchStartTime)
 	defer cancel()
 	var wg sync.WaitGroup
+	// The leader's order ignores failed drives, and a row that waits holds up those behind it.
+	order, classes := make([]int, len(jobs)), make([]int32, len(jobs))
 	for i, j := range jobs {
-		stream, ok := w.pacer.acquire(start, w.rowClass(&j.row))
+		order[i] = i
+		classes[i] = w.rowClass(&j.row)
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(classes[a], classes[b]) })
+	for _, i := range order {
+		stream, ok := w.pacer.acquire(start, classes[i])
 		if !ok {
 			break
 		}
 		wg.Go(func() {
 			defer stream.release()
-			results[i] = w.repairRow(ctx, stream, j)
+			results[i] = w.repairRow(ctx, stream, jobs[i])
 		})
 	}
 	wg.Wait()
