@@ -25,6 +25,10 @@ const (
 	maxGone       = 10000            // buckets remembered as gone
 )
 
+// maxOrphanLookups is how many shards per second the periodic passes of all drives look up together.
+// They may all ask one bucket's leader. At the scrub's rate, 288 large drives would ask for 400,000.
+const maxOrphanLookups = 50_000
+
 // orphanLoop checks that every shard on this node's drives has a reference and belongs there, once in each verify interval
 // or day. The drives are checked in parallel.
 func (w *Worker) orphanLoop(ctx context.Context) {
@@ -62,7 +66,7 @@ type writer struct {
 type orphanPass struct {
 	w     *Worker
 	drive ident.Drive
-	every time.Duration
+	every time.Duration // 0 in a sweep
 	ep    shard.Endpoint
 	// verdicts has the processes that can no longer be asked: true when they are known to be gone. It lasts for one page.
 	verdicts map[writer]bool
@@ -97,11 +101,16 @@ func (p *orphanPass) scan(ctx context.Context, name string, interval time.Durati
 		if err != nil || len(infos) == 0 {
 			return nil, err == nil
 		}
+		began := time.Now()
 		p.verdicts = map[writer]bool{}
 		if err := p.page(ctx, p.drive, infos); err != nil {
 			if p.unfinished = true; !expected(err) {
 				p.w.failed(ctx, "orphans", err)
 			}
+		}
+		if p.every > 0 { // a sweep frees space that a drain may be waiting for
+			lookups := len(infos) * len(p.w.deps.Source.View().Drives)
+			retry.Pause(ctx, time.Duration(lookups)*time.Second/maxOrphanLookups-time.Since(began))
 		}
 		last := infos[len(infos)-1]
 		return append(last.Blob[:], last.Index), true

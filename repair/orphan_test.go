@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"testing"
 	"time"
@@ -158,5 +159,29 @@ func TestAReaderOfADeletedBucketSurvivesAShortOutageOfItsNode(t *testing.T) {
 		h.expectAfterOrphanPass(1)
 		h.finishRead(o, want)
 		h.expectAfterOrphanPass(0)
+	})
+}
+
+func TestTheOrphanPassesOfAllDrivesShareARateButSweepsDoNot(t *testing.T) {
+	const shards, drives = 20, 288
+	inBubble(t, options{}, func(h *harness) {
+		for i := range shards {
+			h.put(fmt.Sprint("key", i), small)
+		}
+		h.source.Edit(func(v *cluster.View) {
+			for id := ident.Drive(100); len(v.Drives) < drives; id++ {
+				v.Drives[id] = &cluster.Drive{ID: id, Node: 2}
+			}
+		})
+		for every, want := range map[time.Duration]time.Duration{
+			orphansEvery: shards * drives * time.Second / maxOrphanLookups,
+			0:            0,
+		} {
+			began := time.Now()
+			h.w.newOrphanPass(ident.Drive(h.w.cfg.Self), every).scan(h.t.Context(), "test", 0)
+			if took := time.Since(began); took != want {
+				t.Errorf("a pass with an interval of %s took %s, expected %s", every, took, want)
+			}
+		}
 	})
 }
