@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	clientsPerStream = 3 // client operations in flight, which leaves a quarter to background work
-	coresPerStream   = 8 // for the streams that a node runs under any load
+	clientsPerStream = 3  // client operations in flight, which leaves a quarter to background work
+	coresPerStream   = 8  // for the streams that a node runs under any load
+	fairStart        = 16 // one start in so many ignores the class
 
 	maxPieceTime = 100 * time.Millisecond // besides its bytes; a piece that took longer waited for a fault
 	timeCredit   = 50 * time.Millisecond  // of unused time that later pieces may use
@@ -35,7 +36,8 @@ const (
 // pause of 30 ms.
 //
 // Invariant: the allowance is never 0. A turn goes first to a stream that has begun, because it holds
-// memory and a writer, and then to the shard with the least parity left.
+// memory and a writer, and then to the shard with the least parity left. Urgent work may keep failing,
+// so an occasional start goes to the kind of work that has waited longest.
 type pacer struct {
 	most  float64 // streams of an idle node
 	least float64
@@ -46,20 +48,27 @@ type pacer struct {
 		sync.Mutex
 		open      int                   // streams that write shards
 		turns     map[*stream]time.Time // when each was granted
-		waiting   []*stream             // in the order of their turns; each has a goroutine
-		timeFree  time.Time             // when the time of the pieces so far is paid for
-		bytesFree time.Time             // the same for their bytes
+		waiting   []*stream             // in order of arrival; each has a goroutine
+		starts    int                   // of streams
+		lastStart map[workKind]int
+		timeFree  time.Time // when the time of the pieces so far is paid for
+		bytesFree time.Time // the same for their bytes
 		timer     *time.Timer
 	}
 }
 
 // stream is the work on one shard or blob. Only one goroutine uses it.
 type stream struct {
-	p      *pacer
+	p *pacer
+	workKind
+	turn  chan struct{}
+	began time.Time // of the work that has not been charged
+}
+
+// workKind is what decides the order of streams.
+type workKind struct {
 	class  int32
 	writes bool // it needs memory, and Config.MoveRate applies
-	turn   chan struct{}
-	began  time.Time // of the work that has not been charged
 }
 
 // classBegun goes before the class of any shard.
@@ -72,6 +81,7 @@ func newPacer(cfg Config, load func() float64) *pacer {
 	least := float64(min(runtime.GOMAXPROCS(0), cfg.Concurrency)) / coresPerStream
 	p := &pacer{most: float64(cfg.Concurrency), least: least, rate: float64(cfg.MoveRate), load: load}
 	p.mu.turns = map[*stream]time.Time{}
+	p.mu.lastStart = map[workKind]int{}
 	return p
 }
 
@@ -86,16 +96,16 @@ func (p *pacer) allowance() float64 {
 // acquire waits for the first turn of a stream that writes shards. class is the parity that is
 // left, as classOf gives it. It reports false if ctx ends first.
 func (p *pacer) acquire(ctx context.Context, class int32) (*stream, bool) {
-	return p.start(ctx, &stream{class: class, writes: true})
+	return p.start(ctx, workKind{class: class, writes: true})
 }
 
 // acquireCheck is acquire for a stream that only reads. Such work has its own byte cap.
 func (p *pacer) acquireCheck(ctx context.Context, class int32) (*stream, bool) {
-	return p.start(ctx, &stream{class: class})
+	return p.start(ctx, workKind{class: class})
 }
 
-func (p *pacer) start(ctx context.Context, s *stream) (*stream, bool) {
-	s.p, s.turn = p, make(chan struct{}, 1)
+func (p *pacer) start(ctx context.Context, kind workKind) (*stream, bool) {
+	s := &stream{p: p, workKind: kind, turn: make(chan struct{}, 1)}
 	s.await(ctx)
 	if ctx.Err() != nil {
 		p.end(s)
@@ -113,11 +123,7 @@ func (s *stream) await(ctx context.Context) {
 		s.class = classBegun
 		delete(p.mu.turns, s)
 	}
-	i := len(p.mu.waiting)
-	for i > 0 && p.mu.waiting[i-1].class > s.class {
-		i--
-	}
-	p.mu.waiting = slices.Insert(p.mu.waiting, i, s)
+	p.mu.waiting = append(p.mu.waiting, s)
 	p.dispatchLocked()
 	p.mu.Unlock()
 	select {
@@ -137,14 +143,16 @@ func (s *stream) await(ctx context.Context) {
 func (p *pacer) dispatchLocked() {
 	now, allowance := time.Now(), p.allowance()
 	maps.DeleteFunc(p.mu.turns, func(_ *stream, granted time.Time) bool { return now.Sub(granted) >= turnLife })
-	for i := 0; i < len(p.mu.waiting) && float64(len(p.mu.turns)) < allowance && !now.Before(p.mu.timeFree); {
-		s := p.mu.waiting[i]
-		tooMany := s.class != classBegun && float64(p.mu.open) >= p.most
-		if s.writes && (tooMany || now.Before(p.mu.bytesFree)) {
-			i++
-		} else {
-			p.grantLocked(i)
+	for float64(len(p.mu.turns)) < allowance && !now.Before(p.mu.timeFree) {
+		i := p.nextLocked(now)
+		if i < 0 {
+			break
 		}
+		if s := p.mu.waiting[i]; s.class != classBegun {
+			p.mu.starts++
+			p.mu.lastStart[s.workKind] = p.mu.starts
+		}
+		p.grantLocked(i)
 	}
 	if len(p.mu.waiting) == 0 {
 		return
@@ -164,6 +172,30 @@ func (p *pacer) dispatchLocked() {
 		defer p.mu.Unlock()
 		p.dispatchLocked()
 	})
+}
+
+// nextLocked returns the index of the waiting stream that goes next, or -1. Checks and writers of one
+// class alternate. Arrival alone would favour checks, because a writer's request soon gives up its place.
+func (p *pacer) nextLocked(now time.Time) int {
+	byClass := (p.mu.starts+1)%fairStart != 0
+	before := func(a, b *stream) bool {
+		if byClass && a.class != b.class {
+			return a.class < b.class
+		}
+		return p.mu.lastStart[a.workKind] < p.mu.lastStart[b.workKind]
+	}
+	next := -1
+	for i, s := range p.mu.waiting {
+		switch {
+		case s.writes && now.Before(p.mu.bytesFree):
+		case s.class == classBegun:
+			return i
+		case s.writes && float64(p.mu.open) >= p.most:
+		case next < 0 || before(s, p.mu.waiting[next]):
+			next = i
+		}
+	}
+	return next
 }
 
 func (p *pacer) grantLocked(i int) {

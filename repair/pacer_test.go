@@ -145,6 +145,36 @@ func TestStreamsThatWaitForMemoryDoNotHoldUpTheOneThatHasIt(t *testing.T) {
 	})
 }
 
+func TestNoKindOfWorkStarvesOnALoadedNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacer(Config{Concurrency: 16, MoveRate: noCap}, func() float64 { return 0.3 })
+		p.least = 0.1
+		ctx, cancel := context.WithTimeout(t.Context(), 160*7*time.Second)
+		defer cancel()
+		var checks, rebuilds, drains atomic.Int32
+		var wg sync.WaitGroup
+		work := func(kind workKind, patience time.Duration, count *atomic.Int32) {
+			for ctx.Err() == nil {
+				wait, cancel := context.WithTimeout(ctx, patience)
+				if s, ok := p.start(wait, kind); ok {
+					count.Add(1)
+					time.Sleep(700 * time.Millisecond)
+					s.charge(0, 1<<30, 1)
+					s.release()
+				}
+				cancel()
+			}
+		}
+		wg.Go(func() { work(workKind{class: 3}, time.Hour, &checks) })
+		wg.Go(func() { work(workKind{class: 3, writes: true}, batchStartTime, &rebuilds) })
+		wg.Go(func() { work(workKind{class: classIntact, writes: true}, batchStartTime, &drains) })
+		wg.Wait()
+		if checks.Load() < 70 || rebuilds.Load() < 70 || drains.Load() < 8 {
+			t.Errorf("%d checks, %d rebuilds and %d drains, want about 75, 75 and 10", checks.Load(), rebuilds.Load(), drains.Load())
+		}
+	})
+}
+
 func TestMovesYieldToTheirOwnNodesLoadUntilItEnds(t *testing.T) {
 	inMoveRig(t, rigOptions{rate: noCap}, func(r *moveRig) {
 		r.pages.useFull()
