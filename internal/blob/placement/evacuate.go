@@ -110,7 +110,7 @@ func (p *planner) redirect(pg *cluster.PG, m *cluster.Move) {
 // relocate moves a slot to the best other drive that has room. If there is none, it returns the cause and false.
 func (p *planner) relocate(pg *cluster.PG, slot int, reason cluster.MoveReason) (Cause, bool) {
 	from, l := p.byID[pg.Drives[slot]], p.setOf[pg.ID].limits
-	to, cause := p.target(pg, slot, from.in[levelDrive], l, anyDrive)
+	to, cause := p.evacuationTarget(pg, slot, reason)
 	// A shard in a crowded rack is better than no shard, and balancing corrects it later. A rack that is out as a whole
 	// is more likely to return, and would fill the others, so its slots wait until their drives are given up.
 	givenUp := slices.ContainsFunc(pg.Holders(uint8(slot)), func(id ident.Drive) bool { return p.byID[id].givenUp() })
@@ -132,4 +132,24 @@ func (p *planner) relocate(pg *cluster.PG, slot int, reason cluster.MoveReason) 
 	}
 	p.move(pg, slot, to, reason)
 	return cause, true
+}
+
+// evacuationTarget returns the best other drive within the limits, if possible one that keeps the
+// policy's floor. A drain may exceed a rack's limit as far as the floor allows: at 8+4, four racks
+// have a limit of 3, but survive no more than three racks do.
+func (p *planner) evacuationTarget(pg *cluster.PG, slot int, reason cluster.MoveReason) (*drive, Cause) {
+	s := p.setOf[pg.ID]
+	from, l := p.byID[pg.Drives[slot]].in[levelDrive], s.limits
+	keepsFloor := func(d *drive) bool { return !p.weakens(pg, slot, d) }
+	if to, cause := p.target(pg, slot, from, l, keepsFloor); to != nil {
+		return to, cause
+	}
+	to, cause := p.target(pg, slot, from, l, anyDrive)
+	if floor := s.floor[levelRack]; reason == cluster.MoveDrain && floor.reads > 0 {
+		for to == nil && cause != OtherMove && l[levelRack] < floor.limit(s.profile) {
+			l[levelRack]++
+			to, cause = p.target(pg, slot, from, l, keepsFloor)
+		}
+	}
+	return to, cause
 }

@@ -56,12 +56,19 @@ func (p *planner) setsOf(profile erasure.Profile) (sets []*set) {
 }
 
 // dataFits reports whether a profile's data could move to a layout with this peak. Otherwise the
-// moves would fill some drives, and stop before every placement group is better protected.
+// moves would fill some drives, and stop before every placement group is better protected. Other
+// profiles count at their own peaks, which may be on the same drive.
 func (p *planner) dataFits(profile erasure.Profile, peak float64) bool {
-	var bytes, space, weight float64
-	sets := p.setsOf(profile)
-	for _, s := range sets {
-		bytes += s.bytes * float64(len(s.pgs))
+	var own, others, space, weight float64
+	for _, s := range p.sets {
+		switch bytes := s.bytes * float64(len(s.pgs)); {
+		case s.profile == profile:
+			own += bytes * peak
+		case s.spreads[levelNode] || s.spreads[levelRack]: // its policy was chosen first
+			others += bytes * p.idealPeak(s.limits)
+		default:
+			others += bytes * p.peak(s)
+		}
 	}
 	for _, d := range p.drives {
 		if d.available() {
@@ -69,7 +76,8 @@ func (p *planner) dataFits(profile erasure.Profile, peak float64) bool {
 			weight += d.weight
 		}
 	}
-	return bytes*peak*weight <= maxFill*space || peak <= negligibleCost*p.peak(sets...)
+	fits := own == 0 || (own+others)*weight <= maxFill*space
+	return fits || peak <= negligibleCost*p.peak(p.setsOf(profile)...)
 }
 
 // moveTest reports whether a slot may move between two drives.
