@@ -144,7 +144,7 @@ func (p *groupPlan) grow() step {
 	}
 	if usable := p.usableLearners(); len(usable) > 0 {
 		best := slices.MinFunc(usable, func(a, b Replica) int {
-			return cmp.Or(slices.Compare(p.crowding(p.staying, a), p.crowding(p.staying, b)), compareBool(!p.ready(a), !p.ready(b)), cmp.Compare(a.ID, b.ID))
+			return cmp.Or(slices.Compare(p.joinCost(a), p.joinCost(b)), compareBool(!p.ready(a), !p.ready(b)), cmp.Compare(a.ID, b.ID))
 		})
 		if !p.ready(best) {
 			return step{}
@@ -234,7 +234,7 @@ func (p *groupPlan) newReplica() (best Replica, ok bool) {
 		}
 		more, _ := p.may(d)
 		avoid := more >= refusedLoad && !canWait
-		cost := slices.Concat([]int{btoi(avoid), btoi(standby)}, p.crowding(p.staying, r), []int{more}, p.load(r))
+		cost := slices.Concat([]int{btoi(avoid), btoi(standby)}, p.joinCost(r), []int{more}, p.load(r))
 		if !ok || slices.Compare(cost, least) < 0 {
 			best = r
 			least = cost
@@ -390,7 +390,7 @@ func (p *groupPlan) bestMove(busy map[ident.Node]bool) (best step, most []int) {
 		if slices.ContainsFunc(p.learners, func(o Replica) bool { return o.Node == r.Node }) {
 			continue
 		}
-		if gain := p.gain(r); slices.Compare(gain, most) > 0 {
+		if gain := p.gain(r); slices.Compare(gain, most) > 0 && !p.needlessRisk(r, gain) {
 			best, most = step{kind: stepAdd, replica: r}, gain
 		}
 	}

@@ -137,3 +137,61 @@ func TestBalanceMovesThatRunTogetherHaveDifferentTargets(t *testing.T) {
 		}
 	}
 }
+
+func TestVotersMoveWithoutGivingARackHalfOfTheVotes(t *testing.T) {
+	for name, change := range map[string]func(*simulation){
+		"a new node": func(s *simulation) { s.ok(setRack(s.addNode(1), "a")) },
+		"a drain beside an empty node": func(s *simulation) {
+			s.ok(setRack(s.addNode(1), "a"))
+			s.setMode(ModeDrain, 1)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := layoutSim(t, 15, 1)
+			s.labelRacks("abcabcabcabcabc")
+			s.rest()
+			change(s)
+			for range 200 {
+				pass(t, s.controller, s.raft, 1)
+				s.expectMetadataSurvives(1, unitRack)
+			}
+			v := s.s.View()
+			for id, d := range v.Drives {
+				votes := v.VotersOn([]ident.Drive{id})
+				if (d.Mode == ModeIn && votes < 6) || (d.Mode == ModeDrain && votes > 0) {
+					t.Errorf("CLUSTER_SEED=%d: drive %d has %d votes", s.seed, id, votes)
+				}
+			}
+		})
+	}
+}
+
+func TestANewNodeGetsVotesInARackThatIsFullInEveryGroup(t *testing.T) {
+	s := layoutSim(t, 8, 1)
+	s.labelRacks("aaaabbbc")
+	s.rest()
+	node := s.addNode(1)
+	s.ok(setRack(node, "a"))
+	s.rest()
+	if votes := s.s.View().VotersOn(s.drivesOf(node)); votes < 9 {
+		t.Fatalf("CLUSTER_SEED=%d: %d votes", s.seed, votes)
+	}
+}
+
+func TestAReplacementThatARecoveredMapLacksInheritsTheLabel(t *testing.T) {
+	s := layoutSim(t, 3, 2)
+	s.labelRacks("abc")
+	node := *testNode(20)
+	node.ID = 4
+	var drives []Drive
+	for i, id := range s.drivesOf(3) {
+		drives = append(drives, Drive{ID: id, UUID: testID(20 + i), Path: fmt.Sprint("/new", i), Incarnation: 2})
+	}
+	e := RecoveryEditor{s: s.s}
+	if err := e.AddSurvivor(node, drives); err != nil {
+		t.Fatal(err)
+	}
+	if v := e.View(); v.Nodes[node.ID].Rack != "c" || !v.RequiresRack() {
+		t.Fatalf("the replacement is %+v", v.Nodes[node.ID])
+	}
+}

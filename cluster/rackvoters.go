@@ -108,3 +108,36 @@ func (l *metaLayout) deal(count, perNode int, racksFirst bool) map[any]int {
 	}
 	return inRack
 }
+
+// rackFull reports whether one more voter on the node would give its rack half of a group's votes.
+// A new voter is promoted before the old one leaves, so a move within the first of racks with 3+2+2
+// votes passes through 4+2+2, which does not survive that rack's loss. A move through 3+3+2 does.
+func (l *metaLayout) rackFull(members []Replica, n ident.Node) bool {
+	if !l.guardsRacks() {
+		return false
+	}
+	votes := 0
+	for _, r := range members {
+		votes += btoi(!r.Learner && l.v.Nodes[r.Node].Rack == l.v.Nodes[n].Rack)
+	}
+	return votes >= countVoters(members)/2
+}
+
+// joinCost is the crowding of a new voter. Ties go to a rack that is not full.
+func (p *groupPlan) joinCost(r Replica) []int {
+	return append(p.crowding(p.staying, r), btoi(p.rackFull(p.members, r.Node)))
+}
+
+// needlessRisk reports whether a move enters a full rack only to even out load, although the node
+// could join another group instead.
+func (p *groupPlan) needlessRisk(r Replica, gain []int) bool {
+	if gain[0] > 0 || gain[1] > 0 || !p.rackFull(p.members, r.Node) {
+		return false
+	}
+	for id, g := range p.v.Groups {
+		if id != 0 && votesOn(g.Replicas, r.Node) == 0 && !p.rackFull(g.Replicas, r.Node) {
+			return true
+		}
+	}
+	return false
+}

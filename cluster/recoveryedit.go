@@ -60,6 +60,10 @@ func (e *RecoveryEditor) AddSurvivor(n Node, drives []Drive) error {
 		case old.State == DriveRemoved, s.view.excludesDrive(d.UUID), d.Incarnation <= old.Incarnation && d.UUID != old.UUID:
 			return fmt.Errorf("data folder %s of node %s holds drive %d, which was removed or replaced: omit that folder", d.Path, n.Name, d.ID)
 		case d.Incarnation > old.Incarnation:
+			if next := *s.view.Nodes[n.ID]; next.Rack == "" && s.view.RequiresRack() { // as in applyAddNode
+				next.Rack = s.view.Nodes[old.Node].Rack
+				s.putNode(&next)
+			}
 			s.incarnate(old, &d, n.ID)
 			if !s.hasDrives(old.Node) { // n has replaced it
 				s.removeNode(s.view.Nodes[old.Node])

@@ -57,6 +57,7 @@ func unusedPG(v *cluster.View, previous *cluster.PG) cluster.PG {
 // restoredTable returns the table with all missing groups, and those among them that v has as retired.
 func (x *scan) restoredTable(v *cluster.View) (table, reopened []cluster.PG, _ error) {
 	table = slices.Clone(v.PGs)
+	requiresRack := v.RequiresRack()
 	for _, id := range slices.Sorted(maps.Keys(x.mu.missing)) {
 		if int(id) < len(v.PGs) && !isRetired(v, id) {
 			continue // another report has restored it
@@ -65,7 +66,7 @@ func (x *scan) restoredTable(v *cluster.View) (table, reopened []cluster.PG, _ e
 			table = append(table, unusedPG(v, &table[len(table)-1]))
 		}
 		p := x.mu.missing[id]
-		if table[id] = (cluster.PG{ID: id, Profile: p.profile, Drives: p.drives(v)}); table[id].Drives == nil {
+		if table[id] = (cluster.PG{ID: id, Profile: p.profile, Drives: p.drives(v, requiresRack)}); table[id].Drives == nil {
 			return nil, nil, fmt.Errorf("placement group %d needs %d drives, so add more", id, p.profile.N())
 		}
 		if isRetired(v, id) {
@@ -113,7 +114,7 @@ func (x *scan) restorePGs(ctx context.Context, v *cluster.View) error {
 }
 
 // drives gives each slot a drive that has its shards. It returns nil if the cluster has too few drives.
-func (p *missingPG) drives(v *cluster.View) []ident.Drive {
+func (p *missingPG) drives(v *cluster.View, requiresRack bool) []ident.Drive {
 	drives, nodes := make([]ident.Drive, len(p.found)), map[ident.Node]bool{}
 	for slot, found := range p.found {
 		if i := slices.IndexFunc(found, func(d ident.Drive) bool { return !slices.Contains(drives, d) }); i >= 0 {
@@ -123,6 +124,8 @@ func (p *missingPG) drives(v *cluster.View) []ident.Drive {
 	// A slot without shards gets a failed drive if there is one, so that it is rebuilt. Otherwise it gets a new node.
 	rank := func(d *cluster.Drive) int {
 		switch {
+		case requiresRack && v.Nodes[d.Node].Rack == "": // a slot there would turn racks off
+			return -1
 		case v.GivenUp(d) || d.Failed():
 			return 2
 		case !nodes[d.Node]:

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"objstore/cluster"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -70,5 +71,24 @@ func TestASlotOfARestoredGroupIsFilledWhenItsDriveIsUnknown(t *testing.T) {
 	moves := w.commands[len(w.commands)-1].Moves
 	if len(moves) != 1 || moves[0].PG != b.PG || moves[0].Slot != 3 {
 		t.Errorf("the report started moves %+v, want one for slot 3 of group %d", moves, b.PG)
+	}
+}
+
+func TestARestoredSlotGoesToANodeWithoutALabelOnlyAsALastResort(t *testing.T) {
+	v := &cluster.View{Formed: true, Format: format.SafeGrowth,
+		Nodes: map[ident.Node]*cluster.Node{}, Drives: map[ident.Drive]*cluster.Drive{}}
+	for i, rack := range []string{"a", "", "b"} {
+		node, drive := ident.Node(i+1), ident.Drive(i+1)
+		v.Nodes[node] = &cluster.Node{ID: node, Rack: rack}
+		v.Drives[drive] = &cluster.Drive{ID: drive, Node: node, Out: rack == ""}
+	}
+	for _, want := range [][]ident.Drive{{1, 3}, {1, 3, 2}} {
+		x := &scan{}
+		x.mu.missing = map[ident.PG]*missingPG{0: {found: make([][]ident.Drive, len(want))}}
+		v.PGs = []cluster.PG{{State: cluster.PGRetired}}
+		table, _, err := x.restoredTable(v)
+		if err != nil || !slices.Equal(table[0].Drives, want) {
+			t.Errorf("restored %+v, want drives %v: %v", table, want, err)
+		}
 	}
 }
