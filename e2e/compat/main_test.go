@@ -63,7 +63,7 @@ func TestMain(m *testing.M) {
 }
 
 // eachRelease runs a test against release 0.3, and in a soak run against the others too. CI takes 0.3 because
-// it is the newest release with which this version has to use older formats and messages.
+// it makes this version use more of the older formats and messages than 0.4 does.
 func eachRelease(t *testing.T, test func(t *testing.T, old version)) {
 	t.Run("0.4", func(t *testing.T) {
 		testcluster.Soak(t) // CI has the rolling upgrade from it

@@ -2,6 +2,7 @@ package compat
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -87,11 +88,11 @@ func TestAClusterOfRelease01Recovers(t *testing.T) {
 	c.awaitHealthy()
 	c.stop(syscall.SIGKILL, c.nodes...)
 
-	if plan := c.recover([]*node{n3, n4}, nil, "--lost", "n1,n2"); !strings.Contains(plan, "rises from 1 to 4") {
+	if plan := c.recover([]*node{n3, n4}, nil, "--lost", "n1,n2"); !strings.Contains(plan, fmt.Sprint("rises from 1 to ", current.level())) {
 		t.Errorf("the plan does not mention the format level:\n%s", plan)
 	}
-	c.expectRefusal(n3, "read format 4, expected 1")
-	c.expectRefusal(n4, "read format 4, expected 1")
+	c.expectRefusal(n3, newestFormatRefused)
+	c.expectRefusal(n4, newestFormatRefused)
 
 	// The lost nodes run the release, so they cannot learn of the recovery. They have a majority of group 0.
 	c.start(n1, release01, "--existing")

@@ -45,6 +45,7 @@ func TestRollingUpgradeFromRelease04UnderLoad(t *testing.T) {
 	features.repeatWrites(t, n2)
 	features.verify(t, n2)
 	c.awaitUndelivered(features)
+	n4.expectFailure(t, "node n2 supports only level 4", "upgrade", "finalize")
 
 	r.start(release04)
 	c.roll(m, current, n1, n2, n3)
@@ -55,6 +56,9 @@ func TestRollingUpgradeFromRelease04UnderLoad(t *testing.T) {
 	features.verify(t, n3)
 	verifyRetired(t, n3)
 	m.verify(t, n1)
+	c.stop(syscall.SIGTERM, n1)
+	c.start(n1, release04, "--existing")
+	c.expectExit(n1, "run the newer objstore")
 }
 
 // Nodes go to this version one by one. Halfway, one goes back, so the release also opens what this version wrote. Each
@@ -158,7 +162,7 @@ func TestUpgradeFromRelease01(t *testing.T) {
 	c.expectNullVersions(old)
 	m.verify(t, c.nodes[1])
 	c.stop(syscall.SIGTERM, n1)
-	c.expectRefusal(n1, "read format 4, expected 1")
+	c.expectRefusal(n1, newestFormatRefused)
 }
 
 func TestRollingUpgradeRollbackAndFinalizeFromRelease01UnderLoad(t *testing.T) {
@@ -197,7 +201,7 @@ func TestRollingUpgradeRollbackAndFinalizeFromRelease01UnderLoad(t *testing.T) {
 	c.roll(m, current, c.nodes...)
 	c.underLoad(m, func(l *load) {
 		l.awaitProgress()
-		n3.expectOutput(t, "FINALIZED: the cluster is at format level 4", "upgrade", "finalize")
+		n3.expectOutput(t, fmt.Sprint("FINALIZED: the cluster is at format level ", format.Newest), "upgrade", "finalize")
 	})
 	var u admin.Upgrade
 	check(t, json.Unmarshal([]byte(n4.expectOutput(t, "", "upgrade", "finalize", "--json")), &u))
@@ -210,7 +214,7 @@ func TestRollingUpgradeRollbackAndFinalizeFromRelease01UnderLoad(t *testing.T) {
 
 	c.stop(syscall.SIGTERM, c.running()...)
 	for _, n := range c.nodes {
-		c.expectRefusal(n, "read format 4, expected 1")
+		c.expectRefusal(n, newestFormatRefused)
 	}
 	c.restart(current, c.nodes...)
 	m.verify(t, n2)
@@ -229,6 +233,9 @@ func (c *testCluster) roll(m manifest, to version, nodes ...*node) {
 	})
 	c.compareReplicas()
 }
+
+// newestFormatRefused is what release 0.1 says about a finalized folder.
+var newestFormatRefused = fmt.Sprintf("read format %d, expected 1", format.Newest)
 
 // expectRefusal starts release 0.1 and waits for it to fail with a message.
 func (c *testCluster) expectRefusal(n *node, message string) {

@@ -151,7 +151,7 @@ func (c *upgradeRig) expectFinalized() {
 			c.t.Errorf("node %d has folders of format %d", id, got)
 		}
 	}
-	c.expectStatus("FINALIZED: the cluster is at format level 4.", "No action needed")
+	c.expectStatus(fmt.Sprintf("FINALIZED: the cluster is at format level %d.", format.Newest), "No action needed")
 }
 
 func TestFinalizeNamesEveryNodeInTheWayAndChangesNothing(t *testing.T) {
