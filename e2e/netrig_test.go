@@ -115,7 +115,13 @@ func (c *lan) newMachine(name string) *machine {
 // join adds a machine's node to the cluster, and waits until it is ready.
 func (c *lan) join(m *machine) {
 	c.tb.Helper()
-	c.must(c.servers.Join(c.tb.Context(), m.server, "", "--allow-shared-device"))
+	c.joinInPlaceOf(m, "")
+}
+
+// joinInPlaceOf is join for a machine that replaces the named node.
+func (c *lan) joinInPlaceOf(m *machine, name string) {
+	c.tb.Helper()
+	c.must(c.servers.Join(c.tb.Context(), m.server, name, "--allow-shared-device"))
 	c.await(m.Name+" to be ready", func() error { return m.server.Ready(c.tb.Context()) })
 }
 

@@ -17,9 +17,12 @@ import (
 )
 
 // BenchmarkIndexedPut compares the CPU time of all nodes for a PUT of 16 KiB, in two clusters that
-// run this binary at format levels 2 and 3. One iteration is four rounds; run it with -benchtime 20x.
+// run this binary at format level 2 and at the newest. One iteration is four rounds;
+// run it with -benchtime 20x.
 func BenchmarkIndexedPut(b *testing.B) {
-	plain, indexed := startPutCluster(b, false), startPutCluster(b, true)
+	plain := startPutCluster(b, release02, nodeCount)
+	indexed := startPutCluster(b, release02, nodeCount)
+	indexed.finalize()
 	plain.cpuPerPut()
 	indexed.cpuPerPut()
 	var ratios []float64
@@ -39,21 +42,22 @@ func BenchmarkIndexedPut(b *testing.B) {
 	b.ReportMetric(with/without, "indexed/plain-total") // this one has the rounds with compactions
 }
 
-// putCluster is a cluster that release 0.2 formed, and that runs this binary now.
+// putCluster is a cluster that a release formed, and that runs this binary now.
 type putCluster struct {
 	testcluster.Cluster
-	b       *testing.B
+	b       testing.TB
+	admin   *admin.Client
 	clients []*s3.Client
 	keys    int
 }
 
-func startPutCluster(b *testing.B, finalize bool) *putCluster {
+func startPutCluster(b testing.TB, founder version, nodes int) *putCluster {
 	c := &putCluster{b: b}
 	network := testcluster.MustReserve(b)
 	dir := b.TempDir()
-	for i := range nodeCount {
+	for i := range nodes {
 		name := fmt.Sprint("n", i+1)
-		n := &testcluster.Node{Name: name, Binary: release02.binary(), Host: network.Host(i + 1), Dirs: []string{filepath.Join(dir, name)},
+		n := &testcluster.Node{Name: name, Binary: founder.binary(), Host: network.Host(i + 1), Dirs: []string{filepath.Join(dir, name)},
 			Env: []string{"OBJ_ROOT_ACCESS_KEY=" + accessKey, "OBJ_ROOT_SECRET_KEY=" + secretKey, "OBJ_S3_RDMA=off",
 				"OBJ_META_GROUPS=2", "OBJ_DRIVE_RESERVE_BYTES=16MiB", "OBJ_DRIVE_BALLAST_BYTES=4MiB", "OBJ_VERIFY_INTERVAL=0"}}
 		c.Nodes = append(c.Nodes, n)
@@ -68,15 +72,17 @@ func startPutCluster(b *testing.B, finalize bool) *putCluster {
 		c.must(n.Start("--existing"))
 	}
 	c.must(c.AwaitReady(b.Context()))
-	if finalize {
-		client, err := admin.NewClient([]string{c.Nodes[0].Admin()}, accessKey, secretKey, region)
-		c.must(err)
-		_, err = client.FinalizeUpgrade(b.Context())
-		c.must(err)
-	}
-	_, err := c.clients[0].CreateBucket(b.Context(), &s3.CreateBucketInput{Bucket: new("bench")})
+	var err error
+	c.admin, err = admin.NewClient([]string{c.Nodes[0].Admin()}, accessKey, secretKey, region)
+	c.must(err)
+	_, err = c.clients[0].CreateBucket(b.Context(), &s3.CreateBucketInput{Bucket: new("bench")})
 	c.must(err)
 	return c
+}
+
+func (c *putCluster) finalize() {
+	_, err := c.admin.FinalizeUpgrade(c.b.Context())
+	c.must(err)
 }
 
 func (c *putCluster) must(err error) {
@@ -86,14 +92,17 @@ func (c *putCluster) must(err error) {
 	}
 }
 
-func (c *putCluster) cpuSeconds() (sum float64) {
+// total adds up a metric over all nodes.
+func (c *putCluster) total(name string) (sum float64) {
 	for _, n := range c.Nodes {
-		seconds, err := metric(n, "process_cpu_seconds_total")
+		value, err := metric(n, name)
 		c.must(err)
-		sum += seconds
+		sum += value
 	}
 	return sum
 }
+
+func (c *putCluster) cpuSeconds() float64 { return c.total("process_cpu_seconds_total") }
 
 // cpuPerPut writes new objects on 16 connections, and returns the cluster's CPU seconds for one.
 func (c *putCluster) cpuPerPut() float64 {
@@ -108,7 +117,7 @@ func (c *putCluster) cpuPerPut() float64 {
 		c.keys++
 		key := fmt.Sprintf("some/folder/with/keys/%08d", c.keys)
 		g.Go(func() error {
-			_, err := c.clients[i%nodeCount].PutObject(c.b.Context(), &s3.PutObjectInput{Bucket: new("bench"), Key: &key, Body: bytes.NewReader(body)})
+			_, err := c.clients[i%len(c.clients)].PutObject(c.b.Context(), &s3.PutObjectInput{Bucket: new("bench"), Key: &key, Body: bytes.NewReader(body)})
 			return err
 		})
 	}

@@ -216,6 +216,8 @@ func runWorld(seed uint64, without guard) (stats SimStats, err error) {
 	n := 3 + 2*w.rng.IntN(2)
 	voters := 3
 	switch {
+	case seed%10 == 0: // rarely, because it is slow
+		n, voters = 7, 5 // changeMembers adds the other two
 	case n == 5 && w.rng.IntN(2) == 0:
 		voters = 5
 	case w.rng.IntN(4) == 0:

@@ -133,7 +133,7 @@ func (w *world) endTwins() {
 
 // Only the leader counts the original's acknowledgements, so it is not enough that most peers refuse it.
 func TestATwinWaitsForEveryOtherVoter(t *testing.T) {
-	for _, voters := range []int{3, 5} {
+	for _, voters := range []int{3, 5, 7} {
 		needsGuard(t, voters, guardClaim, func(w *world) {
 			a := w.nodes[0]
 			original := w.nodes[1]

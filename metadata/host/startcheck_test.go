@@ -171,7 +171,7 @@ func TestARestoredReplicaDoesNotFollowALeaderThatItHelpedToReplace(t *testing.T)
 
 // The limit of the guard: this cannot be told from a cold start without one node.
 func TestAGroupStartsWithoutASilentVoter(t *testing.T) {
-	for _, voters := range []int{3, 5} {
+	for _, voters := range []int{3, 5, 7} {
 		w := scripted(t, voters, "")
 		w.cutOff(w.nodes[:voters/2]...)
 		for _, x := range w.nodes {

@@ -6,7 +6,7 @@ import (
 )
 
 func TestCopiesOfAWrongRowOutvoteNoHealthyReplica(t *testing.T) {
-	for _, voters := range []int{3, 5} {
+	for _, voters := range []int{3, 5, 7} {
 		needsGuard(t, voters, guardWitness, func(w *world) { w.spreadWrongRow(slices.Clone(w.nodes)) })
 	}
 }
