@@ -2,13 +2,12 @@ package e2e
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"io/fs"
 	"net/http"
 	"os"
 	"path/filepath"
 	"runtime"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -22,87 +21,87 @@ import (
 
 const movedBytes = "objstore_repair_moved_bytes_total"
 
-// BenchmarkRebuildBesideClients kills one of 13 nodes at 8+4, and lets several kinds of clients take
-// turns during its rebuild. Rebuild rates are relative to the rate without clients and pacing. The
-// clients' figures are relative to those after the rebuild. Each iteration has a new cluster, and the
-// results are medians. Run it with -benchtime 5x on an idle machine with 25 GB of free space.
+// Values of OBJ_MOVE_RATE_BYTES.
+const (
+	rateUnpaced = "0"
+	rateDefault = "auto"
+	rateStalled = "1"
+)
+
+// BenchmarkRebuildBesideClients kills one of 13 nodes at 8+4, and repeats the start of its rebuild
+// beside several kinds of clients. Rebuild rates are relative to the rate without clients and pacing.
+// The clients' figures are relative to those while the rebuild is stalled. The results are medians.
+// Run it with -benchtime 5x on an idle machine with 30 GB of free space.
 func BenchmarkRebuildBesideClients(b *testing.B) {
+	c := startRebuildBench(b)
+	c.clients.benchLoad(b, loadgen.Config{Op: "put", Prefix: "data/", Size: 16 << 20, Concurrency: 8, Duration: 80 * time.Second})
+	loads := []loadgen.Config{
+		{Prefix: "get64k-", Op: "get", Size: 64 << 10, Objects: 200},
+		{Prefix: "get8m-", Op: "get", Size: 8 << 20, Objects: 32},
+		{Prefix: "put1m-", Op: "put", Size: 1 << 20, Objects: 48},
+	}
+	for i := range loads {
+		c.saturate(loads[i], time.Millisecond)
+		loads[i].NoPrepare = true
+	}
+	checkRate, checkCPU := c.checkDrive()
+	c.Nodes[len(c.Nodes)-1].Kill()
 	all := map[string][]float64{}
-	for round := 0; b.Loop(); round++ {
-		figures := measureRebuild(b, round%2 == 0)
+	for b.Loop() {
+		figures := c.round(loads)
 		b.Log(figures)
 		for name, value := range figures {
 			all[name] = append(all[name], value)
 		}
 	}
 	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(checkRate, "check-MiB/s")
+	b.ReportMetric(checkCPU, "check-cpu-s/GiB")
 	for name, values := range all {
 		b.ReportMetric(benchprobe.Median(values), name)
 	}
 }
 
-func measureRebuild(b *testing.B, unpacedFirst bool) map[string]float64 {
-	const slice = 3 * time.Second
-	c := startRebuildBench(b)
-	defer c.remove()
-	loads := map[string]loadgen.Config{
-		"get64k": {Op: "get", Size: 64 << 10, Objects: 200},
-		"get8m":  {Op: "get", Size: 8 << 20, Objects: 32},
-		"put1m":  {Op: "put", Size: 1 << 20},
-	}
-	run := func(name string, d time.Duration) loadgen.Result {
-		cfg := loads[name]
-		cfg.Prefix, cfg.Duration = name+"/", d
-		cfg.Concurrency = 24
-		res := c.clients.benchLoad(b, cfg)
-		cfg.NoPrepare = true
-		loads[name] = cfg
-		return res
-	}
-	c.clients.benchLoad(b, loadgen.Config{Op: "put", Prefix: "data/", Size: 16 << 20, Concurrency: 8, Duration: time.Minute})
-	for name := range loads {
-		run(name, time.Millisecond)
-	}
-	c.Nodes[len(c.Nodes)-1].Kill()
+func (c *rebuildBench) round(loads []loadgen.Config) map[string]float64 {
+	const slice, settle = 4 * time.Second, 2 * time.Second
+	idle := func() { retry.Pause(c.b.Context(), slice) }
+	c.rewind(rateUnpaced)
+	full := c.perSecond(c.Running(), idle)
+	figures := map[string]float64{"unpaced-MiB/s": full.writtenMiB, "cpu-s/GiB": full.cpu / full.writtenMiB * 1024}
 
-	figures, rates := map[string]float64{}, map[string]float64{}
-	unpaced := func() {
-		c.restart("0")
-		figures["unpaced-MiB/s"], figures["cpu-s/GiB"] = c.during(func() { retry.Pause(b.Context(), slice) })
-	}
-	if unpacedFirst {
-		unpaced()
-	}
-	c.restart("auto")
+	c.rewind(rateDefault)
 	stopWatching := c.watch()
-	rates["idle"], _ = c.during(func() { retry.Pause(b.Context(), slice) })
-	c.trickle(time.Second)
-	rates["trickle"], _ = c.during(func() { c.trickle(slice) })
-	beside := map[string]loadgen.Result{}
-	for name := range loads {
-		run(name, 2*time.Second)
-		rates[name], _ = c.during(func() { beside[name] = run(name, 2*slice) })
-	}
+	figures["idle-rebuild"] = c.perSecond(c.Running(), idle).readMiB / full.readMiB
+	c.trickle(settle)
+	figures["trickle-rebuild"] = c.perSecond(c.Running(), func() { c.trickle(slice) }).readMiB / full.readMiB
 	stopWatching()
-	if !unpacedFirst {
-		unpaced()
+
+	c.rewind(rateDefault)
+	c.saturate(loads[0], settle)
+	beside := make([]loadgen.Result, len(loads))
+	for i, load := range loads {
+		c.saturate(load, settle)
+		work := c.perSecond(c.Running(), func() { beside[i] = c.saturate(load, slice) })
+		figures[load.Prefix+"rebuild"] = work.writtenMiB / full.writtenMiB
+		if load.Op == "put" { // count what the clients do not do
+			figures[load.Prefix+"rebuild"] = work.readMiB / full.readMiB
+		}
 	}
-	if rate, _ := c.during(func() { retry.Pause(b.Context(), time.Second) }); rate == 0 {
-		b.Error("the rebuild ended too early: write more data")
-	}
-	_, err := c.Nodes[0].Run(b.Context(), "admin", "rebalance", "status", "--wait", "--dir", c.Nodes[0].Dirs[0])
-	c.must(err)
-	for name, res := range beside {
-		run(name, time.Second)
-		alone := run(name, slice)
-		figures[name+"-throughput"] = res.OpsPerS / alone.OpsPerS
-		figures[name+"-p99"] = res.P99MS / alone.P99MS
-	}
-	figures["check-MiB/s"], figures["check-cpu-s/GiB"] = c.checkDrive()
-	for name, rate := range rates {
-		figures[name+"-rebuild"] = rate / figures["unpaced-MiB/s"]
+
+	c.rewind(rateStalled)
+	c.saturate(loads[0], settle)
+	for i, load := range loads {
+		c.saturate(load, settle)
+		alone := c.saturate(load, slice)
+		figures[load.Prefix+"throughput"] = beside[i].OpsPerS / alone.OpsPerS
+		figures[load.Prefix+"p99"] = beside[i].P99MS / alone.P99MS
 	}
 	return figures
+}
+
+func (c *rebuildBench) saturate(load loadgen.Config, d time.Duration) loadgen.Result {
+	load.Concurrency, load.Duration = 24, d
+	return c.clients.benchLoad(c.b, load)
 }
 
 // rebuildBench is a cluster whose clients use all nodes but the last.
@@ -125,7 +124,7 @@ func startRebuildBench(b *testing.B) *rebuildBench {
 			Port: testcluster.BasePort, Dirs: []string{filepath.Join(dir, name)},
 			Env: []string{"OBJ_ROOT_ACCESS_KEY=" + c.signer.AccessKey, "OBJ_ROOT_SECRET_KEY=" + c.signer.SecretKey,
 				fmt.Sprint("GOMAXPROCS=", (runtime.NumCPU()+nodes-1)/nodes), // as objstore dev does
-				"OBJ_REBUILD_AFTER=5s", "OBJ_GET_CACHE_BYTES=0", benchprobe.NoScrub,
+				"OBJ_MOVE_RATE_BYTES=" + rateStalled, "OBJ_REBUILD_AFTER=5s", "OBJ_GET_CACHE_BYTES=0", benchprobe.NoScrub,
 				"OBJ_DRIVE_RESERVE_BYTES=16MiB", "OBJ_DRIVE_BALLAST_BYTES=4MiB", "OBJ_DRIVE_SEGMENT_BYTES=16MiB"}}
 		c.Nodes = append(c.Nodes, n)
 		if i < nodes-1 {
@@ -144,79 +143,71 @@ func (c *rebuildBench) must(err error) {
 	}
 }
 
-func (c *rebuildBench) remove() {
-	c.must(c.Stop())
-	for _, n := range c.Nodes {
-		c.must(os.RemoveAll(n.Dirs[0]))
+// rewind restarts the running nodes with another rate, and without their cursors and the shard files
+// that they have rebuilt. It waits until the rebuild is under way.
+func (c *rebuildBench) rewind(rate string) {
+	nodes, dead := c.Running(), c.Nodes[len(c.Nodes)-1]
+	c.must(testcluster.StopNodes(syscall.SIGTERM, nodes...))
+	files, err := fs.Glob(os.DirFS(dead.Dirs[0]), "shards/*/*")
+	c.must(err)
+	if len(files) == 0 {
+		c.b.Fatal("the dead node has no shard files")
 	}
-}
-
-// restart gives the running nodes a new OBJ_MOVE_RATE_BYTES, and waits until they rebuild.
-func (c *rebuildBench) restart(rate string) {
-	nodes := c.Running()
-	c.must(testcluster.StopNodes(syscall.SIGKILL, nodes...))
+	for _, n := range nodes {
+		for _, file := range append(files, "cursors.json") {
+			c.must(os.RemoveAll(filepath.Join(n.Dirs[0], file)))
+		}
+	}
 	for _, n := range nodes {
 		n.Env = append(n.Env, "OBJ_MOVE_RATE_BYTES="+rate)
 		c.must(n.Start("--existing"))
 	}
-	c.must(c.Await(c.b.Context(), "the rebuild", func() error {
-		if moved, err := c.clients.metric(movedBytes); err != nil || moved < 48<<20 {
-			return errors.Join(err, fmt.Errorf("%v bytes have moved", moved))
+	if rate == rateStalled {
+		c.must(c.AwaitReady(c.b.Context()))
+		return
+	}
+	c.must(testcluster.Poll(c.b.Context(), time.Minute, "the rebuild", func() error {
+		if written := c.usage(nodes).writtenMiB; written < 100 {
+			return fmt.Errorf("%.0f MiB are written", written)
 		}
 		return nil
 	}))
 }
 
-// during returns the rate of rebuilt shard bytes while f runs, and the nodes' CPU time for them.
-func (c *rebuildBench) during(f func()) (mibPerSecond, cpuPerGiB float64) {
-	type sample struct {
-		moved, cpu float64
-		at         time.Time
-		err        error
+// driveUsage is what the kernel has counted for some nodes. Their metrics would be seconds late on a
+// saturated machine, and count only whole shards.
+type driveUsage struct{ readMiB, writtenMiB, cpu float64 }
+
+func (c *rebuildBench) usage(nodes []*testcluster.Node) (sum driveUsage) {
+	for _, n := range nodes {
+		read, written, err := benchprobe.DriveBytes(n.Process.PID())
+		c.must(err)
+		cpu, err := benchprobe.CPUSeconds(n.Process.PID())
+		c.must(err)
+		sum.readMiB += float64(read) / (1 << 20)
+		sum.writtenMiB += float64(written) / (1 << 20)
+		sum.cpu += cpu
 	}
-	take := func() []sample {
-		samples := make([]sample, len(c.clients.Nodes))
-		var wg sync.WaitGroup
-		for i, n := range c.clients.Nodes {
-			wg.Go(func() {
-				moved, err := nodeMetric(n, movedBytes)
-				cpu, cpuErr := benchprobe.CPUSeconds(c.Nodes[i].Process.PID())
-				samples[i] = sample{moved, cpu, time.Now(), errors.Join(err, cpuErr)}
-			})
-		}
-		wg.Wait()
-		return samples
-	}
-	before := take()
+	return sum
+}
+
+// perSecond returns the usage for each second while f runs.
+func (c *rebuildBench) perSecond(nodes []*testcluster.Node, f func()) driveUsage {
+	before, began := c.usage(nodes), time.Now()
 	f()
-	var mib, cpu float64
-	for i, after := range take() {
-		c.must(errors.Join(before[i].err, after.err))
-		moved := (after.moved - before[i].moved) / (1 << 20)
-		mibPerSecond += moved / after.at.Sub(before[i].at).Seconds()
-		mib += moved
-		cpu += after.cpu - before[i].cpu
-	}
-	return mibPerSecond, cpu / mib * 1024
+	after, took := c.usage(nodes), time.Since(began).Seconds()
+	return driveUsage{(after.readMiB - before.readMiB) / took, (after.writtenMiB - before.writtenMiB) / took,
+		(after.cpu - before.cpu) / took}
 }
 
 // checkDrive returns the rate at which the first node checks its drive, and its CPU time for that.
 func (c *rebuildBench) checkDrive() (mibPerSecond, cpuPerGiB float64) {
 	n := c.Nodes[0]
-	sample := func() (mib, cpu float64) {
-		read, _, err := benchprobe.DriveBytes(n.Process.PID())
+	u := c.perSecond(c.Nodes[:1], func() {
+		_, err := n.Run(c.b.Context(), "admin", "drive", "check", "1", "--dir", n.Dirs[0])
 		c.must(err)
-		cpu, err = benchprobe.CPUSeconds(n.Process.PID())
-		c.must(err)
-		return float64(read) / (1 << 20), cpu
-	}
-	began := time.Now()
-	mibBefore, cpuBefore := sample()
-	_, err := n.Run(c.b.Context(), "admin", "drive", "check", "1", "--dir", n.Dirs[0])
-	c.must(err)
-	mib, cpu := sample()
-	mib -= mibBefore
-	return mib / time.Since(began).Seconds(), (cpu - cpuBefore) / mib * 1024
+	})
+	return u.readMiB, u.cpu / u.readMiB * 1024
 }
 
 // watch opens a request for the events of a prefix that nobody writes to.
