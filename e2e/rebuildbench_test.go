@@ -19,8 +19,6 @@ import (
 	"objstore/internal/test/testcluster"
 )
 
-const movedBytes = "objstore_repair_moved_bytes_total"
-
 // Values of OBJ_MOVE_RATE_BYTES.
 const (
 	rateUnpaced = "0"
@@ -159,7 +157,10 @@ func (c *rebuildBench) rewind(rate string) {
 		}
 	}
 	for _, n := range nodes {
-		n.Env = append(n.Env, "OBJ_MOVE_RATE_BYTES="+rate)
+		n.Env = append(n.Env, "OBJ_MOVE_RATE_BYTES="+rate, "OBJ_REPAIR_CONCURRENCY=auto")
+		if rate == rateStalled { // each stream's first piece is free
+			n.Env = append(n.Env, "OBJ_REPAIR_CONCURRENCY=1")
+		}
 		c.must(n.Start("--existing"))
 	}
 	if rate == rateStalled {

@@ -226,7 +226,7 @@ func (b *moveBatch) write(ctx context.Context, s *targetShard) error {
 	if err != nil {
 		return err
 	}
-	done, err := w.reserve(ctx, geo)
+	done, err := w.reserve(ctx, s.stream, geo)
 	if err != nil {
 		return err
 	}

@@ -61,8 +61,9 @@ type pacer struct {
 type stream struct {
 	p *pacer
 	workKind
-	turn  chan struct{}
-	began time.Time // of the work that has not been charged
+	turn    chan struct{}
+	began   time.Time // of the work that has not been charged
+	allowed float64   // the allowance at the start of its turn
 }
 
 // workKind is what decides the order of streams.
@@ -204,6 +205,7 @@ func (p *pacer) grantLocked(i int) {
 		p.mu.open++
 	}
 	p.mu.turns[s] = time.Now()
+	s.allowed = p.allowance()
 	retry.Signal(s.turn)
 	p.mu.waiting = slices.Delete(p.mu.waiting, i, i+1)
 }
@@ -237,7 +239,8 @@ func (s *stream) charge(fetched, handled int64, weight float64) {
 	if fetched > 0 {
 		book(&p.mu.bytesFree, began, float64(fetched)/p.rate)
 	}
-	if allowance := p.allowance(); allowance < p.most || weight > 1 {
+	// Pieces that began on an idle node are free. Otherwise arriving clients would stop all work for long.
+	if allowance := max(s.allowed, p.allowance()); allowance < p.most || weight > 1 {
 		took := min(s.began.Sub(began), byLength(maxPieceTime, handled))
 		book(&p.mu.timeFree, began.Add(-timeCredit), took.Seconds()/allowance)
 	}

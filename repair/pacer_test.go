@@ -175,6 +175,26 @@ func TestNoKindOfWorkStarvesOnALoadedNode(t *testing.T) {
 	})
 }
 
+func TestClientsThatArriveDoNotStopTheWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var load float64
+		p := newPacer(Config{Concurrency: 16, MoveRate: noCap}, func() float64 { return load })
+		p.least = 0.25
+		var streams [16]*stream
+		for i := range streams {
+			streams[i], _ = p.acquire(t.Context(), 0)
+		}
+		time.Sleep(maxPieceTime)
+		load = 0.75
+		for _, s := range streams {
+			s.release()
+		}
+		if got, _ := meanStreams(p); got < 0.23 {
+			t.Errorf("%.2f streams worked, want 0.25", got)
+		}
+	})
+}
+
 func TestMovesYieldToTheirOwnNodesLoadUntilItEnds(t *testing.T) {
 	inMoveRig(t, rigOptions{rate: noCap}, func(r *moveRig) {
 		r.pages.useFull()

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"math/bits"
 
@@ -50,7 +51,7 @@ func (w *Worker) tryRow(ctx context.Context, stream *stream, j *job, result *sha
 	if there || err != nil {
 		return err
 	}
-	done, err := w.reserve(ctx, geo)
+	done, err := w.reserve(ctx, stream, geo)
 	if err != nil {
 		return err
 	}
@@ -140,13 +141,18 @@ func geometry(b *metadata.Blob) (erasure.Geometry, error) {
 	return geo, oerr.Wrap("repair.geometry", err)
 }
 
-// reserve waits until the registered part of the pool, if it has one, has room for a whole rebuild.
-// Buffers outside that part cannot travel by RDMA. Admitting each buffer instead could deadlock,
+// roomBytes is the pool's size, or that of its registered part: other buffers cannot travel by RDMA.
+func (w *Worker) roomBytes() int64 { return cmp.Or(w.deps.Pool.Region(), w.deps.Pool.Budget()) }
+
+// reserve waits until there is room for a whole rebuild. Admitting each buffer instead could deadlock,
 // because a writer keeps a buffer whose offer was refused until it is given the next.
-func (w *Worker) reserve(ctx context.Context, geo erasure.Geometry) (release func(), err error) {
-	n := min(w.buffers.Memory(geo), w.deps.Pool.Region())
-	if err := w.room.Acquire(ctx, n); err != nil {
-		return nil, oerr.E("repair.room", oerr.Unavailable, err)
+func (w *Worker) reserve(ctx context.Context, s *stream, geo erasure.Geometry) (release func(), err error) {
+	n := min(w.buffers.Memory(geo), w.roomBytes())
+	if !w.room.TryAcquire(n) {
+		if err := w.room.Acquire(ctx, n); err != nil {
+			return nil, oerr.E("repair.room", oerr.Unavailable, err)
+		}
+		s.await(ctx) // clients may have come meanwhile
 	}
 	return func() { w.room.Release(n) }, nil
 }

@@ -136,7 +136,7 @@ type Worker struct {
 	deps     Deps
 	drives   *blob.Drives
 	buffers  *read.RebuildPool
-	room     *semaphore.Weighted // bytes of the pool's registered region
+	room     *semaphore.Weighted // of roomBytes
 	kicks    struct{ repair, garbage chan struct{} }
 	outcomes chan outcome
 	pacer    *pacer
@@ -194,7 +194,7 @@ func New(cfg Config, deps Deps) *Worker {
 		deps.Cursors = NewFileCursors(func() []string { return nil })
 	}
 	w := &Worker{cfg: cfg, deps: deps, outcomes: make(chan outcome, batchRows)}
-	w.room = semaphore.NewWeighted(deps.Pool.Region())
+	w.room = semaphore.NewWeighted(w.roomBytes())
 	w.buffers = read.NewRebuildPool(deps.Pool)
 	w.drives = &blob.Drives{Self: cfg.Self, Cluster: deps.Source, Dialer: deps.Dialer, Alive: deps.Alive,
 		HealthTable: deps.DriveHealth, SyncTimeout: queryTimeout, OnEvent: func(blob.Event) {},
