@@ -75,7 +75,7 @@ func (c *rebuildBench) round(loads []loadgen.Config) map[string]float64 {
 	stopWatching()
 
 	c.rewind(rateDefault)
-	c.saturate(loads[0], settle)
+	c.saturate(loads[0], slice) // opens the connections
 	beside := make([]loadgen.Result, len(loads))
 	for i, load := range loads {
 		c.saturate(load, settle)
@@ -87,7 +87,7 @@ func (c *rebuildBench) round(loads []loadgen.Config) map[string]float64 {
 	}
 
 	c.rewind(rateStalled)
-	c.saturate(loads[0], settle)
+	c.saturate(loads[0], slice) // opens the connections
 	for i, load := range loads {
 		c.saturate(load, settle)
 		alone := c.saturate(load, slice)

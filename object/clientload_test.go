@@ -31,7 +31,7 @@ func TestWaitingForDrivesIsClientLoad(t *testing.T) {
 			for range 10 {
 				request()
 			}
-			if load := h.Drives.Load.Load(); load < 0.4 {
+			if load := h.Drives.Load.Load(); load < 0.1 {
 				t.Errorf("%s: the load is %v", name, load)
 			}
 			open := h.Open("key")

@@ -262,7 +262,7 @@ func (e *Engine) command(ctx context.Context, bucket string, cmd *metadata.Comma
 		return metadata.Result{}, err
 	}
 	e.addOrigin(ctx, cmd)
-	defer e.d.Load.Add(ctx, time.Now(), 1)
+	defer e.d.Load.Add(ctx, time.Now(), clientload.Small)
 	return e.d.Router.Command(ctx, bucket, cmd)
 }
 
@@ -274,7 +274,7 @@ func (e *Engine) commandByID(ctx context.Context, bucket ident.ID, cmd *metadata
 		return metadata.Result{}, err
 	}
 	e.addOrigin(ctx, cmd)
-	defer e.d.Load.Add(ctx, time.Now(), 1)
+	defer e.d.Load.Add(ctx, time.Now(), clientload.Small)
 	return e.d.Router.CommandByID(ctx, bucket, cmd)
 }
 
@@ -282,7 +282,7 @@ func (e *Engine) commandByID(ctx context.Context, bucket ident.ID, cmd *metadata
 func (e *Engine) query(ctx context.Context, bucket string, q *metadata.Query) (*metadata.Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, e.cfg.MetadataTimeout)
 	defer cancel()
-	defer e.d.Load.Add(ctx, time.Now(), 1)
+	defer e.d.Load.Add(ctx, time.Now(), clientload.Small)
 	ans, err := e.d.Router.Query(ctx, bucket, q)
 	if err == nil && ans == nil {
 		return nil, oerr.Errorf("object.query", oerr.Internal, "query %d got no answer and no error", q.Op)

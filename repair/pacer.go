@@ -240,9 +240,9 @@ func (s *stream) charge(fetched, handled int64, weight float64) {
 		book(&p.mu.bytesFree, began, float64(fetched)/p.rate)
 	}
 	// Pieces that began on an idle node are free. Otherwise arriving clients would stop all work for long.
-	if allowance := max(s.allowed, p.allowance()); allowance < p.most || weight > 1 {
+	if s.allowed < p.most || weight > 1 {
 		took := min(s.began.Sub(began), byLength(maxPieceTime, handled))
-		book(&p.mu.timeFree, began.Add(-timeCredit), took.Seconds()/allowance)
+		book(&p.mu.timeFree, began.Add(-timeCredit), took.Seconds()/s.allowed)
 	}
 }
 

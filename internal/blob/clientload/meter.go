@@ -38,8 +38,9 @@ const (
 	interval     = time.Second
 	partLife     = 3 * interval    // after which a gateway that has not reported counts as idle
 	maxOperation = 5 * time.Second // one that took longer has waited for a fault
-	unit         = 0.001           // of the load in a message
-	leastPart    = 0.01            // a smaller part is not worth a message to every node
+	largeRead    = 2 << 20
+	unit         = 0.001 // of the load in a message
+	leastPart    = 0.01  // a smaller part is not worth a message to every node
 )
 
 // Meter has the load of one node. Its zero value is ready, and safe for concurrent use.
@@ -58,8 +59,15 @@ type part struct {
 	at   time.Time
 }
 
-// Add counts an operation that ends now. If it is one of n parallel transfers of the same stripes,
-// it counts as that part of an operation. A nil Meter counts nothing.
+// Small is how many small reads or metadata calls count as one operation. They wait in the same
+// queues as large transfers, and get less done in each turn.
+const Small = 5
+
+// ReadsOf returns how many reads of so many bytes count as one operation.
+func ReadsOf(bytes int) int { return min(max(largeRead/max(bytes, 1), 1), Small) }
+
+// Add counts work that ends now as one nth of an operation: it is small, or one of n parallel
+// transfers of the same stripes. A nil Meter counts nothing.
 func (m *Meter) Add(ctx context.Context, began time.Time, n int) {
 	if m != nil && fair.Caller(ctx) != Reencoder {
 		m.busy.Add(int64(min(time.Since(began), maxOperation)) / int64(n))

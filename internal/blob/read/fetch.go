@@ -8,6 +8,7 @@ import (
 
 	"objstore/erasure"
 	"objstore/internal/blob"
+	"objstore/internal/blob/clientload"
 	"objstore/internal/oerr"
 	"objstore/shard"
 )
@@ -110,7 +111,7 @@ func (f *fetch) begin(ctx context.Context, holders []blob.Target) {
 
 // fill reads and verifies the window. After an error f is released; otherwise the caller does that.
 func (f *fetch) fill(ctx context.Context) error {
-	defer f.r.Drives.Load.Add(ctx, time.Now(), 1)
+	defer f.r.Drives.Load.Add(ctx, time.Now(), clientload.ReadsOf(f.bufferSize()))
 	f.begin(ctx, f.r.holders(f.src))
 	f.r.hedges.fetches.Add(1)
 	f.start()
