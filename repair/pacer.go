@@ -23,7 +23,7 @@ const (
 	maxPieceTime = 100 * time.Millisecond // besides its bytes; a piece that took longer waited for a fault
 	timeCredit   = 50 * time.Millisecond  // of unused time that later pieces may use
 	turnLife     = time.Second            // after which a stream that waits for memory or a drive holds up no other
-	reviewEvery  = time.Second            // the longest wait before the load is read again
+	reviewEvery  = 250 * time.Millisecond // the longest wait before the load is read again
 )
 
 // pacer decides when a node's background work runs: rebuilds, refills, moves, re-encoding and drive
@@ -52,7 +52,8 @@ type pacer struct {
 		starts    int                   // of streams
 		lastStart map[workKind]int
 		timeFree  time.Time // when the time of the pieces so far is paid for
-		bytesFree time.Time // the same for their bytes
+		paidAt    float64   // the allowance that timeFree assumes
+		bytesFree time.Time // when their bytes are paid for
 		timer     *time.Timer
 	}
 }
@@ -140,9 +141,19 @@ func (s *stream) await(ctx context.Context) {
 	s.began = time.Now()
 }
 
+// reviewLocked returns the allowance, and makes the rest of a pause follow it.
+func (p *pacer) reviewLocked() float64 {
+	now, allowance := time.Now(), p.allowance()
+	if rest := p.mu.timeFree.Sub(now); rest > 0 {
+		p.mu.timeFree = now.Add(time.Duration(float64(rest) * (p.mu.paidAt / allowance)))
+	}
+	p.mu.paidAt = allowance
+	return allowance
+}
+
 // dispatchLocked hands out the turns that are due, and sets the timer for the next.
 func (p *pacer) dispatchLocked() {
-	now, allowance := time.Now(), p.allowance()
+	now, allowance := time.Now(), p.reviewLocked()
 	maps.DeleteFunc(p.mu.turns, func(_ *stream, granted time.Time) bool { return now.Sub(granted) >= turnLife })
 	for float64(len(p.mu.turns)) < allowance && !now.Before(p.mu.timeFree) {
 		i := p.nextLocked(now)
@@ -239,10 +250,11 @@ func (s *stream) charge(fetched, handled int64, weight float64) {
 	if fetched > 0 {
 		book(&p.mu.bytesFree, began, float64(fetched)/p.rate)
 	}
-	// Pieces that began on an idle node are free. Otherwise arriving clients would stop all work for long.
-	if s.allowed < p.most || weight > 1 {
+	if allowance := p.reviewLocked(); allowance < p.most || weight > 1 {
+		// When clients arrive, the many pieces in flight would otherwise stop all work for long.
+		discount := min(math.Ceil(allowance)/math.Ceil(s.allowed), 1)
 		took := min(s.began.Sub(began), byLength(maxPieceTime, handled))
-		book(&p.mu.timeFree, began.Add(-timeCredit), took.Seconds()/s.allowed)
+		book(&p.mu.timeFree, began.Add(-timeCredit), discount*took.Seconds()/allowance)
 	}
 }
 

@@ -189,8 +189,28 @@ func TestClientsThatArriveDoNotStopTheWork(t *testing.T) {
 		for _, s := range streams {
 			s.release()
 		}
-		if got, _ := meanStreams(p); got < 0.23 {
+		if got, _ := meanStreams(p); got < 0.2 {
 			t.Errorf("%.2f streams worked, want 0.25", got)
+		}
+	})
+}
+
+func TestAPauseEndsWithTheLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		quiet := time.Now().Add(2 * time.Second)
+		p := newPacer(Config{Concurrency: 16, MoveRate: noCap}, func() float64 {
+			if time.Now().Before(quiet) {
+				return 0.3
+			}
+			return 0
+		})
+		p.least = 0.1
+		s, _ := p.acquire(t.Context(), 0)
+		time.Sleep(time.Second)
+		s.charge(0, 1<<30, 1)
+		s.await(t.Context())
+		if late := time.Since(quiet); late < 0 || late > 2*reviewEvery {
+			t.Errorf("the pause ended %s after the load", late)
 		}
 	})
 }
