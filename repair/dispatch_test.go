@@ -250,7 +250,7 @@ func TestASlowUrgentRebuildDoesNotHoldUpThoseOfOtherNodes(t *testing.T) {
 func TestATargetLooksUpTheBlobsOfABatchTogether(t *testing.T) {
 	inMoveRig(t, rigOptions{}, func(r *moveRig) {
 		r.pages.useFull()
-		r.fill("key", 40, small)
+		r.fill("key", minBatchShards, small)
 		var lookups atomic.Int64
 		r.router.AfterQuery(func(q *metadata.Query) {
 			if q.Op == metadata.QueryBlobRows {

@@ -13,6 +13,9 @@ const (
 	maxWindow = 16
 )
 
+// minBatchShards keeps the queries and deletes at the end of each batch a small part of its work.
+const minBatchShards = 16
+
 // maxOpenSteps is how far a scan may run ahead of its cursor.
 const maxOpenSteps = 256
 
@@ -41,7 +44,11 @@ type pipeline struct {
 
 // send starts the batches of a step, each as soon as the window has room.
 func (l *pipeline) send(ctx context.Context, shards []moveShard, end passPosition) error {
-	batches := slices.Collect(slices.Chunk(shards, maxBatchShards))
+	size := maxBatchShards
+	if l.running == 0 { // a short scan must fill the window too
+		size = min(max(len(shards)/cap(l.ended)+1, minBatchShards), size)
+	}
+	batches := slices.Collect(slices.Chunk(shards, size))
 	step := &moveStep{end: end, bytes: map[moveID]int64{}, open: len(batches)}
 	for i := range shards {
 		if s := &shards[i]; !s.garbage {
