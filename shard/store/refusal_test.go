@@ -7,19 +7,19 @@ import (
 	"objstore/internal/oerr"
 )
 
-// sizedFS is a file system of 100 MiB, whose free space the test sets.
-type sizedFS struct {
+// fillingFS is a file system of 100 MiB, whose free space the test sets.
+type fillingFS struct {
 	FS
 	free atomic.Uint64
 }
 
-func (f *sizedFS) Statfs(string) (Usage, error) {
+func (f *fillingFS) Statfs(string) (Usage, error) {
 	return Usage{Total: 100 << 20, Free: f.free.Load()}, nil
 }
 
 func TestADriveIsFullFromARefusalUntilThatWriteWouldFit(t *testing.T) {
 	const mib, reserve = 1 << 20, 10 << 20
-	fs := &sizedFS{FS: newFaultFS()}
+	fs := &fillingFS{FS: newFaultFS()}
 	fs.free.Store(100 * mib)
 	r := newRig(t, 1, func(c *Config) {
 		c.FS = fs

@@ -9,7 +9,7 @@ import (
 )
 
 // assumedDrives is enough drives not to limit a derived pool.
-const assumedDrives = 8
+const assumedDrives = 12
 
 // configuredSystem returns this host with the settings that a node would take from the same environment.
 func (e Env) configuredSystem() (fabric.System, fabric.Load, error) {
