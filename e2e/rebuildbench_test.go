@@ -61,7 +61,7 @@ func BenchmarkRebuildBesideClients(b *testing.B) {
 }
 
 func (c *rebuildBench) round(loads []loadgen.Config) map[string]float64 {
-	const slice, settle = 4 * time.Second, 2 * time.Second
+	const slice, settle = 6 * time.Second, 2 * time.Second
 	idle := func() { retry.Pause(c.b.Context(), slice) }
 	c.rewind(rateUnpaced)
 	full := c.perSecond(c.Running(), idle)
@@ -168,7 +168,7 @@ func (c *rebuildBench) rewind(rate string) {
 		return
 	}
 	c.must(testcluster.Poll(c.b.Context(), time.Minute, "the rebuild", func() error {
-		if written := c.usage(nodes).writtenMiB; written < 100 {
+		if written := c.usage(nodes).writtenMiB; written < 200 {
 			return fmt.Errorf("%.0f MiB are written", written)
 		}
 		return nil
