@@ -100,7 +100,7 @@ func DecodeQuery(b []byte) (*Query, error) {
 	d.version(queryVersion)
 	q := &Query{Op: QueryOp(d.u8()), Bucket: d.id(), Generation: d.uv(), Key: d.str(), WithBody: d.bool(), Prefix: d.str(),
 		Delimiter: d.str(), After: d.str(), AfterUpload: d.id(), AfterPart: d.u16(), UploadID: d.id(),
-		Max: int(d.num(MaxListKeys)), Blobs: list(d, minID, readID)}
+		Max: int(d.num(MaxGarbageRows)), Blobs: list(d, minID, readID)}
 	switch q.Op {
 	case QueryGetSelected:
 		q.Select = readSelection(d)

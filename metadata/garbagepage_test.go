@@ -9,11 +9,11 @@ import (
 	"objstore/metadata/host/hosttest"
 )
 
-func TestAPageOfGarbageIsLongUnlessItsSizeIsGiven(t *testing.T) {
+func TestAPageOfGarbageIsLongOnlyOnRequest(t *testing.T) {
 	for _, c := range []struct{ keyLen, rows, max, atLeast int }{
-		{keyLen: 60, rows: 2000, max: MaxListKeys, atLeast: MaxListKeys},
-		{keyLen: 60, rows: 17_000, atLeast: 16_000},
-		{keyLen: MaxKeyLen, rows: 5000, atLeast: 3000},
+		{keyLen: 60, rows: 2000, atLeast: MaxListKeys},
+		{keyLen: 60, rows: 17_000, max: MaxGarbageRows, atLeast: 16_000},
+		{keyLen: MaxKeyLen, rows: 5000, max: MaxGarbageRows, atLeast: 3000},
 	} {
 		g := newGroup(t, hosttest.NewRows())
 		for first := 0; first < c.rows; first += MaxBatch {
@@ -31,7 +31,7 @@ func TestAPageOfGarbageIsLongUnlessItsSizeIsGiven(t *testing.T) {
 		if !a.Truncated || len(a.Garbage) < c.atLeast || len(encoded) > longPageBytes+2*MaxKeyLen {
 			t.Errorf("%+v: the first page has %d rows in %d bytes", c, len(a.Garbage), len(encoded))
 		}
-		rest := g.ask(&Query{Op: QueryGarbage, After: a.Next})
+		rest := g.ask(&Query{Op: QueryGarbage, After: a.Next, Max: c.max})
 		if n := len(a.Garbage) + len(rest.Garbage); n != c.rows || rest.Truncated {
 			t.Errorf("%+v: two pages have %d rows", c, n)
 		}

@@ -260,20 +260,24 @@ func (q *Query) pageSize() int {
 	return q.Max
 }
 
-// Limits of a page of garbage whose query gives no size. Each query waits for the entries that were
-// committed before it, so a page must hold more rows than a busy group has entries queued.
-// Otherwise clients make garbage faster than it can be read.
-const (
-	longPageRows  = 16 * MaxListKeys
-	longPageBytes = 4 << 20 // half of an internode frame
-)
+// MaxGarbageRows is the largest Query.Max of QueryGarbage from format level 5. Each query waits for the
+// entries that were committed before it, so a page must hold more rows than a busy group has entries
+// queued. Otherwise clients make garbage faster than it can be read.
+const MaxGarbageRows = 16 * MaxListKeys
+
+const longPageBytes = 4 << 20 // ends such a page early; half of an internode frame
 
 // pageFull reports whether a page of askRows ends after so many rows and bytes of them.
 func (q *Query) pageFull(rows, size int) bool {
-	if q.Op == QueryGarbage && q.Max == 0 {
-		return rows == longPageRows || size >= longPageBytes
+	return rows == q.pageSize() || (q.Max > MaxListKeys && size >= longPageBytes)
+}
+
+// maxRows returns the largest Query.Max of an operation.
+func maxRows(op QueryOp) int {
+	if op == QueryGarbage {
+		return MaxGarbageRows
 	}
-	return rows == q.pageSize()
+	return MaxListKeys
 }
 
 // askRows pages through all g/ or b/ rows of the group. The cursor is the last row's key.

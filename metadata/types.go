@@ -346,7 +346,7 @@ const (
 	QueryUpload      QueryOp = 4 // Key, UploadID
 	QueryParts       QueryOp = 5 // Key, UploadID, AfterPart, Max
 	QueryRepair      QueryOp = 6 // group-wide: After (opaque cursor), Max
-	QueryGarbage     QueryOp = 7 // group-wide: After (opaque cursor), Max; with 0, a page may exceed MaxListKeys
+	QueryGarbage     QueryOp = 7 // group-wide: After (opaque cursor), Max; see MaxGarbageRows
 	QueryBlobs       QueryOp = 8 // group-wide: all referenced blobs, for the verify pass: After (opaque cursor), Max
 	QueryReferenced  QueryOp = 9 // Key, Blobs: which of them are referenced, in open uploads included, or were and are garbage now
 	QuerySpans       QueryOp = 10

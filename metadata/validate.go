@@ -361,8 +361,8 @@ func (q *Query) Validate() error {
 	switch {
 	case q.Op < QueryGet || q.Op > QueryWalk:
 		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryWalk)
-	case q.Max < 0 || q.Max > MaxListKeys:
-		return invalid("query %d: at most %d rows asked for, expected 0 to %d", q.Op, q.Max, MaxListKeys)
+	case q.Max < 0 || q.Max > maxRows(q.Op):
+		return invalid("query %d: at most %d rows asked for, expected 0 to %d", q.Op, q.Max, maxRows(q.Op))
 	case len(q.Key) > MaxKeyLen:
 		return invalid("query %d: key of %d bytes, expected at most %d", q.Op, len(q.Key), MaxKeyLen)
 	case max(len(q.Prefix), len(q.Delimiter), len(q.After)) > MaxQueryText:

@@ -167,6 +167,14 @@ func concurrentBatches(v *cluster.View) int {
 	return max(min(wanted, maxBatches, maxPeerDeletes*len(v.Nodes)/drives), 1)
 }
 
+// longGarbagePage returns the most garbage rows for which every node accepts a query.
+func longGarbagePage(v *cluster.View) int {
+	if v.Format < format.LongGarbagePages {
+		return metadata.MaxListKeys
+	}
+	return metadata.MaxGarbageRows
+}
+
 // step reads some pages, and removes their due rows that nobody is reading.
 //
 // All gateways may replace the objects of one bucket, but only its leader collects them. A batch
@@ -184,7 +192,7 @@ func (c *collector) step(ctx context.Context, after []byte) (next []byte, ok boo
 	c.pass.swept = min(c.pass.swept, now.Add(-grace).UnixMilli())
 	width, pageSize := concurrentBatches(c.w.deps.Source.View()), metadata.MaxListKeys
 	if width > 1 {
-		pageSize = 0 // as many as the group gives
+		pageSize = longGarbagePage(c.w.deps.Source.View())
 	}
 	var blobs, bytes atomic.Int64 // rows seen and not ended
 	var failed atomic.Bool

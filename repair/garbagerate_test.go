@@ -99,9 +99,6 @@ func (c *busyCluster) round() int {
 
 func (c *busyCluster) GroupQuery(ctx context.Context, _ ident.Group, q *metadata.Query) (*metadata.Answer, error) {
 	size := q.Max
-	if size == 0 {
-		size = 16_000 // as in metadata's TestAPageOfGarbageIsLongUnlessItsSizeIsGiven
-	}
 	a := &metadata.Answer{Garbage: make([]metadata.GarbageRow, 0, size)}
 	row, _ := strconv.Atoi(q.After)
 	for ; row < len(c.ended) && len(a.Garbage) < size; row++ {
