@@ -38,7 +38,7 @@ func (h *harness) slowDown(d ident.Drive, by time.Duration, hint bool, ops ...sh
 func (h *harness) isSetAside(_ ident.Node, d ident.Drive) bool { return h.setAside.Load() == uint32(d) }
 
 func (h *harness) readsOf(d ident.Drive) int {
-	return int(h.nodes.Node(ident.Node(d)).Calls(shardtest.OpRead))
+	return h.nodes.Node(ident.Node(d)).Calls(shardtest.OpRead)
 }
 
 // expectAvoided expects no read of a drive that is set aside, and otherwise at most probes.
@@ -114,7 +114,7 @@ func TestASlowSourceIsNotAskedForShardsThatTheTargetHas(t *testing.T) {
 			r.slowDown(4, time.Second, hint, shardtest.OpStat)
 			r.set(cluster.SettingRebalance, "")
 			r.clean()
-			if n := int(r.nodes.Node(4).Calls(shardtest.OpStat)); n > r.config.Concurrency {
+			if n := r.nodes.Node(4).Calls(shardtest.OpStat); n > r.config.Concurrency {
 				t.Errorf("the slow drive was asked %d times", n)
 			}
 		})

@@ -98,7 +98,7 @@ func TestARebuiltMiBTakesOneReadOfEachSource(t *testing.T) {
 		s.expectRebuilt()
 		reads := 0
 		for i := range s.b.Digests {
-			reads += int(s.Mem(s.b, i).Calls(shardtest.OpRead))
+			reads += s.Mem(s.b, i).Calls(shardtest.OpRead)
 		}
 		if reads != 8*mib {
 			t.Errorf("%d reads for %d MiB at 8+4", reads, mib)
