@@ -19,7 +19,7 @@ func (a *advisor) nextRemountStep(id ident.Drive) []step {
 	case admin.RemountUnmount:
 		return offer(fmt.Sprintf("Drive %d can return after a remount. On node %s, fix the cause and unmount it, then ask again", id, node), "umount --lazy "+point)
 	case admin.RemountMount:
-		return offer(fmt.Sprintf("If drive %d has ext4, check it with fsck. XFS replays its log when it is mounted, so do not run xfs_repair first. "+
+		return offer(fmt.Sprintf("Drive %d needs fsck only with ext4. XFS replays its log when it is mounted, so do not run xfs_repair first. "+
 			"On node %s, mount it", id, node), "mount "+point)
 	case admin.RemountReboot:
 		return []step{say("Drive %d can return after a remount. Fix the cause, and reboot the machine of node %s.", id, node)}
