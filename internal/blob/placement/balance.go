@@ -158,7 +158,7 @@ func (l *leveler) compare(a, b *drive) int {
 // fill moves one slot to a drive from the fullest drive that has a suitable one.
 func (l *leveler) fill(to *drive, makeRoom bool) bool {
 	s := l.set
-	if s.over(to, 1) || !to.hasRoom(s.bytes) {
+	if to.bypassed || s.over(to, 1) || !to.hasRoom(s.bytes) {
 		return false
 	}
 	for _, from := range slices.Backward(l.order) {

@@ -207,6 +207,9 @@ func (c *testCluster) converge() Result {
 	c.Helper()
 	var moves []Move
 	for range 12 {
+		if goals := RackGoals(c.view()); len(goals) > 0 {
+			c.exec(cluster.Command{Op: cluster.OpSetSetting, Settings: goals})
+		}
 		res := c.plan()
 		c.start(res.Moves)
 		moves = append(moves, res.Moves...)

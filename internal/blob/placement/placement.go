@@ -2,7 +2,7 @@
 // plans. Plans are proposed as explicit moves, so the algorithm is not part of any format.
 //
 // plan.go has the entry points; topology.go the failure domains; policy.go their limits; set.go the shares of the drives;
-// peak.go keeps moves from lowering the usable space;
+// peak.go keeps moves from lowering the usable space; rackgoal.go remembers protection; slow.go bypasses slow targets;
 // space.go the sizes of slots; target.go chooses a drive for a slot; evacuate.go plans rebuilds and drains; balance.go
 // the other moves; newpgs.go new placement groups. docs/formats/cluster.md states the rules.
 package placement
@@ -27,6 +27,8 @@ type Input struct {
 	Working map[ident.Drive]Space
 	// Drain and Balance allow moves for those reasons. Slots of drives that are out always move.
 	Drain, Balance bool
+	// Slow has the drives that have been far slower than their peers for a while.
+	Slow map[ident.Drive]bool
 
 	fixed map[erasure.Profile]policy // policies that a table with a half-planned set must not change
 }

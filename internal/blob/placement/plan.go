@@ -163,6 +163,7 @@ func (p *planner) sumExcess() {
 
 func (p *planner) plan() Result {
 	p.evacuate()
+	p.bypassSlowTargets()
 	if p.in.Balance {
 		p.balance(p.sets)
 	}

@@ -114,7 +114,8 @@ func (p *planner) policyFor(profile erasure.Profile) policy {
 }
 
 // tighten lowers one limit: first as far as more protection is worth its cost, and then as far as
-// it costs nothing. Surviving more nodes, or one rack, is worth any cost at which the data still fits.
+// it costs nothing. Surviving more nodes, one rack or the rack goal is worth any cost at which the
+// data still fits.
 func (p *planner) tighten(pol *policy, profile erasure.Profile, level int) {
 	lowest := p.lowestLimit(pol.limits, level)
 	if lowest == pol.limits[level] && lowest == pol.most[level] {
@@ -133,7 +134,7 @@ func (p *planner) tighten(pol *policy, profile erasure.Profile, level int) {
 			continue
 		}
 		peak := peakAt(limit)
-		tooCostly := level == levelRack && losses > 1 && peak > moderateCost*peakAt(loosest)
+		tooCostly := level == levelRack && losses > max(rackGoal(p.in.View, profile), 1) && peak > moderateCost*peakAt(loosest)
 		if tooCostly || !p.dataFits(profile, peak) {
 			break
 		}

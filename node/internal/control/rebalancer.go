@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -15,6 +16,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/node/internal/health/condition"
+	"objstore/node/internal/health/outlier"
 )
 
 // The delays shrink with a short OBJ_REBUILD_AFTER.
@@ -26,6 +28,7 @@ const (
 	returnDelay    = 30 * time.Second       // that a drive must work before it is in again
 	settleDelay    = 10 * time.Second       // after a drive appears, so that drives that join together share one plan
 
+	slowDelay        = time.Minute // that a drive must be set aside before rebuilds bypass it; never shorter
 	passTimeout      = 30 * time.Second
 	planShare        = 10  // planning takes one part in so many of the time
 	drivesPerCommand = 512 // keeps a command within cluster.MaxCommandSize
@@ -38,8 +41,9 @@ type Rebalancer struct {
 	node    *Service
 	now     func() time.Time
 	seen    map[ident.Drive]sighting
-	holds   []string      // the messages that were last logged
-	planned time.Duration // how long the last plan took
+	aside   map[ident.Drive]time.Time // since when this leader has seen each slow drive set aside
+	holds   []string                  // the messages that were last logged
+	planned time.Duration             // how long the last plan took
 }
 
 // sighting is a drive's condition, and since when this leader has seen it.
@@ -70,6 +74,7 @@ func (r *Rebalancer) Run(ctx context.Context) {
 		v := r.node.deps.Source.View()
 		if !r.node.deps.Replicas.LeadsConfig() {
 			r.seen = nil
+			r.aside = nil
 			r.holds = nil
 			r.planned = 0
 			continue
@@ -106,6 +111,7 @@ func (r *Rebalancer) Pass(ctx context.Context) error {
 	now := r.now()
 	r.note(v, survey, now)
 	r.node.recordPaths(ctx, v, observed)
+	r.recordRackGoals(ctx, v)
 	if err := r.recordHealth(ctx, v, survey, observed.Resized(), now); err != nil {
 		return err
 	}
@@ -113,8 +119,10 @@ func (r *Rebalancer) Pass(ctx context.Context) error {
 	began := time.Now()
 	a := condition.Assess(v, survey, r.node.deps.RebuildAfter, now)
 	r.logHolds(a.Holds)
-	if a.Input.Balance && !r.settled(v, now) && len(a.Plan.Moves) > 0 {
-		a.Input.Balance = false
+	a.Input.Slow = r.slowDrives(v, now)
+	unsettled := a.Input.Balance && !r.settled(v, now)
+	if len(a.Input.Slow) > 0 || (unsettled && len(a.Plan.Moves) > 0) {
+		a.Input.Balance = a.Input.Balance && !unsettled
 		a.Plan = placement.Plan(a.Input)
 	}
 	r.planned = time.Since(began)
@@ -153,6 +161,36 @@ func (r *Rebalancer) note(v *cluster.View, survey condition.Survey, now time.Tim
 		seen[id] = s
 	}
 	r.seen = seen
+}
+
+// slowDrives returns the drives that have been set aside for slowDelay, alone or with their node.
+func (r *Rebalancer) slowDrives(v *cluster.View, now time.Time) map[ident.Drive]bool {
+	if r.node.deps.Slow == nil {
+		return nil
+	}
+	list, aside, slow := r.node.deps.Slow(), map[ident.Drive]time.Time{}, map[ident.Drive]bool{}
+	for id, d := range v.Drives {
+		if !outlier.Covers(list, d.Node, id) {
+			continue
+		}
+		aside[id] = cmp.Or(r.aside[id], now)
+		if now.Sub(aside[id]) >= slowDelay {
+			slow[id] = true
+		}
+	}
+	r.aside = aside
+	return slow
+}
+
+// recordRackGoals leaves a failure to the next pass, because it must not delay a rebuild.
+func (r *Rebalancer) recordRackGoals(ctx context.Context, v *cluster.View) {
+	goals := placement.RackGoals(v)
+	if len(goals) == 0 {
+		return
+	}
+	if err := r.node.exec(ctx, &cluster.Command{Op: cluster.OpSetSetting, Settings: goals}); err != nil {
+		r.node.deps.Log.Warn("cannot record how many racks the cluster survives; retrying", "error", err)
+	}
 }
 
 // settled reports whether no drive has appeared or stopped lately.

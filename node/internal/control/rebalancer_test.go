@@ -14,6 +14,7 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/node/internal/health/condition"
+	"objstore/node/internal/health/outlier"
 )
 
 // world is a real group 0 state with one drive on each node, a clock, and the nodes that are down.
@@ -243,5 +244,37 @@ func TestGrowthWaitsForOtherJoinersAndForTheOperator(t *testing.T) {
 		if w.slots(first) == 0 || w.slots(second) == 0 {
 			t.Errorf("the new drives have %d and %d slots", w.slots(first), w.slots(second))
 		}
+	}
+}
+
+func TestARebuildLeavesATargetThatStaysSlow(t *testing.T) {
+	for _, part := range []outlier.Part{{Node: 1}, {Node: 1, Drive: 1}} {
+		w := newWorld(t, 15, format.Newest)
+		var slow []outlier.Slow
+		w.controller.node.deps.Slow = func() []outlier.Slow { return slow }
+		w.exec(cluster.Command{Op: cluster.OpDriveState, Drive: &cluster.Drive{ID: 3, Incarnation: 1, State: cluster.DriveFenced}})
+		w.run(time.Minute)
+		had := w.slots(1)
+		for _, slow = range [][]outlier.Slow{{{Part: part}}, nil, {{Part: part}}} {
+			w.run(slowDelay * 3 / 4)
+		}
+		if w.slots(1) != had {
+			t.Fatalf("%+v: short spells moved slots", part)
+		}
+		w.run(slowDelay / 2)
+		if w.slots(1) >= had {
+			t.Fatalf("%+v: the slow drive keeps its rebuilds", part)
+		}
+	}
+}
+
+func TestTheLeaderRecordsHowManyRacksTheClusterSurvives(t *testing.T) {
+	w := newWorld(t, 6, format.Newest)
+	for id := range w.View().Nodes {
+		w.exec(cluster.Command{Op: cluster.OpSetRack, Node: &cluster.Node{ID: id, Rack: fmt.Sprint("r", id)}})
+	}
+	w.run(0)
+	if settings := w.View().Setting; settings["placement.rack_losses.4_2"] != "2" {
+		t.Fatal(settings)
 	}
 }

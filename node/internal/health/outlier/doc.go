@@ -6,7 +6,7 @@
 // lists the parts that are set aside.
 //
 // Invariants: fewer than half of the drives are set aside, and the list is only a hint. It moves
-// leaders and shortens waits, but changes no quorum and is never stored.
+// leaders, shortens waits and steers rebuilds, but changes no quorum and is never stored.
 //
 // A Monitor is safe for concurrent use.
 //

@@ -136,7 +136,8 @@ func has(list []Slow, p Part) bool {
 	return slices.ContainsFunc(list, func(s Slow) bool { return s.Part == p })
 }
 
-func covers(list []Slow, node ident.Node, drive ident.Drive) bool {
+// Covers reports whether the list names a drive or its node.
+func Covers(list []Slow, node ident.Node, drive ident.Drive) bool {
 	return has(list, Part{Node: node}) || has(list, Part{node, drive})
 }
 
@@ -148,7 +149,7 @@ func isMinority(v *cluster.View, list []Slow) bool {
 	for id, d := range v.Drives {
 		if inService(d) {
 			all++
-			if covers(list, d.Node, id) {
+			if Covers(list, d.Node, id) {
 				aside++
 			}
 		}

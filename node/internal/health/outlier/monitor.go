@@ -72,7 +72,7 @@ func (m *Monitor) List() []Slow { return *m.list.Load() }
 
 // IsAside reports whether a drive or its node is set aside.
 func (m *Monitor) IsAside(node ident.Node, drive ident.Drive) bool {
-	return covers(m.List(), node, drive)
+	return Covers(m.List(), node, drive)
 }
 
 // Avoids is IsAside for this node's requests. Even on a slow node, the local drives are the nearest.

@@ -83,7 +83,7 @@ func (m *Monitor) needsProbes(id ident.Drive) bool {
 	}
 	earlier := 0
 	for other, d := range m.cfg.View().Drives {
-		if other < id && inService(d) && !covers(list, d.Node, other) {
+		if other < id && inService(d) && !Covers(list, d.Node, other) {
 			earlier++
 		}
 	}

@@ -1,0 +1,73 @@
+package placement
+
+import (
+	"testing"
+
+	"objstore/cluster"
+	"objstore/internal/format"
+	"objstore/internal/ident"
+)
+
+// rebuilding has lost drive 1 of twelve nodes at 8+4, so its only targets are drives 2 to 7.
+func rebuilding(t *testing.T, level uint32) *testCluster {
+	c := inRacks(t, level, profile(8, 4), 3, 12, 7)
+	c.setOut(true, 1)
+	c.start(c.plan().Moves)
+	return c
+}
+
+func (c *testCluster) planWithSlow(drives ...ident.Drive) []Move {
+	in := c.input()
+	in.Slow = map[ident.Drive]bool{}
+	for _, id := range drives {
+		in.Slow[id] = true
+	}
+	return Plan(in).Moves
+}
+
+func (c *testCluster) movesTo(id ident.Drive) (moves []cluster.Move) {
+	for _, pg := range c.view().PGs {
+		for _, m := range pg.Moves {
+			if pg.Drives[m.Slot] == id {
+				moves = append(moves, m)
+			}
+		}
+	}
+	return moves
+}
+
+func TestARebuildBypassesSlowTargetsWhichGetTheirShareAfterwards(t *testing.T) {
+	c := rebuilding(t, format.Newest)
+	survived, share := c.survives(), c.slotsOn(2)
+	c.start(c.planWithSlow(2, 3))
+	c.start(c.plan().Moves) // without work, the drives seem prompt again
+	if n := len(c.movesTo(2)) + len(c.movesTo(3)); n > 0 || c.survives() != survived {
+		t.Fatalf("%d moves to the slow drives; survives %v, was %v", n, c.survives(), survived)
+	}
+	c.converge()
+	if c.slotsOn(2) < share-2 {
+		t.Fatalf("the drive has %d of its %d slots", c.slotsOn(2), share)
+	}
+}
+
+func TestARebuildBypassesASlowTargetOnlyOnce(t *testing.T) {
+	c := rebuilding(t, format.Newest)
+	c.start(c.planWithSlow(2))
+	c.start(c.planWithSlow(3))
+	if len(c.movesTo(2)) > 0 || len(c.movesTo(3)) == 0 {
+		t.Fatalf("%d moves to the first slow drive, %d to the second", len(c.movesTo(2)), len(c.movesTo(3)))
+	}
+	for _, m := range c.movesTo(3) {
+		if len(m.Sources) != 2 {
+			t.Fatalf("%+v stays", m)
+		}
+	}
+}
+
+func TestSlowTargetsStayIfTheyAreManyOrTheUpgradeIsNotFinalized(t *testing.T) {
+	for level, slow := range map[uint32][]ident.Drive{format.Newest: {2, 3, 4}, format.SafeGrowth - 1: {2}} {
+		if moves := rebuilding(t, level).planWithSlow(slow...); len(moves) > 0 {
+			t.Errorf("level %d, slow drives %v: %d moves", level, slow, len(moves))
+		}
+	}
+}
