@@ -87,7 +87,7 @@ func (c *rebuildBench) round(loads []loadgen.Config) map[string]float64 {
 	}
 
 	c.rewind(rateStalled)
-	c.saturate(loads[0], slice) // opens the connections
+	c.saturate(loads[0], 2*slice) // opens the connections, and lets each node's first shard end
 	for i, load := range loads {
 		c.saturate(load, settle)
 		alone := c.saturate(load, slice)

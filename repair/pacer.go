@@ -276,6 +276,10 @@ func (s *stream) release() {
 // would let all streams of a loaded node work on that drive.
 func (p *pacer) partOf(n int) int { return int(math.Ceil(float64(n) * p.allowance() / p.most)) }
 
+// readsAtOnce returns how many of its k sources a stream should read at once. On a node that can
+// spare only part of a stream, a burst of k reads would delay every client request that meets it.
+func (p *pacer) readsAtOnce(k int) int { return int(math.Ceil(float64(k) * p.allowance())) }
+
 // scanPause is how long a leader rests after a page of rows that took this long.
 func (p *pacer) scanPause(took time.Duration) time.Duration {
 	return time.Duration(float64(min(took, maxPieceTime)) * max(1/p.allowance()-1, 0))

@@ -167,6 +167,7 @@ func (w *Worker) rebuild(ctx context.Context, r *read.Rebuild, g ident.Group, b 
 		BodyLen: uint64(x.Size), Bucket: b.Bucket, Key: b.Key, Version: b.Version, Part: b.Part,
 		Writer: shard.WriterID{Node: x.WriterNode, StartID: x.WriterStart, Put: x.WriterPut}}
 	r.Drives, r.Pool, r.CallTimeout = w.drives, w.buffers, callTimeout
+	r.MaxReads = func() int { return w.pacer.readsAtOnce(int(x.K)) }
 	r.OnDamage = func(index uint8) { w.sendReport(ctx, g, b, index) }
 	err := r.Run(ctx)
 	if r.Lost = r.Lost && w.mapIsCurrent(ctx, ref.Epoch); r.Lost {

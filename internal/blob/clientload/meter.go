@@ -9,7 +9,7 @@
 //
 // Half of an operation counts on its gateway. The other half is divided among all nodes, because
 // placement spreads the shards over them. Invariant: the nodes' loads add up to at most the
-// operations in flight, so one client does not load a cluster of any size.
+// weight of the operations in flight, so one client does not load a cluster of any size.
 package clientload
 
 import (
@@ -38,9 +38,9 @@ const (
 	interval     = time.Second
 	partLife     = 3 * interval    // after which a gateway that has not reported counts as idle
 	maxOperation = 5 * time.Second // one that took longer has waited for a fault
-	largeRead    = 2 << 20
-	unit         = 0.001 // of the load in a message
-	leastPart    = 0.01  // a smaller part is not worth a message to every node
+	unitRead     = 2 << 20         // has the weight 1
+	unit         = 0.001           // of the load in a message
+	leastPart    = 0.01            // a smaller part is not worth a message to every node
 )
 
 // Meter has the load of one node. Its zero value is ready, and safe for concurrent use.
@@ -59,18 +59,22 @@ type part struct {
 	at   time.Time
 }
 
-// Small is how many small reads or metadata calls count as one operation. They wait in the same
+// Small is the weight of a small read or a metadata call, in operations. They wait in the same
 // queues as large transfers, and get less done in each turn.
-const Small = 5
+const Small = 0.2
 
-// ReadsOf returns how many reads of so many bytes count as one operation.
-func ReadsOf(bytes int) int { return min(max(largeRead/max(bytes, 1), 1), Small) }
+// large is the weight of the largest reads. It includes the work of sending them to the client,
+// which cannot be timed apart from waiting for that client.
+const large = 1.25
 
-// Add counts work that ends now as one nth of an operation: it is small, or one of n parallel
-// transfers of the same stripes. A nil Meter counts nothing.
-func (m *Meter) Add(ctx context.Context, began time.Time, n int) {
+// ReadWeight returns the weight of a read of so many bytes.
+func ReadWeight(bytes int) float64 { return min(max(float64(bytes)/unitRead, Small), large) }
+
+// Add counts work that ends now as so many operations. One of n parallel transfers of the same
+// stripes has the weight 1/n. A nil Meter counts nothing.
+func (m *Meter) Add(ctx context.Context, began time.Time, weight float64) {
 	if m != nil && fair.Caller(ctx) != Reencoder {
-		m.busy.Add(int64(min(time.Since(began), maxOperation)) / int64(n))
+		m.busy.Add(int64(weight * float64(min(time.Since(began), maxOperation))))
 	}
 }
 

@@ -111,7 +111,7 @@ func (f *fetch) begin(ctx context.Context, holders []blob.Target) {
 
 // fill reads and verifies the window. After an error f is released; otherwise the caller does that.
 func (f *fetch) fill(ctx context.Context) error {
-	defer f.r.Drives.Load.Add(ctx, time.Now(), clientload.ReadsOf(f.bufferSize()))
+	defer f.r.Drives.Load.Add(ctx, time.Now(), clientload.ReadWeight(f.bufferSize()))
 	f.begin(ctx, f.r.holders(f.src))
 	f.r.hedges.fetches.Add(1)
 	f.start()

@@ -90,7 +90,7 @@ func (x *Placing) start(jobs []placeJob) {
 func (x *Placing) runBatch(jobs []placeJob) {
 	began := time.Now()
 	defer x.watch(jobs, began)()
-	defer x.r.Drives.Load.Add(x.orders, began, int(jobs[0].run.Source.g.K))
+	defer x.r.Drives.Load.Add(x.orders, began, 1/float64(jobs[0].run.Source.g.K))
 	placed := x.placeBatch(jobs)
 	for _, job := range jobs {
 		if !placed {

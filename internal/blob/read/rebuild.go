@@ -18,6 +18,9 @@ import (
 // never is the time limit of a fetch whose reads have deadlines of their own, and are not hedged.
 const never = math.MaxInt64 / 4
 
+// maxTurnWait keeps the delays of slow or hanging sources from adding up.
+const maxTurnWait = 250 * time.Millisecond
+
 // Rebuild is a blob.Copy whose source is whatever is left of the blob. For each range it prefers a
 // copy of the shard on a source of its slot's move, then k other shards, and last the damaged copy
 // that it replaces. It does not hedge. A holder that failed is asked again only if it may serve now.
@@ -35,6 +38,8 @@ type Rebuild struct {
 	// Between, if set, is called before each span but the first. No buffer is held meanwhile.
 	// An error ends the rebuild.
 	Between func(ctx context.Context) error
+	// MaxReads, if set, returns how many sources the next fetch should read at once.
+	MaxReads func() int
 
 	// Run sets these.
 	Fetched       int64 // bytes read; Between may reset it
@@ -47,6 +52,7 @@ type Rebuild struct {
 	src    *Source
 	view   *cluster.View // of the present fetch
 	maxLag float64       // of the present fetch: a holder that lags more is slow
+	turns  chan struct{} // of the present fetch: has an element for each read that counts against MaxReads
 	shards []history
 }
 
@@ -117,6 +123,9 @@ func (b *Rebuild) fill(ctx context.Context, buf *blob.Buffer, scratch [][]byte, 
 		}
 		f := b.r.newRangeFetch(b.src, off, off+int64(len(out[own])), buf, scratch)
 		f.rebuild = b
+		if b.MaxReads != nil {
+			b.turns = make(chan struct{}, b.MaxReads())
+		}
 		// Without hedges at most k reads are open or good, so nothing is decoded while this one is open.
 		f.reads[own].direct = out[own]
 		b.shuffle(f)
@@ -245,6 +254,7 @@ func (b *Rebuild) read(f *fetch, t *blob.Target, off int64, dst []byte) error {
 	case !t.Alive, t.Source && !t.Health.Admit(blob.Reads): // a dead source is not awaited each time
 		return oerr.Errorf("blob.rebuild", oerr.Unavailable, "the drive is not reachable")
 	}
+	defer b.awaitTurn(f.ctx)()
 	ctx, cancel := context.WithTimeout(f.ctx, b.CallTimeout)
 	defer cancel()
 	began := time.Now()
@@ -267,6 +277,19 @@ func (b *Rebuild) read(f *fetch, t *blob.Target, off int64, dst []byte) error {
 	}
 	b.report(t, err)
 	return err
+}
+
+// awaitTurn waits until MaxReads allows another read, or for maxTurnWait.
+func (b *Rebuild) awaitTurn(ctx context.Context) (end func()) {
+	if turns := b.turns; turns != nil {
+		select {
+		case turns <- struct{}{}:
+			return func() { <-turns }
+		case <-time.After(maxTurnWait):
+		case <-ctx.Done():
+		}
+	}
+	return func() {}
 }
 
 // report calls OnDamage, unless the shard is known to need repair.

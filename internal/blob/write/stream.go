@@ -281,7 +281,7 @@ func (p *pipeline) run(i int, st *stream) {
 	})
 	for s := range st.in {
 		step(func(ctx context.Context) error {
-			defer p.Drives.Load.Add(ctx, time.Now(), len(p.streams))
+			defer p.Drives.Load.Add(ctx, time.Now(), 1/float64(len(p.streams)))
 			return shard.AppendChecked(ctx, w, s.bufOf(i), s.region(i), s.crcs[i])
 		})
 		if p.narrow && !s.isLast() && len(st.in) == 0 {
