@@ -2,6 +2,8 @@ package condition
 
 import (
 	"fmt"
+	"regexp"
+	"strings"
 
 	"objstore/admin"
 	"objstore/cluster"
@@ -75,10 +77,34 @@ func (a *advisor) rackNotices() []finding {
 	}
 	rack, need := a.vitalRack(len(racks))
 	if rack == "" {
-		return nil
+		return lookalikeNotices(racks)
 	}
 	return []finding{notice(admin.KindUnderprotected, "racks", "reads do not survive the loss of rack "+rack,
 		say("%s. If this lasts after rebalancing, add nodes outside rack %s.", need, rack))}
+}
+
+// labelWord matches a word of a label, or a number without its leading zeros.
+var labelWord = regexp.MustCompile(`[a-z]+|[1-9][0-9]*|0\b`)
+
+// lookalikeNotices reports two labels such as rack1 and Rack-01. If they name one rack, it gets the
+// shards of two, and the cluster survives less than status says.
+func lookalikeNotices(racks map[string][]string) []finding {
+	seen := map[string]string{}
+	for _, label := range sortedKeys(racks) {
+		words := strings.Join(labelWord.FindAllString(strings.ToLower(strings.ReplaceAll(label, "_", "-")), -1), " ")
+		common, found := seen[words]
+		if !found {
+			seen[words] = label
+			continue
+		}
+		if len(racks[label]) > len(racks[common]) {
+			label, common = common, label
+		}
+		return []finding{notice(admin.KindUnderprotected, "racks",
+			fmt.Sprintf("the labels %s and %s look alike, but count as two racks", label, common),
+			say("To correct that, %s. Use %s for the same rack, or a distinct label for another.", labelFix(racks[label]), common))}
+	}
+	return nil
 }
 
 // vitalRack returns a rack that reads will need even after the unfinished moves, and the rule that

@@ -62,3 +62,16 @@ func TestStatusSaysWhetherReadsAndWritesSurviveARack(t *testing.T) {
 	s.voteOn(1, 2, 3, 4, 7)
 	s.expectStatus("reads do not survive the loss of rack r0", "Metadata needs", "4+2 survive the loss of any 1 rack")
 }
+
+func TestStatusNamesALabelThatLooksLikeAnother(t *testing.T) {
+	s := inRacks(t, format.Newest, 3)
+	s.join("r1", 1)
+	for label, alike := range map[string]bool{"R1": true, "r-01": true, "r_1": true, "r1": false, "r10": false, "r0_1": false} {
+		s.apply(cluster.Command{Op: cluster.OpSetRack, Node: &cluster.Node{ID: 7, Rack: label}})
+		if alike {
+			s.expectStatus("the labels "+label+" and r1 look alike", "set OBJ_RACK on node n7")
+		} else {
+			s.expectStatus("No action needed")
+		}
+	}
+}
