@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -147,4 +148,38 @@ func testSetAside(t *testing.T, fault slowFault, ext4 bool) {
 	c.awaitHealthy()
 	others[0].crash() // reads now depend on the shards that were not awaited
 	l.verify(c.running()...)
+}
+
+func TestARebuildLeavesItsSlowTargetAndLosesNoShard(t *testing.T) {
+	testcluster.Soak(t)
+	if !testcluster.Isolate(t) {
+		return
+	}
+	tempDirsInMemory(t)
+	c := startLAN(t, lanOptions{nodes: 4, drives: 3, driveBytes: 512 << 20, ext4: true,
+		env: []string{"OBJ_META_GROUPS=2", "OBJ_MOVE_RATE_BYTES=1"}}) // the rebuild must last
+	l, bad := c.newLedger(2), c.all[1]
+	c.addVersions(l, 200)
+	info := c.awaitStatus(c.all[0], "an answer", func(*admin.Info) bool { return true })
+	drive := func(i int) uint32 {
+		return info.Drives[slices.IndexFunc(info.Drives, func(d admin.DriveInfo) bool { return d.Path == bad.Data[i] })].ID
+	}
+	c.run("admin", "drive", "fence", fmt.Sprint(drive(2)), "--dir", c.dir)
+	c.awaitMoves("the rebuild", hasStartedMoves)
+	epoch := c.awaitStatus(c.all[0], "an answer", func(*admin.Info) bool { return true }).MapEpoch
+
+	stop, end := l.load(c.running(bad)...), c.slowDrive(bad.Data[1])
+	c.awaitFinding(c.all[0], admin.KindSlow, fmt.Sprint("drive ", drive(1)))
+	stop()
+	waitUnlessDone(t.Context(), time.Minute) // the leader waits that long
+	c.awaitStatus(c.all[0], "other targets", func(info *admin.Info) bool { return info.MapEpoch > epoch })
+	end()
+	c.restart(bad, fastMoves)
+	c.awaitMoves("the end of all moves", isIdle)
+	for _, v := range l.acknowledged()[:20] { // these reads then need their shard on the rebuilt node
+		if !c.damageAround(v, bad.Name) {
+			t.Errorf("%s has no shard on %s", v.key, bad.Name)
+		}
+	}
+	l.verify(c.all[0])
 }

@@ -259,3 +259,13 @@ func TestRepairsKeepToTheOperatorsCap(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyANodeWithPartOfAStreamReadsFewerSourcesAtOnce(t *testing.T) {
+	for load, want := range map[float64]int{0: 8, 0.75: 2, 3: 8} {
+		p := newPacer(Config{Concurrency: 16, MoveRate: noCap}, func() float64 { return load })
+		p.least = 0.25
+		if got := min(p.readsAtOnce(8), 8); got != want {
+			t.Errorf("load %v: %d reads, want %d", load, got, want)
+		}
+	}
+}

@@ -13,7 +13,7 @@ func TestARebuildReadsEachMiBOnceFromKShardsByRDMA(t *testing.T) {
 	testcluster.Soak(t)
 	const nodes, objects, shardBytes, k = 13, 250, 2 << 20, 8
 	c := start(t, nodes, "OBJ_RDMA_INTERNODE=on", "OBJ_REBUILD_AFTER=5s", "GOMAXPROCS=1", "OBJ_PUT_GRACE=10s",
-		"OBJ_DRIVE_SEGMENT_BYTES=16MiB", benchprobe.NoScrub)
+		"OBJ_RDMA_TRAFFIC_CLASS=104", "OBJ_RDMA_POOL_BYTES=256MiB", "OBJ_DRIVE_SEGMENT_BYTES=16MiB", benchprobe.NoScrub)
 	c.bucket(c.client(0, nil), "bucket")
 	body := random(seed(t), k*shardBytes)
 	for i := range objects {

@@ -49,7 +49,7 @@ func TestAGatewaySharesItsLoadWithTheOtherNodesUntilItEnds(t *testing.T) {
 				began := time.Now()
 				time.Sleep(2 * time.Millisecond)
 				for range 8 * 3 {
-					meters[0].Add(ctx, began, 3)
+					meters[0].Add(ctx, began, 1.0/3)
 				}
 			}
 			check(c.own, c.another)

@@ -29,6 +29,7 @@ type rebuilding struct {
 	want     []byte        // of shard 0
 	reported atomic.Uint32 // a bit for each shard that OnDamage has named
 	between  func(context.Context) error
+	maxReads func() int
 }
 
 func newRebuilding(t *testing.T, shardBytes int) *rebuilding {
@@ -68,6 +69,7 @@ func (s *rebuilding) run(ctx context.Context) (*read.Rebuild, error) {
 	r := &read.Rebuild{
 		Copy:   blob.Copy{Blob: s.b, Spec: spec, To: s.Mem(s.b, 0), Timeout: time.Second},
 		Drives: s.Drives, Pool: read.NewRebuildPool(s.Pool), CallTimeout: time.Second, Between: s.between,
+		MaxReads: s.maxReads,
 		OnDamage: func(i uint8) { s.reported.Or(1 << i) },
 	}
 	return r, r.Run(ctx)
@@ -104,6 +106,22 @@ func TestARebuiltMiBTakesOneReadOfEachSource(t *testing.T) {
 			t.Errorf("%d reads for %d MiB at 8+4", reads, mib)
 		}
 	})
+}
+
+func TestARebuildReadsFewSourcesAtOnceUnlessTheyAreSlow(t *testing.T) {
+	for _, c := range []struct{ reads, eachMS, wantMS int }{{8, 10, 10}, {2, 10, 40}, {1, 900, 1150}} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newRebuildingAt(t, erasure.Profile{K: 8, M: 4}, shard.BlockSize)
+			s.drop(0)
+			s.maxReads = func() int { return c.reads }
+			s.Nodes.SetFault(shardtest.Delay(time.Duration(c.eachMS)*time.Millisecond, shardtest.OpRead))
+			began := time.Now()
+			s.expectRebuilt()
+			if took := time.Since(began); took.Milliseconds() != int64(c.wantMS) {
+				t.Errorf("%+v: took %s", c, took)
+			}
+		})
+	}
 }
 
 func TestAShardIsLostOnlyWhenTheDrivesSaySo(t *testing.T) {
