@@ -166,13 +166,19 @@ func TestARebuildLeavesItsSlowTargetAndLosesNoShard(t *testing.T) {
 	}
 	c.run("admin", "drive", "fence", fmt.Sprint(drive(2)), "--dir", c.dir)
 	c.awaitMoves("the rebuild", hasStartedMoves)
-	epoch := c.awaitStatus(c.all[0], "an answer", func(*admin.Info) bool { return true }).MapEpoch
+	plans := func() (n int) {
+		for _, m := range c.all {
+			n += strings.Count(m.server.Process.Output(), "map[rebuild:")
+		}
+		return n
+	}
 
 	stop, end := l.load(c.running(bad)...), c.slowDrive(bad.Data[1])
 	c.awaitFinding(c.all[0], admin.KindSlow, fmt.Sprint("drive ", drive(1)))
 	stop()
+	before := plans()
 	waitUnlessDone(t.Context(), time.Minute) // the leader waits that long
-	c.awaitStatus(c.all[0], "other targets", func(info *admin.Info) bool { return info.MapEpoch > epoch })
+	c.awaitStatus(c.all[0], "other targets", func(*admin.Info) bool { return plans() > before })
 	end()
 	c.restart(bad, fastMoves)
 	c.awaitMoves("the end of all moves", isIdle)

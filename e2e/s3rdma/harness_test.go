@@ -107,6 +107,9 @@ func start(t *testing.T, n int, env ...string) *cluster {
 func startEach(t *testing.T, n int, env func(i int) []string) *cluster {
 	t.Helper()
 	c := &cluster{t: t, fabric: double.Need(t), dir: t.TempDir(), bin: testcluster.MustBinary(t)}
+	if n >= 10 {
+		c.offset = 20 // past the clients' addresses
+	}
 	c.network(n)
 	c.startNodes(n, env)
 	return c
@@ -168,7 +171,7 @@ func (c *cluster) network(n int) {
 		{"ip", "link", "set", "clients", "up"}, c.inside("ip", "link", "set", "lo", "up"), c.inside("ip", "link", "set", "servers", "up"),
 	}
 	for i := range n {
-		steps = append(steps, c.inside("ip", "addr", "add", fmt.Sprintf("10.77.0.%d/24", i+1), "dev", "servers"))
+		steps = append(steps, c.inside("ip", "addr", "add", c.address(i)+"/24", "dev", "servers"))
 	}
 	for _, s := range steps {
 		if out, err := exec.Command(s[0], s[1:]...).CombinedOutput(); err != nil {

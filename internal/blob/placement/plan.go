@@ -162,8 +162,9 @@ func (p *planner) sumExcess() {
 }
 
 func (p *planner) plan() Result {
+	p.markSlowTargets()
 	p.evacuate()
-	p.bypassSlowTargets()
+	p.eachRebuild(p.bypassSlowTarget)
 	if p.in.Balance {
 		p.balance(p.sets)
 	}

@@ -5,41 +5,52 @@ import "objstore/cluster"
 // A rebuild ends with its slowest target, and the shards that wait for one slow drive take up the
 // streams of its whole node. Such rebuilds therefore get another target.
 //
-// A target may also seem slow because it is busy. The invariant is that a wrong verdict costs little:
-// a slot changes its target at most once, most targets keep their slots, and protection does not fall.
+// A target may also seem slow because it is busy. The invariant is that a wrong verdict at most repeats
+// a slot's work once: only its first target is bypassed, and protection does not fall.
 
-// slowShare is the largest part of the targets, one in so many, that is bypassed.
+// slowShare is the largest part of a slot's possible targets, one in so many, that is bypassed.
+// The rest could not do the work of more.
 const slowShare = 3
 
-// bypassSlowTargets redirects the unfinished rebuilds to Input.Slow, and sets drive.bypassed.
-func (p *planner) bypassSlowTargets() {
+// markSlowTargets sets drive.slow and drive.bypassed.
+func (p *planner) markSlowTargets() {
 	if !p.safeGrowth() {
 		return
 	}
-	targets, slow := map[*drive]bool{}, map[*drive]bool{}
-	p.eachRebuild(func(_ *cluster.PG, m cluster.Move, to *drive) {
-		targets[to] = true
-		if p.in.Slow[to.ID] {
-			slow[to] = true
-		}
+	for _, d := range p.drives {
+		d.slow = p.in.Slow[d.ID]
+	}
+	p.eachRebuild(func(_ *cluster.PG, m cluster.Move, _ *drive) {
 		for _, id := range m.Sources[1:] {
 			p.byID[id].bypassed = true
 		}
 	})
-	if len(slow) > max(len(targets)/slowShare, 1) {
+}
+
+// bypassSlowTarget redirects a rebuild whose target is slow.
+func (p *planner) bypassSlowTarget(pg *cluster.PG, m cluster.Move, to *drive) {
+	if !to.slow || len(m.Sources) > 1 {
 		return
 	}
-	p.eachRebuild(func(pg *cluster.PG, m cluster.Move, to *drive) {
-		if !slow[to] || len(m.Sources) > 1 {
-			return
+	slot, l := int(m.Slot), p.setOf[pg.ID].limits
+	prompt := func(d *drive) bool { return !d.slow && !d.bypassed }
+	possible, slow := 0, 0
+	for _, d := range p.drives {
+		if d.available() && p.fits(pg, slot, d, l) {
+			possible++
+			if !prompt(d) {
+				slow++
+			}
 		}
-		slot := int(m.Slot)
-		allows := func(d *drive) bool { return !p.in.Slow[d.ID] && !d.bypassed && !p.weakens(pg, slot, d) }
-		if other, _ := p.target(pg, slot, to.in[levelDrive], p.setOf[pg.ID].limits, allows); other != nil {
-			p.move(pg, slot, other, m.Reason)
-			to.bypassed = true
-		}
-	})
+	}
+	if slow > max(possible/slowShare, 1) {
+		return
+	}
+	allows := func(d *drive) bool { return prompt(d) && !p.weakens(pg, slot, d) }
+	if other, _ := p.target(pg, slot, to.in[levelDrive], l, allows); other != nil {
+		p.move(pg, slot, other, m.Reason)
+		to.bypassed = true
+	}
 }
 
 // eachRebuild calls f for the rebuilds that had started before this plan, and that it has not changed.
@@ -47,7 +58,7 @@ func (p *planner) eachRebuild(f func(pg *cluster.PG, m cluster.Move, to *drive))
 	for i := range p.pgs {
 		pg := &p.pgs[i]
 		for _, m := range pg.Moves {
-			if m.Epoch != 0 && m.Reason == cluster.MoveRebuild {
+			if m.Epoch != 0 && p.in.View.Rebuilds(&m) {
 				f(pg, m, p.byID[pg.Drives[m.Slot]])
 			}
 		}

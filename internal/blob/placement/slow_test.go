@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"slices"
 	"testing"
 
 	"objstore/cluster"
@@ -68,6 +69,35 @@ func TestSlowTargetsStayIfTheyAreManyOrTheUpgradeIsNotFinalized(t *testing.T) {
 	for level, slow := range map[uint32][]ident.Drive{format.Newest: {2, 3, 4}, format.SafeGrowth - 1: {2}} {
 		if moves := rebuilding(t, level).planWithSlow(slow...); len(moves) > 0 {
 			t.Errorf("level %d, slow drives %v: %d moves", level, slow, len(moves))
+		}
+	}
+}
+
+func TestASlowNodeIsBypassedAlsoWhenItIsTheLastTarget(t *testing.T) {
+	c := inRacks(t, format.Newest, profile(8, 4), 3, 24, 2)
+	survived, slow := c.survives(), c.drivesOf(4)
+	c.setOut(true, c.drivesOf(1)...)
+	moves := c.plan().Moves
+	toSlow := func(m Move) bool { return slices.Contains(slow, m.To) }
+	c.start(slices.DeleteFunc(slices.Clone(moves), toSlow))
+	c.finish(all)
+	c.start(slices.DeleteFunc(moves, func(m Move) bool { return !toSlow(m) }))
+	before := len(c.movesTo(slow[0]))
+	c.start(c.planWithSlow(slow...))
+	if n := len(c.movesTo(slow[0])); before == 0 || n > 0 || c.survives() != survived {
+		t.Fatalf("%d of %d moves stay; survives %v, was %v", n, before, c.survives(), survived)
+	}
+}
+
+func TestADrainBypassesASlowTargetOnceItsSourceIsDead(t *testing.T) {
+	c := uniform(t, profile(2, 2), 4, 3)
+	c.setMode(cluster.ModeDrain, 1)
+	c.start(c.plan().Moves)
+	for _, dead := range []bool{false, true} {
+		c.setOut(dead, 1)
+		c.start(c.planWithSlow(2))
+		if n := len(c.movesTo(2)); (n == 0) != dead {
+			t.Errorf("dead %t: %d moves to the slow drive", dead, n)
 		}
 	}
 }

@@ -33,6 +33,7 @@ type drive struct {
 	weight float64            // in (0, 1]
 
 	working  bool
+	slow     bool
 	bypassed bool // an unfinished rebuild was taken off it; balancing would undo that
 	space    Space
 	incoming float64 // bytes that unfinished and planned moves bring in all

@@ -83,15 +83,15 @@ func (a *advisor) rackNotices() []finding {
 		say("%s. If this lasts after rebalancing, add nodes outside rack %s.", need, rack))}
 }
 
-// labelWord matches a word of a label, or a number without its leading zeros.
-var labelWord = regexp.MustCompile(`[a-z]+|[1-9][0-9]*|0\b`)
+// labelWord captures a word of a label, or a number without its leading zeros.
+var labelWord = regexp.MustCompile(`[-_.]*(?:([a-z]+)|0*([0-9]+))[-_.]*`)
 
 // lookalikeNotices reports two labels such as rack1 and Rack-01. If they name one rack, it gets the
 // shards of two, and the cluster survives less than status says.
 func lookalikeNotices(racks map[string][]string) []finding {
 	seen := map[string]string{}
 	for _, label := range sortedKeys(racks) {
-		words := strings.Join(labelWord.FindAllString(strings.ToLower(strings.ReplaceAll(label, "_", "-")), -1), " ")
+		words := labelWord.ReplaceAllString(strings.ToLower(label), "$1$2 ")
 		common, found := seen[words]
 		if !found {
 			seen[words] = label
