@@ -24,8 +24,8 @@ const (
 	driveRead, driveWrite = 6e9, 3e9
 	portRate              = 0.8 * 100e9
 
-	rebuildCPU   = 25.0 / (1 << 30)  // seconds per byte
-	checkCPU     = 1.0 / (1 << 30)   // seconds per byte
+	rebuildCPU   = 15.0 / (1 << 30)  // seconds per byte
+	checkCPU     = 0.55 / (1 << 30)  // seconds per byte
 	rebuildWait  = 0.003 / (1 << 20) // seconds per byte, for drives and the network
 	checkWait    = 0.001 / (1 << 20)
 	checkStreams = 8
