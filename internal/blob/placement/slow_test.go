@@ -101,3 +101,16 @@ func TestADrainBypassesASlowTargetOnceItsSourceIsDead(t *testing.T) {
 		}
 	}
 }
+
+func TestASlowTargetStaysIfEveryOtherProtectsLess(t *testing.T) {
+	c := inRacks(t, format.Newest, profile(3, 3), 5, 6, 2) // 2+1+1+1+1 shards survive two racks
+	c.setRack(c.addNode(equal(2)...), 1)
+	c.converge()
+	survived, drives := c.survives(), c.drivesOf(3)
+	c.setOut(true, drives[0])
+	c.start(c.plan().Moves)
+	c.start(c.planWithSlow(drives[1]))
+	if c.survives() != survived {
+		t.Fatalf("survives %v, was %v", c.survives(), survived)
+	}
+}
