@@ -19,8 +19,9 @@ func TestWaitingForDrivesIsClientLoad(t *testing.T) {
 		entries, bodies := h.PutMany(4, 20<<10)
 		small, large := make([]byte, 20<<10), make([]byte, 9<<20)
 		h.Put("key", small)
+		const delay = 240 * time.Millisecond // four end within each second, whichever way a tie goes
 		for node := range ident.Node(4) {
-			h.Nodes.Node(node + 1).SetFault(shardtest.Delay(250*time.Millisecond, shardtest.OpRead, shardtest.OpAppend))
+			h.Nodes.Node(node + 1).SetFault(shardtest.Delay(delay, shardtest.OpRead, shardtest.OpAppend))
 		}
 		for name, request := range map[string]func(){
 			"small PUT": func() { h.Put("key", small) },
