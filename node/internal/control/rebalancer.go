@@ -168,7 +168,8 @@ func (r *Rebalancer) slowDrives(v *cluster.View, now time.Time) map[ident.Drive]
 	if r.node.deps.Slow == nil {
 		return nil
 	}
-	list, aside, slow := r.node.deps.Slow(), map[ident.Drive]time.Time{}, map[ident.Drive]bool{}
+	list := r.node.deps.Slow()
+	aside, slow := map[ident.Drive]time.Time{}, map[ident.Drive]bool{}
 	for id, d := range v.Drives {
 		if !outlier.Covers(list, d.Node, id) {
 			continue
