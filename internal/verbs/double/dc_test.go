@@ -17,7 +17,8 @@ const testKey = 0xffeeddcc
 func TestMain(m *testing.M) {
 	os.Exit(Main(m, "mlx5_0@10.77.0.1,mlx5_1@10.77.0.2,mlx5_2@10.77.0.3/1024,rxe0@10.77.0.4,"+
 		"dual@10.1.0.1%lo+fd00::1/numa=1/rate=400,dual:2@10.2.0.1,bare@/down/nodc,"+
-		"ib0@/lid=5/pkeys=0x7fff+0x8012,ib1@/lid=6/pkeys=0x7fff+0x0012+0xffff,ib2@/lid=7/grh"))
+		"ib0@/lid=5/pkeys=0x7fff+0x8012,ib1@/lid=6/pkeys=0x7fff+0x0012+0xffff,ib2@/lid=7/grh,"+
+		"far0@/lid=5/fabric=1,far1@/lid=6/fabric=1,connectx@10.77.0.5/firmware"))
 }
 
 func must[T any](v T, err error) func(testing.TB) T {

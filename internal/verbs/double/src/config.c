@@ -49,12 +49,21 @@ static void parse_rate(struct port *port, const char *text)
 	reject(text, "a rate of 10, 25, 40, 50, 100, 200 or 400");
 }
 
-static uint8_t parse_mtu(const char *text)
+/* Returns an enum ibv_mtu, or 0 if there is none of that size. */
+uint8_t mtu_code(uint64_t bytes)
 {
 	for (int code = IBV_MTU_256; code <= IBV_MTU_4096; code++)
-		if (parse_number(text, 4096) == 128u << code)
+		if (bytes == 128u << code)
 			return code;
-	reject(text, "an MTU of 256, 512, 1024, 2048 or 4096");
+	return 0;
+}
+
+static uint8_t parse_mtu(const char *text)
+{
+	uint8_t code = mtu_code(parse_number(text, 4096));
+	if (!code)
+		reject(text, "an MTU of 256, 512, 1024, 2048 or 4096");
+	return code;
 }
 
 static void parse_pkeys(struct port *port, char *text)
@@ -77,6 +86,10 @@ static void parse_option(struct port *port, char *value)
 		port->no_dc = true;
 	else if (!strcmp(name, "grh"))
 		port->grh_required = true;
+	else if (!strcmp(name, "firmware"))
+		port->firmware = true;
+	else if (value && !strcmp(name, "fabric"))
+		port->fabric = parse_number(value, UINT16_MAX);
 	else if (value && !strcmp(name, "numa"))
 		port->numa_node = parse_number(value, INT_MAX);
 	else if (value && !strcmp(name, "rate"))
@@ -92,7 +105,7 @@ static void parse_option(struct port *port, char *value)
 	else if (value && !strcmp(name, "pkeys"))
 		parse_pkeys(port, value);
 	else
-		reject(name, "an MTU, down, nodc, grh, numa=, rate=, limit=, delay=, lid=, prefix= or pkeys=");
+		reject(name, "an MTU, down, nodc, grh, firmware, fabric=, numa=, rate=, limit=, delay=, lid=, prefix= or pkeys=");
 }
 
 /* Each address gets two GIDs: RoCE v1 at an even index, RoCE v2 at the next. */
@@ -113,7 +126,7 @@ static void parse_address(struct port *port, char *text)
 static void parse_roce_addresses(struct port *port, char *text)
 {
 	port->grh_required = true;
-	port->gid_count = 2;
+	port->gid_count = LINK_LOCAL_GIDS;
 	while (text && *text)
 		parse_address(port, strsep(&text, "+"));
 
@@ -166,7 +179,7 @@ static struct port parse_port(char *text)
 	if (*addresses)
 		reject(addresses, "no address on an InfiniBand port");
 	port.infiniband = true;
-	port.gids[0].global.interface_id = htobe64(GUID_BASE + port.lid);
+	port.gids[0].global.interface_id = htobe64(GUID_BASE + ((uint64_t)port.fabric << 16) + port.lid);
 	port.gid_count = 1;
 	return port;
 }

@@ -42,6 +42,7 @@ enum {
 	MASK_24 = 0xffffff,    /* queue numbers, PSNs and CQ counters have 24 bits */
 	MAX_PORTS = 32,        /* per process, over all devices */
 	MAX_GIDS = 16,
+	LINK_LOCAL_GIDS = 2, /* at the start of a RoCE port's table */
 	MAX_PKEYS = 8,
 	MAX_READS = 16,
 	MAX_CQE = (1 << 22) - 1,
@@ -62,11 +63,14 @@ struct port {
 	int numa_node;
 	bool no_dc, infiniband, grh_required;
 	bool down, blackhole;
+	bool firmware;             /* its QPs retry for as long as a ConnectX does */
+	uint16_t fabric;           /* it reaches only ports with the same number */
 	const char *rate;          /* as sysfs shows it */
 	uint8_t mtu, width, speed; /* encoded as in struct ibv_port_attr */
 	uint16_t lid;
 	uint32_t limit_mbps, delay_ns, link; /* see link.c; link 0 has no limit */
 	int gid_count, pkey_count;
+	int gid_shift; /* empty entries between the link-local GIDs and the addresses; gid_count includes them */
 	union ibv_gid gids[MAX_GIDS];
 	char netdevs[MAX_GIDS][IF_NAMESIZE];
 	uint16_t pkeys[MAX_PKEYS];
@@ -235,6 +239,7 @@ static inline uint32_t read_doorbell(uint64_t record, int word)
 extern struct port configured_ports[MAX_PORTS];
 extern int port_count, device_count;
 void parse_ports(const char *description);
+uint8_t mtu_code(uint64_t bytes);
 int port_index(int device, int number);
 
 /* sysfs.c */
@@ -325,6 +330,7 @@ int respond(struct object *requester, const struct scatter_list *local);
 bool receive_queue_step(struct object *qp);
 
 /* route.c */
+int gid_version(const struct port *port, int index);
 bool path_valid(const struct port *port, const struct ib_uverbs_qp_dest *path);
 bool path_leads_to(const struct ib_uverbs_qp_dest *path, const struct port *port);
 int resolve_neighbour(const struct port *port, const struct ib_uverbs_qp_dest *path);

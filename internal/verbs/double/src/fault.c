@@ -77,6 +77,28 @@ struct request_faults faults_for_request(const struct port *port, const struct r
 	return out;
 }
 
+static void shift_gids(struct port *port, const struct port *configured, uint64_t shift)
+{
+	if (shift > (uint64_t)(MAX_GIDS - configured->gid_count))
+		die("the fault gidshift moves an address of %s beyond its %d GIDs", port->device_name, MAX_GIDS);
+	port->gid_shift = shift;
+	port->gid_count = configured->gid_count + shift;
+	for (int i = LINK_LOCAL_GIDS; i < MAX_GIDS; i++) {
+		bool used = gid_version(port, i);
+		port->gids[i] = used ? configured->gids[i - shift] : (union ibv_gid){0};
+		strcpy(port->netdevs[i], used ? configured->netdevs[i - shift] : "");
+	}
+}
+
+static uint8_t active_mtu(const struct port *configured)
+{
+	uint64_t bytes = 128u << configured->mtu;
+	fault_active("mtu", configured, &bytes);
+	if (!mtu_code(bytes))
+		die("the fault mtu needs 256, 512, 1024, 2048 or 4096 as its value");
+	return mtu_code(bytes);
+}
+
 /* Applies the faults to a port, then raises an event for each change. */
 static void update_port(struct port *port, const struct port *configured, bool first_time)
 {
@@ -86,21 +108,26 @@ static void update_port(struct port *port, const struct port *configured, bool f
 	if (port->infiniband) {
 		fault_active("lid", port, &lid);
 		fault_active("prefix", port, &prefix);
+	} else {
+		uint64_t shift = 0;
+		fault_active("gidshift", port, &shift);
+		shift_gids(port, configured, shift);
 	}
+	port->mtu = active_mtu(configured);
 	port->lid = lid;
 	port->gids[0].global.subnet_prefix = htobe64(prefix);
 	port->down = configured->down || fault_active("down", port, NULL);
 	port->blackhole = fault_active("blackhole", port, NULL);
 
-	bool new_prefix = htobe64(prefix) != before.gids[0].global.subnet_prefix;
-	bool changed = new_prefix || port->down != before.down || port->lid != before.lid;
+	bool new_gids = memcmp(port->gids, before.gids, sizeof port->gids);
+	bool changed = new_gids || port->down != before.down || port->lid != before.lid;
 	if (first_time || changed) /* an earlier process may have left its state in sysfs */
 		sysfs_update(port);
 	if (port->down != before.down)
 		raise_port_event(port, port->down ? IBV_EVENT_PORT_ERR : IBV_EVENT_PORT_ACTIVE);
 	if (port->lid != before.lid)
 		raise_port_event(port, IBV_EVENT_LID_CHANGE);
-	if (new_prefix)
+	if (new_gids)
 		raise_port_event(port, IBV_EVENT_GID_CHANGE);
 }
 
@@ -108,7 +135,7 @@ static bool known_kind(const char *kind)
 {
 	static const char *const kinds[] = {"delay", "linger", "error", "drop", "lose", "noroute", "fatal",     "nopin",
 					    "gone",  "held",   "pause", "down", "lid",  "prefix",  "blackhole", "nounpin", "late",
-					    "freeze", "samekey"};
+					    "freeze", "samekey", "mtu", "gidshift"};
 	for (size_t i = 0; i < LENGTH(kinds); i++)
 		if (!strcmp(kind, kinds[i]))
 			return true;

@@ -166,10 +166,13 @@ int modify_qp(const struct command *command)
 	int from = qp->state;
 	int to = in->attr_mask & IBV_QP_STATE ? in->qp_state : from;
 	int port = in->attr_mask & IBV_QP_PORT ? port_index(command->context->file.device, in->port_num) : qp->port;
-	if (port < 0 || !transition_valid(qp, to, in->attr_mask) || !attributes_valid(&self->ports[port], in)) {
+	bool valid_now = port >= 0 && attributes_valid(&self->ports[port], in);
+	if (port < 0 || !transition_valid(qp, to, in->attr_mask) || (!valid_now && !attributes_valid(&configured_ports[port], in))) {
 		report_violation("QP %#x: invalid transition from state %d to %d with attribute mask %#x", object->id, from, to, in->attr_mask);
 		return EINVAL;
 	}
+	if (!valid_now)
+		return EINVAL; /* no violation: a fault has changed the port, which the program may not know yet */
 	if (qp->transport == RC && in->attr_mask & IBV_QP_AV) {
 		int error = resolve_neighbour(&self->ports[port], &in->dest);
 		if (error)

@@ -6,6 +6,7 @@ enum {
 	SEGMENT_BYTES = sizeof(struct mlx5_wqe_data_seg),
 	SEGMENTS_PER_BLOCK = MLX5_SEND_WQE_BB / SEGMENT_BYTES,
 	RNR_RETRY_FOREVER = 7,
+	FIRMWARE_MIN_TIMEOUT = 16,
 };
 
 static unsigned block_count(const struct request *request)
@@ -137,9 +138,13 @@ static int transmit(struct object *object)
 	return respond(object, &local);
 }
 
-/* Returns how long the adapter retries before it reports a status. The ACK timeout is 4.096 us * 2^timeout. */
-static uint64_t retry_budget_ns(const struct qp *qp, int status)
+/* Returns how long the adapter retries before it reports a status. The ACK timeout is 4.096 us * 2^timeout.
+ * ConnectX firmware raises small codes, and waits twice the nominal time for each retry. */
+static uint64_t retry_budget_ns(const struct object *object, int status)
 {
+	const struct qp *qp = &object->qp;
+	if (status == IBV_WC_RETRY_EXC_ERR && qp->timeout && port_of(object)->firmware)
+		return (UINT64_C(8192) << MAX(qp->timeout, FIRMWARE_MIN_TIMEOUT)) * qp->retries;
 	if (status == IBV_WC_RETRY_EXC_ERR)
 		return qp->timeout ? (UINT64_C(4096) << qp->timeout) * (qp->retries + 1) : UINT64_MAX;
 	if (status == IBV_WC_RNR_RETRY_EXC_ERR)
@@ -168,7 +173,7 @@ static int execute(struct object *object, uint64_t now)
 		request->retrying_since_ns = 0;
 	else if (!request->retrying_since_ns)
 		request->retrying_since_ns = now;
-	return now - request->retrying_since_ns < retry_budget_ns(&object->qp, status) ? WAITING : status;
+	return now - request->retrying_since_ns < retry_budget_ns(object, status) ? WAITING : status;
 }
 
 /* On hardware, packets that are under way when a QP fails can land until the flush completion. `linger` models them. */

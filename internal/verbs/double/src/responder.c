@@ -111,6 +111,13 @@ static int copy_chunk(const struct object *requester, const struct scatter_list 
 	return request->moved < local->bytes ? IN_PROGRESS : IBV_WC_SUCCESS;
 }
 
+/* Reports whether a QP that was made before its port's MTU fell needs larger packets than the port carries. */
+static bool exceeds_port_mtu(const struct object *qp, size_t bytes)
+{
+	uint8_t mtu = port_of(qp)->mtu;
+	return qp->qp.mtu > mtu && bytes > 128u << mtu;
+}
+
 static int serve(struct object *object, const struct object *responder, const struct scatter_list *local)
 {
 	struct qp *requester = &object->qp;
@@ -147,7 +154,8 @@ int respond(struct object *requester, const struct scatter_list *local)
 	struct object responder;
 	int status = IBV_WC_RETRY_EXC_ERR;
 	dma_begin(peer);
-	if (process_alive(peer) && object_snapshot(QP, request->target, &responder) && reaches(requester, &responder)) {
+	if (process_alive(peer) && object_snapshot(QP, request->target, &responder) && reaches(requester, &responder) &&
+	    !exceeds_port_mtu(requester, local->bytes) && !exceeds_port_mtu(&responder, local->bytes)) {
 		request->responder_pid = peer->pid;
 		request->responder = endpoint_of(&responder, &responder.qp.path);
 		status = serve(requester, &responder, local);

@@ -8,11 +8,22 @@ const struct port *port_of(const struct object *qp)
 	return &owner_of(qp->id)->ports[qp->qp.port];
 }
 
+/* Returns the RoCE version of an entry of the GID table, 1 on InfiniBand, and 0 if the entry is empty. */
+int gid_version(const struct port *port, int index)
+{
+	if (index >= port->gid_count)
+		return 0;
+	if (index < LINK_LOCAL_GIDS)
+		return 1 + index;
+	index -= port->gid_shift;
+	return index < LINK_LOCAL_GIDS ? 0 : 1 + index % 2;
+}
+
 bool path_valid(const struct port *port, const struct ib_uverbs_qp_dest *path)
 {
 	if (path->port_num != port->number)
 		return false;
-	return path->is_global ? path->sgid_index < port->gid_count : !port->grh_required;
+	return path->is_global ? gid_version(port, path->sgid_index) != 0 : !port->grh_required;
 }
 
 bool path_leads_to(const struct ib_uverbs_qp_dest *path, const struct port *port)
@@ -51,7 +62,7 @@ int resolve_neighbour(const struct port *port, const struct ib_uverbs_qp_dest *p
 
 static bool ports_linked(const struct port *a, const struct port *b)
 {
-	return !a->down && !b->down && !a->blackhole && !b->blackhole && a->infiniband == b->infiniband;
+	return !a->down && !b->down && !a->blackhole && !b->blackhole && a->infiniband == b->infiniband && a->fabric == b->fabric;
 }
 
 static bool pkeys_match(uint16_t a, uint16_t b)
@@ -82,8 +93,8 @@ bool reaches(const struct object *requester, const struct object *responder)
 		return false;
 	if (!pkeys_match(from->pkeys[requester->qp.pkey_index], to->pkeys[target->pkey_index]))
 		return false;
-	if (!from->infiniband && request->path.sgid_index % 2 != target->path.sgid_index % 2)
-		return false; /* one side uses RoCE v1, the other v2 */
+	if (!from->infiniband && gid_version(from, request->path.sgid_index) != gid_version(to, target->path.sgid_index))
+		return false; /* one side uses RoCE v1 and the other v2, or the target's GID has moved */
 	if (requester->qp.transport == DCI)
 		return target->transport == DCT && target->dc_key == request->dc_key;
 	return target->transport == RC && target->receive_psn == requester->qp.send_psn && connected_to(requester, responder) &&

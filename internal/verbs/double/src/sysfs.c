@@ -14,6 +14,17 @@ static void make_parents(char *path)
 	}
 }
 
+static bool holds(const char *path, const char *value)
+{
+	char line[128];
+	FILE *file = fopen(path, "re");
+	if (!file)
+		return false;
+	bool equal = fscanf(file, "%127[^\n]", line) == 1 && !strcmp(line, value);
+	fclose(file);
+	return equal;
+}
+
 /* Writes one attribute. It is renamed into place because other processes may be reading or writing it. */
 __attribute__((format(printf, 2, 3))) static void put(const char *value, const char *path_format, ...)
 {
@@ -24,6 +35,8 @@ __attribute__((format(printf, 2, 3))) static void put(const char *value, const c
 	va_end(arguments);
 	snprintf(path, sizeof path, "%s/class/%s", sysfs_root, name);
 	snprintf(temporary, sizeof temporary, "%s/next.%d", sysfs_root, getpid());
+	if (holds(path, value))
+		return;
 	make_parents(path);
 	FILE *file = fopen(temporary, "we");
 	if (!file || fprintf(file, "%s\n", value) < 0 || fclose(file) || rename(temporary, path))
@@ -66,12 +79,6 @@ static void put_port(const struct port *port)
 	snprintf(dir, sizeof dir, "infiniband/%s/ports/%d", port->device_name, port->number);
 	put(port->infiniband ? "InfiniBand" : "Ethernet", "%s/link_layer", dir);
 	put(port->rate, "%s/rate", dir);
-	for (int i = 0; i < MAX_GIDS; i++) {
-		put(hex_groups(port->gids[i].raw, 16), "%s/gids/%d", dir, i);
-		put(i % 2 && !port->infiniband ? "RoCE v2" : "IB/RoCE v1", "%s/gid_attrs/types/%d", dir, i);
-		if (port->netdevs[i][0])
-			put(port->netdevs[i], "%s/gid_attrs/ndevs/%d", dir, i);
-	}
 	for (int i = 0; i < port->pkey_count; i++) {
 		snprintf(text, sizeof text, "0x%04x", port->pkeys[i]);
 		put(text, "%s/pkeys/%d", dir, i);
@@ -82,11 +89,17 @@ static void put_port(const struct port *port)
 /* Rewrites the attributes that faults can change. */
 void sysfs_update(const struct port *port)
 {
-	char lid[8];
+	char dir[64], lid[8];
+	snprintf(dir, sizeof dir, "infiniband/%s/ports/%d", port->device_name, port->number);
 	snprintf(lid, sizeof lid, "0x%x", port->lid);
-	put(lid, "infiniband/%s/ports/%d/lid", port->device_name, port->number);
-	put(hex_groups(port->gids[0].raw, 16), "infiniband/%s/ports/%d/gids/0", port->device_name, port->number);
-	put(port->down ? "1: DOWN" : "4: ACTIVE", "infiniband/%s/ports/%d/state", port->device_name, port->number);
+	put(lid, "%s/lid", dir);
+	for (int i = MAX_GIDS - 1; i >= 0; i--) {
+		put(gid_version(port, i) == 2 ? "RoCE v2" : "IB/RoCE v1", "%s/gid_attrs/types/%d", dir, i);
+		if (port->netdevs[i][0])
+			put(port->netdevs[i], "%s/gid_attrs/ndevs/%d", dir, i);
+		put(hex_groups(port->gids[i].raw, 16), "%s/gids/%d", dir, i);
+	}
+	put(port->down ? "1: DOWN" : "4: ACTIVE", "%s/state", dir);
 }
 
 void sysfs_create(void)
