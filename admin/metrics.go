@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"objstore/internal/edge/meter"
+	"objstore/internal/edge/portprobe"
 )
 
 // Metrics are the hooks that components call as they work. Every name begins with objstore_, units are seconds and
@@ -20,6 +21,7 @@ type Metrics struct {
 	s3In, s3Out *prometheus.CounterVec
 	inFlight    prometheus.Gauge
 	s3RDMA      *prometheus.CounterVec
+	portProbes  *prometheus.CounterVec
 	s3Entries   *prometheus.CounterVec
 	s3Repeated  *prometheus.CounterVec
 	s3RDMAFail  *prometheus.CounterVec
@@ -87,6 +89,7 @@ func NewMetrics(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 		s3Entries:   counter("s3_batch_entries_total", "Entries of answered batched GETs, by status.", "code"),
 		s3Repeated:  counter("s3_repeated_writes_total", "Writes that changed nothing and got the outcome of an earlier attempt with the same write ID.", "op"),
 		s3RDMAFail:  counter("s3_rdma_failures_total", "Failed RDMA transfers, by likely cause (docs/operations/s3-rdma.md#failed-transfers).", "cause"),
+		portProbes:  counter("s3_rdma_port_probes_total", "Tests of clients' RDMA ports, by outcome and reason. Those of ports on other fabrics fail.", "outcome", "reason"),
 		s3RDMA:      counter("s3_rdma_requests_total", "S3 requests that asked for RDMA, by outcome and reason.", "op", "outcome", "reason"),
 		shardBytes:  counter("shard_bytes_total", "Shard bytes moved, each counted once, at the gateway.", "transport", "op"),
 		shardOps:    counter("shard_ops_total", "Shard transfers, counted at the gateway.", "transport", "op"),
@@ -95,7 +98,7 @@ func NewMetrics(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 		wireRefused: counter("cluster_connections_refused_total", "Internode connections refused, by reason.", "reason"),
 		events:      counter("cluster_events_total", "Internal events of this node, by name, such as drive_fenced or ballast_released.", "event"),
 	}
-	all := []prometheus.Collector{m.s3Requests, m.s3Seconds, m.s3In, m.s3Out, m.inFlight, m.s3RDMA, m.s3RDMAFail, m.shardBytes, m.shardOps, m.shardTime, m.fallbacks,
+	all := []prometheus.Collector{m.s3Requests, m.s3Seconds, m.s3In, m.s3Out, m.inFlight, m.s3RDMA, m.portProbes, m.s3RDMAFail, m.shardBytes, m.shardOps, m.shardTime, m.fallbacks,
 		m.wireRefused, m.events, m.s3Entries, m.s3Repeated}
 	if runtime {
 		all = append(all, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -157,6 +160,10 @@ func (m *Metrics) S3BatchEntries(code, n int) {
 
 // S3RDMA counts one S3 request that asked for RDMA. The labels come from the code, never from a request.
 func (m *Metrics) S3RDMA(op, outcome, reason string) {
+	if op == portprobe.Op {
+		m.portProbes.WithLabelValues(outcome, reason).Inc()
+		return
+	}
 	m.s3RDMA.WithLabelValues(op, outcome, reason).Inc()
 	if outcome == "declined" || outcome == "denied" || outcome == "malformed" {
 		m.meter.Event(meter.Decline, reason, 1)

@@ -34,6 +34,7 @@
 //	unsupported.go                   the headers and parameters that get 501
 //	path.go                          bucket and key: the one parser for paths and copy sources
 //	rdma.go, connect.go              bodies that travel over RDMA, judged by s3/rdma; connections for that
+//	portprobe.go                     tests of a client's RDMA ports
 //	rdmarefusal.go                   responses to RDMA requests that are denied, declined, meet overload or fail
 //	body.go checksum.go crc.go       bodies: modes, digests, verdicts; x-amz-checksum-*; combining CRCs
 //	writeid.go                       writes that are safe to repeat; x-objstore-features

@@ -19,6 +19,7 @@ import (
 	"objstore/internal/base/hash/md5batch"
 	"objstore/internal/base/newcomers"
 	"objstore/internal/edge/forwarded"
+	"objstore/internal/edge/portprobe"
 	"objstore/internal/iam/bucketpin"
 	"objstore/internal/oerr"
 	"objstore/s3/apierr"
@@ -148,7 +149,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 	h.advertiseFeatures(w.Header())
 	path, raw := wirePath(r)
 	own := strings.HasPrefix(path, "/-/") && virtualBucket(r.Host, h.cfg.Domain) == ""
-	if own && path != rdma.ConnectPath {
+	if own && !isRDMASetup(path) {
 		h.serveHealth(w, r, path)
 		return
 	}
@@ -172,7 +173,9 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 	defer q.buffered.Release()
 	defer q.closeMD5()
 	run := q.run
-	if own {
+	if own && path == portprobe.Path {
+		run = q.probePort
+	} else if own {
 		run = q.connectRDMA
 	}
 	err := func() error {
@@ -323,6 +326,9 @@ func (q *request) log(status int, code string, in int64, d time.Duration) {
 	entryFailed := q.batch != nil && q.batch.fault != nil
 	if status >= 500 && status != http.StatusNotImplemented || aborted && code != apierr.RequestTimeout.String() || entryFailed {
 		lv = slog.LevelError
+	}
+	if q.rdma.declined && q.opName() == portprobe.Op { // a large job starts with thousands of them
+		lv = slog.LevelInfo
 	}
 	if !log.Enabled(context.Background(), lv) {
 		return

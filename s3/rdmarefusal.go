@@ -77,7 +77,7 @@ func (q *request) declineOverload(err error) error {
 // of a presigned URL have been taken from its query.
 func (q *request) asksForRDMA() bool {
 	path, query := wirePath(q.r)
-	return path == rdma.ConnectPath || rdma.Requested(q.r.Header) ||
+	return isRDMASetup(path) || rdma.Requested(q.r.Header) ||
 		strings.Contains(strings.ToLower(query), "x-amz-rdma-token=")
 }
 

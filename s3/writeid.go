@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"objstore/internal/edge/portprobe"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/object"
@@ -29,8 +30,8 @@ var (
 		return op.writes() && !repeatableWrites.includes(op)
 	}}
 
-	noFeatures     = []string{"none"}
-	writeIDFeature = []string{"write-id"}
+	// featureLists is indexed by two bits: write IDs, then port probes.
+	featureLists = [][]string{{"none"}, {"write-id"}, {portprobe.Feature}, {"write-id, " + portprobe.Feature}}
 )
 
 // WriteIDs is an optional extension of Objects, for an engine that never ignores the WriteID of a
@@ -50,11 +51,14 @@ type RepeatObserver interface {
 }
 
 func (h *Handler) advertiseFeatures(header http.Header) {
-	features := noFeatures
+	features := 0
 	if engine, ok := h.deps.Objects.(WriteIDs); ok && engine.HasWriteIDs() {
-		features = writeIDFeature
+		features |= 1
 	}
-	header[featuresHeader] = features
+	if h.rdma.Probes() {
+		features |= 2
+	}
+	header[featuresHeader] = featureLists[features]
 }
 
 // writeID returns the request's write ID, which is zero if it has none. Only the metadata leader

@@ -167,7 +167,7 @@ func TestWriteIDsFollowTheFormatLevel(t *testing.T) {
 			s.expectHeaders(s.send(t, s.request(t, "GET", target, nil)), featuresHeader, want)
 		}
 	}
-	advertises("none")
+	advertises("rdma-probe")
 	for _, method := range []string{"PUT", "DELETE"} {
 		if a := s.call("NotImplemented", method, "/bucket/key", "", withWriteID()...); !strings.Contains(a.element("Message"), "finalize") {
 			t.Errorf("%s does not name the fix: %s", method, a.body)
@@ -178,7 +178,7 @@ func TestWriteIDsFollowTheFormatLevel(t *testing.T) {
 	s.source.SetNext(&upgraded) // this node has not heard of it yet
 	id := withWriteID()
 	s.expectHeaders(s.call("(200)", "PUT", "/bucket/key", "", id...), id[0], id[1])
-	advertises("write-id")
+	advertises("write-id, rdma-probe")
 }
 
 func FuzzParseWriteID(f *testing.F) {

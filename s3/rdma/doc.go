@@ -15,6 +15,7 @@
 //	foreign.go      headers and tokens of other protocols
 //	connect.go      bodies of the request for a connection and its answer; the verdict on it
 //	path.go         traffic class, service level and GRH in the headers of that exchange
+//	probe.go        the body of a port probe; the verdict on it
 //	placement.go    the promise that makes direct placement safe, and its answer
 //	gate.go         the verdict on a request
 //	server.go       what a serving side implements

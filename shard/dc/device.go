@@ -37,6 +37,7 @@ type device struct {
 	epoch   atomic.Uint64 // grows when initiators have to be started anew
 	mender  sync.WaitGroup
 
+	probeTurns    *fair.Pool   // the initiators that port probes may hold; set by Start
 	inFlightBytes atomic.Int64 // of the port, at its last check
 }
 
@@ -83,6 +84,7 @@ func (d *device) Start(linkUp bool) error {
 		return errAllStuck
 	}
 	d.turns = fair.New(int64(len(d.all)))
+	d.probeTurns = fair.New(int64(max(len(d.all)/probeParts, 1)))
 	d.mender.Go(d.mend)
 	return nil
 }

@@ -21,6 +21,7 @@
 //	slotshare.go  one client's share of the staging memory
 //	lease.go      starting an Order on the best port; its client's share of the initiators
 //	pathprobe.go  testing a path that has failed, outside any request
+//	portprobe.go  testing a client's port, at its request
 //	order.go      Order as a reader and a writer of the window
 //	batch.go      one batch of work requests on a borrowed initiator
 //	dma.go        transfers to and from registered pool buffers, without staging

@@ -22,7 +22,8 @@ type Peer struct {
 	// Partition, if it is not zero, limits the ports to those in which LID names this peer.
 	Partition Partition
 
-	selfTest bool // the target is the port's own
+	selfTest  bool // the target is the port's own
+	portProbe bool // the client only asks whether its port answers
 }
 
 // Window is the part of a client's memory that a transfer may touch.
@@ -75,7 +76,7 @@ type counts struct {
 
 // countsFor returns the counters for traffic to a peer. Self-test traffic is counted nowhere.
 func (f *Fabric) countsFor(p Peer) *counts {
-	if p.selfTest {
+	if p.selfTest || p.portProbe {
 		return new(counts)
 	}
 	return &f.count

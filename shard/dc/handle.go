@@ -15,6 +15,7 @@ import (
 type handles struct {
 	on      *device
 	workers chan struct{}
+	probers chan struct{} // the workers of port probes
 	wg      sync.WaitGroup
 
 	mu struct {
@@ -50,9 +51,16 @@ type handle struct {
 }
 
 func newHandles(d *device) *handles {
-	h := &handles{on: d, workers: make(chan struct{}, handleWorkers)}
+	h := &handles{on: d, workers: make(chan struct{}, handleWorkers), probers: make(chan struct{}, probeResolvers)}
 	h.mu.peers = map[way]*peerHandles{}
 	return h
+}
+
+func (h *handles) workersFor(p Peer) chan struct{} {
+	if p.portProbe {
+		return h.probers
+	}
+	return h.workers
 }
 
 func wayOf(p Peer) way { return way{p.GID, p.LID, p.Global} }
@@ -66,10 +74,10 @@ func (h *handles) acquire(ctx context.Context, p Peer) (*handle, error) {
 		}
 		if hasWorker = ready == nil; hasWorker {
 			select {
-			case h.workers <- struct{}{}:
+			case h.workersFor(p) <- struct{}{}:
 				continue
 			case <-ctx.Done():
-				return nil, fmt.Errorf("%w: %d addresses are being resolved", ErrBusy, handleWorkers)
+				return nil, fmt.Errorf("%w: %d addresses are being resolved", ErrBusy, cap(h.workersFor(p)))
 			}
 		}
 		select {
@@ -85,7 +93,7 @@ func (h *handles) acquire(ctx context.Context, p Peer) (*handle, error) {
 func (h *handles) look(p Peer, hasWorker bool) (*handle, <-chan struct{}, error) {
 	defer func() {
 		if hasWorker {
-			<-h.workers
+			<-h.workersFor(p)
 		}
 	}()
 	w, now := wayOf(p), time.Now()
@@ -109,7 +117,7 @@ func (h *handles) look(p Peer, hasWorker bool) (*handle, <-chan struct{}, error)
 	if s.err != nil {
 		return nil, nil, s.err
 	}
-	if len(s.list) < handlesOfPeer && !s.making && (hasWorker || h.tryWorker()) {
+	if len(s.list) < handlesOfPeer && !s.making && (hasWorker || h.tryWorker(p)) {
 		hasWorker = false
 		h.makeLocked(s, p)
 	}
@@ -127,9 +135,9 @@ func (h *handles) look(p Peer, hasWorker bool) (*handle, <-chan struct{}, error)
 }
 
 // tryWorker reserves a worker if one is free.
-func (h *handles) tryWorker() bool {
+func (h *handles) tryWorker(p Peer) bool {
 	select {
-	case h.workers <- struct{}{}:
+	case h.workersFor(p) <- struct{}{}:
 		return true
 	default:
 		return false
@@ -140,7 +148,7 @@ func (h *handles) tryWorker() bool {
 func (h *handles) makeLocked(s *peerHandles, p Peer) {
 	s.making = true
 	h.wg.Go(func() {
-		defer func() { <-h.workers }()
+		defer func() { <-h.workersFor(p) }()
 		var ah *verbs.AH
 		path, err := h.on.path(p)
 		if err == nil {

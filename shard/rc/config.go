@@ -15,7 +15,7 @@ const (
 	sendDepth    = 8               // work requests of a connection that only stages: more than a transfer's slots
 	maxRdAtomic  = 128             // the largest power of two that the attribute holds
 	minRNRTimer  = 12              // 0.64 ms; nothing is received here, the attribute has to have a value
-	builders     = 8               // connections being made at once: a silent address blocks the kernel for a second
+	builders     = 32              // connections being made at once: a silent address blocks the kernel for a second
 	connectLimit = 3 * time.Second // for making one; the kernel's own end may come later, off the request's path
 	drainLimit   = time.Second     // for flushed completions of a queue pair in ERR
 	maxPause     = time.Minute     // between tries to destroy a queue pair, at most

@@ -20,6 +20,7 @@
 //	selftest.go  a port moves bytes to itself before it serves
 //	conn.go      one connection: made, used, ended
 //	path.go      which port a connection gets, and when it has to move
+//	portprobe.go testing a client's port, at its request
 //	transfer.go  Transfer as a reader and a writer of the window
 //	dma.go       transfers to and from pool buffers, without staging
 //	batch.go     one batch of work requests: posting, waiting, stopping

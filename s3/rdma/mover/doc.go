@@ -7,6 +7,7 @@
 //	penalty.go   back-off for clients that cause remote access errors
 //	server.go    Server: accepting a request
 //	connect.go   connections: making them, and tokens that name them
+//	probe.go     testing a client's port
 //	transfer.go  one transfer, and what its failure means
 //	dma.go       the same without staging
 //	direct.go    a GET whose body the nodes that hold it place themselves (shard/dc/direct)

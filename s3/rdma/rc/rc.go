@@ -50,6 +50,7 @@ type transfer interface {
 // link is what is used of a connection: a *rc.Conn, or a test's.
 type link interface {
 	begin(ctx context.Context, w dc.Window, began time.Time) (transfer, error)
+	Probe(ctx context.Context, w dc.Window) error
 	Retire(why error)
 	Ended() <-chan struct{}
 }

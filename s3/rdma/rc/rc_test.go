@@ -42,6 +42,8 @@ func (l *fakeLink) begin(context.Context, dc.Window, time.Time) (transfer, error
 	return fakeTransfer{l.err}, nil
 }
 
+func (l *fakeLink) Probe(context.Context, dc.Window) error { return nil }
+
 func (l *fakeLink) Retire(why error) {
 	l.once.Do(func() {
 		l.why = why

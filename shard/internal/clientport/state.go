@@ -106,6 +106,9 @@ func (s State) Self() Dest {
 	return Dest{GID: s.GIDs[0].GID, Global: true}
 }
 
+// ClassOf returns the class of one of the port's GIDs.
+func (s State) ClassOf(source verbs.GIDEntry) Class { return s.classes[source.Index] }
+
 // Path is the path from one of the port's GIDs to a client. A hop limit of 0 is the default.
 func (s State) Path(source verbs.GIDEntry, to Dest, hopLimit uint8) verbs.Path {
 	class := s.classes[source.Index]

@@ -17,6 +17,7 @@ import (
 	"objstore/internal/base/fair"
 	"objstore/internal/config"
 	"objstore/internal/edge/forwarded"
+	"objstore/internal/edge/portprobe"
 	"objstore/internal/iam"
 	"objstore/internal/iam/audit"
 	"objstore/object"
@@ -196,9 +197,11 @@ type s3Metrics struct{ m *admin.Metrics }
 
 // ObserveRequest implements s3.Metrics.
 func (s s3Metrics) ObserveRequest(op string, status int, code string, in, out int64, d time.Duration) {
-	if status == http.StatusServiceUnavailable && code == apierr.SlowDown.String() {
+	switch {
+	case op == portprobe.Op: // most of them fail, so they would distort error rates and latencies
+	case status == http.StatusServiceUnavailable && code == apierr.SlowDown.String():
 		s.m.S3SlowDown(op, in, out, d)
-	} else {
+	default:
 		s.m.S3(op, status, in, out, d)
 	}
 	s.m.S3End()

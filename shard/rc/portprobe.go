@@ -1,0 +1,37 @@
+package rc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"objstore/internal/edge/portprobe"
+	"objstore/shard/dc"
+)
+
+// Probe tests whether the client answers, with a WRITE of no bytes. A failure ends the connection,
+// but does not count against this node's port: most ports of a GPU host reach no node.
+func (c *Conn) Probe(ctx context.Context, w dc.Window) error {
+	if err := c.f.ports.Enter(); err != nil {
+		return err
+	}
+	defer c.f.ports.Leave()
+	if err := c.claim(); err != nil {
+		return err
+	}
+	defer c.release()
+	ctx, cancel := context.WithTimeout(ctx, portprobe.Patience)
+	defer cancel()
+	err := (&Transfer{c: c, win: w}).writeNothing(ctx)
+	if err == nil {
+		return nil
+	}
+	if why := c.retiredWhy(); why != nil {
+		return fmt.Errorf("%w: %w", ErrGone, why)
+	}
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		err = portprobe.ErrNoAnswer
+	}
+	c.Retire(err)
+	return err
+}
