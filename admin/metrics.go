@@ -98,6 +98,7 @@ func NewMetrics(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 		wireRefused: counter("cluster_connections_refused_total", "Internode connections refused, by reason.", "reason"),
 		events:      counter("cluster_events_total", "Internal events of this node, by name, such as drive_fenced or ballast_released.", "event"),
 	}
+	m.portProbes.WithLabelValues("served", "")
 	all := []prometheus.Collector{m.s3Requests, m.s3Seconds, m.s3In, m.s3Out, m.inFlight, m.s3RDMA, m.portProbes, m.s3RDMAFail, m.shardBytes, m.shardOps, m.shardTime, m.fallbacks,
 		m.wireRefused, m.events, m.s3Entries, m.s3Repeated}
 	if runtime {
