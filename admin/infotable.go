@@ -70,6 +70,7 @@ func (i *Info) write(w io.Writer, verbose bool) {
 	i.writeDrives(w)
 	writeS3RDMA(w, i.S3RDMA, verbose)
 	writeRDMA(w, i.RDMA)
+	i.writeTCPShardsNote(w)
 	if verbose && healthy && len(i.Survives) > 0 {
 		fmt.Fprintf(w, "\n%s\n", strings.Join(i.Survives, "\n"))
 	}

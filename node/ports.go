@@ -31,7 +31,8 @@ type ports struct {
 	internode  net.Listener
 	http       *httpserver.Server
 	rdma       *rdmasetup.RDMA // nil if RDMA between nodes is off
-	openFiles  int             // the process's limit
+	buffers    s3rdma.Buffers
+	openFiles  int // the process's limit
 	registry   *prometheus.Registry
 	metrics    *admin.Metrics
 	audit      *auditlog.Log
@@ -96,6 +97,8 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 		return nil, Refused{err}
 	}
 	p.onClose(o.rdma.Close)
+	o.buffers = s3rdma.NewBuffers(cfg.Settings, o.rdma.Memory(), cfg.Log)
+	p.onClose(o.buffers.Close)
 	return o, nil
 }
 

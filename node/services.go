@@ -123,7 +123,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Transport: s.transport, RDMA: ports.rdma})
 	p.onClose(v.fabric.Close)
 	v.s3rdma = s3rdma.New(s3rdma.Deps{Self: self.ID, StartID: self.StartID, Settings: cfg.Settings, View: s.group0.View,
-		Caller: caller, Handle: handle, Store: s.shards.Store, Buffers: ports.rdma.Memory(), Metrics: ports.metrics, Log: ports.rdmaLog.Tee(cfg.Log),
+		Caller: caller, Handle: handle, Store: s.shards.Store, Buffers: ports.buffers.Memory, Metrics: ports.metrics, Log: ports.rdmaLog.Tee(cfg.Log),
 		Addresses: func(ctx context.Context, id ident.Node) ([]string, error) { return control.Addresses(ctx, caller, id) }})
 	p.onClose(v.s3rdma.Close)
 	v.sealer = sealing.New(sealing.Config{Key: ports.nodeKey, Region: cfg.Settings.S3Region, Credentials: s.id.Credentials, Source: s.group0,

@@ -96,7 +96,8 @@ func (p *process) openStorage(ctx context.Context, ports *ports, o *owner) (*sto
 	}
 	p.onClose(s.shards.Close)
 	s.transport, err = transport.New(transport.Config{Self: self, Credentials: o.Credentials, Settings: cfg.Settings, MaxFiles: ports.openFiles,
-		Resolve: s.member.Resolve, Peers: s.member.Peers, Allow: s.member.Allow, View: view, Store: s.shards.Store, RDMA: ports.rdma, Metrics: ports.metrics, Log: cfg.Log})
+		Resolve: s.member.Resolve, Peers: s.member.Peers, Allow: s.member.Allow, View: view, Store: s.shards.Store, RDMA: ports.rdma,
+		ObjectPool: ports.buffers.Pool, Metrics: ports.metrics, Log: cfg.Log})
 	if err != nil {
 		return nil, err
 	}

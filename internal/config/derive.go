@@ -92,7 +92,7 @@ func (s *Settings) Derive(m Machine) *Settings {
 		out.MetaLogEntries = int(max(p.targetScale().times(baseLogEntries), minLogEntries))
 	}
 
-	budget := m.usableBytes() / 4 * 3 // the rest is for the kernel: sockets and page cache
+	budget := m.budgetBytes()
 	inMemory := largestScale(p.targetScale(), func(c scale) bool {
 		p.sizeHeap(c)
 		p.sizeBuffers(c)
@@ -283,13 +283,18 @@ func (p plan) totalBytes() int64 {
 	return total + p.PutBufferBytes + p.GetBufferBytes + p.ShardBufferBytes + p.RepairBufferBytes()
 }
 
-// overPinnedShareBytes is by how much the derived pool and staging memory exceed their share of the machine. The share is
+// pinnedShareBytes is the share of the machine for the derived pool and staging memory. It is
 // small because a node allocates both at start, the kernel cannot reclaim them, and other nodes may be starting on this host.
-func (p plan) overPinnedShareBytes() int64 {
+func (p plan) pinnedShareBytes() int64 {
 	share := max(p.machine.MemoryBytes/16, basePinnedBytes)
 	if p.machine.AvailableBytes > 0 {
 		share = min(share, p.machine.AvailableBytes/4)
 	}
+	return share
+}
+
+// overPinnedShareBytes is by how much the derived pool and staging memory exceed their share.
+func (p plan) overPinnedShareBytes() int64 {
 	var derived int64
 	if p.auto.pool && p.RDMAInternode {
 		derived += p.RDMAPoolBytes
@@ -297,7 +302,7 @@ func (p plan) overPinnedShareBytes() int64 {
 	if p.auto.staging && len(p.clientPorts) > 0 {
 		derived += p.S3RDMABufferBytes
 	}
-	return derived - share
+	return derived - p.pinnedShareBytes()
 }
 
 // pinnedBytes is what the kernel charges to RLIMIT_MEMLOCK. It charges each registration: the pool once per rail, and

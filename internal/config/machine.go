@@ -40,6 +40,9 @@ func (m Machine) usableBytes() int64 {
 	return min(m.MemoryBytes, m.AvailableBytes)
 }
 
+// budgetBytes is what a node plans to use. The rest is for the kernel: sockets and page cache.
+func (m Machine) budgetBytes() int64 { return m.usableBytes() / 4 * 3 }
+
 // String describes the machine in one line.
 func (m Machine) String() string {
 	memlock := "unlimited"

@@ -21,6 +21,7 @@ type MemoryConfig struct {
 	Size     int  // bytes, rounded up to MemoryAlign
 	NUMANode int  // preferred node; −1 is wherever
 	HugeTLB  bool // try reserved 2 MiB pages first; fall back to ordinary ones
+	Lazy     bool // leave ordinary pages to the first use or registration, instead of prefaulting
 
 	near nodeMask // further preferred nodes, from MemoryNear
 }
@@ -72,7 +73,7 @@ func NewMemory(cfg MemoryConfig) (*Memory, error) {
 		m, err := newMapping(size, unix.MAP_HUGETLB|unix.MAP_HUGE_2MB, 0)
 		if err == nil {
 			m.backing = BackingHugeTLB
-			if err = m.prepare(nodes); err == nil {
+			if err = m.prepare(nodes, false); err == nil {
 				return m, nil
 			}
 			_ = unix.Munmap(m.mapping)
@@ -81,7 +82,7 @@ func NewMemory(cfg MemoryConfig) (*Memory, error) {
 	}
 	m, err := newMapping(size, 0, MemoryAlign)
 	if err == nil {
-		if err = m.prepare(nodes); err == nil {
+		if err = m.prepare(nodes, cfg.Lazy); err == nil {
 			return m, nil
 		}
 		_ = unix.Munmap(m.mapping)
@@ -101,13 +102,16 @@ func newMapping(size, flags, slack int) (*Memory, error) {
 }
 
 // prepare gives the pages their place and their kind before the first touch makes them.
-func (m *Memory) prepare(nodes nodeMask) error {
+func (m *Memory) prepare(nodes nodeMask, lazy bool) error {
 	if err := unix.Madvise(m.bytes, unix.MADV_DONTFORK); err != nil {
 		return fmt.Errorf("keeping the region from children: %w", err)
 	}
 	m.bound = nodes != 0 && preferNodes(m.bytes, nodes) == nil
 	if m.backing == BackingBase && unix.Madvise(m.bytes, unix.MADV_HUGEPAGE) == nil && transparentEnabled("/sys") {
 		m.backing = BackingTransparent
+	}
+	if lazy {
+		return nil
 	}
 	switch err := unix.Madvise(m.bytes, unix.MADV_POPULATE_WRITE); {
 	case err == nil:

@@ -137,7 +137,7 @@ func faults() []fault {
 			begin: end(3, syscall.SIGKILL), end: start(3, unlimitedCap)},
 		{name: "one node restarted", sizes: large, workers: fewWorkers, down: []int{2},
 			begin: both(end(2, syscall.SIGTERM), start(2, unlimitedCap)), end: nothing},
-		// Under a memlock limit, S3 over RDMA does not register the shard buffers a second time.
+		// Under so low a memlock limit, S3 over RDMA does not register the shard buffers a second time.
 		{name: "one node without the right to lock memory", sizes: large, workers: fewWorkers, down: []int{1}, fewerRegions: 1,
 			begin: both(end(1, syscall.SIGTERM), both(start(1, withoutLock(enoughLock)), holdsLimit(1, enoughLock))), end: nothing},
 	}

@@ -28,6 +28,7 @@ func nodeHandler() *http.ServeMux {
 			"OBJ_DRIVE_RESERVE_BYTES=16MiB", "OBJ_S3_RDMA_BUFFER_BYTES=32MiB", "OBJ_S3_RDMA_TIMEOUT=16", testcluster.NoCache}}
 	if !two() { // the client is on the node's machine; and a port may be named
 		server.Env = append(server.Env, "OBJ_S3_RDMA_LOCAL=allow", "OBJ_S3_RDMA_DEVICES=rxe0:1@"+nodeAddr)
+		server.Env = append(server.Env, "OBJ_GET_BUFFER_BYTES=2GiB") // too much to pin, so bodies are staged
 	} else { // so that the faults hit transfers without staging
 		server.Env = append(server.Env, "OBJ_RDMA_INTERNODE=on", "OBJ_RDMA_POOL_BYTES=128MiB")
 	}

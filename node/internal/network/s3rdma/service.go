@@ -14,7 +14,6 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/internal/base/machine"
 	"objstore/internal/config"
 	"objstore/internal/ident"
 	"objstore/internal/verbs"
@@ -66,7 +65,7 @@ type Deps struct {
 	Caller    wire.Caller
 	Handle    func(wire.Method, wire.Role, wire.Handler) // registers an internode handler
 	Store     *store.Store
-	Buffers   *verbs.Memory // the registered memory of RDMA between nodes; nil if that is off
+	Buffers   *verbs.Memory // from NewBuffers; nil if every body is staged
 	Metrics   *admin.Metrics
 	Log       *slog.Logger
 }
@@ -132,16 +131,17 @@ func (s *Service) Start(ctx context.Context) (rdma.Server, error) {
 		s.deps.Log.Info("S3 over RDMA skips a port", "reason", why)
 	}
 	cfg.Classes = newClientClasses(ctx, set, s.deps.Log)
-	// The derived sizes do not allow for pinning the pool again, so under a memlock limit transfers are staged.
-	if s.deps.Buffers != nil && machine.MemlockBytes() == config.Unlimited {
-		cfg.Buffers = s.deps.Buffers
-	}
+	cfg.Buffers = s.deps.Buffers
 	connections, err := s.openClientRDMA(ctx, c, cfg, found.Active)
 	if err != nil {
 		return nil, err
 	}
 	if c.fabric == nil && connections == nil {
 		return nil, nil
+	}
+	if cfg.Buffers == nil {
+		s.deps.Log.Info("S3 over RDMA copies bodies through staging memory: too little memory may be pinned for the put and get buffers",
+			"hint", "set LimitMEMLOCK=infinity, or lower OBJ_PUT_BUFFER_BYTES and OBJ_GET_BUFFER_BYTES")
 	}
 	deps := mover.Deps{Fabric: c.fabric, Connections: connections, Node: c.isNode, Event: s.moverEvent}
 	placing := set.S3RDMADirect != "off" && c.fabric != nil

@@ -6,7 +6,6 @@ import (
 	"objstore/admin"
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/retry"
-	"objstore/internal/config"
 	"objstore/node/internal/network/rdmasetup"
 	"objstore/shard"
 )
@@ -15,14 +14,19 @@ import (
 const trimEvery = 5 * time.Second
 
 // newPools creates the buffer pools. With RDMA they lie in registered memory.
-func newPools(s *config.Settings, r *rdmasetup.RDMA) map[string]*shard.Pool {
+func newPools(cfg Config) map[string]*shard.Pool {
+	s, r := cfg.Settings, cfg.RDMA
 	pools := map[string]*shard.Pool{}
 	add := func(name string, budget int64) { pools[name] = r.NewPool(name, budget) }
 	if r != nil {
 		add(rdmasetup.PoolOffers, s.ShardBufferBytes)
 	}
 	add(rdmasetup.PoolShards, s.ShardBufferBytes)
-	add(rdmasetup.PoolObject, s.PutBufferBytes+s.GetBufferBytes)
+	if cfg.ObjectPool != nil {
+		pools[rdmasetup.PoolObject] = cfg.ObjectPool
+	} else {
+		add(rdmasetup.PoolObject, s.PutBufferBytes+s.GetBufferBytes)
+	}
 	add(rdmasetup.PoolRepair, s.RepairBufferBytes())
 	return pools
 }

@@ -34,6 +34,7 @@ type Config struct {
 	View        func() *cluster.View
 	Store       *store.Store
 	RDMA        *rdmasetup.RDMA // nil if RDMA between nodes is off
+	ObjectPool  *shard.Pool     // the put and get buffers; if nil, New creates them
 	Metrics     *admin.Metrics
 	Log         *slog.Logger
 }
@@ -60,7 +61,7 @@ type Transport struct {
 
 // New returns a Transport that can call other nodes. It accepts no connections until Start.
 func New(cfg Config) (*Transport, error) {
-	t := &Transport{cfg: cfg, pools: newPools(cfg.Settings, cfg.RDMA)}
+	t := &Transport{cfg: cfg, pools: newPools(cfg)}
 	t.open, t.stop = context.WithCancel(context.Background())
 	if err := t.openRPC(); err != nil {
 		return nil, errors.Join(err, t.Close())

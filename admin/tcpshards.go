@@ -1,0 +1,27 @@
+package admin
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+)
+
+// writeTCPShardsNote names the nodes that have served RDMA clients but exchange shards by TCP.
+// That is the default and no fault, so it is neither a warning nor part of the status.
+func (i *Info) writeTCPShardsNote(w io.Writer) {
+	used := func(p S3RDMAPort) bool { return p.Paths != nil && p.Paths.Bytes > 0 }
+	var nodes []string
+	for _, n := range i.S3RDMA {
+		hasRails := slices.ContainsFunc(i.RDMA, func(r RDMAInfo) bool { return r.Node == n.Node })
+		if !hasRails && slices.ContainsFunc(n.Ports, used) {
+			nodes = append(nodes, fmt.Sprint(n.Node))
+		}
+	}
+	if len(nodes) == 0 || len(i.S3RDMA) < 2 {
+		return
+	}
+	fmt.Fprintf(w, "\nnote: Clients use RDMA, but shards travel by TCP on node %s.\n"+
+		"With TLS, large uploads then take over twice the CPU time. "+
+		"Run pfc-check, and then set OBJ_RDMA_INTERNODE=on on every node.\n", strings.Join(nodes, ", "))
+}
