@@ -5,6 +5,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 )
 
 // S3RDMADirect is what one node has counted of direct placement since it started: of GETs that it was asked, and of what
@@ -20,6 +21,10 @@ type S3RDMADirect struct {
 	ServedBytes   int64            `json:"served_bytes"`             // placed by this node for any
 	Served        map[string]int64 `json:"served,omitempty"`         // orders of any, by ending
 	ServedRefused map[string]int64 `json:"served_refused,omitempty"` // those that were not completed, by reason
+
+	// NotPlacedBytes says by reason why this node sent bytes itself. Besides GatewayBytes, it covers
+	// the GETs that did not qualify for direct placement.
+	NotPlacedBytes map[string]int64 `json:"not_placed_bytes,omitempty"`
 }
 
 // Share is the part of the body bytes of GETs over RDMA that nodes placed themselves; 0 when there were none.
@@ -42,6 +47,9 @@ func (e emitter) s3RDMADirect(d *S3RDMADirect) {
 	for _, r := range slices.Sorted(maps.Keys(d.NotPlaced)) {
 		e.counter("s3_rdma_direct_not_placed_total", "Direct transfers that storage nodes did not complete, so this gateway sent the bytes itself.", float64(d.NotPlaced[r]), "reason", r)
 	}
+	for r, n := range d.NotPlacedBytes {
+		e.counter("s3_rdma_direct_not_placed_bytes_total", "Body bytes of GETs over RDMA that this gateway sent itself, by reason.", float64(n), "reason", r)
+	}
 	e.counter("s3_rdma_direct_served_bytes_total", "Body bytes that this node placed directly for gateways.", float64(d.ServedBytes))
 	for _, r := range slices.Sorted(maps.Keys(d.Served)) {
 		e.counter("s3_rdma_direct_served_total", "Direct transfers that this node ran for gateways, by outcome.", float64(d.Served[r]), "ending", r)
@@ -54,6 +62,7 @@ func (e emitter) s3RDMADirect(d *S3RDMADirect) {
 // writeS3RDMADirect prints a line for each node on which direct placement is on.
 func writeS3RDMADirect(w io.Writer, list []S3RDMAInfo) {
 	head := false
+	notPlaced := map[string]int64{}
 	for _, i := range list {
 		d := i.Direct
 		if d == nil {
@@ -72,5 +81,17 @@ func writeS3RDMADirect(w io.Writer, list []S3RDMAInfo) {
 			share = fmt.Sprintf("%.1f %%", 100*d.Share())
 		}
 		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d transfers\n", share, i.Node, d.PlacedBytes, d.GatewayBytes, d.ServedBytes, not)
+		for reason, n := range d.NotPlacedBytes {
+			notPlaced[reason] += n
+		}
+	}
+	var reasons []string
+	for _, reason := range slices.Sorted(maps.Keys(notPlaced)) {
+		if n := notPlaced[reason]; n > 0 {
+			reasons = append(reasons, tableCell(reason)+" "+measured(n))
+		}
+	}
+	if len(reasons) > 0 {
+		fmt.Fprintf(w, "sent by gateways: %s\n", strings.Join(reasons, ", "))
 	}
 }

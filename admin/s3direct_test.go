@@ -10,13 +10,13 @@ import (
 
 func TestTheShareOfDirectPlacementIsShownWhereItIsOn(t *testing.T) {
 	d := &S3RDMADirect{All: 7, Partly: 1, PlacedBytes: 900, GatewayBytes: 100, Orders: 12, NotPlaced: map[string]int64{"busy": 2, "silent": 1}, ServedBytes: 50,
-		Served: map[string]int64{"completed": 3}, ServedRefused: map[string]int64{"late": 4}}
+		Served: map[string]int64{"completed": 3}, ServedRefused: map[string]int64{"late": 4}, NotPlacedBytes: map[string]int64{"failed": 0, "hot": 100}}
 	var b bytes.Buffer
 	i := Info{S3RDMA: []S3RDMAInfo{{Node: 2, State: S3RDMAServing, Direct: d}, {Node: 3, State: S3RDMAServing}}}
 	if err := i.WriteTable(&b); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"DIRECT PLACEMENT", "90.0 %", "3 transfers"} {
+	for _, want := range []string{"DIRECT PLACEMENT", "90.0 %", "3 transfers", "gateways: hot 100"} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("the table lacks %q:\n%s", want, b.String())
 		}
@@ -36,7 +36,7 @@ func TestTheShareOfDirectPlacementIsShownWhereItIsOn(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]float64{"gets_total": 8, "bytes_total": 1000, "orders_total": 12, "not_placed_total": 3, "served_bytes_total": 50,
-		"served_total": 3, "served_not_placed_total": 4} {
+		"served_total": 3, "served_not_placed_total": 4, "not_placed_bytes_total": 100} {
 		if name = "objstore_s3_rdma_direct_" + name; got[name] != want {
 			t.Errorf("%s is %v, expected %v", name, got[name], want)
 		}

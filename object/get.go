@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 
+	"objstore/internal/blob/read"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )
@@ -45,9 +46,11 @@ func (e *Engine) open(ctx context.Context, bucket string, q *metadata.Query) (*O
 			return err
 		}
 		if locked != nil {
+			read.CountDetour(w, read.DetourEncrypted, n)
 			return locked.writeRange(ctx, w, off, n)
 		}
 		if v.Inline {
+			read.CountDetour(w, read.DetourSmall, n)
 			_, err := w.Write(ans.Body[off : off+n])
 			return err
 		}

@@ -3,7 +3,6 @@ package object
 import (
 	"context"
 	"io"
-	"slices"
 
 	"objstore/internal/blob/read"
 )
@@ -15,21 +14,23 @@ func (s sender) deliver(ctx context.Context, w io.Writer, ranges ...bodyRange) e
 	if s.batch { // its ranges may be scattered
 		p, ok = w.(read.ClientPlacer)
 	}
-	placeable := func(x bodyRange) bool {
-		return x.key == nil && !x.v.Inline && len(x.v.Parts) > 0 && (!s.batch || !x.isSmall()) &&
-			read.WorthPlacing(p, x.v.Parts[0].Blob, x.n)
-	}
-	if !ok || !slices.ContainsFunc(ranges, placeable) {
+	if !ok {
 		return s.send(ctx, w, ranges...)
 	}
 	var placed, others []bodyRange
 	var at int64
 	for _, x := range ranges {
-		if x.at, at = at, at+x.n; placeable(x) {
-			placed = append(placed, x)
-		} else {
+		x.at = at
+		at += x.n
+		if why := s.detour(p, x); why != read.NoDetour {
+			read.CountDetour(w, why, x.n)
 			others = append(others, x)
+		} else {
+			placed = append(placed, x)
 		}
+	}
+	if len(placed) == 0 {
+		return s.send(ctx, w, ranges...)
 	}
 	placing := s.e.reader.Place(ctx, p, s.e.extents(s.bucket, placed...))
 	defer placing.Close()
@@ -37,6 +38,17 @@ func (s sender) deliver(ctx context.Context, w io.Writer, ranges ...bodyRange) e
 		return err
 	}
 	return placing.Finish()
+}
+
+// detour returns why no byte of a range is placed, if there is a reason.
+func (s sender) detour(p Placer, x bodyRange) read.Detour {
+	switch {
+	case x.key != nil:
+		return read.DetourEncrypted
+	case x.v.Inline, len(x.v.Parts) == 0, s.batch && x.isSmall(), !read.WorthPlacing(p, x.n):
+		return read.DetourSmall
+	}
+	return read.NoDetour
 }
 
 // sendAt sends each range to its position, and adjacent ones together.

@@ -151,7 +151,11 @@ func TestHotObjectsAndBatchesWithDirectPlacement(t *testing.T) {
 	cl := c.client(0, nil)
 	c.bucket(cl, "bucket")
 	c.expectHotObjectShared(cl)
+	if c.metric(0, unstagedBytes) < c.metric(0, "objstore_s3_cache_hit_bytes_total") {
+		t.Error("cache hits were staged")
+	}
 	c.expectLargeEntriesPlaced(cl)
+	c.expectEveryDetourCounted(0)
 }
 
 func (c *cluster) expectHotObjectShared(cl *client.Client) {

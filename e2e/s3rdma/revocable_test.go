@@ -23,6 +23,9 @@ func TestByDefaultNodesPlaceOnlyForClientsThatPromise(t *testing.T) {
 	if a.status != 200 || a.header.Get(rdma.HeaderWrites) != rdma.WritesEnded {
 		t.Errorf("without a promise: %v, %v", a, a.header)
 	}
+	if n := r.metric(r.gateway, notPlacedBytes+`{reason="no_promise"}`); int(n) != len(r.body) {
+		t.Errorf("%v bytes were counted as lacking a promise", n)
+	}
 	released := *r.cluster
 	released.bin = old
 	released.expectBodies("mlx5_0@"+clientAddr, "dc", nil, "--transport", "dc")
@@ -123,5 +126,8 @@ func TestANodeWithLittleMemlockServesWithoutPlacing(t *testing.T) {
 	placed := r.get(cl, r.buffer(cl, len(r.body)))
 	if placed != 0 || !strings.Contains(n.said(), "leaves no memory for direct placement") {
 		t.Errorf("it placed %d bytes, and logged:\n%s", placed, n.said())
+	}
+	if r.metric(0, unstagedBytes) > 0 || !strings.Contains(n.said(), "copies bodies through staging") {
+		t.Errorf("it registered its buffers, or did not say why not:\n%s", n.said())
 	}
 }

@@ -11,7 +11,7 @@ const (
 	EventShardDropped                      // a stream held a put up and was given up
 	EventEarlyAck                          // a put was committed with a shard missing
 	EventLanded                            // a late shard became durable
-	EventHedged                            // a read was late, another shard was asked
+	EventHedged                            // a read or placement was late, so another read was sent
 	EventDegraded                          // body bytes were rebuilt
 	EventShardBad                          // a shard was read and is missing or corrupt; reported for repair
 	EventAbandoned                         // a failed put's blob was abandoned, its shards removed where reachable

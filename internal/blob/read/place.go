@@ -11,19 +11,23 @@ import (
 
 	"objstore/internal/blob"
 	"objstore/internal/ident"
-	"objstore/metadata"
 	"objstore/shard"
 )
 
 // placesPerRead bounds the concurrent placements of one read, unless a BatchPlacer asks for more.
-// Each has at most blob.SlabBytes of one shard, which is what shard.MaxPlacement allows.
-const placesPerRead = 16
-
-// A placement costs its node a message, an initiator and a closing READ. Below these sizes, in bytes,
-// the gateway's small reads are cheaper.
+// Each has at most blob.SlabBytes of one shard, which is what shard.MaxPlacement allows. It is bytes
+// that keep a port busy, so smaller ones count in proportion, down to minPlacementWeight bytes.
 const (
-	minPlacedRange    = 1 << 20
-	minPlacedPerShard = 256 << 10
+	placesPerRead      = 16
+	minPlacementWeight = 128 << 10
+)
+
+const (
+	// A placement costs its node a message, an initiator and a closing READ. For a range with fewer
+	// bytes, the gateway's small reads are cheaper.
+	minPlacedRange = 1 << 20
+	// minSeparateBytes is the least for which a cell or destination gets a transfer of its own.
+	minSeparateBytes = 256 << 10
 )
 
 // Placer is a writer to whose memory the nodes that hold the bytes can write directly.
@@ -46,8 +50,10 @@ type ClientPlacer interface {
 	Selective() bool
 	// Places reports whether node is likely to reach the client.
 	Places(node ident.Node) bool
-	// StopPlacing tells the nodes to end this response's placements. It does not wait.
-	StopPlacing()
+	// StopPlacing tells node to end this response's placements. It does not wait.
+	StopPlacing(node ident.Node)
+	// CountDetour records why the gateway sends n bytes itself. Calls are concurrent.
+	CountDetour(why Detour, n int64)
 	// Locate returns where byte at of the response belongs in the client's memory, and how many of
 	// the n bytes from there on are adjacent, at least one. It may be called during a write.
 	Locate(at, n int64) (offset, adjacent int64)
@@ -55,13 +61,10 @@ type ClientPlacer interface {
 	WriteSpansAt(spans []shard.Span, at []int64) error
 }
 
-// WorthPlacing reports whether p wants a range of n bytes placed, whose blobs are like b.
-func WorthPlacing(p Placer, b *metadata.Blob, n int64) bool {
-	if c, ok := p.(ClientPlacer); !ok || !c.Selective() {
-		return true
-	}
-	return b != nil && n >= minPlacedRange &&
-		(b.CellSize >= minPlacedPerShard || n >= int64(b.K)*minPlacedPerShard)
+// WorthPlacing reports whether p wants a range of n bytes placed.
+func WorthPlacing(p Placer, n int64) bool {
+	c, ok := p.(ClientPlacer)
+	return !ok || !c.Selective() || n >= minPlacedRange
 }
 
 // Placing is one read by direct placement.
@@ -71,7 +74,8 @@ func WorthPlacing(p Placer, b *metadata.Blob, n int64) bool {
 // another. Whatever is hot, degraded or refused goes into a queue, which the caller sends meanwhile
 // as an ordinary download.
 //
-// Invariant: every byte is placed by a node that has confirmed it, or is queued exactly once.
+// Invariant: every byte is placed by a node that has confirmed it, or is queued and counted
+// exactly once.
 type Placing struct {
 	r         *Reader
 	p         Placer
@@ -79,17 +83,15 @@ type Placing struct {
 	selective bool
 	left      *unplaced
 
-	ctx        context.Context
-	cancel     context.CancelFunc
-	orders     context.Context // ends early if the read is hedged
-	stopOrders context.CancelFunc
-	room       *semaphore.Weighted // placements under way
-	probing    *semaphore.Weighted // one late batch at a time asks its drives
-	running    sync.WaitGroup
+	ctx     context.Context
+	cancel  context.CancelFunc
+	room    *semaphore.Weighted // bytes of the placements under way
+	probing *semaphore.Weighted // one late batch at a time asks its drives
+	running sync.WaitGroup
 
 	// These belong to the planner until it closes left.added.
-	batchSize int                       // 1 unless p is a BatchPlacer
-	batches   map[ident.Node][]placeJob // not full yet
+	batchSize int // 1 unless p is a BatchPlacer
+	nodes     map[ident.Node]*placingNode
 	held      []*recentRun
 	err       error
 }
@@ -97,16 +99,15 @@ type Placing struct {
 // Place starts to deliver each extent to its position. The caller may write other bytes to p until
 // it calls Finish. It must call Close.
 func (r *Reader) Place(ctx context.Context, p Placer, extents Extents) *Placing {
-	x := &Placing{r: r, p: p, left: newUnplaced(), batchSize: 1, batches: map[ident.Node][]placeJob{}}
+	x := &Placing{r: r, p: p, left: newUnplaced(), batchSize: 1, nodes: map[ident.Node]*placingNode{}}
 	x.ctx, x.cancel = context.WithCancel(ctx)
-	x.orders, x.stopOrders = context.WithCancel(x.ctx)
 	x.client, _ = p.(ClientPlacer)
 	x.selective = x.client != nil && x.client.Selective()
 	inFlight := 0
 	if b, ok := p.(BatchPlacer); ok {
 		x.batchSize, inFlight = b.PlacementLimits()
 	}
-	x.room = semaphore.NewWeighted(int64(max(placesPerRead, inFlight, x.batchSize)))
+	x.room = semaphore.NewWeighted(int64(max(placesPerRead, inFlight, x.batchSize)) * shard.MaxPlacement)
 	x.probing = semaphore.NewWeighted(1)
 	go func() {
 		defer close(x.left.added)
@@ -151,8 +152,10 @@ func (x *Placing) plan(extents Extents) error {
 			return err
 		}
 	}
-	for _, jobs := range x.batches {
-		x.start(jobs)
+	for _, node := range x.nodes {
+		if len(node.batch) > 0 {
+			x.start(node.batch)
+		}
 	}
 	return nil
 }
@@ -171,11 +174,16 @@ func (x *Placing) planExtent(rest Extent) error {
 		if x.client != nil {
 			offset, run.N = x.client.Locate(rest.At, rest.N)
 		}
-		fragment := run.N < min(rest.N, minPlacedPerShard) // one of a batch's small, adjacent ranges
+		fragment := run.N < min(rest.N, minSeparateBytes) // one of a batch's small, adjacent ranges
 		run.N = min(run.N, slot-run.Off%slot)
-		run.hot = !fragment && x.isHot(run)
-		if fragment || run.hot || !x.placeRun(run, offset, failed) {
-			x.left.push(run)
+		switch {
+		case fragment:
+			x.queue(run, DetourSmall)
+		case x.isHot(run):
+			run.hot = true
+			x.queue(run, DetourHot)
+		default:
+			x.placeRun(run, offset, failed)
 		}
 		rest.skip(run.N)
 	}
@@ -191,55 +199,68 @@ func (x *Placing) isHot(run Extent) (hot bool) {
 	return hot || x.r.cache.holdsMost(run)
 }
 
-// placeRun places a run at offset in the client's memory, and queues the cells of nodes that cannot
-// do so. It reports false, having done neither, if the gateway should send the whole run.
-func (x *Placing) placeRun(run Extent, offset int64, failed []atomic.Bool) bool {
+// queue leaves an extent to the gateway.
+func (x *Placing) queue(extent Extent, why Detour) {
+	CountDetour(x.p, why, extent.N)
+	x.left.push(extent)
+}
+
+// placeRun places a run at offset in the client's memory, and queues what nodes cannot place.
+func (x *Placing) placeRun(run Extent, offset int64, failed []atomic.Bool) {
 	src := run.Source
-	holders, refused, ok := x.holders(run, failed)
-	if !ok {
-		return false
+	jobs, why := x.shardJobs(run, offset, failed)
+	if why != NoDetour {
+		x.queue(run, why)
+		return
 	}
 	slab, end := slabBody(src.g), run.Off+run.N
 	for win := (window{run.Off, 0}); win.off < end; win.off += win.n {
 		win.n = min(end, (win.off/slab+1)*slab) - win.off
-		for i, h := range holders {
-			p := placement(src, i, h, win, win.off/slab*blob.SlabBytes, offset-run.Off)
-			switch job := (placeJob{p: p, holder: h, run: run, offset: offset, failed: &failed[i]}); {
-			case p == nil:
-			case refused>>i&1 == 1:
+		for i, job := range jobs {
+			job.p = placement(src, i, job.holder, win, win.off/slab*blob.SlabBytes, offset-run.Off)
+			switch {
+			case job.p == nil:
+			case job.detour() != NoDetour:
 				x.fallBack(job)
 			default:
 				x.add(job)
 			}
 		}
 	}
-	return true
 }
 
-// holders returns the holder of each data shard that the run needs, and a bit for each that will
-// not place it. It reports false if placing the others would gain nothing: to decode a shard, the
-// gateway has to read them anyway, and small cells are too costly to fetch one by one.
-func (x *Placing) holders(run Extent, failed []atomic.Bool) (_ []*blob.Target, refused uint32, ok bool) {
+// shardJobs returns a job, still without its placement, for each data shard that the run needs. It
+// returns a detour instead if one shard cannot be placed and placing the others would gain nothing:
+// to decode a shard, the gateway has to read them anyway, and small cells are too costly to fetch
+// one by one.
+func (x *Placing) shardJobs(run Extent, offset int64, failed []atomic.Bool) ([]placeJob, Detour) {
 	src := run.Source
-	if x.orders.Err() != nil || blob.SlabBytes%int64(src.g.CellSize) != 0 { // a slab holds whole cells
-		return nil, 0, false
+	if blob.SlabBytes%int64(src.g.CellSize) != 0 { // a slab holds whole cells
+		return nil, DetourFailed
 	}
 	ts, now := x.r.holders(src), time.Now()
-	holders := make([]*blob.Target, src.g.K)
-	for i := range holders {
+	jobs := make([]placeJob, src.g.K)
+	refusal, anyPlaced := NoDetour, false
+	for i := range jobs {
 		if lo, hi := src.g.ShardRange(i, run.Off, run.N); lo == hi {
 			continue
 		}
-		switch holders[i] = x.r.healthyHolder(src, ts, i, now); {
-		case holders[i] == nil:
-			return nil, 0, false
-		case failed[i].Load() || (x.client != nil && !x.client.Places(holders[i].Node)):
-			refused |= 1 << i
-		default:
-			ok = true
+		holder := x.r.healthyHolder(src, ts, i, now)
+		if holder == nil {
+			return nil, DetourDegraded
+		}
+		jobs[i] = placeJob{holder: holder, node: x.node(holder.Node), run: run, offset: offset,
+			failed: &failed[i], avoided: x.client != nil && !x.client.Places(holder.Node)}
+		if why := jobs[i].detour(); why != NoDetour {
+			refusal = why
+		} else {
+			anyPlaced = true
 		}
 	}
-	return holders, refused, ok && (refused == 0 || src.g.CellSize >= minPlacedPerShard)
+	if anyPlaced && src.g.CellSize >= minSeparateBytes {
+		return jobs, NoDetour
+	}
+	return jobs, refusal
 }
 
 // placement returns what holder has to place of data shard i in a window, or nil. The window lies

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"objstore/erasure"
+	"objstore/internal/base/retry"
 	"objstore/internal/blob/blobtest"
 	"objstore/internal/blob/read"
 	"objstore/internal/ident"
@@ -33,6 +34,7 @@ type rdmaClient struct {
 
 	at                      int64
 	placed, unstaged, stops atomic.Int64
+	detours                 [read.Detours]atomic.Int64
 	mu                      sync.Mutex
 	got                     map[int64]int64 // the length of each write, by offset
 }
@@ -51,7 +53,9 @@ func (c *rdmaClient) Selective() bool { return !c.always }
 
 func (c *rdmaClient) Places(node ident.Node) bool { return node != c.avoided }
 
-func (c *rdmaClient) StopPlacing() { c.stops.Add(1) }
+func (c *rdmaClient) StopPlacing(ident.Node) { c.stops.Add(1) }
+
+func (c *rdmaClient) CountDetour(why read.Detour, n int64) { c.detours[why].Add(n) }
 
 func (c *rdmaClient) PlacementLimits() (int, int) { return 4, 48 }
 
@@ -141,7 +145,9 @@ func (c *rdmaClient) PlaceBatch(ctx context.Context, node ident.Node, ps []shard
 	if errors.Join(errs...) != nil {
 		return oerr.Errorf("test", oerr.Busy, "not placed") // the mover does not pass the cause on
 	}
-	<-time.After(c.delay)
+	if !retry.Pause(ctx, c.delay) {
+		return oerr.Errorf("test", oerr.Busy, "stopped")
+	}
 	for i, p := range ps {
 		for _, piece := range p.Pieces {
 			c.receive(int64(piece.Window), data[i][piece.At:][:piece.Len])
@@ -151,11 +157,16 @@ func (c *rdmaClient) PlaceBatch(ctx context.Context, node ident.Node, ps []shard
 	return nil
 }
 
-// expectComplete requires that the writes fill the destinations exactly.
+// expectComplete requires that the writes fill the destinations exactly, and that every byte was
+// placed or has a reason.
 func (c *rdmaClient) expectComplete(err error) {
 	c.h.T.Helper()
-	writes := 0
+	writes, unexplained := 0, -c.placed.Load()
+	for why := read.NoDetour + 1; why < read.Detours; why++ {
+		unexplained -= c.detours[why].Load()
+	}
 	for _, d := range c.destinations {
+		unexplained += int64(d.Length)
 		at, end := int64(d.Offset), int64(d.Offset+d.Length)
 		for ; at < end && c.got[at] > 0; writes++ {
 			at += c.got[at]
@@ -164,8 +175,8 @@ func (c *rdmaClient) expectComplete(err error) {
 			c.h.T.Errorf("destination %+v is filled up to %d", d, at)
 		}
 	}
-	if err != nil || writes != len(c.got) {
-		c.h.T.Errorf("%v, with %d stray writes", err, len(c.got)-writes)
+	if err != nil || writes != len(c.got) || unexplained != 0 {
+		c.h.T.Errorf("%v, with %d stray writes and %d bytes without a reason", err, len(c.got)-writes, unexplained)
 	}
 }
 
@@ -185,12 +196,13 @@ func expectPlaced(h *blobtest.Harness, placed int, key string, off int, want []b
 	}
 }
 
-func TestOnlyRangesWithEnoughBytesPerShardArePlaced(t *testing.T) {
+func TestRangesArePlacedFromOneMiB(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, body := blobtest.New(t, erasure.Profile{K: 8, M: 1}, 0), blobtest.RandomBody(1, 8<<20)
 		h.Put("small cells", body[:3<<20])
 		h.Put("large cells", body)
-		for key, least := range map[string]int{"small cells": 2 << 20, "large cells": 1 << 20} {
+		const least = 1 << 20
+		for _, key := range []string{"small cells", "large cells"} {
 			expectPlaced(h, 0, key, 5, body[5:][:least-1])
 			expectPlaced(h, least, key, 5, body[5:][:least])
 		}

@@ -23,13 +23,45 @@ type BatchPlacer interface {
 	PlaceBatch(ctx context.Context, node ident.Node, ps []shard.Placement) error
 }
 
+// placingNode is one node's part in a read.
+type placingNode struct {
+	ctx   context.Context // ends early if one of its drives is hedged
+	stop  context.CancelFunc
+	batch []placeJob // not full yet; belongs to the planner
+}
+
+func (x *Placing) node(id ident.Node) *placingNode {
+	node := x.nodes[id]
+	if node == nil {
+		node = &placingNode{}
+		node.ctx, node.stop = context.WithCancel(x.ctx)
+		x.nodes[id] = node
+	}
+	return node
+}
+
 // placeJob is a placement that has not been sent yet.
 type placeJob struct {
-	p      *shard.Placement
-	holder *blob.Target
-	run    Extent       // that p is a part of
-	offset int64        // of run, in the client's memory
-	failed *atomic.Bool // shared by the jobs of one shard: after a failure, its rest is written
+	p       *shard.Placement
+	holder  *blob.Target
+	node    *placingNode // of holder
+	run     Extent       // that p is a part of
+	offset  int64        // of run, in the client's memory
+	failed  *atomic.Bool // shared by the jobs of one shard: after a failure, its rest is written
+	avoided bool         // the node is not expected to reach the client
+}
+
+// detour returns why the job is not to be placed, if there is a reason.
+func (job placeJob) detour() Detour {
+	switch {
+	case job.node.ctx.Err() != nil: // or the whole read has failed, and then nothing is counted
+		return DetourHedged
+	case job.failed.Load():
+		return DetourFailed
+	case job.avoided:
+		return DetourAvoided
+	}
+	return NoDetour
 }
 
 // extent returns the body bytes of one of the job's pieces.
@@ -45,7 +77,7 @@ func (job placeJob) extent(piece shard.Piece) Extent {
 func (x *Placing) fallBack(jobs ...placeJob) {
 	for _, job := range jobs {
 		for _, piece := range job.p.Pieces {
-			x.left.push(job.extent(piece))
+			x.queue(job.extent(piece), job.detour())
 		}
 	}
 }
@@ -56,24 +88,29 @@ func (x *Placing) add(job placeJob) {
 		x.start([]placeJob{job})
 		return
 	}
-	node := job.holder.Node
-	if x.batches[node] = append(x.batches[node], job); len(x.batches[node]) >= x.batchSize {
-		x.start(x.batches[node])
-		delete(x.batches, node)
+	node := job.node
+	node.batch = append(node.batch, job)
+	if len(node.batch) >= x.batchSize {
+		x.start(node.batch)
+		node.batch = nil
 	}
 }
 
 // start waits for room and runs a batch on its own goroutine.
 func (x *Placing) start(jobs []placeJob) {
-	if x.room.Acquire(x.orders, int64(len(jobs))) != nil {
+	var weight int64
+	for _, job := range jobs {
+		weight += max(int64(job.p.Read.Length), minPlacementWeight)
+	}
+	if x.room.Acquire(jobs[0].node.ctx, weight) != nil {
 		x.fallBack(jobs...)
 		return
 	}
 	x.running.Go(func() {
-		defer x.room.Release(int64(len(jobs)))
+		defer x.room.Release(weight)
 		wanted := jobs[:0]
 		for _, job := range jobs {
-			if job.failed.Load() {
+			if job.detour() != NoDetour {
 				x.fallBack(job)
 			} else {
 				wanted = append(wanted, job)
@@ -90,7 +127,7 @@ func (x *Placing) start(jobs []placeJob) {
 func (x *Placing) runBatch(jobs []placeJob) {
 	began := time.Now()
 	defer x.watch(jobs, began)()
-	defer x.r.Drives.Load.Add(x.orders, began, 1/float64(jobs[0].run.Source.g.K))
+	defer x.r.Drives.Load.Add(x.ctx, began, 1/float64(jobs[0].run.Source.g.K))
 	placed := x.placeBatch(jobs)
 	for _, job := range jobs {
 		if !placed {
@@ -107,13 +144,13 @@ func (x *Placing) runBatch(jobs []placeJob) {
 func (x *Placing) placeBatch(jobs []placeJob) bool {
 	first := jobs[0]
 	if len(jobs) == 1 {
-		return x.place(first.run.Source, first.holder, first.p)
+		return x.place(first.node.ctx, first.run.Source, first.holder, first.p)
 	}
 	ps := make([]shard.Placement, len(jobs))
 	for i, job := range jobs {
 		ps[i] = *job.p
 	}
-	err := x.p.(BatchPlacer).PlaceBatch(x.orders, first.holder.Node, ps)
+	err := x.p.(BatchPlacer).PlaceBatch(first.node.ctx, first.holder.Node, ps)
 	if oerr.Is(err, oerr.Unavailable) {
 		for _, job := range jobs {
 			job.holder.Health.RecordFailure(err, time.Now())
@@ -124,9 +161,9 @@ func (x *Placing) placeBatch(jobs []placeJob) bool {
 
 // place has t place p, or the next healthy holder of the slot if that fails. It reports success.
 // A Placer does not tell a missing shard from other refusals.
-func (x *Placing) place(src *Source, t *blob.Target, p *shard.Placement) bool {
+func (x *Placing) place(ctx context.Context, src *Source, t *blob.Target, p *shard.Placement) bool {
 	for {
-		err := x.p.Place(x.orders, t.Node, p)
+		err := x.p.Place(ctx, t.Node, p)
 		if oerr.Is(err, oerr.Unavailable) { // else it may have been the client that did not answer
 			t.Health.RecordFailure(err, time.Now())
 		}

@@ -9,6 +9,7 @@ import (
 
 	"objstore/erasure"
 	"objstore/internal/blob/blobtest"
+	"objstore/internal/blob/read"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/shard"
@@ -146,4 +147,55 @@ func TestADriveThatHangsAfterServingAnotherReadIsHedged(t *testing.T) {
 			t.Errorf("the read took %v, with %d stops", took, c.stops.Load())
 		}
 	})
+}
+
+func TestSmallPlacementsKeepAsManyBytesInFlightAsLargeOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := blobtest.New(t, erasure.Profile{K: 8, M: 1}, 0)
+		entries, bodies := h.PutMany(16, 1<<20)
+		delayReads(h, time.Second)
+		c := newRDMAClient(h, bodies)
+		took := blobtest.SimulatedTime(func() { c.expectComplete(h.WriteBatch(c, entries)) })
+		if int(c.placed.Load()) != len(bodies) || took != time.Second {
+			t.Errorf("%d bytes were placed in %v, expected all in one round", c.placed.Load(), took)
+		}
+	})
+}
+
+func TestALostHedgeStopsOnlyTheSlowDrivesNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0, blobtest.DefaultTimeouts)
+		body := blobtest.RandomBody(1, 8<<20)
+		h.Put("key", body)
+		h.Mem(h.Blob("key"), 1).SetFault(shardtest.Hang())
+		c := newRDMAClient(h, body)
+		c.delay = time.Second // the other node's placement outlasts the hedge
+		placed := c.get("key", 0)
+		if hedged := int(c.detours[read.DetourHedged].Load()); placed != len(body)/2 || hedged != placed {
+			t.Errorf("%d bytes were placed and %d hedged, expected half each", placed, hedged)
+		}
+	})
+}
+
+func TestBytesThatAreNotPlacedAreCountedUnderTheirCause(t *testing.T) {
+	for why, cause := range map[read.Detour]func(*rdmaClient, ident.Node){
+		read.DetourHot:      func(c *rdmaClient, _ ident.Node) { newRDMAClient(c.h, c.want).get("key", 0) },
+		read.DetourDegraded: func(c *rdmaClient, holder ident.Node) { c.h.Dead.Store(holder, true) },
+		read.DetourAvoided:  func(c *rdmaClient, holder ident.Node) { c.avoided = holder },
+		read.DetourFailed: func(c *rdmaClient, _ ident.Node) {
+			c.refuse = func(ident.Node, *shard.Placement) bool { return true }
+		},
+	} {
+		blobtest.InBubble(t, why.String(), func(t *testing.T) {
+			h := blobtest.New(t, blobtest.TwoPlusTwo, 0, cacheOf(32<<20))
+			body := blobtest.RandomBody(1, 1<<20)
+			h.Put("key", body)
+			c := newRDMAClient(h, body)
+			cause(c, h.Source.View().Drives[h.Ref(h.Blob("key"), 1).Drive].Node)
+			sent := len(body) - c.get("key", 0)
+			if counted := int(c.detours[why].Load()); sent == 0 || counted != sent {
+				t.Errorf("%d of the gateway's %d bytes were counted", counted, sent)
+			}
+		})
+	}
 }

@@ -12,15 +12,17 @@ import (
 // A late placement says little about its drive: it may be queued for the client's port, where
 // sending the bytes a second time would only do harm. So the gateway first reads one block of it
 // with an ordinary fetch, which keeps the drive's record and respects the budget of hedges. If that
-// read loses against its hedge, the drive is at fault. The gateway then stops all placements of the
-// request, which frees their share of the client's port, and sends the rest itself.
+// read loses against its hedge, the drive is at fault. The gateway then stops the request's
+// placements on that node, which frees their share of the client's port, and sends those bytes
+// itself. The other nodes continue: a batch reads hundreds of drives, of which one is often slow.
 
 // watch hedges a batch if a drive delays it. Call the result when the batch has ended.
 func (x *Placing) watch(jobs []placeJob, began time.Time) (stop func()) {
 	if !x.selective {
 		return func() {}
 	}
-	ctx, cancel := context.WithCancel(x.orders)
+	node := jobs[0].node
+	ctx, cancel := context.WithCancel(node.ctx)
 	hedgeDelay := jobs[0].holder.Health.Timeout(blob.ClassRead, x.r.HedgeMin, x.r.HedgeMax, x.r.HedgeCold)
 	x.running.Add(1)
 	timer := time.AfterFunc(hedgeDelay, func() {
@@ -32,8 +34,8 @@ func (x *Placing) watch(jobs []placeJob, began time.Time) (stop func()) {
 			}
 			hedgeDelay = retry.Next(hedgeDelay, 0, math.MaxInt64) // only ctx limits it
 		}
-		x.stopOrders()
-		x.client.StopPlacing()
+		node.stop()
+		x.client.StopPlacing(jobs[0].holder.Node)
 	})
 	return func() {
 		cancel()
@@ -67,9 +69,14 @@ func (x *Placing) driveIsLate(ctx context.Context, job placeJob, since time.Time
 	}
 	last := job.extent(job.p.Pieces[len(job.p.Pieces)-1]) // the least likely to have been read
 	f := x.r.newFetch(last.Source, window{last.Off + last.N - 1, 1})
-	if f.main = x.r.Windows.TryGet(ctx, f.bufferSize()); f.main == nil || f.fill(ctx) != nil {
+	if f.main = x.r.Windows.TryGet(ctx, f.bufferSize()); f.main == nil {
+		return false
+	}
+	ref := job.holder.Ref
+	x.r.Drives.OnEvent(blob.Event{Kind: blob.EventHedged, Blob: ref.Blob, Index: ref.Index, Drive: ref.Drive})
+	if f.fill(ctx) != nil {
 		return false
 	}
 	defer f.release()
-	return f.reads[job.holder.Ref.Index].state != readGood
+	return f.reads[ref.Index].state != readGood
 }

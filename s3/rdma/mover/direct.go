@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"sync/atomic"
 
+	"objstore/internal/blob/read"
 	"objstore/internal/ident"
 	"objstore/s3/rdma"
 	"objstore/shard"
@@ -16,6 +17,8 @@ import (
 type directCounts struct {
 	all, partly, none atomic.Int64 // GETs that succeeded: their bytes were placed by nodes, some of them, none
 	placed, moved     atomic.Int64 // their body bytes: placed by nodes, written by this node
+
+	detours [read.Detours]atomic.Int64 // moved, and the bytes of GETs that did not qualify
 }
 
 // DirectStats counts since the start.
@@ -24,6 +27,7 @@ type DirectStats struct {
 	PlacedBytes       int64 // of successful GETs, placed by nodes
 	MovedBytes        int64 // of successful GETs, written by this node as the one that was asked
 	Orders            direct.GatewayStats
+	NotPlacedBytes    map[string]int64 // of all successful GETs by DC, by reason
 }
 
 // DirectStats returns the counts now; false when direct placement is off.
@@ -32,8 +36,12 @@ func (s *Server) DirectStats() (DirectStats, bool) {
 		return DirectStats{}, false
 	}
 	c := &s.directed
+	notPlaced := map[string]int64{}
+	for why := read.NoDetour + 1; why < read.Detours; why++ {
+		notPlaced[why.String()] = c.detours[why].Load()
+	}
 	return DirectStats{All: c.all.Load(), Partly: c.partly.Load(), None: c.none.Load(), PlacedBytes: c.placed.Load(), MovedBytes: c.moved.Load(),
-		Orders: s.deps.Direct.Stats()}, true
+		Orders: s.deps.Direct.Stats(), NotPlacedBytes: notPlaced}, true
 }
 
 // Allow says whether this node's own rule lets memory at peer be touched for a requester. It is asked of orders that
@@ -59,7 +67,8 @@ func tokenOf(p dc.Peer) rdma.Token {
 // writes: a node that waits for those of other nodes must hold none of its own.
 type directGet struct {
 	*transfer
-	orders *direct.Transfer
+	orders  *direct.Transfer
+	detours [read.Detours]atomic.Int64 // bytes; counted for the node if the GET succeeds
 }
 
 // withPlacement lets storage nodes take part in a DC transfer, if the request qualifies.
@@ -68,12 +77,19 @@ func (s *Server) withPlacement(ctx context.Context, m *transfer) rdma.Mover {
 	// A proxy may repeat a request at another gateway, whose response knows nothing of our orders.
 	revocable := t.Promise.Revocable && !t.Proxied
 	byDeadline := !s.deps.RevocableOnly && t.Token.LID == 0 && !t.Scattered
-	if s.deps.Direct == nil || t.Direction != rdma.Get || !revocable && !byDeadline {
+	if s.deps.Direct == nil || t.Direction != rdma.Get {
+		return m
+	}
+	if !revocable && !byDeadline {
+		m.detour = read.DetourNoPromise
+		if t.Promise.Revocable {
+			m.detour = read.DetourProxy
+		}
 		return m
 	}
 	spec := specOf(t)
 	spec.Peer.Partition = m.dc.Partition()
-	return &directGet{m, s.deps.Direct.Begin(ctx, direct.Target{
+	return &directGet{transfer: m, orders: s.deps.Direct.Begin(ctx, direct.Target{
 		Peer: spec.Peer, Window: spec.Window, Began: t.Began, Requester: clientOf(t).Source,
 		AccessKey: t.AccessKey, Revocable: revocable, Mbps: t.Promise.Mbps})}
 }
@@ -108,6 +124,11 @@ func (d *directGet) Close() error {
 	d.orders.Close()
 	if err == nil {
 		d.s.directed.add(d.placed, d.dc.Written())
+		for why := range d.detours {
+			if n := d.detours[why].Load(); n > 0 {
+				d.s.directed.detours[why].Add(n)
+			}
+		}
 	}
 	return err
 }

@@ -2,6 +2,7 @@ package mover
 
 import (
 	"objstore/internal/blob/read"
+	"objstore/internal/ident"
 	"objstore/shard"
 )
 
@@ -15,7 +16,10 @@ var (
 func (d *directGet) Selective() bool { return d.s.deps.RevocableOnly }
 
 // StopPlacing implements read.ClientPlacer.
-func (d *directGet) StopPlacing() { d.orders.Stop() }
+func (d *directGet) StopPlacing(node ident.Node) { d.orders.StopNode(node) }
+
+// CountDetour implements read.ClientPlacer.
+func (d *directGet) CountDetour(why read.Detour, n int64) { d.detours[why].Add(n) }
 
 // Locate implements read.ClientPlacer.
 func (d *directGet) Locate(at, n int64) (offset, adjacent int64) { return d.dc.Locate(at, n) }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"objstore/internal/blob/read"
 	"objstore/internal/edge/clientwait"
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
@@ -103,6 +104,7 @@ type transfer struct {
 	hungUp  <-chan struct{} // closed when the client has left
 	confirm func() error    // DC only: fails if the client has closed its connection
 	placed  int64           // bytes that storage nodes wrote
+	detour  read.Detour     // DC only: why a GET does not qualify for direct placement
 	closed  bool
 	result  error // of closing o
 }
@@ -128,6 +130,9 @@ func (m *transfer) Close() error {
 	if !m.closed {
 		m.closed, m.result = true, err
 		m.ended(err)
+		if err == nil && m.detour != read.NoDetour {
+			m.s.directed.detours[m.detour].Add(m.dc.Written())
+		}
 	}
 	return m.s.failed(err)
 }

@@ -131,7 +131,7 @@ func (a *avoidance) lift(client clientKey) {
 // caller should read the node's shards itself.
 func (tr *Transfer) Places(node ident.Node) bool {
 	inTime := tr.t.Revocable || time.Until(tr.postBy) >= leastBudget
-	return inTime && !tr.ended() && !tr.avoids(node, tr.g.node(node))
+	return inTime && !tr.ended(node) && !tr.avoids(node, tr.g.node(node))
 }
 
 // avoids reports whether a node is avoided, and starts its probe if one is due.

@@ -48,7 +48,7 @@ func (tr *Transfer) newOrder(ps []shard.Placement) order {
 func (tr *Transfer) exchange(node ident.Node, r *remote, ps []shard.Placement) (res result) {
 	o := tr.newOrder(ps)
 	for range maxSends {
-		if tr.ended() {
+		if tr.ended(node) {
 			return result{err: notPlaced(ReasonStopped, "the request has ended")}
 		}
 		sent := time.Now()

@@ -35,11 +35,12 @@ const (
 	ReasonConnection // the gateway: the connection broke before the answer
 	ReasonSilent     // the gateway: no answer in time
 	ReasonAvoided    // the gateway: an earlier order has failed, and no probe has succeeded since
+	reasonHedged     // the gateway: one of the node's drives was too slow
 	reasons
 )
 
 var reasonNames = [reasons]string{"none", "other", "off", "clock", "late", "denied", "busy", "unreachable", "port_down", "shard", "delivery",
-	"no_answer", "remote_access", "stopped", "pace", "unsent", "connection", "silent", "avoided"}
+	"no_answer", "remote_access", "stopped", "pace", "unsent", "connection", "silent", "avoided", "hedged"}
 
 // String returns the reason's name as it stands in metrics labels and logs.
 func (r Reason) String() string {

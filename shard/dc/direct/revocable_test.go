@@ -222,3 +222,38 @@ func TestADefaultNodeWritesOnlyToRevocableKeys(t *testing.T) {
 		t.Errorf("a revocable key: %+v", a)
 	}
 }
+
+func TestAStoppedNodeIsCountedAndLeavesThePortToTheOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const slow, other, size = 2, 3, 1 << 20
+		s := &scripted{reply: func(ctx context.Context, o *order) (*answer, error) {
+			if placedBytes(o.placements) == size {
+				return ending(dc.Reset, ReasonStopped), after(ctx, patience/2)
+			}
+			return done()
+		}}
+		g := NewGateway(s)
+		began, tr := time.Now(), g.Begin(t.Context(), revocable())
+		ctx, giveUp := context.WithCancel(t.Context())
+		for range InFlight / size {
+			go func() { _ = tr.Place(ctx, slow, placementOf(size)) }()
+		}
+		synctest.Wait()
+		giveUp()
+		tr.StopNode(slow)
+		tr.StopNode(slow)
+		if err := tr.Place(t.Context(), other, placementOf(1)); err != nil || time.Since(began) > 0 {
+			t.Errorf("another node: %v after %v", err, time.Since(began))
+		}
+		<-time.After(patience)
+		if tr.Places(slow) || len(s.cancels) != 1 || g.Stats().Failures["hedged"] != InFlight/size {
+			t.Errorf("cancelled on %v, and counted %+v", s.cancels, g.Stats())
+		}
+		tr.Close()
+		next := g.Begin(t.Context(), revocable())
+		defer next.Close()
+		if tr.WritesEnded() || !next.Places(slow) {
+			t.Error("the stopped writes count as ended, or the next GET avoids the node")
+		}
+	})
+}

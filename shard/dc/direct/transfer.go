@@ -46,10 +46,11 @@ type Transfer struct {
 
 	mu struct {
 		sync.Mutex
-		open     map[ident.Node]int // those orders
-		unproven int                // orders whose writes are not proven to have ended
-		any      bool               // something was ordered
-		ended    bool               // nothing is ordered any more
+		open     map[ident.Node]int  // those orders
+		hedged   map[ident.Node]bool // nodes that get no more orders
+		unproven int                 // orders whose writes are not proven to have ended
+		any      bool                // something was ordered
+		ended    bool                // nothing is ordered any more
 	}
 }
 
@@ -89,7 +90,7 @@ func (tr *Transfer) PlaceBatch(ctx context.Context, node ident.Node, ps []shard.
 		tr.placed.Add(placedBytes(ps))
 		tr.g.n.bytes.Add(placedBytes(ps))
 		tr.g.n.orders.Add(1)
-	} else if ctx.Err() == nil { // otherwise nobody wants the bytes any more, so there is no fallback
+	} else if ctx.Err() == nil { // otherwise nobody wants the bytes any more, or StopNode counts it
 		tr.g.n.reasons[ReasonOf(err)].Add(1)
 	}
 	return err
@@ -105,7 +106,7 @@ func (tr *Transfer) place(ctx context.Context, node ident.Node, ps []shard.Place
 		}
 	}
 	r := tr.g.node(node)
-	release, err := tr.room(ctx, r, placedBytes(ps))
+	leavePort, release, err := tr.room(ctx, r, placedBytes(ps))
 	if err != nil {
 		return err
 	}
@@ -123,6 +124,7 @@ func (tr *Transfer) place(ctx context.Context, node ident.Node, ps []shard.Place
 	case err := <-known:
 		return err
 	case <-ctx.Done():
+		leavePort() // the caller stops the node, but a frozen one would keep the others waiting
 		return notPlaced(ReasonStopped, ctx.Err().Error())
 	}
 }
@@ -153,8 +155,9 @@ func (tr *Transfer) watch(r *remote, giveUp func()) (stop func()) {
 }
 
 // room waits for bytes in flight to the client, and then for a place among the node's orders. In
-// the other order, a slow client would hold places while it waits. release may be called twice.
-func (tr *Transfer) room(ctx context.Context, r *remote, n int64) (release func(), err error) {
+// the other order, a slow client would hold places while it waits. leavePort returns the bytes, and
+// release returns both. Each may be called twice.
+func (tr *Transfer) room(ctx context.Context, r *remote, n int64) (leavePort, release func(), err error) {
 	limit, peer := paceWait, tr.t.Peer
 	if tr.t.Revocable {
 		limit = queueWait
@@ -163,23 +166,24 @@ func (tr *Transfer) room(ctx context.Context, r *remote, n int64) (release func(
 	defer cancel()
 	give, err := tr.g.pace.take(wait, paceKey{peer.GID, peer.LID, tr.user}, n, tr.limit)
 	if err != nil {
-		return nil, notPlaced(ReasonPace, "too many bytes are in flight to the client")
+		return nil, nil, notPlaced(ReasonPace, "too many bytes are in flight to the client")
 	}
 	slot, err := r.slots.Acquire(wait, fair.Name(tr.user, peer.Address()), 1)
 	if err != nil {
 		give()
-		return nil, notPlaced(ReasonPace, "too many orders are with the node")
+		return nil, nil, notPlaced(ReasonPace, "too many orders are with the node")
 	}
-	return sync.OnceFunc(func() {
+	leavePort = sync.OnceFunc(give)
+	return leavePort, sync.OnceFunc(func() {
 		slot.Release()
-		give()
+		leavePort()
 	}), nil
 }
 
 func (tr *Transfer) enter(node ident.Node) bool {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	if tr.mu.ended {
+	if tr.mu.ended || tr.mu.hedged[node] {
 		return false
 	}
 	if !tr.mu.any {
@@ -213,7 +217,7 @@ func (tr *Transfer) order(node ident.Node, r *remote, ps []shard.Placement, rele
 	res := tr.negotiate(node, r, ps)
 	stopWatching()
 	reason := ReasonOf(res.err)
-	if reason == ReasonNone || !tr.ended() { // a client that has left may have destroyed its target
+	if reason == ReasonNone || !tr.ended(node) { // a client that has left may have destroyed its target
 		r.avoid.record(tr.client, reason)
 	}
 	if reason == ReasonAccess {
@@ -228,10 +232,11 @@ func (tr *Transfer) order(node ident.Node, r *remote, ps []shard.Placement, rele
 	known <- res.err
 }
 
-func (tr *Transfer) ended() bool {
+// ended reports whether node gets no more orders.
+func (tr *Transfer) ended(node ident.Node) bool {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	return tr.mu.ended
+	return tr.mu.ended || tr.mu.hedged[node]
 }
 
 // Stop tells the nodes with open orders to stop, and lets none be sent any more. It does not wait.
@@ -240,8 +245,30 @@ func (tr *Transfer) Stop() {
 	defer tr.mu.Unlock()
 	tr.mu.ended = true
 	for node := range tr.mu.open {
-		tr.g.caller.Send(node, wire.MethodDirectCancel, append([]byte(nil), tr.id[:]...)) // lost: the budget ends them
+		tr.cancel(node)
 	}
+}
+
+// StopNode is Stop for one node, whose drive is too slow. Later transfers do not avoid the node.
+func (tr *Transfer) StopNode(node ident.Node) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if tr.mu.hedged[node] {
+		return
+	}
+	if tr.mu.hedged == nil {
+		tr.mu.hedged = map[ident.Node]bool{}
+	}
+	tr.mu.hedged[node] = true
+	if open := tr.mu.open[node]; open > 0 {
+		tr.g.n.reasons[reasonHedged].Add(int64(open))
+		tr.cancel(node)
+	}
+}
+
+// cancel tells node to stop. If the message is lost, the orders end with their budget.
+func (tr *Transfer) cancel(node ident.Node) {
+	tr.g.caller.Send(node, wire.MethodDirectCancel, slices.Clone(tr.id[:]))
 }
 
 // Close ends the transfer. What is still open is stopped. It returns when every node that was ordered has said that

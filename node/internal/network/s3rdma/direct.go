@@ -64,6 +64,9 @@ func (c *clientRDMA) directInfo() *admin.S3RDMADirect {
 	if c.direct != nil {
 		s = c.direct.Stats()
 	}
+	if c.conns != nil {
+		g.NotPlacedBytes["rc"] = c.conns.Stats().WrittenBytes
+	}
 	return &admin.S3RDMADirect{All: g.All, Partly: g.Partly, None: g.None, PlacedBytes: g.PlacedBytes, GatewayBytes: g.MovedBytes, Orders: g.Orders.Orders,
-		NotPlaced: g.Orders.Failures, ServedBytes: s.Bytes, Served: s.Endings, ServedRefused: s.Reasons}
+		NotPlaced: g.Orders.Failures, NotPlacedBytes: g.NotPlacedBytes, ServedBytes: s.Bytes, Served: s.Endings, ServedRefused: s.Reasons}
 }
