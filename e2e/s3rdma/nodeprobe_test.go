@@ -56,7 +56,7 @@ func TestPortProbesObeyTheAddressGuardsAndAlarmNobody(t *testing.T) {
 	if a := c.probeWith(dc, clientAddr); a.header.Get("x-amz-rdma-traffic-class") != "106" {
 		t.Errorf("%v with %v, expected the node's class", a, a.header)
 	}
-	if n := c.metric(0, `objstore_s3_rdma_port_probes_total{reason="no_answer"}`); n != 2 {
+	if n := c.metric(0, `objstore_s3_rdma_port_probes_total{outcome="declined",reason="no_answer"}`); n != 2 {
 		t.Errorf("%v probes were counted as unanswered, expected 2", n)
 	}
 	if strings.Contains(c.metricsText(0), portprobe.Op) {
