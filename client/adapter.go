@@ -7,13 +7,13 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"sync"
 	"sync/atomic"
 
-	"objstore/internal/fabric"
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 	"objstore/internal/verbs/rdmaport"
-	"objstore/s3/rdma"
+	routing "objstore/shard/adapter"
 )
 
 // access is what the server may do with a buffer: read for PUT, write for GET, and read back what it wrote.
@@ -22,16 +22,26 @@ const access = verbs.AccessLocalWrite | verbs.AccessRemoteWrite | verbs.AccessRe
 // adapter is an open port, or rail. With DC it has one target, which serves all buffers and any number of servers; without, a
 // server is connected to before bodies can be moved (connection.go).
 type adapter struct {
-	candidate
-	lib   *verbs.Library
-	dev   *verbs.Device
-	pd    *verbs.PD
-	cq    *verbs.CQ
-	dct   *verbs.DCT // nil: without DC
-	class class
+	device  verbs.DeviceInfo
+	name    rdmaport.Name
+	direct  *verbs.Direct // nil: without DC
+	index   int           // in nodeSet.rails and node.links
+	dest    netip.Addr    // of the route that selects the GID
+	onRoute bool          // HTTP is expected to work from its address
+	assumed bool          // to work with nodes that cannot probe
+	cfg     Config
 
-	source   netip.Addr // of HTTP connections; zero on InfiniBand
-	ordering *ordering  // shared by the client's rails
+	lib *verbs.Library
+	dev *verbs.Device
+	pd  *verbs.PD
+	cq  *verbs.CQ
+
+	state  atomic.Pointer[portState]
+	update struct {
+		sync.Mutex              // serializes changes of state; take it before nodeSet.mu
+		targets    []*verbs.DCT // oldest first
+	}
+	frontEnd atomic.Bool // HTTP does not work from its address, and a node has accepted another
 
 	windows   windows
 	noWindows atomic.Bool  // memory is registered at its virtual addresses
@@ -44,82 +54,96 @@ type adapter struct {
 	turn      uint64 // when it was last picked
 	failures  int64
 	lastError string
+
+	probes      probeState
+	probedBy    *node // last
+	proven      bool  // a probe has succeeded, and the port has not changed or failed since
+	answered    bool  // it has been proven at some time
+	unreachable bool  // it is not proven, and a probe got no answer
 }
 
-// openRails opens the selected ports. The first, the primary rail, fits the route to the endpoint best.
-func openRails(ctx context.Context, cfg Config, names []rdmaport.Name, endpoints []*url.URL) (rails []*adapter, err error) {
+// openRails opens the selected ports, the best match for the route to the endpoint first. It also
+// opens those that are down, and says why others could not be opened.
+func openRails(ctx context.Context, cfg Config, names []rdmaport.Name, endpoints []*url.URL) (rails []*adapter, reasons []error, err error) {
 	lib, err := verbs.Load()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	var candidates []candidate
-	reasons, route := []error{verbs.ErrNoDevice}, routeTo(ctx, endpoints)
+	var candidates, opened []candidate
+	route := routeTo(ctx, endpoints)
 	for _, name := range names {
 		found, unusable, err := findCandidates(lib, cfg, name, route)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		candidates, reasons = append(candidates, found...), append(reasons, unusable...)
 	}
 	slices.SortStableFunc(candidates, compareCandidates)
-	shared := &ordering{off: cfg.StrictOrdering}
+	_, one := cfg.onePort()
 	for _, c := range candidates {
-		if len(rails) > 0 && !c.addsTo(rails, cfg) {
+		if len(rails) > 0 && !c.addsTo(opened, cfg) {
 			continue
 		}
-		a := &adapter{candidate: c, lib: lib, class: resolveClass(ctx, fabric.ResolveClass, cfg, c.gid), ordering: shared}
-		if c.port.LinkLayer == verbs.LinkEthernet {
-			a.source = c.gid.GID.Addr()
-		}
-		if err = a.open(cfg); err == nil {
-			rails = append(rails, a)
+		a := &adapter{device: c.device, name: c.name, direct: c.direct, index: len(rails), dest: route.Dest, cfg: cfg, lib: lib}
+		a.onRoute = one || c.match >= routing.MatchSubnet
+		// Without a probe, a further InfiniBand port must be named: if it is on another fabric, its
+		// LID means another host to the nodes, which would send the data there.
+		a.assumed = len(rails) == 0 || cfg.Adapters != "" || c.port.LinkLayer == verbs.LinkEthernet
+		if err = a.open(ctx, c); err == nil {
+			rails, opened = append(rails, a), append(opened, c)
 			continue
 		}
 		reasons = append(reasons, fmt.Errorf("%s port %d: %w", c.device.Name, c.port.Number, err), a.close())
 	}
 	if len(rails) == 0 {
-		return nil, oerr.E("client.adapter", oerr.Unavailable, errors.Join(reasons...))
+		return nil, nil, oerr.E("client.adapter", oerr.Unavailable, errors.Join(verbs.ErrNoDevice, errors.Join(reasons...)))
 	}
-	return rails, nil
+	return rails, reasons, nil
 }
 
 func (a *adapter) String() string {
-	return fmt.Sprintf("%s port %d, %s, RDMA MTU %d", a.device.Name, a.port.Number, a.gid.GID.Addr(), a.port.ActiveMTU.Bytes())
+	p := a.state.Load()
+	if p.generation == 0 {
+		return fmt.Sprintf("%s port %d", a.device.Name, p.port.Number)
+	}
+	return fmt.Sprintf("%s port %d, %s, RDMA MTU %d", a.device.Name, p.port.Number, p.gid.GID.Addr(), p.port.ActiveMTU.Bytes())
 }
 
-func (a *adapter) open(cfg Config) (err error) {
+func (a *adapter) mbps() int { return a.state.Load().port.Mbps }
+
+func (a *adapter) open(ctx context.Context, c candidate) (err error) {
 	if a.dev, err = a.lib.Open(a.device.Name); err != nil {
 		return err
 	}
-	pkeyIndex, _, err := a.dev.FindPKey(a.port.Number, cfg.PKey)
-	if err != nil {
+	if a.pd, err = a.dev.AllocPD(); err != nil {
 		return err
 	}
-	if a.pd, err = a.dev.AllocPD(); err != nil || a.direct == nil {
-		return err
+	if a.direct != nil {
+		if a.cq, err = a.dev.CreateCQ(1, a.dev.NextVector()); err != nil {
+			return err
+		}
 	}
-	if a.cq, err = a.dev.CreateCQ(1, a.dev.NextVector()); err != nil {
-		return err
+	a.state.Store(&portState{port: c.port, gid: c.gid, down: c.down})
+	if c.down != nil {
+		return nil
 	}
-	path := a.class.mark(verbs.Path{Port: a.port.Number, GIDIndex: a.gid.Index, Global: a.needsGRH()}, rdma.PathOptions{})
-	a.dct, err = a.direct.CreateDCT(a.pd, verbs.DCTConfig{CQ: a.cq, Access: access, Key: cfg.DCKey, MTU: a.port.ActiveMTU, Path: path, PKey: pkeyIndex})
-	return err
-}
-
-func (a *adapter) needsGRH() bool {
-	return a.port.LinkLayer == verbs.LinkEthernet || a.port.GRHRequired
+	return a.refresh(ctx, func() {}).down
 }
 
 // token names n bytes of a region at offset: the descriptor of NVIDIA's cuObject, 81 bytes.
 func (a *adapter) token(mr *verbs.MR, offset, n int) string {
-	return rdma.Token{Kind: rdma.DC, Addr: mr.Addr(offset), Size: uint32(n), RKey: uint32(mr.RKey()), LID: a.port.LID, DCT: a.dct.Num(),
-		GRH: a.needsGRH(), GID: a.gid.GID}.String()
+	t := a.state.Load().emptyToken()
+	t.Addr, t.Size = mr.Addr(offset), uint32(n)
+	t.RKey = uint32(mr.RKey())
+	return t.String()
 }
 
 func (a *adapter) close() error {
+	a.update.Lock()
+	defer a.update.Unlock()
 	var errs []error
-	if a.dct != nil {
-		errs = append(errs, a.dct.Close())
+	for _, dct := range a.update.targets {
+		errs = append(errs, dct.Close())
 	}
 	if a.cq != nil {
 		errs = append(errs, a.cq.Close())

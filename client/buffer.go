@@ -32,7 +32,8 @@ type region struct {
 	size     int
 	readOnly bool
 	closed   atomic.Bool
-	exported atomic.Pointer[verbs.MR] // for the caller's tokens
+	strict   atomic.Bool              // the caller has tokens for it
+	home     *adapter                 // the rail that it was registered with at once, or nil
 	keys     map[*adapter]*lastingKey // for each rail; never modified
 
 	mu struct {
@@ -42,15 +43,13 @@ type region struct {
 }
 
 // Alloc makes a Buffer of n bytes, zeroed, and registers it: do it once and use it for many requests. Close it.
+// On a host with several ports, the first Alloc or Register waits until one has answered a probe.
 func (c *Client) Alloc(n int) (*Buffer, error) {
 	const op = "client.Alloc"
 	if n < 1 || n > MaxBuffer {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "%d bytes, expected 1 to %d", n, MaxBuffer)
 	}
-	var near []verbs.DeviceInfo
-	for _, rail := range c.nodes.rails {
-		near = append(near, rail.device)
-	}
+	_, near := c.bufferRails()
 	mem, err := verbs.NewMemory(verbs.MemoryNear(n, near...))
 	if err != nil {
 		return nil, oerr.Wrap(op, err)
@@ -87,12 +86,12 @@ func (c *Client) newBuffer(op string, mem *verbs.Memory, n int, readOnly bool) (
 	for _, rail := range c.nodes.rails {
 		r.keys[rail] = &lastingKey{leased: make(chan struct{}, 1)}
 	}
-	if c.adapter != nil {
-		mr, err := r.registerAll(c.adapter, r.wantsRelaxed())
+	if r.home, _ = c.bufferRails(); r.home != nil {
+		mr, err := r.registerAll(r.home, r.wantsRelaxed())
 		if err != nil {
 			return nil, oerr.Wrap(op, errors.Join(err, mem.Close()))
 		}
-		r.keys[c.adapter].mr.Store(mr)
+		r.keys[r.home].mr.Store(mr)
 	}
 	return &Buffer{region: r, n: n}, nil
 }
@@ -182,24 +181,29 @@ func (b *Buffer) destination(op string) (*Buffer, error) {
 // connections, which have tokens of their own).
 //
 // The first token of a Buffer registers it again without relaxed ordering, and waits for a request that is using it.
-// Tokens name the primary rail. Put and Get use another registration from then on, so they never revoke a token.
+// Put and Get use another registration from then on, so they never revoke a token. The first token of a Client waits for
+// the probes, so that it names a port that reaches the nodes, in their class.
 func (b *Buffer) Token(offset, n int) (string, error) {
 	const op = "client.Token"
 	c := b.region.c
-	if c.adapter == nil {
-		return "", oerr.E(op, oerr.Unavailable, c.noRDMA)
+	if c.nodes.primary() != nil {
+		c.discover(c.nodes.ctx)
+	}
+	rail, err := c.callersRail(op, b.region.home)
+	if err != nil {
+		return "", err
 	}
 	if err := b.checkTransfer(op, offset, n); err != nil {
 		return "", err
 	}
-	if c.adapter.dct == nil {
+	if rail.direct == nil {
 		return "", oerr.Errorf(op, oerr.Unavailable, "the adapter has no DC: Connect, and take the connection's tokens")
 	}
-	mr, err := b.region.export()
+	mr, err := b.region.export(rail)
 	if err != nil {
 		return "", oerr.Wrap(op, err)
 	}
-	return c.adapter.token(mr, b.start+offset, n), nil
+	return rail.token(mr, b.start+offset, n), nil
 }
 
 // Close ends the registration, and frees memory that is from Alloc. It does nothing for a slice.
@@ -210,10 +214,10 @@ func (b *Buffer) Close() error {
 	r := b.region
 	r.c.spares.remove(r)
 	r.mu.Lock()
-	open := append(slices.Collect(maps.Keys(r.mu.stuck)), r.exported.Load())
+	open := slices.Collect(maps.Keys(r.mu.stuck))
 	r.mu.Unlock()
 	for _, key := range r.keys {
-		open = append(open, key.mr.Load())
+		open = append(open, key.mr.Load(), key.exported.Load())
 	}
 	var errs []error
 	for _, mr := range open {

@@ -45,12 +45,12 @@ type Config struct {
 	Address     netip.Addr // picks the GID, and the source of HTTP connections; the zero Addr picks by the route
 	DCKey       uint64     // DC access key, which servers have to share; 0 is 0xffeeddcc
 
-	// Adapters lists the ports to spread transfers over, as DEVICE[:PORT][@ADDRESS] separated by commas. "" is all RoCE ports
-	// of the host. With Device, Port or Address instead, the client uses only one: the best match for the route to Endpoint.
+	// Adapters lists the ports to spread transfers over, as DEVICE[:PORT][@ADDRESS] separated by commas. "" is all ports that
+	// reach the nodes. With Device, Port or Address instead, the client uses only one: the best match for the route to Endpoint.
 	Adapters string
 
-	TrafficClass *uint8 // DSCP×4, plus 2 for ECN; nil is the host's lossless class (see Client.ClassWarning)
-	ServiceLevel *uint8 // 0 to 15; nil is the priority of the traffic class
+	TrafficClass *uint8 // DSCP×4, plus 2 for ECN; nil is the nodes' class, or else the host's (see Client.ClassWarning)
+	ServiceLevel *uint8 // 0 to 15; nil is the nodes' level, or else the priority of the traffic class
 	PKey         uint16 // InfiniBand partition; 0 is the port's first full membership
 
 	// StrictOrdering registers memory without relaxed PCIe ordering. By default the client uses relaxed ordering, which is
@@ -103,8 +103,9 @@ type Client struct {
 	cfg         Config
 	credentials *sigv4.Source
 	nodes       *nodeSet
-	adapter     *adapter // the primary rail; nil: HTTP only
-	noRDMA      error    // why
+	noRDMA      error   // why it has no rails, or does not use them
+	unopened    []error // why ports are not among the rails
+	ordering    *ordering
 	spares      *spareKeys
 }
 
@@ -139,14 +140,15 @@ func New(cfg Config) (*Client, error) {
 		return nil, oerr.E(op, oerr.InvalidArgument, err)
 	}
 	c := &Client{cfg: cfg, spares: &spareKeys{regions: map[*region]struct{}{}}}
+	c.ordering = &ordering{off: cfg.StrictOrdering}
 	if c.credentials, err = c.newSource(); err != nil {
 		return nil, oerr.E(op, oerr.InvalidArgument, err)
 	}
 	var rails []*adapter
 	if cfg.HTTPOnly {
 		c.noRDMA = errSwitchedOff
-	} else if rails, c.noRDMA = openRails(context.Background(), cfg, names, endpoints); c.noRDMA == nil {
-		c.adapter = rails[0]
+	} else {
+		rails, c.unopened, c.noRDMA = openRails(context.Background(), cfg, names, endpoints)
 	}
 	var lookup lookupFunc
 	if cfg.AllAddresses {
@@ -159,17 +161,23 @@ func New(cfg Config) (*Client, error) {
 // Transport is how servers reach this client's memory: TransportDC, TransportRC, or TransportAny when they do not.
 // It is TransportDC as long as any node may use DC on the primary rail.
 func (c *Client) Transport() Transport {
-	switch {
-	case c.adapter == nil:
+	switch rail := c.nodes.primary(); {
+	case rail == nil:
 		return TransportAny
-	case !slices.ContainsFunc(c.nodes.all(), func(n *node) bool { return n.links[0].usesDC() }):
+	case !slices.ContainsFunc(c.nodes.all(), func(n *node) bool { return n.links[rail.index].usesDC() }):
 		return TransportRC
 	}
 	return TransportDC
 }
 
-// NoRDMA says why requests go over HTTP; nil when they may go over RDMA.
-func (c *Client) NoRDMA() error { return c.noRDMA }
+// NoRDMA says why requests go over HTTP; nil when they may go over RDMA. While every port is down or
+// has failed its probe, it names each port and the reason.
+func (c *Client) NoRDMA() error {
+	if c.noRDMA != nil {
+		return c.noRDMA
+	}
+	return c.portFailures()
+}
 
 // OverHTTP is this client, with its connections, adapter and buffers, but its requests go over HTTP. It is not closed.
 func (c *Client) OverHTTP() *Client {
@@ -178,12 +186,14 @@ func (c *Client) OverHTTP() *Client {
 	return &h
 }
 
-// Adapter names the primary rail, "" when there is none. Rails lists all.
+// Adapter names the primary rail, "" when there is none. Rails lists all. The primary rail is the best
+// match for the route among the ports that have answered a probe, so it can change at the first use.
 func (c *Client) Adapter() string {
-	if c.adapter == nil {
+	rail := c.nodes.primary()
+	if rail == nil {
 		return ""
 	}
-	return c.adapter.String()
+	return rail.String()
 }
 
 // Close closes the adapters. All buffers are closed before.

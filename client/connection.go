@@ -42,19 +42,25 @@ type Connection struct {
 	waiting bool      // a receive is posted
 	used    time.Time // last
 
-	endpoint  string
-	accessKey string // that made it
+	endpoint   string
+	accessKey  string            // that made it
+	generation int               // of the port
+	nodeClass  *rdma.PathOptions // nil if the node stated none
 }
 
 // Connect makes a connection on the primary rail. Errors: Unavailable wrapping ErrDeclined; Unavailable when there is no adapter or the server
 // cannot be reached; an *Error otherwise.
 func (c *Client) Connect(ctx context.Context) (*Connection, error) {
 	const op = "client.Connect"
-	if c.adapter == nil {
-		return nil, oerr.E(op, oerr.Unavailable, c.noRDMA)
+	if len(c.nodes.rails) > 1 {
+		c.discover(ctx)
+	}
+	rail, err := c.callersRail(op, nil)
+	if err != nil {
+		return nil, err
 	}
 	var k *Connection
-	err := c.withFailover(ctx, call{reads: true, primaryOnly: true}, func(ctx context.Context, q call) (err error) {
+	err = c.withFailover(ctx, call{reads: true, onlyRail: rail}, func(ctx context.Context, q call) (err error) {
 		k, err = c.connect(ctx, q)
 		return err
 	})
@@ -74,16 +80,17 @@ func (c *Client) connect(ctx context.Context, q call) (*Connection, error) {
 func (k *Connection) Endpoint() string { return k.endpoint }
 
 func (k *Connection) make(ctx context.Context, q call) error {
-	a := k.rail
-	port, err := a.dev.Port(a.port.Number)
+	a, state := k.rail, k.rail.state.Load()
+	k.generation = state.generation
+	port, err := a.dev.Port(a.name.Number)
 	if err != nil {
 		return err
 	}
-	gid, err := a.dev.FindGID(a.port.Number, a.gid.GID, a.gid.Type) // its index may have moved
+	gid, err := a.dev.FindGID(a.name.Number, state.gid.GID, state.gid.Type) // its index may have moved
 	if err != nil {
 		return err
 	}
-	pkeyIndex, _, err := a.dev.FindPKey(a.port.Number, k.c.cfg.PKey)
+	pkeyIndex, _, err := a.dev.FindPKey(a.name.Number, k.c.cfg.PKey)
 	if err != nil {
 		return err
 	}
@@ -93,10 +100,10 @@ func (k *Connection) make(ctx context.Context, q call) error {
 	if k.qp, err = a.pd.CreateQP(verbs.QPConfig{SendCQ: k.cq, RecvCQ: k.cq, SendWR: 1, RecvWR: 1, SendSGE: 1}); err != nil {
 		return err
 	}
-	if err := k.qp.Init(verbs.InitAttr{Port: a.port.Number, PKeyIndex: pkeyIndex, Access: verbs.AccessRemoteRead | verbs.AccessRemoteWrite}); err != nil {
+	if err := k.qp.Init(verbs.InitAttr{Port: a.name.Number, PKeyIndex: pkeyIndex, Access: verbs.AccessRemoteRead | verbs.AccessRemoteWrite}); err != nil {
 		return err
 	}
-	mine := rdma.Side{GID: a.gid.GID, QPN: k.qp.Num(), PSN: rand.Uint32() & (1<<24 - 1), MTU: port.ActiveMTU.Bytes(),
+	mine := rdma.Side{GID: state.gid.GID, QPN: k.qp.Num(), PSN: rand.Uint32() & (1<<24 - 1), MTU: port.ActiveMTU.Bytes(),
 		RdAtomic: max(1, min(a.dev.Limits().MaxQPRdAtom, maxResponder))}
 	if port.LinkLayer == verbs.LinkInfiniBand {
 		mine.LID = port.LID
@@ -117,8 +124,13 @@ func (k *Connection) enter(port verbs.Port, gidIndex int, mine, peer rdma.Side, 
 	if peer.MTU > mine.MTU || peer.RdAtomic > mine.RdAtomic {
 		return fmt.Errorf("the server wants packets of %d bytes and %d READs, expected at most %d and %d", peer.MTU, peer.RdAtomic, mine.MTU, mine.RdAtomic)
 	}
-	path := verbs.Path{Port: port.Number, GIDIndex: gidIndex, DGID: peer.GID, Global: k.rail.needsGRH() || server.GRH, DLID: peer.LID}
-	path = k.rail.class.mark(path, server)
+	state := k.rail.state.Load()
+	path := verbs.Path{Port: port.Number, GIDIndex: gidIndex, DGID: peer.GID, Global: state.needsGRH() || server.GRH, DLID: peer.LID}
+	class := state.class
+	if server.TrafficClass != 0 || server.ServiceLevel != 0 { // a node that knows no class uses 0
+		k.nodeClass, class.node = &server, &server
+	}
+	path = class.mark(path)
 	if err := k.qp.RTR(verbs.RTRAttr{Path: path, MTU: verbs.MTUOf(peer.MTU), DestQPN: peer.QPN, RecvPSN: peer.PSN,
 		MaxDestRdAtomic: uint8(mine.RdAtomic), MinRNRTimer: minRNRTimer}); err != nil {
 		return err
@@ -164,13 +176,13 @@ func (c *Client) askConnection(ctx context.Context, q call, offer string, path r
 // the Connection or the Buffer is closed. As with Buffer.Token, the Buffer loses relaxed ordering.
 func (k *Connection) Token(b *Buffer, offset, n int) (string, error) {
 	const op = "client.Connection.Token"
-	if b.region.c.adapter != k.rail {
+	if b.region.c.nodes != k.c.nodes {
 		return "", oerr.Errorf(op, oerr.InvalidArgument, "the buffer is not registered with the connection's adapter")
 	}
 	if err := b.checkTransfer(op, offset, n); err != nil {
 		return "", err
 	}
-	mr, err := b.region.export()
+	mr, err := b.region.export(k.rail)
 	if err != nil {
 		return "", oerr.Wrap(op, err)
 	}

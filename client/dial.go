@@ -19,9 +19,27 @@ const (
 // on a front-end network that this address does not reach, the kernel picks the source. The first source that works is kept,
 // because RC connections belong to one source address.
 type dialer struct {
-	rdmaSource   net.Addr      // nil without a RoCE port
-	firstTimeout time.Duration // of the first try from rdmaSource; 0 is connectTimeout
-	chosen       atomic.Pointer[net.Dialer]
+	rail   *adapter // nil: the kernel picks the source
+	chosen atomic.Pointer[net.Dialer]
+}
+
+// offRouteTimeout bounds the first try from an address that the kernel would not use for the endpoint.
+const offRouteTimeout = 250 * time.Millisecond
+
+// rdmaSource returns the address to try first, or nil.
+func (d *dialer) rdmaSource() net.Addr {
+	if d.rail == nil || d.rail.frontEnd.Load() {
+		return nil
+	}
+	if source := d.rail.state.Load().source(); source.IsValid() {
+		return &net.TCPAddr{IP: source.AsSlice()}
+	}
+	return nil
+}
+
+func (d *dialer) leftSourceToKernel() bool {
+	chosen := d.chosen.Load()
+	return chosen != nil && chosen.LocalAddr == nil
 }
 
 func dialerFrom(source net.Addr) *net.Dialer {
@@ -43,13 +61,13 @@ const recheckTimeout = 500 * time.Millisecond
 
 // choose makes the first connection and remembers its source.
 func (d *dialer) choose(ctx context.Context, connect func(context.Context, *net.Dialer) (net.Conn, error)) (net.Conn, error) {
-	bound, unbound := dialerFrom(d.rdmaSource), dialerFrom(nil)
+	bound, unbound := dialerFrom(d.rdmaSource()), dialerFrom(nil)
 	first := *bound
-	if d.rdmaSource != nil && d.firstTimeout > 0 {
-		first.Timeout = d.firstTimeout
+	if bound.LocalAddr != nil && !d.rail.onRoute {
+		first.Timeout = offRouteTimeout
 	}
 	conn, err := connect(ctx, &first)
-	if err != nil && d.rdmaSource != nil && !errors.Is(err, syscall.ECONNREFUSED) { // a refusal shows that the route works
+	if err != nil && bound.LocalAddr != nil && !errors.Is(err, syscall.ECONNREFUSED) { // a refusal shows that the route works
 		var fallback net.Conn
 		if fallback, err = connect(ctx, unbound); err != nil {
 			return nil, err

@@ -9,7 +9,8 @@
 // returns: what lands late lands nowhere. The same holds for a read whose response does not confirm that all writes have ended.
 //
 // With several endpoints, requests are spread over the nodes and repeated on another one after a failure. Transfers are also
-// spread over the RDMA ports of the host, its rails. Download and Upload use all of them for one object.
+// spread over the RDMA ports of the host, its rails, that have answered a probe. Download and Upload use all of them for
+// one object.
 //
 //	config.go      Config and New
 //	credentials.go fixed and refreshed credentials
@@ -25,6 +26,10 @@
 //	rails.go       which requests are repeated on another rail
 //	link.go        choosing a rail, and avoiding failed ones
 //	adapter.go     the adapter: DC target, address, tokens
+//	discovery.go   when ports are probed, and which may carry data
+//	probe.go       one probe, over DC or RC
+//	primary.go     the rail for buffers, tokens and reports
+//	portstate.go   following a port's LID, GID and MTU
 //	port.go        choosing the port and GID by route
 //	class.go       traffic class and service level
 //	dial.go        the source address of HTTP connections

@@ -51,7 +51,7 @@ func TestACustomerKeyIsNeitherRedirectedNorPrinted(t *testing.T) {
 	defer server.Close()
 	e := SSEC([]byte(testCustomerKey))
 	c := clientOf(t, Config{Endpoint: server.URL, HTTPOnly: true, Encryption: e})
-	c.nodes.all()[0].links[0].http.Transport = server.Client().Transport
+	c.nodes.all()[0].plain.http.Transport = server.Client().Transport
 	for _, operation := range []string{"get", "put", "part", "complete"} {
 		if err := runOperation(t, c, operation); !strings.Contains(fmt.Sprint(err), "got [redacted]") {
 			t.Errorf("%s: %v", operation, err)

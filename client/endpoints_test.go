@@ -38,7 +38,7 @@ func TestEachAddressOfANameIsANodeOverTLS(t *testing.T) {
 		if got := n.dialAddress(name + ":" + port); !strings.HasPrefix(got, "127.") {
 			t.Fatalf("the client would dial %s", got)
 		}
-		n.links[0].http.Transport.(*http.Transport).TLSClientConfig = server.Client().Transport.(*http.Transport).TLSClientConfig
+		n.plain.http.Transport.(*http.Transport).TLSClientConfig = server.Client().Transport.(*http.Transport).TLSClientConfig
 	}
 	must(t, errors.Join(runOperation(t, c, "get"), runOperation(t, c, "get")))
 	if first, second := <-reached, <-reached; first == second {
@@ -62,7 +62,7 @@ func TestNodesFollowDNSAndSurviveItsFailure(t *testing.T) {
 	endpoints, err := parseEndpoints("http://store.invalid,http://store.invalid/")
 	must(t, err)
 	var records string
-	s := newNodeSet(endpoints, lookupIn(&records), []*adapter{{source: netip.MustParseAddr("127.0.0.1")}})
+	s := newNodeSet(endpoints, lookupIn(&records), []*adapter{railAt("127.0.0.1")})
 	defer func() { must(t, s.close()) }()
 	for _, step := range [][2]string{
 		{"", "store.invalid"},

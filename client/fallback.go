@@ -15,6 +15,7 @@ const (
 	reasonAddress    = "address"
 	reasonSelfTest   = "self_test"
 	reasonConnection = "connection"
+	reasonClientPort = "client_port" // not from a node: this host's port is down or unusable
 )
 
 // serverLimits records what the server has recently shown that it lacks.
@@ -22,6 +23,7 @@ type serverLimits struct {
 	noWrites        atomic.Bool  // its last answer to a read lacked rdma.HeaderWrites
 	noTimeoutHeader expiringFlag // it is an older version that declines rdma.HeaderTimeout
 	noBatches       expiringFlag // it gave ErrNoBatches
+	noProbes        expiringFlag // it gave errNoProbes
 	noWriteHeaders  expiringFlag // a write's signature was valid only without the ID's headers
 	noWriteEcho     atomic.Bool  // its last success for a write with an ID did not echo that
 }
@@ -39,14 +41,14 @@ func (f *expiringFlag) isSet() bool {
 // overRDMA transfers the first n bytes of b, and retries while the server is overloaded. The caller falls back to HTTP if
 // the outcome is a decline. It has no reason if the node was not asked.
 func (c *Client) overRDMA(ctx context.Context, q call, b *Buffer, n int) (out outcome, err error) {
-	if q.declined != nil {
-		return outcome{declined: true, reason: q.declined.reason}, nil
-	}
-	if c.cfg.HTTPOnly || n == 0 || b.region.c.adapter == nil {
+	if c.cfg.HTTPOnly || n == 0 || len(b.region.keys) == 0 {
 		return outcome{declined: true}, nil
 	}
-	if b.region.c.adapter != c.adapter {
+	if b.region.c.nodes != c.nodes {
 		return outcome{}, oerr.Errorf("client.request", oerr.InvalidArgument, "the buffer belongs to another client; Register its Bytes with this one")
+	}
+	if q.declined != nil {
+		return outcome{declined: true, reason: q.declined.reason}, nil
 	}
 	if q.inBody() {
 		return outcome{declined: true}, nil
@@ -69,7 +71,7 @@ func (c *Client) overRDMA(ctx context.Context, q call, b *Buffer, n int) (out ou
 		c.nodes.linkWorked(q.link, out.result.Bytes)
 	case q.otherRails && out.declinedForRail():
 		out.discardBody()
-		return outcome{}, &railDecline{out.reason, out.unregistered}
+		return outcome{}, &railDecline{reason: out.reason, cause: out.unregistered}
 	}
 	return out, err
 }
@@ -80,7 +82,12 @@ func worthRetrying(slowDown *Error) bool {
 	return slowDown != nil && slowDown.Reason != "limit" && slowDown.Reason != "late"
 }
 
-func (k *link) usesDC() bool { return k.rail.dct != nil && !k.noDC.isSet() }
+func (k *link) usesDC() bool { return k.rail.direct != nil && !k.noDC.isSet() }
+
+// triesRCAfter reports whether a node that declined DC for a reason is asked for RC.
+func (c *Client) triesRCAfter(reason string) bool {
+	return c.cfg.Transport != TransportDC && (reason == reasonSelfTest || reason == rdma.ReasonNoDevice)
+}
 
 // overBestTransport uses DC if both sides have it, and RC otherwise.
 func (c *Client) overBestTransport(ctx context.Context, q call, l *lease) (outcome, error) {
@@ -88,7 +95,7 @@ func (c *Client) overBestTransport(ctx context.Context, q call, l *lease) (outco
 		return c.overConnection(ctx, q, l)
 	}
 	out, err := c.overDC(ctx, q, l)
-	if c.cfg.Transport == TransportDC || (out.reason != reasonSelfTest && out.reason != rdma.ReasonNoDevice) {
+	if !c.triesRCAfter(out.reason) {
 		return out, err
 	}
 	second, err := c.overConnection(ctx, q, l)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"objstore/internal/edge/portprobe"
 	"objstore/internal/oerr"
 )
 
@@ -15,6 +16,7 @@ const featuresHeader = "x-objstore-features"
 // features is what a node's latest response said about the node.
 type features struct {
 	writeIDs bool
+	probes   bool
 	date     time.Time // by the node's clock, if writeIDs is set
 	received time.Time
 }
@@ -25,7 +27,10 @@ func (f *features) now() time.Time { return f.date.Add(time.Since(f.received)) }
 func parseFeatures(h http.Header) *features {
 	f := &features{received: time.Now()}
 	for name := range strings.SplitSeq(strings.Join(h.Values(featuresHeader), ","), ",") {
-		if strings.TrimSpace(name) == "write-id" {
+		switch strings.TrimSpace(name) {
+		case portprobe.Feature:
+			f.probes = true
+		case "write-id":
 			date, err := http.ParseTime(h.Get("Date"))
 			f.date, f.writeIDs = date, err == nil
 		}
@@ -41,6 +46,21 @@ func (n *node) observe(r *http.Response) {
 	} else if r.StatusCode < http.StatusInternalServerError {
 		n.features.CompareAndSwap(nil, &features{})
 	}
+}
+
+func (n *node) hasAnswered() bool { return n.features.Load() != nil }
+
+func (n *node) takesProbes() bool {
+	f := n.features.Load()
+	return f != nil && f.probes && !n.limits.noProbes.isSet()
+}
+
+// learnFeatures asks q.node for its features, unless it has answered before.
+func (c *Client) learnFeatures(ctx context.Context, q call) error {
+	if q.node.hasAnswered() {
+		return nil
+	}
+	return c.tryPlain(ctx, call{node: q.node, route: q.route, reads: true}, c.askFeatures)
 }
 
 // askFeatures gets a response from q.node, with a request that needs no permission and is never

@@ -109,7 +109,7 @@ func (s *nodeSet) check(n *node, k *link, path string) (status int, err error) {
 // node answers it without queueing.
 func (s *nodeSet) watch(ctx context.Context, n *node, k *link) (_ context.Context, stop func()) {
 	alone := len(s.all()) == 1
-	if alone && len(n.links) == 1 {
+	if alone && s.plainLink(n, k) == nil {
 		return ctx, func() {}
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -157,7 +157,11 @@ func (s *nodeSet) startLivenessCheck(n *node, k *link) *livenessCheck {
 func (s *nodeSet) hangs(ctx context.Context, n *node, k *link, onlyLink bool) bool {
 	check := s.startLivenessCheck(n, k)
 	if onlyLink {
-		if other := s.startLivenessCheck(n, s.plainLink(n, k)); !other.wait(ctx) || !other.answered {
+		second := s.plainLink(n, k)
+		if second == nil {
+			return false
+		}
+		if other := s.startLivenessCheck(n, second); !other.wait(ctx) || !other.answered {
 			return false
 		}
 	}
@@ -178,7 +182,7 @@ func (s *nodeSet) checkLiveness(n *node, k *link, check *livenessCheck) {
 	began := time.Now()
 	_, err := s.check(n, k, livePath)
 	if err != nil {
-		if len(n.links) > 1 {
+		if len(n.links) > 1 && k.rail != nil {
 			s.linkFailed(k, began, err)
 		}
 		s.avoid(n)

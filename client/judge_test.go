@@ -82,7 +82,7 @@ func TestARequestThatNamesMemoryIsNotSentAgainByItself(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	get := call{method: http.MethodGet, bucket: "b", key: "k", node: c.nodes.all()[0], link: c.nodes.all()[0].links[0]}
+	get := call{method: http.MethodGet, bucket: "b", key: "k", node: c.nodes.all()[0], link: c.nodes.all()[0].plain}
 	if get.identity, err = c.credentials.Current(t.Context()); err != nil {
 		t.Fatal(err)
 	}

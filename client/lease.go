@@ -21,6 +21,8 @@ type lastingKey struct {
 	mr     atomic.Pointer[verbs.MR] // nil until it is worth registering
 	leased chan struct{}            // holds a token while a request uses mr
 	sliced int                      // bytes that its holders have registered instead of mr
+
+	exported atomic.Pointer[verbs.MR] // for the caller's tokens
 }
 
 // minSliceCost is the fixed cost of a registration, as the bytes that take as long to pin.
@@ -66,7 +68,7 @@ type lease struct {
 func (b *Buffer) lease(ctx context.Context, rail *adapter, n int) (*lease, error) {
 	r, key := b.region, b.region.keys[rail]
 	l := &lease{region: r, rail: rail, start: b.start, n: n}
-	if rail != r.c.adapter && rail.bytes.Load() == 0 {
+	if rail != r.home && rail.bytes.Load() == 0 {
 		return l, nil // the rail may lead to no node, so nothing stays pinned for it
 	}
 	if !key.tryLease() {
@@ -138,7 +140,7 @@ func (l *lease) release() {
 // registerAll registers the whole region with a rail.
 func (r *region) registerAll(rail *adapter, relaxed bool) (*verbs.MR, error) {
 	mr, err := r.register(rail, 0, r.size, relaxed)
-	if rail != r.c.adapter {
+	if rail != r.home {
 		r.c.spares.add(r)
 	} else if errors.Is(err, syscall.ENOMEM) && r.c.spares.unpin() {
 		return r.register(rail, 0, r.size, relaxed)
@@ -146,7 +148,7 @@ func (r *region) registerAll(rail *adapter, relaxed bool) (*verbs.MR, error) {
 	return mr, err
 }
 
-// spareKeys tracks the open regions that may have lasting keys on other rails than the primary one.
+// spareKeys tracks the open regions that may have lasting keys on other rails than their home.
 //
 // Each registration counts against the memlock limit, even of the same memory. So that a second rail
 // does not halve what a program can allocate, those keys are given up when a buffer needs the room.
@@ -173,7 +175,7 @@ func (s *spareKeys) unpin() (freed bool) {
 	defer s.mu.Unlock()
 	for r := range s.regions {
 		for rail, key := range r.keys {
-			if rail == r.c.adapter || !key.tryLease() {
+			if rail == r.home || !key.tryLease() {
 				continue
 			}
 			if mr := key.mr.Swap(nil); mr != nil && r.deregister(rail, mr) == nil {

@@ -22,7 +22,7 @@ func TestARetryElsewhereRevokesOnlyItsOwnKey(t *testing.T) {
 		c := clientOf(t, Config{}, record(refuse(http.StatusGatewayTimeout, "")), record(succeed))
 		b := bufferOf(t, c, 100)
 		if concurrent {
-			_, err := b.lease(t.Context(), c.adapter, 50)
+			_, err := b.lease(t.Context(), c.nodes.rails[0], 50)
 			must(t, err)
 		}
 		shared := lastingMR(b)
@@ -40,7 +40,7 @@ func TestARetryElsewhereRevokesOnlyItsOwnKey(t *testing.T) {
 	}
 }
 
-func lastingMR(b *Buffer) *verbs.MR { return b.region.keys[b.region.c.adapter].mr.Load() }
+func lastingMR(b *Buffer) *verbs.MR { return b.region.keys[b.region.home].mr.Load() }
 
 func injectFault(t *testing.T, fault string) {
 	fabric := double.Need(t)
@@ -65,15 +65,15 @@ func TestARequestMovesOnOnlyIfItsKeyWasRevoked(t *testing.T) {
 func TestAtTheMemlockLimitRequestsWaitForTheBuffersKey(t *testing.T) {
 	b := bufferOf(t, clientOf(t, Config{}, succeed), 100)
 	injectFault(t, "nopin any 12 -1")
-	first, err := b.lease(t.Context(), b.region.c.adapter, 1)
+	first, err := b.lease(t.Context(), b.region.home, 1)
 	must(t, err)
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := b.lease(cancelled, b.region.c.adapter, 1); !errors.Is(err, context.Canceled) {
+	if _, err := b.lease(cancelled, b.region.home, 1); !errors.Is(err, context.Canceled) {
 		t.Errorf("a second request did not wait: %v", err)
 	}
 	go first.release()
-	if second, err := b.lease(t.Context(), b.region.c.adapter, 1); err != nil || second.mr != first.mr {
+	if second, err := b.lease(t.Context(), b.region.home, 1); err != nil || second.mr != first.mr {
 		t.Errorf("after the first request: %+v, %v", second, err)
 	}
 }

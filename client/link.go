@@ -9,15 +9,13 @@ import (
 	"time"
 
 	"objstore/internal/base/retry"
-	"objstore/internal/verbs"
 )
 
 const (
 	nodesToBlameRail = 3
 	// A rail that has never worked probably leads elsewhere, as most on a GPU host do. It is avoided
-	// this many times longer, and has less time for its first connection.
+	// this many times longer.
 	unprovenFactor = 10
-	exploreTimeout = time.Second
 )
 
 // link is the way to one node over one rail. It has HTTP connections of its own, because nodes by
@@ -33,12 +31,15 @@ type link struct {
 	noDC   expiringFlag // the node serves it only by RC
 
 	// The rest is guarded by nodeSet.mu.
-	health   health
-	silentAt time.Time // when a request got no answer; zero after a transfer
-	liveness *livenessCheck
+	health    health
+	probes    probeState
+	suspended bool      // until a probe succeeds, if the node supports probes
+	silentAt  time.Time // when a request got no answer; zero after a transfer
+	liveness  *livenessCheck
 }
 
-// health says when a link or a rail is tried again after a failure.
+// health says when a link or a rail is tried again after a failed transfer: with a probe, or
+// with a transfer if the node does not support probes.
 type health struct {
 	workedAt, failedAt, retryAt time.Time
 	backoff                     time.Duration // 0 after a success
@@ -55,7 +56,7 @@ func (h *health) fail(began time.Time, t healthTiming, factor int) {
 	h.failedAt = time.Now()
 	least, most := time.Duration(factor)*t.firstBackoff, time.Duration(factor)*t.maxBackoff
 	h.backoff = retry.Next(h.backoff, max(least, 5*h.failedAt.Sub(began)), most)
-	h.retryAt = h.failedAt.Add(h.backoff)
+	h.retryAt = h.failedAt.Add(h.backoff/2 + retry.Jitter(h.backoff))
 }
 
 // claimRetry lets one request find out for all whether a failure has passed.
@@ -65,14 +66,8 @@ func (h *health) claimRetry(now time.Time) {
 	}
 }
 
-func newLink(t target, rail *adapter, primary bool) *link {
-	d := &dialer{}
-	if rail != nil && rail.source.IsValid() {
-		d.rdmaSource = &net.TCPAddr{IP: rail.source.AsSlice()}
-	}
-	if !primary {
-		d.firstTimeout = exploreTimeout
-	}
+func newLink(t target, rail *adapter) *link {
+	d := &dialer{rail: rail}
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		return d.dial(ctx, network, t.dialAddress(address))
 	}
@@ -84,53 +79,74 @@ func (k *link) avoidedLocked(now time.Time) bool {
 	return k.health.avoided(now) || k.rail.health.avoided(now)
 }
 
-// plainLink returns the link for a request without RDMA, or nil if all have been tried. That is the
-// primary one, unless it has been silent lately.
+// redial makes the link choose its source address again.
+func (k *link) redial() {
+	k.rail.frontEnd.Store(false)
+	k.dialer.chosen.Store(nil)
+	k.http.CloseIdleConnections()
+}
+
+// plainLink returns the link for a request without RDMA, or nil if all have been tried. That is
+// n.plain, unless it has been silent lately and a rail in use has another source address.
 func (s *nodeSet) plainLink(n *node, tried ...*link) (best *link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
 	sinceSilent := func(k *link) time.Duration { return min(now.Sub(k.silentAt), rememberFor) }
+	if !slices.Contains(tried, n.plain) {
+		best = n.plain
+	}
 	for _, k := range n.links {
-		if !slices.Contains(tried, k) && (best == nil || sinceSilent(k) > sinceSilent(best)) {
+		inUse := k.rail.answered || (k.rail.assumed && s.provenLocked() == 0)
+		if !inUse || k.rail.uselessLocked() || slices.Contains(tried, k) {
+			continue
+		}
+		if best == nil || sinceSilent(k) > sinceSilent(best) {
 			best = k
 		}
 	}
 	return best
 }
 
-// pickLink returns the best untried link for a transfer, or nil, and whether others are left. An avoided
-// link is a last resort if it is the primary one or has worked before. Call releaseLink.
-func (s *nodeSet) pickLink(n *node, r *route, tried []*link) (best *link, more bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// trustedLocked reports whether a link is a last resort at a node that does not support probes.
+func (s *nodeSet) trustedLocked(k *link) bool {
+	return !k.health.workedAt.IsZero() || k.rail == s.primaryLocked()
+}
+
+// pickLinkLocked returns the best usable link that is not in skip, or nil, and whether others are
+// left.
+func (s *nodeSet) pickLinkLocked(n *node, r *route, skip []*link) (best *link, more bool) {
 	now := time.Now()
-	trusted := func(k *link) bool { return k == n.links[0] || !k.health.workedAt.IsZero() }
 	left := slices.DeleteFunc(slices.Clone(n.links), func(k *link) bool {
-		return slices.Contains(tried, k) || (k.avoidedLocked(now) && !trusted(k))
+		return slices.Contains(skip, k) || !s.usableLocked(n, k, now)
 	})
 	if len(left) == 0 {
 		return nil, false
 	}
-	retrying := len(r.failedRails) > 0 // only first attempts explore
+	retrying := len(r.failedRails) > 0
 	best = slices.MinFunc(left, func(a, b *link) int {
 		return cmp.Or(
 			trueFirst(!a.avoidedLocked(now), !b.avoidedLocked(now)),
 			trueFirst(!slices.Contains(r.failedRails, a.rail), !slices.Contains(r.failedRails, b.rail)),
-			trueFirst(retrying && trusted(a), retrying && trusted(b)),
+			trueFirst(retrying && s.trustedLocked(a), retrying && s.trustedLocked(b)),
 			cmp.Compare(a.rail.loadLocked(), b.rail.loadLocked()),
 			cmp.Compare(a.rail.turn, b.rail.turn))
 	})
-	best.health.claimRetry(now)
-	best.rail.health.claimRetry(now)
-	s.mu.turns++
-	best.rail.turn = s.mu.turns
-	best.rail.running++
 	return best, len(left) > 1
 }
 
+// claimLinkLocked counts a transfer on a link. Call releaseLink.
+func (s *nodeSet) claimLinkLocked(k *link) {
+	now := time.Now()
+	k.health.claimRetry(now)
+	k.rail.health.claimRetry(now)
+	s.mu.turns++
+	k.rail.turn = s.mu.turns
+	k.rail.running++
+}
+
 // loadLocked is proportional to the time that the rail would need for its transfers and one more.
-func (a *adapter) loadLocked() float64 { return float64(a.running+1) / float64(max(a.port.Mbps, 1)) }
+func (a *adapter) loadLocked() float64 { return float64(a.running+1) / float64(max(a.mbps(), 1)) }
 
 func (s *nodeSet) releaseLink(k *link) {
 	s.mu.Lock()
@@ -144,7 +160,8 @@ func (s *nodeSet) linkWorked(k *link, bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	k.health, k.silentAt = health{workedAt: time.Now()}, time.Time{}
-	k.rail.health = k.health
+	k.rail.health, k.suspended = k.health, false
+	k.probes.reset()
 }
 
 // linkSilent records that a request got no answer.
@@ -154,25 +171,33 @@ func (s *nodeSet) linkSilent(k *link) {
 	k.silentAt = time.Now()
 }
 
+func (a *adapter) recordFailureLocked(cause error) {
+	a.failures++
+	a.lastError = cause.Error()
+}
+
 // linkFailed records a failed transfer that the rail may have caused.
 func (s *nodeSet) linkFailed(k *link, began time.Time, cause error) {
-	rail, factor := k.rail, 1
-	if rail.bytes.Load() == 0 && rail != s.rails[0] {
-		factor = unprovenFactor
-	}
-	port, err := rail.dev.Port(rail.port.Number)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	rail.failures++
-	rail.lastError = cause.Error()
+	rail, factor := k.rail, 1
+	rail.recordFailureLocked(cause)
+	if d := declineIn(cause); d != nil && d.unregistered() {
+		return // the path is not at fault, and other buffers may be registered
+	}
+	if rail.bytes.Load() == 0 && rail != s.primaryLocked() {
+		factor = unprovenFactor
+	}
 	k.health.fail(began, s.timing, factor)
-	nodes, index := 0, slices.Index(s.rails, rail)
+	k.suspended = true
+	nodes := 0
 	for _, n := range s.mu.nodes {
-		if n.links[index].health.failedAt.After(rail.health.workedAt) {
+		if n.links[rail.index].health.failedAt.After(rail.health.workedAt) {
 			nodes++
 		}
 	}
-	if err != nil || port.State != verbs.PortActive || nodes >= min(nodesToBlameRail, len(s.mu.nodes)) {
+	if rail.state.Load().down != nil || nodes >= min(nodesToBlameRail, len(s.mu.nodes)) {
 		rail.health.fail(began, s.timing, factor)
+		rail.proven = false
 	}
 }

@@ -15,7 +15,8 @@ import (
 // node is one server, with its connections and what the client has learned about it.
 type node struct {
 	target
-	links  []*link // one for each rail, in their order, and at least one
+	links  []*link // one for each rail, in their order
+	plain  *link   // the first choice for requests without RDMA; it may be links[0]
 	limits serverLimits
 
 	features atomic.Pointer[features] // nil until it has answered
@@ -55,8 +56,12 @@ type nodeSet struct {
 	endpoints []*url.URL
 	lookup    lookupFunc // nil: an endpoint is one node
 	rails     []*adapter
-	source    netip.Addr // of the primary rail, if that is RoCE
+	source    netip.Addr // of the first rail, if that is RoCE
 	timing    healthTiming
+
+	// initialRails counts the assumed rails that were up at the start, and is at least 1. It sizes
+	// the parts of an Upload, whose ETag must not depend on when probes end.
+	initialRails int
 
 	ctx        context.Context // of background work
 	cancel     context.CancelFunc
@@ -68,14 +73,25 @@ type nodeSet struct {
 		next      int       // breaks ties in turn
 		turns     uint64    // picks of a rail
 		resolveAt time.Time // zero during a lookup, and without lookups
+
+		probed     chan struct{}   // closed and replaced when a probe ends
+		discovered <-chan struct{} // nil before Client.discover
+		searchedAt time.Time       // last, by Client.discover
 	}
 }
 
 func newNodeSet(endpoints []*url.URL, lookup lookupFunc, rails []*adapter) *nodeSet {
 	s := &nodeSet{endpoints: endpoints, lookup: lookup, rails: rails, timing: defaultHealthTiming()}
 	if len(rails) > 0 {
-		s.source = rails[0].source
+		s.source = rails[0].state.Load().source()
 	}
+	for _, rail := range rails {
+		if rail.assumed && rail.state.Load().down == nil {
+			s.initialRails++
+		}
+	}
+	s.initialRails = max(s.initialRails, 1)
+	s.mu.probed = make(chan struct{})
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.resolve()
 	s.mu.next = rand.N(len(s.mu.nodes)) // the ranks of a job must not all start on one node
@@ -84,11 +100,13 @@ func newNodeSet(endpoints []*url.URL, lookup lookupFunc, rails []*adapter) *node
 
 func (s *nodeSet) newNode(t target) *node {
 	n := &node{target: t, status: NodeStatus{Endpoint: t.String()}}
-	for i, rail := range s.rails {
-		n.links = append(n.links, newLink(t, rail, i == 0))
+	for _, rail := range s.rails {
+		n.links = append(n.links, newLink(t, rail))
 	}
-	if len(n.links) == 0 {
-		n.links = []*link{newLink(t, nil, true)}
+	if len(s.rails) > 0 && (s.rails[0].onRoute || s.rails[0].cfg.Adapters != "") {
+		n.plain = n.links[0]
+	} else {
+		n.plain = newLink(t, nil)
 	}
 	return n
 }
@@ -140,6 +158,7 @@ func (s *nodeSet) release(n *node, succeeded bool) {
 	removed := n.removed
 	s.mu.Unlock()
 	if removed {
+		n.plain.http.CloseIdleConnections()
 		for _, k := range n.links {
 			k.http.CloseIdleConnections()
 		}
@@ -148,6 +167,7 @@ func (s *nodeSet) release(n *node, succeeded bool) {
 
 // close closes idle connections. Requests in progress finish.
 func (n *node) close() error {
+	n.plain.http.CloseIdleConnections()
 	var errs []error
 	for _, k := range n.links {
 		k.http.CloseIdleConnections()

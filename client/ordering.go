@@ -49,7 +49,7 @@ func (c *Client) withDCToken(ctx context.Context, q call, l *lease) (out outcome
 		if !out.result.RDMA && (!q.relaxed || !out.declinedHeaders()) {
 			return out, known, err
 		}
-		c.adapter.ordering.observe(out.closingRead)
+		c.ordering.observe(out.closingRead)
 		if out.closingRead || !q.relaxed {
 			return out, known, err
 		}
@@ -66,21 +66,21 @@ func (q call) requireClosingRead() call {
 }
 
 func (r *region) wantsRelaxed() bool {
-	return r.exported.Load() == nil && r.c.adapter.ordering.relaxed()
+	return !r.strict.Load() && r.c.ordering.relaxed()
 }
 
 // export returns the registration for tokens that leave this package. The requests with such a token
 // may not require the closing READ, so the region becomes strict for good. They may run at any time,
 // so the key is no longer leased. The first call waits for a request that is using it.
-func (r *region) export() (mr *verbs.MR, err error) {
-	if mr = r.exported.Load(); mr != nil {
+func (r *region) export(rail *adapter) (mr *verbs.MR, err error) {
+	key := r.keys[rail]
+	if mr = key.exported.Load(); mr != nil {
 		return mr, nil
 	}
-	rail, key := r.c.adapter, r.keys[r.c.adapter]
 	key.leased <- struct{}{}
 	l := &lease{region: r, rail: rail, key: key, mr: key.mr.Load()}
 	defer l.release()
-	if mr = r.exported.Load(); mr != nil {
+	if mr = key.exported.Load(); mr != nil {
 		return mr, nil
 	}
 	if l.mr != nil && l.mr.Relaxed() {
@@ -91,6 +91,7 @@ func (r *region) export() (mr *verbs.MR, err error) {
 	if mr = key.mr.Swap(nil); mr == nil {
 		mr, err = r.registerAll(rail, false)
 	}
-	r.exported.Store(mr)
+	r.strict.Store(true)
+	key.exported.Store(mr)
 	return mr, err
 }

@@ -73,7 +73,7 @@ func TestReadsUseRelaxedMemoryOnlyWithTheClosingRead(t *testing.T) {
 		n.expect(t, other, lacking, "strict")
 		n.expect(t, b, "current", "strict")
 
-		c.adapter.ordering.lacking.Store(new(time.Now().Add(-rememberFor)))
+		c.ordering.lacking.Store(new(time.Now().Add(-rememberFor)))
 		n.expect(t, b, "current", "strict")
 		n.expect(t, b, "current", "relaxed")
 	}
@@ -98,7 +98,7 @@ func TestTheCallersTokensNameStrictMemoryAndStayValid(t *testing.T) {
 func TestAReadGoesOverHTTPIfItsBufferCannotBeMadeStrict(t *testing.T) {
 	c := clientOf(t, Config{}, succeed)
 	b := bufferOf(t, c, 100)
-	c.adapter.ordering.observe(false)
+	c.ordering.observe(false)
 	injectFault(t, "nopin any 12 -1")
 	if res, err := c.Get(t.Context(), "bucket", "key", b, 0, 0); err != nil || res.RDMA {
 		t.Errorf("%+v, %v", res, err)

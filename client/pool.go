@@ -69,7 +69,7 @@ func (p *connections) look(accessKey string) (k *Connection, decline error) {
 	for n := len(p.mu.free); n > 0 && k == nil; n-- {
 		last := p.mu.free[n-1]
 		p.mu.free = p.mu.free[:n-1]
-		if time.Since(last.used) < idleLimit && last.accessKey == accessKey {
+		if time.Since(last.used) < idleLimit && last.accessKey == accessKey && last.generation == last.rail.state.Load().generation {
 			k = last
 		} else {
 			old = append(old, last)
@@ -83,6 +83,13 @@ func (p *connections) look(accessKey string) (k *Connection, decline error) {
 		_ = o.Close() // nothing is posted on it
 	}
 	return k, decline
+}
+
+// forgetDecline lets requests ask for connections again.
+func (p *connections) forgetDecline() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.declined = time.Time{}
 }
 
 // put gives a connection back after a request; good says that the server still has it.

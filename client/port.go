@@ -16,19 +16,22 @@ import (
 	routing "objstore/shard/adapter"
 )
 
-// candidate is an active port that the client could open, with its best address.
+// candidate is a port that the client could open, with its best address.
 type candidate struct {
 	device verbs.DeviceInfo
 	direct *verbs.Direct // nil: use RC
 	port   verbs.Port
 	gid    verbs.GIDEntry
 	match  routing.Match
+	name   rdmaport.Name
+	down   error // why it has no link or address yet
 }
 
 // compareCandidates sorts the best port first. The route decides, because servers by default serve only memory at the HTTP
 // source address. RoCE comes before InfiniBand, which servers serve only when configured to.
 func compareCandidates(a, b candidate) int {
 	return cmp.Or(
+		trueFirst(a.down == nil, b.down == nil),
 		cmp.Compare(b.match, a.match),
 		trueFirst(a.port.LinkLayer == verbs.LinkEthernet, b.port.LinkLayer == verbs.LinkEthernet),
 		trueFirst(a.direct != nil, b.direct != nil),
@@ -72,14 +75,15 @@ func (cfg Config) portNames() (names []rdmaport.Name, err error) {
 }
 
 // addsTo reports whether to open the port beside those that are open. A software device beside an
-// adapter would only slow transfers down, so it must be named. So must an InfiniBand port: if it is
-// on another fabric, its LID means another host to the nodes, which would send the data there.
-func (c candidate) addsTo(open []*adapter, cfg Config) bool {
-	needsName := (c.device.Soft && !open[0].device.Soft) || c.port.LinkLayer != verbs.LinkEthernet
+// adapter would only slow transfers down, so it must be named.
+func (c candidate) addsTo(open []candidate, cfg Config) bool {
+	needsName := c.device.Soft && !open[0].device.Soft
 	if _, one := cfg.onePort(); one || (cfg.Adapters == "" && needsName) {
 		return false
 	}
-	return !slices.ContainsFunc(open, func(a *adapter) bool { return a.gid.GID == c.gid.GID })
+	return !slices.ContainsFunc(open, func(other candidate) bool {
+		return other.name == c.name || (c.down == nil && other.gid.GID == c.gid.GID)
+	})
 }
 
 // findCandidates lists the usable ports, once for each transport, and why the others are unusable.
@@ -92,9 +96,9 @@ func findCandidates(lib *verbs.Library, cfg Config, want rdmaport.Name, route ro
 		if noDC != nil && cfg.Transport == TransportDC {
 			return noDC
 		}
-		c, err := inspectPort(dev, p, route)
-		if err != nil {
-			return err
+		c := inspectPort(dev, p, route)
+		if c.down != nil && want.Device == "" && want.Addr.IsValid() {
+			return c.down // the address may belong to any other port
 		}
 		if cfg.Transport != TransportDC {
 			found = append(found, c)
@@ -113,24 +117,36 @@ func findCandidates(lib *verbs.Library, cfg Config, want rdmaport.Name, route ro
 	return found, reasons, err
 }
 
-// inspectPort picks the best of an active port's GIDs for the route.
-func inspectPort(dev *verbs.Device, p rdmaport.Port, route routing.Route) (candidate, error) {
-	if p.Attr.State != verbs.PortActive {
-		return candidate{}, fmt.Errorf("port %d is %s", p.Name.Number, p.Attr.State)
+// inspectPort rates a port for the route.
+func inspectPort(dev *verbs.Device, p rdmaport.Port, route routing.Route) candidate {
+	c := candidate{device: p.Info, name: p.Name, port: p.Attr, down: checkActive(p.Attr)}
+	if c.down == nil {
+		c.gid, c.match, c.down = pickGID(dev, p.Name, p.Attr, route)
 	}
-	table, err := rdmaport.Addresses(dev, p.Name, p.Attr)
-	if err != nil {
-		return candidate{}, err
-	}
-	kind := rdmaport.Kind(p.Attr)
-	c := candidate{device: p.Info, port: p.Attr}
-	if c.gid, c.match = route.Source(table, kind); c.match == routing.MatchNone {
-		c.gid = table[0] // HTTP and RDMA may use different address families
-	}
-	if kind == verbs.GIDTypeIB && hasAddress(c.device.NetDevs, route.From) {
+	if p.Attr.LinkLayer == verbs.LinkInfiniBand && hasAddress(c.device.NetDevs, route.From) {
 		c.match = routing.MatchRoute // HTTP leaves by this adapter's IPoIB interface
 	}
-	return c, nil
+	return c
+}
+
+func checkActive(port verbs.Port) error {
+	if port.State != verbs.PortActive {
+		return fmt.Errorf("port %d is %s", port.Number, port.State)
+	}
+	return nil
+}
+
+// pickGID picks the best of an active port's GIDs for the route.
+func pickGID(dev *verbs.Device, name rdmaport.Name, port verbs.Port, route routing.Route) (verbs.GIDEntry, routing.Match, error) {
+	table, err := rdmaport.Addresses(dev, name, port)
+	if err != nil {
+		return verbs.GIDEntry{}, routing.MatchNone, err
+	}
+	gid, match := route.Source(table, rdmaport.Kind(port))
+	if match == routing.MatchNone {
+		gid = table[0] // HTTP and RDMA may use different address families
+	}
+	return gid, match, nil
 }
 
 // hasAddress reports whether one of the named network interfaces is known to have an address.

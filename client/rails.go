@@ -1,22 +1,23 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"objstore/s3/rdma"
 )
 
-// RailStatus is what a Client has seen of one RDMA port of its host. Failures are counted only if
-// there are several.
+// RailStatus is what a Client has seen of one RDMA port of its host.
 type RailStatus struct {
 	Adapter   string `json:"adapter"`  // as in Client.Adapter
 	Mbps      int    `json:"mbps"`     // the port's rate in Mbit/s; 0 if unknown
 	Bytes     int64  `json:"bytes"`    // moved over RDMA
-	Failures  int64  `json:"failures"` // attempts that failed or were declined, possibly because of it
-	Avoided   bool   `json:"avoided"`  // for all nodes, until a transfer succeeds on it
+	Failures  int64  `json:"failures"` // probes and transfers that failed or were declined, possibly because of it
+	Avoided   bool   `json:"avoided"`  // for all nodes, because it is down, or probes or transfers fail on it
 	LastError string `json:"last_error,omitempty"`
 }
 
@@ -26,23 +27,52 @@ func (c *Client) Rails() []RailStatus {
 	defer c.nodes.mu.Unlock()
 	var all []RailStatus
 	for _, a := range c.nodes.rails {
-		all = append(all, RailStatus{Adapter: a.String(), Mbps: a.port.Mbps, Bytes: a.bytes.Load(),
-			Failures: a.failures, Avoided: a.health.backoff > 0, LastError: a.lastError})
+		status := RailStatus{Adapter: a.String(), Mbps: a.mbps(), Bytes: a.bytes.Load(), Failures: a.failures,
+			Avoided: a.health.backoff > 0 || a.probes.failure != nil, LastError: a.lastError}
+		if down := a.state.Load().down; down != nil {
+			status.Avoided, status.LastError = true, down.Error()
+		}
+		if a == c.nodes.primaryLocked() {
+			all = slices.Insert(all, 0, status)
+		} else {
+			all = append(all, status)
+		}
 	}
 	return all
 }
 
-// railDecline ends an attempt before its fallback to HTTP, because another rail may be served.
+// railDecline says that a rail cannot carry a body, which another rail or HTTP may.
 type railDecline struct {
-	reason       string // the node's
-	unregistered error  // or why the buffer could not be registered with the rail
+	reason string // for Result.Declined
+	cause  error  // may be nil
 }
 
 func (d *railDecline) Error() string {
-	if d.unregistered != nil {
-		return d.unregistered.Error()
+	switch {
+	case d.unregistered():
+		return d.cause.Error()
+	case d.cause != nil:
+		return d.reason + ": " + d.cause.Error()
 	}
 	return "the node declined RDMA: " + d.reason
+}
+
+// unregistered reports whether the buffer could not be registered with the rail.
+func (d *railDecline) unregistered() bool { return d.reason == "" && d.cause != nil }
+
+// unanswered reports whether a probe waited for the port in vain. Other declines come at once, and
+// may hold for only one node.
+func (d *railDecline) unanswered() bool {
+	switch d.reason {
+	case "no_answer", "other_host", "unreachable":
+		return true
+	}
+	return worthRetrying(slowDownIn(d.cause))
+}
+
+func declineIn(err error) *railDecline {
+	d, _ := errors.AsType[*railDecline](err)
+	return d
 }
 
 // declinedForRail reports whether a decline is a reason to avoid the link for a while.
@@ -65,14 +95,14 @@ const (
 )
 
 func classify(q call, err error) railFault {
-	if _, declined := errors.AsType[*railDecline](err); declined {
+	if declineIn(err) != nil {
 		return faultRail
 	}
 	e, answered := errors.AsType[*Error](err)
 	switch {
 	case err == nil || errors.Is(err, ErrNotRevoked) || errors.Is(err, errNoCredentials) || IsInvalidArgument(err):
 		return faultNone
-	case errors.Is(err, errNoWriteIDs):
+	case errors.Is(err, errNoWriteIDs) || errors.Is(err, errNoProbes):
 		return faultNone
 	case !answered:
 		return faultSilent
@@ -85,112 +115,176 @@ func classify(q call, err error) railFault {
 			return faultRail
 		}
 	}
-	if e.Status == http.StatusForbidden && q.link != q.node.links[0] {
+	if e.Status == http.StatusForbidden {
 		return faultForbidden
 	}
 	return faultNone
 }
 
-// tryRails runs an attempt on one node, over one rail after another while the rail may be at fault.
-//
-// The client opens the ports of its host, and finds out by trying which of them reach a node. A port
-// that does not must cost only time. So if no rail works, the outcome is that of the primary rail, as
-// for a client that has no other: its error, or after its decline the transfer over HTTP.
-//
-// Invariant: a write moves to another rail only if it certainly had no effect.
+// tryRails runs an attempt on one node, over the links that suit it.
 func (c *Client) tryRails(ctx context.Context, q call, try attempt) error {
-	primary := q.node.links[0]
-	if len(q.node.links) == 1 || q.primaryOnly {
-		q.link = primary
+	if q.onlyRail != nil {
+		q.link = q.node.links[q.onlyRail.index]
 		return c.tryLink(ctx, q, try)
 	}
+	if q.transfers && c.noRDMA == nil {
+		q.askedFeatures = !q.node.hasAnswered()
+		if err := c.learnFeatures(ctx, q); err != nil {
+			return err
+		}
+		if !q.inBody() {
+			return c.tryTransfer(ctx, q, try)
+		}
+	}
+	q.declined = &railDecline{}
+	return c.tryPlain(ctx, q, try)
+}
+
+// tryPlain runs an attempt without RDMA, and repeats it once if its source address may be at fault.
+func (c *Client) tryPlain(ctx context.Context, q call, try attempt) error {
+	first := c.nodes.plainLink(q.node)
+	q.link = first
+	err := c.tryLink(ctx, q, try)
+	switch fault := classify(q, err); {
+	case ctx.Err() != nil:
+	case fault == faultSilent:
+		c.nodes.linkSilent(first)
+		if q.link = c.nodes.plainLink(q.node, first); q.link != nil && c.staysAtNode(q, err) {
+			if err = c.tryLink(ctx, q, try); classify(q, err) == faultSilent {
+				c.nodes.linkSilent(q.link)
+			}
+		}
+	case fault == faultForbidden:
+		if q.link = c.nodes.primaryLink(q.node); q.link != first && q.link.dialer.rdmaSource() != nil {
+			if err = c.retryForbidden(ctx, q, try, err); err == nil {
+				c.nodes.linkSilent(first)
+			}
+		}
+	}
+	return err
+}
+
+// staysAtNode reports whether a request without an answer is repeated on another link. A dead node
+// is likelier than a dead rail, and the next node gets another rail too.
+func (c *Client) staysAtNode(q call, err error) bool {
+	return q.repeatableAfter(err) && len(q.route.tried) >= len(c.nodes.all())
+}
+
+func (q call) repeatableAfter(unanswered error) bool {
+	_, unsent := errors.AsType[unsentError](unanswered)
+	return unsent || q.reads
+}
+
+// tryTransfer runs an attempt over one usable rail after another while the rail may be at fault. A
+// port that turns out to have changed gets a second attempt.
+//
+// Invariant: a write is repeated only if it certainly had no effect.
+func (c *Client) tryTransfer(ctx context.Context, q call, try attempt) error {
 	var (
 		tried    []*link
-		verdict  error
-		declined *railDecline
+		failures = map[*link]error{}
 		silent   bool
 	)
 	for {
-		began := time.Now()
-		k, err := c.tryNextLink(ctx, q, tried, try)
-		if k == nil {
-			break
-		}
-		q.link, tried = k, append(tried, k)
-		fault := classify(q, err)
-		if ctx.Err() != nil && fault == faultRail {
-			return errors.Join(err, ctx.Err())
-		}
-		if ctx.Err() != nil || fault == faultNone {
+		k, more, err := c.awaitLink(ctx, q, tried)
+		if err != nil {
 			return err
 		}
-		if fault == faultForbidden {
-			return c.askPrimary(ctx, q, try, err)
+		if k == nil {
+			return c.withoutRails(ctx, q, try, failures)
 		}
+		began, generation := time.Now(), k.rail.state.Load().generation
+		q.link = k
+		q.otherRails = more || q.node.takesProbes() || k != c.nodes.primaryLink(q.node)
+		err = c.tryLink(ctx, q, try)
+		c.nodes.releaseLink(k)
+		fault := classify(q, err)
+		switch {
+		case ctx.Err() != nil && fault == faultRail:
+			return errors.Join(err, ctx.Err())
+		case ctx.Err() != nil || fault == faultNone:
+			return err
+		case fault == faultForbidden:
+			return c.askBetterRail(ctx, q, try, err)
+		}
+		changed := c.nodes.refresh(k.rail).generation != generation && failures[k] == nil
+		failures[k] = err
+		if changed && (fault == faultRail || q.repeatableAfter(err)) {
+			continue
+		}
+		tried = append(tried, k)
 		c.blameLink(q, began, err)
 		if fault == faultSilent {
 			c.nodes.linkSilent(k)
-			// A dead node is likelier than a dead rail, and the next node gets another rail too.
-			_, unsent := errors.AsType[unsentError](err)
-			repeatable := unsent || q.reads
-			if !repeatable || silent || len(q.route.tried) < len(c.nodes.all()) {
+			if silent || !c.staysAtNode(q, err) || c.nodes.plainLink(q.node, k) == nil {
 				return err
 			}
 			silent = true
 		}
-		if d, ok := errors.AsType[*railDecline](err); ok && (k == primary || (declined == nil && d.unregistered != nil)) {
-			declined = d
-		} else if k == primary {
-			verdict = err
+	}
+}
+
+// withoutRails ends an attempt for which no rail is left. Further ports must not change the result,
+// so it is that of the primary rail: HTTP if that was declined or answers no probe, and otherwise its
+// error.
+func (c *Client) withoutRails(ctx context.Context, q call, try attempt, failures map[*link]error) error {
+	primary := c.nodes.primaryLink(q.node)
+	if primary.rail == nil {
+		primary = q.node.links[0]
+	}
+	failed, probed := failures[primary], c.nodes.probeFailure(q.node, primary)
+	q.declined = cmp.Or(declineIn(failed), declineIn(probed))
+	for _, err := range failures {
+		if d := declineIn(err); q.declined == nil && d != nil && d.unregistered() {
+			q.declined = d
 		}
 	}
-	if declined == nil {
-		return verdict // the primary link is always tried
+	switch {
+	case q.declined != nil:
+	case failed != nil:
+		return failed
+	case probed != nil:
+		return unsentError{probed}
+	default: // its probe has not ended
+		q.declined = &railDecline{reason: "busy"}
 	}
-	q.link, q.declined = c.nodes.plainLink(q.node), declined
-	return c.tryLink(ctx, q, try)
+	return c.tryPlain(ctx, q, try)
 }
 
-// spreads reports whether an attempt asks for RDMA, and so takes its turn among the rails.
-func (c *Client) spreads(q call) bool { return q.transfers && !c.cfg.HTTPOnly && !q.inBody() }
-
-// tryNextLink runs an attempt on the best untried link, and returns that link or nil.
-func (c *Client) tryNextLink(ctx context.Context, q call, tried []*link, try attempt) (*link, error) {
-	if !c.spreads(q) {
-		q.link = c.nodes.plainLink(q.node, tried...)
-	} else if q.link, q.otherRails = c.nodes.pickLink(q.node, q.route, tried); q.link != nil {
-		defer c.nodes.releaseLink(q.link)
-		q.otherRails = q.otherRails || q.link != q.node.links[0]
+// askBetterRail repeats a forbidden transfer on the usable rail that matches the route best, if that
+// is another one. Only its success blames the first.
+func (c *Client) askBetterRail(ctx context.Context, q call, try attempt, forbidden error) error {
+	for i := range q.link.rail.index {
+		again := q
+		again.link, _, _ = c.awaitLink(ctx, q, slices.Delete(slices.Clone(q.node.links), i, i+1))
+		if again.link == nil {
+			continue
+		}
+		again.otherRails = false
+		err := c.retryForbidden(ctx, again, try, forbidden)
+		c.nodes.releaseLink(again.link)
+		if err == nil {
+			c.blameLink(q, time.Now(), forbidden)
+		}
+		return err
 	}
-	if q.link == nil {
-		return nil, nil
-	}
-	return q.link, c.tryLink(ctx, q, try)
+	return forbidden
 }
 
-// askPrimary repeats a forbidden request from the primary rail. Only its success blames the other.
-func (c *Client) askPrimary(ctx context.Context, q call, try attempt, forbidden error) error {
-	again := q
-	again.link = q.node.links[0]
-	err := c.tryLink(ctx, again, try)
-	if err == nil {
-		c.blameLink(q, time.Now(), forbidden)
-	} else if _, unsent := errors.AsType[unsentError](err); unsent {
+// retryForbidden repeats a request on q.link. If it cannot be sent there, the first refusal stands.
+func (c *Client) retryForbidden(ctx context.Context, q call, try attempt, forbidden error) error {
+	err := c.tryLink(ctx, q, try)
+	if _, unsent := errors.AsType[unsentError](err); unsent {
 		return forbidden
 	}
 	return err
 }
 
 func (c *Client) blameLink(q call, began time.Time, err error) {
-	if !c.spreads(q) {
-		return
-	}
 	q.route.failedRails = append(q.route.failedRails, q.link.rail)
 	c.nodes.linkFailed(q.link, began, err)
-	if e, ok := errors.AsType[*Error](err); ok && e.Reason == reasonAddress {
-		// The rail may have been down when the link chose another source address.
-		q.link.dialer.chosen.Store(nil)
-		q.link.http.CloseIdleConnections()
+	if reasonOf(err) == reasonAddress {
+		q.link.redial() // the rail may have been down when the link chose another source address
 	}
 }
 

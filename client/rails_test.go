@@ -31,7 +31,7 @@ func repeat(t *testing.T, c *Client, operation string, times int) []RailStatus {
 }
 
 func TestConfigSelectsTheRails(t *testing.T) {
-	for cfg, want := range map[Config]int{{}: 4, {Transport: TransportDC}: 3, {Device: "mlx5_1"}: 1, {Port: 1}: 1,
+	for cfg, want := range map[Config]int{{}: 5, {Transport: TransportDC}: 4, {Device: "mlx5_1"}: 1, {Port: 1}: 1,
 		{Adapters: "mlx5_1"}: 2, {Adapters: "mlx5_3,mlx5_3:1,mlx5_0"}: 2, {HTTPOnly: true}: 0} {
 		cfg.Endpoint = "http://127.0.0.1"
 		if got := newTestClient(t, cfg).Rails(); len(got) != want {
@@ -51,10 +51,11 @@ func TestConfigSelectsTheRails(t *testing.T) {
 func TestRailsAreLoadedInProportionToTheirRates(t *testing.T) {
 	c := clientOf(t, Config{Adapters: "mlx5_1,mlx5_3"}, succeed)
 	for range 8 {
-		c.nodes.pickLink(c.nodes.all()[0], &route{}, nil)
+		_, _, err := c.awaitLink(t.Context(), call{node: c.nodes.all()[0], route: &route{}, transfers: true}, nil)
+		must(t, err)
 	}
 	for _, rail := range c.nodes.rails {
-		if rail.running != rail.port.Mbps/50_000 {
+		if rail.running != rail.mbps()/50_000 {
 			t.Errorf("%s has %d of 8 transfers", rail, rail.running)
 		}
 	}

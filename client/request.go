@@ -71,17 +71,18 @@ type call struct {
 	relaxed             bool   // it is a DC read into memory with relaxed ordering
 	dc                  bool   // its token is for DC
 	transfers           bool   // it moves object data, so it is spread over the rails
-	primaryOnly         bool   // it must use the primary rail
 	length              int    // of a GET's range, in bytes; 0 if it is open
 
+	onlyRail *adapter        // of this operation, if it must use that one
 	route    *route          // of this operation
 	write    *write          // of this operation, if a late duplicate could undo a later write
 	node     *node           // of this attempt
 	link     *link           // of this attempt
 	identity *sigv4.Identity // of this attempt
 
-	otherRails bool         // a decline that depends on the rail ends the attempt with a railDecline
-	declined   *railDecline // no rail is left, so the attempt uses HTTP
+	askedFeatures bool         // of the node, in this attempt
+	otherRails    bool         // a decline that depends on the rail ends the attempt with a railDecline
+	declined      *railDecline // the attempt uses HTTP
 }
 
 // with returns a copy of the call with one more signed header. name is in lower case.

@@ -33,7 +33,7 @@ func (c *Client) sendLeased(ctx context.Context, q call, l *lease, token tokenFu
 	}
 	promised := dcRead && l.n >= minPlaced && !q.node.limits.noWrites.Load() && !l.rail.noWindows.Load()
 	if promised {
-		q = q.with(strings.ToLower(rdma.HeaderDirectPlacement), rdma.Promise{Revocable: true, Mbps: l.rail.port.Mbps}.String())
+		q = q.with(strings.ToLower(rdma.HeaderDirectPlacement), rdma.Promise{Revocable: true, Mbps: l.rail.mbps()}.String())
 	}
 	out, known, err = c.sendToken(ctx, q.with(tokenHeader, token(l.mr, l.offset(), l.n)), l.n)
 	if known && q.reads {

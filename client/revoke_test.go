@@ -35,7 +35,7 @@ func withReason(status int, code, reason string) http.HandlerFunc {
 	}
 }
 
-func registrations(c *Client) int64 { return c.adapter.lib.Stats().MRs }
+func registrations(c *Client) int64 { return c.nodes.rails[0].lib.Stats().MRs }
 
 func TestAPromiseIsKeptBeforeEachRetryFallbackAndReturn(t *testing.T) {
 	answers := map[string]http.HandlerFunc{"success": succeed, "404": refuse(404, "NoSuchKey"),
@@ -153,7 +153,7 @@ func TestAFailedRevocationEndsTheCall(t *testing.T) {
 				}), succeed)
 				b := bufferOf(t, c, minPlaced)
 				if temporary {
-					l, err := b.lease(t.Context(), c.adapter, 1)
+					l, err := b.lease(t.Context(), c.nodes.rails[0], 1)
 					must(t, err)
 					other <- l
 				}

@@ -94,11 +94,11 @@ func (c *Client) Upload(ctx context.Context, bucket, key string, b *Buffer, n in
 	return res, nil
 }
 
-func (c *Client) piecesInFlight() int { return piecesPerRail * max(len(c.nodes.rails), 1) }
+func (c *Client) piecesInFlight() int { return piecesPerRail * c.nodes.railsInUse() }
 
 // pieceBytes is the size of the pieces of n bytes, a multiple of minPiece.
 func (c *Client) pieceBytes(n int) int {
-	size := max(min(n/c.piecesInFlight(), maxPiece), (n+maxParts-1)/maxParts, 1)
+	size := max(min(n/(piecesPerRail*c.nodes.initialRails), maxPiece), (n+maxParts-1)/maxParts, 1)
 	return (size + minPiece - 1) / minPiece * minPiece
 }
 

@@ -88,7 +88,7 @@ func (w *write) prepare(n *node) bool {
 // withWriteID runs an attempt of q.write on one node, with the ID if the node supports that.
 func (c *Client) withWriteID(ctx context.Context, q call, try attempt) error {
 	w, n := q.write, q.node
-	if n.features.Load() == nil || (w.pinned && !n.takesWriteIDs()) {
+	if !q.askedFeatures && (n.features.Load() == nil || (w.pinned && !n.takesWriteIDs())) {
 		if err := c.askFeatures(ctx, q); err != nil {
 			return err
 		}

@@ -16,7 +16,7 @@ import (
 //
 // Gateways and the page cache serve data that is read repeatedly, so such reads show neither the drives
 // nor direct placement. Here no object is read twice. A short pass with other objects comes first and is
-// not measured: it makes connections, and finds the rails that lead nowhere.
+// not measured: it makes connections.
 func (b *bencher) firstReads(ctx context.Context, size int64) (cells []*cell, err error) {
 	var written atomic.Int64 // objects are numbered from 0
 	if !b.cfg.Keep {

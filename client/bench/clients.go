@@ -16,14 +16,21 @@ func (b *bencher) open() (err error) {
 	if b.client, err = client.New(cfg); err != nil {
 		return err
 	}
-	if err := b.client.NoRDMA(); err != nil && !cfg.HTTPOnly {
-		return fmt.Errorf("RDMA is unavailable (--via http measures HTTP alone): %w", err)
+	if err := b.requireRDMA(); err != nil {
+		return err
 	}
 	for id := range b.cfg.Concurrency {
 		b.workers = append(b.workers, &worker{b: b, id: id, c: b.client})
 	}
 	if err := b.equip(b.client, b.workers); err != nil {
 		return fmt.Errorf("buffers for %d workers: %w", len(b.workers), err)
+	}
+	return b.requireRDMA() // the first buffer may have had the ports probed
+}
+
+func (b *bencher) requireRDMA() error {
+	if err := b.client.NoRDMA(); err != nil && slices.Contains(b.cfg.Via, RDMA) {
+		return fmt.Errorf("RDMA is unavailable (--via http measures HTTP alone): %w", err)
 	}
 	return nil
 }

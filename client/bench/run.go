@@ -31,11 +31,12 @@ func Run(ctx context.Context, cfg Config) (rep Report, err error) {
 	if err := b.bucket(ctx); err != nil {
 		return rep, oerr.Wrap(op, err)
 	}
-	rep = Report{Adapter: b.client.Adapter(), Endpoints: len(cfg.Endpoints), Op: cfg.Op, Concurrency: cfg.Concurrency, Rounds: cfg.Rounds, Verified: cfg.Verify}
-	if warning := b.client.ClassWarning(); warning != nil {
-		rep.ClassWarning = warning.Error()
-	}
+	rep = Report{Endpoints: len(cfg.Endpoints), Op: cfg.Op, Concurrency: cfg.Concurrency, Rounds: cfg.Rounds, Verified: cfg.Verify}
 	defer func() {
+		rep.Adapter = b.client.Adapter()
+		if warning := b.client.ClassWarning(); warning != nil {
+			rep.ClassWarning = warning.Error()
+		}
 		rep.Nodes, rep.Rails = b.client.Nodes(), b.client.Rails()
 		if len(rep.Rails) > 0 {
 			rep.Transport = b.client.Transport().String()

@@ -87,7 +87,7 @@ delete objects that no benchmark wrote.`,
 	parse.DurationVar(f, &o.cfg.Duration, "duration", 0, "`time` to measure each size and transport (default 10s, unless --count is given)")
 	parse.IntVar(f, &o.cfg.Count, "count", 0, "number of operations per size and transport, instead of --duration")
 	parse.IntVar(f, &o.cfg.Rounds, "rounds", 4, "number of rounds per size and transport")
-	parse.Var(f, &o.adapter, "adapter", "", rdmaBenchAdapters, "local `DEVICE[:PORT][@ADDRESS]`, such as mlx5_0:1@10.0.0.7, or a comma-separated list; the address selects the GID (default: all RoCE ports that reach the nodes)")
+	parse.Var(f, &o.adapter, "adapter", "", rdmaBenchAdapters, "local `DEVICE[:PORT][@ADDRESS]`, such as mlx5_0:1@10.0.0.7, or a comma-separated list; the address selects the GID (default: all ports that reach the nodes)")
 	parse.Var(f, &o.dcKey, "dc-key", "0xffeeddcc", config.ParseDCKey, "DC access `key`; must match the servers' OBJ_S3_RDMA_DC_KEY")
 	parse.Var(f, &o.cfg.Memory, "memory", "auto", parse.OrAuto(config.Auto, parse.Size), "maximum total `size` of buffers; auto is half of RAM, at least 1GiB; registered memory is pinned")
 	parse.Var(f, &o.cfg.Bucket, "bucket", benchBucket, parse.Name, "bucket to use; created if it does not exist")

@@ -72,12 +72,18 @@ func (o *rdmaBenchOptions) applyExpect(flags *pflag.FlagSet) error {
 // compare fills in the estimates and the advice.
 func (r *rdmaBenchReport) compare(h estimate.Hardware, fastETag bool) {
 	gbps := 0.0
+	var idle []string
 	for _, rail := range r.Rails {
 		if rail.Bytes > 0 {
 			gbps += float64(rail.Mbps) / 1000
 		} else {
-			r.advise("%s carried nothing, and is left out of the estimate. If it should reach the nodes, check its address and routes.", rail.Adapter)
+			name, _, _ := strings.Cut(rail.Adapter, ",")
+			idle = append(idle, name)
 		}
+	}
+	if len(idle) > 0 {
+		r.advise("The estimate leaves out %s, which carried nothing. If such a port should reach the nodes, check its address and routes.",
+			strings.Join(idle, ", "))
 	}
 	if len(r.Nodes) < int(h.Nodes) {
 		r.advise("Requests went to %d of %g nodes. List all in --endpoint, or use --all-addresses.", len(r.Nodes), h.Nodes)
@@ -161,15 +167,17 @@ func (r *rdmaBenchReport) writeEstimates(out io.Writer) error {
 	return w.Flush()
 }
 
-// writeRails lists the ports of a host that has several.
+// writeRails lists the ports of a host that has several, or whose only one is failing.
 func writeRails(out io.Writer, rails []client.RailStatus) {
-	if len(rails) < 2 {
+	if len(rails) == 1 && !rails[0].Avoided {
 		return
 	}
 	for _, rail := range rails {
 		fmt.Fprintf(out, "%s, %g Gb/s: carried %d MiB", rail.Adapter, float64(rail.Mbps)/1000, rail.Bytes>>20)
 		if rail.Failures > 0 {
 			fmt.Fprintf(out, "; failures: %d, the last: %s", rail.Failures, rail.LastError)
+		} else if rail.LastError != "" {
+			fmt.Fprintf(out, "; %s", rail.LastError)
 		}
 		fmt.Fprintln(out)
 	}

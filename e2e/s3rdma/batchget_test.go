@@ -35,7 +35,7 @@ func (c *cluster) batchRigs() (overDC, overRC *batchRig) {
 	canary := random(r, 8<<20)
 	rig := func(transport client.Transport) *batchRig {
 		reader := c.client(0, func(cfg *client.Config) { cfg.Transport = transport })
-		return &batchRig{c, objects, reader, c.buffer(reader, len(canary)), canary}
+		return &batchRig{c, objects, c.probed(reader), c.buffer(reader, len(canary)), canary}
 	}
 	return rig(client.TransportDC), rig(client.TransportRC)
 }
@@ -188,7 +188,7 @@ func TestABatchWhoseWritesFailIsNeverASuccess(t *testing.T) {
 			}
 			return nil
 		})
-		c.faults("error write 12 -1")
+		c.faults("error write 12 1") // the probe that follows succeeds
 		expectFailure(t, <-failed, "no_answer", "route")
 		r.expectClean()
 		c.faults()

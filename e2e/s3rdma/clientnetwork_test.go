@@ -26,7 +26,7 @@ func (c *cluster) benchFrom(devices, op string, flags ...string) (string, error)
 	return string(out), err
 }
 
-// expectBodies runs PUTs and GETs, and expects every RDMA access to be of the transport and to satisfy valid.
+// expectBodies runs PUTs and GETs, and expects every RDMA access to be of the transport and, unless it is empty, to satisfy valid.
 func (c *cluster) expectBodies(devices, transport string, valid func(double.Access) bool, flags ...string) {
 	c.t.Helper()
 	before, err := double.Accesses(c.fabric)
@@ -43,7 +43,7 @@ func (c *cluster) expectBodies(devices, transport string, valid func(double.Acce
 		c.t.Fatalf("the device reports no access: %v", err)
 	}
 	for _, a := range all[len(before):] {
-		if a.Transport != transport || (valid != nil && !valid(a)) {
+		if a.Transport != transport || (valid != nil && a.Bytes > 0 && !valid(a)) {
 			c.t.Fatalf("from %s with %v: unexpected access %+v", devices, flags, a)
 		}
 	}

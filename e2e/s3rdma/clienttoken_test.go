@@ -67,6 +67,7 @@ func TestACancelledRequestsTokenStaysDeadWhenItsKeyIsReused(t *testing.T) {
 	c.bucket(cl, "bucket")
 	b, body := c.buffer(cl, n), random(seed(t), n)
 	c.put("key", body)
+	c.probed(cl)
 	c.nodeFaults(0, "pause any 0 -1") // no response overtakes the cancellation
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

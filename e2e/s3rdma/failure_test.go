@@ -54,6 +54,7 @@ func TestRetriesOfFailedTransfersAreServed(t *testing.T) {
 	c.put("there", body)
 	b, rb := c.buffer(cl, n), c.buffer(overRC, n)
 
+	c.probed(cl)
 	c.faults("error read 12 -1", "error write 12 -1")
 	for range tries {
 		for _, method := range []string{"GET", "PUT"} {
@@ -62,7 +63,13 @@ func TestRetriesOfFailedTransfersAreServed(t *testing.T) {
 				t.Fatalf("%s: %v, expected reply 500 for no_answer", method, a)
 			}
 		}
-		_, err := overRC.Get(t.Context(), "bucket", "there", rb, 0, 0)
+	}
+	for range tries {
+		c.faults()
+		res, err := overRC.Get(t.Context(), "bucket", "there", rb, 0, 0)
+		c.check(servedAsAsked(overRC, res, err))
+		c.faults("error write 12 1") // the probe that follows succeeds
+		_, err = overRC.Get(t.Context(), "bucket", "there", rb, 0, 100)
 		expectFailure(t, err, "no_answer", "route")
 	}
 	c.faults()
@@ -102,11 +109,14 @@ func TestFailuresAreNeverSuccessNorVisible(t *testing.T) {
 	t.Run("another DC access key", func(t *testing.T) {
 		other := c.client(0, func(cfg *client.Config) { cfg.DCKey = 1 })
 		ob := c.buffer(other, n)
-		if res, err := other.Get(context.Background(), "bucket", "there", ob, 0, 0); err == nil {
-			t.Errorf("GET succeeded: %+v", res)
+		res, err := other.Get(context.Background(), "bucket", "there", ob, 0, 0)
+		if err != nil || res.Declined != "no_answer" || !bytes.Equal(ob.Bytes(), body) || other.NoRDMA() == nil {
+			t.Errorf("GET: %+v, %v, expected HTTP after a failed probe", res, err)
 		}
-		if res, err := other.Put(context.Background(), "bucket", "dckey", ob, n); err == nil {
-			t.Errorf("PUT succeeded: %+v", res)
+		for method, path := range map[string]string{"GET": "/bucket/there", "PUT": "/bucket/dckey"} {
+			if a := c.do(method, path, c.token(ob, 0, n)); a.status != 500 {
+				t.Errorf("%s: %v, expected 500", method, a)
+			}
 		}
 		c.absent("dckey")
 		if !strings.Contains(c.nodes[0].said(), "OBJ_S3_RDMA_DC_KEY") {
@@ -213,7 +223,7 @@ func TestNothingLandsAfterTheAnswer(t *testing.T) {
 	const n = 6 << 20
 	body := random(r, n)
 	c.put("there", body)
-	b := c.buffer(cl, n)
+	b := c.buffer(c.probed(cl), n)
 
 	t.Run("writes that take too long", func(t *testing.T) {
 		clear(b.Bytes())

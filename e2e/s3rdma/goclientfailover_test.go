@@ -54,6 +54,9 @@ func (c *cluster) checkGoClientFailover(fail, restore func(*node)) {
 			})
 		}
 	}
+	for _, cl := range clients[:2] {
+		c.probed(cl)
+	}
 	var g errgroup.Group
 	c.nodeFaults(victim, "pause any 0 -1")
 	for _, cl := range clients[:2] {

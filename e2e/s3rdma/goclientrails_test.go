@@ -34,14 +34,21 @@ func TestGoClientMovesOneObjectOverTheRailsThatWork(t *testing.T) {
 		}
 		return cl.Rails()
 	}
-	if r := roundTrip(allRails(client.TransportDC)); r[1].Bytes > 0 || !r[1].Avoided {
-		t.Errorf("DC: %+v", r)
-	}
-	cl := allRails(client.TransportRC)
-	before := roundTrip(cl)
-	if before[0].Bytes == 0 || before[1].Bytes == 0 {
-		t.Errorf("RC: %+v", before)
-	}
+	// A rail joins when its probe has ended, which may be after the first transfers.
+	cl := allRails(client.TransportDC)
+	c.poll("DC to avoid the second rail", func() error {
+		if r := roundTrip(cl); r[1].Bytes > 0 || !r[1].Avoided {
+			return errorf("%+v", r)
+		}
+		return nil
+	})
+	cl = allRails(client.TransportRC)
+	c.poll("RC to use both rails", func() error {
+		if r := roundTrip(cl); r[0].Bytes == 0 || r[1].Bytes == 0 {
+			return errorf("%+v", r)
+		}
+		return nil
+	})
 	c.faults("blackhole any 0 -1 mlx5_1")
 	c.poll("the silent rail to be avoided", func() error {
 		if !roundTrip(cl)[1].Avoided {

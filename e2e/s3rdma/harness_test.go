@@ -37,6 +37,9 @@ func TestMain(m *testing.M) {
 	if os.Getenv(envVictim) != "" {
 		os.Exit(victim())
 	}
+	if os.Getenv(envGoHost) != "" {
+		os.Exit(runGoHost())
+	}
 	if testcluster.Isolated() {
 		os.Exit(m.Run())
 	}

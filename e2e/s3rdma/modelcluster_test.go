@@ -140,6 +140,7 @@ func (c *modelCluster) stream(row modelRow, i int) *modelStream {
 			cfg.Encryption = client.SSES3()
 		}
 	})
+	c.probed(s.client)
 	memory := c.body
 	if !row.put {
 		if i == len(c.memory) {

@@ -67,7 +67,7 @@ func TestAPortThatFailsItsSelfTestDeclinesUntilItPasses(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := start(t, 1)
-	cl := c.client(0, nil)
+	cl := c.client(0, func(cfg *client.Config) { cfg.Transport = client.TransportDC })
 	c.bucket(cl, "bucket")
 	c.put("key", []byte("over HTTP"))
 	token := c.token(c.buffer(cl, 100), 0, 100)

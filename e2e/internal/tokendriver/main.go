@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"os"
 	"strconv"
@@ -56,7 +57,10 @@ type request struct {
 }
 
 func run(endpoint string, requests *bufio.Reader, results io.Writer) (err error) {
-	cfg := client.Config{Endpoint: endpoint, Transport: client.TransportDC,
+	// cuObject sends no port probes. The client only makes tokens, so it gets a server without them.
+	noProbes := httptest.NewServer(http.NotFoundHandler())
+	defer noProbes.Close()
+	cfg := client.Config{Endpoint: noProbes.URL, Transport: client.TransportDC,
 		AccessKey: os.Getenv("AWS_ACCESS_KEY_ID"), SecretKey: os.Getenv("AWS_SECRET_ACCESS_KEY")}
 	adapter, err := configuredAdapter()
 	if err != nil {
