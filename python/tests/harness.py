@@ -8,6 +8,7 @@ import json
 import os
 import re
 import subprocess
+import threading
 import time
 import urllib.error
 import urllib.request
@@ -16,6 +17,8 @@ from pathlib import Path
 from unittest import mock
 
 import botocore.session
+
+from objstore_rdma._job import Job
 
 PATIENCE_SECONDS = 120
 
@@ -27,6 +30,19 @@ def wait_until(condition, what="a condition"):
         assert time.monotonic() < deadline, f"timed out waiting for {what}"
         time.sleep(0.02)
     return value
+
+
+def prove_ports(client):
+    """Returns the client once all its ports have answered, so that no probe meets a later fault."""
+    with client._open() as transport:
+        wait_until(lambda: transport.usable_rails(Job()) == transport.rails, "the probes")
+        ports = transport._router._ports._ports
+        wait_until(lambda: not any(ports[rail].probes for rail in transport.rails), "their hedges")
+    return client
+
+
+def wait_for_probes():
+    wait_until(lambda: all(t.name != "objstore-ports" for t in threading.enumerate()), "probes")
 
 
 def open_files():
@@ -121,13 +137,14 @@ class Cluster:
                     total += float(value)
         return total
 
-    def accesses(self):
+    def accesses(self, *, probes=False):
         """This test's RDMA requests, as dicts with the fields of Go's double.Access."""
         with open(self._fabric / "accesses", "a+b") as report:
             report.seek(self._accesses_offset)
             complete = report.read().split(b"\n")[:-1]
         # A killed process can leave a fragment in front of the next record.
-        return [json.loads(line[line.rindex(b'{"Transport"') :]) for line in complete]
+        records = [json.loads(line[line.rindex(b'{"Transport"') :]) for line in complete]
+        return [access for access in records if probes or access["RKey"]]
 
     def forget_accesses(self):
         with open(self._fabric / "accesses", "ab") as report:

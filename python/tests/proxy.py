@@ -61,10 +61,11 @@ def as_other_store(call):
 
 
 @contextmanager
-def proxy(node, handle, tls=None, probe=Call.forward):
+def proxy(node, handle, tls=None, probe=Call.forward, port_probe=Call.forward):
     """Yields a URL. `handle(call)` returns an Answer, or None to hang up.
 
-    The requests with which a client identifies the node go to `probe` instead.
+    The requests with which a client identifies the node go to `probe` instead, and those that test
+    its ports to `port_probe`.
     """
 
     class Handler(BaseHTTPRequestHandler):
@@ -75,6 +76,8 @@ def proxy(node, handle, tls=None, probe=Call.forward):
             headers = {k.lower(): v for k, v in self.headers.items() if k.lower() != "host"}
             body = self.rfile.read(int(headers.get("content-length", 0)))
             handler = probe if self.command == "OPTIONS" else handle
+            if self.path == "/-/rdma/probe":
+                handler = port_probe
             answer = handler(Call(node, self.command, self.path, headers, body))
             if answer is None:
                 self.close_connection = True

@@ -5,7 +5,8 @@ Start with Client. The modules safetensors, checkpoint and dataset build on it a
 Inside, _upload, _stream, _download and _batch_plan cut a call into requests, which _job runs.
 _transport retries each on the routes that _routes picks. _attempt sends it once, on a channel from
 _pool and with memory from _registry, whose PCIe ordering _ordering chooses. _kept has the keys of
-buffers that stay registered, and _gpu_paths knows which adapters reach a GPU.
+buffers that stay registered, and _gpu_paths knows which adapters reach a GPU. _rails opens the
+ports, _prober tests them, and _ports knows which of them reach a node.
 Only _memory, _cuda and _verbs call C libraries.
 """
 

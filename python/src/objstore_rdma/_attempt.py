@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+from contextlib import closing
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 
@@ -12,10 +14,13 @@ from ._ordering import Ordering
 from ._probe import identify
 from ._registry import Lease
 from ._routes import Node
-from ._verbs import Connection, Rail
+from ._verbs import Connection, Marking, Rail
 from ._write_id import NoWriteIDError
 from .errors import ProtocolError, RDMAUnavailableError
 
+PROBE = Request("POST", "/-/rdma/probe")
+
+_NONCE_BYTES = 16
 _REPLY = "x-amz-rdma-reply"
 _CLOSING_READ = "x-amz-rdma-closing-read"
 _PLACEMENT = "x-objstore-direct-placement"
@@ -36,6 +41,11 @@ class RefusedError(Exception):
 
 class DeclinedError(RDMAUnavailableError):
     """The node will not use RDMA on this route. It no longer touches the memory."""
+
+    @property
+    def lacks_dc(self) -> bool:
+        """Whether a node that gave this answer to a DC token may still serve RC."""
+        return self.reason in ("no_device", "self_test")
 
 
 class DeniedError(DeclinedError):
@@ -125,14 +135,42 @@ class Attempt:
         return response
 
     def over_rc(self, rail: Rail, lease: Lease, memory: Memory) -> Response:
-        if self.channel.rc is not None and self.channel.rc_access_key == self.signer.access_key:
+        rc, same_key = self.channel.rc, self.channel.rc_access_key == self.signer.access_key
+        if rc is not None and same_key and rail.is_current(rc):
             try:
-                return self._over_connection(self.channel.rc, lease, memory)
+                return self._over_connection(rc, lease, memory)
             except DeclinedError as error:
                 if error.reason != "connection":  # at its limit, a node evicts idle connections
                     raise
         lease.answered = True  # no token is out
         return self._over_connection(self._connect(rail), lease, memory)
+
+    def probe_dc(self, rail: Rail) -> None:
+        """Have the node reach the rail's DC target, and adopt its class."""
+        if rail.address:
+            response = self._send_probe(rail.dc_token(None))
+        else:  # on the node's InfiniBand fabric, another host may have this LID
+            nonce = os.urandom(_NONCE_BYTES)
+            memory = Memory.of(bytearray(nonce), writable=False)
+            with closing(rail.register(memory, writable=False)) as region:
+                response = self._send_probe(f"{rail.dc_token(region)} {nonce.hex()}")
+        rail.adopt(Marking.from_headers(response.headers))
+
+    def probe_rc(self, rail: Rail) -> None:
+        """Do as `probe_dc` over a new connection, which then serves transfers."""
+        rc = self._connect(rail)
+        self._send_probe(rc.token(None))
+        rail.adopt(rc.node_marking)
+
+    def _send_probe(self, body: str) -> Response:
+        response = self.channel.send(self.signer, replace(PROBE, body=body.encode()), {})
+        refusal, features = response.read_refusal(), self.channel.features
+        from_node = _REPLY in response.headers or (features is not None and features.has_probes)
+        if not from_node and not refusal.is_transient:
+            self.node.hides_probes = not knows_tokens(response)  # or else it was rolled back
+        elif not response.ok:
+            raise _classify(response, refusal)
+        return response
 
     def _connect(self, rail: Rail) -> Connection:
         self.channel.close_rc()

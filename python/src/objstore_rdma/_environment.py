@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import os
+import re
 from collections.abc import Callable, Iterable
 from typing import Literal, ParamSpec
 
@@ -39,6 +40,29 @@ def devices() -> tuple[str, ...]:
     return split_list(_read("OBJSTORE_DEVICES"))
 
 
+def traffic_class() -> int | None:
+    """Return OBJSTORE_TRAFFIC_CLASS."""
+    return _number("OBJSTORE_TRAFFIC_CLASS", 255)
+
+
+def service_level() -> int | None:
+    """Return OBJSTORE_SERVICE_LEVEL."""
+    return _number("OBJSTORE_SERVICE_LEVEL", 15)
+
+
+def _number(name: str, highest: int) -> int | None:
+    text = _read(name).lower()
+    if text in ("", "auto"):
+        return None
+    if re.fullmatch("[0-9]{1,8}|0x[0-9a-f]{1,8}", text):
+        number = int(text, 16 if "x" in text else 10)
+        if number <= highest:
+            return number
+    raise ValueError(
+        f"{name} is {_read(name)!r}; set it to a number from 0 to {highest}, or to auto"
+    )
+
+
 def prints_stats() -> bool:
     """Return OBJSTORE_STATS."""
     text = _read("OBJSTORE_STATS")
@@ -58,6 +82,8 @@ def supplies_defaults(init: Callable[P, None]) -> Callable[P, None]:
     @functools.wraps(init)
     def with_defaults(*args: P.args, **options: P.kwargs) -> None:
         options.setdefault("devices", devices())
+        options.setdefault("traffic_class", traffic_class())
+        options.setdefault("service_level", service_level())
         if forbids_rdma() and not options.get("require_rdma"):
             options.setdefault("transport", "http")
         if rdma_mode() == "require" and str(options.get("transport")).strip().lower() != "http":

@@ -39,6 +39,10 @@ class Features:
     def has_write_ids(self) -> bool:
         return "write-id" in self.names
 
+    @property
+    def has_probes(self) -> bool:
+        return "rdma-probe" in self.names
+
     def now(self) -> int | None:
         """Return the node's Unix time, if it sent one. This host's wall clock has no part in it."""
         try:

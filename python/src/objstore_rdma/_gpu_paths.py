@@ -115,17 +115,17 @@ class GpuPaths:
             and now < verdict.expires
         }
 
-    def rails_to_keep(self, memory: Memory) -> Sequence[Rail]:
+    def rails_to_keep(self, memory: Memory, usable: Sequence[Rail]) -> Sequence[Rail]:
         """Return the rails to register a buffer with: for a GPU, the nearest that reach it."""
-        if memory.gpu is None or not self._rails:
-            return self._rails
+        if memory.gpu is None:
+            return usable
         gpu = memory.gpu.device
-        distances = self._distances_from(gpu)
+        distances = {r: d for r, d in self._distances_from(gpu).items() if r in usable}
         for tier in sorted(set(distances.values())):
             rails = [rail for rail in distances if distances[rail] == tier]
             if passed := [r for r in rails if self.verdict(gpu, r, writes=True).state == "passed"]:
                 return passed
-        problem = self.verdict(gpu, self.nearest(gpu)[0], writes=True).problem
+        problem = self.verdict(gpu, usable[0], writes=True).problem
         raise RDMAUnavailableError(problem, "gpu")
 
     def verdict(
@@ -183,7 +183,7 @@ class GpuPaths:
         return Verdict("passed")
 
     def _distances_from(self, gpu: Gpu) -> dict[Rail, int]:
-        if gpu not in self._distances:
+        if gpu not in self._distances or len(self._distances[gpu]) < len(self._rails):
             self._distances[gpu] = {
                 rail: distance(gpu.bus_id, rail.sysfs) if self._prefer_near else 0
                 for rail in self._rails

@@ -43,6 +43,8 @@ _KEEPALIVE_PROBES = 2
 _TICK_SECONDS = 0.001  # a timeout of 0 would make a socket non-blocking
 _SLICE_BYTES = 8 << 20
 _CREDENTIAL_CODES = ("ExpiredToken", "InvalidToken", "InvalidAccessKeyId", "SignatureDoesNotMatch")
+_TRANSIENT_STATUSES = (408, 429, 500, 502, 503, 504)
+_TRANSIENT_CODES = ("RequestTimeout", "Throttling", "IDPCommunicationError")
 # S3 repeats keys in its documents, even with characters that XML 1.0 forbids.
 _NOT_XML = re.compile(rb"&#x0*(1?[0-9a-f]|fff[ef]);|\xef\xbf[\xbe\xbf]", re.IGNORECASE)
 
@@ -134,6 +136,14 @@ class Refusal:
         if not self.code:
             return self.status in (HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN)
         return self.code in _CREDENTIAL_CODES
+
+    @property
+    def is_transient(self) -> bool:
+        return self.status in _TRANSIENT_STATUSES or self.code in _TRANSIENT_CODES
+
+    @property
+    def is_overload(self) -> bool:
+        return self.code == "SlowDown" or self.status == HTTPStatus.TOO_MANY_REQUESTS
 
     def __str__(self) -> str:
         return printable(f"{self.status} {self.code}: {self.message}")
@@ -270,6 +280,7 @@ class Channel:
         self.timed = TimedSocket(sock)
         self.endpoint = endpoint
         self.features: Features | None = None  # from the last response
+        self.rail_address: str | None = None  # when the connection was made
         self.rc: Connection | None = None
         self.rc_access_key: str | None = None
         self._http = http.client.HTTPConnection(endpoint.host, endpoint.port)

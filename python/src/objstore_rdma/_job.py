@@ -104,6 +104,10 @@ class Job:
             for sock in self._sockets:
                 shut_down(sock)
 
+    def cancel(self) -> None:
+        """End the job's waits."""
+        self._fail(CancelledError())
+
     def pause(self, seconds: float = 0) -> None:
         """Wait, but raise DeadlineError at the deadline and CancelledError on cancellation."""
         cancelled = self._cancelled.wait(min(seconds, self.deadline.remaining()))

@@ -26,6 +26,7 @@ class ChannelPool:
     """Lends one channel to each attempt."""
 
     def __init__(self, tls: ssl.SSLContext | None, timeout: int) -> None:
+        self.ever_connected = False
         self._tls = tls
         self._timeout = timeout
         self._lock = threading.Lock()
@@ -37,10 +38,13 @@ class ChannelPool:
 
     @contextmanager
     def lend(self, route: Route, deadline: Deadline) -> Iterator[Channel]:
-        channel = self._take_idle(route)
+        address = route.rail.address if route.rail else None
+        channel = self._take_idle(route, address)
         if channel is None:
             endpoint, sock = route.node.endpoint, self._dial(route, deadline)
             channel = Channel(sock, endpoint, self._tls if endpoint.tls else None, self._timeout)
+            channel.rail_address = address
+            self.ever_connected = True
         channel.timed.deadline = deadline
         try:
             yield channel
@@ -53,14 +57,14 @@ class ChannelPool:
             else:
                 channel.close()
 
-    def _take_idle(self, route: Route) -> Channel | None:
+    def _take_idle(self, route: Route, rail_address: str | None) -> Channel | None:
         while True:
             with self._lock:
                 entry = next((entry for entry in reversed(self._idle) if entry[0] is route), None)
                 if entry is None:
                     return None
                 self._idle.remove(entry)
-            if entry[1].is_reusable():
+            if entry[1].rail_address == rail_address and entry[1].is_reusable():
                 return entry[1]
             entry[1].close()
 

@@ -8,46 +8,26 @@ import socket
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 
+from . import _background
+from ._backoff import Backoff
 from ._config import Endpoint
 from ._deadline import NEVER, Deadline, detach
 from ._features import Features
 from ._lateness import Lateness
+from ._ports import TRIES_PER_ROUTE, Failure, Ports, ProbeResult, nodes_with_probes
 from ._verbs import Rail
-from .errors import RDMAUnavailableError, UnavailableError
+from .errors import UnavailableError
 
-_TRIES_PER_ROUTE = 2
 _TRIES_PER_RAIL = 4
-_NODES_TO_BLAME_RAIL = 3
-_DECLINE_SECONDS = 10
-_UNPROVEN_SECONDS = 60
-_MAX_BACKOFF_SECONDS = 300
+_NO_DC_SECONDS = 60
 _RESOLVE_SECONDS = 60
-
-
-@dataclass
-class Backoff:
-    """When to try something that has failed again.
-
-    The delay doubles with each failure, and is at least five times what the failure took. A hung
-    node is thus tried much less often than one that refuses connections.
-    """
-
-    failures: int = 0
-    delay: float = 0
-    until: float = 0
-    failed_at: float = -math.inf
-
-    def fail(self, began: float, minimum: float = 1) -> None:
-        if began < self.failed_at:  # concurrent attempts count once
-            return
-        self.failures += 1
-        self.failed_at = now = time.monotonic()
-        self.delay = min(max(minimum, 2 * self.delay, 5 * (now - began)), _MAX_BACKOFF_SECONDS)
-        self.until = now + self.delay
+_POLL_SECONDS = 0.05  # for cancellation and hedging; a probe's result wakes requests at once
+_STRAGGLER_SECONDS = 0.1
 
 
 @dataclass(eq=False)
@@ -61,6 +41,11 @@ class Node:
     routes: dict[Rail | None, Route] = field(default_factory=dict)
     reports_writes: bool = True  # its responses say whether all writes have ended
     features: Features | None = None  # from a recent response
+    hides_probes: bool = False  # it lists them, but a proxy answers in its place
+
+    @property
+    def has_probes(self) -> bool:
+        return self.features is not None and self.features.has_probes and not self.hides_probes
 
     def route(self, rail: Rail | None) -> Route:
         return self.routes.get(rail) or self.routes.setdefault(rail, Route(self, rail))
@@ -80,15 +65,29 @@ class Route:
     backoff: Backoff = field(default_factory=Backoff)
     broken: bool = False  # RDMA was declined, or failed repeatedly
     no_dc_until: float = 0  # the node serves only RC
+    suspended: bool = False  # until a probe succeeds
+    retest_at: float = 0
+    probe_failed_at: float = -math.inf
+    probe_error: Exception | None = None  # of the last probe that had no result
+    probe_error_at: float = -math.inf
+
+    def uses_dc(self) -> bool:
+        return self.rail is not None and self.rail.has_dc and self.no_dc_until <= time.monotonic()
+
+    def avoid_dc(self) -> None:
+        self.no_dc_until = time.monotonic() + _NO_DC_SECONDS
 
 
-@dataclass
-class _RailHealth:
-    """What has happened on a rail since it last carried a transfer."""
+Probe = Callable[[Route, Deadline, Callable[[], bool]], ProbeResult]
 
-    worked_at: float = -math.inf
-    failed_nodes: set[Node] = field(default_factory=set)
-    backoff: Backoff = field(default_factory=Backoff)
+
+class ProbeError(Exception):
+    """A probe met an error that the waiting request would have met too, such as a dead node."""
+
+    def __init__(self, route: Route, error: Exception) -> None:
+        super().__init__(str(error))
+        self.route = route
+        self.error = error
 
 
 @dataclass
@@ -99,8 +98,12 @@ class History:
     unavailable: Counter[Node] = field(default_factory=Counter)
     rail_failures: Counter[Rail | None] = field(default_factory=Counter)  # it may be the cause
     answered: Counter[Node] = field(default_factory=Counter)  # but the caller has asked again
-    problem: tuple[str, str] | None = None  # the message and reason of the last RDMA failure
+    began: float = field(default_factory=time.monotonic)
     deadline: Deadline = NEVER
+    check: Callable[[], None] = field(default=lambda: None)  # raises if the call must end
+
+    def allows(self, route: Route) -> bool:
+        return self.failures[route] < TRIES_PER_ROUTE
 
 
 def resolve(endpoints: Sequence[Endpoint]) -> list[Node]:
@@ -132,22 +135,26 @@ class Router:
     """Spreads attempts over nodes and rails, and steers them away from failures.
 
     A failed transfer does not say whether the node's port or ours is at fault. So health is kept
-    for each pair, and a retry changes both if it can. A rail that fails at several nodes in a row
-    is set aside as a whole: GPU hosts have many that lead only to other GPUs. Among equally healthy
-    routes the least loaded wins, and then the least recently used.
+    for each pair, and a retry changes both if it can. Among equally healthy routes the least
+    loaded wins, and then the least recently used.
+
+    Requests also start the probes that are due, so an idle client sends none.
     """
 
     def __init__(
-        self, endpoints: Sequence[Endpoint], nodes: list[Node], rails: Sequence[Rail]
+        self, endpoints: Sequence[Endpoint], nodes: list[Node], rails: Sequence[Rail], probe: Probe
     ) -> None:
+        """The caller may append to `rails`."""
         self.nodes = nodes
         self._endpoints = endpoints
-        self._rails = list(rails)
-        self._lock = threading.Lock()
+        self._opened = rails
+        self._rails: list[Rail] = []  # the least recently used first
+        self._probe = probe
+        self._lock = threading.Condition()  # notified when a probe ends
+        self._waiting = 0  # requests
         self._load: Counter[Node | Rail | None] = Counter()
-        self._health: dict[Rail | None, _RailHealth] = {r: _RailHealth() for r in (None, *rails)}
+        self._ports = Ports()
         self._lateness = Lateness()
-        self._last_problem = ("no route is usable", "unreachable")
         self._resolved_at = time.monotonic()
 
     @contextmanager
@@ -166,16 +173,11 @@ class Router:
         """
         self._refresh(wait=not history.deadline.is_set)
         with self._lock:
-            now = time.monotonic()
-            nodes = [
-                n for n in self.nodes if history.unavailable[n] < _TRIES_PER_ROUTE
-            ] or self.nodes
-            if not insist:
-                nodes = [n for n in nodes if n.backoff.until <= now] or nodes
             if rdma:
-                routes = self._rdma_routes(nodes, history, math.inf if insist else now, distances)
+                routes = self._await_routes(history, distances, insist=insist)
             else:
-                routes = [node.route(None) for node in nodes]
+                routes = [node.route(None) for node in self._live_nodes(history, insist=insist)]
+            now = time.monotonic()
             route = min(routes, key=lambda route: self._cost(route, history, now, distances))
             self._take_turn(route, now)
             self._lateness.take_turn(route.node, route.rail, history.deadline.at - now, now)
@@ -186,38 +188,118 @@ class Router:
             with self._lock:
                 self._load.subtract((route.node, route.rail))
 
-    def _rdma_routes(
-        self, nodes: list[Node], history: History, now: float, distances: Mapping[Rail, int] | None
+    def usable_rails(self, history: History, *, insist: bool) -> list[Rail]:
+        """Wait for a port as `pick` does, and briefly for others that answer about as fast."""
+        with self._lock:
+            self._await_routes(history, None, insist=insist)
+            seconds = min(_STRAGGLER_SECONDS, history.deadline.remaining())
+            self._lock.wait_for(lambda: not self._ports.awaits_first_result(), seconds)
+            usable = {route.rail for route in self._await_routes(history, None, insist=insist)}
+        return [rail for rail in self._opened if rail in usable]
+
+    def working_rails(self) -> list[Rail]:
+        """Return the ports that have ever answered a probe or carried a transfer."""
+        with self._lock:
+            return [rail for rail in self._opened if self._ports.has_worked(rail)]
+
+    def _live_nodes(self, history: History, *, insist: bool) -> list[Node]:
+        now = time.monotonic()
+        nodes = [n for n in self.nodes if history.unavailable[n] < TRIES_PER_ROUTE] or self.nodes
+        return nodes if insist else [n for n in nodes if n.backoff.until <= now] or nodes
+
+    def _await_routes(
+        self, history: History, distances: Mapping[Rail, int] | None, *, insist: bool
     ) -> list[Route]:
-        rails = [
-            rail
-            for rail in self._rails
-            if history.rail_failures[rail] < _TRIES_PER_RAIL
-            and self._health[rail].backoff.until <= now
-            and (distances is None or rail in distances)
-        ]
-        usable = [
-            route
-            for route in (node.route(rail) for node in nodes for rail in rails)
-            if history.failures[route] < _TRIES_PER_ROUTE
-            and (not route.broken or route.backoff.until <= now)
-        ]
-        if not usable:
-            raise RDMAUnavailableError(*(history.problem or self._last_problem))
-        return usable
+        """Return the usable routes for RDMA as soon as there is one."""
+        began = time.monotonic()
+        while True:
+            now, probing = time.monotonic(), nodes_with_probes(self.nodes)
+            self._rails += self._opened[len(self._rails) :]
+            self._start_due_probes([node for node in self.nodes if node in probing], now)
+            nodes = self._live_nodes(history, insist=insist)
+            rails = [
+                rail
+                for rail in self._rails
+                if history.rail_failures[rail] < _TRIES_PER_RAIL
+                and (distances is None or rail in distances)
+            ]
+            routes = [
+                route
+                for rail in rails
+                for route in self._ports.usable(rail, nodes, probing, math.inf if insist else now)
+                if history.allows(route)
+            ]
+            if routes:
+                return routes
+            history.check()
+            self._waiting += 1
+            try:
+                nodes = [node for node in nodes if node in probing]
+                self._await_probe(history, rails, nodes, began, insist=insist)
+            finally:
+                self._waiting -= 1
+
+    def _start_due_probes(self, nodes: list[Node], now: float) -> None:
+        for rail in self._rails:
+            if route := self._ports.due(rail, nodes, now):
+                self._start_probe(route)
+
+    def _await_probe(
+        self, history: History, rails: list[Rail], nodes: list[Node], began: float, *, insist: bool
+    ) -> None:
+        """Probe without backoff and wait a moment, or raise if no probe can help the request."""
+        hopeful = self._ports.awaits_first_result()
+        for rail in sorted(rails, key=self._ports.doubts):
+            routes = [route for node in nodes if history.allows(route := node.route(rail))]
+            since = history.began if insist else None
+            routes = self._ports.worth_awaiting(rail, routes, since, began)
+            hopeful |= bool(routes)
+            urgent = self._ports.urgent(rail, routes, time.monotonic())
+            if urgent and not self._start_probe(urgent):
+                self._lock.release()
+                try:
+                    self._run_probe(urgent, history.deadline)
+                finally:
+                    self._lock.acquire()
+                return
+        if hopeful:
+            self._lock.wait(min(_POLL_SECONDS, history.deadline.remaining()))
+            return
+        for node in sorted(nodes, key=lambda node: history.unavailable[node]):
+            for route in map(node.route, rails):
+                if route.probe_error is not None and route.probe_error_at >= began:
+                    raise ProbeError(route, route.probe_error)
+        raise self._ports.explain(self._opened)
+
+    def _start_probe(self, route: Route) -> bool:
+        started = _background.start(partial(self._run_probe, route, NEVER))
+        if started:  # it cannot end before the caller releases the lock
+            self._ports.probe_started(route, time.monotonic())
+        return started
+
+    def _run_probe(self, route: Route, limit: Deadline) -> None:
+        began = time.monotonic()
+        result = self._probe(route, limit, self._is_awaited)
+        with self._lock:
+            self._ports.probe_ended(route, began, result)
+            self._lock.notify_all()
+
+    def _is_awaited(self) -> bool:
+        with self._lock:
+            return self._waiting > 0
 
     def _cost(
         self, route: Route, history: History, now: float, distances: Mapping[Rail, int] | None
     ) -> tuple[float, ...]:
-        node, rail, health = route.node, route.rail, self._health[route.rail]
-        doubts = route.backoff.failures + len(health.failed_nodes) + math.isinf(health.worked_at)
+        node, rail = route.node, route.rail
         return (
             history.unavailable[node],
-            max(node.backoff.until, route.backoff.until, health.backoff.until) > now,
+            max(node.backoff.until, route.backoff.until) > now
+            or self._ports.is_avoided(route, now),
             self._lateness.cost(node, rail, history.deadline.at - now, now),
             history.answered[node],
             history.failures[node] + history.failures[rail],
-            doubts if history.failures else 0,  # only first attempts explore
+            route.backoff.failures + self._ports.doubts(rail) if history.failures else 0,
             distances[rail] if distances and rail else 0,
             self._load[node],
             (self._load[rail] + 1) / max(rail.gbps, 1) if rail else 0,
@@ -226,9 +308,9 @@ class Router:
     def _take_turn(self, route: Route, now: float) -> None:
         self.nodes = sorted(self.nodes, key=lambda node: node is route.node)
         self._rails.sort(key=lambda rail: rail is route.rail)
-        for backoff in (route.node.backoff, route.backoff, self._health[route.rail].backoff):
-            if backoff.failures and backoff.until <= now:  # one attempt finds out for all
-                backoff.until = now + backoff.delay
+        route.node.backoff.take_turn(now)
+        route.backoff.take_turn(now)
+        self._ports.transfer_started(route, now)
 
     def _refresh(self, *, wait: bool) -> None:
         """Follow changes in DNS. If that fails, the known addresses stay."""
@@ -252,8 +334,8 @@ class Router:
 
     def succeeded(self, route: Route) -> None:
         with self._lock:
-            route.node.backoff, route.backoff, route.broken = Backoff(), Backoff(), False
-            self._health[route.rail] = _RailHealth(time.monotonic())
+            route.node.backoff = Backoff()
+            self._ports.transfer_succeeded(route)
             self._lateness.answered(route.node, route.rail)
 
     def node_answered(self, route: Route) -> None:
@@ -262,6 +344,8 @@ class Router:
             self._lateness.answered(route.node, None)
 
     def missed_deadline(self, route: Route, waited: float) -> None:
+        if route.rail:  # short deadlines pass before a node reports that the port has changed
+            route.rail.is_active()
         with self._lock:
             self._lateness.missed(route.node, route.rail, waited, time.monotonic())
 
@@ -271,32 +355,11 @@ class Router:
         with self._lock:
             route.node.backoff.fail(began)
 
-    def rdma_failed(
-        self,
-        route: Route,
-        history: History,
-        began: float,
-        error: RDMAUnavailableError,
-        *,
-        declined: bool,
-        suspect_rail: bool,
-    ) -> None:
-        """Record that the node declined RDMA, which it would do again, or that a transfer broke."""
-        rail = route.rail
-        assert rail is not None
-        history.problem = (f"{rail.name} to {route.node}: {error}", error.reason)
-        if down := not rail.is_active():
-            history.problem = (f"the port {rail.name} of this host is down", "port_down")
-        history.failures.update((route.node, rail))
-        history.failures[route] += _TRIES_PER_ROUTE if declined else 1
-        history.rail_failures[rail] += _TRIES_PER_RAIL if down else suspect_rail
+    def rdma_failed(self, route: Route, history: History, began: float, failure: Failure) -> None:
+        """Record that the node declined RDMA, or that a transfer broke."""
+        history.failures.update((route.node, route.rail))
+        history.failures[route] += TRIES_PER_ROUTE if failure.declined else 1
+        down = failure.cause == "down"
+        history.rail_failures[route.rail] += _TRIES_PER_RAIL if down else failure.cause == "path"
         with self._lock:
-            self._last_problem = history.problem
-            route.backoff.fail(began, _DECLINE_SECONDS if declined else 1)
-            route.broken = declined or route.backoff.failures >= _TRIES_PER_ROUTE
-            health = self._health[rail]
-            if suspect_rail and health.worked_at < began:
-                health.failed_nodes.add(route.node)
-            if down or len(health.failed_nodes) >= _NODES_TO_BLAME_RAIL:
-                never_worked = math.isinf(health.worked_at)
-                health.backoff.fail(began, _UNPROVEN_SECONDS if never_worked else _DECLINE_SECONDS)
+            self._ports.transfer_failed(route, began, failure)

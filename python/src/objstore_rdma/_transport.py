@@ -2,31 +2,29 @@
 
 from __future__ import annotations
 
-import math
-import random
 import ssl
-import threading
 import time
 import warnings
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
+from copy import copy
 from dataclasses import dataclass, field, replace
 from functools import partial
-from http import HTTPStatus
 from typing import TypeVar
 from xml.etree import ElementTree as ET
 
 from botocore.credentials import Credentials, ReadOnlyCredentials
 
+from . import _background
 from ._attempt import (
     Attempt,
     DeclinedError,
-    DeniedError,
     NoClosingReadError,
     RefusedError,
     knows_tokens,
 )
+from ._backoff import jittered
 from ._config import Config
 from ._credentials import CredentialCache, Renewer, SigningKeys
 from ._gpu_paths import GpuPaths, UnprovenError
@@ -35,11 +33,13 @@ from ._job import Job
 from ._memory import Memory
 from ._ordering import Ordering
 from ._pool import ChannelPool
+from ._prober import Prober
+from ._rails import Rails
 from ._registry import Registry
-from ._routes import History, Node, Route, Router, resolve
+from ._routes import History, Node, ProbeError, Route, Router, resolve
 from ._stats import Counters
 from ._types import Stats, error_for
-from ._verbs import Rail, open_rails
+from ._verbs import Rail
 from ._web_identity import BOTOCORE_METHOD, StoreSession, WebIdentity, sts_endpoints
 from ._write_id import ID_HEADER, REFUSAL_CODES, NoWriteIDError, WriteID
 from .errors import (
@@ -57,16 +57,11 @@ from .errors import (
 
 T = TypeVar("T")
 
-_RETRIED_STATUSES = (408, 429, 500, 502, 503, 504)
-_RETRIED_CODES = ("RequestTimeout", "Throttling", "IDPCommunicationError")
 # A completion or a write with an ID gets these only if no earlier attempt has taken effect.
 _FINAL_CODES = ("InvalidPart", "PreconditionFailed")
 _MIN_NODES_TRIED = 4
 _FIRST_PAUSE_SECONDS = 0.05
 _MAX_PAUSE_SECONDS = 4
-_NO_DC_REASONS = ("no_device", "self_test")
-_NO_DC_SECONDS = 60
-_REOPEN_SECONDS = 10
 _NEGOTIATIONS = 2  # a node may lack the closing READ, and DC
 
 
@@ -104,52 +99,35 @@ class Transport:
         self.registry = Registry(self._ordering, config.timeout)
         self._store_knows_tokens = False
         self.store_lacks_batches_until = 0.0
-        self._ever_connected = False
         self._counters = Counters()
-        self._reopening = threading.Lock()
 
         session = StoreSession(config)
         self._keys = SigningKeys(find_credentials(config, session, cache))
         self._region: str = config.region or session.get_config_variable("region") or "us-east-1"
         self._pool = ChannelPool(tls_context(config, session), config.timeout)
-        self._open_rails(nodes or resolve(config.endpoints))
-
-    def _open_rails(self, nodes: list[Node]) -> None:
-        config, problem = self.config, None
-        self._reopen_at = math.inf
-        self.rails: list[Rail] = []
-        if config.transport != "http":
-            try:
-                self.rails = open_rails(
-                    config.devices,
-                    transport=config.transport,
-                    dc_key=config.dc_key,
-                    traffic_class=config.traffic_class,
-                    service_level=config.service_level,
-                    pkey=config.pkey,
-                    near=[node.source for node in nodes],
-                )
-            except RDMAUnavailableError as error:
-                if config.require_rdma:
-                    raise
-                problem = (str(error), error.reason)
-            except MemlockError as error:
-                if not config.memlock_fallback:
-                    raise
-                problem = (str(error), "memlock")
-                self._reopen_at = time.monotonic() + _REOPEN_SECONDS
-        self._router = Router(self._names, nodes, self.rails)
+        nodes = nodes or resolve(config.endpoints)
+        self._rails = Rails(config, [node.source for node in nodes])
+        self.rails = self._rails.opened
+        self._prober = Prober(config, self._pool, self._keys, self._region)
+        self._router = Router(self._names, nodes, self.rails, self._prober.probe)
         self.gpu_paths = GpuPaths(self.rails, self._ordering, prefer_near=not config.devices)
-        self._no_rails = problem  # last, because other threads then use the rails
 
-    def _need_rails(self) -> None:
-        """Raise if no port is open. Try again if locked memory was lacking: others may free it."""
-        if self._no_rails:
-            with self._reopening:
-                if self._reopen_at <= time.monotonic():
-                    self._open_rails(self._router.nodes)
-        if problem := self._no_rails:
-            raise RDMAUnavailableError(*problem)
+    def usable_rails(self, job: Job) -> list[Rail]:
+        """Wait for ports that may carry object data. Raise RDMAUnavailableError or ProbeError."""
+        history = History(deadline=job.deadline, check=job.pause)
+        return self._router.usable_rails(history, insist=self.config.require_rdma)
+
+    def working_rails(self) -> list[Rail]:
+        """Return the ports that have reached a node so far."""
+        return self._router.working_rails()
+
+    def rails_to_keep(self, memory: Memory) -> Sequence[Rail]:
+        """Return the ports to register a buffer with now. Others do so when they first use it."""
+        try:
+            rails = self.usable_rails(Job())
+        except (RDMAUnavailableError, ProbeError):
+            return []  # a transfer reports the cause
+        return self.gpu_paths.rails_to_keep(memory, rails)
 
     def request(self, job: Job, request: Request, receive: Callable[[Response], T]) -> T:
         """Send a request by HTTP, and return what receive makes of its successful response."""
@@ -193,7 +171,7 @@ class Transport:
         *,
         rdma: bool,
     ) -> T:
-        retries.history.deadline = job.deadline
+        retries.history.deadline, retries.history.check = job.deadline, job.pause
         try:
             if rdma:
                 try:
@@ -228,10 +206,19 @@ class Transport:
     ) -> T:
         job.deadline.check()
         if rdma:
-            self._need_rails()
+            self._rails.require()
         again = False
         while True:
-            with self._pick(request, retries.history, rdma=rdma) as route:
+            with ExitStack() as stack:
+                began = time.monotonic()
+                try:
+                    route = stack.enter_context(self._pick(request, retries.history, rdma=rdma))
+                except ProbeError as probe:
+                    if not isinstance(probe.error, NoAnswerError | RefusedError):
+                        raise copy(probe.error) from probe.error  # other requests share it
+                    pause = self._after_failure(request, probe.route, retries, began, probe.error)
+                    job.pause(pause)
+                    continue
                 self._counters.add("retries", again)
                 began, again = time.monotonic(), True
                 try:
@@ -252,8 +239,10 @@ class Transport:
     @contextmanager
     def _pick(self, request: Request, history: History, *, rdma: bool) -> Iterator[Route]:
         """Lend a route. If only rails that do not reach the GPU are left, ask for staging."""
-        memory, insist = request.memory if rdma else None, self.config.require_rdma
+        memory = request.memory if rdma else None
         distances, problem = self.gpu_paths.candidates(memory, writes=request.method != "PUT")
+        # Staging is RDMA too, and faster than probing the useless ports again for each request.
+        insist = self.config.require_rdma and not problem
         with ExitStack() as stack:
             try:
                 route = stack.enter_context(
@@ -278,13 +267,10 @@ class Transport:
             self._after_rdma_failure(request, route, history, began, error)
             return 0
         refusal = error.refusal if isinstance(error, RefusedError) else None
-        if refusal and not (refusal.status in _RETRIED_STATUSES or refusal.code in _RETRIED_CODES):
+        if refusal and not refusal.is_transient:
             self._router.node_answered(route)
             raise error_for(str(request), refusal.status, refusal.code, refusal.message) from None
-        overloaded = refusal and (
-            refusal.code == "SlowDown" or refusal.status == HTTPStatus.TOO_MANY_REQUESTS
-        )
-        if not overloaded:
+        if not (refusal and refusal.is_overload):
             retries.outcome_unknown |= not isinstance(error, ConnectError)
             self._router.node_failed(route, history, began)
         if request.write_id:
@@ -299,7 +285,7 @@ class Transport:
         retries.longest = max(retries.longest, now - began)
         deadline = retries.started + retries.longest + retries.seconds
         all_failed = all(history.unavailable[node] for node in nodes)
-        if all_failed and not self._ever_connected:
+        if all_failed and not self._pool.ever_connected:
             raise UnavailableError(
                 f"{request}: cannot connect; check the endpoints, and for TLS `ca_bundle`. "
                 f"{route.node}: {error}"
@@ -312,7 +298,7 @@ class Transport:
             return 0
         pause = max(retries.pause, refusal.retry_after if refusal else 0)
         retries.pause = min(2 * retries.pause, _MAX_PAUSE_SECONDS)
-        return max(0, min(pause * random.SystemRandom().uniform(1, 1.5), deadline - now))
+        return max(0, min(jittered(pause), deadline - now))
 
     def _after_rdma_failure(
         self,
@@ -326,19 +312,14 @@ class Transport:
         if isinstance(error, UnprovenError):
             self.fall_back(error, "avoiding an adapter for GPU memory")
             return
+        failure = self._prober.diagnose(route, error)
         if memory and memory.on_gpu and error.reason in ("remote_access", "other"):
             self.gpu_paths.doubt(error)
             advice = "run `python -m objstore_rdma check`"
             error = RDMAUnavailableError(f"{error} ({advice})", "gpu")
         if error.reason in ("gpu", "memory"):
             raise self._needs_staging(error) from error
-        denied, declined = isinstance(error, DeniedError), isinstance(error, DeclinedError)
-        if denied:
-            self._pool.bind_again(route)
-        suspect_rail = denied or not declined or error.reason in ("lid", "unreachable")
-        self._router.rdma_failed(
-            route, history, began, error, declined=declined, suspect_rail=suspect_rail
-        )
+        self._router.rdma_failed(route, history, began, failure)
 
     def _attempt(
         self,
@@ -371,7 +352,6 @@ class Transport:
         signer = Signer(keys, self._region)
         memory, writes = request.memory, request.method == "PUT"
         with self._pool.lend(route, job.deadline) as channel, job.watching(channel.socket):
-            self._ever_connected = True
             attempt = Attempt(
                 route.node, channel, signer, request, self.config.timeout, self._store_knows_tokens
             )
@@ -396,7 +376,7 @@ class Transport:
     def _over_rdma(
         self, job: Job, attempt: Attempt, route: Route, rail: Rail, memory: Memory
     ) -> tuple[str, Response]:
-        dc = rail.has_dc and route.no_dc_until <= time.monotonic()
+        dc = route.uses_dc()
         reads, promise = attempt.request.method != "PUT", dc and attempt.wants_placement(memory)
         with self.registry.lease(rail, memory, writable=reads, pause=job.pause) as lease:
             lease.answered = True  # no token is out
@@ -410,10 +390,10 @@ class Transport:
                 # Hang up before revoking, or the node would count a bad token against us.
                 if not (isinstance(error, RefusedError) and lease.answered):
                     attempt.channel.close()
-                no_dc = dc and isinstance(error, DeclinedError) and error.reason in _NO_DC_REASONS
+                no_dc = dc and isinstance(error, DeclinedError) and error.lacks_dc
                 if not no_dc or self.config.transport == "dc":
                     raise
-                route.no_dc_until = time.monotonic() + _NO_DC_SECONDS
+                route.avoid_dc()
                 raise _NoDCError from error
 
     def fall_back(self, cause: RDMAUnavailableError | MemlockError, action: str) -> None:
@@ -428,10 +408,16 @@ class Transport:
         return self._counters.stats()
 
     def close(self) -> None:
+        if _background.is_current():  # the garbage collector has interrupted a probe
+            _background.start(self._close)
+        else:
+            self._close()
+
+    def _close(self) -> None:
+        self._prober.close()
         self._pool.close()
         self.registry.close()
-        for rail in self.rails:
-            rail.close()
+        self._rails.close()
 
 
 def _check_write_id(request: Request, success: Response) -> None:

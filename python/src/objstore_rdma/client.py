@@ -54,7 +54,7 @@ class Client:
         transport: "auto" prefers DC to RC. "http" opens no adapter and gives no warning.
             OBJSTORE_RDMA=off makes that the default.
         devices: The ports to use, each as "mlx5_0", "mlx5_0:2" or an IP address.
-            The default is OBJSTORE_DEVICES, or else all.
+            The default is OBJSTORE_DEVICES, or else all that reach a node.
         threads: The most requests that one call has in flight.
         part_size: Bytes per request, from 5 MiB to 1 GiB.
         timeout: Seconds to wait for an answer, and to retry after a request's first failure.
@@ -70,7 +70,8 @@ class Client:
         ca_bundle: A PEM file of trusted CAs. The default is AWS_CA_BUNDLE, then the system's.
         dc_key: The nodes' OBJ_S3_RDMA_DC_KEY.
         traffic_class: The RoCE traffic class of this host's packets.
-        service_level: Their service level.
+            The default is OBJSTORE_TRAFFIC_CLASS, then the nodes', then this host's lossless one.
+        service_level: Their service level. The default is OBJSTORE_SERVICE_LEVEL, and so on.
         pkey: The InfiniBand partition.
         strict_ordering: Register memory without relaxed PCIe ordering, which is much faster on
             some hosts. By default it is used if the nodes can prove that their writes arrived.
@@ -284,7 +285,7 @@ class Client:
         with self._open() as transport, ExitStack() as stack:
             try:
                 stack.enter_context(
-                    transport.registry.keep(memory, transport.gpu_paths.rails_to_keep(memory))
+                    transport.registry.keep(memory, transport.rails_to_keep(memory))
                 )
             except (RDMAUnavailableError, MemlockError) as error:
                 transport.fall_back(error, "not keeping the buffer registered")

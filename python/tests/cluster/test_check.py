@@ -207,9 +207,13 @@ def test_a_low_memlock_limit_is_named_even_if_the_sample_fits(cluster, url, chec
 def test_a_node_says_why_it_declines(cluster, bucket, url, check):
     with cluster.as_new_user("--bucket", bucket, "--rdma-networks", FIRST_PORT.partition("@")[2]):
         result = check(url, OBJSTORE_DEVICES="")
-    assert result.paths() == [("download", "dc"), ("download", "http")]
-    assert result.says("failed", "path", "mlx5_1:1", "user_network", "--rdma-networks")
-    assert result.says("warning", "port", "OBJSTORE_DEVICES=mlx5_0:1")
+        named = check(url, OBJSTORE_DEVICES="mlx5_0,mlx5_1")
+    assert result.paths() == [("download", "dc")]
+    assert result.says("warning", "probe", "mlx5_1:1", "user_network", "--rdma-networks")
+    assert result.says("warning", "probe", "mlx5_0:1", "class 0 by default", "TRAFFIC_CLASS")
+    assert (result.status, named.status) == (0, 1)
+    assert named.says("failed", "path", "mlx5_1:1", "user_network", "--rdma-networks")
+    assert named.says("warning", "port", "OBJSTORE_DEVICES=mlx5_0:1")
 
     def as_proxy(call):
         call.headers["via"] = "1.1 proxy"

@@ -17,7 +17,7 @@ import botocore.session
 import pytest
 from botocore.credentials import RefreshableCredentials
 
-from harness import PATIENCE_SECONDS, open_files
+from harness import PATIENCE_SECONDS, open_files, prove_ports, wait_for_probes
 from objstore_rdma import Client, NotFoundError, PreconditionError, S3Error, Stats, UnavailableError
 from objstore_rdma._http import Channel
 from proxy import Call, proxy
@@ -60,6 +60,7 @@ def test_a_large_transfer_uses_every_address_of_a_name_and_every_rail(cluster, b
     monkeypatch.setattr(socket, "getaddrinfo", one_record_per_node)
     buffer = bytearray(len(DATA))
     with Client("http://store:9000", require_rdma=True, part_size=5 * MIB) as client:
+        prove_ports(client)
         for call, memory in (client.put_from, DATA), (client.get_into, buffer):
             cluster.forget_accesses()
             gateways.clear()
@@ -267,6 +268,7 @@ def test_a_dropped_client_releases_its_descriptors_and_buffers(bucket):
         buffer = bytearray(9000)
         Client(transport="rc").put_from(bucket, "key", buffer)
         buffer.clear()  # BufferError if a view of it still exists
+        wait_for_probes()
         gc.collect()
         # The emulated adapter's thread opens files in these folders at any time.
         adapter = (os.environ["RDMA_DOUBLE_DIR"], "/proc/")

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness import PATIENCE_SECONDS, wait_until
+from harness import PATIENCE_SECONDS, prove_ports, wait_until
 from objstore_rdma import (
     Client,
     FallbackWarning,
@@ -44,6 +44,8 @@ def test_transfers_survive_a_node_that_dies_while_it_serves_them(cluster, bucket
     writer = Client(cluster.endpoints, require_rdma=True, part_size=5 * MIB, transport="rc")
     reader = Client(cluster.endpoints, require_rdma=True, part_size=5 * MIB)
     old, buffer = writer.put_from(bucket, "old", DATA), bytearray(len(DATA))
+    for client in writer, reader:
+        prove_ports(client)
     cluster.faults("pause any 0 -1", node=3)
     with writer, reader, ThreadPoolExecutor() as pool:
         calls = [
@@ -70,7 +72,7 @@ def test_transfers_survive_a_node_that_hangs(cluster, bucket):
 @pytest.mark.parametrize(("transport", "fault"), [("dc", "blackhole"), ("rc", "down")])
 def test_transfers_survive_the_loss_of_a_rail(cluster, bucket, transport, fault):
     with Client(cluster.endpoints, transport=transport, part_size=5 * MIB) as client:
-        round_trip(client, bucket, SMALL)
+        round_trip(prove_ports(client), bucket, SMALL)
         cluster.client_faults(f"{fault} any 0 -1 mlx5_0")
         round_trip(client, bucket, DATA[: 10 * MIB])
     assert client.stats().retries > 0
@@ -78,9 +80,12 @@ def test_transfers_survive_the_loss_of_a_rail(cluster, bucket, transport, fault)
 
 
 def test_one_failed_transfer_is_repeated_by_rdma(cluster, bucket):
-    cluster.faults("error read 12 1", "error write 12 1", node=0)
-    with Client(transport="rc", devices=RAIL) as client:
-        round_trip(client, bucket, SMALL)
+    with prove_ports(Client(transport="rc", devices=RAIL)) as client:
+        cluster.faults("error read 12 1", node=0)
+        client.put_from(bucket, "key", SMALL)
+        cluster.faults("error write 12 1", node=0)
+        client.get_into(bucket, "key", buffer := bytearray(len(SMALL)))
+    assert buffer == SMALL
     assert client.stats() == Stats(rc_bytes=2 * len(SMALL), retries=2)
 
 
@@ -117,9 +122,11 @@ def test_a_node_without_batches_still_serves_ranges_by_rdma(cluster, bucket):
     assert client.stats() == Stats(dc_bytes=2)
 
 
-def test_a_node_without_dc_gets_rc(cluster, bucket):
+@pytest.mark.parametrize("at_probe", [False, True])
+def test_a_node_without_dc_gets_rc(cluster, bucket, at_probe):
     def no_dc(call):
-        if call.has_token and not call.headers["x-amz-rdma-token"].startswith("objrc1"):
+        token = call.headers.get("x-amz-rdma-token", call.body.decode() if at_probe else "")
+        if token and not token.startswith("objrc1"):
             return Answer(
                 501,
                 {"x-amz-rdma-reply": "501"},
@@ -127,7 +134,10 @@ def test_a_node_without_dc_gets_rc(cluster, bucket):
             )
         return call.forward()
 
-    with proxy(cluster.endpoints[0], no_dc) as url, Client(url, devices=RAIL) as client:
+    with (
+        proxy(cluster.endpoints[0], no_dc, port_probe=no_dc) as url,
+        Client(url, devices=RAIL) as client,
+    ):
         round_trip(client, bucket, SMALL)
     assert client.stats() == Stats(rc_bytes=2 * len(SMALL))
 

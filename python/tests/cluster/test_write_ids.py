@@ -53,7 +53,9 @@ def in_turn(*steps, then=Call.forward):
 
 
 @contextmanager
-def scripted(cluster, *steps, then=Call.forward, probe=Call.forward, **options):
+def scripted(
+    cluster, *steps, then=Call.forward, probe=Call.forward, port_probe=Call.forward, **options
+):
     """Yields a client and its requests, which the steps handle in turn."""
     calls, script = [], in_turn(*steps, then=then)
 
@@ -62,7 +64,7 @@ def scripted(cluster, *steps, then=Call.forward, probe=Call.forward, **options):
         return script(call)
 
     with (
-        proxy(cluster.endpoints[0], handle, probe=probe) as url,
+        proxy(cluster.endpoints[0], handle, probe=probe, port_probe=port_probe) as url,
         Client(url, devices=RAIL, part_size=PART, **options) as client,
     ):
         yield client, calls
@@ -104,7 +106,7 @@ def test_up_to_part_size_an_upload_is_one_request(cluster, bucket):
                 info = put(bucket, "key", [DATA[: size // 2], DATA[size // 2 : size]])
                 assert [call.has_token for call in calls] == [size > 8192]
                 assert client.get_bytes(bucket, "key", version=info) == DATA[:size]
-    assert len(probes) == 2  # one connection for HTTP, and one for the rail
+    assert len(probes) == 1  # for HTTP; the port's probe identifies the rail's connection
     assert "authorization" not in probes[0].headers
 
 
@@ -263,7 +265,8 @@ def test_a_success_without_the_id_does_not_settle_an_unanswered_attempt(cluster,
     ],
 )
 def test_multipart_serves_where_an_id_cannot(cluster, bucket, history, timeout, headers, expected):
-    with scripted(cluster, probe=with_headers(**headers), timeout=timeout) as (client, calls):
+    probe = with_headers(**headers)
+    with scripted(cluster, probe=probe, port_probe=probe, timeout=timeout) as (client, calls):
         client.put_from(bucket, "key", SMALL)
         client.delete(bucket, "key")
     assert methods(calls) == [*expected, "DELETE"]

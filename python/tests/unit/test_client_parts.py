@@ -1,6 +1,5 @@
 """The client's planners, parsers, threads and choice of routes."""
 
-import itertools
 import json
 import random
 import socket
@@ -10,7 +9,7 @@ from contextlib import suppress
 
 import pytest
 
-from objstore_rdma import BatchEntry, Client, ProtocolError, RDMAUnavailableError, UnavailableError
+from objstore_rdma import BatchEntry, Client, ProtocolError, UnavailableError
 from objstore_rdma._batch import parse_manifest
 from objstore_rdma._config import parse_endpoints
 from objstore_rdma._http import parse_number, parse_xml, xml_field
@@ -133,7 +132,7 @@ def test_a_failed_node_is_avoided_and_then_tried_by_one_request(monkeypatch):
     now = 100
     monkeypatch.setattr(time, "monotonic", lambda: now)
     endpoints = parse_endpoints("http://127.0.0.1:1 http://127.0.0.1:2")
-    router = Router(endpoints, resolve(endpoints), [])
+    router = Router(endpoints, resolve(endpoints), [], None)
 
     def pick():
         with router.pick(History(), rdma=False, insist=False) as route:
@@ -142,38 +141,7 @@ def test_a_failed_node_is_avoided_and_then_tried_by_one_request(monkeypatch):
     failed = pick()
     for _ in range(16):
         router.node_failed(failed, History(), began=80)
-    for now, picks in (199, 0), (201, 1):  # noqa: B007 - the clock reads it
+    for now, picks in (199, 0), (251, 1):  # noqa: B007 - the clock reads it
         assert [pick() for _ in range(10)].count(failed) == picks
     router.succeeded(failed)
     assert [pick() for _ in range(10)].count(failed) == 5
-
-
-class Rail:
-    name, gbps = "mlx5_0:1", 400
-
-    def is_active(self):
-        return True
-
-
-@pytest.mark.parametrize(("bad_rails", "bad_nodes"), [(6, 0), (8, 0), (0, 3), (7, 1)])
-def test_a_gpu_host_soon_learns_which_routes_work(monkeypatch, bad_rails, bad_nodes):
-    monkeypatch.setattr(time, "monotonic", itertools.count(1, 1e-4).__next__)
-    endpoints = parse_endpoints([f"http://127.0.0.1:{port}" for port in range(1, 13)])
-    nodes, rails = resolve(endpoints), [Rail() for _ in range(8)]
-    router, bad = Router(endpoints, nodes, rails), {*rails[:bad_rails], *nodes[:bad_nodes]}
-    error, failures, served = RDMAUnavailableError("lost", "no_answer"), 0, 0
-    for _ in range(200):
-        history = History()
-        with suppress(RDMAUnavailableError):
-            while True:
-                with router.pick(history, rdma=True, insist=False) as route:
-                    if bad.isdisjoint({route.node, route.rail}):
-                        router.succeeded(route)
-                        served += 1
-                        break
-                    failures += 1
-                    router.rdma_failed(
-                        route, history, time.monotonic(), error, declined=False, suspect_rail=True
-                    )
-    assert served == (200 if bad_rails < 8 else 0)
-    assert failures <= 3 * bad_rails + 8 * bad_nodes

@@ -30,6 +30,23 @@ def endpoints(*arguments, **options):
     return [str(endpoint) for endpoint in Client(*arguments, **options)._config.endpoints]
 
 
+@pytest.mark.parametrize(("name", "highest"), [("traffic_class", 255), ("service_level", 15)])
+def test_the_class_is_read_as_people_type_it(monkeypatch, name, highest):
+    def read(text):
+        monkeypatch.setenv(f"OBJSTORE_{name.upper()}", text)
+        return getattr(Client(URL)._config, name)
+
+    texts = ["", "Auto", "0", " 010\r", '"0xA"', str(highest)]
+    assert [*map(read, texts)] == [None, None, 0, 10, 10, highest]
+    for text in "-1", "1.5", "0x", str(highest + 1):
+        with pytest.raises(ValueError, match=f"{name.upper()}.*0 to {highest}"):
+            read(text)
+    rng = random.Random(1)
+    for _ in range(500):
+        with suppress(ValueError):
+            assert read("".join(rng.choices("019xf-_ ²", k=3))) in (None, *range(highest + 1))
+
+
 @pytest.mark.parametrize(
     ("text", "options", "transport", "required", "memlock_fallback"),
     [

@@ -19,6 +19,7 @@ from ..errors import S3Error, UnavailableError
 from . import host
 from .nodes import find_nodes, with_credentials
 from .paths import check_paths
+from .ports import check_ports
 from .report import Finding, Report
 from .sample import Sampler, Target
 
@@ -74,11 +75,12 @@ def _run(report: Report, options: argparse.Namespace, cleanup: ExitStack) -> Non
         cleanup.callback(rail.close)
     if rails:
         host.check_memlock(report)
-        with report.catching("gpu", "check the driver with `nvidia-smi`"):
-            host.check_gpus(report, rails)
     if nodes and config is not None:
         config = replace(config, endpoints=tuple(dict.fromkeys(node.endpoint for node in nodes)))
-        _check_store(report, options, config, rails, nodes, cleanup)
+        rails = _check_store(report, options, config, rails, nodes, cleanup)
+    if rails:
+        with report.catching("gpu", "check the driver with `nvidia-smi`"):
+            host.check_gpus(report, rails)
 
 
 def _check_store(
@@ -88,18 +90,20 @@ def _check_store(
     rails: list[Rail],
     nodes: list[Node],
     cleanup: ExitStack,
-) -> None:
+) -> list[Rail]:
+    """Return the ports, less those that a client would not use."""
     seconds = _TIMEOUTS_PER_REQUEST * options.timeout
     with report.catching("credentials"):
         config = with_credentials(config, seconds)
     if config.credentials is None:
-        return
+        return rails
     transport = cleanup.enter_context(closing(Transport(config, CredentialCache(), nodes)))
     sampler = Sampler(report, transport, seconds, cleanup)
     check, fix = "credentials", _KEYS_FIX
     try:
         buckets = sampler.list_buckets()
         report.add(Finding("ok", check, "the cluster accepts them"))
+        rails = check_ports(report, config, rails, nodes, seconds)
         check, fix = "sample", "pass an object that you may read, or a folder that ends with /"
         sample, upload = sampler.prepare(options.url, buckets)
     except S3Error as error:
@@ -108,6 +112,7 @@ def _check_store(
         report.add(Finding("failed", "store", str(error), "see `objstore admin info`"))
     else:
         check_paths(report, config, rails, nodes, sample, upload, seconds)
+    return rails
 
 
 def _parser() -> argparse.ArgumentParser:

@@ -20,6 +20,8 @@ _CALL_BYTES = 1 << 30  # the default threads times the default part_size
 
 def check_variables(report: Report) -> None:
     _environment.prints_stats()
+    _environment.traffic_class()
+    _environment.service_level()
     mode, fix = _environment.rdma_mode(), "export OBJSTORE_RDMA=auto"
     if _environment.forbids_rdma():
         report.add(Finding("failed", "variable", "OBJSTORE_RDMA is off, so all uses HTTP", fix))

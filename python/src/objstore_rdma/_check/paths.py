@@ -42,6 +42,7 @@ _FIXES = {
     "penalty": "stop the program that sends bad tokens with this key, and wait up to 10 minutes",
     "mtu": "give this port and the node's the same active_mtu; `ibv_devinfo` shows it",
     "no_answer": "check the route and the traffic class, and that --dc-key is OBJ_S3_RDMA_DC_KEY",
+    "other_host": "connect the port to the nodes' fabric, where another host has its LID",
     "remote_access": "check this host's IOMMU settings and adapter driver",
     "unsupported": "connect to the nodes directly, or let the proxy pass the x-amz-rdma- headers",
 }
@@ -84,20 +85,29 @@ def check_paths(
             report.add(Finding("warning", "port", "it reaches no node", fix, port=rail.name))
 
 
-def _try(
-    config: Config, rail: Rail | None, node: Node, move: Callable[[Transport], None]
-) -> Finding:
+def fix_for(reason: str) -> str:
+    return _FIXES.get(reason, _ASK_NODE)
+
+
+def open_transport(config: Config, rail: Rail | None, nodes: Sequence[Node]) -> Transport:
+    """Return a transport with only this port and these nodes, and without earlier failures."""
     if rail:
         devices = (rail.address or rail.name,)
         config = replace(config, transport="auto", require_rdma=True, devices=devices)
-    config = replace(config, endpoints=(node.endpoint,))
-    alone = [Node(node.endpoint, node.address, node.source)]  # without other paths' failures
+    config = replace(config, endpoints=tuple(dict.fromkeys(node.endpoint for node in nodes)))
+    fresh = [Node(n.endpoint, n.address, n.source, features=n.features) for n in nodes]
+    return Transport(config, CredentialCache(), fresh)
+
+
+def _try(
+    config: Config, rail: Rail | None, node: Node, move: Callable[[Transport], None]
+) -> Finding:
     try:
-        with closing(Transport(config, CredentialCache(), alone)) as transport:
+        with closing(open_transport(config, rail, [node])) as transport:
             move(transport)
     except RDMAUnavailableError as error:
         cause = str(error).split(f" to {node}: ", 1)[-1]
-        fix = _FIXES.get(error.reason, _ASK_NODE)
+        fix = fix_for(error.reason)
         return Finding("failed", "path", f"HTTP ({cause})", fix, path="http", reason=error.reason)
     except DeadlineError as error:
         fix = f"raise --timeout, and look for packet loss with `objstore pfc-check`; {_ASK_NODE}"

@@ -46,7 +46,7 @@ class Source:
         """Fill the views. A file's reads come one at a time, so each must use all rails."""
         with as_os_errors():
             with self.client._open() as transport:
-                most = max(_MIN_PIECES, _PIECES_PER_RAIL * len(transport.rails))
+                most = max(_MIN_PIECES, _PIECES_PER_RAIL * len(transport.working_rails()))
             ranges: list[tuple[int, memoryview]] = []
             for view in views:
                 count = max(1, min(most, round(len(view) / _PIECE_BYTES)))

@@ -10,7 +10,8 @@ at a time. A forked child opens its own rails, and closing an inherited object d
     loopback    READs and WRITEs within one port, for self-tests
     port        a port's addresses, and queue pair transitions
     rate        a port's rate, also if it is a bond
-    lossless    the host's lossless traffic class
+    marking     a traffic class and service level, and who decides them
+    lossless    the host's lossless class, for nodes that state none
     device      the lifetime of a device context
     fork        what makes os.fork safe
     library     calls and their errors; abi has the C declarations
@@ -19,7 +20,17 @@ at a time. A forked child opens its own rails, and closing an inherited object d
 from .connection import Connection
 from .discovery import open_rails
 from .loopback import AccessError, Loopback
+from .marking import Marking
 from .rail import Rail
 from .region import BarFullError, Region
 
-__all__ = ["AccessError", "BarFullError", "Connection", "Loopback", "Rail", "Region", "open_rails"]
+__all__ = [
+    "AccessError",
+    "BarFullError",
+    "Connection",
+    "Loopback",
+    "Marking",
+    "Rail",
+    "Region",
+    "open_rails",
+]

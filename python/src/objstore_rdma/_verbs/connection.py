@@ -17,10 +17,11 @@ from .._memory import Memory
 from ..errors import RDMAUnavailableError
 from . import abi, library
 from .device import Device, Handles
-from .lossless import Marking
+from .marking import Marking, Markings, path_header
 from .port import Source, to_init, to_ready_to_receive, to_ready_to_send
 from .region import Region
 
+NO_MEMORY = f"{0:016x}:{0:08x}:{0:08x}"  # the address, size and key in a probe's token
 ARRIVAL_SECONDS = 2.0
 _POLL_SECONDS = 0.0002
 _MAX_READS = 255  # the offer and the queue pair have 8 bits for it
@@ -57,19 +58,14 @@ class Answer(NamedTuple):
         )
 
 
-def _path_option(headers: Mapping[str, str], name: str, highest: int) -> int:
-    """Read a path header. An absent or invalid one is 0."""
-    text = headers.get(f"x-amz-rdma-{name}", "")
-    return int(text) if re.fullmatch("[0-9]{1,3}", text) and int(text) <= highest else 0
-
-
 class Connection:
     """A queue pair for one transfer at a time. Send `offer` to a node, then `accept` its answer."""
 
-    def __init__(self, device: Device, source: Source, marking: Marking) -> None:
+    def __init__(self, device: Device, source: Source, markings: Markings) -> None:
         self._device = device
-        self._source = source
-        self._marking = marking
+        self.source = source
+        self._markings = markings
+        self.node_marking = Marking()
         self._psn = secrets.randbits(24)
         self._reads = max(1, min(device.attributes.max_qp_rd_atom, _MAX_READS))
         self._lock = threading.RLock()
@@ -102,7 +98,7 @@ class Connection:
             qp_type=abi.IBV_QPT_RC,
         )
         self._qp = create("ibv_create_qp", "ibv_destroy_qp", device.pd, byref(attributes))
-        to_init(self._qp, self._source)
+        to_init(self._qp, self.source)
 
     @contextlib.contextmanager
     def _using(self, action: str) -> Iterator[None]:
@@ -119,11 +115,10 @@ class Connection:
     def accept(self, answer: bytes, headers: Mapping[str, str]) -> None:
         """Connect to the server's end. Header names are in lower case."""
         peer = Answer.parse(answer)
-        server = Marking(
-            _path_option(headers, "traffic-class", 255), _path_option(headers, "service-level", 15)
-        )
-        grh = bool(_path_option(headers, "grh", 1))
-        path = self._source.address_vector(self._marking.otherwise(server), grh=grh)
+        if any(stated := Marking.from_headers(headers)):  # zeros may mean that it does not know
+            self.node_marking = stated.otherwise(Marking(0, 0))
+        marking = self._markings._replace(node=self.node_marking).chosen
+        path = self.source.address_vector(marking, grh=bool(path_header(headers, "grh", 1)))
         path.dlid = peer.lid
         path.grh.dgid = abi.GID.from_buffer_copy(peer.gid.to_bytes(16, "big"))
         attributes = abi.QPAttr(
@@ -134,11 +129,11 @@ class Connection:
             max_dest_rd_atomic=self._reads,
         )
         with self._using("connect"):
-            if attributes.path_mtu > self._source.mtu or peer.reads > self._reads:
+            if attributes.path_mtu > self.source.mtu or peer.reads > self._reads:
                 raise OSError(
                     errno.EPROTO,
                     f"the server wants an MTU of {peer.mtu_bytes} and {peer.reads} READs, "
-                    f"but was offered {128 << self._source.mtu} and {self._reads}",
+                    f"but was offered {128 << self.source.mtu} and {self._reads}",
                 )
             mask = abi.IBV_QP_DEST_QPN | abi.IBV_QP_RQ_PSN | abi.IBV_QP_MAX_DEST_RD_ATOMIC
             to_ready_to_receive(self._qp, attributes, mask)
@@ -146,9 +141,9 @@ class Connection:
             to_ready_to_send(self._qp, abi.QPAttr(sq_psn=self._psn, timeout=14))
         self._token_prefix = f"objrc1:{peer.node:08x}:{peer.connection:032x}"
 
-    def token(self, region: Region, memory: Memory | None = None) -> str:
+    def token(self, region: Region | None, memory: Memory | None = None) -> str:
         """Name a region of the same rail, or memory within it, for a request to this node."""
-        return f"{self._token_prefix}:{region.token_fields(memory)}"
+        return f"{self._token_prefix}:{region.token_fields(memory) if region else NO_MEMORY}"
 
     def expect(self) -> None:
         """Post the receive that a GET's last write consumes, unless one is left over."""

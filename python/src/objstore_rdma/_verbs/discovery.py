@@ -9,7 +9,8 @@ import os
 import re
 import sys
 import warnings
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from functools import partial
 from ipaddress import IPv6Address, ip_address
 from pathlib import Path
 from typing import Literal, NamedTuple
@@ -17,7 +18,7 @@ from typing import Literal, NamedTuple
 from ..errors import FallbackWarning, MemlockError, RDMAUnavailableError
 from . import abi, fork, library
 from .device import Device
-from .lossless import Marking
+from .marking import Marking
 from .port import Port, gid_text
 from .rail import Options, Rail
 
@@ -59,11 +60,13 @@ def open_rails(
     service_level: int | None = None,
     pkey: int | None = None,
     near: Sequence[str] = (),
+    besides: Collection[str] | None = None,
 ) -> list[Rail]:
     """Open the usable ports among `devices`, or among all. The best is first; none is an error.
 
     `near` lists this host's HTTP source addresses. They are preferred, because by default a server
-    serves only memory at the address that a request came from.
+    serves only memory at the address that a request came from. A repeated search names the ports
+    that are open in `besides`, and does not warn again.
     """
     if transport not in ("auto", "dc", "rc"):
         raise ValueError(f"transport must be 'auto', 'dc' or 'rc', not {transport!r}")
@@ -79,11 +82,11 @@ def open_rails(
         on_failure.callback(search.close)
         with _device_list() as present:
             for selector in selectors or [_Selector()]:
-                search.add(selector, present)
+                search.add(selector, present, besides or ())
         problems = "; ".join(search.problems)
         if not search.rails:
             raise RDMAUnavailableError(f"no RDMA port is usable: {problems}", "no_device")
-        if problems:
+        if problems and besides is None:
             message = f"objstore is using only some of `devices`: {problems}"
             warnings.warn(message, FallbackWarning, stacklevel=1)
         on_failure.pop_all()
@@ -137,8 +140,8 @@ class _Search:
         self.rails: dict[tuple[str, int, IPv6Address], Rail] = {}
         self.problems: list[str] = []
 
-    def add(self, selector: _Selector, present: dict[str, int]) -> None:
-        ports = _ports(present)
+    def add(self, selector: _Selector, present: dict[str, int], besides: Collection[str]) -> None:
+        ports = [(name, n) for name, n in _ports(present) if f"{name}:{n}" not in besides]
         chosen = [
             (name, number)
             for name, number in ports
@@ -170,10 +173,11 @@ class _Search:
             unless_used.callback(device.close)
             port = Port(device, number)
             gids = port.gids()
-            gid = self._choose_gid(port, list(gids), wanted)
+            choose = partial(self._choose_gid, port, wanted=wanted)
+            gid = choose(list(gids))
             if (device.name, number, gid) not in self.rails:
                 source = port.source(gid, gids[gid], self._options.pkey)
-                self.rails[device.name, number, gid] = Rail(port, source, self._options)
+                self.rails[device.name, number, gid] = Rail(port, source, self._options, choose)
                 unless_used.pop_all()
 
     def _choose_gid(

@@ -9,7 +9,7 @@ from ctypes import addressof, byref, c_void_p
 from ..errors import RDMAUnavailableError
 from . import abi, library
 from .device import Device, Handles
-from .lossless import Marking
+from .marking import Marking
 from .port import Source, to_init, to_ready_to_receive, to_ready_to_send
 from .region import Region
 

@@ -1,7 +1,7 @@
 """Finds the traffic class that the host protects with priority flow control (PFC).
 
-A PUT's body leaves the client as READ responses, so the client's marking decides whether switches
-may drop it. The rules follow the server's (internal/fabric/class.go), and need no privilege.
+It applies if the nodes state no class, which releases up to 0.4 never do for DC. The rules follow
+the server's (internal/fabric/class.go), and need no privilege.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ import struct
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple
 
 from .library import read_attribute
+from .marking import Marking
 
 RTM_GETDCB = 78
 NLM_F_REQUEST = 1
@@ -34,17 +34,6 @@ _ROCE_UDP_PORT = 4791
 _USUAL_DSCP = 26
 _USUAL_PRIORITY = 3
 _ECN_CAPABLE = 2
-
-
-class Marking(NamedTuple):
-    """The class of outgoing packets. For None, RC uses the server's value and DC uses 0."""
-
-    traffic_class: int | None = None
-    service_level: int | None = None
-
-    def otherwise(self, other: Marking) -> Marking:
-        """Fill the unknown values from `other`."""
-        return Marking(*(b if a is None else a for a, b in zip(self, other, strict=True)))
 
 
 @dataclass

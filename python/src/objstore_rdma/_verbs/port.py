@@ -10,7 +10,7 @@ from ipaddress import IPv6Address
 
 from . import abi, library
 from .device import Device
-from .lossless import Marking
+from .marking import Marking
 
 _FULL_MEMBER = 0x8000  # the other 15 bits of a P_Key name the partition
 _MAX_GIDS = 256  # an address vector's GID index has 8 bits

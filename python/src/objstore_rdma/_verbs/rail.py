@@ -5,16 +5,18 @@ from __future__ import annotations
 import contextlib
 import errno
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from ctypes import byref
 from dataclasses import dataclass
+from ipaddress import IPv6Address
 
 from .._memory import Memory
 from ..errors import RDMAUnavailableError
 from . import abi, fork, library, lossless
-from .connection import Connection
+from .connection import NO_MEMORY, Connection
 from .device import Handles
 from .loopback import Loopback
+from .marking import Marking, Markings
 from .port import Port, Source, gid_text, to_init, to_ready_to_receive
 from .rate import port_mbps
 from .region import Region
@@ -26,26 +28,35 @@ class Options:
 
     transport: str
     dc_key: int
-    marking: lossless.Marking
+    marking: Marking
     pkey: int | None
 
 
 class Rail:
     """One address of one port. It owns the port's device context."""
 
-    def __init__(self, port: Port, source: Source, options: Options) -> None:
+    def __init__(
+        self,
+        port: Port,
+        source: Source,
+        options: Options,
+        choose_gid: Callable[[list[IPv6Address]], IPv6Address],
+    ) -> None:
+        """`choose_gid` picks another address while the port lacks that of `source`."""
         self.name = f"{port.device.name}:{port.number}"
-        self.address = gid_text(source.gid) if port.is_roce else None
         self.mbps = port_mbps(port.device.sysfs, port.number)
         self.sysfs = port.device.sysfs
         self.has_dc = False
         self._port = port
         self._device = port.device
         self._options = options
-        self._marking = lossless.resolve(port.netdev(source.gid_index), options.marking)
+        self._first_gid = source.gid
+        self._choose_gid = choose_gid
+        host = lossless.resolve(port.netdev(source.gid_index), options.marking)
+        self.markings = Markings(options.marking, Marking(), host)
         self._delay_forks = fork.endangers_regions()
         self._lock = threading.RLock()  # guards the source and the target
-        self._source = source
+        self._set_source(source)
         self._target = Handles()
         self._token_suffix = ""
         if options.transport != "rc":
@@ -61,6 +72,21 @@ class Rail:
     @property
     def gbps(self) -> int:
         return self.mbps // 1000
+
+    def _set_source(self, source: Source) -> None:
+        self._source = source
+        self.address = gid_text(source.gid) if self._port.is_roce else None
+
+    def _read_source(self) -> Source:
+        port, pkey = self._port, self._options.pkey
+        try:
+            return port.source(self._first_gid, self._source.gid_index, pkey)
+        except OSError as error:
+            if not port.is_roce or error.errno != errno.EADDRNOTAVAIL:
+                raise
+        gids = port.gids()
+        gid = self._choose_gid(list(gids))
+        return port.source(gid, gids[gid], pkey)
 
     def _create_target(self) -> None:
         create, device, source = self._target.create, self._device, self._source
@@ -85,7 +111,7 @@ class Rail:
             "mlx5dv_create_qp", "ibv_destroy_qp", device.context, byref(generic), byref(direct)
         )
         to_init(qp, source)
-        path = source.address_vector(self._marking)
+        path = source.address_vector(self.markings.chosen)
         to_ready_to_receive(qp, abi.QPAttr(ah_attr=path, path_mtu=source.mtu))
         number = abi.QP.from_address(qp).qp_num  # assigned by the last transition
         self._token_suffix = (
@@ -94,16 +120,14 @@ class Rail:
 
     @contextlib.contextmanager
     def _refreshed(self) -> Iterator[Source]:
-        """Lock the rail, and follow any change of the port's GID index, LID, P_Keys or MTU."""
+        """Lock the rail, and follow any change of the port's GID, its index, LID, P_Keys or MTU."""
         if self._device.inherited:
             raise OSError(errno.EBADF, "the adapter was opened before fork; open it again")
         with self._lock:
             self._device.acquire(self)
             try:
                 previous = self._source
-                self._source = self._port.source(
-                    previous.gid, previous.gid_index, self._options.pkey
-                )
+                self._set_source(self._read_source())
                 if self.has_dc and (self._source != previous or not self._token_suffix):
                     self._token_suffix = ""
                     self._target.close()
@@ -120,6 +144,31 @@ class Rail:
                 return True
         except OSError:
             return False
+
+    def is_current(self, connection: Connection) -> bool:
+        """Report whether the port is still as it was when the connection was made."""
+        return connection.source == self._source
+
+    def adopt(self, node: Marking) -> None:
+        """Use a node's class for DC. Only the first counts, because nodes may disagree.
+
+        A target's class is fixed, so this makes a second target. The first stays for transfers
+        that are running. It gives no access by itself: revocation rests on memory keys.
+        """
+        try:
+            with self._refreshed():
+                previous = self.markings
+                if previous.node != Marking():
+                    return
+                self.markings = previous._replace(node=node)
+                zero = Marking(0, 0)
+                differs = self.markings.chosen.otherwise(zero) != previous.chosen.otherwise(zero)
+                if self.has_dc and differs:
+                    self._token_suffix = ""  # after a failure, the next refresh tries again
+                    self._create_target()
+        except OSError as error:
+            action = f"set the traffic class of {self.name}"
+            raise library.explain(error, action, "adapter", library.QUEUE_BYTES) from None
 
     def register(
         self,
@@ -150,18 +199,21 @@ class Rail:
             dmabuf=dmabuf,
         )
 
-    def dc_token(self, region: Region, memory: Memory | None = None) -> str:
+    def dc_token(self, region: Region | None, memory: Memory | None = None) -> str:
         """Name a region of this rail, or memory within it, in the format of NVIDIA's cuObject."""
         suffix = self._token_suffix
+        if not suffix and not self._device.inherited:
+            with self._lock:  # another thread may be replacing the target
+                suffix = self._token_suffix
         if not suffix or self._device.inherited:
             raise RDMAUnavailableError(f"{self.name} has no DC target in this process", "adapter")
-        return f"{region.token_fields(memory)}:{suffix}"
+        return f"{region.token_fields(memory) if region else NO_MEMORY}:{suffix}"
 
     def create_connection(self) -> Connection:
         """Create this end of an RC connection."""
         try:
             with self._refreshed() as source:
-                return Connection(self._device, source, self._marking)
+                return Connection(self._device, source, self.markings)
         except OSError as error:
             reason = "port_down" if error.errno == errno.ENETDOWN else "adapter"
             action = f"create a connection on {self.name}"
@@ -171,7 +223,7 @@ class Rail:
         """Connect the port to itself."""
         try:
             with self._refreshed() as source:
-                return Loopback(self._device, source, self._marking)
+                return Loopback(self._device, source, self.markings.chosen)
         except OSError as error:
             action = f"connect {self.name} to itself"
             raise library.explain(error, action, "adapter", library.QUEUE_BYTES) from None

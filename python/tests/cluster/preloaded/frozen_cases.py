@@ -10,7 +10,7 @@ from contextlib import contextmanager, nullcontext
 import pytest
 from gpu_driver import CONTENTS, gpu_array, variable
 
-from harness import PATIENCE_SECONDS, wait_until
+from harness import PATIENCE_SECONDS, prove_ports, wait_until
 from objstore_rdma import Client, _registry
 from objstore_rdma._http import Channel, dial
 from objstore_rdma._memory import Memory
@@ -90,7 +90,7 @@ def test_only_the_revocation_stops_a_late_write(cluster, bucket, monkeypatch, ki
     if not revokes:
         monkeypatch.setattr(_registry.Lease, "writes_open", property(lambda _: 0, lambda *_: None))
     client = Client(cluster.endpoints[gateway], devices="mlx5_0", require_rdma=True)
-    version = client.head(bucket, "key")
+    version = prove_ports(client).head(bucket, "key")
 
     def read_freezes_holder():
         if kind == "kept, batch":

@@ -4,7 +4,6 @@ import contextlib
 import ctypes
 import errno
 import os
-from types import SimpleNamespace
 
 import pytest
 from gpu_driver import (
@@ -22,6 +21,7 @@ from gpu_driver import (
     variable,
 )
 
+from harness import prove_ports
 from objstore_rdma import Client, _cuda
 from objstore_rdma._memory import Memory
 from objstore_rdma._verbs import fork, region
@@ -94,11 +94,14 @@ def test_unreachable_memory_is_staged(cluster, bucket, settings, advice):
 
 def test_memory_that_registers_but_faults_is_staged(cluster, bucket):
     enable("has_dmabuf")
-    cluster.faults("error write 11 1", node=0)  # a remote operation error
-    one_node = SimpleNamespace(endpoints=cluster.endpoints[:1])
-    with pytest.warns(FallbackWarning, match="objstore_rdma check"):
-        stats = round_trip(one_node, bucket, 300_000, require_rdma=True)
-    assert stats.fallbacks == {"gpu": 1}
+    data = os.urandom(300_000)
+    with prove_ports(Client(require_rdma=True)) as client:
+        client.put_bytes(bucket, "key", data)
+        cluster.faults("error write 11 1", node=0)  # a remote operation error
+        with pytest.warns(FallbackWarning, match="objstore_rdma check"):
+            client.get_into(bucket, "key", gpu_array(len(data)))
+    assert ctypes.string_at(CONTENTS, len(data)) == data
+    assert client.stats().fallbacks == {"gpu": 1}
 
 
 def test_http_stages_gpu_memory(cluster, bucket):

@@ -23,6 +23,7 @@ from gpu_driver import (
     variable,
 )
 
+from harness import prove_ports
 from objstore_rdma import Client, DeadlineError, Error, FallbackWarning, _cuda, _gpu_paths, deadline
 
 SIZE = 20_000
@@ -68,7 +69,8 @@ def _two_sockets():
 
 
 def connect(cluster, **options):
-    return Client(cluster.endpoints[0], **{"require_rdma": True, "checksum": False} | options)
+    options = {"require_rdma": True, "checksum": False} | options
+    return prove_ports(Client(cluster.endpoints[0], **options))
 
 
 def get(client, bucket, at=0):
@@ -237,8 +239,8 @@ def test_a_deadline_ends_a_wait_and_is_no_verdict(cluster, bucket, client, wait)
 
 
 def test_a_network_failure_is_no_verdict(cluster, bucket):
-    cluster.faults("error write 12 1", node=0)  # retry exceeded
     with connect(cluster, devices="mlx5_0") as client:
+        cluster.faults("error write 12 1", node=0)  # retry exceeded
         get(client, bucket)
         get(client, bucket)
         assert (client.stats().retries, client.stats().fallbacks) == (1, {})
@@ -288,6 +290,18 @@ def test_verdicts_need_no_transfer(client):
         paths, rail = transport.gpu_paths, transport.rails[0]
         states = [paths.verdict(gpu, rail, writes=True).state for gpu in _cuda.gpus()]
     assert states == ["passed"] * 2 + ["failed"] + ["passed"] * 5
+
+
+@pytest.mark.usefixtures("_two_sockets")
+@pytest.mark.parametrize("fault", ["none", "refused"])
+def test_a_near_adapter_that_reaches_no_node_never_sees_the_gpu(cluster, bucket, fault):
+    set_fault(fault, adapters=[1])
+    cluster.client_faults("blackhole any 0 -1 mlx5_0")
+    with Client(require_rdma=True, checksum=False) as client, client.register(gpu_array(SIZE)):
+        for move in get, put:
+            assert adapters(cluster, move, client, bucket) == {"mlx5_1"}
+        assert {p.rail.name for p in client._local.transport.gpu_paths._verdicts} == {"mlx5_1:1"}
+    assert bool(staged(client)) == (fault == "refused")
 
 
 @pytest.mark.usefixtures("_two_sockets")

@@ -14,7 +14,7 @@ import pytest
 
 from harness import open_files, wait_until
 from objstore_rdma._memory import Memory
-from objstore_rdma._verbs import connection, fork, library, open_rails, region
+from objstore_rdma._verbs import connection, fork, library, open_rails, port, region
 from objstore_rdma.errors import (
     FallbackWarning,
     MemlockError,
@@ -184,6 +184,16 @@ def test_a_rail_follows_its_port(rails):
     faults("lid any 9 -1 ib")
     assert rail.is_active()
     assert token_of(rail, Memory.allocate(1))[3] == 9
+
+
+def test_a_rail_takes_another_address_unless_its_own_was_named(rail, rails, monkeypatch):
+    (named,), gid = rails("10.1.0.1"), port.Port._gid
+    with monkeypatch.context() as patch:
+        lost = rail._source.gid
+        patch.setattr(port.Port, "_gid", lambda *args: None if gid(*args) == lost else gid(*args))
+        assert (rail.is_active(), rail.address, named.is_active()) == (True, "10.1.0.2", False)
+        assert rail.dc_token(None).endswith("0a010002")
+    assert (rail.is_active(), rail.address, named.is_active()) == (True, "10.1.0.1", True)
 
 
 def test_a_rail_can_be_closed_before_its_regions_and_connections(rail, closing):
