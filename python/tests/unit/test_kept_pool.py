@@ -34,13 +34,13 @@ def test_a_scattered_batch_needs_one_round_of_requests(transport, size):
 
 def test_a_key_that_was_registered_too_late_serves_the_next_call(transport):
     pool, late = Memory.allocate(MIB), Job()
-    attempt, route, region = Mock(), Mock(), Mock(relaxed=True)
+    attempt, route, region = Mock(), Mock(uses_dc=lambda: False), Mock(relaxed=True)
 
     def register(*_, **__):
         late.deadline = Deadline(at=0, seconds=1)
         return region
 
-    rail = Mock(has_dc=False, register=Mock(side_effect=register))
+    rail = Mock(register=Mock(side_effect=register))
     with transport.registry.keep(pool, []):
         with pytest.raises(DeadlineError):
             transport._over_rdma(late, attempt, route, rail, pool)
