@@ -282,7 +282,8 @@ func TestClientsOfBothKindsSeeOneHistory(t *testing.T) {
 		wg.Go(func() { m.run(ctx) })
 	}
 	const retryExceeded = 12 // IBV_WC_RETRY_EXC_ERR
-	for _, faults := range [][]string{{}, {"delay any 20 -1"}, {"delay write 5 -1", fmt.Sprintf("error any %d 3", retryExceeded)}, {}} {
+	// PUTs and GETs both have READs. A port probe has none, and its failure would move a client to HTTP.
+	for _, faults := range [][]string{{}, {"delay any 20 -1"}, {"delay write 5 -1", fmt.Sprintf("error read %d 3", retryExceeded)}, {}} {
 		c.faults(faults...)
 		timer := time.NewTimer(mixedFor / 4)
 		<-timer.C
