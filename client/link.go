@@ -84,6 +84,7 @@ func (k *link) redial() {
 	k.rail.frontEnd.Store(false)
 	k.dialer.chosen.Store(nil)
 	k.http.CloseIdleConnections()
+	_ = k.conns.closeFree() // they belong to the old address; nothing is posted on them
 }
 
 // plainLink returns the link for a request without RDMA, or nil if all have been tried. That is
