@@ -123,11 +123,17 @@ groups:
         annotations:
           summary: "port {{ $labels.port }} of {{ $labels.instance }} fails its self-test and serves no S3 over {{ $labels.transport }}: objstore admin info shows the cause"
       - alert: ObjstoreS3RDMAPortSilent
-        expr: objstore_s3_rdma_port_silent == 1 or objstore_s3_rdma_port_broken_paths > 0
+        expr: objstore_s3_rdma_port_silent == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "port {{ $labels.port }} of {{ $labels.instance }} is up but does not reach its clients: objstore admin info names them"
+      - alert: ObjstoreS3RDMAClientPathBroken
+        expr: sum by (job) (objstore_s3_rdma_port_broken_paths unless objstore_s3_rdma_port_silent == 1) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "some clients do not answer on RDMA ports that reach others: objstore admin info names them; check their routes"
       # The series appears with the first event, which increase() does not count. Its absence 10 minutes ago proves
       # an event only if that scrape succeeded. Any event of a node that started since then is recent too.
       - alert: ObjstoreClockOff

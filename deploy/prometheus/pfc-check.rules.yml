@@ -56,7 +56,7 @@ groups:
   - name: objstore-fabric
     rules:
       - alert: ObjstoreRDMAPacketsLost
-        expr: sum by (instance, port) (increase(objstore_pfc_loss_total{counter!~"roce_adp_retrans|roce_adp_retrans_to|duplicate_request|roce_slow_restart|req_rnr_retries_exceeded|rnr_nak_retry_err|dup_req|rnr_naks_rcvd|cnpIgnored|Rcvd Out of order packets"}[10m])) > 0
+        expr: sum by (instance, port) (increase(objstore_pfc_loss_total{counter!~"duplicate_request|req_rnr_retries_exceeded|rnr_nak_retry_err|dup_req|rnr_naks_rcvd|cnpIgnored|Rcvd Out of order packets",counter!~"local_ack_timeout_err|req_transport_retries_exceeded|roce_adp_retrans|roce_adp_retrans_to|roce_slow_restart|to_retransmits|max_retry_exceeded|tcpRetransSegs|RetransSegs|RTO|completer_retry_err|retry_exceeded_err|send_err"}[10m])) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.port }} of {{ $labels.instance }} loses RDMA packets: the fabric is not lossless"
@@ -67,10 +67,17 @@ groups:
           summary: "{{ $labels.interface }} of {{ $labels.instance }} drops frames of the lossless priority"
       # These counters also grow without RoCE loss.
       - alert: ObjstoreRDMAPossibleLoss
-        expr: sum by (instance, port, counter) (increase(objstore_pfc_loss_total{counter=~"roce_adp_retrans|roce_adp_retrans_to|duplicate_request|roce_slow_restart|req_rnr_retries_exceeded|rnr_nak_retry_err|dup_req|rnr_naks_rcvd|cnpIgnored|Rcvd Out of order packets"}[10m]) or increase(objstore_pfc_discards_total{priority=""}[10m])) > 0
+        expr: sum by (instance, port, counter) (increase(objstore_pfc_loss_total{counter=~"duplicate_request|req_rnr_retries_exceeded|rnr_nak_retry_err|dup_req|rnr_naks_rcvd|cnpIgnored|Rcvd Out of order packets"}[10m]) or increase(objstore_pfc_discards_total{priority=""}[10m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.counter }} is increasing on {{ $labels.port }} of {{ $labels.instance }}"
+      # Any dead client causes timeouts, so one burst of them is not reported.
+      - alert: ObjstoreRDMATimeouts
+        expr: sum by (job) (increase(objstore_pfc_loss_total{counter=~"local_ack_timeout_err|req_transport_retries_exceeded|roce_adp_retrans|roce_adp_retrans_to|roce_slow_restart|to_retransmits|max_retry_exceeded|tcpRetransSegs|RetransSegs|RTO|completer_retry_err|retry_exceeded_err|send_err"}[10m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "RDMA requests keep timing out: unless another alert reports loss, look for clients with dead or unreachable ports"
       - alert: ObjstoreRDMAPauseStorm
         expr: sum by (instance, interface) (increase(objstore_pfc_storms_total[10m]) or increase(objstore_pfc_storm_warnings_total[10m])) > 0
         labels: {severity: critical}

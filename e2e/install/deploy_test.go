@@ -110,3 +110,19 @@ func TestBacklogAlertsOutlastElectionsButIgnoreShortFaults(t *testing.T) {
 	expectAlerts(t, history{"objstore_backlog_missed_changes{}": "0 7 0", "objstore_backlog_unknown_groups{}": "1+0x10"}, "1m", "10m",
 		"ObjstoreChangeLogOverflowed", "ObjstoreBacklogsUnknown")
 }
+
+func TestFaultsOfRDMAClientsRaiseNoAlertAboutANode(t *testing.T) {
+	const (
+		timeouts = `objstore_pfc_loss_total{counter="local_ack_timeout_err"}`
+		retries  = `objstore_pfc_loss_total{counter="roce_adp_retrans"}`
+		sequence = `objstore_pfc_loss_total{counter="packet_seq_err"}`
+		broken   = "objstore_s3_rdma_port_broken_paths{}"
+		silent   = "objstore_s3_rdma_port_silent{}"
+		burst    = "0 0 90+0x30"
+	)
+	expectAlerts(t, history{timeouts: burst, retries: burst}, "1m", "30m")
+	expectAlerts(t, history{timeouts: "0+6x30", broken: "1+0x30", silent: "0+0x30"}, "1m", "30m",
+		"ObjstoreRDMATimeouts", "ObjstoreS3RDMAClientPathBroken")
+	expectAlerts(t, history{timeouts: burst, sequence: burst, broken: "1+0x30", silent: "1+0x30"}, "1m", "30m",
+		"ObjstoreRDMAPacketsLost", "ObjstoreS3RDMAPortSilent")
+}

@@ -46,6 +46,7 @@ exec '%[1]s/with-counters' '%[2]s' "$@"
 	}
 	f.write("class/net/servers/operstate", "up")
 	f.write("class/infiniband/mlx5_0/ports/1/hw_counters/roce_adp_retrans", "0")
+	f.write("class/infiniband/mlx5_0/ports/1/hw_counters/duplicate_request", "0")
 	f.write("class/infiniband/mlx5_0/ports/1/hw_counters/np_cnp_sent", "0")
 	f.write("class/infiniband/mlx5_0/device/numa_node", "0")
 	must(t, os.Symlink("mlx5_core", filepath.Join(dir, "class/infiniband/mlx5_0/device/driver")))

@@ -14,7 +14,7 @@ const (
 	minGoodput    = 0.9 // of the receiver's line rate
 )
 
-const ambiguousGrowth = "these counters also grow without RoCE loss, for example during pauses or when lossy TCP traffic is dropped"
+const ambiguousGrowth = "these counters also grow without RoCE loss, for example when a client is dead or unreachable, during pauses, or when lossy TCP traffic is dropped"
 
 // activeChecks are layers 6 and 7. They are judged by Phase.Judge, L7 with the same names.
 func activeChecks() []Check {
@@ -259,8 +259,12 @@ func (j *judge) end(e *End) {
 	loss := e.hw(e.profile.allLoss())
 	dropped := e.eth(slices.Concat(e.profile.discards(), e.profile.StormError))
 	const still = "no growth"
+	proof := e.profile.provenLoss()
+	if e.profile.Soft { // it counts a lost READ response only as a retry
+		proof = e.profile.Loss
+	}
 	switch {
-	case e.hw(e.profile.Loss).sum() > 0, e.eth(e.profile.EthLoss).sum() > 0, e.eth(e.profile.StormError).sum() > 0:
+	case e.hw(proof).sum() > 0, e.eth(e.profile.EthLoss).sum() > 0, e.eth(e.profile.StormError).sum() > 0:
 		read := loss.and(dropped)
 		j.say("active.loss", e.Host, Fail, e.Device+": "+read, still)
 	case plus(loss.sum(), dropped.sum()) > 0 && len(e.hw(e.profile.Loss).found) == 0:

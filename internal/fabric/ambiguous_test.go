@@ -10,6 +10,7 @@ import (
 func TestOnlyCountersThatProveLossFailTheActiveTest(t *testing.T) {
 	for counters, want := range map[string]Verdict{
 		"roce_adp_retrans": Warn, "duplicate_request": Warn, "roce_slow_restart": Warn, "rx_discards_phy": Warn,
+		"local_ack_timeout_err req_transport_retries_exceeded": Warn, "local_ack_timeout_err packet_seq_err": Fail,
 		"roce_adp_retrans packet_seq_err": Fail, "rx_discards_phy rx_prio3_discards": Fail, "tx_pause_storm_error_events": Fail,
 	} {
 		sample := func(value uint64) Sample {
@@ -33,11 +34,18 @@ func TestTheAlertRulesKnowEveryAmbiguousCounter(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var names []string
+	var timeouts, others []string
 	for _, p := range profiles() {
-		names = append(names, slices.DeleteFunc(p.LossSide, func(name string) bool { return slices.Contains(names, name) })...)
+		timeouts = append(timeouts, p.Timeouts...)
+		for _, name := range p.LossSide {
+			if !slices.Contains(timeouts, name) && !slices.Contains(others, name) {
+				others = append(others, name)
+			}
+		}
 	}
-	if pattern := `~"` + strings.Join(names, "|") + `"`; strings.Count(string(rules), pattern) != 2 {
-		t.Errorf("the critical and the warning rule must both have %s", pattern)
+	for _, names := range [][]string{timeouts, others} {
+		if pattern := `~"` + strings.Join(names, "|") + `"`; strings.Count(string(rules), pattern) != 2 {
+			t.Errorf("the critical rule and one warning must both have %s", pattern)
+		}
 	}
 }

@@ -14,7 +14,7 @@ func counterChecks() []Check {
 			Why: "no loss counter can be read, so packet loss would go unnoticed",
 			Fix: "look with the vendor's tool; a newer kernel may have the counters: rdma statistic show link {rdma}/{port}", port: checkKnown},
 		{ID: "counters.loss", Layer: L3, Reads: "ports/P/hw_counters", Rule: "PASS when all are 0; WARN otherwise",
-			Why: "RoCE packets were lost, reordered or corrupted since the driver was loaded; this may predate the fabric's setup, so watch whether the counters grow",
+			Why: "RoCE packets were lost, reordered or corrupted since the driver was loaded; this may predate the fabric's setup or come from dead clients, so watch whether the counters grow",
 			Fix: "pfc-check watch; then find the lossy hop from the discard counters of each switch port on the path", port: checkLoss},
 		{ID: "counters.discards", Layer: L3, Reads: "ethtool -S", Rule: "PASS when all are 0; WARN otherwise; UNKNOWN when none can be read",
 			Why: "this host has run out of buffers and dropped frames since the driver was loaded",

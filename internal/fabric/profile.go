@@ -20,6 +20,7 @@ type Profile struct {
 
 	Loss     []string // hw_counters that grow when packets are lost or damaged
 	LossSide []string // hw_counters that grow with it, and for other reasons too
+	Timeouts []string // those of Loss and LossSide that grow whenever a peer does not answer
 	EthLoss  []string // ethtool: frames dropped on the lossless priority
 	PortLoss []string // ethtool: frames dropped on any priority, lossy TCP included
 	PauseRX  []string // ethtool: PFC frames received from the switch
@@ -50,6 +51,11 @@ func profileOf(driver string) *Profile {
 
 // allLoss are the counters that grow when packets are lost, for other reasons too.
 func (p *Profile) allLoss() []string { return slices.Concat(p.Loss, p.LossSide) }
+
+// provenLoss are the counters that prove loss. Timeouts do not: any dead client causes them.
+func (p *Profile) provenLoss() []string {
+	return slices.DeleteFunc(slices.Clone(p.Loss), func(name string) bool { return slices.Contains(p.Timeouts, name) })
+}
 
 // discards are all counters of dropped frames.
 func (p *Profile) discards() []string { return slices.Concat(p.EthLoss, p.PortLoss) }

@@ -118,7 +118,7 @@ func Watch(host string, before, after PortSample) []Result {
 		profile: profileOf(after.Driver)}
 	w := &watcher{end: &e, checks: byID(watchChecks()), seconds: after.Sample.Taken.Sub(before.Sample.Taken).Seconds()}
 	w.link()
-	w.growth("watch.loss", e.hw(e.profile.allLoss()), failIfGrown(e.hw(e.profile.Loss)), true)
+	w.growth("watch.loss", e.hw(e.profile.allLoss()), failIfGrown(e.hw(e.profile.provenLoss())), true)
 	if after.IB {
 		return w.out // pauses are Ethernet's
 	}

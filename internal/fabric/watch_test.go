@@ -18,6 +18,7 @@ func TestWatchJudgesGrowthOnly(t *testing.T) {
 		{"loss", "", dir + "hw_counters/packet_seq_err = 104", "watch.loss", Fail, "packet_seq_err 4"},
 		{"loss over the wrap", "", dir + "hw_counters/out_of_sequence = 5", "watch.loss", Fail, "out_of_sequence 6"},
 		{"discards", "ens1f0np0 stat rx_prio3_discards 3", "", "watch.discards", Fail, "rx_prio3_discards 3"},
+		{"a dead peer", "", dir + "hw_counters/local_ack_timeout_err = 6", "watch.loss", Warn, "local_ack_timeout_err 6"},
 		{"adaptive retransmission", "", dir + "hw_counters/roce_adp_retrans = 4", "watch.loss", Warn, "roce_adp_retrans 4"},
 		{"discards of any priority", "ens1f0np0 stat rx_discards_phy 3", "", "watch.discards", Warn, "rx_discards_phy 3"},
 		{"storm warning", "ens1f0np0 stat tx_pause_storm_warning_events 1", "", "watch.storm", Warn, "warning_events 1"},
