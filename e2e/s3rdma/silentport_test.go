@@ -139,6 +139,15 @@ func (c *twoPorts) expectFirstAttemptsSucceed(ops ...string) {
 
 func (c *twoPorts) expectSilent(port string) {
 	c.t.Helper()
+	c.poll("a failed retest", func() error {
+		for range 10 {
+			_ = c.attempt("GET") // over RC, the retest declines one
+		}
+		if c.metric(0, "objstore_s3_rdma_port_silent") == 0 {
+			return errors.New("no port is reported")
+		}
+		return nil
+	})
 	c.poll("a finding", func() error {
 		args := c.inside(c.bin, "admin", "info", "--dir", c.nodes[0].dir)
 		out, _ := exec.Command(args[0], args[1:]...).CombinedOutput() // the text decides

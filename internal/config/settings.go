@@ -32,7 +32,7 @@ type Settings struct {
 	S3RDMADCKey        string // ParseDCKey reads it
 	S3RDMATrafficClass int    // DSCP<<2 | ECN, or Auto
 	S3RDMAHopLimit     int
-	S3RDMATimeout      int           // code: an answer takes at most 4.096 µs × 2^code
+	S3RDMATimeout      int           // code: an answer nominally takes at most 4.096 µs × 2^code
 	S3RDMABufferBytes  int64         // staging memory, registered at start
 	S3RDMADirect       string        // auto, on or off: nodes that hold a body place it themselves
 	IdleTimeout        time.Duration // how long a body may make no progress

@@ -241,7 +241,7 @@ func s3RDMATable(s *Settings) []entry {
 		intEntry("OBJ_S3_RDMA_HOP_LIMIT", &s.S3RDMAHopLimit, 64, 1, 255,
 			"Hop limit of RDMA packets to clients."),
 		intEntry("OBJ_S3_RDMA_TIMEOUT", &s.S3RDMATimeout, 14, 8, 18,
-			"Acknowledgement timeout before each of the adapter's six retries. A value of n means 4.096 µs × 2^n."),
+			"Acknowledgement timeout before each of the adapter's six retries. A value of n nominally means 4.096 µs × 2^n. ConnectX firmware treats 8 to 16 alike, and gives up after about 3 s in all."),
 		s.derivable(&s.auto.staging, bytesEntry("OBJ_S3_RDMA_BUFFER_BYTES", &s.S3RDMABufferBytes, baseStagingBytes, 16*mib, maxBufferBytes,
 			"Staging memory for client transfers. It is pinned at start if the node has an adapter.")),
 		choiceEntry("OBJ_S3_RDMA_DIRECT", &s.S3RDMADirect, "auto",

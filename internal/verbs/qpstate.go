@@ -61,7 +61,7 @@ type RTRAttr struct {
 // RTSAttr brings a QP from RTR to RTS: work may be posted from then on.
 type RTSAttr struct {
 	SendPSN     uint32 // 24 bits, drawn at random: late packets of an earlier connection then fit nowhere
-	Timeout     uint8  // 1–31: an answer takes at most 4.096 µs × 2^Timeout, and in practice up to four times that
+	Timeout     uint8  // 1–31: nominally 4.096 µs × 2^Timeout for an answer; a ConnectX waits 8.192 µs × 2^max(Timeout, 16)
 	RetryCount  uint8  // 0–6; 7 is refused: rxe retries for ever then
 	RNRRetry    uint8  // 0–6; 7 is refused: it means for ever
 	MaxRdAtomic uint8  // READs outstanding at once, at most the peer's MaxDestRdAtomic and Limits.MaxQPInitRdAtom

@@ -18,7 +18,7 @@ import (
 const (
 	DefaultKey          = 0xffeeddcc // DC access key of every known client; tokens do not carry it
 	DefaultHopLimit     = 64
-	DefaultTimeout      = 14 // 67 ms for an answer; with six retries a peer is given up after 0.5 to 2 s
+	DefaultTimeout      = 14 // with six retries, nominally 0.5 s; a ConnectX gives a peer up after about 3 s
 	DefaultRetry        = 6
 	DefaultInitiators   = 64 // for each rail
 	DefaultStagingBytes = 64 << 20

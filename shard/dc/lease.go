@@ -70,7 +70,7 @@ func (f *Fabric) leaseBestPort(ctx, wait context.Context, s Spec) (*Order, error
 		if !clientport.Unresolved(err) {
 			return o, err
 		}
-		f.ports.Health.Failed(p.PathTo(to), s.Peer.Target)
+		f.ports.Health.Failed(p.PathTo(to), s.Peer.Target, s.Began)
 		unresolved = &PortError{Port: p.Name.String(), Err: err}
 	}
 	return nil, unresolved
@@ -107,7 +107,7 @@ func (o *Order) executeInTurn(ctx context.Context, postBy time.Time, batch []sta
 }
 
 // inTurn calls run, which borrows one initiator, within the client's share of the initiators. An
-// unreachable client holds each of its initiators for half a second or more, so in a single queue
+// unreachable client holds each of its initiators for about three seconds, so in a single queue
 // everybody would wait behind its whole burst.
 func (o *Order) inTurn(ctx context.Context, postBy time.Time, run func() error) error {
 	turn, ok := o.on.turns.TryAcquire(o.caller, 1)

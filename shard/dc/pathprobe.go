@@ -37,10 +37,11 @@ func (f *Fabric) probePathIfDue(p *clientport.Port[*device], s Spec) {
 func (d *device) probePath(ctx context.Context, s Spec) {
 	wait, cancel := context.WithTimeout(ctx, resolveWait)
 	defer cancel()
+	d.handles.drop(s.Peer) // a cached failure must not decide the test
 	o, err := d.lease(ctx, wait, s)
 	if err != nil {
 		if clientport.Unresolved(err) {
-			d.f.ports.Health.Failed(d.port.PathTo(s.Peer.dest()), s.Peer.Target)
+			d.f.ports.Health.Failed(d.port.PathTo(s.Peer.dest()), s.Peer.Target, s.Began)
 		}
 		return
 	}

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 
 	"objstore/internal/base/retry"
 	"objstore/internal/verbs"
@@ -69,6 +70,7 @@ func (f *Fabric) connect(ctx context.Context, p Side) (*Conn, error) {
 			break
 		}
 		at := f.assign(choice, p.dest())
+		began := time.Now()
 		c, err := f.connectAt(ctx, at, p)
 		if err == nil {
 			return c, nil
@@ -77,7 +79,7 @@ func (f *Fabric) connect(ctx context.Context, p Side) (*Conn, error) {
 		if !clientport.Unresolved(err) {
 			return nil, err
 		}
-		f.ports.Health.Failed(at.port.PathTo(at.to), clientport.AnyConnection)
+		f.ports.Health.Failed(at.port.PathTo(at.to), clientport.AnyConnection, began)
 		unresolved = &dc.PortError{Port: at.port.Name.String(), Err: err}
 	}
 	return nil, unresolved

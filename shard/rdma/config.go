@@ -35,7 +35,7 @@ const (
 	readyTimeout = 15 * time.Second       // from a hello's reply to its ready
 	crossedWait  = 500 * time.Millisecond // for the other side's hello, which goes on
 	strangeFor   = 2 * time.Second        // that the other side may name a connection that is not this one
-	stallLimit   = 3 * time.Second        // without any completion: more than all retries of the device
+	stallLimit   = 3 * time.Second        // without any completion: a ConnectX retries for slightly longer
 	stallEnded   = time.Second
 	drainLimit   = 5 * time.Second       // for flushed completions
 	closingTries = 3                     // of destroying a queue pair once the Fabric is closed

@@ -53,7 +53,7 @@ func obstacle(nodes []*node) (judgement, bool) {
 		j = judgement{warning, "A port is down", explanation{prosef("An RDMA port is down on %s.", nodeNames(affected)), railFix}, detail}
 	} else if affected, detail := withPort(nodes, pathFailure); len(affected) > 0 {
 		j = judgement{warning, "A port gets no answer", explanation{prosef("Clients do not answer on an RDMA port of %s.", nodeNames(affected)),
-			"Check the port's switch, its uplinks and the routes to the clients. The node prefers its other ports until this one works."}, detail}
+			"Check the clients' routes to the port. If it reaches no client, check its switch and uplinks. The node prefers its other ports until this one works."}, detail}
 	} else if affected := filter(nodes, (*node).lacksAdapter); len(affected) > 0 {
 		j = judgement{normal, "", explanation{prosef("There is no usable RDMA adapter on %s.", nodeNames(affected)),
 			"Nothing, if your clients use HTTP. For RDMA, the network check lists what each node lacks."}, affected[0].s3.Reason}

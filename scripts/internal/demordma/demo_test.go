@@ -89,13 +89,13 @@ func TestCheckRejectsTrafficThatRDMADidNotCarry(t *testing.T) {
 }
 
 func TestCheckPortsRequiresBothPortsAndAFailover(t *testing.T) {
-	put, get := traffic{deviceClient: byPort{1, 9}}, traffic{deviceClient: byPort{0, 10}, unanswered: 1, silentPorts: 1}
+	put, get := traffic{deviceClient: byPort{1, 9}}, traffic{deviceClient: byPort{0, 10}, unanswered: 1, noAnswers: 1}
 	onOnePort := traffic{deviceClient: byPort{0, 10}}
 	must(t, checkPorts(put, get, manyBodies), checkPorts(onOnePort, onOnePort, manyBodies-1))
 	for name, err := range map[string]error{
 		"a healthy port stayed idle":     checkPorts(onOnePort, get, manyBodies),
 		"no GET met the silent port":     checkPorts(put, onOnePort, manyBodies),
-		"the port was not reported":      checkPorts(put, traffic{unanswered: 1}, 1),
+		"the failure was not counted":    checkPorts(put, traffic{unanswered: 1}, 1),
 		"the silent port carried bodies": checkPorts(put, put, 1),
 		"the silent port carried shards": checkPorts(put, traffic{deviceShard: byPort{1, 0}}, 1),
 	} {

@@ -21,7 +21,7 @@ type traffic struct {
 	clientRDMA, clientHTTP, shardRDMA, shardTCP, shardLocal int64  // from the nodes' metrics
 	deviceClient, deviceShard                               byPort // from the device's log
 	unanswered                                              int    // as in session
-	silentPorts                                             int64  // that the nodes report at the end
+	noAnswers                                               int64  // that the nodes count on the first port
 
 	// uncounted bounds the bytes that the device moves but the nodes do not count: shard reads that failed midway.
 	uncounted int64
@@ -91,13 +91,13 @@ func trafficBetween(before, after snapshot, op string) traffic {
 		return after.metrics.sum(name, label) - before.metrics.sum(name, label)
 	}
 	t := traffic{
-		clientRDMA:  delta("s3_rdma_bytes_total", `direction="`+op+`"`),
-		clientHTTP:  delta("s3_sent_bytes_total", `op="GetObject"`) + delta("s3_received_bytes_total", `op="PutObject"`) + delta("s3_received_bytes_total", `op="UploadPart"`),
-		shardRDMA:   delta("rdma_pulled_bytes_total", ""),
-		shardTCP:    delta("shard_bytes_total", `transport="tcp"`),
-		shardLocal:  delta("shard_bytes_total", `transport="local"`),
-		silentPorts: after.metrics.sum("s3_rdma_port_silent", ""),
-		uncounted:   maxPullBytes * delta("rdma_failed_pulls_total", ""),
+		clientRDMA: delta("s3_rdma_bytes_total", `direction="`+op+`"`),
+		clientHTTP: delta("s3_sent_bytes_total", `op="GetObject"`) + delta("s3_received_bytes_total", `op="PutObject"`) + delta("s3_received_bytes_total", `op="UploadPart"`),
+		shardRDMA:  delta("rdma_pulled_bytes_total", ""),
+		shardTCP:   delta("shard_bytes_total", `transport="tcp"`),
+		shardLocal: delta("shard_bytes_total", `transport="local"`),
+		noAnswers:  delta("s3_rdma_port_no_answer_total", `port="`+ports[0]),
+		uncounted:  maxPullBytes * delta("rdma_failed_pulls_total", ""),
 	}
 	bodyVerb := map[string]string{"put": "read", "get": "write"}[op] // a READ during a GET is the node's path probe
 	for _, a := range after.accesses[len(before.accesses):] {
@@ -135,8 +135,8 @@ func checkPorts(put, get traffic, bodies int) error {
 	switch {
 	case get.deviceClient[0]+get.deviceShard[0] > 0:
 		return fmt.Errorf("GET: the silent port %s carried data", ports[0])
-	case get.unanswered > 0 && get.silentPorts != 1:
-		return fmt.Errorf("GET: the nodes report %d silent ports, expected 1", get.silentPorts)
+	case get.unanswered > 0 && get.noAnswers == 0:
+		return fmt.Errorf("GET: the nodes counted no failure on the silent port %s", ports[0])
 	case bodies < manyBodies:
 	case slices.Contains(put.deviceClient[:], 0):
 		return fmt.Errorf("PUT: a healthy port stayed idle; the ports carried %d body bytes", put.deviceClient)
@@ -167,7 +167,7 @@ func printTable(w io.Writer, put, get traffic) {
 		fmt.Fprintln(w, "The device also counts shard reads that failed midway.")
 	}
 	if get.unanswered > 0 {
-		fmt.Fprintf(w, "%d GET(s) failed on the silent port and were repeated; HTTP carried only the error. n2 now avoids and reports the port.\n",
+		fmt.Fprintf(w, "%d GET(s) failed on the silent port and were repeated; HTTP carried only the error. n2 now avoids the port.\n",
 			get.unanswered)
 	}
 }

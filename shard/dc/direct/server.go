@@ -2,6 +2,7 @@ package direct
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"sync/atomic"
@@ -105,6 +106,9 @@ func (s *Server) place(ctx context.Context, from wire.Peer, req []byte) ([]byte,
 	}
 	if !o.probe {
 		s.report(from.Node, o, &a, err)
+	} else if errors.Is(err, dc.ErrStopped) && errors.Is(err, context.DeadlineExceeded) {
+		// An adapter that retries for longer than the Budget never fails an order itself.
+		s.cfg.Failed(Failure{ReasonNoAnswer, from.Node, o.requester, o.accessKey, o.peer, err})
 	}
 	a.clock = s.clock()
 	return appendAnswer(make([]byte, 0, answerFixed+len(a.detail)), &a), nil

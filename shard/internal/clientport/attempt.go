@@ -17,8 +17,11 @@ const (
 	// recovered answers well within it, so a burst of retries loses no request.
 	trialGrace = 50 * time.Millisecond
 	// stallTime is how long a batch must have been pending when its deadline stops it, to count as
-	// unanswered. An adapter may retry for longer than a direct placement lasts.
+	// unanswered. A ConnectX retries for about 3 s, which is longer than a direct placement lasts.
 	stallTime = time.Second
+	// abandonTime is the same for a batch that is cancelled. A gateway cancels a placement as early
+	// as a second after ordering it, and the next one must not take the same silent port.
+	abandonTime = stallTime / 2
 )
 
 // errSilent wraps the status that made the target silent, so that callers report the same cause.
@@ -81,14 +84,18 @@ func (h *Health) Attempt(ctx context.Context, path Path, number uint32, run func
 	if err == nil {
 		defer endTrial()
 		began := time.Now()
-		switch err = run(); {
+		err = run()
+		stopped := errors.Is(err, clientwait.ErrStopped) && !suspended(ctx)
+		switch {
 		case isAnswer(err):
 			h.answered(path, number)
-		case errors.Is(ctx.Err(), context.Canceled): // a client that hangs up may have destroyed its target
 		case errors.Is(err, ErrDown): // it may quote the status of a self-test
-		case errors.Is(err, verbs.StatusRetryExceeded),
-			errors.Is(err, clientwait.ErrStopped) && time.Since(began) >= stallTime && !suspended(ctx):
-			h.Failed(path, number)
+		case errors.Is(ctx.Err(), context.Canceled): // a client that hangs up may have destroyed its target
+			if stopped && time.Since(began) >= abandonTime {
+				h.avoid(path)
+			}
+		case errors.Is(err, verbs.StatusRetryExceeded), stopped && time.Since(began) >= stallTime:
+			h.Failed(path, number, began)
 		}
 	}
 	if err != nil {

@@ -7,7 +7,7 @@
 //	port.go      one port: its supervised device, its link and its self-test
 //	state.go     a port's addresses, partition and class; the path to a client
 //	router.go    which ports have a route to a client, and from which source GID
-//	health.go    which paths from a port to a client get no answer; report.go: the same for operators
+//	health.go    which paths from a port to a client get no answer; report.go: which of them are the path's fault
 //	choice.go    which ports serve a client, given routes and health
 //	attempt.go   one batch on a path: its admission after a failure, and what its result proves
 //	gate.go      keeps a port out of service until it passes its self-test

@@ -8,12 +8,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/internal/verbs/double"
 	"objstore/shard/adapter"
 	"objstore/shard/dc"
+	"objstore/shard/internal/clientport"
 )
 
 func ip(t *testing.T, commands ...string) {
@@ -93,7 +95,7 @@ func TestAPortThatCannotResolveAClientCostsNoRequest(t *testing.T) {
 			if got := s.wire(c).Requester.Device; got != ethernetTwin {
 				t.Fatalf("%s served", got)
 			}
-			return paths.Report(ethernet + ":1").Silent
+			return paths.Report(ethernet+":1").NoAnswers > 0
 		})
 
 		setFaults(t, "noroute any 1 -1")
@@ -101,6 +103,20 @@ func TestAPortThatCannotResolveAClientCostsNoRequest(t *testing.T) {
 			t.Errorf("with no port left: %v", err)
 		}
 	})
+}
+
+func TestARetestResolvesTheClientAgain(t *testing.T) {
+	addRoutes(t)
+	paths := clientport.NewHealth(time.Millisecond, nil)
+	s, c := openServer(t, "dc", dc.Config{Paths: paths}, ethernet, ethernetTwin).awaitUp(), roceClient("10.1.0.9")
+	setFaults(t, "noroute any 1 -1 "+ethernet)
+	testwait.Until(t, "a second lookup", func() bool {
+		check(t, s.serve(c))
+		return paths.Report(ethernet+":1").NoAnswers >= 2
+	})
+	if lookups := s.dc.Stats().Unreachable; lookups < 2 {
+		t.Errorf("%d failed lookups counted as two failures of the path", lookups)
+	}
 }
 
 func TestAnUnreachableClientLeavesInitiatorsAndStagingMemoryToOthers(t *testing.T) {

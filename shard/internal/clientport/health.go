@@ -49,7 +49,8 @@ type PathEvent struct {
 // uplinks. The only sign is that requests get no answer, and a dead client or a wrong DC key gives
 // the same sign. So Health records failures for each pair of port and client, and only ranks ports
 // against each other: it never takes a client's last port away. When several clients in a row fail
-// on a port, the port is suspect, and other clients avoid it before they fail too.
+// on a port, the port is suspect, and other clients avoid it before they fail too. A rack of clients
+// that loses power does the same, so operators hear only of paths with evidence against them.
 //
 // Only an answer on the path clears its failure, and any answer on a port clears the suspicion.
 // Avoided paths get no traffic, so the transports test them when ClaimRetry allows it.
@@ -79,9 +80,7 @@ func (p *portHealth) suspect() bool { return len(p.streak) == suspectClients }
 type failure struct {
 	first, last time.Time
 	retry       schedule
-	target      uint32 // that did not answer last
-	excused     bool   // since then, the client has recovered on another port, so it was probably down itself
-	broken      bool   // the target answers on another port, so the fault is in the path
+	evidence    evidence
 }
 
 // schedule spaces the retries of something that is avoided.
@@ -124,11 +123,26 @@ func (h *Health) newSchedule(now time.Time) schedule {
 }
 
 // Failed records that a target gave no answer on a path, or that its address was not resolved.
-// The target is a DC target's number, or AnyConnection.
-func (h *Health) Failed(path Path, number uint32) {
+// The target is a DC target's number, or AnyConnection. began is the start of the attempt.
+func (h *Health) Failed(path Path, number uint32, began time.Time) {
 	now := time.Now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.avoidLocked(path, now).evidence.failed(number, began)
+	if number != AnyConnection {
+		h.silenceLocked(target{path, number}, now)
+	}
+}
+
+// avoid ranks a path as failed until a retry passes. Unlike Failed, it holds back no batch and is
+// no evidence against the port.
+func (h *Health) avoid(path Path) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.avoidLocked(path, time.Now())
+}
+
+func (h *Health) avoidLocked(path Path, now time.Time) *failure {
 	p := h.portLocked(path.Port)
 	p.noAnswers++
 	f := p.failures[path.Client]
@@ -141,14 +155,10 @@ func (h *Health) Failed(path Path, number uint32) {
 		h.mu.paths++
 	}
 	f.last = now
-	f.target = number
-	f.excused = false
 	if !p.suspect() && !slices.Contains(p.streak, path.Client) {
 		p.streak, p.retry = append(p.streak, path.Client), h.newSchedule(now)
 	}
-	if number != AnyConnection {
-		h.silenceLocked(target{path, number}, now)
-	}
+	return f
 }
 
 // evictFailureLocked forgets the path whose last failure is the oldest.
@@ -179,17 +189,16 @@ func (h *Health) answered(path Path, number uint32) {
 	if recovered != nil {
 		delete(own.failures, path.Client)
 		h.mu.paths--
-		if recovered.broken {
+		if recovered.evidence.broken() {
 			events = append(events, PathEvent{path, false})
 		}
 	}
 	for name, p := range h.mu.ports {
 		switch f := p.failures[path.Client]; {
-		case f == nil || f.broken:
+		case f == nil:
 		case recovered != nil:
-			f.excused = true
-		case f.target == number && !f.excused:
-			f.broken = true
+			f.evidence.excuse()
+		case f.evidence.answeredElsewhere(number, own.answered):
 			events = append(events, PathEvent{Path{name, path.Client}, true})
 		}
 	}

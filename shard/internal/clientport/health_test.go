@@ -46,7 +46,8 @@ func TestOnlySilenceCountsAgainstAPath(t *testing.T) {
 		{name: "this process was frozen", result: stopped, after: 3 * stallTime},
 		{name: "a short permit", result: stopped, after: stallTime / 2},
 		{name: "no answer from a client that has left", result: noAnswer, hangUp: true},
-		{name: "a hang-up after a long wait", result: stopped, after: time.Minute, hangUp: true},
+		{name: "a prompt hang-up", result: stopped, after: abandonTime - 1, hangUp: true},
+		{name: "a placement that its gateway gave up", result: stopped, after: abandonTime, hangUp: true, fails: true},
 		{name: "a failed self-test", result: DownBecause(noAnswer)},
 		{name: "nothing was posted", result: clientwait.ErrLate},
 		{name: "a wrong memory key", result: verbs.StatusRemoteAccess, answers: true},
@@ -58,7 +59,7 @@ func TestOnlySilenceCountsAgainstAPath(t *testing.T) {
 			h := NewHealth(0, nil)
 			healthy := pathOf("a", 1)
 			failed := pathOf("a", 2)
-			h.Failed(failed, 7)
+			h.Failed(failed, 7, time.Now())
 			for _, path := range []Path{healthy, failed} {
 				ctx, hangUp := context.WithCancel(t.Context())
 				if !c.hangUp {
@@ -112,15 +113,9 @@ func TestAPortIsSuspectAfterThreeClientsInARow(t *testing.T) {
 	}
 	h.expectGrade(t, other, portSuspect)
 	h.expectGrade(t, pathOf("b", 99), pathHealthy)
-	if !h.Report("a").Silent {
-		t.Error("the port is not reported")
-	}
 	h.ends(other, 7, nil)
 	h.expectGrade(t, pathOf("a", 100), pathHealthy)
 	h.expectGrade(t, pathOf("a", 4), pathFailed)
-	if h.Report("a").Silent {
-		t.Error("the port is reported after an answer")
-	}
 }
 
 func TestABrokenPathIsReportedUntilItAnswersOrItsClientHasLeft(t *testing.T) {
@@ -136,11 +131,14 @@ func TestABrokenPathIsReportedUntilItAnswersOrItsClientHasLeft(t *testing.T) {
 		h.ends(path, 7, noAnswer)
 		expect(false)
 		h.ends(pathOf("b", 1), 7, nil)
+		h.ends(path, 7, noAnswer)
+		expect(false)
 		h.ends(pathOf("b", 1), 7, nil)
 		expect(true, "10.50.0.1")
 		h.ends(pathOf("a", 2), 7, nil)
 		expect(false, "10.50.0.1")
 		<-time.After(reportFor)
+		h.ends(path, 7, noAnswer) // without an answer elsewhere, it renews nothing
 		expect(false)
 		h.expectGrade(t, path, pathFailed) // time alone proves nothing
 		h.ends(path, 7, nil)
@@ -156,7 +154,7 @@ func TestRetriesOfAPathAreSpacedByTimeAndByTransfers(t *testing.T) {
 		if h.Spare(path, 0) || h.ClaimRetry(path, 0) {
 			t.Error("a healthy path is due")
 		}
-		h.Failed(path, 7)
+		h.Failed(path, 7, time.Now())
 		for pause := adapter.FirstPause; pause < 4*adapter.MaxPause; pause *= 2 {
 			<-time.After(min(pause, adapter.MaxPause) - 1)
 			early := h.ClaimRetry(path, 0)
@@ -201,7 +199,7 @@ func TestASilentTargetGetsOneBatchAtATime(t *testing.T) {
 				t.Fatalf("%s: %d ran and %d failed, expected %d and %d", when, gotRan, gotFailed, ran, failed)
 			}
 		}
-		h.Failed(path, 7)
+		h.Failed(path, 7, time.Now())
 		start(5, path, 7)
 		expect("at first", 1, 0)
 		<-time.After(trialGrace)
@@ -245,7 +243,7 @@ func TestHealthIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := NewHealth(0, nil)
 		for client := range maxFailures + 2 {
-			h.Failed(pathOf("a", client), 7)
+			h.Failed(pathOf("a", client), 7, time.Now())
 			<-time.After(time.Millisecond)
 		}
 		h.ends(pathOf("a", 60000), 7, nil)

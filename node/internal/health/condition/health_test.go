@@ -263,12 +263,10 @@ var statusCases = []struct {
 			r.S3RDMA = admin.S3RDMAInfo{Node: 1, State: admin.S3RDMADeclining, Ports: []admin.S3RDMAPort{{Name: "mlx5_0:1", Link: link}}}
 		}
 	}, "DEGRADED: RDMA port mlx5_0:1 failed its self-test on node n1", nil},
-	{func(s *sim) {
-		port := admin.S3RDMAPort{Name: "mlx5_0:1", Up: true, Paths: &admin.S3RDMAPaths{Broken: 2, Clients: []string{"10.5.0.9"}}}
-		s.reports[1] = func(r *condition.Report) {
-			r.S3RDMA = admin.S3RDMAInfo{Node: 1, State: admin.S3RDMAServing, Ports: []admin.S3RDMAPort{port}}
-		}
-	}, "DEGRADED: RDMA port mlx5_0:1 does not reach client 10.5.0.9 and 1 more on node n1", nil},
+	{withPaths(admin.S3RDMAPaths{Silent: true, Broken: 1, Clients: []string{"10.5.0.9"}}),
+		"DEGRADED: RDMA port mlx5_0:1 reaches no client on node n1", []string{"pfc-check host"}},
+	{withPaths(admin.S3RDMAPaths{Broken: 1, Clients: []string{"10.5.0.9"}}), well, []string{"but not client 10.5.0.9", "!pfc-check host"}},
+	{withPaths(admin.S3RDMAPaths{Silent: true}), well, []string{"No action needed"}}, // release 0.4 after three dead clients
 
 	{func(s *sim) {
 		s.withSpare()
@@ -381,6 +379,15 @@ var statusCases = []struct {
 		s.set(cluster.SettingRecovery, "a")
 		s.set(condition.SettingReported, "a")
 	}, "DEGRADED: a disaster recovery is open, so nothing is deleted; node n5 is down but no longer needed", []string{"objstore admin drive fence 5\n", "!recovery finish"}},
+}
+
+func withPaths(paths admin.S3RDMAPaths) func(*sim) {
+	port := admin.S3RDMAPort{Name: "mlx5_0:1", Up: true, Paths: &paths}
+	return func(s *sim) {
+		s.reports[1] = func(r *condition.Report) {
+			r.S3RDMA = admin.S3RDMAInfo{Node: 1, State: admin.S3RDMAServing, Ports: []admin.S3RDMAPort{port}}
+		}
+	}
 }
 
 func caseSim(t *testing.T, change func(*sim)) *sim {

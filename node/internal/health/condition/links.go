@@ -170,7 +170,8 @@ func (a *advisor) rdmaFaults() []finding {
 			if p.FailedSelfTest() {
 				add(n.Node, "RDMA port "+p.Name+" failed its self-test")
 			}
-			if fault := p.PathFault(); fault != "" {
+			// Without a broken path, it is an older release that has only met dead clients.
+			if fault := p.PathFault(); fault != "" && p.Paths.Silent && p.Paths.Broken > 0 {
 				add(n.Node, "RDMA port "+p.Name+" "+fault)
 			}
 		}
@@ -179,4 +180,24 @@ func (a *advisor) rdmaFaults() []finding {
 		faults[0].Text += ", and " + count(len(faults)-1, "more RDMA fault")
 	}
 	return faults[:min(len(faults), 1)]
+}
+
+// clientPathNotices names the clients that answer on only some ports of a node. Other clients
+// answer on the remaining ports, so the search begins at the client.
+func (a *advisor) clientPathNotices() []finding {
+	var clients []string
+	for _, n := range a.info.S3RDMA {
+		for _, p := range n.Ports {
+			if p.PathFault() != "" && !p.Paths.Silent {
+				clients = append(clients, p.Paths.Clients...)
+			}
+		}
+	}
+	if len(clients) == 0 {
+		return nil
+	}
+	slices.Sort(clients)
+	subject := enumerate("client", slices.Compact(clients))
+	return []finding{notice(admin.KindRDMA, subject, "some RDMA ports reach other clients, but not "+subject,
+		say("Check the routes and switches from %s to the ports that are listed as partly silent.", subject))}
 }

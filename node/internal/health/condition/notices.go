@@ -85,7 +85,8 @@ func (a *advisor) notices() (notices []finding) {
 		notices = append(notices, notice(admin.KindNearlyFull, enumerate("drive", ids), describe("drive", ids, "nearly full, with less than 15 % free"),
 			say("Delete objects, or make room in the file system.")))
 	}
-	return slices.Concat(notices, a.scrubNotices(), a.layoutNotices(), a.policyNotices(), a.proxyNotices(), a.providerNotices(), a.sealingNotices(), a.rotationNotices())
+	return slices.Concat(notices, a.scrubNotices(), a.layoutNotices(), a.policyNotices(), a.proxyNotices(), a.providerNotices(), a.sealingNotices(), a.rotationNotices(),
+		a.clientPathNotices())
 }
 
 // layoutNotices describes the operator's choices that keep data from moving, and the drains that have ended.

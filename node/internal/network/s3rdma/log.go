@@ -72,7 +72,7 @@ func (s *Service) fabricEvent(e dc.Event) {
 func (s *Service) pathEvent(e dc.PathEvent) {
 	if e.Broken {
 		s.deps.Log.Warn("RDMA port gets no answer from a client that answers on another port; avoiding it for this client",
-			"port", e.Port, "client", e.Client.String(), "hint", "check the port's switch, its uplinks and the route to the client")
+			"port", e.Port, "client", e.Client.String(), "hint", "check the client's route to this port; if other clients fail too, check the port's switch and its uplinks")
 		return
 	}
 	s.deps.Log.Info("RDMA port reaches the client again", "port", e.Port, "client", e.Client.String())
