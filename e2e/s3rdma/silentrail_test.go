@@ -37,9 +37,9 @@ func startRoutedRails(t *testing.T) *railCluster {
 	}
 	c.startNodes(4, func(i int) []string {
 		if i == 0 {
-			return railEnv("mlx5_0@10.81.1.1,mlx5_1@10.70.1.1+10.82.1.1")
+			return railEnv("mlx5_0@10.81.1.1/firmware,mlx5_1@10.70.1.1+10.82.1.1/firmware")
 		}
-		return railEnv(fmt.Sprintf("mlx5_0@10.81.%d.1,mlx5_1@10.82.%[1]d.1", i+1))
+		return railEnv(fmt.Sprintf("mlx5_0@10.81.%d.1/firmware,mlx5_1@10.82.%[1]d.1/firmware", i+1))
 	})
 	c.bucket(c.client(0, func(cfg *client.Config) { cfg.HTTPOnly = true }), "bucket")
 	c.waitRails(2)
