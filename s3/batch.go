@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"strings"
 
 	"objstore/internal/edge/batchget"
 	"objstore/internal/keys/sse"
@@ -199,6 +200,11 @@ func (b *batch) resolve(i, position int) error {
 		return apierr.Errorf(apierr.InvalidRange, "Offset %d is not inside the object's %d bytes.", e.Offset, v.Size)
 	}
 	b.results[i] = batchget.Result{Status: batchget.StatusOK, ETag: v.ETag, VersionID: b.q.shownVersionID(v), Size: v.Size}
+	if len(v.Checksums) > 0 && strings.EqualFold(b.q.r.Header.Get("X-Amz-Checksum-Mode"), "ENABLED") {
+		if a := algorithmByID(v.Checksums[0].Algorithm); a != nil {
+			b.results[i].Checksum = a.name + ":" + checksumText(&v.Checksums[0], v.PartCount())
+		}
+	}
 	if !b.Head && length > 0 {
 		b.results[i].Length = length
 		b.ranges = append(b.ranges, object.BatchRange{Entry: position, Offset: e.Offset, Length: length})

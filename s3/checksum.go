@@ -16,6 +16,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/zeebo/xxh3"
 
+	"objstore/internal/base/hash/crcmath"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/apierr"
@@ -108,7 +109,7 @@ func (a *algorithm) parse(v string) ([]byte, bool) {
 
 // combine appends a part's full-object CRC to that of what is before it.
 func (a *algorithm) combine(whole, part []byte, partLen int64) []byte {
-	x := combineCRC(beUint(whole), beUint(part), partLen, uint(a.size)*8, a.poly)
+	x := crcmath.Combine(beUint(whole), beUint(part), partLen, uint(a.size)*8, a.poly)
 	var b [8]byte
 	binary.BigEndian.PutUint64(b[:], x)
 	return append([]byte(nil), b[8-a.size:]...)

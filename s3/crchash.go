@@ -8,11 +8,12 @@ import (
 	"github.com/minio/crc64nvme"
 
 	"objstore/internal/base/hash/crc32c"
+	"objstore/internal/base/hash/crcmath"
 	"objstore/object"
 )
 
 // polyNVME is the reflected polynomial of CRC64NVME.
-const polyNVME = 0x9a6c9329ac4bc9b5
+const polyNVME = crcmath.NVME
 
 // crcHash is one of S3's CRCs, in the form that the engine computes while it encodes a body.
 type crcHash struct {
@@ -47,9 +48,9 @@ func (h *crcHash) Update(crc uint64, p []byte) uint64 {
 func (h *crcHash) Combine(crc uint64, n int64) {
 	width := uint(8 * h.size)
 	if h.shift == 0 || n != h.shiftBytes {
-		h.shift, h.shiftBytes = powMod(uint64(n)*8, width, h.poly), n
+		h.shift, h.shiftBytes = crcmath.PowMod(uint64(n)*8, width, h.poly), n
 	}
-	h.crc = mulMod(h.shift, h.crc, width, h.poly) ^ crc
+	h.crc = crcmath.MulMod(h.shift, h.crc, width, h.poly) ^ crc
 }
 
 func (h *crcHash) Write(p []byte) (int, error) {

@@ -37,6 +37,9 @@ type Result struct {
 	Size      int64  `json:"size,omitempty"`   // of the whole object
 	At        int64  `json:"at,omitempty"`     // the body's position in the client's buffer
 	Length    int64  `json:"length,omitempty"` // of the body; 0 with Request.Head
+
+	// Checksum is that of the whole object, as ALGORITHM:VALUE, if x-amz-checksum-mode asked for it.
+	Checksum string `json:"checksum,omitempty"`
 }
 
 // OK reports whether the entry succeeded.
