@@ -38,6 +38,10 @@ type BatchResult struct {
 	VersionID  string
 	Size       int64 // of the whole object
 	At, Length int   // the body is Bytes()[At:At+Length] of the buffer
+
+	// Checksum is that of the whole object, such as "CRC32:y/Q5Jg==", or "" if the node did not give one.
+	// Ask for it with WithHeader("x-amz-checksum-mode", "ENABLED").
+	Checksum string
 }
 
 // GetBatch reads up to MaxBatch objects or ranges into b with one request. It returns a result for
@@ -110,6 +114,7 @@ func (c *Client) batch(ctx context.Context, op, bucket string, request *batchget
 	if err != nil {
 		return nil, Result{}, oerr.E(op, oerr.InvalidArgument, err)
 	}
+	q.headers = append(q.headers, c.headers...)
 	var memory []byte
 	if b != nil {
 		memory, q.transfers = b.Bytes(), true

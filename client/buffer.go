@@ -23,6 +23,7 @@ type Buffer struct {
 	region   *region
 	start, n int
 	isSlice  bool
+	shared   *sharedKeys // nil unless it is a piece of a Download or Upload
 }
 
 // region is the memory that a Buffer shares with its slices.

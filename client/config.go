@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -79,6 +80,11 @@ type Config struct {
 	// Set it if each key is written only once.
 	RepeatWrites bool
 
+	// OnlyObjstore offers RDMA only to nodes that have answered as objstore. Others get HTTP.
+	OnlyObjstore bool
+	// RootCAs verify the nodes' certificates. nil is the system's.
+	RootCAs *x509.CertPool
+
 	SessionToken string            // of a temporary AccessKey
 	Credentials  *CredentialSource // instead of AccessKey, SecretKey and SessionToken
 	WebIdentity  *WebIdentity      // instead of all those; without any, it is read from the environment
@@ -101,6 +107,7 @@ func (t Transport) String() string { return [...]string{"any", "DC", "RC"}[min(t
 // Client speaks to the nodes of one cluster through the adapters of its host.
 type Client struct {
 	cfg         Config
+	headers     []sigv4.Header // see WithHeader
 	credentials *sigv4.Source
 	nodes       *nodeSet
 	noRDMA      error   // why it has no rails, or does not use them
@@ -154,7 +161,7 @@ func New(cfg Config) (*Client, error) {
 	if cfg.AllAddresses {
 		lookup = net.DefaultResolver.LookupNetIP
 	}
-	c.nodes = newNodeSet(endpoints, lookup, rails)
+	c.nodes = newNodeSet(endpoints, lookup, rails, cfg.RootCAs)
 	return c, nil
 }
 

@@ -159,7 +159,7 @@ func TestNothingDependsOnAPortThatHasNotAnswered(t *testing.T) {
 func TestEachPortIsProbedOnceForAllNodesAndRequests(t *testing.T) {
 	n := newProbingNode().on("probe "+fastPort, declineProbe("no_answer")).on("probe "+lidPort, declineProbe("other_host"))
 	c := skipDiscovery(probingClient(t, Config{}, n, n, n, n))
-	pieceBytes := c.pieceBytes(1 << 30)
+	pieceBytes := c.partBytes(1 << 30)
 	var readers sync.WaitGroup
 	for range 16 {
 		readers.Go(func() { repeat(t, c, "get", 2) })
@@ -169,7 +169,7 @@ func TestEachPortIsProbedOnceForAllNodesAndRequests(t *testing.T) {
 	for what, want := range map[string]int{"probe": 4, "transfer": 32, "transfer " + fastPort: 0, "transfer " + lidPort: 0} {
 		n.expect(t, what, want)
 	}
-	if c.pieceBytes(1<<30) != pieceBytes {
+	if c.partBytes(1<<30) != pieceBytes {
 		t.Error("the probes have changed the parts of an upload, and so its ETag")
 	}
 }

@@ -48,6 +48,8 @@
 //	manifest.go    reading and checking a batch's response
 //	upload.go      multipart uploads
 //	split.go       one object over all rails
+//	sharedkey.go   one memory key for the pieces of an object
+//	custom.go      other S3 operations and headers
 //	errors.go      classifying errors
 //	checksum.go    CRC64NVME
 package client

@@ -125,9 +125,12 @@ func (e *Encryption) accessing(q call) call {
 
 // checkRedirect keeps a customer key at its endpoint. net/http would pass the header on to any
 // host, and over plain HTTP.
-func checkRedirect(_ *http.Request, via []*http.Request) error {
+func checkRedirect(next *http.Request, via []*http.Request) error {
 	if via[0].Header.Get(customerKeyHeader) != "" {
 		return http.ErrUseLastResponse
+	}
+	if via[0].Header.Get(tokenHeader) != "" && next.URL.Host != via[0].URL.Host {
+		return http.ErrUseLastResponse // the token would open the buffer to that host
 	}
 	if len(via) >= maxRedirects {
 		return fmt.Errorf("stopped after %d redirects", maxRedirects)

@@ -32,7 +32,7 @@ func TestEachAddressOfANameIsANodeOverTLS(t *testing.T) {
 	endpoints, err := parseEndpoints("https://" + name + ":" + port)
 	must(t, err)
 	c := clientOf(t, Config{HTTPOnly: true}, succeed)
-	c.nodes = newNodeSet(endpoints, lookupIn(new("127.0.0.2 127.0.0.3")), nil)
+	c.nodes = newNodeSet(endpoints, lookupIn(new("127.0.0.2 127.0.0.3")), nil, nil)
 	c.nodes.timing.checkEvery = time.Hour
 	for _, n := range c.nodes.all() {
 		if got := n.dialAddress(name + ":" + port); !strings.HasPrefix(got, "127.") {
@@ -62,7 +62,7 @@ func TestNodesFollowDNSAndSurviveItsFailure(t *testing.T) {
 	endpoints, err := parseEndpoints("http://store.invalid,http://store.invalid/")
 	must(t, err)
 	var records string
-	s := newNodeSet(endpoints, lookupIn(&records), []*adapter{railAt("127.0.0.1")})
+	s := newNodeSet(endpoints, lookupIn(&records), []*adapter{railAt("127.0.0.1")}, nil)
 	defer func() { must(t, s.close()) }()
 	for _, step := range [][2]string{
 		{"", "store.invalid"},

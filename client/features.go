@@ -15,6 +15,7 @@ const featuresHeader = "x-objstore-features"
 
 // features is what a node's latest response said about the node.
 type features struct {
+	objstore bool
 	writeIDs bool
 	probes   bool
 	date     time.Time // by the node's clock, if writeIDs is set
@@ -26,6 +27,7 @@ func (f *features) now() time.Time { return f.date.Add(time.Since(f.received)) }
 
 func parseFeatures(h http.Header) *features {
 	f := &features{received: time.Now()}
+	f.objstore = h.Get(featuresHeader) != "" || h.Get("Server") == "objstore"
 	for name := range strings.SplitSeq(strings.Join(h.Values(featuresHeader), ","), ",") {
 		switch strings.TrimSpace(name) {
 		case portprobe.Feature:
@@ -75,4 +77,9 @@ func (c *Client) askFeatures(ctx context.Context, q call) error {
 		return oerr.E("client.request", oerr.Unavailable, unsentError{err})
 	}
 	return nil
+}
+
+func (n *node) isObjstore() bool {
+	f := n.features.Load()
+	return f != nil && f.objstore
 }

@@ -20,7 +20,7 @@ var ErrNotRevoked = errors.New("the memory key could not be revoked")
 type lastingKey struct {
 	mr     atomic.Pointer[verbs.MR] // nil until it is worth registering
 	leased chan struct{}            // holds a token while a request uses mr
-	sliced int                      // bytes that its holders have registered instead of mr
+	sliced atomic.Int64             // bytes that requests have registered instead of mr
 
 	exported atomic.Pointer[verbs.MR] // for the caller's tokens
 }
@@ -32,11 +32,10 @@ const minSliceCost = 1 << 20
 // 100 GB again after each revocation would stall reads of a few MiB, so requests register their
 // slices until those have cost as much. The caller holds the key.
 func (k *lastingKey) worthRegistering(n, regionBytes int) bool {
-	k.sliced += max(n, minSliceCost)
-	if k.sliced < regionBytes {
+	if k.sliced.Add(int64(max(n, minSliceCost))) < int64(regionBytes) {
 		return false
 	}
-	k.sliced = 0
+	k.sliced.Store(0)
 	return true
 }
 
@@ -55,10 +54,12 @@ func (k *lastingKey) tryLease() bool {
 // same key, and its node would penalize the client for a bad token. So a key serves one request at
 // a time. The first request takes the buffer's lasting key, and concurrent ones register their own
 // slice for as long as they run. The key of the caller's own tokens is never leased (see export).
+// The pieces of one object count as one request (see sharedKeys).
 type lease struct {
 	region    *region
 	rail      *adapter
 	key       *lastingKey // nil if the request does not hold it
+	shared    *sharedKey  // nil unless mr belongs to it
 	mr        *verbs.MR   // nil before register and after revoke
 	start, n  int         // the request's bytes within the region
 	temporary bool        // mr covers only those
@@ -70,6 +71,9 @@ func (b *Buffer) lease(ctx context.Context, rail *adapter, n int) (*lease, error
 	l := &lease{region: r, rail: rail, start: b.start, n: n}
 	if rail != r.home && rail.bytes.Load() == 0 {
 		return l, nil // the rail may lead to no node, so nothing stays pinned for it
+	}
+	if b.shared != nil && b.shared.join(l) {
+		return l, nil
 	}
 	if !key.tryLease() {
 		if l.register(r.wantsRelaxed()) == nil {
@@ -113,6 +117,9 @@ func (l *lease) offset() int {
 // revoke makes all tokens of the key invalid. Only the next use registers the memory again, so a
 // failure to do that cannot fail a read that is complete.
 func (l *lease) revoke() error {
+	if l.shared != nil {
+		return l.shared.revoke(l)
+	}
 	if l.mr == nil {
 		return nil
 	}
@@ -129,6 +136,9 @@ func (l *lease) revoke() error {
 }
 
 func (l *lease) release() {
+	if l.shared != nil {
+		l.shared.leave(l, false)
+	}
 	if l.temporary && l.mr != nil {
 		_ = l.region.deregister(l.rail, l.mr) // no node uses the key, and Buffer.Close tries again
 	}

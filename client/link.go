@@ -3,6 +3,8 @@ package client
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"net"
 	"net/http"
 	"slices"
@@ -66,12 +68,13 @@ func (h *health) claimRetry(now time.Time) {
 	}
 }
 
-func newLink(t target, rail *adapter) *link {
+func newLink(t target, rail *adapter, roots *x509.CertPool) *link {
 	d := &dialer{rail: rail}
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		return d.dial(ctx, network, t.dialAddress(address))
 	}
 	transport := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: idleConns, DialContext: dial, TLSHandshakeTimeout: time.Minute}
+	transport.TLSClientConfig = &tls.Config{RootCAs: roots}
 	return &link{rail: rail, dialer: d, http: &http.Client{Transport: transport, CheckRedirect: checkRedirect}, conns: newConnections()}
 }
 

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"math/rand/v2"
 	"net/netip"
@@ -57,6 +58,7 @@ type nodeSet struct {
 	lookup    lookupFunc // nil: an endpoint is one node
 	rails     []*adapter
 	source    netip.Addr // of the first rail, if that is RoCE
+	roots     *x509.CertPool
 	timing    healthTiming
 
 	// initialRails counts the assumed rails that were up at the start, and is at least 1. It sizes
@@ -80,8 +82,8 @@ type nodeSet struct {
 	}
 }
 
-func newNodeSet(endpoints []*url.URL, lookup lookupFunc, rails []*adapter) *nodeSet {
-	s := &nodeSet{endpoints: endpoints, lookup: lookup, rails: rails, timing: defaultHealthTiming()}
+func newNodeSet(endpoints []*url.URL, lookup lookupFunc, rails []*adapter, roots *x509.CertPool) *nodeSet {
+	s := &nodeSet{endpoints: endpoints, lookup: lookup, rails: rails, roots: roots, timing: defaultHealthTiming()}
 	if len(rails) > 0 {
 		s.source = rails[0].state.Load().source()
 	}
@@ -101,12 +103,12 @@ func newNodeSet(endpoints []*url.URL, lookup lookupFunc, rails []*adapter) *node
 func (s *nodeSet) newNode(t target) *node {
 	n := &node{target: t, status: NodeStatus{Endpoint: t.String()}}
 	for _, rail := range s.rails {
-		n.links = append(n.links, newLink(t, rail))
+		n.links = append(n.links, newLink(t, rail, s.roots))
 	}
 	if len(s.rails) > 0 && (s.rails[0].onRoute || s.rails[0].cfg.Adapters != "") {
 		n.plain = n.links[0]
 	} else {
-		n.plain = newLink(t, nil)
+		n.plain = newLink(t, nil, s.roots)
 	}
 	return n
 }

@@ -45,9 +45,12 @@ func (c *Client) put(ctx context.Context, op string, q call, b *Buffer, n int) (
 	if err := b.checkTransfer(op, 0, n); err != nil {
 		return Result{}, err
 	}
-	q.headers = append(q.headers, sigv4.Header{Name: crcHeader, Value: crc64NVME(b.Bytes()[:n])})
+	q.headers = append(q.headers, c.headers...)
+	if !q.has(crcHeader) {
+		q = q.with(crcHeader, crc64NVME(b.Bytes()[:n]))
+	}
 	q.transfers = n > 0
-	if c.cfg.FastETag {
+	if c.cfg.FastETag && !q.has(etagHeader) {
 		q = q.with(etagHeader, "fast")
 	}
 	err = c.withFailover(ctx, q, func(ctx context.Context, q call) (err error) {

@@ -132,7 +132,7 @@ func (c *Client) tryRails(ctx context.Context, q call, try attempt) error {
 		if err := c.learnFeatures(ctx, q); err != nil {
 			return err
 		}
-		if !q.inBody() {
+		if !q.inBody() && (!c.cfg.OnlyObjstore || q.node.isObjstore()) {
 			return c.tryTransfer(ctx, q, try)
 		}
 	}

@@ -13,11 +13,12 @@ import (
 )
 
 const (
-	piecesPerRail = 4 // in flight, so that a port stays busy while a node looks the next one up
-	minPiece      = 8 << 20
-	maxPiece      = 256 << 20 // unless that would make more than maxParts
-	maxParts      = 10_000
-	maxRestarts   = 2 // of a Download whose object is replaced
+	piecesPerRail   = 16        // in flight, so that a port stays busy while nodes look up, hash and sync
+	md5PartsPerRail = 4         // see partBytes
+	minPiece        = 8 << 20   // at 8+4, its shards just reach the default of OBJ_RDMA_MIN_SIZE
+	maxPiece        = 256 << 20 // unless that would make more than maxParts
+	maxParts        = 10_000
+	maxRestarts     = 2 // of a Download whose object is replaced
 )
 
 // Download reads a whole object to the start of b, as concurrent ranges over all rails and nodes. The
@@ -41,7 +42,8 @@ func (c *Client) Download(ctx context.Context, bucket, key string, v Version, b 
 		case head.ETag == "" || head.Size < 0:
 			return Result{}, oerr.Errorf(op, oerr.Unavailable, "the response to HEAD lacks the ETag or the size; use Get")
 		}
-		res, err := c.inPieces(ctx, b, int(head.Size), func(ctx context.Context, _ int, piece *Buffer) (Result, error) {
+		size := c.pieceBytes(int(head.Size), piecesPerRail)
+		res, err := c.inPieces(ctx, b, int(head.Size), size, func(ctx context.Context, _ int, piece *Buffer) (Result, error) {
 			got, err := c.GetVersion(ctx, bucket, key, Version{head.ETag, v.ID}, piece, int64(piece.start-b.start), int64(piece.n))
 			if err == nil && (got.ETag != head.ETag || got.Bytes != int64(piece.n)) {
 				err = oerr.Errorf(op, oerr.Unavailable, "a range has %d bytes and the ETag %q, expected %d and %q",
@@ -75,8 +77,9 @@ func (c *Client) Upload(ctx context.Context, bucket, key string, b *Buffer, n in
 	if err != nil {
 		return Result{}, err
 	}
-	parts := make([]Part, (n-1)/c.pieceBytes(n)+1)
-	res, err := c.inPieces(ctx, b, n, func(ctx context.Context, i int, piece *Buffer) (res Result, err error) {
+	size := c.partBytes(n)
+	parts := make([]Part, (n-1)/size+1)
+	res, err := c.inPieces(ctx, b, n, size, func(ctx context.Context, i int, piece *Buffer) (res Result, err error) {
 		parts[i], res, err = c.PutPart(ctx, bucket, key, upload, i+1, piece, piece.n)
 		return res, err
 	})
@@ -94,11 +97,18 @@ func (c *Client) Upload(ctx context.Context, bucket, key string, b *Buffer, n in
 	return res, nil
 }
 
-func (c *Client) piecesInFlight() int { return piecesPerRail * c.nodes.railsInUse() }
+// partBytes is the size of an Upload's parts. A multipart ETag depends on where the parts end, so
+// parts with MD5s keep the size that they have had in every release.
+func (c *Client) partBytes(n int) int {
+	if c.cfg.FastETag {
+		return c.pieceBytes(n, piecesPerRail)
+	}
+	return c.pieceBytes(n, md5PartsPerRail)
+}
 
 // pieceBytes is the size of the pieces of n bytes, a multiple of minPiece.
-func (c *Client) pieceBytes(n int) int {
-	size := max(min(n/(piecesPerRail*c.nodes.initialRails), maxPiece), (n+maxParts-1)/maxParts, 1)
+func (c *Client) pieceBytes(n, perRail int) int {
+	size := max(min(n/(perRail*c.nodes.initialRails), maxPiece), (n+maxParts-1)/maxParts, 1)
 	return (size + minPiece - 1) / minPiece * minPiece
 }
 
@@ -107,7 +117,7 @@ type pieceFunc func(ctx context.Context, i int, piece *Buffer) (Result, error)
 
 // inPieces transfers the first n bytes of b concurrently, and adds up the results. It stops at the first
 // error, but waits for all transfers, and never drops an ErrNotRevoked.
-func (c *Client) inPieces(ctx context.Context, b *Buffer, n int, transfer pieceFunc) (Result, error) {
+func (c *Client) inPieces(ctx context.Context, b *Buffer, n, size int, transfer pieceFunc) (Result, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var (
@@ -116,7 +126,8 @@ func (c *Client) inPieces(ctx context.Context, b *Buffer, n int, transfer pieceF
 		mu      sync.Mutex
 		failed  error
 	)
-	total, size := Result{Size: int64(n), RDMA: n > 0}, c.pieceBytes(n)
+	total := Result{Size: int64(n), RDMA: n > 0}
+	shared := &sharedKeys{keys: map[*adapter]*sharedKey{}}
 	add := func(res Result, err error) (goOn bool) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -129,10 +140,10 @@ func (c *Client) inPieces(ctx context.Context, b *Buffer, n int, transfer pieceF
 		total.RDMA, total.Declined = total.RDMA && res.RDMA, cmp.Or(total.Declined, res.Declined)
 		return failed == nil
 	}
-	for range c.piecesInFlight() {
+	for range piecesPerRail * c.nodes.railsInUse() {
 		workers.Go(func() {
 			for i := int(next.Add(1) - 1); i*size < n; i = int(next.Add(1) - 1) {
-				piece := &Buffer{region: b.region, start: b.start + i*size, n: min(size, n-i*size), isSlice: true}
+				piece := &Buffer{region: b.region, start: b.start + i*size, n: min(size, n-i*size), isSlice: true, shared: shared}
 				if !add(transfer(ctx, i, piece)) {
 					return
 				}

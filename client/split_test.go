@@ -69,7 +69,7 @@ func TestAFailedUploadIsAborted(t *testing.T) {
 
 func TestAPieceThatWasNotRevokedIsReportedAfterAnotherError(t *testing.T) {
 	c := clientOf(t, Config{HTTPOnly: true}, succeed)
-	_, err := c.inPieces(t.Context(), &Buffer{}, 2*minPiece, func(ctx context.Context, i int, _ *Buffer) (Result, error) {
+	_, err := c.inPieces(t.Context(), &Buffer{}, 2*minPiece, minPiece, func(ctx context.Context, i int, _ *Buffer) (Result, error) {
 		if i == 1 {
 			return Result{}, ErrDeclined
 		}
@@ -84,8 +84,16 @@ func TestAPieceThatWasNotRevokedIsReportedAfterAnotherError(t *testing.T) {
 func TestPiecesAreValidParts(t *testing.T) {
 	c := clientOf(t, Config{HTTPOnly: true}, succeed)
 	for _, n := range []int{0, 1, maxParts * maxPiece, maxParts*maxPiece + 1, 5 << 40} {
-		if size := c.pieceBytes(n); size < MinPart || size > MaxBuffer || size*maxParts < n {
+		if size := c.partBytes(n); size < MinPart || size > MaxBuffer || size*maxParts < n {
 			t.Errorf("%d bytes in pieces of %d", n, size)
+		}
+	}
+}
+
+func TestOnlyFastETagsChangeWhereThePartsEnd(t *testing.T) {
+	for fast, want := range map[bool]int{false: 64 << 20, true: 16 << 20} {
+		if got := clientOf(t, Config{HTTPOnly: true, FastETag: fast}, succeed).partBytes(256 << 20); got != want {
+			t.Errorf("FastETag %t: parts of %d bytes, expected %d", fast, got, want)
 		}
 	}
 }
