@@ -19,6 +19,7 @@
 # Benchmarks (docs/performance.md):
 # make bench           S3 over HTTP, into bench.json and bench.md
 # make bench-peer      large objects compared with MinIO (PEER=path of its binary), into bench.json, bench.md and bench.svg
+# make bench-cp        objstore cp compared with s5cmd: rate and CPU time
 # make bench-migrate   objstore migrate compared with mc mirror: time and peak memory
 # make bench-replication   a backlog's drain against objstore migrate, its memory, and the lag against MinIO's
 # make bench-scale     CPU per request at 200,000 and at 2 million objects
@@ -48,7 +49,7 @@ DEMO_ARGS ?=
 # Per package. It only ends a run that hangs.
 export TEST_TIMEOUT ?= 40m
 
-.PHONY: build binary install uninstall dist dev presubmit generate test test-all test-slow test-rest test-nvidia soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma test-python double check bench bench-peer bench-migrate bench-replication bench-scale bench-s3rdma bench-model bench-python bench-softroce clean
+.PHONY: build binary install uninstall dist dev presubmit generate test test-all test-slow test-rest test-nvidia soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma test-python double check bench bench-peer bench-cp bench-migrate bench-replication bench-scale bench-s3rdma bench-model bench-python bench-softroce clean
 
 build: binary
 	$(BUILD) -o bin/pfc-check ./scripts/pfc-check
@@ -153,6 +154,10 @@ bench: binary
 
 bench-peer: binary
 	$(GO) run ./scripts/bench -binary bin/objstore -preset large -peer '$(or $(PEER),$(error set PEER to the path of a MinIO server binary))' $(BENCH_ARGS)
+
+bench-cp:
+	scripts/test-apps-tools
+	CI=true $(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/s3rdma -run TestCompareCpWithS5cmd -args -cp-rounds 3 $(BENCH_ARGS)
 
 bench-migrate:
 	scripts/test-apps-tools

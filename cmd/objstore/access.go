@@ -46,6 +46,8 @@ const (
 	adminPort = "admin"
 )
 
+var errNoCredentials = errors.New("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass --dir with a data folder or the folder of a running dev cluster")
+
 func (a *access) flags(c *cobra.Command, port string) {
 	a.port = port
 	where, endpoint := " (default "+devDir+" when a dev cluster runs there and the environment has no AWS endpoint or key)", parse.Endpoint("9000")
@@ -102,7 +104,7 @@ func (a *access) resolve(e env) (reached, error) {
 		r.admin = []string{defaultAdmin}
 	}
 	if r.fetch == nil && (r.accessKey == "" || r.secretKey == "") {
-		return r, usage(errors.New("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass --dir with a data folder or the folder of a running dev cluster"))
+		return r, usage(errNoCredentials)
 	}
 	return r, nil
 }

@@ -105,6 +105,7 @@ To try it, start a cluster on this machine, then inspect it from another termina
 	parse.BoolVar(root.Flags(), &showVersion, "version", false, "show the version of this binary")
 	root.CompletionOptions.DisableDefaultCmd = true
 	addGroup(root, "Run", newDev(e), newServer(e), newConfig(e))
+	addGroup(root, "Use", newCp(e))
 	addGroup(root, "Operate", newAdmin(e), newCluster(e), newHealthcheck(e), newRecover(e), newMigrate(e))
 	addGroup(root, "Measure", newBench(e), newRDMABench(e), newPFCCheck(e))
 	root.SetHelpCommandGroupID(addGroup(root, "Other", newVersion(e), newCompletion(e)))

@@ -1,0 +1,111 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"objstore/client"
+	"objstore/cmd/objstore/internal/filecopy"
+	"objstore/cmd/objstore/internal/watch"
+	"objstore/internal/base/parse"
+)
+
+type cpOptions struct {
+	access
+	run                       filecopy.Options
+	profile, region, caBundle string
+	quiet                     bool
+}
+
+func newCp(e env) *cobra.Command {
+	o := &cpOptions{}
+	c := &cobra.Command{
+		Use:   "cp SOURCE DEST",
+		Short: "copy files and folders to and from s3://",
+		Long: help(`
+Copy a file to s3://BUCKET/KEY, or an object to a file. If DEST is a folder or ends with a slash, the
+copy keeps its name. With -r, the contents of the folder SOURCE go into the folder DEST.
+
+Data moves by RDMA where that works, and by HTTP otherwise. Checksums are verified, and a copy gets
+its name only when it is complete and durable. To resume, run the command again: it skips what a
+checksum proves equal, and replaces the rest.
+
+The endpoint and the credentials come from the AWS variables and profiles. Requests go to every
+address of the endpoint's name, or to the nodes in OBJSTORE_ENDPOINTS.`,
+			"0    everything was copied, or was equal already",
+			"1    something was not copied",
+			"2    invalid arguments, flags or settings",
+			"3    the source does not exist",
+			"130  interrupted"),
+		Example: `  objstore cp model.safetensors s3://models/
+  objstore cp -r s3://datasets/speech /scratch/speech --profile training`,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) != 2 {
+				return usage(errors.New("cp takes two arguments, SOURCE and DEST; for several files, copy their folder with -r"))
+			}
+			return nil
+		},
+		RunE: func(c *cobra.Command, args []string) error { return runCp(c.Context(), e, o, args[0], args[1]) },
+	}
+	o.flags(c, "S3")
+	f := c.Flags()
+	o.allAddresses, f.Lookup("all-addresses").DefValue = true, "true"
+	f.Var(f.Lookup("endpoint").Value, "endpoint-url", "the `URL` of --endpoint, as AWS clients name it")
+	shortSwitch(f, &o.run.Recursive, "recursive", "copy a folder with all that is below it")
+	shortSwitch(f, &o.quiet, "quiet", "print only errors")
+	parse.Var(f, &o.profile, "profile", "", parse.Name, "`name` of the AWS profile (default: AWS_PROFILE)")
+	parse.Var(f, &o.region, "region", "", parse.Name, "`name` of the region (default: AWS_REGION, or the profile's)")
+	parse.Var(f, &o.caBundle, "ca-bundle", "", parse.Path, "trust the CAs in this PEM `file` (default: AWS_CA_BUNDLE, or the profile's)")
+	parse.Var(f, &o.run.Concurrency, "concurrency", "64", parse.IntIn(1, 256), "`number` of files or parts to copy at a time")
+	parse.BoolVar(f, &o.run.SkipSymlinks, "no-follow-symlinks", false, "leave out the symbolic links below a local folder")
+	parse.BoolVar(f, &o.run.Client.HTTPOnly, "no-rdma", false, "use only HTTP")
+	parse.Var(f, &o.run.Client.Adapters, "adapters", "", parse.Verbatim, "use only these RDMA `ports`, such as mlx5_0,mlx5_1:2")
+	return c
+}
+
+// shortSwitch defines a switch that its first letter also names.
+func shortSwitch(f *pflag.FlagSet, p *bool, name, usage string) {
+	var scratch pflag.FlagSet
+	parse.BoolVar(&scratch, p, name, false, usage)
+	flag := scratch.Lookup(name)
+	flag.Shorthand = name[:1]
+	f.AddFlag(flag)
+}
+
+func runCp(ctx context.Context, e env, o *cpOptions, source, dest string) error {
+	paths, err := filecopy.ParsePaths(source, dest)
+	if err != nil {
+		return usage(err)
+	}
+	if err := o.configure(e); err != nil {
+		return usage(err)
+	}
+	if !signal.Ignored(syscall.SIGHUP) { // a closed terminal, unless under nohup
+		var stop context.CancelFunc
+		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer stop()
+	}
+	o.run.Errors = e.err
+	if !o.quiet {
+		o.run.Meter = watch.NewDisplay(e.err, e.get("TERM"), false).Meter()
+	}
+	summary, err := filecopy.Run(ctx, paths, o.run)
+	if !o.quiet {
+		fmt.Fprint(e.out, summary)
+	}
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return &exitError{exitInterrupted, errors.New("interrupted; run the command again to copy the rest")}
+	case errors.Is(err, filecopy.ErrNoSource):
+		return &exitError{exitAbsent, err}
+	case errors.Is(err, filecopy.ErrFolder) || client.IsInvalidArgument(err):
+		return usage(err)
+	}
+	return err
+}

@@ -1,0 +1,20 @@
+// Package filecopy copies files to and from S3 with the Go client, for objstore cp.
+//
+// One goroutine walks the source, and starts a job for each file or batch when there is room. Nothing
+// is remembered of a finished file, so memory does not grow with the number of files. No state is
+// saved between runs either: a file is skipped only if its bytes have the object's checksum.
+//
+//	paths.go      the arguments
+//	run.go        jobs, and which failures end a run
+//	report.go     progress and the summary
+//	store.go      the first contact, retries, listings and HEAD
+//	transfer.go   requests with data, and when they use HTTP
+//	buffers.go    the memory budget
+//	checksum.go   comparing bytes with an object
+//	walk.go       the files to upload
+//	upload.go     one file; multipart.go for a large one
+//	list.go       the objects to download
+//	download.go   one object, or a batch of small ones
+//	folder.go     the destination's folders, and the leftovers of a killed run
+//	partial.go    a file that is not complete yet
+package filecopy

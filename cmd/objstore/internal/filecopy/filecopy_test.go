@@ -1,0 +1,134 @@
+package filecopy
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"objstore/client"
+)
+
+func TestThePartsOfTerabytesFitTheLimits(t *testing.T) {
+	for _, size := range []int64{pieceBytes + 1, pieceBytes * maxParts, pieceBytes*maxParts + 1, 1 << 40, 5e12} {
+		cut := partsOf(size)
+		offset, n := cut.at(cut.count() - 1)
+		if cut.count() > maxParts || cut.step > budgetBytes || n < 1 || offset+n != size {
+			t.Errorf("%+v", cut)
+		}
+	}
+}
+
+func TestBuffersAreReusedAndStayWithinTheBudget(t *testing.T) {
+	c, err := client.New(client.Config{Endpoint: "127.0.0.1:1", AccessKey: "a", SecretKey: "b", HTTPOnly: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	synctest.Test(t, func(t *testing.T) {
+		p := newBuffers(func(n int) (*buffer, error) {
+			b, err := c.Alloc(n)
+			return &buffer{b, c}, err
+		}, 2*minBufferBytes)
+		defer p.close()
+		got := make(chan *buffer, 3)
+		get := func(n int64) {
+			b, _ := p.get(t.Context(), n)
+			got <- b
+		}
+		for range 3 {
+			go get(1)
+		}
+		synctest.Wait()
+		if len(got) != 2 {
+			t.Fatalf("%d buffers are lent", len(got))
+		}
+		first, second := <-got, <-got
+		p.put(first)
+		if <-got != first {
+			t.Error("the buffer was not reused")
+		}
+		go get(pieceBytes)
+		p.put(first)
+		p.put(second)
+		p.put(<-got)
+		if p.mu.bytes != pieceBytes {
+			t.Errorf("%d bytes, expected only the buffer that exceeds the budget", p.mu.bytes)
+		}
+	})
+}
+
+func TestAnOutageEndsTheRunButOneBadObjectDoesNot(t *testing.T) {
+	for cause, want := range map[error]int{
+		&net.OpError{Op: "dial", Err: io.EOF}: 1,
+		io.ErrUnexpectedEOF:                   maxUnserved,
+		&client.Error{Status: 507}:            1,
+		&client.Error{Status: 503}:            maxUnserved,
+		&client.Error{Status: 403}:            2 * maxUnserved,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, stop := context.WithCancelCause(t.Context())
+			defer stop(nil)
+			r, tried := &run{stop: stop, report: newReport(Options{Errors: io.Discard})}, 0
+			for range 2 * maxUnserved {
+				r.copyFile(ctx, "file", 1, func(int) (outcome, error) {
+					tried++
+					return 0, retrying(ctx, func() error { return cause })
+				})
+			}
+			if tried != want {
+				t.Errorf("%v: tried %d files, expected %d", cause, tried, want)
+			}
+		})
+	}
+}
+
+func TestPiecesThatWereNotStartedAreNoSuccess(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	err := each(ctx, 10, 1, func(context.Context, int) error {
+		cancel()
+		return nil
+	})
+	if !errors.Is(err, context.Canceled) {
+		t.Error(err)
+	}
+}
+
+func FuzzKeysAreLiteralAndStayInside(f *testing.F) {
+	for _, key := range []string{"a/b", "../a", "/a", "a//b", ".", "a%41?\n#"} {
+		f.Add(key)
+	}
+	f.Fuzz(func(t *testing.T, key string) {
+		if p, err := ParsePaths("s3://bucket/"+key, "."); err != nil || p.key != key {
+			t.Errorf("%+v, %v", p, err)
+		}
+		if checkPath(key) == nil && filepath.Join("/dest", key) != "/dest/"+key {
+			t.Errorf("%q was accepted", key)
+		}
+	})
+}
+
+func FuzzResponses(f *testing.F) {
+	f.Add("<ListBucketResult><EncodingType>url</EncodingType><Contents><Key>p%2Fa</Key></Contents></ListBucketResult>")
+	f.Add("<ListBucketResult><Contents><Key>q</Key></Contents></ListBucketResult>")
+	f.Add("<Error><Key>&#x1;</Key></Error>")
+	f.Add("CRC32:y/Q5Jg==-2")
+	f.Fuzz(func(t *testing.T, text string) {
+		page, _, _ := parseListing([]byte(text), "p/", "")
+		for _, o := range page {
+			if !strings.HasPrefix(o.key, "p/") || o.size < 0 {
+				t.Errorf("listed %+v", o)
+			}
+		}
+		if _, err := parseUploadResult([]byte(text), "Done"); err == nil && !strings.Contains(text, "Done") {
+			t.Error("another document passed as a success")
+		}
+		if parseChecksum(text).value != nil && strings.Contains(text, "-") {
+			t.Error("a composite checksum passed as that of all bytes")
+		}
+	})
+}
