@@ -18,8 +18,6 @@ from unittest import mock
 
 import botocore.session
 
-from objstore_rdma._job import Job
-
 PATIENCE_SECONDS = 120
 
 
@@ -34,6 +32,8 @@ def wait_until(condition, what="a condition"):
 
 def prove_ports(client):
     """Returns the client once all its ports have answered, so that no probe meets a later fault."""
+    from objstore_rdma._job import Job  # training/launcher.py must not import the package
+
     with client._open() as transport:
         wait_until(lambda: transport.usable_rails(Job()) == transport.rails, "the probes")
         ports = transport._router._ports._ports
