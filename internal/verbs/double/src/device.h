@@ -96,7 +96,8 @@ struct scatter_list {
 struct request_faults {
 	uint64_t delay_ms, linger_ms;
 	bool drop, lose, late;
-	int status;
+	bool stale_key, check_empty, any_mtu, unordered, masked;
+	int status, masked_status;
 };
 
 enum operation { OP_READ, OP_WRITE, OP_SEND };
@@ -342,6 +343,7 @@ enum direction { FROM_PEER, TO_PEER };
 uint32_t memory_key(uint32_t id);
 void scatter_add(struct scatter_list *list, void *address, size_t bytes);
 bool scatter_add_region(struct scatter_list *list, const struct object *qp, struct ibv_sge range, uint32_t access);
+bool scatter_add_revoked(struct scatter_list *list, const struct object *qp, struct ibv_sge range, uint32_t access);
 bool scatter_add_segment(struct scatter_list *list, const struct object *qp, const struct mlx5_wqe_data_seg *segment, uint32_t access);
 struct iovec scatter_at(const struct scatter_list *list, size_t offset);
 void dma_begin(const struct process *peer);

@@ -24,19 +24,31 @@ void scatter_add(struct scatter_list *list, void *address, size_t bytes)
 	list->bytes += bytes;
 }
 
+static bool scatter_add_within(struct scatter_list *list, const struct object *qp, const struct object *region, struct ibv_sge range, uint32_t access)
+{
+	const struct mr *mr = &region->mr;
+	if (region->uses[USES_PD] != qp->uses[USES_PD] || access & ~mr->access)
+		return false;
+	if (range.addr < mr->iova || range.length > mr->length || range.addr - mr->iova > mr->length - range.length)
+		return false;
+	scatter_add(list, POINTER(mr->start + range.addr - mr->iova), range.length);
+	return true;
+}
+
 /* Appends a range if its key, protection domain, rights and bounds allow the QP to use it. */
 bool scatter_add_region(struct scatter_list *list, const struct object *qp, struct ibv_sge range, uint32_t access)
 {
 	struct object region;
 	if (!object_snapshot(MR, range.lkey >> 8, &region) || memory_key(region.id) != range.lkey)
 		return false;
-	const struct mr *mr = &region.mr;
-	if (region.uses[USES_PD] != qp->uses[USES_PD] || access & ~mr->access)
-		return false;
-	if (range.addr < mr->iova || range.length > mr->length || range.addr - mr->iova > mr->length - range.length)
-		return false;
-	scatter_add(list, POINTER(mr->start + range.addr - mr->iova), range.length);
-	return true;
+	return scatter_add_within(list, qp, &region, range, access);
+}
+
+/* The fault `stalekey`. A deregistered region stays in its table entry until another object takes that. */
+bool scatter_add_revoked(struct scatter_list *list, const struct object *qp, struct ibv_sge range, uint32_t access)
+{
+	const struct object *region = object_at(range.lkey >> 8);
+	return !region->id && region->kind == MR && scatter_add_within(list, qp, region, range, access);
 }
 
 bool scatter_add_segment(struct scatter_list *list, const struct object *qp, const struct mlx5_wqe_data_seg *segment, uint32_t access)

@@ -72,7 +72,13 @@ struct request_faults faults_for_request(const struct port *port, const struct r
 	if (request->wqe.control.fm_ce_se & MLX5_WQE_CTRL_CQ_UPDATE) /* others have no completion to lose */
 		out.drop = count_down(find("drop", port, request, NULL));
 	out.lose = count_down(find("lose", port, request, NULL));
-	if (request->operation == OP_WRITE && !request->consumes_receive)
+	out.stale_key = count_down(find("stalekey", port, request, NULL));
+	out.check_empty = count_down(find("checkempty", port, request, NULL));
+	out.any_mtu = count_down(find("anymtu", port, request, NULL));
+	out.unordered = count_down(find("unordered", port, request, NULL));
+	out.masked = count_down(find("mask", port, request, &status));
+	out.masked_status = MIN(status, IBV_WC_GENERAL_ERR);
+	if (request->operation == OP_WRITE && (!request->consumes_receive || out.unordered))
 		out.late = count_down(find("late", port, request, NULL));
 	return out;
 }
@@ -135,7 +141,7 @@ static bool known_kind(const char *kind)
 {
 	static const char *const kinds[] = {"delay", "linger", "error", "drop", "lose", "noroute", "fatal",     "nopin",
 					    "gone",  "held",   "pause", "down", "lid",  "prefix",  "blackhole", "nounpin", "late",
-					    "freeze", "samekey", "mtu", "gidshift"};
+					    "freeze", "samekey", "mtu", "gidshift", "stalekey", "checkempty", "anymtu", "unordered", "mask"};
 	for (size_t i = 0; i < LENGTH(kinds); i++)
 		if (!strcmp(kind, kinds[i]))
 			return true;

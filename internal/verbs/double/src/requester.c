@@ -169,6 +169,8 @@ static int execute(struct object *object, uint64_t now)
 	uint64_t cpu_before = clock_ns(CLOCK_THREAD_CPUTIME_ID);
 	int status = transmit(object);
 	request->cpu_ns += clock_ns(CLOCK_THREAD_CPUTIME_ID) - cpu_before;
+	if (request->faults.masked && status != IN_PROGRESS && status != IBV_WC_SUCCESS)
+		return request->faults.masked_status;
 	if (status == IN_PROGRESS)
 		request->retrying_since_ns = 0;
 	else if (!request->retrying_since_ns)

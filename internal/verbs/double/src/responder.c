@@ -84,7 +84,9 @@ static int resolve_rkey(struct request *request, const struct object *responder,
 	if (!(qp->access & access) || (reads && qp->transport == RC && !qp->responder_reads))
 		return refuse(responder, IBV_WC_REM_INV_REQ_ERR);
 	struct ibv_sge range = {.addr = request->remote_address, .length = bytes, .lkey = request->rkey};
-	if (bytes && !scatter_add_region(remote, responder, range, access))
+	bool checked = bytes || request->faults.check_empty;
+	if (checked && !scatter_add_region(remote, responder, range, access) &&
+	    !(request->faults.stale_key && scatter_add_revoked(remote, responder, range, access)))
 		return refuse(responder, IBV_WC_REM_ACCESS_ERR);
 	request->relaxed = bytes && object_at(request->rkey >> 8)->mr.access & IBV_ACCESS_RELAXED_ORDERING;
 	return IBV_WC_SUCCESS;
@@ -123,7 +125,7 @@ static int serve(struct object *object, const struct object *responder, const st
 	struct qp *requester = &object->qp;
 	struct request *request = requester->request;
 	/* With unequal MTUs only single packets arrive. A longer DC WRITE gets the worst outcome: success without data. */
-	if (responder->qp.mtu != requester->mtu && local->bytes > 128u << MIN(responder->qp.mtu, requester->mtu))
+	if (!request->faults.any_mtu && responder->qp.mtu != requester->mtu && local->bytes > 128u << MIN(responder->qp.mtu, requester->mtu))
 		return requester->transport == DCI && request->operation == OP_WRITE ? IBV_WC_SUCCESS : refuse(responder, IBV_WC_REM_INV_REQ_ERR);
 	if (request->faults.lose)
 		return IBV_WC_SUCCESS;
@@ -137,7 +139,8 @@ static int serve(struct object *object, const struct object *responder, const st
 	else
 		status = resolve_rkey(request, responder, local->bytes, &remote);
 	/* An empty READ does not cross PCIe, so it orders nothing. */
-	if (!status && !request->faults.late && (local->bytes || request->consumes_receive))
+	bool orders = request->faults.unordered ? local->bytes > 1 : local->bytes || request->consumes_receive;
+	if (!status && !request->faults.late && orders)
 		status = late_land(object->id, owner_of(responder->id), responder->id);
 	if (!status)
 		status = copy_chunk(object, local, &remote);
