@@ -15,7 +15,9 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/diagnose"
+	"objstore/cmd/objstore/internal/hwcheck"
 	"objstore/cmd/objstore/internal/newfile"
+	"objstore/internal/base/cli/terminal"
 	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
 )
@@ -32,6 +34,7 @@ type diagnoseOptions struct {
 	access
 	file        string
 	noSpeedtest bool
+	check       rdmaCheckOptions
 }
 
 func newAdminDiagnose(e env) *cobra.Command {
@@ -45,27 +48,34 @@ RDMA self-tests, RDMA log and metrics, the saved and a fresh pfc-check, recent t
 summary.txt. FILE defaults to objstore-diagnose-DATE-TIME.tar.gz, in the current folder or in the folder that you name.
 An existing file is never overwritten.
 
-The command changes nothing. The speed test loads the network between one pair of nodes at a time, for about a minute at most.
+By default, the command changes nothing. The speed test loads the network between one pair of nodes at a time, for about a minute at most.
 If nodes are down, or the key lacks rights, the archive lists what is missing and why.
+
+--rdma-check also tests what objstore assumes about RDMA adapters, between this host and one node. Run it on a client host.
+It prints what it expected and saw for each assumption, and takes about a minute. It creates and deletes one bucket, and
+makes a few of its own transfers fail, which the node logs and counts.
 
 The archive holds no secret keys, tokens, private keys, user names, object names or object contents. It does hold addresses,
 host names, folder paths and bucket names.`,
 			"0  the archive is complete, whatever it says about the cluster", "1  no archive was written: the command was interrupted, or writing failed",
 			"2  invalid flags, or FILE exists or cannot be created", "3  the archive was written, but parts are missing",
-			"4  the archive was written, but no node answered or accepted the key, or there are no credentials"),
+			"4  the archive was written, but no node answered or accepted the key, or there are no credentials",
+			"5  the archive was written, and --rdma-check found a mismatch", "6  the archive was written, but a part of --rdma-check could not run"),
 		Example: `  objstore admin diagnose --dir /mnt/drive1
-  objstore admin diagnose report.tar.gz --endpoint http://10.0.0.1:9001 --no-speedtest`,
+  objstore admin diagnose report.tar.gz --endpoint http://10.0.0.1:9001 --no-speedtest
+  objstore admin diagnose --endpoint http://10.0.0.1:9001 --rdma-check`,
 		Args: func(c *cobra.Command, args []string) error {
 			if len(args) > 1 {
 				return usage(fmt.Errorf("%s takes at most one argument: FILE (%s --help)", shortPath(c), c.CommandPath()))
 			}
 			o.file = strings.Join(args, "")
-			return nil
+			return o.check.validate(c)
 		},
 		RunE: func(c *cobra.Command, _ []string) error { return runAdminDiagnose(c.Context(), e, o) },
 	}
 	o.flags(c, adminPort)
 	parse.BoolVar(c.Flags(), &o.noSpeedtest, "no-speedtest", false, "leave out the speed test, which loads the network")
+	o.check.flags(c)
 	return c
 }
 
@@ -78,7 +88,8 @@ func runAdminDiagnose(ctx context.Context, e env, o *diagnoseOptions) error {
 	if !o.noSpeedtest {
 		opts.SpeedTime = diagnoseSpeedTime
 	}
-	if cluster, err := o.resolve(e); err != nil { // the host of a node that does not start may have no credentials
+	cluster, err := o.resolve(e)
+	if err != nil { // the host of a node that does not start may have no credentials
 		fmt.Fprintln(e.err, "warning:", oerr.Message(err))
 	} else {
 		opts.Endpoints = cluster.admin
@@ -89,6 +100,13 @@ func runAdminDiagnose(ctx context.Context, e env, o *diagnoseOptions) error {
 		}
 	}
 	archive := diagnose.Collect(ctx, opts)
+	var checked *hwcheck.Report
+	if o.check.on && ctx.Err() == nil {
+		checked = archive.CheckRDMA(ctx, o.check.options(cluster, opts.Progress))
+	}
+	if checked != nil && ctx.Err() == nil {
+		fmt.Fprint(e.out, terminal.Text(checked.Text()))
+	}
 	err = newfile.Write(path, false, func(w io.Writer) error { return archive.Write(ctx, w) })
 	switch {
 	case errors.Is(err, context.Canceled):
@@ -101,9 +119,12 @@ func runAdminDiagnose(ctx context.Context, e env, o *diagnoseOptions) error {
 	for _, gap := range gaps {
 		fmt.Fprintln(e.err, "missing:", gap)
 	}
+	verdict := judgeRDMACheck(checked)
 	switch {
 	case !archive.Reached():
 		return &exitError{exitOnlyLocal, errors.New("the archive describes this machine, but not the cluster; it is still worth sending")}
+	case verdict != nil:
+		return verdict
 	case len(gaps) > 0:
 		return &exitError{exitIncomplete, errors.New("the archive lacks some parts; it is still worth sending")}
 	}

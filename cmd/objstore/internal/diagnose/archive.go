@@ -61,6 +61,10 @@ func (a *Archive) Write(ctx context.Context, out io.Writer) error {
 	}
 	w.node("this-machine/", a.local)
 	w.check("this-machine/pfc-check", a.localCheck)
+	if a.hardware != nil {
+		w.json("this-machine/rdma-check.json", a.hardware)
+		w.text("this-machine/rdma-check.txt", terminal.Text(a.hardware.Text()))
+	}
 	return errors.Join(w.err, w.tar.Close(), compressed.Close(), ctx.Err())
 }
 

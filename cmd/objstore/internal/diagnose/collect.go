@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
+	"objstore/cmd/objstore/internal/hwcheck"
 	"objstore/internal/base/plural"
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
@@ -57,6 +58,7 @@ type Archive struct {
 	speed      speedTest
 	local      *node
 	localCheck *fabric.Report
+	hardware   *hwcheck.Report
 	anonymous  []string // the metrics of each endpoint, if none answered a signed request
 
 	mu struct {

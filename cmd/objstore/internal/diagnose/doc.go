@@ -6,6 +6,7 @@
 //	collect.go  the steps, and the parts that describe the whole cluster
 //	node.go     one node, or this machine
 //	speed.go    the speed test
+//	hardware.go the RDMA check, which runs only on request and uses a bucket of its own
 //	redact.go   what is removed from settings, metrics and cluster info
 //	archive.go  the files of the archive
 //	summary.go  summary.txt

@@ -48,6 +48,7 @@ func (a *Archive) summary() string {
 	section(&s, "ADAPTERS", byNode(all, adapterLines))
 	section(&s, "RDMA BETWEEN NODES, BEFORE THE SPEED TEST (nodes/*/rdma.log)", byNode(a.nodes, internodeLines))
 	section(&s, "S3 OVER RDMA", byNode(a.nodes, clientLines))
+	section(&s, "RDMA CHECK (this-machine/rdma-check.txt)", a.hardwareLines())
 	section(&s, "SETTINGS THAT DIFFER FROM THE DEFAULTS (nodes/*/settings.json)", byNode(all, settingLines))
 	section(&s, "PFC-CHECK (*/pfc-check.txt)", slices.Concat(a.checkLines(), byNode(all, savedCheckLines)))
 	section(&s, "SPEED TEST (cluster/speedtest.json)", slices.Concat(a.speedLines(), byNode(a.nodes, aftermathLines)))
