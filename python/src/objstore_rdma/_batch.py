@@ -69,7 +69,7 @@ def _send_once(
     except NeedsStagingError:
         if memory is None:
             raise
-    with memory.staging() as host:
+    with transport.staging.lend(memory, memory.size) as host:
         results = _send_in_place(transport, job, bucket, entries, host, answered=answered)
         _copy_bodies(results, memory, host)
         return results

@@ -19,6 +19,7 @@ TransportName = Literal["auto", "dc", "rc", "http"]
 
 MIN_PART_BYTES = 5 << 20  # S3's minimum for every part but the last
 MAX_PART_BYTES = 1 << 30
+STAGING_BYTES = 256 << 20  # the copies that one upload has in flight, and that a client reuses
 MAX_TOKEN_BYTES = (4 << 30) - (64 << 10)
 
 

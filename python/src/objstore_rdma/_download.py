@@ -9,48 +9,26 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
-from itertools import accumulate
 from typing import TypeVar
 
-from ._batch import MAX_ENTRIES, BatchesUnsupportedError, send_batch
+from ._batch import BatchesUnsupportedError, send_batch
 from ._http import Request, Response, object_path
 from ._job import Job
 from ._memory import Memory, copy_all
+from ._read_plan import NARROW, WIDE, Layout, Range, Run, plan_reads
+from ._staging import block_bytes
 from ._transport import NeedsStagingError, Transport
 from ._types import BatchEntry, ObjectInfo, Progress
 from .errors import NotFoundError, PreconditionError, ProtocolError, S3Error
 
 T = TypeVar("T")
-Range = tuple[int, Memory]  # an offset in the object, and the memory to fill from there
 
-_SMALL_BYTES = 256 << 10  # below this, a copy is much cheaper than a request
-_SCRATCH_BYTES = 2 << 20
 NO_BATCHES_SECONDS = 60
 
 
-def plan_reads(
-    ranges: Sequence[Range],
-    part_size: int,
-    small_bytes: int = _SMALL_BYTES,
-    scratch_bytes: int = _SCRATCH_BYTES,
-) -> list[list[Range]]:
-    """Return the ranges of each request. Large ranges are cut, and small ones grouped."""
-    large: list[list[Range]] = []
-    small: list[list[Range]] = []
-    room = 0
-    for offset, memory in sorted(ranges, key=lambda item: item[0]):
-        if memory.size >= small_bytes:
-            large += [
-                [(offset + at, memory.slice(at, min(part_size, memory.size - at)))]
-                for at in range(0, memory.size, part_size)
-            ]
-        elif memory.size:
-            if memory.size > room or len(small[-1]) == MAX_ENTRIES:
-                small.append([])
-                room = scratch_bytes
-            small[-1].append((offset, memory))
-            room -= memory.size
-    return large + small
+def has_batches(transport: Transport) -> bool:
+    """Report whether a batched GET is worth trying."""
+    return transport.store_lacks_batches_until <= time.monotonic()
 
 
 class Download:
@@ -120,7 +98,9 @@ class Download:
         config = self._transport.config
         self._job = Job(config.threads, sum(memory.size for _, memory in ranges), progress)
         end = max((offset + memory.size for offset, memory in ranges), default=0)
-        plan = plan_reads(ranges, config.part_size)
+        registered = any(self._transport.registry.slices(memory) for _, memory in ranges)
+        grouping = WIDE if has_batches(self._transport) and not registered else NARROW
+        plan = plan_reads(ranges, config.part_size, grouping)
         # The size is checked first, so that a wrong key does not destroy the buffer's contents.
         size = self.head().size
         if whole and end != size:
@@ -137,9 +117,9 @@ class Download:
         self._job.run([partial(self.read_group, group) for group in plan])
         return self.head()
 
-    def read_group(self, group: list[Range]) -> None:
-        """Fill the ranges of one request of `plan_reads`."""
-        self._pinned(partial(self._read, group))
+    def read_group(self, group: list[Range], *, read_gaps: bool = False) -> None:
+        """Fill the ranges of one request of `plan_reads`. Layout explains `read_gaps`."""
+        self._pinned(partial(self._read, group, read_gaps=read_gaps))
 
     def _pinned(self, read: Callable[[str | None], T]) -> T:
         try:
@@ -156,24 +136,23 @@ class Download:
                 error.code,
             ) from None
 
-    def _read(self, group: list[Range], version_id: str | None) -> None:
-        size = sum(memory.size for _, memory in group)
+    def _read(self, group: list[Range], version_id: str | None, *, read_gaps: bool) -> None:
         if len(group) == 1:
             self._get(*group[0], version_id)
         else:
-            targets = [memory for _, memory in group]
-            starts = accumulate((target.size for target in targets[:-1]), initial=0)
-            with targets[0].staging(size) as scratch:
-                self._get_runs(merge_runs(group), scratch, version_id)
-                places = zip(targets, starts, strict=True)
-                copy_all([(target, scratch.slice(at, target.size)) for target, at in places])
-        self._job.advance(size)
+            layout = Layout(read_gaps=read_gaps)
+            runs = layout.add(group)
+            with (
+                self._job.copying(block_bytes(layout.size)),
+                self._transport.staging.lend(layout.first_target, layout.size) as scratch,
+            ):
+                self._get_runs(runs, scratch, version_id)
+                copy_all(layout.copies(scratch))
+        self._job.advance(sum(memory.size for _, memory in group))
 
-    def _get_runs(
-        self, runs: list[tuple[int, int, int]], scratch: Memory, version_id: str | None
-    ) -> None:
+    def _get_runs(self, runs: list[Run], scratch: Memory, version_id: str | None) -> None:
         transport = self._transport
-        if len(runs) > 1 and transport.store_lacks_batches_until <= time.monotonic():
+        if len(runs) > 1 and has_batches(transport):
             entries = [BatchEntry(self._key, *run, version_id, self.head().etag) for run in runs]
             try:
                 results = send_batch(transport, self._job, self._bucket, entries, scratch)
@@ -191,7 +170,7 @@ class Download:
         try:
             self._get_in_place(offset, memory, version_id)
         except NeedsStagingError:
-            with memory.staging() as host:
+            with self._transport.staging.lend(memory, memory.size) as host:
                 self._get_in_place(offset, host, version_id)
                 memory.copy_from(host)
 
@@ -251,16 +230,3 @@ class Download:
             raise PreconditionError(
                 "another version", HTTPStatus.PRECONDITION_FAILED, "PreconditionFailed"
             )
-
-
-def merge_runs(group: list[Range]) -> list[tuple[int, int, int]]:
-    """Join adjacent ranges. Return each run's offset, length and position in the scratch memory."""
-    runs: list[tuple[int, int, int]] = []
-    at = 0
-    for offset, memory in group:
-        if runs and runs[-1][0] + runs[-1][1] == offset:
-            runs[-1] = (runs[-1][0], runs[-1][1] + memory.size, runs[-1][2])
-        else:
-            runs.append((offset, memory.size, at))
-        at += memory.size
-    return runs

@@ -10,6 +10,7 @@ from contextlib import contextmanager, suppress
 from typing import TypeVar
 
 from . import _deadline
+from ._config import STAGING_BYTES
 from ._types import Progress
 from .errors import RevocationError
 
@@ -43,6 +44,8 @@ class Job:
         self._sockets: set[socket.socket] = set()
         self._workers = 0
         self._error: BaseException | None = None
+        self._copy_ended = threading.Condition()  # guards the field below
+        self._copied_bytes = 0
 
     def run(self, tasks: Sequence[Callable[[], T]]) -> list[T]:
         """Return the tasks' results in order, or raise the first error."""
@@ -126,6 +129,25 @@ class Job:
         finally:
             with self._changed:
                 self._sockets.remove(sock)
+
+    @contextmanager
+    def copying(self, size: int) -> Iterator[None]:
+        """Wait until the tasks' copies fit in STAGING_BYTES, however many threads there are.
+
+        A larger copy runs alone. A cancellation or deadline ends the others, and so this wait.
+        """
+        room = max(0, STAGING_BYTES - size)
+        with self._copy_ended:
+            while self._copied_bytes > room and not self._cancelled.is_set():
+                self._copy_ended.wait()
+            self.pause()
+            self._copied_bytes += size
+        try:
+            yield
+        finally:
+            with self._copy_ended:
+                self._copied_bytes -= size
+                self._copy_ended.notify_all()
 
     def advance(self, size: int) -> None:
         """Report that size more bytes are done."""

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 _HUGE_PAGE = 2 << 20
+_MADV_WIPEONFORK = 18  # the mmap module lacks it
 
 # Memory that an adapter may still reach. It is never freed or reused.
 _quarantined: list[Memory] = []
@@ -38,7 +39,7 @@ class Memory:
         self._view = backing if isinstance(backing, memoryview) else None
         self.gpu = None if isinstance(backing, memoryview) else backing
         self.near = self.gpu.device if self.gpu else None  # the GPU that has or will get the bytes
-        self.block: Memory | None = None  # the pinned staging block that this is a part of
+        self.block: Memory | None = None  # the reused staging block that this is a part of
 
     @classmethod
     def of(cls, obj: object, *, writable: bool) -> Memory:
@@ -56,10 +57,16 @@ class Memory:
         """Return zeroed host memory."""
         if size < _HUGE_PAGE or sys.platform != "linux":
             return _from_view(memoryview(bytearray(size)))
-        # Python's default, MAP_SHARED, would let forked workers overwrite each other's data.
-        pages = mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE)
-        with contextlib.suppress(OSError, AttributeError):  # huge pages only make pinning faster
-            pages.madvise(mmap.MADV_HUGEPAGE)
+        return _from_view(memoryview(_map(size)))
+
+    @classmethod
+    def allocate_scratch(cls, size: int) -> Memory:
+        """Return host memory whose contents no child inherits. A fork copies other pinned pages."""
+        if sys.platform != "linux":
+            return cls.allocate(size)
+        pages = _map(size)
+        with contextlib.suppress(OSError):  # before Linux 4.14, where nothing stays pinned
+            pages.madvise(_MADV_WIPEONFORK)
         return _from_view(memoryview(pages))
 
     @classmethod
@@ -157,6 +164,14 @@ def copy_all(pairs: Sequence[tuple[Memory, Memory]]) -> None:
             ctypes.memmove(to, start, size)  # releases the GIL
     for device, queue in queues.items():
         device.copy(queue)
+
+
+def _map(size: int) -> mmap.mmap:
+    # Python's default, MAP_SHARED, would let forked workers overwrite each other's data.
+    pages = mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE)
+    with contextlib.suppress(OSError, AttributeError):  # huge pages only make pinning faster
+        pages.madvise(mmap.MADV_HUGEPAGE)
+    return pages
 
 
 def _allocation_id(memory: Memory) -> int:

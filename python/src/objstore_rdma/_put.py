@@ -11,6 +11,7 @@ from ._checksum import ALGORITHM, checksum
 from ._http import Request, Response
 from ._job import Job
 from ._memory import Memory, copy_all
+from ._staging import block_bytes
 from ._transport import NeedsStagingError, Transport
 from .errors import ProtocolError
 
@@ -55,7 +56,8 @@ def put(
         with suppress(NeedsStagingError):
             return send(pieces[0])
     *starts, size = accumulate((piece.size for piece in pieces), initial=0)
-    with max(pieces, key=lambda piece: piece.on_gpu).staging(size) as host:
+    like = max(pieces, key=lambda piece: piece.on_gpu)
+    with job.copying(block_bytes(size)), transport.staging.lend(like, size) as host:
         places = zip(pieces, starts, strict=True)
         copy_all([(host.slice(at, piece.size), piece) for piece, at in places])
         return send(host)

@@ -15,7 +15,7 @@ from ._kept import KeptBuffer, Key
 from ._memory import Memory
 from ._ordering import Ordering
 from ._verbs import BarFullError, Rail, Region
-from .errors import MemlockError, RDMAUnavailableError
+from .errors import MemlockError, RDMAUnavailableError, RevocationError
 
 T = TypeVar("T")
 
@@ -44,7 +44,7 @@ class Registry:
     storage node that was frozen may write even after the answer. So when a lease ends, either no
     node can still write or the region is revoked. No other attempt uses it meanwhile.
 
-    Kept buffers are referenced and staging blocks never freed, so their addresses are not recycled.
+    Kept buffers and staging blocks are referenced here, so their addresses are not recycled.
     """
 
     def __init__(self, ordering: Ordering, timeout: int) -> None:
@@ -89,6 +89,12 @@ class Registry:
         if block.address not in self._blocks:
             _all_kept.add(self._blocks.setdefault(block.address, KeptBuffer(block, block.size)))
         return self._blocks[block.address]
+
+    def forget_block(self, block: Memory) -> None:
+        """Close the keys of a staging block that will not be used again."""
+        if kept := self._blocks.pop(block.address, None):
+            with suppress(RevocationError):  # no node uses an idle key
+                _discard(kept)
 
     @contextmanager
     def lease(

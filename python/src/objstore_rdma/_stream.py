@@ -8,18 +8,19 @@ import weakref
 from collections import deque
 from contextlib import AbstractContextManager, ExitStack, suppress
 
-from ._config import MAX_PART_BYTES, MIN_PART_BYTES
+from ._config import MAX_PART_BYTES
 from ._http import object_path
 from ._memory import Memory
 from ._multipart import MAX_PARTS, Multipart
 from ._object_headers import ObjectHeaders
+from ._part_plan import even_cut, smallest_part
 from ._pipeline import Pipeline
 from ._transport import Transport
 from ._types import ObjectInfo
 from ._upload import Upload
 
 _SMALL_BYTES = 128 << 10  # the first buffer, and the longest write that skips Memory.of
-_MAX_BUFFERED_BYTES = 512 << 20
+_MAX_BUFFERED_BYTES = 384 << 20
 _MIN_PARTS_IN_PLACE = 4
 _PARTS_PER_DOUBLING = 1000
 
@@ -153,7 +154,8 @@ class PartWriter:
         self._parts = 0
         self._sent_bytes = 0
         self._free: deque[Memory] = deque()  # tasks return their buffers here
-        self._allocated = 0  # buffers that are free, being filled or being sent
+        self._borrowed: set[Memory] = set()  # buffers that are free, being filled or being sent
+        self._committed = False
         self._use(Memory.allocate(_SMALL_BYTES))
 
     def _use(self, buffer: Memory, filled: int = 0) -> None:
@@ -196,22 +198,25 @@ class PartWriter:
 
     def _take_buffer(self) -> Memory:
         limit = self._limit
-        while self._free or self._allocated >= max(2, _MAX_BUFFERED_BYTES // limit):
+        while self._free or len(self._borrowed) >= max(2, _MAX_BUFFERED_BYTES // limit):
             self._job.wait(lambda: self._free)
             if (buffer := self._free.popleft()).size == limit:
                 return buffer
-            self._allocated -= 1  # parts have grown since
-        self._allocated += 1
-        return Memory.allocate(limit)
+            self._borrowed.remove(buffer)  # parts have grown since
+            self._transport.staging.release(buffer, reuse=True)
+        buffer = self._transport.staging.take(limit)
+        self._borrowed.add(buffer)
+        return buffer
 
     def _send_in_place(self, source: Memory) -> None:
         done = 0
+        smallest = smallest_part(self._limit)
         if self._filled:
-            done = max(0, MIN_PART_BYTES - self._filled)
+            done = max(0, smallest - self._filled)
             self._copy(source.slice(0, done))
             self._send_buffer()
         while rest := source.size - done:
-            size = rest // min(-(-rest // self._limit), rest // MIN_PART_BYTES)
+            size = even_cut(rest, smallest, self._limit)
             self._send(source.slice(done, size), None)
             done += size
         self._job.drain()
@@ -239,6 +244,11 @@ class PartWriter:
         self._job.start(send)
 
     def commit(self) -> ObjectInfo:
+        info = self._store()
+        self._committed = True
+        return info
+
+    def _store(self) -> ObjectInfo:
         if self._upload is None:
             sources = [self._buffer.slice(0, self._filled)]
             whole = Upload(self._bucket, self.key, sources, self._headers, rdma=True)
@@ -253,8 +263,13 @@ class PartWriter:
     def close(self) -> None:
         """Release the buffers and the client, and abort the upload unless it is complete."""
         with self._cleanup:
-            self._cleanup.callback(self._free.clear)
+            self._cleanup.callback(self._release_buffers)
             self._cleanup.callback(self._use, Memory.allocate(0))
             if self._upload is not None:
                 self._cleanup.callback(self._upload.abort)
             self._job.cancel()
+
+    def _release_buffers(self) -> None:
+        self._free.clear()
+        while self._borrowed:
+            self._transport.staging.release(self._borrowed.pop(), reuse=self._committed)

@@ -37,6 +37,7 @@ from ._prober import Prober
 from ._rails import Rails
 from ._registry import Registry
 from ._routes import History, Node, ProbeError, Route, Router, resolve
+from ._staging import StagingPool
 from ._stats import Counters
 from ._types import Stats, error_for
 from ._verbs import Rail
@@ -97,6 +98,7 @@ class Transport:
         self.config = config
         self._ordering = Ordering(strict=config.strict_ordering)
         self.registry = Registry(self._ordering, config.timeout)
+        self.staging = StagingPool(self.registry)
         self._store_knows_tokens = False
         self.store_lacks_batches_until = 0.0
         self._counters = Counters()
@@ -416,6 +418,7 @@ class Transport:
     def _close(self) -> None:
         self._prober.close()
         self._pool.close()
+        self.staging.close()
         self.registry.close()
         self._rails.close()
 

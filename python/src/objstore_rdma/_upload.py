@@ -6,44 +6,18 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 
-from ._config import MIN_PART_BYTES
 from ._http import Request, object_path
 from ._job import Job
 from ._memory import Memory
-from ._multipart import MAX_PARTS, Multipart
+from ._multipart import Multipart
 from ._object_headers import ObjectHeaders
+from ._part_plan import COPIED_PART_BYTES, plan_parts
 from ._put import put
 from ._transport import Transport
 from ._types import ObjectInfo, Progress
 from ._write_id import MAX_TIMEOUT_SECONDS, NoWriteIDError, WriteID
 
 _MAX_BODY_BYTES = 8 << 10  # an HTTP body this short costs less than a registration and a READ
-
-
-def plan_parts(
-    sources: Sequence[Memory], part_size: int, min_size: int = MIN_PART_BYTES
-) -> list[list[Memory]]:
-    """Cut the concatenated sources into parts, each a list of pieces.
-
-    A token names one contiguous range, and every part but the last needs min_size bytes. So large
-    sources are cut evenly and sent in place. Smaller ones are gathered, and topped up from the
-    next source: a part with several pieces is a copy, and never exceeds min_size.
-    """
-    min_size = max(min_size, -(-sum(source.size for source in sources) // MAX_PARTS))
-    parts: list[list[Memory]] = []
-    missing = 0  # from the last part
-    for source in sources:
-        start = min(missing, source.size)
-        if start:
-            parts[-1].append(source.slice(0, start))
-            missing -= start
-        rest = source.size - start
-        if rest:
-            count = max(1, min(-(-rest // part_size), rest // min_size))
-            cuts = [start + rest * i // count for i in range(count + 1)]
-            parts += [[source.slice(cuts[i], cuts[i + 1] - cuts[i])] for i in range(count)]
-            missing = max(0, min_size - rest)
-    return parts or [[]]
 
 
 class Upload:
@@ -94,7 +68,10 @@ class Upload:
         return ObjectInfo(self.key, self.size, stored.etag.strip('"'), stored.version_id)
 
     def _put_parts(self, transport: Transport, job: Job, *, parallel: bool) -> ObjectInfo:
-        parts = dict(enumerate(plan_parts(self._sources, transport.config.part_size), 1))
+        part_size = transport.config.part_size
+        if self._headers.checksum and any(source.on_gpu for source in self._sources):
+            part_size = min(part_size, COPIED_PART_BYTES)  # the CPU needs a copy of each
+        parts = dict(enumerate(plan_parts(self._sources, part_size), 1))
 
         def send(number: int) -> None:
             upload.put_part(number, parts[number], rdma=self._rdma)

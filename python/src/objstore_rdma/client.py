@@ -199,7 +199,7 @@ class Client:
     ) -> UploadStream:
         """Start an object of unknown size. The conditions, as in put_from, apply at the commit.
 
-        The stream buffers at most 512 MiB, or two parts if that is more. Until it is closed, it
+        The stream buffers at most 384 MiB, or two parts if that is more. Until it is closed, it
         counts as a running call.
         """
         checked = ObjectHeaders.of(self._config, headers, overwrite=overwrite, if_match=if_match)

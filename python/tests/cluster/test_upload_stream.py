@@ -65,7 +65,8 @@ def parts(monkeypatch):
     parts, real = Parts(), _stream.part_limit
     monkeypatch.setattr(_stream, "Multipart", lambda *_: parts)
     monkeypatch.setattr(_stream, "part_limit", lambda _, sent: real(10, sent))
-    for name, value in ("MIN_PART_BYTES", 7), ("_SMALL_BYTES", 3), ("_MAX_BUFFERED_BYTES", 30):
+    monkeypatch.setattr(_stream, "smallest_part", lambda _: 7)
+    for name, value in ("_SMALL_BYTES", 3), ("_MAX_BUFFERED_BYTES", 30):
         monkeypatch.setattr(_stream, name, value)
     yield parts
     parts.gate.set()

@@ -159,7 +159,7 @@ class OneObject:
 
 
 def test_the_last_of_overlapping_targets_wins(monkeypatch):
-    monkeypatch.setattr(loader, "_MIN_WINDOW_BYTES", 1500)
+    monkeypatch.setattr(loader, "_WINDOW_BYTES", 1500)
     rng, stored = random.Random(5), torch.arange(1000, dtype=torch.int32)
     for case in range(50):
         actual, expected = torch.zeros(2, 60, dtype=torch.int32)
@@ -179,7 +179,7 @@ def test_the_last_of_overlapping_targets_wins(monkeypatch):
 
 @pytest.mark.parametrize("scratch_bytes", [2000, 1 << 20])
 def test_random_slices_of_random_layouts(monkeypatch, scratch_bytes):
-    monkeypatch.setattr(loader, "_MIN_WINDOW_BYTES", scratch_bytes)
+    monkeypatch.setattr(loader, "_WINDOW_BYTES", scratch_bytes)
     rng = random.Random(3)
 
     def strided(shape, dtype):
@@ -216,7 +216,7 @@ def test_columns_are_read_exactly_and_in_place():
 
 
 def test_conversion_reuses_bounded_scratch_memory(monkeypatch):
-    monkeypatch.setattr(loader, "_MIN_WINDOW_BYTES", 1 << 17)
+    monkeypatch.setattr(loader, "_WINDOW_BYTES", 1 << 17)
     tensor, target = torch.rand(1 << 20), torch.empty(1 << 20, dtype=torch.bfloat16)
     client = OneObject(tensor.numpy().tobytes())
     client.load((StoredTensor.contiguous(0, tensor.dtype, tensor.shape), target))

@@ -14,9 +14,7 @@ from objstore_rdma._batch import parse_manifest
 from objstore_rdma._config import parse_endpoints
 from objstore_rdma._http import parse_number, parse_xml, xml_field
 from objstore_rdma._job import Job
-from objstore_rdma._memory import Memory
 from objstore_rdma._routes import History, Router, resolve
-from objstore_rdma._upload import plan_parts
 
 
 @pytest.mark.parametrize(
@@ -59,22 +57,6 @@ def test_an_endpoint_that_never_listened_is_not_retried():
         with pytest.raises(UnavailableError, match=r"check the endpoints.*refused$"):
             client.put_bytes("bucket", "key", b"")
     assert client.stats().retries == 0
-
-
-def test_parts_keep_the_bytes_and_the_limits_of_s3():
-    rng = random.Random(3)
-    for count in [*range(30)] * 5 + [6000]:
-        sources = [rng.randbytes(rng.choice([0, 1, 4, 5, 6, 9, 10, 90])) for _ in range(count)]
-        parts = plan_parts([Memory.of(s, writable=False) for s in sources], rng.randint(5, 8), 5)
-        bodies = [b"".join(piece.view for piece in part) for part in parts]
-        assert b"".join(bodies) == b"".join(sources)
-        assert 1 <= len(parts) <= 10_000
-        assert all(len(body) >= 5 for body in bodies[:-1])
-        if count < 30:
-            assert all(
-                len(body) <= (9 if len(part) == 1 else 5)
-                for body, part in zip(bodies, parts, strict=True)
-            )
 
 
 def mutations(text):

@@ -20,9 +20,9 @@ from dataclasses import dataclass, field
 import torch
 
 from .. import ObjectInfo
-from .._download import Range
 from .._memory import Memory
-from .reads import SMALL_BYTES, Reads, Ticket
+from .._read_plan import WIDE, Range
+from .reads import Reads, Ticket
 from .tensors import Spans, StoredTensor, is_transferable, row_major_strides
 
 # Asking for one more range puts more bytes on the wire than reading across a gap of this size.
@@ -30,8 +30,7 @@ _MAX_GAP_BYTES = 128
 # The Python objects that describe one range, here and in the client.
 _RANGE_BYTES = 512
 _WINDOWS = 8
-_MIN_WINDOW_BYTES = 4 << 20
-_MAX_WINDOW_BYTES = 32 << 20
+_WINDOW_BYTES = WIDE.scratch_bytes  # so its short ranges are one request
 _SCRATCH_ALIGNMENT = 64
 
 
@@ -42,15 +41,18 @@ class _Window:
     scratch: torch.Tensor | None = None
     used: int = 0
 
+    @property
+    def held_bytes(self) -> int:
+        return self.used if self.scratch is None else _WINDOW_BYTES
+
 
 class Loader:
     """Fills tensors from objects. They are complete after `flush`."""
 
     def __init__(self, reads: Reads, load_bytes: int) -> None:
-        """`load_bytes` is the size of the whole load, of which scratch memory takes 1/32."""
+        """`load_bytes` is the size of the whole load, of which scratch memory takes up to 1/32."""
         self._reads = reads
-        share = load_bytes // 32 // _WINDOWS
-        self._budget = min(max(share, _MIN_WINDOW_BYTES), _MAX_WINDOW_BYTES) + _RANGE_BYTES
+        self._max_held_bytes = max(load_bytes // 32, 2 * _WINDOW_BYTES)
         self._open = _Window()
         self._started: deque[tuple[_Window, Ticket]] = deque()
         self._finished = 0
@@ -72,7 +74,8 @@ class Loader:
         self, sources: Iterable[tuple[ObjectInfo, StoredTensor]], limit: int, device: torch.device
     ) -> Iterator[torch.Tensor]:
         """Yields a new tensor for each source, and reads `limit` bytes or one tensor ahead."""
-        groups = deque(_group(sources, limit // (_WINDOWS - 1)))
+        group_bytes = max(limit // (_WINDOWS - 1), min(limit // 4, _WINDOW_BYTES))
+        groups = deque(_group(sources, group_bytes))
         ahead: deque[tuple[torch.Tensor, int]] = deque()
         ahead_bytes = 0
 
@@ -107,8 +110,14 @@ class Loader:
             self._started.append((self._open, self._reads.submit(self._open.ranges)))
             self._open = _Window()
         count = self._finished + len(self._started)
-        self._finish(count + 1 - _WINDOWS)
+        while not self._has_room():
+            self._finish(self._finished + 1)
         return count
+
+    def _has_room(self) -> bool:
+        """Reports whether another window may be filled."""
+        held = sum(window.held_bytes for window, _ in self._started)
+        return len(self._started) < _WINDOWS and held + _WINDOW_BYTES <= self._max_held_bytes
 
     def _finish(self, count: int) -> None:
         """Completes the first `count` windows."""
@@ -134,13 +143,13 @@ class Loader:
         grid, run_length, dense = _find_runs(source)
         runs, run_bytes = math.prod(grid), run_length * source.dtype.itemsize
         in_place = direct and dense and target.dtype == source.dtype and is_transferable(target)
-        copies = (not in_place) + (run_bytes < SMALL_BYTES)
+        copies = (not in_place) + (run_bytes < WIDE.small_bytes)
         cost = runs * (_RANGE_BYTES + copies * run_bytes)
-        if cost > self._budget:
+        if cost > _WINDOW_BYTES:
             for half in _halves(source, target):
                 self._add(file, *half, direct=direct)
             return
-        if self._open.used + cost > self._budget:
+        if self._open.used + cost > _WINDOW_BYTES:
             self._start()
 
         window = self._open
@@ -169,7 +178,7 @@ class Loader:
     def _take_scratch(self) -> torch.Tensor:
         if self._spare:
             return self._spare.pop()
-        return torch.empty(self._budget, dtype=torch.uint8, device="cpu")
+        return torch.empty(_WINDOW_BYTES, dtype=torch.uint8, device="cpu")
 
 
 def _group(

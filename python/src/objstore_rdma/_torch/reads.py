@@ -19,20 +19,18 @@ from functools import partial
 
 from .. import BatchEntry, BatchResult, Client, ObjectInfo
 from .._batch import MAX_ENTRIES, BatchesUnsupportedError, send_batch
-from .._download import NO_BATCHES_SECONDS, Download, Range, merge_runs, plan_reads
+from .._download import NO_BATCHES_SECONDS, Download, has_batches
 from .._job import CancelledError
 from .._memory import Memory, copy_all, synchronize_all
 from .._pipeline import Pipeline
+from .._read_plan import NARROW, WIDE, Layout, Range, plan_reads
+from .._staging import block_bytes
 from .._transport import Transport
 from ..errors import S3Error
 
 Ranges = Mapping[ObjectInfo, list[Range]]
 _Task = Callable[[Transport], None]
 
-# Shorter ranges share requests, through scratch memory. The limit is higher than the client's own,
-# because a load's tensors are not registered: each request would also have to register one.
-SMALL_BYTES = 1 << 20
-_SCRATCH_BYTES = 8 << 20
 # `fetch` reads groups of about this size.
 _FETCH_BYTES = 8 << 20
 _ABANDON_SECONDS = 2
@@ -86,7 +84,7 @@ class Reads(Pipeline):
         """Starts to fill the ranges, which must lie within their objects."""
         synchronize_all(memory for group in ranges.values() for _, memory in group)
         with self.client._open() as transport:
-            plan = _plan(ranges, transport.config.part_size, batches=_has_batches(transport))
+            plan = _plan(ranges, transport.config.part_size, batches=has_batches(transport))
         return self._enqueue([partial(self._read, request) for request in plan])
 
     def finish(self, ticket: Ticket) -> None:
@@ -158,30 +156,33 @@ class Reads(Pipeline):
         if len(request) == 1 or not self._read_as_batch(request, transport):
             # Download explains errors, and finds a replaced version if the bucket keeps it.
             for version, group in request.items():
-                Download(transport, self.bucket, version.key, version, self).read_group(group)
+                download = Download(transport, self.bucket, version.key, version, self)
+                download.read_group(group, read_gaps=True)
 
     def _read_as_batch(self, request: Ranges, transport: Transport) -> bool:
         """Reports whether one batched GET has filled all ranges."""
-        entries, expected, places, used = [], [], [], 0
-        for file, group in request.items():
-            for offset, length, at in merge_runs(group):
-                entries.append(BatchEntry(file.key, offset, length, used + at, if_match=file.etag))
-                expected.append((file.etag, length))
-            for _, target in group:
-                places.append((target, used))
-                used += target.size
-        with places[0][0].staging(used) as scratch:
+        layout = Layout(read_gaps=True)
+        entries = [
+            BatchEntry(file.key, *run, if_match=file.etag)
+            for file, group in request.items()
+            for run in layout.add(group)
+        ]
+        expected = [(entry.if_match, entry.length) for entry in entries]
+        with (
+            self.copying(block_bytes(layout.size)),
+            transport.staging.lend(layout.first_target, layout.size) as scratch,
+        ):
             results = self._try_batch(transport, entries, scratch)
             if [(result.etag, result.length) for result in results if result.ok] != expected:
                 return False
-            copy_all([(target, scratch.slice(at, target.size)) for target, at in places])
+            copy_all(layout.copies(scratch))
         return True
 
     def _try_batch(
         self, transport: Transport, entries: list[BatchEntry], memory: Memory | None
     ) -> list[BatchResult]:
         """Returns no results if the caller should send ordinary requests instead."""
-        if len(entries) > 1 and _has_batches(transport):
+        if len(entries) > 1 and has_batches(transport):
             try:
                 return send_batch(transport, self, self.bucket, entries, memory)
             except BatchesUnsupportedError:
@@ -191,26 +192,26 @@ class Reads(Pipeline):
         return []
 
 
-def _has_batches(transport: Transport) -> bool:
-    return transport.store_lacks_batches_until <= time.monotonic()
-
-
 def _plan(ranges: Ranges, part_size: int, *, batches: bool) -> list[Ranges]:
     """Returns the ranges of each request, joining the short ones of different objects."""
     if not batches:
-        return [{v: group} for v, own in ranges.items() for group in plan_reads(own, part_size)]
+        return [
+            {version: group}
+            for version, all_ranges in ranges.items()
+            for group in plan_reads(all_ranges, part_size, NARROW)
+        ]
     requests: list[Ranges] = []
     shared: dict[ObjectInfo, list[Range]] = {}
     free_bytes = free_entries = 0
     for version, all_ranges in ranges.items():
-        for group in plan_reads(all_ranges, part_size, SMALL_BYTES, _SCRATCH_BYTES):
-            if group[0][1].size >= SMALL_BYTES:
+        for group in plan_reads(all_ranges, part_size, WIDE):
+            if group[0][1].size >= WIDE.small_bytes:
                 requests.append({version: group})
                 continue
             size = sum(memory.size for _, memory in group)
             if size > free_bytes or len(group) > free_entries:
                 requests.append(shared := {})
-                free_bytes, free_entries = _SCRATCH_BYTES, MAX_ENTRIES
+                free_bytes, free_entries = min(WIDE.scratch_bytes, part_size), MAX_ENTRIES
             shared.setdefault(version, []).extend(group)
             free_bytes -= size
             free_entries -= len(group)

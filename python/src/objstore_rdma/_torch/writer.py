@@ -26,11 +26,12 @@ from ..errors import PreconditionError
 from . import archive, commit, locate, staging, values
 from .folder import Folder
 from .index import storage_info
-from .tensors import StoredTensor, check_dense, is_plain, row_major_bytes
+from .tensors import StoredTensor, check_dense, is_plain, is_transferable, row_major_bytes
 
-# A file ends with the value that reaches this size. This bounds the number of its parts, and the
-# memory for tensors that have to be copied.
+# A file ends with the value that reaches one of these sizes. The first bounds the number of its
+# parts, and the second the memory for values that are not sent from the caller's own tensors.
 _FILE_BYTES = 2 << 30
+_COPIED_BYTES = 160 << 20
 _FORMAT_VERSION = "1.0.0"
 
 
@@ -141,15 +142,16 @@ class StorageWriter(storage.StorageWriter, AsyncStager):
         name = commit.new_data_file(self._save.rank)
         contents: list[Memory] = []
         results = []
-        size = 0
+        size = copied = 0
         for item in items:
-            pieces, tensor = _serialize(planner, item, size)
+            pieces, tensor, is_copy = _serialize(planner, item, size)
             length = sum(piece.size for piece in pieces)
             info = storage_info(name, size, length, tensor)
             results.append(WriteResult(item.index, length, info))
             contents += pieces
             size += length
-            if size >= _FILE_BYTES:
+            copied += length if is_copy else 0
+            if size >= _FILE_BYTES or copied >= _COPIED_BYTES:
                 break
         self.client.put_from(self._save.folder.bucket, self._save.folder.prefix + name, contents)
         return results
@@ -157,8 +159,8 @@ class StorageWriter(storage.StorageWriter, AsyncStager):
 
 def _serialize(
     planner: SavePlanner, item: WriteItem, offset: int
-) -> tuple[list[Memory], StoredTensor | None]:
-    """Returns the bytes to store at `offset` and, for a plain tensor, where its elements are."""
+) -> tuple[list[Memory], StoredTensor | None, bool]:
+    """Returns the bytes for `offset`, where a plain tensor's elements are, and if it was copied."""
     name, value = item.index.fqn, planner.resolve_data(item)
     if isinstance(value, torch.Tensor):
         check_dense(name, value)
@@ -169,12 +171,13 @@ def _serialize(
                 for part in archive.frame(tensor.dtype, tensor.shape)
             )
             stored = StoredTensor.contiguous(offset + head.size, tensor.dtype, tensor.shape)
-            return [head, row_major_bytes(tensor, copy=_may_reuse_buffers(planner)), tail], stored
+            is_copy = _may_reuse_buffers(planner) or not is_transferable(tensor)
+            return [head, row_major_bytes(tensor, copy=is_copy), tail], stored, is_copy
         value = io.BytesIO()
         torch.save(tensor.cpu(), value)
     data = value.getvalue()
     _warn_if_refused(name, data)
-    return [Memory.of(data, writable=False)], None
+    return [Memory.of(data, writable=False)], None, True
 
 
 def _may_reuse_buffers(planner: SavePlanner) -> bool:
