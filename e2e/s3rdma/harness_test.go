@@ -65,6 +65,9 @@ func isolate(m *testing.M) int {
 		return double.Absent(m, err)
 	}
 	_, _ = release.Binary(release.V03) // the build may need the network; the tests that use it report an error
+	if *pythonBenchmarks != "" {
+		_, _ = release.Binary(release.V04)
+	}
 	return testcluster.RunIsolated(func(base []string, fabric string) []string {
 		return double.Env(base, lib, fabric, devices)
 	})

@@ -18,7 +18,7 @@ func TestPythonWithDirectPlacement(t *testing.T) {
 	r := newOrderingRig(start(t, 4))
 	const placed = `objstore_s3_rdma_direct_bytes_total{path="direct"}`
 
-	r.readKept(python, releasedPythonPath(t))
+	r.readKept(python, releasedPythonPath(t, release.V03))
 	if n := r.metric(0, placed); n != 0 {
 		t.Errorf("storage nodes wrote %.0f bytes to the released package", n)
 	}
@@ -61,11 +61,11 @@ func (r *orderingRig) readKept(python, path string) int {
 	return len(keys)
 }
 
-// releasedPythonPath is pythonPath for the package of release 0.3.
-func releasedPythonPath(t *testing.T) string {
+// releasedPythonPath is pythonPath for the package of a release.
+func releasedPythonPath(t *testing.T, commit string) string {
 	t.Helper()
 	archive := filepath.Join(t.TempDir(), "release.zip")
 	runLogged(t, exec.Command("git", "-C", "../..", "--git-dir=.git", "archive", "-o", archive,
-		release.V03+":python/src"))
+		commit+":python/src"))
 	return "PYTHONPATH=" + archive
 }

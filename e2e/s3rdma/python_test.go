@@ -67,18 +67,24 @@ func TestWhatPythonClientsCost(t *testing.T) {
 		t.Skip("a measurement; make bench-python runs it")
 	}
 	python := testcluster.Python(t, "boto3", "s3fs", "torch")
-	c := start(t, 4, "OBJ_GARBAGE_GRACE=1s")
 	for name := range strings.SplitSeq(*pythonBenchmarks, ",") {
-		c.runPython(python, "benchmarks/"+name+".py")
+		t.Run(name, func(t *testing.T) {
+			if name == checkpointBenchmark {
+				measureCheckpoints(t, python)
+				return
+			}
+			start(t, 4, "OBJ_GARBAGE_GRACE=1s").runPython(python, "benchmarks/"+name+".py")
+		})
 	}
 }
 
 // runPython runs Python in the package's folder, with control of c. A shell splits args.
-func (c *cluster) runPython(python, args string) {
+func (c *cluster) runPython(python, args string, env ...string) {
 	c.t.Helper()
 	cmd := exec.Command("sh", "-c", `exec "$0" `+args, python)
 	cmd.Dir = pythonDir
 	cmd.Env = append(c.pythonEnv(), pythonPath(c.t), "E2E_CLUSTER="+c.serveControl())
+	cmd.Env = append(cmd.Env, env...)
 	if c.tls != nil {
 		cmd.Env = append(cmd.Env, "AWS_CA_BUNDLE="+c.tls.File)
 	}
