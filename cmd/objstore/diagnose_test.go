@@ -29,6 +29,25 @@ func TestDiagnoseRefusesABadFileBeforeItCollects(t *testing.T) {
 	}
 }
 
+func TestTheRDMACheckRefusesBadFlagsAndNeverPassesWithoutANode(t *testing.T) {
+	endpoint, _ := adminServer(t, nil)
+	for flags, want := range map[string]string{
+		"--adapter mlx5_0":               "needs --rdma-check",
+		"--rdma-check --check-size 4KiB": "256KiB",
+		"--rdma-check --check-gets 0":    "check-gets",
+		"--rdma-check --transport ud":    "transport",
+	} {
+		args := append([]string{"admin", "diagnose", t.TempDir(), "--endpoint", endpoint}, strings.Fields(flags)...)
+		if code, _, errs := run(t, nil, args...); code != exitUsage || !strings.Contains(errs, want) {
+			t.Errorf("%s: status %d: %s", flags, code, errs)
+		}
+	}
+	code, out, errs := run(t, nil, "admin", "diagnose", t.TempDir(), "--endpoint", endpoint, "--rdma-check")
+	if code != exitOnlyLocal || !strings.Contains(out, "0 passed, 0 failed, 1 could not run") {
+		t.Errorf("status %d: %s%s", code, out, errs)
+	}
+}
+
 func TestDiagnoseDescribesThisMachineWithoutCredentialsOrValidSettings(t *testing.T) {
 	endpoint, _ := adminServer(t, nil)
 	dir := t.TempDir()

@@ -8,5 +8,6 @@
 //	client_test.go  clients: of package client, foreign ones that sign their own requests, and one that is killed
 //	move_test.go    bodies of all sizes, ranges, parts
 //	token_test.go   tokens of others, and what a client forgets to do
+//	check_test.go   objstore admin diagnose --rdma-check
 //	fault_test.go   processes killed and stopped in the middle, ports that go down, connections left idle
 package s3client

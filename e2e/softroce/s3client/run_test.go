@@ -39,6 +39,7 @@ func TestS3OverConnections(t *testing.T) {
 		{"a connection nobody uses is ended", true, old.check},
 		{"a port that goes down ends connections", true, n.portDown},
 		{"a node killed in the middle of a GET is an error", true, n.nodeKilled},
+		{"the hardware check passes", false, n.rdmaCheck},
 	} {
 		t.Run(s.name, func(t *testing.T) {
 			if s.two {

@@ -60,6 +60,10 @@ func firmwareCases(k link) []firmwareCase {
 	if k.ethernet() {
 		network = firmwareCase{"wrong RoCE version", write, silent, false, k.otherVersion}
 	}
+	read := firmwareCase{"READ with unequal MTUs", verbs.OpRead, invalid, true, lowerMTU}
+	if k.Info.Soft {
+		read.spoil = func(*responder) error { return skipf("Soft-RoCE never completes such a READ") }
+	}
 	return []firmwareCase{
 		identity,
 		network,
@@ -67,7 +71,7 @@ func firmwareCases(k link) []firmwareCase {
 		{"no access right", write, invalid, false, set(func(r *responder) { r.Access &^= verbs.AccessRemoteWrite })},
 		{"stale key", write, verbs.StatusRemoteAccess, false, set(func(r *responder) { r.staleKey = true })},
 		unequal,
-		{"READ with unequal MTUs", verbs.OpRead, invalid, true, lowerMTU},
+		read,
 	}
 }
 

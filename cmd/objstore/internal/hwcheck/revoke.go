@@ -28,8 +28,9 @@ func (c *check) checkRevocation(ctx context.Context, k link) {
 		if err != nil {
 			return "", err
 		}
-		for range revokeAttempts {
+		for attempt := range revokeAttempts {
 			if saw, err = c.revokeDuringGet(ctx, t, r); !errors.Is(err, errMissed) {
+				saw = fmt.Sprintf("in attempt %d, %s", attempt+1, saw)
 				break
 			}
 		}
