@@ -242,7 +242,7 @@ func TestOneNodesRefusalDoesNotHoldForTheOthers(t *testing.T) {
 }
 
 func TestAProbesErrorIsReturnedButNotRemembered(t *testing.T) {
-	for _, failure := range []http.HandlerFunc{refuse(403, "AccessDenied"), hangUp} {
+	for _, failure := range []http.HandlerFunc{refuse(403, "SignatureDoesNotMatch"), hangUp} {
 		n := newProbingNode().on("probe", failure)
 		c := probingClient(t, Config{}, n)
 		if err := runOperation(t, c, "put"); err == nil {
@@ -261,6 +261,67 @@ func TestAProbeIsRepeatedAfterSlowDown(t *testing.T) {
 		refuse(503, "SlowDown")(w, r)
 	})
 	expectReads(t, probingClient(t, Config{Device: "mlx5_3"}, n), "rdma")
+}
+
+func TestAProbeThatEndsInTheQueueOfABusyNodeIsADecline(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	n := newProbingNode()
+	n.on("probe", func(w http.ResponseWriter, r *http.Request) {
+		n.on("probe", func(w http.ResponseWriter, r *http.Request) {
+			cancel()
+			hang(w, r)
+		})
+		refuse(503, "SlowDown")(w, r)
+	})
+	c := probingClient(t, Config{Device: "mlx5_3"}, n)
+	at := c.nodes.all()[0]
+	if _, err := c.probe(ctx, at, at.links[0]); declineIn(err) == nil {
+		t.Errorf("%v, expected a decline", err)
+	}
+}
+
+func TestABusyNodeIsNotAskedAgainForAPortThatIsNotNeeded(t *testing.T) {
+	n := newProbingNode().on("probe "+slowPort, declineProbe("no_answer"))
+	c := probingClient(t, Config{Adapters: twoRails}, n)
+	expectReads(t, c, "rdma")
+	n.on("probe "+slowPort, refuse(503, "SlowDown"))
+	makeRetestsDue(c)
+	expectReads(t, c, "rdma")
+	n.expect(t, "probe "+slowPort, 2)
+}
+
+func TestAPolicyThatForbidsProbesLeavesTheVerdictToTheTransfer(t *testing.T) {
+	n := newProbingNode().on("probe", refuse(403, "AccessDenied"))
+	c := probingClient(t, Config{Device: "mlx5_3"}, n)
+	expectReads(t, c, "rdma rdma")
+	n.expect(t, "probe", 1)
+	n.on("transfer", refuse(403, "AccessDenied"))
+	if err := runOperation(t, c, "get"); err == nil {
+		t.Error("a forbidden read succeeded")
+	}
+}
+
+func TestRefusedAddressesOfOffRoutePortsFailNoRequest(t *testing.T) {
+	n := newProbingNode().on("probe", func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusForbidden)
+		fmt.Fprint(w, "<Error><Code>AccessDenied</Code><Reason>address</Reason></Error>")
+	})
+	c := skipDiscovery(probingClient(t, Config{Adapters: twoRails}, n))
+	for _, rail := range c.nodes.rails {
+		rail.onRoute = false
+	}
+	expectReads(t, c, "address address address")
+	n.expect(t, "probe", 2)
+	if got := strings.Count(fmt.Sprint(c.NoRDMA()), "AccessDenied"); got != 2 {
+		t.Errorf("%v, expected the refusal of each port", c.NoRDMA())
+	}
+	n.on("probe", succeed)
+	makeRetestsDue(c)
+	testwait.Until(t, "a transfer", func() bool {
+		must(t, runOperation(t, c, "get"))
+		return n.count("transfer") > 0
+	})
 }
 
 func TestOnlyAProbeEndsASuspension(t *testing.T) {

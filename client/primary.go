@@ -61,11 +61,12 @@ func (s *nodeSet) primaryLink(n *node) *link {
 	return n.plain
 }
 
-// railsInUse is the number of rails that transfers are spread over, and at least 1.
-func (s *nodeSet) railsInUse() int {
+// piecesInFlight is how many pieces of one object move at once. Without a proven rail they go over
+// HTTP or to nodes without probes, and most of the assumed rails may be useless.
+func (s *nodeSet) piecesInFlight() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return cmp.Or(s.provenLocked(), s.initialRails)
+	return cmp.Or(piecesPerRail*s.provenLocked(), max(piecesPerRail, piecesPerAssumedRail*s.initialRails))
 }
 
 // discover is the first use for calls that send no transfer but must choose a rail. It waits until

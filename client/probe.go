@@ -20,7 +20,7 @@ import (
 const probeRetries = 4
 
 // errNoProbes means that a probe was answered by a server that does not know probes, such as a node
-// that has been rolled back.
+// that has been rolled back, or that a policy forbids the probe.
 var errNoProbes = errors.New("the node does not support port probes")
 
 // probe asks a node to reach a link's port with an empty transfer (docs/formats/port-probe.md). It
@@ -31,9 +31,15 @@ func (c *Client) probe(ctx context.Context, n *node, k *link) (class *rdma.PathO
 		class, err = c.probeBestTransport(ctx, q)
 		return err
 	}
+	var busy error
 	_ = retrySlowDown(ctx, probeRetries, func() *Error { // after a timeout, err has the last answer
 		err = c.withCredentials(ctx, call{node: n, link: k}, once)
-		if slowDown := slowDownIn(err); worthRetrying(slowDown) {
+		if err != nil && busy != nil && ctx.Err() != nil { // the node is overloaded, not dead
+			err = busy
+			return nil
+		}
+		if slowDown := slowDownIn(err); worthRetrying(slowDown) && c.nodes.needs(k.rail) {
+			busy = err
 			return slowDown
 		}
 		return nil
@@ -45,12 +51,23 @@ func (c *Client) probe(ctx context.Context, n *node, k *link) (class *rdma.PathO
 		return nil, &railDecline{reason: cmp.Or(e.Reason, e.Code, noReason), cause: fmt.Errorf("%s answered %w", n.target, e)}
 	case declined:
 		return nil, &railDecline{reason: noReason, cause: err}
+	case reasonOf(err) == reasonAddress && len(c.nodes.rails) > 1 && !k.rail.onRoute:
+		k.redial() // probably a compute port, whose refusal must not fail a request
+		return nil, &railDecline{reason: reasonAddress, cause: fmt.Errorf("%s answered %w", n.target, e)}
 	case reasonOf(err) == reasonAddress || classify(call{}, err) == faultSilent:
 		k.redial()
 	case err == nil && k.dialer.leftSourceToKernel():
 		k.rail.frontEnd.Store(true)
 	}
 	return class, err
+}
+
+// needs reports whether a rail is in use, or no other is. When many clients start together, probes
+// of their other ports would only lengthen the node's queue.
+func (s *nodeSet) needs(rail *adapter) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return rail.proven || s.provenLocked() == 0
 }
 
 // reasonOf returns the reason in a node's error, or "".
@@ -127,9 +144,19 @@ func (c *Client) sendProbe(ctx context.Context, q call, body string) (*rdma.Path
 		q.node.limits.noProbes.set()
 		return nil, errNoProbes
 	case r.StatusCode != http.StatusOK:
-		return nil, failure(r)
+		return nil, unlessForbidden(q.node, failure(r))
 	case r.Header.Get(trafficClassHeader) == "":
 		return nil, nil
 	}
 	return new(rdma.ParsePathOptions(r.Header)), nil
+}
+
+// unlessForbidden leaves the verdict to the transfers if a policy forbids probes. A probe names no
+// object, so that can happen although the policy allows RDMA for some objects.
+func unlessForbidden(n *node, err error) error {
+	if e, ok := errors.AsType[*Error](err); ok && e.Code == "AccessDenied" && e.Reason == "" {
+		n.limits.noProbes.set()
+		return errNoProbes
+	}
+	return err
 }

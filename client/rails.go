@@ -60,11 +60,11 @@ func (d *railDecline) Error() string {
 // unregistered reports whether the buffer could not be registered with the rail.
 func (d *railDecline) unregistered() bool { return d.reason == "" && d.cause != nil }
 
-// unanswered reports whether a probe waited for the port in vain. Other declines come at once, and
-// may hold for only one node.
+// unanswered reports whether a probe has not reached the port. Other declines may hold for only one
+// node.
 func (d *railDecline) unanswered() bool {
 	switch d.reason {
-	case "no_answer", "other_host", "unreachable":
+	case "no_answer", "other_host", "unreachable", reasonAddress:
 		return true
 	}
 	return worthRetrying(slowDownIn(d.cause))

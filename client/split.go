@@ -13,12 +13,13 @@ import (
 )
 
 const (
-	piecesPerRail   = 16        // in flight, so that a port stays busy while nodes look up, hash and sync
-	md5PartsPerRail = 4         // see partBytes
-	minPiece        = 8 << 20   // at 8+4, its shards just reach the default of OBJ_RDMA_MIN_SIZE
-	maxPiece        = 256 << 20 // unless that would make more than maxParts
-	maxParts        = 10_000
-	maxRestarts     = 2 // of a Download whose object is replaced
+	piecesPerRail        = 16        // in flight, so that a port stays busy while nodes look up, hash and sync
+	piecesPerAssumedRail = 4         // in flight, while no rail has answered a probe
+	md5PartsPerRail      = 4         // see partBytes
+	minPiece             = 8 << 20   // at 8+4, its shards just reach the default of OBJ_RDMA_MIN_SIZE
+	maxPiece             = 256 << 20 // unless that would make more than maxParts
+	maxParts             = 10_000
+	maxRestarts          = 2 // of a Download whose object is replaced
 )
 
 // Download reads a whole object to the start of b, as concurrent ranges over all rails and nodes. The
@@ -140,7 +141,7 @@ func (c *Client) inPieces(ctx context.Context, b *Buffer, n, size int, transfer 
 		total.RDMA, total.Declined = total.RDMA && res.RDMA, cmp.Or(total.Declined, res.Declined)
 		return failed == nil
 	}
-	for range piecesPerRail * c.nodes.railsInUse() {
+	for range c.nodes.piecesInFlight() {
 		workers.Go(func() {
 			for i := int(next.Add(1) - 1); i*size < n; i = int(next.Add(1) - 1) {
 				piece := &Buffer{region: b.region, start: b.start + i*size, n: min(size, n-i*size), isSlice: true, shared: shared}
