@@ -38,6 +38,7 @@ type peerHandles struct {
 	next   int
 	born   time.Time
 	making bool
+	inUse  bool // a transfer has asked for them, not only port probes
 	err    error
 	until  time.Time     // of the refusal
 	ready  chan struct{} // closed when the first attempt has ended
@@ -114,6 +115,7 @@ func (h *handles) look(p Peer, hasWorker bool) (*handle, <-chan struct{}, error)
 		s = &peerHandles{born: now, ready: make(chan struct{})}
 		h.mu.peers[w] = s
 	}
+	s.inUse = s.inUse || !p.portProbe
 	if s.err != nil {
 		return nil, nil, s.err
 	}
@@ -216,10 +218,12 @@ func (h *handles) dropLocked(w way) {
 	}
 }
 
-// evictLocked makes room by dropping what has outlived its time.
+// evictLocked makes room by dropping what has outlived its time, and what only port probes have
+// used. The compute ports of a few hundred hosts would otherwise leave no room for transfers.
 func (h *handles) evictLocked(now time.Time) bool {
 	for w, s := range h.mu.peers {
-		if !s.making && (now.Sub(s.born) > handleLife || s.err != nil && now.After(s.until)) {
+		expired := now.Sub(s.born) > handleLife || (s.err != nil && now.After(s.until))
+		if !s.making && (expired || !s.inUse) {
 			h.dropLocked(w)
 		}
 	}

@@ -18,8 +18,10 @@ const (
 	// probeParts says that port probes may hold one such part of a port's initiators.
 	probeParts = 4
 	// probeSlice is how long a probe keeps its initiator while others wait. A working port answers
-	// within microseconds.
-	probeSlice = 25 * time.Millisecond
+	// within microseconds. With 64 initiators, a port gets through about 2,000 silent probes a second.
+	probeSlice = 5 * time.Millisecond
+	// maxCountedSlice allows for the late timers of a busy node.
+	maxCountedSlice = 25 * time.Millisecond
 	// probeResolvers is handleWorkers for probes, whose addresses often cannot be resolved.
 	probeResolvers = 64
 )
@@ -141,15 +143,17 @@ func (p portProbe) exchange(o *Order, in *initiator) error {
 	return err
 }
 
-// await waits for the probe's one completion. It counts slices instead of watching the clock, so
-// that a pause of this process is not taken for silence.
+// await waits for the probe's one completion. A slice counts for at most maxCountedSlice, so that
+// a pause of this process is not taken for silence.
 func (p portProbe) await(o *Order, in *initiator) error {
 	var done [1]verbs.Completion
-	for range portprobe.Patience / probeSlice {
+	for waited := time.Duration(0); waited < portprobe.Patience; {
+		began := time.Now()
 		slice, cancel := context.WithTimeout(o.ctx, probeSlice)
 		n, err := in.cq.Wait(slice, done[:])
 		expired := slice.Err() != nil
 		cancel()
+		waited += min(time.Since(began), maxCountedSlice)
 		switch {
 		case n > 0:
 			return done[0].Err()

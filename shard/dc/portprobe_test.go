@@ -119,3 +119,25 @@ func TestProbesThatCannotBeResolvedDelayNoTransfer(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestTheHandlesOfProbedPortsGiveWayToATransfer(t *testing.T) {
+	f := openFabric(t, Config{})
+	h := must(f.ports.Ports[0].Current())(t).handles
+	m := clientMemory(t, "mlx5_1", 4096, everything)
+	for _, probes := range []bool{true, false} {
+		h.forget()
+		for i := range maxPeers {
+			peer := silentPeer(m, 0)
+			peer.GID[14], peer.GID[15] = byte(1+i>>8), byte(i)
+			peer.portProbe = probes
+			h.release(must(h.acquire(t.Context(), peer))(t))
+		}
+		got, err := h.acquire(t.Context(), m.peer)
+		if err == nil {
+			h.release(got)
+		}
+		if (probes && err != nil) || (!probes && !errors.Is(err, ErrBusy)) {
+			t.Errorf("with a table full of probed ports: %t, a transfer got %v", probes, err)
+		}
+	}
+}

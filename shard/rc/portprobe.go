@@ -16,7 +16,9 @@ func (c *Conn) Probe(ctx context.Context, w dc.Window) error {
 		return err
 	}
 	defer c.f.ports.Leave()
-	if err := c.claim(); err != nil {
+	if err := c.claim(); errors.Is(err, ErrGone) {
+		return ErrGone // why it ended earlier is not this probe's result
+	} else if err != nil {
 		return err
 	}
 	defer c.release()

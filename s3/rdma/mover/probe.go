@@ -8,6 +8,7 @@ import (
 	"objstore/internal/edge/portprobe"
 	"objstore/s3/rdma"
 	"objstore/shard/dc"
+	shardrc "objstore/shard/rc"
 )
 
 const reasonOtherHost = "other_host"
@@ -70,6 +71,8 @@ func probeRefusal(err error) error {
 	cause := causeOf(err)
 	if errors.Is(err, portprobe.ErrNoAnswer) {
 		cause = CauseNoAnswer
+	} else if cause != CauseNoAnswer && errors.Is(err, shardrc.ErrGone) {
+		return refusal(ReasonConnection, err)
 	} else if reason := connectionReason(err); reason != ReasonLate { // which is its default
 		return refusal(reason, err)
 	}
