@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from contextlib import closing
 from dataclasses import dataclass, replace
 from http import HTTPStatus
@@ -21,6 +22,7 @@ from .errors import ProtocolError, RDMAUnavailableError
 PROBE = Request("POST", "/-/rdma/probe")
 
 _NONCE_BYTES = 16
+_HIDDEN_PROBES_SECONDS = 60
 _REPLY = "x-amz-rdma-reply"
 _CLOSING_READ = "x-amz-rdma-closing-read"
 _PLACEMENT = "x-objstore-direct-placement"
@@ -37,6 +39,10 @@ class RefusedError(Exception):
     def __init__(self, refusal: Refusal) -> None:
         super().__init__(str(refusal))
         self.refusal = refusal
+
+
+class NoProbesError(Exception):
+    """A probe was not carried out, and says nothing about the port."""
 
 
 class DeclinedError(RDMAUnavailableError):
@@ -166,9 +172,13 @@ class Attempt:
         response = self.channel.send(self.signer, replace(PROBE, body=body.encode()), {})
         refusal, features = response.read_refusal(), self.channel.features
         from_node = _REPLY in response.headers or (features is not None and features.has_probes)
-        if not from_node and not refusal.is_transient:
-            self.node.hides_probes = not knows_tokens(response)  # or else it was rolled back
-        elif not response.ok:
+        # A probe names no object, so a policy may forbid it and still allow some transfers.
+        forbidden = refusal.code == "AccessDenied" and not refusal.reason
+        if forbidden or not (from_node or refusal.is_transient):
+            if forbidden or not knows_tokens(response):  # or else it was rolled back
+                self.node.hides_probes_until = time.monotonic() + _HIDDEN_PROBES_SECONDS
+            raise NoProbesError
+        if not response.ok:
             raise _classify(response, refusal)
         return response
 

@@ -18,6 +18,7 @@ from ._verbs import Rail
 _MAX_IDLE = 256  # a quarter of the usual limit on open files
 _CONNECT_SECONDS = 5
 _BOUND_CONNECT_SECONDS = 2  # long enough for one lost SYN
+_FIRST_BOUND_CONNECT_SECONDS = 0.25  # behind a front-end network, each new process waits this long
 _MIN_BOUND_CONNECT_SECONDS = 0.02
 _REBIND_SECONDS = 300
 
@@ -76,6 +77,8 @@ class ChannelPool:
             return connect(None, _CONNECT_SECONDS)
         seconds: float = _BOUND_CONNECT_SECONDS
         if rail not in self._bound:  # leave time to find out that only the other address works
+            if rail not in self._next_rebind:  # no node has asked for the rail's address yet
+                seconds = _FIRST_BOUND_CONNECT_SECONDS
             seconds = min(seconds, max(deadline.remaining() / 2, _MIN_BOUND_CONNECT_SECONDS))
         try:
             sock = connect(rail.address, seconds)

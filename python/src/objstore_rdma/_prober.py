@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from botocore.credentials import ReadOnlyCredentials
 
-from ._attempt import PROBE, Attempt, DeclinedError, DeniedError, RefusedError
+from ._attempt import PROBE, Attempt, DeclinedError, DeniedError, NoProbesError, RefusedError
 from ._backoff import jittered
 from ._config import Config
 from ._credentials import SigningKeys
@@ -104,10 +104,12 @@ class Prober:
             try:
                 attempt.check_node(must_be_objstore=config.verify_store)
                 self._exchange(attempt, route, rail)
+            except NoProbesError:
+                return "skipped"
             except BaseException:
                 channel.close()  # a useless port keeps no connection
                 raise
-        return "answered" if channel.features and channel.features.has_probes else "skipped"
+        return "answered"
 
     def _exchange(self, attempt: Attempt, route: Route, rail: Rail) -> None:
         if route.uses_dc():

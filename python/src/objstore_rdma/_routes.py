@@ -41,11 +41,12 @@ class Node:
     routes: dict[Rail | None, Route] = field(default_factory=dict)
     reports_writes: bool = True  # its responses say whether all writes have ended
     features: Features | None = None  # from a recent response
-    hides_probes: bool = False  # it lists them, but a proxy answers in its place
+    hides_probes_until: float = 0  # it lists them, but a proxy or a policy keeps them away
 
     @property
     def has_probes(self) -> bool:
-        return self.features is not None and self.features.has_probes and not self.hides_probes
+        listed = self.features is not None and self.features.has_probes
+        return listed and self.hides_probes_until <= time.monotonic()
 
     def route(self, rail: Rail | None) -> Route:
         return self.routes.get(rail) or self.routes.setdefault(rail, Route(self, rail))

@@ -1,6 +1,7 @@
 """Port probes that fail, hang or disagree. tests/ports has hosts with compute ports."""
 
 import gc
+import json
 import multiprocessing
 import os
 import socket
@@ -19,6 +20,7 @@ from objstore_rdma import (
     S3Error,
     Stats,
     UnavailableError,
+    _attempt,
     _prober,
     _rails,
     deadline,
@@ -78,6 +80,24 @@ def test_a_proxy_that_blocks_probes_does_not_prevent_rdma(cluster, read):
         read(client)
         read(client)
     assert client.stats() == Stats(dc_bytes=2 * len(DATA))
+
+
+def test_probes_resume_after_a_proxy_has_blocked_one(cluster, read, monkeypatch):
+    answers = [Answer(404, {}, b"<html/>")]
+    monkeypatch.setattr(_attempt, "_HIDDEN_PROBES_SECONDS", 0)
+    with probed_by(cluster, lambda call: answers.pop() if answers else call.forward()) as client:
+        read(client)
+        assert client._local.transport._router.nodes[0].has_probes
+
+
+def test_a_policy_may_allow_rdma_only_for_some_objects(cluster, bucket, read, tmp_path):
+    outside = {"Effect": "Deny", "Action": "*", "NotResource": f"arn:aws:s3:::{bucket}/*"}
+    policy = tmp_path / "policy.json"
+    policy.write_text(json.dumps({"Version": "2012-10-17", "Statement": [outside]}))
+    cluster.admin("policy", "put", bucket, str(policy))
+    with cluster.as_new_user("--bucket", bucket, "--policy", bucket), Client() as client:
+        read(client)
+    assert client.stats() == Stats(dc_bytes=len(DATA))
 
 
 def test_wrong_keys_and_dead_nodes_are_no_fallback(read):

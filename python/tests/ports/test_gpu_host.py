@@ -98,7 +98,8 @@ def test_a_changed_lid_gid_index_or_mtu_costs_one_retry(bucket, run):
     [
         ({}, {}, (106, 3)),
         ({"OBJSTORE_TRAFFIC_CLASS": "0", "OBJSTORE_SERVICE_LEVEL": "5"}, {}, (0, 5)),
-        ({"OBJSTORE_TRAFFIC_CLASS": "0"}, {"traffic_class": 98}, (98, 3)),
+        ({"OBJSTORE_TRAFFIC_CLASS": "0"}, {"traffic_class": 98}, (98, 4)),
+        ({}, {"traffic_class": 106}, (106, 3)),
     ],
 )
 def test_a_setting_precedes_the_nodes_class_which_precedes_the_hosts(

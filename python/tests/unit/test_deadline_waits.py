@@ -127,13 +127,27 @@ def test_a_silent_source_address_leaves_time_for_the_default_one(monkeypatch):
     monkeypatch.setattr(
         socket, "create_connection", connect := Mock(side_effect=[TimeoutError, Mock()])
     )
-    monkeypatch.setattr(_pool, "_BOUND_CONNECT_SECONDS", DAY)
+    monkeypatch.setattr(_pool, "_FIRST_BOUND_CONNECT_SECONDS", DAY)
     (node,) = _routes.resolve(parse_endpoints("http://127.0.0.1:1"))
     with deadline(1000):
         _pool.ChannelPool(None, DAY)._dial(node.route(Mock(address="127.0.0.2")), current.get())
     bound, default = connect.call_args_list
     assert bound.args[1] <= 500
     assert default.args[2] is None
+
+
+def test_a_silent_source_address_gets_more_time_only_after_a_node_asks_for_it(monkeypatch):
+    monkeypatch.setattr(
+        socket, "create_connection", connect := Mock(side_effect=[TimeoutError, Mock(), Mock()])
+    )
+    (node,) = _routes.resolve(parse_endpoints("http://127.0.0.1:1"))
+    pool, route = _pool.ChannelPool(None, DAY), node.route(Mock(address="127.0.0.2"))
+    pool._dial(route, current.get())
+    pool.bind_again(route)
+    pool._dial(route, current.get())
+    first, _, again = connect.call_args_list
+    assert first.args[1] < 1 < again.args[1]  # TCP repeats a SYN after a second
+    assert again.args[2] == first.args[2]
 
 
 def test_an_inner_block_only_shortens_and_a_forked_child_has_no_deadline(serve):

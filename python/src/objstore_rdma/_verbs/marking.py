@@ -43,4 +43,7 @@ class Markings(NamedTuple):
 
     @property
     def chosen(self) -> Marking:
+        if self.setting.traffic_class not in (None, self.node.traffic_class):
+            # For another class than the node's, the host knows the priority better.
+            return self.setting.otherwise(self.host).otherwise(self.node)
         return self.setting.otherwise(self.node).otherwise(self.host)
