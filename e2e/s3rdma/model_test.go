@@ -24,10 +24,11 @@ var (
 )
 
 const (
-	modelPort      = "/rate=400/limit=400000/delay=2"
-	modelPortBytes = 50e9 // per second and direction
-	modelStep      = 10 * time.Microsecond
-	modelHTTPDelay = 100 * time.Microsecond // stands for the HTTP round trip of a request
+	modelPort       = "/rate=400/limit=400000/delay=2"
+	modelPortBytes  = 50e9 // per second and direction
+	modelWriteBytes = 36e9 // per second, by all drives of a node (testdata/modeltime of the device)
+	modelStep       = 10 * time.Microsecond
+	modelHTTPDelay  = 100 * time.Microsecond // stands for the HTTP round trip of a request
 
 	modelHeader = "A model of 400 Gb/s ports on the emulated device. These are not measured RDMA speeds.\n\n" +
 		"| Row | Share of the port rate | Bound | Share of the bound | With start and end | Fabric bytes per byte " +
@@ -39,15 +40,34 @@ type modelOp struct {
 	name           string
 	put, encrypted bool
 	transport      client.Transport
+	oneEndpoint    bool // all requests go to the first node
+	memory         modelMemory
 }
+
+// modelMemory says when a GET's memory is registered.
+type modelMemory int
+
+const (
+	keptBuffer   modelMemory = iota // once, before the row
+	reusedMemory                    // for each request, as the Python package does by default
+	newMemory                       // the same, and its pages have never been touched
+)
 
 // modelOps has the PUTs first, because the GETs can then read their objects.
 var modelOps = []modelOp{
-	{"put", true, false, client.TransportDC},
-	{"put-encrypted", true, true, client.TransportDC},
-	{"get", false, false, client.TransportDC},
-	{"get-encrypted", false, true, client.TransportDC},
-	{"get-rc", false, false, client.TransportRC},
+	{name: "put", put: true, transport: client.TransportDC},
+	{name: "put-encrypted", put: true, encrypted: true, transport: client.TransportDC},
+	{name: "get", transport: client.TransportDC},
+	{name: "get-encrypted", encrypted: true, transport: client.TransportDC},
+	{name: "get-rc", transport: client.TransportRC},
+}
+
+// modelClientOps are further ways in which one client uses a healthy cluster.
+var modelClientOps = []modelOp{
+	{name: "put-one-endpoint", put: true, transport: client.TransportDC, oneEndpoint: true},
+	{name: "get-one-endpoint", transport: client.TransportDC, oneEndpoint: true},
+	{name: "get-reused-memory", transport: client.TransportDC, memory: reusedMemory},
+	{name: "get-new-memory", transport: client.TransportDC, memory: newMemory},
 }
 
 // modelRow is one row of the table.
@@ -85,10 +105,12 @@ func (r modelRow) portRate() float64 {
 func (r modelRow) bound() float64 {
 	k, live := float64(costDataShards[r.nodes]), float64(r.live())
 	switch {
+	case r.oneEndpoint && r.put: // the gateway sends a shard to every other node
+		return k / (live - 1)
 	case r.oneClient:
 		return 1
 	case r.put:
-		return 1 / (1 + (live-1)/k)
+		return min(1/(1+(live-1)/k), modelWriteBytes/modelPortBytes*k/live)
 	case !r.placed():
 		return 1 / (2 - 1/live)
 	}
@@ -106,11 +128,16 @@ func modelRowsOf(nodes int) (rows []modelRow) {
 				rows = append(rows, modelRow{op, nodes, dead, true})
 			}
 		}
+		if dead == 0 {
+			for _, op := range modelClientOps {
+				rows = append(rows, modelRow{op, nodes, dead, true})
+			}
+		}
 	}
 	return rows
 }
 
-// TestRateModel measures which share of the ports' rate the design reaches when CPU time is free.
+// TestRateModel measures which share of the ports' rate the design reaches when cores are plentiful.
 // It does not judge the figures. It fails if a request fails or its bytes bypass the ports.
 func TestRateModel(t *testing.T) {
 	if *modelOut == "" {

@@ -2,6 +2,7 @@ package s3rdma
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"net/netip"
 	"os/exec"
@@ -11,6 +12,7 @@ import (
 	"testing"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
 
 	"objstore/client"
 	"objstore/internal/test/benchprobe"
@@ -89,6 +91,7 @@ func (c *modelCluster) load(rows ...modelRow) {
 		}
 		var g errgroup.Group
 		row.put, row.dead = true, 0
+		row.memory = keptBuffer
 		const streams = 4
 		for i := range streams {
 			s := c.stream(row, i)
@@ -133,6 +136,9 @@ func (c *modelCluster) stream(row modelRow, i int) *modelStream {
 	if row.oneClient {
 		port = 0
 	}
+	if row.oneEndpoint {
+		s.gateway = 0
+	}
 	s.client = c.client(s.gateway, func(cfg *client.Config) {
 		cfg.Device, cfg.Address = modelClientPort(port)
 		cfg.Transport, cfg.FastETag = row.transport, true
@@ -169,12 +175,29 @@ func (s *modelStream) request() error {
 	if s.row.put {
 		res, err = s.client.Put(s.c.t.Context(), "bucket", key, s.buffer, len(s.c.body))
 	} else {
-		res, err = s.client.Get(s.c.t.Context(), "bucket", key, s.buffer, 0, 0)
+		res, err = s.get(key)
 	}
 	if err == nil && (!res.RDMA || res.Bytes != int64(len(s.c.body))) {
 		err = fmt.Errorf("%s did not move by RDMA: %+v", key, res)
 	}
 	return err
+}
+
+func (s *modelStream) get(key string) (client.Result, error) {
+	if s.row.memory == keptBuffer {
+		return s.client.Get(s.c.t.Context(), "bucket", key, s.buffer, 0, 0)
+	}
+	if s.row.memory == newMemory {
+		if err := unix.Madvise(s.buffer.Bytes(), unix.MADV_DONTNEED); err != nil {
+			return client.Result{}, err
+		}
+	}
+	buffer, err := s.client.Register(s.buffer.Bytes())
+	if err != nil {
+		return client.Result{}, err
+	}
+	res, err := s.client.Get(s.c.t.Context(), "bucket", key, buffer, 0, 0)
+	return res, errors.Join(err, buffer.Close())
 }
 
 // holdsBody reports whether the stream's GETs have left the right bytes.

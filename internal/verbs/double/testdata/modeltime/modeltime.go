@@ -16,14 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The delays are assumptions, not measurements.
-const (
-	Message = 30 * time.Microsecond  // a TCP message between nodes, one way
-	Drive   = 100 * time.Microsecond // a read, write or sync of a shard
-
-	cipherBytesPerNanosecond = 5                     // AES-GCM on one core
-	step                     = 10 * time.Microsecond // modelStep in e2e/s3rdma
-)
+const step = 10 * time.Microsecond // modelStep in e2e/s3rdma
 
 // The runtime reads every time through this pointer, so replacing it misses no timer or deadline.
 //
@@ -67,9 +60,6 @@ func stepped() bool {
 	result, _, _ := purego.SyscallN(steppedFunc)
 	return int32(result) != 0
 }
-
-// Cipher waits for as long as one core needs to encrypt or decrypt that many bytes.
-func Cipher(bytes int) { Delay(time.Duration(bytes / cipherBytesPerNanosecond)) }
 
 // Delay waits for d if the clock is stepped. It rounds to whole steps at random, so that the mean
 // is d. Go's own timers would not do, because the runtime polls them only once a millisecond.
