@@ -23,6 +23,7 @@ from .errors import NotFoundError, PreconditionError, ProtocolError, S3Error
 
 T = TypeVar("T")
 
+_MAX_UNCHECKED_BYTES = 4 << 20  # up to this size, a copy is cheaper than a HEAD request
 NO_BATCHES_SECONDS = 60
 
 
@@ -76,7 +77,8 @@ class Download:
             return b""
 
         def receive(response: Response) -> bytes:
-            data = bytearray(self._check_range(response, offset, length))
+            _, count = self._check_range(response, offset, length)
+            data = bytearray(count)
             response.read_into(Memory.of(data, writable=True))
             return bytes(data)
 
@@ -97,11 +99,34 @@ class Download:
         """Fill every range. With whole, they must end where the object does."""
         config = self._transport.config
         self._job = Job(config.threads, sum(memory.size for _, memory in ranges), progress)
-        end = max((offset + memory.size for offset, memory in ranges), default=0)
         registered = any(self._transport.registry.slices(memory) for _, memory in ranges)
+        if len(ranges) == 1 and not registered and self._read_without_head(*ranges[0], whole=whole):
+            return self.head()
         grouping = WIDE if has_batches(self._transport) and not registered else NARROW
         plan = plan_reads(ranges, config.part_size, grouping)
-        # The size is checked first, so that a wrong key does not destroy the buffer's contents.
+        end = max((offset + memory.size for offset, memory in ranges), default=0)
+        self._check_size(end, whole=whole)
+        self._job.run([partial(self.read_group, group) for group in plan])
+        return self.head()
+
+    def _read_without_head(self, offset: int, memory: Memory, *, whole: bool) -> bool:
+        """Report whether one request into scratch memory has given both the size and the bytes."""
+        if self._version or memory.on_gpu or not 0 < memory.size <= _MAX_UNCHECKED_BYTES:
+            return False
+        with self._transport.staging.lend(memory, memory.size) as scratch:
+            try:
+                self._version = self._get_in_place(offset, scratch, None)
+            except S3Error as error:
+                if error.status == HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE:
+                    return False
+                raise
+            self._check_size(offset + memory.size, whole=whole)
+            memory.copy_from(scratch)
+        self._job.advance(memory.size)
+        return True
+
+    def _check_size(self, end: int, *, whole: bool) -> None:
+        """This precedes every write to a buffer, so that a wrong key does not destroy it."""
         size = self.head().size
         if whole and end != size:
             fix = "pass offset=0 to read only its start" if end < size else "pass a slice of it"
@@ -114,8 +139,6 @@ class Download:
                 f"{self._key!r} has {size} bytes, but the offset plus the buffer's size is {end}; "
                 "pass a smaller buffer or offset"
             )
-        self._job.run([partial(self.read_group, group) for group in plan])
-        return self.head()
 
     def read_group(self, group: list[Range], *, read_gaps: bool = False) -> None:
         """Fill the ranges of one request of `plan_reads`. Layout explains `read_gaps`."""
@@ -174,14 +197,15 @@ class Download:
                 self._get_in_place(offset, host, version_id)
                 memory.copy_from(host)
 
-    def _get_in_place(self, offset: int, memory: Memory, version_id: str | None) -> None:
-        def receive(response: Response) -> None:
-            self._check_range(response, offset, memory.size)
+    def _get_in_place(self, offset: int, memory: Memory, version_id: str | None) -> ObjectInfo:
+        def receive(response: Response) -> ObjectInfo:
+            info, count = self._check_range(response, offset, memory.size)
             if response.rdma_bytes is None:
-                response.read_into(memory)
+                response.read_into(memory.slice(0, count))
+            return info
 
         request = replace(self._request(offset, memory.size, version_id), memory=memory)
-        self._transport.transfer(self._job, request, receive)
+        return self._transport.transfer(self._job, request, receive)
 
     def _request(self, offset: int, length: int | None, version_id: str | None) -> Request:
         headers = dict(self._headers)
@@ -214,8 +238,10 @@ class Download:
             length,
         )
 
-    def _check_range(self, response: Response, offset: int, length: int | None) -> int:
-        """Return the length of the response's data, if it is the requested range."""
+    def _check_range(
+        self, response: Response, offset: int, length: int | None
+    ) -> tuple[ObjectInfo, int]:
+        """Return the object and the length of the response's data, if it is the requested range."""
         info, start, count = self._describe(response)
         self._check_version(info.etag, info.size)
         expected = info.size - offset if length is None else min(length, info.size - offset)
@@ -223,7 +249,7 @@ class Download:
             raise ProtocolError(
                 f"{self._key!r}: got {count} bytes at {start}, expected {expected} at {offset}"
             )
-        return count
+        return info, count
 
     def _check_version(self, etag: str, size: int) -> None:
         if self._version is not None and (etag, size) != (self._version.etag, self._version.size):

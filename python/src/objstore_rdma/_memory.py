@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 _HUGE_PAGE = 2 << 20
+_PARALLEL_COPY_BYTES = 512 << 10  # a shorter copy is not worth handing over the GIL
 _MADV_WIPEONFORK = 18  # the mmap module lacks it
 
 # Memory that an adapter may still reach. It is never freed or reused.
@@ -158,7 +159,7 @@ def copy_all(pairs: Sequence[tuple[Memory, Memory]]) -> None:
             before = queue.pop()[2] if (owners, to, start) == previous_end else 0
             queue.append((to - before, start - before, before + size))
             previous_end = (owners, to + size, start + size)
-        elif size < _HUGE_PAGE:
+        elif size < _PARALLEL_COPY_BYTES:
             destination.view[:] = source.view
         else:
             ctypes.memmove(to, start, size)  # releases the GIL

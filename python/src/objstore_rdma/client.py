@@ -217,7 +217,8 @@ class Client:
     ) -> ObjectInfo:
         """Fill the buffer from byte `offset` of an object. Without one, their sizes must be equal.
 
-        `version`, as returned by an earlier call, reads that version and saves a HEAD request.
+        `version`, as returned by an earlier call, reads that version. It saves a HEAD request, or
+        for a small buffer a copy. A wrong size leaves the buffer untouched.
         """
         (memory,) = _memories([buffer], writable=True)
         start = 0 if offset is None else check_integer("offset", offset)

@@ -7,6 +7,7 @@ import os
 import pytest
 
 from objstore_rdma import Client
+from objstore_rdma._verbs import pages
 from objstore_rdma.errors import FallbackWarning
 
 DATA = os.urandom(300_000)
@@ -35,6 +36,15 @@ def test_a_read_only_mapping_is_uploaded_by_rdma(cluster, bucket, tmp_path, pinn
         client.put_from(bucket, "key", mapping)
         assert client.get_bytes(bucket, "key") == DATA
         assert (client.stats().dc_bytes, client.stats().retries) == (len(DATA), 0)
+
+
+def test_a_new_destination_is_advised_to_use_huge_pages(cluster, monkeypatch):
+    advice = []
+    monkeypatch.setattr(pages, "advise", lambda *arguments: advice.append(arguments[1:]))
+    with Client(cluster.endpoints, require_rdma=True) as client:
+        buffer = mmap.mmap(-1, 6 << 20, flags=mmap.MAP_PRIVATE)
+        with client.register(buffer):
+            assert (len(buffer), mmap.MADV_HUGEPAGE) in advice
 
 
 def test_a_destination_that_cannot_be_pinned_is_staged(cluster, bucket):

@@ -148,8 +148,9 @@ def test_a_node_without_dc_gets_rc(cluster, bucket, at_probe):
     [("dc", "hang-up"), ("dc", "proxy error"), ("dc", "interrupt"), ("rc", "hang-up")],
 )
 def test_an_unanswered_request_cannot_write_later(
-    cluster, bucket, transport, ending, registered, interrupt
+    cluster, bucket, transport, ending, registered, interrupt, monkeypatch
 ):
+    monkeypatch.setattr("objstore_rdma._download._MAX_UNCHECKED_BYTES", 0)  # read in place
     held = []
 
     def hold_first(call):

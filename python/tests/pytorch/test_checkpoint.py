@@ -60,6 +60,17 @@ def test_we_and_pytorch_load_our_checkpoint(cluster, bucket, tensors, tmp_path, 
     assert_same(torch.load(tmp_path / "all.pt"), tensors | VALUES)
 
 
+@pytest.mark.parametrize(("transposed", "files"), [(False, 1), (True, 3)])
+def test_copies_of_tensors_end_a_file(client, bucket, monkeypatch, transposed, files):
+    monkeypatch.setattr(writer, "_COPIED_BYTES", 80_000)
+    state = {
+        name: torch.rand(100, 100).T if transposed else torch.rand(100, 100) for name in "abcdef"
+    }
+    dcp.save(state, storage_writer=StorageWriter(f"s3://{bucket}", client))
+    assert sum(info.key.endswith(".distcp") for info in client.list_objects(bucket)) == files
+    assert_same(load(blank(state), f"s3://{bucket}", client), state)
+
+
 def test_we_load_a_checkpoint_of_pytorch(cluster, client, bucket, tensors, tmp_path):
     dcp.save(tensors | VALUES, checkpoint_id=tmp_path)
     upload(cluster, tmp_path, bucket)

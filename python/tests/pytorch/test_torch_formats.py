@@ -222,7 +222,7 @@ def test_conversion_reuses_bounded_scratch_memory(monkeypatch):
     client.load((StoredTensor.contiguous(0, tensor.dtype, tensor.shape), target))
     assert_same(target, tensor.bfloat16())
     used = [memory for ranges in client.calls for _, memory in ranges]
-    assert sum({m.address: m.size for m in used}.values()) <= 1 << 20
+    assert sum({m.address: m.size for m in used}.values()) <= 2 << 17
     assert client.most_pending > 1
 
 

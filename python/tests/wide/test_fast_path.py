@@ -88,8 +88,8 @@ def on_the_fast_path(cluster):
 @pytest.mark.parametrize(
     "sizes",
     [
-        *(pytest.param([s], id=f"{s // KIB}KiB") for s in (64 * KIB, 4 * MIB, 17 * MIB)),
-        *(pytest.param([n * MIB], id=f"{n}MiB", marks=pytest.mark.soak) for n in (1, 5, 6, 8, 12)),
+        pytest.param([64 * KIB], id="64KiB"),
+        *(pytest.param([s], id=f"{s // MIB}MiB", marks=pytest.mark.soak) for s in SIZES[1:]),
         pytest.param(mixture(), id="mixture"),
     ],
 )
@@ -100,6 +100,7 @@ def test_a_save_sends_few_parts_whose_shards_use_rdma(cluster, client, bucket, s
     assert_loads(state, lambda loaded: dcp.load(loaded, storage_reader=StorageReader(url, client)))
 
 
+@pytest.mark.soak
 def test_so_does_a_safetensors_file(cluster, client, bucket):
     state = make_state([6 * MIB])
     with on_the_fast_path(cluster):

@@ -10,6 +10,7 @@ import threading
 import uuid
 import warnings
 from collections.abc import Iterator
+from functools import lru_cache
 
 import torch
 from torch.distributed.checkpoint import storage
@@ -166,10 +167,7 @@ def _serialize(
         check_dense(name, value)
         tensor = value.detach()
         if is_plain(tensor):
-            head, tail = (
-                Memory.of(part, writable=False)
-                for part in archive.frame(tensor.dtype, tensor.shape)
-            )
+            head, tail = _frame(tensor.dtype, tensor.shape)
             stored = StoredTensor.contiguous(offset + head.size, tensor.dtype, tensor.shape)
             is_copy = _may_reuse_buffers(planner) or not is_transferable(tensor)
             return [head, row_major_bytes(tensor, copy=is_copy), tail], stored, is_copy
@@ -178,6 +176,12 @@ def _serialize(
     data = value.getvalue()
     _warn_if_refused(name, data)
     return [Memory.of(data, writable=False)], None, True
+
+
+@lru_cache(maxsize=1024)  # A model repeats a few shapes.
+def _frame(dtype: torch.dtype, shape: torch.Size) -> tuple[Memory, Memory]:
+    head, tail = archive.frame(dtype, shape)
+    return Memory.of(head, writable=False), Memory.of(tail, writable=False)
 
 
 def _may_reuse_buffers(planner: SavePlanner) -> bool:

@@ -6,6 +6,7 @@ at a time. A forked child opens its own rails, and closing an inherited object d
     discovery   which ports to open, and in which order
     rail        an open port and its DC target
     region      memory registration and revocation
+    pages       huge pages for new destinations
     connection  RC connections
     loopback    READs and WRITEs within one port, for self-tests
     port        a port's addresses, and queue pair transitions

@@ -13,19 +13,14 @@ In these cases a registration may last for only one request, and a fork waits un
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import mmap
 import os
 import re
 import threading
 
-from . import abi, library
+from . import abi, library, pages
 
 MAX_WAIT_SECONDS = 30.0
-
-_madvise = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int)(
-    ("madvise", ctypes.CDLL(None))
-)
 
 
 def endangers_regions() -> bool:
@@ -44,8 +39,7 @@ def keep_in_children(address: int, size: int) -> None:
     After ibv_fork_init, older libraries remove such pages from children even there, although they
     report that this is unneeded. Where madvise fails, their own call has failed too.
     """
-    offset = address % mmap.PAGESIZE
-    _madvise(address - offset, size + offset, mmap.MADV_DOFORK)
+    pages.advise(address, size, mmap.MADV_DOFORK)
 
 
 class _Gate:

@@ -17,7 +17,7 @@ import threading
 from .._cuda import Allocation, OutOfMemoryError
 from .._memory import Memory
 from ..errors import Error, RDMAUnavailableError, RevocationError
-from . import abi, fork, library
+from . import abi, fork, library, pages
 from .device import Device
 
 _SIZE_LIMIT = 1 << 32  # a token's size has 32 bits
@@ -160,6 +160,8 @@ class Region:
         return self._create("ibv_reg_mr_iova", "ibv_reg_mr_iova2", address, size, self._io_address)
 
     def _register_host(self) -> int:
+        if self._writable:
+            pages.prefer_huge_pages(self._memory)
         try:
             return self._register_address()
         except OSError as error:

@@ -4,6 +4,7 @@ import contextlib
 import ctypes
 import errno
 import os
+from unittest.mock import Mock
 
 import pytest
 from gpu_driver import (
@@ -252,6 +253,15 @@ def test_staging_is_pageable_beyond_the_pinned_limit(monkeypatch):
         lent = [stack.enter_context(memory.staging()) for _ in range(80)]
         assert len({host.address for host in lent}) == 80
     assert 0 <= _cuda.MAX_PINNED_BYTES - _cuda._driver().pinned_bytes < memory.size
+
+
+@pytest.mark.parametrize(("checksum", "size"), [(True, 32 << 20), (False, 64 << 20)])
+def test_parts_that_are_staged_for_their_checksum_are_shorter(cluster, monkeypatch, checksum, size):
+    upload = Mock(complete=Mock(return_value=("etag", None)))
+    monkeypatch.setattr("objstore_rdma._upload.Multipart", lambda *_: upload)
+    with Client(cluster.endpoints, checksum=checksum) as client:
+        client.put_from("bucket", "key", gpu_array(128 << 20))
+    assert {piece.size for call in upload.put_part.mock_calls for piece in call.args[1]} == {size}
 
 
 def test_a_pointer_that_cuda_does_not_know_is_refused():
