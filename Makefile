@@ -25,7 +25,7 @@
 # make bench-scale     CPU per request at 200,000 and at 2 million objects
 # make bench-s3rdma    CPU cost of S3 over emulated RDMA and over HTTP, into bench-s3rdma.md
 # make bench-model     share of 400 Gb/s ports that the design fills, in a model, into bin/model/results.md
-# make bench-python    the Python client's CPU time against boto3's, and the bytes and memory of a checkpoint load
+# make bench-python    the Python client's CPU time and memory, and what its checkpoints cost twelve nodes
 # make bench-softroce  shard transport compared with ib_read_bw, and the cost of incast control, on Soft-RoCE
 
 SHELL   := bash
@@ -175,11 +175,11 @@ bench-scale: binary
 bench-s3rdma:
 	$(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/s3rdma -run TestWhatServingCosts -args -cost $(abspath bench-s3rdma.md) $(BENCH_ARGS)
 
-# Needs the same, and micromamba or E2E_PYTHON. With CI=true, a missing tool is a failure.
+# Needs the same, 20 GB of memory, and micromamba or E2E_PYTHON. With CI=true, a missing tool is a failure.
 bench-python:
 	scripts/test-tools demo
 	[ -n "$$E2E_PYTHON" ] || scripts/test-apps-tools python
-	CI=true $(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/s3rdma -run TestWhatPythonClientsCost -args -python-bench client_cpu,small_uploads,checkpoint_load,many_files,fsspec_load $(BENCH_ARGS)
+	CI=true $(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/s3rdma -run TestWhatPythonClientsCost -args -python-bench client_cpu,small_uploads,checkpoint_load,many_files,fsspec_load,one_process,checkpoint_memory,checkpoint_cost $(BENCH_ARGS)
 
 # Needs root, 12 GB of memory and 20 GB of disk.
 bench-model:

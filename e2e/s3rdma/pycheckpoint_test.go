@@ -11,30 +11,30 @@ import (
 	"objstore/internal/test/testcluster"
 )
 
-// checkpointBenchmark is the module of python/benchmarks that needs two clusters of twelve nodes.
-const checkpointBenchmark = "checkpoint_cost"
-
 // eightPlusFour has the defaults that decide a shard's path. The long grace only makes sure that no shard is missing.
-func eightPlusFour() []string {
+// The pool is given, because each node would otherwise size its own for the whole machine.
+func eightPlusFour(pool string) []string {
 	return []string{"OBJ_RDMA_INTERNODE=on", "OBJ_RDMA_TRAFFIC_CLASS=104", "OBJ_GET_CACHE_BYTES=auto",
-		"OBJ_PUT_GRACE=10s", "OBJ_DRIVE_SEGMENT_BYTES=16MiB"}
+		"OBJ_PUT_GRACE=10s", "OBJ_DRIVE_SEGMENT_BYTES=16MiB", "OBJ_RDMA_POOL_BYTES=" + pool, "OBJ_S3_RDMA_BUFFER_BYTES=32MiB"}
 }
 
 //test:alone because a node that starves makes the others fall back to TCP
 func TestPythonCheckpointsTakeTheFastPathAtEightPlusFour(t *testing.T) {
 	needPlacementMemory(t)
 	python := testcluster.Python(t, "pytest", "botocore", "torch")
-	start(t, 12, eightPlusFour()...).runPython(python, "-m pytest -rP --show-capture=stdout "+cmp.Or(*pytestArgs, "tests/wide"))
+	start(t, 12, eightPlusFour("128MiB")...).runPython(python, "-m pytest -rP --show-capture=stdout "+cmp.Or(*pytestArgs, "tests/wide"))
 }
 
-// measureCheckpoints runs checkpointBenchmark beside the package and the nodes of release 0.4.
-func measureCheckpoints(t *testing.T, python string) {
+// runBesideRelease runs a script on twelve nodes. E2E_RELEASED_ENV is the environment for the package of release 0.4
+// and twelve nodes of that release.
+func runBesideRelease(t *testing.T, python, script string) {
 	needPlacementMemory(t)
 	binary, err := release.Binary(release.V04)
 	if err != nil {
 		t.Fatal(err)
 	}
-	settings := append(eightPlusFour(), "OBJ_GARBAGE_GRACE=1s")
+	// This pool gives an upload slabs as wide as the default on two cores does. The 24 nodes then take about 15 GB.
+	settings := eightPlusFour("384MiB")
 	c := start(t, 12, settings...)
 	released := c.startAnother(12, 40, func(int) []string {
 		return slices.Concat(settings, []string{envBinary + "=" + binary})
@@ -42,5 +42,5 @@ func measureCheckpoints(t *testing.T, python string) {
 	path := releasedPythonPath(t, release.V04) + string(os.PathListSeparator) + "tests"
 	env, err := json.Marshal(append(released.pythonEnv(), path, "E2E_CLUSTER="+released.serveControl()))
 	c.check(err)
-	c.runPython(python, "benchmarks/"+checkpointBenchmark+".py", "E2E_RELEASED_ENV="+string(env))
+	c.runPython(python, script, "E2E_RELEASED_ENV="+string(env))
 }

@@ -69,11 +69,16 @@ func TestWhatPythonClientsCost(t *testing.T) {
 	python := testcluster.Python(t, "boto3", "s3fs", "torch")
 	for name := range strings.SplitSeq(*pythonBenchmarks, ",") {
 		t.Run(name, func(t *testing.T) {
-			if name == checkpointBenchmark {
-				measureCheckpoints(t, python)
-				return
+			const grace = "OBJ_GARBAGE_GRACE=1s"
+			script := "benchmarks/" + name + ".py"
+			switch name {
+			case "checkpoint_cost":
+				runBesideRelease(t, python, script)
+			case "checkpoint_memory":
+				start(t, 12, append(eightPlusFour("128MiB"), grace)...).runPython(python, script)
+			default:
+				start(t, 4, grace).runPython(python, script)
 			}
-			start(t, 4, "OBJ_GARBAGE_GRACE=1s").runPython(python, "benchmarks/"+name+".py")
 		})
 	}
 }

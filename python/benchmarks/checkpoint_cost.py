@@ -3,8 +3,6 @@
 Release 0.4 has its own package and its own twelve nodes, and the two sides take turns. The time is
 that of all threads except the emulated adapters'. `During the call` subtracts nothing. `Less idle
 use` adds the next second, for work that the nodes defer, and subtracts what idle nodes use.
-
-Memory is the peak growth of a new process that already has its tensors. It includes the client.
 """
 
 import json
@@ -16,11 +14,9 @@ import time
 import uuid
 import warnings
 from contextlib import ExitStack, contextmanager
-from pathlib import Path
 
 import torch
 import torch.distributed.checkpoint as dcp
-from checkpoint_load import memory_bytes
 from client_cpu import adapter_seconds
 from small_uploads import server_seconds
 
@@ -30,14 +26,10 @@ from objstore_rdma.checkpoint import StorageReader, StorageWriter
 
 KIB, MIB, GIB = 1 << 10, 1 << 20, 1 << 30
 BUCKET = "checkpoint-cost"
-SIZE = 256 * MIB
+SIZE = 512 * MIB
 TENSOR_BYTES = int(os.environ.get("BENCH_TENSOR_KIB", "4096")) * KIB
-ROUNDS = int(os.environ.get("BENCH_ROUNDS", "7"))
-TABLES = os.environ.get("BENCH_TABLES", "cpu,memory").split(",")
+ROUNDS = int(os.environ.get("BENCH_ROUNDS", "5"))
 IDLE_SECONDS, SETTLE_SECONDS = 1, 1
-# The size of a tensor, `threads`, and whether the writer has to copy the tensors.
-MEMORY_CASES = [(4 * MIB, 16, False), (4 * MIB, 1024, False), (64 * KIB, 16, False)]
-MEMORY_CASES += [(4 * MIB, 16, True)]
 
 warnings.filterwarnings("ignore", "torch.distributed is")  # one process is intended
 
@@ -55,6 +47,7 @@ class Side:
         self.client = Client(cluster.endpoints, require_rdma=True)
         self.client.create_bucket(BUCKET)
         self.state = make_state(SIZE, TENSOR_BYTES)
+        self.idle_rates = []  # one before each call; a single second is a poor estimate
 
     def round(self):
         url = f"s3://{BUCKET}/{uuid.uuid4().hex}"
@@ -77,7 +70,8 @@ class Side:
         _, cpu_after, client_after = self.sample()
         time.sleep(SETTLE_SECONDS)
         settled, cpu_settled, _ = self.sample()
-        idle = (cpu_before - idle_cpu) * (settled - began) / (began - idle_since)
+        self.idle_rates.append((cpu_before - idle_cpu) / (began - idle_since))
+        idle = statistics.median(self.idle_rates) * (settled - began)
         seconds = {
             "nodes, during the call": cpu_after - cpu_before,
             "nodes, less idle use": cpu_settled - cpu_before - idle,
@@ -105,7 +99,7 @@ def side_process(variables):
         yield run
 
 
-def compare_cpu():
+def main():
     released = dict(line.split("=", 1) for line in json.loads(os.environ["E2E_RELEASED_ENV"]))
     with ExitStack() as stack:
         sides = [stack.enter_context(side_process(env)) for env in (released, os.environ)]
@@ -123,38 +117,8 @@ def compare_cpu():
         print(f"| {name} | {' | '.join(cells)} | {now / before:.2f} |")
 
 
-def print_growth(size, tensor_bytes, threads, transposed):
-    endpoints = Cluster.from_environment().endpoints
-    state = make_state(size, tensor_bytes)
-    if transposed:
-        state = {name: tensor.T for name, tensor in state.items()}
-    Path("/proc/self/clear_refs").write_text("5")  # resets the peak
-    before = memory_bytes("VmRSS")
-    with Client(endpoints, require_rdma=True, threads=threads) as client:
-        client.create_bucket(BUCKET)
-        dcp.save(state, storage_writer=StorageWriter(f"s3://{BUCKET}/memory", client))
-    print((memory_bytes("VmHWM") - before) // MIB)
-
-
-def compare_memory():
-    sizes = SIZE, 10 * SIZE
-    print("\nMiB that a save needs beyond its tensors. Target: at most 512.\n")
-    print(f"| Tensors | Threads | {' | '.join(f'{size // MIB} MiB' for size in sizes)} |")
-    print("|---|---|---|---|")
-    for case in MEMORY_CASES:
-        commands = [[sys.executable, __file__, "memory", json.dumps([s, *case])] for s in sizes]
-        cells = [subprocess.check_output(command, text=True).strip() for command in commands]
-        tensor_bytes, threads, transposed = case
-        title = f"{tensor_bytes // KIB} KiB{', transposed' if transposed else ''}"
-        print(f"| {title} | {threads} | {' | '.join(cells)} |")
-
-
 if __name__ == "__main__":
-    match sys.argv[1:]:
-        case ["rounds"]:
-            serve_rounds()
-        case ["memory", arguments]:
-            print_growth(*json.loads(arguments))
-        case _:
-            for table in TABLES:
-                {"cpu": compare_cpu, "memory": compare_memory}[table]()
+    if sys.argv[1:]:
+        serve_rounds()
+    else:
+        main()
