@@ -115,7 +115,7 @@ class Download:
             return False
         with self._transport.staging.lend(memory, memory.size) as scratch:
             try:
-                self._version = self._get_in_place(offset, scratch, None)
+                self._version = self._get(offset, scratch, None)
             except S3Error as error:
                 if error.status == HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE:
                     return False
@@ -189,13 +189,14 @@ class Download:
         for offset, length, at in runs:
             self._get(offset, scratch.slice(at, length), version_id)
 
-    def _get(self, offset: int, memory: Memory, version_id: str | None) -> None:
+    def _get(self, offset: int, memory: Memory, version_id: str | None) -> ObjectInfo:
         try:
-            self._get_in_place(offset, memory, version_id)
+            return self._get_in_place(offset, memory, version_id)
         except NeedsStagingError:
             with self._transport.staging.lend(memory, memory.size) as host:
-                self._get_in_place(offset, host, version_id)
+                info = self._get_in_place(offset, host, version_id)
                 memory.copy_from(host)
+            return info
 
     def _get_in_place(self, offset: int, memory: Memory, version_id: str | None) -> ObjectInfo:
         def receive(response: Response) -> ObjectInfo:

@@ -47,11 +47,12 @@ def test_a_new_destination_is_advised_to_use_huge_pages(cluster, monkeypatch):
             assert (len(buffer), mmap.MADV_HUGEPAGE) in advice
 
 
-def test_a_destination_that_cannot_be_pinned_is_staged(cluster, bucket):
+@pytest.mark.parametrize("knows_version", [True, False])
+def test_a_destination_that_cannot_be_pinned_is_staged(cluster, bucket, knows_version):
     buffer = bytearray(len(DATA))
     with Client(cluster.endpoints) as client:
-        client.put_bytes(bucket, "key", DATA)
+        version = client.put_bytes(bucket, "key", DATA)
         cluster.client_faults(f"nopin any {errno.EFAULT} 1")
         with pytest.warns(FallbackWarning, match="mapped file"):
-            client.get_into(bucket, "key", buffer)
+            client.get_into(bucket, "key", buffer, version=version if knows_version else None)
         assert (buffer, client.stats().dc_bytes) == (DATA, len(DATA))

@@ -224,7 +224,7 @@ def test_every_request_may_fail_once(cluster, bucket, failure, write_ids):
     with proxy(cluster.endpoints[0], fail_first) as url, Client(url, transport="http") as client:
         client.put_from(bucket, "key", SMALL, overwrite=False)
         buffer = bytearray(len(SMALL))
-        client.get_into(bucket, "key", buffer)
+        assert client.head(bucket, "key") == client.get_into(bucket, "key", buffer)
     assert buffer == SMALL
     assert client.stats().retries == len(seen) == (3 if write_ids else 5)
 

@@ -147,7 +147,7 @@ def test_large_tensors_bypass_the_read_ahead_for_a_planner(client, bucket, monke
 
 def test_files_and_conversions_use_all_threads_and_no_more(cluster, client, bucket, monkeypatch):
     monkeypatch.setattr(loader, "_WINDOW_BYTES", 4 * LARGE + loader._RANGE_BYTES)
-    tensors, wide = put_shards(client, bucket, 6, LARGE), torch.rand(16 * LARGE)
+    tensors, wide = put_shards(client, bucket, 6, LARGE), torch.rand(4 * LARGE)
     save_file(client, bucket, "wide", {"w": wide})
     pair, connections = threading.Barrier(2, timeout=PATIENCE_SECONDS), set()
 

@@ -30,7 +30,7 @@ def client():
 
 def read_by_rc(client, key, buffer):
     before = client.stats().rc_bytes
-    client.get_into(BUCKET, key, buffer, offset=0)
+    client.get_into(BUCKET, key, buffer, offset=0, version=client.head(BUCKET, key))  # in place
     assert client.stats().rc_bytes - before == len(buffer)
     return buffer
 
