@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 )
 
-const revokeAttempts = 20
+const revokeAttempts = 50 // a host with few cores often notices the first byte too late
 
 var errMissed = errors.New("each GET ended before its key was revoked; raise --check-size")
 
