@@ -84,7 +84,7 @@ func (w *walker) visitFolder(ctx context.Context, path, prefix string, parents [
 			w.visit(ctx, path+e.Name(), prefix+e.Name(), parents)
 		}
 	}
-	if err != io.EOF {
+	if !errors.Is(err, io.EOF) {
 		return err
 	}
 	if empty && prefix != "" {
