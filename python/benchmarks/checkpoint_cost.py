@@ -26,9 +26,9 @@ from objstore_rdma.checkpoint import StorageReader, StorageWriter
 
 KIB, MIB, GIB = 1 << 10, 1 << 20, 1 << 30
 BUCKET = "checkpoint-cost"
-SIZE = 512 * MIB
+SIZE = 256 * MIB
 TENSOR_BYTES = int(os.environ.get("BENCH_TENSOR_KIB", "4096")) * KIB
-ROUNDS = int(os.environ.get("BENCH_ROUNDS", "5"))
+ROUNDS = int(os.environ.get("BENCH_ROUNDS", "7"))
 IDLE_SECONDS, SETTLE_SECONDS = 1, 1
 
 warnings.filterwarnings("ignore", "torch.distributed is")  # one process is intended
@@ -47,7 +47,6 @@ class Side:
         self.client = Client(cluster.endpoints, require_rdma=True)
         self.client.create_bucket(BUCKET)
         self.state = make_state(SIZE, TENSOR_BYTES)
-        self.idle_rates = []  # one before each call; a single second is a poor estimate
 
     def round(self):
         url = f"s3://{BUCKET}/{uuid.uuid4().hex}"
@@ -70,8 +69,7 @@ class Side:
         _, cpu_after, client_after = self.sample()
         time.sleep(SETTLE_SECONDS)
         settled, cpu_settled, _ = self.sample()
-        self.idle_rates.append((cpu_before - idle_cpu) / (began - idle_since))
-        idle = statistics.median(self.idle_rates) * (settled - began)
+        idle = (cpu_before - idle_cpu) * (settled - began) / (began - idle_since)
         seconds = {
             "nodes, during the call": cpu_after - cpu_before,
             "nodes, less idle use": cpu_settled - cpu_before - idle,
