@@ -114,7 +114,7 @@ func (c *Client) batch(ctx context.Context, op, bucket string, request *batchget
 	if err != nil {
 		return nil, Result{}, oerr.E(op, oerr.InvalidArgument, err)
 	}
-	q.headers = append(q.headers, c.headers...)
+	q.headers = append(q.headers, c.addedHeaders()...)
 	var memory []byte
 	if b != nil {
 		memory, q.transfers = b.Bytes(), true

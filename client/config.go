@@ -107,11 +107,11 @@ func (t Transport) String() string { return [...]string{"any", "DC", "RC"}[min(t
 // Client speaks to the nodes of one cluster through the adapters of its host.
 type Client struct {
 	cfg         Config
-	headers     []sigv4.Header // see WithHeader
+	headers     *[]sigv4.Header // see WithHeader; a pointer keeps Client comparable
 	credentials *sigv4.Source
 	nodes       *nodeSet
-	noRDMA      error   // why it has no rails, or does not use them
-	unopened    []error // why ports are not among the rails
+	noRDMA      error // why it has no rails, or does not use them
+	unopened    error // why ports are not among the rails
 	ordering    *ordering
 	spares      *spareKeys
 }
@@ -155,7 +155,9 @@ func New(cfg Config) (*Client, error) {
 	if cfg.HTTPOnly {
 		c.noRDMA = errSwitchedOff
 	} else {
-		rails, c.unopened, c.noRDMA = openRails(context.Background(), cfg, names, endpoints)
+		var unopened []error
+		rails, unopened, c.noRDMA = openRails(context.Background(), cfg, names, endpoints)
+		c.unopened = errors.Join(unopened...)
 	}
 	var lookup lookupFunc
 	if cfg.AllAddresses {

@@ -23,10 +23,18 @@ const maxDocument = 16 << 20
 // enough for each call, and is not closed.
 func (c *Client) WithHeader(name, value string) *Client {
 	added := sigv4.Header{Name: strings.ToLower(name), Value: strings.Join(strings.Fields(value), " ")}
+	others := slices.DeleteFunc(slices.Clone(c.addedHeaders()), func(h sigv4.Header) bool { return h.Name == added.Name })
 	view := *c
-	view.headers = slices.DeleteFunc(slices.Clone(c.headers), func(h sigv4.Header) bool { return h.Name == added.Name })
-	view.headers = append(view.headers, added)
+	view.headers = new(append(others, added))
 	return &view
+}
+
+// addedHeaders returns those of WithHeader. Appending to the result copies it.
+func (c *Client) addedHeaders() []sigv4.Header {
+	if c.headers == nil {
+		return nil
+	}
+	return slices.Clip(*c.headers)
 }
 
 func (q call) has(name string) bool {
@@ -39,7 +47,7 @@ func (q call) has(name string) bool {
 func (c *Client) Do(ctx context.Context, method, bucket, key string, query url.Values, body []byte) (header http.Header, document []byte, err error) {
 	const op = "client.Do"
 	sum := sha256.Sum256(body)
-	q := call{method: method, bucket: bucket, key: key, headers: c.headers, body: body, hash: hex.EncodeToString(sum[:])}
+	q := call{method: method, bucket: bucket, key: key, headers: c.addedHeaders(), body: body, hash: hex.EncodeToString(sum[:])}
 	q.query = strings.ReplaceAll(query.Encode(), "+", "%20")
 	q.reads = method == http.MethodGet || method == http.MethodHead
 	err = c.withFailover(ctx, q, func(ctx context.Context, q call) error {

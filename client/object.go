@@ -45,7 +45,7 @@ func (c *Client) put(ctx context.Context, op string, q call, b *Buffer, n int) (
 	if err := b.checkTransfer(op, 0, n); err != nil {
 		return Result{}, err
 	}
-	q.headers = append(q.headers, c.headers...)
+	q.headers = append(q.headers, c.addedHeaders()...)
 	if !q.has(crcHeader) {
 		q = q.with(crcHeader, crc64NVME(b.Bytes()[:n]))
 	}

@@ -196,5 +196,5 @@ func (c *Client) portFailures() error {
 	} else if refused {
 		return nil
 	}
-	return oerr.E("client.adapter", oerr.Unavailable, errors.Join(slices.Concat([]error{summary}, failures, c.unopened)...))
+	return oerr.E("client.adapter", oerr.Unavailable, errors.Join(slices.Concat([]error{summary}, failures, []error{c.unopened})...))
 }
