@@ -9,8 +9,9 @@ import (
 // S3RDMAPaths says whether clients answer on a port. A self-test cannot show that, because its
 // packets never leave the adapter.
 type S3RDMAPaths struct {
-	// Silent means that no client answers on the port, and that one has failed a retest here while
-	// it answered on another port. Releases up to 0.4 also set it after any three clients have failed.
+	// Silent means that no client answers on the port, and that one which used to has failed a
+	// retest here while it answered on another port. Releases up to 0.4 also set it after any three
+	// clients have failed.
 	Silent    bool     `json:"silent"`
 	Broken    int      `json:"broken"`            // clients that answer on another port, but not on this one
 	Clients   []string `json:"clients,omitempty"` // the addresses of up to eight of those

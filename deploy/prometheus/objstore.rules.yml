@@ -133,7 +133,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "some clients do not answer on RDMA ports that reach others: objstore admin info names them; check their routes"
+          summary: "some clients answer on only some RDMA ports of a node: objstore admin info names them; check their routes"
       # The series appears with the first event, which increase() does not count. Its absence 10 minutes ago proves
       # an event only if that scrape succeeded. Any event of a node that started since then is recent too.
       - alert: ObjstoreClockOff

@@ -185,6 +185,15 @@ func TestWithFirmwareTimeoutsASilentPortIsReportedUntilItHeals(t *testing.T) {
 			}
 		}
 	}
+	r.poll("the client to answer on both nodes' first ports", func() error {
+		traffic()
+		for _, node := range []int{dcNode, rcNode} {
+			if r.metric(node, `objstore_s3_rdma_port_bytes_total{port="mlx5_0:1"}`) == 0 {
+				return errorf("node %d has not used it", node)
+			}
+		}
+		return nil
+	})
 	r.nodeFaults(dcNode, "blackhole any 0 -1 mlx5_0")
 	r.nodeFaults(rcNode, "blackhole any 0 -1 mlx5_0")
 	r.awaitSilent(1, traffic, dcNode, rcNode)

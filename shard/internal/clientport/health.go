@@ -68,6 +68,7 @@ type Health struct {
 
 type portHealth struct {
 	failures  map[Client]*failure
+	reached   reachedClients
 	streak    []Client // up to suspectClients that have failed since the port's last answer
 	retry     schedule // while the port is suspect
 	answered  time.Time
@@ -110,7 +111,7 @@ func NewHealth(firstPause time.Duration, onEvent func(PathEvent)) *Health {
 func (h *Health) portLocked(name string) *portHealth {
 	p := h.mu.ports[name]
 	if p == nil {
-		p = &portHealth{failures: map[Client]*failure{}}
+		p = &portHealth{failures: map[Client]*failure{}, reached: reachedClients{}}
 		h.mu.ports[name] = p
 	}
 	return p
@@ -184,6 +185,7 @@ func (h *Health) answered(path Path, number uint32) {
 	h.mu.Lock()
 	own := h.portLocked(path.Port)
 	own.streak, own.answered = nil, time.Now()
+	own.reached.add(path.Client)
 	delete(h.mu.silent, target{path, number})
 	recovered := own.failures[path.Client]
 	if recovered != nil {

@@ -128,6 +128,8 @@ func TestABrokenPathIsReportedUntilItAnswersOrItsClientHasLeft(t *testing.T) {
 				t.Errorf("%+v, expected silent=%v and %v", r, silent, clients)
 			}
 		}
+		h.ends(path, 7, nil)
+		<-time.After(time.Second)
 		h.ends(path, 7, noAnswer)
 		expect(false)
 		h.ends(pathOf("b", 1), 7, nil)

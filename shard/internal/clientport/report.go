@@ -10,6 +10,8 @@ const (
 	// cannot clear it.
 	reportFor = 10 * time.Minute
 	maxNamed  = 8
+	// maxReached covers 512 GPU hosts of eight ports each.
+	maxReached = 4096
 )
 
 // evidence tells a broken path from a faulty client.
@@ -50,12 +52,32 @@ func (e *evidence) answeredElsewhere(target uint32, now time.Time) bool {
 	return e.broken() && !known
 }
 
+// reachedClients holds clients that have answered on a port.
+//
+// A client that lacks a route to the port has a broken path too. While no other client sends
+// requests, that looks exactly like a port whose switch has failed. Invariant: only a path that has
+// worked before makes the port silent. A forgotten client can only turn that report into a warning.
+type reachedClients map[Client]bool
+
+func (r reachedClients) add(c Client) {
+	if r[c] {
+		return
+	}
+	for other := range r {
+		if len(r) < maxReached {
+			break
+		}
+		delete(r, other)
+	}
+	r[c] = true
+}
+
 // PathReport describes the paths of one port to operators.
 type PathReport struct {
 	NoAnswers int64    // attempts and retries without an answer, since the start
 	Broken    int      // clients that answer on another port, but not on this one
 	Clients   []string // the first few of those
-	Silent    bool     // no client has answered on the port since one of those paths first failed
+	Silent    bool     // one of those paths has worked, and no client has answered since it failed
 }
 
 // Report describes a port.
@@ -70,7 +92,7 @@ func (h *Health) Report(port string) PathReport {
 		}
 		r.Broken++
 		r.Clients = append(r.Clients, client.String())
-		r.Silent = r.Silent || p.answered.Before(f.first)
+		r.Silent = r.Silent || (p.reached[client] && p.answered.Before(f.first))
 	}
 	slices.Sort(r.Clients)
 	r.Clients = r.Clients[:min(len(r.Clients), maxNamed)]

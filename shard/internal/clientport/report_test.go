@@ -37,6 +37,7 @@ func TestOnlyAFailedRetestOfALiveClientBlamesAPort(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			logged := false
 			h, start := NewHealth(0, func(PathEvent) { logged = true }), time.Now()
+			h.ends(pathOf("a", 1), 7, nil)
 			for step := range strings.FieldsSeq(c.history) {
 				<-time.After(time.Second)
 				path, number := pathOf(step[:1], int(step[1]-'0')), uint32(step[2]-'0')
@@ -60,5 +61,40 @@ func TestOnlyAFailedRetestOfALiveClientBlamesAPort(t *testing.T) {
 				t.Errorf("%s: %+v, logged: %t", c.name, r, logged)
 			}
 		})
+	}
+}
+
+func TestAClientThatAPortHasNeverReachedDoesNotMakeItSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := NewHealth(0, nil)
+		breakPath := func(client int) {
+			for range 2 {
+				<-time.After(time.Second)
+				h.ends(pathOf("a", client), 7, noAnswer)
+				h.ends(pathOf("b", client), 7, nil)
+			}
+		}
+		h.ends(pathOf("a", 1), 7, nil)
+		for client := 2; client <= 5; client++ { // a rack whose hosts all lack the route
+			breakPath(client)
+		}
+		if r := h.Report("a"); r.Silent || r.Broken != 4 {
+			t.Errorf("%+v, expected four broken paths on a port that is not silent", r)
+		}
+		breakPath(1)
+		if r := h.Report("a"); !r.Silent {
+			t.Errorf("%+v after the port has lost a client that it had reached", r)
+		}
+	})
+}
+
+func TestTheReachedClientsAreBoundedAndIncludeTheNewest(t *testing.T) {
+	reached := reachedClients{}
+	for lid := range uint16(2 * maxReached) {
+		client := Client{LID: lid}
+		reached.add(client)
+		if !reached[client] || len(reached) != min(int(lid)+1, maxReached) {
+			t.Fatalf("%d clients after adding %v, which is present: %t", len(reached), client, reached[client])
+		}
 	}
 }

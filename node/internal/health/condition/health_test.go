@@ -265,7 +265,7 @@ var statusCases = []struct {
 	}, "DEGRADED: RDMA port mlx5_0:1 failed its self-test on node n1", nil},
 	{withPaths(admin.S3RDMAPaths{Silent: true, Broken: 1, Clients: []string{"10.5.0.9"}}),
 		"DEGRADED: RDMA port mlx5_0:1 reaches no client on node n1", []string{"pfc-check host"}},
-	{withPaths(admin.S3RDMAPaths{Broken: 1, Clients: []string{"10.5.0.9"}}), well, []string{"but not client 10.5.0.9", "!pfc-check host"}},
+	{withPaths(admin.S3RDMAPaths{Broken: 1, Clients: []string{"10.5.0.9"}}), well, []string{"do not reach client 10.5.0.9", "!pfc-check host"}},
 	{withPaths(admin.S3RDMAPaths{Silent: true}), well, []string{"No action needed"}}, // release 0.4 after three dead clients
 
 	{func(s *sim) {

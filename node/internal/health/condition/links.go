@@ -182,8 +182,8 @@ func (a *advisor) rdmaFaults() []finding {
 	return faults[:min(len(faults), 1)]
 }
 
-// clientPathNotices names the clients that answer on only some ports of a node. Other clients
-// answer on the remaining ports, so the search begins at the client.
+// clientPathNotices names the clients that answer on only some ports of a node. The remaining
+// ports reach other clients, or have never reached these, so the search begins at the client.
 func (a *advisor) clientPathNotices() []finding {
 	var clients []string
 	for _, n := range a.info.S3RDMA {
@@ -198,6 +198,6 @@ func (a *advisor) clientPathNotices() []finding {
 	}
 	slices.Sort(clients)
 	subject := enumerate("client", slices.Compact(clients))
-	return []finding{notice(admin.KindRDMA, subject, "some RDMA ports reach other clients, but not "+subject,
+	return []finding{notice(admin.KindRDMA, subject, "some RDMA ports do not reach "+subject,
 		say("Check the routes and switches from %s to the ports that are listed as partly silent.", subject))}
 }
