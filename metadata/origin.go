@@ -6,7 +6,8 @@ import "strings"
 const MaxOriginText = 255
 
 // Origin says which request caused a change. Gateways send it with every write, because they do not
-// know which buckets have subscribers. A command without one is logged all the same.
+// know which buckets have subscribers. It adds about 40 bytes. A command without one is logged all
+// the same.
 type Origin struct {
 	RequestID string // as in x-amz-request-id
 	Caller    string // the user's name; empty for an anonymous request

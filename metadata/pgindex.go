@@ -16,6 +16,15 @@ import (
 // Spans start without the index, because format levels 1 and 2 have none. OpIndexBlobs walks the
 // b/ rows in order. The invariant: a blob has an i/ row exactly if it has a b/ row and the index
 // covers its ID, and that row equals what the b/ row leads to.
+//
+// A query merges its PGs by blob ID, because reading one PG after the other would send a whole step
+// of a rebuild to one target drive. The result also has the order and cursors of a full scan, so a
+// query can fall back to that for a span whose index is incomplete.
+//
+// Older commands keep their versions: they update the index only after the span's first OpIndexBlobs,
+// and no older binary runs by then. Garbage is not indexed, because its rows need no lookup, and
+// their number follows recent deletes. The index costs about 120 bytes for each blob, plus its key
+// and 8 bytes for each shard, before compression.
 type pgIndex struct {
 	Complete bool
 	Through  ident.ID // until Complete: the last blob ID that is covered, or zero for none

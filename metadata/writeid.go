@@ -19,6 +19,14 @@ const MaxWriteLifetimeSeconds = 15 * 60
 // that: each gateway chooses its own, and its window counts log entries, which a hang can outlast.
 // So the span keeps the outcome of each ID in a w/ row, and executes no ID after its deadline.
 //
+// Final refusals are kept too. Otherwise a retry could fail its precondition, and the first attempt
+// could succeed once the key has changed. The user is not part of the identity, because renewed
+// credentials may name another one, and a retry that missed its row would be applied twice. To use
+// another client's ID, a caller must know its 128 bits and have the right to write that key.
+//
+// A retry stores its shards before it learns that it is a duplicate, and then removes them. Asking
+// first would add a metadata read to every PUT, for a rare case.
+//
 // Invariant: among a span's commands with the same key and WriteID, at most one takes effect, and
 // none after a final refusal. This holds whatever the clocks do; see writeWindow.
 type WriteID struct {

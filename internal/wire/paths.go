@@ -63,6 +63,16 @@ type PathsConfig struct {
 // through node 3 but not directly, Dial asks node 3 to splice each new connection to node 2. The
 // usual TLS runs end to end inside, so no protocol above knows the difference.
 //
+// The relay lies below all traffic, because forwarding metadata calls or moving leaders would not
+// help shards, read leases or admin calls. One hop is enough: two nodes that each reach a majority
+// have a neighbour in common. A relay learns nothing and can forge nothing, except that it sees
+// plaintext shards, as the network does. The remote address of a connection may be a relay's, so only
+// the certificate identifies a peer.
+//
+// Relayed traffic crosses the relay's port twice. RDMA is not relayed. Nor are joins, the exchange of
+// addresses and offline recovery, which dial addresses instead of members. A node whose port is
+// closed to all others is unreachable: nobody calls it over the connections that it has opened.
+//
 // Invariant: a probe closes connections only after the peer has answered on another path. A peer that is
 // dead, paused or overloaded is equally silent on all paths, and its connections are left alone.
 //

@@ -1,6 +1,6 @@
 // Package wire is the one protocol between nodes: length-prefixed frames on TCP, under mutual TLS 1.3, many calls on
 // one connection. Raft messages, metadata calls, control calls and (on connections of their own) shards use it.
-// docs/formats/internode.md has the byte tables, docs/decisions/0001-internode-framing.md says why it is not gRPC.
+// docs/formats/internode.md has the byte tables, docs/protocols.md#framing-between-nodes says why it is not gRPC.
 //
 // A method is authorised by the role in the peer's certificate before its handler runs. Every call has a deadline; it
 // travels as remaining milliseconds, never as a clock time. Errors cross as an oerr.Kind and a text.

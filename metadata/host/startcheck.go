@@ -28,7 +28,15 @@ const (
 // and for a voter whose extra entries may be uncommitted, only for a limited time. The rule for
 // committed entries needs no limit, because Raft never elects a candidate that lacks one.
 //
-// The zero value allows everything. See docs/decisions/0019-restored-and-copied-replicas.md.
+// No check can help if every voter that has the entry stays silent. To B and C, that looks like a
+// cold start after the loss of A, which must work. The first rule also allows for only one restored
+// replica, and a replica asks only the voters that it knows.
+//
+// Peers could instead remember how far each replica got. But only A has seen B advance, so B would
+// still have to wait for A. That would also add a stored format, and after a restore of the whole
+// cluster it would disqualify all but the newest replica of each group.
+//
+// The zero value allows everything. docs/protocols.md#restored-replicas states the guarantee.
 type startCheck struct {
 	nonce    []byte          // identifies the answers to this start
 	answered map[uint64]bool // by replica; nil when no more answers are wanted

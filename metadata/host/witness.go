@@ -16,6 +16,10 @@ import (
 // So a replica that was filled by a snapshot is an unverified copy, and says so in its hash reports.
 // A hash is verified only if two voters that are not such copies have it, or if no voter differs.
 // A copy becomes a witness like any other once verified hashes have matched all its rows.
+//
+// The second case lets a group that was refilled from its one good replica verify its copies. The
+// leader starts the comparison as soon as it has sent the snapshot. A copy votes meanwhile, because a
+// full pass over a large group takes days, during which the group would lack a voter.
 
 // copyMark is the state of an unverified copy. The state store only records that it is one.
 type copyMark struct {

@@ -32,6 +32,14 @@ const (
 // taken from a leader that is merely slow. A cancelled attempt may still be executed, like one that
 // timed out, so a command keeps its request ID.
 //
+// Asking the local replica would not do, because most gateways of a large cluster have none of a
+// given group. Gossip needs 2 to 4 s, does not name the new leader, and can be wrong. A shorter
+// timeout would repeat commands on a slow leader. A probe is an ordinary read, so every release
+// answers it.
+//
+// A stall thus lasts the election and one watchInterval more. The exception is a bucket operation on
+// a node that copies group 0 from the silent node: it waits until that node turns to another peer.
+//
 // All calls that wait for the same node and group share one watch, which ends with the last of them.
 type watch struct {
 	waiters   int // guarded by leaders.mu

@@ -1,10 +1,47 @@
 // Package placement plans which slots of placement groups move to which drives. It is pure: equal inputs give equal
 // plans. Plans are proposed as explicit moves, so the algorithm is not part of any format.
 //
+// # Limits
+//
+// Failure domains have three nested levels: racks, nodes and drives. Racks count only when every node
+// that holds or takes data has a label. A placement group of n shards has at most one on a drive. The
+// lowest limit for a node is ⌈n / number of nodes⌉, and likewise for racks, or higher if the drives
+// do not allow that. Dead and draining domains count while they hold slots. So with 4+2 on six nodes,
+// a dead node is not rebuilt and a node cannot be drained until a seventh joins.
+//
+// A move is checked only against the limits of the domains that it enters. A slot that is still
+// moving counts for both its source and its target, unless the source has failed.
+//
+// Below format.SafeGrowth, the planner uses the lowest limits. From then on, it starts with the
+// highest limits that keep what a profile survives now, and lowers that of nodes and then that of
+// racks as far as the protection is worth its cost (policy.go). A limit that costs almost nothing and
+// protects no better binds later moves, but starts none.
+//
+// # Steps
+//
+//  1. Slots leave drives that are out, least redundant groups first. A rebuild may exceed a rack's
+//     limit, but never a node's. It returns to its drive if that works again, and a slot whose target
+//     is out returns to a working source. A move to a nearly full target gets another.
+//  2. Slots leave draining and standby drives, within the limits. Those of a drive that is given up
+//     may exceed a rack's limit, like a rebuild. Unfinished rebuilds leave slow targets.
+//  3. Slots leave domains that are above their limit, as after racks were labeled.
+//  4. Slots go from the drives furthest above their share to those furthest below it. Shares follow
+//     capacity, up to the limits. No slot moves to or from a drive that is down but not out.
+//
+// New placement groups are added for a new default profile, and when shares have become too coarse to
+// balance, if that costs at most 2 % of the usable space. New blobs spread evenly over the groups of
+// the default profile, with a preference for healthy ones.
+//
+// On 100 nodes of 12 drives at 8+4, a new node receives just its share of 1,944 slots. When a node or
+// a drive dies, only its slots move, and the busiest node has 1.08 or 1.51 times the mean traffic (go
+// test -v -run 'Hundred|OneDrive').
+//
+// # Files
+//
 // plan.go has the entry points; topology.go the failure domains; policy.go their limits; set.go the shares of the drives;
 // peak.go keeps moves from lowering the usable space; rackgoal.go remembers protection; slow.go bypasses slow targets;
 // space.go the sizes of slots; target.go chooses a drive for a slot; evacuate.go plans rebuilds and drains; balance.go
-// the other moves; newpgs.go new placement groups. docs/formats/cluster.md states the rules.
+// the other moves; newpgs.go new placement groups.
 package placement
 
 import (

@@ -1,6 +1,29 @@
 // Package sse is the stored format of server-side encryption: which keys there are, and how they
 // encrypt a body. docs/formats/encryption.md specifies it. The package does no I/O of its own.
 //
+// A drive, a backup and the RDMA traffic between nodes must not reveal a body, yet rebuilding a drive
+// must not depend on the KMS. The gateway therefore encrypts before it computes parity. Repair and
+// moves handle only ciphertext, and need no key.
+//
+//   - The cipher is AES-GCM, not AES-CTR, because someone who can write to a drive could change a
+//     block and keep its CRC. Only such a forgery reaches the cipher and fails the read. Accidental
+//     damage fails the CRC, and new CRCs fail the shard's digest, so those shards are rebuilt. The
+//     tags add 0.1 %, so a part that exactly filled its stripes needs one more small stripe.
+//   - A segment has 16 KiB as stored, so blocks and cells hold whole segments, and a small range
+//     decrypts little extra. The 65,568-byte packages of minio/sio would straddle every block.
+//   - A bucket has one wrapped key for each master key. Requests rarely call the KMS, which never
+//     sees objects or their contexts, and a rotation changes few rows. The price is that a revocation
+//     takes effect only when cached keys expire.
+//   - Bucket keys are stored in the bucket's span, so any backup or replica that has an object also
+//     has its wrapped key. Listing them must ask every metadata group.
+//   - The plaintext is hashed and encrypted inside the slab (package object). RDMA reads stay large
+//     and a PUT needs no second buffer, but its MD5 cannot run at the same time as its encoding.
+//   - An HTTP GET is decrypted by the goroutine that sends it, so a slow client holds no queue, and
+//     one connection gets at most one core's speed. A large RDMA GET uses several cores
+//     (read.Outbox).
+//
+// The files are:
+//
 //	keys.go     the key hierarchy, and encrypted checksums
 //	segment.go  a body as a sequence of AES-GCM segments
 package sse
