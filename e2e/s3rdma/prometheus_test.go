@@ -48,7 +48,7 @@ func (c *cluster) startPrometheus(program, textfile string) {
 	_, config, _ := strings.Cut(readFile(t, "../../docs/operations/running.md"), "```yaml\n")
 	config, _, _ = strings.Cut(config, "```")
 	config = regexp.MustCompile(`(?m)^   `).ReplaceAllString(config, "")
-	config = strings.NewReplacer("15s", "1s",
+	config = strings.NewReplacer("15s", "1s", ", n4.example.net:9001", "", // this cluster has three nodes
 		"n1.example.net", c.nodes[0].addr, "n2.example.net", c.nodes[1].addr, "n3.example.net", c.nodes[2].addr).Replace(config)
 	config += fmt.Sprintf(`  - {job_name: node, static_configs: [targets: [%q]]}
 global: {scrape_interval: 1s, evaluation_interval: 1s}

@@ -261,7 +261,7 @@ func TestTheExampleMachinesInTheDocsAreCurrent(t *testing.T) {
 	inGiB := func(n int64) string { return fmt.Sprintf("%.1f GiB", float64(n)/float64(gib)) }
 	line("total at full load", func(s *Settings) string { return inGiB(newPlan(s).totalBytes()) })
 	line("charged to memlock", func(s *Settings) string { return inGiB(newPlan(s).pinnedBytes()) })
-	checkDocTable(t, "operations/memory.md", "machines", table.String())
+	checkDocTable(t, "operations/plan.md", "machines", table.String())
 }
 
 func TestOnlyADerivedMemoryLimitGrowsWithAddedDrives(t *testing.T) {
