@@ -1,6 +1,16 @@
 // Package console serves the web console on the admin port. It has no authority of its own: a page signs ordinary admin and S3
 // requests with the signed-in user's key or role session (see package ui).
 //
+// A second path to the data would need its own authorization, audit log and limits, and they would
+// drift apart. So whatever the console shows must exist in one of the two APIs first, and a hidden
+// control is only a hint: the API decides. Object contents pass through the console, so the browser
+// needs only the admin port, and buckets need no CORS rules. Pages are rendered on the server,
+// because templates escape text by default and need no build step.
+//
+// A session keeps the user's key in the memory of one node, which holds every secret key anyway.
+// Temporary credentials in a cookie would stay valid after sign-out, and links signed with them
+// would expire with the session.
+//
 // Deleting an object takes this path:
 //
 //  1. console.go checks the request's origin, its session and its CSRF token.

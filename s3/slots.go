@@ -119,7 +119,8 @@ func (q *request) takeSlot() error {
 }
 
 // nameCaller decides whose shares the request takes. All keys and sessions of a user are one
-// caller. Anonymous requests are one user, divided by address.
+// caller. Anonymous requests are one user, divided by address. If each address were a user,
+// anybody with many addresses could take everything from the real users.
 func (q *request) nameCaller() {
 	q.caller.Caller = cmp.Or(q.callerName(), anonymousCaller)
 	q.share = q.caller.Caller

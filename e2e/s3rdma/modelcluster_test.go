@@ -26,7 +26,7 @@ const (
 )
 
 // modelSettings are what a node with 64 cores, 512 GiB and one port of 400 Gb/s derives
-// (docs/operations/memory.md). Only the staging memory is smaller, because all of it gets touched.
+// (docs/operations/plan.md). Only the staging memory is smaller, because all of it gets touched.
 var modelSettings = []string{"OBJ_RDMA_INTERNODE=on", "OBJ_RDMA_TRAFFIC_CLASS=104", "OBJ_RDMA_POOL_BYTES=16434MiB", "OBJ_REPAIR_CONCURRENCY=3",
 	"OBJ_S3_RDMA_BUFFER_BYTES=512MiB", "OBJ_MAX_REQUESTS=16384", "OBJ_GET_CACHE_BYTES=auto", "GOMAXPROCS=8", benchprobe.NoScrub}
 

@@ -77,7 +77,19 @@ const (
 
 // Derive returns a copy of s in which every size that the operator did not set is derived from m. It is a pure function.
 // If even the smallest sizes do not fit, it returns them, and Warnings says so.
-// docs/operations/memory.md has the rules.
+//
+// No fixed sizes suit both a 1 GiB container and a server with 400 Gb/s adapters, and the sizes
+// depend on each other. So all are base sizes times one scale. It starts at what the scarcest of
+// cores, drives and links can keep busy, because more buffers would gain nothing. It is then
+// lowered until three rules hold:
+//
+//   - The total fits the machine's budget (totalBytes). This lowers all sizes.
+//   - The derived pool and staging memory fit their share of the machine (pinnedShareBytes).
+//   - What is pinned fits the memlock limit (pinnedBytes).
+//
+// The last two rules lower only pinned memory. Replication and notifications have no allowance of
+// their own: they read within their users' shares, and keep their backlogs on the drives.
+// docs/operations/plan.md has examples.
 func (s *Settings) Derive(m Machine) *Settings {
 	out := *s
 	m.MemoryBytes -= m.MemoryBytes % (2 * mib)                                                  // whole steps of the request limit keep the result monotonic

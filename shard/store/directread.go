@@ -19,6 +19,11 @@ import (
 // leaves just the last page of its range there, as a marker. A read that finds its last page cached
 // is buffered: either the data is cached too, or it would have been. So the third read of a hot
 // range comes from memory, and a range whose marker is evicted between reads stays direct.
+//
+// A table of recent reads would have to guess how long the page cache keeps data, whereas the
+// marker feels the real memory pressure, cgroup limits included. It is the last page because
+// probing the first with RWF_NOWAIT would start read-ahead. Shards that are spliced to a plaintext
+// connection always go through the page cache.
 
 // largeRead is the least number of bytes that is read with O_DIRECT, or into the caller's buffer.
 const largeRead = shard.MinPinnedRead

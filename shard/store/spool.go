@@ -15,6 +15,10 @@ import (
 // A record is appended to its segment in one piece, so its writer keeps the appended buffers. A
 // paused writer may keep none. The invariant: a spool is never synced and never part of a shard. It
 // is unlinked before its first write, and its cells are verified again on their way to the segment.
+//
+// Storing a paused small shard as a file would be a new format, in which a repair can replace a
+// file by a record, and each commit would need two syncs of its own. The spool costs a second
+// write, which often never leaves the page cache.
 type spool struct {
 	d   *drive
 	key rowKey

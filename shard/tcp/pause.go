@@ -72,6 +72,10 @@ func (w *writer) lease() {
 // The server drops an ordinary writer when its connection ends. A paused one has none, and its S3
 // client may be silent for any time. So the server keeps it only while this node renews it. If an
 // abort is lost or this node dies, the writer expires.
+//
+// A fixed expiry would have to exceed the slowest client's silence. For that long, a lost abort
+// would block the shard's repair, and a dead gateway would keep its share. Renewals do not extend
+// the write's deadline, which is at most maxDeadline.
 type leases struct {
 	sync.Mutex
 	live    map[ident.ID]struct{}

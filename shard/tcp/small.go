@@ -29,6 +29,11 @@ const (
 // With a connection for each read, a burst of small GETs costs hundreds of TLS handshakes, and every
 // cancelled read costs another. Small reads therefore share one connection to each peer.
 //
+// Calls are always encrypted, which more than doubles the CPU time of a 64 KiB read, so plaintext
+// shards do not use them. There is no cancel message: it would add a write when the node is already
+// late, and save at most maxSmallRead bytes. Nor does a timer gather frames, because that would
+// delay every read on an idle cluster.
+//
 // Invariant: a read holds its slots until the server has answered, even if its caller has left. A hung
 // drive thus occupies at most smallPerDrive of the connection's workers, and a burst waits here.
 type smallRead struct {

@@ -9,7 +9,22 @@
 // Any other start makes a new claim, and stays silent until the other members of its groups have durably accepted it (Missing).
 //
 // Invariant: once a start with a new claim takes part in a group, no other voter of that group counts a process
-// of an earlier claim. docs/decisions/0018-one-process-per-node.md has the reasons and the limits.
+// of an earlier claim. Safety depends on no timeout. Package startguard applies these rules.
+//
+// Remembering the newest start is not enough by itself. If peer P knows only the original A, and
+// peer Q only the copy B, then {A, P} and {B, Q} are both majorities of three. The alternatives to
+// a claim have these faults:
+//
+//   - Group 0 cannot decide, because the node may be one of its voters. A cold start would wait for
+//     itself.
+//   - If restarts waited for their peers too, one dead node would block every restart and every
+//     change of address. The price is that a copy which looks like a restart can still lose writes
+//     (docs/limits.md).
+//   - With a lease, a node that lost contact with most nodes would stop voting, and take down
+//     groups that still have a majority.
+//
+// The start travels in the TLS handshake. That covers Raft, calls, shards and relayed connections
+// in both directions, and costs no round trip.
 package claim
 
 import (

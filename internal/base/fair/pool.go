@@ -25,6 +25,10 @@ var ErrTooLarge = errors.New("more than one caller's share of the pool")
 // factor of three and 512 slots, one greedy caller gets 384, a second 96 and a third 24. Callers
 // that keep releasing approach equal shares.
 //
+// A fixed cap for each caller would still let two of them take everything. Here shares shrink
+// geometrically instead, so several stalled callers together can exhaust a pool. A holder should
+// therefore give back what it can before it waits for a client.
+//
 // A caller is a user, or one host of a user (see Name). A user's hosts divide that user's share by
 // the same rule.
 //

@@ -17,7 +17,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the table in the docs")
 
-// The node and the costs that docs/operations/plan.md states. Rates are in bytes per second.
+// The node of docs/operations/plan.md, and the costs that scripts/bench/README.md states. Rates are
+// in bytes per second.
 const (
 	nodeCores, nodeDrives = 64, 12
 	driveBytes            = 30e12

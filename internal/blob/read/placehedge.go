@@ -15,6 +15,10 @@ import (
 // read loses against its hedge, the drive is at fault. The gateway then stops the request's
 // placements on that node, which frees their share of the client's port, and sends those bytes
 // itself. The other nodes continue: a batch reads hundreds of drives, of which one is often slow.
+//
+// The first requests that meet a hung drive thus wait two hedge delays longer than through the
+// gateway, and later ones avoid the drive. A single stuck read on a drive that answers others is
+// not hedged: it ends when its placement request times out.
 
 // watch hedges a batch if a drive delays it. Call the result when the batch has ended.
 func (x *Placing) watch(jobs []placeJob, began time.Time) (stop func()) {

@@ -5,6 +5,11 @@
 // late, and decodes. Nothing else in the store decodes stored data. A Reader is safe for concurrent
 // use; what it returns belongs to one goroutine.
 //
+// Fetching each window on demand would leave a fast port idle, queue the readers of a hot blob at
+// its k drives, and add hedges to an overload. So a gateway reads ahead, shares windows and rations
+// hedges. All three use only the memory that it has for reads anyway. A cache with memory of its
+// own would have to be pinned and registered too, and other reads could not use it.
+//
 //	download.go   one client's windows, and its pace; readahead.go: which are fetched early
 //	outbox.go     a Filter's output, which is made on several cores while it is sent
 //	window.go     the sizes of windows; cache.go: windows that readers share

@@ -23,6 +23,10 @@ const (
 // list without data that has the real cache's size. It compares bytes and not windows, because
 // clients split a large GET into adjacent ranges at any offset.
 //
+// So the first read is placed, the second fills the cache, and later ones read no drive. If two
+// reads of a range that is larger than the cache overlap in time, the later one passes the gateway
+// although it may share nothing.
+//
 // Invariant: a run is known while a request is reading it, and afterwards only for as long as the
 // cache could have kept it.
 type recentRuns struct {

@@ -18,6 +18,12 @@ const (
 // also read a whole block for a few KiB, and then again for the next range. A slice lists the blocks
 // that its ranges touch, each once, in whatever order the ranges come and however they overlap.
 //
+// Its reads are pipelined on shard connections, and bypass the cache. A call on the connection for
+// small reads would need one more copy, always be encrypted, and delay single GETs behind its
+// replies. A slice never rebuilds, which would be a second implementation of hedges, moves and
+// salvage. An object with an unavailable data shard therefore costs more in a batch than in a
+// single GET.
+//
 // Invariant: a slice is admitted as a whole, and never waits for read memory while it holds some.
 type Slice struct {
 	r      *Reader

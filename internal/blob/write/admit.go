@@ -36,6 +36,13 @@ const (
 // A slow client looks quick while its first bytes come from buffers on the way. So a quick upload
 // starts again as a narrow one if it slows down within its first slab.
 //
+// The cell size cannot change later. An upload that slows down after its first slab keeps that
+// slab, and one that starts slowly keeps small cells, which cost more CPU time for each byte.
+//
+// Refusing slow clients is no defence, because a slow link looks just like a stall, and any
+// threshold also refuses ordinary clients. Collecting a slow body on the gateway's drive would
+// write it twice, need space for many bodies of 5 GiB, and delay the response.
+//
 // Invariant: an admitted upload waits only for memory whose holders wait for no client, and holds
 // no connection meanwhile. So it ends whatever other clients do. The exception is evict.
 type upload struct {

@@ -3,6 +3,16 @@
 // The unit of writing is the slab, a run of whole stripes. A slab is filled, encoded, and appended
 // to all shards in parallel. A Writer is safe for concurrent use.
 //
+// With RDMA no node copies a body, so two costs remain: passes over memory, and the messages and
+// wake-ups of each append. The gateway therefore encodes and checksums in one pass, its own drive
+// does not verify those bytes again, and RDMA bodies get wide slabs. A storage node answers an
+// offer before it acknowledges the shard. One message for both would keep the offered memory in use
+// until the drive had synced.
+//
+// Storing shards of 1 to 2 MiB as records instead of files would save 11 % of the CPU time of an
+// 8 MiB PUT at 8+4. But a record's header holds only 16 checksums, records are not spliced, and
+// repair and recovery assume that a shard's length decides its form.
+//
 //	admit.go    how much memory an upload holds, by its client's pace; intake.go: its body
 //	slab.go     slabs; encode.go: their parity and checksums; digest.go: the body's hashes
 //	lanes.go    one slab on several cores; transform.go: encryption in place

@@ -6,6 +6,13 @@
 // logs and limits then call Of, instead of reading the connection or the headers.
 //
 // Request.RemoteAddr and Request.TLS stay unchanged. RDMA judges memory by the connection alone.
+// A mistake in the list therefore cannot let a client name another host's memory. The limit on
+// connections also counts a proxy as one address until a request is verified.
+//
+// If a trusted proxy states no valid value, a request whose policy needs that value is refused. The
+// proxy's own address is usually internal and would gain an Allow, and an absent key would escape a
+// Deny. Headers from an unlisted proxy cause only a warning, because clients' own proxies add them
+// too, and those requests are judged correctly.
 //
 // Everything is safe for concurrent use. client.go has the decision's result, proxies.go makes it,
 // and warnings.go remembers the proxies that keep policy conditions from working.

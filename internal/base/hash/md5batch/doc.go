@@ -4,6 +4,13 @@
 // They can hash eight streams, one in each lane, in about the time of one. That needs x86-64 with
 // AVX2 or AVX-512. Other processors, and streams without company, use crypto/md5.
 //
+// With AVX2, eight lanes take about 1.6 times as long as one stream (BenchmarkBatch). Sixteen lanes
+// could save only another sixteenth of MD5's cost, and are harder to fill.
+//
+// The library minio/md5-simd does the same job, but version 1.1.2 does not suit a long-running
+// server. It never forgets a closed hasher, and scans all of them in each round. It copies every
+// byte, and a stream cannot move between it and crypto/md5 when other streams start or end.
+//
 // A Batcher is safe for concurrent use; a Hash is not. Data is hashed in place, and goroutines run
 // only while a write is in progress.
 //

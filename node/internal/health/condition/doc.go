@@ -7,6 +7,16 @@
 // Invariants: what no report confirms is neither healthy nor there to rebuild from; each problem is
 // in one finding; and a finding names a command only if the check that its handler calls passes.
 //
+// Each question needs a different property of a Drive. Readable decides which objects are
+// unreadable, and Writable whether writes have a quorum. Complete decides status, probes and
+// drains. A replacement destroys a copy of the data, so it needs the strictest, Trusted. A node
+// that any other node reaches is never called down, and cannot be replaced.
+//
+// The summary, the advice and the warnings of status are all derived from one list of findings.
+// Requests that keep failing without a known cause are a finding too, so that an unforeseen fault
+// does not count as healthy. SlowDown is only a notice, because any user can provoke it. A client
+// that provokes other 503s, for example by overloading a node, does make the status degraded.
+//
 // The package is pure: no clock, no I/O and no goroutine. A Cluster is immutable.
 //
 //	input.go     what is known: the map, the reports and the repair queues

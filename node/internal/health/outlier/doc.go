@@ -8,6 +8,16 @@
 // Invariants: fewer than half of the drives are set aside, and the list is only a hint. It moves
 // leaders, shortens waits and steers rebuilds, but changes no quorum and is never stored.
 //
+// The leaders of a part that is set aside move to other voters, unless those are slow too or have
+// less room. Reads prefer other shards. PUTs prefer other placement groups, and do not wait for it
+// once they have a write quorum, unless OBJ_PUT_GRACE is above its default. Detection takes seconds
+// and can miss a drive under load, so rebuilds also time their own reads (internal/blob/lag.go).
+//
+// A drive's own node measures it, because a gateway's latencies include its own queues and say
+// nothing about Raft logs. Packet loss delays only some calls, as a busy CPU does, so links also
+// report the kernel's count of retransmissions. With one judge, all nodes agree on the minority,
+// and no leader is passed back and forth. A node without a working replica of group 0 gets no list.
+//
 // A Monitor is safe for concurrent use.
 //
 //	rule.go     the comparison, as a pure function

@@ -1,6 +1,27 @@
 // Package startguard lets only one process act as a node. It applies the rules of internal/base/claim in both roles: it gets
 // this process accepted by the other nodes, and decides which process of each other node this one accepts.
 //
+// A restart at the same address takes part within restartWait, even if no peer answers. A restart
+// at a new address, which holds the same lock file in the same boot, first runs the survey below.
+// Any other process, such as a copy or one whose drives have moved, needs two rounds:
+//
+//   - In the survey, it asks all peers which start they remember, and it and they call that start's
+//     address. If the earlier process answers, the new one exits. Nothing has changed at that
+//     point.
+//   - In the claim, each peer stores the new start durably, and closes its connections to the
+//     earlier process. The claim succeeds when every voter of group 0, and every member of the
+//     node's other groups, has accepted it. Only then do the folders record it. Any other peer
+//     learns of it when it first connects.
+//
+// After a claim, the node's replicas count as restored from an old copy. Its drives get an
+// inventory, because the earlier process may have stored shards that they lack. That is repeated
+// when the writes in flight have ended, and whenever a peer that missed the claim answers or the
+// earlier process shows up again.
+//
+// If a node is restored and its clock is set back, it learns its start's count from a peer. After a
+// reboot, nothing proves that the forgotten run has ended, so a late answer makes the node exit as
+// superseded. It must then be started again.
+//
 // A Guard is safe for concurrent use.
 //
 //	guard.go    the Guard, and the starts that it remembers and stores

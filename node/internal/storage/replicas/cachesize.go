@@ -74,6 +74,11 @@ func ballastSize(dir string) int64 {
 }
 
 // hostLimits returns one drive's share of the metadata cache and of the open file limit.
+//
+// With the shard index's cache, these caches take 7/16 of OBJ_META_CACHE_BYTES, and larger
+// memtables add at most 7 %. The rest of the setting's allowance in Go's memory limit is room for
+// garbage. At the least, a drive needs 76 MiB: 48 for the memtables of its two metadata stores, 12
+// for these caches and 16 for its shard index.
 func hostLimits(s *config.Settings, drives, openFiles int) host.Limits {
 	cache := s.MetaCacheBytes / int64(drives)
 	return withWriteScale(host.Limits{
