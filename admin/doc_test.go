@@ -71,13 +71,13 @@ var routeSummaries = map[string]string{
 	"GET /debug/pprof/symbol":      "Symbol lookup",
 	"GET /debug/pprof/trace":       "An execution trace",
 
-	"GET /v1/targets":       "[Targets](operations/targets.md), without their secrets",
+	"GET /v1/targets":       "[Targets](operations/replication.md#targets), without their secrets",
 	"POST /v1/target":       "`name`; body `TargetRequest`. A failed connection check is status 412.",
 	"PATCH /v1/target":      "`name`; body `TargetRequest` with the fields to change",
 	"POST /v1/target/check": "Connect to the target `name` from this node",
 	"DELETE /v1/target":     "`name`, `force`",
 
-	"GET /v1/backlogs":                  "[Backlogs](operations/backlogs.md), optionally of one `kind` (replication, notification) or `bucket`, in pages (`after`). Those of the groups in `unanswered` are unknown.",
+	"GET /v1/backlogs":                  "[Backlogs](operations/replication.md#check-the-copy), optionally of one `kind` (replication, notification) or `bucket`, in pages (`after`). Those of the groups in `unanswered` are unknown.",
 	"GET /v1/replication/failures":      "What was not copied from `bucket`, in pages (`after`)",
 	"GET /v1/replication/progress":      "Whether everything written to `bucket` so far has `arrived`. To wait, call again with the first response's `mark`. A replaced rule gives 409, and a deleted one 404.",
 	"POST /v1/replication":              "Apply `op` (pause, resume, resync) to `bucket`",
