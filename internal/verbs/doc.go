@@ -6,6 +6,10 @@
 // absent, too old, no device, or usable it is (errors.Is with ErrBuiltWithout, ErrLibraryAbsent, ErrLibraryTooOld,
 // ErrNoDevice). With the tag nordma nothing of it is linked, and Load says so; all types are there in every build.
 //
+// The library has a stable ABI (IBVERBS_1.1) that hides the drivers, whereas the kernel's uverbs interface would need a
+// driver for each adapter. The price is that the standard binary needs glibc, even if RDMA is unused. The library's inline
+// functions (poll, arm and post) are called through the function table in its context, and allocate nothing.
+//
 // Handles form a tree: Library → Device → PD → (MR, QP), Device → CQ → (QPs that complete into it). A handle is closed
 // before the one that it came from: Close with children left is an error that names them and changes nothing. Close is
 // idempotent, and nil means gone, to every caller. A destroy that the kernel does not finish within DestroyTimeout is

@@ -74,6 +74,8 @@ func WorthPlacing(p Placer, n int64) bool {
 // another. Whatever is hot, degraded or refused goes into a queue, which the caller sends meanwhile
 // as an ordinary download.
 //
+// A placement covers the same bytes as an ordinary shard read, so one such read replaces it if it fails.
+//
 // Invariant: every byte is placed by a node that has confirmed it, or is queued and counted
 // exactly once.
 type Placing struct {

@@ -1,6 +1,6 @@
 // Package clientwait decides how long a node may touch an RDMA client's memory. A client reuses its buffer and memory
 // key once it gives up on a request. A later WRITE would corrupt that buffer, and a later READ would store a torn
-// object. The rules and their limits are in docs/decisions/0008-long-transfers.md.
+// object. The rules and their limits are in docs/rdma-protocol.md#time-limits.
 //
 // The package knows neither HTTP nor verbs. A Guard is safe for concurrent use.
 package clientwait

@@ -38,6 +38,9 @@ func (tr *Transfer) negotiate(node ident.Node, r *remote, ps []shard.Placement) 
 	return res
 }
 
+// newOrder states in every order what the node must support, such as the closing READ or a revocable
+// key. An older node refuses the unknown flag before it posts anything. A list of capable nodes
+// would be out of date as soon as one was rolled back.
 func (tr *Transfer) newOrder(ps []shard.Placement) order {
 	return order{transfer: tr.id, requester: tr.t.Requester, accessKey: tr.t.AccessKey,
 		peer: tr.t.Peer, window: tr.t.Window, revocable: tr.t.Revocable, placements: ps}
@@ -45,6 +48,9 @@ func (tr *Transfer) newOrder(ps []shard.Placement) order {
 
 // exchange sends one order. It repeats one that lacked the node's clock, or that timed out in the
 // node's queue: a read by the gateway would only add to that node's load.
+//
+// Learning the clock costs a round trip for the first order to a process, and after a minute without
+// one. Having the node confirm with the gateway before each write would cost one for every order.
 func (tr *Transfer) exchange(node ident.Node, r *remote, ps []shard.Placement) (res result) {
 	o := tr.newOrder(ps)
 	for range maxSends {

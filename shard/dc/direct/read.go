@@ -12,7 +12,8 @@ import (
 )
 
 // placeAll reads and sends an order's placements within a share of that many slots. They go together
-// if one buffer can hold them, and otherwise one by one.
+// if one buffer can hold them, and otherwise one by one, so that an order never holds one buffer
+// while it waits for a second.
 func (s *Server) placeAll(ctx context.Context, slots int, ps []shard.Placement, send dc.SendFunc) error {
 	if readBytes(ps) <= slots*dc.SlotSize {
 		if err := s.placeTogether(ctx, ps, send); !errors.Is(err, dc.ErrFragmented) {

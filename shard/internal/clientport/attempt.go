@@ -18,6 +18,8 @@ const (
 	trialGrace = 50 * time.Millisecond
 	// stallTime is how long a batch must have been pending when its deadline stops it, to count as
 	// unanswered. A ConnectX retries for about 3 s, which is longer than a direct placement lasts.
+	// Its firmware raises timeouts below 16 to 16, and waits twice the nominal time. That figure was
+	// published for RC on a ConnectX-6; DC and later adapters are unmeasured.
 	stallTime = time.Second
 	// abandonTime is the same for a batch that is cancelled. A gateway cancels a placement as early
 	// as a second after ordering it, and the next one must not take the same silent port.
@@ -79,6 +81,8 @@ func (h *Health) silenceLocked(t target, now time.Time) {
 // A batch to a silent DC target holds its resources through all of the adapter's retries. So after
 // such a failure only one batch at a time, the trial, may try the target. The others fail with
 // verbs.StatusRetryExceeded without running. The first answer ends the restriction.
+// Shares of the initiators alone would make a burst fail slowly, one share at a time. The error
+// becomes a 500 rather than a 503, because clients change rails on a 500.
 func (h *Health) Attempt(ctx context.Context, path Path, number uint32, run func() error) error {
 	endTrial, err := h.admit(ctx, target{path, number})
 	if err == nil {

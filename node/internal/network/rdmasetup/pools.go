@@ -36,6 +36,9 @@ func (r *RDMA) closeMemory() error {
 
 // divide hands all of the memory to the pools, because all of it is pinned. If it is less than they want, each gets its minimum
 // and a share of the rest. A surplus is shared in proportion, except with repair, which never uses more than it asks for.
+//
+// Received and offered shards have separate pools. A large read holds up to 4 MiB of the offers, so 128 MiB serve at least 32
+// reads at once. There is no pool for each NUMA node, because a buffer is filled before its rail is chosen.
 func (r *RDMA) divide(total int64, want map[string]int64) {
 	base := map[string]int64{PoolObject: leastObject, PoolShards: leastShards, PoolOffers: leastOffers, PoolRepair: leastRepair}
 	full, weight := map[string]int64{}, map[string]int64{}
