@@ -105,7 +105,7 @@ func operations() []operation {
 		{name: "PutBucketNotificationConfiguration", method: put, level: onBucket, query: "notification", action: "s3:PutBucketNotification", body: true, handle: putBucketNotification, note: "Rules name registered webhook or NATS targets. EventBridge is not supported."},
 		{name: "PutBucketOwnershipControls", method: put, level: onBucket, query: "ownershipControls", action: "s3:PutBucketOwnershipControls", body: true, handle: putOwnershipControls, note: "Accepts only BucketOwnerEnforced."},
 		{name: "PutBucketPolicy", method: put, level: onBucket, query: "policy", action: "s3:PutBucketPolicy", body: true, handle: putBucketPolicy},
-		{name: "PutBucketReplication", method: put, level: onBucket, query: "replication", action: "s3:PutReplicationConfiguration", body: true, handle: putBucketReplication, note: "One destination, with prefix filters; see [replication rules](replication-rules.md)."},
+		{name: "PutBucketReplication", method: put, level: onBucket, query: "replication", action: "s3:PutReplicationConfiguration", body: true, handle: putBucketReplication, note: "One destination, with prefix filters; see [replication rules](operations/replication.md#rules)."},
 		{name: "PutBucketRequestPayment", method: put, level: onBucket, query: "requestPayment", action: "s3:PutBucketRequestPayment", body: true, handle: requesterPaysOff.put, note: offNote},
 		{name: "PutBucketTagging", method: put, level: onBucket, query: "tagging", action: "s3:PutBucketTagging", body: true, handle: putBucketTagging},
 		{name: "PutBucketVersioning", method: put, level: onBucket, query: "versioning", action: "s3:PutBucketVersioning", body: true, handle: putBucketVersioning, note: "MFA delete is refused."},

@@ -12,12 +12,12 @@ import (
 // The tests with the library are in e2e/s3rdma.
 
 func TestTheManualShowsTheConfigurationThatIsTested(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/operations/s3-rdma-clients.md")
+	page, err := os.ReadFile("../../../docs/clients.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !strings.Contains(string(page), "```json\n"+cufileJSON+"```") {
-		t.Errorf("s3-rdma-clients.md does not show src/cufile.json:\n%s", cufileJSON)
+		t.Errorf("clients.md does not show src/cufile.json:\n%s", cufileJSON)
 	}
 }
 
