@@ -5,7 +5,17 @@ package metadata
 //
 // It changes only Version.ModTime. Seq still orders the versions, and a default retention still
 // counts from the commit. Invariant: ModTime increases strictly along the versions that a key has,
-// so a client that sorts them by time finds the order of Seq.
+// so a client that sorts them by time finds the order of Seq. Lifecycle also takes a version's
+// noncurrent age from its successor.
+//
+// A time that is too early is raised, not refused, so that a copy can always go on top of a key. A
+// future time is lowered, or one source with a wrong clock would date every later write to its keys
+// in the future. A null version that the write replaces does not count, so a key's time can go back,
+// which a cache that revalidates with If-Modified-Since misses.
+//
+// A multipart upload states its time when it completes, so no row needs a new field. A second
+// timestamp for the commit would keep both facts, but S3 has no place to show it, and every row of a
+// listing would grow. The recovery report reads the commit's time from the version's internal ID.
 
 // statedVersion is the version of OpPut, OpDelete and OpCompleteUpload with a stated time, which
 // follows the op's other fields. Otherwise it has the effect of the op's newestVersion.

@@ -10,7 +10,7 @@ import (
 	"objstore/internal/test/testcluster"
 )
 
-// TestBoto3ReadsOverRDMADespiteChecksums shows the limit that s3-rdma-clients.md describes, and its
+// TestBoto3ReadsOverRDMADespiteChecksums shows the limit that docs/clients.md describes, and its
 // remedy. An SDK compares an object's checksum with the HTTP body, which is empty after RDMA.
 func TestBoto3ReadsOverRDMADespiteChecksums(t *testing.T) {
 	// boto3 verifies CRC64NVME only with awscrt. s3fs selects the pinned boto3 over Debian's old one.

@@ -24,4 +24,45 @@
 //	plan.go            what to do with the key, without I/O; sync.go does it
 //	syncattributes.go  which store's tags and locks win
 //	minio.go           where MinIO differs from S3
+//
+// # Why replication compares histories
+//
+// A second site needs each version once and in order, and may run another vendor's store. S3 can
+// add a version only on top of a key, and chooses its ID. Responses get lost, leaders change, both
+// sites delete versions, and after a failover the copies must flow the other way. So the change log
+// only says which key to look at. The copier compares the key's two histories and adds what is
+// missing, which makes a first copy, a retry and a resync one operation. Stamps are read in both
+// directions, so a version is not sent back to a store that has its original, and replication
+// continues in a bucket that migrate has filled. Delete markers have no metadata, and are matched
+// by their place.
+//
+// A private protocol could keep version IDs and make every write idempotent, but other stores would
+// still need this one. A table of copies at the source would cost a Raft write for each version,
+// and would be lost with the site, just when the way back needs it.
+//
+// A new key takes one request to the destination, or three after a failure or a change of leader
+// (four in MinIO). Another version of a key takes at most five, and a lock up to three more.
+//
+// # What replication cannot know
+//
+// Stamps are its only memory, which has these limits:
+//
+//   - If the stores no longer have any version of a key in common, versions that have expired at
+//     the destination are copied again.
+//   - If a copy did not keep its time, or its stamp does not record that, a user's restore of it is
+//     recognized only while the copy exists. Afterwards it looks like a copy that arrived late.
+//     Failing back then succeeds, although the other site may serve the version that it replaced.
+//   - A copy with neither a stamp nor its original's time looks like a new write, if the original
+//     was already hidden by entries that were not copied. On the way back it is a conflict, or is
+//     copied over a marker. Such copies can also be sent back if markers lie between them.
+//   - A write at the destination that equals an old version of the source looks like another tool's
+//     copy, if no newer version is common to both. The source's later versions are copied over it.
+//     Failing back first prevents that.
+//   - Whether a version was already hidden is judged by the two sites' clocks.
+//   - A marker that the source has removed stands in for one that follows it directly.
+//   - A marker that lands on a concurrent write stays if its response is lost or its removal fails.
+//     The hidden version can be read by its ID.
+//   - If a user both writes and deletes the key in that moment, MinIO reports the user's marker as
+//     the new one. It is removed, and the key is a conflict.
+//   - In other vendors' stores, a late marker looks like a user's deletion, and stays.
 package copier

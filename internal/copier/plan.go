@@ -43,7 +43,8 @@ func (e *entry) created() time.Time {
 }
 
 // redated reports whether e is later than the time that its stamp says the copy has kept.
-// A user's restore is, and so is a duplicate.
+// A user's restore is, and so is a duplicate. The status REPLICA cannot show a restore, because the
+// rule for the way back replaces that status.
 func (e *entry) redated() bool {
 	return strings.HasPrefix(e.Stamp.Attempt, keptTimePrefix) &&
 		e.Modified.UTC().Format(TimeLayout) > e.Stamp.modified
@@ -80,6 +81,11 @@ type histories struct {
 // have been copied, and only those above it can be missing. For example, with a b d at the source
 // and b c at the destination, b is the anchor, a has expired there, c was deleted here, and d is
 // missing.
+//
+// A version that a user wrote at the destination makes the key a conflict. Deleting the key there,
+// without a version ID, lets the source win: that destroys nothing, and works under object lock. A
+// marker alone is no conflict, because lifecycle rules add them. It is also a conflict if the key
+// would end with an older version, which protects the destination from a restored backup.
 //
 // Invariant: a copy never hides a version that a user wrote at the destination, and never leaves
 // the key with an older current version than the destination had. The source's current version

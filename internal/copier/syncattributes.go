@@ -12,6 +12,19 @@ import (
 // does: a user's change always goes to the other store. A change that replication made never goes
 // back, because it could overwrite a newer one. Without the log, the original wins, unless only the
 // copy has been changed since it was made.
+//
+// Replication marks its requests with replicaHeader. That names no site, and any client can send
+// it, so what a rule passes on of a marked change depends on the version:
+//
+//   - Nothing, if it came from the rule's destination, or both sites got it from a third.
+//   - Everything, if it came from a third site by replication, and was copied onward.
+//   - A new legal hold or a longer retention, but no tags and no release, if a client or migrate
+//     wrote it, and it was copied onward.
+//
+// Someone may have locked the copy, so only a possible release weakens a lock. The log says which
+// kind of lock has changed. Retries and walks know that a version has changed, but not how. They
+// impose the source's governance retention, and release a hold if the source's is explicitly OFF.
+// A resync or a new rule imposes both. A compliance retention is never shortened.
 
 var errNeedsLocking = Permanentf("locked objects need object lock on the destination's bucket; enable it there")
 

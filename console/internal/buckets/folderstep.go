@@ -28,7 +28,7 @@ var errOlderVersion = &ui.Error{Status: http.StatusConflict,
 // folderProgress is what the browser carries from one step of a deletion to the next. The node
 // keeps nothing, so the work ends with the page. No field can lead outside the folder.
 type folderProgress struct {
-	Cutoff     time.Time // when the confirmation was shown; what was written later stays
+	Cutoff     time.Time // when the confirmation was shown; what was written later stays, unless it states an earlier time
 	After      string    // the position in the folder's listing
 	SecondPass bool
 	Done       bool `json:"-"`

@@ -8,7 +8,7 @@
 //
 //	build.go   finds the library and compiles the C++ driver
 //	client.go  runs a driver; a Client serves one request at a time
-//	src/       the C++ driver, and the cufile.json of docs/operations/s3-rdma-clients.md
+//	src/       the C++ driver, and the cufile.json of docs/clients.md
 package cuobject
 
 import (

@@ -17,7 +17,8 @@ import (
 // there, with the same bucket names. Its objects would replace the copies, and --delete would remove
 // the rest. So a bucket counts as the recorded one only if it has the recorded creation time or,
 // where that is unknown, still holds the original of a copy. The record's ID then says which copies
-// are this source's, and a run replaces or removes no others.
+// are this source's, and a run replaces or removes no others. A source that reveals no creation
+// times counts as a new one at another address, so the mark of --finish does not apply to it there.
 
 const (
 	acceptAdvice = "check the source's address; if it is right, --accept-source lets this source's objects " +

@@ -3,6 +3,9 @@
 // would give other rights. Where no exact translation exists, an Allow shrinks and a Deny grows,
 // and a Note says so. e2e/migrate compares the result with the decisions of a real MinIO.
 //
+// For example, in MinIO s3:GetObject, s3:DeleteObject and s3:ListBucket also cover versions, the
+// resource data/* also covers the bucket itself, and bucket policies apply only to anonymous callers.
+//
 //	export.go     the archive
 //	translate.go  MinIO's statements as rules, with actions.go, resource.go and condition.go
 //	intersect.go  the rights of a service account that has its own policy
