@@ -142,6 +142,7 @@ func (s *State) requestSweep(id ident.Drive) {
 // applyCancelMoves ends the drains of nodes that still have data or replicas to give up, and reverses the drain and balance
 // moves whose first source takes data. Balancing stays off afterwards if it was under way, or it would start again at once.
 // That does not hold if a drain ends: its drives need balancing to get back what has already left them.
+// With enough nodes for a placement group, a move is not reversed if that would put two of its shards on one node.
 func (s *State) applyCancelMoves() CommandResult {
 	loads, draining := s.view.Loads(), map[ident.Node]bool{}
 	for id, d := range s.view.Drives {

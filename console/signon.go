@@ -34,6 +34,16 @@ import (
 //
 // Invariant: a browser gets a session only from a sign-in that it started itself, and it sees
 // neither the ID token nor the session's secret key.
+//
+// The pending cookie holds one random seed, of which the state, the nonce and the PKCE verifier are
+// hashes. It needs no signature: whoever changes it only spoils their own sign-in. A browser has one
+// such cookie, so a second tab's sign-in voids the first. While a person chooses a role, the form
+// carries the ID token, encrypted with a key of the process and bound to the seed.
+//
+// The client secret is a file, because in group 0 it would need sealing, resealing at each key
+// rotation, and a format level. The console asks for no refresh token, which would be a long-lived
+// credential for each person in the node's memory. A session therefore does not notice that the
+// provider has removed the person, and the role's longest session bounds that delay.
 const (
 	signOnPath   = ui.Root + "sign-in/"
 	callbackPath = signOnPath + "callback"

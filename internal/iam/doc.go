@@ -1,6 +1,23 @@
 // Package iam authenticates callers, decides what they may do, and manages users, groups, access keys and policies.
 // Its state is in group 0. It knows nothing of HTTP. An Authority is safe for concurrent use.
 //
+// A cluster is one account: root and its users share one bucket namespace. Several accounts would need
+// object ownership, ACLs and cross-account rules, and policies alone can separate teams.
+//
+// Every node decides from its own copy of group 0, because a read for each request would let one leader
+// limit the whole cluster's request rate. A node that is cut off must not accept a revoked key forever,
+// so it confirms its copy once a second and before it denies a request, and answers 503 after
+// OBJ_AUTH_MAX_AGE without a confirmation. Every node holds all identities in memory, so their number
+// and size are bounded.
+//
+// Signature Version 4 needs the secret itself, so a hash cannot be stored. A secret is instead
+// encrypted with the seal key before it is proposed, and that key is never in group 0. Policies are not
+// parsed in apply, because a change to the parser would make replicas of different releases diverge.
+//
+// A session is a token that is encrypted with the seal key. Storing sessions would cost a Raft commit
+// each, and let any user fill group 0. One session therefore cannot be revoked alone: it is valid while
+// the key or role that created it is.
+//
 // For a signed GET, identity.go finds the holder of the access key, and fresh.go checks that this
 // node's copy of the keys is recent. authorize.go then has package policy evaluate the user's and the
 // bucket's policies. Package bucketpin ties the request to the bucket that was judged, and a denial

@@ -62,7 +62,7 @@ func (n *Node) openKeys(dirs []string, nodeKeyFile string, from BackupOptions) e
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("cannot read the node key: %w; set %s to a copy of the key file, or see \"If the node key is lost\" in docs/operations/sealing.md",
+		return fmt.Errorf("cannot read the node key: %w; set %s to a copy of the key file, or see \"If the node key is lost\" in docs/operations/encryption.md",
 			err, nodekey.Setting)
 	}
 	n.creds, err = n.set.Credentials(key)

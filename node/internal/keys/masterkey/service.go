@@ -1,5 +1,21 @@
 // Package masterkey serves objstore admin kms, and watches whether this node can use its master keys.
 //
+// Deleting a version of a master key that a bucket still needs loses objects, so a version is named as
+// retirable only on proof (status.go). It must also still be in the key file, or be accepted by Vault
+// for a dummy ciphertext. Otherwise the record of last year's rotation would pass for the success of
+// one that found no new key.
+//
+// A bucket key whose master key is gone must not block rotations forever. Whether it is in use is found
+// by searching its bucket, because a count for each key would change every write and the format of
+// spans. Giving it up only marks its wrapped form, which needs no new Raft command, and it still
+// decrypts if the master key returns. It encrypts again only after a rotation has removed the mark,
+// because its version may have been named as retirable.
+//
+// A node must tell its own fault, which clients should retry elsewhere, from a revocation. Vault gives
+// a token with a wrong policy the same answer as a revoked key, so a node whose key fails asks the
+// others to try it at that moment. Their last periodic check could be older than the outage, and would
+// send all traffic to the node that notices last.
+//
 //	service.go  adding and removing keys
 //	status.go   the status, and which versions may be deleted
 //	lost.go     bucket keys that cannot be unwrapped

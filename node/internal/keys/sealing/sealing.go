@@ -1,9 +1,18 @@
-// Package sealing converts the secrets in a running node's data folders from plaintext to the node key
-// (docs/decisions/0036-sealed-secrets.md).
+// Package sealing converts the secrets in a running node's data folders from plaintext to the node key.
+//
+// A dead drive cannot be erased, and in plaintext it reveals the key that opens the CA and all access
+// keys. LUKS would hide more, but cannot be added to a drive that is in use. The node key is not a
+// master key, because a node must start and repair while Vault is down.
+//
+// A file is sealed as a whole, so all files share one format, and a field that is added later cannot be
+// forgotten. A sealed file names the path of its key, because commands run in shells that lack the
+// service's environment. The server never follows that path, so a lost setting is noticed.
 //
 // The previous release cannot read sealed files, so a node that has a key waits for format.SealedSecrets. It then records
 // in group 0 that the cluster's keys have been on a drive in plaintext, and only afterwards seals: a crash in between
 // repeats the record, and never loses it. Each file is replaced atomically, and a start accepts any mix of both forms.
+//
+// The record lets status ask for a key rotation, except in a cluster that was created sealed.
 package sealing
 
 import (

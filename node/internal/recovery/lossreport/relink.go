@@ -56,6 +56,10 @@ func rankOf(v *cluster.View, layout *metadata.Blob, found uint32) int {
 //
 // Invariant: a record is relinked only to shards that reproduce its digests, and the recovery does not
 // finish while such shards rank above its own (see rankOf). relink returns false in that case.
+//
+// A readable record is relinked too, because a partly collected blob may have no redundancy left.
+// Keeping the old shards until the next backup would not avoid this work: the cluster cannot know which
+// backups the operator keeps.
 func (x *scan) relink(ctx context.Context, generations []*blob) (settled bool) {
 	v := x.source.View()
 	at := slices.IndexFunc(generations, func(b *blob) bool { return b.record != nil })

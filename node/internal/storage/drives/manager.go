@@ -5,6 +5,44 @@
 // faults (follow.go), and has damaged metadata recreated (heal.go). A drive returns by itself after a late write (stall.go), and
 // after a failed one once it is remounted (failure.go, remount.go). Tasks runs the operator's commands and the inventories
 // (tasks.go, reinventory.go, add.go, replace.go). Exported methods are safe for concurrent use.
+//
+// # Late and failed writes
+//
+// After a failed fsync, the kernel may mark the lost pages clean, so the drive looks healthy again. A
+// node that trusted it after a restart would acknowledge new writes on top of missing data. But a
+// controller reset hits many drives at once, and if they could not return, a passing fault would become
+// a lasting outage. So the outcome of a write decides:
+//
+//   - A late write stalls the drive until it ends. A fence would need group 0, which the same stall may
+//     stop, and would start a rebuild at once.
+//   - A lack of space, open files or memory fences nothing. Neither does a power failure, because the
+//     process dies before it sees an error.
+//   - A failed write of shards fences the drive until a remount. Its replicas run until they are
+//     replaced.
+//   - A failed read of metadata fences it too. Its replicas stop until a restart or a remount.
+//   - A failed write of metadata also retires its replicas. They never vote again, because the fault or
+//     fsck may have removed entries that they had acknowledged. Until a group without a quorum is
+//     recovered, the node reads only the committed cluster map from that store, so that status works.
+//
+// Such a fence names the mount that failed (folder.MountID), and the node lifts it when the drive works
+// on another. The operator's fence names none, so only the operator lifts it. A remounted drive takes
+// writes before its shards have been read, because that takes hours, during which writes may lack a
+// quorum. Every read verifies its checksums anyway.
+//
+// # Damaged metadata
+//
+// Setting a corrupt store aside at once would be simpler, but one flipped bit could then discard the
+// only copy of all other rows. So the node first marks a damaged replica as retired in group 0. The
+// controller removes it from its Raft group if the group works without it, and only then is it deleted.
+// The new replica gets a fresh ID. One corrupt file recopies all replicas on its drive, because they
+// share a store.
+//
+// # Old copies of a drive
+//
+// A drive that was restored from a snapshot lacks shards, and gets an inventory if the node notices
+// that. Raft notices missing entries, but only if the leader to which the drive acknowledged them still
+// leads. The folder's record of starts exposes a copy from before the node's last run. If the copy was
+// taken during that run and the leaders have changed, only reads and the scrub find the missing shards.
 package drives
 
 import (

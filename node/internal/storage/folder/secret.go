@@ -191,5 +191,5 @@ func AdviseNodeKey(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w; set OBJ_NODE_KEY_FILE to a copy of the key file that this node had, and keep the data folders as they are; "+
-		"if no copy is left, see \"If the node key is lost\" in docs/operations/sealing.md", err)
+		"if no copy is left, see \"If the node key is lost\" in docs/operations/encryption.md", err)
 }
