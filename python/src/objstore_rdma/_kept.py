@@ -8,6 +8,8 @@ The buffer starts with one key for each *slice* and rail. A request borrows the 
 that covers its bytes. There may be none: the slice's key is in use or revoked, or the bytes cross
 into the next slice. The request then registers an *extra* key, which is saved too. Its range is
 rounded outwards, so that even reads at ever new offsets soon stop registering.
+
+Extra keys pin the same pages as the slices, but the kernel counts them against `ulimit -l` again.
 """
 
 from __future__ import annotations

@@ -179,7 +179,8 @@ class Client:
 
         Each item succeeds or fails on its own: test `result.ok`. Status 503 means that the write
         may still take effect, unless the code is NotAttempted. Bad items and repeated keys raise
-        an error before anything is written.
+        an error before anything is written. A failure of the client itself, such as
+        CredentialsError, ends the call, and some items may have been stored by then.
         """
         checked = ObjectHeaders.of(self._config, headers, overwrite=overwrite)
         sources = {key: _sources(source) for key, source in _put_many.check_items(items).items()}

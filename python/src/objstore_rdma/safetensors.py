@@ -181,7 +181,11 @@ def iter_weights(
     the first tensor. Tensors come in their stored order and type. Each is a separate allocation
     that is never used again. Up to `read_ahead` bytes, or one larger tensor, are read ahead.
 
-    Closing or dropping the iterator ends its transfers. `client` defaults to `Client()`.
+    In a folder, the index's weight map selects the files and tensors. Without an index, the model
+    is `model.safetensors`, or else all `.safetensors` files.
+
+    Closing or dropping the iterator ends its transfers. If you keep it in a variable and leave the
+    loop, the current read-ahead completes. `client` defaults to `Client()`.
     """
     folder, target = Folder.parse(url), torch.device(device)
     limit = check_integer("read_ahead", read_ahead)

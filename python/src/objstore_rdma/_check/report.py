@@ -23,7 +23,16 @@ _SUMMARIES = {
 
 @dataclass(frozen=True)
 class Finding:
-    """docs/python-setup.md describes the fields, which are those of the JSON output."""
+    """One line of the report, and one object of the JSON output, which omits empty fields.
+
+    `message` and `fix` are for people, and may change. Scripts rely on the other fields:
+
+    check      variable, fsspec, endpoints, node, port, memlock, gpu, credentials, probe, sample,
+               path, store or cleanup
+    direction  download or upload
+    path       dc, rc or http; for a GPU, direct or staged
+    reason     why the node declined RDMA, or why the transfer failed
+    """
 
     status: Status
     check: str

@@ -9,7 +9,11 @@ request take effect long after they gave up, so they follow three rules:
 3. After its commit, a save deletes the other saves' data files that it listed before the commit.
 
 A save that wrote one of those files noted its ETag before this commit, so it can never commit
-afterwards. Therefore `.metadata` always names complete files of a single save.
+afterwards. Therefore `.metadata` always names complete files of a single save. This needs no clock
+or lock, but assumes that nothing else deletes or restores `.metadata` during a save.
+
+A load that overlaps a save can find its files deleted, and fails. It cannot mix two saves, because
+the ranks compare their `.metadata`.
 """
 
 from __future__ import annotations

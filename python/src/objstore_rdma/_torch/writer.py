@@ -1,4 +1,14 @@
-"""The StorageWriter for `torch.distributed.checkpoint`."""
+"""The StorageWriter for `torch.distributed.checkpoint`.
+
+A checkpoint must load without this package, and its tensors must be raw bytes at known offsets, so
+that RDMA can read them in place. The format of PyTorch's FileSystemWriter meets both needs:
+`.distcp` files with one `torch.save` archive for each value, and a pickled `.metadata` that locates
+them. Because of the pickles, the reader accepts only known classes by default.
+
+PyTorch's safetensors checkpoints are no alternative. They hold only tensors, so they cannot restore
+an optimizer's parameter groups. Their reader also takes whichever files are present, so a save has
+no commit point.
+"""
 
 from __future__ import annotations
 
