@@ -88,7 +88,7 @@ func NewMetrics(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 		inFlight:    prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "objstore", Name: "s3_requests_in_flight", Help: "S3 requests being served."}),
 		s3Entries:   counter("s3_batch_entries_total", "Entries of answered batched GETs, by status.", "code"),
 		s3Repeated:  counter("s3_repeated_writes_total", "Writes that changed nothing and got the outcome of an earlier attempt with the same write ID.", "op"),
-		s3RDMAFail:  counter("s3_rdma_failures_total", "Failed RDMA transfers, by likely cause (docs/operations/s3-rdma.md#failed-transfers).", "cause"),
+		s3RDMAFail:  counter("s3_rdma_failures_total", "Failed RDMA transfers, by likely cause (docs/operations/rdma-troubleshooting.md#failed-transfers).", "cause"),
 		portProbes:  counter("s3_rdma_port_probes_total", "Tests of clients' RDMA ports, by outcome and reason. Those of ports on other fabrics fail.", "outcome", "reason"),
 		s3RDMA:      counter("s3_rdma_requests_total", "S3 requests that asked for RDMA, by outcome and reason.", "op", "outcome", "reason"),
 		shardBytes:  counter("shard_bytes_total", "Shard bytes moved, each counted once, at the gateway.", "transport", "op"),

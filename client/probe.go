@@ -23,7 +23,7 @@ const probeRetries = 4
 // that has been rolled back, or that a policy forbids the probe.
 var errNoProbes = errors.New("the node does not support port probes")
 
-// probe asks a node to reach a link's port with an empty transfer (docs/formats/port-probe.md). It
+// probe asks a node to reach a link's port with an empty transfer (docs/rdma-protocol.md#port-probes). It
 // returns the node's class, or nil if that is unknown. A *railDecline means that bodies should go
 // over HTTP. Any other error is what a transfer would have got.
 func (c *Client) probe(ctx context.Context, n *node, k *link) (class *rdma.PathOptions, err error) {

@@ -12,7 +12,7 @@ import (
 	"objstore/s3/rdma"
 )
 
-// connectRDMA answers a request for a connection over which tokens may then ask for bodies (docs/formats/rc-token.md). The
+// connectRDMA answers a request for a connection over which tokens may then ask for bodies (docs/rdma-protocol.md#rc-connections). The
 // signature covers the body, so that nobody on the way can lead the connection elsewhere.
 func (q *request) connectRDMA(path, raw string) error {
 	body, err := q.admitRDMASetup(rdma.OpConnect, path, raw)

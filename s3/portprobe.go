@@ -11,7 +11,7 @@ import (
 // isRDMASetup reports whether a path is that of a request for a connection or of a port probe.
 func isRDMASetup(path string) bool { return path == rdma.ConnectPath || path == portprobe.Path }
 
-// probePort tells a client whether one of its ports reaches this node (docs/formats/port-probe.md).
+// probePort tells a client whether one of its ports reaches this node (docs/rdma-protocol.md#port-probes).
 func (q *request) probePort(path, raw string) error {
 	body, err := q.admitRDMASetup(portprobe.Op, path, raw)
 	if err != nil {

@@ -161,7 +161,7 @@ func (c *Credentials) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage) (wi
 	if err := verifyChain(leaf, cas, usage, c.now()); err != nil {
 		if len(cs.PeerCertificates) > 1 && !slices.ContainsFunc(cas, cs.PeerCertificates[1].Equal) && leaf.Issuer.CommonName == cas[0].Subject.CommonName {
 			return wire.Peer{}, oerr.Errorf(op, oerr.PermissionDenied, "the peer has another CA of this cluster: one of the two nodes runs on "+
-				"data folders from before a key rotation (docs/operations/cluster-keys.md): %w", err)
+				"data folders from before a key rotation (docs/operations/encryption.md#rotate-the-clusters-keys): %w", err)
 		}
 		return wire.Peer{}, oerr.Errorf(op, oerr.PermissionDenied, "peer certificate: %w", err)
 	}

@@ -175,7 +175,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has not finished the lifecycle scan of a bucket for two days: look for lifecycle_failed in its log"
-      # docs/operations/backlogs.md#alerts says what to do about the next alerts. A backlog's series move with its group's leader,
+      # docs/operations/replication.md#check-the-copy says what to do about the next alerts. A backlog's series move with its group's leader,
       # and can be absent for a scrape. last_over_time keeps that from restarting an alert's wait.
       - alert: ObjstoreDeliveryFailing
         expr: max by (job, kind, target) (last_over_time(objstore_backlog_failing[2m])) == 1

@@ -1,4 +1,4 @@
-# Alerts on what pfc-check --prometheus writes (docs/operations/fabric.md#run-pfc-check), read by node_exporter's textfile collector, and
+# Alerts on what pfc-check --prometheus writes (docs/operations/fabric.md), read by node_exporter's textfile collector, and
 # on what objstore exports itself.
 groups:
   - name: objstore-pfc-check

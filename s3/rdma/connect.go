@@ -14,7 +14,7 @@ import (
 )
 
 // ConnectPath is where connections are asked for, with POST and a signature that covers the body: an Offer. The answer's
-// body is an Answer. (docs/formats/rc-token.md)
+// body is an Answer. (docs/rdma-protocol.md#rc-connections)
 const ConnectPath = "/-/rdma/connect"
 
 // MaxConnectBody bounds both bodies, in bytes.

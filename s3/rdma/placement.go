@@ -7,7 +7,7 @@ import (
 
 // With direct placement, storage nodes write to the client's memory. One that freezes just before
 // it rings its adapter's doorbell can write at any later time, and only the client can stop that: by
-// revoking the memory key. These headers agree on it (docs/formats/direct-placement.md).
+// revoking the memory key. These headers agree on it (docs/rdma-protocol.md#direct-placement).
 //
 // Invariant: a request that carries a Promise revokes its key unless its response says WritesEnded.
 const (

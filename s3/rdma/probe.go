@@ -23,7 +23,7 @@ func (g *Gate) Probes() bool {
 	return ok || g.server == nil
 }
 
-// Probe judges a port probe (docs/formats/port-probe.md), has it sent, and counts the verdict. With
+// Probe judges a port probe (docs/rdma-protocol.md#port-probes), has it sent, and counts the verdict. With
 // Served it returns the headers of the response.
 func (g *Gate) Probe(ctx context.Context, r *Request, body string) (map[string]string, Verdict) {
 	class, v := g.probe(ctx, r, body)

@@ -18,7 +18,7 @@ const (
 )
 
 // HeaderClosingRead negotiates the READ that ends each batch of WRITEs over DC and proves that they
-// are in the client's memory (docs/formats/closing-read.md). A client whose memory has relaxed
+// are in the client's memory (docs/rdma-protocol.md#the-closing-read). A client whose memory has relaxed
 // ordering sends ClosingReadRequired. A node without the closing READ declines that request, as it
 // does any unknown x-amz-rdma- header, before it touches the memory. A node with it sends
 // ClosingReadSupported in the response to every transfer that it served.

@@ -1,4 +1,4 @@
-// Command pfc-check checks that the RDMA fabric is lossless before it is used (docs/operations/fabric.md#run-pfc-check). It is the same
+// Command pfc-check checks that the RDMA fabric is lossless before it is used (docs/operations/fabric.md). It is the same
 // program as objstore pfc-check, for hosts where objstore is not installed.
 package main
 

@@ -1,5 +1,5 @@
 // Package portprobe holds what the layers of a node share about port probes, with which a client
-// finds the RDMA ports that reach the node (docs/formats/port-probe.md).
+// finds the RDMA ports that reach the node (docs/rdma-protocol.md#port-probes).
 package portprobe
 
 import (

@@ -3,7 +3,7 @@
 Most ports of a GPU host lead only to other GPUs, and a transfer on one fails after seconds. So a
 node that has probes is offered a port only after some node's probe has reached it. A failed
 transfer suspends its route until a probe succeeds there. If the port has carried nothing meanwhile,
-it needs a new proof too. docs/formats/port-probe.md has the rule.
+it needs a new proof too. docs/rdma-protocol.md#port-probes has the rule.
 
 An empty probe passes on some paths that fail transfers, such as one with unequal MTUs. Therefore a
 probe lifts a suspension, but only a transfer resets the backoff.

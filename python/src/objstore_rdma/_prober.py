@@ -1,4 +1,4 @@
-"""Sends port probes, as in docs/formats/port-probe.md. _ports decides when."""
+"""Sends port probes, as in docs/rdma-protocol.md#port-probes. _ports decides when."""
 
 from __future__ import annotations
 

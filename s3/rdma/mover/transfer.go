@@ -46,7 +46,7 @@ func (c Cause) Hint(mtu int) string {
 	case CauseAccess:
 		return "the client's memory was not, or no longer, registered for what its token says"
 	case CauseReceive:
-		return "a client that gets over a connection has to post a receive before each GET (docs/formats/rc-token.md)"
+		return "a client that gets over a connection has to post a receive before each GET (docs/rdma-protocol.md#rc-connections)"
 	case CausePortDown:
 		return "the node's RDMA port or adapter failed; objstore admin info shows why"
 	case CauseLate:

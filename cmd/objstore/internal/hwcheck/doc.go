@@ -1,5 +1,5 @@
 // Package hwcheck tests, between this host and a node, what the RDMA code assumes about adapters
-// (docs/operations/rdma-check.md). objstore admin diagnose --rdma-check runs it.
+// (docs/operations/rdma.md#8-verify-rdma-to-a-client). objstore admin diagnose --rdma-check runs it.
 //
 // Ordinary transfers use package client. The client hides faults by retrying and falling back, so
 // the rows that cause one make their own targets and requests.

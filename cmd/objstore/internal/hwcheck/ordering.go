@@ -13,7 +13,7 @@ import (
 
 const orderingWorkers = 4
 
-// checkOrdering tests that a GET's bytes are in memory when it returns (docs/formats/closing-read.md).
+// checkOrdering tests that a GET's bytes are in memory when it returns (docs/rdma-protocol.md#the-closing-read).
 // Each GET replaces every byte of its buffer, so a write that is still on PCIe shows as an old byte.
 func (c *check) checkOrdering(ctx context.Context, k link) {
 	const expected = "every byte is in memory when its GET returns"

@@ -86,7 +86,7 @@ func startQP(qp *verbs.QP, peer verbs.RTRAttr, sendPSN uint32) error {
 		RNRRetry: dc.DefaultRetry, MaxRdAtomic: maxReads})
 }
 
-// connect makes an RC connection (docs/formats/rc-token.md). A refusal is a *client.Error.
+// connect makes an RC connection (docs/rdma-protocol.md#rc-connections). A refusal is a *client.Error.
 func (t *target) connect(ctx context.Context, s *scope, p *port, wrongMTU bool) (err error) {
 	if t.qp, err = p.newQP(s, t.cq, p.pkey, remoteAccess); err != nil {
 		return err
@@ -131,7 +131,7 @@ func (t *target) token(r *region, n int) rdma.Token {
 	return token
 }
 
-// probe has the node send a WRITE of no bytes (docs/formats/port-probe.md).
+// probe has the node send a WRITE of no bytes (docs/rdma-protocol.md#port-probes).
 func (t *target) probe(ctx context.Context, body string) (answer, error) {
 	return t.node.send(ctx, http.MethodPost, portprobe.Path, body, nil)
 }

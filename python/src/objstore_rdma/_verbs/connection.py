@@ -1,4 +1,4 @@
-"""The client's end of a reliable connection (RC), as in docs/formats/rc-token.md."""
+"""The client's end of a reliable connection (RC), as in docs/rdma-protocol.md#rc-connections."""
 
 from __future__ import annotations
 
