@@ -5,8 +5,8 @@ package metadata
 //
 // It changes only Version.ModTime. Seq still orders the versions, and a default retention still
 // counts from the commit. Invariant: ModTime increases strictly along the versions that a key has,
-// so a client that sorts them by time finds the order of Seq. Lifecycle also takes a version's
-// noncurrent age from its successor.
+// so a client that sorts them by time finds the order of Seq. Lifecycle relies on that too,
+// because it counts a version's noncurrent age from its successor's time.
 //
 // A time that is too early is raised, not refused, so that a copy can always go on top of a key. A
 // future time is lowered, or one source with a wrong clock would date every later write to its keys

@@ -38,7 +38,7 @@ const (
 // answers it.
 //
 // A stall thus lasts the election and one watchInterval more. The exception is a bucket operation on
-// a node that copies group 0 from the silent node: it waits until that node turns to another peer.
+// a gateway that copies group 0 from the silent node: it waits until the gateway turns to another peer.
 //
 // All calls that wait for the same node and group share one watch, which ends with the last of them.
 type watch struct {

@@ -21,8 +21,8 @@ const (
 const reservedDepth = 2
 
 // execute implements staged.Link. The batch has an initiator to itself, because the only way to stop posted work is to
-// fail the whole queue. With a shared queue, that would also fail other clients' transfers. The initiator has its own
-// completion queue too, so a transfer never waits for another's completions, and a lost one affects only that transfer.
+// fail the whole queue. The initiator has its own completion queue too, so a transfer never waits for another's
+// completions, and a lost one affects only that transfer.
 func (o *Order) execute(ctx context.Context, postBy time.Time, batch []staged.Request) error {
 	wrs, err := o.workRequests(batch)
 	if err != nil {

@@ -111,7 +111,7 @@ func (o *Order) executeInTurn(ctx context.Context, postBy time.Time, batch []sta
 // everybody would wait behind its whole burst.
 //
 // One address may hold three times as many as remain free: of 64 initiators, the first busy client
-// gets 48, a second 12 and a third 3. Clients whose batches keep completing approach equal shares.
+// gets 48, a second 12 and a third 3 (see fair.Pool).
 func (o *Order) inTurn(ctx context.Context, postBy time.Time, run func() error) error {
 	turn, ok := o.on.turns.TryAcquire(o.caller, 1)
 	if !ok {

@@ -20,17 +20,18 @@
 // # Steps
 //
 //  1. Slots leave drives that are out, least redundant groups first. A rebuild may exceed a rack's
-//     limit, but never a node's. It returns to its drive if that works again, and a slot whose target
-//     is out returns to a working source. A move to a nearly full target gets another.
-//  2. Slots leave draining and standby drives, within the limits. Those of a drive that is given up
-//     may exceed a rack's limit, like a rebuild. Unfinished rebuilds leave slow targets.
+//     limit, but never a node's; relocate says when it waits instead. It returns to its drive if that
+//     works again, and a slot whose target is out returns to a working source. A move to a nearly full
+//     target gets another.
+//  2. Slots leave draining and standby drives. They exceed a rack's limit only if the profile then
+//     survives as many racks, or if their drive is given up. Unfinished rebuilds leave slow targets.
 //  3. Slots leave domains that are above their limit, as after racks were labeled.
 //  4. Slots go from the drives furthest above their share to those furthest below it. Shares follow
 //     capacity, up to the limits. No slot moves to or from a drive that is down but not out.
 //
-// New placement groups are added for a new default profile, and when shares have become too coarse to
-// balance, if that costs at most 2 % of the usable space. New blobs spread evenly over the groups of
-// the default profile, with a preference for healthy ones.
+// New placement groups are always added for a new default profile. They are also added when shares
+// have become too coarse to balance, if that costs at most 2 % of the usable space. New blobs spread
+// evenly over the groups of the default profile, with a preference for healthy ones.
 //
 // On 100 nodes of 12 drives at 8+4, a new node receives just its share of 1,944 slots. When a node or
 // a drive dies, only its slots move, and the busiest node has 1.08 or 1.51 times the mean traffic (go

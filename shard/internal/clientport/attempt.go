@@ -18,8 +18,8 @@ const (
 	trialGrace = 50 * time.Millisecond
 	// stallTime is how long a batch must have been pending when its deadline stops it, to count as
 	// unanswered. A ConnectX retries for about 3 s, which is longer than a direct placement lasts.
-	// Its firmware raises timeouts below 16 to 16, and waits twice the nominal time. That figure was
-	// published for RC on a ConnectX-6; DC and later adapters are unmeasured.
+	// Its firmware raises the exponent of the ACK timeout to at least 16, and waits twice the nominal
+	// time. That was published for RC on a ConnectX-6; DC and later adapters are unmeasured.
 	stallTime = time.Second
 	// abandonTime is the same for a batch that is cancelled. A gateway cancels a placement as early
 	// as a second after ordering it, and the next one must not take the same silent port.
