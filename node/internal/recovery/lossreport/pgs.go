@@ -45,6 +45,10 @@ func isRetired(v *cluster.View, pg ident.PG) bool {
 
 // unusedPG fills a gap in the table. It is retired if the format allows, so that a later report can
 // still give it a profile: shards of that group may be on drives that do not answer now.
+//
+// The gap can be large. An original blob can outlive its row on a drive that was out, and its ID names
+// a random group. Relinking a record to it pads the table up to that number, which leaves fewer of the
+// 65,536 groups for later profiles.
 func unusedPG(v *cluster.View, previous *cluster.PG) cluster.PG {
 	id := previous.ID + 1
 	if v.Format >= format.Reencoding {
