@@ -70,6 +70,8 @@ func Establish(ctx context.Context, o Options) (*Identity, *folder.Set, error) {
 	switch {
 	case errors.Is(err, folder.ErrInterrupted):
 		first, err = firststart.Resume(firststart.Config{Dirs: o.Folders.Dirs, Settings: o.Settings, Member: o.Join, NodeKey: o.NodeKey, Log: o.Log})
+	case errors.Is(err, folder.ErrAllEmpty):
+		err = fmt.Errorf("--existing: %w, or omit the flag if this is the first start", err)
 	case err == nil && set.Fresh:
 		first, err = formatEmpty(ctx, &o)
 		set.Close()

@@ -32,3 +32,11 @@ func TestAStoreThatFailedAWriteNeedsARemountAndIsNoPartOfAMajority(t *testing.T)
 		t.Errorf("recorded %+v; the drive has returned from failure %d", g, e.Returned())
 	}
 }
+
+func TestAnEmptyFolderIsRefusedWithoutAdviceAboutTheServersFlags(t *testing.T) {
+	dir := t.TempDir()
+	_, err := Open([]string{dir}, "", BackupOptions{})
+	if want := "data folder " + dir + " is empty: mount its drive"; fmt.Sprint(err) != want {
+		t.Errorf("%v, expected %q", err, want)
+	}
+}

@@ -22,6 +22,9 @@ const probeTimeout = 15 * time.Second
 // ErrUnformatted is the fault of a folder that is missing or has no identity. Usually its drive is not mounted.
 var ErrUnformatted = errors.New("an existing node never formats a folder automatically")
 
+// ErrAllEmpty means that no folder has an identity, although Options.Existing is set.
+var ErrAllEmpty = errors.New("is empty: mount its drive")
+
 // ErrInterrupted is Scan's error for the folders of a first start that saved PlanFile and did not finish.
 var ErrInterrupted = errors.New("the first start was interrupted")
 
@@ -188,7 +191,7 @@ func (s *Set) lockEmpty(o Options) error {
 		}
 	}
 	if o.Existing {
-		return fmt.Errorf("--existing: data folder %s is empty: mount its drive, or omit the flag if this is the first start", o.Dirs[0])
+		return fmt.Errorf("data folder %s %w", o.Dirs[0], ErrAllEmpty)
 	}
 	for _, dir := range o.Dirs {
 		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
