@@ -71,7 +71,7 @@ func eachRelease(t *testing.T, test func(t *testing.T, old version)) {
 	})
 	t.Run("0.3", func(t *testing.T) { test(t, release03) })
 	t.Run("0.2", func(t *testing.T) {
-		testcluster.Soak(t) // CI has the rolling upgrade from it
+		testcluster.Soak(t)
 		test(t, release02)
 	})
 	t.Run("0.1", func(t *testing.T) {

@@ -64,6 +64,7 @@ func TestRollingUpgradeFromRelease04UnderLoad(t *testing.T) {
 // Nodes go to this version one by one. Halfway, one goes back, so the release also opens what this version wrote. Each
 // version reads the other's encrypted objects, completes its uploads and accepts its sessions.
 func TestRollingUpgradeFromRelease03UnderLoad(t *testing.T) {
+	testcluster.Soak(t)
 	c, m := newCluster(t), manifest{}
 	n1 := c.nodes[0]
 	n2 := c.nodes[1]
@@ -114,6 +115,7 @@ func TestRollingUpgradeFromRelease03UnderLoad(t *testing.T) {
 
 // As from release 0.3, one node goes back halfway.
 func TestRollingUpgradeFromRelease02UnderLoad(t *testing.T) {
+	testcluster.Soak(t)
 	c, m := newCluster(t), manifest{}
 	n1 := c.nodes[0]
 	n2 := c.nodes[1]
