@@ -26,7 +26,7 @@ class ObjectHeaders:
     common: Mapping[str, str]  # the others include these
     create: Mapping[str, str]
     part: Mapping[str, str]
-    commit: dict[str, str]  # a stream may add a condition later
+    commit: Mapping[str, str]
     checksum: bool  # whether the data gets a CRC
 
     @classmethod

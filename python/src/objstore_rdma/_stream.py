@@ -92,10 +92,6 @@ class UploadStream:
                 self._aborted = True
                 self._close()
 
-    def _forbid_overwrite(self) -> None:
-        """Act as if the stream had been opened with overwrite=False."""
-        self._writer._headers.commit["if-none-match"] = "*"
-
     def _check_process(self) -> None:
         if os.getpid() != self._pid:
             raise ValueError("the upload belongs to the parent process; open one in this process")

@@ -166,8 +166,8 @@ def test_a_new_process_reads_a_pickled_file_and_saves_at_exit(fs, path):
     fs.pipe(path, b"good")
     pickled = pickle.dumps(fs.open(path))
     command = [sys.executable, "-c", script]
-    child = subprocess.run(command, input=pickled, capture_output=True, check=True)
-    assert b"still open at exit" in child.stderr
+    child = subprocess.run(command, input=pickled, capture_output=True, check=False)
+    assert (child.returncode, b"still open at exit" in child.stderr) == (1, True)
     assert fs.cat(path) == fs.cat(f"{path}.copy") == b"good"
 
 

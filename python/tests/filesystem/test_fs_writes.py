@@ -20,7 +20,7 @@ pytestmark = pytest.mark.filterwarnings("ignore:s3fs uses HTTP")
 OPENERS = {
     "binary": lambda fs, path: fs.open(path, "wb"),
     "text": lambda fs, path: fs.open(path, "w"),
-    "finally": lambda fs, path: closing(fs.open(path, "wb")),
+    "closing": lambda fs, path: closing(fs.open(path, "wb")),
     "gzip": lambda fs, path: fs.open(path, "wb", compression="gzip"),
     "gzip text": lambda fs, path: fs.open(path, "w", compression="gzip"),
     "url": lambda fs, path: fsspec.open(f"s3://{path}", "wb"),
@@ -67,8 +67,8 @@ def test_an_interrupted_save_is_discarded_and_the_emergency_save_is_kept(
 def test_commit_keeps_a_file_that_is_older_than_the_exception(fs, path):
     file = fs.open(path, "wb")
     try:
-        raise EOFError
-    except EOFError:
+        raise KeyboardInterrupt
+    except KeyboardInterrupt:
         file.write(b"complete")
         file.commit()
         file.close()
@@ -85,14 +85,6 @@ def test_a_file_whose_write_failed_cannot_be_stored(fs, path, monkeypatch):
     with pytest.raises(OSError, match="interrupted"):
         file.close()
     assert fs.cat(path) == b"good"
-
-
-@pytest.mark.parametrize("how", ["binary", "text", "gzip", "gzip text"])
-def test_a_file_that_is_never_closed_replaces_nothing(fs, path, caplog, how):
-    for text in ("first", "second"):
-        OPENERS[how](fs, path).write(text if "text" in how else text.encode())
-        assert (gzip.decompress if "gzip" in how else bytes)(fs.cat(path)) == b"first"
-    assert ["discards" in line for line in caplog.messages] == [False, True]
 
 
 def test_a_transaction_stores_only_complete_files_at_its_end(fs, path):

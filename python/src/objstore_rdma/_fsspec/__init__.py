@@ -4,7 +4,9 @@ filesystem  The class, which gives object data to a Client.
 metadata    Its base class, for the calls that stay with s3fs: list, copy and delete.
 nodes       Identification of the store, and failover for those calls.
 clients     The Clients of a file system, with the settings that options has translated.
-reader      Open files, with readahead and writer.
+reader      Files open for reading, with readahead.
+writer      Files open for writing, which upload through sinks.
+evidence    Whether such a file was cut short. unwinding and libc serve its finalizer.
 transfers   The other data calls. threads keeps them off the event loop.
 errors      s3fs's exception types.
 """

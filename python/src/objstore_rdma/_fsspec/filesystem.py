@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import io
 import logging
 import mimetypes
 import os
@@ -28,9 +29,10 @@ from .metadata import FailoverFileSystem
 from .options import ATTRIBUTES, UnsupportedError, translate
 from .readahead import DIRECT_BYTES
 from .reader import AdaptiveReader, AsyncReader, Reader
+from .sinks import ClientSink, S3fsSink
 from .threads import in_thread, interruptible
 from .transfers import Location
-from .writer import ClientSink, CompressedWriter, S3fsSink, Writer
+from .writer import CompressedWriter, Writer, outlive
 
 _GET, _PUT = "GetObject", "PutObject"
 _MAX_CALLS = 16  # reads at once, and as many writes
@@ -139,7 +141,10 @@ class ObjstoreFileSystem(FailoverFileSystem):
         **kwargs: object,
     ) -> object:
         if compression is None or mode not in ("wb", "ab", "xb"):
-            return super().open(path, mode, block_size, cache_options, compression, **kwargs)
+            file = super().open(path, mode, block_size, cache_options, compression, **kwargs)
+            if isinstance(file, io.TextIOWrapper) and "r" not in mode:
+                outlive(file.buffer, file)
+            return file
         compress = compr[get_compression(self._strip_protocol(path), compression)]
         file = super().open(path, mode, block_size, cache_options, **kwargs)
         wrapper = compress(file, mode=mode[0])
@@ -187,7 +192,7 @@ class ObjstoreFileSystem(FailoverFileSystem):
             writer = Writer(self, path, mode, S3fsSink(file), autocommit=autocommit)
             writer.loc = file.tell()
         else:
-            sink = ClientSink(location, append=mode == "ab")
+            sink = ClientSink(location, mode)
             writer = Writer(self, path, mode, sink, autocommit=autocommit)
             writer.loc = location.version.size if location.version else 0
         return writer

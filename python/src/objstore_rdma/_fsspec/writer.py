@@ -8,99 +8,31 @@ import logging
 import os
 import sys
 import threading
+import weakref
 from contextlib import suppress
-from typing import BinaryIO, Literal, Protocol
+from typing import BinaryIO, Literal
 
 from fsspec.spec import AbstractBufferedFile
 from s3fs import S3File, S3FileSystem
 
-from .transfers import Location, as_write_errors, chunks
+from . import evidence, libc, unwinding
+from .sinks import Sink
 
 _log = logging.getLogger("objstore_rdma")
 _FINALIZER_SECONDS = 30
 
 
-class Sink(Protocol):
-    """An upload that is invisible until its commit."""
-
-    def write(self, data: memoryview) -> None: ...
-
-    def commit(self, *, exclusive: bool) -> str | None:
-        """Store the object, and return its version ID."""
-
-    def abort(self) -> None: ...
-
-
-class ClientSink:
-    """Uploads through the Client. An append starts with the location's version."""
-
-    def __init__(self, location: Location, *, append: bool) -> None:
-        self._location = location
-        old = location.version
-        with as_write_errors(location, exclusive=False):
-            self._upload = location.client.open_upload(
-                location.bucket,
-                location.key,
-                overwrite=not append or old is not None,
-                if_match=old.etag if old else None,
-                headers=location.headers,
-            )
-        try:
-            for chunk in chunks(location.pin()) if old else ():
-                self.write(chunk)
-        except BaseException:
-            self.abort()
-            raise
-
-    def write(self, data: memoryview) -> None:
-        with as_write_errors(self._location, exclusive=False):
-            self._upload.write(data)
-
-    def commit(self, *, exclusive: bool) -> str | None:
-        with as_write_errors(self._location, exclusive=exclusive):
-            if exclusive:
-                self._upload._forbid_overwrite()
-            return self._upload.commit().version_id
-
-    def abort(self) -> None:
-        self._upload.abort()
-
-
-class S3fsSink:
-    """Uploads through s3fs, for options that the Client lacks."""
-
-    def __init__(self, file: S3File) -> None:
-        self._file = file
-        file._unclosable = True  # its finalizer would commit
-
-    def write(self, data: memoryview) -> None:
-        self._file.write(data)
-
-    def commit(self, *, exclusive: bool) -> str | None:
-        file = self._file
-        if exclusive:
-            file.s3_additional_kwargs["IfNoneMatch"] = "*"
-        if file.tell() == 0:  # s3fs stores an empty file with these options alone
-            file.kwargs = file.s3_additional_kwargs
-        file.flush(force=True)
-        version_id: str | None = file.version_id
-        return version_id
-
-    def abort(self) -> None:
-        self._file.discard()
+def outlive(inner: object, outer: object) -> None:
+    """Keep `inner` usable for the finalizer of `outer`. In a cycle, their order is arbitrary."""
+    weakref.finalize(outer, id, inner).atexit = False  # type: ignore[misc]
 
 
 class Writer(S3File):  # type: ignore[misc]
-    """A file that replaces its object only if it was written to the end.
+    """A file that is stored as with s3fs, unless a write has failed or `evidence` finds some.
 
-    Wrappers such as TextIOWrapper and fsspec's OpenFile call close() after an exception too, and do
-    not pass it on. So close() looks at the exception that is being handled. One that was already
-    there when the file was opened is harmless: this is an emergency save. A newer one may have cut
-    the data short, so the upload is discarded. That is logged and not raised, because a second
-    exception would hide the first from its handler.
-
-    A finalizer cannot tell whether the file was forgotten or interrupted. It therefore stores the
-    data only if that replaces nothing.
+    A discarded file never looks like a success. Usually the exception that caused it goes on, and
+    a second one would only hide it from its handler. Otherwise close() raises. Where nobody can
+    catch that, as in a finalizer, the process gets a failing exit status.
     """
 
     loc: int
@@ -112,25 +44,29 @@ class Writer(S3File):  # type: ignore[misc]
         self._sink = sink
         self._pid = os.getpid()
         self._state: Literal["pending", "stored", "discarded", "failed"] = "pending"
-        self._earlier = _handled_exceptions()
+        self._witness = evidence.Witness()
         self._abandoned = False
         self.s3 = fs
         self.bucket, self.key, _ = fs.split_path(path)
         self.version_id: str | None = None
         AbstractBufferedFile.__init__(self, fs, path, mode, fs.default_block_size, autocommit)
+        outlive(sink, self)
+        unwinding.watch(self._witness.serial)
 
     def write(self, data: bytes | bytearray | memoryview) -> int:
         if self.closed:
             raise ValueError("I/O operation on closed file.")
         view = memoryview(data)
-        if self._state == "failed" and self._interruption():
+        if self._state == "failed" and self._witness.new_exceptions():
             return view.nbytes  # a wrapper writes its trailer while the failure propagates
         self._check_pending()
         try:
             self._sink.write(view)
             self.loc += view.nbytes
-        except BaseException:
+        except BaseException as error:
             self._abort("failed")
+            if self._abandoned:
+                self._report_loss(f"a write failed ({error})", is_silent=True)
             raise
         return view.nbytes
 
@@ -138,21 +74,21 @@ class Writer(S3File):  # type: ignore[misc]
         if self.closed:
             raise ValueError("Flush on closed file")
         if force:
-            self._finish(self._interruption())
+            self._finish(None)
 
     def commit(self) -> None:
         """Store what has been written, even while an exception is being handled."""
         if self._state != "stored":
-            self._store(exclusive="x" in self.mode)
+            self._store()
 
     def discard(self) -> None:
         self._abort("discarded")
 
     def close(self) -> None:
-        self._close(self._interruption())
+        self._close(None)
 
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        self._close(kind)
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        self._close(error)
 
     def __hash__(self) -> int:
         return id(self)
@@ -165,70 +101,96 @@ class Writer(S3File):  # type: ignore[misc]
         self._abandoned = True
         self.close()
 
-    def _interruption(self) -> type[BaseException] | None:
-        error = sys.exc_info()[1]
-        return None if error is None or any(error is e for e in self._earlier) else type(error)
-
-    def _close(self, interruption: type[BaseException] | None) -> None:
+    def _close(self, leaving: BaseException | None) -> None:
+        """`leaving` is the exception that leaves this object's own `with` block."""
         if self.closed:
             return
         try:
             if self._pid != os.getpid():
                 return  # the upload is the parent's
             if not self._abandoned:
-                self._finish(interruption)
+                self._finish(leaving)
             elif self._state == "pending":
-                self._finalize(interruption)
+                self._finalize()
         finally:
-            self.closed, self._earlier = True, []
+            self.closed = True
+            unwinding.unwatch(self._witness.serial)
 
-    def _finish(self, interruption: type[BaseException] | None) -> None:
-        if interruption is None:
-            if self._state == "failed" or (self._state == "pending" and self.autocommit):
-                self.commit()
-        elif self._state == "pending":
-            self._log_loss(
-                f"it was closed during {interruption.__name__}. "
-                "If such a file is complete, call its commit() first"
-            )
+    def _finish(self, leaving: BaseException | None) -> None:
+        cause = self._witness.find_evidence() if leaving is None else leaving
+        if self._state == "pending" and cause is not None:
             self._abort("failed")
+            self._report_loss(
+                f"it was closed during {type(cause).__name__}. "
+                "If such a file is complete, call its commit() first",
+                is_silent=evidence.is_uncaught(cause),
+            )
+        if self._state == "failed":
+            self._fail_close(leaving, interrupted=cause is not None)
+        elif self._state == "pending" and self.autocommit:
+            self._store()
 
-    def _finalize(self, interruption: type[BaseException] | None) -> None:
+    def _fail_close(self, leaving: BaseException | None, *, interrupted: bool) -> None:
+        """Raise, unless an exception that reports a failure is under way already."""
+        error = next(iter(self._witness.new_exceptions()), None) if leaving is None else leaving
+        if error is None or isinstance(error, GeneratorExit):
+            raise self._interrupted_error()
+        if isinstance(error, SystemExit) and unwinding.is_successful_exit(error):
+            error.code = 1
+        if leaving is None and not evidence.propagates(error):
+            raise error if interrupted else self._interrupted_error()
+
+    def _finalize(self) -> None:
+        if sys.is_finalizing():  # s3fs hangs here, and a wrapper may still hold the last bytes
+            cause = "it was still open at exit. Open it in a `with` statement"
+            self._report_loss(cause, is_silent=True)
+            return
+        unwound = unwinding.cause_since(self._witness.serial)
+        if (error := self._witness.find_evidence()) is not None:
+            is_silent = unwinding.is_successful_exit(error) or evidence.is_uncaught(error)
+            unwound = unwinding.Cause(type(error).__name__, threading.get_ident(), is_silent)
+
         def run() -> None:
-            if interruption or not self.autocommit:
-                self._finish(interruption)
-                return
-            try:
-                self._store(exclusive="a" not in self.mode)
-            except Exception as error:  # noqa: BLE001 - there is no caller
-                self._log_loss(f"it was never closed ({error}). Open it in a `with` statement")
-            else:
-                _log.warning("%r was never closed, so the object may be incomplete", self.path)
+            if unwound:
+                self._abort("failed")
+                self._report_loss(f"{unwound.name} left it open", is_silent=unwound.is_silent)
+            elif self.autocommit:
+                try:
+                    self._store()
+                except Exception as error:  # noqa: BLE001 - there is no caller
+                    cause = f"it was never closed, and could not be stored ({error})"
+                    self._report_loss(cause, is_silent=not isinstance(error, FileExistsError))
 
         # The garbage collector may have stopped a thread that holds one of the client's locks.
-        if not sys.is_finalizing():
-            with suppress(RuntimeError):
-                thread = threading.Thread(target=run, name="objstore", daemon=False)
-                thread.start()
-                thread.join(_FINALIZER_SECONDS)
-                return
-        self._log_loss("it was still open at exit. Open it in a `with` statement")
+        thread = threading.Thread(target=run, name="objstore", daemon=False)
+        try:
+            thread.start()
+        except RuntimeError:  # no more threads, or this is an exit handler
+            run()
+        else:
+            thread.join(_FINALIZER_SECONDS)
 
-    def _log_loss(self, cause: str) -> None:
+    def _report_loss(self, cause: str, *, is_silent: bool) -> None:
+        """`is_silent` means that the process could otherwise exit with status 0."""
+        if is_silent:
+            libc.fail_at_exit()
         _log.warning("objstore discards the %d bytes written to %r: %s", self.loc, self.path, cause)
+
+    def _interrupted_error(self) -> OSError:
+        return OSError(errno.EIO, "the upload was interrupted; write it again", self.path)
 
     def _check_pending(self) -> None:
         if self._pid != os.getpid():
             raise OSError(errno.EBADF, "opened for writing before a fork; open it again", self.path)
         if self._state == "failed":
-            raise OSError(errno.EIO, "the upload was interrupted; write it again", self.path)
+            raise self._interrupted_error()
         if self._state != "pending":
             raise ValueError(f"{self.path!r} has been {self._state}; open it again")
 
-    def _store(self, *, exclusive: bool) -> None:
+    def _store(self) -> None:
         self._check_pending()
         try:
-            version_id = self._sink.commit(exclusive=exclusive)
+            version_id = self._sink.commit()
         except BaseException:
             self._abort("failed")
             raise
@@ -250,6 +212,8 @@ class CompressedWriter(io.BufferedIOBase):
     def __init__(self, compressor: BinaryIO, file: Writer) -> None:
         self._compressor = compressor
         self._file = file
+        outlive(compressor, self)
+        outlive(file, self)
 
     @property
     def closed(self) -> bool:
@@ -280,12 +244,3 @@ class CompressedWriter(io.BufferedIOBase):
         if not self.closed:
             self._dealloc_warn(self)
             self.close()
-
-
-def _handled_exceptions() -> list[BaseException]:
-    chain: list[BaseException] = []
-    error = sys.exc_info()[1]
-    while error is not None and not any(error is seen for seen in chain):
-        chain.append(error)
-        error = error.__context__
-    return chain

@@ -1,0 +1,78 @@
+"""The uploads behind files that are open for writing."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from s3fs import S3File
+
+from .transfers import Location, as_write_errors, chunks
+
+
+class Sink(Protocol):
+    """An upload that is invisible until its commit."""
+
+    def write(self, data: memoryview) -> None: ...
+
+    def commit(self) -> str | None:
+        """Store the object, and return its version ID."""
+
+    def abort(self) -> None: ...
+
+
+class ClientSink:
+    """Uploads through the Client. An append starts with the location's version."""
+
+    def __init__(self, location: Location, mode: str) -> None:
+        self._location = location
+        self._exclusive = mode == "xb"
+        old = location.version
+        with as_write_errors(location, exclusive=False):
+            self._upload = location.client.open_upload(
+                location.bucket,
+                location.key,
+                overwrite=mode == "wb" or old is not None,
+                if_match=old.etag if old else None,
+                headers=location.headers,
+            )
+        try:
+            for chunk in chunks(location.pin()) if old else ():
+                self.write(chunk)
+        except BaseException:
+            self.abort()
+            raise
+
+    def write(self, data: memoryview) -> None:
+        with as_write_errors(self._location, exclusive=False):
+            self._upload.write(data)
+
+    def commit(self) -> str | None:
+        with as_write_errors(self._location, exclusive=self._exclusive):
+            return self._upload.commit().version_id
+
+    def abort(self) -> None:
+        self._upload.abort()
+
+
+class S3fsSink:
+    """Uploads through s3fs, for options that the Client lacks."""
+
+    def __init__(self, file: S3File) -> None:
+        self._file = file
+        file._unclosable = True  # its finalizer would commit
+
+    def write(self, data: memoryview) -> None:
+        self._file.write(data)
+
+    def commit(self) -> str | None:
+        file = self._file
+        if "x" in file.mode:
+            file.s3_additional_kwargs["IfNoneMatch"] = "*"
+        if file.tell() == 0:  # s3fs stores an empty file with these options alone
+            file.kwargs = file.s3_additional_kwargs
+        file.flush(force=True)
+        version_id: str | None = file.version_id
+        return version_id
+
+    def abort(self) -> None:
+        self._file.discard()
