@@ -8,6 +8,7 @@ import s3fs
 from aiobotocore.session import AioSession
 
 from objstore_rdma._fsspec.filesystem import ObjstoreFileSystem
+from proxy import RAIL, proxy
 
 
 @pytest.fixture(scope="session")
@@ -33,6 +34,23 @@ def fs(cluster, monkeypatch):
     fsspec.register_implementation("s3", ObjstoreFileSystem, clobber=True)
     yield fsspec.filesystem("s3")
     fsspec.register_implementation("s3", s3fs.S3FileSystem, clobber=True)
+
+
+@pytest.fixture
+def recorded(connect, cluster, shared_bucket, monkeypatch):
+    """A file system that has identified its store, and the list of its further requests."""
+    calls = []
+
+    def record(call):
+        calls.append(call)
+        return call.forward()
+
+    monkeypatch.setenv("OBJSTORE_DEVICES", RAIL)
+    with proxy(cluster.endpoints[0], record) as url:
+        fs = connect(endpoint_url=url)
+        fs.isfile(f"{shared_bucket}/absent")
+        calls.clear()
+        yield fs, calls
 
 
 @pytest.fixture(scope="session")

@@ -119,7 +119,7 @@ def test_unknown_is_neither_absent_nor_another_store(connect, cluster, plain, pa
             ("/", lambda: fs.exists(path)),
             ("/", lambda: fs.isfile(path)),
             ("/", lambda: fs.isdir(path)),
-            (f"{folder}%2F&", lambda: fs.ls(path)),
+            ("object&", lambda: fs.ls(path)),
             (f"{folder}%2F&", lambda: list(fs.walk(f"{bucket}/{folder}"))),
             (f"{folder}%2F&", lambda: fs.find(f"{bucket}/{folder}", maxdepth=1)),
             (f"{folder}%2F&", lambda: fs.glob(f"{bucket}/{folder}/*")),

@@ -1,7 +1,8 @@
 """The s3fs subclass that fsspec uses when OBJSTORE_RDMA is set. docs/training.md describes it.
 
 filesystem  The class, which gives object data to a Client.
-metadata    Its base class, for the calls that stay with s3fs: list, copy and delete.
+metadata    A base class, for the calls that stay with s3fs: list, copy and delete.
+listings    Another, which limits what s3fs's cached listings may answer.
 nodes       Identification of the store, and failover for those calls.
 clients     The Clients of a file system, with the settings that options has translated.
 reader      Files open for reading, with readahead.

@@ -25,7 +25,7 @@ from ..client import Client
 from ..errors import FallbackWarning, RDMAUnavailableError
 from . import transfers
 from .clients import client_factory
-from .metadata import FailoverFileSystem
+from .listings import FreshListingFileSystem
 from .options import ATTRIBUTES, UnsupportedError, translate
 from .readahead import DIRECT_BYTES
 from .reader import AdaptiveReader, AsyncReader, Reader
@@ -42,7 +42,7 @@ _TRANSFERS = ("cat", "cat_file", "cat_ranges", "pipe", "pipe_file")
 _FILE_TRANSFERS = ("get", "get_file", "put", "put_file")
 
 
-class ObjstoreFileSystem(FailoverFileSystem):
+class ObjstoreFileSystem(FreshListingFileSystem):
     """s3fs, with RDMA for the data of objstore endpoints. It takes s3fs's arguments.
 
     The overrides keep the positions of s3fs's parameters. The Client chooses its own `chunksize`

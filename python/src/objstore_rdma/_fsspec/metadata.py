@@ -146,17 +146,20 @@ class FailoverFileSystem(S3FileSystem):  # type: ignore[misc]
     async def _ls(
         self, path: str, detail: bool = False, refresh: bool = False, versions: bool = False
     ) -> object:
-        try:
+        path = self._strip_protocol(path).rstrip("/")
+        if not await self._may_be_objstore(path):
             return await super()._ls(path, detail, refresh, versions)
-        except FileNotFoundError:
-            path = self._strip_protocol(path)
-            if "/" in path and await self._may_be_objstore(path):
-                # The path may be a file. Its parent's listing is cached, unless it has failed.
-                with suppress(PermissionError):  # a user may be limited to this folder
-                    siblings = await self._lsdir(self._parent(path), versions=versions)
-                    if found := [e for e in siblings if (e["name"], e["type"]) == (path, "file")]:
-                        return found if detail else [path]
-            raise
+        if "/" not in path:
+            return await super()._ls(path, detail, True, versions)
+        entries = await self._lsdir(path, refresh=True, versions=versions)
+        if not entries:  # the path may be a file
+            folder, name = path.rsplit("/", 1)
+            with suppress(PermissionError):  # a user may be limited to this folder
+                similar = await self._lsdir(folder, refresh=True, prefix=name, versions=versions)
+                entries = [e for e in similar if (e["name"], e["type"]) == (path, "file")]
+        if not entries:
+            raise FileNotFoundError(path)
+        return entries if detail else sorted(entry["name"] for entry in entries)
 
     async def _walk(
         self,
