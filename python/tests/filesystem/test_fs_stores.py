@@ -131,6 +131,29 @@ def test_unknown_is_neither_absent_nor_another_store(connect, cluster, plain, pa
         assert not any([fs.exists("absent"), fs.isfile(path + "x"), fs.glob(path + "x/*")])
 
 
+def test_an_invalid_bucket_name_is_absent_and_mkdir_explains_it(fs, plain):
+    messages = []
+    for system in (plain, fs):
+        assert (system.exists("my_bucket"), system.isfile("my_bucket/key")) == (False, False)
+        with pytest.raises(OSError, match=r"(?i)bucket") as raised:
+            system.mkdir("my_bucket")
+        messages.append(str(raised.value))
+    assert messages[0] == messages[1]
+
+
+def test_another_bad_request_is_explained_and_not_absent(connect, cluster, path):
+    expired = b"<Error><Code>ExpiredToken</Code><Message>It has expired.</Message></Error>"
+
+    def refuse(call):
+        return Answer(400, {"server": "objstore"}, b"" if call.method == "HEAD" else expired)
+
+    with proxy(cluster.endpoints[0], refuse) as url:
+        fs = connect(endpoint_url=url, config_kwargs=ONCE)
+        for ask in (lambda: fs.exists(path.split("/")[0]), lambda: fs.isfile(path)):
+            with pytest.raises(OSError, match="expired"):
+                ask()
+
+
 def test_a_delete_that_leaves_keys_raises(connect, cluster, path):
     left = b"<DeleteResult><Error><Key>k</Key><Code>InternalError</Code></Error></DeleteResult>"
 

@@ -6,7 +6,7 @@ import asyncio
 import errno
 import os
 import weakref
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from types import SimpleNamespace
@@ -129,8 +129,9 @@ class FailoverFileSystem(S3FileSystem):  # type: ignore[misc]
             return True
         bucket, key, _ = self.split_path(self._strip_protocol(path))
         if bucket and not key and await self._may_be_objstore(path):
-            with suppress(FileNotFoundError):
-                return bool(await self._call_s3("head_bucket", Bucket=bucket))
+            return (
+                await self._look_up(bucket, self._call_s3("head_bucket", Bucket=bucket)) is not None
+            )
         return False
 
     exists = sync_wrapper(_exists)
@@ -138,10 +139,27 @@ class FailoverFileSystem(S3FileSystem):  # type: ignore[misc]
     async def _isfile(self, path: str) -> bool:
         if not await self._may_be_objstore(path):
             return bool(await super()._isfile(path))
+        info = await self._look_up(self.split_path(path)[0], self._info(path))
+        return isinstance(info, dict) and info["type"] == "file"
+
+    async def _look_up(self, bucket: str, head: Awaitable[object]) -> object:
+        """Return the result of a HEAD request, or None if there is no such thing."""
         try:
-            return bool((await self._info(path))["type"] == "file")
+            return await head
         except FileNotFoundError:
-            return False
+            return None
+        except OSError as error:
+            if _code(error) != "400":
+                raise
+            # The answer to a HEAD does not say whether the name or the credentials are at fault.
+            try:
+                await self._call_s3("get_bucket_location", Bucket=bucket)
+            except OSError as explained:
+                if _code(explained) == "InvalidBucketName":
+                    return None
+                if _code(explained) != "AccessDenied":
+                    raise
+            raise
 
     async def _ls(
         self, path: str, detail: bool = False, refresh: bool = False, versions: bool = False
@@ -177,6 +195,11 @@ class FailoverFileSystem(S3FileSystem):  # type: ignore[misc]
             walk = partial(AsyncFileSystem._walk, fs)
         async for entry in walk(path, maxdepth, on_error=on_error or "omit", **kwargs):
             yield entry
+
+
+def _code(error: OSError) -> str | None:
+    cause = error.__cause__
+    return cause.response["Error"].get("Code") if isinstance(cause, ClientError) else None
 
 
 def _raise_unless_absent(error: OSError) -> None:
