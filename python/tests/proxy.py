@@ -75,7 +75,7 @@ def proxy(node, handle, tls=None, probe=Call.forward, port_probe=Call.forward):
         def serve(self):
             headers = {k.lower(): v for k, v in self.headers.items() if k.lower() != "host"}
             body = self.rfile.read(int(headers.get("content-length", 0)))
-            handler = probe if self.command == "OPTIONS" else handle
+            handler = probe if self.command == "OPTIONS" or self.path == "/-/live" else handle
             if self.path == "/-/rdma/probe":
                 handler = port_probe
             answer = handler(Call(node, self.command, self.path, headers, body))

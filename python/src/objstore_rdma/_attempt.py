@@ -12,7 +12,7 @@ from ._features import Features
 from ._http import Channel, ConnectError, Refusal, Request, Response, Signer
 from ._memory import Memory
 from ._ordering import Ordering
-from ._probe import identify
+from ._probe import ask, identify
 from ._registry import Lease
 from ._routes import Node
 from ._verbs import Connection, Marking, Rail
@@ -83,6 +83,10 @@ class Attempt:
             return
         probed = self.channel.features is None
         features = identify(self.channel)
+        is_retry = write_id is not None and write_id.outcome_unknown
+        if is_retry and not features.is_objstore and self.channel.is_reusable():
+            # The first attempt got through, so a proxy may forward only signed requests.
+            features = ask(self.channel, self.signer, Request("HEAD", self.request.path))
         hung_up = probed and not self.channel.is_reusable()  # as a proxy without keep-alive does
         if write_id is None:
             if not features.is_objstore:

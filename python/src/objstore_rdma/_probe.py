@@ -1,7 +1,8 @@
 """Asks a node what it is.
 
-The probe is an anonymous `OPTIONS /`. Every release refuses it with the headers that identify the
-node, without reading metadata. It needs no permission, and carries nothing of the caller's.
+The probes are anonymous. A node answers them with the headers that identify it, without reading
+metadata, waiting for a slot or writing to its audit log. A proxy may answer one of them itself, as
+many do for OPTIONS, so only all of them together show that the store is another one.
 """
 
 from __future__ import annotations
@@ -10,6 +11,9 @@ from botocore.credentials import ReadOnlyCredentials
 
 from ._features import Features
 from ._http import Channel, ConnectError, NoAnswerError, Request, Signer
+
+# Release 0.3 and older identify themselves only in their refusal of the second.
+PROBES = (Request("HEAD", "/-/live"), Request("OPTIONS", "/"))
 
 _ANONYMOUS = Signer(ReadOnlyCredentials("", "", None), "")
 
@@ -21,8 +25,17 @@ def identify(channel: Channel) -> Features:
     """
     if known := channel.features:
         return known
+    for probe in PROBES:
+        features = ask(channel, _ANONYMOUS, probe)
+        if features.is_objstore or not channel.is_reusable():
+            break
+    return features
+
+
+def ask(channel: Channel, signer: Signer, request: Request) -> Features:
+    """Send a request only to learn who answers it."""
     try:
-        refusal = channel.send(_ANONYMOUS, Request("OPTIONS", "/"), {}).read_refusal()
+        refusal = channel.send(signer, request, {}).read_refusal()
     except NoAnswerError as error:
         raise ConnectError(str(error)) from error
     if channel.features is None:

@@ -288,6 +288,30 @@ def test_an_open_write_waits_for_a_node_with_write_ids(cluster, bucket, history)
     assert history() == [SMALL]
 
 
+@pytest.mark.parametrize(
+    ("own", "headers"),
+    [(["OPTIONS"], {"connection": "close"}), (["HEAD"], {}), (["HEAD", "OPTIONS"], {})],
+)
+def test_a_retry_passes_a_proxy_that_answers_probes_itself(cluster, bucket, history, own, headers):
+    def probe(call):
+        return Answer(501, dict(headers), b"") if call.method in own else call.forward()
+
+    with scripted(cluster, Call.forward, lose_answer, probe=probe) as (client, calls):
+        client.create_bucket(bucket)
+        client.put_from(bucket, "key", b"data")
+    assert methods(calls) == ["PUT", "PUT", *["HEAD"] * (len(own) - 1), "PUT"]
+    assert history() == [b"data"]
+
+
+def test_a_retry_is_not_sent_to_another_store(cluster, bucket, history):
+    steps = Call.forward, lose_answer, as_other_store
+    with scripted(cluster, *steps, probe=as_other_store) as (client, calls):
+        client.create_bucket(bucket)
+        client.put_from(bucket, "key", b"data")
+    assert methods(calls) == ["PUT", "PUT", "HEAD", "HEAD", "PUT"]
+    assert history() == [b"data"]
+
+
 @pytest.mark.parametrize("verify_store", [False, True])
 def test_a_store_that_takes_over_the_address_keeps_no_empty_object(
     cluster, bucket, history, verify_store

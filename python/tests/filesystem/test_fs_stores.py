@@ -15,7 +15,7 @@ from fsspec.asyn import sync
 
 from objstore_rdma import FallbackWarning, RDMAUnavailableError
 from objstore_rdma._fsspec.nodes import Nodes
-from proxy import Answer, as_other_store, proxy
+from proxy import Answer, Call, as_other_store, proxy
 
 ONCE = {"retries": {"total_max_attempts": 1}}
 UNAVAILABLE = Answer(503, {}, b"")
@@ -88,6 +88,18 @@ def test_another_store_in_the_list_is_refused(connect, other_store, dead, path, 
     monkeypatch.setenv("OBJSTORE_ENDPOINTS", f"{dead},{other_store[0]}")
     with pytest.raises(ValueError, match="remove it from OBJSTORE_ENDPOINTS"):
         connect().exists(path)
+
+
+@pytest.mark.parametrize("own", ["HEAD", "OPTIONS"])
+def test_a_proxy_that_answers_one_probe_itself_leads_to_objstore(
+    connect, cluster, path, monkeypatch, own
+):
+    def probe(call):
+        return Answer(501, {}, b"") if call.method == own else call.forward()
+
+    with proxy(cluster.endpoints[0], Call.forward, probe=probe) as url:
+        monkeypatch.setenv("OBJSTORE_ENDPOINTS", url)
+        assert not connect().exists(path)
 
 
 def test_only_the_default_endpoint_is_replaced(connect, cluster, dead, path, monkeypatch):

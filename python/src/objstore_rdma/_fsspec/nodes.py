@@ -22,6 +22,7 @@ from botocore.model import OperationModel
 from .. import _environment
 from .._config import Endpoint, parse_endpoints
 from .._features import Features
+from .._probe import PROBES
 from ..errors import FallbackWarning
 
 if TYPE_CHECKING:
@@ -149,12 +150,16 @@ class Nodes:
 
 
 async def _probe(s3: AioBaseClient, node: Endpoint) -> bool | None:
-    """Send one request with the client's TLS and proxy settings, but without credentials."""
-    try:
-        response = await s3._endpoint.http_session.send(AWSRequest("OPTIONS", f"{node}/").prepare())
-    except (exceptions.ConnectionError, exceptions.HTTPClientError):
-        return None
-    return identify(response.status_code, response.headers)
+    """Ask with the client's TLS and proxy settings, but without credentials."""
+    for probe in PROBES:
+        request = AWSRequest(probe.method, f"{node}{probe.path}").prepare()
+        try:
+            response = await s3._endpoint.http_session.send(request)
+        except (exceptions.ConnectionError, exceptions.HTTPClientError):
+            return None
+        if (answer := identify(response.status_code, response.headers)) is not False:
+            return answer
+    return False
 
 
 async def _probe_all(s3: AioBaseClient, nodes: tuple[Endpoint, ...]) -> dict[Endpoint, bool]:
