@@ -81,8 +81,50 @@ def test_read_ahead_is_correct_and_bounded_for_any_pattern(seed):
         ours, theirs = rng.choice([(ahead.read, model.read), (ahead.read_line, model.readline)])
         assert ours(at, size) == theirs(size)
         asked += model.tell() - at
-        assert sum(fetched) <= 5 * asked + len(fetched) * MIB // 8
-        assert sum(len(block.data) for block in ahead._blocks) <= 32 * MIB
+        assert sum(fetched) <= 5 * asked + len(fetched) * 2 * MIB
+        assert sum(len(block.data) for block in ahead._blocks) <= 50 * MIB
+
+
+def fetches(size, reads, block_size=50 * MIB):
+    """Returns the bytes of each request for these (position, length)."""
+    lengths = []
+    ahead = ReadAhead(lambda _, *views: lengths.append(sum(map(len, views))), size, block_size)
+    for at, length in reads:
+        ahead.read_into(at, memoryview(bytearray(length)))
+    return lengths
+
+
+def random_rows(size, count):
+    rng = random.Random(1)
+    return [(rng.randrange(size // 4096) * 4096, 4096) for _ in range(count)]
+
+
+@pytest.mark.parametrize(
+    ("size", "reads"),
+    [
+        (40 * MIB, random_rows(40 * MIB, 1500)),
+        (48 * MIB, [(at, 512) for at in range(0, 48 * MIB, 200 << 10)]),
+        (48 * MIB, [(at, 512) for at in range(48 * MIB - 512, 0, -200 << 10)]),
+        (100 * MIB, random_rows(100 * MIB, 3000)),
+    ],
+    ids=["rows", "forwards", "backwards", "a larger block_size"],
+)
+def test_small_reads_that_jump_share_requests_and_fetch_nothing_twice(size, reads):
+    lengths = fetches(size, reads, max(size, 50 * MIB))
+    assert len(lengths) <= 12 + size // (2 * MIB)
+    assert sum(lengths) <= size
+
+
+def test_isolated_and_distant_reads_fetch_little():
+    assert fetches(40 * MIB, random_rows(40 * MIB, 3)) == [MIB // 8] * 3
+    assert max(fetches(100 << 30, random_rows(100 << 30, 200))) == MIB // 8
+
+
+def test_the_headers_between_large_reads_fetch_little():
+    reads = []
+    for at in range(0, 80 * MIB, 8 * MIB):
+        reads += [(at + 8 * MIB - 64, 64), (at + MIB, 64), (at + 2 * MIB, 3 * MIB)]
+    assert sum(fetches(80 * MIB, reads)) <= 10 * (3 * MIB + 3 * MIB // 8)
 
 
 def test_a_tensor_and_the_next_header_share_a_round_trip():

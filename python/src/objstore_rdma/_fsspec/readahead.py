@@ -11,8 +11,8 @@ _MIN_BLOCK_BYTES = 128 << 10
 _MAX_BLOCK_BYTES = 16 << 20
 _ALIGNMENT = 32 << 10  # zip and Parquet readers step backwards from their first read
 _GROWTH = 4
-_MAX_BLOCKS = 64
-_MAX_CACHED_BYTES = 32 << 20
+_MIN_CACHE_BYTES = 32 << 20  # a larger block_size raises it
+_ISOLATED_MISSES = 3  # as for a zip archive's end, its directory and a member's header
 
 
 class Fill(Protocol):
@@ -39,16 +39,26 @@ class ReadAhead:
     A checkpoint mixes huge tensors, which a fixed read-ahead would copy, with thousands of tiny
     reads, which must not cost a request each. So read-ahead is earned: each byte of a small read
     adds _GROWTH bytes of credit, a miss just behind a cached block spends it, and a large read
-    cancels it. Whatever the pattern, a miss fetches at most the credit or one minimal block,
-    besides the requested bytes. Several blocks stay cached, because a zip reader alternates
-    between an archive's directory and its members.
+    cancels it.
+
+    Small reads that jump, as through a tar file's headers or an array's rows, earn little credit,
+    although s3fs would serve them all from one block. So while each miss lies within the cache's
+    size of the previous one, the least block doubles, up to DIRECT_BYTES. A large read or a longer
+    jump resets it.
+
+    Whatever the pattern, a miss fetches at most the credit or that least block, besides the
+    requested bytes. Several blocks stay cached, because a zip reader alternates between an
+    archive's directory and its members.
     """
 
     def __init__(self, fill: Fill, size: int, block_size: int) -> None:
         self._fill = fill
         self._size = size
         self._max_block = min(block_size, _MAX_BLOCK_BYTES)
+        self._capacity = max(block_size, _MIN_CACHE_BYTES)
         self._credit = 0
+        self._misses = 0  # in a row, each near the previous one
+        self._last_miss = 0
         self._was_small = False  # the last read_into
         self._blocks = [Block(0, 0, b"")]  # the most recently used first
 
@@ -57,7 +67,11 @@ class ReadAhead:
         size = len(view)
         first, end, data = self._blocks[0]
         after_small, self._was_small = self._was_small, size < DIRECT_BYTES
-        self._credit = self._credit + _GROWTH * size if size < DIRECT_BYTES else 0
+        if size < DIRECT_BYTES:
+            self._credit += _GROWTH * size
+        else:
+            self._credit = 0
+            self._misses = 0
         if first <= start and start + size <= end:
             view[:] = memoryview(data)[start - first : start - first + size]
             return
@@ -110,17 +124,28 @@ class ReadAhead:
     def _fetch(self, position: int, wanted: int) -> Block:
         before = max((b.end for b in self._blocks if b.end <= position), default=0)
         after = min((b.start for b in self._blocks if b.start > position), default=self._size)
-        length = min(max(self._credit, _MIN_BLOCK_BYTES), self._max_block)
+        least = self._count_miss(position)
+        length = min(max(self._credit, least), self._max_block)
         if position - before < min(length, DIRECT_BYTES):
             start, self._credit = before, 0
         else:
-            start = max(before, position - position % _ALIGNMENT)
-            length = min(length, _MIN_BLOCK_BYTES)
+            length = min(least, self._max_block)
+            alignment = length if length > _MIN_BLOCK_BYTES else _ALIGNMENT
+            start = max(before, position - position % alignment)
         end = min(max(start + length, position + wanted), after)
         return self._keep(Block(start, end, new_bytes(self._fill, start, end - start)))
 
+    def _count_miss(self, position: int) -> int:
+        """Return the least size of the block for this miss."""
+        is_near = abs(position - self._last_miss) < self._capacity
+        self._misses = self._misses + 1 if is_near else 1
+        self._last_miss = position
+        doublings = min(max(0, self._misses - _ISOLATED_MISSES), DIRECT_BYTES.bit_length())
+        return min(_MIN_BLOCK_BYTES << doublings, DIRECT_BYTES)
+
     def _keep(self, block: Block) -> Block:
-        self._blocks = [block, *self._blocks[: _MAX_BLOCKS - 1]]
-        while sum(len(b.data) for b in self._blocks) > _MAX_CACHED_BYTES:
-            self._blocks.pop()
+        self._blocks = [block, *self._blocks[: self._capacity // _MIN_BLOCK_BYTES]]
+        cached = sum(len(b.data) for b in self._blocks)
+        while cached > self._capacity:
+            cached -= len(self._blocks.pop().data)
         return block
