@@ -6,6 +6,7 @@ import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from urllib.parse import quote
 from xml.etree import ElementTree as ET
 
 from . import _deadline
@@ -50,6 +51,27 @@ class Multipart:
         self._parts[number] = put(
             self._transport, self._job, request, pieces, rdma=rdma, with_crc=self._headers.checksum
         )
+
+    def copy_part(self, number: int, etag: str, offset: int, size: int) -> None:
+        """Fill a part from the object that this upload will replace, if it still has the ETag."""
+        headers = {
+            **self._headers.part,
+            "x-amz-copy-source": quote(self._path),
+            "x-amz-copy-source-if-match": f'"{etag}"',
+            "x-amz-copy-source-range": f"bytes={offset}-{offset + size - 1}",
+            "x-amz-objstore-etag": "fast",
+        }
+        for name, value in self._headers.part.items():
+            if "-customer-" in name:  # the source has the same customer key
+                headers[name.replace("x-amz-", "x-amz-copy-source-")] = value
+
+        def receive(response: Response) -> Stored:
+            result = _read_result(response)
+            crc = xml_field(result, f"Checksum{ALGORITHM}") if self._headers.checksum else None
+            return Stored(xml_field(result, "ETag"), None, crc, response.repeated)
+
+        request = Request("PUT", self._path, {"partNumber": str(number), **self._query}, headers)
+        self._parts[number] = self._transport.request(self._job, request, receive)
 
     def look_up_part(self, number: int) -> None:
         """Adopt the part's current ETag. All attempts at a part carry the same bytes."""
@@ -106,8 +128,13 @@ class Multipart:
         _detached_aborts.discard(self)
 
 
-def _read_completion(response: Response) -> tuple[str, str | None]:
+def _read_result(response: Response) -> ET.Element:
     document = response.read_xml()
     if document.tag == "Error":  # S3 may report a failure after it has sent status 200
         raise NoAnswerError(repr(document.findtext("Message")))
-    return xml_field(document, "ETag").strip('"'), response.headers.get("x-amz-version-id")
+    return document
+
+
+def _read_completion(response: Response) -> tuple[str, str | None]:
+    etag = xml_field(_read_result(response), "ETag")
+    return etag.strip('"'), response.headers.get("x-amz-version-id")

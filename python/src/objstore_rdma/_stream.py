@@ -7,6 +7,7 @@ import threading
 import weakref
 from collections import deque
 from contextlib import AbstractContextManager, ExitStack, suppress
+from functools import partial
 
 from ._config import MAX_PART_BYTES
 from ._http import object_path
@@ -91,6 +92,14 @@ class UploadStream:
             with self._lock:
                 self._aborted = True
                 self._close()
+
+    def _start_with(self, version: ObjectInfo) -> None:
+        """Begin with this version of the object itself, which must be large enough for a part.
+
+        The store copies it. Call this before any write, and abort the stream after an error.
+        """
+        with self._lock:
+            self._writer.copy_parts(version)
 
     def _check_process(self) -> None:
         if os.getpid() != self._pid:
@@ -221,16 +230,16 @@ class PartWriter:
         self._send(self._buffer.slice(0, self._filled), self._buffer)
         self._use(Memory.allocate(0))
 
+    def copy_parts(self, version: ObjectInfo) -> None:
+        done = 0
+        while rest := version.size - done:
+            size = even_cut(rest, smallest_part(self._limit), self._limit)
+            upload, number = self._add_part(size)
+            self._job.start(partial(upload.copy_part, number, version.etag, done, size))
+            done += size
+
     def _send(self, part: Memory, buffer: Memory | None) -> None:
-        if self._parts == MAX_PARTS:
-            raise ValueError(
-                f"{self.key!r} needs more than {MAX_PARTS} parts; raise part_size, or split it"
-            )
-        if self._upload is None:
-            self._upload = Multipart(self._transport, self._job, self._path, self._headers)
-        self._parts += 1
-        self._sent_bytes += part.size
-        upload, number = self._upload, self._parts
+        upload, number = self._add_part(part.size)
 
         def send() -> None:
             upload.put_part(number, [part], rdma=True)
@@ -238,6 +247,18 @@ class PartWriter:
                 self._free.append(buffer)
 
         self._job.start(send)
+
+    def _add_part(self, size: int) -> tuple[Multipart, int]:
+        """Return the upload, and the number of its next part."""
+        if self._parts == MAX_PARTS:
+            raise ValueError(
+                f"{self.key!r} needs more than {MAX_PARTS} parts; raise part_size, or split it"
+            )
+        if self._upload is None:
+            self._upload = Multipart(self._transport, self._job, self._path, self._headers)
+        self._parts += 1
+        self._sent_bytes += size
+        return self._upload, self._parts
 
     def commit(self) -> ObjectInfo:
         info = self._store()

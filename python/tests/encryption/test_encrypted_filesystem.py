@@ -19,7 +19,7 @@ CUSTOMER = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": bytes(range(32))
     ],
 )
 def test_writes_are_encrypted_as_asked(cluster, monkeypatch, options):
-    bundle, key, data = os.environ["AWS_CA_BUNDLE"], os.urandom(8).hex(), os.urandom(20_000)
+    bundle, key, data = os.environ["AWS_CA_BUNDLE"], os.urandom(8).hex(), os.urandom(5 << 20)
     monkeypatch.delenv("AWS_CA_BUNDLE")
     monkeypatch.setenv("OBJSTORE_RDMA", "require")
     monkeypatch.setenv("OBJSTORE_ENDPOINTS", ",".join(cluster.endpoints[:-1]))

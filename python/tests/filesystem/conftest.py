@@ -1,6 +1,7 @@
 """File systems for the tests of the fsspec plug-in."""
 
 import os
+import signal
 
 import fsspec
 import pytest
@@ -15,6 +16,14 @@ from proxy import RAIL, proxy
 def boto_session():
     """Saves each file system the time to load botocore's models."""
     return AioSession()
+
+
+@pytest.fixture
+def ctrl_c_raises():
+    """A shell starts background jobs with SIGINT ignored."""
+    previous = signal.signal(signal.SIGINT, signal.default_int_handler)
+    yield
+    signal.signal(signal.SIGINT, previous)
 
 
 @pytest.fixture

@@ -28,13 +28,10 @@ OPTIONS = {
 
 
 @pytest.fixture(autouse=True)
-def handlers():
-    """A shell starts background jobs with SIGINT ignored."""
-    interrupt = signal.signal(signal.SIGINT, signal.default_int_handler)
-    terminate = signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+def handlers(ctrl_c_raises):
+    previous = signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     yield
-    signal.signal(signal.SIGINT, interrupt)
-    signal.signal(signal.SIGTERM, terminate)
+    signal.signal(signal.SIGTERM, previous)
 
 
 @pytest.fixture

@@ -8,14 +8,19 @@ import threading
 from contextlib import closing, suppress
 
 import fsspec
+import numpy as np
 import pytest
 from fsspec.callbacks import Callback
 
 from harness import wait_until
 from objstore_rdma._fsspec import threads
+from objstore_rdma._fsspec.sinks import ClientSink
 from objstore_rdma._stream import PartWriter
 
-pytestmark = pytest.mark.filterwarnings("ignore:s3fs uses HTTP")
+pytestmark = [
+    pytest.mark.filterwarnings("ignore:s3fs uses HTTP"),
+    pytest.mark.usefixtures("ctrl_c_raises"),
+]
 
 OPENERS = {
     "binary": lambda fs, path: fs.open(path, "wb"),
@@ -27,14 +32,6 @@ OPENERS = {
     "url gzip text": lambda fs, path: fsspec.open(f"s3://{path}", "w", compression="gzip"),
     "through s3fs": lambda fs, path: closing(fs.open(path, "wb", RequestPayer="requester")),
 }
-
-
-@pytest.fixture(autouse=True)
-def ctrl_c_raises():
-    """A shell starts background jobs with SIGINT ignored."""
-    previous = signal.signal(signal.SIGINT, signal.default_int_handler)
-    yield
-    signal.signal(signal.SIGINT, previous)
 
 
 @pytest.mark.parametrize("how", OPENERS)
@@ -81,7 +78,7 @@ def test_a_file_whose_write_failed_cannot_be_stored(fs, path, monkeypatch):
     file.write(b"start")
     monkeypatch.setattr(PartWriter, "write", lambda *_: signal.raise_signal(signal.SIGINT))
     with pytest.raises(KeyboardInterrupt):
-        file.write(b"middle")
+        file.write(bytes(3 << 20))
     with pytest.raises(OSError, match="interrupted"):
         file.close()
     assert fs.cat(path) == b"good"
@@ -116,14 +113,50 @@ def test_exclusive_writes_replace_nothing(fs, path):
     assert fs.cat(path) == b"good"
 
 
-def test_an_append_does_not_undo_a_concurrent_write(fs, plain, path):
-    for other in (b"created", b"replaced"):
+@pytest.mark.parametrize("started", [False, True])
+def test_an_append_does_not_undo_a_concurrent_write(fs, path, started):
+    """The object is first absent, then small, and then large enough to be copied by the store."""
+    for other in (b"created", bytes(5 << 20), b"replaced"):
         file = fs.open(path, "ab")
-        file.write(b"mine")
-        plain.pipe(path, other)
+        file.write(bytes(3 << 20 if started else 4))
+        if started:
+            file._sink._upload._writer._job.drain()
+        fs.pipe(path, other)
         with pytest.raises(OSError, match="changed during the append"):
             file.close()
         assert fs.cat(path) == other
+    assert fs.list_multipart_uploads(path.split("/")[0]) == []
+
+
+def test_a_write_waits_for_another_threads_write(fs, path, monkeypatch):
+    file, original, large = fs.open(path, "wb"), ClientSink.write, bytes(3 << 20)
+    other = threading.Thread(target=file.write, args=[b"second"])
+    entered = []
+
+    def write(sink, data):
+        if not entered:
+            other.start()
+            other.join(0.1)
+            entered.append(not other.is_alive())
+        original(sink, data)
+
+    monkeypatch.setattr(ClientSink, "write", write)
+    file.write(large)
+    other.join()
+    file.close()
+    assert (entered, fs.cat(path)) == ([False], large + b"second")
+
+
+def test_a_write_takes_and_refuses_the_same_buffers_as_s3fs(fs, plain, path):
+    large = np.arange(1 << 19).reshape(2, -1)
+    for system, name in ((fs, path), (plain, f"{path}.s3fs")):
+        with system.open(name, "wb") as file:
+            for data in (large.astype("datetime64[s]"), large, np.float32(1), bytearray(b"end")):
+                file.write(data)
+            for refused in ("text", large.T):
+                with pytest.raises((TypeError, ValueError)):
+                    file.write(refused)
+    assert fs.cat(path) == fs.cat(f"{path}.s3fs")
 
 
 def test_every_write_keeps_the_objects_attributes(connect, fs, cluster, path):

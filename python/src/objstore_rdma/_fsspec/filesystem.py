@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from typing import cast
 
 from fsspec.asyn import mirror_sync_methods, sync
 from fsspec.callbacks import DEFAULT_CALLBACK, Callback
@@ -168,7 +169,10 @@ class ObjstoreFileSystem(FreshListingFileSystem):
         location = valid and sync(self.loop, self._locate_version, path, version_id, options)
         if not location:
             return super()._open(path, "rb", **options)
-        source = replace(location, version=pinned or location.version).pin()
+        # s3fs opens a listed file without a request. For a small one, our lookup brings the data.
+        listed = self._ls_from_cache(self._strip_protocol(path))
+        length = cast("int", listed[0]["size"]) if listed else 0
+        source = replace(location, version=pinned or location.version).pin(0, length)
         options.pop("size", None)  # it may come from an old listing
         options["block_size"] = options.get("block_size") or self.default_block_size
         options["cache_type"] = options.get("cache_type") or self.default_cache_type

@@ -33,6 +33,9 @@ class Block(NamedTuple):
     data: bytes
 
 
+NO_BLOCK = Block(0, 0, b"")
+
+
 class ReadAhead:
     """A cache for small reads. Large ones go straight to the caller's buffer.
 
@@ -60,7 +63,7 @@ class ReadAhead:
         self._misses = 0  # in a row, each near the previous one
         self._last_miss = 0
         self._was_small = False  # the last read_into
-        self._blocks = [Block(0, 0, b"")]  # the most recently used first
+        self._blocks = [NO_BLOCK]  # the most recently used first
 
     def read_into(self, start: int, view: memoryview) -> None:
         """Fill the view, which must end within the object."""

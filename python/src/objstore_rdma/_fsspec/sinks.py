@@ -6,6 +6,8 @@ from typing import Protocol
 
 from s3fs import S3File
 
+from .._config import MIN_PART_BYTES
+from .._stream import UploadStream
 from .transfers import Location, as_write_errors, chunks
 
 
@@ -21,37 +23,45 @@ class Sink(Protocol):
 
 
 class ClientSink:
-    """Uploads through the Client. An append starts with the location's version."""
+    """Uploads through the Client, and takes its buffers only at the first write.
+
+    An append starts with the location's version, and fails if that has been replaced.
+    """
 
     def __init__(self, location: Location, mode: str) -> None:
         self._location = location
-        self._exclusive = mode == "xb"
-        old = location.version
-        with as_write_errors(location, exclusive=False):
-            self._upload = location.client.open_upload(
-                location.bucket,
-                location.key,
-                overwrite=mode == "wb" or old is not None,
-                if_match=old.etag if old else None,
-                headers=location.headers,
-            )
-        try:
-            for chunk in chunks(location.pin()) if old else ():
-                self.write(chunk)
-        except BaseException:
-            self.abort()
-            raise
+        self._mode = mode
+        self._upload: UploadStream | None = None
 
     def write(self, data: memoryview) -> None:
-        with as_write_errors(self._location, exclusive=False):
-            self._upload.write(data)
+        with as_write_errors(self._location, exclusive=self._mode == "xb"):
+            self._started().write(data)
 
     def commit(self) -> str | None:
-        with as_write_errors(self._location, exclusive=self._exclusive):
-            return self._upload.commit().version_id
+        with as_write_errors(self._location, exclusive=self._mode == "xb"):
+            return self._started().commit().version_id
 
     def abort(self) -> None:
-        self._upload.abort()
+        if self._upload is not None:
+            self._upload.abort()
+
+    def _started(self) -> UploadStream:
+        if self._upload is not None:
+            return self._upload
+        location, old = self._location, self._location.version
+        self._upload = location.client.open_upload(
+            location.bucket,
+            location.key,
+            overwrite=self._mode == "wb" or old is not None,
+            if_match=old.etag if old else None,
+            headers=location.headers,
+        )
+        if old is not None and old.size >= MIN_PART_BYTES:
+            self._upload._start_with(old)
+        elif old is not None:  # too small for a part of its own
+            for chunk in chunks(location.pin()):
+                self._upload.write(chunk)
+        return self._upload
 
 
 class S3fsSink:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
+from http import HTTPStatus
 from itertools import pairwise
 from typing import BinaryIO
 
@@ -21,7 +22,7 @@ from .._types import BatchEntry, BatchResult, ObjectInfo
 from ..client import Client
 from ..errors import PreconditionError, S3Error
 from .errors import as_os_errors
-from .readahead import DIRECT_BYTES, new_bytes
+from .readahead import DIRECT_BYTES, NO_BLOCK, Block, new_bytes
 from .threads import Check
 
 _PIECE_BYTES = 8 << 20  # a port moves less than this faster than Python sends a request
@@ -41,9 +42,20 @@ class Source:
     client: Client
     bucket: str
     info: ObjectInfo
+    fetched: Block = NO_BLOCK  # the bytes that came with the lookup
 
     def fill(self, start: int, *views: memoryview, check: Check = lambda: None) -> None:
-        """Fill the views. A file's reads come one at a time, so each must use all rails."""
+        """Fill the views with consecutive bytes."""
+        first, end, data = self.fetched
+        if first <= start < end:
+            count = min(len(views[0]), end - start)
+            views[0][:count] = memoryview(data)[start - first : start - first + count]
+            start, views = start + count, (views[0][count:], *views[1:])
+        if wanted := [view for view in views if view]:
+            self._request(start, wanted, check)
+
+    def _request(self, start: int, views: Sequence[memoryview], check: Check) -> None:
+        """A file's reads come one at a time, so each must use all rails."""
         with as_os_errors():
             with self.client._open() as transport:
                 most = max(_MIN_PIECES, _PIECES_PER_RAIL * len(transport.working_rails()))
@@ -72,8 +84,20 @@ class Location:
     headers: Mapping[str, str] = field(default_factory=dict)
     version: ObjectInfo | None = None
 
-    def pin(self) -> Source:
-        """Look the object up. A cached listing could have the size of an older version."""
+    def pin(self, offset: int = 0, length: int = 0) -> Source:
+        """Look the object up. A cached listing could have the size of an older version.
+
+        A batch returns the version and a short range at once. So with `length`, a small object
+        takes one request, which no writer can disturb.
+        """
+        if self.version is None and offset >= 0 and 0 < length < DIRECT_BYTES:
+            for result, data in _read_batch(self, [BatchEntry(self.key, offset, length)]):
+                if result.status != HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE:
+                    with as_os_errors():
+                        result.check()
+                    info = ObjectInfo(self.key, result.size, result.etag, result.version_id)
+                    fetched = Block(offset, offset + len(data), data)
+                    return Source(self.client, self.bucket, info, fetched)
         with as_os_errors():
             info = self.version or self.client.head(self.bucket, self.key)
         return Source(self.client, self.bucket, info)
@@ -84,7 +108,7 @@ def as_write_errors(location: Location, *, exclusive: bool) -> Iterator[None]:
     with as_os_errors():
         try:
             yield
-        except PreconditionError as error:
+        except (PreconditionError, FileExpired) as error:
             path = f"{location.bucket}/{location.key}"
             if exclusive:
                 raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), path) from error
@@ -99,21 +123,12 @@ def cat(location: Location, start: int | None, end: int | None, check: Check) ->
         span = range(size)[start:end]
         return new_bytes(partial(source.fill, check=check), span.start, len(span))
 
-    # A batch needs no lookup first. So a short read is one request, which no writer can disturb.
     offset = start or 0
     length = _SMALL_OBJECT_BYTES if end is None else end - offset
-    if location.version is None and offset >= 0 and 0 < length < DIRECT_BYTES:
-        for result, data in _read_batch(location, [BatchEntry(location.key, offset, length)]):
-            if data and (end is not None or offset + len(data) == result.size):
-                return data
-            if result.ok:
-                info = ObjectInfo(result.key, result.size, result.etag, result.version_id)
-                with suppress(FileExpired):
-                    return read(Source(location.client, location.bucket, info))
     for _ in range(_READ_ATTEMPTS - 1):
         with suppress(FileExpired):  # the caller has seen nothing of the old version
-            return read(location.pin())
-    return read(location.pin())
+            return read(location.pin(offset, length))
+    return read(location.pin(offset, length))
 
 
 def cat_batch(location: Location, entries: Sequence[BatchEntry], _: Check) -> list[bytes | None]:
@@ -172,7 +187,7 @@ def put(location: Location, path: str, report: Report, check: Check, *, exclusiv
 
 
 def get(location: Location, path: str, report: Report, check: Check) -> None:
-    source = location.pin()
+    source = location.pin(0, _SMALL_OBJECT_BYTES)
     report(0, source.info.size)
     with _create(path) as file:
         for chunk in chunks(source):

@@ -20,11 +20,24 @@ from .sinks import Sink
 
 _log = logging.getLogger("objstore_rdma")
 _FINALIZER_SECONDS = 30
+# Writes are collected, because the sink's checks cost more than a short copy. At first this also
+# spares a small file the upload's part buffer, which occupies whole huge pages.
+_FIRST_BUFFER_BYTES = 2 << 20
+_LATER_BUFFER_BYTES = 128 << 10
 
 
 def outlive(inner: object, outer: object) -> None:
     """Keep `inner` usable for the finalizer of `outer`. In a cycle, their order is arbitrary."""
     weakref.finalize(outer, id, inner).atexit = False  # type: ignore[misc]
+
+
+def _contiguous_bytes(data: bytes | bytearray | memoryview) -> int:
+    """Return 0 for data that no flat view can describe. The buffer takes or refuses that."""
+    try:
+        view = memoryview(data)
+    except ValueError:  # as for an array of dates
+        return 0
+    return view.nbytes if view.c_contiguous else 0
 
 
 class Writer(S3File):  # type: ignore[misc]
@@ -37,6 +50,7 @@ class Writer(S3File):  # type: ignore[misc]
 
     loc: int
     closed: bool
+    buffer: io.BytesIO
 
     def __init__(
         self, fs: S3FileSystem, path: str, mode: str, sink: Sink, *, autocommit: bool
@@ -46,6 +60,8 @@ class Writer(S3File):  # type: ignore[misc]
         self._state: Literal["pending", "stored", "discarded", "failed"] = "pending"
         self._witness = evidence.Witness()
         self._abandoned = False
+        self._lock = threading.RLock()  # keeps writes in order; a signal handler may write too
+        self._buffer_limit = _FIRST_BUFFER_BYTES
         self.s3 = fs
         self.bucket, self.key, _ = fs.split_path(path)
         self.version_id: str | None = None
@@ -56,19 +72,36 @@ class Writer(S3File):  # type: ignore[misc]
     def write(self, data: bytes | bytearray | memoryview) -> int:
         if self.closed:
             raise ValueError("I/O operation on closed file.")
-        view = memoryview(data)
-        if self._state == "failed" and self._witness.new_exceptions():
-            return view.nbytes  # a wrapper writes its trailer while the failure propagates
-        self._check_pending()
+        size = len(data) if type(data) is bytes else _contiguous_bytes(data)
+        if self._state != "pending" or self._pid != os.getpid():
+            if self._state == "failed" and self._witness.new_exceptions():
+                return size  # a wrapper writes its trailer while the failure propagates
+            self._check_pending()
+        with self._lock:
+            if size <= self._buffer_limit:
+                size = self.buffer.write(data)
+                if self.buffer.tell() > self._buffer_limit:
+                    self._send()
+            else:
+                self._send(memoryview(data))
+            self.loc += size
+        return size
+
+    def _take_buffer(self) -> memoryview:
+        full, self.buffer = self.buffer, io.BytesIO()
+        return memoryview(full.getvalue())
+
+    def _send(self, *more: memoryview) -> None:
+        """Pass the buffer and further data to the sink."""
         try:
-            self._sink.write(view)
-            self.loc += view.nbytes
+            self._buffer_limit = _LATER_BUFFER_BYTES
+            for data in (self._take_buffer(), *more):
+                self._sink.write(data)
         except BaseException as error:
             self._abort("failed")
             if self._abandoned:
                 self._report_loss(f"a write failed ({error})", is_silent=True)
             raise
-        return view.nbytes
 
     def flush(self, force: bool = False) -> None:
         if self.closed:
@@ -190,7 +223,9 @@ class Writer(S3File):  # type: ignore[misc]
     def _store(self) -> None:
         self._check_pending()
         try:
-            version_id = self._sink.commit()
+            with self._lock:
+                self._sink.write(self._take_buffer())
+                version_id = self._sink.commit()
         except BaseException:
             self._abort("failed")
             raise
@@ -202,6 +237,7 @@ class Writer(S3File):  # type: ignore[misc]
     def _abort(self, state: Literal["discarded", "failed"]) -> None:
         if self._state == "pending" and self._pid == os.getpid():
             self._state = state
+            self.buffer = io.BytesIO()
             with suppress(Exception):  # the parts stay invisible, and the first error matters
                 self._sink.abort()
 
