@@ -145,7 +145,7 @@ var table = [numCodes]info{
 	NoSuchVersion:                     {"NoSuchVersion", http.StatusNotFound, "The version ID specified in the request does not match an existing version."},
 	NotImplemented:                    {"NotImplemented", http.StatusNotImplemented, "A header or query you provided implies functionality that is not implemented."},
 	NotModified:                       {"NotModified", http.StatusNotModified, "Not Modified"},
-	PreconditionFailed:                {"PreconditionFailed", http.StatusPreconditionFailed, "At least one of the preconditions that you specified did not hold."},
+	PreconditionFailed:                {"PreconditionFailed", http.StatusPreconditionFailed, "At least one of the pre-conditions that you specified did not hold."},
 	RequestTimeTooSkewed:              {"RequestTimeTooSkewed", http.StatusForbidden, "The difference between the request time and the server's time is too large."},
 	RequestTimeout:                    {"RequestTimeout", http.StatusBadRequest, "Your socket connection to the server was not read from or written to within the timeout period."},
 	ServiceUnavailable:                {"ServiceUnavailable", http.StatusServiceUnavailable, "The service cannot answer this request now. Please try again."},

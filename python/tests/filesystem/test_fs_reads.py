@@ -156,6 +156,15 @@ def test_an_open_file_never_mixes_versions(fs, path):
                 copy.read()
 
 
+def test_plain_s3fs_recognizes_a_replaced_object(plain, path):
+    """It looks for AWS's spelling "pre-conditions" in the node's message."""
+    plain.pipe(path, b"old")
+    with plain.open(path) as file:
+        plain.pipe(path, b"new")
+        with pytest.raises(FileExpired):
+            file.read()
+
+
 def test_every_read_honours_the_version(connect, bucket, tmp_path):
     fs, path = connect(version_aware=True), f"{bucket}/key"
     fs.make_bucket_versioned(bucket)
