@@ -9,7 +9,9 @@ import os
 import struct
 import threading
 from collections import Counter
+from collections.abc import Sized
 from contextlib import suppress
+from typing import BinaryIO, cast
 
 from ._environment import prints_stats
 from ._types import Stats
@@ -27,11 +29,18 @@ class Counters:
         self._reported = prints_stats()
 
     def add(self, name: str, amount: int) -> None:
-        """Add to dc, rc, http or retries."""
+        """Add to dc, rc or retries."""
         with self._lock:
             self._counts[name] += amount
         if self._reported:
             _report.add(_report.counts, name, amount)
+
+    def add_http(self, reason: str, size: int) -> None:
+        """Add to http. The report also says why RDMA did not carry these bytes."""
+        with self._lock:
+            self._counts["http"] += size
+        if self._reported:
+            _report.add_http(reason, size)
 
     def add_fallback(self, reason: str) -> int:
         """Return the number of fallbacks for this reason."""
@@ -44,6 +53,20 @@ class Counters:
     def stats(self) -> Stats:
         with self._lock:
             return _stats_of(self._counts, self._fallbacks)
+
+
+def body_size(body: object) -> int:
+    """Return the length of a body that boto3 or s3fs has sent, or 0 if it does not tell."""
+    with suppress(Exception):
+        return len(body) if isinstance(body, Sized) else int(cast("BinaryIO", body).tell())
+    return 0
+
+
+def count_library_bytes(reason: str, size: int) -> None:
+    """Report object data that boto3 or s3fs has moved by itself."""
+    with suppress(ValueError):  # a Client reports the typo
+        if size and prints_stats():
+            _report.add_http(reason, size)
 
 
 def _stats_of(counts: Counter[str], fallbacks: Counter[str]) -> Stats:
@@ -65,6 +88,7 @@ class _ExitReport:
     def start_process(self) -> None:
         self.counts: Counter[str] = Counter()
         self.fallbacks: Counter[str] = Counter()
+        self._http_reasons: Counter[str] = Counter()  # bytes, which add up to counts["http"]
         self._lock = threading.RLock()  # a finalizer may make a request
         self._armed = False
         self._children: list[mmap.mmap] = []
@@ -86,7 +110,13 @@ class _ExitReport:
             self._arm()
             counter[name] += amount
             fields = {"pid": os.getpid(), **vars(_stats_of(self.counts, self.fallbacks))}
+            fields["http_reasons"] = +self._http_reasons
             self._set_line(f"objstore-stats: {json.dumps(fields)}\n".encode())
+
+    def add_http(self, reason: str, size: int) -> None:
+        with self._lock:
+            self._http_reasons[reason] += size
+            self.add(self.counts, "http", size)
 
     def _set_line(self, line: bytes) -> None:
         self._line = line

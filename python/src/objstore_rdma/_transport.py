@@ -85,6 +85,7 @@ class _Retries:
     count: int = 0
     pause: float = _FIRST_PAUSE_SECONDS
     outcome_unknown: bool = False
+    http_reason: str = "small"  # why HTTP carries the object data, if it does
 
 
 class Transport:
@@ -174,6 +175,8 @@ class Transport:
         rdma: bool,
     ) -> T:
         retries.history.deadline, retries.history.check = job.deadline, job.pause
+        if self.config.transport == "http":
+            retries.http_reason = "off"
         try:
             if rdma:
                 try:
@@ -182,6 +185,7 @@ class Transport:
                     if self.config.require_rdma:
                         raise
                     self.fall_back(error, "using HTTP instead of RDMA")
+                    retries.http_reason = reason_of(error)
             return self._retry(job, request, receive, retries, rdma=False)
         except (NeedsStagingError, RevocationError):
             raise  # the caller must act on these, whatever became of earlier attempts
@@ -369,10 +373,11 @@ class Transport:
             result = receive(response)
             if response.read_document():
                 raise ProtocolError(f"{request}: the response has more data than expected")
-        self._counters.add(
-            carrier,
-            memory.size if memory and writes else response.rdma_bytes or response.http_bytes,
-        )
+        size = memory.size if memory and writes else response.rdma_bytes or response.http_bytes
+        if carrier == "http":
+            self._counters.add_http(retries.http_reason, size)
+        else:
+            self._counters.add(carrier, size)
         return result
 
     def _over_rdma(
@@ -402,8 +407,7 @@ class Transport:
         """Count a fallback, and warn of the first for each reason. Raise if it is not allowed."""
         if isinstance(cause, MemlockError) and not self.config.memlock_fallback:
             raise cause
-        reason = "memlock" if isinstance(cause, MemlockError) else cause.reason
-        if self._counters.add_fallback(reason) == 1:
+        if self._counters.add_fallback(reason_of(cause)) == 1:
             warnings.warn(f"objstore is {action}: {cause}", FallbackWarning, stacklevel=1)
 
     def stats(self) -> Stats:
@@ -421,6 +425,11 @@ class Transport:
         self.staging.close()
         self.registry.close()
         self._rails.close()
+
+
+def reason_of(cause: RDMAUnavailableError | MemlockError) -> str:
+    """Return the label under which statistics count a fallback."""
+    return "memlock" if isinstance(cause, MemlockError) else cause.reason
 
 
 def _check_write_id(request: Request, success: Response) -> None:

@@ -18,6 +18,7 @@ from s3fs import S3FileSystem
 
 from .. import _environment
 from .nodes import Nodes, identify
+from .stats import count_call
 
 if TYPE_CHECKING:
     from aiobotocore.client import AioBaseClient
@@ -106,6 +107,7 @@ class FailoverFileSystem(S3FileSystem):  # type: ignore[misc]
         if nodes.needs_check and bucket and not method.startswith(_READS):
             await self._ask_store(bucket)  # unlike a write, this can leave a hung node
         response = await super()._call_s3(method, *defaults, **kwargs)
+        count_call(method, kwargs, response, other_store=not (nodes.is_objstore or self.anon))
         # s3fs ignores the keys that a bulk delete has left.
         failures = response.get("Errors") if method == "delete_objects" else None
         if failures and (await self._identify(bucket)).is_objstore:
