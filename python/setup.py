@@ -1,10 +1,24 @@
-"""Derives the package's version from git. pyproject.toml has the other metadata."""
+"""Derives the package's version from git, and adds the .pth file. pyproject.toml has the rest."""
 
 import os
 import re
 import subprocess
+from pathlib import Path
 
 from setuptools import setup
+from setuptools.command.build_py import build_py
+
+# Python runs this line at every start. Unless the variable is set, it must import nothing new.
+STARTUP_LINE = 'import os; os.environ.get("OBJSTORE_RDMA") and __import__("_objstore_hooks")\n'
+
+
+class BuildWithStartupLine(build_py):
+    """pyproject.toml cannot put a data file at the top of site-packages."""
+
+    def run(self) -> None:
+        super().run()
+        self.mkpath(self.build_lib)
+        Path(self.build_lib, "objstore_rdma.pth").write_text(STARTUP_LINE)
 
 
 def server_version() -> str:
@@ -28,4 +42,8 @@ def to_pep440(version: str) -> str:
 
 
 # pyproject.toml has no syntax for the licence that suits setuptools both before and after 77.
-setup(version=to_pep440(server_version()), license="Apache-2.0")
+setup(
+    version=to_pep440(server_version()),
+    license="Apache-2.0",
+    cmdclass={"build_py": BuildWithStartupLine},
+)

@@ -162,6 +162,10 @@ class Response:
         self.repeated = False  # an earlier attempt may still take effect
         self.http_bytes = 0  # object data that read_into has taken
 
+    def header_lines(self) -> list[tuple[str, str]]:
+        """Return the headers as they arrived, with their case and repetitions."""
+        return self._raw.getheaders()
+
     def number(self, header: str) -> int:
         return parse_number(header, self.headers.get(header, ""))
 

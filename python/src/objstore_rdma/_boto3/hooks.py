@@ -1,0 +1,47 @@
+"""Extends the class of boto3's S3 clients."""
+
+from __future__ import annotations
+
+from functools import partial, wraps
+from types import ModuleType
+
+import boto3
+import botocore
+import s3transfer
+from botocore.client import BaseClient
+from botocore.model import OperationModel
+
+from .._versions import describe_unknown
+from . import direct_write, dispatch, managed
+from .messages import Call, RequestDict, Result
+from .settings import BotoClient
+
+
+def install(inject: ModuleType) -> None:
+    """`inject` is the module with which boto3 adds upload_file to each new class of S3 clients."""
+    if problem := describe_unknown(boto3, botocore, s3transfer):
+        raise ImportError(problem)
+    add_methods = inject.inject_s3_transfer_methods
+
+    @wraps(add_methods)
+    def add_ours_too(class_attributes: dict[str, object], **kwargs: object) -> None:
+        add_methods(class_attributes, **kwargs)
+        if kwargs.get("base_classes") == [BaseClient]:  # and not, for example, aiobotocore's
+            class_attributes.setdefault("_make_request", _make_request)
+
+    managed.install()
+    direct_write.install()
+    vars(inject)["inject_s3_transfer_methods"] = add_ours_too
+
+
+def _make_request(
+    s3: BotoClient,
+    operation_model: OperationModel,
+    request_dict: RequestDict,
+    request_context: object,
+) -> Result:
+    """botocore calls this between before-call and after-call, to sign, send and retry."""
+    original = partial(
+        vars(BaseClient)["_make_request"], s3, operation_model, request_dict, request_context
+    )
+    return dispatch.send(Call(s3, operation_model, request_dict, original))

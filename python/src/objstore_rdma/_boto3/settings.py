@@ -1,0 +1,98 @@
+"""Reads a botocore client's settings, and declines a client that we cannot imitate."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, TypeAlias
+
+from botocore.httpsession import URLLib3Session, get_cert_path
+
+from .._config import Endpoint
+from .._write_id import MAX_TIMEOUT_SECONDS
+
+BotoClient: TypeAlias = Any  # botocore.client.BaseClient, whose stubs lack the private attributes
+
+_MIN_TIMEOUT_SECONDS = 10
+# botocore emits the events of a call whoever sends its request, but not those of an attempt.
+CALL_EVENTS = ("provide-client-params", "before-parameter-build", "before-call", "after-call")
+_ATTEMPT_EVENTS = (
+    *("request-created", "choose-signer", "before-sign"),
+    *("before-send", "response-received", "needs-retry"),
+)
+
+
+class DeclinedError(Exception):
+    """botocore must send this request. Statistics count its bytes under `reason`.
+
+    A message is logged. It has no secret, and is empty if users have nothing to fix.
+    """
+
+    def __init__(self, reason: str, message: str = "") -> None:
+        super().__init__(message)
+        self.reason = reason
+
+
+@dataclass(frozen=True)
+class Settings:
+    """Requests with equal settings share a Client, even if each has a session of its own."""
+
+    region: str
+    ca_bundle: str | None
+    timeout: int
+    keys: tuple[str, str, str] = field(repr=False)
+
+    @classmethod
+    def of(
+        cls, s3: BotoClient, endpoint: Endpoint, operation: str, signing: Mapping[str, str]
+    ) -> Settings:
+        """`signing` is what botocore has chosen for this request. Raise DeclinedError."""
+        config, http = s3.meta.config, s3._endpoint.http_session
+        check_handlers(s3, operation, _ATTEMPT_EVENTS)
+        _check_connection(http, endpoint)
+        credentials = s3._request_signer._credentials
+        if config.signature_version not in ("s3v4", "v4") or credentials is None:
+            raise DeclinedError("option", "RDMA needs credentials and Signature Version 4")
+        if (config.s3 or {}).get("payload_signing_enabled"):
+            raise _unsupported("payload_signing_enabled")
+        keys = credentials.get_frozen_credentials()  # botocore renews them here
+        seconds = config.read_timeout or MAX_TIMEOUT_SECONDS
+        return cls(
+            signing.get("region") or s3.meta.region_name,
+            str(get_cert_path(http._verify)) if endpoint.tls else None,
+            int(min(max(seconds, _MIN_TIMEOUT_SECONDS), MAX_TIMEOUT_SECONDS)),
+            (keys.access_key, keys.secret_key, keys.token),
+        )
+
+
+def _unsupported(option: str) -> DeclinedError:
+    return DeclinedError("option", f"RDMA does not support {option}")
+
+
+def _check_connection(http: Any, endpoint: Endpoint) -> None:  # noqa: ANN401 - as BotoClient
+    if type(http) is not URLLib3Session or "send" in vars(http):
+        raise _unsupported("a replaced HTTP session")
+    session = vars(http)
+    if session["_proxy_config"].proxy_url_for(str(endpoint)):
+        raise _unsupported(f"the HTTP proxy for {endpoint} (see no_proxy)")
+    if endpoint.tls and session["_cert_file"]:
+        raise _unsupported("client_cert")
+    if endpoint.tls and not session["_verify"]:
+        raise _unsupported("verify=False")
+
+
+def check_handlers(s3: BotoClient, operation: str, events: Iterable[str]) -> None:
+    """A program's handler may change, sign, answer or count requests, so it must see each one."""
+    registered = s3.meta.events._emitter._handlers
+    for event in events:
+        for handler in registered.prefix_search(f"{event}.s3.{operation}"):
+            if not _is_built_in(handler):
+                raise DeclinedError("handler", f"the program has a handler for {event}")
+
+
+def _is_built_in(handler: object) -> bool:
+    module = str(getattr(handler, "__module__", ""))
+    # botocore has these too, but registers them only on request.
+    if module == "botocore.monitoring" or getattr(handler, "__name__", "") == "disable_signing":
+        return False
+    return module.startswith(("botocore.", "s3transfer."))

@@ -1,0 +1,110 @@
+"""Remembers what each endpoint is, and shares Clients between boto3's clients."""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from functools import lru_cache
+
+from .. import _environment
+from .._backoff import Backoff
+from .._config import Endpoint, parse_endpoints
+from .._features import Features
+from .._transport import Transport, reason_of
+from .._write_id import NoWriteIDError
+from ..client import Client
+from ..errors import Error, MemlockError, RDMAUnavailableError, S3Error
+from .settings import DeclinedError, Settings
+
+_AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws")
+_MAX_STORES = 64
+_MAX_CLIENTS = 4  # each keeps adapters and buffers, and renewed credentials need a new one
+
+_creating = threading.RLock()  # or each thread of the first transfer would open the adapters
+
+
+class Store:
+    """What is behind one endpoint. Threads share it without a lock: a race costs one attempt.
+
+    The responses that botocore receives tell what it is, so another store normally sees no request
+    of ours. This only saves attempts: a Client checks each connection before it sends a token.
+    """
+
+    def __init__(self, endpoint: Endpoint) -> None:
+        self.endpoint = endpoint
+        self.is_objstore: bool | None = None
+        self._backoff = Backoff()
+        self._failure = ("", "")  # the reason and message of the last one
+
+    def observe(self, status: int, headers: Mapping[str, str]) -> None:
+        if features := Features.of(status, headers):
+            self.is_objstore = features.is_objstore
+
+    def nodes(self) -> tuple[Endpoint, ...]:
+        """Return OBJSTORE_ENDPOINTS if it lists this endpoint. Others may be another cluster's."""
+        names = _environment.endpoints()
+        listed = parse_endpoints(names) if names else ()
+        if self.endpoint not in listed:
+            return (self.endpoint,)
+        return tuple(node for node in listed if node.tls or not self.endpoint.tls)
+
+    @contextmanager
+    def connect(self, settings: Settings) -> Iterator[Transport]:
+        """Lend a transport, and turn its errors into DeclinedError.
+
+        A failure is paid for twice, since botocore then sends the request. So after one that is not
+        the request's own fault, botocore gets all requests for a while.
+        """
+        began = time.monotonic()
+        if began < self._backoff.until:
+            raise DeclinedError(*self._failure)
+        try:
+            with _creating:
+                client = _client(self.nodes(), settings)  # once evicted, it closes when dropped
+            with client._open() as transport:
+                yield transport
+        except (S3Error, NoWriteIDError) as error:
+            raise DeclinedError("refused") from error
+        except Error as error:
+            self._failure = ("failed", str(error))
+            if isinstance(error, (RDMAUnavailableError, MemlockError)):
+                self._failure = (reason_of(error), str(error))
+            self._backoff.fail(began)
+            raise DeclinedError(*self._failure) from error
+        if began >= self._backoff.failed_at:
+            self._backoff = Backoff()
+
+
+@lru_cache(maxsize=_MAX_STORES)
+def store_at(url: str) -> Store | None:
+    """Return None for a URL that cannot be objstore's."""
+    try:
+        (endpoint,) = parse_endpoints(url)
+    except ValueError:  # for example a URL with a path
+        return None
+    return None if endpoint.host.endswith(_AWS_DOMAINS) else Store(endpoint)
+
+
+@lru_cache(maxsize=_MAX_CLIENTS)
+def _client(nodes: tuple[Endpoint, ...], settings: Settings) -> Client:
+    """Return a Client that never falls back to HTTP, at which botocore is faster."""
+    return Client(
+        map(str, nodes),
+        require_rdma=True,
+        verify_store=True,
+        timeout=settings.timeout,
+        credentials=settings.keys,
+        region=settings.region,
+        ca_bundle=settings.ca_bundle,
+    )
+
+
+def _reset_lock() -> None:
+    global _creating  # noqa: PLW0603 - its holder does not exist in a forked child
+    _creating = threading.RLock()
+
+
+os.register_at_fork(after_in_child=_reset_lock)

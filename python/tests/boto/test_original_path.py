@@ -1,0 +1,198 @@
+"""What we cannot send exactly, botocore sends. Most tests show both sides of one rule."""
+
+import os
+import ssl
+from unittest import mock
+
+import boto3
+import botocore
+import pytest
+from boto3.s3.transfer import TransferConfig
+from botocore.config import Config
+from botocore.exceptions import ClientError, SSLError
+from botocore.handlers import disable_signing
+from calls import MIB, get_range, round_trip
+
+from objstore_rdma._boto3 import hooks, stores
+from proxy import Call, as_other_store, proxy
+
+
+def test_only_large_requests_of_the_covered_calls_use_rdma(connect, bucket, data, moving, caplog):
+    s3 = connect()
+    with moving(rdma=2 * MIB):
+        round_trip(s3, bucket, data[:MIB])
+    with moving(small=2 * MIB - 2):
+        round_trip(s3, bucket, data[: MIB - 1])
+    with moving(call=4 * MIB):
+        s3.put_object(Bucket=bucket, Key="key", Body=data[: 2 * MIB])
+        s3.get_object(Bucket=bucket, Key="key", Range="bytes=0-")["Body"].read()
+    with moving(rdma=MIB, small=MIB - 1):
+        assert get_range(s3, bucket, MIB).read() == data[:MIB]
+        assert get_range(s3, bucket, MIB - 1).read() == data[: MIB - 1]
+    assert not caplog.records
+
+
+@pytest.mark.parametrize(
+    "event",
+    [
+        *("request-created.s3", "choose-signer.s3.GetObject", "before-sign.*.*"),
+        *("before-send", "response-received.s3.*", "needs-retry.s3.GetObject"),
+    ],
+)
+def test_a_handler_for_attempts_sees_every_attempt(connect, bucket, stored, moving, event):
+    s3, seen = connect(), []
+
+    def handler(**_):
+        seen.append(event)
+
+    s3.meta.events.register(event, handler)
+    with moving(handler=len(stored)):
+        assert get_range(s3, bucket).read() == stored
+    s3.meta.events.unregister(event, handler)
+    with moving(rdma=len(stored)):
+        get_range(s3, bucket)
+    assert len(seen) == 1
+
+
+def test_handlers_for_calls_work_with_rdma(connect, bucket, data, moving):
+    s3, seen = connect(), []
+    s3.meta.events.register(
+        "before-call.s3.PutObject",
+        lambda params, **_: params["headers"].update({"x-amz-meta-a": "b"}),
+    )
+    s3.meta.events.register("after-call.s3.GetObject", lambda parsed, **_: seen.append(parsed))
+    with moving(rdma=2 * MIB):
+        round_trip(s3, bucket, data[:MIB])
+    assert [(parsed["Metadata"], parsed["ContentLength"]) for parsed in seen] == [({"a": "b"}, MIB)]
+
+
+@pytest.mark.parametrize("header", [{"x-note": "é"}, {"x-objstore-write-note": "mine"}])
+def test_unusual_headers_stay_with_botocore(connect, bucket, stored, moving, header):
+    s3 = connect()
+    s3.meta.events.register("before-call.s3", lambda params, **_: params["headers"].update(header))
+    with moving(option=len(stored)):
+        assert get_range(s3, bucket).read() == stored
+
+
+@pytest.mark.parametrize("way", ["config", "handler"])
+def test_an_unsigned_client_never_signs(cluster, connect, bucket, stored, moving, way):
+    s3 = connect(config=Config(signature_version=botocore.UNSIGNED) if way == "config" else None)
+    if way == "handler":
+        s3.meta.events.register("choose-signer.s3.*", disable_signing)
+    with pytest.raises(ClientError, match="AccessDenied"):
+        get_range(s3, bucket)
+
+
+@pytest.mark.parametrize(
+    "config",
+    [Config(signature_version="s3"), Config(s3={"payload_signing_enabled": True})],
+    ids=["version-2", "payload"],
+)
+def test_other_signatures_are_botocores(connect, bucket, stored, moving, config):
+    with moving(option=len(stored)):
+        assert get_range(connect(config=config), bucket).read() == stored
+
+
+def test_a_bandwidth_limit_is_botocores(connect, bucket, data, moving):
+    with moving(option=2 * MIB):
+        round_trip(connect(), bucket, data[:MIB], Config=TransferConfig(max_bandwidth=1 << 40))
+
+
+def test_a_replaced_http_session_gets_the_requests(connect, bucket, stored, moving):
+    s3 = connect()
+    http = s3._endpoint.http_session
+    with mock.patch.object(http, "send", wraps=http.send), moving(option=len(stored)):
+        get_range(s3, bucket)
+
+
+def test_an_http_proxy_gets_the_requests(cluster, connect, bucket, stored, moving):
+    def forward(call):
+        call.path = call.path.removeprefix(call.node)
+        return call.forward()
+
+    with proxy(cluster.endpoints[0], forward) as url, moving(option=len(stored)):
+        assert get_range(connect(config=Config(proxies={"http": url})), bucket).read() == stored
+
+
+def test_a_virtual_host_gets_the_requests(cluster, connect, bucket, stored, moving, monkeypatch):
+    """No name is resolved: the test answers in place of botocore's connection."""
+    virtual = Config(s3={"addressing_style": "virtual"})
+    answer = mock.Mock(status_code=200, headers={}), {"ContentLength": 1}
+    with proxy(cluster.endpoints[0], Call.forward) as url, moving(option=1):
+        s3 = connect(url.replace("127.0.0.1", "localhost"), config=virtual)
+        monkeypatch.setattr(s3._endpoint, "make_request", lambda *_: answer)
+        s3.get_object(Bucket=bucket, Key="key", Range=f"bytes=0-{MIB}")
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize(
+    ("variable", "value", "reason", "logged"),
+    [
+        ("OBJSTORE_RDMA", "false", "off", None),
+        ("OBJSTORE_RDMA", "requier", "failed", "set it to auto"),
+        ("OBJSTORE_ENDPOINTS", "n1:9000", "failed", "expected http://"),
+        ("OBJSTORE_DEVICES", "mlx5_7", "no_device", "mlx5_7"),
+    ],
+)
+def test_no_setting_makes_a_call_fail(
+    connect, bucket, data, moving, monkeypatch, caplog, variable, value, reason, logged
+):
+    monkeypatch.setenv(variable, value)
+    with moving(**{reason: 2 * MIB}):
+        round_trip(connect(), bucket, data[:MIB])
+    assert [logged in message for message in caplog.messages] == ([True] if logged else [])
+
+
+@pytest.mark.parametrize("first_call", ["get_object", "upload_fileobj"])
+def test_another_store_never_sees_a_token(cluster, connect, bucket, stored, moving, first_call):
+    calls = []
+
+    def disguise(call):
+        calls.append(call)
+        return as_other_store(call)
+
+    with proxy(cluster.endpoints[0], disguise, probe=disguise, port_probe=disguise) as url:
+        s3 = connect(url)
+        if first_call == "get_object":
+            assert get_range(s3, bucket).read() == stored
+        round_trip(s3, bucket, stored)
+        ours = [call for call in calls if "Boto3" not in call.headers["user-agent"]]
+        assert all("authorization" not in call.headers and not call.body for call in ours)
+        calls.clear()
+        stores.store_at(url)._backoff.until = 0
+        with moving(unsupported=2 * len(stored)):
+            round_trip(s3, bucket, stored)
+    assert all("Boto3" in call.headers["user-agent"] for call in calls)
+
+
+@pytest.mark.parametrize("url", ["https://s3.eu-west-1.amazonaws.com", "http://n1:9000/path"])
+def test_some_endpoints_are_never_asked(url):
+    assert stores.store_at(url) is None
+    assert stores.store_at("http://n1:9000/") is not None
+
+
+@pytest.mark.parametrize("version", ["1.25.9", "1.44.0", "2.0", "main"])
+def test_an_unknown_version_stays_untouched(monkeypatch, version):
+    monkeypatch.setattr(boto3, "__version__", version)
+    with pytest.raises(ImportError, match=f"knows boto3 .* and this is {version}"):
+        hooks.install(None)
+
+
+@pytest.mark.https
+@pytest.mark.filterwarnings("ignore:Unverified HTTPS")
+def test_tls_settings_are_the_clients(connect, bucket, stored, moving, monkeypatch):
+    bundle = os.environ["AWS_CA_BUNDLE"]
+    once = Config(retries={"max_attempts": 0})
+    with pytest.raises(SSLError):  # although the environment's bundle would do
+        get_range(
+            connect(verify=ssl.get_default_verify_paths().openssl_cafile, config=once), bucket
+        )
+    stores.store_at.cache_clear()
+    monkeypatch.delenv("AWS_CA_BUNDLE")
+    with moving(rdma=len(stored)):
+        get_range(connect(verify=bundle), bucket)
+    with moving(option=len(stored)):
+        get_range(connect(verify=False), bucket)
+    pair = bundle, os.environ["E2E_TLS_KEY"]  # the nodes' own, which they do not ask for
+    with moving(option=len(stored)):
+        get_range(connect(verify=bundle, config=Config(client_cert=pair)), bucket)
