@@ -7,18 +7,21 @@ import (
 	"objstore/internal/test/testcluster"
 )
 
-// TestPythonBoto3 runs python/tests/boto with the oldest and the newest boto3 that the package knows.
+// TestPythonBoto3 runs python/tests/boto with the oldest and the newest boto3 that we know.
 func TestPythonBoto3(t *testing.T) {
-	start(t, 4).runWithEachBoto3(cmp.Or(*pytestArgs, "tests/boto -m 'not https'"))
+	marks := testcluster.SoakSize("not https and not soak", "not https")
+	start(t, 4).runWithEachBoto3(marks)
 }
 
 func TestPythonBoto3OverHTTPS(t *testing.T) {
 	c, _ := startForEncryption(t)
-	c.runWithEachBoto3(cmp.Or(*pytestArgs, "tests/boto -m https"), "E2E_TLS_KEY="+c.tls.KeyFile)
+	marks := testcluster.SoakSize("https and not soak", "https")
+	c.runWithEachBoto3(marks, "E2E_TLS_KEY="+c.tls.KeyFile)
 }
 
-func (c *cluster) runWithEachBoto3(args string, env ...string) {
+func (c *cluster) runWithEachBoto3(marks string, env ...string) {
 	c.t.Helper()
+	args := cmp.Or(*pytestArgs, "tests/boto -m '"+marks+"'")
 	system := testcluster.Python(c.t, "pytest", "boto3")
 	pinned := testcluster.Python(c.t, "pytest", "boto3", "awscrt", "s3fs")
 	c.runPython(pinned, "-m pytest "+args, env...)
