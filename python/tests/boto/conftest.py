@@ -32,7 +32,7 @@ def connect(cluster, session, monkeypatch):
     monkeypatch.setenv("OBJSTORE_STATS", "1")
     monkeypatch.setattr(dispatch, "_logged", set())
     stores.store_at.cache_clear()
-    stores._client.cache_clear()
+    stores._clients.by_use.clear()
 
     def connect(endpoint=cluster.endpoints[0], **options):
         return session.client("s3", endpoint_url=endpoint, **options)

@@ -93,6 +93,12 @@ def test_other_signatures_are_botocores(connect, bucket, stored, moving, config)
         assert get_range(connect(config=config), bucket).read() == stored
 
 
+@pytest.mark.parametrize(("seconds", "carrier"), [(9.9, "option"), (10, "rdma")])
+def test_a_short_timeout_is_botocores(connect, bucket, stored, moving, seconds, carrier):
+    with moving(**{carrier: len(stored)}):
+        get_range(connect(config=Config(read_timeout=seconds)), bucket)
+
+
 def test_a_bandwidth_limit_is_botocores(connect, bucket, data, moving):
     with moving(option=2 * MIB):
         round_trip(connect(), bucket, data[:MIB], Config=TransferConfig(max_bandwidth=1 << 40))

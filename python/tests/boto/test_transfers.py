@@ -2,7 +2,10 @@
 
 import io
 import os
+import threading
+import zlib
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 from dataclasses import replace
 from datetime import datetime, timedelta, timezone
 from unittest import mock
@@ -12,10 +15,11 @@ import pytest
 from boto3.s3.transfer import TransferConfig
 from botocore.config import Config
 from botocore.credentials import RefreshableCredentials
-from botocore.exceptions import ClientError, HTTPClientError
+from botocore.exceptions import ClientError, ConnectionClosedError, HTTPClientError
 from botocore.response import StreamingBody
 from calls import MIB, get_range, round_trip
 
+from harness import wait_until
 from objstore_rdma._boto3 import buffers, managed, operations, stores
 from proxy import RAIL, Answer, proxy
 
@@ -33,7 +37,7 @@ def test_sessions_with_equal_keys_share_a_client(cluster, connect, bucket, store
     with moving(rdma=2 * len(stored)):
         get_range(connect(), bucket)
         get_range(boto3.Session().client("s3", endpoint_url=cluster.endpoints[0]), bucket)
-    assert stores._client.cache_info().misses == 1
+    assert len(stores._clients.by_use) == 1
 
 
 def test_renewed_credentials_apply_at_once(connect, bucket, stored, moving):
@@ -304,7 +308,7 @@ def test_threads_share_a_client(connect, bucket, data, moving):
 
     with moving(rdma=16 * MIB), ThreadPoolExecutor(8) as pool:
         list(pool.map(copy, range(8)))
-    assert stores._client.cache_info().misses == 1
+    assert len(stores._clients.by_use) == 1
 
 
 @pytest.mark.filterwarnings("ignore:.*use of fork")
@@ -324,3 +328,67 @@ def test_a_child_has_its_parents_body_and_a_budget_of_its_own(
             os._exit(status)
     assert os.waitpid(child, 0)[1] == 0
     assert body.read() == stored
+
+
+@pytest.mark.parametrize("retries", [0, 1])
+def test_a_put_without_an_answer_is_repeated_only_if_the_program_allows_it(
+    cluster, connect, bucket, data, one_rail, retries
+):
+    calls = []
+
+    def lose_our_answer(call):
+        calls.append(call)
+        answer = call.forward()
+        return None if call.has_token else answer
+
+    with proxy(cluster.endpoints[0], lose_our_answer) as url:
+        s3 = connect(url, config=Config(retries={"max_attempts": retries}))
+        with nullcontext() if retries else pytest.raises(ConnectionClosedError):
+            s3.upload_fileobj(io.BytesIO(data[:MIB]), bucket, "key")
+    assert len(calls) == 1 + retries
+
+
+def test_a_download_within_a_callback_does_not_corrupt_the_outer_one(
+    cluster, connect, bucket, stored, tmp_path
+):
+    s3, done, reused = connect(), [], threading.Event()
+    cluster.s3.put_object(Bucket=bucket, Key="other", Body=bytes(len(stored)))
+
+    class Slow(io.FileIO):
+        def write(self, data):
+            reused.wait()
+            return super().write(data)
+
+    def download_other():
+        s3.download_fileobj(bucket, "other", io.BytesIO(), Config=SERIAL)
+
+    def progress(count):
+        if not done:
+            download_other()
+        done.append(count)
+
+    def reuse_the_buffer():
+        try:
+            wait_until(lambda: sum(done) == len(stored) and not buffers.FOR_TRANSFERS._held)
+            download_other()
+        finally:
+            reused.set()
+
+    config = TransferConfig(multipart_threshold=1)
+    with ThreadPoolExecutor(1) as pool, io.BufferedWriter(Slow(tmp_path / "file", "w")) as file:
+        reusing = pool.submit(reuse_the_buffer)
+        s3.download_fileobj(bucket, "key", file, Callback=progress, Config=config)
+    reusing.result()
+    assert zlib.crc32((tmp_path / "file").read_bytes()) == zlib.crc32(stored)
+
+
+@pytest.mark.parametrize(("idle_seconds", "carrier"), [(3600, "clients"), (0, "rdma")])
+def test_only_an_idle_client_gives_way(
+    connect, bucket, stored, moving, monkeypatch, idle_seconds, carrier
+):
+    monkeypatch.setattr(stores, "_MAX_CLIENTS", 1)
+    monkeypatch.setattr(stores, "_IDLE_SECONDS", idle_seconds)
+    get_range(connect(), bucket)
+    with moving(**{carrier: len(stored)}):
+        get_range(connect(config=Config(read_timeout=30)), bucket)
+    assert len(stores._clients.by_use) == 1

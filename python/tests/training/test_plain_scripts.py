@@ -119,6 +119,31 @@ def test_s3fs_has_one_instance_by_every_name(run):
     assert run("-c", script, **AUTO) == ""
 
 
+def test_s3fs_keeps_its_mocks_handlers_and_serialized_forms(run, bucket):
+    script = """if True:
+        import fsspec, pickle, s3fs, sys
+        from unittest import mock
+        with mock.patch("s3fs.S3FileSystem"):
+            fsspec.filesystem("s3")
+        with mock.patch.object(s3fs.S3FileSystem, "_open", return_value="patched"):
+            assert s3fs.S3FileSystem().open("bucket/key") == "patched"
+        fs = s3fs.S3FileSystem(default_block_size=6 << 20)
+        assert type(fs).__name__ == "ObjstoreFileSystem" and s3fs.S3FileSystem.current() is fs
+        assert b"objstore" not in pickle.dumps(fs) + fs.to_json().encode()
+        assert fs.from_json(fs.to_json()) is fs
+        path = sys.argv[1] + "/key"
+        fs.pipe(path, bytes(20_000))
+        def label(params, **_):
+            params["ContentType"] = "a/b"
+        fs.s3.meta.events.register("provide-client-params.s3.PutObject", label)
+        fs.pipe(path, bytes(30_000))
+        head = fs.call_s3("head_object", Bucket=sys.argv[1], Key="key")
+        assert head["ContentType"] == "a/b"
+    """
+    (report,) = reports(run("-c", script, bucket, **AUTO))
+    assert (report["dc_bytes"], report["http_reasons"]) == (20_000, {"option": 30_000})
+
+
 def test_unknown_versions_stay_untouched(run):
     script = """if True:
         import os, boto3, objstore_rdma._versions as versions

@@ -76,7 +76,8 @@ def install() -> None:
     ) -> None:
         views = _reading.views
         if views is None or data is not views.last:
-            queue(manager, fileobj, data, offset)
+            # A download within a callback makes this thread forget the outer one's views.
+            queue(manager, fileobj, bytes(data) if isinstance(data, memoryview) else data, offset)
         elif views.start == 0:
             task = manager.get_io_write_task(fileobj, views.part, offset)
             manager._transfer_coordinator.submit(manager._io_executor, task).result()

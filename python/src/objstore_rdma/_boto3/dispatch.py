@@ -9,14 +9,17 @@ from functools import partial
 from http import HTTPStatus
 from urllib.parse import urlsplit
 
+from botocore.exceptions import ConnectionClosedError
+
 from .. import _environment
+from .._handlers import CALL_EVENTS
 from .._http import Request
 from .._stats import body_size, count_library_bytes
 from .._transport import Transport
 from . import managed, operations
 from .managed import Transfer
 from .messages import Call, Result, to_request
-from .settings import CALL_EVENTS, DeclinedError, Settings, check_handlers
+from .settings import DeclinedError, Settings, check_handlers
 from .stores import Store, store_at
 from .upload_body import UploadBody
 
@@ -50,6 +53,8 @@ def _send(call: Call, transfer: Transfer | None) -> Result:
         except Exception as error:  # noqa: BLE001 - if it is the request's fault, botocore says so
             reason = "failed"
             _log_once(reason, f"{type(error).__name__}: {error}")
+    if call.may_have_committed:
+        _raise_unless_retried(call)
     response, parsed = call.send_with_botocore()
     if known := store_at(call.s3.meta.endpoint_url):
         known.observe(response.status_code, response.headers)
@@ -57,6 +62,19 @@ def _send(call: Call, transfer: Transfer | None) -> Result:
         size = parsed.get("ContentLength", 0) if name == "GetObject" else _upload_size(call)
         count_library_bytes(reason, size)
     return response, parsed
+
+
+def _raise_unless_retried(call: Call) -> None:
+    """Treat our PutObject as botocore's first attempt, whose answer was lost.
+
+    botocore has no write ID, so its repetition may replace a newer object. Whether to take that
+    risk is up to the program's retry settings.
+    """
+    error = ConnectionClosedError(endpoint_url=call.request["url"])
+    if not call.s3._endpoint._needs_retry(1, call.operation, call.request, None, error):
+        event = f"after-call-error.s3.{call.operation.name}"
+        call.s3.meta.events.emit(event, exception=error, context=call.request["context"])
+        raise error
 
 
 def _find_store(call: Call, transfer: Transfer | None) -> Store:

@@ -35,7 +35,7 @@ class RequestDict(TypedDict):
     context: dict[str, Any]
 
 
-@dataclass(frozen=True)
+@dataclass
 class Call:
     """The arguments of BaseClient._make_request, and the original method with them."""
 
@@ -43,6 +43,7 @@ class Call:
     operation: OperationModel
     request: RequestDict
     send_with_botocore: Callable[[], Result]
+    may_have_committed: bool = False  # we have failed, and our write may still take effect
 
 
 def to_request(given: RequestDict, endpoint: Endpoint) -> Request:

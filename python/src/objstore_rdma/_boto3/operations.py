@@ -82,6 +82,7 @@ def put(call: Call, body: UploadBody, transport: Transport, request: Request) ->
             response = carry(job, replace(request, headers=headers, memory=memory), lambda r: r)
             return to_result(call, response, Body(b""))
         except Exception:
+            call.may_have_committed = bool(request.write_id and request.write_id.outcome_unknown)
             with suppress(Exception):  # botocore then fails to read it too
                 body.rewind()
             raise

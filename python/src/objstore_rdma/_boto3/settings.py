@@ -9,17 +9,12 @@ from typing import Any, TypeAlias
 from botocore.httpsession import URLLib3Session, get_cert_path
 
 from .._config import Endpoint
+from .._handlers import ATTEMPT_EVENTS, handled_event
 from .._write_id import MAX_TIMEOUT_SECONDS
 
 BotoClient: TypeAlias = Any  # botocore.client.BaseClient, whose stubs lack the private attributes
 
 _MIN_TIMEOUT_SECONDS = 10
-# botocore emits the events of a call whoever sends its request, but not those of an attempt.
-CALL_EVENTS = ("provide-client-params", "before-parameter-build", "before-call", "after-call")
-_ATTEMPT_EVENTS = (
-    *("request-created", "choose-signer", "before-sign"),
-    *("before-send", "response-received", "needs-retry"),
-)
 
 
 class DeclinedError(Exception):
@@ -48,19 +43,21 @@ class Settings:
     ) -> Settings:
         """`signing` is what botocore has chosen for this request. Raise DeclinedError."""
         config, http = s3.meta.config, s3._endpoint.http_session
-        check_handlers(s3, operation, _ATTEMPT_EVENTS)
+        check_handlers(s3, operation, ATTEMPT_EVENTS)  # botocore still emits those of the call
         _check_connection(http, endpoint)
         credentials = s3._request_signer._credentials
         if config.signature_version not in ("s3v4", "v4") or credentials is None:
             raise DeclinedError("option", "RDMA needs credentials and Signature Version 4")
         if (config.s3 or {}).get("payload_signing_enabled"):
             raise _unsupported("payload_signing_enabled")
-        keys = credentials.get_frozen_credentials()  # botocore renews them here
         seconds = config.read_timeout or MAX_TIMEOUT_SECONDS
+        if seconds < _MIN_TIMEOUT_SECONDS:
+            raise _unsupported(f"a read_timeout below {_MIN_TIMEOUT_SECONDS} s")
+        keys = credentials.get_frozen_credentials()  # botocore renews them here
         return cls(
             signing.get("region") or s3.meta.region_name,
             str(get_cert_path(http._verify)) if endpoint.tls else None,
-            int(min(max(seconds, _MIN_TIMEOUT_SECONDS), MAX_TIMEOUT_SECONDS)),
+            int(min(seconds, MAX_TIMEOUT_SECONDS)),
             (keys.access_key, keys.secret_key, keys.token),
         )
 
@@ -82,17 +79,5 @@ def _check_connection(http: Any, endpoint: Endpoint) -> None:  # noqa: ANN401 - 
 
 
 def check_handlers(s3: BotoClient, operation: str, events: Iterable[str]) -> None:
-    """A program's handler may change, sign, answer or count requests, so it must see each one."""
-    registered = s3.meta.events._emitter._handlers
-    for event in events:
-        for handler in registered.prefix_search(f"{event}.s3.{operation}"):
-            if not _is_built_in(handler):
-                raise DeclinedError("handler", f"the program has a handler for {event}")
-
-
-def _is_built_in(handler: object) -> bool:
-    module = str(getattr(handler, "__module__", ""))
-    # botocore has these too, but registers them only on request.
-    if module == "botocore.monitoring" or getattr(handler, "__name__", "") == "disable_signing":
-        return False
-    return module.startswith(("botocore.", "s3transfer."))
+    if event := handled_event(s3.meta.events, events, [operation]):
+        raise DeclinedError("handler", f"the program has a handler for {event}")

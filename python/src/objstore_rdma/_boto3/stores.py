@@ -22,8 +22,7 @@ from .settings import DeclinedError, Settings
 _AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws")
 _MAX_STORES = 64
 _MAX_CLIENTS = 4  # each keeps adapters and buffers, and renewed credentials need a new one
-
-_creating = threading.RLock()  # or each thread of the first transfer would open the adapters
+_IDLE_SECONDS = 10
 
 
 class Store:
@@ -62,8 +61,7 @@ class Store:
         if began < self._backoff.until:
             raise DeclinedError(*self._failure)
         try:
-            with _creating:
-                client = _client(self.nodes(), settings)  # once evicted, it closes when dropped
+            client = _clients.get(self.nodes(), settings)
             with client._open() as transport:
                 yield transport
         except (S3Error, NoWriteIDError) as error:
@@ -88,8 +86,33 @@ def store_at(url: str) -> Store | None:
     return None if endpoint.host.endswith(_AWS_DOMAINS) else Store(endpoint)
 
 
-@lru_cache(maxsize=_MAX_CLIENTS)
-def _client(nodes: tuple[Endpoint, ...], settings: Settings) -> Client:
+class _Clients:
+    """The shared Clients. Opening one takes longer than many requests, so none in use gives way."""
+
+    def __init__(self) -> None:
+        self.by_use: dict[tuple[tuple[Endpoint, ...], Settings], tuple[Client, float]] = {}
+        self.reset_lock()
+
+    def reset_lock(self) -> None:
+        self._lock = threading.RLock()
+
+    def get(self, nodes: tuple[Endpoint, ...], settings: Settings) -> Client:
+        """The caller must keep the Client while it uses it, because a dropped one closes."""
+        with self._lock:
+            now = time.monotonic()
+            entry = self.by_use.pop((nodes, settings), None)
+            if entry is None and len(self.by_use) >= _MAX_CLIENTS:
+                oldest = next(iter(self.by_use))
+                if now - self.by_use[oldest][1] < _IDLE_SECONDS:
+                    message = f"more than {_MAX_CLIENTS} keys or endpoints are in use at once"
+                    raise DeclinedError("clients", message)
+                del self.by_use[oldest]
+            client = entry[0] if entry else _new_client(nodes, settings)
+            self.by_use[nodes, settings] = client, now
+            return client
+
+
+def _new_client(nodes: tuple[Endpoint, ...], settings: Settings) -> Client:
     """Return a Client that never falls back to HTTP, at which botocore is faster."""
     return Client(
         map(str, nodes),
@@ -102,9 +125,5 @@ def _client(nodes: tuple[Endpoint, ...], settings: Settings) -> Client:
     )
 
 
-def _reset_lock() -> None:
-    global _creating  # noqa: PLW0603 - its holder does not exist in a forked child
-    _creating = threading.RLock()
-
-
-os.register_at_fork(after_in_child=_reset_lock)
+_clients = _Clients()
+os.register_at_fork(after_in_child=_clients.reset_lock)

@@ -10,7 +10,7 @@ from functools import lru_cache, partial
 
 from botocore.credentials import RefreshableCredentials
 from botocore.exceptions import NoCredentialsError
-from s3fs import S3FileSystem
+from s3fs.core import S3FileSystem
 
 from .. import _environment
 from .._config import Endpoint

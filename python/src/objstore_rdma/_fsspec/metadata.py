@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from botocore.exceptions import ClientError
 from fsspec.asyn import AsyncFileSystem, get_loop, sync_wrapper
-from s3fs import S3FileSystem
+from s3fs.core import S3FileSystem
 
 from .. import _environment
 from .nodes import Nodes, identify

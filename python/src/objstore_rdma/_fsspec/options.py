@@ -11,10 +11,13 @@ from botocore.serialize import create_serializer
 
 from .._config import Endpoint
 from .._encryption import CUSTOMER_KEY_HEADER, Encryption
+from .._handlers import ATTEMPT_EVENTS, CALL_EVENTS, handled_event
 
 if TYPE_CHECKING:
     from aiobotocore.client import AioBaseClient
 
+_EVENTS = CALL_EVENTS + ATTEMPT_EVENTS
+_MULTIPART = ("CreateMultipartUpload", "UploadPart", "CompleteMultipartUpload")
 _SSE = "x-amz-server-side-encryption"
 _CUSTOMER_KEY = {"SSECustomerAlgorithm", "SSECustomerKey", "SSECustomerKeyMD5"}
 # The parameters of PutObject that HeadObject returns.
@@ -67,6 +70,9 @@ def translate(
     s3: AioBaseClient, operation: str, options: Mapping[str, object]
 ) -> tuple[dict[str, str], Encryption | None]:
     """Return the object headers and the encryption that botocore would send for these options."""
+    operations = ("HeadObject",) if operation == "GetObject" else _MULTIPART
+    if event := handled_event(s3.meta.events, _EVENTS, (operation, *operations)):
+        raise UnsupportedError(f"the program's handler for {event}")
     model = s3.meta.service_model.operation_model(operation)
     # Like s3fs, ignore what is no parameter of this operation.
     given = {name: value for name, value in options.items() if name in model.input_shape.members}
