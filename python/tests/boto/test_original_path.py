@@ -19,10 +19,11 @@ from proxy import Call, as_other_store, proxy
 
 def test_only_large_requests_of_the_covered_calls_use_rdma(connect, bucket, data, moving, caplog):
     s3 = connect()
-    with moving(rdma=2 * MIB):
-        round_trip(s3, bucket, data[:MIB])
     with moving(small=2 * MIB - 2):
         round_trip(s3, bucket, data[: MIB - 1])
+    assert not stores._clients.by_use
+    with moving(rdma=2 * MIB):
+        round_trip(s3, bucket, data[:MIB])
     with moving(call=4 * MIB):
         s3.put_object(Bucket=bucket, Key="key", Body=data[: 2 * MIB])
         s3.get_object(Bucket=bucket, Key="key", Range="bytes=0-")["Body"].read()
