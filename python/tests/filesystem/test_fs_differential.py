@@ -70,7 +70,7 @@ def survive(fs, rng, path, _):
 
     def program():
         file = fs.open(path, "wb")
-        file.write(content(rng))
+        file.write(content(rng) or b"an empty file would not replace the object")
         try:
             raise queue.Empty
         except queue.Empty:

@@ -12,11 +12,12 @@ import subprocess
 import sys
 import threading
 import zipfile
-from contextlib import AsyncExitStack, closing, contextmanager, suppress
+from contextlib import AsyncExitStack, ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
+from harness import PATIENCE_SECONDS
 from objstore_rdma._fsspec.sinks import ClientSink
 
 OPTIONS = {
@@ -126,6 +127,52 @@ def dropped_during_an_emergency_save(start):
         start()
 
 
+def closed_by_a_context_manager_that_catches(start):
+    @contextmanager
+    def saving():
+        file = start()
+        with suppress(queue.Empty):
+            yield
+        file.close()
+
+    with saving():
+        raise queue.Empty
+
+
+def collected_during_another_blocks_exit(start):
+    cycle = [start()]
+    cycle.append(cycle)
+    with suppress(KeyError), ExitStack() as stack:
+        stack.callback(gc.collect)
+        del cycle
+        raise KeyError
+
+
+def written_further_after_a_kept_ctrl_c(start):
+    file = start()
+    try:
+        signal.raise_signal(signal.SIGINT)
+    except KeyboardInterrupt as error:
+        kept = [error]
+    file.write(b"")
+    del file
+    kept.clear()
+
+
+def closed_by_a_cancelled_task(start):
+    with suppress(asyncio.CancelledError):
+        asyncio.run(wait_with(start, lambda: asyncio.current_task().cancel()))
+
+
+async def wait_with(start, stop):
+    file = start()
+    try:
+        stop()
+        await asyncio.sleep(PATIENCE_SECONDS)
+    finally:
+        file.close()
+
+
 def left_open_after_ctrl_c_was_handled(start):
     _file = start()
     with suppress(KeyboardInterrupt):
@@ -151,13 +198,59 @@ def left_open_by_a_thread_during_ctrl_c(start):
         closed_by_a_handler_inside_another_blocks_exit,
         left_open_by_an_emergency_save,
         dropped_during_an_emergency_save,
+        closed_by_a_context_manager_that_catches,
+        collected_during_another_blocks_exit,
+        written_further_after_a_kept_ctrl_c,
+        closed_by_a_cancelled_task,
         left_open_after_ctrl_c_was_handled,
         left_open_by_a_thread_during_ctrl_c,
     ],
 )
-def test_an_exception_alone_is_no_evidence(fs, path, start, program):
+def test_an_exception_alone_is_no_evidence(fs, path, start, lost, program):
     program(start)
-    assert fs.cat(path) == b"new"
+    assert (fs.cat(path), lost) == (b"new", set())
+
+
+def test_a_context_manager_that_passes_the_exception_on_protects_the_file(fs, path, start):
+    @contextmanager
+    def saving():
+        file = start()
+        try:
+            yield
+        finally:
+            file.close()
+
+    with pytest.raises(KeyError), saving():
+        raise KeyError
+    assert fs.cat(path) == b"old"
+
+
+def test_an_empty_file_that_is_never_closed_erases_nothing(fs, path, start, lost):
+    fs.open(f"{path}.new", "wb")
+    assert (fs.cat(f"{path}.new"), lost) == (b"", set())
+    with pytest.raises(TypeError):
+        pickle.dump(threading.Lock(), fs.open(path, "wb"))
+    assert fs.cat(path) == b"old"
+    assert lost
+
+
+def test_asyncio_handles_ctrl_c_as_usual_and_the_file_is_discarded(fs, path, start):
+    with fs.open(f"{path}.log", "wb"):
+        assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
+        with pytest.raises(KeyboardInterrupt):
+            asyncio.run(wait_with(start, lambda: signal.raise_signal(signal.SIGINT)))
+    assert fs.cat(path) == b"old"
+
+
+def test_a_handler_that_is_installed_later_may_raise_anything(fs, path, start, lost):
+    def save(_):
+        signal.signal(signal.SIGTERM, lambda *_: 1 / 0)
+        signal.raise_signal(signal.SIGTERM)
+
+    with suppress(ZeroDivisionError):
+        save(start())
+    assert fs.cat(path) == b"old"
+    assert lost
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
@@ -247,7 +340,7 @@ def test_signal_handlers_work_while_a_file_is_open_and_return_afterwards(start, 
 
 # Each script gets a process, forked from one that has imported everything.
 DRIVER = """
-import gc, os, signal, sys, threading
+import atexit, gc, multiprocessing, os, signal, sys, threading
 from contextlib import suppress
 from aiobotocore.session import AioSession
 from objstore_rdma._fsspec.filesystem import ObjstoreFileSystem
@@ -267,6 +360,13 @@ def clean_up_after(step):
     finally:
         file.close()
 
+def in_worker(target):
+    worker = multiprocessing.get_context("fork").Process(target=target)
+    worker.start()
+    worker.join()
+    sys.exit(worker.exitcode)
+
+held = []
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
 terminate = lambda _: signal.raise_signal(signal.SIGTERM)
 leave = lambda _: sys.exit(0)
@@ -290,7 +390,13 @@ SCRIPTS = {
     "try: clean_up_after(crash)\nexcept KeyError: pass": STORED,
     "with suppress(KeyError): clean_up_after(crash)": STORED,
     "f = start()\ntry: crash(f)\nexcept KeyError: f.close()": STORED,
-    "f = start()\ntry: crash(f)\nexcept KeyError:\n f.close()\n raise": DISCARDED,
+    "f = start()\ntry: crash(f)\nexcept KeyError:\n f.close()\n raise ValueError": DISCARDED,
+    "clean_up_after(lambda _: sys.exit(3))": (3, b"old"),
+    "atexit.register(lambda: f.close())\nf = start()": STORED,
+    "f = start()\nthreading.Thread(target=lambda: signal.pause(), daemon=True).start()": DISCARDED,
+    "in_worker(start)": STORED,
+    "in_worker(lambda: held.append(start()))": DISCARDED,
+    "f = start()\nif not os.fork(): sys.exit()\nassert os.wait()[1] == 0\nf.close()": STORED,
     "with start(): sys.exit(0)": DISCARDED,
     "with start(): sys.exit(3)": (3, b"old"),
     "t = threading.Thread(target=lambda: crash(start()))\nt.start()\nt.join()": DISCARDED,

@@ -5,7 +5,7 @@ checkpoint with half of one. But an exception alone proves nothing: `except queu
 file.close()` ends a complete file. So a file is stored unless there is evidence, which is
 
 - an exception that leaves the file's `with` block,
-- Ctrl-C, or the SystemExit of a signal handler, or
+- Ctrl-C, what a signal handler raises, or an exit with a failing status, or
 - an exception that nothing catches.
 
 An exception that is older than the file is never evidence, because that is an emergency save.
@@ -17,8 +17,10 @@ from __future__ import annotations
 
 import ast
 import dis
+import inspect
 import linecache
 import sys
+from asyncio import CancelledError
 from collections.abc import Iterator
 from functools import lru_cache
 from traceback import walk_stack, walk_tb
@@ -50,10 +52,16 @@ class Witness:
     def find_evidence(self) -> BaseException | None:
         errors = self.new_exceptions()
         for error in errors:
-            from_signal = isinstance(error, KeyboardInterrupt) or unwinding.is_tracked(error)
-            if from_signal or _leaves_with_block(error):
+            if self._stops_program(error) or _leaves_with_block(error):
                 return error
         return errors[0] if errors and is_uncaught(errors[0]) else None
+
+    def _stops_program(self, error: BaseException) -> bool:
+        if isinstance(error, CancelledError):  # asyncio.run answers Ctrl-C with this
+            return unwinding.ctrl_c_since(self.serial)
+        if isinstance(error, KeyboardInterrupt) or unwinding.is_failing_exit(error):
+            return True
+        return unwinding.is_tracked(error) and (isinstance(error, SystemExit) or propagates(error))
 
 
 def propagates(error: BaseException) -> bool:
@@ -89,12 +97,14 @@ def _leaves_with_block(error: BaseException) -> bool:
     """Report whether we were called by the exit of a `with` block that the exception has left."""
     passed = {frame for frame, _ in walk_tb(error.__traceback__)}
     for frame, _ in walk_stack(sys._getframe(1)):
-        if frame in passed:
-            done = [
-                i.opname for i in dis.get_instructions(frame.f_code) if i.offset <= frame.f_lasti
-            ]
-            if [name for name in done if name not in _AWAITING][-1] == "WITH_EXCEPT_START":
-                return True
+        if frame not in passed:
+            continue
+        done = [i.opname for i in dis.get_instructions(frame.f_code) if i.offset <= frame.f_lasti]
+        if [name for name in done if name not in _AWAITING][-1] == "WITH_EXCEPT_START":
+            return True
+        is_manager = frame.f_code.co_flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR)
+        if is_manager and _enclosing_blocks(frame) is not None and not _is_in_cleanup(error):
+            return False  # a @contextmanager has caught it
     return False
 
 
@@ -104,9 +114,7 @@ def _is_in_cleanup(error: BaseException) -> bool:
     cleanups = []
     for node, field in blocks or ():
         if isinstance(node, ast.ExceptHandler):
-            last = node.body[-1]
-            reraises = isinstance(last, ast.Raise) and last.exc is None
-            cleanups.append(reraises and not _may_jump(node.body))
+            cleanups.append(isinstance(node.body[-1], ast.Raise) and not _may_jump(node.body))
         elif isinstance(node, ast.Try) and field == "finalbody":
             cleanups.append(not _may_jump(node.finalbody))
     return bool(cleanups) and all(cleanups)

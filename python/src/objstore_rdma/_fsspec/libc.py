@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import ctypes
-import signal
 from collections.abc import Callable
-from functools import cache
+from signal import signal
 from types import FrameType
 
 _SIGACTION_BYTES = 256  # more than any platform's struct sigaction
@@ -17,14 +16,13 @@ def replace_python_handler(number: int, handler: Callable[[int, FrameType | None
     """Do as signal.signal, but keep a C handler that a library has put in front of Python's."""
     action = ctypes.create_string_buffer(_SIGACTION_BYTES)
     saved = _libc.sigaction(number, None, action) == 0
-    signal.signal(number, handler)
+    signal(number, handler)
     if saved:
         _libc.sigaction(number, action, None)
 
 
-@cache
 def fail_at_exit() -> None:
-    """Make the exit status 1, once Python has finished. A finalizer has no other way to fail."""
+    """Make the exit status 1, once Python has finished."""
     register = _libc["__cxa_atexit"]  # the last one runs first
     register(_libc["_exit"], ctypes.c_void_p(1), None)
     register(_libc["fflush"], None, None)

@@ -15,7 +15,7 @@ from typing import BinaryIO, Literal
 from fsspec.spec import AbstractBufferedFile
 from s3fs import S3File, S3FileSystem
 
-from . import evidence, libc, unwinding
+from . import evidence, exit_status, unwinding
 from .sinks import Sink
 
 _log = logging.getLogger("objstore_rdma")
@@ -67,7 +67,8 @@ class Writer(S3File):  # type: ignore[misc]
         self.version_id: str | None = None
         AbstractBufferedFile.__init__(self, fs, path, mode, fs.default_block_size, autocommit)
         outlive(sink, self)
-        unwinding.watch(self._witness.serial)
+        unwinding.watch(id(self))
+        exit_status.check_at_exit(self)
 
     def write(self, data: bytes | bytearray | memoryview) -> int:
         if self.closed:
@@ -77,6 +78,8 @@ class Writer(S3File):  # type: ignore[misc]
             if self._state == "failed" and self._witness.new_exceptions():
                 return size  # a wrapper writes its trailer while the failure propagates
             self._check_pending()
+        if unwinding.tracked:
+            self._note_progress()
         with self._lock:
             if size <= self._buffer_limit:
                 size = self.buffer.write(data)
@@ -86,6 +89,11 @@ class Writer(S3File):  # type: ignore[misc]
                 self._send(memoryview(data))
             self.loc += size
         return size
+
+    def _note_progress(self) -> None:
+        """If the program goes on writing, the exception that it has kept did not stop it."""
+        if not (self._abandoned or unwinding.is_releasing() or self._witness.new_exceptions()):
+            self._witness = evidence.Witness()
 
     def _take_buffer(self) -> memoryview:
         full, self.buffer = self.buffer, io.BytesIO()
@@ -147,7 +155,7 @@ class Writer(S3File):  # type: ignore[misc]
                 self._finalize()
         finally:
             self.closed = True
-            unwinding.unwatch(self._witness.serial)
+            unwinding.unwatch(id(self))
 
     def _finish(self, leaving: BaseException | None) -> None:
         cause = self._witness.find_evidence() if leaving is None else leaving
@@ -173,26 +181,28 @@ class Writer(S3File):  # type: ignore[misc]
         if leaving is None and not evidence.propagates(error):
             raise error if interrupted else self._interrupted_error()
 
-    def _finalize(self) -> None:
-        if sys.is_finalizing():  # s3fs hangs here, and a wrapper may still hold the last bytes
+    def report_if_pending(self) -> None:
+        """The process is exiting. s3fs would hang, and a wrapper may still hold the last bytes."""
+        if self._state == "pending" and self._pid == os.getpid() and not self.closed:
+            self._state = "failed"
             cause = "it was still open at exit. Open it in a `with` statement"
             self._report_loss(cause, is_silent=True)
+
+    def _finalize(self) -> None:
+        if sys.is_finalizing():
+            self.report_if_pending()
             return
         unwound = unwinding.cause_since(self._witness.serial)
-        if (error := self._witness.find_evidence()) is not None:
-            is_silent = unwinding.is_successful_exit(error) or evidence.is_uncaught(error)
-            unwound = unwinding.Cause(type(error).__name__, threading.get_ident(), is_silent)
+        if not unwinding.is_collecting() and (error := self._witness.find_evidence()) is not None:
+            unwound = unwinding.Cause.of(error)
 
         def run() -> None:
             if unwound:
                 self._abort("failed")
-                self._report_loss(f"{unwound.name} left it open", is_silent=unwound.is_silent)
+                cause = f"{unwound.name} left it open"
+                self._report_loss(cause, is_silent=not unwound.is_failing_exit)
             elif self.autocommit:
-                try:
-                    self._store()
-                except Exception as error:  # noqa: BLE001 - there is no caller
-                    cause = f"it was never closed, and could not be stored ({error})"
-                    self._report_loss(cause, is_silent=not isinstance(error, FileExistsError))
+                self._store_abandoned()
 
         # The garbage collector may have stopped a thread that holds one of the client's locks.
         thread = threading.Thread(target=run, name="objstore", daemon=False)
@@ -203,10 +213,29 @@ class Writer(S3File):  # type: ignore[misc]
         else:
             thread.join(_FINALIZER_SECONDS)
 
+    def _store_abandoned(self) -> None:
+        try:
+            if self._would_erase():
+                self._abort("failed")
+                cause = "it is empty and was never closed. To empty an object, close the file"
+                self._report_loss(cause, is_silent=True)
+            else:
+                self._store()
+        except Exception as error:  # noqa: BLE001 - there is no caller
+            cause = f"it was never closed, and could not be stored ({error})"
+            self._report_loss(cause, is_silent=not isinstance(error, FileExistsError))
+
+    def _would_erase(self) -> bool:
+        """A finalizer cannot see the error of C code, as when pickle.dump fails before a write."""
+        if self.loc == 0 and self.mode == "wb":
+            with suppress(FileNotFoundError, PermissionError):
+                return bool(self.fs.info(self.path, refresh=True)["size"])
+        return False
+
     def _report_loss(self, cause: str, *, is_silent: bool) -> None:
         """`is_silent` means that the process could otherwise exit with status 0."""
         if is_silent:
-            libc.fail_at_exit()
+            exit_status.fail()
         _log.warning("objstore discards the %d bytes written to %r: %s", self.loc, self.path, cause)
 
     def _interrupted_error(self) -> OSError:
