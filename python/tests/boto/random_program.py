@@ -46,7 +46,7 @@ BAD_OPTIONS = [
 ]
 # These differ between two runs of plain boto3.
 VARYING = {"date", "last-modified", "x-amz-request-id", "x-amz-id-2", "x-amz-version-id"}
-VARYING |= {"LastModified", "RequestId", "HostId", "VersionId", "Body"}
+VARYING |= {"LastModified", "RequestId", "HostId", "VersionId", "Body", "RetryAttempts"}
 
 
 class Pipe:
@@ -73,6 +73,9 @@ class Pipe:
 class Progress(list):
     def __init__(self, fails):
         self.errors = [LookupError("stop")] if fails else []
+
+    def __bool__(self):
+        return True  # upload_file and download_file ignore a false callback
 
     def __call__(self, count):
         if self.errors:
@@ -120,7 +123,7 @@ class Program:
         self.keys = {}  # what it takes to read each
         self.versions = []
         session = boto3.Session()
-        configs = [Config(), Config(retries={"mode": "standard", "max_attempts": 0})]
+        configs = [Config(), Config(retries={"mode": "standard", "max_attempts": 5})]
         if IS_RECENT:
             lazy = ("request_checksum_calculation", "response_checksum_validation")
             configs.append(Config(**dict.fromkeys(lazy, "when_required")))

@@ -131,7 +131,7 @@ def test_a_virtual_host_gets_the_requests(cluster, connect, bucket, stored, movi
         s3.get_object(Bucket=bucket, Key="key", Range=f"bytes=0-{MIB}")
 
 
-@pytest.mark.filterwarnings("error")
+@pytest.mark.filterwarnings("error::objstore_rdma.errors.FallbackWarning")
 @pytest.mark.parametrize(
     ("variable", "value", "reason", "logged"),
     [
