@@ -8,7 +8,7 @@ _pool and with memory from _registry, whose PCIe ordering _ordering chooses. _ke
 buffers that stay registered, and _gpu_paths knows which adapters reach a GPU. _rails opens the
 ports, _prober tests them, and _ports knows which of them reach a node.
 _fsspec, _s3fs_class and _boto3 serve other libraries when OBJSTORE_RDMA is set.
-Only _memory, _cuda and _verbs call C libraries.
+Only _memory, _cuda, _verbs and _fsspec.libc call C libraries.
 """
 
 from typing import TYPE_CHECKING

@@ -156,6 +156,19 @@ def test_a_callback_that_fails_once_cancels_the_upload(cluster, connect, bucket,
     assert "Contents" not in cluster.s3.list_objects_v2(Bucket=bucket)
 
 
+def test_progress_adds_up_if_botocore_retries_after_a_failed_callback(connect, bucket, data):
+    errors, counts = [LookupError("stop")], []
+
+    def progress(count):
+        if errors:
+            raise errors.pop()
+        counts.append(count)
+
+    s3 = connect(config=Config(retries={"mode": "standard", "max_attempts": 2}))
+    s3.upload_fileobj(io.BytesIO(data[:MIB]), bucket, "key", Callback=progress)
+    assert sum(counts) == MIB
+
+
 def test_a_callback_may_keep_a_body_of_its_own(connect, bucket, stored, data):
     s3, bodies = connect(), []
 

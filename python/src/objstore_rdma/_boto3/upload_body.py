@@ -53,6 +53,8 @@ class UploadBody:
 
         def fail(bytes_transferred: int) -> None:
             if errors and bytes_transferred > 0:
+                # No other callback sees this read, so a retry must not take it back.
+                self._chunk._amount_read -= bytes_transferred
                 raise errors.pop()
 
         self._chunk._callbacks = [fail, *self._chunk._callbacks]

@@ -57,6 +57,7 @@ _get_handler, _set_handler = signal.getsignal, signal.signal
 
 
 class _State:
+    hooked = False
     last_ctrl_c = -1  # a serial number
     releasing = False  # a tracked exception is being freed
 
@@ -64,7 +65,8 @@ class _State:
 def watch(file_id: int) -> None:
     """Track exceptions until `unwatch`."""
     _watched.add(file_id)
-    if _gc_phases.move_to_end not in gc.callbacks:
+    if not _State.hooked:
+        _State.hooked = True
         gc.callbacks.append(_gc_phases.move_to_end)  # type: ignore[arg-type]
         vars(signal).update(getsignal=_getsignal, signal=_signal)
     if threading.current_thread() is threading.main_thread():
