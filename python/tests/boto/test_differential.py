@@ -48,6 +48,7 @@ def test_a_program_cannot_tell_the_difference(cluster, tmp_path, scheme, seed, s
 
     stats = json.loads(log.partition("objstore-stats: ")[2])
     print(log)
-    assert set(stats["http_reasons"]) <= {"call", "small", "refused"}
+    assert set(stats["http_reasons"]) <= {"call", "small", "refused", "failed"}
+    assert "boto3 uses HTTP" not in log  # so only the program's own callbacks and files have failed
     needless = stats["http_bytes"] - stats["http_reasons"]["call"]  # the program's own checks
     assert stats["dc_bytes"] > 4 * needless
