@@ -53,25 +53,27 @@ func TestTheScrubRateFollowsTheFullestDriveOfTheCluster(t *testing.T) {
 }
 
 func TestAScrubThatFallsBehindWarnsUntilAPassIsInTime(t *testing.T) {
-	const perShard = 64 * time.Second
+	const perBlob = 128 * time.Second // its shards have two blocks
 	slow := func(c *Config) { c.VerifyInterval, c.VerifyRate = time.Hour, shard.BlockSize/64 }
 	inBubble(t, options{config: slow}, func(h *harness) {
 		for i := range 70 {
 			h.put(fmt.Sprint("key", i), small)
 		}
 		h.run()
-		pass(50 * perShard)
+		pass(25 * perBlob)
 		if got := h.w.ScrubWarning(); got != "" {
 			t.Errorf("within the interval: %s", got)
 		}
-		pass(10 * perShard)
+		pass(5 * perBlob)
 		if h.w.ScrubWarning() == "" {
 			t.Error("no warning after the interval")
 		}
 		for i := range 65 {
 			h.delete(fmt.Sprint("key", i))
 		}
-		pass(20 * perShard) // the next pass is overdue, so it starts at once
+		// Blobs are checked in the order of their random IDs. At worst, this pass has the current one
+		// and all five others left. The next is overdue, so it starts at once and checks those five.
+		pass((1 + 5 + 5 + 1) * perBlob)
 		if got := h.w.ScrubWarning(); got != "" {
 			t.Errorf("after a short pass: %s", got)
 		}
