@@ -26,6 +26,19 @@ _FIRST_BUFFER_BYTES = 2 << 20
 _LATER_BUFFER_BYTES = 128 << 10
 
 
+class _Process:
+    """Saves each write a system call, which would cost more than all else in a short one."""
+
+    pid = os.getpid()
+
+    @classmethod
+    def after_fork(cls) -> None:
+        cls.pid = os.getpid()
+
+
+os.register_at_fork(after_in_child=_Process.after_fork)
+
+
 def outlive(inner: object, outer: object) -> None:
     """Keep `inner` usable for the finalizer of `outer`. In a cycle, their order is arbitrary."""
     weakref.finalize(outer, id, inner).atexit = False  # type: ignore[misc]
@@ -74,7 +87,7 @@ class Writer(S3File):  # type: ignore[misc]
         if self.closed:
             raise ValueError("I/O operation on closed file.")
         size = len(data) if type(data) is bytes else _contiguous_bytes(data)
-        if self._state != "pending" or self._pid != os.getpid():
+        if self._state != "pending" or self._pid != _Process.pid:
             if self._state == "failed" and self._witness.new_exceptions():
                 return size  # a wrapper writes its trailer while the failure propagates
             self._check_pending()
