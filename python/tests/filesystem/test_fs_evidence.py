@@ -397,6 +397,8 @@ SCRIPTS = {
     "in_worker(start)": STORED,
     "in_worker(lambda: held.append(start()))": DISCARDED,
     "f = start()\nif not os.fork(): sys.exit()\nassert os.wait()[1] == 0\nf.close()": STORED,
+    "def steps():\n with start(): yield\nnext(steps())": DISCARDED,
+    "def steps():\n with start(): yield\nlist(steps())": STORED,
     "with start(): sys.exit(0)": DISCARDED,
     "with start(): sys.exit(3)": (3, b"old"),
     "t = threading.Thread(target=lambda: crash(start()))\nt.start()\nt.join()": DISCARDED,

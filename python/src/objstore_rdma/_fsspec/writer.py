@@ -187,6 +187,8 @@ class Writer(S3File):  # type: ignore[misc]
     def _fail_close(self, leaving: BaseException | None, *, interrupted: bool) -> None:
         """Raise, unless an exception that reports a failure is under way already."""
         error = next(iter(self._witness.new_exceptions()), None) if leaving is None else leaving
+        if isinstance(error, GeneratorExit):
+            exit_status.fail()  # the generator's finalizer may be the caller, and it ignores errors
         if error is None or isinstance(error, GeneratorExit):
             raise self._interrupted_error()
         if isinstance(error, SystemExit) and unwinding.is_successful_exit(error):
