@@ -1,16 +1,17 @@
 """What we cannot send exactly, botocore sends. Most tests show both sides of one rule."""
 
 import os
-import ssl
 from unittest import mock
 
 import boto3
 import botocore
 import pytest
+import s3transfer
 from boto3.s3.transfer import TransferConfig
 from botocore.config import Config
 from botocore.exceptions import ClientError, SSLError
 from botocore.handlers import disable_signing
+from botocore.httpsession import URLLib3Session
 from calls import MIB, get_range, round_trip
 
 from objstore_rdma._boto3 import hooks, stores
@@ -110,6 +111,9 @@ def test_a_replaced_http_session_gets_the_requests(connect, bucket, stored, movi
     http = s3._endpoint.http_session
     with mock.patch.object(http, "send", wraps=http.send), moving(option=len(stored)):
         get_range(s3, bucket)
+    http.__class__ = type("Subclass", (URLLib3Session,), {})
+    with moving(option=len(stored)):
+        get_range(s3, bucket)
 
 
 def test_an_http_proxy_gets_the_requests(cluster, connect, bucket, stored, moving):
@@ -119,6 +123,12 @@ def test_an_http_proxy_gets_the_requests(cluster, connect, bucket, stored, movin
 
     with proxy(cluster.endpoints[0], forward) as url, moving(option=len(stored)):
         assert get_range(connect(config=Config(proxies={"http": url})), bucket).read() == stored
+
+
+def test_the_list_of_nodes_never_leads_from_https_to_http(monkeypatch):
+    monkeypatch.setenv("OBJSTORE_ENDPOINTS", "https://n1,https://n2,http://n3")
+    assert [node.host for node in stores.store_at("https://n1").nodes()] == ["n1", "n2"]
+    assert len(stores.store_at("http://n3").nodes()) == 3
 
 
 def test_a_virtual_host_gets_the_requests(cluster, connect, bucket, stored, moving, monkeypatch):
@@ -178,10 +188,16 @@ def test_some_endpoints_are_never_asked(url):
     assert stores.store_at("http://n1:9000/") is not None
 
 
-@pytest.mark.parametrize("version", ["1.25.9", "1.44.0", "2.0", "main"])
-def test_an_unknown_version_stays_untouched(monkeypatch, version):
-    monkeypatch.setattr(boto3, "__version__", version)
-    with pytest.raises(ImportError, match=f"knows boto3 .* and this is {version}"):
+def test_an_endpoint_with_a_path_is_botocores(cluster, connect, bucket, moving):
+    cluster.s3.put_object(Bucket=bucket, Key="folder/key", Body=b"a")
+    with moving(unsupported=1):
+        get_range(connect(f"{cluster.endpoints[0]}/{bucket}"), "folder")
+
+
+@pytest.mark.parametrize("library", [boto3, botocore, s3transfer], ids=lambda m: m.__name__)
+def test_an_unknown_version_stays_untouched(monkeypatch, library):
+    monkeypatch.setattr(library, "__version__", "2.0")
+    with pytest.raises(ImportError, match=rf"knows {library.__name__} .* and this is 2\.0"):
         hooks.install(None)
 
 
@@ -191,9 +207,7 @@ def test_tls_settings_are_the_clients(connect, bucket, stored, moving, monkeypat
     bundle = os.environ["AWS_CA_BUNDLE"]
     once = Config(retries={"max_attempts": 0})
     with pytest.raises(SSLError):  # although the environment's bundle would do
-        get_range(
-            connect(verify=ssl.get_default_verify_paths().openssl_cafile, config=once), bucket
-        )
+        get_range(connect(verify=True, config=once), bucket)
     stores.store_at.cache_clear()
     monkeypatch.delenv("AWS_CA_BUNDLE")
     with moving(rdma=len(stored)):

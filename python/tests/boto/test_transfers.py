@@ -21,7 +21,7 @@ from calls import MIB, get_range, round_trip
 
 from harness import wait_until
 from objstore_rdma._boto3 import buffers, managed, operations, stores
-from proxy import RAIL, Answer, proxy
+from proxy import RAIL, Answer, as_other_store, proxy
 
 ONCE = Config(retries={"max_attempts": 0})
 SERIAL = TransferConfig(use_threads=False)
@@ -113,6 +113,25 @@ def test_a_completion_that_fails_after_status_200_is_repeated(
     with proxy(node, fail_our_completion) as first, proxy(node, fail_our_completion) as second:
         monkeypatch.setenv("OBJSTORE_ENDPOINTS", f"{first},{second}")
         round_trip(connect(first), bucket, data)
+
+
+def test_a_listed_node_that_is_another_store_is_not_believed(
+    cluster, connect, bucket, stored, one_rail, monkeypatch
+):
+    lookups = []
+
+    def disguise_our_lookup(call):
+        if call.method != "HEAD":
+            return call.forward()
+        is_ours = "Boto3" not in call.headers["user-agent"]
+        lookups.append("ours" if is_ours else "botocore")
+        return as_other_store(call) if is_ours else call.forward()
+
+    node = cluster.endpoints[0]
+    with proxy(node, disguise_our_lookup) as first, proxy(node, disguise_our_lookup) as second:
+        monkeypatch.setenv("OBJSTORE_ENDPOINTS", f"{first},{second}")
+        connect(first).download_fileobj(bucket, "key", io.BytesIO())
+    assert (lookups[0], lookups[-1]) == ("ours", "botocore")
 
 
 @pytest.mark.parametrize("listed", [True, False])

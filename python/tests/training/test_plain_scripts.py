@@ -115,16 +115,23 @@ def test_s3fs_has_one_instance_by_every_name(run):
             assert s3fs.S3FileSystem() is not before
         class Custom(s3fs.S3FileSystem): ...
         assert type(Custom()) is Custom and not isinstance(Custom(), ours.ObjstoreFileSystem)
+        assert type(pickle.loads(pickle.dumps(Custom()))) is Custom
+        assert type(fs.from_json(Custom().to_json())) is Custom
+        fs, memory = s3fs.S3FileSystem(), fsspec.filesystem("memory")
+        memory.clear_instance_cache()
+        assert s3fs.S3FileSystem() is fs
     """
     assert run("-c", script, **AUTO) == ""
 
 
 def test_s3fs_keeps_its_mocks_handlers_and_serialized_forms(run, bucket):
     script = """if True:
-        import fsspec, pickle, s3fs, sys
+        import fsspec, os, pickle, s3fs, sys
         from unittest import mock
         with mock.patch("s3fs.S3FileSystem"):
             fsspec.filesystem("s3")
+            with mock.patch.dict(os.environ, OBJSTORE_RDMA="0"):
+                assert type(s3fs.core.S3FileSystem()) is s3fs.core.S3FileSystem
         with mock.patch.object(s3fs.S3FileSystem, "_open", return_value="patched"):
             assert s3fs.S3FileSystem().open("bucket/key") == "patched"
         fs = s3fs.S3FileSystem(default_block_size=6 << 20)
@@ -150,7 +157,7 @@ def test_unknown_versions_stay_untouched(run):
         versions._KNOWN.update(s3fs=((1, 0), (1, 0)), s3transfer=((9, 0), (9, 0)))
         import s3fs
         s3 = boto3.client("s3", endpoint_url=os.environ["AWS_ENDPOINT_URL"])
-        assert "_make_request" not in vars(type(s3))
+        assert s3._make_request.__module__ == "botocore.client"
         assert type(s3fs.S3FileSystem()) is s3fs.S3FileSystem
     """
     output = run("-c", script, **AUTO)
