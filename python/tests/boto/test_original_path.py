@@ -1,6 +1,7 @@
 """What we cannot send exactly, botocore sends. Most tests show both sides of one rule."""
 
 import os
+import socket
 from unittest import mock
 
 import boto3
@@ -16,6 +17,14 @@ from calls import MIB, get_range, round_trip
 
 from objstore_rdma._boto3 import hooks, stores
 from proxy import Call, as_other_store, proxy
+
+
+@pytest.fixture
+def https_node():
+    """The URL of a node that refuses connections."""
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        yield f"https://127.0.0.1:{unused.getsockname()[1]}"
 
 
 def test_only_large_requests_of_the_covered_calls_use_rdma(connect, bucket, data, moving, caplog):
@@ -123,6 +132,32 @@ def test_an_http_proxy_gets_the_requests(cluster, connect, bucket, stored, movin
 
     with proxy(cluster.endpoints[0], forward) as url, moving(option=len(stored)):
         assert get_range(connect(config=Config(proxies={"http": url})), bucket).read() == stored
+
+
+@pytest.mark.parametrize("option", ["verify", "client_cert", "proxies"])
+def test_tls_options_matter_only_if_a_node_has_tls(
+    cluster, connect, bucket, stored, moving, monkeypatch, https_node, option
+):
+    options = {
+        "verify": {"verify": False},
+        "client_cert": {"config": Config(client_cert=os.devnull)},
+        "proxies": {"config": Config(proxies={"https": https_node})},
+    }
+    s3 = connect(**options[option])
+    with moving(rdma=len(stored)):
+        get_range(s3, bucket)
+    monkeypatch.setenv("OBJSTORE_ENDPOINTS", f"{cluster.endpoints[0]},{https_node}")
+    with moving(option=len(stored)):
+        get_range(s3, bucket)
+
+
+def test_a_listed_https_node_gets_the_clients_bundle(
+    cluster, connect, bucket, stored, monkeypatch, https_node
+):
+    monkeypatch.setenv("OBJSTORE_ENDPOINTS", f"{cluster.endpoints[0]},{https_node}")
+    with mock.patch.object(stores, "Client", side_effect=ValueError) as client:
+        get_range(connect(verify=os.devnull), bucket)
+    assert client.call_args.kwargs["ca_bundle"] == os.devnull
 
 
 def test_the_list_of_nodes_never_leads_from_https_to_http(monkeypatch):

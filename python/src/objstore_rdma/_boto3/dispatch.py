@@ -92,7 +92,7 @@ def _find_store(call: Call, transfer: Transfer | None) -> Store:
 
 def _settings(call: Call, store: Store, operation: str) -> Settings:
     signing = call.request["context"].get("signing", {})
-    return Settings.of(call.s3, store.endpoint, operation, signing)
+    return Settings.of(call.s3, store.nodes(), operation, signing)
 
 
 def _enlarge_parts(head: Call, transfer: Transfer, size: int) -> None:

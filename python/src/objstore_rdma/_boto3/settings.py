@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
@@ -39,12 +39,13 @@ class Settings:
 
     @classmethod
     def of(
-        cls, s3: BotoClient, endpoint: Endpoint, operation: str, signing: Mapping[str, str]
+        cls, s3: BotoClient, nodes: Sequence[Endpoint], operation: str, signing: Mapping[str, str]
     ) -> Settings:
         """`signing` is what botocore has chosen for this request. Raise DeclinedError."""
         config, http = s3.meta.config, s3._endpoint.http_session
         check_handlers(s3, operation, ATTEMPT_EVENTS)  # botocore still emits those of the call
-        _check_connection(http, endpoint)
+        for node in nodes:
+            _check_connection(http, node)
         credentials = s3._request_signer._credentials
         if config.signature_version not in ("s3v4", "v4") or credentials is None:
             raise DeclinedError("option", "RDMA needs credentials and Signature Version 4")
@@ -56,7 +57,7 @@ class Settings:
         keys = credentials.get_frozen_credentials()  # botocore renews them here
         return cls(
             signing.get("region") or s3.meta.region_name,
-            str(get_cert_path(http._verify)) if endpoint.tls else None,
+            str(get_cert_path(http._verify)) if any(node.tls for node in nodes) else None,
             int(min(seconds, MAX_TIMEOUT_SECONDS)),
             (keys.access_key, keys.secret_key, keys.token),
         )
