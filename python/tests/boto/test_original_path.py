@@ -125,6 +125,26 @@ def test_a_replaced_http_session_gets_the_requests(connect, bucket, stored, movi
         get_range(s3, bucket)
 
 
+@pytest.mark.parametrize("addition", ["early_base", "late_base", "method"])
+def test_a_client_with_its_own_class_keeps_its_way_to_send(
+    cluster, connect, bucket, stored, addition
+):
+    answer = mock.Mock(status_code=200, headers={}), {"Body": "mine"}
+    methods = {"_make_request": lambda *_: answer}
+
+    def customize(class_attributes, base_classes, **_):
+        if addition == "method":
+            class_attributes.update(methods)
+        else:
+            base_classes.insert(0, type("Base", (), methods))
+
+    session = boto3.Session()
+    register = session.events.register if addition == "late_base" else session.events.register_first
+    register("creating-client-class.s3", customize)
+    s3 = session.client("s3", endpoint_url=cluster.endpoints[0])
+    assert get_range(s3, bucket) == "mine"
+
+
 def test_an_http_proxy_gets_the_requests(cluster, connect, bucket, stored, moving):
     def forward(call):
         call.path = call.path.removeprefix(call.node)

@@ -26,22 +26,22 @@ def install(inject: ModuleType) -> None:
     @wraps(add_methods)
     def add_ours_too(class_attributes: dict[str, object], **kwargs: object) -> None:
         add_methods(class_attributes, **kwargs)
-        if kwargs.get("base_classes") == [BaseClient]:  # and not, for example, aiobotocore's
-            class_attributes.setdefault("_make_request", _make_request)
+        bases = kwargs.get("base_classes")
+        if isinstance(bases, list) and bases == [BaseClient]:  # and not, for example, aiobotocore's
+            bases.insert(0, _RDMAClient)
 
     managed.install()
     direct_write.install()
     vars(inject)["inject_s3_transfer_methods"] = add_ours_too
 
 
-def _make_request(
-    s3: BotoClient,
-    operation_model: OperationModel,
-    request_dict: RequestDict,
-    request_context: object,
-) -> Result:
-    """botocore calls this between before-call and after-call, to sign, send and retry."""
-    original = partial(
-        vars(BaseClient)["_make_request"], s3, operation_model, request_dict, request_context
-    )
-    return dispatch.send(Call(s3, operation_model, request_dict, original))
+class _RDMAClient(BaseClient):
+    """A base class, so that a method or base that the program adds later overrides ours."""
+
+    def _make_request(
+        self, operation_model: OperationModel, request_dict: RequestDict, request_context: object
+    ) -> Result:
+        """botocore calls this between before-call and after-call, to sign, send and retry."""
+        inherited: BotoClient = super()
+        original = partial(inherited._make_request, operation_model, request_dict, request_context)
+        return dispatch.send(Call(self, operation_model, request_dict, original))
