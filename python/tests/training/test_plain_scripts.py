@@ -32,6 +32,7 @@ def test_a_parent_and_its_child_use_rdma(run, carried_by, bucket, library):
         ("boto3", "read"),
         pytest.param("boto3", "write", marks=pytest.mark.soak),
         pytest.param("s3fs", "read", marks=pytest.mark.soak),
+        pytest.param("s3fs", "write", marks=pytest.mark.soak),
     ],
 )
 def test_a_script_survives_a_killed_node(
