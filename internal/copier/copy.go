@@ -49,11 +49,6 @@ type WriteRules struct {
 	IgnoreEncryption  bool       // copies get the default encryption, which may be none
 }
 
-// needsPlaceholder reports whether the copy of a version starts with the placeholder retention.
-func (r *WriteRules) needsPlaceholder(a Attributes) bool {
-	return r.DefaultRetention || a.Mode != "" || a.Hold
-}
-
 // Transfer copies versions of one key, one at a time.
 type Transfer struct {
 	WriteRules
@@ -176,10 +171,7 @@ func (t *Transfer) creationHeaders(o *Original, want expected) (http.Header, err
 		}
 		h.Set("X-Amz-Tagging", sigv4.CanonicalQuery(tags))
 	}
-	if t.needsPlaceholder(o.Attrs) {
-		h.Set(modeHeader, governance)
-		h.Set(untilHeader, placeholderUntil)
-	}
+	maps.Copy(h, t.lockHeaders(o.Attrs))
 	return h, nil
 }
 
@@ -375,33 +367,4 @@ func Outdated(err error) bool {
 	r := Response(err)
 	return errors.Is(err, ErrChanged) || r.Code == "BadDigest" ||
 		r.StatusCode == http.StatusPreconditionFailed || r.StatusCode == http.StatusNotFound
-}
-
-// CopyMarker adds a delete marker on top of the current ETag.
-func (t *Transfer) CopyMarker(ctx context.Context, v Version, current string) error {
-	h := http.Header{}
-	if current != "" {
-		h = condition(current)
-	}
-	return t.delete(ctx, Version{}, t.stateTime(h, v))
-}
-
-// Remove deletes a version by its ID or, in a bucket without versioning, if it still has its ETag.
-func (t *Transfer) Remove(ctx context.Context, l *Inspected) error {
-	h := http.Header{}
-	if l.ID == "" {
-		h = condition(l.ETag)
-	} else if l.Attrs.Mode != "" { // a retention that is set meanwhile must hold
-		h.Set(bypassHeader, "true")
-	}
-	return t.delete(ctx, l.Version, h)
-}
-
-func (t *Transfer) delete(ctx context.Context, v Version, h http.Header) (err error) {
-	if t.DryRun {
-		return nil
-	}
-	a := t.Dst.At(t.Key, v)
-	_, t.committed, err = t.Dst.Send(ctx, Call{Method: http.MethodDelete, To: a, Query: a.query(""), header: h})
-	return err
 }

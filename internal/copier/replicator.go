@@ -51,60 +51,6 @@ type Config struct {
 	Pace func(ctx context.Context, bytes int) error
 }
 
-// Request asks for one key to be brought up to date.
-type Request struct {
-	Key     string
-	Markers bool // copy delete markers too
-
-	Changed []string // IDs of the versions whose tags or locks a user has changed
-	Relayed []string // and of those that another store's replication has changed
-	Full    bool     // compare all versions
-
-	// Unlocks names, by version ID, the locks that the source may have released or shortened. No
-	// others are weakened at the destination, where someone may have set them, unless Resync is set.
-	Unlocks map[string]Locks
-	Resync  bool
-
-	// Fresh promises that nobody has tried to copy these changes before. A key with one version then
-	// takes a single request. False is always safe.
-	Fresh bool
-	// Restored says that the source may be older than its copies, whose changed tags and locks are kept.
-	// It does not apply to the versions in Changed.
-	Restored bool
-	// History, unless empty, is all of the key's versions, oldest first. It saves a listing.
-	History []Version
-}
-
-// Locks is a set of the kinds of object lock.
-type Locks uint8
-
-// The kinds of object lock.
-const (
-	LegalHold Locks = 1 << iota
-	Retention
-)
-
-// Result is what Sync did, also if it then failed.
-type Result struct {
-	Versions, Markers int // copied
-	Updated           int // versions whose tags or locks were changed
-	Removed           int // duplicates
-	Bytes             int64
-	Skipped           []Skip // complete only for a Full request
-
-	// Owed, unless empty, narrows down the failure of a Full request: all versions but these and the
-	// skipped ones are up to date. With OwesNewer, that holds only for those older than all of these.
-	Owed      []string
-	OwesNewer bool
-
-	// Answered qualifies ErrUnavailable: the request was lost, although the destination had just
-	// answered others. A proxy that drops large bodies has that effect on only some keys.
-	Answered bool
-}
-
-// Skip is a version that cannot be copied, and does not hold back newer ones.
-type Skip struct{ Version, Reason string }
-
 // Replicator copies keys from one bucket to another. It is safe for concurrent use, with one call
 // for each key at a time. It repeats only parts of uploads, and leaves other retries to its caller.
 type Replicator struct {
@@ -114,15 +60,6 @@ type Replicator struct {
 	longHistory *semaphore.Weighted // lets one key at a time hold more than a page of versions
 	loading     singleflight.Group
 	settings    atomic.Pointer[settings]
-}
-
-// settings are what a Replicator has read about its buckets.
-type settings struct {
-	src, dst Bucket
-	rules    WriteRules
-	loaded   time.Time
-	suspect  atomic.Bool // a failure may mean that they have changed
-	encrypts atomic.Bool // the destination has shown that it does not ignore encryption
 }
 
 // NewReplicator sends no request.
@@ -231,30 +168,6 @@ func (r *Replicator) load(ctx context.Context) (*settings, error) {
 		return nil, unavailable(err)
 	}
 	return s.(*settings), nil
-}
-
-var errUnversioned = Permanentf("versioning is not enabled on the destination's bucket; enable it there")
-
-func loadDestination(ctx context.Context, store *Store, bucket string) (*settings, error) {
-	s := &settings{dst: Bucket{Store: store, Bucket: bucket}}
-	versioning, lock, err := s.dst.Load(ctx)
-	switch {
-	case err != nil:
-		return nil, needs(err, "s3:GetBucketVersioning and s3:GetBucketObjectLockConfiguration")
-	case versioning.Child("Status").Text != Enabled:
-		return nil, errUnversioned
-	case versioning.Child("ExcludedPrefixes").Fingerprint() != "":
-		return nil, Permanentf("the destination's bucket excludes prefixes from versioning; remove the exclusions")
-	}
-	var encryption Element
-	if err := store.Decode(ctx, s.dst.Self(), "encryption", &encryption); err != nil {
-		return nil, needs(err, "s3:GetEncryptionConfiguration")
-	}
-	times, err := store.StatedTimes(ctx, bucket)
-	s.dst.otherVendor = times == ""
-	s.rules = WriteRules{KeepTimes: times == "allowed", NewestFormat: times == "allowed" || times == "denied",
-		DefaultRetention: lock.Child("Rule").Children != nil, DefaultEncryption: DefaultOf(encryption)}
-	return s, needs(err, "s3:ListBucket")
 }
 
 // Absent reports for each of some sorted keys whether the destination has no version or marker of

@@ -14,8 +14,6 @@ const (
 	maxEntries   = 100_000
 )
 
-var errNeedsHTTPS = Permanentf("encrypted objects travel decrypted, so they need a target with an https address")
-
 // keySync is one call of Sync.
 //
 // A write whose response is lost, or that an old leader sent, can take effect at any time. So no
@@ -282,35 +280,4 @@ func (k *keySync) withdrawMarker(ctx context.Context, marker, planned Version) e
 		k.result.Markers--
 		return nil
 	})
-}
-
-// admit decides whether an original may be sent.
-func (k *keySync) admit(ctx context.Context, o *Original) error {
-	if k.Fresh && !k.Full && o.Header.Get(StampHeader) != "" {
-		return ErrChanged // it may have come from the destination, and lie below a marker there
-	}
-	if err := k.checkLockable(o.Attrs); err != nil {
-		return err
-	}
-	if o.Encrypted() {
-		if k.dst.URL.Scheme != "https" {
-			return errNeedsHTTPS
-		}
-		if k.dst.otherVendor && !k.encrypts.Load() {
-			trial := *k.transfer
-			if k.minioFolder() { // which cannot have an upload
-				trial.Key += probeName
-			}
-			if err := trial.tryEncryption(ctx, o.Target); err != nil {
-				return err
-			}
-			k.encrypts.Store(true)
-		}
-	}
-	if k.Fresh || !o.inParts() {
-		return nil
-	}
-	// An earlier attempt of this term may have failed to abort its upload. No other is running.
-	return k.dst.AbortMarked(ctx, k.Key, func(key string) bool { return key == k.Key },
-		append(k.replicator.earlierMarks(), k.rules.UploadMark)...)
 }

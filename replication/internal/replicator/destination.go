@@ -2,6 +2,7 @@ package replicator
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"net/http"
 	"strings"
@@ -87,6 +88,12 @@ func newDestination(e target.Endpoint) (d *destination, err error) {
 func (d *destination) endpoint() copier.Endpoint {
 	return copier.Endpoint{URL: d.URL, Region: d.Region, Transport: d.transport,
 		Credentials: sigv4.Credentials{AccessKey: d.AccessKey, SecretKey: string(d.SecretKey)}}
+}
+
+// copierConfig describes the copying of a subscription's bucket to one of this target.
+func (d *destination) copierConfig(sub *delivery.Subscription, view *cluster.View, source copier.Endpoint, bucket string) copier.Config {
+	return copier.Config{Source: source, Destination: d.endpoint(), SourceBucket: sub.BucketName, DestinationBucket: bucket,
+		Owner: fmt.Sprintf("%s-%d-%s", view.ClusterID, sub.Group, sub.Bucket), Term: sub.Term, Pace: d.pace}
 }
 
 func (d *destination) secure() bool { return strings.HasPrefix(d.URL, "https://") }

@@ -2,7 +2,6 @@ package replicator
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"sync"
 
@@ -11,11 +10,7 @@ import (
 	"objstore/metadata"
 	"objstore/replication/internal/delivery"
 	"objstore/replication/internal/target"
-	"objstore/s3"
 )
-
-// sourceURL is the address of requests that never leave the process.
-const sourceURL = "http://source.invalid"
 
 // Deps is what a Service needs.
 type Deps struct {
@@ -72,11 +67,7 @@ func (s *Service) Open(ctx context.Context, sub delivery.Subscription) (delivery
 	if err != nil {
 		return nil, err
 	}
-	reader := &s3.LocalReader{Handler: s.deps.S3(), UserID: state.Rule.Author, Bucket: sub.BucketName, BucketID: sub.Bucket, Secure: dest.secure()}
-	keys, err := s.newCopier(copier.Config{
-		Source:      copier.Endpoint{URL: sourceURL, Region: s.deps.Region, Anonymous: true, Transport: reader},
-		Destination: dest.endpoint(), SourceBucket: sub.BucketName, DestinationBucket: state.Rule.Bucket,
-		Owner: fmt.Sprintf("%s-%d-%s", view.ClusterID, sub.Group, sub.Bucket), Term: sub.Term, Pace: dest.pace})
+	keys, err := s.newCopier(dest.copierConfig(&sub, view, s.source(&sub, state, dest), state.Rule.Bucket))
 	if err != nil {
 		s.release(dest)
 		return nil, err

@@ -1,0 +1,55 @@
+package copier
+
+// Request asks for one key to be brought up to date.
+type Request struct {
+	Key     string
+	Markers bool // copy delete markers too
+
+	Changed []string // IDs of the versions whose tags or locks a user has changed
+	Relayed []string // and of those that another store's replication has changed
+	Full    bool     // compare all versions
+
+	// Unlocks names, by version ID, the locks that the source may have released or shortened. No
+	// others are weakened at the destination, where someone may have set them, unless Resync is set.
+	Unlocks map[string]Locks
+	Resync  bool
+
+	// Fresh promises that nobody has tried to copy these changes before. A key with one version then
+	// takes a single request. False is always safe.
+	Fresh bool
+	// Restored says that the source may be older than its copies, whose changed tags and locks are kept.
+	// It does not apply to the versions in Changed.
+	Restored bool
+	// History, unless empty, is all of the key's versions, oldest first. It saves a listing.
+	History []Version
+}
+
+// Locks is a set of the kinds of object lock.
+type Locks uint8
+
+// The kinds of object lock.
+const (
+	LegalHold Locks = 1 << iota
+	Retention
+)
+
+// Result is what Sync did, also if it then failed.
+type Result struct {
+	Versions, Markers int // copied
+	Updated           int // versions whose tags or locks were changed
+	Removed           int // duplicates
+	Bytes             int64
+	Skipped           []Skip // complete only for a Full request
+
+	// Owed, unless empty, narrows down the failure of a Full request: all versions but these and the
+	// skipped ones are up to date. With OwesNewer, that holds only for those older than all of these.
+	Owed      []string
+	OwesNewer bool
+
+	// Answered qualifies ErrUnavailable: the request was lost, although the destination had just
+	// answered others. A proxy that drops large bodies has that effect on only some keys.
+	Answered bool
+}
+
+// Skip is a version that cannot be copied, and does not hold back newer ones.
+type Skip struct{ Version, Reason string }
