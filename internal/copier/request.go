@@ -1,5 +1,10 @@
 package copier
 
+import "objstore/metadata"
+
+// ErrOverwrites answers Request.OnlyNew. No version was added.
+var ErrOverwrites = Permanentf("the destination serves another version of the key")
+
 // Request asks for one key to be brought up to date.
 type Request struct {
 	Key     string
@@ -22,6 +27,26 @@ type Request struct {
 	Restored bool
 	// History, unless empty, is all of the key's versions, oldest first. It saves a listing.
 	History []Version
+
+	// BeforeSeq, unless 0, leaves the versions from this sequence number on to a later request.
+	BeforeSeq uint64
+	// OnlyNew forbids hiding a version that the destination serves.
+	OnlyNew bool
+}
+
+// due returns how many entries of the source's history the request is for. Each request lists the
+// later ones too, so a key with more than a page of them is copied at once.
+func (q *Request) due(history []*entry) int {
+	n := len(history)
+	for ; q.BeforeSeq != 0 && n > 0; n-- {
+		if id, err := metadata.ParseVersionID(history[n-1].ID); err != nil || id.Seq < q.BeforeSeq {
+			break
+		}
+	}
+	if len(history)-n > pageEntries {
+		return len(history)
+	}
+	return n
 }
 
 // Locks is a set of the kinds of object lock.

@@ -69,8 +69,8 @@ func (k *keySync) attempt(ctx context.Context, limit int) (err error) {
 	if isProbe(k.Key, h.src) {
 		return nil
 	}
-	if k.Fresh && len(h.src) == 1 && !h.src[0].Marker && !k.minioFolder() {
-		return k.append(ctx, h.src, Version{})
+	if k.Fresh && !h.srcCut && k.due(h.src) == 1 && !h.src[0].Marker && !k.minioFolder() {
+		return k.append(ctx, h.src[:1], Version{})
 	}
 	k.Fresh = false
 	if h.dst, h.dstCut, err = k.list(ctx, &k.dst, limit); err != nil {
@@ -96,6 +96,14 @@ func (k *keySync) attempt(ctx context.Context, limit int) (err error) {
 		return err
 	}
 	p := h.makePlan(k.rules.SourceID)
+	due := k.due(h.src)
+	p.missing = slices.DeleteFunc(p.missing, func(e *entry) bool { return e.index >= due })
+	if len(p.missing) == 0 {
+		p.missing, p.conflict = nil, nil
+	}
+	if k.OnlyNew && len(p.missing) > 0 && len(h.dst) > 0 && !h.dst[len(h.dst)-1].Marker {
+		return ErrOverwrites
+	}
 	k.result.Skipped = p.skipped
 	if err := k.removeDuplicates(ctx, p.duplicates); err != nil {
 		return err

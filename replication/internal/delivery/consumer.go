@@ -84,9 +84,14 @@ type Job any
 // Task is what one attempt has to do for a key.
 type Task struct {
 	Key string
-	// Changes has the key's oldest pending change or, for replication, all of them in order.
+	// Changes has the key's oldest pending change or, for replication, all whose turn has come.
 	Changes []metadata.Change
 	Jobs    []Job
+	// Through is the position after which the key's changes must wait. Partial says that there are some.
+	Through uint64
+	Partial bool
+	// Behind says that the first change may be delivered now only if it overwrites nothing.
+	Behind bool
 	// Tried says that an earlier attempt, here or on another leader, may have done some of this.
 	Tried bool
 	// Failures counts the key's consecutive failures. Isolated counts those among them that
@@ -112,6 +117,10 @@ type Outcome struct {
 	Unavailable bool
 	// Answered says that the target is up in spite of that. Other keys are then tried without delay,
 	// because a whole folder can fail, and good keys may wait behind it.
-	Answered         bool
+	Answered bool
+	// Reached says that the target has at least described itself.
+	Reached bool
+	// Overwrites returns a task that is Behind. It has done nothing, and the other fields are unused.
+	Overwrites       bool
 	Delivered, Bytes uint64 // see Fact
 }

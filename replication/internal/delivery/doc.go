@@ -8,7 +8,8 @@
 //	group.go     finds a group's subscribers, and trims its logs
 //	feed.go      starts, restarts and ends the delivery to one subscriber
 //	run.go       its loop: read, dispatch, commit; slots.go takes its share of the node
-//	queue.go     its window of pending changes, their order, and backoff
+//	queue.go     its window of pending changes, and backoff
+//	order.go     which changes wait for those of other keys
 //	consumer.go  what a consumer implements; sender.go is the simpler form for events
 //	facts.go     errors and counters for the status
 package delivery

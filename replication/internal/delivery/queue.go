@@ -11,6 +11,10 @@ import (
 // downAfter is how many different keys must fail in a row before the target counts as down.
 const downAfter = 3
 
+// blamePause is how often a failure counts as isolated if all other changes wait for that key, so that
+// none of them can show that the target works.
+const blamePause = time.Minute
+
 func backoff(failures int) time.Duration {
 	return retry.Backoff(failures, 50*time.Millisecond, 2*time.Second)
 }
@@ -28,9 +32,9 @@ func backoff(failures int) time.Duration {
 // Invariant: every change up to Cursor was done, not wanted, released or dropped by the log.
 type Queue struct {
 	parallel int
-	coalesce bool // a task takes all changes of its key
+	coalesce bool // a task takes all changes of its key whose turn has come; see order.go
 
-	// Each lane is either running, or in one of the two lists.
+	// Each lane is running, parked, or in one of the two lists.
 	lanes   map[string]*lane
 	ready   []*lane // in order of arrival
 	failed  []*lane // by lane.due
@@ -39,6 +43,10 @@ type Queue struct {
 	changes int    // in all lanes
 	read    uint64 // the last position that was read
 	skipped uint64 // the last position that was passed without this queue
+
+	order []*turn // by position
+	held  int     // turns
+	debts map[string]debt
 
 	answers  uint64 // 1 + the attempts that the target has answered
 	streak   int    // keys that have failed since the last answer
@@ -51,17 +59,20 @@ type Queue struct {
 type lane struct {
 	key     string
 	changes []metadata.Change
+	turns   []*turn // one for each change
+	free    int     // changes before the first that is held
+	parked  bool    // it has no work but held changes
 	jobs    []Job
 	tried   bool
 
 	failures, isolated int
 	failedAt           uint64 // Queue.answers at the last failure
-	due                time.Time
+	blamed, due        time.Time
 }
 
 func newQueue(sub *metadata.Subscriber, parallel int) *Queue {
 	return &Queue{parallel: parallel, coalesce: sub.Kind == metadata.SubscriberReplication,
-		lanes: map[string]*lane{}, read: sub.Cursor, skipped: sub.Cursor, answers: 1}
+		lanes: map[string]*lane{}, debts: map[string]debt{}, read: sub.Cursor, skipped: sub.Cursor, answers: 1}
 }
 
 // Parallel returns how many tasks may run at once.
@@ -82,48 +93,81 @@ func (q *Queue) Cursor() uint64 {
 func (q *Queue) Add(key string, job Job) {
 	l := q.lane(key)
 	l.jobs = append(l.jobs, job)
+	q.unpark(l)
 }
 
-// Release lets the cursor pass all changes of a key whose task is running, and returns them. The
-// consumer's next checkpoint must record that they are owed. The task counts as making progress.
-func (q *Queue) Release(key string) []metadata.Change {
+// Release lets the cursor pass the changes of a key whose task is running, up to the first that is held
+// or must stay, and returns them. The consumer's next checkpoint must record that they are owed. Later
+// changes wait for them until Settle. The task counts as making progress.
+func (q *Queue) Release(key string, stays func(metadata.Change) bool) []metadata.Change {
 	l := q.lanes[key]
-	released := l.changes
 	q.progressed = true
-	l.changes, q.changes = nil, q.changes-len(released)
+	released := l.changes[:l.free]
+	if i := slices.IndexFunc(released, stays); i >= 0 {
+		released = released[:i]
+	}
+	if n := len(released); n > 0 {
+		q.Owe(key, released[0].Position, time.Time{})
+		q.drop(l, released[n-1].Position)
+	}
 	return released
 }
 
 func (q *Queue) lane(key string) *lane {
 	l := q.lanes[key]
 	if l == nil {
-		l = &lane{key: key}
-		q.lanes[key], q.ready = l, append(q.ready, l)
+		l = &lane{key: key, parked: true}
+		q.lanes[key] = l
 	}
 	return l
 }
 
+func (q *Queue) unpark(l *lane) {
+	if l.parked {
+		l.parked = false
+		q.ready = append(q.ready, l)
+	}
+}
+
 func (q *Queue) push(c *metadata.Change) {
+	first := q.lanes[c.Key] == nil
 	l := q.lane(c.Key)
-	l.changes = append(l.changes, *c)
+	t := newTurn(l, c, first)
+	if q.coalesce {
+		t.held = t.effect != creates
+		q.order = append(q.order, t)
+	}
+	l.changes, l.turns = append(l.changes, *c), append(l.turns, t)
 	q.changes++
+	if t.held {
+		q.held++
+	} else {
+		l.free++
+		q.unpark(l)
+	}
 }
 
 // drop removes a lane's changes up to a position.
 func (q *Queue) drop(l *lane, position uint64) {
 	for len(l.changes) > 0 && l.changes[0].Position <= position {
-		l.changes = l.changes[1:]
+		l.turns[0].done = true
+		if l.turns[0].held {
+			q.held--
+		} else {
+			l.free--
+		}
+		l.changes, l.turns = l.changes[1:], l.turns[1:]
 		q.changes--
 	}
 }
 
-// removeIfEmpty removes a lane that is not running, unless it has work.
-func (q *Queue) removeIfEmpty(l *lane) bool {
-	if len(l.changes)+len(l.jobs) > 0 {
-		return false
+// rest parks or removes a lane that is not running, unless it has work that may start.
+func (q *Queue) rest(l *lane) bool {
+	l.parked = l.free+len(l.jobs) == 0
+	if l.parked && len(l.changes) == 0 {
+		delete(q.lanes, l.key)
 	}
-	delete(q.lanes, l.key)
-	return true
+	return l.parked
 }
 
 // skipTo follows the stored cursor, if a gap has moved it past pending changes.
@@ -134,8 +178,11 @@ func (q *Queue) skipTo(cursor uint64) {
 	q.read, q.skipped = max(q.read, cursor), cursor
 	for _, l := range q.lanes {
 		q.drop(l, cursor)
+		if l.parked {
+			q.rest(l)
+		}
 	}
-	q.ready, q.failed = slices.DeleteFunc(q.ready, q.removeIfEmpty), slices.DeleteFunc(q.failed, q.removeIfEmpty)
+	q.ready, q.failed = slices.DeleteFunc(q.ready, q.rest), slices.DeleteFunc(q.failed, q.rest)
 }
 
 func (q *Queue) down() bool { return q.streak >= downAfter }
@@ -164,13 +211,38 @@ func (q *Queue) next(now time.Time, admit func(probe bool) bool) (*Task, time.Ti
 		q.probes++
 		q.probeDue = now.Add(backoff(q.probes))
 	}
-	t := &Task{Key: l.key, Changes: l.changes, Jobs: l.jobs, Tried: l.tried, Failures: l.failures, Isolated: l.isolated}
-	if !q.coalesce {
-		t.Changes = t.Changes[:min(1, len(t.Changes))]
-	}
+	t := q.newTask(l, now)
 	l.tried = true
 	q.running++
 	return t, time.Time{}
+}
+
+func (q *Queue) newTask(l *lane, now time.Time) *Task {
+	t := &Task{Key: l.key, Changes: l.changes[:l.free], Jobs: l.jobs, Through: q.read, Partial: l.free < len(l.changes),
+		Tried: l.tried, Failures: l.failures, Isolated: l.isolated}
+	if t.Partial {
+		t.Through = l.changes[l.free].Position - 1
+	}
+	if !q.coalesce {
+		t.Changes = t.Changes[:min(1, len(t.Changes))]
+	} else if l.free > 0 {
+		t.Behind = q.behind(l.turns[0], now)
+	}
+	return t
+}
+
+// postpone returns a task that has turned out to be an overwrite.
+func (q *Queue) postpone(t *Task) {
+	l := q.lanes[t.Key]
+	q.running--
+	l.tried = t.Tried
+	if len(l.turns) > 0 && l.turns[0].effect == creates { // or a gap has dropped it
+		l.turns[0].effect = overwrites
+		q.hold(l, 0)
+	}
+	if !q.rest(l) {
+		q.ready = append(q.ready, l)
+	}
 }
 
 // finish ends a task.
@@ -189,7 +261,10 @@ func (q *Queue) finish(t *Task, o Outcome, now time.Time) {
 	case l.failedAt != q.answers:
 		q.streak++
 		l.isolated++
-		l.failedAt = q.answers
+		l.failedAt, l.blamed = q.answers, now
+	case o.Reached && q.held > 0 && !q.down() && now.Sub(l.blamed) >= blamePause:
+		l.isolated++
+		l.blamed = now
 	}
 	if o.Done {
 		if n := len(t.Changes); n > 0 {
@@ -200,7 +275,7 @@ func (q *Queue) finish(t *Task, o Outcome, now time.Time) {
 		l.isolated = 0
 	}
 	switch {
-	case q.removeIfEmpty(l):
+	case q.rest(l):
 	case o.Done:
 		q.ready = append(q.ready, l)
 	default:

@@ -143,6 +143,7 @@ func (r *run) step(ctx context.Context, changed bool) (due time.Time, err error)
 		r.feed.record(Outcome{})
 	}
 	now := time.Now()
+	r.queue.admit(now)
 	due = Earliest(due, r.dispatch(ctx, now), r.commit(now))
 	switch {
 	case r.canRead():
@@ -276,8 +277,12 @@ func (r *run) finish(ctx context.Context, done finishedTask) {
 		r.probing--
 	}
 	o := done.attempt.Finish()
-	r.queue.finish(done.task, o, time.Now())
-	r.feed.record(o)
+	if o.Overwrites {
+		r.queue.postpone(done.task)
+	} else {
+		r.queue.finish(done.task, o, time.Now())
+		r.feed.record(o)
+	}
 	if o.Unavailable && done.slot.Size() > 0 {
 		time.AfterFunc(probeHold, done.slot.Release)
 	} else {

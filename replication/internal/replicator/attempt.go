@@ -53,6 +53,7 @@ func (c *consumer) Start(t *delivery.Task) delivery.Attempt {
 	filter, _ := c.state.Rule.Match(t.Key)
 	a := &attempt{c: c, task: t, request: copier.Request{Key: t.Key, Markers: filter.DeleteMarkers}, position: math.MaxUint64}
 	r := &a.request
+	r.OnlyNew = t.Behind
 	r.Unlocks = map[string]copier.Locks{}
 	for i := range t.Changes {
 		change := &t.Changes[i]
@@ -129,6 +130,10 @@ func (a *attempt) Run(ctx context.Context) {
 	if a.err = a.completeRequest(); a.err != nil {
 		return
 	}
+	if a.overwrites() {
+		a.err = copier.ErrOverwrites
+		return
+	}
 	a.result, a.err = c.copier.Sync(context.WithValue(ctx, attemptKey{}, a), a.request)
 	if a.err == nil && c.staleUploads.Swap(false) {
 		_ = c.copier.AbortStaleUploads(ctx) // they only take space, and the next leader tries again
@@ -142,7 +147,9 @@ func (a *attempt) release(q *delivery.Queue) {
 	if !a.hasRow() && !c.hasRoomForRow() {
 		return
 	}
-	changes := q.Release(key)
+	changes := q.Release(key, func(change metadata.Change) bool { // a row cannot say what was removed
+		return change.Kind == metadata.ChangeDelete || change.Kind == metadata.ChangeLegalHold || change.Kind == metadata.ChangeRetention
+	})
 	if len(changes) == 0 || a.released != nil {
 		return
 	}
@@ -159,9 +166,12 @@ func (a *attempt) hasRow() bool { return a.retried != nil || a.released != nil }
 func (a *attempt) Finish() delivery.Outcome {
 	c, t := a.c, a.task
 	delete(c.running, t.Key)
+	if errors.Is(a.err, copier.ErrOverwrites) {
+		return delivery.Outcome{Overwrites: true}
+	}
 	o := a.record()
 	o.Delivered, o.Bytes = uint64(a.result.Versions+a.result.Markers), uint64(a.result.Bytes)
-	if a.retried != nil && a.err != nil {
+	if a.retried != nil && a.err != nil && o.Done {
 		c.retries.cost += time.Since(a.began)
 	}
 	if o.Done {
@@ -189,12 +199,17 @@ func (a *attempt) record() delivery.Outcome {
 	case err == nil:
 		if a.retried != nil {
 			c.progress.resolve(t.Key, a.released)
+			c.queue.Settle(t.Key)
+		}
+		if a.released != nil {
+			c.queue.Owe(t.Key, a.released.Position, time.Time{})
 		}
 		c.scheduleRecheck(a)
 		return delivery.Outcome{Done: true}
 	case errors.Is(err, copier.ErrUnavailable) && t.Isolated < maxIsolated:
 		// A retry row comes up again in the next pass, and a recheck is only a precaution.
-		return delivery.Outcome{Done: len(t.Changes) == 0 && a.walked == nil, Err: err, Unavailable: true, Answered: a.result.Answered}
+		done := len(t.Changes) == 0 && a.walked == nil && !c.queue.Owes(t.Key)
+		return delivery.Outcome{Done: done, Err: err, Unavailable: true, Answered: a.result.Answered}
 	case !a.hasRow() && !c.hasRoomForRow():
 		return delivery.Outcome{Unavailable: true, Err: fmt.Errorf("too many keys have failed, so replication waits: %w", err)}
 	}
@@ -206,6 +221,7 @@ func (a *attempt) record() delivery.Outcome {
 	if a.retried != nil {
 		row.Attempts += a.retried.attempts
 	}
+	a.oweFailure(&row)
 	c.progress.put(row, a.hasRow())
 	return delivery.Outcome{Done: true, Err: err}
 }

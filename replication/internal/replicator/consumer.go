@@ -21,9 +21,8 @@ type consumer struct {
 	sub     delivery.Subscription
 	dest    *destination
 	copier  keyCopier
+	queue   *delivery.Queue            // from the first Plan on
 	state   *metadata.ReplicationState // its stored fields, as last read
-	// covered is the position up to which a walk over all keys stands in for the log.
-	covered uint64
 
 	running  map[string]*attempt
 	walk     *walk // nil if there is none
@@ -39,9 +38,6 @@ func newConsumer(s *Service, sub delivery.Subscription, state *metadata.Replicat
 	c := &consumer{service: s, sub: sub, dest: dest, copier: keys, state: state, running: map[string]*attempt{},
 		retries:  retryPass{queued: map[string]int{}},
 		progress: progress{revision: state.Revision, cursor: sub.Subscriber.Cursor, rows: map[string]rowUpdate{}}}
-	if state.Walk.Active() && state.Walk.First == 0 {
-		c.covered = state.Walk.Last
-	}
 	if sub.Interrupted {
 		c.suspects = maxRechecks
 		c.staleUploads.Store(true)
@@ -52,7 +48,7 @@ func newConsumer(s *Service, sub delivery.Subscription, state *metadata.Replicat
 // Wants implements delivery.Consumer. Permanent deletions never propagate.
 func (c *consumer) Wants(change *metadata.Change) bool {
 	filter, selected := c.state.Rule.Match(change.Key)
-	return selected && change.Position > c.covered && (filter.DeleteMarkers || !change.DeleteMarker) &&
+	return selected && (filter.DeleteMarkers || !change.DeleteMarker) &&
 		change.Kind != metadata.ChangeDelete && change.Kind != metadata.ChangeExpired
 }
 
@@ -60,6 +56,12 @@ func (c *consumer) Wants(change *metadata.Change) bool {
 func (c *consumer) Plan(q *delivery.Queue, changed bool) (time.Time, error) {
 	if c.progress.settle() || changed {
 		if err := c.refresh(); err != nil {
+			return time.Time{}, err
+		}
+	}
+	if c.queue == nil {
+		c.queue = q
+		if err := c.oweRows(q); err != nil {
 			return time.Time{}, err
 		}
 	}

@@ -9,6 +9,7 @@
 //	consumer.go     one bucket's replication, and the jobs that it adds to the log's changes
 //	attempt.go      the copy of one key, and what follows from its result
 //	request.go      what the version rows add to the request for that copy
+//	order.go        what later deletes and overwrites wait for
 //	walk.go         the pass over existing keys
 //	retries.go      the passes over retry rows, and rechecks for late writes
 //	progress.go     what the next commit records

@@ -200,6 +200,7 @@ func (c *modelCopier) Sync(ctx context.Context, q copier.Request) (result copier
 	for _, v := range versions {
 		id := copyID{c.cfg.Destination.URL, v.VersionID()}
 		switch {
+		case v.Seq >= q.BeforeSeq:
 		case q.History != nil && !slices.ContainsFunc(q.History, func(h copier.Version) bool { return h.ID == id.version.String() }):
 		case strings.HasPrefix(q.Key, "sse-c"):
 			result.Skipped = append(result.Skipped, copier.Skip{Version: id.version.String(), Reason: "SSE-C"})

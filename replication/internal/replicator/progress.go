@@ -83,13 +83,16 @@ func (p *progress) settle() bool {
 	return true
 }
 
-func (c *consumer) hasRoomForRow() bool {
+// rows returns at least the number of retry rows after the next commit.
+func (c *consumer) rows() uint64 {
 	rows := c.state.Retries + c.progress.added
 	if c.progress.inFlight != nil {
 		rows += c.progress.inFlight.added
 	}
-	return rows < metadata.MaxRetries
+	return rows
 }
+
+func (c *consumer) hasRoomForRow() bool { return c.rows() < metadata.MaxRetries }
 
 // Checkpoint implements delivery.Consumer. Many rows need several commands. Only the last moves the
 // cursor and the walk.

@@ -73,8 +73,8 @@ func TestAFailingKeyGetsARetryRowUntilItIsCopied(t *testing.T) {
 			r.setRule("")
 			r.fail("bad", err)
 			bad := r.Put("bad")
-			for range 20 {
-				r.Put("good")
+			for i := range 20 {
+				r.Put(fmt.Sprintf("good%02d", i))
 				r.Pass(2 * time.Second)
 			}
 			dt.Expect(r.T, "cursor", r.state().Cursor, 21)

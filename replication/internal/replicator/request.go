@@ -16,8 +16,9 @@ const maxHistory = 16
 
 // completeRequest adds what only the key's version rows can tell.
 func (a *attempt) completeRequest() error {
+	unread := a.findHorizon()
 	a.request.History = a.c.history(a.task.Key)
-	if err := errors.Join(a.findEdits(), a.findUnlocksInGap(), a.findCustomerKeys()); err != nil {
+	if err := errors.Join(unread, a.findEdits(), a.findUnlocksInGap(), a.findCustomerKeys()); err != nil {
 		return fmt.Errorf("%w: %w: %w", copier.ErrUnavailable, copier.ErrSource, err)
 	}
 	return nil
@@ -46,7 +47,7 @@ func (a *attempt) findEdits() error {
 			if edited || owed { // a relayed change has no EditPosition
 				r.Unlocks[e.VersionID().String()] |= possibleUnlocks(v)
 			}
-			if edited {
+			if edited && !slices.Contains(r.Changed, e.VersionID().String()) {
 				r.Changed = append(r.Changed, e.VersionID().String())
 			}
 			q.After, q.Target.Seq = key, e.Seq
