@@ -170,6 +170,9 @@ const (
 	ReplicationPause  ReplicationOp = "pause"
 	ReplicationResume ReplicationOp = "resume"
 	ReplicationResync ReplicationOp = "resync"
+	// ReplicationSenderWins puts this bucket's state on top of each key that is in conflict so far. The
+	// destination keeps the displaced versions.
+	ReplicationSenderWins ReplicationOp = "sender-wins"
 )
 
 // Acknowledgement says how many missed events were acknowledged.
@@ -201,7 +204,7 @@ func (c *Client) ReplicationProgress(ctx context.Context, bucket, mark string) (
 	return v, c.call(ctx, "GET", "/v1/replication/progress", signedQuery(query), &v)
 }
 
-// ChangeReplication pauses, resumes or resyncs a bucket, and returns its backlog afterwards.
+// ChangeReplication applies an operator's change to a bucket, and returns its backlog afterwards.
 func (c *Client) ChangeReplication(ctx context.Context, bucket string, op ReplicationOp) (Backlog, error) {
 	var v Backlog
 	query := url.Values{"bucket": {bucket}, "op": {string(op)}}

@@ -157,8 +157,9 @@ func (f *ReplicationFailures) Steps() (steps []Step) {
 	resync := "objstore admin replication resync " + f.Bucket
 	for _, advice := range []struct{ reason, text, command string }{
 		{FailureRefused, "A refused key is retried automatically. Remove the cause that its error names.", ""},
-		{FailureConflict, "A key with a conflict has changed at both sites. Read both versions before you follow its error's advice. " +
-			"It leaves this list with its next automatic retry.", ""},
+		{FailureConflict, "A key with a conflict differs between the sites, and either may be right. Read both versions. " +
+			"To let this site win all conflicts, and keep the other's as old versions",
+			"objstore admin replication resolve " + f.Bucket + " --sender-wins"},
 		{FailureSkipped, "A skipped version is not retried. If it uses SSE-C, upload it again with another encryption, and delete " +
 			"the skipped version by its ID. Otherwise remove the cause, and compare again", resync},
 	} {

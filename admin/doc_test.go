@@ -80,7 +80,7 @@ var routeSummaries = map[string]string{
 	"GET /v1/backlogs":                  "[Backlogs](operations/replication.md#check-the-copy), optionally of one `kind` (replication, notification) or `bucket`, in pages (`after`). Those of the groups in `unanswered` are unknown.",
 	"GET /v1/replication/failures":      "What was not copied from `bucket`, in pages (`after`)",
 	"GET /v1/replication/progress":      "Whether everything written to `bucket` so far has `arrived`. To wait, call again with the first response's `mark`. A replaced rule gives 409, and a deleted one 404.",
-	"POST /v1/replication":              "Apply `op` (pause, resume, resync) to `bucket`",
+	"POST /v1/replication":              "Apply `op` (pause, resume, resync, sender-wins) to `bucket`",
 	"POST /v1/notification/acknowledge": "Reset the count of missed events of `bucket`, optionally for one `target`",
 }
 

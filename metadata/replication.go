@@ -160,6 +160,15 @@ type ReplicationState struct {
 	Retries        uint64 // rows
 	Skipped        uint64 // versions
 
+	// Destination identifies the bucket that has the copies. It is empty, and the next fields are zero,
+	// until the first action of format level 5.
+	Destination string
+	Emptied     uint64 // the last position at which a user deleted a key's only version
+	// The source wins the conflicts of the changes before ResolvedBefore with what the destination had
+	// at ResolvedAt, in Unix milliseconds. A walk over all keys resets both.
+	ResolvedBefore uint64
+	ResolvedAt     int64
+
 	// The other fields are not stored. QueryReplication fills them in.
 	Cursor, End                 uint64 // of the change log
 	Copying, Refused, Conflicts RetryTotal
@@ -192,6 +201,11 @@ const (
 	ResyncReplication ReplicationAction = 3
 	// RetargetReplication takes Incarnation and Progress.Revision, and starts afresh.
 	RetargetReplication ReplicationAction = 4
+	// IdentifyDestination takes Destination and Progress.Revision, and starts afresh if the destination
+	// has been Replaced. It and the next action need format level 5.
+	IdentifyDestination ReplicationAction = 5
+	// ResolveConflicts lets the source win the conflicts so far.
+	ResolveConflicts ReplicationAction = 6
 )
 
 // ReplicationProgress is what the leader has done since its last command.
@@ -219,6 +233,7 @@ type ReplicationCommand struct {
 	Action      ReplicationAction
 	Recovery    int64
 	Incarnation ident.ID
+	Destination string
 	Progress    ReplicationProgress
 }
 

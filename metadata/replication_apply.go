@@ -19,7 +19,7 @@ func (t *txn) applyReplication() error {
 		}
 	}
 	s, err := t.replication()
-	fenced := t.c.Op == OpReplicationProgress || c.Action == RetargetReplication
+	fenced := t.c.Op == OpReplicationProgress || c.Action == RetargetReplication || c.Action == IdentifyDestination
 	switch {
 	case err != nil:
 		return err
@@ -48,7 +48,7 @@ func (t *txn) applyReplication() error {
 }
 
 func (t *txn) saveReplication(s *ReplicationState) error {
-	t.buf = s.appendStored(append(t.buf[:0], rowVersion))
+	t.buf = s.appendRollbacks(s.appendStored(append(t.buf[:0], rowVersion)))
 	return t.rw.Set(t.k.replication(replicationStateRow), t.buf)
 }
 
@@ -96,6 +96,9 @@ func (t *txn) setReplication(s *ReplicationState, rule *ReplicationRule) error {
 	s.Rule = *rule
 	moved := old.Target != rule.Target || old.Incarnation != rule.Incarnation || old.Bucket != rule.Bucket
 	wider, narrower := rule.selectsMore(&old), old.selectsMore(rule)
+	if moved {
+		s.forgetDestination()
+	}
 	if moved || wider || narrower {
 		s.ID = t.c.RequestID
 	}
@@ -135,6 +138,7 @@ func (t *txn) dropUnselectedRetries(s *ReplicationState) error {
 func (t *txn) restartReplication(s *ReplicationState) error {
 	s.Walk, s.NextWalk = Walk{ID: t.index, Last: t.sp.Log.End, Since: t.c.Now}, Walk{}
 	s.Retries, s.Skipped = 0, 0
+	s.ResolvedBefore, s.ResolvedAt = 0, 0
 	return t.deleteRows(tagRetry, tagSkipped)
 }
 
@@ -170,6 +174,11 @@ func (t *txn) controlReplication(s *ReplicationState) error {
 		s.RestoredBefore = 0
 	case RetargetReplication:
 		s.Rule.Incarnation = c.Incarnation
+		s.forgetDestination()
+	case IdentifyDestination:
+		return t.identifyDestination(s, c.Destination)
+	case ResolveConflicts:
+		return t.resolveConflicts(s)
 	}
 	return t.restartReplication(s)
 }

@@ -71,6 +71,7 @@ func readReplicationState(d *dec) ReplicationState {
 func decodeReplicationRow(b []byte) (*ReplicationState, error) {
 	d := rowDec(b)
 	s := readReplicationState(d)
+	s.readRollbacks(d)
 	if err := d.end(); err != nil {
 		return nil, err
 	}
@@ -135,7 +136,11 @@ func (c *Command) appendReplication(b []byte) []byte {
 		return r.Progress.append(b)
 	case OpControlReplication:
 		b = appendInt(append(b, byte(r.Action)), r.Recovery)
-		return appendUvarints(append(b, r.Incarnation[:]...), r.Progress.Revision)
+		b = appendUvarints(append(b, r.Incarnation[:]...), r.Progress.Revision)
+		if r.Action == IdentifyDestination {
+			b = appendStr(b, r.Destination)
+		}
+		return b
 	}
 	b = appendBool(b, r.Rule != nil)
 	if r.Rule == nil {
@@ -154,8 +159,11 @@ func (c *Command) readReplication(d *dec) {
 		r.Recovery = d.int()
 		r.Incarnation = d.id()
 		r.Progress.Revision = d.uv()
-		if r.Action > RetargetReplication {
-			d.unknownf("read replication action %d, expected at most %d", r.Action, RetargetReplication)
+		if r.Action == IdentifyDestination {
+			r.Destination = readDestination(d)
+		}
+		if r.Action > ResolveConflicts {
+			d.unknownf("read replication action %d, expected at most %d", r.Action, ResolveConflicts)
 		}
 	case d.bool():
 		r.Rule = new(readReplicationRule(d))
@@ -171,7 +179,7 @@ func (a *ReplicationAnswer) append(b []byte) []byte {
 	for _, t := range [...]RetryTotal{s.Copying, s.Refused, s.Conflicts} {
 		b = appendInt(appendUvarints(b, t.Keys, t.Position), t.Since)
 	}
-	return appendKeys(appendList(appendBytes(b, a.Document), a.Retries, appendRetry), a.Keys)
+	return s.appendRollbacks(appendKeys(appendList(appendBytes(b, a.Document), a.Retries, appendRetry), a.Keys))
 }
 
 func readReplicationAnswer(d *dec) *ReplicationAnswer {
@@ -185,6 +193,7 @@ func readReplicationAnswer(d *dec) *ReplicationAnswer {
 	a.Document = d.bytes()
 	a.Retries = list(d, minRetry, readRetry)
 	a.Keys = list(d, 1, (*dec).str)
+	s.readRollbacks(d)
 	return a
 }
 
@@ -192,7 +201,7 @@ func (c *Command) validateReplication() error {
 	switch r := orZero(c.Replication); {
 	case c.Op == OpReplicationProgress:
 		return r.Progress.validate()
-	case c.Op == OpControlReplication && (r.Action < PauseReplication || r.Action > RetargetReplication):
+	case c.Op == OpControlReplication && (r.Action < PauseReplication || r.Action > ResolveConflicts): // the text is frozen
 		return invalid("replication action %d, expected %d to %d", r.Action, PauseReplication, RetargetReplication)
 	case len(r.Document) > MaxReplicationDocument:
 		return invalid("replication configuration of %d bytes, expected at most %d", len(r.Document), MaxReplicationDocument)

@@ -282,6 +282,9 @@ func (t *txn) dropVersion(key string, s summary) error {
 			return err
 		}
 	}
+	if err := t.noteRollback(key, next); err != nil {
+		return err
+	}
 	return t.setCurrent(key, !s.DeleteMarker, next)
 }
 
@@ -345,10 +348,15 @@ func (t *txn) updateVersion() error {
 		v.changed = t.nextChange(true, v.IsReplica())
 		t.noteChange(c.updateKind(), c.Key, &s)
 	}
+	return t.rewriteHead(c.Key, &v, index)
+}
+
+// rewriteHead stores a version that head has read.
+func (t *txn) rewriteHead(key string, v *Version, index chunkIndex) error {
 	if index.parts > 0 {
-		t.buf = appendChunkedRow(t.buf[:0], &v, index)
+		t.buf = appendChunkedRow(t.buf[:0], v, index)
 	} else {
-		t.buf = appendVersionRow(t.buf[:0], &v)
+		t.buf = appendVersionRow(t.buf[:0], v)
 	}
-	return t.rw.Set(t.k.version(c.Key, s.Seq), t.buf)
+	return t.rw.Set(t.k.version(key, v.Seq), t.buf)
 }

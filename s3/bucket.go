@@ -165,6 +165,9 @@ func headBucket(q *request) error {
 	if err := q.needBucket(); err != nil {
 		return err
 	}
+	if err := q.setBucketIdentity(); err != nil {
+		return err
+	}
 	q.w.set("X-Amz-Bucket-Region", q.h.cfg.Region)
 	q.w.set("Content-Type", "application/xml")
 	q.w.WriteHeader(http.StatusOK)

@@ -28,11 +28,12 @@ func newAdminReplication(e env) *cobra.Command {
 	return newAccessParent(e, "replication", "watch and control the copying of buckets to another site", `
 Show how far the replication of each bucket is behind, wait for it, pause it, or compare both sites again.
 To start replicating, add a target with objstore admin target add, and call PutBucketReplication with an S3 client.`,
-		backlogStatusCommand(admin.BacklogReplication), replicationWaitCommand(), replicationFailedCommand(),
+		backlogStatusCommand(admin.BacklogReplication), replicationWaitCommand(), replicationFailedCommand(), replicationResolveCommand(),
 		replicationChangeCommand(admin.ReplicationResync, "compare the whole bucket with its copy again", `
 Start a walk that compares every version with the destination, and copies what is missing there. Use it after the
-destination has lost data. It deletes no version, but sets the copies' tags and locks to the source's. The command
-returns at once; objstore admin replication wait follows the walk.`),
+destination has lost data. It also finds the keys that the two sites serve differently, and sets the copies' tags to the
+source's. It deletes no version, and weakens no lock. The command returns at once; objstore admin replication wait
+follows the walk.`),
 		replicationChangeCommand(admin.ReplicationPause, "stop copying a bucket for now", `
 Stop copying until objstore admin replication resume. Copies in progress may still arrive. Writes to the bucket go on,
 and are copied later. Until then, lifecycle rules do not expire them.`),
@@ -174,6 +175,27 @@ A long list ends with the value to pass to --after. The exit status is 0 whether
 			}
 			return s.show(&list)
 		})}
+}
+
+func replicationResolveCommand() accessCommand {
+	var senderWins bool
+	c := replicationChangeCommand(admin.ReplicationSenderWins, "settle a bucket's conflicts", `
+Make the destination serve what this site serves, for each key that objstore admin replication failed lists as a
+conflict, and for those that the present backlog has yet to find. The destination keeps what it served as an old version.
+Whatever is written there after this command is a new conflict. To let the other site win, run the command there.
+The command returns at once; objstore admin replication wait follows the copies.`)
+	c.use, c.example = "resolve BUCKET", "replication resolve photos --sender-wins"
+	c.flags = func(c *cobra.Command) {
+		parse.BoolVar(c.Flags(), &senderWins, "sender-wins", false, "let this site win (required)")
+	}
+	resolve := c.run
+	c.run = func(ctx context.Context, s *session, args []string) error {
+		if !senderWins {
+			return usage(errors.New("add --sender-wins to let this site win; to let the other site win, run the command there"))
+		}
+		return resolve(ctx, s, args)
+	}
+	return c
 }
 
 func replicationChangeCommand(op admin.ReplicationOp, short, long string) accessCommand {

@@ -24,14 +24,13 @@ type canned struct {
 	*keySync
 	sourceETag, putETag, uploadETag string
 	versionID, versioning, listing  string
-	retentionStatus                 int
 	writes                          []*http.Request
 }
 
 func newCanned(t *testing.T) *canned {
 	sum := md5.Sum([]byte(cannedData))
 	c := &canned{sourceETag: cannedETag, putETag: cannedETag, uploadETag: multipartETag([]sums{{md5: sum[:]}}),
-		versionID: "copy", versioning: Enabled, retentionStatus: http.StatusOK,
+		versionID: "copy", versioning: Enabled,
 		listing: "<Version><Key>key</Key><VersionId>copy</VersionId><IsLatest>true</IsLatest></Version>"}
 	store, err := OpenStore(t.Context(), ErrDestination, Endpoint{URL: "http://127.0.0.1", Transport: c,
 		Region: defaultRegion, Credentials: sigv4.Credentials{AccessKey: "key", SecretKey: "secret"}}, false)
@@ -59,8 +58,6 @@ func (c *canned) RoundTrip(q *http.Request) (*http.Response, error) {
 		body = cannedData
 	case query.Has("versions"):
 		body = "<ListVersionsResult>" + c.listing + "</ListVersionsResult>"
-	case query.Has("retention"):
-		w.WriteHeader(c.retentionStatus)
 	case q.Method == http.MethodPut:
 		w.Header().Set("Etag", c.putETag)
 		w.Header().Set(versionHeader, c.versionID)
@@ -95,7 +92,6 @@ func TestACopyCountsOnlyIfEveryAnswerConfirmsIt(t *testing.T) {
 		"it changed":                func(c *canned) { c.sourceETag = "other" },
 		"wrong ETag":                func(c *canned) { c.putETag = "other" },
 		"versioning is not enabled": func(c *canned) { c.versionID = NullVersion },
-		"lock the copy":             func(c *canned) { c.retentionStatus = http.StatusForbidden },
 	} {
 		c := newCanned(t)
 		change(c)

@@ -12,6 +12,7 @@ type Inspected struct {
 	Stamp      Stamp  // zero on markers, and on what users wrote
 	Headers    string // digest of the stored headers
 	Encryption Encryption
+	delivered  bool // its own bucket's replication has copied it
 
 	AttributeHeaders http.Header // from which the caller can read attrs
 	Attrs            Attributes
@@ -33,6 +34,7 @@ func (b *Bucket) ReadStamp(ctx context.Context, key string, l *Inspected) error 
 		return err
 	}
 	l.Encryption, l.Headers = EncryptionOf(h), HeadersDigest(h)
+	l.delivered = h.Get("X-Amz-Replication-Status") == "COMPLETED"
 	// MinIO's listing and HEAD can give different ETags for an encrypted object.
 	if ETagOf(h) != l.ETag && (!b.otherVendor || l.Encryption.Algorithm == "") {
 		return ErrChanged

@@ -50,6 +50,7 @@ type Bucket struct {
 	Locking   bool // object lock is enabled
 
 	otherVendor bool // a destination that is not objstore
+	retention   defaultRetention
 
 	Prefix               string // of the keys that are listed
 	SourceFolder, Folder string // a key that starts with the first is stored with the second in its place
@@ -185,5 +186,6 @@ func (b *Bucket) Load(ctx context.Context) (versioning, lock Element, err error)
 		err = b.Decode(ctx, b.Self(), "object-lock", &lock)
 	}
 	b.Locking = lock.Child("ObjectLockEnabled").Text == Enabled
+	b.retention = defaultRetentionOf(lock)
 	return versioning, lock, err
 }

@@ -2,7 +2,6 @@ package copier
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -22,6 +21,8 @@ type entry struct {
 	Inspected
 	read        bool // its headers have been read
 	customerKey bool // it uses SSE-C, so they cannot be
+	// At the source, one of these is set if Request.IsReplica has been asked.
+	replica, local bool
 
 	// makePlan sets the rest.
 	index        int
@@ -72,6 +73,8 @@ func link(s, d *entry, r relation) {
 type histories struct {
 	src, dst       []*entry
 	srcCut, dstCut bool // older entries may exist
+	evidence
+	peerSender string // the Stamp.Source of copies whose originals the destination has
 }
 
 // plan is what replication must do for one key.
@@ -82,17 +85,17 @@ type histories struct {
 // and b c at the destination, b is the anchor, a has expired there, c was deleted here, and d is
 // missing.
 //
-// A version that a user wrote at the destination makes the key a conflict. Deleting the key there,
-// without a version ID, lets the source win: that destroys nothing, and works under object lock. A
-// marker alone is no conflict, because lifecycle rules add them. It is also a conflict if the key
-// would end with an older version, which protects the destination from a restored backup.
+// A version that a user wrote at the destination makes the key a conflict, and so does a user's later
+// deletion. It is also a conflict if the key would end with an older version, which protects the
+// destination from a restored backup. current.go decides that, and what follows from deletions by ID.
 //
-// Invariant: a copy never hides a version that a user wrote at the destination, and never leaves
-// the key with an older current version than the destination had. The source's current version
-// is not linked to an entry that was already hidden when a user wrote that version.
+// Invariant: unless an operator asks for it, a copy hides only what came from the source or was deleted
+// there. The source's current version is not linked to an entry that was already hidden when a user
+// wrote that version.
 type plan struct {
 	duplicates []*entry // at the destination, written by this source
 	missing    []*entry
+	covers     bool // missing is one recopy or marker, which only makes both stores serve the same
 	skipped    []Skip
 	conflict   error // if set, missing must not be copied
 }
@@ -107,6 +110,7 @@ const (
 
 // makePlan needs the headers that survey reads. It does no I/O, and may be called only once.
 func (h *histories) makePlan(sourceID string) (p plan) {
+	h.sourceID = sourceID
 	markRepeats(h.src)
 	markRepeats(h.dst)
 	anchor := h.linkByStamps()
@@ -122,7 +126,7 @@ func (h *histories) makePlan(sourceID string) (p plan) {
 		if s.peer == nil && (s.customerKey || s.duplicate) {
 			continue
 		}
-		if s.peer == nil && p.missing == nil {
+		if s.peer == nil && p.missing == nil && !h.expiresReplica(s) {
 			h.linkAlike(s, next)
 		}
 		switch {
@@ -145,10 +149,31 @@ func (h *histories) makePlan(sourceID string) (p plan) {
 			p.duplicates = append(p.duplicates, d)
 		}
 	}
-	if p.missing != nil {
-		p.conflict = h.conflict(next, p.missing[len(p.missing)-1])
+	if p.missing = h.sendable(p.missing); p.missing != nil {
+		p.conflict = h.conflict(next, top(p.missing))
+	} else if h.comparesCurrent() {
+		var cover *entry
+		if cover, p.conflict = h.planCurrent(); cover != nil {
+			p.missing, p.covers = []*entry{cover}, true
+		}
 	}
+	h.linkEarlierCopies()
 	return p
+}
+
+// linkEarlierCopies lets a version's tags and locks reach all its copies.
+func (h *histories) linkEarlierCopies() {
+	originals := map[string]*entry{}
+	for _, d := range h.dst {
+		if d.relation == sent {
+			originals[d.Stamp.Origin] = d.peer
+		}
+	}
+	for _, d := range h.dst {
+		if s := originals[d.Stamp.Origin]; s != nil && d.peer == nil && d.sender() == h.sourceID {
+			d.peer, d.relation = s, sent
+		}
+	}
 }
 
 func (e *entry) exposedBy(copied *entry) bool {
@@ -164,7 +189,7 @@ func markRepeats(history []*entry) {
 			if older := stamps[e.Stamp]; older != nil {
 				e.restored, older.restoredFrom = true, true
 			}
-			e.duplicate = origins[e.Stamp.Origin] && !e.restored
+			e.duplicate = origins[e.Stamp.Origin] && !e.restored && !e.recopy()
 			origins[e.Stamp.Origin], stamps[e.Stamp] = true, e
 		}
 	}
@@ -193,9 +218,12 @@ func (h *histories) linkByStamps() (anchor int) {
 			}
 		}
 		if s.peer == nil && s.isCopy() && !s.Rewritten() {
-			if d := cmp.Or(originals[s.Stamp.Origin], copies[s.Stamp.Origin]); d != nil && d.index >= next {
+			if d := cmp.Or(originals[s.Stamp.Origin], copies[s.Stamp.Origin]); d != nil && (d.index >= next || s.recopy()) {
 				if s.restored = s.restoredOver(h.dst[d.index+1:]); !s.restored {
 					link(s, d, received)
+				}
+				if s.Stamp.Names(d.Version) {
+					h.peerSender = cmp.Or(s.sender(), h.peerSender)
 				}
 			}
 		}
@@ -233,6 +261,7 @@ func (h *histories) linkAlike(s *entry, from int) {
 		}
 		switch {
 		case d.duplicate:
+		case s.Marker && d.expiryMarker() && !s.CopiedMarker() && !s.replica: // it stands for no deletion
 		case s.Marker && d.Marker:
 			match = cmp.Or(match, d)
 		case s.Marker:
@@ -272,10 +301,10 @@ func (h *histories) writtenAgain(s, d *entry) (hidden bool) {
 	return hidden
 }
 
-// neverCopied returns those absent versions below a linked one that cannot have expired at the
-// destination. They lost a conflict, or migrate --current left them out.
+// neverCopied returns those absent versions below a linked one that migrate --current has left out.
+// Any others have expired at the destination, or have lost a conflict.
 func (h *histories) neverCopied(absent []*entry, above *entry) (skipped []Skip) {
-	if absent == nil || (above.relation == sent && above.peer.Stamp.ID != CurrentID) {
+	if absent == nil || above.relation != sent || above.peer.Stamp.ID != CurrentID {
 		return nil
 	}
 	olderKept := false
@@ -290,11 +319,8 @@ func (h *histories) neverCopied(absent []*entry, above *entry) (skipped []Skip) 
 	if !olderKept && h.dstCut {
 		return nil
 	}
-	lost := olderKept || above.relation == sent
 	for _, s := range slices.Backward(absent) {
-		if s.Marker {
-			lost = lost || !s.CopiedMarker() // a user's marker is how a conflict is settled
-		} else if above.relation == sent || (!s.isCopy() && (lost || s.Modified.After(above.created()))) {
+		if !s.Marker {
 			skipped = append(skipped, Skip{s.ID, skipBelowNewer})
 		}
 	}
@@ -322,21 +348,4 @@ func (h *histories) lateMarker(d *entry, sourceID string) bool {
 
 func (h *histories) raised(d *entry) bool {
 	return d.index > 0 && d.Modified.Sub(h.dst[d.index-1].Modified) == time.Millisecond
-}
-
-// conflict says why copies up to newest must not go on top of dst[from:], which the source lacks.
-func (h *histories) conflict(from int, newest *entry) error {
-	deleted := false
-	for _, d := range slices.Backward(h.dst[from:]) {
-		switch deleted = deleted || d.Marker; {
-		case (d.isCopy() || (d.CopiedMarker() && !h.raised(d))) && d.created().After(newest.Modified):
-			return fmt.Errorf("%w: the destination has the copy of a newer version, which the source lacks; "+
-				"write the key again at the source, or delete its version %s there", ErrConflict, newest.ID)
-		case !deleted && !d.isCopy():
-			return fmt.Errorf("%w: version %s was written at the destination, and the source lacks it; "+
-				"to let the source win, delete the key at the destination without a version ID, "+
-				"which keeps that version", ErrConflict, d.ID)
-		}
-	}
-	return nil
 }

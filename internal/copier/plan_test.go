@@ -17,8 +17,9 @@ type model struct {
 	stores    [2][]Inspected
 	clock     int64
 	keepTimes bool
-	unstamped bool // copies have no room for a stamp
-	reads     int  // of headers at the destination
+	unstamped bool        // copies have no room for a stamp
+	reads     int         // of headers at the destination
+	evidence  [2]evidence // of each store as the source
 }
 
 func (m *model) add(side int, v Inspected, stated bool) {
@@ -49,9 +50,13 @@ func (m *model) copy(from int, v Inspected) {
 			t.below = history[len(history)-1].Modified
 		}
 		v.Stamp = t.newStamp(v.Version, Attributes{})
-		v.Stamp.Source = strconv.Itoa(from)
+		v.Stamp.Source = modelSource(from)
 	}
 	m.add(1-from, v, m.keepTimes)
+}
+
+func modelSource(side int) string {
+	return replicaPrefix + strings.Repeat(strconv.Itoa(side), IDLength-1)
 }
 
 func (m *model) find(side int, id string) int {
@@ -76,7 +81,7 @@ func (m *model) plan(from int, full bool) plan {
 			}
 			return entries, len(entries) == limit
 		}
-		v := survey{histories: &histories{}, readHeaders: func(e *entry, source bool) error {
+		v := survey{histories: &histories{evidence: m.evidence[from]}, readHeaders: func(e *entry, source bool) error {
 			side := from
 			if !source {
 				side, m.reads = 1-from, m.reads+1
@@ -87,7 +92,7 @@ func (m *model) plan(from int, full bool) plan {
 		v.src, v.srcCut = list(from)
 		v.dst, v.dstCut = list(1 - from)
 		if (full && v.all() == nil) || (!full && v.newest() == nil) {
-			return v.makePlan(strconv.Itoa(from))
+			return v.makePlan(modelSource(from))
 		}
 	}
 }
@@ -96,6 +101,10 @@ func (m *model) sync(from int, full bool) plan {
 	p := m.plan(from, full)
 	for ; p.duplicates != nil; p = m.plan(from, full) {
 		m.purge(1-from, m.find(1-from, p.duplicates[0].ID))
+	}
+	if p.covers {
+		m.cover(from, p.missing[0])
+		return p
 	}
 	for i := 0; i < len(p.missing) && p.conflict == nil; i++ {
 		m.copy(from, m.stores[from][m.find(from, p.missing[i].ID)])
@@ -193,10 +202,12 @@ func TestPlansForHistoriesThatHaveDiverged(t *testing.T) {
 			m.stores[1][2].Stamp.Source = "other"
 		}, "abb", false, 0},
 		"an old backup": {func(m *model) {
+			m.evidence[0].Recovered = time.UnixMilli(m.clock)
 			m.purge(0, 1)
 			m.purge(1, 0)
 		}, "b", true, 0},
 		"a write after an old backup": {func(m *model) {
+			m.evidence[0].Recovered = time.UnixMilli(m.clock)
 			m.purge(0, 1)
 			m.purge(1, 0)
 			m.write(0, "c")

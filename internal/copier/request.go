@@ -1,6 +1,10 @@
 package copier
 
-import "objstore/metadata"
+import (
+	"time"
+
+	"objstore/metadata"
+)
 
 // ErrOverwrites answers Request.OnlyNew. No version was added.
 var ErrOverwrites = Permanentf("the destination serves another version of the key")
@@ -14,10 +18,21 @@ type Request struct {
 	Relayed []string // and of those that another store's replication has changed
 	Full    bool     // compare all versions
 
-	// Unlocks names, by version ID, the locks that the source may have released or shortened. No
-	// others are weakened at the destination, where someone may have set them, unless Resync is set.
+	// Unlocks names, by version ID, the locks whose change the log records. No others are weakened at
+	// the destination, where someone may have set them.
 	Unlocks map[string]Locks
-	Resync  bool
+	// Removed has the entries that users have deleted by their IDs, with the times of the deletions.
+	Removed []Version
+
+	Resync  bool // a comparison of all keys asks, so the log may never have seen the key's changes
+	Listed  bool // no logged change names the key, so the source may never have had it
+	Expires bool // a lifecycle rule of the source may have removed the whole key
+
+	Recovered  time.Time // when the source's last disaster recovery began
+	SenderWins time.Time // unless zero, what the destination had at that time is no conflict
+
+	// IsReplica, unless nil, reports whether another store's replication wrote an entry of the source.
+	IsReplica func(id string) (bool, error)
 
 	// Fresh promises that nobody has tried to copy these changes before. A key with one version then
 	// takes a single request. False is always safe.
@@ -30,6 +45,8 @@ type Request struct {
 
 	// BeforeSeq, unless 0, leaves the versions from this sequence number on to a later request.
 	BeforeSeq uint64
+	// Partial says that the key has later changes, which may be deletions by ID.
+	Partial bool
 	// OnlyNew forbids hiding a version that the destination serves.
 	OnlyNew bool
 }

@@ -4,12 +4,16 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"objstore/internal/edge/bucketid"
 )
 
 // settings are what a Replicator has read about its buckets.
 type settings struct {
 	src, dst Bucket
 	rules    WriteRules
+	peer     bucketid.Identity
+	identity string // see Replicator.Identity
 	loaded   time.Time
 	suspect  atomic.Bool // a failure may mean that they have changed
 	encrypts atomic.Bool // the destination has shown that it does not ignore encryption
@@ -32,9 +36,15 @@ func loadDestination(ctx context.Context, store *Store, bucket string) (*setting
 	if err := store.Decode(ctx, s.dst.Self(), "encryption", &encryption); err != nil {
 		return nil, needs(err, "s3:GetEncryptionConfiguration")
 	}
-	times, err := store.StatedTimes(ctx, bucket)
+	described, err := store.describe(ctx, bucket)
+	if err != nil {
+		return nil, needs(err, "s3:ListBucket")
+	}
+	times := described.Get(statedProbeHeader)
+	s.peer = bucketid.Parse(described.Get(bucketid.Header))
 	s.dst.otherVendor = times == ""
 	s.rules = WriteRules{KeepTimes: times == "allowed", NewestFormat: times == "allowed" || times == "denied",
 		DefaultRetention: lock.Child("Rule").Children != nil, DefaultEncryption: DefaultOf(encryption)}
-	return s, needs(err, "s3:ListBucket")
+	s.identity, err = store.bucketIdentity(ctx, bucket, described)
+	return s, err
 }

@@ -84,8 +84,16 @@ func (s Stamp) format(bucket, key, content string) string {
 
 // parseStamp returns zero unless text was written for this object.
 func parseStamp(text, bucket, key, content string) Stamp {
+	if !strings.HasSuffix(text, " "+Digest(bucket, key, content)) {
+		return Stamp{}
+	}
+	return stampOf(text)
+}
+
+// stampOf is parseStamp for whichever object the text was written.
+func stampOf(text string) Stamp {
 	f := strings.Split(text, " ")
-	if len(f) != 6 || f[5] != Digest(bucket, key, content) {
+	if len(f) != 6 {
 		return Stamp{}
 	}
 	id, err := url.QueryUnescape(f[1])

@@ -32,13 +32,18 @@ func (v *survey) read(source bool, entries ...*entry) error {
 	return nil
 }
 
+// readReplicas reads those entries of the source that may have come from the destination.
+func (v *survey) readReplicas(entries []*entry) error {
+	return v.read(true, slices.DeleteFunc(slices.Clone(entries), func(s *entry) bool { return s.local })...)
+}
+
 // all reads both histories.
 func (v *survey) all() error {
 	if v.srcCut || v.dstCut {
 		return errCut
 	}
 	if len(v.dst) == 0 {
-		return nil // there is nothing to compare
+		return v.readReplicas(v.src) // there is nothing to compare
 	}
 	if err := v.read(false, v.dst...); err != nil {
 		return err
@@ -87,7 +92,7 @@ func (v *survey) newest() error {
 	case !confirmed && v.dstCut:
 		return errCut
 	case !repeated && match == v.dst[len(v.dst)-1] && match.Stamp.Names(v.src[at].Version):
-		return nil // all that follows at the source is missing
+		return v.readReplicas(v.src[at:]) // all others that follow at the source are missing
 	}
 	for _, s := range v.src[at:] {
 		err := v.read(true, s)

@@ -6,20 +6,26 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
+
+	"objstore/internal/edge/bucketid"
 )
 
 const (
 	maxRounds    = 4  // of planning a key that changes meanwhile
 	firstEntries = 16 // of a history, which are enough for most plans
 	maxEntries   = 100_000
+
+	// maxBlindBytes is the largest body that is sent without a look at the destination.
+	maxBlindBytes = 1 << 20
 )
 
 // keySync is one call of Sync.
 //
 // A write whose response is lost, or that an old leader sent, can take effect at any time. So no
 // write is repeated without a new plan, and each is conditional on the ETag below it. Versions can
-// share an ETag, so a listing then confirms the copy's place. Only after that does the copy get its
-// lock, which leaves every duplicate removable.
+// share an ETag, so a listing then confirms the copy's place. A duplicate is removed or, if it is
+// locked, covered.
 type keySync struct {
 	Request
 	*settings
@@ -60,22 +66,23 @@ func (k *keySync) attempt(ctx context.Context, limit int) (err error) {
 	k.result.Skipped = nil
 	k.result.Owed = nil
 	k.result.OwesNewer = false
-	h := &histories{src: newEntries(k.History)}
-	if h.src == nil {
-		if h.src, h.srcCut, err = k.list(ctx, &k.src, limit); err != nil {
+	h, err := k.listSource(ctx, limit)
+	if err != nil || isProbe(k.Key, h.src) {
+		return err
+	}
+	if k.Fresh, err = k.isFresh(ctx, h); err != nil {
+		return err
+	}
+	// A Full request is fresh by a listing. A write alone would not notice a marker.
+	if !k.Fresh || (!k.Full && (h.mutual || h.src[0].Size > maxBlindBytes)) {
+		if h.dst, h.dstCut, err = k.list(ctx, &k.dst, limit); err != nil {
 			return err
 		}
 	}
-	if isProbe(k.Key, h.src) {
-		return nil
-	}
-	if k.Fresh && !h.srcCut && k.due(h.src) == 1 && !h.src[0].Marker && !k.minioFolder() {
+	if k.Fresh = k.Fresh && h.dst == nil; k.Fresh {
 		return k.append(ctx, h.src[:1], Version{})
 	}
-	k.Fresh = false
-	if h.dst, h.dstCut, err = k.list(ctx, &k.dst, limit); err != nil {
-		return err
-	}
+	newest := top(h.src)
 	if h.dst == nil && h.src != nil {
 		if err := k.checkUnlisted(ctx); err != nil {
 			return err
@@ -85,23 +92,66 @@ func (k *keySync) attempt(ctx context.Context, limit int) (err error) {
 		return k.syncFolder(ctx, h)
 	}
 	if !k.Markers {
+		h.hidden = !serves(top(h.src[:k.due(h.src)]))
 		h.src = slices.DeleteFunc(h.src, func(e *entry) bool { return e.Marker })
 	} else if !k.addsMarker(Version{}) {
 		h.src = slices.CompactFunc(h.src, func(a, b *entry) bool { return a.Marker && b.Marker })
-	}
-	if len(h.src) == 0 && !h.srcCut && !k.dst.Locking {
-		return nil
 	}
 	if err := k.survey(ctx, h); err != nil {
 		return err
 	}
 	p := h.makePlan(k.rules.SourceID)
-	due := k.due(h.src)
-	p.missing = slices.DeleteFunc(p.missing, func(e *entry) bool { return e.index >= due })
-	if len(p.missing) == 0 {
-		p.missing, p.conflict = nil, nil
+	if p.covers {
+		if err := k.checkSource(ctx, newest); err != nil {
+			return err
+		}
 	}
-	if k.OnlyNew && len(p.missing) > 0 && len(h.dst) > 0 && !h.dst[len(h.dst)-1].Marker {
+	return k.carryOut(ctx, h, p)
+}
+
+// listSource returns histories without the destination's.
+func (k *keySync) listSource(ctx context.Context, limit int) (h *histories, err error) {
+	h = &histories{src: newEntries(k.History), evidence: evidence{Request: k.Request, peer: k.peer, keepTimes: k.rules.KeepTimes,
+		mutual: k.peer.Destination != "" && strings.HasPrefix(k.peer.Destination, bucketid.Of(k.replicator.cfg.Owner))}}
+	if h.src == nil {
+		h.src, h.srcCut, err = k.list(ctx, &k.src, limit)
+	}
+	if err == nil && h.srcCut && k.due(h.src) < 2 { // a marker needs the version below it
+		err = errCut
+	}
+	for i := 0; i < len(h.src) && err == nil && k.IsReplica != nil; i++ {
+		s := h.src[i]
+		s.replica, err = k.IsReplica(s.ID)
+		s.local = !s.replica
+	}
+	return h, err
+}
+
+// isFresh reports whether the key's first version is all that is due, and needs no comparison.
+func (k *keySync) isFresh(ctx context.Context, h *histories) (bool, error) {
+	if !k.Fresh || k.Removed != nil || k.due(h.src) != 1 || h.src[0].Marker || k.minioFolder() ||
+		slices.ContainsFunc(h.src[1:], func(s *entry) bool { return s.replica }) {
+		return false, nil
+	}
+	if !h.src[0].replica {
+		return true, nil
+	}
+	err := k.readHeaders(ctx, &k.src, h.src[0])
+	return !h.cameFromDestination(h.src[0]), err
+}
+
+// checkSource returns ErrChanged unless the source's newest entry is still this one, which may be nil.
+// Otherwise a deposed leader would take its successor's copy for that of a deleted version.
+func (k *keySync) checkSource(ctx context.Context, newest *entry) error {
+	now, _, err := k.list(ctx, &k.src, 2)
+	if s := top(now); err == nil && s != newest && (s == nil || newest == nil || s.ID != newest.ID) {
+		return ErrChanged
+	}
+	return err
+}
+
+func (k *keySync) carryOut(ctx context.Context, h *histories, p plan) (err error) {
+	if k.OnlyNew && p.missing != nil && serves(top(h.dst)) {
 		return ErrOverwrites
 	}
 	k.result.Skipped = p.skipped
@@ -130,6 +180,11 @@ func (k *keySync) attempt(ctx context.Context, limit int) (err error) {
 		if _, err := loadDestination(ctx, k.dst.Store, k.dst.Bucket); err != nil {
 			return unavailable(err)
 		}
+	}
+	k.transfer.WriteRules = k.rules
+	if p.covers && serves(p.missing[0]) { // with the present time, so that caches see a change
+		k.transfer.SourceID += recopySuffix
+		k.transfer.KeepTimes = false
 	}
 	if err = k.append(ctx, p.missing, top); err != nil {
 		owed = append(owed, k.copying)
@@ -170,7 +225,11 @@ func (k *keySync) survey(ctx context.Context, h *histories) error {
 		}
 		return k.readHeaders(ctx, &k.dst, e)
 	}}
-	if k.Full {
+	releases := false // a hold must end on each copy of its version
+	for _, locks := range k.Unlocks {
+		releases = releases || locks&LegalHold != 0
+	}
+	if k.Full || releases {
 		return v.all()
 	}
 	return v.changes(slices.Concat(k.Changed, k.Relayed))
@@ -184,8 +243,6 @@ func (k *keySync) removeDuplicates(ctx context.Context, duplicates []*entry) (er
 			return err
 		}
 		if d.Attrs.Hold || (d.Attrs.Mode != "" && !d.Attrs.Placeholder()) {
-			k.result.Skipped = append(k.result.Skipped,
-				Skip{d.Stamp.ID, "its second copy " + d.ID + " has been locked at the destination; unlock or delete it there"})
 			continue
 		}
 		if err := k.transfer.Remove(ctx, &d.Inspected); err != nil {
@@ -204,7 +261,7 @@ func (k *keySync) append(ctx context.Context, missing []*entry, top Version) err
 		if s.Marker && !k.addsMarker(top) {
 			continue
 		}
-		want, err := k.write(ctx, s.Version, top.ETag)
+		err := k.write(ctx, s.Version, top.ETag)
 		if errors.Is(err, ErrCustomerKey) {
 			k.result.Skipped = append(k.result.Skipped, Skip{s.ID, skipCustomerKey})
 			continue
@@ -217,8 +274,7 @@ func (k *keySync) append(ctx context.Context, missing []*entry, top Version) err
 			k.replicator.settings.Store(nil)
 			return unavailable(errUnversioned)
 		}
-		locked := !s.Marker && k.rules.needsPlaceholder(want)
-		if k.Fresh && !locked {
+		if k.Fresh {
 			return nil
 		}
 		below := top
@@ -228,32 +284,30 @@ func (k *keySync) append(ctx context.Context, missing []*entry, top Version) err
 			}
 			return err
 		}
-		if locked {
-			have := Attributes{Tags: want.Tags, Mode: governance, Until: placeholderUntil}
-			if err := k.dst.SetAttributes(ctx, k.dst.At(k.Key, written), have, want.Unexpired()); err != nil {
-				return fmt.Errorf("lock the copy: %w", err)
-			}
-		}
 	}
 	return nil
 }
 
-// write adds one version or marker, and returns the original's attributes.
-func (k *keySync) write(ctx context.Context, v Version, current string) (Attributes, error) {
+// write adds one version or marker.
+func (k *keySync) write(ctx context.Context, v Version, current string) error {
 	if v.Marker {
 		err := k.transfer.CopyMarker(ctx, v, current)
 		if err == nil {
 			k.result.Markers++
 		}
-		return Attributes{}, err
+		return err
 	}
-	o, _, err := k.transfer.Copy(ctx, v, current, func(o *Original) error { return k.admit(ctx, o) })
-	if err != nil {
-		return Attributes{}, err
+	_, _, err := k.transfer.Copy(ctx, v, current, func(o *Original) error {
+		if !k.dst.Locking && k.retainedAsReplica(v, stampOf(o.Header.Get(StampHeader)), o.Attrs) {
+			o.Attrs = o.Attrs.withRetention(Attributes{})
+		}
+		return k.admit(ctx, o)
+	})
+	if err == nil {
+		k.result.Versions++
+		k.result.Bytes += v.Size
 	}
-	k.result.Versions++
-	k.result.Bytes += v.Size
-	return o.Attrs, nil
+	return err
 }
 
 // confirm returns the destination's newest entry, if that is the only one above below.

@@ -21,10 +21,7 @@ import (
 //   - A new legal hold or a longer retention, but no tags and no release, if a client or migrate
 //     wrote it, and it was copied onward.
 //
-// Someone may have locked the copy, so only a possible release weakens a lock. The log says which
-// kind of lock has changed. Retries and walks know that a version has changed, but not how. They
-// impose the source's governance retention, and release a hold if the source's is explicitly OFF.
-// A resync or a new rule imposes both. A compliance retention is never shortened.
+// Someone may have locked the copy, so only a logged change weakens a lock; see lock.go.
 
 var errNeedsLocking = Permanentf("locked objects need object lock on the destination's bucket; enable it there")
 
@@ -35,7 +32,7 @@ func (s *settings) checkLockable(a Attributes) error {
 	return nil
 }
 
-// unfinished reports whether a copy still has the placeholder retention.
+// unfinished reports whether a copy still has the placeholder retention of migrate or release 0.4.
 func (e *entry) unfinished() bool {
 	until, err := time.Parse(time.RFC3339, e.AttributeHeaders.Get(untilHeader))
 	return err == nil && until.UTC().Format(TimeLayout) == placeholderUntil
@@ -71,15 +68,14 @@ func (k *keySync) syncAttributes(ctx context.Context, d *entry) (err error) {
 		if err := k.readAttributes(ctx, &k.src, s); err != nil {
 			return err
 		}
-		want = k.wantedAttributes(s, d)
-		if !k.Resync {
-			want = want.keepLocks(d.Attrs, k.Unlocks[s.ID])
+		if k.Unlocks[s.ID]&Retention == 0 && k.retainedAsReplica(s.Version, s.Stamp, s.Attrs) && !d.Attrs.Placeholder() {
+			s.Attrs = s.Attrs.withRetention(d.Attrs)
 		}
+		want = k.keepLocks(k.wantedAttributes(s, d), d, k.Unlocks[s.ID])
 	} else if d.Stamp.Source != k.rules.SourceID || d.Attrs.Hold || want.Digest() != d.Stamp.attributes {
 		return nil // the original is gone, and only its stamp could show that it had no lock
-	}
-	if d.Attrs.Mode == Compliance { // which can only be extended
-		want.Mode, want.Until = Compliance, d.Attrs.Extend(want).Until
+	} else {
+		want = k.keepLocks(want, d, 0)
 	}
 	if want.Digest() == d.Attrs.Digest() {
 		return nil
@@ -120,18 +116,6 @@ func (q *Request) wantedAttributes(s, d *entry) Attributes {
 		return s.Attrs
 	}
 	return d.Attrs.Extend(s.Attrs).withTags(s.Attrs.Tags) // both have changed: keep the stronger lock
-}
-
-// keepLocks returns a with the stronger of its locks and those of have, except for the unlocked kinds.
-func (a Attributes) keepLocks(have Attributes, unlocked Locks) Attributes {
-	stronger := have.Extend(a)
-	if unlocked&LegalHold == 0 {
-		a.Hold = stronger.Hold
-	}
-	if unlocked&Retention == 0 {
-		a.Mode, a.Until = stronger.Mode, stronger.Until
-	}
-	return a
 }
 
 func (a Attributes) withTags(tags map[string]string) Attributes {

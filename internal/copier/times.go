@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"objstore/internal/edge/bucketid"
 	"objstore/metadata"
 )
 
@@ -37,17 +38,29 @@ func (v Version) CopiedMarker() bool {
 	return v.Marker && err == nil && id.IsStatedMarker()
 }
 
+// expiryMarker reports whether v is a delete marker that a lifecycle rule of objstore added.
+func (v Version) expiryMarker() bool {
+	id, err := metadata.ParseVersionID(v.ID)
+	return v.Marker && err == nil && id.ID.IsExpiry()
+}
+
 // StatedTimes asks what a write that states its time would do. objstore answers "allowed", "denied"
 // or "upgrade", and other stores nothing. Without a bucket, the caller must be allowed to list them.
 func (s *Store) StatedTimes(ctx context.Context, bucket string) (verdict string, err error) {
+	answer, err := s.describe(ctx, bucket)
+	return answer.Get(statedProbeHeader), err
+}
+
+// describe returns the headers in which objstore describes a bucket, or itself.
+func (s *Store) describe(ctx context.Context, bucket string) (answer http.Header, err error) {
 	q := Call{Method: http.MethodGet, To: Address{Bucket: bucket}, header: http.Header{statedTimeHeader: {"probe"}}}
 	if bucket != "" {
 		q.Method = http.MethodHead
+		q.header.Set(bucketid.Header, "probe")
 	}
-	err = s.retry(ctx, func() error {
-		_, answer, err := s.Send(ctx, q)
-		verdict = answer.Get(statedProbeHeader)
+	err = s.retry(ctx, func() (err error) {
+		_, answer, err = s.Send(ctx, q)
 		return err
 	})
-	return verdict, err
+	return answer, err
 }

@@ -33,6 +33,9 @@ func (id ID) WithTime(unixMS int64) ID {
 	return id
 }
 
+// UnixMS returns the time that WithTime has set.
+func (id ID) UnixMS() int64 { return int64(binary.BigEndian.Uint64(id[:]) >> 16) }
+
 // Parse reads the 32 hexadecimal digits that String writes.
 func Parse(s string) (ID, error) {
 	var id ID

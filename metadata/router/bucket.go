@@ -80,6 +80,9 @@ func (r *Router) commandIn(ctx context.Context, find func(*cluster.View) *cluste
 	err := r.withSpan(ctx, find, cmd.Key, func(b *cluster.Bucket, s *cluster.SpanRef) error {
 		// A refused try has its own request id: its refusal is final, the next try is another request.
 		cmd.RequestID, cmd.Bucket, cmd.Generation = newRequestID(), b.ID, s.Generation
+		if cmd.Op == metadata.OpExpire {
+			cmd.RequestID = cmd.RequestID.AsExpiry()
+		}
 		var err error
 		res, err = r.command(ctx, s.Group, cmd)
 		return err

@@ -35,14 +35,13 @@ type attempt struct {
 	// editsFrom, unless 0, is the position from which changes of tags and locks may be owed although
 	// the task does not have them.
 	editsFrom uint64
-	// awaitsWalk says that a walk has yet to make up for changes before those of the task.
-	awaitsWalk bool
 	// released is the retry row that stands for changes which the cursor has passed during this
 	// attempt, or nil.
 	released *metadata.Retry
 
 	// Run sets these.
 	began  time.Time
+	seen   string // the destination's identity, if it has answered
 	long   atomic.Bool
 	result copier.Result
 	err    error
@@ -50,22 +49,19 @@ type attempt struct {
 
 // Start implements delivery.Consumer.
 func (c *consumer) Start(t *delivery.Task) delivery.Attempt {
+	if t.Key == sweepLane {
+		return t.Jobs[0].(*sweepJob)
+	}
 	filter, _ := c.state.Rule.Match(t.Key)
 	a := &attempt{c: c, task: t, request: copier.Request{Key: t.Key, Markers: filter.DeleteMarkers}, position: math.MaxUint64}
 	r := &a.request
-	r.OnlyNew = t.Behind
+	r.OnlyNew, r.Partial = t.Behind, t.Partial
 	r.Unlocks = map[string]copier.Locks{}
+	a.addRemovals()
 	for i := range t.Changes {
 		change := &t.Changes[i]
-		switch change.Kind {
-		case metadata.ChangeLegalHold:
-			r.Unlocks[change.Version.String()] |= copier.LegalHold
-		case metadata.ChangeRetention:
-			r.Unlocks[change.Version.String()] |= copier.Retention
-		default:
-		}
 		switch a.position = min(a.position, change.Position); {
-		case change.Kind.AddsVersion():
+		case change.Kind.AddsVersion(), change.Kind == metadata.ChangeDelete:
 		case change.Origin.Replica, change.Position < c.state.RestoredBefore: // the other store may be newer
 			r.Relayed = append(r.Relayed, change.Version.String())
 		default:
@@ -85,14 +81,23 @@ func (c *consumer) Start(t *delivery.Task) delivery.Attempt {
 			}
 		}
 	}
+	if a.retried == nil {
+		if a.retried = c.listedConflict(t.Key); a.retried != nil {
+			a.position = min(a.position, a.retried.position)
+		}
+	}
 	r.Changed, r.Relayed = distinct(r.Changed), distinct(r.Relayed)
 	if r.Full = a.walked != nil || a.retried != nil; r.Full {
 		a.editsFrom = max(a.position, c.state.RestoredBefore)
-		r.Resync = a.editsFrom == 0
+		r.Resync = a.position == 0
+		r.Listed = r.Removed == nil && (r.Resync || a.retried == nil)
 	}
-	a.awaitsWalk = (c.state.Walk.Active() && t.Key > c.state.Walk.After) || c.state.NextWalk.Active()
+	r.Recovered = time.UnixMilli(c.state.Recovery)
+	if a.position < c.state.ResolvedBefore {
+		r.SenderWins = time.UnixMilli(c.state.ResolvedAt)
+	}
 	r.Restored = a.position < c.state.RestoredBefore
-	r.Fresh = !t.Tried && !r.Restored && len(t.Jobs) == 0 && t.Changes[0].Kind.AddsVersion()
+	r.Fresh = !t.Tried && !r.Restored && !r.Full && len(t.Jobs) == 0 && t.Changes[0].Kind.AddsVersion()
 	a.unseen = c.walk.see(t.Key) && !t.Tried && a.walked != nil && len(t.Jobs) == 1
 	c.running[t.Key] = a
 	return a
@@ -124,6 +129,9 @@ func (a *attempt) Run(ctx context.Context) {
 	}
 	defer stream.Release()
 	a.began = time.Now()
+	if a.seen, a.err = c.copier.Identity(ctx); a.err != nil {
+		return
+	}
 	if a.unseen {
 		a.request.Fresh = a.walked.absent(ctx, c.copier)
 	}
@@ -147,9 +155,7 @@ func (a *attempt) release(q *delivery.Queue) {
 	if !a.hasRow() && !c.hasRoomForRow() {
 		return
 	}
-	changes := q.Release(key, func(change metadata.Change) bool { // a row cannot say what was removed
-		return change.Kind == metadata.ChangeDelete || change.Kind == metadata.ChangeLegalHold || change.Kind == metadata.ChangeRetention
-	})
+	changes := q.Release(key, removes)
 	if len(changes) == 0 || a.released != nil {
 		return
 	}
@@ -169,7 +175,9 @@ func (a *attempt) Finish() delivery.Outcome {
 	if errors.Is(a.err, copier.ErrOverwrites) {
 		return delivery.Outcome{Overwrites: true}
 	}
+	c.noteIdentity(a.seen, a.err)
 	o := a.record()
+	o.Reached = a.seen != ""
 	o.Delivered, o.Bytes = uint64(a.result.Versions+a.result.Markers), uint64(a.result.Bytes)
 	if a.retried != nil && a.err != nil && o.Done {
 		c.retries.cost += time.Since(a.began)
@@ -200,6 +208,7 @@ func (a *attempt) record() delivery.Outcome {
 		if a.retried != nil {
 			c.progress.resolve(t.Key, a.released)
 			c.queue.Settle(t.Key)
+			delete(c.kept, t.Key)
 		}
 		if a.released != nil {
 			c.queue.Owe(t.Key, a.released.Position, time.Time{})
@@ -222,6 +231,7 @@ func (a *attempt) record() delivery.Outcome {
 		row.Attempts += a.retried.attempts
 	}
 	a.oweFailure(&row)
+	a.keepRemovals()
 	c.progress.put(row, a.hasRow())
 	return delivery.Outcome{Done: true, Err: err}
 }

@@ -30,12 +30,15 @@ type consumer struct {
 	rechecks []recheckJob // by due time
 	suspects int          // how many more keys get a recheck because of an earlier leader
 	progress progress
+	kept     map[string]removals
+	seen     string // the destination's identity, if an attempt has reported it since the last checkpoint
 	// staleUploads says that an earlier leader may have left multipart uploads at the destination.
 	staleUploads atomic.Bool
 }
 
 func newConsumer(s *Service, sub delivery.Subscription, state *metadata.ReplicationState, dest *destination, keys keyCopier) *consumer {
 	c := &consumer{service: s, sub: sub, dest: dest, copier: keys, state: state, running: map[string]*attempt{},
+		kept:     map[string]removals{},
 		retries:  retryPass{queued: map[string]int{}},
 		progress: progress{revision: state.Revision, cursor: sub.Subscriber.Cursor, rows: map[string]rowUpdate{}}}
 	if sub.Interrupted {
@@ -45,11 +48,16 @@ func newConsumer(s *Service, sub delivery.Subscription, state *metadata.Replicat
 	return c
 }
 
-// Wants implements delivery.Consumer. Permanent deletions never propagate.
+// Wants implements delivery.Consumer.
 func (c *consumer) Wants(change *metadata.Change) bool {
-	filter, selected := c.state.Rule.Match(change.Key)
-	return selected && (filter.DeleteMarkers || !change.DeleteMarker) &&
-		change.Kind != metadata.ChangeDelete && change.Kind != metadata.ChangeExpired
+	switch filter, selected := c.state.Rule.Match(change.Key); {
+	case !selected || change.Kind == metadata.ChangeExpired:
+		return false
+	case change.Kind == metadata.ChangeDelete:
+		return c.mayRollBack(change)
+	default:
+		return filter.DeleteMarkers || !change.DeleteMarker
+	}
 }
 
 // Plan implements delivery.Consumer.

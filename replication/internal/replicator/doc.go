@@ -10,7 +10,9 @@
 //	attempt.go      the copy of one key, and what follows from its result
 //	request.go      what the version rows add to the request for that copy
 //	order.go        what later deletes and overwrites wait for
-//	walk.go         the pass over existing keys
+//	removals.go     the deletions by ID and the changed locks that only the log knows
+//	walk.go         the pass over existing keys; sweep.go adds those that only the destination has
+//	identity.go     how a replaced destination is noticed
 //	retries.go      the passes over retry rows, and rechecks for late writes
 //	progress.go     what the next commit records
 package replicator

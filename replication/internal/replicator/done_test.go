@@ -31,11 +31,12 @@ func TestAKeyIsNotCopiedIfItsVersionRowsCannotBeRead(t *testing.T) {
 			return nil
 		})
 		r.setRule("")
-		edit := metadata.Change{Kind: metadata.ChangeLegalHold, Version: r.Put("key")}
+		edit := metadata.Change{Kind: metadata.ChangePut, Version: r.Put("key")}
+		r.Put("key")
 		r.arrivesIn(5 * time.Second)
 		r.take()
 		for key, readable := range map[string]bool{"key": true, "": false} { // a query for no key is refused
-			a := &attempt{c: c, awaitsWalk: true, task: &delivery.Task{Key: key, Changes: []metadata.Change{edit}},
+			a := &attempt{c: c, task: &delivery.Task{Key: key, Changes: []metadata.Change{edit}},
 				request: copier.Request{Key: key, Unlocks: map[string]copier.Locks{}}}
 			a.Run(r.Context())
 			dt.Expect(r.T, "copied", len(r.take()) == 1, readable)

@@ -16,6 +16,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/base/retry"
 	"objstore/internal/copier"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/replication/internal/delivery"
@@ -43,6 +44,8 @@ type rig struct {
 	mu       sync.Mutex
 	copies   map[copyID]string // their tags
 	requests []copier.Request
+	identity string
+	strays   []string // sorted keys that the destination lists
 }
 
 type copyID struct {
@@ -52,7 +55,8 @@ type copyID struct {
 
 func test(t *testing.T, f func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &rig{Group: dt.New(t), copies: map[copyID]string{}}
+		r := &rig{Group: dt.New(t), copies: map[copyID]string{}, identity: "first"}
+		r.Source.Edit(func(v *cluster.View) { v.Format = format.Newest })
 		r.fail("", nil)
 		s := New(Deps{Source: r.Source, S3: http.NotFoundHandler, Targets: r.endpoint})
 		s.newCopier = func(cfg copier.Config) (keyCopier, error) { return &modelCopier{rig: r, cfg: cfg}, nil }
@@ -95,9 +99,11 @@ func sendFor(ctx context.Context, seconds int, send func(int) error) (err error)
 	return err
 }
 
-func (r *rig) setRule(prefix string) {
+func (r *rig) setRule(prefix string) { r.setFilters(metadata.ReplicationFilter{Prefix: prefix}) }
+
+func (r *rig) setFilters(filters ...metadata.ReplicationFilter) {
 	r.Do(&metadata.Command{Op: metadata.OpSetReplication, Replication: &metadata.ReplicationCommand{Rule: &metadata.ReplicationRule{
-		Target: "dr", Incarnation: r.target().Incarnation, Bucket: "copy", Author: "ann", Filters: []metadata.ReplicationFilter{{Prefix: prefix}}}}})
+		Target: "dr", Incarnation: r.target().Incarnation, Bucket: "copy", Author: "ann", Filters: filters}}})
 }
 
 func (r *rig) control(action metadata.ReplicationAction) {
@@ -231,3 +237,17 @@ func (c *modelCopier) AbortStaleUploads(context.Context) error {
 }
 
 func (c *modelCopier) Close() {}
+
+func (c *modelCopier) Identity(context.Context) (string, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.identity, nil
+}
+
+// Served lists two keys at a time.
+func (c *modelCopier) Served(_ context.Context, prefix, after string) ([]string, bool, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	keys := slices.DeleteFunc(slices.Clone(c.strays), func(key string) bool { return key <= after || !strings.HasPrefix(key, prefix) })
+	return keys[:min(2, len(keys))], len(keys) > 2, nil
+}

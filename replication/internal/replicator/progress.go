@@ -1,6 +1,7 @@
 package replicator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -103,12 +104,23 @@ func (c *consumer) Checkpoint(q *delivery.Queue) func(context.Context) error {
 	last := &commands[len(commands)-1]
 	last.Cursor = q.Cursor()
 	c.walk.checkpoint(last)
-	if last.Cursor == p.cursor && last.WalkID == 0 && len(p.rows)+len(p.skipped) == 0 {
+	identify := c.service.identifyCommand(c.state, c.seen)
+	replaced := identify != nil && c.state.Replaced(identify.Replication.Destination)
+	c.seen = ""
+	if identify == nil && last.Cursor == p.cursor && last.WalkID == 0 && len(p.rows)+len(p.skipped) == 0 {
 		return nil
 	}
 	revision, point := p.revision, &checkpoint{rows: p.rows, added: p.added}
 	*p = progress{revision: revision, cursor: last.Cursor, rows: map[string]rowUpdate{}, inFlight: point}
 	return func(ctx context.Context) error {
+		if identify != nil { // first, so that no wait ends on a cursor that proves nothing
+			identify.Replication.Progress.Revision = revision
+			res, err := c.sub.Commit(ctx, identify)
+			if err != nil || replaced {
+				return cmp.Or(err, delivery.ErrRestart)
+			}
+			revision = res.Seq
+		}
 		for _, command := range commands {
 			command.Revision = revision
 			res, err := c.sub.Commit(ctx, &metadata.Command{Op: metadata.OpReplicationProgress,

@@ -1,6 +1,7 @@
 package replicator
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -17,11 +18,35 @@ const maxHistory = 16
 // completeRequest adds what only the key's version rows can tell.
 func (a *attempt) completeRequest() error {
 	unread := a.findHorizon()
-	a.request.History = a.c.history(a.task.Key)
-	if err := errors.Join(unread, a.findEdits(), a.findUnlocksInGap(), a.findCustomerKeys()); err != nil {
+	r := &a.request
+	r.History, r.IsReplica = a.c.history(r.Key), a.isReplica
+	if r.Fresh && !r.Full && r.History != nil { // the new version may be gone
+		r.Fresh = r.History[0].ID == a.task.Changes[0].Version.String()
+	}
+	if unread == nil && r.Listed && r.History == nil {
+		r.Expires, unread = a.c.expires(r.Key)
+	}
+	return sourceUnavailable(errors.Join(unread, a.findEdits(), a.findCustomerKeys()))
+}
+
+func sourceUnavailable(err error) error {
+	if err != nil {
 		return fmt.Errorf("%w: %w: %w", copier.ErrUnavailable, copier.ErrSource, err)
 	}
 	return nil
+}
+
+// isReplica is copier.Request.IsReplica.
+func (a *attempt) isReplica(text string) (bool, error) {
+	id, err := metadata.ParseVersionID(text)
+	if err != nil {
+		return false, err
+	}
+	if changes := a.task.Changes; len(changes) > 0 && changes[0].Version == id && changes[0].Kind.AddsVersion() {
+		return changes[0].Origin.Replica, nil
+	}
+	v, err := a.version(id)
+	return err == nil && v.IsReplica(), sourceUnavailable(err)
 }
 
 // findEdits names the versions whose tags or locks a user has changed since editsFrom. A walk or a
@@ -39,44 +64,17 @@ func (a *attempt) findEdits() error {
 			if e.Key != key {
 				return nil
 			}
-			v, owed, err := a.version(e.VersionID())
+			v, err := a.version(e.VersionID())
 			if err != nil {
 				return err
 			}
 			edited := v.EditPosition() >= a.editsFrom
-			if edited || owed { // a relayed change has no EditPosition
-				r.Unlocks[e.VersionID().String()] |= possibleUnlocks(v)
-			}
 			if edited && !slices.Contains(r.Changed, e.VersionID().String()) {
 				r.Changed = append(r.Changed, e.VersionID().String())
 			}
 			q.After, q.Target.Seq = key, e.Seq
 		}
 		more = page.Truncated
-	}
-	return nil
-}
-
-// possibleUnlocks returns the locks that changes of an unknown kind may have released. A released
-// hold is recorded as off, but a removed retention leaves no trace.
-func possibleUnlocks(v *metadata.Version) copier.Locks {
-	if v.Lock.Hold == metadata.HoldOff {
-		return copier.Retention | copier.LegalHold
-	}
-	return copier.Retention
-}
-
-// findUnlocksInGap lets an edit that overtakes a walk carry the version's earlier releases. The
-// version counts as replicated once its last change has arrived.
-func (a *attempt) findUnlocksInGap() error {
-	for i := 0; i < len(a.task.Changes) && a.awaitsWalk; i++ {
-		if change := &a.task.Changes[i]; !change.Kind.AddsVersion() {
-			v, _, err := a.version(change.Version)
-			if err != nil {
-				return err
-			}
-			a.request.Unlocks[change.Version.String()] |= possibleUnlocks(v)
-		}
 	}
 	return nil
 }
@@ -88,7 +86,7 @@ func (a *attempt) findCustomerKeys() error {
 	r := &a.request
 	for i := 0; i < len(a.task.Changes) && !r.Full && len(r.History) != 1; i++ {
 		if change := &a.task.Changes[i]; change.Kind.AddsVersion() {
-			v, _, err := a.version(change.Version)
+			v, err := a.version(change.Version)
 			if err != nil {
 				return err
 			}
@@ -101,17 +99,26 @@ func (a *attempt) findCustomerKeys() error {
 }
 
 // version reads a version of the key without its parts. One that has been deleted is zero.
-// owed says that its last change is not known to have arrived.
-func (a *attempt) version(id metadata.VersionID) (_ *metadata.Version, owed bool, _ error) {
-	answer, err := a.c.sub.Ask(&metadata.Query{Op: metadata.QueryGetVersion, Key: a.task.Key, Target: id,
+func (a *attempt) version(id metadata.VersionID) (*metadata.Version, error) {
+	v, err := a.c.lookup(a.task.Key, id)
+	return cmp.Or(v, new(metadata.Version)), err
+}
+
+// latest returns a key's newest version or marker, or nil.
+func (c *consumer) latest(key string) (*metadata.Version, error) {
+	return c.lookup(key, metadata.VersionID{})
+}
+
+func (c *consumer) lookup(key string, id metadata.VersionID) (*metadata.Version, error) {
+	a, err := c.sub.Ask(&metadata.Query{Op: metadata.QueryGetVersion, Key: key, Target: id,
 		Select: metadata.PartSelection{By: metadata.SelectNone}})
 	switch {
-	case oerr.Is(err, oerr.NoSuchVersion):
-		return new(metadata.Version), false, nil
+	case oerr.Is(err, oerr.NoSuchVersion), oerr.Is(err, oerr.NoSuchKey):
+		return nil, nil
 	case err != nil:
-		return nil, false, err
+		return nil, err
 	}
-	return answer.Version, answer.Replication != nil && answer.Replication.Status != metadata.ReplicationCompleted, nil
+	return a.Version, nil
 }
 
 // history returns all versions of a key, oldest first, or nil to leave the listing to the copier.

@@ -2,7 +2,6 @@ package replicator
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -94,7 +93,7 @@ func TestAnSSECVersionBelowANewerOneIsComparedInFull(t *testing.T) {
 	})
 }
 
-func TestOnlyLocksThatMayHaveBeenReleasedAreWeakened(t *testing.T) {
+func TestOnlyALoggedChangeWeakensALock(t *testing.T) {
 	for _, path := range []string{"log", "gap", "retry row"} {
 		t.Run(path, func(t *testing.T) {
 			test(t, func(r *rig) {
@@ -111,48 +110,25 @@ func TestOnlyLocksThatMayHaveBeenReleasedAreWeakened(t *testing.T) {
 				r.Do(&metadata.Command{Op: metadata.OpSetLegalHold, Key: "key", Target: released, Lock: metadata.Lock{Hold: metadata.HoldOff}})
 				r.Do(&metadata.Command{Op: metadata.OpSetRetention, Key: "key", Target: relayed, Origin: metadata.Origin{Replica: true},
 					Lock: metadata.Lock{Retention: metadata.Retention{Mode: metadata.Governance, Until: time.Now().Add(time.Hour).UnixMilli()}}})
-				want := map[string]copier.Locks{tagged.String(): copier.Retention, relayed.String(): copier.Retention,
-					released.String(): copier.LegalHold | copier.Retention}
+				want := map[string]copier.Locks{released.String(): copier.LegalHold, relayed.String(): copier.Retention}
+				r.take()
 				switch path {
-				case "log":
-					want = map[string]copier.Locks{released.String(): copier.LegalHold, relayed.String(): copier.Retention}
 				case "gap":
 					r.dropLog()
-				default:
+					want = nil
+				case "retry row":
 					r.fail("", errRefused)
-					r.Lead(2)
-					r.Pass(time.Minute)
-					r.Lead(0)
-					r.fail("", nil)
 				}
-				r.take()
-				r.Lead(3)
-				r.arrivesIn(3 * time.Second)
-				q := r.takeOne()
-				dt.Expect(r.T, "unlocks", fmt.Sprint(q.Resync, q.Unlocks), fmt.Sprint(false, want))
+				r.Lead(2)
+				r.Pass(time.Minute)
+				r.fail("", nil)
+				r.arrivesIn(time.Minute)
+				requests := r.take()
+				dt.Expect(r.T, "unlocks", fmt.Sprint(requests[len(requests)-1].Unlocks), fmt.Sprint(want))
 				r.control(metadata.ResyncReplication)
 				r.arrivesIn(3 * time.Second)
-				dt.Expect(r.T, "resync", r.takeOne().Resync, true)
+				dt.Expect(r.T, "unlocks of a resync", len(r.takeOne().Unlocks), 0)
 			})
 		})
 	}
-}
-
-func TestAnEditThatOvertakesAWalkCarriesEarlierReleases(t *testing.T) {
-	test(t, func(r *rig) {
-		r.setRule("")
-		v := r.Put("z")
-		r.arrivesIn(2 * time.Second)
-		r.Lead(0)
-		r.fill("a", 600) // more than a page of the walk
-		r.tag("z", v, metadata.Origin{})
-		r.dropLog()
-		r.tag("z", v, metadata.Origin{Replica: true})
-		r.take()
-		r.Lead(2)
-		r.arrivesIn(time.Minute)
-		requests := r.take()
-		q := requests[slices.IndexFunc(requests, func(q copier.Request) bool { return q.Key == "z" })]
-		dt.Expect(r.T, "unlocks", q.Unlocks[v.String()], copier.Retention)
-	})
 }

@@ -1,6 +1,7 @@
 package replicator
 
 import (
+	"cmp"
 	"time"
 
 	"objstore/internal/base/retry"
@@ -82,6 +83,27 @@ func (c *consumer) planRetries(q *delivery.Queue, now time.Time) (time.Time, err
 	p.passes++
 	p.due = now.Add(retry.Backoff(p.passes, minPassPause, maxPassPause))
 	return p.due, nil
+}
+
+// listedConflict returns a job for the key's conflict, or nil. Any change may have settled it, and a
+// wait would still report it until the next pass.
+func (c *consumer) listedConflict(key string) *retryJob {
+	update := c.progress.rows[key]
+	if c.progress.inFlight != nil {
+		update = cmp.Or(update, c.progress.inFlight.rows[key])
+	}
+	row := update.row
+	if last := len(key) - 1; update == (rowUpdate{}) && c.state.Retries > 0 {
+		before := string(append([]byte(key[:last]), key[last]-1)) + aboveKeys
+		a, err := ask(&c.sub, &metadata.Query{Op: metadata.QueryRetries, After: before, Max: 1})
+		if err == nil && len(a.Replication.Retries) > 0 { // otherwise it is left to that pass
+			row = &a.Replication.Retries[0]
+		}
+	}
+	if row == nil || row.Key != key || row.Reason != metadata.RetryConflict {
+		return nil
+	}
+	return &retryJob{row.Position, row.Attempts}
 }
 
 // recheckJob compares a key once more. A request whose response was lost, or that an earlier leader

@@ -1,12 +1,14 @@
 package replicator
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"sync"
 
 	"objstore/cluster"
 	"objstore/internal/copier"
+	"objstore/internal/format"
 	"objstore/metadata"
 	"objstore/replication/internal/delivery"
 	"objstore/replication/internal/target"
@@ -25,6 +27,8 @@ type Deps struct {
 type keyCopier interface {
 	Sync(context.Context, copier.Request) (copier.Result, error)
 	Absent(ctx context.Context, sortedKeys []string) ([]bool, error)
+	Identity(context.Context) (string, error)
+	Served(ctx context.Context, prefix, after string) (keys []string, more bool, err error)
 	AbortStaleUploads(context.Context) error
 	Close()
 }
@@ -58,6 +62,9 @@ func (s *Service) Open(ctx context.Context, sub delivery.Subscription) (delivery
 		return nil, delivery.ErrRestart
 	case state.Rule.Incarnation != sub.Target.Incarnation:
 		return nil, s.retarget(ctx, &sub, state)
+	case state.Destination == "" && view.Format >= format.Rollbacks: // apply records rollbacks from then on
+		_, err := sub.Commit(ctx, s.identifyCommand(state, ""))
+		return nil, cmp.Or(err, delivery.ErrRestart)
 	case state.Stopped(view.RecoveryTime()):
 		return nil, delivery.ErrIdle
 	case sub.Subscriber.OldestTime == 0 && !state.Walk.Active() && state.Retries == 0:

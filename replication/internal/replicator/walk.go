@@ -2,6 +2,7 @@ package replicator
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"time"
 
@@ -28,6 +29,7 @@ type walk struct {
 	fed      string // all keys up to this one are done or in pending
 	pageSize int
 	due      time.Time // of the next query
+	listing  bool      // a sweepJob has yet to return the next page
 
 	pending map[string]string   // the value of fed before each unfinished key
 	unseen  map[string]struct{} // see attempt.unseen
@@ -40,6 +42,7 @@ type walkPage struct {
 	keys   []string
 	last   string // the last key that was read, if more follow
 	more   bool
+	base   string // precedes a key in a position; see sweep.go
 	listed sync.Once
 	absent []bool
 }
@@ -70,15 +73,22 @@ func (c *consumer) planWalk(q *delivery.Queue, now time.Time) (time.Time, error)
 		c.walk = &walk{Walk: stored, page: &walkPage{last: stored.After, more: true}, fed: stored.After,
 			pageSize: firstWalkPage, pending: map[string]string{}, unseen: map[string]struct{}{}}
 	}
-	for w := c.walk; len(w.pending) < q.Parallel()*3/4 && !w.exhausted(); {
+	for w := c.walk; len(w.pending) < q.Parallel()*3/4 && !w.exhausted() && !w.listing; {
 		if w.next < len(w.page.keys) {
 			key := w.page.keys[w.next]
-			q.Add(key, &walkJob{w.page, w.next})
-			w.pending[key], w.fed = w.fed, key
+			if _, busy := w.pending[key]; !busy { // or it was emptied after the walk had listed it
+				q.Add(key, &walkJob{w.page, w.next})
+				w.pending[key], w.fed = w.fed, w.page.base+key
+			}
 			w.next++
 			continue
 		}
 		w.fed = w.page.last
+		if after, sweeping := strings.CutPrefix(w.fed, aboveKeys); sweeping {
+			w.listing = true
+			q.Add(sweepLane, &sweepJob{c: c, rule: c.state.Rule, after: after})
+			break
+		}
 		if now.Before(w.due) {
 			return w.due, nil
 		}
@@ -99,6 +109,9 @@ func (c *consumer) readWalkPage(now time.Time) error {
 		return delivery.ErrRestart
 	}
 	w.page, w.next = &walkPage{keys: a.Replication.Keys, last: a.Next, more: a.Truncated}, 0
+	if !a.Truncated && c.sweeps() {
+		w.page.last, w.page.more = aboveKeys, true
+	}
 	w.pageSize = min(2*w.pageSize, maxWalkPage)
 	w.due = time.Now().Add(max(walkRest*time.Since(now), time.Millisecond))
 	for _, key := range w.page.keys {
@@ -137,7 +150,7 @@ func (w *walk) checkpoint(p *metadata.ReplicationProgress) {
 	w.ended = w.exhausted() && len(w.pending) == 0
 	if w.ended || after != w.After || w.done > 0 {
 		p.WalkID = w.ID
-		p.WalkAfter = after
+		p.WalkAfter = after[:min(len(after), metadata.MaxKeyLen)]
 		p.WalkKeys = w.done
 		p.WalkDone = w.ended
 		w.After, w.done = after, 0

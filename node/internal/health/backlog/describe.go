@@ -3,6 +3,7 @@ package backlog
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -101,7 +102,7 @@ func addReplication(b *admin.Backlog, v *cluster.View, state *metadata.Replicati
 	if retargeted(v, state) {
 		b.Walk = &admin.ReplicationWalk{}
 	} else if state.Walk.Active() {
-		b.Walk = &admin.ReplicationWalk{Keys: state.Walk.Keys, LastKey: state.Walk.After}
+		b.Walk = &admin.ReplicationWalk{Keys: state.Walk.Keys, LastKey: strings.ToValidUTF8(state.Walk.After, "")}
 	}
 	switch {
 	case state.Recovery != v.RecoveryTime():

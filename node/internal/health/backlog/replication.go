@@ -9,6 +9,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )
@@ -120,19 +121,39 @@ func (s *Service) ReplicationProgress(ctx context.Context, bucket, since string)
 	void := retargeted(v, state) || b.PausedBy == admin.PausedByRecovery || len(state.Rule.Filters) == 0
 	p.Attempted = !void && state.Attempted(m.position)
 	p.Arrived = !void && state.Arrived(m.position) && state.Skipped == 0
+	if p.Attempted && p.Retrying == 0 && s.destinationReplaced(ctx, log, state) {
+		p.Attempted, p.Arrived = false, false
+	}
 	return p, nil
+}
+
+// destinationReplaced starts a walk if the destination is another bucket than the one that got the
+// copies. An idle bucket's leader would not notice.
+func (s *Service) destinationReplaced(ctx context.Context, log *bucketLog, state *metadata.ReplicationState) bool {
+	cmd := log.Command(metadata.OpControlReplication, metadata.LogCommand{})
+	if cmd.Replication = s.deps.Verify(ctx, state); cmd.Replication == nil {
+		return false
+	}
+	_, _ = s.deps.Router.GroupCommand(ctx, log.group, cmd) // the caller's next poll tries again
+	return state.Replaced(cmd.Replication.Destination)
 }
 
 // ChangeReplication implements admin.BacklogManager.
 func (s *Service) ChangeReplication(ctx context.Context, bucket string, change admin.ReplicationOp) (b admin.Backlog, err error) {
 	action, ok := map[admin.ReplicationOp]metadata.ReplicationAction{admin.ReplicationPause: metadata.PauseReplication,
-		admin.ReplicationResume: metadata.ResumeReplication, admin.ReplicationResync: metadata.ResyncReplication}[change]
+		admin.ReplicationResume: metadata.ResumeReplication, admin.ReplicationResync: metadata.ResyncReplication,
+		admin.ReplicationSenderWins: metadata.ResolveConflicts}[change]
 	if !ok {
-		return b, oerr.Errorf(op, oerr.InvalidArgument, "op: invalid value %.40q; use pause, resume or resync", change)
+		return b, oerr.Errorf(op, oerr.InvalidArgument, "op: invalid value %.40q; use pause, resume, resync or sender-wins", change)
 	}
 	v, log, err := s.find(ctx, bucket)
 	if err != nil {
 		return b, err
+	}
+	if action == metadata.ResolveConflicts {
+		if err := v.Require(format.Rollbacks, "resolving conflicts"); err != nil {
+			return b, err
+		}
 	}
 	cmd := log.Command(metadata.OpControlReplication, metadata.LogCommand{})
 	cmd.Replication = &metadata.ReplicationCommand{Action: action, Recovery: v.RecoveryTime()}

@@ -44,8 +44,9 @@ func withRig(t *testing.T, test func(*rig)) {
 			v: &cluster.View{Format: format.ChangeLog, Groups: map[ident.Group]*cluster.Group{0: group, 1: group, 2: group},
 				Buckets: map[string]*cluster.Bucket{}, ByID: map[ident.ID]*cluster.Bucket{},
 				Targets: map[string]*cluster.Target{"dr": {Incarnation: ident.New()}, "hook": {}, "bus": {}}}}
-		r.Service = New(Deps{r, r, r, func() []ident.Group { return nil }, func() []replication.Fact { return nil }})
-		r.leader = New(Deps{r, r, r, func() []ident.Group { return r.leads }, func() []replication.Fact { return r.facts }})
+		same := func(context.Context, *metadata.ReplicationState) *metadata.ReplicationCommand { return nil }
+		r.Service = New(Deps{r, r, r, func() []ident.Group { return nil }, func() []replication.Fact { return nil }, same})
+		r.leader = New(Deps{r, r, r, func() []ident.Group { return r.leads }, func() []replication.Fact { return r.facts }, same})
 		test(r)
 	})
 }

@@ -47,6 +47,8 @@ type Deps struct {
 	Caller wire.Caller               // must reach this node too
 	Leads  func() []ident.Group      // the groups that this node leads
 	Facts  func() []replication.Fact // of those groups
+	// Verify is replication.Service.VerifyDestination.
+	Verify func(context.Context, *metadata.ReplicationState) *metadata.ReplicationCommand
 }
 
 // Service implements admin.BacklogManager.

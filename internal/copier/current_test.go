@@ -1,0 +1,171 @@
+package copier
+
+import (
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"objstore/internal/edge/bucketid"
+	"objstore/internal/test/testcluster"
+	"objstore/metadata"
+)
+
+// cover does what keySync does for plan.covers.
+func (m *model) cover(from int, e *entry) {
+	if e.Marker {
+		e.Headers, e.Modified = "-", time.UnixMilli(m.clock)
+		m.add(1-from, e.Inspected, true)
+		return
+	}
+	v := m.stores[from][m.find(from, e.ID)]
+	v.Stamp = NewStamp(v.Version, Attributes{})
+	v.Stamp.Source = modelSource(from) + recopySuffix
+	m.add(1-from, v, false)
+}
+
+func newSites() *model {
+	m := &model{keepTimes: true}
+	for side := range 2 {
+		m.evidence[side] = evidence{Request: Request{Markers: true}, keepTimes: true, mutual: true,
+			peer: bucketid.Identity{ID: modelSource(1 - side)[1:]}}
+	}
+	return m
+}
+
+// act extends play. < deletes the newest entry by its ID, and * expires it. > delivers the log, which ?
+// replaces by a walk, and = by a walk in which the sender wins. # is a recovery.
+func (m *model) act(steps string) (last plan) {
+	for step := range strings.FieldsSeq(steps) {
+		side := int(step[0] - '0')
+		known := &m.evidence[side]
+		for _, c := range step[1:] {
+			m.clock += 10
+			now, n := time.UnixMilli(m.clock), len(m.stores[side])
+			switch {
+			case n == 0 && strings.ContainsRune("<~^", c), c == '*' && m.serves(side) == "-":
+			case c == '<':
+				removed := m.stores[side][n-1].Version
+				removed.Modified = now
+				known.Removed = append(known.Removed, removed)
+				m.purge(side, n-1)
+			case c == '*':
+				m.write(side, "-")
+				id := metadata.VersionID{Seq: uint64(m.clock)}
+				id.ID = id.ID.WithTime(1).AsExpiry()
+				m.stores[side][n].ID = id.String()
+			case c == '#':
+				known.Recovered, m.evidence[1-side].peer.RecoveredMS = now, m.clock
+			case strings.ContainsRune(">?=", c):
+				if known.Full = c != '>'; known.Full {
+					known.Removed = nil
+				}
+				if c == '=' {
+					known.SenderWins = now
+				}
+				last = m.sync(side, known.Full)
+				known.Removed, known.SenderWins = nil, time.Time{}
+			default:
+				m.play(step[:1]+string(c), false)
+			}
+		}
+	}
+	return last
+}
+
+func (m *model) serves(side int) string {
+	text := "-" + m.spell(side)
+	return text[len(text)-1:]
+}
+
+func (m *model) expired(side int) bool {
+	n := len(m.stores[side])
+	return n > 0 && m.stores[side][n-1].expiryMarker()
+}
+
+func TestTheDestinationFollowsWhatTheSourceServes(t *testing.T) {
+	for name, c := range map[string]struct {
+		steps, want string
+		conflict    bool
+	}{
+		"an undelete":                         {"0a-><> 1?", "a a-a", false},
+		"an undelete that a walk finds":       {"0a-><? 1?", "a a-a", false},
+		"an undelete after the copy expired":  {"0a-> 1~ 0<> 1?", "a -a", false},
+		"a second deletion":                   {"0a-><>-> 1?", "a- a-a-", false},
+		"a rollback":                          {"0ab><> 1?", "a aba", false},
+		"a rollback after the copy expired":   {"0ab> 1~ 0<> 1?", "a ba", false},
+		"a rollback of the other's write":     {"0a> 1x> 0<> 1?", "a axa", false},
+		"the same without the log":            {"0a> 1x> 0<?", "a ax", true},
+		"the only version is deleted":         {"0a><> 1?", " a-", false},
+		"a rollback meets a write":            {"0ab> 1x 0<>", "a abx", true},
+		"a rollback meets a later deletion":   {"0ab>< 1- 0>", "a ab-", true},
+		"a write meets a later deletion":      {"0a>b 1- 0>", "ab a-", true},
+		"a write follows a deletion":          {"0a> 1- 0b>", "ab a-b", false},
+		"an undelete has not arrived":         {"0a->< 1?", "a a-", true},
+		"a rollback has not arrived":          {"0ab>< 1?", "a ab", true},
+		"a rollback during the failover":      {"0ab> 1<?", "ab a", true},
+		"and the sender wins":                 {"0ab> 1<= 0?", "aba a", false},
+		"both wrote, and the sender wins":     {"0a>b 1x= 0?", "abx ax", false},
+		"the displaced version is chosen":     {"0a>b 1x= 0<>", "ab axb", false},
+		"an old backup does not win":          {"0ab><#?", "a ab", true},
+		"an old backup gets its writes back":  {"0ab><# 1?", "ab ab", false},
+		"expiry follows its original":         {"0a>*>", "a- a-", false},
+		"expiry spares the original":          {"0a> 1*>?= 0?=", "a a-", false},
+		"also after the copy is gone":         {"0a> 1*~>?=", "a -", false},
+		"expiry spares a write":               {"0a> 1x 0*>=", "a- ax", false},
+		"expiry stands for no user's marker":  {"0a> 1* 0->", "a- a--", false},
+		"a write after expiry comes back":     {"0a> 1*x?", "ax a-x", false},
+		"expiry does not reach a new cluster": {"0a> 1* 0<# 1?", "a a-", false},
+	} {
+		m := newSites()
+		p := m.act(c.steps)
+		if got := m.spell(0) + " " + m.spell(1); got != c.want || (p.conflict != nil) != c.conflict || p.skipped != nil {
+			t.Errorf("%s: got %q, want %q: %+v", name, got, c.want, p)
+		}
+	}
+}
+
+// Users change either store, and the other may have changes that never left.
+//
+//test:race-soak
+func TestAKeyIsDoneOnlyWhenBothStoresServeTheSame(t *testing.T) {
+	for seed := range uint64(testcluster.SoakSize(2000, 50_000)) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		m, played := newSites(), ""
+		act := func(side int, steps string) plan {
+			step := " " + "01"[side:side+1] + steps
+			played += step
+			return m.act(step)
+		}
+		change := func(side int) {
+			for range 1 + random.IntN(2) {
+				act(side, string("abc--<<<*~^"[random.IntN(11)]))
+			}
+		}
+		for range 1 + seed%8 {
+			side, sync := random.IntN(2), string(">>?"[random.IntN(3)])
+			if random.IntN(4) == 0 || m.expired(0) || m.expired(1) {
+				change(1 - side)
+				sync = "?"
+			}
+			change(side)
+			want := m.serves(side)
+			p := act(side, sync)
+			if p.conflict != nil {
+				p = act(side, "=")
+			}
+			if m.expired(0) || m.expired(1) {
+				continue
+			}
+			same := p.conflict == nil && m.serves(1-side) == want
+			for _, next := range []int{1 - side, side, 1 - side, side} { // they may still exchange old entries
+				p = act(next, string(">?"[random.IntN(2)]))
+				same = same && m.serves(0) == want && m.serves(1) == want
+			}
+			if !same || (p.missing != nil && p.conflict == nil) {
+				t.Errorf("seed %d:%s ended with %q and %q, want %s", seed, played, m.spell(0), m.spell(1), want)
+				break
+			}
+		}
+	}
+}

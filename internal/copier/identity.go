@@ -1,0 +1,109 @@
+package copier
+
+import (
+	"context"
+	"encoding/xml"
+	"errors"
+	"net/http"
+	"net/url"
+
+	"objstore/internal/edge/bucketid"
+	"objstore/metadata"
+)
+
+// Identity returns a value for metadata.ReplicationState.Destination, which is at most a minute old.
+// Its errors are those of Sync.
+func (r *Replicator) Identity(ctx context.Context) (string, error) {
+	s, err := r.load(ctx)
+	if err != nil {
+		return "", err
+	}
+	return s.identity, nil
+}
+
+// Identify is Identity without a Replicator. It always asks the store.
+func Identify(ctx context.Context, e Endpoint, bucket string) (string, error) {
+	store, err := openReplicating(ErrDestination, e, true)
+	if err != nil {
+		return "", err
+	}
+	defer store.Close()
+	h, err := store.describe(ctx, bucket)
+	if Response(err).StatusCode == http.StatusNotFound { // HEAD has no error code, and a proxy may have answered
+		_, cause := store.Document(ctx, Address{Bucket: bucket}, "versioning")
+		err = errors.Join(cause, err)
+	}
+	if err != nil {
+		return "", err
+	}
+	return store.bucketIdentity(ctx, bucket, h)
+}
+
+// Gone reports whether an error says that the destination's bucket does not exist.
+func Gone(err error) bool { return Response(err).Code == "NoSuchBucket" && !errors.Is(err, ErrSource) }
+
+// bucketIdentity takes the headers from describe. In other stores, the bucket's creation time serves,
+// if the key may see it.
+func (s *Store) bucketIdentity(ctx context.Context, bucket string, h http.Header) (string, error) {
+	if peer := bucketid.Parse(h.Get(bucketid.Header)); peer.ID != "" {
+		return peer.Generation(), nil
+	}
+	if h.Get(statedProbeHeader) != "" { // release 0.4, whose nodes may answer in turn with upgraded ones
+		return metadata.DestinationUnknown, nil
+	}
+	doc, _, err := s.Send(ctx, Call{Method: http.MethodGet, Query: url.Values{"prefix": {bucket}}})
+	if lostInTransit(err) && Response(err).StatusCode == 0 {
+		return "", err
+	}
+	var list struct {
+		Buckets []struct{ Name, CreationDate string } `xml:"Buckets>Bucket"`
+	}
+	if err == nil && xml.Unmarshal(doc, &list) == nil {
+		for _, b := range list.Buckets {
+			if b.Name == bucket {
+				return Digest(b.CreationDate), nil
+			}
+		}
+	}
+	return metadata.DestinationUnknown, nil
+}
+
+// Served lists one page of the keys that the destination serves below a prefix, after a key.
+func (r *Replicator) Served(ctx context.Context, prefix, after string) (keys []string, more bool, err error) {
+	query := url.Values{"list-type": {"2"}, "prefix": {prefix}, "encoding-type": {"url"}}
+	if after != "" {
+		query.Set("start-after", after)
+	}
+	for range maxEmptyPages {
+		doc, _, err := r.dst.Send(ctx, Call{Method: http.MethodGet, To: Address{Bucket: r.cfg.DestinationBucket}, Query: query})
+		if err != nil {
+			return nil, false, unavailable(needs(err, "s3:ListBucket"))
+		}
+		var page struct {
+			XMLName               xml.Name `xml:"ListBucketResult"`
+			IsTruncated           bool
+			NextContinuationToken string
+			Contents              []struct{ Key string }
+		}
+		if err := xml.Unmarshal(doc, &page); err != nil {
+			return nil, false, unavailable(r.dst.Wrap(err))
+		}
+		for _, o := range page.Contents {
+			key, err := url.QueryUnescape(o.Key)
+			if err != nil {
+				return nil, false, unavailable(r.dst.Wrap(err))
+			}
+			if key > after {
+				keys = append(keys, key)
+			}
+		}
+		if keys != nil || !page.IsTruncated {
+			return keys, page.IsTruncated, nil
+		}
+		query.Set("continuation-token", page.NextContinuationToken)
+	}
+	return nil, false, unavailable(r.dst.Wrap(errors.New("its listing does not advance")))
+}
+
+// maxEmptyPages bounds a listing of a store that returns empty pages while it skips delete markers.
+const maxEmptyPages = 10_000

@@ -1,0 +1,75 @@
+package replicator
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"objstore/internal/copier"
+	"objstore/internal/format"
+	"objstore/metadata"
+)
+
+// A cursor says that versions have reached a bucket, which proves nothing once that bucket has been
+// deleted or restored. So the state records the destination's identity, and a new one starts a walk.
+// Each attempt reports the identity, and so does each wait that is about to succeed.
+
+// verifyTimeout limits how long a destination that is down delays a wait.
+const verifyTimeout = 3 * time.Second
+
+// identifyCommand returns the command that records what was seen, or nil if that is nothing new.
+// seen is empty if the destination has not answered.
+func (s *Service) identifyCommand(state *metadata.ReplicationState, seen string) *metadata.Command {
+	if seen == metadata.DestinationUnknown && state.Destination != metadata.DestinationGone {
+		seen = ""
+	}
+	seen = cmp.Or(seen, state.Destination, metadata.DestinationUnknown)
+	args := &metadata.ReplicationCommand{Action: metadata.IdentifyDestination, Destination: seen,
+		Progress: metadata.ReplicationProgress{Revision: state.Revision}}
+	walksAll := state.Walk.Active() && state.Walk.First == 0 && state.Walk.After == ""
+	switch {
+	case seen == state.Destination:
+		return nil
+	case s.deps.Source.View().Format >= format.Rollbacks:
+	case seen == metadata.DestinationGone && !walksAll:
+		args.Action, args.Incarnation = metadata.RetargetReplication, state.Rule.Incarnation
+	default:
+		return nil
+	}
+	return &metadata.Command{Op: metadata.OpControlReplication, Replication: args}
+}
+
+// Verify asks for the identity of a rule's destination. If the state lacks it, Verify returns the
+// arguments of the OpControlReplication that records it. A destination that is down changes nothing.
+func (s *Service) Verify(ctx context.Context, state *metadata.ReplicationState) *metadata.ReplicationCommand {
+	endpoint, err := s.deps.Targets(state.Rule.Target)
+	if err != nil {
+		return nil
+	}
+	dest, err := newDestination(endpoint)
+	if err != nil {
+		return nil
+	}
+	defer dest.transport.CloseIdleConnections()
+	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
+	defer cancel()
+	seen, err := copier.Identify(ctx, dest.endpoint(), state.Rule.Bucket)
+	if copier.Gone(err) {
+		seen = metadata.DestinationGone
+	}
+	if cmd := s.identifyCommand(state, seen); cmd != nil && seen != "" {
+		return cmd.Replication
+	}
+	return nil
+}
+
+// noteIdentity takes what an attempt has seen. A replacement stands until it is committed, because a
+// long attempt reports an old identity.
+func (c *consumer) noteIdentity(seen string, err error) {
+	if copier.Gone(err) {
+		seen = metadata.DestinationGone
+	}
+	if seen != "" && (c.seen == "" || c.seen == metadata.DestinationUnknown || !c.state.Replaced(c.seen)) {
+		c.seen = seen
+	}
+}
