@@ -60,15 +60,19 @@ func decodeChangeRow(b []byte) (c Change, offset uint64, err error) {
 
 func appendSubscriber(b []byte, s *Subscriber) []byte {
 	b = appendBytes(appendStr(appendStr(appendStr(b, s.Name), s.Target), s.Author), s.Config)
-	b = append(append(append(b, byte(s.Kind)), s.ID[:]...), s.Revision[:]...)
+	b = append(append(append(b, byte(s.Kind)|s.Origin.flag()), s.ID[:]...), s.Revision[:]...)
 	b = appendUvarints(b, s.Cursor, s.Gaps, s.Missed, s.GapStart, s.GapEnd)
-	return appendInt(appendInt(b, s.Expires), s.OldestTime)
+	return s.Origin.append(appendInt(appendInt(b, s.Expires), s.OldestTime))
 }
 
 func readSubscriber(d *dec) Subscriber {
 	s := Subscriber{Name: d.str(), Target: d.str(), Author: d.str(), Config: d.bytes(), Kind: SubscriberKind(d.u8()),
 		ID: d.id(), Revision: d.id(), Cursor: d.uv(), Gaps: d.uv(), Missed: d.uv(), GapStart: d.uv(), GapEnd: d.uv(),
 		Expires: d.int(), OldestTime: d.int()}
+	if s.Kind&hasRuleOrigin != 0 {
+		s.Kind &^= hasRuleOrigin
+		s.Origin = readRuleOrigin(d)
+	}
 	if s.Kind > SubscriberWatch {
 		d.unknownf("read subscriber kind %d, expected at most %d", s.Kind, SubscriberWatch)
 	}

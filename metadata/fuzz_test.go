@@ -15,6 +15,7 @@ func FuzzDecodeCommand(f *testing.F) {
 	for _, c := range append(samples(1, 120), oneOfEach()...) {
 		f.Add(c.Append(nil))
 	}
+	f.Add(subscribeFrom(RuleOrigin{"::1", "https"}).Append(nil))
 	m := NewMachine()
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c, err := DecodeCommand(b)

@@ -35,10 +35,11 @@ func (k SubscriberKind) String() string {
 // Invariant: each change since the subscriber was added is after Cursor, or was passed by a
 // CursorAdvance, or was counted in Missed.
 type Subscriber struct {
-	Name   string // unique among the span's subscribers of its kind
-	Target string // the target's name
-	Author string // the stable ID of the user who set Config
-	Config []byte // opaque; of the answers, only that to QueryLog has it
+	Name   string     // unique among the span's subscribers of its kind
+	Target string     // the target's name
+	Author string     // the stable ID of the user who set Config
+	Origin RuleOrigin // of the request that set Config
+	Config []byte     // opaque; of the answers, only that to QueryLog has it
 
 	// Apply sets the remaining fields, and ignores them in commands.
 
@@ -234,6 +235,7 @@ func (t *txn) replaceSubscribers(kind SubscriberKind, wanted []Subscriber) error
 		}
 		s.Target = w.Target
 		s.Author = w.Author
+		s.Origin = t.c.Log.originOf(w.Name)
 		s.Revision = t.c.RequestID
 		t.wake = true
 		t.buf = appendBytes(append(t.buf[:0], rowVersion), w.Config)

@@ -10,6 +10,14 @@ import (
 	"objstore/metadata"
 )
 
+type ruleOriginKey struct{}
+
+// WithRuleOrigin returns a context in which SetReplication stores this origin with its rule. The
+// origin must be zero below format.RuleOrigins.
+func WithRuleOrigin(ctx context.Context, o metadata.RuleOrigin) context.Context {
+	return context.WithValue(ctx, ruleOriginKey{}, o)
+}
+
 // SetReplication replaces a bucket's replication rule and its S3 document. A nil rule deletes them.
 func (e *Engine) SetReplication(ctx context.Context, bucket string, rule *metadata.ReplicationRule, document []byte) error {
 	if rule == nil {
@@ -18,7 +26,11 @@ func (e *Engine) SetReplication(ctx context.Context, bucket string, rule *metada
 		}
 	}
 	args := &metadata.ReplicationCommand{Rule: rule, Document: document, Recovery: e.d.Cluster.View().RecoveryTime()}
-	_, err := e.logCommand(ctx, bucket, "replication", &metadata.Command{Op: metadata.OpSetReplication, Replication: args})
+	cmd := &metadata.Command{Op: metadata.OpSetReplication, Replication: args}
+	if o, _ := ctx.Value(ruleOriginKey{}).(metadata.RuleOrigin); !o.IsZero() {
+		cmd.Log.Subscribers = []metadata.Subscriber{{Name: metadata.ReplicationSubscriberName, Origin: o}}
+	}
+	_, err := e.logCommand(ctx, bucket, "replication", cmd)
 	return oerr.Wrap("object.set_replication", err)
 }
 
