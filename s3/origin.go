@@ -3,6 +3,7 @@ package s3
 import (
 	"context"
 
+	"objstore/internal/edge/event"
 	"objstore/internal/edge/forwarded"
 	"objstore/metadata"
 	"objstore/object"
@@ -18,6 +19,9 @@ func (q *request) writeCtx() context.Context { return q.writeCtxAs(0) }
 // writeCtxAs is writeCtx for a copy or a form upload, which the engine stores like any other object.
 func (q *request) writeCtxAs(kind metadata.ChangeKind) context.Context {
 	origin := metadata.Origin{RequestID: q.id, Replica: q.r.Header[replicaHeader] != nil}
+	if origin.Replica && q.op.name == "PutObject" && event.ImitatesProbe(q.key, q.r.Header.Get("Content-Md5")) {
+		origin.Replica = false
+	}
 	if addr := forwarded.Of(q.r).Addr; addr.IsValid() {
 		origin.Address = addr.String()
 	}

@@ -3,7 +3,9 @@ package event
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"strings"
+	"unicode/utf8"
 
 	"objstore/metadata"
 )
@@ -34,13 +36,35 @@ const (
 // Filter selects changes by their kind and key. The zero value selects none.
 type Filter struct {
 	kinds          uint64 // a bit for each metadata.ChangeKind
-	prefix, suffix string
+	prefix, suffix affix
+}
+
+// affix is a prefix or suffix in two spellings, which are usually equal.
+//
+// AWS wants those of a rule URL-encoded, like the keys in its messages, and MinIO takes them as they
+// are. So date%3D2027/ selects both date=2027/x and date%3D2027/x. main is the likelier meaning: the
+// decoded text if there is a percent escape, and otherwise the plain one, as in c++/.
+type affix struct{ main, other string }
+
+func spellings(text string) affix {
+	decoded, err := url.QueryUnescape(text)
+	switch {
+	case err != nil || !utf8.ValidString(decoded):
+		return affix{text, text}
+	case strings.Contains(text, "%"):
+		return affix{decoded, text}
+	}
+	return affix{text, decoded}
+}
+
+func (a affix) match(key string, has func(key, affix string) bool) bool {
+	return has(key, a.main) || has(key, a.other)
 }
 
 // NewFilter takes names such as s3:ObjectCreated:Put and s3:ObjectRemoved:*. It refuses a filter
 // that could never select anything. Its errors are for the client.
 func NewFilter(events []string, prefix, suffix string) (Filter, error) {
-	f := Filter{prefix: prefix, suffix: suffix}
+	f := Filter{prefix: affix{prefix, prefix}, suffix: affix{suffix, suffix}}
 	for _, given := range events {
 		wanted := strings.TrimPrefix(given, "s3:")
 		known := readNames[wanted]
@@ -66,5 +90,6 @@ func NewFilter(events []string, prefix, suffix string) (Filter, error) {
 
 // Match reports whether the filter selects c.
 func (f Filter) Match(c *metadata.Change) bool {
-	return f.kinds&(1<<c.Kind) != 0 && strings.HasPrefix(c.Key, f.prefix) && strings.HasSuffix(c.Key, f.suffix)
+	return f.kinds&(1<<c.Kind) != 0 && !isProbe(c) &&
+		f.prefix.match(c.Key, strings.HasPrefix) && f.suffix.match(c.Key, strings.HasSuffix)
 }

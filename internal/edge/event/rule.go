@@ -3,6 +3,7 @@ package event
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 
 	"objstore/metadata"
 )
@@ -24,6 +25,13 @@ type Rule struct {
 	filter Filter
 }
 
+func (r *Rule) compile() (err error) {
+	r.filter, err = NewFilter(r.Events, r.Prefix, r.Suffix)
+	r.filter.prefix = spellings(r.Prefix)
+	r.filter.suffix = spellings(r.Suffix)
+	return err
+}
+
 // Rules come from Element.Rules or Decode.
 type Rules []Rule
 
@@ -35,6 +43,26 @@ func (rules Rules) Match(c *metadata.Change) *Rule {
 		}
 	}
 	return nil
+}
+
+// Prefixes returns the main spelling of each rule's prefix. The author needs the right to those.
+func (rules Rules) Prefixes() (all []string) {
+	for i := range rules {
+		all = append(all, rules[i].filter.prefix.main)
+	}
+	return all
+}
+
+// Selects reports whether a rule selects c. If only the other spelling of its prefix does, hides can
+// rule that out: the author of "a+b/" need not have the right to "a b/".
+func (rules Rules) Selects(c *metadata.Change, hides func(main, other string) bool) bool {
+	for i := range rules {
+		f := &rules[i].filter
+		if f.Match(c) && (strings.HasPrefix(c.Key, f.prefix.main) || !hides(f.prefix.main, f.prefix.other)) {
+			return true
+		}
+	}
+	return false
 }
 
 const storedVersion = 1
@@ -55,8 +83,7 @@ func Decode(config []byte) (Rules, error) {
 		err = fmt.Errorf("unknown version %d", s.Version)
 	}
 	for i := 0; err == nil && i < len(s.Rules); i++ {
-		r := &s.Rules[i]
-		r.filter, err = NewFilter(r.Events, r.Prefix, r.Suffix)
+		err = s.Rules[i].compile()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read notification rules: %w", err)

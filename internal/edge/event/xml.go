@@ -140,7 +140,7 @@ func (e *Element) rule() (r Rule, err error) {
 		*unset[name] = f.child("Value").Text
 		delete(unset, name)
 	}
-	r.filter, err = NewFilter(r.Events, r.Prefix, r.Suffix)
+	err = r.compile()
 	return r, err
 }
 
