@@ -55,11 +55,10 @@ type Service struct {
 func New(cfg Config) *Service {
 	region := cfg.Settings.Region()
 	targets := target.New(target.Deps{
-		Source:    cfg.Source,
-		Keys:      cfg.Keys,
-		Authority: cfg.Authority,
-		NodeName:  cfg.NodeName,
-		Buckets:   cfg.BucketsUsing,
+		Source:   cfg.Source,
+		Keys:     cfg.Keys,
+		NodeName: cfg.NodeName,
+		Buckets:  cfg.BucketsUsing,
 		Checks: map[arn.Kind]target.Check{
 			arn.S3:      replicator.Check,
 			arn.Webhook: notify.CheckWebhook,
@@ -73,14 +72,15 @@ func New(cfg Config) *Service {
 		S3:      cfg.S3,
 		Query:   cfg.Router.Query,
 	})
-	events := notify.New(region, targets.Open, cfg.Source.View)
+	rights := authors{cfg.Authority}
+	events := notify.New(region, targets.Open, cfg.Source.View, rights.hides)
 	scanner := delivery.New(delivery.Config{
 		Slots:    cfg.Settings.MaxRequests / 2,
 		LogBytes: cfg.Settings.ChangeLogBytes,
 		Leads:    cfg.Leads,
 		Router:   cfg.Router,
 		View:     cfg.Source.View,
-		MayUse:   targets.MayUse,
+		NewCheck: rights.newCheck,
 		Log:      cfg.Log,
 		Consumers: map[metadata.SubscriberKind]delivery.Opener{
 			metadata.SubscriberNotification: delivery.Senders(events.Open),

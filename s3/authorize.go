@@ -29,6 +29,7 @@ type accessState struct {
 	owner      *bucketOwner // of the request's bucket, once a response has needed it
 
 	upload *metadata.Encryption // see uploadEncryption
+	rule   *iam.RuleKeys        // nil unless a LocalReader asks
 
 	statedTime int64 // that the write states and may state, in Unix milliseconds, or zero
 }
@@ -388,6 +389,10 @@ func (q *request) require(p permission) error {
 	}
 	if q.anonymous() {
 		return apierr.New(apierr.AccessDenied)
+	}
+	if q.access.rule != nil {
+		read := &iam.Request{Action: p.action, Bucket: p.bucket, Key: p.key}
+		return explainRule(q.h.deps.Authority.ExplainRule(q.access.rule, q.grant.Identity, read, err))
 	}
 	return apierr.Errorf(apierr.AccessDenied, "Access Denied: user %s is not allowed to perform %s on %s.", q.grant.Identity.Name, p.action, p.arn())
 }

@@ -44,6 +44,9 @@ type objectTags struct {
 
 // Values implements policy.Context.
 func (c *conditionKeys) Values(key string) ([]string, error) {
+	if rule := c.q.access.rule; rule != nil && rule.Supplies(key) {
+		return rule.Values(key)
+	}
 	r := c.q.r
 	switch key {
 	case policy.KeySecureTransport:
@@ -51,9 +54,6 @@ func (c *conditionKeys) Values(key string) ([]string, error) {
 	case policy.KeyTLSVersion:
 		return c.known(forwarded.Of(r).TLSVersion())
 	case policy.KeySourceIP:
-		if c.q.localReader() != nil { // as in AWS, a service that acts for a user has no address
-			return nil, nil
-		}
 		return c.known(forwarded.Of(r).SourceIP())
 	case policy.KeyUserAgent:
 		return c.one(r.UserAgent())

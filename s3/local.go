@@ -7,8 +7,10 @@ import (
 	"net/http"
 
 	"objstore/internal/base/stack"
+	"objstore/internal/iam"
 	"objstore/internal/iam/bucketpin"
 	"objstore/internal/ident"
+	"objstore/metadata"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
 )
@@ -29,7 +31,9 @@ type LocalReader struct {
 	UserID   string       // canonical ID
 	Bucket   string
 	BucketID ident.ID // another bucket of the same name is never read
-	Secure   bool     // the value of aws:SecureTransport: the data will travel on by HTTPS
+	Secure   bool     // the data will travel on by HTTPS
+
+	Origin metadata.RuleOrigin // of the rule; it stands for the reader's address and scheme in policies
 }
 
 type localKey struct{}
@@ -46,7 +50,7 @@ func (l *LocalReader) RoundTrip(r *http.Request) (*http.Response, error) {
 	in.Body = http.NoBody
 	in.ContentLength = 0
 	if l.Secure {
-		in.TLS = &tls.ConnectionState{Version: tls.VersionTLS12} // the lowest that a target may use
+		in.TLS = &tls.ConnectionState{}
 	}
 	pipe := newLocalPipe(ctx, cancel)
 	go func() {
@@ -80,6 +84,7 @@ func (q *request) identifyLocal(l *LocalReader) error {
 		return err
 	}
 	q.grant = &auth.Grant{AccessKey: localName, Identity: who, Mode: auth.Unsigned}
+	q.access.rule = iam.CopyKeys(l.Origin, l.Secure)
 	bucketpin.Pin(q.ctx(), l.Bucket, l.BucketID)
 	return q.takeSlot()
 }

@@ -9,6 +9,7 @@ import (
 
 	"objstore/internal/edge/arn"
 	"objstore/internal/edge/event"
+	"objstore/internal/iam"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"
@@ -116,10 +117,6 @@ func (q *request) readNotificationRules() (event.Rules, error) {
 func (q *request) notificationSubscribers(rules event.Rules) (subscribers []metadata.Subscriber, _ error) {
 	names, byTarget := map[string]string{}, map[string]event.Rules{}
 	for _, r := range rules {
-		// Events name keys, so a Deny of listing applies as it does to a watch.
-		if err := q.requireAll(permission{target: q.target, prefix: r.Prefix, implied: true}, "s3:ListBucket"); err != nil {
-			return nil, err
-		}
 		if names[r.ARN] == "" {
 			t, err := q.resolveTarget(r.ARN)
 			if err != nil {
@@ -138,11 +135,15 @@ func (q *request) notificationSubscribers(rules event.Rules) (subscribers []meta
 			"The rules name %d targets; the limit is %d.", len(byTarget), metadata.MaxNotificationSubscribers)
 	}
 	for _, name := range slices.Sorted(maps.Keys(byTarget)) {
+		rule := iam.Rule{Bucket: q.bucket, Target: name, Events: byTarget[name].Prefixes()}
+		if err := q.admitRule(&rule); err != nil {
+			return nil, err
+		}
 		config, err := byTarget[name].Encode()
 		if err != nil {
 			return nil, err
 		}
-		subscribers = append(subscribers, metadata.Subscriber{Name: name, Target: name, Author: q.callerID(), Config: config})
+		subscribers = append(subscribers, metadata.Subscriber{Name: name, Target: name, Author: rule.Author, Origin: rule.Origin, Config: config})
 	}
 	return subscribers, nil
 }

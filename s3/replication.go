@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"objstore/internal/edge/arn"
+	"objstore/internal/iam"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"
@@ -77,7 +78,8 @@ func putBucketReplication(q *request) error {
 	if err := q.resolveReplication(rule); err != nil {
 		return err
 	}
-	if err := q.checkReplicationSource(rule); err != nil {
+	origin, err := q.checkReplicationSource(rule)
+	if err != nil {
 		return err
 	}
 	if len(rule.Filters) > 0 { // rules can be disabled while the destination is down
@@ -88,7 +90,7 @@ func putBucketReplication(q *request) error {
 			return err
 		}
 	}
-	if err := buckets.SetReplication(q.ctx(), q.bucket, rule, in.document()); err != nil {
+	if err := buckets.SetReplication(object.WithRuleOrigin(q.ctx(), origin), q.bucket, rule, in.document()); err != nil {
 		return err
 	}
 	return q.sendEmpty(http.StatusOK)
@@ -123,29 +125,21 @@ func (q *request) resolveReplication(rule *metadata.ReplicationRule) error {
 }
 
 // checkReplicationSource refuses a rule that could copy nothing, before the destination is contacted.
-// Apply checks versioning again, and each of the copier's reads is authorized when it happens.
-func (q *request) checkReplicationSource(rule *metadata.ReplicationRule) error {
+// It returns the origin to store. Apply checks versioning again.
+func (q *request) checkReplicationSource(rule *metadata.ReplicationRule) (origin metadata.RuleOrigin, _ error) {
 	status, err := q.bucketStatus()
 	if err != nil {
-		return err
+		return origin, err
 	}
 	if status.Settings.Versioning != metadata.VersioningEnabled {
-		return apierr.Errorf(apierr.InvalidRequest, "Versioning must be 'Enabled' on the bucket. Enable it with PutBucketVersioning first.")
+		return origin, apierr.Errorf(apierr.InvalidRequest, "Versioning must be 'Enabled' on the bucket. Enable it with PutBucketVersioning first.")
 	}
-	reads := []string{"s3:GetObjectVersion", "s3:GetObjectVersionTagging"}
-	if status.Settings.Lock.Enabled {
-		reads = append(reads, "s3:GetObjectRetention", "s3:GetObjectLegalHold")
-	}
+	reads := iam.Rule{Bucket: q.bucket, Target: rule.Target, Locked: status.Settings.Lock.Enabled}
 	for _, f := range rule.Filters {
-		bucket := permission{target: q.target, prefix: f.Prefix}
-		if err := q.requireAll(bucket, "s3:ListBucketVersions", "s3:GetBucketVersioning", "s3:GetBucketObjectLockConfiguration"); err != nil {
-			return err
-		}
-		if err := q.requireAll(permission{target: target{q.bucket, f.Prefix + "*"}}, reads...); err != nil {
-			return err
-		}
+		reads.Copies = append(reads.Copies, f.Prefix)
 	}
-	return nil
+	err = q.admitRule(&reads)
+	return reads.Origin, err
 }
 
 // setReplicationStatus adds x-amz-replication-status. A replica that a rule copies on has the

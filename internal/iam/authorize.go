@@ -36,6 +36,8 @@ type Request struct {
 	Implied bool
 	// Budget is shared by all decisions of one client request. With nil, this one has its own.
 	Budget *policy.Budget
+
+	deleted bool // Bucket is gone, and counts as the caller's; another may have its name
 }
 
 // ErrNoAllow is the cause of a denial for lack of an Allow. A session policy may have a Deny as well.

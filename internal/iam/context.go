@@ -26,6 +26,10 @@ func (p *evaluationPool) get(a *Authority, v *cluster.View, who *Identity, req *
 	e.request = policy.Request{Action: req.Action, Bucket: req.Bucket, Key: req.Key, Context: e,
 		Survey: req.Survey, Budget: cmp.Or(req.Budget, &e.budget)}
 	e.creating, e.implied = req.Creating, req.Implied
+	if req.deleted {
+		e.bucket = nil
+		e.creating = true
+	}
 	if who != nil {
 		e.request.Principal = who.Principal
 	}

@@ -28,6 +28,7 @@
 //	role.go       OpenID Connect providers and roles; webidentity.go admits their tokens
 //	              and provideroutage.go reports those whose keys cannot be fetched
 //	authorize.go  Authorize; context.go has its condition keys, and builtin.go the built-in policies
+//	rule.go       the rights of a rule's author; rulekeys.go has its condition keys, and target.go its target
 //	fresh.go      how recent this node's copy of group 0 is
 //	manage.go     changes to users, groups, keys and policies; directory.go lists them
 //	api.go        their requests and results, which package iamapi defines

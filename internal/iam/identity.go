@@ -10,6 +10,7 @@ import (
 	"objstore/internal/iam/policy"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/metadata"
 )
 
 // RootID is the canonical ID of root, which owns the buckets that root created.
@@ -34,6 +35,18 @@ type Identity struct {
 	holder  string   // see Holder
 	key     keyRef   // the stored key or role that the caller's rights depend on
 	session *session // nil unless Temporary
+
+	origin metadata.RuleOrigin // see From
+}
+
+// From returns the caller of a request that stores a rule, for ResolveTarget and AdmitRule.
+func (who *Identity) From(origin metadata.RuleOrigin) *Identity {
+	if who == nil {
+		return nil
+	}
+	located := *who
+	located.origin = origin
+	return &located
 }
 
 // keyRef names one generation of a stored access key, or of a role.
@@ -94,10 +107,17 @@ func (a *Authority) Identify(ctx context.Context, accessKey, sessionToken string
 // IdentifyUser returns the identity with which the cluster itself acts for a user, given the
 // canonical ID. It depends on no access key, and has no secret. The error is PermissionDenied.
 func (a *Authority) IdentifyUser(id string) (*Identity, error) {
+	return a.identifyUser(a.cfg.Source.View(), id)
+}
+
+func (a *Authority) identifyUser(v *cluster.View, id string) (*Identity, error) {
 	ref := keyRef{userID: id, keyless: true}
-	switch u, valid := a.resolve(a.cfg.Source.View(), ref); {
+	switch u, valid := a.resolve(v, ref); {
+	case !valid && v.UsersByID[id] != nil:
+		return nil, oerr.Errorf("iam.identify", oerr.PermissionDenied,
+			"user %s, who set the rule, is disabled: enable it, or set the rule again as another user", v.UsersByID[id].Name)
 	case !valid:
-		return nil, oerr.Errorf("iam.identify", oerr.PermissionDenied, "the user is disabled or has been deleted")
+		return nil, oerr.Errorf("iam.identify", oerr.PermissionDenied, "the user who set the rule has been deleted: set the rule again as another user")
 	case u == nil:
 		return &Identity{Principal: policy.Principal{Root: true, Name: RootName, ID: RootID}, key: ref}, nil
 	default:

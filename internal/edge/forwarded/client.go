@@ -90,6 +90,9 @@ func (c Client) Scheme() string {
 	return "http"
 }
 
+// Known reports whether Addr and Scheme are the client's. It records no warning.
+func (c Client) Known() (address, scheme bool) { return !c.noAddress && c.Addr.IsValid(), !c.noScheme }
+
 // SourceIP returns the value of aws:SourceIp. Like the other methods for condition keys, it must be
 // called only when a policy asks, because it records warnings. If a proxy hides the value, the error
 // is PermissionDenied: a guess could gain an Allow or escape a Deny.

@@ -7,6 +7,7 @@
 package policy
 
 import (
+	"errors"
 	"strings"
 
 	"objstore/internal/oerr"
@@ -70,6 +71,11 @@ type Context interface {
 	Values(key string) ([]string, error)
 }
 
+// ErrUnrecorded is a Context's answer for a key of an earlier request, which was allowed, if nobody
+// has kept its value. It does not end the evaluation: what depends on the key matches in an Allow,
+// and not in a Deny.
+var ErrUnrecorded = errors.New("the value was not recorded")
+
 // Request is what a policy is asked about.
 type Request struct {
 	Principal   Principal
@@ -129,9 +135,9 @@ func (e *evaluation) decide(lists [][]candidate, req *Request, action []byte) (D
 			if e.steps < 0 || s.effect <= decision || !s.hasPrincipal(req.Principal) || !s.hasAction(&e.steps, action) {
 				continue
 			}
-			ok, err := c.hasResource(e, req, isS3(action))
+			ok, err := s.assume(c.hasResource(e, req, isS3(action)))
 			for j := 0; ok && err == nil && j < len(s.conditions); j++ {
-				ok, err = s.conditions[j].holds(e, s.effect)
+				ok, err = s.assume(s.conditions[j].holds(e, s.effect))
 			}
 			if err != nil {
 				return Deny, err
@@ -142,6 +148,14 @@ func (e *evaluation) decide(lists [][]candidate, req *Request, action []byte) (D
 		}
 	}
 	return decision, e.checkSteps()
+}
+
+// assume replaces ErrUnrecorded in the result of a match.
+func (s *statement) assume(matches bool, err error) (bool, error) {
+	if err != nil && errors.Is(err, ErrUnrecorded) {
+		return s.effect == Allow, nil
+	}
+	return matches, err
 }
 
 func (e *evaluation) lookup(key string) ([]string, error) {

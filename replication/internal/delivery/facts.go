@@ -24,6 +24,7 @@ type Fact struct {
 
 	LastError string
 	ErrorTime time.Time
+	Denied    bool // LastError says that the rule's author lacks a right
 	// FailingSince is when delivery began to fail, or zero if it has made progress since.
 	FailingSince time.Time
 
@@ -58,6 +59,7 @@ func (f *feed) record(o Outcome) {
 	}
 	if o.Err != nil {
 		fact.LastError, fact.ErrorTime = ErrorText(o.Err), now
+		fact.Denied = oerr.Is(o.Err, oerr.PermissionDenied)
 		fact.Errors++
 	}
 	text, target := fact.LastError, fact.Target

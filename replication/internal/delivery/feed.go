@@ -13,8 +13,13 @@ import (
 	"objstore/metadata"
 )
 
-// deniedPause is how long a feed without a grant or a target waits, unless the view changes.
-const deniedPause = time.Minute
+// checkInterval is how long the result of a Check lasts, unless the view changes. A policy can also
+// depend on the time.
+const checkInterval = time.Minute
+
+// Check fails unless the author of a subscriber's rules still has the rights that they need. It may
+// use the subscription's Bucket, BucketName, Subscriber and Ask. Calls do not overlap.
+type Check func(context.Context, *Subscription) error
 
 // subscriberID identifies a subscriber within its log.
 type subscriberID struct {
@@ -46,6 +51,8 @@ type feed struct {
 	tried       uint64 // nobody has attempted a change after this position
 	interrupted bool   // see Subscription
 	warned      time.Time
+	check       Check
+	checked     time.Time
 
 	mu struct {
 		sync.Mutex
@@ -57,6 +64,7 @@ type feed struct {
 
 func newFeed(g *group, log *metadata.LogState, sub *metadata.Subscriber) *feed {
 	f := &feed{group: g, id: idOf(sub), bucketName: log.BucketName, wake: make(chan struct{}, 1)}
+	f.check = g.scanner.cfg.NewCheck()
 	f.mu.fact = Fact{Group: g.Group, Bucket: log.Span.Bucket, Subscriber: sub.Name, Kind: sub.Kind, Target: sub.Target}
 	if !g.surveyed {
 		f.tried, f.interrupted = min(log.End, readLimit(sub)), true
@@ -109,7 +117,7 @@ func (f *feed) supervise(ctx context.Context) {
 			f.record(Outcome{Err: err, Unavailable: true})
 			retry.Pause(ctx, backoff(failures))
 			if oerr.Is(err, oerr.PermissionDenied) || oerr.Is(err, oerr.NoSuchEntity) {
-				retry.Wait(ctx, f.wake, deniedPause)
+				retry.Wait(ctx, f.wake, checkInterval)
 			}
 		}
 	}
@@ -144,11 +152,15 @@ func (f *feed) deliver(ctx context.Context, span metadata.Span) error {
 	return newRun(f, sub, consumer, view).loop(ctx)
 }
 
-// permittedTarget returns a subscriber's target if its author may still use it.
-func (f *feed) permittedTarget(ctx context.Context, sub *metadata.Subscriber) (*cluster.Target, error) {
-	cfg := &f.group.scanner.cfg
-	if err := cfg.MayUse(ctx, sub.Author, sub.Target); err != nil {
+// permittedTarget returns a subscriber's target if its rules may still deliver.
+func (f *feed) permittedTarget(ctx context.Context, subscriber *metadata.Subscriber) (*cluster.Target, error) {
+	f.mu.Lock()
+	span := f.mu.span
+	f.mu.Unlock()
+	f.checked = time.Now()
+	sub := &Subscription{Bucket: span.Bucket, BucketName: f.bucketName, Subscriber: *subscriber, group: f.group, span: span}
+	if err := f.check(ctx, sub); err != nil {
 		return nil, err
 	}
-	return cfg.View().Target(sub.Target)
+	return f.group.scanner.cfg.View().Target(subscriber.Target)
 }

@@ -57,8 +57,8 @@ type Config struct {
 	Leads  func() []Leadership
 	Router Router
 	View   func() *cluster.View
-	// MayUse fails unless the author of a rule may still use its target.
-	MayUse    func(ctx context.Context, userID, target string) error
+	// NewCheck is called once for each subscriber in a term.
+	NewCheck  func() Check
 	Consumers map[metadata.SubscriberKind]Opener
 	Log       *slog.Logger
 }

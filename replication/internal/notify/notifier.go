@@ -22,12 +22,17 @@ type publisher interface {
 	close()
 }
 
+// Hides reports whether the author of a subscription has the right to the events of one prefix, but
+// not to those of another. It does no I/O.
+type Hides func(sub *delivery.Subscription, checked, other string) bool
+
 // Notifier opens the senders of one node. Those for one revision of a target share a publisher, so
 // a thousand buckets need one connection to a broker. It is safe for concurrent use.
 type Notifier struct {
 	region     string
 	openTarget func(name string) (target.Endpoint, error)
 	view       func() *cluster.View
+	hides      Hides
 
 	mu struct {
 		sync.Mutex
@@ -41,8 +46,8 @@ type sharedPublisher struct {
 }
 
 // New returns a Notifier. It holds nothing once its senders are closed.
-func New(region string, openTarget func(name string) (target.Endpoint, error), view func() *cluster.View) *Notifier {
-	n := &Notifier{region: region, openTarget: openTarget, view: view}
+func New(region string, openTarget func(name string) (target.Endpoint, error), view func() *cluster.View, hides Hides) *Notifier {
+	n := &Notifier{region: region, openTarget: openTarget, view: view, hides: hides}
 	n.mu.publishers = map[ident.ID]*sharedPublisher{}
 	return n
 }
@@ -62,7 +67,8 @@ func (n *Notifier) Open(_ context.Context, sub delivery.Subscription) (delivery.
 		return nil, err
 	}
 	source := event.Source{Region: n.region, Bucket: sub.BucketName, BucketID: sub.Bucket, BucketCreated: sub.BucketCreated}
-	return &sender{notifier: n, endpoint: e, publisher: p, rules: rules, source: source, refusals: newRefusals()}, nil
+	hides := func(checked, other string) bool { return n.hides(&sub, checked, other) }
+	return &sender{notifier: n, endpoint: e, publisher: p, rules: rules, hides: hides, source: source, refusals: newRefusals()}, nil
 }
 
 func (n *Notifier) acquire(e target.Endpoint) (publisher, error) {
@@ -101,11 +107,12 @@ type sender struct {
 	endpoint  target.Endpoint
 	publisher publisher
 	rules     event.Rules
+	hides     func(checked, other string) bool
 	source    event.Source
 	refusals  *refusals
 }
 
-func (s *sender) Wants(c *metadata.Change) bool { return s.rules.Match(c) != nil }
+func (s *sender) Wants(c *metadata.Change) bool { return s.rules.Selects(c, s.hides) }
 
 func (s *sender) Send(ctx context.Context, c *metadata.Change) error {
 	source, view := s.source, s.notifier.view()

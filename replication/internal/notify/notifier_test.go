@@ -19,7 +19,7 @@ import (
 )
 
 func notifierFor(e *target.Endpoint) *Notifier {
-	return New("", func(string) (target.Endpoint, error) { return *e, nil }, func() *cluster.View { return new(cluster.View) })
+	return New("", func(string) (target.Endpoint, error) { return *e, nil }, func() *cluster.View { return new(cluster.View) }, nil)
 }
 
 func subscription() delivery.Subscription {

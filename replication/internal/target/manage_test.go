@@ -13,6 +13,7 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamtest"
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
 
@@ -32,7 +33,7 @@ type rig struct {
 func newRig(t *testing.T) *rig {
 	r := &rig{T: t, Cluster: iamtest.New(t, iamtest.Options{}), connect: func() error { return nil }}
 	check := func(context.Context, Endpoint) error { return r.connect() }
-	r.Registry = New(Deps{Source: r.Source, Keys: r.Keys, Authority: r.Authority, NodeName: "n1",
+	r.Registry = New(Deps{Source: r.Source, Keys: r.Keys, NodeName: "n1",
 		Checks: map[arn.Kind]Check{arn.S3: check, arn.Webhook: check, arn.NATS: check}})
 	r.must(r.add("Hook", request{Kind: "webhook", URL: "https://a.example/hunter2", Key: &key{Token: "hunter2"}}))
 	return r
@@ -134,12 +135,17 @@ func TestOnlyWhatWasCheckedIsSaved(t *testing.T) {
 	r.refuses(r.set(request{Key: &key{Token: "newer"}}), oerr.Conflict, "meanwhile") // or it would restore the grant
 }
 
+func (r *rig) mayUse(ctx context.Context, author string) error {
+	guard := iam.RuleGuard{Authority: r.Authority}
+	return guard.Check(ctx, ident.ID{}, iam.Rule{Author: author, Target: "hook"})
+}
+
 func TestWhoMayUseATarget(t *testing.T) {
 	r, ctx := newRig(t), t.Context()
 	may := func(who *iam.Identity, want bool) {
 		t.Helper()
 		_, err := r.Authority.ResolveTarget(ctx, who, "arn:objstore:sqs::hook:webhook")
-		for _, err := range []error{err, r.MayUse(ctx, who.ID, "hook")} {
+		for _, err := range []error{err, r.mayUse(ctx, who.ID)} {
 			if (want && err != nil) || (!want && !oerr.Is(err, oerr.PermissionDenied)) {
 				t.Errorf("%s: %v", who.Name, err)
 			}
@@ -178,7 +184,7 @@ func TestATargetIsNotRemovedWhileItsUseIsUnknown(t *testing.T) {
 	r.deps.Buckets = func(context.Context, string) ([]string, error) { return nil, errors.New("group 3 is silent") }
 	r.refuses(r.RemoveTarget(t.Context(), "hook", false), oerr.PreconditionFailed, "group 3 is silent")
 	r.must(r.RemoveTarget(t.Context(), "arn:objstore:sqs::hook:webhook", true))
-	r.refuses(r.MayUse(t.Context(), iam.RootID, "hook"), oerr.NoSuchEntity, "there is no target")
+	r.refuses(r.mayUse(t.Context(), iam.RootID), oerr.NoSuchEntity, "there is no target")
 }
 
 func TestARefusedRemovalAdvisesWaitingForDeletedBuckets(t *testing.T) {

@@ -9,18 +9,16 @@ import (
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/internal/edge/arn"
-	"objstore/internal/iam"
 	"objstore/internal/oerr"
 )
 
 // Check connects to an endpoint, and reports why it would not accept replicas or events.
 type Check func(context.Context, Endpoint) error
 
-// Deps is what a Registry needs. Open and MayUse need only the first three.
+// Deps is what a Registry needs. Open needs only the first two.
 type Deps struct {
-	Source    cluster.Source
-	Keys      func() pki.Keyring
-	Authority *iam.Authority
+	Source cluster.Source
+	Keys   func() pki.Keyring
 
 	NodeName string
 	Checks   map[arn.Kind]Check
@@ -36,7 +34,7 @@ type Registry struct{ deps Deps }
 func New(deps Deps) *Registry { return &Registry{deps} }
 
 // Open returns a target as this node knows it, without I/O. The error is NoSuchEntity if this node's
-// view has none, which may be behind: MayUse confirms an absence.
+// view has none, which may be behind: iam.RuleGuard confirms an absence.
 func (r *Registry) Open(name string) (Endpoint, error) {
 	v := r.deps.Source.View()
 	t, err := v.Target(name)
@@ -48,11 +46,6 @@ func (r *Registry) Open(name string) (Endpoint, error) {
 		return Endpoint{}, err
 	}
 	return endpointOf(t, s), nil
-}
-
-// MayUse is iam.Authority.MayUseTarget. It does I/O only before a refusal.
-func (r *Registry) MayUse(ctx context.Context, userID, name string) error {
-	return r.deps.Authority.MayUseTarget(ctx, userID, name)
 }
 
 // secret is the plaintext of cluster.Target.Sealed.

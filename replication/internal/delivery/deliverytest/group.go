@@ -52,18 +52,20 @@ func (g *Group) Start(cfg delivery.Config) {
 		}
 		return nil
 	}
-	cfg.MayUse = func(_ context.Context, user, _ string) error {
-		if revoked, _ := g.revoked.Load(user); revoked == true {
-			return oerr.Errorf("test", oerr.PermissionDenied, "%s has no grant", user)
-		}
-		return nil
-	}
+	cfg.NewCheck = func() delivery.Check { return g.check }
 	g.Scanner = delivery.New(cfg)
 	g.Router.OnLogChanged(g.Scanner.LogChanged)
 	var running sync.WaitGroup
 	running.Go(func() { g.Scanner.Run(g.Context()) })
 	g.Cleanup(running.Wait)
 	g.Lead(1)
+}
+
+func (g *Group) check(_ context.Context, sub *delivery.Subscription) error {
+	if revoked, _ := g.revoked.Load(sub.Subscriber.Author); revoked == true {
+		return oerr.Errorf("test", oerr.PermissionDenied, "%s has no grant", sub.Subscriber.Author)
+	}
+	return nil
 }
 
 func (g *Group) ask(q *metadata.Query) (*metadata.Answer, error) {
@@ -94,6 +96,9 @@ func (g *Group) Revoke(user string, revoked bool) {
 	g.revoked.Store(user, revoked)
 	g.Edit(func(*cluster.View) {})
 }
+
+// Expire is Revoke without a change of the view, as by a policy's condition on the time.
+func (g *Group) Expire(user string, expired bool) { g.revoked.Store(user, expired) }
 
 // SetTarget adds or changes a target.
 func (g *Group) SetTarget(name string, change func(*cluster.Target)) {
