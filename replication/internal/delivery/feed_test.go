@@ -29,3 +29,19 @@ func TestAConsumerGetsTheNameThatARecoveryGaveItsBucket(t *testing.T) {
 		dt.Expect(r.T, "events", r.events.Load(), 1)
 	})
 }
+
+func TestABusyFeedNoticesARightThatEndsWithTime(t *testing.T) {
+	test(t, delivery.Config{}, func(r *rig) {
+		b := r.bucket()
+		for range 5 {
+			b.Put("key")
+			r.Pass(40 * time.Second)
+			r.Expire("ann", true)
+		}
+		dt.Expect(r.T, "events", r.events.Load(), 2)
+		dt.Expect(r.T, "denied", b.Fact().Denied, true)
+		r.Expire("ann", false)
+		r.Pass(5 * time.Minute)
+		dt.Expect(r.T, "events", r.events.Load(), 5)
+	})
+}

@@ -171,7 +171,7 @@ func Earliest(times ...time.Time) (first time.Time) {
 
 func (r *run) checkView(ctx context.Context) error {
 	view := r.scanner.cfg.View()
-	if view == r.view {
+	if view == r.view && time.Since(r.feed.checked) < checkInterval {
 		return nil
 	}
 	r.view = view
