@@ -103,6 +103,7 @@ type api struct {
 	keys      KeyManager
 	rotator   KeyRotator
 	backlogs  BacklogManager
+	rules     ruleFinder
 }
 
 // New returns the handler of the admin port.
@@ -120,6 +121,7 @@ func New(cfg Config, node Node) (http.Handler, error) {
 	a.keys, _ = node.(KeyManager)
 	a.rotator, _ = node.(KeyRotator)
 	a.backlogs, _ = node.(BacklogManager)
+	a.rules, _ = node.(ruleFinder)
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", admitScrapes(promhttp.HandlerFor(cfg.Metrics, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})))
 	mux.HandleFunc("GET /-/live", func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("ok\n")) })

@@ -67,6 +67,11 @@ type Backlog struct {
 	LastErrorAt    time.Time `json:"last_error_at,omitzero"`
 	FailingSeconds float64   `json:"failing_seconds,omitempty"`
 
+	// Author names the user whose rights the rule has, or is the ID of one who was removed. Denied
+	// says that delivery waits because that user lacks a right.
+	Author string `json:"author,omitempty"`
+	Denied bool   `json:"denied,omitempty"`
+
 	Steps []Step `json:"steps,omitempty"` // what the operator should do, if anything
 }
 

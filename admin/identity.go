@@ -115,11 +115,27 @@ func applyChange[T any](ctx context.Context, c *call, kind string, f func(contex
 }
 
 func (a *api) updateUser(ctx context.Context, c *call) (any, error) {
-	return applyChange(ctx, c, "user", a.cfg.Authority.UpdateUser)
+	return applyChange(ctx, c, "user", func(ctx context.Context, name string, change AccessChange) (User, error) {
+		user, err := a.cfg.Authority.UpdateUser(ctx, name, change)
+		if err == nil && change.Disabled != nil && *change.Disabled {
+			user.Rules = a.rulesOf(ctx, user.ID)
+		}
+		return user, err
+	})
 }
 
 func (a *api) deleteUser(ctx context.Context, c *call) (any, error) {
-	return done{}, a.cfg.Authority.DeleteUser(ctx, c.target("user"))
+	name := c.target("user")
+	var id string
+	if a.rules != nil {
+		lookup, cancel := context.WithTimeout(ctx, rulesTimeout)
+		defer cancel()
+		id, _ = a.rules.UserID(lookup, name) // without it, the rules are unknown
+	}
+	if err := a.cfg.Authority.DeleteUser(ctx, name); err != nil {
+		return nil, err
+	}
+	return removedUser{*a.rulesOf(ctx, id)}, nil
 }
 
 func (a *api) createGroup(ctx context.Context, c *call) (any, error) {

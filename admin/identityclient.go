@@ -35,7 +35,11 @@ func (c *Client) CreateUser(ctx context.Context, name string, req UserRequest) (
 
 // UpdateUser changes a user.
 func (c *Client) UpdateUser(ctx context.Context, name string, change AccessChange) (User, error) {
-	return changeWith[User](ctx, c, "PATCH", "/v1/user", name, change)
+	user, err := changeWith[User](ctx, c, "PATCH", "/v1/user", name, change)
+	if change.Disabled != nil && user.Disabled && user.Rules == nil { // an older node does not look for them
+		user.Rules = &UserRules{}
+	}
+	return user, err
 }
 
 // DeleteUser removes a user, its access keys and its roles.

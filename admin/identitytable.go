@@ -58,6 +58,13 @@ type UserDetail struct {
 
 // WriteTable prints the user for people.
 func (u *UserDetail) WriteTable(w io.Writer) error {
+	if err := u.writeAccess(w); err != nil {
+		return err
+	}
+	return WriteUserRules(w, u.Rules, u.Disabled)
+}
+
+func (u *UserDetail) writeAccess(w io.Writer) error {
 	var networks []string
 	for _, n := range u.RDMANetworks {
 		networks = append(networks, n.String())

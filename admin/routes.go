@@ -80,6 +80,7 @@ func (a *api) routes() []route {
 		{"POST /v1/user", "admin:CreateUser", audit.Changed, identities, a.replyTo(a.createUser)},
 		{"PATCH /v1/user", "admin:UpdateUser", audit.Changed, identities, a.replyTo(a.updateUser)},
 		{"DELETE /v1/user", "admin:DeleteUser", audit.Changed, identities, a.replyTo(a.deleteUser)},
+		{"GET /v1/user/rules", "admin:ListIdentities", unlogged, identities && a.rules != nil, a.replyTo(a.userRules)},
 		{"POST /v1/group", "admin:CreateGroup", audit.Changed, identities, a.replyTo(a.createGroup)},
 		{"PATCH /v1/group", "admin:UpdateGroup", audit.Changed, identities, a.replyTo(a.updateGroup)},
 		{"DELETE /v1/group", "admin:DeleteGroup", audit.Changed, identities, a.replyTo(a.deleteGroup)},

@@ -74,7 +74,7 @@ type adminAPI struct {
 	admin.BucketKeyAbandoner
 	admin.KeyRotator
 	admin.TargetManager
-	admin.BacklogManager
+	backlogManager
 }
 
 // The admin API looks for these at run time.
@@ -82,6 +82,12 @@ var _ interface {
 	admin.LostLister
 	admin.Scaler
 } = adminAPI{}
+
+type backlogManager interface {
+	admin.BacklogManager
+	UserID(ctx context.Context, name string) (string, error)
+	RulesOf(ctx context.Context, userID string) admin.UserRules
+}
 
 type speedTester interface {
 	Speed(context.Context, admin.SpeedRequest) (admin.SpeedResult, error)

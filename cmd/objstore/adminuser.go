@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"net/netip"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,7 @@ import (
 const (
 	noSuchUser  = "no such user"
 	noSuchRight = "no such user, group or policy"
+	rulesStop   = "\nThe replication and notification rules that it has set stop. The command lists them, and says how to take them over."
 )
 
 func newAdminUser(e env) *cobra.Command {
@@ -20,17 +22,27 @@ func newAdminUser(e env) *cobra.Command {
 A user has its own access keys. It may do only what its buckets, policies and groups, or a bucket policy, allow.`,
 		userAddCommand(), userSetCommand(), userSwitchCommand(true), userSwitchCommand(false),
 		accessCommand{use: "list", short: "list the users", long: "List the users with their groups, policies and buckets.", example: "user list", run: runUserList},
-		accessCommand{use: "show NAME", short: "show a user and its access keys", long: "Show a user's rights and access keys, without secrets.",
+		accessCommand{use: "show NAME", short: "show a user and its access keys",
+			long:    "Show a user's rights, its access keys without secrets, and the replication and notification rules that it has set.",
 			example: "user show alice", absent: noSuchUser, run: runUserShow},
 		accessCommand{use: "remove NAME", short: "remove a user, its access keys and its roles",
-			long:    "Remove a user, its access keys, its roles and its sessions. Its buckets and objects stay.",
-			example: "user remove alice", absent: noSuchUser,
-			run: func(ctx context.Context, s *session, args []string) error {
-				if err := s.DeleteUser(ctx, args[0]); err != nil {
-					return err
-				}
-				return s.report("Removed user %s, its access keys and its roles.", args[0])
-			}})
+			long:    "Remove a user, its access keys, its roles and its sessions. Its buckets and objects stay." + rulesStop,
+			example: "user remove alice", absent: noSuchUser, run: runUserRemove})
+}
+
+func runUserRemove(ctx context.Context, s *session, args []string) error {
+	rules, err := s.RemoveUser(ctx, args[0])
+	if err != nil {
+		return err
+	}
+	summary := fmt.Sprintf("Removed user %s, its access keys and its roles.", args[0])
+	if s.options.json {
+		return writeJSON(s.out, map[string]any{"summary": summary, "rules": rules})
+	}
+	if err := s.report("%s", summary); err != nil {
+		return err
+	}
+	return admin.WriteUserRules(s.out, &rules, true)
 }
 
 func registerUserFlags(c *cobra.Command, f *rightsFlags) {
@@ -107,7 +119,7 @@ func userSwitchCommand(disabled bool) accessCommand {
 	long := "Enable a user. Keys that were disabled one by one stay disabled."
 	if disabled {
 		verb, short = "disable", "stop all of a user's access keys and roles"
-		long = "Disable a user. Its access keys and roles stop working until it is enabled, and its sessions end."
+		long = "Disable a user. Its access keys and roles stop working until it is enabled, and its sessions end." + rulesStop
 	}
 	return accessCommand{use: verb + " NAME", short: short, long: long, example: "user " + verb + " alice", absent: noSuchUser,
 		run: func(ctx context.Context, s *session, args []string) error {
@@ -144,6 +156,8 @@ func runUserShow(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+	rules, _ := s.UserRules(ctx, user.Name) // a failure shows as unknown
+	user.Rules = &rules
 	detail := &admin.UserDetail{User: user, Keys: keysOf(all, user.Name)}
 	for _, role := range all.Roles {
 		if role.User == user.Name {

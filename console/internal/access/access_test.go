@@ -33,6 +33,7 @@ type fixture struct {
 	*testing.T
 	*iamtest.Cluster
 	mux    *http.ServeMux
+	node   ruleNode
 	notice string
 	events []audit.Event
 }
@@ -45,7 +46,7 @@ func newFixture(t *testing.T, options iamtest.Options) *fixture {
 			caller := admin.Caller{User: iam.RootName, Root: true}
 			_, err := hex.Decode(caller.BodySHA256[:], []byte(r.Header.Get("X-Amz-Content-Sha256")))
 			return caller, err
-		}}, nil)
+		}}, &f.node)
 	f.must(err)
 	site, err := ui.NewSite(Section())
 	f.must(err)

@@ -111,6 +111,8 @@ func showUser(c *ui.Call) error {
 	if err != nil {
 		return err
 	}
+	rules, _ := c.Admin().UserRules(c.R.Context(), u.Name) // a failure shows as unknown
+	u.Rules = &rules
 	page := userPage{frame: f, User: u, IsViewer: u.Name == c.Viewer.User, Networks: networksText(u.RDMANetworks)}
 	page.Joinable = slices.DeleteFunc(slices.Clone(all.Groups), func(g admin.UserGroup) bool { return slices.Contains(u.Groups, g.Name) })
 	page.Rights = rightsCard{frame: f, Holder: u.Name, Action: ui.URL("user", "name", u.Name), Editable: f.Can("admin:UpdateUser"), ShowSource: true,
@@ -158,8 +160,28 @@ func checkNetworksUnchanged(c *ui.Call) error {
 
 func deleteUser(c *ui.Call) error {
 	name := c.Query("name")
-	if err := c.Admin().DeleteUser(c.R.Context(), name); err != nil {
+	rules, err := c.Admin().RemoveUser(c.R.Context(), name)
+	if err != nil {
 		return refuse(c, err, showUser)
 	}
-	return c.Redirect(ui.URL("users"), "Deleted user "+name+", its access keys and its roles.")
+	return c.Redirect(ui.URL("users"), "Deleted user "+name+", its access keys and its roles."+stoppedRules(rules))
+}
+
+// stoppedRules returns the sentences about a deleted user's rules, short enough for a notice.
+func stoppedRules(named admin.UserRules) string {
+	const maxNamed = 6
+	named.List = named.List[:min(len(named.List), maxNamed)]
+	var names []string
+	for _, r := range named.List {
+		names = append(names, r.String())
+	}
+	var text string
+	if len(names) > 0 {
+		text = " " + named.Heading(true) + " " + strings.Join(names, "; ") + "."
+	}
+	text = strings.TrimRight(text+" "+named.Caveat(), " ")
+	if named.TakeOver != "" {
+		text += " " + named.TakeOver + " " + strings.Join(named.Commands, "; ")
+	}
+	return text
 }

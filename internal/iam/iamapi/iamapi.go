@@ -38,6 +38,9 @@ type User struct {
 	RDMANetworks []netip.Prefix `json:"rdma_networks,omitempty"`
 	Owns         Ownership      `json:"owns,omitzero"`
 	KMSKeys      []string       `json:"kms_keys,omitempty"` // master keys that it may name
+
+	// Rules is nil unless they were looked up, as they are when a user is disabled.
+	Rules *Rules `json:"rules,omitempty"`
 }
 
 // Ownership is what the buckets that a user has created take. Its limits are zero below format level 3.

@@ -77,10 +77,12 @@ func describe(v *cluster.View, log *bucketLog, sub *metadata.Subscriber, state *
 	} else {
 		b.Gaps, b.Missed = sub.Gaps, sub.Missed
 	}
+	b.Author = authorName(v, sub.Author)
 	last := facts[subscriberKey(log.Span.Bucket, sub.Kind, sub.Name)]
 	b.LastError, b.LastErrorAt = last.Text, last.At
 	if b.PausedBy == "" && (b.Pending > 0 || b.Walk != nil || b.Failed > 0) { // otherwise no attempt could end the failure
 		b.FailingSeconds = last.FailingSeconds
+		b.Denied = last.Denied && last.FailingSeconds > 0
 	}
 	if v.Targets[sub.Target] == nil {
 		b.TargetMissing, b.LastError = true, fmt.Sprintf("target %s does not exist", sub.Target)

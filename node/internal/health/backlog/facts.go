@@ -34,6 +34,7 @@ type lastError struct {
 	Text           string    `json:"text"`
 	At             time.Time `json:"at"`
 	FailingSeconds float64   `json:"failing_seconds,omitempty"` // by the leader's clock
+	Denied         bool      `json:"denied,omitempty"`
 }
 
 func subscriberKey(bucket ident.ID, kind metadata.SubscriberKind, name string) string {
@@ -58,7 +59,7 @@ func (s *Service) ownErrors(req errorsRequest) lastErrors {
 		if f.LastError == "" || f.Group != req.Group || !slices.Contains(req.Buckets, f.Bucket) {
 			continue
 		}
-		last := lastError{Text: fmt.Sprintf("%.*s", maxErrorRunes, f.LastError), At: f.ErrorTime.UTC()}
+		last := lastError{Text: fmt.Sprintf("%.*s", maxErrorRunes, f.LastError), At: f.ErrorTime.UTC(), Denied: f.Denied}
 		if !f.FailingSince.IsZero() {
 			last.FailingSeconds = max(time.Since(f.FailingSince), time.Millisecond).Seconds()
 		}

@@ -7,6 +7,7 @@
 //
 //	list.go         pages and scans of all groups, and acknowledging missed events
 //	describe.go     from a group's state to admin.Backlog
+//	author.go       the rules of one user
 //	facts.go        the call that fetches a leader's last errors
 //	replication.go  progress towards a mark, failures, pause, resume and resync
 //	metrics.go      the metrics of the groups that this node leads

@@ -66,16 +66,19 @@ func CompareBacklogStates(a, b admin.BacklogState) int {
 // target must not stop a procedure that waits for a healthy cluster, such as a rolling upgrade.
 func backlogProblems(b *admin.Backlog) map[backlogProblem]finding {
 	problems := map[backlogProblem]finding{}
-	add := func(p backlogProblem, kind admin.FindingKind, predicate, advice, command string, causes ...string) {
+	addSteps := func(p backlogProblem, kind admin.FindingKind, predicate string, steps []step, causes ...string) {
 		subject := fmt.Sprintf("replication of bucket %s to %s", b.From(), b.Target)
 		if b.Kind == admin.BacklogNotification {
 			subject = fmt.Sprintf("delivery of events from bucket %s to %s", b.From(), b.Target)
 		}
-		f := notice(kind, "bucket "+b.Bucket, subject+" "+predicate, offer(advice, "objstore admin "+command)...)
+		f := notice(kind, "bucket "+b.Bucket, subject+" "+predicate, steps...)
 		for _, cause := range causes {
 			f.Causes = append(f.Causes, subject+": "+terminal.Line(cause))
 		}
 		problems[p] = f
+	}
+	add := func(p backlogProblem, kind admin.FindingKind, predicate, advice, command string, causes ...string) {
+		addSteps(p, kind, predicate, offer(advice, "objstore admin "+command), causes...)
 	}
 	target := shellword.Quote(b.Target)
 	switch {
@@ -89,6 +92,8 @@ func backlogProblems(b *admin.Backlog) map[backlogProblem]finding {
 		add(targetMissing, admin.KindBacklogStuck, "has lost its target", "Delete the bucket's rule, or add the target again", "target add --help")
 	case b.PausedBy != "":
 		add(pausedByOperator, admin.KindReplicationPaused, "is paused", "To continue", "replication resume "+b.Bucket)
+	case b.Denied:
+		addSteps(deliveryFails, admin.KindBacklogStuck, "waits, because the rule's author lacks a right", deniedSteps(b), b.LastError)
 	case b.FailingSeconds > 0:
 		add(deliveryFails, admin.KindBacklogStuck, "is failing",
 			"Remove the cause that the error names; delivery then continues by itself. To test the connection", "target check "+target, b.LastError)
