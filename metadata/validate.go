@@ -2,8 +2,8 @@ package metadata
 
 import (
 	"math/bits"
-	"strings"
 
+	"objstore/internal/format/stamp"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
 )
@@ -141,18 +141,17 @@ func (p *Precondition) validate() error {
 }
 
 func validHeaders(headers []Pair) error {
-	const meta = "x-amz-meta-"
-	all, user := 0, 0
+	var all, user, exempt int
 	for _, h := range headers {
 		if h.Name == "" {
 			return invalid("header without a name")
 		}
 		all += len(h.Name) + len(h.Value)
-		if len(h.Name) >= len(meta) && strings.EqualFold(h.Name[:len(meta)], meta) {
-			user += len(h.Name) - len(meta) + len(h.Value)
-		}
+		user += stamp.UserBytes(h.Name, h.Value)
+		// Proposers validate too, so no log below format.ExemptStamps has a command that needs this.
+		exempt = max(exempt, stamp.ExemptBytes(h.Name, h.Value))
 	}
-	if user > MaxUserMeta || all > MaxHeaders {
+	if user-exempt > MaxUserMeta || all > MaxHeaders {
 		return invalid("headers of %d bytes, user metadata of %d, expected at most %d and %d", all, user, MaxHeaders, MaxUserMeta)
 	}
 	return nil

@@ -15,6 +15,9 @@ import (
 
 // CreateUpload opens a multipart upload.
 func (e *Engine) CreateUpload(ctx context.Context, req *CreateUploadRequest) (ident.ID, error) {
+	if err := e.checkStamp(ctx, req.Headers); err != nil {
+		return ident.ID{}, err
+	}
 	if err := e.checkAttributes(ctx, req.Bucket, req.Tags, req.Lock); err != nil {
 		return ident.ID{}, err
 	}

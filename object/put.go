@@ -18,6 +18,9 @@ func (e *Engine) Put(ctx context.Context, req *PutRequest) (PutResult, error) {
 	if req.Body.Length < 0 || req.Body.Reader == nil {
 		return PutResult{}, oerr.Errorf(op, oerr.InvalidArgument, "body of %d bytes: the length must be known", req.Body.Length)
 	}
+	if err := e.checkStamp(ctx, req.Headers); err != nil {
+		return PutResult{}, err
+	}
 	if err := e.checkAttributes(ctx, req.Bucket, req.Tags, req.Lock); err != nil {
 		return PutResult{}, err
 	}

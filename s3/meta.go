@@ -8,6 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"objstore/internal/format/stamp"
 	"objstore/metadata"
 	"objstore/s3/apierr"
 	"objstore/s3/internal/httpdate"
@@ -44,10 +45,14 @@ func storedHeaders(h http.Header) ([]metadata.Pair, error) {
 		pairs = append(pairs, metadata.Pair{Name: name, Value: value})
 	}
 	pairs, user := userMeta(pairs, h)
+	total += user
+	for _, p := range pairs {
+		user -= stamp.ExemptBytes(p.Name, p.Value)
+	}
 	if user > metadata.MaxUserMeta {
 		return nil, apierr.New(apierr.MetadataTooLarge).With("Size", itoa(int64(user))).With("MaxSizeAllowed", itoa(metadata.MaxUserMeta))
 	}
-	if total+user > metadata.MaxHeaders {
+	if total > metadata.MaxHeaders {
 		return nil, apierr.Errorf(apierr.MetadataTooLarge, "The headers to be stored exceed %d bytes.", metadata.MaxHeaders)
 	}
 	return pairs, nil
