@@ -397,8 +397,8 @@ func TestADamagedObjectCostsOnlyItself(t *testing.T) {
 	r.Put(r.old, "sound/k", "x")
 	r.Set(r.old, "damaged", "policy", fmt.Sprintf(publicRead, "damaged"))
 	r.Put(r.old, "damaged/tagged", "x", "X-Amz-Tagging", "aws:x=1")
-	r.Put(r.old, "damaged/full", "x", sseHeader, "aws:kms", "X-Amz-Meta-Big", strings.Repeat("m", 1988))
-	lost := []string{"damaged/tagged", "damaged/full"}
+	r.Put(r.old, "damaged/full", "x", sseHeader, "aws:kms", "X-Amz-Meta-Big", strings.Repeat("m", 1988)) // its stamp does not count
+	lost := []string{"damaged/tagged"}
 	for i := range 12 {
 		r.Put(r.old, fmt.Sprintf("damaged/%02d.ok", i), "x")
 		path := fmt.Sprintf("damaged/%02d.bad", i)
@@ -411,8 +411,8 @@ func TestADamagedObjectCostsOnlyItself(t *testing.T) {
 		lost = append(lost, path)
 	}
 	report, failures := r.Exec(1, r.migrateCommand())
-	r.Mentions(failures, append(lost, "14 failed", "--exclude")...)
-	r.Mentions(report, "versions 13 ")
+	r.Mentions(failures, append(lost, "13 failed", "--exclude")...)
+	r.Mentions(report, "versions 14 ")
 	r.same("sound")
 	r.holds("damaged", "policy", "GetObject")
 	r.Mentions(r.migrate(0, "--exclude=*.bad", "--exclude=damaged/tagged", "--exclude=full", "--exclude=typo"),

@@ -57,7 +57,7 @@ func wrongDestination(l *link) {
 	l.Put(l.from.Server, plain, "")
 	l.Put(l.to.Server, plain, "")
 	l.versionedBucket(l.to, unlocked)
-	for destination, cause := range map[string]string{"missing": "does not exist", plain: "versioning", unlocked: "lock"} {
+	for destination, cause := range map[string]string{"missing": "does not exist", plain: "versioning"} {
 		l.refusesRule(l.from.Server, l.bucket, rule(l.arn, destination, ""), http.StatusBadRequest, destination, cause)
 	}
 	l.refusesRule(l.from.Server, plain, rule(l.arn, l.replica, ""), http.StatusBadRequest, "ersioning")
@@ -65,6 +65,7 @@ func wrongDestination(l *link) {
 	if status, _, body := l.Try(l.from.Server, http.MethodGet, l.bucket, "replication", ""); status != http.StatusNotFound {
 		l.Errorf("a refused rule was saved: %d %s", status, body)
 	}
+	l.Set(l.from.Server, l.bucket, "replication", rule(l.arn, unlocked, "")) // nothing is locked yet
 	l.start()
 	if left := l.versions(l.to, l.replica, ""); len(left) > 0 {
 		l.Errorf("the check of the destination left %+v", left)

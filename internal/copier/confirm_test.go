@@ -109,7 +109,7 @@ func TestAnUploadCountsOnlyIfEveryAnswerConfirmsIt(t *testing.T) {
 		c := newCanned(t)
 		right := expected{etag: c.uploadETag}
 		change(c)
-		o := &Original{Version: c.History[0], Header: http.Header{"Etag": {cannedETag}}}
+		o := &Original{Version: c.History[0], Header: http.Header{"Etag": {cannedETag}}, stamped: true}
 		_, err := c.transfer.upload(t.Context(), o, []span{{0, o.Size}}, right, "")
 		wantError(t, err, want)
 	}

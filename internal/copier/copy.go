@@ -2,7 +2,6 @@ package copier
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/md5"
 	"crypto/sha256"
@@ -13,7 +12,6 @@ import (
 	"hash"
 	"io"
 	"maps"
-	"mime"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -21,13 +19,9 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
-
-	"objstore/internal/edge/sigv4"
-	"objstore/metadata"
 )
 
 const (
-	metaPrefix     = "X-Amz-Meta-"
 	maxPutBytes    = 5 << 30
 	smallBodyBytes = 32 << 10 // read into memory, so that it is sent together with the headers
 )
@@ -69,6 +63,11 @@ type Original struct {
 	Header http.Header
 	Attrs  Attributes
 	Target Encryption // of a new copy
+
+	// chooseMetadata sets these.
+	stored  http.Header
+	stamp   Stamp
+	stamped bool // if not, the copy has no room for the stamp, and only an equal ETag identifies it
 }
 
 // ETagOf returns the ETag in a response, without quotes.
@@ -81,98 +80,13 @@ func (o *Original) Encrypted() bool { return o.Header.Get(sseHeader) != "" }
 
 // Describe checks a version's headers against its listing, and reads its attributes.
 func (t *Transfer) Describe(ctx context.Context, v Version, h http.Header) (o *Original, err error) {
-	o = &Original{Version: v, Header: h, Target: t.encryptionFor(h)}
+	o = &Original{Version: v, Header: h, Target: t.encryptionFor(EncryptionOf(h))}
 	size := h.Get("Content-Length")
 	if (ETagOf(h) != v.ETag && !o.Encrypted()) || (size != "" && size != strconv.FormatInt(v.Size, 10)) {
 		return nil, ErrChanged
 	}
 	o.Attrs, err = t.Src.Attributes(ctx, t.Src.At(t.Key, v), h, true)
 	return o, err
-}
-
-// storedHeaders returns the headers of a response that belong to the object, without a stamp.
-func storedHeaders(h http.Header) http.Header {
-	stored := http.Header{}
-	for name, values := range h {
-		switch name {
-		case rawExpiresHeader:
-			stored.Set("Expires", values[0])
-		case "Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Content-Type":
-			stored.Set(name, strings.Join(values, ", "))
-		default:
-			if strings.HasPrefix(name, metaPrefix) && name != StampHeader {
-				stored.Set(name, strings.Join(values, ","))
-			}
-		}
-	}
-	return stored
-}
-
-// HeadersDigest summarizes the stored headers, apart from what stores write in different ways.
-func HeadersDigest(h http.Header) string {
-	plain := map[string]string{}
-	for name, values := range storedHeaders(h) {
-		value := values[0]
-		if text, err := new(mime.WordDecoder).DecodeHeader(value); err == nil {
-			value = text
-		}
-		if name == "Content-Encoding" {
-			value = strings.NewReplacer("aws-chunked", "", ",", "", " ", "").Replace(value)
-		}
-		if name != "Expires" && value != "" && value != "binary/octet-stream" {
-			plain[name] = value
-		}
-	}
-	return Digest(fmt.Sprintf("%q", plain))
-}
-
-// metadataBytes measures user metadata as the destination does.
-func metadataBytes(h http.Header) (n int) {
-	for name, values := range h {
-		if name, ok := strings.CutPrefix(name, metaPrefix); ok {
-			text, err := new(mime.WordDecoder).DecodeHeader(values[0])
-			if err != nil || mime.BEncoding.Encode("UTF-8", text) != values[0] {
-				text = values[0]
-			}
-			n += len(name) + len(text)
-		}
-	}
-	return n
-}
-
-// creationHeaders returns the headers that create a copy.
-func (t *Transfer) creationHeaders(o *Original, want expected) (http.Header, error) {
-	h, s := storedHeaders(o.Header), t.newStamp(o.Version, o.Attrs)
-	s.Source, s.headers = t.SourceID, HeadersDigest(o.Header)[:IDLength]
-	if t.CurrentOnly {
-		s.ID = CurrentID
-	}
-	h.Set(StampHeader, s.format(t.Dst.Bucket, t.Dst.Stored(t.Key), cmp.Or(want.etag, want.checksum.value)))
-	if metadataBytes(h) > metadata.MaxUserMeta {
-		h.Del(StampHeader) // an equal ETag then identifies the copy
-		if metadataBytes(h) > metadata.MaxUserMeta || want.etag != o.ETag {
-			fix := "shorten it at the source, or use --exclude"
-			if t.Dst.replicating {
-				fix = "write it again with room for a stamp of 200 bytes, and delete this version"
-			}
-			return nil, Permanentf("its metadata does not fit into 2 KiB; %s", fix)
-		}
-		t.OnChange("its metadata has no room for the original time and version ID")
-	}
-	t.Wrote[s.Attempt] = o.Attrs
-	maps.Copy(h, o.Target.Header())
-	if pairs := o.Header.Get(kmsContextHeader); pairs != "" && o.Target.Opaque() && !t.IgnoreEncryption {
-		h.Set(kmsContextHeader, pairs)
-	}
-	if len(o.Attrs.Tags) > 0 {
-		tags := url.Values{}
-		for key, value := range o.Attrs.Tags {
-			tags.Set(key, value)
-		}
-		h.Set("X-Amz-Tagging", sigv4.CanonicalQuery(tags))
-	}
-	maps.Copy(h, t.lockHeaders(o.Attrs))
-	return h, nil
 }
 
 // condition makes a write depend on the current ETag, which is empty for none.
@@ -211,6 +125,9 @@ func (t *Transfer) Copy(ctx context.Context, v Version, current string, admit fu
 	}
 	if o, err = t.Describe(ctx, v, h); err == nil {
 		err = admit(o)
+	}
+	if err == nil {
+		err = t.chooseMetadata(ctx, o)
 	}
 	switch {
 	case err != nil:

@@ -39,6 +39,7 @@ func FuzzStamp(f *testing.F) {
 func TestMetadataIsNeverShortened(t *testing.T) {
 	tr := &Transfer{Dst: &Bucket{Store: &Store{}}}
 	o := &Original{Header: http.Header{"X-Amz-Meta-A": {strings.Repeat("x", 2048)}}}
+	wantError(t, tr.chooseMetadata(t.Context(), o), "")
 	if _, err := tr.creationHeaders(o, expected{}); err == nil || Transient(err) {
 		t.Errorf("got %v, want a permanent failure", err)
 	}

@@ -59,12 +59,15 @@ func (e Encryption) Translate(kmsKey string) Encryption {
 	return Encryption{Algorithm: e.Algorithm}
 }
 
-// encryptionFor returns the encryption of a new copy, given its original's headers.
-func (t *Transfer) encryptionFor(h http.Header) Encryption {
-	if e := EncryptionOf(h); e.Algorithm != "" && !t.IgnoreEncryption {
-		return e.Translate(t.KMSKey)
+// encryptionFor returns the encryption of a new copy, given its original's. In replication, the
+// bucket's default KMS key comes first: the destination's owner has chosen it, and the source's
+// names may mean nothing there.
+func (t *Transfer) encryptionFor(original Encryption) Encryption {
+	ownKey := t.Dst.replicating && strings.HasPrefix(t.DefaultEncryption.Algorithm, sseKMS)
+	if ownKey || original.Algorithm == "" || t.IgnoreEncryption {
+		return t.DefaultEncryption
 	}
-	return t.DefaultEncryption
+	return original.Translate(t.KMSKey)
 }
 
 // randomETag reports whether the ETag of a copy is unknown before it is written. objstore keeps
@@ -76,6 +79,10 @@ func (t *Transfer) randomETag(e Encryption) bool {
 // tryEncryption fails if the destination refuses or ignores e. It sends no data of an object.
 func (t *Transfer) tryEncryption(ctx context.Context, e Encryption) error {
 	id, err := t.StartUpload(ctx, e.Header())
+	if err != nil && e.Opaque() {
+		return fmt.Errorf("SSE-KMS objects need a default KMS key on the destination's bucket, "+
+			"or a master key there with the same name as here: %w", err)
+	}
 	if err != nil {
 		return fmt.Errorf("encrypted objects need a master key at the destination: %w", err)
 	}

@@ -235,6 +235,7 @@ func TestAgainstRealStores(t *testing.T) {
 				maps.Copy(tests, map[string]func(*rig){"failover": failsOverAndBack, "tags both ways": keepsNewerTags,
 					"probe objects": skipsOnlyProbeObjects, "repeated content": failsBackRepeatedContent})
 			}
+			maps.Copy(tests, transferTests)
 			for name, test := range tests {
 				t.Run(name, func(t *testing.T) {
 					if vendor == "MinIO" && !slices.Contains([]string{"histories", "unusual keys", "refusals"}, name) {

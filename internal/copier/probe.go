@@ -85,8 +85,8 @@ func needs(err error, rights string) error {
 type Needs struct {
 	Prefix     string // the probe writes below it
 	Markers    bool
-	Locks      bool // the source's bucket has object lock
-	Encryption bool // the source's bucket encrypts by default
+	Locks      bool       // the source's bucket has object lock
+	Encryption Encryption // the default of the source's bucket
 
 	// InSource, unless nil, reports whether the source's bucket has a key now.
 	InSource func(ctx context.Context, key string) (bool, error)
@@ -105,11 +105,10 @@ func Probe(ctx context.Context, e Endpoint, bucket string, n Needs) error {
 	switch {
 	case err != nil:
 		return explain(err)
-	case n.Locks && !s.dst.Locking:
-		return errNeedsLocking
-	case n.Encryption && store.URL.Scheme != "https":
+	case n.Encryption.Algorithm != "" && store.URL.Scheme != "https":
 		return errNeedsHTTPS
 	}
+	n.Locks = n.Locks && s.dst.Locking // otherwise each locked version is refused by itself
 	name := probeName + rand.Text()[:probeIDLength]
 	prefix := strings.ToValidUTF8(n.Prefix[:min(len(n.Prefix), metadata.MaxKeyLen-len(name))], "")
 	p := &probe{Transfer: s.newTransfer(prefix + name), Needs: n}
@@ -198,8 +197,8 @@ func (p *probe) checkWrites(ctx context.Context) error {
 	if err := p.checkAttributes(ctx, p.Dst.At(p.Key, v)); err != nil {
 		return err
 	}
-	if p.Encryption && p.DefaultEncryption.Algorithm == "" {
-		if err := p.tryEncryption(ctx, Encryption{Algorithm: "AES256"}); err != nil {
+	if e := p.encryptionFor(p.Encryption); e != p.DefaultEncryption { // write has tried the default
+		if err := p.tryEncryption(ctx, e); err != nil {
 			return err
 		}
 	}

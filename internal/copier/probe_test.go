@@ -20,7 +20,7 @@ func skipsOnlyProbeObjects(r *rig) {
 }
 
 func probes(r *rig) {
-	all := Needs{Prefix: "p/", Markers: true, Locks: true, Encryption: true,
+	all := Needs{Prefix: "p/", Markers: true, Locks: true, Encryption: Encryption{Algorithm: "AES256"},
 		InSource: func(_ context.Context, key string) (bool, error) { return r.a.versions(key) != nil, nil }}
 	gives := func(s *site, want string) {
 		r.Helper()
@@ -29,7 +29,7 @@ func probes(r *rig) {
 			r.Fatalf("the probe left %v and %d uploads", left, s.uploads(all.Prefix))
 		}
 	}
-	gives(r.b, "object lock")
+	gives(r.b, "<nil>") // without object lock
 	gives(newSite(r.Rig, r.b.server, false), "versioning")
 	r.withLocks()
 	r.b.retainByDefault()
@@ -56,4 +56,21 @@ func probes(r *rig) {
 	r.Mentions(fmt.Sprint(Check(r.Context(), e)), "secret key is wrong")
 	e.AccessKey += "X"
 	r.Mentions(fmt.Sprint(Check(r.Context(), e)), "access key is unknown")
+}
+
+func usesTheDefaultKey(r *rig) {
+	r.a.write("k", "a", sseHeader, sseKMS)
+	r.a.inject(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+		stores.Edit(w, q, pass, func(h http.Header, _ []byte) { h.Set(kmsKeyHeader, "only-here") })
+	})
+	n := Needs{Encryption: Encryption{sseKMS, "only-here"}}
+	wantError(r.T, Probe(r.Context(), r.b.endpoint, r.b.bucket, n), "default KMS key")
+	r.Set(r.b.server, r.b.bucket, "encryption", "<ServerSideEncryptionConfiguration><Rule><"+DefaultElement+">"+
+		"<SSEAlgorithm>aws:kms</SSEAlgorithm><KMSMasterKeyID>default</KMSMasterKeyID>"+
+		"</"+DefaultElement+"></Rule></ServerSideEncryptionConfiguration>")
+	r.Check(Probe(r.Context(), r.b.endpoint, r.b.bucket, n))
+	r.a.write("k", "b", sseHeader, "AES256")
+	r.sync(r.forward, Request{Key: "k"})
+	r.b.has("k", "ab")
+	r.Mentions(r.b.head("k").Get(kmsKeyHeader), "default")
 }

@@ -25,7 +25,6 @@ const (
 	replicationStallTimeout = 20 * time.Second
 
 	MaxDocumentBytes = 32 << 20 // of a listing page or a setting
-	rawExpiresHeader = "X-Objstore-Raw-Expires"
 )
 
 // transport carries every request to one store. The source's is read-only, so that no mistake
@@ -86,12 +85,8 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if servedByMinIO(resp.Header) {
 		t.sawMinIO.Store(true)
 	}
-	// minio-go cannot read an object whose Expires is no date, such as the common "0".
-	if v := resp.Header["Expires"]; v != nil {
-		resp.Header[rawExpiresHeader] = v
-		delete(resp.Header, "Expires")
-	}
-	// It also repeats a listing request only if it fails here, not while the page is decoded.
+	hideFromClient(resp.Header)
+	// minio-go repeats a listing request only if it fails here, not while the page is decoded.
 	if !t.bounded && r.URL.Query().Has("encoding-type") {
 		page, err := readDocument(resp.Body)
 		if err != nil {

@@ -1,12 +1,14 @@
 package replicator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"time"
 
 	"objstore/internal/copier"
+	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/replication/internal/target"
@@ -64,10 +66,22 @@ func (s *Service) needs(ctx context.Context, bucket string, rule *metadata.Repli
 		Prefix:     rule.Filters[0].Prefix,
 		Markers:    slices.ContainsFunc(rule.Filters, func(f metadata.ReplicationFilter) bool { return f.DeleteMarkers }),
 		Locks:      status.Buckets[0].Settings.Lock.Enabled,
-		Encryption: encryption.DefaultEncryption.Mode != 0,
+		Encryption: encryptionOf(encryption.DefaultEncryption),
 		InSource: func(ctx context.Context, key string) (bool, error) {
 			a, err := s.deps.Query(ctx, bucket, &metadata.Query{Op: metadata.QueryVersions, Prefix: key, Max: 1})
 			return err == nil && len(a.Versions) > 0, err
 		},
 	}, nil
+}
+
+// encryptionOf returns the encryption that S3 reports for the objects with a bucket's default.
+func encryptionOf(e metadata.DefaultEncryption) copier.Encryption {
+	switch e.Mode {
+	case metadata.SSEKMS:
+		return copier.Encryption{Algorithm: "aws:kms", Key: cmp.Or(e.KeyName, sse.DefaultKeyName)}
+	case metadata.SSES3:
+		return copier.Encryption{Algorithm: "AES256"}
+	default:
+		return copier.Encryption{}
+	}
 }
