@@ -27,10 +27,5 @@ func (k *keySync) admit(ctx context.Context, o *Original) error {
 			k.encrypts.Store(true)
 		}
 	}
-	if k.Fresh || !o.inParts() {
-		return nil
-	}
-	// An earlier attempt of this term may have failed to abort its upload. No other is running.
-	return k.dst.AbortMarked(ctx, k.Key, func(key string) bool { return key == k.Key },
-		append(k.replicator.earlierMarks(), k.rules.UploadMark)...)
+	return nil
 }

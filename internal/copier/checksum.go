@@ -75,7 +75,7 @@ func (c checksum) uploadType() string {
 
 // expected is what the destination must compute for a copy before it may be committed.
 type expected struct {
-	etag     string   // empty if it will be random
+	etag     string   // empty if it is random or unknown
 	checksum checksum // has a value if etag is empty
 	parts    []sums   // set for a multipart upload if each part must state its sums
 }

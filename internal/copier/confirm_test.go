@@ -9,8 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"golang.org/x/sync/semaphore"
-
 	"objstore/internal/edge/sigv4"
 )
 
@@ -39,7 +37,7 @@ func newCanned(t *testing.T) *canned {
 	}
 	s := &settings{src: Bucket{Store: store, Bucket: "old", Versioned: true},
 		dst:   Bucket{Store: store, Bucket: "new", Versioned: true, Locking: true},
-		rules: WriteRules{DefaultRetention: true, PartSlots: semaphore.NewWeighted(1)}}
+		rules: WriteRules{DefaultRetention: true, Uploads: NewUploads(1)}}
 	c.keySync = &keySync{settings: s, replicator: &Replicator{}, transfer: s.newTransfer("key"),
 		Request: Request{Key: "key", History: []Version{{ID: "original", ETag: cannedETag, Size: 4}}}}
 	return c

@@ -17,8 +17,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"golang.org/x/sync/semaphore"
 )
 
 const (
@@ -28,9 +26,10 @@ const (
 
 // WriteRules say how the copies in a bucket are written.
 type WriteRules struct {
-	SourceID   string // names the source in stamps
-	UploadMark []byte // sent as the highest part of each upload; see AbortMarked
-	PartSlots  *semaphore.Weighted
+	SourceID   string   // names the source in stamps
+	UploadMark []byte   // sent as the highest part of each upload; see AbortMarked
+	Adopts     [][]byte // the marks of the uploads that may be continued
+	Uploads    *Uploads
 
 	CurrentOnly      bool // originals are copied without their histories
 	KeepTimes        bool
@@ -97,22 +96,19 @@ func condition(current string) http.Header {
 	return http.Header{"If-Match": {`"` + current + `"`}}
 }
 
-func (v Version) inParts() bool {
-	return (strings.Contains(v.ETag, "-") && v.Size > 0) || v.Size > maxPutBytes
-}
-
 // Copy adds a version on top of the current ETag, and returns the new one. admit sees the
 // original before anything is written.
 //
 // The copy's ETag is known before it is written, and other bytes are never committed. Usually it
 // is the source's ETag, which checks the whole way from the first upload at no cost here. Where
 // that is no MD5, a separate read computes it. SSE-KMS gives the copy a random ETag, so there the
-// destination checks the MD5 of each request, and a checksum identifies the copy.
+// destination checks the MD5 of each request, and a checksum identifies the copy. The original's
+// checksum can also check and identify a multipart copy, which saves the separate read.
 func (t *Transfer) Copy(ctx context.Context, v Version, current string, admit func(*Original) error,
 ) (o *Original, etag string, err error) {
 	var body io.ReadCloser
 	var h http.Header
-	if v.inParts() || t.DryRun {
+	if t.inParts(v) || t.DryRun {
 		h, err = t.Src.Head(ctx, t.Src.At(t.Key, v), 0)
 	} else {
 		body, h, err = t.Src.get(ctx, t.Src.At(t.Key, v), http.Header{"X-Amz-Checksum-Mode": {"ENABLED"}})
@@ -136,7 +132,7 @@ func (t *Transfer) Copy(ctx context.Context, v Version, current string, admit fu
 			etag = o.ETag
 		}
 		_, err = t.creationHeaders(o, expected{etag: etag})
-	case v.inParts():
+	case t.inParts(v):
 		etag, err = t.copyParts(ctx, o, current)
 	default:
 		etag, err = t.copyWhole(ctx, o, body, current)

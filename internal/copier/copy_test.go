@@ -11,7 +11,7 @@ func TestEvenPartsStayWithinTheLimitsOfS3(t *testing.T) {
 	for _, size := range []int64{1, usualPartBytes, maxPutBytes + 1, 10_000 * usualPartBytes, 5 << 40} {
 		parts := evenParts(size)
 		last := parts[len(parts)-1]
-		if len(parts) > 10_000 || last.offset+last.size != size ||
+		if len(parts) >= planPart || last.offset+last.size != size ||
 			slices.ContainsFunc(parts, func(s span) bool { return s.size > maxPutBytes }) {
 			t.Errorf("%d bytes: %d parts, the last %+v", size, len(parts), last)
 		}

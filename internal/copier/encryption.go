@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"objstore/internal/iam/policy"
-	"objstore/metadata"
 )
 
 const (
@@ -87,7 +86,7 @@ func (t *Transfer) tryEncryption(ctx context.Context, e Encryption) error {
 		return fmt.Errorf("encrypted objects need a master key at the destination: %w", err)
 	}
 	defer t.AbortUpload(ctx, id)
-	q := Call{Method: http.MethodPut, To: t.Dst.At(t.Key, Version{}), Query: partQuery(id, metadata.MaxParts)}
+	q := Call{Method: http.MethodPut, To: t.Dst.At(t.Key, Version{}), Query: partQuery(id, ownerPart)}
 	_, answer, err := t.Dst.Send(ctx, q.withDocument(t.UploadMark))
 	if err == nil && EncryptionOf(answer).Algorithm == "" {
 		err = Permanentf("the destination ignores requests to encrypt; set up server-side encryption there")

@@ -195,8 +195,8 @@ func abortsOwnUploads(r *rig) {
 		r.Call(r.b.server, http.MethodPut, r.b.bucket+"/k", partQuery(id, metadata.MaxParts).Encode(), string(mark))
 	}
 	r.Check(r.forward.AbortStaleUploads(r.Context()))
-	if n := r.b.uploads("k"); n != 4 {
-		r.Errorf("%d uploads are left, want all but the earlier term's", n)
+	if n := r.b.uploads("k"); n != 3 {
+		r.Errorf("%d uploads are left, want all but those of this term and the earlier one", n)
 	}
 	r.a.upload("k", minio.ChecksumNone, nil, 9)
 	r.sync(r.forward, Request{Key: "k"})

@@ -143,7 +143,7 @@ func (s *site) uploads(prefix string) int {
 
 func (s *site) replicatorTo(to *site) *Replicator {
 	r, err := NewReplicator(Config{Source: s.endpoint, Destination: to.endpoint, SourceBucket: s.bucket,
-		DestinationBucket: to.bucket, Owner: s.bucket, Term: 5})
+		DestinationBucket: to.bucket, Owner: s.bucket, Term: 5, Parts: 8})
 	s.Check(err)
 	s.Cleanup(r.Close)
 	return r

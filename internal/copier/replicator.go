@@ -25,9 +25,7 @@ const (
 
 	settingsLifetime        = time.Minute
 	suspectSettingsLifetime = time.Second // after a failure
-	replicationParts        = 8           // in flight for one bucket
 	briefAttempts           = 3
-	markedTerms             = 256 // how many terms back an upload is recognized
 	pageEntries             = 1000
 )
 
@@ -49,6 +47,11 @@ type Config struct {
 
 	// Pace, unless nil, waits until that many bytes may be sent, at most 256 KiB. Calls are concurrent.
 	Pace func(ctx context.Context, bytes int) error
+
+	// Parts is the most parts that all calls of Sync together have in flight.
+	Parts int
+	// Borrow, unless nil, must grant a slot for each part in flight but one of each call. It does not wait.
+	Borrow func() (release func(), ok bool)
 }
 
 // Replicator copies keys from one bucket to another. It is safe for concurrent use, with one call
@@ -56,7 +59,7 @@ type Config struct {
 type Replicator struct {
 	cfg         Config
 	src, dst    *Store
-	partSlots   *semaphore.Weighted
+	uploads     *Uploads
 	longHistory *semaphore.Weighted // lets one key at a time hold more than a page of versions
 	loading     singleflight.Group
 	settings    atomic.Pointer[settings]
@@ -73,8 +76,9 @@ func NewReplicator(cfg Config) (*Replicator, error) {
 		src.Close()
 		return nil, err
 	}
-	return &Replicator{cfg: cfg, src: src, dst: dst, partSlots: semaphore.NewWeighted(replicationParts),
-		longHistory: semaphore.NewWeighted(1)}, nil
+	r := &Replicator{cfg: cfg, src: src, dst: dst, uploads: NewUploads(cfg.Parts), longHistory: semaphore.NewWeighted(1)}
+	r.uploads.borrow = cfg.Borrow
+	return r, nil
 }
 
 func openReplicating(name error, e Endpoint, readOnly bool) (*Store, error) {
@@ -101,12 +105,14 @@ func (r *Replicator) Sync(ctx context.Context, q Request) (Result, error) {
 	if r.cfg.Pace != nil {
 		k.transfer.OnRead = r.cfg.Pace
 	}
-	if err = k.run(ctx); err == nil || errors.Is(err, ErrConflict) {
+	err = k.run(ctx)
+	r.settleUploads(ctx, k.transfer, err)
+	if err == nil || errors.Is(err, ErrConflict) {
 		return k.result, err
 	}
 	s.suspect.Store(true)
 	if ctx.Err() != nil || affectsAllKeys(err) {
-		k.result.Answered = answered && lostInTransit(err)
+		k.result.Answered = answered && lostInTransit(err) && !errors.Is(err, errInterrupted)
 		err = unavailable(err)
 	}
 	return k.result, err
@@ -159,7 +165,8 @@ func (r *Replicator) load(ctx context.Context) (*settings, error) {
 		}
 		s.rules.SourceID = (replicaPrefix + Digest(r.cfg.Owner))[:IDLength]
 		s.rules.UploadMark = r.uploadMark(r.cfg.Term)
-		s.rules.PartSlots = r.partSlots
+		s.rules.Adopts = r.ownMarks()
+		s.rules.Uploads = r.uploads
 		s.loaded = time.Now()
 		r.settings.Store(s)
 		return s, nil
@@ -203,22 +210,4 @@ func (r *Replicator) Absent(ctx context.Context, keys []string) ([]bool, error) 
 		absent[i] = key > keys[0] && !listed[key] && (!page.IsTruncated || key < last)
 	}
 	return absent, nil
-}
-
-func (r *Replicator) uploadMark(term uint64) []byte {
-	return fmt.Appendf(nil, "objstore replication %s %d", Digest(r.cfg.Owner), term)
-}
-
-// earlierMarks returns the upload marks of this owner's earlier leaders.
-func (r *Replicator) earlierMarks() (marks [][]byte) {
-	for back := range min(r.cfg.Term, markedTerms) {
-		marks = append(marks, r.uploadMark(r.cfg.Term-1-back))
-	}
-	return marks
-}
-
-// AbortStaleUploads aborts the multipart uploads that this owner began in earlier terms.
-func (r *Replicator) AbortStaleUploads(ctx context.Context) error {
-	b := Bucket{Store: r.dst, Bucket: r.cfg.DestinationBucket}
-	return b.AbortMarked(ctx, "", func(string) bool { return true }, r.earlierMarks()...)
 }

@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -65,7 +66,8 @@ type Store struct {
 	unsigned    *minio.Core     // spares an anonymous GetObject the signature; may be nil
 	pool        *http.Transport // nil with an Endpoint.Transport
 	identity    *sigv4.Source
-	replicating bool // the caller retries, and writes carry replicaHeader
+	replicating bool        // the caller retries, and writes carry replicaHeader
+	opaqueETags atomic.Bool // one of its multipart ETags has turned out to be no MD5
 }
 
 // OpenStore sends no request. name is ErrSource or ErrDestination.
@@ -392,8 +394,8 @@ func (s *Store) retry(ctx context.Context, try func() error) error {
 	return WithRetries(ctx, try)
 }
 
-// retryBriefly is retry, with a few attempts for replication too. It is for steps such as a part,
-// after which the caller could only start all over.
+// retryBriefly is retry, with a few attempts for replication too. It is for small steps that
+// the caller cannot repeat.
 func (s *Store) retryBriefly(ctx context.Context, try func() error) error {
 	err := s.retry(ctx, try)
 	pause := firstPause
@@ -412,12 +414,17 @@ func WithRetries(ctx context.Context, try func() error) error {
 		switch err := try(); {
 		case !Transient(err):
 			return err
-		case attempt == MaxAttempts, attempt >= unreadableAttempts && Response(err).Code == unreadableCode:
+		case exhausted(attempt, err):
 			return OutageError{err}
 		case !retry.Pause(ctx, pause):
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// exhausted reports whether so many attempts, of which the last failed with err, are enough.
+func exhausted(attempts int, err error) bool {
+	return attempts >= MaxAttempts || (attempts >= unreadableAttempts && Response(err).Code == unreadableCode)
 }
 
 // Denied reports whether a store answered with status 403.

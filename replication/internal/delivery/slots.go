@@ -73,3 +73,12 @@ func (r *run) releaseSlots() {
 		done.slot.Release()
 	}
 }
+
+// Parallel returns how many slots the subscriber may use for one kind of work.
+func (s *Subscription) Parallel() int { return s.group.scanner.cfg.Slots / subscriberShare }
+
+// BorrowSlot takes another slot for a running attempt, if its author's share has one that no attempt
+// waits for. It is safe for concurrent use.
+func (s *Subscription) BorrowSlot() (fair.Lease, bool) {
+	return s.group.scanner.slots.TryAcquire(fair.Name(s.Target.Name, s.Subscriber.Author), 1)
+}

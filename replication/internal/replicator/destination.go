@@ -25,6 +25,8 @@ const (
 	minStreamRate = 64 << 10
 	minStreams    = 3 // of which one user gets two
 	minBurstBytes = 32 << 10
+	// minPartRate is the byte rate for which a bucket gets one part in flight. More would be no faster.
+	minPartRate = 1 << 20
 )
 
 // destination is what all buckets on this node share of one target.
@@ -92,8 +94,30 @@ func (d *destination) endpoint() copier.Endpoint {
 
 // copierConfig describes the copying of a subscription's bucket to one of this target.
 func (d *destination) copierConfig(sub *delivery.Subscription, view *cluster.View, source copier.Endpoint, bucket string) copier.Config {
+	parts := sub.Parallel()
+	if d.BytesPerSec > 0 {
+		parts = int(min(int64(parts), max(d.BytesPerSec/minPartRate, minStreams)))
+	}
 	return copier.Config{Source: source, Destination: d.endpoint(), SourceBucket: sub.BucketName, DestinationBucket: bucket,
-		Owner: fmt.Sprintf("%s-%d-%s", view.ClusterID, sub.Group, sub.Bucket), Term: sub.Term, Pace: d.pace}
+		Owner: fmt.Sprintf("%s-%d-%s", view.ClusterID, sub.Group, sub.Bucket), Term: sub.Term, Pace: d.pace,
+		Parts: parts, Borrow: func() (func(), bool) { return d.borrow(sub) }}
+}
+
+// borrow takes for one more part what an attempt holds: a slot of the node and a stream of the target.
+func (d *destination) borrow(sub *delivery.Subscription) (release func(), ok bool) {
+	stream, ok := d.streams.TryAcquire(sub.Subscriber.Author, 1)
+	if !ok {
+		return nil, false
+	}
+	slot, ok := sub.BorrowSlot()
+	if !ok {
+		stream.Release()
+		return nil, false
+	}
+	return func() {
+		slot.Release()
+		stream.Release()
+	}, true
 }
 
 func (d *destination) secure() bool { return strings.HasPrefix(d.URL, "https://") }

@@ -181,9 +181,6 @@ func (b *bucketSync) copyKeys(ctx context.Context) error {
 		if b.defaultRetention && (!b.src.Locking || !b.copiesSettings()) {
 			b.note(Changed, "copies have their originals' retention or none, not the default retention here")
 		}
-		if err := b.abortLeftovers(ctx); err != nil {
-			return err
-		}
 	}
 	var err, searchErr error
 	if b.searches() {
@@ -209,9 +206,12 @@ func (b *bucketSync) copyKeys(ctx context.Context) error {
 			}
 		})
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return fmt.Errorf("list: %w", err)
+	}
+	switch err := b.abortLeftovers(ctx); {
+	case err != nil:
+		return err
 	case searchErr != nil:
 		return fmt.Errorf("could not search for keys that MinIO does not list, such as a/b beside a; "+
 			"use root's key, or --listed-only if there are none: %w", searchErr)

@@ -9,7 +9,8 @@ import (
 // newTransfer returns the copier of the key's versions.
 func (k *keySync) newTransfer() *copier.Transfer {
 	return &copier.Transfer{Src: &k.src, Dst: &k.dst, Key: k.key,
-		WriteRules: copier.WriteRules{SourceID: k.record[idField], UploadMark: k.uploadMark(), PartSlots: k.partSlots,
+		WriteRules: copier.WriteRules{SourceID: k.record[idField], UploadMark: k.uploadMark(),
+			Adopts: [][]byte{k.uploadMark()}, Uploads: k.uploads,
 			CurrentOnly: k.currentOnly, KeepTimes: k.keepTimes, NewestFormat: k.newestFormat,
 			DefaultRetention: k.defaultRetention, DefaultEncryption: k.defaultEncryption,
 			KMSKey: k.KMSKey, IgnoreEncryption: k.IgnoreEncryption, DryRun: k.DryRun},
@@ -53,7 +54,7 @@ func (k *keySync) copy(ctx context.Context, v copier.Version, newer []copier.Ver
 func (k *keySync) noteChanges(o *copier.Original, etag string, here copier.Encryption) {
 	k.noteEncryption(o, here)
 	if etag != o.ETag && !here.Opaque() {
-		k.note(Changed, "has another ETag here; the copy was checked against a second read")
+		k.note(Changed, "has another ETag here; the copy was checked against its checksum or a second read")
 	}
 	if class := o.Header.Get("X-Amz-Storage-Class"); class != "" && class != "STANDARD" {
 		k.note(Changed, "storage class "+class+" becomes STANDARD")
@@ -70,7 +71,12 @@ func (k *keySync) noteChanges(o *copier.Original, etag string, here copier.Encry
 // run tells the uploads of a killed one from those of users and of other sources.
 func (b *bucketSync) uploadMark() []byte { return []byte("objstore migrate" + b.record[idField]) }
 
-// abortLeftovers frees the uploads of a killed run. Another run may be writing keys outside the selection.
+// abortLeftovers frees the uploads of earlier runs that this one had no use for. It leaves its own
+// interrupted ones to the next run. Another run may be writing keys outside the selection.
 func (b *bucketSync) abortLeftovers(ctx context.Context) error {
-	return b.dst.AbortMarked(ctx, b.Prefix, b.selects, b.uploadMark())
+	if b.DryRun {
+		return nil
+	}
+	unused := func(key string) bool { return b.selects(key) && !b.uploads.Open(&b.dst, key) }
+	return b.dst.AbortMarked(ctx, b.Prefix, unused, b.uploadMark())
 }

@@ -77,7 +77,8 @@ type migration struct {
 	Options
 	source, destination *copier.Store
 	log                 *recorder
-	partSlots, queued   *semaphore.Weighted
+	uploads             *copier.Uploads
+	queued              *semaphore.Weighted
 	bucketListing       singleflight.Group // of the source, which the workers share
 	partial             atomic.Bool        // keys or versions were left out
 	outages             atomic.Int64
@@ -95,7 +96,7 @@ func Run(ctx context.Context, o Options) (_ *Report, err error) {
 		return nil, ErrSameStore
 	}
 	m := &migration{Options: o, log: newRecorder(o.OnNote), queued: semaphore.NewWeighted(maxQueuedVersions),
-		partSlots: semaphore.NewWeighted(int64(o.Concurrency))}
+		uploads: copier.NewUploads(o.Concurrency)}
 	if m.source, err = copier.OpenStore(ctx, copier.ErrSource, o.Source, true); err != nil {
 		return nil, err
 	}
