@@ -190,8 +190,8 @@ func killedWithRandomETags(r *rig) {
 	}
 	r.holds("killed", "encryption", ">tenant<")
 	r.putMarked(r.old, "killed/opaque", twoParts, minio.PutObjectOptions{})
-	r.killMigration(3, "--bucket=killed") // at a part
-	r.killMigration(6, "--bucket=killed") // at the completion
+	r.killMigration(4, "--bucket=killed", "--concurrency=1") // at the first part
+	r.killMigration(3, "--bucket=killed")                    // at the completion, after the mark and the second part
 	r.settled(0, "--bucket=killed")
 	r.same("killed")
 	for upload := range r.new.ListIncompleteUploads(r.Context(), "killed", "", true) {

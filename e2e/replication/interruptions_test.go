@@ -218,8 +218,8 @@ func TestBytesCrossTheLinkOnce(t *testing.T) {
 }
 
 func outageAndRestart(f *flakyLink) {
-	f.locked(func() { f.mu.cutAfterParts = 10 })
-	sum := f.upload(300<<20, 5<<20)
+	f.locked(func() { f.mu.cutAfterParts = 110 }) // more than a page of ListParts
+	sum := f.upload(1<<30, 5<<20)
 	f.await(f.from, "the status to show the outage", func() bool { return f.backlog().LastError != "" })
 	f.Check(testcluster.StopNodes(syscall.SIGKILL, f.from.Running()...))
 	f.restart(f.from)

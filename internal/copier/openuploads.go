@@ -89,12 +89,12 @@ func isUploadMark(p minio.ObjectPart, mark []byte) bool {
 // AbortMarked aborts the uploads of selected keys that have one of these marks. They can then no
 // longer complete, even if their writer is still running.
 func (b *Bucket) AbortMarked(ctx context.Context, prefix string, selects func(key string) bool, marks ...[]byte) error {
-	return b.abortMarkedUnless(ctx, prefix, selects, marks, func(_, _ string) (bool, error) { return false, nil })
+	return b.abortMarkedUnless(ctx, prefix, selects, marks, func(minio.ObjectMultipartInfo) (bool, error) { return false, nil })
 }
 
 // abortMarkedUnless is AbortMarked, but asks about each upload before it aborts it.
 func (b *Bucket) abortMarkedUnless(ctx context.Context, prefix string, selects func(key string) bool, marks [][]byte,
-	keeps func(key, uploadID string) (bool, error),
+	keeps func(minio.ObjectMultipartInfo) (bool, error),
 ) error {
 	visit := func(u minio.ObjectMultipartInfo) error {
 		last, err := b.Client.ListObjectParts(ctx, b.Bucket, u.Key, u.UploadID, ownerPart-1, 1)
@@ -102,7 +102,7 @@ func (b *Bucket) abortMarkedUnless(ctx context.Context, prefix string, selects f
 			!slices.ContainsFunc(marks, func(mark []byte) bool { return isUploadMark(last.ObjectParts[0], mark) }) {
 			return b.Wrap(err)
 		}
-		if keep, err := keeps(b.atSource(u.Key), u.UploadID); keep || err != nil {
+		if keep, err := keeps(u); keep || err != nil {
 			return err
 		}
 		return b.Wrap(b.Client.AbortMultipartUpload(ctx, b.Bucket, u.Key, u.UploadID))
@@ -153,7 +153,8 @@ func (r *Replicator) AbortStaleUploads(ctx context.Context) error {
 		return err
 	}
 	all := func(string) bool { return true }
-	return s.dst.abortMarkedUnless(ctx, "", all, s.rules.Adopts, func(key, _ string) (bool, error) {
+	return s.dst.abortMarkedUnless(ctx, "", all, s.rules.Adopts, func(found minio.ObjectMultipartInfo) (bool, error) {
+		key := found.Key
 		if s.newTransfer(key).mayBeOwed(ctx) {
 			r.uploads.setOpen(&s.dst, key, true)
 		}

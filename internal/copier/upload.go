@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/minio/minio-go/v7"
@@ -22,6 +23,9 @@ const (
 	ownerPart = metadata.MaxParts     // holds WriteRules.UploadMark
 	planPart  = metadata.MaxParts - 1 // holds upload.plan
 	pageParts = 100                   // fit into smallDocumentBytes
+
+	// maxRetainedAge is by how much adopting an upload may shorten a retention that counts from its start.
+	maxRetainedAge = 24 * time.Hour
 )
 
 var errWrongParts = Permanentf("two reads of the source gave different bytes")
@@ -77,10 +81,12 @@ func resumable(ctx context.Context, err error) bool {
 	return ctx.Err() != nil || Transient(err) || errors.Is(outage.Cause, errInterrupted)
 }
 
-// describe returns the plan of an upload with the headers h. It leaves out the stamp's random characters.
+// describe returns the plan of an upload with the headers h. It leaves out the stamp's random characters,
+// and the end of the retention, which may count from now. The stamp covers the original's.
 func (u *upload) describe(h http.Header) []byte {
 	h = h.Clone()
 	h.Del(StampHeader)
+	h.Del(untilHeader)
 	s := u.original.stamp
 	s.Attempt = strings.TrimRightFunc(s.Attempt, func(c rune) bool { return unicode.IsUpper(c) || unicode.IsDigit(c) })
 	return []byte(Digest(fmt.Sprintf("%q", h), s.format("", "", ""), strconv.FormatBool(u.original.stamped),
@@ -89,7 +95,7 @@ func (u *upload) describe(h http.Header) []byte {
 
 // begin adopts an upload, or creates one with the headers h.
 func (u *upload) begin(ctx context.Context, h http.Header) (err error) {
-	if err := u.adopt(ctx); err != nil {
+	if err := u.adopt(ctx, h.Get(untilHeader) != ""); err != nil {
 		return err
 	}
 	if u.id != "" {
@@ -111,16 +117,16 @@ func (u *upload) begin(ctx context.Context, h http.Header) (err error) {
 }
 
 // adopt looks for an upload of the key with the same plan, and aborts the owner's others.
-func (u *upload) adopt(ctx context.Context) error {
-	return u.Dst.abortMarkedUnless(ctx, u.Key, only(u.Key), u.Adopts, func(_, id string) (bool, error) {
-		if u.id != "" {
+func (u *upload) adopt(ctx context.Context, retained bool) error {
+	return u.Dst.abortMarkedUnless(ctx, u.Key, only(u.Key), u.Adopts, func(found minio.ObjectMultipartInfo) (bool, error) {
+		if u.id != "" || (retained && time.Since(found.Initiated) > maxRetainedAge) {
 			return false, nil
 		}
-		stored, err := u.listParts(ctx, id)
+		stored, err := u.listParts(ctx, found.UploadID)
 		if err != nil || !isUploadMark(stored[planPart], u.plan) {
 			return false, err
 		}
-		u.id = id
+		u.id = found.UploadID
 		u.noteStored(stored)
 		return true, nil
 	})
@@ -128,7 +134,8 @@ func (u *upload) adopt(ctx context.Context) error {
 
 func (u *upload) putMark(ctx context.Context, part int, mark []byte) error {
 	q := Call{Method: http.MethodPut, To: u.Dst.At(u.Key, Version{}), Query: partQuery(u.id, part)}
-	if algorithm := u.want.checksum.partAlgorithm(); u.statesPartChecksums(u.want) {
+	if u.statesPartChecksums(u.want) {
+		algorithm := u.want.checksum.partAlgorithm()
 		q.header = http.Header{algorithm.KeyCapitalized(): {algorithm.EncodeToString(mark)}}
 	}
 	_, _, err := u.Dst.Send(ctx, q.withDocument(mark))

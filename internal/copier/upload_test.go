@@ -29,6 +29,7 @@ var transferTests = map[string]func(*rig){
 	"transfer: lost parts":        repeatsOnlyLostParts,
 	"transfer: late parts":        outlivesALatePart,
 	"transfer: adoption":          adoptsUploads,
+	"transfer: old uploads":       adoptsNoOldRetention,
 	"transfer: abandoned uploads": abortsAbandonedUploads,
 	"transfer: damaged parts":     commitsNoDamagedPart,
 	"transfer: long requests":     cutsLongRequests,
@@ -128,18 +129,15 @@ func repeatsOnlyLostParts(r *rig) {
 func outlivesALatePart(r *rig) {
 	kms, err := encrypt.NewSSEKMS("default", nil)
 	r.Check(err)
-	r.a.upload("opaque late", minio.ChecksumNone, kms, 9)
+	r.a.upload("opaque late", minio.ChecksumNone, kms, minPartBytes, 9)
 	r.b.inject(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
-		body, _ := io.ReadAll(q.Body) // it is in memory
-		late := q.Clone(r.Context())
-		q.Body, late.Body = io.NopCloser(bytes.NewReader(body)), io.NopCloser(bytes.NewReader(body))
-		stores.Edit(w, q, pass, func(http.Header, []byte) {
+		stores.Edit(w, q, pass, func(h http.Header, _ []byte) {
 			if isPart(q, "1") {
-				pass.ServeHTTP(httptest.NewRecorder(), late)
+				h.Set("Etag", cannedETag) // as if a late request had replaced the part since
 			}
 		})
 	})
-	r.sends(5, "opaque late", 9)
+	r.sends(5, "opaque late", minPartBytes+9)
 }
 
 func adoptsUploads(r *rig) {
@@ -161,6 +159,24 @@ func adoptsUploads(r *rig) {
 	r.a.tag("retagged", r.a.versions("retagged")[0].VersionID, "new")
 	r.sends(5, "retagged", minPartBytes+9)
 	r.equal()
+}
+
+func adoptsNoOldRetention(r *rig) {
+	r.withLocks()
+	r.a.retainByDefault()
+	r.b.retainByDefault()
+	r.a.inject(pending)
+	old, _ := r.leader(4)
+	for century, want := range map[string]int64{"20": 9, "19": minPartBytes + 9} {
+		r.a.upload(century, minio.ChecksumNone, nil, minPartBytes, 9)
+		r.interrupt(old, century, "2")
+		r.b.inject(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+			stores.Edit(w, q, pass, func(_ http.Header, body []byte) {
+				copy(body, bytes.ReplaceAll(body, []byte("<Initiated>20"), []byte("<Initiated>"+century)))
+			})
+		})
+		r.sends(5, century, want)
+	}
 }
 
 func abortsAbandonedUploads(r *rig) {
@@ -223,7 +239,7 @@ func cutsLongRequests(r *rig) {
 func TestOnlyAnUploadForTheSameCopyHasTheSamePlan(t *testing.T) {
 	plan := func(change func(*upload, http.Header)) []byte {
 		u := &upload{Transfer: &Transfer{}, original: &Original{stamp: NewStamp(Version{ID: "v"}, Attributes{})}}
-		h := http.Header{StampHeader: {u.original.stamp.Attempt}}
+		h := http.Header{StampHeader: {u.original.stamp.Attempt}, untilHeader: {time.Now().String()}}
 		change(u, h)
 		return u.describe(h)
 	}
