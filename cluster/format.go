@@ -31,6 +31,9 @@ var opLevels = map[Op]uint32{
 
 // level returns the lowest cluster format level at which every member understands the command.
 func (c *Command) level() uint32 {
+	if c.IAM != nil && c.IAM.Key != nil && c.IAM.Key.Disabled {
+		return format.DisabledKeys
+	}
 	if c.Target != nil {
 		return format.Targets
 	}

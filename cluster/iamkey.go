@@ -15,8 +15,9 @@ const maxSealed = maxSecret + 64
 // NewKey is an access key in a command.
 type NewKey struct {
 	AccessKey string `json:"access_key"`
-	Sealed    Bytes  `json:"sealed"`            // from SealSecret
-	Expires   int64  `json:"expires,omitempty"` // Unix milliseconds
+	Sealed    Bytes  `json:"sealed"`             // from SealSecret
+	Expires   int64  `json:"expires,omitempty"`  // Unix milliseconds
+	Disabled  bool   `json:"disabled,omitempty"` // needs format.DisabledKeys
 }
 
 // SealSecret encrypts the secret of an access key. The result opens only in that cluster and for that access key.
@@ -94,7 +95,7 @@ func (s *State) addKey(cmd *Command, user string) CommandResult {
 		return res
 	}
 	s.putCredential(credentialRow{AccessKey: k.AccessKey, Root: root, User: user, Sealed: k.Sealed, Created: cmd.Now, Expires: k.Expires,
-		Generation: cmd.RequestID, CreatedUnder: cmd.KeyGeneration, SealedUnder: cmd.KeyGeneration})
+		Disabled: k.Disabled, Generation: cmd.RequestID, CreatedUnder: cmd.KeyGeneration, SealedUnder: cmd.KeyGeneration})
 	return CommandResult{}
 }
 

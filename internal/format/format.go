@@ -66,6 +66,7 @@ const (
 const (
 	ClientLoad       = 5 // a busy gateway tells the other nodes of its load
 	LongGarbagePages = 5 // a query may ask for more than 1,000 garbage rows
+	DisabledKeys     = 5 // an access key can be created disabled
 
 	SevenReplicas = 5 // metadata has seven replicas with three parity shards
 	SafeGrowth    = 5 // racks keep counting when a label is missing, and their limits follow their sizes

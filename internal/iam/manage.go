@@ -197,7 +197,7 @@ func (a *Authority) createKey(ctx context.Context, op cluster.Op, args *cluster.
 			return Key{}, err
 		}
 	}
-	args.Key = &cluster.NewKey{AccessKey: accessKey}
+	args.Key = &cluster.NewKey{AccessKey: accessKey, Disabled: req.Disabled}
 	if !req.Expires.IsZero() {
 		if !req.Expires.After(a.cfg.Now()) || req.Expires.UTC().Year() > 9999 { // JSON cannot hold a later year
 			return Key{}, oerr.Errorf("iam.create_key", oerr.InvalidArgument, "the expiry %s must be in the future and before the year 10000",

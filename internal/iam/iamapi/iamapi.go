@@ -128,4 +128,5 @@ type KeyRequest struct {
 	AccessKey string    `json:"access_key,omitempty"`
 	Secret    string    `json:"secret_key,omitempty"`
 	Expires   time.Time `json:"expires,omitzero"`
+	Disabled  bool      `json:"disabled,omitempty"` // needs cluster format level 5
 }

@@ -50,7 +50,7 @@ var (
 	unreleasedVersions   map[metadata.Op][]byte // of released ops
 	unreleasedQueries    []metadata.QueryOp
 	unreleasedClusterOps []cluster.Op
-	unreleasedFields     []string // JSON paths in a cluster.Command, such as ".iam.role.name"
+	unreleasedFields     = []string{".iam.key.disabled"} // JSON paths in a cluster.Command
 
 	unreleasedFiles = []string{"cluster/racks.go"} // these refuse commands only at the new level
 )
