@@ -56,7 +56,7 @@ this command also checks that the backup decrypts. FILE appears only when it is 
 	parse.Var(c.Flags(), &o.key, "key-file", "", parse.Path, "public or secret key `file` from objstore admin backup keygen")
 	parse.BoolVar(c.Flags(), &o.force, "force", false, "replace FILE if it is a backup of the same cluster")
 	parse.Var(c.Flags(), &o.rateBytes, "rate", "32MiB", parse.Size, "read at most this `size` of metadata per second; 0 is no limit")
-	c.AddCommand(newBackupKeygen(e), newBackupVerify(e))
+	c.AddCommand(newBackupKeygen(e), newBackupVerify(e), newBackupImport(e))
 	return c
 }
 
@@ -235,6 +235,22 @@ func runBackupVerify(ctx context.Context, e env, o *backupVerifyOptions, name st
 		}
 		opts.Origin = new(node.BackupOrigin(credentials))
 	}
+	var summary *backup.Summary
+	err = readBackupFile(ctx, e, o.json, path, func(f *os.File, progress func(backup.Progress)) (err error) {
+		opts.Progress = progress
+		summary, err = backup.Verify(f, opts)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	result := describeBackup("Verified", path, summary)
+	result.ClusterChecked = opts.Origin != nil
+	return show(e.out, o.json, result)
+}
+
+// readBackupFile opens a file for read, shows its progress, and interrupts it when ctx ends.
+func readBackupFile(ctx context.Context, e env, quiet bool, path string, read func(*os.File, func(backup.Progress)) error) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -245,18 +261,15 @@ func runBackupVerify(ctx context.Context, e env, o *backupVerifyOptions, name st
 	if err != nil {
 		return err
 	}
-	meter := watch.NewDisplay(e.err, e.get("TERM"), o.json).Meter()
-	opts.Progress = func(p backup.Progress) { meter.Bytes(float64(p.Bytes)/float64(max(info.Size(), 1)), p.Bytes) }
-	summary, err := backup.Verify(f, opts)
+	meter := watch.NewDisplay(e.err, e.get("TERM"), quiet).Meter()
+	err = read(f, func(p backup.Progress) { meter.Bytes(float64(p.Bytes)/float64(max(info.Size(), 1)), p.Bytes) })
 	meter.Close()
 	if ctx.Err() != nil {
 		return ctx.Err()
 	} else if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	result := describeBackup("Verified", path, summary)
-	result.ClusterChecked = opts.Origin != nil
-	return show(e.out, o.json, result)
+	return nil
 }
 
 // backupResult describes a backup that has been read to its end.

@@ -3,7 +3,6 @@ package minioiam
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -22,17 +21,23 @@ type applier struct {
 	plan
 	*Report
 	client *admin.Client
-	s3     *http.Client
-	export *Export
+	source source
 	have   *inventory
-	opts   Options
+	dryRun bool
 
 	repeat    bool            // an earlier import has run
-	changing  map[string]bool // policies and groups, by subject
-	refused   map[string]bool // by subject
 	suspended map[string]bool // users that this run has disabled
 	deleted   map[string]bool // access keys
 	err       error           // the first failure, after which nothing is sent
+}
+
+// source is what differs between the imports of MinIO's archive and of a backup.
+type source interface {
+	noun() string
+	// gave reports whether a right of an imported user or group came from an import. Both are subjects.
+	gave(holder, right string) bool
+	// revokeKey disables or deletes a key of an imported user, if it is outdated.
+	revokeKey(ctx context.Context, u admin.User, k admin.Key)
 }
 
 // change makes one change, and reports whether it took effect. A refusal becomes a note.
@@ -41,7 +46,7 @@ func (a *applier) change(about string, send func() error) bool {
 		return false
 	}
 	var err error
-	if !a.opts.DryRun {
+	if !a.dryRun {
 		err = send()
 	}
 	switch {
@@ -71,20 +76,17 @@ func anyOf(set map[string]bool, kind string, names []string) bool {
 }
 
 func (a *applier) run(ctx context.Context) error {
-	a.changing, a.refused = map[string]bool{}, map[string]bool{}
 	a.suspended, a.deleted = map[string]bool{}, map[string]bool{}
 	_, a.repeat = a.have.policies[a.have.marker]
-	if err := a.checkArchive(ctx); err != nil {
-		return err
-	}
 	a.putMarkers(ctx)
-	a.putKeyLists(ctx)
 	a.findChanges()
 	for _, name := range sortedKeys(a.have.users) {
 		if u := a.have.users[name]; a.have.ownsUser(u.Name) {
 			a.revoke(ctx, u)
 		}
 	}
+	a.revokeRoles(ctx)
+	a.putLedger(ctx)
 	for _, name := range sortedKeys(a.policies) {
 		about := subject("policy", name)
 		put := func() error { return a.client.PutPolicy(ctx, name, []byte(a.policies[name])) }
@@ -100,7 +102,11 @@ func (a *applier) run(ctx context.Context) error {
 	for _, name := range sortedKeys(a.users) {
 		a.putUser(ctx, name)
 	}
+	a.putRoles(ctx)
 	a.removeUnused(ctx)
+	if a.err != nil && len(a.suspended) > 0 && !a.dryRun {
+		return fmt.Errorf("%w; some imported users may be disabled until the command is repeated", a.err)
+	}
 	return a.err
 }
 
@@ -132,31 +138,15 @@ func (a *applier) findChanges() {
 			a.noteUpdate(about, "it is", "written")
 		}
 	}
-	for name, policies := range a.groups {
-		c := a.difference(a.have.groups[fold(name)].Policies, nil, &user{policies: policies})
-		a.changing[subject("group", name)] = !isEmpty(c) || anyOf(a.changing, "policy", policies)
+	for name, want := range a.groups {
+		a.changing[subject("group", name)] = !isEmpty(a.groupChange(name)) || anyOf(a.changing, "policy", want.policies)
 	}
-}
-
-// difference returns the change from some policies and groups to the planned ones. It leaves those
-// that were made here.
-func (a *applier) difference(policies, groups []string, want *user) admin.AccessChange {
-	return admin.AccessChange{
-		Attach: without(append([]string{a.have.marker}, want.policies...), policies),
-		Detach: filter(without(policies, want.policies), a.have.ownsPolicy),
-		Join:   without(want.groups, groups),
-		Leave:  filter(without(groups, want.groups), a.have.ownsGroup),
-	}
-}
-
-func isEmpty(c admin.AccessChange) bool {
-	return len(c.Attach)+len(c.Detach)+len(c.Join)+len(c.Leave) == 0 && c.Disabled == nil
 }
 
 // noteUpdate reports a change of a repeated import, because it may undo one that was made here.
 func (a *applier) noteUpdate(about, what string, names ...string) {
 	if a.repeat && a.err == nil && len(names) > 0 {
-		a.note(about, "to match the archive, %s %s", what, strings.Join(names, ", "))
+		a.note(about, "to match the %s, %s %s", a.source.noun(), what, strings.Join(names, ", "))
 	}
 }
 
@@ -165,22 +155,28 @@ func (a *applier) noteDifference(about string, c admin.AccessChange) {
 	a.noteUpdate(about, "it loses the policies", c.Detach...)
 	a.noteUpdate(about, "it joins", c.Join...)
 	a.noteUpdate(about, "it leaves", c.Leave...)
+	a.noteUpdate(about, "it gets the", rights{grants: c.Grant, kmsKeys: c.GrantKMSKeys}.subjects()...)
+	a.noteUpdate(about, "it loses the grants for", c.Revoke...)
+	a.noteUpdate(about, "it loses the master keys", c.RevokeKMSKeys...)
+	if c.RDMANetworks != nil || c.Limits != (admin.LimitsChange{}) {
+		a.noteUpdate(about, "its limits or RDMA networks are", "set")
+	}
 }
 
 // revoke takes away an imported user's outdated keys, and disables it if its rights will change.
 func (a *applier) revoke(ctx context.Context, u admin.User) {
 	about, want := subject("user", u.Name), a.users[u.Name]
 	if want == nil { // it stays, because it may own buckets
-		want = &user{disabled: true}
+		want = &user{disabled: true, removed: true}
 		a.users[u.Name] = want
 	}
 	if a.have.disabledHere(u.Name) && !want.disabled {
 		a.note(about, "it was disabled here, and stays disabled")
 	}
-	touched := !isEmpty(a.difference(u.Policies, u.Groups, want)) ||
+	touched := !isEmpty(a.userChange(u.Name)) ||
 		anyOf(a.changing, "policy", u.Policies) || anyOf(a.changing, "group", u.Groups)
 	for _, k := range a.have.keysOf[fold(u.Name)] {
-		a.revokeKey(ctx, u, k)
+		a.source.revokeKey(ctx, u, k)
 	}
 	if !u.Disabled && (touched || want.disabled) {
 		c := admin.AccessChange{Disabled: new(true), Attach: []string{disabledMarker}}
@@ -192,52 +188,34 @@ func (a *applier) revoke(ctx context.Context, u admin.User) {
 	}
 }
 
-// revokeKey deletes a key that has changed or belongs elsewhere now. putUser creates it again.
-func (a *applier) revokeKey(ctx context.Context, u admin.User, k admin.Key) {
-	about, want := subject("access key", k.AccessKey), a.users[u.Name]
-	i := slices.IndexFunc(want.keys, func(w admin.KeyRequest) bool { return w.AccessKey == k.AccessKey })
-	exported := a.export.hasKey(k.AccessKey)
-	switch {
-	case a.err != nil, !exported && (k.Disabled || generatedKey.MatchString(k.AccessKey)):
-		return
-	case !exported && !a.have.ownsKey(k.AccessKey):
-		a.noteUnlistedKey(k)
-		return
-	case k.Disabled:
-		a.note(about, "it is disabled here, and is left alone; remove it to import it again")
-		return
-	case !exported, i < 0 && a.have.disabledHere(u.Name):
-		// The first kind can be enabled again, and the second would work under its next user.
-		a.mustChange(about, func() error { return a.client.SetKeyDisabled(ctx, k.AccessKey, true) })
-		a.noteUpdate(about, "it is", "disabled")
-		return
-	case i < 0 || !want.keys[i].Expires.Equal(k.Expires):
-	case u.Disabled:
-		// Its secret cannot be tested, so it is written again. That does not count as a change.
-		defer func(changes int) { a.Changes = changes }(a.Changes)
-		a.mustChange(about, func() error { return a.client.DeleteKey(ctx, k.AccessKey) })
-		a.change(about, func() error { return errorOf(a.client.CreateKey(ctx, u.Name, want.keys[i])) })
-		return
-	default:
-		var same bool
-		if same, a.err = a.signs(ctx, want.keys[i]); same {
-			return
+// admits reports whether a user or group can have its planned rights, and refuses it if not.
+// Leaving out only the policy in question could drop a Deny.
+func (a *applier) admits(about string, want rights, c admin.AccessChange) bool {
+	gained := rights{policies: c.Attach, groups: c.Join}.subjects()
+	for _, right := range want.subjects() {
+		switch {
+		case a.refused[about]:
+		case a.refused[right]:
+			a.refuse(about, "it needs %s, which was skipped", right)
+		case a.altered[right] && slices.Contains(gained, right):
+			a.refuse(about, "it would get %s, whose rights were changed here", right)
 		}
 	}
-	a.mustChange(about, func() error { return a.client.DeleteKey(ctx, k.AccessKey) })
-	a.deleted[k.AccessKey] = true
+	return !a.refused[about]
+}
+
+func (a *applier) refuse(about, format string, args ...any) {
+	a.refused[about] = true
+	a.skip(about, format, args...)
 }
 
 func (a *applier) putGroup(ctx context.Context, name string) bool {
-	about := subject("group", name)
-	if anyOf(a.refused, "policy", a.groups[name]) {
-		a.refused[about] = true
-		a.skip(about, "one of its policies was refused")
+	about, c := subject("group", name), a.groupChange(name)
+	if !a.admits(about, a.groups[name], c) {
 		return false
 	}
-	old, exists := a.have.groups[fold(name)]
-	c, put := a.difference(old.Policies, nil, &user{policies: a.groups[name]}), a.client.CreateGroup
-	if exists {
+	put := a.client.CreateGroup
+	if a.have.ownsGroup(name) {
 		put = a.client.UpdateGroup
 	}
 	a.noteDifference(about, c)
@@ -246,8 +224,10 @@ func (a *applier) putGroup(ctx context.Context, name string) bool {
 
 func (a *applier) putUser(ctx context.Context, name string) {
 	about, want := subject("user", name), a.users[name]
-	if anyOf(a.refused, "policy", want.policies) || anyOf(a.refused, "group", want.groups) {
-		a.skip(about, "one of its policies or groups was refused")
+	if !a.admits(about, want.rights, a.userChange(name)) {
+		if a.suspended[name] && !want.disabled {
+			a.note(about, "its rights here are outdated, so it is disabled until an import succeeds")
+		}
 		return
 	}
 	missing := filter(want.keys, func(k admin.KeyRequest) bool {
@@ -259,12 +239,12 @@ func (a *applier) putUser(ctx context.Context, name string) {
 			return
 		}
 	} else {
-		if len(missing) == 0 || !a.createUser(ctx, name, missing[0]) {
+		if (len(missing) == 0 && len(want.keys) > 0) || !a.createUser(ctx, name, missing) {
 			return
 		}
-		missing = missing[1:]
+		missing = missing[min(1, len(missing)):]
 	}
-	if len(want.keys) > 0 {
+	if !want.removed {
 		a.Users++
 	}
 	a.Keys += len(want.keys) - len(missing)
@@ -276,9 +256,13 @@ func (a *applier) putUser(ctx context.Context, name string) {
 	}
 }
 
-func (a *applier) createUser(ctx context.Context, name string, key admin.KeyRequest) bool {
+// createUser creates a user with the first of its keys, if it has any.
+func (a *applier) createUser(ctx context.Context, name string, keys []admin.KeyRequest) bool {
 	about := subject("user", name)
-	req := admin.UserRequest{AccessChange: a.difference(nil, nil, a.users[name]), Key: key}
+	req := admin.UserRequest{AccessChange: a.userChange(name), NoKey: len(keys) == 0}
+	if len(keys) > 0 {
+		req.Key = keys[0]
+	}
 	if a.users[name].disabled {
 		req.Disabled, req.Attach = new(true), append(req.Attach, disabledMarker)
 	}
@@ -291,7 +275,7 @@ func (a *applier) createUser(ctx context.Context, name string, key admin.KeyRequ
 
 func (a *applier) updateUser(ctx context.Context, u admin.User) bool {
 	about, want := subject("user", u.Name), a.users[u.Name]
-	c := a.difference(u.Policies, u.Groups, want)
+	c := a.userChange(u.Name)
 	a.noteDifference(about, c)
 	if !want.disabled && (a.suspended[u.Name] || slices.Contains(u.Policies, disabledMarker)) {
 		c.Disabled, c.Detach = new(false), append(c.Detach, disabledMarker)
@@ -302,7 +286,7 @@ func (a *applier) updateUser(ctx context.Context, u admin.User) bool {
 	return isEmpty(c) || a.change(about, func() error { return errorOf(a.client.UpdateUser(ctx, u.Name, c)) })
 }
 
-// removeUnused deletes the imported groups and policies that MinIO no longer has. The cluster
+// removeUnused deletes the imported groups and policies that the source no longer has. The cluster
 // refuses that for one that an operator's user still has.
 func (a *applier) removeUnused(ctx context.Context) {
 	for _, key := range sortedKeys(a.have.groups) {

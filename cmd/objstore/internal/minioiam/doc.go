@@ -1,5 +1,13 @@
-// Package minioiam imports the archive of mc admin cluster iam export, and translates MinIO's
-// policies. MinIO and objstore share a policy language but read it differently, so a copied policy
+// Package minioiam imports identities into a running cluster, from a backup of another cluster or
+// from the archive of mc admin cluster iam export. Each source has a planner, and one applier brings
+// the cluster to either plan.
+//
+//	inventory.go  what the cluster has, and which of it an earlier import made; also ledger.go
+//	apply.go      the changes, in an order that is safe to interrupt; also rights.go and roles.go
+//	backup.go     the import of a backup; backupfile.go reads it, and backupplan.go is its planner
+//	import.go     the import of an archive, and the report
+//
+// MinIO and objstore share a policy language but read it differently, so a copied policy
 // would give other rights. Where no exact translation exists, an Allow shrinks and a Deny grows,
 // and a Note says so. e2e/migrate compares the result with the decisions of a real MinIO.
 //
@@ -10,10 +18,6 @@
 //	translate.go  MinIO's statements as rules, with actions.go, resource.go and condition.go
 //	intersect.go  the rights of a service account that has its own policy
 //	render.go     rules as objstore's policy documents
-//	inventory.go  what the cluster has, and which of it an earlier import made
-//	keylist.go    which keys an earlier import made
-//	identity.go   whether the archive is from the same MinIO as the last
-//	plan.go       the policies and groups that it should have; planusers.go, the users and keys
-//	apply.go      the changes, in an order that is safe to interrupt
-//	import.go     the entry point and the report
+//	archive.go    whether the archive is from the same MinIO as the last, and which keys have changed
+//	plan.go       the policies and groups that the cluster should have; planusers.go, the users and keys
 package minioiam

@@ -1,19 +1,14 @@
 package minioiam
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"strings"
 	"time"
 
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/internal/base/cli/terminal"
-	"objstore/internal/edge/sigv4"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 )
@@ -34,12 +29,14 @@ type Options struct {
 
 // Report says what an import has carried over, or would in a dry run. It has no secrets.
 type Report struct {
-	Users    int    `json:"users"`
-	Groups   int    `json:"groups"`
-	Keys     int    `json:"keys"`
-	Policies int    `json:"policies"`
-	Changes  int    `json:"changes"` // 0 if the cluster was up to date
-	Notes    []Note `json:"notes,omitempty"`
+	Users     int    `json:"users"`
+	Groups    int    `json:"groups"`
+	Keys      int    `json:"keys"`
+	Policies  int    `json:"policies"`
+	Providers int    `json:"providers,omitempty"`
+	Roles     int    `json:"roles,omitempty"`
+	Changes   int    `json:"changes"` // 0 if the cluster was up to date
+	Notes     []Note `json:"notes,omitempty"`
 }
 
 // Note describes something that changes its meaning or, if Skipped, is not carried over.
@@ -78,7 +75,7 @@ func Import(ctx context.Context, c *admin.Client, e *Export, opts Options) (Repo
 	if err != nil {
 		return Report{}, err
 	}
-	report, have := new(Report), newInventory(all, opts.Source)
+	report, have := new(Report), newInventory(all, archiveMarker(opts.Source))
 	p := planner{Report: report, export: e, have: have, sourceKey: opts.SourceKey, format: info.Format, now: time.Now()}
 	p.build()
 	if len(p.users) > 0 {
@@ -87,37 +84,10 @@ func Import(ctx context.Context, c *admin.Client, e *Export, opts Options) (Repo
 	}
 	s3 := &http.Client{Transport: new(http.Transport), Timeout: 30 * time.Second}
 	defer s3.CloseIdleConnections()
-	a := applier{plan: p.plan, Report: report, client: c, s3: s3, export: e, have: have, opts: opts}
-	if err = a.run(ctx); err != nil && len(a.suspended) > 0 && !opts.DryRun {
-		err = fmt.Errorf("%w; some imported users may be disabled until the command is repeated", err)
+	a := &archiveImport{s3: s3, export: e, opts: opts}
+	a.applier = applier{plan: p.plan, Report: report, client: c, source: a, have: have, dryRun: opts.DryRun}
+	if err = a.checkArchive(ctx); err == nil {
+		err = a.run(ctx)
 	}
 	return *report, err
-}
-
-// signs reports whether the cluster accepts a key's secret. The admin API never returns secrets, and
-// a stored digest would let its readers guess them. GetCallerIdentity needs no right.
-func (a *applier) signs(ctx context.Context, k admin.KeyRequest) (bool, error) {
-	const query = "Action=GetCallerIdentity"
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, strings.TrimSuffix(a.opts.Endpoint, "/")+"/?"+query, nil)
-	if err != nil {
-		return false, err
-	}
-	date, auth := sigv4.New(k.AccessKey, k.Secret, a.opts.Region, "sts").Sign(time.Now(),
-		sigv4.Request{Method: r.Method, Host: r.URL.Host, Path: "/", Query: query, Hash: sigv4.EmptyPayload})
-	r.Header.Set("X-Amz-Date", date)
-	r.Header.Set("X-Amz-Content-Sha256", sigv4.EmptyPayload)
-	r.Header.Set("Authorization", auth)
-	resp, err := a.s3.Do(r)
-	if err != nil {
-		return false, fmt.Errorf("test access key %s: %w", k.AccessKey, err)
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
-	switch {
-	case bytes.Contains(body, []byte("<GetCallerIdentityResult")):
-		return true, nil
-	case bytes.Contains(body, []byte("<Code>SignatureDoesNotMatch<")):
-		return false, nil
-	}
-	return false, errors.Join(fmt.Errorf("test access key %s: %s answered %d", k.AccessKey, r.URL.Host, resp.StatusCode), err)
 }

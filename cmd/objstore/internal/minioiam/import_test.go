@@ -36,7 +36,7 @@ type target struct {
 }
 
 func (c *target) Info(context.Context) (admin.Info, error) {
-	return admin.Info{Format: c.Source.View().Format}, nil
+	return admin.Info{ClusterID: c.Source.View().ClusterID.String(), Format: c.Source.View().Format}, nil
 }
 
 func newTarget(t *testing.T, level uint32) *target {
@@ -289,7 +289,7 @@ func TestAUserWhoseDenyHasNoRoomGetsNothing(t *testing.T) {
 	f := before()
 	f["policies"] += `,"three":` + doc("Deny * data/d")
 	f["group_mappings"], f["svcaccts"] = `"team":{"policy":"one,three"}`, ""
-	c.run(f, "has room for 2000", `"bob" one of its policies or groups was refused`)
+	c.run(f, "has room for 2000", `"bob" it needs group "team"`)
 	c.wantReadable(map[string]string{"ann:hunter-1": "d", "eve:hunter-1": "a"})
 }
 
@@ -305,7 +305,7 @@ func TestARepeatDisablesOnlyKeysThatItImported(t *testing.T) {
 	// Release 0.3 listed no keys.
 	c = newTarget(t, format.Newest)
 	c.run(before())
-	must(t, c.Authority.DeletePolicy(t.Context(), newInventory(admin.Identities{}, c.opts.Source).keyListName(0)))
+	must(t, c.Authority.DeletePolicy(t.Context(), newInventory(admin.Identities{}, archiveMarker(c.opts.Source)).pageName(0)))
 	f := before()
 	f["svcaccts"] = `"job":` + account("ann", "")
 	c.run(f, `"gone" it is not in the archive, and is kept`)

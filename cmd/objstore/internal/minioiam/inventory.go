@@ -26,17 +26,20 @@ var generatedKey = regexp.MustCompile(`^OBJ[A-Z2-7]{17}$`)
 // A repeated import must update what it made and nothing else, even from another machine or after a
 // kill. So the command that creates an entity also marks it. Users and groups get a marker: a policy
 // that is named after the source and gives no right. A policy's Id holds that name and a digest of
-// its statements, which shows a later edit.
+// its statements, which shows a later edit. All else is in the ledger.
 type inventory struct {
-	marker   string
-	users    map[string]admin.User // this and the next three by folded name
-	groups   map[string]admin.UserGroup
-	policies map[string]admin.Policy
-	keysOf   map[string][]admin.Key
-	keys     map[string]admin.Key
+	marker    string
+	users     map[string]admin.User // this and the next three by folded name
+	groups    map[string]admin.UserGroup
+	policies  map[string]admin.Policy
+	keysOf    map[string][]admin.Key
+	keys      map[string]admin.Key
+	providers map[string]admin.Provider // by folded name
+	roles     map[string]admin.Role     // by folded name
 
 	imported map[string]bool // policies, by exact name
-	keyLists [][]string      // digests of the imported access keys
+	owned    map[string]bool // imported policies and groups, by subject
+	ledger   [][]string      // digests of facts, by page
 	listed   map[string]bool // the same digests
 }
 
@@ -44,8 +47,11 @@ func fold(name string) string { return cluster.FoldName(name) }
 
 func digest(text string) string { return fmt.Sprintf("%.6x", sha256.Sum256([]byte(text))) }
 
-func newInventory(all admin.Identities, source string) *inventory {
-	v := &inventory{marker: markerPrefix + digest(strings.ToLower(source)),
+func archiveMarker(address string) string { return markerPrefix + digest(strings.ToLower(address)) }
+
+func newInventory(all admin.Identities, marker string) *inventory {
+	v := &inventory{marker: marker, owned: map[string]bool{},
+		providers: map[string]admin.Provider{}, roles: map[string]admin.Role{},
 		users: map[string]admin.User{}, groups: map[string]admin.UserGroup{},
 		policies: map[string]admin.Policy{}, keysOf: map[string][]admin.Key{},
 		keys: map[string]admin.Key{}, imported: map[string]bool{}, listed: map[string]bool{}}
@@ -54,20 +60,36 @@ func newInventory(all admin.Identities, source string) *inventory {
 	}
 	for _, g := range all.Groups {
 		v.groups[fold(g.Name)] = g
+		v.owned[subject("group", g.Name)] = v.ownsGroup(g.Name)
 	}
 	for _, p := range all.Policies {
 		v.policies[fold(p.Name)] = p
-		var head struct{ ID string }
-		if json.Unmarshal([]byte(p.Document), &head) == nil && strings.HasPrefix(head.ID, v.policyID(p.Name)) {
+	}
+	v.readLedger()
+	for _, p := range all.Policies {
+		if strings.HasPrefix(idOf(p), v.policyID(p.Name)) || v.lists(policyFact(p.Name, p.Document)) {
 			v.imported[p.Name] = true
+			v.owned[subject("policy", p.Name)] = true
 		}
 	}
 	for _, k := range all.Keys {
 		v.keys[k.AccessKey] = k
 		v.keysOf[fold(k.User)] = append(v.keysOf[fold(k.User)], k)
 	}
-	v.readKeyLists()
+	for _, p := range all.Providers {
+		v.providers[fold(p.Name)] = p
+	}
+	for _, r := range all.Roles {
+		v.roles[fold(r.Name)] = r
+	}
 	return v
+}
+
+// idOf returns the Id of a policy's document, or "".
+func idOf(p admin.Policy) string {
+	var head struct{ ID string }
+	_ = json.Unmarshal([]byte(p.Document), &head) // an import writes only valid documents
+	return head.ID
 }
 
 // policyID starts the Id of an imported policy. A copy under another name is the operator's.
@@ -79,6 +101,9 @@ func (v *inventory) policyDocument(name string, statements []statement) string {
 
 // edited reports whether an imported policy has been changed here.
 func (v *inventory) edited(name string) bool {
+	if v.lists(policyFact(name, v.policies[fold(name)].Document)) {
+		return false
+	}
 	doc, ok := decode([]byte(v.policies[fold(name)].Document))
 	return !ok || string(encode(doc.ID, doc.Statement...)) != v.policyDocument(name, doc.Statement)
 }

@@ -15,15 +15,31 @@ const maxPolicies = cluster.MaxAttached - 2
 
 // plan is what the cluster should have after the import. All names are objstore's.
 type plan struct {
-	policies map[string]string   // documents
-	groups   map[string][]string // policies
-	users    map[string]*user
+	policies  map[string]string // documents
+	groups    map[string]rights
+	users     map[string]*user
+	providers map[string]admin.ProviderRequest
+	roles     map[string]admin.RoleRequest
+	facts     []string // for the ledger, besides the access keys
+
+	// These are by subject. The applier adds to the first two.
+	refused  map[string]bool // nothing that needs it is imported
+	changing map[string]bool // its holders are disabled until it has been written
+	altered  map[string]bool // it was edited here, so it keeps its holders and gets no more
+}
+
+func newPlan() plan {
+	return plan{policies: map[string]string{}, groups: map[string]rights{}, users: map[string]*user{},
+		providers: map[string]admin.ProviderRequest{}, roles: map[string]admin.RoleRequest{},
+		refused: map[string]bool{}, changing: map[string]bool{}, altered: map[string]bool{}}
 }
 
 type user struct {
-	policies, groups []string
-	keys             []admin.KeyRequest
-	disabled         bool
+	rights
+	limits   *limits // nil leaves them as they are
+	keys     []admin.KeyRequest
+	disabled bool
+	removed  bool // the source no longer has it
 }
 
 // planner makes a plan. It does no I/O.
@@ -47,7 +63,7 @@ type planner struct {
 }
 
 func (p *planner) build() {
-	p.plan = plan{map[string]string{}, map[string][]string{}, map[string]*user{}}
+	p.plan = newPlan()
 	p.rules = map[string][]rule{}
 	p.storedAs = map[string][]string{}
 	p.memberOf = map[string][]string{}
@@ -75,7 +91,7 @@ func (p *planner) build() {
 	noteExternal(p.Report, "user", p.export.userPolicies, p.export.users)
 	noteExternal(p.Report, "user", p.export.stsPolicies, p.export.users)
 	noteExternal(p.Report, "group", p.export.groupPolicies, p.export.groups)
-	p.noteLimits()
+	p.noteLimits(p.Report, p.have)
 }
 
 func noteExternal[T any](r *Report, kind string, mappings map[string]mapping, local map[string]T) {
@@ -176,21 +192,21 @@ func (p *planner) planGroup(name string) {
 		policies = nil
 	}
 	p.groupAs[name] = p.claim(p.groupNames, "group", name)
-	p.groups[p.groupAs[name]] = policies
+	p.groups[p.groupAs[name]] = rights{policies: policies}
 }
 
 // noteLimits warns of what the cluster will refuse, so that a dry run shows it too.
-func (p *planner) noteLimits() {
-	keys := len(p.have.keys)
+func (p *plan) noteLimits(r *Report, have *inventory) {
+	keys := len(have.keys)
 	size := 0
-	policies := len(p.policyNames.taken)
+	policies := countWith(have.policies, append(sortedKeys(p.policies), have.marker, disabledMarker))
 	for _, u := range p.users {
-		keys += len(filter(u.keys, func(k admin.KeyRequest) bool { return p.have.keys[k.AccessKey].User == "" }))
+		keys += len(filter(u.keys, func(k admin.KeyRequest) bool { return have.keys[k.AccessKey].User == "" }))
 	}
 	for _, document := range p.policies {
 		size += len(document)
 	}
-	for _, old := range p.have.policies {
+	for _, old := range have.policies {
 		if old.BuiltIn {
 			policies--
 		} else if p.policies[old.Name] == "" {
@@ -199,12 +215,22 @@ func (p *planner) noteLimits() {
 	}
 	check := func(what string, n, limit int) {
 		if n > limit {
-			p.skip("identities", "the cluster would have %d %s, but has room for %d", n, what, limit)
+			r.skip("identities", "the cluster would have %d %s, but has room for %d", n, what, limit)
 		}
 	}
-	check("users", len(p.userNames.taken)-1, cluster.MaxUsers) // without root
-	check("groups", len(p.groupNames.taken), cluster.MaxUserGroups)
+	check("users", countWith(have.users, sortedKeys(p.users)), cluster.MaxUsers)
+	check("groups", countWith(have.groups, sortedKeys(p.groups)), cluster.MaxUserGroups)
 	check("policies", policies, cluster.MaxPolicies)
 	check("access keys", keys, cluster.MaxKeys)
 	check("bytes of policies", size, cluster.MaxDirectoryBytes)
+	check("providers", countWith(have.providers, sortedKeys(p.providers)), cluster.MaxProviders)
+	check("roles", countWith(have.roles, sortedKeys(p.roles)), cluster.MaxRoles)
+}
+
+// countWith returns the number of entities once those with the given names exist too.
+func countWith[T any](existing map[string]T, names []string) int {
+	return len(existing) + len(filter(names, func(name string) bool {
+		_, exists := existing[fold(name)]
+		return !exists
+	}))
 }

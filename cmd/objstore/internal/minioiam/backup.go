@@ -1,0 +1,180 @@
+package minioiam
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"objstore/admin"
+	"objstore/cluster"
+	"objstore/internal/format"
+)
+
+const (
+	backupMarkerPrefix = "from-backup-"
+	maxNamedBuckets    = 20 // in a warning
+)
+
+// BackupOptions are the choices of ImportBackup.
+type BackupOptions struct {
+	DryRun bool
+	// UsePolicies names policies of this cluster that stand in for the backup's of the same name.
+	UsePolicies []string
+}
+
+// backupImport is the source for a backup, and its planner.
+type backupImport struct {
+	applier
+	backup     *Backup
+	opts       BackupOptions
+	from       *inventory // the backup's identities
+	format     uint32     // this cluster's level
+	masterKeys []string   // of this cluster
+}
+
+// ImportBackup creates or updates the identities of another cluster. It can be repeated, also after
+// a failure or with a newer backup. The report is valid even with an error.
+func ImportBackup(ctx context.Context, c *admin.Client, b *Backup, opts BackupOptions) (Report, error) {
+	a := &backupImport{backup: b, opts: opts}
+	a.applier = applier{plan: newPlan(), Report: new(Report), client: c, source: a, dryRun: opts.DryRun}
+	if err := a.survey(ctx); err != nil {
+		return Report{}, err
+	}
+	if err := a.check(); err != nil {
+		return Report{}, fmt.Errorf("nothing was changed: %w", err)
+	}
+	a.build()
+	if taken := b.time.Format(time.RFC3339Nano); idOf(a.have.policies[a.timeRecord()]) != taken {
+		a.putRecord(ctx, a.timeRecord(), taken)
+	}
+	err := a.run(ctx)
+	report := *a.Report
+	if err != nil || opts.DryRun {
+		return report, err
+	}
+	// The ledger forgets what this run has revoked. If an operator gives it again, it is theirs.
+	a.err = a.takeInventory(ctx)
+	a.putLedger(ctx)
+	return report, a.err
+}
+
+func (a *backupImport) takeInventory(ctx context.Context) error {
+	all, err := a.client.Identities(ctx)
+	a.have = newInventory(all, backupMarkerPrefix+digest(a.backup.view.ClusterID.String()))
+	return err
+}
+
+// survey reads the state of both clusters.
+func (a *backupImport) survey(ctx context.Context) error {
+	info, err := a.client.Info(ctx)
+	if err != nil {
+		return err
+	}
+	if info.ClusterID == a.backup.view.ClusterID.String() {
+		return errors.New("the backup is from this cluster, where an import would bring back removed users; " +
+			"name the other cluster with --endpoint or --dir")
+	}
+	a.format = info.Format
+	here := cluster.View{Format: info.Format}
+	if err := here.Require(format.ClaimPatterns, "importing identities"); err != nil {
+		return err
+	}
+	all, err := a.backup.identities(ctx)
+	if err != nil {
+		return err
+	}
+	a.from = newInventory(all, backupMarkerPrefix)
+	if slices.ContainsFunc(all.Users, func(u admin.User) bool { return len(u.KMSKeys) > 0 }) ||
+		slices.ContainsFunc(all.Groups, func(g admin.UserGroup) bool { return len(g.KMSKeys) > 0 }) {
+		status, err := a.client.KMSStatus(ctx)
+		if err != nil {
+			return fmt.Errorf("list the master keys: %w", err)
+		}
+		for _, k := range status.Keys {
+			if k.Version != "" {
+				a.masterKeys = append(a.masterKeys, k.Name)
+			}
+		}
+	}
+	return a.takeInventory(ctx)
+}
+
+// timeRecord names the policy that holds the time of the newest backup that was imported.
+func (a *backupImport) timeRecord() string { return a.have.marker + "-time" }
+
+func (a *backupImport) check() error {
+	last, err := time.Parse(time.RFC3339Nano, idOf(a.have.policies[a.timeRecord()]))
+	if err == nil && last.After(a.backup.time) {
+		return fmt.Errorf("a newer backup, of %s, has been imported, and this one would undo its revocations; "+
+			"use that one, or first remove the policy %s", last.Format(time.RFC3339), a.timeRecord())
+	}
+	for _, name := range a.opts.UsePolicies {
+		if a.have.policies[fold(name)].Name == "" || a.from.policies[fold(name)].Name == "" {
+			return fmt.Errorf("--use-policy: both this cluster and the backup must have a %s", subject("policy", name))
+		}
+	}
+	for _, u := range a.have.users {
+		if len(a.have.ledger) == 0 && a.have.ownsUser(u.Name) {
+			return fmt.Errorf("the policy %s, which lists what was imported, is gone; "+
+				"remove the imported users, or detach %s from them", a.have.pageName(0), a.have.marker)
+		}
+	}
+	return nil
+}
+
+func (a *backupImport) noun() string { return "backup" }
+
+func (a *backupImport) gave(holder, right string) bool { return a.have.lists(fact(holder, right)) }
+
+// keyOrigin tells a key from an earlier one with the same ID and another secret.
+func keyOrigin(k admin.Key) string {
+	return fact(subject("access key", k.AccessKey), k.User, fmt.Sprint(k.Created.UnixMilli(), k.Expires.UnixMilli()))
+}
+
+// revokeKey never enables a key, because it cannot tell who has disabled it.
+func (a *backupImport) revokeKey(ctx context.Context, u admin.User, k admin.Key) {
+	about := subject("access key", k.AccessKey)
+	original := a.from.keys[k.AccessKey]
+	holder := a.users[original.User]
+	planned := holder != nil && holder.hasKey(k.AccessKey)
+	revoked := !planned || original.Disabled
+	switch {
+	case !a.have.ownsKey(k.AccessKey):
+	case planned && (original.User != u.Name || !a.have.lists(keyOrigin(original))):
+		a.mustChange(about, func() error { return a.client.DeleteKey(ctx, k.AccessKey) })
+		a.deleted[k.AccessKey] = true
+	case original.AccessKey == "": // disabled keys would use up the user's room for new ones
+		a.mustChange(about, func() error { return a.client.DeleteKey(ctx, k.AccessKey) })
+		a.noteUpdate(about, "it is", "removed")
+	case revoked && !k.Disabled:
+		a.mustChange(about, func() error { return a.client.SetKeyDisabled(ctx, k.AccessKey, true) })
+		a.noteUpdate(about, "it is", "disabled")
+	case !revoked && k.Disabled:
+		a.note(about, "it is disabled here, and stays disabled")
+	}
+}
+
+// Warnings returns what an import of the backup cannot know or carry over.
+func (b *Backup) Warnings() []string {
+	warnings := []string{fmt.Sprintf("revocations after %s, when the backup was taken, are missing: those users, keys "+
+		"and rights work here until you revoke them again; disable users and keys, because another import "+
+		"brings back what you remove", b.time.Format(time.RFC3339))}
+	var guarded []string
+	for name, bucket := range b.view.Buckets {
+		if access := b.view.Access[bucket.ID]; access != nil && access.Policy != "" {
+			guarded = append(guarded, name)
+		}
+	}
+	slices.Sort(guarded)
+	if n := len(guarded); n > maxNamedBuckets {
+		guarded = append(guarded[:maxNamedBuckets], fmt.Sprintf("and %d more", n-maxNamedBuckets))
+	}
+	if len(guarded) > 0 {
+		warnings = append(warnings, "bucket policies are not imported, so neither their Allow nor their Deny "+
+			"applies until you set them here; these buckets had one: "+strings.Join(guarded, ", "))
+	}
+	return warnings
+}
