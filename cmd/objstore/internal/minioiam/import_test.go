@@ -293,6 +293,16 @@ func TestAUserWhoseDenyHasNoRoomGetsNothing(t *testing.T) {
 	c.wantReadable(map[string]string{"ann:hunter-1": "d", "eve:hunter-1": "a"})
 }
 
+func TestNoKeyIsCreatedThatARepeatCouldNotRevoke(t *testing.T) {
+	c := newTarget(t, format.Newest)
+	for i := range cluster.MaxPolicies - 2 { // only the markers have room
+		c.Exec(&cluster.Command{Op: cluster.OpPutPolicy, IAM: &cluster.IAMChange{Name: fmt.Sprint("p", i), Document: "{}"}})
+	}
+	if _, err := c.try(files{"users": `"ann":` + on}); err == nil || c.Source.View().Keys["ann"] != nil {
+		t.Errorf("the import went on without its ledger: %v", err)
+	}
+}
+
 func TestARepeatDisablesOnlyKeysThatItImported(t *testing.T) {
 	c := newTarget(t, format.Newest)
 	c.run(before())
