@@ -29,10 +29,11 @@ type event struct{ Name, Key, Version string }
 
 // receivers are the targets of sourceBucket: a second site of one node, and a webhook.
 type receivers struct {
-	t      *testing.T
-	site   *testCluster
-	hook   *httptest.Server
-	events sync.Map // its keys are the events received
+	t       *testing.T
+	site    *testCluster
+	siteURL string // of its target
+	hook    *httptest.Server
+	events  sync.Map // its keys are the events received
 }
 
 // startReceivers starts receivers that have nothing yet.
@@ -40,6 +41,7 @@ func startReceivers(t *testing.T, v version) *receivers {
 	r := &receivers{t: t, site: newCluster(t)}
 	n := r.site.nodes[0]
 	n.setHost(t, siteHost)
+	r.siteURL = n.S3()
 	r.start(v)
 	check(t, manifest{}.writer(t, n, sourceBucket).enableVersioning())
 	return r
@@ -85,7 +87,7 @@ func (r *receivers) receive(w http.ResponseWriter, req *http.Request) {
 // that only the change log can lead to later copies.
 func (r *receivers) subscribe(m manifest, via *node) {
 	t, ctx := r.t, r.t.Context()
-	site, err := via.admin.AddTarget(ctx, "site", admin.TargetRequest{Kind: "s3", URL: r.site.nodes[0].S3(),
+	site, err := via.admin.AddTarget(ctx, "site", admin.TargetRequest{Kind: "s3", URL: r.siteURL,
 		Key: &admin.TargetKey{AccessKey: accessKey, SecretKey: secretKey}})
 	check(t, err)
 	hook, err := via.admin.AddTarget(ctx, "hook", admin.TargetRequest{Kind: "webhook", URL: r.hook.URL + hookPath,
