@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"objstore/cmd/objstore/internal/minioiam"
+	"objstore/cmd/objstore/internal/iamimport"
 	"objstore/internal/backup"
 	"objstore/internal/base/cli/terminal"
 	"objstore/internal/base/parse"
@@ -19,7 +19,7 @@ import (
 
 type backupImportOptions struct {
 	adminOptions
-	run              minioiam.BackupOptions
+	run              iamimport.BackupOptions
 	key, fingerprint string
 }
 
@@ -74,15 +74,15 @@ func runBackupImport(ctx context.Context, e env, o *backupImportOptions, name st
 	if err != nil {
 		return err
 	}
-	var b *minioiam.Backup
+	var b *iamimport.Backup
 	err = readBackupFile(ctx, e, o.json, path, func(f *os.File, progress func(backup.Progress)) (err error) {
-		b, err = minioiam.ReadBackup(f, key, o.fingerprint, progress)
+		b, err = iamimport.ReadBackup(f, key, o.fingerprint, progress)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	report, err := minioiam.ImportBackup(ctx, c, b, o.run)
+	report, err := iamimport.ImportBackup(ctx, c, b, o.run)
 	if err != nil && report.Changes == 0 {
 		return err
 	}
@@ -90,14 +90,14 @@ func runBackupImport(ctx context.Context, e env, o *backupImportOptions, name st
 	if err = errors.Join(err, show(e.out, o.json, result)); err != nil {
 		return fmt.Errorf("%w; run the command again to finish the import", err)
 	}
-	if slices.ContainsFunc(report.Notes, func(n minioiam.Note) bool { return n.Skipped }) {
+	if slices.ContainsFunc(report.Notes, func(n iamimport.Note) bool { return n.Skipped }) {
 		return &exitError{exitAbsent, errors.New("some identities were skipped; see the report")}
 	}
 	return nil
 }
 
 type importResult struct {
-	minioiam.Report
+	iamimport.Report
 	DryRun   bool     `json:"dry_run"`
 	Complete bool     `json:"complete"` // the run has reached its end
 	Warnings []string `json:"warnings"`

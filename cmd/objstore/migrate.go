@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/cmd/objstore/internal/iamimport"
 	"objstore/cmd/objstore/internal/migrate"
-	"objstore/cmd/objstore/internal/minioiam"
 	"objstore/cmd/objstore/internal/watch"
 	"objstore/internal/base/cli/terminal"
 	"objstore/internal/base/parse"
@@ -152,7 +152,7 @@ func (o *migrateOptions) complete(e env, source string) (err error) {
 	case o.run.Admin == nil:
 		return errors.New("--iam needs the admin port: add --admin-endpoint URL")
 	}
-	if o.run.Identities, err = minioiam.ReadFile(o.iam); err != nil {
+	if o.run.Identities, err = iamimport.ReadFile(o.iam); err != nil {
 		return fmt.Errorf("--iam: %w", err)
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"objstore/admin"
-	"objstore/cmd/objstore/internal/minioiam"
+	"objstore/cmd/objstore/internal/iamimport"
 	"objstore/internal/base/retry"
 	"objstore/internal/copier"
 )
@@ -63,8 +63,8 @@ type Options struct {
 	KMSKey           string // if set, replaces each of the source's KMS keys
 	IgnoreEncryption bool   // copies get the default encryption of the bucket here, which may be none
 
-	Identities *minioiam.Export // may be nil
-	Admin      *admin.Client    // needed for Identities and quotas
+	Identities *iamimport.Export // may be nil
+	Admin      *admin.Client     // needed for Identities and quotas
 
 	// These are called one at a time, and may be nil. share is 0 until the source has been counted.
 	OnProgress func(share float64, bytes int64)
@@ -125,7 +125,7 @@ func Run(ctx context.Context, o Options) (_ *Report, err error) {
 		background.Go(func() { m.showProgress(ctx) })
 	}
 	if o.Identities != nil { // first, because bucket policies name users
-		r, err := minioiam.Import(ctx, o.Admin, o.Identities, minioiam.Options{DryRun: o.DryRun,
+		r, err := iamimport.Import(ctx, o.Admin, o.Identities, iamimport.Options{DryRun: o.DryRun,
 			Source: m.source.URL.Host, SourceKey: o.Source.AccessKey, AcceptSource: o.AcceptSource,
 			Endpoint: o.Destination.URL, Region: o.Destination.Region})
 		m.log.imported(r.Notes)

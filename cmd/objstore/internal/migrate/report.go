@@ -10,7 +10,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"objstore/cmd/objstore/internal/minioiam"
+	"objstore/cmd/objstore/internal/iamimport"
 	"objstore/internal/base/cli/terminal"
 )
 
@@ -183,7 +183,7 @@ func (r *recorder) note(level Level, subject, text string) {
 	notes[text] = Note{level, text, n.Count + 1, n.Examples}
 }
 
-func (r *recorder) imported(notes []minioiam.Note) {
+func (r *recorder) imported(notes []iamimport.Note) {
 	for _, n := range notes {
 		level := Changed
 		if n.Skipped {

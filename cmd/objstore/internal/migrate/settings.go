@@ -8,7 +8,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"objstore/cmd/objstore/internal/minioiam"
+	"objstore/cmd/objstore/internal/iamimport"
 	"objstore/internal/copier"
 	"objstore/internal/iam/policy"
 )
@@ -80,8 +80,8 @@ func (b *bucketSync) readSettings(ctx context.Context) (settings []*setting, err
 		s.early = fingerprint(s.have) != ""
 	}
 	if b.minio && policy.want != nil {
-		var notes []minioiam.Note
-		policy.want, notes = minioiam.BucketPolicy(b.name, policy.want)
+		var notes []iamimport.Note
+		policy.want, notes = iamimport.BucketPolicy(b.name, policy.want)
 		b.log.imported(notes)
 	}
 	if b.minio && cors.want == nil && cors.have == nil {

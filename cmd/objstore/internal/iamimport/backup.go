@@ -1,4 +1,4 @@
-package minioiam
+package iamimport
 
 import (
 	"context"

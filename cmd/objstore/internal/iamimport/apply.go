@@ -1,4 +1,4 @@
-package minioiam
+package iamimport
 
 import (
 	"context"
@@ -64,7 +64,7 @@ func (a *applier) change(about string, send func() error) bool {
 // mustChange is change for a step that the safety of later ones depends on.
 func (a *applier) mustChange(about string, send func() error) {
 	if !a.change(about, send) && a.err == nil {
-		a.err = oerr.Errorf("minioiam.import", oerr.Conflict, "import %s: %s", about, a.Notes[len(a.Notes)-1].Text)
+		a.err = oerr.Errorf("iamimport.import", oerr.Conflict, "import %s: %s", about, a.Notes[len(a.Notes)-1].Text)
 	}
 }
 
@@ -120,7 +120,7 @@ func (a *applier) putMarkers(ctx context.Context) {
 		case !exists:
 			a.mustChange(subject("policy", name), func() error { return a.client.PutPolicy(ctx, name, document) })
 		case old.Name != name || old.Document != string(document):
-			a.err = oerr.Errorf("minioiam.import", oerr.Conflict,
+			a.err = oerr.Errorf("iamimport.import", oerr.Conflict,
 				"policy %s marks imported users and must give no rights; set it to %s", name, document)
 		}
 	}

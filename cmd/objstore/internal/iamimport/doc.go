@@ -1,4 +1,4 @@
-// Package minioiam imports identities into a running cluster, from a backup of another cluster or
+// Package iamimport imports identities into a running cluster, from a backup of another cluster or
 // from the archive of mc admin cluster iam export. Each source has a planner, and one applier brings
 // the cluster to either plan.
 //
@@ -20,4 +20,4 @@
 //	render.go     rules as objstore's policy documents
 //	archive.go    whether the archive is from the same MinIO as the last, and which keys have changed
 //	plan.go       the policies and groups that the cluster should have; planusers.go, the users and keys
-package minioiam
+package iamimport

@@ -1,4 +1,4 @@
-package minioiam
+package iamimport
 
 import (
 	"bytes"
@@ -58,7 +58,7 @@ func (a *archiveImport) checkArchive(ctx context.Context) error {
 	if working == 0 {
 		return nil
 	}
-	return oerr.Errorf("minioiam.import", oerr.Conflict, "the archive has none of the %d working keys of the users that were "+
+	return oerr.Errorf("iamimport.import", oerr.Conflict, "the archive has none of the %d working keys of the users that were "+
 		"imported from this address, so it may be from another MinIO; check the file; if it is right, --accept-source "+
 		"replaces those keys or disables them, and removes the imported groups and policies that it lacks", working)
 }

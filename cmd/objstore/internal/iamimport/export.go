@@ -1,4 +1,4 @@
-package minioiam
+package iamimport
 
 import (
 	"archive/zip"
@@ -69,7 +69,7 @@ func enabled(status string) bool { return status == "enabled" || status == "on" 
 
 // ReadFile reads an archive. Its errors quote none of the content.
 func ReadFile(path string) (*Export, error) {
-	const op = "minioiam.read"
+	const op = "iamimport.read"
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, oerr.E(op, oerr.InvalidArgument, err)
