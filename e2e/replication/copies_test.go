@@ -28,7 +28,9 @@ func TestOneNodeReplicates(t *testing.T) {
 		}{
 			{"existing objects and later changes arrive", existingObjects, dr},
 			{"a new version costs at most 10 requests", longHistory, other},
-			{"permanent deletions stay at the source", permanentDeletions, dr},
+			{"permanent deletions are followed and remove nothing", permanentDeletions, dr},
+			{"a resync finds the keys that differ", unloggedDeletions, dr},
+			{"a replaced bucket is filled again", replacedBucket, dr},
 			{"versions behind a new rule do not expire", pendingBehindNewRule, dr},
 			{"versions behind a gap do not expire", pendingBehindGap, dr},
 			{"a refused key delays no other", refusedKey, dr},
@@ -119,9 +121,13 @@ func permanentDeletions(l *link) {
 	for key, version := range doomed {
 		l.remove(key, version)
 	}
+	left := l.Contents(l.from.Server, l.bucket)
+	for key, top := range map[string]string{"only": "marker\n", "current": left["current"], "marker": left["marker"]} {
+		want[key] = top + want[key]
+	}
 	l.drain()
-	l.resyncWritesNothing()
 	l.HasContents(l.to.Server, l.replica, want)
+	l.resyncWritesNothing()
 
 	// The histories now differ, which must not stop the keys' next versions.
 	for key := range doomed {
@@ -133,6 +139,48 @@ func permanentDeletions(l *link) {
 	}
 	l.drain()
 	l.HasContents(l.to.Server, l.replica, want)
+}
+
+func unloggedDeletions(l *link) {
+	l.start()
+	l.put("rolled back", "good")
+	doomed := map[string]string{"rolled back": l.put("rolled back", "bad"), "emptied +": l.put("emptied +", "1")}
+	l.Put(l.to.Server, l.replica+"/unrelated", "own")
+	l.drain()
+	l.Remove(l.from.Server, l.bucket, "replication")
+	for key, version := range doomed {
+		l.remove(key, version)
+	}
+	l.start()
+	l.wait(l.from, l.bucket, blocked)
+	if listed := l.failures(l.from, l.bucket); len(listed) != 1 || listed[0].Key != "emptied +" {
+		l.Fatalf("listed %+v", listed)
+	}
+	l.admin(l.from, "replication", "resolve", l.bucket, "--sender-wins")
+	l.drain()
+	for key, want := range map[string]string{"rolled back": "good", "emptied +": "", "unrelated": "own"} {
+		if got := l.served(l.to, l.replica+"/"+key); got != want {
+			l.Errorf("%s is %q, want %q", key, got, want)
+		}
+	}
+}
+
+func replacedBucket(l *link) {
+	l.start()
+	l.put("old", "1")
+	for _, noticed := range []bool{false, true} {
+		l.converges()
+		for _, v := range l.versions(l.to, l.replica, "") {
+			l.Remove(l.to.Server, l.replica+"/"+v.Key, "versionId="+v.VersionID)
+		}
+		l.Remove(l.to.Server, l.replica, "")
+		if noticed {
+			l.put("new", "1")
+			l.await(l.from, "the old object to be owed", func() bool { return l.status("old", "") == "PENDING" })
+		}
+		l.lockedBucket(l.to, l.replica)
+	}
+	l.converges()
 }
 
 func refusedKey(l *link) {

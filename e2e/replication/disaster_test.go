@@ -295,7 +295,8 @@ func restoredBackup(r *rig, source, dr *site) {
 
 	l.set("held", "legal-hold", "<LegalHold><Status>ON</Status></LegalHold>")
 	l.control("resume")
-	l.drain()
+	r.wait(source, l.bucket, blocked)
+	r.Mentions(r.admin(source, "replication", "failed", l.bucket), "\noverwritten", "\ndeleted", "\nlater")
 	now := r.Contents(source.Server, l.bucket)
 	want["recovered"], want["held"] = now["recovered"], now["held"]
 	r.HasContents(l.to.Server, l.replica, want)

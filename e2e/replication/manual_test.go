@@ -44,6 +44,7 @@ func (r *rig) leastPolicy(keepTimes bool) string {
 type operator struct {
 	*rig
 	main, dr *site
+	ca       string // the fingerprint in main's backup
 	done     map[testdoc.Block]bool
 }
 
@@ -59,7 +60,7 @@ func (o *operator) follow(heading string) {
 		if s == nil {
 			o.Fatalf("a block under %q names no site:\n%s", heading, b.Text)
 		}
-		commands = strings.NewReplacer("https://main.example:9000", o.main.URL, "https://dr.example:9000", o.dr.URL).Replace(commands)
+		commands = strings.NewReplacer("https://main.example:9000", o.main.URL, "https://dr.example:9000", o.dr.URL, "$CA", o.ca).Replace(commands)
 		script := fmt.Sprintf("objstore() { %q \"$@\" --endpoint %s; }\naws() { %q --endpoint-url %s \"$@\"; }\n%s",
 			o.binary, s.Nodes[0].Admin(), o.AWS(), s.URL, commands)
 		o.Exec(0, o.command(s, "bash", "-euc", script))
@@ -94,6 +95,11 @@ func TestTheManualFailsOverAndBack(t *testing.T) {
 	o.follow("Check the copy")
 	o.follow("Pause and resync")
 	o.agree(6)
+	r.admin(o.main, "user", "add", "trainer")
+	r.Exec(0, r.Command(r.binary, "admin", "backup", "keygen", "backup.key"))
+	o.ca = adminJSON[struct {
+		CA string `json:"ca_fingerprint"`
+	}](r, o.main, "backup", "main.backup", "--key-file", "backup.key.pub").CA
 
 	o.follow("Fail over")
 	r.Put(o.main.Server, "photos/stranded", "written at main only")
@@ -106,6 +112,8 @@ func TestTheManualFailsOverAndBack(t *testing.T) {
 	r.restart(o.main)
 	o.follow("Fail back")
 	o.follow("Replicate from the old cluster again")
+	o.follow("Resolve conflicts")
+	o.follow("Move the clients back")
 	r.Put(o.main.Server, "photos/edited", "twin")
 	o.follow("Pause and resync")
 	o.agree(11)
@@ -120,6 +128,7 @@ func TestTheManualFailsOverAndBack(t *testing.T) {
 	o.main = r.startSite(1, trust)
 	r.lockedBucket(o.main, "photos")
 	o.follow("Fail back")
+	o.follow("Move the clients back")
 	o.follow("Replicate from a new cluster")
 	r.Put(o.main.Server, "photos/edited", "twin")
 	o.follow("Start replicating")
@@ -137,10 +146,10 @@ func conflicts(l *link) {
 	l.start()
 	l.put("sender-wins", "common")
 	l.drain()
-	sent, received := map[string]string{}, map[string]string{}
+	received := map[string]string{}
 	for key, lock := range map[string][]string{"sender-wins": nil, "receiver-wins": nil, "locked": stores.Retained("COMPLIANCE")} {
 		received[key] = l.Put(l.to.Server, l.replica+"/"+key, "receiver", lock...)
-		sent[key] = l.put(key, "sender")
+		l.put(key, "sender")
 	}
 	holds := func(bodies map[string]string) {
 		for key, want := range bodies {
@@ -157,9 +166,15 @@ func conflicts(l *link) {
 	holds(map[string]string{"sender-wins": "receiver", "receiver-wins": "receiver", "locked": "receiver"})
 
 	l.Remove(l.to.Server, l.replica+"/sender-wins", received["sender-wins"])
-	l.Remove(l.to.Server, l.replica+"/locked", "")
-	l.remove("receiver-wins", sent["receiver-wins"])
-	l.await(l.from, "an empty list", func() bool { return len(l.failures(l.from, l.bucket)) == 0 })
+	l.put("receiver-wins", "receiver")
+	l.await(l.from, "one conflict less", func() bool { return l.status("sender-wins", "") == "COMPLETED" })
+	l.Mentions(l.adminFails(l.from, 2, "replication", "resolve", l.bucket), "add --sender-wins")
+	l.admin(l.from, "replication", "resolve", l.bucket, "--sender-wins")
 	l.drain()
 	holds(map[string]string{"sender-wins": "sender", "receiver-wins": "receiver", "locked": "sender"})
+	l.Call(l.to.Server, http.MethodHead, l.replica+"/locked", received["locked"], "")
+
+	l.Put(l.to.Server, l.replica+"/locked", "receiver")
+	l.put("locked", "sender")
+	l.wait(l.from, l.bucket, blocked)
 }

@@ -40,7 +40,7 @@ func (e *entry) recopy() bool { return e.isCopy() && strings.HasSuffix(e.Stamp.S
 
 // sender returns the ID of the source that wrote e as a copy, or "".
 func (e *entry) sender() string {
-	if !e.isCopy() || e.Rewritten() {
+	if !e.isCopy() || e.Rewritten() || (e.redated() && !e.duplicate) {
 		return ""
 	}
 	return strings.TrimSuffix(e.Stamp.Source, recopySuffix)
@@ -161,26 +161,22 @@ func (h *histories) expiresReplica(s *entry) bool {
 	return expired.replica || expired.relation == received || strings.HasPrefix(expired.sender(), replicaPrefix)
 }
 
-// sendable returns the missing entries that this request should copy.
-func (h *histories) sendable(missing []*entry) (send []*entry) {
-	due := h.due(h.src)
-	for _, s := range missing {
-		switch {
-		case s.index >= due:
-		case h.deletedThere(s):
-			send = nil // the destination has had whatever lies below, or has displaced it
-		case !s.expiryMarker() || h.sendsExpiry(s, top(send)):
-			send = append(send, s)
-		}
+// addMissing adds an entry that the destination lacks, unless it should stay at the source.
+func (h *histories) addMissing(missing []*entry, s *entry) []*entry {
+	switch {
+	case h.deletedThere(s):
+		return nil // the destination has had whatever lies below, or has displaced it
+	case s.expiryMarker() && !h.sendsExpiry(s, top(missing)):
+		return missing
 	}
-	return send
+	return append(missing, s)
 }
 
 // comparesCurrent reports whether a difference is this request's business. If the key has later
 // changes, it may be theirs, and must wait for their turn.
 func (h *histories) comparesCurrent() bool {
 	later := h.src[h.due(h.src):]
-	if h.hidden || slices.ContainsFunc(later, func(s *entry) bool { return s.peer != nil && !s.Marker }) {
+	if h.hidden || slices.ContainsFunc(later, func(s *entry) bool { return s.peer != nil }) {
 		return false
 	}
 	d := top(h.dst)

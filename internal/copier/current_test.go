@@ -15,17 +15,24 @@ import (
 func (m *model) cover(from int, e *entry) {
 	if e.Marker {
 		e.Headers, e.Modified = "-", time.UnixMilli(m.clock)
-		m.add(1-from, e.Inspected, true)
+		m.addReplica(1-from, e.Inspected, true)
 		return
 	}
 	v := m.stores[from][m.find(from, e.ID)]
 	v.Stamp = NewStamp(v.Version, Attributes{})
 	v.Stamp.Source = modelSource(from) + recopySuffix
-	m.add(1-from, v, false)
+	m.addReplica(1-from, v, false)
+}
+
+func (m *model) addReplica(side int, v Inspected, stated bool) {
+	m.add(side, v, stated)
+	if m.replicas != nil {
+		m.replicas[m.stores[side][len(m.stores[side])-1].ID] = true
+	}
 }
 
 func newSites() *model {
-	m := &model{keepTimes: true}
+	m := &model{keepTimes: true, replicas: map[string]bool{}}
 	for side := range 2 {
 		m.evidence[side] = evidence{Request: Request{Markers: true}, keepTimes: true, mutual: true,
 			peer: bucketid.Identity{ID: modelSource(1 - side)[1:]}}
@@ -107,6 +114,7 @@ func TestTheDestinationFollowsWhatTheSourceServes(t *testing.T) {
 		"and the sender wins":                 {"0ab> 1<= 0?", "aba a", false},
 		"both wrote, and the sender wins":     {"0a>b 1x= 0?", "abx ax", false},
 		"the displaced version is chosen":     {"0a>b 1x= 0<>", "ab axb", false},
+		"a restore with CopyObject":           {"0a> 1b>^>", "aba aba", false},
 		"an old backup does not win":          {"0ab><#?", "a ab", true},
 		"an old backup gets its writes back":  {"0ab><# 1?", "ab ab", false},
 		"expiry follows its original":         {"0a>*>", "a- a-", false},
@@ -158,11 +166,15 @@ func TestAKeyIsDoneOnlyWhenBothStoresServeTheSame(t *testing.T) {
 				continue
 			}
 			same := p.conflict == nil && m.serves(1-side) == want
-			for _, next := range []int{1 - side, side, 1 - side, side} { // they may still exchange old entries
-				p = act(next, string(">?"[random.IntN(2)]))
+			quiet := 0 // markers are matched by their place, so the stores may exchange a few more
+			for round := 1; round < 20 && quiet < 2; round++ {
+				quiet++
+				if p = act((side+round)%2, string(">?"[random.IntN(2)])); p.missing != nil && p.conflict == nil {
+					quiet = 0
+				}
 				same = same && m.serves(0) == want && m.serves(1) == want
 			}
-			if !same || (p.missing != nil && p.conflict == nil) {
+			if !same || quiet < 2 {
 				t.Errorf("seed %d:%s ended with %q and %q, want %s", seed, played, m.spell(0), m.spell(1), want)
 				break
 			}

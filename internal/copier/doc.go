@@ -10,6 +10,11 @@
 //	listing.go     listings, grouped by key
 //	stamp.go       how a copy names its original; inspect.go reads that
 //	copy.go        one version's bytes; multipart.go for those in parts
+//	upload.go      one upload, and how a later attempt adopts it; openuploads.go aborts the others
+//	rounds.go      parallel parts and their retries; window.go limits those in flight
+//	headers.go     the metadata of copies
+//	delete.go      delete markers and removals
+//	lock.go        the lock that a copy gets and keeps
 //	checksum.go    what a copy is checked against
 //	encryption.go  the encryption of copies
 //	attributes.go  tags, retention and legal holds
@@ -17,11 +22,14 @@
 //
 // Migrate makes two histories equal, and has its own plan. Replication only adds to one:
 //
-//	replicator.go      the API, the buckets' settings, and the classes of errors
+//	replicator.go      the API and its errors; request.go has its arguments
+//	settings.go        what is known of both buckets; identity.go asks the destination
 //	bounds.go          limits on the destination's responses
 //	probe.go           whether a store and a bucket can be a destination
 //	survey.go          which versions of a key to read
 //	plan.go            what to do with the key, without I/O; sync.go does it
+//	current.go         rollbacks, expiry and conflicts: what the destination must serve
+//	admit.go           whether a version may be sent
 //	syncattributes.go  which store's tags and locks win
 //	minio.go           where MinIO differs from S3
 //
@@ -41,7 +49,7 @@
 // and would be lost with the site, just when the way back needs it.
 //
 // A new key takes one request to the destination, or three after a failure or a change of leader
-// (four in MinIO). Another version of a key takes at most five, and a lock up to three more.
+// (four in MinIO). Another version of a key takes at most five.
 //
 // # What replication cannot know
 //
@@ -64,5 +72,6 @@
 //     The hidden version can be read by its ID.
 //   - If a user both writes and deletes the key in that moment, MinIO reports the user's marker as
 //     the new one. It is removed, and the key is a conflict.
-//   - In other vendors' stores, a late marker looks like a user's deletion, and stays.
+//   - In other vendors' stores, a late marker looks like a user's deletion. A resync lists the key.
+//   - A marker that a lifecycle rule of release 0.4 or of another vendor added looks like a user's.
 package copier

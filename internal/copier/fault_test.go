@@ -47,7 +47,7 @@ func survivesLostResponses(r *rig) {
 	r.withLocks()
 	r.a.write("k", "aa-a", append(stores.Retained(Compliance), holdHeader, "ON")...)
 	r.b.loseResponses()
-	for range 3*3 + 1 { // each version has its bytes, a hold and a retention
+	for range len("aa-a") {
 		r.fails(r.forward, "k", ErrUnavailable, "")
 	}
 	r.equal()
@@ -80,7 +80,7 @@ func removesLateWrites(r *rig) {
 		key := strconv.Itoa(i)
 		r.a.write(key, c[0])
 		r.sync(r.forward, Request{Key: key})
-		r.a.write(key, c[1], stores.Retained(Compliance)...)
+		r.a.write(key, c[1])
 		arrive := r.delay(key)
 		r.sync(r.forward, Request{Key: key})
 		arrive()
@@ -89,7 +89,7 @@ func removesLateWrites(r *rig) {
 	}
 
 	// This one arrives between the next attempt's plan and its write.
-	r.a.write("0", "a", stores.Retained(Compliance)...)
+	r.a.write("0", "a")
 	arrive := sync.OnceFunc(r.delay("0"))
 	r.b.inject(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
 		if !stores.Reads(q) {
@@ -101,6 +101,14 @@ func removesLateWrites(r *rig) {
 		r.Errorf("%+v, want one removal", result)
 	}
 	r.equal()
+
+	r.a.write("locked", "a-", stores.Retained(Compliance)...)
+	arrive = r.delay("locked")
+	r.sync(r.forward, Request{Key: "locked"})
+	arrive()
+	r.skips(r.sync(r.forward, Request{Key: "locked"}))
+	r.b.has("locked", "a-a-")
+	r.idle(r.forward, Request{Key: "locked", Full: true})
 }
 
 func hidesNoConcurrentWrite(r *rig) {

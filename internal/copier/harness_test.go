@@ -224,6 +224,8 @@ func TestAgainstRealStores(t *testing.T) {
 				"conflicts": listsConflicts, "lost responses": survivesLostResponses, "late writes": removesLateWrites,
 				"refusals": classifiesRefusals, "uploads": abortsOwnUploads, "probe": probes, "owed": namesOwedVersions,
 				"locks of the copy": keepsLocksOfTheCopy,
+				"default retention": keepsTheDefaultRetention,
+				"later changes":     leavesLaterChanges,
 				"relayed locks":     relaysStrongerLocks,
 				"concurrent writes": hidesNoConcurrentWrite,
 				"bounds":            boundsResponses,

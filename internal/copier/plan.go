@@ -117,6 +117,7 @@ func (h *histories) makePlan(sourceID string) (p plan) {
 	if anchor < 0 {
 		anchor = h.linkLeadingMarkers()
 	}
+	due := h.due(h.src)
 	var absent []*entry // since the last linked version
 	next := 0           // in dst, above the last linked entry
 	for i, s := range h.src {
@@ -126,7 +127,7 @@ func (h *histories) makePlan(sourceID string) (p plan) {
 		if s.peer == nil && (s.customerKey || s.duplicate) {
 			continue
 		}
-		if s.peer == nil && p.missing == nil && !h.expiresReplica(s) {
+		if s.peer == nil && p.missing == nil && i < due && !h.expiresReplica(s) {
 			h.linkAlike(s, next)
 		}
 		switch {
@@ -138,8 +139,9 @@ func (h *histories) makePlan(sourceID string) (p plan) {
 				p.skipped = append(p.skipped, Skip{s.ID, skipUnencrypted})
 			}
 			next = max(next, s.peer.index+1)
+		case i >= due:
 		case i > anchor:
-			p.missing = append(p.missing, s)
+			p.missing = h.addMissing(p.missing, s)
 		default:
 			absent = append(absent, s)
 		}
@@ -149,7 +151,7 @@ func (h *histories) makePlan(sourceID string) (p plan) {
 			p.duplicates = append(p.duplicates, d)
 		}
 	}
-	if p.missing = h.sendable(p.missing); p.missing != nil {
+	if p.missing != nil {
 		p.conflict = h.conflict(next, top(p.missing))
 	} else if h.comparesCurrent() {
 		var cover *entry
@@ -186,6 +188,7 @@ func markRepeats(history []*entry) {
 	for i, e := range history {
 		e.index = i
 		if e.Stamped() {
+			e.restored = e.local && strings.HasPrefix(e.Stamp.Source, replicaPrefix)
 			if older := stamps[e.Stamp]; older != nil {
 				e.restored, older.restoredFrom = true, true
 			}

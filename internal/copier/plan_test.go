@@ -17,9 +17,10 @@ type model struct {
 	stores    [2][]Inspected
 	clock     int64
 	keepTimes bool
-	unstamped bool        // copies have no room for a stamp
-	reads     int         // of headers at the destination
-	evidence  [2]evidence // of each store as the source
+	unstamped bool            // copies have no room for a stamp
+	reads     int             // of headers at the destination
+	evidence  [2]evidence     // of each store as the source
+	replicas  map[string]bool // by ID; if nil, the source does not say
 }
 
 func (m *model) add(side int, v Inspected, stated bool) {
@@ -52,7 +53,7 @@ func (m *model) copy(from int, v Inspected) {
 		v.Stamp = t.newStamp(v.Version, Attributes{})
 		v.Stamp.Source = modelSource(from)
 	}
-	m.add(1-from, v, m.keepTimes)
+	m.addReplica(1-from, v, m.keepTimes)
 }
 
 func modelSource(side int) string {
@@ -77,7 +78,8 @@ func (m *model) plan(from int, full bool) plan {
 	for limit := 3; ; limit *= 4 {
 		list := func(side int) (entries []*entry, cut bool) {
 			for _, v := range m.stores[side][max(0, len(m.stores[side])-limit):] {
-				entries = append(entries, &entry{Inspected: Inspected{Version: v.Version}})
+				entries = append(entries, &entry{Inspected: Inspected{Version: v.Version},
+					replica: side == from && m.replicas[v.ID], local: side == from && m.replicas != nil && !m.replicas[v.ID]})
 			}
 			return entries, len(entries) == limit
 		}

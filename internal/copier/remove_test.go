@@ -20,7 +20,7 @@ func TestADuplicateThatAUserHasLockedIsKept(t *testing.T) {
 		k := newCanned(t)
 		duplicate := &entry{Inspected: Inspected{Version: Version{ID: "copy"}, AttributeHeaders: c.lock}}
 		err := k.removeDuplicates(t.Context(), []*entry{duplicate})
-		if len(k.writes) != c.removed || len(k.result.Skipped) != 1-c.removed {
+		if len(k.writes) != c.removed || k.result.Skipped != nil {
 			t.Errorf("%s: %d deletes, %+v, %v", name, len(k.writes), k.result, err)
 		}
 	}

@@ -171,7 +171,6 @@ func customerKey(r *rig) encrypt.ServerSide {
 
 func copiesLocks(r *rig) {
 	r.withLocks()
-	r.b.retainByDefault()
 	r.a.write("k", "c", stores.Retained(Compliance)...)
 	r.sync(r.forward, Request{Key: "k", Fresh: true})
 	r.equal()
@@ -188,25 +187,50 @@ func copiesLocks(r *rig) {
 }
 
 func outlivesDeletions(r *rig) {
-	step := func(history, want string) {
+	step := func(purged int, history, want string) {
 		r.Helper()
-		r.idle(r.forward, Request{Key: "k", Full: true})
+		q := Request{Key: "k"}
+		for range purged {
+			versions := r.a.versions("k")
+			v := versions[len(versions)-1]
+			r.a.purge("k", len(versions)-1)
+			q.Removed = append(q.Removed, Version{ID: v.VersionID, Marker: v.IsDeleteMarker, Modified: time.Now()})
+		}
 		r.a.write("k", history)
-		r.skips(r.sync(r.forward, Request{Key: "k"}))
+		r.skips(r.sync(r.forward, q))
 		r.b.has("k", want)
+		r.idle(r.forward, q)
+		r.idle(r.forward, Request{Key: "k", Full: true})
 	}
-	step("ab-c", "ab-c")
-	r.a.purge("k", 3) // as after restoring an old backup
-	r.a.purge("k", 2)
-	step("-", "ab-c-")
-	r.a.purge("k", 2)
-	step("d", "ab-c-d")
+	step(0, "ab-c", "ab-c")
+	step(1, "", "ab-c-")
+	step(1, "", "ab-c-b")
+	step(1, "", "ab-c-ba")
 	r.b.purge("k", 0)
-	step("e", "b-c-de")
-	for range 4 {
-		r.a.purge("k", 0)
+	step(0, "d", "b-c-bad")
+	step(2, "", "b-c-bad-")
+	step(0, "e", "b-c-bad-e")
+
+	// A deposed leader has an old history, and must not take the newer copy for a deleted version.
+	old := r.a.versions("k")[0]
+	step(0, "f", "b-c-bad-ef")
+	r.idle(r.forward, Request{Key: "k", Full: true,
+		History: []Version{{ID: old.VersionID, ETag: old.ETag, Size: old.Size, Modified: old.LastModified}}})
+}
+
+func leavesLaterChanges(r *rig) {
+	r.a.write("k", "ab-c")
+	r.sync(r.forward, Request{Key: "k", BeforeSeq: 2, Fresh: true, OnlyNew: true})
+	r.idle(r.forward, Request{Key: "k", BeforeSeq: 2, Full: true})
+	r.a.purge("k", 0)
+	if _, err := r.forward.Sync(r.Context(), Request{Key: "k", BeforeSeq: 3, Fresh: true, OnlyNew: true}); !errors.Is(err, ErrOverwrites) {
+		r.Fatalf("got %v, want ErrOverwrites", err)
 	}
-	step("f", "b-c-def")
+	r.b.has("k", "a")
+	r.sync(r.forward, Request{Key: "k", BeforeSeq: 4})
+	r.b.has("k", "ab-")
+	r.sync(r.forward, Request{Key: "k", OnlyNew: true})
+	r.b.has("k", "ab-c")
 }
 
 func needsFewRequests(r *rig) {
@@ -237,7 +261,7 @@ func needsFewRequests(r *rig) {
 
 func listsConflicts(r *rig) {
 	r.a.write("k", "a")
-	loser := r.b.write("k", "x")
+	r.b.write("k", "x")
 	if _, err := r.forward.Sync(r.Context(), Request{Key: "k", Fresh: true}); !errors.Is(err, ErrConflict) {
 		r.Fatalf("got %v, want a conflict", err)
 	}
@@ -246,7 +270,7 @@ func listsConflicts(r *rig) {
 	r.sync(r.forward, Request{Key: "k"})
 	r.b.has("k", "x-a")
 	if !r.minio {
-		r.skips(r.idle(r.back, Request{Key: "k", Full: true}), loser)
+		r.skips(r.idle(r.back, Request{Key: "k", Full: true}))
 	}
 }
 

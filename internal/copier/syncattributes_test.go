@@ -1,6 +1,10 @@
 package copier
 
-import "objstore/internal/test/stores"
+import (
+	"time"
+
+	"objstore/internal/test/stores"
+)
 
 // lock gives the only version of k a legal hold and a governance retention.
 func (s *site) lock() {
@@ -31,8 +35,62 @@ func keepsLocksOfTheCopy(r *rig) {
 		}
 	}
 	r.idle(r.forward, Request{Key: "k", Full: true}) // so the tag has arrived
-	r.sync(r.forward, Request{Key: "k", Full: true, Resync: true})
-	r.equal()
+	r.b.lock()
+	r.idle(r.forward, Request{Key: "k", Full: true, Resync: true})
+	r.a.retain("k", id, governance, 1) // which is no release
+	r.idle(r.forward, Request{Key: "k", Changed: []string{id}, Unlocks: map[string]Locks{id: Retention}})
+}
+
+func inDays(days int) string { return time.Now().UTC().AddDate(0, 0, days).Format(time.RFC3339) }
+
+func (s *site) retain(key, id, mode string, days int) {
+	s.Set(s.server, s.bucket+"/"+key, "retention&versionId="+id,
+		"<Retention><Mode>"+mode+"</Mode><RetainUntilDate>"+inDays(days)+"</RetainUntilDate></Retention>")
+}
+
+func (s *site) isRetained(key, mode string, days int) {
+	s.Helper()
+	h := s.head(key)
+	until, _ := time.Parse(time.RFC3339, h.Get(untilHeader))
+	if h.Get(modeHeader) != mode || time.Until(until).Round(24*time.Hour) != time.Duration(days)*24*time.Hour {
+		s.Errorf("%s has %q until %v, want %s for %d days", key, h.Get(modeHeader), until, mode, days)
+	}
+}
+
+func keepsTheDefaultRetention(r *rig) {
+	unlocked := r.a
+	r.withLocks()
+	r.b.retainByDefault()
+	for key, c := range map[string]struct {
+		lock []string
+		days int
+	}{
+		"unlocked":   {nil, 9},
+		"held":       {[]string{holdHeader, "ON"}, 9},
+		"shorter":    {[]string{modeHeader, Compliance, untilHeader, inDays(1)}, 9},
+		"longer":     {[]string{modeHeader, Compliance, untilHeader, inDays(20)}, 20},
+		"governance": {[]string{modeHeader, governance, untilHeader, inDays(20)}, 9},
+	} {
+		r.a.write(key, "a", c.lock...)
+		r.sync(r.forward, Request{Key: key, Fresh: true})
+		r.b.isRetained(key, Compliance, c.days)
+		r.idle(r.forward, Request{Key: key, Full: true, Resync: true})
+		if !r.minio {
+			r.idle(r.back, Request{Key: key, Full: true, Resync: true})
+		}
+	}
+	if !r.minio {
+		r.sync(r.b.replicatorTo(unlocked), Request{Key: "unlocked", Full: true})
+	}
+
+	r.withLocks()
+	r.Set(r.b.server, r.b.bucket, "object-lock", "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>"+
+		"<Rule><DefaultRetention><Mode>GOVERNANCE</Mode><Days>9</Days></DefaultRetention></Rule></ObjectLockConfiguration>")
+	id := r.a.write("k", "a", stores.Retained(governance)...)
+	r.sync(r.forward, Request{Key: "k"})
+	r.Set(r.a.server, r.a.bucket+"/k", "retention&versionId="+id, "<Retention/>")
+	r.sync(r.forward, Request{Key: "k", Changed: []string{id}, Unlocks: map[string]Locks{id: Retention}})
+	r.b.isRetained("k", governance, 9)
 }
 
 func relaysStrongerLocks(r *rig) {

@@ -113,8 +113,8 @@ func (d oldestDebts) hold(t *turn) bool {
 func (q *Queue) oldestDebts(now time.Time) oldestDebts {
 	oldest := oldestDebts{first: math.MaxUint64, second: math.MaxUint64}
 	for key, d := range q.debts {
-		switch {
-		case !d.until.IsZero() && now.After(d.until) && (q.lanes[key] == nil || q.lanes[key].parked):
+		switch l := q.lanes[key]; {
+		case !d.until.IsZero() && now.After(d.until) && (l == nil || l.parked || l.failures > 0):
 			delete(q.debts, key)
 		case d.position < oldest.first:
 			oldest = oldestDebts{key, d.position, oldest.first}
@@ -156,7 +156,8 @@ func (q *Queue) hold(l *lane, i int) {
 	l.free = i
 }
 
-// admit frees the changes whose turn has come.
+// admit frees the changes whose turn has come. They go before the new keys that wait for a slot, because
+// they publish data that has already arrived.
 func (q *Queue) admit(now time.Time) {
 	if len(q.order) > q.changes+pageSize {
 		q.order = slices.DeleteFunc(q.order, func(t *turn) bool { return t.done })
@@ -166,6 +167,7 @@ func (q *Queue) admit(now time.Time) {
 	}
 	debts := q.oldestDebts(now)
 	var before earlier
+	var freed []*lane
 	for _, t := range q.order {
 		if t.done {
 			continue
@@ -175,10 +177,13 @@ func (q *Queue) admit(now time.Time) {
 			t.held = false
 			q.held--
 			l.free++
-			q.unpark(l)
+			if l.parked {
+				l.parked, freed = false, append(freed, l)
+			}
 		}
 		before.add(t)
 	}
+	q.ready = slices.Insert(q.ready, 0, freed...)
 }
 
 // behind reports whether t counts as a new key, and might have to wait if it were an overwrite.

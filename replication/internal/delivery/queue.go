@@ -276,6 +276,8 @@ func (q *Queue) finish(t *Task, o Outcome, now time.Time) {
 	}
 	switch {
 	case q.rest(l):
+	case o.Done && l.free > 0 && q.coalesce && l.turns[0].effect != edits: // as in admit
+		q.ready = slices.Insert(q.ready, 0, l)
 	case o.Done:
 		q.ready = append(q.ready, l)
 	default:

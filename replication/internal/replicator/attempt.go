@@ -179,7 +179,7 @@ func (a *attempt) Finish() delivery.Outcome {
 	o := a.record()
 	o.Reached = a.seen != ""
 	o.Delivered, o.Bytes = uint64(a.result.Versions+a.result.Markers), uint64(a.result.Bytes)
-	if a.retried != nil && a.err != nil && o.Done {
+	if a.retried != nil && a.err != nil && !o.Unavailable {
 		c.retries.cost += time.Since(a.began)
 	}
 	if o.Done {

@@ -2,7 +2,6 @@ package replicator
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"net/http"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"objstore/internal/base/fair"
 	"objstore/internal/copier"
 	"objstore/internal/edge/arn"
+	"objstore/internal/edge/bucketid"
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
 	"objstore/replication/internal/delivery"
@@ -99,7 +99,7 @@ func (d *destination) copierConfig(sub *delivery.Subscription, view *cluster.Vie
 		parts = int(min(int64(parts), max(d.BytesPerSec/minPartRate, minStreams)))
 	}
 	return copier.Config{Source: source, Destination: d.endpoint(), SourceBucket: sub.BucketName, DestinationBucket: bucket,
-		Owner: fmt.Sprintf("%s-%d-%s", view.ClusterID, sub.Group, sub.Bucket), Term: sub.Term, Pace: d.pace,
+		Owner: bucketid.Owner(view.ClusterID, sub.Group, sub.Bucket), Term: sub.Term, Pace: d.pace,
 		Parts: parts, Borrow: func() (func(), bool) { return d.borrow(sub) }}
 }
 

@@ -57,6 +57,8 @@ func (c *consumer) mayRollBack(change *metadata.Change) bool {
 	if change.Origin.Replica { // of a duplicate or a probe
 		return false
 	}
-	v, err := c.latest(change.Key)
-	return err != nil || v == nil || v.Seq < change.Seq || v.Seq > change.SpanSeq
+	// This is the newest of the versions that the key had at the time.
+	a, err := c.sub.Ask(&metadata.Query{Op: metadata.QueryVersions, Prefix: change.Key, Max: 1,
+		After: change.Key, Target: metadata.VersionID{Seq: change.SpanSeq + 1}})
+	return err != nil || len(a.Versions) == 0 || a.Versions[0].Key != change.Key || a.Versions[0].Seq < change.Seq
 }

@@ -209,7 +209,7 @@ func TestAKeyIsNotFreshIfAnybodyMayHaveCopiedIt(t *testing.T) {
 		r.Put("old00029")
 		r.arrivesIn(5 * time.Second)
 		for _, q := range r.take() {
-			dt.Expect(r.T, q.Key+" is fresh", q.Fresh, q.Key != "old00029" || !q.Full)
+			dt.Expect(r.T, q.Key+" is fresh", q.Fresh, q.Key != "old00029")
 		}
 		r.Lead(0)
 		r.Put("new")
