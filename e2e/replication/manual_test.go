@@ -110,8 +110,8 @@ func TestTheManualFailsOverAndBack(t *testing.T) {
 	r.Remove(o.dr.Server, "photos/deleted", "")
 	r.Set(o.dr.Server, "photos/tagged", "tagging", stores.TagSet("by", "dr"))
 	r.restart(o.main)
-	o.follow("Fail back")
 	o.follow("Replicate from the old cluster again")
+	o.follow("Copy back")
 	o.follow("Resolve conflicts")
 	o.follow("Move the clients back")
 	r.Put(o.main.Server, "photos/edited", "twin")
@@ -127,7 +127,7 @@ func TestTheManualFailsOverAndBack(t *testing.T) {
 	r.Put(o.dr.Server, "photos/edited", "twin")
 	o.main = r.startSite(1, trust)
 	r.lockedBucket(o.main, "photos")
-	o.follow("Fail back")
+	o.follow("Copy back")
 	o.follow("Move the clients back")
 	o.follow("Replicate from a new cluster")
 	r.Put(o.main.Server, "photos/edited", "twin")
@@ -147,7 +147,8 @@ func conflicts(l *link) {
 	l.put("sender-wins", "common")
 	l.drain()
 	received := map[string]string{}
-	for key, lock := range map[string][]string{"sender-wins": nil, "receiver-wins": nil, "locked": stores.Retained("COMPLIANCE")} {
+	for key, lock := range map[string][]string{"sender-wins": nil, "receiver-wins": nil, "hidden": nil,
+		"locked": stores.Retained("COMPLIANCE")} {
 		received[key] = l.Put(l.to.Server, l.replica+"/"+key, "receiver", lock...)
 		l.put(key, "sender")
 	}
@@ -160,14 +161,17 @@ func conflicts(l *link) {
 	}
 	l.wait(l.from, l.bucket, blocked)
 	listed := l.failures(l.from, l.bucket)
-	if len(listed) != 3 || slices.ContainsFunc(listed, func(f admin.ReplicationFailure) bool { return f.Reason != admin.FailureConflict }) {
-		l.Fatalf("want three conflicts, got %+v", listed)
+	if len(listed) != 4 || slices.ContainsFunc(listed, func(f admin.ReplicationFailure) bool { return f.Reason != admin.FailureConflict }) {
+		l.Fatalf("want four conflicts, got %+v", listed)
 	}
 	holds(map[string]string{"sender-wins": "receiver", "receiver-wins": "receiver", "locked": "receiver"})
 
 	l.Remove(l.to.Server, l.replica+"/sender-wins", received["sender-wins"])
 	l.put("receiver-wins", "receiver")
-	l.await(l.from, "one conflict less", func() bool { return l.status("sender-wins", "") == "COMPLETED" })
+	l.Remove(l.to.Server, l.replica+"/hidden", "")
+	for _, key := range []string{"sender-wins", "hidden"} {
+		l.await(l.from, key, func() bool { return l.status(key, "") == "COMPLETED" })
+	}
 	l.Mentions(l.adminFails(l.from, 2, "replication", "resolve", l.bucket), "add --sender-wins")
 	l.admin(l.from, "replication", "resolve", l.bucket, "--sender-wins")
 	l.drain()

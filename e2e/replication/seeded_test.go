@@ -142,9 +142,17 @@ func (h *history) expiry() {
 // failOverAndBack follows the manual. Of the keys that both sites change, dr's state must win.
 func (h *history) failOverAndBack() {
 	h.note("failover")
-	h.inject(unreachable)
 	h.control("pause") // like the loss of the site, this ends what its leader had in memory
+	refusal := fmt.Sprint("disabled at step ", len(h.steps))
+	h.inject(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		http.Error(w, "<Error><Code>InvalidAccessKeyId</Code><Message>"+refusal+"</Message></Error>", http.StatusForbidden)
+	})
 	stranded := h.change(h.main, 4, historyKeys)
+	reused := fmt.Sprint("r", len(h.steps))
+	h.put(reused, "stranded")
+	h.Put(h.dr.Server, h.replica+"/"+reused, "written again")
+	h.Remove(h.dr.Server, h.replica+"/"+reused, "")
+	h.want[reused] = ""
 	for _, key := range h.change(h.dr, 8, historyKeys) {
 		if slices.Contains(stranded, key) { // the changes at dr may have left no trace
 			h.note("dr rewrites", key)
@@ -153,10 +161,11 @@ func (h *history) failOverAndBack() {
 		}
 	}
 	h.note("failback")
-	h.Set(h.dr.Server, h.replica, "replication", rule("main", h.bucket, ""))
-	h.inject(healthy)
 	h.control("resume")
+	h.await(h.from, "main to be refused", func() bool { return strings.Contains(h.backlog().LastError, refusal) })
+	h.inject(healthy)
 	h.arrives(h.main)
+	h.Set(h.dr.Server, h.replica, "replication", rule("main", h.bucket, ""))
 	h.settle(h.dr, h.main)
 	h.change(h.dr, 4, historyKeys)
 	h.settle(h.dr, h.main)

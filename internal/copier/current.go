@@ -197,6 +197,7 @@ func (h *histories) planCurrent() (*entry, error) {
 	if d != nil && d.expiryMarker() {
 		expired, d = true, top(h.dst[:d.index])
 	}
+	rolledBackThere := h.Removed == nil && s != nil && s.peer == nil && h.deletedThere(s)
 	switch {
 	case serveSame(s, d), s != nil && s.customerKey, !serves(s) && !h.Markers:
 		return nil, nil
@@ -204,7 +205,7 @@ func (h *histories) planCurrent() (*entry, error) {
 		return h.planStray(d)
 	case expired && !serves(s) && h.Removed == nil:
 		return nil, nil
-	case d != nil && h.withdrawn(d):
+	case d != nil && h.withdrawn(d) && !rolledBackThere:
 		return h.cover(s), nil
 	case expired, !h.Markers && d != nil && d.Marker && s.peer != nil:
 		return nil, nil
@@ -271,8 +272,8 @@ func (h *histories) conflict(from int, newest *entry) error {
 }
 
 // yields reports whether a user's marker settles a conflict for the source, by hiding the destination's
-// own write. With rules in both directions it is an ordinary deletion.
+// own write. Before the conflict, or with rules in both directions, it is an ordinary deletion.
 func (h *histories) yields(marker *entry) bool {
 	hidden := versionAt(h.dst, marker)
-	return !h.mutual && hidden != nil && hidden.peer == nil && !hidden.isCopy()
+	return !h.mutual && marker.Modified.After(h.ConflictSince) && hidden != nil && hidden.peer == nil && !hidden.isCopy()
 }

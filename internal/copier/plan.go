@@ -193,7 +193,10 @@ func markRepeats(history []*entry) {
 				e.restored, older.restoredFrom = true, true
 			}
 			e.duplicate = origins[e.Stamp.Origin] && !e.restored && !e.recopy()
-			origins[e.Stamp.Origin], stamps[e.Stamp] = true, e
+			stamps[e.Stamp] = e
+			if !e.redated() { // a restore that has outlived its copy does not stand for the original
+				origins[e.Stamp.Origin] = true
+			}
 		}
 	}
 }

@@ -30,6 +30,8 @@ type Request struct {
 
 	Recovered  time.Time // when the source's last disaster recovery began
 	SenderWins time.Time // unless zero, what the destination had at that time is no conflict
+	// ConflictSince is when the key was listed as a conflict. It is in the future if that has yet to happen.
+	ConflictSince time.Time
 
 	// IsReplica, unless nil, reports whether another store's replication wrote an entry of the source.
 	IsReplica func(id string) (bool, error)

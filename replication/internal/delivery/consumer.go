@@ -120,6 +120,9 @@ type Outcome struct {
 	Answered bool
 	// Reached says that the target has at least described itself.
 	Reached bool
+	// ShutOut says that the target rejects the credentials, as after a failover. Its clients may use the
+	// same keys meanwhile, so all changes so far count as Tried.
+	ShutOut bool
 	// Overwrites returns a task that is Behind. It has done nothing, and the other fields are unused.
 	Overwrites       bool
 	Delivered, Bytes uint64 // see Fact

@@ -277,6 +277,9 @@ func (r *run) finish(ctx context.Context, done finishedTask) {
 		r.probing--
 	}
 	o := done.attempt.Finish()
+	if o.ShutOut {
+		r.tried, r.feed.tried = r.end, r.end
+	}
 	if o.Overwrites {
 		r.queue.postpone(done.task)
 	} else {

@@ -92,6 +92,10 @@ func (c *consumer) Start(t *delivery.Task) delivery.Attempt {
 		r.Resync = a.position == 0
 		r.Listed = r.Removed == nil && (r.Resync || a.retried == nil)
 	}
+	r.ConflictSince = time.Now().Add(time.Hour)
+	if a.retried != nil && a.retried.conflictSince != 0 {
+		r.ConflictSince = time.UnixMilli(a.retried.conflictSince)
+	}
 	r.Recovered = time.UnixMilli(c.state.Recovery)
 	if a.position < c.state.ResolvedBefore {
 		r.SenderWins = time.UnixMilli(c.state.ResolvedAt)
@@ -177,7 +181,7 @@ func (a *attempt) Finish() delivery.Outcome {
 	}
 	c.noteIdentity(a.seen, a.err)
 	o := a.record()
-	o.Reached = a.seen != ""
+	o.Reached, o.ShutOut = a.seen != "", o.Unavailable && copier.Denied(a.err)
 	o.Delivered, o.Bytes = uint64(a.result.Versions+a.result.Markers), uint64(a.result.Bytes)
 	if a.retried != nil && a.err != nil && !o.Unavailable {
 		c.retries.cost += time.Since(a.began)

@@ -30,13 +30,22 @@ type retryPass struct {
 }
 
 type retryJob struct {
-	position uint64
-	attempts uint32
+	position      uint64
+	attempts      uint32
+	conflictSince int64 // Unix milliseconds, or 0
+}
+
+func newRetryJob(row *metadata.Retry) *retryJob {
+	job := &retryJob{position: row.Position, attempts: row.Attempts}
+	if row.Reason == metadata.RetryConflict {
+		job.conflictSince = row.Since
+	}
+	return job
 }
 
 func (p *retryPass) add(q *delivery.Queue, row *metadata.Retry) {
 	p.queued[row.Key]++
-	q.Add(row.Key, &retryJob{row.Position, row.Attempts})
+	q.Add(row.Key, newRetryJob(row))
 }
 
 func (p *retryPass) finish(t *delivery.Task) {
@@ -103,7 +112,7 @@ func (c *consumer) listedConflict(key string) *retryJob {
 	if row == nil || row.Key != key || row.Reason != metadata.RetryConflict {
 		return nil
 	}
-	return &retryJob{row.Position, row.Attempts}
+	return newRetryJob(row)
 }
 
 // recheckJob compares a key once more. A request whose response was lost, or that an earlier leader
