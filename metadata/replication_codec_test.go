@@ -12,7 +12,7 @@ import (
 
 func replicationAnswer() *Answer {
 	state := ReplicationState{*ruleFor("a/"), testID('R', 1), 2, 3, 4, true, Walk{5, 6, 7, 8, "w", 9}, Walk{10, 11, 12, 13, "", 0},
-		14, 15, 16, 17, RetryTotal{18, 19, 20}, RetryTotal{21, 22, 23}, RetryTotal{24, 25, 26}}
+		14, 15, "", 0, 0, 0, 16, 17, RetryTotal{18, 19, 20}, RetryTotal{21, 22, 23}, RetryTotal{24, 25, 26}}
 	retry := Retry{"k", RetryConflict, 1, 2, 3, 4, 5, "error", VersionID{Null: true}}
 	return &Answer{Version: &Version{ID: testID('V', 1), changed: lastChange{300, true, false, true}},
 		Replication: &ReplicationAnswer{ReplicationFailed, state, []byte("<x/>"), []Retry{retry}, []string{"k"}}}
@@ -42,12 +42,24 @@ func replicationRows() [][]byte {
 }
 
 func TestReplicationEncodingsKeepEveryField(t *testing.T) {
-	for _, want := range replicationCommands() {
+	identify := &Command{Op: OpControlReplication, Replication: &ReplicationCommand{Action: IdentifyDestination, Destination: "d"}}
+	for _, want := range append(replicationCommands(), identify) {
 		if got, err := DecodeCommand(want.Append(nil)); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, %v, expected %+v", got, err, want)
 		}
 	}
 	if got, err := DecodeAnswer(replicationAnswer().Append(nil)); err != nil || !reflect.DeepEqual(got, replicationAnswer()) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+func TestTheFieldsOfLevel5FollowTheReleasedOnes(t *testing.T) {
+	want := replicationAnswer()
+	s := &want.Replication.State
+	s.Destination, s.Emptied = "d", 2
+	s.ResolvedBefore, s.ResolvedAt = 3, 4
+	encoded := append(replicationAnswer().Append(nil), 1, 1, 'd', 2, 3, 4)
+	if got, err := DecodeAnswer(encoded); err != nil || !reflect.DeepEqual(got, want) || !bytes.Equal(want.Append(nil), encoded) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }

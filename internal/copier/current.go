@@ -179,6 +179,9 @@ func (h *histories) comparesCurrent() bool {
 	if h.hidden || slices.ContainsFunc(later, func(s *entry) bool { return s.peer != nil }) {
 		return false
 	}
+	if len(later) > 0 && !serves(top(h.src[:len(h.src)-len(later)])) {
+		return false // a client may keep only its newest version, and never have deleted the key
+	}
 	d := top(h.dst)
 	lateCopy := serves(d) && h.ours(d) && (d.duplicate || (d.recopy() && d.peer != nil))
 	return h.Removed != nil || lateCopy || (h.Full && !h.Partial && len(later) == 0)

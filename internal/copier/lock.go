@@ -52,13 +52,12 @@ func (v Version) stored() time.Time {
 	return v.Modified
 }
 
-// atLeast returns a with a retention that is no weaker than floor's. A long governance retention never
-// becomes one of compliance, which nobody could take back.
+// atLeast returns a with the stronger of its retention and floor's. Compliance wins with its own date,
+// because nobody could take back a longer one.
 func (a Attributes) atLeast(floor Attributes) Attributes {
-	if a.Mode == "" || (a.Mode != Compliance && floor.Mode == Compliance) {
+	if a.Mode == "" || (a.Mode == floor.Mode && a.Until < floor.Until) || (a.Mode != Compliance && floor.Mode == Compliance) {
 		return a.withRetention(floor)
 	}
-	a.Until = max(a.Until, floor.Until)
 	return a
 }
 
@@ -98,9 +97,9 @@ func (k *keySync) keepLocks(want Attributes, d *entry, logged Locks) Attributes 
 		return want.atLeast(floor)
 	case have.Mode == Compliance, logged&Retention == 0, stronger.Digest() == want.Digest():
 		return stronger
-	case want.Mode == governance && d.Retagged(): // it may have been extended, to less than the copy's own
-		return stronger
-	case want.Mode != Compliance && k.dst.retention.explains(d.Version, have):
+	case k.dst.retention.explains(d.Version, have):
+		return want.atLeast(have)
+	case want.Mode != "" && d.Retagged(): // it may have been extended, to less than the copy's own
 		return stronger
 	}
 	floor.Mode, floor.Until = governance, min(floor.Until, have.Until)

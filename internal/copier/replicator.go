@@ -106,6 +106,9 @@ func (r *Replicator) Sync(ctx context.Context, q Request) (Result, error) {
 		k.transfer.OnRead = r.cfg.Pace
 	}
 	err = k.run(ctx)
+	if errors.Is(err, ErrOverwrites) {
+		return k.result, err
+	}
 	r.settleUploads(ctx, k.transfer, err)
 	if err == nil || errors.Is(err, ErrConflict) {
 		return k.result, err

@@ -223,6 +223,7 @@ func leavesLaterChanges(r *rig) {
 	r.sync(r.forward, Request{Key: "k", BeforeSeq: 2, Fresh: true, OnlyNew: true})
 	r.idle(r.forward, Request{Key: "k", BeforeSeq: 2, Full: true})
 	r.a.purge("k", 0)
+	r.idle(r.forward, Request{Key: "k", BeforeSeq: 2, Removed: []Version{{}}})
 	if _, err := r.forward.Sync(r.Context(), Request{Key: "k", BeforeSeq: 3, Fresh: true, OnlyNew: true}); !errors.Is(err, ErrOverwrites) {
 		r.Fatalf("got %v, want ErrOverwrites", err)
 	}

@@ -37,8 +37,10 @@ func keepsLocksOfTheCopy(r *rig) {
 	r.idle(r.forward, Request{Key: "k", Full: true}) // so the tag has arrived
 	r.b.lock()
 	r.idle(r.forward, Request{Key: "k", Full: true, Resync: true})
-	r.a.retain("k", id, governance, 1) // which is no release
-	r.idle(r.forward, Request{Key: "k", Changed: []string{id}, Unlocks: map[string]Locks{id: Retention}})
+	for _, mode := range []string{governance, Compliance} {
+		r.a.retain("k", id, mode, 1) // which is no release
+		r.idle(r.forward, Request{Key: "k", Changed: []string{id}, Unlocks: map[string]Locks{id: Retention}})
+	}
 }
 
 func inDays(days int) string { return time.Now().UTC().AddDate(0, 0, days).Format(time.RFC3339) }
@@ -91,6 +93,9 @@ func keepsTheDefaultRetention(r *rig) {
 	r.Set(r.a.server, r.a.bucket+"/k", "retention&versionId="+id, "<Retention/>")
 	r.sync(r.forward, Request{Key: "k", Changed: []string{id}, Unlocks: map[string]Locks{id: Retention}})
 	r.b.isRetained("k", governance, 9)
+	r.a.write("k", "b", modeHeader, Compliance, untilHeader, inDays(1))
+	r.sync(r.forward, Request{Key: "k"})
+	r.b.isRetained("k", Compliance, 1)
 }
 
 func relaysStrongerLocks(r *rig) {

@@ -97,6 +97,8 @@ type Task struct {
 	// Failures counts the key's consecutive failures. Isolated counts those among them that
 	// followed an answer from the target, which suggests that the key is to blame.
 	Failures, Isolated int
+
+	overwriteBegan time.Time // zero for other tasks
 }
 
 // Attempt is one try at a task.

@@ -20,12 +20,23 @@ import (
 //
 // Invariant: a change waits only for earlier ones, and jobs never wait, so something can always run.
 
-// Two overwrites belong to one burst if they are this close in time, and the earlier has at most this
-// many times the size of the later.
+// Two overwrites belong to one burst if they are close in time, and the earlier has at most
+// burstSizeRatio times the size of the later. A burst spans burstCopies times the duration of the slowest
+// recent overwrite, so that the copies gain on a steady writer however large its objects are.
 const (
-	burstMS        = 1000
+	minBurst       = time.Second
+	burstCopies    = 4
 	burstSizeRatio = 2
+	burstMemory    = time.Minute
 )
+
+// widenBurst takes the duration of an overwrite that has arrived.
+func (q *Queue) widenBurst(took time.Duration, now time.Time) {
+	if burstCopies*took >= q.burst || now.After(q.burstUntil) {
+		q.burst = burstCopies * took
+		q.burstUntil = now.Add(max(q.burst, burstMemory))
+	}
+}
 
 // effect is what a change does to the object that its key serves.
 type effect uint8
@@ -92,11 +103,11 @@ func (e *earlier) add(t *turn) {
 	e.largest = max(e.largest, t.size)
 }
 
-func (e *earlier) holds(t *turn) bool {
+func (e *earlier) holds(t *turn, burst time.Duration) bool {
 	if e.key == "" || (!e.several && e.key == t.lane.key) { // one task copies a key in order
 		return false
 	}
-	return t.effect == deletes || e.creates || t.time-e.oldest >= burstMS || e.largest > burstSizeRatio*t.size
+	return t.effect == deletes || e.creates || t.time-e.oldest >= burst.Milliseconds() || e.largest > burstSizeRatio*t.size
 }
 
 // oldestDebts holds the two lowest positions of debts, because a key does not wait for itself.
@@ -173,7 +184,7 @@ func (q *Queue) admit(now time.Time) {
 			continue
 		}
 		l := t.lane
-		if t.held && l.turns[l.free] == t && (t.effect == edits || (!before.holds(t) && !debts.hold(t))) {
+		if t.held && l.turns[l.free] == t && (t.effect == edits || (!before.holds(t, max(q.burst, minBurst)) && !debts.hold(t))) {
 			t.held = false
 			q.held--
 			l.free++

@@ -44,9 +44,11 @@ type Queue struct {
 	read    uint64 // the last position that was read
 	skipped uint64 // the last position that was passed without this queue
 
-	order []*turn // by position
-	held  int     // turns
-	debts map[string]debt
+	order      []*turn // by position
+	held       int     // turns
+	debts      map[string]debt
+	burst      time.Duration
+	burstUntil time.Time
 
 	answers  uint64 // 1 + the attempts that the target has answered
 	streak   int    // keys that have failed since the last answer
@@ -227,6 +229,9 @@ func (q *Queue) newTask(l *lane, now time.Time) *Task {
 		t.Changes = t.Changes[:min(1, len(t.Changes))]
 	} else if l.free > 0 {
 		t.Behind = q.behind(l.turns[0], now)
+		if l.turns[0].effect == overwrites {
+			t.overwriteBegan = now
+		}
 	}
 	return t
 }
@@ -265,6 +270,9 @@ func (q *Queue) finish(t *Task, o Outcome, now time.Time) {
 	case o.Reached && q.held > 0 && !q.down() && now.Sub(l.blamed) >= blamePause:
 		l.isolated++
 		l.blamed = now
+	}
+	if o.Err == nil && o.Delivered > 0 && !t.overwriteBegan.IsZero() {
+		q.widenBurst(now.Sub(t.overwriteBegan)/time.Duration(o.Delivered), now)
 	}
 	if o.Done {
 		if n := len(t.Changes); n > 0 {

@@ -183,7 +183,7 @@ func (a *attempt) Finish() delivery.Outcome {
 	o := a.record()
 	o.Reached, o.ShutOut = a.seen != "", o.Unavailable && copier.Denied(a.err)
 	o.Delivered, o.Bytes = uint64(a.result.Versions+a.result.Markers), uint64(a.result.Bytes)
-	if a.retried != nil && a.err != nil && !o.Unavailable {
+	if a.retried != nil && a.err != nil && !o.Unavailable && !c.queue.Owes(t.Key) {
 		c.retries.cost += time.Since(a.began)
 	}
 	if o.Done {
@@ -212,11 +212,11 @@ func (a *attempt) record() delivery.Outcome {
 		if a.retried != nil {
 			c.progress.resolve(t.Key, a.released)
 			c.queue.Settle(t.Key)
-			delete(c.kept, t.Key)
 		}
 		if a.released != nil {
 			c.queue.Owe(t.Key, a.released.Position, time.Time{})
 		}
+		a.forgetRemovals()
 		c.scheduleRecheck(a)
 		return delivery.Outcome{Done: true}
 	case errors.Is(err, copier.ErrUnavailable) && t.Isolated < maxIsolated:

@@ -42,9 +42,9 @@ func (c *consumer) fewRows() bool { return c.rows() < uint64(c.queue.Parallel())
 // oweFailure decides whether later changes still wait for a key that has got this row.
 func (a *attempt) oweFailure(row *metadata.Retry) {
 	q := a.c.queue
-	awaited := q.Owes(row.Key) || slices.ContainsFunc(a.task.Changes, func(c metadata.Change) bool {
-		return c.Kind.AddsVersion() && !c.DeleteMarker
-	})
+	addsData := slices.ContainsFunc(a.task.Changes, func(c metadata.Change) bool { return c.Kind.AddsVersion() && !c.DeleteMarker })
+	// A key gets one grace, however often it is written.
+	awaited := q.Owes(row.Key) || (addsData && a.c.row(row.Key).Reason != metadata.RetryRefused)
 	if awaited && row.Reason == metadata.RetryRefused && a.c.fewRows() {
 		q.Owe(row.Key, row.Position, time.Now().Add(refusalGrace))
 	} else {

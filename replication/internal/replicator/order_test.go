@@ -124,6 +124,55 @@ func TestAFailingKeyHoldsDeletesForALimitedTime(t *testing.T) {
 	}
 }
 
+func TestARefusedKeyThatIsRewrittenHoldsOthersOnlyOnce(t *testing.T) {
+	test(t, func(r *rig) {
+		r.startWith("manifest")
+		r.fail("bad", errRefused)
+		for range 30 {
+			r.Put("bad")
+			r.Pass(time.Second)
+			r.Put("manifest")
+			r.Pass(time.Second)
+		}
+		r.lagsAfter(time.Second, "bad")
+	})
+}
+
+func TestOneBadResponseToALongCopyKeepsTheOrder(t *testing.T) {
+	test(t, func(r *rig) {
+		r.startWith("old")
+		r.behave(func(ctx context.Context, _ string, send func(int) error) error {
+			_ = sendFor(ctx, 60, send)
+			return errRefused
+		})
+		r.Put("data")
+		r.remove("old")
+		r.Pass(20 * time.Second)
+		r.Lead(2)
+		r.Pass(20 * time.Second)
+		r.slow(map[string]int{"data": 60})
+		r.lagsAfter(80*time.Second, "data old")
+		r.arrivesIn(5 * time.Minute)
+	})
+}
+
+func TestSlowOverwritesKeepUpWithASteadyWriter(t *testing.T) {
+	for _, seconds := range []int{2, 8} {
+		test(t, func(r *rig) {
+			r.fill("key", 200)
+			r.startWith()
+			r.behave(func(ctx context.Context, _ string, send func(int) error) error {
+				return sendFor(ctx, seconds*len(ctx.Value(attemptKey{}).(*attempt).task.Changes), send)
+			})
+			for i := range 200 {
+				r.Put(fmt.Sprintf("key%05d", i))
+				r.Pass(500 * time.Millisecond)
+			}
+			r.arrivesIn(30 * time.Second)
+		})
+	}
+}
+
 func TestARollbackIsPendingAndSurvivesARefusalOrAGap(t *testing.T) {
 	for _, gap := range []bool{false, true} {
 		test(t, func(r *rig) {

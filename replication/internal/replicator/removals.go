@@ -52,6 +52,17 @@ func (a *attempt) keepRemovals() {
 	}
 }
 
+// forgetRemovals follows a success. The key's later changes may still need the removed versions.
+func (a *attempt) forgetRemovals() {
+	key := a.task.Key
+	if a.retried != nil || a.c.row(key).Reason == 0 {
+		delete(a.c.kept, key)
+		if a.task.Partial && a.request.Removed != nil && len(a.request.Unlocks) == 0 {
+			a.keepRemovals()
+		}
+	}
+}
+
 // mayRollBack reports whether a user's permanent deletion may have changed what its key serves.
 func (c *consumer) mayRollBack(change *metadata.Change) bool {
 	if change.Origin.Replica { // of a duplicate or a probe

@@ -97,22 +97,31 @@ func (c *consumer) planRetries(q *delivery.Queue, now time.Time) (time.Time, err
 // listedConflict returns a job for the key's conflict, or nil. Any change may have settled it, and a
 // wait would still report it until the next pass.
 func (c *consumer) listedConflict(key string) *retryJob {
+	if row := c.row(key); row.Reason == metadata.RetryConflict {
+		return newRetryJob(&row)
+	}
+	return nil
+}
+
+// row returns a key's retry row as of the next commit. It is zero if there is none, or it cannot be read.
+func (c *consumer) row(key string) metadata.Retry {
 	update := c.progress.rows[key]
 	if c.progress.inFlight != nil {
 		update = cmp.Or(update, c.progress.inFlight.rows[key])
 	}
 	row := update.row
-	if last := len(key) - 1; update == (rowUpdate{}) && c.state.Retries > 0 {
+	if update == (rowUpdate{}) && c.state.Retries > 0 {
+		last := len(key) - 1
 		before := string(append([]byte(key[:last]), key[last]-1)) + aboveKeys
 		a, err := ask(&c.sub, &metadata.Query{Op: metadata.QueryRetries, After: before, Max: 1})
-		if err == nil && len(a.Replication.Retries) > 0 { // otherwise it is left to that pass
+		if err == nil && len(a.Replication.Retries) > 0 {
 			row = &a.Replication.Retries[0]
 		}
 	}
-	if row == nil || row.Key != key || row.Reason != metadata.RetryConflict {
-		return nil
+	if row == nil || row.Key != key {
+		return metadata.Retry{}
 	}
-	return newRetryJob(row)
+	return *row
 }
 
 // recheckJob compares a key once more. A request whose response was lost, or that an earlier leader
