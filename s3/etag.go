@@ -84,3 +84,11 @@ func etagOf(md5 hash.Hash) string {
 
 // isMD5 reports whether an ETag of ours is the MD5 of a body.
 func isMD5(etag string) bool { return !strings.Contains(etag, "-") }
+
+// setPartETagKind says if a part's ETag is its MD5. A copier then knows the ETag of its copy without
+// reading the object twice.
+func (q *request) setPartETagKind(v *metadata.Version, part int) {
+	if p := v.PartAt(part - 1); p != nil && isMD5(p.ETag) && !v.Encryption.Mode.Opaque() {
+		q.w.set(etagHeader, "md5")
+	}
+}

@@ -94,6 +94,7 @@ func (q *request) selectBytes(v *metadata.Version, part int) (span, bool, error)
 		s, err := partSpan(v, part)
 		if err == nil && v.Multipart() {
 			q.w.set("X-Amz-Mp-Parts-Count", itoa(int64(v.PartCount())))
+			q.setPartETagKind(v, part)
 		}
 		return s, err == nil && s.n > 0, err
 	}

@@ -64,9 +64,10 @@ type Original struct {
 	Target Encryption // of a new copy
 
 	// chooseMetadata sets these.
-	stored  http.Header
-	stamp   Stamp
-	stamped bool // if not, the copy has no room for the stamp, and only an equal ETag identifies it
+	stored   http.Header
+	stamp    Stamp
+	md5Parts bool // objstore has said so of each part's ETag
+	stamped  bool // if not, the copy has no room for the stamp, and only an equal ETag identifies it
 }
 
 // ETagOf returns the ETag in a response, without quotes.

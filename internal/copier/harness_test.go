@@ -235,6 +235,7 @@ func TestAgainstRealStores(t *testing.T) {
 				destination = own.StartMinIO(stores.MinIO{Env: []string{stores.MinIOKMS("default")}})
 			} else {
 				maps.Copy(tests, map[string]func(*rig){"failover": failsOverAndBack, "tags both ways": keepsNewerTags,
+					"tail": continuesWithoutAPlan, "one read": readsPartsOnce,
 					"probe objects": skipsOnlyProbeObjects, "repeated content": failsBackRepeatedContent})
 			}
 			maps.Copy(tests, transferTests)

@@ -86,10 +86,10 @@ func (t *Transfer) copyParts(ctx context.Context, o *Original, current string) (
 }
 
 // hasMD5ETag reports whether a multipart ETag comes from the MD5s of the parts, as S3 specifies for an
-// unencrypted object. In objstore it may come from fast ETags, which its form does not show.
+// unencrypted object. In objstore it may come from fast ETags, which only its parts show.
 func (t *Transfer) hasMD5ETag(o *Original) bool {
 	fromObjstore := o.Header.Get("Server") == "objstore" || o.Header.Get("X-Objstore-Features") != ""
-	return !o.Encrypted() && !fromObjstore && !t.Src.opaqueETags.Load()
+	return !o.Encrypted() && (!fromObjstore || o.md5Parts) && !t.Src.opaqueETags.Load()
 }
 
 // fitsOnePut reports whether one PUT keeps as much as a multipart upload, which costs more.
@@ -137,15 +137,17 @@ func (t *Transfer) originalParts(ctx context.Context, o *Original) ([]span, erro
 	if err != nil || n < 1 || n > metadata.MaxParts {
 		return nil, nil
 	}
-	parts := make([]span, n)
+	parts, isMD5 := make([]span, n), make([]bool, n)
 	err = t.readEachPart(ctx, o, partWork{done: make([]bool, n), do: func(ctx context.Context, i int) error {
 		h, err := t.Src.Head(ctx, t.Src.At(t.Key, o.Version), i+1)
 		parts[i].size, _ = strconv.ParseInt(h.Get("Content-Length"), 10, 64) // 0 fails below
+		isMD5[i] = h.Get("X-Amz-Objstore-Etag") == "md5"
 		return err
 	}})
 	if err != nil && (Response(err).StatusCode == 0 || Transient(err)) {
 		return nil, err
 	}
+	o.md5Parts = !slices.Contains(isMD5, false)
 	var offset int64
 	for i, p := range parts {
 		if p.size <= 0 || p.size > maxPutBytes || (p.size < minPartBytes && i < n-1) {

@@ -61,6 +61,7 @@ type Replicator struct {
 	src, dst    *Store
 	uploads     *Uploads
 	longHistory *semaphore.Weighted // lets one key at a time hold more than a page of versions
+	tails       tails
 	loading     singleflight.Group
 	settings    atomic.Pointer[settings]
 }

@@ -234,6 +234,39 @@ func leavesLaterChanges(r *rig) {
 	r.b.has("k", "ab-c")
 }
 
+func continuesWithoutAPlan(r *rig) {
+	r.a.write("k", "abc")
+	upTo := func(seq uint64) Request {
+		return Request{Key: "k", BeforeSeq: seq + 1, Fresh: seq == 1, IsReplica: func(string) (bool, error) { return false, nil }}
+	}
+	r.sync(r.forward, upTo(1))
+	before := r.b.requests.Load()
+	r.sync(r.forward, upTo(2))
+	if n := r.b.requests.Load() - before; n != 2 {
+		r.Errorf("%d requests, want a write and its confirmation", n)
+	}
+	r.b.write("k", "x")
+	if _, err := r.forward.Sync(r.Context(), upTo(3)); !errors.Is(err, ErrConflict) {
+		r.Errorf("got %v, want a conflict", err)
+	}
+	r.b.has("k", "abx")
+}
+
+func readsPartsOnce(r *rig) {
+	r.a.upload("k", minio.ChecksumNone, nil, minPartBytes, 9)
+	var reads atomic.Int64
+	r.a.inject(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+		if q.Header.Get("Range") != "" {
+			reads.Add(1)
+		}
+		pass.ServeHTTP(w, q)
+	})
+	r.sync(r.forward, Request{Key: "k"})
+	if reads.Load() != 2 {
+		r.Errorf("%d reads of two parts", reads.Load())
+	}
+}
+
 func needsFewRequests(r *rig) {
 	costs := func(limit int64, q Request) {
 		r.Helper()

@@ -32,7 +32,8 @@ type keySync struct {
 	replicator *Replicator
 	transfer   *Transfer
 	result     Result
-	copying    string // ID of the version that append has reached
+	copying    string  // ID of the version that append has reached
+	copied     Version // its copy, once that is written
 }
 
 func (k *keySync) run(ctx context.Context) error {
@@ -66,10 +67,30 @@ func (k *keySync) attempt(ctx context.Context, limit int) (err error) {
 	k.result.Skipped = nil
 	k.result.Owed = nil
 	k.result.OwesNewer = false
+	k.copied = Version{}
+	last := k.replicator.tails.take(k.Key)
 	h, err := k.listSource(ctx, limit)
 	if err != nil || isProbe(k.Key, h.src) {
 		return err
 	}
+	switch next := k.afterTail(h, last); {
+	case len(next) == 0:
+		err = k.compare(ctx, h, limit)
+	case k.OnlyNew:
+		k.replicator.tails.put(k.Key, last)
+		return ErrOverwrites
+	default:
+		k.Fresh = false
+		err = k.append(ctx, next, last.copied)
+	}
+	if err == nil {
+		k.saveTail(h)
+	}
+	return err
+}
+
+// compare adds the destination's history, unless the key is fresh, and copies what it lacks.
+func (k *keySync) compare(ctx context.Context, h *histories, limit int) (err error) {
 	if k.Fresh, err = k.isFresh(ctx, h); err != nil {
 		return err
 	}
@@ -258,6 +279,7 @@ func (k *keySync) removeDuplicates(ctx context.Context, duplicates []*entry) (er
 func (k *keySync) append(ctx context.Context, missing []*entry, top Version) error {
 	for _, s := range missing {
 		k.copying, k.transfer.below = s.ID, top.Modified
+		k.copied = Version{}
 		if s.Marker && !k.addsMarker(top) {
 			continue
 		}
@@ -275,6 +297,7 @@ func (k *keySync) append(ctx context.Context, missing []*entry, top Version) err
 			return unavailable(errUnversioned)
 		}
 		if k.Fresh {
+			k.copied = Version{ID: written.ID, ETag: ETagOf(k.transfer.committed), Modified: s.Modified}
 			return nil
 		}
 		below := top
@@ -284,6 +307,7 @@ func (k *keySync) append(ctx context.Context, missing []*entry, top Version) err
 			}
 			return err
 		}
+		k.copied = top
 	}
 	return nil
 }

@@ -55,7 +55,7 @@ func (a *attempt) keepRemovals() {
 // forgetRemovals follows a success. The key's later changes may still need the removed versions.
 func (a *attempt) forgetRemovals() {
 	key := a.task.Key
-	if a.retried != nil || a.c.row(key).Reason == 0 {
+	if _, kept := a.c.kept[key]; !kept || a.retried != nil || a.c.row(key).Reason == 0 {
 		delete(a.c.kept, key)
 		if a.task.Partial && a.request.Removed != nil && len(a.request.Unlocks) == 0 {
 			a.keepRemovals()
