@@ -183,3 +183,24 @@ func TestAKeyIsDoneOnlyWhenBothStoresServeTheSame(t *testing.T) {
 		}
 	}
 }
+
+func TestTheSenderDoesNotWinAgainstALaterWrite(t *testing.T) {
+	m := newSites()
+	m.act("0a>b 1x")
+	m.evidence[0].SenderWins = time.UnixMilli(m.clock)
+	if p := m.act("1y 0?"); p.conflict == nil || m.spell(1) != "axy" {
+		t.Errorf("got %s, %v", m.spell(1), p.conflict)
+	}
+}
+
+func TestNoFailbackHidesAnOriginalWhoseCopyIsGone(t *testing.T) {
+	for _, expires := range []bool{false, true} {
+		m := newSites()
+		m.act("0a> 1<")
+		m.stores[0][0].delivered = true
+		m.evidence[1].Request = Request{Markers: true, Listed: true, Resync: true, Expires: expires}
+		if p := m.act("1="); (p.conflict == nil) != expires || m.spell(0) != "a" {
+			t.Errorf("expires=%t: got %s, %v", expires, m.spell(0), p.conflict)
+		}
+	}
+}
