@@ -86,6 +86,8 @@ type NodeInfo struct {
 	EmulatedRDMA bool `json:"emulated_rdma,omitempty"` // all its RDMA devices are emulated, even those whose ports are not Soft
 
 	Version string `json:"version,omitempty"` // empty if it did not answer, or runs release 0.2 or older
+
+	DownSince time.Time `json:"down_since,omitzero"` // when it stopped answering; zero if it is alive, or the time is not known
 }
 
 // DriveInfo is one drive. Free and the numbers of shards are 0 when its node did not answer or does not have it.

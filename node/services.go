@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"objstore/admin"
@@ -24,11 +23,9 @@ import (
 	"objstore/node/internal/keys/masterkey"
 	"objstore/node/internal/keys/sealing"
 	"objstore/node/internal/membership"
-	"objstore/node/internal/network/httpserver"
 	"objstore/node/internal/network/s3rdma"
 	"objstore/node/internal/network/transport"
 	"objstore/node/internal/recovery/backupsvc"
-	"objstore/node/internal/recovery/lossreport"
 	"objstore/node/internal/storage/drives"
 	"objstore/node/internal/storage/folder"
 	"objstore/node/internal/storage/replicas"
@@ -146,8 +143,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Metrics: ports.registry, Log: cfg.Log})
 	v.reports = nodereport.New(nodereport.Deps{Self: self.ID, Version: cfg.Version, Settings: cfg.Settings, View: s.group0.View, Caller: caller,
 		Metrics: ports.registry, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, RDMALog: &ports.rdmaLog})
-	v.traffic = traffic.New(traffic.Config{Self: self.ID, View: s.group0.View, Alive: s.liveness().Alive, Caller: caller, Meter: ports.metrics.Meter(),
-		ClientRDMA: v.s3rdma.ClientBytes, MovedBytes: v.repair.Metrics.MovedBytes.Load})
+	v.traffic = newTraffic(ports, s, v)
 	v.backup = backupsvc.New(backupsvc.Config{Source: s.group0, Caller: caller, Credentials: s.id.Credentials, Export: s.hosts.Export,
 		MasterKeys: v.masterKeys.InUse})
 	v.renewer = certrenew.New(certrenew.Config{Credentials: s.id.Credentials, View: s.group0.View, Save: s.saveCredentials, Log: cfg.Log})
@@ -239,23 +235,4 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 		}
 	})
 	return nil
-}
-
-func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v *services) error {
-	self, scheme := s.id.Node, ports.http.Scheme()
-	overRDMA, err := v.s3rdma.Start(ctx)
-	if errors.As(err, new(s3rdma.ConfigError)) {
-		return Refused{err}
-	} else if err != nil {
-		return err
-	}
-	if err := s.drives.Share(ctx, folder.EndpointsFile, folder.Endpoints{S3: scheme + self.S3, Admin: scheme + self.Admin}); err != nil {
-		p.cfg.Log.Warn("cannot save the node's addresses; commands that use this folder need --endpoint", "error", err)
-	}
-	return ports.http.Start(httpserver.Deps{Settings: p.cfg.Settings, NodeName: self.Name, MaxFiles: ports.openFiles, Engine: v.engine,
-		Authority: v.authority, Audit: ports.audit.Record, SignOn: consoleSignOn(p.cfg.Settings, ports, v.authority),
-		Buckets: v.control, Upgrader: v.control, Health: control.NewProbes(ctx, v.control), RDMA: overRDMA, Prober: v.replication.Prober(),
-		Admin: adminAPI{v.control, s.transport, v.fabric, v.backup, lossreport.New(s.router, s.group0, s.transport.Dialer(), v.masterKeys),
-			v.traffic, v.reports, v.masterKeys, v.masterKeys, v.rotation, v.replication.Targets(), v.backlogs},
-		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
 }
