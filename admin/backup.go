@@ -6,8 +6,10 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"time"
 
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/iam/audit"
 	"objstore/internal/oerr"
 )
 
@@ -39,4 +41,35 @@ func (a *api) backup(r *http.Request, w io.Writer) error {
 // complete file ends with its signature.
 func (c *Client) Backup(ctx context.Context, req BackupRequest) (io.ReadCloser, error) {
 	return c.stream(ctx, "GET", "/v1/backup", fmt.Sprintf("key=%s&rate=%d", sigv4.EscapeQuery(req.PublicKey), req.RateBytes))
+}
+
+// backupRecorder is the part of a BackupWriter that serves POST /v1/backup/saved.
+type backupRecorder interface {
+	RecordBackup(ctx context.Context, began time.Time) error
+}
+
+// backupSavedRoute is logged as Changed, because it ends the warning about backups.
+func (a *api) backupSavedRoute() route {
+	recorder, served := a.backups.(backupRecorder)
+	return route{"POST /v1/backup/saved", "admin:CreateBackup", audit.Changed, served,
+		a.replyTo(func(ctx context.Context, c *call) (any, error) {
+			text := c.URL.Query().Get("time")
+			began, err := time.Parse(time.RFC3339, text)
+			if err != nil || began.Unix() <= 0 {
+				return nil, oerr.Errorf("admin.backup", oerr.InvalidArgument,
+					"time: invalid value %.40q; use the time in the backup's header, such as 2030-01-02T03:04:05Z", text)
+			}
+			c.detail = "time=" + began.UTC().Format(time.RFC3339)
+			return struct{}{}, recorder.RecordBackup(ctx, began)
+		})}
+}
+
+// BackupSaved tells the cluster that a backup is complete and on stable storage, which sets Info.LastBackup. began is the
+// time in the backup's header. Nodes of release 0.4 and older record no backups, which is not an error.
+func (c *Client) BackupSaved(ctx context.Context, began time.Time) error {
+	err := c.call(ctx, "POST", "/v1/backup/saved", "time="+sigv4.EscapeQuery(began.UTC().Format(time.RFC3339Nano)), &struct{}{})
+	if oerr.Is(err, oerr.NotImplemented) {
+		return nil
+	}
+	return err
 }

@@ -50,6 +50,8 @@ type ClusterKeys struct {
 	// OlderKeys are the first 1,000 of the OlderKeyCount access keys that predate a finished rotation.
 	OlderKeys     []OlderKey `json:"older_keys,omitempty"`
 	OlderKeyCount int        `json:"older_key_count,omitempty"`
+	// OlderTargets names the targets whose credentials predate it.
+	OlderTargets []string `json:"older_targets,omitempty"`
 }
 
 // RotationWait says why a call did not reach the next step.
@@ -94,6 +96,10 @@ func (k *ClusterKeys) WriteTable(w io.Writer) error {
 		if more := k.OlderKeyCount - len(k.OlderKeys); more > 0 {
 			fmt.Fprintf(&b, "and %d more\n", more)
 		}
+	}
+	if len(k.OlderTargets) > 0 {
+		fmt.Fprintf(&b, "\nA drive from before the rotation still reveals the credentials of these targets. Replace them with\n"+
+			"objstore admin target set NAME --key-file FILE.\n\nTARGET\n%s\n", strings.Join(k.OlderTargets, "\n"))
 	}
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	if _, err := io.WriteString(tw, b.String()); err != nil {

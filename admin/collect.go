@@ -2,6 +2,7 @@ package admin
 
 import (
 	"strconv"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -21,6 +22,8 @@ type Sources struct {
 	S3RDMA  func() *S3RDMAStats     // nil answers nothing
 	Fabric  func() FabricStats
 	Health  func() *HealthStats // nil answers nothing
+
+	Certificates func() map[string]time.Time // when those that the operator has supplied expire, by use
 }
 
 // DriveStats are one local drive's counters since the process started.
@@ -78,6 +81,7 @@ type ClusterStats struct {
 	Buckets    int
 	// PolicyBytes is the size of all bucket policies and CORS rules.
 	PolicyBytes int64
+	LastBackup  time.Time // as in Info
 }
 
 // RepairStats are what the repair worker last knew of the rows of the groups that this node leads, and what it has done
@@ -145,6 +149,13 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		e.gauge("cluster_nodes_alive", "Nodes that gossip considers alive.", float64(v.NodesAlive))
 		e.gauge("cluster_buckets", "Buckets.", float64(v.Buckets))
 		e.gauge("cluster_bucket_policy_bytes", "Size of all bucket policies and CORS rules.", float64(v.PolicyBytes))
+		e.gauge("cluster_last_backup_timestamp_seconds", "Unix time at which the last saved backup began; 0 if none is recorded.", unixSeconds(v.LastBackup))
+	}
+	if c.s.Certificates != nil {
+		for use, ends := range c.s.Certificates() {
+			e.gauge("cluster_tls_expiry_timestamp_seconds", "Unix time at which this node's HTTPS chain (`https`) or Vault CA (`vault_ca`) expires.",
+				unixSeconds(ends), "use", use)
+		}
 	}
 	if c.s.Repair != nil {
 		v := c.s.Repair()
@@ -172,6 +183,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	if c.s.Health != nil {
 		if v := c.s.Health(); v != nil {
 			e.health(v)
+			e.warnings(v.Findings)
 		}
 	}
 	if c.s.RDMA != nil {

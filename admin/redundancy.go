@@ -73,6 +73,7 @@ type HealthStats struct {
 	OutDrives        int
 	Moves            UnfinishedMoves
 	Holds            []MoveHold
+	Findings         map[FindingKind]int // how many there are of each kind
 }
 
 func (e emitter) health(h *HealthStats) {

@@ -68,6 +68,8 @@ type Info struct {
 	MasterKeys []string `json:"master_keys,omitempty"` // with the version in use, such as "default (vault:v2)"
 
 	Backlogs *BacklogSummary `json:"backlogs,omitempty"` // nil if no bucket has a replication or notification rule
+
+	LastBackup time.Time `json:"last_backup,omitzero"` // when the last saved backup began; zero if none is recorded
 }
 
 // NodeInfo is one node.
@@ -88,6 +90,8 @@ type NodeInfo struct {
 	Version string `json:"version,omitempty"` // empty if it did not answer, or runs release 0.2 or older
 
 	DownSince time.Time `json:"down_since,omitzero"` // when it stopped answering; zero if it is alive, or the time is not known
+
+	NodeKeyID string `json:"node_key_id,omitempty"` // of the key that seals its drives; empty if it has none, or that is not known
 }
 
 // DriveInfo is one drive. Free and the numbers of shards are 0 when its node did not answer or does not have it.

@@ -80,7 +80,7 @@ func (r *KeyRotation) Certificates() (certs [][]byte) {
 }
 
 // KeysBeforeRotation returns, in order, the access keys whose secrets an earlier seal key has sealed.
-// A drive from that time still reveals them.
+// A drive from that time still reveals them. RevealedSecrets has all that an operator must replace.
 func (v *View) KeysBeforeRotation() []*Credential {
 	var keys []*Credential
 	for _, c := range v.Keys {

@@ -14,9 +14,9 @@ import (
 	"objstore/cluster/pki"
 	"objstore/internal/ident"
 	"objstore/internal/keys/kms"
-	"objstore/internal/keys/secretfile"
 	"objstore/node/internal/control/auditlog"
 	"objstore/node/internal/health/nodereport"
+	"objstore/node/internal/health/preflight"
 	"objstore/node/internal/membership"
 	"objstore/node/internal/network/httpserver"
 	"objstore/node/internal/network/rdmasetup"
@@ -55,16 +55,13 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 		return nil, err
 	}
 	declareSeries(o.metrics)
-	if o.masterKeys, err = kms.Open(kms.Config{KeyFile: cfg.Settings.KMSKeyFile, VaultURL: cfg.Settings.KMSVaultURL,
-		VaultTokenFile: cfg.Settings.KMSVaultTokenFile, VaultCAFile: cfg.Settings.KMSVaultCAFile, DataDirs: cfg.Dirs}); err != nil {
+	files, err := preflight.ReadFiles(cfg.Settings, cfg.Dirs)
+	if err != nil {
 		return nil, Refused{err}
 	}
-	if o.nodeKey, err = secretfile.ReadNodeKey(cfg.Settings.NodeKeyFile, cfg.Dirs); err != nil {
-		return nil, Refused{err}
-	}
-	if o.clientSecret, err = kms.SecretReader("OBJ_CONSOLE_OIDC_SECRET_FILE", cfg.Settings.ConsoleOIDCSecretFile, cfg.Dirs); err != nil {
-		return nil, Refused{err}
-	}
+	o.masterKeys = files.MasterKeys
+	o.nodeKey = files.NodeKey
+	o.clientSecret = files.ClientSecret
 	if o.audit, err = auditlog.Open(cfg.Settings.AuditLog, cfg.Name, cfg.Log); err != nil {
 		return nil, Refused{err}
 	}

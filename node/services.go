@@ -17,6 +17,7 @@ import (
 	"objstore/node/internal/health/fabricwatch"
 	"objstore/node/internal/health/nodereport"
 	"objstore/node/internal/health/outlier"
+	"objstore/node/internal/health/preflight"
 	"objstore/node/internal/health/traffic"
 	"objstore/node/internal/keys/certrenew"
 	"objstore/node/internal/keys/keyrotation"
@@ -54,6 +55,7 @@ type services struct {
 	authority   *iam.Authority
 	masterKeys  *masterkey.Service
 	sealer      *sealing.Sealer
+	preflight   *preflight.Checker
 	replication *replication.Service
 	backlogs    *backlog.Service
 }
@@ -63,7 +65,7 @@ type adminAPI struct {
 	*control.Service
 	speedTester
 	fabricChecker
-	admin.BackupWriter
+	backupWriter
 	admin.Recoverer
 	admin.TrafficReporter
 	admin.NodeReporter
@@ -79,6 +81,12 @@ var _ interface {
 	admin.LostLister
 	admin.Scaler
 } = adminAPI{}
+
+// backupWriter also records the backups that clients have saved.
+type backupWriter interface {
+	admin.BackupWriter
+	RecordBackup(ctx context.Context, began time.Time) error
+}
 
 type backlogManager interface {
 	admin.BacklogManager
@@ -132,6 +140,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	p.onClose(v.s3rdma.Close)
 	v.sealer = sealing.New(sealing.Config{Key: ports.nodeKey, Region: cfg.Settings.S3Region, Credentials: s.id.Credentials, Source: s.group0,
 		Drives: s.drives, Log: cfg.Log})
+	v.preflight = preflight.New(preflight.Config{Settings: cfg.Settings, Credentials: s.id.Credentials, HTTPS: ports.http, Sealer: v.sealer, Log: cfg.Log})
 	v.control = control.New(control.Deps{Self: self.ID, StartID: self.StartID, Version: cfg.Version, Scheme: ports.http.Scheme(),
 		TokenTTL: cfg.Settings.TokenTTL, RebuildAfter: cfg.Settings.RebuildAfter, Source: s.group0, Caller: caller, Router: s.router,
 		Members: s.member, Replicas: s.hosts, Drives: s.drives, Tasks: v.tasks, Store: s.shards.Store, Dialer: s.transport.Dialer(),
@@ -140,6 +149,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Links: s.transport.Links, Twins: s.guard.Twins, Sealing: v.sealer.State, S3Failing: ports.metrics.S3Failing, S3Throttled: ports.metrics.S3Throttled,
 		Proxies: ports.http.ProxyWarnings, Slow: v.outliers.List, Scrub: v.repair.ScrubWarning, Backlogs: v.backlogs,
 		KeyProblem: v.masterKeys.Problem, NamedKeys: v.masterKeys.NamedProblems, KeyReady: v.masterKeys.Ready,
+		Preflight: v.preflight.Report, BackupMaxAge: cfg.Settings.BackupMaxAge, Keyring: s.id.Credentials.Keyring,
 		Metrics: ports.registry, Log: cfg.Log})
 	v.reports = nodereport.New(nodereport.Deps{Self: self.ID, Version: cfg.Version, Settings: cfg.Settings, View: s.group0.View, Caller: caller,
 		Metrics: ports.registry, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, RDMALog: &ports.rdmaLog})
@@ -177,7 +187,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 
 	return v, admin.Sources{Node: self.Name, Version: cfg.Version, Drives: s.drives.Stats, Groups: s.hosts.GroupStats, Hosts: s.hosts.HostStats,
 		Cluster: v.control.ClusterStats, Repair: v.control.RepairStats, Memory: s.transport.PoolStats, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Stats,
-		Fabric: v.fabric.Stats, Health: v.control.HealthStats}.Register(ports.registry)
+		Fabric: v.fabric.Stats, Health: v.control.HealthStats, Certificates: v.preflight.Expiries}.Register(ports.registry)
 }
 
 // saveCredentials writes the node's keys, as they are at that moment, to its data folders.
@@ -220,7 +230,7 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.essential(ctx, v.controller.Run)
 	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.control.Run, v.fabric.Run, v.renewer.Run, v.authority.Run,
 		v.authority.RetryProviders, v.outliers.Run, v.backlogs.Run,
-		control.NewRebalancer(v.control, time.Now).Run, v.traffic.Run, v.sealer.Run, v.masterKeys.Run,
+		control.NewRebalancer(v.control, time.Now).Run, v.traffic.Run, v.sealer.Run, v.preflight.Run, v.masterKeys.Run,
 		func(ctx context.Context) { s.load.Run(ctx, s.id.Node.ID, s.group0.View, s.transport.Client().Send) },
 		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.leaderHints(v.outliers)) })
 	if err := p.serveClients(ctx, ports, s, v); err != nil {

@@ -56,6 +56,25 @@ func nodeKeyID(key []byte) string {
 	return hex.EncodeToString(sum[:8])
 }
 
+// ID names the key that seals, which is the file's last line. It is "" for a nil key.
+func (k *NodeKey) ID() string {
+	if k == nil {
+		return ""
+	}
+	return nodeKeyID(k.keys[len(k.keys)-1])
+}
+
+// IDs names every key that opens, in the order of the file.
+func (k *NodeKey) IDs() (ids []string) {
+	if k == nil {
+		return nil
+	}
+	for _, key := range k.keys {
+		ids = append(ids, nodeKeyID(key))
+	}
+	return ids
+}
+
 // fileKey binds a sealed file to its name.
 func fileKey(key []byte, name string) ([]byte, error) {
 	return hkdf.Key(sha256.New, key, nil, "objstore sealed file "+name, SealKeySize)

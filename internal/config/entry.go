@@ -17,6 +17,7 @@ type entry struct {
 	topic                         string // heading in docs/configuration.md
 	secret                        bool
 	derived                       bool // the value comes from the machine
+	mustMatch                     bool // on every node; see shared
 	set                           func(string) error
 	show                          func() string
 }

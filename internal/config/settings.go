@@ -62,6 +62,8 @@ type Settings struct {
 
 	NodeKeyFile string // seals the secrets on the data drives
 
+	BackupMaxAge time.Duration // beyond which status warns; 0 is off
+
 	// Master keys.
 	KMSKeyFile        string
 	KMSVaultURL       string // of the transit engine's mount

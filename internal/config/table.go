@@ -52,24 +52,26 @@ func loggingTable(s *Settings) []entry {
 			"Add Go runtime and process metrics to the admin port, and serve profiles there to callers who may use admin:Profile."),
 		intEntry("OBJ_MUTEX_PROFILE_FRACTION", &s.MutexProfile, 0, 0, 1_000_000,
 			"Sample one in this many lock contentions for `/debug/pprof/mutex`. 0 samples none."),
+		durationOrOffEntry("OBJ_BACKUP_MAX_AGE", &s.BackupMaxAge, 25*time.Hour, time.Second, 365*24*time.Hour,
+			"Status warns if the cluster has a bucket, and no backup has been saved for this long. `objstore dev` turns it off.").shared(),
 	}
 }
 
 func s3Table(s *Settings) []entry {
 	return []entry{
 		textEntry("OBJ_S3_REGION", &s.S3Region, "", readRegion,
-			"The only region that clients may sign for. If empty, the node accepts any region and reports us-east-1."),
+			"The only region that clients may sign for. If empty, the node accepts any region and reports us-east-1.").shared(),
 		switchEntry("OBJ_S3_SIGV2", &s.S3SigV2, "on",
-			"Accept Signature Version 2 on the S3 port. RDMA requests and the admin API always require Version 4."),
+			"Accept Signature Version 2 on the S3 port. RDMA requests and the admin API always require Version 4.").shared(),
 		durationOrOffEntry("OBJ_AUTH_MAX_AGE", &s.AuthMaxAge, time.Minute, 2*time.Second, 24*time.Hour,
-			"How long a node that cannot reach group 0 keeps accepting the keys and policies that it knows. It then answers 503. `off` favours availability: a revoked key works on such a node until it reconnects."),
+			"How long a node that cannot reach group 0 keeps accepting the keys and policies that it knows. It then answers 503. `off` favours availability: a revoked key works on such a node until it reconnects.").shared(),
 		textEntry("OBJ_S3_DOMAIN", &s.S3Domain, "", readDomain,
-			"Domain for virtual-hosted-style requests (bucket.DOMAIN). If empty, only path-style requests work."),
+			"Domain for virtual-hosted-style requests (bucket.DOMAIN). If empty, only path-style requests work.").shared(),
 		choiceEntry("OBJ_S3_ETAG", &s.S3ETag, "md5",
-			"`md5` computes ETags as S3 does. `fast` uses random ETags for bodies above 8 KiB that have no Content-MD5.", "md5", "fast"),
+			"`md5` computes ETags as S3 does. `fast` uses random ETags for bodies above 8 KiB that have no Content-MD5.", "md5", "fast").shared(),
 		s.derivable(&s.auto.requests, intEntry("OBJ_MAX_REQUESTS", &s.MaxRequests, baseRequests, 1, 100_000,
 			"Maximum number of S3 requests that work at once. One user may have three quarters. Further requests queue for up to 25 s.")),
-		durationEntry("OBJ_IDLE_TIMEOUT", &s.IdleTimeout, 60*time.Second, time.Second, time.Hour,
+		durationEntry("OBJ_IDLE_TIMEOUT", &s.IdleTimeout, 5*time.Minute, time.Second, time.Hour,
 			"How long a request or response body may stall. A transfer that lasts longer than this must also average 4 KiB/s."),
 		durationEntry("OBJ_SHUTDOWN_TIMEOUT", &s.ShutdownTimeout, 5*time.Second, 0, 10*time.Minute,
 			"How long a stopping server waits for requests in progress."),
@@ -96,7 +98,7 @@ func securityTable(s *Settings) []entry {
 		textEntry("OBJ_TRUSTED_PROXIES", &s.TrustedProxies, "", readList(ParseProxies),
 			"Addresses or networks of the proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` count. Whoever connects from one can claim any address, so list no clients."),
 		switchEntry("OBJ_SHARD_TLS", &s.ShardTLS, "on",
-			"Encrypt shards sent over TCP. With `off`, nodes authenticate each connection and then send shards in plaintext."),
+			"Encrypt shards sent over TCP. With `off`, nodes authenticate each connection and then send shards in plaintext. You can change it one node at a time: shards stay encrypted between two nodes while either has `on`.").shared(),
 	}
 }
 
@@ -122,9 +124,9 @@ func memoryTable(s *Settings) []entry {
 func engineTable(s *Settings) []entry {
 	return []entry{
 		bytesEntry("OBJ_INLINE_BYTES", &s.InlineBytes, 8*kib, 0, 8*kib,
-			"Objects up to this size are stored in their metadata row."), // at most metadata.MaxInline
+			"Objects up to this size are stored in their metadata row.").shared(), // at most metadata.MaxInline
 		bytesEntry("OBJ_CHANGE_LOG_BYTES", &s.ChangeLogBytes, 256*mib, 64*kib, gib, // the bounds in metadata/changelog.go
-			"Size limit of each bucket's change log, which feeds replication and notifications. Beyond it, the oldest changes are dropped and counted as a gap."),
+			"Size limit of each bucket's change log, which feeds replication and notifications. Beyond it, the oldest changes are dropped and counted as a gap.").shared(),
 		durationEntry("OBJ_PUT_GRACE", &s.PutGrace, 20*time.Millisecond, time.Millisecond, 10*time.Second,
 			"Minimum wait for the slowest shards before an upload is acknowledged with k + ⌈m/2⌉ shards (k data, m parity)."),
 		durationEntry("OBJ_HEDGE_AFTER", &s.HedgeAfter, 50*time.Millisecond, time.Millisecond, time.Minute,
@@ -134,9 +136,9 @@ func engineTable(s *Settings) []entry {
 		durationEntry("OBJ_RETRY_DEADLINE", &s.RetryDeadline, 10*time.Second, 100*time.Millisecond, time.Minute,
 			"How long a request is retried during a leader election before it gets 503."),
 		durationEntry("OBJ_META_ELECTION_TIMEOUT", &s.MetaElectionTimeout, 1500*time.Millisecond, 500*time.Millisecond, time.Minute,
-			"How long a replica waits for a silent leader before it starts an election."),
+			"How long a replica waits for a silent leader before it starts an election.").shared(),
 		durationEntry("OBJ_META_HASH_INTERVAL", &s.MetaHashInterval, 10*time.Minute, 0, 7*24*time.Hour,
-			"How often the replicas of a metadata group compare hashes of their rows. 0 turns the check off."),
+			"How often the replicas of a metadata group compare hashes of their rows. 0 turns the check off.").shared(),
 		s.derivable(&s.auto.logEntries, intEntry("OBJ_META_LOG_ENTRIES", &s.MetaLogEntries, minLogEntries, 100, 10_000_000,
 			"Raft log entries that each metadata group keeps for lagging replicas. At most 1 GiB is kept, or 4 GiB on a large node, and less on a drive with little free space. While a replica is catching up, the leader exceeds both limits, and all groups on a drive together may use 1/8 of its free space for that.")),
 		intEntry("OBJ_META_GROUPS", &s.MetaGroups, 16, 1, 256,
@@ -166,7 +168,7 @@ func driveTable(s *Settings) []entry {
 func backgroundTable(s *Settings) []entry {
 	return []entry{
 		durationEntry("OBJ_VERIFY_INTERVAL", &s.VerifyInterval, 7*24*time.Hour, 0, 365*24*time.Hour,
-			"How often the background scrub reads and checks every shard. 0 turns it off."),
+			"How often the background scrub reads and checks every shard. 0 turns it off.").shared(),
 		capEntry("OBJ_VERIFY_RATE_BYTES", &s.VerifyRateBytes, 0, 64*kib, 100*gib,
 			"Bytes per second that the scrub or a drive check may read from each drive. With `auto`, the scrub reads fast enough for its interval, and a drive check has no cap."),
 		capEntry("OBJ_MOVE_RATE_BYTES", &s.MoveRateBytes, Unlimited, 0, 100*gib,
@@ -176,9 +178,9 @@ func backgroundTable(s *Settings) []entry {
 		durationEntry("OBJ_REPAIR_AGE", &s.RepairAge, 30*time.Second, 0, 24*time.Hour,
 			"Minimum delay before repair rebuilds the shards that an upload left missing."),
 		durationOrOffEntry("OBJ_REBUILD_AFTER", &s.RebuildAfter, 30*time.Minute, time.Second, 365*24*time.Hour,
-			"How long a drive may be unreachable before its data is rebuilt on other drives. A fenced drive is rebuilt at once. `off` turns automatic rebuild off, for fenced drives too. Use the same value on every node."),
+			"How long a drive may be unreachable before its data is rebuilt on other drives. A fenced drive is rebuilt at once. `off` turns automatic rebuild off, for fenced drives too.").shared(),
 		durationEntry("OBJ_GARBAGE_GRACE", &s.GarbageGrace, 15*time.Minute, 0, 7*24*time.Hour,
-			"How long the shards of a deleted object are kept while drives have space. Reads in progress keep them longer."),
+			"How long the shards of a deleted object are kept while drives have space. Reads in progress keep them longer.").shared(),
 		durationOrOffEntry("OBJ_LIFECYCLE_INTERVAL", &s.LifecycleInterval, time.Hour, time.Second, 30*24*time.Hour,
 			"Pause between two scans of a bucket for versions and uploads that its lifecycle rules expire. `off` stops expiry on this node."),
 		durationEntry("OBJ_LIFECYCLE_DAY", &s.LifecycleDay, 24*time.Hour, time.Second, 24*time.Hour,
@@ -219,13 +221,13 @@ func s3RDMATable(s *Settings) []entry {
 		textEntry("OBJ_S3_RDMA_DEVICES", &s.S3RDMADevices, "", readList(ParseRDMAPorts),
 			"Ports that serve clients, as a list of `DEVICE[:PORT][@ADDRESS]`. A device alone means all its ports. The address selects the GID. If empty, every capable active port is used."),
 		choiceEntry("OBJ_S3_RDMA_PEER", &s.S3RDMAPeer, "address",
-			"Where the memory in a client's RDMA token may be. `address` allows only the requester's address. `network` also allows OBJ_S3_RDMA_NETWORKS.", "address", "network"),
+			"Where the memory in a client's RDMA token may be. `address` allows only the requester's address. `network` also allows OBJ_S3_RDMA_NETWORKS.", "address", "network").shared(),
 		textEntry("OBJ_S3_RDMA_NETWORKS", &s.S3RDMANetworks, "", readList(ParseNetworks),
 			"CIDR list for clients whose RDMA address differs from their HTTP address, as with proxies or several RDMA ports. Requires OBJ_S3_RDMA_PEER=network."),
 		choiceEntry("OBJ_S3_RDMA_LOCAL", &s.S3RDMALocal, "deny",
 			"Whether clients may run on the cluster's nodes. `deny` refuses tokens that point to memory on a node.", "deny", "allow"),
 		textEntry("OBJ_S3_RDMA_DC_KEY", &s.S3RDMADCKey, "0xffeeddcc", readDCKey,
-			"Access key of the dynamically connected (DC) transport. Tokens do not carry it, so clients must be given the same key.").hidden(),
+			"Access key of the dynamically connected (DC) transport. Tokens do not carry it, so clients must be given the same key.").hidden().shared(),
 		autoIntEntry("OBJ_S3_RDMA_TRAFFIC_CLASS", &s.S3RDMATrafficClass, 255,
 			"Traffic class (DSCP × 4, plus 2 for ECN). `auto` is the host's lossless class, or 0 with a warning if it has none."),
 		autoIntEntry("OBJ_S3_RDMA_SERVICE_LEVEL", &s.S3RDMAServiceLevel, 15,
@@ -235,7 +237,7 @@ func s3RDMATable(s *Settings) []entry {
 		pkeyEntry("OBJ_S3_RDMA_PKEY", &s.S3RDMAPKey,
 			"InfiniBand partition key for clients. `auto` is the first partition of which the port is a full member."),
 		durationEntry("OBJ_S3_RDMA_CLIENT_TIMEOUT", &s.S3RDMAClientTimeout, 10*time.Second, 10*time.Second, 24*time.Hour,
-			"The shortest request timeout among your RDMA clients. If this exceeds a client's real timeout, a transfer can access a buffer that the client has reused."),
+			"The shortest request timeout among your RDMA clients. If this exceeds a client's real timeout, a transfer can access a buffer that the client has reused.").shared(),
 		choiceEntry("OBJ_S3_RDMA_PROXIES", &s.S3RDMAProxies, "possible",
 			"Whether TCP proxies stand between RDMA clients and this node. In a long transfer, the node sends `100 Continue` to learn whether the client still waits, which works only without a proxy. `possible` does so only if the connection comes from the client's RDMA address, `none` for any address, and `always` never.", "possible", "none", "always"),
 		intEntry("OBJ_S3_RDMA_HOP_LIMIT", &s.S3RDMAHopLimit, 64, 1, 255,
@@ -245,7 +247,7 @@ func s3RDMATable(s *Settings) []entry {
 		s.derivable(&s.auto.staging, bytesEntry("OBJ_S3_RDMA_BUFFER_BYTES", &s.S3RDMABufferBytes, baseStagingBytes, 16*mib, maxBufferBytes,
 			"Staging memory for client transfers. It is pinned at start if the node has an adapter.")),
 		choiceEntry("OBJ_S3_RDMA_DIRECT", &s.S3RDMADirect, "auto",
-			"For a GET, the nodes that store the data write it directly to the client's memory. `auto` does so for clients that promise to revoke their memory keys, as objstore's own do. `on` does so for other clients too, whose reused buffers a frozen node can then overwrite. Use the same value on every node.", "auto", "on", "off"),
+			"For a GET, the nodes that store the data write it directly to the client's memory. `auto` does so for clients that promise to revoke their memory keys, as objstore's own do. `on` does so for other clients too, whose reused buffers a frozen node can then overwrite.", "auto", "on", "off").shared(),
 	}
 }
 

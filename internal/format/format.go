@@ -72,6 +72,8 @@ const (
 	SafeGrowth    = 5 // racks keep counting when a label is missing, and their limits follow their sizes
 	DrivePaths    = 5 // a drive's path follows its mount point
 
+	BackupTimes = 5 // group 0 records when the last backup was taken
+
 	ExemptStamps = 5 // the stamp of a copy does not count as user metadata
 
 	RuleOrigins = 5 // a rule keeps the address and scheme of the request that stored it

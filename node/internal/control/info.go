@@ -41,6 +41,10 @@ func (s *Service) Info(ctx context.Context) (admin.Info, error) {
 // assess reads the queues after the reports. A drive whose inventory has ended then has all its rows counted.
 func (s *Service) assess(ctx context.Context, v *cluster.View) admin.Info {
 	in := s.gatherData(ctx, v)
+	in.BackupMaxAge = s.deps.BackupMaxAge
+	if s.deps.Keyring != nil {
+		in.Keyring = s.deps.Keyring()
+	}
 	observed := condition.New(in)
 	var counted sync.WaitGroup
 	counted.Go(func() { in.Unreadable = s.countUnreadable(ctx, v, observed) })

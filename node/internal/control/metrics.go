@@ -37,7 +37,11 @@ func (s *Service) healthStats(ctx context.Context) *admin.HealthStats {
 		return nil
 	}
 	info := s.assess(ctx, s.deps.Source.View())
-	stats := &admin.HealthStats{Status: info.Health.Status, Redundancy: *info.Redundancy, Moves: info.Moves, Holds: info.Holds}
+	stats := &admin.HealthStats{Status: info.Health.Status, Redundancy: *info.Redundancy, Moves: info.Moves, Holds: info.Holds,
+		Findings: map[admin.FindingKind]int{}}
+	for _, f := range info.Health.All() {
+		stats.Findings[f.Kind]++
+	}
 	for _, d := range info.Drives {
 		if d.NearlyFull {
 			stats.NearlyFullDrives++
@@ -55,7 +59,7 @@ func (s *Service) HealthStats() *admin.HealthStats { return s.health.Load() }
 // ClusterStats returns the metrics of the cluster map.
 func (s *Service) ClusterStats() admin.ClusterStats {
 	v := s.deps.Source.View()
-	st := admin.ClusterStats{Formed: v.Formed, MapEpoch: v.Epoch, Buckets: len(v.Buckets), PolicyBytes: v.AccessBytes()}
+	st := admin.ClusterStats{Formed: v.Formed, MapEpoch: v.Epoch, Buckets: len(v.Buckets), PolicyBytes: v.AccessBytes(), LastBackup: v.LastBackup()}
 	for id, n := range v.Nodes {
 		if n.Removed {
 			continue

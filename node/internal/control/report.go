@@ -23,6 +23,9 @@ func (s *Service) ownStatus() condition.Report {
 	if s.deps.Sealing != nil {
 		st.Sealing = s.deps.Sealing()
 	}
+	if s.deps.Preflight != nil {
+		st.Preflight = s.deps.Preflight()
+	}
 	st.NamedKeyProblems = s.deps.NamedKeys()
 	if s.deps.Providers != nil {
 		st.Providers = s.deps.Providers()

@@ -11,6 +11,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cluster/pki"
 	"objstore/internal/edge/forwarded"
 	"objstore/internal/iam"
 	"objstore/internal/iam/oidc"
@@ -75,6 +76,7 @@ type Deps struct {
 	Scheme       string        // of the admin ports, such as "http://"
 	TokenTTL     time.Duration // the default
 	RebuildAfter time.Duration // OBJ_REBUILD_AFTER
+	BackupMaxAge time.Duration // OBJ_BACKUP_MAX_AGE
 	Source       cluster.Source
 	Caller       wire.Caller // must reach this node too
 	Router       Router
@@ -105,6 +107,8 @@ type Deps struct {
 	KeyReady     func() error                  // fails while other nodes should serve in place of this one
 	Providers    func() map[string]oidc.Outage // may be nil
 	Backlogs     Backlogs                      // may be nil
+	Preflight    func() condition.Preflight    // may be nil
+	Keyring      func() pki.Keyring            // may be nil
 	Metrics      prometheus.Gatherer
 	Log          *slog.Logger
 }

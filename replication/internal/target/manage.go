@@ -216,9 +216,6 @@ func (r *Registry) describe(v *cluster.View, t *cluster.Target) admin.Target {
 		BytesPerSecond: t.BytesPerSec, Subject: t.Subject, Auth: s.method(), AccessKey: s.AccessKey, Users: []string{}}
 	if err != nil {
 		out.Auth, out.Warnings = "unknown", []string{oerr.Message(err)}
-	} else if s.credentials != (credentials{}) && t.CreatedUnder < v.Rotation.Generation {
-		out.Warnings = []string{fmt.Sprintf("a drive from before the key rotation still reveals the credentials of target %s: "+
-			"replace them with objstore admin target set %[1]s --key-file FILE", t.Name)}
 	}
 	if s.Path != "" {
 		out.URL += hiddenPath

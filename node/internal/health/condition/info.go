@@ -17,7 +17,7 @@ func (c *Cluster) Info() admin.Info {
 		PGs:        countFunc(v.PGs, func(p cluster.PG) bool { return p.State != cluster.PGRetired }),
 		AnsweredBy: uint32(c.in.Self), Buckets: len(v.Buckets), Recovering: v.Recovering(), Time: c.in.Now,
 		Moves: unfinishedMoves(v), StoppedReplicas: slices.Clone(c.stopped), Repair: c.repairs(), Redundancy: &redundancy,
-		Unreadable: c.in.Unreadable, MasterKeys: kms.Labels(v, nil), Backlogs: c.in.Backlogs.summary()}
+		Unreadable: c.in.Unreadable, MasterKeys: kms.Labels(v, nil), Backlogs: c.in.Backlogs.summary(), LastBackup: v.LastBackup()}
 	if v.Formed {
 		info.Profile, info.Survives = v.Profile.String(), cluster.DescribeLayout(AfterRetiring(v, c.in.Empty...))
 	}
@@ -32,7 +32,7 @@ func (c *Cluster) Info() admin.Info {
 		n, report := v.Nodes[id], c.in.Reports[id]
 		info.Nodes = append(info.Nodes, admin.NodeInfo{ID: uint32(id), Name: n.Name, State: c.nodeState(id), S3: n.S3, Admin: n.Admin,
 			Internode: n.Internode, Leaders: leads[id], Rack: n.Rack, Maintenance: n.Maintenance, EmulatedRDMA: report.EmulatedRDMA,
-			Version: report.Version})
+			Version: report.Version, DownSince: c.downSince(id), NodeKeyID: report.NodeKeyID})
 		if report.RDMA != nil {
 			info.RDMA = append(info.RDMA, *report.RDMA)
 		}

@@ -5,6 +5,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cluster/pki"
 	"objstore/erasure"
 	"objstore/internal/blob/rebuildtime"
 	"objstore/internal/edge/forwarded"
@@ -33,6 +34,9 @@ type Input struct {
 	Usage Usage // only Info needs it
 
 	Backlogs Backlogs // only Info needs them
+
+	BackupMaxAge time.Duration // OBJ_BACKUP_MAX_AGE
+	Keyring      pki.Keyring   // shows which targets have credentials; only Info needs it
 }
 
 // Report is a node's account of itself. It is sent between nodes, and older releases omit fields.
@@ -73,6 +77,8 @@ type Report struct {
 	Delivering bool `json:"delivering,omitempty"`
 	// Rebuilds is the progress of repairs and rebuilds in the groups that the node leads.
 	Rebuilds rebuildtime.Report `json:"rebuilds,omitzero"`
+
+	Preflight
 }
 
 // PortInternode is the Link.Port that carries calls, Raft and shards.

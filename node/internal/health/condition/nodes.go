@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/dustin/go-humanize/english"
 
@@ -26,6 +27,44 @@ func (c *Cluster) nodeState(id ident.Node) string {
 		return admin.StateDead
 	}
 	return admin.StateUnknown
+}
+
+// downSince returns when a node stopped answering, or the zero time if it answers or that is unknown.
+//
+// Group 0 has the time for each drive, so every node gives the same answer, also after a restart. A
+// drive may have failed before its node, so the latest time counts, and a fenced drive does not.
+func (c *Cluster) downSince(id ident.Node) (since time.Time) {
+	if c.answered(id) {
+		return time.Time{}
+	}
+	for _, drive := range DrivesOf(c.v, id) {
+		d := c.v.Drives[drive]
+		switch at := time.UnixMilli(d.DownSince).UTC(); {
+		case d.State == cluster.DriveFenced:
+		case d.DownSince == 0 || at.After(c.in.Now):
+			return time.Time{}
+		case at.After(since):
+			since = at
+		}
+	}
+	return since
+}
+
+// sinceText returns " (since TIME)" for the nodes' first outage, or "" if no time is known.
+func (c *Cluster) sinceText(down []ident.Node) string {
+	var times []time.Time
+	for _, id := range down {
+		if at := c.downSince(id); !at.IsZero() {
+			times = append(times, at)
+		}
+	}
+	switch {
+	case len(times) == 0:
+		return ""
+	case len(down) == 1:
+		return " (since " + utc(times[0]) + ")"
+	}
+	return " (the first since " + utc(slices.MinFunc(times, time.Time.Compare)) + ")"
 }
 
 // witnesses returns the other nodes that say that they reach a node.
@@ -108,7 +147,7 @@ func (a *advisor) downFault(down []ident.Node) finding {
 	if slices.ContainsFunc(down, func(id ident.Node) bool { return a.nodeState(id) != admin.StateDead }) {
 		state = "not responding"
 	}
-	f := degraded(admin.KindNodeDown, nodes, describe("node", names, state))
+	f := degraded(admin.KindNodeDown, nodes, describe("node", names, state)+a.sinceText(down))
 	f.Causes = a.silences(down)
 	// A process that gossips is running, unless it has stopped in the last few seconds.
 	stopped := slices.DeleteFunc(slices.Clone(down), func(id ident.Node) bool { return a.in.Silent[id].Gossip == admin.StateAlive })

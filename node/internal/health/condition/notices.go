@@ -66,7 +66,7 @@ func (a *advisor) scrubNotices() []finding {
 
 // notices returns what needs attention without being a fault.
 func (a *advisor) notices() (notices []finding) {
-	notices = append(a.roomNotices(), a.throttling()...)
+	notices = slices.Concat(a.preflightNotices(), a.roomNotices(), a.throttling())
 	twins := map[ident.Node]bool{}
 	for _, id := range sortedKeys(a.in.Reports) {
 		for _, w := range a.in.Reports[id].Warnings {

@@ -1,7 +1,6 @@
 package condition
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
@@ -25,7 +24,7 @@ const (
 const maxListedKeys = 20
 
 // sealingNotices names the next step that makes a drive safe to give away: seal every node, rotate the cluster's keys, and
-// replace the access keys from before.
+// replace the access keys and the targets' credentials from before.
 func (a *advisor) sealingNotices() []finding {
 	in := func(state Sealing) []string {
 		return a.names(slices.DeleteFunc(a.members(), func(id ident.Node) bool { return !a.answered(id) || a.in.Reports[id].Sealing != state }))
@@ -45,54 +44,59 @@ func (a *advisor) sealingNotices() []finding {
 		}
 		notices = append(notices, f)
 	}
+	keys, targets := a.v.RevealedSecrets(a.in.Keyring, a.in.Now)
 	if !a.v.KeysWereUnsealed() {
-		return append(notices, a.olderKeyNotices()...)
+		return append(notices, a.olderKeyNotices(keys, targets)...)
 	}
 	if len(notices) > 0 || a.v.Rotation.Phase != "" {
 		return notices
 	}
 	f := notice(admin.KindRevealedKeys, "cluster", "a drive from before the sealing still reveals the cluster's keys and every access key",
 		offer("Replace the cluster's keys first, and the access keys after that", "objstore admin cluster rotate-keys")...)
-	f.Causes = a.describeKeys(a.usableKeys(slices.Collect(maps.Values(a.v.Keys))))
+	f.Causes = a.describeKeys(keys, targets)
 	return []finding{f}
 }
 
-// olderKeyNotices lists the access keys from before the last key rotation.
-func (a *advisor) olderKeyNotices() []finding {
-	keys := a.usableKeys(a.v.KeysBeforeRotation())
-	if len(keys) == 0 {
+// olderKeyNotices lists the access keys and the targets' credentials from before the last key rotation.
+func (a *advisor) olderKeyNotices(keys []*cluster.Credential, targets []string) []finding {
+	var revealed []string
+	if len(keys) > 0 {
+		revealed = append(revealed, count(len(keys), "access key"))
+	}
+	if len(targets) > 0 {
+		revealed = append(revealed, "the credentials of "+count(len(targets), "target"))
+	}
+	if len(revealed) == 0 {
 		return nil
 	}
-	f := notice(admin.KindRevealedKeys, "cluster", "a drive from before the key rotation still reveals "+count(len(keys), "access key"))
-	f.Causes = a.describeKeys(keys)
-	if keys[0].Root {
+	f := notice(admin.KindRevealedKeys, "cluster", "a drive from before the key rotation still reveals "+strings.Join(revealed, " and "))
+	f.Causes = a.describeKeys(keys, targets)
+	if len(keys) > 0 && keys[0].Root {
 		f.Steps = offer("Replace the root key that you use", "objstore admin key rotate-root")
 		f.Steps = append(f.Steps, offer("Revoke any other root key in the list", "objstore admin key remove ACCESS_KEY")...)
 	}
-	if !keys[len(keys)-1].Root {
+	if len(keys) > 0 && !keys[len(keys)-1].Root {
 		f.Steps = slices.Concat(f.Steps,
 			offer("Give each user a new key", "objstore admin key create USER"),
 			offer("When the user's clients have it, revoke the old one", "objstore admin key remove ACCESS_KEY"))
 	}
+	if len(targets) > 0 {
+		f.Steps = append(f.Steps, offer("Create new credentials at each target, revoke the old ones there, and run",
+			"objstore admin target set NAME --key-file FILE")...)
+	}
 	return []finding{f}
 }
 
-// usableKeys drops the expired keys, and sorts the others by user, with root's first. A disabled key can be enabled again.
-func (a *advisor) usableKeys(keys []*cluster.Credential) []*cluster.Credential {
-	keys = slices.DeleteFunc(keys, func(c *cluster.Credential) bool { return c.Expires != 0 && c.Expires <= a.in.Now.UnixMilli() })
-	slices.SortFunc(keys, func(x, y *cluster.Credential) int {
-		return strings.Compare(x.User+" "+x.AccessKey, y.User+" "+y.AccessKey)
-	})
-	return keys
-}
-
-// describeKeys returns Finding.Causes, the only part that names users: admin diagnose leaves it out.
-func (a *advisor) describeKeys(keys []*cluster.Credential) (lines []string) {
+// describeKeys returns Finding.Causes, the only part that names users and targets: admin diagnose leaves it out.
+func (a *advisor) describeKeys(keys []*cluster.Credential, targets []string) (lines []string) {
 	for _, c := range keys[:min(len(keys), maxListedKeys)] {
 		lines = append(lines, "access key "+c.AccessKey+" of "+a.keyOwner(c)+" must be replaced")
 	}
 	if more := len(keys) - len(lines); more > 0 {
 		lines = append(lines, count(more, "more access key")+", listed here as these are replaced")
+	}
+	if len(targets) > 0 {
+		lines = append(lines, "the credentials of "+list("target", targets, maxListedKeys)+" must be replaced")
 	}
 	return lines
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/dustin/go-humanize/english"
 
@@ -52,6 +53,8 @@ func numbers[T ~uint32](ids []T) []string {
 	}
 	return names
 }
+
+func utc(t time.Time) string { return t.UTC().Format(time.DateTime) + " UTC" }
 
 // sentence capitalises an ASCII clause of ours, and ends it.
 func sentence(clause string) string { return strings.ToUpper(clause[:1]) + clause[1:] + "." }

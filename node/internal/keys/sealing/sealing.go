@@ -13,12 +13,15 @@
 // repeats the record, and never loses it. Each file is replaced atomically, and a start accepts any mix of both forms.
 //
 // The record lets status ask for a key rotation, except in a cluster that was created sealed.
+//
+// follow.go changes the key while the node runs.
 package sealing
 
 import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -46,7 +49,7 @@ type Drives interface {
 
 // Config holds what a Sealer needs.
 type Config struct {
-	Key         *pki.NodeKey // nil if the node has none
+	Key         *pki.NodeKey // as read at the start; nil if the node has none
 	Region      string       // the only one that the node accepts, or ""
 	Credentials *pki.Credentials
 	Source      cluster.Source
@@ -54,18 +57,28 @@ type Config struct {
 	Log         *slog.Logger
 }
 
-// Sealer keeps one node's folders sealed. Only State may be called concurrently.
+// Sealer keeps one node's folders sealed. Check must not be called concurrently with itself.
 type Sealer struct {
 	cfg       Config
 	sealed    atomic.Bool // the conversion is complete
 	shared    bool        // this process has written the sealed credentials
 	keys      folder.Keys // as last saved
 	filesSeen time.Time
+	sync      func(path string) error // syncFile, except in tests
+
+	mu struct {
+		sync.Mutex
+		file   *pki.NodeKey // the key file's content; nil while it must not be adopted
+		needed []string     // the IDs of the keys with which a working folder may be sealed
+		keyID  string
+	}
 }
 
 // New returns a Sealer. Run starts it.
 func New(cfg Config) *Sealer {
-	s := &Sealer{cfg: cfg}
+	s := &Sealer{cfg: cfg, sync: syncFile}
+	s.mu.file = cfg.Key
+	s.mu.needed = cfg.Credentials.NodeKey().IDs() // any line may have opened a folder
 	s.sealed.Store(cfg.Credentials.Sealed())
 	return s
 }
@@ -98,11 +111,13 @@ func (s *Sealer) Check(ctx context.Context, now time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, execTimeout)
 	defer cancel()
 	creds, v := s.cfg.Credentials, s.cfg.Source.View()
-	if s.cfg.Key != nil && !creds.Sealed() && v.Format >= format.SealedSecrets {
+	if s.hasFile() && !creds.Sealed() && v.Format >= format.SealedSecrets {
 		if err := cluster.RecordUnsealed(ctx, s.cfg.Source); err != nil {
 			return err
 		}
-		creds.SealWith(s.cfg.Key)
+		s.adopt()
+	} else if creds.Sealed() {
+		s.adopt()
 	}
 	err := s.saveKeysFile(ctx)
 	if !creds.Sealed() {
@@ -127,19 +142,20 @@ func (s *Sealer) saveKeysFile(ctx context.Context) error {
 	return nil
 }
 
-// sealFiles rewrites the credentials once in each process, because a folder may have missed the conversion, and the key
-// file may have a new line.
+// sealFiles rewrites the credentials once in each process, because a folder may have missed the conversion, and once
+// for each new key.
 func (s *Sealer) sealFiles(ctx context.Context, now time.Time) error {
 	if s.shared && now.Sub(s.filesSeen) < fileInterval {
 		return nil
 	}
+	key := s.cfg.Credentials.NodeKey()
 	var err error
 	if !s.shared {
 		err = s.cfg.Drives.Share(ctx, pki.CredentialsFile, s.cfg.Credentials)
 		s.shared = err == nil
 	}
 	err = errors.Join(err, s.cfg.Drives.EachFolder(ctx, func(dir string) error {
-		if err := folder.SealRootCredential(dir, s.cfg.Key, s.cfg.Region); !errors.Is(err, pki.ErrNodeKey) {
+		if err := folder.SealRootCredential(dir, key, s.cfg.Region); !errors.Is(err, pki.ErrNodeKey) {
 			return err
 		}
 		return nil // it is sealed, with a key that was lost
@@ -148,6 +164,7 @@ func (s *Sealer) sealFiles(ctx context.Context, now time.Time) error {
 		return err
 	}
 	s.filesSeen = now
+	s.finish(key)
 	if !s.sealed.Swap(true) {
 		s.cfg.Log.Info("sealed the secrets in the data folders with the node key")
 	}

@@ -14,7 +14,7 @@ import (
 	"objstore/internal/keys/secretfile"
 )
 
-const certificateEvery = 10 * time.Second // between two looks whether the files have changed, at handshakes
+const certificateEvery = 10 * time.Second // between two looks whether the files have changed
 
 // certificate is what clients are shown on the S3 and the admin port. It follows its files: a renewed one needs no restart.
 type certificate struct {
@@ -25,6 +25,7 @@ type certificate struct {
 	pair   *tls.Certificate
 	stamps [2]stamp // of the files that pair is made of
 	looked time.Time
+	warned string // the last error that was logged
 }
 
 // stamp tells two states of a file apart.
@@ -51,7 +52,8 @@ func (c *certificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 			if err == nil {
 				err = c.loadLocked()
 			}
-			if err != nil { // perhaps half of it is written: the next look will tell
+			if err != nil && err.Error() != c.warned { // perhaps half of it is written: the next look will tell
+				c.warned = err.Error()
 				c.log.Warn("the new TLS certificate cannot be used; still serving the previous one", "error", err)
 			}
 		}
@@ -71,23 +73,58 @@ func (c *certificate) loadLocked() error {
 	if err != nil {
 		return err
 	}
-	pair, err := secretfile.ReadKeyPair(c.certFile, c.keyFile)
+	pair, err := c.read()
 	if err != nil {
-		return fmt.Errorf("%s and %s: %w", c.certFile, c.keyFile, err)
+		return err
 	}
-	if pair.Leaf == nil {
-		if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
-			return fmt.Errorf("%s: %w", c.certFile, err)
-		}
-	}
-	if left := time.Until(pair.Leaf.NotAfter); left <= 0 {
-		return fmt.Errorf("%s: expired at %s", c.certFile, pair.Leaf.NotAfter.Format(time.RFC3339))
-	}
-	c.pair = &pair
+	c.pair = pair
+	c.warned = ""
 	c.stamps = s
 	c.looked = time.Now()
 	c.log.Info("loaded TLS certificate", "file", c.certFile, "names", pair.Leaf.DNSNames, "addresses", pair.Leaf.IPAddresses, "expires", pair.Leaf.NotAfter)
 	return nil
+}
+
+// read returns what the files hold now, if a node may start with it.
+func (c *certificate) read() (*tls.Certificate, error) {
+	pair, err := secretfile.ReadKeyPair(c.certFile, c.keyFile)
+	if err != nil {
+		return nil, fmt.Errorf("%s and %s: %w", c.certFile, c.keyFile, err)
+	}
+	if pair.Leaf == nil {
+		if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
+			return nil, fmt.Errorf("%s: %w", c.certFile, err)
+		}
+	}
+	if left := time.Until(pair.Leaf.NotAfter); left <= 0 {
+		return nil, fmt.Errorf("%s: expired at %s", c.certFile, pair.Leaf.NotAfter.Format(time.RFC3339))
+	}
+	return &pair, nil
+}
+
+// CheckCertificateFiles returns the error with which Listen would refuse the TLS files now.
+func (s *Server) CheckCertificateFiles() error {
+	if s.certificate == nil {
+		return nil
+	}
+	if _, err := s.certificate.read(); err != nil {
+		return fmt.Errorf("--tls-cert and --tls-key: %w", err)
+	}
+	return nil
+}
+
+// Certificates returns the chain that the next client would get, or nil without TLS.
+func (s *Server) Certificates() (chain []*x509.Certificate) {
+	if s.certificate == nil {
+		return nil
+	}
+	pair, _ := s.certificate.get(nil) // it never fails
+	for _, der := range pair.Certificate {
+		if c, err := x509.ParseCertificate(der); err == nil { // the node sends the others unread
+			chain = append(chain, c)
+		}
+	}
+	return chain
 }
 
 func (c *certificate) stat() (s [2]stamp, err error) {

@@ -1,6 +1,6 @@
 // Package backupsvc takes online backups. The node that an operator asks fetches a snapshot of each group from its leader, and
-// encrypts and signs the stream (backup.go). Leaders serve their snapshots in chunks (export.go). Nothing is proposed or stored,
-// so it works at every format level. A Service is safe for concurrent use.
+// encrypts and signs the stream (backup.go). Leaders serve their snapshots in chunks (export.go). That proposes and stores nothing,
+// so it works at every format level. The client then reports that it has saved the file (record.go). A Service is safe for concurrent use.
 package backupsvc
 
 import (

@@ -1,0 +1,31 @@
+package backupsvc
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"objstore/cluster"
+	"objstore/internal/format"
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+)
+
+// RecordBackup notes in group 0 that a client has saved the backup that began at the given time.
+// Below format.BackupTimes it does nothing, so that scheduled backups outlast an upgrade.
+//
+// Only the client knows that the file is on stable storage. A node can send a whole backup into the
+// socket of a client whose disk is full, so WriteBackup records nothing.
+func (s *Service) RecordBackup(ctx context.Context, began time.Time) error {
+	v, err := s.cfg.Source.Sync(ctx)
+	if err != nil || v.Format < format.BackupTimes {
+		return oerr.Wrap(op, err)
+	}
+	ms := min(began.UnixMilli(), time.Now().UnixMilli()) // a later time would postpone the warning
+	res, err := s.cfg.Source.Exec(ctx, &cluster.Command{Op: cluster.OpSetSetting, RequestID: ident.New(),
+		Settings: map[string]string{cluster.SettingLastBackup: strconv.FormatInt(ms, 10)}})
+	if err == nil {
+		err = res.Err()
+	}
+	return oerr.Wrap(op, err)
+}
