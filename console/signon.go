@@ -76,6 +76,7 @@ type SignOn struct {
 type Directory interface {
 	WebProvider(ctx context.Context, name string) (_ *oidc.Verifier, audiences []string, _ error)
 	RolesFor(ctx context.Context, provider, idToken string) ([]iam.Role, *oidc.Token, error)
+	NamedClaims(provider string) []string
 }
 
 type signOn struct {
@@ -257,7 +258,11 @@ func (s *signOn) finish(call *ui.Call, p pending, idToken, chosen string) error 
 		return s.explain(call, err)
 	}
 	if len(roles) == 0 {
-		s.record(call.R, audit.Event{Outcome: audit.Denied, Subject: token.Subject, Detail: fmt.Sprintf("no role admits %q", token.Name())})
+		detail := fmt.Sprintf("no role admits %q", token.Name())
+		if names := s.Directory.NamedClaims(s.Provider); len(names) > 0 { // nobody else sees the token
+			detail += "; in the token, " + token.Describe(names)
+		}
+		s.record(call.R, audit.Event{Outcome: audit.Denied, Subject: token.Subject, Detail: detail})
 		return &ui.Error{Status: http.StatusForbidden, Message: fmt.Sprintf(
 			"The provider knows you as %q, with the subject %q, but no role admits you. Ask an administrator for one, or use another account.",
 			token.Name(), token.Subject)}

@@ -168,6 +168,28 @@ func TestOnlyTheBrowserThatStartedCompletesASignOn(t *testing.T) {
 	}
 }
 
+func TestARefusedPersonsClaimsAreAuditedButNotShown(t *testing.T) {
+	f := newSignOnFixture(t)
+	f.iam.AddRole("elsewhere", oidctest.New(t), iam.Change{})
+	for name, role := range map[string]iam.RoleRequest{
+		"storage": {Provider: "corp", Claims: []iamapi.Claim{{Name: "groups", Value: "storage"}}},
+		"staff":   {Provider: "corp", Claims: []iamapi.Claim{{Name: "email", Value: "*@example.net", Pattern: true}}},
+		"foreign": {Provider: "elsewhere", Claims: []iamapi.Claim{{Name: "address", Value: "x"}}},
+	} {
+		role.User = "readers"
+		_, err := f.iam.Authority.PutRole(f.Context(), name, role)
+		f.check(err)
+	}
+	pending, back := f.approve("visitor", map[string]any{"groups": []string{"/storage"}, "address": "private",
+		"email": "boss@example.net", "email_verified": false})
+	w := f.send(http.MethodGet, back.RequestURI(), nil, sending(pending))
+	f.wantRefusal(w, "no role admits you")
+	const want = `no role admits "visitor"; in the token, "email" is unverified; "groups" has "/storage"`
+	if got := f.events[len(f.events)-1].Detail; got != want || strings.Contains(w.Body.String(), "/storage") {
+		t.Errorf("audited %s, and showed: %s", got, w.Body)
+	}
+}
+
 func TestAPersonChoosesAmongTheRolesThatAdmit(t *testing.T) {
 	f := newSignOnFixture(t)
 	f.addRole("writers", "p-2")

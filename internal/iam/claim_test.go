@@ -45,6 +45,21 @@ func TestWildcardsInAClaimCountOnlyIfAskedFor(t *testing.T) {
 	}
 }
 
+func TestARefusalSaysWhatTheTokenHasForTheRolesClaims(t *testing.T) {
+	r := newWebRig(t, iamtest.Options{})
+	r.role.Claims = []iamapi.Claim{{Name: "groups", Value: "wanted"}, {Name: "email", Value: "*@example.net", Pattern: true}}
+	must(t, r.putRole())
+	claims := map[string]any{"groups": []string{"wanted"}, "email": "a@example.net", "email_verified": true, "address": "private"}
+	must(t, r.try("pod", claims))
+	claims["email_verified"] = "false"
+	wantKind(t, r.try("pod", claims), oerr.PermissionDenied)
+	claims["groups"] = []string{"/storage"}
+	const want = `that role job needs; in the token, "email" is unverified; "groups" has "/storage"`
+	if err := r.try("pod", claims); !oerr.Is(err, oerr.PermissionDenied) || !strings.HasSuffix(err.Error(), want) {
+		t.Errorf("got %v", err)
+	}
+}
+
 // A node of release 0.3 would stop at the unknown field.
 func TestAClaimPatternNeedsLevelFour(t *testing.T) {
 	r := newWebRig(t, iamtest.Options{Format: format.ClaimPatterns - 1})

@@ -56,6 +56,9 @@ func (a *Authority) identifyWeb(ctx context.Context, v *cluster.View, role, raw 
 		return nil, nil, err
 	}
 	if err := checkAdmission(v, r, token); err != nil {
+		if names := claimNames(r); len(names) > 0 {
+			err = fmt.Errorf("%w; in the token, %s", err, token.Describe(names))
+		}
 		return nil, nil, oerr.E(op, oerr.PermissionDenied, err)
 	}
 	return roleIdentity(r, v.Users[r.User], token.Subject), token, nil
@@ -91,6 +94,24 @@ func checkAdmission(v *cluster.View, r *cluster.Role, token *oidc.Token) error {
 		return fmt.Errorf("subject %q cannot assume role %s, because its user is disabled", token.Subject, r.Name)
 	}
 	return nil
+}
+
+// claimNames returns the claims that the roles name, sorted.
+func claimNames(roles ...*cluster.Role) (names []string) {
+	for _, r := range roles {
+		for _, c := range r.Claims {
+			names = append(names, c.Name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// NamedClaims returns the claims that a provider's roles name, sorted.
+func (a *Authority) NamedClaims(provider string) []string {
+	key := foldName(provider)
+	roles := slices.Collect(maps.Values(a.cfg.Source.View().Roles))
+	return claimNames(slices.DeleteFunc(roles, func(r *cluster.Role) bool { return r.Provider != key })...)
 }
 
 // WebProvider returns a provider's verifier and audiences, for a browser's sign-in.

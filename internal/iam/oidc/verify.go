@@ -2,6 +2,7 @@
 // users, and never fetches a URL that a token names. A Verifier is safe for concurrent use.
 //
 //	verify.go  the checks of a token, and its claims
+//	claims.go  unverified claims, and claims as text for a log
 //	keys.go    key sets
 //	remote.go  the key set of a provider that publishes it
 //	fetch.go   requests to a provider, and the limit on their rate
@@ -187,8 +188,12 @@ func invalid(format string, args ...any) error {
 }
 
 // Values returns the texts that a claim offers to a role: its value, or the items of its list. A
-// dot in the name may lead into an object, as the second one of kubernetes.io.namespace does.
+// dot in the name may lead into an object, as the second one of kubernetes.io.namespace does. An
+// unverified address offers nothing.
 func (t *Token) Values(name string) (values []string) {
+	if t.unverified(name) {
+		return nil
+	}
 	claim := lookup(t.claims, name)
 	items, isList := claim.([]any)
 	if !isList {
@@ -214,7 +219,7 @@ func IsScope(claim string) bool { return claim == "scope" || claim == "scp" }
 // have chosen it.
 func (t *Token) Name() string {
 	for _, claim := range []string{"email", "preferred_username", "name"} {
-		if name, _ := t.claims[claim].(string); name != "" {
+		if name, _ := t.claims[claim].(string); name != "" && !t.unverified(claim) {
 			return fmt.Sprintf("%.100s", name)
 		}
 	}
