@@ -27,6 +27,10 @@ const (
 	resealTime     = 10 * time.Second // of one step; the next continues
 	maxOlderKeys   = 1000             // listed in one answer
 	maxNamedNodes  = 8                // in one error
+
+	// transferGrace is how long RotateRequest.Now waits for transfers on old connections. The old keys
+	// work meanwhile, and one slow upload could otherwise prolong that without limit.
+	transferGrace = 30 * time.Second
 )
 
 const unsealedReason = "it would store the new keys in plaintext: set OBJ_NODE_KEY_FILE there and restart it, or pass --allow-unsealed"
@@ -117,7 +121,8 @@ func (s *Service) step(ctx context.Context, v *cluster.View, req admin.RotateReq
 		if err != nil {
 			return "", err
 		}
-		if slices.ContainsFunc(reports, func(m report) bool { return m.Retiring > 0 }) {
+		busy := slices.ContainsFunc(reports, func(m report) bool { return m.Retiring > 0 })
+		if busy && (!req.Now || !s.graceEnded()) {
 			return admin.WaitConnections, nil
 		}
 		return "", s.propose(ctx, v, &cluster.Command{KeyStep: cluster.StepDrop, KeyGeneration: r.Generation})
@@ -128,6 +133,13 @@ func (s *Service) step(ctx context.Context, v *cluster.View, req admin.RotateReq
 		return "", err
 	}
 	return "", s.propose(ctx, v, &cluster.Command{KeyStep: cluster.StepFinish, KeyGeneration: r.Generation})
+}
+
+// graceEnded reports whether transferGrace has passed since the members retired their connections. This
+// node did so in the same round as the others, whichever node took that step.
+func (s *Service) graceEnded() bool {
+	retired := s.retiredAt.Load()
+	return retired != nil && s.deps.Now().Sub(*retired) >= transferGrace
 }
 
 func unless(ok bool, reason string) string {

@@ -91,6 +91,7 @@ func (s *Service) settle(ctx context.Context, req request) (report, error) {
 	if req.Reconnect {
 		if s.retired != r.Current {
 			s.retired = r.Current
+			s.retiredAt.Store(new(s.deps.Now()))
 			s.deps.Connections.RetireConnections()
 		}
 		r.Retiring = s.deps.Connections.CloseRetired()

@@ -16,6 +16,7 @@ import (
 	"objstore/cluster/pki"
 	"objstore/internal/format"
 	"objstore/internal/iam"
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
 
@@ -102,6 +103,35 @@ func TestTheDropWaitsForSessionsAndTransfers(t *testing.T) {
 		r.wantPhase(c.phase)
 		if keys.Waiting != c.waiting {
 			t.Fatalf("waiting for %q, want %q", keys.Waiting, c.waiting)
+		}
+	}
+}
+
+func TestOnlyNowLimitsTheWaitForTransfers(t *testing.T) {
+	r := newRig(t, format.KeyRotation, 3)
+	r.nodes[3].retiring = 1
+	for generation := range uint32(2) { // each rotation has a grace period of its own
+		r.steps(3)
+		r.now = r.now.Add(cluster.SessionWait) // the period begins when the connections are retired
+		for _, c := range []struct {
+			after   time.Duration
+			via     ident.Node
+			now     bool
+			waiting admin.RotationWait
+			phase   cluster.KeyPhase
+		}{
+			{0, 1, true, admin.WaitConnections, cluster.PhaseUse},
+			{29 * time.Second, 1, true, admin.WaitConnections, cluster.PhaseUse},
+			{time.Second, 1, false, admin.WaitConnections, cluster.PhaseUse},
+			{0, 2, true, "", cluster.PhaseDrop},
+			{0, 2, true, "", ""},
+		} {
+			r.now = r.now.Add(c.after)
+			keys, err := r.nodes[c.via].RotateClusterKeys(t.Context(), admin.RotateRequest{Now: c.now, AllowUnsealed: true})
+			must(t, err)
+			if keys.Waiting != c.waiting || keys.Phase != string(c.phase) {
+				t.Fatalf("rotation %d, %+v: waiting for %q in phase %q", generation+1, c, keys.Waiting, keys.Phase)
+			}
 		}
 	}
 }

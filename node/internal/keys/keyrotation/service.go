@@ -15,7 +15,8 @@
 //     resealed and listed as older. Once resealing is complete, group 0 refuses it, and the node does
 //     not seal that secret again, because the log already has it under the old key.
 //   - Nodes retire their outgoing connections and let transfers finish before they drop the old keys,
-//     so the drop closes only connections that no member needs.
+//     so the drop closes only connections that no member needs. An operator who cannot wait gives
+//     them only transferGrace.
 //   - A keyring also holds the sealed CA key and the former CA certificates, so that an older backup
 //     can be restored when group 0 is lost.
 //
@@ -33,6 +34,7 @@ package keyrotation
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"objstore/cluster"
@@ -66,7 +68,8 @@ type Deps struct {
 
 // Service is one node's part in key rotations.
 type Service struct {
-	deps Deps
+	deps      Deps
+	retiredAt atomic.Pointer[time.Time] // when the connections were last retired
 
 	turn    chan struct{} // full while a goroutine changes or saves the keyring; guards the fields below
 	unsaved bool
