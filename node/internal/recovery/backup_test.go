@@ -81,6 +81,20 @@ func TestWithoutCredentialsABackupNeedsTheFingerprint(t *testing.T) {
 	check(t, open(good, strings.ToUpper(fingerprint)))
 }
 
+func TestThePlanCallsABackupUnusedOnlyIfNoKeysComeFromIt(t *testing.T) {
+	s := newSite(t)
+	from, _ := s.backUp(false)
+	for _, from.NewKeys = range []bool{false, true} {
+		n, err := Open([]string{filepath.Join(s.dir, "n3")}, "", from)
+		check(t, err)
+		p := &Plan{survey: &survey{}, self: n, view: n.backup.view}
+		if notes := strings.Join(p.notes(), "\n"); strings.Contains(notes, "The backup is not used") == from.NewKeys {
+			t.Errorf("with NewKeys %t, the plan says:\n%s", from.NewKeys, notes)
+		}
+		n.Close()
+	}
+}
+
 func TestABackupThatIsFoundLaterIsUsedOrRefused(t *testing.T) {
 	s := newSite(t)
 	from, _ := s.backUp(false)

@@ -115,7 +115,7 @@ func (p *Plan) notes() []string {
 	unused := p.unusedBackupNotes()
 	notes := append(p.damageNotes(), unused...)
 	add := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
-	if p.self.backup != nil && len(unused) == 0 && !p.usesBackup() {
+	if p.self.backup != nil && len(unused) == 0 && !p.usesBackup() && !p.self.reissued { // reissued keys come from it
 		add("The backup is not used, because the surviving replicas are at least as new.")
 	}
 	for _, b := range p.record.Buckets {
