@@ -17,13 +17,17 @@ import (
 
 const awaitsRestart = "replaced, waiting for a node restart"
 
-// WriteTable prints the cluster for people.
+// WriteTable prints the cluster for people. With more than 16 nodes or 48 drives, it prints the problems
+// first, and then sums up the rest by rack and node.
 func (i *Info) WriteTable(w io.Writer) error {
+	if i.large() {
+		return writeReport(w, i.writeLarge)
+	}
 	return writeReport(w, func(tw io.Writer) { i.write(tw, false) })
 }
 
-// WriteVerbose is WriteTable with the explanations that do not change from day to day: what the
-// layout survives, and why a cluster without RDMA ports declines S3 over RDMA.
+// WriteVerbose is WriteTable with every node, drive and RDMA path, and with the explanations that do not change
+// from day to day: what the layout survives, and why a cluster without RDMA ports declines S3 over RDMA.
 func (i *Info) WriteVerbose(w io.Writer) error {
 	return writeReport(w, func(tw io.Writer) { i.write(tw, true) })
 }
@@ -58,10 +62,7 @@ func writeReport(w io.Writer, write func(io.Writer)) error {
 func nextLine(action string) string { return "Next: " + strings.TrimPrefix(action, "Run: ") }
 
 func (i *Info) write(w io.Writer, verbose bool) {
-	health := i.Assess()
-	healthy := health.Status == HealthHealthy // i.Survives assumes that nothing has failed yet
-	fmt.Fprintf(w, "%s: %s\n%s\n", strings.ToUpper(string(health.Status)), health.Summary, nextLine(health.NextAction))
-	writeLaterSteps(w, health)
+	healthy := i.writeHeadline(w) // i.Survives assumes that nothing has failed yet
 	fmt.Fprintln(w)
 	i.writeSummary(w, healthy)
 	fmt.Fprintln(w)
@@ -74,6 +75,18 @@ func (i *Info) write(w io.Writer, verbose bool) {
 	if verbose && healthy && len(i.Survives) > 0 {
 		fmt.Fprintf(w, "\n%s\n", strings.Join(i.Survives, "\n"))
 	}
+	i.writeWarnings(w)
+}
+
+// writeHeadline prints the status and what to do.
+func (i *Info) writeHeadline(w io.Writer) (healthy bool) {
+	health := i.Assess()
+	fmt.Fprintf(w, "%s: %s\n%s\n", strings.ToUpper(string(health.Status)), health.Summary, nextLine(health.NextAction))
+	writeLaterSteps(w, health)
+	return health.Status == HealthHealthy
+}
+
+func (i *Info) writeWarnings(w io.Writer) {
 	if len(i.Warnings) > 0 {
 		fmt.Fprintf(w, "\nwarning: %s\n", strings.Join(i.Warnings, "\nwarning: "))
 	}
@@ -178,47 +191,72 @@ func (i *Info) lastScrub() string {
 	return "last finished " + ago(oldest) + " ago"
 }
 
-func (i *Info) writeNodes(w io.Writer) {
-	racks := slices.ContainsFunc(i.Nodes, func(n NodeInfo) bool { return n.Rack != "" })
-	rack := func(text string) string {
-		if !racks {
-			return ""
-		}
-		return "\t" + cmp.Or(terminal.Quote(text), "-")
+func (i *Info) hasRacks() bool {
+	return slices.ContainsFunc(i.Nodes, func(n NodeInfo) bool { return n.Rack != "" })
+}
+
+// rackColumn returns a last column with text, or "" if no node has a rack.
+func (i *Info) rackColumn(text string) string {
+	if !i.hasRacks() {
+		return ""
 	}
-	fmt.Fprintf(w, "NODE\tNAME\tSTATE\tLEADS\tS3\tADMIN\tINTERNODE\tVERSION%s\n", rack("RACK"))
-	for _, n := range i.Nodes {
-		if n.Maintenance {
-			n.State += ", maintenance"
+	return "\t" + cmp.Or(terminal.Quote(text), "-")
+}
+
+func (i *Info) writeNodes(w io.Writer) { i.writeNodeRows(w, i.Nodes) }
+
+func (i *Info) writeNodeRows(w io.Writer, nodes []NodeInfo) {
+	fmt.Fprintf(w, "NODE\tNAME\tSTATE\tLEADS\tS3\tADMIN\tINTERNODE\tVERSION%s\n", i.rackColumn("RACK"))
+	for _, n := range nodes {
+		state := n.State
+		if !n.DownSince.IsZero() {
+			state += " since " + n.DownSince.UTC().Format("2006-01-02 15:04 UTC")
 		}
-		fmt.Fprintf(w, "%d\t%s\t%s\t%d\t%s\t%s\t%s\t%s%s\n", n.ID, terminal.Quote(n.Name), n.State, n.Leaders,
-			n.S3, n.Admin, n.Internode, tableCell(cmp.Or(n.Version, "?")), rack(n.Rack))
+		if n.Maintenance {
+			state += ", maintenance"
+		}
+		fmt.Fprintf(w, "%d\t%s\t%s\t%d\t%s\t%s\t%s\t%s%s\n", n.ID, terminal.Quote(n.Name), state, n.Leaders,
+			n.S3, n.Admin, n.Internode, tableCell(cmp.Or(n.Version, "?")), i.rackColumn(n.Rack))
 	}
 }
 
+const driveColumns = "DRIVE\tNODE\tSTATE\tCAPACITY\tFREE\tSHARDS\tPATH"
+
 func (i *Info) writeDrives(w io.Writer) {
-	fmt.Fprintln(w, "DRIVE\tNODE\tSTATE\tCAPACITY\tFREE\tSHARDS\tPATH")
+	fmt.Fprintln(w, driveColumns)
 	for _, d := range i.Drives {
-		if d.State == driveRemoved {
-			continue
+		if d.State != driveRemoved {
+			fmt.Fprintln(w, driveRow(d, i.driveState(d)))
 		}
-		state := d.State + i.layoutState(d)
-		if d.AwaitsRestart {
-			state = awaitsRestart
-		} else if d.Cause != "" {
-			state += " (" + tableCell(d.Cause) + ")"
-		}
-		shards, free := fmt.Sprint(d.Shards), human(d.FreeBytes)
-		if d.State == StateMissing || d.State == StateUnknown || d.Unreadable || d.CapacityBytes == 0 { // nobody has counted them
-			shards = "?"
-		} else if d.NoInodes {
-			free = "no inodes"
-		} else if d.FreeBytes == 0 {
-			free = "0 B"
-		}
-		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\t%s\t%s\n", d.ID, d.Node, state,
-			human(d.CapacityBytes), free, shards, terminal.Quote(d.Path))
 	}
+}
+
+func (i *Info) driveState(d DriveInfo) string {
+	state := d.State + i.layoutState(d)
+	if d.AwaitsRestart {
+		return awaitsRestart
+	} else if d.Cause != "" {
+		state += " (" + tableCell(d.Cause) + ")"
+	}
+	return state
+}
+
+// counted reports whether the drive's node has measured its free space and its shards.
+func (d DriveInfo) counted() bool {
+	return d.State != StateMissing && d.State != StateUnknown && !d.Unreadable && d.CapacityBytes > 0
+}
+
+// driveRow returns the cells of driveColumns.
+func driveRow(d DriveInfo, state string) string {
+	shards, free := fmt.Sprint(d.Shards), human(d.FreeBytes)
+	if !d.counted() {
+		shards = "?"
+	} else if d.NoInodes {
+		free = "no inodes"
+	} else if d.FreeBytes == 0 {
+		free = "0 B"
+	}
+	return fmt.Sprintf("%d\t%d\t%s\t%s\t%s\t%s\t%s", d.ID, d.Node, state, human(d.CapacityBytes), free, shards, terminal.Quote(d.Path))
 }
 
 // text describes the totals, or returns "" if they are unknown.
