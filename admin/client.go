@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"errors"
@@ -60,13 +61,22 @@ func NewClient(endpoints []string, accessKey, secretKey, region string) (*Client
 	if err := errors.Join(p...); err != nil {
 		return nil, oerr.E("admin.client", oerr.InvalidArgument, err)
 	}
-	transport := &http.Transport{DisableKeepAlives: true, TLSHandshakeTimeout: 5 * time.Second, ResponseHeaderTimeout: clientTimeout}
-	return &Client{endpoints, sigv4.New(accessKey, secretKey, region, Service), &http.Client{Transport: transport}, ""}, nil
+	return &Client{endpoints, sigv4.New(accessKey, secretKey, region, Service), newHTTPClient(nil), ""}, nil
 }
 
 // WithSessionToken returns a client that also sends the session token of temporary credentials. An empty token is none.
 func (c *Client) WithSessionToken(token string) *Client {
 	return &Client{c.endpoints, c.signer, c.http, token}
+}
+
+// WithTLS returns a client that verifies HTTPS endpoints as config says. It replaces the transport of NewTransportClient.
+func (c *Client) WithTLS(config *tls.Config) *Client {
+	return &Client{c.endpoints, c.signer, newHTTPClient(config), c.token}
+}
+
+func newHTTPClient(config *tls.Config) *http.Client {
+	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: config,
+		TLSHandshakeTimeout: 5 * time.Second, ResponseHeaderTimeout: clientTimeout}}
 }
 
 // Info returns the cluster as the first node that answers sees it.
@@ -180,6 +190,9 @@ func (c *Client) send(ctx context.Context, endpoint, method, path, query string,
 	r.Header.Set("X-Amz-Content-Sha256", signed.Hash)
 	r.Header.Set("Authorization", auth)
 	resp, err := c.http.Do(r)
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		failed.URL = endpoint + path // a query can have thousands of characters, such as a backup's public key
+	}
 	switch {
 	case errors.Is(err, http.ErrSchemeMismatch):
 		err = fmt.Errorf("%w; this port has no TLS, so use http://%s", err, r.URL.Host)
@@ -202,7 +215,7 @@ func (c *Client) one(ctx context.Context, endpoint, method, path, query string, 
 		return err
 	}
 	defer resp.Body.Close()
-	target := resp.Request.URL
+	target := endpoint + path
 	b, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
 	if err != nil {
 		return oerr.E("admin.client", oerr.Unavailable, transportError{fmt.Errorf("%s: %w", target, err)})

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -84,6 +85,8 @@ type Config struct {
 	OnlyObjstore bool
 	// RootCAs verify the nodes' certificates. nil is the system's.
 	RootCAs *x509.CertPool
+	// TLS configures HTTPS connections in place of RootCAs, for example to pin a certificate. It may be nil.
+	TLS *tls.Config
 
 	SessionToken string            // of a temporary AccessKey
 	Credentials  *CredentialSource // instead of AccessKey, SecretKey and SessionToken
@@ -163,7 +166,7 @@ func New(cfg Config) (*Client, error) {
 	if cfg.AllAddresses {
 		lookup = net.DefaultResolver.LookupNetIP
 	}
-	c.nodes = newNodeSet(endpoints, lookup, rails, cfg.RootCAs)
+	c.nodes = newNodeSet(endpoints, lookup, rails, cfg.tlsConfig())
 	return c, nil
 }
 
@@ -216,4 +219,11 @@ func (c *Client) Close() error {
 		return fmt.Errorf("client.Close: %w", err)
 	}
 	return nil
+}
+
+func (c *Config) tlsConfig() *tls.Config {
+	if c.TLS != nil {
+		return c.TLS
+	}
+	return &tls.Config{RootCAs: c.RootCAs}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"net"
 	"net/http"
 	"slices"
@@ -68,13 +67,13 @@ func (h *health) claimRetry(now time.Time) {
 	}
 }
 
-func newLink(t target, rail *adapter, roots *x509.CertPool) *link {
+func newLink(t target, rail *adapter, secure *tls.Config) *link {
 	d := &dialer{rail: rail}
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		return d.dial(ctx, network, t.dialAddress(address))
 	}
 	transport := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: idleConns, DialContext: dial, TLSHandshakeTimeout: time.Minute}
-	transport.TLSClientConfig = &tls.Config{RootCAs: roots}
+	transport.TLSClientConfig = secure
 	return &link{rail: rail, dialer: d, http: &http.Client{Transport: transport, CheckRedirect: checkRedirect}, conns: newConnections()}
 }
 

@@ -2,7 +2,7 @@ package client
 
 import (
 	"context"
-	"crypto/x509"
+	"crypto/tls"
 	"errors"
 	"math/rand/v2"
 	"net/netip"
@@ -58,7 +58,7 @@ type nodeSet struct {
 	lookup    lookupFunc // nil: an endpoint is one node
 	rails     []*adapter
 	source    netip.Addr // of the first rail, if that is RoCE
-	roots     *x509.CertPool
+	tls       *tls.Config
 	timing    healthTiming
 
 	// initialRails counts the assumed rails that were up at the start, and is at least 1. It sizes
@@ -82,8 +82,8 @@ type nodeSet struct {
 	}
 }
 
-func newNodeSet(endpoints []*url.URL, lookup lookupFunc, rails []*adapter, roots *x509.CertPool) *nodeSet {
-	s := &nodeSet{endpoints: endpoints, lookup: lookup, rails: rails, roots: roots, timing: defaultHealthTiming()}
+func newNodeSet(endpoints []*url.URL, lookup lookupFunc, rails []*adapter, secure *tls.Config) *nodeSet {
+	s := &nodeSet{endpoints: endpoints, lookup: lookup, rails: rails, tls: secure, timing: defaultHealthTiming()}
 	if len(rails) > 0 {
 		s.source = rails[0].state.Load().source()
 	}
@@ -103,12 +103,12 @@ func newNodeSet(endpoints []*url.URL, lookup lookupFunc, rails []*adapter, roots
 func (s *nodeSet) newNode(t target) *node {
 	n := &node{target: t, status: NodeStatus{Endpoint: t.String()}}
 	for _, rail := range s.rails {
-		n.links = append(n.links, newLink(t, rail, s.roots))
+		n.links = append(n.links, newLink(t, rail, s.tls))
 	}
 	if len(s.rails) > 0 && (s.rails[0].onRoute || s.rails[0].cfg.Adapters != "") {
 		n.plain = n.links[0]
 	} else {
-		n.plain = newLink(t, nil, s.roots)
+		n.plain = newLink(t, nil, s.tls)
 	}
 	return n
 }

@@ -45,7 +45,7 @@ func (c *Client) webIdentitySource(w WebIdentity) (_ *sigv4.Source, err error) {
 	fetch := func(ctx context.Context) (sigv4.Credentials, error) {
 		nodes := c.nodes
 		if endpoints != nil {
-			nodes = newNodeSet(endpoints, nodes.lookup, nil, c.cfg.RootCAs)
+			nodes = newNodeSet(endpoints, nodes.lookup, nil, c.cfg.tlsConfig())
 			defer func() { _ = nodes.close() }() // only RC connections can fail to close
 		}
 		return w.fetch(ctx, nodes, c.cfg.Retries)

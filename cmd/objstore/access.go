@@ -2,17 +2,22 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
+	"io/fs"
+	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/client"
 	"objstore/cmd/objstore/devcluster"
 	"objstore/internal/base/parse"
+	"objstore/internal/edge/certpin"
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/iam/iamapi"
 )
@@ -26,6 +31,13 @@ type access struct {
 	// Only for the S3 port:
 	allAddresses      bool
 	credentialCommand string
+
+	// Only for cp:
+	profile, caBundle string
+
+	// Set by withProfile:
+	profileRead bool
+	webIdentity *client.WebIdentity // only cp can use it
 }
 
 // reached is what access resolves to.
@@ -36,6 +48,9 @@ type reached struct {
 	region               string
 
 	fetch func(context.Context) (sigv4.Credentials, error) // replaces the keys and the token; may be nil
+
+	roots *x509.CertPool // nil is the system's
+	pins  []string       // the certificates of the data folder's node, if the endpoints are its own
 }
 
 const (
@@ -43,20 +58,23 @@ const (
 	defaultAdmin  = "http://127.0.0.1:9001"
 	defaultRegion = "us-east-1"
 
-	adminPort = "admin"
+	adminPort            = "admin"
+	adminEndpointSetting = "OBJSTORE_ADMIN_ENDPOINT"
 )
 
-var errNoCredentials = errors.New("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass --dir with a data folder or the folder of a running dev cluster")
+var errNoCredentials = errors.New("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or AWS_PROFILE, " +
+	"or pass --dir with a data folder or the folder of a running dev cluster")
 
 func (a *access) flags(c *cobra.Command, port string) {
 	a.port = port
-	where, endpoint := " (default "+devDir+" when a dev cluster runs there and the environment has no AWS endpoint or key)", parse.Endpoint("9000")
+	variable, endpoint := "AWS_ENDPOINT_URL", parse.Endpoint("9000")
 	if port == adminPort {
-		endpoint = parse.Endpoint("9001")
-		where = " (default " + devDir + " when a dev cluster runs there)"
+		variable, endpoint = adminEndpointSetting, parse.Endpoint("9001")
 	}
-	parse.Var(c.Flags(), &a.endpoint, "endpoint", "", parse.Joined(endpoint), "`URL` of the "+port+" port, or a comma-separated list; credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
-	parse.Var(c.Flags(), &a.dir, "dir", "", parse.Path, "`folder` of a running dev cluster, or a data folder that contains credentials.json"+where)
+	parse.Var(c.Flags(), &a.endpoint, "endpoint", "", parse.Joined(endpoint), "`URL` of the "+port+" port, or a comma-separated list "+
+		"(default: "+variable+"); credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or an AWS profile")
+	parse.Var(c.Flags(), &a.dir, "dir", "", parse.Path, "a node's data `folder`, or that of a running dev cluster; supplies the endpoint "+
+		"and root's key (default: "+devDir+" if a dev cluster runs there, or else this machine's OBJSTORE_DIRS)")
 	if port != adminPort {
 		parse.BoolVar(c.Flags(), &a.allAddresses, "all-addresses", false, "use every address of an endpoint's name as a node")
 		parse.Var(c.Flags(), &a.credentialCommand, "credential-process", "", parse.Verbatim,
@@ -64,68 +82,148 @@ func (a *access) flags(c *cobra.Command, port string) {
 	}
 }
 
-// resolve looks at the flags first, then at the folder, then at the environment.
-func (a *access) resolve(e env) (reached, error) {
-	get := func(name string) string { return parse.Trim(e.get(name)) }
-	r := reached{accessKey: get("AWS_ACCESS_KEY_ID"), secretKey: e.get("AWS_SECRET_ACCESS_KEY"), region: first(get("AWS_REGION"), get("AWS_DEFAULT_REGION"), defaultRegion)}
-	r.sessionToken = iamapi.TokenFor(r.accessKey, get("AWS_SESSION_TOKEN"))
-	s3Configured := a.port != adminPort && first(r.accessKey, get("AWS_ENDPOINT_URL_S3"), get("AWS_ENDPOINT_URL")) != ""
-	if a.dir == "" && a.endpoint == "" && !s3Configured && a.devRuns(&r) {
+// resolve takes the key and the endpoints, each from the first source that has them:
+//
+//  1. the flags, where --dir defaults to a dev cluster that runs here;
+//  2. the variables;
+//  3. the AWS profile, unless the variables have a key;
+//  4. this machine's node.
+//
+// On a node, root's default profile is often an S3 user's. So an admin command that is told nothing prefers the node's key.
+func (a *access) resolve(e env) (r reached, err error) {
+	defer func() { err = usage(err) }()
+	if a.dir == "" && a.devRuns(e) {
 		a.dir = devDir
 	}
-	if a.dir != "" {
-		if err := a.fromDir(&r); err != nil {
-			return r, usage(err)
+	folder, err := a.readFolder(e)
+	if err != nil {
+		return r, err
+	}
+	toldNothing := a.port == adminPort && !a.hasEndpoint(e) && !a.hasIdentity(e)
+	useFolderKey := folder.AccessKey != "" && (a.dir != "" || toldNothing)
+	if !useFolderKey && !a.profileRead && !a.hasKey(e) {
+		if e, err = a.withProfile(e); err != nil {
+			return r, err
 		}
-	} else if _, err := parse.Secret(r.secretKey); err != nil {
-		return r, usage(fmt.Errorf("AWS_SECRET_ACCESS_KEY: %w", err))
 	}
-	if a.credentialCommand != "" {
+	if folder.AccessKey != "" && !a.hasIdentity(e) && (a.port == adminPort || !a.hasEndpoint(e)) {
+		useFolderKey = true
+	}
+	if err := a.setEndpoints(e, &r, folder); err != nil {
+		return r, err
+	}
+	if useFolderKey {
+		a.dir = folder.dir
+		r.accessKey, r.secretKey = folder.AccessKey, folder.SecretKey
+	} else {
+		r.accessKey, r.secretKey = parse.Trim(e.get("AWS_ACCESS_KEY_ID")), e.get("AWS_SECRET_ACCESS_KEY")
+		r.sessionToken = iamapi.TokenFor(r.accessKey, parse.Trim(e.get("AWS_SESSION_TOKEN")))
+		if _, err := parse.Secret(r.secretKey); err != nil {
+			return r, fmt.Errorf("AWS_SECRET_ACCESS_KEY: %w", err)
+		}
+	}
+	r.region = first(parse.Trim(e.get("AWS_REGION")), parse.Trim(e.get("AWS_DEFAULT_REGION")), defaultRegion)
+	if useFolderKey {
+		r.region = first(folder.Region, r.region)
+	}
+	switch {
+	case a.credentialCommand != "":
 		r.accessKey, r.secretKey, r.sessionToken, r.fetch = "", "", "", credentialProcess(a.credentialCommand, e.err)
+	case r.accessKey == "" || r.secretKey == "":
+		return r, a.explainNoKey(folder.noKey)
 	}
-	if a.endpoint != "" {
+	return r, nil
+}
+
+// variable returns the name of the variable with the endpoints of the command's port.
+func (a *access) variable(e env) string {
+	switch {
+	case a.port == adminPort:
+		return adminEndpointSetting
+	case parse.Trim(e.get("AWS_ENDPOINT_URL_S3")) != "":
+		return "AWS_ENDPOINT_URL_S3"
+	}
+	return "AWS_ENDPOINT_URL"
+}
+
+func (a *access) hasEndpoint(e env) bool {
+	return first(a.endpoint, parse.Trim(e.get(a.variable(e)))) != ""
+}
+
+func (a *access) hasKey(e env) bool {
+	return first(a.credentialCommand, parse.Trim(e.get("AWS_ACCESS_KEY_ID")), e.get("AWS_SECRET_ACCESS_KEY")) != ""
+}
+
+// hasIdentity reports whether the user has said who to act as. A mistake in that must not make the command act as root.
+func (a *access) hasIdentity(e env) bool {
+	return a.hasKey(e) || a.webIdentity != nil || a.profileName(e) != ""
+}
+
+// devRuns reports whether a dev cluster runs in its usual folder, here, and nothing names another cluster or key.
+func (a *access) devRuns(e env) bool {
+	key := parse.Trim(e.get("AWS_ACCESS_KEY_ID"))
+	if a.hasEndpoint(e) || (key != "" && a.port != adminPort) {
+		return false
+	}
+	s, err := devcluster.ReadState(devDir)
+	return err == nil && (key == "" || key == s.AccessKey)
+}
+
+// readFolder reads --dir, or else a data folder of this machine's node if the command may need one.
+func (a *access) readFolder(e env) (folderInfo, error) {
+	switch {
+	case a.dir != "":
+		f, err := findLocalNode(e).read(a.dir)
+		if err == nil && !errors.Is(f.noKey, fs.ErrNotExist) {
+			err = f.noKey // the folder's key is meant, so no other replaces it
+		}
+		return f, err
+	case a.hasEndpoint(e) && a.hasIdentity(e):
+		return folderInfo{}, nil
+	}
+	return findLocalNode(e).readAny(), nil
+}
+
+func (a *access) setEndpoints(e env, r *reached, folder folderInfo) (err error) {
+	r.s3, r.admin = []string{defaultS3}, []string{defaultAdmin}
+	name := a.variable(e)
+	switch variable := parse.Trim(e.get(name)); {
+	case a.endpoint != "":
 		list := strings.Split(a.endpoint, ",")
 		for i := range list {
 			list[i] = parse.WithoutUser(list[i]) // signed requests cannot use it, and reports name endpoints
 		}
 		r.s3, r.admin = list, list
+	case len(folder.Admin) > 0 && (a.dir != "" || variable == ""):
+		r.s3, r.admin = folder.S3, folder.Admin
+		r.pins = folder.Pins
+	case variable != "" && a.port == adminPort:
+		r.admin, err = parse.List(parse.Endpoint("9001"))(variable)
+	case variable != "":
+		r.s3, err = parse.List(parse.Endpoint("9000"))(variable)
 	}
-	if len(r.s3) == 0 && a.port != adminPort {
-		name := "AWS_ENDPOINT_URL_S3"
-		if get(name) == "" {
-			name = "AWS_ENDPOINT_URL"
-		}
-		var err error
-		if r.s3, err = parse.List(parse.Endpoint("9000"))(first(get(name), defaultS3)); err != nil {
-			return r, usage(fmt.Errorf("%s: %w", name, err))
-		}
-	}
-	if len(r.admin) == 0 {
-		r.admin = []string{defaultAdmin}
-	}
-	if r.fetch == nil && (r.accessKey == "" || r.secretKey == "") {
-		return r, usage(errNoCredentials)
-	}
-	return r, nil
-}
-
-// devRuns reports whether a dev cluster runs in its usual folder, here, and the environment has no credential of another.
-func (a *access) devRuns(r *reached) bool {
-	s, err := devcluster.ReadState(devDir)
-	return err == nil && (r.accessKey == "" || r.accessKey == s.AccessKey)
-}
-
-func (a *access) fromDir(r *reached) error {
-	if info, err := os.Stat(a.dir); err == nil && !info.IsDir() {
-		return fmt.Errorf("--dir: %s is a file; use its folder, %s", a.dir, filepath.Dir(a.dir))
-	}
-	w, err := devcluster.ReadWhere(a.dir)
 	if err != nil {
-		return err
+		return fmt.Errorf("%s: %w", name, err)
 	}
-	r.accessKey, r.secretKey, r.region = w.AccessKey, w.SecretKey, first(w.Region, r.region)
-	r.s3, r.admin, r.sessionToken = w.S3, w.Admin, ""
-	return nil
+	if len(r.pins) == 0 {
+		r.roots, err = a.readCABundle(e, slices.Concat(r.s3, r.admin))
+	}
+	return err
+}
+
+// explainNoKey adds to errNoCredentials why the data folder, if there is one, has no key.
+func (a *access) explainNoKey(cause error) error {
+	switch {
+	case a.webIdentity != nil:
+		return fmt.Errorf("%w\nthis command cannot use a web identity token; %s", errNoCredentials, a.exportAdvice())
+	case cause == nil:
+		return errNoCredentials
+	case a.dir != "":
+		return cause
+	case errors.Is(cause, fs.ErrPermission):
+		return fmt.Errorf("%w\nto use this machine's node, run the command as root: %w", errNoCredentials, cause)
+	}
+	return fmt.Errorf("%w\n%w", errNoCredentials, cause)
 }
 
 // client returns an admin client.
@@ -138,11 +236,28 @@ func (a *access) client(e env) (*admin.Client, error) {
 }
 
 func (r *reached) client() (*admin.Client, error) {
+	if r.fetch != nil { // once: the admin client cannot renew credentials
+		c, err := r.fetch(context.Background())
+		if err != nil {
+			return nil, err
+		}
+		r.accessKey, r.secretKey = c.AccessKey, c.SecretKey
+		r.sessionToken, r.fetch = c.SessionToken, nil
+	}
 	c, err := admin.NewClient(r.admin, r.accessKey, r.secretKey, r.region)
 	if err != nil {
 		return nil, usage(err)
 	}
-	return c.WithSessionToken(r.sessionToken), nil
+	return c.WithSessionToken(r.sessionToken).WithTLS(r.tlsConfig(r.admin[0])), nil
+}
+
+// tlsConfig says how to verify an endpoint. Only the one endpoint of a data folder has pins, so the result suits the others too.
+func (r *reached) tlsConfig(endpoint string) *tls.Config {
+	u, err := url.Parse(endpoint)
+	if err != nil || u.Hostname() == "" {
+		return certpin.Config("", nil, r.roots)
+	}
+	return certpin.Config(u.Hostname(), r.pins, r.roots)
 }
 
 // first returns the first string that is not empty.

@@ -17,6 +17,7 @@ const (
 // loadConfig returns what a benchmark needs to reach the store.
 func (r *reached) loadConfig(cfg loadgen.Config, allAddresses bool) loadgen.Config {
 	cfg.Endpoints = r.s3
+	cfg.TLS = r.tlsConfig(r.s3[0])
 	cfg.AccessKey = r.accessKey
 	cfg.SecretKey = r.secretKey
 	cfg.Region = r.region

@@ -18,9 +18,9 @@ import (
 
 type cpOptions struct {
 	access
-	run                       filecopy.Options
-	profile, region, caBundle string
-	quiet                     bool
+	run    filecopy.Options
+	region string
+	quiet  bool
 }
 
 func newCp(e env) *cobra.Command {

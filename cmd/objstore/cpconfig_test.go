@@ -35,7 +35,7 @@ func TestCpChoosesKeysAndNodesAsOtherClientsDo(t *testing.T) {
 		{profile: "role", want: "--credential-process"},
 		{profile: "absent", want: `no profile "absent"`},
 	} {
-		o := &cpOptions{profile: test.profile, access: access{endpoint: test.endpoint}}
+		o := &cpOptions{access: access{profile: test.profile, endpoint: test.endpoint}}
 		err := o.configure(env{environ: strings.Fields("AWS_CONFIG_FILE=config AWS_SHARED_CREDENTIALS_FILE=keys " + test.environ)})
 		got := "<" + o.run.Client.AccessKey + " " + o.run.Client.Endpoint + " " + o.run.Nodes + ">"
 		if err != nil {

@@ -9,11 +9,13 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"objstore/cmd/objstore/internal/envfile"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	code := execute(ctx, os.Args[1:], env{environ: os.Environ(), out: os.Stdout, err: os.Stderr})
+	code := execute(ctx, os.Args[1:], env{environ: os.Environ(), envFile: envfile.Default, out: os.Stdout, err: os.Stderr})
 	stop()
 	os.Exit(code)
 }

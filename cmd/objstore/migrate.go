@@ -134,10 +134,10 @@ func (o *migrateOptions) complete(e env, source string) (err error) {
 	if err != nil {
 		return err
 	}
-	o.run.Destination = migrate.Endpoint{URL: r.s3[0], Region: r.region, Fetch: r.fetch,
+	o.run.Destination = migrate.Endpoint{URL: r.s3[0], Region: r.region, Fetch: r.fetch, TLS: r.tlsConfig(r.s3[0]),
 		Credentials: sigv4.Credentials{AccessKey: r.accessKey, SecretKey: r.secretKey, SessionToken: r.sessionToken}}
 	if o.adminEndpoint != "" {
-		r.admin = []string{o.adminEndpoint}
+		r.admin, r.pins = []string{o.adminEndpoint}, nil
 	}
 	if r.fetch == nil && (o.adminEndpoint != "" || (o.dir != "" && o.endpoint == "")) {
 		if o.run.Admin, err = r.client(); err != nil {

@@ -113,6 +113,7 @@ func (o *rdmaBenchOptions) config(r reached) (bench.Config, error) {
 	cfg.Endpoints = r.s3
 	cfg.Client = client.Config{AccessKey: r.accessKey, SecretKey: r.secretKey, Region: r.region, SignPayload: !o.unsigned, FastETag: o.fastETag, DCKey: o.dcKey}
 	cfg.Client.SessionToken, cfg.Client.AllAddresses = r.sessionToken, o.allAddresses
+	cfg.Client.TLS = r.tlsConfig(r.s3[0])
 	cfg.Client.RepeatWrites = true // the objects are disposable
 	if r.fetch != nil {
 		cfg.Client.Credentials = &client.CredentialSource{Fetch: func(ctx context.Context) (client.Credentials, error) {

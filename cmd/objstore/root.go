@@ -26,6 +26,7 @@ const (
 // env is what a command has of its surroundings, so that tests can give it others.
 type env struct {
 	environ  []string
+	envFile  string // the service's environment file, unless a variable names another; "" is none
 	out, err io.Writer
 }
 
@@ -104,7 +105,7 @@ To try it, start a cluster on this machine, then inspect it from another termina
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error { return usage(subcommand.FlagError(c, err)) })
 	parse.BoolVar(root.Flags(), &showVersion, "version", false, "show the version of this binary")
 	root.CompletionOptions.DisableDefaultCmd = true
-	addGroup(root, "Run", newDev(e), newServer(e), newConfig(e))
+	addGroup(root, "Run", newDev(e), newInit(e), newServer(e), newConfig(e))
 	addGroup(root, "Use", newCp(e))
 	addGroup(root, "Operate", newAdmin(e), newCluster(e), newHealthcheck(e), newRecover(e), newMigrate(e))
 	addGroup(root, "Measure", newBench(e), newRDMABench(e), newPFCCheck(e))

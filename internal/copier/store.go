@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/md5"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/xml"
@@ -48,6 +49,7 @@ type Endpoint struct {
 	URL     string
 	Region  string         // if empty, the store is asked
 	RootCAs *x509.CertPool // nil for the system's
+	TLS     *tls.Config    // replaces RootCAs; may be nil
 	sigv4.Credentials
 	Fetch func(context.Context) (sigv4.Credentials, error) // replaces Credentials; may be nil
 
@@ -91,7 +93,9 @@ func (s *Store) open(ctx context.Context, e Endpoint, readOnly bool) (err error)
 			return err
 		}
 		e.Transport = s.pool
-		if secure && e.RootCAs != nil {
+		if secure && e.TLS != nil {
+			s.pool.TLSClientConfig = e.TLS.Clone()
+		} else if secure && e.RootCAs != nil {
 			s.pool.TLSClientConfig.RootCAs = e.RootCAs
 		}
 	}

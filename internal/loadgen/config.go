@@ -2,6 +2,7 @@ package loadgen
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -59,6 +60,8 @@ type Config struct {
 
 	// RootCAs verifies https endpoints; nil is the system's pool.
 	RootCAs *x509.CertPool
+	// TLS replaces RootCAs if it is not nil.
+	TLS *tls.Config
 	// Progress is called about once a second from one goroutine; nil is none.
 	Progress func(Progress)
 	// Measuring is called just before the first measured request and just after the last; nil is none.

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -29,7 +28,7 @@ type target struct {
 	host  string // Host header
 	name  string // in the certificate
 	tls   bool
-	roots *x509.CertPool
+	trust *tls.Config
 }
 
 func parseTarget(endpoint string) (target, error) {
@@ -74,7 +73,7 @@ func (c *conn) open(ctx context.Context) error {
 	var nc net.Conn
 	var err error
 	if c.to.tls {
-		td := tls.Dialer{NetDialer: &d, Config: &tls.Config{ServerName: c.to.name, RootCAs: c.to.roots, NextProtos: []string{"http/1.1"}, MinVersion: tls.VersionTLS12}}
+		td := tls.Dialer{NetDialer: &d, Config: c.to.trust}
 		nc, err = td.DialContext(ctx, "tcp", c.to.addr)
 	} else {
 		nc, err = d.DialContext(ctx, "tcp", c.to.addr)

@@ -2,6 +2,7 @@ package loadgen
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -85,7 +86,11 @@ func resolveTargets(ctx context.Context, cfg *Config) (targets []target, err err
 		if err != nil {
 			return nil, err
 		}
-		to.roots = cfg.RootCAs
+		to.trust = &tls.Config{RootCAs: cfg.RootCAs}
+		if cfg.TLS != nil {
+			to.trust = cfg.TLS.Clone()
+		}
+		to.trust.ServerName, to.trust.NextProtos = to.name, []string{"http/1.1"}
 		hosts := []string{to.name}
 		if cfg.AllAddresses {
 			if hosts, err = net.DefaultResolver.LookupHost(ctx, to.name); err != nil {

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"objstore/internal/base/parse"
+	"objstore/internal/edge/certpin"
 	"objstore/internal/keys/nodekey"
 )
 
@@ -63,6 +64,20 @@ func ReadState(dir string) (*State, error) {
 type Endpoints struct {
 	S3    string `json:"s3"`
 	Admin string `json:"admin"`
+
+	CertFile   string `json:"cert_file,omitempty"`   // the absolute path of the node's HTTPS certificate
+	CertSHA256 string `json:"cert_sha256,omitempty"` // the fingerprint of the one that it served lately
+}
+
+// Pins returns the SHA-256 fingerprints of the certificates that the node may serve. During a renewal, there are two.
+func (e *Endpoints) Pins() []string {
+	if e.CertSHA256 == "" {
+		return nil
+	}
+	if renewed, err := certpin.OfFile(e.CertFile); err == nil {
+		return []string{e.CertSHA256, renewed}
+	}
+	return []string{e.CertSHA256}
 }
 
 // ReadEndpoints reads dir/endpoints.json.
@@ -96,6 +111,7 @@ func ReadCredentials(dir string) (*Credentials, error) {
 type Where struct {
 	Credentials
 	S3, Admin []string // http://HOST:PORT; empty for a folder whose server is not known
+	Pins      []string // see Endpoints.Pins
 }
 
 // ReadWhere reads what dir says: the dev.json of a running dev cluster, or the credentials.json and endpoints.json of a
@@ -115,8 +131,8 @@ func ReadWhere(dir string) (*Where, error) {
 	c, err := ReadCredentials(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%s has no %s, and no dev cluster is running there; use a data folder of the cluster's first node; "+
-			"a node that replaced it lacks the file, so then use a folder with your copy of it and --endpoint, "+
-			"or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY without --dir: %w", dir, credentialFile, fs.ErrNotExist)
+			"on any other node, put your copy of that file into a data folder, "+
+			"or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: %w", dir, credentialFile, fs.ErrNotExist)
 	}
 	if err != nil {
 		return nil, err
@@ -128,6 +144,7 @@ func ReadWhere(dir string) (*Where, error) {
 	}
 	if err == nil {
 		w.S3, w.Admin = []string{ep.S3}, []string{ep.Admin}
+		w.Pins = ep.Pins()
 	}
 	return w, err
 }

@@ -25,7 +25,11 @@ func Missing(tb testing.TB, format string, args ...any) {
 }
 
 // Environ returns this process's environment without the settings of objstore and of AWS clients.
-func Environ() []string { return slices.DeleteFunc(os.Environ(), isSetting) }
+// It also hides the files in which a command would find this machine's node and the user's AWS profiles.
+func Environ() []string {
+	hidden := []string{"OBJSTORE_ENV_FILE=" + os.DevNull, "AWS_CONFIG_FILE=" + os.DevNull, "AWS_SHARED_CREDENTIALS_FILE=" + os.DevNull}
+	return append(slices.DeleteFunc(os.Environ(), isSetting), hidden...)
+}
 
 // Clear removes those settings from this process. It is for a TestMain whose package reads them.
 func Clear() {
@@ -37,5 +41,6 @@ func Clear() {
 }
 
 func isSetting(variable string) bool {
-	return strings.HasPrefix(variable, "OBJ_") || strings.HasPrefix(variable, "AWS_")
+	prefixes := []string{"OBJ_", "AWS_", "OBJSTORE_DIRS", "OBJSTORE_FLAGS", "OBJSTORE_ENV_FILE", "OBJSTORE_ADMIN_ENDPOINT"}
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(variable, prefix) })
 }

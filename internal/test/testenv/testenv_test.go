@@ -27,7 +27,7 @@ func TestAMissingToolFailsOnlyInCI(t *testing.T) {
 }
 
 func TestOnlyTheCallersSettingsAreRemoved(t *testing.T) {
-	for name, kept := range map[string]bool{"OBJ_TYPO": false, "AWS_PROFILE": false, "OBJDUMP": true, "E2E_SEED": true} {
+	for name, kept := range map[string]bool{"OBJ_TYPO": false, "AWS_PROFILE": false, "OBJSTORE_DIRS": false, "OBJDUMP": true, "E2E_SEED": true} {
 		t.Setenv(name, "1")
 		if got := slices.Contains(Environ(), name+"=1"); got != kept {
 			t.Errorf("Environ has %s: %t, want %t", name, got, kept)

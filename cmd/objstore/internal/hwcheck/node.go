@@ -52,7 +52,7 @@ func newNode(cfg client.Config, base *url.URL, source netip.Addr) *node {
 		return new(net.Dialer).DialContext(ctx, network, address)
 	}
 	// Without keep-alive, net/http never sends a request twice.
-	transport := &http.Transport{DialContext: dial, DisableKeepAlives: true, DisableCompression: true}
+	transport := &http.Transport{DialContext: dial, DisableKeepAlives: true, DisableCompression: true, TLSClientConfig: cfg.TLS}
 	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	return &node{base: base, signer: sigv4.New(cfg.AccessKey, cfg.SecretKey, cfg.Region, "s3"), token: cfg.SessionToken,
 		http: &http.Client{Transport: transport, Timeout: requestTimeout, CheckRedirect: stay}}

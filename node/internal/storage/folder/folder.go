@@ -65,6 +65,9 @@ type RootCredential struct {
 type Endpoints struct {
 	S3    string `json:"s3"`
 	Admin string `json:"admin"`
+
+	CertFile   string `json:"cert_file,omitempty"`   // the absolute path of --tls-cert
+	CertSHA256 string `json:"cert_sha256,omitempty"` // the fingerprint of the certificate in use
 }
 
 // Seeds is the content of SeedsFile: the internode address of each member.
