@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -32,29 +33,36 @@ type backupOptions struct {
 	adminOptions
 	key       string
 	force     bool
+	keep      int // 0 deletes nothing
 	rateBytes int64
 }
 
 func newAdminBackup(e env) *cobra.Command {
 	o := &backupOptions{}
 	c := &cobra.Command{
-		Use:   "backup FILE --key-file KEYFILE",
+		Use:   "backup FILE|FOLDER --key-file KEYFILE",
 		Short: "save the cluster's metadata and keys to an encrypted file",
 		Long: help(`
 Write all metadata and the cluster's keys to FILE, for objstore recover. The cluster stays online. The file holds no shards, and
 does not keep the cluster from deleting any.
 
 The node encrypts the backup to the key's public half, so a scheduled backup needs only the .pub file. With the secret key,
-this command also checks that the backup decrypts. FILE appears only when it is complete and verified.`,
-			"0  the backup is complete and on stable storage", "1  the backup failed, and FILE is unchanged", "2  invalid flags, key or credentials, or FILE exists"),
+this command also checks that the backup decrypts. FILE appears only when it is complete and verified.
+
+In an existing FOLDER, the file is named objstore-TIME.backup. Once it is on stable storage, --keep deletes this cluster's
+oldest backups with such names. It touches no other file.`,
+			"0  the backup is complete and on stable storage",
+			"1  the backup failed and nothing was changed, or an old backup could not be deleted", "2  invalid flags, key or credentials, or FILE exists"),
 		Example: `  objstore admin backup keygen backup.key
-  objstore admin backup monday.backup --key-file backup.key.pub --dir /mnt/drive1`,
-		Args: oneArgument("the file to write"),
+  objstore admin backup monday.backup --key-file backup.key.pub
+  objstore admin backup /var/backups/objstore --key-file backup.key.pub --keep 48`,
+		Args: oneArgument("the file or folder to write to"),
 		RunE: func(c *cobra.Command, args []string) error { return runBackup(c.Context(), e, o, args[0]) },
 	}
 	o.register(c)
 	parse.Var(c.Flags(), &o.key, "key-file", "", parse.Path, "public or secret key `file` from objstore admin backup keygen")
 	parse.BoolVar(c.Flags(), &o.force, "force", false, "replace FILE if it is a backup of the same cluster")
+	parse.Var(c.Flags(), &o.keep, "keep", "", parse.IntIn(1, math.MaxInt32), "`number` of backups to keep in FOLDER (default: all)")
 	parse.Var(c.Flags(), &o.rateBytes, "rate", "32MiB", parse.Size, "read at most this `size` of metadata per second; 0 is no limit")
 	c.AddCommand(newBackupKeygen(e), newBackupVerify(e), newBackupImport(e))
 	return c
@@ -69,6 +77,11 @@ func runBackup(ctx context.Context, e env, o *backupOptions, name string) error 
 		return usage(errors.New("--key-file is required; create a key with: objstore admin backup keygen FILE"))
 	case o.rateBytes != 0 && o.rateBytes < admin.MinBackupRateBytes:
 		return usage(fmt.Errorf("--rate: use at least %s, or 0 for no limit", parse.FormatSize(admin.MinBackupRateBytes)))
+	}
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
+		path = nextBackupPath(ctx, path)
+	} else if o.keep > 0 {
+		return usage(fmt.Errorf("--keep needs a folder that exists, which %s is not; create or mount it", path))
 	}
 	var replaces ident.ID
 	if o.force {
@@ -112,7 +125,13 @@ func runBackup(ctx context.Context, e env, o *backupOptions, name string) error 
 	} else if err != nil {
 		return fmt.Errorf("no backup was saved: %w", err)
 	}
-	return show(e.out, o.json, describeBackup("Saved", path, summary))
+	result := describeBackup("Saved", path, summary)
+	if o.keep > 0 {
+		if result.Removed, err = pruneBackups(path, summary.Header.Cluster, o.keep); err != nil {
+			err = fmt.Errorf("the backup was saved, but --keep failed: %w", err)
+		}
+	}
+	return errors.Join(show(e.out, o.json, result), err)
 }
 
 // clusterOfBackup returns the cluster whose backup is at path, or zero if there is no file or it is too damaged to restore.
@@ -286,6 +305,7 @@ type backupResult struct {
 	Decrypted      bool                  `json:"decrypted"`
 	Groups         []backup.GroupSummary `json:"groups,omitempty"` // only if it was decrypted
 	MasterKeys     []string              `json:"master_keys,omitempty"`
+	Removed        []string              `json:"removed,omitempty"` // by --keep
 }
 
 func describeBackup(verb, path string, s *backup.Summary) *backupResult {
@@ -316,6 +336,11 @@ func (r *backupResult) WriteTable(w io.Writer) error {
 	if err == nil && len(r.MasterKeys) > 0 {
 		_, err = fmt.Fprintf(w, "Encrypted objects also need these master keys, which are not in the backup: %s\n",
 			terminal.Quote(strings.Join(r.MasterKeys, ", ")))
+	}
+	for _, path := range r.Removed {
+		if err == nil {
+			_, err = fmt.Fprintf(w, "Removed  %s\n", path)
+		}
 	}
 	return err
 }

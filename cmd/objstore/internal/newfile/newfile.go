@@ -7,9 +7,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
+
+// unfinished matches the name of a file while it is written.
+const unfinished = ".objstore-*.partial"
 
 // Write creates path, with mode 0600, from what fill writes. It leaves nothing behind if fill fails. Unless replace is set, an
 // existing file is never touched and the error is fs.ErrExist. Only a regular file is ever replaced.
@@ -24,7 +28,7 @@ func Write(path string, replace bool, fill func(io.Writer) error) error {
 		return err
 	}
 	defer dir.Close() //nolint:errcheck // only synced
-	f, err := os.CreateTemp(dir.Name(), ".objstore-*.partial")
+	f, err := os.CreateTemp(dir.Name(), unfinished)
 	if err != nil {
 		return err
 	}
@@ -39,6 +43,21 @@ func Write(path string, replace bool, fill func(io.Writer) error) error {
 		return err
 	}
 	return dir.Sync()
+}
+
+// RemoveAbandoned deletes the files that killed commands have left in dir, if nothing has written to them for idle.
+func RemoveAbandoned(dir string, idle time.Duration) error {
+	entries, err := os.ReadDir(dir)
+	errs := []error{err}
+	for _, entry := range entries {
+		if ours, _ := filepath.Match(unfinished, entry.Name()); !ours {
+			continue
+		}
+		if info, err := entry.Info(); err == nil && info.Mode().IsRegular() && time.Since(info.ModTime()) > idle {
+			errs = append(errs, os.Remove(filepath.Join(dir, entry.Name())))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 func publish(temp, path string, replace bool) error {
