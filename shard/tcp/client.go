@@ -34,6 +34,8 @@ type Config struct {
 	Paths *wire.Paths
 	// TLS gives the configuration for connections to a node. nil means plaintext with tickets, which Caller fetches.
 	TLS func(ident.Node) *tls.Config
+	// PreferPlaintext uses TLS only towards a node that issues no tickets, and through a relay. It needs Caller.
+	PreferPlaintext bool
 	// PeerOf, when set, is asked who answered on a TLS connection; anybody else than the node meant is Unavailable.
 	PeerOf      func(tls.ConnectionState) (wire.Peer, error)
 	Caller      wire.Caller
@@ -118,7 +120,7 @@ func NewClient(cfg Config) (*Client, error) {
 	switch {
 	case cfg.Resolve == nil:
 		return nil, oerr.Errorf("shard.tcp.client", oerr.InvalidArgument, "Resolve must be set")
-	case cfg.TLS == nil && cfg.Caller == nil:
+	case cfg.mayUsePlaintext() && cfg.Caller == nil:
 		return nil, oerr.Errorf("shard.tcp.client", oerr.InvalidArgument, "plaintext needs Caller, to fetch tickets with")
 	}
 	if cfg.MaxConns <= 0 {
@@ -211,8 +213,11 @@ func (c *Client) connect(ctx context.Context, p *peer) (*link, error) {
 	if !ok {
 		return nil, oerr.Errorf("shard.tcp.dial", oerr.Unavailable, "node %d: no address is known", p.node)
 	}
-	if c.cfg.TLS == nil {
-		return c.connectPlain(ctx, p, addr)
+	if c.cfg.mayUsePlaintext() {
+		l, err := c.connectPlain(ctx, p, addr)
+		if c.cfg.TLS == nil || !needsTLS(err) {
+			return l, err
+		}
 	}
 	raw, err := c.cfg.Paths.Dial(ctx, p.node, addr, c.cfg.DialTimeout)
 	if err != nil {

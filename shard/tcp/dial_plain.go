@@ -7,14 +7,38 @@ import (
 	"fmt"
 	"io"
 	"time"
+
+	"objstore/internal/wire"
 )
 
 // errNoProof means that the server closed the connection or did not answer in time.
 var errNoProof = errors.New("the server did not confirm the ticket")
 
+// errRelayed means that the connection would pass through a third node.
+var errRelayed = errors.New("the path leads through a relay")
+
+// mayUsePlaintext reports whether the client uses plaintext towards a node that accepts it.
+func (cfg *Config) mayUsePlaintext() bool { return cfg.TLS == nil || cfg.PreferPlaintext }
+
+// needsTLS reports whether connectPlain failed because only TLS may be used on this path.
+//
+// Nodes change between TLS and plaintext one restart at a time, so a cluster has both kinds for a while.
+// Every node accepts TLS, and only one that accepts plaintext issues tickets. Its refusal to issue any
+// arrives over mutual TLS, and can only lead to more encryption. The client does not remember it:
+// asking again costs one call for each dial, and finds the node's new setting as soon as it has restarted.
+//
+// Invariant: plaintext passes only between two nodes that both allow it. A relay's setting is not
+// known, so relayed connections use TLS.
+func needsTLS(err error) bool {
+	return err != nil && (wire.UnknownMethod(err) || errors.Is(err, errRelayed))
+}
+
 // connectPlain opens a plaintext connection. A server that has restarted knows none of the stored tickets, so a refused
 // ticket is replaced once.
 func (c *Client) connectPlain(ctx context.Context, p *peer, addr string) (*link, error) {
+	if c.cfg.TLS != nil && c.cfg.Paths != nil && c.cfg.Paths.Path(p.node).State == wire.PathRelayed {
+		return nil, errRelayed // before a ticket is spent: the server limits the unused ones
+	}
 	l, err := c.connectWithTicket(ctx, p, addr)
 	if !errors.Is(err, errNoProof) || ended(ctx) != nil {
 		return l, err
@@ -36,6 +60,10 @@ func (c *Client) connectWithTicket(ctx context.Context, p *peer, addr string) (*
 		return nil, err
 	}
 	l := newLink(conn)
+	if c.cfg.TLS != nil && conn.Relayed() { // the path has changed since connectPlain looked
+		l.close()
+		return nil, errRelayed
+	}
 	stop := l.begin(ctx, c.cfg.TLSTimeout)
 	err = l.exchangeTicket(ticket)
 	if !stop() && err == nil {

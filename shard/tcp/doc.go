@@ -12,7 +12,8 @@
 // With Config.SmallReads, reads of up to 128 KiB bypass that pool and share one connection to each peer.
 //
 // Connections are TLS 1.3 with both certificates (wire.ALPNShard), or, when configured so, plaintext, authenticated by
-// one-time tickets that were fetched over the mutual TLS of internal/wire. docs/formats/internode.md has the byte tables.
+// one-time tickets that were fetched over the mutual TLS of internal/wire. With Config.PreferPlaintext, each dial
+// chooses between the two. docs/formats/internode.md has the byte tables.
 //
 // With a shard.Mover the cells of large shards travel beside the connection, which then carries offers and answers: who
 // holds the bytes offers them, who wants them pulls. What cannot be moved is sent on the same connection, so that a shard
@@ -30,7 +31,7 @@
 //	pipeline.go the reads of a batch, which share writes; both sides
 //	server.go   Server; serve.go one connection's operations; serve_read.go its reads
 //	pause.go    Pause, and the renewal of paused writers; serve_pause.go the server's table of them
-//	ticket.go   tickets for plaintext connections
+//	ticket.go   tickets for plaintext connections; dial_plain.go opens those, or finds that TLS is needed
 //	offer.go    offers on the wire; moved.go an endpoint whose cells travel beside the connection (shard.Mover)
 //	moving.go   a writer's offers; moved_read.go a read's
 //	serve_pull.go, serve_offer.go  the server's side of both; peershare.go each node's share of its buffers

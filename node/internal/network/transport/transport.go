@@ -164,11 +164,12 @@ func (t *Transport) openShards() error {
 	cliCfg := tcp.Config{Resolve: t.cfg.Resolve, PeerOf: creds.PeerOf, Caller: t.client, DialTimeout: t.cfg.Settings.DialTimeout,
 		Paths: t.paths, MaxConns: peerConnLimit(t.cfg.Settings)}
 	t.cfg.RDMA.Configure(&srvCfg, &cliCfg, t.pools[rdmasetup.PoolOffers])
+	cliCfg.TLS = func(id ident.Node) *tls.Config { return creds.ClientConfig(id, pki.ProtoShard) }
 	if t.cfg.Settings.ShardTLS {
-		cliCfg.TLS = func(id ident.Node) *tls.Config { return creds.ClientConfig(id, pki.ProtoShard) }
 		cliCfg.SmallReads = t.client // always encrypted, which costs more than a plaintext connection does
 	} else {
 		srvCfg.Tickets = tickets
+		cliCfg.PreferPlaintext = true
 	}
 	t.scratch = speed.New(t.cfg.Store)
 	srv, err := tcp.NewServer(t.scratch, t.pools[rdmasetup.PoolShards], srvCfg)
