@@ -72,7 +72,7 @@ func TestAdminInfoOpensWithHealthAndNextAction(t *testing.T) {
 	drive := fmt.Sprint(id)
 
 	c.kill("n3")
-	c.waitHealth(t, c.dir, "DEGRADED: node n3 is (down|not responding)\nNext: objstore dev start n3 --dir ")
+	c.waitHealth(t, c.dir, "DEGRADED: node n3 is (down|not responding)( \\(since .* UTC\\))?\nNext: objstore dev start n3 --dir ")
 	if a := rc.settled(t, c.Nodes[0].S3, "PUT", "health", "key", rawBody("key", 100<<10)); a.status != http.StatusOK {
 		t.Fatalf("PUT: %d: %s", a.status, a.body)
 	}

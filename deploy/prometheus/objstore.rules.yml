@@ -145,12 +145,40 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the clock of {{ $labels.instance }} is more than 5 s off the other nodes' median"
+      # The next alerts repeat warnings of objstore admin info. Their series move with the leader of group 0, and
+      # last_over_time keeps that from restarting an alert's wait.
       - alert: ObjstoreCertificateExpiring
-        expr: objstore_cluster_certificate_expiry_timestamp_seconds - time() < 365 * 86400
+        expr: max by (job) (last_over_time(objstore_cluster_warnings{kind="certificate_expiring"}[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "a certificate is near its end: objstore admin info names it"
+      - alert: ObjstoreStartWouldFail
+        expr: max by (job) (last_over_time(objstore_cluster_warnings{kind="start_would_fail"}[2m])) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "a key or certificate file would fail the next start of a node: restart none, and run objstore admin info"
+      # A new cluster has time for its first hourly backup.
+      - alert: ObjstoreBackupOverdue
+        expr: max by (job) (last_over_time(objstore_cluster_warnings{kind="backup_overdue"}[2m])) > 0
         for: 2h
         labels: {severity: warning}
         annotations:
-          summary: "the {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within a year: see the node's log and docs/operations/running.md"
+          summary: "no backup has been saved within OBJ_BACKUP_MAX_AGE: check objstore-backup.timer, or whatever takes them"
+      # Changing a setting on one node at a time must take less than this.
+      - alert: ObjstoreSettingsDiffer
+        expr: max by (job) (last_over_time(objstore_cluster_warnings{kind="settings_differ"}[2m])) > 0
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: "nodes differ in a setting that must match: objstore admin info names it"
+      - alert: ObjstoreNodeKeysDiffer
+        expr: max by (job) (last_over_time(objstore_cluster_warnings{kind="node_keys_differ"}[2m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "nodes seal their drives with different node keys: objstore admin info names them"
       - alert: ObjstoreMasterKeyUnusable
         expr: objstore_kms_key_unusable == 1
         for: 1m

@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -45,10 +46,15 @@ func TestTargetsAreCheckedAndKeepTheirSecrets(t *testing.T) {
 	r.addSecretWebhook()
 	r.checkNATSLogin()
 
-	r.objstore("admin", "cluster", "rotate-keys", "--now", "--allow-unsealed")
+	if out := r.objstore("admin", "cluster", "rotate-keys", "--now", "--allow-unsealed"); !bytes.Contains(out, []byte("\ningest\n")) {
+		t.Errorf("rotate-keys does not list the target:\n%s", out)
+	}
 	r.Check(r.cluster.Stop())
 	r.Check(r.cluster.Start(r.Context()))
-	r.target(0, "still reveals the credentials", "check", "ingest")
+	if out := r.objstore("admin", "info"); !regexp.MustCompile(`credentials of targets .*ingest.* must be replaced`).Match(out) {
+		t.Errorf("the status does not list the target:\n%s", out)
+	}
+	r.target(0, "ingest", "check", "ingest")
 	r.target(0, "rate 100MiB/s", "list")
 
 	r.newBucket("photos", "ingest")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/cluster/pki"
 )
 
 func TestOnlyOlderKeysThatStillWorkAreListed(t *testing.T) {
@@ -30,5 +31,27 @@ func TestOnlyOlderKeysThatStillWorkAreListed(t *testing.T) {
 		!strings.Contains(n[0].Causes[0], "root of root") || !strings.Contains(n[0].Causes[1], "of Alice") ||
 		!slices.ContainsFunc(n[0].Steps, func(s step) bool { return strings.HasSuffix(s.Command, "rotate-root") }) {
 		t.Errorf("got %+v", n)
+	}
+}
+
+func TestAnOldDriveIsHarmlessOnlyOnceTheTargetsCredentialsAreReplaced(t *testing.T) {
+	ring := pki.Keyring{Current: pki.Generation{Number: 1, SealKey: pki.NewSealKey()}}
+	v := &cluster.View{Rotation: cluster.KeyRotation{Generation: 1}, Targets: map[string]*cluster.Target{"lost": {Name: "lost"}}}
+	for name, secret := range map[string]cluster.SecretString{"dr": `{"access_key":"a","secret_key":"b"}`, "open": `{"path":"/hook"}`} {
+		v.Targets[name] = &cluster.Target{Name: name}
+		if err := v.Targets[name].Seal(ring.Current, v.ClusterID, secret); err != nil {
+			t.Fatal(err)
+		}
+	}
+	a := &advisor{Cluster: &Cluster{v: v, in: Input{Keyring: ring}}}
+	n := a.sealingNotices()
+	if len(n) != 1 || !strings.HasSuffix(n[0].Text, "reveals the credentials of 2 targets") ||
+		!slices.Equal(n[0].Causes, []string{"the credentials of targets dr and lost must be replaced"}) {
+		t.Errorf("got %+v", n)
+	}
+	v.Targets["dr"].CreatedUnder = 1
+	delete(v.Targets, "lost")
+	if n := a.sealingNotices(); len(n) != 0 {
+		t.Errorf("after the replacement: %+v", n)
 	}
 }
