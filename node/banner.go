@@ -17,8 +17,17 @@ func showStart(cfg Config, id *membership.Identity, set *folder.Set) error {
 	if !id.First {
 		return cfg.Settings.WriteChanged(cfg.Out)
 	}
-	if err := cfg.Settings.WriteTable(cfg.Out); err != nil || id.Root == nil {
+	if err := cfg.Settings.WriteTable(cfg.Out); err != nil {
 		return err
+	}
+	showRoot(cfg, id, set)
+	return nil
+}
+
+// showRoot prints the root keys if this start has created the cluster.
+func showRoot(cfg Config, id *membership.Identity, set *folder.Set) {
+	if id.Root == nil {
+		return
 	}
 	secret := id.Root.SecretKey
 	if cfg.Settings.SuppliedRootSecret(secret) {
@@ -30,7 +39,6 @@ func showStart(cfg Config, id *membership.Identity, set *folder.Set) error {
 	}
 	fmt.Fprintf(cfg.Out, "root access key: %s\nroot secret key: %s\nsaved in %s/%s (%s); they are not shown again\n",
 		id.Root.AccessKey, secret, set.Entries[0].Dir, folder.RootCredentialFile, protection)
-	return nil
 }
 
 // showFormed prints the cluster's size and what it survives.

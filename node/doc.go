@@ -13,6 +13,6 @@
 //     the admin API (internal/control, internal/health, internal/keys). guard.go waits until no
 //     other process acts as this node. Only then are clients served.
 //
-// Commands that work without a running node enter through recover.go (internal/recovery) and
-// machine.go.
+// Commands that work without a running node enter through init.go, recover.go (internal/recovery)
+// and machine.go.
 package node

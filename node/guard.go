@@ -14,11 +14,7 @@ import (
 const commitSlack = 5 * time.Second
 
 func newGuard(cfg Config, o *owner) (*startguard.Guard, error) {
-	var dirs []string
-	for _, f := range o.folders.Usable() {
-		dirs = append(dirs, f.Dir)
-	}
-	return startguard.New(startguard.Config{Self: o.Node, Credentials: o.Credentials, Dirs: dirs, First: o.First, Member: o.Member,
+	return startguard.New(startguard.Config{Self: o.Node, Credentials: o.Credentials, Dirs: usableDirs(o.folders), First: o.First, Member: o.Member,
 		Moved: cfg.Moved || len(cfg.Forsake) > 0, Settle: cfg.Settings.RetryDeadline + commitSlack, Now: time.Now, Log: cfg.Log})
 }
 

@@ -48,10 +48,7 @@ func (p *process) claimFolders(ctx context.Context, ports *ports) (*owner, error
 		set.Close()
 		return nil
 	})
-	var dirs []string
-	for _, f := range set.Usable() {
-		dirs = append(dirs, f.Dir)
-	}
+	dirs := usableDirs(set)
 	folder.CopyRootCredential(dirs, dirs, id.Credentials.NodeKey())
 	cfg.Log.Info("node", "id", id.Node.ID, "cluster", id.Credentials.Cluster, "drives", len(set.Members()))
 	return &owner{id, set}, showStart(cfg, id, set)

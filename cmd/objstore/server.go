@@ -34,7 +34,7 @@ type serverOptions struct {
 	join, tokenFile              string
 	tlsCert, tlsKey              string
 	sharedDevice, existing       bool
-	devNode, moved               bool
+	devNode, moved, initOnly     bool
 	forsake                      []int
 	dirs                         []string
 }
@@ -49,6 +49,8 @@ Run one node. Each DIR is a data folder on its own drive. Two folders on one dev
 --allow-shared-device is given.
 
 FIRST START
+For the systemd service, use objstore init instead.
+
 With empty folders and no other flags, the server creates a single-node cluster. It generates credentials, prints them once
 and saves them in each DIR/credentials.json, readable only by the owner.
 
@@ -117,6 +119,8 @@ SIGTERM and SIGINT shut the node down cleanly. Under systemd, the node reports r
 	parse.RepeatedVar(f, &o.forsake, "forsake", parse.Int[int], "continue without permanently lost drive `N`; only for metadata with two replicas")
 	parse.BoolVar(f, &o.devNode, "dev-node", false, "set by objstore dev: accept settings that are unsafe for real data")
 	f.Lookup("dev-node").Hidden = true
+	parse.BoolVar(f, &o.initOnly, "init-only", false, "set by objstore init: exit once the data folders belong to a cluster")
+	f.Lookup("init-only").Hidden = true
 	return c
 }
 
@@ -235,7 +239,11 @@ func runServer(ctx context.Context, e env, o *serverOptions) error {
 	for _, id := range o.forsake {
 		forsake = append(forsake, ident.Drive(id))
 	}
-	err = node.Run(ctx, node.Config{
+	run := node.Run
+	if o.initOnly {
+		run = node.Init
+	}
+	err = run(ctx, node.Config{
 		Settings: settings, Name: o.name, Dirs: o.dirs,
 		S3: o.s3.HostPort(), Admin: o.admin.HostPort(), Internode: o.internode.HostPort(), Gossip: o.gossip.HostPort(),
 		BootstrapExpect: o.expect, Join: o.join, TokenFile: o.tokenFile, AllowSharedDevice: o.sharedDevice, Existing: o.existing, TLSCert: o.tlsCert, TLSKey: o.tlsKey,

@@ -5,7 +5,6 @@
 package envfile
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -29,9 +28,6 @@ var validName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 type File struct {
 	values map[string]string
 }
-
-// Path returns the file that OBJSTORE_ENV_FILE names, or Default.
-func Path(getenv func(string) string) string { return cmp.Or(getenv("OBJSTORE_ENV_FILE"), Default) }
 
 // Read reads the file at path.
 func Read(path string) (*File, error) {
@@ -68,6 +64,18 @@ func (f *File) Dirs() []string { return Words(f.Get("OBJSTORE_DIRS")) }
 
 // Flags returns the arguments in OBJSTORE_FLAGS.
 func (f *File) Flags() []string { return Words(f.Get("OBJSTORE_FLAGS")) }
+
+// Flag returns the last value that the arguments give to a flag such as "--s3", or "".
+func Flag(arguments []string, name string) (value string) {
+	for i, argument := range arguments {
+		if after, ok := strings.CutPrefix(argument, name+"="); ok {
+			value = after
+		} else if argument == name && i+1 < len(arguments) {
+			value = arguments[i+1]
+		}
+	}
+	return value
+}
 
 // parse skips what is no assignment to a valid name. The last assignment wins.
 func parse(text string) *File {

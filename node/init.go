@@ -1,0 +1,104 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+
+	"objstore/cluster"
+	"objstore/internal/ident"
+	"objstore/internal/keys/secretfile"
+	"objstore/node/internal/membership"
+	"objstore/node/internal/membership/startguard"
+	"objstore/node/internal/storage/folder"
+)
+
+// Init is the part of a first start that formats the folders: it creates or joins a cluster, and returns. The node's next
+// start does the rest. Init can be killed at any point, and repeated.
+//
+// It opens neither the client ports nor RDMA, because its process may lack the service's privileges and limits. Unlike Run,
+// it creates a cluster only if BootstrapExpect is set.
+func Init(ctx context.Context, cfg Config) error {
+	nodeKey, err := secretfile.ReadNodeKey(cfg.Settings.NodeKeyFile, cfg.Dirs)
+	if err != nil {
+		return Refused{err}
+	}
+	internode, err := net.Listen("tcp", cfg.Internode) // the cluster takes a node whose port is closed for one that gave up
+	if err != nil {
+		return Refused{fmt.Errorf("--internode: %w", err)}
+	}
+	defer internode.Close()
+	gossip, err := checkGossipAddress(cfg.Gossip)
+	if err != nil {
+		return Refused{fmt.Errorf("--gossip: %w", err)}
+	}
+	resumeOnly := cfg.BootstrapExpect == 0 && cfg.TokenFile == ""
+	id, set, err := membership.Establish(ctx, membership.Options{Node: advertised(cfg, gossip),
+		Folders:         folder.Options{Dirs: cfg.Dirs, Existing: resumeOnly, AllowSharedDevice: cfg.AllowSharedDevice},
+		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, TokenFile: cfg.TokenFile, Listener: internode.Addr().(*net.TCPAddr).AddrPort(),
+		Settings: cfg.Settings, NodeKey: nodeKey, Log: cfg.Log})
+	if errors.Is(err, folder.ErrAllEmpty) {
+		err = errors.New("the data folders are empty: mount their drives, or pass --bootstrap-expect N to create a cluster, " +
+			"or --join HOST --token-file FILE to join one")
+	}
+	if err != nil {
+		return Refused{folder.AdviseNodeKey(err)}
+	}
+	defer set.Close()
+	if !id.First {
+		return nil
+	}
+	showRoot(cfg, id, set)
+	return startguard.RecordFirst(startguard.Config{Self: id.Node, Credentials: id.Credentials, Dirs: usableDirs(set), Now: time.Now, Log: cfg.Log})
+}
+
+// advertised returns the node with a new start ID, and with its addresses as other nodes reach them.
+func advertised(cfg Config, gossip string) cluster.Node {
+	advertise := func(addr string) string { return membership.Advertise(addr, cfg.Join, cfg.Existing) }
+	return cluster.Node{Name: cfg.Name, StartID: ident.New(), S3: advertise(cfg.S3), Admin: advertise(cfg.Admin),
+		Internode: advertise(cfg.Internode), Gossip: advertise(gossip)}
+}
+
+func usableDirs(set *folder.Set) (dirs []string) {
+	for _, f := range set.Usable() {
+		dirs = append(dirs, f.Dir)
+	}
+	return dirs
+}
+
+// Folders is what a node's data folders say about its first start.
+type Folders struct {
+	Name, Cluster string   // both are empty unless the first start is complete
+	Interrupted   bool     // a first start has saved its plan, and can be finished without asking anyone
+	Empty         []string // the folders that hold no drive
+}
+
+// ReadFolders looks at the data folders without locking them, so the node may be running. A folder that cannot be read is
+// an error unless another one names the node.
+func ReadFolders(dirs []string) (Folders, error) {
+	var found Folders
+	var errs []error
+	has := func(name string) bool {
+		return slices.ContainsFunc(dirs, func(dir string) bool { return folder.Has(dir, name) })
+	}
+	if has(folder.PlanFile) && !has(folder.MetaDir) {
+		return Folders{Interrupted: true}, nil
+	}
+	for _, dir := range dirs {
+		switch state, id, err := folder.Check(dir); {
+		case err != nil:
+			errs = append(errs, err)
+		case state == cluster.FolderEmpty:
+			found.Empty = append(found.Empty, dir)
+		case found.Name == "":
+			found.Name, found.Cluster = id.NodeName, id.ClusterID.String()
+		}
+	}
+	if found.Name != "" {
+		return found, nil
+	}
+	return found, errors.Join(errs...)
+}
