@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"log/slog"
@@ -10,6 +11,14 @@ import (
 
 // tellEvery is the least time between two log lines on failed checks.
 const tellEvery = time.Second
+
+// stopCheck asks whether this node may stop. The answer no is 412, as with MinIO's probe.
+const stopCheck = "/-/stop"
+
+// stopChecker extends Health.
+type stopChecker interface {
+	MayStop(ctx context.Context) error
+}
 
 // unwell is the body of a check that failed.
 func unwell(err error) string {
@@ -63,12 +72,19 @@ func (h *Handler) serveHealth(w http.ResponseWriter, r *http.Request, path strin
 		} else {
 			err = h.deps.Health.Cluster(r.Context())
 		}
+	case stopCheck:
+		err = &Unwell{Reason: "this server cannot tell whether it is safe to stop"}
+		if checker, ok := h.deps.Health.(stopChecker); ok {
+			err = checker.MayStop(r.Context())
+		}
 	default:
 		http.Error(w, "not found", http.StatusNotFound)
 		return
 	}
 	status, body := http.StatusOK, "{\"status\":\"ok\"}\n"
-	if err != nil {
+	if err != nil && path == stopCheck {
+		status, body = http.StatusPreconditionFailed, unwell(err)
+	} else if err != nil {
 		status, body = http.StatusServiceUnavailable, unwell(err)
 		w.Header().Set("Retry-After", retryAfter)
 		if h.deps.Logger != nil && h.mayTell() {

@@ -33,11 +33,7 @@ func (h *Handler) serveMinIOHealth(w http.ResponseWriter, r *http.Request, path,
 		return false
 	}
 	if (check == "/-/cluster" || check == minioReadCheck) && query.Has("maintenance") && !strings.EqualFold(query.Get("maintenance"), "false") {
-		// 200 would promise that stopping this node costs no quorum, which no check establishes. 412 is MinIO's "do not stop".
-		hurry(w)
-		w.Header().Set("Cache-Control", "no-store")
-		http.Error(w, "objstore does not check whether this node is safe to stop; see `objstore admin info`", http.StatusPreconditionFailed)
-		return true
+		check = stopCheck
 	}
 	h.serveHealth(w, r, check)
 	return true

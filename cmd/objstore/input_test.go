@@ -113,7 +113,7 @@ func TestCommonMistakesGetTheFix(t *testing.T) {
 	defer secure.Close()
 	for _, tc := range []struct{ line, want string }{
 		{"healthcheck --endpoint " + url, "use the S3 port"},
-		{"healthcheck --endpoint " + secure.Listener.Addr().String(), "requires TLS; pass --endpoint " + secure.URL},
+		{"healthcheck --endpoint http://" + secure.Listener.Addr().String(), "requires TLS; pass --endpoint " + secure.URL},
 		{"healthcheck --endpoint " + strings.Replace(url, "http", "https", 1), "has no TLS; pass --endpoint " + url},
 		{"admin info --dir " + dir + "/dev.json", "is a file; use its folder, " + dir},
 		{"admin info --dir " + dir + " --endpoint " + secure.URL, "SSL_CERT_FILE"},

@@ -38,6 +38,9 @@ func (s *Service) maintenance(ctx context.Context, v *cluster.View, req admin.La
 	change := admin.LayoutChange{Summary: fmt.Sprintf("Maintenance is on for %s. Drives that go down there are not rebuilt elsewhere.", sel.name),
 		NextAction: "When the work is done, run the same command with off."}
 	v = s.deps.Source.View()
+	if warning := s.stopWarning(ctx, v, sel); warning != "" {
+		change.Notes = append(change.Notes, warning)
+	}
 	var out []ident.Drive
 	for _, d := range presentDrives(v) {
 		if d.Out && slices.ContainsFunc(sel.nodes, func(n *cluster.Node) bool { return n.ID == d.Node }) {
@@ -45,7 +48,7 @@ func (s *Service) maintenance(ctx context.Context, v *cluster.View, req admin.La
 		}
 	}
 	if len(out) > 0 {
-		change.Notes = []string{fmt.Sprintf("The rebuild of %s had already started. Maintenance does not stop it.", nameDrives(v, out))}
+		change.Notes = append(change.Notes, fmt.Sprintf("The rebuild of %s had already started. Maintenance does not stop it.", nameDrives(v, out)))
 	}
 	return change, nil
 }

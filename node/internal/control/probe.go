@@ -31,6 +31,7 @@ type Probes struct {
 	node                  *Service
 	life                  context.Context
 	ready, cluster, reads probed
+	stop                  probed
 }
 
 // NewProbes returns probes whose checks end with ctx.
