@@ -70,6 +70,35 @@ func TestDeletingAFolderTouchesNothingElse(t *testing.T) {
 	c.requireKeys(t, bucket, append(outside, "logs/late")...)
 }
 
+func TestAUserWhoMayOnlyListSeesAFoldersSize(t *testing.T) {
+	const bucket = "folder-size"
+	c := sharedCluster(t)
+	c.addBucket(t, bucket)
+	for _, key := range []string{"<b>&/a", "<b>&/deep/b", "<b>&-other/c", "top"} {
+		c.put(t, bucket, key, []byte("text"))
+	}
+	b := c.signIn(t, c.addUser(t, "folder-lister"))
+	address := c.page("folder/size?bucket=" + bucket + "&prefix=")
+	if status := b.Open(address + url.QueryEscape("<b>&/")); status != http.StatusForbidden {
+		t.Errorf("without the right to list, the status is %d: %s", status, b.Text("main"))
+	}
+	c.putPolicy(t, bucket, statement("Allow", "s3:ListBucket", bucket))
+	b.Open(c.page("objects?bucket=" + bucket))
+	b.Screenshot("folder-size-listing")
+	b.Follow(".folder:nth-child(2) .folder-size")
+	requireShown(t, b, "main", bucket+"/<b>&/", "2 objects (8 B)")
+	b.Screenshot("folder-size")
+	b.Follow("#open")
+	if n := b.Count("#delete-folder, .delete-folder"); n != 0 {
+		t.Errorf("%d links offer to delete", n)
+	}
+	b.Follow("#folder-size")
+	requireShown(t, b, "#contents", "2 objects (8 B)")
+	if status := b.Open(address + "top"); status != http.StatusBadRequest {
+		t.Errorf("a key has the status %d: %s", status, b.Text("main"))
+	}
+}
+
 func TestABigFolderIsDeletedInStepsAndRefusalsAreNamed(t *testing.T) {
 	const bucket = "folder-big"
 	c := sharedCluster(t)
@@ -93,6 +122,9 @@ func TestABigFolderIsDeletedInStepsAndRefusalsAreNamed(t *testing.T) {
 	c.putPolicy(t, bucket, statement("Deny", "s3:DeleteObject", bucket+"/*.keep"))
 	b := c.signIn(t, c.addUser(t, "folder-cleaner", "read-write"))
 	b.Open(c.page("objects?bucket=" + bucket))
+	b.Follow(".folder-size")
+	requireShown(t, b, "main", "more than 1,000 objects", "mc du")
+	b.Follow("#back")
 	b.Follow(".delete-folder")
 	requireShown(t, b, "#contents", "more than 1,000 objects")
 	b.Fill("[name=confirm]", "delete")
@@ -134,6 +166,11 @@ func TestDeletingAVersionedFolderSaysWhatRemains(t *testing.T) {
 	check(t, err)
 	b.Click("#continue")
 	b.Await("#deleted", "Marked 2 objects as deleted")
+
+	b.Open(c.page("folder/size?prefix=d/&bucket=" + bucket))
+	requireShown(t, b, "#contents", "0 objects")
+	b.Follow("#switch")
+	requireShown(t, b, "#contents", "3 versions (20 B) and 2 delete markers")
 
 	b.Open(address)
 	b.Follow("#switch")

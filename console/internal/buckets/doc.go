@@ -14,6 +14,7 @@
 //	entry.go      a row of either page, and the actions that it offers
 //	delete.go     deleting and restoring objects
 //	folder.go     deleting a folder; folderstep.go does the work
+//	foldersize.go a folder's size
 //	list.go       S3 listings
 //	pager.go      the links between the pages of an S3 listing
 //

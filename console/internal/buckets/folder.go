@@ -15,7 +15,7 @@ import (
 // folderSamples is how many keys the confirmation names.
 const folderSamples = 10
 
-// folderView is the data of folder-delete.html: the confirmation, or else a deletion's progress.
+// folderView is the data of folder-delete.html: the confirmation, or else a deletion's progress. folder-size.html uses a part.
 type folderView struct {
 	Bucket, Prefix string
 	Versions       bool // every version goes, not only the current objects
@@ -27,7 +27,7 @@ type folderView struct {
 	Samples   []entry
 	More      bool // the folder holds more than Samples
 	CanDelete bool
-	SwitchURL string // leads to the other kind of deletion; empty if that is not offered
+	SwitchURL string // leads to the same page with or without old versions; empty if that is not offered
 }
 
 // newFolderView refuses a prefix that is not a folder: "logs" would include "logs-2024/", and ""

@@ -19,6 +19,7 @@ type folder struct{ Name, URL string }
 // folderRow is a folder in a listing.
 type folderRow struct {
 	folder
+	SizeURL   string
 	DeleteURL string // empty if that is not offered
 }
 
@@ -40,7 +41,7 @@ type objectsView struct {
 	Pager     ui.Pager
 	DeleteURL string
 
-	DeleteFolderURL string // empty if that is not offered
+	FolderSizeURL, DeleteFolderURL string // empty if that is not offered
 
 	CanUpload, CanDelete bool
 }
@@ -88,13 +89,14 @@ func showObjects(c *ui.Call, bucket string) error {
 	}
 	for _, name := range page.folders {
 		v.Folders = append(v.Folders, folderRow{folder{markSpaces(strings.TrimSuffix(strings.TrimPrefix(name, v.Prefix), "/")) + "/",
-			listingURL("objects", bucket, name, versions)}, deleteFolderURL(c, bucket, name, versions)})
+			listingURL("objects", bucket, name, versions)}, folderSizeURL(bucket, name, versions), deleteFolderURL(c, bucket, name, versions)})
 	}
 	for _, e := range page.entries {
 		v.Rows = append(v.Rows, newRow(c.Viewer, bucket, e, v.Versioning))
 	}
 	v.CanDelete = slices.ContainsFunc(v.Rows, func(r row) bool { return r.CanDelete })
 	if v.Filter == "" && len(v.Folders)+len(v.Rows) > 0 { // beside a filtered list, it would seem to delete only that
+		v.FolderSizeURL = folderSizeURL(bucket, v.Prefix, versions)
 		v.DeleteFolderURL = deleteFolderURL(c, bucket, v.Prefix, versions)
 	}
 	v.Tabs = newTabs(c, bucket, "objects")

@@ -27,6 +27,7 @@ func Section() ui.Section {
 		{Pattern: "GET /console/bucket/lifecycle/rule", Handle: inBucket(showRule)},
 		{Pattern: "POST /console/bucket/lifecycle/rule", Handle: inBucket(saveRule)},
 		{Pattern: "POST /console/bucket/lifecycle/delete", Handle: inBucket(deleteRule)},
+		{Pattern: "GET /console/folder/size", Handle: inBucket(showFolderSize)},
 		{Pattern: "GET /console/folder/delete", Handle: inBucket(confirmDeleteFolder)},
 		{Pattern: "POST /console/folder/delete", Handle: inBucket(deleteFolder)},
 		{Pattern: "GET /console/objects", Handle: inBucket(showObjects)},
