@@ -21,6 +21,10 @@ type hardware struct {
 	Racks    bool
 	OnlyNode string // the node whose drives are shown, or ""
 	Cluster  string
+
+	// Summary replaces the rows that have no problem. It is nil for a small cluster, and if all rows were asked for.
+	Summary *table[rack]
+	Large   bool
 }
 
 // table is one page of rows.
@@ -35,6 +39,8 @@ type nodeRow struct {
 	Drives     string
 	DrivesLink string
 	Usage      usage
+
+	drives []driveRow
 }
 
 type driveRow struct {
@@ -44,6 +50,9 @@ type driveRow struct {
 	Details  []string
 	Usage    usage
 }
+
+// hasProblem is false for a drive that works, also if it is a standby or being drained.
+func (d driveRow) hasProblem() bool { return severity(d.Badges) >= severity([]badge{{Tone: unknown}}) }
 
 // usage describes the space of a node or a drive. Meter is nil if it is unknown.
 type usage struct {
@@ -73,6 +82,14 @@ func newHardware(info *admin.Info, query url.Values) *hardware {
 	slices.SortStableFunc(drives, func(a, b driveRow) int {
 		return cmp.Or(bySeverity(a.Badges, b.Badges), fabric.CompareNames(a.NodeName, b.NodeName))
 	})
+	h.Large = len(nodes) > maxListedNodes || len(presentDrives(info)) > maxListedDrives
+	if h.Large && !query.Has("all") {
+		h.Summary = new(paginate(newRacks(nodes), query, "racks"))
+		nodes = slices.DeleteFunc(nodes, func(n nodeRow) bool { return n.State == admin.StateAlive && !n.Maintenance })
+		if h.OnlyNode == "" { // a node that does not answer stands for all its drives
+			drives = slices.DeleteFunc(drives, func(d driveRow) bool { return !d.hasProblem() || d.State == admin.StateUnknown })
+		}
+	}
 	h.Nodes, h.Drives = paginate(nodes, query, "nodes"), paginate(drives, query, "drives")
 	return h
 }
@@ -99,7 +116,8 @@ func paginate[Row any](rows []Row, query url.Values, name string) table[Row] {
 }
 
 func newNodeRow(n admin.NodeInfo, drives []driveRow) nodeRow {
-	row := nodeRow{NodeInfo: n, Drives: ui.Plural(int64(len(drives)), "drive"), DrivesLink: ui.URL("overview", "node", n.Name) + "#drives"}
+	row := nodeRow{NodeInfo: n, Drives: ui.Plural(int64(len(drives)), "drive"), DrivesLink: ui.URL("overview", "node", n.Name) + "#drives",
+		drives: drives}
 	switch n.State {
 	case admin.StateAlive:
 		row.Badges = []badge{{"Up", good}}

@@ -16,7 +16,7 @@ func TestFaultsComeFirst(t *testing.T) {
 	info.Drives[19].State, info.Drives[19].Cause = "fenced", "input/output error"
 	info.Drives[4].NearlyFull = true
 	info.Drives[0] = admin.DriveInfo{ID: 1, Node: 1, State: "removed"}
-	h := newHardware(info, nil)
+	h := newHardware(info, url.Values{"all": {"1"}})
 	var got []string
 	for _, n := range h.Nodes.Rows[:5] {
 		got = append(got, fmt.Sprint(n.Name, " ", n.Badges[len(n.Badges)-1].Text, ", ", n.Drives))
@@ -50,14 +50,14 @@ func TestNodesAreSortedByName(t *testing.T) {
 
 func TestDrivesArePagedAndFiltered(t *testing.T) {
 	for query, want := range map[string]string{
-		"":                 "20 rows: 1–20 of 50, faults first  /console/overview?drives=2#drives",
-		"drives=x&node=y":  "20 rows: 1–20 of 50, faults first  /console/overview?drives=2&node=y#drives",
-		"drives=-1":        "20 rows: 1–20 of 50, faults first  /console/overview?drives=2#drives",
-		"drives=99":        "10 rows: 41–50 of 50, faults first /console/overview?drives=2#drives ",
-		"node=n2&drives=2": "5 rows: 21–25 of 25, faults first /console/overview?drives=1&node=n2#drives ",
+		"":                 "20 rows: 1–20 of 48, faults first  /console/overview?drives=2#drives",
+		"drives=x&node=y":  "20 rows: 1–20 of 48, faults first  /console/overview?drives=2&node=y#drives",
+		"drives=-1":        "20 rows: 1–20 of 48, faults first  /console/overview?drives=2#drives",
+		"drives=99":        "8 rows: 41–48 of 48, faults first /console/overview?drives=2#drives ",
+		"node=n2&drives=2": "4 rows: 21–24 of 24, faults first /console/overview?drives=1&node=n2#drives ",
 	} {
 		values, err := url.ParseQuery(query)
-		d := newHardware(testInfo(2, 25), values).Drives
+		d := newHardware(testInfo(2, 24), values).Drives
 		if got := fmt.Sprintf("%d rows: %s %s %s", len(d.Rows), d.Pager.Label, d.Pager.Previous, d.Pager.Next); err != nil || got != want {
 			t.Errorf("%q: got %s (%v), want %s", query, got, err, want)
 		}

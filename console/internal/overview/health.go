@@ -13,6 +13,7 @@ import (
 
 const (
 	shownFindings = 4 // of each list; the others are folded, unless they are critical
+	shownWarnings = 8 // nothing else on the page hints at them
 	maxFindings   = 100
 	maxCauses     = 3 // of one finding
 )
@@ -21,6 +22,7 @@ const (
 type health struct {
 	Tone, Status, Summary string
 	Problems, Notices     findings
+	Warnings              findings // they leave the cluster healthy, but will break something later
 	Survives              []string
 }
 
@@ -29,6 +31,7 @@ type findings struct {
 	ID, Title     string
 	Shown, Folded []finding
 	Omitted       int // beyond maxFindings
+	room          int // in Shown
 }
 
 // finding is an admin.Finding, ready to print.
@@ -52,28 +55,41 @@ func newHealth(info *admin.Info) health {
 	state := cmp.Or(info.Health, info.Assess())
 	h := emptyHealth(toneOf(state.Status), capitalize(string(state.Status)), sentence(state.Summary))
 	h.Survives = info.Survives
-	for _, f := range append(state.All(), otherNotices(info)...) {
-		if f.Notice() {
-			h.Notices.add(f)
-		} else {
-			h.Problems.add(f)
+	for _, f := range state.All() {
+		switch {
+		case !f.Notice():
+			h.Problems.add(f, toneOf(f.Status))
+		case isIntended(f.Kind):
+			h.Notices.add(f, good)
+		default: // also a kind that only a newer node knows
+			h.Warnings.add(f, warning)
 		}
 	}
-	if n := h.Problems.len(); n > 0 { // the summary would repeat them
+	for _, f := range otherNotices(info) {
+		h.Notices.add(f, good)
+	}
+	if n := h.Problems.Count(); n > 0 { // the summary would repeat them
 		h.Summary = ui.Plural(int64(n), "problem") + "."
 	}
 	return h
 }
 
+// isIntended reports whether a notice describes the result of an operator's decision, or work that ends by itself.
+func isIntended(kind admin.FindingKind) bool {
+	return kind == admin.KindLayout || kind == admin.KindRetiring || kind == admin.KindUnneeded
+}
+
 func emptyHealth(tone, status, summary string) health {
 	return health{Tone: tone, Status: status, Summary: summary,
-		Problems: findings{ID: "problems", Title: "Problems"}, Notices: findings{ID: "notices", Title: "Notices"}}
+		Problems: findings{ID: "problems", Title: "Problems", room: shownFindings},
+		Warnings: findings{ID: "warnings", Title: "Warnings", room: shownWarnings},
+		Notices:  findings{ID: "notices", Title: "Notices", room: shownFindings}}
 }
 
 func unreadableHealth(problem string) health {
 	h := emptyHealth(unknown, "Unknown", "This node cannot report the cluster's state.")
 	h.Problems.add(admin.Finding{Status: admin.HealthUnknown, Text: problem,
-		Steps: []admin.Step{{Text: "Check this node's log, or open the console of another node."}}})
+		Steps: []admin.Step{{Text: "Check this node's log, or open the console of another node."}}}, unknown)
 	return h
 }
 
@@ -94,10 +110,11 @@ func otherNotices(info *admin.Info) (all []admin.Finding) {
 	return all
 }
 
-func (l *findings) len() int { return len(l.Shown) + len(l.Folded) + l.Omitted }
+// Count returns how many findings were added.
+func (l findings) Count() int { return len(l.Shown) + len(l.Folded) + l.Omitted }
 
-func (l *findings) add(f admin.Finding) {
-	out := finding{Tone: toneOf(f.Status), Text: sentence(f.Text), RDMA: f.Kind == admin.KindRDMA}
+func (l *findings) add(f admin.Finding, tone string) {
+	out := finding{Tone: tone, Text: sentence(f.Text), RDMA: f.Kind == admin.KindRDMA}
 	for _, cause := range f.Causes[:min(len(f.Causes), maxCauses)] {
 		out.Causes = append(out.Causes, sentence(cause))
 	}
@@ -105,12 +122,12 @@ func (l *findings) add(f admin.Finding) {
 		out.Causes = append(out.Causes, fmt.Sprintf("And %d more.", more))
 	}
 	for i, s := range f.Steps {
-		out.Steps = append(out.Steps, step{s.Text, s.Command, fmt.Sprint(l.ID, "-", l.len(), "-", i)})
+		out.Steps = append(out.Steps, step{s.Text, s.Command, fmt.Sprint(l.ID, "-", l.Count(), "-", i)})
 	}
 	switch {
-	case len(l.Shown) < shownFindings || (f.Status == admin.HealthCritical && len(l.Shown) < maxFindings):
+	case len(l.Shown) < l.room || (f.Status == admin.HealthCritical && len(l.Shown) < maxFindings):
 		l.Shown = append(l.Shown, out)
-	case l.len() < maxFindings:
+	case l.Count() < maxFindings:
 		l.Folded = append(l.Folded, out)
 	default:
 		l.Omitted++

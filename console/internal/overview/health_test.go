@@ -52,6 +52,25 @@ func TestTheHeadlineIsTheNodesVerdict(t *testing.T) {
 	}
 }
 
+func TestAHealthyClustersWarningsStandOut(t *testing.T) {
+	all := []admin.Finding{{Kind: admin.KindLayout, Status: admin.HealthHealthy, Text: "drive 3 is a standby"}}
+	for i := range shownWarnings {
+		all = append(all, admin.Finding{Kind: "of_a_later_release", Status: admin.HealthHealthy, Text: fmt.Sprint("certificate ", i, " expires")})
+	}
+	for warnings, info := range map[int]*admin.Info{0: withFindings(admin.HealthHealthy, all[0]), 8: withFindings(admin.HealthHealthy, all...)} {
+		page, err := (&adminAPI{answers: map[string]any{"/v1/info": info, "/v1/traffic": 503}}).render(t)
+		if err != nil {
+			t.Fatal(err)
+		}
+		badge := strings.Contains(page, `<h2>Healthy</h2><span class="badge warning">8 warnings</span>`)
+		shown := strings.Contains(page, `id="warnings" class="advice" data-live>`)
+		if badge != (warnings > 0) || shown != badge || strings.Count(page, `class="finding warning"`) != warnings ||
+			strings.Contains(page, "more-warnings") || strings.Count(page, `class="finding good"`) != 1 {
+			t.Errorf("with %d warnings:\n%s", warnings, page)
+		}
+	}
+}
+
 func TestACriticalFindingIsNeverFolded(t *testing.T) {
 	all := slices.Repeat([]admin.Finding{{Status: admin.HealthDegraded}}, maxFindings+5)
 	got := newHealth(withFindings(admin.HealthCritical, append(all, admin.Finding{Status: admin.HealthCritical})...)).Problems

@@ -9,6 +9,7 @@
 //	traffic.go    which charts there are
 //	chart.go      their axes and lines
 //	hardware.go   the tables of nodes and drives
+//	racks.go      a large cluster's summary by rack and node
 //
 // The page refreshes every 2 s, and less often from 48 nodes on. A refresh can take 7 s while nodes
 // hang. If its own node stops answering, the page dims and shows the time of its last update. A drive

@@ -139,7 +139,8 @@ func TestPageShowsWhatItCouldFindOut(t *testing.T) {
 					t.Fatalf("error %v after %v, want %v; asked for %v", err, took, c.took, api.asked)
 				}
 				// A refresh can only fill in a part that the first page had.
-				for _, want := range append(c.want, `data-poll="2"`, `id="problems"`, `id="notices"`, `id="tiles"`, `id="moves"`, `id="nodes"`, `id="drives"`) {
+				for _, want := range append(c.want, `data-poll="2"`, `id="problems"`, `id="warnings"`, `id="notices"`, `id="tiles"`,
+					`id="moves"`, `id="racks"`, `id="nodes"`, `id="drives"`) {
 					if !strings.Contains(html, want) {
 						t.Errorf("the page lacks %q", want)
 					}
@@ -175,7 +176,7 @@ func TestLargeClusterWithMarkupInItsNamesStaysSmallAndText(t *testing.T) {
 	if err != nil || len(html) > 150<<10 || strings.Contains(html, "<b>") || strings.Contains(html, "\u202e") {
 		t.Errorf("error %v; %d bytes; markup at %d and %d", err, len(html), strings.Index(html, "<b>"), strings.Index(html, "\u202e"))
 	}
-	for _, want := range []string{`data-poll="10"`, "1–20 of 6,120", "to see 100 more", "<th>Rack</th>"} {
+	for _, want := range []string{`data-poll="10"`, "1–20 of 200", "0 of 200 nodes up", "1320 of 1320 drives OK", "to see 100 more", "<th>Rack</th>"} {
 		if !strings.Contains(html, want) {
 			t.Errorf("the page lacks %q", want)
 		}
