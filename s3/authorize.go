@@ -69,7 +69,7 @@ func (q *request) authorizeRequest() error {
 	return nil
 }
 
-// authorizeAgain repeats the decision after a body has been read. A client can delay its body for a minute, and by then
+// authorizeAgain repeats the decision after a body has been read. A client can delay its body for minutes, and by then
 // it may have lost its rights.
 func (q *request) authorizeAgain() error {
 	if q.body == nil || !q.access.authorized {

@@ -81,8 +81,11 @@ func (b *bodyReader) Read(p []byte) (int, error) {
 	began := time.Now()
 	b.arm(began)
 	n, err := b.body.Read(p)
-	b.spent += time.Since(began)
+	waited := time.Since(began)
+	b.spent += waited
+	b.w.clientWait.add(waited)
 	b.n += int64(n)
+	b.w.chargeReceived(b.n)
 	if b.observer != nil {
 		b.observer.ObserveReceived(n)
 	}

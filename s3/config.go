@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"objstore/internal/edge/top"
 	"objstore/internal/iam"
 	"objstore/internal/iam/audit"
 	"objstore/internal/ident"
@@ -194,6 +195,8 @@ type Deps struct {
 	Targets   Targets        // needs Authority; if nil, no rule can name a target
 	// Replication needs Targets. If either is nil, PutBucketReplication answers 501.
 	Replication ReplicationProber
+	// Top collects the busiest callers and the slowest requests. It may be nil.
+	Top *top.Recorder
 }
 
 func (d *Deps) validate() error {

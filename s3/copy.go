@@ -169,6 +169,7 @@ func copyObject(q *request) error {
 	if err := q.finishCopy(&res.Source, err); err != nil {
 		return err
 	}
+	q.usage.copied = res.Version.Size
 	q.setWritten(&res.Version)
 	x := newXML()
 	x.raw("<CopyObjectResult" + xmlNS + ">")
@@ -283,6 +284,7 @@ func uploadPartCopy(q *request) error {
 	if err := q.finishCopy(&res.Source, err); err != nil {
 		return uploadError(err)
 	}
+	q.usage.copied = res.Part.Size
 	q.setEncryption(&res.Encryption)
 	x := newXML()
 	x.raw("<CopyPartResult" + xmlNS + ">")

@@ -43,7 +43,8 @@
 //	meta.go condition.go httprange.go  stored headers; If-*; Range and partNumber
 //	response.go fail.go              writing with deadlines; errors as XML
 //	download.go                      object data over HTTP, at the client's pace
-//	hangup.go                        which errors only mean that the client has left
+//	hangup.go                        which errors only mean that the client has left or stalled
+//	charge.go                        whom a request is charged to, and where its time went
 //	xmlout.go xmlin.go               XML written by hand; XML bodies read
 //	xmldecode.go xmlsource.go        the limits and errors of an XML body; its encodings
 //	memory.go listmemory.go          the memory budget of bodies and answers; what listings take of it

@@ -86,8 +86,9 @@ func (d *download) offerPrefix(deadline time.Time) error {
 func (d *download) offer(p []byte, deadline time.Time) (int, error) {
 	if pipe, ok := d.w.ResponseWriter.(*localPipe); ok {
 		d.w.slot.pause()
+		defer d.w.clientWait.addSince(time.Now())
 		n, err := pipe.offer(p, deadline)
-		d.w.bytes += int64(n)
+		d.w.countSent(n)
 		return n, d.w.note(err)
 	}
 	if !d.paced {
@@ -101,6 +102,7 @@ func (d *download) offer(p []byte, deadline time.Time) (int, error) {
 func (d *download) Wait(ctx context.Context) error {
 	if pipe, ok := d.w.ResponseWriter.(*localPipe); ok {
 		defer d.w.slot.resume()
+		defer d.w.clientWait.addSince(time.Now())
 		return pipe.wait(ctx)
 	}
 	if !d.paced {

@@ -105,7 +105,7 @@ func TestAPacedDownloadLogsWhyItEnded(t *testing.T) {
 	lines.expect(t, "level=INFO", "status=499")
 
 	dial(t, ts, wireHead(t, ts, "GET", "/bucket/k", authtest.Hash(nil))+"\r\n")
-	lines.expect(t, "level=INFO", "code=RequestTimeout", "aborted=true")
+	lines.expect(t, "level=WARN", "status=408", "code=RequestTimeout", "aborted=true")
 }
 
 func TestAPrefixPrecedesTheBodyHoweverSlowTheClient(t *testing.T) {

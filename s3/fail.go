@@ -87,6 +87,7 @@ func (q *request) drainBody() {
 	if q.anonymous() || q.r.ContentLength == 0 || q.r.ContentLength > maxDrain || q.r.Header["Expect"] != nil || q.body != nil && q.body.ended {
 		return
 	}
+	defer q.w.clientWait.addSince(time.Now())
 	_, _ = io.CopyN(io.Discard, q.r.Body, maxDrain) // what fails here has been answered already
 }
 

@@ -3,6 +3,7 @@ package s3
 import (
 	"context"
 	"encoding/hex"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
@@ -20,6 +21,7 @@ import (
 	"objstore/internal/base/newcomers"
 	"objstore/internal/edge/forwarded"
 	"objstore/internal/edge/portprobe"
+	"objstore/internal/edge/top"
 	"objstore/internal/iam/bucketpin"
 	"objstore/internal/oerr"
 	"objstore/s3/apierr"
@@ -126,6 +128,7 @@ type request struct {
 	creation *createBucketXML // the body of CreateBucket, once read
 	batch    *batch           // of a batched GET, once its body is read
 	memory   fair.Lease       // see hold
+	usage    usageState
 
 	described descriptions // of a listing with metadata=true
 }
@@ -299,33 +302,29 @@ func (q *request) finish() {
 	if q.body != nil {
 		in = q.body.n
 	}
-	status, code := q.w.status, ""
-	if status == 0 {
-		status = http.StatusInternalServerError // a panic before any answer: net/http closes the connection
-	}
-	if q.err != nil {
-		e := apierr.From(q.err)
-		code = e.Code.String()
-		if e.Code == apierr.ClientClosed {
-			status = apierr.StatusClientClosed
-		}
-	}
+	status, code := q.recordedStatus()
+	timing := q.timing(d, in)
+	q.recordUsage(status, in, timing)
 	if q.h.deps.Metrics != nil {
 		q.h.deps.Metrics.ObserveRequest(q.opName(), status, code, in, q.w.bytes, d)
 	}
-	q.log(status, code, in, d)
+	q.log(status, code, in, timing)
 }
 
-func (q *request) log(status int, code string, in int64, d time.Duration) {
+func (q *request) log(status int, code string, in int64, t top.Timing) {
 	log := q.h.deps.Logger
 	if log == nil {
 		return
 	}
-	lv := slog.LevelInfo
-	aborted := q.err != nil && status < 300 && !q.rdma.asOK
+	lv, message := slog.LevelInfo, "request"
+	slow := q.delayed(t, logDelay) || (status == http.StatusRequestTimeout && q.accountable())
+	if slow {
+		lv, message = slog.LevelWarn, "slow request"
+	}
+	aborted := code != "" && q.w.status/100 == 2 && status != apierr.StatusClientClosed && !q.rdma.asOK
 	entryFailed := q.batch != nil && q.batch.fault != nil
 	if status >= 500 && status != http.StatusNotImplemented || aborted && code != apierr.RequestTimeout.String() || entryFailed {
-		lv = slog.LevelError
+		lv, message = slog.LevelError, "request"
 	}
 	if q.rdma.declined && q.opName() == portprobe.Op { // a large job starts with thousands of them
 		lv = slog.LevelInfo
@@ -333,16 +332,19 @@ func (q *request) log(status int, code string, in int64, d time.Duration) {
 	if !log.Enabled(context.Background(), lv) {
 		return
 	}
-	attrs := make([]slog.Attr, 0, 14)
+	attrs := make([]slog.Attr, 0, 16)
 	attrs = append(attrs, slog.String("request_id", q.id), slog.String("op", q.opName()), slog.String("bucket", printable(q.bucket)))
 	if q.caller.Caller != "" {
 		attrs = append(attrs, slog.String("user", q.caller.Caller))
 	}
-	if q.key != "" {
-		attrs = append(attrs, slog.String("key_hash", strconv.FormatUint(xxhash.Sum64String(q.key), 16)))
+	if q.key != "" { // logs travel further than the right to list a bucket; xxhsum -H64 prints the same
+		attrs = append(attrs, slog.String("key_hash", fmt.Sprintf("%016x", xxhash.Sum64String(q.key))))
 	}
 	attrs = append(attrs, slog.Int("status", status), slog.Int64("bytes_in", in), slog.Int64("bytes_out", q.w.bytes),
-		slog.Float64("duration_ms", float64(d.Microseconds())/1000), slog.String("remote", forwarded.Of(q.r).Remote))
+		milliseconds("duration_ms", t.Took), slog.String("remote", forwarded.Of(q.r).Remote))
+	if slow {
+		attrs = append(attrs, milliseconds("slot_wait_ms", t.Slot), milliseconds("client_wait_ms", t.Client))
+	}
 	if q.servesRDMA() {
 		attrs = append(attrs, slog.String("transport", "rdma"))
 	}
@@ -361,7 +363,11 @@ func (q *request) log(status int, code string, in int64, d time.Duration) {
 	if lv == slog.LevelError && q.err != nil {
 		attrs = append(attrs, slog.String("kind", oerr.KindOf(q.err).String()), slog.String("err", q.err.Error()))
 	}
-	log.LogAttrs(context.Background(), lv, "request", attrs...)
+	log.LogAttrs(context.Background(), lv, message, attrs...)
+}
+
+func milliseconds(name string, d time.Duration) slog.Attr {
+	return slog.Float64(name, float64(d.Microseconds())/1000)
 }
 
 // requestID is 16 hexadecimal digits; it identifies, it protects nothing.

@@ -13,6 +13,8 @@ import (
 // Clients hang up all the time: a reader seeks, or a user presses Ctrl-C. The handler then fails in
 // whatever it was doing, with a broken pipe, a short body, or a 503 for a wait that was cut short.
 // None of these says anything about the node, so logs, metrics and the audit log get 499 instead.
+// Likewise, a request that the node ends because its client has stalled is recorded as 408, although
+// a download has long sent its 200, and S3 answers such an upload with 400.
 //
 // Invariant: a fault that the node has found, such as a lost shard, is never put down to the client.
 
@@ -28,6 +30,29 @@ func (q *request) attribute(err error) error {
 		return &apierr.Error{Code: apierr.ClientClosed, Err: err}
 	}
 	return err
+}
+
+// recordedStatus returns the status and the error code that metrics and logs get.
+func (q *request) recordedStatus() (status int, code string) {
+	status = q.w.status
+	if status == 0 {
+		status = http.StatusInternalServerError // a panic before any answer: net/http closes the connection
+	}
+	err := q.err
+	if err == nil && q.w.err != nil { // the handlers of listings and other documents ignore a failed write
+		err = q.attribute(q.w.err)
+	}
+	if err == nil {
+		return status, ""
+	}
+	e := apierr.From(err)
+	switch e.Code {
+	case apierr.ClientClosed:
+		status = apierr.StatusClientClosed
+	case apierr.RequestTimeout:
+		status = http.StatusRequestTimeout
+	}
+	return status, e.Code.String()
 }
 
 // followsHangUp reports whether the end of the request's context can explain an error.

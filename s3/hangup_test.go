@@ -193,7 +193,7 @@ func TestADroppedClientHasNotHungUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts, lines := startLogging(t, func(*Deps) {})
 		dial(t, ts, wireHead(t, ts, "GET", "/bucket/k", authtest.Hash(nil))+"\r\n")
-		lines.expect(t, "level=INFO", "code=RequestTimeout", "aborted=true")
+		lines.expect(t, "level=WARN", "status=408", "code=RequestTimeout", "aborted=true")
 
 		ts.engine.set(func() { ts.engine.giveUp = time.Second })
 		_, br := dial(t, ts, wireHead(t, ts, "PUT", "/bucket/k", "UNSIGNED-PAYLOAD")+"Content-Length: 10\r\n\r\n01234")

@@ -79,6 +79,9 @@ func TestASlowClientLosesItsConnection(t *testing.T) {
 		if _, err := br.ReadByte(); err != io.EOF {
 			t.Errorf("the connection is still open: %v", err)
 		}
+		if m := ts.metrics.last(); m.status != http.StatusRequestTimeout {
+			t.Errorf("metrics of a body that stops: %+v", m)
+		}
 		// A refused request does not wait for its body either.
 		_, br = dial(t, ts, "PUT /bucket/k HTTP/1.1\r\nHost: h\r\nContent-Length: 10\r\n\r\n01234")
 		if res, err = http.ReadResponse(br, nil); err != nil || res.StatusCode != 403 {
@@ -88,7 +91,7 @@ func TestASlowClientLosesItsConnection(t *testing.T) {
 		big := ts.large(t)
 		dial(t, ts, wireHead(t, ts, "GET", "/bucket/k", authtest.Hash(nil))+"\r\n")
 		<-time.After(10 * time.Second)
-		if m := ts.metrics.last(); m.op != "GetObject" || m.code == "" || m.out >= int64(len(big)) {
+		if m := ts.metrics.last(); m.op != "GetObject" || m.status != http.StatusRequestTimeout || m.out >= int64(len(big)) {
 			t.Errorf("metrics: %+v, expected the end of a client that takes nothing", m)
 		}
 	})

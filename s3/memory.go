@@ -3,6 +3,7 @@ package s3
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"objstore/internal/base/fair"
 	"objstore/metadata"
@@ -79,7 +80,10 @@ func (q *request) awaitMemory(bytes int64, pause bool) (err error) {
 			q.w.slot.pause()
 		}
 		budget, size := q.budgetFor(bytes)
-		if q.memory, err = budget.Acquire(ctx, q.share, size); err == nil {
+		began := time.Now()
+		q.memory, err = budget.Acquire(ctx, q.share, size)
+		q.usage.slotWait.addSince(began)
+		if err == nil {
 			q.w.slot.resume()
 			return nil
 		}

@@ -111,6 +111,7 @@ func (q *request) sentRDMA(status int, n int64) error {
 	if err := q.closeRDMA(); err != nil {
 		return &apierr.Error{Code: apierr.InternalError, Err: err}
 	}
+	q.usage.rdma = n
 	setRDMAHeader(q.w.Header(), rdma.HeaderReply, itoa(int64(status)))
 	setRDMAHeader(q.w.Header(), rdma.HeaderBytes, itoa(n))
 	setRDMAHeader(q.w.Header(), rdma.HeaderClosingRead, rdma.ClosingReadSupported)

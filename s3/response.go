@@ -30,6 +30,9 @@ type responseWriter struct {
 	// request's context, just as it does when the client hangs up.
 	readExpired atomic.Bool
 
+	// clientWait is the time spent waiting for the client, other than that in spent and in paced.
+	clientWait waitClock
+
 	observer DataObserver // nil unless the body is object data
 	slot     requestSlot
 
@@ -91,7 +94,7 @@ func (w *responseWriter) writeBlocking(p []byte) (int, error) {
 // pass hands bytes to net/http, and counts them.
 func (w *responseWriter) pass(p []byte) (int, error) {
 	n, err := w.ResponseWriter.Write(p)
-	w.bytes += int64(n)
+	w.countSent(n)
 	if w.observer != nil {
 		w.observer.ObserveSent(n)
 	}

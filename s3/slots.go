@@ -84,6 +84,7 @@ func (s *requestSlot) resume() {
 	}
 	lease, ok := s.q.h.slots.TryAcquire(s.q.share, 1)
 	if !ok {
+		defer s.q.usage.slotWait.addSince(time.Now())
 		ctx, cancel := s.q.queueContext(queueWait)
 		defer cancel()
 		var err error
@@ -111,6 +112,7 @@ func (q *request) takeSlot() error {
 	}
 	if !connected {
 		lease.Release()
+		defer q.usage.slotWait.addSince(time.Now())
 		q.delayRefusal()
 		return fmt.Errorf("user %q has its share of the port's connections: %w", q.caller.Caller, q.tooManyRequests())
 	}
@@ -140,6 +142,7 @@ func (q *request) origin() string {
 
 // awaitSlot queues for a slot. A request whose body had to be read first takes several places.
 func (q *request) awaitSlot() (fair.Lease, error) {
+	defer q.usage.slotWait.addSince(time.Now())
 	if place, ok := q.h.slotQueue.TryAcquire(q.share, 1+q.bytesRead()/shortBody); ok {
 		defer place.Release()
 		ctx, cancel := q.queueContext(movingQueueWait)

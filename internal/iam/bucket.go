@@ -7,6 +7,7 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/iam/bucketpin"
 	"objstore/internal/iam/policy"
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
 
@@ -45,6 +46,14 @@ func (a *Authority) CachedBucket(name string) *BucketAccess {
 		return accessOf(v, b)
 	}
 	return nil
+}
+
+// CachedBucketID returns a bucket's ID from this node's copy, or zero. It never blocks or allocates.
+func (a *Authority) CachedBucketID(name string) ident.ID {
+	if b := bucketIn(a.cfg.Source.View(), name); b != nil {
+		return b.ID
+	}
+	return ident.ID{}
 }
 
 // SetBucketPolicy stores a bucket policy, or removes it if document is empty. A document that admitPolicy refuses is

@@ -163,6 +163,9 @@ func (w *Writer) Wait(ctx context.Context) error {
 	return err
 }
 
+// Waited returns how long the Writer has waited for its client, in all.
+func (w *Writer) Waited() time.Duration { return w.waited }
+
 // Finish sends what is left, even of an incomplete body, and returns the allowance. Afterwards the
 // Conn is an ordinary connection, or is closed if there is an error.
 func (w *Writer) Finish() error {
