@@ -100,6 +100,7 @@ type api struct {
 	backups   BackupWriter
 	recoverer Recoverer
 	reporter  TrafficReporter
+	top       topReporter
 	keys      KeyManager
 	rotator   KeyRotator
 	backlogs  BacklogManager
@@ -118,6 +119,7 @@ func New(cfg Config, node Node) (http.Handler, error) {
 	a.backups, _ = node.(BackupWriter)
 	a.recoverer, _ = node.(Recoverer)
 	a.reporter, _ = node.(TrafficReporter)
+	a.top, _ = node.(topReporter)
 	a.keys, _ = node.(KeyManager)
 	a.rotator, _ = node.(KeyRotator)
 	a.backlogs, _ = node.(BacklogManager)

@@ -20,6 +20,7 @@ var routeSummaries = map[string]string{
 	"GET /v1/config":               "This node's settings",
 	"GET /v1/node":                 "The diagnostic report of `node`",
 	"GET /v1/traffic":              "Recent traffic; `peers=false` shortens it",
+	"GET /v1/traffic/top":          "The busiest users, buckets and clients, and the slowest requests",
 	"GET /v1/object":               "Check the shards of `bucket`, `key` and optionally `version_id`",
 	"GET /v1/lost":                 "Objects with lost shards, in pages (`after`)",
 	"POST /v1/speedtest/net":       "Measure one link: `from`, `to`, `op`, `size`, `duration`, `transport`",

@@ -52,6 +52,7 @@ func (a *api) routes() []route {
 		{"GET /v1/config", "admin:GetConfig", unlogged, true, a.reply(a.config)},
 		a.nodeReportRoute(),
 		{"GET /v1/traffic", "admin:GetTraffic", unlogged, a.reporter != nil, a.reply(a.traffic)},
+		{"GET /v1/traffic/top", "admin:GetTraffic", unlogged, a.top != nil, a.replyTo(a.topRequests)},
 		{"GET /v1/object", "admin:CheckObject", unlogged, true, a.reply(a.object)},
 		{"GET /v1/lost", "admin:ListLostObjects", unlogged, a.lister != nil, reserving(pageBytes, a.reply(a.lost))},
 		{"POST /v1/speedtest/net", "admin:RunSpeedtest", unlogged, true, a.reply(a.speed)},

@@ -3,9 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 
+	"objstore/admin"
 	"objstore/internal/oerr"
 )
 
@@ -13,15 +15,19 @@ func newAdminTraffic(e env) *cobra.Command {
 	o := &adminOptions{}
 	c := &cobra.Command{
 		Use:   "traffic",
-		Short: "show recent throughput and latency, and whether RDMA carries the data",
+		Short: "show recent throughput, the busiest callers and the slowest requests",
 		Long: help(`
 Show the cluster's throughput, requests and latency over the last 20 seconds. With --json, show the last five minutes.
 
-For each node, show the object data of its S3 clients, and the shard data that it wrote to and read from each other node,
-by transport. If RDMA was not used or failed, show the reasons. RECENT counts the last five minutes.
+For each node, show the object data of its S3 clients, and the shard data that it wrote to and read from each other
+node, by transport. If RDMA was not used or failed, show the reasons. RECENT counts the last five minutes.
+
+Then show the busiest users, buckets and clients of the last minute, and the slowest requests of the last 15 minutes.
+SLOT is a request's wait for a request slot or for memory, CLIENT its wait for the client, and CLUSTER the rest.
+An object's name is shown only if you may list it (s3:ListBucket).
 
 A node that does not answer within a second is left out, with a warning.`,
-			"0  the report was printed, even if some nodes are left out", helpRefused, helpInvalid),
+			"0  the report was printed, even if some nodes or lists are left out", helpRefused, helpInvalid),
 		Example: `  objstore admin traffic --dir /mnt/drive1
   objstore admin traffic --endpoint http://10.0.0.1:9001 --json`,
 		Args: noArguments,
@@ -42,5 +48,34 @@ func runAdminTraffic(ctx context.Context, e env, o *adminOptions) error {
 	} else if err != nil {
 		return err
 	}
-	return show(e.out, o.json, &traffic)
+	report := trafficReport{Traffic: traffic}
+	switch top, err := c.TopRequests(ctx); {
+	case err == nil:
+		report.Top = &top
+	case oerr.Is(err, oerr.NotImplemented):
+		report.TopError = "the node that was asked runs an older objstore: upgrade it, or ask another node"
+	default:
+		report.TopError = oerr.Message(err)
+	}
+	return show(e.out, o.json, &report)
+}
+
+// trafficReport is the output of admin traffic.
+type trafficReport struct {
+	admin.Traffic
+	Top      *admin.TopRequests `json:"top,omitempty"`
+	TopError string             `json:"top_error,omitempty"` // why Top is missing
+}
+
+// WriteTable prints the lists last, where a large cluster's many rows do not scroll them away.
+func (r *trafficReport) WriteTable(w io.Writer) error {
+	if err := r.Traffic.WriteTable(w); err != nil {
+		return err
+	}
+	fmt.Fprintln(w)
+	if r.Top == nil {
+		_, err := fmt.Fprintf(w, "warning: the busiest callers and slowest requests are unknown: %s\n", r.TopError)
+		return err
+	}
+	return r.Top.WriteTable(w)
 }

@@ -104,6 +104,8 @@ const (
 	MethodOutliers Method = 76 // the caller's measurements; the reply lists the slow drives and nodes (outlier)
 
 	MethodBacklogErrors Method = 80 // the last delivery errors of some buckets of a group that the called node leads (backlog)
+
+	MethodTopRequests Method = 84 // the called node's busiest callers and slowest requests (traffic)
 )
 
 // Role says what a peer's certificate allows.

@@ -124,7 +124,13 @@ func (d *decoder) event() (e eventCount) {
 	e.Kind = meter.EventKind(d.upTo(math.MaxUint8))
 	e.total = d.number()
 	e.recent = d.number()
-	n := d.length(maxReasonBytes)
-	e.Reason, d.rest = string(d.rest[:n]), d.rest[n:]
+	e.Reason = d.text(maxReasonBytes)
 	return e
+}
+
+func (d *decoder) text(limit uint64) string {
+	n := d.length(limit)
+	text := string(d.rest[:n])
+	d.rest = d.rest[n:]
+	return text
 }

@@ -9,11 +9,7 @@ import (
 )
 
 // answer is one node's report, or the reason why there is none.
-type answer struct {
-	node   admin.NodeTraffic // Node, Name and Error
-	report *report           // nil if node.Error is set
-	made   time.Time         // when the node made the report, estimated on this node's clock
-}
+type answer reply[report]
 
 // newest returns the number of the step, counted from origin, whose end is closest to that of the newest sample.
 func (a *answer) newest(origin time.Time) int64 {

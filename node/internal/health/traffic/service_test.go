@@ -27,6 +27,8 @@ type network struct {
 	calls    atomic.Int64
 }
 
+type methodKey struct{}
+
 func newNetwork(nodes int) *network {
 	n := &network{view: cluster.View{Nodes: map[ident.Node]*cluster.Node{}}, handlers: map[ident.Node]wire.Handler{}}
 	for id := range nodes {
@@ -35,10 +37,10 @@ func newNetwork(nodes int) *network {
 	return n
 }
 
-func (n *network) Call(ctx context.Context, node ident.Node, _ wire.Method, req []byte) ([]byte, error) {
+func (n *network) Call(ctx context.Context, node ident.Node, method wire.Method, req []byte) ([]byte, error) {
 	n.calls.Add(1)
 	if ctx.Err() == nil && n.handlers[node] != nil {
-		return n.handlers[node](ctx, wire.Peer{}, req)
+		return n.handlers[node](context.WithValue(ctx, methodKey{}, method), wire.Peer{}, req)
 	}
 	<-ctx.Done()
 	return nil, ctx.Err()
@@ -51,7 +53,11 @@ func (n *network) start(id ident.Node) *Service {
 	s := New(Config{Self: id, View: func() *cluster.View { return &n.view }, Caller: n, Meter: new(meter.Meter),
 		Alive:      func(id ident.Node) bool { return n.handlers[id] != nil },
 		ClientRDMA: func() (uint64, uint64) { return 100 * tenths(), 10 * tenths() }, MovedBytes: func() int64 { return int64(tenths()) }})
-	s.Serve(func(_ wire.Method, _ wire.Role, h wire.Handler) { n.handlers[id] = h })
+	methods := map[wire.Method]wire.Handler{}
+	s.Serve(func(m wire.Method, _ wire.Role, h wire.Handler) { methods[m] = h })
+	n.handlers[id] = func(ctx context.Context, p wire.Peer, req []byte) ([]byte, error) {
+		return methods[ctx.Value(methodKey{}).(wire.Method)](ctx, p, req)
+	}
 	return s
 }
 

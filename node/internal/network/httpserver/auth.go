@@ -8,6 +8,8 @@ import (
 	"objstore/internal/base/fair"
 	"objstore/internal/edge/forwarded"
 	"objstore/internal/iam"
+	"objstore/internal/iam/policy"
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
@@ -62,6 +64,35 @@ func (p adminPermit) Revoked() error {
 		return err
 	}
 	return nil
+}
+
+// MayList reports whether the caller could list an object of the bucket with this ID. It asks as the
+// S3 port does before it admits that a key is missing. Unknown is no.
+func (p adminPermit) MayList(bucket string, id ident.ID, key string, budget *policy.Budget) bool {
+	err := p.authority.Authorize(p.r.Context(), p.who, &iam.Request{Action: "s3:ListBucket", Bucket: bucket,
+		Context: listingContext{requestContext{p.r}, key}, Optional: true, Budget: budget})
+	return err == nil && p.authority.CachedBucketID(bucket) == id
+}
+
+// listingContext supplies the condition keys of a listing that an admin request stands for.
+type listingContext struct {
+	requestContext
+	prefix string
+}
+
+// Values implements policy.Context.
+func (c listingContext) Values(key string) ([]string, error) {
+	switch key {
+	case policy.KeyPrefix:
+		return []string{c.prefix}, nil
+	case policy.KeyTLSVersion:
+		version, err := forwarded.Of(c.r).TLSVersion()
+		if version == "" {
+			return nil, err
+		}
+		return []string{version}, err
+	}
+	return c.requestContext.Values(key)
 }
 
 // unauthenticated returns the access key that a refused request claimed, and the error for its sender.

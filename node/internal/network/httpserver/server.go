@@ -18,6 +18,7 @@ import (
 	"objstore/internal/config"
 	"objstore/internal/edge/forwarded"
 	"objstore/internal/edge/portprobe"
+	"objstore/internal/edge/top"
 	"objstore/internal/iam"
 	"objstore/internal/iam/audit"
 	"objstore/object"
@@ -59,6 +60,7 @@ type Deps struct {
 	RDMA      rdma.Server    // nil declines S3 over RDMA
 	SignOn    console.SignOn // of the console
 	Metrics   *admin.Metrics
+	Top       *top.Recorder // may be nil
 	Registry  prometheus.Gatherer
 	Fatal     func(error) // called when a listener fails; must not block
 }
@@ -126,7 +128,7 @@ func (s *Server) Start(d Deps) error {
 		MemoryBytes: set.RequestBudgetBytes()},
 		s3.Deps{Buckets: d.Engine, Objects: d.Engine, Uploads: d.Engine, Parts: d.Engine, Authority: d.Authority, Audit: d.Audit, Health: d.Health,
 			Logger: access, Metrics: s3Metrics{d.Metrics}, RDMA: d.RDMA, ObserveRDMA: d.Metrics.S3RDMA, ObserveStart: d.Metrics.S3Begin, KeyGrants: d.Authority,
-			Targets: d.Authority, Replication: d.Prober})
+			Targets: d.Authority, Replication: d.Prober, Top: d.Top})
 	if err != nil {
 		return err
 	}
