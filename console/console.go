@@ -13,6 +13,7 @@ import (
 	"objstore/console/internal/buckets"
 	"objstore/console/internal/overview"
 	"objstore/console/internal/rdma"
+	"objstore/console/internal/traffic"
 	"objstore/console/internal/transfer"
 	"objstore/console/internal/ui"
 	"objstore/internal/iam"
@@ -59,7 +60,7 @@ type console struct {
 }
 
 func sections() []ui.Section {
-	return []ui.Section{overview.Section(), rdma.Section(), buckets.Section(), transfer.Section(), access.Section()}
+	return []ui.Section{overview.Section(), traffic.Section(), rdma.Section(), buckets.Section(), transfer.Section(), access.Section()}
 }
 
 // New returns the handler of the admin port: the console, and cfg.Backend.Admin for all other paths.
