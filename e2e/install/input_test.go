@@ -18,6 +18,28 @@ func TestUninstallSaysWhenItFindsNothing(t *testing.T) {
 	}
 }
 
+// The programs are empty files, so that nothing is built.
+func TestTheManualAndThePlaybooksAreInstalledWhole(t *testing.T) {
+	dir := t.TempDir()
+	mustShell(t, repository, `mkdir "$1/tree"; cp -r deploy docs README.md LICENSE "$1/tree"; cd "$1/tree"
+		mkdir -p bin/completions deploy/ansible/a/b
+		deploy/install --sources | grep ^bin/ | xargs touch
+		echo text >'deploy/ansible/a/b/two words.yml'; install /dev/null deploy/ansible/a/script`, dir)
+	const run = `DESTDIR=staged PREFIX=/opt tree/deploy/install $1`
+	mustShell(t, dir, run)
+	mustShell(t, dir, run) // an upgrade finds the links in place
+	mustShell(t, dir, `cd staged/opt/share/doc/objstore
+		for path in README.md LICENSE docs deploy/ansible deploy/prometheus; do diff -r -x '.*' "$1/tree/$path" $path; done
+		test -x deploy/ansible/a/script -a ! -x README.md
+		touch deploy/ansible/my-inventory`, dir)
+
+	mustShell(t, dir, run, "--uninstall")
+	left := mustShell(t, dir, `cd staged/opt/share; find . -path '*objstore*' | sort`)
+	if want := "./objstore\n./objstore/ansible\n./objstore/ansible/my-inventory"; left != want {
+		t.Errorf("uninstalling left\n%s\nwant only the operator's file:\n%s", left, want)
+	}
+}
+
 // The compiler is false, so each run stops at its first build.
 func TestDistAcceptsTheUsualNamesOfArchitectures(t *testing.T) {
 	for arches, want := range map[string]string{

@@ -62,6 +62,7 @@ func TestPackages(t *testing.T) {
 			c.storeFiles()
 			c.checkFiles()
 			c.run("objstore admin kms status --dir /mnt/drive1")
+			checkBackupTimer(c)
 			checkUpgrade(c, m)
 			checkRemoval(c, m)
 		})
@@ -77,12 +78,17 @@ func TestPackages(t *testing.T) {
 		t.Parallel()
 		checkStartWithoutQuorum(boot(t, releases))
 	})
+	t.Run("the sandbox leaves drives and drop-ins working", func(t *testing.T) {
+		t.Parallel()
+		checkSandbox(boot(t, releases))
+	})
 }
 
 func checkFreshInstall(c *container, m manager) {
 	c.run(m.install, "/srv/old")
 	c.expect("systemctl show -p ActiveState -p UnitFileState objstore", "ActiveState=inactive\nUnitFileState=disabled")
-	c.expect("systemd-analyze verify /usr/lib/systemd/system/objstore.service", "")
+	c.expect("systemctl show -p ActiveState -p UnitFileState objstore-backup.timer", "ActiveState=inactive\nUnitFileState=disabled")
+	c.expect("systemd-analyze verify /usr/lib/systemd/system/objstore*", "")
 	c.expect("stat -c '%a %U' /etc/objstore/objstore.env", "600 root")
 	c.expect("objstore version | cut -d' ' -f2", "1.0.0~rc1")
 	c.expect("pfc-check --version", "pfc-check version 1.0.0~rc1")
@@ -95,7 +101,9 @@ func checkFreshInstall(c *container, m manager) {
 		done
 		test -s objstore/grafana/objstore.json -a -s objstore/prometheus/objstore.rules.yml
 		test -s objstore/haproxy/https.cfg -a -s objstore/nginx/https.conf
-		grep -q 'Apache License' doc/objstore/copyright`)
+		grep -q 'Apache License' doc/objstore/copyright
+		cd doc/objstore
+		test -s README.md -a -s LICENSE -a -s docs/operations/install.md -a -s deploy/grafana/objstore.json`)
 
 	notices := c.run("grep ^======== /usr/share/doc/objstore/THIRD-PARTY-NOTICES")
 	modules := mustShell(c.T, repository, `go version -m "$1" | awk '$1 == "dep" { print $2 "@" $3 }'`, filepath.Join("/proc", c.pid, "root", "usr/bin/objstore"))
@@ -126,6 +134,7 @@ func checkUpgrade(c *container, m manager) {
 	c.expect("systemctl show -p MainPID -p UnitFileState -p NeedDaemonReload objstore | sort", "MainPID="+pid+"\nNeedDaemonReload=no\nUnitFileState=enabled")
 	c.expect("cat /etc/objstore/objstore.env", settings)
 	c.expect("stat -c %a /etc/objstore/objstore.env", "600")
+	c.expect("systemctl is-active objstore-backup.timer; systemctl is-enabled objstore-backup.timer", "active\nenabled")
 
 	c.run("systemctl restart objstore")
 	c.expect("/proc/"+c.property("MainPID")+"/exe version | cut -d' ' -f2", "1.0.0")
@@ -138,8 +147,10 @@ func checkRemoval(c *container, m manager) {
 	settings := c.run("cat /etc/objstore/objstore.env")
 	pid := c.property("MainPID")
 	c.run(m.remove)
-	c.run(`test ! -e /proc/$1; test ! -e /usr/bin/objstore; test ! -e /usr/share/objstore
-		test ! -L /etc/systemd/system/multi-user.target.wants/objstore.service`, pid)
+	c.run(`test ! -e /proc/$1; test ! -e /usr/bin/objstore; test ! -e /usr/share/objstore; test ! -e /usr/share/doc/objstore
+		test ! -L /etc/systemd/system/multi-user.target.wants/objstore.service
+		test ! -L /etc/systemd/system/timers.target.wants/objstore-backup.timer`, pid)
+	c.expect("systemctl show --value -p ActiveState objstore-backup.timer", "inactive")
 	c.expect("cat /etc/objstore/objstore.env /etc/objstore/objstore.env.rpmsave 2>/dev/null || true", settings)
 
 	// The node wrote to its folder while it stopped. Now nothing may.

@@ -30,7 +30,7 @@ func TestMakeInstall(t *testing.T) {
 		c.storeFiles()
 		c.checkFiles()
 		c.runAs("alice", "make -C elsewhere uninstall 'PREFIX=~/.local'")
-		c.expect("cd ~alice; find .local -type f", ".local/etc/objstore/objstore.env")
+		c.expect("cd ~alice; find .local ! -type d -o -path '*/share/*objstore'", ".local/etc/objstore/objstore.env")
 		c.checkFiles()
 	})
 
@@ -41,7 +41,7 @@ func TestMakeInstall(t *testing.T) {
 		c.run("umask 077; make -C ~alice/clone install GO=absent; systemd-sysusers objstore.conf; systemctl daemon-reload")
 		c.expect("find /usr/local /etc/objstore -type f | sort", staged)
 		c.expect("find ~alice/clone ! -user alice; find /usr/local ! -perm -444", "")
-		c.expect("systemd-analyze verify /usr/local/lib/systemd/system/objstore.service", "")
+		c.expect("systemd-analyze verify /usr/local/lib/systemd/system/objstore*", "")
 		c.configure("")
 		c.run("make -C ~alice/clone install") // keeps the settings
 		c.startService()
@@ -54,7 +54,7 @@ func TestMakeInstall(t *testing.T) {
 		t.Parallel()
 		c := boot(t, dir)
 		c.run(`PREFIX='/opt/100% s3/' /srv/clone/deploy/install`)
-		c.expect(`cp '/opt/100% s3/lib/systemd/system/objstore.service' /tmp; systemd-analyze verify /tmp/objstore.service`, "")
+		c.expect(`cp '/opt/100% s3/lib/systemd/system/'* /tmp; systemd-analyze verify /tmp/objstore*`, "")
 	})
 
 	t.Run("before make build", func(t *testing.T) {
