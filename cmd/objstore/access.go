@@ -50,7 +50,10 @@ type reached struct {
 	fetch func(context.Context) (sigv4.Credentials, error) // replaces the keys and the token; may be nil
 
 	roots *x509.CertPool // nil is the system's
-	pins  []string       // the certificates of the data folder's node, if the endpoints are its own
+
+	// Set if the endpoints are those of a data folder's node:
+	pins     []string // fingerprints
+	certFile string
 }
 
 const (
@@ -185,7 +188,7 @@ func (a *access) readFolder(e env) (folderInfo, error) {
 }
 
 func (a *access) setEndpoints(e env, r *reached, folder folderInfo) (err error) {
-	r.s3, r.admin = []string{defaultS3}, []string{defaultAdmin}
+	r.admin = []string{defaultAdmin}
 	name := a.variable(e)
 	switch variable := parse.Trim(e.get(name)); {
 	case a.endpoint != "":
@@ -196,11 +199,11 @@ func (a *access) setEndpoints(e env, r *reached, folder folderInfo) (err error) 
 		r.s3, r.admin = list, list
 	case len(folder.Admin) > 0 && (a.dir != "" || variable == ""):
 		r.s3, r.admin = folder.S3, folder.Admin
-		r.pins = folder.Pins
+		r.pins, r.certFile = folder.Pins, folder.certFile
 	case variable != "" && a.port == adminPort:
 		r.admin, err = parse.List(parse.Endpoint("9001"))(variable)
-	case variable != "":
-		r.s3, err = parse.List(parse.Endpoint("9000"))(variable)
+	case a.port != adminPort:
+		r.s3, err = parse.List(parse.Endpoint("9000"))(first(variable, defaultS3))
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)

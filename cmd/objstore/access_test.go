@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testport"
 )
 
@@ -98,18 +99,18 @@ func TestANodeThatRecordsNoCertificateIsVerifiedByTheServicesFlags(t *testing.T)
 	t.Chdir(t.TempDir())
 	s := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"token": "t"}`) }))
 	defer s.Close()
+	other := testcluster.NewCertificate(t, "127.0.0.1")
 	writeTree(t, map[string]string{
 		"n1/credentials.json": `{"access_key": "root", "secret_key": "secret"}`,
 		"n1/endpoints.json":   fmt.Sprintf(`{"s3": %q, "admin": %[1]q}`, s.URL),
 		"cert.pem":            string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw})),
-		"other.pem":           string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("other")})),
 		".aws/config": "[profile p]\nca_bundle=cert.pem\nadmin_endpoint_url=" + s.URL +
 			"\ncredential_process=echo '{\"AccessKeyId\": \"a\", \"SecretAccessKey\": \"s\"}'",
 	})
 	for variable, want := range map[string]int{
 		"OBJSTORE_FLAGS=--name n1 --tls-cert cert.pem": exitOK,
 		"OBJSTORE_FLAGS=--tls-cert=cert.pem":           exitOK,
-		"OBJSTORE_FLAGS=--tls-cert other.pem":          exitFailed,
+		"OBJSTORE_FLAGS=--tls-cert " + other.File:      exitFailed,
 		"OBJSTORE_FLAGS=--tls-cert":                    exitFailed,
 		"AWS_PROFILE=p":                                exitOK,
 	} {

@@ -125,7 +125,7 @@ func (s *session) printKey(key admin.Key, req admin.KeyRequest) error {
 		text += "export AWS_SECRET_ACCESS_KEY=" + shellword.Quote(key.Secret) + "\n"
 	}
 	if s.options.endpoint == "" && len(s.reached.s3) > 0 { // only a folder says where the S3 port is
-		text += "export AWS_ENDPOINT_URL=" + shellword.Quote(s.reached.s3[0]) + "\nexport AWS_REGION=" + shellword.Quote(s.reached.region) + "\n"
+		text += "export AWS_ENDPOINT_URL=" + shellword.Quote(s.reached.s3ForClients()) + "\nexport AWS_REGION=" + shellword.Quote(s.reached.region) + "\n"
 	}
 	_, err := io.WriteString(s.out, text)
 	return err

@@ -56,9 +56,11 @@ func (o *rdmaCheckOptions) options(r reached, progress func(string)) hwcheck.Opt
 	cfg.Endpoint = parse.WithoutUser(cfg.Endpoint)
 	cfg.AccessKey, cfg.SecretKey = r.accessKey, r.secretKey
 	cfg.SessionToken, cfg.Region = r.sessionToken, r.region
-	if len(r.s3) > 0 {
-		cfg.TLS = r.tlsConfig(first(cfg.Endpoint, r.s3[0]))
+	verified := cfg.Endpoint
+	if verified == "" && len(r.s3) > 0 {
+		verified = r.s3[0]
 	}
+	cfg.TLS = r.tlsConfig(verified)
 	cfg.Transport = map[string]client.Transport{"dc": client.TransportDC, "rc": client.TransportRC}[o.transport]
 	return hwcheck.Options{Client: cfg, Size: int(o.size), Gets: o.gets, Progress: progress}
 }

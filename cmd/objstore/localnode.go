@@ -56,8 +56,9 @@ func findLocalNode(e env) (n localNode) {
 // folderInfo is what a folder says about its node, or its dev cluster.
 type folderInfo struct {
 	devcluster.Where
-	dir   string
-	noKey error // why Where has no key; only a cluster's first node saves one
+	dir      string
+	certFile string
+	noKey    error // why Where has no key; only a cluster's first node saves one
 }
 
 // read fails if dir gives neither a key nor an address.
@@ -66,21 +67,25 @@ func (n localNode) read(dir string) (folderInfo, error) {
 		return folderInfo{}, fmt.Errorf("--dir: %s is a file; use its folder, %s", dir, filepath.Dir(dir))
 	}
 	f := folderInfo{dir: dir}
+	endpoints, unread := devcluster.ReadEndpoints(dir)
 	w, err := withNodeKey(n, func() (*devcluster.Where, error) { return devcluster.ReadWhere(dir) })
-	if err != nil {
+	switch {
+	case err == nil:
+		f.Where = *w
+	case unread != nil:
+		return folderInfo{}, err
+	default:
+		f.Where = devcluster.Where{S3: []string{endpoints.S3}, Admin: []string{endpoints.Admin}, Pins: endpoints.Pins()}
 		f.noKey = err
-		endpoints, unread := devcluster.ReadEndpoints(dir)
-		if unread != nil {
-			return folderInfo{}, err
-		}
-		w = &devcluster.Where{S3: []string{endpoints.S3}, Admin: []string{endpoints.Admin}, Pins: endpoints.Pins()}
 	}
-	if len(w.Pins) == 0 && n.certFile != "" { // the node runs a release that records no certificate
-		if pin, err := certpin.OfFile(n.certFile); err == nil {
-			w.Pins = []string{pin}
+	if isHTTPS(endpoints.Admin) {
+		f.certFile = first(endpoints.CertFile, n.certFile)
+	}
+	if len(f.Pins) == 0 && f.certFile != "" { // the node runs a release that records no certificate
+		if pin, err := certpin.OfFile(f.certFile); err == nil {
+			f.Pins = []string{pin}
 		}
 	}
-	f.Where = *w
 	return f, nil
 }
 

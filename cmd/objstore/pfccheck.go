@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -15,9 +16,12 @@ import (
 // newPFCCheck is pfc-check (scripts/pfc-check) as a command of this binary.
 func newPFCCheck(e env) *cobra.Command {
 	at := cli.Live(e.out, e.err)
-	at.Environ = e.environ
+	at.Environ, at.FindsCluster = e.environ, true
 	at.Nodes = func(ctx context.Context, endpoint, dir string) ([]string, fabric.Dialer, error) {
 		c, err := (&access{endpoint: endpoint, dir: dir, port: adminPort}).client(e)
+		if endpoint == "" && errors.Is(err, errNoCredentials) {
+			err = fmt.Errorf("no hosts given: name hosts that run agents, or use a running cluster\n%w", err)
+		}
 		if err != nil {
 			return nil, nil, oerr.E("pfc-check", oerr.InvalidArgument, err)
 		}

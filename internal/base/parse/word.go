@@ -87,10 +87,20 @@ func Choice(words ...string) Func[string] {
 			word = "auto"
 		}
 		if !slices.Contains(words, word) {
-			return "", fmt.Errorf("invalid value %q: use one of %s", text, strings.Join(words, ", "))
+			return "", &ChoiceError{text, words}
 		}
 		return word, nil
 	}
+}
+
+// ChoiceError refuses a text that is none of a few words.
+type ChoiceError struct {
+	Text  string
+	Words []string
+}
+
+func (e *ChoiceError) Error() string {
+	return fmt.Sprintf("invalid value %q: use one of %s", e.Text, strings.Join(e.Words, ", "))
 }
 
 // List reads items separated by commas or line breaks, and skips empty ones. An item may be quoted as in CSV.

@@ -26,18 +26,27 @@ func Of(der []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// OfFile returns the fingerprint of the first certificate in a PEM file, which is the server's own.
+// OfFile returns the fingerprint of the certificate that ReadFile returns.
 func OfFile(path string) (string, error) {
-	text, err := parse.PEMFile(path)
+	cert, err := ReadFile(path)
 	if err != nil {
 		return "", err
 	}
+	return Of(cert.Raw), nil
+}
+
+// ReadFile returns the first certificate in a PEM file, which is the server's own.
+func ReadFile(path string) (*x509.Certificate, error) {
+	text, err := parse.PEMFile(path)
+	if err != nil {
+		return nil, err
+	}
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == "CERTIFICATE" {
-			return Of(block.Bytes), nil
+			return x509.ParseCertificate(block.Bytes)
 		}
 	}
-	return "", fmt.Errorf("%s has no PEM certificate", path)
+	return nil, fmt.Errorf("%s has no PEM certificate", path)
 }
 
 // Config returns a client's configuration for the server at host, a name or an IP address. nil roots are the system's.

@@ -36,6 +36,8 @@ type Env struct {
 	Nodes func(ctx context.Context, endpoint, dir string) ([]string, fabric.Dialer, error)
 	// Saved returns the results that are saved on those nodes.
 	Saved func(ctx context.Context, endpoint, dir string) (*fabric.SavedResults, error)
+	// FindsCluster means that Nodes and Saved also work with neither an endpoint nor a folder.
+	FindsCluster bool
 }
 
 // Live are the surroundings of this machine, with libibverbs where it can be loaded; Nodes and Saved are the caller's to fill in.
@@ -99,6 +101,8 @@ evidence: a value that cannot be read is UNKNOWN, and a load test that caused no
 	}
 	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error { return usage(subcommand.FlagError(c, err)) })
 	c.AddCommand(newHost(e), newCluster(e), newSaved(e), newAgent(e), newWatch(e), newExplain(e))
+	subcommand.WrapHelp(c)
+	subcommand.Complete(c)
 	return c
 }
 

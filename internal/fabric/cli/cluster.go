@@ -43,7 +43,7 @@ Check each host, then check that all use the same priority, DSCP, MTU, GID famil
   --endpoint, --dir  contact the nodes of a running cluster (all, or the named ones) through one node's admin port
 
 The admin port needs a key that may call admin:GetInfo and admin:RunPFCCheck. It comes from AWS_ACCESS_KEY_ID,
-AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or from --dir.
+AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or from --dir. On a node, objstore pfc-check cluster needs no flag to check all nodes.
 
 --active also runs a load test with objstore's own queue pairs (L6): one to one, all to each receiver, and all to all. It
 verifies checksums and watches every loss counter on every host. Nodes with RDMA on then repeat the test through objstore's
@@ -80,7 +80,7 @@ func runCluster(ctx context.Context, e Env, o *clusterOptions, hosts []string) e
 	if hosts, err = parse.List(readHost)(strings.Join(hosts, ",")); err != nil {
 		return usage(fmt.Errorf("cluster: %w", err))
 	}
-	if err := o.validate(hosts); err != nil {
+	if err := o.validate(e, hosts); err != nil {
 		return usage(err)
 	}
 	if err := o.writable(); err != nil {
@@ -123,7 +123,7 @@ func (o *clusterOptions) load() fabric.ActiveOptions {
 }
 
 // validate returns every problem of the flags and arguments at once.
-func (o *clusterOptions) validate(hosts []string) error {
+func (o *clusterOptions) validate(e Env, hosts []string) error {
 	var p []error
 	nodes := o.endpoint != "" || o.dir != ""
 	switch {
@@ -131,7 +131,7 @@ func (o *clusterOptions) validate(hosts []string) error {
 		p = append(p, errors.New("--key-file is for agents, --endpoint and --dir for running nodes: give one of them"))
 	case o.endpoint != "" && o.dir != "":
 		p = append(p, errors.New("--endpoint and --dir cannot be combined"))
-	case nodes:
+	case nodes, e.FindsCluster && len(hosts) == 0 && o.keyFile == "":
 	case len(hosts) == 0:
 		p = append(p, errors.New("cluster: no hosts given: name hosts that run agents, or pass --endpoint or --dir of a running cluster"))
 	case o.keyFile == "":

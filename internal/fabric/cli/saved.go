@@ -19,14 +19,14 @@ type savedOptions struct {
 func newSaved(e Env) *cobra.Command {
 	o := &savedOptions{}
 	c := &cobra.Command{
-		Use:   "saved --endpoint URL | saved --dir FOLDER",
+		Use:   "saved",
 		Short: "show the results that are saved on the nodes of a running cluster",
 		Long: help(`
 Show the result that --state saved on each node's host, its date, what has changed since, and the findings with their fixes.
 Nothing is checked again. A result that is missing, unreadable or out of date counts as UNKNOWN.
 
 The key needs admin:GetInfo and admin:GetNodeReport. It comes from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
-AWS_SESSION_TOKEN, or from --dir.`),
+AWS_SESSION_TOKEN, or from --dir. On a node, objstore pfc-check needs no flag.`),
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runSaved(c.Context(), e, o) },
 	}
@@ -39,7 +39,7 @@ AWS_SESSION_TOKEN, or from --dir.`),
 
 func runSaved(ctx context.Context, e Env, o *savedOptions) error {
 	switch {
-	case (o.endpoint == "") == (o.dir == ""):
+	case o.endpoint != "" && o.dir != "", o.endpoint == "" && o.dir == "" && !e.FindsCluster:
 		return usage(errors.New("saved: give either --endpoint or --dir of a running cluster"))
 	case e.Saved == nil:
 		return usage(errors.New("saved: this program cannot reach nodes"))

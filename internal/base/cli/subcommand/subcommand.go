@@ -1,4 +1,5 @@
-// Package subcommand reports mistyped subcommands, in the same words for objstore and pfc-check.
+// Package subcommand gives the command trees of objstore and pfc-check what cobra lacks: suggestions for mistyped subcommands,
+// aliases, wrapped help, and completions for flags.
 package subcommand
 
 import (
