@@ -34,7 +34,7 @@ func newAdmin(e env) *cobra.Command {
 	addGroup(c, "Inspect", newAdminInfo(e), newAdminConfig(e), newAdminTraffic(e), newAdminObject(e), newAdminLost(e),
 		newAdminSpeedtest(e), newAdminDiagnose(e))
 	addGroup(c, "Change the cluster", newAdminNode(e), newAdminDrive(e), newAdminRebalance(e), newAdminProfile(e), newAdminUpgrade(e),
-		newAdminCluster(e))
+		newCluster(e))
 	addGroup(c, "Manage access and buckets", newAdminUser(e), newAdminGroup(e), newAdminKey(e), newAdminPolicy(e),
 		newAdminProvider(e), newAdminRole(e), newAdminBucket(e), newAdminKMS(e))
 	addGroup(c, "Replicate and notify", newAdminTarget(e), newAdminReplication(e), newAdminNotification(e))
@@ -73,7 +73,7 @@ counts the metadata groups that a node leads. Each group is scrubbed separately;
 An unreachable node is listed as unknown or dead. This command reads no shards, so it shows damage only after a read
 or a check has found it. In scripts, use --json: test health.status, and read health.findings.`,
 			"0  the report was printed, whatever the health", helpNoAnswer, helpBadFlags),
-		Example: `  objstore admin info --dir /mnt/drive1
+		Example: `  objstore admin info
   objstore admin info --endpoint http://10.0.0.1:9001 --json`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runAdminInfo(c.Context(), e, o, verbose) },
@@ -137,7 +137,7 @@ func newAdminObject(e env) *cobra.Command {
 Read every shard of the object's current version and show its location and state: ok, missing, corrupt, or unknown if its
 node is unreachable. Missing and corrupt shards are queued for repair. Use --version-id for another version.`,
 			"0  the report was printed, even if shards are damaged", "1  no node answered, or the request was refused", "2  invalid flags or arguments, or missing credentials", "3  no such bucket, key or version, or a delete marker"),
-		Example: `  objstore admin object photos/2026/cat.jpg --dir /mnt/drive1`,
+		Example: `  objstore admin object photos/2026/cat.jpg`,
 		Args:    oneArgument("BUCKET/KEY"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return runAdminObject(c.Context(), e, o, args[0], versionID)

@@ -197,5 +197,5 @@ func readAccessLevel(text string) (string, error) {
 	case "readwrite", "rw":
 		return "read-write", nil
 	}
-	return "", fmt.Errorf("invalid value %q; use read or read-write", text)
+	return "", &parse.ChoiceError{Text: text, Words: []string{"read", "read-write"}}
 }

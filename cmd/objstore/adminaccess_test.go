@@ -25,7 +25,7 @@ func TestAccessCommandsRefuseMistakesBeforeAnyRequest(t *testing.T) {
 		"user add":                              "takes NAME",
 		"user add alice topsecret":              "takes NAME",
 		"user add alice --access read":          "needs --bucket",
-		"user add a --bucket b --access write":  "use read or read-write",
+		"user add a --bucket b --access write":  "use one of read, read-write",
 		"user add a --rdma-networks 10.0.0/8":   "invalid network",
 		"user add a --access ro --access rw":    "one level",
 		"user set alice":                        "nothing to change",

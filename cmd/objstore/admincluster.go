@@ -16,18 +16,6 @@ import (
 // rotationPause is the time between two calls while a key rotation stays at one step.
 const rotationPause = 500 * time.Millisecond
 
-func newAdminCluster(e env) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "cluster",
-		Short: "replace the cluster's own keys",
-		Long:  help("Manage the keys with which the nodes know each other and protect stored secrets.", "see the help of each subcommand"),
-		Args:  noArguments,
-		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
-	c.AddCommand(newRotateKeys(e))
-	return c
-}
-
 // rotateKeysOptions are the flags of objstore admin cluster rotate-keys.
 type rotateKeysOptions struct {
 	adminOptions
@@ -51,7 +39,7 @@ Access keys do not change, and an older drive still reveals them. The command li
 keys of encrypted objects, see objstore admin kms rotate.`,
 			"0  the old keys are refused", "1  a node is down or not sealed, or the request was refused", helpBadFlags,
 			"3  the rotation waits for sessions to expire, and the old keys still work"),
-		Example: `  objstore admin cluster rotate-keys --dir /mnt/drive1
+		Example: `  objstore admin cluster rotate-keys
   objstore admin cluster rotate-keys --now --endpoint http://10.0.0.1:9001`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runRotateKeys(c.Context(), e, o) },

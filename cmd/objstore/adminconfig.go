@@ -20,7 +20,7 @@ the node chose for its machine. Secrets are hidden.
 Each node has its own settings, and the first node that answers reports them. To choose the node, give only its address
 as --endpoint. To check this shell's settings before a start, use objstore config instead.`,
 			"0  success", helpNoAnswer, helpBadFlags),
-		Example: `  objstore admin config --dir /mnt/drive1
+		Example: `  objstore admin config
   objstore admin config --endpoint http://10.0.0.2:9001 --json`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runAdminConfig(c.Context(), e, o) },

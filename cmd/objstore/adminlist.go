@@ -32,7 +32,7 @@ func newListCommand[T any](e env, noun, long string, table func(*admin.Info, io.
 		Use:     "list",
 		Short:   "list the " + noun + "s",
 		Long:    help(long, "0  the list was printed, whatever the health", helpNoAnswer, helpBadFlags),
-		Example: "  objstore admin " + noun + " list --dir /mnt/drive1",
+		Example: "  objstore admin " + noun + " list",
 		Args:    noArguments,
 		RunE: func(c *cobra.Command, _ []string) error {
 			info, err := o.info(c.Context(), e)

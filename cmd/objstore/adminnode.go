@@ -32,8 +32,8 @@ func newNodeMaintenance(e env) *cobra.Command {
 While maintenance is on, the drives of a node are not rebuilt elsewhere, however long they are down. Turn it on before
 planned work that may take longer than OBJ_REBUILD_AFTER, and off afterwards. It does not stop a rebuild that has started.`,
 			"0  success", helpRefused, helpInvalid),
-		Example: `  objstore admin node maintenance n3 on --dir /mnt/drive1
-  objstore admin node maintenance --all off --dir /mnt/drive1`,
+		Example: `  objstore admin node maintenance n3 on
+  objstore admin node maintenance --all off`,
 		Args: func(_ *cobra.Command, args []string) error {
 			_, err := maintenanceRequest(args, all)
 			return err

@@ -24,7 +24,7 @@ func newAdminRecovery(e env) *cobra.Command {
 		Short: "see what a disaster recovery may have lost, and end it",
 		Long: help("After objstore recover, the cluster serves clients but deletes nothing. Run report to see what may be lost, and then finish.",
 			"see the help of each subcommand"),
-		Example: `  objstore admin recovery report --dir /mnt/drive1`,
+		Example: `  objstore admin recovery report`,
 		Args:    noArguments,
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
@@ -71,18 +71,18 @@ func newRecoveryReport(e env) *cobra.Command {
 		Long: help(`
 Compare all metadata with the shard lists of all drives. Each finding is an object, or one part of a multipart object:
 
-  open-upload its upload is open, but may have been completed before the disaster
-  unreadable  it has a record but too few shards; after a restore, it may have been deleted or overwritten since the backup
-  unrecorded  it has shards but no record, because it was written after the surviving metadata
-  unknown     a drive, a metadata group or a shard header could not be read
+  open-upload  its upload is open, but may have been completed before the disaster
+  unreadable   it has a record but too few shards; after a restore, it may have been deleted or overwritten since the backup
+  unrecorded   it has shards but no record, because it was written after the surviving metadata
+  unknown      a drive, a metadata group or a shard header could not be read
 
 New placement groups and moved shards that the restored map lacks are added to it, so their objects are readable. Nothing is deleted.
 Objects that were re-encoded after the backup are read in full, and their records are relinked to the new shards.
 The report ends with the periods that may have lost inline objects, deletes and buckets, and with the command that finishes.`,
 			"0  everything was checked, whether or not objects are lost", "1  no node answered, or no recovery is open",
 			"2  invalid flags or missing credentials", "3  something could not be checked, relinked or added to the map, or a master key is missing"),
-		Example: `  objstore admin recovery report --dir /mnt/drive1
-  objstore admin recovery report --dir /mnt/drive1 --json`,
+		Example: `  objstore admin recovery report
+  objstore admin recovery report --json`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runRecoveryReport(c.Context(), e, o) },
 	}
@@ -193,7 +193,7 @@ Without --confirm, this command only says what would be deleted and which value 
 drives with moved shards, or while a metadata group or a drive that is not fenced or out does not answer.`,
 			"0  the recovery is finished", "1  no node answered, or no recovery is open", "2  invalid flags or missing credentials",
 			"3  the recovery is still open: it is blocked, or --confirm is missing or out of date"),
-		Example: `  objstore admin recovery finish --confirm delete-3-unrecorded --dir /mnt/drive1`,
+		Example: `  objstore admin recovery finish --confirm delete-3-unrecorded`,
 		Args:    noArguments,
 		RunE:    func(c *cobra.Command, _ []string) error { return runRecoveryFinish(c.Context(), e, o) },
 	}

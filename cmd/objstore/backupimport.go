@@ -40,7 +40,7 @@ secrets to the admin port, so use HTTPS or run it on a node.`,
 			"1  the backup was refused, or the import ended early",
 			"2  invalid flags, key or credentials",
 			"3  some identities were skipped; the others were imported"),
-		Example: `  objstore admin backup import-identities main.backup --key-file backup.key --dir /mnt/drive1 --dry-run ` +
+		Example: `  objstore admin backup import-identities main.backup --key-file backup.key --dry-run ` +
 			`--ca-fingerprint 1eb1665123bb0ab115eb953d7035c7a970ba6a0cbfdd574d7c1345c1f3cd2143`,
 		Args: oneArgument("the backup file"),
 		RunE: func(c *cobra.Command, args []string) error { return runBackupImport(c.Context(), e, o, args[0]) },

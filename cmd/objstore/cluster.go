@@ -11,15 +11,18 @@ import (
 	"objstore/internal/base/parse"
 )
 
+// newCluster is both objstore cluster and objstore admin cluster.
 func newCluster(e env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "cluster",
-		Short: "manage cluster membership",
-		Long:  help("Manage a cluster's membership.", "see the help of each subcommand"),
-		Args:  noArguments,
-		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
+		Short: "create join tokens, and replace the cluster's own keys",
+		Long: help(`
+Admit new nodes, and manage the keys with which the nodes know each other and protect stored secrets.
+objstore cluster and objstore admin cluster are the same.`, "see the help of each subcommand"),
+		Args: noArguments,
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(newClusterToken(e))
+	c.AddCommand(newClusterToken(e), newRotateKeys(e))
 	return c
 }
 
@@ -47,7 +50,7 @@ contents are rebuilt. The lost node must be down and can never rejoin.
 The replacement is refused if objects need the lost node's shards; objstore admin lost lists them. With --abandon-shards,
 those objects are lost permanently when the new node joins.`,
 			"0  the token was printed to standard output", "1  no node could create a token", "2  invalid flags or missing credentials"),
-		Example: `  objstore cluster token --dir /mnt/drive1 > token
+		Example: `  objstore cluster token > token
   objstore cluster token --replace n3 --endpoint http://10.0.0.1:9001 > token`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runClusterToken(c.Context(), e, o) },

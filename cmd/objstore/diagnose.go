@@ -61,7 +61,7 @@ host names, folder paths and bucket names.`,
 			"2  invalid flags, or FILE exists or cannot be created", "3  the archive was written, but parts are missing",
 			"4  the archive was written, but no node answered or accepted the key, or there are no credentials",
 			"5  the archive was written, and --rdma-check found a mismatch", "6  the archive was written, but a part of --rdma-check could not run"),
-		Example: `  objstore admin diagnose --dir /mnt/drive1
+		Example: `  objstore admin diagnose
   objstore admin diagnose report.tar.gz --endpoint http://10.0.0.1:9001 --no-speedtest
   objstore admin diagnose --endpoint http://10.0.0.1:9001 --rdma-check`,
 		Args: func(c *cobra.Command, args []string) error {

@@ -32,7 +32,7 @@ func (s subject) commands(e env) []*cobra.Command {
 // command completes c, which sends req for the nodes or drives in its arguments.
 func (s subject) command(e env, o *layoutOptions, req *admin.LayoutRequest, c *cobra.Command) *cobra.Command {
 	c.Use, c.Args = req.Op+" "+strings.ToUpper(s.noun)+"...", someArguments(s.argument)
-	c.Example = "  objstore admin " + s.noun + " " + req.Op + " " + s.example + " --dir /mnt/drive1"
+	c.Example = "  objstore admin " + s.noun + " " + req.Op + " " + s.example
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		if req.Selection, err = s.selects(args); err != nil {
 			return err

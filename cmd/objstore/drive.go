@@ -30,7 +30,7 @@ func newAdminDrive(e env) *cobra.Command {
 		Use:   "drive",
 		Short: "list, add, check, fence, replace, drain or remove drives",
 		Long:  help("List, add, check, fence, replace, drain or remove drives. DRIVE is a number from the list.", "see the help of each subcommand"),
-		Example: `  objstore admin drive status 4 --dir /mnt/drive1
+		Example: `  objstore admin drive status 4
   objstore admin drive replace 4 --path /mnt/new --endpoint http://10.0.0.1:9001`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },

@@ -32,7 +32,7 @@ a record on its other drives.
 If the command is interrupted, repeat it.`,
 			"0  the drive was added, now or by an earlier run", "1  a node did not answer, or the cluster's upgrade is not finalized",
 			"2  invalid flags or arguments, missing credentials, or a folder that cannot be used"),
-		Example: `  objstore admin drive add n2 --path /mnt/drive3 --dir /mnt/drive1`,
+		Example: `  objstore admin drive add n2 --path /mnt/drive3`,
 		Args:    oneArgument("a node's name from objstore admin info"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return runDriveAdd(c.Context(), e, o, parse.Trim(args[0]))

@@ -25,16 +25,14 @@ func TestHelpExamplesHaveValidFlagsAndArguments(t *testing.T) {
 		t.Fatal("no command has an example")
 	}
 	for _, example := range examples {
-		line, _, _ := strings.Cut(example, ">")
-		c, args, err := newRoot(env{}).Find(strings.Fields(line)[1:])
-		if err == nil {
-			err = c.ParseFlags(args)
+		commands := docCommands("```sh\n" + example + "\n```")
+		if len(commands) == 0 {
+			t.Errorf("%s: no objstore command", example)
 		}
-		if err == nil {
-			err = c.ValidateArgs(c.Flags().Args())
-		}
-		if err != nil {
-			t.Errorf("%s: %v", example, err)
+		for _, c := range commands {
+			if err := c.check(); err != nil {
+				t.Errorf("%s: %v", example, err)
+			}
 		}
 	}
 }

@@ -35,8 +35,8 @@ This command reads no shards, so it knows of damage only after a read or a check
 A long list ends with the value to pass to --after. An object with several lost parts can appear in more than one run.`,
 			"0  every metadata group answered, whether or not objects are lost", "1  no node answered, or the request was refused",
 			"2  invalid flags or missing credentials", "3  a metadata group did not answer, so the list may be incomplete"),
-		Example: `  objstore admin lost --dir /mnt/drive1
-  objstore admin lost --dir /mnt/drive1 --json --limit 100000`,
+		Example: `  objstore admin lost
+  objstore admin lost --json --limit 100000`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runAdminLost(c.Context(), e, o) },
 	}

@@ -46,9 +46,9 @@ the first node of --endpoint or --dir.`,
 			"1  something failed, or the run ended early: keep the source",
 			"2  invalid flags or missing credentials",
 			"3  all objects are here, but a setting, an identity or a removal was not carried over"),
-		Example: `  objstore migrate old --dir /mnt/drive1 --iam old-iam-info.zip --dry-run
+		Example: `  objstore migrate old --iam old-iam-info.zip --dry-run
   objstore migrate https://s3.example.com --endpoint http://10.0.0.1:9000 --bucket photos
-  objstore migrate https://data.example.org/open/speech --anonymous --to datasets/speech --dir /mnt/drive1`,
+  objstore migrate https://data.example.org/open/speech --anonymous --to datasets/speech`,
 		Args: oneArgument("the source's mc alias or URL"),
 		RunE: func(c *cobra.Command, args []string) error { return runMigrate(c.Context(), e, o, args[0]) },
 	}

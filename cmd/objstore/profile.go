@@ -18,7 +18,7 @@ func newAdminProfile(e env) *cobra.Command {
 		Long: help(`
 Show the default erasure profile, what it survives, and an estimate of how much data each profile has.`,
 			"0  the report was printed", helpRefused, helpInvalid),
-		Example: `  objstore admin profile --dir /mnt/drive1`,
+		Example: `  objstore admin profile`,
 		Args:    noArguments,
 		RunE:    func(c *cobra.Command, _ []string) error { return runProfile(c.Context(), e, o) },
 	}
@@ -48,7 +48,7 @@ func newProfileSet(e env) *cobra.Command {
 Store new objects as K data and M parity shards. The cluster needs K+M failure domains that are working and take data.
 Existing objects keep their profile until admin profile retire. If the command is interrupted, run it again.`,
 			"0  the profile is the default", helpRefused, helpInvalid),
-		Example: `  objstore admin profile set 4+2 --dir /mnt/drive1`,
+		Example: `  objstore admin profile set 4+2`,
 		Args:    oneArgument("a profile such as 4+2"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return runLayout(c.Context(), e, o, admin.LayoutRequest{Op: admin.LayoutSetProfile, Profile: args[0]})
@@ -77,8 +77,8 @@ the old profile no longer limits which nodes can fail or leave.
 To pause and continue the work, run admin rebalance pause and admin rebalance resume. admin profile shows the progress.
 The command may be repeated, for example to add --wait. Ctrl-C stops only the watching.`,
 			"0  success; with --wait, the profile is retired", helpRefused, helpInvalid, helpUnfinished, helpInterrupted),
-		Example: `  objstore admin profile retire 1+0 --dry-run --dir /mnt/drive1
-  objstore admin profile retire 1+0 --wait --dir /mnt/drive1`,
+		Example: `  objstore admin profile retire 1+0 --dry-run
+  objstore admin profile retire 1+0 --wait`,
 		Args: oneArgument("a profile from objstore admin profile, such as 1+0"),
 		RunE: func(c *cobra.Command, args []string) error { return runProfileRetire(c.Context(), e, o, args[0]) },
 	}

@@ -61,8 +61,8 @@ action. Sizes are estimates.
 With --wait, show progress until the state is IDLE. Ctrl-C stops only the watching. In scripts, use --wait and the exit
 status, or --json and test state.`,
 			"0  the report was printed; with --wait, the state is IDLE", helpRefused, helpInvalid, helpUnfinished, helpInterrupted),
-		Example: `  objstore admin rebalance status --dir /mnt/drive1
-  objstore admin rebalance status --wait --timeout 2h --json --dir /mnt/drive1`,
+		Example: `  objstore admin rebalance status
+  objstore admin rebalance status --wait --timeout 2h --json`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runRebalanceStatus(c.Context(), e, o) },
 	}
@@ -106,8 +106,8 @@ Show what would move and why, also while moves are paused or cancelled. For each
 group slots that it holds, PLANNED the number after the moves, and IDEAL its share by capacity. Sizes are estimates.
 This command changes nothing.`,
 			"0  the plan was printed", helpRefused, helpInvalid, "3  the previewed drain would be refused"),
-		Example: `  objstore admin rebalance plan --dir /mnt/drive1
-  objstore admin rebalance plan --drain n5 --dir /mnt/drive1`,
+		Example: `  objstore admin rebalance plan
+  objstore admin rebalance plan --drain n5`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runRebalancePlan(c.Context(), e, o) },
 	}

@@ -60,7 +60,8 @@ func usage(err error) error {
 func execute(ctx context.Context, args []string, e env) int {
 	e.out, e.err = terminal.NewWriter(e.out), terminal.NewWriter(e.err)
 	root := newRoot(e)
-	if len(args) > 0 && args[0] == cobra.ShellCompRequestCmd {
+	if len(args) > 0 && (args[0] == cobra.ShellCompRequestCmd || args[0] == cobra.ShellCompNoDescRequestCmd) {
+		subcommand.Complete(root)
 		unquoteFlagHelp(root)
 	}
 	root.SetArgs(args)
@@ -91,7 +92,10 @@ func newRoot(e env) *cobra.Command {
 To try it, start a cluster on this machine, then inspect it from another terminal in the same folder:
 
   objstore dev
-  objstore admin info`,
+  objstore admin info
+
+Paths such as docs/operations/install.md name pages of the manual. The packages install it in /usr/share/doc/objstore, and
+make install in /usr/local/share/doc/objstore.`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          noArguments,
@@ -110,6 +114,8 @@ To try it, start a cluster on this machine, then inspect it from another termina
 	addGroup(root, "Operate", newAdmin(e), newCluster(e), newHealthcheck(e), newRecover(e), newMigrate(e))
 	addGroup(root, "Measure", newBench(e), newRDMABench(e), newPFCCheck(e))
 	root.SetHelpCommandGroupID(addGroup(root, "Other", newVersion(e), newCompletion(e)))
+	subcommand.AddAliases(root)
+	subcommand.WrapHelp(root)
 	return root
 }
 

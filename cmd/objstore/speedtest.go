@@ -54,7 +54,7 @@ CARRIED BY shows the transport actually used. Without --transport, it is chosen 
 (OBJ_RDMA_MIN_SIZE). With --transport, any bytes that fell back to another transport are shown and the exit status is 3.
 To choose OBJ_RDMA_MIN_SIZE, find the smallest --size at which rdma is faster than tcp.`,
 			"0  every pair was measured", "1  no node answered", "2  invalid flags or missing credentials", "3  a pair could not be measured, or did not use the requested transport"),
-		Example: `  objstore admin speedtest net --dir /mnt/drive1 --transport rdma --size 1MiB`,
+		Example: `  objstore admin speedtest net --transport rdma --size 1MiB`,
 		Args:    noArguments,
 		RunE:    func(c *cobra.Command, _ []string) error { return runSpeedtestNet(c.Context(), e, o) },
 	}

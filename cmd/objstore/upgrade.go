@@ -17,7 +17,7 @@ func newAdminUpgrade(e env) *cobra.Command {
 		Long: help(`
 To upgrade a cluster, restart one node at a time with the new binary, then finalize. Until then the cluster keeps its
 format level, and any node can go back to the previous binary.`, "see the help of each subcommand"),
-		Example: `  objstore admin upgrade status --dir /mnt/drive1
+		Example: `  objstore admin upgrade status
   objstore admin upgrade finalize --endpoint http://10.0.0.1:9001`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
