@@ -118,7 +118,7 @@ func (c *Checker) check(now time.Time) {
 func (c *Checker) badFiles() map[string]string {
 	// A drive that hangs must not stop the check. Data folders are recognized without their list.
 	files, errs := readFiles(c.cfg.Settings, nil)
-	if err := c.cfg.Sealer.Follow(files.NodeKey); errs[condition.NodeKeyFile] == nil {
+	if err := c.cfg.Sealer.Follow(files.NodeKey); err != nil { // never for a file that cannot be read
 		errs[condition.NodeKeyFile] = err
 	}
 	errs["--tls-cert"] = c.cfg.HTTPS.CheckCertificateFiles()
