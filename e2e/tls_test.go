@@ -48,7 +48,6 @@ func TestClientsSpeakHTTPS(t *testing.T) {
 			t.Errorf("read back %d bytes, expected %d: %v", len(back), len(body), err)
 		}
 		info := command(bin, "admin", "info", "--dir", data)
-		info.Env = append(info.Env, "SSL_CERT_FILE="+cert)
 		if out, err := outputOf(info); err != nil || !strings.Contains(out, "formed") {
 			t.Errorf("admin info: %v\n%s", err, out)
 		}

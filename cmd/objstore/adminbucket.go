@@ -8,13 +8,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/admin"
 	"objstore/internal/base/parse"
 )
 
 func newAdminBucket(e env) *cobra.Command {
 	const noSuchBucket = "no such bucket"
-	return newAccessParent(e, "bucket", "show the usage of buckets and set quotas", `
-Show the owner, settings and usage of buckets, and limit their size. To create a bucket, use an S3 client.`,
+	return newAccessParent(e, "bucket", "create buckets, show their usage and set quotas", `
+Create buckets, show their owner, settings and usage, and limit their size. To delete one, use an S3 client.`,
+		addBucketCommand(),
 		accessCommand{use: "list", short: "list the buckets with their usage and quotas", long: `
 List every bucket. SIZE is what counts against the quota: all versions and unfinished uploads, before erasure coding.
 A figure with + is still being counted, and ? is unknown.`,
@@ -26,6 +28,51 @@ A figure with + is still being counted, and ? is unknown.`,
 Limit the size of all versions and unfinished uploads in a bucket. SIZE is a size such as 500GiB, or "none".
 A write that would exceed the quota is refused. Reads and deletes still work, and nothing is removed.`,
 			example: "bucket quota photos 500GiB", absent: noSuchBucket, run: runBucketQuota})
+}
+
+func addBucketCommand() accessCommand {
+	var req admin.BucketRequest
+	return accessCommand{use: "add BUCKET", short: "create a bucket", long: `
+Create a bucket. Give users access to it with objstore admin user add or set, and their --bucket flag. The bucket counts
+against its owner's limits, and an owner with the policy own-buckets has full control of it.
+
+The command may be repeated. It succeeds if the bucket has this owner and these settings, and adds versioning or a quota
+only while the bucket is empty.`,
+		example: "bucket add photos --versioning --quota 500GiB", absent: "no such owner",
+		flags: func(c *cobra.Command) {
+			f := c.Flags()
+			parse.Var(f, &req.Owner, "owner", "", parse.Name, "`name` of the user who owns it, which cannot be changed (default: you)")
+			parse.BoolVar(f, &req.Versioning, "versioning", false, "keep the old versions of objects; it can later be suspended, but not removed")
+			parse.BoolVar(f, &req.ObjectLock, "object-lock", false, "allow retention and legal holds, for good; includes --versioning")
+			parse.Var(f, &req.QuotaBytes, "quota", "", readNewQuota, "limit the bucket to this `size` (default: the owner's --bucket-quota)")
+		},
+		run: func(ctx context.Context, s *session, args []string) error { return runBucketAdd(ctx, s, args[0], req) }}
+}
+
+// readNewQuota refuses "none", because the request cannot lift the quota that an owner's new buckets get.
+func readNewQuota(text string) (int64, error) {
+	bytes, err := parse.Size(text)
+	if err != nil || bytes <= 0 {
+		return 0, fmt.Errorf("invalid quota %q; use a size above zero, such as 500GiB, or leave out the flag", text)
+	}
+	return bytes, nil
+}
+
+func runBucketAdd(ctx context.Context, s *session, text string, req admin.BucketRequest) error {
+	name, err := parse.Bucket(text)
+	if err != nil {
+		return usage(err)
+	}
+	bucket, err := s.CreateBucket(ctx, name, req)
+	switch {
+	case err != nil:
+		return err
+	case s.options.json:
+		return writeJSON(s.out, bucket)
+	case bucket.Existed:
+		return s.report("Bucket %s exists already, with the requested settings. Its owner is %s.", name, bucket.Owner)
+	}
+	return s.report("Created bucket %s. Its owner is %s.", name, bucket.Owner)
 }
 
 func runBucketList(ctx context.Context, s *session, _ []string) error {
