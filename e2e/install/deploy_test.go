@@ -30,7 +30,6 @@ func expectAlerts(t *testing.T, h history, step, end string, alerts ...string) {
 	if _, err := os.Stat(promtool); err != nil {
 		testenv.Missing(t, "%v; run scripts/test-apps-tools", err)
 	}
-	type object = map[string]any
 	var input, fired []object
 	for series, values := range h {
 		series = strings.Replace(series, "{", `{job="objstore",instance="n1",`, 1)

@@ -1,0 +1,49 @@
+# Set these in the inventory, for the group or for a host. Paths on the control host may be relative to the inventory's folder.
+
+# Required: the deb or rpm from make dist, on the control host.
+objstore_package: ""
+
+# Required: the data folders, one on each drive. Format and mount the drives first.
+objstore_dirs: []
+
+# The address at which the other nodes reach this one. Set it if the default route is not on the fast network.
+objstore_address: "{{ ansible_facts.default_ipv4.address | default('') }}"
+
+# The node's rack. Give one to every host, or to none.
+objstore_rack: ""
+
+# OBJ_ settings. With OBJ_RDMA_INTERNODE on, a host must pass pfc-check before it gets them.
+objstore_settings: {}
+
+# More flags of objstore server, and of objstore pfc-check host.
+objstore_flags: ""
+objstore_pfc_check_flags: ""
+
+# Key files on the control host that the settings name, such as node.key. They are copied to /etc/objstore, but never replaced.
+objstore_key_files: []
+
+# Whether the S3 and admin ports serve HTTPS.
+objstore_https: true
+
+# A PEM file on the control host with this node's certificate, its chain and its key.
+# If empty, the playbooks issue one from a CA of their own, and renew it in its last 200 days.
+objstore_certificate: ""
+
+# More names for the certificates that the playbooks issue, such as that of a load balancer.
+objstore_certificate_names: []
+
+# Lets the playbooks create their CA for a cluster that already exists. Its clients must then trust the new CA.
+objstore_create_ca: false
+
+# Where the control host keeps the CA, the root credential and the key of the backups.
+objstore_secrets_dir: secrets
+
+# The first node saves an hourly backup in this folder, and keeps this many. Mount storage from outside the cluster there.
+objstore_backup_dir: /var/backups/objstore
+objstore_backup_keep: 48
+
+# Seconds to wait until a node may stop, and until it is ready again.
+objstore_timeout: 1800
+
+# Restarts nodes without asking whether they may stop, so requests can fail. A cluster of one or two nodes needs this.
+objstore_force_restart: false

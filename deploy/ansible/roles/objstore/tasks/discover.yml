@@ -1,0 +1,26 @@
+# Reads the state of a host, and changes nothing.
+- name: Check the inventory
+  ansible.builtin.assert:
+    that:
+      - not ansible_check_mode
+      - objstore_package is search('[.](deb|rpm)$')
+      - objstore_dirs is not string and objstore_dirs | length > 0
+      - objstore_address | length > 0
+    fail_msg: Set objstore_package to a deb or rpm, objstore_dirs to a list, and objstore_address if there is no default route. Omit --check.
+    quiet: true
+
+- name: Read the package
+  ansible.builtin.stat: {path: "{{ objstore_package_file }}", checksum_algorithm: sha256, follow: true}
+  register: objstore_package_stat
+  failed_when: not objstore_package_stat.stat.exists
+  delegate_to: localhost
+  become: false
+
+- ansible.builtin.import_tasks: folders.yml
+
+- ansible.builtin.import_tasks: process.yml
+
+- name: Compare it with the inventory
+  ansible.builtin.set_fact:
+    objstore_outdated: "{{ objstore_revision not in objstore_process.stdout_lines }}"
+    objstore_internode: "{{ objstore_host }}:9002"

@@ -1,0 +1,50 @@
+# A node that was down at the beginning may have started since.
+- ansible.builtin.import_tasks: process.yml
+
+# The package is installed only when the node may stop, because a crash would start the new version at any time.
+- name: Wait until the node may stop
+  when: objstore_process.stdout != '' and not objstore_force_restart | bool
+  block:
+    # Status 2 or 3 means that the installed or the running release is too old to answer.
+    - name: Ask the node
+      ansible.builtin.command: objstore healthcheck --check stop
+      register: objstore_stop
+      until: objstore_stop.rc != 1
+      retries: "{{ objstore_retries }}"
+      delay: 2
+      failed_when: objstore_stop.rc not in [0, 2, 3]
+      changed_when: false
+
+    - name: Require the root credential
+      ansible.builtin.assert: {that: objstore_admins | length > 0, fail_msg: "{{ objstore_no_admin }}", quiet: true}
+      when: objstore_stop.rc != 0
+
+    # Over HTTPS, such a release needs a name from the certificate.
+    - name: Ask for the status instead, on release 0.4 or older
+      ansible.builtin.shell: |
+        set -- admin info --dir {{ hostvars[objstore_admin].objstore_credentials | dirname | quote }}
+        status=$(objstore "$@" || SSL_CERT_FILE=/etc/objstore/tls.pem objstore "$@" --endpoint https://{{ objstore_admin | quote }}:9001)
+        echo "$status" | grep -E '^([A-Z]+:|Next:|tolerance)'
+      delegate_to: "{{ objstore_admin }}"
+      register: objstore_status
+      until: objstore_status.stdout is match('(?s)HEALTHY:.*with any [0-9]+ nodes? down, all reads and writes work')
+      retries: "{{ objstore_retries }}"
+      delay: 2
+      changed_when: false
+      when: objstore_stop.rc != 0
+
+- ansible.builtin.import_tasks: package.yml
+
+- ansible.builtin.import_tasks: settings.yml
+
+- name: Restart the node
+  ansible.builtin.systemd: {name: objstore, state: restarted}
+
+# After a rollback, the command may not find out the port's scheme by itself.
+- name: Wait until it is ready
+  ansible.builtin.shell: objstore healthcheck || objstore healthcheck --endpoint https://127.0.0.1:9000
+  register: objstore_ready
+  until: objstore_ready.rc == 0
+  retries: "{{ objstore_retries }}"
+  delay: 2
+  changed_when: false

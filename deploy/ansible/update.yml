@@ -1,0 +1,35 @@
+# Gives each member the inventory's package and settings, and restarts those that change, one at a time.
+# It ends at the first node that may not stop or does not come back. Repeat it to continue.
+#
+#   ansible-playbook -i inventory.yml update.yml
+- name: Find the members
+  hosts: objstore
+  become: true
+  gather_subset: [min, network]
+  tasks:
+    - ansible.builtin.import_role: {name: objstore, tasks_from: discover}
+
+- name: Prepare the update
+  hosts: objstore
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Refuse hosts that are not members
+      ansible.builtin.assert:
+        that: objstore_has_run
+        fail_msg: No node has run on these data folders. Mount their drives, or run install.yml first.
+        quiet: true
+    - ansible.builtin.import_role: {name: objstore, tasks_from: keys}
+    - ansible.builtin.import_role: {name: objstore, tasks_from: fabric}
+      when: objstore_outdated
+
+- name: Restart one node at a time
+  hosts: objstore
+  become: true
+  gather_facts: false
+  serial: 1
+  any_errors_fatal: true
+  tasks:
+    - ansible.builtin.include_role: {name: objstore, tasks_from: restart}
+      when: objstore_outdated
