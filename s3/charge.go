@@ -57,15 +57,16 @@ func (q *request) accountable() bool {
 	return q.access.authorized
 }
 
-// chargedNames returns whom the request is charged to.
-func (q *request) chargedNames() (names top.Names) {
+// chargedNames returns whom the request is charged to. Made-up buckets are left out, and a request
+// that has succeeded needs no lookup for that.
+func (q *request) chargedNames(succeeded bool) (names top.Names) {
 	names[top.Users] = cmp.Or(q.caller.Caller, unverifiedCaller)
 	if q.caller.Caller == "" || q.caller.Caller == anonymousCaller {
 		names[top.AnonymousClients] = strings.TrimSuffix(q.origin(), "/32")
 	} else {
 		names[top.Clients] = q.clientHost()
 	}
-	if q.accountable() && !q.bucketID().IsZero() {
+	if q.accountable() && (succeeded || !q.bucketID().IsZero()) {
 		names[top.Buckets] = q.bucket
 	}
 	return names
@@ -73,7 +74,7 @@ func (q *request) chargedNames() (names top.Names) {
 
 // clientHost is the client's address without its port, or localName.
 func (q *request) clientHost() string {
-	remote := forwarded.Of(q.r).Remote
+	remote := forwarded.RemoteOf(q.r)
 	if host, _, err := net.SplitHostPort(remote); err == nil {
 		return host
 	}
@@ -91,7 +92,7 @@ func (q *request) bucketID() ident.ID {
 // chargeReceived takes the number of bytes that the request has read so far.
 func (w *responseWriter) chargeReceived(total int64) {
 	if q := w.slot.q; q != nil && total-q.usage.chargedReceived >= chargeBytes {
-		q.charge(top.Usage{Received: uint64(total - q.usage.chargedReceived)})
+		q.charge(top.Usage{Received: uint64(total - q.usage.chargedReceived)}, false)
 		q.usage.chargedReceived = total
 	}
 }
@@ -100,14 +101,14 @@ func (w *responseWriter) chargeReceived(total int64) {
 func (w *responseWriter) countSent(n int) {
 	w.bytes += int64(n)
 	if q := w.slot.q; q != nil && w.bytes-q.usage.chargedSent >= chargeBytes {
-		q.charge(top.Usage{Sent: uint64(w.bytes - q.usage.chargedSent)})
+		q.charge(top.Usage{Sent: uint64(w.bytes - q.usage.chargedSent)}, false)
 		q.usage.chargedSent = w.bytes
 	}
 }
 
-func (q *request) charge(u top.Usage) {
+func (q *request) charge(u top.Usage, succeeded bool) {
 	if q.h.deps.Top != nil {
-		names := q.chargedNames()
+		names := q.chargedNames(succeeded)
 		q.h.deps.Top.Charge(&names, u)
 	}
 }
@@ -144,7 +145,7 @@ func (q *request) recordUsage(status int, received int64, t top.Timing) {
 	if q.batch != nil && q.batch.opened != nil { // each entry that is looked up costs about as much as a GET
 		u.Requests = uint64(len(q.batch.opened.Results))
 	}
-	q.charge(u)
+	q.charge(u, q.access.authorized && q.err == nil)
 	if q.delayed(t, top.MinDelay) {
 		q.h.deps.Top.AddSlow(q.describeSlow(status, t))
 	}

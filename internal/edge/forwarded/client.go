@@ -57,6 +57,14 @@ func Of(r *http.Request) Client {
 	return direct(r)
 }
 
+// RemoteOf returns Of(r).Remote, without the cost of parsing the address.
+func RemoteOf(r *http.Request) string {
+	if c, ok := r.Context().Value(clientKey{}).(*Client); ok {
+		return c.Remote
+	}
+	return r.RemoteAddr
+}
+
 // NewContext returns a context for a request that the node makes to itself on behalf of c.
 func NewContext(ctx context.Context, c Client) context.Context {
 	return context.WithValue(ctx, clientKey{}, &c)
