@@ -22,15 +22,17 @@ func TestUninstallSaysWhenItFindsNothing(t *testing.T) {
 func TestTheManualAndThePlaybooksAreInstalledWhole(t *testing.T) {
 	dir := t.TempDir()
 	mustShell(t, repository, `mkdir "$1/tree"; cp -r deploy docs README.md LICENSE "$1/tree"; cd "$1/tree"
-		mkdir -p bin/completions deploy/ansible/a/b
+		mkdir -p bin/completions deploy/ansible/roles/a/b deploy/ansible/secrets
 		deploy/install --sources | grep ^bin/ | xargs touch
-		echo text >'deploy/ansible/a/b/two words.yml'; install /dev/null deploy/ansible/a/script`, dir)
+		echo text >'deploy/ansible/roles/a/b/two words.yml'; install /dev/null deploy/ansible/roles/a/script
+		echo secret >deploy/ansible/secrets/ca.key`, dir)
 	const run = `DESTDIR=staged PREFIX=/opt tree/deploy/install $1`
 	mustShell(t, dir, run)
 	mustShell(t, dir, run) // an upgrade finds the links in place
 	mustShell(t, dir, `cd staged/opt/share/doc/objstore
+		test ! -e deploy/ansible/secrets; rm -r "$1/tree/deploy/ansible/secrets"
 		for path in README.md LICENSE docs deploy/ansible deploy/prometheus; do diff -r -x '.*' "$1/tree/$path" $path; done
-		test -x deploy/ansible/a/script -a ! -x README.md
+		test -x deploy/ansible/roles/a/script -a ! -x README.md
 		touch deploy/ansible/my-inventory`, dir)
 
 	mustShell(t, dir, run, "--uninstall")
