@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"objstore/internal/test/testcluster"
@@ -127,5 +128,26 @@ func TestAFailedRequestIsReportedWithoutItsQuery(t *testing.T) {
 	code, _, errs := run(t, environ, "admin", "backup", "file", "--key-file", "key.pub")
 	if code != exitFailed || !strings.Contains(errs, `/v1/backup"`) || len(errs) > 200 {
 		t.Errorf("status %d: %s", code, errs)
+	}
+}
+
+//test:slow it waits for folderTimeout
+func TestAHungFirstDriveIsPassedOver(t *testing.T) {
+	t.Chdir(t.TempDir())
+	writeTree(t, map[string]string{
+		"hung/objstore.json":    "{}",
+		"good/credentials.json": `{"access_key": "root", "secret_key": "secret"}`,
+		"good/endpoints.json":   `{"s3": "http://n1:9000", "admin": "http://n1:9001"}`,
+	})
+	if err := syscall.Mkfifo("hung/endpoints.json", 0o600); err != nil {
+		t.Fatal(err)
+	}
+	silent, err := os.OpenFile("hung/endpoints.json", os.O_RDWR, 0) // readers wait until it is closed
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	if f := (localNode{dirs: []string{"hung", "good"}}).readAny(); f.dir != "good" || f.AccessKey != "root" {
+		t.Errorf("got folder %q: %v", f.dir, f.noKey)
 	}
 }
