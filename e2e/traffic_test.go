@@ -112,6 +112,21 @@ func TestTrafficAgreesWithTheClientsAndTheMetrics(t *testing.T) {
 			equalsMetrics(float64(writes), c.Nodes, `objstore_s3_request_seconds_count{op="PutObject"}`))
 	})
 
+	var report struct{ Top admin.TopRequests }
+	if err := errors.Join(putObject(t, writer, "bucket", "latest", []byte("data")), readBack(t, reader, "bucket", "latest", digestBytes([]byte("data")))); err != nil {
+		t.Fatal(err)
+	}
+	poll(t, time.Now().Add(patience.Limit), "the busiest bucket", func() error {
+		out, err := c.try("admin", "traffic", "--json", "--dir", c.dir)
+		if err := errors.Join(err, json.Unmarshal(out, &report)); err != nil {
+			return err
+		}
+		if b := report.Top.Buckets.Entries; len(b) != 1 || b[0].Name != "bucket" || b[0].ReceivedBytes == 0 || b[0].SentBytes == 0 {
+			return fmt.Errorf("the lists are %+v", report.Top)
+		}
+		return nil
+	})
+
 	c.run("dev", "add", "--dir", c.dir)
 	if err := c.readDev(); err != nil {
 		t.Fatal(err)
@@ -145,5 +160,8 @@ func TestTrafficAgreesWithTheClientsAndTheMetrics(t *testing.T) {
 	t.Log("\n" + table)
 	if !strings.Contains(table, "warning: "+dead.Name+" is not included") {
 		t.Error("the table does not warn of the dead node")
+	}
+	if !strings.Contains(table, "warning: these lists lack the requests of "+hung.Name) {
+		t.Error("the lists do not warn of the hung node")
 	}
 }

@@ -2,7 +2,11 @@ package compat
 
 import (
 	"fmt"
+	"slices"
 	"strings"
+
+	"objstore/admin"
+	"objstore/internal/oerr"
 )
 
 // checkMixedTraffic expects the traffic of every node, or advice to upgrade it if it runs release 0.1. Every node has served
@@ -26,5 +30,25 @@ func (c *testCluster) checkMixedTraffic() {
 			}
 			return nil
 		})
+		if via.version == current {
+			c.poll("the busiest callers of a mixed cluster", func() error { return c.checkMixedTop(via.admin) })
+		} else if _, err := via.admin.TopRequests(c.t.Context()); !oerr.Is(err, oerr.NotImplemented) {
+			c.t.Errorf("%s (%s) answers %v for the busiest callers", via.Name, via.version, err)
+		}
 	}
+}
+
+// checkMixedTop expects that exactly the older nodes are named as missing.
+func (c *testCluster) checkMixedTop(client *admin.Client) error {
+	top, err := client.TopRequests(c.t.Context())
+	if err != nil {
+		return err
+	}
+	for _, n := range c.nodes {
+		i := slices.IndexFunc(top.Missing, func(m admin.MissingNode) bool { return m.Name == n.Name })
+		if (i < 0) != (n.version == current) || (i >= 0 && !strings.Contains(top.Missing[i].Error, "upgrade")) {
+			return fmt.Errorf("%s runs %s, and these are missing: %+v", n.Name, n.version, top.Missing)
+		}
+	}
+	return nil
 }
