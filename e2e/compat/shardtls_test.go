@@ -39,7 +39,9 @@ func TestShardTLSChangesOneNodeAtATime(t *testing.T) {
 		{2, current, tlsOff}, // the node before returns to plaintext towards it
 		{0, current, tlsOff},
 		{3, release04, tlsOff},
-		{0, current, tlsOn}, // the release cannot send it shards, and its writes rely on the quorum
+		// With TLS off, the release cannot reach this node's shards. Its writes rely on the quorum, and if it
+		// leads the bucket's group, their repairs wait for the next step.
+		{0, current, tlsOn},
 		{3, current, tlsOn},
 		{1, current, tlsOn},
 	} {
@@ -53,7 +55,6 @@ func TestShardTLSChangesOneNodeAtATime(t *testing.T) {
 			fill++
 			c.checkPlaintext(m, gateway, fill)
 		}
-		c.awaitHealthy()
 	}
 	c.verifyShards(m)
 }

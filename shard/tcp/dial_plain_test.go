@@ -75,7 +75,11 @@ func startMember(t *testing.T, pki *wiretest.PKI, self ident.Node, addrs map[ide
 	}
 	var running sync.WaitGroup
 	l := valueOf(net.Listen("tcp", addrs[self]))
-	running.Go(func() { m.server.Serve(l) })
+	running.Go(func() {
+		if err := m.server.Serve(l); err != nil {
+			t.Errorf("Serve: %v", err)
+		}
+	})
 	m.stop = sync.OnceFunc(func() {
 		m.client.Close()
 		rpc.Close()
