@@ -148,6 +148,7 @@ func (o overviewTest) nodeDown() {
 		o.b.Screenshot(strings.ReplaceAll(name, "/", "-") + "-degraded")
 	}
 	o.open()
+	o.b.Await("#nodes tbody tr:first-child .since", " UTC")
 }
 
 func (o overviewTest) nodeBack() {
