@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/cmd/objstore/devcluster"
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/testclient"
 )
@@ -32,7 +33,8 @@ func TestTrafficPageFindsTheHeaviestUserAndASlowRequest(t *testing.T) {
 	expect := func(status int) func(testclient.Response, error) testclient.Response {
 		return func(res testclient.Response, err error) testclient.Response {
 			t.Helper()
-			if check(t, err); res.Status != status {
+			check(t, err)
+			if res.Status != status {
 				t.Fatalf("got %d %s, want %d", res.Status, res.Body, status)
 			}
 			return res
@@ -47,7 +49,7 @@ func TestTrafficPageFindsTheHeaviestUserAndASlowRequest(t *testing.T) {
 	b.Follow("nav a[href='/console/traffic']")
 
 	const key = "<b>slow</b>.bin"
-	upload, err := http.NewRequestWithContext(t.Context(), "PUT", c.Nodes[3].S3+"/datasets/%3Cb%3Eslow%3C/b%3E.bin",
+	upload, err := http.NewRequestWithContext(t.Context(), http.MethodPut, c.Nodes[3].S3+"/datasets/%3Cb%3Eslow%3C/b%3E.bin",
 		io.MultiReader(pause(2*time.Second), strings.NewReader("data")))
 	check(t, err)
 	upload.ContentLength = 4
@@ -90,4 +92,8 @@ func TestTrafficPageFindsTheHeaviestUserAndASlowRequest(t *testing.T) {
 	if page := b.Text("main"); strings.Contains(page, ".bin") {
 		t.Errorf("a user who may not list the bucket sees an object's name:\n%s", page)
 	}
+
+	_, err = devcluster.Kill(t.Context(), c.Dir, "n3")
+	check(t, err)
+	b.Await("#missing", "The requests of n3 are missing")
 }

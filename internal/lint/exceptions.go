@@ -25,7 +25,8 @@ func sleepingTests() map[string]string {
 		"shard/rdma:TestInFlightBytesNeverExceedTheBudget":     latency,
 		"shard/rdma:TestOneReaderOfThreeSendersKeepsItsBudget": latency,
 
-		"e2e/softroce/guest:Read":                                                     pace,
+		"e2e/console:Read":        pace,
+		"e2e/softroce/guest:Read": pace,
 		"internal/edge/pace:TestBodiesArriveIntactUnderRandomPauses":                  pace,
 		"internal/edge/pace:TestAClientThatBreaksALimitIsReset":                       pace,
 		"internal/edge/pace:TestASlowClientWithinTheLimitsFinishes":                   pace,
