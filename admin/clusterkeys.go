@@ -79,7 +79,7 @@ func (k *ClusterKeys) WriteTable(w io.Writer) error {
 	switch {
 	case k.Waiting == WaitSessions:
 		fmt.Fprintf(&b, "NOT FINISHED: the cluster uses its new keys, but still accepts the old ones, so that sessions can expire.\n"+
-			"Next: After %s, run this command again. To end those sessions and finish at once, add --now.\n", k.SessionsEnd.Format(time.RFC3339))
+			"Next: After %s, run this command again. To end those sessions and finish now, add --now.\n", k.SessionsEnd.Format(time.RFC3339))
 	case k.Phase != "":
 		fmt.Fprintf(&b, "NOT FINISHED: the rotation is in phase %s.\nNext: Run this command again.\n", k.Phase)
 	default:

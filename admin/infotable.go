@@ -124,6 +124,7 @@ func (i *Info) writeSummary(w io.Writer, healthy bool) {
 	row("usable", i.Usable.String())
 	i.Backlogs.writeRows(row)
 	row("master keys", masterKeysText(i.MasterKeys))
+	i.writeRecoveryRows(row)
 	if i.Format != 0 && i.Format < i.NewestFormat {
 		row("upgrade", fmt.Sprintf("not finalized, format level %d of %d; see objstore admin upgrade status", i.Format, i.NewestFormat))
 	}

@@ -73,6 +73,7 @@ func (a *api) routes() []route {
 		{"POST /v1/layout", "admin:ChangeLayout", audit.Changed, scales, a.reply(a.changeLayout)},
 
 		{"GET /v1/backup", "admin:CreateBackup", audit.Allowed, a.backups != nil, stream("application/octet-stream", a.backup)},
+		a.backupSavedRoute(),
 		{"GET /v1/recovery", "admin:GetRecovery", unlogged, recovers, a.reply(a.recoveryStatus)},
 		{"POST /v1/recovery/report", "admin:ReportRecovery", unlogged, recovers, stream(lines, a.recoveryReport)},
 		{"POST /v1/recovery/finish", "admin:FinishRecovery", audit.Changed, recovers, stream(lines, a.finishRecovery)},
@@ -104,6 +105,7 @@ func (a *api) routes() []route {
 
 		{"GET /v1/buckets", "admin:ListBuckets", unlogged, buckets, a.replyTo(a.buckets)},
 		{"GET /v1/bucket", "admin:GetBucket", unlogged, buckets, a.replyTo(a.bucket)},
+		a.createBucketRoute(),
 		{"PUT /v1/bucket/quota", "admin:SetBucketQuota", audit.Changed, buckets, a.replyTo(a.setQuota)},
 
 		{"GET /v1/backlogs", "admin:ListBacklogs", unlogged, backlogs, reserving(pageBytes, a.replyTo(a.listBacklogs))},

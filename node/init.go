@@ -30,7 +30,7 @@ func Init(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return Refused{fmt.Errorf("--internode: %w", err)}
 	}
-	defer internode.Close()
+	defer func() { _ = internode.Close() }() // nothing was accepted
 	gossip, err := checkGossipAddress(cfg.Gossip)
 	if err != nil {
 		return Refused{fmt.Errorf("--gossip: %w", err)}

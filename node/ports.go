@@ -12,7 +12,6 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cluster/pki"
-	"objstore/internal/ident"
 	"objstore/internal/keys/kms"
 	"objstore/node/internal/control/auditlog"
 	"objstore/node/internal/health/nodereport"
@@ -85,9 +84,7 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 	if err := s3rdma.CheckPorts(cfg.Settings); err != nil {
 		return nil, Refused{err}
 	}
-	advertise := func(addr string) string { return membership.Advertise(addr, cfg.Join, cfg.Existing) }
-	o.addresses = cluster.Node{Name: cfg.Name, StartID: ident.New(), S3: advertise(cfg.S3), Admin: advertise(cfg.Admin),
-		Internode: advertise(cfg.Internode), Gossip: advertise(o.gossipBind)}
+	o.addresses = advertised(cfg, o.gossipBind)
 	o.rdma, err = rdmasetup.Open(ctx, rdmasetup.Config{Settings: cfg.Settings, StartID: o.addresses.StartID, Host: membership.HostOf(o.addresses.Internode),
 		Metrics: o.metrics, Out: cfg.Out, Log: o.rdmaLog.Tee(cfg.Log)})
 	if err != nil {

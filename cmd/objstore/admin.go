@@ -69,6 +69,7 @@ Show the cluster as seen by the first node that answers. The first line gives it
 
 The rest shows what may be down without an outage, the repair queue, the last scrub, and each node and drive. LEADS
 counts the metadata groups that a node leads. Each group is scrubbed separately; the one furthest behind is shown.
+With more than 16 nodes or 48 drives, warnings and problems come first, and the rest is summarized by rack and node.
 
 An unreachable node is listed as unknown or dead. This command reads no shards, so it shows damage only after a read
 or a check has found it. In scripts, use --json: test health.status, and read health.findings.`,
@@ -79,7 +80,7 @@ or a check has found it. In scripts, use --json: test health.status, and read he
 		RunE: func(c *cobra.Command, _ []string) error { return runAdminInfo(c.Context(), e, o, verbose) },
 	}
 	o.register(c)
-	parse.BoolVar(c.Flags(), &verbose, "verbose", false, "also explain what a healthy cluster survives, and why no node has an RDMA port")
+	parse.BoolVar(c.Flags(), &verbose, "verbose", false, "list every node, drive and RDMA path, and explain what a healthy cluster survives and why no node has an RDMA port")
 	return c
 }
 

@@ -45,7 +45,7 @@ keys of encrypted objects, see objstore admin kms rotate.`,
 		RunE: func(c *cobra.Command, _ []string) error { return runRotateKeys(c.Context(), e, o) },
 	}
 	o.register(c)
-	parse.BoolVar(c.Flags(), &o.Now, "now", false, "end the sessions from before the rotation instead of waiting for them")
+	parse.BoolVar(c.Flags(), &o.Now, "now", false, "end the older sessions, and wait at most 30 s for running transfers")
 	parse.BoolVar(c.Flags(), &o.AllowUnsealed, "allow-unsealed", false, "rotate although nodes without OBJ_NODE_KEY_FILE store the new keys in plaintext")
 	return c
 }

@@ -32,7 +32,7 @@ Only then does it revoke the old key. If a step fails, the old key still works.
 
 Run it on the cluster's first node, as a user who may write to the data folders. Clients that still use the old key
 stop working; --keep-old gives you time to change them.`,
-		example: "key rotate-root --dir /mnt/drive1", run: r.run,
+		example: "key rotate-root", run: r.run,
 		flags: func(c *cobra.Command) {
 			r.key.registerFile(c)
 			parse.BoolVar(c.Flags(), &r.keepOld, "keep-old", false, "do not revoke the old key")

@@ -125,6 +125,9 @@ func runBackup(ctx context.Context, e env, o *backupOptions, name string) error 
 	} else if err != nil {
 		return fmt.Errorf("no backup was saved: %w", err)
 	}
+	if err := c.BackupSaved(ctx, summary.Header.Time); err != nil {
+		fmt.Fprintf(e.err, "warning: the backup is saved, but objstore admin info will not count it: %s\n", terminal.Quote(oerr.Message(err)))
+	}
 	result := describeBackup("Saved", path, summary)
 	if o.keep > 0 {
 		if result.Removed, err = pruneBackups(path, summary.Header.Cluster, o.keep); err != nil {

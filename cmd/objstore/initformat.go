@@ -42,7 +42,7 @@ func formatFolders(ctx context.Context, e env, o *initOptions, file *envfile.Fil
 		if err != nil {
 			return usage(fmt.Errorf("--token-file: %w", err))
 		}
-		defer token.Close()
+		defer func() { _ = token.Close() }() // it is only in memory
 		child.ExtraFiles = []*os.File{token}
 		child.Args = append(child.Args, "--join", o.join, "--token-file", "/proc/self/fd/3")
 	}

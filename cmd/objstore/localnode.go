@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"objstore/cluster/pki"
@@ -42,14 +41,7 @@ func findLocalNode(e env) (n localNode) {
 	get := func(name string) string { return first(parse.Trim(e.get(name)), file.Get(name)) }
 	n.dirs = envfile.Words(get("OBJSTORE_DIRS"))
 	n.nodeKeyFile = get(nodekey.Setting)
-	flags := envfile.Words(get("OBJSTORE_FLAGS"))
-	for i, flag := range flags {
-		if value, ok := strings.CutPrefix(flag, "--tls-cert="); ok {
-			n.certFile = value
-		} else if flag == "--tls-cert" && i+1 < len(flags) {
-			n.certFile = flags[i+1]
-		}
-	}
+	n.certFile = envfile.Flag(envfile.Words(get("OBJSTORE_FLAGS")), "--tls-cert")
 	return n
 }
 

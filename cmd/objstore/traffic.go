@@ -28,7 +28,7 @@ An object's name is shown only if you may list it (s3:ListBucket).
 
 A node that does not answer within a second is left out, with a warning.`,
 			"0  the report was printed, even if some nodes or lists are left out", helpRefused, helpInvalid),
-		Example: `  objstore admin traffic --dir /mnt/drive1
+		Example: `  objstore admin traffic
   objstore admin traffic --endpoint http://10.0.0.1:9001 --json`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runAdminTraffic(c.Context(), e, o) },

@@ -45,7 +45,7 @@ func loggingTable(s *Settings) []entry {
 		choiceEntry("OBJ_LOG_FORMAT", &s.LogFormat, "text",
 			"Format of log lines.", "text", "json"),
 		switchEntry("OBJ_ACCESS_LOG", &s.AccessLog, "off",
-			"Log every S3 request, not just some failures."),
+			"Log every S3 request, not just some failed and slow ones."),
 		textEntry("OBJ_AUDIT_LOG", &s.AuditLog, "", parse.Path,
 			"File for the audit log, as JSON lines. If empty, audit events go to the node's log."),
 		switchEntry("OBJ_ADMIN_RUNTIME", &s.AdminRuntime, "on",

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"os/signal"
 	"strings"
@@ -18,6 +19,7 @@ import (
 	"objstore/internal/base/cli/terminal"
 	"objstore/internal/base/parse"
 	"objstore/internal/config"
+	"objstore/internal/edge/certpin"
 	"objstore/internal/fabric"
 	"objstore/internal/fabric/cli"
 	"objstore/internal/iam/iamapi"
@@ -75,6 +77,9 @@ func adminClient(endpoint, dir string) (*admin.Client, error) {
 	c, err := admin.NewClient(w.Admin, w.AccessKey, w.SecretKey, cmp.Or(w.Region, config.Default().Region()))
 	if err != nil {
 		return nil, oerr.E(op, oerr.InvalidArgument, err)
+	}
+	if u, err := url.Parse(w.Admin[0]); err == nil {
+		c = c.WithTLS(certpin.Config(u.Hostname(), w.Pins, nil))
 	}
 	return c.WithSessionToken(token), nil
 }

@@ -190,6 +190,9 @@ func (c *Cluster) launch(ch *child, flags []string) error {
 			env = append(env, kv)
 		}
 	}
+	if !isSet(env, "OBJ_BACKUP_MAX_AGE") { // nobody backs up a trial
+		env = append(env, "OBJ_BACKUP_MAX_AGE=off")
+	}
 	if share, set := c.cpuShare(); set {
 		env = append(env, fmt.Sprintf("GOMAXPROCS=%d", share))
 	}

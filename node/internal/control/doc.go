@@ -12,7 +12,7 @@
 //	service.go            the dependencies
 //	report.go, links.go   this node's report; survey.go gathers those of all nodes
 //	info.go, metrics.go   admin info and the cluster-wide metrics
-//	probe.go              the liveness, readiness and cluster probes
+//	probe.go              the liveness, readiness and cluster probes; stop.go asks whether nodes may stop
 //	drive.go, driveadd.go the tasks of one drive; replace.go has join tokens and replacements
 //	layout.go             layout changes: drain.go, remove.go, pause.go, profile.go, selection.go
 //	retire.go             retires profiles; olddata.go finds how much data the older ones hold

@@ -33,6 +33,7 @@ const (
 
 	maxDenialField = 256      // bytes of each text in a denial
 	maxChangeField = 64 << 10 // bytes of each text in a change, which may hold a policy
+	maxSignInField = 2 << 10  // bytes of a refused sign-in's detail, which may list a token's claims
 
 	// Each user's allowance for the documents of bucket settings, in bytes.
 	documentBurst      = 8 << 20
@@ -123,7 +124,7 @@ func (l *Log) Record(e audit.Event) {
 	// One user's flood must not hide another user, so each has one more line in every interval.
 	if _, seen := l.denied.LoadOrStore(e.User, true); limit.Allow() || (!seen && e.User != "") {
 		select {
-		case l.denials <- clip(e, maxDenialField):
+		case l.denials <- clipDenial(e):
 			return
 		default:
 		}
@@ -156,6 +157,15 @@ func pruneAllowances(byUser *sync.Map) {
 			byUser.Delete(user)
 		}
 	}
+}
+
+// clipDenial leaves room for the claims that explain why no role admits a token.
+func clipDenial(e audit.Event) audit.Event {
+	short := clip(e, maxDenialField)
+	if e.API == "sts" || e.API == "console" {
+		short.Detail = clip(e, maxSignInField).Detail
+	}
+	return short
 }
 
 // clip bounds the texts that a caller controls.

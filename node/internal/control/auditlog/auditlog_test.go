@@ -119,6 +119,16 @@ func TestAFloodIsBoundedCountedAndHidesNothingElse(t *testing.T) {
 	})
 }
 
+func TestOnlyARefusedSignInKeepsALongDetail(t *testing.T) {
+	long := strings.Repeat("x", 2*maxSignInField)
+	for api, want := range map[string]int{"sts": maxSignInField, "console": maxSignInField, "s3": maxDenialField} {
+		e := clipDenial(audit.Event{API: api, Resource: long, Detail: long})
+		if e.Detail != long[:want]+"..." || e.Resource != long[:maxDenialField]+"..." {
+			t.Errorf("%s: a detail of %d bytes, and a resource of %d", api, len(e.Detail), len(e.Resource))
+		}
+	}
+}
+
 func TestAStalledFileDoesNotBlockDenials(t *testing.T) {
 	l, _ := open(t, filepath.Join(t.TempDir(), "audit.jsonl"))
 	l.file.Lock()

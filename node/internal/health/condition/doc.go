@@ -22,6 +22,7 @@
 //	input.go     what is known: the map, the reports and the repair queues
 //	cluster.go   the state of each drive, and what follows for placement groups and quorums
 //	replace.go   the checks of the commands that give up a drive or a node, or lift a fence
+//	stop.go      whether nodes may stop
 //	layout.go    the checks of drains and removals
 //	abandon.go   the ways forward when objects need what is to be given up
 //	profiles.go  which older profiles count; underprotected.go has their findings

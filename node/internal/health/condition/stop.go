@@ -13,8 +13,9 @@ import (
 // just restarted can be minutes behind, and its group could commit nothing until it has caught up.
 const maxVoterLag = 1024
 
-// MayStop returns nil if the nodes can stop together without failing a request through the others, and otherwise the reason.
-// That names no node, so it may be shown to anybody. The input must have the repair queues.
+// MayStop returns nil if the nodes can stop together without failing a request through the others, and can start again.
+// Otherwise it returns the reason, which names no node, so it may be shown to anybody.
+// The input must have the repair queues.
 //
 // A rolling restart asks right after the previous node has returned. That node answers before it is of any use: its peers
 // still avoid it, its replicas are behind, and it lacks the shards written meanwhile. So a node counts only if the others
@@ -22,6 +23,9 @@ const maxVoterLag = 1024
 //
 // The answer is no lock. Two nodes that may each stop need not be able to stop together.
 func (c *Cluster) MayStop(nodes ...ident.Node) error {
+	if slices.ContainsFunc(nodes, func(id ident.Node) bool { return len(c.in.Reports[id].BadFiles) > 0 }) {
+		return errors.New("a key or certificate file would make the next start fail; objstore admin info names it")
+	}
 	if !c.v.Formed {
 		if c.v.Expect == 0 {
 			return errors.New("this node has not loaded the cluster configuration")

@@ -36,6 +36,13 @@ func TestWhenANodeMayStop(t *testing.T) {
 			in.Reports[from] = report
 		}
 	}
+	badFile := func(id ident.Node) func(*input) {
+		return func(in *input) {
+			report := in.Reports[id]
+			report.BadFiles = map[string]string{condition.NodeKeyFile: "it lacks the key"}
+			in.Reports[id] = report
+		}
+	}
 	behind := func(match uint64) func(*input) {
 		return func(in *input) { in.Reports[1].Groups[0].Members[2].Match = match }
 	}
@@ -62,6 +69,8 @@ func TestWhenANodeMayStop(t *testing.T) {
 		"a peer does not reach it":       {cut(1, 2), ""},
 		"a voter is far behind":          {behind(100), "catching up"},
 		"a voter is a few batches away":  {behind(4900), ""},
+		"it could not start again":       {badFile(2), "next start fail"},
+		"another could not start again":  {badFile(4), ""},
 		"no leader":                      {func(in *input) { in.Reports[1].Groups[0].Leader = 0 }, "no leader"},
 		"a queue is unknown":             {func(in *input) { delete(in.Queues, 1) }, "did not report"},
 		"a repair is pending":            {repairing("active", 0b1000, 1, false), "repair is pending for 1 shard"},

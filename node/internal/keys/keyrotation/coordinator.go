@@ -77,7 +77,8 @@ func (s *Service) RotateClusterKeys(ctx context.Context, req admin.RotateRequest
 	status := statusOf(v)
 	status.Waiting = waiting
 	if status.Phase == "" {
-		older := v.KeysBeforeRotation()
+		older, targets := v.RevealedSecrets(s.deps.Credentials.Keyring(), s.deps.Now())
+		status.OlderTargets = targets
 		status.OlderKeyCount = len(older)
 		for _, c := range older[:min(len(older), maxOlderKeys)] {
 			user := cluster.RootName

@@ -38,7 +38,8 @@ objstore_create_ca: false
 # Where the control host keeps the CA, the root credential and the key of the backups.
 objstore_secrets_dir: secrets
 
-# The first node saves an hourly backup in this folder, and keeps this many. Mount storage from outside the cluster there.
+# The first node saves an hourly backup in this folder, and keeps this many. Mount storage from outside the cluster there,
+# and then give it to the user objstore.
 objstore_backup_dir: /var/backups/objstore
 objstore_backup_keep: 48
 

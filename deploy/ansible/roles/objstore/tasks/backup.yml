@@ -21,9 +21,6 @@
   ansible.builtin.copy: {src: "{{ objstore_secrets }}/backup.key.pub", dest: /etc/objstore/backup.key.pub, mode: "0644"}
   when: not objstore_backup_key.stat.exists
 
-- name: Create the folder for backups
-  ansible.builtin.file: {path: "{{ objstore_backup_dir }}", state: directory, owner: objstore, mode: "0700"}
-
 - name: Configure the backups
   ansible.builtin.lineinfile:
     path: /etc/objstore/objstore.env
@@ -32,11 +29,14 @@
   diff: false
   register: objstore_backup_flags
 
+# The folder is not given to the service here, because it may be a bare mount point. The service creates the default one.
+- name: Take a first backup, to see that it works
+  ansible.builtin.shell: |
+    if {{ (objstore_backup_flags is changed) | lower }} || ! systemctl is-enabled --quiet objstore-backup.timer; then
+      systemctl start objstore-backup.service && echo taken
+    fi
+  register: objstore_backup
+  changed_when: objstore_backup.stdout != ''
+
 - name: Start the timer
   ansible.builtin.systemd: {name: objstore-backup.timer, state: started, enabled: true}
-  register: objstore_timer
-
-- name: Take a backup now, to see that it works
-  ansible.builtin.command: systemctl start objstore-backup.service
-  when: objstore_timer is changed or objstore_backup_flags is changed
-  changed_when: true
