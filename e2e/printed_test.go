@@ -111,7 +111,7 @@ func TestCommandsWorkAsPrintedOnASealedNodeWithHTTPS(t *testing.T) {
 	root.run("bench --op put --size 1KiB --duration 100ms", "put")
 	root.run("rdma-bench --op put --via http --sizes 1KiB --count 4", "http")
 	source := httptest.NewServer(&httputil.ReverseProxy{
-		Director:  func(r *http.Request) { r.URL.Scheme, r.URL.Host, _ = strings.Cut(n1.S3(), "://") },
+		Rewrite:   func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host, _ = strings.Cut(n1.S3(), "://") },
 		Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}})
 	defer source.Close()
 	withSource := root.with("MC_HOST_old=" + strings.Replace(source.URL, "//", "//root-key:root-secret@", 1))
