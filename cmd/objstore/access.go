@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 
@@ -27,6 +28,8 @@ type access struct {
 	endpoint string
 	dir      string
 	port     string // which one endpoint names
+
+	given func(flag string) bool // nil for a command that does not use flags
 
 	// Only for the S3 port:
 	allAddresses      bool
@@ -69,7 +72,7 @@ var errNoCredentials = errors.New("no credentials: set AWS_ACCESS_KEY_ID and AWS
 	"or pass --dir with a data folder or the folder of a running dev cluster")
 
 func (a *access) flags(c *cobra.Command, port string) {
-	a.port = port
+	a.port, a.given = port, c.Flags().Changed
 	variable, endpoint := "AWS_ENDPOINT_URL", parse.Endpoint("9000")
 	if port == adminPort {
 		variable, endpoint = adminEndpointSetting, parse.Endpoint("9001")
@@ -89,8 +92,8 @@ func (a *access) flags(c *cobra.Command, port string) {
 //
 //  1. the flags, where --dir defaults to a dev cluster that runs here;
 //  2. the variables;
-//  3. the AWS profile, unless the variables have a key;
-//  4. this machine's node.
+//  3. the AWS profile, which must be named if the variables have a key;
+//  4. this machine's node, whose key goes to no other endpoint.
 //
 // On a node, root's default profile is often an S3 user's. So an admin command that is told nothing prefers the node's key.
 func (a *access) resolve(e env) (r reached, err error) {
@@ -102,14 +105,14 @@ func (a *access) resolve(e env) (r reached, err error) {
 	if err != nil {
 		return r, err
 	}
-	toldNothing := a.port == adminPort && !a.hasEndpoint(e) && !a.hasIdentity(e)
+	toldNothing := a.port == adminPort && !a.hasEndpoint(e) && !a.hasIdentity(e) && !a.profileHasEndpoint(e)
 	useFolderKey := folder.AccessKey != "" && (a.dir != "" || toldNothing)
-	if !useFolderKey && !a.profileRead && !a.hasKey(e) {
+	if !useFolderKey && !a.profileRead && (!a.hasKey(e) || (!a.hasEndpoint(e) && a.profileHasEndpoint(e))) {
 		if e, err = a.withProfile(e); err != nil {
 			return r, err
 		}
 	}
-	if folder.AccessKey != "" && !a.hasIdentity(e) && (a.port == adminPort || !a.hasEndpoint(e)) {
+	if folder.AccessKey != "" && !a.hasIdentity(e) && !a.hasEndpoint(e) {
 		useFolderKey = true
 	}
 	if err := a.setEndpoints(e, &r, folder); err != nil {
@@ -159,13 +162,15 @@ func (a *access) hasKey(e env) bool {
 
 // hasIdentity reports whether the user has said who to act as. A mistake in that must not make the command act as root.
 func (a *access) hasIdentity(e env) bool {
-	return a.hasKey(e) || a.webIdentity != nil || a.profileName(e) != ""
+	keys := e.get("AWS_SHARED_CREDENTIALS_FILE")
+	return a.hasKey(e) || a.webIdentity != nil || first(a.profileName(e), e.get("AWS_WEB_IDENTITY_TOKEN_FILE")) != "" ||
+		(keys != "" && keys != os.DevNull)
 }
 
 // devRuns reports whether a dev cluster runs in its usual folder, here, and nothing names another cluster or key.
 func (a *access) devRuns(e env) bool {
 	key := parse.Trim(e.get("AWS_ACCESS_KEY_ID"))
-	if a.hasEndpoint(e) || (key != "" && a.port != adminPort) {
+	if a.hasEndpoint(e) || (key != "" && a.port != adminPort) || (key == "" && a.profileHasEndpoint(e)) {
 		return false
 	}
 	s, err := devcluster.ReadState(devDir)
@@ -181,7 +186,9 @@ func (a *access) readFolder(e env) (folderInfo, error) {
 			err = f.noKey // the folder's key is meant, so no other replaces it
 		}
 		return f, err
-	case a.hasEndpoint(e) && a.hasIdentity(e):
+	case a.hasEndpoint(e):
+		return folderInfo{}, nil
+	case a.given != nil && (a.given("dir") || a.given("endpoint")): // an unset variable in a script must not mean this cluster
 		return folderInfo{}, nil
 	}
 	return findLocalNode(e).readAny(), nil
@@ -208,10 +215,11 @@ func (a *access) setEndpoints(e env, r *reached, folder folderInfo) (err error) 
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	if len(r.pins) == 0 {
-		r.roots, err = a.readCABundle(e, slices.Concat(r.s3, r.admin))
+	r.roots, err = a.readCABundle(e, slices.Concat(r.s3, r.admin))
+	if err != nil && len(r.pins) == 0 { // with pins, only connections to other nodes need the bundle
+		return err
 	}
-	return err
+	return nil
 }
 
 // explainNoKey adds to errNoCredentials why the data folder, if there is one, has no key.

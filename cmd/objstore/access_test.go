@@ -40,6 +40,7 @@ func TestTheKeyAndTheEndpointComeFromTheFirstSourceThatHasThem(t *testing.T) {
 		"n1/endpoints.json":        `{"s3": "http://n1:9000", "admin": "http://n1:9001"}`,
 		"n2/endpoints.json":        `{"s3": "http://n2:9000", "admin": "http://n2:9001"}`,
 		"copy/credentials.json":    root,
+		"staging/.aws/config":      "[default]\nadmin_endpoint_url=http://s:2\naws_access_key_id=S\naws_secret_access_key=s",
 		"broken/.aws/config":       "no section",
 		"home/.aws/credentials":    "[default]\naws_access_key_id=D\naws_secret_access_key=s\n[p]\naws_access_key_id=P\naws_secret_access_key=s",
 		"home/.aws/config": "[profile p]\nendpoint_url=http://p:1\nadmin_endpoint_url=http://p:2\n[profile empty]\nregion=r\n" +
@@ -59,7 +60,9 @@ func TestTheKeyAndTheEndpointComeFromTheFirstSourceThatHasThem(t *testing.T) {
 		{environ: onFirst + keys, admin: "E [http://n1:9001]", s3: "E [http://n1:9000]"},
 		{environ: onFirst + home + "AWS_PROFILE=p", admin: "P [http://p:2]", s3: "P [http://p:1]"},
 		{environ: onFirst + "AWS_ENDPOINT_URL=http://e", admin: "root [http://n1:9001]", s3: "no credentials"},
-		{environ: onFirst, endpoint: "http://f", admin: "root [http://f]", s3: "no credentials"},
+		{environ: onFirst, endpoint: "http://f", admin: "no credentials", s3: "no credentials"},
+		{environ: onFirst + remote, admin: "no credentials", s3: "root [http://n1:9000]"},
+		{environ: onFirst + "HOME=staging", admin: "S [http://s:2]", s3: "S [http://n1:9000]"},
 		{environ: onFirst + home, endpoint: "http://f", admin: "D [http://f]", s3: "D [http://f]"},
 
 		// Whoever names an identity never acts as root by mistake.
@@ -67,6 +70,8 @@ func TestTheKeyAndTheEndpointComeFromTheFirstSourceThatHasThem(t *testing.T) {
 		{environ: onFirst + home + "AWS_PROFILE=typo", admin: "no profile", s3: "no profile"},
 		{environ: onFirst + home + "AWS_PROFILE=role", admin: "--format env", s3: "--credential-process"},
 		{environ: onFirst + home + "AWS_PROFILE=web", admin: "web identity", s3: "web identity"},
+		{environ: onFirst + "AWS_WEB_IDENTITY_TOKEN_FILE=f", admin: "web identity", s3: "web identity"},
+		{environ: onFirst + "AWS_SHARED_CREDENTIALS_FILE=typo", admin: "no credentials", s3: "no credentials"},
 		{environ: onFirst + "AWS_ACCESS_KEY_ID=E", admin: "no credentials", s3: "no credentials"},
 		{environ: onFirst + "AWS_SECRET_ACCESS_KEY=s", admin: "no credentials", s3: "no credentials"},
 
@@ -79,7 +84,8 @@ func TestTheKeyAndTheEndpointComeFromTheFirstSourceThatHasThem(t *testing.T) {
 		{environ: remote, dir: "copy", admin: "root [http://v:9001 http://w:9001]", s3: "root [" + defaultS3},
 		{environ: home + remote, admin: "D [http://v:9001 http://w:9001]", s3: "D [" + defaultS3},
 		{environ: keys + remote, endpoint: "http://f", admin: "E [http://f]", s3: "E [http://f]"},
-		{environ: keys + home + "AWS_PROFILE=p", admin: "E [" + defaultAdmin, s3: "E [" + defaultS3},
+		{environ: keys + home + "AWS_PROFILE=p", admin: "E [http://p:2]", s3: "E [http://p:1]"},
+		{environ: keys + home + "AWS_PROFILE=typo", admin: "E [" + defaultAdmin, s3: "E [" + defaultS3},
 		{environ: keys + "OBJSTORE_ADMIN_ENDPOINT=v/path", admin: "OBJSTORE_ADMIN_ENDPOINT: invalid", s3: "E [" + defaultS3},
 		{environ: "OBJSTORE_ENV_FILE=typo.env", admin: "typo.env", s3: "typo.env"},
 	} {
@@ -117,6 +123,12 @@ func TestANodeThatRecordsNoCertificateIsVerifiedByTheServicesFlags(t *testing.T)
 	} {
 		if code, _, errs := run(t, []string{"OBJSTORE_DIRS=n1", "HOME=.", variable}, "cluster", "token"); code != want {
 			t.Errorf("%s: status %d, want %d: %s", variable, code, want, errs)
+		}
+	}
+	for _, flag := range []string{"--dir", "--endpoint"} {
+		code, _, errs := run(t, []string{"OBJSTORE_DIRS=n1", "OBJSTORE_FLAGS=--tls-cert=cert.pem"}, "cluster", "token", flag, "")
+		if code != exitUsage {
+			t.Errorf("an empty %s reached this machine's node: status %d, %s", flag, code, errs)
 		}
 	}
 }

@@ -24,6 +24,17 @@ func (a *access) profileName(e env) string {
 	return parse.Trim(first(a.profile, e.get("AWS_PROFILE"), e.get("AWS_DEFAULT_PROFILE")))
 }
 
+// profileHasEndpoint reports whether the profile names a cluster. The default profile's S3 endpoint is often another store's, so
+// it does not count. withProfile reports a profile that cannot be read.
+func (a *access) profileHasEndpoint(e env) bool {
+	name := a.profileName(e)
+	p, _ := awsprofile.Load(name, e.get)
+	if a.port == adminPort {
+		return p["admin_endpoint_url"] != ""
+	}
+	return name != "" && p["endpoint_url"] != ""
+}
+
 // withProfile returns e with the variables that the AWS profile stands for. As in the AWS CLI, flags come first, then variables,
 // then the profile.
 func (a *access) withProfile(e env) (env, error) {

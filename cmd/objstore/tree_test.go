@@ -27,7 +27,7 @@ func TestEveryNounAcceptsTheUsualVerbs(t *testing.T) {
 	root, tried := newRoot(env{}), 0
 	eachCommand(root, func(c *cobra.Command, path []string) {
 		for _, verbs := range [][]string{{"add", "create"}, {"remove", "delete", "rm"}, {"list", "ls"}} {
-			if !slices.Contains(verbs, c.Name()) && (c.Name() != "put" || verbs[0] != "add") {
+			if !slices.Contains(verbs, c.Name()) {
 				continue
 			}
 			for _, verb := range verbs {
@@ -38,6 +38,9 @@ func TestEveryNounAcceptsTheUsualVerbs(t *testing.T) {
 			}
 		}
 	})
+	if code, _, errs := run(t, nil, "admin", "role", "add", "ci"); code != exitUsage || !strings.Contains(errs, `"admin role put"`) {
+		t.Errorf("add in place of put, which would replace a role: status %d, %s", code, errs)
+	}
 	if tried < 50 {
 		t.Errorf("tried only %d verbs", tried)
 	}

@@ -10,18 +10,21 @@ import (
 var synonyms = map[string][]string{
 	"add":    {"create"},
 	"create": {"add"},
-	"put":    {"add", "create"},
 	"remove": {"delete", "rm"},
 	"list":   {"ls"},
 }
 
 // AddAliases lets every command below c answer to the synonyms of its name, unless a sibling has that name.
+// A put replaces what exists, which add and create do not suggest, so those verbs only get a hint.
 func AddAliases(c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		for _, alias := range synonyms[sub.Name()] {
 			if !slices.ContainsFunc(c.Commands(), func(s *cobra.Command) bool { return s.Name() == alias || s.HasAlias(alias) }) {
 				sub.Aliases = append(sub.Aliases, alias)
 			}
+		}
+		if sub.Name() == "put" {
+			sub.SuggestFor = append(sub.SuggestFor, "add", "create")
 		}
 		AddAliases(sub)
 	}
