@@ -11,6 +11,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/ident"
 	"objstore/internal/keys/secretfile"
+	"objstore/node/internal/keys/sealing"
 	"objstore/node/internal/membership"
 	"objstore/node/internal/membership/startguard"
 	"objstore/node/internal/storage/folder"
@@ -24,6 +25,9 @@ import (
 func Init(ctx context.Context, cfg Config) error {
 	nodeKey, err := secretfile.ReadNodeKey(cfg.Settings.NodeKeyFile, cfg.Dirs)
 	if err != nil {
+		return Refused{err}
+	}
+	if err := sealing.SyncKeyFile(nodeKey); err != nil {
 		return Refused{err}
 	}
 	internode, err := net.Listen("tcp", cfg.Internode) // the cluster takes a node whose port is closed for one that gave up

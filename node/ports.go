@@ -16,6 +16,7 @@ import (
 	"objstore/node/internal/control/auditlog"
 	"objstore/node/internal/health/nodereport"
 	"objstore/node/internal/health/preflight"
+	"objstore/node/internal/keys/sealing"
 	"objstore/node/internal/membership"
 	"objstore/node/internal/network/httpserver"
 	"objstore/node/internal/network/rdmasetup"
@@ -56,6 +57,9 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 	declareSeries(o.metrics)
 	files, err := preflight.ReadFiles(cfg.Settings, cfg.Dirs)
 	if err != nil {
+		return nil, Refused{err}
+	}
+	if err := sealing.SyncKeyFile(files.NodeKey); err != nil {
 		return nil, Refused{err}
 	}
 	o.masterKeys = files.MasterKeys

@@ -58,6 +58,15 @@ func FirstExpiry(certs []*x509.Certificate) (first Expiry) {
 	return first
 }
 
+// ChainExpiry is FirstExpiry for a chain that is served. Clients get its first certificate, even if a renewed one follows.
+func ChainExpiry(chain []*x509.Certificate) Expiry {
+	first := FirstExpiry(chain)
+	if leaf := FirstExpiry(chain[:1]); leaf.WarnFrom.Before(first.WarnFrom) {
+		return leaf
+	}
+	return first
+}
+
 // ParseCertificates returns the certificates in PEM text. Like x509.CertPool, it skips invalid ones.
 func ParseCertificates(text []byte) (certs []*x509.Certificate) {
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {

@@ -114,7 +114,8 @@ func (a *advisor) nodeKeyNotices() []finding {
 		return nil
 	}
 	return []finding{notice(admin.KindNodeKeysDiffer, "cluster", "the node key differs between nodes: "+a.describeValues(keys),
-		say("Append the same last line to the key file of every node, and keep the other lines until this warning ends."))}
+		say("Append the same last line to the key file of every node. Keep the other lines until the node key row of "+
+			"objstore admin info shows one ID and names no node."))}
 }
 
 func (a *advisor) settingNotices() (notices []finding) {

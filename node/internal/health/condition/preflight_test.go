@@ -64,6 +64,9 @@ func TestTheNoticeOfAnExpiryFitsTheLifetime(t *testing.T) {
 	}
 	leaf := certificate("leaf", 90*oneDay, newYear.Add(60*oneDay))
 	issuer := certificate("issuer", 1000*oneDay, newYear.Add(oneDay))
+	if e := ChainExpiry([]*x509.Certificate{issuer, certificate("issuer", 1000*oneDay, newYear.Add(900*oneDay))}); !e.Due(newYear) {
+		t.Errorf("a renewal that was appended to the served certificate hides its end: %+v", e)
+	}
 	if e := FirstExpiry([]*x509.Certificate{leaf, issuer}); !e.Due(newYear) || e.Name != "CN=issuer" {
 		t.Errorf("a chain whose issuer ends first: %+v", e)
 	}

@@ -141,7 +141,7 @@ func (c *Checker) certificates() map[condition.CertificateUse]condition.Expiry {
 		all[condition.UseNode] = internode(creds.Expiry())
 	}
 	if chain := c.cfg.HTTPS.Certificates(); len(chain) > 0 {
-		all[condition.UseHTTPS] = condition.FirstExpiry(chain)
+		all[condition.UseHTTPS] = condition.ChainExpiry(chain)
 	}
 	if !c.vaultCA.Ends.IsZero() {
 		all[condition.UseVaultCA] = c.vaultCA

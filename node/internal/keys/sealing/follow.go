@@ -87,6 +87,17 @@ func (s *Sealer) finish(key *pki.NodeKey) {
 	}
 }
 
+// SyncKeyFile makes the file of a key that was read at the start durable, before any folder is sealed with it. key may be nil.
+func SyncKeyFile(key *pki.NodeKey) error {
+	if key == nil {
+		return nil
+	}
+	if err := syncFile(key.Path()); err != nil {
+		return fmt.Errorf("%s: %w", nodekey.Setting, err)
+	}
+	return nil
+}
+
 // syncFile makes a key file durable. The folders are sealed durably, so a new line that only the
 // page cache has would lock them at a power failure.
 func syncFile(path string) error {

@@ -111,6 +111,20 @@ func TestAnUnfinishedChangeNeedsBothKeys(t *testing.T) {
 	}
 }
 
+func TestANodeWithoutAWorkingDriveConfirmsNoNewKey(t *testing.T) {
+	file := keyFiles(t)
+	n, s := sealedNode(t, file("a"))
+	dirs := n.dirs
+	n.dirs = nil
+	must(t, s.Follow(file("ab")))
+	if err := s.Check(t.Context(), time.Now()); err == nil || s.KeyID() != file("a").ID() || s.Follow(file("b")) == nil {
+		t.Errorf("the node reports %s, or can do without the old line (%v)", s.KeyID(), err)
+	}
+	n.dirs = dirs
+	must(t, s.Follow(file("ab")))
+	n.wantKey(s, file("b"))
+}
+
 // Until the upgrade is finalized, no folder depends on the file.
 func TestTheFirstSealingUsesWhatTheFileHoldsThen(t *testing.T) {
 	file := keyFiles(t)

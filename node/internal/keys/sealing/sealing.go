@@ -154,7 +154,9 @@ func (s *Sealer) sealFiles(ctx context.Context, now time.Time) error {
 		err = s.cfg.Drives.Share(ctx, pki.CredentialsFile, s.cfg.Credentials)
 		s.shared = err == nil
 	}
+	var reached atomic.Bool
 	err = errors.Join(err, s.cfg.Drives.EachFolder(ctx, func(dir string) error {
+		reached.Store(true)
 		if err := folder.SealRootCredential(dir, key, s.cfg.Region); !errors.Is(err, pki.ErrNodeKey) {
 			return err
 		}
@@ -162,6 +164,10 @@ func (s *Sealer) sealFiles(ctx context.Context, now time.Time) error {
 	}))
 	if err != nil {
 		return err
+	}
+	if !reached.Load() { // broken drives are skipped without an error, and one folder must have the key before it is reported
+		s.shared = false
+		return errors.New("no data folder can be written")
 	}
 	s.filesSeen = now
 	s.finish(key)
