@@ -86,23 +86,30 @@ func (c *Cluster) checkVoters() error {
 }
 
 // checkRepairsForStop waits for repairs and rebuilds, because each stop slows them and takes another shard from their objects.
+// Under load some shard is always late, so a short queue passes if its objects keep a spare shard.
+//
 // Nodes with a faulty drive do not wait, since the repairs may need their restart. They only must not have a shard that an
 // object needs.
 func (c *Cluster) checkRepairsForStop(drives []ident.Drive, after *Cluster) error {
-	repairs := c.repairs()
-	faulty := slices.ContainsFunc(drives, func(id ident.Drive) bool { return !c.drives[id].Unplaced && !c.states[id].Writable })
-	switch {
-	case !repairs.Known:
-		return errors.New("a metadata group did not report its repair count")
-	case faulty:
-	case repairs.Pending > 0:
-		return fmt.Errorf("repair is pending for %s", count(repairs.Pending, "shard"))
-	case unfinishedMoves(c.v).Rebuilding > 0 || len(c.drivesWhere(isRefilling)) > 0:
-		return errors.New("a rebuild is unfinished")
-	}
 	loss := &Loss{drives: drives, after: after}
 	for p := range c.usedPGs() {
 		loss.away = max(loss.away, after.lacking(p, trusted))
+	}
+	urgent := false
+	for _, q := range c.in.Queues {
+		urgent = urgent || q.Pending > int64(len(q.Head)) || (q.Pending > 0 && int(q.Head[0].Priority) <= loss.away)
+	}
+	faulty := slices.ContainsFunc(drives, func(id ident.Drive) bool {
+		return !c.drives[id].Unplaced && !c.states[id].Writable && c.drives[id].State != stateFull
+	})
+	switch repairs := c.repairs(); {
+	case !repairs.Known:
+		return errors.New("a metadata group did not report its repair count")
+	case faulty:
+	case urgent:
+		return fmt.Errorf("repair is pending for %s", count(repairs.Pending, "shard"))
+	case unfinishedMoves(c.v).Rebuilding > 0 || len(c.drivesWhere(isRefilling)) > 0:
+		return errors.New("a rebuild is unfinished")
 	}
 	for _, q := range c.in.Queues {
 		if done, err := loss.CheckRepairs(q.Head); err != nil || (!done && q.More) {

@@ -74,6 +74,7 @@ func TestWhenANodeMayStop(t *testing.T) {
 		"no leader":                      {func(in *input) { in.Reports[1].Groups[0].Leader = 0 }, "no leader"},
 		"a queue is unknown":             {func(in *input) { delete(in.Queues, 1) }, "did not report"},
 		"a repair is pending":            {repairing("active", 0b1000, 1, false), "repair is pending for 1 shard"},
+		"its drive is merely full":       {repairing("full", 0b1000, 1, false), "repair is pending"},
 		"another drive is refilling":     {func(in *input) { in.Reports[4].Drives[0].Refilling = true }, "rebuild is unfinished"},
 		"repairs wait for its own drive": {repairing("fenced", 0b0010, 1, true), ""},
 		"an object needs its bad drive":  {repairing("fenced", 0b1100, 0, false), "may be unreadable"},
@@ -85,6 +86,20 @@ func TestWhenANodeMayStop(t *testing.T) {
 		tc.edit(&in)
 		if err := condition.New(in).MayStop(2); (err == nil) != (tc.want == "") || !strings.Contains(fmt.Sprint(err), tc.want) {
 			t.Errorf("%s: got %v, want %q", name, err, tc.want)
+		}
+	}
+}
+
+func TestAFewLateShardsHoldNoNodeWhileTheirObjectsKeepASpare(t *testing.T) {
+	for _, tc := range []struct {
+		pending int64
+		spare   uint8
+		mayStop bool
+	}{{1, 3, true}, {1, 2, true}, {1, 1, false}, {500, 3, false}} {
+		in := settled(8, 4)
+		in.Queues[1] = condition.Queue{Pending: tc.pending, Head: []metadata.RepairRow{{Priority: tc.spare}}, More: tc.pending > 1}
+		if err := condition.New(in).MayStop(12); (err == nil) != tc.mayStop {
+			t.Errorf("%+v: %v", tc, err)
 		}
 	}
 }
