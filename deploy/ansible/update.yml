@@ -17,12 +17,15 @@
   tasks:
     - name: Refuse hosts that are not members
       ansible.builtin.assert:
-        that: objstore_has_run
-        fail_msg: No node has run on these data folders. Mount their drives, or run install.yml first.
+        that: not objstore_is_new
+        fail_msg: No node has run on this host. Mount its drives, or run install.yml first.
         quiet: true
     - ansible.builtin.import_role: {name: objstore, tasks_from: keys}
     - ansible.builtin.import_role: {name: objstore, tasks_from: fabric}
       when: objstore_outdated
+    # If an earlier run left a node unable to serve, the same change must not reach the next one.
+    - ansible.builtin.import_role: {name: objstore, tasks_from: ready}
+      when: not objstore_outdated and not objstore_force_restart | bool
 
 - name: Restart one node at a time
   hosts: objstore

@@ -43,8 +43,10 @@ func TestOnePlaybookInstallsAndExtendsACluster(t *testing.T) {
 	f.vars["objstore_dirs"] = []string{"/mnt/drive1"}
 	f.settings["OBJ_RDMA_INTERNODE"], f.vars["objstore_pfc_check_flags"] = true, "--lldp 0"
 	f.expectRefusal("pfc-check", "install.yml") // the containers have no adapter
+	n1.run("test ! -e /var/lib/objstore/pfc-check.json")
 	f.settings["OBJ_RDMA_INTERNODE"] = false
 
+	n1.run("mkdir -p /var/backups/objstore; mount -t tmpfs -o mode=755 remote /var/backups/objstore")
 	log := f.play("install.yml", "-vvv", "--diff")
 	client := f.rootClient()
 	for _, secret := range []string{client.SecretKey, masterKey, "PRIVATE KEY", "AGE-SECRET-KEY"} {
@@ -75,6 +77,23 @@ func TestOnePlaybookInstallsAndExtendsACluster(t *testing.T) {
 	}
 	n1.await(`objstore admin info | grep '^HEALTHY: 5 nodes'`)
 	must(t, send(t.Context(), client, http.MethodGet, s3URL(4)+"/data/object", nil, body))
+
+	t.Log("a certificate without its key reaches no node")
+	f.vars["objstore_certificate"] = "secrets/ca.crt"
+	f.expectRefusal("has its key", "update.yml")
+	delete(f.vars, "objstore_certificate")
+	n1.run("cmp /etc/objstore/tls.pem /srv/secrets/nodes/$1.pem", hostName(0))
+
+	t.Log("a member returns with a reinstalled system disk, on which the service's user has another number")
+	f.hosts[4].run("dpkg --purge objstore; rm -r /etc/objstore; chown -R 4711 /mnt/drive1")
+	f.play("install.yml")
+	n1.await(`objstore admin info | grep '^HEALTHY: 5 nodes'`)
+
+	t.Log("a host with a drive of another cluster stops the run")
+	n1.run(`mkdir /mnt/other; sed 's/\("cluster_id": *"\)/\10/' /mnt/drive1/objstore.json >/mnt/other/objstore.json`)
+	f.vars["objstore_dirs"] = []string{"/mnt/drive1", "/mnt/other"}
+	f.expectRefusal("more than one cluster", "install.yml")
+	f.vars["objstore_dirs"] = []string{"/mnt/drive1"}
 
 	t.Log("while every drive is unmounted, no second cluster is created")
 	for _, c := range f.hosts {
@@ -153,6 +172,8 @@ func TestThePlaybookUpgradesAndReconfiguresUnderLoad(t *testing.T) {
 	f.settings["OBJ_SHARD_TSL"] = true
 	f.expectRefusal("OBJ_SHARD_TSL", "update.yml")
 	delete(f.settings, "OBJ_SHARD_TSL")
+	f.play("update.yml") // the refused run has replaced the first node's binary
+	n1.run(`test -e "$(readlink /proc/$1/exe)"`, process(n1))
 
 	t.Log("with one machine dead, no other node stops")
 	mustShell(t, ".", `kill -KILL "$1"; while [ -e "/proc/$1/ns/mnt" ]; do sleep 0.1; done`, f.hosts[2].pid)

@@ -19,7 +19,7 @@ objstore_settings: {}
 objstore_flags: ""
 objstore_pfc_check_flags: ""
 
-# Key files on the control host that the settings name, such as node.key. They are copied to /etc/objstore, but never replaced.
+# Key files on the control host that the settings name, such as node.key. They are copied to /etc/objstore, but not replaced on a member.
 objstore_key_files: []
 
 # Whether the S3 and admin ports serve HTTPS.
@@ -38,8 +38,7 @@ objstore_create_ca: false
 # Where the control host keeps the CA, the root credential and the key of the backups.
 objstore_secrets_dir: secrets
 
-# The first node saves an hourly backup in this folder, and keeps this many. Mount storage from outside the cluster there,
-# and then give it to the user objstore.
+# The first node saves an hourly backup in this folder, and keeps this many. Mount storage from outside the cluster there.
 objstore_backup_dir: /var/backups/objstore
 objstore_backup_keep: 48
 

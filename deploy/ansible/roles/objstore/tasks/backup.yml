@@ -2,9 +2,9 @@
   ansible.builtin.stat: {path: /etc/objstore/backup.key.pub}
   register: objstore_backup_key
 
-# The secret key stays on the control host only.
+# The secret key stays on the control host only, and is never replaced.
 - name: Create that key
-  when: not objstore_backup_key.stat.exists and (objstore_secrets ~ '/backup.key.pub') is not exists
+  when: not objstore_backup_key.stat.exists and query('ansible.builtin.fileglob', objstore_secrets ~ '/backup.key*') | length == 0
   block:
     - name: Generate it in memory
       ansible.builtin.shell: rm -f /run/objstore-backup.key*; objstore admin backup keygen /run/objstore-backup.key
@@ -29,10 +29,11 @@
   diff: false
   register: objstore_backup_flags
 
-# The folder is not given to the service here, because it may be a bare mount point. The service creates the default one.
+# The service gets the folder only while something is mounted there. It creates the default one itself if that is missing.
 - name: Take a first backup, to see that it works
   ansible.builtin.shell: |
     if {{ (objstore_backup_flags is changed) | lower }} || ! systemctl is-enabled --quiet objstore-backup.timer; then
+      if mountpoint -q {{ objstore_backup_dir | quote }}; then chown objstore {{ objstore_backup_dir | quote }}; fi
       systemctl start objstore-backup.service && echo taken
     fi
   register: objstore_backup

@@ -20,7 +20,24 @@
 
 - ansible.builtin.import_tasks: process.yml
 
-- name: Compare it with the inventory
+- name: Read the cluster's ID, and whether the service is configured
+  ansible.builtin.shell: |
+    for dir in {{ objstore_dirs | map('quote') | join(' ') }}; do
+      sed -n 's/.*"cluster_id": *"\([^"]*\)".*/cluster \1/p' "$dir/objstore.json" 2>/dev/null
+    done
+    ! grep -qs '^OBJSTORE_DIRS=.*/' /etc/objstore/objstore.env || echo configured
+  register: objstore_identity
+  changed_when: false
+
+- name: Compare the host with the inventory
   ansible.builtin.set_fact:
     objstore_outdated: "{{ objstore_revision not in objstore_process.stdout_lines }}"
+    objstore_clusters: "{{ objstore_identity.stdout_lines | select('match', 'cluster ') | unique }}"
+    objstore_is_new: "{{ not objstore_has_run or 'configured' not in objstore_identity.stdout_lines }}"
     objstore_internode: "{{ objstore_host }}:9002"
+
+- name: Refuse hosts of different clusters
+  ansible.builtin.assert:
+    that: objstore_found | map(attribute='objstore_clusters', default=[]) | flatten | unique | length <= 1
+    fail_msg: The hosts belong to more than one cluster. This one has {{ objstore_clusters | join(', ') or 'none' }}. Correct the inventory.
+    quiet: true

@@ -13,8 +13,9 @@
   when: objstore_members | length == 0
   run_once: true
 
+# A member whose system disk was reinstalled counts as new too.
 - name: Prepare the new hosts
-  when: not objstore_has_run
+  when: objstore_is_new
   block:
     - name: Refuse data folders whose drives are not mounted
       ansible.builtin.shell: |
@@ -24,14 +25,15 @@
       changed_when: false
     - ansible.builtin.import_tasks: package.yml
     - name: Give the data folders to the service
-      ansible.builtin.file: {path: "{{ item }}", owner: objstore, group: objstore}
+      ansible.builtin.shell: test "$(stat -Lc %U {{ item | quote }})" = objstore || chown -RH objstore:objstore {{ item | quote }}
+      changed_when: true
       loop: "{{ objstore_dirs }}"
     - ansible.builtin.import_tasks: fabric.yml
 
 - ansible.builtin.import_tasks: keys.yml
 
 - ansible.builtin.import_tasks: settings.yml
-  when: not objstore_has_run
+  when: objstore_is_new
 
 # Without flags, init finishes an interrupted first start. Its standard output has the root keys.
 - name: Create the cluster

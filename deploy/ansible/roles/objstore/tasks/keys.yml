@@ -5,7 +5,7 @@
   run_once: true
 
 - name: Issue the certificates
-  when: objstore_https | bool and not objstore_certificate
+  when: objstore_https | bool and objstore_certificate | length == 0
   delegate_to: localhost
   become: false
   block:
@@ -30,6 +30,16 @@
       register: objstore_issued
       changed_when: objstore_issued.stdout != ''
 
+- name: Check that a given certificate is valid and has its key
+  ansible.builtin.shell: |
+    file={{ [inventory_dir, objstore_certificate | expanduser] | path_join | quote }}
+    openssl x509 -in "$file" -noout -checkend 0 &&
+      test "$(openssl x509 -in "$file" -noout -pubkey)" = "$(openssl pkey -in "$file" -passin pass: -pubout)"
+  when: objstore_https | bool and objstore_certificate | length > 0
+  delegate_to: localhost
+  become: false
+  changed_when: false
+
 # One file holds both, so a running node never reads a new certificate with the old key.
 - name: Install the certificate and its key
   ansible.builtin.copy:
@@ -42,13 +52,13 @@
   diff: false
   when: objstore_https | bool
 
-# A node cannot start without the keys that it has used, so an existing file stays as it is.
+# A node cannot start without the keys that it has used, so a member's files stay as they are.
 - name: Install the key files
   ansible.builtin.copy:
     src: "{{ [inventory_dir, item | expanduser] | path_join }}"
     dest: /etc/objstore/{{ item | basename }}
     owner: objstore
     mode: "0600"
-    force: false
+    force: "{{ not objstore_is_member and not objstore_was_member }}"
   diff: false
   loop: "{{ objstore_key_files }}"
