@@ -34,11 +34,11 @@ func (c *container) configure(firstStartFlags string) {
 	c.run(`install -d -o objstore -g objstore /mnt/drive1
 		sed -i -e 's|^OBJSTORE_DIRS=.*|OBJSTORE_DIRS="/mnt/drive1"|' -e 's|^OBJSTORE_FLAGS=.*|OBJSTORE_FLAGS="`+addresses+`"|' \
 			-e 's/^#OBJ_ACCESS_LOG=.*/OBJ_ACCESS_LOG=on/' /etc/objstore/objstore.env
-		set -a; . /etc/objstore/objstore.env; set +a
-		`+rootKey+` setpriv --reuid=objstore --regid=objstore --init-groups \
-			objstore server $1 $OBJSTORE_FLAGS $OBJSTORE_DIRS >/var/log/service.log 2>&1 &
-		until grep -qs 'registered in group 0' /var/log/service.log; do kill -0 $!; sleep 0.1; done
-		kill $!; wait $!`, firstStartFlags)
+		chown root /mnt/drive1
+		objstore init --bootstrap-expect 1 2>&1 | grep 'belongs to root'
+		chown objstore /mnt/drive1
+		`+rootKey+` objstore init ${1:---bootstrap-expect 1}`, firstStartFlags)
+	c.expect("find /mnt/drive1 ! -user objstore -o ! -group objstore", "")
 }
 
 // configureMasterKey follows docs/operations/encryption.md.

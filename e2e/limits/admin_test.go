@@ -68,6 +68,7 @@ func adminRoutes(t *testing.T, n *node) (routes []route) {
 		"/v1/speedtest/net":    "from=1&to=2&op=write&transport=tcp&size=4194304&duration=1s",
 		"/v1/object":           "bucket=subject&key=key",
 		"/v1/backup":           "rate=0&key=" + url.QueryEscape(key.Public().String()),
+		"/v1/backup/saved":     "time=2001-01-01T00:00:00Z",
 		"/v1/key":              "disabled=false&name=" + subject.accessKey,
 		"/v1/bucket/quota":     "bytes=0&name=subject",
 		"/debug/pprof/":        "debug=2",
@@ -111,6 +112,8 @@ func adminRoutes(t *testing.T, n *node) (routes []route) {
 			r.body = largestAdminBody(t, hook)
 		case row.Pattern == "POST /v1/kms/key": // likewise
 			check(t, n.admin.AddMasterKey(t.Context(), "subject"))
+		case row.Pattern == "POST /v1/bucket":
+			r.body = largestAdminBody(t, admin.BucketRequest{})
 		case r.path == "/v1/role":
 			r.body = largestAdminBody(t, largestRole("subject"))
 		case strings.HasPrefix(r.path, "/v1/replication"), strings.HasPrefix(r.path, "/v1/notification"):
