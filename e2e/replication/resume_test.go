@@ -171,9 +171,9 @@ func (j *trainingJob) documented(page, heading string) string {
 
 func (j *trainingJob) failOver() {
 	j.admin(j.dr, "user", "disable", "replicator")
-	script := strings.NewReplacer("objstore ", strconv.Quote(j.binary)+" ", "$CA", j.ca, "/mnt/drive1", j.dr.Nodes[0].Dirs[0]).
+	script := strings.NewReplacer("objstore ", strconv.Quote(j.binary)+" ", "$CA", j.ca).
 		Replace(j.documented("operations/recovery.md", "Import identities into another cluster"))
-	j.Exec(0, j.command(j.dr, "bash", "-euc", script))
+	j.Exec(0, j.command(j.dr, "env", "OBJSTORE_DIRS="+j.dr.Nodes[0].Dirs[0], "bash", "-euc", script))
 	j.Check(j.dr.Stop()) // ends the writes that had crossed the link, so that the next listing is final
 	j.restart(j.dr)
 
