@@ -59,6 +59,7 @@ func TestOnePlaybookInstallsAndExtendsACluster(t *testing.T) {
 	}
 	n1.await(`objstore admin info | grep '^HEALTHY: 4 nodes'; objstore admin info | grep '^racks .*any 1 rack'`)
 	n1.expect("find /mnt/drive1 ! -user objstore", "")
+	n1.expect("find /run /etc -name '*backup.key'", "")
 	body := []byte(strings.Repeat(rand.Text(), 50_000))
 	must(t, send(t.Context(), client, http.MethodPut, s3URL(1)+"/data", nil, nil))
 	must(t, send(t.Context(), client, http.MethodPut, s3URL(2)+"/data/object", body, nil))

@@ -2,9 +2,14 @@
   ansible.builtin.stat: {path: /etc/objstore/backup.key.pub}
   register: objstore_backup_key
 
+# A block's condition is tested again for each of its tasks, and this one changes halfway.
+- name: Look for it on the control host
+  ansible.builtin.set_fact:
+    objstore_saved_keys: "{{ query('ansible.builtin.fileglob', objstore_secrets ~ '/backup.key*') }}"
+
 # The secret key stays on the control host only, and is never replaced.
 - name: Create that key
-  when: not objstore_backup_key.stat.exists and query('ansible.builtin.fileglob', objstore_secrets ~ '/backup.key*') | length == 0
+  when: not objstore_backup_key.stat.exists and objstore_saved_keys | length == 0
   block:
     - name: Generate it in memory
       ansible.builtin.shell: rm -f /run/objstore-backup.key*; objstore admin backup keygen /run/objstore-backup.key

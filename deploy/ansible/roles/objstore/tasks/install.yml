@@ -35,10 +35,10 @@
 - ansible.builtin.import_tasks: settings.yml
   when: objstore_is_new
 
-# Without flags, init finishes an interrupted first start. Its standard output has the root keys.
+# Without flags, init finishes an interrupted first start, or only records the cluster's ID. Its standard output has the root keys.
 - name: Create the cluster
   ansible.builtin.shell: objstore init {{ '' if objstore_is_member else '--bootstrap-expect %d' % groups.objstore | length }} >/dev/null
-  when: not objstore_has_run and inventory_hostname in (objstore_members or groups.objstore[:1])
+  when: objstore_is_new and inventory_hostname in (objstore_members or groups.objstore[:1])
   changed_when: true
 
 - ansible.builtin.import_tasks: folders.yml
