@@ -164,6 +164,37 @@ func TestInitSurvivesKillsAndNodesSayWhenTheyMayStop(t *testing.T) {
 	checkStopAnswers(t, c)
 }
 
+// Folders are sealed durably, so a key that only the page cache has would lock them at a power failure.
+func TestNothingIsSealedWithAKeyFileThatCannotBeSynced(t *testing.T) {
+	t.Parallel()
+	need(t, "strace", "strace")
+	s := newService(t, "n1", testcluster.MustReserve(t).Host(1))
+	key := filepath.Join(t.TempDir(), "node.key")
+	must(t, os.WriteFile(key, []byte(strings.Repeat("ab", 32)), 0o600))
+	setting := "OBJ_NODE_KEY_FILE=" + key
+	envFile := filepath.Join(s.root, "env")
+	writeFile(t, envFile, string(readLog(envFile))+setting+"\n")
+
+	before := s.files()
+	for _, path := range []string{key, filepath.Dir(key)} {
+		failing := []string{"strace", "-f", "-o", os.DevNull, "-P", path, "-e", "inject=fsync:error=EIO"}
+		expectRefusal := func(out string, err error) {
+			t.Helper()
+			if err == nil || !strings.Contains(out, "OBJ_NODE_KEY_FILE: sync "+path) || s.files() != before {
+				t.Fatalf("ended with %v:\n%s\nand left\n%s", err, out, s.files())
+			}
+		}
+		expectRefusal(s.init(failing, "", "--bootstrap-expect", "1"))
+
+		// A server that passes the sync ends too, because --existing refuses the empty folders.
+		server := exec.CommandContext(t.Context(), failing[0], slices.Concat(failing[1:], s.Argv("--existing"))...)
+		server.Env = append(testcluster.Environ(), setting)
+		out, err := server.CombinedOutput()
+		expectRefusal(string(out), err)
+	}
+	s.expectInit("This is now node n1", true, "", "--bootstrap-expect", "1")
+}
+
 // checkStopAnswers asks healthcheck, MinIO's probe and the maintenance command of a healthy cluster of four nodes.
 func checkStopAnswers(t *testing.T, c *testcluster.Cluster) {
 	n1, n4 := c.Nodes[0], c.Nodes[3]
