@@ -21,6 +21,9 @@ const maxVoterLag = 1024
 // still avoid it, its replicas are behind, and it lacks the shards written meanwhile. So a node counts only if the others
 // reach it, a voter only if it has caught up, and repairs must have ended.
 //
+// A failed pfc-check also blocks the next start, but is no reason to refuse: its remedies, such as a change of firmware or
+// turning RDMA off, need a restart. Status reports it.
+//
 // The answer is no lock. Two nodes that may each stop need not be able to stop together.
 func (c *Cluster) MayStop(nodes ...ident.Node) error {
 	if slices.ContainsFunc(nodes, func(id ident.Node) bool { return len(c.in.Reports[id].BadFiles) > 0 }) {
