@@ -18,7 +18,7 @@ const minGCPercent = 50
 //
 // A high percentage saves CPU time while the heap is small. But at 200, the 250 MiB that 2,000 slow
 // clients hold would let the heap grow to 750 MiB. So garbage also has a limit in bytes, which
-// grows with the node's sizes.
+// grows with the node's sizes. An operator who sets GOGC or OBJ_GC_PERCENT gets that percentage alone.
 func limitGarbage(ctx context.Context, s *config.Settings) {
 	// The collector applies the percentage to the sum of these.
 	inUse := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}}
