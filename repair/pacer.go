@@ -89,6 +89,14 @@ func newPacer(cfg Config, load func() float64) *pacer {
 
 // allowance returns the mean number of streams that may work now. It falls as clients take up the
 // idle hardware. Beyond that point clients only queue, and it rises with them to keep its quarter.
+//
+// A node with 64 cores and 96 streams when idle gets these allowances:
+//
+//	client load  up to 2   8  24  48  from 72
+//	streams           96  24   8  16       24
+//
+// The lowest is one stream for coresPerStream cores. A node with fewer cores pauses between pieces
+// instead, and reads fewer sources at once.
 func (p *pacer) allowance() float64 {
 	quarter := p.load() / clientsPerStream
 	spare := p.least * p.least / quarter // infinite without load

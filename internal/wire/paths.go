@@ -75,6 +75,8 @@ type PathsConfig struct {
 //
 // Invariant: a probe closes connections only after the peer has answered on another path. A peer that is
 // dead, paused or overloaded is equally silent on all paths, and its connections are left alone.
+// A timeout alone could not tell such a peer from a cut link. Attempts to relay to a dead node soon
+// stop, because no member still reports that it reaches that node.
 //
 // A nil *Paths connects directly. All methods are safe for concurrent use.
 type Paths struct {

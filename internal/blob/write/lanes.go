@@ -10,6 +10,7 @@ import (
 
 // One core encrypts or encodes a few GB/s, and a 400 Gb/s port delivers 50. So a large slab that
 // arrives by RDMA is cut into lanes, which several cores work on at once. Other slabs are one lane.
+// An HTTP body needs no more, because one connection delivers too little to keep several cores busy.
 //
 // Invariant: lanes share no memory, and neither the stored bytes nor the digests depend on them.
 const (

@@ -10,6 +10,9 @@
 // The library minio/md5-simd does the same job, but version 1.1.2 does not suit a long-running
 // server. It never forgets a closed hasher, and scans all of them in each round. It copies every
 // byte, and a stream cannot move between it and crypto/md5 when other streams start or end.
+// After 20,000 hashers were closed, it took 4.7 s instead of 56 ms to hash 8 MiB. With 16 unsigned
+// HTTP uploads of 8 MiB to one of four nodes on one machine, it reduced the servers' CPU time to
+// 0.88 of that with crypto/md5, and this package reduced it to 0.80.
 //
 // A Batcher is safe for concurrent use; a Hash is not. Data is hashed in place, and goroutines run
 // only while a write is in progress.

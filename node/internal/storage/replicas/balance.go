@@ -31,7 +31,8 @@ type Hints struct {
 }
 
 // cutOff reports whether most members cannot exchange calls with this node. Raft does not notice
-// that as long as its small heartbeats pass, as they do with a wrong MTU.
+// that as long as its small heartbeats pass, as they do with a wrong MTU. The message that hands a
+// group over is small too. If even that is lost, so are the heartbeats, and the group holds an election.
 func (h Hints) cutOff(v *cluster.View) bool {
 	var severed, members int
 	for id, n := range v.Nodes {
