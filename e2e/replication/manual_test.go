@@ -16,15 +16,18 @@ import (
 	"objstore/internal/test/testdoc"
 )
 
-const page = "../../docs/operations/replication.md"
+const (
+	replicationPage = "../../docs/operations/replication.md"
+	failoverPage    = "../../docs/operations/failover.md"
+)
 
-// documentedPolicy returns the page's first JSON block.
+// documentedPolicy returns the replication page's first JSON block.
 func (r *rig) documentedPolicy() string {
-	blocks := testdoc.Blocks(r.T, page)
+	blocks := testdoc.Blocks(r.T, replicationPage)
 	return blocks[slices.IndexFunc(blocks, func(b testdoc.Block) bool { return b.Language == "json" })].Text
 }
 
-// leastPolicy returns a file with the page's policy, for all buckets. Only objstore knows the
+// leastPolicy returns a file with the manual's policy, for all buckets. Only objstore knows the
 // action of the last statement, which keeps times.
 func (r *rig) leastPolicy(keepTimes bool) string {
 	var policy struct {
@@ -40,7 +43,7 @@ func (r *rig) leastPolicy(keepTimes bool) string {
 	return r.file(string(text))
 }
 
-// operator follows the page. The first line of each shell block names the site where it runs.
+// operator follows the manual. The first line of each shell block names the site where it runs.
 type operator struct {
 	*rig
 	main, dr *site
@@ -48,13 +51,20 @@ type operator struct {
 	done     map[testdoc.Block]bool
 }
 
+// shellBlocks returns those of both pages, which have no heading in common.
+func (o *operator) shellBlocks() []testdoc.Block {
+	blocks := slices.Concat(testdoc.Blocks(o.T, replicationPage), testdoc.Blocks(o.T, failoverPage))
+	return slices.DeleteFunc(blocks, func(b testdoc.Block) bool { return b.Language != "sh" })
+}
+
 // follow runs the shell blocks under a heading.
 func (o *operator) follow(heading string) {
 	o.Helper()
-	for _, b := range testdoc.Blocks(o.T, page) {
-		if b.Heading != heading || b.Language != "sh" {
-			continue
-		}
+	blocks := slices.DeleteFunc(o.shellBlocks(), func(b testdoc.Block) bool { return b.Heading != heading })
+	if len(blocks) == 0 {
+		o.Fatalf("the manual has no shell block under %q", heading)
+	}
+	for _, b := range blocks {
 		where, commands, _ := strings.Cut(b.Text, "\n")
 		s := map[string]*site{"# At main": o.main, "# At dr": o.dr}[where]
 		if s == nil {
@@ -91,6 +101,7 @@ func TestTheManualFailsOverAndBack(t *testing.T) {
 	}
 	r.Put(o.main.Server, "photos/opaque", "secret", sseHeader, "aws:kms")
 	o.follow("Prepare the destination")
+	r.Check(os.Remove(filepath.Join(r.Home, "replicator.json"))) // failing back must not need this copy
 	o.follow("Start replicating")
 	o.follow("Check the copy")
 	o.follow("Pause and resync")
@@ -134,14 +145,14 @@ func TestTheManualFailsOverAndBack(t *testing.T) {
 	o.follow("Start replicating")
 	o.agree(13)
 
-	for _, b := range testdoc.Blocks(t, page) {
-		if b.Language == "sh" && !o.done[b] {
+	for _, b := range o.shellBlocks() {
+		if !o.done[b] {
 			t.Errorf("no test runs this block under %q:\n%s", b.Heading, b.Text)
 		}
 	}
 }
 
-// conflicts applies each of the page's remedies to one key.
+// conflicts applies each of the failover page's remedies to one key.
 func conflicts(l *link) {
 	l.start()
 	l.put("sender-wins", "common")
