@@ -41,8 +41,8 @@ func newClusterToken(e env) *cobra.Command {
 		Short: "create a one-time join token for a new node",
 		Long: help(`
 Create a token that lets one node join the cluster, once, before it expires. The token also identifies the cluster's
-certificate authority, so the new node can authenticate the cluster. Save it to a file and start the new node with
-objstore server --join HOST --token-file FILE.
+certificate authority, so the new node can authenticate the cluster. Save it to a file, and on the new node run
+objstore init --join HOST --token-file FILE. objstore server takes the same flags.
 
 With --replace, the new node replaces a lost one. It needs as many empty data folders as the lost node had, and their
 contents are rebuilt. The lost node must be down and can never rejoin.

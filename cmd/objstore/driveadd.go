@@ -25,9 +25,9 @@ func newDriveAdd(e env) *cobra.Command {
 Format the empty folder --path on NODE as a new drive. NODE is a name or number from objstore admin info. The node must be
 running and needs no restart. The drive then gets its share of the data automatically.
 
-Mount the drive first. A folder on the same device as another drive of the node is refused, unless the node runs with
---allow-shared-device. Add the folder to the node's command line too, before or afterwards. Until then the node finds it through
-a record on its other drives.
+Mount the drive first. A folder that /etc/fstab lists, but that is not mounted, is refused. So is a folder on the same
+device as another drive of the node, unless the node runs with --allow-shared-device. Add the folder to the node's command
+line too, before or afterwards. Until then the node finds it through a record on its other drives.
 
 If the command is interrupted, repeat it.`,
 			"0  the drive was added, now or by an earlier run", "1  a node did not answer, or the cluster's upgrade is not finalized",

@@ -79,7 +79,7 @@ Metadata needs a majority of its replicas, so a cluster with two replicas stops 
 start the surviving node with --forsake DRIVE and without the lost folder. For a lost node, list all its drives. The surviving
 replica has every acknowledged write, so all objects become readable again. Then replace the drive or node
 (docs/operations/failures.md). You may keep the flag until then. If the surviving replica could be incomplete, as one of
-three could, the server refuses to start and changes nothing.
+three could, the server refuses to start and changes nothing. --forsake implies --moved.
 
 TLS, SETTINGS AND SIGNALS
 With --tls-cert and --tls-key, the S3 and admin ports serve HTTPS. Both files are reloaded when they change.
