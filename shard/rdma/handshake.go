@@ -82,6 +82,9 @@ func (p *path) sayHello(ctx context.Context, gen uint64) (*endpoint, error) {
 	hctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	raw, err := p.f.cfg.Caller.Call(hctx, p.node, wire.MethodRDMAHello, e.mine.append(nil))
+	if wire.UnknownMethod(err) {
+		return e, oerr.Errorf("rdma.hello", oerr.NotImplemented, "node %d runs without OBJ_RDMA_INTERNODE=on", p.node)
+	}
 	if err != nil {
 		return e, err
 	}

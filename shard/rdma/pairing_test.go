@@ -79,6 +79,23 @@ func (c withoutRailsCall) Call(ctx context.Context, node ident.Node, m wire.Meth
 
 func olderPeers(_ ident.Node, cfg *Config) { cfg.Caller = withoutRailsCall{cfg.Caller} }
 
+// toPlainPeer calls methods that no node handles, as if the peer had not registered those of RDMA.
+type toPlainPeer struct{ wire.Caller }
+
+func (c toPlainPeer) Call(ctx context.Context, node ident.Node, _ wire.Method, req []byte) ([]byte, error) {
+	return c.Caller.Call(ctx, node, wire.MethodStanding, req)
+}
+
+func TestStatusNamesTheSettingOfAPeerWithoutRDMA(t *testing.T) {
+	plainPeers := func(_ ident.Node, cfg *Config) { cfg.Caller = toPlainPeer{cfg.Caller} }
+	a, _ := newTestHosts("10.0.0.1", "10.0.0.2").start(t, testOptions{config: plainPeers})
+	path := a.fabric.paths(2)[0]
+	testwait.Until(t, "the peer refuses", func() bool { return path.stats().State == "peer" })
+	if why := path.stats().Why; !strings.HasSuffix(why, "node 2 runs without OBJ_RDMA_INTERNODE=on") {
+		t.Errorf("the status says %q", why)
+	}
+}
+
 func TestOlderPeersArePairedByNumberAndGetPlainDescriptors(t *testing.T) {
 	a, b := newTestHosts("- 10.0.1.1 10.0.2.1", "10.0.0.2 10.0.1.2 10.0.2.2").start(t, testOptions{config: olderPeers})
 	waitConnections(t, a, b, "n1d1-n2d1 n1d2-n2d2")
