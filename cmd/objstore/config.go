@@ -3,9 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
+	"objstore/cmd/objstore/internal/envfile"
 	"objstore/internal/base/machine"
 	"objstore/internal/base/parse"
 	"objstore/internal/config"
@@ -13,8 +15,9 @@ import (
 
 // configOptions are the flags of objstore config.
 type configOptions struct {
-	json   bool
-	drives int
+	json    bool
+	service bool
+	drives  int
 }
 
 func newConfig(e env) *cobra.Command {
@@ -25,15 +28,24 @@ func newConfig(e env) *cobra.Command {
 		Long: help(`
 Show each setting's value in the current environment, its default and the accepted values. A star marks values that
 differ from the default. Values are shown as objstore understood them: 1MB is 1000000. Secrets are hidden.
-Every file that a setting names is checked with your rights, so run this as the user of the service.
+Every file that a setting names is checked with your rights.
+
+Before you restart a node, run this as root with --service. It then checks the settings in the service's environment file
+(OBJSTORE_ENV_FILE, or `+envfile.Default+`), for its data folders and with the rights of their owner.
 
 Values marked (derived) come from this machine and this shell's limits, for a node with --drives data folders. A service
 may have other limits: objstore admin config shows the values of a running node.`,
 			"0  success", "2  a setting is unknown or invalid, or its file is unusable; every such setting is listed"),
 		Args: noArguments,
-		RunE: func(c *cobra.Command, _ []string) error { return runConfig(c.Context(), e, o) },
+		RunE: func(c *cobra.Command, _ []string) error {
+			if o.service {
+				return runServiceConfig(c.Context(), e, o, c.Flags().Changed("drives"))
+			}
+			return runConfig(c.Context(), e, o)
+		},
 	}
 	parse.BoolVar(c.Flags(), &o.json, "json", false, "print JSON")
+	parse.BoolVar(c.Flags(), &o.service, "service", false, "check the service's settings instead of this shell's")
 	parse.IntVar(c.Flags(), &o.drives, "drives", 1, "derive sizes for a node with `N` data folders")
 	return c
 }
@@ -52,10 +64,44 @@ func runConfig(_ context.Context, e env, o *configOptions) error {
 	for _, warning := range s.Warnings() {
 		fmt.Fprintln(e.err, "warning:", warning)
 	}
+	if path := first(e.get("OBJSTORE_ENV_FILE"), e.envFile); e.get("OBJSTORE_DIRS") == "" { // the file is not loaded
+		if _, err := readServiceFile(path); err == nil {
+			fmt.Fprintf(e.err, "note: these are this shell's settings; to check %s, add --service\n", path)
+		}
+	}
 	if o.json {
 		return s.WriteJSON(e.out)
 	}
 	return s.WriteTable(e.out)
+}
+
+// runServiceConfig repeats the command as the service. Root itself could read a key file that the service cannot.
+func runServiceConfig(ctx context.Context, e env, o *configOptions, drivesGiven bool) error {
+	path := first(e.get("OBJSTORE_ENV_FILE"), e.envFile)
+	file, err := readServiceFile(path)
+	if err != nil {
+		return usage(err)
+	}
+	var owner *syscall.Credential
+	for _, dir := range file.Dirs() { // a node starts without some of its drives
+		if owner, err = folderOwner([]string{dir}); err == nil {
+			break
+		}
+	}
+	if err != nil {
+		return usage(err)
+	}
+	drives := len(file.Dirs())
+	if drivesGiven {
+		drives = o.drives
+	}
+	child := asService(ctx, e, file, owner)
+	child.Args = append(child.Args, "config", fmt.Sprint("--drives=", drives), fmt.Sprint("--json=", o.json))
+	err = child.Run()
+	if child.ProcessState.ExitCode() == exitUsage {
+		return usage(fmt.Errorf("correct the cause above before you restart the node; its settings are in %s", path))
+	}
+	return err
 }
 
 // nodeSettings reads the settings from the environment and derives the remaining sizes from this machine.

@@ -121,7 +121,7 @@ func readServiceFile(path string) (*envfile.File, error) {
 	case errors.Is(err, fs.ErrPermission):
 		return nil, fmt.Errorf("%w; run this as root", err)
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf("%w; install the package, or pass --env-file", err)
+		return nil, fmt.Errorf("%w; install the package, or name the file in OBJSTORE_ENV_FILE", err)
 	case err != nil:
 		return nil, err
 	case len(file.Dirs()) == 0:

@@ -45,8 +45,16 @@ func (c *container) configure(firstStartFlags string) {
 func (c *container) configureMasterKey() {
 	c.Helper()
 	c.run(`(umask 077; openssl rand -hex 32 >> /etc/objstore/master.key)
-		chown objstore /etc/objstore/master.key
-		sed -i 's|^#OBJ_KMS_KEY_FILE=|OBJ_KMS_KEY_FILE=/etc/objstore/master.key|' /etc/objstore/objstore.env`)
+		sed -i 's|^#OBJ_KMS_KEY_FILE=|OBJ_KMS_KEY_FILE=/etc/objstore/master.key|' /etc/objstore/objstore.env
+		objstore config 2>&1 >/dev/null | grep 'add --service'`)
+	if out, _ := c.try("objstore config --service || echo status $?"); !strings.Contains(out, "master.key: permission denied") ||
+		!strings.HasSuffix(out, "status 2") {
+		c.Fatalf("a key file that only root may read gives:\n%s", out)
+	}
+	c.run(`chown objstore /etc/objstore/master.key
+		objstore config --service | grep 'OBJ_KMS_KEY_FILE.*/master.key'
+		sed 's|^OBJSTORE_DIRS="|&/mnt/absent |' /etc/objstore/objstore.env >/tmp/degraded.env
+		OBJSTORE_ENV_FILE=/tmp/degraded.env objstore config --service --json 2>&1 | head -n 1 | grep -v -e ^note: -e ^objstore:`)
 }
 
 // startService starts the service. Its ports must answer at the first attempt, and it must not run as root.
