@@ -3,10 +3,10 @@
 #   ansible-playbook -i inventory.yml install.yml
 - name: Find the members
   hosts: objstore
-  become: true
   gather_subset: [min, network]
   tasks:
     - ansible.builtin.import_role: {name: objstore, tasks_from: discover}
+      become: true
 
 # A host that could not be reached above takes no part.
 - name: Install the cluster

@@ -4,10 +4,10 @@
 #   ansible-playbook -i inventory.yml update.yml
 - name: Find the members
   hosts: objstore
-  become: true
   gather_subset: [min, network]
   tasks:
     - ansible.builtin.import_role: {name: objstore, tasks_from: discover}
+      become: true
 
 - name: Prepare the update
   hosts: objstore

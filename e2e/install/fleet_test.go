@@ -48,7 +48,7 @@ func newFleet(t *testing.T, hosts int) *fleet {
 	ssh, err := filepath.Abs("testdata/ssh")
 	must(t, err)
 	f.vars = object{"objstore_package": "objstore_1.0.0-1_" + runtime.GOARCH + ".deb", "objstore_dirs": []string{"/mnt/drive1"},
-		"objstore_settings": f.settings, "objstore_timeout": 240, "ansible_user": "root", "ansible_ssh_executable": ssh,
+		"objstore_settings": f.settings, "objstore_timeout": 240, "ansible_ssh_executable": ssh,
 		"ansible_ssh_transfer_method": "piped", "ansible_pipelining": true, "ansible_python_interpreter": "/usr/bin/python3"}
 
 	bridge := exec.CommandContext(t.Context(), "sleep", "infinity")

@@ -1,4 +1,10 @@
 # Reads the state of a host, and changes nothing.
+
+# A minimal Debian has no sudo, and Ansible would call it even for root unless the inventory names the user.
+- name: Do without sudo if the login is root
+  ansible.builtin.set_fact: {ansible_become: false}
+  when: ansible_facts.effective_user_id == 0
+
 - name: Check the inventory
   ansible.builtin.assert:
     that:

@@ -1,17 +1,19 @@
-# objstore init leaves objstore.env.cluster on the system disk.
 - name: Read the data folders
   ansible.builtin.find:
-    paths: "{{ objstore_dirs + ['/etc/objstore'] }}"
-    patterns: [objstore.json, plan.json, credentials.json, meta, objstore.env.cluster]
+    paths: "{{ objstore_dirs }}"
+    patterns: [objstore.json, plan.json, credentials.json, meta]
     file_type: any
   register: objstore_files
 
+- name: Look for the record that objstore init leaves on the system disk
+  ansible.builtin.stat: {path: /etc/objstore/objstore.env.cluster, get_checksum: false, get_mime: false, get_attributes: false}
+  register: objstore_record
+
 - name: Classify the host
   vars:
-    found: "{{ objstore_files.files | map(attribute='path') | sort }}"
-    paths: "{{ found | reject('match', '/etc/objstore/') }}"
+    paths: "{{ objstore_files.files | map(attribute='path') | sort }}"
   ansible.builtin.set_fact:
-    objstore_was_member: "{{ '/etc/objstore/objstore.env.cluster' in found }}"
+    objstore_was_member: "{{ objstore_record.stat.exists }}"
     objstore_is_member: "{{ paths | length > 0 }}"
     objstore_has_run: "{{ 'meta' in paths | map('basename') }}"
     objstore_credentials: "{{ paths | select('search', '/credentials[.]json$') | first | default('') }}"
