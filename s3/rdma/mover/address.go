@@ -127,7 +127,7 @@ func (r *Rule) judgeGID(gid [16]byte, remote string, node func(netip.Addr) bool)
 		return denied(ReasonAddress, "the token names memory at the link-local address %s, which another host may have on the link of the adapter; "+
 			"give the client at %s an RDMA address that is routed; with cuObject on RoCE, list the IP address, not the device name, in rdma_dev_addr_list", memory, requester)
 	case !r.Local && node(memory):
-		return denied(ReasonNodeAddress, "the memory is at %s, a node of the cluster, and the request came from %s; to let jobs on storage nodes be clients, set on every node: %s%s",
+		return denied(ReasonNodeAddress, "the memory is at %s, which belongs to a node's machine, and the request came from %s; to let jobs on storage nodes be clients, set on every node: %s%s",
 			memory, requester, strings.TrimSpace("OBJ_S3_RDMA_LOCAL=allow "+r.settingsFor(memory, requester)), r.proxyAdvice(memory, requester))
 	case r.permits(memory, requester):
 		return nil
