@@ -177,6 +177,9 @@ func (u *upload) admitNarrow(ctx context.Context) (base fair.Lease, err error) {
 
 // probe reads the beginning of a client's body. The first chunk is read without reserving memory.
 // If it then gets an inbox, it reads up to n bytes, and reports whether they came quickly.
+//
+// The whole inbox is reserved at once, although it is allocated as bytes arrive. Uploads with
+// half-full inboxes could otherwise wait for each other.
 func (u *upload) probe(ctx context.Context, n int64) (quick, inbox bool, err error) {
 	if err := u.in.gather(chunkBytes); err != nil || u.in.left == 0 {
 		return true, true, err
