@@ -37,7 +37,7 @@ func TestOnePlaybookInstallsAndExtendsACluster(t *testing.T) {
 	f.vars["objstore_key_files"] = []string{"master.key"}
 	f.settings["OBJ_KMS_KEY_FILE"] = "/etc/objstore/master.key"
 
-	f.expectRefusal("every host must answer", "install.yml", "--limit", hostName(0))
+	f.expectRefusal("every host must answer, without --limit (missing: n", "install.yml", "--limit", hostName(0))
 	f.vars["objstore_dirs"] = []string{"/mnt"}
 	f.expectRefusal("not on a drive of its own", "install.yml")
 	f.vars["objstore_dirs"] = []string{"/mnt/drive1"}

@@ -1,13 +1,16 @@
 # Unknown never counts as absent: a host that does not answer may be a member.
 - name: Refuse to create a second cluster
+  vars:
+    objstore_absent: "{{ groups.objstore | difference(ansible_play_hosts) }}"
   ansible.builtin.assert:
     that:
-      - groups.objstore | difference(ansible_play_hosts) | length == 0
+      - objstore_absent | length == 0
       - (objstore_secrets ~ '/credentials.json') is not exists
       - objstore_found | selectattr('objstore_was_member') | length == 0
     fail_msg: >-
       No member of a cluster was found, but one may exist. To extend it, start its members and mount their drives.
-      To create a cluster, every host must answer, without --limit. An earlier cluster must have left neither
+      To create a cluster, every host must answer, without --limit (missing: {{ objstore_absent | join(', ') or 'none' }}).
+      An earlier cluster must have left neither
       {{ objstore_secrets }}/credentials.json nor /etc/objstore/objstore.env.cluster on any host.
     quiet: true
   when: objstore_members | length == 0

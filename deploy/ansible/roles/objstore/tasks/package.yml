@@ -6,6 +6,7 @@
   ansible.builtin.command: >-
     {{ 'dpkg --force-confold --install /var/cache/objstore.deb' if objstore_package.endswith('.deb')
        else 'rpm --upgrade --oldpackage --replacepkgs /var/cache/objstore.rpm' }}
+  environment: {PATH: "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"} # dpkg needs sbin, which sudo may not add
   register: objstore_installed
   until: objstore_installed.rc == 0 or 'lock' not in objstore_installed.stderr
   retries: 60
