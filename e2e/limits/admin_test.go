@@ -112,8 +112,8 @@ func adminRoutes(t *testing.T, n *node) (routes []route) {
 			r.body = largestAdminBody(t, hook)
 		case row.Pattern == "POST /v1/kms/key": // likewise
 			check(t, n.admin.AddMasterKey(t.Context(), "subject"))
-		case row.Pattern == "POST /v1/bucket":
-			r.body = largestAdminBody(t, admin.BucketRequest{})
+		case row.Pattern == "POST /v1/bucket": // it exists, which is a conflict unless the owner is the same
+			r.body = largestAdminBody(t, admin.BucketRequest{Owner: "root"})
 		case r.path == "/v1/role":
 			r.body = largestAdminBody(t, largestRole("subject"))
 		case strings.HasPrefix(r.path, "/v1/replication"), strings.HasPrefix(r.path, "/v1/notification"):
