@@ -174,6 +174,30 @@ func (c *cluster) damage(s placedShard) {
 	}
 }
 
+// getWhileStopped returns the answer to a GET for which the gateway has sent the stopped victim an order.
+// The victim runs again by then.
+func (c *placedCluster) getWhileStopped(t *testing.T, gateway, victim int, key string, body []byte) got {
+	t.Helper()
+	p := c.nodes[victim].Process.Cmd.Process
+	for declined := 0; ; declined++ {
+		c.healthy(t, gateway, key, body, 0, int64(len(body)))
+		unanswered := c.notPlaced(gateway, "silent")
+		c.freeze(p)
+		g := <-c.begin(gateway, key, len(body))
+		p.Signal(syscall.SIGCONT)
+		// After an election, the gateway either declines or serves the body without sending the stopped node an order.
+		refused := g.status == 503 && g.reply == "501" && g.count == ""
+		bypassed := g.status == 200 && c.notPlaced(gateway, "silent") == unanswered
+		if !refused && !bypassed || declined == 4 {
+			return g
+		}
+		if bypassed {
+			c.whole(t, g, body)
+		}
+		t.Logf("it led the object's metadata group, whose election took too long: %v", g.answer)
+	}
+}
+
 func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 	rng := rand.New(r)
 	const n = 3<<20 + 12345
@@ -222,33 +246,18 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 		c.nodeFaults(victim)
 	})
 	t.Run("it was stopped before it read its orders, and goes on after the answer", func(t *testing.T) {
-		p := c.nodes[victim].Process.Cmd.Process
-		var g got
-		for declined := 0; ; declined++ {
-			c.healthy(t, gateway, "there", body, 0, n)
-			unanswered := c.notPlaced(gateway, "silent")
-			c.freeze(p)
-			g = <-c.begin(gateway, "there", n)
-			p.Signal(syscall.SIGCONT)
-			// After an election, the gateway either declines or serves the body without sending the stopped node an order.
-			refused := g.status == 503 && g.reply == "501" && g.count == ""
-			bypassed := g.status == 200 && c.notPlaced(gateway, "silent") == unanswered
-			if !refused && !bypassed || declined == 4 {
-				break
+		// The gateway resets the connection of a silent node, which may then close it without reading the order.
+		// That is harmless, but shows nothing about an order that is read too late.
+		const late = `objstore_s3_rdma_direct_served_not_placed_total{reason="late"}`
+		const rounds = 5
+		before := c.metric(victim, late)
+		for round := 0; c.metric(victim, late) == before; round++ {
+			if round == rounds {
+				t.Fatalf("in %d rounds, the node found no order too old", rounds)
 			}
-			if bypassed {
-				c.whole(t, g, body)
-			}
-			t.Logf("it led the object's metadata group, whose election took too long: %v", g.answer)
+			c.whole(t, c.getWhileStopped(t, gateway, victim, "there", body), body)
+			c.reused(n, 1500*time.Millisecond)
 		}
-		c.whole(t, g, body)
-		c.reused(n, 1500*time.Millisecond)
-		c.poll("the node to find that its orders were too old", func() error {
-			if c.metric(victim, `objstore_s3_rdma_direct_served_not_placed_total{reason="late"}`) == 0 {
-				return errorf("it has counted none")
-			}
-			return nil
-		})
 	})
 	t.Run("it is stopped in the middle", func(t *testing.T) {
 		c.healthy(t, gateway, "there", body, 0, n)
