@@ -39,14 +39,7 @@ func (p *path) dial(ctx context.Context) {
 	case err == nil || crossed || oerr.Is(err, oerr.InProgress) || (oerr.Is(err, oerr.Canceled) && ctx.Err() == nil): // the other side's hello goes on, or the rail went down under it
 		p.mu.until = time.Now().Add(crossedWait)
 	default:
-		reason = shard.ReasonConnecting
-		if oerr.Is(err, oerr.NotImplemented) || oerr.Is(err, oerr.PermissionDenied) || oerr.Is(err, oerr.InvalidArgument) {
-			reason = shard.ReasonPeer
-		}
-		p.failedLocked(reason, err)
-		if reason != shard.ReasonPeer && p.mu.fails >= circuitAfter && !errors.Is(err, errPeerNotReady) {
-			reason = shard.ReasonCircuit
-		}
+		reason = p.handshakeFailedLocked(err)
 	}
 	p.mu.Unlock()
 	switch {
@@ -58,8 +51,37 @@ func (p *path) dial(ctx context.Context) {
 		p.f.event(Event{Kind: "path_up", Rail: p.r.cfg.String(), Peer: p.node})
 	}
 	if reason != shard.ReasonNone && ctx.Err() == nil { // a hello that gave way to the peer's has not failed
-		p.r.n.dialFailed.Add(1)
-		p.f.event(Event{Kind: "path_failed", Rail: p.r.cfg.String(), Peer: p.node, Reason: reason, Err: err})
+		p.reportFailedHandshake(reason, err)
+	}
+}
+
+// handshakeFailedLocked counts a failed handshake against the path, and returns the reason to report.
+func (p *path) handshakeFailedLocked(err error) shard.Reason {
+	reason := shard.ReasonConnecting
+	if oerr.Is(err, oerr.NotImplemented) || oerr.Is(err, oerr.PermissionDenied) || oerr.Is(err, oerr.InvalidArgument) {
+		reason = shard.ReasonPeer
+	}
+	p.failedLocked(reason, err)
+	if reason != shard.ReasonPeer && p.mu.fails >= circuitAfter && !errors.Is(err, errPeerNotReady) {
+		return shard.ReasonCircuit
+	}
+	return reason
+}
+
+func (p *path) reportFailedHandshake(reason shard.Reason, err error) {
+	p.r.n.dialFailed.Add(1)
+	p.f.event(Event{Kind: "path_failed", Rail: p.r.cfg.String(), Peer: p.node, Reason: reason, Err: err})
+}
+
+// answerFailed counts a handshake that the other side began and that failed here. A side that counted only its own would dial at
+// once, cut the other's attempt short, and give way to the next: it would never pause, and never know why the path is down.
+// The caller counts in p.mu.answers, so no hello of this side begins before the pause is set.
+func (p *path) answerFailed(err error) {
+	p.mu.Lock()
+	reason := p.handshakeFailedLocked(err)
+	p.mu.Unlock()
+	if p.f.ctx.Err() == nil {
+		p.reportFailedHandshake(reason, err)
 	}
 }
 
@@ -215,6 +237,7 @@ func (p *path) hello(h hello) ([]byte, error) {
 	}
 	if err := e.connect(h); err != nil {
 		e.retire(shard.ReasonConnecting)
+		p.answerFailed(err)
 		return nil, err
 	}
 	p.mu.Lock()
@@ -230,7 +253,7 @@ func (p *path) hello(h hello) ([]byte, error) {
 	return e.mine.append(nil), nil
 }
 
-// answered ends the answer to a hello. Where no connection came of it, this side may say its own.
+// answered ends the answer to a hello or a ready. Where no connection came of it, this side may say its own.
 func (p *path) answered() {
 	p.mu.Lock()
 	p.mu.answers--
@@ -267,9 +290,12 @@ func (f *Fabric) handleReady(ctx context.Context, from wire.Peer, req []byte) ([
 		f.refused(from.Node, err)
 		return nil, err
 	}
+	p.mu.answers++
 	p.mu.Unlock()
+	defer p.answered()
 	if err := e.probe(ctx); err != nil {
 		e.retire(shard.ReasonTransport)
+		p.answerFailed(err)
 		return nil, err
 	}
 	p.mu.Lock()

@@ -29,7 +29,7 @@ type path struct {
 		ready    *endpoint
 		building *endpoint // replied to a hello, or said ready: not known to be in service on the other side
 		dialing  uint64    // generation of this side's hello under way; 0: none
-		answers  int       // hellos of the other side that are being answered: this side says none meanwhile
+		answers  int       // handshake calls of the other side that are being answered: this side says no hello meanwhile
 		start    ident.ID  // process of the hello seen last, and its generation: no hello is taken twice
 		seen     uint64
 		fails    int // in a row
