@@ -49,10 +49,12 @@ func startRoutedRails(t *testing.T) *railCluster {
 	return c
 }
 
-// burstUntil runs bursts until check succeeds. Each stores 64 MiB, so their number is limited.
+// maxBursts limits the traffic of one wait, because each burst stores 64 MiB.
+const maxBursts = 25
+
+// burstUntil runs bursts until check succeeds.
 func (c *railCluster) burstUntil(what string, check func() error) {
 	c.t.Helper()
-	const maxBursts = 25
 	var err error
 	for range maxBursts {
 		c.burst()
@@ -83,10 +85,16 @@ func (c *railCluster) awaitFirstNodeUses(addresses ...string) {
 }
 
 // awaitBadPaths runs PUTs and GETs until admin info gives a reason for each path that is bad, and shows all others as ready.
+// The node that only offered on a silent path learns of it from a handshake that times out, which may be after the last burst.
 func (c *railCluster) awaitBadPaths(bad func(from, to uint32, rail string) bool) {
 	c.t.Helper()
 	args := c.inside(c.bin, "admin", "info", "--json", "--dir", c.nodes[0].dir)
-	c.burstUntil("the state of the paths", func() error {
+	bursts := 0
+	c.poll("the state of the paths", func() error {
+		if bursts < maxBursts {
+			bursts++
+			c.burst()
+		}
 		out, err := exec.Command(args[0], args[1:]...).Output()
 		if err != nil {
 			return err
