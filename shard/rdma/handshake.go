@@ -69,7 +69,7 @@ func (p *path) handshakeFailedLocked(err error) shard.Reason {
 }
 
 func (p *path) reportFailedHandshake(reason shard.Reason, err error) {
-	p.r.n.dialFailed.Add(1)
+	p.r.n.connectFailed.Add(1)
 	p.f.event(Event{Kind: "path_failed", Rail: p.r.cfg.String(), Peer: p.node, Reason: reason, Err: err})
 }
 

@@ -14,7 +14,7 @@ type fabricCounters struct{ refused atomic.Uint64 }
 type railCounters struct {
 	qps, offered, quarantined         atomic.Int64
 	offers, reads, pulled, failed     atomic.Uint64
-	made, dialFailed, abandoned       atomic.Uint64
+	made, connectFailed, abandoned    atomic.Uint64
 	stalled, undrained, unknown       atomic.Uint64
 	stopped                           atomic.Uint64
 	async                             atomic.Uint64
@@ -116,7 +116,7 @@ func (r *rail) stats() RailStats {
 		ServiceLevel: first.class.Service, PKey: addr.pkey, Addresses: len(addr.sources),
 		QueuePairs: n.qps.Load(), Unclosed: len(r.dev.Unclosed()), InflightMost: n.most.Load(), InflightLimit: r.f.cfg.Inflight,
 		OfferedBytes: n.offered.Load(), QuarantinedBytes: n.quarantined.Load(), Offers: n.offers.Load(), Reads: n.reads.Load(),
-		PulledBytes: n.pulled.Load(), Failed: n.failed.Load(), Connected: n.made.Load(), ConnectFailed: n.dialFailed.Load(),
+		PulledBytes: n.pulled.Load(), Failed: n.failed.Load(), Connected: n.made.Load(), ConnectFailed: n.connectFailed.Load(),
 		Abandoned: n.abandoned.Load(), Stalled: n.stalled.Load(), Undrained: n.undrained.Load(), UnknownCompletion: n.unknown.Load(), Stopped: n.stopped.Load(),
 		AsyncEvents: n.async.Load(), Reopened: uint64(reopened), RetryExceeded: n.retries.Load(), RNRExceeded: n.rnr.Load(),
 		Flushed: n.flushed.Load(), RemoteErrors: n.access.Load(), OtherErrors: n.ot.Load(), Lost: map[string]uint64{}}
