@@ -92,9 +92,6 @@ func (o operator) put(status int, key admin.Key, bucket string) {
 }
 
 func TestAccessIsManagedWithTheAdminCommands(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a cluster")
-	}
 	t.Parallel()
 	log := filepath.Join(t.TempDir(), "audit.jsonl")
 	c := startCluster(t, options{env: []string{"OBJ_AUDIT_LOG=" + log}})

@@ -87,9 +87,6 @@ func backupRows(t *testing.T, file, keyFile string, credentials *pki.Credentials
 
 func TestAnOnlineBackupIsCompleteSecretAndAtomic(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts a cluster")
-	}
 	c := startCluster(t, options{env: patientEnv()})
 	cl := c.sdk(c.node("n1"), 5)
 	key := c.backupKey()

@@ -46,9 +46,6 @@ type keyRig struct {
 }
 
 func newKeyRig(t *testing.T, o options) *keyRig {
-	if testing.Short() {
-		t.Skip("starts a cluster")
-	}
 	t.Parallel()
 	key, file := pki.NewSealKey(), filepath.Join(t.TempDir(), "node.key")
 	must(t, os.WriteFile(file, fmt.Appendf(nil, "%x\n", key), 0o600))

@@ -79,9 +79,6 @@ func mustAnswer(t *testing.T, a rawAnswer, status int) {
 
 func TestAGetThatProgressesSurvivesAnOverwriteAndADelete(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts a cluster")
-	}
 	const bucket, parts = "leases", 6
 	c := startCluster(t, options{env: []string{"OBJ_GARBAGE_GRACE=1s"}})
 	s := seed(t)
@@ -132,9 +129,6 @@ func TestAGetThatProgressesSurvivesAnOverwriteAndADelete(t *testing.T) {
 //test:alone
 //test:deadline
 func TestAFullClusterTakesWritesWithinAMinuteOfDeletes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("fills a cluster")
-	}
 	const bucket, driveBytes, objectBytes = "full", 256 << 20, 8 << 20
 	dir := t.TempDir()
 	for i := range 4 {

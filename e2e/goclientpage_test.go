@@ -16,9 +16,6 @@ import (
 // output with the text blocks.
 func TestGoClientPageWorksInAnotherModule(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("builds two programs")
-	}
 	check := func(err error) {
 		t.Helper()
 		if err != nil {

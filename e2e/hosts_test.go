@@ -31,9 +31,6 @@ type host struct {
 
 // newHosts prepares four nodes and starts none.
 func newHosts(t *testing.T) *hosts {
-	if testing.Short() {
-		t.Skip("runs four processes")
-	}
 	c := &hosts{network: testcluster.MustReserve(t), port: testcluster.BasePort, cluster: &cluster{t: t, bin: testcluster.MustBinary(t),
 		devFile: devFile{AccessKey: "hosts-test", SecretKey: "hosts-test-secret", Region: "us-east-1", Nodes: make([]node, 4)}}}
 	c.env = []string{"OBJ_ROOT_ACCESS_KEY=" + c.AccessKey, "OBJ_ROOT_SECRET_KEY=" + c.SecretKey, "OBJ_S3_RDMA=off", "OBJ_META_GROUPS=2", "OBJ_GET_CACHE_BYTES=0",

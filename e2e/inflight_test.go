@@ -15,9 +15,6 @@ import (
 
 // Moves yield to clients by the same count.
 func TestARequestCountsAsInFlightUntilItEnds(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a node")
-	}
 	t.Parallel()
 	c := startCluster(t, options{nodes: 1})
 	client := c.sdk(c.Nodes[0], 1)

@@ -60,9 +60,6 @@ func (c *cluster) destroyShards(bucket, key string, part, count int) {
 
 func TestAdminLostListsUnreadableObjects(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts a cluster and waits for a query to time out")
-	}
 	const size, oddKey = 5 << 20, "clear \x1b[2J\nscreen"
 	c := startCluster(t, options{})
 	cl := c.sdk(c.node("n1"), 5)

@@ -10,9 +10,6 @@ import (
 
 func TestADeadNodeIsRebuiltWithoutACommand(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts seven nodes")
-	}
 	c := startCluster(t, options{nodes: 7, env: append(healingSettings(), "OBJ_REBUILD_AFTER=8s", "OBJ_MOVE_RATE_BYTES=0")})
 	s := newStored(t, c, "rebuild")
 	s.fill(testcluster.SoakSize(40, 200), c.Nodes)

@@ -176,9 +176,6 @@ func (s *reportScenario) checkLoad(findings []string) []string {
 
 func TestTheRecoveryReportListsWhatChangedSinceTheBackup(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("grows, destroys and restores a cluster")
-	}
 	c := startCluster(t, options{env: append(disasterEnv(), "OBJ_PUT_GRACE=10s")})
 	s := &reportScenario{stored: newStored(t, c, "data"), key: c.backupKey(), file: filepath.Join(t.TempDir(), "backup")}
 	locked := storeLocked(t, c)

@@ -20,9 +20,6 @@ const relinkedBlobs = 4 + 12
 // newRelinkScenario returns four nodes with 2+2 objects, and a backup of them.
 func newRelinkScenario(t *testing.T, groups int, extraKeys ...string) *reportScenario {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("re-encodes, destroys and restores a cluster")
-	}
 	c := startCluster(t, options{env: append(disasterEnv(), fmt.Sprint("OBJ_META_GROUPS=", groups))})
 	s := &reportScenario{stored: newStored(t, c, "data"), key: c.backupKey(), file: filepath.Join(t.TempDir(), "backup")}
 	s.put("sized")

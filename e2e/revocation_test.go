@@ -17,9 +17,6 @@ import (
 
 // The test logs how long a revocation takes. internal/iam proves the bound with a simulated clock.
 func TestRevokedKeysStopWorkingOnEveryNode(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a cluster")
-	}
 	t.Parallel()
 	c := startCluster(t, options{nodes: 3, env: []string{"OBJ_AUTH_MAX_AGE=3s"}})
 	addUser := func(name string) credentials.StaticCredentialsProvider {

@@ -31,9 +31,6 @@ func (c *cluster) adminSays(status int, text, command string) {
 
 func TestOperatorChangesTheProfileAndDrainsANodeAfterAPause(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts a cluster and moves data")
-	}
 	c := startCluster(t, options{nodes: 5, env: []string{"OBJ_META_GROUPS=2"}})
 	cl := c.sdk(c.node("n1"), 5)
 	objects := map[string]digest{}

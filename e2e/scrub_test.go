@@ -11,9 +11,6 @@ import (
 
 func TestAScrubResumesAfterARestart(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("restarts a node")
-	}
 	const bucket, objects, firstPage = "scrub", 400, 16 // the cursor advances once for each page
 	c := startCluster(t, options{args: []string{"--nodes", "1", "--drives", "1"}, env: []string{"OBJ_VERIFY_INTERVAL=0"}})
 	rc := newRawClient(c, patience.Limit)

@@ -15,9 +15,6 @@ import (
 
 func TestABenchmarkDestroysOnlyItsOwnObjects(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts a cluster")
-	}
 	c := startCluster(t, options{env: patientEnv()})
 	cl, body := c.sdk(c.node("n1"), 5), []byte("the only copy")
 	createBucket(t, cl, "data")
@@ -61,9 +58,6 @@ func TestABenchmarkDestroysOnlyItsOwnObjects(t *testing.T) {
 
 func TestABackupReplacesNoneOfAnotherCluster(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts a cluster")
-	}
 	file := filepath.Join(t.TempDir(), "nightly.backup")
 	backUp := func(c *cluster) []string {
 		return []string{"admin", "backup", file, "--force", "--key-file", c.backupKey(), "--dir", c.dir}

@@ -79,9 +79,6 @@ const (
 
 func TestTrafficAgreesWithTheClientsAndTheMetrics(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("waits for samples of a real cluster")
-	}
 	c := startCluster(t, options{env: []string{"OBJ_MOVE_RATE_BYTES=0"}})
 	writer, reader := c.sdk(c.Nodes[0], 5), c.sdk(c.Nodes[1], 5)
 	createBucket(t, writer, "bucket")

@@ -8,9 +8,6 @@ import (
 // With three replicas, any two of six nodes hold the majority of some metadata group.
 func TestSixNodesServeEveryByteWithTwoDown(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts six nodes")
-	}
 	const buckets = 32 // two in each metadata group
 	s := seed(t)
 	c := startCluster(t, options{args: []string{"--nodes", "6"}})

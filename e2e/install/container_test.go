@@ -45,9 +45,6 @@ func requirePrograms(t *testing.T, names ...string) {
 
 func requireContainers(t *testing.T) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("builds objstore and boots a container")
-	}
 	if os.Geteuid() != 0 {
 		require(t, fmt.Errorf("a container needs root: %w", fs.ErrPermission))
 	}

@@ -18,9 +18,6 @@ import (
 //
 //test:alone
 func TestBurstsAndHugeBodiesAreServedWithDefaultSettings(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs up to 4 GiB of memory and 8 GiB of disk space")
-	}
 	each, huge := testcluster.SoakSize(2<<20, 16<<20), testcluster.SoakSize(300<<20, 3<<30)
 	for _, tc := range []struct{ count, size int }{{256, each}, {1, huge}} {
 		t.Run(fmt.Sprintf("%d of %d MiB", tc.count, tc.size>>20), func(t *testing.T) {

@@ -48,9 +48,6 @@ exec "$0" "$@"' %q "$@"
 }
 
 func TestDiagnoseShowsEmulatedAdaptersAndWhyRDMAFails(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs two speed tests")
-	}
 	if err := double.SetFaultsOf(double.Need(t), "faults-10.77.0.2", "error loopback 12 -1"); err != nil {
 		t.Fatal(err)
 	}

@@ -23,9 +23,6 @@ import (
 )
 
 func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs a cluster and Prometheus")
-	}
 	double.Need(t)
 	prometheus := prometheusProgram(t)
 	fabric := newFaultyFabric(t)

@@ -56,9 +56,6 @@ func (c *cluster) checkShardTraffic(i int, n admin.NodeTraffic) error {
 }
 
 func TestTrafficShowsWhatRDMACarriedAndWhyNot(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts four nodes")
-	}
 	rails := &railCluster{cluster: start(t, 4, "OBJ_RDMA_INTERNODE=on", "OBJ_RDMA_TRAFFIC_CLASS=104", "OBJ_RDMA_POOL_BYTES=128MiB",
 		"OBJ_S3_RDMA_DIRECT=on", "OBJ_HEDGE_AFTER=1m", "OBJ_PUT_GRACE=10s")}
 	rails.waitRails(1)
