@@ -20,6 +20,7 @@ const (
 	release02 version = release.V02
 	release03 version = release.V03
 	release04 version = release.V04
+	release05 version = release.V05
 	current   version = "current"
 )
 
@@ -30,7 +31,7 @@ func (v version) binary() string { return binaries[v] }
 
 // level returns the newest format level that the version supports.
 func (v version) level() uint32 {
-	return map[version]uint32{release01: 1, release02: 2, release03: 3, release04: 4, current: format.Newest}[v]
+	return map[version]uint32{release01: 1, release02: 2, release03: 3, release04: 4, release05: 5, current: format.Newest}[v]
 }
 
 // findBinaries builds those that are missing.
@@ -38,7 +39,7 @@ func findBinaries() (err error) {
 	if binaries[current], err = testcluster.Binary(); err != nil {
 		return err
 	}
-	for _, v := range []version{release01, release02, release03, release04} {
+	for _, v := range []version{release01, release02, release03, release04, release05} {
 		if binaries[v], err = release.Binary(string(v)); err != nil {
 			return err
 		}
@@ -63,8 +64,12 @@ func TestMain(m *testing.M) {
 }
 
 // eachRelease runs a test against release 0.3, and in a soak run against the others too. CI takes 0.3 because
-// it makes this version use more of the older formats and messages than 0.4 does.
+// it makes this version use more of the older formats and messages than later releases do.
 func eachRelease(t *testing.T, test func(t *testing.T, old version)) {
+	t.Run("0.5", func(t *testing.T) {
+		testcluster.Soak(t) // CI has the rolling upgrade from it
+		test(t, release05)
+	})
 	t.Run("0.4", func(t *testing.T) {
 		testcluster.Soak(t) // CI has the rolling upgrade from it
 		test(t, release04)

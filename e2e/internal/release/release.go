@@ -22,6 +22,7 @@ const (
 	V02 = "3d6fd0b"  // format level 2
 	V03 = "d34572a"  // format level 3
 	V04 = "b605a832" // format level 4
+	V05 = "bc198492" // format level 5
 )
 
 // Binary returns the path of a release's binary, and builds it if it is not in the cache. The build may download modules,
