@@ -6,12 +6,16 @@ linters:
     - copyloopvar
     - durationcheck
     - errorlint
+    - gocritic
     - makezero
     - misspell
     - nolintlint
     - unconvert
     - usestdlibvars
   settings:
+    gocritic:
+      disable-all: true
+      enabled-checks: [assignOp] # x += y, not x = x + y
     nolintlint:
       require-explanation: true
       require-specific: true

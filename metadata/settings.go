@@ -201,7 +201,7 @@ func (t *txn) configure() error {
 	case SetQuota:
 		sp.QuotaBytes = s.QuotaBytes
 	case SetLifecycle:
-		sp.LifecycleID = (ident.ID{})
+		sp.LifecycleID = ident.ID{}
 		if len(s.Lifecycle) > 0 {
 			sp.LifecycleID = t.c.RequestID
 		}

@@ -299,7 +299,7 @@ func (b *versionedBucket) checkListing() {
 		q.Target = VersionID{}
 		gotPrefixes = append(gotPrefixes, a.Prefixes...)
 		for _, e := range a.Versions {
-			got, q.Target = append(got, fmt.Sprint(e.Key, e.VersionID(), e.DeleteMarker, e.Latest, e.ModTime)), (VersionID{})
+			got, q.Target = append(got, fmt.Sprint(e.Key, e.VersionID(), e.DeleteMarker, e.Latest, e.ModTime)), VersionID{}
 			if e.Key == a.Next {
 				q.Target = e.VersionID()
 			}

@@ -63,7 +63,7 @@ func (w *writeWindow) add(deadline int64) bool {
 	}
 	p.first = min(p.first, deadline)
 	p.last = max(p.last, deadline)
-	p.rows = p.rows + 1
+	p.rows++
 	return true
 }
 

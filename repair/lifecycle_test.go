@@ -86,7 +86,7 @@ func (r *lifecycleRig) do(bucket string, c *metadata.Command) metadata.Result {
 
 func (r *lifecycleRig) createBuckets(names ...string) {
 	r.source.Edit(func(v *cluster.View) {
-		v.Index = v.Index + 1
+		v.Index++
 		v.Buckets = maps.Clone(v.Buckets)
 		v.ByID = maps.Clone(v.ByID)
 		for _, name := range names {

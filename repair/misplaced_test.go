@@ -220,7 +220,7 @@ func TestADriveWithoutSlotsEndsEmpty(t *testing.T) {
 		h.w.cfg.Self = ident.Node(old)
 		for _, pg := range h.source.View().PGs {
 			for slot, d := range pg.Drives {
-				other := (&metadata.Blob{PG: pg.ID, Digests: b.Digests})
+				other := &metadata.Blob{PG: pg.ID, Digests: b.Digests}
 				if d == old {
 					h.source.Set(objecttest.Moved(h.source.View(), other.PG, slot, 15-pg.Drives[0]-pg.Drives[1]-pg.Drives[2]-pg.Drives[3])) // the unused one of 1 to 5
 					h.finishMove(other, slot)

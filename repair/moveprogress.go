@@ -98,8 +98,8 @@ func (w *Worker) MoveProgress(ctx context.Context) (MoveProgress, error) {
 		if !answered {
 			g.Waiting = []string{fmt.Sprintf("metadata group %d has no leader that answers", id)}
 		}
-		sum.DoneBytes = sum.DoneBytes + g.Done
-		sum.TotalBytes = sum.TotalBytes + g.Total
+		sum.DoneBytes += g.Done
+		sum.TotalBytes += g.Total
 		sum.Counted = sum.Counted && g.Counted
 		sum.Waiting = append(sum.Waiting, g.Waiting...)
 		for _, u := range g.Profiles {

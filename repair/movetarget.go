@@ -324,7 +324,7 @@ func (b *moveBatch) deleteCopies(ctx context.Context, pending []*targetShard) (u
 	for _, s := range pending {
 		switch m, target := findMove(v, s.move()); {
 		case m == nil || target.Failed():
-			s.result = (shardResult{State: shardRefused, Why: errMoveChanged.Error()})
+			s.result = shardResult{State: shardRefused, Why: errMoveChanged.Error()}
 			if s.written {
 				strays = append(strays, s.drive.ID) // the next move may be past this blob
 			}

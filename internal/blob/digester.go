@@ -51,7 +51,7 @@ func (d *Digester) Add(index int, p []byte) {
 		}
 		n := min(len(p), shard.BlockSize-within)
 		s.crc = crc32c.Update(s.crc, p[:n])
-		s.off = s.off + int64(n)
+		s.off += int64(n)
 		p = p[n:]
 		if within+n == shard.BlockSize || s.off == length {
 			var b [4]byte

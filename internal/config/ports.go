@@ -34,7 +34,7 @@ func (s *Settings) extraConnectionBytes() int64 {
 	if s.machine == nil {
 		return 0
 	}
-	memory := min(s.machine.usableBytes(), (plan{Settings: s}).explicitHeapLimit())
+	memory := min(s.machine.usableBytes(), plan{Settings: s}.explicitHeapLimit())
 	return min(max(memory-gib, 0)/extraShare, extraConnections*connectionBytes) + s.spareBytes()
 }
 
@@ -48,7 +48,7 @@ func (s *Settings) MaxS3Connections() int {
 func (s *Settings) RequestBudgetBytes() int64 {
 	bytes := heapBudgetBytes * int64(s.MaxRequests)
 	if s.machine != nil {
-		bytes = min(bytes, (plan{Settings: s}).explicitHeapLimit()/heapBudgetParts)
+		bytes = min(bytes, plan{Settings: s}.explicitHeapLimit()/heapBudgetParts)
 	}
 	return max(bytes, heapBudgetBytes*minScale.times(baseRequests)) + s.spareBytes()
 }

@@ -145,8 +145,8 @@ func (s *paddedStore) replaceRows(n int) {
 		if _, err := s.index.apply(changes, nil); err != nil {
 			s.t.Fatal(err)
 		}
-		s.first = s.first + len(changes)/2
-		s.next = s.next + len(changes)/2
+		s.first += len(changes) / 2
+		s.next += len(changes) / 2
 		changes = changes[:0]
 	}
 }

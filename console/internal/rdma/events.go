@@ -56,8 +56,8 @@ func countEvents(nodes []*node) []event {
 				i, events = len(events), append(events, event{Kind: kind, Reason: count.Reason, explanation: explain(kind, count.Reason)})
 			}
 			e := &events[i]
-			e.Total = e.Total + count.Total
-			e.Recent = e.Recent + count.Recent
+			e.Total += count.Total
+			e.Recent += count.Recent
 			e.nodes = append(e.nodes, n)
 			e.RecentUnknown = e.RecentUnknown || n.traffic == nil
 		}

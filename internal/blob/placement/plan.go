@@ -77,7 +77,7 @@ func settle(in Input, plan func(*planner) Result) (Result, *planner) {
 		res := plan(p)
 		sum.Moves = append(sum.Moves, res.Moves...)
 		sum.Blocked = res.Blocked
-		sum.Crowded = sum.Crowded + res.Crowded
+		sum.Crowded += res.Crowded
 		if round == maxRounds || !p.moving() {
 			return sum, p
 		}

@@ -96,9 +96,9 @@ type Extent struct {
 
 // skip removes the first n bytes.
 func (x *Extent) skip(n int64) {
-	x.Off = x.Off + n
-	x.At = x.At + n
-	x.N = x.N - n
+	x.Off += n
+	x.At += n
+	x.N -= n
 }
 
 // Extents returns the next extent of a read, or the zero Extent whenever it has none.

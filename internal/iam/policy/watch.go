@@ -22,7 +22,7 @@ func (ps *parser) parseStatement(s *statement, v any) error {
 	}
 	former := *ps
 	former.actions = slices.DeleteFunc(slices.Clone(ps.actions), isWatch)
-	*s = (statement{})
+	*s = statement{}
 	if former.parseElements(s, v) != nil {
 		return err
 	}

@@ -132,9 +132,9 @@ func (s *Service) countStored(ctx context.Context, v *cluster.View) *admin.Store
 		}
 	}
 	for _, n := range sums {
-		total.Objects = total.Objects + n.objects
-		total.Bytes = total.Bytes + n.bytes
-		incomplete = incomplete - n.complete
+		total.Objects += n.objects
+		total.Bytes += n.bytes
+		incomplete -= n.complete
 	}
 	total.Complete = incomplete == 0
 	return total

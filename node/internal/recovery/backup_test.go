@@ -34,7 +34,7 @@ func (s site) backUp(forged bool) (o BackupOptions, fingerprint string) {
 		check(t, err)
 		ca, err := cluster.OpenCA(v, n.creds)
 		check(t, err)
-		fingerprint = (backup.Origin{CACert: ca.Cert.Raw}).Fingerprint()
+		fingerprint = backup.Origin{CACert: ca.Cert.Raw}.Fingerprint()
 		if forged {
 			ca, err = pki.NewCA(ca.Cluster, time.Now())
 			check(t, err)

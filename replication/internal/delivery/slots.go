@@ -36,7 +36,7 @@ func (r *run) takeSlot(ctx context.Context, probe bool) (slot fair.Lease) {
 	case probe && r.probing == 0:
 		kind = firstProbeSlot
 		pool = r.scanner.probes
-		caller = caller + " first"
+		caller += " first"
 	case probe:
 		kind, pool = furtherProbeSlot, r.scanner.probes
 	case r.queue.running == 0:

@@ -90,9 +90,9 @@ func (s *Service) Stats() (st Stats) {
 		case !slices.Contains(leads, ident.Group(b.Group)):
 		case seen: // a deleted bucket of the same name; a repeated series would be an error
 			m := &st.Backlogs[i]
-			m.Pending = m.Pending + b.Pending
-			m.Missed = m.Missed + b.Missed
-			m.LogBytes = m.LogBytes + b.LogBytes
+			m.Pending += b.Pending
+			m.Missed += b.Missed
+			m.LogBytes += b.LogBytes
 			m.AgeSeconds = max(m.AgeSeconds, b.AgeSeconds)
 		default:
 			index[key], st.Backlogs = len(st.Backlogs), append(st.Backlogs, Measured{Backlog: b})

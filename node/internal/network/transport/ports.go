@@ -59,7 +59,7 @@ func (t *Transport) watchPorts(ctx context.Context, g GossipProber, slow func(co
 				probes.Go(func() error {
 					path := probePort(ctx, func(ctx context.Context) error { return ping(ctx, id, n.Gossip) },
 						func() bool { return slow(ctx, id) })
-					l := (Link{Peer: id, Port: port, Path: path})
+					l := Link{Peer: id, Port: port, Path: path}
 					if path.State != wire.PathUnknown && ctx.Err() == nil {
 						t.logChange(t.ports.setGossip(l), l)
 					}

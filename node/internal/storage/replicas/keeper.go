@@ -127,7 +127,7 @@ func (k *Keeper) dropRemoved(ctx context.Context, v *cluster.View, now time.Time
 			}
 			leader := func() (host.GroupStatus, error) { return k.changer.Status(ctx, s.Group) }
 			drop := left(v, &s, leader)
-			key := (replicaKey{s.Group, s.Replica})
+			key := replicaKey{s.Group, s.Replica}
 			if !drop && v.Format >= format.Moves && s.Group != 0 && s.Applied == 0 {
 				// A learner that was removed before it received anything never hears of that.
 				empty[key] = cmp.Or(k.emptySince[key], now)
