@@ -2,9 +2,9 @@
 // it only rises. A node proposes an entry or writes a format only if the cluster's level has it, so the previous release
 // can read everything until the upgrade is finalized.
 //
-// Levels 1 to 4 are released, and therefore frozen: a binary that reports one of them must understand everything that
-// is written at it. The next change to a stored format, a Raft command or its result goes into level 5: give the
-// feature a constant of that level. See docs/compatibility.md.
+// Levels 1 to 5 are released, and therefore frozen: a binary that reports one of them must understand everything that
+// is written at it. The next change to a stored format, a Raft command or its result opens level 6: raise Newest, and
+// give the feature a constant of that level. See docs/compatibility.md.
 package format
 
 // The range of levels that this binary supports.
@@ -13,9 +13,9 @@ const (
 	Newest = 5 // new clusters start here
 )
 
-// Frozen is the newest level that has been released, in release 0.4. Nothing may be added to it or to a lower level.
+// Frozen is the newest level that has been released, in release 0.5. Nothing may be added to it or to a lower level.
 // It rises with releases, so code and tests that mean one particular level use a feature's constant.
-const Frozen = 4
+const Frozen = 5
 
 // The features of level 2. This list is closed.
 const (
@@ -62,7 +62,7 @@ const (
 	Targets       = 4 // group 0 lists the receivers of replicas and notifications
 )
 
-// The features of level 5.
+// The features of level 5. This list is closed.
 const (
 	ClientLoad       = 5 // a busy gateway tells the other nodes of its load
 	LongGarbagePages = 5 // a query may ask for more than 1,000 garbage rows

@@ -48,6 +48,8 @@ func TestReleasedLevelsAreClosed(t *testing.T) {
 		3: "BatchLookups CopyMarks Encryption OtherActions OwnerLimits Ownership PGIndex WebIdentity WideAccessKeys",
 		4: "AbandonedKeys ChangeLog ClaimPatterns FailedMounts KeyRotation MoreChecksums NewActions " +
 			"PausedWrites Reencoding ResizedDrives SealedSecrets StatedTimes Targets WriteIDs",
+		5: "BackupTimes ClientLoad DisabledKeys DrivePaths ExemptStamps LongGarbagePages Rollbacks " +
+			"RuleOrigins SafeGrowth SevenReplicas",
 	}
 	if len(released) != Frozen+1 {
 		t.Fatalf("this test lists %d levels, but %d are frozen", len(released)-1, Frozen)

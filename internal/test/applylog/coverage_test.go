@@ -50,9 +50,9 @@ var (
 	unreleasedVersions   map[metadata.Op][]byte // of released ops
 	unreleasedQueries    []metadata.QueryOp
 	unreleasedClusterOps []cluster.Op
-	unreleasedFields     = []string{".iam.key.disabled"} // JSON paths in a cluster.Command
+	unreleasedFields     []string // JSON paths in a cluster.Command
 
-	unreleasedFiles = []string{"cluster/racks.go"} // these refuse commands only at the new level
+	unreleasedFiles []string // these refuse commands only at the new level
 )
 
 // lastReleasedQuery is the highest query that a leader at format.Frozen must answer.
@@ -180,7 +180,8 @@ func applyFiles(t *testing.T) []string {
 		"metadata/validate.go", "metadata/command.go", "metadata/codec.go", "metadata/values.go",
 		"metadata/attributes.go", "metadata/unknown.go", "cluster/plan.go", "cluster/bucketname.go",
 		"metadata/changelog_command.go", "metadata/changelog_codec.go", "metadata/origin.go",
-		"metadata/replication_codec.go", "metadata/statedtime.go",
+		"metadata/replication_codec.go", "metadata/statedtime.go", "metadata/ruleorigin.go",
+		"metadata/replication_rollback.go",
 	}
 	for _, dir := range []string{"metadata", "cluster"} {
 		paths, err := filepath.Glob(filepath.Join("../../..", dir, "*.go"))

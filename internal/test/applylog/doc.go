@@ -1,9 +1,9 @@
 // Package applylog has only tests. They replay Raft logs that the state machines of each release applied, and require the
-// same result and the same rows after every entry. See docs/compatibility.md.
+// same result and the same rows after every entry, and the same answer to each recorded query. See docs/compatibility.md.
 //
 //	log_test.go             the file format
 //	replay_test.go          the replay
 //	coverage_test.go        the proof that the logs hold every command, field and refusal
 //	freeze*_test.go         the generator, which scripts/freeze-release runs inside a release's source tree
-//	freeze_level*_test.go   its parts for format levels 2 to 4, which are left out for an older release
+//	freeze_level*_test.go   its parts for format levels 2 to 5, which are left out for an older release
 package applylog

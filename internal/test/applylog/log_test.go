@@ -29,6 +29,14 @@ type entry struct {
 	Count  int
 	Result []byte // of the last application
 	State  string // hash of all rows afterwards
+
+	Queries []query `json:",omitempty"` // asked afterwards; only in logs from level 5 on
+}
+
+// query is an encoded query of a metadata group with the answer that the release gave.
+type query struct {
+	Query  []byte
+	Answer []byte
 }
 
 // counter is the placeholder in a repeated command.
@@ -64,6 +72,15 @@ func (r *replica) apply(t *testing.T, e entry) (result []byte, state string) {
 	}
 	check(t, rows.Close())
 	return result, fmt.Sprintf("%.8x", hash.Sum(nil))
+}
+
+func (r *replica) ask(t *testing.T, encoded []byte) []byte {
+	t.Helper()
+	q, err := metadata.DecodeQuery(encoded)
+	check(t, err)
+	answer, err := metadata.Ask(r.rows, q)
+	check(t, err)
+	return answer.Append(nil)
 }
 
 // refusal returns the error text in an encoded result, or "" for a success.

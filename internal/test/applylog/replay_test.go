@@ -65,8 +65,10 @@ func nowDefined(t *testing.T, log raftLog, e entry) bool {
 }
 
 //test:norace
-//test:slow
 func TestApplyMatchesTheReleases(t *testing.T) {
+	if testing.Short() {
+		t.Skip("replays the logs of all releases")
+	}
 	const advice = "a released command must keep its effect; see docs/compatibility.md"
 	for _, log := range frozenLogs(t) {
 		t.Run(log.Name, func(t *testing.T) {
@@ -96,6 +98,11 @@ func TestApplyMatchesTheReleases(t *testing.T) {
 				}
 				if state != e.State {
 					t.Fatalf("entry %d: the rows differ after %.200q\n%s", e.Index, e.Command, advice)
+				}
+				for _, q := range e.Queries {
+					if answer := r.ask(t, q.Query); !bytes.Equal(answer, q.Answer) {
+						t.Fatalf("entry %d: the answer to %q differs\ncurrent: %.500q\nrelease: %.500q", e.Index, q.Query, answer, q.Answer)
+					}
 				}
 			}
 		})
