@@ -8,7 +8,7 @@
 # Tests (docs/testing.md):
 # make presubmit       the checks that most often fail in CI, on what has changed: about a minute
 # make generate        rewrite the generated parts of the manual
-# make test            the quick tests: no root needed
+# make test            go test -short ./... and a few real clusters: no root needed
 # make test-all        lint and every test; needs root. make test-slow leaves out lint. CI runs make test, then make test-rest.
 # make test-nvidia     the tests with NVIDIA's client library, after you have accepted its licence
 # make soak            long and random tests; SOAK selects some of sim, fuzz, race, power, deadlines, softroce and cluster
@@ -40,6 +40,8 @@ BUILD    = $(GO) build -ldflags '$(LDFLAGS)'
 export GOFLAGS += -buildvcs=false -trimpath -gcflags=all=-dwarf=false
 # As in the shipped binary, so that builds, tests and linters share one compilation.
 export CGO_ENABLED = 0
+# Turns on the process tests, the virtual machines and the simulators, which plain go test leaves out.
+export E2E = 1
 
 ARCHES ?= amd64 arm64
 DIST_DIR ?= dist

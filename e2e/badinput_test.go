@@ -271,6 +271,9 @@ func TestFullDrivesRefuseWritesAndServeReads(t *testing.T) {
 	if os.Geteuid() != 0 {
 		missing(t, "the right to mount", "run the test as root")
 	}
+	if !testcluster.Isolate(t) {
+		return
+	}
 	dir := t.TempDir()
 	for _, name := range []string{"n3", "n4"} {
 		at := filepath.Join(dir, name)

@@ -20,6 +20,7 @@ import (
 
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 // steppedClock is the wall clock plus the milliseconds in a file that is named after the process.
@@ -37,6 +38,7 @@ func steppedClock() int64 {
 // buildWithSteppedClock builds objstore with steppedClock as the clock that stamps entries and selects what expires. It
 // uses a source overlay, because the real binary must have no way to change its clock.
 func buildWithSteppedClock(t *testing.T) string {
+	testenv.RequireE2E(t)
 	dir, overlay := t.TempDir(), map[string]string{}
 	write := func(name string, content []byte) string {
 		path := filepath.Join(dir, name)

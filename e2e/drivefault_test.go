@@ -16,6 +16,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testcluster"
 )
 
 // healingSettings make repair and the comparison of replicas prompt. The scrub is off, so it cannot hide a missing inventory.
@@ -151,6 +152,9 @@ func TestANodeStartsWithFourBadDrivesAndGetsThemBack(t *testing.T) {
 	t.Parallel()
 	needRoot(t)
 	need(t, "mkfs.ext4", "e2fsprogs")
+	if !testcluster.Isolate(t) {
+		return
+	}
 	dir := t.TempDir()
 	at := func(drive int) string { return filepath.Join(dir, "n2", fmt.Sprint("d", drive)) }
 	noIdentity := at(1)
@@ -205,6 +209,9 @@ func TestTheOnlyDriveOfARunningNodeFailsAndIsReplaced(t *testing.T) {
 	t.Parallel()
 	needRoot(t)
 	need(t, "mkfs.ext4", "e2fsprogs")
+	if !testcluster.Isolate(t) {
+		return
+	}
 	dir := t.TempDir()
 	drive := filepath.Join(dir, "n2", "d1")
 	mountNewDrive(t, drive)
@@ -271,6 +278,9 @@ func TestADriveThatHangsIsFencedAndReplaced(t *testing.T) {
 	t.Parallel()
 	needRoot(t)
 	need(t, "mkfs.ext4", "e2fsprogs")
+	if !testcluster.Isolate(t) {
+		return
+	}
 	dir := t.TempDir()
 	drive := filepath.Join(dir, "n2", "d1") // it has the node's replica of group 0
 	mountNewDrive(t, drive)

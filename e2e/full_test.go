@@ -10,12 +10,17 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"objstore/internal/test/testcluster"
 )
 
 // TestSmallObjectsFillADriveAndNothingBreaks fills a node with bodies that live in the metadata, until it refuses more. It
 // has to go on serving what it has, and take deletes.
 func TestSmallObjectsFillADriveAndNothingBreaks(t *testing.T) {
 	t.Parallel()
+	if !testcluster.Isolate(t) {
+		return
+	}
 	const bucket, size, clients = "full", 320 << 20, 16
 	dir := t.TempDir()
 	drive := filepath.Join(dir, "n1", "d1")

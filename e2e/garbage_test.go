@@ -16,6 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testcluster"
 )
 
 // slowGetBytes is well above what sockets and the gateway's read-ahead hold, so most shards are read late.
@@ -129,6 +130,9 @@ func TestAGetThatProgressesSurvivesAnOverwriteAndADelete(t *testing.T) {
 //test:alone
 //test:deadline
 func TestAFullClusterTakesWritesWithinAMinuteOfDeletes(t *testing.T) {
+	if !testcluster.Isolate(t) {
+		return
+	}
 	const bucket, driveBytes, objectBytes = "full", 256 << 20, 8 << 20
 	dir := t.TempDir()
 	for i := range 4 {

@@ -21,11 +21,14 @@ import (
 
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 const (
 	powerImage  = 2 << 30 // bytes of one disk; its file is sparse
 	powerSector = 4096
+
+	volatileDisk = "objstore/e2e/internal/volatiledisk"
 )
 
 // forEachPowerFS runs a power-loss test on ext4 and on XFS. They share the cuts: 4, or POWER_CUTS.
@@ -42,6 +45,12 @@ func forEachPowerFS(t *testing.T, test func(t *testing.T, fs string, cuts int, s
 	}
 	for _, fs := range []string{"ext4", "xfs"} {
 		t.Run(fs, func(t *testing.T) {
+			testenv.RequireE2E(t)
+			_, err := testcluster.Build(volatileDisk) // the build may need the network
+			must(t, err)
+			if !testcluster.Isolate(t) {
+				return
+			}
 			seed := rand.Uint64()
 			t.Logf("seed %d", seed)
 			test(t, fs, (cuts+1)/2, seed)
@@ -63,7 +72,7 @@ type powerRig struct {
 func newPowerRig(t *testing.T, fs string, seed uint64, mounts []string) *powerRig {
 	t.Helper()
 	rig := &powerRig{t: t, fs: fs, disks: t.TempDir(), mounts: mounts}
-	bin, err := testcluster.Build("objstore/e2e/internal/volatiledisk")
+	bin, err := testcluster.Build(volatileDisk)
 	must(t, err)
 	cmd := exec.Command(bin, rig.disks, t.TempDir(), fmt.Sprint(len(mounts)), fmt.Sprint(powerImage), fmt.Sprint(seed))
 	cmd.Stderr = os.Stderr

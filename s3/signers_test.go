@@ -38,6 +38,7 @@ func runBoto3(t *testing.T, cfg Config, scenario string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	testenv.DependOn(t, script)
 	runSigner(t, "/usr/bin/python3", script, scenario, strings.TrimPrefix(start(t, cfg).URL, "http://127.0.0.1:"))
 }
 

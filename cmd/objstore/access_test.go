@@ -143,8 +143,11 @@ func TestAFailedRequestIsReportedWithoutItsQuery(t *testing.T) {
 	}
 }
 
-//test:slow it waits for folderTimeout
+//test:race-full
 func TestAHungFirstDriveIsPassedOver(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for folderTimeout")
+	}
 	t.Chdir(t.TempDir())
 	writeTree(t, map[string]string{
 		"hung/objstore.json":    "{}",

@@ -10,6 +10,7 @@ import (
 	"objstore/e2e/internal/release"
 	"objstore/internal/format"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 // version names a binary. A release is named by its commit, which its binary also reports as its version.
@@ -49,6 +50,9 @@ func findBinaries() (err error) {
 
 // TestMain gives each test a network namespace, because the frozen folders record their nodes' addresses.
 func TestMain(m *testing.M) {
+	if !testenv.E2E() {
+		os.Exit(m.Run())
+	}
 	if err := findBinaries(); err != nil {
 		fmt.Fprintln(os.Stderr, "compat:", err)
 		os.Exit(1)
@@ -56,7 +60,6 @@ func TestMain(m *testing.M) {
 	if testcluster.Isolated() {
 		os.Exit(m.Run())
 	}
-	flag.Parse()
 	if flag.Lookup("test.bench").Value.String() != "" { // benchmarks reserve their own addresses; pass -run '^$'
 		os.Exit(m.Run())
 	}

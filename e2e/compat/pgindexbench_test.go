@@ -14,6 +14,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 // BenchmarkIndexedPut compares the CPU time of all nodes for a PUT of 16 KiB, in two clusters that
@@ -52,6 +53,7 @@ type putCluster struct {
 }
 
 func startPutCluster(b testing.TB, founder version, nodes int) *putCluster {
+	testenv.RequireE2E(b)
 	c := &putCluster{b: b}
 	network := testcluster.MustReserve(b)
 	dir := b.TempDir()

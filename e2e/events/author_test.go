@@ -156,8 +156,7 @@ func TestRulesOfTheLastReleaseContinue(t *testing.T) {
 	testcluster.Soak(t)
 	t.Parallel()
 	r := &rig{Rig: stores.New(t)}
-	old, err := release.Binary(release.V04)
-	r.Check(err)
+	old := release.MustBinary(r, release.V04)
 	r.cluster = testcluster.Start(t, &testcluster.Dev{Binary: old, Args: []string{"--nodes", "1"}, Env: testcluster.Settings()})
 	root := r.Connect(r.cluster.Nodes[0].S3, r.cluster.AccessKey, r.cluster.SecretKey)
 	r.nodes = []stores.Server{root}

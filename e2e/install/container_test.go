@@ -45,6 +45,7 @@ func requirePrograms(t *testing.T, names ...string) {
 
 func requireContainers(t *testing.T) {
 	t.Helper()
+	testenv.RequireE2E(t)
 	if os.Geteuid() != 0 {
 		require(t, fmt.Errorf("a container needs root: %w", fs.ErrPermission))
 	}

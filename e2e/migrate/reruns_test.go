@@ -329,8 +329,7 @@ func expiredHere(r *rig) {
 }
 
 func copiesOfRelease03(r *rig) {
-	binary, err := release.Binary(release.V03)
-	r.Check(err)
+	binary := release.MustBinary(r, release.V03)
 	r.versionedBucket("earlier")
 	gone := r.Put(r.old, "earlier/opaque", "1", sseHeader, "aws:kms")
 	r.Put(r.old, "earlier/opaque", "2", sseHeader, "aws:kms")
@@ -370,8 +369,7 @@ func withoutStatedTimes(r *rig) {
 	r.same("untimed")
 	r.settled(0, "--bucket=untimed", "--delete")
 
-	binary, err := release.Binary(release.V03)
-	r.Check(err)
+	binary := release.MustBinary(r, release.V03)
 	earlier := testcluster.Start(r.T, &testcluster.Dev{Binary: binary, Args: []string{"--nodes", "1"}, Env: testcluster.Settings()})
 	r.new = r.Connect(earlier.Nodes[0].S3, earlier.AccessKey, earlier.SecretKey)
 	_, warning = r.Exec(0, r.command(r.cluster.Binary, "migrate", "old/untimed", "--dir", earlier.Dir))

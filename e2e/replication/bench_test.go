@@ -84,8 +84,7 @@ func TestCompareDrainWithRelease(t *testing.T) {
 		t.Skip("a benchmark: run make bench-drain")
 	}
 	parser := stores.New(t)
-	released, err := release.Binary(release.V04)
-	parser.Check(err)
+	released := release.MustBinary(t, release.V04)
 	binaries := map[string]string{"release": released, "tree": testcluster.MustBinary(t)}
 	for name := range strings.SplitSeq(*drains, ",") {
 		kind, workload, _ := strings.Cut(name, ":")

@@ -113,9 +113,7 @@ func TestReplicationStartsAfterAnUpgradeIsFinalized(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	dr := r.startDestination()
-	var err error
-	r.binary, err = release.Binary(release.V03)
-	r.Check(err)
+	r.binary = release.MustBinary(r, release.V03)
 	source := r.startSite(1)
 	r.Put(source.Server, "old", "")
 	r.Put(source.Server, "old/k", "from before versioning")

@@ -15,7 +15,6 @@ import (
 
 	"objstore/client"
 	"objstore/internal/test/testcluster"
-	"objstore/internal/verbs/double"
 )
 
 const nodeWithoutKMS = 3
@@ -42,7 +41,7 @@ func (c *cluster) useTLS() {
 // startForEncryption runs four nodes with HTTPS and the master key "tenant". The bucket "by-default"
 // encrypts with that key. nodeWithoutKMS has lost its key file, and answers as during an outage of Vault.
 func startForEncryption(t *testing.T) (*cluster, *minio.Client) {
-	c := &cluster{t: t, fabric: double.Need(t), dir: t.TempDir(), bin: testcluster.MustBinary(t)}
+	c := &cluster{t: t, fabric: needDevice(t), dir: t.TempDir(), bin: testcluster.MustBinary(t)}
 	c.useTLS()
 	key, link := testcluster.MasterKey(t), filepath.Join(t.TempDir(), "master.key")
 	setting, file, _ := strings.Cut(key, "=")

@@ -13,7 +13,7 @@ import (
 // startWithPorts starts one node whose emulated adapters are described by devices.
 func startWithPorts(t *testing.T, devices string, env ...string) *cluster {
 	t.Helper()
-	return start(t, 1, append(double.Env(nil, double.Lib(), double.Need(t), devices), env...)...)
+	return start(t, 1, append(double.Env(nil, double.Lib(), needDevice(t), devices), env...)...)
 }
 
 // benchFrom moves and verifies two objects from a client host with the given adapters. It fails unless all went over RDMA.
@@ -133,7 +133,7 @@ func TestADCClientUsesRCAtANodeWithoutDC(t *testing.T) {
 }
 
 func TestAClientUsesHTTPAtANodeThatFailedItsSelfTest(t *testing.T) {
-	if err := double.SetFaults(double.Need(t), "lose loopback 0 -1"); err != nil {
+	if err := double.SetFaults(needDevice(t), "lose loopback 0 -1"); err != nil {
 		t.Fatal(err)
 	}
 	if out, _ := start(t, 1).benchFrom("mlx5_0@"+clientAddr, "put"); !strings.Contains(out, "2200000 over HTTP, declined self_test 2") {
@@ -142,7 +142,7 @@ func TestAClientUsesHTTPAtANodeThatFailedItsSelfTest(t *testing.T) {
 }
 
 func TestAClientUsesRCAtANodeThatFailedOnlyItsDCSelfTest(t *testing.T) {
-	if err := double.SetFaults(double.Need(t), "lose dc-loopback 0 -1"); err != nil {
+	if err := double.SetFaults(needDevice(t), "lose dc-loopback 0 -1"); err != nil {
 		t.Fatal(err)
 	}
 	start(t, 1).expectBodies("mlx5_0@"+clientAddr, "rc", nil)

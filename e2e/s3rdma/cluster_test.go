@@ -189,7 +189,7 @@ func TestRulesAboutAddressesFollowTheirSettings(t *testing.T) {
 }
 
 func TestAMachineWhoseNamedPortIsNotThereDoesNotStart(t *testing.T) {
-	fabric := double.Need(t)
+	fabric := needDevice(t)
 	argv := (&testcluster.Node{Binary: testcluster.MustBinary(t), Host: "127.0.0.1", Dirs: []string{t.TempDir()}}).Argv()
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Env = append(double.Env(testcluster.Environ(), double.Lib(), fabric, "mlx5_0@10.77.0.1"), "OBJ_S3_RDMA_DEVICES=mlx5_7", "OBJ_DRIVE_BALLAST_BYTES=4MiB")

@@ -15,7 +15,6 @@ import (
 	"objstore/client"
 	"objstore/internal/test/benchprobe"
 	"objstore/internal/test/testcluster"
-	"objstore/internal/verbs/double"
 )
 
 // costSettings has the node settings of each path. Paths with equal settings share a cluster.
@@ -62,7 +61,7 @@ type costTestbed struct {
 }
 
 func newCostTestbed(t *testing.T) *costTestbed {
-	c := &cluster{t: t, fabric: double.Need(t), bin: testcluster.MustBinary(t)}
+	c := &cluster{t: t, fabric: needDevice(t), bin: testcluster.MustBinary(t)}
 	c.network(0)
 	return &costTestbed{c, map[[2]string]*cluster{}, map[[2]string]*costPath{}}
 }

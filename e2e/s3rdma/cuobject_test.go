@@ -17,7 +17,7 @@ import (
 // TestRequestsOfCuObjectClients needs nothing from NVIDIA: the Go client makes the tokens.
 // nvidia_test.go runs the same cases with the genuine library.
 func TestRequestsOfCuObjectClients(t *testing.T) {
-	double.Need(t)
+	needDevice(t)
 	program, err := testcluster.Build("objstore/e2e/internal/tokendriver")
 	must(t, err)
 	runCuObjectCases(t, program)

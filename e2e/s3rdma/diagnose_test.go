@@ -31,10 +31,7 @@ func (c *cluster) diagnose() diagnosed.Files {
 
 // withSavedCheck returns a program that runs objstore with a /var/lib of its own, in which pfc-check has saved a result.
 func withSavedCheck(t *testing.T) string {
-	bin, err := testcluster.Binary()
-	if err != nil {
-		t.Fatal(err)
-	}
+	bin := testcluster.MustBinary(t)
 	script := filepath.Join(t.TempDir(), "objstore")
 	text := fmt.Sprintf(`#!/bin/sh
 exec unshare --mount sh -c 'mount -t tmpfs tmpfs /var/lib && mkdir /var/lib/objstore || exit
@@ -48,7 +45,7 @@ exec "$0" "$@"' %q "$@"
 }
 
 func TestDiagnoseShowsEmulatedAdaptersAndWhyRDMAFails(t *testing.T) {
-	if err := double.SetFaultsOf(double.Need(t), "faults-10.77.0.2", "error loopback 12 -1"); err != nil {
+	if err := double.SetFaultsOf(needDevice(t), "faults-10.77.0.2", "error loopback 12 -1"); err != nil {
 		t.Fatal(err)
 	}
 	saved := withSavedCheck(t)

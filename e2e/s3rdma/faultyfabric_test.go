@@ -23,8 +23,7 @@ type faultyFabric struct {
 
 func newFaultyFabric(t *testing.T) *faultyFabric {
 	t.Helper()
-	bin, err := testcluster.Binary()
-	must(t, err)
+	bin := testcluster.MustBinary(t)
 	dir := t.TempDir()
 	f := &faultyFabric{t: t, dir: dir, program: filepath.Join(dir, "objstore")}
 	if out, err := exec.Command("cc", "-Wall", "-o", filepath.Join(dir, "with-counters"), "testdata/with-counters.c").CombinedOutput(); err != nil {

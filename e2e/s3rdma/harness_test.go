@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"io/fs"
@@ -24,6 +23,7 @@ import (
 	"objstore/e2e/internal/release"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 	"objstore/internal/verbs/double"
 )
 
@@ -40,7 +40,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv(envGoHost) != "" {
 		os.Exit(runGoHost())
 	}
-	if testcluster.Isolated() {
+	if testcluster.Isolated() || !testenv.E2E() {
 		os.Exit(m.Run())
 	}
 	os.Exit(isolate(m))
@@ -49,7 +49,7 @@ func TestMain(m *testing.M) {
 // isolate runs each test in a process with its own network, emulated device and fabric.
 func isolate(m *testing.M) int {
 	devices := "mlx5_0@" + clientAddr + ",mlx5_1@" + mismatched + "/1024"
-	if flag.Parse(); *isolationRounds > 0 {
+	if *isolationRounds > 0 {
 		devices += ",mlx5_2@" + burstAddr
 	}
 	if *modelOut != "" {
@@ -71,6 +71,13 @@ func isolate(m *testing.M) int {
 	return testcluster.RunIsolated(func(base []string, fabric string) []string {
 		return double.Env(base, lib, fabric, devices)
 	})
+}
+
+// needDevice ends a test that cannot run on the emulated device, and otherwise returns the fabric's folder.
+func needDevice(t *testing.T) string {
+	t.Helper()
+	testenv.RequireE2E(t)
+	return double.Need(t)
 }
 
 // cluster is running nodes in a network namespace of their own.
@@ -112,7 +119,7 @@ func start(t *testing.T, n int, env ...string) *cluster {
 // startEach is start with an environment for each node. It may set the node's double.EnvDevices and envBinary.
 func startEach(t *testing.T, n int, env func(i int) []string) *cluster {
 	t.Helper()
-	c := &cluster{t: t, fabric: double.Need(t), dir: t.TempDir(), bin: testcluster.MustBinary(t)}
+	c := &cluster{t: t, fabric: needDevice(t), dir: t.TempDir(), bin: testcluster.MustBinary(t)}
 	if n >= 10 {
 		c.offset = 20 // past the clients' addresses
 	}

@@ -18,12 +18,11 @@ import (
 	"github.com/minio/minio-go/v7/pkg/notification"
 
 	"objstore/admin"
-	"objstore/internal/verbs/double"
 	"objstore/metadata/host"
 )
 
 func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
-	double.Need(t)
+	needDevice(t)
 	prometheus := prometheusProgram(t)
 	fabric := newFaultyFabric(t)
 	c := start(t, 3, envBinary+"="+fabric.program,

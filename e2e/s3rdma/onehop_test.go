@@ -115,7 +115,7 @@ func (c *cluster) startPythonReader(python string, body []byte) func(key string)
 func TestAFirstGetCrossesTheFabricOnce(t *testing.T) {
 	needPlacementMemory(t)
 	python := testcluster.Python(t, "pytest", "botocore", "numpy")
-	space := &cluster{t: t, fabric: double.Need(t), bin: testcluster.MustBinary(t)}
+	space := &cluster{t: t, fabric: needDevice(t), bin: testcluster.MustBinary(t)}
 	space.network(0)
 	const offset = 20 // without it, node 10 would have the client's address
 	c := space.startAnother(testcluster.SoakSize(4, 12), offset, func(int) []string {

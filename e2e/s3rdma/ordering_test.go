@@ -138,11 +138,8 @@ func (r *orderingRig) inBothLanguages(name string, test func(*testing.T, reader)
 
 func releaseWithoutClosingRead(t *testing.T) string {
 	t.Helper()
-	double.Need(t)
-	binary, err := release.Binary(release.V03)
-	if err != nil {
-		t.Fatal(err)
-	}
+	needDevice(t)
+	binary := release.MustBinary(t, release.V03)
 	return binary
 }
 

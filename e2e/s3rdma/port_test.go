@@ -63,7 +63,7 @@ func (c *cluster) awaitFailedSelfTests(want float64) {
 }
 
 func TestAPortThatFailsItsSelfTestDeclinesUntilItPasses(t *testing.T) {
-	if err := double.SetFaults(double.Need(t), "error loopback 12 -1"); err != nil {
+	if err := double.SetFaults(needDevice(t), "error loopback 12 -1"); err != nil {
 		t.Fatal(err)
 	}
 	c := start(t, 1)

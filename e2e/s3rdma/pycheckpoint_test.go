@@ -29,10 +29,7 @@ func TestPythonCheckpointsTakeTheFastPathAtEightPlusFour(t *testing.T) {
 // and twelve nodes of that release.
 func runBesideRelease(t *testing.T, python, script string) {
 	needPlacementMemory(t)
-	binary, err := release.Binary(release.V04)
-	if err != nil {
-		t.Fatal(err)
-	}
+	binary := release.MustBinary(t, release.V04)
 	// This pool gives an upload slabs as wide as the default on two cores does. The 24 nodes then take about 15 GB.
 	settings := eightPlusFour("384MiB")
 	c := start(t, 12, settings...)

@@ -39,7 +39,7 @@ const (
 //test:smoke
 func TestPythonUnits(t *testing.T) {
 	cmd := exec.Command(testcluster.Python(t, "pytest", "botocore", "numpy"), "-m", "pytest", "tests/unit")
-	double.Need(t) // the ABI tests need the same compiler and headers
+	needDevice(t) // the ABI tests need the same compiler and headers
 	cmd.Dir = pythonDir
 	cmd.Env = append(withoutAdapter(t, testcluster.Environ()), "AWS_EC2_METADATA_DISABLED=true", pythonPath(t))
 	runLogged(t, cmd)

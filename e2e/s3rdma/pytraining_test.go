@@ -17,10 +17,7 @@ func TestPythonTraining(t *testing.T) {
 
 func TestPythonTrainingWithAReleasedCluster(t *testing.T) {
 	testcluster.Soak(t)
-	binary, err := release.Binary(release.V03)
-	if err != nil {
-		t.Fatal(err)
-	}
+	binary := release.MustBinary(t, release.V03)
 	python := installForTraining(t)
 	start(t, 4, envBinary+"="+binary).runTraining(python,
 		"tests/training/test_libraries.py -k 'as_with_s3fs or ctrl_c'")

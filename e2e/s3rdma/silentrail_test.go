@@ -13,7 +13,6 @@ import (
 	"objstore/admin"
 	"objstore/client"
 	"objstore/internal/test/testcluster"
-	"objstore/internal/verbs/double"
 )
 
 // startRoutedRails starts four nodes whose rails share no subnet. The first node has a route to the
@@ -21,7 +20,7 @@ import (
 func startRoutedRails(t *testing.T) *railCluster {
 	t.Helper()
 	c := &railCluster{body: random(seed(t), 4<<20),
-		cluster: &cluster{t: t, fabric: double.Need(t), dir: t.TempDir(), bin: testcluster.MustBinary(t)}}
+		cluster: &cluster{t: t, fabric: needDevice(t), dir: t.TempDir(), bin: testcluster.MustBinary(t)}}
 	c.network(4)
 	var commands []string
 	for i, address := range []string{"10.81.1.1", "10.82.1.1", "10.70.1.1"} {

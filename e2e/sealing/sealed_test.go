@@ -78,8 +78,7 @@ func TestNoDriveOfASealedClusterHoldsASecret(t *testing.T) {
 
 func TestAClusterOfRelease03AdoptsTheNodeKey(t *testing.T) {
 	t.Parallel()
-	old, err := release.Binary(release.V03)
-	must(t, err)
+	old := release.MustBinary(t, release.V03)
 	r := newRig(t, old)
 	n1 := r.Nodes[0]
 	n2 := r.Nodes[1]

@@ -81,6 +81,7 @@ var prepared = sync.OnceValues(func() ([]byte, error) {
 // needMachines skips the test when no machine can run here, with the harness's reason. With CI=true it fails instead.
 func needMachines(t *testing.T) {
 	t.Helper()
+	testenv.RequireE2E(t)
 	out, err := prepared()
 	var exit *exec.ExitError
 	if errors.As(err, &exit) && exit.ExitCode() == cannotRun && !testenv.Strict() {

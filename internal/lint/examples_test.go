@@ -54,13 +54,13 @@ func TestHiddenStatementsAreFoundInNewFilesOnly(t *testing.T) {
 
 func TestAMarkSelectsExactlyOneTest(t *testing.T) {
 	for src, want := range map[string]string{
-		"//test:slow for a reason\n//test:norace\nfunc TestA() {}": "",
+		"//test:sim for a reason\n//test:norace\nfunc TestA() {}": "",
 		"func TestTaken() {}":              "",
 		"//test:slwo\nfunc TestA() {}":     "unknown mark",
 		"//test:alone\nfunc TestA() {}":    "unknown mark",
-		"//test:slow\nfunc helper() {}":    "directly above",
-		"//test:slow\n\nfunc TestA() {}":   "directly above",
-		"//test:slow\nfunc TestTaken() {}": "rename one",
+		"//test:sim\nfunc helper() {}":    "directly above",
+		"//test:sim\n\nfunc TestA() {}":   "directly above",
+		"//test:sim\nfunc TestTaken() {}": "rename one",
 	} {
 		tree{"s3/a_test.go": doc + src, "object/a_test.go": doc + "func TestTaken() {}"}.expect(t, CheckMarks, want)
 	}

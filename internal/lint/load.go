@@ -73,6 +73,7 @@ func Load(root string) ([]*File, error) {
 	if err != nil {
 		return nil, err
 	}
+	statFolders(root, paths)
 	var files []*File
 	for _, p := range paths {
 		full := filepath.Join(root, filepath.FromSlash(p))
@@ -91,6 +92,18 @@ func Load(root string) ([]*File, error) {
 		files = append(files, f)
 	}
 	return files, nil
+}
+
+// statFolders makes a cached result of go test depend on the folders that hold the paths. go test cannot see what git
+// lists, so it would otherwise not check a new file.
+func statFolders(root string, paths []string) {
+	seen := map[string]bool{}
+	for _, path := range paths {
+		for folder := filepath.Dir(path); !seen[folder]; folder = filepath.Dir(folder) {
+			seen[folder] = true
+			_, _ = os.Stat(filepath.Join(root, folder)) // go test records the call, whatever its result
+		}
+	}
 }
 
 func list(root string) ([]string, error) {

@@ -11,7 +11,7 @@ const markPrefix = "//test:"
 
 // The marks by which the scripts select tests (docs/testing.md), for each kind of test.
 var (
-	packageMarks = []string{"slow", "sim", "norace", "race-soak", "race-full", "generate"}
+	packageMarks = []string{"sim", "norace", "race-soak", "race-full", "race-full-soak", "generate"}
 	processMarks = []string{"smoke", "alone", "race-nodes", "race-nodes-soak", "power", "deadline"}
 )
 

@@ -10,15 +10,14 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 	"objstore/metadata"
 	"objstore/metadata/host"
 )
 
 // TestALargeClusterFormsAndServes lets the real controller add every node to group 0 and form the cluster.
 func TestALargeClusterFormsAndServes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("simulates many nodes")
-	}
+	testenv.RequireE2E(t)
 	nodes := testcluster.SoakSize(48, 128)
 	l, closed := newObjects(1, nodes)
 	defer closed()

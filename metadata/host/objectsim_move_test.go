@@ -13,6 +13,7 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testenv"
 	"objstore/metadata"
 	"objstore/metadata/host"
 )
@@ -27,17 +28,15 @@ const moveSchedules = 500
 // TestObjectsSurviveSimulatedMoves runs MOVE_SIM_SCHEDULES schedules in worlds of 25; world i has seed MOVE_SIM_SEED + i.
 //
 //test:sim MOVE
-//test:race-soak
+//test:race-full-soak
 func TestObjectsSurviveSimulatedMoves(t *testing.T) {
+	testenv.RequireE2E(t)
 	schedules, first := envInt("MOVE_SIM_SCHEDULES", moveSchedules), envInt("MOVE_SIM_SEED", 1)
-	if testing.Short() {
-		schedules = min(schedules, 50)
-	}
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	did := map[moveEvent]int{}
 	for seed := first; seed < first+schedules/perWorld; seed++ {
 		if err := runMoves(seed, &moveSim{did: did}); err != nil {
-			t.Fatalf("MOVE_SIM_SEED=%d MOVE_SIM_SCHEDULES=%d: %v", seed, perWorld, err)
+			t.Fatalf("E2E=1 MOVE_SIM_SEED=%d MOVE_SIM_SCHEDULES=%d: %v", seed, perWorld, err)
 		}
 	}
 	t.Logf("%d schedules from seed %d: %v", schedules, first, did)
@@ -52,9 +51,7 @@ func TestObjectsSurviveSimulatedMoves(t *testing.T) {
 //
 //test:sim
 func TestTheSimulatedMovesNeedEveryGuard(t *testing.T) {
-	if testing.Short() {
-		t.Skip("searches for failing schedules")
-	}
+	testenv.RequireE2E(t)
 	for _, g := range []guard{guardMinEpoch, guardVerify, guardLanding, guardDeleteFence, guardSweep} {
 		t.Run(string(g), func(t *testing.T) {
 			// The first seed that is known to need it; each seed takes most of a second.

@@ -11,6 +11,7 @@ import (
 	"objstore/erasure"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testenv"
 	"objstore/metadata"
 )
 
@@ -36,17 +37,15 @@ const (
 // has seed REENCODE_SIM_SEED + i.
 //
 //test:sim REENCODE
-//test:race-soak
+//test:race-full-soak
 func TestObjectsSurviveSimulatedReencoding(t *testing.T) {
+	testenv.RequireE2E(t)
 	schedules, first := envInt("REENCODE_SIM_SCHEDULES", reencodeSchedules), envInt("REENCODE_SIM_SEED", 1)
-	if testing.Short() {
-		schedules = min(schedules, 50)
-	}
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	did := map[moveEvent]int{}
 	for seed := first; seed < first+schedules/perWorld; seed++ {
 		if err := runMoves(seed, &moveSim{did: did, versions: newVersionSim(), reencode: true}); err != nil {
-			t.Fatalf("REENCODE_SIM_SEED=%d REENCODE_SIM_SCHEDULES=%d: %v", seed, perWorld, err)
+			t.Fatalf("E2E=1 REENCODE_SIM_SEED=%d REENCODE_SIM_SCHEDULES=%d: %v", seed, perWorld, err)
 		}
 	}
 	t.Log(did)
@@ -60,9 +59,7 @@ func TestObjectsSurviveSimulatedReencoding(t *testing.T) {
 
 //test:sim
 func TestTheSimulatedReencodingNeedsEveryGuard(t *testing.T) {
-	if testing.Short() {
-		t.Skip("searches for failing schedules")
-	}
+	testenv.RequireE2E(t)
 	// Each search starts at the first seed that is known to need the guard.
 	for g, first := range map[guard]uint64{guardClosed: 33, guardRetireEpoch: 12} {
 		t.Run(string(g), func(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"objstore/erasure"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testenv"
 	"objstore/metadata"
 	"objstore/metadata/host"
 )
@@ -50,20 +51,18 @@ func envInt(name string, def uint64) uint64 {
 // OBJECT_SIM_SEED + i.
 //
 //test:sim OBJECT
-//test:race-soak
+//test:race-full-soak
 func TestObjectsSurviveSimulatedSchedules(t *testing.T) {
+	testenv.RequireE2E(t)
 	schedules := envInt("OBJECT_SIM_SCHEDULES", 2000)
 	seed := envInt("OBJECT_SIM_SEED", 1)
-	if testing.Short() {
-		schedules = min(schedules, 500)
-	}
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // worlds are small and short-lived
 	var total host.SimStats
 	var did objectStats
 	for done := uint64(0); done < schedules; done += perWorld {
 		l, err := runObjects(seed, perWorld)
 		if err != nil {
-			t.Fatalf("OBJECT_SIM_SEED=%d OBJECT_SIM_SCHEDULES=%d: %v", seed, perWorld, err)
+			t.Fatalf("E2E=1 OBJECT_SIM_SEED=%d OBJECT_SIM_SCHEDULES=%d: %v", seed, perWorld, err)
 		}
 		total.Add(l.w.Stats())
 		did.add(&l.did)

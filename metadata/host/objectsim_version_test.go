@@ -7,6 +7,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testenv"
 	"objstore/metadata"
 )
 
@@ -14,16 +15,14 @@ import (
 // suspended and noncurrent versions are read and removed. World i has seed VERSION_SIM_SEED + i.
 //
 //test:sim VERSION
-//test:race-soak
+//test:race-full-soak
 func TestVersionsSurviveSimulatedSchedules(t *testing.T) {
+	testenv.RequireE2E(t)
 	schedules, seed := envInt("VERSION_SIM_SCHEDULES", 500), envInt("VERSION_SIM_SEED", 1)
-	if testing.Short() {
-		schedules = min(schedules, 100)
-	}
 	did := map[moveEvent]int{}
 	for done := uint64(0); done < schedules; done, seed = done+perWorld, seed+1 {
 		if err := runMoves(seed, &moveSim{did: did, versions: newVersionSim()}); err != nil {
-			t.Fatalf("VERSION_SIM_SEED=%d VERSION_SIM_SCHEDULES=%d: %v", seed, perWorld, err)
+			t.Fatalf("E2E=1 VERSION_SIM_SEED=%d VERSION_SIM_SCHEDULES=%d: %v", seed, perWorld, err)
 		}
 	}
 	t.Log(did)

@@ -6,6 +6,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testenv"
 	"objstore/metadata"
 	"objstore/metadata/host"
 )
@@ -19,9 +20,7 @@ const (
 
 //test:sim
 func TestTheSimulatedWritesNeedEveryGuard(t *testing.T) {
-	if testing.Short() {
-		t.Skip("searches for failing schedules")
-	}
+	testenv.RequireE2E(t)
 	const twice = "applied again|failed its precondition"
 	for g, want := range map[guard]string{guardLookup: twice, guardLookupFirst: "failed its precondition",
 		guardDeadline: "after its deadline", guardTrimMark: twice} {

@@ -7,6 +7,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testenv"
 	"objstore/metadata"
 	"objstore/metadata/host"
 )
@@ -41,17 +42,15 @@ const (
 // has seed WRITE_SIM_SEED + i.
 //
 //test:sim WRITE
-//test:race-soak
+//test:race-full-soak
 func TestWritesTakeEffectOnceInSimulatedSchedules(t *testing.T) {
+	testenv.RequireE2E(t)
 	schedules, first := envInt("WRITE_SIM_SCHEDULES", writeSchedules), envInt("WRITE_SIM_SEED", 1)
-	if testing.Short() {
-		schedules = min(schedules, perWorld)
-	}
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	did := map[moveEvent]int{}
 	for seed := first; seed < first+schedules/perWorld; seed++ {
 		if err := runMoves(seed, &moveSim{did: did, versions: newVersionSim(), writeIDs: true}); err != nil {
-			t.Fatalf("WRITE_SIM_SEED=%d WRITE_SIM_SCHEDULES=%d: %v", seed, perWorld, err)
+			t.Fatalf("E2E=1 WRITE_SIM_SEED=%d WRITE_SIM_SCHEDULES=%d: %v", seed, perWorld, err)
 		}
 	}
 	for _, e := range []moveEvent{repeatedInline, repeatedBlob, repeatedDelete, repeatedConditional, repeatedRefusal,

@@ -12,6 +12,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testenv"
 )
 
 const simGroup = ident.Group(7)
@@ -66,17 +67,16 @@ func TestALogIsNotCutBelowASnapshotThatIsBeingInstalled(t *testing.T) {
 }
 
 //test:sim HOST
+//test:race-full
 func TestSimulatedSchedulesKeepTheInvariants(t *testing.T) {
+	testenv.RequireE2E(t)
 	schedules := envInt("HOST_SIM_SCHEDULES", 1000)
 	seed := envInt("HOST_SIM_SEED", 1)
-	if testing.Short() {
-		schedules = min(schedules, 500)
-	}
 	var total SimStats
 	for done := uint64(0); done < schedules; done += perWorld {
 		stats, err := runWorld(seed, "")
 		if err != nil {
-			t.Fatalf("HOST_SIM_SEED=%d HOST_SIM_SCHEDULES=%d: %v", seed, perWorld, err)
+			t.Fatalf("E2E=1 HOST_SIM_SEED=%d HOST_SIM_SCHEDULES=%d: %v", seed, perWorld, err)
 		}
 		total.Add(stats)
 		seed++
@@ -90,9 +90,7 @@ func TestSimulatedSchedulesKeepTheInvariants(t *testing.T) {
 
 // TestTheSimulatedSchedulesNeedEveryGuard shows that the checks notice a host that lacks one rule.
 func TestTheSimulatedSchedulesNeedEveryGuard(t *testing.T) {
-	if testing.Short() {
-		t.Skip("searches for failing schedules")
-	}
+	testenv.RequireE2E(t)
 	// The other guards need too rare an order of events; scripted tests cover them.
 	for _, g := range []guard{guardAwait, guardLongest, guardOneStart, guardClaim, guardWitness} {
 		t.Run(string(g), func(t *testing.T) {

@@ -31,7 +31,7 @@ def pytest_sessionfinish(session):
 def session_cluster():
     """The cluster for fixtures that outlive a test. Tests use `cluster`."""
     if "E2E_CLUSTER" not in os.environ:
-        pytest.exit("these tests need nodes; run: go test ./e2e/s3rdma -run TestPython", 2)
+        pytest.exit("these tests need nodes; run: E2E=1 go test ./e2e/s3rdma -run TestPython", 2)
     return Cluster.from_environment()
 
 

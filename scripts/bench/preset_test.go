@@ -11,9 +11,6 @@ import (
 // measureOnDev runs a preset's first group of workloads once, on a cluster of the test's own.
 func measureOnDev(t *testing.T, args string) *report {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts a cluster")
-	}
 	o := mustParse(t, args)
 	o.dir = t.TempDir()
 	plan := o.plan()[:1]

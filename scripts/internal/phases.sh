@@ -6,6 +6,8 @@
 export GO=${GO:-go} PATH="$PATH:/usr/sbin:/sbin"
 # As in the shipped binary. Tests, binaries and linters then share one compilation, also between clones.
 export CGO_ENABLED=0 GOFLAGS="${GOFLAGS:-} -trimpath -buildvcs=false -gcflags=all=-dwarf=false"
+# Turns on the process tests, the virtual machines and the simulators (internal/test/testenv).
+export E2E=1
 # The caller may have exported the settings and keys of a real cluster.
 unset "${!OBJ_@}" "${!AWS_@}"
 # Container images often set this. Every Python process would then compile its modules again, even in emulated machines.
@@ -27,7 +29,7 @@ check_names() {
 # test_files PATTERN prints the test files that match, outside test data.
 test_files() { grep -rlE --include='*_test.go' --exclude-dir={testdata,node_modules,.git} "$1" . | sort; }
 
-# list_marked MARK [FILE…] prints the tests that have the comment //test:MARK. MARK may be several, as in 'slow|sim'.
+# list_marked MARK [FILE…] prints the tests that have the comment //test:MARK. MARK may be several, as in 'norace|race-soak'.
 list_marked() {
   local mark="^//test:($1)( |\$)" files=("${@:2}")
   [ ${#files[@]} -gt 0 ] || mapfile -t files < <(test_files "$mark")
@@ -61,12 +63,15 @@ attempt() { "$@" || failed=1; }
 with_less_gc() { GOGC=${GOGC:-400} "$@"; }
 
 # go_test NAME ARGUMENT… runs go test, and saves its events as NAME.json. The lint phase runs vet.
+# It uses no cached result, unless $use_cache is set.
 go_test() {
-  local gotestsum
+  local gotestsum count=(-count=1)
+  [ -z "$use_cache" ] || count=()
   gotestsum=$(GOTOOLCHAIN=${own_toolchain} scripts/go-tool gotest.tools/gotestsum@v1.13.0) || return
   "$gotestsum" --format-hide-empty-pkg --format-icons text --hide-summary skipped --jsonfile "$results/$1.json" \
-    --raw-command -- "$GO" test -json -count=1 -vet=off -timeout "${TEST_TIMEOUT:-40m}" "${@:2}"
+    --raw-command -- "$GO" test -json "${count[@]}" -vet=off -timeout "${TEST_TIMEOUT:-40m}" "${@:2}"
 }
+use_cache=
 own_toolchain=${GOTOOLCHAIN:-} # the newer toolchain needs no gotestsum of its own
 
 # All process tests run this one binary.
@@ -77,7 +82,7 @@ phase_build() {
   with_less_gc make --no-print-directory binary
 }
 
-# run_phases NAME… runs the phases and prints the report. It sets $failed_phases.
+# run_phases NAME… runs the phases and saves the report. It sets $failed_phases.
 run_phases() {
   local name status TIMEFORMAT='%0R %0U %0S'
   rm -rf "$results"
@@ -92,14 +97,19 @@ run_phases() {
     [ "$status" -eq 0 ] || failed_phases+=("$name")
     echo "$name $status $(tail -n 1 "$results/time")" >>"$results/phases"
   done
-  printf '\n=== report\n'
-  "$GO" run ./scripts/internal/testreport "$results" || failed_phases+=(report)
+  "$GO" run ./scripts/internal/testreport "$results" >"$results/report.txt" || failed_phases+=(report)
   awk 'function row(name, wall, cpu, result) {
       printf "%-12s %4d:%02d %4d:%02d  %s\n", name, wall / 60, wall % 60, cpu / 60, cpu % 60, result
     }
     BEGIN { printf "\n%-12s %7s %7s\n", "Phase", "Wall", "CPU" }
     { row($1, $3, $4 + $5, $2 ? "FAIL" : "ok"); wall += $3; cpu += $4 + $5 }
-    END { row("total", wall, cpu, "") }' "$results/phases"
+    END { row("total", wall, cpu, "") }' "$results/phases" >>"$results/report.txt"
+}
+
+# print_report prints the slowest, skipped and failed tests, and the time of each phase.
+print_report() {
+  printf '\n=== report\n'
+  cat "$results/report.txt"
 }
 
 # finish prints the verdict and exits.

@@ -15,12 +15,19 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testenv"
 	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 	"objstore/shard"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	if err := testenv.PrivateMounts(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	goleak.VerifyTestMain(m)
+}
 
 // patience is what a loaded machine with a slow disk may take for anything that has to happen.
 const patience = time.Minute

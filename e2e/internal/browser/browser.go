@@ -52,6 +52,7 @@ type Browser struct {
 // network namespaces. NAME.test is a name for 127.0.0.1 that does not look local.
 func Start(t *testing.T, addresses ...string) *Browser {
 	t.Helper()
+	testenv.RequireE2E(t)
 	hosts := strings.Join(append([]string{"MAP *.test 127.0.0.1, MAP * ~NOTFOUND", "127.*", "localhost"}, addresses...), ", EXCLUDE ")
 	options := slices.Concat(chromedp.DefaultExecAllocatorOptions[:], []chromedp.ExecAllocatorOption{
 		chromedp.ExecPath(findChromium(t)), chromedp.StartTimeout(patience.Limit), chromedp.DisableGPU, chromedp.IgnoreCertErrors,

@@ -10,10 +10,12 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 // The commits of the releases. A release's binary reports its commit as its version.
@@ -51,6 +53,17 @@ func Binary(commit string) (string, error) {
 		return "", fmt.Errorf("build release %s: %w", commit, err)
 	}
 	return binary, os.Rename(binary+".partial", binary)
+}
+
+// MustBinary is Binary for a test. It ends the test unless process tests are turned on.
+func MustBinary(tb testing.TB, commit string) string {
+	tb.Helper()
+	testenv.RequireE2E(tb)
+	binary, err := Binary(commit)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return binary
 }
 
 // cacheDir creates the folder of the binaries. Without a home folder, it is beside the binary under test.

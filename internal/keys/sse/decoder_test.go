@@ -13,6 +13,7 @@ func TestADecoderWrittenFromTheManualReadsTheVectors(t *testing.T) {
 	if err != nil {
 		testenv.Missing(t, "python3-cryptography: %v; run scripts/test-tools", err)
 	}
+	testenv.DependOn(t, "testdata")
 	out, err := exec.CommandContext(t.Context(), python, "testdata/decoder.py").CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)

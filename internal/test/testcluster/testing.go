@@ -8,31 +8,30 @@ import (
 	"testing"
 
 	"objstore/internal/keys/sse"
+	"objstore/internal/test/testenv"
 )
 
-// EnvSoak is set to 1 to run the tests that call Soak.
-const EnvSoak = "E2E_SOAK"
-
-// Soak skips a test that is too long for CI, unless EnvSoak is set.
+// Soak skips a test that is too long for CI, unless testenv.EnvSoak is set.
 func Soak(tb testing.TB) {
 	tb.Helper()
-	if os.Getenv(EnvSoak) != "1" {
+	if !testenv.Soak() {
 		tb.Skip("runs in make soak")
 	}
 }
 
-// SoakSize returns usual, or large if EnvSoak is set. It is for a test that takes the same paths
+// SoakSize returns usual, or large in a soak run. It is for a test that takes the same paths
 // with less data, so that it need not leave CI.
 func SoakSize[T any](usual, large T) T {
-	if os.Getenv(EnvSoak) == "1" {
+	if testenv.Soak() {
 		return large
 	}
 	return usual
 }
 
-// MustBinary is Binary for a test.
+// MustBinary is Binary for a test. It ends the test unless process tests are turned on.
 func MustBinary(tb testing.TB) string {
 	tb.Helper()
+	testenv.RequireE2E(tb)
 	binary, err := Binary()
 	if err != nil {
 		tb.Fatal(err)
@@ -75,6 +74,7 @@ func MasterKey(tb testing.TB) string {
 // temporary folder or an address on a Network.
 func Start(tb testing.TB, d *Dev) *Dev {
 	tb.Helper()
+	testenv.RequireE2E(tb)
 	if d.Binary == "" {
 		d.Binary = MustBinary(tb)
 	}

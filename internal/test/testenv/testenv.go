@@ -2,6 +2,11 @@
 //
 // A developer may lack a tool, or may have exported the settings and keys of a real cluster.
 // Neither may fail a test. CI has every tool, so a test that lacks one there must not pass silently.
+//
+//	testenv.go  missing prerequisites, and the environment of child processes
+//	e2e.go      the switch for process tests, virtual machines and simulators
+//	cache.go    keeps go test's cache correct for tests that run other programs
+//	mounts.go   a private mount namespace for a package's tests
 package testenv
 
 import (
@@ -10,6 +15,9 @@ import (
 	"strings"
 	"testing"
 )
+
+// MissingPrefix begins the message with which Missing skips a test, so that a report can count those tests.
+const MissingPrefix = "missing prerequisite: "
 
 // Strict reports whether a missing prerequisite is a failure, which CI=true asks for.
 func Strict() bool { return os.Getenv("CI") == "true" }
@@ -21,7 +29,7 @@ func Missing(tb testing.TB, format string, args ...any) {
 	if Strict() {
 		tb.Fatalf(format, args...)
 	}
-	tb.Skipf(format, args...)
+	tb.Skipf(MissingPrefix+format, args...)
 }
 
 // Environ returns this process's environment without the settings of objstore and of AWS clients.

@@ -4,10 +4,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"objstore/internal/test/testenv"
 )
 
 func TestAForkedChildOpensTheDeviceThatItsParentHasOpen(t *testing.T) {
 	Need(t)
+	testenv.DependOn(t, "testdata/fork.c")
 	program := filepath.Join(t.TempDir(), "fork")
 	compile := exec.CommandContext(t.Context(), "cc", "-pthread", "-o", program, "testdata/fork.c", "-libverbs")
 	if out, err := compile.CombinedOutput(); err != nil {

@@ -112,7 +112,7 @@ func addAddresses(addresses []string) error {
 func Need(t testing.TB) string {
 	t.Helper()
 	if why := os.Getenv(envSkip); why != "" {
-		t.Skip(why)
+		testenv.Missing(t, "%s", why)
 	}
 	dir := os.Getenv(EnvDir)
 	if dir == "" {

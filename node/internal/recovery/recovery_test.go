@@ -18,6 +18,7 @@ import (
 	"objstore/internal/backup"
 	"objstore/internal/format"
 	"objstore/internal/ident"
+	"objstore/internal/test/testenv"
 	"objstore/metadata/host"
 	"objstore/node/internal/storage/folder"
 )
@@ -37,9 +38,11 @@ type site struct {
 }
 
 func newSite(t *testing.T) site {
+	const archive = "../../../e2e/compat/testdata/7f63dd8-killed.tar.gz"
+	testenv.DependOn(t, archive)
 	s := site{t, t.TempDir()}
 	out, err := exec.CommandContext(t.Context(), "tar", "--no-same-owner", "--exclude=segments", "--exclude=shards",
-		"-xzf", "../../../e2e/compat/testdata/7f63dd8-killed.tar.gz", "-C", s.dir).CombinedOutput()
+		"-xzf", archive, "-C", s.dir).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

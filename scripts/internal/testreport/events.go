@@ -28,6 +28,7 @@ type result struct {
 	run      string // the command's name
 	action   string // pass, fail or skip
 	seconds  float64
+	cached   bool      // for a package: go test repeated an earlier result
 	messages []message // the last ones, with those of failed subtests
 }
 
@@ -43,6 +44,7 @@ var logLine = regexp.MustCompile(`^\s+(\S+\.go:\d+): (.+)`)
 func readResults(run string, events io.Reader) ([]result, error) {
 	var results []result
 	messages := map[test][]message{}
+	cached := map[test]bool{}
 	add := func(t test, more ...message) {
 		all := slices.Concat(messages[t], more)
 		messages[t] = all[max(0, len(all)-messagesKept):]
@@ -62,11 +64,14 @@ func readResults(run string, events io.Reader) ([]result, error) {
 		if match := logLine.FindStringSubmatch(e.Output); match != nil && !strings.HasSuffix(match[2], "log:") {
 			add(e.test, message{match[1], match[2]})
 		}
+		if e.Test == "" && strings.Contains(e.Output, "\t(cached)") {
+			cached[e.test] = true
+		}
 		if e.Action == "fail" && e.test != e.topLevel() {
 			add(e.topLevel(), messages[e.test]...)
 		}
 		if e.Action == "pass" || e.Action == "fail" || e.Action == "skip" {
-			results = append(results, result{e.test, run, e.Action, e.Elapsed, messages[e.test]})
+			results = append(results, result{e.test, run, e.Action, e.Elapsed, cached[e.test], messages[e.test]})
 		}
 	}
 }

@@ -1,12 +1,13 @@
 // Command testreport summarises a test run: the slowest tests, the skipped tests grouped by reason,
-// and the failed tests.
+// and the failed tests. With -summary, it only counts the tests that passed and that were skipped.
 //
-//	testreport FOLDER
+//	testreport [-summary] FOLDER
 //
 // The folder holds the output of go test -json, in one file NAME.json for each go test command.
 package main
 
 import (
+	"flag"
 	"fmt"
 	"io/fs"
 	"os"
@@ -14,19 +15,25 @@ import (
 )
 
 func main() {
-	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage: testreport FOLDER")
+	short := flag.Bool("summary", false, "only count the tests")
+	flag.Parse()
+	if flag.NArg() != 1 {
+		fmt.Fprintln(os.Stderr, "usage: testreport [-summary] FOLDER")
 		os.Exit(2)
 	}
-	text, err := report(os.DirFS(os.Args[1]))
+	format := details
+	if *short {
+		format = summary
+	}
+	text, err := report(os.DirFS(flag.Arg(0)), format)
 	if err != nil {
-		fmt.Fprintf(os.Stderr, "testreport: %s: %v\n", os.Args[1], err)
+		fmt.Fprintf(os.Stderr, "testreport: %s: %v\n", flag.Arg(0), err)
 		os.Exit(1)
 	}
 	fmt.Print(text)
 }
 
-func report(folder fs.FS) (string, error) {
+func report(folder fs.FS, format func([]result) string) (string, error) {
 	files, err := fs.ReadDir(folder, ".")
 	if err != nil {
 		return "", err
@@ -48,5 +55,5 @@ func report(folder fs.FS) (string, error) {
 		}
 		all = append(all, results...)
 	}
-	return slowest(all) + skipped(all) + failed(all), nil
+	return format(all), nil
 }

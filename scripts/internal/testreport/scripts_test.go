@@ -6,15 +6,17 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"objstore/internal/test/testenv"
 )
 
 // standIns copies scripts/test and scripts/soak into the current folder. Their go and make print
 // their arguments, and fail if those match $FAIL. Their gotestsum runs its command, and saves $EVENTS.
 const standIns = `mkdir -p scripts/internal fake e2e
-cp "$1/test" "$1/soak" scripts; cp "$1/internal/phases.sh" scripts/internal
+cp "$1/test" "$1/soak" scripts; cp "$1/internal/phases.sh" scripts/internal; cp -r "$1/../.ci" .
 program() { printf '#!/bin/sh\n%s\n' "$2" >"$1"; chmod +x "$1"; }
 program fake/go 'if [ "$1" = list ]; then printf "objstore/s3\nobjstore/e2e\n"; exit; fi
-	echo "ran: $*"; [ -z "$FAIL" ] || ! echo "$*${OBJ_TYPO:+ENV}${AWS_PROFILE:+ENV}" | grep -qE -- "$FAIL"'
+	echo "ran: $*"; [ -z "$FAIL" ] || ! echo "$*${OBJ_TYPO:+ENV}${AWS_PROFILE:+ENV} E2E=$E2E GOFLAGS=$GOFLAGS" | grep -qE -- "$FAIL"'
 cp fake/go fake/make
 program fake/id 'echo 0'
 program fake/gotestsum 'while [ "$1" != -- ]; do [ "$1" != --jsonfile ] || echo "$EVENTS" >"$2"; shift; done; shift; exec "$@"'
@@ -27,17 +29,21 @@ marked() { name=$1; shift; printf '//test:%s\n' "$@"; echo "func $name() {}"; }
 	marked TestPythonPackage smoke race-nodes
 	marked TestSimulated 'sim HOST' 'sim OBJECT' 'sim VERSION' 'sim REENCODE' 'sim WRITE' norace
 	marked TestMoves 'sim MOVE' race-soak
+	marked TestSchedules race-full-soak
 	marked TestFaults race-full race-nodes-soak
 	echo 'func TestUnmarked() {}'
 } >e2e/a_test.go
 printf 'func FuzzOne() {}\nfunc TestLong() {\n\ttestcluster.%s(t)\n}\n' Soak >e2e/b_test.go
 mkdir -p s3 metadata/host
 echo 'func TestA() {}' | tee s3/a_test.go >metadata/host/a_test.go
-unset EVENTS QUICK_TIMEOUT FAIL GO RACE RACE_ALL FUZZ FUZZ_TIME SIM_SCHEDULES POWER_CUTS; PATH=$PWD/fake:$PATH
+unset E2E GOFLAGS EVENTS QUICK_TIMEOUT FAIL GO RACE RACE_ALL FUZZ FUZZ_TIME SIM_SCHEDULES POWER_CUTS; PATH=$PWD/fake:$PATH
 `
 
-//test:slow
 func TestScriptsReportEveryFailure(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs the scripts dozens of times")
+	}
+	testenv.DependOn(t, "../../test", "../../soak", "../phases.sh", "../../../.ci/run")
 	scripts, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)
@@ -61,22 +67,24 @@ func TestScriptsReportEveryFailure(t *testing.T) {
 		want    string // a regular expression in which " … " matches anything
 	}{
 		{"scripts/test all", 0, `lint … objstore/s3\n … -race … -run \^\(TestPower … -skip \^\(TestPower … PASS`},
-		{"FAIL=' lint$|-race -short' scripts/test all", 1, `objstore-race … fabric-short … FAIL: tools\+lint race\.`},
-		{"FAIL=' tools$' scripts/test all", 1, `FAIL: tools\+lint\.`},
+		{"FAIL=' lint E2E|-race -short' scripts/test all", 1, `objstore-race … fabric-short … FAIL: tools\+lint race\.`},
+		{"FAIL=' tools E2E' scripts/test all", 1, `FAIL: tools\+lint\.`},
 		{"FAIL=fabric-short scripts/test all", 1, `-skip \^\(TestPower … FAIL: sim\+fabric\.`},
 		{"FAIL='-p 1 ' scripts/test all", 1, `fabric-short … FAIL: alone\.`},
 		{"FAIL='-run ..TestSimulated' scripts/test all", 1, `-skip \^\(TestSimulated … FAIL: sim\+fabric\.`},
 		{"FAIL=ENV OBJ_TYPO=1 AWS_PROFILE=x scripts/test quick", 0, `-timeout 9m .* -short … -timeout 9m .*TestPythonPackage … PASS`},
 		{"EVENTS='panic: test timed out' scripts/test quick", 1, `a test has hung … FAIL: smoke\.`},
+		{"FAIL='-count=1.* -short' scripts/test quick", 0, `-count=1 .*TestPythonPackage … === summary\n.* -summary .*\n.*report.txt.\nPASS\n$`},
+		{"FAIL=-short scripts/test quick", 1, `=== report … FAIL: short\.`},
+		{"FAIL='^test .* E2E=0' E2E=0 scripts/test all", 0, `PASS`},
+		{"FAIL='^test .*GOFLAGS=.* -count=1' .ci/run", 1, `^ran: test\n$`},
 		{"scripts/test rest", 2, `Run that first`},
 		{quickThenRest(passed), 0, `-run \^\(TestHost\)\$ -skip \S+ objstore/metadata/host\n … PASS`},
 		{quickThenRest(""), 0, runsAgain(`.*`)},
 		{quickThenRest(passed + `{"Action":"skip","Package":"objstore/s3","Test":"TestA/b"}`), 0, runsAgain("TestA|TestHost")},
 		{usesShort("func TestB") + quickThenRest(passed), 0, runsAgain("TestB|TestHost")},
-		{"marked TestB slow >s3/b_test.go; scripts/test quick", 0, `-short -skip \^\(TestSimulated\|TestMoves\|TestB\)\$ `},
-		{"marked TestB slow >s3/b_test.go; " + quickThenRest(passed), 0, runsAgain("TestB|TestHost")},
 		{"scripts/test race", 0, `-skip \^\(TestSimulated\|TestMoves\) … -run \^\(TestFaults\) … -run \^\(TestPythonPackage\)`},
-		{"RACE_ALL=1 scripts/test race", 0, `-skip \^\(TestSimulated\) … -run \^\(TestPythonPackage\|TestFaults\)`},
+		{"RACE_ALL=1 scripts/test race", 0, `-skip \^\(TestSimulated\) … -run \^\(TestSchedules\|TestFaults\) … -run \^\(TestPythonPackage\|TestFaults\)`},
 		{usesShort("func seeds") + quickThenRest(passed), 0, runsAgain("TestA|TestHost")},
 		{usesShort("func TestMain") + quickThenRest(passed), 0, runsAgain("TestA|TestHost|TestMain")},
 		{"mkdir e2e/x; marked TestX alone >e2e/x/a_test.go; scripts/test alone", 0, `\$ ./e2e ./e2e/x\n`},
@@ -86,7 +94,7 @@ func TestScriptsReportEveryFailure(t *testing.T) {
 		{"scripts/test rase", 2, `unknown name 'rase'; choose from: .* race`},
 		{"scripts/soak", 0, `-fuzz \^FuzzOne\$ … POWER_CUTS=100 … test-fabric … -run \^\(TestLong\)\$ ./e2e\n … PASS`},
 		{"FAIL='invariants.*Moves|FuzzOne' scripts/soak sim,fuzz", 1,
-			`To replay.*\n  MOVE_SIM_SEED=\d+ .* -tags invariants .*\n  go test -run '\^FuzzOne\$' ./e2e .*\nFAIL: sim fuzz\.`},
+			`To replay.*\n  E2E=1 MOVE_SIM_SEED=\d+ .* -tags invariants .*\n  go test -run '\^FuzzOne\$' ./e2e .*\nFAIL: sim fuzz\.`},
 		{"EVENTS='gathering baseline coverage: 31/34 completed' scripts/soak fuzz", 1, `FUZZ='./e2e FuzzOne' .* no new input … FAIL: fuzz\.`},
 		{"EVENTS='gathering baseline coverage: 34/34 completed, now fuzzing' scripts/soak fuzz", 0, `PASS`},
 		{"FUZZ=absent scripts/soak fuzz", 1, `no fuzz target matches`},

@@ -6,12 +6,50 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"objstore/internal/test/testenv"
 )
 
 const (
 	slowestShown = 20
 	soakReason   = "runs in make soak" // the message of testcluster.Soak
 )
+
+// details is the full report. The failures come last, where a reader of the log looks first.
+func details(results []result) string { return slowest(results) + skipped(results) + failed(results) }
+
+// summary counts the top-level tests of a run that has passed.
+func summary(results []result) string {
+	passed := map[test]bool{}
+	var packages, cached, missing, others int
+	for _, r := range results {
+		switch {
+		case r.action != "pass":
+		case r.Test == "":
+			packages++
+			if r.cached {
+				cached++
+			}
+		case r.test == r.topLevel():
+			passed[r.test] = true
+		}
+	}
+	for reason, names := range skippedByReason(results) {
+		if strings.HasPrefix(reason, testenv.MissingPrefix) {
+			missing += len(names)
+		} else {
+			others += len(names)
+		}
+	}
+	text := fmt.Sprintf("Tests passed: %d (Go's cache had %d of the %d package results)\n", len(passed), cached, packages)
+	if missing > 0 {
+		text += fmt.Sprintf("Skipped for lack of a program or a privilege: %d\n", missing)
+	}
+	if others > 0 {
+		text += fmt.Sprintf("Left to the longer suites, such as make test-all: %d\n", others)
+	}
+	return text
+}
 
 // slowest lists the slowest top-level tests. A test's own time leaves out its parallel subtests,
 // so it counts as at least as slow as each of them.
@@ -37,9 +75,9 @@ func slowest(results []result) string {
 	return text.String()
 }
 
-// skipped lists the tests that ran in no command, with their last message as the reason.
-// Subtests share one line for each top-level test.
-func skipped(results []result) string {
+// skippedByReason returns the tests that ran in no command, with their last message as the reason.
+// Subtests share one name for each top-level test.
+func skippedByReason(results []result) map[string][]string {
 	ran := map[test]bool{}
 	for _, r := range results {
 		ran[r.test] = ran[r.test] || r.action != "skip"
@@ -59,10 +97,19 @@ func skipped(results []result) string {
 		}
 		byReason[reason] = append(byReason[reason], name)
 	}
+	for reason, names := range byReason {
+		byReason[reason] = slices.Compact(slices.Sorted(slices.Values(names)))
+	}
+	return byReason
+}
+
+// skipped lists the skipped tests. It only counts those of the longer suites, which are hundreds.
+func skipped(results []result) string {
+	byReason := skippedByReason(results)
 	var text strings.Builder
 	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
-		names := slices.Compact(slices.Sorted(slices.Values(byReason[reason])))
-		if reason == soakReason {
+		names := byReason[reason]
+		if reason == soakReason || strings.HasPrefix(reason, testenv.E2EAdvice) {
 			fmt.Fprintf(&text, "Skipped: %s (%d)\n", reason, len(names))
 		} else {
 			fmt.Fprintf(&text, "Skipped: %s\n    %s\n", reason, strings.Join(names, "\n    "))
