@@ -6,13 +6,7 @@ import (
 	"objstore/internal/loadgen"
 )
 
-const benchNodes = 7
-
-// startBenchCluster is startCluster for a benchmark. Only the methods that return errors may be used.
-func startBenchCluster(b *testing.B, env ...string) *cluster {
-	return startBenchNodes(b, benchNodes, env...)
-}
-
+// startBenchNodes is startCluster for a benchmark. Only the methods that return errors may be used.
 func startBenchNodes(b *testing.B, nodes int, env ...string) *cluster {
 	return launchCluster(b, options{nodes: nodes, env: append(env, "OBJ_GET_CACHE_BYTES=0"), defaults: true})
 }

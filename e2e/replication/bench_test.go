@@ -16,7 +16,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
-	"objstore/e2e/internal/release"
 	"objstore/internal/base/retry"
 	"objstore/internal/test/benchprobe"
 	"objstore/internal/test/patience"
@@ -28,10 +27,6 @@ var (
 	backlogs = flag.String("backlogs", "", "measure with these backlogs, such as 5000x4KiB,48x16MiB")
 	rounds   = flag.Int("rounds", 3, "runs of replication and of migrate on each backlog")
 	lagTime  = flag.Duration("lag-time", 15*time.Second, "how long each store takes writes while its lag is measured")
-
-	drains    = flag.String("drains", "", "compare these backlogs with the release, such as new:3000x4KiB,parts:8x40MiB,mixed:1000x4KiB")
-	drainRuns = flag.Int("drain-runs", 5, "runs of each version on each of those backlogs")
-	drainTrip = flag.Duration("round-trip", 0, "drain those backlogs through a proxy with this round trip, such as 50ms")
 )
 
 const (
@@ -76,78 +71,6 @@ func TestCompareWithMigrateAndMinIO(t *testing.T) {
 		run("lag-objstore", func(r *rig) { r.measureLag(r.objstorePair(), rate/2, size) })
 		run("lag-MinIO", func(r *rig) { r.measureLag(r.minioPair(), rate/2, size) })
 	}
-}
-
-// Both sites of a run have the same version, and the version that goes first alternates.
-func TestCompareDrainWithRelease(t *testing.T) {
-	if *drains == "" {
-		t.Skip("a benchmark: run make bench-drain")
-	}
-	parser := stores.New(t)
-	released := release.MustBinary(t, release.V04)
-	binaries := map[string]string{"release": released, "tree": testcluster.MustBinary(t)}
-	for name := range strings.SplitSeq(*drains, ",") {
-		kind, workload, _ := strings.Cut(name, ":")
-		write := map[string]backlogWriter{"new": writeNewKeys, "parts": writeMultipartKeys, "mixed": writeMixedKeys}[kind]
-		if write == nil {
-			t.Fatalf("-drains: %q must begin with new:, parts: or mixed:", name)
-		}
-		count, size := parser.Workload(workload)
-		order := []string{"release", "tree"}
-		seconds := map[string][]float64{}
-		for range *drainRuns {
-			for _, version := range order {
-				t.Run(name+"/"+version, func(t *testing.T) {
-					r := newRig(t)
-					r.cert, r.binary = nil, binaries[version]
-					seconds[version] = append(seconds[version], r.timeBacklog(write, count, size))
-				})
-			}
-			slices.Reverse(order)
-		}
-		before, now := seconds["release"], seconds["tree"]
-		t.Logf("%s, round trip %v: this tree drains %.2f times as fast as %s (medians of %.2f s and %.2f s)",
-			name, *drainTrip, benchprobe.Median(before)/benchprobe.Median(now), release.V04, now, before)
-	}
-}
-
-// backlogWriter writes count keys to the bucket "bench".
-type backlogWriter func(r *rig, s *site, count int, size int64)
-
-func writeNewKeys(r *rig, s *site, count int, size int64) { r.Fill(s.Server, "bench", count, size) }
-
-func writeMultipartKeys(r *rig, s *site, count int, size int64) {
-	const partBytes = 8 << 20
-	parts := append(slices.Repeat([]int{partBytes}, int(size/partBytes)), int(size%partBytes))
-	for i := range count {
-		r.PutParts(s.Server, "bench", fmt.Sprint(i), parts...)
-	}
-}
-
-// writeMixedKeys follows each new key with an overwrite or a delete of an earlier one.
-func writeMixedKeys(r *rig, s *site, count int, size int64) {
-	data := string(stores.Noise(int(size)))
-	for i := range count {
-		r.Put(s.Server, fmt.Sprint("bench/", i), data)
-		earlier := fmt.Sprint("bench/", i/2)
-		if i%2 == 0 {
-			r.Put(s.Server, earlier, data)
-		} else {
-			r.Remove(s.Server, earlier, "")
-		}
-	}
-}
-
-// timeBacklog returns the seconds in which a new pair of sites drains a backlog.
-func (r *rig) timeBacklog(write backlogWriter, count int, size int64) float64 {
-	p := r.objstorePair()
-	if *drainTrip > 0 {
-		r.admin(p.from, "target", "set", "dr", "--s3", r.startLongHaul(p.to, *drainTrip, 0).url, "--key-file", p.to.keyFile)
-		r.wait(p.from, "bench", arrived)
-	}
-	r.admin(p.from, "replication", "pause", "bench")
-	write(r, p.from, count, size)
-	return r.timeDrain(p, len(r.versions(p.from, "bench", ""))).stored
 }
 
 // pair is two sites that replicate the bucket "bench" to "replica", without a proxy.

@@ -49,9 +49,6 @@ func TestMain(m *testing.M) {
 // isolate runs each test in a process with its own network, emulated device and fabric.
 func isolate(m *testing.M) int {
 	devices := "mlx5_0@" + clientAddr + ",mlx5_1@" + mismatched + "/1024"
-	if *isolationRounds > 0 {
-		devices += ",mlx5_2@" + burstAddr
-	}
 	if *modelOut != "" {
 		devices += modelClientDevices()
 	}
