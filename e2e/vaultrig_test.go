@@ -39,6 +39,7 @@ type vaultReply struct {
 }
 
 func startVault(t *testing.T) *vaultServer {
+	testenv.RequireE2E(t)
 	cache, _ := os.UserCacheDir()
 	v := &vaultServer{t: t, binary: filepath.Join(cache, "objstore-e2e/apps/vault/bin/vault"), dir: t.TempDir()}
 	if _, err := os.Stat(v.binary); err != nil {

@@ -69,6 +69,7 @@ func TestMain(m *testing.M) {
 // eachRelease runs a test against release 0.3, and in a soak run against the others too. CI takes 0.3 because
 // it makes this version use more of the older formats and messages than later releases do.
 func eachRelease(t *testing.T, test func(t *testing.T, old version)) {
+	testenv.RequireE2E(t)
 	t.Run("0.5", func(t *testing.T) {
 		testcluster.Soak(t) // CI has the rolling upgrade from it
 		test(t, release05)

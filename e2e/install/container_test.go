@@ -36,6 +36,7 @@ func require(t *testing.T, err error) {
 
 func requirePrograms(t *testing.T, names ...string) {
 	t.Helper()
+	testenv.RequireE2E(t)
 	for _, name := range names {
 		if _, err := exec.LookPath(name); err != nil {
 			require(t, fmt.Errorf("%w; run scripts/test-tools", err))
@@ -177,6 +178,7 @@ func shell(ctx context.Context, dir, script string, args ...string) (string, err
 // mustShell is shell for a script that must succeed.
 func mustShell(t *testing.T, dir, script string, args ...string) string {
 	t.Helper()
+	testenv.RequireE2E(t)
 	out, err := shell(t.Context(), dir, script, args...)
 	if err != nil {
 		t.Fatal(err)

@@ -25,6 +25,7 @@ type history map[string]string
 // expectAlerts evaluates all rules with promtool, and requires exactly these to fire at some time.
 func expectAlerts(t *testing.T, h history, step, end string, alerts ...string) {
 	t.Helper()
+	testenv.RequireE2E(t)
 	cache, _ := os.UserCacheDir()
 	promtool := filepath.Join(cache, "objstore-e2e/apps/promtool/bin/promtool")
 	if _, err := os.Stat(promtool); err != nil {

@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"objstore/internal/test/testenv"
 )
 
 func TestUninstallSaysWhenItFindsNothing(t *testing.T) {
@@ -44,6 +46,7 @@ func TestTheManualAndThePlaybooksAreInstalledWhole(t *testing.T) {
 
 // The compiler is false, so each run stops at its first build.
 func TestDistAcceptsTheUsualNamesOfArchitectures(t *testing.T) {
+	testenv.RequireE2E(t)
 	for arches, want := range map[string]string{
 		"x86_64":        "building objstore 1.0.0 for amd64",
 		"aarch64,amd64": "building objstore 1.0.0 for arm64",

@@ -5,10 +5,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"objstore/internal/test/testenv"
 )
 
 func versionScript(t *testing.T) string {
 	t.Helper()
+	testenv.RequireE2E(t)
 	script, err := filepath.Abs(filepath.Join(repository, "scripts", "package-version"))
 	if err != nil {
 		t.Fatal(err)

@@ -80,6 +80,7 @@ func replace(t *testing.T, text string, pairs ...string) string {
 // and follows the file's comments.
 func start(t *testing.T, s setup) *proxy {
 	t.Helper()
+	testenv.RequireE2E(t)
 	cache, err := os.UserCacheDir()
 	check(t, err)
 	tools := filepath.Join(cache, "objstore-e2e", "apps", "proxies")

@@ -19,7 +19,6 @@ import (
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
-	"objstore/internal/test/testenv"
 )
 
 const versioningOn = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
@@ -211,7 +210,6 @@ func (r *rig) skips(result Result, ids ...string) {
 }
 
 func TestAgainstRealStores(t *testing.T) {
-	testenv.RequireE2E(t)
 	shared := stores.New(t)
 	node := testcluster.StartHTTPS(t, testcluster.MasterKey(t), "OBJ_ROOT_ACCESS_KEY=root-key", "OBJ_ROOT_SECRET_KEY=root-secret")
 	objstore := shared.ConnectTLS(node.S3(), node.TLS, "root-key", "root-secret")

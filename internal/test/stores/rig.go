@@ -19,7 +19,10 @@ type Rig struct {
 }
 
 // New returns a Rig with an empty folder.
-func New(t *testing.T) Rig { return Rig{T: t, Home: t.TempDir()} }
+func New(t *testing.T) Rig {
+	testenv.RequireE2E(t)
+	return Rig{T: t, Home: t.TempDir()}
+}
 
 // Check ends the test if err is not nil.
 func (r *Rig) Check(err error) {
