@@ -16,6 +16,7 @@ const EnvPython = "E2E_PYTHON"
 // if CI=true. It prefers the system's, whose botocore is the oldest that the package supports.
 func Python(tb testing.TB, modules ...string) string {
 	tb.Helper()
+	testenv.RequireE2E(tb)
 	const probe = `import importlib.util, sys
 assert sys.version_info >= (3, 10) and all(map(importlib.util.find_spec, sys.argv[1:]))`
 	candidates := []string{"/usr/bin/python3"}
