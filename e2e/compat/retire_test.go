@@ -24,7 +24,7 @@ func TestSingleCopiesOfRelease03GainParity(t *testing.T) { gainParity(t, release
 
 func TestSingleCopiesOfOtherVersionsGainParity(t *testing.T) {
 	testcluster.Soak(t)
-	for _, v := range []version{current, release04, release02, release01} {
+	for _, v := range []version{current, release05, release04, release02, release01} {
 		t.Run(string(v), func(t *testing.T) { gainParity(t, v) })
 	}
 }

@@ -30,13 +30,16 @@ func (c *testCluster) checkMixedTraffic() {
 			}
 			return nil
 		})
-		if via.version == current {
+		if via.version.ranksCallers() {
 			c.poll("the busiest callers of a mixed cluster", func() error { return c.checkMixedTop(via.admin) })
 		} else if _, err := via.admin.TopRequests(c.t.Context()); !oerr.Is(err, oerr.NotImplemented) {
 			c.t.Errorf("%s (%s) answers %v for the busiest callers", via.Name, via.version, err)
 		}
 	}
 }
+
+// ranksCallers reports whether the version knows its busiest callers.
+func (v version) ranksCallers() bool { return v.level() >= release05.level() }
 
 // checkMixedTop expects that exactly the older nodes are named as missing.
 func (c *testCluster) checkMixedTop(client *admin.Client) error {
@@ -46,7 +49,7 @@ func (c *testCluster) checkMixedTop(client *admin.Client) error {
 	}
 	for _, n := range c.nodes {
 		i := slices.IndexFunc(top.Missing, func(m admin.MissingNode) bool { return m.Name == n.Name })
-		if (i < 0) != (n.version == current) || (i >= 0 && !strings.Contains(top.Missing[i].Error, "upgrade")) {
+		if (i < 0) != n.version.ranksCallers() || (i >= 0 && !strings.Contains(top.Missing[i].Error, "upgrade")) {
 			return fmt.Errorf("%s runs %s, and these are missing: %+v", n.Name, n.version, top.Missing)
 		}
 	}
