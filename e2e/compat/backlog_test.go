@@ -27,6 +27,11 @@ const (
 
 type event struct{ Name, Key, Version string }
 
+// backlog records the changes of sourceBucket.
+type backlog struct {
+	Events []event // The webhook must receive these.
+}
+
 // receivers are the targets of sourceBucket: a second site of one node, and a webhook.
 type receivers struct {
 	t       *testing.T
@@ -34,6 +39,8 @@ type receivers struct {
 	siteURL string // of its target
 	hook    *httptest.Server
 	events  sync.Map // its keys are the events received
+
+	siteARN, hookARN string // They are set by subscribe.
 }
 
 // startReceivers starts receivers that have nothing yet.
@@ -93,17 +100,23 @@ func (r *receivers) subscribe(m manifest, via *node) {
 	hook, err := via.admin.AddTarget(ctx, "hook", admin.TargetRequest{Kind: "webhook", URL: r.hook.URL + hookPath,
 		Key: &admin.TargetKey{Token: hookToken}})
 	check(t, err)
+	r.siteARN, r.hookARN = site.ARN, hook.ARN
+	check(t, m.writer(t, via, sourceBucket).enableVersioning())
+	r.setRules(m, via)
+}
 
+// setRules sets the rules that subscribe describes. The caller of via becomes their author.
+func (r *receivers) setRules(m manifest, via *node) {
+	t, ctx := r.t, r.t.Context()
 	w := m.writer(t, via, sourceBucket)
-	check(t, w.enableVersioning())
 	rule := types.ReplicationRule{Status: types.ReplicationRuleStatusEnabled, Priority: new(int32(1)),
 		Filter:                  &types.ReplicationRuleFilter{Prefix: new("")},
 		DeleteMarkerReplication: &types.DeleteMarkerReplication{Status: types.DeleteMarkerReplicationStatusEnabled},
 		Destination:             &types.Destination{Bucket: new("arn:aws:s3:::" + sourceBucket)}}
-	_, err = w.s3.PutBucketReplication(ctx, &s3.PutBucketReplicationInput{Bucket: w.bucket,
-		ReplicationConfiguration: &types.ReplicationConfiguration{Role: &site.ARN, Rules: []types.ReplicationRule{rule}}})
+	_, err := w.s3.PutBucketReplication(ctx, &s3.PutBucketReplicationInput{Bucket: w.bucket,
+		ReplicationConfiguration: &types.ReplicationConfiguration{Role: &r.siteARN, Rules: []types.ReplicationRule{rule}}})
 	check(t, err)
-	queue := types.QueueConfiguration{QueueArn: &hook.ARN, Events: []types.Event{"s3:ObjectCreated:*", "s3:ObjectRemoved:*"}}
+	queue := types.QueueConfiguration{QueueArn: &r.hookARN, Events: []types.Event{"s3:ObjectCreated:*", "s3:ObjectRemoved:*"}}
 	_, err = w.s3.PutBucketNotificationConfiguration(ctx, &s3.PutBucketNotificationConfigurationInput{Bucket: w.bucket,
 		NotificationConfiguration: &types.NotificationConfiguration{QueueConfigurations: []types.QueueConfiguration{queue}}})
 	check(t, err)
@@ -111,7 +124,7 @@ func (r *receivers) subscribe(m manifest, via *node) {
 }
 
 // addBacklog writes versions and a delete marker to sourceBucket.
-func (f *level4) addBacklog(w writer, prefix string) {
+func (f *backlog) addBacklog(w writer, prefix string) {
 	changed, deleted := prefix+"changed", prefix+"deleted"
 	put := func(key string, size int) {
 		w.put(key, size)
@@ -145,13 +158,13 @@ func (c *testCluster) awaitBacklogs(what string, met func(admin.Backlog) bool) {
 	})
 }
 
-func (c *testCluster) awaitUndelivered(f *level4) {
+func (c *testCluster) awaitUndelivered(f backlog) {
 	c.t.Helper()
 	c.awaitBacklogs("the whole backlog", func(b admin.Backlog) bool { return b.Pending >= uint64(len(f.Events)) })
 }
 
 // awaitDelivered waits until the backlogs are empty, and checks what the receivers have.
-func (c *testCluster) awaitDelivered(m manifest, f *level4, r *receivers) {
+func (c *testCluster) awaitDelivered(m manifest, f backlog, r *receivers) {
 	t, site := c.t, r.site.nodes[0]
 	t.Helper()
 	c.running()[0].expectOutput(t, "", "replication", "wait", sourceBucket)

@@ -36,7 +36,7 @@ func TestBacklogsOfRelease04Continue(t *testing.T) {
 
 func continueBacklogs(t *testing.T, work string, finalizeFirst bool) {
 	c, n := startAlone(t, release04)
-	m, f := manifest{}, new(level4)
+	m, f := manifest{}, backlog{}
 	r := startReceivers(t, release04)
 	var blocked atomic.Bool
 	r.siteURL = obstruct(t, r.site.nodes[0], &blocked)

@@ -17,6 +17,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 const (
@@ -46,6 +47,7 @@ type node struct {
 
 // newCluster prepares a cluster and starts no node.
 func newCluster(t *testing.T) *testCluster {
+	testenv.RequireE2E(t)
 	c := &testCluster{t: t, dir: t.TempDir(), logs: t.TempDir()}
 	for range nodeCount {
 		c.addNode()
@@ -64,7 +66,11 @@ func (c *testCluster) addNode() *node {
 		"OBJ_DRIVE_SEGMENT_BYTES=4MiB", "OBJ_DRIVE_BALLAST_BYTES=4KiB", "OBJ_DRIVE_RESERVE_BYTES=1MiB",
 		"OBJ_REPAIR_AGE=1s", "OBJ_GARBAGE_GRACE=1s", "OBJ_VERIFY_INTERVAL=0",
 	}
-	n.setHost(c.t, len(c.nodes)+1)
+	host := len(c.nodes) + 1
+	if host >= siteHost { // The second site has that address.
+		host++
+	}
+	n.setHost(c.t, host)
 	c.nodes, c.harness.Nodes = append(c.nodes, n), append(c.harness.Nodes, n.Node)
 	return n
 }
@@ -87,10 +93,10 @@ func (c *testCluster) setenv(settings ...string) {
 	}
 }
 
-// bootstrap forms a new cluster with one version for each node.
+// bootstrap forms a new cluster of the first nodes, with one version for each.
 func (c *testCluster) bootstrap(versions ...version) {
-	c.start(c.nodes[0], versions[0], "--bootstrap-expect", fmt.Sprint(nodeCount))
-	for i := 1; i < nodeCount; i++ {
+	c.start(c.nodes[0], versions[0], "--bootstrap-expect", fmt.Sprint(len(versions)))
+	for i := 1; i < len(versions); i++ {
 		c.join(c.nodes[i], versions[i], "")
 	}
 	c.awaitReady()

@@ -14,6 +14,12 @@
 //   - Release 0.4: one sealed cluster of four nodes, a backup of it, and its node key. It has a finished and an unfinished
 //     rotation of the cluster's keys, write IDs, a retired profile, a stated time, a SHA-512 checksum, a role with a pattern,
 //     and undelivered backlogs for a second site and a webhook.
+//   - Release 0.5: one cluster of nine nodes, and a backup of it. Its groups have seven voters in racks of three, three and
+//     two nodes, and the ninth node has no label. It has identities that were imported from MinIO's archives and from a backup,
+//     with disabled keys and the records of the imports. A policy on their author's name, address and scheme holds back a
+//     replication rule and a notification rule. It also has the destination's identity, the time of the backup, and an
+//     object whose metadata fits only because its stamp does not count.
 //
 // Tests that need a running cluster of release 0.1 or 0.2 are left to make soak, except for one short upgrade from 0.1.
+// So are the mixed clusters of eachRelease with 0.4 and 0.5, and the rolling upgrade of the nine nodes of 0.5.
 package compat

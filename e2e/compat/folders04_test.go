@@ -48,7 +48,7 @@ func TestFoldersOfRelease04Open(t *testing.T) {
 	features.verify(t, n1)
 	verifyRetired(t, n2)
 	m.verify(t, n4)
-	c.awaitDelivered(m, features, r)
+	c.awaitDelivered(m, features.backlog, r)
 
 	c.rotateClusterKeys(n2)
 	m.writer(t, n4, bucketName(0)).finishUploads()
@@ -60,7 +60,7 @@ func TestFoldersOfRelease04Open(t *testing.T) {
 	c.checkPebbleFormat()
 	c.restart(current, c.nodes[1:]...) // without n1, so that reads also decode parity
 	features.addBacklog(m.writer(t, n4, sourceBucket), "new/")
-	c.awaitDelivered(m, features, r)
+	c.awaitDelivered(m, features.backlog, r)
 	m.verify(t, n2)
 	features.verify(t, n4)
 }
@@ -77,7 +77,7 @@ func TestBackupOfRelease04Restores(t *testing.T) {
 	m.verify(t, c.nodes[3])
 	features.addBacklog(m.writer(t, n2, sourceBucket), "new/")
 	n1.expectOutput(t, "", "replication", "resume", sourceBucket) // a recovery pauses it
-	c.awaitDelivered(m, features, r)
+	c.awaitDelivered(m, features.backlog, r)
 }
 
 // The frozen deadline has passed, so a running leader may remove the outcomes at any time. This test

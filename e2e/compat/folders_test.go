@@ -25,6 +25,8 @@ const (
 	level2File      = "level2.json"
 	level3File      = "level3.json"
 	level4File      = "level4.json"
+	level5File      = "level5.json"
+	lastBackupFile  = "last-backup.json"
 	clusterKeysFile = "cluster-keys.json"
 	nodeKeyFile     = "node.key"
 	kmsFile         = "kms.json"

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
 	"objstore/admin"
 )
 
@@ -20,6 +22,44 @@ func onlyToFreeze(t *testing.T) {
 	if !*freeze {
 		t.Skip("scripts/freeze-release runs this")
 	}
+}
+
+// TestFreezeLevel5 archives a cluster that uses the features of level 5, with a backup. Its groups have
+// seven voters in three racks, and a ninth node waits for a label.
+func TestFreezeLevel5(t *testing.T) {
+	onlyToFreeze(t)
+	c, m := newCluster(t), manifest{}
+	n1, n2 := c.nodes[0], c.nodes[1]
+	c.addRackNodes()
+	c.labelRacks()
+	c.bootstrap(slices.Repeat([]version{release05}, labelledNodes)...)
+	c.awaitVoters(7)
+	c.join(c.unlabelled(), release05, "")
+	c.awaitReady()
+	c.awaitHealthy()
+	for i := range groupCount {
+		m.writer(t, n1, bucketName(i)).put("old/segment", segmentSize)
+	}
+	w := m.writer(t, c.unlabelled(), bucketName(0))
+	w.writeBasic("old/")
+	w.openUpload("old/open", types.ChecksumTypeFullObject, partSize)
+	features := c.writeLevel5(m, n1, startReceivers(t, release05))
+
+	c.awaitHealthy()
+	m.verify(t, n2)
+	features.verify(t, n2)
+	c.verifyRacks()
+	c.saveBackup(n1)
+	info, err := n1.admin.Info(t.Context())
+	check(t, err)
+	if info.LastBackup.IsZero() {
+		t.Fatal("the release has not recorded the backup")
+	}
+	c.stop(syscall.SIGTERM, n2)
+	c.stop(syscall.SIGKILL, c.running()...)
+	c.save(level5File, features)
+	c.save(lastBackupFile, info.LastBackup)
+	c.archive(release05, "racks", m)
 }
 
 // TestFreezeLevel4 archives a sealed cluster that uses the features of level 4, with a backup and its node key. One rotation
@@ -49,7 +89,7 @@ func TestFreezeLevel4(t *testing.T) {
 	m.verify(t, n2)
 	features.verify(t, n2)
 	verifyRetired(t, n2)
-	c.awaitUndelivered(features)
+	c.awaitUndelivered(features.backlog)
 	c.saveBackup(n1)
 	c.stop(syscall.SIGTERM, n2)
 	c.stop(syscall.SIGKILL, c.running()...)

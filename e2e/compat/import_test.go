@@ -39,7 +39,7 @@ func startAlone(t *testing.T, v version) (*testCluster, *node) {
 // portable leaves out root, IDs, times of creation, and the records of an import.
 func portable(all admin.Identities) admin.Identities {
 	isRecord := func(name string) bool {
-		return strings.HasPrefix(name, "from-backup-") || name == "disabled-by-migrate"
+		return strings.HasPrefix(name, "from-backup-") || strings.HasPrefix(name, "from-minio-") || name == "disabled-by-migrate"
 	}
 	all.Policies = slices.DeleteFunc(all.Policies, func(p admin.Policy) bool { return isRecord(p.Name) })
 	all.Keys = slices.DeleteFunc(all.Keys, func(k admin.Key) bool { return k.User == "root" })
@@ -62,7 +62,12 @@ func TestIdentitiesAreImportedFromTheBackupsOfReleases(t *testing.T) {
 	for _, archive := range []struct {
 		version        version
 		name, features string
-	}{{release02, "moving", level2File}, {release03, "encrypted", level3File}, {release04, "sealed", level4File}} {
+	}{
+		{release02, "moving", level2File},
+		{release03, "encrypted", level3File},
+		{release04, "sealed", level4File},
+		{release05, "racks", level5File},
+	} {
 		t.Run(archive.name, func(t *testing.T) {
 			var frozen struct {
 				Identities admin.Identities

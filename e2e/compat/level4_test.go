@@ -31,10 +31,10 @@ const (
 // level4 is what a cluster has acknowledged beyond its manifest, using the features of format level 4.
 type level4 struct {
 	Identities admin.Identities
-	Token      string  // matches the pattern of a role, and expires at farFuture
-	Deadline   int64   // of the write ID
-	FirstETag  string  // of the write with that ID
-	Events     []event // that the webhook must receive
+	Token      string // matches the pattern of a role, and expires at farFuture
+	Deadline   int64  // of the write ID
+	FirstETag  string // of the write with that ID
+	backlog
 }
 
 // useNodeKey makes the nodes seal their secrets from their next start. An unpacked cluster keeps its key.

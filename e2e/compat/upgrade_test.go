@@ -17,6 +17,61 @@ import (
 	"objstore/internal/test/testcluster"
 )
 
+// Nodes go to this version one by one, and then all go back. Each version uses the rules and the
+// imported identities that the other has stored.
+func TestRollingUpgradeFromRelease05AndBackUnderLoad(t *testing.T) {
+	c, m := newCluster(t), manifest{}
+	n1 := c.nodes[0]
+	n2 := c.nodes[1]
+	n3 := c.nodes[2]
+	n4 := c.nodes[3]
+	c.bootstrap(release05, release05, release05, release05)
+	for i := range groupCount {
+		m.writer(t, n1, bucketName(i))
+	}
+	r := startReceivers(t, release05)
+	features := c.writeLevel5(m, n1, r)
+	c.awaitHealthy()
+
+	c.roll(m, current, n2, n4)
+	features.verify(t, n2)
+	features.addBacklog(m.writer(t, n2, sourceBucket), "mixed/")
+	c.exerciseMixed(m)
+
+	c.roll(m, current, n1, n3)
+	c.allowRules(m, features, r)
+	features.continueImport(t, n3, r)
+	r.setRules(m, asAuthor(n3))
+	c.denyRules(m, features, n3, "new/")
+	m.writer(t, n3, bucketName(1)).putStamped("new/stamped")
+	if current.level() == release05.level() { // Finalizing has nothing to do, and must not lock the release out.
+		n3.expectOutput(t, "format level 5", "upgrade", "finalize")
+	}
+
+	c.roll(m, release05, c.nodes...)
+	c.allowRules(m, features, r)
+	c.verifyShards(m)
+	features.verify(t, n4)
+	m.verify(t, n1)
+}
+
+// The frozen cluster runs the release again, and its nine nodes go to this version and back.
+func TestSevenVotersOfRelease05RollForwardAndBackUnderLoad(t *testing.T) {
+	testcluster.Soak(t)
+	c, m, features := unpackRacks(t)
+	c.labelRacks()
+	c.renewCertificates()
+	c.restart(release05, c.nodes...)
+	c.awaitHealthy()
+	for _, v := range []version{current, release05} {
+		c.roll(m, v, c.nodes...)
+		c.verifyRacks()
+		c.verifyShards(m)
+		features.verify(t, c.nodes[1])
+		m.verify(t, c.unlabelled())
+	}
+}
+
 // Nodes of a sealed cluster go to this version one by one, and one goes back halfway. The versions rotate the cluster's keys
 // and retire a profile together. Both recognize the write IDs from before, and add to a backlog that is delivered at the end.
 func TestRollingUpgradeFromRelease04UnderLoad(t *testing.T) {
@@ -44,13 +99,13 @@ func TestRollingUpgradeFromRelease04UnderLoad(t *testing.T) {
 	c.roll(m, release04, n2)
 	features.repeatWrites(t, n2)
 	features.verify(t, n2)
-	c.awaitUndelivered(features)
+	c.awaitUndelivered(features.backlog)
 	n4.expectFailure(t, "node n2 supports only level 4", "upgrade", "finalize")
 
 	r.start(release04)
 	c.roll(m, current, n1, n2, n3)
 	n3.expectOutput(t, fmt.Sprint("format level ", format.Newest), "upgrade", "finalize")
-	c.awaitDelivered(m, features, r)
+	c.awaitDelivered(m, features.backlog, r)
 	c.verifyShards(m)
 	features.repeatWrites(t, n3)
 	features.verify(t, n3)
