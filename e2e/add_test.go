@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -56,9 +57,7 @@ func TestAnAddedDriveGetsDataThoughItsNodeIsKilledDuringTheAddition(t *testing.T
 			break
 		}
 	}
-	if err := syscall.Kill(c.node("n1").PID, syscall.SIGKILL); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, syscall.Kill(c.node("n1").PID, syscall.SIGKILL))
 	<-interrupted
 	c.startNode("n1") // its command line does not name the folder
 	c.awaitFilled(t, dir)
@@ -107,9 +106,7 @@ func TestADevClusterKeepsAdditionsAndRemovalsAcrossARestart(t *testing.T) {
 	}
 	c.awaitInfo(t, "no warnings", quiet)
 	c.stop()
-	if err := os.RemoveAll(old); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, os.RemoveAll(old))
 	c.start()
 	c.awaitInfo(t, "no warnings after the restart", quiet)
 	s.healthyMeansWhole()

@@ -19,6 +19,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
@@ -113,13 +114,9 @@ func TestAccessIsManagedWithTheAdminCommands(t *testing.T) {
 func checkEveryAdminRoute(o operator) {
 	t, ctx := o.t, within(o.t, 2*patience.Limit)
 	root, err := admin.NewClient([]string{o.Nodes[0].Admin}, o.AccessKey, o.SecretKey, o.Region)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	allow := func(name, element, action string) {
-		if err := root.PutPolicy(ctx, name, fmt.Appendf(nil, `{"Version":"2012-10-17","Statement":{"Effect":"Allow",%q:%q,"Resource":"*"}}`, element, action)); err != nil {
-			t.Fatal(err)
-		}
+		must.Succeed(t, root.PutPolicy(ctx, name, fmt.Appendf(nil, `{"Version":"2012-10-17","Statement":{"Effect":"Allow",%q:%q,"Resource":"*"}}`, element, action)))
 	}
 	allow("only", "Action", "s3:GetObject")
 	allow("others", "Action", "s3:GetObject")
@@ -131,14 +128,10 @@ func checkEveryAdminRoute(o operator) {
 		method, path, _ := strings.Cut(route.Pattern, " ")
 		for caller, key := range keys {
 			r, err := http.NewRequestWithContext(ctx, method, o.Nodes[0].Admin+path+"?seconds=-1", nil)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must.Succeed(t, err)
 			testclient.Client{AccessKey: key.AccessKey, SecretKey: key.Secret, Region: o.Region}.Sign(r, sigv4.EmptyPayload)
 			resp, err := http.DefaultClient.Do(r)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must.Succeed(t, err)
 			_ = resp.Body.Close()
 			if refused := resp.StatusCode == http.StatusForbidden; refused == (caller == "only that action") || resp.StatusCode >= http.StatusInternalServerError {
 				t.Errorf("%s (%s), caller with %s: status %d", route.Pattern, route.Action, caller, resp.StatusCode)
@@ -211,9 +204,7 @@ func administerWithASession(o operator) {
 	client := sts.New(sts.Options{BaseEndpoint: &o.Nodes[0].S3, Region: o.Region, Credentials: credentials.NewStaticCredentialsProvider(ops.AccessKey, ops.Secret, "")})
 	role, err := client.AssumeRole(within(o.t, patience.Limit), &sts.AssumeRoleInput{RoleArn: aws.String("arn:aws:iam::000000000000:role/any"), RoleSessionName: aws.String("test"),
 		Policy: aws.String(`{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"admin:List*","Resource":"*"}}`)})
-	if err != nil {
-		o.t.Fatal(err)
-	}
+	must.Succeed(o.t, err)
 	session := o.as(admin.Key{AccessKey: *role.Credentials.AccessKeyId, Secret: *role.Credentials.SecretAccessKey}, "AWS_SESSION_TOKEN="+*role.Credentials.SessionToken)
 	session.admin(0, "user list", "ops")
 	session.admin(1, "user add eve", "admin:CreateUser")

@@ -18,6 +18,7 @@ import (
 
 	"objstore/cluster/pki"
 	"objstore/internal/backup"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -39,9 +40,7 @@ func (c *cluster) expectFailure(text string, args ...string) {
 // adminTap is a proxy of the test's own node. It records the traffic, and cuts each response after limit bytes.
 func adminTap(t *testing.T, n node, limit int64) (endpoint string, traffic func() []byte) {
 	target, err := url.Parse(n.Admin)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	var seen bytes.Buffer
 	proxy := httputil.NewSingleHostReverseProxy(target)
 	proxy.ModifyResponse = func(r *http.Response) error {
@@ -65,9 +64,7 @@ func backupRows(t *testing.T, file, keyFile string, credentials *pki.Credentials
 	t.Helper()
 	data, err := os.ReadFile(file)
 	key, keyErr := backup.ReadKey(keyFile)
-	if err := errors.Join(err, keyErr); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, errors.Join(err, keyErr))
 	r, summary, err := backup.Open(bytes.NewReader(data), key, backup.Origin{Cluster: credentials.Cluster, CACert: credentials.CACert}, nil)
 	if err != nil || !bytes.Equal(r.Keys().Seal, credentials.SealKey) {
 		t.Fatalf("the backup cannot be opened, or lacks the seal key: %v", err)
@@ -93,16 +90,12 @@ func TestAnOnlineBackupIsCompleteSecretAndAtomic(t *testing.T) {
 	dir := t.TempDir()
 	file, data := filepath.Join(dir, "a.backup"), c.node("n1").Data[0]
 	credentials, err := pki.ReadCredentials(data)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	secrets := []string{c.SecretKey}
 	for i := range 6 {
 		bucket, body := fmt.Sprint("private-bucket-", i), fmt.Sprint("private inline body ", i)
 		createBucket(t, cl, bucket)
-		if err := putObject(t, cl, bucket, "key", []byte(body)); err != nil {
-			t.Fatal(err)
-		}
+		must.Succeed(t, putObject(t, cl, bucket, "key", []byte(body)))
 		secrets = append(secrets, bucket, body)
 	}
 	c.expectFailure("no recovery is open", "admin", "recovery", "finish", "--dir", c.dir)

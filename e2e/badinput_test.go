@@ -23,6 +23,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -172,7 +173,7 @@ func server(t *testing.T, env []string, ready func(s3 string) bool, args ...stri
 func serverAt(t *testing.T, n *testcluster.Node, env []string, ready func(s3 string) bool, args ...string) (string, error) {
 	t.Helper()
 	n.Env = env
-	must(t, n.Start(args...))
+	must.Succeed(t, n.Start(args...))
 	defer n.Kill()
 	if ready != nil {
 		poll(t, time.Now().Add(patience.Limit), "the server", func() error {
@@ -183,7 +184,7 @@ func serverAt(t *testing.T, n *testcluster.Node, env []string, ready func(s3 str
 		})
 		n.Process.Signal(syscall.SIGTERM)
 	}
-	must(t, n.Process.Wait())
+	must.Succeed(t, n.Process.Wait())
 	if state := n.Process.Cmd.ProcessState; !state.Success() {
 		return n.Process.Output(), &exec.ExitError{ProcessState: state}
 	}
@@ -231,7 +232,7 @@ func TestSettingsAndFoldersThatAreWrongAreRefusedByName(t *testing.T) {
 	if err := os.Mkdir(at("foreign"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	writeFile(t, filepath.Join(at("foreign"), "letter.txt"), "dear")
+	must.WriteFile(t, filepath.Join(at("foreign"), "letter.txt"), "dear")
 	for _, tc := range []struct {
 		name  string
 		env   []string

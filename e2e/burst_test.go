@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -49,9 +50,9 @@ func TestAJumpInClientsCausesNoErrorsAndFewHedges(t *testing.T) {
 				return nil
 			})
 		}
-		must(t, running.Wait())
+		must.Succeed(t, running.Wait())
 		hedges, err := c.metric(hedgesSeries)
-		must(t, err)
+		must.Succeed(t, err)
 		return hedges
 	}
 	earlier := load(before)

@@ -18,6 +18,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testenv"
 )
@@ -76,7 +77,7 @@ func newS3cmd(t *testing.T, c *cluster, n node) client {
 	need(t, "s3cmd", "s3cmd")
 	conf := filepath.Join(t.TempDir(), "s3cfg")
 	host := strings.TrimPrefix(n.S3, "http://")
-	writeFile(t, conf, fmt.Sprintf("[default]\naccess_key = %s\nsecret_key = %s\nhost_base = %s\nhost_bucket = %s\nbucket_location = %s\nuse_https = False\n",
+	must.WriteFile(t, conf, fmt.Sprintf("[default]\naccess_key = %s\nsecret_key = %s\nhost_base = %s\nhost_bucket = %s\nbucket_location = %s\nuse_https = False\n",
 		c.AccessKey, c.SecretKey, host, host, c.Region))
 	return &s3cmd{conf}
 }
@@ -112,7 +113,7 @@ type rclone struct{ conf string }
 func newRclone(t *testing.T, c *cluster, n node) client {
 	need(t, "rclone", "rclone")
 	conf := filepath.Join(t.TempDir(), "rclone.conf")
-	writeFile(t, conf, fmt.Sprintf("[s]\ntype = s3\nprovider = Other\naccess_key_id = %s\nsecret_access_key = %s\nendpoint = %s\nregion = %s\n"+
+	must.WriteFile(t, conf, fmt.Sprintf("[s]\ntype = s3\nprovider = Other\naccess_key_id = %s\nsecret_access_key = %s\nendpoint = %s\nregion = %s\n"+
 		"force_path_style = true\nupload_cutoff = 16M\nchunk_size = 16M\n", c.AccessKey, c.SecretKey, n.S3, c.Region))
 	return &rclone{conf}
 }
@@ -124,7 +125,7 @@ func (r *rclone) change(t *testing.T, from, to string) {
 	if err != nil || !strings.Contains(string(conf), from) {
 		t.Fatalf("%s has no %q: %v", r.conf, from, err)
 	}
-	writeFile(t, r.conf, strings.Replace(string(conf), from, to, 1))
+	must.WriteFile(t, r.conf, strings.Replace(string(conf), from, to, 1))
 }
 
 func (r *rclone) run(args ...string) (string, error) {
@@ -171,7 +172,7 @@ func newNodeJS(t *testing.T, c *cluster, n node) client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	writeFile(t, script, string(text))
+	must.WriteFile(t, script, string(text))
 	t.Cleanup(func() { os.Remove(script) })
 	return startScript(t, command("node", script), c, n)
 }
@@ -215,13 +216,6 @@ func nodeModules(t *testing.T) string {
 func missing(t *testing.T, what, how string) {
 	t.Helper()
 	testenv.Missing(t, "%s is not there: %s", what, how)
-}
-
-func writeFile(t *testing.T, path, text string) {
-	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // sdkClient is aws-sdk-go-v2 with its defaults.

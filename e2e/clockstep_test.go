@@ -18,6 +18,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
@@ -42,9 +43,7 @@ func buildWithSteppedClock(t *testing.T) string {
 	dir, overlay := t.TempDir(), map[string]string{}
 	write := func(name string, content []byte) string {
 		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, content, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must.Succeed(t, os.WriteFile(path, content, 0o600))
 		return path
 	}
 	for _, file := range []string{"../metadata/host/config.go", "../repair/lifecyclepass.go"} {
@@ -59,11 +58,9 @@ func buildWithSteppedClock(t *testing.T) string {
 		overlay[filepath.Join(filepath.Dir(file), "steppedclock.go")] = write(pkg+"clock.go", fmt.Appendf(nil, steppedClock, pkg))
 	}
 	spec, err := json.Marshal(map[string]any{"Replace": overlay})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	bin := filepath.Join(dir, "objstore")
-	must(t, testcluster.GoBuild("-overlay", write("overlay.json", spec), "-o", bin, "objstore/cmd/objstore"))
+	must.Succeed(t, testcluster.GoBuild("-overlay", write("overlay.json", spec), "-o", bin, "objstore/cmd/objstore"))
 	return bin
 }
 

@@ -30,6 +30,7 @@ import (
 	"objstore/cluster/pki"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/wire"
@@ -48,7 +49,7 @@ type keyRig struct {
 func newKeyRig(t *testing.T, o options) *keyRig {
 	t.Parallel()
 	key, file := pki.NewSealKey(), filepath.Join(t.TempDir(), "node.key")
-	must(t, os.WriteFile(file, fmt.Appendf(nil, "%x\n", key), 0o600))
+	must.Succeed(t, os.WriteFile(file, fmt.Appendf(nil, "%x\n", key), 0o600))
 	o.nodes, o.env = 4, append(o.env, "OBJ_NODE_KEY_FILE="+file, testcluster.NoCache)
 	c := startCluster(t, o)
 	createBucket(t, c.sdk(c.Nodes[0], 5), "keys")
@@ -111,13 +112,13 @@ func (r *keyRig) readAll(via node) {
 	r.t.Helper()
 	cl := r.sdk(via, 5)
 	for key, want := range r.written {
-		must(r.t, readBack(r.t, cl, "keys", key, want))
+		must.Succeed(r.t, readBack(r.t, cl, "keys", key, want))
 	}
 }
 
 func (r *keyRig) admin(n node) *admin.Client {
 	c, err := admin.NewClient([]string{n.Admin}, r.AccessKey, r.SecretKey, r.Region)
-	must(r.t, err)
+	must.Succeed(r.t, err)
 	return c
 }
 
@@ -140,7 +141,7 @@ func (r *keyRig) session(n node) credentials.StaticCredentialsProvider {
 	root := credentials.NewStaticCredentialsProvider(r.AccessKey, r.SecretKey, "")
 	out, err := sts.New(sts.Options{BaseEndpoint: &n.S3, Region: r.Region, Credentials: root}).
 		AssumeRole(r.t.Context(), &sts.AssumeRoleInput{RoleArn: new("arn:aws:iam::000000000000:role/any"), RoleSessionName: new("test")})
-	must(r.t, err)
+	must.Succeed(r.t, err)
 	return credentials.NewStaticCredentialsProvider(*out.Credentials.AccessKeyId, *out.Credentials.SecretAccessKey, *out.Credentials.SessionToken)
 }
 
@@ -158,7 +159,7 @@ func (r *keyRig) wantCode(code string, key aws.CredentialsProvider) {
 func (r *keyRig) credentials(dir string) *pki.Credentials {
 	r.t.Helper()
 	creds, err := pki.OpenCredentials(dir, r.nodeKey)
-	must(r.t, err)
+	must.Succeed(r.t, err)
 	return creds
 }
 
@@ -172,7 +173,7 @@ func (r *keyRig) pinger(creds *pki.Credentials) func() error {
 			conf.VerifyConnection = nil
 			return conf
 		}})
-	must(r.t, err)
+	must.Succeed(r.t, err)
 	r.t.Cleanup(func() { _ = client.Close() })
 	return func() error {
 		_, err := client.Call(within(r.t, patience.Limit), 1, wire.MethodPing, nil)
@@ -184,9 +185,9 @@ func (r *keyRig) pinger(creds *pki.Credentials) func() error {
 // read the node's own key, so that an error is the node's refusal.
 func (r *keyRig) gossipWith(n node, creds, nodes *pki.Credentials) error {
 	host, port, err := net.SplitHostPort(n.Internode)
-	must(r.t, err)
+	must.Succeed(r.t, err)
 	number, err := strconv.Atoi(port)
-	must(r.t, err)
+	must.Succeed(r.t, err)
 	conf := memberlist.DefaultLocalConfig()
 	conf.Name = "test"
 	conf.BindAddr = host
@@ -195,12 +196,12 @@ func (r *keyRig) gossipWith(n node, creds, nodes *pki.Credentials) error {
 	conf.LogOutput = io.Discard
 	conf.Label, conf.TCPTimeout = "objstore/"+creds.Cluster.String(), patience.Limit
 	conf.Keyring, err = memberlist.NewKeyring([][]byte{nodes.Gossip}, creds.Gossip)
-	must(r.t, err)
+	must.Succeed(r.t, err)
 	conf.ProbeInterval = 0
 	conf.GossipInterval = 0
 	conf.PushPullInterval = 0
 	list, err := memberlist.Create(conf)
-	must(r.t, err)
+	must.Succeed(r.t, err)
 	defer func() { _ = list.Shutdown() }()
 	_, err = list.Join([]string{net.JoinHostPort(host, strconv.Itoa(number+1))})
 	return err
@@ -216,18 +217,18 @@ func TestAKeyRotationSurvivesAKillInEachPhase(t *testing.T) {
 	n2 := r.Nodes[1]
 	n4 := r.Nodes[3]
 	var alice admin.Key
-	must(t, json.Unmarshal(r.run("admin", "user", "add", "alice", "--policy", "read-only", "--json", "--dir", r.dir), &alice))
+	must.Succeed(t, json.Unmarshal(r.run("admin", "user", "add", "alice", "--policy", "read-only", "--json", "--dir", r.dir), &alice))
 	oldSession, oldToken := r.session(n1), r.run("cluster", "token", "--dir", r.dir)
 	copied := n4
 	copied.Data = []string{filepath.Join(t.TempDir(), "1"), filepath.Join(t.TempDir(), "2")}
 	r.kill("n4")
 	for i, dir := range n4.Data {
-		must(t, exec.CommandContext(t.Context(), "cp", "-a", dir, copied.Data[i]).Run())
+		must.Succeed(t, exec.CommandContext(t.Context(), "cp", "-a", dir, copied.Data[i]).Run())
 	}
 	r.startNode("n4")
 	old := r.credentials(copied.Data[0])
 	ping := r.pinger(r.credentials(n2.Data[0])) // a restart of its node would close the connection too
-	must(t, r.gossipWith(n1, old, old))
+	must.Succeed(t, r.gossipWith(n1, old, old))
 
 	stop := r.load(n1, n2)
 	for _, step := range []struct {
@@ -251,7 +252,7 @@ func TestAKeyRotationSurvivesAKillInEachPhase(t *testing.T) {
 		})
 		// One drive was absent, and returns with the keys from before.
 		if step.victim == "n4" {
-			must(t, old.Write(n4.Data[0]))
+			must.Succeed(t, old.Write(n4.Data[0]))
 		}
 		r.startNode(step.victim)
 	}
@@ -277,7 +278,7 @@ func TestAKeyRotationSurvivesAKillInEachPhase(t *testing.T) {
 	if r.pinger(old)() == nil || r.gossipWith(n1, old, current) == nil {
 		t.Error("the old certificate or the old gossip key was accepted")
 	}
-	must(t, errors.Join(r.pinger(current)(), r.gossipWith(n1, current, current)))
+	must.Succeed(t, errors.Join(r.pinger(current)(), r.gossipWith(n1, current, current)))
 	r.wantTokenRefused(n1, string(oldToken), current)
 	r.wantCopyRefused(copied)
 }
@@ -286,13 +287,13 @@ func TestAKeyRotationSurvivesAKillInEachPhase(t *testing.T) {
 func (r *keyRig) wantTokenRefused(via node, text string, current *pki.Credentials) {
 	t := r.t
 	token, err := pki.ParseToken(text)
-	must(t, err)
+	must.Succeed(t, err)
 	_, csr, err := pki.NewKey()
-	must(t, err)
+	must.Succeed(t, err)
 	req := pki.NewJoinRequest(token, csr)
 	req.Drives = []pki.JoinDrive{{UUID: ident.New(), Path: "/d", Capacity: 1 << 30}}
 	body, err := req.Encode()
-	must(t, err)
+	must.Succeed(t, err)
 	for _, want := range []string{"you need a new token", "unknown or used up"} {
 		_, err := wire.CallOnce(within(t, patience.Limit), via.Internode, pki.JoinConfig(token), pki.ProtoJoin, wire.MethodJoin, body)
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -307,7 +308,7 @@ func (r *keyRig) wantCopyRefused(copied node) {
 	r.kill(copied.Name)
 	server := spareNode(r.t, copied.Data...)
 	server.Env = r.settings()
-	must(r.t, server.Start("--allow-shared-device"))
+	must.Succeed(r.t, server.Start("--allow-shared-device"))
 	defer server.Kill()
 	r.await("the copy to say why it is refused", func() error {
 		if out := server.Process.Output(); !strings.Contains(out, "before a key rotation") {
@@ -329,7 +330,7 @@ func TestANodeIsReplacedWhileARotationWaitsForSessions(t *testing.T) {
 	}
 	unfinished := func() bool {
 		info, err := r.infoOf(n1.Data[0])
-		must(t, err)
+		must.Succeed(t, err)
 		return slices.ContainsFunc(info.Health.All(), func(f admin.Finding) bool { return f.Kind == admin.KindKeyRotation })
 	}
 	oldSession := r.session(n1)

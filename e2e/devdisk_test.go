@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"objstore/internal/test/must"
 )
 
 const devDiskLimitMB = 500
@@ -25,9 +27,7 @@ func allocatedMB(t *testing.T, dir string) int64 {
 		blocks += stat.Blocks
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	return blocks * 512 / 1e6
 }
 
@@ -57,9 +57,7 @@ func TestDevDiskUseShrinksInAnExistingFolder(t *testing.T) {
 	cl := c.sdk(c.Nodes[0], 10)
 	body := append(randomBytes(1, 2, 20<<10), make([]byte, 80<<10)...) // small enough for a segment
 	createBucket(t, cl, "disk")
-	if err := putObject(t, cl, "disk", "before", body); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, putObject(t, cl, "disk", "before", body))
 	c.kill("n2")
 	c.startNode("n2")
 	if mb := allocatedMB(t, c.dir); mb < 4*256<<20/1_000_000 {
@@ -71,7 +69,5 @@ func TestDevDiskUseShrinksInAnExistingFolder(t *testing.T) {
 	c.start()
 	checkDevDisk(t, c, "existing folder")
 	want := digestBytes(body)
-	if err := errors.Join(putObject(t, cl, "disk", "after", body), readBack(t, cl, "disk", "before", want), readBack(t, cl, "disk", "after", want)); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, errors.Join(putObject(t, cl, "disk", "after", body), readBack(t, cl, "disk", "before", want), readBack(t, cl, "disk", "after", want)))
 }

@@ -28,6 +28,7 @@ import (
 
 	"objstore/e2e/internal/diagnosed"
 	"objstore/internal/config"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -140,9 +141,7 @@ func startDiagnosis(t *testing.T) *diagnosis {
 			Seal   []byte `json:"seal_key"`
 			Gossip []byte `json:"gossip_key"`
 		}
-		if err := json.Unmarshal(readLog(filepath.Join(h.Data[0], "node.json")), &keys); err != nil {
-			t.Fatal(err)
-		}
+		must.Succeed(t, json.Unmarshal(readLog(filepath.Join(h.Data[0], "node.json")), &keys))
 		d.secrets["the key of "+h.Name] = string(keys.Key)
 		d.secrets["the seal key"] = string(keys.Seal)
 		d.secrets["the gossip key"] = string(keys.Gossip)
@@ -164,15 +163,11 @@ func (d *diagnosis) plantClientSecrets() []string {
 	https := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}}
 	client := s3.New(d.sdk(node{S3: endpoint}, 5).Options(), func(o *s3.Options) { o.HTTPClient = https })
 	createBucket(t, client, "bucket")
-	if err := putObject(t, client, "bucket", "planted-object-name", []byte(strings.Repeat("planted-object-contents", 1000))); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, putObject(t, client, "bucket", "planted-object-name", []byte(strings.Repeat("planted-object-contents", 1000))))
 	role, err := sts.New(sts.Options{BaseEndpoint: &endpoint, Region: d.Region, HTTPClient: https,
 		Credentials: credentials.NewStaticCredentialsProvider(user.AccessKey, user.Secret, "")}).
 		AssumeRole(within(t, patience.Limit), &sts.AssumeRoleInput{RoleArn: aws.String("arn:aws:iam::000000000000:role/any"), RoleSessionName: aws.String("test")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	c := role.Credentials
 	d.secrets["a session's access key"] = *c.AccessKeyId
 	d.secrets["a session's secret key"] = *c.SecretAccessKey
@@ -236,18 +231,14 @@ func encodings(secret string) []string {
 // interruptDiagnose sends SIGINT while the command waits for a paused node.
 func (d *diagnosis) interruptDiagnose(t *testing.T, key []string) {
 	paused := d.all[2].server.Process.Cmd.Process
-	if err := paused.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, paused.Signal(syscall.SIGSTOP))
 	defer paused.Signal(syscall.SIGCONT) //nolint:errcheck // the next steps need the node
 	cmd := d.command(t, key)
 	stderr, err := cmd.StderrPipe()
 	if err == nil {
 		err = cmd.Start()
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	var said string
 	for lines := bufio.NewScanner(stderr); lines.Scan(); said += lines.Text() + "\n" {
 		if strings.HasPrefix(lines.Text(), "Asking 3 nodes") {

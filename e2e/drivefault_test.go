@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -28,9 +29,7 @@ func healingSettings() []string {
 func mountNewDrive(t *testing.T, dir string) {
 	t.Helper()
 	image := filepath.Join(t.TempDir(), "drive.img")
-	if err := errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 1<<30), os.MkdirAll(dir, 0o700)); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 1<<30), os.MkdirAll(dir, 0o700)))
 	mustCommand(t, "mkfs.ext4", "-q", image)
 	mustCommand(t, "mount", "-o", "loop", image, dir)
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) }) // the test may have unmounted it
@@ -41,13 +40,9 @@ func breakDrive(t *testing.T, dir string) {
 	t.Helper()
 	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN
 	f, err := os.Open(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	defer f.Close()
-	if err := unix.IoctlSetPointerInt(int(f.Fd()), shutdown, noLogFlush); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, unix.IoctlSetPointerInt(int(f.Fd()), shutdown, noLogFlush))
 }
 
 func zeroFiles(t *testing.T, pattern string) {
@@ -68,9 +63,7 @@ func zeroFiles(t *testing.T, pattern string) {
 func (c *cluster) terminate(t *testing.T, name string) {
 	t.Helper()
 	pid := c.node(name).PID
-	if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, syscall.Kill(pid, syscall.SIGTERM))
 	poll(t, time.Now().Add(patience.Limit), name+" to exit", func() error {
 		if syscall.Kill(pid, 0) == nil {
 			return errors.New("it is running")
@@ -255,9 +248,7 @@ func TestADriveThatIsMountedLateJoinsItsRunningNode(t *testing.T) {
 	n2 := c.node("n2")
 	late := n2.Data[0]
 	c.kill("n2")
-	if err := errors.Join(os.Rename(late, late+"-unmounted"), os.Mkdir(late, 0o700)); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, errors.Join(os.Rename(late, late+"-unmounted"), os.Mkdir(late, 0o700)))
 	c.serve(t, n2, n2.Data, "--existing")
 	info := c.awaitInfo(t, "a missing drive", func(i *admin.Info) bool { return driveAt(i, late).State == admin.StateMissing })
 	if info.Health.Status != admin.HealthDegraded || !info.Repair.Incomplete {

@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"objstore/internal/test/must"
 )
 
 func TestFirstRunGivesUsableGuidance(t *testing.T) {
@@ -21,7 +23,7 @@ func TestFirstRunGivesUsableGuidance(t *testing.T) {
 	})
 	t.Run("a name that is taken points to --name", func(t *testing.T) {
 		token := filepath.Join(t.TempDir(), "token")
-		writeFile(t, token, string(c.run("cluster", "token", "--dir", c.dir)))
+		must.WriteFile(t, token, string(c.run("cluster", "token", "--dir", c.dir)))
 		out, err := server(t, nil, nil, "--name", "n1", "--join", c.Nodes[0].Internode, "--token-file", token, t.TempDir())
 		if err == nil || !strings.Contains(out, "--name") || strings.Contains(out, "cluster.admit") {
 			t.Errorf("the join ended with %v:\n%s", err, out)

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -37,9 +38,7 @@ func (l *ledger) fillCluster(via []*machine, limit int) {
 			return nil
 		})
 	}
-	if err := g.Wait(); err != nil {
-		l.tb.Fatal(err)
-	}
+	must.Succeed(l.tb, g.Wait())
 }
 
 // fillUntil writes until some drive has only this many bytes free above its reserve, and returns the drives.

@@ -15,6 +15,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -32,9 +33,7 @@ type slowGet struct {
 func startSlowGet(t *testing.T, c *cluster, n node, bucket, key string, want []byte) *slowGet {
 	t.Helper()
 	out, err := c.sdk(n, 5).GetObject(t.Context(), &s3.GetObjectInput{Bucket: &bucket, Key: &key})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	t.Cleanup(func() { _ = out.Body.Close() })
 	return &slowGet{name: key + " through " + n.Name, body: out.Body, rest: want}
 }
@@ -53,17 +52,13 @@ func putInParts(t *testing.T, cl *s3.Client, bucket, key string, body []byte, pa
 	t.Helper()
 	ctx := within(t, 2*patience.Limit)
 	up, err := cl.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{Bucket: &bucket, Key: &key})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	var done types.CompletedMultipartUpload
 	for i, size := 0, len(body)/parts; i < parts; i++ {
 		number := aws.Int32(int32(i + 1))
 		part, err := cl.UploadPart(ctx, &s3.UploadPartInput{Bucket: &bucket, Key: &key, UploadId: up.UploadId, PartNumber: number,
 			Body: bytes.NewReader(body[i*size : (i+1)*size])})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.Succeed(t, err)
 		done.Parts = append(done.Parts, types.CompletedPart{ETag: part.ETag, PartNumber: number})
 	}
 	if _, err := cl.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{Bucket: &bucket, Key: &key, UploadId: up.UploadId, MultipartUpload: &done}); err != nil {
@@ -137,9 +132,7 @@ func TestAFullClusterTakesWritesWithinAMinuteOfDeletes(t *testing.T) {
 	dir := t.TempDir()
 	for i := range 4 {
 		drive := filepath.Join(dir, fmt.Sprint("n", i+1), "d1")
-		if err := os.MkdirAll(drive, 0o700); err != nil {
-			t.Fatal(err)
-		}
+		must.Succeed(t, os.MkdirAll(drive, 0o700))
 		if err := syscall.Mount("none", drive, "tmpfs", 0, fmt.Sprint("size=", driveBytes)); err != nil {
 			missing(t, "a mounted tmpfs ("+err.Error()+")", "run the test as root with CAP_SYS_ADMIN")
 		}

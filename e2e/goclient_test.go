@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	goclient "objstore/client"
+	"objstore/internal/test/must"
 )
 
 // Responses repeat the key, with character references that XML 1.0 parsers reject.
@@ -13,19 +14,13 @@ func TestGoClientHandlesKeysThatXMLCannotHold(t *testing.T) {
 	t.Parallel()
 	const bucket, content = "keys", "content"
 	c, ctx := startCluster(t, options{args: []string{"--nodes", "1"}}), t.Context()
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	cl, err := goclient.New(goclient.Config{Endpoint: c.Nodes[0].S3, AccessKey: c.AccessKey, SecretKey: c.SecretKey, HTTPOnly: true})
-	check(err)
+	must.Succeed(t, err)
 	defer cl.Close()
 	buffer, err := cl.Alloc(len(content))
-	check(err)
+	must.Succeed(t, err)
 	defer buffer.Close()
-	check(cl.CreateBucket(ctx, bucket))
+	must.Succeed(t, cl.CreateBucket(ctx, bucket))
 
 	allControls := "\x7f"
 	for r := rune(1); r < ' '; r++ {
@@ -37,16 +32,16 @@ func TestGoClientHandlesKeysThatXMLCannotHold(t *testing.T) {
 			t.Errorf("GET of the missing key %q: %v, want NoSuchKey", key, err)
 		}
 		upload, err := cl.StartUpload(ctx, bucket, key)
-		check(err)
+		must.Succeed(t, err)
 		copy(buffer.Bytes(), content)
 		part, _, err := cl.PutPart(ctx, bucket, key, upload, 1, buffer, len(content))
-		check(err)
+		must.Succeed(t, err)
 		etag, err := cl.Complete(ctx, bucket, key, upload, []goclient.Part{part})
-		check(err)
+		must.Succeed(t, err)
 
 		clear(buffer.Bytes())
 		result, err := cl.Get(ctx, bucket, key, buffer, 0, 0)
-		check(err)
+		must.Succeed(t, err)
 		if got := string(buffer.Bytes()[:result.Bytes]); got != content || result.ETag != strings.Trim(etag, `"`) {
 			t.Errorf("%q holds %q with ETag %q, want %q with ETag %q", key, got, result.ETag, content, etag)
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -16,20 +17,13 @@ import (
 // output with the text blocks.
 func TestGoClientPageWorksInAnotherModule(t *testing.T) {
 	t.Parallel()
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	page, err := os.ReadFile("../docs/go-client.md")
-	check(err)
+	page := must.ReadFile(t, "../docs/go-client.md")
 	checkout, err := filepath.Abs("..")
-	check(err)
+	must.Succeed(t, err)
 	parent := t.TempDir()
 	module := filepath.Join(parent, "hello")
-	check(os.Symlink(checkout, filepath.Join(parent, "objstore")))
-	check(os.Mkdir(module, 0o700))
+	must.Succeed(t, os.Symlink(checkout, filepath.Join(parent, "objstore")))
+	must.Succeed(t, os.Mkdir(module, 0o700))
 
 	c := startCluster(t, options{args: []string{"--nodes", "1"}})
 	env := append(testcluster.Environ(), "GOWORK=off", "CGO_ENABLED=0",
@@ -41,8 +35,8 @@ func TestGoClientPageWorksInAnotherModule(t *testing.T) {
 	for _, block := range blocks.FindAllStringSubmatch(string(page), -1) {
 		switch file, language, text := filepath.Join(module, block[1]), block[2], block[3]; language {
 		case "go":
-			check(os.MkdirAll(filepath.Dir(file), 0o700))
-			check(os.WriteFile(file, []byte(text), 0o600))
+			must.Succeed(t, os.MkdirAll(filepath.Dir(file), 0o700))
+			must.Succeed(t, os.WriteFile(file, []byte(text), 0o600))
 		case "sh":
 			script := regexp.MustCompile(`http://\S+`).ReplaceAllLiteralString(text, c.Nodes[0].Admin)
 			var stderr bytes.Buffer

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -87,8 +88,8 @@ func (c *cluster) settings() []string {
 func (c *cluster) start() {
 	c.t.Helper()
 	c.dev.Env = c.settings()
-	must(c.t, c.dev.Start(c.t.Context()))
-	must(c.t, c.readDev())
+	must.Succeed(c.t, c.dev.Start(c.t.Context()))
+	must.Succeed(c.t, c.readDev())
 }
 
 func (c *cluster) readDev() error {

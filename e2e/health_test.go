@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -66,9 +67,7 @@ func TestAdminInfoOpensWithHealthAndNextAction(t *testing.T) {
 	}
 	requireDocumentedMetrics(t, c.Nodes[0].Admin)
 	_, id, err := c.driveState(c.node("n3").Data[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	drive := fmt.Sprint(id)
 
 	c.kill("n3")
@@ -103,9 +102,7 @@ func TestAdminInfoOpensWithHealthAndNextAction(t *testing.T) {
 func requireDocumentedMetrics(t *testing.T, endpoint string) {
 	t.Helper()
 	client, err := admin.NewClient([]string{endpoint}, "unused", "unused", "us-east-1")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	text, err := client.Metrics(t.Context())
 	names := regexp.MustCompile(`# TYPE (objstore_\w+)`).FindAllStringSubmatch(text, -1)
 	if err != nil || len(names) == 0 {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -68,7 +69,7 @@ func (c *hosts) launch(h *host, ip int, flags ...string) {
 	h.S3 = s.S3()
 	h.Admin = s.Admin()
 	h.Internode = s.Internode()
-	must(c.t, s.Start(append([]string{"--allow-shared-device"}, flags...)...))
+	must.Succeed(c.t, s.Start(append([]string{"--allow-shared-device"}, flags...)...))
 }
 
 func (h *host) kill() { h.server.Kill() }
@@ -79,7 +80,7 @@ func (h *host) output() string { return h.server.Process.Output() }
 // await polls f, and fails at once if a node ends meanwhile.
 func (c *hosts) await(what string, f func() error) {
 	c.t.Helper()
-	must(c.t, c.servers.Await(c.t.Context(), what, f))
+	must.Succeed(c.t, c.servers.Await(c.t.Context(), what, f))
 }
 
 func (c *hosts) awaitLog(h *host, text string) {
@@ -95,7 +96,7 @@ func (c *hosts) awaitLog(h *host, text string) {
 // awaitExit waits for a node to end by itself with this text in its log.
 func (c *hosts) awaitExit(h *host, text string) {
 	c.t.Helper()
-	must(c.t, h.server.Process.Wait())
+	must.Succeed(c.t, h.server.Process.Wait())
 	h.kill()
 	if !strings.Contains(h.output(), text) {
 		c.t.Fatalf("%s did not end with %q", h.Name, text)
@@ -161,14 +162,10 @@ func (c *hosts) token(flags ...string) string {
 func (c *hosts) interrupt(h *host, file string, ip int, flags ...string) {
 	c.t.Helper()
 	temp := filepath.Join(h.Data[1], file+".tmp")
-	if err := os.MkdirAll(filepath.Join(temp, "obstacle"), 0o700); err != nil {
-		c.t.Fatal(err)
-	}
+	must.Succeed(c.t, os.MkdirAll(filepath.Join(temp, "obstacle"), 0o700))
 	c.launch(h, ip, flags...)
 	c.awaitExit(h, temp)
-	if err := os.RemoveAll(temp); err != nil {
-		c.t.Fatal(err)
-	}
+	must.Succeed(c.t, os.RemoveAll(temp))
 }
 
 // verify writes more objects and reads all of them through every node. Every shard must be there.

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -25,7 +26,7 @@ func TestAHotObjectIsFetchedFewTimesAndNeverServedStale(t *testing.T) {
 	gateway, writer := c.Nodes[0], c.sdk(c.Nodes[1], 3)
 	createBucket(t, writer, "models")
 	var key admin.Key
-	must(t, json.Unmarshal(c.run("admin", "user", "add", "rank", "--policy", "read-only", "--json", "--dir", c.dir), &key))
+	must.Succeed(t, json.Unmarshal(c.run("admin", "user", "add", "rank", "--policy", "read-only", "--json", "--dir", c.dir), &key))
 	reader := s3.New(c.sdk(gateway, 1).Options(), func(o *s3.Options) {
 		o.Credentials = credentials.NewStaticCredentialsProvider(key.AccessKey, key.Secret, "")
 	})
@@ -39,20 +40,20 @@ func TestAHotObjectIsFetchedFewTimesAndNeverServedStale(t *testing.T) {
 	poll(t, time.Now().Add(patience.Limit), "the gateway to know the user", func() error { return refusal(reader, "NoSuchKey") })
 	metric := func(series string) float64 {
 		value, err := nodeMetric(gateway, series)
-		must(t, err)
+		must.Succeed(t, err)
 		return value
 	}
 
 	const remote = `objstore_shard_bytes_total{op="get",transport="tcp"}`
 	for version := range uint64(2) { // the second replaces a cached object
 		body := randomBytes(1, version, size)
-		must(t, putObject(t, writer, "models", "weights", body))
+		must.Succeed(t, putObject(t, writer, "models", "weights", body))
 		want, before := digestBytes(body), metric(remote)
 		var ranks errgroup.Group
 		for range readers {
 			ranks.Go(func() error { return readBack(t, reader, "models", "weights", want) })
 		}
-		must(t, ranks.Wait())
+		must.Succeed(t, ranks.Wait())
 		fetched := (metric(remote) - before) / float64(size)
 		t.Logf("%d readers fetched the object %.2f times", readers, fetched)
 		if fetched == 0 || fetched > 3 {
@@ -66,6 +67,6 @@ func TestAHotObjectIsFetchedFewTimesAndNeverServedStale(t *testing.T) {
 	c.run("admin", "key", "remove", key.AccessKey, "--dir", c.dir)
 	poll(t, time.Now().Add(patience.Limit), "the key to be refused", func() error { return refusal(reader, "InvalidAccessKeyId") })
 	_, err := writer.DeleteObject(t.Context(), &s3.DeleteObjectInput{Bucket: new("models"), Key: new("weights")})
-	must(t, err)
-	must(t, refusal(c.sdk(gateway, 1), "NoSuchKey"))
+	must.Succeed(t, err)
+	must.Succeed(t, refusal(c.sdk(gateway, 1), "NoSuchKey"))
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -30,14 +31,10 @@ func TestARequestCountsAsInFlightUntilItEnds(t *testing.T) {
 	}
 	ctx := within(t, patience.Limit)
 	signed, err := s3.NewPresignClient(client).PresignPutObject(ctx, &s3.PutObjectInput{Bucket: aws.String("bucket"), Key: aws.String("key")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	body, sender := io.Pipe()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPut, signed.URL, body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	req.ContentLength = 1
 	done := make(chan struct{})
 	go func() {

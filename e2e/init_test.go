@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -33,14 +34,14 @@ func newService(t *testing.T, name, host string) *service {
 		s.Dirs = append(s.Dirs, filepath.Join(root, dir))
 	}
 	s.emptyFolders()
-	writeFile(t, filepath.Join(root, "env"), fmt.Sprintf("OBJSTORE_DIRS=%q\nOBJSTORE_FLAGS=%q\n%s\n",
+	must.WriteFile(t, filepath.Join(root, "env"), fmt.Sprintf("OBJSTORE_DIRS=%q\nOBJSTORE_FLAGS=%q\n%s\n",
 		strings.Join(s.Dirs, " "), strings.Join(flags, " "), strings.Join(s.Env, "\n")))
 	return s
 }
 
 func (s *service) emptyFolders() {
 	for _, dir := range s.Dirs {
-		must(s.t, errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)))
+		must.Succeed(s.t, errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)))
 	}
 }
 
@@ -64,7 +65,7 @@ func (s *service) expectInit(want string, succeeds bool, token string, flags ...
 // files describes everything in the service's root.
 func (s *service) files() string {
 	out, err := exec.CommandContext(s.t.Context(), "find", s.root, "-type", "f", "-printf", `%P %s %i %C@\n`).Output()
-	must(s.t, err)
+	must.Succeed(s.t, err)
 	return string(out)
 }
 
@@ -115,11 +116,11 @@ func TestInitSurvivesKillsAndNodesSayWhenTheyMayStop(t *testing.T) {
 	testcluster.Manage(t, c)
 	start := func(s *service) {
 		c.Nodes = append(c.Nodes, s.Node)
-		must(t, s.Start("--existing", "--allow-shared-device"))
+		must.Succeed(t, s.Start("--existing", "--allow-shared-device"))
 	}
 	newToken := func() string {
 		var token []byte
-		must(t, c.Await(t.Context(), "a token", func() (err error) {
+		must.Succeed(t, c.Await(t.Context(), "a token", func() (err error) {
 			token, err = n1.Run(t.Context(), "cluster", "token", "--dir", n1.Dirs[0])
 			return err
 		}))
@@ -132,7 +133,7 @@ func TestInitSurvivesKillsAndNodesSayWhenTheyMayStop(t *testing.T) {
 	t.Log("with its drives unmounted, the first node creates no second cluster until its record is deleted")
 	n1.emptyFolders()
 	n1.expectInit("this machine was a node of cluster", false, "", create...)
-	must(t, os.Remove(filepath.Join(n1.root, "env.cluster")))
+	must.Succeed(t, os.Remove(filepath.Join(n1.root, "env.cluster")))
 	n1.killAtEachStep(steps, "", create...)
 	before := n1.files()
 	n1.expectInit("Nothing to do", true, "", create...)
@@ -153,8 +154,8 @@ func TestInitSurvivesKillsAndNodesSayWhenTheyMayStop(t *testing.T) {
 	n4.expectInit("interrupted join", false, "", create...)
 	n4.expectInit("This is now node n4", true, token, join...)
 	start(n4)
-	must(t, c.AwaitReady(t.Context()))
-	must(t, c.Await(t.Context(), "a healthy cluster", func() error {
+	must.Succeed(t, c.AwaitReady(t.Context()))
+	must.Succeed(t, c.Await(t.Context(), "a healthy cluster", func() error {
 		out, err := n1.Run(t.Context(), "admin", "info", "--dir", n1.Dirs[0])
 		if !strings.HasPrefix(string(out), "HEALTHY: 4 nodes and 8 drives") {
 			return errors.Join(err, errors.New(string(out)))
@@ -170,10 +171,10 @@ func TestNothingIsSealedWithAKeyFileThatCannotBeSynced(t *testing.T) {
 	need(t, "strace", "strace")
 	s := newService(t, "n1", testcluster.MustReserve(t).Host(1))
 	key := filepath.Join(t.TempDir(), "node.key")
-	must(t, os.WriteFile(key, []byte(strings.Repeat("ab", 32)), 0o600))
+	must.Succeed(t, os.WriteFile(key, []byte(strings.Repeat("ab", 32)), 0o600))
 	setting := "OBJ_NODE_KEY_FILE=" + key
 	envFile := filepath.Join(s.root, "env")
-	writeFile(t, envFile, string(readLog(envFile))+setting+"\n")
+	must.WriteFile(t, envFile, string(readLog(envFile))+setting+"\n")
 
 	before := s.files()
 	for _, path := range []string{key, filepath.Dir(key)} {
@@ -200,7 +201,7 @@ func checkStopAnswers(t *testing.T, c *testcluster.Cluster) {
 	n1, n4 := c.Nodes[0], c.Nodes[3]
 	awaitAnswer := func(status int, text string) {
 		t.Helper()
-		must(t, c.Await(t.Context(), text, func() error {
+		must.Succeed(t, c.Await(t.Context(), text, func() error {
 			out, err := n1.Run(t.Context(), "healthcheck", "--check", "stop", "--endpoint", n1.S3())
 			if got := probeStatus(t.Context(), n1.S3()+"/minio/health/cluster?maintenance=true"); got != status ||
 				!strings.Contains(fmt.Sprint(string(out), err), text) {
@@ -221,10 +222,10 @@ func checkStopAnswers(t *testing.T, c *testcluster.Cluster) {
 	maintain("n2", "on", "not safe to stop the 2 nodes in maintenance together")
 	maintain("--all", "off", "")
 
-	must(t, testcluster.StopNodes(syscall.SIGKILL, n4))
+	must.Succeed(t, testcluster.StopNodes(syscall.SIGKILL, n4))
 	maintain("n1", "on", "not safe to stop node n1")
 	awaitAnswer(http.StatusPreconditionFailed, "do not stop this node")
-	must(t, n4.Start("--existing", "--allow-shared-device"))
+	must.Succeed(t, n4.Start("--existing", "--allow-shared-device"))
 	awaitAnswer(http.StatusOK, "this node may stop")
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"objstore/cluster/pki"
+	"objstore/internal/test/must"
 )
 
 // replyLoser forwards TLS connections to a member. While lose is set, it drops the member's reply to a request.
@@ -23,9 +23,7 @@ type replyLoser struct {
 
 func newReplyLoser(t *testing.T, member string) *replyLoser {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	t.Cleanup(func() { l.Close() })
 	p := &replyLoser{addr: l.Addr().String()}
 	go func() {
@@ -168,13 +166,6 @@ func (c *hosts) awaitRenewed(h *host) {
 	})
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // plannedCA returns the CA of the test's cluster from its founder's unfinished first start.
 func plannedCA(t *testing.T, dir string) *pki.CA {
 	t.Helper()
@@ -183,15 +174,14 @@ func plannedCA(t *testing.T, dir string) *pki.CA {
 			CAKey []byte `json:"ca_key"`
 		}
 	}
-	data, err := os.ReadFile(filepath.Join(dir, "founding.json"))
-	must(t, err)
-	must(t, json.Unmarshal(data, &founding))
+	data := must.ReadFile(t, filepath.Join(dir, "founding.json"))
+	must.Succeed(t, json.Unmarshal(data, &founding))
 	creds, err := pki.ReadCredentials(dir)
-	must(t, err)
+	must.Succeed(t, err)
 	key, err := pki.Unseal(creds.SealKey, creds.Cluster, founding.Commands[0].CAKey)
-	must(t, err)
+	must.Succeed(t, err)
 	ca, err := pki.ParseCA(creds.Cluster, creds.CACert, key)
-	must(t, err)
+	must.Succeed(t, err)
 	return ca
 }
 
@@ -199,12 +189,12 @@ func plannedCA(t *testing.T, dir string) *pki.CA {
 func reissue(t *testing.T, ca *pki.CA, dirs []string, expiry time.Time) {
 	t.Helper()
 	creds, err := pki.ReadCredentials(dirs[0])
-	must(t, err)
-	must(t, creds.Renew(ca, expiry.Add(-10*365*24*time.Hour)))
+	must.Succeed(t, err)
+	must.Succeed(t, creds.Renew(ca, expiry.Add(-10*365*24*time.Hour)))
 	if got := creds.Expiry(); got.Sub(expiry).Abs() > time.Second {
 		t.Fatalf("the certificate expires at %s, expected %s", got, expiry)
 	}
 	for _, dir := range dirs {
-		must(t, creds.Write(dir))
+		must.Succeed(t, creds.Write(dir))
 	}
 }

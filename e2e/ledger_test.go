@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -242,8 +243,6 @@ func (l *ledger) verify(via ...*machine) {
 			return testcluster.Poll(ctx, patience.Limit, "an acknowledged version", func() error { return l.get(via[i%len(via)], v) })
 		})
 	}
-	if err := g.Wait(); err != nil {
-		l.tb.Fatal(err)
-	}
+	must.Succeed(l.tb, g.Wait())
 	l.tb.Logf("read %d acknowledged versions", len(versions))
 }

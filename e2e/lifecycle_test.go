@@ -12,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -42,9 +43,7 @@ func TestLifecycleRulesFreeSpace(t *testing.T) {
 	body := randomBytes(seed(t), 0, size)
 	check := func(_ any, err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.Succeed(t, err)
 	}
 	awaitUsage := func(want map[string]float64) {
 		t.Helper()

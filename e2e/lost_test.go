@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -67,9 +68,7 @@ func TestAdminLostListsUnreadableObjects(t *testing.T) {
 	begin := time.Now()
 	createBucket(t, cl, "first")
 	createBucket(t, cl, "second")
-	if err := errors.Join(putObject(t, cl, "first", oddKey, body), putObject(t, cl, "first", "repairable", body)); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, errors.Join(putObject(t, cl, "first", oddKey, body), putObject(t, cl, "first", "repairable", body)))
 	putInParts(t, cl, "second", "parts", bytes.Repeat(body, 3), 3)
 	c.waitRepaired()
 	c.waitLost(begin)
@@ -88,9 +87,7 @@ func TestAdminLostListsUnreadableObjects(t *testing.T) {
 		return err
 	})
 
-	if err := putObject(t, cl, "first", oddKey, body); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, putObject(t, cl, "first", oddKey, body))
 	c.waitLost(begin, multipart)
 
 	for _, name := range []string{"n2", "n3", "n4"} {

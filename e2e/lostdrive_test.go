@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -145,11 +146,11 @@ func (c *cluster) waitGroup0(t *testing.T, voters int) {
 func (c *cluster) serve(t *testing.T, n node, folders []string, flags ...string) (stop func()) {
 	t.Helper()
 	s3, err := netip.ParseAddrPort(strings.TrimPrefix(n.S3, "http://"))
-	must(t, err)
+	must.Succeed(t, err)
 	server := &testcluster.Node{Name: n.Name, Binary: c.bin, Host: s3.Addr().String(), Port: int(s3.Port()), Dirs: folders,
 		Env: c.settings(), Log: filepath.Join(t.TempDir(), n.Name)}
 	testcluster.Manage(t, &testcluster.Cluster{Nodes: []*testcluster.Node{server}})
-	must(t, server.Start(append([]string{"--allow-shared-device"}, flags...)...))
+	must.Succeed(t, server.Start(append([]string{"--allow-shared-device"}, flags...)...))
 	stop = func() {
 		_ = testcluster.StopNodes(syscall.SIGTERM, server) // it is judged by what it served
 	}

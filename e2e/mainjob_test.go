@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
@@ -25,7 +26,7 @@ func TestASyncSurvivesANodeThatIsKilledHalfWay(t *testing.T) {
 	t.Parallel()
 	need(t, "rclone", "rclone")
 	root, err := exec.Command("go", "env", "GOROOT").Output()
-	must(t, err)
+	must.Succeed(t, err)
 	tree := filepath.Join(strings.TrimSpace(string(root)), testcluster.SoakSize("src/net", ""))
 	rate := testcluster.SoakSize("80", "0") // requests per second: the small tree must last until the kill
 	c := startCluster(t, options{})

@@ -19,6 +19,7 @@ import (
 
 	"objstore/admin"
 	"objstore/e2e/internal/diagnosed"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -142,7 +143,7 @@ func TestAKeyFileIsCheckedRotatedAndGivenUp(t *testing.T) {
 
 	// A wrong key, before anything is encrypted.
 	c.stop()
-	writeFile(t, file, second)
+	must.WriteFile(t, file, second)
 	c.start()
 	c.awaitAdmin("info", true, "DEGRADED: node n1 cannot use the master key", "lacks version")
 	if v, err := c.metric("objstore_kms_key_unusable"); v != 1 || !strings.Contains(string(readLog(c.dir+"/n1/log")), "wrong master key") {
@@ -154,13 +155,13 @@ func TestAKeyFileIsCheckedRotatedAndGivenUp(t *testing.T) {
 	plain.awaitGet(n1, "refused", 404, "")
 	plain.putEachKind("plain")
 	plain.read(n1)
-	writeFile(t, file, first)
+	must.WriteFile(t, file, first)
 
 	// Grants.
 	c.run("admin", "kms", "add", "finance", "--dir", c.dir)
 	shared, finance := newUnderKey(c, "shared", "default"), newUnderKey(c, "finance", "finance")
 	var ann admin.Key
-	must(t, json.Unmarshal(c.run("admin", "user", "add", "ann", "--policy", "read-write", "--json", "--dir", c.dir), &ann))
+	must.Succeed(t, json.Unmarshal(c.run("admin", "user", "add", "ann", "--policy", "read-write", "--json", "--dir", c.dir), &ann))
 	login, asAnn := *c, *finance
 	login.AccessKey, login.SecretKey = ann.AccessKey, ann.Secret
 	asAnn.c = &login
@@ -169,31 +170,31 @@ func TestAKeyFileIsCheckedRotatedAndGivenUp(t *testing.T) {
 	asAnn.awaitPut(n1, "ann", "finance", 200, "")
 
 	// A new line in the wrong place rotates nothing.
-	writeFile(t, file, second+"\n"+first)
+	must.WriteFile(t, file, second+"\n"+first)
 	c.awaitAdmin("kms rotate", false, "no new key was found", lineVersion(second)+" is the new line", "Keep every version")
-	writeFile(t, file, first+second)
+	must.WriteFile(t, file, first+second)
 	c.awaitAdmin("kms status", true, "Next: objstore admin kms rotate")
 
 	// Revocation needs its own right, and does not hold up the rotation.
 	policy := filepath.Join(t.TempDir(), "policy.json")
 	allow := func(action string) {
-		writeFile(t, policy, `{"Statement":{"Effect":"Allow","Action":"`+action+`","Resource":"*"}}`)
+		must.WriteFile(t, policy, `{"Statement":{"Effect":"Allow","Action":"`+action+`","Resource":"*"}}`)
 		c.run("admin", "policy", "put", "keys", policy, "--dir", c.dir)
 	}
 	allow("admin:DeleteKey")
 	c.awaitAdmin("user set ann --policy keys", true)
 	c.awaitAdmin("info", true, "no longer removes master keys", "policy keys", "user ann")
 	asKeeper, err := admin.NewClient([]string{n1.Admin}, ann.AccessKey, ann.Secret, c.Region)
-	must(t, err)
+	must.Succeed(t, err)
 	if err := asKeeper.RemoveMasterKey(t.Context(), "finance", true); admin.ErrorKind(err) != "permission_denied" {
 		t.Fatalf("removing a master key with admin:DeleteKey: %v", err)
 	}
 	allow("admin:DeleteMasterKeys")
 	c.awaitAdmin("kms remove finance", false, "searched in time: finance;", "--force")
-	must(t, asKeeper.RemoveMasterKey(t.Context(), "finance", true))
+	must.Succeed(t, asKeeper.RemoveMasterKey(t.Context(), "finance", true))
 	c.awaitAdmin("kms rotate", true, "and no others:\n  "+lineVersion(first)+"\n", "backups")
 	c.stop()
-	writeFile(t, file, second)
+	must.WriteFile(t, file, second)
 	c.start()
 	shared.read(n1)
 	finance.awaitUnreadable(n1, 400, "there is no master key")
@@ -203,15 +204,15 @@ func TestAKeyFileIsCheckedRotatedAndGivenUp(t *testing.T) {
 
 	// The key is lost, and later found.
 	third := strings.Repeat("e7", 32)
-	must(t, os.Remove(file))
+	must.Succeed(t, os.Remove(file))
 	shared.awaitUnreadable(n1, 503, "cannot read its key file")
-	writeFile(t, file, third)
+	must.WriteFile(t, file, third)
 	c.awaitAdmin("kms remove default --force", true)
 	c.awaitAdmin("kms add finance", true)
 	newUnderKey(c, "afterwards", "default").read(n1)
 	c.awaitAdmin("kms rotate", false, "key default of bucket shared", "keep the old keys")
 	shared.awaitUnreadable(n1, 400, "lacks version")
-	writeFile(t, file, second+"\n"+third)
+	must.WriteFile(t, file, second+"\n"+third)
 	shared.awaitReadable(n1)
 	finance.awaitReadable(n1)
 	c.awaitAdmin("info", true, "HEALTHY")
@@ -252,7 +253,7 @@ func TestVaultKeysSurviveRotationOutageAndRecovery(t *testing.T) {
 	c.run("admin", "drive", "replace", fmt.Sprint(c.waitDrive(t, c.Nodes[3].Data[0], "fenced")), "--path", n4.Data[0], "--dir", c.dir)
 	c.waitDrive(t, n4.Data[0], "active")
 	c.waitRefilled(t, n4.Data[0], c.dir)
-	must(t, c.allOK("shared", "large"))
+	must.Succeed(t, c.allOK("shared", "large"))
 	plain.read(n4)
 	if out := c.run("admin", "backup", backup, "--key-file", key+".pub", "--dir", c.dir); !strings.Contains(string(out), "finance (vault:v1)") {
 		t.Errorf("the backup does not name its keys:\n%s", out)
@@ -289,7 +290,7 @@ func TestVaultKeysSurviveRotationOutageAndRecovery(t *testing.T) {
 	c.stop()
 	nodes := []node{n1, n2, n3, n4}
 	for _, n := range nodes {
-		must(t, os.RemoveAll(filepath.Join(n.Data[0], "meta")))
+		must.Succeed(t, os.RemoveAll(filepath.Join(n.Data[0], "meta")))
 	}
 	waiting := []func(){c.recoverWait(n2), c.recoverWait(n3), c.recoverWait(n4)}
 	c.wantRecover(n1, "", []string{"--backup", backup, "--key-file", key, "--yes"}, "Recovered.", "default (vault:v1), finance (vault:v1)")
@@ -381,7 +382,7 @@ func TestADepartedTenantHoldsUpNoRotation(t *testing.T) {
 	// The tenant leaves, and its key is destroyed.
 	c.awaitAdmin("kms remove fin", false, "shared")
 	_, err := c.sdk(n1, 1).DeleteObject(t.Context(), &s3.DeleteObjectInput{Bucket: &shared.bucket, Key: new("tenant")})
-	must(t, err)
+	must.Succeed(t, err)
 	c.awaitAdmin("kms remove fin", true)
 	v.recreate("fin")
 	v.write("objstore/keys/default/rotate", nil)

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -52,9 +53,7 @@ func (s *stored) inParallel(f func(i int, key string) error) {
 		g.Go(func() error { return f(turn, key) })
 		i++
 	}
-	if err := g.Wait(); err != nil {
-		s.t.Fatal(err)
-	}
+	must.Succeed(s.t, g.Wait())
 }
 
 // retrying repeats a PUT or GET that gets no answer or a 503. A body is encrypted if it is marked
@@ -108,9 +107,7 @@ func (s *stored) readAll(via []node) {
 func (s *stored) verifyAll(via node, n int, without ...string) {
 	s.t.Helper()
 	client, err := admin.NewClient([]string{via.Admin}, s.c.AccessKey, s.c.SecretKey, s.c.Region)
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	must.Succeed(s.t, err)
 	s.inParallel(func(_ int, key string) error {
 		var report admin.ObjectReport
 		err := testcluster.Poll(s.t.Context(), patience.Limit, "every drive to report on "+key, func() (err error) {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -78,9 +79,7 @@ func startLAN(tb testing.TB, o lanOptions) *lan {
 
 func (c *lan) must(err error) {
 	c.tb.Helper()
-	if err != nil {
-		c.tb.Fatal(err)
-	}
+	must.Succeed(c.tb, err)
 }
 
 // newMachine prepares a machine with empty drives, and starts nothing on it.

@@ -17,6 +17,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -54,10 +55,10 @@ func storeNoncurrent(t *testing.T, c *cluster, size int) *noncurrent {
 		if multipart {
 			putInParts(t, cl, n.bucket, key, body, parts)
 		} else {
-			must(t, putObject(t, cl, n.bucket, key, body))
+			must.Succeed(t, putObject(t, cl, n.bucket, key, body))
 		}
 		head, err := cl.HeadObject(within(t, patience.Limit), &s3.HeadObjectInput{Bucket: &n.bucket, Key: &key})
-		must(t, err)
+		must.Succeed(t, err)
 		if head.VersionId == nil {
 			head.VersionId = new(nullVersion)
 		}
@@ -66,13 +67,13 @@ func storeNoncurrent(t *testing.T, c *cluster, size int) *noncurrent {
 	put("overwritten", false)
 	_, err := cl.PutBucketVersioning(within(t, patience.Limit), &s3.PutBucketVersioningInput{Bucket: &n.bucket,
 		VersioningConfiguration: &types.VersioningConfiguration{Status: types.BucketVersioningStatusEnabled}})
-	must(t, err)
+	must.Succeed(t, err)
 	put("overwritten", false)
 	put("overwritten", true)
-	must(t, putObject(t, cl, n.bucket, "overwritten", []byte("inline")))
+	must.Succeed(t, putObject(t, cl, n.bucket, "overwritten", []byte("inline")))
 	put("deleted", false)
 	_, err = cl.DeleteObject(within(t, patience.Limit), &s3.DeleteObjectInput{Bucket: &n.bucket, Key: new("deleted")})
-	must(t, err)
+	must.Succeed(t, err)
 	c.waitRepaired()
 	return n
 }
@@ -81,7 +82,7 @@ func (n *noncurrent) readAll(via node) {
 	n.t.Helper()
 	for _, v := range n.versions {
 		out, err := n.c.sdk(via, 5).GetObject(within(n.t, patience.Limit), &s3.GetObjectInput{Bucket: &n.bucket, Key: &v.key, VersionId: &v.id})
-		must(n.t, err)
+		must.Succeed(n.t, err)
 		got, err := digestOf(out.Body)
 		if err := errors.Join(err, out.Body.Close()); err != nil || got != v.digest {
 			n.t.Fatalf("version %s of %s: read %s, expected %s: %v", v.id, v.key, got, v.digest, err)
@@ -124,7 +125,7 @@ func (n *noncurrent) damage() (expectRepaired func()) {
 	apply := func(shards []shardInfo, byIndex map[int]string) {
 		for _, s := range shards {
 			if name, ok := byIndex[s.Index]; ok {
-				must(n.t, damages()[name].do(s))
+				must.Succeed(n.t, damages()[name].do(s))
 			}
 		}
 	}
@@ -141,7 +142,7 @@ func (n *noncurrent) expectLostUntilDeleted() {
 	c := n.c
 	v := n.versions[len(n.versions)-1]
 	for _, s := range n.shards(v)[:3] {
-		must(t, os.Remove(s.Path))
+		must.Succeed(t, os.Remove(s.Path))
 	}
 	n.shards(v)
 	poll(t, time.Now().Add(patience.Limit), "the lost version", func() error {
@@ -158,7 +159,7 @@ func (n *noncurrent) expectLostUntilDeleted() {
 		}
 	}
 	_, err := c.sdk(c.Nodes[0], 5).DeleteObject(within(t, patience.Limit), &s3.DeleteObjectInput{Bucket: &n.bucket, Key: &v.key, VersionId: &v.id})
-	must(t, err)
+	must.Succeed(t, err)
 	c.waitLost(time.Time{})
 }
 
@@ -174,18 +175,18 @@ func storeLocked(t *testing.T, c *cluster) *lockedBucket {
 	ctx := within(t, patience.Limit)
 	_, err := cl.PutObjectLockConfiguration(ctx, &s3.PutObjectLockConfigurationInput{Bucket: &b.bucket,
 		ObjectLockConfiguration: &types.ObjectLockConfiguration{ObjectLockEnabled: types.ObjectLockEnabledEnabled}})
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = cl.PutObjectLegalHold(ctx, &s3.PutObjectLegalHoldInput{Bucket: &b.bucket, Key: &b.versions[0].key, VersionId: &b.versions[0].id,
 		LegalHold: &types.ObjectLockLegalHold{Status: types.ObjectLockLegalHoldStatusOn}})
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = cl.PutBucketTagging(ctx, &s3.PutBucketTaggingInput{Bucket: &b.bucket, Tagging: &types.Tagging{TagSet: []types.Tag{{Key: new("team"), Value: new("a")}}}})
-	must(t, err)
+	must.Succeed(t, err)
 	return b
 }
 
 func (b *lockedBucket) putInline() (id string) {
 	out, err := b.c.sdk(b.c.Nodes[0], 5).PutObject(within(b.t, patience.Limit), &s3.PutObjectInput{Bucket: &b.bucket, Key: new("late"), Body: strings.NewReader("inline")})
-	must(b.t, err)
+	must.Succeed(b.t, err)
 	return *out.VersionId
 }
 
@@ -207,9 +208,9 @@ func (b *lockedBucket) expectRestored() {
 	// The next version gets the lost one's sequence number. The lost one's ID must not lead to it.
 	id := b.putInline()
 	_, err = cl.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &b.bucket, Key: new("late"), VersionId: &b.unsaved})
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = cl.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &b.bucket, Key: new("late"), VersionId: &b.unsaved})
 	expectStatus("reading the lost version", err, http.StatusNotFound)
 	_, err = cl.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &b.bucket, Key: new("late"), VersionId: &id})
-	must(t, err)
+	must.Succeed(t, err)
 }

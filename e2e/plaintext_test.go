@@ -25,6 +25,7 @@ import (
 
 	"objstore/cluster/pki"
 	"objstore/e2e/internal/diagnosed"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/ssetest"
 	"objstore/internal/test/testcluster"
@@ -42,7 +43,7 @@ type secureCluster struct {
 func startSecureCluster(t *testing.T, masterKey string) *secureCluster {
 	keyFile, network := filepath.Join(t.TempDir(), "master"), testcluster.MustReserve(t)
 	c := &secureCluster{t: t, root: t.TempDir()}
-	must(t, os.WriteFile(keyFile, []byte(hex.EncodeToString([]byte(masterKey))), 0o600))
+	must.Succeed(t, os.WriteFile(keyFile, []byte(hex.EncodeToString([]byte(masterKey))), 0o600))
 	env := testcluster.Settings(append(patientEnv(), "OBJ_KMS_KEY_FILE="+keyFile, "OBJ_LOG_LEVEL=debug", "OBJ_ACCESS_LOG=on",
 		"OBJ_ROOT_ACCESS_KEY=rootkey", "OBJ_ROOT_SECRET_KEY=rootsecret")...)
 	for i := 1; i <= 4; i++ {
@@ -54,11 +55,11 @@ func startSecureCluster(t *testing.T, masterKey string) *secureCluster {
 	last.TLS = testcluster.NewCertificate(t, last.Host)
 	c.cert, c.http = last.TLS.File, &http.Client{Transport: last.TLS.Transport()}
 	testcluster.Manage(t, c)
-	must(t, c.Form(t.Context()))
+	must.Succeed(t, c.Form(t.Context()))
 	connect := func(n *testcluster.Node) *minio.Client {
 		cl, err := minio.New(fmt.Sprint(n.Host, ":", n.Port), &minio.Options{Secure: n == last, Transport: c.http.Transport,
 			Creds: credentials.NewStaticV4("rootkey", "rootsecret", ""), Region: "us-east-1", TrailingHeaders: true})
-		must(t, err)
+		must.Succeed(t, err)
 		return cl
 	}
 	c.plain, c.secure = connect(c.Nodes[0]), connect(last)
@@ -81,10 +82,10 @@ func (c *secureCluster) succeed(args ...string) (dir string) {
 
 func (c *secureCluster) send(method, url string, header http.Header, body []byte) {
 	req, err := http.NewRequestWithContext(c.t.Context(), method, url, bytes.NewReader(body))
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	req.Header = header
 	res, err := c.http.Do(req)
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	defer res.Body.Close()
 	text, _ := io.ReadAll(res.Body)
 	if res.StatusCode >= 300 {
@@ -105,19 +106,19 @@ func (c *secureCluster) postForm(bucket, key string, fields http.Header, body []
 		conditions = append(conditions, map[string]string{name: value})
 	}
 	policy, err := json.Marshal(map[string]any{"expiration": now.Add(time.Hour).Format(time.RFC3339), "conditions": conditions})
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	signed["policy"] = base64.StdEncoding.EncodeToString(policy)
 	signed["x-amz-signature"] = signer.PostPresignSignatureV4(signed["policy"], now, "rootsecret", "us-east-1")
 	var form bytes.Buffer
 	w := multipart.NewWriter(&form)
 	for name, value := range signed {
-		must(c.t, w.WriteField(name, value))
+		must.Succeed(c.t, w.WriteField(name, value))
 	}
 	file, err := w.CreateFormFile("file", "file")
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	_, err = file.Write(body)
-	must(c.t, err)
-	must(c.t, w.Close())
+	must.Succeed(c.t, err)
+	must.Succeed(c.t, w.Close())
 	c.send(http.MethodPost, c.secure.EndpointURL().String()+"/"+bucket, http.Header{"Content-Type": {w.FormDataContentType()}}, form.Bytes())
 }
 
@@ -142,21 +143,21 @@ func (c *secureCluster) uploadEveryWay(bucket string, enc encrypt.ServerSide, bo
 	}
 	for key, cl := range map[string]*minio.Client{"put": c.secure, "chunked": chunkSigner} {
 		_, err := cl.PutObject(ctx, bucket, key, bytes.NewReader(body), size, options)
-		must(t, err)
+		must.Succeed(t, err)
 	}
 	signed, err := c.secure.PresignHeader(ctx, http.MethodPut, bucket, "presigned", time.Hour, nil, headers)
-	must(t, err)
+	must.Succeed(t, err)
 	c.send(http.MethodPut, signed.String(), headers, body)
 	c.postForm(bucket, "form", headers, body)
 	_, err = c.secure.CopyObject(ctx, minio.CopyDestOptions{Bucket: bucket, Object: "copy", Encryption: enc},
 		minio.CopySrcOptions{Bucket: bucket, Object: "put", Encryption: customer})
-	must(t, err)
+	must.Succeed(t, err)
 
 	for _, key := range []string{"part", "copied-part", "unfinished"} {
 		id, err := core.NewMultipartUpload(ctx, bucket, key, options)
-		must(t, err)
+		must.Succeed(t, err)
 		sent, err := core.PutObjectPart(ctx, bucket, key, id, 1, bytes.NewReader(body), size, minio.PutObjectPartOptions{SSE: customer})
-		must(t, err)
+		must.Succeed(t, err)
 		part := minio.CompletePart{PartNumber: 1, ETag: sent.ETag}
 		if key == "copied-part" {
 			flat := map[string]string{}
@@ -164,16 +165,16 @@ func (c *secureCluster) uploadEveryWay(bucket string, enc encrypt.ServerSide, bo
 				flat[name] = copyHeaders.Get(name)
 			}
 			part, err = core.CopyObjectPart(ctx, bucket, "put", bucket, key, id, 1, 0, size, flat)
-			must(t, err)
+			must.Succeed(t, err)
 		}
 		if key != "unfinished" {
 			_, err = core.CompleteMultipartUpload(ctx, bucket, key, id, []minio.CompletePart{part}, minio.PutObjectOptions{})
-			must(t, err)
+			must.Succeed(t, err)
 		}
 	}
 	for _, key := range []string{"put", "chunked", "presigned", "form", "copy", "part", "copied-part"} {
 		o, err := c.secure.GetObject(ctx, bucket, key, minio.GetObjectOptions{ServerSideEncryption: customer})
-		must(t, err)
+		must.Succeed(t, err)
 		if got, err := io.ReadAll(o); err != nil || !bytes.Equal(got, body) {
 			t.Errorf("%s/%s: read %d of %d bytes, or others: %v", bucket, key, len(got), size, err)
 		}
@@ -189,14 +190,14 @@ func TestNoUploadPathLeavesPlaintextOrKeysBehind(t *testing.T) {
 	customerKey := rand.Text() + "client"
 	c, ctx := startSecureCluster(t, masterKey), t.Context()
 	byKMS, err := encrypt.NewSSEKMS("default", map[string]string{"team": "vision"})
-	must(t, err)
+	must.Succeed(t, err)
 	byCustomer, err := encrypt.NewSSEC([]byte(customerKey))
-	must(t, err)
+	must.Succeed(t, err)
 	for bucket, enc := range map[string]encrypt.ServerSide{"default": nil, "sse-s3": encrypt.NewSSE(), "sse-kms": byKMS, "sse-c": byCustomer} {
-		must(t, c.plain.MakeBucket(ctx, bucket, minio.MakeBucketOptions{}))
-		must(t, c.plain.EnableVersioning(ctx, bucket)) // nothing is collected before the search
+		must.Succeed(t, c.plain.MakeBucket(ctx, bucket, minio.MakeBucketOptions{}))
+		must.Succeed(t, c.plain.EnableVersioning(ctx, bucket)) // nothing is collected before the search
 		if enc == nil {
-			must(t, c.plain.SetBucketEncryption(ctx, bucket, sse.NewConfigurationSSES3()))
+			must.Succeed(t, c.plain.SetBucketEncryption(ctx, bucket, sse.NewConfigurationSSES3()))
 		}
 		for _, size := range []int{1000, 100_000, 2_200_000} { // in the row, in a segment, in files
 			c.uploadEveryWay(bucket, enc, bytes.Repeat([]byte(marker), size/len(marker)))
@@ -204,7 +205,7 @@ func TestNoUploadPathLeavesPlaintextOrKeysBehind(t *testing.T) {
 	}
 	// An unencrypted body shows that the search works.
 	_, err = c.secure.PutObject(ctx, "sse-s3", "control", strings.NewReader(control), int64(len(control)), minio.PutObjectOptions{})
-	must(t, err)
+	must.Succeed(t, err)
 
 	needles := slices.Concat(encodings(marker), encodings(masterKey), encodings(customerKey))
 	slices.Sort(needles)
@@ -221,14 +222,14 @@ func TestNoUploadPathLeavesPlaintextOrKeysBehind(t *testing.T) {
 	}
 	data := c.Nodes[0].Dirs[0]
 	nodeCredentials, err := pki.ReadCredentials(data)
-	must(t, err)
+	must.Succeed(t, err)
 	key := filepath.Join(c.succeed("admin", "backup", "keygen", "key"), "key")
 	backup := filepath.Join(c.succeed("admin", "backup", "all", "--key-file", key+".pub", "--dir", data), "all")
 	search("the backup", backupRows(t, backup, key, nodeCredentials), control)
 	archives, err := filepath.Glob(c.succeed("admin", "diagnose", "--dir", data) + "/*")
-	must(t, err)
+	must.Succeed(t, err)
 	search("the diagnose archive", fmt.Append(nil, diagnosed.Unpack(t, archives[0])), "OBJ_KMS_KEY_FILE")
-	must(t, c.Stop())
+	must.Succeed(t, c.Stop())
 	search("the log", readLog(c.Logs()[3]), "bucket=sse-c")
 	found := ssetest.Search(t, c.root, append(needles, control)...)
 	if len(found) != 1 || found[control] == "" {

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
@@ -47,7 +48,7 @@ func forEachPowerFS(t *testing.T, test func(t *testing.T, fs string, cuts int, s
 		t.Run(fs, func(t *testing.T) {
 			testenv.RequireE2E(t)
 			_, err := testcluster.Build(volatileDisk) // the build may need the network
-			must(t, err)
+			must.Succeed(t, err)
 			if !testcluster.Isolate(t) {
 				return
 			}
@@ -73,14 +74,12 @@ func newPowerRig(t *testing.T, fs string, seed uint64, mounts []string) *powerRi
 	t.Helper()
 	rig := &powerRig{t: t, fs: fs, disks: t.TempDir(), mounts: mounts}
 	bin, err := testcluster.Build(volatileDisk)
-	must(t, err)
+	must.Succeed(t, err)
 	cmd := exec.Command(bin, rig.disks, t.TempDir(), fmt.Sprint(len(mounts)), fmt.Sprint(powerImage), fmt.Sprint(seed))
 	cmd.Stderr = os.Stderr
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()
-	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, errors.Join(inErr, outErr, cmd.Start()))
 	t.Cleanup(func() {
 		if err := errors.Join(in.Close(), cmd.Wait()); err != nil {
 			t.Errorf("the disk simulator: %v", err)
@@ -90,9 +89,7 @@ func newPowerRig(t *testing.T, fs string, seed uint64, mounts []string) *powerRi
 	rig.await()
 	t.Cleanup(rig.unmount)
 	for i, m := range mounts {
-		if err := os.MkdirAll(m, 0o700); err != nil {
-			t.Fatal(err)
-		}
+		must.Succeed(t, os.MkdirAll(m, 0o700))
 		rig.withDevice(i, func(dev string) { mustCommand(t, "mkfs."+fs, "-q", dev) })
 	}
 	rig.mount()
@@ -198,21 +195,15 @@ const unsyncedSectors = 64
 // The returned function counts the lost sectors.
 func writeUnsynced(t *testing.T, path string, flags, round int) (lost func() int) {
 	b, err := unix.Mmap(-1, 0, unsyncedSectors*powerSector, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|flags, 0o600)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	_, first := f.WriteAt(b, 0)
 	first = errors.Join(first, f.Sync(), syncFolder(filepath.Dir(path)))
 	want := rawBody(fmt.Sprint(path, round), len(b))
 	copy(b, want)
 	_, second := f.WriteAt(b, 0)
-	if err := errors.Join(first, second, f.Close(), unix.Munmap(b)); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, errors.Join(first, second, f.Close(), unix.Munmap(b)))
 	return func() (n int) {
 		got, err := os.ReadFile(path)
 		if err != nil || len(got) != len(want) {
@@ -251,9 +242,7 @@ type syncedWrite struct {
 func (w syncedWrite) data() []byte { return rawBody(fmt.Sprint(w.path, w.off), 4*powerSector) }
 
 func startSyncWriters(t *testing.T, dir string) *syncWriters {
-	if err := errors.Join(os.Mkdir(dir, 0o700), syncFolder(filepath.Dir(dir))); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, errors.Join(os.Mkdir(dir, 0o700), syncFolder(filepath.Dir(dir))))
 	s := &syncWriters{}
 	t.Cleanup(func() {
 		s.dead.Store(true)

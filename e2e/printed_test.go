@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"objstore/internal/edge/certpin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -29,7 +30,7 @@ type shell struct {
 func newShell(t *testing.T, n *testcluster.Node) shell {
 	s := shell{t: t, bin: n.Binary, dir: t.TempDir()}
 	file := filepath.Join(s.dir, "objstore.env")
-	writeFile(t, file, fmt.Sprintf("OBJSTORE_DIRS=\"%s %s\"\n%s\n", t.TempDir(), n.Dirs[0], n.Env[0]))
+	must.WriteFile(t, file, fmt.Sprintf("OBJSTORE_DIRS=\"%s %s\"\n%s\n", t.TempDir(), n.Dirs[0], n.Env[0]))
 	return s.with("OBJSTORE_ENV_FILE=" + file)
 }
 
@@ -83,12 +84,12 @@ func sealedHTTPSNode(t *testing.T, name, certName string, flags ...string) *test
 	n := spareNode(t, filepath.Join(t.TempDir(), "data"))
 	n.Name, n.TLS = name, testcluster.NewCertificate(t, certName)
 	key := filepath.Join(t.TempDir(), "node.key")
-	writeFile(t, key, strings.Repeat("0123456789abcdef", 4)+"\n")
+	must.WriteFile(t, key, strings.Repeat("0123456789abcdef", 4)+"\n")
 	n.Env = []string{"OBJ_NODE_KEY_FILE=" + key}
 	if len(flags) == 0 {
 		n.Env = append(n.Env, "OBJ_ROOT_ACCESS_KEY=root-key", "OBJ_ROOT_SECRET_KEY=root-secret")
 	}
-	must(t, n.Start(flags...))
+	must.Succeed(t, n.Start(flags...))
 	t.Cleanup(n.Kill)
 	return n
 }
@@ -103,7 +104,7 @@ func TestCommandsWorkAsPrintedOnASealedNodeWithHTTPS(t *testing.T) {
 	root.run("admin bucket add photos", "Created bucket photos")
 	exports := root.run("admin user add alice --bucket photos --access read-write", "AWS_ENDPOINT_URL=https://n1.example.net:")
 	alice := root.as(exports)
-	writeFile(t, filepath.Join(root.dir, "cat.jpg"), "a cat")
+	must.WriteFile(t, filepath.Join(root.dir, "cat.jpg"), "a cat")
 	alice.run("cp --no-rdma cat.jpg s3://photos/", "Copied")
 	alice.refused("admin info", "admin:GetInfo")
 	addBuckets(root, alice)
@@ -125,7 +126,7 @@ func TestCommandsWorkAsPrintedOnASealedNodeWithHTTPS(t *testing.T) {
 	// The node follows a renewal. It keeps its certificate through a broken one, and so do the commands.
 	renewed := testcluster.NewCertificate(t, "*.example.net")
 	pin, err := certpin.OfFile(renewed.File)
-	must(t, errors.Join(err, os.Rename(renewed.File, n1.TLS.File), os.Rename(renewed.KeyFile, n1.TLS.KeyFile)))
+	must.Succeed(t, errors.Join(err, os.Rename(renewed.File, n1.TLS.File), os.Rename(renewed.KeyFile, n1.TLS.KeyFile)))
 	poll(t, time.Now().Add(patience.Limit), "the renewal", func() error {
 		root.run("admin bucket ls", "photos")
 		if text := readLog(filepath.Join(n1.Dirs[0], "endpoints.json")); !strings.Contains(string(text), pin) {
@@ -133,9 +134,9 @@ func TestCommandsWorkAsPrintedOnASealedNodeWithHTTPS(t *testing.T) {
 		}
 		return nil
 	})
-	writeFile(t, n1.TLS.File, "half written")
+	must.WriteFile(t, n1.TLS.File, "half written")
 	token := filepath.Join(root.dir, "token")
-	writeFile(t, token, root.run("cluster token", "objt"))
+	must.WriteFile(t, token, root.run("cluster token", "objt"))
 
 	// Another node has no root key, until it gets a copy. That names a key file which its machine lacks.
 	n2 := sealedHTTPSNode(t, "n2", "*.example.net", "--join", n1.Internode(), "--token-file", token)
@@ -143,13 +144,13 @@ func TestCommandsWorkAsPrintedOnASealedNodeWithHTTPS(t *testing.T) {
 	second.as(exports).await("cp --no-rdma s3://photos/cat.jpg .")
 	second.refused("admin info", "put your copy of that file into a data folder")
 	copied := filepath.Join(n2.Dirs[0], "credentials.json")
-	writeFile(t, copied, string(readLog(filepath.Join(n1.Dirs[0], "credentials.json"))))
-	must(t, os.Remove(strings.TrimPrefix(n1.Env[0], "OBJ_NODE_KEY_FILE=")))
+	must.WriteFile(t, copied, string(readLog(filepath.Join(n1.Dirs[0], "credentials.json"))))
+	must.Succeed(t, os.Remove(strings.TrimPrefix(n1.Env[0], "OBJ_NODE_KEY_FILE=")))
 	second.run("admin node ls", "n2")
 
 	// A folder vouches only for its own node.
 	endpoints := filepath.Join(n2.Dirs[0], "endpoints.json")
-	writeFile(t, endpoints, strings.ReplaceAll(string(readLog(endpoints)), n2.Host, n1.Host))
+	must.WriteFile(t, endpoints, strings.ReplaceAll(string(readLog(endpoints)), n2.Host, n1.Host))
 	second.refused("admin info", "not the one of the data folder's node")
 }
 
@@ -170,7 +171,7 @@ func addBuckets(root, alice shell) {
 	// The admin port gives no right that the S3 port refuses.
 	allow := func(actions ...string) {
 		policy := `{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Resource": "*", "Action": ["` + strings.Join(actions, `", "`) + `"]}}`
-		writeFile(root.t, filepath.Join(root.dir, "policy.json"), policy)
+		must.WriteFile(root.t, filepath.Join(root.dir, "policy.json"), policy)
 		root.run("admin policy put maker policy.json", "")
 	}
 	allow("admin:SetBucketQuota")

@@ -15,6 +15,7 @@ import (
 	"objstore/internal/base/retry"
 	"objstore/internal/loadgen"
 	"objstore/internal/test/benchprobe"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
 )
@@ -136,9 +137,7 @@ func startRebuildBench(b *testing.B) *rebuildBench {
 
 func (c *rebuildBench) must(err error) {
 	c.b.Helper()
-	if err != nil {
-		c.b.Fatal(err)
-	}
+	must.Succeed(c.b, err)
 }
 
 // rewind restarts the running nodes with another rate, and without their cursors and the shard files

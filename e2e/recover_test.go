@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -99,7 +100,7 @@ func (s *stored) putEachKind(prefix string) {
 // twoWithMostVotes orders the nodes so that the first two hold the most voters, among them a majority of group 0's.
 func twoWithMostVotes(t *testing.T, c *cluster) []node {
 	info, err := c.infoOf(c.dir)
-	must(t, err)
+	must.Succeed(t, err)
 	nameOf, votes := map[uint32]string{}, map[string]int{}
 	for _, n := range info.Nodes {
 		nameOf[n.ID] = n.Name
@@ -247,11 +248,10 @@ func TestAllMetadataIsRestoredFromABackup(t *testing.T) {
 	access := giveAccess(t, c)
 	taken := c.run("admin", "backup", path("good"), "--key-file", path("key"), "--dir", c.dir)
 	fingerprint := string(regexp.MustCompile(`[0-9a-f]{64}`).Find(taken))
-	good, err := os.ReadFile(path("good"))
-	must(t, err)
-	must(t, os.WriteFile(path("truncated"), good[:len(good)-1], 0o600))
+	good := must.ReadFile(t, path("good"))
+	must.Succeed(t, os.WriteFile(path("truncated"), good[:len(good)-1], 0o600))
 	good[len(good)/2] ^= 1
-	must(t, os.WriteFile(path("damaged"), good, 0o600))
+	must.Succeed(t, os.WriteFile(path("damaged"), good, 0o600))
 	later := &stored{t, c, buckets[0].rc, buckets[0].bucket, map[string][]byte{}}
 	later.putEachKind("later")
 	access.change()
@@ -262,10 +262,10 @@ func TestAllMetadataIsRestoredFromABackup(t *testing.T) {
 	from := func(file, key string) []string { return []string{"--backup", path(file), "--key-file", path(key)} }
 	for _, n := range c.Nodes {
 		for _, name := range []string{"meta", "replicas.json", "seeds.json", "credentials.json"} {
-			must(t, os.RemoveAll(filepath.Join(n.Data[0], name)))
+			must.Succeed(t, os.RemoveAll(filepath.Join(n.Data[0], name)))
 		}
 	}
-	must(t, os.Remove(filepath.Join(n2.Data[0], "node.json")))
+	must.Succeed(t, os.Remove(filepath.Join(n2.Data[0], "node.json")))
 
 	var finished []func()
 	wantUnchanged(t, c.Nodes, func() {
@@ -322,7 +322,7 @@ func TestOneNodeLosesTwoOfFourDrives(t *testing.T) {
 	c.wantRecover(left, "", []string{"--lost-drives", "1,2", "--yes"}, "Lost drives, which can never be used again: 1, 2")
 
 	marker := filepath.Join(left.Data[0], "recovery.json") // as if the last round had not reached this folder
-	must(t, os.WriteFile(marker, []byte(`{"pending": true}`), 0o600))
+	must.Succeed(t, os.WriteFile(marker, []byte(`{"pending": true}`), 0o600))
 	c.wantServerExit(left, "objstore recover was interrupted")
 	c.wantRecover(left, "", []string{"--yes"}, "Recovered.")
 
@@ -330,8 +330,8 @@ func TestOneNodeLosesTwoOfFourDrives(t *testing.T) {
 	c.waitGroups(2, left)
 	s.read(n)
 	for i, dir := range n.Data[:2] {
-		must(t, os.RemoveAll(dir))
-		must(t, os.Mkdir(dir, 0o700))
+		must.Succeed(t, os.RemoveAll(dir))
+		must.Succeed(t, os.Mkdir(dir, 0o700))
 		poll(t, time.Now().Add(patience.Limit), "a drive to be replaced", func() error {
 			_, err := c.try("admin", "drive", "replace", fmt.Sprint(i+1), "--path", dir, "--dir", left.Data[0])
 			return err

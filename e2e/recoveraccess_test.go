@@ -10,6 +10,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/iam/oidc/oidctest"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -32,7 +33,7 @@ func giveAccess(t *testing.T, c *cluster) *backedUpAccess {
 		_, err := c.sdk(c.Nodes[0], 3).PutBucketPolicy(within(t, patience.Limit), &s3.PutBucketPolicyInput{Bucket: &bucket, Policy: aws.String(
 			`{"Version":"2012-10-17","Statement":{"Effect":"` + effect + `","Principal":{"AWS":"arn:aws:iam:::user/alice"},"Action":"s3:PutObject",` +
 				`"Resource":"arn:aws:s3:::` + bucket + `/*"}}`)})
-		must(t, err)
+		must.Succeed(t, err)
 	}
 	a.issuer = oidctest.New(t)
 	a.input(a.issuer.Keys()).admin(0, "provider put k8s --keys-file - --issuer "+a.issuer.URL)
@@ -61,5 +62,5 @@ func (a *backedUpAccess) checkRestored(coordinator node) {
 	_, err := sts.New(sts.Options{BaseEndpoint: &a.Nodes[0].S3, Region: a.Region}).AssumeRoleWithWebIdentity(
 		within(a.t, patience.Limit), &sts.AssumeRoleWithWebIdentityInput{
 			RoleArn: new("job"), RoleSessionName: new("restored"), WebIdentityToken: new(a.issuer.Token("pod", nil))})
-	must(a.t, err)
+	must.Succeed(a.t, err)
 }

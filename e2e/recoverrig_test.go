@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -37,7 +38,7 @@ func (c *cluster) through(n node) *cluster {
 func (c *cluster) goodShards(bucket, key string) int {
 	c.t.Helper()
 	var o struct{ Shards []shardInfo }
-	must(c.t, json.Unmarshal(c.run("admin", "object", bucket+"/"+key, "--json", "--dir", c.dir), &o))
+	must.Succeed(c.t, json.Unmarshal(c.run("admin", "object", bucket+"/"+key, "--json", "--dir", c.dir), &o))
 	return len(slices.DeleteFunc(o.Shards, func(s shardInfo) bool { return s.State != "ok" }))
 }
 
@@ -57,14 +58,14 @@ func (c *cluster) recoverWait(n node, flags ...string) (finished func()) {
 	cmd := exec.CommandContext(t.Context(), c.bin, slices.Concat([]string{"recover", "--wait", "--internode", n.Internode}, flags, n.Data)...)
 	cmd.Env = testcluster.Environ()
 	process, err := testcluster.StartProcess(cmd, filepath.Join(t.TempDir(), "log"))
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(process.Kill)
 	poll(t, time.Now().Add(patience.Limit), n.Name+" to wait", func() error {
 		ended := process.Err()
 		if strings.Contains(process.Output(), "is waiting") {
 			return nil
 		}
-		must(t, ended)
+		must.Succeed(t, ended)
 		return fmt.Errorf("its output: %s", process.Output())
 	})
 	return func() {
@@ -110,7 +111,7 @@ func wantUnchanged(t *testing.T, nodes []node, f func()) {
 		all := map[string][sha256.Size]byte{}
 		for _, n := range nodes {
 			for _, dir := range n.Data {
-				must(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+				must.Succeed(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 					var content []byte
 					if err == nil && !e.IsDir() && e.Name() != "lock" {
 						content, err = os.ReadFile(path)
@@ -147,7 +148,7 @@ func moveAway(t *testing.T, n node) node {
 	moved.Data = nil
 	for _, dir := range n.Data {
 		to := filepath.Join(t.TempDir(), "lost")
-		must(t, os.Rename(dir, to))
+		must.Succeed(t, os.Rename(dir, to))
 		moved.Data = append(moved.Data, to)
 	}
 	return moved
@@ -200,7 +201,7 @@ func (c *cluster) addNode(name string, via node) node {
 	spare := spareNode(t)
 	n := node{Name: name, S3: spare.S3(), Admin: spare.Admin(), Internode: spare.Internode(), Data: []string{t.TempDir()}}
 	token := filepath.Join(t.TempDir(), "token")
-	must(t, os.WriteFile(token, c.run("cluster", "token", "--dir", via.Data[0]), 0o600))
+	must.Succeed(t, os.WriteFile(token, c.run("cluster", "token", "--dir", via.Data[0]), 0o600))
 	c.serve(t, n, n.Data, "--join", via.Internode, "--token-file", token)
 	return n
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -45,7 +46,7 @@ func (c *cluster) shardFiles(bucket, key string) (paths []string) {
 	c.t.Helper()
 	poll(c.t, time.Now().Add(patience.Limit), "all shards of "+key, func() error { return c.allOK(bucket, key) })
 	shards, err := c.shards(bucket, key)
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	for _, s := range shards {
 		paths = append(paths, s.Path)
 	}
@@ -98,10 +99,10 @@ func (s *reportScenario) backUpUnderLoad() {
 	s.write("PUT", "deleted", reportLarge)
 	cl := c.sdk(c.Nodes[0], 5)
 	upload, err := cl.CreateMultipartUpload(within(t, patience.Limit), &s3.CreateMultipartUploadInput{Bucket: &s.bucket, Key: aws.String("open")})
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = cl.UploadPart(within(t, patience.Limit), &s3.UploadPartInput{Bucket: &s.bucket, Key: upload.Key, UploadId: upload.UploadId,
 		PartNumber: aws.Int32(1), Body: bytes.NewReader(make([]byte, reportSmall))})
-	must(t, err)
+	must.Succeed(t, err)
 	createBucket(t, cl, "load")
 	writers, progress, stop := startWriters(t, s.rc, c.Nodes[1], []string{"load"})
 	progress()
@@ -118,7 +119,7 @@ func (s *reportScenario) backUpUnderLoad() {
 func (s *reportScenario) change() {
 	t, c := s.t, s.c
 	c.run("dev", "add", "--dir", c.dir)
-	must(t, c.readDev())
+	must.Succeed(t, c.readDev())
 	old := slices.Concat(c.shardFiles(s.bucket, "overwritten"), c.shardFiles(s.bucket, "deleted"))
 	s.write("PUT", "overwritten", reportLarge+1)
 	s.write("DELETE", "deleted", 0)
@@ -142,7 +143,7 @@ func (s *reportScenario) restore() {
 	t, c := s.t, s.c
 	for _, n := range c.Nodes {
 		c.kill(n.Name)
-		must(t, os.RemoveAll(filepath.Join(n.Data[0], "meta")))
+		must.Succeed(t, os.RemoveAll(filepath.Join(n.Data[0], "meta")))
 	}
 	moveAway(t, c.Nodes[2])
 	moveAway(t, c.Nodes[3])

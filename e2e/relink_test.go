@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -57,7 +58,7 @@ func (s *reportScenario) restoreOn(survivors []node, spared string, flags ...str
 	for _, n := range c.Nodes {
 		c.kill(n.Name)
 		if n.Name != spared {
-			must(t, os.RemoveAll(filepath.Join(n.Data[0], "meta")))
+			must.Succeed(t, os.RemoveAll(filepath.Join(n.Data[0], "meta")))
 		}
 	}
 	var waiting []func()
@@ -119,7 +120,7 @@ func TestRestoredRecordsInRetiredGroupsAreRelinkedOrListedAsLost(t *testing.T) {
 	s.convert("2+2", "1+2")
 	c.waitGroups(3, c.Nodes[0])
 	info, err := c.infoOf(n1.dir)
-	must(t, err)
+	must.Succeed(t, err)
 	spared := info.Nodes[slices.IndexFunc(info.Nodes, func(n admin.NodeInfo) bool {
 		return !slices.ContainsFunc(info.Groups[1].Members, func(m admin.MemberInfo) bool { return m.Node == n.ID })
 	})]

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -43,8 +44,8 @@ func TestALostNodeIsReplaced(t *testing.T) {
 	// The lost one is found again.
 	old := spareNode(t, lost)
 	for _, status := range []int{1, 2} { // it stops by itself, and refuses its next start
-		must(t, old.Start("--name", "n1", "--allow-shared-device"))
-		must(t, old.Process.Wait())
+		must.Succeed(t, old.Start("--name", "n1", "--allow-shared-device"))
+		must.Succeed(t, old.Process.Wait())
 		if old.Process.Cmd.ProcessState.ExitCode() != status || !strings.Contains(old.Process.Output(), "was removed from the cluster") {
 			t.Errorf("the lost node did not exit with status %d: %v", status, old.Process.Err())
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 )
 
 // putSmall stores n inline objects, which live in the metadata stores.
@@ -60,13 +61,9 @@ func flipBitInLargestTable(t *testing.T, dir string) {
 func alterBody(t *testing.T, dir string, body []byte) {
 	t.Helper()
 	db, err := pebble.Open(filepath.Join(dir, "meta", "state"), &pebble.Options{DisableWAL: true})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	it, err := db.NewIter(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	err = errors.New("no row has the body")
 	for ok := it.First(); ok; ok = it.Next() {
 		if at := bytes.Index(it.Value(), body); at >= 0 {
@@ -138,9 +135,7 @@ func TestANodeRestoredFromAnOldCopyCatchesUp(t *testing.T) {
 	s.healthyMeansWhole() // no repair row remains that could bring the newer shards back
 
 	c.kill("n2")
-	if err := errors.Join(os.RemoveAll(drive), os.Rename(backup, drive)); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, errors.Join(os.RemoveAll(drive), os.Rename(backup, drive)))
 	c.startNode("n2")
 	if info := s.healthyMeansWhole(); votes(info, driveAt(info, drive).ID) == 0 {
 		t.Errorf("the restored drive has no metadata replica: %+v", info.Groups)

@@ -12,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -21,9 +22,7 @@ func TestRevokedKeysStopWorkingOnEveryNode(t *testing.T) {
 	c := startCluster(t, options{nodes: 3, env: []string{"OBJ_AUTH_MAX_AGE=3s"}})
 	addUser := func(name string) credentials.StaticCredentialsProvider {
 		var key admin.Key
-		if err := json.Unmarshal(c.run("admin", "user", "add", name, "--policy", "read-only", "--json", "--dir", c.dir), &key); err != nil {
-			t.Fatal(err)
-		}
+		must.Succeed(t, json.Unmarshal(c.run("admin", "user", "add", name, "--policy", "read-only", "--json", "--dir", c.dir), &key))
 		return credentials.NewStaticCredentialsProvider(key.AccessKey, key.Secret, "")
 	}
 	list := func(n node, key aws.CredentialsProvider) error {

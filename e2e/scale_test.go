@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -27,9 +28,7 @@ func (c scaling) add(nodes int) {
 	for range nodes {
 		c.run("dev", "add", "--dir", c.dir)
 	}
-	if err := c.readDev(); err != nil {
-		c.t.Fatal(err)
-	}
+	must.Succeed(c.t, c.readDev())
 	c.admin("rebalance", "resume")
 }
 

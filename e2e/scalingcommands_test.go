@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -39,9 +40,7 @@ func TestOperatorChangesTheProfileAndDrainsANodeAfterAPause(t *testing.T) {
 	put := func(key, wantProfile string) {
 		t.Helper()
 		body := randomBytes(base, uint64(len(objects)), 1<<20)
-		if err := putObject(t, cl, "scaling", key, body); err != nil {
-			t.Fatal(err)
-		}
+		must.Succeed(t, putObject(t, cl, "scaling", key, body))
 		objects[key] = digestBytes(body)
 		c.adminSays(0, wantProfile, "object scaling/"+key)
 	}

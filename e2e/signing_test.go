@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	miniosigner "github.com/minio/minio-go/v7/pkg/signer"
+
+	"objstore/internal/test/must"
 )
 
 //test:smoke
@@ -26,13 +28,9 @@ func TestSigningSettingsReachBothPorts(t *testing.T) {
 			v4 := func(r http.Request) *http.Request { return miniosigner.SignV4(r, c.AccessKey, c.SecretKey, "", "auto") }
 			get := func(url string, sign func(http.Request) *http.Request, fix string) int {
 				r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-				if err != nil {
-					t.Fatal(err)
-				}
+				must.Succeed(t, err)
 				response, err := http.DefaultClient.Do(sign(*r))
-				if err != nil {
-					t.Fatal(err)
-				}
+				must.Succeed(t, err)
 				defer response.Body.Close()
 				if body, err := io.ReadAll(response.Body); err != nil || (response.StatusCode != http.StatusOK && !strings.Contains(string(body), fix)) {
 					t.Errorf("%s: the refusal does not name %q: %s, %v", url, fix, body, err)

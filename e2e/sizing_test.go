@@ -14,6 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"golang.org/x/sync/errgroup"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -35,9 +36,7 @@ func TestOpenUploadsLeaveConnectionsForReads(t *testing.T) {
 	gateway := c.Nodes[0]
 	cl, body := c.sdk(gateway, 3), randomBytes(1, 1, 3<<20)
 	createBucket(t, cl, "sizing")
-	if err := putObject(t, cl, "sizing", "stored", body); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, putObject(t, cl, "sizing", "stored", body))
 	resume := make(pausedReader)
 	var puts errgroup.Group
 	for i := range uploads {
@@ -101,7 +100,7 @@ func TestADevNodeStaysUnder512MiB(t *testing.T) {
 				return readBack(t, cl, "sizing", *put.Key, want)
 			})
 		}
-		must(t, clients.Wait())
+		must.Succeed(t, clients.Wait())
 	}
 	for _, n := range c.Nodes {
 		_, peak, _ := strings.Cut(string(readLog(fmt.Sprintf("/proc/%d/status", n.PID))), "VmHWM:")

@@ -10,6 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -20,9 +21,7 @@ func TestABenchmarkDestroysOnlyItsOwnObjects(t *testing.T) {
 	createBucket(t, cl, "data")
 	own := []string{"a & b/0000000001", "c/get-1024-0", "notes/readme"}
 	for _, key := range own {
-		if err := putObject(t, cl, "data", key, body); err != nil {
-			t.Fatal(err)
-		}
+		must.Succeed(t, putObject(t, cl, "data", key, body))
 	}
 	line := func(command, prefix string) []string {
 		return append(strings.Fields(command), "--bucket", "data", "--prefix", prefix, "--dir", c.dir)
@@ -41,9 +40,7 @@ func TestABenchmarkDestroysOnlyItsOwnObjects(t *testing.T) {
 		c.run(line(command, "notes/")...)
 	}
 	list, err := cl.ListObjectsV2(within(t, patience.Limit), &s3.ListObjectsV2Input{Bucket: aws.String("data")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	var keys []string
 	for _, object := range list.Contents {
 		keys = append(keys, *object.Key)

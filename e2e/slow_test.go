@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -108,9 +109,7 @@ func TestANodeThatKeepsPausingIsSetAsideAndReturns(t *testing.T) {
 // tempDirsInMemory puts the later temporary folders of an isolated test on a tmpfs.
 func tempDirsInMemory(t *testing.T) {
 	parent := filepath.Dir(t.TempDir()) // the test's own
-	if err := syscall.Mount("none", parent, "tmpfs", 0, "mode=700"); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, syscall.Mount("none", parent, "tmpfs", 0, "mode=700"))
 	t.Cleanup(func() { _ = syscall.Unmount(parent, syscall.MNT_DETACH) }) // else its removal fails the test
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -38,7 +39,7 @@ func TestClientsSpeakHTTPS(t *testing.T) {
 		aws := &awsCLI{"aws", []string{"HOME=" + dir, "AWS_ACCESS_KEY_ID=tlskey", "AWS_SECRET_ACCESS_KEY=tlssecret", "AWS_DEFAULT_REGION=us-east-1",
 			"E2E_ENDPOINT=" + secure, "AWS_CA_BUNDLE=" + cert}}
 		body := string(randomBytes(1, 1, 20<<20))
-		writeFile(t, filepath.Join(dir, "body"), body)
+		must.WriteFile(t, filepath.Join(dir, "body"), body)
 		for _, args := range [][]string{{"mb", "s3://secure"}, {"cp", filepath.Join(dir, "body"), "s3://secure/body"}, {"cp", "s3://secure/body", filepath.Join(dir, "back")}} {
 			if out, err := aws.run(append([]string{"s3"}, args...)...); err != nil {
 				t.Errorf("aws s3 %v: %v\n%s", args, err, out)

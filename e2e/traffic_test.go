@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -86,9 +87,7 @@ func TestTrafficAgreesWithTheClientsAndTheMetrics(t *testing.T) {
 	s, stored := seed(t), 0.0
 	for i := range objects {
 		key, body := fmt.Sprint("key", i), randomBytes(s, uint64(i), []int{100, 200_000, 3<<20 + 1}[i%3])
-		if err := errors.Join(putObject(t, writer, "bucket", key, body), readBack(t, reader, "bucket", key, digestBytes(body))); err != nil {
-			t.Fatal(err)
-		}
+		must.Succeed(t, errors.Join(putObject(t, writer, "bucket", key, body), readBack(t, reader, "bucket", key, digestBytes(body))))
 		stored += float64(len(body))
 	}
 
@@ -110,9 +109,7 @@ func TestTrafficAgreesWithTheClientsAndTheMetrics(t *testing.T) {
 	})
 
 	var report struct{ Top admin.TopRequests }
-	if err := errors.Join(putObject(t, writer, "bucket", "latest", []byte("data")), readBack(t, reader, "bucket", "latest", digestBytes([]byte("data")))); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, errors.Join(putObject(t, writer, "bucket", "latest", []byte("data")), readBack(t, reader, "bucket", "latest", digestBytes([]byte("data")))))
 	poll(t, time.Now().Add(patience.Limit), "the busiest bucket", func() error {
 		out, err := c.try("admin", "traffic", "--json", "--dir", c.dir)
 		if err := errors.Join(err, json.Unmarshal(out, &report)); err != nil {
@@ -125,9 +122,7 @@ func TestTrafficAgreesWithTheClientsAndTheMetrics(t *testing.T) {
 	})
 
 	c.run("dev", "add", "--dir", c.dir)
-	if err := c.readDev(); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, c.readDev())
 	c.awaitTraffic(t, "moves to a new node", func(traffic *admin.Traffic) error {
 		moved := sumOfSamples(traffic, func(s admin.TrafficSample) float64 { return s.MovedBytes })
 		if moved == 0 || len(traffic.Nodes[4].Peers) == 0 {
@@ -138,9 +133,7 @@ func TestTrafficAgreesWithTheClientsAndTheMetrics(t *testing.T) {
 
 	dead, hung := c.Nodes[2], c.Nodes[3]
 	c.kill(dead.Name)
-	if err := syscall.Kill(hung.PID, syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, syscall.Kill(hung.PID, syscall.SIGSTOP))
 	defer func() { _ = syscall.Kill(hung.PID, syscall.SIGCONT) }()
 	c.awaitTraffic(t, "a report without two nodes", func(traffic *admin.Traffic) error {
 		for _, n := range traffic.Nodes {

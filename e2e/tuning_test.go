@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/testclient"
 )
 
@@ -24,8 +25,8 @@ func TestTheSettingsForDirectReadsAndMutexProfilesReachTheNode(t *testing.T) {
 			c := startCluster(t, options{nodes: 1, env: want.env})
 			cl, body := c.sdk(c.Nodes[0], 3), randomBytes(1, 1, 4<<20)
 			createBucket(t, cl, "bucket")
-			must(t, putObject(t, cl, "bucket", "key", body))
-			must(t, readBack(t, cl, "bucket", "key", digestBytes(body)))
+			must.Succeed(t, putObject(t, cl, "bucket", "key", body))
+			must.Succeed(t, readBack(t, cl, "bucket", "key", digestBytes(body)))
 			direct, err := nodeMetric(c.Nodes[0], "objstore_drive_direct_read_bytes_total")
 			if err != nil || ((direct > 0) != want.direct && readsDirectly(t)) {
 				t.Errorf("%v bytes were read with O_DIRECT: %v", direct, err)
@@ -40,13 +41,13 @@ func TestTheSettingsForDirectReadsAndMutexProfilesReachTheNode(t *testing.T) {
 // readsDirectly reports whether the temporary folder's file system can tell what is cached, and has O_DIRECT.
 func readsDirectly(t *testing.T) bool {
 	var fs unix.Statfs_t
-	must(t, unix.Statfs(t.TempDir(), &fs))
+	must.Succeed(t, unix.Statfs(t.TempDir(), &fs))
 	return fs.Type == unix.EXT4_SUPER_MAGIC || fs.Type == unix.XFS_SUPER_MAGIC
 }
 
 func (c *cluster) mutexProfile(t *testing.T) string {
 	client := testclient.Client{AccessKey: c.AccessKey, SecretKey: c.SecretKey, Region: c.Region}
 	resp, err := client.Do(t.Context(), http.MethodGet, c.Nodes[0].Admin+"/debug/pprof/mutex?debug=1", nil)
-	must(t, err)
+	must.Succeed(t, err)
 	return string(resp.Body)
 }

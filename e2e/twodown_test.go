@@ -3,6 +3,8 @@ package e2e
 import (
 	"fmt"
 	"testing"
+
+	"objstore/internal/test/must"
 )
 
 // With three replicas, any two of six nodes hold the majority of some metadata group.
@@ -18,9 +20,7 @@ func TestSixNodesServeEveryByteWithTwoDown(t *testing.T) {
 		createBucket(t, writer, bucket)
 		for key, size := range map[string]int{"inline": 1000 + i, "coded": 200_000 + i} {
 			body := randomBytes(s, uint64(size), size)
-			if err := putObject(t, writer, bucket, key, body); err != nil {
-				t.Fatal(err)
-			}
+			must.Succeed(t, putObject(t, writer, bucket, key, body))
 			want[[2]string{bucket, key}] = digestBytes(body)
 		}
 	}
@@ -30,9 +30,7 @@ func TestSixNodesServeEveryByteWithTwoDown(t *testing.T) {
 	c.kill("n2")
 	reader := c.sdk(c.node("n6"), 5)
 	for name, sum := range want {
-		if err := readBack(t, reader, name[0], name[1], sum); err != nil {
-			t.Fatal(err)
-		}
+		must.Succeed(t, readBack(t, reader, name[0], name[1], sum))
 	}
 	createBucket(t, reader, "group-0-has-a-quorum")
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
@@ -49,7 +50,7 @@ func startVault(t *testing.T) *vaultServer {
 	address := fmt.Sprint(host, ":", testcluster.BasePort)
 	v.cert, v.url = testcluster.NewCertificate(t, host), "https://"+address+"/v1/"
 	v.client = &http.Client{Timeout: patience.Limit, Transport: v.cert.Transport()}
-	writeFile(t, v.dir+"/vault.hcl", fmt.Sprintf(`disable_mlock = true
+	must.WriteFile(t, v.dir+"/vault.hcl", fmt.Sprintf(`disable_mlock = true
 storage "file" { path = "data" }
 listener "tcp" { address = %q, tls_cert_file = %q, tls_key_file = %q }`, address, v.cert.File, v.cert.KeyFile))
 	v.start()
@@ -68,10 +69,10 @@ func (v *vaultServer) start() {
 	cmd.Dir, cmd.Env = v.dir, []string{"HOME=" + v.dir, "DBUS_SESSION_BUS_ADDRESS=disabled:"} // or it starts a bus daemon
 	var err error
 	v.process, err = testcluster.StartProcess(cmd, v.dir+"/log")
-	must(v.t, err)
+	must.Succeed(v.t, err)
 	v.t.Cleanup(v.process.Kill)
 	poll(v.t, time.Now().Add(patience.Limit), "Vault to listen", func() error {
-		must(v.t, v.process.Err())
+		must.Succeed(v.t, v.process.Err())
 		_, err := v.call(http.MethodGet, "sys/seal-status", nil)
 		return err
 	})
@@ -91,15 +92,15 @@ func (v *vaultServer) issueToken() {
 
 // writeToken replaces a token file, as Vault Agent does.
 func (v *vaultServer) writeToken(path string, args vaultArgs) {
-	writeFile(v.t, path+".new", v.write("auth/token/create", args).Auth.Token)
-	must(v.t, os.Rename(path+".new", path))
+	must.WriteFile(v.t, path+".new", v.write("auth/token/create", args).Auth.Token)
+	must.Succeed(v.t, os.Rename(path+".new", path))
 }
 
 // recreate destroys a key, and creates another of that name.
 func (v *vaultServer) recreate(name string) {
 	v.write("objstore/keys/"+name+"/config", vaultArgs{"deletion_allowed": true})
 	_, err := v.call(http.MethodDelete, "objstore/keys/"+name, nil)
-	must(v.t, err)
+	must.Succeed(v.t, err)
 	v.write("objstore/keys/"+name, nil)
 }
 
@@ -113,15 +114,15 @@ func (v *vaultServer) settings() []string {
 func (v *vaultServer) write(path string, args vaultArgs) vaultReply {
 	v.t.Helper()
 	reply, err := v.call(http.MethodPost, path, args)
-	must(v.t, err)
+	must.Succeed(v.t, err)
 	return reply
 }
 
 func (v *vaultServer) call(method, path string, args vaultArgs) (reply vaultReply, _ error) {
 	body, err := json.Marshal(args)
-	must(v.t, err)
+	must.Succeed(v.t, err)
 	request, err := http.NewRequestWithContext(v.t.Context(), method, v.url+path, bytes.NewReader(body))
-	must(v.t, err)
+	must.Succeed(v.t, err)
 	request.Header.Set("X-Vault-Token", v.secrets.RootToken)
 	response, err := v.client.Do(request)
 	if err != nil {

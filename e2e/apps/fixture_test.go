@@ -18,6 +18,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/cmd/objstore/devcluster"
+	"objstore/internal/test/must"
 )
 
 // fixture is one application's test, with its own bucket name, directory and environment.
@@ -48,9 +49,7 @@ func newFixture(t *testing.T, cluster *devcluster.State, bucket string) *fixture
 
 func (f *fixture) check(err error) {
 	f.Helper()
-	if err != nil {
-		f.Fatal(err)
-	}
+	must.Succeed(f, err)
 }
 
 // tree maps relative paths or object keys to their contents.

@@ -3,11 +3,11 @@ package apps
 import (
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -18,8 +18,7 @@ func TestOpenTofuCreatesChangesAndDestroysABucket(t *testing.T) {
 	}
 	f := newFixture(t, startCluster(t), "opentofu")
 	tofu := f.cachedTool("opentofu/bin/tofu")
-	config, err := os.ReadFile(f.script("bucket.tf"))
-	f.check(err)
+	config := must.ReadFile(f, f.script("bucket.tf"))
 	f.writeTree(".", tree{"bucket.tf": config})
 	f.becomeUser("--policy", "own-buckets")
 	hook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testenv"
 	"objstore/internal/test/testwait"
@@ -89,9 +90,7 @@ func startDaemon(t *testing.T, cmd *exec.Cmd, ready func() error) {
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, cmd.Start())
 	var exitErr error
 	exited := make(chan struct{})
 	go func() {

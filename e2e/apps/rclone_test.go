@@ -2,12 +2,12 @@ package apps
 
 import (
 	"encoding/json"
-	"os"
 	"path/filepath"
 	"regexp"
 	"testing"
 
 	"objstore/cmd/objstore/devcluster"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -28,8 +28,7 @@ func (f *fixture) becomeUser(rights ...string) {
 
 // testRclone uses the remote of docs/clients.md, as a user who may not create buckets.
 func testRclone(f *fixture, rclone string) {
-	page, err := os.ReadFile("../../docs/clients.md")
-	f.check(err)
+	page := must.ReadFile(f, "../../docs/clients.md")
 	f.createBucket()
 	f.becomeUser("--bucket", f.bucket, "--access", "read-write")
 	f.env = append(f.env, "AWS_ENDPOINT_URL="+f.endpoint, "PATH="+filepath.Dir(rclone))

@@ -1,7 +1,6 @@
 package apps
 
 import (
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -10,6 +9,7 @@ import (
 	"objstore/client"
 	"objstore/internal/iam/iamapi"
 	"objstore/internal/iam/oidc/oidctest"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -83,8 +83,7 @@ func (f *fixture) requireOurClientsRenew(token string) {
 // requireAudited checks that the first node's log names the subject of a session, but not its token.
 func (f *fixture) requireAudited(token string) {
 	f.Helper()
-	log, err := os.ReadFile(f.cluster.Nodes[0].Data[0] + "/../log")
-	f.check(err)
+	log := must.ReadFile(f, f.cluster.Nodes[0].Data[0]+"/../log")
 	f.requireMatch(log, `allowed.*sts:AssumeRoleWithWebIdentity.* user=trainer role=trainer subject=`+trainerSubject)
 	if strings.Contains(string(log), token[strings.LastIndex(token, "."):]) {
 		f.Error("the log has the token's signature")

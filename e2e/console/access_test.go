@@ -13,6 +13,7 @@ import (
 
 	"objstore/admin"
 	"objstore/e2e/internal/browser"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testwait"
 )
@@ -258,11 +259,11 @@ func TestAccessShowsAMonitorEverythingAndNoControls(t *testing.T) {
 	b := openAccess(t, "users")
 	client, ctx := b.c.admin(t), t.Context()
 	key := b.c.addUser(t, "access-watcher", "monitor")
-	check(t, client.PutPolicy(ctx, "unused", []byte(`{"Statement": {"Effect": "Deny", "Action": "s3:PutObject", "Resource": "*"}}`)))
+	must.Succeed(t, client.PutPolicy(ctx, "unused", []byte(`{"Statement": {"Effect": "Deny", "Action": "s3:PutObject", "Resource": "*"}}`)))
 	_, err := client.CreateGroup(ctx, "watchers", admin.AccessChange{Grant: []admin.Grant{{Bucket: "access-watched"}}})
-	check(t, err)
+	must.Succeed(t, err)
 	_, err = client.UpdateUser(ctx, "access-watcher", admin.AccessChange{Join: []string{"watchers"}})
-	check(t, err)
+	must.Succeed(t, err)
 
 	const controls = `main form[method=post], main a[href*="/new-"], main a[href*="/edit-"]`
 	for _, viewer := range []admin.Key{b.c.root(), key} {

@@ -11,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/e2e/internal/browser"
+	"objstore/internal/test/must"
 )
 
 // requireShown fails unless the matching elements contain every text.
@@ -38,7 +39,7 @@ func (c *cluster) setVersioning(t *testing.T, bucket string, status types.Bucket
 	t.Helper()
 	_, err := c.s3(c.root()).PutBucketVersioning(t.Context(),
 		&s3.PutBucketVersioningInput{Bucket: &bucket, VersioningConfiguration: &types.VersioningConfiguration{Status: status}})
-	check(t, err)
+	must.Succeed(t, err)
 }
 
 func TestCreateConfigureAndDeleteABucket(t *testing.T) {
@@ -76,9 +77,9 @@ func TestCreateConfigureAndDeleteABucket(t *testing.T) {
 	_, err := c.s3(c.root()).PutBucketPolicy(t.Context(), &s3.PutBucketPolicyInput{Bucket: new(bucket), Policy: new(`{"Version": "2012-10-17",
 		"Statement": [{"Effect": "Deny", "Principal": "*", "Action": "s3:PutObjectTagging", "Resource": "arn:aws:s3:::` + bucket + `/*"}]}`)},
 		func(o *s3.Options) { o.BaseEndpoint = &c.Nodes[0].S3 }) // other nodes learn of a policy a moment later
-	check(t, err)
+	must.Succeed(t, err)
 	stored, err := c.admin(t).Bucket(t.Context(), bucket)
-	check(t, err)
+	must.Succeed(t, err)
 	if stored.Status.QuotaBytes != 1536<<10 || stored.Status.Versioning != "enabled" {
 		t.Fatalf("the stored settings are %+v", stored.Status)
 	}
@@ -123,7 +124,7 @@ func TestBucketPagesOfferOnlyWhatAUserMayDo(t *testing.T) {
 	for _, key := range []string{"summary.txt", "summary.txt", "ana/draft.txt", "ana/final.txt"} {
 		c.put(t, bucket, key, []byte("text"))
 	}
-	check(t, c.admin(t).PutPolicy(t.Context(), "ana-folder", fmt.Appendf(nil, `{"Version": "2012-10-17", "Statement": [
+	must.Succeed(t, c.admin(t).PutPolicy(t.Context(), "ana-folder", fmt.Appendf(nil, `{"Version": "2012-10-17", "Statement": [
 		{"Effect": "Allow", "Action": "s3:ListBucket", "Resource": "arn:aws:s3:::%[1]s", "Condition": {"StringLike": {"s3:prefix": "ana/*"}}},
 		{"Effect": "Allow", "Action": ["s3:GetObject", "s3:DeleteObject"], "Resource": "arn:aws:s3:::%[1]s/ana/draft*"}]}`, bucket)))
 	reader := c.addUser(t, "report-reader", "read-only")

@@ -16,6 +16,7 @@ import (
 
 	"objstore/admin"
 	"objstore/e2e/internal/browser"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -65,7 +66,7 @@ func sharedCluster(t *testing.T) *cluster {
 		shared.dev.Binary = binary
 		shared.err = shared.dev.Start(t.Context())
 	})
-	check(t, shared.err)
+	must.Succeed(t, shared.err)
 	return &cluster{&shared.dev}
 }
 
@@ -98,7 +99,7 @@ func (c *cluster) s3(key admin.Key) *s3.Client {
 func (c *cluster) admin(t *testing.T) *admin.Client {
 	t.Helper()
 	client, err := admin.NewClient([]string{c.Nodes[0].Admin}, c.AccessKey, c.SecretKey, c.Region)
-	check(t, err)
+	must.Succeed(t, err)
 	return client
 }
 
@@ -108,35 +109,28 @@ func (c *cluster) addUser(t *testing.T, name string, policies ...string) admin.K
 	var request admin.UserRequest
 	request.Attach = policies
 	created, err := c.admin(t).CreateUser(t.Context(), name, request)
-	check(t, err)
+	must.Succeed(t, err)
 	return created.Key
 }
 
 func (c *cluster) addBucket(t *testing.T, name string) {
 	t.Helper()
 	_, err := c.s3(c.root()).CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: &name})
-	check(t, err)
+	must.Succeed(t, err)
 }
 
 func (c *cluster) put(t *testing.T, bucket, key string, content []byte) {
 	t.Helper()
 	_, err := c.s3(c.root()).PutObject(t.Context(), &s3.PutObjectInput{Bucket: &bucket, Key: &key, Body: bytes.NewReader(content)})
-	check(t, err)
+	must.Succeed(t, err)
 }
 
 func (c *cluster) get(t *testing.T, bucket, key string) (content []byte, contentType string) {
 	t.Helper()
 	object, err := c.s3(c.root()).GetObject(t.Context(), &s3.GetObjectInput{Bucket: &bucket, Key: &key})
-	check(t, err)
+	must.Succeed(t, err)
 	defer object.Body.Close()
 	content, err = io.ReadAll(object.Body)
-	check(t, err)
+	must.Succeed(t, err)
 	return content, aws.ToString(object.ContentType)
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/e2e/internal/browser"
+	"objstore/internal/test/must"
 )
 
 func TestEncryptionIsShownAndSurvivesARestore(t *testing.T) {
@@ -19,7 +20,7 @@ func TestEncryptionIsShownAndSurvivesARestore(t *testing.T) {
 	c.setVersioning(t, bucket, types.BucketVersioningStatusEnabled)
 	_, err := c.s3(c.root()).PutObject(t.Context(), &s3.PutObjectInput{Bucket: &bucket, Key: &key,
 		Body: strings.NewReader("first"), ServerSideEncryption: types.ServerSideEncryptionAwsKms})
-	check(t, err)
+	must.Succeed(t, err)
 	c.put(t, bucket, key, []byte("second"))
 	b := c.signIn(t, c.root())
 	b.Open(c.page("object?bucket=encrypted&key=weights"))
@@ -31,7 +32,7 @@ func TestEncryptionIsShownAndSurvivesARestore(t *testing.T) {
 		ApplyServerSideEncryptionByDefault: &types.ServerSideEncryptionByDefault{SSEAlgorithm: types.ServerSideEncryptionAes256}}
 	_, err = c.s3(c.root()).PutBucketEncryption(t.Context(), &s3.PutBucketEncryptionInput{Bucket: &bucket,
 		ServerSideEncryptionConfiguration: &types.ServerSideEncryptionConfiguration{Rules: []types.ServerSideEncryptionRule{rule}}})
-	check(t, err)
+	must.Succeed(t, err)
 	b.Open(c.page("bucket?bucket=encrypted"))
 	requireShown(t, b, "#encryption", "SSE-S3")
 }
@@ -42,7 +43,7 @@ func requireCustomerKeyExplained(t *testing.T, b *browser.Browser, client *s3.Cl
 	sum := md5.Sum(key)
 	_, err := client.PutObject(t.Context(), &s3.PutObjectInput{Bucket: new("secure"), Key: new("private"),
 		SSECustomerAlgorithm: new("AES256"), SSECustomerKey: new(encode(key)), SSECustomerKeyMD5: new(encode(sum[:]))})
-	check(t, err)
+	must.Succeed(t, err)
 	for _, page := range []string{"object", "share", "download"} {
 		b.Open(console + page + "?bucket=secure&key=private")
 		requireShown(t, b, "main", "Use an S3 client that has the key")

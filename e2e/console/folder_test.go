@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/e2e/internal/browser"
+	"objstore/internal/test/must"
 )
 
 // confirmFolder confirms the open page's deletion, and waits until it has ended.
@@ -118,7 +119,7 @@ func TestABigFolderIsDeletedInStepsAndRefusalsAreNamed(t *testing.T) {
 			return err
 		})
 	}
-	check(t, puts.Wait())
+	must.Succeed(t, puts.Wait())
 	c.putPolicy(t, bucket, statement("Deny", "s3:DeleteObject", bucket+"/*.keep"))
 	b := c.signIn(t, c.addUser(t, "folder-cleaner", "read-write"))
 	b.Open(c.page("objects?bucket=" + bucket))
@@ -160,10 +161,10 @@ func TestDeletingAVersionedFolderSaysWhatRemains(t *testing.T) {
 	c.setVersioning(t, bucket, types.BucketVersioningStatusEnabled)
 	_, err := client.PutObjectLockConfiguration(t.Context(), &s3.PutObjectLockConfigurationInput{Bucket: new(bucket),
 		ObjectLockConfiguration: &types.ObjectLockConfiguration{ObjectLockEnabled: "Enabled"}})
-	check(t, err)
+	must.Succeed(t, err)
 	_, err = client.PutObjectLegalHold(t.Context(), &s3.PutObjectLegalHoldInput{Bucket: new(bucket), Key: new("d/held"),
 		LegalHold: &types.ObjectLockLegalHold{Status: "ON"}})
-	check(t, err)
+	must.Succeed(t, err)
 	b.Click("#continue")
 	b.Await("#deleted", "Marked 2 objects as deleted")
 
@@ -181,7 +182,7 @@ func TestDeletingAVersionedFolderSaysWhatRemains(t *testing.T) {
 	b.Screenshot("folder-refused")
 	c.requireKeys(t, bucket, "other")
 	left, err := client.ListObjectVersions(t.Context(), &s3.ListObjectVersionsInput{Bucket: new(bucket), Prefix: new("d/")})
-	check(t, err)
+	must.Succeed(t, err)
 	if len(left.Versions) != 1 || len(left.DeleteMarkers) != 1 {
 		t.Errorf("%d versions and %d markers remain, want one of each", len(left.Versions), len(left.DeleteMarkers))
 	}

@@ -7,6 +7,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"objstore/internal/test/must"
 )
 
 const transitionSize = types.TransitionDefaultMinimumObjectSizeVariesByStorageClass // not the default
@@ -15,17 +17,17 @@ func (c *cluster) putRules(t *testing.T, bucket string, rules ...types.Lifecycle
 	t.Helper()
 	_, err := c.s3(c.root()).PutBucketLifecycleConfiguration(t.Context(), &s3.PutBucketLifecycleConfigurationInput{Bucket: &bucket,
 		LifecycleConfiguration: &types.BucketLifecycleConfiguration{Rules: rules}, TransitionDefaultMinimumObjectSize: transitionSize})
-	check(t, err)
+	must.Succeed(t, err)
 }
 
 func (c *cluster) requireRules(t *testing.T, bucket string, rules ...types.LifecycleRule) {
 	t.Helper()
 	stored, err := c.s3(c.root()).GetBucketLifecycleConfiguration(t.Context(), &s3.GetBucketLifecycleConfigurationInput{Bucket: &bucket})
-	check(t, err)
+	must.Succeed(t, err)
 	got, err := json.Marshal([]any{stored.Rules, stored.TransitionDefaultMinimumObjectSize})
-	check(t, err)
+	must.Succeed(t, err)
 	want, err := json.Marshal([]any{rules, transitionSize})
-	check(t, err)
+	must.Succeed(t, err)
 	if string(got) != string(want) {
 		t.Fatalf("the stored rules are\n%s, want\n%s", got, want)
 	}

@@ -14,17 +14,18 @@ import (
 
 	"objstore/admin"
 	"objstore/e2e/internal/browser"
+	"objstore/internal/test/must"
 )
 
 // storedKeys returns the keys of a bucket's current objects, sorted.
 func (c *cluster) storedKeys(t *testing.T, bucket string) []string {
 	t.Helper()
 	result, err := c.s3(c.root()).ListObjectsV2(t.Context(), &s3.ListObjectsV2Input{Bucket: &bucket, EncodingType: types.EncodingTypeUrl})
-	check(t, err)
+	must.Succeed(t, err)
 	var keys []string
 	for _, object := range result.Contents {
 		key, err := url.QueryUnescape(*object.Key)
-		check(t, err)
+		must.Succeed(t, err)
 		keys = append(keys, key)
 	}
 	return keys
@@ -203,12 +204,12 @@ func TestDeletingASelectionReportsLockedVersions(t *testing.T) {
 	c := sharedCluster(t)
 	client := c.s3(c.root())
 	_, err := client.CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: new(bucket), ObjectLockEnabledForBucket: new(true)})
-	check(t, err)
+	must.Succeed(t, err)
 	_, err = client.PutObject(t.Context(), &s3.PutObjectInput{Bucket: new(bucket), Key: new("ledger.csv"), Body: strings.NewReader(strings.Repeat("1,2\n", 9000)),
 		ContentType: new("text/csv"), Metadata: map[string]string{"author": "<b>Zoë</b>"}, Tagging: new("team=finance"), ChecksumAlgorithm: types.ChecksumAlgorithmCrc32,
 		ObjectLockMode: types.ObjectLockModeGovernance, ObjectLockRetainUntilDate: new(time.Date(2099, 1, 2, 3, 4, 5, 0, time.UTC)),
 		ObjectLockLegalHoldStatus: types.ObjectLockLegalHoldStatusOn})
-	check(t, err)
+	must.Succeed(t, err)
 	for _, key := range []string{"draft\r\n.csv", "notes.txt", "2025/q4.csv"} {
 		c.put(t, bucket, key, []byte("text"))
 	}
@@ -246,7 +247,7 @@ func TestDeletingTheNullVersionSparesANewerWrite(t *testing.T) {
 	c, bucket := sharedCluster(t), "null-version"
 	c.addBucket(t, bucket)
 	c.setVersioning(t, bucket, types.BucketVersioningStatusSuspended)
-	check(t, c.admin(t).PutPolicy(t.Context(), "prune-versions",
+	must.Succeed(t, c.admin(t).PutPolicy(t.Context(), "prune-versions",
 		[]byte(`{"Statement": {"Effect": "Allow", "Action": ["s3:ListBucketVersions", "s3:DeleteObjectVersion"], "Resource": "*"}}`)))
 	b := browser.Start(t)
 	for _, key := range []admin.Key{c.root(), c.addUser(t, "pruner", "prune-versions")} { // the second may not send If-Match

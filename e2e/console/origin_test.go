@@ -12,13 +12,14 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/e2e/internal/browser"
+	"objstore/internal/test/must"
 )
 
 // startProxy runs a reverse proxy for the first node's admin port. Its URL has a name that does not look local.
 func (c *cluster) startProxy(t *testing.T, start func(http.Handler) *httptest.Server) string {
 	t.Helper()
 	target, err := url.Parse(c.Nodes[0].Admin)
-	check(t, err)
+	must.Succeed(t, err)
 	proxy := start(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(target)
 		r.SetXForwarded()
@@ -56,9 +57,9 @@ func TestAStoredPageCannotUseTheSession(t *testing.T) {
 	// The page even knows the CSRF token.
 	page := `<form method="post" action="` + c.page("sign-out") + `"><input name="csrf" value="` + token + `"><button>Go</button></form>`
 	_, err := c.s3(c.root()).PutObject(t.Context(), &s3.PutObjectInput{Bucket: &bucket, Key: aws.String("page"), Body: strings.NewReader(page), ContentType: aws.String("text/html")})
-	check(t, err)
+	must.Succeed(t, err)
 	link, err := s3.NewPresignClient(c.s3(c.root())).PresignGetObject(t.Context(), &s3.GetObjectInput{Bucket: &bucket, Key: aws.String("page")})
-	check(t, err)
+	must.Succeed(t, err)
 
 	b.Open(link.URL)
 	const read = `(url) => fetch(url, {credentials: "include"}).then((response) => response.text(), () => "blocked")`

@@ -19,6 +19,7 @@ import (
 	"objstore/admin"
 	"objstore/cmd/objstore/devcluster"
 	"objstore/e2e/internal/browser"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -53,7 +54,7 @@ func (o overviewTest) open() {
 func (o overviewTest) kill(node string) {
 	o.t.Helper()
 	_, err := devcluster.Kill(o.t.Context(), o.Dir, node)
-	check(o.t, err)
+	must.Succeed(o.t, err)
 }
 
 func (o overviewTest) idle() {
@@ -153,7 +154,7 @@ func (o overviewTest) nodeDown() {
 
 func (o overviewTest) nodeBack() {
 	_, err := devcluster.Start(o.t.Context(), o.Dir, "n3")
-	check(o.t, err)
+	must.Succeed(o.t, err)
 	o.b.Await("#health h2", "Healthy")
 	o.b.Await("#tile-up", "4 of 4")
 	o.b.Await("#tile-protection", "Full")
@@ -162,15 +163,15 @@ func (o overviewTest) nodeBack() {
 // rebuilding gives a node a second drive and fences its first.
 func (o overviewTest) rebuilding() {
 	node, err := devcluster.AddDrive(o.t.Context(), o.Dir, "n2")
-	check(o.t, err)
+	must.Succeed(o.t, err)
 	info, err := o.admin(o.t).Info(o.t.Context())
-	check(o.t, err)
+	must.Succeed(o.t, err)
 	first := slices.IndexFunc(info.Drives, func(d admin.DriveInfo) bool { return d.Path == node.Data[0] })
 	if first < 0 {
 		o.t.Fatalf("no drive is at %s: %+v", node.Data[0], info.Drives)
 	}
 	_, err = o.admin(o.t).Drive(o.t.Context(), admin.DriveRequest{Op: admin.DriveFence, Drive: info.Drives[first].ID})
-	check(o.t, err)
+	must.Succeed(o.t, err)
 	o.b.Await("#drives tbody tr:first-child .badge", "Fenced")
 	o.b.Await("#moves h2", "Rebuild")
 	o.b.Await("#moves dd", "to rebuild")
@@ -185,7 +186,7 @@ func (o overviewTest) rebuilding() {
 // noQuorum kills two nodes and suspends a third, which then accepts connections but never answers.
 func (o overviewTest) noQuorum() {
 	hung := o.Nodes[1].PID
-	check(o.t, syscall.Kill(hung, syscall.SIGSTOP))
+	must.Succeed(o.t, syscall.Kill(hung, syscall.SIGSTOP))
 	defer o.kill("n2")
 	o.kill("n3")
 	o.kill("n4")

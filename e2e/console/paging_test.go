@@ -11,6 +11,7 @@ import (
 
 	"objstore/e2e/internal/browser"
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
 )
@@ -40,7 +41,7 @@ func (c *cluster) putEmpty(t *testing.T, bucket string, n int, key func(int) str
 			return err
 		})
 	}
-	check(t, group.Wait())
+	must.Succeed(t, group.Wait())
 }
 
 // walkPages fetches the open page and all that follow it. For each, it returns a URL parameter of the matching links in its table.

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"objstore/internal/test/must"
 )
 
 // statement returns a bucket policy with one statement about everyone.
@@ -18,7 +20,7 @@ func statement(effect, action, resource string) string {
 func (c *cluster) putPolicy(t *testing.T, bucket, document string) {
 	t.Helper()
 	_, err := c.s3(c.root()).PutBucketPolicy(t.Context(), &s3.PutBucketPolicyInput{Bucket: &bucket, Policy: &document})
-	check(t, err)
+	must.Succeed(t, err)
 }
 
 func TestEditABucketPolicy(t *testing.T) {
@@ -36,7 +38,7 @@ func TestEditABucketPolicy(t *testing.T) {
 	requireStored := func(want string) {
 		t.Helper()
 		got, err := c.s3(c.root()).GetBucketPolicy(t.Context(), &s3.GetBucketPolicyInput{Bucket: new(bucket)})
-		check(t, err)
+		must.Succeed(t, err)
 		if *got.Policy != want {
 			t.Fatalf("the stored policy is %s, want %s", *got.Policy, want)
 		}
@@ -70,7 +72,7 @@ func TestEditABucketPolicy(t *testing.T) {
 	b.Follow("#delete button")
 	requireShown(t, b, "#none", "no policy")
 
-	check(t, c.admin(t).PutPolicy(t.Context(), "void-allow", []byte(`{"Version": "2012-10-17",
+	must.Succeed(t, c.admin(t).PutPolicy(t.Context(), "void-allow", []byte(`{"Version": "2012-10-17",
 		"Statement": [{"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::data"}]}`)))
 	b.Open(c.page("policy?name=void-allow"))
 	requireShown(t, b, ".policy-warning", "data/*")

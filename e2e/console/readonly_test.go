@@ -16,6 +16,7 @@ import (
 
 	"objstore/admin"
 	"objstore/e2e/internal/browser"
+	"objstore/internal/test/must"
 )
 
 // post is a request that a page can send. Body is a form, except for uploads.
@@ -100,10 +101,10 @@ func postRoutes(t *testing.T) map[string]bool {
 	t.Helper()
 	source, routes := os.DirFS("../../console/internal"), map[string]bool{}
 	files, err := fs.Glob(source, "*/*.go")
-	check(t, err)
+	must.Succeed(t, err)
 	for _, file := range files {
 		code, err := fs.ReadFile(source, file)
-		check(t, err)
+		must.Succeed(t, err)
 		for _, match := range regexp.MustCompile(`Pattern: "POST (\S+)"`).FindAllSubmatch(code, -1) {
 			routes[string(match[1])] = true
 		}
@@ -124,24 +125,24 @@ func (c *cluster) addOneOfEverything(t *testing.T) string {
 	c.addBucket(t, "data")
 	c.addBucket(t, "empty")
 	_, err := client.PutBucketVersioning(ctx, &s3.PutBucketVersioningInput{Bucket: bucket, VersioningConfiguration: &types.VersioningConfiguration{Status: "Enabled"}})
-	check(t, err)
+	must.Succeed(t, err)
 	for _, key := range []string{"kept", "kept", "deleted", "folder/file"} {
 		c.put(t, "data", key, []byte(key))
 	}
 	_, err = client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: bucket, Key: aws.String("deleted")})
-	check(t, err)
+	must.Succeed(t, err)
 	c.putPolicy(t, "data", statement("Deny", "s3:PutObjectTagging", "data/*"))
 	c.putRules(t, "data", abortRule())
-	check(t, api.PutPolicy(ctx, "unused", []byte(`{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"s3:GetObject","Resource":"*"}]}`)))
+	must.Succeed(t, api.PutPolicy(ctx, "unused", []byte(`{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"s3:GetObject","Resource":"*"}]}`)))
 	for _, group := range []string{"team", "vacant"} {
 		_, err = api.CreateGroup(ctx, group, admin.AccessChange{Attach: []string{"read-only"}})
-		check(t, err)
+		must.Succeed(t, err)
 	}
 	c.addUser(t, "alice", "read-write")
 	_, err = api.UpdateUser(ctx, "alice", admin.AccessChange{Join: []string{"team"}, Grant: []admin.Grant{{Bucket: "data"}}})
-	check(t, err)
+	must.Succeed(t, err)
 	upload, err := client.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{Bucket: bucket, Key: aws.String("new")})
-	check(t, err)
+	must.Succeed(t, err)
 	return *upload.UploadId
 }
 
@@ -149,14 +150,14 @@ func (c *cluster) addOneOfEverything(t *testing.T) string {
 func (c *cluster) snapshot(t *testing.T) string {
 	t.Helper()
 	identities, err := c.admin(t).Identities(t.Context())
-	check(t, err)
+	must.Succeed(t, err)
 	buckets, err := c.admin(t).Buckets(t.Context())
-	check(t, err)
+	must.Succeed(t, err)
 	versions, err := c.s3(c.root()).ListObjectVersions(t.Context(), &s3.ListObjectVersionsInput{Bucket: aws.String("data")})
-	check(t, err)
+	must.Succeed(t, err)
 	uploads, err := c.s3(c.root()).ListMultipartUploads(t.Context(), &s3.ListMultipartUploadsInput{Bucket: aws.String("data")})
-	check(t, err)
+	must.Succeed(t, err)
 	text, err := json.Marshal([]any{identities, buckets, versions.Versions, versions.DeleteMarkers, uploads.Uploads})
-	check(t, err)
+	must.Succeed(t, err)
 	return string(text)
 }

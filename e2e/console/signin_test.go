@@ -7,6 +7,7 @@ import (
 
 	"objstore/admin"
 	"objstore/e2e/internal/browser"
+	"objstore/internal/test/must"
 )
 
 func TestSignInAndOut(t *testing.T) {
@@ -53,7 +54,7 @@ func TestDisablingAUserEndsItsSessionForGood(t *testing.T) {
 	b.Open(page)
 	for _, disabled := range []bool{true, false} {
 		_, err := c.admin(t).UpdateUser(t.Context(), "on-leave", admin.AccessChange{Disabled: &disabled})
-		check(t, err)
+		must.Succeed(t, err)
 	}
 	b.Open(page)
 	if b.Count(".sign-in") != 1 {

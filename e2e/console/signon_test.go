@@ -19,6 +19,7 @@ import (
 	"objstore/e2e/internal/browser"
 	"objstore/internal/iam/audit"
 	"objstore/internal/iam/oidc/oidctest"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
 )
@@ -36,7 +37,7 @@ type signOnRig struct {
 // startSignOn registers the console with the provider as client. settings are as in startCluster.
 func startSignOn(t *testing.T, client map[string]any, settings ...string) *signOnRig {
 	cache, err := os.UserCacheDir()
-	check(t, err)
+	must.Succeed(t, err)
 	modules := filepath.Join(cache, "objstore-e2e", "apps", "oidc", "node_modules")
 	if _, err := os.Stat(modules); err != nil {
 		testenv.Missing(t, "%v; run scripts/test-apps-tools", err)
@@ -52,17 +53,16 @@ func startSignOn(t *testing.T, client map[string]any, settings ...string) *signO
 
 	client["client_id"], client["redirect_uris"] = "objstore-console", []string{r.page("sign-in/callback")}
 	registration, err := json.Marshal(client)
-	check(t, err)
+	must.Succeed(t, err)
 	cmd, log := exec.Command(node, filepath.Join("testdata", "provider.cjs"), folder, string(registration)), filepath.Join(folder, "log")
 	cmd.Env = append(testenv.Environ(), "NODE_PATH="+modules)
 	provider, err := testcluster.StartProcess(cmd, log)
-	check(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(provider.Kill)
 	var issuer [][]byte
 	r.b.Until("the provider listens", func() bool {
-		check(t, provider.Err())
-		text, err := os.ReadFile(log)
-		check(t, err)
+		must.Succeed(t, provider.Err())
+		text := must.ReadFile(t, log)
 		issuer = regexp.MustCompile(`(?m)^issuer (\S+)\n`).FindSubmatch(text)
 		return issuer != nil
 	})
@@ -76,7 +76,7 @@ func startSignOn(t *testing.T, client map[string]any, settings ...string) *signO
 func (r *signOnRig) run(line string, more ...string) {
 	r.t.Helper()
 	_, err := r.Run(r.t.Context(), append(append(strings.Fields("admin "+line), more...), "--dir", r.Dir)...)
-	check(r.t, err)
+	must.Succeed(r.t, err)
 }
 
 // signOn clicks a button of the sign-in page, and fills in the provider's two forms.
@@ -101,8 +101,7 @@ func (r *signOnRig) awaitSession(person, role string) {
 func (r *signOnRig) requireAudited(action string, outcome audit.Outcome, role, subject string) {
 	r.t.Helper()
 	r.b.Until("the audit log has "+action, func() bool {
-		text, err := os.ReadFile(r.auditLog)
-		check(r.t, err)
+		text := must.ReadFile(r.t, r.auditLog)
 		for line := range strings.Lines(string(text)) {
 			var e audit.Event
 			if json.Unmarshal([]byte(line), &e) == nil && e.Action == action && e.Outcome == outcome && e.Role == role && e.Subject == subject {
@@ -136,12 +135,12 @@ func TestSingleSignOnGivesOnlyTheRolesRights(t *testing.T) {
 	link := b.Text("#link")
 	fetch := func() string {
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, link, http.NoBody)
-		check(t, err)
+		must.Succeed(t, err)
 		response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
-		check(t, err)
+		must.Succeed(t, err)
 		defer response.Body.Close()
 		body, err := io.ReadAll(response.Body)
-		check(t, err)
+		must.Succeed(t, err)
 		return string(body)
 	}
 	if got := fetch(); got != "by a role" {
@@ -171,7 +170,7 @@ func TestSingleSignOnWithAClientSecretAndSeveralRoles(t *testing.T) {
 	t.Parallel()
 	const secret = "s3cret+/=&%"
 	secretFile := filepath.Join(t.TempDir(), "secret")
-	check(t, os.WriteFile(secretFile, []byte("outdated\n"), 0o600))
+	must.Succeed(t, os.WriteFile(secretFile, []byte("outdated\n"), 0o600))
 	r := startSignOn(t, map[string]any{"client_secret": secret}, "OBJ_CONSOLE_OIDC_SECRET_FILE="+secretFile)
 	b := r.b
 	r.run("user add operator --no-key --policy monitor")
@@ -185,7 +184,7 @@ func TestSingleSignOnWithAClientSecretAndSeveralRoles(t *testing.T) {
 	r.signOn("#sign-on", "bob")
 	b.Await("#problem", "invalid_client")
 
-	check(t, os.WriteFile(secretFile, []byte(secret+"\r\n"), 0o600))
+	must.Succeed(t, os.WriteFile(secretFile, []byte(secret+"\r\n"), 0o600))
 	b.Click("#sign-on")
 	b.Await("#roles", "photographers")
 	b.Screenshot("sign-on-roles")
@@ -213,9 +212,9 @@ func TestTheOverviewWarnsAboutAProviderThatIsDown(t *testing.T) {
 	client := c.admin(t)
 	c.addUser(t, "job")
 	_, err := client.PutProvider(t.Context(), "k8s", admin.ProviderRequest{Issuer: provider.URL, CA: provider.CA, Audiences: []string{oidctest.Audience}})
-	check(t, err)
+	must.Succeed(t, err)
 	role, err := client.PutRole(t.Context(), "job", admin.RoleRequest{Provider: "k8s", User: "job", Subjects: []string{"pod"}})
-	check(t, err)
+	must.Succeed(t, err)
 	provider.Intercept.Store(new(func(w http.ResponseWriter, _ *http.Request) bool {
 		w.WriteHeader(http.StatusBadGateway)
 		return true
@@ -227,12 +226,12 @@ func TestTheOverviewWarnsAboutAProviderThatIsDown(t *testing.T) {
 	}
 	warns := func() bool {
 		info, err := client.Info(t.Context())
-		check(t, err)
+		must.Succeed(t, err)
 		return slices.ContainsFunc(info.Warnings, func(w string) bool { return strings.Contains(w, "keys of provider k8s") && strings.Contains(w, "502") })
 	}
 	b := c.signIn(t, c.root())
 	b.Await("main", "cannot fetch the keys of provider k8s")
 	b.Until("admin info warns", warns)
-	check(t, client.DeleteProvider(t.Context(), "k8s", true))
+	must.Succeed(t, client.DeleteProvider(t.Context(), "k8s", true))
 	b.Until("the warning ends", func() bool { return !warns() })
 }

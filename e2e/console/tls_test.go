@@ -16,6 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/e2e/internal/browser"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -25,7 +26,7 @@ func writeCertificate(t *testing.T) string {
 	server := httptest.NewTLSServer(nil)
 	defer server.Close()
 	key, err := x509.MarshalPKCS8PrivateKey(server.TLS.Certificates[0].PrivateKey)
-	check(t, err)
+	must.Succeed(t, err)
 	folder, _ := writeFiles(t, map[string][]byte{
 		"cert.pem": pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}),
 		"key.pem":  pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}),
@@ -44,10 +45,10 @@ func TestANodeWithACertificateServesTheConsole(t *testing.T) {
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	c := &testcluster.Cluster{Nodes: []*testcluster.Node{n}}
 	testcluster.Manage(t, c)
-	check(t, n.Start("--tls-cert", filepath.Join(folder, "cert.pem"), "--tls-key", filepath.Join(folder, "key.pem")))
-	check(t, c.Await(t.Context(), "the node", func() error {
+	must.Succeed(t, n.Start("--tls-cert", filepath.Join(folder, "cert.pem"), "--tls-key", filepath.Join(folder, "key.pem")))
+	must.Succeed(t, c.Await(t.Context(), "the node", func() error {
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+addr(0)+"/-/ready", http.NoBody)
-		check(t, err)
+		must.Succeed(t, err)
 		response, err := client.Do(r)
 		if err != nil {
 			return err

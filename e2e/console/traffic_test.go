@@ -12,6 +12,7 @@ import (
 	"objstore/admin"
 	"objstore/cmd/objstore/devcluster"
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testclient"
 )
 
@@ -33,7 +34,7 @@ func TestTrafficPageFindsTheHeaviestUserAndASlowRequest(t *testing.T) {
 	expect := func(status int) func(testclient.Response, error) testclient.Response {
 		return func(res testclient.Response, err error) testclient.Response {
 			t.Helper()
-			check(t, err)
+			must.Succeed(t, err)
 			if res.Status != status {
 				t.Fatalf("got %d %s, want %d", res.Status, res.Body, status)
 			}
@@ -51,7 +52,7 @@ func TestTrafficPageFindsTheHeaviestUserAndASlowRequest(t *testing.T) {
 	const key = "<b>slow</b>.bin"
 	upload, err := http.NewRequestWithContext(t.Context(), http.MethodPut, c.Nodes[3].S3+"/datasets/%3Cb%3Eslow%3C/b%3E.bin",
 		io.MultiReader(pause(2*time.Second), strings.NewReader("data")))
-	check(t, err)
+	must.Succeed(t, err)
 	upload.ContentLength = 4
 	upload.Header.Set("Expect", "100-continue") // so the pause begins when the node reads
 	as(users["carol"]).Sign(upload, sigv4.UnsignedPayload)
@@ -94,6 +95,6 @@ func TestTrafficPageFindsTheHeaviestUserAndASlowRequest(t *testing.T) {
 	}
 
 	_, err = devcluster.Kill(t.Context(), c.Dir, "n3")
-	check(t, err)
+	must.Succeed(t, err)
 	b.Await("#missing", "The requests of n3 are missing")
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/e2e/internal/browser"
+	"objstore/internal/test/must"
 )
 
 const twoParts = 16<<20 + 1000 // bytes
@@ -33,8 +34,8 @@ func writeFiles(t *testing.T, files map[string][]byte) (folder string, paths []s
 	folder = filepath.Join(t.TempDir(), "photos")
 	for name, content := range files {
 		path := filepath.Join(folder, name)
-		check(t, os.MkdirAll(filepath.Dir(path), 0o700))
-		check(t, os.WriteFile(path, content, 0o600))
+		must.Succeed(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		must.Succeed(t, os.WriteFile(path, content, 0o600))
 		paths = append(paths, path)
 	}
 	return folder, paths
@@ -59,11 +60,11 @@ func TestUploadAndDownload(t *testing.T) {
 	prefix := "in/\r\n../"
 	// The default retention makes sure that uploads also satisfy a bucket with object lock.
 	_, err := c.s3(c.root()).CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: &bucket, ObjectLockEnabledForBucket: aws.Bool(true)})
-	check(t, err)
+	must.Succeed(t, err)
 	_, err = c.s3(c.root()).PutObjectLockConfiguration(t.Context(), &s3.PutObjectLockConfigurationInput{Bucket: &bucket,
 		ObjectLockConfiguration: &types.ObjectLockConfiguration{ObjectLockEnabled: "Enabled",
 			Rule: &types.ObjectLockRule{DefaultRetention: &types.DefaultRetention{Mode: "GOVERNANCE", Days: aws.Int32(1)}}}})
-	check(t, err)
+	must.Succeed(t, err)
 	b := c.signIn(t, c.addUser(t, "transfer-writer", "read-write"))
 	page := c.page("objects?" + url.Values{"bucket": {bucket}, "prefix": {prefix}}.Encode())
 
@@ -157,7 +158,7 @@ func TestObjectContentsNeverRender(t *testing.T) {
 	content := []byte("<script>alert(document.domain)</script>")
 	_, err := c.s3(c.root()).PutObject(t.Context(), &s3.PutObjectInput{Bucket: &bucket, Key: aws.String("page.html"), Body: bytes.NewReader(content),
 		ContentType: aws.String("text/html"), ContentDisposition: aws.String("inline"), ContentEncoding: aws.String("gzip"), CacheControl: aws.String("public")})
-	check(t, err)
+	must.Succeed(t, err)
 	b := c.signIn(t, c.root())
 	b.Open(c.page("objects?bucket=" + bucket))
 	if name, got := b.Download("#objects a.download"); name != "page.html" || !bytes.Equal(got, content) {
@@ -203,18 +204,18 @@ func TestShare(t *testing.T) {
 	}
 	get := func() string {
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, link, http.NoBody)
-		check(t, err)
+		must.Succeed(t, err)
 		response, err := http.DefaultClient.Do(r)
-		check(t, err)
+		must.Succeed(t, err)
 		defer response.Body.Close()
 		body, err := io.ReadAll(response.Body)
-		check(t, err)
+		must.Succeed(t, err)
 		return response.Header.Get("Content-Disposition") + " " + string(body)
 	}
 	b.Follow("#sign-out")
 	if got := get(); !strings.HasPrefix(got, "attachment") || !strings.HasSuffix(got, " the report") {
 		t.Errorf("the link returns %q", got)
 	}
-	check(t, c.admin(t).SetKeyDisabled(t.Context(), user.AccessKey, true))
+	must.Succeed(t, c.admin(t).SetKeyDisabled(t.Context(), user.AccessKey, true))
 	b.Until("the link ends with its key", func() bool { return strings.Contains(get(), "InvalidAccessKeyId") })
 }

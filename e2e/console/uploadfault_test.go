@@ -15,6 +15,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/e2e/internal/browser"
+	"objstore/internal/test/must"
 )
 
 // fault answers a request in place of the proxy. node passes it on.
@@ -126,8 +127,8 @@ func TestUploadsReportTheirTrueOutcome(t *testing.T) {
 	// The parts of two versions of a file must not be joined.
 	_, path = file("changed", twoParts)
 	release = b.uploadAndHold("part", path)
-	check(t, os.WriteFile(path, seededBytes("other", twoParts), 0o600))
-	check(t, os.Chtimes(path, time.Time{}, time.Now().Add(time.Hour)))
+	must.Succeed(t, os.WriteFile(path, seededBytes("other", twoParts), 0o600))
+	must.Succeed(t, os.Chtimes(path, time.Time{}, time.Now().Add(time.Hour)))
 	release()
 	b.Await("#upload-list", "has changed")
 

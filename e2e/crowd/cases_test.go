@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -60,7 +61,7 @@ func (c *cluster) testBurstOfPuts(t *testing.T) {
 		return nil
 	})
 	for i := 0; i < len(objects) && !t.Failed(); i += connections {
-		check(t, c.user.getBatch(objects[i:][:connections]))
+		must.Succeed(t, c.user.getBatch(objects[i:][:connections]))
 	}
 }
 
@@ -108,8 +109,8 @@ func isSlowDown(err error) bool {
 func (c *cluster) testOverwrittenDuringAPause(t *testing.T) {
 	read := object{"crowd", "overwritten", content(1, 24*mib)}
 	control := object{"crowd", "control", read.body}
-	check(t, c.user.putParts(read, 8*mib, nil))
-	check(t, c.user.put(control))
+	must.Succeed(t, c.user.putParts(read, 8*mib, nil))
+	must.Succeed(t, c.user.put(control))
 	readFiles, controlFiles := c.shardFiles(t, read), c.shardFiles(t, control)
 
 	l := &load{released: make(chan struct{})}
@@ -134,11 +135,11 @@ func (c *cluster) testOverwrittenDuringAPause(t *testing.T) {
 func (c *cluster) shardFiles(t *testing.T, o object) (files []string) {
 	t.Helper()
 	report, err := c.admin.Object(t.Context(), o.bucket, o.key)
-	check(t, err)
+	must.Succeed(t, err)
 	for _, shard := range report.Shards {
 		if shard.State == "ok" {
 			_, err := os.Stat(shard.Path)
-			check(t, err)
+			must.Succeed(t, err)
 			files = append(files, shard.Path)
 		}
 	}
@@ -188,7 +189,7 @@ func TestOneAddressCannotCloseAPublicBucket(t *testing.T) {
 	if served.Load() < leastServed || refused.Load() == 0 {
 		t.Errorf("expected at least %d to be served, and some to be refused", leastServed)
 	}
-	check(t, testcluster.Poll(t.Context(), patience.Limit, "the address to be served again", func() error {
+	must.Succeed(t, testcluster.Poll(t.Context(), patience.Limit, "the address to be served again", func() error {
 		return c.anonymous.getRange(largeObject(0), 0, mib, nil)
 	}))
 }

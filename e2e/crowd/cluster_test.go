@@ -12,6 +12,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/config"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testrand"
@@ -62,13 +63,6 @@ type cluster struct {
 	storedLarge, storedSmall int
 }
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // twoCores returns settings that give a node the sizes of a two-core machine on any machine.
 //
 // An explicit memory limit leaves the node no spare memory, so it has the connections and the
@@ -106,15 +100,15 @@ func startCluster(t *testing.T, l layout, settings ...string) *cluster {
 		c.gateway.TLS = testcluster.NewCertificate(t, c.gateway.Host)
 	}
 	testcluster.Manage(t, nodes)
-	check(t, nodes.Form(t.Context()))
+	must.Succeed(t, nodes.Form(t.Context()))
 	t.Logf("the gateway has process ID %d and the admin port %s",
 		c.gateway.Process.PID(), c.gateway.Admin())
 
 	var err error
 	c.admin, err = admin.NewClient([]string{nodes.Nodes[0].Admin()}, rootKey, rootSecret, region)
-	check(t, err)
+	must.Succeed(t, err)
 	info, err := c.admin.Info(t.Context())
-	check(t, err)
+	must.Succeed(t, err)
 	if info.Profile != l.profile {
 		t.Fatalf("the profile is %s, expected %s", info.Profile, l.profile)
 	}
@@ -136,10 +130,10 @@ func (c *cluster) addUser(t *testing.T, name string, host int) caller {
 	var req admin.UserRequest
 	req.Attach = []string{"s3-admin"}
 	created, err := c.admin.CreateUser(t.Context(), name, req)
-	check(t, err)
+	must.Succeed(t, err)
 	u := c.newCaller(host)
 	u.accessKey, u.secretKey = created.Key.AccessKey, created.Key.Secret
-	check(t, testcluster.Poll(t.Context(), patience.Limit, "the user "+name, func() error {
+	must.Succeed(t, testcluster.Poll(t.Context(), patience.Limit, "the user "+name, func() error {
 		_, err := u.call(http.MethodGet, "/", nil)
 		return err
 	}))
@@ -151,7 +145,7 @@ func (c *cluster) createBucket(t *testing.T, owner caller, name string) {
 	put := func(query, body string) {
 		t.Helper()
 		_, err := owner.call(http.MethodPut, "/"+name+query, []byte(body))
-		check(t, err)
+		must.Succeed(t, err)
 	}
 	put("", "")
 	put("?policy", `{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": "*",
@@ -187,7 +181,7 @@ func (c *cluster) storeSmall(t *testing.T, count int) {
 		o := smallObject(c.storedSmall)
 		puts.Go(func() error { return c.user.put(o) })
 	}
-	check(t, puts.Wait())
+	must.Succeed(t, puts.Wait())
 }
 
 // storeLarge is storeSmall for large objects. Every second one has several parts.
@@ -196,9 +190,9 @@ func (c *cluster) storeLarge(t *testing.T, count int) {
 	for ; c.storedLarge < count; c.storedLarge++ {
 		o := largeObject(c.storedLarge)
 		if c.storedLarge%2 == 0 {
-			check(t, c.user.put(o))
+			must.Succeed(t, c.user.put(o))
 		} else {
-			check(t, c.user.putParts(o, 11*mib+1, nil))
+			must.Succeed(t, c.user.putParts(o, 11*mib+1, nil))
 		}
 	}
 }

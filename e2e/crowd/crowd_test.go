@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -81,7 +82,7 @@ func (c *cluster) readBack(t *testing.T, objects []object) {
 			return nil
 		})
 	}
-	check(t, gets.Wait())
+	must.Succeed(t, gets.Wait())
 }
 
 // testUploads sends 100 bodies of 5 or 64 MiB at 256 KiB/s. In soak, that lasts for the whole of a

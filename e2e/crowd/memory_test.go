@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -26,7 +27,7 @@ func (c *cluster) watchMemory(t *testing.T) (stop func()) {
 	t.Helper()
 	pid, host := c.gateway.Process.PID(), netip.MustParseAddr(c.gateway.Host)
 	_, err := peakResidentBytes(pid) // forgets earlier loads
-	check(t, err)
+	must.Succeed(t, err)
 	var peak struct{ resident, sockets, total int }
 	stopped, result := make(chan struct{}), make(chan error)
 	go func() {
@@ -47,7 +48,7 @@ func (c *cluster) watchMemory(t *testing.T) (stop func()) {
 	return func() {
 		t.Helper()
 		close(stopped)
-		check(t, <-result)
+		must.Succeed(t, <-result)
 		t.Logf("the gateway's peaks: %d MiB resident, %d MiB in sockets, %d MiB together",
 			peak.resident/mib, peak.sockets/mib, peak.total/mib)
 		if peak.total >= promisedBytes {
@@ -170,17 +171,17 @@ func TestSocketMemoryIncludesOutgoingAndClosedConnections(t *testing.T) {
 	network := testcluster.MustReserve(t)
 	host, elsewhere := netip.MustParseAddr(network.Host(1)), netip.MustParseAddr(network.Host(2))
 	listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.ParseIP(network.Host(3))})
-	check(t, err)
+	must.Succeed(t, err)
 	defer listener.Close()
 	conn, err := net.DialTCP("tcp4", &net.TCPAddr{IP: host.AsSlice()}, listener.Addr().(*net.TCPAddr))
-	check(t, err)
+	must.Succeed(t, err)
 	defer conn.Close()
 	// Nobody reads, so the bytes that the peer's buffer cannot take stay in this socket.
 	const unsentBytes = 64 * kib
 	go func() { _, _ = conn.Write(make([]byte, largeBytes)) }() // Close ends it
 	await := func(what string, address netip.Addr, counted bool) {
 		t.Helper()
-		check(t, testcluster.Poll(t.Context(), patience.Limit, what, func() error {
+		must.Succeed(t, testcluster.Poll(t.Context(), patience.Limit, what, func() error {
 			bytes, err := socketMemoryBytes(os.Getpid(), address)
 			if err == nil && (bytes >= unsentBytes) != counted {
 				err = fmt.Errorf("%d bytes are counted", bytes)
@@ -189,7 +190,7 @@ func TestSocketMemoryIncludesOutgoingAndClosedConnections(t *testing.T) {
 		}))
 	}
 	await("an open socket to count on any address", elsewhere, true)
-	check(t, conn.Close())
+	must.Succeed(t, conn.Close())
 	await("a closed socket to count on the node's address", host, true)
 	await("a closed socket not to count on another address", elsewhere, false)
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
@@ -43,7 +44,7 @@ func (c *cluster) testBoto3Pauses(t *testing.T) {
 	const objects = 4
 	c.storeLarge(t, objects)
 	for i := range objects {
-		check(t, os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), largeObject(i).body, 0o600))
+		must.Succeed(t, os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), largeObject(i).body, 0o600))
 	}
 	c.runLoad(t, objects, pace{}, func(cl *client) error {
 		cl.arrive()
@@ -62,11 +63,11 @@ func (c *cluster) testAWSWithLimitedBandwidth(t *testing.T) {
 	const downloads = 2
 	c.storeLarge(t, downloads)
 	dir, uploads := t.TempDir(), make([]object, 6)
-	check(t, os.WriteFile(dir+"/config", []byte("[default]\ns3 =\n  max_bandwidth = 2MB/s\n"), 0o600))
+	must.Succeed(t, os.WriteFile(dir+"/config", []byte("[default]\ns3 =\n  max_bandwidth = 2MB/s\n"), 0o600))
 	file := func(number int) string { return filepath.Join(dir, fmt.Sprint(number)) }
 	for i := range uploads {
 		uploads[i] = object{"crowd", fmt.Sprint("aws/", i), content(i, largeBytes)}
-		check(t, os.WriteFile(file(i), uploads[i].body, 0o600))
+		must.Succeed(t, os.WriteFile(file(i), uploads[i].body, 0o600))
 	}
 	cp := func(from, to string) error {
 		return c.runProgram(t.Context(), dir, aws, "--endpoint-url", c.gateway.S3(), "s3", "cp",

@@ -11,6 +11,7 @@ import (
 
 	"objstore/admin"
 	"objstore/e2e/internal/release"
+	"objstore/internal/test/must"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )
@@ -25,7 +26,7 @@ func TestRulesAndTheirAuthors(t *testing.T) {
 }
 
 func (r *rig) addSelfAsTarget() {
-	key := r.saveFile(string(r.objstore("admin", "user", "add", "replicator", "--policy", "admin", "--json")))
+	key := must.TempFile(r, string(r.objstore("admin", "user", "add", "replicator", "--policy", "admin", "--json")))
 	r.addTarget("dr", "--s3", r.nodes[0].URL, "--key-file", key)
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )
@@ -39,8 +40,7 @@ func (r *rig) configureWithClients(withBoto3 bool) {
 		out, _ := r.Exec(0, cmd)
 		return out
 	}
-	page, err := os.ReadFile("../../docs/operations/notifications.md")
-	r.Check(err)
+	page := must.ReadFile(r, "../../docs/operations/notifications.md")
 	rules := regexp.MustCompile("(?s)```json\n(.*?)```").FindSubmatch(page)[1]
 	r.Check(os.WriteFile(filepath.Join(r.Home, "rules.json"), rules, 0o600))
 	r.newBucket("photos")

@@ -17,16 +17,11 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
 const targetSecret = "correct-horse"
-
-func (r *rig) saveFile(text string) string {
-	name := filepath.Join(r.TempDir(), "file")
-	r.Check(os.WriteFile(name, []byte(text), 0o600))
-	return name
-}
 
 // target runs objstore admin target, requires a status and a text, and returns the standard output.
 func (r *rig) target(status int, text string, args ...string) string {
@@ -67,8 +62,8 @@ func TestTargetsAreCheckedAndKeepTheirSecrets(t *testing.T) {
 
 func (r *rig) addS3Target() {
 	url := r.nodes[0].URL
-	key := r.saveFile(string(r.objstore("admin", "user", "add", "dr", "--json", "--key-file",
-		r.saveFile(`{"access_key":"dr-key","secret_key":"`+targetSecret+`"}`))))
+	key := must.TempFile(r, string(r.objstore("admin", "user", "add", "dr", "--json", "--key-file",
+		must.TempFile(r, `{"access_key":"dr-key","secret_key":"`+targetSecret+`"}`))))
 	add := func(status int, text, url, key string) string {
 		r.Helper()
 		return r.target(status, text, "add", "dr", "--s3", url, "--key-file", key, "--rate", "100MiB")
@@ -76,8 +71,8 @@ func (r *rig) addS3Target() {
 	add(1, "connection refused", fmt.Sprintf("http://%s:%d", testcluster.MustReserve(r.T).Host(1), testcluster.BasePort), key)
 	add(1, "does not speak TLS", strings.Replace(url, "http", "https", 1), key)
 	add(1, "S3", r.cluster.Nodes[0].Admin, key)
-	add(1, "secret", url, r.saveFile(`{"access_key":"dr-key","secret_key":"wrong-`+targetSecret+`"}`))
-	add(1, "access key", url, r.saveFile(`{"access_key":"unknown","secret_key":"`+targetSecret+`"}`))
+	add(1, "secret", url, must.TempFile(r, `{"access_key":"dr-key","secret_key":"wrong-`+targetSecret+`"}`))
+	add(1, "access key", url, must.TempFile(r, `{"access_key":"unknown","secret_key":"`+targetSecret+`"}`))
 	add(2, "--key-file", strings.Replace(url, "://", "://dr-key:"+targetSecret+"@", 1), key)
 	if out := add(0, "plaintext", url, key); out != "arn:objstore:replication::dr:s3\n" {
 		r.Errorf("printed %q", out)
@@ -93,11 +88,11 @@ func (r *rig) addSecretWebhook() {
 	hook.Config.ErrorLog = log.New(io.Discard, "", 0)
 	hook.StartTLS()
 	r.Cleanup(hook.Close)
-	args := []string{"add", "ingest", "--json", "--webhook-file", r.saveFile(hook.URL + "/hooks/" + targetSecret + "\n")}
+	args := []string{"add", "ingest", "--json", "--webhook-file", must.TempFile(r, hook.URL+"/hooks/"+targetSecret+"\n")}
 	r.target(1, "--ca-file", args...)
-	args = append(args, "--ca-file", r.saveFile(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: hook.Certificate().Raw}))))
+	args = append(args, "--ca-file", must.TempFile(r, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: hook.Certificate().Raw}))))
 	r.target(1, "401", args...)
-	r.target(0, `"arn": "arn:objstore:sqs::ingest:webhook"`, append(args, "--key-file", r.saveFile(targetSecret+"\n"))...)
+	r.target(0, `"arn": "arn:objstore:sqs::ingest:webhook"`, append(args, "--key-file", must.TempFile(r, targetSecret+"\n"))...)
 }
 
 func (r *rig) checkNATSLogin() {
@@ -105,7 +100,7 @@ func (r *rig) checkNATSLogin() {
 	broker.Start(r.T, broker.JetStream(), `authorization {user: "store", password: "`+targetSecret+`", timeout: 60}`)
 	args := []string{"add", "bus", "--nats", broker.URL, "--subject", "typo"}
 	r.target(1, "Authorization", args...)
-	r.target(1, "stream", append(args, "--key-file", r.saveFile(`{"user":"store","password":"`+targetSecret+`"}`))...)
+	r.target(1, "stream", append(args, "--key-file", must.TempFile(r, `{"user":"store","password":"`+targetSecret+`"}`))...)
 }
 
 // findsNoSecret searches a diagnosis, the logs with their audit events, and the drives.

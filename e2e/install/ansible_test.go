@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"objstore/e2e/internal/release"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
@@ -61,8 +62,8 @@ func TestOnePlaybookInstallsAndExtendsACluster(t *testing.T) {
 	n1.expect("find /mnt/drive1 ! -user objstore", "")
 	n1.expect("find /run /etc -name '*backup.key'", "")
 	body := []byte(strings.Repeat(rand.Text(), 50_000))
-	must(t, send(t.Context(), client, http.MethodPut, s3URL(1)+"/data", nil, nil))
-	must(t, send(t.Context(), client, http.MethodPut, s3URL(2)+"/data/object", body, nil))
+	must.Succeed(t, send(t.Context(), client, http.MethodPut, s3URL(1)+"/data", nil, nil))
+	must.Succeed(t, send(t.Context(), client, http.MethodPut, s3URL(2)+"/data/object", body, nil))
 	f.expectNoChange("install.yml")
 	f.expectNoChange("update.yml")
 
@@ -77,7 +78,7 @@ func TestOnePlaybookInstallsAndExtendsACluster(t *testing.T) {
 		t.Errorf("the processes changed from %s to %s", before, after)
 	}
 	n1.await(`objstore admin info | grep '^HEALTHY: 5 nodes'`)
-	must(t, send(t.Context(), client, http.MethodGet, s3URL(4)+"/data/object", nil, body))
+	must.Succeed(t, send(t.Context(), client, http.MethodGet, s3URL(4)+"/data/object", nil, body))
 
 	t.Log("a certificate without its key reaches no node")
 	f.vars["objstore_certificate"] = "secrets/ca.crt"
@@ -207,7 +208,7 @@ func installRelease04(f *fleet) {
 			until grep -qs 'registered in group 0' /var/log/service.log; do kill -0 $!; sleep 0.1; done
 			kill $!; wait $!; systemctl enable --now objstore`, hostName(i), flags, token, strings.Join(testcluster.Settings(), " "))
 	}
-	must(f.T, os.WriteFile(filepath.Join(secrets, "credentials.json"), []byte(f.hosts[0].run("cat /mnt/drive1/credentials.json")), 0o600))
+	must.Succeed(f.T, os.WriteFile(filepath.Join(secrets, "credentials.json"), []byte(f.hosts[0].run("cat /mnt/drive1/credentials.json")), 0o600))
 }
 
 func (f *fleet) rootClient() testclient.Client {
@@ -215,7 +216,7 @@ func (f *fleet) rootClient() testclient.Client {
 		AccessKey string `json:"access_key"`
 		SecretKey string `json:"secret_key"`
 	}
-	must(f.T, json.Unmarshal(f.secret("credentials.json"), &root))
+	must.Succeed(f.T, json.Unmarshal(f.secret("credentials.json"), &root))
 	return testclient.Client{AccessKey: root.AccessKey, SecretKey: root.SecretKey, HTTP: f.httpClient()}
 }
 

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testenv"
 	"objstore/internal/test/testwait"
@@ -73,9 +74,7 @@ func newCgroup(t *testing.T) string {
 func boot(t *testing.T, files string) *container {
 	t.Helper()
 	log, err := os.Create(filepath.Join(t.TempDir(), "boot.log"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	defer log.Close()
 	cmd := exec.CommandContext(t.Context(), "sh", "testdata/container.sh", t.TempDir(), newCgroup(t), files)
 	cmd.Stdout, cmd.Stderr = log, log
@@ -180,9 +179,7 @@ func mustShell(t *testing.T, dir, script string, args ...string) string {
 	t.Helper()
 	testenv.RequireE2E(t)
 	out, err := shell(t.Context(), dir, script, args...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	return out
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/testenv"
 )
 
@@ -43,9 +44,7 @@ func expectAlerts(t *testing.T, h history, step, end string, alerts ...string) {
 		"expr": `max by (alertname) (max_over_time(ALERTS{alertstate="firing"}[` + end + `]))`}
 	test, err := json.Marshal(object{"rule_files": []string{"*.rules.yml"}, "evaluation_interval": step,
 		"tests": []object{{"interval": "1m", "input_series": input, "promql_expr_test": []object{query}}}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	if out, err := shell(t.Context(), repository,
 		`cp deploy/prometheus/* "$1"; printf %s "$2" >"$1/test.yml"; "$3" test rules "$1/test.yml"`,
 		t.TempDir(), string(test), promtool); err != nil {

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
@@ -46,14 +47,14 @@ func newFleet(t *testing.T, hosts int) *fleet {
 		f.settings[name] = value
 	}
 	ssh, err := filepath.Abs("testdata/ssh")
-	must(t, err)
+	must.Succeed(t, err)
 	f.vars = object{"objstore_package": "objstore_1.0.0-1_" + runtime.GOARCH + ".deb", "objstore_dirs": []string{"/mnt/drive1"},
 		"objstore_settings": f.settings, "objstore_timeout": 240, "ansible_ssh_executable": ssh,
 		"ansible_ssh_transfer_method": "piped", "ansible_pipelining": true, "ansible_python_interpreter": "/usr/bin/python3"}
 
 	bridge := exec.CommandContext(t.Context(), "sleep", "infinity")
 	bridge.SysProcAttr = &unix.SysProcAttr{Cloneflags: unix.CLONE_NEWNET, Pdeathsig: unix.SIGKILL}
-	must(t, bridge.Start())
+	must.Succeed(t, bridge.Start())
 	t.Cleanup(func() { _ = bridge.Wait() }) // it is killed when the test ends
 	f.bridge = fmt.Sprint(bridge.Process.Pid)
 	mustShell(t, ".", `nsenter -t "$1" -n sh -ec 'ip link add br0 up type bridge; ip address add 10.9.0.254/24 dev br0'`, f.bridge)
@@ -61,13 +62,6 @@ func newFleet(t *testing.T, hosts int) *fleet {
 		f.addHost()
 	}
 	return f
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func hostName(i int) string    { return fmt.Sprintf("n%d.example.net", i+1) }
@@ -91,9 +85,9 @@ func (f *fleet) try(playbook string, flags ...string) (string, error) {
 		hosts[hostName(i)] = object{"ansible_host": c.pid, "objstore_rack": fmt.Sprint("rack", i%4)}
 	}
 	inventory, err := json.Marshal(object{"objstore": object{"hosts": hosts, "vars": f.vars}})
-	must(f.T, err)
+	must.Succeed(f.T, err)
 	file := filepath.Join(f.dir, "inventory.yml")
-	must(f.T, os.WriteFile(file, inventory, 0o600))
+	must.Succeed(f.T, os.WriteFile(file, inventory, 0o600))
 	cmd := exec.CommandContext(f.Context(), "ansible-playbook", append(flags, "-i", file, repository+"/deploy/ansible/"+playbook)...)
 	cmd.Env = append(testenv.Environ(), "LC_ALL=C.UTF-8", "HOME="+f.dir, "ANSIBLE_COLLECTIONS_SCAN_SYS_PATH=false", "ANSIBLE_COLLECTIONS_PATH="+f.dir)
 	return output(cmd)
@@ -147,8 +141,7 @@ func (f *fleet) processes() string {
 }
 
 func (f *fleet) secret(name string) []byte {
-	text, err := os.ReadFile(filepath.Join(f.dir, "secrets", name))
-	must(f.T, err)
+	text := must.ReadFile(f.T, filepath.Join(f.dir, "secrets", name))
 	return text
 }
 

@@ -1,12 +1,12 @@
 package install
 
 import (
-	"os"
 	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -171,10 +171,7 @@ func checkRemoval(c *container, m manager) {
 
 // checkSwitchFromManualInstall installs the package over a node that runs from /usr/local/bin with a copy of the released unit.
 func checkSwitchFromManualInstall(c *container, m manager) {
-	unit, err := os.ReadFile("testdata/7f63dd8.service")
-	if err != nil {
-		c.Fatal(err)
-	}
+	unit := must.ReadFile(c, "testdata/7f63dd8.service")
 	c.run(`tar -xf /srv/old/*.tar.gz -C /tmp; install -D /tmp/objstore-*/bin/objstore /usr/local/bin/objstore
 		useradd --system --home-dir /nonexistent --shell /usr/sbin/nologin --user-group objstore
 		install -d -m 750 -o root -g objstore /etc/objstore

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/testenv"
 )
 
@@ -13,9 +14,7 @@ func versionScript(t *testing.T) string {
 	t.Helper()
 	testenv.RequireE2E(t)
 	script, err := filepath.Abs(filepath.Join(repository, "scripts", "package-version"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	return script
 }
 

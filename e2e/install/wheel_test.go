@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -21,9 +22,7 @@ func TestTheWheelIsCompleteAndReproducible(t *testing.T) {
 		TZ=XXX-9 "$1/copy/scripts/build-wheel" "$1/copy" v1.2.0-rc.1
 		cmp "$1"/*.whl "$1"/copy/*.whl`, dir, testcluster.Python(t, "setuptools", "wheel"))
 	wheel, err := zip.OpenReader(filepath.Join(dir, "objstore_rdma-1.2.0rc1-py3-none-any.whl"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	defer wheel.Close()
 	sources := mustShell(t, repository+"/python/src", "find objstore_rdma -type f ! -path '*/__pycache__/*'")
 	for name := range strings.FieldsSeq(sources) {

@@ -15,6 +15,7 @@ import (
 	"objstore/internal/backup"
 	"objstore/internal/iam/oidc/oidctest"
 	"objstore/internal/oerr"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -55,7 +56,7 @@ func (n *node) fillBuckets(t *testing.T) {
 // what one such request gets, so a route that needs no parameters needs no case.
 func adminRoutes(t *testing.T, n *node) (routes []route) {
 	key, _, err := backup.GenerateKey()
-	check(t, err)
+	must.Succeed(t, err)
 	n.must(t, n.root, request{method: http.MethodPut, path: n.emptyBucket(t, "subject") + "/key", body: make([]byte, 1<<20)})
 	subject := n.addUser(t, "subject")
 	queries := map[string]string{
@@ -80,9 +81,9 @@ func adminRoutes(t *testing.T, n *node) (routes []route) {
 		change.Grant = append(change.Grant, admin.Grant{Bucket: fmt.Sprintf("b%062d", i)})
 	}
 	grants, err := json.Marshal(change)
-	check(t, err)
+	must.Succeed(t, err)
 	_, err = n.admin.CreateGroup(t.Context(), "subject", change)
-	check(t, err)
+	must.Succeed(t, err)
 	for _, row := range append(admin.Routes(), admin.Route{Pattern: "GET /metrics"}, admin.Route{Pattern: "GET /-/live"}) {
 		r := request{endpoint: n.Nodes[0].Admin, query: "name=subject", anonymous: row.Action == "",
 			header: map[string]string{"User-Agent": strings.Repeat("u", 8<<10)},
@@ -107,11 +108,11 @@ func adminRoutes(t *testing.T, n *node) (routes []route) {
 			hook := admin.TargetRequest{Kind: "webhook", URL: n.Nodes[0].S3, NoCheck: true}
 			if r.method == http.MethodPost { // every later request then finds that the name is taken
 				_, err := n.admin.AddTarget(t.Context(), "subject", hook)
-				check(t, err)
+				must.Succeed(t, err)
 			}
 			r.body = largestAdminBody(t, hook)
 		case row.Pattern == "POST /v1/kms/key": // likewise
-			check(t, n.admin.AddMasterKey(t.Context(), "subject"))
+			must.Succeed(t, n.admin.AddMasterKey(t.Context(), "subject"))
 		case row.Pattern == "POST /v1/bucket": // it exists, which is a conflict unless the owner is the same
 			r.body = largestAdminBody(t, admin.BucketRequest{Owner: "root"})
 		case r.path == "/v1/role":
@@ -206,7 +207,7 @@ func TestRootDisablesAUserThatFloodsAFullGroup0(t *testing.T) {
 		if err != nil && strings.Contains(oerr.Message(err), "would exceed") {
 			size, err = size/2, nil
 		}
-		check(t, err)
+		must.Succeed(t, err)
 	}
 
 	send := n.signed(request{method: http.MethodPut, path: "/flooded", query: "cors", body: []byte(corsXML())})

@@ -5,11 +5,12 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"objstore/internal/test/must"
 )
 
 // consoleSession is a user's sign-in.
@@ -42,12 +43,12 @@ func (n *node) signIn(t *testing.T, u user) (s consoleSession) {
 	t.Helper()
 	n.client.CloseIdleConnections()
 	res, err := n.client.Transport.RoundTrip(n.consoleRequest(s, http.MethodPost, "/console/sign-in", signInForm(u)))
-	check(t, err)
+	must.Succeed(t, err)
 	res.Body.Close()
 	s.cookie, _, _ = strings.Cut(res.Header.Get("Set-Cookie"), ";")
 	status, page, err := n.do(n.consoleRequest(s, http.MethodGet, "/console/objects?bucket="+n.emptyBucket(t, "lobby")[1:]))
 	token := regexp.MustCompile(`name="csrf" value="(\w+)"`).FindSubmatch(page)
-	check(t, err)
+	must.Succeed(t, err)
 	if status != http.StatusOK || token == nil {
 		t.Fatalf("%s signed in with status %d, and got a page with status %d: %.2000s", u.name, res.StatusCode, status, page)
 	}
@@ -60,10 +61,9 @@ func (n *node) signIn(t *testing.T, u user) (s consoleSession) {
 func consoleTable(t *testing.T) (names []string) {
 	pattern := regexp.MustCompile(`(?:Pattern: |mux\.Handle(?:Func)?\()"(\w+) /console/(\S+)"`)
 	files, err := filepath.Glob("../../console/internal/*/*.go")
-	check(t, err)
+	must.Succeed(t, err)
 	for _, file := range append(files, "../../console/console.go") {
-		code, err := os.ReadFile(file)
-		check(t, err)
+		code := must.ReadFile(t, file)
 		for _, match := range pattern.FindAllStringSubmatch(string(code), -1) {
 			names = append(names, match[1]+" "+match[2])
 		}

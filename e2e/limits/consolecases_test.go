@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 )
 
 // consoleCase is the largest request or answer of one of the console's routes.
@@ -43,7 +44,7 @@ func inOpenUpload(t *testing.T, n *node) string {
 	query := inEmptyBucket(t, n)
 	return query + "&part=1&upload=" + n.once("console upload", func() string {
 		_, id, err := n.do(n.consoleRequest(n.signIn(t, n.root), http.MethodPost, "/console/upload/begin?multipart=true&"+query))
-		check(t, err)
+		must.Succeed(t, err)
 		return string(id)
 	})
 }
@@ -55,11 +56,11 @@ func inLargeDirectory(name string) consoleQuery {
 			document := `{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"s3:GetObject","Resource":[` +
 				repeat(720, `"arn:aws:s3:::data/p%d/*",`) + `"arn:aws:s3:::data/last"]}]}`
 			for i := range 100 {
-				check(t, n.admin.PutPolicy(t.Context(), fmt.Sprint("large", i), []byte(document)))
+				must.Succeed(t, n.admin.PutPolicy(t.Context(), fmt.Sprint("large", i), []byte(document)))
 			}
 			n.addUser(t, "large0", "large0")
 			_, err := n.admin.CreateGroup(t.Context(), "large0", admin.AccessChange{})
-			check(t, err)
+			must.Succeed(t, err)
 			return ""
 		}) + "name=" + name
 	}

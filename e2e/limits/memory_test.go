@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -27,7 +28,7 @@ func flood(t *testing.T, requests []*http.Request) []int {
 	defer writers.Wait()
 	for i, req := range requests {
 		conn, err := dial(req)
-		check(t, err)
+		must.Succeed(t, err)
 		defer conn.Close()
 		conns[i] = conn
 	}

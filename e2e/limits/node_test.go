@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -28,13 +29,6 @@ type node struct {
 
 type user struct{ name, accessKey, secretKey string }
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // startNode starts a node with dev's own sizes and these settings.
 func startNode(t *testing.T, settings ...string) *node {
 	t.Helper()
@@ -47,9 +41,9 @@ func startFirstOf(t *testing.T, nodes int, settings ...string) *node {
 	dev := testcluster.Start(t, &testcluster.Dev{Args: []string{"--nodes", fmt.Sprint(nodes), "--drives", "1"},
 		Env: append([]string{"OBJ_DRIVE_RESERVE_BYTES=16MiB"}, settings...)})
 	limit := unix.Rlimit{Cur: memoryCap, Max: memoryCap}
-	check(t, unix.Prlimit(dev.Nodes[0].PID, unix.RLIMIT_DATA, &limit, nil))
+	must.Succeed(t, unix.Prlimit(dev.Nodes[0].PID, unix.RLIMIT_DATA, &limit, nil))
 	api, err := admin.NewClient([]string{dev.Nodes[0].Admin}, dev.AccessKey, dev.SecretKey, dev.Region)
-	check(t, err)
+	must.Succeed(t, err)
 	client := &http.Client{Timeout: patience.Limit, Transport: &http.Transport{MaxIdleConnsPerHost: 32}}
 	t.Cleanup(client.CloseIdleConnections)
 	return &node{Dev: dev, root: user{"root", dev.AccessKey, dev.SecretKey}, admin: api, client: client,
@@ -62,7 +56,7 @@ func (n *node) addUser(t *testing.T, name string, policies ...string) user {
 	var req admin.UserRequest
 	req.Attach = policies
 	created, err := n.admin.CreateUser(t.Context(), name, req)
-	check(t, err)
+	must.Succeed(t, err)
 	return user{name, created.Key.AccessKey, created.Key.Secret}
 }
 
@@ -95,7 +89,7 @@ func (n *node) peakMiB(t *testing.T) int {
 	}
 	var kib int
 	_, err = fmt.Sscan(peak, &kib)
-	check(t, err)
+	must.Succeed(t, err)
 	_ = os.WriteFile(proc+"clear_refs", []byte("5"), 0) // without it, the peak is that since the start
 	return kib >> 10
 }

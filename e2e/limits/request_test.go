@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testclient"
 )
@@ -95,7 +96,7 @@ func (n *node) try(u user, r request) ([]byte, error) {
 func (n *node) must(t *testing.T, u user, r request) []byte {
 	t.Helper()
 	body, err := n.try(u, r)
-	check(t, err)
+	must.Succeed(t, err)
 	return body
 }
 

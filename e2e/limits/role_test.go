@@ -8,6 +8,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/iam/oidc/oidctest"
+	"objstore/internal/test/must"
 )
 
 // largestProvider has as many keys as are allowed.
@@ -24,7 +25,7 @@ func largestRole(name string) admin.RoleRequest {
 
 func largestAdminBody(t *testing.T, request any) []byte {
 	body, err := json.Marshal(request)
-	check(t, err)
+	must.Succeed(t, err)
 	return fmt.Appendf(nil, "%-65536s", body)
 }
 
@@ -34,9 +35,9 @@ func withWebIdentity(t *testing.T, n *node, r *request) {
 		issuer := oidctest.New(t)
 		n.addUser(t, "job")
 		_, err := n.admin.PutProvider(t.Context(), "job", largestProvider(issuer))
-		check(t, err)
+		must.Succeed(t, err)
 		_, err = n.admin.PutRole(t.Context(), "job", largestRole("job"))
-		check(t, err)
+		must.Succeed(t, err)
 		return issuer.Token("pod1", map[string]any{"groups": make([]struct{}, 4800)})
 	})
 	withSTSForm("Action=AssumeRoleWithWebIdentity&RoleArn=job&WebIdentityToken="+token+strings.Repeat("+", 40<<10))(t, n, r)

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/sync/errgroup"
+
+	"objstore/internal/test/must"
 )
 
 const (
@@ -82,7 +84,7 @@ func (n *node) fill(t *testing.T, count int, each func(i int) request) {
 			return err
 		})
 	}
-	check(t, g.Wait())
+	must.Succeed(t, g.Wait())
 }
 
 // emptyBucket creates a bucket once, and returns its path.
@@ -135,7 +137,7 @@ func (n *node) openUpload(t *testing.T, path string, parts int) string {
 		var created struct {
 			ID string `xml:"UploadId"`
 		}
-		check(t, xml.Unmarshal(n.must(t, n.root, request{method: http.MethodPost, path: path, query: "uploads",
+		must.Succeed(t, xml.Unmarshal(n.must(t, n.root, request{method: http.MethodPost, path: path, query: "uploads",
 			header: map[string]string{"X-Amz-Checksum-Algorithm": "SHA256"}}), &created))
 		query := "uploadId=" + created.ID
 		n.fill(t, parts, func(i int) request {

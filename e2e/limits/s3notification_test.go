@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 )
 
 func s3NotificationCases() map[string]s3Case {
@@ -24,7 +25,7 @@ func s3NotificationCases() map[string]s3Case {
 			r.path = n.once("notification rules", func() string {
 				bucket := n.emptyBucket(t, "notifying") // nothing is written, so nothing is sent
 				_, err := n.admin.AddTarget(t.Context(), "events", admin.TargetRequest{Kind: "webhook", URL: n.Nodes[0].S3, NoCheck: true})
-				check(t, err)
+				must.Succeed(t, err)
 				n.must(t, n.root, request{method: http.MethodPut, path: bucket, query: "notification", body: []byte(rules)})
 				return bucket
 			})

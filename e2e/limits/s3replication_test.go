@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/metadata"
 )
 
@@ -23,7 +24,7 @@ func s3ReplicationCases() map[string]s3Case {
 				bucket := n.emptyBucket(t, "replicating")
 				_, err := n.admin.AddTarget(t.Context(), "dr", admin.TargetRequest{Kind: "s3", URL: n.Nodes[0].S3, NoCheck: true,
 					Key: &admin.TargetKey{AccessKey: n.root.accessKey, SecretKey: n.root.secretKey}})
-				check(t, err)
+				must.Succeed(t, err)
 				n.must(t, n.root, request{method: http.MethodPut, path: bucket, query: "versioning",
 					body: []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")})
 				n.must(t, n.root, request{method: http.MethodPut, path: bucket, query: "replication", body: []byte(rules)})

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"objstore/internal/edge/batchget"
+	"objstore/internal/test/must"
 )
 
 // s3Row is a row of the S3 table that has a handler.
@@ -19,7 +20,7 @@ type s3Row struct{ name, method, level, query string }
 // s3Table reads the table from its source, because package s3 does not export it.
 func s3Table(t *testing.T) (rows []s3Row) {
 	file, err := parser.ParseFile(token.NewFileSet(), "../../s3/table.go", nil, 0)
-	check(t, err)
+	must.Succeed(t, err)
 	constants := map[string]string{"del": "delete", "opBatchGet": "BatchGetObjects", "batchget.Query": batchget.Query}
 	for n := range ast.Preorder(file) {
 		literal, ok := n.(*ast.CompositeLit)

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"objstore/internal/edge/batchget"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -24,7 +25,7 @@ const stalledConnections = 2000
 // wireForm returns a request as it is sent.
 func wireForm(t *testing.T, req *http.Request) []byte {
 	var raw bytes.Buffer
-	check(t, req.Write(&raw))
+	must.Succeed(t, req.Write(&raw))
 	return raw.Bytes()
 }
 
@@ -54,10 +55,10 @@ func stall(t *testing.T, addr string, sent []byte, count int) {
 	})
 	for range count {
 		conn, err := net.DialTimeout("tcp", strings.TrimPrefix(addr, "http://"), patience.Limit)
-		check(t, err)
+		must.Succeed(t, err)
 		tcp := conn.(*net.TCPConn)
 		conns = append(conns, tcp)
-		check(t, cmp.Or(tcp.SetReadBuffer(4<<10), tcp.SetWriteBuffer(64<<10), tcp.SetLinger(0)))
+		must.Succeed(t, cmp.Or(tcp.SetReadBuffer(4<<10), tcp.SetWriteBuffer(64<<10), tcp.SetLinger(0)))
 		writers.Go(func() { _, _ = tcp.Write(sent) }) // the node may refuse it half-way
 	}
 }
@@ -65,12 +66,12 @@ func stall(t *testing.T, addr string, sent []byte, count int) {
 // awaitQuiet waits until the node has taken in what it will of the stalled requests.
 func (n *node) awaitQuiet(t *testing.T) {
 	var before, quiet int64
-	check(t, testcluster.Poll(t.Context(), 3*patience.Limit, "a quiet node", func() error {
+	must.Succeed(t, testcluster.Poll(t.Context(), 3*patience.Limit, "a quiet node", func() error {
 		counters, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", n.Nodes[0].PID))
-		check(t, err)
+		must.Succeed(t, err)
 		var read, written int64
 		_, err = fmt.Sscanf(string(counters), "rchar: %d\nwchar: %d", &read, &written)
-		check(t, err)
+		must.Succeed(t, err)
 		quiet++
 		if read+written-before > 16<<10 {
 			quiet = 0
@@ -238,7 +239,7 @@ func TestTheLogNamesTheUserThatHasItsShareOfConnections(t *testing.T) {
 	raw := wireForm(t, put(n.addUser(t, "staller", "s3-admin")))
 	stall(t, n.Nodes[0].S3, stallsOf(raw)["early"], 1345) // one more than its share
 	line := regexp.MustCompile(`staller\W+ has its share of the port's connections`)
-	check(t, testcluster.Poll(t.Context(), patience.Limit, "the refusal's log line", func() error {
+	must.Succeed(t, testcluster.Poll(t.Context(), patience.Limit, "the refusal's log line", func() error {
 		for _, file := range n.Logs() {
 			if log, err := os.ReadFile(file); err == nil && line.Match(log) {
 				return nil

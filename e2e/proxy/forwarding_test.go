@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testclient"
 )
 
@@ -152,7 +153,7 @@ func TestStatusWarnsOfAnUnlistedProxyUntilItIsListed(t *testing.T) {
 	s := startStore(t, 2, false)
 	p := start(t, setup{program: haproxy, scheme: "http", nodes: []string{s.node.S3()}})
 	status := func() (info string) { // of the other node, once it has heard from the first
-		check(t, s.Await(t.Context(), "a healthy cluster", func() error {
+		must.Succeed(t, s.Await(t.Context(), "a healthy cluster", func() error {
 			if info = s.admin(t, "info", "--endpoint", s.Nodes[1].Admin()); !strings.HasPrefix(info, "HEALTHY") {
 				return errors.New(info)
 			}
@@ -171,8 +172,8 @@ func TestStatusWarnsOfAnUnlistedProxyUntilItIsListed(t *testing.T) {
 
 	s.node.Kill()
 	s.node.Env = append(s.node.Env, trusted)
-	check(t, s.node.Start())
-	check(t, s.AwaitReady(t.Context()))
+	must.Succeed(t, s.node.Start())
+	must.Succeed(t, s.AwaitReady(t.Context()))
 	p = start(t, setup{program: haproxy, scheme: "http", nodes: []string{s.node.S3()}}) // the first may count the node as down
 	p.from(s.client).send(t, "GET", "/allow-client/key", "").expect(t, 200)
 	if info := status(); strings.Contains(info, "OBJ_TRUSTED_PROXIES") {
@@ -183,7 +184,7 @@ func TestStatusWarnsOfAnUnlistedProxyUntilItIsListed(t *testing.T) {
 func TestTheConsoleAndTheAdminPortSeeTheClient(t *testing.T) {
 	t.Parallel()
 	s := startStore(t, 1, false, trusted)
-	s.admin(t, "policy", "put", "office", writeFile(t, "office.json", `{"Version": "2012-10-17", "Statement": [
+	s.admin(t, "policy", "put", "office", must.TempFile(t, `{"Version": "2012-10-17", "Statement": [
 		{"Effect": "Allow", "Action": ["admin:*", "s3:*"], "Resource": "*",
 		 "Condition": {"IpAddress": {"aws:SourceIp": "`+s.internal+`"}, "Bool": {"aws:SecureTransport": "true"}}}]}`))
 	created := s.admin(t, "user", "add", "alice", "--policy", "office")

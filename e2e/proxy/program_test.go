@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
@@ -43,27 +44,6 @@ type proxy struct {
 	certificate *testcluster.Certificate
 }
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func readFile(t *testing.T, name string) string {
-	t.Helper()
-	b, err := os.ReadFile(name)
-	check(t, err)
-	return string(b)
-}
-
-func writeFile(t *testing.T, name, text string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), name)
-	check(t, os.WriteFile(path, []byte(text), 0o600))
-	return path
-}
-
 // replace replaces each old text with the new one after it. Every old text must occur.
 func replace(t *testing.T, text string, pairs ...string) string {
 	t.Helper()
@@ -82,7 +62,7 @@ func start(t *testing.T, s setup) *proxy {
 	t.Helper()
 	testenv.RequireE2E(t)
 	cache, err := os.UserCacheDir()
-	check(t, err)
+	must.Succeed(t, err)
 	tools := filepath.Join(cache, "objstore-e2e", "apps", "proxies")
 	if _, err := os.Stat(filepath.Join(tools, s.program)); err != nil {
 		testenv.Missing(t, "%v; run scripts/test-apps-tools proxies", err)
@@ -102,15 +82,15 @@ func start(t *testing.T, s setup) *proxy {
 	cmd := exec.Command(filepath.Join(tools, s.program), args(t, s, p.certificate, ports)...)
 	cmd.Env = []string{"LD_LIBRARY_PATH=" + filepath.Join(tools, "lib")}
 	process, err := testcluster.StartProcess(cmd, filepath.Join(t.TempDir(), "log"))
-	check(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() {
 		process.Kill()
 		if t.Failed() {
 			t.Logf("%s:\n%s", s.program, testcluster.Tail(process.Output()))
 		}
 	})
-	check(t, testcluster.Poll(t.Context(), patience.Limit, s.program, func() error {
-		check(t, process.Err())
+	must.Succeed(t, testcluster.Poll(t.Context(), patience.Limit, s.program, func() error {
+		must.Succeed(t, process.Err())
 		for _, port := range ports {
 			conn, err := net.Dial("tcp", port)
 			if err != nil {
@@ -125,12 +105,12 @@ func start(t *testing.T, s setup) *proxy {
 
 // withNodes returns a shipped file with the nodes filled in.
 func (s setup) withNodes(t *testing.T, extension string) string {
-	text := readFile(t, filepath.Join("../../deploy", s.program, s.scheme+extension))
+	text := string(must.ReadFile(t, filepath.Join("../../deploy", s.program, s.scheme+extension)))
 	for i := range 4 {
 		u, err := url.Parse(s.nodes[i%len(s.nodes)])
-		check(t, err)
+		must.Succeed(t, err)
 		port, err := strconv.Atoi(u.Port())
-		check(t, err)
+		must.Succeed(t, err)
 		name := fmt.Sprintf("n%d.example.net", i+1)
 		text = strings.ReplaceAll(replace(t, text, name+":9000", u.Host), name+":9001", fmt.Sprint(u.Hostname(), ":", port+1))
 	}
@@ -144,7 +124,7 @@ func haproxyArgs(t *testing.T, s setup, cert *testcluster.Certificate, ports []s
 	// Without maxconn, HAProxy sizes its tables by the limit of open files, which can be a billion.
 	text := replace(t, s.withNodes(t, ".cfg"), "  user haproxy\n  group haproxy\n", "  maxconn 200\n", "bind :9000", "bind "+ports[0])
 	if cert != nil {
-		pem := writeFile(t, "objstore.pem", readFile(t, cert.File)+readFile(t, cert.KeyFile))
+		pem := must.TempFile(t, string(must.ReadFile(t, cert.File))+string(must.ReadFile(t, cert.KeyFile)))
 		text = replace(t, text, "bind :9001", "bind "+ports[1], "/etc/haproxy/objstore.pem", pem)
 	}
 	if s.ca != "" {
@@ -153,7 +133,7 @@ func haproxyArgs(t *testing.T, s setup, cert *testcluster.Certificate, ports []s
 	if s.outerProxy {
 		text = replace(t, text, "#acl outer_proxy src 192.0.2.10", "acl outer_proxy src "+proxySource)
 	}
-	return []string{"-db", "-f", writeFile(t, "haproxy.cfg", text)}
+	return []string{"-db", "-f", must.TempFile(t, text)}
 }
 
 // nginxMain stands for a distribution's nginx.conf, which may turn compression on.
@@ -178,6 +158,6 @@ func nginxArgs(t *testing.T, s setup, cert *testcluster.Certificate, ports []str
 	if s.outerProxy {
 		text = replace(t, text, "#192.0.2.10", proxySource)
 	}
-	main := writeFile(t, "nginx.conf", fmt.Sprintf(nginxMain, writeFile(t, "objstore.conf", text)))
+	main := must.TempFile(t, fmt.Sprintf(nginxMain, must.TempFile(t, text)))
 	return []string{"-p", t.TempDir(), "-c", main}
 }

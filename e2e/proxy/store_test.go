@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
@@ -44,7 +45,7 @@ func startStore(t *testing.T, nodes int, https bool, env ...string) *store {
 	}
 	s.node = s.Nodes[0]
 	testcluster.Manage(t, s)
-	check(t, s.Form(t.Context()))
+	must.Succeed(t, s.Form(t.Context()))
 
 	const allow = `{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::BUCKET/*"%s}`
 	allowIf := func(condition string) string { return fmt.Sprintf(allow, `, "Condition": `+condition) }
@@ -87,8 +88,8 @@ func (s *store) admin(t *testing.T, args ...string) string {
 // awaitLine waits until a line of a file has all the texts.
 func (s *store) awaitLine(t *testing.T, file string, texts ...string) {
 	t.Helper()
-	check(t, s.Await(t.Context(), fmt.Sprintf("a line with %q", texts), func() error {
-		log := readFile(t, file)
+	must.Succeed(t, s.Await(t.Context(), fmt.Sprintf("a line with %q", texts), func() error {
+		log := string(must.ReadFile(t, file))
 		for line := range strings.Lines(log) {
 			if !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(line, text) }) {
 				return nil
@@ -129,7 +130,7 @@ func (c client) send(t *testing.T, method, target, body string, headers ...strin
 func (c client) signedBy(t *testing.T, signer testclient.Client, method, target, body string, headers ...string) response {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, c.endpoint+target, strings.NewReader(body))
-	check(t, err)
+	must.Succeed(t, err)
 	for header := range slices.Chunk(headers, 2) {
 		r.Header.Add(header[0], header[1])
 	}
@@ -139,10 +140,10 @@ func (c client) signedBy(t *testing.T, signer testclient.Client, method, target,
 	}
 	signer.Sign(r, hash)
 	answer, err := c.Do(r)
-	check(t, err)
+	must.Succeed(t, err)
 	defer answer.Body.Close()
 	text, err := io.ReadAll(answer.Body)
-	check(t, err)
+	must.Succeed(t, err)
 	return response{answer, string(text)}
 }
 

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -65,7 +66,7 @@ func fakeNode(t *testing.T, ready int, serve http.HandlerFunc) string {
 	}))
 	// HAProxy checks the console's port too, which must not be another program's.
 	listener, err := net.Listen("tcp", fmt.Sprint(testcluster.MustReserve(t).Host(1), ":", testcluster.BasePort))
-	check(t, errors.Join(err, node.Listener.Close()))
+	must.Succeed(t, errors.Join(err, node.Listener.Close()))
 	node.Listener = listener
 	node.Start()
 	t.Cleanup(node.Close)
@@ -95,13 +96,13 @@ func TestBodiesStreamThroughEachFile(t *testing.T) {
 		zeros := strings.Repeat("0", half)
 		r, err := http.NewRequestWithContext(ctx, http.MethodPut, p.s3+"/bucket/key",
 			io.MultiReader(strings.NewReader(zeros), waitFor{ctx.Done(), uploadSeen}, strings.NewReader(zeros)))
-		check(t, err)
+		must.Succeed(t, err)
 		r.ContentLength = 2 * half
 		answer, err := p.from(proxySource).Do(r)
-		check(t, err)
+		must.Succeed(t, err)
 		defer answer.Body.Close()
 		_, err = io.CopyN(io.Discard, answer.Body, int64(len("start ")))
-		check(t, err)
+		must.Succeed(t, err)
 		downloadSeen <- struct{}{}
 		if rest, err := io.ReadAll(answer.Body); err != nil || string(rest) != fmt.Sprint(2*half) {
 			t.Errorf("%s: %q, %v", answer.Status, rest, err)
@@ -138,7 +139,7 @@ func TestHAProxySkipsNodesThatAreNotReady(t *testing.T) {
 	notReady := fakeNode(t, 503, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) })
 	for _, scheme := range []string{"http", "https"} {
 		p := start(t, setup{program: haproxy, scheme: scheme, nodes: []string{notReady, ready, ready, ready}})
-		check(t, testcluster.Poll(t.Context(), patience.Limit, "12 answers from ready nodes", func() error {
+		must.Succeed(t, testcluster.Poll(t.Context(), patience.Limit, "12 answers from ready nodes", func() error {
 			for range 12 {
 				if r := p.from(proxySource).send(t, "GET", "/bucket/key", ""); r.StatusCode != http.StatusOK {
 					return errors.New(r.Status)

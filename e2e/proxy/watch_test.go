@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 )
 
@@ -24,16 +25,16 @@ func TestAWatchStreamsThroughEachFile(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), patience.Limit)
 		defer cancel()
 		r, err := http.NewRequestWithContext(ctx, http.MethodGet, p.s3+"/"+bucket+"?events=s3:ObjectCreated:*", nil)
-		check(t, err)
+		must.Succeed(t, err)
 		answer, err := c.Do(r)
-		check(t, err)
+		must.Succeed(t, err)
 		defer answer.Body.Close()
 
 		c.signed(t, "PUT", "/"+bucket+"/new", "data").expect(t, 200)
 		lines := bufio.NewReader(answer.Body)
 		for line := ""; !strings.Contains(line, `"key":"new"`); {
 			line, err = lines.ReadString('\n')
-			check(t, err)
+			must.Succeed(t, err)
 		}
 		c.signed(t, "DELETE", "/"+bucket+"/new", "").expect(t, 204)
 		c.signed(t, "DELETE", "/"+bucket, "").expect(t, 204)

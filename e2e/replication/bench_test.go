@@ -18,6 +18,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/base/retry"
 	"objstore/internal/test/benchprobe"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
@@ -184,7 +185,7 @@ func (r *rig) measureMemory(count int, size int64) {
 	}
 	before := peakMiB()
 	r.admin(p.from, "replication", "resume", "bench")
-	wait, err := testcluster.StartProcess(r.adminCommand(p.from, "replication", "wait", "bench"), r.file(""))
+	wait, err := testcluster.StartProcess(r.adminCommand(p.from, "replication", "wait", "bench"), must.TempFile(r, ""))
 	r.Check(err)
 	var liveMiB []float64
 	for wait.Err() == nil && retry.Pause(r.Context(), heapPoll) {

@@ -16,6 +16,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
@@ -105,7 +106,7 @@ func (r *rig) destroy(s *site) {
 func (r *rig) startDestination(env ...string) *site {
 	s := r.startSite(1, env...)
 	r.admin(s, "policy", "put", "replicator", r.leastPolicy(true))
-	s.keyFile = r.file(r.admin(s, "user", "add", "replicator", "--policy", "replicator", "--json"))
+	s.keyFile = must.TempFile(r, r.admin(s, "user", "add", "replicator", "--policy", "replicator", "--json"))
 	return s
 }
 
@@ -113,16 +114,9 @@ func (r *rig) startDestination(env ...string) *site {
 func (r *rig) startMinIO() *site {
 	s, secret := &site{Server: r.StartMinIO(stores.MinIO{Env: []string{stores.MinIOKMS("default")}})}, rand.Text()
 	r.mc(s, "admin", "policy", "create", "site", "replicator", r.leastPolicy(false))
-	s.keyFile = r.file(r.mc(s, "admin", "user", "add", "site", "replicator", secret, "--json"))
+	s.keyFile = must.TempFile(r, r.mc(s, "admin", "user", "add", "site", "replicator", secret, "--json"))
 	r.mc(s, "admin", "policy", "attach", "site", "replicator", "--user", "replicator")
 	return s
-}
-
-// file returns the path of a new file.
-func (r *rig) file(text string) string {
-	path := filepath.Join(r.Home, rand.Text())
-	r.Check(os.WriteFile(path, []byte(text), 0o600))
-	return path
 }
 
 // command prepares a program that has the site's root key. mc knows the site as "site".

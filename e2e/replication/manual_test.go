@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testdoc"
@@ -40,7 +41,7 @@ func (r *rig) leastPolicy(keepTimes bool) string {
 	}
 	text, err := json.Marshal(policy)
 	r.Check(err)
-	return r.file(string(text))
+	return must.TempFile(r, string(text))
 }
 
 // operator follows the manual. The first line of each shell block names the site where it runs.

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"objstore/e2e/internal/release"
+	"objstore/internal/test/must"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 )
@@ -24,7 +25,7 @@ func (r *rig) refusesRule(s stores.Server, bucket, document string, want int, te
 }
 
 func (r *rig) keyFile(accessKey, secretKey string) string {
-	return r.file(fmt.Sprintf(`{"access_key": %q, "secret_key": %q}`, accessKey, secretKey))
+	return must.TempFile(r, fmt.Sprintf(`{"access_key": %q, "secret_key": %q}`, accessKey, secretKey))
 }
 
 func wrongTarget(l *link) {

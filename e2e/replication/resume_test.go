@@ -19,6 +19,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/base/retry"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testdoc"
 )
@@ -107,7 +108,7 @@ func (j *trainingJob) at(s *site, mode, argument string) *exec.Cmd {
 
 // saveUntilDisaster destroys the source some time after a checkpoint of each kind has arrived.
 func (j *trainingJob) saveUntilDisaster(lifetime time.Duration) {
-	job, err := testcluster.StartProcess(j.at(j.main, "save", fmt.Sprint(j.pace.pause.Seconds())), j.file(""))
+	job, err := testcluster.StartProcess(j.at(j.main, "save", fmt.Sprint(j.pace.pause.Seconds())), must.TempFile(j, ""))
 	j.Check(err)
 	defer job.Kill()
 	saves := func() int {
@@ -178,7 +179,7 @@ func (j *trainingJob) failOver() {
 	j.restart(j.dr)
 
 	histories, newest := j.histories(), j.newestComplete("rotating")
-	out, err := j.at(j.dr, "resume", j.file(j.documented("training.md", "Resume at a second site"))).CombinedOutput()
+	out, err := j.at(j.dr, "resume", must.TempFile(j, j.documented("training.md", "Resume at a second site"))).CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "resumed from rotating/"+newest+" ") {
 		j.Fatalf("the job must resume from %q and from latest: %v\n%s\nThe second site had:\n%s", newest, err, out, histories)
 	}

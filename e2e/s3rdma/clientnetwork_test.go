@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/verbs/double"
 )
 
@@ -30,9 +31,7 @@ func (c *cluster) benchFrom(devices, op string, flags ...string) (string, error)
 func (c *cluster) expectBodies(devices, transport string, valid func(double.Access) bool, flags ...string) {
 	c.t.Helper()
 	before, err := double.Accesses(c.fabric)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	must.Succeed(c.t, err)
 	for _, op := range []string{"put", "get"} {
 		if out, err := c.benchFrom(devices, op, flags...); err != nil {
 			c.t.Fatalf("%s from %s with %v: %v\n%s", op, devices, flags, err, out)
@@ -133,17 +132,13 @@ func TestADCClientUsesRCAtANodeWithoutDC(t *testing.T) {
 }
 
 func TestAClientUsesHTTPAtANodeThatFailedItsSelfTest(t *testing.T) {
-	if err := double.SetFaults(needDevice(t), "lose loopback 0 -1"); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, double.SetFaults(needDevice(t), "lose loopback 0 -1"))
 	if out, _ := start(t, 1).benchFrom("mlx5_0@"+clientAddr, "put"); !strings.Contains(out, "2200000 over HTTP, declined self_test 2") {
 		t.Error(out)
 	}
 }
 
 func TestAClientUsesRCAtANodeThatFailedOnlyItsDCSelfTest(t *testing.T) {
-	if err := double.SetFaults(needDevice(t), "lose dc-loopback 0 -1"); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, double.SetFaults(needDevice(t), "lose dc-loopback 0 -1"))
 	start(t, 1).expectBodies("mlx5_0@"+clientAddr, "rc", nil)
 }

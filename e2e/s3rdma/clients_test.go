@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/must"
 	"objstore/s3/rdma"
 )
 
@@ -121,7 +122,7 @@ func TestEveryKnownClientIsServedAsItExpects(t *testing.T) {
 func descriptorHeaders(t *testing.T, token string) []string {
 	t.Helper()
 	parsed, err := rdma.ParseToken(token)
-	must(t, err)
+	must.Succeed(t, err)
 	return []string{"x-cuobj-rdma-descr", token, "x-cuobj-content-length", strconv.Itoa(int(parsed.Size)),
 		"x-cuobj-remote-buf-start", strconv.FormatUint(parsed.Addr, 10)}
 }

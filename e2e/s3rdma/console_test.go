@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"objstore/e2e/internal/browser"
+	"objstore/internal/test/must"
 	"objstore/internal/verbs/double"
 )
 
@@ -57,9 +58,7 @@ func TestTheConsoleShowsRDMAAndThenItsFallback(t *testing.T) {
 
 	fail := func(fault string) {
 		t.Helper()
-		if err := double.SetFaultsOf(c.fabric, c.nodes[2].faults(), fault); err != nil {
-			t.Fatal(err)
-		}
+		must.Succeed(t, double.SetFaultsOf(c.fabric, c.nodes[2].faults(), fault))
 	}
 	fail("down any 0 -1 mlx5_1")
 	awaitMatrix(c.cluster, b, withThirdNode("RDMA, rail down"))
@@ -89,9 +88,7 @@ func expectNetworkCheck(c *cluster, b *browser.Browser) {
 		if err == nil {
 			err = os.WriteFile(name, regexp.MustCompile(pattern).ReplaceAll(text, []byte(replacement)), 0o600)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.Succeed(t, err)
 	}
 	editSaved(1, `("facts": \{\s*"[^"]*": ")[^"]*`, "${1}different")
 	editSaved(3, `\}\s*$`, "")

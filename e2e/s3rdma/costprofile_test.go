@@ -13,14 +13,13 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/testclient"
 )
 
 // profile begins to collect every node's CPU profile.
 func (p *costPath) profile(wg *sync.WaitGroup, name string) {
-	if err := os.MkdirAll(*costProfile, 0o755); err != nil {
-		p.t.Fatal(err)
-	}
+	must.Succeed(p.t, os.MkdirAll(*costProfile, 0o755))
 	for i, nd := range p.nodes {
 		wg.Go(func() {
 			if err := p.profileNode(nd, filepath.Join(*costProfile, fmt.Sprintf("%s-n%d.pprof", name, i+1))); err != nil {

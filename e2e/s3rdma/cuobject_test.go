@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"objstore/internal/test/cuobject"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
@@ -19,7 +20,7 @@ import (
 func TestRequestsOfCuObjectClients(t *testing.T) {
 	needDevice(t)
 	program, err := testcluster.Build("objstore/e2e/internal/tokendriver")
-	must(t, err)
+	must.Succeed(t, err)
 	runCuObjectCases(t, program)
 }
 
@@ -72,8 +73,8 @@ func (c *cluster) startCuObject(program, devices, adapter string) *cuobject.Clie
 		Env:      double.Env([]string{"PATH=" + os.Getenv("PATH")}, double.Lib(), c.fabric, devices),
 		Endpoint: c.nodes[0].url(), AccessKey: c.accessKey, SecretKey: c.secretKey,
 	})
-	must(c.t, err)
-	c.t.Cleanup(func() { must(c.t, cl.Close()) })
+	must.Succeed(c.t, err)
+	c.t.Cleanup(func() { must.Succeed(c.t, cl.Close()) })
 	return cl
 }
 
@@ -106,13 +107,13 @@ func (c cuObjectCase) multipart() {
 	const partBytes = 5 << 20
 	body := random(c.source, partBytes+cuObjectBytes)
 	upload, err := c.cuobj.StartUpload("bucket", "key")
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	for _, part := range [][]byte{body[:partBytes], body[partBytes:]} {
 		c.expect("200/200", "read", len(part), func() (cuobject.Result, error) {
 			return upload.PutPart(part)
 		})
 	}
-	must(c.t, upload.Complete())
+	must.Succeed(c.t, upload.Complete())
 	c.expectStored(body)
 	c.expectData(c.expect("200/200", "write", len(body), c.getting("", len(body))), body)
 }
@@ -170,9 +171,9 @@ func (c cuObjectCase) getting(byteRange string, size int) cuObjectRequest {
 func (c cuObjectCase) expect(responses, op string, rdmaBytes int, request cuObjectRequest) cuobject.Result {
 	c.t.Helper()
 	before, err := double.Accesses(c.fabric)
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	result, err := request()
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	var got []string
 	for _, r := range result.Responses {
 		got = append(got, strings.ReplaceAll(fmt.Sprintf("%d/%s/%s", r.Status, r.Reply, r.Reason), "/-", ""))
@@ -182,7 +183,7 @@ func (c cuObjectCase) expect(responses, op string, rdmaBytes int, request cuObje
 	}
 
 	after, err := double.Accesses(c.fabric)
-	must(c.t, err)
+	must.Succeed(c.t, err)
 	moved, failed := 0, false
 	for _, a := range after[len(before):] {
 		if a.Transport != "dc" || a.Requester.Device != c.nodeDevice {

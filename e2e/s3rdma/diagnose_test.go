@@ -10,6 +10,7 @@ import (
 
 	"objstore/admin"
 	"objstore/e2e/internal/diagnosed"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
@@ -38,16 +39,12 @@ exec unshare --mount sh -c 'mount -t tmpfs tmpfs /var/lib && mkdir /var/lib/objs
 "$0" pfc-check host --lldp 0 --state /var/lib/objstore >/dev/null
 exec "$0" "$@"' %q "$@"
 `, bin)
-	if err := os.WriteFile(script, []byte(text), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, os.WriteFile(script, []byte(text), 0o700))
 	return script
 }
 
 func TestDiagnoseShowsEmulatedAdaptersAndWhyRDMAFails(t *testing.T) {
-	if err := double.SetFaultsOf(needDevice(t), "faults-10.77.0.2", "error loopback 12 -1"); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, double.SetFaultsOf(needDevice(t), "faults-10.77.0.2", "error loopback 12 -1"))
 	saved := withSavedCheck(t)
 	c := startEach(t, 2, func(int) []string {
 		return []string{envBinary + "=" + saved, "OBJ_RDMA_INTERNODE=unchecked", "OBJ_RDMA_TRAFFIC_CLASS=104", "OBJ_RDMA_POOL_BYTES=128MiB", "OBJ_LOG_LEVEL=error"}

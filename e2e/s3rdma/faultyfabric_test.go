@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -48,10 +49,10 @@ exec '%[1]s/with-counters' '%[2]s' "$@"
 	f.write("class/infiniband/mlx5_0/ports/1/hw_counters/duplicate_request", "0")
 	f.write("class/infiniband/mlx5_0/ports/1/hw_counters/np_cnp_sent", "0")
 	f.write("class/infiniband/mlx5_0/device/numa_node", "0")
-	must(t, os.Symlink("mlx5_core", filepath.Join(dir, "class/infiniband/mlx5_0/device/driver")))
+	must.Succeed(t, os.Symlink("mlx5_core", filepath.Join(dir, "class/infiniband/mlx5_0/device/driver")))
 	f.write("class/infiniband/rxe0/parent", "servers")
 	f.write("class/infiniband/rxe0/ports/1/hw_counters/link_downed", "0") // mlx5 counts this on the interface instead
-	must(t, os.MkdirAll(filepath.Join(dir, "lib/objstore"), 0o700))
+	must.Succeed(t, os.MkdirAll(filepath.Join(dir, "lib/objstore"), 0o700))
 	f.worsen()
 
 	out, _ := exec.Command(f.program, "pfc-check", "host", "--lldp", "0", "--state", "/var/lib/objstore").CombinedOutput() // it fails
@@ -65,9 +66,9 @@ exec '%[1]s/with-counters' '%[2]s' "$@"
 func (f *faultyFabric) write(name, text string) {
 	f.t.Helper()
 	path, next := filepath.Join(f.dir, name), filepath.Join(f.dir, "next")
-	must(f.t, os.MkdirAll(filepath.Dir(path), 0o700))
-	must(f.t, os.WriteFile(next, []byte(text), 0o700))
-	must(f.t, os.Rename(next, path))
+	must.Succeed(f.t, os.MkdirAll(filepath.Dir(path), 0o700))
+	must.Succeed(f.t, os.WriteFile(next, []byte(text), 0o700))
+	must.Succeed(f.t, os.Rename(next, path))
 }
 
 // worsen loses a packet and changes the adapter's firmware.
@@ -88,30 +89,16 @@ func (f *faultyFabric) watch() string {
 func startProcess(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	must(t, err)
+	must.Succeed(t, err)
 	defer log.Close()
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	must(t, cmd.Start())
+	must.Succeed(t, cmd.Start())
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill() // it may have ended
 		_ = cmd.Wait()
 		if t.Failed() {
-			t.Logf("%s:\n%s", cmd.Path, testcluster.Tail(readFile(t, log.Name())))
+			t.Logf("%s:\n%s", cmd.Path, testcluster.Tail(string(must.ReadFile(t, log.Name()))))
 		}
 	})
-}
-
-func readFile(t *testing.T, name string) string {
-	t.Helper()
-	text, err := os.ReadFile(name)
-	must(t, err)
-	return string(text)
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

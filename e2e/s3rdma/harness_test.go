@@ -21,6 +21,7 @@ import (
 
 	"objstore/client"
 	"objstore/e2e/internal/release"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
@@ -154,9 +155,7 @@ func (c *cluster) startNodes(n int, env func(i int) []string) {
 
 func (c *cluster) check(err error) {
 	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	must.Succeed(c.t, err)
 }
 
 // network makes the servers' namespace, held by a process that waits for its input to end.
@@ -290,11 +289,7 @@ func (c *cluster) client(i int, change func(*client.Config)) *client.Client {
 	if !cfg.HTTPOnly && cl.NoRDMA() != nil {
 		c.t.Fatal(cl.NoRDMA())
 	}
-	c.t.Cleanup(func() {
-		if err := cl.Close(); err != nil {
-			c.t.Error(err)
-		}
-	})
+	must.CloseAtCleanup(c.t, cl)
 	return cl
 }
 
@@ -309,11 +304,7 @@ func (c *cluster) buffer(cl *client.Client, n int) *client.Buffer {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.t.Cleanup(func() {
-		if err := b.Close(); err != nil {
-			c.t.Error(err)
-		}
-	})
+	must.CloseAtCleanup(c.t, b)
 	return b
 }
 

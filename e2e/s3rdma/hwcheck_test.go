@@ -15,6 +15,7 @@ import (
 
 	"objstore/admin"
 	"objstore/e2e/internal/diagnosed"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
@@ -40,9 +41,7 @@ type checkRow struct{ Name, Port, Transport, Verdict, Saw string }
 // newCheck prepares the command against a node, on a host with the given devices and faults.
 func (c *cluster) newCheck(t *testing.T, node int, devices string, faults []string, args ...string) *rdmaCheck {
 	t.Helper()
-	if err := double.SetFaultsOf(c.fabric, checkFaults, faults...); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, double.SetFaultsOf(c.fabric, checkFaults, faults...))
 	r := &rdmaCheck{t: t, archive: filepath.Join(t.TempDir(), "archive.tar.gz")}
 	r.cmd = exec.CommandContext(t.Context(), c.bin, append([]string{"admin", "diagnose", r.archive, "--endpoint", c.nodes[node].admin(),
 		"--no-speedtest", "--rdma-check", "--check-gets", "40", "--check-size", "4MiB"}, args...)...)
@@ -63,9 +62,7 @@ func (r *rdmaCheck) run(status int) *rdmaCheck {
 	}
 	r.files = diagnosed.Unpack(r.t, r.archive)
 	var report struct{ Rows []checkRow }
-	if err := json.Unmarshal([]byte(r.files["this-machine/rdma-check.json"]), &report); err != nil {
-		r.t.Fatal(err)
-	}
+	must.Succeed(r.t, json.Unmarshal([]byte(r.files["this-machine/rdma-check.json"]), &report))
 	r.rows = map[string]checkRow{}
 	for _, row := range report.Rows {
 		if row.Name == "probe" {

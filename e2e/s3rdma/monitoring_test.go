@@ -18,6 +18,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/notification"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/metadata/host"
 )
 
@@ -34,7 +35,7 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 	cl := c.client(0, nil)
 	c.bucket(cl, "bucket")
 	api, err := admin.NewClient([]string{c.nodes[0].admin()}, c.accessKey, c.secretKey, "us-east-1")
-	must(t, err)
+	must.Succeed(t, err)
 	c.poll("a quota", func() error { return api.SetQuota(t.Context(), "bucket", 4*size) })
 	c.notifyWebhook(api, "bucket")
 
@@ -106,7 +107,7 @@ func readDashboard(t *testing.T) []panel {
 		}
 	}
 	variables := strings.NewReplacer("$job", "objstore", "$instance", ".+", "$__rate_interval", "5m")
-	must(t, json.Unmarshal([]byte(variables.Replace(readFile(t, "../../deploy/grafana/objstore.json"))), &dashboard))
+	must.Succeed(t, json.Unmarshal([]byte(variables.Replace(string(must.ReadFile(t, "../../deploy/grafana/objstore.json")))), &dashboard))
 	for _, v := range dashboard.Templating.List {
 		if v.Type == "query" {
 			query := regexp.MustCompile(`^label_values\((.*), (\w+)\)$`).ReplaceAllString(v.Query, "count by ($2) ($1)")

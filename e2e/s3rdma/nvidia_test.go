@@ -8,13 +8,14 @@ import (
 	"testing"
 
 	"objstore/internal/test/cuobject"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
 // TestNVIDIAsClient runs the cases of TestRequestsOfCuObjectClients with the genuine libcuobjclient.
 func TestNVIDIAsClient(t *testing.T) {
 	program, err := cuobject.Build(t.TempDir())
-	must(t, err)
+	must.Succeed(t, err)
 	runCuObjectCases(t, program)
 }
 

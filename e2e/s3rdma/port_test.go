@@ -9,6 +9,7 @@ import (
 
 	"objstore/admin"
 	"objstore/client"
+	"objstore/internal/test/must"
 	"objstore/internal/verbs/double"
 )
 
@@ -63,9 +64,7 @@ func (c *cluster) awaitFailedSelfTests(want float64) {
 }
 
 func TestAPortThatFailsItsSelfTestDeclinesUntilItPasses(t *testing.T) {
-	if err := double.SetFaults(needDevice(t), "error loopback 12 -1"); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, double.SetFaults(needDevice(t), "error loopback 12 -1"))
 	c := start(t, 1)
 	cl := c.client(0, func(cfg *client.Config) { cfg.Transport = client.TransportDC })
 	c.bucket(cl, "bucket")
@@ -114,9 +113,7 @@ func TestTheServersClassIsOnTheWire(t *testing.T) {
 	c.expectServedBy(client.TransportDC)
 	c.expectServedBy(client.TransportRC)
 	accesses, err := double.Accesses(c.fabric)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	kinds := map[string]bool{}
 	for _, a := range accesses {
 		if a.By != c.nodes[0].Process.PID() {

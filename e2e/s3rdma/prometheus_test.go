@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testenv"
 )
@@ -41,11 +42,11 @@ func (c *cluster) startPrometheus(program, textfile string) {
 	t := c.t
 	t.Helper()
 	dir := t.TempDir()
-	must(t, os.CopyFS(dir, os.DirFS("../../deploy/prometheus")))
+	must.Succeed(t, os.CopyFS(dir, os.DirFS("../../deploy/prometheus")))
 	exporter := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { http.ServeFile(w, r, textfile) }))
 	t.Cleanup(exporter.Close)
 
-	_, config, _ := strings.Cut(readFile(t, "../../docs/operations/running.md"), "```yaml\n")
+	_, config, _ := strings.Cut(string(must.ReadFile(t, "../../docs/operations/running.md")), "```yaml\n")
 	config, _, _ = strings.Cut(config, "```")
 	config = regexp.MustCompile(`(?m)^   `).ReplaceAllString(config, "")
 	config = strings.NewReplacer("15s", "1s", ", n4.example.net:9001", "", // this cluster has three nodes
@@ -53,7 +54,7 @@ func (c *cluster) startPrometheus(program, textfile string) {
 	config += fmt.Sprintf(`  - {job_name: node, static_configs: [targets: [%q]]}
 global: {scrape_interval: 1s, evaluation_interval: 1s}
 `, exporter.Listener.Addr())
-	must(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(config), 0o600))
+	must.Succeed(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(config), 0o600))
 
 	cmd := exec.Command(program, "--web.listen-address", prometheusAddr)
 	cmd.Dir = dir

@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
@@ -100,9 +101,7 @@ func (c *cluster) runPython(python, args string, env ...string) {
 func runLogged(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	process, err := testcluster.StartProcess(cmd, filepath.Join(t.TempDir(), "output"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	select {
 	case <-process.Exited():
 	case <-time.After(testcluster.SoakSize(pythonLimit, 3*pythonLimit)):
@@ -116,9 +115,7 @@ func runLogged(t *testing.T, cmd *exec.Cmd) {
 
 func pythonPath(t *testing.T) string {
 	dir, err := filepath.Abs(pythonDir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	return "PYTHONPATH=" + dir + "/src:" + dir + "/tests"
 }
 

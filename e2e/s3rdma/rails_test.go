@@ -12,6 +12,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
@@ -69,9 +70,7 @@ func (c *railCluster) waitRails(rails int) {
 func (c *railCluster) shardReads() []double.Access {
 	c.t.Helper()
 	all, err := double.Accesses(c.fabric)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	must.Succeed(c.t, err)
 	var reads []double.Access
 	for _, a := range all {
 		if a.Op == "read" && a.Status == 0 && a.Bytes > 4096 {
@@ -201,9 +200,7 @@ func TestInfiniBandCarriesShards(t *testing.T) {
 	c.burst()
 	for _, change := range []string{"lid any 9 -1 mlx5_0", "prefix any 0xfec0000000000002 -1"} {
 		before := c.metric(0, "objstore_rdma_connections_total")
-		if err := double.SetFaultsOf(c.fabric, c.nodes[0].faults(), "lid any 9 -1 mlx5_0", change); err != nil {
-			t.Fatal(err)
-		}
+		must.Succeed(t, double.SetFaultsOf(c.fabric, c.nodes[0].faults(), "lid any 9 -1 mlx5_0", change))
 		c.poll("new connections after "+change, func() error {
 			if n := c.metric(0, "objstore_rdma_connections_total") - before; n < 3 {
 				return fmt.Errorf("%v of 3 were made", n)

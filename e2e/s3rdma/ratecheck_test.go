@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"objstore/client/bench"
+	"objstore/internal/test/must"
 	"objstore/internal/verbs/double"
 )
 
@@ -21,7 +22,7 @@ func TestTheDocumentedRateCheckUsesAllNodesAndAdapters(t *testing.T) {
 	for _, n := range c.nodes {
 		endpoints = append(endpoints, n.url())
 	}
-	line := regexp.MustCompile(`(?m)^objstore (rdma-bench .*--endpoint )\S+(.* --expect \S+)$`).FindStringSubmatch(readFile(t, "../../docs/operations/plan.md"))
+	line := regexp.MustCompile(`(?m)^objstore (rdma-bench .*--endpoint )\S+(.* --expect \S+)$`).FindStringSubmatch(string(must.ReadFile(t, "../../docs/operations/plan.md")))
 	if line == nil {
 		t.Fatal("plan.md has no rdma-bench command that ends with --expect")
 	}

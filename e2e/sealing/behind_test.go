@@ -9,6 +9,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/test/must"
 )
 
 // A recovery completes a rotation that one survivor has not followed yet. That node then starts on another machine, where it
@@ -22,13 +23,13 @@ func TestANodeThatMissedTheSwitchMovesAfterARecovery(t *testing.T) {
 	d.lose(metadataFiles()...)
 	behind := d.Nodes[1]
 	creds := d.credentials(behind.Dirs[0])
-	must(t, creds.SetKeyring(pki.Keyring{Current: d.copied.Keyring().Current, Next: new(creds.Keyring().Current)}))
-	must(t, creds.Write(behind.Dirs[0]))
+	must.Succeed(t, creds.SetKeyring(pki.Keyring{Current: d.copied.Keyring().Current, Next: new(creds.Keyring().Current)}))
+	must.Succeed(t, creds.Write(behind.Dirs[0]))
 	d.runRecover(nil, nil)
 
 	for _, n := range d.Nodes {
 		if n != behind {
-			must(t, n.Start("--existing", shared))
+			must.Succeed(t, n.Start("--existing", shared))
 			d.await(n.Name+" to forget the old keys", func() error {
 				if d.credentials(n.Dirs[0]).Keyring().Previous != nil {
 					return errors.New("it still has them")
@@ -39,7 +40,7 @@ func TestANodeThatMissedTheSwitchMovesAfterARecovery(t *testing.T) {
 	}
 	behind.Host = d.spareHost
 	lock := filepath.Join(behind.Dirs[0], cluster.LockFile)
-	must(t, os.Rename(lock, lock+".old")) // a node recognizes its machine by this file's inode
+	must.Succeed(t, os.Rename(lock, lock+".old")) // a node recognizes its machine by this file's inode
 	d.start(behind)
 	d.wantObject(d.alice)
 }

@@ -14,6 +14,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster/pki"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -38,15 +39,15 @@ func newDisaster(t *testing.T) *disaster {
 func (r *rig) formAndBackUp() *disaster {
 	t := r.t
 	d := &disaster{rig: r, backupKey: filepath.Join(t.TempDir(), "backup.key"), secrets: secrets{}}
-	must(t, d.Form(t.Context(), shared))
+	must.Succeed(t, d.Form(t.Context(), shared))
 	d.alice = d.fill()
 	d.secrets["alice's secret"] = []byte(d.alice.Secret)
 	d.noteSecrets(d.secrets)
 	_, err := d.run(nil, "admin", "backup", "keygen", d.backupKey)
-	must(t, err)
+	must.Succeed(t, err)
 	d.takeBackup()
 	d.copied = d.credentials(d.Nodes[1].Dirs[0])
-	must(t, d.connect(d.copied))
+	must.Succeed(t, d.connect(d.copied))
 	return d
 }
 
@@ -64,9 +65,9 @@ func (d *disaster) connect(creds *pki.Credentials) error {
 	conf := creds.ClientConfig(1, pki.ProtoRPC)
 	conf.VerifyConnection = nil // only the node's verdict counts
 	c, err := (&tls.Dialer{Config: conf}).DialContext(d.t.Context(), "tcp", d.Nodes[0].Internode())
-	must(d.t, err)
+	must.Succeed(d.t, err)
 	defer c.Close()
-	must(d.t, c.SetDeadline(time.Now().Add(patience.Limit)))
+	must.Succeed(d.t, c.SetDeadline(time.Now().Add(patience.Limit)))
 	_ = c.(*tls.Conn).CloseWrite() // it fails if the node has refused already
 	if _, err = c.Read(make([]byte, 1)); err != nil && strings.Contains(err.Error(), "remote error") {
 		return err
@@ -77,10 +78,10 @@ func (d *disaster) connect(creds *pki.Credentials) error {
 // lose kills all nodes, and removes files from their folders.
 func (d *disaster) lose(names ...string) {
 	d.noteSecrets(d.secrets)
-	must(d.t, testcluster.StopNodes(syscall.SIGKILL, d.Running()...))
+	must.Succeed(d.t, testcluster.StopNodes(syscall.SIGKILL, d.Running()...))
 	for _, n := range d.Nodes {
 		for _, name := range names {
-			must(d.t, os.RemoveAll(filepath.Join(n.Dirs[0], name)))
+			must.Succeed(d.t, os.RemoveAll(filepath.Join(n.Dirs[0], name)))
 		}
 	}
 }
@@ -103,11 +104,11 @@ func (d *disaster) runRecover(env, flags []string, notes ...string) {
 		cmd := exec.CommandContext(t.Context(), n.Binary, slices.Concat([]string{"recover", "--wait", "--internode", n.Internode()}, d.backup, flags, n.Dirs)...)
 		cmd.Env = append(testcluster.Environ(), env...)
 		p, err := testcluster.StartProcess(cmd, filepath.Join(t.TempDir(), "log"))
-		must(t, err)
+		must.Succeed(t, err)
 		t.Cleanup(p.Kill)
 		waiting = append(waiting, p)
 		d.await(n.Name+" to wait", func() error {
-			must(t, p.Err())
+			must.Succeed(t, p.Err())
 			if !strings.Contains(p.Output(), "is waiting") {
 				return errors.New(p.Output())
 			}
@@ -115,12 +116,12 @@ func (d *disaster) runRecover(env, flags []string, notes ...string) {
 		})
 	}
 	out, err := d.run(env, slices.Concat([]string{"recover", "--yes"}, d.backup, flags, d.Nodes[0].Dirs)...)
-	must(t, err)
+	must.Succeed(t, err)
 	if slices.ContainsFunc(notes, func(note string) bool { return !strings.Contains(out, note) }) {
 		t.Errorf("the plan lacks one of %q:\n%s", notes, out)
 	}
 	for _, p := range waiting {
-		must(t, p.Wait())
+		must.Succeed(t, p.Wait())
 	}
 }
 
@@ -137,9 +138,9 @@ func (d *disaster) recover(env, flags []string, notes ...string) {
 		}
 		return nil
 	})
-	must(t, d.connect(d.credentials(d.Nodes[1].Dirs[0])))
+	must.Succeed(t, d.connect(d.credentials(d.Nodes[1].Dirs[0])))
 	_, err := d.run(nil, "admin", "backup", "verify", d.backup[1], "--dir", d.Nodes[1].Dirs[0])
-	must(t, err)
+	must.Succeed(t, err)
 	d.takeBackup() // it needs the CA's key
 	d.noteSecrets(d.secrets)
 }
@@ -195,7 +196,7 @@ func TestBackupsRestoreInTheMiddleOfARotation(t *testing.T) {
 			}
 			d.lose(metadataFiles()...)
 			if taken == "during" { // this backup has the keys in use, so a node can get its credentials from it
-				must(t, os.Remove(filepath.Join(d.Nodes[1].Dirs[0], "node.json")))
+				must.Succeed(t, os.Remove(filepath.Join(d.Nodes[1].Dirs[0], "node.json")))
 			}
 			d.recover(nil, []string{"--ca-fingerprint", d.signer})
 			d.finish()
@@ -211,7 +212,7 @@ func TestAClusterOutlivesItsNodeKey(t *testing.T) {
 	d.admin("cluster", "rotate-keys", "--now")
 	d.admin("key", "rotate-root")
 	d.lose()
-	must(t, os.Remove(d.key.path))
+	must.Succeed(t, os.Remove(d.key.path))
 	d.wantRefusal(nil, "If the node key is lost", "--ca-fingerprint", d.signer, "--new-keys")
 	d.key = newNodeKey(t)
 	useKey(d.key.path, d.Nodes...)

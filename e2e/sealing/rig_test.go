@@ -23,6 +23,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster/pki"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -33,13 +34,6 @@ const (
 	shared     = "--allow-shared-device"
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // nodeKey is a key file off the drives.
 type nodeKey struct {
 	path  string
@@ -49,7 +43,7 @@ type nodeKey struct {
 func newNodeKey(t *testing.T) nodeKey {
 	k := nodeKey{filepath.Join(t.TempDir(), "node.key"), make([]byte, 32)}
 	rand.Read(k.bytes)
-	must(t, os.WriteFile(k.path, fmt.Appendf(nil, "%x\n", k.bytes), 0o600))
+	must.Succeed(t, os.WriteFile(k.path, fmt.Appendf(nil, "%x\n", k.bytes), 0o600))
 	return k
 }
 
@@ -91,26 +85,26 @@ func useKey(path string, nodes ...*testcluster.Node) {
 
 func (r *rig) stop(nodes ...*testcluster.Node) {
 	r.t.Helper()
-	must(r.t, testcluster.StopNodes(syscall.SIGTERM, nodes...))
+	must.Succeed(r.t, testcluster.StopNodes(syscall.SIGTERM, nodes...))
 }
 
 func (r *rig) start(nodes ...*testcluster.Node) {
 	r.t.Helper()
 	for _, n := range nodes {
-		must(r.t, n.Start("--existing", shared))
+		must.Succeed(r.t, n.Start("--existing", shared))
 	}
-	must(r.t, r.AwaitReady(r.t.Context()))
+	must.Succeed(r.t, r.AwaitReady(r.t.Context()))
 }
 
 func (r *rig) await(what string, try func() error) {
 	r.t.Helper()
-	must(r.t, r.Await(r.t.Context(), what, try))
+	must.Succeed(r.t, r.Await(r.t.Context(), what, try))
 }
 
 // wantExit waits for a started node to fail with a message.
 func (r *rig) wantExit(n *testcluster.Node, message string) {
 	r.t.Helper()
-	must(r.t, n.Process.Wait())
+	must.Succeed(r.t, n.Process.Wait())
 	n.Kill()
 	if n.Process.Cmd.ProcessState.Success() || !strings.Contains(n.Process.Output(), message) {
 		r.t.Fatalf("%s must fail with %q: %v", n.Name, message, n.Process.Err())
@@ -135,13 +129,13 @@ func (r *rig) admin(args ...string) []byte {
 	r.t.Helper()
 	cli := testcluster.Node{Binary: testcluster.MustBinary(r.t)}
 	out, err := cli.Run(r.t.Context(), slices.Concat([]string{"admin"}, args, []string{"--dir", r.Nodes[0].Dirs[0]})...)
-	must(r.t, err)
+	must.Succeed(r.t, err)
 	return out
 }
 
 func (r *rig) adminJSON(result any, args ...string) {
 	r.t.Helper()
-	must(r.t, json.Unmarshal(r.admin(append(args, "--json")...), result))
+	must.Succeed(r.t, json.Unmarshal(r.admin(append(args, "--json")...), result))
 }
 
 // awaitStatus waits until every node answers, and the findings about sealing are exactly those with the given texts.
@@ -169,7 +163,7 @@ func (r *rig) awaitStatus(texts ...string) {
 func (r *rig) credentials(dir string) *pki.Credentials {
 	r.t.Helper()
 	creds, err := pki.OpenCredentials(dir, pki.NewNodeKey(r.key.path, [][]byte{r.key.bytes}))
-	must(r.t, err)
+	must.Succeed(r.t, err)
 	return creds
 }
 
@@ -177,10 +171,10 @@ func (r *rig) credentials(dir string) *pki.Credentials {
 func (r *rig) rootKey() (key admin.Key) {
 	r.t.Helper()
 	file, err := os.ReadFile(filepath.Join(r.Nodes[0].Dirs[0], "credentials.json"))
-	must(r.t, err)
+	must.Succeed(r.t, err)
 	file, err = pki.NewNodeKey(r.key.path, [][]byte{r.key.bytes}).Open("credentials.json", file)
-	must(r.t, err)
-	must(r.t, json.Unmarshal(file, &key))
+	must.Succeed(r.t, err)
+	must.Succeed(r.t, json.Unmarshal(file, &key))
 	return key
 }
 
@@ -202,9 +196,9 @@ func client(n *testcluster.Node, key admin.Key) *s3.Client {
 func (r *rig) fill() admin.Key {
 	t, c := r.t, client(r.Nodes[0], r.rootKey())
 	_, err := c.CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: new(bucket)})
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = c.PutObject(t.Context(), &s3.PutObjectInput{Bucket: new(bucket), Key: new("object"), Body: bytes.NewReader(r.object)})
-	must(t, err)
+	must.Succeed(t, err)
 	return r.addUser("alice")
 }
 
@@ -237,7 +231,7 @@ func wantUnchanged(t *testing.T, dir string, f func()) {
 	t.Helper()
 	sums := func() map[string][sha256.Size]byte {
 		all := map[string][sha256.Size]byte{}
-		must(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		must.Succeed(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 			var content []byte
 			if err == nil && !e.IsDir() && e.Name() != "lock" {
 				content, err = os.ReadFile(path)

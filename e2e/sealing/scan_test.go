@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"objstore/cluster/pki"
+	"objstore/internal/test/must"
 )
 
 // secrets maps a description to the bytes that must not be on a drive.
@@ -24,9 +25,9 @@ type secrets map[string][]byte
 // addPrivateKey adds only the scalar, which is part of every DER and PEM form of the key.
 func (s secrets) addPrivateKey(t *testing.T, name string, der []byte) {
 	key, err := x509.ParsePKCS8PrivateKey(der)
-	must(t, err)
+	must.Succeed(t, err)
 	s[name], err = key.(*ecdsa.PrivateKey).Bytes()
-	must(t, err)
+	must.Succeed(t, err)
 }
 
 // addKeys adds the secrets that a node uses now.
@@ -36,7 +37,7 @@ func (s secrets) addKeys(t *testing.T, creds *pki.Credentials) {
 	s.addPrivateKey(t, fmt.Sprintf("key %d of node %d", g.Number, creds.Node), g.Key)
 	if g.CAKey != nil {
 		der, err := pki.Unseal(g.SealKey, creds.Cluster, g.CAKey)
-		must(t, err)
+		must.Succeed(t, err)
 		s.addPrivateKey(t, fmt.Sprint("CA key ", g.Number), der)
 	}
 }
@@ -57,7 +58,7 @@ func textForms(secret []byte) [][]byte {
 func (s secrets) foundIn(t *testing.T, dirs ...string) map[string]string {
 	found := map[string]string{}
 	for _, dir := range dirs {
-		must(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		must.Succeed(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 			if err != nil || e.IsDir() {
 				return err
 			}
@@ -92,7 +93,7 @@ func (s secrets) wantAllIn(t *testing.T, dirs ...string) {
 
 func TestTheScanFindsEveryForm(t *testing.T) {
 	der, _, err := pki.NewKey()
-	must(t, err)
+	must.Succeed(t, err)
 	s := secrets{}
 	s.addPrivateKey(t, "key", der)
 	block := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
@@ -102,7 +103,7 @@ func TestTheScanFindsEveryForm(t *testing.T) {
 	}
 	for _, form := range forms {
 		dir := t.TempDir()
-		must(t, os.WriteFile(filepath.Join(dir, "file"), slices.Concat([]byte("before"), form, make([]byte, 9)), 0o600))
+		must.Succeed(t, os.WriteFile(filepath.Join(dir, "file"), slices.Concat([]byte("before"), form, make([]byte, 9)), 0o600))
 		s.wantAllIn(t, dir)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster/pki"
 	"objstore/e2e/internal/release"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -22,25 +23,25 @@ func TestNoDriveOfASealedClusterHoldsASecret(t *testing.T) {
 	n2 := r.Nodes[1]
 	n3 := r.Nodes[2]
 	useKey(r.key.path, n1, n2)
-	must(t, n1.Start("--bootstrap-expect", "3", shared))
-	must(t, r.Join(t.Context(), n2, "", shared))
-	must(t, r.Join(t.Context(), n3, "", shared))
+	must.Succeed(t, n1.Start("--bootstrap-expect", "3", shared))
+	must.Succeed(t, r.Join(t.Context(), n2, "", shared))
+	must.Succeed(t, r.Join(t.Context(), n3, "", shared))
 	r.wantExit(n3, "set OBJ_NODE_KEY_FILE; the token stays valid")
 	useKey(r.key.path, n3)
-	must(t, n3.Start("--join", n1.Internode(), "--token-file", n3.Log+".token", shared))
-	must(t, r.AwaitReady(t.Context()))
+	must.Succeed(t, n3.Start("--join", n1.Internode(), "--token-file", n3.Log+".token", shared))
+	must.Succeed(t, r.AwaitReady(t.Context()))
 
 	alice := r.fill()
 	s := secrets{"alice's secret": []byte(alice.Secret), "the node key": r.key.bytes}
 	r.noteSecrets(s)
 	r.awaitStatus() // it was never unsealed, so nothing needs replacing
 	added := filepath.Join(r.drives, "added")
-	must(t, os.Mkdir(added, 0o700))
+	must.Succeed(t, os.Mkdir(added, 0o700))
 	r.admin("drive", "add", "n1", "--path", added)
 	r.admin("cluster", "rotate-keys", "--now")
 	r.admin("drive", "fence", "4")
 	added = filepath.Join(r.drives, "replacement")
-	must(t, os.Mkdir(added, 0o700))
+	must.Succeed(t, os.Mkdir(added, 0o700))
 	r.await("the drive's replacement", func() error {
 		_, err := r.run(nil, "admin", "drive", "replace", "4", "--path", added, "--dir", n1.Dirs[0])
 		return err
@@ -48,14 +49,14 @@ func TestNoDriveOfASealedClusterHoldsASecret(t *testing.T) {
 	r.admin("key", "rotate-root")
 	r.noteSecrets(s)
 	_, err := r.run(nil, "admin", "user", "list", "--dir", added)
-	must(t, err)
+	must.Succeed(t, err)
 
 	r.stop(n2)
 	wantUnchanged(t, n2.Dirs[0], func() {
 		for _, c := range [][2]string{{"", "OBJ_NODE_KEY_FILE is not set"}, {newNodeKey(t).path, "holds another one"},
 			{r.key.path + ".gone", "no such file"}, {filepath.Join(n2.Dirs[0], "seeds.json"), "where it protects nothing"}} {
 			useKey(c[0], n2)
-			must(t, n2.Start("--existing", shared))
+			must.Succeed(t, n2.Start("--existing", shared))
 			r.wantExit(n2, c[1])
 		}
 	})
@@ -65,14 +66,14 @@ func TestNoDriveOfASealedClusterHoldsASecret(t *testing.T) {
 	r.wantObject(alice)
 
 	copied := r.key.path + ".copy"
-	must(t, os.Rename(r.key.path, copied))
+	must.Succeed(t, os.Rename(r.key.path, copied))
 	if out, err := r.run(nil, "admin", "user", "list", "--dir", added); err == nil || !strings.Contains(out, "set OBJ_NODE_KEY_FILE to a copy") {
 		t.Errorf("a command without the node key: %v: %s", err, out)
 	}
 	_, err = r.run([]string{keySetting + copied}, "admin", "user", "list", "--dir", added)
-	must(t, err)
+	must.Succeed(t, err)
 
-	must(t, testcluster.StopNodes(syscall.SIGKILL, r.Nodes...)) // the logs stay as they are
+	must.Succeed(t, testcluster.StopNodes(syscall.SIGKILL, r.Nodes...)) // the logs stay as they are
 	s.wantNoneIn(t, r.drives)
 }
 
@@ -117,7 +118,7 @@ func TestAClusterOfRelease03AdoptsTheNodeKey(t *testing.T) {
 	r.awaitStatus("from before the sealing still reveals the cluster's keys")
 	for _, n := range r.Nodes {
 		files, err := filepath.Glob(filepath.Join(n.Dirs[0], "*.json*"))
-		must(t, err)
+		must.Succeed(t, err)
 		before.wantNoneIn(t, files...)
 	}
 
@@ -152,11 +153,11 @@ func TestADevClusterChangesItsNodeKey(t *testing.T) {
 	t.Parallel()
 	first, second := newNodeKey(t), newNodeKey(t)
 	d := testcluster.Start(t, &testcluster.Dev{Args: []string{"--nodes", "1", "--drives", "2"}, Env: testcluster.Settings(keySetting + first.path)})
-	must(t, d.Stop())
-	must(t, os.WriteFile(first.path, fmt.Appendf(nil, "%x\n%x # new\n", first.bytes, second.bytes), 0o600))
-	must(t, d.Start(t.Context()))
+	must.Succeed(t, d.Stop())
+	must.Succeed(t, os.WriteFile(first.path, fmt.Appendf(nil, "%x\n%x # new\n", first.bytes, second.bytes), 0o600))
+	must.Succeed(t, d.Start(t.Context()))
 	key := pki.NewNodeKey(first.path, [][]byte{second.bytes})
-	must(t, testcluster.Poll(t.Context(), patience.Limit, "the files to be sealed with the new line", func() error {
+	must.Succeed(t, testcluster.Poll(t.Context(), patience.Limit, "the files to be sealed with the new line", func() error {
 		for _, dir := range d.Nodes[0].Data {
 			for _, name := range []string{"node.json", "credentials.json"} {
 				if file, err := os.ReadFile(filepath.Join(dir, name)); err != nil || !key.Wrote(file) {

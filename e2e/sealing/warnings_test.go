@@ -19,6 +19,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster/pki"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -90,14 +91,14 @@ func warningSeries(count int) (lines []string) {
 // accept it, because it has the same key.
 func backdate(t *testing.T, c *testcluster.Certificate) (ends time.Time) {
 	pair, err := tls.LoadX509KeyPair(c.File, c.KeyFile)
-	must(t, err)
+	must.Succeed(t, err)
 	old := *pair.Leaf
 	old.NotBefore = old.NotBefore.AddDate(-1, 0, 0)
 	old.RawSubject = nil
 	old.Subject.CommonName = "backdated"
 	der, err := x509.CreateCertificate(rand.Reader, &old, pair.Leaf, old.PublicKey, pair.PrivateKey)
-	must(t, err)
-	must(t, os.WriteFile(c.File, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
+	must.Succeed(t, err)
+	must.Succeed(t, os.WriteFile(c.File, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
 	return old.NotAfter
 }
 
@@ -106,8 +107,8 @@ func writeKeys(t *testing.T, path string, keys ...nodeKey) {
 	for _, k := range keys {
 		text = fmt.Appendf(text, "%x\n", k.bytes)
 	}
-	must(t, os.WriteFile(path+".new", text, 0o600))
-	must(t, os.Rename(path+".new", path))
+	must.Succeed(t, os.WriteFile(path+".new", text, 0o600))
+	must.Succeed(t, os.Rename(path+".new", path))
 }
 
 func (k nodeKey) id() string { return pki.NewNodeKey("", [][]byte{k.bytes}).ID() }
@@ -129,14 +130,14 @@ func TestEachWarningComesAndGoesWithItsCause(t *testing.T) {
 	}
 	n2.TLS = testcluster.NewCertificate(t, n2.Host)
 	goodCertificate, err := os.ReadFile(n2.TLS.File)
-	must(t, err)
-	must(t, r.Form(t.Context(), shared))
+	must.Succeed(t, err)
+	must.Succeed(t, r.Form(t.Context(), shared))
 	r.awaitWarnings(nil) // an empty cluster needs no backup
 	r.key.path = files[n1]
 	alice := r.fill()
 	backupKey := filepath.Join(t.TempDir(), "backup.key")
 	_, err = r.run(nil, "admin", "backup", "keygen", backupKey)
-	must(t, err)
+	must.Succeed(t, err)
 	r.sendBackupNowhere(backupKey + ".pub")
 
 	r.stop(n3)
@@ -159,7 +160,7 @@ func TestEachWarningComesAndGoesWithItsCause(t *testing.T) {
 	}
 
 	r.admin("backup", filepath.Join(t.TempDir(), "first.backup"), "--key-file", backupKey)
-	must(t, os.WriteFile(n2.TLS.File, goodCertificate, 0o600))
+	must.Succeed(t, os.WriteFile(n2.TLS.File, goodCertificate, 0o600))
 	writeKeys(t, files[n2], first, second)
 	writeKeys(t, files[n3], first, second)
 	r.stop(n3)
@@ -179,9 +180,9 @@ func TestEachWarningComesAndGoesWithItsCause(t *testing.T) {
 	for _, path := range files {
 		writeKeys(t, path, second)
 	}
-	must(t, os.Rename(n2.TLS.KeyFile, n2.TLS.KeyFile+".away"))
+	must.Succeed(t, os.Rename(n2.TLS.KeyFile, n2.TLS.KeyFile+".away"))
 	r.awaitWarnings(warnings{admin.KindStartFile: "node n2 would fail to start again: --tls-cert and --tls-key"})
-	must(t, os.Rename(n2.TLS.KeyFile+".away", n2.TLS.KeyFile))
+	must.Succeed(t, os.Rename(n2.TLS.KeyFile+".away", n2.TLS.KeyFile))
 	n2.TLS = nil // for wantObject
 	r.stop(r.Nodes...)
 	r.start(r.Nodes...)
@@ -190,16 +191,15 @@ func TestEachWarningComesAndGoesWithItsCause(t *testing.T) {
 
 // sendBackupNowhere reads a whole backup, as does a client whose disk then turns out to be full.
 func (r *rig) sendBackupNowhere(publicKeyFile string) {
-	public, err := os.ReadFile(publicKeyFile)
-	must(r.t, err)
+	public := must.ReadFile(r.t, publicKeyFile)
 	root := r.rootKey()
 	client, err := admin.NewClient([]string{r.Nodes[0].Admin()}, root.AccessKey, root.Secret, "us-east-1")
-	must(r.t, err)
+	must.Succeed(r.t, err)
 	stream, err := client.Backup(r.t.Context(), admin.BackupRequest{PublicKey: strings.TrimSpace(string(public))})
-	must(r.t, err)
+	must.Succeed(r.t, err)
 	defer stream.Close()
 	_, err = io.Copy(io.Discard, stream)
-	must(r.t, err)
+	must.Succeed(r.t, err)
 }
 
 func (r *rig) awaitDownSince(n *testcluster.Node) {

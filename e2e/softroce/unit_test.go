@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -33,9 +34,7 @@ func TestNodesUnderThePackagedUnitCarryShardsByRDMA(t *testing.T) {
 		"-t", fmt.Sprint(int(limit.Seconds())), "-o", filepath.Join(folder, "out"), "--",
 		"bash", "e2e/softroce/testdata/unit.sh", binary, fmt.Sprint(unitBytes))
 	t.Logf("%s", out)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 	reports := strings.Split(string(out), "\n== ")[1:]
 	if len(reports) != 2 {
 		t.Fatalf("%d nodes reported, want 2", len(reports))

@@ -4,6 +4,8 @@ import (
 	"io"
 	"testing"
 	"time"
+
+	"objstore/internal/test/must"
 )
 
 // pausingReader delivers 512 KiB/s.
@@ -21,9 +23,7 @@ func testSlowUpload(t *testing.T, c *cluster) {
 	n := c.nodes[0]
 	o := object{key: "slow", body: body{newNoise(2), 1, 4*mib + 7}}
 	before := n.counted(t)
-	if err := cl.do(bigLimit, n, "PUT", o.key, "", pausingReader{o.body.reader(0, o.body.size)}, o.body.size, drain); err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, cl.do(bigLimit, n, "PUT", o.key, "", pausingReader{o.body.reader(0, o.body.size)}, o.body.size, drain))
 	got := n.counted(t).minus(before)
 	if starved := starvation(t, got.fallbacks()); rdma() && !starved && (got.carried("rdma", "put") == 0 || got.carried("tcp", "put") > 0) {
 		t.Errorf("%d bytes by rdma and %d by tcp", got.carried("rdma", "put"), got.carried("tcp", "put"))

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/internal/oerr"
+	"objstore/internal/test/must"
 	"objstore/internal/wire"
 )
 
@@ -83,8 +84,8 @@ func limit(ctx context.Context, rate int) error {
 func (n *node) link(t *testing.T, rate int) {
 	t.Helper()
 	_, err := n.ask(t.Context(), order{Do: "link", Rate: rate})
-	check(t, err)
-	check(t, limit(t.Context(), rate))
+	must.Succeed(t, err)
+	must.Succeed(t, limit(t.Context(), rate))
 }
 
 // ask sends the other node an order.

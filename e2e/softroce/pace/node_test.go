@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"objstore/internal/ident"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/internal/wire"
@@ -46,13 +47,6 @@ type node struct {
 	lost                   int          // runs
 }
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // start starts this machine's node, which serves ep.
 func start(t *testing.T, self ident.Node, ep shard.Endpoint) *node {
 	t.Helper()
@@ -60,19 +54,19 @@ func start(t *testing.T, self ident.Node, ep shard.Endpoint) *node {
 	pki := wiretest.Shared(t, os.Getenv(folderEnv), self == gateway)
 	var err error
 	n.wire, err = wire.NewServer(wire.ServerConfig{Self: self, TLS: pki.Server(self), PeerOf: wiretest.PeerOf})
-	check(t, err)
+	must.Succeed(t, err)
 	mine := pki.Client(self)
 	tlsOf := func(ident.Node) *tls.Config { return mine }
 	resolve := func(x ident.Node) (string, bool) { return addr(x), true }
 	n.rpc, err = wire.NewClient(wire.ClientConfig{Self: self, Resolve: resolve, TLS: tlsOf, PeerOf: wiretest.PeerOf})
-	check(t, err)
+	must.Succeed(t, err)
 	lib, err := verbs.Load()
-	check(t, err)
+	must.Succeed(t, err)
 	mem, err := verbs.NewMemory(verbs.MemoryConfig{Size: rdma.Reserved + putBytes + 2*oneWay, NUMANode: -1, HugeTLB: true})
-	check(t, err)
+	must.Succeed(t, err)
 	n.fabric, err = rdma.New(rdma.Config{Start: ident.New(), Library: lib, Memory: mem, Inflight: inflight, Class: rdma.ClassAuto, Caller: n.rpc,
 		OnEvent: func(e rdma.Event) { t.Logf("node %d: %+v", self, e) }})
-	check(t, err)
+	must.Succeed(t, err)
 	n.fabric.SetSelf(self)
 	at := rdma.Reserved
 	part := func(size int) *shard.Pool {
@@ -82,25 +76,25 @@ func start(t *testing.T, self ident.Node, ep shard.Endpoint) *node {
 	}
 	n.put, n.receive, n.offering = part(putBytes), part(oneWay), part(oneWay)
 	server, err := tcp.NewServer(ep, n.receive, tcp.ServerConfig{Mover: n.fabric, Offers: n.offering})
-	check(t, err)
+	must.Succeed(t, err)
 	n.wire.HandleConn(wire.ALPNShard, server.ServeConn)
 	n.wire.Handle(controlMethod, wire.RoleNode, n.control.handle)
 	n.fabric.Handle(n.wire.Handle)
 	n.shards, err = tcp.NewClient(tcp.Config{Resolve: resolve, TLS: tlsOf, PeerOf: wiretest.PeerOf, Mover: n.fabric,
 		Fallback: func(ident.Node, shard.Reason) { n.fellBack.Add(1) }})
-	check(t, err)
+	must.Succeed(t, err)
 	l, err := net.Listen("tcp", addr(self))
-	check(t, err)
+	must.Succeed(t, err)
 	served := make(chan error, 1)
 	go func() { served <- n.wire.Serve(l) }()
 	t.Cleanup(func() {
 		n.control.perftest.stop()
-		check(t, n.shards.Close())
-		check(t, n.fabric.Close())
+		must.Succeed(t, n.shards.Close())
+		must.Succeed(t, n.fabric.Close())
 		n.rpc.Close()
 		n.wire.Close()
-		check(t, <-served)
-		check(t, mem.Close())
+		must.Succeed(t, <-served)
+		must.Succeed(t, mem.Close())
 	})
 	n.fabric.SetPeers([]ident.Node{gateway, storage})
 	return n

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/test/must"
 	"objstore/shard"
 )
 
@@ -85,7 +86,7 @@ func TestShardsKeepUpWithPerftest(t *testing.T) {
 	n.waitReady(t)
 	defer func() {
 		_, err := n.ask(context.WithoutCancel(t.Context()), order{Do: "end"})
-		check(t, err)
+		must.Succeed(t, err)
 	}()
 	m := newMemory()
 	cells := map[direction][]*cell{}
@@ -181,7 +182,7 @@ func numbers(t *testing.T, s string) []int {
 	var all []int
 	for _, w := range strings.Fields(s) {
 		n, err := strconv.Atoi(w)
-		check(t, err)
+		must.Succeed(t, err)
 		all = append(all, n)
 	}
 	return all

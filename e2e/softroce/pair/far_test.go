@@ -13,6 +13,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testwait"
 	"objstore/internal/wire/wiretest"
 	"objstore/shard"
@@ -138,7 +139,7 @@ func TestTheDrivesAreServed(t *testing.T) {
 	case <-time.After(servesFor):
 		t.Errorf("machine 1 was not done after %v", servesFor)
 	}
-	check(t, srv.Shutdown(within(t, askLimit)))
+	must.Succeed(t, srv.Shutdown(within(t, askLimit)))
 	for _, r := range n.fabric.Rails() {
 		t.Logf("%+v", r)
 	}
@@ -172,12 +173,12 @@ func (r *remote) authority(t *testing.T) *wiretest.PKI {
 func (r *remote) ask(t *testing.T, q turn) state {
 	t.Helper()
 	b, err := json.Marshal(q)
-	check(t, err)
+	must.Succeed(t, err)
 	resp, err := r.http.Post(r.url("/turn"), "application/json", bytes.NewReader(b))
-	check(t, err)
+	must.Succeed(t, err)
 	defer resp.Body.Close()
 	var a state
-	check(t, json.NewDecoder(io.LimitReader(resp.Body, maxQuestion)).Decode(&a))
+	must.Succeed(t, json.NewDecoder(io.LimitReader(resp.Body, maxQuestion)).Decode(&a))
 	if a.Error != "" {
 		t.Fatalf("machine 2: %+v: %s", q, a.Error)
 	}

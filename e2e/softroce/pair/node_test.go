@@ -14,6 +14,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
 	"objstore/internal/wire"
@@ -59,13 +60,6 @@ func rail(n ident.Node) rdma.RailConfig {
 	return rdma.RailConfig{Device: os.Getenv("RDMA_DEV"), Port: 1, Address: netip.AddrFrom4([4]byte{10, 77, 0, byte(n)})}
 }
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func within(t testing.TB, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	t.Cleanup(cancel)
@@ -85,20 +79,20 @@ func start(t *testing.T, pki *wiretest.PKI, id ident.Node, ep shard.Endpoint, fa
 	t.Helper()
 	n := &node{id: id}
 	lib, err := verbs.Load()
-	check(t, err)
+	must.Succeed(t, err)
 	server, err := wire.NewServer(wire.ServerConfig{Self: id, TLS: pki.Server(id), PeerOf: wiretest.PeerOf})
-	check(t, err)
+	must.Succeed(t, err)
 	cfg := pki.Client(id)
 	tlsOf := func(ident.Node) *tls.Config { return cfg }
 	resolve := func(x ident.Node) (string, bool) { return address(x, nodePort), true }
 	rpc, err := wire.NewClient(wire.ClientConfig{Self: id, Resolve: resolve, TLS: tlsOf, PeerOf: wiretest.PeerOf,
 		MaxBackoff: maxBackoff, DialTimeout: dialLimit})
-	check(t, err)
+	must.Succeed(t, err)
 	mem, err := verbs.NewMemory(verbs.MemoryConfig{Size: rdma.Reserved + poolBytes + 2*serverBytes, NUMANode: -1})
-	check(t, err)
+	must.Succeed(t, err)
 	n.fabric, err = rdma.New(rdma.Config{Start: ident.New(), Library: lib, Rails: []rdma.RailConfig{rail(id)}, Memory: mem,
 		Inflight: inflightBytes, Class: rdma.ClassAuto, Caller: rpc, OnEvent: func(e rdma.Event) { t.Logf("node %d: %+v", id, e) }})
-	check(t, err)
+	must.Succeed(t, err)
 	n.fabric.SetSelf(id)
 	at := rdma.Reserved
 	part := func(size int) *shard.Pool {
@@ -108,29 +102,29 @@ func start(t *testing.T, pki *wiretest.PKI, id ident.Node, ep shard.Endpoint, fa
 	}
 	n.put, n.receive, n.offering = part(poolBytes), part(serverBytes), part(serverBytes)
 	srv, err := tcp.NewServer(ep, n.receive, tcp.ServerConfig{Mover: n.fabric, Offers: n.offering})
-	check(t, err)
+	must.Succeed(t, err)
 	server.HandleConn(wire.ALPNShard, srv.ServeConn)
 	n.fabric.Handle(server.Handle)
 	n.shards, err = tcp.NewClient(tcp.Config{Resolve: resolve, TLS: tlsOf, PeerOf: wiretest.PeerOf, MaxBackoff: maxBackoff,
 		DialTimeout: dialLimit, TLSTimeout: dialLimit, Mover: n.fabric, Fallback: fallback})
-	check(t, err)
+	must.Succeed(t, err)
 	l, err := net.Listen("tcp", address(id, nodePort))
-	check(t, err)
+	must.Succeed(t, err)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	t.Cleanup(func() {
-		check(t, n.shards.Close())
-		check(t, n.fabric.Close())
+		must.Succeed(t, n.shards.Close())
+		must.Succeed(t, n.fabric.Close())
 		rpc.Close()
 		server.Close()
-		check(t, <-served)
+		must.Succeed(t, <-served)
 		for _, p := range []*shard.Pool{n.put, n.receive, n.offering} {
 			if used := p.InUse(); used != 0 {
 				t.Errorf("node %d: %d bytes of a pool of %d are out after Close", id, used, p.Budget())
 			}
 			p.Close()
 		}
-		check(t, mem.Close())
+		must.Succeed(t, mem.Close())
 		if s := lib.Stats(); s != (verbs.Stats{}) {
 			t.Errorf("node %d: left behind: %+v", id, s)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testwait"
 	"objstore/shard"
 	"objstore/shard/shardtest"
@@ -131,18 +132,18 @@ func (n *node) moveWhole(t *testing.T, seed byte, length int, counts *tally) {
 	rand.NewChaCha8([32]byte{seed}).Read(data)
 	crcs := shard.AppendCRCs(nil, s.Blob, s.Index, 0, data)
 	buf, err := n.put.Get(within(t, time.Second), length)
-	check(t, err)
+	must.Succeed(t, err)
 	defer buf.Release()
 	copy(buf.B, data)
 	w, err := ep.Create(within(t, patience), s)
-	check(t, err)
-	check(t, w.Append(within(t, patience), buf, buf.B, crcs))
+	must.Succeed(t, err)
+	must.Succeed(t, w.Append(within(t, patience), buf, buf.B, crcs))
 	_, err = w.Commit(within(t, patience))
-	check(t, err)
+	must.Succeed(t, err)
 	clear(buf.B)
 	got, err := ep.Read(within(t, patience), shard.ReadRequest{Ref: s.Ref, Length: s.Length}, buf.B)
-	check(t, err)
-	check(t, shard.CheckBlocks(s.Blob, s.Index, 0, buf.B, got))
+	must.Succeed(t, err)
+	must.Succeed(t, shard.CheckBlocks(s.Blob, s.Index, 0, buf.B, got))
 	if string(buf.B) != string(data) {
 		t.Error("the bytes are not those that were written")
 	}

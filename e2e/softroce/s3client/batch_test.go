@@ -12,14 +12,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/client"
+	"objstore/internal/test/must"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // batch scatters inline and sharded bodies into unaligned memory, twice over one connection.
 func (n *node) batch(t *testing.T) {
@@ -28,10 +22,10 @@ func (n *node) batch(t *testing.T) {
 	n.put(t, "batch-large", body)
 	c, memory := n.client(t, false), make([]byte, 2<<20)
 	whole, err := c.Register(memory[3:])
-	must(t, err)
-	defer func() { must(t, whole.Close()) }()
+	must.Succeed(t, err)
+	defer func() { must.Succeed(t, whole.Close()) }()
 	b, err := whole.Slice(7, len(memory)-10)
-	must(t, err)
+	must.Succeed(t, err)
 	entries := []client.BatchEntry{
 		{Key: "batch-small", At: new(6400)}, {Key: "never"}, {Key: "batch-large"},
 		{Key: "batch-large", Offset: 9, Length: 5000, At: new(1)},
@@ -55,21 +49,21 @@ func (n *node) batch(t *testing.T) {
 func (n *node) readOnlySlices(t *testing.T) {
 	const slices, size = 3, 100_001
 	body, path := random(t, slices*size), filepath.Join(t.TempDir(), "file")
-	must(t, os.WriteFile(path, body, 0o600))
+	must.Succeed(t, os.WriteFile(path, body, 0o600))
 	file, err := os.Open(path)
-	must(t, err)
+	must.Succeed(t, err)
 	defer file.Close()
 	mapped, err := syscall.Mmap(int(file.Fd()), 0, len(body), syscall.PROT_READ, syscall.MAP_PRIVATE)
-	must(t, err)
-	defer func() { must(t, syscall.Munmap(mapped)) }()
+	must.Succeed(t, err)
+	defer func() { must.Succeed(t, syscall.Munmap(mapped)) }()
 	c := n.client(t, false)
 	b, err := c.RegisterReadOnly(mapped)
-	must(t, err)
-	defer func() { must(t, b.Close()) }()
+	must.Succeed(t, err)
+	defer func() { must.Succeed(t, b.Close()) }()
 	var g errgroup.Group
 	for i := range slices {
 		part, err := b.Slice(i*size, size)
-		must(t, err)
+		must.Succeed(t, err)
 		g.Go(func() error { // the node verifies the checksum
 			res, err := inTime(t, func() (client.Result, error) {
 				return c.Put(limited(t, moveLimit), "bucket", fmt.Sprint("mapped-", i), part, size)
@@ -80,5 +74,5 @@ func (n *node) readOnlySlices(t *testing.T) {
 			return err
 		})
 	}
-	must(t, g.Wait())
+	must.Succeed(t, g.Wait())
 }

@@ -17,6 +17,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testclient"
 )
 
@@ -37,11 +38,7 @@ func (n *node) client(t *testing.T, plain bool) *client.Client {
 	if !plain && (c.NoRDMA() != nil || c.Transport() != client.TransportRC) {
 		t.Fatalf("transport %s, %v; expected RC", c.Transport(), c.NoRDMA())
 	}
-	t.Cleanup(func() {
-		if err := c.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	must.CloseAtCleanup(t, c)
 	return c
 }
 
@@ -51,11 +48,7 @@ func buffer(t *testing.T, c *client.Client, n int) *client.Buffer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		if err := b.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	must.CloseAtCleanup(t, b)
 	return b
 }
 
@@ -151,11 +144,7 @@ func connect(t *testing.T, c *client.Client) *client.Connection {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		if err := k.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	must.CloseAtCleanup(t, k)
 	return k
 }
 

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/testenv"
 )
 
@@ -27,9 +28,7 @@ func New(t *testing.T) Rig {
 // Check ends the test if err is not nil.
 func (r *Rig) Check(err error) {
 	r.Helper()
-	if err != nil {
-		r.Fatal(err)
-	}
+	must.Succeed(r, err)
 }
 
 // Mentions requires a report to contain each of the texts.
