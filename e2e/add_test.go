@@ -14,6 +14,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // putMany stores enough objects for every drive to get some.
@@ -92,7 +93,7 @@ func TestADevClusterKeepsAdditionsAndRemovalsAcrossARestart(t *testing.T) {
 	c.run("admin", "drive", "remove", drive, "--dir", c.dir)
 	c.run("admin", "node", "drain", "n1", "--dir", c.dir)
 	c.run("admin", "node", "remove", "n1", "--dir", c.dir)
-	poll(t, time.Now().Add(patience.Limit), "dev to drop n1", func() error {
+	testwait.Await(t, "dev to drop n1", func() error {
 		if err := c.readDev(); err != nil || len(c.Nodes) != 3 || syscall.Kill(founder.PID, 0) == nil {
 			return fmt.Errorf("dev.json has %+v: %w", c.Nodes, err)
 		}

@@ -23,6 +23,7 @@ import (
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // operator runs the admin commands of a cluster in one subtest.
@@ -42,7 +43,7 @@ func (o operator) admin(status int, line string, want ...string) string {
 	} else if !strings.Contains(line, "--dir") {
 		args = append(args, "--dir", o.dir)
 	}
-	cmd := exec.CommandContext(within(o.t, patience.Limit), o.bin, args...)
+	cmd := exec.CommandContext(testwait.Context(o.t, patience.Limit), o.bin, args...)
 	var stderr bytes.Buffer
 	cmd.Env = append(testcluster.Environ(), o.env...)
 	cmd.Stdin = strings.NewReader(o.stdin)
@@ -112,7 +113,7 @@ func TestAccessIsManagedWithTheAdminCommands(t *testing.T) {
 
 // checkEveryAdminRoute is generated from the route table. An admitted request may still fail, for lack of parameters.
 func checkEveryAdminRoute(o operator) {
-	t, ctx := o.t, within(o.t, 2*patience.Limit)
+	t, ctx := o.t, testwait.Context(o.t, 2*patience.Limit)
 	root, err := admin.NewClient([]string{o.Nodes[0].Admin}, o.AccessKey, o.SecretKey, o.Region)
 	must.Succeed(t, err)
 	allow := func(name, element, action string) {
@@ -202,7 +203,7 @@ func manageGroupsAndPolicies(o operator) {
 func administerWithASession(o operator) {
 	ops := o.newKey("user add ops --policy admin")
 	client := sts.New(sts.Options{BaseEndpoint: &o.Nodes[0].S3, Region: o.Region, Credentials: credentials.NewStaticCredentialsProvider(ops.AccessKey, ops.Secret, "")})
-	role, err := client.AssumeRole(within(o.t, patience.Limit), &sts.AssumeRoleInput{RoleArn: aws.String("arn:aws:iam::000000000000:role/any"), RoleSessionName: aws.String("test"),
+	role, err := client.AssumeRole(testwait.Context(o.t, patience.Limit), &sts.AssumeRoleInput{RoleArn: aws.String("arn:aws:iam::000000000000:role/any"), RoleSessionName: aws.String("test"),
 		Policy: aws.String(`{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"admin:List*","Resource":"*"}}`)})
 	must.Succeed(o.t, err)
 	session := o.as(admin.Key{AccessKey: *role.Credentials.AccessKeyId, Secret: *role.Credentials.SecretAccessKey}, "AWS_SESSION_TOKEN="+*role.Credentials.SessionToken)

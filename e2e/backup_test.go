@@ -14,12 +14,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"objstore/cluster/pki"
 	"objstore/internal/backup"
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // backupKey creates a key and returns the path of its secret half.
@@ -102,7 +101,7 @@ func TestAnOnlineBackupIsCompleteSecretAndAtomic(t *testing.T) {
 
 	c.kill("n4") // its groups have no leader at first
 	tap, traffic := adminTap(t, c.node("n2"), 1<<30)
-	poll(t, time.Now().Add(patience.Limit), "a backup", func() error {
+	testwait.Await(t, "a backup", func() error {
 		_, err := c.try("admin", "backup", file, "--key-file", key+".pub", "--dir", c.dir, "--endpoint", tap)
 		return err
 	})

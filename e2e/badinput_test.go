@@ -26,6 +26,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // gossipAddr is the port after the internode port (objstore dev --help).
@@ -118,7 +119,7 @@ func TestGarbageOnAnyPortIsDroppedAndCounted(t *testing.T) {
 			t.Errorf("%s did not survive", n.Name)
 		}
 		for _, series := range []string{refused, gossip} {
-			poll(t, time.Now().Add(patience.Limit), series+" to count", func() error {
+			testwait.Await(t, series+" to count", func() error {
 				v, err := nodeMetric(n, series)
 				if err == nil && v == 0 {
 					err = fmt.Errorf("%s: it is 0", n.Name)
@@ -176,7 +177,7 @@ func serverAt(t *testing.T, n *testcluster.Node, env []string, ready func(s3 str
 	must.Succeed(t, n.Start(args...))
 	defer n.Kill()
 	if ready != nil {
-		poll(t, time.Now().Add(patience.Limit), "the server", func() error {
+		testwait.Await(t, "the server", func() error {
 			if n.Process.Err() == nil && !ready(n.S3()) {
 				return errors.New("not ready")
 			}
@@ -299,7 +300,7 @@ func TestFullDrivesRefuseWritesAndServeReads(t *testing.T) {
 	if len(stored) < 40 {
 		t.Fatalf("only %d objects fit", len(stored))
 	}
-	l, err := cl.ListObjectsV2(within(t, time.Minute), &s3.ListObjectsV2Input{Bucket: strp("full")})
+	l, err := cl.ListObjectsV2(testwait.Context(t, time.Minute), &s3.ListObjectsV2Input{Bucket: strp("full")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -318,11 +319,11 @@ func TestFullDrivesRefuseWritesAndServeReads(t *testing.T) {
 		}
 	}
 	for _, key := range stored[:30] { // deleting goes on as well, and makes room
-		if _, err := c.sdk(c.node("n1"), 3).DeleteObject(within(t, time.Minute), &s3.DeleteObjectInput{Bucket: strp("full"), Key: &key}); err != nil {
+		if _, err := c.sdk(c.node("n1"), 3).DeleteObject(testwait.Context(t, time.Minute), &s3.DeleteObjectInput{Bucket: strp("full"), Key: &key}); err != nil {
 			t.Errorf("delete on full drives: %v", err)
 		}
 	}
-	poll(t, time.Now().Add(patience.Limit), "a write after deletes", func() error {
+	testwait.Await(t, "a write after deletes", func() error {
 		return putObject(t, cl, "full", "again", randomBytes(s, 2000, size))
 	})
 }
@@ -338,7 +339,7 @@ func fillDrives(t *testing.T, cl *s3.Client, s uint64, size int) (stored map[str
 		if len(stored) == most {
 			t.Fatalf("%d objects of %d bytes went onto drives of 256 MiB", most, size)
 		}
-		poll(t, time.Now().Add(patience.Limit), "a definite answer to a put", func() error {
+		testwait.Await(t, "a definite answer to a put", func() error {
 			key, body := fmt.Sprintf("o%03d", i), randomBytes(s, uint64(i), size)
 			err := putObject(t, cl, "full", key, body)
 			switch a, ok := answered(err); {
@@ -349,7 +350,7 @@ func fillDrives(t *testing.T, cl *s3.Client, s uint64, size int) (stored map[str
 				return err
 			case a.code == "StorageFull" && a.status == http.StatusInsufficientStorage:
 				inARow++
-				_, err := cl.HeadObject(within(t, time.Minute), &s3.HeadObjectInput{Bucket: strp("full"), Key: &key})
+				_, err := cl.HeadObject(testwait.Context(t, time.Minute), &s3.HeadObjectInput{Bucket: strp("full"), Key: &key})
 				if a, ok := answered(err); !ok || a.status != http.StatusNotFound {
 					t.Errorf("%s was refused; then HEAD: %v, expected 404", key, err)
 				}
@@ -413,7 +414,7 @@ func TestTooFewNodesAnswer503Soon(t *testing.T) {
 		} {
 			wg.Go(func() {
 				clock := patience.Start()
-				err := ask(within(t, patience.Limit))
+				err := ask(testwait.Context(t, patience.Limit))
 				took := clock.Elapsed()
 				if err == nil {
 					t.Errorf("%s of %s succeeded after %s with one node of four", name, b, took.Wall)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/base/retry"
 	"objstore/internal/test/testcluster"
 )
 
@@ -226,7 +227,7 @@ func runEpisode(t *testing.T, e *episode, l *ledger, faults []func(*episode)) {
 		}
 		fault(e)
 	}
-	waitUnlessDone(t.Context(), chaosSettle)
+	retry.Pause(t.Context(), chaosSettle)
 	checkStatusAgainstRequests(t, c, l, c.running(e.suspended))
 	if len(e.useless) <= 1 {
 		l.awaitServing(c.running(e.cutOff...)...)

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"hash/maphash"
@@ -23,6 +22,7 @@ import (
 
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testrand"
+	"objstore/internal/test/testwait"
 )
 
 // sdk is an S3 client of one node. It tries each request attempts times.
@@ -33,16 +33,9 @@ func (c *cluster) sdk(n node, attempts int) *s3.Client {
 	})
 }
 
-// within is a context for one step of a test. The limit is against hangs only; it is wide because machines are slow.
-func within(t *testing.T, limit time.Duration) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
-	t.Cleanup(cancel)
-	return ctx
-}
-
 func createBucket(t *testing.T, cl *s3.Client, bucket string) {
 	t.Helper()
-	_, err := cl.CreateBucket(within(t, patience.Limit), &s3.CreateBucketInput{Bucket: &bucket})
+	_, err := cl.CreateBucket(testwait.Context(t, patience.Limit), &s3.CreateBucketInput{Bucket: &bucket})
 	if a, _ := answered(err); err != nil && a.code != alreadyMine {
 		t.Fatal(err)
 	}
@@ -52,7 +45,7 @@ func createBucket(t *testing.T, cl *s3.Client, bucket string) {
 const alreadyMine = "BucketAlreadyOwnedByYou"
 
 func putObject(t *testing.T, cl *s3.Client, bucket, key string, body []byte) error {
-	_, err := cl.PutObject(within(t, patience.Limit), &s3.PutObjectInput{Bucket: &bucket, Key: &key, Body: bytes.NewReader(body)})
+	_, err := cl.PutObject(testwait.Context(t, patience.Limit), &s3.PutObjectInput{Bucket: &bucket, Key: &key, Body: bytes.NewReader(body)})
 	return err
 }
 
@@ -66,7 +59,7 @@ func readBack(t *testing.T, cl *s3.Client, bucket, key string, want digest) erro
 }
 
 func readDigest(t *testing.T, cl *s3.Client, bucket, key string) (digest, error) {
-	out, err := cl.GetObject(within(t, patience.Limit), &s3.GetObjectInput{Bucket: &bucket, Key: &key})
+	out, err := cl.GetObject(testwait.Context(t, patience.Limit), &s3.GetObjectInput{Bucket: &bucket, Key: &key})
 	if err != nil {
 		return digest{}, err
 	}

@@ -21,6 +21,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testwait"
 )
 
 // awsCLI is awscli, version 1 or 2.
@@ -225,7 +226,7 @@ type sdkClient struct {
 }
 
 func newSDK(t *testing.T, c *cluster, n node) client {
-	return &sdkClient{c.sdk(n, 3), within(t, 3*commandLimit)}
+	return &sdkClient{c.sdk(n, 3), testwait.Context(t, 3*commandLimit)}
 }
 
 // sdkPart is the part size. 16 MiB parts of bigSize leave a short last one.
@@ -341,7 +342,7 @@ func newMinio(t *testing.T, c *cluster, n node) client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &minioClient{m, within(t, 3*commandLimit)}
+	return &minioClient{m, testwait.Context(t, 3*commandLimit)}
 }
 
 func (m *minioClient) makeBucket(b string) error {

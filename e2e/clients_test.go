@@ -17,6 +17,7 @@ import (
 
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // client is an S3 client as the test drives it: a program, a script or a library.
@@ -127,7 +128,7 @@ func exercise(t *testing.T, cl client, reader *s3.Client, bucket string, files [
 	keys = slices.DeleteFunc(keys, func(k string) bool { return k == files[1].key })
 	mustList(t, cl, bucket, keys)
 	check("remove bucket", cl.removeBucket(bucket))
-	if _, err := reader.HeadBucket(within(t, patience.Limit), &s3.HeadBucketInput{Bucket: &bucket}); err == nil {
+	if _, err := reader.HeadBucket(testwait.Context(t, patience.Limit), &s3.HeadBucketInput{Bucket: &bucket}); err == nil {
 		t.Fatal("the bucket is still there")
 	} else if a, ok := answered(err); !ok || a.status != 404 {
 		t.Fatalf("the removed bucket: %v, expected 404", err)
@@ -160,7 +161,7 @@ func mustList(t *testing.T, cl client, bucket string, want []string) {
 // mustBeMultipart makes sure that a client did what this test is to show.
 func mustBeMultipart(t *testing.T, reader *s3.Client, bucket, key string) {
 	t.Helper()
-	h, err := reader.HeadObject(within(t, patience.Limit), &s3.HeadObjectInput{Bucket: &bucket, Key: &key})
+	h, err := reader.HeadObject(testwait.Context(t, patience.Limit), &s3.HeadObjectInput{Bucket: &bucket, Key: &key})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,9 +19,9 @@ import (
 	"github.com/aws/smithy-go"
 
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testwait"
 )
 
 // steppedClock is the wall clock plus the milliseconds in a file that is named after the process.
@@ -87,7 +87,7 @@ func (r *clockRig) setClock(name string, step time.Duration) {
 }
 
 func (r *clockRig) leader() (name string) {
-	poll(r.t, time.Now().Add(patience.Limit), "a leader", func() error {
+	testwait.Await(r.t, "a leader", func() error {
 		if name = metadataLeader(r.cluster); name == "" {
 			return errors.New("there is none")
 		}
@@ -100,7 +100,7 @@ func (r *clockRig) leader() (name string) {
 func (r *clockRig) expect(what, code string, call func() (any, error)) {
 	r.t.Helper()
 	var err error
-	poll(r.t, time.Now().Add(patience.Limit), what, func() error {
+	testwait.Await(r.t, what, func() error {
 		_, err = call()
 		var reply interface{ HTTPStatusCode() int }
 		if errors.As(err, &reply) && (reply.HTTPStatusCode()/100 == 4 || reply.HTTPStatusCode() == http.StatusNotImplemented) {
@@ -153,7 +153,7 @@ func (r *clockRig) createLockBucket(bucket *string, days int32, retention *types
 func (r *clockRig) awaitExpiry(bucket *string) {
 	key := new("unlocked")
 	version := r.put(s3.PutObjectInput{Bucket: bucket, Key: key})
-	poll(r.t, time.Now().Add(patience.Limit), "an unlocked version to expire", func() error {
+	testwait.Await(r.t, "an unlocked version to expire", func() error {
 		_, err := r.s3.HeadObject(r.t.Context(), &s3.HeadObjectInput{Bucket: bucket, Key: key, VersionId: version})
 		if _, gone := errors.AsType[*types.NotFound](err); gone {
 			return nil

@@ -33,6 +33,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 	"objstore/internal/wire"
 )
 
@@ -94,7 +95,7 @@ func (r *keyRig) load(via ...node) (stop func()) {
 
 func (r *keyRig) await(what string, f func() error) {
 	r.t.Helper()
-	poll(r.t, time.Now().Add(patience.Limit), what, f)
+	testwait.Await(r.t, what, f)
 }
 
 func (r *keyRig) awaitRequests() {
@@ -176,7 +177,7 @@ func (r *keyRig) pinger(creds *pki.Credentials) func() error {
 	must.Succeed(r.t, err)
 	r.t.Cleanup(func() { _ = client.Close() })
 	return func() error {
-		_, err := client.Call(within(r.t, patience.Limit), 1, wire.MethodPing, nil)
+		_, err := client.Call(testwait.Context(r.t, patience.Limit), 1, wire.MethodPing, nil)
 		return err
 	}
 }
@@ -295,7 +296,7 @@ func (r *keyRig) wantTokenRefused(via node, text string, current *pki.Credential
 	body, err := req.Encode()
 	must.Succeed(t, err)
 	for _, want := range []string{"you need a new token", "unknown or used up"} {
-		_, err := wire.CallOnce(within(t, patience.Limit), via.Internode, pki.JoinConfig(token), pki.ProtoJoin, wire.MethodJoin, body)
+		_, err := wire.CallOnce(testwait.Context(t, patience.Limit), via.Internode, pki.JoinConfig(token), pki.ProtoJoin, wire.MethodJoin, body)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("a join with an old token: %v, expected %q", err, want)
 		}

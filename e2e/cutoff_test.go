@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/base/retry"
 	"objstore/internal/test/testcluster"
 )
 
@@ -42,7 +43,7 @@ func (l *ledger) busyClients(via []*machine, pause time.Duration, sizes ...int) 
 	for _, m := range via {
 		for first, bucket := range l.buckets {
 			clients.Go(func() {
-				for i := first; waitUnlessDone(ctx, rand.N(2*pause)); i++ {
+				for i := first; retry.Pause(ctx, rand.N(2*pause)); i++ {
 					if v, err := l.put(m, bucket, sizes[i%len(sizes)]); err == nil {
 						_ = l.get(m, v) // recorded
 					}
@@ -131,9 +132,9 @@ func BenchmarkStallAfterANodeIsCutOff(b *testing.B) {
 		stopSmall := l.busyClients(others, time.Second, inlineSize, shardedSize)
 		large := &ledger{tb: b, rc: l.rc, buckets: l.buckets[i%len(l.buckets):][:1]}
 		stopLarge := large.busyClients(others, 2*time.Second, 9<<20)
-		waitUnlessDone(b.Context(), 2*time.Second)
+		retry.Pause(b.Context(), 2*time.Second)
 		c.partition(victim)
-		waitUnlessDone(b.Context(), outage)
+		retry.Pause(b.Context(), outage)
 		stopSmall()
 		stopLarge()
 		c.must(errors.Join(slices.Concat(l.failures(began), large.failures(began))...))

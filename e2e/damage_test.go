@@ -200,7 +200,7 @@ func (c *cluster) hurt(t *testing.T, bucket string, v victim) {
 func (c *cluster) waitVerified(t *testing.T, shards int) {
 	t.Helper()
 	bad, from := -1.0, 0.0
-	poll(t, time.Now().Add(2*patience.Limit), "two clean passes of the background check", func() error {
+	testwait.AwaitWithin(t, 2*patience.Limit, "two clean passes of the background check", func() error {
 		nowBad, err := c.metric("objstore_repair_bad_shards_total")
 		if err != nil {
 			return err
@@ -245,7 +245,7 @@ func TestRepairIsDoneSoonAfterANodeIsBack(t *testing.T) {
 		}
 		want[key] = digestBytes(body)
 	}
-	poll(t, time.Now().Add(patience.Limit), "repair.pending to show what n3 lacks", func() error {
+	testwait.Await(t, "repair.pending to show what n3 lacks", func() error {
 		info, err := c.repair()
 		if err == nil && info.Repair.Pending == 0 {
 			err = errors.New("repair.pending is 0")
@@ -264,6 +264,6 @@ func TestRepairIsDoneSoonAfterANodeIsBack(t *testing.T) {
 	}
 	c.startNode("n1")
 	for _, key := range []string{"o0", "o1", "o2", "o58", "o59"} {
-		poll(t, time.Now().Add(patience.Limit), "the shards of "+key, func() error { return c.allOK("back", key) })
+		testwait.Await(t, "the shards of "+key, func() error { return c.allOK("back", key) })
 	}
 }

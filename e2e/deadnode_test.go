@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // groupsInfo is what admin info says of metadata groups, and what it warns of.
@@ -40,7 +40,7 @@ func (c *cluster) groups(dir string) (info groupsInfo, err error) {
 // waitNoGroup waits until a drive has no replica of any metadata group, and nothing is to be warned of.
 func (c *cluster) waitNoGroup(drive int) {
 	c.t.Helper()
-	poll(c.t, time.Now().Add(patience.Limit), "no metadata group on the drive", func() error {
+	testwait.Await(c.t, "no metadata group on the drive", func() error {
 		info, err := c.groups(c.dir)
 		if err != nil {
 			return err
@@ -119,7 +119,7 @@ func TestTwoNodesMayDieForEverOneAfterTheOther(t *testing.T) {
 	c.kill("n3")
 	for i := range buckets {
 		for key, body := range want {
-			poll(t, time.Now().Add(patience.Limit), fmt.Sprintf("%s of bucket %d", key, i), func() error {
+			testwait.Await(t, fmt.Sprintf("%s of bucket %d", key, i), func() error {
 				a, err := rc.do(context.Background(), c.node("n1").S3, "GET", fmt.Sprint("bucket-", i), key, "", nil)
 				if err == nil && (a.status != 200 || !bytes.Equal(a.body, body)) {
 					err = fmt.Errorf("status %d, %d of %d bytes", a.status, len(a.body), len(body))

@@ -19,7 +19,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/credentials"
@@ -31,6 +30,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // diagnosis is a cluster of three nodes with HTTPS, and the secrets that no archive of it may hold.
@@ -166,7 +166,7 @@ func (d *diagnosis) plantClientSecrets() []string {
 	must.Succeed(t, putObject(t, client, "bucket", "planted-object-name", []byte(strings.Repeat("planted-object-contents", 1000))))
 	role, err := sts.New(sts.Options{BaseEndpoint: &endpoint, Region: d.Region, HTTPClient: https,
 		Credentials: credentials.NewStaticCredentialsProvider(user.AccessKey, user.Secret, "")}).
-		AssumeRole(within(t, patience.Limit), &sts.AssumeRoleInput{RoleArn: aws.String("arn:aws:iam::000000000000:role/any"), RoleSessionName: aws.String("test")})
+		AssumeRole(testwait.Context(t, patience.Limit), &sts.AssumeRoleInput{RoleArn: aws.String("arn:aws:iam::000000000000:role/any"), RoleSessionName: aws.String("test")})
 	must.Succeed(t, err)
 	c := role.Credentials
 	d.secrets["a session's access key"] = *c.AccessKeyId
@@ -178,7 +178,7 @@ func (d *diagnosis) plantClientSecrets() []string {
 // command prepares a run in an empty folder. The shell has the nodes' secret settings too.
 func (d *diagnosis) command(t *testing.T, key []string) *exec.Cmd {
 	endpoints := d.all[0].Admin + "," + d.all[1].Admin + "," + d.all[2].Admin
-	cmd := exec.CommandContext(within(t, 2*patience.Limit), d.bin, "admin", "diagnose", "--endpoint", endpoints)
+	cmd := exec.CommandContext(testwait.Context(t, 2*patience.Limit), d.bin, "admin", "diagnose", "--endpoint", endpoints)
 	cmd.Dir, cmd.Env = t.TempDir(), slices.Concat(testcluster.Environ(), d.env, key)
 	return cmd
 }
@@ -187,7 +187,7 @@ func (d *diagnosis) command(t *testing.T, key []string) *exec.Cmd {
 func (d *diagnosis) diagnose(t *testing.T, status int, key []string) diagnosed.Files {
 	t.Helper()
 	var path string
-	poll(t, time.Now().Add(patience.Limit), fmt.Sprint("exit status ", status), func() error {
+	testwait.Await(t, fmt.Sprint("exit status ", status), func() error {
 		cmd := d.command(t, key)
 		var stderr strings.Builder
 		cmd.Stderr = &stderr

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // driveState asks for the state and the number of the drive at a path.
@@ -38,7 +38,7 @@ func (c *cluster) driveState(path string) (state string, id int, err error) {
 
 func (c *cluster) waitDrive(t *testing.T, path, want string) (id int) {
 	t.Helper()
-	poll(t, time.Now().Add(patience.Limit), path+" to be "+want, func() error {
+	testwait.Await(t, path+" to be "+want, func() error {
 		state, n, err := c.driveState(path)
 		if err == nil && state != want {
 			err = fmt.Errorf("it is %s", state)
@@ -190,7 +190,7 @@ func TestAFencedDriveIsLiftedOrReplaced(t *testing.T) {
 // waitInventory waits until the drive at dir needs no inventory.
 func (c *cluster) waitInventory(t *testing.T, dir string) {
 	t.Helper()
-	poll(t, time.Now().Add(patience.Limit), "the inventory of "+dir, func() error {
+	testwait.Await(t, "the inventory of "+dir, func() error {
 		if _, err := os.Stat(filepath.Join(dir, "refill.json")); err == nil {
 			return fmt.Errorf("refill.json is still there")
 		}

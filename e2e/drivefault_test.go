@@ -16,8 +16,8 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // healingSettings make repair and the comparison of replicas prompt. The scrub is off, so it cannot hide a missing inventory.
@@ -64,7 +64,7 @@ func (c *cluster) terminate(t *testing.T, name string) {
 	t.Helper()
 	pid := c.node(name).PID
 	must.Succeed(t, syscall.Kill(pid, syscall.SIGTERM))
-	poll(t, time.Now().Add(patience.Limit), name+" to exit", func() error {
+	testwait.Await(t, name+" to exit", func() error {
 		if syscall.Kill(pid, 0) == nil {
 			return errors.New("it is running")
 		}
@@ -88,7 +88,7 @@ func (c *cluster) awaitInfo(t *testing.T, what string, check func(*admin.Info) b
 	t.Helper()
 	var info *admin.Info
 	var last string
-	poll(t, time.Now().Add(patience.Limit), what, func() error {
+	testwait.Await(t, what, func() error {
 		info = new(admin.Info)
 		out, err := c.try("admin", "info", "--json", "--dir", c.dir)
 		if err == nil {
@@ -130,7 +130,7 @@ func (s *stored) healthyMeansWhole() *admin.Info {
 
 func (c *cluster) awaitMetric(t *testing.T, series string, ok func(float64) bool) {
 	t.Helper()
-	poll(t, time.Now().Add(patience.Limit), series, func() error {
+	testwait.Await(t, series, func() error {
 		v, err := c.metric(series)
 		if err == nil && !ok(v) {
 			err = fmt.Errorf("it is %g", v)

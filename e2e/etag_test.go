@@ -11,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // storeAndFetch is what a client compares ETags in: uploads, whole and in parts, a copy, and downloads.
@@ -78,7 +79,7 @@ func TestClientsThatCheckETagsWorkWithFastOnes(t *testing.T) {
 		if err != nil || strings.Contains(log, "WARNING") {
 			t.Errorf("%v\n%s", err, log)
 		}
-		h, err := reader.HeadObject(within(t, time.Minute), &s3.HeadObjectInput{Bucket: &bucket, Key: new("odd")})
+		h, err := reader.HeadObject(testwait.Context(t, time.Minute), &s3.HeadObjectInput{Bucket: &bucket, Key: new("odd")})
 		if err != nil || !regexp.MustCompile(`^"[0-9a-f]{32}-1"$`).MatchString(*h.ETag) {
 			t.Errorf("the object's ETag is %+v, %v: not what this test is about", h, err)
 		}

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // TestANodeStartsWithADriveThatCannotBeOpened: the drive is fenced, the cluster hears of it, and everything goes on. So it does
@@ -38,7 +38,7 @@ func TestANodeStartsWithADriveThatCannotBeOpened(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.startNode("n2")
-	poll(t, time.Now().Add(patience.Limit), bad+" to be fenced", func() error {
+	testwait.Await(t, bad+" to be fenced", func() error {
 		out, err := c.try("admin", "info", "--json", "--dir", c.dir)
 		if err != nil {
 			return err
@@ -92,7 +92,7 @@ func TestEveryBucketTakesWritesWhenOneOfThreeFoldersIsGone(t *testing.T) {
 	}
 	c.waitDrive(t, n.Data[2], "fenced")
 	for i := range buckets {
-		poll(t, time.Now().Add(patience.Limit), fmt.Sprintf("bucket %d to take a put", i), func() error {
+		testwait.Await(t, fmt.Sprintf("bucket %d to take a put", i), func() error {
 			a, err := rc.do(t.Context(), n.S3, "PUT", fmt.Sprint("bucket-", i), "key", "", rawBody("key", 100))
 			if err == nil && a.status != 200 {
 				err = fmt.Errorf("status %d: %s", a.status, a.body)
@@ -116,7 +116,7 @@ func TestNothingIsAcknowledgedOnTheOnlyDriveWhenItIsGone(t *testing.T) {
 	}
 	c.waitDrive(t, n.Data[0], "failed") // group 0 was on it, so nothing can record a fence
 	for _, size := range []int{100, 100 << 10} {
-		poll(t, time.Now().Add(patience.Limit), "a put to be refused", func() error {
+		testwait.Await(t, "a put to be refused", func() error {
 			a, err := rc.do(t.Context(), n.S3, "PUT", bucket, "key", "", rawBody("key", size))
 			if err == nil && a.status != 503 {
 				err = fmt.Errorf("%d bytes: status %d, expected 503", size, a.status)

@@ -7,10 +7,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
-	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // TestEitherOfTwoDrivesMayBeLost takes both drives away from a node that has two, one after the other, each for good. Neither
@@ -32,7 +31,7 @@ func TestEitherOfTwoDrivesMayBeLost(t *testing.T) {
 					t.Fatal(err)
 				}
 				stop := c.serve(t, n, []string{left})
-				poll(t, time.Now().Add(patience.Limit), "the number of the lost drive", func() error {
+				testwait.Await(t, "the number of the lost drive", func() error {
 					_, number, err := c.driveState(gone)
 					if err == nil && fmt.Sprint(number) != id {
 						t.Fatalf("drive %s has the number %d", id, number)
@@ -53,7 +52,7 @@ func TestEitherOfTwoDrivesMayBeLost(t *testing.T) {
 				if err := os.Mkdir(gone, 0o700); err != nil {
 					t.Fatal(err)
 				}
-				poll(t, time.Now().Add(patience.Limit), "the drive to be replaced", func() error {
+				testwait.Await(t, "the drive to be replaced", func() error {
 					_, err := c.try("admin", "drive", "replace", id, "--path", gone, "--dir", left)
 					return err
 				})
@@ -97,7 +96,7 @@ func TestEitherOfTwoNodesMayBeLost(t *testing.T) {
 			c.serve(t, left, left.Data, "--forsake", fmt.Sprint(id))
 			s.read(left)
 			token := filepath.Join(t.TempDir(), "token")
-			poll(t, time.Now().Add(patience.Limit), "a token for the place of the lost node", func() error {
+			testwait.Await(t, "a token for the place of the lost node", func() error {
 				out, err := c.try("cluster", "token", "--replace", tc.lost, "--dir", dir)
 				if err != nil {
 					return err
@@ -116,7 +115,7 @@ func TestEitherOfTwoNodesMayBeLost(t *testing.T) {
 // waitRefilled waits until a drive that was replaced has everything that belongs on it.
 func (c *cluster) waitRefilled(t *testing.T, drive, dir string) {
 	t.Helper()
-	poll(t, time.Now().Add(patience.Limit), "everything to be rebuilt", func() error {
+	testwait.Await(t, "everything to be rebuilt", func() error {
 		if _, err := os.Stat(filepath.Join(drive, "refill.json")); err == nil {
 			return fmt.Errorf("refill.json is still there")
 		}
@@ -136,7 +135,7 @@ func (c *cluster) waitRefilled(t *testing.T, drive, dir string) {
 // not known that the first has nothing more, and forsaking is refused.
 func (s *stored) settle() {
 	s.t.Helper()
-	poll(s.t, time.Now().Add(patience.Limit), "group 0 to be settled", func() error {
+	testwait.Await(s.t, "group 0 to be settled", func() error {
 		info, err := s.c.groups(s.c.dir)
 		if err != nil {
 			return err
@@ -154,7 +153,7 @@ func (s *stored) settle() {
 // waitVoters waits until every metadata group and group 0 have so many voters.
 func (c *cluster) waitVoters(t *testing.T, voters int, dir string) {
 	t.Helper()
-	poll(t, time.Now().Add(patience.Limit), fmt.Sprint(voters, " voters of each group"), func() error {
+	testwait.Await(t, fmt.Sprint(voters, " voters of each group"), func() error {
 		info, err := c.groups(dir)
 		if err != nil {
 			return err

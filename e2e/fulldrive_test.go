@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
+	"objstore/internal/base/retry"
 	"objstore/internal/test/testcluster"
 )
 
@@ -52,7 +53,7 @@ func (c *lan) fillDrive(dir string) (free func()) {
 	g.Go(func() (err error) {
 		for err == nil && ctx.Err() == nil {
 			err = grow()
-			waitUnlessDone(ctx, 100*time.Millisecond)
+			retry.Pause(ctx, 100*time.Millisecond)
 		}
 		return err
 	})

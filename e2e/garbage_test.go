@@ -18,6 +18,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // slowGetBytes is well above what sockets and the gateway's read-ahead hold, so most shards are read late.
@@ -50,7 +51,7 @@ func (g *slowGet) read(t *testing.T, n int) {
 
 func putInParts(t *testing.T, cl *s3.Client, bucket, key string, body []byte, parts int) {
 	t.Helper()
-	ctx := within(t, 2*patience.Limit)
+	ctx := testwait.Context(t, 2*patience.Limit)
 	up, err := cl.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{Bucket: &bucket, Key: &key})
 	must.Succeed(t, err)
 	var done types.CompletedMultipartUpload
@@ -105,7 +106,7 @@ func TestAGetThatProgressesSurvivesAnOverwriteAndADelete(t *testing.T) {
 		}
 		return err
 	}
-	poll(t, time.Now().Add(patience.Limit), "the collection of the object that nobody reads", func() error {
+	testwait.Await(t, "the collection of the object that nobody reads", func() error {
 		for _, g := range gets {
 			g.read(t, 16<<10)
 		}
@@ -114,7 +115,7 @@ func TestAGetThatProgressesSurvivesAnOverwriteAndADelete(t *testing.T) {
 	for _, g := range gets {
 		g.read(t, slowGetBytes)
 	}
-	poll(t, time.Now().Add(patience.Limit), "the collection of the rest", func() error { return collectedUntil(0) })
+	testwait.Await(t, "the collection of the rest", func() error { return collectedUntil(0) })
 	if a := rc.settled(t, url, "GET", bucket, "single", nil); !bytes.Equal(a.body, newer) {
 		t.Errorf("the new version: status %d, %d bytes", a.status, len(a.body))
 	}
@@ -173,7 +174,7 @@ func TestAFullClusterTakesWritesWithinAMinuteOfDeletes(t *testing.T) {
 	clock := patience.Start()
 	deleted := time.Now()
 	next := kept
-	poll(t, time.Now().Add(2*patience.Limit), "space from the deletes", func() error {
+	testwait.AwaitWithin(t, 2*patience.Limit, "space from the deletes", func() error {
 		get.read(t, 16<<10)
 		for ; next < kept+refill; next++ {
 			if status := put(next); status != http.StatusOK {

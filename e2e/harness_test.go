@@ -7,11 +7,10 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // node is one entry of dev.json.
@@ -165,7 +164,7 @@ func (c *cluster) repair() (repairInfo, error) {
 
 func (c *cluster) waitRepaired() {
 	c.t.Helper()
-	poll(c.t, time.Now().Add(patience.Limit), "repair.pending to be 0", func() error {
+	testwait.Await(c.t, "repair.pending to be 0", func() error {
 		info, err := c.repair()
 		if err != nil || info.Repair.Pending == 0 {
 			return err
@@ -185,12 +184,4 @@ func tail(b []byte, n int) []byte {
 		return b[len(b)-n:]
 	}
 	return b
-}
-
-// poll calls f until it succeeds or the deadline has passed.
-func poll(t testing.TB, deadline time.Time, what string, f func() error) {
-	t.Helper()
-	if err := testcluster.Poll(context.Background(), time.Until(deadline), what, f); err != nil {
-		t.Fatal(err)
-	}
 }

@@ -12,7 +12,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // waitHealth waits until the output of admin info starts with a match of pattern, and returns the output.
@@ -20,7 +20,7 @@ func (c *cluster) waitHealth(t *testing.T, dir, pattern string) string {
 	t.Helper()
 	start := regexp.MustCompile("^" + pattern)
 	var out []byte
-	poll(t, time.Now().Add(patience.Limit), "admin info to start with "+pattern, func() (err error) {
+	testwait.Await(t, "admin info to start with "+pattern, func() (err error) {
 		if out, err = c.try("admin", "info", "--dir", dir); err == nil && !start.Match(out) {
 			err = fmt.Errorf("it printed:\n%s", out)
 		}
@@ -57,7 +57,7 @@ func TestAdminInfoOpensWithHealthAndNextAction(t *testing.T) {
 		"drive list": `^DRIVE .*PATH\n(\d +\d +active .*\n){4}$`,
 		"config":     `\nOBJ_REPAIR_AGE +1s \*`,
 	} {
-		poll(t, time.Now().Add(patience.Limit), "admin "+command+" to match "+want, func() error {
+		testwait.Await(t, "admin "+command+" to match "+want, func() error {
 			out, err := c.try(append(strings.Fields("admin "+command), "--dir", c.dir)...)
 			if err == nil && !regexp.MustCompile(want).Match(out) {
 				err = fmt.Errorf("it printed:\n%s", out)

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -12,8 +11,8 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 func TestAHotObjectIsFetchedFewTimesAndNeverServedStale(t *testing.T) {
@@ -37,7 +36,7 @@ func TestAHotObjectIsFetchedFewTimesAndNeverServedStale(t *testing.T) {
 		}
 		return nil
 	}
-	poll(t, time.Now().Add(patience.Limit), "the gateway to know the user", func() error { return refusal(reader, "NoSuchKey") })
+	testwait.Await(t, "the gateway to know the user", func() error { return refusal(reader, "NoSuchKey") })
 	metric := func(series string) float64 {
 		value, err := nodeMetric(gateway, series)
 		must.Succeed(t, err)
@@ -65,7 +64,7 @@ func TestAHotObjectIsFetchedFewTimesAndNeverServedStale(t *testing.T) {
 	}
 
 	c.run("admin", "key", "remove", key.AccessKey, "--dir", c.dir)
-	poll(t, time.Now().Add(patience.Limit), "the key to be refused", func() error { return refusal(reader, "InvalidAccessKeyId") })
+	testwait.Await(t, "the key to be refused", func() error { return refusal(reader, "InvalidAccessKeyId") })
 	_, err := writer.DeleteObject(t.Context(), &s3.DeleteObjectInput{Bucket: new("models"), Key: new("weights")})
 	must.Succeed(t, err)
 	must.Succeed(t, refusal(c.sdk(gateway, 1), "NoSuchKey"))

@@ -5,13 +5,13 @@ import (
 	"io"
 	"net/http"
 	"testing"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // Moves yield to clients by the same count.
@@ -22,14 +22,14 @@ func TestARequestCountsAsInFlightUntilItEnds(t *testing.T) {
 	createBucket(t, client, "bucket")
 	expect := func(want float64) {
 		t.Helper()
-		poll(t, time.Now().Add(patience.Limit), "requests in flight", func() error {
+		testwait.Await(t, "requests in flight", func() error {
 			if have, err := c.metric("objstore_s3_requests_in_flight"); err != nil || have != want {
 				return fmt.Errorf("%v, expected %v (%w)", have, want, err)
 			}
 			return nil
 		})
 	}
-	ctx := within(t, patience.Limit)
+	ctx := testwait.Context(t, patience.Limit)
 	signed, err := s3.NewPresignClient(client).PresignPutObject(ctx, &s3.PutObjectInput{Bucket: aws.String("bucket"), Key: aws.String("key")})
 	must.Succeed(t, err)
 	body, sender := io.Pipe()

@@ -14,9 +14,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // Sizes of bodies that are stored in the metadata, and as shards.
@@ -85,7 +87,7 @@ func (l *ledger) encrypt(via *machine, bucket, algorithm string) {
 	l.tb.Helper()
 	config := "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>" + algorithm +
 		"</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>"
-	poll(l.tb, time.Now().Add(patience.Limit), "the default encryption of "+bucket, func() error {
+	testwait.Await(l.tb, "the default encryption of "+bucket, func() error {
 		return unlessOK(l.rc.do(l.tb.Context(), via.S3, http.MethodPut, bucket, "", "encryption=", []byte(config)))
 	})
 	l.encrypted = append(l.encrypted, bucket)
@@ -178,7 +180,7 @@ func (l *ledger) round(via ...*machine) error {
 // awaitServing waits until a whole round succeeds.
 func (l *ledger) awaitServing(via ...*machine) {
 	l.tb.Helper()
-	poll(l.tb, time.Now().Add(patience.Limit), "every bucket to serve", func() error { return l.round(via...) })
+	testwait.Await(l.tb, "every bucket to serve", func() error { return l.round(via...) })
 }
 
 // load writes and reads through each node until stop is called, which waits for open requests.
@@ -188,7 +190,7 @@ func (l *ledger) load(via ...*machine) (stop func()) {
 	var clients sync.WaitGroup
 	for first, m := range via {
 		clients.Go(func() {
-			for i := first; waitUnlessDone(ctx, ledgerPace); i++ {
+			for i := first; retry.Pause(ctx, ledgerPace); i++ {
 				size := []int{inlineSize, shardedSize}[i/len(l.buckets)%2]
 				if v, err := l.put(m, l.buckets[i%len(l.buckets)], size); err == nil {
 					_ = l.get(m, v) // recorded

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -14,6 +13,7 @@ import (
 
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // dataFolderBytes returns the size of all files in the nodes' data folders.
@@ -38,7 +38,7 @@ func TestLifecycleRulesFreeSpace(t *testing.T) {
 	const size = 6 << 20 // each shard gets a file of its own
 	c := startCluster(t, options{env: append(patientEnv(), "OBJ_META_GROUPS=2", "OBJ_LIFECYCLE_DAY=1s", "OBJ_LIFECYCLE_INTERVAL=1s", "OBJ_GARBAGE_GRACE=1s")})
 	cl := c.sdk(c.Nodes[0], 5)
-	ctx := within(t, 4*patience.Limit)
+	ctx := testwait.Context(t, 4*patience.Limit)
 	bucket := new("expiry")
 	body := randomBytes(seed(t), 0, size)
 	check := func(_ any, err error) {
@@ -47,7 +47,7 @@ func TestLifecycleRulesFreeSpace(t *testing.T) {
 	}
 	awaitUsage := func(want map[string]float64) {
 		t.Helper()
-		poll(t, time.Now().Add(patience.Limit), "the bucket's usage", func() error {
+		testwait.Await(t, "the bucket's usage", func() error {
 			for name, value := range want { // summed over all nodes, so a second exporter would show
 				if got, err := c.metric(`objstore_bucket_` + name + `{bucket="expiry"}`); err != nil || got != value {
 					return fmt.Errorf("%s is %g, expected %g: %w", name, got, value, err)
@@ -71,7 +71,7 @@ func TestLifecycleRulesFreeSpace(t *testing.T) {
 		Rules: []types.LifecycleRule{{Status: "Enabled", Filter: &types.LifecycleRuleFilter{Prefix: new("tmp/")}, Expiration: &types.LifecycleExpiration{Days: aws.Int32(1)},
 			NoncurrentVersionExpiration:    &types.NoncurrentVersionExpiration{NoncurrentDays: aws.Int32(1)},
 			AbortIncompleteMultipartUpload: &types.AbortIncompleteMultipartUpload{DaysAfterInitiation: aws.Int32(1)}}}}}))
-	poll(t, time.Now().Add(patience.Limit), "the removal of the versions and markers", func() error {
+	testwait.Await(t, "the removal of the versions and markers", func() error {
 		out, err := cl.ListObjectVersions(ctx, &s3.ListObjectVersionsInput{Bucket: bucket, Prefix: new("tmp/")})
 		if err == nil && len(out.Versions)+len(out.DeleteMarkers) > 0 {
 			err = fmt.Errorf("%d versions and %d markers remain", len(out.Versions), len(out.DeleteMarkers))
@@ -79,7 +79,7 @@ func TestLifecycleRulesFreeSpace(t *testing.T) {
 		return err
 	})
 	awaitUsage(map[string]float64{"objects": 1, "delete_markers": 0, "upload_bytes": 0})
-	poll(t, time.Now().Add(patience.Limit), "the removal of the shards", func() error {
+	testwait.Await(t, "the removal of the shards", func() error {
 		if freed := before - c.dataFolderBytes(); freed < 3*size { // parity adds more than the metadata grows
 			return fmt.Errorf("%d bytes are freed", freed)
 		}

@@ -21,6 +21,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -204,7 +205,7 @@ func (c *linearClient) write(ctx context.Context, endpoint string, i linearIn) {
 		c.rec.tally("write not sent")
 	case err != nil && a.status == 0 || a.status >= 500:
 		c.rec.add(c.id, call, outcomeUnknown, i, linearOut{})
-		waitUnlessDone(ctx, c.backoff)
+		retry.Pause(ctx, c.backoff)
 	case a.status == 200 && method == "PUT":
 		if a.etag != i.etag {
 			c.problem("PUT of %s answered ETag %q, expected %q", linearKey(i.key), a.etag, i.etag)
@@ -318,7 +319,7 @@ func TestHistoriesAreLinearizableWhileNodesDieAndStall(t *testing.T) {
 // has every kind of fault once. It stops when the completed rounds are enough, or when ctx ends.
 func nemesis(ctx context.Context, t *testing.T, c *cluster, rnd *rand.Rand, late *linearClient, enough func(rounds int) bool) {
 	acts := []string{"kill", "pause", "restart", "pause briefly"}
-	for n := 0; waitUnlessDone(ctx, 2*time.Second) && !enough(n/len(acts)); n++ {
+	for n := 0; retry.Pause(ctx, 2*time.Second) && !enough(n/len(acts)); n++ {
 		if n%len(acts) == 0 {
 			rnd.Shuffle(len(acts), func(i, j int) { acts[i], acts[j] = acts[j], acts[i] })
 		}
@@ -332,7 +333,7 @@ func nemesis(ctx context.Context, t *testing.T, c *cluster, rnd *rand.Rand, late
 		case "kill", "restart":
 			c.kill(name)
 			if act == "kill" {
-				waitUnlessDone(ctx, 5*time.Second)
+				retry.Pause(ctx, 5*time.Second)
 			}
 			c.startNode(name)
 		default:
@@ -344,9 +345,9 @@ func nemesis(ctx context.Context, t *testing.T, c *cluster, rnd *rand.Rand, late
 			if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 				t.Fatalf("SIGSTOP %s: %v", name, err)
 			}
-			waitUnlessDone(ctx, for_)
+			retry.Pause(ctx, for_)
 			reads := late.reads(c.node(name).S3)
-			waitUnlessDone(ctx, lateReadLead)
+			retry.Pause(ctx, lateReadLead)
 			if err := syscall.Kill(pid, syscall.SIGCONT); err != nil {
 				t.Fatalf("SIGCONT %s: %v", name, err)
 			}
@@ -393,18 +394,6 @@ func (c *linearClient) reads(endpoint string) *sync.WaitGroup {
 		})
 	}
 	return &wg
-}
-
-// waitUnlessDone waits between two faults, and reports false when ctx ended first.
-func waitUnlessDone(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // raceToCreate lets 64 puts with If-None-Match: * of one absent key start together through all nodes. A busy machine may leave

@@ -17,8 +17,9 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/edge/sigv4"
-	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 const (
@@ -62,7 +63,7 @@ func startVersionClients(ctx context.Context, t *testing.T, wg *sync.WaitGroup, 
 	h := &versionHistory{t: t, rc: rc, endpoints: endpoints, began: time.Now(), keys: map[string][]*versionedKey{}, count: map[string]int{}}
 	for _, bucket := range []string{enabledBucket, switchedBucket} {
 		makeRawBucket(t, rc, endpoints[0], bucket)
-		poll(t, time.Now().Add(patience.Limit), "versioning", func() error {
+		testwait.Await(t, "versioning", func() error {
 			if out := h.switchTo(endpoints[0], bucket, versionEnable); out.status != http.StatusOK {
 				return fmt.Errorf("status %d", out.status)
 			}
@@ -72,13 +73,13 @@ func startVersionClients(ctx context.Context, t *testing.T, wg *sync.WaitGroup, 
 	for id := range versionClients {
 		rnd := rand.New(rand.NewPCG(seed, uint64(1000+id)))
 		wg.Go(func() {
-			for n := 0; waitUnlessDone(ctx, linearPace); n++ {
+			for n := 0; retry.Pause(ctx, linearPace); n++ {
 				h.one(rnd, endpoints[id%len(endpoints)], marked(fmt.Sprint(id, "-", n), n%2 == 0))
 			}
 		})
 	}
 	wg.Go(func() {
-		for n, unknown := 0, 0; unknown < maxUnknownPerKey && waitUnlessDone(ctx, switchPace); n++ {
+		for n, unknown := 0, 0; unknown < maxUnknownPerKey && retry.Pause(ctx, switchPace); n++ {
 			out := h.switchTo(endpoints[n/2%len(endpoints)], switchedBucket, []versionKind{versionSuspend, versionEnable}[n%2])
 			if out.status == 0 {
 				unknown++
@@ -255,7 +256,7 @@ func (h *versionHistory) check() {
 	t, began := h.t, time.Now()
 	keys := slices.Concat(h.keys[enabledBucket], h.keys[switchedBucket])
 	for i, k := range keys {
-		poll(t, time.Now().Add(patience.Limit), "the versions of "+k.name, func() error {
+		testwait.Await(t, "the versions of "+k.name, func() error {
 			if !h.do(h.endpoints[i%len(h.endpoints)], k, versionIn{kind: versionList}, nil) {
 				return errors.New("no answer")
 			}

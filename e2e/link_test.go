@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/base/retry"
 	"objstore/internal/test/testcluster"
 )
 
@@ -131,7 +132,7 @@ func surviveLinkFault(t *testing.T, c *lan, l *ledger, fault linkFault, a, b *ma
 	c.awaitAllDirect()
 	began := time.Now()
 	fault.apply(c, a, b)
-	waitUnlessDone(t.Context(), allowance)
+	retry.Pause(t.Context(), allowance)
 	_ = l.round(c.all...) // recorded
 	c.awaitLinks("internode", "relayed", fault.relayed)
 	c.heal()

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // lostObject is one entry of `admin lost --json`.
@@ -29,7 +29,7 @@ type lostObject struct {
 // waitLost waits until `admin lost` succeeds and lists exactly want, all missing since after the time given.
 func (c *cluster) waitLost(after time.Time, want ...lostObject) {
 	c.t.Helper()
-	poll(c.t, time.Now().Add(patience.Limit), "the list of lost objects", func() error {
+	testwait.Await(c.t, "the list of lost objects", func() error {
 		var report struct{ Objects []lostObject }
 		out, err := c.try("admin", "lost", "--json", "--dir", c.dir)
 		if err == nil {
@@ -47,7 +47,7 @@ func (c *cluster) waitLost(after time.Time, want ...lostObject) {
 // destroyShards removes the first count shard files of one part, and has the cluster check the object.
 func (c *cluster) destroyShards(bucket, key string, part, count int) {
 	c.t.Helper()
-	poll(c.t, time.Now().Add(patience.Limit), "all shards of "+key, func() error { return c.allOK(bucket, key) })
+	testwait.Await(c.t, "all shards of "+key, func() error { return c.allOK(bucket, key) })
 	shards, err := c.shards(bucket, key)
 	for _, s := range shards {
 		if s.Part == part && s.Index < count {
@@ -79,7 +79,7 @@ func TestAdminLostListsUnreadableObjects(t *testing.T) {
 	c.destroyShards("second", "parts", 2, 4)
 	multipart := lostObject{Bucket: "second", Key: "parts", Size: 3 * size, Parts: []int{2}, Shards: 4}
 	c.waitLost(begin, lostObject{Bucket: "first", Key: oddKey, Size: size, Shards: 3}, multipart)
-	poll(t, time.Now().Add(patience.Limit), "a table with the key escaped", func() error {
+	testwait.Await(t, "a table with the key escaped", func() error {
 		out, err := c.try("admin", "lost", "--dir", c.dir)
 		if err == nil && (!strings.Contains(string(out), `"clear \x1b[2J\nscreen"`) || bytes.ContainsRune(out, '\x1b')) {
 			err = fmt.Errorf("got %q", out)

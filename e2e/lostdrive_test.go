@@ -16,6 +16,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // TestAnyDriveOfANodeMayBeLost takes the first drive away from a node of several, for good, starts the node without that
@@ -65,7 +66,7 @@ func TestAnyDriveOfANodeMayBeLost(t *testing.T) {
 			read := func(when string) {
 				t.Helper()
 				for key, body := range want {
-					poll(t, time.Now().Add(limit), key+" "+when, func() error {
+					testwait.AwaitWithin(t, limit, key+" "+when, func() error {
 						a, err := rc.do(context.Background(), lost.S3, "GET", bucket, key, "", nil)
 						if err == nil && (a.status != 200 || !bytes.Equal(a.body, body)) {
 							err = fmt.Errorf("status %d, %d of %d bytes", a.status, len(a.body), len(body))
@@ -81,7 +82,7 @@ func TestAnyDriveOfANodeMayBeLost(t *testing.T) {
 			if err := os.Mkdir(fresh, 0o700); err != nil {
 				t.Fatal(err)
 			}
-			poll(t, time.Now().Add(limit), "the drive to be replaced", func() error {
+			testwait.AwaitWithin(t, limit, "the drive to be replaced", func() error {
 				_, err := c.try("admin", "drive", "replace", fmt.Sprint(id), "--path", fresh+"/", "--dir", dir)
 				return err
 			})
@@ -107,7 +108,7 @@ func TestAnyDriveOfANodeMayBeLost(t *testing.T) {
 func (c *cluster) saysMissing(t *testing.T, dir string, id int) {
 	t.Helper()
 	want := fmt.Sprintf("objstore admin drive replace %d", id)
-	poll(t, time.Now().Add(patience.Limit), "the drive to be missing", func() error {
+	testwait.Await(t, "the drive to be missing", func() error {
 		info, err := c.try("admin", "info", "--dir", dir)
 		if err == nil && !(strings.Contains(string(info), fmt.Sprintf("DEGRADED: drive %d is missing", id)) && strings.Contains(string(info), want)) {
 			err = fmt.Errorf("admin info: %s", info)
@@ -122,7 +123,7 @@ func (c *cluster) saysMissing(t *testing.T, dir string, id int) {
 // waitGroup0 waits until group 0 has so many voters.
 func (c *cluster) waitGroup0(t *testing.T, voters int) {
 	t.Helper()
-	poll(t, time.Now().Add(patience.Limit), fmt.Sprint(voters, " voters of group 0"), func() error {
+	testwait.Await(t, fmt.Sprint(voters, " voters of group 0"), func() error {
 		info, err := c.groups(c.dir)
 		if err != nil {
 			return err

@@ -15,6 +15,7 @@ import (
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testwait"
 )
 
 // syncLimit is for each step with the whole tree, which takes a minute where nothing else wants the processors.
@@ -48,7 +49,7 @@ func TestASyncSurvivesANodeThatIsKilledHalfWay(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- sync.Wait() }()
 	half := countFiles(t, tree) / 2
-	poll(t, time.Now().Add(syncLimit), fmt.Sprintf("%d objects", half), func() error {
+	testwait.AwaitWithin(t, syncLimit, fmt.Sprintf("%d objects", half), func() error {
 		select {
 		case err := <-done:
 			done <- err

@@ -13,7 +13,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
@@ -21,12 +20,13 @@ import (
 	"objstore/e2e/internal/diagnosed"
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // awaitAdmin repeats an admin command until it has the outcome and prints all the texts.
 func (c *cluster) awaitAdmin(command string, succeeds bool, texts ...string) {
 	c.t.Helper()
-	poll(c.t, time.Now().Add(patience.Limit), fmt.Sprintf("admin %s to print %q", command, texts), func() error {
+	testwait.Await(c.t, fmt.Sprintf("admin %s to print %q", command, texts), func() error {
 		out, err := c.try(append(strings.Fields("admin "+command), "--dir", c.Nodes[0].Data[0])...)
 		got, ok := fmt.Sprint(string(out), err), succeeds == (err == nil)
 		for _, text := range texts {
@@ -42,7 +42,7 @@ func (c *cluster) awaitAdmin(command string, succeeds bool, texts ...string) {
 // awaitAnswer repeats a request, because keys and errors are cached.
 func awaitAnswer(t *testing.T, status int, text string, request func() error) {
 	t.Helper()
-	poll(t, time.Now().Add(patience.Limit), fmt.Sprintf("the answer %d %q", status, text), func() error {
+	testwait.Await(t, fmt.Sprintf("the answer %d %q", status, text), func() error {
 		err := request()
 		if a, _ := answered(err); (err == nil && status == http.StatusOK) || (a.status == status && strings.Contains(a.message, text)) {
 			return nil
@@ -100,7 +100,7 @@ func lineVersion(line string) string {
 func awaitReady(t *testing.T, ready bool, nodes ...node) {
 	t.Helper()
 	client := &http.Client{Timeout: patience.Limit}
-	poll(t, time.Now().Add(patience.Limit), fmt.Sprint("readiness to be ", ready), func() error {
+	testwait.Await(t, fmt.Sprint("readiness to be ", ready), func() error {
 		for _, n := range nodes {
 			response, err := client.Get(n.S3 + "/-/ready")
 			if err != nil {

@@ -15,9 +15,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
+	"objstore/internal/base/retry"
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // awaitRebalance returns the first answer of admin rebalance status that passes check.
@@ -25,7 +27,7 @@ func (c *cluster) awaitRebalance(t *testing.T, what string, check func(*admin.Re
 	t.Helper()
 	var status *admin.Rebalance
 	began := time.Now()
-	poll(t, began.Add(patience.Limit), what, func() error {
+	testwait.AwaitWithin(t, time.Until(began.Add(patience.Limit)), what, func() error {
 		status = new(admin.Rebalance)
 		out, err := c.try("admin", "rebalance", "status", "--json", "--dir", c.dir)
 		if err == nil {
@@ -69,7 +71,7 @@ func (s *stored) retrying(via node, method, key string, body []byte) (rawAnswer,
 		if err == nil && method == http.MethodGet {
 			return a, a.checkEncryption()
 		}
-		if err == nil || (a.status > http.StatusOK && a.status != http.StatusServiceUnavailable) || !waitUnlessDone(ctx, 100*time.Millisecond) {
+		if err == nil || (a.status > http.StatusOK && a.status != http.StatusServiceUnavailable) || !retry.Pause(ctx, 100*time.Millisecond) {
 			return a, err
 		}
 	}
@@ -138,7 +140,7 @@ func (s *stored) keepWriting(via []node) (stop func()) {
 	written := map[string][]byte{}
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		for i := 0; waitUnlessDone(ctx, 50*time.Millisecond); i++ {
+		for i := 0; retry.Pause(ctx, 50*time.Millisecond); i++ {
 			key := fmt.Sprint("load-", i)
 			body := rawBody(marked(key, i%2 == 0), 16<<10+i%5*100_000)
 			a, err := s.retrying(via[i%len(via)], http.MethodPut, key, body)
@@ -196,7 +198,7 @@ func (c *cluster) recordHistory(t *testing.T, via []node) (check func()) {
 // awaitEveryOutcome waits until the running clients have made a history that proves something.
 func (r *linearRecorder) awaitEveryOutcome(t *testing.T) {
 	t.Helper()
-	poll(t, time.Now().Add(patience.Limit), "a history with every outcome", func() error {
+	testwait.Await(t, "a history with every outcome", func() error {
 		if missing := r.lacks(); len(missing) > 0 {
 			return fmt.Errorf("it has no %q", missing)
 		}

@@ -19,6 +19,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // noncurrent is a versioned bucket in which only noncurrent versions have shards.
@@ -57,7 +58,7 @@ func storeNoncurrent(t *testing.T, c *cluster, size int) *noncurrent {
 		} else {
 			must.Succeed(t, putObject(t, cl, n.bucket, key, body))
 		}
-		head, err := cl.HeadObject(within(t, patience.Limit), &s3.HeadObjectInput{Bucket: &n.bucket, Key: &key})
+		head, err := cl.HeadObject(testwait.Context(t, patience.Limit), &s3.HeadObjectInput{Bucket: &n.bucket, Key: &key})
 		must.Succeed(t, err)
 		if head.VersionId == nil {
 			head.VersionId = new(nullVersion)
@@ -65,14 +66,14 @@ func storeNoncurrent(t *testing.T, c *cluster, size int) *noncurrent {
 		n.versions = append(n.versions, storedVersion{key, *head.VersionId, digestBytes(body)})
 	}
 	put("overwritten", false)
-	_, err := cl.PutBucketVersioning(within(t, patience.Limit), &s3.PutBucketVersioningInput{Bucket: &n.bucket,
+	_, err := cl.PutBucketVersioning(testwait.Context(t, patience.Limit), &s3.PutBucketVersioningInput{Bucket: &n.bucket,
 		VersioningConfiguration: &types.VersioningConfiguration{Status: types.BucketVersioningStatusEnabled}})
 	must.Succeed(t, err)
 	put("overwritten", false)
 	put("overwritten", true)
 	must.Succeed(t, putObject(t, cl, n.bucket, "overwritten", []byte("inline")))
 	put("deleted", false)
-	_, err = cl.DeleteObject(within(t, patience.Limit), &s3.DeleteObjectInput{Bucket: &n.bucket, Key: new("deleted")})
+	_, err = cl.DeleteObject(testwait.Context(t, patience.Limit), &s3.DeleteObjectInput{Bucket: &n.bucket, Key: new("deleted")})
 	must.Succeed(t, err)
 	c.waitRepaired()
 	return n
@@ -81,7 +82,7 @@ func storeNoncurrent(t *testing.T, c *cluster, size int) *noncurrent {
 func (n *noncurrent) readAll(via node) {
 	n.t.Helper()
 	for _, v := range n.versions {
-		out, err := n.c.sdk(via, 5).GetObject(within(n.t, patience.Limit), &s3.GetObjectInput{Bucket: &n.bucket, Key: &v.key, VersionId: &v.id})
+		out, err := n.c.sdk(via, 5).GetObject(testwait.Context(n.t, patience.Limit), &s3.GetObjectInput{Bucket: &n.bucket, Key: &v.key, VersionId: &v.id})
 		must.Succeed(n.t, err)
 		got, err := digestOf(out.Body)
 		if err := errors.Join(err, out.Body.Close()); err != nil || got != v.digest {
@@ -94,7 +95,7 @@ func (n *noncurrent) readAll(via node) {
 func (n *noncurrent) shards(v storedVersion) []shardInfo {
 	n.t.Helper()
 	var report struct{ Shards []shardInfo }
-	poll(n.t, time.Now().Add(patience.Limit), "the shards of version "+v.id, func() error {
+	testwait.Await(n.t, "the shards of version "+v.id, func() error {
 		out, err := n.c.try("admin", "object", n.bucket+"/"+v.key, "--version-id", v.id, "--json", "--dir", n.c.dir)
 		if err == nil {
 			err = json.Unmarshal(out, &report)
@@ -145,7 +146,7 @@ func (n *noncurrent) expectLostUntilDeleted() {
 		must.Succeed(t, os.Remove(s.Path))
 	}
 	n.shards(v)
-	poll(t, time.Now().Add(patience.Limit), "the lost version", func() error {
+	testwait.Await(t, "the lost version", func() error {
 		out, err := c.try("admin", "lost", "--dir", c.dir)
 		if err == nil && !bytes.Contains(out, []byte(v.id+", noncurrent")) {
 			err = fmt.Errorf("got %s", out)
@@ -158,7 +159,7 @@ func (n *noncurrent) expectLostUntilDeleted() {
 			t.Errorf("admin object %s: got %v, want exit status 3 and %q", flag, err, want)
 		}
 	}
-	_, err := c.sdk(c.Nodes[0], 5).DeleteObject(within(t, patience.Limit), &s3.DeleteObjectInput{Bucket: &n.bucket, Key: &v.key, VersionId: &v.id})
+	_, err := c.sdk(c.Nodes[0], 5).DeleteObject(testwait.Context(t, patience.Limit), &s3.DeleteObjectInput{Bucket: &n.bucket, Key: &v.key, VersionId: &v.id})
 	must.Succeed(t, err)
 	c.waitLost(time.Time{})
 }
@@ -172,7 +173,7 @@ type lockedBucket struct {
 func storeLocked(t *testing.T, c *cluster) *lockedBucket {
 	b := &lockedBucket{noncurrent: storeNoncurrent(t, c, smallVersion)}
 	cl := c.sdk(c.Nodes[0], 5)
-	ctx := within(t, patience.Limit)
+	ctx := testwait.Context(t, patience.Limit)
 	_, err := cl.PutObjectLockConfiguration(ctx, &s3.PutObjectLockConfigurationInput{Bucket: &b.bucket,
 		ObjectLockConfiguration: &types.ObjectLockConfiguration{ObjectLockEnabled: types.ObjectLockEnabledEnabled}})
 	must.Succeed(t, err)
@@ -185,7 +186,7 @@ func storeLocked(t *testing.T, c *cluster) *lockedBucket {
 }
 
 func (b *lockedBucket) putInline() (id string) {
-	out, err := b.c.sdk(b.c.Nodes[0], 5).PutObject(within(b.t, patience.Limit), &s3.PutObjectInput{Bucket: &b.bucket, Key: new("late"), Body: strings.NewReader("inline")})
+	out, err := b.c.sdk(b.c.Nodes[0], 5).PutObject(testwait.Context(b.t, patience.Limit), &s3.PutObjectInput{Bucket: &b.bucket, Key: new("late"), Body: strings.NewReader("inline")})
 	must.Succeed(b.t, err)
 	return *out.VersionId
 }
@@ -193,7 +194,7 @@ func (b *lockedBucket) putInline() (id string) {
 func (b *lockedBucket) expectRestored() {
 	t := b.t
 	cl := b.c.sdk(b.c.Nodes[0], 5)
-	ctx := within(b.t, patience.Limit)
+	ctx := testwait.Context(b.t, patience.Limit)
 	expectStatus := func(what string, err error, status int) {
 		if a, _ := answered(err); a.status != status {
 			t.Errorf("%s: got %v, want status %d", what, err, status)

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // pfcReport is what the tests read of pfc-check's JSON.
@@ -71,7 +71,7 @@ func TestPFCCheckAsksEveryNodeThroughOne(t *testing.T) {
 	if v, _ := r.says("device.present", "n3"); v == "" {
 		t.Errorf("with a dead node another one was not judged: %+v", r)
 	}
-	poll(t, time.Now().Add(patience.Limit), "the fabric's counters to be read", func() error {
+	testwait.Await(t, "the fabric's counters to be read", func() error {
 		client := http.Client{Timeout: 20 * time.Second}
 		resp, err := client.Get(c.node("n1").Admin + "/metrics")
 		if err != nil {

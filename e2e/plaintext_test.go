@@ -26,9 +26,9 @@ import (
 	"objstore/cluster/pki"
 	"objstore/e2e/internal/diagnosed"
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
 	"objstore/internal/test/ssetest"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // secureCluster has a master key and logs all it can. Only its last node speaks HTTPS.
@@ -68,7 +68,7 @@ func startSecureCluster(t *testing.T, masterKey string) *secureCluster {
 
 // succeed runs a command until the cluster is ready for it, and returns the folder in which it ran.
 func (c *secureCluster) succeed(args ...string) (dir string) {
-	poll(c.t, time.Now().Add(patience.Limit), strings.Join(args, " "), func() error {
+	testwait.Await(c.t, strings.Join(args, " "), func() error {
 		cmd := command(c.Nodes[0].Binary, args...)
 		dir = c.t.TempDir()
 		cmd.Dir, cmd.Env = dir, append(cmd.Env, "SSL_CERT_FILE="+c.cert)

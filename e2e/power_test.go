@@ -121,7 +121,7 @@ func (c *cluster) awaitKilled(t *testing.T) {
 	<-c.dev.Process.Exited()
 	c.dev.Process = nil
 	for _, n := range c.Nodes {
-		poll(t, time.Now().Add(patience.Limit), n.Name+" to be gone", func() error {
+		testwait.Await(t, n.Name+" to be gone", func() error {
 			// An orphan that nobody reaps stays a zombie, which holds no file open.
 			stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.PID))
 			if err != nil || zombie(stat) {
@@ -217,7 +217,7 @@ func listAll(t *testing.T, rc *rawClient, endpoint, bucket string) map[string]st
 	all := map[string]string{}
 	after := ""
 	for more := true; more; {
-		poll(t, time.Now().Add(patience.Limit), "a page after "+after, func() error {
+		testwait.Await(t, "a page after "+after, func() error {
 			a, p, err := rc.list(context.Background(), endpoint, bucket, after, 100)
 			if err != nil || a.status != 200 {
 				return fmt.Errorf("status %d, %v: %s", a.status, err, tail(a.body, 400))

@@ -15,14 +15,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testwait"
 )
 
 const (
@@ -135,7 +134,7 @@ func (rig *powerRig) mount() {
 // unmount unmounts what is mounted. The processes that used it are gone, but the kernel may need a moment.
 func (rig *powerRig) unmount() {
 	for _, m := range rig.mounts {
-		poll(rig.t, time.Now().Add(patience.Limit), "umount of "+m, func() error {
+		testwait.Await(rig.t, "umount of "+m, func() error {
 			err := unix.Unmount(m, 0)
 			if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT) { // not a mount point
 				return nil
@@ -286,7 +285,7 @@ func (w syncedWrite) write(preallocate bool) error {
 }
 
 func (s *syncWriters) await(t *testing.T, writes int64) {
-	poll(t, time.Now().Add(patience.Limit), "synced writes", func() error {
+	testwait.Await(t, "synced writes", func() error {
 		if n := s.total.Load(); n < writes {
 			return fmt.Errorf("%d of %d", n, writes)
 		}

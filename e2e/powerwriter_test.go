@@ -13,7 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/test/patience"
+	"objstore/internal/base/retry"
+	"objstore/internal/test/testwait"
 )
 
 // powerWriter writes keys that nobody else writes, one after the other. Its fields belong to run while that runs.
@@ -86,13 +87,13 @@ func (w *powerWriter) run(ctx context.Context, endpoints []string, acked chan<- 
 			w.keys[key] = k
 		}
 		if k.open != nil || k.upload != nil {
-			waitUnlessDone(ctx, time.Millisecond) // every key may be in doubt: no busy loop
+			retry.Pause(ctx, time.Millisecond) // every key may be in doubt: no busy loop
 			continue
 		}
 		v := w.next(key)
 		if err := w.write(ctx, endpoints[w.rnd.IntN(len(endpoints))], key, k, v); err != nil {
 			w.failure = err
-			waitUnlessDone(ctx, 100*time.Millisecond)
+			retry.Pause(ctx, 100*time.Millisecond)
 			continue
 		}
 		w.acks[v.kind]++
@@ -199,7 +200,7 @@ func (w *powerWriter) resumeUploads(t *testing.T, endpoint string) (n int) {
 		if k.upload == nil {
 			continue
 		}
-		poll(t, time.Now().Add(patience.Limit), "the completion of "+k.upload.String(), func() error {
+		testwait.Await(t, "the completion of "+k.upload.String(), func() error {
 			a, err := w.complete(context.Background(), endpoint, key, k.upload)
 			if a.status/100 == 4 {
 				t.Fatalf("an acknowledged part of %s was lost: %v", k.upload, err)

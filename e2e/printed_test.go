@@ -11,12 +11,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"objstore/internal/edge/certpin"
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // shell is an operator's shell on a node. Its variables name only the node's environment file.
@@ -73,7 +72,7 @@ func (s shell) refused(line, want string) {
 
 func (s shell) await(line string) {
 	s.t.Helper()
-	poll(s.t, time.Now().Add(patience.Limit), line, func() error {
+	testwait.Await(s.t, line, func() error {
 		_, err := s.try(line)
 		return err
 	})
@@ -127,7 +126,7 @@ func TestCommandsWorkAsPrintedOnASealedNodeWithHTTPS(t *testing.T) {
 	renewed := testcluster.NewCertificate(t, "*.example.net")
 	pin, err := certpin.OfFile(renewed.File)
 	must.Succeed(t, errors.Join(err, os.Rename(renewed.File, n1.TLS.File), os.Rename(renewed.KeyFile, n1.TLS.KeyFile)))
-	poll(t, time.Now().Add(patience.Limit), "the renewal", func() error {
+	testwait.Await(t, "the renewal", func() error {
 		root.run("admin bucket ls", "photos")
 		if text := readLog(filepath.Join(n1.Dirs[0], "endpoints.json")); !strings.Contains(string(text), pin) {
 			return fmt.Errorf("endpoints.json has %s", text)

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"objstore/internal/edge/sigv4"
-	"objstore/internal/test/patience"
 	"objstore/internal/test/testclient"
+	"objstore/internal/test/testwait"
 )
 
 // errNotSent marks a request that no server can have seen: the connection could not be opened.
@@ -71,7 +71,7 @@ func (rc *rawClient) do(ctx context.Context, endpoint, method, bucket, key, quer
 // told to come back. Any other answer is the caller's to judge.
 func (rc *rawClient) settled(t *testing.T, endpoint, method, bucket, key string, body []byte) (a rawAnswer) {
 	t.Helper()
-	poll(t, time.Now().Add(patience.Limit), "an answer to "+method+" "+bucket+"/"+key, func() (err error) {
+	testwait.Await(t, "an answer to "+method+" "+bucket+"/"+key, func() (err error) {
 		a, err = rc.do(context.Background(), endpoint, method, bucket, key, "", body)
 		if err == nil && a.status == http.StatusServiceUnavailable {
 			err = fmt.Errorf("status %d: %s", a.status, tail(a.body, 400))

@@ -16,7 +16,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // disasterWriter puts objects into one bucket, one after the other, until it is stopped.
@@ -63,7 +63,7 @@ func startWriters(t *testing.T, rc *rawClient, via node, buckets []string) (writ
 		for _, w := range writers {
 			goals = append(goals, w.count.Load()+4)
 		}
-		poll(t, time.Now().Add(patience.Limit), "writes to every bucket", func() error {
+		testwait.Await(t, "writes to every bucket", func() error {
 			for i, w := range writers {
 				if w.count.Load() < goals[i] {
 					return fmt.Errorf("%s has %d", w.bucket, w.count.Load())
@@ -160,7 +160,7 @@ func TestTwoOfFourNodesAreDestroyedUnderWrites(t *testing.T) {
 	for _, s := range buckets {
 		s.read(learner)
 	}
-	poll(t, time.Now().Add(patience.Limit), "the bucket that only the learner of group 0 knew", func() error {
+	testwait.Await(t, "the bucket that only the learner of group 0 knew", func() error {
 		if a := rc.settled(t, behind.S3, "HEAD", "latest", "", nil); a.status != http.StatusOK {
 			return fmt.Errorf("status %d", a.status) // if its group lost the span, the controller creates it again
 		}
@@ -179,13 +179,13 @@ func TestTwoOfFourNodesAreDestroyedUnderWrites(t *testing.T) {
 	c.replaceNode(lost[0], behind)
 	c.addNode("new", behind)
 	c.waitGroups(3, behind)
-	poll(t, time.Now().Add(patience.Limit), "the removal of "+lost[1].Name, func() error {
+	testwait.Await(t, "the removal of "+lost[1].Name, func() error {
 		_, err := c.try("admin", "node", "remove", lost[1].Name, "--dir", behind.Data[0])
 		return err
 	})
 	for _, s := range buckets {
 		s.putEachKind("after")
-		poll(t, time.Now().Add(patience.Limit), "four shards of an old object", func() error { return c.through(behind).allOK(s.bucket, "before-2") })
+		testwait.Await(t, "four shards of an old object", func() error { return c.through(behind).allOK(s.bucket, "before-2") })
 		s.read(lost[0])
 	}
 	c.waitGroups(3, behind) // no hash check has stopped a replica
@@ -332,7 +332,7 @@ func TestOneNodeLosesTwoOfFourDrives(t *testing.T) {
 	for i, dir := range n.Data[:2] {
 		must.Succeed(t, os.RemoveAll(dir))
 		must.Succeed(t, os.Mkdir(dir, 0o700))
-		poll(t, time.Now().Add(patience.Limit), "a drive to be replaced", func() error {
+		testwait.Await(t, "a drive to be replaced", func() error {
 			_, err := c.try("admin", "drive", "replace", fmt.Sprint(i+1), "--path", dir, "--dir", left.Data[0])
 			return err
 		})

@@ -12,6 +12,7 @@ import (
 	"objstore/internal/iam/oidc/oidctest"
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // backedUpAccess is the part of a restore scenario that follows users, keys, policies and roles. It uses the buckets of fillBuckets.
@@ -30,7 +31,7 @@ func giveAccess(t *testing.T, c *cluster) *backedUpAccess {
 	a.disabled = a.newKey("key create alice")
 	a.admin(0, "key disable "+a.disabled.AccessKey)
 	for bucket, effect := range map[string]string{"bucket-2": "Allow", "bucket-3": "Deny"} {
-		_, err := c.sdk(c.Nodes[0], 3).PutBucketPolicy(within(t, patience.Limit), &s3.PutBucketPolicyInput{Bucket: &bucket, Policy: aws.String(
+		_, err := c.sdk(c.Nodes[0], 3).PutBucketPolicy(testwait.Context(t, patience.Limit), &s3.PutBucketPolicyInput{Bucket: &bucket, Policy: aws.String(
 			`{"Version":"2012-10-17","Statement":{"Effect":"` + effect + `","Principal":{"AWS":"arn:aws:iam:::user/alice"},"Action":"s3:PutObject",` +
 				`"Resource":"arn:aws:s3:::` + bucket + `/*"}}`)})
 		must.Succeed(t, err)
@@ -60,7 +61,7 @@ func (a *backedUpAccess) checkRestored(coordinator node) {
 	a.put(http.StatusForbidden, a.disabled, "bucket-0")
 	a.put(http.StatusForbidden, a.later, "bucket-0")
 	_, err := sts.New(sts.Options{BaseEndpoint: &a.Nodes[0].S3, Region: a.Region}).AssumeRoleWithWebIdentity(
-		within(a.t, patience.Limit), &sts.AssumeRoleWithWebIdentityInput{
+		testwait.Context(a.t, patience.Limit), &sts.AssumeRoleWithWebIdentityInput{
 			RoleArn: new("job"), RoleSessionName: new("restored"), WebIdentityToken: new(a.issuer.Token("pod", nil))})
 	must.Succeed(a.t, err)
 }

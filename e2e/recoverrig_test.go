@@ -14,12 +14,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"objstore/admin"
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // disasterEnv makes any wrong deletion or diverged replica show within seconds.
@@ -60,7 +60,7 @@ func (c *cluster) recoverWait(n node, flags ...string) (finished func()) {
 	process, err := testcluster.StartProcess(cmd, filepath.Join(t.TempDir(), "log"))
 	must.Succeed(t, err)
 	t.Cleanup(process.Kill)
-	poll(t, time.Now().Add(patience.Limit), n.Name+" to wait", func() error {
+	testwait.Await(t, n.Name+" to wait", func() error {
 		ended := process.Err()
 		if strings.Contains(process.Output(), "is waiting") {
 			return nil
@@ -159,7 +159,7 @@ func (c *cluster) replaceNode(lost, via node) {
 	t := c.t
 	t.Helper()
 	token := filepath.Join(t.TempDir(), "token")
-	poll(t, time.Now().Add(patience.Limit), "a token to replace "+lost.Name, func() error {
+	testwait.Await(t, "a token to replace "+lost.Name, func() error {
 		out, err := c.try("cluster", "token", "--replace", lost.Name, "--dir", via.Data[0])
 		if err != nil {
 			return err
@@ -172,7 +172,7 @@ func (c *cluster) replaceNode(lost, via node) {
 // waitGroups waits until every group has a number of voters, and no retired or stopped replica.
 func (c *cluster) waitGroups(voters int, via node) {
 	c.t.Helper()
-	poll(c.t, time.Now().Add(patience.Limit), fmt.Sprint(voters, " voters in every group"), func() error {
+	testwait.Await(c.t, fmt.Sprint(voters, " voters in every group"), func() error {
 		info, err := c.infoOf(via.Data[0])
 		if err != nil {
 			return err
@@ -213,7 +213,7 @@ func (c *cluster) findingsByKind(via node) (found map[string][]string, confirm s
 		Findings []admin.RecoveryFinding
 		Summary  admin.RecoverySummary
 	}
-	poll(c.t, time.Now().Add(patience.Limit), "a complete report", func() error {
+	testwait.Await(c.t, "a complete report", func() error {
 		out, err := c.try("admin", "recovery", "report", "--json", "--dir", via.Data[0])
 		if err != nil {
 			return err

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -18,6 +17,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // recoveryReport runs admin recovery report until everything answers. It returns the findings as sorted lines.
@@ -27,7 +27,7 @@ func (c *cluster) recoveryReport() (findings []string, summary admin.RecoverySum
 		Findings []admin.RecoveryFinding
 		Summary  admin.RecoverySummary
 	}
-	poll(c.t, time.Now().Add(patience.Limit), "a complete report", func() error {
+	testwait.Await(c.t, "a complete report", func() error {
 		out, err := c.try("admin", "recovery", "report", "--json", "--dir", c.dir)
 		if err == nil {
 			err = json.Unmarshal(out, &report)
@@ -44,7 +44,7 @@ func (c *cluster) recoveryReport() (findings []string, summary admin.RecoverySum
 // shardFiles returns the paths of an object's shards, which must be large enough to be files.
 func (c *cluster) shardFiles(bucket, key string) (paths []string) {
 	c.t.Helper()
-	poll(c.t, time.Now().Add(patience.Limit), "all shards of "+key, func() error { return c.allOK(bucket, key) })
+	testwait.Await(c.t, "all shards of "+key, func() error { return c.allOK(bucket, key) })
 	shards, err := c.shards(bucket, key)
 	must.Succeed(c.t, err)
 	for _, s := range shards {
@@ -62,7 +62,7 @@ func existingFiles(paths []string) []string {
 
 func waitDeleted(t *testing.T, paths []string) {
 	t.Helper()
-	poll(t, time.Now().Add(patience.Limit), "shards to be deleted", func() error {
+	testwait.Await(t, "shards to be deleted", func() error {
 		if left := existingFiles(paths); len(left) > 0 {
 			return fmt.Errorf("these are left: %v", left)
 		}
@@ -98,16 +98,16 @@ func (s *reportScenario) backUpUnderLoad() {
 	s.write("PUT", "overwritten", reportLarge)
 	s.write("PUT", "deleted", reportLarge)
 	cl := c.sdk(c.Nodes[0], 5)
-	upload, err := cl.CreateMultipartUpload(within(t, patience.Limit), &s3.CreateMultipartUploadInput{Bucket: &s.bucket, Key: aws.String("open")})
+	upload, err := cl.CreateMultipartUpload(testwait.Context(t, patience.Limit), &s3.CreateMultipartUploadInput{Bucket: &s.bucket, Key: aws.String("open")})
 	must.Succeed(t, err)
-	_, err = cl.UploadPart(within(t, patience.Limit), &s3.UploadPartInput{Bucket: &s.bucket, Key: upload.Key, UploadId: upload.UploadId,
+	_, err = cl.UploadPart(testwait.Context(t, patience.Limit), &s3.UploadPartInput{Bucket: &s.bucket, Key: upload.Key, UploadId: upload.UploadId,
 		PartNumber: aws.Int32(1), Body: bytes.NewReader(make([]byte, reportSmall))})
 	must.Succeed(t, err)
 	createBucket(t, cl, "load")
 	writers, progress, stop := startWriters(t, s.rc, c.Nodes[1], []string{"load"})
 	progress()
 	s.load, s.saved = writers[0], int(writers[0].count.Load())
-	poll(t, time.Now().Add(patience.Limit), "a backup", func() error {
+	testwait.Await(t, "a backup", func() error {
 		_, err := c.try("admin", "backup", s.file, "--key-file", s.key+".pub", "--rate", "64KiB", "--dir", c.dir)
 		return err
 	})
@@ -126,7 +126,7 @@ func (s *reportScenario) change() {
 	s.write("PUT", "added", reportLarge)
 	s.write("PUT", "added-inline", 10)
 	waitDeleted(t, old)
-	poll(t, time.Now().Add(patience.Limit), "data on the new node", func() error {
+	testwait.Await(t, "data on the new node", func() error {
 		info, err := c.infoOf(c.dir)
 		if err == nil && (len(info.Drives) < 5 || info.Drives[4].Shards == 0) {
 			err = fmt.Errorf("drives: %+v", info.Drives)

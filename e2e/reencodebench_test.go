@@ -5,14 +5,16 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/loadgen"
+	"objstore/internal/test/testwait"
 )
 
 const reencodedBytes = "objstore_repair_reencoded_bytes_total"
 
 // benchProfile changes a profile. It repeats a command that a new cluster is not ready for.
 func (c *cluster) benchProfile(b *testing.B, args ...string) {
-	poll(b, time.Now().Add(time.Minute), fmt.Sprint(args), func() error {
+	testwait.AwaitWithin(b, time.Minute, fmt.Sprint(args), func() error {
 		_, err := c.try(append([]string{"admin", "profile", "--dir", c.dir}, args...)...)
 		return err
 	})
@@ -23,7 +25,7 @@ func (c *cluster) benchProfile(b *testing.B, args ...string) {
 func (c *cluster) benchRetire(b *testing.B, profile string, bytes int64) time.Duration {
 	began := time.Now()
 	c.benchProfile(b, "retire", profile)
-	for waitUnlessDone(b.Context(), 250*time.Millisecond) {
+	for retry.Pause(b.Context(), 250*time.Millisecond) {
 		done, err := c.metric(reencodedBytes)
 		if err != nil || time.Since(began) > time.Hour {
 			b.Fatalf("%.0f of %d bytes after %s: %v", done, bytes, time.Since(began), err)

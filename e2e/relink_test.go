@@ -8,11 +8,10 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"time"
 
 	"objstore/admin"
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // relinkedBlobs is the number of blobs that newRelinkScenario stores, besides those of its extra keys.
@@ -39,7 +38,7 @@ func newRelinkScenario(t *testing.T, groups int, extraKeys ...string) *reportSce
 // admin runs an admin command on the first node, as soon as the cluster accepts it.
 func (s *reportScenario) admin(args ...string) {
 	s.t.Helper()
-	poll(s.t, time.Now().Add(patience.Limit), fmt.Sprint(args), func() error {
+	testwait.Await(s.t, fmt.Sprint(args), func() error {
 		_, err := s.c.try(slices.Concat([]string{"admin"}, args, []string{"--dir", s.c.Nodes[0].Data[0]})...)
 		return err
 	})
@@ -101,7 +100,7 @@ func TestABackupFromBeforeTwoReencodingsRestoresEveryObject(t *testing.T) {
 	// A rebuilt shard is accepted only if it has the digest that the report computed.
 	c.replaceNode(c.Nodes[3], c.Nodes[0])
 	for key, body := range s.want {
-		poll(t, time.Now().Add(patience.Limit), "all shards of "+key, func() error {
+		testwait.Await(t, "all shards of "+key, func() error {
 			if good := n1.goodShards(s.bucket, key); len(body) > 8<<10 && good != 3 {
 				return fmt.Errorf("%d are good", good)
 			}
@@ -141,7 +140,7 @@ func TestRestoredRecordsInRetiredGroupsAreRelinkedOrListedAsLost(t *testing.T) {
 	if a, err := s.rc.do(t.Context(), c.Nodes[0].S3, "GET", s.bucket, "deleted", "", nil); a.status != http.StatusServiceUnavailable {
 		t.Errorf("a GET without shards: %d: %s, %v", a.status, a.body, err)
 	}
-	poll(t, time.Now().Add(patience.Limit), "the object in admin lost", func() error {
+	testwait.Await(t, "the object in admin lost", func() error {
 		if out, err := c.try("admin", "lost", "--dir", n1.dir); !bytes.Contains(out, []byte(" deleted ")) {
 			return fmt.Errorf("%s: %w", out, err)
 		}

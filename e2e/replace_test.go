@@ -6,10 +6,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // TestALostNodeIsReplaced loses all that the founder of the cluster had, for good. A new one takes its place and is given
@@ -29,7 +28,7 @@ func TestALostNodeIsReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.startNode("n1") // with a token for its own place
-	poll(t, time.Now().Add(patience.Limit), "the inventory of the new drive", func() error {
+	testwait.Await(t, "the inventory of the new drive", func() error {
 		if _, err := os.Stat(filepath.Join(data, "refill.json")); err == nil {
 			return fmt.Errorf("refill.json is still there")
 		}

@@ -13,7 +13,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // The test logs how long a revocation takes. internal/iam proves the bound with a simulated clock.
@@ -42,7 +42,7 @@ func TestRevokedKeysStopWorkingOnEveryNode(t *testing.T) {
 	await := func(code string, request func(node, aws.CredentialsProvider) error, key aws.CredentialsProvider, nodes ...node) {
 		t.Helper()
 		for _, n := range nodes {
-			poll(t, time.Now().Add(patience.Limit), fmt.Sprintf("%s to answer %q", n.Name, code), func() error {
+			testwait.Await(t, fmt.Sprintf("%s to answer %q", n.Name, code), func() error {
 				err := request(n, key)
 				if a, _ := answered(err); a.code != code || (code == "" && err != nil) {
 					return fmt.Errorf("got error %w", err)

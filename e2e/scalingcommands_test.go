@@ -7,17 +7,16 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // adminSays checks the exit status of an admin command, and a text in its output or its error. It repeats the command,
 // because a node that answers late counts as down.
 func (c *cluster) adminSays(status int, text, command string) {
 	c.t.Helper()
-	poll(c.t, time.Now().Add(patience.Limit), "admin "+command, func() error {
+	testwait.Await(c.t, "admin "+command, func() error {
 		out, err := c.try(append(strings.Fields("admin "+command), "--dir", c.dir)...)
 		got := 0
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
@@ -54,7 +53,7 @@ func TestOperatorChangesTheProfileAndDrainsANodeAfterAPause(t *testing.T) {
 	c.adminSays(1, "needs 6", "profile set 4+2")
 	c.adminSays(0, "use profile 2+2", "profile set 2+2")
 	put("new", "2+2")
-	poll(t, time.Now().Add(patience.Limit), "the data of both profiles to be counted", func() error {
+	testwait.Await(t, "the data of both profiles to be counted", func() error {
 		var report struct{ Profiles []struct{ Bytes int } }
 		out, err := c.try("admin", "profile", "--json", "--dir", c.dir)
 		if err == nil {
@@ -79,6 +78,6 @@ func TestOperatorChangesTheProfileAndDrainsANodeAfterAPause(t *testing.T) {
 		if err := readBack(t, cl, "scaling", key, want); err != nil {
 			t.Error(err)
 		}
-		poll(t, time.Now().Add(patience.Limit), "all shards of "+key, func() error { return c.allOK("scaling", key) })
+		testwait.Await(t, "all shards of "+key, func() error { return c.allOK("scaling", key) })
 	}
 }

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
-	"time"
 
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 func TestAScrubResumesAfterARestart(t *testing.T) {
@@ -24,7 +24,7 @@ func TestAScrubResumesAfterARestart(t *testing.T) {
 		c.stop()
 		c.env = []string{"OBJ_VERIFY_RATE_BYTES=" + rate}
 		c.start()
-		poll(t, time.Now().Add(patience.Limit), metric, func() error {
+		testwait.Await(t, metric, func() error {
 			got, err := c.metric(metric)
 			if err == nil && got <= value {
 				err = fmt.Errorf("it is %v, expected more than %v", got, value)

@@ -6,10 +6,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"objstore/admin"
-	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // awaitInfo polls admin info at a node until check accepts it.
@@ -106,7 +105,7 @@ func TestASingleNodeGrowsIntoAClusterThatSurvivesItsLoss(t *testing.T) {
 
 	t.Log("a running node is drained and removed, and stops")
 	for _, command := range []string{"drain", "remove"} {
-		poll(t, time.Now().Add(patience.Limit), "node "+command, func() error {
+		testwait.Await(t, "node "+command, func() error {
 			_, err := c.try("admin", "node", command, "n4", "--dir", c.dir)
 			return err
 		})

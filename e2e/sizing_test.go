@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -15,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 // pausedReader blocks until it is closed, and then is empty.
@@ -45,7 +44,7 @@ func TestOpenUploadsLeaveConnectionsForReads(t *testing.T) {
 			return putStream(t, cl, fmt.Sprint("open", i), paused, len(body))
 		})
 	}
-	poll(t, time.Now().Add(patience.Limit), "the uploads to connect", func() error {
+	testwait.Await(t, "the uploads to connect", func() error {
 		sent, err := nodeMetric(gateway, `objstore_shard_bytes_total{op="put",transport="tcp"}`)
 		if err == nil && sent < connected*remoteBytes {
 			err = fmt.Errorf("%.0f bytes of shards have been sent", sent)

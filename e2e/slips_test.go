@@ -12,6 +12,7 @@ import (
 
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 func TestABenchmarkDestroysOnlyItsOwnObjects(t *testing.T) {
@@ -39,7 +40,7 @@ func TestABenchmarkDestroysOnlyItsOwnObjects(t *testing.T) {
 	for _, command := range []string{bench + "get --keep", bench + "put --keep", rdmaBench, bench + "head --no-prepare"} {
 		c.run(line(command, "notes/")...)
 	}
-	list, err := cl.ListObjectsV2(within(t, patience.Limit), &s3.ListObjectsV2Input{Bucket: aws.String("data")})
+	list, err := cl.ListObjectsV2(testwait.Context(t, patience.Limit), &s3.ListObjectsV2Input{Bucket: aws.String("data")})
 	must.Succeed(t, err)
 	var keys []string
 	for _, object := range list.Contents {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/base/retry"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
@@ -98,7 +99,7 @@ func TestANodeThatKeepsPausingIsSetAsideAndReturns(t *testing.T) {
 	testSetAside(t, slowFault{"is slow", func(c *lan, m *machine) func() {
 		return c.stutter(func(halted bool) error {
 			if halted { // with less time to run, a node on a busy machine counts as down
-				waitUnlessDone(t.Context(), 400*time.Millisecond)
+				retry.Pause(t.Context(), 400*time.Millisecond)
 			}
 			m.server.Process.Signal(signals[halted])
 			return nil
@@ -176,7 +177,7 @@ func TestARebuildLeavesItsSlowTargetAndLosesNoShard(t *testing.T) {
 	c.awaitFinding(c.all[0], admin.KindSlow, fmt.Sprint("drive ", drive(1)))
 	stop()
 	before := plans()
-	waitUnlessDone(t.Context(), time.Minute) // the leader waits that long
+	retry.Pause(t.Context(), time.Minute) // the leader waits that long
 	c.awaitStatus(c.all[0], "other targets", func(*admin.Info) bool { return plans() > before })
 	end()
 	c.restart(bad, fastMoves)

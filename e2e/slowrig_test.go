@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/test/testcluster"
 )
 
@@ -44,10 +45,10 @@ func (c *lan) stutter(set func(halted bool) error) (stop func()) {
 	ctx, cancel := context.WithCancel(c.tb.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
-		for waitUnlessDone(ctx, 30*time.Millisecond) {
+		for retry.Pause(ctx, 30*time.Millisecond) {
 			err := set(true)
 			if err == nil {
-				waitUnlessDone(ctx, time.Second)
+				retry.Pause(ctx, time.Second)
 				err = set(false)
 			}
 			if err != nil {

@@ -7,16 +7,15 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"objstore/admin"
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
+	"objstore/internal/test/testwait"
 )
 
 func (c *cluster) awaitTraffic(t *testing.T, what string, check func(*admin.Traffic) error) {
 	t.Helper()
-	poll(t, time.Now().Add(patience.Limit), what, func() error {
+	testwait.Await(t, what, func() error {
 		out, err := c.try("admin", "traffic", "--json", "--dir", c.dir)
 		if err != nil {
 			return err
@@ -110,7 +109,7 @@ func TestTrafficAgreesWithTheClientsAndTheMetrics(t *testing.T) {
 
 	var report struct{ Top admin.TopRequests }
 	must.Succeed(t, errors.Join(putObject(t, writer, "bucket", "latest", []byte("data")), readBack(t, reader, "bucket", "latest", digestBytes([]byte("data")))))
-	poll(t, time.Now().Add(patience.Limit), "the busiest bucket", func() error {
+	testwait.Await(t, "the busiest bucket", func() error {
 		out, err := c.try("admin", "traffic", "--json", "--dir", c.dir)
 		if err := errors.Join(err, json.Unmarshal(out, &report)); err != nil {
 			return err

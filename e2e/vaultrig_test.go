@@ -11,12 +11,12 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
-	"time"
 
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testwait"
 )
 
 // vaultServer is a real Vault with TLS and storage, set up as in docs/operations/encryption.md.
@@ -71,7 +71,7 @@ func (v *vaultServer) start() {
 	v.process, err = testcluster.StartProcess(cmd, v.dir+"/log")
 	must.Succeed(v.t, err)
 	v.t.Cleanup(v.process.Kill)
-	poll(v.t, time.Now().Add(patience.Limit), "Vault to listen", func() error {
+	testwait.Await(v.t, "Vault to listen", func() error {
 		must.Succeed(v.t, v.process.Err())
 		_, err := v.call(http.MethodGet, "sys/seal-status", nil)
 		return err

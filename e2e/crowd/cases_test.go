@@ -13,6 +13,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // CI runs the encrypted layout here, because it runs the plain one in TestOneNodeServesACrowd.
@@ -189,7 +190,7 @@ func TestOneAddressCannotCloseAPublicBucket(t *testing.T) {
 	if served.Load() < leastServed || refused.Load() == 0 {
 		t.Errorf("expected at least %d to be served, and some to be refused", leastServed)
 	}
-	must.Succeed(t, testcluster.Poll(t.Context(), patience.Limit, "the address to be served again", func() error {
+	testwait.Await(t, "the address to be served again", func() error {
 		return c.anonymous.getRange(largeObject(0), 0, mib, nil)
-	}))
+	})
 }

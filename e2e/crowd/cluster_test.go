@@ -13,9 +13,9 @@ import (
 	"objstore/admin"
 	"objstore/internal/config"
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testrand"
+	"objstore/internal/test/testwait"
 )
 
 const (
@@ -133,10 +133,10 @@ func (c *cluster) addUser(t *testing.T, name string, host int) caller {
 	must.Succeed(t, err)
 	u := c.newCaller(host)
 	u.accessKey, u.secretKey = created.Key.AccessKey, created.Key.Secret
-	must.Succeed(t, testcluster.Poll(t.Context(), patience.Limit, "the user "+name, func() error {
+	testwait.Await(t, "the user "+name, func() error {
 		_, err := u.call(http.MethodGet, "/", nil)
 		return err
-	}))
+	})
 	return u
 }
 

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 const promisedBytes = 1 << 30
@@ -181,13 +181,13 @@ func TestSocketMemoryIncludesOutgoingAndClosedConnections(t *testing.T) {
 	go func() { _, _ = conn.Write(make([]byte, largeBytes)) }() // Close ends it
 	await := func(what string, address netip.Addr, counted bool) {
 		t.Helper()
-		must.Succeed(t, testcluster.Poll(t.Context(), patience.Limit, what, func() error {
+		testwait.Await(t, what, func() error {
 			bytes, err := socketMemoryBytes(os.Getpid(), address)
 			if err == nil && (bytes >= unsentBytes) != counted {
 				err = fmt.Errorf("%d bytes are counted", bytes)
 			}
 			return err
-		}))
+		})
 	}
 	await("an open socket to count on any address", elsewhere, true)
 	must.Succeed(t, conn.Close())

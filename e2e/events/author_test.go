@@ -14,6 +14,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 func TestRulesAndTheirAuthors(t *testing.T) {
@@ -45,7 +46,7 @@ func (r *rig) replicate(author stores.Server, bucket string) {
 
 func (r *rig) awaitCopy(bucket, key string) {
 	r.Helper()
-	r.await("the copy of "+key, func() error {
+	testwait.Await(r, "the copy of "+key, func() error {
 		if status, _, _ := r.Try(r.nodes[0], http.MethodHead, bucket+"-copy/"+key, "", ""); status != http.StatusOK {
 			return fmt.Errorf("status %d", status)
 		}
@@ -64,7 +65,7 @@ func (r *rig) deny(bucket, action, elements string) {
 // awaitStatus returns the status of one kind, once it has a text.
 func (r *rig) awaitStatus(kind, bucket, text string) (status string) {
 	r.Helper()
-	r.await("a status with "+text, func() error {
+	testwait.Await(r, "a status with "+text, func() error {
 		status = string(r.objstore("admin", kind, "status", bucket))
 		if !strings.Contains(status, text) {
 			return fmt.Errorf("got %s", status)

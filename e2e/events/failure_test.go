@@ -16,6 +16,7 @@ import (
 
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 func TestEventsSurviveFailuresOfLeadersAndBrokers(t *testing.T) {
@@ -96,7 +97,7 @@ func (r *rig) killLeaders(writes, kills int) {
 		hook.down.Store(true) // each leader dies with undelivered events
 		refused := hook.refused.Load()
 		l := r.startLoad(bucket, writes/kills)
-		r.await("a refused event", func() error { return atLeast(hook.refused.Load(), refused+1) })
+		testwait.Await(r, "a refused event", func() error { return atLeast(hook.refused.Load(), refused+1) })
 		r.objstore("dev", "kill", leader)
 		r.Logf("killed %s after %d writes", leader, len(acknowledged)+int(l.done.Load()))
 		hook.down.Store(false)
@@ -119,7 +120,7 @@ func (r *rig) restartBroker(writes int) {
 		r.addTarget("two", "--nats", broker.URL, "--subject", "objects.two"))
 	r.Check(r.nodes[0].EnableVersioning(r.Context(), bucket))
 	l := r.startLoad(bucket, writes)
-	r.await("the first events", func() error { return atLeast(len(r.published(broker)), 2) })
+	testwait.Await(r, "the first events", func() error { return atLeast(len(r.published(broker)), 2) })
 	broker.Process.Kill()
 	r.Check(l.Wait())
 	r.Put(r.nodes[1], bucket+"/while-down", "x")

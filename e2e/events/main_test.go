@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"objstore/admin"
-	"objstore/internal/test/patience"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // rig is a dev cluster. mc knows each node by its name: n1, n2 and so on.
@@ -34,11 +34,6 @@ func newRig(t *testing.T, nodes int, env ...string) *rig {
 // subtest runs a test on the same cluster.
 func (r *rig) subtest(name string, test func(*rig)) {
 	r.Run(name, func(t *testing.T) { test(&rig{stores.New(t), r.cluster, r.nodes}) })
-}
-
-func (r *rig) await(what string, try func() error) {
-	r.Helper()
-	r.Check(testcluster.Poll(r.Context(), patience.Limit, what, try))
 }
 
 // objstore runs a command on the cluster. It must succeed.
@@ -85,7 +80,7 @@ func (r *rig) mc(args ...string) string {
 // leader returns the name of the node that leads a metadata group, once all groups can do without it.
 func (r *rig) leader(group uint32) (name string) {
 	r.Helper()
-	r.await("a leader", func() error {
+	testwait.Await(r, "a leader", func() error {
 		var info admin.Info
 		err := r.tryAdmin(&info, "info")
 		for _, g := range info.Groups {

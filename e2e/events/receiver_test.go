@@ -19,6 +19,7 @@ import (
 	"objstore/internal/edge/event"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // received is an event that a target has acknowledged.
@@ -112,7 +113,7 @@ func (h *receiver) all() []received {
 
 func (r *rig) awaitEvents(h *receiver, count int) {
 	r.Helper()
-	r.await("events", func() error { return atLeast(len(h.all()), count) })
+	testwait.Await(r, "events", func() error { return atLeast(len(h.all()), count) })
 }
 
 func atLeast[T int | int64](got, want T) error {
@@ -179,7 +180,7 @@ func rulesFor(prefix string, arns ...string) (rules string) {
 // awaitBacklog waits until the status of a bucket and a target meets a condition.
 func (r *rig) awaitBacklog(bucket, target string, done func(admin.Backlog) bool) (b admin.Backlog) {
 	r.Helper()
-	r.await("the backlog of "+bucket+" for "+target, func() error {
+	testwait.Await(r, "the backlog of "+bucket+" for "+target, func() error {
 		var list admin.BacklogList
 		if err := r.tryAdmin(&list, "notification", "status", bucket); err != nil {
 			return err

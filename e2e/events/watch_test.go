@@ -14,6 +14,7 @@ import (
 
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // startMC runs mc in the background, with the alias "store".
@@ -29,7 +30,7 @@ func (r *rig) startMC(s stores.Server, args ...string) *testcluster.Process {
 // startWatch returns once mc watch receives events.
 func (r *rig) startWatch(s, writer stores.Server, bucket string) *testcluster.Process {
 	p := r.startMC(s, "watch", "--json", "store/"+bucket)
-	r.await("mc watch to start", func() error {
+	testwait.Await(r, "mc watch to start", func() error {
 		r.Check(p.Err())
 		r.Put(writer, bucket+"/probe", "x")
 		return hasPrinted(p, "/probe")
@@ -61,7 +62,7 @@ func (r *rig) mirrorWithWatch() {
 	r.Put(r.nodes[1], "mirrored/old", "x")
 	p := r.startMC(r.nodes[0], "mirror", "--watch", "store/mirrored", dir)
 	for _, key := range []string{"old", "new +ä"} {
-		r.await("the copy of "+key, func() error {
+		testwait.Await(r, "the copy of "+key, func() error {
 			r.Check(p.Err())
 			r.Put(r.nodes[1], "mirrored/"+key, "x")
 			_, err := os.Stat(filepath.Join(dir, key))
@@ -99,7 +100,7 @@ func (r *rig) watchThroughFailures() {
 		r.Put(writer, bucket+"/"+key, "x")
 		created, removed = append(created, "Created "+key), append(removed, "Removed "+key)
 	}
-	r.await("the last event", func() error { return hasPrinted(ofUser, fmt.Sprintf("key %04d", count-1)) })
+	testwait.Await(r, "the last event", func() error { return hasPrinted(ofUser, fmt.Sprintf("key %04d", count-1)) })
 	r.objstore("admin", "key", "remove", user.AccessKey)
 	if got := r.lastWords(ofUser); !slices.Equal(got, created) {
 		r.Errorf("across the election: %q", got)

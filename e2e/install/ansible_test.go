@@ -21,6 +21,7 @@ import (
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 func TestThePlaybooksParse(t *testing.T) {
@@ -68,7 +69,7 @@ func TestOnePlaybookInstallsAndExtendsACluster(t *testing.T) {
 	f.expectNoChange("update.yml")
 
 	checkScheduledBackupRestores(f)
-	poll(t, func() error { return send(t.Context(), client, http.MethodGet, s3URL(3)+"/data/object", nil, body) })
+	testwait.Await(t, "the object", func() error { return send(t.Context(), client, http.MethodGet, s3URL(3)+"/data/object", nil, body) })
 
 	t.Log("a fifth host joins, and no member restarts")
 	before := f.processes()
@@ -142,7 +143,7 @@ func TestThePlaybookUpgradesAndReconfiguresUnderLoad(t *testing.T) {
 	n1 := f.hosts[0]
 	installRelease04(f)
 	client := f.rootClient()
-	poll(t, func() error { return send(t.Context(), client, http.MethodPut, s3URL(0)+"/data", nil, nil) })
+	testwait.Await(t, "a new bucket", func() error { return send(t.Context(), client, http.MethodPut, s3URL(0)+"/data", nil, nil) })
 	for _, c := range f.hosts {
 		c.await("objstore healthcheck --check cluster --endpoint https://127.0.0.1:9000")
 	}

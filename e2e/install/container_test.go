@@ -62,7 +62,7 @@ func newCgroup(t *testing.T) string {
 	dir, err := os.MkdirTemp(parent, "objstore-test-")
 	require(t, err)
 	t.Cleanup(func() {
-		poll(t, func() error { // a cgroup is busy until its killed processes are gone
+		testwait.Await(t, "the cgroup to be removed", func() error { // a cgroup is busy until its killed processes are gone
 			_, err := shell(context.Background(), ".", `find "$1" -depth -type d -delete`, dir)
 			return err
 		})
@@ -89,7 +89,7 @@ func boot(t *testing.T, files string) *container {
 	t.Cleanup(func() { <-exited })
 
 	c := &container{t, fmt.Sprint(cmd.Process.Pid)}
-	poll(t, func() error {
+	testwait.Await(t, "the container to boot", func() error {
 		select {
 		case <-exited:
 			text, _ := os.ReadFile(log.Name())
@@ -146,7 +146,7 @@ func (c *container) expect(script, want string) {
 // await repeats a script until it succeeds.
 func (c *container) await(script string) {
 	c.Helper()
-	poll(c.T, func() error {
+	testwait.Await(c.T, script, func() error {
 		_, err := c.try(script)
 		return err
 	})
@@ -156,13 +156,6 @@ func (c *container) fail(err error) {
 	c.Helper()
 	log, _ := c.try("tail -n 30 /var/log/service.log")
 	c.Fatalf("%v\nlog of the services:\n%s", err, log)
-}
-
-func poll(t *testing.T, condition func() error) {
-	t.Helper()
-	if err := testwait.Retry(patience.Limit, condition); err != nil {
-		t.Fatalf("after %s: %v", patience.Limit, err)
-	}
 }
 
 // shell runs a script on the host.

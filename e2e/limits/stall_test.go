@@ -18,6 +18,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 const stalledConnections = 2000
@@ -66,7 +67,7 @@ func stall(t *testing.T, addr string, sent []byte, count int) {
 // awaitQuiet waits until the node has taken in what it will of the stalled requests.
 func (n *node) awaitQuiet(t *testing.T) {
 	var before, quiet int64
-	must.Succeed(t, testcluster.Poll(t.Context(), 3*patience.Limit, "a quiet node", func() error {
+	testwait.AwaitWithin(t, 3*patience.Limit, "a quiet node", func() error {
 		counters, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", n.Nodes[0].PID))
 		must.Succeed(t, err)
 		var read, written int64
@@ -81,7 +82,7 @@ func (n *node) awaitQuiet(t *testing.T) {
 			return fmt.Errorf("it has moved %d bytes", before)
 		}
 		return nil
-	}))
+	})
 }
 
 // checkStall stalls connections to addr after the bytes sent. Meanwhile, another user's requests,
@@ -239,12 +240,12 @@ func TestTheLogNamesTheUserThatHasItsShareOfConnections(t *testing.T) {
 	raw := wireForm(t, put(n.addUser(t, "staller", "s3-admin")))
 	stall(t, n.Nodes[0].S3, stallsOf(raw)["early"], 1345) // one more than its share
 	line := regexp.MustCompile(`staller\W+ has its share of the port's connections`)
-	must.Succeed(t, testcluster.Poll(t.Context(), patience.Limit, "the refusal's log line", func() error {
+	testwait.Await(t, "the refusal's log line", func() error {
 		for _, file := range n.Logs() {
 			if log, err := os.ReadFile(file); err == nil && line.Match(log) {
 				return nil
 			}
 		}
 		return fmt.Errorf("no log matches %s", line)
-	}))
+	})
 }

@@ -10,9 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/test/patience"
 	"objstore/internal/test/stores"
-	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 func TestProgramsThatCompareTimesDecideAsBefore(t *testing.T) {
@@ -55,12 +54,12 @@ func syncDecides(r *rig) {
 		lastEdit = uploaded.Add(time.Second) // edited-parts is the later upload
 		write(v.key, "again", lastEdit)
 	}
-	r.Check(testcluster.Poll(r.Context(), patience.Limit, "the time of the edits", func() error {
+	testwait.Await(r, "the time of the edits", func() error {
 		if time.Since(lastEdit) < time.Second {
 			return fmt.Errorf("it is not yet a second after %v", lastEdit)
 		}
 		return nil
-	}))
+	})
 	r.migrate(0, "--bucket=sync")
 
 	for _, direction := range [][]string{{"files", "s3://sync"}, {"s3://sync", "files"}} {

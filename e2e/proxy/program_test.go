@@ -13,9 +13,9 @@ import (
 	"testing"
 
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testwait"
 )
 
 const haproxy, nginx = "haproxy", "nginx"
@@ -89,7 +89,7 @@ func start(t *testing.T, s setup) *proxy {
 			t.Logf("%s:\n%s", s.program, testcluster.Tail(process.Output()))
 		}
 	})
-	must.Succeed(t, testcluster.Poll(t.Context(), patience.Limit, s.program, func() error {
+	testwait.Await(t, s.program, func() error {
 		must.Succeed(t, process.Err())
 		for _, port := range ports {
 			conn, err := net.Dial("tcp", port)
@@ -99,7 +99,7 @@ func start(t *testing.T, s setup) *proxy {
 			conn.Close()
 		}
 		return nil
-	}))
+	})
 	return p
 }
 

@@ -15,6 +15,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // eachFile runs a test with each shipped file in front of the nodes.
@@ -139,13 +140,13 @@ func TestHAProxySkipsNodesThatAreNotReady(t *testing.T) {
 	notReady := fakeNode(t, 503, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) })
 	for _, scheme := range []string{"http", "https"} {
 		p := start(t, setup{program: haproxy, scheme: scheme, nodes: []string{notReady, ready, ready, ready}})
-		must.Succeed(t, testcluster.Poll(t.Context(), patience.Limit, "12 answers from ready nodes", func() error {
+		testwait.Await(t, "12 answers from ready nodes", func() error {
 			for range 12 {
 				if r := p.from(proxySource).send(t, "GET", "/bucket/key", ""); r.StatusCode != http.StatusOK {
 					return errors.New(r.Status)
 				}
 			}
 			return nil
-		}))
+		})
 	}
 }

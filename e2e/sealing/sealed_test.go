@@ -12,8 +12,8 @@ import (
 	"objstore/cluster/pki"
 	"objstore/e2e/internal/release"
 	"objstore/internal/test/must"
-	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 func TestNoDriveOfASealedClusterHoldsASecret(t *testing.T) {
@@ -157,7 +157,7 @@ func TestADevClusterChangesItsNodeKey(t *testing.T) {
 	must.Succeed(t, os.WriteFile(first.path, fmt.Appendf(nil, "%x\n%x # new\n", first.bytes, second.bytes), 0o600))
 	must.Succeed(t, d.Start(t.Context()))
 	key := pki.NewNodeKey(first.path, [][]byte{second.bytes})
-	must.Succeed(t, testcluster.Poll(t.Context(), patience.Limit, "the files to be sealed with the new line", func() error {
+	testwait.Await(t, "the files to be sealed with the new line", func() error {
 		for _, dir := range d.Nodes[0].Data {
 			for _, name := range []string{"node.json", "credentials.json"} {
 				if file, err := os.ReadFile(filepath.Join(dir, name)); err != nil || !key.Wrote(file) {
@@ -166,5 +166,5 @@ func TestADevClusterChangesItsNodeKey(t *testing.T) {
 			}
 		}
 		return nil
-	}))
+	})
 }

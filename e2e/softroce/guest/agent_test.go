@@ -184,18 +184,10 @@ func (m *machine) must(t *testing.T, line string) string {
 // reach waits until the machine's agent answers.
 func (m *machine) reach(t *testing.T) {
 	t.Helper()
-	poll(t, agentReach, "machine "+m.name, func() error {
+	testwait.AwaitWithin(t, agentReach, "machine "+m.name, func() error {
 		_, err := m.shell("true")
 		return err
 	})
-}
-
-// poll calls f until it succeeds or the limit has passed.
-func poll(t *testing.T, limit time.Duration, what string, f func() error) {
-	t.Helper()
-	if err := testwait.Retry(limit, f); err != nil {
-		t.Fatalf("waiting %s for %s: %v", limit, what, err)
-	}
 }
 
 // all runs f for each of the items at the same time and joins the errors.

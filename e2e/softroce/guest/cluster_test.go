@@ -122,7 +122,7 @@ func (c *cluster) form(t *testing.T) {
 func (c *cluster) waitToken(t *testing.T, n *node) {
 	t.Helper()
 	first := c.nodes[0]
-	poll(t, readyLimit, "a token", func() error {
+	testwait.AwaitWithin(t, readyLimit, "a token", func() error {
 		if !first.alive() {
 			t.Fatalf("%s ended:\n%s", first.name, first.tail())
 		}

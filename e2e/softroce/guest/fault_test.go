@@ -168,7 +168,7 @@ func newBase(t *testing.T, c *cluster) *base {
 func (c *cluster) steady(t *testing.T) device {
 	t.Helper()
 	last, since := c.devices(t), time.Now()
-	poll(t, settleLimit, "the devices to hold the same for a while", func() error {
+	testwait.AwaitWithin(t, settleLimit, "the devices to hold the same for a while", func() error {
 		d := c.devices(t)
 		if d.qps != last.qps || d.mrs != last.mrs {
 			last, since = d, time.Now()
@@ -187,7 +187,7 @@ func (b *base) run(t *testing.T, f *fault) {
 	steps := newSteps()
 	before := c.each(t)
 	l := startLoad(c, b.cl, b.noise, f)
-	poll(t, holdLimit, "a put before the fault", func() error { return l.atLeast(1) })
+	testwait.AwaitWithin(t, holdLimit, "a put before the fault", func() error { return l.atLeast(1) })
 	steps.done("before")
 	begun, acks := time.Now(), l.acks()
 	err := f.begin(t, c)
@@ -277,7 +277,7 @@ func (b *base) settled(t *testing.T) {
 	steps.done("ready")
 	b.carries(t, b.c.nodes...)
 	steps.done("carried")
-	poll(t, settleLimit, "buffers to be given back", func() error {
+	testwait.AwaitWithin(t, settleLimit, "buffers to be given back", func() error {
 		now := b.c.total(t)
 		if left := now.sum("objstore_shard_buffer_in_use_bytes"); left != 0 {
 			return fmt.Errorf("%.0f bytes are handed out", left)
@@ -289,7 +289,7 @@ func (b *base) settled(t *testing.T) {
 		if rails := b.c.total(t).sum("objstore_rdma_info"); int(rails) != len(b.c.nodes) {
 			t.Errorf("%.0f rails in the metrics, expected one of each node", rails)
 		}
-		poll(t, settleLimit, "the devices to hold what they held", func() error {
+		testwait.AwaitWithin(t, settleLimit, "the devices to hold what they held", func() error {
 			if d := b.c.devices(t); d.qps != b.qps || d.mrs != b.mrs {
 				return fmt.Errorf("%d queue pairs and %d memory regions, expected %d and %d:\n%s", d.qps, d.mrs, b.qps, b.mrs, b.c.holders())
 			}

@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"objstore/internal/test/testwait"
 )
 
 const (
@@ -76,7 +78,7 @@ func testRefusals(t *testing.T, c *cluster) {
 // waitActive waits until rxe0 is there and its port is up.
 func (m *machine) waitActive(t *testing.T) {
 	t.Helper()
-	poll(t, settleLimit, "rxe0 to be active", func() error {
+	testwait.AwaitWithin(t, settleLimit, "rxe0 to be active", func() error {
 		out, err := m.shell("cat /sys/class/infiniband/rxe0/ports/1/state")
 		if err == nil && !strings.Contains(out, "ACTIVE") {
 			err = fmt.Errorf("read %q", out)

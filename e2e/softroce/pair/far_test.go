@@ -139,7 +139,7 @@ func TestTheDrivesAreServed(t *testing.T) {
 	case <-time.After(servesFor):
 		t.Errorf("machine 1 was not done after %v", servesFor)
 	}
-	must.Succeed(t, srv.Shutdown(within(t, askLimit)))
+	must.Succeed(t, srv.Shutdown(testwait.Context(t, askLimit)))
 	for _, r := range n.fabric.Rails() {
 		t.Logf("%+v", r)
 	}

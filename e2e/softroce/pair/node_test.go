@@ -60,12 +60,6 @@ func rail(n ident.Node) rdma.RailConfig {
 	return rdma.RailConfig{Device: os.Getenv("RDMA_DEV"), Port: 1, Address: netip.AddrFrom4([4]byte{10, 77, 0, byte(n)})}
 }
 
-func within(t testing.TB, d time.Duration) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), d)
-	t.Cleanup(cancel)
-	return ctx
-}
-
 // node is one node without metadata: what serves and carries shards.
 type node struct {
 	id                     ident.Node

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"objstore/internal/test/testwait"
 )
 
 const (
@@ -75,14 +73,6 @@ func local(t *testing.T, line string) {
 	t.Helper()
 	if out, err := exec.Command("bash", "-c", line).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v: %s", line, err, out)
-	}
-}
-
-// poll calls f until it returns nil.
-func poll(t *testing.T, limit time.Duration, what string, f func() error) {
-	t.Helper()
-	if err := testwait.Retry(limit, f); err != nil {
-		t.Fatalf("waiting for %s: %v", what, err)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testwait"
 )
 
 // batch scatters inline and sharded bodies into unaligned memory, twice over one connection.
@@ -36,7 +37,7 @@ func (n *node) batch(t *testing.T) {
 		clear(memory)
 		var results []client.BatchResult
 		res, err := inTime(t, func() (res client.Result, err error) {
-			results, res, err = c.GetBatch(limited(t, moveLimit), "bucket", entries, b)
+			results, res, err = c.GetBatch(testwait.Context(t, moveLimit), "bucket", entries, b)
 			return res, err
 		})
 		if err != nil || !res.RDMA || res.Bytes != int64(total) || results[1].Err == nil || !bytes.Equal(memory, want) {
@@ -66,7 +67,7 @@ func (n *node) readOnlySlices(t *testing.T) {
 		must.Succeed(t, err)
 		g.Go(func() error { // the node verifies the checksum
 			res, err := inTime(t, func() (client.Result, error) {
-				return c.Put(limited(t, moveLimit), "bucket", fmt.Sprint("mapped-", i), part, size)
+				return c.Put(testwait.Context(t, moveLimit), "bucket", fmt.Sprint("mapped-", i), part, size)
 			})
 			if err == nil && !res.RDMA {
 				err = errors.New("declined: " + res.Declined)

@@ -8,11 +8,12 @@ import (
 	"testing"
 
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 // rdmaCheck runs the hardware check against the kernel's RC transport.
 func (n *node) rdmaCheck(t *testing.T) {
-	cmd := exec.CommandContext(limited(t, readyLimit), os.Getenv(binaryEnv), "admin", "diagnose", filepath.Join(t.TempDir(), "archive.tar.gz"),
+	cmd := exec.CommandContext(testwait.Context(t, readyLimit), os.Getenv(binaryEnv), "admin", "diagnose", filepath.Join(t.TempDir(), "archive.tar.gz"),
 		"--endpoint", "http://"+nodeAddr+":9001", "--no-speedtest", "--rdma-check", "--adapter", "rxe0@"+clientAddr(),
 		"--check-gets", "8", "--check-size", "4MiB")
 	cmd.Env = append(testcluster.Environ(), "AWS_ACCESS_KEY_ID="+n.accessKey, "AWS_SECRET_ACCESS_KEY="+n.secretKey)

@@ -19,6 +19,7 @@ import (
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testclient"
+	"objstore/internal/test/testwait"
 )
 
 func (n *node) config() client.Config {
@@ -72,20 +73,13 @@ func random(t *testing.T, n int) []byte {
 	return b
 }
 
-func limited(t *testing.T, d time.Duration) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), d)
-	t.Cleanup(cancel)
-	return ctx
-}
-
 // put stores a body over HTTP.
 func (n *node) put(t *testing.T, key string, body []byte) {
 	t.Helper()
 	c := n.client(t, true)
 	b := buffer(t, c, max(len(body), 1))
 	copy(b.Bytes(), body)
-	if _, err := c.Put(limited(t, time.Minute), "bucket", key, b, len(body)); err != nil {
+	if _, err := c.Put(testwait.Context(t, time.Minute), "bucket", key, b, len(body)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -93,7 +87,7 @@ func (n *node) put(t *testing.T, key string, body []byte) {
 func (n *node) bucket(t *testing.T) {
 	t.Helper()
 	c := n.client(t, true)
-	poll(t, readyLimit, "a bucket", func() error { return c.CreateBucket(t.Context(), "bucket") })
+	testwait.AwaitWithin(t, readyLimit, "a bucket", func() error { return c.CreateBucket(t.Context(), "bucket") })
 }
 
 // answer is what a foreign client looks at.
@@ -121,7 +115,7 @@ func (n *node) send(t *testing.T, from, to, method, path, hash string, body []by
 	cl := testclient.Client{AccessKey: n.accessKey, SecretKey: n.secretKey,
 		HTTP: &http.Client{Transport: &http.Transport{DialContext: d.DialContext, DisableKeepAlives: true, DisableCompression: true}}}
 	began := time.Now()
-	resp, err := cl.Do(limited(t, 30*time.Second), method, "http://"+to+":9000"+path, body, headers...)
+	resp, err := cl.Do(testwait.Context(t, 30*time.Second), method, "http://"+to+":9000"+path, body, headers...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -140,7 +134,7 @@ func (n *node) absent(t *testing.T, key string) {
 // connect makes a connection whose tokens the test uses itself.
 func connect(t *testing.T, c *client.Client) *client.Connection {
 	t.Helper()
-	k, err := c.Connect(limited(t, 30*time.Second))
+	k, err := c.Connect(testwait.Context(t, 30*time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}

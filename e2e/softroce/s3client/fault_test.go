@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/client"
+	"objstore/internal/test/testwait"
 	"objstore/s3/rdma"
 	"objstore/shard/dc"
 )
@@ -33,7 +34,7 @@ const (
 // moved waits until more than before has been moved.
 func (n *node) moved(t *testing.T, series string, before float64) {
 	t.Helper()
-	poll(t, moveLimit, "a part of the body", func() error {
+	testwait.AwaitWithin(t, moveLimit, "a part of the body", func() error {
 		if n.metric(t, series) <= before {
 			return errors.New("nothing has moved")
 		}
@@ -84,7 +85,7 @@ func (n *node) clientKilled(t *testing.T) {
 		}
 	}
 	n.quiet(t, answerLimit)
-	poll(t, answerLimit, "one more unsuccessful PUT", func() error {
+	testwait.AwaitWithin(t, answerLimit, "one more unsuccessful PUT", func() error {
 		if now := failures(); now != failed+1 {
 			return fmt.Errorf("there are %v after %v", now, failed)
 		}
@@ -138,7 +139,7 @@ func (n *node) leave(t *testing.T) *left {
 // check finds the connection gone when it has been idle for long enough; that it is not ended before is tested elsewhere.
 func (l *left) check(t *testing.T) {
 	old := rdma.ConnectionIdle + sweepLimit
-	poll(t, old+answerLimit, "the connection to grow old", func() error {
+	testwait.AwaitWithin(t, old+answerLimit, "the connection to grow old", func() error {
 		if age := time.Since(l.since); age < old {
 			return fmt.Errorf("it is %v old", age)
 		}
@@ -155,7 +156,9 @@ func (l *left) check(t *testing.T) {
 func (n *node) portDown(t *testing.T) {
 	c := n.client(t, false)
 	b := buffer(t, c, 1<<20)
-	put := func() (client.Result, error) { return c.Put(limited(t, moveLimit), "bucket", "port", b, 1<<20) }
+	put := func() (client.Result, error) {
+		return c.Put(testwait.Context(t, moveLimit), "bucket", "port", b, 1<<20)
+	}
 	if res, err := inTime(t, put); err != nil || !res.RDMA {
 		t.Fatalf("before: %+v, %v", res, err)
 	}
@@ -163,7 +166,7 @@ func (n *node) portDown(t *testing.T) {
 	n.is(t, answerLimit, "objstore_s3_rdma_connections", 0)
 	shell(t, "ip link set eth0 up")
 	n.is(t, moveLimit, "objstore_s3_rdma_port_up", 1)
-	poll(t, moveLimit, "RDMA to be used again", func() error {
+	testwait.AwaitWithin(t, moveLimit, "RDMA to be used again", func() error {
 		res, err := put()
 		if err == nil && !res.RDMA {
 			err = errors.New("it went over HTTP")
@@ -218,7 +221,9 @@ func (n *node) nodeKilled(t *testing.T) {
 	if !bytes.Equal(b.Bytes(), make([]byte, putSize)) {
 		t.Error("something was written after the request had ended")
 	}
-	res, err := inTime(t, func() (client.Result, error) { return c.Get(limited(t, moveLimit), "bucket", "killed", b, 0, 0) })
+	res, err := inTime(t, func() (client.Result, error) {
+		return c.Get(testwait.Context(t, moveLimit), "bucket", "killed", b, 0, 0)
+	})
 	if err != nil || !res.RDMA || !bytes.Equal(b.Bytes(), body) {
 		t.Errorf("GET from the node that was started again: %+v, %v", res, err)
 	}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/client"
+	"objstore/internal/test/testwait"
 )
 
 const moveLimit = time.Minute // of one request on an emulated machine
@@ -24,12 +25,12 @@ func (n *node) bodies(t *testing.T) {
 	for _, size := range []int{1, 4095, 4096, 9000, 1 << 20, 1<<20 + 1, 5<<20 - 7, largest} {
 		key := fmt.Sprintf("body-%d", size)
 		copy(b.Bytes(), body[:size])
-		put, err := inTime(t, func() (client.Result, error) { return c.Put(limited(t, moveLimit), "bucket", key, b, size) })
+		put, err := inTime(t, func() (client.Result, error) { return c.Put(testwait.Context(t, moveLimit), "bucket", key, b, size) })
 		if err != nil || !put.RDMA {
 			t.Fatalf("PUT of %d bytes: %+v, %v", size, put, err)
 		}
 		clear(b.Bytes())
-		get, err := inTime(t, func() (client.Result, error) { return c.Get(limited(t, moveLimit), "bucket", key, b, 0, 0) })
+		get, err := inTime(t, func() (client.Result, error) { return c.Get(testwait.Context(t, moveLimit), "bucket", key, b, 0, 0) })
 		if err != nil || !get.RDMA || get.Bytes != int64(size) || get.ETag != put.ETag || !bytes.Equal(b.Bytes()[:size], body[:size]) {
 			t.Fatalf("GET of %d bytes: %+v, %v; expected ETag %s and the same bytes", size, get, err, put.ETag)
 		}
@@ -39,7 +40,7 @@ func (n *node) bodies(t *testing.T) {
 		if size%(1<<20) == 0 { // enough of them are compared
 			continue
 		}
-		res, err := plain.Get(limited(t, moveLimit), "bucket", key, other, 0, 0)
+		res, err := plain.Get(testwait.Context(t, moveLimit), "bucket", key, other, 0, 0)
 		if err != nil || res.RDMA || !bytes.Equal(other.Bytes()[:size], body[:size]) {
 			t.Fatalf("GET of %d bytes over HTTP: %+v, %v", size, res, err)
 		}
@@ -47,17 +48,19 @@ func (n *node) bodies(t *testing.T) {
 	key := fmt.Sprintf("body-%d", largest)
 	for _, r := range [][2]int64{{0, 1}, {1<<20 - 1, 2}, {largest - 1, 1}, {12345, 3 << 20}} {
 		clear(b.Bytes())
-		res, err := inTime(t, func() (client.Result, error) { return c.Get(limited(t, moveLimit), "bucket", key, b, r[0], r[1]) })
+		res, err := inTime(t, func() (client.Result, error) {
+			return c.Get(testwait.Context(t, moveLimit), "bucket", key, b, r[0], r[1])
+		})
 		if err != nil || !res.RDMA || res.Bytes != r[1] || res.Size != largest || !bytes.Equal(b.Bytes()[:r[1]], body[r[0]:r[0]+r[1]]) {
 			t.Errorf("GET of %d bytes at %d: %+v, %v", r[1], r[0], res, err)
 		}
 	}
 	small := buffer(t, c, 4096)
 	var refused *client.Error
-	if _, err := c.Get(limited(t, moveLimit), "bucket", key, small, 0, 0); err == nil {
+	if _, err := c.Get(testwait.Context(t, moveLimit), "bucket", key, small, 0, 0); err == nil {
 		t.Error("a GET of more than the memory has room for succeeded")
 	}
-	if _, err := c.Get(limited(t, moveLimit), "bucket", "never", b, 0, 0); !errors.As(err, &refused) || refused.Status != 404 {
+	if _, err := c.Get(testwait.Context(t, moveLimit), "bucket", "never", b, 0, 0); !errors.As(err, &refused) || refused.Status != 404 {
 		t.Errorf("GET of nothing: %v, expected 404", err)
 	}
 }
@@ -67,7 +70,9 @@ func (n *node) empty(t *testing.T) {
 	n.put(t, "nothing", []byte{})
 	c := n.client(t, false)
 	b := buffer(t, c, 4096)
-	res, err := inTime(t, func() (client.Result, error) { return c.Get(limited(t, moveLimit), "bucket", "nothing", b, 0, 0) })
+	res, err := inTime(t, func() (client.Result, error) {
+		return c.Get(testwait.Context(t, moveLimit), "bucket", "nothing", b, 0, 0)
+	})
 	if err != nil || !res.RDMA || res.Bytes != 0 {
 		t.Errorf("GET of an empty object: %+v, %v", res, err)
 	}
@@ -78,7 +83,7 @@ func (n *node) parts(t *testing.T) {
 	c := n.client(t, false)
 	body := random(t, client.MinPart+12345)
 	b := buffer(t, c, len(body))
-	ctx := limited(t, tries*moveLimit)
+	ctx := testwait.Context(t, tries*moveLimit)
 	upload, err := c.StartUpload(ctx, "bucket", "parts")
 	if err != nil {
 		t.Fatal(err)
@@ -112,7 +117,7 @@ func (n *node) together(t *testing.T) {
 	c := n.client(t, false)
 	made := n.metric(t, `objstore_s3_rdma_connection_events_total{event="made"}`)
 	body := random(t, size+clients)
-	g, ctx := errgroup.WithContext(limited(t, tries*moveLimit))
+	g, ctx := errgroup.WithContext(testwait.Context(t, tries*moveLimit))
 	for i := range clients {
 		b := buffer(t, c, size)
 		g.Go(func() error { return roundTrips(ctx, t, c, b, fmt.Sprintf("together-%d", i), body[i:i+size], rounds) })

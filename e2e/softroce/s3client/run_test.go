@@ -3,12 +3,14 @@ package s3client
 import (
 	"net/http"
 	"testing"
+
+	"objstore/internal/test/testwait"
 )
 
 // TestS3OverConnections runs everything on one node, in an order that lets an unused connection grow old meanwhile.
 func TestS3OverConnections(t *testing.T) {
 	needMachine(t)
-	poll(t, agentReach, "the agent", func() error {
+	testwait.AwaitWithin(t, agentReach, "the agent", func() error {
 		_, err := http.Post("http://"+control()+":"+agentPort, "text/plain", nil)
 		return err
 	})

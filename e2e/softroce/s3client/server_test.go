@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testwait"
 )
 
 const readyLimit = 5 * time.Minute // for a node on an emulated machine
@@ -74,7 +75,7 @@ func endpoint() string { return "http://" + nodeAddr + ":9000" }
 func (n *node) metric(t *testing.T, prefix string) float64 {
 	t.Helper()
 	var text string
-	poll(t, readyLimit, "metrics", func() (err error) {
+	testwait.AwaitWithin(t, readyLimit, "metrics", func() (err error) {
 		text, err = httpGet("http://" + control() + ":9001/metrics")
 		return err
 	})
@@ -96,7 +97,7 @@ func (n *node) metric(t *testing.T, prefix string) float64 {
 // is waits until a metric has a value.
 func (n *node) is(t *testing.T, limit time.Duration, prefix string, want float64) {
 	t.Helper()
-	poll(t, limit, fmt.Sprintf("%s to be %v", prefix, want), func() error {
+	testwait.AwaitWithin(t, limit, fmt.Sprintf("%s to be %v", prefix, want), func() error {
 		if got := n.metric(t, prefix); got != want {
 			return fmt.Errorf("it is %v", got)
 		}
@@ -109,7 +110,7 @@ func (n *node) quiet(t *testing.T, limit time.Duration) {
 	t.Helper()
 	n.is(t, limit, "objstore_s3_requests_in_flight", 0)
 	n.is(t, limit, "objstore_shard_buffer_in_use_bytes", 0)
-	poll(t, limit, "staging memory to be given back", func() error {
+	testwait.AwaitWithin(t, limit, "staging memory to be given back", func() error {
 		if all, free := n.metric(t, "objstore_s3_rdma_staging_bytes"), n.metric(t, "objstore_s3_rdma_staging_free_bytes"); all != free || all == 0 {
 			return fmt.Errorf("%v of %v bytes are free", free, all)
 		}

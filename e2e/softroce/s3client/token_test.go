@@ -9,6 +9,7 @@ import (
 
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/ident"
+	"objstore/internal/test/testwait"
 	"objstore/s3/rdma"
 )
 
@@ -108,7 +109,7 @@ func (n *node) unexpected(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := n.raw(t, clientAddr(), nodeAddr, http.MethodGet, "/bucket/there", token(t, k, b, 64<<10))
-	got, err := k.Arrived(limited(t, moveLimit))
+	got, err := k.Arrived(testwait.Context(t, moveLimit))
 	if a.status != 200 || a.reply != "200" || err != nil || got != 64<<10 {
 		t.Errorf("GET with one: %v; %d bytes arrived, %v", a, got, err)
 	}

@@ -1,5 +1,5 @@
 // Package testwait has the one polling loop of the tests. Poll is that loop, and the other
-// functions are its usual forms. Tests that start nodes reach it through testcluster.
+// functions are its usual forms.
 //
 // The condition runs on the caller's goroutine, so it may end the test. Within a synctest bubble,
 // limits and pauses are in the bubble's time.
@@ -62,4 +62,26 @@ func Retry(limit time.Duration, try func() error) (err error) {
 		return err == nil
 	})
 	return err
+}
+
+// Await is Retry for a step that must succeed within patience.Limit. It ends the test with the last
+// result otherwise.
+func Await(tb testing.TB, what string, try func() error) {
+	tb.Helper()
+	AwaitWithin(tb, patience.Limit, what, try)
+}
+
+// AwaitWithin is Await for a caller that has its own limit.
+func AwaitWithin(tb testing.TB, limit time.Duration, what string, try func() error) {
+	tb.Helper()
+	if err := Retry(limit, try); err != nil {
+		tb.Fatalf("waiting %s for %s: %v", limit, what, err)
+	}
+}
+
+// Context returns a context for one step of a test. It ends after limit, or during the cleanup.
+func Context(tb testing.TB, limit time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	tb.Cleanup(cancel)
+	return ctx
 }
