@@ -26,6 +26,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
 
@@ -45,10 +46,10 @@ func gossipAddr(t *testing.T, n node) string {
 // rubbish is what no peer and no client sends.
 func rubbish(seed uint64) [][]byte {
 	return [][]byte{
-		randomBytes(seed, 1, 64), randomBytes(seed, 2, 100_000), make([]byte, 5000), bytes.Repeat([]byte{0xff}, 1<<20),
+		testrand.Bytes(64, seed, 1), testrand.Bytes(100_000, seed, 2), make([]byte, 5000), bytes.Repeat([]byte{0xff}, 1<<20),
 		[]byte("GET / HTTP/1.1\r\n\r\n"), []byte("BREW /pot HTTP/9.9\r\nHost: here\r\nContent-Length: -1\r\n\r\n"),
-		append([]byte{0x16, 3, 1, 0x40, 0, 1, 0, 0x3f, 0xfc, 3, 3}, randomBytes(seed, 3, 20_000)...), // begins like a TLS hello
-		append([]byte("PUT /x/y HTTP/1.1\r\nHost: here\r\nTransfer-Encoding: chunked\r\n\r\nffffffffffffffff\r\n"), randomBytes(seed, 4, 3000)...),
+		append([]byte{0x16, 3, 1, 0x40, 0, 1, 0, 0x3f, 0xfc, 3, 3}, testrand.Bytes(20_000, seed, 3)...), // begins like a TLS hello
+		append([]byte("PUT /x/y HTTP/1.1\r\nHost: here\r\nTransfer-Encoding: chunked\r\n\r\nffffffffffffffff\r\n"), testrand.Bytes(3000, seed, 4)...),
 		append([]byte("GET /x HTTP/1.1\r\nHost: here\r\nX-Long: "), bytes.Repeat([]byte("a"), 3<<20)...),
 	}
 }
@@ -77,8 +78,8 @@ func throw(addr string, b []byte, end bool) error {
 func TestGarbageOnAnyPortIsDroppedAndCounted(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{})
-	s, cl := seed(t), c.sdk(c.node("n1"), 5)
-	body := randomBytes(s, 99, 300_000)
+	s, cl := testrand.Seed(t), c.sdk(c.node("n1"), 5)
+	body := testrand.Bytes(300_000, s, 99)
 	createBucket(t, cl, "calm")
 	if err := putObject(t, cl, "calm", "before", body); err != nil {
 		t.Fatal(err)
@@ -109,7 +110,7 @@ func TestGarbageOnAnyPortIsDroppedAndCounted(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range 50 {
-			_, _ = udp.Write(randomBytes(s, uint64(100+i), 1+i*20))
+			_, _ = udp.Write(testrand.Bytes(1+i*20, s, uint64(100+i)))
 		}
 		udp.Close()
 	}
@@ -292,7 +293,7 @@ func TestFullDrivesRefuseWritesAndServeReads(t *testing.T) {
 		})
 	}
 	c := startCluster(t, options{dir: dir, env: []string{"OBJ_DRIVE_RESERVE_BYTES=auto", "OBJ_DRIVE_BALLAST_BYTES=auto", "OBJ_DRIVE_SEGMENT_BYTES=auto"}})
-	s, cl := seed(t), c.sdk(c.node("n1"), 1)
+	s, cl := testrand.Seed(t), c.sdk(c.node("n1"), 1)
 	createBucket(t, cl, "full")
 	const size = 4 << 20 // 2 MiB for each drive and object
 	want, unknown := fillDrives(t, cl, s, size)
@@ -324,7 +325,7 @@ func TestFullDrivesRefuseWritesAndServeReads(t *testing.T) {
 		}
 	}
 	testwait.Await(t, "a write after deletes", func() error {
-		return putObject(t, cl, "full", "again", randomBytes(s, 2000, size))
+		return putObject(t, cl, "full", "again", testrand.Bytes(size, s, 2000))
 	})
 }
 
@@ -340,7 +341,7 @@ func fillDrives(t *testing.T, cl *s3.Client, s uint64, size int) (stored map[str
 			t.Fatalf("%d objects of %d bytes went onto drives of 256 MiB", most, size)
 		}
 		testwait.Await(t, "a definite answer to a put", func() error {
-			key, body := fmt.Sprintf("o%03d", i), randomBytes(s, uint64(i), size)
+			key, body := fmt.Sprintf("o%03d", i), testrand.Bytes(size, s, uint64(i))
 			err := putObject(t, cl, "full", key, body)
 			switch a, ok := answered(err); {
 			case err == nil:
@@ -374,9 +375,9 @@ func TestTooFewNodesAnswer503Soon(t *testing.T) {
 	const retry = 4 * time.Second  // OBJ_RETRY_DEADLINE
 	const bound = 30 * time.Second // on a machine that has time
 	c := startCluster(t, options{defaults: true, env: []string{"OBJ_RETRY_DEADLINE=" + retry.String()}})
-	s, n1 := seed(t), c.node("n1")
+	s, n1 := testrand.Seed(t), c.node("n1")
 	cl := c.sdk(n1, 1)
-	large, small := randomBytes(s, 1, 1<<20), randomBytes(s, 2, 1000)
+	large, small := testrand.Bytes(1<<20, s, 1), testrand.Bytes(1000, s, 2)
 	buckets := []string{"few-1", "few-2", "few-3", "few-4"} // in several groups
 	for _, b := range buckets {
 		createBucket(t, c.sdk(n1, 5), b)

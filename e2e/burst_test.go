@@ -11,6 +11,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 )
 
 // A burst makes every read late. Hedges and new connections must not turn that into an overload.
@@ -28,7 +29,7 @@ func TestAJumpInClientsCausesNoErrorsAndFewHedges(t *testing.T) {
 	makeRawBucket(t, rc, c.Nodes[0].S3, bucket)
 	bodies := make([][]byte, objects)
 	for i := range bodies {
-		bodies[i] = randomBytes(1, uint64(i), size)
+		bodies[i] = testrand.Bytes(size, 1, uint64(i))
 		if a := rc.settled(t, c.Nodes[i%nodes].S3, http.MethodPut, bucket, fmt.Sprint(i), bodies[i]); a.status != http.StatusOK {
 			t.Fatalf("PUT: %d: %s", a.status, a.body)
 		}

@@ -15,6 +15,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/base/retry"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 )
 
 const (
@@ -195,7 +196,7 @@ func TestMixedFaultsLoseNothingAndStatusTellsTheTruth(t *testing.T) {
 	}
 	rounds, chosen := testcluster.SoakSize(1, 10), uint64(chaosCISeed)
 	if rounds > 1 || os.Getenv("E2E_SEED") != "" {
-		chosen = seed(t)
+		chosen = testrand.Seed(t)
 	}
 	rnd := rand.New(rand.NewPCG(chosen, 0))
 	c := startLAN(t, lanOptions{nodes: 5, ext4: true, driveBytes: testcluster.SoakSize[int64](384<<20, 1<<30),

@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"io"
-	"math/rand/v2"
 	"net/http"
-	"os"
 	"strconv"
 	"strings"
 	"testing"
@@ -21,7 +19,6 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"objstore/internal/test/patience"
-	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
 
@@ -89,24 +86,6 @@ func digestOf(r io.Reader) (digest, error) {
 func digestBytes(b []byte) digest {
 	d, _ := digestOf(bytes.NewReader(b))
 	return d
-}
-
-// seed is random, or E2E_SEED, and is printed.
-func seed(t *testing.T) uint64 {
-	s := rand.Uint64()
-	if text := os.Getenv("E2E_SEED"); text != "" {
-		var err error
-		if s, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatalf("E2E_SEED: %v", err)
-		}
-	}
-	t.Logf("E2E_SEED=%d", s)
-	return s
-}
-
-// randomBytes depend on both numbers only.
-func randomBytes(seed, stream uint64, n int) []byte {
-	return testrand.Bytes(n, seed, stream)
 }
 
 // answer is what a failed request was answered with.

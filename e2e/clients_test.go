@@ -17,6 +17,7 @@ import (
 
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
 
@@ -41,13 +42,13 @@ type material struct {
 }
 
 func makeMaterial(t *testing.T, big int) []material {
-	s, dir := seed(t), t.TempDir()
+	s, dir := testrand.Seed(t), t.TempDir()
 	var files []material
 	for i, m := range []struct {
 		key  string
 		size int
 	}{{"empty", 0}, {"folder/käse + brot & 100%.txt", 3000}, {"folder/odd", 1<<20 + 1}, {"big", big}} {
-		body := randomBytes(s, uint64(i), m.size)
+		body := testrand.Bytes(m.size, s, uint64(i))
 		path := filepath.Join(dir, fmt.Sprintf("file%d", i))
 		if err := os.WriteFile(path, body, 0o600); err != nil {
 			t.Fatal(err)

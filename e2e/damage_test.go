@@ -12,6 +12,7 @@ import (
 
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
 
@@ -138,12 +139,12 @@ func victims(fileSize, largeSize int) (list []victim) {
 func TestDamagedShardsReadRightAndHealByThemselves(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{env: []string{"OBJ_VERIFY_INTERVAL=2s", "OBJ_VERIFY_RATE_BYTES=1GiB", "OBJ_GARBAGE_GRACE=1s"}})
-	s, cl := seed(t), c.sdk(c.node("n1"), 5)
+	s, cl := testrand.Seed(t), c.sdk(c.node("n1"), 5)
 	list := victims(testcluster.SoakSize(3<<20, 8<<20), testcluster.SoakSize(9<<20, 20<<20))
 	createBucket(t, cl, "damage")
 	for i := range list {
 		v := &list[i]
-		body := randomBytes(s, uint64(i), v.size)
+		body := testrand.Bytes(v.size, s, uint64(i))
 		v.digest = digestBytes(body)
 		if err := putObject(t, cl, "damage", v.key, body); err != nil {
 			t.Fatal(err)
@@ -234,12 +235,12 @@ func (c *cluster) waitVerified(t *testing.T, shards int) {
 func TestRepairIsDoneSoonAfterANodeIsBack(t *testing.T) {
 	testcluster.Soak(t)
 	c := startCluster(t, options{defaults: true, env: []string{"OBJ_GET_CACHE_BYTES=0"}})
-	s, cl := seed(t), c.sdk(c.node("n1"), 5)
+	s, cl := testrand.Seed(t), c.sdk(c.node("n1"), 5)
 	createBucket(t, cl, "back")
 	c.kill("n3")
 	want := map[string]digest{}
 	for i := range 60 {
-		key, body := fmt.Sprintf("o%d", i), randomBytes(s, uint64(i), []int{20 << 10, 200 << 10, 3 << 20}[i%3])
+		key, body := fmt.Sprintf("o%d", i), testrand.Bytes([]int{20 << 10, 200 << 10, 3 << 20}[i%3], s, uint64(i))
 		if err := putObject(t, cl, "back", key, body); err != nil {
 			t.Fatalf("put with n3 dead: %v", err)
 		}

@@ -16,6 +16,7 @@ import (
 
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testclient"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
 
@@ -69,7 +70,7 @@ func TestDevJSONSaysWhereReadyNodesAre(t *testing.T) {
 func TestDevKillsAndStartsOneNode(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{})
-	s, cl := seed(t), c.sdk(c.node("n1"), 5)
+	s, cl := testrand.Seed(t), c.sdk(c.node("n1"), 5)
 	createBucket(t, cl, "drill")
 	old := c.node("n2").PID
 	c.kill("n2")
@@ -87,7 +88,7 @@ func TestDevKillsAndStartsOneNode(t *testing.T) {
 	}
 	bodies := map[string][]byte{}
 	for i := range 20 { // writes and reads go on, and take long enough for a restart to show
-		key, body := fmt.Sprintf("o%d", i), randomBytes(s, uint64(i), 1000<<(i%9))
+		key, body := fmt.Sprintf("o%d", i), testrand.Bytes(1000<<(i%9), s, uint64(i))
 		if err := putObject(t, cl, "drill", key, body); err != nil {
 			t.Fatalf("put with n2 dead: %v", err)
 		}
@@ -117,11 +118,11 @@ func TestDevKillsAndStartsOneNode(t *testing.T) {
 //test:deadline
 func TestDevContinuesWithItsData(t *testing.T) {
 	c := startCluster(t, options{})
-	s, cl := seed(t), c.sdk(c.node("n1"), 5)
+	s, cl := testrand.Seed(t), c.sdk(c.node("n1"), 5)
 	createBucket(t, cl, "kept")
 	want := map[string]digest{}
 	for i, size := range []int{0, 1, 5000, 100 << 10, 1 << 20, 5<<20 + 7} {
-		key, body := fmt.Sprintf("size/%d", size), randomBytes(s, uint64(i), size)
+		key, body := fmt.Sprintf("size/%d", size), testrand.Bytes(size, s, uint64(i))
 		if err := putObject(t, cl, "kept", key, body); err != nil {
 			t.Fatal(err)
 		}

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/test/must"
+	"objstore/internal/test/testrand"
 )
 
 const devDiskLimitMB = 500
@@ -55,7 +56,7 @@ func TestDevDiskUseShrinksInAnExistingFolder(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{env: []string{"OBJ_DRIVE_BALLAST_BYTES=128MiB", "OBJ_DRIVE_SEGMENT_BYTES=128MiB"}})
 	cl := c.sdk(c.Nodes[0], 10)
-	body := append(randomBytes(1, 2, 20<<10), make([]byte, 80<<10)...) // small enough for a segment
+	body := append(testrand.Bytes(20<<10, 1, 2), make([]byte, 80<<10)...) // small enough for a segment
 	createBucket(t, cl, "disk")
 	must.Succeed(t, putObject(t, cl, "disk", "before", body))
 	c.kill("n2")

@@ -18,6 +18,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
 
@@ -78,14 +79,14 @@ func TestAGetThatProgressesSurvivesAnOverwriteAndADelete(t *testing.T) {
 	t.Parallel()
 	const bucket, parts = "leases", 6
 	c := startCluster(t, options{env: []string{"OBJ_GARBAGE_GRACE=1s"}})
-	s := seed(t)
+	s := testrand.Seed(t)
 	rc := newRawClient(c, patience.Limit)
 	url := c.Nodes[0].S3
 	defer rc.close()
 	makeRawBucket(t, rc, url, bucket)
-	single := randomBytes(s, 1, slowGetBytes)
-	multi := randomBytes(s, 2, slowGetBytes)
-	newer := randomBytes(s, 3, 1<<20)
+	single := testrand.Bytes(slowGetBytes, s, 1)
+	multi := testrand.Bytes(slowGetBytes, s, 2)
+	newer := testrand.Bytes(1<<20, s, 3)
 	mustAnswer(t, rc.settled(t, url, "PUT", bucket, "single", single), http.StatusOK)
 	mustAnswer(t, rc.settled(t, url, "PUT", bucket, "unread", newer), http.StatusOK)
 	putInParts(t, c.sdk(c.Nodes[0], 5), bucket, "multi", multi, parts)
@@ -140,14 +141,14 @@ func TestAFullClusterTakesWritesWithinAMinuteOfDeletes(t *testing.T) {
 		t.Cleanup(func() { _ = syscall.Unmount(drive, syscall.MNT_DETACH) })
 	}
 	c := startCluster(t, options{defaults: true, dir: dir, args: []string{"--drives", "1"}, env: []string{"OBJ_DRIVE_BALLAST_BYTES=auto", "OBJ_DRIVE_SEGMENT_BYTES=auto"}})
-	s := seed(t)
+	s := testrand.Seed(t)
 	rc := newRawClient(c, patience.Limit)
 	url := c.Nodes[0].S3
 	defer rc.close()
 	makeRawBucket(t, rc, url, bucket)
-	inUse := randomBytes(s, 0, slowGetBytes)
+	inUse := testrand.Bytes(slowGetBytes, s, 0)
 	mustAnswer(t, rc.settled(t, url, "PUT", bucket, "in-use", inUse), http.StatusOK)
-	body := func(i int) []byte { return randomBytes(s, uint64(i+1), objectBytes) }
+	body := func(i int) []byte { return testrand.Bytes(objectBytes, s, uint64(i+1)) }
 	// A refusal may close the connection while the body is being sent, and settled then tries again.
 	put := func(i int) int { return rc.settled(t, url, "PUT", bucket, fmt.Sprint("k", i), body(i)).status }
 	full := 0

@@ -12,6 +12,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
 
@@ -45,7 +46,7 @@ func TestAHotObjectIsFetchedFewTimesAndNeverServedStale(t *testing.T) {
 
 	const remote = `objstore_shard_bytes_total{op="get",transport="tcp"}`
 	for version := range uint64(2) { // the second replaces a cached object
-		body := randomBytes(1, version, size)
+		body := testrand.Bytes(size, 1, version)
 		must.Succeed(t, putObject(t, writer, "models", "weights", body))
 		want, before := digestBytes(body), metric(remote)
 		var ranks errgroup.Group

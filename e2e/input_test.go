@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 )
 
 // Decimal sizes are not multiples of a page or a block.
@@ -25,7 +26,7 @@ func TestAClusterRunsWithSettingsAsPeopleTypeThem(t *testing.T) {
 	}
 	cl := c.sdk(c.Nodes[0], 10)
 	createBucket(t, cl, "typed")
-	body := randomBytes(1, 2, 9_000_000)
+	body := testrand.Bytes(9_000_000, 1, 2)
 	for _, size := range []int{5000, 5001, len(body)} {
 		key := strconv.Itoa(size)
 		if err := errors.Join(putObject(t, cl, "typed", key, body[:size]), readBack(t, cl, "typed", key, digestBytes(body[:size]))); err != nil {

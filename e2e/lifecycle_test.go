@@ -13,6 +13,7 @@ import (
 
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
 
@@ -40,7 +41,7 @@ func TestLifecycleRulesFreeSpace(t *testing.T) {
 	cl := c.sdk(c.Nodes[0], 5)
 	ctx := testwait.Context(t, 4*patience.Limit)
 	bucket := new("expiry")
-	body := randomBytes(seed(t), 0, size)
+	body := testrand.Bytes(size, testrand.Seed(t), 0)
 	check := func(_ any, err error) {
 		t.Helper()
 		must.Succeed(t, err)

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,6 +23,7 @@ import (
 	"objstore/internal/base/retry"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 )
 
 // Size of the history. Few keys make the clients meet; the pace keeps a key's history within what can be checked.
@@ -263,14 +263,7 @@ func (c *linearClient) list(ctx context.Context, endpoint string) {
 // other is killed, paused or restarted, and checks the history. Other clients do the same in versioned buckets.
 func TestHistoriesAreLinearizableWhileNodesDieAndStall(t *testing.T) {
 	t.Parallel()
-	seed := uint64(time.Now().UnixNano())
-	if s := os.Getenv("E2E_SEED"); s != "" {
-		var err error
-		if seed, err = strconv.ParseUint(s, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("E2E_SEED=%d", seed)
+	seed := testrand.Seed(t)
 	c := startCluster(t, options{defaults: true, env: []string{"OBJ_META_GROUPS=1"}}) // one leader, which faults can aim at
 	rc := newRawClient(c, linearTimeout)
 	defer rc.close()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"objstore/internal/test/must"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
 
@@ -64,7 +65,7 @@ func TestAdminLostListsUnreadableObjects(t *testing.T) {
 	const size, oddKey = 5 << 20, "clear \x1b[2J\nscreen"
 	c := startCluster(t, options{})
 	cl := c.sdk(c.node("n1"), 5)
-	body := randomBytes(seed(t), 0, size)
+	body := testrand.Bytes(size, testrand.Seed(t), 0)
 	begin := time.Now()
 	createBucket(t, cl, "first")
 	createBucket(t, cl, "second")

@@ -19,6 +19,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
 
@@ -177,7 +178,7 @@ func (c *cluster) recordHistory(t *testing.T, via []node) (check func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	for id := range via {
-		client := &linearClient{id: id, rnd: rand.New(rand.NewPCG(seed(t), uint64(id))), rc: rc, rec: rec, endpoints: endpoints, problem: t.Errorf}
+		client := &linearClient{id: id, rnd: rand.New(rand.NewPCG(testrand.Seed(t), uint64(id))), rc: rc, rec: rec, endpoints: endpoints, problem: t.Errorf}
 		wg.Go(func() { client.run(ctx) })
 	}
 	t.Cleanup(func() {

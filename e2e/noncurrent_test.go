@@ -19,6 +19,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
 
@@ -51,7 +52,7 @@ func storeNoncurrent(t *testing.T, c *cluster, size int) *noncurrent {
 		if multipart && size == largeVersion {
 			parts = 2
 		}
-		body := randomBytes(1, uint64(n.blobs), parts*size)
+		body := testrand.Bytes(parts*size, 1, uint64(n.blobs))
 		n.blobs += parts
 		if multipart {
 			putInParts(t, cl, n.bucket, key, body, parts)

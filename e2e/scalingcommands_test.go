@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"objstore/internal/test/must"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
 
@@ -34,11 +35,11 @@ func TestOperatorChangesTheProfileAndDrainsANodeAfterAPause(t *testing.T) {
 	c := startCluster(t, options{nodes: 5, env: []string{"OBJ_META_GROUPS=2"}})
 	cl := c.sdk(c.node("n1"), 5)
 	objects := map[string]digest{}
-	base := seed(t)
+	base := testrand.Seed(t)
 	createBucket(t, cl, "scaling")
 	put := func(key, wantProfile string) {
 		t.Helper()
-		body := randomBytes(base, uint64(len(objects)), 1<<20)
+		body := testrand.Bytes(1<<20, base, uint64(len(objects)))
 		must.Succeed(t, putObject(t, cl, "scaling", key, body))
 		objects[key] = digestBytes(body)
 		c.adminSays(0, wantProfile, "object scaling/"+key)

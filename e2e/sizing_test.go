@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/internal/test/must"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
 
@@ -33,7 +34,7 @@ func TestOpenUploadsLeaveConnectionsForReads(t *testing.T) {
 	const uploads, connected, sentBytes, remoteBytes = 80, 72, 5 << 19, 3 << 20
 	c := startCluster(t, options{env: []string{"OBJ_PUT_BUFFER_BYTES=2GiB", "OBJ_IDLE_TIMEOUT=10m", "OBJ_SHARD_TLS=off", "OBJ_DIAL_TIMEOUT=30s"}})
 	gateway := c.Nodes[0]
-	cl, body := c.sdk(gateway, 3), randomBytes(1, 1, 3<<20)
+	cl, body := c.sdk(gateway, 3), testrand.Bytes(3<<20, 1, 1)
 	createBucket(t, cl, "sizing")
 	must.Succeed(t, putObject(t, cl, "sizing", "stored", body))
 	resume := make(pausedReader)
@@ -85,7 +86,7 @@ func putStream(t *testing.T, cl *s3.Client, key string, body io.Reader, length i
 //test:alone
 func TestADevNodeStaysUnder512MiB(t *testing.T) {
 	c := startCluster(t, options{defaults: true})
-	cl, body := c.sdk(c.Nodes[0], 10), randomBytes(1, 2, 8<<20)
+	cl, body := c.sdk(c.Nodes[0], 10), testrand.Bytes(8<<20, 1, 2)
 	createBucket(t, cl, "sizing")
 	want := digestBytes(body)
 	for _, mode := range []types.ServerSideEncryption{"", types.ServerSideEncryptionAes256} {

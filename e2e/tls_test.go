@@ -10,6 +10,7 @@ import (
 
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 )
 
 // TestClientsSpeakHTTPS has awscli, the admin commands and a health check use a node that was given a certificate.
@@ -38,7 +39,7 @@ func TestClientsSpeakHTTPS(t *testing.T) {
 		}
 		aws := &awsCLI{"aws", []string{"HOME=" + dir, "AWS_ACCESS_KEY_ID=tlskey", "AWS_SECRET_ACCESS_KEY=tlssecret", "AWS_DEFAULT_REGION=us-east-1",
 			"E2E_ENDPOINT=" + secure, "AWS_CA_BUNDLE=" + cert}}
-		body := string(randomBytes(1, 1, 20<<20))
+		body := string(testrand.Bytes(20<<20, 1, 1))
 		must.WriteFile(t, filepath.Join(dir, "body"), body)
 		for _, args := range [][]string{{"mb", "s3://secure"}, {"cp", filepath.Join(dir, "body"), "s3://secure/body"}, {"cp", "s3://secure/body", filepath.Join(dir, "back")}} {
 			if out, err := aws.run(append([]string{"s3"}, args...)...); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
 
@@ -83,9 +84,9 @@ func TestTrafficAgreesWithTheClientsAndTheMetrics(t *testing.T) {
 	writer, reader := c.sdk(c.Nodes[0], 5), c.sdk(c.Nodes[1], 5)
 	createBucket(t, writer, "bucket")
 	const objects = 24
-	s, stored := seed(t), 0.0
+	s, stored := testrand.Seed(t), 0.0
 	for i := range objects {
-		key, body := fmt.Sprint("key", i), randomBytes(s, uint64(i), []int{100, 200_000, 3<<20 + 1}[i%3])
+		key, body := fmt.Sprint("key", i), testrand.Bytes([]int{100, 200_000, 3<<20 + 1}[i%3], s, uint64(i))
 		must.Succeed(t, errors.Join(putObject(t, writer, "bucket", key, body), readBack(t, reader, "bucket", key, digestBytes(body))))
 		stored += float64(len(body))
 	}

@@ -9,6 +9,7 @@ import (
 
 	"objstore/internal/test/must"
 	"objstore/internal/test/testclient"
+	"objstore/internal/test/testrand"
 )
 
 func TestTheSettingsForDirectReadsAndMutexProfilesReachTheNode(t *testing.T) {
@@ -23,7 +24,7 @@ func TestTheSettingsForDirectReadsAndMutexProfilesReachTheNode(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := startCluster(t, options{nodes: 1, env: want.env})
-			cl, body := c.sdk(c.Nodes[0], 3), randomBytes(1, 1, 4<<20)
+			cl, body := c.sdk(c.Nodes[0], 3), testrand.Bytes(4<<20, 1, 1)
 			createBucket(t, cl, "bucket")
 			must.Succeed(t, putObject(t, cl, "bucket", "key", body))
 			must.Succeed(t, readBack(t, cl, "bucket", "key", digestBytes(body)))

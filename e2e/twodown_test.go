@@ -5,13 +5,14 @@ import (
 	"testing"
 
 	"objstore/internal/test/must"
+	"objstore/internal/test/testrand"
 )
 
 // With three replicas, any two of six nodes hold the majority of some metadata group.
 func TestSixNodesServeEveryByteWithTwoDown(t *testing.T) {
 	t.Parallel()
 	const buckets = 32 // two in each metadata group
-	s := seed(t)
+	s := testrand.Seed(t)
 	c := startCluster(t, options{args: []string{"--nodes", "6"}})
 	writer := c.sdk(c.node("n3"), 5)
 	want := map[[2]string]digest{}
@@ -19,7 +20,7 @@ func TestSixNodesServeEveryByteWithTwoDown(t *testing.T) {
 		bucket := fmt.Sprint("bucket-", i)
 		createBucket(t, writer, bucket)
 		for key, size := range map[string]int{"inline": 1000 + i, "coded": 200_000 + i} {
-			body := randomBytes(s, uint64(size), size)
+			body := testrand.Bytes(size, s, uint64(size))
 			must.Succeed(t, putObject(t, writer, bucket, key, body))
 			want[[2]string{bucket, key}] = digestBytes(body)
 		}

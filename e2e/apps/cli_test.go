@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+
+	"objstore/internal/test/testrand"
 )
 
 func testS5cmd(f *fixture) {
@@ -113,7 +115,7 @@ func testCurl(f *fixture) {
 		return f.run(curl, append(args, "-sS", "--fail-with-body", "--aws-sigv4", "aws:amz:us-east-1:s3",
 			"--user", f.cluster.AccessKey+":"+f.cluster.SecretKey, f.endpoint+"/"+f.bucket+path)...)
 	}
-	files := tree{"a b": randomBytes("streamed", 2<<20), "buffered": randomBytes("buffered", 1000)}
+	files := tree{"a b": testrand.Bytes(2<<20, "streamed"), "buffered": testrand.Bytes(1000, "buffered")}
 	f.writeTree(".", files)
 	run("", "-X", "PUT")
 	// curl 7.88 signs a streamed upload as if its body were empty, unless this header says otherwise.

@@ -16,6 +16,7 @@ import (
 
 	"objstore/cmd/objstore/devcluster"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 )
 
 const (
@@ -81,8 +82,8 @@ func (f *encryptionFixture) roundTrip(app func(*encryptionFixture)) {
 				Rules: []types.ServerSideEncryptionRule{{ApplyServerSideEncryptionByDefault: want}}}})
 		f.check(err)
 	}
-	files := tree{"empty": {}, "inline": randomBytes("inline", 100), "whole": randomBytes("whole", 300_000),
-		"large": randomBytes("large", 16<<20+1)}
+	files := tree{"empty": {}, "inline": testrand.Bytes(100, "inline"), "whole": testrand.Bytes(300_000, "whole"),
+		"large": testrand.Bytes(16<<20+1, "large")}
 	f.writeTree("source", files)
 	app(f)
 	f.requireTree(f.readTree("downloaded"), files)

@@ -2,11 +2,9 @@ package apps
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"io"
 	"io/fs"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,6 +17,7 @@ import (
 
 	"objstore/cmd/objstore/devcluster"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testrand"
 )
 
 // fixture is one application's test, with its own bucket name, directory and environment.
@@ -62,7 +61,7 @@ const escapedKey = "folder/käse + brot & 100%=.txt"
 func sampleTree(largeMiB int) tree {
 	files := tree{}
 	for name, size := range map[string]int{"empty": 0, "a b": 100, "a+b": 100, escapedKey: 300_000, "large": largeMiB<<20 + 1} {
-		files[name] = randomBytes(name, size)
+		files[name] = testrand.Bytes(size, name)
 	}
 	return files
 }
@@ -70,12 +69,6 @@ func sampleTree(largeMiB int) tree {
 func (files tree) rename(from, to string) {
 	files[to] = files[from]
 	delete(files, from)
-}
-
-func randomBytes(seed string, size int) []byte {
-	data := make([]byte, size)
-	_, _ = rand.NewChaCha8(sha256.Sum256([]byte(seed))).Read(data) // never fails
-	return data
 }
 
 func (f *fixture) writeTree(dir string, files tree) {

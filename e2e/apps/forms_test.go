@@ -2,6 +2,8 @@ package apps
 
 import (
 	"encoding/json"
+
+	"objstore/internal/test/testrand"
 )
 
 // testBoto3Forms has curl submit forms that boto3 signed with temporary credentials.
@@ -12,7 +14,7 @@ func testBoto3Forms(f *fixture) {
 		Fields map[string]string `json:"fields"`
 	}
 	f.check(json.Unmarshal(f.python("boto3_forms.py"), &forms))
-	file := randomBytes("form", 3<<20)
+	file := testrand.Bytes(3<<20, "form")
 	f.writeTree(".", tree{"allowed": file, "denied": []byte("data")})
 	for _, form := range forms {
 		args := []string{"--silent", "--write-out", "%{http_code}", form.URL}

@@ -12,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testrand"
 )
 
 // presignedURLs is the output of the presigning scripts. All URLs are for the same key.
@@ -43,7 +44,7 @@ func testPresigned(f *fixture, presign func(args ...string) []byte) {
 	var urls presignedURLs
 	f.check(json.Unmarshal(presign(escapedKey, *upload.UploadId, disposition), &urls))
 
-	data := randomBytes("object", 300_000)
+	data := testrand.Bytes(300_000, "object")
 	f.request(http.MethodPut, urls.Put, data)
 	f.requireTree(f.readObjects(""), tree{escapedKey: data})
 	body, _ := f.request(http.MethodGet, urls.Get, nil)
@@ -55,7 +56,7 @@ func testPresigned(f *fixture, presign func(args ...string) []byte) {
 		f.Errorf("PUT to a key that was not signed: %s, want 403", response.Status)
 	}
 
-	part := randomBytes("part", 200_000)
+	part := testrand.Bytes(200_000, "part")
 	_, header := f.request(http.MethodPut, urls.Part, part)
 	_, err = f.verifier.CompleteMultipartUpload(f.Context(), &s3.CompleteMultipartUploadInput{
 		Bucket: &f.bucket, Key: upload.Key, UploadId: upload.UploadId,

@@ -3,6 +3,8 @@ package apps
 import (
 	"net/http"
 	"strings"
+
+	"objstore/internal/test/testrand"
 )
 
 // python runs a script from testdata. Its first two arguments are the endpoint and the bucket.
@@ -32,7 +34,7 @@ func testFsspec(f *fixture) {
 }
 
 func testBoto3Regions(f *fixture) {
-	files := tree{"eu-west-1": randomBytes("multipart", 9<<20), "auto": randomBytes("single", 1000)}
+	files := tree{"eu-west-1": testrand.Bytes(9<<20, "multipart"), "auto": testrand.Bytes(1000, "single")}
 	f.writeTree("source", files)
 	f.python("boto3_regions.py")
 	f.requireTree(f.readTree("downloaded"), files)

@@ -2,9 +2,7 @@ package console
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"os"
@@ -18,15 +16,10 @@ import (
 
 	"objstore/e2e/internal/browser"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testrand"
 )
 
 const twoParts = 16<<20 + 1000 // bytes
-
-func seededBytes(seed string, size int) []byte {
-	data := make([]byte, size)
-	_, _ = rand.NewChaCha8(sha256.Sum256([]byte(seed))).Read(data) // never fails
-	return data
-}
 
 // writeFiles writes files into a new folder, and returns the folder and their paths.
 func writeFiles(t *testing.T, files map[string][]byte) (folder string, paths []string) {
@@ -69,7 +62,7 @@ func TestUploadAndDownload(t *testing.T) {
 	page := c.page("objects?" + url.Values{"bucket": {bucket}, "prefix": {prefix}}.Encode())
 
 	const odd = "<img src=x onerror=alert(1)> käse + 100%.txt"
-	files := map[string][]byte{"empty": {}, odd: []byte("hello"), "large.txt": seededBytes("first", twoParts)}
+	files := map[string][]byte{"empty": {}, odd: []byte("hello"), "large.txt": testrand.Bytes(twoParts, "first")}
 	_, paths := writeFiles(t, files)
 	b.Open(page)
 	b.ChooseFiles("#upload-files", paths...)
@@ -82,7 +75,7 @@ func TestUploadAndDownload(t *testing.T) {
 		t.Errorf("the download is %q with %d bytes", name, len(content))
 	}
 
-	newer := map[string][]byte{odd: []byte("newer"), "large.txt": seededBytes("second", twoParts)}
+	newer := map[string][]byte{odd: []byte("newer"), "large.txt": testrand.Bytes(twoParts, "second")}
 	_, paths = writeFiles(t, newer)
 	b.Open(page)
 	b.ChooseFiles("#upload-files", paths...)
@@ -117,7 +110,7 @@ func TestInterruptedUploads(t *testing.T) {
 	c.addBucket(t, bucket)
 	b := c.signIn(t, c.root())
 	upload := func(name string, size int, intercept string) map[string][]byte {
-		files := map[string][]byte{name: seededBytes(name, size)}
+		files := map[string][]byte{name: testrand.Bytes(size, name)}
 		_, paths := writeFiles(t, files)
 		b.Open(c.page("objects?bucket=" + bucket))
 		browser.Eval[bool](b, interceptUploads)

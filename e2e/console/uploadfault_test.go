@@ -16,6 +16,7 @@ import (
 
 	"objstore/e2e/internal/browser"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testrand"
 )
 
 // fault answers a request in place of the proxy. node passes it on.
@@ -85,7 +86,7 @@ func TestUploadsReportTheirTrueOutcome(t *testing.T) {
 	c, bucket := sharedCluster(t), "outcomes"
 	b := startFaultyUploads(t, c, bucket)
 	file := func(name string, size int) (map[string][]byte, string) {
-		files := map[string][]byte{name: seededBytes(name, size)}
+		files := map[string][]byte{name: testrand.Bytes(size, name)}
 		_, paths := writeFiles(t, files)
 		return files, paths[0]
 	}
@@ -127,7 +128,7 @@ func TestUploadsReportTheirTrueOutcome(t *testing.T) {
 	// The parts of two versions of a file must not be joined.
 	_, path = file("changed", twoParts)
 	release = b.uploadAndHold("part", path)
-	must.Succeed(t, os.WriteFile(path, seededBytes("other", twoParts), 0o600))
+	must.Succeed(t, os.WriteFile(path, testrand.Bytes(twoParts, "other"), 0o600))
 	must.Succeed(t, os.Chtimes(path, time.Time{}, time.Now().Add(time.Hour)))
 	release()
 	b.Await("#upload-list", "has changed")
@@ -145,7 +146,7 @@ func TestUploadsContinueInANewSession(t *testing.T) {
 		browser.Eval[int](b.Browser, `async (page, form) => (await fetch("/console/" + page, { method: "POST",
 			body: new URLSearchParams(form + "&csrf=" + document.querySelector("[name=csrf]").value) })).status`, page, form)
 	}
-	large, small := map[string][]byte{"large": seededBytes("large", twoParts)}, map[string][]byte{"small": []byte("text")}
+	large, small := map[string][]byte{"large": testrand.Bytes(twoParts, "large")}, map[string][]byte{"small": []byte("text")}
 	_, paths := writeFiles(t, large)
 	release := b.uploadAndHold("part", paths...)
 	post("sign-out", "")

@@ -9,6 +9,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"objstore/client"
+	"objstore/internal/test/testrand"
 )
 
 // verifies requires that an object is verified when read, and skipped by a rerun in each direction.
@@ -40,11 +41,11 @@ func (r *rig) fastClient(content string) (*client.Client, *client.Buffer) {
 
 func testChecksums(r *rig) {
 	for a, size := range map[minio.ChecksumType]int{minio.ChecksumCRC32: partBytes + 1, minio.ChecksumCRC32C: 100, minio.ChecksumSHA256: 2 << 20} {
-		content := noise(size)
+		content := string(testrand.Bytes(size))
 		r.put(a.String()+"/f", content, a.Key(), a.ChecksumBytes([]byte(content)).Encoded())
 		r.verifies(a.String(), content)
 	}
-	content := noise(9 << 20)
+	content := string(testrand.Bytes(9 << 20))
 	r.put("etag/f", content[:1<<20])
 	r.verifies("etag", content[:1<<20])
 	c, b := r.fastClient(content)
@@ -65,10 +66,10 @@ func testNoProof(r *rig) {
 	r.PutParts(r.store, r.bucket, "md5s", 6<<20, 5<<20, 1)
 	r.cp(0, "@/md5s .", "no checksum for 1 file")
 	r.cp(0, "@/md5s .", "Skipped 1 file ")
-	r.write(".", files{"md5s": noise(11<<20+1, "other")})
+	r.write(".", files{"md5s": string(testrand.Bytes(11<<20+1, "other"))})
 	r.cp(0, "@/md5s .", "Copied 1 file ")
 
-	_, err := r.store.Raw().Do(r.Context(), http.MethodPut, r.store.URL+"/"+r.bucket+"/random", []byte(noise(100_000)),
+	_, err := r.store.Raw().Do(r.Context(), http.MethodPut, r.store.URL+"/"+r.bucket+"/random", testrand.Bytes(100_000),
 		"X-Amz-Objstore-Etag", "fast")
 	r.Check(err)
 	for range 2 {
@@ -87,12 +88,12 @@ func testEncryption(r *rig) {
 	for _, mode := range []string{"AES256", "aws:kms"} {
 		r.Set(r.store, r.bucket, "encryption=", "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>"+
 			mode+"</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>")
-		for dir, content := range (files{mode + "small": "small", mode + "large": noise(partBytes + 1)}) {
+		for dir, content := range (files{mode + "small": "small", mode + "large": string(testrand.Bytes(partBytes + 1))}) {
 			r.write(".", files{"f": content})
 			r.cp(0, "f @/"+dir+"/")
 			r.verifies(dir, content)
 		}
 	}
-	r.put("plain/f", noise(1<<20)) // its ETag only looks like an MD5
+	r.put("plain/f", string(testrand.Bytes(1<<20))) // its ETag only looks like an MD5
 	r.cp(0, "-r @/plain plain", "no checksum for 1 file")
 }

@@ -11,10 +11,11 @@ import (
 
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testrand"
 )
 
 func testChangingFile(r *rig) {
-	version := func(n int64) files { return files{"f": noise(partBytes+100, n)} }
+	version := func(n int64) files { return files{"f": string(testrand.Bytes(partBytes+100, n))} }
 	var changes atomic.Int64
 	r.write("in", version(0))
 	r.before(func(q *http.Request) {
@@ -31,7 +32,7 @@ func testChangingFile(r *rig) {
 }
 
 func testReplacedObject(r *rig) {
-	r.put("large", noise(partBytes+1))
+	r.put("large", string(testrand.Bytes(partBytes+1)))
 	r.put("small", "old")
 	r.before(func(q *http.Request) {
 		if isSecondPiece(q) {
@@ -57,7 +58,7 @@ func testRetries(r *rig) {
 			w.WriteHeader(http.StatusBadGateway)
 		}
 	})
-	tree := files{"large": noise(partBytes + 1), "small": "small"}
+	tree := files{"large": string(testrand.Bytes(partBytes + 1)), "small": "small"}
 	r.write("in", tree)
 	r.cp(0, "-r in @")
 	r.cp(0, "-r @ out")
@@ -73,14 +74,14 @@ func (r *rig) interrupt(p *testcluster.Process) {
 }
 
 func testInterruptedUpload(r *rig) {
-	r.write(".", files{"f": noise(partBytes + 1)})
+	r.write(".", files{"f": string(testrand.Bytes(partBytes + 1))})
 	r.interrupt(r.startStalled("f @"))
 	r.hasNoUploads()
 	r.cp(3, "@/f out")
 }
 
 func testInterruptedDownload(r *rig) {
-	content := noise(partBytes + 1)
+	content := string(testrand.Bytes(partBytes + 1))
 	r.put("d/f", content)
 	r.write("out", files{"d/f": "old"})
 	r.interrupt(r.startStalled("-r @ out"))
@@ -102,7 +103,7 @@ func testFullDisk(r *rig) {
 	}
 	r.Check(os.Mkdir(r.path("out"), 0o755))
 	for _, size := range []int{1 << 20, partBytes} {
-		r.put("f", noise(size))
+		r.put("f", string(testrand.Bytes(size)))
 		cp := r.command("-r @ out")
 		const script = `mount -t tmpfs -o size=64k none out && "$0" "$@"; status=$?; ls -A out; exit $status`
 		cmd := r.Command("unshare", append([]string{"-rm", "sh", "-c", script}, cp.Args...)...)

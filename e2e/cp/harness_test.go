@@ -15,7 +15,6 @@ import (
 
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
-	"objstore/internal/test/testrand"
 )
 
 const partBytes = 16 << 20
@@ -57,8 +56,6 @@ type rig struct {
 
 // files maps paths to contents.
 type files map[string]string
-
-func noise(n int, seed ...any) string { return string(testrand.Bytes(n, seed...)) }
 
 // command prepares objstore cp. In line, @ stands for s3://BUCKET.
 func (r *rig) command(line string) *exec.Cmd {

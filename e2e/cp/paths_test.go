@@ -8,6 +8,8 @@ import (
 	"os"
 	"strings"
 	"syscall"
+
+	"objstore/internal/test/testrand"
 )
 
 func testPaths(r *rig) {
@@ -41,7 +43,7 @@ func testPaths(r *rig) {
 func testTree(r *rig) {
 	tree := files{"empty": "", "a b+c%41?#&=*\\": "1", "ü/日本/\x01\x1b\n": "2", "-/ ": "3", "..a/...": "4", strings.Repeat("n", 255): "5"}
 	for i := len(tree); i < 1100; i++ { // two pages of a listing
-		tree[fmt.Sprintf("d%d/e%d/%d", i%3, i%5, i)] = noise(i, i)
+		tree[fmt.Sprintf("d%d/e%d/%d", i%3, i%5, i)] = string(testrand.Bytes(i, i))
 	}
 	r.write("in", tree)
 	r.Check(os.MkdirAll(r.path("in/hollow/folder"), 0o755))
@@ -58,13 +60,13 @@ func testTree(r *rig) {
 }
 
 func testRerun(r *rig) {
-	tree := files{"same": "same", "small": "old", "large\x01": noise(partBytes+70_000, 1)}
+	tree := files{"same": "same", "small": "old", "large\x01": string(testrand.Bytes(partBytes+70_000, 1))}
 	r.write("in", tree)
 	r.cp(0, "-r in @")
 	r.cp(0, "-r @ out")
 	r.cp(0, "-r in @", "Skipped 3 files")
 	r.cp(0, "-r @ out", "Skipped 3 files")
-	tree["small"], tree["large\x01"] = "new", tree["large\x01"][:partBytes]+noise(70_000, 2)
+	tree["small"], tree["large\x01"] = "new", tree["large\x01"][:partBytes]+string(testrand.Bytes(70_000, 2))
 	r.write("in", tree)
 	r.Check(os.Chmod(r.path("out/small"), 0o600))
 	r.cp(0, "-r in @", "Copied 2 files", "Skipped 1 file ")

@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -19,6 +17,7 @@ import (
 	"objstore/internal/test/patience"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 )
 
 // TestSeededMigrations interleaves random changes in both stores with runs of migrate, some of which
@@ -29,13 +28,7 @@ import (
 // users change the bucket here too. E2E_SEED=n repeats a failure as the first seed.
 func TestSeededMigrations(t *testing.T) {
 	t.Parallel()
-	first := testcluster.SoakSize(0, uint64(rand.Uint32()))
-	if text := os.Getenv("E2E_SEED"); text != "" {
-		var err error
-		if first, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatalf("E2E_SEED: %v", err)
-		}
-	}
+	first := testrand.SeedOr(t, testcluster.SoakSize(0, uint64(rand.Uint32())))
 	r := newRig(t)
 	for i := range testcluster.SoakSize[uint64](9, 300) {
 		seed := first + i

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"os/exec"
 	"path"
 	"path/filepath"
@@ -22,6 +21,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testdoc"
+	"objstore/internal/test/testrand"
 )
 
 // savePace is how a job loads its link. Each step saves two checkpoints.
@@ -48,14 +48,7 @@ var (
 func TestATrainingJobResumesAtTheSecondSite(t *testing.T) {
 	t.Parallel()
 	python := testcluster.InstallPythonWheel(t, "../..", "s3fs")
-	seed := rand.Uint64()
-	if text := os.Getenv("E2E_SEED"); text != "" {
-		var err error
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatalf("E2E_SEED: %v", err)
-		}
-	}
-	t.Logf("E2E_SEED=%d", seed)
+	seed := testrand.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	for round := range testcluster.SoakSize(1, 20) {
 		pace := savePaces[round%len(savePaces)]

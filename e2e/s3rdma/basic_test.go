@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"testing"
+
+	"objstore/internal/test/testrand"
 )
 
 func TestBodiesTravelOverRDMABothWaysByteForByte(t *testing.T) {
-	r := seed(t)
+	r := testrand.Stream(t)
 	c := start(t, 1)
 	cl := c.client(0, nil)
 	c.bucket(cl, "bucket")

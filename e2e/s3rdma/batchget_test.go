@@ -13,6 +13,7 @@ import (
 	"objstore/client"
 	"objstore/internal/base/machine"
 	"objstore/internal/config"
+	"objstore/internal/test/testrand"
 	"objstore/internal/verbs/double"
 )
 
@@ -27,7 +28,7 @@ type batchRig struct {
 
 // batchRigs stores objects of all kinds, and returns a rig for DC and one for RC.
 func (c *cluster) batchRigs() (overDC, overRC *batchRig) {
-	r, objects := seed(c.t), map[string][]byte{}
+	r, objects := testrand.Stream(c.t), map[string][]byte{}
 	for key, size := range map[string]int{"empty": 0, "inline": 4001, "sharded": 112 << 10, "large": 2<<20 + 3} {
 		objects[key] = random(r, size)
 		c.put(key, objects[key])
@@ -48,7 +49,7 @@ func (r *batchRig) read(entries ...client.BatchEntry) ([]client.BatchResult, cli
 // mixedEntries returns a full batch. Its small ranges lie in random order, with gaps between them.
 func (r *batchRig) mixedEntries() []client.BatchEntry {
 	const ranges, stride = 1000, 1001
-	rng := rand.New(seed(r.t))
+	rng := rand.New(testrand.Stream(r.t))
 	var entries []client.BatchEntry
 	for i, place := range rng.Perm(ranges) {
 		e := client.BatchEntry{Key: "inline", Offset: rng.Int64N(3000), Length: 1 + rng.Int64N(stride), At: new(place * stride)}

@@ -12,6 +12,7 @@ import (
 	"objstore/client"
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 )
 
 // The requests are those of an unmodified third-party client: no timeout header, no retry, no fallback.
@@ -21,7 +22,7 @@ func TestBurstsAndHugeBodiesAreServedWithDefaultSettings(t *testing.T) {
 	each, huge := testcluster.SoakSize(2<<20, 16<<20), testcluster.SoakSize(300<<20, 3<<30)
 	for _, tc := range []struct{ count, size int }{{256, each}, {1, huge}} {
 		t.Run(fmt.Sprintf("%d of %d MiB", tc.count, tc.size>>20), func(t *testing.T) {
-			r, c := seed(t), start(t, 4)
+			r, c := testrand.Stream(t), start(t, 4)
 			cl := c.client(0, nil)
 			c.bucket(cl, "bucket")
 			buffers, sums := make([]*client.Buffer, tc.count), make([]uint64, tc.count)

@@ -9,6 +9,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 )
 
 // TestLaterChecksumsAgreeWithTheAWSCRT stores objects with boto3, whose xxHash is the reference
@@ -16,7 +17,7 @@ import (
 func TestLaterChecksumsAgreeWithTheAWSCRT(t *testing.T) {
 	python := testcluster.Python(t, "boto3", "awscrt", "s3fs") // s3fs selects the pinned boto3
 	const n = 5<<20 + 1000
-	c, body := start(t, 1), random(seed(t), n)
+	c, body := start(t, 1), random(testrand.Stream(t), n)
 	cl := c.client(0, nil)
 	c.bucket(cl, "bucket")
 	ctx, cancel := context.WithTimeout(t.Context(), hangs)

@@ -15,6 +15,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 )
 
 const nodeWithoutKMS = 3
@@ -76,7 +77,7 @@ func TestPythonEncrypts(t *testing.T) {
 
 func TestGoClientEncrypts(t *testing.T) {
 	c, stock := startForEncryption(t)
-	body := random(seed(t), client.MinPart+300_001)
+	body := random(testrand.Stream(t), client.MinPart+300_001)
 	for _, cl := range c.goClients(func(*client.Config) {}) {
 		for _, mode := range []struct {
 			bucket     string

@@ -10,6 +10,7 @@ import (
 
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testrand"
 	"objstore/s3/rdma"
 )
 
@@ -59,7 +60,7 @@ func knownClients() []known {
 }
 
 func TestEveryKnownClientIsServedAsItExpects(t *testing.T) {
-	r := seed(t)
+	r := testrand.Stream(t)
 	c := start(t, 1)
 	cl := c.client(0, nil)
 	c.bucket(cl, "bucket")

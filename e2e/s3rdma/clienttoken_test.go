@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/testrand"
 	"objstore/s3/rdma"
 )
 
@@ -16,7 +17,7 @@ func TestASignedRDMAInfoHeaderMovesBodies(t *testing.T) {
 	c := start(t, 1)
 	cl := c.client(0, nil)
 	c.bucket(cl, "bucket")
-	b, body := c.buffer(cl, n), random(seed(t), n)
+	b, body := c.buffer(cl, n), random(testrand.Stream(t), n)
 	send := func(method string, size, status int, headers ...string) {
 		t.Helper()
 		a, err := c.raw(t.Context(), 0, clientAddr, method, "/bucket/key", "", sigv4.EmptyPayload, append(headers, "x-rdma-info", c.token(b, 0, size))...)
@@ -65,7 +66,7 @@ func TestACancelledRequestsTokenStaysDeadWhenItsKeyIsReused(t *testing.T) {
 	c := start(t, 1)
 	cl := c.client(0, nil)
 	c.bucket(cl, "bucket")
-	b, body := c.buffer(cl, n), random(seed(t), n)
+	b, body := c.buffer(cl, n), random(testrand.Stream(t), n)
 	c.put("key", body)
 	c.probed(cl)
 	c.nodeFaults(0, "pause any 0 -1") // no response overtakes the cancellation

@@ -12,12 +12,13 @@ import (
 	"objstore/client"
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 	"objstore/internal/verbs/double"
 )
 
 //test:smoke
 func TestFourNodesServeWholeObjectsRangesAndParts(t *testing.T) {
-	r := seed(t)
+	r := testrand.Stream(t)
 	c := start(t, 4)
 	ctx := context.Background()
 	cl, other := c.client(0, nil), c.client(1, nil)
@@ -138,7 +139,7 @@ func TestFourNodesServeWholeObjectsRangesAndParts(t *testing.T) {
 }
 
 func TestClientsGoOnOverHTTPWhereTheServerDeclines(t *testing.T) {
-	r := seed(t)
+	r := testrand.Stream(t)
 	for _, env := range [][]string{{"OBJ_S3_RDMA=off"}, {"OBJ_S3_RDMA=off", "OBJ_S3_RDMA_DECLINE=ok"}} {
 		c := start(t, 1, env...)
 		cl := c.client(0, nil)

@@ -13,6 +13,7 @@ import (
 	"objstore/internal/base/parse"
 	"objstore/internal/config"
 	"objstore/internal/test/benchprobe"
+	"objstore/internal/test/testrand"
 )
 
 // Flags of the measurement; make bench-s3rdma gives them.
@@ -77,7 +78,7 @@ func TestWhatServingCosts(t *testing.T) {
 		t.Fatal("expected -cost-nodes 4 or 12, and at least one round")
 	}
 	res := costResults{rows: selectCostRows(t), ours: map[costRow][]costSample{}, baseline: map[costRow][]costSample{}}
-	began, bed, source := time.Now(), newCostTestbed(t), seed(t)
+	began, bed, source := time.Now(), newCostTestbed(t), testrand.Stream(t)
 	var cells []costCell
 	for _, r := range res.rows {
 		cells = append(cells, costCell{r, bed.path(r.via, "")})

@@ -14,6 +14,7 @@ import (
 
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 	"objstore/internal/verbs/double"
 )
 
@@ -57,7 +58,7 @@ func (r *cpRig) randomFile(name string, size int64) {
 	r.Check(os.MkdirAll(filepath.Dir(path), 0o755))
 	f, err := os.Create(path)
 	r.Check(err)
-	_, err = io.CopyN(f, seed(r.T), size)
+	_, err = io.CopyN(f, testrand.Stream(r.T), size)
 	r.Check(errors.Join(err, f.Close()))
 }
 

@@ -12,6 +12,7 @@ import (
 	"objstore/internal/test/cuobject"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 	"objstore/internal/verbs/double"
 )
 
@@ -38,7 +39,7 @@ func runCuObjectCases(t *testing.T, program string) {
 		t.Run(name, func(t *testing.T) {
 			sub := *c
 			sub.t = t
-			test(cuObjectCase{&sub, cl, nodeDevice, seed(t)})
+			test(cuObjectCase{&sub, cl, nodeDevice, testrand.Stream(t)})
 		})
 	}
 	onBoth := func(name string, test func(cuObjectCase)) {

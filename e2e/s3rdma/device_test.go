@@ -6,10 +6,12 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"objstore/internal/test/testrand"
 )
 
 func TestADeviceThatFailsIsDeclinedForAndServesAgainWhenItIsBack(t *testing.T) {
-	r := seed(t)
+	r := testrand.Stream(t)
 	c := start(t, 1)
 	cl := c.client(0, nil)
 	c.bucket(cl, "bucket")

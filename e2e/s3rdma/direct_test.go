@@ -12,6 +12,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/testrand"
 	"objstore/internal/verbs/double"
 )
 
@@ -178,7 +179,7 @@ func (c *placedCluster) healthy(t *testing.T, gateway int, key string, body []by
 
 //test:deadline
 func TestNodesPlaceBodiesThemselvesAndTheGatewayWhatTheyDoNot(t *testing.T) {
-	r := seed(t)
+	r := testrand.Stream(t)
 	c := startPlaced(t, 64<<20)
 	t.Run("healthy", func(t *testing.T) { c.placeHealthy(t, r) })
 	t.Run("takeover", func(t *testing.T) { c.takeOver(t, r) }) // kills a node at the end

@@ -12,6 +12,7 @@ import (
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/ssetest"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 	"objstore/shard"
 )
 
@@ -48,7 +49,7 @@ func (c *placedCluster) putEncrypted(transport client.Transport, key string, pie
 
 func TestEncryptedRangesReadBackDegradedWithDirectPlacementOn(t *testing.T) {
 	const marker, control = "a marker of plaintext", "an unencrypted control"
-	c, source := startEncrypting(t), seed(t)
+	c, source := startEncrypting(t), testrand.Stream(t)
 	data, r := random(source, 11<<20), rand.New(source)
 	for at := 0; at < len(data); at += 1000 {
 		copy(data[at:], marker)
@@ -107,7 +108,7 @@ func TestEncryptedRangesReadBackDegradedWithDirectPlacementOn(t *testing.T) {
 func TestASegmentForgedOnADriveNeverReachesAClient(t *testing.T) {
 	const headerBytes = 4096 // of a shard's file
 	c := startEncrypting(t)
-	body := random(seed(t), 3<<20)
+	body := random(testrand.Stream(t), 3<<20)
 	firstBlock := func(key string) (placedShard, []byte) {
 		c.putEncrypted(client.TransportDC, key, body)
 		s := c.shards(key)[0]

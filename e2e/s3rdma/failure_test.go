@@ -11,6 +11,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 	"objstore/s3/rdma"
 )
@@ -50,7 +51,7 @@ func TestRetriesOfFailedTransfersAreServed(t *testing.T) {
 	cl := c.client(0, nil)
 	overRC := c.client(0, func(cfg *client.Config) { cfg.Transport = client.TransportRC })
 	c.bucket(cl, "bucket")
-	body := random(seed(t), n)
+	body := random(testrand.Stream(t), n)
 	c.put("there", body)
 	b, rb := c.buffer(cl, n), c.buffer(overRC, n)
 
@@ -81,7 +82,7 @@ func TestRetriesOfFailedTransfersAreServed(t *testing.T) {
 }
 
 func TestFailuresAreNeverSuccessNorVisible(t *testing.T) {
-	r := seed(t)
+	r := testrand.Stream(t)
 	c := start(t, 1)
 	cl := c.client(0, nil)
 	c.bucket(cl, "bucket")
@@ -216,7 +217,7 @@ func TestFailuresAreNeverSuccessNorVisible(t *testing.T) {
 
 //test:deadline
 func TestNothingLandsAfterTheAnswer(t *testing.T) {
-	r := seed(t)
+	r := testrand.Stream(t)
 	c := start(t, 1)
 	cl := c.client(0, nil)
 	c.bucket(cl, "bucket")

@@ -21,6 +21,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/testrand"
 )
 
 // goClients returns clients that use DC, RC and HTTP.
@@ -64,7 +65,7 @@ func TestGoClientOnOneNode(t *testing.T) {
 	if a, err := c.rawBody(t.Context(), 0, clientAddr, "PUT", "/bucket", "versioning=", sigv4.UnsignedPayload, versioning); err != nil || a.status != 200 {
 		t.Fatal(a, err)
 	}
-	body := random(seed(t), 300_001)
+	body := random(testrand.Stream(t), 300_001)
 	c.put("large", body)
 	c.put("small", body[:100])
 	c.put("empty", []byte{})

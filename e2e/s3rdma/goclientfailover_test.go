@@ -11,6 +11,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 )
 
 func TestGoClientSurvivesAKilledNode(t *testing.T) {
@@ -34,7 +35,7 @@ func (c *cluster) checkGoClientFailover(fail, restore func(*node)) {
 		}
 	})
 	c.bucket(c.client(0, nil), "bucket")
-	body := random(seed(t), slices*size)
+	body := random(testrand.Stream(t), slices*size)
 	c.put("source", body)
 	// Each slice reads its range, and stores it as an object.
 	copyRanges := func(g *errgroup.Group, cl *client.Client) {

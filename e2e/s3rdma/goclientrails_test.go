@@ -7,13 +7,14 @@ import (
 	"testing"
 
 	"objstore/client"
+	"objstore/internal/test/testrand"
 )
 
 // The host's second port has another MTU than the node's, which RC negotiates and DC cannot.
 func TestGoClientMovesOneObjectOverTheRailsThatWork(t *testing.T) {
 	c := start(t, 1)
 	c.bucket(c.client(0, nil), "bucket")
-	body := random(seed(t), 16<<20+12345)
+	body := random(testrand.Stream(t), 16<<20+12345)
 	allRails := func(transport client.Transport) *client.Client {
 		return c.client(0, func(cfg *client.Config) {
 			cfg.Device = ""

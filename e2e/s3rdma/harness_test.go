@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"math/rand/v2"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -337,22 +336,6 @@ func (c *cluster) sumSeries(text, series string) float64 {
 		}
 	}
 	return sum
-}
-
-func seed(t *testing.T) *rand.ChaCha8 {
-	s := rand.Uint64()
-	if text := os.Getenv("E2E_SEED"); text != "" {
-		var err error
-		if s, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("E2E_SEED=%d", s)
-	var k [32]byte
-	for i := range 8 {
-		k[i] = byte(s >> (8 * i))
-	}
-	return rand.NewChaCha8(k)
 }
 
 func random(r io.Reader, n int) []byte {

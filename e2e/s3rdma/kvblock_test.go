@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"objstore/client"
+	"objstore/internal/test/testrand"
 	"objstore/shard"
 )
 
@@ -51,7 +52,7 @@ func TestTheDefaultsTakeTheFastPathAtEightPlusFour(t *testing.T) {
 // expectFirstBatchPlaced reads objects of 1 MiB in the first RDMA request that the cluster sees.
 func (c *cluster) expectFirstBatchPlaced() {
 	const count, size, k = 64, 1 << 20, 8
-	source, objects := seed(c.t), map[string][]byte{}
+	source, objects := testrand.Stream(c.t), map[string][]byte{}
 	var entries []client.BatchEntry
 	for i := range count {
 		key := fmt.Sprint("block", i)

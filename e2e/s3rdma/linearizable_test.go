@@ -19,6 +19,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testrand"
 	"objstore/s3/rdma/mover"
 )
 
@@ -268,7 +269,7 @@ func (m *mixedClient) remove(i mixedIn) {
 // TestClientsOfBothKindsSeeOneHistory runs clients over RDMA and over plain HTTP on the same keys through all nodes,
 // while transfers are delayed and then fail, and checks that what they saw is linearizable.
 func TestClientsOfBothKindsSeeOneHistory(t *testing.T) {
-	s := seed(t)
+	s := testrand.Stream(t)
 	c := start(t, 4, "OBJ_GET_CACHE_BYTES=auto")
 	c.bucket(c.client(0, nil), "bucket")
 	rec := &mixedRecorder{began: time.Now(), count: map[string]int{}, size: map[uint64]int{}, etag: map[uint64]string{}, rdma: map[uint64]bool{}}

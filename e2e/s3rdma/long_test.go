@@ -15,6 +15,7 @@ import (
 	"objstore/client"
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/partition"
+	"objstore/internal/test/testrand"
 )
 
 // With slowLink, a body of slowBody bytes takes at least 8 s.
@@ -39,7 +40,7 @@ type slowRequest struct {
 }
 
 func TestOnlyEvidenceThatTheClientWaitsExtendsATransfer(t *testing.T) {
-	c := slowCluster{body: random(seed(t), slowBody), cluster: startEach(t, 4, func(i int) []string {
+	c := slowCluster{body: random(testrand.Stream(t), slowBody), cluster: startEach(t, 4, func(i int) []string {
 		return []string{"OBJ_S3_RDMA_PEER=network", "OBJ_S3_RDMA_NETWORKS=" + clientAddr + "/32",
 			[]string{"OBJ_S3_RDMA_PROXIES=possible", "OBJ_S3_RDMA_PROXIES=none", "OBJ_S3_RDMA_CLIENT_TIMEOUT=5m", "OBJ_S3_RDMA_PROXIES=always"}[i]}
 	})}

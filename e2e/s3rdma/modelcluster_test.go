@@ -17,6 +17,7 @@ import (
 	"objstore/client"
 	"objstore/internal/test/benchprobe"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 	"objstore/internal/verbs/double"
 )
 
@@ -67,7 +68,7 @@ func startModel(t *testing.T, nodes int) *modelCluster {
 		_, addr := modelClientPort(i)
 		bed.check(exec.Command("ip", "addr", "add", addr.String()+"/24", "dev", "clients").Run())
 	}
-	c := &modelCluster{body: random(seed(t), int(parseSizes(t, *modelSize)[0]))}
+	c := &modelCluster{body: random(testrand.Stream(t), int(parseSizes(t, *modelSize)[0]))}
 	c.mu.objects = map[bool][]*modelObject{}
 	c.cluster = bed.startAnother(nodes, offset, func(i int) []string {
 		device := double.EnvDevices + "=mlx5_0@" + bed.address(offset+i) + modelPort

@@ -17,6 +17,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 	"objstore/internal/verbs/double"
 )
 
@@ -121,7 +122,7 @@ func TestAFirstGetCrossesTheFabricOnce(t *testing.T) {
 	c := space.startAnother(testcluster.SoakSize(4, 12), offset, func(int) []string {
 		return []string{defaultCache, noHedge, "OBJ_PUT_GRACE=10s"}
 	})
-	body := random(seed(t), testcluster.SoakSize(30, 60)<<20+12_345)
+	body := random(testrand.Stream(t), testcluster.SoakSize(30, 60)<<20+12_345)
 	cl := c.client(1, nil) // Python reads through node 0
 	c.bucket(cl, "bucket")
 	c.put("single", body)
@@ -159,7 +160,7 @@ func TestHotObjectsAndBatchesWithDirectPlacement(t *testing.T) {
 }
 
 func (c *cluster) expectHotObjectShared(cl *client.Client) {
-	body := random(seed(c.t), testcluster.SoakSize(9, 64)<<20)
+	body := random(testrand.Stream(c.t), testcluster.SoakSize(9, 64)<<20)
 	c.put("hot", body)
 	var readers errgroup.Group
 	begin := make(chan struct{})
@@ -188,7 +189,7 @@ func (c *cluster) expectHotObjectShared(cl *client.Client) {
 
 func (c *cluster) expectLargeEntriesPlaced(cl *client.Client) {
 	const mib = 1 << 20
-	source := seed(c.t)
+	source := testrand.Stream(c.t)
 	r := &batchRig{c, map[string][]byte{}, cl, c.buffer(cl, 24*mib), random(source, 24*mib)}
 	for key, size := range map[string]int{"inline": 4001, "small": 112 << 10, "medium": 2*mib + 3, "large": 9 * mib} {
 		r.objects[key] = random(source, size)

@@ -16,6 +16,7 @@ import (
 	"objstore/e2e/internal/release"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 	"objstore/internal/verbs/double"
 )
 
@@ -33,7 +34,7 @@ type orderingRig struct {
 }
 
 func newOrderingRig(c *cluster) *orderingRig {
-	r := &orderingRig{cluster: c, key: "key", body: random(seed(c.t), 5<<20+3)} // more than one batch
+	r := &orderingRig{cluster: c, key: "key", body: random(testrand.Stream(c.t), 5<<20+3)} // more than one batch
 	c.bucket(c.client(0, nil), "bucket")
 	c.put(r.key, r.body)
 	return r

@@ -10,6 +10,7 @@ import (
 	"objstore/admin"
 	"objstore/client"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testrand"
 	"objstore/internal/verbs/double"
 )
 
@@ -41,7 +42,7 @@ func (c *cluster) portReport(rows ...string) admin.S3RDMAInfo {
 func (c *cluster) expectServedBy(transport client.Transport) {
 	c.t.Helper()
 	cl := c.client(0, func(cfg *client.Config) { cfg.Transport = transport })
-	body := random(seed(c.t), 100_001)
+	body := random(testrand.Stream(c.t), 100_001)
 	b := c.buffer(cl, len(body))
 	copy(b.Bytes(), body)
 	if res, err := cl.Put(c.t.Context(), "bucket", "key", b, len(body)); err != nil || !res.RDMA {

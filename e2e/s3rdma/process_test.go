@@ -14,6 +14,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/edge/sigv4"
+	"objstore/internal/test/testrand"
 	"objstore/internal/verbs/double"
 )
 
@@ -75,7 +76,7 @@ func (c *cluster) startVictim() (*exec.Cmd, string) {
 }
 
 func TestAClientOrServerThatDiesLeavesNothingHalf(t *testing.T) {
-	r := seed(t)
+	r := testrand.Stream(t)
 	c := start(t, 1)
 	cl := c.client(0, nil)
 	c.bucket(cl, "bucket")
@@ -145,7 +146,7 @@ func TestAClientOrServerThatDiesLeavesNothingHalf(t *testing.T) {
 }
 
 func TestManyClientsOverRDMAAndHTTPReadWholeVersions(t *testing.T) {
-	s := seed(t)
+	s := testrand.Stream(t)
 	c := start(t, 1)
 	c.bucket(c.client(0, nil), "bucket")
 	const workers, rounds, size = 6, 8, 300_000

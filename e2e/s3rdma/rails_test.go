@@ -14,6 +14,7 @@ import (
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 	"objstore/internal/verbs/double"
 )
 
@@ -28,7 +29,7 @@ type railCluster struct {
 // startRails gives every node the emulated ports in devices, with the node's number in place of "N".
 func startRails(t *testing.T, devices string, rails int, env ...string) *railCluster {
 	t.Helper()
-	c := &railCluster{body: random(seed(t), 4<<20)}
+	c := &railCluster{body: random(testrand.Stream(t), 4<<20)}
 	c.cluster = startEach(t, 4, func(i int) []string {
 		return append(railEnv(strings.ReplaceAll(devices, "N", fmt.Sprint(i+1))), env...)
 	})

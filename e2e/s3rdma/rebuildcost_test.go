@@ -6,6 +6,7 @@ import (
 
 	"objstore/internal/test/benchprobe"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 )
 
 // It also logs the CPU time on which docs/operations/plan.md bases its estimates.
@@ -15,7 +16,7 @@ func TestARebuildReadsEachMiBOnceFromKShardsByRDMA(t *testing.T) {
 	c := start(t, nodes, "OBJ_RDMA_INTERNODE=on", "OBJ_REBUILD_AFTER=5s", "GOMAXPROCS=1", "OBJ_PUT_GRACE=10s",
 		"OBJ_RDMA_TRAFFIC_CLASS=104", "OBJ_RDMA_POOL_BYTES=256MiB", "OBJ_DRIVE_SEGMENT_BYTES=16MiB", benchprobe.NoScrub)
 	c.bucket(c.client(0, nil), "bucket")
-	body := random(seed(t), k*shardBytes)
+	body := random(testrand.Stream(t), k*shardBytes)
 	for i := range objects {
 		c.put(fmt.Sprint("key", i), body)
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"objstore/client"
+	"objstore/internal/test/testrand"
 	"objstore/internal/verbs/double"
 	"objstore/s3/rdma"
 )
@@ -93,7 +94,7 @@ func TestAMixedClusterWithDefaultSettingsServesNewClients(t *testing.T) {
 		}
 		return []string{noHedge}
 	}))
-	r.body = random(seed(t), 9<<20) // only a blob with large cells is placed in part
+	r.body = random(testrand.Stream(t), 9<<20) // only a blob with large cells is placed in part
 	r.put(r.key, r.body)
 	r.poll("an object with a data shard on the old node", func() error {
 		if data, _ := r.roles(r.key); slices.Contains(data, old) {

@@ -12,6 +12,7 @@ import (
 	"objstore/admin"
 	"objstore/client"
 	"objstore/internal/iam/oidc/oidctest"
+	"objstore/internal/test/testrand"
 	"objstore/s3/rdma"
 )
 
@@ -53,7 +54,7 @@ func TestARenewedRoleSessionKeepsItsConnectionsAndPenalties(t *testing.T) {
 		cfg.SessionToken = *s.SessionToken
 		cfg.Transport = client.TransportRC
 	})
-	b, body := c.buffer(cl, n), random(seed(t), n)
+	b, body := c.buffer(cl, n), random(testrand.Stream(t), n)
 	copy(b.Bytes(), body)
 	connection, err := cl.Connect(t.Context())
 	c.check(err)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 )
 
 // TestBoto3ReadsOverRDMADespiteChecksums shows the limit that docs/clients.md describes, and its
@@ -16,7 +17,7 @@ func TestBoto3ReadsOverRDMADespiteChecksums(t *testing.T) {
 	// boto3 verifies CRC64NVME only with awscrt. s3fs selects the pinned boto3 over Debian's old one.
 	python := testcluster.Python(t, "boto3", "awscrt", "s3fs")
 	const n = 1000 // small enough for a default checksum on any CPU
-	c, source := start(t, 1), seed(t)
+	c, source := start(t, 1), testrand.Stream(t)
 	cl := c.client(0, nil)
 	c.bucket(cl, "bucket")
 	b := c.buffer(cl, n)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"objstore/client"
+	"objstore/internal/test/testrand"
 	"objstore/internal/verbs/double"
 )
 
@@ -35,7 +36,7 @@ type twoPorts struct {
 
 func startTwoPorts(t *testing.T, transport client.Transport, routes []string, env ...string) *twoPorts {
 	t.Helper()
-	c := &twoPorts{cluster: startWithPorts(t, "mlx5_0@10.1.0.1,mlx5_1@10.2.0.1", env...), body: random(seed(t), 300_001)}
+	c := &twoPorts{cluster: startWithPorts(t, "mlx5_0@10.1.0.1,mlx5_1@10.2.0.1", env...), body: random(testrand.Stream(t), 300_001)}
 	c.ip("link add rail0 type veth peer name rail1", "link set rail0 up", "link set rail1 up",
 		"addr add 10.1.0.1/24 dev rail0", "addr add 10.2.0.1/24 dev rail1",
 		// Only HTTP keeps its direct way to the client.

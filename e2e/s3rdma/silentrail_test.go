@@ -13,13 +13,14 @@ import (
 	"objstore/admin"
 	"objstore/client"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 )
 
 // startRoutedRails starts four nodes whose rails share no subnet. The first node has a route to the
 // others on each port, at different metrics. Its second port also has a lower address without a route.
 func startRoutedRails(t *testing.T) *railCluster {
 	t.Helper()
-	c := &railCluster{body: random(seed(t), 4<<20),
+	c := &railCluster{body: random(testrand.Stream(t), 4<<20),
 		cluster: &cluster{t: t, fabric: needDevice(t), dir: t.TempDir(), bin: testcluster.MustBinary(t)}}
 	c.network(4)
 	var commands []string

@@ -6,12 +6,13 @@ import (
 
 	"objstore/client"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testrand"
 )
 
 func TestOnlyShortReadsOfLargeShardsUseTCP(t *testing.T) {
 	const shortRead, size = 768 << 10, 8<<20 + 1000
 	c := startRails(t, "mlx5_0@10.77.0.N", 1, testcluster.NoCache, noHedge, "OBJ_PUT_GRACE=10s")
-	body := random(seed(t), size)
+	body := random(testrand.Stream(t), size)
 	var clients []*client.Client
 	var buffers []*client.Buffer
 	for i := range c.nodes {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"objstore/admin"
+	"objstore/internal/test/testrand"
 )
 
 func (c *cluster) awaitTraffic(what string, check func(nodes []admin.NodeTraffic) error) {
@@ -63,7 +64,7 @@ func TestTrafficShowsWhatRDMACarriedAndWhyNot(t *testing.T) {
 	cl := rails.client(0, nil)
 	c := &placedCluster{rails.cluster, &movedBytes{c: rails.cluster}, rails.buffer(cl, size)}
 	c.bucket(cl, "bucket")
-	body := random(seed(t), size)
+	body := random(testrand.Stream(t), size)
 	copy(c.b.Bytes(), body)
 	if put, err := cl.Put(t.Context(), "bucket", "key", c.b, size); err != nil || !put.RDMA {
 		t.Fatalf("%+v, %v", put, err)

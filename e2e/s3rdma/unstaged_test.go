@@ -7,6 +7,7 @@ import (
 	"objstore/client"
 	"objstore/internal/base/machine"
 	"objstore/internal/config"
+	"objstore/internal/test/testrand"
 )
 
 const unstagedBytes = "objstore_s3_rdma_unstaged_bytes_total"
@@ -20,7 +21,7 @@ func TestWithRDMABetweenNodesBodiesAreNotStaged(t *testing.T) {
 func (c *cluster) expectUnstaged(transport client.Transport) {
 	const writtenBytes = `objstore_s3_rdma_bytes_total{direction="get"}`
 	t := c.t
-	r := seed(t)
+	r := testrand.Stream(t)
 	use := func(cfg *client.Config) { cfg.Transport = transport }
 	putBefore, getBefore := c.metric(0, unstagedBytes), c.metric(1, unstagedBytes)
 	total := 0

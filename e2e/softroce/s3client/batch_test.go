@@ -13,12 +13,13 @@ import (
 
 	"objstore/client"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
 
 // batch scatters inline and sharded bodies into unaligned memory, twice over one connection.
 func (n *node) batch(t *testing.T) {
-	body := random(t, 1<<20+5)
+	body := testrand.Bytes(1<<20+5, testrand.Seed(t))
 	n.put(t, "batch-small", body[:100])
 	n.put(t, "batch-large", body)
 	c, memory := n.client(t, false), make([]byte, 2<<20)
@@ -49,7 +50,7 @@ func (n *node) batch(t *testing.T) {
 // readOnlySlices needs the real kernel, which refuses to pin a read-only mapping for writing.
 func (n *node) readOnlySlices(t *testing.T) {
 	const slices, size = 3, 100_001
-	body, path := random(t, slices*size), filepath.Join(t.TempDir(), "file")
+	body, path := testrand.Bytes(slices*size, testrand.Seed(t)), filepath.Join(t.TempDir(), "file")
 	must.Succeed(t, os.WriteFile(path, body, 0o600))
 	file, err := os.Open(path)
 	must.Succeed(t, err)

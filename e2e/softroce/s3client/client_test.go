@@ -5,13 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/netip"
 	"os"
 	"os/exec"
-	"strconv"
 	"testing"
 	"time"
 
@@ -50,26 +48,6 @@ func buffer(t *testing.T, c *client.Client, n int) *client.Buffer {
 		t.Fatal(err)
 	}
 	must.CloseAtCleanup(t, b)
-	return b
-}
-
-// random is n bytes of a seed that is printed.
-func random(t *testing.T, n int) []byte {
-	t.Helper()
-	s := rand.Uint64()
-	if text := os.Getenv("E2E_SEED"); text != "" {
-		var err error
-		if s, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("E2E_SEED=%d", s)
-	var k [32]byte
-	for i := range 8 {
-		k[i] = byte(s >> (8 * i))
-	}
-	b := make([]byte, n)
-	rand.NewChaCha8(k).Read(b)
 	return b
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/client"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 	"objstore/s3/rdma"
 	"objstore/shard/dc"
@@ -203,7 +204,7 @@ func (n *node) getAndKill(t *testing.T, c *client.Client, b *client.Buffer, body
 
 // nodeKilled kills the node while it writes to a client's memory, and starts it again.
 func (n *node) nodeKilled(t *testing.T) {
-	body := random(t, putSize)
+	body := testrand.Bytes(putSize, testrand.Seed(t))
 	for i, v := range body {
 		body[i] = v | 1 // no byte is zero
 	}

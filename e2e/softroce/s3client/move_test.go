@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/client"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
 
@@ -21,7 +22,7 @@ func (n *node) bodies(t *testing.T) {
 	const largest = 6 << 20 // what an emulated machine that is not alone stores within the node's deadline
 	c, plain := n.client(t, false), n.client(t, true)
 	b, other := buffer(t, c, largest), buffer(t, plain, largest)
-	body := random(t, largest)
+	body := testrand.Bytes(largest, testrand.Seed(t))
 	for _, size := range []int{1, 4095, 4096, 9000, 1 << 20, 1<<20 + 1, 5<<20 - 7, largest} {
 		key := fmt.Sprintf("body-%d", size)
 		copy(b.Bytes(), body[:size])
@@ -81,7 +82,7 @@ func (n *node) empty(t *testing.T) {
 // parts stores an object in parts.
 func (n *node) parts(t *testing.T) {
 	c := n.client(t, false)
-	body := random(t, client.MinPart+12345)
+	body := testrand.Bytes(client.MinPart+12345, testrand.Seed(t))
 	b := buffer(t, c, len(body))
 	ctx := testwait.Context(t, tries*moveLimit)
 	upload, err := c.StartUpload(ctx, "bucket", "parts")
@@ -116,7 +117,7 @@ func (n *node) together(t *testing.T) {
 	const clients, rounds, size = 4, 3, 2<<20 + 17
 	c := n.client(t, false)
 	made := n.metric(t, `objstore_s3_rdma_connection_events_total{event="made"}`)
-	body := random(t, size+clients)
+	body := testrand.Bytes(size+clients, testrand.Seed(t))
 	g, ctx := errgroup.WithContext(testwait.Context(t, tries*moveLimit))
 	for i := range clients {
 		b := buffer(t, c, size)

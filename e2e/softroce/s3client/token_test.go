@@ -9,6 +9,7 @@ import (
 
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/ident"
+	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 	"objstore/s3/rdma"
 )
@@ -97,7 +98,7 @@ func (n *node) offers(t *testing.T) {
 
 // unexpected gets without a posted receive: the last write has nothing to complete, and the node gives up.
 func (n *node) unexpected(t *testing.T) {
-	n.put(t, "there", random(t, 64<<10))
+	n.put(t, "there", testrand.Bytes(64<<10, testrand.Seed(t)))
 	c := n.client(t, false)
 	b := buffer(t, c, 64<<10)
 	k := connect(t, c)

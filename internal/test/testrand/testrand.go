@@ -1,4 +1,4 @@
-// Package testrand makes reproducible random bodies for tests.
+// Package testrand makes reproducible seeds and random bodies for tests.
 //
 // Tests store gigabytes, and the generators of math/rand took more time for that than the code under
 // test, above all with the race detector, which checks each of their stores. An AES key stream comes
