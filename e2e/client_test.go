@@ -7,8 +7,6 @@ import (
 	"hash/maphash"
 	"io"
 	"net/http"
-	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -19,6 +17,7 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testclient"
 	"objstore/internal/test/testwait"
 )
 
@@ -124,30 +123,6 @@ func (c *cluster) metric(series string) (float64, error) {
 }
 
 func nodeMetric(n node, series string) (float64, error) {
-	client := http.Client{Timeout: 20 * time.Second}
-	resp, err := client.Get(n.Admin + "/metrics")
-	if err != nil {
-		return 0, err
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	if err != nil {
-		return 0, err
-	}
-	if resp.StatusCode != http.StatusOK {
-		return 0, fmt.Errorf("%s: metrics: read status %d, expected 200", n.Name, resp.StatusCode)
-	}
-	sum := 0.0 // stays 0 for a counter that never counted
-	for line := range strings.Lines(string(text)) {
-		name, value, ok := strings.Cut(strings.TrimSpace(line), " ")
-		if bare, _, _ := strings.Cut(name, "{"); !ok || name != series && bare != series {
-			continue
-		}
-		v, err := strconv.ParseFloat(value, 64)
-		if err != nil {
-			return 0, fmt.Errorf("%s: metrics: %q: %w", n.Name, line, err)
-		}
-		sum += v
-	}
-	return sum, nil
+	metrics, err := testclient.Scrape(&http.Client{Timeout: 20 * time.Second}, n.Admin)
+	return metrics.Sum(series), err
 }

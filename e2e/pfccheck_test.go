@@ -4,13 +4,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
+	"objstore/internal/test/testclient"
 	"objstore/internal/test/testwait"
 )
 
@@ -72,16 +72,11 @@ func TestPFCCheckAsksEveryNodeThroughOne(t *testing.T) {
 		t.Errorf("with a dead node another one was not judged: %+v", r)
 	}
 	testwait.Await(t, "the fabric's counters to be read", func() error {
-		client := http.Client{Timeout: 20 * time.Second}
-		resp, err := client.Get(c.node("n1").Admin + "/metrics")
+		text, err := testclient.Fetch(&http.Client{Timeout: 20 * time.Second}, c.node("n1").Admin+"/metrics")
 		if err != nil {
 			return err
 		}
-		text, err := io.ReadAll(resp.Body)
-		if err = errors.Join(err, resp.Body.Close()); err != nil {
-			return err
-		}
-		if !strings.Contains(string(text), "\nobjstore_pfc_sampled_seconds ") {
+		if !strings.Contains(text, "\nobjstore_pfc_sampled_seconds ") {
 			return fmt.Errorf("no objstore_pfc_sampled_seconds among %d bytes of metrics", len(text))
 		}
 		return nil

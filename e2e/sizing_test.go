@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strings"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -13,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"golang.org/x/sync/errgroup"
 
+	"objstore/internal/test/benchprobe"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
@@ -103,11 +103,10 @@ func TestADevNodeStaysUnder512MiB(t *testing.T) {
 		must.Succeed(t, clients.Wait())
 	}
 	for _, n := range c.Nodes {
-		_, peak, _ := strings.Cut(string(readLog(fmt.Sprintf("/proc/%d/status", n.PID))), "VmHWM:")
-		var peakKiB int
-		if _, err := fmt.Sscan(peak, &peakKiB); err != nil || peakKiB >= 512<<10 {
-			t.Errorf("%s: peak resident memory of %d MiB: %v", n.Name, peakKiB>>10, err)
+		peak, err := benchprobe.PeakResidentBytes(n.PID)
+		if err != nil || peak >= 512<<20 {
+			t.Errorf("%s: peak resident memory of %d MiB: %v", n.Name, peak>>20, err)
 		}
-		t.Logf("%s: peak resident memory of %d MiB", n.Name, peakKiB>>10)
+		t.Logf("%s: peak resident memory of %d MiB", n.Name, peak>>20)
 	}
 }

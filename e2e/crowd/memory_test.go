@@ -7,13 +7,13 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/test/benchprobe"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testwait"
@@ -26,7 +26,7 @@ const promisedBytes = 1 << 30
 func (c *cluster) watchMemory(t *testing.T) (stop func()) {
 	t.Helper()
 	pid, host := c.gateway.Process.PID(), netip.MustParseAddr(c.gateway.Host)
-	_, err := peakResidentBytes(pid) // forgets earlier loads
+	_, err := benchprobe.TakePeakResidentBytes(pid) // forgets earlier loads
 	must.Succeed(t, err)
 	var peak struct{ resident, sockets, total int }
 	stopped, result := make(chan struct{}), make(chan error)
@@ -39,7 +39,7 @@ func (c *cluster) watchMemory(t *testing.T) (stop func()) {
 				last = true
 			}
 			sockets, socketErr := socketMemoryBytes(pid, host)
-			resident, residentErr := peakResidentBytes(pid)
+			resident, residentErr := benchprobe.TakePeakResidentBytes(pid)
 			peak.resident, peak.sockets = max(peak.resident, resident), max(peak.sockets, sockets)
 			peak.total, err = max(peak.total, resident+sockets), errors.Join(socketErr, residentErr)
 		}
@@ -55,20 +55,6 @@ func (c *cluster) watchMemory(t *testing.T) (stop func()) {
 			t.Errorf("the gateway used %d MiB, expected less than %d", peak.total/mib, promisedBytes/mib)
 		}
 	}
-}
-
-// peakResidentBytes returns the most resident memory that a process has had since the last call.
-func peakResidentBytes(pid int) (int, error) {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	_, text, alive := strings.Cut(string(status), "VmHWM:")
-	if !alive {
-		return 0, errors.Join(errors.New("the node has died"), err)
-	}
-	var peak int
-	_, err = fmt.Sscan(text, &peak)
-	// If the kernel refuses this, the peak is that since the start.
-	_ = os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte("5"), 0)
-	return peak * kib, err
 }
 
 // socketMemoryBytes returns the kernel's memory for the TCP sockets of a node. These are the sockets

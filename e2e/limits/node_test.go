@@ -3,13 +3,12 @@ package limits
 import (
 	"fmt"
 	"net/http"
-	"os"
-	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"objstore/admin"
+	"objstore/internal/test/benchprobe"
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
@@ -81,15 +80,7 @@ func (n *node) once(name string, create func() string) string {
 // peakMiB returns the most resident memory that the node has had since the last call.
 func (n *node) peakMiB(t *testing.T) int {
 	t.Helper()
-	proc := fmt.Sprintf("/proc/%d/", n.Nodes[0].PID)
-	status, err := os.ReadFile(proc + "status")
-	_, peak, alive := strings.Cut(string(status), "VmHWM:")
-	if !alive {
-		t.Fatalf("the node has died: %v", err)
-	}
-	var kib int
-	_, err = fmt.Sscan(peak, &kib)
+	peak, err := benchprobe.TakePeakResidentBytes(n.Nodes[0].PID)
 	must.Succeed(t, err)
-	_ = os.WriteFile(proc+"clear_refs", []byte("5"), 0) // without it, the peak is that since the start
-	return kib >> 10
+	return peak >> 20
 }

@@ -2,7 +2,6 @@ package migrate
 
 import (
 	"flag"
-	"fmt"
 	"os"
 	"os/exec"
 	"slices"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"objstore/internal/test/benchprobe"
 	"objstore/internal/test/stores"
 )
 
@@ -81,10 +81,8 @@ func (r *rig) peakMemory(cmd *exec.Cmd) (kib int) {
 			r.Check(err)
 			return kib
 		case <-tick:
-			status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", cmd.Process.Pid)) // it may have ended
-			if _, rest, found := strings.Cut(string(status), "VmHWM:"); found {
-				_, err := fmt.Sscan(rest, &kib)
-				r.Check(err)
+			if peak, err := benchprobe.PeakResidentBytes(cmd.Process.Pid); err == nil { // it may have ended
+				kib = peak >> 10
 			}
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -174,14 +173,10 @@ func (r *rig) measureMemory(count int, size int64) {
 	r.buildBacklog(p, count, size)
 	r.Check(p.from.Stop())
 	r.restart(p.from)
-	proc := fmt.Sprint("/proc/", p.from.Nodes[0].Process.PID())
-	peakMiB := func() (kib int) {
-		status, err := os.ReadFile(proc + "/status")
+	peakMiB := func() int {
+		peak, err := benchprobe.PeakResidentBytes(p.from.Nodes[0].Process.PID())
 		r.Check(err)
-		_, rest, _ := strings.Cut(string(status), "VmHWM:")
-		_, err = fmt.Sscan(rest, &kib)
-		r.Check(err)
-		return kib >> 10
+		return peak >> 20
 	}
 	before := peakMiB()
 	r.admin(p.from, "replication", "resume", "bench")

@@ -11,6 +11,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
 )
 
@@ -19,14 +20,9 @@ func (r *rig) fetch(url string) string {
 	r.Helper()
 	client := http.Client{Transport: r.cert.Transport(), Timeout: patience.Limit}
 	defer client.CloseIdleConnections()
-	response, err := client.Get(url)
+	text, err := testclient.Fetch(&client, url)
 	r.Check(err)
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	if err != nil || response.StatusCode != http.StatusOK {
-		r.Fatalf("%s: status %d, %v: %s", url, response.StatusCode, err, body)
-	}
-	return string(body)
+	return text
 }
 
 func TestEveryNodeReportsADeadTargetAndAWaitOutlastsItsNode(t *testing.T) {

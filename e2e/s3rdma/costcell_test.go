@@ -187,13 +187,13 @@ type carriedBytes struct{ tcp, rdma, direct, unstaged float64 }
 
 func (p *costPath) carried() (b carriedBytes) {
 	for i := range p.nodes {
-		text := p.metricsText(i)
+		metrics := p.metrics(i)
 		for _, op := range []string{"get", "put"} {
-			b.tcp += p.sumSeries(text, `objstore_shard_bytes_total{op="`+op+`",transport="tcp"}`)
-			b.rdma += p.sumSeries(text, `objstore_shard_bytes_total{op="`+op+`",transport="rdma"}`)
+			b.tcp += metrics.Sum(`objstore_shard_bytes_total{op="` + op + `",transport="tcp"}`)
+			b.rdma += metrics.Sum(`objstore_shard_bytes_total{op="` + op + `",transport="rdma"}`)
 		}
-		b.direct += p.sumSeries(text, `objstore_s3_rdma_direct_bytes_total{path="direct"}`)
-		b.unstaged += p.sumSeries(text, unstagedBytes)
+		b.direct += metrics.Sum(`objstore_s3_rdma_direct_bytes_total{path="direct"}`)
+		b.unstaged += metrics.Sum(unstagedBytes)
 	}
 	return b
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/http"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -22,6 +23,7 @@ import (
 	"objstore/e2e/internal/release"
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
 	"objstore/internal/verbs/double"
@@ -310,32 +312,23 @@ func (c *cluster) buffer(cl *client.Client, n int) *client.Buffer {
 // metric sums a series of one node's metrics.
 func (c *cluster) metric(i int, series string) float64 {
 	c.t.Helper()
-	return c.sumSeries(c.metricsText(i), series)
+	return c.metrics(i).Sum(series)
 }
 
 func (c *cluster) metricsText(i int) (text string) {
 	c.t.Helper()
 	c.poll("metrics of "+c.nodes[i].addr, func() (err error) {
-		text, err = httpGet(c.nodes[i].admin() + "/metrics")
+		text, err = testclient.Fetch(&http.Client{Timeout: 10 * time.Second}, c.nodes[i].admin()+"/metrics")
 		return err
 	})
 	return text
 }
 
-func (c *cluster) sumSeries(text, series string) float64 {
+func (c *cluster) metrics(i int) testclient.Metrics {
 	c.t.Helper()
-	sum := 0.0
-	for line := range strings.Lines(text) {
-		name, value, _ := strings.Cut(strings.TrimSpace(line), " ")
-		if bare, _, _ := strings.Cut(name, "{"); name == series || bare == series {
-			v, err := strconv.ParseFloat(value, 64)
-			if err != nil {
-				c.t.Fatal(err)
-			}
-			sum += v
-		}
-	}
-	return sum
+	metrics, err := testclient.ParseMetrics(c.metricsText(i))
+	c.check(err)
+	return metrics
 }
 
 func random(r io.Reader, n int) []byte {

@@ -19,20 +19,6 @@ import (
 // hangs is when a request has no answer any more. What a client waits for is judged by the time that the answer took.
 const hangs = 5 * time.Minute
 
-func httpGet(url string) (string, error) {
-	cl := http.Client{Timeout: 10 * time.Second}
-	r, err := cl.Get(url)
-	if err != nil {
-		return "", err
-	}
-	defer r.Body.Close()
-	b, err := io.ReadAll(r.Body)
-	if err == nil && r.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: status %d", url, r.StatusCode)
-	}
-	return string(b), err
-}
-
 // answer is what a client looks at.
 type answer struct {
 	status                     int

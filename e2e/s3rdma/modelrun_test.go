@@ -71,10 +71,10 @@ func (m modelMark) since(before modelMark) modelSpan {
 // bypassedBytes returns the bytes that have avoided the ports, by TCP or a gateway's cache.
 func (c *modelCluster) bypassedBytes() (total float64) {
 	for i := range c.servers.Running() {
-		text := c.metricsText(i)
-		total += c.sumSeries(text, `objstore_shard_bytes_total{op="get",transport="tcp"}`) +
-			c.sumSeries(text, `objstore_shard_bytes_total{op="put",transport="tcp"}`) +
-			c.sumSeries(text, "objstore_s3_cache_hit_bytes_total")
+		metrics := c.metrics(i)
+		total += metrics.Sum(`objstore_shard_bytes_total{op="get",transport="tcp"}`) +
+			metrics.Sum(`objstore_shard_bytes_total{op="put",transport="tcp"}`) +
+			metrics.Sum("objstore_s3_cache_hit_bytes_total")
 	}
 	return total
 }

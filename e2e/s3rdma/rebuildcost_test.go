@@ -48,9 +48,9 @@ func TestARebuildReadsEachMiBOnceFromKShardsByRDMA(t *testing.T) {
 	c.check(err)
 	var moved, fetched float64
 	for i := range left {
-		text := c.metricsText(i)
-		moved += c.sumSeries(text, "objstore_repair_moved_bytes_total")
-		fetched += c.sumSeries(text, `objstore_shard_bytes_total{op="repair",transport="rdma"}`)
+		metrics := c.metrics(i)
+		moved += metrics.Sum("objstore_repair_moved_bytes_total")
+		fetched += metrics.Sum(`objstore_shard_bytes_total{op="repair",transport="rdma"}`)
 	}
 	if ratio := fetched / moved; ratio < k-1 || ratio > k+1 || moved == 0 {
 		t.Errorf("%.0f bytes travelled by RDMA to rebuild %.0f", fetched, moved)

@@ -20,6 +20,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster/pki"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
 )
 
@@ -62,12 +63,8 @@ func (r *rig) awaitMetrics(lines ...string) {
 		var all strings.Builder
 		for _, n := range r.Nodes {
 			client := http.Client{Transport: n.TLS.Transport()}
-			response, err := client.Get(n.Admin() + "/metrics")
-			if err != nil {
-				return err
-			}
-			_, err = io.Copy(&all, response.Body)
-			response.Body.Close()
+			text, err := testclient.Fetch(&client, n.Admin()+"/metrics")
+			all.WriteString(text)
 			client.CloseIdleConnections()
 			if err != nil {
 				return err

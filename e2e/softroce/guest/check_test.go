@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"objstore/internal/test/testclient"
 )
 
 func TestABodyIsToldFromEveryOther(t *testing.T) {
@@ -47,7 +49,7 @@ func TestABodyIsToldFromEveryOther(t *testing.T) {
 }
 
 func TestMetricsAreAddedUpByLabel(t *testing.T) {
-	s, err := parseMetrics(strings.NewReader(`# HELP objstore_shard_bytes_total Bytes.
+	parsed, err := testclient.ParseMetrics(`# HELP objstore_shard_bytes_total Bytes.
 # TYPE objstore_shard_bytes_total counter
 objstore_shard_bytes_total{op="get",transport="rdma"} 5
 objstore_shard_bytes_total{op="put",transport="rdma"} 1.048576e+06
@@ -56,10 +58,11 @@ objstore_shard_fallback_total{reason="transport"} 2
 objstore_shard_fallback_total{reason="circuit_open"} 0
 objstore_shard_buffer_in_use_bytes{pool="object"} 7
 objstore_shard_buffer_in_use_bytes{pool="repair"} 1
-`))
+`)
 	if err != nil {
 		t.Fatal(err)
 	}
+	s := samples(parsed)
 	if got := s.carried("rdma", "put"); got != 1<<20 {
 		t.Errorf("read %d, expected %d", got, 1<<20)
 	}

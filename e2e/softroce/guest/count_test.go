@@ -1,10 +1,8 @@
 package guest
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"regexp"
 	"slices"
@@ -14,26 +12,19 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/test/testclient"
 	"objstore/internal/test/testwait"
 )
 
 const metricsLimit = 60 * time.Second
 
-// sample is one series: its name with the labels in the order that the text format has them (sorted by name).
-type samples map[string]float64
+// samples adds the questions of these tests to a node's metrics.
+type samples testclient.Metrics
 
 // metrics reads a node's.
 func (n *node) metrics() (samples, error) {
-	client := http.Client{Timeout: metricsLimit}
-	resp, err := client.Get(n.adm + "/metrics")
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s: metrics: read status %d, expected 200", n.name, resp.StatusCode)
-	}
-	return parseMetrics(resp.Body)
+	metrics, err := testclient.Scrape(&http.Client{Timeout: metricsLimit}, n.adm)
+	return samples(metrics), err
 }
 
 // count is metrics for who cannot go on without: a scrape on a slow machine may need a second try.
@@ -53,41 +44,9 @@ func (n *node) counted(t *testing.T) samples {
 	return s
 }
 
-func parseMetrics(r io.Reader) (samples, error) {
-	out := samples{}
-	lines := bufio.NewScanner(r)
-	for lines.Scan() {
-		line := lines.Text()
-		at := strings.LastIndexByte(line, ' ')
-		if strings.HasPrefix(line, "#") || at < 0 {
-			continue
-		}
-		v, err := strconv.ParseFloat(line[at+1:], 64)
-		if err != nil {
-			return nil, fmt.Errorf("metrics: read %q: %w", line, err)
-		}
-		out[line[:at]] = v
-	}
-	return out, lines.Err()
-}
-
 // sum adds up the series of a metric whose labels have all of these, each in the form name="value".
 func (s samples) sum(metric string, labels ...string) float64 {
-	total := 0.0
-next:
-	for k, v := range s {
-		name, rest, _ := strings.Cut(k, "{")
-		if name != metric {
-			continue
-		}
-		for _, l := range labels {
-			if !strings.Contains("{"+rest, l) {
-				continue next
-			}
-		}
-		total += v
-	}
-	return total
+	return testclient.Metrics(s).Sum(metric, labels...)
 }
 
 // total adds up over the nodes. Counters begin at 0 again when a node starts: compare only runs without.

@@ -75,17 +75,3 @@ func local(t *testing.T, line string) {
 		t.Fatalf("%s: %v: %s", line, err, out)
 	}
 }
-
-func httpGet(url string) (string, error) {
-	cl := http.Client{Timeout: 20 * time.Second}
-	r, err := cl.Get(url)
-	if err != nil {
-		return "", err
-	}
-	defer r.Body.Close()
-	b, err := io.ReadAll(r.Body)
-	if err == nil && r.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: status %d: %.300s", url, r.StatusCode, b)
-	}
-	return string(b), err
-}

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testwait"
 )
@@ -72,24 +72,17 @@ func (n *node) kill(t *testing.T) {
 func endpoint() string { return "http://" + nodeAddr + ":9000" }
 
 // metric sums the series whose names begin with prefix.
-func (n *node) metric(t *testing.T, prefix string) float64 {
+func (n *node) metric(t *testing.T, prefix string) (sum float64) {
 	t.Helper()
-	var text string
+	var metrics testclient.Metrics
 	testwait.AwaitWithin(t, readyLimit, "metrics", func() (err error) {
-		text, err = httpGet("http://" + control() + ":9001/metrics")
+		metrics, err = testclient.Scrape(&http.Client{Timeout: 20 * time.Second}, "http://"+control()+":9001")
 		return err
 	})
-	sum := 0.0
-	for line := range strings.Lines(text) {
-		name, value, _ := strings.Cut(strings.TrimSpace(line), " ")
-		if !strings.HasPrefix(name, prefix) {
-			continue
+	for series, value := range metrics {
+		if strings.HasPrefix(series, prefix) {
+			sum += value
 		}
-		v, err := strconv.ParseFloat(value, 64)
-		if err != nil {
-			t.Fatalf("%q: %v", line, err)
-		}
-		sum += v
 	}
 	return sum
 }

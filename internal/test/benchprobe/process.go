@@ -58,3 +58,23 @@ func WriteCalls(pid int) (calls int64, err error) {
 	}
 	return calls, nil
 }
+
+// PeakResidentBytes returns the most resident memory that a process has had (proc_pid_status(5)).
+func PeakResidentBytes(pid int) (int, error) {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	_, text, alive := strings.Cut(string(status), "VmHWM:")
+	if !alive {
+		return 0, errors.Join(fmt.Errorf("process %d has ended", pid), err)
+	}
+	var kib int
+	_, err = fmt.Sscan(text, &kib)
+	return kib << 10, err
+}
+
+// TakePeakResidentBytes is PeakResidentBytes for the time since its last call. If the kernel refuses
+// to reset the peak, it is that since the process's start.
+func TakePeakResidentBytes(pid int) (int, error) {
+	peak, err := PeakResidentBytes(pid)
+	_ = os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte("5"), 0) // the peak can only be too high
+	return peak, err
+}

@@ -1,5 +1,6 @@
 // Package testclient sends the signed requests that tests write by hand, to the S3 or the admin
-// port. It retries nothing, and leaves the response's status to the caller.
+// port. It retries nothing, and leaves the response's status to the caller. It also reads a
+// node's metrics (metrics.go).
 //
 // It signs with the product's sigv4. Tests of the verifier use an independent signer instead, such
 // as s3/auth/authtest.
