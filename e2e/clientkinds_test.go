@@ -75,7 +75,7 @@ func (a *awsCLI) list(b string) (keys []string, err error) {
 type s3cmd struct{ conf string }
 
 func newS3cmd(t *testing.T, c *cluster, n node) client {
-	need(t, "s3cmd", "s3cmd")
+	testenv.Program(t, "s3cmd")
 	conf := filepath.Join(t.TempDir(), "s3cfg")
 	host := strings.TrimPrefix(n.S3, "http://")
 	must.WriteFile(t, conf, fmt.Sprintf("[default]\naccess_key = %s\nsecret_key = %s\nhost_base = %s\nhost_bucket = %s\nbucket_location = %s\nuse_https = False\n",
@@ -112,7 +112,7 @@ func (s *s3cmd) list(b string) (keys []string, err error) {
 type rclone struct{ conf string }
 
 func newRclone(t *testing.T, c *cluster, n node) client {
-	need(t, "rclone", "rclone")
+	testenv.Program(t, "rclone")
 	conf := filepath.Join(t.TempDir(), "rclone.conf")
 	must.WriteFile(t, conf, fmt.Sprintf("[s]\ntype = s3\nprovider = Other\naccess_key_id = %s\nsecret_access_key = %s\nendpoint = %s\nregion = %s\n"+
 		"force_path_style = true\nupload_cutoff = 16M\nchunk_size = 16M\n", c.AccessKey, c.SecretKey, n.S3, c.Region))
@@ -165,8 +165,8 @@ func newBoto3(t *testing.T, c *cluster, n node) client {
 
 // newNodeJS drives @aws-sdk/client-s3, which it installs once for this user.
 func newNodeJS(t *testing.T, c *cluster, n node) client {
-	need(t, "node", "nodejs")
-	need(t, "npm", "npm")
+	testenv.Program(t, "node")
+	testenv.Program(t, "npm")
 	dir := nodeModules(t)
 	script := filepath.Join(dir, fmt.Sprintf("client-%d.mjs", os.Getpid()))
 	text, err := os.ReadFile("testdata/client.js")

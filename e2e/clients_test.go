@@ -17,6 +17,7 @@ import (
 
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
@@ -179,7 +180,7 @@ type clientMaker struct {
 
 func clientMakers(t *testing.T) []clientMaker {
 	makers := []clientMaker{}
-	for _, aws := range programs(t, "aws", "awscli") {
+	for _, aws := range programs(t, "aws") {
 		makers = append(makers, clientMaker{aws.version, func(t *testing.T, c *cluster, n node) client { return newAWS(t, c, n, aws.path) }})
 	}
 	return append(makers, clientMaker{"s3cmd", newS3cmd}, clientMaker{"rclone", newRclone}, clientMaker{"boto3", newBoto3},
@@ -190,8 +191,8 @@ func clientMakers(t *testing.T) []clientMaker {
 type program struct{ path, version string }
 
 // programs finds every version of a program in PATH.
-func programs(t *testing.T, name, pkg string) []program {
-	need(t, name, pkg)
+func programs(t *testing.T, name string) []program {
+	testenv.Program(t, name)
 	var found []program
 	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
 		path := filepath.Join(dir, name)

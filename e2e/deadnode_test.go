@@ -3,7 +3,6 @@ package e2e
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -30,10 +29,7 @@ type groupsInfo struct {
 
 // groups asks the node that a folder belongs to.
 func (c *cluster) groups(dir string) (info groupsInfo, err error) {
-	out, err := c.try("admin", "info", "--json", "--dir", dir)
-	if err == nil {
-		err = json.Unmarshal(out, &info)
-	}
+	err = c.tryJSON(&info, "admin", "info", "--dir", dir)
 	return info, err
 }
 

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -17,6 +16,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 	"objstore/internal/test/testwait"
 )
 
@@ -90,10 +90,7 @@ func (c *cluster) awaitInfo(t *testing.T, what string, check func(*admin.Info) b
 	var last string
 	testwait.Await(t, what, func() error {
 		info = new(admin.Info)
-		out, err := c.try("admin", "info", "--json", "--dir", c.dir)
-		if err == nil {
-			err = json.Unmarshal(out, info)
-		}
+		err := c.tryJSON(info, "admin", "info", "--dir", c.dir)
 		if info.Health.Summary != last {
 			last = info.Health.Summary
 			t.Logf("%s %s: %s", time.Now().Format(time.TimeOnly), info.Health.Status, last)
@@ -144,7 +141,7 @@ func positive(v float64) bool { return v > 0 }
 func TestANodeStartsWithFourBadDrivesAndGetsThemBack(t *testing.T) {
 	t.Parallel()
 	needRoot(t)
-	need(t, "mkfs.ext4", "e2fsprogs")
+	testenv.Program(t, "mkfs.ext4")
 	if !testcluster.Isolate(t) {
 		return
 	}
@@ -201,7 +198,7 @@ func TestANodeStartsWithFourBadDrivesAndGetsThemBack(t *testing.T) {
 func TestTheOnlyDriveOfARunningNodeFailsAndIsReplaced(t *testing.T) {
 	t.Parallel()
 	needRoot(t)
-	need(t, "mkfs.ext4", "e2fsprogs")
+	testenv.Program(t, "mkfs.ext4")
 	if !testcluster.Isolate(t) {
 		return
 	}
@@ -268,7 +265,7 @@ func TestADriveThatIsMountedLateJoinsItsRunningNode(t *testing.T) {
 func TestADriveThatHangsIsFencedAndReplaced(t *testing.T) {
 	t.Parallel()
 	needRoot(t)
-	need(t, "mkfs.ext4", "e2fsprogs")
+	testenv.Program(t, "mkfs.ext4")
 	if !testcluster.Isolate(t) {
 		return
 	}

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
 )
 
@@ -19,11 +20,8 @@ import (
 func imageOf(dir string) string { return dir + ".img" }
 
 func runTool(name string, args ...string) (string, error) {
-	out, err := exec.Command(name, args...).CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("%s %v: %w\n%s", name, args, err, out)
-	}
-	return strings.TrimSpace(string(out)), err
+	out, err := testcluster.CombinedOutput(exec.Command(name, args...))
+	return strings.TrimSpace(out), err
 }
 
 func (c *lan) tool(name string, args ...string) {

@@ -126,6 +126,11 @@ func (c *cluster) try(args ...string) ([]byte, error) {
 	return (&testcluster.Node{Binary: c.bin}).Run(context.Background(), args...)
 }
 
+// tryJSON runs an objstore command with --json, and decodes its output into result.
+func (c *cluster) tryJSON(result any, args ...string) error {
+	return (&testcluster.Node{Binary: c.bin}).RunJSON(context.Background(), result, args...)
+}
+
 func (c *cluster) kill(name string) { c.run("dev", "kill", name, "--dir", c.dir) }
 
 func (c *cluster) startNode(name string) {
@@ -155,10 +160,7 @@ type repairInfo struct {
 
 func (c *cluster) repair() (repairInfo, error) {
 	var info repairInfo
-	out, err := c.try("admin", "info", "--json", "--dir", c.dir)
-	if err == nil {
-		err = json.Unmarshal(out, &info)
-	}
+	err := c.tryJSON(&info, "admin", "info", "--dir", c.dir)
 	return info, err
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 // service is a node with an environment file, as objstore.service has.
@@ -105,7 +106,7 @@ func (s *service) killAtEachStep(steps []string, token string, flags ...string) 
 
 func TestInitSurvivesKillsAndNodesSayWhenTheyMayStop(t *testing.T) {
 	t.Parallel()
-	need(t, "strace", "strace")
+	testenv.Program(t, "strace")
 	network, c := testcluster.MustReserve(t), &testcluster.Cluster{}
 	var all []*service
 	for i := 1; i <= 4; i++ {
@@ -168,7 +169,7 @@ func TestInitSurvivesKillsAndNodesSayWhenTheyMayStop(t *testing.T) {
 // Folders are sealed durably, so a key that only the page cache has would lock them at a power failure.
 func TestNothingIsSealedWithAKeyFileThatCannotBeSynced(t *testing.T) {
 	t.Parallel()
-	need(t, "strace", "strace")
+	testenv.Program(t, "strace")
 	s := newService(t, "n1", testcluster.MustReserve(t).Host(1))
 	key := filepath.Join(t.TempDir(), "node.key")
 	must.Succeed(t, os.WriteFile(key, []byte(strings.Repeat("ab", 32)), 0o600))

@@ -25,7 +25,7 @@ const syncLimit = 3 * patience.Limit
 // back right with that node still dead, is repaired when it is back, and reads back right again with another one dead.
 func TestASyncSurvivesANodeThatIsKilledHalfWay(t *testing.T) {
 	t.Parallel()
-	need(t, "rclone", "rclone")
+	testenv.Program(t, "rclone")
 	root, err := exec.Command("go", "env", "GOROOT").Output()
 	must.Succeed(t, err)
 	tree := filepath.Join(strings.TrimSpace(string(root)), testcluster.SoakSize("src/net", ""))
@@ -133,12 +133,4 @@ func countFiles(t *testing.T, dir string) int {
 		t.Fatal(err)
 	}
 	return n
-}
-
-// need fails when a program is missing: a test that quietly skips proves nothing.
-func need(t *testing.T, program, pkg string) {
-	t.Helper()
-	if _, err := exec.LookPath(program); err != nil {
-		testenv.Missing(t, "%s is not installed: apt-get install %s", program, pkg)
-	}
 }

@@ -3,7 +3,6 @@ package e2e
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -30,10 +29,7 @@ func (c *cluster) awaitRebalance(t *testing.T, what string, check func(*admin.Re
 	began := time.Now()
 	testwait.AwaitWithin(t, time.Until(began.Add(patience.Limit)), what, func() error {
 		status = new(admin.Rebalance)
-		out, err := c.try("admin", "rebalance", "status", "--json", "--dir", c.dir)
-		if err == nil {
-			err = json.Unmarshal(out, status)
-		}
+		err := c.tryJSON(status, "admin", "rebalance", "status", "--dir", c.dir)
 		if err == nil && !check(status) {
 			err = fmt.Errorf("%+v", *status)
 		}

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -97,10 +96,7 @@ func (n *noncurrent) shards(v storedVersion) []shardInfo {
 	n.t.Helper()
 	var report struct{ Shards []shardInfo }
 	testwait.Await(n.t, "the shards of version "+v.id, func() error {
-		out, err := n.c.try("admin", "object", n.bucket+"/"+v.key, "--version-id", v.id, "--json", "--dir", n.c.dir)
-		if err == nil {
-			err = json.Unmarshal(out, &report)
-		}
+		err := n.c.tryJSON(&report, "admin", "object", n.bucket+"/"+v.key, "--version-id", v.id, "--dir", n.c.dir)
 		if err == nil && slices.ContainsFunc(report.Shards, func(s shardInfo) bool { return s.State == admin.ShardUnknown }) {
 			err = fmt.Errorf("%+v", report.Shards)
 		}

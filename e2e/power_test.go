@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
 	"objstore/internal/test/testwait"
 )
@@ -236,9 +237,7 @@ func mustCommand(t *testing.T, name string, args ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience.Limit)
 	defer cancel()
-	if out, err := exec.CommandContext(ctx, name, args...).CombinedOutput(); err != nil {
-		t.Fatalf("%s %v: %v\n%s", name, args, err, out)
-	}
+	testcluster.MustRun(t, exec.CommandContext(ctx, name, args...))
 }
 
 // needRoot fails without root, as need does without a program.

@@ -34,8 +34,8 @@ const (
 // forEachPowerFS runs a power-loss test on ext4 and on XFS. They share the cuts: 4, or POWER_CUTS.
 func forEachPowerFS(t *testing.T, test func(t *testing.T, fs string, cuts int, seed uint64)) {
 	needRoot(t)
-	need(t, "mkfs.ext4", "e2fsprogs")
-	need(t, "mkfs.xfs", "xfsprogs")
+	testenv.Program(t, "mkfs.ext4")
+	testenv.Program(t, "mkfs.xfs")
 	cuts := 4
 	if s := os.Getenv("POWER_CUTS"); s != "" {
 		var err error
@@ -110,12 +110,9 @@ func (rig *powerRig) command(name string) {
 
 // withDevice attaches a loop device to a disk. The kernel detaches it once f has returned and it is not mounted.
 func (rig *powerRig) withDevice(disk int, f func(dev string)) {
-	out, err := exec.Command("losetup", "--find", "--show", "--sector-size", fmt.Sprint(powerSector),
-		filepath.Join(rig.disks, strconv.Itoa(disk))).CombinedOutput()
-	if err != nil {
-		rig.t.Fatalf("losetup: %v: %s", err, out)
-	}
-	dev := strings.TrimSpace(string(out))
+	out := testcluster.MustRun(rig.t, exec.Command("losetup", "--find", "--show", "--sector-size", fmt.Sprint(powerSector),
+		filepath.Join(rig.disks, strconv.Itoa(disk))))
+	dev := strings.TrimSpace(out)
 	defer mustCommand(rig.t, "losetup", "--detach", dev)
 	f(dev)
 }

@@ -44,10 +44,7 @@ func (c *cluster) goodShards(bucket, key string) int {
 
 // infoOf returns admin info from the node that has a data folder.
 func (c *cluster) infoOf(dir string) (info admin.Info, err error) {
-	out, err := c.try("admin", "info", "--json", "--dir", dir)
-	if err == nil {
-		err = json.Unmarshal(out, &info)
-	}
+	err = c.tryJSON(&info, "admin", "info", "--dir", dir)
 	return info, err
 }
 
@@ -214,11 +211,7 @@ func (c *cluster) findingsByKind(via node) (found map[string][]string, confirm s
 		Summary  admin.RecoverySummary
 	}
 	testwait.Await(c.t, "a complete report", func() error {
-		out, err := c.try("admin", "recovery", "report", "--json", "--dir", via.Data[0])
-		if err != nil {
-			return err
-		}
-		return json.Unmarshal(out, &report)
+		return c.tryJSON(&report, "admin", "recovery", "report", "--dir", via.Data[0])
 	})
 	found = map[string][]string{}
 	for _, f := range report.Findings {

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
@@ -28,11 +27,7 @@ func (c *cluster) recoveryReport() (findings []string, summary admin.RecoverySum
 		Summary  admin.RecoverySummary
 	}
 	testwait.Await(c.t, "a complete report", func() error {
-		out, err := c.try("admin", "recovery", "report", "--json", "--dir", c.dir)
-		if err == nil {
-			err = json.Unmarshal(out, &report)
-		}
-		return err
+		return c.tryJSON(&report, "admin", "recovery", "report", "--dir", c.dir)
 	})
 	for _, f := range report.Findings {
 		findings = append(findings, strings.TrimSpace(fmt.Sprintf("%s %s/%s %d %t %s", f.Kind, f.Bucket, f.Key, f.Size, f.Shards >= f.Needed, f.Current)))

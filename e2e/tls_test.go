@@ -10,6 +10,7 @@ import (
 
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 	"objstore/internal/test/testrand"
 )
 
@@ -18,7 +19,7 @@ import (
 //test:smoke
 func TestClientsSpeakHTTPS(t *testing.T) {
 	t.Parallel()
-	need(t, "aws", "awscli")
+	testenv.Program(t, "aws")
 	dir := t.TempDir()
 	n := spareNode(t)
 	pair := testcluster.NewCertificate(t, n.Host)

@@ -17,12 +17,8 @@ import (
 func (c *cluster) awaitTraffic(t *testing.T, what string, check func(*admin.Traffic) error) {
 	t.Helper()
 	testwait.Await(t, what, func() error {
-		out, err := c.try("admin", "traffic", "--json", "--dir", c.dir)
-		if err != nil {
-			return err
-		}
 		var traffic admin.Traffic
-		if err := json.Unmarshal(out, &traffic); err != nil {
+		if err := c.tryJSON(&traffic, "admin", "traffic", "--dir", c.dir); err != nil {
 			return err
 		}
 		return check(&traffic)

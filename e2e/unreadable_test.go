@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,10 +14,7 @@ import (
 func (c *lan) damageAround(v ledgerVersion, node string) (damaged bool) {
 	var o struct{ Shards []shardInfo }
 	c.await("the shards of "+v.key, func() error {
-		out, err := c.try("admin", "object", v.bucket+"/"+v.key, "--version-id="+v.id, "--json", "--dir", c.dir)
-		if err == nil {
-			err = json.Unmarshal(out, &o)
-		}
+		err := c.tryJSON(&o, "admin", "object", v.bucket+"/"+v.key, "--version-id="+v.id, "--dir", c.dir)
 		if err == nil && slices.ContainsFunc(o.Shards, func(s shardInfo) bool { return s.State != "ok" }) {
 			err = fmt.Errorf("not all are in place: %+v", o.Shards)
 		}
@@ -39,17 +35,14 @@ func (c *lan) awaitUnreadable(want []ledgerVersion) (report admin.LostReport) {
 	c.tb.Helper()
 	c.await(fmt.Sprint(len(want), " unreadable versions"), func() error {
 		report = admin.LostReport{}
-		out, err := c.try("admin", "lost", "--json", "--dir", c.dir)
-		if err == nil {
-			err = json.Unmarshal(out, &report)
-		}
+		err := c.tryJSON(&report, "admin", "lost", "--dir", c.dir)
 		unlisted := func(v ledgerVersion) bool {
 			return !slices.ContainsFunc(report.Unreadable, func(o admin.UnreadableObject) bool {
 				return o.Bucket == v.bucket && o.Key == v.key && o.VersionID == v.id
 			})
 		}
 		if err == nil && (len(report.Objects) > 0 || len(report.Unreadable) != len(want) || slices.ContainsFunc(want, unlisted)) {
-			err = fmt.Errorf("the list is %s", out)
+			err = fmt.Errorf("the list is %+v", report)
 		}
 		return err
 	})

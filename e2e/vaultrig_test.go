@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"testing"
 
@@ -41,11 +40,7 @@ type vaultReply struct {
 
 func startVault(t *testing.T) *vaultServer {
 	testenv.RequireE2E(t)
-	cache, _ := os.UserCacheDir()
-	v := &vaultServer{t: t, binary: filepath.Join(cache, "objstore-e2e/apps/vault/bin/vault"), dir: t.TempDir()}
-	if _, err := os.Stat(v.binary); err != nil {
-		testenv.Missing(t, "%v; run scripts/test-apps-tools vault", err)
-	}
+	v := &vaultServer{t: t, binary: testenv.AppTool(t, "vault/bin/vault"), dir: t.TempDir()}
 	host := testcluster.MustReserve(t).Host(1)
 	address := fmt.Sprint(host, ":", testcluster.BasePort)
 	v.cert, v.url = testcluster.NewCertificate(t, host), "https://"+address+"/v1/"

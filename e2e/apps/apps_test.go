@@ -1,6 +1,10 @@
 package apps
 
-import "testing"
+import (
+	"testing"
+
+	"objstore/internal/test/testenv"
+)
 
 func TestApplicationsWorkWithDefaultSettings(t *testing.T) {
 	cluster := startCluster(t)
@@ -21,7 +25,7 @@ func TestApplicationsWorkWithDefaultSettings(t *testing.T) {
 		{"restic", testRestic},
 		{"minio-mc", testMinioClient},
 		{"minio", testMinioExtensions},
-		{"rclone", func(f *fixture) { testRclone(f, f.systemProgram("rclone")) }},
+		{"rclone", func(f *fixture) { testRclone(f, testenv.Program(f, "rclone")) }},
 		{"curl", testCurl},
 	} {
 		t.Run(app.name, func(t *testing.T) {

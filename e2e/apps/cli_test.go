@@ -6,11 +6,12 @@ import (
 	"os"
 	"path/filepath"
 
+	"objstore/internal/test/testenv"
 	"objstore/internal/test/testrand"
 )
 
 func testS5cmd(f *fixture) {
-	s5cmd, bucket := f.cachedTool("conda/bin/s5cmd"), "s3://"+f.bucket
+	s5cmd, bucket := testenv.AppTool(f, "conda/bin/s5cmd"), "s3://"+f.bucket
 	run := func(args ...string) []byte {
 		f.Helper()
 		return f.run(s5cmd, append([]string{"--endpoint-url", f.endpoint}, args...)...)
@@ -36,7 +37,7 @@ func testS5cmd(f *fixture) {
 }
 
 func testRestic(f *fixture) {
-	restic := f.systemProgram("restic")
+	restic := testenv.Program(f, "restic")
 	f.env = append(f.env, "RESTIC_REPOSITORY=s3:"+f.endpoint+"/"+f.bucket, "RESTIC_PASSWORD=test")
 	files := sampleTree(20)
 	f.writeTree("source", files)
@@ -61,7 +62,7 @@ func testRestic(f *fixture) {
 }
 
 func testMinioClient(f *fixture) {
-	mc, bucket := f.cachedTool("conda/bin/mc"), "store/"+f.bucket
+	mc, bucket := testenv.AppTool(f, "conda/bin/mc"), "store/"+f.bucket
 	f.env = append(f.env, "MC_UPDATE=off", "MINIO_UPDATE=off")
 	files := sampleTree(17)
 	f.writeTree("source", files)
@@ -109,7 +110,7 @@ func testMinioClientVersions(f *fixture, mc, bucket string) {
 }
 
 func testCurl(f *fixture) {
-	curl := f.systemProgram("curl")
+	curl := testenv.Program(f, "curl")
 	run := func(path string, args ...string) []byte {
 		f.Helper()
 		return f.run(curl, append(args, "-sS", "--fail-with-body", "--aws-sigv4", "aws:amz:us-east-1:s3",

@@ -16,6 +16,7 @@ import (
 
 	"objstore/cmd/objstore/devcluster"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 	"objstore/internal/test/testrand"
 )
 
@@ -43,14 +44,14 @@ func TestApplicationsEncrypt(t *testing.T) {
 	}
 	apps := map[string]func(*encryptionFixture){
 		"boto3": encryptWithBoto3, "mc": encryptWithMC, "s3cmd": encryptWithS3cmd, "s5cmd": encryptWithS5cmd,
-		"rclone": func(f *encryptionFixture) { encryptWithRclone(f, f.systemProgram("rclone")) },
+		"rclone": func(f *encryptionFixture) { encryptWithRclone(f, testenv.Program(f, "rclone")) },
 	}
 	modes := []string{defaultKMS, askCustomer} // those whose ETags are no MD5s
 	if testcluster.SoakSize(false, true) {
 		modes = append(modes, defaultS3, askS3, askKMS)
-		apps["aws"] = func(f *encryptionFixture) { encryptWithAWS(f, f.systemProgram("aws")) }
-		apps["recent-aws"] = func(f *encryptionFixture) { encryptWithAWS(f, f.cachedTool("kubernetes/bin/aws")) }
-		apps["recent-rclone"] = func(f *encryptionFixture) { encryptWithRclone(f, f.cachedTool("opentofu/bin/rclone")) }
+		apps["aws"] = func(f *encryptionFixture) { encryptWithAWS(f, testenv.Program(f, "aws")) }
+		apps["recent-aws"] = func(f *encryptionFixture) { encryptWithAWS(f, testenv.AppTool(f, "kubernetes/bin/aws")) }
+		apps["recent-rclone"] = func(f *encryptionFixture) { encryptWithRclone(f, testenv.AppTool(f, "opentofu/bin/rclone")) }
 	}
 	for name, app := range apps {
 		for _, mode := range modes {
@@ -131,7 +132,7 @@ func encryptWithAWS(f *encryptionFixture, program string) {
 }
 
 func encryptWithMC(f *encryptionFixture) {
-	mc, bucket := f.cachedTool("conda/bin/mc"), "store/"+f.bucket
+	mc, bucket := testenv.AppTool(f, "conda/bin/mc"), "store/"+f.bucket
 	f.env = append(f.env, "MC_UPDATE=off", "MINIO_UPDATE=off")
 	f.run(mc, "alias", "set", "--", "store", f.endpoint, f.cluster.AccessKey, f.cluster.SecretKey)
 	mirror := append([]string{"mirror"}, f.flags("--enc-s3 "+bucket, "--enc-kms "+bucket+"=tenant",
@@ -154,7 +155,7 @@ func encryptWithRclone(f *encryptionFixture, rclone string) {
 }
 
 func encryptWithS3cmd(f *encryptionFixture) {
-	s3cmd, host := f.systemProgram("s3cmd"), strings.TrimPrefix(f.endpoint, "https://")
+	s3cmd, host := testenv.Program(f, "s3cmd"), strings.TrimPrefix(f.endpoint, "https://")
 	sync := append([]string{"sync", "--host", host, "--host-bucket", host, "--ca-certs", f.caFile},
 		f.flags("--server-side-encryption", "--server-side-encryption-kms-id=tenant", "")...)
 	up, copied := "s3://"+f.bucket+"/up/", "s3://"+f.bucket+"/copy/"
@@ -167,7 +168,7 @@ func encryptWithS3cmd(f *encryptionFixture) {
 }
 
 func encryptWithS5cmd(f *encryptionFixture) {
-	s5cmd, bucket := f.cachedTool("conda/bin/s5cmd"), "s3://"+f.bucket
+	s5cmd, bucket := testenv.AppTool(f, "conda/bin/s5cmd"), "s3://"+f.bucket
 	cp := append([]string{"--endpoint-url", f.endpoint, "cp", "--part-size=5"},
 		f.flags("--sse=AES256", "--sse=aws:kms --sse-kms-key-id=tenant", "")...)
 	f.run(s5cmd, append(cp, "source/", bucket+"/up/")...)

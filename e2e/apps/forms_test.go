@@ -3,6 +3,7 @@ package apps
 import (
 	"encoding/json"
 
+	"objstore/internal/test/testenv"
 	"objstore/internal/test/testrand"
 )
 
@@ -22,7 +23,7 @@ func testBoto3Forms(f *fixture) {
 			args = append(args, "--form-string", name+"="+value)
 		}
 		for name, want := range map[string]string{"allowed": "204", "denied": "AccessDenied"} {
-			f.requireContains(f.run(f.systemProgram("curl"), append(args, "--form", "file=@"+name, "--form", "submit=Upload")...), want)
+			f.requireContains(f.run(testenv.Program(f, "curl"), append(args, "--form", "file=@"+name, "--form", "submit=Upload")...), want)
 		}
 	}
 	f.requireTree(f.readObjects(""), tree{"s3/allowed": file, "s3v4/allowed": file})

@@ -48,7 +48,7 @@ func testS3fsFuse(f *fixture) {
 // mountBucket runs s3fs in a private mount namespace, so the mount disappears with the process even if the test is killed.
 // The returned path reaches the mount through /proc.
 func (f *fixture) mountBucket() string {
-	s3fs, dir := f.systemProgram("s3fs"), f.TempDir()
+	s3fs, dir := testenv.Program(f, "s3fs"), f.TempDir()
 	const probe = `mount -i -t fuse -o fd=3,rootmode=40000,user_id=0,group_id=0 probe "$0" 3<>/dev/fuse`
 	if _, err := os.Stat("/dev/fuse"); err != nil {
 		testenv.Missing(f, "FUSE is unavailable: %v", err)

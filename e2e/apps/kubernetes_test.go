@@ -17,6 +17,7 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 // The test has a network namespace of its own, so these ports are free.
@@ -40,10 +41,10 @@ func startKubernetes(f *fixture) *kubernetes {
 	f.writeTree(".", tree{"users.csv": []byte(k.adminToken + ",admin,admin,system:masters\n"),
 		"sa.key": pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})})
 	start := func(program, readyURL string, args ...string) {
-		cmd := exec.Command(f.cachedTool("kubernetes/bin/"+program), args...)
+		cmd := exec.Command(testenv.AppTool(f, "kubernetes/bin/"+program), args...)
 		cmd.Dir, cmd.Env = f.dir, []string{"HOME=" + f.dir}
 		startDaemon(f.T, cmd, func() error {
-			if _, stderr, err := f.try(f.systemProgram("curl"), k.curlArgs(readyURL)...); err != nil {
+			if _, stderr, err := f.try(testenv.Program(f, "curl"), k.curlArgs(readyURL)...); err != nil {
 				return fmt.Errorf("%w: %s", err, stderr)
 			}
 			return nil
@@ -110,7 +111,7 @@ func TestKubernetesJobsNeedNoStoredKey(t *testing.T) {
 		return
 	}
 	f := newFixture(t, startCluster(t), "models")
-	aws, python := f.cachedTool("kubernetes/bin/aws"), f.cachedTool("conda/bin/python")
+	aws, python := testenv.AppTool(f, "kubernetes/bin/aws"), testenv.AppTool(f, "conda/bin/python")
 	k := startKubernetes(f)
 	token, stored := k.token("trainer", "objstore"), tree{}
 	upload := func(prefix string) {

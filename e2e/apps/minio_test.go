@@ -1,10 +1,14 @@
 package apps
 
-import "strings"
+import (
+	"strings"
+
+	"objstore/internal/test/testenv"
+)
 
 // testMinioExtensions uses the bucket "minio", whose keys overlap MinIO's admin paths.
 func testMinioExtensions(f *fixture) {
-	mc, bucket := f.cachedTool("conda/bin/mc"), "store/"+f.bucket
+	mc, bucket := testenv.AppTool(f, "conda/bin/mc"), "store/"+f.bucket
 	f.env = append(f.env, "MC_UPDATE=off", "MINIO_UPDATE=off")
 	f.run(mc, "alias", "set", "--", "store", f.endpoint, f.cluster.AccessKey, f.cluster.SecretKey)
 	f.requireContains(f.refused(mc, "admin", "policy", "list", "store"), "objstore admin")

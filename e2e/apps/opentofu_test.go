@@ -9,6 +9,7 @@ import (
 
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 func TestOpenTofuCreatesChangesAndDestroysABucket(t *testing.T) {
@@ -17,7 +18,7 @@ func TestOpenTofuCreatesChangesAndDestroysABucket(t *testing.T) {
 		return
 	}
 	f := newFixture(t, startCluster(t), "opentofu")
-	tofu := f.cachedTool("opentofu/bin/tofu")
+	tofu := testenv.AppTool(f, "opentofu/bin/tofu")
 	config := must.ReadFile(f, f.script("bucket.tf"))
 	f.writeTree(".", tree{"bucket.tf": config})
 	f.becomeUser("--policy", "own-buckets")
@@ -27,7 +28,7 @@ func TestOpenTofuCreatesChangesAndDestroysABucket(t *testing.T) {
 		"--dir", f.cluster.Nodes[0].Data[0]+"/../..")
 	f.env = append(f.env, "CHECKPOINT_DISABLE=1", "TF_CLI_ARGS=-no-color -input=false", "AWS_ENDPOINT_URL="+f.endpoint,
 		"TF_VAR_endpoint="+f.endpoint, "TF_VAR_bucket="+f.bucket)
-	f.run(tofu, "init", "-plugin-dir", f.cachedTool("opentofu/plugins"))
+	f.run(tofu, "init", "-plugin-dir", testenv.AppTool(f, "opentofu/plugins"))
 	for _, team := range []string{"vision", "speech"} {
 		f.run(tofu, "apply", "-auto-approve", "-var", "team="+team)
 		tags, err := f.verifier.GetBucketTagging(f.Context(), &s3.GetBucketTaggingInput{Bucket: &f.bucket})

@@ -12,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testenv"
 	"objstore/internal/test/testrand"
 )
 
@@ -28,8 +29,8 @@ func testBoto3Presigned(f *fixture) {
 }
 
 func testJavaScriptPresigned(f *fixture, version string) {
-	node := f.systemProgram("node")
-	f.env = append(f.env, "NODE_PATH="+f.cachedTool("node/node_modules"))
+	node := testenv.Program(f, "node")
+	f.env = append(f.env, "NODE_PATH="+testenv.AppTool(f, "node/node_modules"))
 	testPresigned(f, func(args ...string) []byte {
 		return f.run(node, append([]string{f.script("presign_" + version + ".cjs"), f.endpoint, f.bucket}, args...)...)
 	})

@@ -3,7 +3,6 @@ package apps
 import (
 	"bytes"
 	"context"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"syscall"
@@ -12,37 +11,8 @@ import (
 
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
-	"objstore/internal/test/testenv"
 	"objstore/internal/test/testwait"
 )
-
-// systemProgram returns the path of a program that scripts/test-tools installs.
-func (f *fixture) systemProgram(name string) string {
-	f.Helper()
-	path, err := exec.LookPath(name)
-	f.requireInstalled(err, "scripts/test-tools")
-	return path
-}
-
-// cachedTool returns the path of a file that scripts/test-apps-tools installs.
-func (f *fixture) cachedTool(name string) string {
-	f.Helper()
-	cache, err := os.UserCacheDir()
-	path := filepath.Join(cache, "objstore-e2e", "apps", name)
-	if err == nil {
-		_, err = os.Stat(path)
-	}
-	f.requireInstalled(err, "scripts/test-apps-tools")
-	return path
-}
-
-func (f *fixture) requireInstalled(err error, installer string) {
-	f.Helper()
-	if err == nil {
-		return
-	}
-	testenv.Missing(f, "%v; run %s", err, installer)
-}
 
 // script returns the absolute path of a file in testdata.
 func (f *fixture) script(name string) string {

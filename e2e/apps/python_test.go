@@ -4,13 +4,14 @@ import (
 	"net/http"
 	"strings"
 
+	"objstore/internal/test/testenv"
 	"objstore/internal/test/testrand"
 )
 
 // python runs a script from testdata. Its first two arguments are the endpoint and the bucket.
 func (f *fixture) python(script string, args ...string) []byte {
 	f.Helper()
-	return f.run(f.cachedTool("conda/bin/python"), append([]string{f.script(script), f.endpoint, f.bucket}, args...)...)
+	return f.run(testenv.AppTool(f, "conda/bin/python"), append([]string{f.script(script), f.endpoint, f.bucket}, args...)...)
 }
 
 func testPyArrow(f *fixture) {

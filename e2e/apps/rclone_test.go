@@ -9,12 +9,13 @@ import (
 	"objstore/cmd/objstore/devcluster"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 func TestARecentRcloneWorksAsDocumented(t *testing.T) {
 	testcluster.Soak(t)
 	f := newFixture(t, startCluster(t), "team")
-	testRclone(f, f.cachedTool("opentofu/bin/rclone"))
+	testRclone(f, testenv.AppTool(f, "opentofu/bin/rclone"))
 }
 
 // becomeUser adds a user with these flags, whose key the application then has.

@@ -11,6 +11,7 @@ import (
 	"objstore/internal/iam/oidc/oidctest"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 const (
@@ -62,7 +63,7 @@ func (f *fixture) requireOurClientsRenew(token string) {
 	f.check(err)
 	pod.env = append(pod.env, "PYTHONPATH="+sources, "PYTHONDONTWRITEBYTECODE=1")
 	args := []string{f.script("objstore_web_identity.py"), f.bucket, "python", testcluster.MustBinary(f)}
-	pod.run(f.cachedTool("conda/bin/python"), append(args, f.adminArgs(putTrainerRole+" --max-session 2h")...)...)
+	pod.run(testenv.AppTool(f, "conda/bin/python"), append(args, f.adminArgs(putTrainerRole+" --max-session 2h")...)...)
 
 	c, err := client.New(client.Config{Endpoint: f.endpoint, HTTPOnly: true, WebIdentity: &client.WebIdentity{
 		RoleARN: iamapi.RoleARNPrefix + "trainer", TokenFile: filepath.Join(pod.dir, "token"), Endpoint: f.endpoint}})
@@ -97,7 +98,7 @@ func testWebIdentity(f *fixture) {
 	f.admin("provider put k8s --keys-file jwks.json --issuer " + issuer.URL)
 	f.addTrainer()
 	token := issuer.Token(trainerSubject, map[string]any{"kubernetes.io": map[string]string{"namespace": "default"}})
-	f.pod(token).run(f.cachedTool("conda/bin/python"), f.script("boto3_web_identity.py"), f.bucket, "model")
+	f.pod(token).run(testenv.AppTool(f, "conda/bin/python"), f.script("boto3_web_identity.py"), f.bucket, "model")
 	f.requireTree(f.readObjects(""), tree{"model": []byte("weights")})
 	f.requireAudited(token)
 	f.requireOurClientsRenew(token)

@@ -36,16 +36,8 @@ type signOnRig struct {
 
 // startSignOn registers the console with the provider as client. settings are as in startCluster.
 func startSignOn(t *testing.T, client map[string]any, settings ...string) *signOnRig {
-	cache, err := os.UserCacheDir()
-	must.Succeed(t, err)
-	modules := filepath.Join(cache, "objstore-e2e", "apps", "oidc", "node_modules")
-	if _, err := os.Stat(modules); err != nil {
-		testenv.Missing(t, "%v; run scripts/test-apps-tools", err)
-	}
-	node, err := exec.LookPath("node")
-	if err != nil {
-		testenv.Missing(t, "%v; run scripts/test-tools", err)
-	}
+	modules := testenv.AppTool(t, "oidc/node_modules")
+	node := testenv.Program(t, "node")
 	folder := writeCertificate(t)
 	r := &signOnRig{t: t, b: browser.Start(t), auditLog: filepath.Join(folder, "audit.log")}
 	r.cluster = startCluster(t, 1, append(settings,

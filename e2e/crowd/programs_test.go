@@ -56,10 +56,7 @@ func (c *cluster) testBoto3Pauses(t *testing.T) {
 
 // Six commands upload 48 parts at once, each at about 256 KiB/s. Two more download.
 func (c *cluster) testAWSWithLimitedBandwidth(t *testing.T) {
-	aws, err := exec.LookPath("aws")
-	if err != nil {
-		testenv.Missing(t, "aws is not installed: apt-get install awscli")
-	}
+	aws := testenv.Program(t, "aws")
 	const downloads = 2
 	c.storeLarge(t, downloads)
 	dir, uploads := t.TempDir(), make([]object, 6)

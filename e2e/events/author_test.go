@@ -14,6 +14,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 	"objstore/internal/test/testwait"
 )
 
@@ -109,7 +110,7 @@ func (r *rig) takeOver() {
 		line = strings.NewReplacer("BUCKET", "photos", "aws s3api", `"$0" --endpoint-url "$1" s3api`).Replace(line)
 		// If reading the rules fails, they must not be replaced by none.
 		broken := strings.Replace(line, "$(", "$(false && ", 1)
-		cmd := r.Command("sh", "-c", "! "+broken+" && "+line, r.AWS(), root.URL)
+		cmd := r.Command("sh", "-c", "! "+broken+" && "+line, testenv.Program(r, "aws"), root.URL)
 		cmd.Env = append(cmd.Env, root.Keys()...)
 		r.Exec(0, cmd)
 	}

@@ -18,6 +18,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 func TestNotificationsOfOneNode(t *testing.T) {
@@ -35,7 +36,7 @@ func TestNotificationsOfOneNode(t *testing.T) {
 func (r *rig) configureWithClients(withBoto3 bool) {
 	root, hook := r.nodes[0], r.addWebhook("ingest")
 	aws := func(args ...string) string {
-		cmd := r.Command(r.AWS(), append([]string{"--endpoint-url", root.URL, "s3api"}, append(args, "--bucket", "photos")...)...)
+		cmd := r.Command(testenv.Program(r, "aws"), append([]string{"--endpoint-url", root.URL, "s3api"}, append(args, "--bucket", "photos")...)...)
 		cmd.Env = append(cmd.Env, root.Keys()...)
 		out, _ := r.Exec(0, cmd)
 		return out

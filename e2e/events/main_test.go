@@ -1,7 +1,6 @@
 package events
 
 import (
-	"encoding/json"
 	"errors"
 	"os/exec"
 	"slices"
@@ -46,11 +45,8 @@ func (r *rig) objstore(args ...string) []byte {
 
 // tryAdmin runs objstore admin, and decodes its JSON into answer.
 func (r *rig) tryAdmin(answer any, args ...string) error {
-	out, err := r.cluster.Run(r.Context(), slices.Concat([]string{"admin"}, args, []string{"--json", "--dir", r.cluster.Dir})...)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(out, answer)
+	cli := testcluster.Node{Binary: r.cluster.Binary}
+	return cli.RunJSON(r.Context(), answer, slices.Concat([]string{"admin"}, args, []string{"--dir", r.cluster.Dir})...)
 }
 
 // addUser returns a client of n1 for a new user.

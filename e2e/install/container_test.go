@@ -1,7 +1,6 @@
 package install
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io/fs"
@@ -16,6 +15,7 @@ import (
 
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
 	"objstore/internal/test/testwait"
 )
@@ -39,9 +39,7 @@ func requirePrograms(t *testing.T, names ...string) {
 	t.Helper()
 	testenv.RequireE2E(t)
 	for _, name := range names {
-		if _, err := exec.LookPath(name); err != nil {
-			require(t, fmt.Errorf("%w; run scripts/test-tools", err))
-		}
+		testenv.Program(t, name)
 	}
 }
 
@@ -178,10 +176,6 @@ func mustShell(t *testing.T, dir, script string, args ...string) string {
 
 func output(cmd *exec.Cmd) (string, error) {
 	cmd.WaitDelay = time.Second
-	out, err := cmd.CombinedOutput()
-	out = bytes.TrimSpace(out)
-	if err != nil {
-		err = fmt.Errorf("%s: %w\n%s", strings.Join(cmd.Args, " "), err, out)
-	}
-	return string(out), err
+	out, err := testcluster.CombinedOutput(cmd)
+	return strings.TrimSpace(out), err
 }

@@ -3,8 +3,6 @@ package install
 import (
 	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -27,11 +25,7 @@ type history map[string]string
 func expectAlerts(t *testing.T, h history, step, end string, alerts ...string) {
 	t.Helper()
 	testenv.RequireE2E(t)
-	cache, _ := os.UserCacheDir()
-	promtool := filepath.Join(cache, "objstore-e2e/apps/promtool/bin/promtool")
-	if _, err := os.Stat(promtool); err != nil {
-		testenv.Missing(t, "%v; run scripts/test-apps-tools", err)
-	}
+	promtool := testenv.AppTool(t, "promtool/bin/promtool")
 	var input, fired []object
 	for series, values := range h {
 		series = strings.Replace(series, "{", `{job="objstore",instance="n1",`, 1)

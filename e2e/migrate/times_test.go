@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/internal/test/stores"
+	"objstore/internal/test/testenv"
 	"objstore/internal/test/testwait"
 )
 
@@ -24,7 +25,7 @@ func TestProgramsThatCompareTimesDecideAsBefore(t *testing.T) {
 // awsSync runs aws s3 sync against a store, and returns the sorted lines of what it did.
 func (r *rig) awsSync(s stores.Server, args ...string) []string {
 	r.Helper()
-	cmd := r.command(r.AWS(), append([]string{"--endpoint-url", s.URL, "s3", "sync", "--no-progress"}, args...)...)
+	cmd := r.command(testenv.Program(r, "aws"), append([]string{"--endpoint-url", s.URL, "s3", "sync", "--no-progress"}, args...)...)
 	cmd.Env = append(cmd.Env, s.Keys()...)
 	out, _ := r.Exec(0, cmd)
 	return slices.Sorted(strings.Lines(out))

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -61,12 +60,7 @@ func replace(t *testing.T, text string, pairs ...string) string {
 func start(t *testing.T, s setup) *proxy {
 	t.Helper()
 	testenv.RequireE2E(t)
-	cache, err := os.UserCacheDir()
-	must.Succeed(t, err)
-	tools := filepath.Join(cache, "objstore-e2e", "apps", "proxies")
-	if _, err := os.Stat(filepath.Join(tools, s.program)); err != nil {
-		testenv.Missing(t, "%v; run scripts/test-apps-tools proxies", err)
-	}
+	program := testenv.AppTool(t, "proxies/"+s.program)
 	host := testcluster.MustReserve(t).Host(1)
 	ports := []string{fmt.Sprint(host, ":", testcluster.BasePort), fmt.Sprint(host, ":", testcluster.BasePort+1)}
 	p := &proxy{s3: s.scheme + "://" + ports[0], console: s.scheme + "://" + ports[1]}
@@ -79,8 +73,8 @@ func start(t *testing.T, s setup) *proxy {
 	if s.program == nginx {
 		args = nginxArgs
 	}
-	cmd := exec.Command(filepath.Join(tools, s.program), args(t, s, p.certificate, ports)...)
-	cmd.Env = []string{"LD_LIBRARY_PATH=" + filepath.Join(tools, "lib")}
+	cmd := exec.Command(program, args(t, s, p.certificate, ports)...)
+	cmd.Env = []string{"LD_LIBRARY_PATH=" + testenv.AppTool(t, "proxies/lib")}
 	process, err := testcluster.StartProcess(cmd, filepath.Join(t.TempDir(), "log"))
 	must.Succeed(t, err)
 	t.Cleanup(func() {

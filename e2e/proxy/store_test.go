@@ -78,11 +78,7 @@ func (s *store) admin(t *testing.T, args ...string) string {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, s.node.Binary, append([]string{"admin"}, args...)...)
 	cmd.Env = append(testcluster.Environ(), "AWS_ACCESS_KEY_ID="+accessKey, "AWS_SECRET_ACCESS_KEY="+secretKey)
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("admin %q: %v\n%s", args, err, out)
-	}
-	return string(out)
+	return testcluster.MustRun(t, cmd)
 }
 
 // awaitLine waits until a line of a file has all the texts.

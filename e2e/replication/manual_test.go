@@ -15,6 +15,7 @@ import (
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testdoc"
+	"objstore/internal/test/testenv"
 )
 
 const (
@@ -73,7 +74,7 @@ func (o *operator) follow(heading string) {
 		}
 		commands = strings.NewReplacer("https://main.example:9000", o.main.URL, "https://dr.example:9000", o.dr.URL, "$CA", o.ca).Replace(commands)
 		script := fmt.Sprintf("objstore() { %q \"$@\" --endpoint %s; }\naws() { %q --endpoint-url %s \"$@\"; }\n%s",
-			o.binary, s.Nodes[0].Admin(), o.AWS(), s.URL, commands)
+			o.binary, s.Nodes[0].Admin(), testenv.Program(o, "aws"), s.URL, commands)
 		o.Exec(0, o.command(s, "bash", "-euc", script))
 		o.done[b] = true
 	}

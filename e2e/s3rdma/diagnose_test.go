@@ -22,10 +22,8 @@ func (c *cluster) diagnose() diagnosed.Files {
 		archive = filepath.Join(c.t.TempDir(), "archive.tar.gz")
 		cmd := exec.CommandContext(c.t.Context(), c.bin, "admin", "diagnose", archive, "--dir", c.nodes[0].dir)
 		cmd.Env = testcluster.Environ()
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("%w: %s", err, out)
-		}
-		return nil
+		_, err := testcluster.CombinedOutput(cmd)
+		return err
 	})
 	return diagnosed.Unpack(c.t, archive)
 }

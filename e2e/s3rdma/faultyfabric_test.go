@@ -27,9 +27,7 @@ func newFaultyFabric(t *testing.T) *faultyFabric {
 	bin := testcluster.MustBinary(t)
 	dir := t.TempDir()
 	f := &faultyFabric{t: t, dir: dir, program: filepath.Join(dir, "objstore")}
-	if out, err := exec.Command("cc", "-Wall", "-o", filepath.Join(dir, "with-counters"), "testdata/with-counters.c").CombinedOutput(); err != nil {
-		t.Fatalf("cc: %v\n%s", err, out)
-	}
+	testcluster.MustRun(t, exec.Command("cc", "-Wall", "-o", filepath.Join(dir, "with-counters"), "testdata/with-counters.c"))
 	f.write("objstore", fmt.Sprintf(`#!/usr/bin/env -S unshare --mount sh -e
 mount --no-mtab --bind '%[1]s/class' /sys/class
 mount --no-mtab --bind '%[1]s/lib' /var/lib

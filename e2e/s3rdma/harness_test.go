@@ -133,9 +133,7 @@ func (c *cluster) startAnother(n, offset int, env func(i int) []string) *cluster
 	other := &cluster{t: c.t, fabric: c.fabric, space: c.space, dir: c.t.TempDir(), bin: c.bin, offset: offset}
 	for i := range n {
 		cmd := c.inside("ip", "addr", "add", other.address(i)+"/24", "dev", "servers")
-		if out, err := exec.Command(cmd[0], cmd[1:]...).CombinedOutput(); err != nil {
-			c.t.Fatalf("%v: %v: %s", cmd, err, out)
-		}
+		testcluster.MustRun(c.t, exec.Command(cmd[0], cmd[1:]...))
 	}
 	other.startNodes(n, env)
 	return other
@@ -184,9 +182,7 @@ func (c *cluster) network(n int) {
 		steps = append(steps, c.inside("ip", "addr", "add", c.address(i)+"/24", "dev", "servers"))
 	}
 	for _, s := range steps {
-		if out, err := exec.Command(s[0], s[1:]...).CombinedOutput(); err != nil {
-			c.t.Fatalf("%v: %v: %s", s, err, out)
-		}
+		testcluster.MustRun(c.t, exec.Command(s[0], s[1:]...))
 	}
 	c.t.Cleanup(func() { exec.Command("ip", "link", "del", "clients").Run() })
 }

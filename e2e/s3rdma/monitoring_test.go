@@ -19,12 +19,13 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testenv"
 	"objstore/metadata/host"
 )
 
 func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 	needDevice(t)
-	prometheus := prometheusProgram(t)
+	prometheus := testenv.AppTool(t, "prometheus/bin/prometheus")
 	fabric := newFaultyFabric(t)
 	c := start(t, 3, envBinary+"="+fabric.program,
 		"OBJ_RDMA_INTERNODE=unchecked", "OBJ_RDMA_TRAFFIC_CLASS=104", "OBJ_RDMA_POOL_BYTES=128MiB")

@@ -85,11 +85,7 @@ func (r *orderingRig) wrongInPython(python string, node int, transport client.Tr
 	defer cancel()
 	cmd := exec.CommandContext(ctx, python, "testdata/read_back.py", strings.ToLower(transport.String()), file, r.key)
 	cmd.Env = append(r.pythonEnv(), pythonPath(r.t), "AWS_ENDPOINT_URL="+r.nodes[node].url())
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		r.t.Fatalf("%v\n%s", err, out)
-	}
-	return strings.TrimSpace(string(out))
+	return strings.TrimSpace(testcluster.MustRun(r.t, cmd))
 }
 
 // written is the bytes that one node wrote to memory of each ordering.

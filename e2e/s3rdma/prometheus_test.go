@@ -12,29 +12,13 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"testing"
 
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
-	"objstore/internal/test/testenv"
 )
 
 // prometheusAddr is in the test's own network namespace.
 const prometheusAddr = "127.0.0.1:9090"
-
-// prometheusProgram returns the Prometheus that scripts/test-apps-tools installs.
-func prometheusProgram(t *testing.T) string {
-	t.Helper()
-	cache, err := os.UserCacheDir()
-	path := filepath.Join(cache, "objstore-e2e/apps/prometheus/bin/prometheus")
-	if err == nil {
-		_, err = os.Stat(path)
-	}
-	if err != nil {
-		testenv.Missing(t, "%v; run scripts/test-apps-tools", err)
-	}
-	return path
-}
 
 // startPrometheus runs Prometheus with the shipped rules and the documented configuration, at shorter intervals.
 // It also scrapes textfile, as node_exporter would serve it.

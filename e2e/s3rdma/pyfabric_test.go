@@ -29,7 +29,5 @@ func TestPythonOverInfiniBandAndIPv6(t *testing.T) {
 	const devices = "ipv6@fd00::10,physical@/lid=7/pkeys=0x8001+0x8012,virtual@/lid=8/pkeys=0x0012/grh"
 	cmd := exec.CommandContext(t.Context(), python, "-c", roundTripOnEachDevice, "ipv6", "physical", "virtual")
 	cmd.Env = append(double.Env(c.pythonEnv(), double.Lib(), c.fabric, devices), "PYTHONPATH="+pythonDir+"/src")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	testcluster.MustRun(t, cmd)
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"objstore/client"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testrand"
 	"objstore/internal/verbs/double"
 )
@@ -58,9 +59,7 @@ func (c *cluster) ip(commands ...string) {
 	c.t.Helper()
 	for _, command := range commands {
 		args := c.inside(append([]string{"ip"}, strings.Fields(command)...)...)
-		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
-			c.t.Fatalf("ip %s: %v: %s", command, err, out)
-		}
+		testcluster.MustRun(c.t, exec.Command(args[0], args[1:]...))
 	}
 }
 

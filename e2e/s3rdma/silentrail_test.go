@@ -32,9 +32,7 @@ func startRoutedRails(t *testing.T) *railCluster {
 	args := c.inside("ip", "-batch", "-")
 	ip := exec.Command(args[0], args[1:]...)
 	ip.Stdin = strings.NewReader(strings.Join(commands, "\n") + "\n")
-	if out, err := ip.CombinedOutput(); err != nil {
-		t.Fatalf("ip: %v: %s", err, out)
-	}
+	testcluster.MustRun(t, ip)
 	c.startNodes(4, func(i int) []string {
 		if i == 0 {
 			return railEnv("mlx5_0@10.81.1.1/firmware,mlx5_1@10.70.1.1+10.82.1.1/firmware")

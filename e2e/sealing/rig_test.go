@@ -117,11 +117,7 @@ func (r *rig) run(env []string, args ...string) (string, error) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, testcluster.MustBinary(r.t), args...)
 	cmd.Env = append(testcluster.Environ(), env...)
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("%v: %w\n%s", args, err, out)
-	}
-	return string(out), err
+	return testcluster.CombinedOutput(cmd)
 }
 
 // admin runs an admin command with the root key in the first node's folder.
@@ -138,16 +134,17 @@ func (r *rig) adminJSON(result any, args ...string) {
 	must.Succeed(r.t, json.Unmarshal(r.admin(append(args, "--json")...), result))
 }
 
+// info decodes the first node's admin info into result.
+func (r *rig) info(result *admin.Info) error {
+	return r.Nodes[0].RunJSON(r.t.Context(), result, "admin", "info", "--dir", r.Nodes[0].Dirs[0])
+}
+
 // awaitStatus waits until every node answers, and the findings about sealing are exactly those with the given texts.
 func (r *rig) awaitStatus(texts ...string) {
 	r.t.Helper()
 	r.await(fmt.Sprintf("the findings %q", texts), func() error {
-		out, err := r.Nodes[0].Run(r.t.Context(), "admin", "info", "--json", "--dir", r.Nodes[0].Dirs[0])
 		var info admin.Info
-		if err == nil {
-			err = json.Unmarshal(out, &info)
-		}
-		if err != nil {
+		if err := r.info(&info); err != nil {
 			return err
 		}
 		got := slices.DeleteFunc(info.Health.All(), func(f admin.Finding) bool {

@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/json"
 	"encoding/pem"
 	"fmt"
 	"io"
@@ -35,11 +34,7 @@ func (r *rig) awaitWarnings(want warnings) (info admin.Info) {
 	began := time.Now()
 	r.await(fmt.Sprint("the warnings ", want), func() error {
 		info = admin.Info{}
-		out, err := r.Nodes[0].Run(r.t.Context(), "admin", "info", "--json", "--dir", r.Nodes[0].Dirs[0])
-		if err == nil {
-			err = json.Unmarshal(out, &info)
-		}
-		if err != nil {
+		if err := r.info(&info); err != nil {
 			return err
 		}
 		got := slices.DeleteFunc(info.Health.All(), func(f admin.Finding) bool { return !slices.Contains(warningKinds, f.Kind) })

@@ -119,9 +119,7 @@ func goCommand(t *testing.T, dir string, args ...string) {
 	c := exec.CommandContext(ctx, "go", args...)
 	c.Dir = dir
 	c.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := c.CombinedOutput(); err != nil {
-		t.Fatalf("go %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
+	testcluster.MustRun(t, c)
 }
 
 // limits returns how long the two machines may run, and their driver by its own clock. SOFTROCE_MINUTES gives them

@@ -46,9 +46,7 @@ func cacheBytecode(t *testing.T, python string, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), python, args...)
 	cmd.Dir = filepath.Join(root(t), "python")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", cmd, err, out)
-	}
+	testcluster.MustRun(t, cmd)
 }
 
 func TestPythonPackageOnARealKernel(t *testing.T) {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"objstore/internal/test/testcluster"
 )
 
 const (
@@ -71,7 +73,5 @@ func ask(t *testing.T, limit time.Duration, path, line string) string {
 // local runs a line on this machine.
 func local(t *testing.T, line string) {
 	t.Helper()
-	if out, err := exec.Command("bash", "-c", line).CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v: %s", line, err, out)
-	}
+	testcluster.MustRun(t, exec.Command("bash", "-c", line))
 }

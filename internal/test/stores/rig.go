@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -42,24 +41,7 @@ func (r *Rig) Mentions(report string, texts ...string) {
 }
 
 // Tool returns the path of a program that scripts/test-apps-tools installs.
-func (r *Rig) Tool(name string) string {
-	cache, err := os.UserCacheDir()
-	r.Check(err)
-	path := filepath.Join(cache, "objstore-e2e", "apps", "conda", "bin", name)
-	if _, err := os.Stat(path); err != nil {
-		testenv.Missing(r, "%v; run scripts/test-apps-tools", err)
-	}
-	return path
-}
-
-// AWS returns the path of the AWS CLI.
-func (r *Rig) AWS() string {
-	program, err := exec.LookPath("aws")
-	if err != nil {
-		testenv.Missing(r, "aws is not installed: apt-get install awscli")
-	}
-	return program
-}
+func (r *Rig) Tool(name string) string { return testenv.AppTool(r, "conda/bin/"+name) }
 
 // Command prepares a program that knows no endpoint and no key, and that ends with the test.
 func (r *Rig) Command(program string, args ...string) *exec.Cmd {

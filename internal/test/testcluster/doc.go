@@ -7,6 +7,7 @@
 //
 //	binary.go   the one static binary that all process tests run
 //	process.go  a child process with a log file
+//	command.go  a command that runs to its end
 //	dev.go      Dev: a cluster run by `objstore dev`
 //	node.go     Node: one `objstore server`, with its own address, binary and environment
 //	cluster.go  Cluster: forms, awaits and stops Nodes
