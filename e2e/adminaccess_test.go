@@ -14,7 +14,6 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/credentials"
-	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 
 	"objstore/admin"
@@ -23,6 +22,7 @@ import (
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testsdk"
 	"objstore/internal/test/testwait"
 )
 
@@ -85,8 +85,7 @@ func (o operator) input(text string) operator {
 // put checks the status of a PutObject at the node that the commands use.
 func (o operator) put(status int, key admin.Key, bucket string) {
 	o.t.Helper()
-	client := s3.New(s3.Options{BaseEndpoint: &o.Nodes[0].S3, Region: o.Region, UsePathStyle: true,
-		Credentials: credentials.NewStaticCredentialsProvider(key.AccessKey, key.Secret, "")})
+	client := testsdk.S3(o.Nodes[0].S3, o.Region, key.AccessKey, key.Secret)
 	err := putObject(o.t, client, bucket, "object", []byte("12345"))
 	if a, _ := answered(err); (err == nil) != (status == http.StatusOK) || (err != nil && a.status != status) {
 		o.t.Errorf("PUT in %s as %s: %v, want status %d", bucket, key.AccessKey, err, status)
@@ -214,8 +213,7 @@ func administerWithASession(o operator) {
 
 func manageQuota(o operator) {
 	owner := o.newKey("user add owner --policy own-buckets")
-	createBucket(o.t, s3.New(s3.Options{BaseEndpoint: &o.Nodes[0].S3, Region: o.Region, UsePathStyle: true,
-		Credentials: credentials.NewStaticCredentialsProvider(owner.AccessKey, owner.Secret, "")}), "small")
+	createBucket(o.t, testsdk.S3(o.Nodes[0].S3, o.Region, owner.AccessKey, owner.Secret), "small")
 	o.admin(0, "bucket quota small 4")
 	o.put(403, owner, "small")
 	o.admin(0, "bucket quota s3://small 1KiB")

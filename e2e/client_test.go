@@ -10,23 +10,20 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/smithy-go"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testclient"
+	"objstore/internal/test/testsdk"
 	"objstore/internal/test/testwait"
 )
 
 // sdk is an S3 client of one node. It tries each request attempts times.
 func (c *cluster) sdk(n node, attempts int) *s3.Client {
-	return s3.New(s3.Options{
-		BaseEndpoint: aws.String(n.S3), Region: c.Region, UsePathStyle: true, RetryMaxAttempts: attempts,
-		Credentials: credentials.NewStaticCredentialsProvider(c.AccessKey, c.SecretKey, ""),
-	})
+	return testsdk.S3(n.S3, c.Region, c.AccessKey, c.SecretKey,
+		func(o *s3.Options) { o.RetryMaxAttempts = attempts })
 }
 
 func createBucket(t *testing.T, cl *s3.Client, bucket string) {

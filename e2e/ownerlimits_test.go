@@ -4,9 +4,10 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"objstore/internal/test/testsdk"
 )
 
 func limitAnOwner(o operator) {
@@ -14,8 +15,7 @@ func limitAnOwner(o operator) {
 	ctx := o.t.Context()
 	bucket := new("team-data")
 	key := o.newKey("user add tenant --policy own-buckets --max-buckets 1 --max-policy-bytes 50 --bucket-quota 4")
-	team := s3.New(s3.Options{BaseEndpoint: &o.Nodes[0].S3, Region: o.Region, UsePathStyle: true,
-		Credentials: credentials.NewStaticCredentialsProvider(key.AccessKey, key.Secret, "")})
+	team := testsdk.S3(o.Nodes[0].S3, o.Region, key.AccessKey, key.Secret)
 	expect := func(want string) func(any, error) {
 		return func(_ any, err error) {
 			t.Helper()

@@ -54,11 +54,7 @@ func (c scaling) awaitProgress(name string) {
 // leader names the node that leads a group.
 func (c scaling) leader(group uint32) (name string) {
 	c.awaitInfo(c.t, "a leader", func(info *admin.Info) bool {
-		for _, n := range info.Nodes {
-			if slices.ContainsFunc(info.Groups, func(g admin.GroupInfo) bool { return g.ID == group && g.Leader == n.ID }) {
-				name = n.Name
-			}
-		}
+		name = testcluster.Leader(info, group)
 		return name != ""
 	})
 	return name

@@ -20,10 +20,8 @@ import (
 func (c *lan) configLeader() (leader *machine) {
 	c.tb.Helper()
 	c.awaitStatus(c.all[0], "a leader of group 0", func(info *admin.Info) bool {
-		for _, n := range info.Nodes {
-			if n.ID == info.Groups[0].Leader {
-				leader = c.all[slices.IndexFunc(c.all, func(m *machine) bool { return m.Name == n.Name })]
-			}
+		if name := testcluster.Leader(info, 0); name != "" {
+			leader = c.all[slices.IndexFunc(c.all, func(m *machine) bool { return m.Name == name })]
 		}
 		return leader != nil
 	})

@@ -12,12 +12,12 @@ import (
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/cmd/objstore/devcluster"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testrand"
+	"objstore/internal/test/testsdk"
 )
 
 // fixture is one application's test, with its own bucket name, directory and environment.
@@ -37,12 +37,7 @@ func newFixture(t *testing.T, cluster *devcluster.State, bucket string) *fixture
 		"PATH=" + os.Getenv("PATH"), "HOME=" + f.dir, "LC_ALL=C.UTF-8", "AWS_EC2_METADATA_DISABLED=true",
 		"AWS_ACCESS_KEY_ID=" + cluster.AccessKey, "AWS_SECRET_ACCESS_KEY=" + cluster.SecretKey,
 	}
-	f.verifier = s3.New(s3.Options{
-		BaseEndpoint: &cluster.Nodes[1].S3,
-		Region:       "us-east-1",
-		UsePathStyle: true,
-		Credentials:  credentials.NewStaticCredentialsProvider(cluster.AccessKey, cluster.SecretKey, ""),
-	})
+	f.verifier = testsdk.S3(cluster.Nodes[1].S3, "us-east-1", cluster.AccessKey, cluster.SecretKey)
 	return f
 }
 

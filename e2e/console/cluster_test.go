@@ -11,13 +11,13 @@ import (
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/admin"
 	"objstore/e2e/internal/browser"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testsdk"
 )
 
 // shared is the cluster of sharedCluster. The first test that needs it starts it.
@@ -91,8 +91,7 @@ func (c *cluster) root() admin.Key { return admin.Key{AccessKey: c.AccessKey, Se
 
 // s3 returns a client of the last node.
 func (c *cluster) s3(key admin.Key) *s3.Client {
-	return s3.New(s3.Options{BaseEndpoint: &c.Nodes[len(c.Nodes)-1].S3, Region: c.Region, UsePathStyle: true,
-		Credentials: credentials.NewStaticCredentialsProvider(key.AccessKey, key.Secret, "")})
+	return testsdk.S3(c.Nodes[len(c.Nodes)-1].S3, c.Region, key.AccessKey, key.Secret)
 }
 
 // admin returns root's client of the first node.

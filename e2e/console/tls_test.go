@@ -12,12 +12,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/e2e/internal/browser"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testsdk"
 )
 
 // writeCertificate writes the certificate of package httptest, and returns the folder of cert.pem and key.pem.
@@ -74,7 +74,7 @@ func TestANodeWithACertificateServesTheConsole(t *testing.T) {
 	if link := b.Text("#link"); !strings.HasPrefix(link, "https://"+addr(0)+"/secure/a.txt?") {
 		t.Errorf("the link is %s", link)
 	}
-	sdk := s3.New(s3.Options{BaseEndpoint: new("https://" + addr(0)), Region: "us-east-1", UsePathStyle: true,
-		HTTPClient: client, Credentials: credentials.NewStaticCredentialsProvider(accessKey, secretKey, "")})
+	sdk := testsdk.S3("https://"+addr(0), "us-east-1", accessKey, secretKey,
+		func(o *s3.Options) { o.HTTPClient = client })
 	requireCustomerKeyExplained(t, b, sdk, "https://"+addr(1)+"/console/")
 }

@@ -84,13 +84,8 @@ func (r *rig) leader(group uint32) (name string) {
 				return errors.New("a group lacks a voter")
 			}
 		}
-		for _, g := range info.Groups {
-			for _, n := range info.Nodes {
-				if g.ID == group && g.Leader == n.ID {
-					name = n.Name
-					return nil
-				}
-			}
+		if name = testcluster.Leader(&info, group); name != "" {
+			return nil
 		}
 		return errors.Join(err, errors.New("the group has no leader"))
 	})

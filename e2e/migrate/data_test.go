@@ -150,7 +150,7 @@ func histories(r *rig) {
 }
 
 func locks(r *rig) {
-	r.lockedBucket("locks")
+	r.LockedBucket(r.old, "locks")
 	r.Put(r.old, "locks/free", "x")
 	r.Put(r.old, "locks/compliance", "x", stores.Retained("COMPLIANCE")...)
 	r.Put(r.old, "locks/governance", "x", stores.Retained("GOVERNANCE")...)
@@ -182,7 +182,7 @@ func locks(r *rig) {
 }
 
 func changesHere(r *rig) {
-	r.versionedBucket("both")
+	r.VersionedBucket(r.old, "both")
 	for _, key := range []string{"written", "deleted", "tagged", "restored", "gap", "edited"} {
 		r.Put(r.old, "both/"+key, "1", "X-Amz-Tagging", "by=them")
 	}
@@ -219,7 +219,7 @@ func changesHere(r *rig) {
 }
 
 func settings(r *rig) {
-	r.versionedBucket("settings")
+	r.VersionedBucket(r.old, "settings")
 	r.Put(r.old, "settings/k", "x")
 	r.Set(r.old, "settings", "policy", fmt.Sprintf(publicRead, "settings"))
 	for days := 30; days < 33; days++ {
@@ -312,7 +312,7 @@ func httpsSource(r *rig) {
 }
 
 func manyPages(r *rig) {
-	r.versionedBucket("pages")
+	r.VersionedBucket(r.old, "pages")
 	for i := range 24 {
 		r.Put(r.old, fmt.Sprint("pages/", i%3, "/", i%4), fmt.Sprint(i))
 		r.Put(r.old, fmt.Sprint("pages/", i%3, "-x"), fmt.Sprint(i))
@@ -337,7 +337,7 @@ func TestFromAnotherS3Store(t *testing.T) {
 	source, old := r.StartCluster("OBJ_S3_ETAG=fast")
 	r.old = old
 	r.cluster, r.new = r.StartCluster("OBJ_S3_ETAG=fast")
-	r.lockedBucket("any")
+	r.LockedBucket(r.old, "any")
 	for _, key := range []string{" ", "a", "a/b", "a//b", "/lead", "../up", "./", "line\nfeed", strings.Repeat("k", 1024)} {
 		r.Put(r.old, "any/"+key, key, "Expires", "0", "X-Amz-Meta-Who", "Zoë")
 	}

@@ -110,7 +110,7 @@ func missingKey(r *rig) {
 }
 
 func keptEncryption(r *rig) {
-	r.versionedBucket("kept")
+	r.VersionedBucket(r.old, "kept")
 	summed := r.withKMS("tenant")
 	summed.Checksum = minio.ChecksumSHA256
 	for _, size := range []int{0, 160, 100_000, twoParts} {
@@ -178,7 +178,7 @@ func plainIntoEncrypted(r *rig) {
 }
 
 func killedWithRandomETags(r *rig) {
-	r.lockedBucket("killed")
+	r.LockedBucket(r.old, "killed")
 	r.mc("encrypt", "set", "sse-kms", "tenant", "old/killed")
 	r.Put(r.old, "killed/opaque", marker, stores.Retained("COMPLIANCE")...)
 	r.Put(r.old, "killed/opaque", marker, stores.Retained("COMPLIANCE")...)
@@ -200,7 +200,7 @@ func killedWithRandomETags(r *rig) {
 }
 
 func earlierPlainCopy(r *rig) {
-	r.versionedBucket("earlier")
+	r.VersionedBucket(r.old, "earlier")
 	r.Put(r.old, "earlier/k", "1", sseHeader, "AES256")
 	r.Put(r.old, "earlier/k", "2", sseHeader, "AES256")
 	r.migrate(0, "--bucket=earlier", "--ignore-encryption")

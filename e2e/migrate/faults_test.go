@@ -69,7 +69,7 @@ func (r *rig) killMigration(afterWrites int, flags ...string) {
 // lockedTwins makes a history in which neither ETags nor conditions can tell versions apart, and
 // from which no locked duplicate could be removed.
 func (r *rig) lockedTwins(bucket string) {
-	r.lockedBucket(bucket)
+	r.LockedBucket(r.old, bucket)
 	r.Put(r.old, bucket+"/k", "twin")
 	r.Set(r.old, bucket, "object-lock", complianceDefault)
 	r.Put(r.old, bucket+"/k", "twin", append(stores.Retained("COMPLIANCE"), "X-Amz-Object-Lock-Legal-Hold", "ON")...)
@@ -163,7 +163,7 @@ func concurrentWrite(r *rig) {
 }
 
 func faultySource(r *rig) {
-	r.lockedBucket("faulty")
+	r.LockedBucket(r.old, "faulty")
 	r.Put(r.old, "faulty/whole", string(stores.Noise(100_000)))
 	r.PutParts(r.old, "faulty", "parts", 100_000)
 	r.Set(r.old, "faulty", "lifecycle", fmt.Sprintf(expireAfter, 30, ""))

@@ -14,15 +14,6 @@ func (r *rig) holds(path, query, want string) {
 	}
 }
 
-func (r *rig) versionedBucket(name string) {
-	r.Put(r.old, name, "")
-	r.Check(r.old.EnableVersioning(r.Context(), name))
-}
-
-func (r *rig) lockedBucket(name string) {
-	r.Put(r.old, name, "", "X-Amz-Bucket-Object-Lock-Enabled", "true")
-}
-
 // same requires equal histories in both stores.
 func (r *rig) same(buckets ...string) {
 	r.Helper()

@@ -130,7 +130,7 @@ func anotherStore(r *rig) {
 }
 
 func governanceRetention(r *rig) {
-	r.lockedBucket("governed")
+	r.LockedBucket(r.old, "governed")
 	r.Put(r.old, "governed/replaced", "1", append(stores.Retained("GOVERNANCE"), sseHeader, "AES256")...)
 	gone := r.Put(r.old, "governed/gone", "1", stores.Retained("GOVERNANCE")...)
 	r.Put(r.old, "governed/gap", "1")
@@ -217,7 +217,7 @@ func editsInPlace(r *rig) {
 }
 
 func restoredHere(r *rig) {
-	r.versionedBucket("restored")
+	r.VersionedBucket(r.old, "restored")
 	for _, key := range []string{"gone", "replaced"} {
 		r.Put(r.old, "restored/"+key, "first")
 	}
@@ -243,7 +243,7 @@ func restoredHere(r *rig) {
 }
 
 func copiedMarkers(r *rig) {
-	r.versionedBucket("markers")
+	r.VersionedBucket(r.old, "markers")
 	for _, key := range []string{"k", "deleted-here"} {
 		r.Put(r.old, "markers/"+key, "1")
 	}
@@ -290,7 +290,7 @@ func finishedMigration(r *rig) {
 }
 
 func refusedRule(r *rig) {
-	r.versionedBucket("rules")
+	r.VersionedBucket(r.old, "rules")
 	r.Set(r.old, "rules", "lifecycle", fmt.Sprintf(expireAfter, 30, `<Rule><ID>many</ID><Status>Enabled</Status><Filter/>
 <NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays><NewerNoncurrentVersions>200</NewerNoncurrentVersions>
 </NoncurrentVersionExpiration></Rule>`))
@@ -310,7 +310,7 @@ func (r *rig) aged() *rig {
 }
 
 func expiredHere(r *rig) {
-	r.versionedBucket("expired")
+	r.VersionedBucket(r.old, "expired")
 	const rules = `<LifecycleConfiguration><Rule><ID>old</ID><Status>Enabled</Status>
 <Filter><Prefix>logs/</Prefix></Filter><NoncurrentVersionExpiration><NoncurrentDays>30</NoncurrentDays>
 </NoncurrentVersionExpiration></Rule></LifecycleConfiguration>`
@@ -330,7 +330,7 @@ func expiredHere(r *rig) {
 
 func copiesOfRelease03(r *rig) {
 	binary := release.MustBinary(r, release.V03)
-	r.versionedBucket("earlier")
+	r.VersionedBucket(r.old, "earlier")
 	gone := r.Put(r.old, "earlier/opaque", "1", sseHeader, "aws:kms")
 	r.Put(r.old, "earlier/opaque", "2", sseHeader, "aws:kms")
 	r.Remove(r.old, "earlier/opaque", "")
@@ -350,7 +350,7 @@ func copiesOfRelease03(r *rig) {
 }
 
 func withoutStatedTimes(r *rig) {
-	r.versionedBucket("untimed")
+	r.VersionedBucket(r.old, "untimed")
 	r.Put(r.old, "untimed/k", "x")
 	r.Remove(r.old, "untimed/k", "")
 	r.PutParts(r.old, "untimed", "k", 9)
@@ -417,7 +417,7 @@ func TestADamagedObjectCostsOnlyItself(t *testing.T) {
 		"and 9 more\n    left out by --exclude", "typo\n    this pattern of --exclude matches no key")
 
 	// A policy must not publish a version that the source has replaced.
-	r.versionedBucket("half")
+	r.VersionedBucket(r.old, "half")
 	r.Set(r.old, "half", "policy", fmt.Sprintf(publicRead, "half"))
 	r.Put(r.old, "half/k", "withdrawn")
 	r.Put(r.old, "half/k", "bad", "X-Amz-Tagging", "aws:x=1")

@@ -179,7 +179,7 @@ func sharedBucket(r *rig) {
 	r.Mentions(r.migrateFrom(3, "old/sets", "--overwrite", "--delete"), "would apply to other objects")
 	r.hasKeys("sets", "README images/2 images/parts own train/2 train/ours train/parts val/1")
 
-	r.versionedBucket("history")
+	r.VersionedBucket(r.old, "history")
 	r.Put(r.old, "history/k", "x")
 	r.Mentions(r.migrateFrom(1, "old/history", "--to=sets"), "--current")
 	r.migrateFrom(0, "old/history", "--to=sets", "--current")
@@ -189,7 +189,7 @@ func sharedBucket(r *rig) {
 }
 
 func folderByFolder(r *rig) {
-	r.versionedBucket("staged")
+	r.VersionedBucket(r.old, "staged")
 	for _, key := range []string{"a/k", "a/k", "b/k", "c/k"} {
 		r.Put(r.old, "staged/"+key, key)
 	}
@@ -205,7 +205,7 @@ func folderByFolder(r *rig) {
 }
 
 func currentVersions(r *rig) {
-	r.versionedBucket("current")
+	r.VersionedBucket(r.old, "current")
 	for _, key := range []string{"k", "k", "deleted", "later"} {
 		r.Put(r.old, "current/"+key, key)
 	}
@@ -233,7 +233,7 @@ func currentVersions(r *rig) {
 }
 
 func publicSource(r *rig) {
-	r.lockedBucket("open")
+	r.LockedBucket(r.old, "open")
 	for _, key := range []string{"set/1", "set/1", "set/a b+c", "set/gone", "other/1"} {
 		r.Put(r.old, "open/"+key, key)
 	}

@@ -76,7 +76,7 @@ func syncDecides(r *rig) {
 
 // The keys sort in another order than they were written: step-800 is the last to be copied.
 func newestCheckpoint(r *rig) {
-	r.versionedBucket("checkpoints")
+	r.VersionedBucket(r.old, "checkpoints")
 	for _, step := range []int{100, 800, 1600, 3200, 4000} {
 		r.Put(r.old, fmt.Sprint("checkpoints/step-", step), "weights")
 		r.Put(r.old, "checkpoints/latest", fmt.Sprint(step))

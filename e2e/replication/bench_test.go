@@ -78,8 +78,8 @@ type pair struct{ from, to *site }
 
 func (r *rig) objstorePair(env ...string) pair {
 	p := pair{r.startSite(1, append(env, benchprobe.NoScrub)...), r.startDestination(benchprobe.NoScrub)}
-	r.versionedBucket(p.from, "bench")
-	r.versionedBucket(p.to, "replica")
+	r.VersionedBucket(p.from.Server, "bench")
+	r.VersionedBucket(p.to.Server, "replica")
 	r.admin(p.from, "target", "add", "dr", "--s3", p.to.URL, "--key-file", p.to.keyFile)
 	r.Set(p.from.Server, "bench", "replication", rule("dr", "replica", ""))
 	r.wait(p.from, "bench", arrived)
@@ -88,8 +88,8 @@ func (r *rig) objstorePair(env ...string) pair {
 
 func (r *rig) minioPair() pair {
 	p := pair{&site{Server: r.StartMinIO(stores.MinIO{})}, &site{Server: r.StartMinIO(stores.MinIO{})}}
-	r.versionedBucket(p.from, "bench")
-	r.versionedBucket(p.to, "replica")
+	r.VersionedBucket(p.from.Server, "bench")
+	r.VersionedBucket(p.to.Server, "replica")
 	_, withKeys, _ := strings.Cut(p.to.Alias("dr"), "=")
 	r.mc(p.from, "replicate", "add", "site/bench", "--remote-bucket", withKeys+"/replica")
 	return p
@@ -148,7 +148,7 @@ func (r *rig) timeDrain(p pair, count int) copyTime {
 func (r *rig) compareWithMigrate(count int, size int64, drainFirst bool) (drain, migrate copyTime) {
 	p := r.objstorePair()
 	r.buildBacklog(p, count, size)
-	r.versionedBucket(p.to, "migrated")
+	r.VersionedBucket(p.to.Server, "migrated")
 	if drainFirst {
 		drain = r.timeDrain(p, count)
 	}

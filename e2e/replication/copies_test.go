@@ -178,7 +178,7 @@ func replacedBucket(l *link) {
 			l.put("new", "1")
 			l.await(l.from, "the old object to be owed", func() bool { return l.status("old", "") == "PENDING" })
 		}
-		l.lockedBucket(l.to, l.replica)
+		l.LockedBucket(l.to.Server, l.replica)
 	}
 	l.converges()
 }

@@ -122,11 +122,9 @@ func (r *rig) leader(s *site) (leader *testcluster.Node) {
 			if len(slices.DeleteFunc(g.Members, func(m admin.MemberInfo) bool { return m.Learner })) != len(s.Nodes) {
 				return false
 			}
-			for _, n := range info.Nodes {
-				if g.ID == 1 && g.Leader == n.ID {
-					leader = s.Nodes[slices.IndexFunc(s.Nodes, func(c *testcluster.Node) bool { return c.Name == n.Name })]
-				}
-			}
+		}
+		if name := testcluster.Leader(&info, 1); name != "" {
+			leader = s.Nodes[slices.IndexFunc(s.Nodes, func(c *testcluster.Node) bool { return c.Name == name })]
 		}
 		return leader != nil
 	})

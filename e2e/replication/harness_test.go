@@ -171,15 +171,6 @@ func (r *rig) await(s *site, what string, holds func() bool) {
 	}))
 }
 
-func (r *rig) versionedBucket(s *site, name string) {
-	r.Put(s.Server, name, "")
-	r.Check(s.EnableVersioning(r.Context(), name))
-}
-
-func (r *rig) lockedBucket(s *site, name string) {
-	r.Put(s.Server, name, "", "X-Amz-Bucket-Object-Lock-Enabled", "true")
-}
-
 // versions lists a bucket's versions and delete markers, each key's newest first.
 func (r *rig) versions(s *site, bucket, prefix string) (all []minio.ObjectInfo) {
 	r.Helper()

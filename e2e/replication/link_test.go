@@ -41,8 +41,8 @@ type link struct {
 func (r *rig) newLink(from, to *site) *link {
 	name := "b" + strings.ToLower(rand.Text()[:8])
 	l := &link{rig: r, from: from, to: to, bucket: name, replica: name + "-replica"}
-	r.lockedBucket(from, l.bucket)
-	r.lockedBucket(to, l.replica)
+	r.LockedBucket(from.Server, l.bucket)
+	r.LockedBucket(to.Server, l.replica)
 	l.inject(healthy)
 	proxy := httptest.NewUnstartedServer(to.Through(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
 		l.requests.Add(1)

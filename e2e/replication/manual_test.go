@@ -97,7 +97,7 @@ func TestTheManualFailsOverAndBack(t *testing.T) {
 	trust := "SSL_CERT_FILE=" + r.cert.File
 	o := &operator{rig: r, main: r.startSite(1, trust), dr: r.startSite(1, trust), done: map[testdoc.Block]bool{}}
 	r.Check(os.WriteFile(filepath.Join(r.Home, "replicator.json"), []byte(r.documentedPolicy()), 0o600))
-	r.lockedBucket(o.main, "photos")
+	r.LockedBucket(o.main.Server, "photos")
 	for _, key := range []string{"cat.jpg", "edited", "deleted", "tagged", "stranded"} {
 		r.Put(o.main.Server, "photos/"+key, "twin", stores.Retained("COMPLIANCE")...)
 	}
@@ -139,7 +139,7 @@ func TestTheManualFailsOverAndBack(t *testing.T) {
 	o.follow("Fail over")
 	r.Put(o.dr.Server, "photos/edited", "twin")
 	o.main = r.startSite(1, trust)
-	r.lockedBucket(o.main, "photos")
+	r.LockedBucket(o.main.Server, "photos")
 	o.follow("Copy back")
 	o.follow("Move the clients back")
 	o.follow("Replicate from a new cluster")

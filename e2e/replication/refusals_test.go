@@ -57,7 +57,7 @@ func wrongDestination(l *link) {
 	plain, unlocked := l.bucket+"-plain", l.bucket+"-versioned"
 	l.Put(l.from.Server, plain, "")
 	l.Put(l.to.Server, plain, "")
-	l.versionedBucket(l.to, unlocked)
+	l.VersionedBucket(l.to.Server, unlocked)
 	for destination, cause := range map[string]string{"missing": "does not exist", plain: "versioning"} {
 		l.refusesRule(l.from.Server, l.bucket, rule(l.arn, destination, ""), http.StatusBadRequest, destination, cause)
 	}
@@ -120,7 +120,7 @@ func TestReplicationStartsAfterAnUpgradeIsFinalized(t *testing.T) {
 	r.Put(source.Server, "old/k", "from before versioning")
 	r.Check(source.EnableVersioning(r.Context(), "old"))
 	r.Put(source.Server, "old/k", "from the last release")
-	r.versionedBucket(dr, "old")
+	r.VersionedBucket(dr.Server, "old")
 	r.Check(source.Stop())
 	source.Nodes[0].Binary = testcluster.MustBinary(t)
 	r.restart(source)

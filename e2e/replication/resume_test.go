@@ -78,8 +78,8 @@ func (j *trainingJob) prepare() {
 	j.link = j.startLongHaul(j.dr, 50*time.Millisecond, j.pace.linkMiBPerSecond<<20)
 	j.admin(j.main, "target", "add", "dr", "--s3", j.link.url, "--key-file", j.dr.keyFile, "--ca-file", j.cert.File)
 	for _, bucket := range checkpointBuckets {
-		j.versionedBucket(j.main, bucket)
-		j.versionedBucket(j.dr, bucket)
+		j.VersionedBucket(j.main.Server, bucket)
+		j.VersionedBucket(j.dr.Server, bucket)
 		j.Set(j.main.Server, bucket, "replication", rule("dr", bucket, ""))
 	}
 	j.key = adminJSON[admin.Key](j.rig, j.main, "user", "add", "trainer", "--policy", "read-write")

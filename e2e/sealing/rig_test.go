@@ -18,7 +18,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/admin"
@@ -26,6 +25,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testsdk"
 )
 
 const (
@@ -185,8 +185,7 @@ func (r *rig) noteSecrets(s secrets) {
 }
 
 func client(n *testcluster.Node, key admin.Key) *s3.Client {
-	return s3.New(s3.Options{BaseEndpoint: new(n.S3()), Region: "us-east-1", UsePathStyle: true,
-		Credentials: credentials.NewStaticCredentialsProvider(key.AccessKey, key.Secret, "")})
+	return testsdk.S3(n.S3(), "us-east-1", key.AccessKey, key.Secret)
 }
 
 // fill stores an object, and returns the key of a new user who may read it.

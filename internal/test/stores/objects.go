@@ -61,6 +61,19 @@ func (r *Rig) Put(s Server, path, body string, header ...string) string {
 	return "versionId=" + h.Get("X-Amz-Version-Id")
 }
 
+// VersionedBucket creates a bucket with versioning.
+func (r *Rig) VersionedBucket(s Server, name string) {
+	r.Helper()
+	r.Put(s, name, "")
+	r.Check(s.EnableVersioning(r.Context(), name))
+}
+
+// LockedBucket creates a bucket with object lock.
+func (r *Rig) LockedBucket(s Server, name string) {
+	r.Helper()
+	r.Put(s, name, "", "X-Amz-Bucket-Object-Lock-Enabled", "true")
+}
+
 // Set stores a setting of a bucket or a version.
 func (r *Rig) Set(s Server, path, query, document string) {
 	r.Helper()

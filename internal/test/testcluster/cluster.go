@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"syscall"
 
+	"objstore/admin"
 	"objstore/internal/test/patience"
 )
 
@@ -119,4 +120,16 @@ func StopNodes(sig syscall.Signal, nodes ...*Node) error {
 		}
 	}
 	return errors.Join(problems...)
+}
+
+// Leader returns the name of the node that leads a Raft group, or "" if info shows none.
+func Leader(info *admin.Info, group uint32) string {
+	for _, g := range info.Groups {
+		for _, n := range info.Nodes {
+			if g.ID == group && g.Leader == n.ID {
+				return n.Name
+			}
+		}
+	}
+	return ""
 }
