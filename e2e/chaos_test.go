@@ -221,7 +221,9 @@ func TestMixedFaultsLoseNothingAndStatusTellsTheTruth(t *testing.T) {
 
 func runEpisode(t *testing.T, e *episode, l *ledger, faults []func(*episode)) {
 	c := e.c
-	checkHistory, stopLoad := startHistory(t, c, e.rnd.Uint64()), l.load(c.all...)
+	historySeed := e.rnd.Uint64()
+	checkHistory := c.startHistory(t, c.Nodes, fmt.Sprintf("linear-%x", historySeed), historySeed, chaosBackoff)
+	stopLoad := l.load(c.all...)
 	for i, fault := range faults {
 		if i > 0 && len(e.useless) <= 1 && e.rnd.IntN(2) == 0 { // else they begin together
 			l.awaitServing(c.running(e.cutOff...)...)
@@ -316,35 +318,5 @@ func checkStatusAgainstRequests(t *testing.T, c *lan, l *ledger, nodes []*machin
 		if after := l.round(nodes...); after != nil {
 			t.Errorf("%s says HEALTHY while requests keep failing:\n%v\n%v", nodes[i].Name, before, after)
 		}
-	}
-}
-
-// startHistory runs one client through each node on a new bucket, until check is called. That waits
-// for a history with every kind of outcome, and checks it for linearizability.
-func startHistory(t *testing.T, c *lan, seed uint64) (check func()) {
-	rc := newRawClient(c.cluster, linearTimeout)
-	rec := &linearRecorder{bucket: fmt.Sprintf("linear-%x", seed), began: time.Now(), count: map[string]int{}}
-	makeRawBucket(t, rc, c.all[0].S3, rec.bucket)
-	var endpoints []string
-	for _, m := range c.all {
-		endpoints = append(endpoints, m.S3)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	var clients sync.WaitGroup
-	for id := range endpoints {
-		client := &linearClient{id: id, rnd: rand.New(rand.NewPCG(seed, uint64(id))), rc: rc, rec: rec, endpoints: endpoints,
-			backoff: chaosBackoff, problem: t.Errorf}
-		clients.Go(func() { client.run(ctx) })
-	}
-	stop := func() {
-		cancel()
-		clients.Wait()
-		rc.close()
-	}
-	t.Cleanup(stop)
-	return func() {
-		rec.awaitEveryOutcome(t)
-		stop()
-		checkLinear(t, c.cluster, rec)
 	}
 }

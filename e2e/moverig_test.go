@@ -162,30 +162,43 @@ func (s *stored) keepWriting(via []node) (stop func()) {
 	}
 }
 
-// recordHistory runs clients on a few keys until the returned function is called. That checks their history for
-// linearizability, and deletes the keys.
-func (c *cluster) recordHistory(t *testing.T, via []node) (check func()) {
-	rc, rec := newRawClient(c, linearTimeout), &linearRecorder{bucket: linearBucket, began: time.Now(), count: map[string]int{}}
-	makeRawBucket(t, rc, via[0].S3, linearBucket)
+// startHistory runs one client through each node on a new bucket, until check is called. That waits
+// for a history with every kind of outcome, and checks it for linearizability.
+func (c *cluster) startHistory(t *testing.T, via []node, bucket string, seed uint64, backoff time.Duration) (check func()) {
+	rc := newRawClient(c, linearTimeout)
+	rec := &linearRecorder{bucket: bucket, began: time.Now(), count: map[string]int{}}
+	makeRawBucket(t, rc, via[0].S3, rec.bucket)
 	var endpoints []string
 	for _, n := range via {
 		endpoints = append(endpoints, n.S3)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	for id := range via {
-		client := &linearClient{id: id, rnd: rand.New(rand.NewPCG(testrand.Seed(t), uint64(id))), rc: rc, rec: rec, endpoints: endpoints, problem: t.Errorf}
-		wg.Go(func() { client.run(ctx) })
+	var clients sync.WaitGroup
+	for id := range endpoints {
+		client := &linearClient{id: id, rnd: rand.New(rand.NewPCG(seed, uint64(id))), rc: rc, rec: rec, endpoints: endpoints,
+			backoff: backoff, problem: t.Errorf}
+		clients.Go(func() { client.run(ctx) })
 	}
-	t.Cleanup(func() {
-		wg.Wait()
+	stop := func() {
+		cancel()
+		clients.Wait()
 		rc.close()
-	})
+	}
+	t.Cleanup(stop)
 	return func() {
 		rec.awaitEveryOutcome(t)
-		cancel()
-		wg.Wait()
+		stop()
 		checkLinear(t, c, rec)
+	}
+}
+
+// recordHistory is startHistory with a check that also deletes the history's keys.
+func (c *cluster) recordHistory(t *testing.T, via []node) (check func()) {
+	checkHistory := c.startHistory(t, via, linearBucket, testrand.Seed(t), 0)
+	return func() {
+		checkHistory()
+		rc := newRawClient(c, linearTimeout)
+		defer rc.close()
 		for k := range linearKeys {
 			rc.settled(t, via[0].S3, http.MethodDelete, linearBucket, linearKey(k), nil)
 		}

@@ -16,6 +16,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testwait"
 )
 
@@ -144,7 +145,7 @@ func TestTwoOfFourNodesAreDestroyedUnderWrites(t *testing.T) {
 	gone := []node{moveAway(t, lost[0]), moveAway(t, lost[1])}
 
 	var finished func()
-	wantUnchanged(t, nodes[2:], func() {
+	testcluster.WantUnchanged(t, foldersOf(nodes[2:]...), func() {
 		c.wantRefusal(behind, "node "+learner.Name+" does not answer", lostFlag, "--yes")
 		finished = c.recoverWait(learner)
 		c.wantRefusal(behind, "node "+lost[1].Name+" does not answer", "--lost", lost[0].Name, "--yes")
@@ -268,7 +269,7 @@ func TestAllMetadataIsRestoredFromABackup(t *testing.T) {
 	must.Succeed(t, os.Remove(filepath.Join(n2.Data[0], "node.json")))
 
 	var finished []func()
-	wantUnchanged(t, c.Nodes, func() {
+	testcluster.WantUnchanged(t, foldersOf(c.Nodes...), func() {
 		c.wantRefusal(n2, "pass --backup", "--wait")
 		c.wantRefusal(n2, "not from this cluster", append(from("foreign", "key"), "--wait")...)
 		c.wantRefusal(n2, "pass --ca-fingerprint", append(from("good", "key"), "--wait")...)

@@ -2,12 +2,9 @@ package e2e
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -101,33 +98,12 @@ func (c *cluster) wantRefusal(n node, reason string, flags ...string) {
 	}
 }
 
-// wantUnchanged runs f and checks that no file of the nodes changes. The lock file holds only a process ID.
-func wantUnchanged(t *testing.T, nodes []node, f func()) {
-	t.Helper()
-	sums := func() map[string][sha256.Size]byte {
-		all := map[string][sha256.Size]byte{}
-		for _, n := range nodes {
-			for _, dir := range n.Data {
-				must.Succeed(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
-					var content []byte
-					if err == nil && !e.IsDir() && e.Name() != "lock" {
-						content, err = os.ReadFile(path)
-					}
-					all[path] = sha256.Sum256(content)
-					return err
-				}))
-			}
-		}
-		return all
+// foldersOf returns the data folders of all the nodes.
+func foldersOf(nodes ...node) (dirs []string) {
+	for _, n := range nodes {
+		dirs = append(dirs, n.Data...)
 	}
-	before := sums()
-	f()
-	after := sums()
-	for _, path := range slices.Concat(slices.Collect(maps.Keys(before)), slices.Collect(maps.Keys(after))) {
-		if before[path] != after[path] {
-			t.Fatalf("%s has changed", path)
-		}
-	}
+	return dirs
 }
 
 // wantServerExit starts a node and expects it to fail with a message.

@@ -88,7 +88,7 @@ func (d *disaster) lose(names ...string) {
 
 func (d *disaster) wantRefusal(env []string, reason string, flags ...string) {
 	d.t.Helper()
-	wantUnchanged(d.t, d.drives, func() {
+	testcluster.WantUnchanged(d.t, []string{d.drives}, func() {
 		if out, err := d.run(env, slices.Concat([]string{"recover", "--yes"}, d.backup, flags, d.Nodes[0].Dirs)...); err == nil || !strings.Contains(out, reason) {
 			d.t.Fatalf("expected a refusal with %q: %v: %s", reason, err, out)
 		}

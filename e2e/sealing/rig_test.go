@@ -4,12 +4,9 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
-	"io/fs"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -219,27 +216,5 @@ func (r *rig) wantObject(key admin.Key) {
 		if !bytes.Equal(got, r.object) {
 			r.t.Fatalf("%s returned other content", n.Name)
 		}
-	}
-}
-
-// wantUnchanged checks that f changes no file in dir. A lock file holds only a process ID.
-func wantUnchanged(t *testing.T, dir string, f func()) {
-	t.Helper()
-	sums := func() map[string][sha256.Size]byte {
-		all := map[string][sha256.Size]byte{}
-		must.Succeed(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
-			var content []byte
-			if err == nil && !e.IsDir() && e.Name() != "lock" {
-				content, err = os.ReadFile(path)
-			}
-			all[path] = sha256.Sum256(content)
-			return err
-		}))
-		return all
-	}
-	before := sums()
-	f()
-	if !maps.Equal(before, sums()) {
-		t.Fatalf("files in %s have changed", dir)
 	}
 }

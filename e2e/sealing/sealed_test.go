@@ -52,7 +52,7 @@ func TestNoDriveOfASealedClusterHoldsASecret(t *testing.T) {
 	must.Succeed(t, err)
 
 	r.stop(n2)
-	wantUnchanged(t, n2.Dirs[0], func() {
+	testcluster.WantUnchanged(t, []string{n2.Dirs[0]}, func() {
 		for _, c := range [][2]string{{"", "OBJ_NODE_KEY_FILE is not set"}, {newNodeKey(t).path, "holds another one"},
 			{r.key.path + ".gone", "no such file"}, {filepath.Join(n2.Dirs[0], "seeds.json"), "where it protects nothing"}} {
 			useKey(c[0], n2)

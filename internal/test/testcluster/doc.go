@@ -12,6 +12,7 @@
 //	node.go     Node: one `objstore server`, with its own address, binary and environment
 //	cluster.go  Cluster: forms, awaits and stops Nodes
 //	certificate.go  Certificate: for a Node that serves HTTPS
+//	folders.go  WantUnchanged: proves that a refused command changed no file
 //	network.go  Network: a private loopback subnet
 //	isolate.go  RunIsolated: each test of a package in its own process and network namespace
 //	isolateone.go  Isolate: the same for one test
