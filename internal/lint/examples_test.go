@@ -55,9 +55,9 @@ func TestHiddenStatementsAreFoundInNewFilesOnly(t *testing.T) {
 func TestAMarkSelectsExactlyOneTest(t *testing.T) {
 	for src, want := range map[string]string{
 		"//test:sim for a reason\n//test:norace\nfunc TestA() {}": "",
-		"func TestTaken() {}":              "",
-		"//test:slwo\nfunc TestA() {}":     "unknown mark",
-		"//test:alone\nfunc TestA() {}":    "unknown mark",
+		"func TestTaken() {}":             "",
+		"//test:slwo\nfunc TestA() {}":    "unknown mark",
+		"//test:alone\nfunc TestA() {}":   "unknown mark",
 		"//test:sim\nfunc helper() {}":    "directly above",
 		"//test:sim\n\nfunc TestA() {}":   "directly above",
 		"//test:sim\nfunc TestTaken() {}": "rename one",
