@@ -22,7 +22,6 @@
 # make bench-cp        objstore cp compared with s5cmd: rate and CPU time
 # make bench-migrate   objstore migrate compared with mc mirror: time and peak memory
 # make bench-replication   a backlog's drain against objstore migrate, its memory, and the lag against MinIO's
-# make bench-drain     a backlog's drain against the last release's
 # make bench-scale     CPU per request at 200,000 and at 2 million objects
 # make bench-s3rdma    CPU cost of S3 over emulated RDMA and over HTTP, into bench-s3rdma.md
 # make bench-model     share of 400 Gb/s ports that the design fills, in a model, into bin/model/results.md
@@ -52,7 +51,7 @@ DEMO_ARGS ?=
 # Per package. It only ends a run that hangs.
 export TEST_TIMEOUT ?= 40m
 
-.PHONY: build binary install uninstall dist dev presubmit generate test test-all test-slow test-rest test-nvidia soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma test-python double check bench bench-peer bench-cp bench-migrate bench-replication bench-drain bench-scale bench-s3rdma bench-model bench-python bench-softroce clean
+.PHONY: build binary install uninstall dist dev presubmit generate test test-all test-slow test-rest test-nvidia soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma test-python double check bench bench-peer bench-cp bench-migrate bench-replication bench-scale bench-s3rdma bench-model bench-python bench-softroce clean
 
 build: binary
 	$(BUILD) -o bin/pfc-check ./scripts/pfc-check
@@ -169,9 +168,6 @@ bench-migrate:
 bench-replication:
 	scripts/test-apps-tools
 	CI=true $(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/replication -run TestCompareWithMigrateAndMinIO -args -backlogs 4000x4KiB,48x16MiB $(BENCH_ARGS)
-
-bench-drain:
-	$(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/replication -run TestCompareDrainWithRelease -args -drains new:4000x4KiB,parts:16x40MiB,mixed:1000x4KiB $(BENCH_ARGS)
 
 bench-scale: binary
 	$(GO) run ./scripts/bench -binary bin/objstore -preset scale $(BENCH_ARGS)
