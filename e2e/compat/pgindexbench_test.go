@@ -33,8 +33,8 @@ func BenchmarkIndexedPut(b *testing.B) {
 		middle := indexed.cpuPerPut() + indexed.cpuPerPut()
 		outer := first + plain.cpuPerPut()
 		ratios = append(ratios, middle/outer)
-		without = without + outer
-		with = with + middle
+		without += outer
+		with += middle
 	}
 	slices.Sort(ratios)
 	b.ReportMetric(0, "ns/op")
