@@ -2,9 +2,12 @@ package compat
 
 import (
 	"fmt"
+	"os/exec"
 	"syscall"
 	"testing"
 
+	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
 
@@ -13,12 +16,12 @@ func TestAddressesChangeDuringAnUpgradeOverRDMA(t *testing.T) { eachRelease(t, c
 
 func changeAddresses(t *testing.T, old version) {
 	lib, fabric := t.TempDir(), t.TempDir()
-	check(t, double.Build(lib))
+	must.Succeed(t, double.Build(lib))
 	c := newCluster(t)
 	env := c.nodes[0].Env
 	move := func(n *node, host int) { // to another machine, with another RDMA address
 		rail := fmt.Sprintf("10.78.0.%d", host)
-		check(t, run(".", "ip", "address", "replace", rail+"/24", "dev", "lo"))
+		testcluster.MustRun(t, exec.Command("ip", "address", "replace", rail+"/24", "dev", "lo"))
 		n.Env = append(double.Env(env[:len(env):len(env)], lib, fabric, "mlx5_0@"+rail),
 			"OBJ_RDMA_INTERNODE=on", "OBJ_RDMA_POOL_BYTES=64MiB", "OBJ_RDMA_TRAFFIC_CLASS=0")
 		n.setHost(t, host)

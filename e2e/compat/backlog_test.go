@@ -14,6 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 )
 
 // Frozen targets and rules depend on these. The addresses are in the test's own network namespace.
@@ -50,13 +51,13 @@ func startReceivers(t *testing.T, v version) *receivers {
 	n.setHost(t, siteHost)
 	r.siteURL = n.S3()
 	r.start(v)
-	check(t, manifest{}.writer(t, n, sourceBucket).enableVersioning())
+	must.Succeed(t, manifest{}.writer(t, n, sourceBucket).enableVersioning())
 	return r
 }
 
 func (r *receivers) start(v version) {
 	listener, err := net.Listen("tcp", hookAddress)
-	check(r.t, err)
+	must.Succeed(r.t, err)
 	r.hook = &httptest.Server{Listener: listener, Config: &http.Server{Handler: http.HandlerFunc(r.receive)}}
 	r.hook.Start()
 	r.t.Cleanup(r.hook.Close)
@@ -96,12 +97,12 @@ func (r *receivers) subscribe(m manifest, via *node) {
 	t, ctx := r.t, r.t.Context()
 	site, err := via.admin.AddTarget(ctx, "site", admin.TargetRequest{Kind: "s3", URL: r.siteURL,
 		Key: &admin.TargetKey{AccessKey: accessKey, SecretKey: secretKey}})
-	check(t, err)
+	must.Succeed(t, err)
 	hook, err := via.admin.AddTarget(ctx, "hook", admin.TargetRequest{Kind: "webhook", URL: r.hook.URL + hookPath,
 		Key: &admin.TargetKey{Token: hookToken}})
-	check(t, err)
+	must.Succeed(t, err)
 	r.siteARN, r.hookARN = site.ARN, hook.ARN
-	check(t, m.writer(t, via, sourceBucket).enableVersioning())
+	must.Succeed(t, m.writer(t, via, sourceBucket).enableVersioning())
 	r.setRules(m, via)
 }
 
@@ -115,11 +116,11 @@ func (r *receivers) setRules(m manifest, via *node) {
 		Destination:             &types.Destination{Bucket: new("arn:aws:s3:::" + sourceBucket)}}
 	_, err := w.s3.PutBucketReplication(ctx, &s3.PutBucketReplicationInput{Bucket: w.bucket,
 		ReplicationConfiguration: &types.ReplicationConfiguration{Role: &r.siteARN, Rules: []types.ReplicationRule{rule}}})
-	check(t, err)
+	must.Succeed(t, err)
 	queue := types.QueueConfiguration{QueueArn: &r.hookARN, Events: []types.Event{"s3:ObjectCreated:*", "s3:ObjectRemoved:*"}}
 	_, err = w.s3.PutBucketNotificationConfiguration(ctx, &s3.PutBucketNotificationConfigurationInput{Bucket: w.bucket,
 		NotificationConfiguration: &types.NotificationConfiguration{QueueConfigurations: []types.QueueConfiguration{queue}}})
-	check(t, err)
+	must.Succeed(t, err)
 	via.expectOutput(t, "", "replication", "wait", sourceBucket)
 }
 
@@ -135,7 +136,7 @@ func (f *backlog) addBacklog(w writer, prefix string) {
 	put(deleted, 100)
 	w.delete(deleted)
 	out, err := w.s3.ListObjectVersions(w.t.Context(), &s3.ListObjectVersionsInput{Bucket: w.bucket, Prefix: &deleted})
-	check(w.t, err)
+	must.Succeed(w.t, err)
 	f.Events = append(f.Events, event{"ObjectRemoved:DeleteMarkerCreated", deleted, *out.DeleteMarkers[0].VersionId})
 }
 
@@ -178,14 +179,14 @@ func (c *testCluster) awaitDelivered(m manifest, f backlog, r *receivers) {
 	copies := writer{t, site.s3, new(sourceBucket), newContents()}
 	for key, o := range m[sourceBucket].Objects {
 		copies.record(key, o.SHA256) // a copy has further headers
-		check(t, copies.Objects[key].verify(t, site, sourceBucket, key))
+		must.Succeed(t, copies.Objects[key].verify(t, site, sourceBucket, key))
 	}
 }
 
 // history lists the versions and delete markers of sourceBucket, without their IDs, which differ by site.
 func history(t *testing.T, via *node) (lines []string) {
 	out, err := via.s3.ListObjectVersions(t.Context(), &s3.ListObjectVersionsInput{Bucket: new(sourceBucket)})
-	check(t, err)
+	must.Succeed(t, err)
 	for _, v := range out.Versions {
 		lines = append(lines, fmt.Sprintln(*v.Key, *v.Size, *v.ETag, v.LastModified))
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -41,7 +42,7 @@ func continueBacklogs(t *testing.T, work string, finalizeFirst bool) {
 	var blocked atomic.Bool
 	r.siteURL = obstruct(t, r.site.nodes[0], &blocked)
 	author, err := n.admin.CreateUser(t.Context(), "author", admin.UserRequest{AccessChange: admin.AccessChange{Attach: []string{"admin"}}})
-	check(t, err)
+	must.Succeed(t, err)
 	n.s3 = s3.New(n.s3.Options(), func(o *s3.Options) {
 		o.Credentials = credentials.NewStaticCredentialsProvider(author.Key.AccessKey, author.Key.Secret, "")
 	})
@@ -91,7 +92,7 @@ func continueBacklogs(t *testing.T, work string, finalizeFirst bool) {
 // obstruct returns the URL of a proxy. While blocked, it refuses the uploads under refused/.
 func obstruct(t *testing.T, site *node, blocked *atomic.Bool) string {
 	target, err := url.Parse(site.S3())
-	check(t, err)
+	must.Succeed(t, err)
 	pass := httputil.NewSingleHostReverseProxy(target)
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 		if !blocked.Load() || q.Method != http.MethodPut || !strings.Contains(q.URL.Path, "/refused/") {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"objstore/client"
+	"objstore/internal/test/must"
 )
 
 // verifyBatches reads each bucket with one batched GET, through a node of the current version. The
@@ -14,7 +15,7 @@ import (
 func (m manifest) verifyBatches(t *testing.T, via *node) {
 	const step = 200_000
 	c, err := client.New(client.Config{Endpoint: via.S3(), Region: region, AccessKey: accessKey, SecretKey: secretKey, HTTPOnly: true})
-	check(t, err)
+	must.Succeed(t, err)
 	defer c.Close()
 	for bucket, contents := range m {
 		entries := []client.BatchEntry{{Key: "absent"}}
@@ -25,16 +26,16 @@ func (m manifest) verifyBatches(t *testing.T, via *node) {
 				continue
 			}
 			size, err := strconv.Atoi(o.Headers["Content-Length"])
-			check(t, err)
+			must.Succeed(t, err)
 			for off := (size - 1) / step * step; off >= 0; off -= step {
 				entries = append(entries, client.BatchEntry{Key: key, Offset: int64(off), Length: step, At: new(total + off)})
 			}
 			places[key], total = [2]int{total, total + size}, total+size
 		}
 		buf, err := c.Alloc(max(total, 1))
-		check(t, err)
+		must.Succeed(t, err)
 		results, _, err := c.GetBatch(t.Context(), bucket, entries, buf)
-		check(t, err)
+		must.Succeed(t, err)
 		if e, ok := errors.AsType[*client.Error](results[0].Err); !ok || e.Code != "NoSuchKey" {
 			t.Errorf("an absent key of %s: %v", bucket, results[0].Err)
 		}

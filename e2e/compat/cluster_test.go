@@ -10,14 +10,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-	"github.com/aws/smithy-go/middleware"
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testsdk"
 )
 
 const (
@@ -78,12 +78,13 @@ func (c *testCluster) addNode() *node {
 // setHost gives the node the address 127.0.0.host for its next start, and points its clients there.
 func (n *node) setHost(t *testing.T, host int) {
 	n.Host = fmt.Sprint("127.0.0.", host)
-	n.s3 = s3.New(s3.Options{BaseEndpoint: new(n.S3()), Region: region, UsePathStyle: true, RetryMaxAttempts: 5,
-		APIOptions:  []func(*middleware.Stack) error{encryptByPrefix},
-		Credentials: credentials.NewStaticCredentialsProvider(accessKey, secretKey, "")})
+	n.s3 = testsdk.S3(n.S3(), region, accessKey, secretKey, func(o *s3.Options) {
+		o.RetryMaxAttempts = 5
+		o.APIOptions = append(o.APIOptions, encryptByPrefix)
+	})
 	var err error
 	n.admin, err = admin.NewClient([]string{n.Admin()}, accessKey, secretKey, region)
-	check(t, err)
+	must.Succeed(t, err)
 }
 
 // setenv adds settings to all nodes, for their next start.
@@ -110,7 +111,7 @@ func (c *testCluster) tokenFile(replaces string) string {
 		return err
 	})
 	file := filepath.Join(c.t.TempDir(), "token")
-	check(c.t, os.WriteFile(file, []byte(token.Token), 0o600))
+	must.Succeed(c.t, os.WriteFile(file, []byte(token.Token), 0o600))
 	return file
 }
 
@@ -134,7 +135,7 @@ func (c *testCluster) start(n *node, v version, flags ...string) {
 	if v.level() >= release03.level() { // an older release would refuse the setting
 		n.Env = append(n.Env, testcluster.NoCache)
 	}
-	check(c.t, n.Start(flags...))
+	must.Succeed(c.t, n.Start(flags...))
 }
 
 // restart starts stopped nodes on their folders and waits until they serve.
@@ -152,13 +153,13 @@ func (c *testCluster) stop(signal syscall.Signal, nodes ...*node) {
 	for _, n := range nodes {
 		stopping = append(stopping, n.Node)
 	}
-	check(c.t, testcluster.StopNodes(signal, stopping...))
+	must.Succeed(c.t, testcluster.StopNodes(signal, stopping...))
 }
 
 // expectExit waits for a node to fail with a message.
 func (c *testCluster) expectExit(n *node, message string) {
 	c.t.Helper()
-	check(c.t, n.Process.Wait())
+	must.Succeed(c.t, n.Process.Wait())
 	n.Kill() // marks it as stopped
 	if out := n.Process.Output(); n.Process.Cmd.ProcessState.Success() || !strings.Contains(out, message) {
 		c.t.Fatalf("%s (%s) must fail with %q: %v", n.Name, n.version, message, n.Process.Err())
@@ -172,7 +173,7 @@ func (c *testCluster) running() []*node {
 // poll calls try until it succeeds. It fails at once when a node exits or stops a replica for a hash mismatch.
 func (c *testCluster) poll(what string, try func() error) {
 	c.t.Helper()
-	check(c.t, c.harness.Await(c.t.Context(), what, func() error {
+	must.Succeed(c.t, c.harness.Await(c.t.Context(), what, func() error {
 		err := try()
 		for _, n := range c.running() {
 			n.checkNoMismatch(c.t)
@@ -197,7 +198,7 @@ func (c *testCluster) awaitInfo(what string, met func(*node, admin.Info) bool) {
 
 func (c *testCluster) awaitReady() {
 	c.t.Helper()
-	check(c.t, c.harness.AwaitReady(c.t.Context()))
+	must.Succeed(c.t, c.harness.AwaitReady(c.t.Context()))
 }
 
 // awaitHealthy waits until any one node can be stopped: all are alive, nothing awaits repair and every group has three voters.

@@ -8,6 +8,7 @@ import (
 	"regexp"
 
 	"objstore/e2e/internal/diagnosed"
+	"objstore/internal/test/must"
 )
 
 // checkMixedDiagnosis expects admin diagnose to describe the nodes of both versions, through either.
@@ -29,7 +30,7 @@ func (c *testCluster) checkMixedDiagnosis(old version) {
 		for i, n := range c.nodes {
 			dir := fmt.Sprintf("nodes/%d-%s/", i+1, n.Name)
 			info, err := n.admin.Info(t.Context())
-			check(t, err)
+			must.Succeed(t, err)
 			files.Expect(t, dir+"node.json", regexp.QuoteMeta(fmt.Sprintf(`"version": %q`, info.Version)))
 			files.Expect(t, dir+"settings.json", `"OBJ_ROOT_ACCESS_KEY",\s+"value": "\*\*redacted`)
 			files.Expect(t, dir+"metrics.txt", fmt.Sprintf(`objstore_\w+{[^}]*%q`, n.Name))

@@ -21,6 +21,7 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"objstore/internal/keys/sse"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -85,14 +86,14 @@ func (c *testCluster) useEncryption() {
 		created := testcluster.NewCertificate(t, "127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4")
 		pem, err := os.ReadFile(created.File)
 		keyPEM, keyErr := os.ReadFile(created.KeyFile)
-		check(t, errors.Join(err, keyErr))
+		must.Succeed(t, errors.Join(err, keyErr))
 		certificate.Certificate = created
 		certificate.pem = pem
 		certificate.keyPEM = keyPEM
 	}
 	own, dir := *certificate.Certificate, t.TempDir()
 	own.File, own.KeyFile = filepath.Join(dir, "public.crt"), filepath.Join(dir, "private.key")
-	check(t, errors.Join(os.WriteFile(own.File, certificate.pem, 0o600), os.WriteFile(own.KeyFile, certificate.keyPEM, 0o600)))
+	must.Succeed(t, errors.Join(os.WriteFile(own.File, certificate.pem, 0o600), os.WriteFile(own.KeyFile, certificate.keyPEM, 0o600)))
 	t.Setenv("SSL_CERT_FILE", own.File)
 	for i, n := range c.nodes {
 		n.TLS = &own
@@ -114,14 +115,14 @@ func newKeyVersion() string {
 // keyVersions returns the lines of the key file, oldest first.
 func (c *testCluster) keyVersions() []string {
 	text, err := os.ReadFile(c.keyFile())
-	check(c.t, err)
+	must.Succeed(c.t, err)
 	return strings.Fields(string(text))
 }
 
 // writeKeyFile replaces the file in one step, because running nodes read it.
 func (c *testCluster) writeKeyFile(versions ...string) {
-	check(c.t, os.WriteFile(c.keyFile()+".new", []byte(strings.Join(versions, "\n")+"\n"), 0o600))
-	check(c.t, os.Rename(c.keyFile()+".new", c.keyFile()))
+	must.Succeed(c.t, os.WriteFile(c.keyFile()+".new", []byte(strings.Join(versions, "\n")+"\n"), 0o600))
+	must.Succeed(c.t, os.Rename(c.keyFile()+".new", c.keyFile()))
 }
 
 func (c *testCluster) addKeyVersion() { c.writeKeyFile(append(c.keyVersions(), newKeyVersion())...) }
@@ -153,12 +154,12 @@ func defaultEncryption(masterKey string) *types.ServerSideEncryptionConfiguratio
 func (w writer) encryptByDefault(masterKey string) {
 	_, err := w.s3.PutBucketEncryption(w.t.Context(), &s3.PutBucketEncryptionInput{Bucket: w.bucket,
 		ServerSideEncryptionConfiguration: defaultEncryption(masterKey)})
-	check(w.t, err)
+	must.Succeed(w.t, err)
 }
 
 // createEncryptedBuckets adds namedKey and the buckets that eachEncryption uses.
 func (m manifest) createEncryptedBuckets(t *testing.T, via *node) {
-	check(t, via.admin.AddMasterKey(t.Context(), namedKey))
+	must.Succeed(t, via.admin.AddMasterKey(t.Context(), namedKey))
 	m.writer(t, via, encryptedBucket)
 	m.writer(t, via, defaultS3Bucket).encryptByDefault("")
 	m.writer(t, via, defaultKMSBucket).encryptByDefault(namedKey)
@@ -190,7 +191,7 @@ func (m manifest) writeSmallEncrypted(t *testing.T, via *node, folder string) {
 		w.copy(prefix+"inline", prefix+"copy")
 		w.put(prefix+"small", twoSegments)
 		w.openUpload(prefix+"multipart", types.ChecksumTypeFullObject, twoSegments)
-		check(t, w.complete(prefix+"multipart"))
+		must.Succeed(t, w.complete(prefix+"multipart"))
 		w.openUpload(prefix+"open", types.ChecksumTypeComposite, 1, 100)
 	})
 }
@@ -206,7 +207,7 @@ func (m manifest) finishEncryptedUploads(t *testing.T, via *node) {
 	m.eachEncryption(t, via, func(w writer, _ string) {
 		for key := range w.Uploads {
 			w.setPart(key, 0, partSize)
-			check(t, w.complete(key))
+			must.Succeed(t, w.complete(key))
 		}
 	})
 }
@@ -216,7 +217,7 @@ func verifyEncryption(t *testing.T, via *node) {
 	ctx := t.Context()
 	for bucket, masterKey := range map[string]string{defaultS3Bucket: "", defaultKMSBucket: namedKey} {
 		out, err := via.s3.GetBucketEncryption(ctx, &s3.GetBucketEncryptionInput{Bucket: &bucket})
-		check(t, err)
+		must.Succeed(t, err)
 		got, want := out.ServerSideEncryptionConfiguration.Rules[0], defaultEncryption(masterKey).Rules[0]
 		wantJSON(t, "the default of "+bucket, []any{got.ApplyServerSideEncryptionByDefault, got.BucketKeyEnabled},
 			[]any{want.ApplyServerSideEncryptionByDefault, want.BucketKeyEnabled})
@@ -229,9 +230,9 @@ func verifyEncryption(t *testing.T, via *node) {
 	for _, prefix := range []string{sseS3, sseKMS, sseC} {
 		key := prefix + "old/small"
 		out, err := via.s3.GetObject(ctx, &s3.GetObjectInput{Bucket: new(encryptedBucket), Key: &key, Range: new("bytes=-1000")})
-		check(t, err)
+		must.Succeed(t, err)
 		data, err := io.ReadAll(out.Body)
-		check(t, errors.Join(err, out.Body.Close()))
+		must.Succeed(t, errors.Join(err, out.Body.Close()))
 		if digest(data) != digest(body(key, twoSegments)[twoSegments-1000:]) {
 			t.Fatalf("the end of %s differs through %s (%s)", key, via.Name, via.version)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/metadata"
 )
 
@@ -31,7 +32,7 @@ func unpackEncrypted(t *testing.T) (c *testCluster, m manifest, features level3)
 func (c *testCluster) restoreRevokedKey(via *node) {
 	_, err := via.s3.GetObject(c.t.Context(), &s3.GetObjectInput{Bucket: new(revokedBucket), Key: new("object")})
 	wantCode(c.t, err, "KMS.DisabledException")
-	check(c.t, via.admin.AddMasterKey(c.t.Context(), revokedKey))
+	must.Succeed(c.t, via.admin.AddMasterKey(c.t.Context(), revokedKey))
 	for _, n := range c.running() {
 		c.poll("the key to work again", func() error {
 			out, err := n.s3.GetObject(c.t.Context(), &s3.GetObjectInput{Bucket: new(revokedBucket), Key: new("object")})
@@ -65,7 +66,7 @@ func TestFoldersOfRelease03Open(t *testing.T) {
 	c.restart(current, c.nodes...)
 	c.awaitHealthy()
 	status, err := n2.admin.KMSStatus(t.Context())
-	check(t, err)
+	must.Succeed(t, err)
 	wantJSON(t, "the master keys", status.Keys, frozen.Keys)
 	c.restoreRevokedKey(n2)
 	m.verify(t, n4)

@@ -11,6 +11,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/internal/ident"
+	"objstore/internal/test/must"
 	"objstore/metadata"
 	"objstore/metadata/host/hosttest"
 )
@@ -38,7 +39,7 @@ func TestFoldersOfRelease04Open(t *testing.T) {
 	var frozen admin.ClusterKeys
 	c.load(clusterKeysFile, &frozen)
 	keys, err := n2.admin.ClusterKeys(t.Context())
-	check(t, err)
+	must.Succeed(t, err)
 	wantJSON(t, "the cluster's keys", keys, frozen)
 	c.poll("a command to use the sealed root key", func() error { // once the node has noted where its key now is
 		_, err := n1.Run(t.Context(), "admin", "target", "list", "--dir", n1.Dirs[0])
@@ -90,12 +91,12 @@ func TestWriteIDsOfRelease04AreRecognized(t *testing.T) {
 		if groups[group] == nil {
 			groups[group] = hosttest.NewRows()
 		}
-		check(t, groups[group].Set(bytes.Clone(key), bytes.Clone(value)))
+		must.Succeed(t, groups[group].Set(bytes.Clone(key), bytes.Clone(value)))
 	})
 	view, err := cluster.LoadView(groups[0])
-	check(t, err)
+	must.Succeed(t, err)
 	id, err := ident.Parse(writeID)
-	check(t, err)
+	must.Succeed(t, err)
 
 	repeated := 0
 	for i := range groupCount {
@@ -111,9 +112,9 @@ func TestWriteIDsOfRelease04AreRecognized(t *testing.T) {
 			WriteID: metadata.WriteID{ID: id, Deadline: features.Deadline}}
 		const laterIndex = 10_000
 		data, err := metadata.NewMachine().Apply(rows, span.Group, laterIndex, put.Append(nil))
-		check(t, err)
+		must.Succeed(t, err)
 		res, err := metadata.DecodeResult(data)
-		check(t, err)
+		must.Succeed(t, err)
 		if !res.Repeated || fmt.Sprintf("%q", res.ETag) != features.FirstETag {
 			t.Errorf("the write in %s got %+v, want the first outcome", bucketName(i), res)
 		}

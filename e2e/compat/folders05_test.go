@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/metadata"
 )
 
@@ -49,7 +50,7 @@ func TestFoldersOfRelease05Open(t *testing.T) {
 	var lastBackup time.Time
 	c.load(lastBackupFile, &lastBackup)
 	info, err := n2.admin.Info(t.Context())
-	check(t, err)
+	must.Succeed(t, err)
 	if !info.LastBackup.Equal(lastBackup) {
 		t.Errorf("the last backup is from %v, want %v", info.LastBackup, lastBackup)
 	}
@@ -75,7 +76,7 @@ func TestFoldersOfRelease05Open(t *testing.T) {
 	}
 	m.verify(t, n1)
 	info, err = n1.admin.Info(t.Context())
-	check(t, err)
+	must.Succeed(t, err)
 	if !slices.ContainsFunc(info.Drives, func(d admin.DriveInfo) bool { return d.Path == n4.Dirs[0] }) {
 		t.Errorf("no drive has the path %s: %+v", n4.Dirs[0], info.Drives)
 	}

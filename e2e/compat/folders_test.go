@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"syscall"
 	"testing"
@@ -16,6 +17,8 @@ import (
 	"objstore/admin"
 	"objstore/cluster/pki"
 	"objstore/internal/backup"
+	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 	"objstore/metadata"
 )
 
@@ -40,7 +43,7 @@ func archivePath(v version, name string) string { return fmt.Sprintf("testdata/%
 // unpack returns a stopped cluster on a copy of frozen folders.
 func unpack(t *testing.T, v version, name string) (c *testCluster, m manifest) {
 	c = newCluster(t)
-	check(t, run(".", "tar", "--no-same-owner", "-xzf", archivePath(v, name), "-C", c.dir))
+	testcluster.MustRun(t, exec.Command("tar", "--no-same-owner", "-xzf", archivePath(v, name), "-C", c.dir))
 	c.load(manifestFile, &m)
 	return c, m
 }
@@ -48,33 +51,33 @@ func unpack(t *testing.T, v version, name string) (c *testCluster, m manifest) {
 // load reads a JSON file of the archive.
 func (c *testCluster) load(file string, value any) {
 	data, err := os.ReadFile(filepath.Join(c.dir, file))
-	check(c.t, err)
-	check(c.t, json.Unmarshal(data, value))
+	must.Succeed(c.t, err)
+	must.Succeed(c.t, json.Unmarshal(data, value))
 }
 
 // renewCertificates signs the frozen certificates again with today's dates, under a new CA key, so that the folders never
 // expire. Group 0 keeps the original CA, so no new node can join this cluster.
 func (c *testCluster) renewCertificates() {
 	caKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	check(c.t, err)
+	must.Succeed(c.t, err)
 	renewed := func(der []byte) *x509.Certificate {
 		cert, err := x509.ParseCertificate(der)
-		check(c.t, err)
+		must.Succeed(c.t, err)
 		cert.NotBefore, cert.NotAfter = time.Now().Add(-time.Hour), time.Now().AddDate(1, 0, 0)
 		return cert
 	}
 	for _, n := range c.nodes {
 		creds, err := pki.OpenCredentials(n.Dirs[0], c.nodeKey())
-		check(c.t, err)
+		must.Succeed(c.t, err)
 		keys := creds.Keyring()
 		ca, leaf := renewed(keys.Current.CACert), renewed(keys.Current.Cert)
 		ca.PublicKey = caKey.Public()
 		keys.Current.CACert, err = x509.CreateCertificate(rand.Reader, ca, ca, ca.PublicKey, caKey)
-		check(c.t, err)
+		must.Succeed(c.t, err)
 		keys.Current.Cert, err = x509.CreateCertificate(rand.Reader, leaf, ca, leaf.PublicKey, caKey)
-		check(c.t, err)
-		check(c.t, creds.SetKeyring(keys))
-		check(c.t, creds.Write(n.Dirs[0]))
+		must.Succeed(c.t, err)
+		must.Succeed(c.t, creds.SetKeyring(keys))
+		must.Succeed(c.t, creds.Write(n.Dirs[0]))
 	}
 }
 
@@ -82,11 +85,11 @@ func (c *testCluster) renewCertificates() {
 // but the shards comes from the backup.
 func (c *testCluster) restoreBackup() {
 	creds, err := pki.OpenCredentials(c.nodes[0].Dirs[0], c.nodeKey())
-	check(c.t, err)
+	must.Succeed(c.t, err)
 	origin := backup.Origin{CACert: creds.CACert}
 	for _, n := range c.nodes {
-		check(c.t, os.RemoveAll(filepath.Join(n.Dirs[0], "meta")))
-		check(c.t, os.Remove(filepath.Join(n.Dirs[0], "node.json")))
+		must.Succeed(c.t, os.RemoveAll(filepath.Join(n.Dirs[0], "meta")))
+		must.Succeed(c.t, os.Remove(filepath.Join(n.Dirs[0], "node.json")))
 	}
 	c.recover(c.nodes, []string{"--backup", filepath.Join(c.dir, backupFile), "--key-file", filepath.Join(c.dir, backupKeyFile),
 		"--ca-fingerprint", origin.Fingerprint()})

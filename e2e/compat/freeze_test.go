@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -14,6 +15,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 )
 
 var freeze = flag.Bool("freeze", false, "regenerate the archives in testdata with a release's binary")
@@ -51,7 +54,7 @@ func TestFreezeLevel5(t *testing.T) {
 	c.verifyRacks()
 	c.saveBackup(n1)
 	info, err := n1.admin.Info(t.Context())
-	check(t, err)
+	must.Succeed(t, err)
 	if info.LastBackup.IsZero() {
 		t.Fatal("the release has not recorded the backup")
 	}
@@ -83,7 +86,7 @@ func TestFreezeLevel4(t *testing.T) {
 		return err
 	})
 	keys, err := n1.admin.ClusterKeys(t.Context())
-	check(t, err)
+	must.Succeed(t, err)
 
 	c.awaitHealthy()
 	m.verify(t, n2)
@@ -115,25 +118,25 @@ func TestFreezeLevel3(t *testing.T) {
 	c.addKeyVersion()
 	c.rotate(n1)
 
-	check(t, n1.admin.AddMasterKey(t.Context(), revokedKey))
+	must.Succeed(t, n1.admin.AddMasterKey(t.Context(), revokedKey))
 	revoked := m.writer(t, n1, revokedBucket)
 	revoked.encryptByDefault(revokedKey)
 	revoked.put("object", 100)
 	c.awaitHealthy()
 	m.verify(t, n2)
 	features.verify(t, n2)
-	check(t, n1.admin.RemoveMasterKey(t.Context(), revokedKey, true))
+	must.Succeed(t, n1.admin.RemoveMasterKey(t.Context(), revokedKey, true))
 	c.addKeyVersion()
 	status, err := n1.admin.KMSStatus(t.Context())
-	check(t, err)
+	must.Succeed(t, err)
 	large, err := n1.admin.Object(t.Context(), encryptedBucket, largeKey)
-	check(t, err)
+	must.Succeed(t, err)
 	c.saveBackup(n1)
 
 	c.stop(syscall.SIGTERM, n2)
 	c.stop(syscall.SIGKILL, c.running()...)
 	for _, parity := range large.Shards[2:] { // they would double the size of the archive
-		check(t, os.Remove(parity.Path))
+		must.Succeed(t, os.Remove(parity.Path))
 	}
 	c.save(level3File, features)
 	c.save(kmsFile, status)
@@ -164,7 +167,7 @@ func TestFreezeLevel2(t *testing.T) {
 		return nil
 	})
 	_, err := n1.Run(t.Context(), "admin", "rebalance", "pause", "--dir", n1.Dirs[0])
-	check(t, err)
+	must.Succeed(t, err)
 	c.awaitUnfinishedMoves()
 	features.addVersions(m.writer(t, n5, historyBucket), "moving/")
 	c.awaitHealthy()
@@ -236,21 +239,21 @@ func freezeEarly(t *testing.T) {
 // saveBackup has the node's binary take a backup for the archive.
 func (c *testCluster) saveBackup(via *node) {
 	key := filepath.Join(c.dir, backupKeyFile)
-	check(c.t, run(".", via.Binary, "admin", "backup", "keygen", key))
+	testcluster.MustRun(c.t, exec.Command(via.Binary, "admin", "backup", "keygen", key))
 	_, err := via.Run(c.t.Context(), "admin", "backup", filepath.Join(c.dir, backupFile), "--key-file", key, "--dir", via.Dirs[0])
-	check(c.t, err)
+	must.Succeed(c.t, err)
 }
 
 // save writes a JSON file for the archive.
 func (c *testCluster) save(file string, value any) {
 	data, err := json.MarshalIndent(value, "", " ")
-	check(c.t, err)
-	check(c.t, os.WriteFile(filepath.Join(c.dir, file), data, 0o600))
+	must.Succeed(c.t, err)
+	must.Succeed(c.t, os.WriteFile(filepath.Join(c.dir, file), data, 0o600))
 }
 
 func (c *testCluster) archive(v version, name string, m manifest) {
 	c.save(manifestFile, m)
-	check(c.t, run(".", "tar", "--sort=name", "--owner=0", "--group=0", "-I", "gzip -9", "-cf", archivePath(v, name), "-C", c.dir, "."))
+	testcluster.MustRun(c.t, exec.Command("tar", "--sort=name", "--owner=0", "--group=0", "-I", "gzip -9", "-cf", archivePath(v, name), "-C", c.dir, "."))
 }
 
 func (c *testCluster) fence(n *node) {
@@ -263,7 +266,7 @@ func (c *testCluster) fence(n *node) {
 // replaceNode loses a node for good, fences its drive and joins an empty node in its place.
 func (c *testCluster) replaceNode(n *node) {
 	c.stop(syscall.SIGKILL, n)
-	check(c.t, os.RemoveAll(n.Dirs[0]))
+	must.Succeed(c.t, os.RemoveAll(n.Dirs[0]))
 	c.fence(n)
 	c.join(n, n.version, n.Name)
 	c.awaitReady()
@@ -275,12 +278,12 @@ func (c *testCluster) loseObject(w writer, key string) {
 	w.put(key, fileSize)
 	c.awaitHealthy()
 	report, err := c.nodes[0].admin.Object(c.t.Context(), *w.bucket, key)
-	check(c.t, err)
+	must.Succeed(c.t, err)
 	for _, s := range report.Shards[1:] {
-		check(c.t, os.Remove(s.Path))
+		must.Succeed(c.t, os.Remove(s.Path))
 	}
 	_, err = c.nodes[0].admin.Object(c.t.Context(), *w.bucket, key) // reports the damage
-	check(c.t, err)
+	must.Succeed(c.t, err)
 	c.awaitInfo("lost shards", func(_ *node, info admin.Info) bool { return info.Repair.Lost == 3 })
 	w.Objects[key] = object{Headers: w.Objects[key].Headers, Lost: true}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 )
 
 // allowGet returns a policy that allows reading keys of historyBucket. principal is empty, or a JSON member and a comma.
@@ -20,30 +21,30 @@ func allowGet(principal, keys string) string {
 // writeIdentities creates the user ann, who has a grant of her own and a policy through her group, and the disabled user bob.
 func (f *level2) writeIdentities(t *testing.T, via *node) {
 	ctx, api := t.Context(), via.admin
-	check(t, api.PutPolicy(ctx, "read-old", []byte(allowGet("", "old/*"))))
+	must.Succeed(t, api.PutPolicy(ctx, "read-old", []byte(allowGet("", "old/*"))))
 	_, err := api.CreateGroup(ctx, "readers", admin.AccessChange{Attach: []string{"read-old"}})
-	check(t, err)
+	must.Succeed(t, err)
 	rights := admin.AccessChange{Join: []string{"readers"}, Grant: []admin.Grant{{Bucket: lockedBucket}}}
 	for _, name := range []string{"ann", "bob"} {
 		user, err := api.CreateUser(ctx, name, admin.UserRequest{AccessChange: rights, Key: admin.KeyRequest{Expires: farFuture()}})
-		check(t, err)
+		must.Succeed(t, err)
 		f.Keys[name] = user.Key
 	}
 	_, err = api.UpdateUser(ctx, "bob", admin.AccessChange{Disabled: new(true)})
-	check(t, err)
+	must.Succeed(t, err)
 	for _, purpose := range []string{"disabled", "deleted"} {
 		f.Keys[purpose], err = api.CreateKey(ctx, "ann", admin.KeyRequest{})
-		check(t, err)
+		must.Succeed(t, err)
 	}
-	check(t, api.SetKeyDisabled(ctx, f.Keys["disabled"].AccessKey, true))
-	check(t, api.DeleteKey(ctx, f.Keys["deleted"].AccessKey))
+	must.Succeed(t, api.SetKeyDisabled(ctx, f.Keys["disabled"].AccessKey, true))
+	must.Succeed(t, api.DeleteKey(ctx, f.Keys["deleted"].AccessKey))
 	f.Identities = storedIdentities(t, via)
 }
 
 // storedIdentities leaves out the built-in policies and default limits, which belong to the binary.
 func storedIdentities(t *testing.T, via *node) admin.Identities {
 	all, err := via.admin.Identities(t.Context())
-	check(t, err)
+	must.Succeed(t, err)
 	all.Policies = slices.DeleteFunc(all.Policies, func(p admin.Policy) bool { return p.BuiltIn })
 	for i := range all.Users {
 		all.Users[i].Created = all.Users[i].Created.UTC()
@@ -74,7 +75,7 @@ func (f *level2) verifyIdentities(t *testing.T, via *node) {
 			}
 		})
 		if err == nil {
-			check(t, out.Body.Close())
+			must.Succeed(t, out.Body.Close())
 		}
 		if errorCode(err) != want.code || (err == nil) != (want.code == "") {
 			t.Fatalf("%+v through %s (%s): got %v", want, via.Name, via.version, err)

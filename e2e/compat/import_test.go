@@ -15,15 +15,16 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/backup"
+	"objstore/internal/test/must"
 )
 
 // importCommand returns the arguments that import an unpacked cluster's backup.
 func (c *testCluster) importCommand() []string {
 	file := filepath.Join(c.dir, backupFile)
 	data, err := os.ReadFile(file)
-	check(c.t, err)
+	must.Succeed(c.t, err)
 	header, err := backup.ReadHeader(bytes.NewReader(data))
-	check(c.t, err)
+	must.Succeed(c.t, err)
 	return []string{"backup", "import-identities", file, "--key-file", filepath.Join(c.dir, backupKeyFile),
 		"--ca-fingerprint", header.Fingerprint()}
 }
@@ -96,7 +97,7 @@ func TestIdentitiesAreImportedFromTheBackupsOfReleases(t *testing.T) {
 			if archive.version == release04 {
 				frozen.Keys = map[string]admin.Key{owner: {AccessKey: ownerKey, Secret: ownerSecret}}
 				_, err := assumeRole(t, n, frozen.Token)
-				check(t, err)
+				must.Succeed(t, err)
 			}
 			for who, key := range frozen.Keys {
 				_, err := sts.New(sts.Options{BaseEndpoint: new(n.S3()), Region: region,
@@ -126,8 +127,8 @@ func TestAnImportRefusesABackupThatItCannotTrust(t *testing.T) {
 	n.expectFailure(t, "public", with(key, good[key]+".pub")...)
 	n.expectFailure(t, "not an objstore backup", with(file, good[key])...)
 	info, err := os.Stat(good[file])
-	check(t, err)
-	check(t, os.Truncate(good[file], info.Size()-1))
+	must.Succeed(t, err)
+	must.Succeed(t, os.Truncate(good[file], info.Size()-1))
 	n.expectFailure(t, "the backup is incomplete", good...)
 	wantJSON(t, "the identities", storedIdentities(t, n), before)
 }

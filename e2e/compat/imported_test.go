@@ -13,6 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 )
 
 // minioSecret is the secret of every access key in MinIO's archive, and of addedKey.
@@ -52,12 +53,12 @@ func minioArchive(t *testing.T, revoked []string) (path string) {
 		"stsuser_mappings": table{},
 	}) {
 		file, err := files.Create("iam-assets/" + name + ".json")
-		check(t, err)
-		check(t, json.NewEncoder(file).Encode(content))
+		must.Succeed(t, err)
+		must.Succeed(t, json.NewEncoder(file).Encode(content))
 	}
-	check(t, files.Close())
+	must.Succeed(t, files.Close())
 	path = filepath.Join(t.TempDir(), "iam.zip")
-	check(t, os.WriteFile(path, archive.Bytes(), 0o600))
+	must.Succeed(t, os.WriteFile(path, archive.Bytes(), 0o600))
 	return path
 }
 
@@ -77,7 +78,7 @@ func (f *level5) migrateIdentities(t *testing.T, via *node, r *receivers) (chang
 		t.Fatalf("migrate through %s (%s): %v\n%s%s", via.Name, via.version, err, out, &messages)
 	}
 	var report struct{ Identities struct{ Changes int } }
-	check(t, json.Unmarshal(out, &report))
+	must.Succeed(t, json.Unmarshal(out, &report))
 	return report.Identities.Changes
 }
 
@@ -93,11 +94,11 @@ func (f *level5) importIdentities(m manifest, via *node, r *receivers) {
 	f.Revoked = append(f.Revoked, earlyAccount)
 	f.migrateIdentities(t, via, r)
 	_, err := via.admin.CreateKey(t.Context(), "carol", admin.KeyRequest{AccessKey: addedKey, Secret: minioSecret})
-	check(t, err)
+	must.Succeed(t, err)
 
 	from, _, features := unpackMoving(t)
 	_, err = via.Run(t.Context(), slices.Concat([]string{"admin"}, from.importCommand(), []string{"--dir", via.Dirs[0]})...)
-	check(t, err)
+	must.Succeed(t, err)
 	f.Keys = features.Keys
 	f.Identities = storedIdentities(t, via)
 }
@@ -146,7 +147,7 @@ func (f *level5) verifyImportedAccess(t *testing.T, via *node) {
 		out, err := via.s3.GetObject(t.Context(), &s3.GetObjectInput{Bucket: new(historyBucket), Key: &want.key},
 			signedBy(key.AccessKey, key.Secret))
 		if err == nil {
-			check(t, out.Body.Close())
+			must.Succeed(t, out.Body.Close())
 		}
 		if errorCode(err) != want.code || (err == nil) != (want.code == "") {
 			t.Fatalf("%+v through %s (%s): got %v", want, via.Name, via.version, err)
@@ -161,9 +162,9 @@ func (f *level5) enableImportedKeys(t *testing.T, via *node) {
 		"old/changed": f.Keys["disabled"],
 		"home/carol":  {AccessKey: earlyAccount, Secret: minioSecret},
 	} {
-		check(t, via.admin.SetKeyDisabled(t.Context(), key.AccessKey, false))
+		must.Succeed(t, via.admin.SetKeyDisabled(t.Context(), key.AccessKey, false))
 		_, err := via.s3.HeadObject(t.Context(), &s3.HeadObjectInput{Bucket: new(historyBucket), Key: &object},
 			signedBy(key.AccessKey, key.Secret))
-		check(t, err)
+		must.Succeed(t, err)
 	}
 }

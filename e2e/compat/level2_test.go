@@ -15,6 +15,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 )
 
 const (
@@ -47,12 +48,12 @@ func (c *testCluster) writeLevel2(m manifest, via *node) *level2 {
 	w := m.writer(c.t, via, historyBucket)
 	w.put("null", segmentSize)
 	f.Versions = append(f.Versions, objectVersion{"null", nullVersion, w.Objects["null"].SHA256})
-	check(c.t, w.enableVersioning())
+	must.Succeed(c.t, w.enableVersioning())
 	f.putVersion(w, "null", inlineSize)
 	f.addVersions(w, "old/")
 	f.putVersion(w, "public", 1)
 	writeSettings(w, m.writer(c.t, via, bucketName(1)))
-	check(c.t, via.admin.SetQuota(c.t.Context(), historyBucket, quotaBytes))
+	must.Succeed(c.t, via.admin.SetQuota(c.t.Context(), historyBucket, quotaBytes))
 	f.writeLocks(m.writer(c.t, via, lockedBucket))
 	f.writeIdentities(c.t, via)
 	return f
@@ -71,7 +72,7 @@ func wantJSON(t *testing.T, what string, got, want any) {
 	t.Helper()
 	a, errA := json.Marshal(got)
 	b, errB := json.Marshal(want)
-	check(t, errors.Join(errA, errB))
+	must.Succeed(t, errors.Join(errA, errB))
 	if !bytes.Equal(a, b) {
 		t.Fatalf("%s:\n%s, want\n%s", what, a, b)
 	}
@@ -79,7 +80,7 @@ func wantJSON(t *testing.T, what string, got, want any) {
 
 func (w writer) currentVersion(key string) string {
 	out, err := w.s3.HeadObject(w.t.Context(), &s3.HeadObjectInput{Bucket: w.bucket, Key: &key})
-	check(w.t, err)
+	must.Succeed(w.t, err)
 	return *out.VersionId
 }
 
@@ -96,11 +97,11 @@ func (f *level2) addVersions(w writer, prefix string) {
 	f.putVersion(w, changed, fileSize)
 	w.put(changed, 1)
 	_, err := w.s3.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: w.bucket, Key: &changed, VersionId: new(w.currentVersion(changed))})
-	check(w.t, err)
+	must.Succeed(w.t, err)
 	f.putVersion(w, changed, inlineSize)
 	f.putVersion(w, hidden, segmentSize)
 	marker, err := w.s3.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: w.bucket, Key: &hidden})
-	check(w.t, err)
+	must.Succeed(w.t, err)
 	f.Versions = append(f.Versions, objectVersion{Key: hidden, ID: *marker.VersionId})
 	delete(w.Objects, hidden)
 	w.Deleted = append(w.Deleted, hidden)
@@ -109,16 +110,16 @@ func (f *level2) addVersions(w writer, prefix string) {
 func (f *level2) verifyVersions(t *testing.T, via *node) {
 	bucket := new(historyBucket)
 	list, err := via.s3.ListObjectVersions(t.Context(), &s3.ListObjectVersionsInput{Bucket: bucket})
-	check(t, err)
+	must.Succeed(t, err)
 	var got []objectVersion
 	for _, marker := range list.DeleteMarkers { // each is the newest of its key
 		got = append(got, objectVersion{Key: *marker.Key, ID: *marker.VersionId})
 	}
 	for _, v := range list.Versions {
 		out, err := via.s3.GetObject(t.Context(), &s3.GetObjectInput{Bucket: bucket, Key: v.Key, VersionId: v.VersionId})
-		check(t, err)
+		must.Succeed(t, err)
 		data, err := io.ReadAll(out.Body)
-		check(t, errors.Join(err, out.Body.Close()))
+		must.Succeed(t, errors.Join(err, out.Body.Close()))
 		got = append(got, objectVersion{*v.Key, *v.VersionId, digest(data)})
 	}
 	want := slices.Clone(f.Versions)
@@ -137,18 +138,18 @@ func lockConfiguration() *types.ObjectLockConfiguration {
 // writeLocks protects three objects, each in another way.
 func (f *level2) writeLocks(w writer) {
 	t, ctx := w.t, w.t.Context()
-	check(t, w.enableVersioning())
+	must.Succeed(t, w.enableVersioning())
 	w.put("compliance", segmentSize)
 	w.put("hold", inlineSize)
 	_, err := w.s3.PutObjectLockConfiguration(ctx, &s3.PutObjectLockConfigurationInput{Bucket: w.bucket, ObjectLockConfiguration: lockConfiguration()})
-	check(t, err)
+	must.Succeed(t, err)
 	w.put("governance", 1)
 	_, err = w.s3.PutObjectRetention(ctx, &s3.PutObjectRetentionInput{Bucket: w.bucket, Key: new("compliance"),
 		Retention: &types.ObjectLockRetention{Mode: types.ObjectLockRetentionModeCompliance, RetainUntilDate: new(farFuture())}})
-	check(t, err)
+	must.Succeed(t, err)
 	_, err = w.s3.PutObjectLegalHold(ctx, &s3.PutObjectLegalHoldInput{Bucket: w.bucket, Key: new("hold"),
 		LegalHold: &types.ObjectLockLegalHold{Status: types.ObjectLockLegalHoldStatusOn}})
-	check(t, err)
+	must.Succeed(t, err)
 	for key := range w.Objects {
 		f.Locked[key] = w.currentVersion(key)
 	}
@@ -162,10 +163,10 @@ func (f *level2) verifyLocks(t *testing.T, via *node) {
 		wantCode(t, err, "AccessDenied")
 	}
 	retention, err := via.s3.GetObjectRetention(ctx, &s3.GetObjectRetentionInput{Bucket: bucket, Key: new("compliance")})
-	check(t, err)
+	must.Succeed(t, err)
 	wantJSON(t, "the end of the retention", retention.Retention.RetainUntilDate, farFuture())
 	lock, err := via.s3.GetObjectLockConfiguration(ctx, &s3.GetObjectLockConfigurationInput{Bucket: bucket})
-	check(t, err)
+	must.Succeed(t, err)
 	wantJSON(t, "the lock configuration", lock.ObjectLockConfiguration, lockConfiguration())
 }
 
@@ -193,40 +194,40 @@ func lifecycleRules() []types.LifecycleRule {
 func writeSettings(w, expiring writer) {
 	t, ctx := w.t, w.t.Context()
 	_, err := w.s3.PutObjectTagging(ctx, &s3.PutObjectTaggingInput{Bucket: w.bucket, Key: new(taggedKey), Tagging: &types.Tagging{TagSet: someTags()}})
-	check(t, err)
+	must.Succeed(t, err)
 	_, err = w.s3.PutBucketTagging(ctx, &s3.PutBucketTaggingInput{Bucket: w.bucket, Tagging: &types.Tagging{TagSet: someTags()}})
-	check(t, err)
+	must.Succeed(t, err)
 	_, err = w.s3.PutBucketCors(ctx, &s3.PutBucketCorsInput{Bucket: w.bucket, CORSConfiguration: &types.CORSConfiguration{CORSRules: corsRules()}})
-	check(t, err)
+	must.Succeed(t, err)
 	_, err = w.s3.PutPublicAccessBlock(ctx, &s3.PutPublicAccessBlockInput{Bucket: w.bucket, PublicAccessBlockConfiguration: accessBlock()})
-	check(t, err)
+	must.Succeed(t, err)
 	_, err = w.s3.PutBucketPolicy(ctx, &s3.PutBucketPolicyInput{Bucket: w.bucket, Policy: new(allowGet(`"Principal":"*",`, "public"))})
-	check(t, err)
+	must.Succeed(t, err)
 	expiring.put(dueKey, segmentSize)
 	_, err = w.s3.PutBucketLifecycleConfiguration(ctx, &s3.PutBucketLifecycleConfigurationInput{Bucket: expiring.bucket,
 		LifecycleConfiguration: &types.BucketLifecycleConfiguration{Rules: lifecycleRules()}})
-	check(t, err)
+	must.Succeed(t, err)
 }
 
 func verifySettings(t *testing.T, via *node) {
 	ctx, bucket := t.Context(), new(historyBucket)
 	objectTags, err := via.s3.GetObjectTagging(ctx, &s3.GetObjectTaggingInput{Bucket: bucket, Key: new(taggedKey)})
-	check(t, err)
+	must.Succeed(t, err)
 	wantJSON(t, "the object's tags", objectTags.TagSet, someTags())
 	bucketTags, err := via.s3.GetBucketTagging(ctx, &s3.GetBucketTaggingInput{Bucket: bucket})
-	check(t, err)
+	must.Succeed(t, err)
 	wantJSON(t, "the bucket's tags", bucketTags.TagSet, someTags())
 	cors, err := via.s3.GetBucketCors(ctx, &s3.GetBucketCorsInput{Bucket: bucket})
-	check(t, err)
+	must.Succeed(t, err)
 	wantJSON(t, "the CORS rules", cors.CORSRules, corsRules())
 	block, err := via.s3.GetPublicAccessBlock(ctx, &s3.GetPublicAccessBlockInput{Bucket: bucket})
-	check(t, err)
+	must.Succeed(t, err)
 	wantJSON(t, "the public access block", block.PublicAccessBlockConfiguration, accessBlock())
 	lifecycle, err := via.s3.GetBucketLifecycleConfiguration(ctx, &s3.GetBucketLifecycleConfigurationInput{Bucket: new(bucketName(1))})
-	check(t, err)
+	must.Succeed(t, err)
 	wantJSON(t, "the lifecycle rules", lifecycle.Rules, lifecycleRules())
 	status, err := via.admin.Bucket(ctx, historyBucket)
-	check(t, err)
+	must.Succeed(t, err)
 	if s := status.Status; s == nil || s.QuotaBytes != quotaBytes || s.Versioning != "enabled" {
 		t.Fatalf("%s has the status %+v, want versioning and a quota of %d", historyBucket, s, quotaBytes)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/iam/oidc/oidctest"
+	"objstore/internal/test/must"
 )
 
 const (
@@ -53,17 +54,17 @@ func asOwner(o *s3.Options) {
 // grant of a master key. The user creates the one bucket that it may have.
 func (m manifest) writeOwner(t *testing.T, via *node) {
 	ctx := t.Context()
-	check(t, via.admin.PutPolicy(ctx, "imported", []byte(`{"Version":"2012-10-17","Statement":[
+	must.Succeed(t, via.admin.PutPolicy(ctx, "imported", []byte(`{"Version":"2012-10-17","Statement":[
 		{"Effect":"Allow","Action":["s3:*"],"Resource":"arn:aws:s3:::owned*"},{"Effect":"Allow","Action":["admin:Prometheus"],"Resource":"*"}]}`)))
 	_, err := via.admin.CreateUser(ctx, owner, admin.UserRequest{Key: admin.KeyRequest{AccessKey: ownerKey, Secret: ownerSecret},
 		AccessChange: admin.AccessChange{Attach: []string{"imported"}, GrantKMSKeys: []string{namedKey},
 			Limits: admin.LimitsChange{MaxBuckets: new(int64(1)), MaxPolicyBytes: new(int64(4096)), BucketQuota: new(int64(ownedQuota))}}})
-	check(t, err)
+	must.Succeed(t, err)
 	_, err = via.s3.CreateBucket(ctx, &s3.CreateBucketInput{Bucket: new(ownedBucket)}, asOwner)
-	check(t, err)
+	must.Succeed(t, err)
 	m[ownedBucket] = newContents()
 	_, err = via.s3.DeleteBucketOwnershipControls(ctx, &s3.DeleteBucketOwnershipControlsInput{Bucket: new(ownedBucket)})
-	check(t, err)
+	must.Succeed(t, err)
 }
 
 func verifyOwner(t *testing.T, via *node) {
@@ -71,22 +72,22 @@ func verifyOwner(t *testing.T, via *node) {
 	bucket := new(ownedBucket)
 	key := new(sseKMS + "granted")
 	all, err := via.admin.Identities(ctx)
-	check(t, err)
+	must.Succeed(t, err)
 	wantJSON(t, "the user's limits", all.Users[slices.IndexFunc(all.Users, func(u admin.User) bool { return u.Name == owner })].Owns,
 		admin.Ownership{Buckets: 1, MaxBuckets: 1, MaxPolicyBytes: 4096, BucketQuota: ownedQuota})
 	_, err = via.s3.CreateBucket(ctx, &s3.CreateBucketInput{Bucket: new(ownedBucket + "-too")}, asOwner)
 	wantCode(t, err, "TooManyBuckets")
 	status, err := via.admin.Bucket(ctx, ownedBucket)
-	check(t, err)
+	must.Succeed(t, err)
 	if s := status.Status; s == nil || s.QuotaBytes != ownedQuota {
 		t.Fatalf("%s has the status %+v, want a quota of %d", ownedBucket, s, ownedQuota)
 	}
 	_, err = via.s3.GetBucketOwnershipControls(ctx, &s3.GetBucketOwnershipControlsInput{Bucket: bucket})
 	wantCode(t, err, "OwnershipControlsNotFoundError")
 	_, err = via.s3.PutObject(ctx, &s3.PutObjectInput{Bucket: bucket, Key: key}, asOwner)
-	check(t, err)
+	must.Succeed(t, err)
 	_, err = via.s3.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: bucket, Key: key}, asOwner)
-	check(t, err)
+	must.Succeed(t, err)
 }
 
 // writeRole lets some tokens of a new provider read encryptedBucket, as a user that has no access key.
@@ -94,12 +95,12 @@ func writeRole(t *testing.T, via *node) (tokens map[string]string) {
 	ctx, issuer := t.Context(), oidctest.New(t)
 	_, err := via.admin.CreateUser(ctx, "job", admin.UserRequest{NoKey: true,
 		AccessChange: admin.AccessChange{Grant: []admin.Grant{{Bucket: encryptedBucket}}}})
-	check(t, err)
+	must.Succeed(t, err)
 	_, err = via.admin.PutProvider(ctx, "cluster", admin.ProviderRequest{Issuer: issuer.URL, Audiences: []string{oidctest.Audience}, Keys: issuer.Keys()})
-	check(t, err)
+	must.Succeed(t, err)
 	_, err = via.admin.PutRole(ctx, roleName, admin.RoleRequest{Provider: "cluster", User: "job", Subjects: []string{"pod-*"},
 		Claims: []admin.Claim{{Name: "team", Value: "storage"}}, MaxSessionSeconds: 7200})
-	check(t, err)
+	must.Succeed(t, err)
 	token := func(subject, team string) string {
 		return issuer.Token(subject, map[string]any{"team": team, "exp": farFuture().Unix()})
 	}
@@ -119,15 +120,15 @@ func assumeRole(t *testing.T, via *node, token string) (func(*s3.Options), error
 
 func verifySession(t *testing.T, via *node, session func(*s3.Options)) {
 	out, err := via.s3.GetObject(t.Context(), &s3.GetObjectInput{Bucket: new(encryptedBucket), Key: new(sseKMS + "old/inline")}, session)
-	check(t, err)
-	check(t, out.Body.Close())
+	must.Succeed(t, err)
+	must.Succeed(t, out.Body.Close())
 	_, err = via.s3.GetObject(t.Context(), &s3.GetObjectInput{Bucket: new(defaultS3Bucket), Key: new("old/inline")}, session)
 	wantCode(t, err, "AccessDenied")
 }
 
 func (f *level3) verifyRole(t *testing.T, via *node) {
 	session, err := assumeRole(t, via, f.Tokens["valid"])
-	check(t, err)
+	must.Succeed(t, err)
 	verifySession(t, via, session)
 	for _, purpose := range []string{"other subject", "other claim"} {
 		_, err := assumeRole(t, via, f.Tokens[purpose])

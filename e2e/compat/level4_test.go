@@ -21,6 +21,7 @@ import (
 	"objstore/internal/iam/oidc/oidctest"
 	"objstore/internal/keys/keyfile"
 	"objstore/internal/keys/nodekey"
+	"objstore/internal/test/must"
 )
 
 const (
@@ -41,7 +42,7 @@ type level4 struct {
 func (c *testCluster) useNodeKey() {
 	path := filepath.Join(c.dir, nodeKeyFile)
 	if c.nodeKey() == nil {
-		check(c.t, os.WriteFile(path, []byte(newKeyVersion()+"\n"), 0o600))
+		must.Succeed(c.t, os.WriteFile(path, []byte(newKeyVersion()+"\n"), 0o600))
 	}
 	c.setenv(nodekey.Setting + "=" + path)
 }
@@ -53,11 +54,11 @@ func (c *testCluster) nodeKey() *pki.NodeKey {
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	check(c.t, err)
+	must.Succeed(c.t, err)
 	lines, err := keyfile.Parse[[32]byte](string(text))
-	check(c.t, err)
+	must.Succeed(c.t, err)
 	key, err := nodekey.New(path, lines)
-	check(c.t, err)
+	must.Succeed(c.t, err)
 	return key
 }
 
@@ -84,7 +85,7 @@ func (c *testCluster) writeAndRetire(m manifest, via *node) {
 func verifyRetired(t *testing.T, via *node) {
 	t.Helper()
 	got, err := via.admin.Profiles(t.Context())
-	check(t, err)
+	must.Succeed(t, err)
 	if len(got.Profiles) != 1 || got.Profiles[0].Profile != "2+2" || got.Reencoding != nil {
 		t.Fatalf("the profiles are %+v, want only 2+2", got)
 	}
@@ -101,7 +102,7 @@ func (c *testCluster) writeLevel4(m manifest, via *node, r *receivers) *level4 {
 	f.Identities = storedIdentities(t, via)
 	for i := range groupCount {
 		out, err := f.putOnce(t, via, bucketName(i))
-		check(t, err)
+		must.Succeed(t, err)
 		f.FirstETag = *out.ETag
 		m.writer(t, via, bucketName(i)).put(onceKey, inlineSize)
 	}
@@ -114,7 +115,7 @@ func (c *testCluster) writeLevel4(m manifest, via *node, r *receivers) *level4 {
 	_, err := w.s3.PutObject(t.Context(),
 		&s3.PutObjectInput{Bucket: w.bucket, Key: new("stated"), Body: bytes.NewReader(data), ChecksumSHA512: &checksum},
 		withHeader("X-Amz-Objstore-Last-Modified", modified))
-	check(t, err)
+	must.Succeed(t, err)
 	w.record("stated", digest(data))
 	if h := w.Objects["stated"].Headers; h["Last-Modified"] != modified || h["X-Amz-Checksum-Sha512"] != checksum {
 		t.Fatalf("the stated time or the checksum is missing from %v", h)
@@ -130,27 +131,27 @@ func (f *level4) verify(t *testing.T, via *node) {
 	t.Helper()
 	wantJSON(t, "the identities", storedIdentities(t, via), f.Identities)
 	session, err := assumeRole(t, via, f.Token)
-	check(t, err)
+	must.Succeed(t, err)
 	for _, caller := range []func(*s3.Options){session, asOwner} {
 		_, err = via.s3.HeadObject(t.Context(), &s3.HeadObjectInput{Bucket: new(bucketName(0)), Key: new(onceKey)}, caller)
-		check(t, err)
+		must.Succeed(t, err)
 	}
 }
 
 // writePatternRole creates a user whose policy names an action of level 4, and a role that matches a claim by a pattern.
 func writePatternRole(t *testing.T, via *node) (token string) {
 	ctx, issuer := t.Context(), oidctest.New(t)
-	check(t, via.admin.PutPolicy(ctx, "copier", []byte(`{"Version":"2012-10-17","Statement":[
+	must.Succeed(t, via.admin.PutPolicy(ctx, "copier", []byte(`{"Version":"2012-10-17","Statement":[
 		{"Effect":"Allow","Action":["s3:GetObject","admin:SetObjectTime"],"Resource":"*"}]}`)))
 	_, err := via.admin.CreateUser(ctx, owner, admin.UserRequest{Key: admin.KeyRequest{AccessKey: ownerKey, Secret: ownerSecret},
 		AccessChange: admin.AccessChange{Attach: []string{"copier"}}})
-	check(t, err)
+	must.Succeed(t, err)
 	_, err = via.admin.PutProvider(ctx, "cluster",
 		admin.ProviderRequest{Issuer: issuer.URL, Audiences: []string{oidctest.Audience}, Keys: issuer.Keys()})
-	check(t, err)
+	must.Succeed(t, err)
 	_, err = via.admin.PutRole(ctx, roleName, admin.RoleRequest{Provider: "cluster", User: owner, Subjects: []string{"pod-*"},
 		Claims: []admin.Claim{{Name: "team", Value: "stor*", Pattern: true}}})
-	check(t, err)
+	must.Succeed(t, err)
 	return issuer.Token("pod-1", map[string]any{"team": "storage", "exp": farFuture().Unix()})
 }
 
@@ -169,7 +170,7 @@ func (f *level4) repeatWrites(t *testing.T, via *node) {
 		if errorCode(err) == "WriteDeadlineExceeded" && time.Now().Unix() > f.Deadline {
 			continue
 		}
-		check(t, err)
+		must.Succeed(t, err)
 		headers := awsmiddleware.GetRawResponse(out.ResultMetadata).(*smithyhttp.Response).Header
 		if headers.Get("X-Objstore-Write-Repeated") != "true" || *out.ETag != f.FirstETag {
 			t.Fatalf("%s (%s) did not recognize the write in %s: %v", via.Name, via.version, bucketName(i), headers)

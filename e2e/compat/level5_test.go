@@ -11,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 )
 
 // The frozen rules were set by this user, over HTTP from this address. No other client has it.
@@ -37,7 +38,7 @@ func (c *testCluster) writeLevel5(m manifest, via *node, r *receivers) *level5 {
 	_, err := via.admin.CreateUser(t.Context(), ruleAuthor, admin.UserRequest{
 		Key:          admin.KeyRequest{AccessKey: ruleAuthor, Secret: authorSecret},
 		AccessChange: admin.AccessChange{Attach: []string{"admin"}}})
-	check(t, err)
+	must.Succeed(t, err)
 	f.importIdentities(m, via, r)
 
 	r.subscribe(m, asAuthor(via))
@@ -79,7 +80,7 @@ func (c *testCluster) denyRules(m manifest, f *level5, via *node, prefix string)
 		"Condition":{"IpAddress":{"aws:SourceIp":"%s/32"},"Bool":{"aws:SecureTransport":"false"}}}]}`,
 		ruleAuthor, sourceBucket, authorAddress)
 	_, err := via.s3.PutBucketPolicy(c.t.Context(), &s3.PutBucketPolicyInput{Bucket: new(sourceBucket), Policy: &policy})
-	check(c.t, err)
+	must.Succeed(c.t, err)
 	// The rules run on their group's leader, which may be any node.
 	for _, n := range c.running() {
 		c.poll(n.Name+" to apply the policy", func() error {
@@ -108,7 +109,7 @@ func (c *testCluster) allowRules(m manifest, f *level5, r *receivers) {
 	c.t.Helper()
 	c.awaitDenied()
 	_, err := c.running()[0].s3.DeleteBucketPolicy(c.t.Context(), &s3.DeleteBucketPolicyInput{Bucket: new(sourceBucket)})
-	check(c.t, err)
+	must.Succeed(c.t, err)
 	c.awaitBacklogs("the end of the denial", func(b admin.Backlog) bool { return !b.Denied })
 	c.awaitDelivered(m, f.backlog, r)
 }

@@ -15,6 +15,7 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 )
 
 // manifest is everything that a cluster has acknowledged, by bucket. Each frozen archive has one as JSON.
@@ -64,7 +65,7 @@ func objectHeaders(result middleware.Metadata) map[string]string {
 func (m manifest) verify(t *testing.T, via *node) {
 	t.Helper()
 	out, err := via.s3.ListBuckets(t.Context(), nil)
-	check(t, err)
+	must.Succeed(t, err)
 	want := slices.Sorted(maps.Keys(m))
 	if !slices.EqualFunc(out.Buckets, want, func(b types.Bucket, name string) bool { return *b.Name == name }) {
 		t.Fatalf("%s lists %d buckets, want %v", via.Name, len(out.Buckets), want)
@@ -85,7 +86,7 @@ func (m manifest) verify(t *testing.T, via *node) {
 
 func (c *contents) verifyListings(t *testing.T, via *node, bucket string) {
 	objects, err := via.s3.ListObjectsV2(t.Context(), &s3.ListObjectsV2Input{Bucket: &bucket})
-	check(t, err)
+	must.Succeed(t, err)
 	listed, want := map[string]string{}, map[string]string{}
 	for _, o := range objects.Contents {
 		listed[*o.Key] = fmt.Sprint(*o.ETag, *o.Size)
@@ -97,13 +98,13 @@ func (c *contents) verifyListings(t *testing.T, via *node, bucket string) {
 		t.Fatalf("%s lists %s as\n%v, want\n%v", via.Name, bucket, listed, want)
 	}
 	uploads, err := via.s3.ListMultipartUploads(t.Context(), &s3.ListMultipartUploadsInput{Bucket: &bucket})
-	check(t, err)
+	must.Succeed(t, err)
 	for key, u := range c.Uploads {
 		if !slices.ContainsFunc(uploads.Uploads, func(l types.MultipartUpload) bool { return *l.UploadId == u.ID }) {
 			t.Fatalf("%s does not list the upload of %s/%s", via.Name, bucket, key)
 		}
 		parts, err := via.s3.ListParts(t.Context(), &s3.ListPartsInput{Bucket: &bucket, Key: &key, UploadId: &u.ID})
-		check(t, err)
+		must.Succeed(t, err)
 		if !slices.EqualFunc(parts.Parts, u.Parts, func(l types.Part, p part) bool { return *l.ETag == p.ETag && *l.Size == int64(p.Size) }) {
 			t.Fatalf("%s lists other parts of %s/%s than %v", via.Name, bucket, key, u.Parts)
 		}

@@ -2,12 +2,15 @@ package compat
 
 import (
 	"fmt"
+	"os/exec"
 	"slices"
 	"syscall"
 	"testing"
 
 	"objstore/admin"
 	"objstore/internal/format"
+	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
 
@@ -15,11 +18,11 @@ func TestMixedClusterOverRDMA(t *testing.T) { eachRelease(t, mixOverRDMA) }
 
 func mixOverRDMA(t *testing.T, old version) {
 	lib, fabric := t.TempDir(), t.TempDir()
-	check(t, double.Build(lib))
+	must.Succeed(t, double.Build(lib))
 	c := newCluster(t)
 	for i, n := range c.nodes {
 		address := fmt.Sprintf("10.77.0.%d", i+1)
-		check(t, run(".", "ip", "address", "replace", address+"/24", "dev", "lo"))
+		testcluster.MustRun(t, exec.Command("ip", "address", "replace", address+"/24", "dev", "lo"))
 		n.Env = append(double.Env(n.Env, lib, fabric, "mlx5_0@"+address),
 			"OBJ_RDMA_INTERNODE=on", "OBJ_RDMA_POOL_BYTES=64MiB", "OBJ_RDMA_TRAFFIC_CLASS=0")
 	}
@@ -84,10 +87,10 @@ func (c *testCluster) awaitRDMA(m manifest, fabric string) {
 		for i, n := range c.nodes {
 			w := m.writer(c.t, n, bucketName(i))
 			w.put("rdma", fileSize)
-			check(c.t, w.Objects["rdma"].verify(c.t, n, bucketName(i), "rdma"))
+			must.Succeed(c.t, w.Objects["rdma"].verify(c.t, n, bucketName(i), "rdma"))
 		}
 		accesses, err := double.Accesses(fabric)
-		check(c.t, err)
+		must.Succeed(c.t, err)
 		moved := map[[2]int]uint64{}
 		for _, a := range accesses {
 			if a.Op == "read" && a.Status == 0 {

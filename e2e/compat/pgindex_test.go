@@ -1,18 +1,18 @@
 package compat
 
 import (
-	"bytes"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
+	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
 )
 
@@ -54,11 +54,11 @@ func (c *testCluster) indexAndDrain(m manifest) {
 	})
 
 	info, err := n1.admin.Info(t.Context())
-	check(t, err)
+	must.Succeed(t, err)
 	owner := info.Nodes[slices.IndexFunc(info.Nodes, func(n admin.NodeInfo) bool { return n.Name == n2.Name })]
 	old := info.Drives[slices.IndexFunc(info.Drives, func(d admin.DriveInfo) bool { return d.Node == owner.ID })]
 	added := filepath.Join(c.dir, "added")
-	check(t, os.Mkdir(added, 0o700))
+	must.Succeed(t, os.Mkdir(added, 0o700))
 	n1.expectOutput(t, "", "drive", "add", n2.Name, "--path", added)
 	n1.expectOutput(t, "", "rebalance", "resume")
 	c.poll("the drain", func() error { return n1.succeeds(t, "drive", "drain", fmt.Sprint(old.ID)) })
@@ -87,20 +87,15 @@ func (n *node) expectIndexRows(t *testing.T) {
 	}
 }
 
-// metric returns the value of a node's only series with this name.
+// metric returns the sum of a metric's series. Unlike Metrics.Sum, it fails if there is none.
 func metric(n *testcluster.Node, name string) (float64, error) {
-	resp, err := http.Get(n.Admin() + "/metrics")
+	metrics, err := testclient.Scrape(http.DefaultClient, n.Admin())
 	if err != nil {
 		return 0, err
 	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	if err != nil {
-		return 0, err
-	}
-	for line := range bytes.Lines(text) {
-		if f := bytes.Fields(line); len(f) == 2 && string(bytes.SplitN(f[0], []byte("{"), 2)[0]) == name {
-			return strconv.ParseFloat(string(f[1]), 64)
+	for series := range metrics {
+		if series == name || strings.HasPrefix(series, name+"{") {
+			return metrics.Sum(name), nil
 		}
 	}
 	return 0, fmt.Errorf("%s does not export %s", n.Name, name)

@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 )
 
 // labelledNodes is the fewest nodes that give seven voters. Their objects are coded 5+3.
@@ -43,7 +44,7 @@ func (c *testCluster) verifyRacks() {
 	t.Helper()
 	c.awaitVoters(7)
 	info, err := c.nodes[0].admin.Info(t.Context())
-	check(t, err)
+	must.Succeed(t, err)
 	for i, n := range info.Nodes {
 		if n.Rack != rackOf(i) {
 			t.Fatalf("%s is in rack %q, want %q", n.Name, n.Rack, rackOf(i))
@@ -57,7 +58,7 @@ func (c *testCluster) verifyRacks() {
 		t.Fatalf("the node without a label votes: %+v", info.Groups)
 	}
 	plan, err := c.nodes[0].admin.RebalancePlan(t.Context(), admin.Selection{})
-	check(t, err)
+	must.Succeed(t, err)
 	for _, d := range plan.Drives {
 		if (d.Slots+d.PlannedSlots == 0) != (d.Rack == "") {
 			t.Fatalf("only drives with a rack may have slots, and all of those must: %+v", d)
@@ -84,7 +85,7 @@ func mostVotes(info admin.Info, rack string) (most int) {
 func (c *testCluster) killRack() {
 	c.t.Helper()
 	info, err := c.nodes[0].admin.Info(c.t.Context())
-	check(c.t, err)
+	must.Succeed(c.t, err)
 	if mostVotes(info, "b") != 3 {
 		c.t.Fatalf("no group has three voters in rack b: %+v", info.Groups)
 	}

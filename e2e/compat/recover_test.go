@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -27,7 +28,7 @@ func (c *testCluster) recover(nodes []*node, shared []string, flags ...string) s
 	for _, n := range nodes[1:] {
 		cmd := exec.CommandContext(ctx, current.binary(), append([]string{"recover", "--wait", "--internode", n.Internode(), n.Dirs[0]}, shared...)...)
 		cmd.Env = n.Env
-		check(c.t, cmd.Start())
+		must.Succeed(c.t, cmd.Start())
 		waiting = append(waiting, cmd)
 	}
 	var out []byte
@@ -40,7 +41,7 @@ func (c *testCluster) recover(nodes []*node, shared []string, flags ...string) s
 		return err
 	})
 	for _, cmd := range waiting {
-		check(c.t, cmd.Wait())
+		must.Succeed(c.t, cmd.Wait())
 	}
 	return string(out)
 }
@@ -79,7 +80,7 @@ func TestAClusterOfRelease01Recovers(t *testing.T) {
 		m.writer(t, n1, bucketName(i)).writeBasic("old-")
 	}
 	key, backup := filepath.Join(t.TempDir(), "key"), filepath.Join(t.TempDir(), "backup")
-	check(t, run(".", current.binary(), "admin", "backup", "keygen", key))
+	testcluster.MustRun(t, exec.Command(current.binary(), "admin", "backup", "keygen", key))
 	c.stop(syscall.SIGTERM, c.nodes...)
 	c.restart(current, c.nodes...)
 	n1.expectOutput(t, "", "backup", backup, "--key-file", key)
@@ -109,7 +110,7 @@ func TestAClusterOfRelease01Recovers(t *testing.T) {
 
 	c.nodes = []*node{n3, n4, n1, n2} // the first one admits new nodes
 	for _, n := range []*node{n1, n2} {
-		check(t, os.RemoveAll(n.Dirs[0]))
+		must.Succeed(t, os.RemoveAll(n.Dirs[0]))
 		c.join(n, current, n.Name)
 	}
 	c.awaitReady()
@@ -122,7 +123,7 @@ func TestAClusterOfRelease01Recovers(t *testing.T) {
 	later.writer(t, n1, bucketName(0)).put("later", segmentSize)
 	c.stop(syscall.SIGKILL, c.nodes...)
 	for _, n := range c.nodes {
-		check(t, os.RemoveAll(filepath.Join(n.Dirs[0], "meta")))
+		must.Succeed(t, os.RemoveAll(filepath.Join(n.Dirs[0], "meta")))
 	}
 	c.recover(c.nodes, nil, "--backup", backup, "--key-file", key)
 	c.restart(current, c.nodes...)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"objstore/admin"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -60,7 +61,7 @@ func (c *testCluster) reencodeAndRestore() {
 	}
 	c.stop(syscall.SIGKILL, c.nodes...)
 	for _, n := range c.nodes {
-		check(t, os.RemoveAll(filepath.Join(n.Dirs[0], "meta")))
+		must.Succeed(t, os.RemoveAll(filepath.Join(n.Dirs[0], "meta")))
 	}
 	c.recover(c.nodes[:last], nil, "--lost", c.nodes[last].Name,
 		"--backup", filepath.Join(c.dir, backupFile), "--key-file", filepath.Join(c.dir, backupKeyFile))

@@ -16,12 +16,13 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/internal/test/must"
 )
 
 func (n *node) checkNoMismatch(t *testing.T) {
 	t.Helper()
 	log, err := os.ReadFile(n.Log)
-	check(t, err)
+	must.Succeed(t, err)
 	for line := range bytes.Lines(log) {
 		if bytes.Contains(line, []byte("hash mismatch")) {
 			t.Fatalf("%s (%s): %s", n.Name, n.version, line)
@@ -51,10 +52,10 @@ func (c *testCluster) compareReplicas() {
 			}
 			if time.Since(written) > 5*time.Second {
 				_, err := via.admin.Token(ctx, time.Minute, "")
-				check(c.t, err)
+				must.Succeed(c.t, err)
 				for i := range groupCount {
 					_, err := via.s3.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: new(bucketName(i)), Key: new("absent")})
-					check(c.t, err)
+					must.Succeed(c.t, err)
 				}
 				written, writes = time.Now(), writes+1
 			}
@@ -69,7 +70,7 @@ func (c *testCluster) checkPebbleFormat() {
 	for _, n := range c.nodes {
 		for _, store := range []string{"meta/log", "meta/state", "index"} {
 			desc, err := pebble.Peek(filepath.Join(n.Dirs[0], store), vfs.Default)
-			check(c.t, err)
+			must.Succeed(c.t, err)
 			if desc.FormatMajorVersion != released {
 				c.t.Errorf("%s/%s has Pebble format %d, want %d", n.Name, store, desc.FormatMajorVersion, released)
 			}
@@ -110,7 +111,7 @@ func entryKind(t *testing.T, group uint32, row []byte) string {
 		return "range check"
 	case group == 0:
 		command, err := cluster.DecodeCommand(data[header:])
-		check(t, err)
+		must.Succeed(t, err)
 		return string(command.Op)
 	default:
 		return fmt.Sprint("op ", data[header+1])
@@ -120,16 +121,16 @@ func entryKind(t *testing.T, group uint32, row []byte) string {
 // scanStore visits the rows of one kind, with the rest of their keys.
 func scanStore(t *testing.T, dir string, kind byte, visit func(group uint32, key, value []byte)) {
 	db, err := pebble.Open(dir, &pebble.Options{ReadOnly: true, Logger: pebbleLogger{t}})
-	check(t, err)
+	must.Succeed(t, err)
 	defer db.Close()
 	rows, err := db.NewIter(nil)
-	check(t, err)
+	must.Succeed(t, err)
 	for rows.First(); rows.Valid(); rows.Next() {
 		if key := rows.Key(); key[4] == kind {
 			visit(binary.BigEndian.Uint32(key), key[5:], rows.Value())
 		}
 	}
-	check(t, rows.Close())
+	must.Succeed(t, rows.Close())
 }
 
 // pebbleLogger fails the test on Pebble's errors and drops its other messages.

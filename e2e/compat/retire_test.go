@@ -17,6 +17,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/format"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -49,7 +50,7 @@ func gainParity(t *testing.T, old version) {
 	w := m.writer(t, n1, bucketName(0))
 	w.writeAll("")
 	w.openUpload(manyParts, types.ChecksumTypeComposite, slices.Repeat([]int{partSize}, testcluster.SoakSize(8, 40))...)
-	check(t, w.complete(manyParts))
+	must.Succeed(t, w.complete(manyParts))
 	var features *level2
 	if old != release01 {
 		features = c.writeLevel2(m, n1)
@@ -93,7 +94,7 @@ func gainParity(t *testing.T, old version) {
 			c.restart(current, down)
 		}
 	}
-	check(t, os.RemoveAll(n4.Dirs[0]))
+	must.Succeed(t, os.RemoveAll(n4.Dirs[0]))
 	c.join(n4, current, n4.Name)
 	c.awaitReady()
 	m.writer(t, n2, bucketName(0)).finishUploads()
@@ -104,7 +105,7 @@ func gainParity(t *testing.T, old version) {
 func (c *testCluster) retireBesideStalledRequests(w writer) {
 	t, n1 := c.t, c.nodes[0]
 	get, err := w.s3.GetObject(t.Context(), &s3.GetObjectInput{Bucket: w.bucket, Key: new(manyParts)})
-	check(t, err)
+	must.Succeed(t, err)
 	defer get.Body.Close()
 	const sent = 40 << 20 // more than the sockets hold, so the gateway has placed the blob
 	pipe, feed := io.Pipe()
@@ -130,7 +131,7 @@ func (c *testCluster) retireBesideStalledRequests(w writer) {
 	n1.expectOutput(t, "", "profile", "retire", "1+0", "--wait")
 
 	_, _ = feed.Write([]byte{0}) // it fails if the gateway has given up
-	check(t, feed.Close())
+	must.Succeed(t, feed.Close())
 	if <-put == nil {
 		t.Fatal("a PUT was committed into a retired placement group")
 	}
@@ -147,7 +148,7 @@ func (m manifest) versionListings(t *testing.T, via *node) map[string][2]any {
 	all := map[string][2]any{}
 	for bucket := range m {
 		out, err := via.s3.ListObjectVersions(t.Context(), &s3.ListObjectVersionsInput{Bucket: &bucket})
-		check(t, err)
+		must.Succeed(t, err)
 		all[bucket] = [2]any{out.Versions, out.DeleteMarkers}
 	}
 	return all

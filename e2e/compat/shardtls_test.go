@@ -14,6 +14,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
+
+	"objstore/internal/test/must"
 )
 
 const (
@@ -74,9 +76,9 @@ func (c *testCluster) checkPlaintext(m manifest, gateway *node, fill byte) {
 		key, data := fmt.Sprint(fill, "-", size), bytes.Repeat([]byte{fill}, size)
 		_, err := gateway.s3.PutObject(t.Context(), &s3.PutObjectInput{Bucket: w.bucket, Key: &key, Body: bytes.NewReader(data)},
 			func(o *s3.Options) { o.RetryMaxAttempts = 1 })
-		check(t, err)
+		must.Succeed(t, err)
 		w.record(key, digest(data))
-		check(t, w.Objects[key].verify(t, gateway, *w.bucket, key))
+		must.Succeed(t, w.Objects[key].verify(t, gateway, *w.bucket, key))
 	}
 	var state []string
 	for _, n := range c.nodes {
@@ -114,23 +116,23 @@ func tap(t *testing.T, port netip.AddrPort, fill byte) (seen func() bool) {
 		bpf.RetConstant{Val: 1},
 		bpf.RetConstant{Val: 0},
 	})
-	check(t, err)
+	must.Succeed(t, err)
 	var filter []unix.SockFilter
 	for _, i := range program {
 		filter = append(filter, unix.SockFilter{Code: i.Op, Jt: i.Jt, Jf: i.Jf, K: i.K})
 	}
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0) // it receives nothing until Bind
-	check(t, err)
-	check(t, unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}))
+	must.Succeed(t, err)
+	must.Succeed(t, unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}))
 	ipv4 := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, unix.ETH_P_IP))
-	check(t, unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: ipv4}))
+	must.Succeed(t, unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: ipv4}))
 	return func() bool {
 		defer unix.Close(fd)
 		_, _, err := unix.Recvfrom(fd, make([]byte, 1), unix.MSG_DONTWAIT)
 		if errors.Is(err, unix.EAGAIN) {
 			return false
 		}
-		check(t, err)
+		must.Succeed(t, err)
 		return true
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/format"
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 )
@@ -136,14 +137,14 @@ func TestRollingUpgradeFromRelease03UnderLoad(t *testing.T) {
 	m.writer(t, n1, loadBucket(0)).encryptByDefault("")
 	m.writer(t, n1, loadBucket(1)).encryptByDefault(namedKey)
 	oldSession, err := assumeRole(t, n1, features.Tokens["valid"])
-	check(t, err)
+	must.Succeed(t, err)
 	c.awaitHealthy()
 
 	c.roll(m, current, n2, n4)
 	features.verify(t, n2)
 	verifySession(t, n2, oldSession)
 	newSession, err := assumeRole(t, n2, features.Tokens["valid"])
-	check(t, err)
+	must.Succeed(t, err)
 	verifySession(t, n1, newSession)
 	m.finishEncryptedUploads(t, n2)
 	m.writeSmallEncrypted(t, n2, "new/")
@@ -243,7 +244,7 @@ func TestRollingUpgradeRollbackAndFinalizeFromRelease01UnderLoad(t *testing.T) {
 	n1.expectFailure(t, "older objstore", "upgrade", "status")
 	n2.expectFailure(t, "node n1 supports only level 1; node n3 supports only level 1", "upgrade", "finalize")
 	key, file := filepath.Join(t.TempDir(), "key"), filepath.Join(t.TempDir(), "backup")
-	check(t, exec.Command(current.binary(), "admin", "backup", "keygen", key).Run())
+	must.Succeed(t, exec.Command(current.binary(), "admin", "backup", "keygen", key).Run())
 	n1.expectFailure(t, "upgrade every node first", "backup", file, "--key-file", key)
 	c.roll(m, current, n1, n3)
 	n1.expectOutput(t, "format level 1", "backup", file, "--key-file", key)
@@ -261,7 +262,7 @@ func TestRollingUpgradeRollbackAndFinalizeFromRelease01UnderLoad(t *testing.T) {
 		n3.expectOutput(t, fmt.Sprint("FINALIZED: the cluster is at format level ", format.Newest), "upgrade", "finalize")
 	})
 	var u admin.Upgrade
-	check(t, json.Unmarshal([]byte(n4.expectOutput(t, "", "upgrade", "finalize", "--json")), &u))
+	must.Succeed(t, json.Unmarshal([]byte(n4.expectOutput(t, "", "upgrade", "finalize", "--json")), &u))
 	if u.Format != format.Newest || len(u.Nodes) != nodeCount {
 		t.Fatalf("a repeated finalize reports %+v", u)
 	}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"objstore/internal/test/must"
 )
 
 // versionedBucket is written by the release, and gets versioning after the upgrade.
@@ -53,11 +55,11 @@ func (w writer) expectNoVersioning() {
 // marker. Removing those must leave the bucket as it was.
 func (c *testCluster) expectNullVersions(w writer) {
 	t, ctx := c.t, c.t.Context()
-	check(t, w.enableVersioning())
+	must.Succeed(t, w.enableVersioning())
 	var size, uploadSize int
 	for _, o := range w.Objects {
 		n, err := strconv.Atoi(o.Headers["Content-Length"])
-		check(t, err)
+		must.Succeed(t, err)
 		size += n
 	}
 	for _, u := range w.Uploads {
@@ -71,24 +73,24 @@ func (c *testCluster) expectNullVersions(w writer) {
 	const newer = "newer"
 	for key := range w.Objects {
 		_, err := w.s3.PutObject(ctx, &s3.PutObjectInput{Bucket: w.bucket, Key: &key, Body: bytes.NewReader([]byte(newer))})
-		check(t, err)
+		must.Succeed(t, err)
 		_, err = w.s3.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: w.bucket, Key: &key})
-		check(t, err)
+		must.Succeed(t, err)
 	}
 	c.awaitUsage(map[string]int{"objects": 0, "versions": 2 * n, "delete_markers": n, "bytes": size + n*len(newer)})
 	for key, o := range w.Objects {
 		out, err := w.s3.GetObject(ctx, &s3.GetObjectInput{Bucket: w.bucket, Key: &key, VersionId: new(nullVersion), ChecksumMode: types.ChecksumModeEnabled})
-		check(t, err)
+		must.Succeed(t, err)
 		data, err := io.ReadAll(out.Body)
-		check(t, err)
-		check(t, out.Body.Close())
+		must.Succeed(t, err)
+		must.Succeed(t, out.Body.Close())
 		if headers := objectHeaders(out.ResultMetadata); digest(data) != o.SHA256 || !maps.Equal(headers, o.Headers) {
 			t.Errorf("the null version of %s has SHA-256 %s and headers %v, want %+v", key, digest(data), headers, o)
 		}
 	}
 
 	list, err := w.s3.ListObjectVersions(ctx, &s3.ListObjectVersionsInput{Bucket: w.bucket})
-	check(t, err)
+	must.Succeed(t, err)
 	var nulls []string
 	var added []types.ObjectIdentifier
 	for _, v := range list.Versions {
@@ -105,12 +107,12 @@ func (c *testCluster) expectNullVersions(w writer) {
 		t.Errorf("these keys have a null version: %q, want %q", nulls, want)
 	}
 	_, err = w.s3.DeleteObjects(ctx, &s3.DeleteObjectsInput{Bucket: w.bucket, Delete: &types.Delete{Objects: added}})
-	check(t, err)
+	must.Succeed(t, err)
 
 	// An upload that the release opened becomes an ordinary version, and keeps the null version of its key.
 	w.finishUploads()
 	list, err = w.s3.ListObjectVersions(ctx, &s3.ListObjectVersionsInput{Bucket: w.bucket, Prefix: new("open")})
-	check(t, err)
+	must.Succeed(t, err)
 	if v := list.Versions; len(v) != 3 || *v[0].VersionId == nullVersion || *v[1].VersionId != nullVersion || *v[2].VersionId == nullVersion {
 		t.Errorf("the completed uploads have %d versions, want a new one over a null version, and another new one", len(v))
 	}
@@ -140,10 +142,10 @@ func (c *testCluster) awaitUsage(want map[string]int) {
 
 func bucketMetrics(t *testing.T, n *node) (lines []byte) {
 	resp, err := http.Get("http://" + n.Host + ":9001/metrics")
-	check(t, err)
+	must.Succeed(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
-	check(t, err)
+	must.Succeed(t, err)
 	for line := range bytes.Lines(text) {
 		if bytes.Contains(line, []byte(strconv.Quote(versionedBucket))) {
 			lines = append(lines, line...)

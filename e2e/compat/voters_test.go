@@ -10,6 +10,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/loadgen"
 	"objstore/internal/test/benchprobe"
+	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
@@ -38,17 +39,17 @@ func (c *putCluster) checkVoters(want int) error {
 
 func (c *putCluster) awaitVoters(want int) {
 	c.b.Helper()
-	c.must(c.Await(c.b.Context(), fmt.Sprint(want, " voters"), func() error { return c.checkVoters(want) }))
+	must.Succeed(c.b, c.Await(c.b.Context(), fmt.Sprint(want, " voters"), func() error { return c.checkVoters(want) }))
 }
 
 func TestGroupsOfRelease04GrowToSevenVotersWhileServing(t *testing.T) {
 	testcluster.Soak(t)
 	c := startPutCluster(t, release04, 8)
-	c.cpuPerPut()
+	c.putObjects()
 	c.awaitVoters(5)
 	c.finalize()
-	c.must(c.Await(t.Context(), "seven voters", func() error {
-		c.cpuPerPut() // a failed PUT ends the test
+	must.Succeed(c.b, c.Await(t.Context(), "seven voters", func() error {
+		c.putObjects() // a failed PUT ends the test
 		return c.checkVoters(7)
 	}))
 	for _, n := range c.Nodes[:3] {
@@ -58,7 +59,7 @@ func TestGroupsOfRelease04GrowToSevenVotersWhileServing(t *testing.T) {
 	pages := s3.NewListObjectsV2Paginator(c.clients[3], &s3.ListObjectsV2Input{Bucket: new("bench")})
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(t.Context())
-		c.must(err)
+		must.Succeed(c.b, err)
 		listed += len(page.Contents)
 	}
 	if listed != c.keys {
@@ -130,9 +131,9 @@ func (c *putCluster) putCosts(kib, clients int) map[string]float64 {
 func (c *putCluster) processTotals() (cpuSeconds float64, writeCalls int64) {
 	for _, n := range c.Nodes {
 		seconds, err := benchprobe.CPUSeconds(n.Process.Cmd.Process.Pid)
-		c.must(err)
+		must.Succeed(c.b, err)
 		calls, err := benchprobe.WriteCalls(n.Process.Cmd.Process.Pid)
-		c.must(err)
+		must.Succeed(c.b, err)
 		cpuSeconds += seconds
 		writeCalls += calls
 	}

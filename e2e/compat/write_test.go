@@ -14,6 +14,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go"
+
+	"objstore/internal/test/must"
 )
 
 // Body sizes, named for how a 2+2 cluster stores them.
@@ -90,7 +92,7 @@ func (m manifest) deleteBucket(t *testing.T, via *node, bucket string) {
 func (w writer) record(key, sha256 string) {
 	w.t.Helper()
 	out, err := w.s3.HeadObject(w.t.Context(), &s3.HeadObjectInput{Bucket: w.bucket, Key: &key, ChecksumMode: types.ChecksumModeEnabled})
-	check(w.t, err)
+	must.Succeed(w.t, err)
 	w.Objects[key] = object{SHA256: sha256, Headers: objectHeaders(out.ResultMetadata)}
 }
 
@@ -102,7 +104,7 @@ func (w writer) putWith(key string, size int, in s3.PutObjectInput) {
 	in.Key = &key
 	in.Body = bytes.NewReader(data)
 	_, err := w.s3.PutObject(w.t.Context(), &in)
-	check(w.t, err)
+	must.Succeed(w.t, err)
 	w.record(key, digest(data))
 }
 
@@ -110,13 +112,13 @@ func (w writer) source(key string) *string { return new(*w.bucket + "/" + url.Pa
 
 func (w writer) copy(from, to string) {
 	_, err := w.s3.CopyObject(w.t.Context(), &s3.CopyObjectInput{Bucket: w.bucket, Key: &to, CopySource: w.source(from)})
-	check(w.t, err)
+	must.Succeed(w.t, err)
 	w.record(to, w.Objects[from].SHA256)
 }
 
 func (w writer) delete(key string) {
 	_, err := w.s3.DeleteObject(w.t.Context(), &s3.DeleteObjectInput{Bucket: w.bucket, Key: &key})
-	check(w.t, err)
+	must.Succeed(w.t, err)
 	delete(w.Objects, key)
 	w.Deleted = append(w.Deleted, key)
 }
@@ -125,7 +127,7 @@ func (w writer) delete(key string) {
 func (w writer) openUpload(key string, checksum types.ChecksumType, sizes ...int) {
 	out, err := w.s3.CreateMultipartUpload(w.t.Context(), &s3.CreateMultipartUploadInput{Bucket: w.bucket, Key: &key,
 		ChecksumAlgorithm: types.ChecksumAlgorithmCrc32c, ChecksumType: checksum, Metadata: map[string]string{"from": "upload"}})
-	check(w.t, err)
+	must.Succeed(w.t, err)
 	w.Uploads[key] = upload{ID: *out.UploadId}
 	for _, size := range sizes {
 		w.addPart(key, size)
@@ -140,7 +142,7 @@ func (w writer) setPart(key string, index, size int) {
 	seed := fmt.Sprint(key, index)
 	out, err := w.s3.UploadPart(w.t.Context(), &s3.UploadPartInput{Bucket: w.bucket, Key: &key, UploadId: &u.ID,
 		PartNumber: new(int32(index + 1)), Body: bytes.NewReader(body(seed, size)), ChecksumAlgorithm: types.ChecksumAlgorithmCrc32c})
-	check(w.t, err)
+	must.Succeed(w.t, err)
 	u.Parts = slices.Replace(u.Parts, index, min(index+1, len(u.Parts)), part{seed, size, *out.ETag, *out.ChecksumCRC32C})
 	w.Uploads[key] = u
 }
@@ -150,7 +152,7 @@ func (w writer) copyPart(key, from string, size int) {
 	u := w.Uploads[key]
 	out, err := w.s3.UploadPartCopy(w.t.Context(), &s3.UploadPartCopyInput{Bucket: w.bucket, Key: &key, UploadId: &u.ID,
 		PartNumber: new(int32(len(u.Parts) + 1)), CopySource: w.source(from)})
-	check(w.t, err)
+	must.Succeed(w.t, err)
 	u.Parts = append(u.Parts, part{from, size, *out.CopyPartResult.ETag, *out.CopyPartResult.ChecksumCRC32C})
 	w.Uploads[key] = u
 }
@@ -175,7 +177,7 @@ func (w writer) complete(key string) error {
 func (w writer) finishUploads() {
 	for key := range w.Uploads {
 		w.addPart(key, segmentSize)
-		check(w.t, w.complete(key))
+		must.Succeed(w.t, w.complete(key))
 	}
 }
 
@@ -218,9 +220,9 @@ func (w writer) writeAll(prefix string) {
 
 	w.openUpload(prefix+"multipart", types.ChecksumTypeComposite, partSize)
 	w.copyPart(prefix+"multipart", prefix+"segment", segmentSize)
-	check(w.t, w.complete(prefix+"multipart"))
+	must.Succeed(w.t, w.complete(prefix+"multipart"))
 	w.openUpload(prefix+"one-part", types.ChecksumTypeFullObject, 100)
-	check(w.t, w.complete(prefix+"one-part"))
+	must.Succeed(w.t, w.complete(prefix+"one-part"))
 	w.openUpload(prefix+"open", types.ChecksumTypeFullObject, partSize)
 	w.openUpload(prefix+"open-empty", types.ChecksumTypeComposite)
 

@@ -155,7 +155,7 @@ func (r *rig) hideProbe() {
 	r.wantEvents(hook.all(), "ObjectCreated:Put real", "ObjectCreated:Put "+key, "ObjectCreated:Copy "+key)
 }
 
-func TestRulesOfTheLastReleaseContinue(t *testing.T) {
+func TestRulesOfRelease04Continue(t *testing.T) {
 	testcluster.Soak(t)
 	t.Parallel()
 	r := &rig{Rig: stores.New(t)}
