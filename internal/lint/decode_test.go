@@ -9,7 +9,7 @@ import (
 // The rules that decide whether data is readable must not be written a second time: two readers once
 // shared a fault that reported readable data as lost, and each needed its own fix.
 func TestStoredDataIsDecodedInOnePlace(t *testing.T) {
-	files, err := Load("../..")
+	files, err := loadTree()
 	if err != nil {
 		t.Fatal(err)
 	}

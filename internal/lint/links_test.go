@@ -105,7 +105,7 @@ func brokenLinks(files []*File) []Problem {
 }
 
 func TestDocumentationLinksResolve(t *testing.T) {
-	files, err := Load("../..")
+	files, err := loadTree()
 	if err != nil {
 		t.Fatal(err)
 	}

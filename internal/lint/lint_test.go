@@ -6,7 +6,7 @@ import (
 
 //test:norace
 func TestTheTreeFollowsTheRules(t *testing.T) {
-	files, err := Load("../..")
+	files, err := loadTree()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,7 +29,7 @@ func TestTheTreeFollowsTheRules(t *testing.T) {
 }
 
 func TestExceptionsStillExist(t *testing.T) {
-	files, err := Load("../..")
+	files, err := loadTree()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 // With FormatNewest, or with no format at all, updating Pebble would upgrade users' stores irreversibly. e2e/compat checks
 // the version that reaches the disk.
 func TestPebbleFormatIsPinned(t *testing.T) {
-	files, err := Load("../..")
+	files, err := loadTree()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ var update = flag.Bool("update", false, "add the new texts of a release to the g
 // compare. Two binaries with other texts would have other rows, and the replicas in the minority be stopped for good.
 func TestTextsOfRefusalsStay(t *testing.T) {
 	const golden = "testdata/refusals.golden"
-	files, err := Load("../..")
+	files, err := loadTree()
 	if err != nil {
 		t.Fatal(err)
 	}
