@@ -99,7 +99,7 @@ func TestAStuckInitiatorKeepsItsBufferUntilItIsDestroyed(t *testing.T) {
 	m := clientMemory(t, "mlx5_1", 1<<20, everything)
 	f, pool := openWithBuffers(t)
 	buf := must(pool.Get(t.Context(), 5000))(t)
-	faults(t, "drop read 0 1", "held any 0 -1", "fatal any 0 1")
+	failDeviceUnderNextRead(t, f, "held any 0 -1")
 	o := must(f.leased(t.Context(), m.spec(0, 5000)))(t)
 	if err := errors.Join(o.ReadInto(buf, [][]byte{buf.B}), o.Close()); !errors.Is(err, ErrStopped) {
 		t.Errorf("%v, expected that the device's failure stopped it", err)

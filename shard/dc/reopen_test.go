@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 
 	"objstore/internal/test/testwait"
 	"objstore/internal/verbs"
+	"objstore/internal/verbs/double"
 )
 
 // write sends n bytes to a client's memory and looks whether they are there.
@@ -58,11 +60,31 @@ func TestADeviceThatFailsIsOpenedAgain(t *testing.T) {
 	}
 }
 
+// failDeviceUnderNextRead keeps the next READ from completing, and fails the device once it is posted. A device that
+// failed earlier would refuse the transfer, and leave no work to stop.
+func failDeviceUnderNextRead(t *testing.T, f *Fabric, more ...string) {
+	t.Helper()
+	lines := append([]string{"drop read 0 1"}, more...)
+	faults(t, lines...)
+	dir := double.Need(t)
+	before := f.Stats().Requests
+	var failing sync.WaitGroup
+	failing.Go(func() {
+		if !testwait.Within(patience, func() bool { return f.Stats().Requests > before }) {
+			t.Error("no request was posted")
+		}
+		if err := double.SetFaults(dir, append(lines, "fatal any 0 1")...); err != nil {
+			t.Error(err)
+		}
+	})
+	t.Cleanup(failing.Wait)
+}
+
 func TestAnOrderEndsWhenItsDeviceFails(t *testing.T) {
 	m := clientMemory(t, "mlx5_1", 1<<20, everything)
 	f := openFabric(t, Config{})
 	before := f.lib.Stats()
-	faults(t, "drop read 0 1", "fatal any 0 1")
+	failDeviceUnderNextRead(t, f)
 	if err := f.write(t, m, 5000); !errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), "device fatal") {
 		t.Errorf("%v, expected that the device's failure stopped it", err)
 	}
@@ -83,7 +105,7 @@ func TestAFailedDeviceThatCannotBeClosedKeepsOnlyWhatItMayTouch(t *testing.T) {
 	m := clientMemory(t, "mlx5_1", 1<<20, everything)
 	f := openFabric(t, Config{})
 	before := f.lib.Stats()
-	faults(t, "drop read 0 1", "held any 0 -1", "fatal any 0 1")
+	failDeviceUnderNextRead(t, f, "held any 0 -1")
 	if err := f.write(t, m, 5000); !errors.Is(err, ErrStopped) {
 		t.Errorf("%v, expected that the device's failure stopped it", err)
 	}
