@@ -20,6 +20,9 @@ import (
 
 const envIsolated = "TESTCLUSTER_ISOLATED"
 
+// noTestsWarning is the line from which go test learns that -run has matched nothing.
+const noTestsWarning = "testing: warning: no tests to run"
+
 // Isolated reports whether this process was started by RunIsolated, and should call m.Run.
 func Isolated() bool { return os.Getenv(envIsolated) != "" }
 
@@ -72,8 +75,12 @@ func runIsolated(env func(base []string, dir string) []string) error {
 	}
 	top, subtests, _ := strings.Cut(testFlag("run"), "/")
 	names, err := listTests(self, top)
-	if err != nil || len(names) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(names) == 0 {
+		fmt.Println(noTestsWarning)
+		return nil
 	}
 	if _, err := Binary(); err != nil {
 		return err
@@ -83,7 +90,7 @@ func runIsolated(env func(base []string, dir string) []string) error {
 		return err
 	}
 	// The result of the package is printed once, by RunIsolated.
-	result := regexp.MustCompile(`(?m)^\x16?(PASS|FAIL|testing: warning: no tests to run)\n`)
+	result := regexp.MustCompile(`(?m)^\x16?(PASS|FAIL|` + noTestsWarning + `)\n`)
 	var printing sync.Mutex
 	var tests errgroup.Group
 	tests.SetLimit(max(parallel, 1))

@@ -50,18 +50,19 @@ func TestAnIsolatedTestHasItsOwnNetworkAndItsFailureCounts(t *testing.T) {
 	}
 	defer held.Close()
 	for _, c := range []struct {
-		subtest, want string
+		pattern, want string
 		passes        bool
 	}{
-		{"listens", "--- PASS: TestFixture/listens", true},
-		{"fails", "as requested", false},
-		{"crashes", "TestFixture: exit status 3", false},
+		{"Fixture/listens", "--- PASS: TestFixture/listens", true},
+		{"Fixture/fails", "as requested", false},
+		{"Fixture/crashes", "TestFixture: exit status 3", false},
+		{"Mistyped", "testing: warning: no tests to run", true},
 	} {
-		cmd := exec.Command(os.Args[0], "-test.v", "-test.run=Fixture/"+c.subtest)
+		cmd := exec.Command(os.Args[0], "-test.v", "-test.run="+c.pattern)
 		cmd.Env = append(os.Environ(), envFixture+"="+held.Addr().String(), EnvBinary+"=unused")
 		out, err := cmd.CombinedOutput()
 		if (err == nil) != c.passes || !strings.Contains(string(out), c.want) {
-			t.Errorf("%s: %v, want %q in:\n%s", c.subtest, err, c.want, out)
+			t.Errorf("%s: %v, want %q in:\n%s", c.pattern, err, c.want, out)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package testenv
 
 import (
 	"flag"
+	"fmt"
 	"os"
 	"regexp"
 	"slices"
@@ -26,8 +27,10 @@ func E2E() bool {
 	if !flag.Parsed() {
 		flag.Parse()
 	}
-	return (isOn(EnvE2E) || Soak()) && !testing.Short()
+	return switchedOn() && !testing.Short()
 }
+
+func switchedOn() bool { return isOn(EnvE2E) || Soak() }
 
 // Soak reports whether the tests that are too long for CI run.
 func Soak() bool { return isOn(EnvSoak) }
@@ -41,12 +44,14 @@ func isOn(variable string) bool {
 // Together these tests take half an hour, and many need root or the git history, so go test leaves
 // them out by default. But go test prints "ok" for a package whose tests were all skipped. The test
 // therefore fails instead if someone expects it to run: in CI, or after selecting it by name.
-// With -short, it is always skipped.
+// -short leaves it out in both cases, unless someone has also set the switch for it.
 func RequireE2E(tb testing.TB) {
 	tb.Helper()
 	switch {
 	case E2E():
 		bypassCache(tb)
+	case switchedOn() && selectedByName(tb):
+		tb.Fatal(E2EAdvice + ", and not with -short; remove -short to run this test")
 	case testing.Short():
 		tb.Skip(E2EAdvice + ", and not with -short")
 	case Strict():
@@ -54,7 +59,17 @@ func RequireE2E(tb testing.TB) {
 	case selectedByName(tb):
 		tb.Fatal(E2EAdvice + "; set it to run this test, or pass -short to leave it out")
 	default:
+		advise()
 		tb.Skip(E2EAdvice)
+	}
+}
+
+// advise prints how to turn the tests on, once for each package. go test shows that when it runs in
+// the package's folder, whereas the message of a skipped test needs -v.
+func advise() {
+	const printed = "TESTENV_ADVISED" // package variables may not hold state
+	if os.Getenv(printed) == "" && os.Setenv(printed, "1") == nil {
+		fmt.Println("skipping some tests:", E2EAdvice)
 	}
 }
 

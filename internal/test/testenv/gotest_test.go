@@ -49,6 +49,7 @@ func TestOneSwitchTurnsOnTheProcessTests(t *testing.T) {
 	runInSampleModule(t, []step{
 		{"go test -c", 0, ""},
 		{"./sample.test -test.v", 0, skipped},
+		{"./sample.test", 0, "^skipping some tests: .*E2E=1\nPASS"},
 		{"E2E=0 ./sample.test -test.v", 0, skipped},
 		{"E2E=Off ./sample.test -test.v", 0, skipped},
 		{"E2E=1 ./sample.test -test.v", 0, ran},
@@ -64,6 +65,7 @@ func TestOneSwitchTurnsOnTheProcessTests(t *testing.T) {
 		{"./sample.test -test.run Process/subtest", 1, failed},
 		{"./sample.test -test.run '^$' -test.bench Process", 1, failed},
 		{"./sample.test -test.run Process -test.v -test.short", 0, skipped},
+		{"E2E=1 ./sample.test -test.run Process -test.short", 1, "remove -short"},
 		{"./sample.test -test.run . -test.bench . -test.v", 0, skipped},
 		{"./sample.test -test.run Scripts", 0, "PASS"},
 		{"E2E=1 ./sample.test -test.run Process -test.v", 0, ran},

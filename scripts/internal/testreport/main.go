@@ -1,5 +1,5 @@
 // Command testreport summarises a test run: the slowest tests, the skipped tests grouped by reason,
-// and the failed tests. With -summary, it only counts the tests that passed and that were skipped.
+// and the failed tests. With -summary, it lists only the failed tests, and counts the others.
 //
 //	testreport [-summary] FOLDER
 //
@@ -15,7 +15,7 @@ import (
 )
 
 func main() {
-	short := flag.Bool("summary", false, "only count the tests")
+	short := flag.Bool("summary", false, "list only the failed tests")
 	flag.Parse()
 	if flag.NArg() != 1 {
 		fmt.Fprintln(os.Stderr, "usage: testreport [-summary] FOLDER")

@@ -76,6 +76,7 @@ func TestTheSummaryCountsEachTestOnce(t *testing.T) {
 	end("skip", "e2e", "TestChaos", " a.go:1: "+testenv.E2EAdvice)
 	end("skip", "e2e", "TestLong", " a.go:1: "+soakReason)
 	end("pass", "e2e", "", "ok  \te2e\t0.1s\n")
+	end("fail", "object", "TestPut", " a.go:1: wrong bytes")
 	end("skip", "untested", "", "")
 	folder := fstest.MapFS{
 		"short.json": {Data: []byte(short.String())},
@@ -84,6 +85,8 @@ func TestTheSummaryCountsEachTestOnce(t *testing.T) {
 	const want = `Tests passed: 2 (Go's cache had 1 of the 2 package results)
 Skipped for lack of a program or a privilege: 1
 Left to the longer suites, such as make test-all: 2
+Failed: object TestPut (short)
+    a.go:1: wrong bytes
 `
 	if got, err := report(folder, summary); err != nil || got != want {
 		t.Errorf("got error %v and\n%s\nwant\n%s", err, got, want)

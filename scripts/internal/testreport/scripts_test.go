@@ -75,7 +75,7 @@ func TestScriptsReportEveryFailure(t *testing.T) {
 		{"FAIL=ENV OBJ_TYPO=1 AWS_PROFILE=x scripts/test quick", 0, `-timeout 9m .* -short … -timeout 9m .*TestPythonPackage … PASS`},
 		{"EVENTS='panic: test timed out' scripts/test quick", 1, `a test has hung … FAIL: smoke\.`},
 		{"FAIL='-count=1.* -short' scripts/test quick", 0, `-count=1 .*TestPythonPackage … === summary\n.* -summary .*\n.*report.txt.\nPASS\n$`},
-		{"FAIL=-short scripts/test quick", 1, `=== report … FAIL: short\.`},
+		{"FAIL=-short scripts/test quick", 1, `=== summary … FAIL: short\.`},
 		{"FAIL='^test .* E2E=0' E2E=0 scripts/test all", 0, `PASS`},
 		{"FAIL='^test .*GOFLAGS=.* -count=1' .ci/run", 1, `^ran: test\n$`},
 		{"scripts/test rest", 2, `Run that first`},

@@ -18,7 +18,7 @@ const (
 // details is the full report. The failures come last, where a reader of the log looks first.
 func details(results []result) string { return slowest(results) + skipped(results) + failed(results) }
 
-// summary counts the top-level tests of a run that has passed.
+// summary counts the top-level tests that passed or were skipped, and lists those that failed.
 func summary(results []result) string {
 	passed := map[test]bool{}
 	var packages, cached, missing, others int
@@ -48,7 +48,7 @@ func summary(results []result) string {
 	if others > 0 {
 		text += fmt.Sprintf("Left to the longer suites, such as make test-all: %d\n", others)
 	}
-	return text
+	return text + failed(results)
 }
 
 // slowest lists the slowest top-level tests. A test's own time leaves out its parallel subtests,
