@@ -42,7 +42,8 @@ func TestPythonUnits(t *testing.T) {
 	cmd := exec.Command(testcluster.Python(t, "pytest", "botocore", "numpy"), "-m", "pytest", "tests/unit")
 	needDevice(t) // the ABI tests need the same compiler and headers
 	cmd.Dir = pythonDir
-	cmd.Env = append(withoutAdapter(t, testcluster.Environ()), "AWS_EC2_METADATA_DISABLED=true", pythonPath(t))
+	cmd.Env = append(withoutAdapter(t, testcluster.Environ()), "AWS_EC2_METADATA_DISABLED=true", pythonPath(t),
+		"TMPDIR="+t.TempDir()) // in a user namespace, pytest would take the folder of the real root
 	runLogged(t, cmd)
 }
 
