@@ -70,6 +70,8 @@ type HostStats struct {
 	SnapshotsSent     uint64
 	SnapshotsReceived uint64
 	Rejected          uint64
+	ReadRounds        uint64
+	LeasedReads       uint64
 }
 
 // ClusterStats are the node's view of the cluster.
@@ -262,6 +264,8 @@ func (e emitter) host(h HostStats) {
 	e.counter("meta_syncs_total", "Syncs of the metadata log.", float64(h.Syncs), l...)
 	e.counter("meta_sync_seconds_total", "Time spent in syncs of the metadata log.", h.SyncSeconds, l...)
 	e.counter("meta_elections_total", "Elections that a replica here began.", float64(h.Elections), l...)
+	e.counter("meta_read_rounds_total", "Rounds in which a leader here asked the voters before it answered reads.", float64(h.ReadRounds), l...)
+	e.counter("meta_leased_reads_total", "Reads that a leader here answered under its leader lease, without a round.", float64(h.LeasedReads), l...)
 	e.counter("meta_snapshots_sent_total", "Snapshots sent.", float64(h.SnapshotsSent), l...)
 	e.counter("meta_snapshots_received_total", "Snapshots installed.", float64(h.SnapshotsReceived), l...)
 	e.counter("meta_rejected_total", "Proposals and messages refused because a queue was full.", float64(h.Rejected), l...)

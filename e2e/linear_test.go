@@ -302,6 +302,9 @@ func TestHistoriesAreLinearizableWhileNodesDieAndStall(t *testing.T) {
 	for _, what := range rec.lacks() {
 		t.Errorf("the history has no %q: it proves little", what)
 	}
+	if reads, err := c.metric("objstore_meta_leased_reads_total"); reads == 0 {
+		t.Errorf("no read was answered under a leader lease, so the history proves nothing about leases: %v", err)
+	}
 	checkLinear(t, c, rec)
 	versioned.check()
 	c.stop()

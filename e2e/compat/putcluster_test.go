@@ -27,6 +27,11 @@ type putCluster struct {
 }
 
 func startPutCluster(b testing.TB, founder version, nodes int) *putCluster {
+	return startPutClusterOf(b, founder, current, nodes)
+}
+
+// startPutClusterOf runs the given version instead of this binary.
+func startPutClusterOf(b testing.TB, founder, running version, nodes int) *putCluster {
 	testenv.RequireE2E(b)
 	c := &putCluster{b: b}
 	network := testcluster.MustReserve(b)
@@ -43,7 +48,7 @@ func startPutCluster(b testing.TB, founder version, nodes int) *putCluster {
 	must.Succeed(c.b, c.Form(b.Context()))
 	must.Succeed(c.b, testcluster.StopNodes(syscall.SIGTERM, c.Nodes...))
 	for _, n := range c.Nodes {
-		n.Binary = current.binary()
+		n.Binary = running.binary()
 		must.Succeed(c.b, n.Start("--existing"))
 	}
 	must.Succeed(c.b, c.AwaitReady(b.Context()))

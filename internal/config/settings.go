@@ -91,6 +91,7 @@ type Settings struct {
 
 	// Metadata.
 	MetaElectionTimeout time.Duration
+	MetaLeaderLease     bool
 	MetaHashInterval    time.Duration // how often replicas compare their hashes; 0 never
 	MetaLogEntries      int           // log entries kept for lagging replicas, for each group
 	MetaGroups          int           // metadata groups at formation

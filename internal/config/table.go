@@ -137,6 +137,8 @@ func engineTable(s *Settings) []entry {
 			"How long a request is retried during a leader election before it gets 503."),
 		durationEntry("OBJ_META_ELECTION_TIMEOUT", &s.MetaElectionTimeout, 1500*time.Millisecond, 500*time.Millisecond, time.Minute,
 			"How long a replica waits for a silent leader before it starts an election.").shared(),
+		switchEntry("OBJ_META_LEADER_LEASE", &s.MetaLeaderLease, "on",
+			"Lets a metadata leader answer clients' reads for 50 ms without asking the other replicas again. Turn it off on virtual machines whose clocks stop while they are paused, or a resumed leader can briefly return stale metadata.").shared(),
 		durationEntry("OBJ_META_HASH_INTERVAL", &s.MetaHashInterval, 10*time.Minute, 0, 7*24*time.Hour,
 			"How often the replicas of a metadata group compare hashes of their rows. 0 turns the check off.").shared(),
 		s.derivable(&s.auto.logEntries, intEntry("OBJ_META_LOG_ENTRIES", &s.MetaLogEntries, minLogEntries, 100, 10_000_000,

@@ -53,6 +53,7 @@ const (
 	MethodQueryAt       Method = 15 // as MethodQuery, and says at which index it was answered (metadata/router)
 	MethodTraffic       Method = 16 // the called node's recent traffic (admin)
 	MethodShardRead     Method = 17 // read up to 128 KiB of a shard, as a Fetch (shard/tcp)
+	MethodQueryLeased   Method = 18 // as MethodQueryAt, and the leader lease may answer it (metadata/router)
 	MethodRDMAHello     Method = 20 // make an RDMA connection: one side's queue pairs, reply the other's (shard/rdma)
 	MethodRDMAReady     Method = 21 // that connection may be used now (shard/rdma)
 	MethodSpeedRun      Method = 22 // measure the shard transport from the node that is called to another (shard/speed)

@@ -78,6 +78,10 @@ type Config struct {
 	// host in a process: two replicas of a group that tick at the same moment would often split the vote.
 	AlignTicks bool
 
+	// LeaderLease lets this host's leaders answer LeasedIndex, and its voters make the promises that this needs. Leave it
+	// off on a machine whose CLOCK_BOOTTIME stops while it is paused.
+	LeaderLease bool
+
 	// HashTicks is how many ticks a leader lets pass between two comparisons of its replicas' hashes (6000 = 10 min);
 	// negative: none. Nothing is compared once all rows were compared and nothing was written since.
 	HashTicks int
@@ -116,6 +120,8 @@ type Config struct {
 	Limits Limits
 
 	readOnly bool // set by OpenOffline
+
+	leaseClock func() time.Duration // bootClock, except in tests
 }
 
 // clock rule (PROTOCOLS D): a leader whose clock is further than this off its peers' median steps down.
@@ -146,6 +152,9 @@ func (c *Config) setDefaults() {
 	def(&c.HashTicks, 6000)
 	if c.Now == nil {
 		c.Now = func() int64 { return time.Now().UnixMilli() }
+	}
+	if c.leaseClock == nil {
+		c.leaseClock = bootClock
 	}
 	if c.Full == nil {
 		c.Full = func() uint8 { return 0 }

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"encoding/binary"
 	"math/rand/v2"
 	"slices"
 
@@ -212,6 +211,7 @@ func (c *core) stop(r *replica, cause StopCause, why string) {
 	err := r.stoppedError("host")
 	r.failReads(err)
 	r.failWaiters(oerr.E("host", oerr.OutcomeUnknown, err))
+	r.endLease()
 	r.leader, r.lead = false, 0
 	r.publish()
 	c.metrics.stopped.Add(1)
@@ -254,7 +254,7 @@ func (c *core) step(r *replica, from ident.Node, m *pb.Message, hint uint64) {
 	if id := m.GetFrom(); r.nodes[id] == 0 && len(r.nodes) < 2*maxReplicas {
 		r.nodes[id] = from
 	}
-	if !c.stepStartCheck(r, m) {
+	if !c.stepStartCheck(r, m) || !c.stepLease(r, m) {
 		return
 	}
 	if r.contradicts(m) {
@@ -484,62 +484,4 @@ func (c *core) proposeBatch(r *replica, ps []proposal) {
 func (c *core) proposeOwn(r *replica, data []byte) (ok bool) {
 	c.guard(r, func() { ok = r.rn.Propose(data) == nil })
 	return ok
-}
-
-// readIndex asks for a read; w gets the applied index.
-func (c *core) readIndex(g ident.Group, w *waiter) {
-	const op = "host.read_index"
-	r := c.replicas[g]
-	switch {
-	case r == nil:
-		w.done(Applied{}, oerr.Errorf(op, oerr.NotLeader, "group %d has no replica here", g))
-	case r.stopped:
-		w.done(Applied{}, r.stoppedError(op))
-	case !r.leader:
-		w.done(Applied{}, r.notLeader(op))
-	case len(r.reads) >= maxReadWaiters:
-		w.done(Applied{}, oerr.Errorf(op, oerr.Busy, "group %d: %d reads wait already", g, maxReadWaiters))
-	default:
-		r.reads = append(r.reads, w)
-		c.mark(r)
-	}
-}
-
-// startRead sends the next ReadIndex when none is under way.
-func (c *core) startRead(r *replica) {
-	if len(r.reads) == 0 || len(r.inflight) > 0 || !r.isReady() {
-		return
-	}
-	r.inflight, r.reads = r.reads, nil
-	r.readNonce = c.nextNonce()
-	c.metrics.readRounds.Add(1)
-	c.metrics.reads.Add(uint64(len(r.inflight)))
-	c.guard(r, func() { r.rn.ReadIndex(binary.LittleEndian.AppendUint64(nil, r.readNonce)) })
-}
-
-// readDone takes raft's answers.
-func (c *core) readDone(r *replica, states []raft.ReadState) {
-	for _, s := range states {
-		if len(s.RequestCtx) != 8 || binary.LittleEndian.Uint64(s.RequestCtx) != r.readNonce || len(r.inflight) == 0 {
-			continue
-		}
-		r.ready = append(r.ready, pendingRead{s.Index, r.inflight})
-		r.inflight = nil
-	}
-	r.answerReads()
-}
-
-func (r *replica) answerReads() {
-	rest := r.ready[:0]
-	for _, p := range r.ready {
-		if p.index > r.applied.index {
-			rest = append(rest, p)
-			continue
-		}
-		for _, w := range p.waiters {
-			w.done(Applied{Index: r.applied.index}, nil)
-		}
-	}
-	clear(r.ready[len(rest):])
-	r.ready = rest
 }

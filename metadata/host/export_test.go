@@ -101,6 +101,11 @@ func (w *world) Read(n ident.Node, g ident.Group, f func(Applied, error)) {
 	})
 }
 
+// ClientRead is Read, or takes the node's leader lease if it has one.
+func (w *world) ClientRead(n ident.Node, g ident.Group, f func(Applied, error)) {
+	w.clientRead(w.nodes[n-1], g, f)
+}
+
 // View reads what a node has applied.
 func (w *world) View(n ident.Node, g ident.Group, f func(Reader) error) error {
 	r := newReader(w.nodes[n-1].stores.state.db, g)

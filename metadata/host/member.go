@@ -139,6 +139,7 @@ func (c *core) confApplied(r *replica, a confApplied) {
 	if r.stopped {
 		return
 	}
+	r.endLease()
 	var cs *pb.ConfState
 	c.guard(r, func() { cs = r.rn.ApplyConfChange(a.cc) })
 	if r.stopped {
@@ -210,7 +211,7 @@ func (c *core) campaign(g ident.Group, w *waiter) {
 		w.done(Applied{}, r.stoppedError("host.campaign"))
 		return
 	}
-	if m := r.member(r.id); !r.leader && m != nil && !m.Learner {
+	if m := r.member(r.id); !r.leader && m != nil && !m.Learner && !c.promised(r) {
 		c.guard(r, func() { _ = r.rn.Campaign() })
 	}
 	w.done(Applied{}, nil)

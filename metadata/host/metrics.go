@@ -19,6 +19,7 @@ type metrics struct {
 	batchesIn, batchesOut, bytesIn, bytesOut, badBatches               atomic.Uint64
 	rejected, sendDropped                                              atomic.Uint64
 	snapshotsOut, snapshotsIn, snapshotsFailed, truncations            atomic.Uint64
+	leasedReads                                                        atomic.Uint64
 	hashChecks, hashMismatches                                         atomic.Uint64
 	waitTicks                                                          atomic.Int64 // of the oldest write or apply in flight
 	clockOffset                                                        atomic.Int64
@@ -59,6 +60,7 @@ type Metrics struct {
 	HashChecks         uint64
 	HashMismatches     uint64
 	ClockOffset        time.Duration // median of the peers' clocks minus ours
+	LeasedReads        uint64        // reads answered by LeasedIndex
 }
 
 // SyncBucket counts syncs that took at most Le; Le 0 stands for the rest.
@@ -79,6 +81,7 @@ func (h *Host) Metrics() Metrics {
 		SnapshotsOut: m.snapshotsOut.Load(), SnapshotsIn: m.snapshotsIn.Load(), SnapshotsFailed: m.snapshotsFailed.Load(),
 		Truncations: m.truncations.Load(), HashChecks: m.hashChecks.Load(), HashMismatches: m.hashMismatches.Load(),
 		ClockOffset: time.Duration(m.clockOffset.Load()) * time.Millisecond,
+		LeasedReads: m.leasedReads.Load(),
 	}
 	sum := uint64(0)
 	for i := range m.syncHist {

@@ -259,6 +259,15 @@ func (l *objects) read(n ident.Node, g ident.Group, f func(host.Applied, error))
 	})
 }
 
+// clientRead is a read that a leader lease may answer.
+func (l *objects) clientRead(n ident.Node, g ident.Group, f func(host.Applied, error)) {
+	l.reads++
+	l.w.ClientRead(n, g, func(a host.Applied, err error) {
+		l.reads--
+		f(a, err)
+	})
+}
+
 // ask reads a group's state at its leader. f is not called when there is none, or it does not answer.
 func (l *objects) ask(gw *gateway, q *metadata.Query, f func(a *metadata.Answer, err error)) {
 	to := l.w.Leader(metaGroup)
@@ -269,7 +278,11 @@ func (l *objects) ask(gw *gateway, q *metadata.Query, f func(a *metadata.Answer,
 		return
 	}
 	start := gw.start
-	l.read(to, metaGroup, func(_ host.Applied, err error) {
+	read := l.read
+	if q.Op == metadata.QueryGet || q.Op == metadata.QueryGetVersion || q.Op == metadata.QueryList {
+		read = l.clientRead
+	}
+	read(to, metaGroup, func(_ host.Applied, err error) {
 		if err != nil || gw.start != start {
 			return
 		}

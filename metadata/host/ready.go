@@ -78,6 +78,9 @@ func (c *core) roleChanged(r *replica, s *raft.SoftState) {
 	if s != nil {
 		r.lead, r.leader = s.Lead, s.RaftState == raft.StateLeader
 	}
+	if was != r.leader || r.term != term {
+		r.resetLease()
+	}
 	if was && (!r.leader || r.term != term) {
 		r.failReads(r.notLeader("host.read_index"))
 		r.failWaiters(oerr.Errorf("host.propose", oerr.OutcomeUnknown, "group %d: leadership was lost before the outcome was known", r.group))
@@ -105,7 +108,7 @@ func (c *core) roleChanged(r *replica, s *raft.SoftState) {
 // send queues a raft message for its node. A follower that asks for votes or answers is known by its messages.
 func (c *core) send(r *replica, m *pb.Message) {
 	node := r.nodes[m.GetTo()]
-	if node == 0 || !wireType(m.GetType()) {
+	if node == 0 || !wireType(m.GetType()) || !c.sendLease(r, m) {
 		return
 	}
 	o := outMsg{node: node, group: r.group, r: r, m: m}

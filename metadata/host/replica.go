@@ -45,6 +45,7 @@ type replica struct {
 	keeping     int    // writes of keepCommit under way
 	settled     bool   // leader: it has written that all changes of the members are applied
 
+	lease  leaderLease
 	check  startCheck
 	copied *copyMark // nil unless the rows are an unverified copy
 
@@ -93,6 +94,7 @@ type replicaShared struct {
 	leadOn   atomic.Uint32 // ident.Node
 	leadID   atomic.Uint64
 	isLeader atomic.Bool
+	leaseEnd atomic.Int64  // of the leader lease; 0 if there is none
 	full     atomic.Uint32 // the majority's level among full
 	stopped  atomic.Pointer[string]
 	status   atomic.Pointer[GroupStatus]
@@ -234,6 +236,7 @@ func (r *replica) setMembers(ms []Member) {
 	}
 	r.nodes = nodes
 	maps.DeleteFunc(r.holds, func(id uint64, _ hold) bool { return r.member(id) == nil })
+	maps.DeleteFunc(r.lease.promises, func(id uint64, _ bool) bool { return r.member(id) == nil })
 	maps.DeleteFunc(r.matches, func(id, _ uint64) bool { return r.member(id) == nil })
 }
 

@@ -31,6 +31,9 @@ func (w *world) schedule() error {
 	if w.faults {
 		w.fault()
 	}
+	if w.faults && w.rng.IntN(4) == 0 {
+		w.threatenLease()
+	}
 	if network && w.rng.IntN(2) == 0 {
 		w.isolate()
 	}
@@ -84,6 +87,9 @@ func (w *world) isolate() {
 
 // read checks that a read sees everything that any replica had applied when it began: the outcome may have been told.
 func (w *world) read(x *simNode, g ident.Group) {
+	if x.holdsLease(g) {
+		w.clientRead(x, g, func(Applied, error) {})
+	}
 	floor := w.seen[g]
 	w.readIndex(x, g, func(a Applied, err error) {
 		if err != nil {

@@ -26,6 +26,7 @@ const (
 	guardOneStart  guard = "accept one start of a node"
 	guardClaim     guard = "wait until the peers accept a claim"
 	guardWitness   guard = "a copy is no witness"
+	guardPromise   guard = "vote for nobody during a leader lease"
 )
 
 // dropGuard undoes what the guard that this run leaves out has recorded.
@@ -42,6 +43,8 @@ func (x *simNode) dropGuard() {
 			r.check.term = 0
 		case guardWitness:
 			r.copied = nil
+		case guardPromise:
+			r.lease.promisedUntil = 0
 		}
 	}
 }
@@ -101,6 +104,8 @@ func (w *world) fault() {
 	}
 	// A run without a guard has only the fault that needs it, in every schedule.
 	switch p, g := w.rng.IntN(16), w.without; {
+	case g == guardPromise:
+		w.threatenLease()
 	case g == guardOneStart, g == guardClaim, g == "" && p == 0:
 		w.startTwin(voters)
 	case g == guardWitness, g == "" && p == 1:

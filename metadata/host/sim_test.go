@@ -83,7 +83,7 @@ func TestSimulatedSchedulesKeepTheInvariants(t *testing.T) {
 	}
 	t.Logf("%d schedules from seed %d: %+v", schedules, envInt("HOST_SIM_SEED", 1), total)
 	if schedules >= 500 && (total.Acked == 0 || total.Crashes == 0 || total.Snapshots == 0 || total.Reads == 0 || total.Members == 0 || total.Truncations == 0 || total.CAS == 0 ||
-		total.Restores == 0 || total.Twins == 0 || total.WrongRows == 0 || total.Degraded == 0) {
+		total.Restores == 0 || total.Twins == 0 || total.WrongRows == 0 || total.Degraded == 0 || total.LeasedReads == 0) {
 		t.Fatalf("some kind of event never happened: %+v", total)
 	}
 }
@@ -92,7 +92,7 @@ func TestSimulatedSchedulesKeepTheInvariants(t *testing.T) {
 func TestTheSimulatedSchedulesNeedEveryGuard(t *testing.T) {
 	testenv.RequireE2E(t)
 	// The other guards need too rare an order of events; scripted tests cover them.
-	for _, g := range []guard{guardAwait, guardLongest, guardOneStart, guardClaim, guardWitness} {
+	for _, g := range []guard{guardAwait, guardLongest, guardOneStart, guardClaim, guardWitness, guardPromise} {
 		t.Run(string(g), func(t *testing.T) {
 			for seed := uint64(1); seed <= 40; seed++ {
 				if _, err := runWorld(seed, g); err != nil && strings.Contains(err.Error(), "invariant") {
@@ -109,7 +109,7 @@ func TestTheSimulatedSchedulesNeedEveryGuard(t *testing.T) {
 type SimStats struct {
 	Events, Proposed, Acked, Unknown, CAS, Reads, Crashes, TornCrashes, Snapshots, Members, Truncations, Leaders, HashChecks, Messages int
 
-	Restores, Twins, WrongRows, Degraded int
+	Restores, Twins, WrongRows, Degraded, LeasedReads int
 }
 
 // Add adds up.
@@ -132,6 +132,7 @@ func (s *SimStats) Add(o SimStats) {
 	s.Twins += o.Twins
 	s.WrongRows += o.WrongRows
 	s.Degraded += o.Degraded
+	s.LeasedReads += o.LeasedReads
 }
 
 // seededReader stands in for the system's randomness, which the engine draws election timeouts from.

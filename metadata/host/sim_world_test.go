@@ -7,6 +7,7 @@ import (
 	"hash/fnv"
 	"io"
 	"math/rand/v2"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -101,6 +102,8 @@ type world struct {
 	without      guard  // left out in this run
 
 	ticks   int64
+	elapsed time.Duration             // true time, for the lease clocks
+	visible map[ident.Group]uint64    // newest index that a leader has applied
 	stepsMS int64                     // the sum of the wall clocks' steps
 	applied map[groupIndex]uint64     // → hash of the command and its result
 	seen    map[ident.Group]uint64    // newest index that the load was told of
@@ -124,6 +127,7 @@ func newWorld(seed uint64) *world {
 	return &world{
 		seed: seed, rng: rand.New(rand.NewPCG(seed, 77)), cut: map[[2]ident.Node]bool{}, limits: simLimits(), events: 30,
 		applied: map[groupIndex]uint64{}, seen: map[ident.Group]uint64{}, leaders: map[groupIndex]ident.Node{},
+		visible: map[ident.Group]uint64{},
 	}
 }
 
@@ -149,6 +153,7 @@ func (w *world) nowMS(x *simNode) int64 {
 
 func (w *world) tick(nodes ...*simNode) {
 	w.ticks++
+	w.elapsed += tickMS * time.Millisecond
 	for _, x := range nodes {
 		x.core.monotonicMS = w.ticks * tickMS
 		x.keepAssumptions()
@@ -194,6 +199,7 @@ func (x *simNode) create(g ident.Group, id uint64, meta *appliedMeta) error {
 		return err
 	}
 	x.replica(g).check = startCheck{}
+	x.replica(g).lease = leaderLease{}
 	return nil
 }
 
@@ -214,6 +220,9 @@ func (x *simNode) open() error {
 		StateMachines: func(g ident.Group) StateMachine { return &watched{x.w.load.Machine(x.id, g), x.w} },
 		RangeHashes:   func() bool { return x.w.seed%2 == 1 },
 		Limits:        x.w.limits,
+		TickInterval:  x.w.promiseInterval(),
+		LeaderLease:   true,
+		leaseClock:    x.leaseClock,
 	}
 	cfg.setDefaults()
 	cfg.OnEvent = func(e Event) {
@@ -225,6 +234,7 @@ func (x *simNode) open() error {
 				x.w.failf("invariant 11: nodes %d and %d both lead group %d in term %d", other, x.id, e.Group, e.Term)
 			}
 			x.w.leaders[at] = x.id
+			x.w.checkLeases(x, e.Group)
 		case EventStopped:
 			x.stopped(e.Group, e.Text)
 		}
@@ -443,6 +453,7 @@ func (x *simNode) apply() {
 		x.w.failf("node %d: %v", x.id, err)
 		return
 	}
+	x.noteLeadersApplied(ts)
 	for _, t := range ts {
 		if t.install != nil {
 			x.w.stats.Snapshots++

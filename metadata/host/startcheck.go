@@ -71,6 +71,7 @@ func (c *core) beginStartCheck(r *replica) {
 		answered: map[uint64]bool{r.id: true},
 		replay:   r.hs.commit,
 	}
+	c.promise(r)
 	// The applied index may be much older, until the log is replayed. Raft reports a failed read.
 	if term, err := r.log.Term(r.hs.commit); err == nil {
 		r.check.committed = entryID{r.hs.commit, term}
@@ -132,6 +133,9 @@ func (c *core) stepStartCheck(r *replica, m *pb.Message) bool {
 	case t == pb.MsgPreVoteResp && m.GetReject():
 		// Only an older release leaves out the log term; see send.
 		if k.answered != nil && (bytes.Equal(m.Context, k.nonce) || m.GetLogTerm() == 0) {
+			if !k.answered[m.GetFrom()] {
+				c.promise(r)
+			}
 			k.answered[m.GetFrom()] = true
 			k.term = max(k.term, m.GetTerm())
 			k.longest = newest(k.longest, entryID{m.GetIndex(), m.GetLogTerm()})

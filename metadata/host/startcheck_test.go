@@ -149,6 +149,7 @@ func TestARestoredReplicaDoesNotVoteTwiceInATerm(t *testing.T) {
 		w.exchange(b, a)
 		w.exchange(b, c)
 		b.apply()
+		w.pass(120) // the promise of its start ends
 		w.net = vote
 		w.exchange(c, b)
 	})

@@ -90,7 +90,7 @@ func (r *Router) commandIn(ctx context.Context, find func(*cluster.View) *cluste
 	return res, err
 }
 
-func (r *Router) queryIn(ctx context.Context, find func(*cluster.View) *cluster.Bucket, q *metadata.Query) (*metadata.Answer, error) {
+func (r *Router) queryIn(ctx context.Context, find func(*cluster.View) *cluster.Bucket, q *metadata.Query, mayLease bool) (*metadata.Answer, error) {
 	var a *metadata.Answer
 	at := q.Key
 	if at == "" {
@@ -99,7 +99,7 @@ func (r *Router) queryIn(ctx context.Context, find func(*cluster.View) *cluster.
 	err := r.withSpan(ctx, find, at, func(b *cluster.Bucket, s *cluster.SpanRef) error {
 		q.Bucket, q.Generation = b.ID, s.Generation
 		var err error
-		a, err = r.query(ctx, s.Group, q)
+		a, err = r.query(ctx, s.Group, q, mayLease)
 		return err
 	})
 	return a, err
@@ -112,7 +112,7 @@ func (r *Router) Command(ctx context.Context, bucket string, cmd *metadata.Comma
 
 // Query implements API.
 func (r *Router) Query(ctx context.Context, bucket string, q *metadata.Query) (*metadata.Answer, error) {
-	return r.queryIn(ctx, byName(bucket), q)
+	return r.queryIn(ctx, byName(bucket), q, isClientRead(q.Op))
 }
 
 // CommandByID implements API.
@@ -122,12 +122,12 @@ func (r *Router) CommandByID(ctx context.Context, bucket ident.ID, cmd *metadata
 
 // QueryByID implements API.
 func (r *Router) QueryByID(ctx context.Context, bucket ident.ID, q *metadata.Query) (*metadata.Answer, error) {
-	return r.queryIn(ctx, byID(bucket), q)
+	return r.queryIn(ctx, byID(bucket), q, false)
 }
 
 // GroupQuery implements API.
 func (r *Router) GroupQuery(ctx context.Context, g ident.Group, q *metadata.Query) (*metadata.Answer, error) {
-	return r.query(ctx, g, q)
+	return r.query(ctx, g, q, false)
 }
 
 // GroupCommand implements API.

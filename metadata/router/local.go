@@ -14,7 +14,7 @@ import (
 // Replicas finds the replicas of a group that run on this node: none, one, or several on different drives.
 type Replicas func(g ident.Group) []host.API
 
-// Reply statuses of MethodPropose, MethodQuery and MethodQueryAt; the rest of the reply depends on them (docs/formats/internode.md).
+// Reply statuses of MethodPropose and the queries; the rest of the reply depends on them (docs/formats/internode.md).
 const (
 	statusDone      = 0 // result or answer follows
 	statusNotLeader = 1 // uint32 node that leads, 0 unknown
@@ -37,7 +37,13 @@ func propose(ctx context.Context, replicas []host.API, g ident.Group, data []byt
 }
 
 // ask runs f over the state of whichever local replica leads, after one ReadIndex. index is what was applied by then.
-func ask(ctx context.Context, replicas []host.API, g ident.Group, f func(host.Reader) error) (index uint64, err error) {
+// With mayLease, a leader lease can take the place of the ReadIndex.
+func ask(ctx context.Context, replicas []host.API, g ident.Group, mayLease bool, f func(host.Reader) error) (index uint64, err error) {
+	if mayLease {
+		if h, index := leaseHolder(replicas, g); h != nil {
+			return index, h.View(g, f)
+		}
+	}
 	if len(replicas) == 0 {
 		return 0, oerr.Errorf("router.query", oerr.NotLeader, "no replica of group %d on this node", g)
 	}
@@ -78,12 +84,11 @@ func leaderAmong(replicas []host.API, g ident.Group) ident.Node {
 // Serve registers the calls that other nodes' routers make.
 func (r *Router) Serve(handle func(wire.Method, wire.Role, wire.Handler)) {
 	handle(wire.MethodPropose, wire.RoleNode, r.handlePropose)
-	handle(wire.MethodQuery, wire.RoleNode, func(ctx context.Context, _ wire.Peer, req []byte) ([]byte, error) {
-		return r.handleQuery(ctx, req, false)
-	})
-	handle(wire.MethodQueryAt, wire.RoleNode, func(ctx context.Context, _ wire.Peer, req []byte) ([]byte, error) {
-		return r.handleQuery(ctx, req, true)
-	})
+	for _, method := range queryMethods(true) {
+		handle(method, wire.RoleNode, func(ctx context.Context, _ wire.Peer, req []byte) ([]byte, error) {
+			return r.handleQuery(ctx, req, method)
+		})
+	}
 }
 
 func notLeaderReply(replicas []host.API, g ident.Group) []byte {
@@ -124,8 +129,9 @@ func (r *Router) handlePropose(ctx context.Context, _ wire.Peer, req []byte) ([]
 	return append(reply, a.Data...), nil
 }
 
-// handleQuery: uint32 group, query → status, with at the uint64 log index, then the answer.
-func (r *Router) handleQuery(ctx context.Context, req []byte, at bool) ([]byte, error) {
+// handleQuery: uint32 group, query → status, the uint64 log index except for MethodQuery, then the answer.
+func (r *Router) handleQuery(ctx context.Context, req []byte, method wire.Method) ([]byte, error) {
+	at := method != wire.MethodQuery
 	g, body, err := splitGroup(req)
 	if err != nil {
 		return nil, err
@@ -141,7 +147,7 @@ func (r *Router) handleQuery(ctx context.Context, req []byte, at bool) ([]byte, 
 	if at {
 		head = append(head, make([]byte, 8)...)
 	}
-	index, err := ask(ctx, replicas, g, func(rd host.Reader) error {
+	index, err := ask(ctx, replicas, g, method == wire.MethodQueryLeased, func(rd host.Reader) error {
 		reply, refused = metadata.AskEncoded(rd, q, head)
 		return nil
 	})

@@ -202,8 +202,8 @@ func (r *Router) command(ctx context.Context, g ident.Group, cmd *metadata.Comma
 	return *res, nil
 }
 
-// query asks g's leader.
-func (r *Router) query(ctx context.Context, g ident.Group, q *metadata.Query) (*metadata.Answer, error) {
+// query asks g's leader. With mayLease, its leader lease may answer.
+func (r *Router) query(ctx context.Context, g ident.Group, q *metadata.Query, mayLease bool) (*metadata.Answer, error) {
 	if err := q.Validate(); err != nil {
 		return nil, oerr.Wrap("router.query", err)
 	}
@@ -213,7 +213,7 @@ func (r *Router) query(ctx context.Context, g ident.Group, q *metadata.Query) (*
 		if node == r.deps.Self {
 			replicas := r.deps.Replicas(g)
 			var refused error
-			index, err := ask(ctx, replicas, g, func(rd host.Reader) error {
+			index, err := ask(ctx, replicas, g, mayLease, func(rd host.Reader) error {
 				answer, refused = metadata.Ask(rd, q)
 				return nil
 			})
@@ -229,12 +229,7 @@ func (r *Router) query(ctx context.Context, g ident.Group, q *metadata.Query) (*
 		if data == nil {
 			data = q.Append(binary.LittleEndian.AppendUint32(nil, uint32(g)))
 		}
-		at := true
-		raw, err := r.deps.Caller.Call(ctx, node, wire.MethodQueryAt, data)
-		if oerr.Is(err, oerr.NotImplemented) { // an older binary
-			at = false
-			raw, err = r.deps.Caller.Call(ctx, node, wire.MethodQuery, data)
-		}
+		raw, method, err := r.callQuery(ctx, node, data, mayLease)
 		if err != nil {
 			return !retriable(err), 0, false, err
 		}
@@ -247,7 +242,7 @@ func (r *Router) query(ctx context.Context, g ident.Group, q *metadata.Query) (*
 		case status == statusRefused && len(rest) > 0:
 			return true, 0, false, oerr.E("router.query", oerr.Kind(rest[0]), errors.New(string(rest[1:])))
 		}
-		if at {
+		if method != wire.MethodQuery {
 			if len(rest) < 8 {
 				return true, 0, false, oerr.Errorf("router.query", oerr.Internal, "reply of %d bytes, expected at least 8", len(rest))
 			}

@@ -15,7 +15,8 @@ type API interface {
 	// Command proposes cmd in the span that owns (bucket, cmd.Key). It fills RequestID, Bucket, Generation and
 	// FirstIndex. A refusal by apply comes back as an error of that oerr.Kind. OutcomeUnknown: it may have happened.
 	Command(ctx context.Context, bucket string, cmd *metadata.Command) (metadata.Result, error)
-	// Query asks the span that owns (bucket, q.Key or q.Prefix/After), linearizably.
+	// Query asks the span that owns (bucket, q.Key or q.Prefix/After), linearizably. A leader lease may answer
+	// lookups and listings, so a read that decides a deletion uses QueryByID or GroupQuery.
 	Query(ctx context.Context, bucket string, q *metadata.Query) (*metadata.Answer, error)
 	// CommandByID and QueryByID are the same for a caller that has the bucket's id (repair, admin).
 	CommandByID(ctx context.Context, bucket ident.ID, cmd *metadata.Command) (metadata.Result, error)

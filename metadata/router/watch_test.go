@@ -85,7 +85,7 @@ func (n *network) Call(ctx context.Context, node ident.Node, m wire.Method, req 
 	switch m {
 	case wire.MethodPropose:
 		return done(9, metadata.Result{}), nil
-	case wire.MethodQueryAt:
+	case wire.MethodQueryAt, wire.MethodQueryLeased:
 		return (&metadata.Answer{}).Append(index), nil
 	case wire.MethodClusterExec:
 		return append(index, "{}"...), nil

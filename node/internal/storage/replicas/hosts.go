@@ -164,6 +164,7 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 	d.Host, err = host.Open(host.Config{
 		Dir: filepath.Join(f.Dir, folder.MetaDir), Node: h.cfg.Self, TickInterval: tickInterval, HashTicks: hashTicks,
 		AlignTicks:    !h.aligned.Swap(true),
+		LeaderLease:   s.MetaLeaderLease,
 		RangeHashes:   h.rangeHashes.Load,
 		CopyMarks:     h.copyMarks.Load,
 		LowSpace:      h.room(f.Drive).low.Load,
@@ -309,7 +310,7 @@ func (h *Hosts) HostStats() []admin.HostStats {
 		m := d.Metrics()
 		out = append(out, admin.HostStats{Drive: uint32(d.folder.Drive), Proposals: m.Proposals, Entries: m.Applied, EntryBytes: m.LogBytes,
 			Syncs: m.Syncs, SyncSeconds: m.SyncTime.Seconds(), Elections: m.Elections, SnapshotsSent: m.SnapshotsOut,
-			SnapshotsReceived: m.SnapshotsIn, Rejected: m.Rejected})
+			SnapshotsReceived: m.SnapshotsIn, Rejected: m.Rejected, ReadRounds: m.ReadRounds, LeasedReads: m.LeasedReads})
 	}
 	return out
 }
