@@ -116,6 +116,8 @@ type Config struct {
 
 	// Cache, from NewCache, lets the hosts of a node share one block cache; nil: the host makes its own.
 	Cache *pebble.Cache
+	// FileCache, from NewFileCache, lets the hosts that share Cache share their open tables too; nil: the host has its own.
+	FileCache *pebble.FileCache
 
 	Limits Limits
 

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"objstore/internal/base/compaction"
 	"objstore/internal/oerr"
@@ -48,10 +50,11 @@ func pebbleOptions(cache *pebble.Cache, l Limits) *pebble.Options {
 	return o
 }
 
-// openPebble opens a store on fs. Damage is oerr.Corrupt. If it returns a store, fs may have failed nevertheless.
+// openPebble opens a store on fs, which opts.FS may wrap. Damage is oerr.Corrupt. If it returns a store, fs may have
+// failed nevertheless.
 func openPebble(dir string, opts *pebble.Options, fs *guardFS, onEvent func(Event)) (*pebble.DB, error) {
 	m := &pebbleMonitor{fs: fs, onEvent: onEvent, parked: make(chan struct{}, 1)}
-	opts.FS, opts.Logger = tableFS{fs}, m
+	opts.FS, opts.Logger = tableFS{cmp.Or(opts.FS, vfs.FS(fs))}, m
 	opts.Experimental.CompactionScheduler = compaction.NewScheduler()
 	opts.EventListener.BackgroundError = m.backgroundError
 	flushEnd := opts.EventListener.FlushEnd

@@ -36,6 +36,10 @@ type stores struct {
 	stageDir string
 	cache    *pebble.Cache
 	readOnly bool
+
+	// These are nil unless the state store shares its open tables with other hosts.
+	fileCache *pebble.FileCache
+	closing   *closingFS
 }
 
 // storeHooks is what the stores tell the host.
@@ -59,6 +63,10 @@ func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
 		s.cache = NewCache(cfg.Limits, 1)
 	} else {
 		s.cache.Ref()
+	}
+	if cfg.FileCache != nil {
+		s.fileCache, s.closing = cfg.FileCache, newClosingFS(s.fs)
+		s.fileCache.Ref()
 	}
 	defer func() {
 		if err != nil {
@@ -93,6 +101,9 @@ func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
 	stateOpts.MemTableSize = cfg.Limits.StateMemTable
 	stateOpts.DisableWAL = true
 	stateOpts.MaxOpenFiles = cfg.Limits.OpenTables
+	if s.fileCache != nil {
+		stateOpts.FileCache, stateOpts.FS = s.fileCache, s.closing
+	}
 	for i := range stateOpts.Levels {
 		if i > 0 {
 			stateOpts.TargetFileSizes[i] = stateTableBytes
@@ -261,6 +272,10 @@ func (s *stores) close() error {
 	}
 	if s.log != nil {
 		err = errors.Join(err, s.log.db.Close())
+	}
+	if s.fileCache != nil {
+		s.closing.wait(0)
+		s.fileCache.Unref()
 	}
 	s.cache.Unref()
 	s.fs.unlock()
