@@ -18,6 +18,8 @@
 //     turns a replaced version's blobs into garbage. changelog.go logs the change for subscribers.
 //  6. answer.go encodes the Result. The host stores all of these rows in one batch.
 //
+// The host may first run these steps in parallel and without effect, to read ahead (rehearse.go).
+//
 // A GET sends a Query instead, which query.go answers through reader.go.
 //
 // # Rows and operations

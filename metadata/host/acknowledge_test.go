@@ -67,7 +67,7 @@ func TestAnEntryIsAnsweredOnlyIfItIsTheNextAndTheStoreTookIt(t *testing.T) {
 			t.Errorf("answered %t, %v, expected an answer only the first time", answered, err)
 		}
 	}
-	batch := &applyBatch{b: s.state.db.NewIndexedBatch(), parts: []applyPart{{t: &applyTask{r: r}}}}
+	batch := &applyBatch{b: s.state.newBatch(), parts: []applyPart{{t: &applyTask{r: r}}}}
 	s.fs.fail(errors.New("injected"))
 	if batch.commit(s.state) == nil {
 		t.Error("a failed store took a batch")

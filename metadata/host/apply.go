@@ -45,6 +45,8 @@ type applier struct {
 	state   *stateStore
 	metrics *metrics
 	hash    func(*hashJob) // takes over the job of a hash check
+
+	prefetch prefetcher
 }
 
 // unit is a run of entries that is committed in one batch.
@@ -147,8 +149,10 @@ func (a *applier) install(t *applyTask) error {
 // failed entry's writes must not be seen, and apply is a pure function.
 func (a *applier) commit(units []unit) error {
 	for len(units) > 0 {
-		b := &applyBatch{b: a.state.db.NewIndexedBatch()}
+		b := &applyBatch{b: a.state.newBatch()}
+		b.held, b.counts = a.prefetch.fetch(a.state.db, units) // anew for each attempt, whose writes change them
 		failed, err := b.add(units)
+		a.prefetch.observe(b.counts)
 		err = a.state.fs.check(err)
 		if failed == nil && err == nil {
 			err = b.commit(a.state)
@@ -178,9 +182,11 @@ func (a *applier) commit(units []unit) error {
 
 // applyBatch is one state batch and what becomes true when it is committed.
 type applyBatch struct {
-	b       *pebble.Batch
+	b       *lazyBatch
 	parts   []applyPart
 	results []applyResult
+	held    heldRows
+	counts  readCounts
 }
 
 type applyPart struct {
@@ -235,10 +241,11 @@ func (b *applyBatch) add(units []unit) (failed *replica, err error) {
 
 func (b *applyBatch) addPart(p *applyPart, entries []*pb.Entry) (err error) {
 	r := p.t.r
-	w := &writer{reader: newReader(b.b, r.group), b: b.b}
+	w := newWriter(b.b, r.group, &b.held)
 	w.gaps = p.gaps
 	defer func() {
 		p.gaps = w.gaps
+		b.counts.add(w.counts)
 		if x := recover(); x != nil {
 			err = oerr.Errorf("host.apply", oerr.Internal, "group %d: apply panicked: %v", r.group, x)
 		}
@@ -301,7 +308,7 @@ func (b *applyBatch) commit(state *stateStore) error {
 	for i := range b.parts {
 		b.parts[i].t.r.shared.gaps.Store(nil)
 	}
-	if err := state.commit(b.b); err != nil {
+	if err := state.commit(b.b.Batch); err != nil {
 		return err
 	}
 	for i := len(b.parts) - 1; i >= 0; i-- { // only the gaps of a replica's last part still hold

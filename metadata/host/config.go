@@ -95,6 +95,12 @@ type Config struct {
 	StateMachines func(ident.Group) StateMachine
 	Sender        Sender
 
+	// Rehearse lets the host read ahead for a committed entry (prefetch.go). It returns functions that read the rows
+	// which Apply is likely to read. They run concurrently or not at all, may see older rows, and have their writes
+	// discarded. They must have no other effect, and must not change data. Apply must then not write while it has an
+	// iterator open. nil: Apply makes all reads itself.
+	Rehearse func(g ident.Group, index uint64, data []byte) []func(ReadWriter)
+
 	Now     func() int64 // Unix milliseconds
 	Seed    uint64       // of the election jitter and the proposal nonces; 0: random
 	OnEvent func(Event)  // must not block; nil: none

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sort"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -106,7 +107,8 @@ func (s *replicaShared) gapsDuring(acquire func()) gaps {
 	return *known
 }
 
-// stepsOf returns how many entries, live or dead, an iterator has stepped over.
-func stepsOf(it *pebble.Iterator) int {
-	return it.Stats().ForwardStepCount[pebble.InternalIterCall]
+// costOf returns how many entries, live or dead, an iterator has stepped over, and for how long it has read files.
+func costOf(it *pebble.Iterator) (steps int, inFiles time.Duration) {
+	stats := it.Stats()
+	return stats.ForwardStepCount[pebble.InternalIterCall], stats.InternalStats.BlockReadDuration
 }

@@ -27,7 +27,7 @@ func keysIn(t *testing.T, r Reader, lower, upper, seek []byte, limit int) (keys 
 		keys = append(keys, string(it.Key()))
 	}
 	if inner, ok := it.(*iterator); ok {
-		steps = stepsOf(inner.it)
+		steps, _ = costOf(inner.it)
 	}
 	mustSucceed(t, it.Close())
 	return keys, steps
@@ -86,7 +86,8 @@ func TestRemovingTheFirstRowRepeatedlyTakesLinearWork(t *testing.T) {
 		}
 		total += steps
 	}
-	total += stepsOf(w.lookup)
+	lookupSteps, _ := costOf(w.lookup)
+	total += lookupSteps
 	if total > 4*stateTestRows {
 		t.Errorf("%d steps for %d rows", total, stateTestRows)
 	}

@@ -16,7 +16,7 @@ import (
 // Host drives all replicas of one metadata drive. Its methods may be called concurrently.
 //
 // Goroutines, all ended by Close: the loop (owns the core), the log writer, the applier, the hasher, the maintainer,
-// the reclaimer, the supervisor, and one for each snapshot being sent.
+// the reclaimer, the supervisor, one for each snapshot being sent, the workers of a prefetch, and one that closes tables.
 type Host struct {
 	cfg      Config
 	metrics  metrics
@@ -86,7 +86,7 @@ func Open(cfg Config) (*Host, error) {
 		h.cancel()
 		return nil, err
 	}
-	h.applier = &applier{state: h.stores.state, metrics: &h.metrics, hash: h.hashes.push}
+	h.applier = &applier{state: h.stores.state, metrics: &h.metrics, hash: h.hashes.push, prefetch: newPrefetcher(&h.cfg)}
 	h.receiver = &receiver{fs: h.stores.fs, dir: h.stores.stageDir, state: h.stores.state, now: cfg.Now, marks: cfg.CopyMarks}
 	if err := h.stores.fs.check(h.startAll()); err != nil {
 		h.cancel()

@@ -160,7 +160,7 @@ func (o *Offline) replay(b *pebble.Batch, r *StoredReplica, uncommitted bool) er
 		if e.GetType() == pb.EntryNormal && len(e.Data) > entryHeader && e.Data[0] == entryCommand {
 			r.LastCommand = e.Data[entryHeader:]
 		}
-		return true, (&applyBatch{b: b}).addPart(&part, []*pb.Entry{e})
+		return true, (&applyBatch{b: &lazyBatch{Batch: b}}).addPart(&part, []*pb.Entry{e})
 	})
 	for _, c := range part.confs {
 		if c.index <= l.hs.commit {
@@ -198,7 +198,7 @@ func (o *Offline) Replace(to Restart, fill func(ReadWriter) error) error {
 		if err := b.DeleteRange(prefix(to.Group, 0), groupEnd(to.Group), nil); err != nil {
 			return err
 		}
-		w := &writer{reader: newReader(b, to.Group), b: b}
+		w := newWriter(&lazyBatch{Batch: b}, to.Group, &heldRows{})
 		return errors.Join(fill(w), w.release())
 	})
 }

@@ -38,7 +38,7 @@ func storesWithRows(t *testing.T) (*stores, *fixedFreeFS) {
 		_, err := random.Read(value)
 		mustSucceed(t, errors.Join(err, w.Set(stateTestKey(i), value)))
 	}
-	mustSucceed(t, errors.Join(s.state.commit(w.b), s.state.flush()))
+	mustSucceed(t, errors.Join(s.state.commit(w.b.Batch), s.state.flush()))
 	return s, fs
 }
 
@@ -50,7 +50,7 @@ func deleteMostRows(t *testing.T, s *stores) {
 			mustSucceed(t, w.Delete(stateTestKey(i)))
 		}
 	}
-	mustSucceed(t, s.state.commit(w.b))
+	mustSucceed(t, s.state.commit(w.b.Batch))
 }
 
 // reclaimAll returns the size of db's tables after two rounds. Pebble computes the statistics of

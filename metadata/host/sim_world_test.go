@@ -255,6 +255,7 @@ func (x *simNode) open() error {
 		}
 		x.core.hashComputed(j.r, res)
 	}}
+	x.applier.prefetch = x.w.prefetcher(x.id)
 	x.recv = &receiver{fs: x.fs, dir: x.stores.stageDir, state: x.stores.state, now: func() int64 { return x.w.nowMS(x) },
 		marks: func() bool { return true }}
 	x.up = true

@@ -161,20 +161,27 @@ func (r *reader) Get(key []byte) ([]byte, bool, error) {
 
 // Iter implements Reader.
 func (r *reader) Iter(lower, upper []byte) (Iterator, error) {
-	it, err := r.iter(lower, upper)
+	it, err := r.iter(r.bounds(lower, upper))
 	if err != nil {
 		return nil, err
 	}
 	return it, nil
 }
 
+// bounds returns the store keys of a scan's range.
+func (r *reader) bounds(lower, upper []byte) (from, to []byte) {
+	p := r.key[:prefixLen]
+	if upper == nil {
+		return slices.Concat(p, lower), groupEnd(r.group)
+	}
+	return slices.Concat(p, lower), slices.Concat(p, upper)
+}
+
+// iter returns an iterator over a range of store keys.
 func (r *reader) iter(lower, upper []byte) (*iterator, error) {
 	p := r.key[:prefixLen:prefixLen]
-	opts := &pebble.IterOptions{LowerBound: slices.Concat(p, lower), UpperBound: groupEnd(r.group)}
-	if upper != nil {
-		opts.UpperBound = slices.Concat(p, upper)
-	}
-	opts.LowerBound, opts.UpperBound = r.gaps.trim(opts.LowerBound, opts.UpperBound)
+	opts := &pebble.IterOptions{}
+	opts.LowerBound, opts.UpperBound = r.gaps.trim(lower, upper)
 	it, err := r.src.NewIter(opts)
 	if err != nil {
 		return nil, fmt.Errorf("state store: %w", err)
@@ -243,13 +250,40 @@ func (i *iterator) Value() []byte {
 
 func (i *iterator) Close() error { return errors.Join(i.err, i.it.Close()) }
 
-// writer implements ReadWriter on an indexed batch.
+// lazyBatch is a batch that gets its index when it is first read. If all answers are held, nothing
+// reads it, and each write is cheaper.
+type lazyBatch struct {
+	*pebble.Batch
+	db *pebble.DB // not needed if Batch has an index
+}
+
+func (s *stateStore) newBatch() *lazyBatch { return &lazyBatch{s.db.NewBatch(), s.db} }
+
+// NewIter implements source. It may replace Batch.
+func (b *lazyBatch) NewIter(opts *pebble.IterOptions) (*pebble.Iterator, error) {
+	if !b.Indexed() {
+		plain := b.Batch
+		b.Batch = b.db.NewIndexedBatch()
+		if err := errors.Join(b.Apply(plain, nil), plain.Close()); err != nil {
+			return nil, err
+		}
+	}
+	return b.Batch.NewIter(opts)
+}
+
+// writer implements ReadWriter on a batch.
 type writer struct {
 	reader
-	b      *pebble.Batch
+	b      *lazyBatch
 	lookup *pebble.Iterator // serves Get; nil until the first call
 	stale  bool             // lookup does not see the batch's latest writes yet
 	values []byte           // copies of what Get has returned since the last write
+	held   *heldRows        // shared by all writers of the batch
+	counts readCounts
+}
+
+func newWriter(b *lazyBatch, g ident.Group, held *heldRows) *writer {
+	return &writer{reader: newReader(b, g), b: b, held: held}
 }
 
 // Get implements Reader. Most lookups of apply are for rows that do not exist. It uses an iterator, because Pebble's
@@ -259,16 +293,19 @@ func (w *writer) Get(key []byte) (value []byte, ok bool, err error) {
 	if w.gaps.contains(w.key) {
 		return nil, false, nil
 	}
+	if held := w.held.points[string(w.key)]; held != nil {
+		return w.lend(held.value), held.exists, nil
+	}
 	opts := pebble.IterOptions{UseL6Filters: true}
 	if w.lookup == nil {
-		if w.lookup, err = w.b.NewIter(&opts); err != nil {
+		if w.lookup, err = w.src.NewIter(&opts); err != nil {
 			return nil, false, fmt.Errorf("state store: %w", err)
 		}
 	} else if w.stale {
 		w.lookup.SetOptions(&opts)
 	}
 	w.stale = false
-	before := stepsOf(w.lookup)
+	stepsBefore, timeBefore := costOf(w.lookup)
 	if ok = w.lookup.SeekPrefixGE(w.key); ok { // with the default comparer, the prefix is the whole key
 		value, err = w.lookup.ValueAndErr()
 	} else {
@@ -277,17 +314,40 @@ func (w *writer) Get(key []byte) (value []byte, ok bool, err error) {
 	if err != nil {
 		return nil, false, fmt.Errorf("state store: %w", err)
 	}
+	steps, inFiles := costOf(w.lookup)
+	w.counts.count(inFiles - timeBefore)
 	if !ok {
-		w.gaps = w.gaps.foundAbsent(w.key, stepsOf(w.lookup)-before)
+		w.gaps = w.gaps.foundAbsent(w.key, steps-stepsBefore)
 		return nil, false, nil
+	}
+	return w.lend(value), true, nil
+}
+
+// lend returns a copy of value that is valid until the next write.
+func (w *writer) lend(value []byte) []byte {
+	if len(value) == 0 {
+		return nil
 	}
 	start := len(w.values)
 	w.values = append(w.values, value...)
-	return slices.Clip(w.values[start:]), true, nil
+	return slices.Clip(w.values[start:])
 }
 
-// Iter implements Reader. It finds the first row at once, so that no write comes before it notes the gap.
+// Iter implements Reader.
 func (w *writer) Iter(lower, upper []byte) (Iterator, error) {
+	lower, upper = w.bounds(lower, upper)
+	if it := w.heldScan(lower, upper); it != nil {
+		return it, nil
+	}
+	it, err := w.scan(lower, upper)
+	if err != nil {
+		return nil, err
+	}
+	return it, nil
+}
+
+// scan reads a range of store keys. It finds the first row at once, so that no write comes before it notes the gap.
+func (w *writer) scan(lower, upper []byte) (*iterator, error) {
 	i, err := w.iter(lower, upper)
 	if err != nil {
 		return nil, err
@@ -296,8 +356,10 @@ func (w *writer) Iter(lower, upper []byte) (Iterator, error) {
 	if i.atFirst = true; i.moved(i.it.First()) {
 		end = i.it.Key()
 	}
+	steps, inFiles := costOf(i.it)
+	w.counts.count(inFiles)
 	if i.err == nil {
-		w.gaps = w.gaps.foundEmpty(i.lower, end, stepsOf(i.it))
+		w.gaps = w.gaps.foundEmpty(i.lower, end, steps)
 	}
 	return i, nil
 }
@@ -321,6 +383,7 @@ func (w *writer) write(key []byte) []byte {
 func (w *writer) Set(key, value []byte) error {
 	key = w.write(key)
 	w.gaps = w.gaps.written(key)
+	w.held.set(key, value)
 	return w.b.Set(key, value, nil)
 }
 
@@ -328,6 +391,7 @@ func (w *writer) Set(key, value []byte) error {
 func (w *writer) Delete(key []byte) error {
 	key = w.write(key)
 	w.gaps = w.gaps.foundAbsent(key, 0)
+	w.held.delete(key)
 	return w.b.Delete(key, nil)
 }
 
@@ -337,5 +401,6 @@ func (w *writer) DeleteRange(lower, upper []byte) error {
 	if upper != nil {
 		end = slices.Concat(w.key[:prefixLen], upper)
 	}
+	*w.held = heldRows{} // range deletions are rare
 	return w.b.DeleteRange(w.write(lower), end, nil)
 }

@@ -19,8 +19,8 @@ const stateTestRows = 1000
 func stateTestKey(i int) []byte { return fmt.Appendf(nil, "row%06d", i) }
 
 func newTestWriter(t *testing.T, s *stores) *writer {
-	b := s.state.db.NewIndexedBatch()
-	w := &writer{reader: newReader(b, 1), b: b}
+	b := &lazyBatch{Batch: s.state.db.NewIndexedBatch()}
+	w := newWriter(b, 1, &heldRows{})
 	t.Cleanup(func() { mustSucceed(t, errors.Join(w.release(), b.Close())) })
 	return w
 }
@@ -51,7 +51,7 @@ func compactedStoresOn(t *testing.T, fs vfs.FS) *stores {
 	for i := range stateTestRows {
 		mustSucceed(t, w.Set(stateTestKey(2*i), stateTestKey(i)))
 	}
-	mustSucceed(t, s.state.commit(w.b))
+	mustSucceed(t, s.state.commit(w.b.Batch))
 	mustSucceed(t, s.state.db.Compact(t.Context(), prefix(1, 0), groupEnd(1), false))
 	return s
 }

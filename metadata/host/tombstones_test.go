@@ -38,7 +38,7 @@ func TestAScanOverDeletedRowsMakesTheNextOneCheap(t *testing.T) {
 		for i := range written {
 			mustSucceed(t, f(w, i))
 		}
-		mustSucceed(t, s.state.commit(w.b))
+		mustSucceed(t, s.state.commit(w.b.Batch))
 	}
 	write(func(w *writer, i int) error { return w.Set(stateTestKey(i), nil) })
 	scanAsQuery(t, s)
