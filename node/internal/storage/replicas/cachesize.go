@@ -16,7 +16,7 @@ import (
 )
 
 // The metadata stores keep tables open up to 1/tableFileShare of RLIMIT_NOFILE. Each open table also takes some
-// memory, which maxOpenTables bounds for one drive.
+// memory, which maxOpenTables bounds for one drive's share.
 const (
 	tableFileShare = 16
 	minOpenTables  = 512
@@ -89,16 +89,27 @@ func hostLimits(s *config.Settings, drives, openFiles int) host.Limits {
 	}, cache/cachePerStep)
 }
 
-// memoryFor returns a drive's limits and its shared cache. Pebble takes memtables out of the cache, which cannot grow, so a drive
-// that is added while the node runs gets no shared cache (nil), and the smallest limits.
-func (h *Hosts) memoryFor(id ident.Drive) (host.Limits, *pebble.Cache) {
+// caches are shared by a node's hosts, so that one large group can use what the others leave.
+type caches struct {
+	blocks *pebble.Cache
+	tables *pebble.FileCache
+}
+
+func (c caches) release() {
+	c.tables.Unref()
+	c.blocks.Unref()
+}
+
+// memoryFor returns a drive's limits and its shared caches. Pebble takes memtables out of the cache, which cannot grow, so a drive
+// that is added while the node runs gets no shared caches (nil), and the smallest limits.
+func (h *Hosts) memoryFor(id ident.Drive) (host.Limits, caches) {
 	h.tableMu.Lock()
 	defer h.tableMu.Unlock()
 	if !slices.Contains(h.sharing, id) {
 		if len(h.sharing) == h.cfg.Drives {
-			return hostLimits(&config.Settings{MetaLogEntries: h.cfg.Settings.MetaLogEntries}, 1, 0), nil
+			return hostLimits(&config.Settings{MetaLogEntries: h.cfg.Settings.MetaLogEntries}, 1, 0), caches{}
 		}
 		h.sharing = append(h.sharing, id)
 	}
-	return h.limits, h.cache
+	return h.limits, h.caches
 }

@@ -34,7 +34,7 @@ func TestAnAddedDriveTakesNothingFromTheSharedCache(t *testing.T) {
 	for range 2 {
 		first, shared := h.memoryFor(1)
 		added, own := h.memoryFor(2)
-		if shared == nil || own != nil || first.EntryCache != 1<<30 || added.EntryCache != 4<<20 || added.OpenTables != minOpenTables {
+		if shared.blocks == nil || shared.tables == nil || own != (caches{}) || first.EntryCache != 1<<30 || added.EntryCache != 4<<20 || added.OpenTables != minOpenTables {
 			t.Errorf("the first drive has %+v, and the added one %+v", first, added)
 		}
 	}

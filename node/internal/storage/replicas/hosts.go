@@ -18,8 +18,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/internal/config"
@@ -57,10 +55,10 @@ type Config struct {
 type Hosts struct {
 	cfg     Config
 	limits  host.Limits
-	cache   *pebble.Cache
+	caches  caches
 	table   atomic.Pointer[table]
 	tableMu sync.Mutex    // serializes changes of table and sharing
-	sharing []ident.Drive // the drives that use cache, at most cfg.Drives
+	sharing []ident.Drive // the drives that use caches, at most cfg.Drives
 	late    sync.Map      // by drive UUID, the result (a chan error) of an open that timed out
 	rooms   sync.Map      // *metadataRoom by ident.Drive
 
@@ -88,13 +86,13 @@ type driveHost struct {
 // New returns an empty table.
 func New(cfg Config) *Hosts {
 	h := &Hosts{cfg: cfg, limits: hostLimits(cfg.Settings, cfg.Drives, cfg.OpenFiles)}
-	h.cache = host.NewCache(h.limits, cfg.Drives)
+	h.caches = caches{host.NewCache(h.limits, cfg.Drives), host.NewFileCache(h.limits, cfg.Drives)}
 	h.table.Store(&table{})
 	return h
 }
 
-// Release frees the shared cache. Call it after the last CloseDrive.
-func (h *Hosts) Release() { h.cache.Unref() }
+// Release frees the shared caches. Call it after the last CloseDrive.
+func (h *Hosts) Release() { h.caches.release() }
 
 // OpenDrive opens the metadata store in f and starts its replicas. failed is called once if the store fails later, and must not
 // block. The error is oerr.Corrupt if the store is damaged. A store that is known to be damaged accepts no new replicas.
@@ -158,7 +156,7 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 		h.cfg.OnView(v)
 	})
 	machine := newMetadataMachine(h.cfg.OnLogChanged)
-	limits, cache := h.memoryFor(f.Drive)
+	limits, shared := h.memoryFor(f.Drive)
 	limits = fitToDrive(limits, s, driveSize(f.Dir), ballastSize(f.Dir))
 	var err error
 	d.Host, err = host.Open(host.Config{
@@ -175,7 +173,8 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 			}
 			return machine
 		},
-		Sender: sender{h}, Full: h.room(f.Drive).full, Admit: admit, Fatal: failed, Cache: cache, Limits: limits,
+		Sender: sender{h}, Full: h.room(f.Drive).full, Admit: admit, Fatal: failed, Limits: limits,
+		Cache: shared.blocks, FileCache: shared.tables, Rehearse: machine.Rehearse,
 		OnEvent: func(e host.Event) { h.logEvent(f.Drive, e) },
 	})
 	if err != nil {
