@@ -19,6 +19,9 @@ const (
 
 // Batcher schedules the writes of its streams.
 //
+// A batch saves CPU time, but slows each of its streams by a third to a half. Writes therefore hash
+// alone as long as there are spare cores, and only the others are batched.
+//
 // Streams deliver their buffers at different times. If each write started at once, most would run
 // alone. Writes therefore queue until enough of them are there, or until the first reaches its
 // deadline. The deadline depends only on the stream's own pace: one that is limited by hashing has
@@ -30,9 +33,11 @@ const (
 type Batcher struct {
 	kernel     kernel // nil without vector instructions
 	maxWorkers int
+	spareCores int // for writes that hash alone
 	mu         struct {
 		sync.Mutex
 		active  activity
+		alone   int      // writes that their callers are hashing
 		queue   []*write // oldest first; at most one for each stream
 		writes  int      // queued or in a step
 		workers int      // at most one is started for every eight writes
@@ -41,8 +46,12 @@ type Batcher struct {
 }
 
 // New returns a Batcher. It needs no closing.
-func New() *Batcher {
-	b := &Batcher{maxWorkers: runtime.GOMAXPROCS(0)}
+func New() *Batcher { return newBatcher(runtime.GOMAXPROCS(0)) }
+
+// newBatcher leaves half of the cores for the rest of the uploads' work, and two for batches.
+// That makes 30 of 64 cores spare, and none of five or fewer.
+func newBatcher(cores int) *Batcher {
+	b := &Batcher{maxWorkers: cores, spareCores: max(cores/2-2, 0)}
 	if k := kernels(); len(k) > 0 {
 		b.kernel = k[0]
 	}
@@ -59,19 +68,20 @@ func (b *Batcher) NewHash() *Hash {
 	return h
 }
 
-// Busy reports whether enough streams are active to fill all lanes.
+// Busy reports whether enough streams are active to fill the spare cores and all lanes.
 func (b *Batcher) Busy() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.kernel != nil && b.mu.active.count() >= lanes
+	return b.kernel != nil && b.mu.active.count() >= b.spareCores+lanes
 }
 
-// submit queues w, or returns false if the caller should hash it itself.
+// submit queues w, or returns false if the caller should hash it itself and then call finishAlone.
 func (b *Batcher) submit(h *Hash, w *write) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.mu.active.touch(h)
-	if b.kernel == nil || b.mu.active.count() <= fewStreams {
+	if b.kernel == nil || b.mu.active.count() <= fewStreams || b.mu.alone < b.spareCores {
+		b.mu.alone++
 		return false
 	}
 	w.done = make(chan struct{})
@@ -80,6 +90,14 @@ func (b *Batcher) submit(h *Hash, w *write) bool {
 	b.mu.active.noteWrites(b.mu.writes)
 	b.dispatchLocked()
 	return true
+}
+
+// finishAlone frees the core of a write that was not queued.
+func (b *Batcher) finishAlone() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.alone--
+	b.dispatchLocked()
 }
 
 func (b *Batcher) dispatch() {
@@ -119,6 +137,9 @@ func (b *Batcher) takeLocked(dst []*write) []*write {
 // all streams, so that some keep the network and the drives busy. Nor do they wait for more writes
 // than have recently coincided: the other streams may be stalled, or queued for memory.
 func (b *Batcher) waitLocked() time.Duration {
+	if b.mu.alone < b.spareCores { // the next write would not join them
+		return 0
+	}
 	active := b.mu.active.count()
 	if active <= fewStreams || len(b.mu.queue) >= min(active*2/3, b.mu.active.peakWrites(), lanes) {
 		return 0

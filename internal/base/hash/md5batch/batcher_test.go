@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// smallNode returns a Batcher without spare cores, whatever machine runs the test.
+func smallNode() *Batcher { return newBatcher(2) }
+
 func newHashes(b *Batcher, n int) []*Hash {
 	hs := make([]*Hash, n)
 	for i := range hs {
@@ -27,7 +30,7 @@ func timedWrite(h *Hash) time.Duration {
 func TestConcurrentStreamsGetTheirOwnMD5(t *testing.T) {
 	seed := rand.Uint64()
 	t.Log("seed", seed)
-	for _, b := range []func() *Batcher{New, func() *Batcher {
+	for _, b := range []func() *Batcher{smallNode, func() *Batcher { return newBatcher(16) }, func() *Batcher {
 		b := New()
 		b.kernel = nil
 		return b
@@ -59,7 +62,7 @@ func TestConcurrentStreamsGetTheirOwnMD5(t *testing.T) {
 func TestWritesThatArriveApartShareOneStep(t *testing.T) {
 	vector := needKernels(t)[0]
 	synctest.Test(t, func(t *testing.T) {
-		b, steps := New(), 0
+		b, steps := smallNode(), 0
 		b.kernel = func(s *state, p *[lanes][]byte, n int) {
 			steps++
 			vector(s, p, n)
@@ -97,7 +100,7 @@ func TestTheWaitForStalledStreamsIsBounded(t *testing.T) {
 		{"a slow stream", 100, lanes, activityPeriod, maxWait},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			b := New()
+			b := smallNode()
 			h := newHashes(b, tc.streams)[0]
 			b.mu.active.noteWrites(tc.peak)
 			<-time.After(tc.idle)
@@ -111,7 +114,7 @@ func TestTheWaitForStalledStreamsIsBounded(t *testing.T) {
 func TestNobodyWaitsForClosedStreams(t *testing.T) {
 	needKernels(t)
 	synctest.Test(t, func(t *testing.T) {
-		b := New()
+		b := smallNode()
 		hs := newHashes(b, lanes)
 		b.mu.active.noteWrites(lanes)
 		<-time.After(activityPeriod)
@@ -134,7 +137,7 @@ func TestNobodyWaitsForClosedStreams(t *testing.T) {
 func TestEveryEightWritesGetAWorkerUpToTheLimit(t *testing.T) {
 	vector := needKernels(t)[0]
 	synctest.Test(t, func(t *testing.T) {
-		b := New()
+		b := smallNode()
 		entered := make(chan struct{}, 4*lanes)
 		release := make(chan struct{})
 		b.kernel = func(s *state, p *[lanes][]byte, n int) {
@@ -154,5 +157,77 @@ func TestEveryEightWritesGetAWorkerUpToTheLimit(t *testing.T) {
 			t.Errorf("%d workers, activity %+v", len(entered), b.mu.active)
 		}
 		close(release)
+	})
+}
+
+// heldDigest blocks a write that hashes alone until release is closed.
+type heldDigest struct {
+	digest
+	release chan struct{}
+}
+
+func (d heldDigest) Write(p []byte) (int, error) {
+	<-d.release
+	return d.digest.Write(p)
+}
+
+// holdWrites starts a write on each stream. Those that hash alone end when release is called.
+func holdWrites(hs []*Hash) (release func()) {
+	released := make(chan struct{})
+	for _, h := range hs {
+		h.digest = heldDigest{h.digest, released}
+		go timedWrite(h)
+	}
+	synctest.Wait()
+	return func() {
+		close(released)
+		synctest.Wait()
+	}
+}
+
+func TestOnlyWritesWithoutASpareCoreAreBatched(t *testing.T) {
+	needKernels(t)
+	for _, tc := range []struct {
+		cores, streams, batched int
+		busy                    bool
+	}{
+		{2, 4, 0, false},
+		{2, 5, 5, false},
+		{2, 8, 8, true},
+		{16, 8, 2, false},
+		{64, 5, 0, false},
+		{64, 30, 0, false},
+		{64, 37, 7, false},
+		{64, 38, 8, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newBatcher(tc.cores)
+			hs := newHashes(b, tc.streams)
+			for range 2 { // the first round must return its cores
+				release := holdWrites(hs)
+				if b.mu.writes != tc.batched || b.Busy() != tc.busy {
+					t.Errorf("%+v: %d writes are batched, busy: %v", tc, b.mu.writes, b.Busy())
+				}
+				release()
+			}
+		})
+	}
+}
+
+func TestAQueuedWriteStopsWaitingWhenACoreBecomesSpare(t *testing.T) {
+	needKernels(t)
+	synctest.Test(t, func(t *testing.T) {
+		b := newBatcher(64)
+		hs := newHashes(b, b.spareCores+1)
+		b.mu.active.noteWrites(lanes)
+		<-time.After(maxWait)
+		release := holdWrites(hs[1:])
+		waited := make(chan time.Duration)
+		go func() { waited <- timedWrite(hs[0]) }()
+		<-time.After(time.Millisecond)
+		release()
+		if d := <-waited; d != time.Millisecond {
+			t.Errorf("waited %s, want the 1ms for which all cores were taken", d)
+		}
 	})
 }

@@ -2,10 +2,12 @@
 //
 // MD5 is one chain of dependent instructions, so vector instructions cannot speed up one stream.
 // They can hash eight streams, one in each lane, in about the time of one. That needs x86-64 with
-// AVX2 or AVX-512. Other processors, and streams without company, use crypto/md5.
+// AVX2 or AVX-512. Other processors, streams without company, and writes for which a core is spare
+// use crypto/md5.
 //
-// With AVX2, eight lanes take about 1.6 times as long as one stream (BenchmarkBatch). Sixteen lanes
-// could save only another sixteenth of MD5's cost, and are harder to fill.
+// With AVX2, eight lanes take about 1.6 times as long as one stream (BenchmarkBatch). On AMD's
+// Zen 5 they take twice as long, even with AVX-512. Sixteen lanes could save at most another eighth
+// of MD5's cost, and are harder to fill.
 //
 // The library minio/md5-simd does the same job, but version 1.1.2 does not suit a long-running
 // server. It never forgets a closed hasher, and scans all of them in each round. It copies every

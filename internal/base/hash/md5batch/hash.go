@@ -32,6 +32,7 @@ func (h *Hash) WriteBuffers(bufs [][]byte) {
 		for _, p := range bufs {
 			h.Write(p)
 		}
+		h.batcher.finishAlone()
 	}
 	h.idleSince = time.Now()
 	h.slack = max(w.deadline.Sub(h.idleSince), 0)
