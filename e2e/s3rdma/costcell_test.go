@@ -66,6 +66,7 @@ func (c costCell) prepare(body []byte, volume int64) {
 	case "get-range", "get-ranges":
 		c.storeRangeObject()
 		count = c.requests(volume)
+		c.run(count, true) // only the second read of a range fills the page cache
 	case "get":
 		for i := range c.objects() {
 			p.check(c.request(i*len(c.gateways()), false))

@@ -12,7 +12,7 @@ import (
 	"objstore/shard"
 )
 
-// Large reads bypass the page cache unless they are likely to be repeated.
+// Reads of a block or more bypass the page cache unless they are likely to be repeated.
 //
 // A buffered read of uncached data costs ten times the CPU of an O_DIRECT read, which pays only if
 // the data is read again before it is evicted. The page cache itself predicts that. A direct read
@@ -25,7 +25,11 @@ import (
 // probing the first with RWF_NOWAIT would start read-ahead. Shards that are spliced to a plaintext
 // connection always go through the page cache.
 
-// largeRead is the least number of bytes that is read with O_DIRECT, or into the caller's buffer.
+// minDirectRead is the least number of bytes that is read with O_DIRECT. At 8+4, a batch reads
+// objects of 1 MiB in single blocks. The marker of a shorter read would be too large a part of it.
+const minDirectRead = shard.BlockSize
+
+// largeRead is the least number of bytes that is read into the caller's buffer, or in steps.
 const largeRead = shard.MinPinnedRead
 
 // fillStep is the size of the reads that bring a shard file into the page cache. Short sequential reads
@@ -73,10 +77,10 @@ func (f *osFile) cachestat(off int64) bool {
 func (d *drive) readModeOf(f File, r *row, off int64, n int) readMode {
 	p, ok := f.(probedFile)
 	switch last := off + int64(n) - 1; {
-	case !ok || n < largeRead || !d.direct || d.bufferedReads:
+	case !ok || n < minDirectRead || !d.direct || d.bufferedReads:
 	case p.uncached(last):
 		return readDirect
-	case r.Kind != rowRecord && !p.cachestat(off+int64(n)/2) && p.cachestat(last):
+	case n >= largeRead && r.Kind != rowRecord && !p.cachestat(off+int64(n)/2) && p.cachestat(last):
 		return readFilling
 	}
 	return readBuffered

@@ -141,7 +141,7 @@ func (d *drive) readAt(ctx context.Context, key rowKey, r *row, off int64, buf *
 		off += int64(r.Offset)
 	}
 	e := d.fds.get(src.file)
-	if e == nil && len(dst) >= largeRead { // a hand-off just to open the file costs less than a copy
+	if e == nil && len(dst) >= minDirectRead { // a hand-off just to open the file costs less than a copy
 		if e, err = d.openOnDevice(ctx, src); err != nil {
 			return nil, err
 		}
