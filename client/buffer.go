@@ -61,6 +61,9 @@ func (c *Client) Alloc(n int) (*Buffer, error) {
 // Register makes a Buffer of the caller's own memory, in the Go heap or mapped, without a copy. It
 // may be larger than MaxBuffer. Close the Buffer before unmapping the memory. Several clients may
 // register the same memory.
+//
+// If 6 MiB or more are pinned before their first use, the client asks the kernel for transparent
+// huge pages. That advice lasts until the memory is unmapped.
 func (c *Client) Register(memory []byte) (*Buffer, error) {
 	return c.borrow("client.Register", memory, false)
 }
@@ -104,6 +107,8 @@ func (r *region) register(rail *adapter, start, n int, relaxed bool) (*verbs.MR,
 	rights := access
 	if r.readOnly {
 		rights = verbs.AccessRemoteRead
+	} else {
+		r.c.hugePages.advise(r.mem.Bytes()[start:][:n])
 	}
 	if relaxed {
 		rights |= verbs.AccessRelaxedOrdering

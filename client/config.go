@@ -117,6 +117,7 @@ type Client struct {
 	unopened    error // why ports are not among the rails
 	ordering    *ordering
 	spares      *spareKeys
+	hugePages   *hugePageAdvisor
 }
 
 // New makes a client. That RDMA cannot be used is no error: NoRDMA tells.
@@ -150,6 +151,7 @@ func New(cfg Config) (*Client, error) {
 		return nil, oerr.E(op, oerr.InvalidArgument, err)
 	}
 	c := &Client{cfg: cfg, spares: &spareKeys{regions: map[*region]struct{}{}}}
+	c.hugePages = &hugePageAdvisor{}
 	c.ordering = &ordering{off: cfg.StrictOrdering}
 	if c.credentials, err = c.newSource(); err != nil {
 		return nil, oerr.E(op, oerr.InvalidArgument, err)

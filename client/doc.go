@@ -38,6 +38,7 @@
 //	connection.go  a reliable connection: making it, its tokens
 //	pool.go        those that a Client keeps, and requests over them
 //	buffer.go      registered memory
+//	hugepages.go   huge pages for the caller's new memory
 //	lease.go       one memory key for each request
 //	revoke.go      when a key is revoked
 //	window.go      addresses that keep a revoked key invalid

@@ -5,6 +5,9 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
 // Pages describes the pages that the region has now. Unlike Backing it asks the kernel, which may have found only some
@@ -44,4 +47,22 @@ func hugePercent(smaps string, addr uint64) (percent int, known bool) {
 		}
 	}
 	return 0, false
+}
+
+// UntouchedHugePages returns the whole huge pages within memory, or nil if it seems to be in use.
+// Only the page in the middle is examined.
+func UntouchedHugePages(memory []byte) []byte {
+	address := uintptr(unsafe.Pointer(unsafe.SliceData(memory)))
+	skip := int(-address % MemoryAlign)
+	pages := (len(memory) - skip) / MemoryAlign
+	if pages < 1 {
+		return nil
+	}
+	middle := address + uintptr(skip+pages/2*MemoryAlign)
+	var resident byte // only its lowest bit is defined
+	_, _, errno := unix.Syscall(unix.SYS_MINCORE, middle, 1, uintptr(unsafe.Pointer(&resident)))
+	if errno != 0 || resident&1 != 0 {
+		return nil
+	}
+	return memory[skip:][:pages*MemoryAlign]
 }
