@@ -65,7 +65,7 @@ func isolate(m *testing.M) int {
 	}
 	_, _ = release.Binary(release.V03) // the build may need the network; the tests that use it report an error
 	if *pythonBenchmarks != "" {
-		_, _ = release.Binary(release.V04)
+		_, _ = release.Binary(release.V05)
 	}
 	return testcluster.RunIsolated(func(base []string, fabric string) []string {
 		return double.Env(base, lib, fabric, devices)

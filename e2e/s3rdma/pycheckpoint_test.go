@@ -25,18 +25,16 @@ func TestPythonCheckpointsTakeTheFastPathAtEightPlusFour(t *testing.T) {
 	start(t, 12, eightPlusFour("128MiB")...).runPython(python, "-m pytest -rP --show-capture=stdout "+cmp.Or(*pytestArgs, "tests/wide"))
 }
 
-// runBesideRelease runs a script on twelve nodes. E2E_RELEASED_ENV is the environment for the package of release 0.4
+// runBesideRelease runs a script on twelve nodes. E2E_RELEASED_ENV is the environment for the package of release 0.5
 // and twelve nodes of that release.
-func runBesideRelease(t *testing.T, python, script string) {
+func runBesideRelease(t *testing.T, python, script string, settings []string) {
 	needPlacementMemory(t)
-	binary := release.MustBinary(t, release.V04)
-	// This pool gives an upload slabs as wide as the default on two cores does. The 24 nodes then take about 15 GB.
-	settings := eightPlusFour("384MiB")
+	binary := release.MustBinary(t, release.V05)
 	c := start(t, 12, settings...)
 	released := c.startAnother(12, 40, func(int) []string {
 		return slices.Concat(settings, []string{envBinary + "=" + binary})
 	})
-	path := releasedPythonPath(t, release.V04) + string(os.PathListSeparator) + "tests"
+	path := releasedPythonPath(t, release.V05) + string(os.PathListSeparator) + "tests"
 	env, err := json.Marshal(append(released.pythonEnv(), path, "E2E_CLUSTER="+released.serveControl()))
 	c.check(err)
 	c.runPython(python, script, "E2E_RELEASED_ENV="+string(env))

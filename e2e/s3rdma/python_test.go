@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/test/benchprobe"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
@@ -75,7 +76,10 @@ func TestWhatPythonClientsCost(t *testing.T) {
 			script := "benchmarks/" + name + ".py"
 			switch name {
 			case "checkpoint_cost":
-				runBesideRelease(t, python, script)
+				// This pool gives an upload slabs as wide as the default on two cores does. The 24 nodes then take about 15 GB.
+				runBesideRelease(t, python, script, eightPlusFour("384MiB"))
+			case "kv_blocks": // without the gateways' caches, repeated reads show what the page cache holds
+				runBesideRelease(t, python, script, append(eightPlusFour("128MiB"), "OBJ_GET_CACHE_BYTES=0", benchprobe.NoScrub))
 			case "checkpoint_memory":
 				start(t, 12, append(eightPlusFour("128MiB"), grace)...).runPython(python, script)
 			default:

@@ -1,22 +1,19 @@
 """Measures a save and its load on twelve nodes. Run it with `make bench-python`.
 
-Release 0.4 has its own package and its own twelve nodes, and the two sides take turns. The time is
+Release 0.5 has its own package and its own twelve nodes, and the two sides take turns. The time is
 that of all threads except the emulated adapters'. `During the call` subtracts nothing. `Less idle
 use` adds the next second, for work that the nodes defer, and subtracts what idle nodes use.
 """
 
-import json
 import os
-import statistics
-import subprocess
 import sys
 import time
 import uuid
 import warnings
-from contextlib import ExitStack, contextmanager
 
 import torch
 import torch.distributed.checkpoint as dcp
+from beside_release import compare, serve_rounds
 from client_cpu import adapter_seconds
 from small_uploads import server_seconds
 
@@ -78,45 +75,10 @@ class Side:
         return {f"{title}: {name}": value * GIB / SIZE for name, value in seconds.items()}
 
 
-def serve_rounds():
-    side = Side()
-    for _ in sys.stdin:
-        print(json.dumps(side.round()), flush=True)
-
-
-@contextmanager
-def side_process(variables):
-    """Yields a function that runs one round."""
-    command, pipe = [sys.executable, __file__, "rounds"], subprocess.PIPE
-    with subprocess.Popen(command, env=variables, stdin=pipe, stdout=pipe, text=True) as process:
-
-        def run():
-            print(file=process.stdin, flush=True)
-            return json.loads(process.stdout.readline())
-
-        yield run
-
-
-def main():
-    released = dict(line.split("=", 1) for line in json.loads(os.environ["E2E_RELEASED_ENV"]))
-    with ExitStack() as stack:
-        sides = [stack.enter_context(side_process(env)) for env in (released, os.environ)]
-        rounds = {side: [] for side in sides}
-        for i in range(ROUNDS + 1):
-            for side in reversed(sides) if i % 2 else sides:
-                rounds[side].append(side())
-    print(f"{SIZE // MIB} MiB in tensors of {TENSOR_BYTES // KIB} KiB. CPU s/GiB: median (range).")
-    print("Targets for the nodes at 4 MiB: ratios of at most 0.4 for a save and 0.5 for a load.")
-    print("\n| | Release 0.4 | Now | Ratio |\n|---|---|---|---|")
-    for name in rounds[sides[0]][0]:
-        columns = [[one[name] for one in rounds[side][1:]] for side in sides]  # one warms up
-        cells = [f"{statistics.median(c):.2f} ({min(c):.2f} to {max(c):.2f})" for c in columns]
-        before, now = map(statistics.median, columns)
-        print(f"| {name} | {' | '.join(cells)} | {now / before:.2f} |")
-
-
 if __name__ == "__main__":
     if sys.argv[1:]:
-        serve_rounds()
+        serve_rounds(Side())
     else:
-        main()
+        print(f"{SIZE // MIB} MiB in tensors of {TENSOR_BYTES // KIB} KiB.")
+        print("CPU s/GiB: median (range).")
+        compare(__file__, ROUNDS)

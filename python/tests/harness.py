@@ -68,6 +68,7 @@ class Cluster:
 
     def __init__(self, control, command, nodes):
         self.endpoints = [node["endpoint"] for node in nodes]
+        self.folders = [node["dir"] for node in nodes]
         self.s3 = botocore.session.Session().create_client("s3", endpoint_url=self.endpoints[0])
         self._control = control
         self._command = command
