@@ -139,7 +139,7 @@ const countsSize = 8
 
 // Append encodes a: version, body, the listing (counts, entries with their l/ rows as they are, prefixes), the rest.
 func (a *Answer) Append(b []byte) []byte {
-	size := 0
+	size := len(a.Body) + len(a.Body)/8 // with room for its version, so that the body is copied only once
 	for i := range a.Found {
 		size += a.Found[i].Footprint()
 	}

@@ -10,6 +10,9 @@ import (
 // recordOverhead estimates the bytes that a decoded record needs in addition to its encoding.
 const recordOverhead = 384
 
+// usualRecords is the room that a decoded batch gets at first. Most batches have fewer records.
+const usualRecords = 4
+
 // inBatch is a decoded batch of messages, or the part of it that is addressed to one host.
 type inBatch struct {
 	from        ident.Node
@@ -25,7 +28,7 @@ func (b *inBatch) memory() int { return b.wireBytes + b.sharedBytes + len(b.reco
 // decodeBatch decodes a copy of data. A batch with a malformed record is rejected as a whole.
 func decodeBatch(data []byte) (inBatch, error) {
 	r, err := readBatch(slices.Clone(data))
-	b := inBatch{from: r.from, nowMS: r.nowMS, wireBytes: len(data)}
+	b := inBatch{from: r.from, nowMS: r.nowMS, wireBytes: len(data), records: make([]record, 0, usualRecords)}
 	for err == nil && r.more() {
 		var rec record
 		rec, err = r.next()

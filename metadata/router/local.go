@@ -21,13 +21,22 @@ const (
 	statusRefused   = 2 // a query was refused: kind byte, text
 )
 
+// candidates skips ahead to the first host that knows a leader of g. Most of a node's drives have no replica of
+// it, and each of them would format an error. The last host stays, so that there is an error to report.
+func candidates(replicas []host.API, g ident.Group) []host.API {
+	for len(replicas) > 1 && replicas[0].Leader(g) == 0 {
+		replicas = replicas[1:]
+	}
+	return replicas
+}
+
 // propose runs a command at whichever local replica leads.
 func propose(ctx context.Context, replicas []host.API, g ident.Group, data []byte) (host.Applied, error) {
 	if len(replicas) == 0 {
 		return host.Applied{}, oerr.Errorf("router.propose", oerr.NotLeader, "no replica of group %d on this node", g)
 	}
 	var err error
-	for _, h := range replicas {
+	for _, h := range candidates(replicas, g) {
 		var a host.Applied
 		if a, err = h.Propose(ctx, g, data); !oerr.Is(err, oerr.NotLeader) {
 			return a, err
@@ -47,7 +56,7 @@ func ask(ctx context.Context, replicas []host.API, g ident.Group, mayLease bool,
 	if len(replicas) == 0 {
 		return 0, oerr.Errorf("router.query", oerr.NotLeader, "no replica of group %d on this node", g)
 	}
-	for _, h := range replicas {
+	for _, h := range candidates(replicas, g) {
 		if index, err = h.ReadIndex(ctx, g); err == nil {
 			return index, h.View(g, f)
 		}
