@@ -27,7 +27,7 @@ func leasedWorld(t *testing.T, voters int) *world {
 }
 
 // pass lets a share of the tick interval go by.
-func (w *world) pass(percent time.Duration) { w.elapsed += w.promiseInterval() * percent / 100 }
+func (w *world) pass(percent int) { w.elapsed += percentOf(w.promiseInterval(), percent) }
 
 func (w *world) expectLease(t *testing.T, x *simNode, want bool) {
 	t.Helper()

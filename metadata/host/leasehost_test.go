@@ -94,9 +94,8 @@ func TestLeasedReadsMissNoWriteWhileLeadersFail(t *testing.T) {
 		t.Skip("it waits for several elections")
 	}
 	c := newCluster(t, 5, func(n ident.Node, cfg *Config) {
-		percent := 90 + 10*time.Duration(n%3)
 		cfg.LeaderLease = true
-		cfg.leaseClock = func() time.Duration { return bootClock() / 100 * percent }
+		cfg.leaseClock = func() time.Duration { return percentOf(bootClock(), 90+10*int(n%3)) }
 	})
 	c.bootstrap(1, 2, 3, 4, 5)
 	l := &leaseLoad{cluster: c}

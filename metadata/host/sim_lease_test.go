@@ -6,11 +6,13 @@ import (
 	"objstore/internal/ident"
 )
 
+func percentOf(d time.Duration, percent int) time.Duration { return d / 100 * time.Duration(percent) }
+
 // leaseClock runs 10 % slow, right or 10 % fast, depending on the node and the seed. It goes on
 // while a node is frozen, as CLOCK_BOOTTIME does.
 func (x *simNode) leaseClock() time.Duration {
-	percent := 90 + 10*time.Duration((x.w.seed+uint64(x.id))%3)
-	return time.Duration(x.id)*time.Hour + x.w.elapsed*percent/100
+	percent := 90 + 10*int((x.w.seed+uint64(x.id))%3)
+	return time.Duration(x.id)*time.Hour + percentOf(x.w.elapsed, percent)
 }
 
 // promiseInterval is the hosts' TickInterval, which the cores use only for leases. With some seeds it
