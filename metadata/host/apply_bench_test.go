@@ -1,6 +1,7 @@
 package host_test
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"os"
@@ -120,6 +121,16 @@ func (a *applyBench) unversionedRows(cache string) {
 	a.row(cache+" garbage", a.collection)
 }
 
+// growHeap touches the memory that the heap grows into between two collections, as a node has after
+// its first minutes. Otherwise the first rows would measure page faults.
+func growHeap() {
+	runtime.GC()
+	var memory runtime.MemStats
+	runtime.ReadMemStats(&memory)
+	runtime.KeepAlive(bytes.Repeat([]byte{1}, int(memory.HeapAlloc/2)))
+	runtime.GC()
+}
+
 // BenchmarkApply prints what one bucket's commits cost the applier, with and without the prefetch.
 // scripts/bench/README.md explains the table.
 func BenchmarkApply(b *testing.B) {
@@ -136,7 +147,7 @@ func BenchmarkApply(b *testing.B) {
 	a.bucketLoad = newBucketLoad(b, openRig(b, cfg), objects)
 	a.rig.Settle()
 	a.rig.Hash() // fills the cache
-	runtime.GC()
+	growHeap()
 	a.unversionedRows("warm")
 	a.rig.Close()
 
