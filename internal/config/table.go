@@ -163,7 +163,7 @@ func driveTable(s *Settings) []entry {
 		choiceEntry("OBJ_DRIVE_DIRECT_IO", &s.DirectIO, "auto",
 			"Write shards with O_DIRECT. `auto` uses it where it works. With `on`, the node refuses to start if a drive lacks it.", "auto", "on", "off"),
 		switchEntry("OBJ_DIRECT_READS", &s.DirectReads, "on",
-			"Read large uncached ranges with O_DIRECT, on drives that write with it. Data that is read repeatedly still enters the page cache."),
+			"Read uncached ranges of 64 KiB or more with O_DIRECT, on drives that write with it. Data that is read repeatedly still enters the page cache."),
 	}
 }
 
