@@ -18,7 +18,7 @@ from botocore.config import Config
 
 from harness import Cluster
 from objstore_rdma import Client
-from objstore_rdma._checksum import ALGORITHM
+from objstore_rdma._transfer.checksum import ALGORITHM
 
 BUCKET, KEY = "client-cpu", "object"
 MIB, GIB = 1 << 20, 1 << 30

@@ -17,8 +17,8 @@ from client_cpu import adapter_seconds
 
 from harness import Cluster
 from objstore_rdma import Client
-from objstore_rdma._checksum import ALGORITHM
 from objstore_rdma._fsspec.filesystem import ObjstoreFileSystem
+from objstore_rdma._transfer.checksum import ALGORITHM
 from objstore_rdma.checkpoint import StorageReader, StorageWriter
 
 MIB, GIB = 1 << 20, 1 << 30

@@ -19,7 +19,10 @@ if TYPE_CHECKING:
     from types import ModuleType
 
 # The module whose `install` runs after each import. boto3 imports this one for its first S3 client.
-_pending = {"boto3.s3.inject": "objstore_rdma._boto3.hooks", "s3fs": "objstore_rdma._s3fs_class"}
+_pending = {
+    "boto3.s3.inject": "objstore_rdma._boto3.hooks",
+    "s3fs": "objstore_rdma._fsspec.s3fs_class",
+}
 
 
 class _Finder:

@@ -75,5 +75,5 @@ def interrupt():
 def write_ids(request, monkeypatch):
     """Whether clients see that the nodes have write IDs. If not, every upload is multipart."""
     if not request.param:
-        monkeypatch.setattr("objstore_rdma._features.Features.has_write_ids", False)
+        monkeypatch.setattr("objstore_rdma._net.features.Features.has_write_ids", False)
     return request.param

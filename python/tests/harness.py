@@ -32,7 +32,8 @@ def wait_until(condition, what="a condition"):
 
 def prove_ports(client):
     """Returns the client once all its ports have answered, so that no probe meets a later fault."""
-    from objstore_rdma._job import Job  # training/launcher.py must not import the package
+    # training/launcher.py must not import the package, and benchmarks also run it at release 0.5.
+    from objstore_rdma.client import Job
 
     with client._open() as transport:
         wait_until(lambda: transport.usable_rails(Job()) == transport.rails, "the probes")

@@ -2,20 +2,27 @@
 
 Start with Client. The modules safetensors, checkpoint and dataset build on it and need PyTorch.
 
-Inside, _upload, _stream, _download and _batch_plan cut a call into requests, which _job runs.
-_transport retries each on the routes that _routes picks. _attempt sends it once, on a channel from
-_pool and with memory from _registry, whose PCIe ordering _ordering chooses. _kept has the keys of
-buffers that stay registered, and _gpu_paths knows which adapters reach a GPU. _rails opens the
-ports, _prober tests them, and _ports knows which of them reach a node.
-_fsspec, _s3fs_class and _boto3 serve other libraries when OBJSTORE_RDMA is set.
-Only _memory, _cuda, _verbs and _fsspec.libc call C libraries.
+A subpackage imports only those above it in this list:
+
+_threads   Threads, deadlines and cancellation.
+_buffers   Host and GPU memory.
+_verbs     libibverbs.
+_rdma      The ports and memory keys that a client holds.
+_net       Carries one request to some node.
+_transfer  Cuts a call of Client into requests.
+_torch     Checkpoints and models.
+_fsspec    s3:// paths, when OBJSTORE_RDMA is set.
+_boto3     boto3, likewise.
+_check     The command that checks a host.
+
+Pickles name the classes of _config, _encryption and _types, so those modules must not move.
 """
 
 from typing import TYPE_CHECKING
 
-from ._deadline import deadline
 from ._encryption import Encryption
-from ._stream import UploadStream
+from ._threads.deadline import deadline
+from ._transfer.stream import UploadStream
 from ._types import BatchEntry, BatchResult, ObjectInfo, Progress, Stats, TemporaryCredentials
 from .client import Client
 from .errors import (

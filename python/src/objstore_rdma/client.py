@@ -12,7 +12,8 @@ from urllib.parse import unquote_plus
 
 from botocore.credentials import Credentials, RefreshableCredentials
 
-from . import _batch_plan, _endpoints, _environment, _put_many
+from . import _environment
+from ._buffers.memory import Memory, synchronize_all
 from ._config import (
     MAX_PART_BYTES,
     MIN_PART_BYTES,
@@ -24,18 +25,19 @@ from ._config import (
     parse_endpoints,
     parse_transport,
 )
-from ._download import Download
 from ._encryption import Encryption
-from ._http import Request, Response, bucket_path, object_path, parse_number, xml_field
-from ._job import Job
-from ._memory import Memory, synchronize_all
-from ._object_headers import ObjectHeaders
-from ._process import ProcessLocal
-from ._stream import PartWriter, UploadStream
-from ._transport import Transport
+from ._net import endpoints as _endpoints
+from ._net.http import Request, Response, bucket_path, object_path, parse_number, xml_field
+from ._net.process import ProcessLocal
+from ._net.transport import Transport
+from ._net.write_id import NoWriteIDError
+from ._threads.job import Job
+from ._transfer import batch_plan, put_many
+from ._transfer.download import Download
+from ._transfer.object_headers import ObjectHeaders
+from ._transfer.stream import PartWriter, UploadStream
+from ._transfer.upload import Upload
 from ._types import BatchEntry, BatchResult, ObjectInfo, Progress, Stats
-from ._upload import Upload
-from ._write_id import NoWriteIDError
 from .errors import MemlockError, ProtocolError, RDMAUnavailableError, S3Error
 
 
@@ -183,11 +185,11 @@ class Client:
         CredentialsError, ends the call, and some items may have been stored by then.
         """
         checked = ObjectHeaders.of(self._config, headers, overwrite=overwrite)
-        sources = {key: _sources(source) for key, source in _put_many.check_items(items).items()}
+        sources = {key: _sources(source) for key, source in put_many.check_items(items).items()}
         synchronize_all([memory for pieces in sources.values() for memory in pieces])
         uploads = [Upload(bucket, key, sources[key], checked, rdma=True) for key in sources]
         with self._open() as transport:
-            return _put_many.put_many(transport, uploads)
+            return put_many.put_many(transport, uploads)
 
     def open_upload(
         self,
@@ -253,16 +255,16 @@ class Client:
 
         Destinations that overlap or do not fit raise ValueError before anything is written.
         """
-        checked = _batch_plan.check_entries(entries)
+        checked = batch_plan.check_entries(entries)
         (memory,) = _memories([buffer], writable=True)
         with self._open() as transport:
-            return _batch_plan.get_batch(transport, bucket, checked, memory)
+            return batch_plan.get_batch(transport, bucket, checked, memory)
 
     def head_batch(self, bucket: str, keys: Iterable[str | BatchEntry]) -> list[BatchResult]:
         """Look up many objects without reading them."""
-        checked = _batch_plan.check_entries(keys)
+        checked = batch_plan.check_entries(keys)
         with self._open() as transport:
-            return _batch_plan.head_batch(transport, bucket, checked)
+            return batch_plan.head_batch(transport, bucket, checked)
 
     def exists(self, bucket: str, keys: Iterable[str]) -> list[bool]:
         """Report which keys exist. If that is unknown or forbidden for a key, raise its error."""

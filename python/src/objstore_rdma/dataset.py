@@ -13,7 +13,7 @@ from typing import TypeVar, cast
 from torch.utils.data import Dataset
 
 from . import BatchEntry, Client
-from ._memory import Memory
+from ._buffers.memory import Memory
 from ._torch.folder import Folder
 from ._torch.locate import is_impossible_key
 from .errors import S3Error

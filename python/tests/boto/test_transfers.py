@@ -66,7 +66,7 @@ def test_a_refusal_does_not_keep_later_requests_from_rdma(connect, bucket, store
 def test_botocore_gets_a_failed_part_whole_and_the_next_ones_at_once(
     cluster, connect, bucket, data, moving, one_rail, monkeypatch
 ):
-    monkeypatch.setattr("objstore_rdma._backoff.jittered", lambda _: 3600)
+    monkeypatch.setattr("objstore_rdma._threads.backoff.jittered", lambda _: 3600)
     tokens, progress = [], []
 
     def refuse_tokens(call):

@@ -19,7 +19,7 @@ from botocore.credentials import RefreshableCredentials
 
 from harness import PATIENCE_SECONDS, open_files, prove_ports, wait_for_probes
 from objstore_rdma import Client, NotFoundError, PreconditionError, S3Error, Stats, UnavailableError
-from objstore_rdma._http import Channel
+from objstore_rdma._net.http import Channel
 from proxy import Call, proxy
 
 MIB = 1 << 20
@@ -137,7 +137,7 @@ def test_a_read_never_mixes_versions(cluster, bucket, versioned):
 
 
 def test_conditional_writes(cluster, bucket, monkeypatch, write_ids):
-    monkeypatch.setattr("objstore_rdma._multipart._ABORT_SECONDS", PATIENCE_SECONDS)
+    monkeypatch.setattr("objstore_rdma._transfer.multipart._ABORT_SECONDS", PATIENCE_SECONDS)
     with Client() as client:
         first = client.put_from(bucket, "key", b"", overwrite=False)
         client.put_bytes(bucket, "key", b"second", if_match=first.etag)

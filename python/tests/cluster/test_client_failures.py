@@ -36,7 +36,7 @@ def round_trip(client, bucket, data):
 
 def test_transfers_survive_a_node_that_dies_while_it_serves_them(cluster, bucket, monkeypatch):
     # With direct placement, a read can finish although its gateway's adapter is paused.
-    monkeypatch.setattr("objstore_rdma._attempt._MIN_PLACED_BYTES", len(DATA))
+    monkeypatch.setattr("objstore_rdma._net.attempt._MIN_PLACED_BYTES", len(DATA))
 
     def requests():
         return cluster.metric("objstore_s3_requests_in_flight", node=3)
@@ -150,7 +150,7 @@ def test_a_node_without_dc_gets_rc(cluster, bucket, at_probe):
 def test_an_unanswered_request_cannot_write_later(
     cluster, bucket, transport, ending, registered, interrupt, monkeypatch
 ):
-    monkeypatch.setattr("objstore_rdma._download._MAX_UNCHECKED_BYTES", 0)  # read in place
+    monkeypatch.setattr("objstore_rdma._transfer.download._MAX_UNCHECKED_BYTES", 0)  # read in place
     held = []
 
     def hold_first(call):
@@ -179,7 +179,7 @@ def test_an_unanswered_request_cannot_write_later(
 
 
 def test_a_buffer_that_changes_during_an_upload_is_refused(cluster, bucket, monkeypatch, write_ids):
-    monkeypatch.setattr("objstore_rdma._multipart._ABORT_SECONDS", PATIENCE_SECONDS)
+    monkeypatch.setattr("objstore_rdma._transfer.multipart._ABORT_SECONDS", PATIENCE_SECONDS)
     buffer = bytearray(SMALL)
 
     def change(call):
@@ -232,7 +232,7 @@ def test_every_request_may_fail_once(cluster, bucket, failure, write_ids):
 def test_one_hung_attempt_does_not_use_up_the_time_for_retries(cluster, bucket, monkeypatch):
     seconds, clock = [0, 60], [time.monotonic()]
     monkeypatch.setattr(
-        "objstore_rdma._transport.time", SimpleNamespace(monotonic=lambda: clock[0])
+        "objstore_rdma._net.transport.time", SimpleNamespace(monotonic=lambda: clock[0])
     )
 
     def fail_then_hang(call):

@@ -6,7 +6,9 @@ import threading
 import pytest
 
 from harness import wait_until
-from objstore_rdma import Client, NotFoundError, _job, _put
+from objstore_rdma import Client, NotFoundError
+from objstore_rdma._threads import job as _job
+from objstore_rdma._transfer import put
 from objstore_rdma._verbs import region
 from proxy import RAIL, as_other_store, proxy
 
@@ -75,7 +77,7 @@ def test_a_stream_sends_no_small_part_before_a_large_write(cluster, bucket):
 
 @pytest.mark.parametrize("call", ["put_from", "put_many"])
 def test_threads_wait_for_room_to_copy(cluster, bucket, monkeypatch, call):
-    monkeypatch.setattr(_job, "STAGING_BYTES", _put.block_bytes(PART))
+    monkeypatch.setattr(_job, "STAGING_BYTES", put.block_bytes(PART))
     copying, jobs, first = _job.Job.copying, [], threading.Lock()
 
     def hold_first(request):

@@ -8,7 +8,8 @@ from contextlib import contextmanager, suppress
 import pytest
 
 from harness import PATIENCE_SECONDS, wait_until
-from objstore_rdma import BatchEntry, Client, DeadlineError, _lateness, deadline
+from objstore_rdma import BatchEntry, Client, DeadlineError, deadline
+from objstore_rdma._net import lateness
 from proxy import RAIL, proxy
 
 MIB = 1 << 20
@@ -115,8 +116,8 @@ def test_a_late_write_says_that_it_may_take_effect(cluster, bucket):
 
 def test_short_calls_avoid_a_hung_node_until_it_answers(cluster, bucket, monkeypatch):
     for limit in "_MIN_PAUSE_SECONDS", "_MAX_PAUSE_SECONDS":
-        monkeypatch.setattr(_lateness, limit, 3600)
-    monkeypatch.setattr(_lateness, "_SIMILAR", 1e9)  # so that the later calls need not be quick
+        monkeypatch.setattr(lateness, limit, 3600)
+    monkeypatch.setattr(lateness, "_SIMILAR", 1e9)  # so that the later calls need not be quick
     seen = []
 
     def hangs(call):

@@ -5,8 +5,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from objstore_rdma import Client, _ordering
-from objstore_rdma._memory import Memory
+from objstore_rdma import Client
+from objstore_rdma._buffers.memory import Memory
+from objstore_rdma._rdma import ordering
 from objstore_rdma._verbs import abi, library
 from proxy import RAIL, proxy
 
@@ -54,10 +55,10 @@ def test_a_read_without_the_confirmation_is_repeated(cluster, stored, monkeypatc
             stack.enter_context(client.register(buffer))
         assert orderings(cluster, client, stored, buffer) == [True, False]
         confirms = True
-        monkeypatch.setattr(_ordering, "_STRICT_SECONDS", 3600)
+        monkeypatch.setattr(ordering, "_STRICT_SECONDS", 3600)
         for _ in range(2):
             assert orderings(cluster, client, stored, buffer) == [False]
-        monkeypatch.setattr(_ordering, "_STRICT_SECONDS", 0)
+        monkeypatch.setattr(ordering, "_STRICT_SECONDS", 0)
         assert orderings(cluster, client, stored, buffer) == [False]
         assert orderings(cluster, client, stored, buffer) == [True]
 

@@ -20,11 +20,10 @@ from objstore_rdma import (
     S3Error,
     Stats,
     UnavailableError,
-    _attempt,
-    _prober,
-    _rails,
     deadline,
 )
+from objstore_rdma._net import attempt, prober
+from objstore_rdma._rdma import rails
 from objstore_rdma._verbs import Marking
 from proxy import RAIL, Answer, Call, proxy
 
@@ -69,7 +68,7 @@ def test_a_busy_node_is_asked_again_but_not_for_ever(cluster, read, monkeypatch)
     with probed_by(cluster, lambda call: answers.pop() if answers else call.forward()) as client:
         read(client)
     assert client.stats() == Stats(dc_bytes=len(DATA))
-    monkeypatch.setattr(_prober, "_BUSY_SECONDS", 0)
+    monkeypatch.setattr(prober, "_BUSY_SECONDS", 0)
     with probed_by(cluster, lambda _: BUSY) as client, pytest.warns(FallbackWarning):
         read(client)
     assert client.stats().fallbacks == {"busy": 1}
@@ -84,7 +83,7 @@ def test_a_proxy_that_blocks_probes_does_not_prevent_rdma(cluster, read):
 
 def test_probes_resume_after_a_proxy_has_blocked_one(cluster, read, monkeypatch):
     answers = [Answer(404, {}, b"<html/>")]
-    monkeypatch.setattr(_attempt, "_HIDDEN_PROBES_SECONDS", 0)
+    monkeypatch.setattr(attempt, "_HIDDEN_PROBES_SECONDS", 0)
     with probed_by(cluster, lambda call: answers.pop() if answers else call.forward()) as client:
         read(client)
         assert client._local.transport._router.nodes[0].has_probes
@@ -116,7 +115,7 @@ def test_wrong_keys_and_dead_nodes_are_no_fallback(read):
 
 
 def test_a_hung_node_delays_neither_the_first_read_nor_close(cluster, read, monkeypatch):
-    monkeypatch.setattr(_prober, "_ANSWER_SECONDS", 86400)
+    monkeypatch.setattr(prober, "_ANSWER_SECONDS", 86400)
     with socket.create_server(("127.0.0.1", 0)) as hung:
         urls = [f"http://127.0.0.1:{hung.getsockname()[1]}", cluster.endpoints[0]]
         with Client(urls, devices=RAIL, timeout=86400) as client, client._open() as transport:
@@ -127,7 +126,7 @@ def test_a_hung_node_delays_neither_the_first_read_nor_close(cluster, read, monk
 
 
 def test_a_probe_outlives_a_deadline_and_a_fork(cluster, read, monkeypatch):
-    monkeypatch.setattr(_prober, "_ANSWER_SECONDS", PATIENCE_SECONDS)
+    monkeypatch.setattr(prober, "_ANSWER_SECONDS", PATIENCE_SECONDS)
     probes, release = [], threading.Event()
 
     def hold_first(call):
@@ -196,7 +195,7 @@ def test_a_port_that_was_down_at_the_start_is_used_later(cluster, read, monkeypa
         ours = [a for a in cluster.accesses() if a["Of"] == os.getpid() and a["Bytes"]]
         return {access["Responder"]["Device"] for access in ours}
 
-    monkeypatch.setattr(_rails, "_REOPEN_SECONDS", 0.01)
+    monkeypatch.setattr(rails, "_REOPEN_SECONDS", 0.01)
     cluster.client_faults(f"down any 0 -1 {down}")
     with Client() as client:
         assert "mlx5_1" not in used()

@@ -53,7 +53,7 @@ def test_as_many_requests_are_in_flight_as_there_are_threads(cluster, bucket):
 
 def test_an_outage_is_waited_for_once(cluster, bucket, monkeypatch):
     clock = SimpleNamespace(monotonic=itertools.count(1, 1000).__next__)
-    monkeypatch.setattr("objstore_rdma._transport.time", clock)
+    monkeypatch.setattr("objstore_rdma._net.transport.time", clock)
     items, down = dict.fromkeys("abcdef", b"x"), True
     with (
         proxy(cluster.endpoints[0], lambda call: None if down else call.forward()) as url,

@@ -19,12 +19,11 @@ from objstore_rdma import (
     MemlockError,
     NotFoundError,
     RevocationError,
-    _kept,
-    _registry,
     deadline,
 )
-from objstore_rdma._job import Job
-from objstore_rdma._memory import Memory
+from objstore_rdma._buffers.memory import Memory
+from objstore_rdma._rdma import kept, registry
+from objstore_rdma._threads.job import Job
 from objstore_rdma._verbs import library, region
 from proxy import RAIL, Answer, Call, proxy
 
@@ -138,7 +137,7 @@ def waiting(monkeypatch):
     threads, pause = set(), Job.pause
 
     def record(job, seconds=0):
-        if seconds == _registry._POLL_SECONDS:
+        if seconds == registry._POLL_SECONDS:
             threads.add(threading.get_ident())
         pause(job, seconds)
 
@@ -254,7 +253,7 @@ def test_reads_beside_a_busy_key_soon_stop_registering(rig):
 
 
 def test_the_least_recently_used_keys_are_closed(rig, monkeypatch):
-    monkeypatch.setattr(_registry, "_MIN_EXTRA_BYTES", 0)
+    monkeypatch.setattr(registry, "_MIN_EXTRA_BYTES", 0)
     rig.register(MIB)
     with ExitStack() as stack:
         calls = [stack.enter_context(rig.holding(10, at)) for at in (0, 10, 20, 30)]
@@ -358,7 +357,7 @@ def test_at_the_memlock_limit_one_idle_slice_makes_room(rig, limit_memlock):
 
 @pytest.mark.parametrize("still_scarce", [True, False])
 def test_extra_keys_are_saved_again_after_a_shortage(rig, limit_memlock, monkeypatch, still_scarce):
-    monkeypatch.setattr(_kept, "_SCARCE_SECONDS", 3600 * still_scarce)
+    monkeypatch.setattr(kept, "_SCARCE_SECONDS", 3600 * still_scarce)
     limit_memlock(len(rig.buffer) + MIB)
     with pytest.raises(MemlockError), rig.client.register(bytearray(2 * MIB)):
         pass

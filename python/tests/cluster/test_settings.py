@@ -10,7 +10,8 @@ import sys
 
 import pytest
 
-from objstore_rdma import Client, FallbackWarning, MemlockError, RDMAUnavailableError, _rails
+from objstore_rdma import Client, FallbackWarning, MemlockError, RDMAUnavailableError
+from objstore_rdma._rdma import rails
 from objstore_rdma._verbs import library
 
 DATA = random.Random(4).randbytes(100_000)
@@ -77,7 +78,7 @@ def test_only_auto_uses_http_while_locked_memory_is_short(
     cluster, bucket, monkeypatch, transport, opened
 ):
     monkeypatch.setattr(library, "memlock_limit", lambda: 64 << 10)
-    monkeypatch.setattr(_rails, "_REOPEN_SECONDS", 0)
+    monkeypatch.setattr(rails, "_REOPEN_SECONDS", 0)
     clients = {}
     for mode in ("", "require", "auto"):
         monkeypatch.setenv("OBJSTORE_RDMA", mode)

@@ -11,8 +11,9 @@ from contextlib import suppress
 import pytest
 
 from harness import PATIENCE_SECONDS, wait_until
-from objstore_rdma import Client, PreconditionError, S3Error, Stats, _stream
-from objstore_rdma._memory import Memory
+from objstore_rdma import Client, PreconditionError, S3Error, Stats
+from objstore_rdma._buffers.memory import Memory
+from objstore_rdma._transfer import stream as _stream
 from proxy import RAIL, Answer, proxy
 
 MIB = 1 << 20
@@ -23,7 +24,7 @@ DATA = random.Random(5).randbytes(4 * PART + 100)
 @pytest.fixture
 def client(cluster, bucket, monkeypatch):
     """A client of a bucket in which "key" holds b"old"."""
-    monkeypatch.setattr("objstore_rdma._multipart._ABORT_SECONDS", PATIENCE_SECONDS)
+    monkeypatch.setattr("objstore_rdma._transfer.multipart._ABORT_SECONDS", PATIENCE_SECONDS)
     cluster.s3.put_object(Bucket=bucket, Key="key", Body=b"old")
     with Client(cluster.endpoints, part_size=PART, require_rdma=True) as client:
         yield client

@@ -6,10 +6,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from objstore_rdma import _stream
 from objstore_rdma._fsspec.sinks import ClientSink
-from objstore_rdma._staging import StagingPool
+from objstore_rdma._rdma.staging import StagingPool
 from objstore_rdma._stats import Counters
+from objstore_rdma._transfer import stream
 
 KIB, MIB = 1 << 10, 1 << 20
 
@@ -61,7 +61,7 @@ def test_the_store_copies_what_precedes_an_append(fs, path, moved, monkeypatch):
     path, data = f"{path} +%ü?", os.urandom(11 * MIB)
     fs.pipe_file(path, data)
     moved.clear()
-    monkeypatch.setattr(_stream, "part_limit", lambda *_: 6 * MIB)
+    monkeypatch.setattr(stream, "part_limit", lambda *_: 6 * MIB)
     for more in (b"", b"first", b"second"):
         with fs.open(path, "ab") as file:
             file.write(more)

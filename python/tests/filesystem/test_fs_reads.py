@@ -15,7 +15,7 @@ import torch
 from s3fs.utils import FileExpired
 
 from objstore_rdma._fsspec.readahead import ReadAhead
-from objstore_rdma._transport import Transport
+from objstore_rdma._net.transport import Transport
 
 MIB = 1 << 20
 

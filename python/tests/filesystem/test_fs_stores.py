@@ -259,7 +259,7 @@ def test_renewed_credentials_reach_the_client(connect, boto_session, path, monke
 
     source = AioRefreshableCredentials("", "", None, datetime.now(timezone.utc), renew, "test")
     monkeypatch.setattr(boto_session, "_credentials", source)
-    monkeypatch.setattr("objstore_rdma._credentials._PAUSE_SECONDS", 0)
+    monkeypatch.setattr("objstore_rdma._net.credentials._PAUSE_SECONDS", 0)
     fs = connect()
     with pytest.raises(PermissionError):
         fs.pipe(path, b"data")

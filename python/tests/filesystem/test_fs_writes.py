@@ -15,7 +15,7 @@ from fsspec.callbacks import Callback
 from harness import wait_until
 from objstore_rdma._fsspec import threads
 from objstore_rdma._fsspec.sinks import ClientSink
-from objstore_rdma._stream import PartWriter
+from objstore_rdma._transfer.stream import PartWriter
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore:s3fs uses HTTP"),

@@ -13,8 +13,8 @@ from pathlib import Path
 
 from harness import PATIENCE_SECONDS, wait_until
 from objstore_rdma import Client
-from objstore_rdma._ports import Failure
-from objstore_rdma._prober import Prober
+from objstore_rdma._net.ports import Failure
+from objstore_rdma._net.prober import Prober
 from objstore_rdma._verbs import Rail
 
 DATA = random.Random(6).randbytes(200_000)

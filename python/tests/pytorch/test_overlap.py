@@ -21,8 +21,8 @@ from support import (
 
 from harness import PATIENCE_SECONDS, wait_until
 from objstore_rdma import Client
-from objstore_rdma._read_plan import WIDE
 from objstore_rdma._torch import loader, reader, reads, safetensors_header
+from objstore_rdma._transfer.read_plan import WIDE
 from objstore_rdma.checkpoint import StorageReader
 from objstore_rdma.safetensors import iter_weights, load_into, save_file
 from proxy import RAIL, as_other_store, proxy

@@ -4,7 +4,7 @@ import torch.distributed as dist
 from torch.distributed.tensor import DTensor, init_device_mesh
 from torch.multiprocessing.reductions import StorageWeakRef
 
-from objstore_rdma._memory import Memory
+from objstore_rdma._buffers.memory import Memory
 
 
 @pytest.mark.parametrize("dtype", [torch.bfloat16, torch.float8_e4m3fn, torch.complex64])

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from objstore_rdma import _cuda
+from objstore_rdma._buffers import cuda
 from objstore_rdma._verbs import abi, lossless
 from toolchain import compile_c, cuda_include
 
@@ -80,5 +80,5 @@ def test_verbs_declarations_match_the_headers(compiler):
 
 @pytest.mark.nvidia
 def test_cuda_declarations_match_the_header(compiler):
-    functions = {name: (ctypes.c_int, types) for name, types in _cuda.FUNCTIONS.items()}
-    check(compiler, cuda_include(), ["cuda.h"], [*constants(_cuda, "CU")], functions)
+    functions = {name: (ctypes.c_int, types) for name, types in cuda.FUNCTIONS.items()}
+    check(compiler, cuda_include(), ["cuda.h"], [*constants(cuda, "CU")], functions)

@@ -10,11 +10,11 @@ from contextlib import suppress
 import pytest
 
 from objstore_rdma import BatchEntry, Client, ProtocolError, UnavailableError
-from objstore_rdma._batch import parse_manifest
 from objstore_rdma._config import parse_endpoints
-from objstore_rdma._http import parse_number, parse_xml, xml_field
-from objstore_rdma._job import Job
-from objstore_rdma._routes import History, Router, resolve
+from objstore_rdma._net.http import parse_number, parse_xml, xml_field
+from objstore_rdma._net.routes import History, Router, resolve
+from objstore_rdma._threads.job import Job
+from objstore_rdma._transfer.batch import parse_manifest
 
 
 @pytest.mark.parametrize(

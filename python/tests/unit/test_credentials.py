@@ -14,7 +14,8 @@ import pytest
 from botocore.exceptions import ClientError
 
 from harness import PATIENCE_SECONDS, wait_until
-from objstore_rdma import Client, CredentialsError, TemporaryCredentials, _credentials
+from objstore_rdma import Client, CredentialsError, TemporaryCredentials
+from objstore_rdma._net import credentials
 from proxy import Answer, proxy
 
 
@@ -53,7 +54,7 @@ def store(monkeypatch, tmp_path):
     for name in [name for name in os.environ if name.startswith("AWS_")]:
         monkeypatch.delenv(name)
     clock = SimpleNamespace(time=lambda: store.now, monotonic=lambda: store.now)
-    monkeypatch.setattr(_credentials, "time", clock)
+    monkeypatch.setattr(credentials, "time", clock)
     with proxy("", store.handle) as store.url, Client(store.url, transport="http") as store.client:
         for name, value in {
             "AWS_ROLE_ARN": "arn:aws:iam::000000000000:role/r",

@@ -11,11 +11,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from objstore_rdma import Client, DeadlineError, TemporaryCredentials, _pool, _routes, deadline
+from objstore_rdma import Client, DeadlineError, TemporaryCredentials, deadline
 from objstore_rdma._config import parse_endpoints
-from objstore_rdma._deadline import Deadline, current
-from objstore_rdma._lateness import Lateness
-from objstore_rdma._timed_socket import TimedSocket
+from objstore_rdma._net import pool as _pool
+from objstore_rdma._net import routes
+from objstore_rdma._net.lateness import Lateness
+from objstore_rdma._net.timed_socket import TimedSocket
+from objstore_rdma._threads.deadline import Deadline, current
 
 DAY = 86400
 EMPTY = b'HTTP/1.1 200 OK\r\nETag: "e"\r\nContent-Length: 0\r\nConnection: close\r\n\r\n'
@@ -117,7 +119,7 @@ def test_dns_cannot_hold_a_call(serve, monkeypatch):
     release.set()
     client.head("bucket", "key")
     release.clear()
-    monkeypatch.setattr(_routes, "_RESOLVE_SECONDS", 0)
+    monkeypatch.setattr(routes, "_RESOLVE_SECONDS", 0)
     with deadline(DAY):
         assert client.head("bucket", "key").etag == "e"
     release.set()
@@ -128,7 +130,7 @@ def test_a_silent_source_address_leaves_time_for_the_default_one(monkeypatch):
         socket, "create_connection", connect := Mock(side_effect=[TimeoutError, Mock()])
     )
     monkeypatch.setattr(_pool, "_FIRST_BOUND_CONNECT_SECONDS", DAY)
-    (node,) = _routes.resolve(parse_endpoints("http://127.0.0.1:1"))
+    (node,) = routes.resolve(parse_endpoints("http://127.0.0.1:1"))
     with deadline(1000):
         _pool.ChannelPool(None, DAY)._dial(node.route(Mock(address="127.0.0.2")), current.get())
     bound, default = connect.call_args_list
@@ -140,7 +142,7 @@ def test_a_silent_source_address_gets_more_time_only_after_a_node_asks_for_it(mo
     monkeypatch.setattr(
         socket, "create_connection", connect := Mock(side_effect=[TimeoutError, Mock(), Mock()])
     )
-    (node,) = _routes.resolve(parse_endpoints("http://127.0.0.1:1"))
+    (node,) = routes.resolve(parse_endpoints("http://127.0.0.1:1"))
     pool, route = _pool.ChannelPool(None, DAY), node.route(Mock(address="127.0.0.2"))
     pool._dial(route, current.get())
     pool.bind_again(route)

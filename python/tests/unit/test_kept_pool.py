@@ -6,10 +6,10 @@ from unittest.mock import Mock
 import pytest
 
 from objstore_rdma import Client, DeadlineError
-from objstore_rdma._batch_plan import Destination, split_at_slices
-from objstore_rdma._deadline import Deadline
-from objstore_rdma._job import Job
-from objstore_rdma._memory import Memory
+from objstore_rdma._buffers.memory import Memory
+from objstore_rdma._threads.deadline import Deadline
+from objstore_rdma._threads.job import Job
+from objstore_rdma._transfer.batch_plan import Destination, split_at_slices
 
 MIB, GIB = 1 << 20, 1 << 30
 MAP_NORESERVE = 0x4000

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from objstore_rdma._memory import Memory
+from objstore_rdma._buffers.memory import Memory
 
 
 @pytest.mark.parametrize(

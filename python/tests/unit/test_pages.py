@@ -5,7 +5,7 @@ import mmap
 
 import pytest
 
-from objstore_rdma._memory import Memory
+from objstore_rdma._buffers.memory import Memory
 from objstore_rdma._verbs import pages
 
 MIB = 1 << 20

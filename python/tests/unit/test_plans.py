@@ -6,9 +6,9 @@ from itertools import pairwise
 
 import pytest
 
-from objstore_rdma._memory import Memory, copy_all
-from objstore_rdma._part_plan import plan_parts
-from objstore_rdma._read_plan import WIDE, Grouping, Layout, plan_reads
+from objstore_rdma._buffers.memory import Memory, copy_all
+from objstore_rdma._transfer.part_plan import plan_parts
+from objstore_rdma._transfer.read_plan import WIDE, Grouping, Layout, plan_reads
 
 KIB, MIB, GIB = 1 << 10, 1 << 20, 1 << 30
 PART_SIZE = 64 * MIB

@@ -10,9 +10,9 @@ import pytest
 
 from objstore_rdma import RDMAUnavailableError
 from objstore_rdma._config import parse_endpoints
-from objstore_rdma._features import Features
-from objstore_rdma._ports import Failure
-from objstore_rdma._routes import History, Router, resolve
+from objstore_rdma._net.features import Features
+from objstore_rdma._net.ports import Failure
+from objstore_rdma._net.routes import History, Router, resolve
 
 SILENT = Failure(RDMAUnavailableError("lost", "no_answer"), "path")
 

@@ -10,9 +10,9 @@ import pytest
 
 from harness import wait_until
 from objstore_rdma import Client
+from objstore_rdma._buffers.memory import Memory
 from objstore_rdma._config import STAGING_BYTES
-from objstore_rdma._job import Job
-from objstore_rdma._memory import Memory
+from objstore_rdma._threads.job import Job
 
 MIB = 1 << 20
 HOST = Memory.allocate(1)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from objstore_rdma._topology import distance
+from objstore_rdma._rdma.topology import distance
 
 GPU = "0000:1b:00.0"
 OUTER = "pci0000:15/0000:15:01.0/0000:16:00.0"

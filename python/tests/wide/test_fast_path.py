@@ -10,8 +10,8 @@ import torch.distributed.checkpoint as dcp
 
 from harness import prove_ports, wait_until
 from objstore_rdma import Client
-from objstore_rdma._attempt import PROBE
-from objstore_rdma._http import Channel
+from objstore_rdma._net.attempt import PROBE
+from objstore_rdma._net.http import Channel
 from objstore_rdma.checkpoint import StorageReader, StorageWriter
 from objstore_rdma.safetensors import load_into, save_file
 

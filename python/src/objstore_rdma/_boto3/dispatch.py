@@ -13,9 +13,9 @@ from botocore.exceptions import ConnectionClosedError
 
 from .. import _environment
 from .._handlers import CALL_EVENTS
-from .._http import Request
+from .._net.http import Request
+from .._net.transport import Transport
 from .._stats import body_size, count_library_bytes
-from .._transport import Transport
 from . import managed, operations
 from .managed import Transfer
 from .messages import Call, Result, to_request

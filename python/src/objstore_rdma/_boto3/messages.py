@@ -15,7 +15,7 @@ from botocore.model import OperationModel
 from urllib3._collections import HTTPHeaderDict
 
 from .._config import Endpoint, parse_endpoints
-from .._http import Request, Response
+from .._net.http import Request, Response
 from .buffers import Body
 from .settings import BotoClient, DeclinedError
 

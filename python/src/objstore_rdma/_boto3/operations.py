@@ -7,11 +7,11 @@ import re
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 
-from .._features import Features
-from .._http import Request, Response, parse_xml
-from .._job import Job
-from .._memory import Memory
-from .._transport import Transport
+from .._buffers.memory import Memory
+from .._net.features import Features
+from .._net.http import Request, Response, parse_xml
+from .._net.transport import Transport
+from .._threads.job import Job
 from ..errors import ProtocolError, UnavailableError
 from . import buffers
 from .buffers import Body

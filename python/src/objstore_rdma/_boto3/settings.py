@@ -10,7 +10,7 @@ from botocore.httpsession import URLLib3Session, get_cert_path
 
 from .._config import Endpoint
 from .._handlers import ATTEMPT_EVENTS, handled_event
-from .._write_id import MAX_TIMEOUT_SECONDS
+from .._net.write_id import MAX_TIMEOUT_SECONDS
 
 BotoClient: TypeAlias = Any  # botocore.client.BaseClient, whose stubs lack the private attributes
 

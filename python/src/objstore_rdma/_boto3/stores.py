@@ -10,11 +10,11 @@ from contextlib import contextmanager
 from functools import lru_cache
 
 from .. import _environment
-from .._backoff import Backoff
 from .._config import Endpoint, parse_endpoints
-from .._features import Features
-from .._transport import Transport, reason_of
-from .._write_id import NoWriteIDError
+from .._net.features import Features
+from .._net.transport import Transport, reason_of
+from .._net.write_id import NoWriteIDError
+from .._threads.backoff import Backoff
 from ..client import Client
 from ..errors import Error, MemlockError, RDMAUnavailableError, S3Error
 from .settings import DeclinedError, Settings

@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 
-from .. import _endpoints
 from .._config import Config
-from .._credentials import CredentialCache
-from .._routes import Node
-from .._transport import Transport
+from .._net import endpoints
+from .._net.credentials import CredentialCache
+from .._net.routes import Node
+from .._net.transport import Transport
 from .._verbs import Rail
 from ..client import Client
 from ..errors import S3Error, UnavailableError
@@ -67,7 +67,7 @@ def _run(report: Report, options: argparse.Namespace, cleanup: ExitStack) -> Non
     with report.catching("endpoints"):
         client = Client(transport="http", verify_store=True, dc_key=options.dc_key)
         config = client.__getstate__()
-        message = f"{len(config.endpoints)} from {_endpoints.find(None).source}"
+        message = f"{len(config.endpoints)} from {endpoints.find(None).source}"
         report.add(Finding("ok", "endpoints", message))
         nodes = find_nodes(report, config, options.timeout)
     rails = host.open_ports(report, [node.source for node in nodes], options.dc_key)

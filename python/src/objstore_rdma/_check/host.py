@@ -7,9 +7,11 @@ import importlib.util
 from collections.abc import Sequence
 from dataclasses import replace
 
-from .. import _cuda, _endpoints, _environment
-from .._gpu_paths import GpuPaths
-from .._ordering import Ordering
+from .. import _environment
+from .._buffers import cuda
+from .._net import endpoints
+from .._rdma.gpu_paths import GpuPaths
+from .._rdma.ordering import Ordering
 from .._verbs import Rail, library, open_rails
 from .._verbs.discovery import port_names
 from ..errors import Error, MemlockError
@@ -50,7 +52,7 @@ def check_plugin(report: Report) -> None:
                 "Remove any other package that claims s3 in the group fsspec.specs"
             )
             report.add(Finding("failed", "fsspec", message, fix))
-    if _environment.endpoints() and _endpoints.configured(None) is None:
+    if _environment.endpoints() and endpoints.configured(None) is None:
         message = "s3fs has no endpoint, so s3:// paths lead to AWS despite OBJSTORE_ENDPOINTS"
         report.add(Finding("warning", "fsspec", message, "set AWS_ENDPOINT_URL to one node's URL"))
 
@@ -96,7 +98,7 @@ def check_memlock(report: Report) -> None:
 
 
 def check_gpus(report: Report, rails: Sequence[Rail]) -> None:
-    gpus = _cuda.gpus()
+    gpus = cuda.gpus()
     if not gpus:
         report.add(Finding("ok", "gpu", "no CUDA device is visible"))
     paths = GpuPaths(rails, Ordering(strict=False), prefer_near=not _environment.devices())
@@ -106,7 +108,7 @@ def check_gpus(report: Report, rails: Sequence[Rail]) -> None:
             report.add(replace(finding, gpu=str(gpu), direction=direction))
 
 
-def _judge_gpu(paths: GpuPaths, gpu: _cuda.Gpu, rails: Sequence[Rail], *, writes: bool) -> Finding:
+def _judge_gpu(paths: GpuPaths, gpu: cuda.Gpu, rails: Sequence[Rail], *, writes: bool) -> Finding:
     verdicts = {rail: paths.verdict(gpu, rail, writes=writes) for rail in paths.nearest(gpu)}
     if all(verdict.problem for verdict in verdicts.values()):
         verdicts |= {rail: paths.verdict(gpu, rail, writes=writes) for rail in rails}

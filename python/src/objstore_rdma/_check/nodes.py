@@ -11,15 +11,15 @@ from typing import TypeVar
 from botocore.credentials import Credentials
 
 from .._config import Config, Endpoint
-from .._credentials import CredentialCache
-from .._deadline import SharedStep, current, deadline
-from .._http import NoAnswerError
-from .._job import Job
-from .._pool import ChannelPool
-from .._probe import identify
-from .._routes import Node, resolve
-from .._transport import find_credentials, tls_context
-from .._web_identity import StoreSession
+from .._net.credentials import CredentialCache
+from .._net.http import NoAnswerError
+from .._net.pool import ChannelPool
+from .._net.probe import identify
+from .._net.routes import Node, resolve
+from .._net.transport import find_credentials, tls_context
+from .._net.web_identity import StoreSession
+from .._threads.deadline import SharedStep, current, deadline
+from .._threads.job import Job
 from ..errors import Error
 from .report import Finding, Report
 

@@ -9,16 +9,16 @@ from dataclasses import replace
 from functools import partial
 from itertools import product
 
+from .._buffers.memory import Memory
 from .._config import Config
-from .._credentials import CredentialCache
-from .._deadline import deadline
-from .._download import Download
-from .._http import Request
-from .._job import Job
-from .._memory import Memory
-from .._put import put
-from .._routes import Node
-from .._transport import Transport
+from .._net.credentials import CredentialCache
+from .._net.http import Request
+from .._net.routes import Node
+from .._net.transport import Transport
+from .._threads.deadline import deadline
+from .._threads.job import Job
+from .._transfer.download import Download
+from .._transfer.put import put
 from .._verbs import Rail
 from ..errors import DeadlineError, Error, ProtocolError, RDMAUnavailableError
 from .report import Finding, Report

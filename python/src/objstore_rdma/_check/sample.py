@@ -16,16 +16,16 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 from urllib.parse import unquote_plus
 
-from .._checksum import ALGORITHM
-from .._deadline import deadline
-from .._download import Download
-from .._http import Request, Response, bucket_path, object_path, parse_xml, xml_field
-from .._job import Job
-from .._memory import Memory
-from .._object_headers import ObjectHeaders
-from .._transport import Transport
+from .._buffers.memory import Memory
+from .._net.http import Request, Response, bucket_path, object_path, parse_xml, xml_field
+from .._net.transport import Transport
+from .._threads.deadline import deadline
+from .._threads.job import Job
+from .._transfer.checksum import ALGORITHM
+from .._transfer.download import Download
+from .._transfer.object_headers import ObjectHeaders
+from .._transfer.upload import Upload
 from .._types import ObjectInfo
-from .._upload import Upload
 from ..errors import Error, NotFoundError, S3Error
 from .report import Finding, Report
 

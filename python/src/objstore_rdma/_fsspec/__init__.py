@@ -1,6 +1,7 @@
 """The s3fs subclass that fsspec uses when OBJSTORE_RDMA is set. docs/training.md describes it.
 
 filesystem  The class, which gives object data to a Client.
+s3fs_class  Makes s3fs.S3FileSystem() return it.
 metadata    A base class, for the calls that stay with s3fs: list, copy and delete.
 listings    Another, which limits what s3fs's cached listings may answer.
 nodes       Identification of the store, and failover for those calls.

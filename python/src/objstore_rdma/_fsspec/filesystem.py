@@ -20,7 +20,7 @@ from fsspec.compression import compr
 from fsspec.core import get_compression
 from s3fs.core import key_acls
 
-from .._batch import MAX_ENTRIES
+from .._transfer.batch import MAX_ENTRIES
 from .._types import BatchEntry, ObjectInfo
 from ..client import Client
 from ..errors import FallbackWarning, RDMAUnavailableError

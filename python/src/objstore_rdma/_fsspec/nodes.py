@@ -21,8 +21,8 @@ from botocore.model import OperationModel
 
 from .. import _environment
 from .._config import Endpoint, parse_endpoints
-from .._features import Features
-from .._probe import PROBES
+from .._net.features import Features
+from .._net.probe import PROBES
 from ..errors import FallbackWarning
 
 if TYPE_CHECKING:

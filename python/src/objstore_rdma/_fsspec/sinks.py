@@ -7,7 +7,7 @@ from typing import Protocol
 from s3fs import S3File
 
 from .._config import MIN_PART_BYTES
-from .._stream import UploadStream
+from .._transfer.stream import UploadStream
 from .transfers import Location, as_write_errors, chunks
 
 

@@ -17,7 +17,7 @@ from typing import BinaryIO
 
 from s3fs.utils import FileExpired
 
-from .._memory import Memory
+from .._buffers.memory import Memory
 from .._types import BatchEntry, BatchResult, ObjectInfo
 from ..client import Client
 from ..errors import PreconditionError, S3Error

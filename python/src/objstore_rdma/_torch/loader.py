@@ -20,8 +20,8 @@ from dataclasses import dataclass, field
 import torch
 
 from .. import ObjectInfo
-from .._memory import Memory
-from .._read_plan import WIDE, Range
+from .._buffers.memory import Memory
+from .._transfer.read_plan import WIDE, Range
 from .reads import Reads, Ticket
 from .tensors import Spans, StoredTensor, is_transferable, row_major_strides
 

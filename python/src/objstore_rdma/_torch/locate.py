@@ -16,8 +16,8 @@ from http import HTTPStatus
 from typing import TypeVar
 
 from .. import Client, ObjectInfo
-from .._http import Request, object_path
-from .._job import Job
+from .._net.http import Request, object_path
+from .._threads.job import Job
 from .._types import printable
 from ..errors import NotFoundError, S3Error, UnreadableCheckpointError
 from .commit import METADATA_FILE

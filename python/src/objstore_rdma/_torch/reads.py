@@ -18,14 +18,14 @@ from dataclasses import dataclass
 from functools import partial
 
 from .. import BatchEntry, BatchResult, Client, ObjectInfo
-from .._batch import MAX_ENTRIES, BatchesUnsupportedError, send_batch
-from .._download import NO_BATCHES_SECONDS, Download, has_batches
-from .._job import CancelledError
-from .._memory import Memory, copy_all, synchronize_all
-from .._pipeline import Pipeline
-from .._read_plan import NARROW, WIDE, Layout, Range, plan_reads
-from .._staging import block_bytes
-from .._transport import Transport
+from .._buffers.memory import Memory, copy_all, synchronize_all
+from .._net.transport import Transport
+from .._rdma.staging import block_bytes
+from .._threads.job import CancelledError
+from .._threads.pipeline import Pipeline
+from .._transfer.batch import MAX_ENTRIES, BatchesUnsupportedError, send_batch
+from .._transfer.download import NO_BATCHES_SECONDS, Download, has_batches
+from .._transfer.read_plan import NARROW, WIDE, Layout, Range, plan_reads
 from ..errors import S3Error
 
 Ranges = Mapping[ObjectInfo, list[Range]]

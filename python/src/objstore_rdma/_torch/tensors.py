@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import torch
 
-from .._memory import Memory
+from .._buffers.memory import Memory
 
 
 class StoredTensor(NamedTuple):

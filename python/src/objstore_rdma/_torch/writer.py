@@ -32,7 +32,7 @@ from torch.distributed.checkpoint.storage import WriteResult
 from torch.futures import Future
 
 from .. import Client
-from .._memory import Memory
+from .._buffers.memory import Memory
 from ..errors import PreconditionError
 from . import archive, commit, locate, staging, values
 from .folder import Folder

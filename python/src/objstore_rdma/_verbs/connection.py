@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping
 from ctypes import byref, c_void_p
 from typing import NamedTuple
 
-from .._memory import Memory
+from .._buffers.memory import Memory
 from ..errors import RDMAUnavailableError
 from . import abi, library
 from .device import Device, Handles

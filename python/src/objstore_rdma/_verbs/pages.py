@@ -14,7 +14,7 @@ import ctypes
 import itertools
 import mmap
 
-from .._memory import Memory
+from .._buffers.memory import Memory
 
 _MIN_BYTES = 6 << 20  # it contains two whole huge pages
 _MAX_RANGES = 8192

@@ -10,7 +10,7 @@ from ctypes import byref
 from dataclasses import dataclass
 from ipaddress import IPv6Address
 
-from .._memory import Memory
+from .._buffers.memory import Memory
 from ..errors import RDMAUnavailableError
 from . import abi, fork, library, lossless
 from .connection import NO_MEMORY, Connection

@@ -14,8 +14,8 @@ import os
 import secrets
 import threading
 
-from .._cuda import Allocation, OutOfMemoryError
-from .._memory import Memory
+from .._buffers.cuda import Allocation, OutOfMemoryError
+from .._buffers.memory import Memory
 from ..errors import Error, RDMAUnavailableError, RevocationError
 from . import abi, fork, library, pages
 from .device import Device

@@ -11,9 +11,10 @@ import pytest
 from gpu_driver import CONTENTS, gpu_array, variable
 
 from harness import PATIENCE_SECONDS, prove_ports, wait_until
-from objstore_rdma import Client, _registry
-from objstore_rdma._http import Channel, dial
-from objstore_rdma._memory import Memory
+from objstore_rdma import Client
+from objstore_rdma._buffers.memory import Memory
+from objstore_rdma._net.http import Channel, dial
+from objstore_rdma._rdma import registry
 
 SIZE = 2 << 20
 DATA, REUSED = random.Random(4).randbytes(SIZE), b"\x5a" * SIZE
@@ -88,7 +89,7 @@ def test_only_the_revocation_stops_a_late_write(cluster, bucket, monkeypatch, ki
     contents = CONTENTS if on_gpu else whole.address
     ctypes.memset(contents, 0, 2 * SIZE)
     if not revokes:
-        monkeypatch.setattr(_registry.Lease, "writes_open", property(lambda _: 0, lambda *_: None))
+        monkeypatch.setattr(registry.Lease, "writes_open", property(lambda _: 0, lambda *_: None))
     client = Client(cluster.endpoints[gateway], devices="mlx5_0", require_rdma=True)
     version = prove_ports(client).head(bucket, "key")
 

@@ -23,8 +23,9 @@ from gpu_driver import (
 )
 
 from harness import prove_ports
-from objstore_rdma import Client, _cuda
-from objstore_rdma._memory import Memory
+from objstore_rdma import Client
+from objstore_rdma._buffers import cuda
+from objstore_rdma._buffers.memory import Memory
 from objstore_rdma._verbs import fork, region
 from objstore_rdma.errors import Error, FallbackWarning, RevocationError
 from proxy import RAIL, proxy
@@ -39,7 +40,7 @@ def used():
 
 @pytest.fixture(autouse=True)
 def _clean_driver():
-    for gpu in _cuda.gpus():
+    for gpu in cuda.gpus():
         gpu.registered_by.clear()
     with clean_driver():
         yield
@@ -247,18 +248,18 @@ def test_a_staged_batch_is_copied_at_once(cluster, bucket, transport):
 
 
 def test_staging_is_pageable_beyond_the_pinned_limit(monkeypatch):
-    monkeypatch.setattr(_cuda, "MAX_PINNED_BYTES", 512 << 20)
+    monkeypatch.setattr(cuda, "MAX_PINNED_BYTES", 512 << 20)
     memory = Memory.of(gpu_array(8 << 20), writable=True)
     with contextlib.ExitStack() as stack:
         lent = [stack.enter_context(memory.staging()) for _ in range(80)]
         assert len({host.address for host in lent}) == 80
-    assert 0 <= _cuda.MAX_PINNED_BYTES - _cuda._driver().pinned_bytes < memory.size
+    assert 0 <= cuda.MAX_PINNED_BYTES - cuda._driver().pinned_bytes < memory.size
 
 
 @pytest.mark.parametrize(("checksum", "size"), [(True, 32 << 20), (False, 64 << 20)])
 def test_parts_that_are_staged_for_their_checksum_are_shorter(cluster, monkeypatch, checksum, size):
     upload = Mock(complete=Mock(return_value=("etag", None)))
-    monkeypatch.setattr("objstore_rdma._upload.Multipart", lambda *_: upload)
+    monkeypatch.setattr("objstore_rdma._transfer.upload.Multipart", lambda *_: upload)
     with Client(cluster.endpoints, checksum=checksum) as client:
         client.put_from("bucket", "key", gpu_array(128 << 20))
     assert {piece.size for call in upload.put_part.mock_calls for piece in call.args[1]} == {size}

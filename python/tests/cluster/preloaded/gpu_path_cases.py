@@ -24,7 +24,9 @@ from gpu_driver import (
 )
 
 from harness import prove_ports
-from objstore_rdma import Client, DeadlineError, Error, FallbackWarning, _cuda, _gpu_paths, deadline
+from objstore_rdma import Client, DeadlineError, Error, FallbackWarning, deadline
+from objstore_rdma._buffers import cuda
+from objstore_rdma._rdma import gpu_paths
 
 SIZE = 20_000
 DATA = random.Random(5).randbytes(SIZE)
@@ -52,7 +54,7 @@ def client(cluster):
 def clock(monkeypatch):
     """Verdicts age only when the test changes `now`."""
     clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
-    monkeypatch.setattr(_gpu_paths, "time", clock)
+    monkeypatch.setattr(gpu_paths, "time", clock)
     return clock
 
 
@@ -165,13 +167,13 @@ def test_a_buffer_that_already_has_the_bytes_proves_nothing(cluster, bucket, dat
 def test_concurrent_first_transfers_share_one_test(
     cluster, bucket, client, monkeypatch, fault, gpus
 ):
-    tested, find_fault = [], _gpu_paths._find_fault
+    tested, find_fault = [], gpu_paths._find_fault
 
     def record(path, *arguments, **options):
         tested.append(path)
         return find_fault(path, *arguments, **options)
 
-    monkeypatch.setattr(_gpu_paths, "_find_fault", record)
+    monkeypatch.setattr(gpu_paths, "_find_fault", record)
     set_fault(fault)
     bad_tokens = cluster.metric(BAD_TOKENS, 0)
     with ThreadPoolExecutor(16) as pool:
@@ -209,7 +211,7 @@ def test_a_test_that_cannot_run_is_repeated_later(
     cluster, bucket, client, clock, monkeypatch, cause
 ):
     if cause == "full GPU":
-        monkeypatch.setattr(_gpu_paths, "_scratch", {})
+        monkeypatch.setattr(gpu_paths, "_scratch", {})
         enable("is_full")
     else:
         cluster.client_faults(cause)
@@ -218,7 +220,7 @@ def test_a_test_that_cannot_run_is_repeated_later(
     cluster.client_faults()
     clear("is_full")
     get(client, bucket)
-    clock.now += _gpu_paths._UNKNOWN_SECONDS
+    clock.now += gpu_paths._UNKNOWN_SECONDS
     assert adapters(cluster, get, client, bucket) == BOTH
     assert staged(client) == 2
 
@@ -228,7 +230,7 @@ def test_a_deadline_ends_a_wait_and_is_no_verdict(cluster, bucket, client, wait)
     version = client.head(bucket, "key")
     cluster.client_faults("pause any 0 -1")
     with (
-        _gpu_paths._testing if wait == "for another test" else nullcontext(),
+        gpu_paths._testing if wait == "for another test" else nullcontext(),
         pytest.raises(DeadlineError),
         deadline(0.2),
     ):
@@ -256,7 +258,7 @@ def test_a_path_that_breaks_later_costs_one_bad_token(cluster, bucket, client, c
     set_fault("refused writes", gpus=range(GPUS - 1))
     read_to_every_gpu()
     assert staged(client) == GPUS
-    clock.now += _gpu_paths._REFUSED_SECONDS
+    clock.now += gpu_paths._REFUSED_SECONDS
     read_to_every_gpu()
     assert staged(client) == 2 * GPUS - 1
     assert cluster.metric(BAD_TOKENS, 0) == bad_tokens + 1
@@ -274,7 +276,7 @@ def test_a_fork_during_a_test_neither_hangs_nor_harms_the_parent(bucket, client)
     set_fault("misdirected")
     get(client, bucket)
     retries = client.stats().retries
-    with _gpu_paths._testing:
+    with gpu_paths._testing:
         process = multiprocessing.get_context("fork").Process(target=child)
         process.start()
     process.join()
@@ -288,7 +290,7 @@ def test_verdicts_need_no_transfer(client):
     set_fault("refused writes", gpus=[2])
     with client._open() as transport:
         paths, rail = transport.gpu_paths, transport.rails[0]
-        states = [paths.verdict(gpu, rail, writes=True).state for gpu in _cuda.gpus()]
+        states = [paths.verdict(gpu, rail, writes=True).state for gpu in cuda.gpus()]
     assert states == ["passed"] * 2 + ["failed"] + ["passed"] * 5
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from harness import open_files, wait_until
-from objstore_rdma._memory import Memory
+from objstore_rdma._buffers.memory import Memory
 from objstore_rdma._verbs import connection, fork, library, open_rails, port, region
 from objstore_rdma.errors import (
     FallbackWarning,

@@ -1,5 +1,5 @@
 /* The names that ../libcuda.c needs, so that it compiles without NVIDIA's header. The values follow
- * objstore_rdma/_cuda.py. Only scripts/test-nvidia can show that they agree with NVIDIA's. */
+ * _buffers/cuda.py. Only scripts/test-nvidia can show that they agree with NVIDIA's. */
 #include <stdint.h>
 #include <stdlib.h>
 

@@ -1,0 +1,483 @@
+"""Carries a request through retries, failover and fallback."""
+
+from __future__ import annotations
+
+import ssl
+import time
+import warnings
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
+from copy import copy
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import TypeVar
+from xml.etree import ElementTree as ET
+
+from botocore.credentials import Credentials, ReadOnlyCredentials
+
+from .._buffers.memory import Memory
+from .._config import Config
+from .._rdma.gpu_paths import GpuPaths, UnprovenError
+from .._rdma.ordering import Ordering
+from .._rdma.rails import Rails
+from .._rdma.registry import Registry
+from .._rdma.staging import StagingPool
+from .._stats import Counters
+from .._threads import background
+from .._threads.backoff import jittered
+from .._threads.job import Job
+from .._types import Stats, error_for
+from .._verbs import Rail
+from ..errors import (
+    CredentialsError,
+    DeadlineError,
+    Error,
+    FallbackWarning,
+    MemlockError,
+    ProtocolError,
+    RDMAUnavailableError,
+    RevocationError,
+    S3Error,
+    UnavailableError,
+)
+from .attempt import (
+    Attempt,
+    DeclinedError,
+    NoClosingReadError,
+    RefusedError,
+    knows_tokens,
+)
+from .credentials import CredentialCache, Renewer, SigningKeys
+from .http import ConnectError, NoAnswerError, Request, Response, Signer
+from .pool import ChannelPool
+from .prober import Prober
+from .routes import History, Node, ProbeError, Route, Router, resolve
+from .web_identity import BOTOCORE_METHOD, StoreSession, WebIdentity, sts_endpoints
+from .write_id import ID_HEADER, REFUSAL_CODES, NoWriteIDError, WriteID
+
+T = TypeVar("T")
+
+# A completion or a write with an ID gets these only if no earlier attempt has taken effect.
+_FINAL_CODES = ("InvalidPart", "PreconditionFailed")
+_MIN_NODES_TRIED = 4
+_FIRST_PAUSE_SECONDS = 0.05
+_MAX_PAUSE_SECONDS = 4
+_NEGOTIATIONS = 2  # a node may lack the closing READ, and DC
+
+
+class NeedsStagingError(Error):
+    """The adapter cannot reach this GPU memory or mapped file. Use ordinary host memory."""
+
+
+class _NoDCError(Exception):
+    """The node declined DC, but may serve RC."""
+
+
+@dataclass
+class _Retries:
+    """The state of one request between its attempts."""
+
+    seconds: float  # how long to go on, not counting the longest attempt: one node may hang
+    history: History = field(default_factory=History)
+    started: float | None = None
+    longest: float = 0
+    count: int = 0
+    pause: float = _FIRST_PAUSE_SECONDS
+    outcome_unknown: bool = False
+    http_reason: str = "small"  # why HTTP carries the object data, if it does
+
+
+class Transport:
+    """One process's credentials, adapters, connections and counters."""
+
+    def __init__(
+        self, config: Config, cache: CredentialCache, nodes: list[Node] | None = None
+    ) -> None:
+        """`nodes` limits the transport to some of the endpoints' addresses."""
+        self._names = () if nodes else config.endpoints  # to look up again
+        self.config = config
+        self._ordering = Ordering(strict=config.strict_ordering)
+        self.registry = Registry(self._ordering, config.timeout)
+        self.staging = StagingPool(self.registry)
+        self._store_knows_tokens = False
+        self.store_lacks_batches_until = 0.0
+        self._counters = Counters()
+
+        session = StoreSession(config)
+        self._keys = SigningKeys(find_credentials(config, session, cache))
+        self._region: str = config.region or session.get_config_variable("region") or "us-east-1"
+        self._pool = ChannelPool(tls_context(config, session), config.timeout)
+        nodes = nodes or resolve(config.endpoints)
+        self._rails = Rails(config, [node.source for node in nodes])
+        self.rails = self._rails.opened
+        self._prober = Prober(config, self._pool, self._keys, self._region)
+        self._router = Router(self._names, nodes, self.rails, self._prober.probe)
+        self.gpu_paths = GpuPaths(self.rails, self._ordering, prefer_near=not config.devices)
+
+    def usable_rails(self, job: Job) -> list[Rail]:
+        """Wait for ports that may carry object data. Raise RDMAUnavailableError or ProbeError."""
+        history = History(deadline=job.deadline, check=job.pause)
+        return self._router.usable_rails(history, insist=self.config.require_rdma)
+
+    def working_rails(self) -> list[Rail]:
+        """Return the ports that have reached a node so far."""
+        return self._router.working_rails()
+
+    def rails_to_keep(self, memory: Memory) -> Sequence[Rail]:
+        """Return the ports to register a buffer with now. Others do so when they first use it."""
+        try:
+            rails = self.usable_rails(Job())
+        except (RDMAUnavailableError, ProbeError):
+            return []  # a transfer reports the cause
+        return self.gpu_paths.rails_to_keep(memory, rails)
+
+    def request(self, job: Job, request: Request, receive: Callable[[Response], T]) -> T:
+        """Send a request by HTTP, and return what receive makes of its successful response."""
+        retries = _Retries(request.timeout or self.config.timeout)
+        return self._send(job, request, receive, retries, rdma=False)
+
+    def transfer(
+        self,
+        job: Job,
+        request: Request,
+        receive: Callable[[Response], T],
+        answered: Counter[Node] | None = None,
+    ) -> T:
+        """Do as `request`, but move the object data by RDMA if possible.
+
+        Calls that share `answered` prefer different nodes.
+        """
+        retries = _Retries(self.config.timeout)
+        if answered is not None:
+            retries.history.answered = answered
+        rdma = (
+            self.config.transport != "http"
+            and request.memory is not None
+            and request.memory.size > 0
+        )
+        return self._send(job, request, receive, retries, rdma=rdma)
+
+    def new_write_id(self) -> WriteID:
+        """Raise NoWriteIDError if nodes have answered, and none of them supports write IDs."""
+        known = [node.features for node in self._router.nodes if node.features]
+        if known and not any(features.has_write_ids for features in known):
+            raise NoWriteIDError
+        return WriteID(self.config.timeout)
+
+    def _send(
+        self,
+        job: Job,
+        request: Request,
+        receive: Callable[[Response], T],
+        retries: _Retries,
+        *,
+        rdma: bool,
+    ) -> T:
+        retries.history.deadline, retries.history.check = job.deadline, job.pause
+        if self.config.transport == "http":
+            retries.http_reason = "off"
+        try:
+            if rdma:
+                try:
+                    return self._retry(job, request, receive, retries, rdma=True)
+                except (RDMAUnavailableError, MemlockError) as error:
+                    if self.config.require_rdma:
+                        raise
+                    self.fall_back(error, "using HTTP instead of RDMA")
+                    retries.http_reason = reason_of(error)
+            return self._retry(job, request, receive, retries, rdma=False)
+        except (NeedsStagingError, RevocationError):
+            raise  # the caller must act on these, whatever became of earlier attempts
+        except DeadlineError as error:
+            caveat = " (the write may still take effect)" if request.commits else ""
+            raise DeadlineError(f"{request}: {error}{caveat}") from error
+        except Error as error:
+            code = error.code if isinstance(error, S3Error) else ""
+            unknown = (request.write_id or retries).outcome_unknown
+            if request.commits and unknown and code not in _FINAL_CODES:
+                raise UnavailableError(f"{error} (the write may still take effect)") from error
+            if request.write_id and code in REFUSAL_CODES:
+                raise NoWriteIDError from error
+            raise
+
+    def _retry(
+        self,
+        job: Job,
+        request: Request,
+        receive: Callable[[Response], T],
+        retries: _Retries,
+        *,
+        rdma: bool,
+    ) -> T:
+        job.deadline.check()
+        if rdma:
+            self._rails.require()
+        again = False
+        while True:
+            with ExitStack() as stack:
+                began = time.monotonic()
+                try:
+                    route = stack.enter_context(self._pick(request, retries.history, rdma=rdma))
+                except ProbeError as probe:
+                    if not isinstance(probe.error, NoAnswerError | RefusedError):
+                        raise copy(probe.error) from probe.error  # other requests share it
+                    pause = self._after_failure(request, probe.route, retries, began, probe.error)
+                    job.pause(pause)
+                    continue
+                self._counters.add("retries", again)
+                began, again = time.monotonic(), True
+                try:
+                    result = _negotiate(
+                        partial(self._attempt, job, route, request, receive, retries)
+                    )
+                except (NoAnswerError, RefusedError, RDMAUnavailableError) as error:
+                    if isinstance(error, NoAnswerError) and not job.deadline.remaining():
+                        self._router.missed_deadline(route, job.deadline.at - began)
+                    job.pause()  # a cancellation or a deadline is not the node's fault
+                    pause = self._after_failure(request, route, retries, began, error)
+                else:
+                    self._router.succeeded(route)
+                    retries.history.answered[route.node] += 1
+                    return result
+            job.pause(pause)
+
+    @contextmanager
+    def _pick(self, request: Request, history: History, *, rdma: bool) -> Iterator[Route]:
+        """Lend a route. If only rails that do not reach the GPU are left, ask for staging."""
+        memory = request.memory if rdma else None
+        distances, problem = self.gpu_paths.candidates(memory, writes=request.method != "PUT")
+        # Staging is RDMA too, and faster than probing the useless ports again for each request.
+        insist = self.config.require_rdma and not problem
+        with ExitStack() as stack:
+            try:
+                route = stack.enter_context(
+                    self._router.pick(history, rdma=rdma, insist=insist, distances=distances)
+                )
+            except RDMAUnavailableError:
+                if not problem:
+                    raise
+                raise self._needs_staging(RDMAUnavailableError(problem, "gpu")) from None
+            yield route
+
+    def _needs_staging(self, cause: RDMAUnavailableError) -> NeedsStagingError:
+        self.fall_back(cause, "copying data through a buffer in host memory")
+        return NeedsStagingError(str(cause))
+
+    def _after_failure(
+        self, request: Request, route: Route, retries: _Retries, began: float, error: Exception
+    ) -> float:
+        """Return the pause before the next attempt, or raise if there should be none."""
+        history = retries.history
+        if isinstance(error, RDMAUnavailableError):
+            self._after_rdma_failure(request, route, history, began, error)
+            return 0
+        refusal = error.refusal if isinstance(error, RefusedError) else None
+        if refusal and not refusal.is_transient:
+            self._router.node_answered(route)
+            raise error_for(str(request), refusal.status, refusal.code, refusal.message) from None
+        if not (refusal and refusal.is_overload):
+            retries.outcome_unknown |= not isinstance(error, ConnectError)
+            self._router.node_failed(route, history, began)
+        if request.write_id:
+            request.write_id.outcome_unknown |= retries.outcome_unknown
+        elif request.method == "DELETE" and request.commits and retries.outcome_unknown:
+            # After a successful retry, this attempt could still delete the key's next object.
+            raise UnavailableError(f"{request} failed at {route.node}: {error}") from error
+
+        now, nodes = time.monotonic(), self._router.nodes
+        retries.count += 1
+        retries.started = retries.started or began
+        retries.longest = max(retries.longest, now - began)
+        deadline = retries.started + retries.longest + retries.seconds
+        all_failed = all(history.unavailable[node] for node in nodes)
+        if all_failed and not self._pool.ever_connected:
+            raise UnavailableError(
+                f"{request}: cannot connect; check the endpoints, and for TLS `ca_bundle`. "
+                f"{route.node}: {error}"
+            ) from error
+        if now >= deadline and retries.count >= min(len(nodes), _MIN_NODES_TRIED):
+            raise UnavailableError(
+                f"{request} failed {retries.count} times, last at {route.node}: {error}"
+            ) from error
+        if refusal is None and not all_failed and history.unavailable[route.node] == 1:
+            return 0
+        pause = max(retries.pause, refusal.retry_after if refusal else 0)
+        retries.pause = min(2 * retries.pause, _MAX_PAUSE_SECONDS)
+        return max(0, min(jittered(pause), deadline - now))
+
+    def _after_rdma_failure(
+        self,
+        request: Request,
+        route: Route,
+        history: History,
+        began: float,
+        error: RDMAUnavailableError,
+    ) -> None:
+        memory = request.memory
+        if isinstance(error, UnprovenError):
+            self.fall_back(error, "avoiding an adapter for GPU memory")
+            return
+        failure = self._prober.diagnose(route, error)
+        if memory and memory.on_gpu and error.reason in ("remote_access", "other"):
+            self.gpu_paths.doubt(error)
+            advice = "run `python -m objstore_rdma check`"
+            error = RDMAUnavailableError(f"{error} ({advice})", "gpu")
+        if error.reason in ("gpu", "memory"):
+            raise self._needs_staging(error) from error
+        self._router.rdma_failed(route, history, began, failure)
+
+    def _attempt(
+        self,
+        job: Job,
+        route: Route,
+        request: Request,
+        receive: Callable[[Response], T],
+        retries: _Retries,
+    ) -> T:
+        """Send the request, and once more if its credentials are refused and can be replaced."""
+        send = partial(self._attempt_as, job, route, request, receive, retries)
+        keys = self._keys.get(job.deadline)
+        try:
+            return send(keys)
+        except RefusedError as error:
+            blamed = error.refusal.blames_credentials
+            if not (blamed and self._keys.replace(keys, job.deadline)):
+                raise
+        return send(self._keys.get(job.deadline))
+
+    def _attempt_as(
+        self,
+        job: Job,
+        route: Route,
+        request: Request,
+        receive: Callable[[Response], T],
+        retries: _Retries,
+        keys: ReadOnlyCredentials,
+    ) -> T:
+        signer = Signer(keys, self._region)
+        memory, writes = request.memory, request.method == "PUT"
+        with self._pool.lend(route, job.deadline) as channel, job.watching(channel.socket):
+            attempt = Attempt(
+                route.node, channel, signer, request, self.config.timeout, self._store_knows_tokens
+            )
+            attempt.check_node(must_be_objstore=self.config.verify_store and route.rail is not None)
+            if route.rail is None or memory is None:
+                carrier, response = "http", attempt.over_http()
+            else:
+                carrier, response = self._over_rdma(job, attempt, route, route.rail, memory)
+            if knows_tokens(response):
+                self._store_knows_tokens = True
+            _check_write_id(request, response)
+            response.repeated = retries.outcome_unknown
+            result = receive(response)
+            if response.read_document():
+                raise ProtocolError(f"{request}: the response has more data than expected")
+        size = memory.size if memory and writes else response.rdma_bytes or response.http_bytes
+        if carrier == "http":
+            self._counters.add_http(retries.http_reason, size)
+        else:
+            self._counters.add(carrier, size)
+        return result
+
+    def _over_rdma(
+        self, job: Job, attempt: Attempt, route: Route, rail: Rail, memory: Memory
+    ) -> tuple[str, Response]:
+        dc = route.uses_dc()
+        reads, promise = attempt.request.method != "PUT", dc and attempt.wants_placement(memory)
+        with self.registry.lease(rail, memory, writable=reads, pause=job.pause) as lease:
+            lease.answered = True  # no token is out
+            self.gpu_paths.require(rail, memory, lease.region, job.pause, writes=reads)
+            job.pause()  # if these steps took too long, save the key and blame no node
+            try:
+                if not dc:
+                    return "rc", attempt.over_rc(rail, lease, memory)
+                return "dc", attempt.over_dc(rail, lease, memory, self._ordering, promise=promise)
+            except BaseException as error:
+                # Hang up before revoking, or the node would count a bad token against us.
+                if not (isinstance(error, RefusedError) and lease.answered):
+                    attempt.channel.close()
+                no_dc = dc and isinstance(error, DeclinedError) and error.lacks_dc
+                if not no_dc or self.config.transport == "dc":
+                    raise
+                route.avoid_dc()
+                raise _NoDCError from error
+
+    def fall_back(self, cause: RDMAUnavailableError | MemlockError, action: str) -> None:
+        """Count a fallback, and warn of the first for each reason. Raise if it is not allowed."""
+        if isinstance(cause, MemlockError) and not self.config.memlock_fallback:
+            raise cause
+        if self._counters.add_fallback(reason_of(cause)) == 1:
+            warnings.warn(f"objstore is {action}: {cause}", FallbackWarning, stacklevel=1)
+
+    def stats(self) -> Stats:
+        return self._counters.stats()
+
+    def close(self) -> None:
+        if background.is_current():  # the garbage collector has interrupted a probe
+            background.start(self._close)
+        else:
+            self._close()
+
+    def _close(self) -> None:
+        self._prober.close()
+        self._pool.close()
+        self.staging.close()
+        self.registry.close()
+        self._rails.close()
+
+
+def reason_of(cause: RDMAUnavailableError | MemlockError) -> str:
+    """Return the label under which statistics count a fallback."""
+    return "memlock" if isinstance(cause, MemlockError) else cause.reason
+
+
+def _check_write_id(request: Request, success: Response) -> None:
+    """A success settles earlier attempts only if the store has recorded the ID."""
+    write_id = request.write_id
+    if write_id and write_id.outcome_unknown and success.headers.get(ID_HEADER) != write_id.value:
+        raise ProtocolError(f"{request}: the response does not repeat {ID_HEADER}; check any proxy")
+
+
+def _negotiate(attempt: Callable[[], T]) -> T:
+    """Repeat an attempt at once if it has shown what the node lacks. The next one does without."""
+    for _ in range(_NEGOTIATIONS):
+        with suppress(_NoDCError, NoClosingReadError):
+            return attempt()
+    return attempt()
+
+
+def find_credentials(
+    config: Config, session: StoreSession, cache: CredentialCache
+) -> Credentials | Renewer:
+    if isinstance(config.credentials, Credentials):
+        return config.credentials
+    if config.credentials is not None:
+        return Renewer(config.credentials, cache)
+    found = session.get_credentials()  # it sends no token before the first use
+    if found is None:
+        raise CredentialsError(
+            "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_ROLE_ARN and "
+            "AWS_WEB_IDENTITY_TOKEN_FILE, or pass `profile` or `credentials`"
+        )
+    if found.method != BOTOCORE_METHOD:
+        return found
+    anonymous = Credentials("", "")
+    sts = replace(config, endpoints=sts_endpoints(config), transport="http", credentials=anonymous)
+
+    def send(request: Request) -> ET.Element:
+        # A renewal has its own connections, because it may outlive the client.
+        with closing(Transport(sts, cache)) as transport:
+            return transport.request(Job(), request, Response.read_xml)
+
+    return Renewer(partial(WebIdentity.find(config, session).fetch, send), cache)
+
+
+def tls_context(config: Config, session: StoreSession) -> ssl.SSLContext | None:
+    if not any(endpoint.tls for endpoint in config.endpoints):
+        return None
+    ca_bundle = config.ca_bundle or session.get_config_variable("ca_bundle")
+    try:
+        return ssl.create_default_context(cafile=ca_bundle)
+    except OSError as error:
+        raise ValueError(f"cannot load the CA bundle {ca_bundle!r}: {error}") from error

@@ -1,0 +1,97 @@
+"""Host memory through which requests copy their data.
+
+A token names one range, so small pieces are gathered into one buffer, or scattered from it. New
+memory for each request would cost page faults and a registration, which take longer than the copy.
+So a client reuses its buffers, and the Registry keeps their keys.
+
+A buffer is reused only if its borrower has succeeded. Every lease has then ended, so no node
+accesses it. After any error it is dropped, and a key that is still open keeps it allocated.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from .._buffers.memory import Memory
+from .._config import STAGING_BYTES
+from .registry import Registry
+
+_MIN_BLOCK_BYTES = 1 << 20
+
+
+def block_bytes(size: int) -> int:
+    """Return the size of the block that serves `size` bytes."""
+    return max(_MIN_BLOCK_BYTES, 1 << (size - 1).bit_length())
+
+
+class StagingPool:
+    """One transport's blocks. It has idle ones only while all together fit in STAGING_BYTES.
+
+    Nobody waits here, so a save cannot starve a load. Each call bounds what it borrows.
+    A forked child has a new transport, and therefore a new pool.
+    """
+
+    def __init__(self, registry: Registry) -> None:
+        self._registry = registry
+        self._lock = threading.RLock()  # guards the fields below; a signal handler may release
+        self._idle: list[Memory] = []  # the least recently used first
+        self._bytes = 0  # idle or lent
+
+    @contextmanager
+    def lend(self, like: Memory, size: int) -> Iterator[Memory]:
+        """Lend memory with undefined contents, for a copy to or from `like`."""
+        if like.on_gpu:
+            with like.staging(size) as pinned:
+                yield pinned
+            return
+        host = self.take(size)
+        succeeded = False
+        try:
+            yield host
+            succeeded = True
+        finally:
+            self.release(host, reuse=succeeded)
+
+    def take(self, size: int) -> Memory:
+        """Return memory with undefined contents. It must be passed to `release` once."""
+        wanted = block_bytes(size)
+        with self._lock:
+            fitting = (idle for idle in reversed(self._idle) if idle.size >= wanted)
+            block = min(fitting, key=lambda idle: idle.size, default=None)
+            if block is None:
+                limit = min(STAGING_BYTES, self._bytes + wanted - 1)  # it replaces a smaller one
+                block = Memory.allocate_scratch(wanted)
+                self._bytes += wanted
+            else:
+                limit = STAGING_BYTES
+                self._idle.remove(block)
+        self._trim(limit)
+        host = block.slice(0, size)
+        host.block = block
+        return host
+
+    def release(self, host: Memory, *, reuse: bool) -> None:
+        """Give memory back. `reuse` says that every request with it has succeeded."""
+        block = host.block or host
+        with self._lock:
+            if reuse:
+                self._idle.append(block)
+            else:
+                self._bytes -= block.size
+        if not reuse:
+            self._registry.forget_block(block)
+        self._trim(STAGING_BYTES)
+
+    def close(self) -> None:
+        self._trim(0)
+
+    def _trim(self, limit: int) -> None:
+        surplus = []
+        with self._lock:
+            while self._idle and self._bytes > limit:
+                surplus.append(self._idle.pop(0))
+                self._bytes -= surplus[-1].size
+        for block in surplus:
+            self._registry.forget_block(block)

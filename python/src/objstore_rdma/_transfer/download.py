@@ -1,0 +1,259 @@
+"""Reads ranges of one version of an object."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from http import HTTPStatus
+from typing import TypeVar
+
+from .._buffers.memory import Memory, copy_all
+from .._net.http import Request, Response, object_path
+from .._net.transport import NeedsStagingError, Transport
+from .._rdma.staging import block_bytes
+from .._threads.job import Job
+from .._types import BatchEntry, ObjectInfo, Progress
+from ..errors import NotFoundError, PreconditionError, ProtocolError, S3Error
+from .batch import BatchesUnsupportedError, send_batch
+from .read_plan import NARROW, WIDE, Layout, Range, Run, plan_reads
+
+T = TypeVar("T")
+
+_MAX_UNCHECKED_BYTES = 4 << 20  # up to this size, a copy is cheaper than a HEAD request
+NO_BATCHES_SECONDS = 60
+
+
+def has_batches(transport: Transport) -> bool:
+    """Report whether a batched GET is worth trying."""
+    return transport.store_lacks_batches_until <= time.monotonic()
+
+
+class Download:
+    """Reads from one object.
+
+    The object may be replaced between two requests. So all requests of a call carry one ETag in
+    If-Match. If that fails and the bucket keeps versions, they name the old version instead. They
+    do not do so at first, because it takes the further permission s3:GetObjectVersion.
+    """
+
+    def __init__(
+        self,
+        transport: Transport,
+        bucket: str,
+        key: str,
+        version: ObjectInfo | None,
+        job: Job | None = None,
+    ) -> None:
+        if not isinstance(version, (ObjectInfo, type(None))):
+            raise TypeError("version must be an ObjectInfo, such as head() returns")
+        self._transport = transport
+        self._bucket = bucket
+        self._key = key
+        self._path = object_path(bucket, key)
+        self._version = version
+        self._headers = transport.config.encryption.access_headers
+        self._job = job or Job()
+
+    def head(self) -> ObjectInfo:
+        """Return the version that this download reads."""
+        if self._version is None:
+            try:
+                self._version, _, _ = self._transport.request(
+                    self._job, Request("HEAD", self._path, {}, self._headers), self._describe
+                )
+            except S3Error:
+                self.read_bytes(0, 1)  # unlike the answer to a HEAD, this one says why
+                raise
+        return self._version
+
+    def read_bytes(self, offset: int, length: int | None) -> bytes:
+        """Return at most length bytes by HTTP."""
+        if length == 0:
+            self.head()
+            return b""
+
+        def receive(response: Response) -> bytes:
+            _, count = self._check_range(response, offset, length)
+            data = bytearray(count)
+            response.read_into(Memory.of(data, writable=True))
+            return bytes(data)
+
+        try:
+            return self._pinned(
+                lambda version_id: self._transport.request(
+                    self._job, self._request(offset, length, version_id), receive
+                )
+            )
+        except S3Error as error:
+            if error.status != HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE:
+                raise
+        return b""
+
+    def read_ranges(
+        self, ranges: Sequence[Range], progress: Progress | None, *, whole: bool
+    ) -> ObjectInfo:
+        """Fill every range. With whole, they must end where the object does."""
+        config = self._transport.config
+        self._job = Job(config.threads, sum(memory.size for _, memory in ranges), progress)
+        registered = any(self._transport.registry.slices(memory) for _, memory in ranges)
+        if len(ranges) == 1 and not registered and self._read_without_head(*ranges[0], whole=whole):
+            return self.head()
+        grouping = WIDE if has_batches(self._transport) and not registered else NARROW
+        plan = plan_reads(ranges, config.part_size, grouping)
+        end = max((offset + memory.size for offset, memory in ranges), default=0)
+        self._check_size(end, whole=whole)
+        self._job.run([partial(self.read_group, group) for group in plan])
+        return self.head()
+
+    def _read_without_head(self, offset: int, memory: Memory, *, whole: bool) -> bool:
+        """Report whether one request into scratch memory has given both the size and the bytes."""
+        if self._version or memory.on_gpu or not 0 < memory.size <= _MAX_UNCHECKED_BYTES:
+            return False
+        with self._transport.staging.lend(memory, memory.size) as scratch:
+            try:
+                self._version = self._get(offset, scratch, None)
+            except S3Error as error:
+                if error.status == HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE:
+                    return False
+                raise
+            self._check_size(offset + memory.size, whole=whole)
+            memory.copy_from(scratch)
+        self._job.advance(memory.size)
+        return True
+
+    def _check_size(self, end: int, *, whole: bool) -> None:
+        """This precedes every write to a buffer, so that a wrong key does not destroy it."""
+        size = self.head().size
+        if whole and end != size:
+            fix = "pass offset=0 to read only its start" if end < size else "pass a slice of it"
+            raise ValueError(
+                f"{self._key!r} has {size} bytes, but the buffer has {end}; allocate head(bucket, "
+                f"key).size bytes, or {fix}"
+            )
+        if end > size:
+            raise ValueError(
+                f"{self._key!r} has {size} bytes, but the offset plus the buffer's size is {end}; "
+                "pass a smaller buffer or offset"
+            )
+
+    def read_group(self, group: list[Range], *, read_gaps: bool = False) -> None:
+        """Fill the ranges of one request of `plan_reads`. Layout explains `read_gaps`."""
+        self._pinned(partial(self._read, group, read_gaps=read_gaps))
+
+    def _pinned(self, read: Callable[[str | None], T]) -> T:
+        try:
+            return read(None)
+        except (PreconditionError, NotFoundError) as error:
+            if self._version is not None and self._version.version_id is not None:
+                with suppress(S3Error):
+                    return read(self._version.version_id)
+            if isinstance(error, NotFoundError):
+                raise
+            raise PreconditionError(
+                f"{self._key!r} was replaced while it was being read; read it again",
+                error.status,
+                error.code,
+            ) from None
+
+    def _read(self, group: list[Range], version_id: str | None, *, read_gaps: bool) -> None:
+        if len(group) == 1:
+            self._get(*group[0], version_id)
+        else:
+            layout = Layout(read_gaps=read_gaps)
+            runs = layout.add(group)
+            with (
+                self._job.copying(block_bytes(layout.size)),
+                self._transport.staging.lend(layout.first_target, layout.size) as scratch,
+            ):
+                self._get_runs(runs, scratch, version_id)
+                copy_all(layout.copies(scratch))
+        self._job.advance(sum(memory.size for _, memory in group))
+
+    def _get_runs(self, runs: list[Run], scratch: Memory, version_id: str | None) -> None:
+        transport = self._transport
+        if len(runs) > 1 and has_batches(transport):
+            entries = [BatchEntry(self._key, *run, version_id, self.head().etag) for run in runs]
+            try:
+                results = send_batch(transport, self._job, self._bucket, entries, scratch)
+            except BatchesUnsupportedError:
+                transport.store_lacks_batches_until = time.monotonic() + NO_BATCHES_SECONDS
+            else:
+                for result in results:
+                    result.check()
+                    self._check_version(result.etag, result.size)
+                return
+        for offset, length, at in runs:
+            self._get(offset, scratch.slice(at, length), version_id)
+
+    def _get(self, offset: int, memory: Memory, version_id: str | None) -> ObjectInfo:
+        try:
+            return self._get_in_place(offset, memory, version_id)
+        except NeedsStagingError:
+            with self._transport.staging.lend(memory, memory.size) as host:
+                info = self._get_in_place(offset, host, version_id)
+                memory.copy_from(host)
+            return info
+
+    def _get_in_place(self, offset: int, memory: Memory, version_id: str | None) -> ObjectInfo:
+        def receive(response: Response) -> ObjectInfo:
+            info, count = self._check_range(response, offset, memory.size)
+            if response.rdma_bytes is None:
+                response.read_into(memory.slice(0, count))
+            return info
+
+        request = replace(self._request(offset, memory.size, version_id), memory=memory)
+        return self._transport.transfer(self._job, request, receive)
+
+    def _request(self, offset: int, length: int | None, version_id: str | None) -> Request:
+        headers = dict(self._headers)
+        if offset or length is not None:
+            headers["range"] = f"bytes={offset}-{'' if length is None else offset + length - 1}"
+        if self._version is not None:
+            headers["if-match"] = f'"{self._version.etag}"'
+        return Request("GET", self._path, {"versionId": version_id} if version_id else {}, headers)
+
+    def _describe(self, response: Response) -> tuple[ObjectInfo, int, int]:
+        """Return the object, and the offset and length of the bytes that the response brings."""
+        length = (
+            response.number("content-length")
+            if response.rdma_bytes is None
+            else response.rdma_bytes
+        )
+        start, size = 0, length
+        if response.status == HTTPStatus.PARTIAL_CONTENT:
+            text = response.headers.get("content-range", "")
+            match = re.fullmatch(r"bytes ([0-9]{1,19})-[0-9]+/([0-9]{1,19})", text)
+            if match is None:
+                raise ProtocolError(f"the response's Content-Range is {text!r}")
+            start, size = int(match[1]), int(match[2])
+        etag = response.headers.get("etag", "").strip('"')
+        if not etag:
+            raise ProtocolError("the response has no ETag; check that the endpoint is the S3 port")
+        return (
+            ObjectInfo(self._key, size, etag, response.headers.get("x-amz-version-id")),
+            start,
+            length,
+        )
+
+    def _check_range(
+        self, response: Response, offset: int, length: int | None
+    ) -> tuple[ObjectInfo, int]:
+        """Return the object and the length of the response's data, if it is the requested range."""
+        info, start, count = self._describe(response)
+        self._check_version(info.etag, info.size)
+        expected = info.size - offset if length is None else min(length, info.size - offset)
+        if (start, count) != (offset, expected):
+            raise ProtocolError(
+                f"{self._key!r}: got {count} bytes at {start}, expected {expected} at {offset}"
+            )
+        return info, count
+
+    def _check_version(self, etag: str, size: int) -> None:
+        if self._version is not None and (etag, size) != (self._version.etag, self._version.size):
+            raise PreconditionError(
+                "another version", HTTPStatus.PRECONDITION_FAILED, "PreconditionFailed"
+            )
