@@ -12,7 +12,8 @@ import pytest
 from objstore_rdma import BatchEntry, Client, ProtocolError, UnavailableError
 from objstore_rdma._config import parse_endpoints
 from objstore_rdma._net.http import parse_number, parse_xml, xml_field
-from objstore_rdma._net.routes import History, Router, resolve
+from objstore_rdma._net.nodes import resolve
+from objstore_rdma._net.routes import History, Router
 from objstore_rdma._threads.job import Job
 from objstore_rdma._transfer.batch import parse_manifest
 

@@ -11,8 +11,9 @@ import pytest
 from objstore_rdma import RDMAUnavailableError
 from objstore_rdma._config import parse_endpoints
 from objstore_rdma._net.features import Features
+from objstore_rdma._net.nodes import resolve
 from objstore_rdma._net.ports import Failure
-from objstore_rdma._net.routes import History, Router, resolve
+from objstore_rdma._net.routes import History, Router
 
 SILENT = Failure(RDMAUnavailableError("lost", "no_answer"), "path")
 

@@ -11,7 +11,7 @@ from dataclasses import replace
 from .._config import Config
 from .._net import endpoints
 from .._net.credentials import CredentialCache
-from .._net.routes import Node
+from .._net.nodes import Node
 from .._net.transport import Transport
 from .._verbs import Rail
 from ..client import Client

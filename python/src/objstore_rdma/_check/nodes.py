@@ -13,9 +13,9 @@ from botocore.credentials import Credentials
 from .._config import Config, Endpoint
 from .._net.credentials import CredentialCache
 from .._net.http import NoAnswerError
+from .._net.nodes import Node, resolve
 from .._net.pool import ChannelPool
 from .._net.probe import identify
-from .._net.routes import Node, resolve
 from .._net.transport import find_credentials, tls_context
 from .._net.web_identity import StoreSession
 from .._threads.deadline import SharedStep, current, deadline

@@ -13,7 +13,7 @@ from .._buffers.memory import Memory
 from .._config import Config
 from .._net.credentials import CredentialCache
 from .._net.http import Request
-from .._net.routes import Node
+from .._net.nodes import Node
 from .._net.transport import Transport
 from .._threads.deadline import deadline
 from .._threads.job import Job

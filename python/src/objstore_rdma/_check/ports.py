@@ -8,7 +8,8 @@ from dataclasses import replace
 from functools import partial
 
 from .._config import Config
-from .._net.routes import Node, ProbeError
+from .._net.nodes import Node
+from .._net.routes import ProbeError
 from .._threads.deadline import deadline
 from .._threads.job import Job
 from .._verbs import Rail

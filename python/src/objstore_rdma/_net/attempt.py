@@ -15,8 +15,8 @@ from .._verbs import Connection, Marking, Rail
 from ..errors import ProtocolError, RDMAUnavailableError
 from .features import Features
 from .http import Channel, ConnectError, Refusal, Request, Response, Signer
+from .nodes import Node
 from .probe import ask, identify
-from .routes import Node
 from .write_id import NoWriteIDError
 
 PROBE = Request("POST", "/-/rdma/probe")

@@ -13,7 +13,7 @@ from functools import partial
 from .._threads.deadline import Deadline
 from .._verbs import Rail
 from .http import Channel, NoAnswerError, dial
-from .routes import Route
+from .nodes import Route
 
 _MAX_IDLE = 256  # a quarter of the usual limit on open files
 _CONNECT_SECONDS = 5

@@ -18,14 +18,12 @@ import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
 from .._threads.backoff import Backoff
 from .._verbs import Rail
 from ..errors import RDMAUnavailableError
-
-if TYPE_CHECKING:
-    from .routes import Node, Route
+from .nodes import Node, Route
 
 TRIES_PER_ROUTE = 2
 _NODES_TO_BLAME_PORT = 3

@@ -16,10 +16,10 @@ from ..errors import RDMAUnavailableError
 from .attempt import PROBE, Attempt, DeclinedError, DeniedError, NoProbesError, RefusedError
 from .credentials import SigningKeys
 from .http import ConnectError, NoAnswerError, Signer
+from .nodes import Route
 from .pool import ChannelPool
 from .ports import Failure, ProbeResult
 from .probe import identify
-from .routes import Route
 
 _ANSWER_SECONDS = 10
 _BUSY_SECONDS = 10  # unless RDMA is required

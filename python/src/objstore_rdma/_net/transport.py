@@ -50,9 +50,10 @@ from .attempt import (
 )
 from .credentials import CredentialCache, Renewer, SigningKeys
 from .http import ConnectError, NoAnswerError, Request, Response, Signer
+from .nodes import Node, Route, resolve
 from .pool import ChannelPool
 from .prober import Prober
-from .routes import History, Node, ProbeError, Route, Router, resolve
+from .routes import History, ProbeError, Router
 from .web_identity import BOTOCORE_METHOD, StoreSession, WebIdentity, sts_endpoints
 from .write_id import ID_HEADER, REFUSAL_CODES, NoWriteIDError, WriteID
 

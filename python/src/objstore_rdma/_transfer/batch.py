@@ -13,7 +13,7 @@ from typing import TypeVar
 from .._buffers.memory import Memory, copy_all
 from .._config import MAX_TOKEN_BYTES
 from .._net.http import MAX_DOCUMENT_BYTES, Request, Response, bucket_path
-from .._net.routes import Node
+from .._net.nodes import Node
 from .._net.transport import NeedsStagingError, Transport
 from .._threads.job import Job
 from .._types import BatchEntry, BatchResult
