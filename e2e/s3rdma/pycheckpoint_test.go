@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 
 	"objstore/e2e/internal/release"
@@ -25,8 +26,13 @@ func TestPythonCheckpointsTakeTheFastPathAtEightPlusFour(t *testing.T) {
 	start(t, 12, eightPlusFour("128MiB")...).runPython(python, "-m pytest -rP --show-capture=stdout "+cmp.Or(*pytestArgs, "tests/wide"))
 }
 
-// runBesideRelease runs a script on twelve nodes. E2E_RELEASED_ENV is the environment for the package of release 0.5
-// and twelve nodes of that release.
+func TestPythonLoadsWhatAReleasePickled(t *testing.T) {
+	python := testcluster.Python(t, "pytest", "torch", "s3fs")
+	released := strings.Replace(releasedPythonPath(t, release.V05), "PYTHONPATH", "E2E_RELEASED_PATH", 1)
+	start(t, 4).runPython(python, "-m pytest "+cmp.Or(*pytestArgs, "tests/pickles"), released)
+}
+
+// runBesideRelease runs a script on twelve nodes, with twelve more of release 0.5 for that release's package.
 func runBesideRelease(t *testing.T, python, script string, settings []string) {
 	needPlacementMemory(t)
 	binary := release.MustBinary(t, release.V05)
@@ -34,8 +40,13 @@ func runBesideRelease(t *testing.T, python, script string, settings []string) {
 	released := c.startAnother(12, 40, func(int) []string {
 		return slices.Concat(settings, []string{envBinary + "=" + binary})
 	})
-	path := releasedPythonPath(t, release.V05) + string(os.PathListSeparator) + "tests"
-	env, err := json.Marshal(append(released.pythonEnv(), path, "E2E_CLUSTER="+released.serveControl()))
+	c.runPython(python, script, released.releasedEnv())
+}
+
+// releasedEnv returns the variable E2E_RELEASED_ENV, which leads the package of release 0.5 to c.
+func (c *cluster) releasedEnv() string {
+	path := releasedPythonPath(c.t, release.V05) + string(os.PathListSeparator) + "tests"
+	env, err := json.Marshal(append(c.pythonEnv(), path, "E2E_CLUSTER="+c.serveControl()))
 	c.check(err)
-	c.runPython(python, script, "E2E_RELEASED_ENV="+string(env))
+	return "E2E_RELEASED_ENV=" + string(env)
 }

@@ -58,6 +58,11 @@ func TestPythonWithPyTorch(t *testing.T) {
 	start(t, 4).runPython(python, "-m pytest "+cmp.Or(*pytestArgs, "tests/pytorch tests/filesystem"))
 }
 
+func TestPythonHandlersAndFinalizersSave(t *testing.T) {
+	python := testcluster.Python(t, "pytest", "boto3", "torch", "s3fs")
+	start(t, 4, "OBJ_GARBAGE_GRACE=1s").runPython(python, "-m pytest "+cmp.Or(*pytestArgs, "tests/signals"))
+}
+
 // clusterPython returns a Python with these modules. In a soak run it has PyTorch and s3fs too, which tests marked soak need.
 func clusterPython(t *testing.T, modules ...string) string {
 	t.Helper()
@@ -80,6 +85,9 @@ func TestWhatPythonClientsCost(t *testing.T) {
 				runBesideRelease(t, python, script, eightPlusFour("384MiB"))
 			case "kv_blocks": // without the gateways' caches, repeated reads show what the page cache holds
 				runBesideRelease(t, python, script, append(eightPlusFour("128MiB"), "OBJ_GET_CACHE_BYTES=0", benchprobe.NoScrub))
+			case "release_cpu":
+				c := start(t, 4, grace)
+				c.runPython(python, script, c.releasedEnv())
 			case "checkpoint_memory":
 				start(t, 12, append(eightPlusFour("128MiB"), grace)...).runPython(python, script)
 			default:

@@ -15,14 +15,14 @@ _fsspec    s3:// paths, when OBJSTORE_RDMA is set.
 _boto3     boto3, likewise.
 _check     The command that checks a host.
 
-Pickles name the classes of _config, _encryption and _types, so those modules must not move.
+Pickles name _config and the modules that define public names, so those must not move.
 """
 
 from typing import TYPE_CHECKING
 
+from ._deadline import deadline
 from ._encryption import Encryption
-from ._threads.deadline import deadline
-from ._transfer.stream import UploadStream
+from ._stream import UploadStream
 from ._types import BatchEntry, BatchResult, ObjectInfo, Progress, Stats, TemporaryCredentials
 from .client import Client
 from .errors import (

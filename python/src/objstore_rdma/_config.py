@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Literal, SupportsIndex, get_args
 from urllib.parse import urlsplit
@@ -21,6 +22,7 @@ MIN_PART_BYTES = 5 << 20  # S3's minimum for every part but the last
 MAX_PART_BYTES = 1 << 30
 STAGING_BYTES = 256 << 20  # the copies that one upload has in flight, and that a client reuses
 MAX_TOKEN_BYTES = (4 << 30) - (64 << 10)
+_AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws")
 
 
 @dataclass(frozen=True)
@@ -73,6 +75,14 @@ def parse_endpoints(value: str | Iterable[str]) -> tuple[Endpoint, ...]:
             'no endpoint: pass a URL such as "http://n1:9000", or set AWS_ENDPOINT_URL'
         )
     return endpoints
+
+
+def possible_store(url: str) -> Endpoint | None:
+    """Return another library's endpoint, or None if it cannot be objstore's."""
+    with suppress(ValueError):  # for example a URL with a path
+        (endpoint,) = parse_endpoints(url)
+        return None if endpoint.host.endswith(_AWS_DOMAINS) else endpoint
+    return None
 
 
 def _parse_endpoint(text: str) -> Endpoint:

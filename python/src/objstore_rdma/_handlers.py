@@ -1,14 +1,18 @@
-"""Finds the event handlers that a program has given a client of botocore or aiobotocore.
+"""Finds what a program has changed in a client of botocore or aiobotocore.
 
-Such a handler may change, sign, answer or count requests, so we must not send one behind its back.
+We take a request over only if we would send it in the same way. An event handler may change, sign,
+answer or count requests, so we must not send one behind its back.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from itertools import product
+from typing import Any
 
 from botocore.hooks import BaseEventHooks
+
+from ._config import Endpoint
 
 CALL_EVENTS = ("provide-client-params", "before-parameter-build", "before-call", "after-call")
 ATTEMPT_EVENTS = (
@@ -16,6 +20,19 @@ ATTEMPT_EVENTS = (
     *("before-send", "response-received", "needs-retry"),
 )
 _LIBRARIES = ("botocore.", "aiobotocore.", "s3transfer.", "objstore_rdma.")
+
+
+def unsupported_setting(s3: Any, node: Endpoint) -> str | None:  # noqa: ANN401 - it has no stubs
+    """Name a setting with which the client would reach the node in another way than we do."""
+    config, http = s3.meta.config, s3._endpoint.http_session
+    found = {
+        "the option signature_version": config.signature_version not in ("s3v4", "v4"),
+        "the option payload_signing_enabled": (config.s3 or {}).get("payload_signing_enabled"),
+        f"the HTTP proxy for {node} (see no_proxy)": http._proxy_config.proxy_url_for(str(node)),
+        "the option client_cert": node.tls and config.client_cert,
+        "verify=False": node.tls and not http._verify,
+    }
+    return next((name for name, is_set in found.items() if is_set), None)
 
 
 def handled_event(

@@ -8,51 +8,48 @@ import multiprocessing.util
 import os
 import struct
 import threading
-from collections import Counter
-from collections.abc import Sized
+from collections import Counter, deque
+from collections.abc import Iterable, Sized
 from contextlib import suppress
+from functools import partial
 from typing import BinaryIO, cast
 
 from ._environment import prints_stats
+from ._threads import handover
 from ._types import Stats
 
 _PAGE = struct.Struct("i4092s")  # a child's pid, and its line padded with zeros
 
+Counts = Counter[tuple[str, str]]  # by kind (dc, rc, http, retries or fallbacks) and reason
+
 
 class Counters:
-    """One client's counters in one process."""
+    """One client's counters in one process and lane."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._counts: Counter[str] = Counter()
-        self._fallbacks: Counter[str] = Counter()
+        self.counts = Counts()
         self._reported = prints_stats()
 
-    def add(self, name: str, amount: int) -> None:
-        """Add to dc, rc or retries."""
-        with self._lock:
-            self._counts[name] += amount
+    def add(self, kind: str, amount: int, reason: str = "") -> int:
+        """Return the new count. The reason is that of a fallback, or why HTTP carried the bytes."""
         if self._reported:
-            _report.add(_report.counts, name, amount)
-
-    def add_http(self, reason: str, size: int) -> None:
-        """Add to http. The report also says why RDMA did not carry these bytes."""
+            _report.add(kind, amount, reason)
         with self._lock:
-            self._counts["http"] += size
-        if self._reported:
-            _report.add_http(reason, size)
+            self.counts[kind, reason] += amount
+            return self.counts[kind, reason]
 
-    def add_fallback(self, reason: str) -> int:
-        """Return the number of fallbacks for this reason."""
-        if self._reported:
-            _report.add(_report.fallbacks, reason, 1)
-        with self._lock:
-            self._fallbacks[reason] += 1
-            return self._fallbacks[reason]
 
-    def stats(self) -> Stats:
-        with self._lock:
-            return _stats_of(self._counts, self._fallbacks)
+def total(all_counts: Iterable[Counts]) -> Stats:
+    """Add counts up. This takes no lock, so that any thread may call it at any time."""
+    counts = sum((Counts(dict(one)) for one in all_counts), Counts())
+    http = sum(_by_reason(counts, "http").values())
+    dc, rc, retries = (counts[kind, ""] for kind in ("dc", "rc", "retries"))
+    return Stats(dc, rc, http, retries, _by_reason(counts, "fallbacks"))
+
+
+def _by_reason(counts: Counts, wanted: str) -> dict[str, int]:
+    return {reason: count for (kind, reason), count in counts.items() if kind == wanted and count}
 
 
 def body_size(body: object) -> int:
@@ -66,11 +63,7 @@ def count_library_bytes(reason: str, size: int) -> None:
     """Report object data that boto3 or s3fs has moved by itself."""
     with suppress(ValueError):  # a Client reports the typo
         if size and prints_stats():
-            _report.add_http(reason, size)
-
-
-def _stats_of(counts: Counter[str], fallbacks: Counter[str]) -> Stats:
-    return Stats(counts["dc"], counts["rc"], counts["http"], counts["retries"], dict(fallbacks))
+            handover.run(partial(_report.add, "http", size, reason), cancels=False)
 
 
 class _ExitReport:
@@ -86,10 +79,9 @@ class _ExitReport:
         self.start_process()
 
     def start_process(self) -> None:
-        self.counts: Counter[str] = Counter()
-        self.fallbacks: Counter[str] = Counter()
-        self._http_reasons: Counter[str] = Counter()  # bytes, which add up to counts["http"]
-        self._lock = threading.RLock()  # a finalizer may make a request
+        self.counts = Counts()
+        self._lock = threading.Lock()
+        self._additions: deque[tuple[str, int, str]] = deque()
         self._armed = False
         self._children: list[mmap.mmap] = []
         self._page: mmap.mmap | None = getattr(self._forking, "page", None)
@@ -99,24 +91,25 @@ class _ExitReport:
         self._forking.page = None
         with suppress(ValueError):  # a Client reports the typo
             if prints_stats():
-                with self._lock:
-                    self._arm()
-                    self._print_dead_children()
-                    self._forking.page = mmap.mmap(-1, _PAGE.size)
-                    self._children.append(self._forking.page)
+                self._arm()
+                self._print_dead_children()
+                self._forking.page = mmap.mmap(-1, _PAGE.size)
+                self._children.append(self._forking.page)
 
-    def add(self, counter: Counter[str], name: str, amount: int) -> None:
-        with self._lock:
-            self._arm()
-            counter[name] += amount
-            fields = {"pid": os.getpid(), **vars(_stats_of(self.counts, self.fallbacks))}
-            fields["http_reasons"] = +self._http_reasons
-            self._set_line(f"objstore-stats: {json.dumps(fields)}\n".encode())
-
-    def add_http(self, reason: str, size: int) -> None:
-        with self._lock:
-            self._http_reasons[reason] += size
-            self.add(self.counts, "http", size)
+    def add(self, kind: str, amount: int, reason: str) -> None:
+        """Never wait, since this may have interrupted the lock's holder, who then adds for us."""
+        self._additions.append((kind, amount, reason))
+        while self._additions and self._lock.acquire(blocking=False):
+            try:
+                self._arm()
+                while self._additions:
+                    kind, amount, reason = self._additions.popleft()
+                    self.counts[kind, reason] += amount
+                fields = {"pid": os.getpid(), **vars(total([self.counts]))}
+                fields["http_reasons"] = _by_reason(self.counts, "http")
+                self._set_line(f"objstore-stats: {json.dumps(fields)}\n".encode())
+            finally:
+                self._lock.release()
 
     def _set_line(self, line: bytes) -> None:
         self._line = line
@@ -140,8 +133,9 @@ class _ExitReport:
     def _print_dead_children(self) -> None:
         for page in self._children.copy():
             if _has_ended(_PAGE.unpack(page)[0]):
-                self._children.remove(page)
-                _print(_PAGE.unpack(page)[1].rstrip(b"\0"))
+                with suppress(ValueError):  # another thread has printed it
+                    self._children.remove(page)
+                    _print(_PAGE.unpack(page)[1].rstrip(b"\0"))
 
 
 def _has_ended(pid: int) -> bool:

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import os
 import weakref
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from http import HTTPStatus
+from typing import TypeVar
 from urllib.parse import unquote_plus
 
 from botocore.credentials import Credentials, RefreshableCredentials
 
-from . import _environment
+from . import _environment, _stats
 from ._buffers.memory import Memory, synchronize_all
 from ._config import (
     MAX_PART_BYTES,
@@ -31,14 +33,18 @@ from ._net.http import Request, Response, bucket_path, object_path, parse_number
 from ._net.process import ProcessLocal
 from ._net.transport import Transport
 from ._net.write_id import NoWriteIDError
+from ._stream import UploadStream
+from ._threads import handover
 from ._threads.job import Job
 from ._transfer import batch_plan, put_many
 from ._transfer.download import Download
 from ._transfer.object_headers import ObjectHeaders
-from ._transfer.stream import PartWriter, UploadStream
+from ._transfer.part_writer import PartWriter
 from ._transfer.upload import Upload
 from ._types import BatchEntry, BatchResult, ObjectInfo, Progress, Stats
 from .errors import MemlockError, ProtocolError, RDMAUnavailableError, S3Error
+
+_T = TypeVar("_T")
 
 
 class Client:
@@ -47,6 +53,7 @@ class Client:
     A Client is safe for concurrent use, can be pickled, and works after a fork: each process opens
     its own adapters and connections on first use. When a call has ended, with or without an error,
     no node accesses its buffers any more. After a failed read their contents are undefined.
+    Signal handlers and finalizers may use it, even if they interrupt one of its calls.
 
     Args:
         endpoints: Node URLs, as a list or separated by commas. Every address of a name is used.
@@ -166,8 +173,7 @@ class Client:
         sources = _sources(source)
         synchronize_all(sources)
         upload = Upload(bucket, key, sources, checked, rdma=True)
-        with self._open() as transport:
-            return upload.run(transport, progress)
+        return self._call(partial(upload.run, progress=progress))
 
     def put_many(
         self,
@@ -188,8 +194,7 @@ class Client:
         sources = {key: _sources(source) for key, source in put_many.check_items(items).items()}
         synchronize_all([memory for pieces in sources.values() for memory in pieces])
         uploads = [Upload(bucket, key, sources[key], checked, rdma=True) for key in sources]
-        with self._open() as transport:
-            return put_many.put_many(transport, uploads)
+        return self._call(partial(put_many.put_many, uploads=uploads))
 
     def open_upload(
         self,
@@ -206,7 +211,7 @@ class Client:
         counts as a running call.
         """
         checked = ObjectHeaders.of(self._config, headers, overwrite=overwrite, if_match=if_match)
-        return UploadStream(PartWriter(self._open(), bucket, key, checked))
+        return UploadStream(PartWriter(self._open(), bucket, key, checked), key)
 
     def get_into(
         self,
@@ -225,10 +230,8 @@ class Client:
         """
         (memory,) = _memories([buffer], writable=True)
         start = 0 if offset is None else check_integer("offset", offset)
-        with self._open() as transport:
-            return Download(transport, bucket, key, version).read_ranges(
-                [(start, memory)], progress, whole=offset is None
-            )
+        read = partial(Download.read_ranges, ranges=[(start, memory)], progress=progress)
+        return self._download(bucket, key, version, partial(read, whole=offset is None))
 
     def get_ranges(
         self,
@@ -243,10 +246,9 @@ class Client:
         ranges = list(ranges)
         offsets = [check_integer("offset", offset) for offset, _ in ranges]
         memories = _memories([buffer for _, buffer in ranges], writable=True)
-        with self._open() as transport:
-            return Download(transport, bucket, key, version).read_ranges(
-                list(zip(offsets, memories, strict=True)), progress, whole=False
-            )
+        checked = list(zip(offsets, memories, strict=True))
+        read = partial(Download.read_ranges, ranges=checked, progress=progress, whole=False)
+        return self._download(bucket, key, version, read)
 
     def get_batch(
         self, bucket: str, entries: Iterable[str | BatchEntry], buffer: object
@@ -257,14 +259,14 @@ class Client:
         """
         checked = batch_plan.check_entries(entries)
         (memory,) = _memories([buffer], writable=True)
-        with self._open() as transport:
-            return batch_plan.get_batch(transport, bucket, checked, memory)
+        return self._call(
+            lambda transport: batch_plan.get_batch(transport, bucket, checked, memory)
+        )
 
     def head_batch(self, bucket: str, keys: Iterable[str | BatchEntry]) -> list[BatchResult]:
         """Look up many objects without reading them."""
         checked = batch_plan.check_entries(keys)
-        with self._open() as transport:
-            return batch_plan.head_batch(transport, bucket, checked)
+        return self._call(lambda transport: batch_plan.head_batch(transport, bucket, checked))
 
     def exists(self, bucket: str, keys: Iterable[str]) -> list[bool]:
         """Report which keys exist. If that is unknown or forbidden for a key, raise its error."""
@@ -285,7 +287,11 @@ class Client:
         Concurrent requests within one slice get extra keys, which are saved for reuse. Those count
         against `ulimit -l` again, and are given up at the limit.
         """
-        memory = Memory.of(buffer, writable=True)
+        with handover.holding(self._keep(Memory.of(buffer, writable=True))):
+            yield
+
+    @contextmanager
+    def _keep(self, memory: Memory) -> Iterator[None]:
         with self._open() as transport, ExitStack() as stack:
             try:
                 stack.enter_context(
@@ -297,8 +303,7 @@ class Client:
 
     def head(self, bucket: str, key: str) -> ObjectInfo:
         """Describe an object's current version."""
-        with self._open() as transport:
-            return Download(transport, bucket, key, None).head()
+        return self._download(bucket, key, None, Download.head)
 
     def get_bytes(
         self,
@@ -312,8 +317,7 @@ class Client:
         """Return at most `length` bytes from `offset`. This is for small data, and uses HTTP."""
         offset = check_integer("offset", offset)
         length = None if length is None else check_integer("length", length)
-        with self._open() as transport:
-            return Download(transport, bucket, key, version).read_bytes(offset, length)
+        return self._download(bucket, key, version, lambda reads: reads.read_bytes(offset, length))
 
     def put_bytes(
         self,
@@ -328,17 +332,13 @@ class Client:
         """Do as put_from. This is for small data, and uses HTTP."""
         checked = ObjectHeaders.of(self._config, headers, overwrite=overwrite, if_match=if_match)
         upload = Upload(bucket, key, _memories([data], writable=False), checked, rdma=False)
-        with self._open() as transport:
-            return upload.run(transport)
+        return self._call(upload.run)
 
     def list_objects(self, bucket: str, prefix: str = "") -> Iterator[ObjectInfo]:
         """Yield the objects whose keys start with the prefix, in the order of their keys."""
         query = {"list-type": "2", "encoding-type": "url", "prefix": prefix}
         while True:
-            with self._open() as transport:
-                page = transport.request(
-                    Job(), Request("GET", bucket_path(bucket), query), Response.read_xml
-                )
+            page = self._request(Request("GET", bucket_path(bucket), query), Response.read_xml)
             for item in page.iterfind("{*}Contents"):
                 size = parse_number("Size", xml_field(item, "Size"))
                 yield ObjectInfo(
@@ -357,35 +357,44 @@ class Client:
         On a store without write IDs, this is not retried once its outcome is unknown.
         """
         request = Request("DELETE", object_path(bucket, key), commits=True)
-        with self._open() as transport:
-            with suppress(NoWriteIDError):
-                repeatable = replace(request, write_id=transport.new_write_id())
-                transport.request(Job(), repeatable, Response.read_document)
-                return
-            transport.request(Job(), request, Response.read_document)
+        with suppress(NoWriteIDError):
+            repeatable = replace(request, write_id=self._call(Transport.new_write_id))
+            self._request(repeatable, Response.read_document)
+            return
+        self._request(request, Response.read_document)
 
     def create_bucket(self, bucket: str) -> None:
         """Create a bucket, unless it exists."""
         try:
-            with self._open() as transport:
-                transport.request(
-                    Job(), Request("PUT", bucket_path(bucket), commits=True), Response.read_document
-                )
+            self._request(Request("PUT", bucket_path(bucket), commits=True), Response.read_document)
         except S3Error as error:
             if error.code != "BucketAlreadyOwnedByYou":
                 raise
 
     def stats(self) -> Stats:
         """Return the bytes that each transport has carried, and the retries and fallbacks."""
-        transport = self._local.transport
-        return Stats() if transport is None else transport.stats()
+        return _stats.total(transport.counters.counts for transport in self._local.transports())
 
     def close(self) -> None:
         """Refuse new calls, and release adapters and connections once running calls have ended."""
         self._local.close()
 
     def _open(self) -> AbstractContextManager[Transport]:
+        """Lend the transport. Only code below `handover.entry` may use it."""
         return self._local.use(self._config)
+
+    @handover.entry
+    def _call(self, work: Callable[[Transport], _T]) -> _T:
+        with self._open() as transport:
+            return work(transport)
+
+    def _request(self, request: Request, receive: Callable[[Response], _T]) -> _T:
+        return self._call(lambda transport: transport.request(Job(), request, receive))
+
+    def _download(
+        self, bucket: str, key: str, version: ObjectInfo | None, read: Callable[[Download], _T]
+    ) -> _T:
+        return self._call(lambda transport: read(Download(transport, bucket, key, version)))
 
     def __enter__(self) -> Client:
         return self

@@ -45,8 +45,8 @@ def moving():
     """`with moving(rdma=5, small=1)` requires the report to count exactly these bytes."""
 
     def totals():
-        report = _stats._report
-        return report._http_reasons + Counter(rdma=report.counts["dc"] + report.counts["rc"])
+        counts = _stats._report.counts
+        return Counter(_stats._by_reason(counts, "http"), rdma=counts["dc", ""] + counts["rc", ""])
 
     @contextmanager
     def moving(**expected):

@@ -1,5 +1,6 @@
 """What we cannot send exactly, botocore sends. Most tests show both sides of one rule."""
 
+import io
 import os
 import socket
 from unittest import mock
@@ -123,6 +124,15 @@ def test_a_replaced_http_session_gets_the_requests(connect, bucket, stored, movi
     http.__class__ = type("Subclass", (URLLib3Session,), {})
     with moving(option=len(stored)):
         get_range(s3, bucket)
+
+
+@pytest.mark.parametrize("options", [{}, {"autospec": True}])
+def test_a_mocked_send_keeps_an_upload_from_the_store(cluster, connect, bucket, data, options):
+    s3 = connect()
+    with mock.patch.object(URLLib3Session, "send", side_effect=KeyError, **options):  # noqa: SIM117
+        with pytest.raises(KeyError):
+            s3.upload_fileobj(io.BytesIO(data[: 2 * MIB]), bucket, "key")
+    assert "Contents" not in cluster.s3.list_objects_v2(Bucket=bucket)
 
 
 @pytest.mark.parametrize("addition", ["early_base", "late_base", "method"])

@@ -56,7 +56,7 @@ def test_a_stream_that_is_not_committed_gives_up_its_buffers(cluster, bucket):
     with Client(cluster.endpoints, part_size=PART) as client:
         stream = client.open_upload(bucket, "key")
         stream.write(DATA)
-        pool = client._local.transport.staging
+        pool = client._local.transports()[0].staging
         assert pool._bytes > 0
         stream.abort()
         assert pool._bytes == 0
@@ -82,7 +82,7 @@ def test_threads_wait_for_room_to_copy(cluster, bucket, monkeypatch, call):
 
     def hold_first(request):
         if request.has_token and first.acquire(blocking=False):
-            wait_until(lambda: len(jobs[0]._copy_ended._waiters) + len(seen.tokens()) == 3)
+            wait_until(lambda: len(jobs[0]._changed._waiters) + len(seen.tokens()) == 3)
         return request.forward()
 
     monkeypatch.setattr(_job.Job, "copying", lambda job, n: jobs.append(job) or copying(job, n))

@@ -170,7 +170,7 @@ def test_deadlines_that_are_too_short_do_no_harm(cluster, bucket, transport, cal
                 seconds, late = seconds * 1.2, late + 1
         assert late
         assert cluster.metric(penalties) == before
-        for node in client._local.transport._router.nodes:
+        for node in client._local.transports()[0]._router.nodes:
             assert not any(part.backoff.failures for part in (node, *node.routes.values()))
         client.get_into(bucket, "key", buffer)
     assert (buffer, client.stats().fallbacks) == (DATA, {})

@@ -86,7 +86,7 @@ def test_probes_resume_after_a_proxy_has_blocked_one(cluster, read, monkeypatch)
     monkeypatch.setattr(attempt, "_HIDDEN_PROBES_SECONDS", 0)
     with probed_by(cluster, lambda call: answers.pop() if answers else call.forward()) as client:
         read(client)
-        assert client._local.transport._router.nodes[0].has_probes
+        assert client._local.transports()[0]._router.nodes[0].has_probes
 
 
 def test_a_policy_may_allow_rdma_only_for_some_objects(cluster, bucket, read, tmp_path):
@@ -176,7 +176,7 @@ def test_the_error_names_each_port(cluster, bucket, read):
 
 def test_a_new_class_spares_a_running_transfer_and_then_stays(cluster, read):
     def adopt(call):
-        client._local.transport.rails[0].adopt(Marking(classes.pop(0), 3))
+        client._local.transports()[0].rails[0].adopt(Marking(classes.pop(0), 3))
         return call.forward()
 
     classes = [106, 130, 130]
@@ -201,13 +201,15 @@ def test_a_port_that_was_down_at_the_start_is_used_later(cluster, read, monkeypa
         assert "mlx5_1" not in used()
         cluster.client_faults()
         wait_until(lambda: used() == {"mlx5_0", "mlx5_1"})
-        assert len(client._local.transport.rails) == 2
+        assert len(client._local.transports()[0].rails) == 2
 
 
 def test_an_idle_connection_is_replaced_after_its_port_has_changed(cluster, read):
     with Client(devices=RAIL, transport="rc") as client:
         read(client)
         cluster.client_faults(f"mtu any 1024 -1 {RAIL}")
-        assert client._local.transport.rails[0].is_active()  # as another request's failure does
+        assert (
+            client._local.transports()[0].rails[0].is_active()
+        )  # as another request's failure does
         read(client)
     assert client.stats() == Stats(rc_bytes=2 * len(DATA))

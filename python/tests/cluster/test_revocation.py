@@ -171,7 +171,7 @@ def test_only_large_reads_over_dc_make_the_promise(rig):
         assert PROMISE not in read(MIB - 1).headers
     rig.client.put_from(rig.bucket, "other", rig.buffer[:MIB])
     assert PROMISE not in rig.calls[-1].headers
-    (rail,) = rig.client._local.transport.rails
+    (rail,) = rig.client._local.transports()[0].rails
     rail.mbps = 0
     assert rig.get().headers[PROMISE] == "revocable"
     rail.has_dc = False
@@ -325,7 +325,7 @@ def test_concurrent_leases_never_share_a_key(rig, limit_memlock, limited):
     rig.register(256 * MIB)
     if limited:
         limit_memlock(256 * MIB)
-    transport, whole = rig.client._local.transport, Memory.of(rig.buffer, writable=True)
+    transport, whole = rig.client._local.transports()[0], Memory.of(rig.buffer, writable=True)
     users, all_leased = {}, threading.Barrier(4, timeout=PATIENCE_SECONDS)
 
     def work(seed):

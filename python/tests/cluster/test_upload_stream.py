@@ -13,7 +13,7 @@ import pytest
 from harness import PATIENCE_SECONDS, wait_until
 from objstore_rdma import Client, PreconditionError, S3Error, Stats
 from objstore_rdma._buffers.memory import Memory
-from objstore_rdma._transfer import stream as _stream
+from objstore_rdma._transfer import part_writer, spool
 from proxy import RAIL, Answer, proxy
 
 MIB = 1 << 20
@@ -63,12 +63,13 @@ class Parts:
 @pytest.fixture
 def parts(monkeypatch):
     """Shrinks parts to 10 bytes, of which a stream may buffer three, and records them."""
-    parts, real = Parts(), _stream.part_limit
-    monkeypatch.setattr(_stream, "Multipart", lambda *_: parts)
-    monkeypatch.setattr(_stream, "part_limit", lambda _, sent: real(10, sent))
-    monkeypatch.setattr(_stream, "smallest_part", lambda _: 7)
-    for name, value in ("_SMALL_BYTES", 3), ("_MAX_BUFFERED_BYTES", 30):
-        monkeypatch.setattr(_stream, name, value)
+    parts, real = Parts(), part_writer.part_limit
+    monkeypatch.setattr(part_writer, "Multipart", lambda *_: parts)
+    monkeypatch.setattr(part_writer, "part_limit", lambda _, sent: real(10, sent))
+    monkeypatch.setattr(part_writer, "smallest_part", lambda _: 7)
+    monkeypatch.setattr(part_writer, "_MAX_BUFFERED_BYTES", 30)
+    monkeypatch.setattr(spool, "_SHORT_BYTES", 3)
+    monkeypatch.setattr(spool, "_COLLECTED_BYTES", 5)
     yield parts
     parts.gate.set()
 
@@ -91,7 +92,7 @@ def test_the_caller_may_reuse_its_buffer_after_each_write(cluster, bucket, clien
 
 
 def test_any_sequence_of_writes_gives_valid_parts(bucket, client, parts, monkeypatch):
-    monkeypatch.setattr(_stream, "_PARTS_PER_DOUBLING", 8)
+    monkeypatch.setattr(part_writer, "_PARTS_PER_DOUBLING", 8)
     parts.gate.set()
     rng = random.Random(6)
     for _ in range(40):
@@ -107,8 +108,8 @@ def test_any_sequence_of_writes_gives_valid_parts(bucket, client, parts, monkeyp
 
 
 def test_parts_grow_until_their_numbers_run_out(bucket, client, parts, monkeypatch):
-    monkeypatch.setattr(_stream, "_PARTS_PER_DOUBLING", 2)
-    monkeypatch.setattr(_stream, "MAX_PARTS", 6)
+    monkeypatch.setattr(part_writer, "_PARTS_PER_DOUBLING", 2)
+    monkeypatch.setattr(part_writer, "MAX_PARTS", 6)
     parts.gate.set()
 
     def upload(size):

@@ -8,7 +8,6 @@ import pytest
 import s3fs
 from aiobotocore.session import AioSession
 
-from objstore_rdma._fsspec import exit_status
 from objstore_rdma._fsspec.filesystem import ObjstoreFileSystem
 from proxy import RAIL, proxy
 
@@ -17,13 +16,6 @@ from proxy import RAIL, proxy
 def boto_session():
     """Saves each file system the time to load botocore's models."""
     return AioSession()
-
-
-@pytest.fixture(autouse=True)
-def lost(monkeypatch):
-    """Not empty once a lost file would fail this process."""
-    monkeypatch.setattr(exit_status, "_failed", set())
-    return exit_status._failed
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import pytest
 from objstore_rdma._fsspec.sinks import ClientSink
 from objstore_rdma._rdma.staging import StagingPool
 from objstore_rdma._stats import Counters
-from objstore_rdma._transfer import stream
+from objstore_rdma._transfer import part_writer
 
 KIB, MIB = 1 << 10, 1 << 20
 
@@ -19,10 +19,10 @@ def moved(monkeypatch):
     """The bytes of object data that each request has carried."""
     amounts, original = [], Counters.add
 
-    def add(self, name, amount):
+    def add(self, name, amount, *reason):
         if name != "retries":
             amounts.append(amount)
-        original(self, name, amount)
+        return original(self, name, amount, *reason)
 
     monkeypatch.setattr(Counters, "add", add)
     return amounts
@@ -61,7 +61,7 @@ def test_the_store_copies_what_precedes_an_append(fs, path, moved, monkeypatch):
     path, data = f"{path} +%ü?", os.urandom(11 * MIB)
     fs.pipe_file(path, data)
     moved.clear()
-    monkeypatch.setattr(stream, "part_limit", lambda *_: 6 * MIB)
+    monkeypatch.setattr(part_writer, "part_limit", lambda *_: 6 * MIB)
     for more in (b"", b"first", b"second"):
         with fs.open(path, "ab") as file:
             file.write(more)
@@ -71,7 +71,12 @@ def test_the_store_copies_what_precedes_an_append(fs, path, moved, monkeypatch):
 
 def test_small_writes_are_collected_in_a_bounded_buffer(fs, path, monkeypatch):
     sizes, original = [], ClientSink.write
-    monkeypatch.setattr(ClientSink, "write", lambda s, d: sizes.append(len(d)) or original(s, d))
+
+    def write(sink, pieces):
+        sizes.append(sum(piece.size for piece in pieces))
+        original(sink, pieces)
+
+    monkeypatch.setattr(ClientSink, "write", write)
     data = os.urandom(3 * MIB)
     with fs.open(path, "wb") as file:
         for at in range(0, len(data), 50):

@@ -1,7 +1,8 @@
 """Random programs give the same results, exception types and stored bytes as with s3fs.
 
-Two differences are intended. Where there is evidence that a write was cut short, s3fs's side skips
+Two differences are intended. Where an exception leaves a file's own `with` block, s3fs's side skips
 that write. And s3fs runs without its cache of listings, which would hide the second writer's files.
+test_fs_stops.py compares programs that stop.
 """
 
 import gzip
@@ -65,12 +66,12 @@ def unclosed(fs, rng, path, _):
 
 
 def survive(fs, rng, path, _):
-    """An exception passes, but is no evidence."""
+    """An exception passes, but does not leave the file's own block."""
     closer = rng.choice(["except", "finally", "finalizer", "emergency"])
 
     def program():
         file = fs.open(path, "wb")
-        file.write(content(rng) or b"an empty file would not replace the object")
+        file.write(content(rng))
         try:
             raise queue.Empty
         except queue.Empty:
@@ -94,13 +95,17 @@ def cut_short(fs, rng, path, _):
     def stop(_):
         signal.raise_signal(signal.SIGINT)
 
+    with suppress(KeyError, KeyboardInterrupt):
+        if rng.random() < 0.3:
+            json.dump([1, object()], fs.open(path, "w"), default=stop)
+        wrap = rng.choice([closing, io.BufferedWriter])
+        with wrap(fs.open(path, rng.choice(["wb", "ab"]))) as file:
+            file.write(content(rng))
+            raise KeyError
     if isinstance(fs, ObjstoreFileSystem):
-        with suppress(KeyError, KeyboardInterrupt):
-            if rng.random() < 0.3:
-                json.dump([1, object()], fs.open(path, "w"), default=stop)
-            with rng.choice([closing, io.BufferedWriter])(fs.open(path, "ab")) as file:
-                file.write(content(rng))
-                raise KeyError
+        with suppress(KeyError), fs.open(path, "wb") as file:
+            file.write(content(rng))
+            raise KeyError
     return fs.cat_file(path)
 
 

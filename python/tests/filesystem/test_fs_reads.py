@@ -218,7 +218,7 @@ def test_a_new_process_reads_a_pickled_file_and_saves_at_exit(fs, path):
     pickled = pickle.dumps(fs.open(path))
     command = [sys.executable, "-c", script]
     child = subprocess.run(command, input=pickled, capture_output=True, check=False)
-    assert (child.returncode, b"still open at exit" in child.stderr) == (1, True)
+    assert (child.returncode, b"still open at exit" in child.stderr) == (0, True)
     assert fs.cat(path) == fs.cat(f"{path}.copy") == b"good"
 
 

@@ -52,13 +52,13 @@ def test_the_entry_point_changes_nothing_until_the_variable_is_set():
             print(error)
         del sys.modules["s3fs"]
         for os.environ["OBJSTORE_RDMA"] in ("", "off", "auto"):
-            print(entry.S3FileSystem.__name__, "objstore_rdma" in sys.modules)
+            print(entry.S3FileSystem.__module__, "objstore_rdma" in sys.modules)
     """
     assert subprocess.check_output([sys.executable, "-c", script], text=True).splitlines() == [
         "Install s3fs to access S3",
-        "S3FileSystem False",
-        "S3FileSystem False",
-        "ObjstoreFileSystem True",
+        "s3fs.core False",
+        "s3fs.core False",
+        "objstore_rdma._fsspec.filesystem True",
     ]
 
 

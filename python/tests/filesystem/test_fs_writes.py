@@ -1,21 +1,31 @@
-"""An interrupted write never replaces an object, and a complete one is never lost."""
+"""A write that fails or is interrupted in its `with` block never replaces an object."""
 
+import _signal
 import asyncio
+import atexit
+import gc
 import gzip
+import io
 import os
+import re
 import signal
+import sys
 import threading
-from contextlib import closing, suppress
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
 
 import fsspec
 import numpy as np
 import pytest
+from fsspec.asyn import sync
 from fsspec.callbacks import Callback
 
 from harness import wait_until
 from objstore_rdma._fsspec import threads
 from objstore_rdma._fsspec.sinks import ClientSink
-from objstore_rdma._transfer.stream import PartWriter
+from objstore_rdma._threads import handover
+from objstore_rdma._transfer.part_writer import PartWriter
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore:s3fs uses HTTP"),
@@ -25,12 +35,11 @@ pytestmark = [
 OPENERS = {
     "binary": lambda fs, path: fs.open(path, "wb"),
     "text": lambda fs, path: fs.open(path, "w"),
-    "closing": lambda fs, path: closing(fs.open(path, "wb")),
     "gzip": lambda fs, path: fs.open(path, "wb", compression="gzip"),
     "gzip text": lambda fs, path: fs.open(path, "w", compression="gzip"),
     "url": lambda fs, path: fsspec.open(f"s3://{path}", "wb"),
     "url gzip text": lambda fs, path: fsspec.open(f"s3://{path}", "w", compression="gzip"),
-    "through s3fs": lambda fs, path: closing(fs.open(path, "wb", RequestPayer="requester")),
+    "through s3fs": lambda fs, path: fs.open(path, "wb", RequestPayer="requester"),
 }
 
 
@@ -61,26 +70,158 @@ def test_an_interrupted_save_is_discarded_and_the_emergency_save_is_kept(
     assert [path in line and "discards" in line for line in caplog.messages] == [True, True]
 
 
-def test_commit_keeps_a_file_that_is_older_than_the_exception(fs, path):
-    file = fs.open(path, "wb")
-    try:
-        raise KeyboardInterrupt
-    except KeyboardInterrupt:
+def test_commit_keeps_a_file_that_an_exception_then_leaves(fs, path):
+    with suppress(KeyboardInterrupt), fs.open(path, "wb") as file:
         file.write(b"complete")
         file.commit()
-        file.close()
+        raise KeyboardInterrupt
     assert fs.cat(path) == b"complete"
+
+
+def test_another_files_block_discards_nothing(fs, path):
+    class Closes(io.BytesIO):
+        def close(self):
+            log.close()
+
+    log, other = fs.open(path, "wb"), fsspec.open(f"s3://{path}.other", "wb")
+    log.write(b"complete")
+    with suppress(KeyError), other:
+        other.fobjects.append(Closes())
+        raise KeyError
+    assert (fs.cat(path), fs.exists(f"{path}.other")) == (b"complete", False)
+
+
+@pytest.mark.parametrize("in_cycle", [False, True])
+@pytest.mark.parametrize("how", ["binary", "text", "gzip", "gzip text"])
+def test_a_file_that_is_never_closed_is_stored(fs, path, caplog, how, in_cycle):
+    fs.pipe(path, b"old")
+    holder = [OPENERS[how](fs, path)]
+    holder[0].write("new" if "text" in how else b"new")
+    if in_cycle:
+        holder.append(holder)
+    del holder
+    if in_cycle:
+        gc.collect()
+    assert (gzip.decompress if "gzip" in how else bytes)(fs.cat(path)) == b"new"
+    assert not caplog.messages
+
+
+def test_an_open_that_fails_stores_nothing(fs, path):
+    fs.pipe(path, b"old")
+    with pytest.raises(LookupError):
+        fs.open(path, "w", encoding="utf-9")
+    gc.collect()
+    assert fs.cat(path) == b"old"
+
+
+def test_an_unclosed_file_that_cannot_be_stored_is_logged(fs, bucket, caplog, monkeypatch):
+    monkeypatch.setattr(sys, "unraisablehook", lambda _: None)
+    fs.open(f"{bucket}-missing/key", "w").write("new")
+    assert ["discards" in line and "NoSuchBucket" in line for line in caplog.messages] == [True]
+
+
+@pytest.mark.parametrize("thread", ["inside", "loop"])
+def test_a_finalizer_closes_a_started_file_on_a_thread_that_it_needs(
+    fs, connect, path, monkeypatch, thread
+):
+    monkeypatch.setattr(handover, "_ASIDE_SECONDS", 0.1)
+    options = {"RequestPayer": "requester"} if thread == "loop" else {}
+    file, data = connect("auto").open(path, "wb", **options), os.urandom(3 << 20)
+    file.write(data)
+
+    def finalize():
+        file.write(data)
+        with pytest.raises(OSError, match="may still take effect"):
+            file.close()
+
+    async def on_loop():
+        finalize()
+
+    def inside(transport):
+        with transport._router._lock:
+            finalize()
+
+    if thread == "loop":
+        sync(fs.loop, on_loop)
+    else:
+        file._spool._sinks[0]._location.client._call(inside)
+    wait_until(lambda: fs.exists(path), "the upload")
+    assert fs.cat(path) == data + data
+
+
+@pytest.mark.parametrize("closes", ["handler", "except"])
+def test_a_log_survives_a_signal_while_it_is_being_sent(fs, path, monkeypatch, closes):
+    log, line, original = fs.open(path, "wb"), bytes(1000), ClientSink.write
+    handled, written = threading.Event(), 0
+
+    def handle(*_):
+        handled.set()
+        if closes == "handler":
+            log.write(b"end")
+            log.close()
+        raise KeyboardInterrupt
+
+    def write(sink, pieces):
+        if not handled.is_set():
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+            wait_until(handled.is_set, "the handler")
+        original(sink, pieces)
+
+    signal.signal(signal.SIGINT, handle)
+    monkeypatch.setattr(ClientSink, "write", write)
+    try:
+        while True:
+            written += 1
+            log.write(line)
+    except KeyboardInterrupt:
+        if closes == "except":
+            log.write(b"end")
+            log.close()
+    assert fs.cat(path) == line * written + b"end"
+
+
+def test_a_write_changes_nothing_in_the_interpreter(fs, path):
+    def snapshot():
+        handlers = [_signal.getsignal(number) for number in sorted(signal.valid_signals())]
+        caught = re.findall(r"Sig(?:Ign|Cgt).*", Path("/proc/self/status").read_text())
+        hooks = threading.excepthook, sys.excepthook, gc.callbacks.copy(), atexit._ncallbacks()
+        return signal.signal, signal.getsignal, handlers, caught, hooks
+
+    def write():
+        with fs.open(path, "w") as file:
+            file.write("x" * (3 << 20))
+            snapshots.append(snapshot())
+        snapshots.append(snapshot())
+
+    fs.pipe(path, b"")
+    before, snapshots = snapshot(), []
+    write()
+    with ThreadPoolExecutor() as pool:
+        pool.submit(write).result()
+    assert snapshots == [before] * 4
+    assert signal.signal.__globals__ is signal.getsignal.__globals__ is vars(signal)
+
+
+def test_the_class_has_the_name_of_s3fs(fs):
+    assert type(fs).__name__ == "S3FileSystem"
 
 
 def test_a_file_whose_write_failed_cannot_be_stored(fs, path, monkeypatch):
     fs.pipe(path, b"good")
     file = fs.open(path, "wb")
     file.write(b"start")
-    monkeypatch.setattr(PartWriter, "write", lambda *_: signal.raise_signal(signal.SIGINT))
-    with pytest.raises(KeyboardInterrupt):
+    monkeypatch.setattr(PartWriter, "write", lambda *_: 1 / 0)
+    try:
         file.write(bytes(3 << 20))
-    with pytest.raises(OSError, match="interrupted"):
-        file.close()
+    except ZeroDivisionError:
+        file.write(b"the trailer of a wrapper")
+        with pytest.raises(OSError, match="interrupted"):
+            file.close()
+    with pytest.raises(ZeroDivisionError), fs.open(path, "a") as file:
+        file.write("x" * (3 << 20))
+    with pytest.raises(OSError, match="interrupted"), fs.open(path, "w") as file:  # noqa: SIM117
+        with suppress(ZeroDivisionError):
+            file.write("x" * (3 << 20))
     assert fs.cat(path) == b"good"
 
 
@@ -120,7 +261,8 @@ def test_an_append_does_not_undo_a_concurrent_write(fs, path, started):
         file = fs.open(path, "ab")
         file.write(bytes(3 << 20 if started else 4))
         if started:
-            file._sink._upload._writer._job.drain()
+            upload = file._spool._sinks[0]._upload
+            upload._job.finish(upload._sending)
         fs.pipe(path, other)
         with pytest.raises(OSError, match="changed during the append"):
             file.close()
@@ -130,7 +272,7 @@ def test_an_append_does_not_undo_a_concurrent_write(fs, path, started):
 
 def test_a_write_waits_for_another_threads_write(fs, path, monkeypatch):
     file, original, large = fs.open(path, "wb"), ClientSink.write, bytes(3 << 20)
-    other = threading.Thread(target=file.write, args=[b"second"])
+    other = threading.Thread(target=file.write, args=[large[1:] + b"2"])
     entered = []
 
     def write(sink, data):
@@ -144,7 +286,7 @@ def test_a_write_waits_for_another_threads_write(fs, path, monkeypatch):
     file.write(large)
     other.join()
     file.close()
-    assert (entered, fs.cat(path)) == ([False], large + b"second")
+    assert (entered, fs.cat(path)) == ([False], large + large[1:] + b"2")
 
 
 def test_a_write_takes_and_refuses_the_same_buffers_as_s3fs(fs, plain, path):

@@ -86,7 +86,7 @@ def changes(bucket):
         clients["mtu dc"] = raised
         set_faults(*(f"{fault} -1 {device}" for device, fault in faults.items()))
         for client in clients.values():  # a query makes the device read its faults
-            client._local.transport.rails[0]._port.gids()
+            client._local.transports()[0].rails[0]._port.gids()
         list(pool.map(lambda c: read(c, bucket), clients.values(), timeout=PATIENCE_SECONDS))
     return {name: vars(client.stats()) for name, client in clients.items()}
 

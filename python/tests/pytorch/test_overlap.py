@@ -21,6 +21,7 @@ from support import (
 
 from harness import PATIENCE_SECONDS, wait_until
 from objstore_rdma import Client
+from objstore_rdma._threads import handover
 from objstore_rdma._torch import loader, reader, reads, safetensors_header
 from objstore_rdma._transfer.read_plan import WIDE
 from objstore_rdma.checkpoint import StorageReader
@@ -203,9 +204,8 @@ def test_ending_an_iterator_with_unanswered_requests(cluster, client, bucket, mo
             elif end == "drop":
                 weights = None
             elif end == "under a lock":  # as the garbage collector may
-                monkeypatch.setattr(reads, "_ABANDON_SECONDS", 0.01)
-                with stalled._local._lock:
-                    weights.close()
+                with stalled._local._lanes[1].lock:
+                    handover.at_level(1, weights.close)
             elif end == "interrupt":
                 with ctrl_c_while_running(weights), pytest.raises(KeyboardInterrupt):
                     next(weights)

@@ -140,7 +140,7 @@ class OneObject:
     def __init__(self, data):
         self.data, self.calls, self.pending, self.most_pending = data, [], [], 0
 
-    def submit(self, ranges):
+    def start(self, ranges):
         self.calls.append(ranges["file"])
         self.pending.append(ranges["file"])
         self.most_pending = max(self.most_pending, len(self.pending))

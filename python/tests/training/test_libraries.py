@@ -4,6 +4,7 @@ import os
 import re
 import signal
 import threading
+from pathlib import Path
 
 import pytest
 import workloads
@@ -109,8 +110,12 @@ def interrupt(start, name, url, **variables):
     assert "sent Ctrl-C" in script.output()
 
 
+# These close their file in another way than by its own `with` block, as the manual warns.
+WITHOUT_A_BLOCK = ["datasets_disk", "pandas_csv", "pandas_parquet", "arrow"]
+
+
 # Lightning writes once, and async_save on a thread that gets no signals.
-@each_workload("torch", "datasets_disk", "pandas_csv", "arrow", without=["lightning", "dcp_async"])
+@each_workload("torch", "datasets_parquet", without=["lightning", "dcp_async", *WITHOUT_A_BLOCK])
 def test_ctrl_c_between_writes_changes_no_object(cluster, bucket, start, run, url, name):
     run(SCRIPT, name, "save", url, 1, **AUTO)
     good = etags(cluster, bucket)
@@ -129,13 +134,16 @@ def test_ctrl_c_removes_the_parts_that_were_uploaded(cluster, bucket, start, run
     assert not cluster.s3.list_multipart_uploads(Bucket=bucket).get("Uploads")
 
 
-@pytest.mark.soak
-def test_with_plain_s3fs_the_same_interrupt_replaces_the_object(start, run, url):
-    run(SCRIPT, "pandas_csv", "save", url, 1)
-    interrupt(start, "pandas_csv", url)
-    script = start(SCRIPT, "pandas_csv", "load", url, 1, 2)
-    assert script.wait() != 0
-    assert "AssertionError: wrong values" in script.output()
+@each_workload("pandas_csv", without=set(ALL) - set(WITHOUT_A_BLOCK))
+def test_without_a_block_ctrl_c_stores_what_s3fs_would(cluster, bucket, start, run, url, name):
+    def stored(variables):
+        run(SCRIPT, name, "save", url, 1, **variables)
+        interrupt(start, name, url, **variables)
+        keys = [key for key in etags(cluster, bucket) if not key.endswith(".json")]
+        return {key: cluster.s3.get_object(Bucket=bucket, Key=key)["Body"].read() for key in keys}
+
+    ours, theirs = stored(AUTO), stored({})
+    assert [key for key in ours | theirs if ours.get(key) != theirs.get(key)] == []
 
 
 @pytest.mark.soak
@@ -168,6 +176,11 @@ def test_ctrl_c_during_a_transfer_leaves_a_whole_object(cluster, start, run, url
     assert "KeyboardInterrupt" in script.output()
     wait_until(lambda: cluster.metric("objstore_s3_requests_in_flight") == 0, "idle nodes")
     run(SCRIPT, name, "load", url, 1, 2)
+
+
+def test_lightning_saves_on_each_signal_while_it_reads(run, carried_by, url):
+    with carried_by("rdma"):
+        run(Path(__file__).with_name("requeued.py"), url, 300, **AUTO)
 
 
 @each_workload("pandas_csv")

@@ -1,11 +1,12 @@
-"""Every wait ends at the deadline. Without it, each would last until the test has ended."""
+"""Every wait ends at the deadline or at Ctrl-C. Otherwise each would outlast its test."""
 
 import math
 import os
+import signal
 import socket
 import threading
 import time
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from datetime import timedelta
 from unittest.mock import Mock
 
@@ -13,11 +14,12 @@ import pytest
 
 from objstore_rdma import Client, DeadlineError, TemporaryCredentials, deadline
 from objstore_rdma._config import parse_endpoints
+from objstore_rdma._deadline import Deadline, current
 from objstore_rdma._net import pool as _pool
 from objstore_rdma._net import routes
+from objstore_rdma._net.http import ConnectError
 from objstore_rdma._net.lateness import Lateness
 from objstore_rdma._net.timed_socket import TimedSocket
-from objstore_rdma._threads.deadline import Deadline, current
 
 DAY = 86400
 EMPTY = b'HTTP/1.1 200 OK\r\nETag: "e"\r\nContent-Length: 0\r\nConnection: close\r\n\r\n'
@@ -56,7 +58,7 @@ def serve(monkeypatch):
         ended.set()
 
 
-@pytest.mark.parametrize(
+each_server = pytest.mark.parametrize(
     "server",
     [
         pytest.param((None,), id="connect"),
@@ -68,6 +70,9 @@ def serve(monkeypatch):
         pytest.param((b"HTTP/1.1 503 X\r\nRetry-After: 9999\r\n\r\n",), id="pause"),
     ],
 )
+
+
+@each_server
 def test_a_server_cannot_hold_a_call(serve, server):
     client = serve(*server)
     with client._open(), pytest.raises(DeadlineError, match=r"GET.*0\.05 s"), deadline(SHORT):
@@ -105,6 +110,41 @@ def test_calls_give_up_on_one_slow_fetch_of_credentials_which_goes_on(serve):
     assert len(fetches) == 1
 
 
+@pytest.fixture
+def ctrl_c_soon():
+    """Returns a context that must end by a KeyboardInterrupt, which it sends."""
+
+    @contextmanager
+    def expect():
+        signal.setitimer(signal.ITIMER_REAL, SHORT)
+        with pytest.raises(KeyboardInterrupt):
+            yield
+
+    previous = signal.signal(signal.SIGALRM, signal.default_int_handler)
+    yield expect
+    signal.setitimer(signal.ITIMER_REAL, 0)
+    signal.signal(signal.SIGALRM, previous)
+
+
+@each_server
+def test_a_server_cannot_hold_ctrl_c(serve, server, ctrl_c_soon):
+    client = serve(*server)
+    with client._open(), ctrl_c_soon():
+        client.get_bytes("bucket", "key")
+
+
+def test_neither_dns_nor_credentials_can_hold_ctrl_c(serve, monkeypatch, ctrl_c_soon):
+    release = threading.Event()
+    client = serve(EMPTY, credentials=release.wait)
+    with client._open(), ctrl_c_soon():
+        client.head("bucket", "key")
+    client = serve(EMPTY)
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: release.wait() and [])
+    with ctrl_c_soon(), client:
+        client.head("bucket", "key")
+    release.set()
+
+
 def test_dns_cannot_hold_a_call(serve, monkeypatch):
     client, release, real = serve(EMPTY), threading.Event(), socket.getaddrinfo
 
@@ -126,29 +166,25 @@ def test_dns_cannot_hold_a_call(serve, monkeypatch):
 
 
 def test_a_silent_source_address_leaves_time_for_the_default_one(monkeypatch):
-    monkeypatch.setattr(
-        socket, "create_connection", connect := Mock(side_effect=[TimeoutError, Mock()])
-    )
+    monkeypatch.setattr(_pool, "dial", connect := Mock(side_effect=[ConnectError, Mock()]))
     monkeypatch.setattr(_pool, "_FIRST_BOUND_CONNECT_SECONDS", DAY)
     (node,) = routes.resolve(parse_endpoints("http://127.0.0.1:1"))
     with deadline(1000):
         _pool.ChannelPool(None, DAY)._dial(node.route(Mock(address="127.0.0.2")), current.get())
     bound, default = connect.call_args_list
-    assert bound.args[1] <= 500
+    assert bound.args[3] <= 500
     assert default.args[2] is None
 
 
 def test_a_silent_source_address_gets_more_time_only_after_a_node_asks_for_it(monkeypatch):
-    monkeypatch.setattr(
-        socket, "create_connection", connect := Mock(side_effect=[TimeoutError, Mock(), Mock()])
-    )
+    monkeypatch.setattr(_pool, "dial", connect := Mock(side_effect=[ConnectError, Mock(), Mock()]))
     (node,) = routes.resolve(parse_endpoints("http://127.0.0.1:1"))
     pool, route = _pool.ChannelPool(None, DAY), node.route(Mock(address="127.0.0.2"))
     pool._dial(route, current.get())
     pool.bind_again(route)
     pool._dial(route, current.get())
     first, _, again = connect.call_args_list
-    assert first.args[1] < 1 < again.args[1]  # TCP repeats a SYN after a second
+    assert first.args[3] < 1 < again.args[3]  # TCP repeats a SYN after a second
     assert again.args[2] == first.args[2]
 
 

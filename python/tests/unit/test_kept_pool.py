@@ -7,7 +7,7 @@ import pytest
 
 from objstore_rdma import Client, DeadlineError
 from objstore_rdma._buffers.memory import Memory
-from objstore_rdma._threads.deadline import Deadline
+from objstore_rdma._deadline import Deadline
 from objstore_rdma._threads.job import Job
 from objstore_rdma._transfer.batch_plan import Destination, split_at_slices
 

@@ -105,7 +105,7 @@ def test_a_jobs_copies_are_bounded_whatever_its_threads(size, most, fails):
                 release.wait()
                 return
             try:
-                wait_until(lambda: len(entered) + len(job._copy_ended._waiters) == count)
+                wait_until(lambda: len(entered) + len(job._changed._waiters) == count)
                 assert len(entered) == most
                 if fails:
                     job._fail(ValueError())

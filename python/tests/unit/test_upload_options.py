@@ -10,7 +10,7 @@ import pytest
 from objstore_rdma import Client, Encryption
 from objstore_rdma._net.features import Features
 from objstore_rdma._transfer.object_headers import ObjectHeaders
-from objstore_rdma._transfer.stream import part_limit
+from objstore_rdma._transfer.part_writer import part_limit
 
 SSE = "x-amz-server-side-encryption"
 KEY = base64.b64encode(bytes(range(32))).decode()

@@ -5,12 +5,14 @@ from __future__ import annotations
 import io
 import os
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 from .._config import STAGING_BYTES
+from .._threads import handover
 from .settings import DeclinedError
 
 if TYPE_CHECKING:
@@ -37,13 +39,14 @@ class Budget:
     @contextmanager
     def reserve(self, size: int) -> Iterator[None]:
         ticket = object()
+        give_up_at = time.monotonic() + (self._wait_seconds if size <= self.limit else 0)
         with self._changed:
-            fits = size <= self.limit and self._changed.wait_for(
-                lambda: sum(self._held.copy().values()) + size <= self.limit, self._wait_seconds
-            )
-            if not fits:
-                message = f"its RDMA buffers would exceed {self.limit >> 20} MiB"
-                raise DeclinedError("buffers", message)
+            while sum(self._held.copy().values()) + size > self.limit:
+                if time.monotonic() >= give_up_at:
+                    message = f"its RDMA buffers would exceed {self.limit >> 20} MiB"
+                    raise DeclinedError("buffers", message)
+                handover.check()
+                self._changed.wait(handover.POLL_SECONDS)
             self._held[ticket] = size
         try:
             yield

@@ -16,6 +16,7 @@ from .._handlers import CALL_EVENTS
 from .._net.http import Request
 from .._net.transport import Transport
 from .._stats import body_size, count_library_bytes
+from .._threads import handover
 from . import managed, operations
 from .managed import Transfer
 from .messages import Call, Result, to_request
@@ -45,7 +46,7 @@ def _send(call: Call, transfer: Transfer | None) -> Result:
             store = _find_store(call, transfer)
             operation = _choose(call, transfer, fails_over=len(store.nodes()) > 1)
             request = to_request(call.request, store.endpoint)
-            with store.connect(_settings(call, store, name)) as transport:
+            with handover.holding(store.connect(_settings(call, store, name))) as transport:
                 return operation(transport, request)
         except DeclinedError as error:
             reason = error.reason
@@ -81,6 +82,8 @@ def _find_store(call: Call, transfer: Transfer | None) -> Store:
     mode, url = _environment.rdma_mode(), call.s3.meta.endpoint_url
     if mode == "off":
         raise DeclinedError("off")
+    if handover.level() or (transfer is not None and transfer.level):
+        raise DeclinedError("call")  # a finalizer may have interrupted the holder of our locks
     store = store_at(url)
     if store is None or store.is_objstore is False:
         message = f"{urlsplit(url).hostname} is not objstore" if mode == "require" else ""
@@ -101,7 +104,7 @@ def _enlarge_parts(head: Call, transfer: Transfer, size: int) -> None:
         store = _find_store(head, transfer)
         to_request(head.request, store.endpoint)
         check_handlers(head.s3, "GetObject", CALL_EVENTS)
-        with store.connect(_settings(head, store, "GetObject")):
+        with handover.holding(store.connect(_settings(head, store, "GetObject"))):
             transfer.config.multipart_chunksize = part
 
 

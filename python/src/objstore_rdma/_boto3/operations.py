@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import io
 import re
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import replace
+from typing import TypeVar
 
 from .._buffers.memory import Memory
 from .._net.features import Features
 from .._net.http import Request, Response, parse_xml
 from .._net.transport import Transport
+from .._threads import handover
 from .._threads.job import Job
 from ..errors import ProtocolError, UnavailableError
 from . import buffers
@@ -19,6 +22,8 @@ from .managed import Transfer
 from .messages import Call, Result, to_result
 from .settings import DeclinedError
 from .upload_body import UploadBody
+
+T = TypeVar("T")
 
 MIN_RDMA_BYTES = 1 << 20  # below this, a response by RDMA may lack the object's checksum
 _FAILOVER_SECONDS = 15  # of pauses, which outlast the election of a new leader
@@ -62,7 +67,7 @@ def send_document(call: Call, transport: Transport, request: Request) -> Result:
             raise ProtocolError("OBJSTORE_ENDPOINTS lists another store")
         return response, response.read_document()
 
-    response, document = transport.request(_Attempts(transport), request, receive)
+    response, document = _carry(transport, request, receive, 0)
     if document and parse_xml(document).tag == "Error":  # a completion may fail after status 200
         raise DeclinedError("refused")
     return to_result(call, response, Body(document))
@@ -72,14 +77,13 @@ def put(call: Call, body: UploadBody, transport: Transport, request: Request) ->
     """Send a PutObject or UploadPart of a managed upload."""
     if call.operation.name == "PutObject":
         request = replace(request, commits=True, write_id=transport.new_write_id())
-    job = _Attempts(transport)
     with ExitStack() as resources:
         memory = _borrow(transport, body.size, resources)
         try:
             body.read_into(memory.view)
             headers = body.headers(request.headers, memory.view)
-            carry = transport.transfer if body.size >= MIN_RDMA_BYTES else transport.request
-            response = carry(job, replace(request, headers=headers, memory=memory), lambda r: r)
+            whole = replace(request, headers=headers, memory=memory)
+            response = _carry(transport, whole, lambda r: r, body.size)
             return to_result(call, response, Body(b""))
         except Exception:
             call.may_have_committed = bool(request.write_id and request.write_id.outcome_unknown)
@@ -103,7 +107,7 @@ def get_part(
 def get_range(call: Call, size: int, transport: Transport, request: Request) -> Result:
     """Send a program's own GetObject. Its `read()` returns the very bytes that the node wrote."""
     with ExitStack() as resources:
-        resources.enter_context(buffers.FOR_RANGES.reserve(size))
+        resources.enter_context(handover.holding(buffers.FOR_RANGES.reserve(size)))
         stream = io.BytesIO(bytes(size))  # it copies no buffer that it alone owns
         response, count = _get(transport, request, Memory.of(stream.getbuffer(), writable=True))
         body = Body(stream.getvalue()[:count], resources.pop_all())
@@ -111,8 +115,10 @@ def get_range(call: Call, size: int, transport: Transport, request: Request) -> 
 
 
 def _borrow(transport: Transport, size: int, resources: ExitStack) -> Memory:
-    resources.enter_context(buffers.FOR_TRANSFERS.reserve(size))
-    return resources.enter_context(transport.staging.lend(Memory.allocate(0), size))
+    resources.enter_context(handover.holding(buffers.FOR_TRANSFERS.reserve(size)))
+    return resources.enter_context(
+        handover.holding(transport.staging.lend(Memory.allocate(0), size))
+    )
 
 
 def _get(transport: Transport, request: Request, memory: Memory) -> tuple[Response, int]:
@@ -127,5 +133,13 @@ def _get(transport: Transport, request: Request, memory: Memory) -> tuple[Respon
             response.read_into(memory.slice(0, count))
         return response, count
 
-    carry = transport.transfer if memory.size >= MIN_RDMA_BYTES else transport.request
-    return carry(_Attempts(transport), replace(request, memory=memory), receive)
+    return _carry(transport, replace(request, memory=memory), receive, memory.size)
+
+
+@handover.entry
+def _carry(
+    transport: Transport, request: Request, receive: Callable[[Response], T], size: int
+) -> T:
+    """The program's files and callbacks stay on the caller's thread, as with botocore."""
+    carry = transport.transfer if size >= MIN_RDMA_BYTES else transport.request
+    return carry(_Attempts(transport), request, receive)

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from types import FunctionType
 from typing import Any, TypeAlias
 
+from botocore import httpsession
 from botocore.httpsession import URLLib3Session, get_cert_path
 
 from .._config import Endpoint
-from .._handlers import ATTEMPT_EVENTS, handled_event
+from .._handlers import ATTEMPT_EVENTS, handled_event, unsupported_setting
 from .._net.write_id import MAX_TIMEOUT_SECONDS
 
 BotoClient: TypeAlias = Any  # botocore.client.BaseClient, whose stubs lack the private attributes
@@ -44,20 +46,21 @@ class Settings:
         """`signing` is what botocore has chosen for this request. Raise DeclinedError."""
         config, http = s3.meta.config, s3._endpoint.http_session
         check_handlers(s3, operation, ATTEMPT_EVENTS)  # botocore still emits those of the call
+        # A test that mocks `send` expects no request to leave the process.
+        if type(http) is not URLLib3Session or not _is_botocores(http.send):
+            raise _unsupported("a replaced HTTP session")
         for node in nodes:
-            _check_connection(http, node)
-        credentials = s3._request_signer._credentials
-        if config.signature_version not in ("s3v4", "v4") or credentials is None:
-            raise DeclinedError("option", "RDMA needs credentials and Signature Version 4")
-        if (config.s3 or {}).get("payload_signing_enabled"):
-            raise _unsupported("payload_signing_enabled")
+            if setting := unsupported_setting(s3, node):
+                raise _unsupported(setting)
+        if (credentials := s3._request_signer._credentials) is None:
+            raise _unsupported("anonymous requests")
         seconds = config.read_timeout or MAX_TIMEOUT_SECONDS
         if seconds < _MIN_TIMEOUT_SECONDS:
             raise _unsupported(f"a read_timeout below {_MIN_TIMEOUT_SECONDS} s")
         keys = credentials.get_frozen_credentials()  # botocore renews them here
         return cls(
             signing.get("region") or s3.meta.region_name,
-            str(get_cert_path(http._verify)) if any(node.tls for node in nodes) else None,
+            str(get_cert_path(vars(http)["_verify"])) if any(node.tls for node in nodes) else None,
             int(min(seconds, MAX_TIMEOUT_SECONDS)),
             (keys.access_key, keys.secret_key, keys.token),
         )
@@ -67,16 +70,10 @@ def _unsupported(option: str) -> DeclinedError:
     return DeclinedError("option", f"RDMA does not support {option}")
 
 
-def _check_connection(http: Any, endpoint: Endpoint) -> None:  # noqa: ANN401 - as BotoClient
-    if type(http) is not URLLib3Session or "send" in vars(http):
-        raise _unsupported("a replaced HTTP session")
-    session = vars(http)
-    if session["_proxy_config"].proxy_url_for(str(endpoint)):
-        raise _unsupported(f"the HTTP proxy for {endpoint} (see no_proxy)")
-    if endpoint.tls and session["_cert_file"]:
-        raise _unsupported("client_cert")
-    if endpoint.tls and not session["_verify"]:
-        raise _unsupported("verify=False")
+def _is_botocores(method: object) -> bool:
+    """`functools.wraps` copies a function's name and module, but not its globals."""
+    function = getattr(method, "__func__", None)
+    return isinstance(function, FunctionType) and function.__globals__ is vars(httpsession)
 
 
 def check_handlers(s3: BotoClient, operation: str, events: Iterable[str]) -> None:

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from functools import lru_cache
 
 from .. import _environment
-from .._config import Endpoint, parse_endpoints
+from .._config import Endpoint, parse_endpoints, possible_store
 from .._net.features import Features
 from .._net.transport import Transport, reason_of
 from .._net.write_id import NoWriteIDError
@@ -19,7 +19,6 @@ from ..client import Client
 from ..errors import Error, MemlockError, RDMAUnavailableError, S3Error
 from .settings import DeclinedError, Settings
 
-_AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws")
 _MAX_STORES = 64
 _MAX_CLIENTS = 4  # each keeps adapters and buffers, and renewed credentials need a new one
 _IDLE_SECONDS = 10
@@ -79,11 +78,8 @@ class Store:
 @lru_cache(maxsize=_MAX_STORES)
 def store_at(url: str) -> Store | None:
     """Return None for a URL that cannot be objstore's."""
-    try:
-        (endpoint,) = parse_endpoints(url)
-    except ValueError:  # for example a URL with a path
-        return None
-    return None if endpoint.host.endswith(_AWS_DOMAINS) else Store(endpoint)
+    endpoint = possible_store(url)
+    return Store(endpoint) if endpoint else None
 
 
 class _Clients:

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable, Iterator
 from ctypes import POINTER, byref, c_char_p, c_int, c_size_t, c_uint, c_ulonglong, c_void_p
 from typing import NamedTuple
 
+from .._threads.handover import lane
 from ..errors import Error
 
 CUDA_ERROR_OUT_OF_MEMORY = 2
@@ -310,6 +311,8 @@ class Allocation:
 
     def borrow_pinned(self, size: int) -> PinnedBlock | None:
         """Take at least `size` bytes from the process's pool, or None if it is exhausted."""
+        if lane() > 1:  # a finalizer may have interrupted the holder of the pool's lock
+            return None
         size = max(_MIN_BLOCK_BYTES, 1 << (size - 1).bit_length())
         with self.device.current() as driver, driver.pool_lock:
             if block := min((b for b in driver.idle_blocks if b.size >= size), default=None):

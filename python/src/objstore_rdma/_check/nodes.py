@@ -11,6 +11,7 @@ from typing import TypeVar
 from botocore.credentials import Credentials
 
 from .._config import Config, Endpoint
+from .._deadline import SharedStep, current, deadline
 from .._net.credentials import CredentialCache
 from .._net.http import NoAnswerError
 from .._net.nodes import Node, resolve
@@ -18,7 +19,6 @@ from .._net.pool import ChannelPool
 from .._net.probe import identify
 from .._net.transport import find_credentials, tls_context
 from .._net.web_identity import StoreSession
-from .._threads.deadline import SharedStep, current, deadline
 from .._threads.job import Job
 from ..errors import Error
 from .report import Finding, Report

@@ -11,11 +11,12 @@ from itertools import product
 
 from .._buffers.memory import Memory
 from .._config import Config
+from .._deadline import deadline
 from .._net.credentials import CredentialCache
 from .._net.http import Request
 from .._net.nodes import Node
 from .._net.transport import Transport
-from .._threads.deadline import deadline
+from .._stats import total
 from .._threads.job import Job
 from .._transfer.download import Download
 from .._transfer.put import put
@@ -114,7 +115,7 @@ def _try(
         return Finding("failed", "path", str(error), fix)
     except Error as error:
         return Finding("failed", "path", str(error))
-    stats = transport.stats()
+    stats = total([transport.counters.counts])
     path = "dc" if stats.dc_bytes else "rc" if stats.rc_bytes else "http"
     finding = Finding("ok" if rail else "warning", "path", f"{path.upper()}, verified", path=path)
     if rail and rail.has_dc and path == "rc":

@@ -8,9 +8,9 @@ from dataclasses import replace
 from functools import partial
 
 from .._config import Config
+from .._deadline import deadline
 from .._net.nodes import Node
 from .._net.routes import ProbeError
-from .._threads.deadline import deadline
 from .._threads.job import Job
 from .._verbs import Rail
 from .._verbs.marking import Markings

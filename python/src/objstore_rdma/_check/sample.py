@@ -17,9 +17,9 @@ from typing import NamedTuple
 from urllib.parse import unquote_plus
 
 from .._buffers.memory import Memory
+from .._deadline import deadline
 from .._net.http import Request, Response, bucket_path, object_path, parse_xml, xml_field
 from .._net.transport import Transport
-from .._threads.deadline import deadline
 from .._threads.job import Job
 from .._transfer.checksum import ALGORITHM
 from .._transfer.download import Download

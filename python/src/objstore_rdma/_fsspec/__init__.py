@@ -8,7 +8,6 @@ nodes       Identification of the store, and failover for those calls.
 clients     The Clients of a file system, with the settings that options has translated.
 reader      Files open for reading, with readahead.
 writer      Files open for writing, which upload through sinks.
-evidence    Whether such a file was cut short. unwinding, exit_status and libc serve its finalizer.
 transfers   The other data calls. threads keeps them off the event loop.
 errors      s3fs's exception types.
 """

@@ -8,19 +8,22 @@ import logging
 import mimetypes
 import os
 import warnings
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import cast
+from typing import Any, cast
 
-from fsspec.asyn import mirror_sync_methods, sync
+from fsspec import asyn
 from fsspec.callbacks import DEFAULT_CALLBACK, Callback
 from fsspec.compression import compr
 from fsspec.core import get_compression
 from s3fs.core import key_acls
 
+from .._threads import handover
 from .._transfer.batch import MAX_ENTRIES
+from .._transfer.spool import Sink, Spool
 from .._types import BatchEntry, ObjectInfo
 from ..client import Client
 from ..errors import FallbackWarning, RDMAUnavailableError
@@ -31,43 +34,50 @@ from .options import ATTRIBUTES, UnsupportedError, translate
 from .readahead import DIRECT_BYTES
 from .reader import AdaptiveReader, AsyncReader, Reader
 from .sinks import ClientSink, S3fsSink
-from .threads import in_thread, interruptible
+from .threads import hand_over_methods, in_thread, interruptible, is_on_loop
 from .transfers import Location
-from .writer import CompressedWriter, Writer, outlive
+from .writer import CompressedWriter, TextWriter, Writer, outlive
 
 _GET, _PUT = "GetObject", "PutObject"
 _MAX_CALLS = 16  # reads at once, and as many writes
 _MAX_LOCAL_FILES = 4  # each has a buffer
 _BATCH_BYTES = 32 << 20
-_TRANSFERS = ("cat", "cat_file", "cat_ranges", "pipe", "pipe_file")
-_FILE_TRANSFERS = ("get", "get_file", "put", "put_file")
+_WRITES = ("wb", "ab", "xb")
+_TEXT_OPTIONS = ("encoding", "errors", "newline")
 
 
-class ObjstoreFileSystem(FreshListingFileSystem):
+class _Limits:
+    def __init__(self) -> None:
+        self.reads = asyncio.Semaphore(_MAX_CALLS)
+        self.writes = asyncio.Semaphore(_MAX_CALLS)
+        self.downloads = asyncio.Semaphore(_MAX_LOCAL_FILES)
+        self.uploads = asyncio.Semaphore(_MAX_LOCAL_FILES)
+
+
+class S3FileSystem(FreshListingFileSystem):
     """s3fs, with RDMA for the data of objstore endpoints. It takes s3fs's arguments.
 
     The overrides keep the positions of s3fs's parameters. The Client chooses its own `chunksize`
-    and `max_concurrency`.
+    and `max_concurrency`. Programs compare the class's name with that of s3fs, so it is the same.
     """
 
     def __init__(self, *args: object, **kwargs: object) -> None:
         super().__init__(*args, **kwargs)
         self._clients: tuple[object, Callable[..., Client]] | None = None  # for s3fs's client
         self._warned: set[str] = set()
-        self._create_limits()
-        mirror_sync_methods(self)
-        for name in _TRANSFERS + _FILE_TRANSFERS:
-            setattr(self, name, interruptible(getattr(self, name)))
+        self._limits_by_level: defaultdict[int, _Limits] = defaultdict(_Limits)
+        asyn.mirror_sync_methods(self)
+        hand_over_methods(self)
+        self._sync = interruptible(self, asyn.sync)
 
-    def _create_limits(self) -> None:
-        self._reads = asyncio.Semaphore(_MAX_CALLS)
-        self._writes = asyncio.Semaphore(_MAX_CALLS)
-        self._downloads = asyncio.Semaphore(_MAX_LOCAL_FILES)
-        self._uploads = asyncio.Semaphore(_MAX_LOCAL_FILES)
+    @property
+    def _limits(self) -> _Limits:
+        """A finalizer must not queue behind the calls that it has interrupted."""
+        return self._limits_by_level[handover.level()]
 
     def _after_fork(self) -> None:
         super()._after_fork()
-        self._create_limits()
+        self._limits_by_level = defaultdict(_Limits)
 
     async def _locate(
         self, path: str, operation: str, options: Mapping[str, object]
@@ -141,32 +151,43 @@ class ObjstoreFileSystem(FreshListingFileSystem):
         compression: str | None = None,
         **kwargs: object,
     ) -> object:
-        if compression is None or mode not in ("wb", "ab", "xb"):
-            file = super().open(path, mode, block_size, cache_options, compression, **kwargs)
-            if isinstance(file, io.TextIOWrapper) and "r" not in mode:
+        if "r" in mode:
+            return super().open(path, mode, block_size, cache_options, compression, **kwargs)
+        spools: list[Spool[str | None]] = []
+        try:
+            text: dict[str, Any] = {name: kwargs.pop(name, None) for name in _TEXT_OPTIONS}
+            binary = mode if "b" in mode else mode.replace("t", "") + "b"
+            compress = compr[get_compression(self._strip_protocol(path), compression)]
+            raw = super().open(path, binary, block_size, cache_options, spools=spools, **kwargs)
+            file = compress(raw, mode=mode[0])
+            if spools and file is not raw:
+                file = CompressedWriter(file, raw)
+            if "b" not in mode:
+                file = (TextWriter if spools else io.TextIOWrapper)(file, **text)
                 outlive(file.buffer, file)
             return file
-        compress = compr[get_compression(self._strip_protocol(path), compression)]
-        file = super().open(path, mode, block_size, cache_options, **kwargs)
-        wrapper = compress(file, mode=mode[0])
-        wrapped = isinstance(file, Writer) and wrapper is not file
-        return CompressedWriter(wrapper, file) if wrapped else wrapper
+        except BaseException:
+            for spool in spools:  # the finalizer would replace the object with an empty one
+                spool.abort("was aborted")
+            raise
 
     def _open(self, path: str, mode: str = "rb", **options: object) -> object:
+        spools = cast("list[Spool[str | None]]", options.pop("spools", []))
         if options.get("requester_pays"):
             options["RequestPayer"] = "requester"
         if mode == "rb":
-            return self._open_reader(path, options)
-        if mode in ("wb", "ab", "xb") and sync(self.loop, self._may_be_objstore, path):
-            return self._open_writer(path, mode, options)
-        sync(self.loop, self._locate, path, _PUT, options)  # for its warning
+            return interruptible(self, self._open_reader)(path, options)
+        known = self._nodes is not None and self._nodes.is_objstore
+        if mode in _WRITES and (known or self._sync(self.loop, self._may_be_objstore, path)):
+            return self._open_writer(path, mode, options, spools)
+        self._sync(self.loop, self._locate, path, _PUT, options)  # for its warning
         return super()._open(path, mode, **options)
 
     def _open_reader(self, path: str, options: dict[str, object]) -> object:
         pinned, version_id = options.pop("pinned", None), options.get("version_id")
         in_path = self.split_path(path)[2]
         valid = not version_id or (self.version_aware and in_path in (None, version_id))
-        location = valid and sync(self.loop, self._locate_version, path, version_id, options)
+        location = valid and self._sync(self.loop, self._locate_version, path, version_id, options)
         if not location:
             return super()._open(path, "rb", **options)
         # s3fs opens a listed file without a request. For a small one, our lookup brings the data.
@@ -179,7 +200,9 @@ class ObjstoreFileSystem(FreshListingFileSystem):
         kind = AdaptiveReader if options["cache_type"] == "readahead" else Reader
         return kind(self, path, source, options)
 
-    def _open_writer(self, path: str, mode: str, options: dict[str, object]) -> Writer:
+    def _open_writer(
+        self, path: str, mode: str, options: dict[str, object], spools: list[Spool[str | None]]
+    ) -> Writer:
         autocommit = bool(options.pop("autocommit", True))
         defaults = self.s3_additional_kwargs
         if acl := options.get("acl") or defaults.get("ACL") or defaults.get("acl"):
@@ -187,18 +210,24 @@ class ObjstoreFileSystem(FreshListingFileSystem):
                 raise ValueError(f"the ACL is {acl!r}; expected one of {sorted(key_acls)}")
             options["ACL"] = acl
         if mode == "ab":
-            location = sync(self.loop, self._locate_append, path, options)
+            location = self._sync(self.loop, self._locate_append, path, options)
         else:
-            location = sync(self.loop, self._locate, path, _PUT, options)
+            location = self._sync(self.loop, self._locate, path, _PUT, options)
+        sink: Sink[str | None]
         if location is None:
             self.invalidate_cache(path)  # an append must not take the object for absent
             file = super()._open(path, mode, **options)
-            writer = Writer(self, path, mode, S3fsSink(file), autocommit=autocommit)
-            writer.loc = file.tell()
+            sink, start = S3fsSink(file), file.tell()
         else:
-            sink = ClientSink(location, mode)
-            writer = Writer(self, path, mode, sink, autocommit=autocommit)
-            writer.loc = location.version.size if location.version else 0
+            sink, start = (
+                ClientSink(location, mode),
+                location.version.size if location.version else 0,
+            )
+        spools.append(
+            Spool(sink, path, None, partial(is_on_loop, self))
+        )  # the sink may need that loop
+        writer = Writer(self, path, mode, spools[-1], autocommit=autocommit)
+        writer.loc = start
         return writer
 
     async def open_async(self, path: str, mode: str = "rb", **kwargs: object) -> object:
@@ -206,8 +235,8 @@ class ObjstoreFileSystem(FreshListingFileSystem):
         location = await self._locate_version(path, None, kwargs) if plain else None
         if location is None:
             return await super().open_async(path, mode, **kwargs)
-        async with self._reads:
-            source = await in_thread(lambda _: location.pin())
+        async with self._limits.reads:
+            source = await in_thread(location.pin)
         return AsyncReader(AdaptiveReader(self, path, source, {}))
 
     async def _cat_file(
@@ -222,7 +251,7 @@ class ObjstoreFileSystem(FreshListingFileSystem):
         location = await self._locate_version(path, version_id, kwargs)
         if location is None:
             return await super()._cat_file(path, version_id, start, end, *tuning, **kwargs)
-        async with self._reads:
+        async with self._limits.reads:
             return await in_thread(partial(transfers.cat, location, start, end))
 
     async def _cat_ranges(
@@ -248,7 +277,7 @@ class ObjstoreFileSystem(FreshListingFileSystem):
         async def read(batch: dict[int, BatchEntry]) -> None:
             with suppress(FileNotFoundError, PermissionError):  # each range reports it below
                 if location := await self._locate(paths[min(batch)], _GET, {}):
-                    async with self._reads:
+                    async with self._limits.reads:
                         entries = list(batch.values())
                         found = await in_thread(partial(transfers.cat_batch, location, entries))
                     results.update(zip(batch, found, strict=True))
@@ -290,7 +319,7 @@ class ObjstoreFileSystem(FreshListingFileSystem):
         body = data.encode() if isinstance(data, str) else data
         pipe = partial(transfers.pipe, location, body, exclusive=_creates(tuning, kwargs))
         try:
-            async with self._writes:
+            async with self._limits.writes:
                 info = await in_thread(pipe)
         except PermissionError as error:  # Lightning's save swallows this
             logging.getLogger("objstore_rdma").warning("%r was not stored: %s", path, error)
@@ -316,7 +345,7 @@ class ObjstoreFileSystem(FreshListingFileSystem):
             return
         report, exclusive = partial(_report, callback), _creates(tuning, kwargs)
         try:
-            async with self._uploads:
+            async with self._limits.uploads:
                 await in_thread(
                     partial(transfers.put, location, lpath, report, exclusive=exclusive)
                 )
@@ -338,8 +367,11 @@ class ObjstoreFileSystem(FreshListingFileSystem):
         if location is None:
             await super()._get_file(rpath, lpath, callback, version_id, *tuning, **kwargs)
             return
-        async with self._downloads:
+        async with self._limits.downloads:
             await in_thread(partial(transfers.get, location, lpath, partial(_report, callback)))
+
+
+ObjstoreFileSystem = S3FileSystem  # the name in older pickles
 
 
 def _creates(args: Sequence[object], kwargs: Mapping[str, object]) -> bool:

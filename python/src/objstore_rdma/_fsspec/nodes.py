@@ -10,7 +10,6 @@ import random
 import time
 import warnings
 from collections.abc import Mapping
-from contextlib import suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
@@ -20,7 +19,7 @@ from botocore.awsrequest import AWSRequest, AWSResponse
 from botocore.model import OperationModel
 
 from .. import _environment
-from .._config import Endpoint, parse_endpoints
+from .._config import Endpoint, parse_endpoints, possible_store
 from .._net.features import Features
 from .._net.probe import PROBES
 from ..errors import FallbackWarning
@@ -28,7 +27,6 @@ from ..errors import FallbackWarning
 if TYPE_CHECKING:
     from aiobotocore.client import AioBaseClient
 
-_AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws")
 _PROXY_STATUSES = (408, 429, 500, 502, 503, 504)  # a proxy sends these without asking the store
 _STRAGGLER_SECONDS = 1
 _FRESH_SECONDS = 1
@@ -39,12 +37,6 @@ def identify(status: int, headers: Mapping[str, str]) -> bool | None:
     if (features := Features.of(status, headers)) and features.is_objstore:
         return True
     return None if status in _PROXY_STATUSES else False
-
-
-def _parse(url: str) -> Endpoint | None:
-    with suppress(ValueError):  # for example a URL with a path, which objstore never has
-        return parse_endpoints(url)[0]
-    return None
 
 
 class Nodes:
@@ -61,8 +53,8 @@ class Nodes:
         self._listed: tuple[Endpoint, ...] = ()
         self._current = 0
         self._answered_at = -math.inf
-        own = _parse(url)
-        if own is None or own.host.endswith(_AWS_DOMAINS):
+        own = possible_store(url)
+        if own is None:
             self.is_objstore = False
             if not explicit and _environment.endpoints():
                 message = (
@@ -74,7 +66,7 @@ class Nodes:
         if not virtual and (names := _environment.endpoints()):  # a virtual host names a bucket
             listed = parse_endpoints(names)
             default = os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL")
-            if own in listed or (not explicit and own == _parse(default or "")):
+            if own in listed or (not explicit and own == possible_store(default or "")):
                 self._listed = tuple(node for node in listed if node.tls or not own.tls)
 
     @property

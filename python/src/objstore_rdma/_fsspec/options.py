@@ -11,7 +11,7 @@ from botocore.serialize import create_serializer
 
 from .._config import Endpoint
 from .._encryption import CUSTOMER_KEY_HEADER, Encryption
-from .._handlers import ATTEMPT_EVENTS, CALL_EVENTS, handled_event
+from .._handlers import ATTEMPT_EVENTS, CALL_EVENTS, handled_event, unsupported_setting
 
 if TYPE_CHECKING:
     from aiobotocore.client import AioBaseClient
@@ -46,24 +46,13 @@ class UnsupportedError(Exception):
 
 def check_connection(s3: AioBaseClient, given: Mapping[str, object], node: Endpoint) -> str | None:
     """Check that a Client would connect as s3fs does, and return its CA bundle."""
-    config, http = s3.meta.config, s3._endpoint.http_session
     if unknown := sorted(set(given) - _CONFIG):
         raise UnsupportedError(f"the option {unknown[0]}")
-    if config.signature_version not in ("s3v4", "v4"):
-        raise UnsupportedError("the option signature_version")
-    if (config.s3 or {}).get("addressing_style") == "virtual":
+    if (s3.meta.config.s3 or {}).get("addressing_style") == "virtual":
         raise UnsupportedError("addressing_style=virtual")
-    if (config.s3 or {}).get("payload_signing_enabled"):
-        raise UnsupportedError("the option payload_signing_enabled")
-    if http._proxy_config.proxy_url_for(str(node)):
-        raise UnsupportedError(f"the HTTP proxy for {node} (see no_proxy)")
-    if not node.tls:
-        return None
-    if config.client_cert:
-        raise UnsupportedError("the option client_cert")
-    if not http._verify:
-        raise UnsupportedError("verify=False")
-    return str(get_cert_path(http._verify))
+    if setting := unsupported_setting(s3, node):
+        raise UnsupportedError(setting)
+    return str(get_cert_path(s3._endpoint.http_session._verify)) if node.tls else None
 
 
 def translate(

@@ -6,6 +6,8 @@ import io
 from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
+from .._buffers.memory import allocate_bytes
+
 DIRECT_BYTES = 2 << 20  # from here on, a copy costs about as much as a request
 _MIN_BLOCK_BYTES = 128 << 10
 _MAX_BLOCK_BYTES = 16 << 20
@@ -22,7 +24,7 @@ class Fill(Protocol):
 
 def new_bytes(fill: Callable[[int, memoryview], None], start: int, size: int) -> bytes:
     """Return bytes that were filled in place. BytesIO copies no buffer that it alone owns."""
-    stream = io.BytesIO(bytes(size))
+    stream = io.BytesIO(allocate_bytes(None, size))
     fill(start, stream.getbuffer())
     return stream.getvalue()
 

@@ -112,7 +112,7 @@ class AsyncReader(AbstractAsyncStreamedFile):  # type: ignore[misc]
 
     async def read(self, length: int = -1) -> bytes:
         self._file.seek(self.loc)
-        data: bytes = await in_thread(lambda _: self._file.read(length))
+        data: bytes = await in_thread(partial(self._file.read, length))
         self.loc += len(data)
         return data
 

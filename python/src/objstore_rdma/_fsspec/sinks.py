@@ -2,24 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Protocol
+from collections.abc import Sequence
+from contextlib import suppress
 
 from s3fs import S3File
 
+from .._buffers.memory import Memory
 from .._config import MIN_PART_BYTES
-from .._transfer.stream import UploadStream
+from .._transfer.object_headers import ObjectHeaders
+from .._transfer.part_writer import PartWriter
 from .transfers import Location, as_write_errors, chunks
-
-
-class Sink(Protocol):
-    """An upload that is invisible until its commit."""
-
-    def write(self, data: memoryview) -> None: ...
-
-    def commit(self) -> str | None:
-        """Store the object, and return its version ID."""
-
-    def abort(self) -> None: ...
 
 
 class ClientSink:
@@ -31,36 +23,37 @@ class ClientSink:
     def __init__(self, location: Location, mode: str) -> None:
         self._location = location
         self._mode = mode
-        self._upload: UploadStream | None = None
+        self._upload: PartWriter | None = None
 
-    def write(self, data: memoryview) -> None:
+    def write(self, pieces: Sequence[Memory]) -> None:
         with as_write_errors(self._location, exclusive=self._mode == "xb"):
-            self._started().write(data)
+            self._started().write(pieces)
 
-    def commit(self) -> str | None:
+    def commit(self, last: Sequence[Memory]) -> str | None:
         with as_write_errors(self._location, exclusive=self._mode == "xb"):
-            return self._started().commit().version_id
+            return self._started().commit(last).version_id
 
     def abort(self) -> None:
         if self._upload is not None:
             self._upload.abort()
 
-    def _started(self) -> UploadStream:
+    def _started(self) -> PartWriter:
         if self._upload is not None:
             return self._upload
         location, old = self._location, self._location.version
-        self._upload = location.client.open_upload(
-            location.bucket,
-            location.key,
-            overwrite=self._mode == "wb" or old is not None,
+        client, overwrite = location.client, self._mode == "wb" or old is not None
+        headers = ObjectHeaders.of(
+            client._config,
+            location.headers,
+            overwrite=overwrite,
             if_match=old.etag if old else None,
-            headers=location.headers,
         )
+        self._upload = PartWriter(client._open(), location.bucket, location.key, headers)
         if old is not None and old.size >= MIN_PART_BYTES:
-            self._upload._start_with(old)
+            self._upload.copy_parts(old)
         elif old is not None:  # too small for a part of its own
             for chunk in chunks(location.pin()):
-                self._upload.write(chunk)
+                self._upload.write([Memory.of(chunk, writable=False)])
         return self._upload
 
 
@@ -71,10 +64,12 @@ class S3fsSink:
         self._file = file
         file._unclosable = True  # its finalizer would commit
 
-    def write(self, data: memoryview) -> None:
-        self._file.write(data)
+    def write(self, pieces: Sequence[Memory]) -> None:
+        for piece in pieces:
+            self._file.write(piece.view)
 
-    def commit(self) -> str | None:
+    def commit(self, last: Sequence[Memory]) -> str | None:
+        self.write(last)
         file = self._file
         if "x" in file.mode:
             file.s3_additional_kwargs["IfNoneMatch"] = "*"
@@ -85,4 +80,5 @@ class S3fsSink:
         return version_id
 
     def abort(self) -> None:
-        self._file.discard()
+        with suppress(Exception):  # the parts stay invisible, and the first error matters
+            self._file.discard()

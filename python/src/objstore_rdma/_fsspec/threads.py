@@ -8,17 +8,19 @@ call tells its transfers to stop, and ends only when they have.
 from __future__ import annotations
 
 import asyncio
-import threading
+import inspect
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future
-from contextlib import contextmanager, suppress
-from contextvars import ContextVar
-from functools import wraps
-from typing import ParamSpec, TypeVar
+from contextlib import suppress
+from contextvars import ContextVar, copy_context
+from functools import partial, wraps
+from typing import ParamSpec, TypeVar, cast
+
+from fsspec.asyn import AsyncFileSystem
+
+from .._threads import handover
 
 P = ParamSpec("P")
 T = TypeVar("T")
-Check = Callable[[], None]  # raises if the transfer should stop
 
 
 class _Call:
@@ -26,73 +28,78 @@ class _Call:
 
     def __init__(self) -> None:
         self.stopped = False
-        self._changed = threading.Condition()
-        self._running = 0
-
-    @contextmanager
-    def running(self) -> Iterator[None]:
-        with self._changed:
-            self._running += 1
-        try:
-            yield
-        finally:
-            with self._changed:
-                self._running -= 1
-                self._changed.notify()
-
-    def stop(self) -> None:
-        with self._changed:
-            self.stopped = True
-            self._changed.wait_for(lambda: self._running == 0)
+        self.tasks: set[handover.Task[object]] = set()
 
 
-_call: ContextVar[_Call | None] = ContextVar("objstore_call", default=None)
+_call: ContextVar[_Call] = ContextVar("objstore_call")
 
 
-def interruptible(method: Callable[P, T]) -> Callable[P, T]:
-    """Wrap a synchronous method. The tasks that it starts inherit its context."""
+def is_on_loop(fs: AsyncFileSystem) -> bool:
+    running = cast("object | None", asyncio._get_running_loop())
+    return running is not None and running is fs.loop
+
+
+def hand_over_methods(fs: AsyncFileSystem) -> None:
+    """Make all synchronous calls of a file system interruptible."""
+    for name in dir(fs):
+        method = vars(fs).get(name, getattr(type(fs), name, None))  # this runs no property
+        wraps_coroutine = inspect.iscoroutinefunction(getattr(method, "__wrapped__", None))
+        if wraps_coroutine and not inspect.iscoroutinefunction(method):
+            setattr(fs, name, interruptible(fs, getattr(fs, name)))
+    walk = fs.walk
+
+    @wraps(walk)
+    def walk_in_steps(*args: object, **kwargs: object) -> Iterator[object]:
+        steps = walk(*args, **kwargs)
+        yield from iter(interruptible(fs, lambda: next(steps, None)), None)
+
+    fs.walk = walk_in_steps
+
+
+def interruptible(fs: AsyncFileSystem, method: Callable[P, T]) -> Callable[P, T]:
+    """Wrap a method that waits for the event loop. The tasks that it starts inherit its context.
+
+    That wait takes locks which the loop needs, so the main thread must not do it either.
+    """
 
     @wraps(method)
     def wrapper(*args: P.args, **kwargs: P.kwargs) -> T:
-        call = _Call()
-        token = _call.set(call)
+        if is_on_loop(fs):
+            return method(*args, **kwargs)  # which refuses to wait there
+        call, context = _Call(), copy_context()
+        context.run(_call.set, call)
         try:
-            return method(*args, **kwargs)
-        finally:
-            call.stop()
-            _call.reset(token)
+            return handover.run(partial(context.run, method, *args, **kwargs), cancels=False)
+        except BaseException:
+            call.stopped = True
+            handover.stop(call.tasks.copy())
+            raise
 
     return wrapper
 
 
-async def in_thread(transfer: Callable[[Check], T]) -> T:
-    """Run a transfer on its own thread. An executor would refuse a save from an exit handler."""
-    call, cancelled = _call.get() or _Call(), False
-    result: Future[T] = Future()
+async def in_thread(transfer: Callable[[], T]) -> T:
+    """Run a transfer on a helper thread. An executor would refuse a save from an exit handler."""
+    call, loop, ended = _call.get(_Call()), asyncio.get_running_loop(), asyncio.Event()
 
-    def check() -> None:
-        if cancelled or call.stopped:
-            raise InterruptedError("the call was cancelled")
+    def wake() -> None:
+        with suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(ended.set)
 
-    def run() -> None:
-        with call.running():
-            try:
-                check()
-                result.set_result(transfer(check))
-            except Exception as error:  # noqa: BLE001 - the coroutine raises it
-                result.set_exception(error)
-            except BaseException as error:  # noqa: BLE001 - it would stop the shared event loop
-                result.set_exception(InterruptedError(f"a callback raised {error!r}"))
-
+    task = handover.Task(transfer, wake)
+    call.tasks.add(task)
+    if call.stopped:
+        task.cancel()
+    task.start()
     try:
-        threading.Thread(target=run, name="objstore").start()
-    except RuntimeError:  # no more threads
-        run()
-    done = asyncio.wrap_future(result)
-    try:
-        return await asyncio.shield(done)
+        await ended.wait()
     except asyncio.CancelledError:
-        cancelled = True
-        with suppress(Exception):
-            await asyncio.shield(done)
+        task.cancel()
+        await ended.wait()
         raise
+    finally:
+        call.tasks.discard(task)
+    try:
+        return task.result()
+    except (KeyboardInterrupt, SystemExit) as error:  # it would stop the shared event loop
+        raise InterruptedError(f"a callback raised {error!r}") from None

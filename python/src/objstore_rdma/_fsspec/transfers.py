@@ -18,12 +18,13 @@ from typing import BinaryIO
 from s3fs.utils import FileExpired
 
 from .._buffers.memory import Memory
+from .._net.transport import Transport
+from .._threads import handover
 from .._types import BatchEntry, BatchResult, ObjectInfo
 from ..client import Client
 from ..errors import PreconditionError, S3Error
 from .errors import as_os_errors
 from .readahead import DIRECT_BYTES, NO_BLOCK, Block, new_bytes
-from .threads import Check
 
 _PIECE_BYTES = 8 << 20  # a port moves less than this faster than Python sends a request
 _PIECES_PER_RAIL = 2
@@ -44,7 +45,7 @@ class Source:
     info: ObjectInfo
     fetched: Block = NO_BLOCK  # the bytes that came with the lookup
 
-    def fill(self, start: int, *views: memoryview, check: Check = lambda: None) -> None:
+    def fill(self, start: int, *views: memoryview) -> None:
         """Fill the views with consecutive bytes."""
         first, end, data = self.fetched
         if first <= start < end:
@@ -52,13 +53,14 @@ class Source:
             views[0][:count] = memoryview(data)[start - first : start - first + count]
             start, views = start + count, (views[0][count:], *views[1:])
         if wanted := [view for view in views if view]:
-            self._request(start, wanted, check)
+            handover.run(partial(self._request, start, wanted))
 
-    def _request(self, start: int, views: Sequence[memoryview], check: Check) -> None:
+    def _request(self, start: int, views: Sequence[memoryview]) -> None:
         """A file's reads come one at a time, so each must use all rails."""
         with as_os_errors():
-            with self.client._open() as transport:
-                most = max(_MIN_PIECES, _PIECES_PER_RAIL * len(transport.working_rails()))
+            is_short = max(map(len, views)) <= _MIN_PIECES * _PIECE_BYTES
+            rails = [] if is_short else self.client._call(Transport.working_rails)
+            most = max(_MIN_PIECES, _PIECES_PER_RAIL * len(rails))
             ranges: list[tuple[int, memoryview]] = []
             for view in views:
                 count = max(1, min(most, round(len(view) / _PIECE_BYTES)))
@@ -67,9 +69,7 @@ class Source:
                 start += len(view)
             key = self.info.key
             try:
-                self.client.get_ranges(
-                    self.bucket, key, ranges, version=self.info, progress=lambda *_: check()
-                )
+                self.client.get_ranges(self.bucket, key, ranges, version=self.info)
             except PreconditionError as error:
                 raise FileExpired(f"{self.bucket}/{key}", self.info.etag) from error
 
@@ -115,13 +115,13 @@ def as_write_errors(location: Location, *, exclusive: bool) -> Iterator[None]:
             raise OSError(errno.EBUSY, "changed during the append; append again", path) from error
 
 
-def cat(location: Location, start: int | None, end: int | None, check: Check) -> bytes:
+def cat(location: Location, start: int | None, end: int | None) -> bytes:
     def read(source: Source) -> bytes:
         size = source.info.size
         if (start or end) and (start or 0) >= size and start != end:  # as S3 answers s3fs
             raise OSError(errno.EINVAL, f"{location.key!r} has {size} bytes; start is {start}")
         span = range(size)[start:end]
-        return new_bytes(partial(source.fill, check=check), span.start, len(span))
+        return new_bytes(source.fill, span.start, len(span))
 
     offset = start or 0
     length = _SMALL_OBJECT_BYTES if end is None else end - offset
@@ -131,7 +131,7 @@ def cat(location: Location, start: int | None, end: int | None, check: Check) ->
     return read(location.pin(offset, length))
 
 
-def cat_batch(location: Location, entries: Sequence[BatchEntry], _: Check) -> list[bytes | None]:
+def cat_batch(location: Location, entries: Sequence[BatchEntry]) -> list[bytes | None]:
     """Read ranges from the location's bucket. None means: read that one alone, for its error."""
     return [data or None for _, data in _read_batch(location, entries)] or [None] * len(entries)
 
@@ -149,7 +149,7 @@ def _read_batch(
     return [(r, bytes(view[r.at : r.at + r.length]) if r.ok else b"") for r in results]
 
 
-def pipe(location: Location, data: object, check: Check, *, exclusive: bool) -> ObjectInfo:
+def pipe(location: Location, data: object, *, exclusive: bool) -> ObjectInfo:
     with as_write_errors(location, exclusive=exclusive):
         return location.client.put_from(
             location.bucket,
@@ -157,7 +157,6 @@ def pipe(location: Location, data: object, check: Check, *, exclusive: bool) -> 
             data,
             overwrite=not exclusive,
             headers=location.headers,
-            progress=lambda *_: check(),
         )
 
 
@@ -170,7 +169,7 @@ def chunks(source: Source) -> Iterator[memoryview]:
         yield buffer[: size - start]
 
 
-def put(location: Location, path: str, report: Report, check: Check, *, exclusive: bool) -> None:
+def put(location: Location, path: str, report: Report, *, exclusive: bool) -> None:
     with (
         open(path, "rb") as file,
         as_write_errors(location, exclusive=exclusive),
@@ -183,17 +182,17 @@ def put(location: Location, path: str, report: Report, check: Check, *, exclusiv
         while chunk := file.read(_PIECE_BYTES):
             upload.write(chunk)
             report(len(chunk), size)
-            check()
+            handover.check()
 
 
-def get(location: Location, path: str, report: Report, check: Check) -> None:
+def get(location: Location, path: str, report: Report) -> None:
     source = location.pin(0, _SMALL_OBJECT_BYTES)
     report(0, source.info.size)
     with _create(path) as file:
         for chunk in chunks(source):
             file.write(chunk)
             report(len(chunk), source.info.size)
-            check()
+            handover.check()
 
 
 @contextmanager

@@ -145,7 +145,7 @@ class Attempt:
         return response
 
     def over_rc(self, rail: Rail, lease: Lease, memory: Memory) -> Response:
-        rc, same_key = self.channel.rc, self.channel.rc_access_key == self.signer.access_key
+        rc, same_key = self.channel.rc, self.channel.rc_access_key == self.signer.keys.access_key
         if rc is not None and same_key and rail.is_current(rc):
             try:
                 return self._over_connection(rc, lease, memory)
@@ -198,7 +198,7 @@ class Attempt:
                 self._check_support(response)
             raise _classify(response, response.read_refusal())
         rc.accept(response.read_document(), response.headers)
-        self.channel.rc_access_key = self.signer.access_key
+        self.channel.rc_access_key = self.signer.keys.access_key
         return rc
 
     def _over_connection(self, rc: Connection, lease: Lease, memory: Memory) -> Response:

@@ -8,12 +8,18 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import TypeVar
 
 from botocore.credentials import Credentials, ReadOnlyCredentials, RefreshableCredentials
 
-from .._threads.deadline import Deadline, SharedStep
+from .._deadline import Deadline, SharedStep
+from .._threads import handover
 from .._types import TemporaryCredentials
 from ..errors import CredentialsError
+from .attempt import RefusedError
+
+T = TypeVar("T")
 
 _MARGIN_SECONDS = 300  # before the expiry; at most half of the lifetime
 _PAUSE_SECONDS = 1  # after a failed fetch, and between fetches for refusals
@@ -62,8 +68,7 @@ class Renewer:
                     self._renew()
                 state = self._cache.state
         elif now >= state.renew_at and not self._lock.locked():
-            with suppress(RuntimeError):  # no more threads: the expiry forces a fetch
-                threading.Thread(target=self._renew_early, name="objstore", daemon=True).start()
+            handover.start(self._renew_early)  # if no thread can start, the expiry forces a fetch
         # If the keys were fetched just now, the store's clock decides on their expiry.
         if state.keys is None or (state.error is not None and now >= state.expires):
             raise CredentialsError(f"no valid credentials: {state.error}") from state.error
@@ -108,17 +113,22 @@ class SigningKeys:
         self._fetching = SharedStep[ReadOnlyCredentials]()
         self._replacing = SharedStep[bool]()
 
-    def get(self, deadline: Deadline) -> ReadOnlyCredentials:
-        if deadline.is_set and self._would_fetch():
+    def use(self, send: Callable[[ReadOnlyCredentials], T], deadline: Deadline) -> T:
+        """Send a request, and once more if its keys are refused and a Renewer has others."""
+        keys, source = self._get(deadline), self._source
+        try:
+            return send(keys)
+        except RefusedError as error:
+            if not (error.refusal.blames_credentials and isinstance(source, Renewer)):
+                raise
+            if not self._replacing.run(partial(source.replace, keys), deadline):
+                raise
+        return send(self._get(deadline))
+
+    def _get(self, deadline: Deadline) -> ReadOnlyCredentials:
+        if self._would_fetch():
             return self._fetching.run(self._source.get_frozen_credentials, deadline)
         return self._source.get_frozen_credentials()
-
-    def replace(self, refused: ReadOnlyCredentials, deadline: Deadline) -> bool:
-        """Do as Renewer.replace. Other sources cannot be asked for new keys."""
-        source = self._source
-        if not isinstance(source, Renewer):
-            return False
-        return self._replacing.run(lambda: source.replace(refused), deadline)
 
     def _would_fetch(self) -> bool:
         if isinstance(self._source, Renewer):

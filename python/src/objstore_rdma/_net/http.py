@@ -7,27 +7,28 @@ body, and would repeat a request without revoking its token.
 from __future__ import annotations
 
 import hashlib
+import hmac
 import http.client
 import re
 import select
 import socket
 import ssl
 import time
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
+from typing import NamedTuple
 from urllib.parse import quote
 from xml.etree import ElementTree as ET
 
-from botocore.auth import S3SigV4Auth
-from botocore.awsrequest import AWSRequest
+from botocore.auth import SIGNED_HEADERS_BLACKLIST
 from botocore.credentials import ReadOnlyCredentials
 
 from .._buffers.memory import Memory
 from .._config import Endpoint, check_bucket, check_key
+from .._deadline import NEVER, Deadline
 from .._encryption import CUSTOMER_KEY_HEADER
-from .._threads.deadline import NEVER, Deadline
 from .._threads.job import shut_down
 from .._types import printable
 from .._verbs import Connection
@@ -37,6 +38,8 @@ from .timed_socket import TimedSocket
 from .write_id import WriteID
 
 MAX_DOCUMENT_BYTES = 16 << 20
+Watch = Callable[[socket.socket], AbstractContextManager[object]]  # as Job.watching
+
 _IDLE_SECONDS = 45  # a node ends an RC connection after 60
 _KEEPALIVE_SECONDS = 5
 _KEEPALIVE_PROBES = 2
@@ -92,32 +95,32 @@ def object_path(bucket: str, key: str) -> str:
     return f"{bucket_path(bucket)}/{check_key(key)}"
 
 
-class Signer(S3SigV4Auth):
-    """Signature Version 4, with a payload hash that the caller supplies."""
+class Signer(NamedTuple):
+    """Signature Version 4. botocore's takes a fifth of a request's time, and logs customer keys."""
 
-    def __init__(self, credentials: ReadOnlyCredentials, region: str) -> None:
-        super().__init__(credentials, "s3", region)
-        self.access_key = credentials.access_key
+    keys: ReadOnlyCredentials
+    region: str
 
-    def payload(self, request: AWSRequest) -> str:
-        return str(request.context["sha256"])
-
-    def canonical_request(self, request: AWSRequest) -> str:
-        # botocore logs this text, which would contain the customer key and the session token.
-        return "[redacted]"
-
-    def string_to_sign(self, request: AWSRequest, canonical_request: str) -> str:
-        return super().string_to_sign(request, super().canonical_request(request))
-
-    def sign(
-        self, method: str, url: str, headers: Mapping[str, str], sha256: str
-    ) -> dict[str, str]:
-        if not self.access_key:  # a web identity signs in without a key
-            return dict(headers)
-        request = AWSRequest(method, url, headers)
-        request.context["sha256"] = sha256
-        self.add_auth(request)
-        return dict(request.headers.items())
+    def sign(self, method: str, target: str, headers: dict[str, str], sha256: str) -> None:
+        """Add to the headers, whose names are in lower case. The target is already escaped."""
+        if not self.keys.access_key:  # a web identity signs in without a key
+            return
+        now = headers["x-amz-date"] = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+        headers["x-amz-content-sha256"] = sha256
+        if self.keys.token:
+            headers["x-amz-security-token"] = self.keys.token
+        path, _, query = target.partition("?")
+        query = "&".join(sorted(query.split("&"), key=lambda pair: pair.split("=")))
+        names = sorted(headers.keys() - SIGNED_HEADERS_BLACKLIST - {"authorization"})
+        lines = "".join(f"{name}:{' '.join(headers[name].split())}\n" for name in names)
+        canonical = "\n".join((method, path, query, lines, ";".join(names), sha256))
+        scope = f"{now[:8]}/{self.region}/s3/aws4_request"
+        text = f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(canonical.encode()).hexdigest()}"
+        key = f"AWS4{self.keys.secret_key}".encode()
+        for message in (*scope.split("/"), text):
+            key = hmac.digest(key, message.encode(), "sha256")
+        fields = f"Credential={self.keys.access_key}/{scope}, SignedHeaders={';'.join(names)}"
+        headers["authorization"] = f"AWS4-HMAC-SHA256 {fields}, Signature={key.hex()}"
 
 
 @dataclass(frozen=True)
@@ -252,12 +255,24 @@ def xml_field(parent: ET.Element, name: str) -> str:
 
 
 def dial(
-    address: str, port: int, source: str | None, seconds: float, deadline: Deadline = NEVER
+    address: str,
+    port: int,
+    source: str | None,
+    seconds: float,
+    deadline: Deadline = NEVER,
+    watch: Watch = nullcontext,
 ) -> socket.socket:
-    with _network(ConnectError):
-        local = (source, 0) if source else None
-        sock = socket.create_connection((address, port), deadline.socket_timeout(seconds), local)
+    with _network(ConnectError), ExitStack() as on_error:
+        sock = on_error.enter_context(
+            socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
+        )
+        sock.settimeout(deadline.socket_timeout(seconds))
+        if source:
+            sock.bind((source, 0))
+        with watch(sock):
+            sock.connect((address, port))
         sock.settimeout(min(seconds, deadline.remaining() + _TICK_SECONDS))  # for a TLS handshake
+        on_error.pop_all()
         return sock
 
 
@@ -305,7 +320,7 @@ class Channel:
             target += "?" + "&".join(f"{k}={quote(v, safe='')}" for k, v in request.query.items())
         sha256 = hashlib.sha256(request.body).hexdigest() if data is None else "UNSIGNED-PAYLOAD"
         headers = {"host": self.endpoint.authority, **request.headers, **headers}
-        headers = signer.sign(request.method, f"{self.endpoint}{target}", headers, sha256)
+        signer.sign(request.method, target, headers, sha256)
         headers["user-agent"] = "objstore-rdma"
         body = memoryview(request.body) if data is None else data
         if request.method in ("PUT", "POST"):

@@ -7,12 +7,12 @@ import ssl
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from functools import partial
 
-from .._threads.deadline import Deadline
+from .._deadline import Deadline
 from .._verbs import Rail
-from .http import Channel, NoAnswerError, dial
+from .http import Channel, NoAnswerError, Watch, dial
 from .nodes import Route
 
 _MAX_IDLE = 256  # a quarter of the usual limit on open files
@@ -38,12 +38,16 @@ class ChannelPool:
         self._next_rebind: dict[Rail, float] = {}
 
     @contextmanager
-    def lend(self, route: Route, deadline: Deadline) -> Iterator[Channel]:
+    def lend(
+        self, route: Route, deadline: Deadline, watch: Watch = nullcontext
+    ) -> Iterator[Channel]:
         address = route.rail.address if route.rail else None
         channel = self._take_idle(route, address)
         if channel is None:
-            endpoint, sock = route.node.endpoint, self._dial(route, deadline)
-            channel = Channel(sock, endpoint, self._tls if endpoint.tls else None, self._timeout)
+            endpoint, sock = route.node.endpoint, self._dial(route, deadline, watch)
+            tls = self._tls if endpoint.tls else None
+            with sock.dup() as twin, watch(twin):  # the handshake takes over the original
+                channel = Channel(sock, endpoint, tls, self._timeout)
             channel.rail_address = address
             self.ever_connected = True
         channel.timed.deadline = deadline
@@ -69,10 +73,10 @@ class ChannelPool:
                 return entry[1]
             entry[1].close()
 
-    def _dial(self, route: Route, deadline: Deadline) -> socket.socket:
+    def _dial(self, route: Route, deadline: Deadline, watch: Watch = nullcontext) -> socket.socket:
         """Connect from the rail's address if that works: by default, nodes demand it."""
         node, rail = route.node, route.rail
-        connect = partial(dial, node.address, node.endpoint.port, deadline=deadline)
+        connect = partial(dial, node.address, node.endpoint.port, deadline=deadline, watch=watch)
         if rail is None or rail.address in (None, node.source) or rail in self._unbound:
             return connect(None, _CONNECT_SECONDS)
         seconds: float = _BOUND_CONNECT_SECONDS

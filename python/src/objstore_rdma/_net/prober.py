@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from functools import partial
 
 from botocore.credentials import ReadOnlyCredentials
 
 from .._config import Config
+from .._deadline import NEVER, Deadline
 from .._threads.backoff import jittered
-from .._threads.deadline import NEVER, Deadline
 from .._threads.job import Job
 from .._verbs import Rail
 from ..errors import RDMAUnavailableError
@@ -72,13 +73,7 @@ class Prober:
         if not rail.is_active():
             return Failure(RDMAUnavailableError("the port is down", "port_down"), "down")
         try:
-            keys = self._keys.get(limit)
-            try:
-                return self._send(route, rail, keys, limit)
-            except RefusedError as error:
-                if not (error.refusal.blames_credentials and self._keys.replace(keys, limit)):
-                    raise
-            return self._send(route, rail, self._keys.get(limit), limit)
+            return self._keys.use(partial(self._send, route, rail, limit), limit)
         except RDMAUnavailableError as error:
             return self.diagnose(route, error)
         except NoAnswerError as error:
@@ -89,7 +84,7 @@ class Prober:
             return ConnectError(str(error)) if error.refusal.is_transient else error
 
     def _send(
-        self, route: Route, rail: Rail, keys: ReadOnlyCredentials, limit: Deadline
+        self, route: Route, rail: Rail, limit: Deadline, keys: ReadOnlyCredentials
     ) -> ProbeResult:
         node, config = route.node, self._config
         limit = min(limit, Deadline(time.monotonic() + _ANSWER_SECONDS, _ANSWER_SECONDS))
@@ -123,4 +118,4 @@ class Prober:
         attempt.probe_rc(rail)
 
     def close(self) -> None:
-        self._job.cancel()
+        self._job.interrupt()

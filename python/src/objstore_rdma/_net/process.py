@@ -7,15 +7,26 @@ import threading
 import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 
+from .. import _deadline
 from .._config import Config
-from .._threads import deadline
+from .._threads import handover
 from .credentials import CredentialCache
 from .transport import Transport
 
 
+class _Lane:
+    def __init__(self) -> None:
+        self.opening = _deadline.SharedStep[None]()
+        self.building = threading.Lock()
+        self.transport: Transport | None = None
+        self.lock = threading.Lock()  # guards the field below
+        self.users = 0
+
+
 class ProcessLocal:
-    """Opens a Transport on first use, and closes it after the last.
+    """Opens a Transport for each lane on first use, and closes it after the last.
 
     A forked child inherits sockets that the parent still uses, adapters that reach the parent's
     memory, and locks whose holders no longer exist. So it forgets all of them without closing any.
@@ -28,40 +39,47 @@ class ProcessLocal:
         _instances.add(self)
 
     def forget(self) -> None:
-        self.transport: Transport | None = None
-        self._lock = threading.Lock()
-        self._users = 0
-        self._opening = deadline.SharedStep[None]()
+        self._lanes: dict[int, _Lane] = {}
+
+    def transports(self) -> list[Transport]:
+        return [lane.transport for lane in self._lanes.copy().values() if lane.transport]
 
     @contextmanager
     def use(self, config: Config) -> Iterator[Transport]:
-        if self.transport is None and (limit := deadline.current.get()).is_set:
-            self._opening.run(lambda: self._open(config), limit)
-        with self._lock:
-            if self._closed:
-                raise ValueError("the client is closed; create a new one")
-            transport = self.transport = self.transport or Transport(config, self._credentials)
-            self._users += 1
+        lanes, number = self._lanes, handover.lane()
+        lane = lanes.get(number) or lanes.setdefault(number, _Lane())
+        if lane.transport is None:
+            lane.opening.run(partial(self._open, lane, config), _deadline.current.get())
+        with lane.lock:
+            self._check_open()
+            assert lane.transport is not None
+            lane.users += 1
         try:
-            yield transport
+            yield lane.transport
         finally:
-            with self._lock:
-                if transport is self.transport:  # otherwise the process forked during the block
-                    self._users -= 1
-                    self._release_if_unused()
+            if lanes is self._lanes:  # otherwise the process forked during the block
+                self._leave(lane, 1)
 
-    def _open(self, config: Config) -> None:
-        with self.use(config):
-            pass
+    def _open(self, lane: _Lane, config: Config) -> None:
+        with lane.building:
+            self._check_open()
+            lane.transport = lane.transport or Transport(config, self._credentials)
+        self._leave(lane, 0)  # `close` does not wait for a name server
+
+    def _check_open(self) -> None:
+        if self._closed:
+            raise ValueError("the client is closed; create a new one")
 
     def close(self) -> None:
-        with self._lock:
-            self._closed = True
-            self._release_if_unused()
+        self._closed = True
+        for number, lane in self._lanes.copy().items():
+            handover.release(partial(self._leave, lane, 0), number - 1)
 
-    def _release_if_unused(self) -> None:
-        if self._closed and self._users == 0 and self.transport is not None:
-            self.transport.close()
+    def _leave(self, lane: _Lane, users: int) -> None:
+        with lane.lock:
+            lane.users -= users
+            if self._closed and lane.users == 0 and lane.transport is not None:
+                lane.transport.close()
 
 
 def _forget_all() -> None:

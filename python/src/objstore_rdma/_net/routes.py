@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from .._config import Endpoint
-from .._threads import background
+from .._deadline import NEVER, Deadline, SharedStep
+from .._threads import handover
 from .._threads.backoff import Backoff
-from .._threads.deadline import NEVER, Deadline, detach
 from .._verbs import Rail
 from ..errors import UnavailableError
 from .lateness import Lateness
@@ -182,7 +182,7 @@ class Router:
             if urgent and not self._start_probe(urgent):
                 self._lock.release()
                 try:
-                    self._run_probe(urgent, history.deadline)
+                    handover.apart(partial(self._run_probe, urgent, history.deadline))
                 finally:
                     self._lock.acquire()
                 return
@@ -196,7 +196,7 @@ class Router:
         raise self._ports.explain(self._opened)
 
     def _start_probe(self, route: Route) -> bool:
-        started = background.start(partial(self._run_probe, route, NEVER))
+        started = handover.start(partial(self._run_probe, route, NEVER), name="objstore-ports")
         if started:  # it cannot end before the caller releases the lock
             self._ports.probe_started(route, time.monotonic())
         return started
@@ -243,9 +243,9 @@ class Router:
                 return
             self._resolved_at = time.monotonic()
         if wait:
-            self._resolve()
+            SharedStep[None]().run(self._resolve, NEVER)
         else:
-            detach(self._resolve)
+            handover.detach(self._resolve)
 
     def _resolve(self) -> None:
         with suppress(UnavailableError):

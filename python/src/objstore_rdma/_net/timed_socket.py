@@ -7,7 +7,7 @@ import socket
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from .._threads.deadline import NEVER
+from .._deadline import NEVER
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer

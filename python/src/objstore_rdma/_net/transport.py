@@ -11,7 +11,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from copy import copy
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TypeVar
+from typing import Generic, TypeVar
 from xml.etree import ElementTree as ET
 
 from botocore.credentials import Credentials, ReadOnlyCredentials
@@ -24,10 +24,9 @@ from .._rdma.rails import Rails
 from .._rdma.registry import Registry
 from .._rdma.staging import StagingPool
 from .._stats import Counters
-from .._threads import background
 from .._threads.backoff import jittered
 from .._threads.job import Job
-from .._types import Stats, error_for
+from .._types import error_for
 from .._verbs import Rail
 from ..errors import (
     CredentialsError,
@@ -76,9 +75,12 @@ class _NoDCError(Exception):
 
 
 @dataclass
-class _Retries:
-    """The state of one request between its attempts."""
+class _Exchange(Generic[T]):
+    """One request, and its state between attempts."""
 
+    job: Job
+    request: Request
+    receive: Callable[[Response], T]
     seconds: float  # how long to go on, not counting the longest attempt: one node may hang
     history: History = field(default_factory=History)
     started: float | None = None
@@ -103,7 +105,7 @@ class Transport:
         self.staging = StagingPool(self.registry)
         self._store_knows_tokens = False
         self.store_lacks_batches_until = 0.0
-        self._counters = Counters()
+        self.counters = Counters()
 
         session = StoreSession(config)
         self._keys = SigningKeys(find_credentials(config, session, cache))
@@ -135,8 +137,8 @@ class Transport:
 
     def request(self, job: Job, request: Request, receive: Callable[[Response], T]) -> T:
         """Send a request by HTTP, and return what receive makes of its successful response."""
-        retries = _Retries(request.timeout or self.config.timeout)
-        return self._send(job, request, receive, retries, rdma=False)
+        seconds = request.timeout or self.config.timeout
+        return self._send(_Exchange(job, request, receive, seconds), rdma=False)
 
     def transfer(
         self,
@@ -149,15 +151,15 @@ class Transport:
 
         Calls that share `answered` prefer different nodes.
         """
-        retries = _Retries(self.config.timeout)
+        exchange = _Exchange(job, request, receive, self.config.timeout)
         if answered is not None:
-            retries.history.answered = answered
+            exchange.history.answered = answered
         rdma = (
             self.config.transport != "http"
             and request.memory is not None
             and request.memory.size > 0
         )
-        return self._send(job, request, receive, retries, rdma=rdma)
+        return self._send(exchange, rdma=rdma)
 
     def new_write_id(self) -> WriteID:
         """Raise NoWriteIDError if nodes have answered, and none of them supports write IDs."""
@@ -166,28 +168,21 @@ class Transport:
             raise NoWriteIDError
         return WriteID(self.config.timeout)
 
-    def _send(
-        self,
-        job: Job,
-        request: Request,
-        receive: Callable[[Response], T],
-        retries: _Retries,
-        *,
-        rdma: bool,
-    ) -> T:
-        retries.history.deadline, retries.history.check = job.deadline, job.pause
+    def _send(self, exchange: _Exchange[T], *, rdma: bool) -> T:
+        job, request = exchange.job, exchange.request
+        exchange.history.deadline, exchange.history.check = job.deadline, job.pause
         if self.config.transport == "http":
-            retries.http_reason = "off"
+            exchange.http_reason = "off"
         try:
             if rdma:
                 try:
-                    return self._retry(job, request, receive, retries, rdma=True)
+                    return self._retry(exchange, rdma=True)
                 except (RDMAUnavailableError, MemlockError) as error:
                     if self.config.require_rdma:
                         raise
                     self.fall_back(error, "using HTTP instead of RDMA")
-                    retries.http_reason = reason_of(error)
-            return self._retry(job, request, receive, retries, rdma=False)
+                    exchange.http_reason = reason_of(error)
+            return self._retry(exchange, rdma=False)
         except (NeedsStagingError, RevocationError):
             raise  # the caller must act on these, whatever became of earlier attempts
         except DeadlineError as error:
@@ -195,22 +190,15 @@ class Transport:
             raise DeadlineError(f"{request}: {error}{caveat}") from error
         except Error as error:
             code = error.code if isinstance(error, S3Error) else ""
-            unknown = (request.write_id or retries).outcome_unknown
+            unknown = (request.write_id or exchange).outcome_unknown
             if request.commits and unknown and code not in _FINAL_CODES:
                 raise UnavailableError(f"{error} (the write may still take effect)") from error
             if request.write_id and code in REFUSAL_CODES:
                 raise NoWriteIDError from error
             raise
 
-    def _retry(
-        self,
-        job: Job,
-        request: Request,
-        receive: Callable[[Response], T],
-        retries: _Retries,
-        *,
-        rdma: bool,
-    ) -> T:
+    def _retry(self, exchange: _Exchange[T], *, rdma: bool) -> T:
+        job, request = exchange.job, exchange.request
         job.deadline.check()
         if rdma:
             self._rails.require()
@@ -219,27 +207,26 @@ class Transport:
             with ExitStack() as stack:
                 began = time.monotonic()
                 try:
-                    route = stack.enter_context(self._pick(request, retries.history, rdma=rdma))
+                    route = stack.enter_context(self._pick(request, exchange.history, rdma=rdma))
                 except ProbeError as probe:
                     if not isinstance(probe.error, NoAnswerError | RefusedError):
                         raise copy(probe.error) from probe.error  # other requests share it
-                    pause = self._after_failure(request, probe.route, retries, began, probe.error)
+                    pause = self._after_failure(probe.route, exchange, began, probe.error)
                     job.pause(pause)
                     continue
-                self._counters.add("retries", again)
+                self.counters.add("retries", again)
                 began, again = time.monotonic(), True
                 try:
-                    result = _negotiate(
-                        partial(self._attempt, job, route, request, receive, retries)
-                    )
+                    attempt = partial(self._attempt, route, exchange)
+                    result = _negotiate(partial(self._keys.use, attempt, job.deadline))
                 except (NoAnswerError, RefusedError, RDMAUnavailableError) as error:
                     if isinstance(error, NoAnswerError) and not job.deadline.remaining():
                         self._router.missed_deadline(route, job.deadline.at - began)
                     job.pause()  # a cancellation or a deadline is not the node's fault
-                    pause = self._after_failure(request, route, retries, began, error)
+                    pause = self._after_failure(route, exchange, began, error)
                 else:
                     self._router.succeeded(route)
-                    retries.history.answered[route.node] += 1
+                    exchange.history.answered[route.node] += 1
                     return result
             job.pause(pause)
 
@@ -266,10 +253,10 @@ class Transport:
         return NeedsStagingError(str(cause))
 
     def _after_failure(
-        self, request: Request, route: Route, retries: _Retries, began: float, error: Exception
+        self, route: Route, exchange: _Exchange[T], began: float, error: Exception
     ) -> float:
         """Return the pause before the next attempt, or raise if there should be none."""
-        history = retries.history
+        request, history = exchange.request, exchange.history
         if isinstance(error, RDMAUnavailableError):
             self._after_rdma_failure(request, route, history, began, error)
             return 0
@@ -278,33 +265,33 @@ class Transport:
             self._router.node_answered(route)
             raise error_for(str(request), refusal.status, refusal.code, refusal.message) from None
         if not (refusal and refusal.is_overload):
-            retries.outcome_unknown |= not isinstance(error, ConnectError)
+            exchange.outcome_unknown |= not isinstance(error, ConnectError)
             self._router.node_failed(route, history, began)
         if request.write_id:
-            request.write_id.outcome_unknown |= retries.outcome_unknown
-        elif request.method == "DELETE" and request.commits and retries.outcome_unknown:
+            request.write_id.outcome_unknown |= exchange.outcome_unknown
+        elif request.method == "DELETE" and request.commits and exchange.outcome_unknown:
             # After a successful retry, this attempt could still delete the key's next object.
             raise UnavailableError(f"{request} failed at {route.node}: {error}") from error
 
         now, nodes = time.monotonic(), self._router.nodes
-        retries.count += 1
-        retries.started = retries.started or began
-        retries.longest = max(retries.longest, now - began)
-        deadline = retries.started + retries.longest + retries.seconds
+        exchange.count += 1
+        exchange.started = exchange.started or began
+        exchange.longest = max(exchange.longest, now - began)
+        deadline = exchange.started + exchange.longest + exchange.seconds
         all_failed = all(history.unavailable[node] for node in nodes)
         if all_failed and not self._pool.ever_connected:
             raise UnavailableError(
                 f"{request}: cannot connect; check the endpoints, and for TLS `ca_bundle`. "
                 f"{route.node}: {error}"
             ) from error
-        if now >= deadline and retries.count >= min(len(nodes), _MIN_NODES_TRIED):
+        if now >= deadline and exchange.count >= min(len(nodes), _MIN_NODES_TRIED):
             raise UnavailableError(
-                f"{request} failed {retries.count} times, last at {route.node}: {error}"
+                f"{request} failed {exchange.count} times, last at {route.node}: {error}"
             ) from error
         if refusal is None and not all_failed and history.unavailable[route.node] == 1:
             return 0
-        pause = max(retries.pause, refusal.retry_after if refusal else 0)
-        retries.pause = min(2 * retries.pause, _MAX_PAUSE_SECONDS)
+        pause = max(exchange.pause, refusal.retry_after if refusal else 0)
+        exchange.pause = min(2 * exchange.pause, _MAX_PAUSE_SECONDS)
         return max(0, min(jittered(pause), deadline - now))
 
     def _after_rdma_failure(
@@ -328,37 +315,14 @@ class Transport:
             raise self._needs_staging(error) from error
         self._router.rdma_failed(route, history, began, failure)
 
-    def _attempt(
-        self,
-        job: Job,
-        route: Route,
-        request: Request,
-        receive: Callable[[Response], T],
-        retries: _Retries,
-    ) -> T:
-        """Send the request, and once more if its credentials are refused and can be replaced."""
-        send = partial(self._attempt_as, job, route, request, receive, retries)
-        keys = self._keys.get(job.deadline)
-        try:
-            return send(keys)
-        except RefusedError as error:
-            blamed = error.refusal.blames_credentials
-            if not (blamed and self._keys.replace(keys, job.deadline)):
-                raise
-        return send(self._keys.get(job.deadline))
-
-    def _attempt_as(
-        self,
-        job: Job,
-        route: Route,
-        request: Request,
-        receive: Callable[[Response], T],
-        retries: _Retries,
-        keys: ReadOnlyCredentials,
-    ) -> T:
+    def _attempt(self, route: Route, exchange: _Exchange[T], keys: ReadOnlyCredentials) -> T:
+        job, request = exchange.job, exchange.request
         signer = Signer(keys, self._region)
         memory, writes = request.memory, request.method == "PUT"
-        with self._pool.lend(route, job.deadline) as channel, job.watching(channel.socket):
+        with (
+            self._pool.lend(route, job.deadline, job.watching) as channel,
+            job.watching(channel.socket, commits=request.commits),
+        ):
             attempt = Attempt(
                 route.node, channel, signer, request, self.config.timeout, self._store_knows_tokens
             )
@@ -370,15 +334,12 @@ class Transport:
             if knows_tokens(response):
                 self._store_knows_tokens = True
             _check_write_id(request, response)
-            response.repeated = retries.outcome_unknown
-            result = receive(response)
+            response.repeated = exchange.outcome_unknown
+            result = exchange.receive(response)
             if response.read_document():
                 raise ProtocolError(f"{request}: the response has more data than expected")
         size = memory.size if memory and writes else response.rdma_bytes or response.http_bytes
-        if carrier == "http":
-            self._counters.add_http(retries.http_reason, size)
-        else:
-            self._counters.add(carrier, size)
+        self.counters.add(carrier, size, exchange.http_reason if carrier == "http" else "")
         return result
 
     def _over_rdma(
@@ -408,19 +369,10 @@ class Transport:
         """Count a fallback, and warn of the first for each reason. Raise if it is not allowed."""
         if isinstance(cause, MemlockError) and not self.config.memlock_fallback:
             raise cause
-        if self._counters.add_fallback(reason_of(cause)) == 1:
+        if self.counters.add("fallbacks", 1, reason_of(cause)) == 1:
             warnings.warn(f"objstore is {action}: {cause}", FallbackWarning, stacklevel=1)
 
-    def stats(self) -> Stats:
-        return self._counters.stats()
-
     def close(self) -> None:
-        if background.is_current():  # the garbage collector has interrupted a probe
-            background.start(self._close)
-        else:
-            self._close()
-
-    def _close(self) -> None:
         self._prober.close()
         self._pool.close()
         self.staging.close()

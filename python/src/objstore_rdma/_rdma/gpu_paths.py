@@ -21,6 +21,7 @@ from typing import Literal, NamedTuple
 
 from .._buffers.cuda import Gpu
 from .._buffers.memory import Memory
+from .._threads.handover import lane
 from .._threads.job import Job
 from .._verbs import AccessError, Rail, Region
 from ..errors import DeadlineError, Error, RDMAUnavailableError, RevocationError
@@ -37,9 +38,10 @@ _ADVICE = (
     "(see `lspci -vvv | grep ACSCtl`); a virtual machine needs ATS instead"
 )
 
-# Scratch memory is never freed, so all clients share it. A forked child cannot use CUDA at all.
-_testing = threading.Lock()
-_scratch: dict[Gpu, Memory] = {}
+# Scratch memory is never freed, so all clients share it. Each lane has its own, and a lock for it.
+# A forked child cannot use CUDA at all.
+_testing: dict[int, threading.Lock] = {}
+_scratch: dict[tuple[int, Gpu], Memory] = {}
 
 
 class Verdict(NamedTuple):
@@ -141,12 +143,13 @@ class GpuPaths:
         path, pause = _Path(gpu, rail, writes, dmabuf), pause or Job().pause
         while (verdict := self._known(path)) is None:
             pause(0)
-            if _testing.acquire(timeout=_LOCK_POLL_SECONDS):
+            testing = _testing.setdefault(lane(), threading.Lock())
+            if testing.acquire(timeout=_LOCK_POLL_SECONDS):
                 try:
                     verdict = self._verdicts[path] = self._known(path) or self._judge(path, pause)
                     break
                 finally:
-                    _testing.release()
+                    testing.release()
         return verdict
 
     def doubt(self, error: RDMAUnavailableError) -> None:
@@ -174,7 +177,7 @@ class GpuPaths:
             raise
         except Error as error:
             if isinstance(error, RevocationError):
-                _scratch.pop(path.gpu, None)
+                _scratch.pop((lane(), path.gpu), None)
             now = time.monotonic()
             problem = f"cannot test whether {adapter} can {access}: {error}"
             return Verdict("unknown", problem, now + _UNKNOWN_SECONDS * max(1, now - began))
@@ -193,9 +196,10 @@ class GpuPaths:
 
 def _find_fault(path: _Path, pause: Callable[[float], None], *, relaxed: bool) -> str | None:
     """Return what is wrong between adapter and GPU, or raise if the test cannot tell."""
-    if path.gpu not in _scratch:
-        _scratch[path.gpu] = Memory.allocate_on(path.gpu, _SCRATCH_BYTES).slice(0, _TEST_BYTES)
-    scratch, host, rail = _scratch[path.gpu], Memory.allocate(_TEST_BYTES), path.rail
+    owner = lane(), path.gpu
+    if owner not in _scratch:
+        _scratch[owner] = Memory.allocate_on(path.gpu, _SCRATCH_BYTES).slice(0, _TEST_BYTES)
+    scratch, host, rail = _scratch[owner], Memory.allocate(_TEST_BYTES), path.rail
     first, second = os.urandom(_TEST_BYTES), os.urandom(_TEST_BYTES)
     scratch.copy_from(Memory.of(first, writable=False))
     with ExitStack() as stack:

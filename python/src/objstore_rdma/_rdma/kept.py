@@ -23,6 +23,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 
 from .._buffers.memory import Memory
+from .._threads.handover import lane
 from .._verbs import Rail, Region
 from ..errors import RevocationError
 
@@ -55,6 +56,7 @@ class KeptBuffer:
 
     def __init__(self, memory: Memory, idle_bytes: int) -> None:
         self.memory = memory
+        self.lane = lane()
         even = _power_of_two(memory.size // _SLICES)
         self.slice_bytes = min(max(even, _MIN_SLICE_BYTES), _MAX_SLICE_BYTES)
         self._max_idle_bytes = idle_bytes

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from .._config import Config
-from .._threads import background
+from .._threads import handover
 from .._threads.backoff import Backoff
 from .._verbs import Rail, open_rails
 from ..errors import MemlockError, RDMAUnavailableError
@@ -44,7 +44,7 @@ class Rails:
             if not self.opened and self._problem[1] == "memlock":  # others may have freed some
                 self._search()
             elif not self._searching.locked():
-                background.start(self._search)
+                handover.start(self._search, name="objstore-ports")
         if not self.opened:
             raise RDMAUnavailableError(*self._problem)
 

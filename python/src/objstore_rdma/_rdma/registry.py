@@ -11,6 +11,7 @@ from functools import partial
 from typing import TypeVar
 
 from .._buffers.memory import Memory
+from .._threads.handover import lane
 from .._threads.job import Job
 from .._verbs import BarFullError, Rail, Region
 from ..errors import MemlockError, RDMAUnavailableError, RevocationError
@@ -165,7 +166,7 @@ class Registry:
 
 
 def _shrink_all(*, on_gpu: bool) -> list[Key]:
-    buffers = [kept for kept in _all_kept.copy() if kept.memory.on_gpu == on_gpu]
+    buffers = [k for k in _all_kept.copy() if k.memory.on_gpu == on_gpu and k.lane == lane()]
     return [key for kept in buffers for key in kept.shrink()]
 
 

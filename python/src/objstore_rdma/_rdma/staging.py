@@ -35,7 +35,7 @@ class StagingPool:
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
-        self._lock = threading.RLock()  # guards the fields below; a signal handler may release
+        self._lock = threading.RLock()  # guards the fields below; a finalizer may release
         self._idle: list[Memory] = []  # the least recently used first
         self._bytes = 0  # idle or lent
 

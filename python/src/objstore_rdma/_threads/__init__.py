@@ -1,7 +1,6 @@
 """Threads and time. This package knows nothing of S3 or RDMA.
 
-job         The threads of one call. pipeline is a job whose tasks arrive one by one.
-deadline    The time by which a call must end.
+handover    Keeps signal handlers and finalizers away from the package's locks.
+job         The threads of one call.
 backoff     When to try something that has failed again.
-background  Threads that nothing waits for.
 """

@@ -21,8 +21,9 @@ import torch
 
 from .. import ObjectInfo
 from .._buffers.memory import Memory
+from .._threads.job import Ticket
 from .._transfer.read_plan import WIDE, Range
-from .reads import Reads, Ticket
+from .reads import Reads
 from .tensors import Spans, StoredTensor, is_transferable, row_major_strides
 
 # Asking for one more range puts more bytes on the wire than reading across a gap of this size.
@@ -107,7 +108,7 @@ class Loader:
     def _start(self) -> int:
         """Starts the open window, and returns how many have been started."""
         if self._open.ranges:
-            self._started.append((self._open, self._reads.submit(self._open.ranges)))
+            self._started.append((self._open, self._reads.start(self._open.ranges)))
             self._open = _Window()
         count = self._finished + len(self._started)
         while not self._has_room():

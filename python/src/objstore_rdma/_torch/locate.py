@@ -17,7 +17,6 @@ from typing import TypeVar
 
 from .. import Client, ObjectInfo
 from .._net.http import Request, object_path
-from .._threads.job import Job
 from .._types import printable
 from ..errors import NotFoundError, S3Error, UnreadableCheckpointError
 from .commit import METADATA_FILE
@@ -136,10 +135,10 @@ def files_must_exist() -> Iterator[None]:
 
 
 def _modified(client: Client, folder: Folder, key: str) -> float:
-    with files_must_exist(), client._open() as transport:
-        headers = transport.config.encryption.access_headers
-        request = Request("HEAD", object_path(folder.bucket, key), {}, headers)
-        text = transport.request(Job(), request, lambda r: r.headers.get("last-modified", ""))
+    headers = client._config.encryption.access_headers
+    request = Request("HEAD", object_path(folder.bucket, key), {}, headers)
+    with files_must_exist():
+        text = client._request(request, lambda r: r.headers.get("last-modified", ""))
     return parsedate_to_datetime(text).timestamp()
 
 

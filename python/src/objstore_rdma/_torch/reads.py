@@ -5,7 +5,7 @@ several round trips per file. Here all requests of a load share one queue and th
 of threads, and short ranges of different files share a batched GET.
 
 Every range comes from the version that its caller names. Once the `with` block has ended, no node
-accesses the user's tensors. Threads exist only while requests are queued.
+accesses the user's tensors.
 """
 
 from __future__ import annotations
@@ -14,15 +14,14 @@ import os
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
 
 from .. import BatchEntry, BatchResult, Client, ObjectInfo
 from .._buffers.memory import Memory, copy_all, synchronize_all
 from .._net.transport import Transport
 from .._rdma.staging import block_bytes
-from .._threads.job import CancelledError
-from .._threads.pipeline import Pipeline
+from .._threads import handover
+from .._threads.job import Job, Ticket
 from .._transfer.batch import MAX_ENTRIES, BatchesUnsupportedError, send_batch
 from .._transfer.download import NO_BATCHES_SECONDS, Download, has_batches
 from .._transfer.read_plan import NARROW, WIDE, Layout, Range, plan_reads
@@ -33,27 +32,18 @@ _Task = Callable[[Transport], None]
 
 # `fetch` reads groups of about this size.
 _FETCH_BYTES = 8 << 20
-_ABANDON_SECONDS = 2
 
 
-@dataclass
-class Ticket:
-    """Counts the unfinished requests of one `submit`."""
-
-    unfinished: int = 0
-
-
-class Reads(Pipeline):
+class Reads(Job):
     """The requests of one load from one bucket. The first failure ends them all."""
+
+    _daemon = False  # A thread that frees a tensor while the interpreter exits aborts the process.
 
     def __init__(self, client: Client, bucket: str) -> None:
         super().__init__(client._config.threads)
         self.client = client
         self.bucket = bucket
         self._pid = os.getpid()
-        # _changed guards these, and the tickets. Callers bound the queue by waiting for tickets.
-        self._queue: deque[tuple[Ticket, _Task]] = deque()
-        self._consumers = 0
 
     def __enter__(self) -> Reads:
         return self
@@ -61,36 +51,25 @@ class Reads(Pipeline):
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if os.getpid() != self._pid:  # A forked child must not shut down its parent's sockets.
             return
-        try:
-            if kind is GeneratorExit:
-                self._abandon()
-            else:
-                self.cancel()
-        finally:
-            with self._changed:
-                self._queue.clear()
+        if kind is GeneratorExit:
+            # A finalizer need not wait: the requests alone hold the tensors that were not yielded.
+            handover.release(self.close, self._level)
+        else:
+            handover.entry(self.close)()
 
-    def _abandon(self) -> None:
-        """Ends a generator's requests, but waits for them only briefly.
-
-        The garbage collector can close it on a worker, or under a lock that workers need. Leaving
-        early is safe, because the requests alone hold the tensors that were not yet yielded.
-        """
-        self._fail(CancelledError())
-        with self._changed:
-            self._changed.wait_for(lambda: self._workers == 0, _ABANDON_SECONDS)
-
-    def submit(self, ranges: Ranges) -> Ticket:
+    def start(self, ranges: Ranges) -> Ticket:
         """Starts to fill the ranges, which must lie within their objects."""
         synchronize_all(memory for group in ranges.values() for _, memory in group)
-        with self.client._open() as transport:
-            plan = _plan(ranges, transport.config.part_size, batches=has_batches(transport))
+        return self.client._call(partial(self._submit, ranges))
+
+    def _submit(self, ranges: Ranges, transport: Transport) -> Ticket:
+        plan = _plan(ranges, transport.config.part_size, batches=has_batches(transport))
         return self._enqueue([partial(self._read, request) for request in plan])
 
     def finish(self, ticket: Ticket) -> None:
         """Waits for a ticket's requests, or raises the load's first error."""
         self.check_process()
-        self.wait(lambda: ticket.unfinished == 0)
+        handover.entry(super().finish)(ticket)
 
     def check_process(self) -> None:
         if os.getpid() != self._pid:
@@ -107,9 +86,10 @@ class Reads(Pipeline):
                 bodies.append(bytearray(length))
                 group.setdefault(version, []).append((offset, Memory.of(bodies[-1], writable=True)))
                 size += length
-            self.finish(self.submit(group))
+            self.finish(self.start(group))
             yield from bodies
 
+    @handover.entry
     def versions(self, keys: Sequence[str]) -> list[ObjectInfo]:
         """Returns the current version of each key."""
         found: dict[str, ObjectInfo] = {}
@@ -127,30 +107,11 @@ class Reads(Pipeline):
         return [found[key] for key in keys]
 
     def _enqueue(self, tasks: Sequence[_Task]) -> Ticket:
-        ticket = Ticket(len(tasks))
-        with self._changed:
-            self._queue.extend((ticket, task) for task in tasks)
-            count = min(len(tasks), self._threads - self._consumers)
-            self._consumers += count
-        for _ in range(count):
-            self.start(self._consume)
-        return ticket
+        return self.submit([partial(self._run, task) for task in tasks], Ticket())
 
-    def _consume(self) -> None:
-        while True:
-            with self._changed:
-                if not self._queue:
-                    self._consumers -= 1
-                    return
-                self.pause()
-                ticket, task = self._queue.popleft()
-            with self.client._open() as transport:
-                task(transport)
-            del task  # It holds the destinations, which the caller may now want to free.
-            with self._changed:
-                ticket.unfinished -= 1
-                if ticket.unfinished == 0:
-                    self._changed.notify_all()
+    def _run(self, task: _Task) -> None:
+        with self.client._open() as transport:
+            task(transport)
 
     def _read(self, request: Ranges, transport: Transport) -> None:
         if len(request) == 1 or not self._read_as_batch(request, transport):

@@ -16,14 +16,17 @@ import copy
 import io
 import os
 import pickle
+import sys
 import threading
 import uuid
 import warnings
+from collections import defaultdict
 from collections.abc import Iterator
 from functools import lru_cache
+from traceback import walk_stack
 
 import torch
-from torch.distributed.checkpoint import storage
+from torch.distributed.checkpoint import state_dict_saver, storage
 from torch.distributed.checkpoint.default_planner import DefaultSavePlanner
 from torch.distributed.checkpoint.metadata import Metadata, StorageMeta
 from torch.distributed.checkpoint.planner import SavePlan, SavePlanner, WriteItem
@@ -46,13 +49,31 @@ _COPIED_BYTES = 160 << 20
 _FORMAT_VERSION = "1.0.0"
 
 
-class _Save(threading.local):
-    """The state of one save. Overlapping `async_save` calls use one writer from several threads."""
+class _State:
+    """The state of one save."""
 
     requested: Folder | None = None
     folder: Folder
     rank: int
     replaces: str | None
+
+
+class _Save(threading.local):
+    """Finds the state of the current save, of which one writer can serve several.
+
+    Overlapping `async_save` calls run on several threads, and a signal handler saves within another
+    save. PyTorch does not say which one is calling, so the depth on the thread's stack does.
+    """
+
+    def __init__(self) -> None:
+        self._states: defaultdict[int, _State] = defaultdict(_State)
+
+    def current(self) -> _State:
+        depth = sum(
+            frame.f_code.co_name == "save" and frame.f_globals is vars(state_dict_saver)
+            for frame, _ in walk_stack(sys._getframe())
+        )
+        return self._states[max(1, depth)]
 
     def __reduce__(self) -> tuple[object, ...]:
         return _Save, ()
@@ -84,8 +105,12 @@ class StorageWriter(storage.StorageWriter, AsyncStager):
         self._save = _Save()
 
     @property
+    def _state(self) -> _State:
+        return self._save.current()
+
+    @property
     def checkpoint_id(self) -> str | None:
-        folder = self._save.requested or self._folder
+        folder = self._state.requested or self._folder
         return None if folder is None else str(folder)
 
     @classmethod
@@ -94,16 +119,19 @@ class StorageWriter(storage.StorageWriter, AsyncStager):
 
     def reset(self, checkpoint_id: str | os.PathLike[str] | None = None) -> None:
         if checkpoint_id is not None:
-            self._save.requested = Folder.parse(checkpoint_id)
-            if self._folder and self._folder.spellings()[0] not in self._save.requested.spellings():
+            self._state.requested = Folder.parse(checkpoint_id)
+            if (
+                self._folder
+                and self._folder.spellings()[0] not in self._state.requested.spellings()
+            ):
                 self._folder = None  # A save without checkpoint_id could now mean either path.
 
     def stage(self, state_dict: dict[str, object]) -> dict[str, object]:
-        self._save.requested = None  # This save continues on another thread.
+        self._state.requested = None  # This save continues on another thread.
         return staging.snapshot(state_dict)
 
     def set_up_storage_writer(self, is_coordinator: bool, *args: object, **kwargs: object) -> None:
-        folder, self._save.requested = self._save.requested or self._folder, None
+        folder, self._state.requested = self._state.requested or self._folder, None
         if folder is None:
             raise ValueError(
                 "this StorageWriter was given no path, or several; pass s3://bucket/prefix as "
@@ -112,17 +140,17 @@ class StorageWriter(storage.StorageWriter, AsyncStager):
         if not kwargs.get("use_collectives", True):
             raise ValueError("an atomic save needs all ranks' results; use use_collectives=True")
         rank = kwargs.get("rank")
-        self._save.folder = locate.save_folder(self.client, folder)
-        self._save.rank = rank if isinstance(rank, int) else 0
+        self._state.folder = locate.save_folder(self.client, folder)
+        self._state.rank = rank if isinstance(rank, int) else 0
 
     def prepare_local_plan(self, plan: SavePlan) -> SavePlan:
         return plan
 
     def prepare_global_plan(self, plans: list[SavePlan]) -> list[SavePlan]:
-        self._save.replaces = commit.current_etag(self.client, self._save.folder)
-        if self._save.replaces is not None and not self._overwrite:
+        self._state.replaces = commit.current_etag(self.client, self._state.folder)
+        if self._state.replaces is not None and not self._overwrite:
             raise PreconditionError(
-                f"{self._save.folder} already has a checkpoint; pass overwrite=True to replace it",
+                f"{self._state.folder} already has a checkpoint; pass overwrite=True to replace it",
                 412,
                 "PreconditionFailed",
             )
@@ -139,18 +167,18 @@ class StorageWriter(storage.StorageWriter, AsyncStager):
         return future
 
     def finish(self, metadata: Metadata, results: list[list[WriteResult]]) -> None:
-        folder = self._save.folder
+        folder = self._state.folder
         entries = {result.index: result.storage_data for rank in results for result in rank}
         saved = copy.copy(metadata)  # With plan caching, overlapping saves share `metadata`.
         saved.storage_data = entries
         saved.storage_meta = StorageMeta(checkpoint_id=str(folder), save_id=str(uuid.uuid4()))
         saved.version = _FORMAT_VERSION
         files = {entry.relative_path for entry in entries.values()}
-        commit.commit(self.client, folder, self._save.replaces, pickle.dumps(saved), files)
+        commit.commit(self.client, folder, self._state.replaces, pickle.dumps(saved), files)
         vars(metadata).update(vars(saved))  # dcp.save returns it.
 
     def _write_file(self, items: Iterator[WriteItem], planner: SavePlanner) -> list[WriteResult]:
-        name = commit.new_data_file(self._save.rank)
+        name = commit.new_data_file(self._state.rank)
         contents: list[Memory] = []
         results = []
         size = copied = 0
@@ -164,7 +192,7 @@ class StorageWriter(storage.StorageWriter, AsyncStager):
             copied += length if is_copy else 0
             if size >= _FILE_BYTES or copied >= _COPIED_BYTES:
                 break
-        self.client.put_from(self._save.folder.bucket, self._save.folder.prefix + name, contents)
+        self.client.put_from(self._state.folder.bucket, self._state.folder.prefix + name, contents)
         return results
 
 

@@ -46,33 +46,26 @@ def send_batch(
 ) -> list[BatchResult]:
     """Read the entries into memory. Without memory, only look them up."""
     answered: Counter[Node] = Counter()  # a node that fails quickly would be the least busy again
-    results = _send_once(transport, job, bucket, entries, memory, answered=answered)
+    send = partial(_send_in_place, transport, job, bucket, entries, answered=answered)
+
+    def send_once() -> list[BatchResult]:
+        try:
+            return send(memory)
+        except NeedsStagingError:
+            if memory is None:
+                raise
+        with transport.staging.lend(memory, memory.size) as host:
+            results = send(host)
+            _copy_bodies(results, memory, host)
+            return results
+
+    results = send_once()
     for pause in _RETRY_PAUSES_SECONDS:  # another node may reach the metadata or the KMS
         if all(result.status != HTTPStatus.SERVICE_UNAVAILABLE for result in results):
             break
         job.pause(pause)
-        results = _send_once(transport, job, bucket, entries, memory, answered=answered)
+        results = send_once()
     return results
-
-
-def _send_once(
-    transport: Transport,
-    job: Job,
-    bucket: str,
-    entries: Sequence[BatchEntry],
-    memory: Memory | None,
-    *,
-    answered: Counter[Node],
-) -> list[BatchResult]:
-    try:
-        return _send_in_place(transport, job, bucket, entries, memory, answered=answered)
-    except NeedsStagingError:
-        if memory is None:
-            raise
-    with transport.staging.lend(memory, memory.size) as host:
-        results = _send_in_place(transport, job, bucket, entries, host, answered=answered)
-        _copy_bodies(results, memory, host)
-        return results
 
 
 def _copy_bodies(results: Sequence[BatchResult], memory: Memory, host: Memory) -> None:

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import os
+import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from urllib.parse import quote
 from xml.etree import ElementTree as ET
 
+from .. import _deadline
 from .._buffers.memory import Memory
 from .._net.http import NoAnswerError, Request, Response, xml_field
 from .._net.transport import Transport
-from .._threads import deadline
+from .._threads import handover
 from .._threads.job import Job
 from ..errors import Error, S3Error
 from .checksum import ALGORITHM
@@ -20,11 +23,11 @@ from .object_headers import ObjectHeaders
 from .put import Stored, put
 
 MAX_PARTS = 10_000
-_ABORT_SECONDS = 3  # the caller may have pressed Ctrl-C
-_MAX_DETACHED_ABORTS = 256
+_ABORT_SECONDS = 3  # the process may be waiting to exit
+_MAX_RUNNING_ABORTS = 256
 
-_detached_aborts: set[Multipart] = set()
-os.register_at_fork(after_in_child=_detached_aborts.clear)
+_running_aborts: set[Multipart] = set()
+os.register_at_fork(after_in_child=_running_aborts.clear)
 
 
 class Multipart:
@@ -112,20 +115,24 @@ class Multipart:
     def abort(self) -> None:
         """Try briefly to delete the parts. The error that led here is the one to report.
 
-        A caller with a deadline has no time left for that, so another thread does it.
+        Another thread does it, so that a hung node delays neither Ctrl-C nor a deadline.
         """
-        if not min(self._job.deadline, deadline.current.get()).is_set:
-            self._abort()
-        elif len(_detached_aborts) < _MAX_DETACHED_ABORTS:
-            _detached_aborts.add(self)
-            deadline.detach(self._abort, daemon=False)
+        ended = threading.Event()
+        if len(_running_aborts) < _MAX_RUNNING_ABORTS:
+            _running_aborts.add(self)
+            handover.detach(partial(self._abort, ended), daemon=False)
+            if not min(self._job.deadline, _deadline.current.get()).is_set:
+                ended.wait(_ABORT_SECONDS / 3)
 
-    def _abort(self) -> None:
+    def _abort(self, ended: threading.Event) -> None:
         headers = self._headers.common
         request = Request("DELETE", self._path, self._query, headers, timeout=_ABORT_SECONDS)
-        with suppress(Error):
-            self._transport.request(Job(), request, Response.read_document)
-        _detached_aborts.discard(self)
+        try:
+            with suppress(Error):
+                self._transport.request(Job(), request, Response.read_document)
+        finally:
+            _running_aborts.discard(self)
+            ended.set()
 
 
 def _read_result(response: Response) -> ET.Element:

@@ -17,10 +17,13 @@ import mmap
 import os
 import re
 import threading
+import time
 
 from . import abi, library, pages
 
 MAX_WAIT_SECONDS = 30.0
+_POLL_SECONDS = 0.001
+_STALLED_SECONDS = 1
 
 
 def endangers_regions() -> bool:
@@ -43,46 +46,47 @@ def keep_in_children(address: int, size: int) -> None:
 
 
 class _Gate:
-    """A readers-writer lock whose writer is os.fork, and gives up after MAX_WAIT_SECONDS."""
+    """Makes os.fork wait for its holders, for up to MAX_WAIT_SECONDS, and new holders for the fork.
+
+    A signal handler can interrupt the hooks of a fork, and save. So the gate has no lock, and opens
+    again if the forking thread makes no progress. Each side announces itself before it looks.
+    """
 
     def __init__(self) -> None:
         self.reset()
 
     def reset(self) -> None:
-        self._changed = threading.Condition()
         self._holders: set[object] = set()
-        self._forking: set[int] = set()
+        self._forking: dict[int, float] = {}  # by thread, until when it keeps new holders out
 
     def enter(self, holder: object) -> None:
         """Delay forks until `leave`."""
-        with self._changed:
-            self._changed.wait_for(lambda: not self._forking)
+        self._holders.add(holder)
+        while any(time.monotonic() < until for until in self._forking.copy().values()):
+            self._holders.discard(holder)
+            time.sleep(_POLL_SECONDS)
             self._holders.add(holder)
 
     def leave(self, holder: object) -> bool:
         """Report whether every fork since `enter` has waited."""
-        with self._changed:
-            held = holder in self._holders
-            self._holders.discard(holder)
-            self._changed.notify_all()
-            return held
+        held = holder in self._holders
+        self._holders.discard(holder)
+        return held
 
     def before_fork(self) -> None:
-        with self._changed:
-            self._forking.add(threading.get_ident())
-            try:
-                self._changed.wait_for(lambda: not self._holders, MAX_WAIT_SECONDS)
-            finally:  # Python forks even if this hook is interrupted
-                self._holders.clear()
+        give_up_at = time.monotonic() + MAX_WAIT_SECONDS
+        while (now := time.monotonic()) < give_up_at:
+            self._forking[threading.get_ident()] = now + _STALLED_SECONDS
+            if not self._holders:
+                return
+            time.sleep(_POLL_SECONDS)
 
     def after_fork(self) -> None:
-        with self._changed:
-            self._forking.discard(threading.get_ident())
-            self._changed.notify_all()
+        self._holders.clear()  # the fork has not waited for these
+        self._forking.pop(threading.get_ident(), None)
 
 
 gate = _Gate()
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(
-        before=gate.before_fork, after_in_parent=gate.after_fork, after_in_child=gate.reset
-    )
+os.register_at_fork(
+    before=gate.before_fork, after_in_parent=gate.after_fork, after_in_child=gate.reset
+)

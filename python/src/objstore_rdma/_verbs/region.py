@@ -13,9 +13,11 @@ import errno
 import os
 import secrets
 import threading
+from collections import defaultdict
 
 from .._buffers.cuda import Allocation, OutOfMemoryError
 from .._buffers.memory import Memory
+from .._threads.handover import lane
 from ..errors import Error, RDMAUnavailableError, RevocationError
 from . import abi, fork, library, pages
 from .device import Device
@@ -50,9 +52,6 @@ class BarFullError(RDMAUnavailableError):
 
 class _Windows:
     def __init__(self) -> None:
-        self.restart()
-
-    def restart(self) -> None:
         self._lock = threading.Lock()
         self._next = 1 + secrets.randbelow(_WINDOWS - 1)
 
@@ -66,9 +65,8 @@ class _Windows:
         return first * _WINDOW_BYTES + offset
 
 
-_windows = _Windows()
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_windows.restart)
+_windows: defaultdict[int, _Windows] = defaultdict(_Windows)  # by lane
+os.register_at_fork(after_in_child=_windows.clear)
 
 # A region that is dropped without close must not free memory that the adapter can reach.
 _registered: set[Region] = set()
@@ -103,7 +101,7 @@ class Region:
         self._delays_forks = delay_forks and not memory.on_gpu
         self._lock = threading.Lock()
         self._revocation_failure = ""
-        self._io_address = _windows.place(memory)
+        self._io_address = _windows[lane()].place(memory)
         self._mr = 0
         try:
             device.acquire(self)
@@ -173,7 +171,7 @@ class Region:
         # Older kernels cannot pin a file that is mapped read-only and shared. Send a copy.
         source, self._memory = self._memory, Memory.allocate(self._memory.size)
         self._memory.copy_from(source)
-        self._io_address = _windows.place(self._memory)
+        self._io_address = _windows[lane()].place(self._memory)
         return self._register_address()
 
     def _register_gpu(self, gpu: Allocation, dmabuf: bool | None) -> int:

@@ -5,6 +5,7 @@ import multiprocessing
 import os
 import random
 import shutil
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from pathlib import Path
@@ -230,7 +231,9 @@ def test_a_deadline_ends_a_wait_and_is_no_verdict(cluster, bucket, client, wait)
     version = client.head(bucket, "key")
     cluster.client_faults("pause any 0 -1")
     with (
-        gpu_paths._testing if wait == "for another test" else nullcontext(),
+        gpu_paths._testing.setdefault(1, threading.Lock())
+        if wait == "for another test"
+        else nullcontext(),
         pytest.raises(DeadlineError),
         deadline(0.2),
     ):
@@ -276,7 +279,7 @@ def test_a_fork_during_a_test_neither_hangs_nor_harms_the_parent(bucket, client)
     set_fault("misdirected")
     get(client, bucket)
     retries = client.stats().retries
-    with gpu_paths._testing:
+    with gpu_paths._testing.setdefault(1, threading.Lock()):
         process = multiprocessing.get_context("fork").Process(target=child)
         process.start()
     process.join()
@@ -302,7 +305,9 @@ def test_a_near_adapter_that_reaches_no_node_never_sees_the_gpu(cluster, bucket,
     with Client(require_rdma=True, checksum=False) as client, client.register(gpu_array(SIZE)):
         for move in get, put:
             assert adapters(cluster, move, client, bucket) == {"mlx5_1"}
-        assert {p.rail.name for p in client._local.transport.gpu_paths._verdicts} == {"mlx5_1:1"}
+        assert {p.rail.name for p in client._local.transports()[0].gpu_paths._verdicts} == {
+            "mlx5_1:1"
+        }
     assert bool(staged(client)) == (fault == "refused")
 
 
@@ -323,7 +328,7 @@ def test_a_far_adapter_takes_over(cluster, bucket, client, trouble):
     if trouble == "path":
         set_fault("refused", adapters=[0])
     with client.register(gpu_array(SIZE)):
-        (kept,) = client._local.transport.registry._buffers
+        (kept,) = client._local.transports()[0].registry._buffers
         assert [key.rail.name for key in kept._keys] == [f"mlx5_{trouble == 'path':d}:1"]
         get(client, bucket)
         if trouble == "port":

@@ -208,10 +208,11 @@ def test_a_rail_can_be_closed_before_its_regions_and_connections(rail, closing):
             use()
 
 
-def test_io_addresses_neither_overlap_nor_overflow(monkeypatch):
-    monkeypatch.setattr(region._windows, "_next", region._WINDOWS - 4)
+def test_io_addresses_neither_overlap_nor_overflow():
+    windows = region._Windows()
+    windows._next = region._WINDOWS - 4
     memory = Memory(0xFF_FFFF_FFFF_F123, 5 << 30, memoryview(b""), readonly=True)
-    low, middle, high = sorted(region._windows.place(memory) for _ in range(3))
+    low, middle, high = sorted(windows.place(memory) for _ in range(3))
     assert low > 0
     assert min(middle - low, high - middle, (1 << 63) - high) >= memory.size
     assert {address % (1 << 32) for address in (low, middle, high)} == {0xFFFF_F123}

@@ -1,6 +1,6 @@
 """The time by which a call must end.
 
-Nothing interrupts a call from outside. Each Job copies its caller's deadline, and shortens every
+No timer ends a call from outside. Each Job copies its caller's deadline, and shortens every
 wait to it. A late call thus unwinds like any failed one: it hangs up, revokes its keys, and raises.
 """
 
@@ -13,12 +13,13 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, wait
 from contextlib import contextmanager
-from contextvars import Context, ContextVar
+from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Generic, SupportsFloat, TypeVar
 
-from ..errors import DeadlineError
+from ._threads import handover
+from .errors import DeadlineError
 
 T = TypeVar("T")
 
@@ -75,20 +76,11 @@ def deadline(seconds: SupportsFloat | timedelta | None) -> Iterator[None]:
         current.reset(token)
 
 
-def detach(work: Callable[[], object], *, daemon: bool = True) -> None:
-    """Start work on its own thread, without a deadline. If no thread can start, do it here."""
-    thread = threading.Thread(target=Context().run, args=(work,), name="objstore", daemon=daemon)
-    try:
-        thread.start()
-    except RuntimeError:
-        Context().run(work)
-
-
 class SharedStep(Generic[T]):
     """A step that has no timeout, such as a DNS lookup or a user's `credentials` function.
 
-    Callers with a deadline wait for one thread, which goes on after they have given up. So the step
-    succeeds eventually, even if it takes longer than every deadline.
+    Callers that have a deadline or can be cancelled wait for one thread, which goes on after they
+    have given up. So the step succeeds eventually, even if it takes longer than every deadline.
     """
 
     def __init__(self) -> None:
@@ -96,7 +88,7 @@ class SharedStep(Generic[T]):
         self._running: Future[T] | None = None
 
     def run(self, step: Callable[[], T], limit: Deadline) -> T:
-        if not limit.is_set:
+        if not (limit.is_set or handover.current_task()):
             return step()
         with self._lock:
             starts = self._running is None
@@ -113,7 +105,8 @@ class SharedStep(Generic[T]):
                 future.set_exception(error)
 
         if starts:
-            detach(work)
-        while not wait([future], limit.remaining()).done:
+            handover.detach(work)
+        while not wait([future], min(limit.remaining(), handover.POLL_SECONDS)).done:
             limit.check()
+            handover.check()
         return future.result()
