@@ -1,6 +1,6 @@
 """Alternates a benchmark's rounds between this package and the last release's.
 
-Each side has its own process and its own twelve nodes.
+Each side has its own process. E2E_RELEASED_ENV says which package and nodes the release's uses.
 """
 
 import json
@@ -31,11 +31,14 @@ def side_process(script, variables):
         yield run
 
 
-def compare(script, count):
+def compare(script, count, **variables):
     """Prints the medians of `count` rounds. With an argument, the script must call serve_rounds."""
     released = dict(line.split("=", 1) for line in json.loads(os.environ["E2E_RELEASED_ENV"]))
     with ExitStack() as stack:
-        sides = [stack.enter_context(side_process(script, env)) for env in (released, os.environ)]
+        sides = [
+            stack.enter_context(side_process(script, env | variables))
+            for env in (released, os.environ)
+        ]
         rounds = {side: [] for side in sides}
         for i in range(count + 1):
             for side in reversed(sides) if i % 2 else sides:

@@ -18,7 +18,6 @@ from botocore.config import Config
 
 from harness import Cluster
 from objstore_rdma import Client
-from objstore_rdma._transfer.checksum import ALGORITHM
 
 BUCKET, KEY = "client-cpu", "object"
 MIB, GIB = 1 << 20, 1 << 30
@@ -85,6 +84,8 @@ def compare_gets(s3, connect, body):
 
 
 def compare_puts(s3, connect, body):
+    from objstore_rdma._transfer.checksum import ALGORITHM  # release 0.5 lacks this module
+
     def verify():
         assert s3.get_object(Bucket=BUCKET, Key="put")["Body"].read() == body
         s3.delete_object(Bucket=BUCKET, Key="put")

@@ -112,6 +112,16 @@ def make_tar():
     return stream.getvalue()
 
 
+def make_objects():
+    files = {f"files/{i}": DATA[: 10 * KIB] for i in range(100)}
+    return files | {
+        "array": DATA,
+        "tar": make_tar(),
+        "log": DATA[: 20 * MIB],
+        "chunk": DATA[: 300 * KIB],
+    }
+
+
 def cpu_ms(fs, case):
     fs.invalidate_cache()
     adapter, process = adapter_seconds(), time.process_time()
@@ -124,14 +134,7 @@ def main():
     cluster.s3.create_bucket(Bucket=BUCKET)
     os.environ.update(OBJSTORE_RDMA="require", OBJSTORE_ENDPOINTS=",".join(cluster.endpoints))
     systems = s3fs.S3FileSystem(), ObjstoreFileSystem()
-    objects = {
-        "array": DATA,
-        "tar": make_tar(),
-        "log": DATA[: 20 * MIB],
-        "chunk": DATA[: 300 * KIB],
-    }
-    objects.update({f"files/{i}": DATA[: 10 * KIB] for i in range(100)})
-    systems[1].pipe({f"{BUCKET}/{key}": data for key, data in objects.items()})
+    systems[1].pipe({f"{BUCKET}/{key}": data for key, data in make_objects().items()})
 
     print(f"s3fs {s3fs.__version__}. Target: a ratio of at most 1.5.")
     print("\n| Operation | s3fs, CPU ms | RDMA, CPU ms | Ratio |")

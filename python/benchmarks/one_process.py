@@ -1,11 +1,13 @@
 """Measures what limits one Python process. Run it with `make bench-python`.
 
-Other threads can move and copy bytes, but the calling thread's work is serial. Its CPU time for a
-GiB is therefore a ceiling, whatever the network. The emulated adapter pins no memory.
+Other threads can move and copy bytes, but the work of the calling thread, and of the helper that it
+waits for, is serial. Its CPU time for a GiB is therefore a ceiling, whatever the network. The
+emulated adapter pins no memory.
 """
 
 import os
 import statistics
+import sys
 import time
 import uuid
 import warnings
@@ -18,7 +20,6 @@ from client_cpu import adapter_seconds
 from harness import Cluster
 from objstore_rdma import Client
 from objstore_rdma._fsspec.filesystem import ObjstoreFileSystem
-from objstore_rdma._transfer.checksum import ALGORITHM
 from objstore_rdma.checkpoint import StorageReader, StorageWriter
 
 MIB, GIB = 1 << 20, 1 << 30
@@ -28,12 +29,27 @@ TENSOR_BYTES = int(os.environ.get("BENCH_TENSOR_KIB", "8192")) << 10
 ROUNDS = int(os.environ.get("BENCH_ROUNDS", "5"))
 
 
+helper_seconds = []
+
+
+def timed(execute):
+    def execute_timed(task, before_end=lambda: None):
+        start = time.thread_time()
+        execute(task, lambda: (helper_seconds.append(time.thread_time() - start), before_end()))
+
+    return execute_timed
+
+
+if handover := sys.modules.get("objstore_rdma._threads.handover"):  # release 0.5 has no helpers
+    handover.Task.execute = timed(handover.Task.execute)
+
+
 def sample():
-    return time.process_time() - adapter_seconds(), time.thread_time()
+    return time.process_time() - adapter_seconds(), time.thread_time() + sum(helper_seconds)
 
 
 def measure(call):
-    """Returns the CPU seconds for a GiB, of all threads and of this one."""
+    """Returns the CPU seconds for a GiB, of all threads and of the serial work."""
     before = sample()
     call()
     return [(end - start) * GIB / SIZE for start, end in zip(before, sample(), strict=True)]
@@ -66,6 +82,8 @@ def one_round(client, state):
 
 
 def main():
+    from objstore_rdma._transfer.checksum import ALGORITHM  # release 0.5 lacks this module
+
     endpoints = Cluster.from_environment().endpoints
     os.environ.update(OBJSTORE_RDMA="require", OBJSTORE_ENDPOINTS=",".join(endpoints))
     warnings.filterwarnings("ignore", "torch.distributed is|fsync not supported")
@@ -76,7 +94,7 @@ def main():
         rounds = [one_round(client, state) for _ in range(ROUNDS + 1)][1:]  # the first warms up
     print(f"PyTorch {torch.__version__}, {ALGORITHM}. CPU s/GiB: median (range).\n")
     print(f"| {len(state)} tensors of {TENSOR_BYTES >> 10} KiB ", end="")
-    print("| All threads | Calling thread | Ceiling, GB/s |\n|---|---|---|---|")
+    print("| All threads | Serial | Ceiling, GB/s |\n|---|---|---|---|")
     for title in rounds[0]:
         columns = list(zip(*(one[title] for one in rounds), strict=True))
         cells = [f"{statistics.median(c):.2f} ({min(c):.2f} to {max(c):.2f})" for c in columns]
