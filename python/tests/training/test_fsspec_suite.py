@@ -48,6 +48,8 @@ class TestPipe(abstract.AbstractPipeTests, Fixtures):
     pass
 
 
+# The test drops its exclusive file, so the finalizer closes that and finds the key taken.
+@pytest.mark.filterwarnings("ignore:(?s).*FileExistsError:pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.xfail(raises=pytest.fail.Exception, reason="as in s3fs, mode x fails only at close")
 class TestOpen(abstract.AbstractOpenTests, Fixtures):
     pass

@@ -43,9 +43,7 @@ class Transfer:
         self, s3: BotoClient, future: TransferFuture, config: TransferConfig, *, direct: bool
     ) -> None:
         """`direct` says that this is a download whose target suits direct_write."""
-        self.config = copy.copy(
-            config
-        )  # s3transfer uses this one, and the program's stays as it is
+        self.config = copy.copy(config)  # for s3transfer; the program's stays as it is
         self.bodies: weakref.WeakSet[io.RawIOBase] = weakref.WeakSet()  # closed when it ends
         self.level = 0  # of the thread that started it
         self._s3 = s3

@@ -219,13 +219,9 @@ class S3FileSystem(FreshListingFileSystem):
             file = super()._open(path, mode, **options)
             sink, start = S3fsSink(file), file.tell()
         else:
-            sink, start = (
-                ClientSink(location, mode),
-                location.version.size if location.version else 0,
-            )
-        spools.append(
-            Spool(sink, path, None, partial(is_on_loop, self))
-        )  # the sink may need that loop
+            sink = ClientSink(location, mode)
+            start = location.version.size if location.version else 0
+        spools.append(Spool(sink, path, None, partial(is_on_loop, self)))  # the sink may need it
         writer = Writer(self, path, mode, spools[-1], autocommit=autocommit)
         writer.loc = start
         return writer
