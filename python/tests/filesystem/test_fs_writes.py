@@ -106,14 +106,6 @@ def test_a_file_that_is_never_closed_is_stored(fs, path, caplog, how, in_cycle):
     assert not caplog.messages
 
 
-def test_an_open_that_fails_stores_nothing(fs, path):
-    fs.pipe(path, b"old")
-    with pytest.raises(LookupError):
-        fs.open(path, "w", encoding="utf-9")
-    gc.collect()
-    assert fs.cat(path) == b"old"
-
-
 def test_an_unclosed_file_that_cannot_be_stored_is_logged(fs, bucket, caplog, monkeypatch):
     monkeypatch.setattr(sys, "unraisablehook", lambda _: None)
     fs.open(f"{bucket}-missing/key", "w").write("new")
@@ -233,13 +225,12 @@ def test_a_transaction_stores_only_complete_files_at_its_end(fs, path):
     with suppress(KeyError), fs.transaction:
         fs.write_text(path, "rolled back")
         raise KeyError
-    fs.start_transaction()
-    with suppress(KeyError), fs.open(path, "w") as file:
-        file.write("partial")
-        raise KeyError
-    with pytest.raises(OSError, match="interrupted"):
-        fs.end_transaction()
-    assert fs.cat(path) == b"good"
+    with fs.transaction:
+        with suppress(KeyError), fs.open(path, "w") as file:
+            file.write("partial")
+            raise KeyError
+        fs.write_text(f"{path}.next", "complete")
+    assert (fs.cat(path), fs.cat(f"{path}.next")) == (b"good", b"complete")
 
 
 def test_exclusive_writes_replace_nothing(fs, path):

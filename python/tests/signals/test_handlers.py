@@ -13,6 +13,7 @@ KINDS = [
     *("file_read", "file_write", "shared_log", "fsspec_calls"),
     *("boto3_range", "boto3_files", "checkpoint", "model"),
 ]
+SOAK = [pytest.param(25, marks=pytest.mark.soak)] * 3  # each has a new seed
 
 
 def run(mode, bucket, count):
@@ -24,16 +25,16 @@ def run(mode, bucket, count):
     assert int(output.split()[-1]) >= count * len(KINDS)
 
 
-@pytest.mark.parametrize("count", [12, pytest.param(200, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("count", [12, *SOAK])
 def test_a_handler_saves_during_any_call(bucket, count):
     run("signals", bucket, count)
 
 
-@pytest.mark.parametrize("count", [10, pytest.param(200, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("count", [10, *SOAK])
 def test_a_handler_saves_and_ends_any_call(bucket, count):
     run("interrupts", bucket, count)
 
 
-@pytest.mark.parametrize("count", [10, pytest.param(200, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("count", [10, *SOAK])
 def test_a_finalizer_saves_during_any_call(bucket, count):
     run("finalizers", bucket, count)

@@ -153,33 +153,33 @@ class S3FileSystem(FreshListingFileSystem):
     ) -> object:
         if "r" in mode:
             return super().open(path, mode, block_size, cache_options, compression, **kwargs)
-        spools: list[Spool[str | None]] = []
+        opened: list[Writer] = []
         try:
             text: dict[str, Any] = {name: kwargs.pop(name, None) for name in _TEXT_OPTIONS}
             binary = mode if "b" in mode else mode.replace("t", "") + "b"
             compress = compr[get_compression(self._strip_protocol(path), compression)]
-            raw = super().open(path, binary, block_size, cache_options, spools=spools, **kwargs)
+            raw = super().open(path, binary, block_size, cache_options, opened=opened, **kwargs)
             file = compress(raw, mode=mode[0])
-            if spools and file is not raw:
+            if opened and file is not raw:
                 file = CompressedWriter(file, raw)
             if "b" not in mode:
-                file = (TextWriter if spools else io.TextIOWrapper)(file, **text)
+                file = (TextWriter if opened else io.TextIOWrapper)(file, **text)
                 outlive(file.buffer, file)
             return file
         except BaseException:
-            for spool in spools:  # the finalizer would replace the object with an empty one
-                spool.abort("was aborted")
+            for writer in opened:  # its finalizer would replace the object with an empty one
+                writer.discard()
             raise
 
     def _open(self, path: str, mode: str = "rb", **options: object) -> object:
-        spools = cast("list[Spool[str | None]]", options.pop("spools", []))
+        opened = cast("list[Writer]", options.pop("opened", []))
         if options.get("requester_pays"):
             options["RequestPayer"] = "requester"
         if mode == "rb":
             return interruptible(self, self._open_reader)(path, options)
         known = self._nodes is not None and self._nodes.is_objstore
         if mode in _WRITES and (known or self._sync(self.loop, self._may_be_objstore, path)):
-            return self._open_writer(path, mode, options, spools)
+            return self._open_writer(path, mode, options, opened)
         self._sync(self.loop, self._locate, path, _PUT, options)  # for its warning
         return super()._open(path, mode, **options)
 
@@ -201,7 +201,7 @@ class S3FileSystem(FreshListingFileSystem):
         return kind(self, path, source, options)
 
     def _open_writer(
-        self, path: str, mode: str, options: dict[str, object], spools: list[Spool[str | None]]
+        self, path: str, mode: str, options: dict[str, object], opened: list[Writer]
     ) -> Writer:
         autocommit = bool(options.pop("autocommit", True))
         defaults = self.s3_additional_kwargs
@@ -221,8 +221,9 @@ class S3FileSystem(FreshListingFileSystem):
         else:
             sink = ClientSink(location, mode)
             start = location.version.size if location.version else 0
-        spools.append(Spool(sink, path, None, partial(is_on_loop, self)))  # the sink may need it
-        writer = Writer(self, path, mode, spools[-1], autocommit=autocommit)
+        spool = Spool(sink, path, None, partial(is_on_loop, self))  # the sink may need that loop
+        writer = Writer(self, path, mode, spool, opened)
+        writer.autocommit = autocommit
         writer.loc = start
         return writer
 

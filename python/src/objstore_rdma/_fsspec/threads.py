@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from contextvars import ContextVar, copy_context
@@ -66,6 +67,8 @@ def interruptible(fs: AsyncFileSystem, method: Callable[P, T]) -> Callable[P, T]
     def wrapper(*args: P.args, **kwargs: P.kwargs) -> T:
         if is_on_loop(fs):
             return method(*args, **kwargs)  # which refuses to wait there
+        if sys.is_finalizing():  # s3fs would hang
+            raise RuntimeError("fsspec has stopped with the interpreter; use atexit or a Client")
         call, context = _Call(), copy_context()
         context.run(_call.set, call)
         try:

@@ -14,12 +14,13 @@ import io
 import logging
 import sys
 import weakref
+from collections.abc import Callable
 from contextlib import suppress
-from itertools import islice
-from traceback import walk_stack
+from functools import wraps
+from operator import attrgetter
 from typing import BinaryIO, cast
 
-from fsspec.core import OpenFile
+from fsspec.core import OpenFile, OpenFiles
 from fsspec.spec import AbstractBufferedFile
 from s3fs import S3File, S3FileSystem
 
@@ -27,7 +28,6 @@ from .._transfer.spool import ClosedError, Spool
 from ..errors import UnavailableError
 
 _log = logging.getLogger("objstore_rdma")
-_MAX_CLOSING_FRAMES = 8  # between OpenFile.__exit__ and Writer.close
 
 
 def outlive(inner: object, outer: object) -> None:
@@ -53,14 +53,15 @@ class Writer(S3File):  # type: ignore[misc]
     __enter__ = io.IOBase.__enter__
 
     def __init__(
-        self, fs: S3FileSystem, path: str, mode: str, spool: Spool[str | None], *, autocommit: bool
+        self, fs: S3FileSystem, path: str, mode: str, spool: Spool[str | None], opened: list[Writer]
     ) -> None:
         self._spool = spool
+        opened.append(self)  # an interrupt must not drop the last reference before `open` sees it
         self._is_left = False  # by an exception, which already reports any failure
         self.s3 = fs
         self.bucket, self.key, _ = fs.split_path(path)
         self.version_id: str | None = None
-        AbstractBufferedFile.__init__(self, fs, path, mode, fs.default_block_size, autocommit)
+        AbstractBufferedFile.__init__(self, fs, path, mode, fs.default_block_size)
         outlive(self._spool, self)
 
     def write(self, data: bytes | bytearray | memoryview) -> int:
@@ -70,7 +71,7 @@ class Writer(S3File):  # type: ignore[misc]
             size = self._spool.write(data if type(data) is bytes else _flat(data))
         except ClosedError as refusal:
             # A wrapper that writes its trailer must not hide the exception that is under way.
-            if self._spool.state != "has failed" or refusal.__context__ is None:
+            if self._spool.state != "has failed" or not (refusal.__context__ or self._is_left):
                 raise self._closed_error() from None
             size = len(_flat(data))
         self.loc += size
@@ -98,20 +99,19 @@ class Writer(S3File):  # type: ignore[misc]
         self._spool.abort("was aborted")
 
     def leave(self, error: BaseException | None) -> None:
-        """Note what ends the file's own `with` block, before a wrapper writes its last bytes."""
-        if error is None or isinstance(error, GeneratorExit) or self.closed:
+        """Note what ends the file's own `with` block, or a wrapper's writing of its last bytes."""
+        if error is None or isinstance(error, GeneratorExit) or self.closed or self._is_left:
             return
-        self._is_left = True
         if self.mode != "ab":
             self._spool.abort("has failed")
+        self._is_left = True
         if self._spool.state == "has failed":
-            self._report_loss(f"{type(error).__name__} left its `with` block")
+            self._report_loss(f"{type(error).__name__} cut its writing short")
 
     def close(self) -> None:
         if self.closed:
             return
         try:
-            self.leave(self._exception_of_open_file())
             self._finish()
         except Exception as error:
             if not isinstance(error, FileExistsError):  # a finalizer's exception may go unseen
@@ -120,10 +120,6 @@ class Writer(S3File):  # type: ignore[misc]
         finally:
             self.closed = True
 
-    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
-        self.leave(error)
-        self.close()
-
     def __hash__(self) -> int:
         return id(self)
 
@@ -131,15 +127,6 @@ class Writer(S3File):  # type: ignore[misc]
         self.close()
         if not getattr(self, "autocommit", True):  # its transaction has not ended
             self.discard()
-
-    def _exception_of_open_file(self) -> BaseException | None:
-        """Return what leaves `with fsspec.open(...)`, which does not pass that on."""
-        for frame, _ in islice(walk_stack(sys._getframe()), _MAX_CLOSING_FRAMES):
-            if frame.f_code is OpenFile.__exit__.__code__:
-                opened, arguments = islice(frame.f_locals.values(), 2)
-                if any(file is self for file in opened.fobjects):
-                    return next((a for a in arguments if isinstance(a, BaseException)), None)
-        return None
 
     def _finish(self) -> None:
         state = self._spool.state
@@ -151,7 +138,9 @@ class Writer(S3File):  # type: ignore[misc]
             self.commit()
 
     def _report_loss(self, cause: str) -> None:
-        _log.warning("objstore discards the %d bytes written to %r: %s", self.loc, self.path, cause)
+        _log.error("objstore discards what was written to %r: %s", self.path, cause)
+        if self.fs._intrans and self in self.fs.transaction.files:  # the others can be committed
+            self.fs.transaction.files.remove(self)
 
     def _closed_error(self) -> Exception:
         if self._spool.state == "belongs to the parent process":
@@ -164,16 +153,13 @@ class Writer(S3File):  # type: ignore[misc]
 class CompressedWriter(io.BufferedIOBase):
     """Closes a Writer with its compressor. fsspec leaves that to the garbage collector."""
 
+    closed = property(attrgetter("_file.closed"))  # as for Writer, `__enter__` runs no Python code
+
     def __init__(self, compressor: BinaryIO, file: Writer) -> None:
         self._compressor = compressor
         self._file = file
-        self.leave = file.leave
         outlive(compressor, self)
         outlive(file, self)
-
-    @property
-    def closed(self) -> bool:
-        return self._file.closed
 
     def writable(self) -> bool:
         return True
@@ -188,19 +174,53 @@ class CompressedWriter(io.BufferedIOBase):
         self._compressor.flush()
 
     def close(self) -> None:
-        try:
-            self._compressor.close()
-        finally:
-            self._file.close()
-
-    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
-        self.leave(error)
-        self.close()
+        _close_after(self._compressor.close, self._file)
 
 
 class TextWriter(io.TextIOWrapper):
-    """A text file that tells its Writer what has left its `with` block."""
+    """Unlike its base, this does not store the file if the last flush is interrupted."""
 
-    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
-        cast("Writer | CompressedWriter", self.buffer).leave(error)
-        self.close()
+    def close(self) -> None:
+        _close_after(self.flush, cast("BinaryIO", self.buffer))
+
+
+def _close_after(write_last_bytes: Callable[[], None], file: BinaryIO) -> None:
+    try:
+        if not file.closed:
+            write_last_bytes()
+    except BaseException as error:
+        _leave(file, error)
+        raise
+    finally:
+        file.close()
+
+
+def _leave(owner: object, error: BaseException | None) -> None:
+    if isinstance(owner, Writer):
+        owner.leave(error)
+    elif isinstance(owner, (TextWriter, CompressedWriter)):
+        _leave(owner.buffer if isinstance(owner, TextWriter) else owner._file, error)
+    elif isinstance(owner, (OpenFile, OpenFiles)):
+        for inner in getattr(owner, "fobjects", owner):
+            _leave(inner, error)
+
+
+def _guard(step: Callable[..., object]) -> Callable[..., object]:
+    """Make a step of a `with` statement tell its Writers of the exception it gets or raises."""
+
+    @wraps(step)
+    def guarded(owner: object, *outcome: BaseException | None) -> object:
+        try:
+            _leave(owner, outcome[1] if outcome[1:] else None)
+            return step(owner, *outcome)
+        except BaseException as error:
+            _leave(owner, error)
+            raise
+
+    return guarded
+
+
+for _class in Writer, CompressedWriter, TextWriter, OpenFile:
+    _class.__exit__ = _guard(_class.__exit__)  # type: ignore[method-assign]
+for _class in OpenFile, OpenFiles:  # these can fail after they have opened a file
+    _class.__enter__ = _guard(_class.__enter__)
