@@ -59,6 +59,8 @@ class RDMAUnavailableError(Error):
 class MemlockError(Error):
     """The limit on locked memory is too low to register a buffer."""
 
+    reason = "memlock"
+
 
 class RevocationError(Error):
     """The adapter could not revoke access to a buffer. Do not use that buffer again."""

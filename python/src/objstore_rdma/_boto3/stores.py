@@ -12,7 +12,7 @@ from functools import lru_cache
 from .. import _environment
 from .._config import Endpoint, parse_endpoints, possible_store
 from .._net.features import Features
-from .._net.transport import Transport, reason_of
+from .._net.transport import Transport
 from .._net.write_id import NoWriteIDError
 from .._threads.backoff import Backoff
 from ..client import Client
@@ -68,7 +68,7 @@ class Store:
         except Error as error:
             self._failure = ("failed", str(error))
             if isinstance(error, (RDMAUnavailableError, MemlockError)):
-                self._failure = (reason_of(error), str(error))
+                self._failure = (error.reason, str(error))
             self._backoff.fail(began)
             raise DeclinedError(*self._failure) from error
         if began >= self._backoff.failed_at:

@@ -181,7 +181,7 @@ class Transport:
                     if self.config.require_rdma:
                         raise
                     self.fall_back(error, "using HTTP instead of RDMA")
-                    exchange.http_reason = reason_of(error)
+                    exchange.http_reason = error.reason
             return self._retry(exchange, rdma=False)
         except (NeedsStagingError, RevocationError):
             raise  # the caller must act on these, whatever became of earlier attempts
@@ -369,7 +369,7 @@ class Transport:
         """Count a fallback, and warn of the first for each reason. Raise if it is not allowed."""
         if isinstance(cause, MemlockError) and not self.config.memlock_fallback:
             raise cause
-        if self.counters.add("fallbacks", 1, reason_of(cause)) == 1:
+        if self.counters.add("fallbacks", 1, cause.reason) == 1:
             warnings.warn(f"objstore is {action}: {cause}", FallbackWarning, stacklevel=1)
 
     def close(self) -> None:
@@ -378,11 +378,6 @@ class Transport:
         self.staging.close()
         self.registry.close()
         self._rails.close()
-
-
-def reason_of(cause: RDMAUnavailableError | MemlockError) -> str:
-    """Return the label under which statistics count a fallback."""
-    return "memlock" if isinstance(cause, MemlockError) else cause.reason
 
 
 def _check_write_id(request: Request, success: Response) -> None:

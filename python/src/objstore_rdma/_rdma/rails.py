@@ -69,11 +69,8 @@ class Rails:
                 near=self._near,
                 besides={rail.name for rail in self.opened} if again else None,
             )
-        except RDMAUnavailableError as error:
+        except (RDMAUnavailableError, MemlockError) as error:
             self._problem = (str(error), error.reason)
-            raise
-        except MemlockError as error:
-            self._problem = (str(error), "memlock")
             raise
         finally:
             if self.opened:

@@ -6,6 +6,7 @@ import json
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import nullcontext
+from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
 from typing import TypeVar
@@ -46,7 +47,27 @@ def send_batch(
 ) -> list[BatchResult]:
     """Read the entries into memory. Without memory, only look them up."""
     answered: Counter[Node] = Counter()  # a node that fails quickly would be the least busy again
-    send = partial(_send_in_place, transport, job, bucket, entries, answered=answered)
+    options = {"head": True} if memory is None else {"capacity": memory.size}
+    body = json.dumps(
+        {**options, "entries": [_encode(entry) for entry in entries]},
+        ensure_ascii=False,
+        separators=(",", ":"),
+    )
+    request = Request(
+        "POST",
+        bucket_path(bucket),
+        {"objstore-batch": ""},
+        {"content-type": "application/json", **transport.config.encryption.access_headers},
+        body.encode(),
+        longest_entry=max(MAX_TOKEN_BYTES if e.length is None else e.length for e in entries),
+    )
+
+    def send(target: Memory | None) -> list[BatchResult]:
+        receive = partial(_receive, entries, target)
+        try:
+            return transport.transfer(job, replace(request, memory=target), receive, answered)
+        except S3Error as error:
+            raise _explain(error) from None
 
     def send_once() -> list[BatchResult]:
         try:
@@ -73,45 +94,16 @@ def _copy_bodies(results: Sequence[BatchResult], memory: Memory, host: Memory) -
     copy_all([(memory.slice(*place), host.slice(*place)) for place in places])
 
 
-def _send_in_place(
-    transport: Transport,
-    job: Job,
-    bucket: str,
-    entries: Sequence[BatchEntry],
-    memory: Memory | None,
-    *,
-    answered: Counter[Node],
-) -> list[BatchResult]:
-    options = {"head": True} if memory is None else {"capacity": memory.size}
-    body = json.dumps(
-        {**options, "entries": [_encode(entry) for entry in entries]},
-        ensure_ascii=False,
-        separators=(",", ":"),
-    )
-    request = Request(
-        "POST",
-        bucket_path(bucket),
-        {"objstore-batch": ""},
-        {"content-type": "application/json", **transport.config.encryption.access_headers},
-        body.encode(),
-        memory,
-        longest_entry=max(MAX_TOKEN_BYTES if e.length is None else e.length for e in entries),
-    )
-    try:
-        return transport.transfer(job, request, partial(_receive, entries, memory), answered)
-    except S3Error as error:
-        if error.code == "InvalidArgument":
-            raise ValueError(str(error)) from None
-        taken_for_upload = error.code == "AccessDenied" and "s3:PutObject" in str(error)
-        if taken_for_upload or (
-            error.status in (400, 405, 412, 501) and error.code not in _CALLER_ERRORS
-        ):
-            raise BatchesUnsupportedError(
-                f"{error} (batches need a release of objstore after 0.2 on every endpoint)",
-                error.status,
-                error.code,
-            ) from None
-        raise
+def _explain(error: S3Error) -> Exception:
+    if error.code == "InvalidArgument":
+        return ValueError(str(error))
+    taken_for_upload = error.code == "AccessDenied" and "s3:PutObject" in str(error)
+    if taken_for_upload or (
+        error.status in (400, 405, 412, 501) and error.code not in _CALLER_ERRORS
+    ):
+        message = f"{error} (batches need a release of objstore after 0.2 on every endpoint)"
+        return BatchesUnsupportedError(message, error.status, error.code)
+    return error
 
 
 def _encode(entry: BatchEntry) -> dict[str, str | int]:

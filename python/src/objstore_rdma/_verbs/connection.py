@@ -18,7 +18,7 @@ from ..errors import RDMAUnavailableError
 from . import abi, library
 from .device import Device, Handles
 from .marking import Marking, Markings, path_header
-from .port import Source, to_init, to_ready_to_receive, to_ready_to_send
+from .port import Source, connect_rc, create_rc
 from .region import Region
 
 NO_MEMORY = f"{0:016x}:{0:08x}:{0:08x}"  # the address, size and key in a probe's token
@@ -74,7 +74,9 @@ class Connection:
         self._receive_posted = False
         device.acquire(self)
         try:
-            self._create_queues()
+            create = self._handles.create
+            self._cq = create("ibv_create_cq", "ibv_destroy_cq", device.context, 2, None, None, 0)
+            self._qp = create_rc(self._handles, device, source, self._cq)
         except BaseException:
             self.close()
             raise
@@ -87,18 +89,6 @@ class Connection:
             f":{128 << source.mtu:04x}:{self._reads:02x}"
         ).encode()
         self.offer_headers = {"x-amz-rdma-grh": "1"} if source.lid and source.needs_grh else {}
-
-    def _create_queues(self) -> None:
-        create, device = self._handles.create, self._device
-        self._cq = create("ibv_create_cq", "ibv_destroy_cq", device.context, 2, None, None, 0)
-        attributes = abi.QPInitAttr(
-            send_cq=self._cq,
-            recv_cq=self._cq,
-            cap=abi.QPCap(max_send_wr=1, max_recv_wr=1, max_send_sge=1, max_recv_sge=1),
-            qp_type=abi.IBV_QPT_RC,
-        )
-        self._qp = create("ibv_create_qp", "ibv_destroy_qp", device.pd, byref(attributes))
-        to_init(self._qp, self.source)
 
     @contextlib.contextmanager
     def _using(self, action: str) -> Iterator[None]:
@@ -135,10 +125,8 @@ class Connection:
                     f"the server wants an MTU of {peer.mtu_bytes} and {peer.reads} READs, "
                     f"but was offered {128 << self.source.mtu} and {self._reads}",
                 )
-            mask = abi.IBV_QP_DEST_QPN | abi.IBV_QP_RQ_PSN | abi.IBV_QP_MAX_DEST_RD_ATOMIC
-            to_ready_to_receive(self._qp, attributes, mask)
             # This end sends nothing. But left in RTR, it would queue an event that nobody reads.
-            to_ready_to_send(self._qp, abi.QPAttr(sq_psn=self._psn, timeout=14))
+            connect_rc(self._qp, attributes, abi.QPAttr(sq_psn=self._psn, timeout=14))
         self._token_prefix = f"objrc1:{peer.node:08x}:{peer.connection:032x}"
 
     def token(self, region: Region | None, memory: Memory | None = None) -> str:

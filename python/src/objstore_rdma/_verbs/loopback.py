@@ -10,7 +10,7 @@ from ..errors import RDMAUnavailableError
 from . import abi, library
 from .device import Device, Handles
 from .marking import Marking
-from .port import Source, to_init, to_ready_to_receive, to_ready_to_send
+from .port import Source, connect_rc, create_rc
 from .region import Region
 
 _ACK_TIMEOUT = 14  # 67 ms
@@ -36,15 +36,8 @@ class Loopback:
         try:
             create = self._handles.create
             self._cq = create("ibv_create_cq", "ibv_destroy_cq", device.context, 2, None, None, 0)
-            attributes = abi.QPInitAttr(
-                send_cq=self._cq,
-                recv_cq=self._cq,
-                cap=abi.QPCap(max_send_wr=1, max_recv_wr=1, max_send_sge=1, max_recv_sge=1),
-                qp_type=abi.IBV_QPT_RC,
-                sq_sig_all=1,
-            )
-            self._qp = create("ibv_create_qp", "ibv_destroy_qp", device.pd, byref(attributes))
-            responder = create("ibv_create_qp", "ibv_destroy_qp", device.pd, byref(attributes))
+            self._qp = create_rc(self._handles, device, source, self._cq)
+            responder = create_rc(self._handles, device, source, self._cq)
             _connect(self._qp, responder, source, marking)
             _connect(responder, self._qp, source, marking)
         except BaseException:
@@ -88,7 +81,6 @@ class Loopback:
 
 
 def _connect(qp: int, peer: int, source: Source, marking: Marking) -> None:
-    to_init(qp, source)
     path = source.address_vector(marking)
     path.dlid = source.lid
     path.grh.dgid = abi.GID.from_buffer_copy(source.gid.packed)
@@ -98,6 +90,6 @@ def _connect(qp: int, peer: int, source: Source, marking: Marking) -> None:
         dest_qp_num=abi.QP.from_address(peer).qp_num,
         max_dest_rd_atomic=1,
     )
-    mask = abi.IBV_QP_DEST_QPN | abi.IBV_QP_RQ_PSN | abi.IBV_QP_MAX_DEST_RD_ATOMIC
-    to_ready_to_receive(qp, attributes, mask)
-    to_ready_to_send(qp, abi.QPAttr(timeout=_ACK_TIMEOUT, retry_cnt=_RETRIES, max_rd_atomic=1))
+    connect_rc(
+        qp, attributes, abi.QPAttr(timeout=_ACK_TIMEOUT, retry_cnt=_RETRIES, max_rd_atomic=1)
+    )

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from ipaddress import IPv6Address
 
 from . import abi, library
-from .device import Device
+from .device import Device, Handles
 from .marking import Marking
 
 _FULL_MEMBER = 0x8000  # the other 15 bits of a P_Key name the partition
@@ -66,8 +66,21 @@ def to_ready_to_receive(qp: int, attributes: abi.QPAttr, mask: int = 0) -> None:
     library.call("ibv_modify_qp", qp, byref(attributes), mask)
 
 
-def to_ready_to_send(qp: int, attributes: abi.QPAttr) -> None:
-    """Let an RC queue pair send requests."""
+def create_rc(handles: Handles, device: Device, source: Source, cq: int) -> int:
+    """Return an RC queue pair of the port, for one request at a time."""
+    limits = abi.QPCap(max_send_wr=1, max_recv_wr=1, max_send_sge=1, max_recv_sge=1)
+    wanted = abi.QPInitAttr(
+        send_cq=cq, recv_cq=cq, cap=limits, qp_type=abi.IBV_QPT_RC, sq_sig_all=1
+    )
+    qp = handles.create("ibv_create_qp", "ibv_destroy_qp", device.pd, byref(wanted))
+    to_init(qp, source)
+    return qp
+
+
+def connect_rc(qp: int, peer: abi.QPAttr, attributes: abi.QPAttr) -> None:
+    """Let an RC queue pair answer the requests of `peer`, and send its own with `attributes`."""
+    mask = abi.IBV_QP_DEST_QPN | abi.IBV_QP_RQ_PSN | abi.IBV_QP_MAX_DEST_RD_ATOMIC
+    to_ready_to_receive(qp, peer, mask)
     attributes.qp_state = abi.IBV_QPS_RTS
     mask = abi.IBV_QP_STATE | abi.IBV_QP_SQ_PSN | abi.IBV_QP_MAX_QP_RD_ATOMIC
     mask |= abi.IBV_QP_TIMEOUT | abi.IBV_QP_RETRY_CNT | abi.IBV_QP_RNR_RETRY
