@@ -12,7 +12,7 @@ from pathlib import Path
 import fsspec
 import pytest
 
-from objstore_rdma._fsspec import writer
+from objstore_rdma._fsspec import filesystem, writer
 
 DECOMPRESS = {None: bytes, "gzip": gzip.decompress, "bz2": bz2.decompress}
 # The layers above the upload. Other tests interrupt the upload itself.
@@ -74,6 +74,20 @@ def test_an_open_that_fails_stores_nothing(fs, path, opener):
     with pytest.raises(LookupError), statements[opener]():
         pass
     gc.collect()
+    assert fs.cat(path) == b"old"
+
+
+def test_a_wrapper_that_is_dropped_during_the_open_stores_nothing(fs, path, monkeypatch):
+    def interrupted(file, **options):
+        writer.TextWriter(file, **options)
+        raise KeyboardInterrupt
+
+    fs.pipe(path, b"old")
+    monkeypatch.setattr(filesystem, "TextWriter", interrupted)
+    with suppress(KeyboardInterrupt):
+        fs.open(path, "w")
+    with fs.transaction, suppress(KeyboardInterrupt):
+        fs.open(path, "w")
     assert fs.cat(path) == b"old"
 
 

@@ -153,33 +153,30 @@ class S3FileSystem(FreshListingFileSystem):
     ) -> object:
         if "r" in mode:
             return super().open(path, mode, block_size, cache_options, compression, **kwargs)
-        opened: list[Writer] = []
-        try:
-            text: dict[str, Any] = {name: kwargs.pop(name, None) for name in _TEXT_OPTIONS}
-            binary = mode if "b" in mode else mode.replace("t", "") + "b"
-            compress = compr[get_compression(self._strip_protocol(path), compression)]
-            raw = super().open(path, binary, block_size, cache_options, opened=opened, **kwargs)
-            file = compress(raw, mode=mode[0])
-            if opened and file is not raw:
-                file = CompressedWriter(file, raw)
-            if "b" not in mode:
-                file = (TextWriter if opened else io.TextIOWrapper)(file, **text)
-                outlive(file.buffer, file)
-            return file
-        except BaseException:
-            for writer in opened:  # its finalizer would replace the object with an empty one
-                writer.discard()
-            raise
+        text: dict[str, Any] = {name: kwargs.pop(name, None) for name in _TEXT_OPTIONS}
+        binary = mode if "b" in mode else mode.replace("t", "") + "b"
+        compress = compr[get_compression(self._strip_protocol(path), compression)]
+        raw = super().open(path, binary, block_size, cache_options, is_opening=True, **kwargs)
+        file = compress(raw, mode=mode[0])
+        if not isinstance(raw, Writer):
+            return file if "b" in mode else io.TextIOWrapper(file, **text)
+        if file is not raw:
+            file = CompressedWriter(file, raw)
+        if "b" not in mode:
+            file = TextWriter(file, **text)
+            outlive(file.buffer, file)
+        raw.is_opening = False
+        return file
 
     def _open(self, path: str, mode: str = "rb", **options: object) -> object:
-        opened = cast("list[Writer]", options.pop("opened", []))
+        is_opening = bool(options.pop("is_opening", False))
         if options.get("requester_pays"):
             options["RequestPayer"] = "requester"
         if mode == "rb":
             return interruptible(self, self._open_reader)(path, options)
         known = self._nodes is not None and self._nodes.is_objstore
         if mode in _WRITES and (known or self._sync(self.loop, self._may_be_objstore, path)):
-            return self._open_writer(path, mode, options, opened)
+            return self._open_writer(path, mode, options, is_opening=is_opening)
         self._sync(self.loop, self._locate, path, _PUT, options)  # for its warning
         return super()._open(path, mode, **options)
 
@@ -201,7 +198,7 @@ class S3FileSystem(FreshListingFileSystem):
         return kind(self, path, source, options)
 
     def _open_writer(
-        self, path: str, mode: str, options: dict[str, object], opened: list[Writer]
+        self, path: str, mode: str, options: dict[str, object], *, is_opening: bool
     ) -> Writer:
         autocommit = bool(options.pop("autocommit", True))
         defaults = self.s3_additional_kwargs
@@ -222,7 +219,7 @@ class S3FileSystem(FreshListingFileSystem):
             sink = ClientSink(location, mode)
             start = location.version.size if location.version else 0
         spool = Spool(sink, path, None, partial(is_on_loop, self))  # the sink may need that loop
-        writer = Writer(self, path, mode, spool, opened)
+        writer = Writer(self, path, mode, spool, is_opening=is_opening)
         writer.autocommit = autocommit
         writer.loc = start
         return writer

@@ -53,10 +53,10 @@ class Writer(S3File):  # type: ignore[misc]
     __enter__ = io.IOBase.__enter__
 
     def __init__(
-        self, fs: S3FileSystem, path: str, mode: str, spool: Spool[str | None], opened: list[Writer]
+        self, fs: S3FileSystem, path: str, mode: str, spool: Spool[str | None], *, is_opening: bool
     ) -> None:
         self._spool = spool
-        opened.append(self)  # an interrupt must not drop the last reference before `open` sees it
+        self.is_opening = is_opening  # if `open` fails, a finalizer must not store an empty file
         self._is_left = False  # by an exception, which already reports any failure
         self.s3 = fs
         self.bucket, self.key, _ = fs.split_path(path)
@@ -85,6 +85,9 @@ class Writer(S3File):  # type: ignore[misc]
 
     def commit(self) -> None:
         """Store what has been written, even if an exception then leaves the `with` block."""
+        if self.is_opening:
+            self.discard()
+            return
         try:
             version_id = self._spool.commit()
         except ClosedError:
