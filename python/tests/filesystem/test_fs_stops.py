@@ -30,8 +30,9 @@ def outcomes(fs, kind, folder, programs):
 
 
 def is_discarded(opener, stop, closer):
-    raises = stop not in ("nothing", "sigterm closes")
-    return raises and closer.startswith("by_its_block") and opener.startswith("w")
+    # With fsspec.open, closing a compressor leaves the file below it open until the block ends.
+    is_stored = stop == "nothing" or (stop == "sigterm closes" and opener != "w gzip url")
+    return not is_stored and closer.startswith("by_its_block") and opener.startswith("w")
 
 
 def compare(plain, folder, programs):
