@@ -208,8 +208,7 @@ def test_an_idle_connection_is_replaced_after_its_port_has_changed(cluster, read
     with Client(devices=RAIL, transport="rc") as client:
         read(client)
         cluster.client_faults(f"mtu any 1024 -1 {RAIL}")
-        assert (
-            client._local.transports()[0].rails[0].is_active()
-        )  # as another request's failure does
+        (transport,) = client._local.transports()
+        assert transport.rails[0].is_active()  # as another request's failure does
         read(client)
     assert client.stats() == Stats(rc_bytes=2 * len(DATA))

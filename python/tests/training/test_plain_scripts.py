@@ -136,7 +136,8 @@ def test_s3fs_keeps_its_mocks_handlers_and_serialized_forms(run, bucket):
         with mock.patch.object(s3fs.S3FileSystem, "_open", return_value="patched"):
             assert s3fs.S3FileSystem().open("bucket/key") == "patched"
         fs = s3fs.S3FileSystem(default_block_size=6 << 20)
-        assert type(fs) is not s3fs.S3FileSystem and s3fs.S3FileSystem.current() is fs
+        assert type(fs).__module__ == "objstore_rdma._fsspec.filesystem"
+        assert s3fs.S3FileSystem.current() is fs
         assert b"objstore" not in pickle.dumps(fs) + fs.to_json().encode()
         assert fs.from_json(fs.to_json()) is fs
         path = sys.argv[1] + "/key"
