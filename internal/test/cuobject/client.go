@@ -72,7 +72,7 @@ func Start(ctx context.Context, cfg Config) (*Client, error) {
 	cmd := exec.CommandContext(ctx, "sh", "-c", `exec "$@" 3>&1 >driver.log 2>&1`, "sh",
 		cfg.Program, cfg.Endpoint)
 	cmd.Dir = cfg.Dir // cuFile writes cufile.log here
-	cmd.Env = append(slices.Clone(cfg.Env), "CUFILE_ENV_PATH_JSON="+settings,
+	cmd.Env = append(slices.Clone(cfg.Env), "CUFILE_ENV_PATH_JSON="+settings, "CUOBJ_ENV_PATH_JSON="+settings,
 		"AWS_ACCESS_KEY_ID="+cfg.AccessKey, "AWS_SECRET_ACCESS_KEY="+cfg.SecretKey)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	requests, err := cmd.StdinPipe()
