@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 from botocore.credentials import Credentials
 
 from ._encryption import BUCKET_DEFAULT, CUSTOMER_KEY_HEADER, Encryption
-from ._environment import split_list
+from ._environment import GpuMode, split_list
 from ._types import TemporaryCredentials
 
 CredentialSource = Credentials | Callable[[], TemporaryCredentials]
@@ -20,6 +20,7 @@ TransportName = Literal["auto", "dc", "rc", "http"]
 
 MIN_PART_BYTES = 5 << 20  # S3's minimum for every part but the last
 MAX_PART_BYTES = 1 << 30
+SHORT_BYTES = 5 << 20  # a copy of less is cheaper than a request or a registration of its own
 STAGING_BYTES = 256 << 20  # the copies that one upload has in flight, and that a client reuses
 MAX_TOKEN_BYTES = (4 << 30) - (64 << 10)
 _AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws")
@@ -66,6 +67,7 @@ class Config:
     strict_ordering: bool = False  # absent from the pickles of older versions
     verify_store: bool = False
     memlock_fallback: bool = False  # use HTTP instead of raising MemlockError
+    gpu: GpuMode = "auto"
 
 
 def parse_endpoints(value: str | Iterable[str]) -> tuple[Endpoint, ...]:

@@ -6,10 +6,12 @@ import functools
 import os
 import re
 from collections.abc import Callable, Iterable
-from typing import Literal, ParamSpec
+from typing import Literal, ParamSpec, get_args
 
 P = ParamSpec("P")
 Mode = Literal["off", "auto", "require"]
+GpuMode = Literal["auto", "direct", "staged"]
+GPU_MODES: tuple[GpuMode, ...] = get_args(GpuMode)
 
 _NO = ("", "0", "off", "false", "no", "n", "none", "disable", "disabled")
 _YES = ("1", "on", "true", "yes", "y", "enable", "enabled")
@@ -27,6 +29,18 @@ def rdma_mode() -> Mode:
     raise ValueError(
         f"OBJSTORE_RDMA is {text!r}; set it to auto (RDMA if possible), require (RDMA or an error) "
         "or off"
+    )
+
+
+def gpu_mode() -> GpuMode:
+    """Return OBJSTORE_GPU."""
+    text = _read("OBJSTORE_GPU")
+    for mode in GPU_MODES:
+        if mode == (text.lower() or "auto"):
+            return mode
+    raise ValueError(
+        f"OBJSTORE_GPU is {text!r}; set it to direct (adapters access GPU memory), staged (data "
+        "passes through host memory) or auto (direct, except across NUMA nodes)"
     )
 
 

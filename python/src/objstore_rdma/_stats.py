@@ -20,7 +20,8 @@ from ._types import Stats
 
 _PAGE = struct.Struct("i4092s")  # a child's pid, and its line padded with zeros
 
-Counts = Counter[tuple[str, str]]  # by kind (dc, rc, http, retries or fallbacks) and reason
+# By kind (dc, rc, http, retries, fallbacks, gpu_direct or gpu_staged) and reason.
+Counts = Counter[tuple[str, str]]
 
 
 class Counters:
@@ -45,7 +46,8 @@ def total(all_counts: Iterable[Counts]) -> Stats:
     counts = sum((Counts(dict(one)) for one in all_counts), Counts())
     http = sum(_by_reason(counts, "http").values())
     dc, rc, retries = (counts[kind, ""] for kind in ("dc", "rc", "retries"))
-    return Stats(dc, rc, http, retries, _by_reason(counts, "fallbacks"))
+    direct, staged = counts["gpu_direct", ""], counts["gpu_staged", ""]
+    return Stats(dc, rc, http, retries, _by_reason(counts, "fallbacks"), direct, staged)
 
 
 def _by_reason(counts: Counts, wanted: str) -> dict[str, int]:

@@ -65,13 +65,19 @@ class BatchResult:
 
 @dataclass(frozen=True)
 class Stats:
-    """What a Client has done in this process. `fallbacks` counts requests by reason."""
+    """What a Client has done in this process. `fallbacks` counts requests by reason.
+
+    Adapters moved `gpu_direct_bytes` straight to or from GPU memory. The client copied
+    `gpu_staged_bytes` through host memory. The transports' counts include both.
+    """
 
     dc_bytes: int = 0
     rc_bytes: int = 0
     http_bytes: int = 0
     retries: int = 0
     fallbacks: dict[str, int] = field(default_factory=dict)
+    gpu_direct_bytes: int = 0
+    gpu_staged_bytes: int = 0
 
 
 @dataclass(frozen=True)

@@ -147,6 +147,7 @@ class Client:
                 strict_ordering=strict_ordering,
                 verify_store=verify_store,
                 memlock_fallback=_environment.rdma_mode() != "off" and not require_rdma,
+                gpu=_environment.gpu_mode(),
             )
         )
 
@@ -372,7 +373,7 @@ class Client:
                 raise
 
     def stats(self) -> Stats:
-        """Return the bytes that each transport has carried, and the retries and fallbacks."""
+        """Return the bytes that each transport and GPU path has carried, retries and fallbacks."""
         return _stats.total(transport.counters.counts for transport in self._local.transports())
 
     def close(self) -> None:

@@ -9,34 +9,17 @@ import socket
 import subprocess
 import sys
 import threading
-from pathlib import Path
 
 import pytest
+from check_command import COMMAND, Result, check_in_new_process, contents
 
 from harness import wait_until
 from objstore_rdma._check.command import main
 from objstore_rdma._verbs import library
 from proxy import RAIL, Answer, proxy
-from toolchain import compile_c
 
 DATA = random.Random(5).randbytes(20_000)
-COMMAND = [sys.executable, "-m", "objstore_rdma", "check", "--json", "--timeout=30"]
 FIRST_PORT = os.environ.get("RDMA_DOUBLE_DEVICES", "").partition(",")[0]
-
-
-class Result:
-    def __init__(self, status, output):
-        document = json.loads(output)
-        assert document["exit_status"] == status
-        self.status, self.findings = status, document["findings"]
-        print(*self.findings, sep="\n", file=sys.stderr)
-
-    def says(self, status, check, *texts):
-        found = [str(f) for f in self.findings if (f["status"], f["check"]) == (status, check)]
-        return any(all(text in finding for text in texts) for finding in found)
-
-    def paths(self, check="path"):
-        return [(f["direction"], f.get("path")) for f in self.findings if f["check"] == check]
 
 
 @pytest.fixture
@@ -57,22 +40,6 @@ def check(cluster, monkeypatch, capsys):
 def url(cluster, bucket):
     cluster.s3.put_object(Bucket=bucket, Key="folder/key", Body=DATA)
     return f"s3://{bucket}/folder/key"
-
-
-def check_in_new_process(*arguments, **variables):
-    done = subprocess.run(
-        [*COMMAND, *arguments], env=os.environ | variables, capture_output=True, check=False
-    )
-    assert b"Traceback" not in done.stderr
-    return Result(done.returncode, done.stdout)
-
-
-def contents(cluster, bucket):
-    listing = cluster.s3.list_object_versions(Bucket=bucket)
-    listing |= cluster.s3.list_multipart_uploads(Bucket=bucket)
-    return [
-        item for kind in ("Versions", "DeleteMarkers", "Uploads") for item in listing.get(kind, [])
-    ]
 
 
 def test_every_path_is_proven_and_an_empty_bucket_stays_empty(cluster, bucket, check):
@@ -163,6 +130,7 @@ def test_it_cleans_up_when_it_is_terminated(cluster, bucket):
     ("variables", "finding"),
     [
         ({"OBJSTORE_RDMA": "atuo"}, ("variable", "set it to auto")),
+        ({"OBJSTORE_GPU": "1"}, ("variable", "OBJSTORE_GPU", "set it to direct")),
         ({"OBJSTORE_RDMA": "off"}, ("variable", "OBJSTORE_RDMA=auto")),
         ({"OBJSTORE_DEVICES": "mlx5_7"}, ("port", "mlx5_0:1, mlx5_1:1", "OBJSTORE_DEVICES")),
         ({"OBJSTORE_DEVICES": "mlx5_0:x"}, ("port", "is not like", "OBJSTORE_DEVICES")),
@@ -272,26 +240,6 @@ def test_a_missing_library_and_a_missing_adapter_differ(url, tmp_path):
     result = check_in_new_process(url, LD_LIBRARY_PATH=str(tmp_path), **bare)
     assert result.says("failed", "port", "install rdma-core")
     assert result.paths() == [("download", "http")]
-
-
-@pytest.mark.parametrize(
-    ("gpu", "path"),
-    [pytest.param("healthy", "direct", marks=pytest.mark.soak), ("misdirected", "staged")],
-)
-def test_gpus_and_an_adapter_without_dc(url, tmp_path, gpu, path):
-    folder, driver = Path(__file__).parent / "preloaded", tmp_path / "libcuda.so.1"
-    flags = ["-shared", "-fPIC", f"-Wl,-soname,{driver.name}", "-I", folder / "include"]
-    compile_c((folder / "libcuda.c").read_text(), *flags, "-o", driver, "-ldl")
-    result = check_in_new_process(
-        url,
-        EMULATED_GPU=gpu,
-        LD_PRELOAD=f"{driver} {os.environ['LD_PRELOAD']}",
-        RDMA_DOUBLE_DEVICES=f"{FIRST_PORT}/nodc",
-        SYSFS_PATH=str(tmp_path / "sys"),
-    )
-    assert result.paths() == [("download", "rc")]
-    assert result.paths("gpu") == [("download", path), ("upload", path)] * 8
-    assert result.says("failed", "gpu", "iommu=pt") == (path == "staged")
 
 
 def test_a_missing_s3fs_is_named(url, check, monkeypatch):

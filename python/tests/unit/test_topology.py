@@ -2,7 +2,7 @@
 
 import pytest
 
-from objstore_rdma._rdma.topology import distance
+from objstore_rdma._rdma.topology import OTHER_NUMA_NODE, distance
 
 GPU = "0000:1b:00.0"
 OUTER = "pci0000:15/0000:15:01.0/0000:16:00.0"
@@ -37,7 +37,7 @@ def test_a_shared_switch_is_nearer_than_a_shared_socket(plug):
         plug("pci0000:97/0000:97:01.0/0000:98:00.0", 1),
     ]
     inner, twin, outer, root, socket, remote = (distance(GPU, adapter) for adapter in adapters)
-    assert inner == twin < outer < root == socket < remote
+    assert inner == twin < outer < root == socket < remote == OTHER_NUMA_NODE
 
 
 @pytest.mark.parametrize("bus_id", [GPU, "0000:ff:00.0", ""])
@@ -45,3 +45,10 @@ def test_an_unknown_topology_prefers_no_adapter(plug, tmp_path, bus_id):
     plug(f"pci0000:00/{GPU}", -1)
     adapters = [plug("pci0000:00/0000:00:05.0", -1), plug("virtual/rxe0", 0), tmp_path / "absent"]
     assert len({distance(bus_id, adapter) for adapter in adapters}) == 1
+    assert distance(bus_id, adapters[0]) < OTHER_NUMA_NODE
+
+
+def test_an_adapter_of_unknown_place_is_not_on_another_node(plug, tmp_path):
+    plug(f"pci0000:00/{GPU}", 1)
+    for adapter in plug("pci0000:37/0000:38:00.0", -1), tmp_path / "absent":
+        assert distance(GPU, adapter) < OTHER_NUMA_NODE

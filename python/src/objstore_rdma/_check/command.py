@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 
+from .._buffers import cuda
 from .._config import Config
 from .._net import endpoints
 from .._net.credentials import CredentialCache
@@ -17,18 +18,22 @@ from .._verbs import Rail
 from ..client import Client
 from ..errors import S3Error, UnavailableError
 from . import host
+from .gpus import Store, check_gpus
 from .nodes import find_nodes, with_credentials
 from .paths import check_paths
 from .ports import check_ports
 from .report import Finding, Report
-from .sample import Sampler, Target
+from .sample import PART_BYTES, SAMPLE_BYTES, Sampler, Target
 
 _DESCRIPTION = """\
 Show whether this host reaches each node by DC, RC or HTTP, and how to fix a
 fallback. Run it in the environment of your job, whose settings it uses.
 
 With no URL or that of an object, it only reads. With a bucket or folder, it
-also tests uploads, under a random name that it removes again."""
+also tests uploads, under a random name that it removes again.
+
+Each GPU moves up to 64 MiB at a time, both directly and through host memory.
+The rates show which OBJSTORE_GPU to choose. An empty folder suits that best."""
 _EXIT_STATUS = """\
 exit status:
   0    RDMA carried verified data on every path; there may be warnings
@@ -39,6 +44,7 @@ exit status:
 _EXIT_INTERRUPTED = 130
 _MAX_TIMEOUT_SECONDS = 60
 _TIMEOUTS_PER_REQUEST = 5  # a request may have to wait for an election
+_DRIVER_FIX = "check the driver with `nvidia-smi`"
 _KEYS_FIX = "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or AWS_PROFILE"
 _SIGNATURE_FIXES = {
     "RequestTimeTooSkewed": "synchronize this host's clock",
@@ -73,14 +79,19 @@ def _run(report: Report, options: argparse.Namespace, cleanup: ExitStack) -> Non
     rails = host.open_ports(report, [node.source for node in nodes], options.dc_key)
     for rail in rails:
         cleanup.callback(rail.close)
+    gpus: list[cuda.Gpu] | None = None
     if rails:
         host.check_memlock(report)
+        with report.catching("gpu", _DRIVER_FIX):
+            gpus = cuda.gpus()
+    store = None
     if nodes and config is not None:
         config = replace(config, endpoints=tuple(dict.fromkeys(node.endpoint for node in nodes)))
-        rails = _check_store(report, options, config, rails, nodes, cleanup)
-    if rails:
-        with report.catching("gpu", "check the driver with `nvidia-smi`"):
-            host.check_gpus(report, rails)
+        size = PART_BYTES if gpus else SAMPLE_BYTES
+        rails, store = _check_store(report, options, config, rails, nodes, size, cleanup)
+    if gpus is not None:
+        with report.catching("gpu", _DRIVER_FIX):
+            check_gpus(report, gpus, rails, store)
 
 
 def _check_store(
@@ -89,16 +100,17 @@ def _check_store(
     config: Config,
     rails: list[Rail],
     nodes: list[Node],
+    sample_bytes: int,
     cleanup: ExitStack,
-) -> list[Rail]:
-    """Return the ports, less those that a client would not use."""
+) -> tuple[list[Rail], Store | None]:
+    """Return the ports that a client would use, and the store if RDMA has reached it."""
     seconds = _TIMEOUTS_PER_REQUEST * options.timeout
     with report.catching("credentials"):
         config = with_credentials(config, seconds)
     if config.credentials is None:
-        return rails
+        return rails, None
     transport = cleanup.enter_context(closing(Transport(config, CredentialCache(), nodes)))
-    sampler = Sampler(report, transport, seconds, cleanup)
+    sampler = Sampler(report, transport, sample_bytes, seconds, cleanup)
     check, fix = "credentials", _KEYS_FIX
     try:
         buckets = sampler.list_buckets()
@@ -111,8 +123,10 @@ def _check_store(
     except UnavailableError as error:
         report.add(Finding("failed", "store", str(error), "see `objstore admin info`"))
     else:
-        check_paths(report, config, rails, nodes, sample, upload, seconds)
-    return rails
+        working = check_paths(report, config, rails, nodes, sample, upload, seconds)
+        if working and sample:
+            return working, Store(config, nodes, sample, upload, seconds)
+    return rails, None
 
 
 def _parser() -> argparse.ArgumentParser:

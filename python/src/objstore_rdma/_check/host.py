@@ -1,4 +1,4 @@
-"""The checks that need no node: variables, the fsspec plug-in, ports, memlock and GPUs."""
+"""The checks that need no node: variables, the fsspec plug-in, ports and memlock."""
 
 from __future__ import annotations
 
@@ -8,10 +8,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from .. import _environment
-from .._buffers import cuda
 from .._net import endpoints
-from .._rdma.gpu_paths import GpuPaths
-from .._rdma.ordering import Ordering
 from .._verbs import Rail, library, open_rails
 from .._verbs.discovery import port_names
 from ..errors import Error, MemlockError
@@ -24,6 +21,7 @@ def check_variables(report: Report) -> None:
     _environment.prints_stats()
     _environment.traffic_class()
     _environment.service_level()
+    _environment.gpu_mode()
     mode, fix = _environment.rdma_mode(), "export OBJSTORE_RDMA=auto"
     if _environment.forbids_rdma():
         report.add(Finding("failed", "variable", "OBJSTORE_RDMA is off, so all uses HTTP", fix))
@@ -95,26 +93,3 @@ def check_memlock(report: Report) -> None:
         "auto, and otherwise raise MemlockError"
     )
     report.add(Finding("failed", "memlock", message, library.MEMLOCK_ADVICE))
-
-
-def check_gpus(report: Report, rails: Sequence[Rail]) -> None:
-    gpus = cuda.gpus()
-    if not gpus:
-        report.add(Finding("ok", "gpu", "no CUDA device is visible"))
-    paths = GpuPaths(rails, Ordering(strict=False), prefer_near=not _environment.devices())
-    for gpu in gpus:
-        for direction in ("download", "upload"):
-            finding = _judge_gpu(paths, gpu, rails, writes=direction == "download")
-            report.add(replace(finding, gpu=str(gpu), direction=direction))
-
-
-def _judge_gpu(paths: GpuPaths, gpu: cuda.Gpu, rails: Sequence[Rail], *, writes: bool) -> Finding:
-    verdicts = {rail: paths.verdict(gpu, rail, writes=writes) for rail in paths.nearest(gpu)}
-    if all(verdict.problem for verdict in verdicts.values()):
-        verdicts |= {rail: paths.verdict(gpu, rail, writes=writes) for rail in rails}
-    passed = ", ".join(rail.name for rail in verdicts if verdicts[rail].state == "passed")
-    problem = next((verdict.problem for verdict in verdicts.values() if verdict.problem), "")
-    if not passed:
-        return Finding("failed", "gpu", "staged in host memory", problem, path="staged")
-    message = f"direct through {passed}" + ("" if writes else ", with checksum=False")
-    return Finding("warning" if problem else "ok", "gpu", message, problem, path="direct")

@@ -26,7 +26,7 @@ from .report import Finding, Report
 from .sample import SAMPLE_BYTES, Sample
 
 _THREADS = 16
-_INVERT = bytes(range(255, -1, -1))
+INVERT = bytes(range(255, -1, -1))
 _NETWORKS = "set OBJ_S3_RDMA_PEER=network and OBJ_S3_RDMA_NETWORKS on the nodes"
 _ASK_NODE = "see `objstore admin info` and the node's log"
 _FIXES = {
@@ -59,10 +59,11 @@ def check_paths(
     sample: Sample | None,
     upload: Request | None,
     seconds: float,
-) -> None:
+) -> list[Rail]:
+    """Return the ports that have carried a transfer."""
     transfers: dict[str, Transfer] = {}
     if sample:
-        transfers["download"] = partial(_download, sample)
+        transfers["download"] = partial(_download, replace(sample, data=sample.data[:SAMPLE_BYTES]))
     if upload:
         transfers["upload"] = partial(_upload, upload)
 
@@ -79,21 +80,26 @@ def check_paths(
         for finding in job.run([partial(check, job, *c) for c in cases[start : start + _THREADS]]):
             findings.append(finding)
             report.add(finding)
-    working = ",".join(sorted({finding.port for finding in findings if finding.status == "ok"}))
+    working = ",".join(sorted({finding.port for finding in findings if _used_rdma(finding)}))
     for rail in rails:
         if working and rail.name not in working.split(","):
             fix = f"if it is not on the storage network, export OBJSTORE_DEVICES={working}"
             report.add(Finding("warning", "port", "it reaches no node", fix, port=rail.name))
+    return [rail for rail in rails if rail.name in working.split(",")]
+
+
+def _used_rdma(finding: Finding) -> bool:
+    return finding.path in ("dc", "rc")
 
 
 def fix_for(reason: str) -> str:
     return _FIXES.get(reason, _ASK_NODE)
 
 
-def open_transport(config: Config, rail: Rail | None, nodes: Sequence[Node]) -> Transport:
-    """Return a transport with only this port and these nodes, and without earlier failures."""
-    if rail:
-        devices = (rail.address or rail.name,)
+def open_transport(config: Config, rails: Sequence[Rail], nodes: Sequence[Node]) -> Transport:
+    """Return a transport with only these ports and nodes, and without earlier failures."""
+    if rails:
+        devices = tuple(rail.address or rail.name for rail in rails)
         config = replace(config, transport="auto", require_rdma=True, devices=devices)
     config = replace(config, endpoints=tuple(dict.fromkeys(node.endpoint for node in nodes)))
     fresh = [Node(n.endpoint, n.address, n.source, features=n.features) for n in nodes]
@@ -104,7 +110,7 @@ def _try(
     config: Config, rail: Rail | None, node: Node, move: Callable[[Transport], None]
 ) -> Finding:
     try:
-        with closing(open_transport(config, rail, [node])) as transport:
+        with closing(open_transport(config, [rail] if rail else [], [node])) as transport:
             move(transport)
     except RDMAUnavailableError as error:
         cause = str(error).split(f" to {node}: ", 1)[-1]
@@ -124,7 +130,7 @@ def _try(
 
 
 def _download(sample: Sample, job: Job, transport: Transport) -> None:
-    buffer = bytearray(sample.data.translate(_INVERT))  # every byte must change
+    buffer = bytearray(sample.data.translate(INVERT))  # every byte must change
     download = Download(transport, sample.bucket, sample.info.key, sample.info, job)
     download.read_group([(0, Memory.of(buffer, writable=True))])
     if buffer != sample.data:

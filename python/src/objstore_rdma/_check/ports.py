@@ -47,7 +47,7 @@ def check_ports(
 
 def _probe(job: Job, config: Config, rail: Rail, nodes: Sequence[Node]) -> Finding:
     try:
-        with closing(open_transport(config, rail, nodes)) as transport:
+        with closing(open_transport(config, [rail], nodes)) as transport:
             markings = transport.usable_rails(job)[0].markings
             answered = bool(transport.working_rails())
     except (Error, ProbeError) as error:

@@ -30,6 +30,7 @@ from ..errors import Error, NotFoundError, S3Error
 from .report import Finding, Report
 
 SAMPLE_BYTES = 256 << 10
+PART_BYTES = 64 << 20  # what a client moves in one request, by default
 _PACKET_BYTES = 4096  # only a longer transfer reveals unequal MTUs
 _MAX_BUCKETS = 8
 _MAX_OBJECTS = 3
@@ -51,13 +52,17 @@ class Sample:
 
 
 class Sampler:
-    """Prepares the transfers over HTTP. `cleanup` removes what that creates."""
+    """Prepares the transfers over HTTP. `cleanup` removes what that creates.
+
+    The sample has at most `size` bytes.
+    """
 
     def __init__(
-        self, report: Report, transport: Transport, seconds: float, cleanup: ExitStack
+        self, report: Report, transport: Transport, size: int, seconds: float, cleanup: ExitStack
     ) -> None:
         self._report = report
         self._transport = transport
+        self._size = size
         self._seconds = seconds
         self._cleanup = cleanup
 
@@ -124,8 +129,8 @@ class Sampler:
         return None
 
     def _choose(self, bucket: str, sizes: dict[str, int] | None) -> Sample | None:
-        keys = [key for key, size in (sizes or {}).items() if size > _PACKET_BYTES]
-        for key in keys[:_MAX_OBJECTS]:
+        usable = {k: min(n, self._size) for k, n in (sizes or {}).items() if n > _PACKET_BYTES}
+        for key in sorted(usable, key=lambda key: -usable[key])[:_MAX_OBJECTS]:
             with suppress(S3Error):  # it may be forbidden, or need a customer key
                 return self._read(bucket, key)
         return None
@@ -134,7 +139,7 @@ class Sampler:
         with deadline(self._seconds):
             download = Download(self._transport, bucket, key, None)
             info = download.head()
-            return Sample(bucket, info, download.read_bytes(0, SAMPLE_BYTES)) if info.size else None
+            return Sample(bucket, info, download.read_bytes(0, self._size)) if info.size else None
 
     def _start_upload(self, bucket: str, key: str) -> Request | None:
         path, headers = object_path(bucket, key), {"x-amz-checksum-algorithm": ALGORITHM}
@@ -155,7 +160,7 @@ class Sampler:
             delete = Request("DELETE", object_path(bucket, key))
             self._send(delete)  # so deleting is allowed
             self._cleanup.callback(self._remove, delete, "delete")
-            data = Memory.of(os.urandom(SAMPLE_BYTES), writable=False)
+            data = Memory.of(os.urandom(self._size), writable=False)
             headers = ObjectHeaders.of(self._transport.config, None, overwrite=False)
             with deadline(self._seconds):
                 Upload(bucket, key, [data], headers, rdma=False).run(self._transport)

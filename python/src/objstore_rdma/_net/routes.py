@@ -89,11 +89,13 @@ class Router:
         rdma: bool,
         insist: bool,
         distances: Mapping[Rail, int] | None = None,
+        approve: Callable[[Route], None] = lambda _: None,
     ) -> Iterator[Route]:
         """Lend the best route, or raise RDMAUnavailableError if no route for RDMA is left.
 
         With insist, a route is ruled out only after it has failed for this very request. With
-        distances, only those rails are used, and the nearest healthy one wins.
+        distances, only those rails are used, and the nearest healthy one wins. If `approve` raises
+        an error, the route keeps its turn for the caller's next request.
         """
         self._refresh(wait=not history.deadline.is_set)
         with self._lock:
@@ -103,6 +105,7 @@ class Router:
                 routes = [node.route(None) for node in self._live_nodes(history, insist=insist)]
             now = time.monotonic()
             route = min(routes, key=lambda route: self._cost(route, history, now, distances))
+            approve(route)
             self._take_turn(route, now)
             self._lateness.take_turn(route.node, route.rail, history.deadline.at - now, now)
             self._load.update((route.node, route.rail))

@@ -17,7 +17,7 @@ from xml.etree import ElementTree as ET
 from botocore.credentials import Credentials, ReadOnlyCredentials
 
 from .._buffers.memory import Memory
-from .._config import Config
+from .._config import MAX_TOKEN_BYTES, Config
 from .._rdma.gpu_paths import GpuPaths, UnprovenError
 from .._rdma.ordering import Ordering
 from .._rdma.rails import Rails
@@ -67,7 +67,9 @@ _NEGOTIATIONS = 2  # a node may lack the closing READ, and DC
 
 
 class NeedsStagingError(Error):
-    """The adapter cannot reach this GPU memory or mapped file. Use ordinary host memory."""
+    """No adapter can or should access this GPU memory or mapped file. Use ordinary host memory."""
+
+    outcome_unknown = False  # an earlier attempt at the request may still arrive
 
 
 class _NoDCError(Exception):
@@ -102,10 +104,10 @@ class Transport:
         self.config = config
         self._ordering = Ordering(strict=config.strict_ordering)
         self.registry = Registry(self._ordering, config.timeout)
-        self.staging = StagingPool(self.registry)
+        self.counters = Counters()
+        self.staging = StagingPool(self.registry, self.counters)
         self._store_knows_tokens = False
         self.store_lacks_batches_until = 0.0
-        self.counters = Counters()
 
         session = StoreSession(config)
         self._keys = SigningKeys(find_credentials(config, session, cache))
@@ -116,7 +118,9 @@ class Transport:
         self.rails = self._rails.opened
         self._prober = Prober(config, self._pool, self._keys, self._region)
         self._router = Router(self._names, nodes, self.rails, self._prober.probe)
-        self.gpu_paths = GpuPaths(self.rails, self._ordering, prefer_near=not config.devices)
+        self.gpu_paths = GpuPaths(
+            self.rails, self._ordering, config.gpu, prefer_near=not config.devices
+        )
 
     def usable_rails(self, job: Job) -> list[Rail]:
         """Wait for ports that may carry object data. Raise RDMAUnavailableError or ProbeError."""
@@ -146,11 +150,17 @@ class Transport:
         request: Request,
         receive: Callable[[Response], T],
         answered: Counter[Node] | None = None,
+        most_bytes: int = MAX_TOKEN_BYTES,
     ) -> T:
         """Do as `request`, but move the object data by RDMA if possible.
 
-        Calls that share `answered` prefer different nodes.
+        Calls that share `answered` prefer different nodes. A batch may move only `most_bytes` of
+        its memory.
         """
+        if (memory := request.memory) and memory.on_gpu:
+            registered = self.registry.slices(memory) is not None
+            if self.gpu_paths.prefers_copy(min(memory.size, most_bytes), registered=registered):
+                raise NeedsStagingError("this GPU memory takes the path through host memory")
         exchange = _Exchange(job, request, receive, self.config.timeout)
         if answered is not None:
             exchange.history.answered = answered
@@ -183,8 +193,11 @@ class Transport:
                     self.fall_back(error, "using HTTP instead of RDMA")
                     exchange.http_reason = error.reason
             return self._retry(exchange, rdma=False)
-        except (NeedsStagingError, RevocationError):
-            raise  # the caller must act on these, whatever became of earlier attempts
+        except NeedsStagingError as error:
+            error.outcome_unknown = exchange.outcome_unknown
+            raise
+        except RevocationError:
+            raise  # the caller must act on this, whatever became of earlier attempts
         except DeadlineError as error:
             caveat = " (the write may still take effect)" if request.commits else ""
             raise DeadlineError(f"{request}: {error}{caveat}") from error
@@ -232,15 +245,25 @@ class Transport:
 
     @contextmanager
     def _pick(self, request: Request, history: History, *, rdma: bool) -> Iterator[Route]:
-        """Lend a route. If only rails that do not reach the GPU are left, ask for staging."""
+        """Lend a route. Ask for staging if the best rail cannot or should not access the GPU."""
         memory = request.memory if rdma else None
         distances, problem = self.gpu_paths.candidates(memory, writes=request.method != "PUT")
         # Staging is RDMA too, and faster than probing the useless ports again for each request.
         insist = self.config.require_rdma and not problem
+
+        def approve(route: Route) -> None:
+            gpu = memory.gpu if memory else None
+            if gpu and route.rail and not self.gpu_paths.may_access(gpu.device, route.rail):
+                if problem:
+                    raise RDMAUnavailableError(problem, "gpu")
+                raise NeedsStagingError(f"{route.rail.name} is far from {gpu.device}")
+
         with ExitStack() as stack:
             try:
                 route = stack.enter_context(
-                    self._router.pick(history, rdma=rdma, insist=insist, distances=distances)
+                    self._router.pick(
+                        history, rdma=rdma, insist=insist, distances=distances, approve=approve
+                    )
                 )
             except RDMAUnavailableError:
                 if not problem:
@@ -340,6 +363,8 @@ class Transport:
                 raise ProtocolError(f"{request}: the response has more data than expected")
         size = memory.size if memory and writes else response.rdma_bytes or response.http_bytes
         self.counters.add(carrier, size, exchange.http_reason if carrier == "http" else "")
+        if memory and memory.on_gpu:
+            self.counters.add("gpu_staged" if carrier == "http" else "gpu_direct", size)
         return result
 
     def _over_rdma(

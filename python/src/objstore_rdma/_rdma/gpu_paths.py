@@ -1,8 +1,12 @@
-"""Which adapters reach a GPU, and which of them are nearest.
+"""Which adapters reach a GPU, which of them are nearest, and when a copy is the better path.
 
-An adapter may register GPU memory that it cannot reach. With wrong IOMMU or ACS settings its writes
-are refused, or they succeed and land elsewhere, so that a read leaves the old bytes in the tensor.
-A node cannot notice that, because it reads back through the same mapping.
+PCIe traffic between two devices is slow or unreliable on many hosts if it crosses NUMA nodes. So by
+default a GPU's memory is staged in host memory rather than accessed from another node, as in NCCL.
+Some hosts are faster without the copy, and OBJSTORE_GPU lets their users choose.
+
+An adapter may also register GPU memory that it cannot reach. With wrong IOMMU or ACS settings its
+writes are refused, or they succeed and land elsewhere, so that a read leaves the old bytes in the
+tensor. A node cannot notice that, because it reads back through the same mapping.
 
 So no token names GPU memory until its adapter has moved random bytes in that direction, and a CUDA
 copy has confirmed them. The test is a loopback transfer to scratch memory. It therefore does not
@@ -21,12 +25,14 @@ from typing import Literal, NamedTuple
 
 from .._buffers.cuda import Gpu
 from .._buffers.memory import Memory
+from .._config import SHORT_BYTES
+from .._environment import GpuMode
 from .._threads.handover import lane
 from .._threads.job import Job
 from .._verbs import AccessError, Rail, Region
 from ..errors import DeadlineError, Error, RDMAUnavailableError, RevocationError
 from .ordering import Ordering
-from .topology import distance
+from .topology import OTHER_NUMA_NODE, distance
 
 _TEST_BYTES = 64 << 10
 _SCRATCH_BYTES = 2 << 20  # a whole GPU page, so that no tensor shares it
@@ -66,18 +72,33 @@ class _Path(NamedTuple):
 class GpuPaths:
     """One client's verdicts. Without `prefer_near`, all adapters count as equally near."""
 
-    def __init__(self, rails: Sequence[Rail], ordering: Ordering, *, prefer_near: bool) -> None:
+    def __init__(
+        self, rails: Sequence[Rail], ordering: Ordering, mode: GpuMode, *, prefer_near: bool
+    ) -> None:
         self._rails = rails
         self._ordering = ordering
+        self._mode = mode
         self._prefer_near = prefer_near
         self._distances: dict[Gpu, dict[Rail, int]] = {}
         self._verdicts: dict[_Path, Verdict] = {}
         self._refusal = Verdict("unknown", expires=-math.inf)
 
-    def nearest(self, gpu: Gpu) -> list[Rail]:
-        """Return the rails that the GPU prefers, whether or not they reach it."""
-        distances = self._distances_from(gpu)
-        return [rail for rail in distances if distances[rail] == min(distances.values())]
+    def prefers_copy(self, size: int, *, registered: bool) -> bool:
+        """Report whether a transfer of GPU memory is staged, whichever adapter carries it."""
+        return self._mode == "staged" or (size < SHORT_BYTES and not registered)
+
+    def may_access(self, gpu: Gpu, rail: Rail) -> bool:
+        """Report whether the setting lets the adapter access the GPU's memory."""
+        if self._mode == "auto":
+            return self._distances_from(gpu)[rail] != OTHER_NUMA_NODE
+        return self._mode == "direct"
+
+    def tiers(self, gpu: Gpu, usable: Sequence[Rail]) -> list[list[Rail]]:
+        """Group the rails that may access the GPU by their rank, the best first."""
+        ranks = self._ranks(gpu, direct=True)
+        rails = [rail for rail in usable if self.may_access(gpu, rail)]
+        order = sorted({ranks[rail] for rail in rails})
+        return [[rail for rail in rails if ranks[rail] == rank] for rank in order]
 
     def candidates(
         self, memory: Memory | None, *, writes: bool
@@ -86,7 +107,8 @@ class GpuPaths:
         if memory is None or memory.near is None:
             return None, ""
         problems = self._problems(memory.near, writes=writes) if memory.on_gpu else {}
-        usable = {r: d for r, d in self._distances_from(memory.near).items() if r not in problems}
+        ranks = self._ranks(memory.near, direct=memory.on_gpu)
+        usable = {rail: rank for rail, rank in ranks.items() if rail not in problems}
         return usable, next(iter(problems.values()), "")
 
     def require(
@@ -122,12 +144,13 @@ class GpuPaths:
         if memory.gpu is None:
             return usable
         gpu = memory.gpu.device
-        distances = {r: d for r, d in self._distances_from(gpu).items() if r in usable}
-        for tier in sorted(set(distances.values())):
-            rails = [rail for rail in distances if distances[rail] == tier]
+        tiers = self.tiers(gpu, usable)
+        if not tiers:
+            return []
+        for rails in tiers:
             if passed := [r for r in rails if self.verdict(gpu, r, writes=True).state == "passed"]:
                 return passed
-        problem = self.verdict(gpu, usable[0], writes=True).problem
+        problem = self.verdict(gpu, tiers[0][0], writes=True).problem
         raise RDMAUnavailableError(problem, "gpu")
 
     def verdict(
@@ -185,12 +208,15 @@ class GpuPaths:
             return Verdict("failed", f"{adapter} cannot {access}: {fault}; {_ADVICE}")
         return Verdict("passed")
 
+    def _ranks(self, gpu: Gpu, *, direct: bool) -> dict[Rail, int]:
+        distances = self._distances_from(gpu)
+        if self._prefer_near:
+            return distances
+        return {rail: int(direct and not self.may_access(gpu, rail)) for rail in distances}
+
     def _distances_from(self, gpu: Gpu) -> dict[Rail, int]:
         if gpu not in self._distances or len(self._distances[gpu]) < len(self._rails):
-            self._distances[gpu] = {
-                rail: distance(gpu.bus_id, rail.sysfs) if self._prefer_near else 0
-                for rail in self._rails
-            }
+            self._distances[gpu] = {rail: distance(gpu.bus_id, rail.sysfs) for rail in self._rails}
         return self._distances[gpu]
 
 

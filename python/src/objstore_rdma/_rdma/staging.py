@@ -11,11 +11,12 @@ accesses it. After any error it is dropped, and a key that is still open keeps i
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
-from .._buffers.memory import Memory
+from .._buffers.memory import Memory, copy_all
 from .._config import STAGING_BYTES
+from .._stats import Counters
 from .registry import Registry
 
 _MIN_BLOCK_BYTES = 1 << 20
@@ -33,8 +34,9 @@ class StagingPool:
     A forked child has a new transport, and therefore a new pool.
     """
 
-    def __init__(self, registry: Registry) -> None:
+    def __init__(self, registry: Registry, counters: Counters) -> None:
         self._registry = registry
+        self._counters = counters
         self._lock = threading.RLock()  # guards the fields below; a finalizer may release
         self._idle: list[Memory] = []  # the least recently used first
         self._bytes = 0  # idle or lent
@@ -53,6 +55,12 @@ class StagingPool:
             succeeded = True
         finally:
             self.release(host, reuse=succeeded)
+
+    def copy(self, pairs: Sequence[tuple[Memory, Memory]]) -> None:
+        """Copy to each destination from its source, and count the bytes of GPU memory."""
+        copy_all(pairs)
+        if size := sum(to.size for to, source in pairs if to.gpu or source.gpu):
+            self._counters.add("gpu_staged", size)
 
     def take(self, size: int) -> Memory:
         """Return memory with undefined contents. It must be passed to `release` once."""

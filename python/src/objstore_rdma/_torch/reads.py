@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
 from .. import BatchEntry, BatchResult, Client, ObjectInfo
-from .._buffers.memory import Memory, copy_all, synchronize_all
+from .._buffers.memory import Memory, synchronize_all
 from .._net.transport import Transport
 from .._rdma.staging import block_bytes
 from .._threads import handover
@@ -136,7 +136,7 @@ class Reads(Job):
             results = self._try_batch(transport, entries, scratch)
             if [(result.etag, result.length) for result in results if result.ok] != expected:
                 return False
-            copy_all(layout.copies(scratch))
+            transport.staging.copy(layout.copies(scratch))
         return True
 
     def _try_batch(

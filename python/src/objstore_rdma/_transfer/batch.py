@@ -53,19 +53,20 @@ def send_batch(
         ensure_ascii=False,
         separators=(",", ":"),
     )
+    lengths = [MAX_TOKEN_BYTES if entry.length is None else entry.length for entry in entries]
     request = Request(
         "POST",
         bucket_path(bucket),
         {"objstore-batch": ""},
         {"content-type": "application/json", **transport.config.encryption.access_headers},
         body.encode(),
-        longest_entry=max(MAX_TOKEN_BYTES if e.length is None else e.length for e in entries),
+        longest_entry=max(lengths),
     )
 
     def send(target: Memory | None) -> list[BatchResult]:
-        receive = partial(_receive, entries, target)
+        batch, receive = replace(request, memory=target), partial(_receive, entries, target)
         try:
-            return transport.transfer(job, replace(request, memory=target), receive, answered)
+            return transport.transfer(job, batch, receive, answered, most_bytes=sum(lengths))
         except S3Error as error:
             raise _explain(error) from None
 
@@ -77,7 +78,7 @@ def send_batch(
                 raise
         with transport.staging.lend(memory, memory.size) as host:
             results = send(host)
-            _copy_bodies(results, memory, host)
+            transport.staging.copy(_bodies(results, memory, host))
             return results
 
     results = send_once()
@@ -89,9 +90,11 @@ def send_batch(
     return results
 
 
-def _copy_bodies(results: Sequence[BatchResult], memory: Memory, host: Memory) -> None:
+def _bodies(
+    results: Sequence[BatchResult], memory: Memory, host: Memory
+) -> list[tuple[Memory, Memory]]:
     places = sorted((result.at, result.length) for result in results)
-    copy_all([(memory.slice(*place), host.slice(*place)) for place in places])
+    return [(memory.slice(*place), host.slice(*place)) for place in places]
 
 
 def _explain(error: S3Error) -> Exception:
@@ -140,7 +143,7 @@ def _receive(
         for result in results:
             response.read_into(host.slice(result.at, result.length))
         if at_once:
-            _copy_bodies(results, memory, host)
+            copy_all(_bodies(results, memory, host))
     return results
 
 

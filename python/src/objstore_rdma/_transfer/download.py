@@ -11,7 +11,7 @@ from functools import partial
 from http import HTTPStatus
 from typing import TypeVar
 
-from .._buffers.memory import Memory, copy_all
+from .._buffers.memory import Memory
 from .._net.http import Request, Response, object_path
 from .._net.transport import NeedsStagingError, Transport
 from .._rdma.staging import block_bytes
@@ -111,7 +111,7 @@ class Download:
 
     def _read_without_head(self, offset: int, memory: Memory, *, whole: bool) -> bool:
         """Report whether one request into scratch memory has given both the size and the bytes."""
-        if self._version or memory.on_gpu or not 0 < memory.size <= _MAX_UNCHECKED_BYTES:
+        if self._version or not 0 < memory.size <= _MAX_UNCHECKED_BYTES:
             return False
         with self._transport.staging.lend(memory, memory.size) as scratch:
             try:
@@ -121,7 +121,7 @@ class Download:
                     return False
                 raise
             self._check_size(offset + memory.size, whole=whole)
-            memory.copy_from(scratch)
+            self._transport.staging.copy([(memory, scratch)])
         self._job.advance(memory.size)
         return True
 
@@ -170,7 +170,7 @@ class Download:
                 self._transport.staging.lend(layout.first_target, layout.size) as scratch,
             ):
                 self._get_runs(runs, scratch, version_id)
-                copy_all(layout.copies(scratch))
+                self._transport.staging.copy(layout.copies(scratch))
         self._job.advance(sum(memory.size for _, memory in group))
 
     def _get_runs(self, runs: list[Run], scratch: Memory, version_id: str | None) -> None:
@@ -195,7 +195,7 @@ class Download:
         except NeedsStagingError:
             with self._transport.staging.lend(memory, memory.size) as host:
                 info = self._get_in_place(offset, host, version_id)
-                memory.copy_from(host)
+                self._transport.staging.copy([(memory, host)])
             return info
 
     def _get_in_place(self, offset: int, memory: Memory, version_id: str | None) -> ObjectInfo:

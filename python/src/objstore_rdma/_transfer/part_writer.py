@@ -89,7 +89,8 @@ class PartWriter:
             if not self._buffer.size:
                 self._use(self._take_buffer())
             size = min(source.size - done, self._buffer.size - self._filled)
-            self._buffer.slice(self._filled, size).copy_from(source.slice(done, size))
+            place = self._buffer.slice(self._filled, size)
+            self._transport.staging.copy([(place, source.slice(done, size))])
             self._filled += size
             done += size
 

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import accumulate
 
-from .._buffers.memory import Memory, copy_all
+from .._buffers.memory import Memory
 from .._net.http import Request, Response
 from .._net.transport import NeedsStagingError, Transport
 from .._rdma.staging import block_bytes
@@ -37,6 +36,8 @@ def put(
 ) -> Stored:
     """Send the concatenated pieces. A token names one range, so several pieces are copied."""
 
+    repeated = False
+
     def send(memory: Memory) -> Stored:
         headers, crc = {**request.headers, "x-amz-objstore-etag": "fast"}, None
         if with_crc:
@@ -45,7 +46,8 @@ def put(
         def receive(response: Response) -> Stored:
             if not (etag := response.headers.get("etag")):
                 raise ProtocolError(f"{request}: the response has no ETag")
-            return Stored(etag, response.headers.get("x-amz-version-id"), crc, response.repeated)
+            version_id = response.headers.get("x-amz-version-id")
+            return Stored(etag, version_id, crc, repeated or response.repeated)
 
         carry = transport.transfer if rdma else transport.request
         return carry(job, replace(request, headers=headers, memory=memory), receive)
@@ -53,11 +55,13 @@ def put(
     if not pieces:
         return send(Memory.allocate(0))
     if len(pieces) == 1 and not (pieces[0].on_gpu and with_crc):  # the CPU computes checksums
-        with suppress(NeedsStagingError):
+        try:
             return send(pieces[0])
+        except NeedsStagingError as error:
+            repeated = error.outcome_unknown
     *starts, size = accumulate((piece.size for piece in pieces), initial=0)
     like = max(pieces, key=lambda piece: piece.on_gpu)
     with job.copying(block_bytes(size)), transport.staging.lend(like, size) as host:
         places = zip(pieces, starts, strict=True)
-        copy_all([(host.slice(at, piece.size), piece) for piece, at in places])
+        transport.staging.copy([(host.slice(at, piece.size), piece) for piece, at in places])
         return send(host)

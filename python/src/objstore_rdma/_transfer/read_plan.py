@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from .._buffers.memory import Memory
+from .._config import SHORT_BYTES
 from .batch import MAX_ENTRIES
 
 Range = tuple[int, Memory]  # an offset in the object, and the memory to fill from there
@@ -24,7 +25,7 @@ class Grouping(NamedTuple):
     scratch_bytes: int
 
 
-WIDE = Grouping(5 << 20, 17 << 20)  # 16 MiB of tensors fit, with the loader's overhead
+WIDE = Grouping(SHORT_BYTES, 17 << 20)  # 16 MiB of tensors fit, with the loader's overhead
 # For registered destinations, and for stores that read a group's ranges one after another.
 NARROW = Grouping(256 << 10, 2 << 20)
 

@@ -15,6 +15,7 @@ from gpu_driver import (
     DRIVER,
     GPU_BYTES,
     OFFSET,
+    USER_STREAM,
     clean_driver,
     clear,
     enable,
@@ -39,7 +40,9 @@ def used():
 
 
 @pytest.fixture(autouse=True)
-def _clean_driver():
+def _clean_driver(monkeypatch):
+    monkeypatch.setattr("objstore_rdma._rdma.gpu_paths.SHORT_BYTES", 0)  # see gpu_choice_cases.py
+    monkeypatch.setattr("objstore_rdma._transfer.download._MAX_UNCHECKED_BYTES", 0)
     for gpu in cuda.gpus():
         gpu.registered_by.clear()
     with clean_driver():
@@ -120,12 +123,13 @@ def test_a_batch_leaves_the_gaps_alone(cluster, bucket, settings):
     assert ctypes.string_at(CONTENTS, 70) == b"abc".ljust(64, b".") + b"abc..."
 
 
-@pytest.mark.parametrize("names_stream", [True, False])
-def test_an_upload_waits_for_queued_work(cluster, bucket, names_stream):
+@pytest.mark.parametrize(
+    ("used", "named"), [(USER_STREAM, USER_STREAM), (USER_STREAM, None), (0, 1), (0, None)]
+)
+def test_an_upload_waits_for_queued_work(cluster, bucket, used, named):
     result = ctypes.create_string_buffer(os.urandom(16), 16)
-    stream = (ctypes.c_long * 3).in_dll(DRIVER, "user_stream")
-    stream[:] = ADDRESS, ctypes.addressof(result), 16
-    array = gpu_array(16, stream=ctypes.addressof(stream) if names_stream else None)
+    DRIVER.launch(ADDRESS, ctypes.addressof(result), 16, used)
+    array = gpu_array(16, stream=named)
     with Client(cluster.endpoints) as client:
         client.put_from(bucket, "key", array)
         assert client.get_bytes(bucket, "key") == result.raw
@@ -198,13 +202,27 @@ def test_staging_keys_give_way_to_another_client(cluster, bucket, monkeypatch):
 
 def test_a_full_bar_stages_only_what_does_not_fit(cluster, bucket):
     enable("has_peermem")  # whose error does not tell a full BAR from a missing module
-    variable("bar_bytes").value = 100_000
     with Client(devices=RAIL, checksum=False) as client:
-        client.put_from(bucket, "key", gpu_array(100_000))
+        client.put_from(bucket, "key", gpu_array(100_000))  # the path's test needs room too
+        variable("bar_bytes").value = 100_000
         with pytest.warns(FallbackWarning, match="BAR1"):
             client.put_from(bucket, "key", gpu_array(100_001))
         client.put_from(bucket, "key", gpu_array(100_000))
         assert client.stats().fallbacks == {"gpu": 1}
+
+
+def test_a_registered_buffer_fills_the_bar_of_its_gpu_until_it_is_released(cluster, bucket):
+    enable("has_dmabuf")
+    with Client(devices=RAIL, checksum=False) as client:
+        client.put_from(bucket, "key", gpu_array(100_000))
+        variable("bar_bytes").value = 300_000
+        with client.register(gpu_array(200_000, 1 << 20)):
+            client.put_from(bucket, "key", gpu_array(100_000))
+            client.put_from(bucket, "key", gpu_array(100_001, GPU_BYTES))
+            with pytest.warns(FallbackWarning, match="BAR1"):
+                client.put_from(bucket, "key", gpu_array(100_001))
+        client.put_from(bucket, "key", gpu_array(300_000))
+        assert client.stats().gpu_staged_bytes == 100_001
 
 
 @pytest.mark.parametrize(

@@ -4,11 +4,10 @@ import ctypes
 import multiprocessing
 import os
 import random
-import shutil
 import threading
+import zlib
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -20,6 +19,7 @@ from gpu_driver import (
     clear,
     enable,
     gpu_array,
+    numa_nodes,
     set_fault,
     variable,
 )
@@ -38,7 +38,9 @@ pytestmark = pytest.mark.filterwarnings("ignore::objstore_rdma.errors.FallbackWa
 
 
 @pytest.fixture(autouse=True)
-def _driver_and_object(cluster, bucket):
+def _driver_and_object(cluster, bucket, monkeypatch):
+    monkeypatch.setattr(gpu_paths, "SHORT_BYTES", 0)  # see gpu_choice_cases.py
+    monkeypatch.setattr("objstore_rdma._transfer.download._MAX_UNCHECKED_BYTES", 0)
     cluster.s3.put_object(Bucket=bucket, Key="key", Body=DATA)
     with clean_driver():
         enable("has_dmabuf")
@@ -60,15 +62,11 @@ def clock(monkeypatch):
 
 
 @pytest.fixture
-def _two_sockets():
-    """GPU 0 is on the NUMA node of mlx5_0, and GPU 1 on that of mlx5_1."""
-    root = Path(os.environ["SYSFS_PATH"])
-    for i in range(2):
-        for folder in (f"bus/pci/devices/0000:a{i}:00.0", f"class/infiniband/mlx5_{i}/device"):
-            (root / folder).mkdir(parents=True, exist_ok=True)
-            (root / folder / "numa_node").write_text(f"{i}\n")
-    yield
-    shutil.rmtree(root / "bus")
+def _two_sockets(monkeypatch):
+    """GPU 0 is on the NUMA node of mlx5_0, and GPU 1 on that of mlx5_1. Either may be used."""
+    monkeypatch.setenv("OBJSTORE_GPU", "direct")
+    with numa_nodes(gpus=[0, 1], adapters=[0, 1]):
+        yield
 
 
 def connect(cluster, **options):
@@ -146,10 +144,10 @@ def test_wrong_bytes_are_not_even_an_old_version(cluster, bucket, client):
 
 def test_nothing_is_written_through_a_mapping_that_reads_wrong_bytes(bucket, client):
     set_fault("misdirected")
-    stray = variable("stray_contents").value
-    before = ctypes.string_at(stray, GPU_BYTES)
+    stray = (ctypes.c_char * GPU_BYTES).from_address(variable("stray_contents").value)
+    before = zlib.crc32(stray)
     get(client, bucket)
-    assert hash(ctypes.string_at(stray, GPU_BYTES)) == hash(before)
+    assert zlib.crc32(stray) == before
 
 
 @pytest.mark.parametrize("data", [DATA, bytes(SIZE)], ids=["same", "zeros"])

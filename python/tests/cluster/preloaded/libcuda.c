@@ -5,13 +5,15 @@
  * The CPU cannot touch `gpu_address`: the bytes are at `gpu_contents`. Work on a stream runs only
  * when the stream is synchronized, and a call without a current context aborts.
  *
- * Each GPU has 32 MiB. The first half is two allocations for tests, and cuMemAlloc has the second.
- * EMULATED_GPU=healthy, misdirected or refused turns on dma-buf, with that fault on every path. */
+ * Each GPU has 256 MiB. Tests use the first half, which starts with two allocations of 8 MiB, and
+ * cuMemAlloc has the second. EMULATED_GPU turns on dma-buf, and names a fault of every path, or
+ * "healthy". EMULATED_GPUS makes fewer GPUs visible. */
 #define _GNU_SOURCE
 #include <assert.h>
 #include <cuda.h>
 #include <dlfcn.h>
 #include <errno.h>
+#include <pthread.h>
 #include <rdma/ib_user_ioctl_cmds.h>
 #include <rdma/ib_user_ioctl_verbs.h>
 #include <rdma/ib_user_verbs.h>
@@ -21,32 +23,42 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-enum { GPUS = 8, GPU_BYTES = 32 << 20, ALLOCATION_BYTES = 8 << 20, FIRST_DEVICE = 7 };
-enum { ADAPTERS = 8, MAX_FILES = 1 << 16 };
+enum { GPUS = 8, GPU_BYTES = 256 << 20, ALLOCATION_BYTES = 8 << 20, FIRST_DEVICE = 7 };
+enum { ADAPTERS = 8, MAX_FILES = 1 << 16, MAX_REGIONS = 1 << 12 };
 
-/* What can be wrong between an adapter and a GPU. */
-enum { HEALTHY, MISDIRECTED, MISDIRECTED_WRITES, MISDIRECTED_PEERMEM, REFUSED, REFUSED_WRITES };
+/* What can be wrong between an adapter and a GPU. The last two misdirect only long regions. */
+enum { HEALTHY, MISDIRECTED, MISDIRECTED_WRITES, MISDIRECTED_PEERMEM, REFUSED, REFUSED_WRITES, LONG_WRITES, LONG_READS };
+enum { LONG_BYTES = 1 << 20 };
 
 /* Tests read and set these. */
 long gpu_address, gpu_contents, stray_contents, path_faults[GPUS][ADAPTERS];
 long has_dmabuf, has_peermem, is_managed, is_pooled, copies_fail, forbids_rdma, is_full;
-long bar_bytes; /* the largest region that fits, or 0 for any */
-_Atomic long dmabuf_regions, peermem_regions, copies, flushes, sync_memops;
+long bar_bytes; /* what the regions of one GPU may add up to, or 0 for no limit */
+_Atomic long dmabuf_regions, peermem_regions, host_regions, copies, copied_bytes, flushes, sync_memops;
+uint64_t io_ranges[MAX_REGIONS][2]; /* the I/O addresses of the latest GPU regions, in a ring */
 _Atomic long pushed_contexts, created_streams, queued_copies, synchronizations;
 struct CUstream_st {
 	CUdeviceptr to, from;
 	size_t bytes;
 	struct CUstream_st *next;
-} user_stream;
+} default_stream, user_stream;
 
 static struct CUctx_st { _Atomic size_t allocated; } primary[GPUS];
 static __thread CUcontext current;
 static __thread int depth;
 static int adapter_of[MAX_FILES];
+static pthread_mutex_t bar_lock = PTHREAD_MUTEX_INITIALIZER; /* guards the next two */
+static struct region {
+	int fd, gpu;
+	uint32_t handle;
+	size_t bytes; /* 0 if the entry is free */
+} open_regions[MAX_REGIONS];
+static size_t registrations;
 
 static long map(int protection)
 {
-	return (long)mmap(NULL, GPUS * GPU_BYTES, protection, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	int flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE;
+	return (long)mmap(NULL, (size_t)GPUS * GPU_BYTES, protection, flags, -1, 0);
 }
 
 __attribute__((constructor)) static void start(void)
@@ -58,14 +70,18 @@ __attribute__((constructor)) static void start(void)
 	if (!mode)
 		return;
 	has_dmabuf = 1;
-	int fault = !strcmp(mode, "misdirected") ? MISDIRECTED : !strcmp(mode, "refused") ? REFUSED : HEALTHY;
+	bar_bytes = !strcmp(mode, "small BAR1") ? LONG_BYTES : 0;
+	int fault = !strcmp(mode, "misdirected") ? MISDIRECTED :
+		    !strcmp(mode, "refused")     ? REFUSED :
+		    !strcmp(mode, "long writes") ? LONG_WRITES :
+		    !strcmp(mode, "long reads")  ? LONG_READS : HEALTHY;
 	for (int i = 0; i < GPUS * ADAPTERS; i++)
 		path_faults[i / ADAPTERS][i % ADAPTERS] = fault;
 }
 
 static int on_gpu(CUdeviceptr address)
 {
-	return address - gpu_address < GPUS * GPU_BYTES;
+	return address - gpu_address < (size_t)GPUS * GPU_BYTES;
 }
 
 static int ordinal_of(CUdeviceptr address)
@@ -124,7 +140,8 @@ CUresult cuInit(unsigned flags)
 
 CUresult cuDeviceGetCount(int *count)
 {
-	*count = GPUS;
+	const char *visible = getenv("EMULATED_GPUS");
+	*count = visible ? atoi(visible) : GPUS;
 	return CUDA_SUCCESS;
 }
 
@@ -196,17 +213,41 @@ CUresult cuStreamDestroy(CUstream stream)
 	return CUDA_SUCCESS;
 }
 
+/* The null handle and CU_STREAM_LEGACY name the default stream, which PyTorch uses. */
+static CUstream resolve(CUstream stream)
+{
+	return (uintptr_t)stream <= 1 ? &default_stream : stream;
+}
+
+/* Queues a copy. Tests call this in place of a kernel. */
+void launch(CUdeviceptr to, CUdeviceptr from, size_t bytes, CUstream stream)
+{
+	for (stream = resolve(stream); stream->next;)
+		stream = stream->next;
+	stream->next = malloc(sizeof *stream);
+	*stream->next = (struct CUstream_st){to, from, bytes, NULL};
+	queued_copies++;
+}
+
+/* Runs a stream's work. Tests call this to let the GPU catch up. */
+void drain(CUstream stream)
+{
+	stream = resolve(stream);
+	for (CUstream work; (work = stream->next); free(work)) {
+		memcpy((void *)translate(work->to), (void *)translate(work->from), work->bytes);
+		stream->next = work->next;
+		queued_copies--;
+	}
+}
+
 CUresult cuMemcpyAsync(CUdeviceptr to, CUdeviceptr from, size_t bytes, CUstream stream)
 {
 	assert(depth && current == &primary[ordinal_of(on_gpu(to) ? to : from)]);
 	if (buffer_id(to) != buffer_id(to + bytes - 1) || buffer_id(from) != buffer_id(from + bytes - 1))
 		return CUDA_ERROR_INVALID_VALUE;
-	while (stream->next)
-		stream = stream->next;
-	stream->next = malloc(sizeof *stream);
-	*stream->next = (struct CUstream_st){to, from, bytes, NULL};
+	launch(to, from, bytes, stream);
 	copies++;
-	queued_copies++;
+	copied_bytes += bytes;
 	return copies_fail ? CUDA_ERROR_UNKNOWN : CUDA_SUCCESS;
 }
 
@@ -214,22 +255,14 @@ CUresult cuStreamSynchronize(CUstream stream)
 {
 	assert(depth);
 	synchronizations++;
-	for (;;) {
-		if (stream->bytes)
-			memcpy((void *)translate(stream->to), (void *)translate(stream->from), stream->bytes);
-		stream->bytes = 0;
-		CUstream next = stream->next;
-		if (!next)
-			return CUDA_SUCCESS;
-		*stream = *next;
-		free(next);
-		queued_copies--;
-	}
+	drain(stream);
+	return CUDA_SUCCESS;
 }
 
 CUresult cuCtxSynchronize(void)
 {
-	return cuStreamSynchronize(&user_stream);
+	drain(&user_stream);
+	return cuStreamSynchronize(&default_stream);
 }
 
 CUresult cuMemHostAlloc(void **address, size_t bytes, unsigned flags)
@@ -281,14 +314,21 @@ int open(const char *path, int flags, mode_t mode)
 }
 int open64(const char *, int, mode_t) __attribute__((alias("open")));
 
+struct deregistration {
+	struct ib_uverbs_cmd_hdr header;
+	struct ib_uverbs_dereg_mr body;
+};
+
+static ssize_t real_write(int fd, const void *data, size_t bytes)
+{
+	ssize_t (*next)(int, const void *, size_t) = dlsym(RTLD_NEXT, "write");
+	return next(fd, data, bytes);
+}
+
 /* Registers the memory that the adapter reaches at a GPU address. */
-static ssize_t register_gpu(int fd, struct registration *command, int peermem)
+static ssize_t map_to_adapter(int fd, struct registration *command, int peermem)
 {
 	struct ib_uverbs_reg_mr *region = &command->body;
-	if (bar_bytes && region->length > (size_t)bar_bytes) {
-		errno = peermem ? EFAULT : ENOMEM;
-		return -1;
-	}
 	long fault = path_faults[ordinal_of(region->start)][adapter_of[fd]];
 	uint64_t stray = region->start - gpu_address + stray_contents;
 	region->start = translate(region->start);
@@ -296,22 +336,68 @@ static ssize_t register_gpu(int fd, struct registration *command, int peermem)
 		memcpy((void *)stray, (void *)region->start, region->length);
 	if (fault == MISDIRECTED || fault == MISDIRECTED_WRITES || (fault == MISDIRECTED_PEERMEM && peermem))
 		region->start = stray;
+	int writable = region->access_flags & IB_UVERBS_ACCESS_REMOTE_WRITE;
+	if (region->length >= LONG_BYTES && fault == (writable ? LONG_WRITES : LONG_READS))
+		region->start = stray;
 	if (fault == REFUSED || fault == REFUSED_WRITES)
 		region->access_flags &= ~IB_UVERBS_ACCESS_REMOTE_WRITE;
 	if (fault == REFUSED)
 		region->access_flags &= ~IB_UVERBS_ACCESS_REMOTE_READ;
-	return write(fd, command, sizeof *command);
+	return real_write(fd, command, sizeof *command);
+}
+
+/* Registers GPU memory if it fits in BAR1 beside the GPU's other regions. */
+static ssize_t register_gpu(int fd, struct registration *command, int peermem)
+{
+	struct region wanted = {fd, ordinal_of(command->body.start), 0, command->body.length}, *entry = NULL;
+	size_t total = wanted.bytes;
+	ssize_t result = -1;
+	pthread_mutex_lock(&bar_lock);
+	for (struct region *region = open_regions; region < open_regions + MAX_REGIONS; region++) {
+		total += region->gpu == wanted.gpu ? region->bytes : 0;
+		entry = region->bytes ? entry : region;
+	}
+	assert(entry);
+	if (bar_bytes && total > (size_t)bar_bytes) {
+		errno = peermem ? EFAULT : ENOMEM;
+	} else if ((result = map_to_adapter(fd, command, peermem)) >= 0) {
+		wanted.handle = ((struct ib_uverbs_reg_mr_resp *)command->body.response)->mr_handle;
+		*entry = wanted;
+		uint64_t *range = io_ranges[registrations++ % MAX_REGIONS];
+		range[0] = command->body.hca_va;
+		range[1] = range[0] + wanted.bytes;
+	}
+	pthread_mutex_unlock(&bar_lock);
+	return result;
+}
+
+static ssize_t deregister(int fd, const struct deregistration *command)
+{
+	ssize_t result = real_write(fd, command, sizeof *command);
+	if (result < 0)
+		return result;
+	pthread_mutex_lock(&bar_lock);
+	for (struct region *region = open_regions; region < open_regions + MAX_REGIONS; region++)
+		if (region->fd == fd && region->handle == command->body.mr_handle)
+			region->bytes = 0;
+	pthread_mutex_unlock(&bar_lock);
+	return result;
 }
 
 /* peermem: an ordinary registration accepts a GPU address. */
 ssize_t write(int fd, const void *data, size_t bytes)
 {
-	ssize_t (*next)(int, const void *, size_t) = dlsym(RTLD_NEXT, "write");
 	struct registration command = {0};
-	if (bytes == sizeof command)
+	if (bytes == sizeof command || bytes == sizeof(struct deregistration))
 		memcpy(&command, data, bytes);
-	if (command.header.command != IB_USER_VERBS_CMD_REG_MR || !on_gpu(command.body.start))
-		return next(fd, data, bytes);
+	if (command.header.command == IB_USER_VERBS_CMD_DEREG_MR && bytes == sizeof(struct deregistration))
+		return deregister(fd, data);
+	if (command.header.command != IB_USER_VERBS_CMD_REG_MR || bytes != sizeof command)
+		return real_write(fd, data, bytes);
+	if (!on_gpu(command.body.start)) {
+		host_regions++;
+		return real_write(fd, data, bytes);
+	}
 	if (!has_peermem || forbids_rdma) {
 		errno = EFAULT;
 		return -1;
