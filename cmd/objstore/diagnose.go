@@ -51,9 +51,9 @@ An existing file is never overwritten.
 By default, the command changes nothing. The speed test loads the network between one pair of nodes at a time, for about a minute at most.
 If nodes are down, or the key lacks rights, the archive lists what is missing and why.
 
---rdma-check also tests what objstore assumes about RDMA adapters, between this host and one node. Run it on a client host.
-It prints what it expected and saw for each assumption, and takes about a minute. It creates and deletes one bucket, and
-makes a few of its own transfers fail, which the node logs and counts.
+--rdma-check also tests what objstore assumes about RDMA adapters, between this host and one node, and that RDMA carries
+that node's shards. Run it on a client host. It prints what it expected and saw for each assumption, and takes about a
+minute. It creates and deletes one bucket, and makes a few of its own transfers fail, which the node logs and counts.
 
 The archive holds no secret keys, tokens, private keys, user names, object names or object contents. It does hold addresses,
 host names, folder paths and bucket names.`,

@@ -166,6 +166,7 @@ func TestTheRDMACheckPassesAndEachRowCanFail(t *testing.T) {
 		r.expect("PASS", "", onBoth("PUT and GET", "relaxed ordering", "strict ordering", "empty WRITE", "smaller MTU", "closed target",
 			"firmware: wrong RoCE version", "firmware: no access right", "firmware: WRITE with unequal MTUs")...)
 		r.expect("INFO", `\d`, "direct placement/DC", "node's give-up time/DC", "node's give-up time/RC", "registration")
+		r.expect("SKIP", "RDMA between nodes is off", "shards")
 		r.files.Expect(t, "summary.txt", `RDMA CHECK.*\n +\d+ passed, 0 failed, 0 could not run`)
 		r.files.Expect(t, "this-machine/rdma-check.txt", "EMULATED RDMA", "expected: ", "saw: ")
 		for name, text := range r.files {
@@ -206,6 +207,10 @@ func TestTheRDMACheckPassesAndEachRowCanFail(t *testing.T) {
 	})
 	breaks("the named port is silent", 0, checkPort, nil, []string{"blackhole any 0 -1"}, []string{"--adapter", "mlx5_0"}, func(r *rdmaCheck) {
 		r.expect("FAIL", "no_answer", onBoth("probe/mlx5_0:1")...)
+	})
+	breaks("unequal MTUs are not hidden by RC", 1, checkPort+"/1024", nil, nil, []string{"--check-size", "256KiB"}, func(r *rdmaCheck) {
+		r.expect("FAIL", "(?i)mtu", "PUT and GET/DC")
+		r.expect("PASS", "", "PUT and GET/RC")
 	})
 	for _, name := range passed {
 		if !slices.Contains(failed, name) {

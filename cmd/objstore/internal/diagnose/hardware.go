@@ -22,9 +22,13 @@ func (a *Archive) CheckRDMA(ctx context.Context, opts hwcheck.Options) *hwcheck.
 	}
 	if err != nil {
 		a.hardware = hwcheck.NotRun(err)
-	} else {
-		a.hardware = hwcheck.Run(ctx, opts)
+		return a.hardware
 	}
+	opts.Cluster = a.info
+	opts.NodeReport = func(ctx context.Context, id uint32) (admin.NodeReport, error) {
+		return ask(ctx, func(ctx context.Context) (admin.NodeReport, error) { return a.client.NodeReport(ctx, id) })
+	}
+	a.hardware = hwcheck.Run(ctx, opts)
 	return a.hardware
 }
 

@@ -112,6 +112,20 @@ func (b *bucket) put(ctx context.Context, key string, body []byte) error {
 	return errors.Join(err, buffer.Close())
 }
 
+// expect reads an object, and compares it with body.
+func (b *bucket) expect(ctx context.Context, key string, body []byte) error {
+	buffer, err := b.http.Alloc(len(body))
+	if err != nil {
+		return err
+	}
+	if _, err = b.http.Get(ctx, b.name, key, buffer, 0, 0); err == nil {
+		if wrong := differing(buffer.Bytes(), body); wrong > 0 {
+			err = mismatchf("%d of %d bytes are wrong", wrong, len(body))
+		}
+	}
+	return errors.Join(err, buffer.Close())
+}
+
 // willWrite notes a key for remove. Call it before the PUT, whose outcome may remain unknown.
 func (b *bucket) willWrite(key string) {
 	if !slices.Contains(b.keys, key) {

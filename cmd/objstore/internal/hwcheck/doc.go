@@ -1,5 +1,6 @@
 // Package hwcheck tests, between this host and a node, what the RDMA code assumes about adapters
-// (docs/operations/rdma.md#8-verify-rdma-to-a-client). objstore admin diagnose --rdma-check runs it.
+// (docs/operations/rdma.md#8-verify-rdma-to-a-client), and that the node's shards travel by RDMA.
+// objstore admin diagnose --rdma-check runs it.
 //
 // Ordinary transfers use package client. The client hides faults by retrying and falling back, so
 // the rows that cause one make their own targets and requests.
@@ -19,5 +20,6 @@
 //	revoke.go    revoking a key during a GET
 //	fault.go     stale keys, closed targets and unequal MTUs
 //	firmware.go  the completion statuses that the emulated device assumes
+//	shards.go    RDMA between that node and the others
 //	host.go      registration times, sleep states and priority counters
 package hwcheck

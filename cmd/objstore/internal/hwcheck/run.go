@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"objstore/admin"
 	"objstore/client"
 	"objstore/internal/base/retry"
 	"objstore/internal/fabric"
@@ -34,6 +35,9 @@ type Options struct {
 	Size     int               // of the large objects in bytes; lowered to fit the memlock limit
 	Gets     int               // small GETs for each transport and ordering
 	Progress func(text string) // announces each step
+
+	Cluster    *admin.Info // as it was before the check
+	NodeReport func(ctx context.Context, node uint32) (admin.NodeReport, error)
 }
 
 // check is one run.
@@ -58,7 +62,10 @@ func Run(ctx context.Context, opts Options) *Report {
 	var ports scope
 	links := c.findLinks(ctx, &ports)
 	if len(links) > 0 && ctx.Err() == nil {
-		c.withBucket(ctx, func() { c.checkLinks(ctx, links) })
+		c.withBucket(ctx, func() {
+			c.checkLinks(ctx, links)
+			c.checkShards(ctx)
+		})
 	}
 	if err := ports.close(); err != nil {
 		c.add(Row{Name: "close the ports"}, "", err)
