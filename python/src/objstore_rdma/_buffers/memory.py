@@ -110,17 +110,23 @@ class Memory:
         It is pinned for the GPU while the pool lasts, and pageable beyond, so nobody waits.
         """
         size = self.size if size is None else size
+        with self.pinned(size) as pinned:
+            yield pinned or Memory.allocate(size)
+
+    @contextlib.contextmanager
+    def pinned(self, size: int) -> Iterator[Memory | None]:
+        """Lend host memory from the pinned pool, if this is GPU memory and the pool has room."""
         block = self.gpu.borrow_pinned(size) if self.gpu else None
+        if block is None:
+            yield None
+            return
         try:
-            if block is None:
-                host = Memory.allocate(size)
-            else:
-                host = _from_address(block.address, size, block)
-                host.block = _from_address(block.address, block.size, block)
+            host = _from_address(block.address, size, block)
+            host.block = _from_address(block.address, block.size, block)
             host.near = self.near
             yield host
         finally:
-            if block and not any(0 <= m.address - block.address < block.size for m in _quarantined):
+            if not any(0 <= m.address - block.address < block.size for m in _quarantined):
                 cuda.return_pinned(block)
 
     def synchronize(self) -> None:

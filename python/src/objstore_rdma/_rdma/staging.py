@@ -43,12 +43,17 @@ class StagingPool:
 
     @contextmanager
     def lend(self, like: Memory, size: int) -> Iterator[Memory]:
-        """Lend memory with undefined contents, for a copy to or from `like`."""
+        """Lend memory with undefined contents, for a copy to or from `like`.
+
+        A GPU gets blocks of this pool only while its own pinned ones are used up.
+        """
         if like.on_gpu:
-            with like.staging(size) as pinned:
-                yield pinned
-            return
+            with like.pinned(size) as pinned:
+                if pinned:
+                    yield pinned
+                    return
         host = self.take(size)
+        host.near = like.near
         succeeded = False
         try:
             yield host

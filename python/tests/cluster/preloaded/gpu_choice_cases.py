@@ -102,6 +102,16 @@ def test_fifty_short_reads_take_fifty_requests_and_no_registration(cluster, buck
     assert not any(variable(f"{kind}_regions") for kind in ("host", "dmabuf", "peermem"))
 
 
+def test_staging_beyond_the_pinned_pool_also_reuses_its_key(cluster, bucket, monkeypatch):
+    monkeypatch.setenv("OBJSTORE_GPU", "staged")
+    monkeypatch.setattr("objstore_rdma._buffers.cuda.Allocation.borrow_pinned", lambda *_: None)
+    with connect(cluster.endpoints, devices=RAIL) as client:
+        clear("host_regions")
+        for move in get, put, batch, batch:
+            move(client, bucket)
+    assert variable("host_regions").value == 2  # a batch's block is larger
+
+
 def test_a_short_read_of_the_wrong_size_leaves_the_gpu_untouched(cluster, bucket):
     ctypes.memset(CONTENTS, 7, KIB16)
     with connect(cluster.endpoints) as client, pytest.raises(ValueError, match="the buffer has"):
@@ -141,7 +151,9 @@ def test_a_gpu_on_another_numa_node_is_staged(cluster, bucket, monkeypatch, mode
 
 
 @pytest.mark.parametrize("devices", ["", "mlx5_0,mlx5_1"])
-def test_a_gpu_is_staged_only_while_its_near_port_is_down(cluster, bucket, devices):
+def test_a_gpu_is_staged_only_while_its_near_port_is_down(cluster, bucket, monkeypatch, devices):
+    monkeypatch.setattr("objstore_rdma._net.ports._RETEST_SECONDS", 0.1)
+    monkeypatch.setattr("objstore_rdma._net.ports._DECLINE_SECONDS", 0.1)
     with numa_nodes(gpus=[0], adapters=[0, 1]), connect(None, devices=devices) as client:
         assert [path(cluster, client, get, bucket) for _ in range(2)] == ["mlx5_0"] * 2
         cluster.client_faults("down any 0 -1 mlx5_0")
@@ -165,15 +177,15 @@ def test_a_near_compute_port_does_not_count_and_every_node_gets_its_turn(cluster
     wait_until(lambda: all(cluster.metric(served, n) > before[n] for n in range(4)), "each node")
 
 
-@pytest.mark.filterwarnings("ignore:objstore is avoiding")
 def test_a_near_adapter_that_fails_its_test_is_not_replaced_by_a_far_one(cluster, bucket):
     set_fault("refused", adapters=[0])
     with (
         numa_nodes(gpus=[0], adapters=[0, 1]),
         connect(None) as client,
-        pytest.warns(FallbackWarning, match="copying data.*mlx5_0:1 cannot write"),
+        pytest.warns(FallbackWarning, match="mlx5_0:1 cannot write"),
     ):
         assert path(cluster, client, get, bucket) == "staged"
+        assert client.stats().fallbacks == {"gpu_adapter": 1, "gpu": 1}
 
 
 def test_a_part_that_is_staged_after_an_unanswered_attempt_survives_that_attempt(cluster, bucket):

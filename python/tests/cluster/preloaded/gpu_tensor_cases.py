@@ -7,6 +7,7 @@ a save stores old values, and a kernel that precedes a load overwrites what was 
 
 import ctypes
 import math
+import zlib
 from types import SimpleNamespace
 
 import pytest
@@ -52,26 +53,24 @@ class Device:
         return torch.frombuffer(memory, dtype=dtype).view(shape)
 
     def fill(self, tensor):
-        """Queues a kernel that writes random bytes, and returns them."""
+        """Queues a kernel that writes random bytes, and returns their checksum."""
         self._inputs.append(torch.randint(256, (tensor.nbytes,), dtype=torch.uint8))
         DRIVER.launch(tensor.data_ptr(), self._inputs[-1].data_ptr(), tensor.nbytes, self.stream)
-        return self._inputs[-1].numpy().tobytes()
+        return zlib.crc32(self._inputs[-1].numpy())
 
     def new_state(self):
-        """Returns tensors, and the bytes that they will have once the stream has run."""
+        """Returns tensors, and the checksums that they will have once the stream has run."""
         state = {name: self.empty(shape, dtype) for name, (dtype, shape) in SHAPES.items()}
         return state, {name: self.fill(tensor) for name, tensor in state.items()}
 
-    def wrong(self, state, expected):
-        """Lets the GPU catch up, and returns the names of the tensors with other bytes."""
+    def verify(self, state, expected):
+        """Lets the GPU catch up first. No assertion names a tensor: printing one would crash."""
         DRIVER.drain(self.stream)
-        assert state.keys() == expected.keys()
-        return [
-            name
-            for name, tensor in state.items()
-            if ctypes.string_at(tensor.data_ptr() - ADDRESS + CONTENTS, tensor.nbytes)
-            != expected[name]
-        ]
+        found = {
+            name: zlib.crc32(ctypes.string_at(t.data_ptr() - ADDRESS + CONTENTS, t.nbytes))
+            for name, t in state.items()
+        }
+        assert found == expected
 
 
 @pytest.fixture(params=[0, USER_STREAM], ids=["default stream", "side stream"])
@@ -113,16 +112,16 @@ def test_a_checkpoint_round_trips(bucket, client, device):
     dcp.save(saved, storage_writer=StorageWriter(f"s3://{bucket}/step", client))
     loaded, _ = device.new_state()
     dcp.load(loaded, storage_reader=StorageReader(f"s3://{bucket}/step", client))
-    assert not device.wrong(loaded, expected)
+    device.verify(loaded, expected)
 
 
 def test_safetensors_round_trip(bucket, client, device):
     key = "model.safetensors"
     saved, expected = device.new_state()
     safetensors.save_file(client, bucket, key, saved)
-    assert not device.wrong(safetensors.load_file(client, bucket, key, device="cuda"), expected)
+    device.verify(safetensors.load_file(client, bucket, key, device="cuda"), expected)
     weights = safetensors.iter_weights(f"s3://{bucket}/{key}", client, device="cuda")
-    assert not device.wrong(dict(weights), expected)
+    device.verify(dict(weights), expected)
     loaded, _ = device.new_state()
     safetensors.load_into(client, bucket, key, loaded)
-    assert not device.wrong(loaded, expected)
+    device.verify(loaded, expected)
