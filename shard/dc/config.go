@@ -144,4 +144,5 @@ var (
 	ErrStopped      = clientwait.ErrStopped
 	ErrNotDelivered = errors.New("the client's memory does not hold what was written and acknowledged: the RDMA MTUs of both sides differ")
 	ErrWindow       = staged.ErrWindow
+	ErrStuck        = staged.ErrStuck
 )

@@ -22,6 +22,7 @@
 //	lease.go      starting an Order on the best port; its client's share of the initiators
 //	pathprobe.go  testing a path that has failed, outside any request
 //	portprobe.go  testing a client's port, at its request
+//	witness.go    testing an own port against another node's
 //	order.go      Order as a reader and a writer of the window
 //	batch.go      one batch of work requests on a borrowed initiator
 //	dma.go        transfers to and from registered pool buffers, without staging

@@ -67,6 +67,8 @@ type Fabric struct {
 	probed  *probed
 	event   func(Event)
 	count   counts
+
+	witnesses chan *clientport.Loopback // those that have no target open
 }
 
 type counts struct {
@@ -94,7 +96,10 @@ func Open(ctx context.Context, cfg Config, onEvent func(Event)) (*Fabric, error)
 	if onEvent == nil {
 		onEvent = func(Event) {}
 	}
-	f := &Fabric{cfg: cfg, event: onEvent, probed: newProbed()}
+	f := &Fabric{cfg: cfg, event: onEvent, probed: newProbed(), witnesses: make(chan *clientport.Loopback, maxWitnesses)}
+	for range maxWitnesses {
+		f.witnesses <- new(clientport.Loopback)
+	}
 	var err error
 	if f.lib, err = verbs.Load(); err == nil {
 		f.direct, err = f.lib.Direct()
@@ -215,6 +220,16 @@ func (f *Fabric) MTU() int {
 		}
 	}
 	return least
+}
+
+// PortMTU returns the RDMA MTU in bytes of the port with that name, or MTU if there is none.
+func (f *Fabric) PortMTU(name string) int {
+	for _, p := range f.ports.Ports {
+		if p.Name.String() == name {
+			return p.Status().State.Port.ActiveMTU.Bytes()
+		}
+	}
+	return f.MTU()
 }
 
 // InFlightBytes returns how many bytes must be in flight to keep the fastest port busy.

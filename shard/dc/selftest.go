@@ -14,15 +14,11 @@ import (
 func (d *device) SelfTest(ctx context.Context) error {
 	f, client := d.f, &d.port.Loopback
 	return client.Run(f.lib, d.port.Name.Device, func() error {
-		state := d.port.Status().State
-		target, err := f.direct.CreateDCT(client.PD, verbs.DCTConfig{CQ: client.CQ, Access: clientport.RemoteAccess, Key: f.cfg.Key,
-			Path: state.Path(state.GIDs[0], clientport.Dest{}, f.cfg.HopLimit), PKey: state.PKeyIndex, MTU: state.Port.ActiveMTU})
+		peer, err := f.openTarget(client, d.port.Status().State, f.cfg.Key)
 		if err != nil {
 			return err
 		}
-		client.Own(target)
-		self := state.Self()
-		peer := Peer{GID: self.GID, LID: self.LID, Global: self.Global, Target: target.Num(), selfTest: true}
+		peer.selfTest = true
 		defer d.handles.drop(peer) // a cached failure must not decide the next test
 		window := Window{Addr: client.MR.Addr(0), Size: clientport.TestBytes, Key: client.MR.RKey()}
 		err = client.Exchange(func() (io.ReadWriteCloser, error) {
@@ -35,4 +31,16 @@ func (d *device) SelfTest(ctx context.Context) error {
 		}
 		return err
 	})
+}
+
+// openTarget opens a DC target on an active port, until the loopback's run ends.
+func (f *Fabric) openTarget(l *clientport.Loopback, state clientport.State, key uint64) (Peer, error) {
+	target, err := f.direct.CreateDCT(l.PD, verbs.DCTConfig{CQ: l.CQ, Access: clientport.RemoteAccess, Key: key,
+		Path: state.Path(state.GIDs[0], clientport.Dest{}, f.cfg.HopLimit), PKey: state.PKeyIndex, MTU: state.Port.ActiveMTU})
+	if err != nil {
+		return Peer{}, err
+	}
+	l.Own(target)
+	self := state.Self()
+	return Peer{GID: self.GID, LID: self.LID, Global: self.Global, Target: target.Num()}, nil
 }
