@@ -51,6 +51,15 @@ func (m *Metrics) S3SlowDown(op string, in, out int64, took time.Duration) {
 	m.countS3(op, http.StatusServiceUnavailable, in, out, took)
 }
 
+// S3ClientFaults is S3Failing for the requests of S3ClientFault.
+func (m *Metrics) S3ClientFaults() int { return m.clientFaults.length() }
+
+// S3ClientFault is S3 for a request whose 500 or 503 a client can cause on a healthy node.
+func (m *Metrics) S3ClientFault(op string, code int, in, out int64, took time.Duration) {
+	m.clientFaults.note(code)
+	m.countS3(op, code, in, out, took)
+}
+
 func (r *failureRun) length() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()

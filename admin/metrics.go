@@ -40,6 +40,8 @@ type Metrics struct {
 	failures  failureRun
 	slowDowns failureRun
 
+	clientFaults failureRun
+
 	s3Cache    sync.Map // s3Labels → *s3Counters
 	shardCache sync.Map // shardLabels → *ShardCounter
 

@@ -135,7 +135,7 @@ func DeleteBucket(ctx context.Context, deps BucketDeps, name string) error {
 			return oerr.Wrap(op, err)
 		}
 	}
-	return oerr.Errorf(op, oerr.Unavailable, "bucket %s: other requests changed it %d times in between", name, deleteTries)
+	return oerr.ByClient(oerr.Errorf(op, oerr.Unavailable, "bucket %s: other requests changed it %d times in between", name, deleteTries))
 }
 
 // finishDelete takes a bucket in deleting, whose attempt is the caller's, to gone or back to active.

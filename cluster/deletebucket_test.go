@@ -50,5 +50,8 @@ func TestASupersededDeletionStartsOverAndKeepsTheBucket(t *testing.T) {
 		if state := w.view.Buckets["abc"].State; !oerr.Is(err, c.kind) || state != c.state {
 			t.Errorf("after %d late attempts: %v and %s, expected %s and %s", c.late, err, state, c.kind, c.state)
 		}
+		if oerr.IsByClient(err) != (c.kind == oerr.Unavailable) {
+			t.Errorf("after %d late attempts, the wrong side is blamed for %v", c.late, err)
+		}
 	}
 }

@@ -45,7 +45,7 @@ func (e *Engine) createdBucket(ctx context.Context, name string, err error) erro
 			return syncErr
 		}
 		if b := v.Buckets[name]; b == nil || b.State != cluster.BucketActive {
-			return oerr.Errorf(op, oerr.Unavailable, "bucket %q is being deleted; try again", name)
+			return oerr.ByClient(oerr.Errorf(op, oerr.Unavailable, "bucket %q is being deleted; try again", name))
 		}
 	}
 	return oerr.Wrap(op, err)

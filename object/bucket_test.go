@@ -24,7 +24,7 @@ func TestCreateBucketDoesNotReportADeletedBucketAsExisting(t *testing.T) {
 		"active": {State: cluster.BucketActive}}
 	h.Source.SetNext(&next) // this node has not yet heard of the deletion
 	for name, want := range map[string]oerr.Kind{blobtest.Bucket: oerr.Unavailable, "gone": oerr.Unavailable, "active": oerr.BucketExists} {
-		if err := h.Engine.CreateBucket(t.Context(), name, "owner"); !oerr.Is(err, want) {
+		if err := h.Engine.CreateBucket(t.Context(), name, "owner"); !oerr.Is(err, want) || oerr.IsByClient(err) != (want == oerr.Unavailable) {
 			t.Errorf("%s: %v, expected %s", name, err, want)
 		}
 	}

@@ -150,7 +150,7 @@ func (e *Engine) putBlob(ctx context.Context, bucket string, to write.Request, b
 	switch oerr.KindOf(err) {
 	case oerr.NoSuchBucket:
 		if b, berr := e.sync(ctx); berr == nil && b.Buckets[bucket] != nil && b.Buckets[bucket].ID != to.Bucket {
-			return res, oerr.Errorf(op, oerr.Unavailable, "bucket %q was removed and made again during the put", bucket)
+			return res, oerr.ByClient(oerr.Errorf(op, oerr.Unavailable, "bucket %q was removed and made again during the put", bucket))
 		}
 	case oerr.StaleEpoch, oerr.Abandoned:
 		return res, oerr.E(op, oerr.Unavailable, err)

@@ -167,6 +167,12 @@ type Metrics interface {
 	ObserveRequest(op string, status int, code string, in, out int64, d time.Duration)
 }
 
+// clientFaultObserver is an extension of Metrics. It hears of a request, instead of ObserveRequest,
+// if its client can have caused its 5xx.
+type clientFaultObserver interface {
+	ObserveClientFault(op string, status int, in, out int64, d time.Duration)
+}
+
 // KeyGrants decides who may name a master key other than the default one.
 type KeyGrants interface {
 	// MayUseKey fails with oerr.PermissionDenied if the caller may not. who is nil for anonymous callers.

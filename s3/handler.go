@@ -53,6 +53,8 @@ type Handler struct {
 	statusReads *fair.Pool // see readStatus
 	exchanges   *fair.Pool // see exchangePlaces
 
+	clientFaults clientFaultObserver // may be nil
+
 	encrypter Encrypter // may be nil
 	keysPool  sync.Pool // of *conditionKeys
 	changes   changeLimits
@@ -92,6 +94,7 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 	h.exchanges = fair.New(exchangePlaces)
 	h.encrypter = deps.encrypter()
 	h.data, _ = deps.Metrics.(DataObserver)
+	h.clientFaults, _ = deps.Metrics.(clientFaultObserver)
 	h.lifecycle.MaxBytes = cfg.LifecycleCacheBytes
 	// One catch-all. Without SkipClean and UseEncodedPath keys with "//", ".." or "%2F" would be redirected or changed.
 	m := mux.NewRouter().SkipClean(true).UseEncodedPath()
@@ -305,7 +308,9 @@ func (q *request) finish() {
 	status, code := q.recordedStatus()
 	timing := q.timing(d, in)
 	q.recordUsage(status, in, timing)
-	if q.h.deps.Metrics != nil {
+	if q.h.clientFaults != nil && q.failedByClient(status) {
+		q.h.clientFaults.ObserveClientFault(q.opName(), status, in, q.w.bytes, d)
+	} else if q.h.deps.Metrics != nil {
 		q.h.deps.Metrics.ObserveRequest(q.opName(), status, code, in, q.w.bytes, d)
 	}
 	q.log(status, code, in, timing)

@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"objstore/internal/edge/clientwait"
+	"objstore/internal/oerr"
 	"objstore/s3/apierr"
 )
 
@@ -53,6 +54,12 @@ func (q *request) recordedStatus() (status int, code string) {
 		status = http.StatusRequestTimeout
 	}
 	return status, e.Code.String()
+}
+
+// failedByClient reports whether the request is recorded as a 500 or 503 that its client can have
+// caused. A decline is neither: it says that the node lacks RDMA or capacity.
+func (q *request) failedByClient(status int) bool {
+	return status >= http.StatusInternalServerError && !q.rdma.declined && oerr.IsByClient(q.err)
 }
 
 // followsHangUp reports whether the end of the request's context can explain an error.

@@ -190,7 +190,7 @@ func (q *request) updateVersion(req *object.UpdateRequest) (err error) {
 	id, err := versions.UpdateVersion(q.writeCtx(), req)
 	q.auditUpdate(req, id, err)
 	if oerr.Is(err, oerr.PreconditionFailed) { // the client set no condition, and a retry is authorized anew
-		return apierr.Errorf(apierr.ServiceUnavailable, "The object was replaced during the request. Try again.")
+		return oerr.ByClient(apierr.Errorf(apierr.ServiceUnavailable, "The object was replaced during the request. Try again."))
 	}
 	if err != nil {
 		q.setDeleteMarker(err)

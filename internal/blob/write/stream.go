@@ -17,6 +17,10 @@ import (
 	"objstore/shard"
 )
 
+// shardIdle is how long other nodes keep a shard that gets no bytes (tcp.DefaultStreamIdle). A client
+// that needs longer for one slab makes all of its shards fail.
+const shardIdle = 10 * time.Minute
+
 // pipeline is an attempt at a body of several slabs.
 //
 // A slab is free again only when the slowest shard has taken it, so one hung drive would stop the
@@ -57,8 +61,11 @@ func (a *attempt) writeStream(ctx context.Context) error {
 	sum, digests := a.storedDigests()
 	d := startDigests(digests)
 	var err error
+	starved := false
 	for num := int64(0); num < a.slabCount() && err == nil; num++ {
+		began := time.Now()
 		err = p.writeSlab(ctx, num, d, sum)
+		starved = starved || (num > 0 && time.Since(began) >= shardIdle)
 	}
 	if err = cmp.Or(err, p.encoding.Wait()); err != nil {
 		a.cancel()
@@ -72,10 +79,13 @@ func (a *attempt) writeStream(ctx context.Context) error {
 	if err == nil {
 		err = a.req.Seal()
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		err = a.await(ctx)
 	}
-	return a.await(ctx)
+	if starved && a.req.Origin == FromClient && oerr.Is(err, oerr.Unavailable) {
+		return oerr.ByClient(err)
+	}
+	return err
 }
 
 // writeSlab reads one slab and passes it to encodeSlab. A socket goes on receiving meanwhile, but an

@@ -64,7 +64,7 @@ func Check(ctx context.Context, name string, id ident.ID) error {
 	defer c.mu.Unlock()
 	for _, p := range c.mu.pins {
 		if p.name == name && p.id != id {
-			return oerr.Errorf("bucketpin", oerr.Unavailable, "bucket %q was deleted and created again during the request", name)
+			return oerr.ByClient(oerr.Errorf("bucketpin", oerr.Unavailable, "bucket %q was deleted and created again during the request", name))
 		}
 	}
 	return nil

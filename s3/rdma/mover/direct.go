@@ -111,7 +111,7 @@ func (d *directGet) PlaceBatch(ctx context.Context, node ident.Node, ps []shard.
 func (d *directGet) PlacementLimits() (batch, inFlight int) { return d.orders.PlacementLimits() }
 
 // At implements object.Placer.
-func (d *directGet) At(off int64) error { return d.s.failed(d.dc.At(uint64(off))) }
+func (d *directGet) At(off int64) error { return d.failed(d.dc.At(uint64(off))) }
 
 // Close implements rdma.Mover.
 func (d *directGet) Close() error {

@@ -12,16 +12,16 @@ func (m *transfer) Reaches(buf *shard.Buf) bool { return m.dma != nil && m.dma.R
 
 // ReadInto implements shard.DMA.
 func (m *transfer) ReadInto(buf *shard.Buf, pieces [][]byte) error {
-	return m.s.failed(m.dma.ReadInto(buf, pieces))
+	return m.failed(m.dma.ReadInto(buf, pieces))
 }
 
 // WriteFrom implements shard.DMA.
 func (m *transfer) WriteFrom(buf *shard.Buf, pieces [][]byte) error {
-	return m.s.failed(m.dma.WriteFrom(buf, pieces))
+	return m.failed(m.dma.WriteFrom(buf, pieces))
 }
 
 // WriteSpans implements shard.GatherWriter.
-func (m *transfer) WriteSpans(spans []shard.Span) error { return m.s.failed(m.dma.WriteSpans(spans)) }
+func (m *transfer) WriteSpans(spans []shard.Span) error { return m.failed(m.dma.WriteSpans(spans)) }
 
 // InFlightBytes implements shard.GatherWriter.
 func (m *transfer) InFlightBytes() int64 {
@@ -44,5 +44,5 @@ func (m *transfer) Scatter(destinations []shard.Destination) error {
 	if !ok {
 		return &rdma.Refusal{Reason: rdma.ReasonOperation}
 	}
-	return m.s.failed(to.Scatter(destinations))
+	return m.failed(to.Scatter(destinations))
 }

@@ -26,5 +26,5 @@ func (d *directGet) Locate(at, n int64) (offset, adjacent int64) { return d.dc.L
 
 // WriteSpansAt implements read.ClientPlacer.
 func (d *directGet) WriteSpansAt(spans []shard.Span, at []int64) error {
-	return d.s.failed(d.dc.WriteSpansAt(spans, at))
+	return d.failed(d.dc.WriteSpansAt(spans, at))
 }

@@ -30,6 +30,7 @@ type Event struct {
 	Cause     Cause
 	Memory    netip.Addr // where the token's memory is
 	Port      string     // of EventFailed: this node's port, as device:port; empty if the failure came before any batch
+	MTU       int        // of EventFailed: for Cause.Hint
 	Remote    string     // the HTTP connection's other end
 	AccessKey string
 	Err       error

@@ -40,7 +40,8 @@ func (c Cause) Hint(mtu int) string {
 		if mtu == 0 { // no port has DC, and RC negotiates the MTU
 			return "the client's queue pair has another MTU than was agreed, or forbids the access that its token promises"
 		}
-		return fmt.Sprintf("set the client's port to the RDMA MTU of this node (active_mtu %d, ibv_devinfo shows it): DC does not negotiate it", mtu)
+		return fmt.Sprintf("this node's port has active_mtu %d, and DC needs the same RDMA MTU on all nodes and clients; "+
+			"ibv_devinfo shows it, and objstore admin info names a node that differs", mtu)
 	case CauseNoAnswer:
 		return "compare the client's DC access key with OBJ_S3_RDMA_DC_KEY, then the route and traffic class between both ports; a client that died looks the same"
 	case CauseAccess:
@@ -113,7 +114,7 @@ type transfer struct {
 func (m *transfer) Read(p []byte) (int, error) {
 	n, err := m.o.Read(p)
 	if err != nil && err != io.EOF {
-		err = m.s.failed(err)
+		err = m.failed(err)
 	}
 	return n, err
 }
@@ -121,7 +122,7 @@ func (m *transfer) Read(p []byte) (int, error) {
 // Write implements rdma.Mover.
 func (m *transfer) Write(p []byte) (int, error) {
 	n, err := m.o.Write(p)
-	return n, m.s.failed(err)
+	return n, m.failed(err)
 }
 
 // Close implements rdma.Mover.
@@ -134,7 +135,7 @@ func (m *transfer) Close() error {
 			m.s.directed.detours[m.detour].Add(m.dc.Written())
 		}
 	}
-	return m.s.failed(err)
+	return m.failed(err)
 }
 
 // WritesEnded implements rdma.WriteTracker.
@@ -153,7 +154,7 @@ func (m *transfer) ended(err error) {
 		return
 	}
 	e := m.s.event(EventFailed, &m.t, err)
-	e.Cause = causeOf(err)
+	e.Cause, e.MTU = causeOf(err), m.mtu(err)
 	if at, ok := errors.AsType[*dc.PortError](err); ok {
 		e.Port = at.Port
 	}
@@ -168,17 +169,11 @@ func (m *transfer) ended(err error) {
 }
 
 // failed gives an error the kind that is answered 500: whatever went wrong on this way, the request itself was right.
-func (s *Server) failed(err error) error {
-	if err == nil {
-		return nil
-	}
+func (s *Server) failed(err error, mtu int) error {
 	if outOfTime(err) { // answered 503: a retry, or HTTP, may succeed
 		return refusal(leaseReason(err), err)
 	}
-	cause, mtu := causeOf(err), 0
-	if s.deps.Fabric != nil {
-		mtu = s.deps.Fabric.MTU()
-	}
+	cause := causeOf(err)
 	return oerr.E("rdma.transfer", oerr.Internal, &rdma.Failure{Reason: string(cause), Advice: cause.Hint(mtu), Err: err})
 }
 
@@ -186,6 +181,6 @@ func (s *Server) failed(err error) error {
 type empty struct{ s *Server }
 
 func (empty) Read([]byte) (int, error)    { return 0, io.EOF }
-func (e empty) Write([]byte) (int, error) { return 0, e.s.failed(dc.ErrWindow) }
+func (e empty) Write([]byte) (int, error) { return 0, e.s.failed(dc.ErrWindow, 0) }
 func (empty) Close() error                { return nil }
 func (empty) WritesEnded() bool           { return true }

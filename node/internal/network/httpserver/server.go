@@ -209,6 +209,12 @@ func (s s3Metrics) ObserveRequest(op string, status int, code string, in, out in
 	s.m.S3End()
 }
 
+// ObserveClientFault takes the place of ObserveRequest for a failure that a client can cause.
+func (s s3Metrics) ObserveClientFault(op string, status int, in, out int64, d time.Duration) {
+	s.m.S3ClientFault(op, status, in, out, d)
+	s.m.S3End()
+}
+
 var _ s3.BatchObserver = s3Metrics{}
 
 // ObserveBatchEntries implements s3.BatchObserver.

@@ -50,7 +50,7 @@ func (s *Service) directFailed(c *clientRDMA, f direct.Failure) {
 	}
 	if c.firstOf(loggedFailure{memory, port, cause}, time.Now()) {
 		s.deps.Log.Error("direct placement failed; the gateway node sends the data instead", "cause", cause, "client", memory, "port", port, "gateway", f.Gateway,
-			"err", f.Err, "hint", cause.Hint(c.fabric.MTU()))
+			"err", f.Err, "hint", cause.Hint(c.fabric.PortMTU(port)))
 	}
 }
 

@@ -89,7 +89,7 @@ func (s *Service) moverEvent(e mover.Event) {
 		s.deps.Metrics.S3RDMAFailure(string(e.Cause))
 		c := s.active.Load()
 		if c != nil && c.firstOf(loggedFailure{e.Memory, e.Port, e.Cause}, time.Now()) {
-			s.deps.Log.Error("RDMA transfer failed", "cause", e.Cause, "client", e.Memory, "port", e.Port, "err", e.Err, "hint", e.Cause.Hint(c.mtu()))
+			s.deps.Log.Error("RDMA transfer failed", "cause", e.Cause, "client", e.Memory, "port", e.Port, "err", e.Err, "hint", e.Cause.Hint(e.MTU))
 		}
 	}
 }
