@@ -67,6 +67,7 @@ const (
 	KindVoidPolicy FindingKind = "void_policy"  // a stored policy has an entry that cannot match
 	KindProxy      FindingKind = "proxy"        // a policy's address or TLS condition cannot see the clients of a proxy
 
+	KindClientFaults FindingKind = "client_faults" // requests keep failing for causes that point to their clients
 	KindUnsealed     FindingKind = "unsealed"      // a node holds secrets in plaintext, although a node key is in use
 	KindRevealedKeys FindingKind = "revealed_keys" // a drive from before the sealing or a rotation reveals keys that still work
 	KindLostRight    FindingKind = "lost_right"    // a stored policy gives less than in an earlier release

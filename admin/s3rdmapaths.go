@@ -9,9 +9,11 @@ import (
 // S3RDMAPaths says whether clients answer on a port. A self-test cannot show that, because its
 // packets never leave the adapter.
 type S3RDMAPaths struct {
-	// Silent means that no client answers on the port, and that one which used to has failed a
-	// retest here while it answered on another port. Releases up to 0.4 also set it after any three
-	// clients have failed.
+	// CutOff means that neither clients nor the ports of other nodes answer on the port.
+	CutOff bool `json:"cut_off,omitempty"`
+	// Silent means CutOff or, if no other node can be asked, that no client answers on the port, and
+	// that one which used to has failed a retest here while it answered on another port. Releases up
+	// to 0.4 also set it after any three clients have failed.
 	Silent    bool     `json:"silent"`
 	Broken    int      `json:"broken"`            // clients that answer on another port, but not on this one
 	Clients   []string `json:"clients,omitempty"` // the addresses of up to eight of those
@@ -24,6 +26,8 @@ type S3RDMAPaths struct {
 func (p S3RDMAPort) PathFault() string {
 	switch {
 	case !p.Up || p.Paths == nil:
+	case p.Paths.CutOff:
+		return "reaches no client and no other node"
 	case p.Paths.Silent:
 		return "reaches no client"
 	case p.Paths.Broken > 0:
@@ -45,7 +49,7 @@ func (e emitter) s3RDMAPaths(port S3RDMAPort) {
 	if !port.Up { // s3_rdma_port_up reports that
 		p.Silent, p.Broken = false, 0
 	}
-	e.gauge("s3_rdma_port_silent", "1 while a client that used to answer on the port answers only on another, and no other client answers on it.", flag(p.Silent), l...)
+	e.gauge("s3_rdma_port_silent", "1 while no client answers on the port, and other nodes or ports show that the clients are not to blame.", flag(p.Silent), l...)
 	e.gauge("s3_rdma_port_broken_paths", "Clients that answer on another port, but not on this one.", float64(p.Broken), l...)
 	e.counter("s3_rdma_port_no_answer_total", "Batches, path tests and address lookups that got no answer on the port.", float64(p.NoAnswers), l...)
 	e.counter("s3_rdma_port_bytes_total", "Body bytes that the port moved to and from clients.", float64(p.Bytes), l...)

@@ -147,7 +147,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Pool: s.transport.RepairPool(), Engine: v.engine, Repair: v.repair, Progress: v.repair.MoveProgress,
 		StaleKeys: v.authority.Stale, UserName: v.authority.UserName, Providers: v.authority.ProviderOutages, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info,
 		Links: s.transport.Links, Twins: s.guard.Twins, Sealing: v.sealer.State, S3Failing: ports.metrics.S3Failing, S3Throttled: ports.metrics.S3Throttled,
-		Proxies: ports.http.ProxyWarnings, Slow: v.outliers.List, Scrub: v.repair.ScrubWarning, Backlogs: v.backlogs,
+		ClientFaults: ports.metrics.S3ClientFaults, Proxies: ports.http.ProxyWarnings, Slow: v.outliers.List, Scrub: v.repair.ScrubWarning, Backlogs: v.backlogs,
 		KeyProblem: v.masterKeys.Problem, NamedKeys: v.masterKeys.NamedProblems, KeyReady: v.masterKeys.Ready,
 		Preflight: v.preflight.Report, BackupMaxAge: cfg.Settings.BackupMaxAge, Keyring: s.id.Credentials.Keyring,
 		Metrics: ports.registry, Log: cfg.Log})

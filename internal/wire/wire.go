@@ -107,6 +107,8 @@ const (
 	MethodBacklogErrors Method = 80 // the last delivery errors of some buckets of a group that the called node leads (backlog)
 
 	MethodTopRequests Method = 84 // the called node's busiest callers and slowest requests (traffic)
+
+	MethodRDMAWitness Method = 86 // the called node opens DC targets, for the caller to test its ports (s3rdma)
 )
 
 // Role says what a peer's certificate allows.

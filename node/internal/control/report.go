@@ -20,6 +20,9 @@ const statusTimeout = 2 * time.Second
 func (s *Service) ownStatus() condition.Report {
 	st := condition.Report{Addresses: s3rdma.InterfaceAddresses(), S3RDMA: s.deps.S3RDMA(), EmulatedRDMA: verbs.EmulatedSysfs(),
 		Version: s.deps.Version, Failing: s.deps.S3Failing(), Throttled: s.deps.S3Throttled(), KeyProblem: s.deps.KeyProblem()}
+	if s.deps.ClientFaults != nil {
+		st.ClientFaults = s.deps.ClientFaults()
+	}
 	if s.deps.Sealing != nil {
 		st.Sealing = s.deps.Sealing()
 	}

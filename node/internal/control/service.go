@@ -100,6 +100,7 @@ type Deps struct {
 	Twins        func() []startguard.Twin
 	S3Failing    func() int
 	S3Throttled  func() int
+	ClientFaults func() int // may be nil
 	Proxies      func() []forwarded.Warning
 	KeyProblem   func() string            // why this node cannot use the default master key, or ""
 	Sealing      func() condition.Sealing // may be nil

@@ -14,8 +14,8 @@
 //
 // The summary, the advice and the warnings of status are all derived from one list of findings.
 // Requests that keep failing without a known cause are a finding too, so that an unforeseen fault
-// does not count as healthy. SlowDown is only a notice, because any user can provoke it. A client
-// that provokes other 503s, for example by overloading a node, does make the status degraded.
+// does not count as healthy. SlowDown is only a notice, because any user can provoke it. So are
+// the errors that oerr.ByClient marks. Load that makes a node miss its own deadlines is a fault.
 //
 // The package is pure: no clock, no I/O and no goroutine. A Cluster is immutable.
 //
@@ -31,6 +31,7 @@
 //	health.go    the order of the findings, the status and the outages
 //	nodes.go, links.go, slow.go, drives.go, replicas.go, rebuild.go, recovery.go, notices.go  the findings
 //	preflight.go what will break later: files, backups and settings; certificates.go has the expiries
+//	mtu.go       nodes whose RDMA MTUs differ
 //	exhausted.go nodes that lack open files or memory for connections
 //	space.go     usable space, and what full drives hold up
 //	paths.go     where each drive is mounted now

@@ -61,6 +61,8 @@ type Report struct {
 	Failing int `json:"failing,omitempty"`
 	// Throttled is the same for 503 SlowDown, which Failing leaves out.
 	Throttled int `json:"throttled,omitempty"`
+	// ClientFaults is the same for the failures that a client can cause, which Failing leaves out too.
+	ClientFaults int `json:"client_faults,omitempty"`
 	// ScrubBehind says why the node's scrub does not keep its interval.
 	ScrubBehind string `json:"scrub_behind,omitempty"`
 	// Proxies has the peers whose requests a policy condition could not judge properly.

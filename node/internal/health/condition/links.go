@@ -3,6 +3,7 @@ package condition
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"objstore/admin"
 	"objstore/internal/ident"
@@ -170,8 +171,11 @@ func (a *advisor) rdmaFaults() []finding {
 			if p.FailedSelfTest() {
 				add(n.Node, "RDMA port "+p.Name+" failed its self-test")
 			}
+			if a.failedInService(ident.Node(n.Node), p) {
+				add(n.Node, "RDMA port "+p.Name+" is down")
+			}
 			// Without a broken path, it is an older release that has only met dead clients.
-			if fault := p.PathFault(); fault != "" && p.Paths.Silent && p.Paths.Broken > 0 {
+			if fault := p.PathFault(); fault != "" && (cutOff(p) || (p.Paths.Silent && p.Paths.Broken > 0)) {
 				add(n.Node, "RDMA port "+p.Name+" "+fault)
 			}
 		}
@@ -180,6 +184,21 @@ func (a *advisor) rdmaFaults() []finding {
 		faults[0].Text += ", and " + count(len(faults)-1, "more RDMA fault")
 	}
 	return faults[:min(len(faults), 1)]
+}
+
+func cutOff(p admin.S3RDMAPort) bool { return p.Paths != nil && p.Paths.CutOff }
+
+// failedInService reports whether a port that has carried clients' data is down, and has no other
+// fault that says so. A port that is unplugged or unused is no fault.
+func (a *advisor) failedInService(node ident.Node, p admin.S3RDMAPort) bool {
+	if p.Up || p.FailedSelfTest() || p.Paths == nil || p.Paths.Bytes == 0 {
+		return false
+	}
+	between := a.in.Reports[node].RDMA
+	return between == nil || !slices.ContainsFunc(between.Rails, func(r admin.RDMARail) bool {
+		port, _, _ := strings.Cut(r.Rail, "@")
+		return port == p.Name && !r.Up
+	})
 }
 
 // clientPathNotices names the clients that answer on only some ports of a node. The remaining

@@ -53,6 +53,21 @@ func (a *advisor) throttling() []finding {
 		say("If this lasts, check the log of %s for the user and the limit.", nodes))}
 }
 
+// clientFaultNotices names the nodes whose clients keep causing failures. A port that no other node
+// can test may be to blame instead, so the advice mentions it.
+func (a *advisor) clientFaultNotices() []finding {
+	failing := slices.DeleteFunc(a.members(), func(id ident.Node) bool {
+		r := a.in.Reports[id]
+		return r.ClientFaults == 0 || slices.ContainsFunc(r.S3RDMA.Ports, cutOff)
+	})
+	if len(failing) == 0 {
+		return nil
+	}
+	nodes := enumerate("node", a.names(failing))
+	return []finding{notice(admin.KindClientFaults, nodes, "requests through "+nodes+" fail for causes that point to their clients",
+		say("The log there names the clients and the causes. If no client answers RDMA, also check the switch."))}
+}
+
 // scrubNotices names the nodes whose scrub does not keep its interval.
 func (a *advisor) scrubNotices() []finding {
 	late := slices.DeleteFunc(a.members(), func(id ident.Node) bool { return a.in.Reports[id].ScrubBehind == "" })
@@ -66,7 +81,7 @@ func (a *advisor) scrubNotices() []finding {
 
 // notices returns what needs attention without being a fault.
 func (a *advisor) notices() (notices []finding) {
-	notices = slices.Concat(a.preflightNotices(), a.roomNotices(), a.throttling())
+	notices = slices.Concat(a.preflightNotices(), a.rdmaMTUNotices(), a.roomNotices(), a.throttling(), a.clientFaultNotices())
 	twins := map[ident.Node]bool{}
 	for _, id := range sortedKeys(a.in.Reports) {
 		for _, w := range a.in.Reports[id].Warnings {

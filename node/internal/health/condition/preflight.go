@@ -135,6 +135,16 @@ func (a *advisor) settingNotices() (notices []finding) {
 // describeValues returns text such as `"1h" on node c; "30m" on nodes a and b`, with the rarest value
 // first. It shows no digest of a secret.
 func (a *advisor) describeValues(nodes map[string][]ident.Node) string {
+	return a.listValues(nodes, func(i int, value string) string {
+		if strings.HasPrefix(value, config.DigestPrefix) {
+			return fmt.Sprint("secret value ", i+1)
+		}
+		return fmt.Sprintf("%q", value)
+	})
+}
+
+// listValues is describeValues with the text that show returns for the i-th value.
+func (a *advisor) listValues(nodes map[string][]ident.Node, show func(i int, value string) string) string {
 	values := sortedKeys(nodes)
 	slices.SortFunc(values, func(x, y string) int { // not by value, which would reveal the order of digests
 		if more := len(nodes[x]) - len(nodes[y]); more != 0 {
@@ -144,11 +154,7 @@ func (a *advisor) describeValues(nodes map[string][]ident.Node) string {
 	})
 	var parts []string
 	for i, value := range values[:min(len(values), maxListedValues)] {
-		shown := fmt.Sprintf("%q", value)
-		if strings.HasPrefix(value, config.DigestPrefix) {
-			shown = fmt.Sprint("secret value ", i+1)
-		}
-		parts = append(parts, shown+" on "+enumerate("node", a.names(nodes[value])))
+		parts = append(parts, show(i, value)+" on "+enumerate("node", a.names(nodes[value])))
 	}
 	if more := len(values) - len(parts); more > 0 {
 		parts = append(parts, count(more, "more value"))

@@ -5,5 +5,5 @@
 //
 // service.go and open.go open the adapters, class.go chooses traffic classes, addresses.go tracks the addresses of the
 // cluster's nodes, direct.go serves direct placement, info.go reports status, and log.go logs events.
-// buffers.go lets the adapters use the put and get buffers.
+// buffers.go lets the adapters use the put and get buffers. witness.go tells a silent port from faulty clients.
 package s3rdma

@@ -39,6 +39,9 @@ func (c *clientRDMA) ports() []admin.S3RDMAPort {
 				DeviceFailures: r.DeviceFailures, Reopened: r.Reopened, Unclosed: r.Unclosed, Link: linkInfo(r.Link, selfTestInfo("rc", r.SelfTest))})
 		}
 	}
+	for _, p := range out {
+		c.watchOf(p.Name).apply(p.Paths)
+	}
 	return out
 }
 
@@ -64,17 +67,6 @@ func selfTestInfo(transport string, t dc.SelfTest) admin.S3RDMASelfTest {
 		out.Result, out.Reason = admin.SelfTestFailed, t.Err.Error()
 	}
 	return out
-}
-
-// mtu is the smallest RDMA MTU of the ports in bytes.
-func (c *clientRDMA) mtu() int {
-	least := 0
-	for _, p := range c.ports() {
-		if p.MTUBytes > 0 && (least == 0 || p.MTUBytes < least) {
-			least = p.MTUBytes
-		}
-	}
-	return least
 }
 
 // Stats returns the counters for the metrics, or nil while S3 over RDMA is declined.

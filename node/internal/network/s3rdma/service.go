@@ -44,7 +44,8 @@ type clientRDMA struct {
 
 	mu struct {
 		sync.Mutex
-		logged map[loggedFailure]time.Time
+		logged  map[loggedFailure]time.Time
+		watches map[string]portWatch // by port; only watchPorts writes
 	}
 }
 
@@ -115,6 +116,7 @@ func (s *Service) Start(ctx context.Context) (rdma.Server, error) {
 	c := &clientRDMA{said: map[ident.Node][]string{}, paths: dc.NewPathHealth(s.pathEvent)}
 	cfg.Paths = c.paths
 	c.mu.logged = map[loggedFailure]time.Time{}
+	c.mu.watches = map[string]portWatch{}
 	c.nodes.Store(&map[netip.Addr]bool{})
 	found, err := dc.FindPorts(cfg)
 	if err != nil && len(cfg.Ports) > 0 {
@@ -157,11 +159,15 @@ func (s *Service) Start(ctx context.Context) (rdma.Server, error) {
 			return nil, err
 		}
 	}
+	if c.fabric != nil {
+		s.deps.Handle(wire.MethodRDMAWitness, wire.RoleNode, c.handleWitness)
+	}
 	s.active.Store(c)
 	s.lookUpAddresses(ctx, c, false) // the other nodes are asked in the background: one that is down must not delay the start
 	watching, stop := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() { s.watchAddresses(watching, c) })
+	watcher.Go(func() { s.watchPorts(watching, c, cfg.Key) })
 	s.closing(func() error {
 		stop()
 		watcher.Wait()
