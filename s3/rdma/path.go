@@ -10,6 +10,7 @@ const (
 	headerTrafficClass = "x-amz-rdma-traffic-class"
 	headerServiceLevel = "x-amz-rdma-service-level"
 	headerGRH          = "x-amz-rdma-grh"
+	headerOtherPorts   = "x-amz-rdma-other-ports"
 )
 
 // PathOptions are the optional path attributes of one end of a connection.
@@ -17,6 +18,7 @@ type PathOptions struct {
 	TrafficClass uint8 // the server's: DSCP<<2 | ECN
 	ServiceLevel uint8 // the server's: 0 to 15
 	GRH          bool  // InfiniBand packets carry a global route header
+	OtherPorts   uint8 // the server's further ports, which a connection takes after a failed probe
 }
 
 // Headers returns the attributes that are not zero, by lower-case header name.
@@ -31,6 +33,9 @@ func (p PathOptions) Headers() map[string]string {
 	if p.GRH {
 		h[headerGRH] = "1"
 	}
+	if p.OtherPorts != 0 {
+		h[headerOtherPorts] = strconv.Itoa(int(p.OtherPorts))
+	}
 	return h
 }
 
@@ -43,5 +48,6 @@ func ParsePathOptions(h http.Header) PathOptions {
 		}
 		return uint8(n)
 	}
-	return PathOptions{TrafficClass: number(headerTrafficClass, 8), ServiceLevel: number(headerServiceLevel, 4), GRH: number(headerGRH, 1) == 1}
+	return PathOptions{TrafficClass: number(headerTrafficClass, 8), ServiceLevel: number(headerServiceLevel, 4), GRH: number(headerGRH, 1) == 1,
+		OtherPorts: number(headerOtherPorts, 8)}
 }

@@ -14,8 +14,9 @@ func parsePathHeaders(values map[string]string) PathOptions {
 }
 
 func TestPathOptionsHaveTheDocumentedHeaders(t *testing.T) {
-	got := parsePathHeaders(map[string]string{"x-amz-rdma-traffic-class": "106", "x-amz-rdma-service-level": "3", "x-amz-rdma-grh": "1"})
-	if want := (PathOptions{TrafficClass: 106, ServiceLevel: 3, GRH: true}); got != want {
+	got := parsePathHeaders(map[string]string{"x-amz-rdma-traffic-class": "106", "x-amz-rdma-service-level": "3", "x-amz-rdma-grh": "1",
+		"x-amz-rdma-other-ports": "2"})
+	if want := (PathOptions{TrafficClass: 106, ServiceLevel: 3, GRH: true, OtherPorts: 2}); got != want {
 		t.Errorf("read %+v, expected %+v", got, want)
 	}
 }

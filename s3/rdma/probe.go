@@ -12,9 +12,10 @@ import (
 	"objstore/internal/edge/portprobe"
 )
 
-// prober is a Server that tests clients' ports. The class is nil if it is unknown.
+// prober is a Server that tests clients' ports. The class is nil, and the MTU 0, if it is unknown.
 type prober interface {
 	Probe(ctx context.Context, t *Transfer, nonce []byte) (class *PathOptions, err error)
+	MTUTo(t Token) int
 }
 
 // Probes reports whether the verdict on a port probe predicts that on a transfer.
@@ -26,18 +27,12 @@ func (g *Gate) Probes() bool {
 // Probe judges a port probe (docs/rdma-protocol.md#port-probes), has it sent, and counts the verdict. With
 // Served it returns the headers of the response.
 func (g *Gate) Probe(ctx context.Context, r *Request, body string) (map[string]string, Verdict) {
-	class, v := g.probe(ctx, r, body)
+	headers, v := g.probe(ctx, r, body)
 	g.observe(portprobe.Op, v.Outcome, v.Reason)
-	if class == nil {
-		return nil, v
-	}
-	return map[string]string{
-		headerTrafficClass: strconv.Itoa(int(class.TrafficClass)),
-		headerServiceLevel: strconv.Itoa(int(class.ServiceLevel)),
-	}, v
+	return headers, v
 }
 
-func (g *Gate) probe(ctx context.Context, r *Request, body string) (*PathOptions, Verdict) {
+func (g *Gate) probe(ctx context.Context, r *Request, body string) (map[string]string, Verdict) {
 	token, nonce, err := parseProbe(body)
 	server, ok := g.server.(prober)
 	switch {
@@ -53,7 +48,15 @@ func (g *Gate) probe(ctx context.Context, r *Request, body string) (*PathOptions
 	if err != nil {
 		return nil, refused(err)
 	}
-	return class, Verdict{Outcome: Served}
+	headers := map[string]string{}
+	if class != nil {
+		headers[headerTrafficClass] = strconv.Itoa(int(class.TrafficClass))
+		headers[headerServiceLevel] = strconv.Itoa(int(class.ServiceLevel))
+	}
+	if mtu := server.MTUTo(token); mtu != 0 {
+		headers[portprobe.HeaderMTU] = strconv.Itoa(mtu)
+	}
+	return headers, Verdict{Outcome: Served}
 }
 
 // parseProbe reads a token, and the nonce that may follow it. The token's size is the nonce's.

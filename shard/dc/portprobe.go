@@ -78,6 +78,22 @@ func (f *Fabric) ProbePort(ctx context.Context, peer Peer, w Window, nonce []byt
 	return Class{}, errors.Join(errs...)
 }
 
+// MTUTo returns the RDMA MTU in bytes of the ports that serve a peer now. It is 0 if there are none,
+// or if they differ.
+func (f *Fabric) MTUTo(peer Peer) int {
+	choice, err := f.ports.Choose(peer.dest())
+	if err != nil {
+		return 0
+	}
+	mtu := choice.Best[0].Status().State.Port.ActiveMTU
+	for _, p := range choice.Best[1:] {
+		if p.Status().State.Port.ActiveMTU != mtu {
+			return 0
+		}
+	}
+	return mtu.Bytes()
+}
+
 type portProbe struct {
 	peer   Peer
 	window Window

@@ -91,6 +91,8 @@ type Side struct {
 
 	// How this node's end marks its packets. Both are ignored in a client's Side.
 	TrafficClass, ServiceLevel uint8
+
+	OtherPorts uint8 // of this node, which may serve the client too; ignored in a client's Side
 }
 
 // How connections end, besides verbs.Status of a work request and dc's errors.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -53,14 +54,19 @@ func (f *Fabric) Connect(ctx context.Context, p Side) (*Conn, Side, error) {
 		return nil, Side{}, err
 	}
 	f.count.made.Add(1)
-	return c, c.local, nil
+	mine := c.local
+	mine.OtherPorts = uint8(min(c.at.others, math.MaxUint8))
+	return c, mine, nil
 }
 
-// connect tries the next port if one cannot resolve the client.
+// connect tries the next port if one cannot resolve the client. That counts against the port only if
+// another one can, because most ports of a GPU host reach no node.
 func (f *Fabric) connect(ctx context.Context, p Side) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectLimit)
 	defer cancel()
 	var unresolved error
+	var failed []clientport.Path
+	began := time.Now()
 	for range f.ports.Ports {
 		choice, err := f.ports.Choose(p.dest())
 		if err != nil {
@@ -70,16 +76,20 @@ func (f *Fabric) connect(ctx context.Context, p Side) (*Conn, error) {
 			break
 		}
 		at := f.assign(choice, p.dest())
-		began := time.Now()
 		c, err := f.connectAt(ctx, at, p)
 		if err == nil {
+			for _, path := range failed {
+				f.ports.Health.Failed(path, clientport.AnyConnection, began)
+			}
 			return c, nil
 		}
 		at.release()
 		if !clientport.Unresolved(err) {
 			return nil, err
 		}
-		f.ports.Health.Failed(at.port.PathTo(at.to), clientport.AnyConnection, began)
+		path := at.port.PathTo(at.to)
+		f.ports.Health.ProbeFailed(path)
+		failed = append(failed, path)
 		unresolved = &dc.PortError{Port: at.port.Name.String(), Err: err}
 	}
 	return nil, unresolved

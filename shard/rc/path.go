@@ -49,6 +49,7 @@ type assignment struct {
 	port   *port
 	to     clientport.Dest
 	caller string // the client's address, for its shares
+	others int    // further ports that may serve the client
 
 	trial    bool // the port is avoided, and this connection tests it
 	used     bool // a transfer has begun; both belong to whoever has claimed the connection
@@ -58,7 +59,7 @@ type assignment struct {
 // assign picks an avoided port whose test is due, or else the best port with the fewest
 // connections of this client. Call release.
 func (f *Fabric) assign(choice clientport.Choice[*opened], to clientport.Dest) *assignment {
-	at := &assignment{f: f, to: to, caller: to.Client().String()}
+	at := &assignment{f: f, to: to, caller: to.Client().String(), others: choice.Usable - 1}
 	for _, p := range choice.Avoided {
 		if f.ports.Health.ClaimRetry(p.PathTo(to), transfersPerTrial) {
 			at.port, at.trial = p, true
@@ -108,7 +109,7 @@ func (at *assignment) releaseLocked() {
 }
 
 // shouldMove reports whether the connection should end instead of carrying its next transfer. If
-// so, it is no longer counted. Clients repeat a request on a new connection only once, so a new
+// so, it is no longer counted. Some clients repeat a request only once, so a new
 // connection moves only off a port that must not be used.
 func (at *assignment) shouldMove() bool {
 	f, first := at.f, !at.used

@@ -6,11 +6,14 @@ import (
 	"fmt"
 
 	"objstore/internal/edge/portprobe"
+	"objstore/internal/verbs"
 	"objstore/shard/dc"
 )
 
-// Probe tests whether the client answers, with a WRITE of no bytes. A failure ends the connection,
-// but does not count against this node's port: most ports of a GPU host reach no node.
+// Probe tests whether the client answers, with a WRITE of no bytes. A failure ends the connection.
+//
+// Silence does not count against this node's port, because most ports of a GPU host reach no node.
+// That port may still be the silent one, so the client's next connection takes another.
 func (c *Conn) Probe(ctx context.Context, w dc.Window) error {
 	if err := c.f.ports.Enter(); err != nil {
 		return err
@@ -33,6 +36,9 @@ func (c *Conn) Probe(ctx context.Context, w dc.Window) error {
 	}
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		err = portprobe.ErrNoAnswer
+	}
+	if errors.Is(err, portprobe.ErrNoAnswer) || errors.Is(err, verbs.StatusRetryExceeded) {
+		c.f.ports.Health.ProbeFailed(c.at.port.PathTo(c.at.to))
 	}
 	c.Retire(err)
 	return err

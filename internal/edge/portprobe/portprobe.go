@@ -12,6 +12,8 @@ const (
 	Path = "/-/rdma/probe"
 	// Feature is the name in x-objstore-features.
 	Feature = "rdma-probe"
+	// HeaderMTU, in the response to a DC probe, is the node's RDMA MTU in bytes.
+	HeaderMTU = "x-amz-rdma-mtu"
 	// Op is the operation's name in metrics and logs.
 	Op = "RDMAProbe"
 	// NonceBytes is the length of the random value by which an InfiniBand port proves whose it is.

@@ -60,7 +60,8 @@ func (s *Server) Connect(ctx context.Context, r *rdma.ConnectRequest) (rdma.Answ
 		return rdma.Answer{}, s.connectRefusal(p.LID, err)
 	}
 	return rdma.Answer{Node: node, Conn: id, Side: rdma.Side{GID: side.GID, LID: side.LID, QPN: side.QPN, PSN: side.PSN, MTU: side.MTU.Bytes(),
-		RdAtomic: int(side.RdAtomic)}, Path: rdma.PathOptions{TrafficClass: side.TrafficClass, ServiceLevel: side.ServiceLevel, GRH: side.Global}}, nil
+		RdAtomic: int(side.RdAtomic)}, Path: rdma.PathOptions{TrafficClass: side.TrafficClass, ServiceLevel: side.ServiceLevel, GRH: side.Global,
+		OtherPorts: side.OtherPorts}}, nil
 }
 
 // judgeConnect applies the address guard. Only InfiniBand ports connect to a peer with a LID.

@@ -38,6 +38,18 @@ func (s *Server) Probe(ctx context.Context, t *rdma.Transfer, nonce []byte) (*rd
 	return &rdma.PathOptions{TrafficClass: class.TrafficClass, ServiceLevel: class.ServiceLevel}, nil
 }
 
+// MTUTo returns the RDMA MTU in bytes that the port in a DC token must have, or 0 if that is unknown.
+func (s *Server) MTUTo(t rdma.Token) int {
+	if t.Kind == rdma.RC || s.deps.Fabric == nil {
+		return 0
+	}
+	peer := specOf(&rdma.Transfer{Token: t}).Peer
+	if !s.deps.Fabric.InfiniBand() {
+		peer.LID = 0
+	}
+	return s.deps.Fabric.MTUTo(peer)
+}
+
 func (s *Server) probeConnection(ctx context.Context, t *rdma.Transfer) error {
 	if s.deps.Connections == nil {
 		return &rdma.Refusal{Reason: rdma.ReasonNoDevice}

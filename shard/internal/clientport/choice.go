@@ -14,6 +14,8 @@ type Choice[D Device] struct {
 	// Failing means that every port with a route has failed. Best then has the one whose failure is
 	// the oldest, so that requests try the ports in turn.
 	Failing bool
+	// Usable is the number of ports that may serve the client, whatever their health.
+	Usable int
 }
 
 // Choose ranks the ports in service by their Health first, and then by their routes. A client with
@@ -42,7 +44,7 @@ func (s *Set[D]) Choose(to Dest) (Choice[D], error) {
 		return cmp.Or(cmp.Compare(a.grade, b.grade), a.failed.Compare(b.failed), cmp.Compare(b.reach, a.reach))
 	}
 	best := slices.MinFunc(usable, compare)
-	choice := Choice[D]{Failing: best.grade == pathFailed}
+	choice := Choice[D]{Failing: best.grade == pathFailed, Usable: len(usable)}
 	for _, r := range usable {
 		if compare(r, best) == 0 {
 			choice.Best = append(choice.Best, r.port)

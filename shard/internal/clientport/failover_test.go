@@ -102,6 +102,13 @@ func TestAPortThatCannotResolveAClientCostsNoRequest(t *testing.T) {
 		if err := s.serve(roceClient("10.2.0.9")); !errors.Is(err, dc.ErrUnreachable) {
 			t.Errorf("with no port left: %v", err)
 		}
+		if transport == "dc" {
+			return // a DC client finds a useless port with a probe, which needs no connection
+		}
+		before := paths.Report(ethernetTwin + ":1").NoAnswers
+		if err := s.serve(roceClient("10.1.0.9")); err == nil || paths.Report(ethernetTwin+":1").NoAnswers != before {
+			t.Errorf("a client that no port resolves got %v, and counted against a port", err)
+		}
 	})
 }
 

@@ -82,6 +82,7 @@ type failure struct {
 	first, last time.Time
 	retry       schedule
 	evidence    evidence
+	probeOnly   bool // only port probes have failed
 }
 
 // schedule spaces the retries of something that is avoided.
@@ -143,26 +144,53 @@ func (h *Health) avoid(path Path) {
 	h.avoidLocked(path, time.Now())
 }
 
-func (h *Health) avoidLocked(path Path, now time.Time) *failure {
+// ProbeFailed ranks a path as failed until a retry passes, so that the client's next connection
+// takes another port. Most ports of a GPU host reach no node, so it affects no other client and no
+// report.
+func (h *Health) ProbeFailed(path Path) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.demoteLocked(path, time.Now())
+}
+
+// demoteLocked ranks a path behind the client's other paths.
+func (h *Health) demoteLocked(path Path, now time.Time) *failure {
 	p := h.portLocked(path.Port)
-	p.noAnswers++
 	f := p.failures[path.Client]
 	if f == nil {
 		if h.mu.paths >= maxFailures {
 			h.evictFailureLocked()
 		}
-		f = &failure{first: now, retry: h.newSchedule(now)}
+		f = &failure{retry: h.newSchedule(now), probeOnly: true}
 		p.failures[path.Client] = f
 		h.mu.paths++
 	}
 	f.last = now
+	return f
+}
+
+func (h *Health) avoidLocked(path Path, now time.Time) *failure {
+	p := h.portLocked(path.Port)
+	p.noAnswers++
+	f := h.demoteLocked(path, now)
+	if f.probeOnly {
+		f.first, f.probeOnly = now, false
+	}
 	if !p.suspect() && !slices.Contains(p.streak, path.Client) {
 		p.streak, p.retry = append(p.streak, path.Client), h.newSchedule(now)
 	}
 	return f
 }
 
-// evictFailureLocked forgets the path whose last failure is the oldest.
+// expendable reports whether f should be forgotten before other.
+func (f *failure) expendable(other *failure) bool {
+	if f.probeOnly != other.probeOnly {
+		return f.probeOnly
+	}
+	return f.last.Before(other.last)
+}
+
+// evictFailureLocked forgets the path whose last failure is the oldest. Failed probes go first.
 func (h *Health) evictFailureLocked() {
 	var (
 		from   *portHealth
@@ -170,7 +198,7 @@ func (h *Health) evictFailureLocked() {
 	)
 	for _, p := range h.mu.ports {
 		for client, f := range p.failures {
-			if from == nil || f.last.Before(from.failures[victim].last) {
+			if from == nil || f.expendable(from.failures[victim]) {
 				from, victim = p, client
 			}
 		}
