@@ -41,7 +41,7 @@ type Config struct {
 
 	HTTPOnly    bool       // never ask for RDMA
 	SignPayload bool       // sign bodies that go over HTTP with their SHA-256, as SDKs do without TLS
-	Transport   Transport  // of RDMA; 0 is DC where both sides have it, connections otherwise
+	Transport   Transport  // of RDMA; 0 is DC where it works, connections otherwise
 	Device      string     // adapter, such as mlx5_0; see Adapters
 	Port        int        // of the adapter; 0 picks by the route
 	Address     netip.Addr // picks the GID, and the source of HTTP connections; the zero Addr picks by the route

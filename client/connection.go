@@ -46,6 +46,7 @@ type Connection struct {
 	accessKey  string            // that made it
 	generation int               // of the port
 	nodeClass  *rdma.PathOptions // nil if the node stated none
+	otherPorts int               // of the node, which a new connection may get
 }
 
 // Connect makes a connection on the primary rail. Errors: Unavailable wrapping ErrDeclined; Unavailable when there is no adapter or the server
@@ -116,6 +117,7 @@ func (k *Connection) make(ctx context.Context, q call) error {
 		return oerr.E("client.connection", oerr.Unavailable, err)
 	}
 	k.node, k.id = answer.Node, answer.Conn
+	k.otherPorts = int(answer.Path.OtherPorts)
 	return nil
 }
 

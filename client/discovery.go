@@ -85,6 +85,9 @@ func (c *Client) startDueProbesLocked(n *node) {
 	s, now := c.nodes, time.Now()
 	for _, k := range n.links {
 		rail := k.rail
+		if s.usableLocked(n, k, now) {
+			c.retestDCLocked(n, k, now)
+		}
 		if rail.proven && !rail.uselessLocked() {
 			if k.suspended && n.takesProbes() && k.probes.due(now) && !k.health.avoided(now) {
 				c.startProbeLocked(n, rail)
@@ -234,7 +237,7 @@ func (s *nodeSet) recordProbeLocked(k *link, err error) {
 }
 
 // proveLocked records a probe that succeeded. The backoff of failed transfers remains, because an
-// empty WRITE does not find every fault: unequal MTUs pass it.
+// empty WRITE does not find every fault: a path that drops long packets passes it.
 func (s *nodeSet) proveLocked(k *link) {
 	rail := k.rail
 	if !rail.proven {

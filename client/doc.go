@@ -33,7 +33,8 @@
 //	port.go        choosing the port and GID by route
 //	class.go       traffic class and service level
 //	dial.go        the source address of HTTP connections
-//	fallback.go    from DC to RC, and older servers
+//	transport.go   from DC to RC, and back
+//	fallback.go    from RDMA to HTTP, and older servers
 //	retry.go       retrying 503 SlowDown
 //	connection.go  a reliable connection: making it, its tokens
 //	pool.go        those that a Client keeps, and requests over them

@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"objstore/internal/oerr"
-	"objstore/s3/rdma"
 )
 
 const (
 	rememberFor      = time.Minute // after this, a feature that the server lacked is tried again
 	reasonAddress    = "address"
 	reasonSelfTest   = "self_test"
+	reasonNoAnswer   = "no_answer"
+	reasonMTU        = "mtu"
 	reasonConnection = "connection"
 	reasonClientPort = "client_port" // not from a node: this host's port is down or unusable
 )
@@ -80,33 +81,6 @@ func (c *Client) overRDMA(ctx context.Context, q call, b *Buffer, n int) (out ou
 // that was too slow for the timeout will be so again.
 func worthRetrying(slowDown *Error) bool {
 	return slowDown != nil && slowDown.Reason != "limit" && slowDown.Reason != "late"
-}
-
-func (k *link) usesDC() bool { return k.rail.direct != nil && !k.noDC.isSet() }
-
-// triesRCAfter reports whether a node that declined DC for a reason is asked for RC.
-func (c *Client) triesRCAfter(reason string) bool {
-	return c.cfg.Transport != TransportDC && (reason == reasonSelfTest || reason == rdma.ReasonNoDevice)
-}
-
-// overBestTransport uses DC if both sides have it, and RC otherwise.
-func (c *Client) overBestTransport(ctx context.Context, q call, l *lease) (outcome, error) {
-	if !q.link.usesDC() {
-		return c.overConnection(ctx, q, l)
-	}
-	out, err := c.overDC(ctx, q, l)
-	if !c.triesRCAfter(out.reason) {
-		return out, err
-	}
-	second, err := c.overConnection(ctx, q, l)
-	if second.unsent && second.slowDown == nil {
-		return out, nil // the first decline stands, with its body if it has one
-	}
-	out.discardBody()
-	if second.result.RDMA {
-		q.link.noDC.set()
-	}
-	return second, err
 }
 
 // withToken sends a request with a token for the lease. known says that the server answered, which it does only when none of its

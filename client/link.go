@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"objstore/internal/base/retry"
@@ -28,8 +29,8 @@ type link struct {
 	rail   *adapter // nil without RDMA
 	dialer *dialer
 	http   *http.Client
-	conns  *connections // for RC
-	noDC   expiringFlag // the node serves it only by RC
+	conns  *connections              // for RC
+	noDC   atomic.Pointer[dcProblem] // nil unless the port has DC, and uses RC with this node
 
 	// The rest is guarded by nodeSet.mu.
 	health    health

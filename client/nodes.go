@@ -68,6 +68,7 @@ type nodeSet struct {
 	ctx        context.Context // of background work
 	cancel     context.CancelFunc
 	background sync.WaitGroup
+	dcAnswered atomic.Bool // some port has answered a probe over DC
 
 	mu struct {
 		sync.Mutex

@@ -16,6 +16,7 @@ const (
 	maxConnections = 32                                   // requests over one link at one time; more wait for each other
 	idleLimit      = rdma.ConnectionIdle - 15*time.Second // an older one may be gone at the server
 	declineWait    = 10 * time.Second                     // after a server declined to connect, requests go over HTTP for so long
+	reconnects     = 2                                    // of one request whose connection the node has ended
 )
 
 // connections are the RC connections of one link: made when a request needs one, and kept for the next.
@@ -132,14 +133,15 @@ func (p *connections) closeFree() error {
 
 // overConnection is overDC over a connection. A connection over which something went wrong is closed before it returns,
 // so that nothing is written late; the next request makes another. A node may end idle connections, for example those
-// of a failed port. It then declines their tokens without touching the memory, and gets the request once more on a new one.
+// of a failed port. It then declines their tokens without touching the memory, and gets the request again on a new one.
+// That one may test the failed port, and be declined too.
 func (c *Client) overConnection(ctx context.Context, q call, l *lease) (outcome, error) {
 	out, err := c.overOneConnection(ctx, q, l, false)
-	if out.reason != reasonConnection {
-		return out, err
+	for i := 0; i < reconnects && out.reason == reasonConnection; i++ {
+		out.discardBody()
+		out, err = c.overOneConnection(ctx, q, l, true)
 	}
-	out.discardBody()
-	return c.overOneConnection(ctx, q, l, true)
+	return out, err
 }
 
 func (c *Client) overOneConnection(ctx context.Context, q call, l *lease, fresh bool) (outcome, error) {

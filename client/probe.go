@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
 
 	"objstore/internal/edge/portprobe"
 	"objstore/internal/oerr"
@@ -16,8 +17,13 @@ import (
 	"objstore/s3/rdma"
 )
 
-// probeRetries is how often a probe is repeated after SlowDown.
-const probeRetries = 4
+const (
+	// probeRetries is how often a probe is repeated after SlowDown.
+	probeRetries = 4
+	// maxOtherPorts bounds a probe over RC, in which each silent port of the node takes a second.
+	// The next probe goes on with the remaining ports.
+	maxOtherPorts = 3
+)
 
 // errNoProbes means that a probe was answered by a server that does not know probes, such as a node
 // that has been rolled back, or that a policy forbids the probe.
@@ -78,26 +84,25 @@ func reasonOf(err error) string {
 	return ""
 }
 
-// probeBestTransport chooses between DC and RC as overBestTransport does.
-func (c *Client) probeBestTransport(ctx context.Context, q call) (*rdma.PathOptions, error) {
-	if !q.link.usesDC() {
-		return c.probeRC(ctx, q)
+// probeDC makes the link use DC if the port answers, and its MTU is not known to differ.
+func (c *Client) probeDC(ctx context.Context, q call) (*rdma.PathOptions, error) {
+	h, err := c.sendDCProbe(ctx, q)
+	if err != nil {
+		return nil, err
 	}
-	class, noDC := c.probeDC(ctx, q)
-	if !c.triesRCAfter(reasonOf(noDC)) {
-		return class, noDC
+	c.nodes.dcAnswered.Store(true)
+	own := q.link.rail.state.Load().port.ActiveMTU.Bytes()
+	if mtu, err := strconv.Atoi(h.Get(portprobe.HeaderMTU)); err == nil && mtu != own && c.cfg.Transport != TransportDC {
+		return nil, &railDecline{reason: reasonMTU, cause: fmt.Errorf("the node's RDMA MTU is %d, and this port's is %d", mtu, own)}
 	}
-	class, err := c.probeRC(ctx, q)
-	if errors.Is(err, ErrDeclined) && slowDownIn(err) == nil {
-		return nil, noDC
+	q.link.noDC.Store(nil)
+	if h.Get(trafficClassHeader) == "" {
+		return nil, nil
 	}
-	if err == nil {
-		q.link.noDC.set()
-	}
-	return class, err
+	return new(rdma.ParsePathOptions(h)), nil
 }
 
-func (c *Client) probeDC(ctx context.Context, q call) (*rdma.PathOptions, error) {
+func (c *Client) sendDCProbe(ctx context.Context, q call) (http.Header, error) {
 	rail := q.link.rail
 	if state := rail.state.Load(); state.port.LinkLayer == verbs.LinkEthernet {
 		return c.sendProbe(ctx, q, state.emptyToken().String())
@@ -115,19 +120,26 @@ func (c *Client) probeDC(ctx context.Context, q call) (*rdma.PathOptions, error)
 	return c.sendProbe(ctx, q, rail.token(mr, 0, len(nonce))+" "+hex.EncodeToString(nonce))
 }
 
-// probeRC makes a connection, and leaves it for the next transfer if it works.
+// probeRC makes a connection, and leaves it for the next transfer if it works. The silent port may
+// be the node's, so it makes one for each of them: the node gives them out in turn.
 func (c *Client) probeRC(ctx context.Context, q call) (*rdma.PathOptions, error) {
-	k, err := q.link.conns.take(ctx, c, q, true)
-	if err != nil {
-		return nil, err
+	for tried := 0; ; tried++ {
+		k, err := q.link.conns.take(ctx, c, q, true)
+		if err != nil {
+			return nil, err
+		}
+		_, err = c.sendProbe(ctx, q, rdma.Token{Kind: rdma.RC, Node: k.node, Conn: k.id}.String())
+		class, others := k.nodeClass, min(k.otherPorts, maxOtherPorts)
+		q.link.conns.forgetDecline()
+		_ = q.link.conns.put(k, err == nil) // the node has no memory key to use on it
+		if reasonOf(err) != reasonNoAnswer || tried >= others {
+			return class, err
+		}
 	}
-	_, err = c.sendProbe(ctx, q, rdma.Token{Kind: rdma.RC, Node: k.node, Conn: k.id}.String())
-	q.link.conns.forgetDecline()
-	_ = q.link.conns.put(k, err == nil) // the node has no memory key to use on it
-	return k.nodeClass, err
 }
 
-func (c *Client) sendProbe(ctx context.Context, q call, body string) (*rdma.PathOptions, error) {
+// sendProbe returns the headers of a success.
+func (c *Client) sendProbe(ctx context.Context, q call, body string) (http.Header, error) {
 	q.method, q.path = http.MethodPost, portprobe.Path
 	q.body, q.reads = []byte(body), true
 	sum := sha256.Sum256(q.body)
@@ -145,10 +157,8 @@ func (c *Client) sendProbe(ctx context.Context, q call, body string) (*rdma.Path
 		return nil, errNoProbes
 	case r.StatusCode != http.StatusOK:
 		return nil, unlessForbidden(q.node, failure(r))
-	case r.Header.Get(trafficClassHeader) == "":
-		return nil, nil
 	}
-	return new(rdma.ParsePathOptions(r.Header)), nil
+	return r.Header, nil
 }
 
 // unlessForbidden leaves the verdict to the transfers if a policy forbids probes. A probe names no

@@ -64,7 +64,7 @@ func (d *railDecline) unregistered() bool { return d.reason == "" && d.cause != 
 // node.
 func (d *railDecline) unanswered() bool {
 	switch d.reason {
-	case "no_answer", "other_host", "unreachable", reasonAddress:
+	case reasonNoAnswer, "other_host", "unreachable", reasonAddress:
 		return true
 	}
 	return worthRetrying(slowDownIn(d.cause))
@@ -78,7 +78,7 @@ func declineIn(err error) *railDecline {
 // declinedForRail reports whether a decline is a reason to avoid the link for a while.
 func (o outcome) declinedForRail() bool {
 	switch o.reason {
-	case "off", "lid", "unreachable", "port_down", "proxy", reasonSelfTest, rdma.ReasonNoDevice:
+	case "off", "lid", "unreachable", "port_down", "proxy", reasonMTU, reasonSelfTest, rdma.ReasonNoDevice:
 		return true
 	}
 	return o.unregistered != nil
@@ -108,7 +108,7 @@ func classify(q call, err error) railFault {
 		return faultSilent
 	}
 	switch e.Reason {
-	case reasonAddress, "node_address", "user_network", "owner", "no_answer", "mtu", "remote_access":
+	case reasonAddress, "node_address", "user_network", "owner", reasonNoAnswer, reasonMTU, "remote_access":
 		return faultRail
 	case "port_down", "other": // these do not prove that an upload's body is incomplete
 		if q.reads {
@@ -176,7 +176,8 @@ func (q call) repeatableAfter(unanswered error) bool {
 }
 
 // tryTransfer runs an attempt over one usable rail after another while the rail may be at fault. A
-// port that turns out to have changed gets a second attempt.
+// port that turns out to have changed gets a second attempt. So does one that gave no answer but then
+// passes a probe: the node has left a silent port of its own, or the link has changed to RC.
 //
 // Invariant: a write is repeated only if it certainly had no effect.
 func (c *Client) tryTransfer(ctx context.Context, q call, try attempt) error {
@@ -207,12 +208,15 @@ func (c *Client) tryTransfer(ctx context.Context, q call, try attempt) error {
 		case fault == faultForbidden:
 			return c.askBetterRail(ctx, q, try, err)
 		}
-		changed := c.nodes.refresh(k.rail).generation != generation && failures[k] == nil
+		first := failures[k] == nil
+		changed := c.nodes.refresh(k.rail).generation != generation && first
 		failures[k] = err
 		if changed && (fault == faultRail || q.repeatableAfter(err)) {
 			continue
 		}
-		tried = append(tried, k)
+		if !first || reasonOf(err) != reasonNoAnswer || !q.node.takesProbes() {
+			tried = append(tried, k)
+		}
 		c.blameLink(q, began, err)
 		if fault == faultSilent {
 			c.nodes.linkSilent(k)

@@ -189,8 +189,8 @@ func TestABatchWhoseWritesFailIsNeverASuccess(t *testing.T) {
 			}
 			return nil
 		})
-		c.faults("error write 12 1") // the probe that follows succeeds
-		expectFailure(t, <-failed, "no_answer", "route")
+		c.faults("error write 11 1") // IBV_WC_REM_OP_ERR, after which the client does not ask this node again
+		expectFailure(t, <-failed, "other", "")
 		r.expectClean()
 		c.faults()
 		r.expectServed(entries...)

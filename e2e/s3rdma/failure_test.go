@@ -69,11 +69,14 @@ func TestRetriesOfFailedTransfersAreServed(t *testing.T) {
 		c.faults()
 		res, err := overRC.Get(t.Context(), "bucket", "there", rb, 0, 0)
 		c.check(servedAsAsked(overRC, res, err))
-		c.faults("error write 12 1") // the probe that follows succeeds
-		_, err = overRC.Get(t.Context(), "bucket", "there", rb, 0, 100)
-		expectFailure(t, err, "no_answer", "route")
+		c.faults("error write 12 1") // the probe that follows succeeds, so the client repeats the read
+		res, err = overRC.Get(t.Context(), "bucket", "there", rb, 0, 100)
+		c.check(servedAsAsked(overRC, res, err))
 	}
 	c.faults()
+	if failed := overRC.Rails()[0].Failures; failed != tries {
+		t.Errorf("%d transfers failed over RC, expected %d", failed, tries)
+	}
 	for cl, b := range map[*client.Client]*client.Buffer{cl: b, overRC: rb} {
 		if res, err := cl.Get(t.Context(), "bucket", "there", b, 0, 0); err != nil || !res.RDMA || !bytes.Equal(b.Bytes(), body) {
 			t.Errorf("the retry over %s: %+v, %v", cl.Transport(), res, err)
@@ -92,7 +95,10 @@ func TestFailuresAreNeverSuccessNorVisible(t *testing.T) {
 	b := c.buffer(cl, n)
 
 	t.Run("a path of another MTU", func(t *testing.T) {
-		other := c.client(0, func(cfg *client.Config) { cfg.Device, cfg.Address = "mlx5_1", netip.MustParseAddr(mismatched) })
+		other := c.client(0, func(cfg *client.Config) {
+			cfg.Device, cfg.Address = "mlx5_1", netip.MustParseAddr(mismatched)
+			cfg.Transport = client.TransportDC
+		})
 		ob := c.buffer(other, n)
 		before := c.metric(0, `objstore_s3_rdma_failures_total{cause="mtu"}`)
 		_, err := other.Get(context.Background(), "bucket", "there", ob, 0, 0)
@@ -108,7 +114,7 @@ func TestFailuresAreNeverSuccessNorVisible(t *testing.T) {
 		}
 	})
 	t.Run("another DC access key", func(t *testing.T) {
-		other := c.client(0, func(cfg *client.Config) { cfg.DCKey = 1 })
+		other := c.client(0, func(cfg *client.Config) { cfg.DCKey, cfg.Transport = 1, client.TransportDC })
 		ob := c.buffer(other, n)
 		res, err := other.Get(context.Background(), "bucket", "there", ob, 0, 0)
 		if err != nil || res.Declined != "no_answer" || !bytes.Equal(ob.Bytes(), body) || other.NoRDMA() == nil {

@@ -32,8 +32,9 @@ func hostBody() []byte { return bytes.Repeat([]byte("0123456789abcdefg"), 70_000
 // hostReport is what a goHost knows after a request.
 type hostReport struct {
 	client.Result
-	Err, Adapter, NoRDMA, ClassWarning string
-	Rails                              []client.RailStatus
+	Err, Adapter, NoRDMA           string
+	ClassWarning, TransportWarning string
+	Rails                          []client.RailStatus
 }
 
 // runGoHost runs instead of the tests, and serves goHost.do until its input ends.
@@ -83,7 +84,8 @@ func serveGoHost() error {
 		if res.Bytes > 0 && !bytes.Equal(b.Bytes(), body) {
 			return errors.New("a request succeeded with wrong bytes")
 		}
-		report := hostReport{res, text(err), cl.Adapter(), text(cl.NoRDMA()), text(cl.ClassWarning()), cl.Rails()}
+		report := hostReport{res, text(err), cl.Adapter(), text(cl.NoRDMA()),
+			text(cl.ClassWarning()), text(cl.TransportWarning()), cl.Rails()}
 		if err := json.NewEncoder(os.Stdout).Encode(report); err != nil {
 			return err
 		}
@@ -138,10 +140,21 @@ func (h *goHost) changePort(faults ...string) {
 }
 
 // do runs "get", "put" or "sync".
-func (h *goHost) do(op string) (r hostReport) {
+func (h *goHost) do(op string) hostReport {
+	h.t.Helper()
+	h.begin(op)
+	return h.report()
+}
+
+func (h *goHost) begin(op string) {
 	h.t.Helper()
 	_, err := fmt.Fprintln(h.ops, op)
 	h.check(err)
+}
+
+// report waits for the request that has begun.
+func (h *goHost) report() (r hostReport) {
+	h.t.Helper()
 	h.check(h.reports.Decode(&r))
 	return r
 }

@@ -193,9 +193,8 @@ func TestGoClientFollowsAChangingPort(t *testing.T) {
 		h := c.startGoHost(c.nodes[0].url(), goStorageRoCE, transport)
 		h.overRDMA("get")
 		h.changePort("mtu any 1024 -1")
-		r := h.do("get")
-		negotiates := transport == client.TransportRC
-		if r.RDMA != negotiates || strings.Contains(r.Err, "active_mtu") == negotiates || !strings.HasSuffix(r.Adapter, "MTU 1024") {
+		r := h.overRDMA("get")
+		if (r.TransportWarning == "") != (transport == client.TransportRC) || !strings.HasSuffix(r.Adapter, "MTU 1024") {
 			c.t.Errorf("with a smaller MTU than the node's: %+v", r)
 		}
 		h.changePort()
@@ -235,6 +234,11 @@ func TestGoClientAssumesItsPortsWorkAtAReleasedNode(t *testing.T) {
 		h.overRDMA("get")
 		h.changePort("lid any 21 -1")
 		h.overRDMA("put")
+	})
+	c.overBothTransports("MTU", func(c *cluster, transport client.Transport) {
+		h := c.startGoHost(c.nodes[0].url(), goStorageRoCE+"/1024", transport)
+		h.overRDMA("put")
+		h.overRDMA("get")
 	})
 	c.checkPortThatComesUp()
 }

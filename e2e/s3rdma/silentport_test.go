@@ -121,19 +121,16 @@ func (c *twoPorts) expectBothPortsCarry(ops ...string) {
 	}
 }
 
-// expectFirstAttemptsSucceed allows three failures, and then one in twenty.
+// expectFirstAttemptsSucceed allows three failed transfers, and then one in twenty. The client must
+// hide them all.
 func (c *twoPorts) expectFirstAttemptsSucceed(ops ...string) {
 	c.t.Helper()
 	const requests = 150
-	var failures []error
 	for i := range requests {
-		if err := c.attempt(ops[i%len(ops)]); err != nil {
-			failures = append(failures, err)
-		}
+		c.check(c.attempt(ops[i%len(ops)]))
 	}
-	c.t.Logf("%d of %d first attempts failed", len(failures), requests)
-	if len(failures) > 3+requests/20 {
-		c.t.Fatal(errors.Join(failures...))
+	if failures := c.metric(0, "objstore_s3_rdma_failures_total"); failures > 3+requests/20 {
+		c.t.Fatalf("%v of %d first attempts failed", failures, requests)
 	}
 }
 
@@ -141,7 +138,7 @@ func (c *twoPorts) expectSilent(port string) {
 	c.t.Helper()
 	c.poll("a failed retest", func() error {
 		for range 10 {
-			_ = c.attempt("GET") // over RC, the retest declines one
+			c.check(c.attempt("GET"))
 		}
 		if c.metric(0, "objstore_s3_rdma_port_silent") == 0 {
 			return errors.New("no port is reported")

@@ -138,7 +138,7 @@ func (r *report) traffic() string {
 }
 
 // summary prefers whyHTTP, if that is set, to the reason of a single transfer.
-func (r *report) summary(nodes []client.NodeStatus, whyHTTP string) string {
+func (r *report) summary(nodes []client.NodeStatus, whyHTTP string, warning error) string {
 	used, failures := 0, ""
 	for _, n := range nodes {
 		if n.Requests > n.Failures {
@@ -161,6 +161,9 @@ func (r *report) summary(nodes []client.NodeStatus, whyHTTP string) string {
 	}
 	if whyHTTP != "" && r.httpBytes.Load() > 0 {
 		text += "Reason for HTTP: " + terminal.Line(whyHTTP) + "\n"
+	}
+	if warning != nil {
+		text += "Warning: " + terminal.Line(warning.Error()) + "\n"
 	}
 	return text + failures
 }

@@ -87,7 +87,7 @@ func Run(ctx context.Context, paths Paths, o Options) (summary string, err error
 	if err != nil && r.report.copied.Load()+r.report.skipped.Load() == 0 {
 		return "", err
 	}
-	return r.report.summary(s.data.Nodes(), s.whyHTTP()), err
+	return r.report.summary(s.data.Nodes(), s.whyHTTP(), s.data.TransportWarning()), err
 }
 
 // width is how many pieces of a file move at once.
