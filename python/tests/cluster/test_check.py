@@ -193,7 +193,7 @@ def test_a_node_says_why_it_declines(cluster, bucket, url, check):
 
 @pytest.mark.soak
 def test_a_wrong_dc_key_and_a_dead_port_of_a_node_are_named(cluster, url, check):
-    assert check(url, "--dc-key=1").says("failed", "path", "OBJ_S3_RDMA_DC_KEY")
+    assert check(url, "--dc-key=1").says("warning", "path", "OBJ_S3_RDMA_DC_KEY")
     cluster.faults("down any 0 -1", node=0)
     wait_until(lambda: not cluster.metric("objstore_s3_rdma_port_up", node=0))
     assert check(url).says("failed", "path", "port_down", "rdma link")

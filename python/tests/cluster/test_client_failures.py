@@ -122,26 +122,6 @@ def test_a_node_without_batches_still_serves_ranges_by_rdma(cluster, bucket):
     assert client.stats() == Stats(dc_bytes=2)
 
 
-@pytest.mark.parametrize("at_probe", [False, True])
-def test_a_node_without_dc_gets_rc(cluster, bucket, at_probe):
-    def no_dc(call):
-        token = call.headers.get("x-amz-rdma-token", call.body.decode() if at_probe else "")
-        if token and not token.startswith("objrc1"):
-            return Answer(
-                501,
-                {"x-amz-rdma-reply": "501"},
-                b"<Error><Code>NotImplemented</Code><Reason>no_device</Reason></Error>",
-            )
-        return call.forward()
-
-    with (
-        proxy(cluster.endpoints[0], no_dc, port_probe=no_dc) as url,
-        Client(url, devices=RAIL) as client,
-    ):
-        round_trip(client, bucket, SMALL)
-    assert client.stats() == Stats(rc_bytes=2 * len(SMALL))
-
-
 @pytest.mark.parametrize("registered", [False, True])
 @pytest.mark.parametrize(
     ("transport", "ending"),

@@ -79,7 +79,7 @@ def changes(bucket):
         path.with_suffix(".next").replace(path)
 
     set_faults("mtu any 1024 -1 raised")
-    raised = Client(devices="raised")
+    raised = Client(devices="raised", transport="dc")
     raised.get_into(bucket, "key", bytearray(1), 0)
     with ThreadPoolExecutor(16) as pool:
         list(pool.map(lambda client: read(client, bucket), [*clients.values()] * 2))

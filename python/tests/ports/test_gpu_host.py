@@ -15,6 +15,7 @@ from objstore_rdma import Client
 from objstore_rdma._verbs import Marking, lossless
 
 DATA = host.DATA
+CONNECTIONS = 'objstore_s3_rdma_requests_total{op="RDMAConnect"}'
 ROCE = [f"gpu{i}@10.77.0.{100 + i}/fabric=1/rate=400" for i in range(8)] + ["storage@10.77.0.11"]
 INFINIBAND = [f"gpu{i}@/lid={20 + i}/fabric=1/rate=400" for i in range(8)] + ["storage@/lid=7"]
 
@@ -66,6 +67,7 @@ def upload_classes(cluster):
 @pytest.mark.parametrize("ports", [ROCE, INFINIBAND], ids=["RoCE", "InfiniBand"])
 def test_the_first_read_waits_for_no_compute_port(cluster, bucket, run, ports, transport):
     failures = cluster.metric("objstore_s3_rdma_failures_total")
+    connections = cluster.metric(CONNECTIONS)
     option = "/nodc" if transport == "rc" else ""
     result = run([port + option for port in ports], host.__file__, "first_use", bucket)
     assert result[f"{transport}_bytes"] == 3 * len(DATA)
@@ -73,6 +75,7 @@ def test_the_first_read_waits_for_no_compute_port(cluster, bucket, run, ports, t
     assert result["reasons"]["gpu0:1"] in ("no_answer", "busy")
     assert result["registered"] == ["storage:1"]
     assert cluster.metric("objstore_s3_rdma_failures_total") == failures
+    assert (cluster.metric(CONNECTIONS) > connections) == (transport == "rc")
     assert upload_classes(cluster) == {(106 if ports is ROCE else 0, 3)}  # InfiniBand has no GRH
 
 

@@ -34,7 +34,8 @@ def test_a_scattered_batch_needs_one_round_of_requests(transport, size):
 
 def test_a_key_that_was_registered_too_late_serves_the_next_call(transport):
     pool, late = Memory.allocate(MIB), Job()
-    attempt, route, region = Mock(), Mock(uses_dc=lambda: False), Mock(relaxed=True)
+    attempt, region = Mock(), Mock(relaxed=True)
+    route = Mock(uses_dc=lambda: False, dc_problem=None)
 
     def register(*_, **__):
         late.deadline = Deadline(at=0, seconds=1)

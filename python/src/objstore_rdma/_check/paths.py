@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import warnings
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import replace
@@ -21,7 +22,7 @@ from .._threads.job import Job
 from .._transfer.download import Download
 from .._transfer.put import put
 from .._verbs import Rail
-from ..errors import DeadlineError, Error, ProtocolError, RDMAUnavailableError
+from ..errors import DeadlineError, Error, FallbackWarning, ProtocolError, RDMAUnavailableError
 from .report import Finding, Report
 from .sample import SAMPLE_BYTES, Sample
 
@@ -77,7 +78,10 @@ def check_paths(
     for start in range(0, len(cases), _THREADS):
         with deadline(seconds):
             job = Job(_THREADS)  # the transfers share it, so that Ctrl-C ends them all
-        for finding in job.run([partial(check, job, *c) for c in cases[start : start + _THREADS]]):
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore", FallbackWarning)  # the findings say the same
+            results = job.run([partial(check, job, *c) for c in cases[start : start + _THREADS]])
+        for finding in results:
             findings.append(finding)
             report.add(finding)
     working = ",".join(sorted({finding.port for finding in findings if _used_rdma(finding)}))
@@ -124,8 +128,10 @@ def _try(
     stats = total([transport.counters.counts])
     path = "dc" if stats.dc_bytes else "rc" if stats.rc_bytes else "http"
     finding = Finding("ok" if rail else "warning", "path", f"{path.upper()}, verified", path=path)
-    if rail and rail.has_dc and path == "rc":
-        return replace(finding, status="warning", fix=f"the node declined DC; {_ASK_NODE}")
+    for fallback in stats.fallbacks:
+        if (reason := fallback.removeprefix("dc_")) != fallback:
+            message = f"{finding.message}; DC failed ({reason})"
+            return replace(finding, status="warning", message=message, fix=fix_for(reason))
     return finding
 
 

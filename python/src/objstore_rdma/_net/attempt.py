@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import time
 from contextlib import closing
@@ -12,6 +13,7 @@ from .._buffers.memory import Memory
 from .._rdma.ordering import Ordering
 from .._rdma.registry import Lease
 from .._verbs import Connection, Marking, Rail
+from .._verbs.marking import path_header
 from ..errors import ProtocolError, RDMAUnavailableError
 from .features import Features
 from .http import Channel, ConnectError, Refusal, Request, Response, Signer
@@ -22,12 +24,15 @@ from .write_id import NoWriteIDError
 PROBE = Request("POST", "/-/rdma/probe")
 
 _NONCE_BYTES = 16
+_MAX_MTU_BYTES = 4096
 _HIDDEN_PROBES_SECONDS = 60
 _REPLY = "x-amz-rdma-reply"
 _CLOSING_READ = "x-amz-rdma-closing-read"
 _PLACEMENT = "x-objstore-direct-placement"
 _WRITES = "x-amz-rdma-writes"
 _MIN_PLACED_BYTES = 1 << 20
+_RECONNECTS = 2  # the first new connection may test a failed port of the node, and end too
+_MAX_OTHER_PORTS = 3  # each silent one takes a second; the next probe goes on with the rest
 _UNSUPPORTED = ("the store does not support RDMA", "unsupported")
 # The reasons with which a node declines an unknown header. An older one may name none.
 _DECLINED_HEADERS = ("foreign_headers", "declined")
@@ -47,11 +52,6 @@ class NoProbesError(Exception):
 
 class DeclinedError(RDMAUnavailableError):
     """The node will not use RDMA on this route. It no longer touches the memory."""
-
-    @property
-    def lacks_dc(self) -> bool:
-        """Whether a node that gave this answer to a DC token may still serve RC."""
-        return self.reason in ("no_device", "self_test")
 
 
 class DeniedError(DeclinedError):
@@ -146,17 +146,21 @@ class Attempt:
 
     def over_rc(self, rail: Rail, lease: Lease, memory: Memory) -> Response:
         rc, same_key = self.channel.rc, self.channel.rc_access_key == self.signer.keys.access_key
-        if rc is not None and same_key and rail.is_current(rc):
+        if rc is None or not same_key or not rail.is_current(rc):
+            lease.answered = True  # no token is out
+            rc = self._connect(rail)
+        for _ in range(_RECONNECTS):
             try:
                 return self._over_connection(rc, lease, memory)
             except DeclinedError as error:
-                if error.reason != "connection":  # at its limit, a node evicts idle connections
+                if error.reason != "connection":  # a node may end a connection between transfers
                     raise
-        lease.answered = True  # no token is out
-        return self._over_connection(self._connect(rail), lease, memory)
+            lease.answered = True
+            rc = self._connect(rail)
+        return self._over_connection(rc, lease, memory)
 
-    def probe_dc(self, rail: Rail) -> None:
-        """Have the node reach the rail's DC target, and adopt its class."""
+    def probe_dc(self, rail: Rail) -> int | None:
+        """Have the node reach the rail's DC target, and adopt its class. Return its MTU or None."""
         if rail.address:
             response = self._send_probe(rail.dc_token(None))
         else:  # on the node's InfiniBand fabric, another host may have this LID
@@ -165,11 +169,21 @@ class Attempt:
             with closing(rail.register(memory, writable=False)) as region:
                 response = self._send_probe(f"{rail.dc_token(region)} {nonce.hex()}")
         rail.adopt(Marking.from_headers(response.headers))
+        return path_header(response.headers, "mtu", _MAX_MTU_BYTES)
 
     def probe_rc(self, rail: Rail) -> None:
-        """Do as `probe_dc` over a new connection, which then serves transfers."""
-        rc = self._connect(rail)
-        self._send_probe(rc.token(None))
+        """Do as `probe_dc` over a new connection, which then serves transfers.
+
+        The silent port may be the node's, so make one for each. The node gives them out in turn.
+        """
+        for tried in itertools.count():
+            rc = self._connect(rail)
+            try:
+                self._send_probe(rc.token(None))
+                break
+            except DeclinedError as error:
+                if error.reason != "no_answer" or tried >= min(rc.other_ports, _MAX_OTHER_PORTS):
+                    raise
         rail.adopt(rc.node_marking)
 
     def _send_probe(self, body: str) -> Response:
@@ -249,6 +263,19 @@ def knows_tokens(response: Response) -> bool:
     """Report whether the response proves that the store serves or declines every token."""
     features = Features.of(response.status, response.headers)
     return _REPLY in response.headers or (features is not None and features.is_objstore)
+
+
+def rc_may_work(dc_error: RDMAUnavailableError, *, may_reach: bool) -> bool:
+    """Report whether to try RC after DC has failed.
+
+    `may_reach` is false if the port probably reaches no node by any transport. A transfer without
+    an answer is left to the next probe, because a silent port is likelier than another key.
+    """
+    if not isinstance(dc_error, DeclinedError):
+        return dc_error.reason == "mtu"
+    if dc_error.reason in ("no_answer", "port_down", "unreachable", "lid"):
+        return may_reach  # the node may also have further ports without DC
+    return dc_error.reason in ("no_device", "self_test", "mtu")
 
 
 def _classify(response: Response, refusal: Refusal) -> Exception:

@@ -12,10 +12,11 @@ from dataclasses import dataclass, field
 from .._config import Endpoint
 from .._threads.backoff import Backoff
 from .._verbs import Rail
-from ..errors import UnavailableError
+from ..errors import RDMAUnavailableError, UnavailableError
 from .features import Features
 
 _NO_DC_SECONDS = 60
+_ONLY_RC_ANSWERS = "the port answers only over RC; compare `dc_key` with OBJ_S3_RDMA_DC_KEY"
 
 
 @dataclass(eq=False)
@@ -47,13 +48,19 @@ class Node:
 
 @dataclass(eq=False)
 class Route:
-    """A node, reached by RDMA over a rail, or by HTTP alone."""
+    """A node, reached by RDMA over a rail, or by HTTP alone.
+
+    DC needs the same MTU and access key at both ends, and a node port that has DC. RC needs none of
+    that, so a route uses RC from such a failure until DC passes a probe again.
+    """
 
     node: Node = field(repr=False)
     rail: Rail | None
     backoff: Backoff = field(default_factory=Backoff)
     broken: bool = False  # RDMA was declined, or failed repeatedly
-    no_dc_until: float = 0  # the node serves only RC
+    dc_retest_at: float = math.inf  # finite while the route uses RC instead of DC
+    dc_problem: RDMAUnavailableError | None = None  # why it does, unless that is only presumed
+    retesting_dc: bool = False  # the running probe tests nothing else
     suspended: bool = False  # until a probe succeeds
     retest_at: float = 0
     probe_failed_at: float = -math.inf
@@ -61,10 +68,25 @@ class Route:
     probe_error_at: float = -math.inf
 
     def uses_dc(self) -> bool:
-        return self.rail is not None and self.rail.has_dc and self.no_dc_until <= time.monotonic()
+        if self.rail is None or not self.rail.has_dc:
+            return False
+        lacks_probes = self.node.features is not None and not self.node.has_probes
+        if lacks_probes and self.dc_retest_at <= time.monotonic():
+            self.resume_dc()  # the next transfer is the test
+        return self.dc_retest_at == math.inf
 
-    def avoid_dc(self) -> None:
-        self.no_dc_until = time.monotonic() + _NO_DC_SECONDS
+    def avoid_dc(self, error: RDMAUnavailableError) -> None:
+        assert self.rail is not None
+        cause = _ONLY_RC_ANSWERS if error.reason == "no_answer" else error
+        message = f"{self.rail.name} to {self.node}: {cause}"
+        self.dc_problem = RDMAUnavailableError(message, f"dc_{error.reason}")
+        self.postpone_dc()
+
+    def postpone_dc(self) -> None:
+        self.dc_retest_at = time.monotonic() + _NO_DC_SECONDS
+
+    def resume_dc(self) -> None:
+        self.dc_problem, self.dc_retest_at = None, math.inf
 
 
 def resolve(endpoints: Sequence[Endpoint]) -> list[Node]:

@@ -5,7 +5,7 @@ node that has probes is offered a port only after some node's probe has reached 
 transfer suspends its route until a probe succeeds there. If the port has carried nothing meanwhile,
 it needs a new proof too. docs/rdma-protocol.md#port-probes has the rule.
 
-An empty probe passes on some paths that fail transfers, such as one with unequal MTUs. Therefore a
+An empty probe passes on some paths that fail transfers, such as one that drops long packets. So a
 probe lifts a suspension, but only a transfer resets the backoff.
 
 This module does no I/O and has no timer. The router asks it at each request, under its own lock.
@@ -33,6 +33,7 @@ _HEDGE_UNKNOWN_SECONDS = 0.25  # at a node that has never answered
 _RETEST_SECONDS = 2
 _DECLINE_SECONDS = 10
 _NEVER_WORKED_SECONDS = 60
+_OWN_PROBLEMS = ("dc_mtu", "dc_no_answer")
 
 
 class Failure(NamedTuple):
@@ -111,7 +112,7 @@ class Ports:
             return None
         routes = [node.route(rail) for node in nodes]
         if port.proven:
-            routes = [r for r in routes if r.suspended and r.retest_at <= now]
+            routes = [r for r in routes if (r.retest_at if r.suspended else r.dc_retest_at) <= now]
         return min(routes, key=lambda route: _probe_order(route, now), default=None)
 
     def worth_awaiting(
@@ -142,11 +143,30 @@ class Ports:
         return min(idle, key=lambda route: _probe_order(route, now), default=None)
 
     def probe_started(self, route: Route, now: float) -> None:
-        self._ports[route.rail].probes[route] = now
+        port = self._ports[route.rail]
+        port.probes[route] = now
+        route.retesting_dc = port.proven and not route.suspended and route.dc_retest_at <= now
+        if route.retesting_dc:
+            route.postpone_dc()
+
+    def presume_no_dc(self, route: Route, nodes: Sequence[Node]) -> None:
+        """Let a port whose first answer came over RC start with RC at all nodes.
+
+        The MTU or key that differs is probably its own, and each node would fail a transfer.
+        """
+        problem = route.dc_problem
+        if self._ports[route.rail].proven or not problem or problem.reason not in _OWN_PROBLEMS:
+            return
+        for other in (node.route(route.rail) for node in nodes):
+            if other.dc_problem is None:
+                other.dc_retest_at = 0
 
     def probe_ended(self, route: Route, began: float, result: ProbeResult) -> None:
         port = self._ports[route.rail]
         port.probes.pop(route, None)
+        if route.retesting_dc:
+            route.retesting_dc = False
+            return  # RC works, whatever the result
         if result == "answered":
             if began >= port.doubted_at:  # an older probe says nothing about the last failure
                 self._probe_answered(route)

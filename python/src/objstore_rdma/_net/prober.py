@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 
 from botocore.credentials import ReadOnlyCredentials
@@ -14,7 +15,15 @@ from .._threads.backoff import jittered
 from .._threads.job import Job
 from .._verbs import Rail
 from ..errors import RDMAUnavailableError
-from .attempt import PROBE, Attempt, DeclinedError, DeniedError, NoProbesError, RefusedError
+from .attempt import (
+    PROBE,
+    Attempt,
+    DeclinedError,
+    DeniedError,
+    NoProbesError,
+    RefusedError,
+    rc_may_work,
+)
 from .credentials import SigningKeys
 from .http import ConnectError, NoAnswerError, Signer
 from .nodes import Route
@@ -37,6 +46,8 @@ class Prober:
         self._pool = pool
         self._keys = keys
         self._region = region
+        self._answered: set[Rail] = set()
+        self._dc_answered = False  # on some port
         self._job = Job()
         self._job.deadline = NEVER  # probes outlive the call that opens the client
 
@@ -107,15 +118,44 @@ class Prober:
         return "answered"
 
     def _exchange(self, attempt: Attempt, route: Route, rail: Rail) -> None:
-        if route.uses_dc():
+        """Find the transport that works on a route, and make the route use it."""
+        if not rail.has_dc:
+            attempt.probe_rc(rail)
+            return
+        try:
+            self._probe_dc(attempt, route, rail)
+        except DeclinedError as error:
+            # Once DC has reached any port, the key is right, so one that has never answered leads
+            # elsewhere. Each process of a GPU host would otherwise open sixteen connections.
+            may_reach = rail in self._answered or not self._dc_answered
+            if self._config.transport == "dc" or not rc_may_work(error, may_reach=may_reach):
+                raise
+            self._change_to_rc(attempt, route, rail, error)
+        self._answered.add(rail)
+
+    def _probe_dc(self, attempt: Attempt, route: Route, rail: Rail) -> None:
+        mtu = attempt.probe_dc(rail)
+        self._dc_answered = True
+        if mtu not in (None, rail.mtu_bytes) and self._config.transport != "dc":
+            message = f"the node's RDMA MTU is {mtu}, and this port's is {rail.mtu_bytes}"
+            raise DeclinedError(message, "mtu")
+        route.resume_dc()
+
+    def _change_to_rc(
+        self, attempt: Attempt, route: Route, rail: Rail, dc_error: DeclinedError
+    ) -> None:
+        if not route.retesting_dc:
             try:
-                attempt.probe_dc(rail)
-                return
-            except DeclinedError as error:
-                if not error.lacks_dc or self._config.transport == "dc":
-                    raise
-                route.avoid_dc()
-        attempt.probe_rc(rail)
+                attempt.probe_rc(rail)
+            except RDMAUnavailableError:
+                if dc_error.reason in ("no_device", "self_test"):
+                    raise  # only RC has tested the path
+                raise dc_error from None
+            if dc_error.reason == "no_answer":  # the path may have recovered between the probes
+                with suppress(DeclinedError):
+                    self._probe_dc(attempt, route, rail)
+                    return
+        route.avoid_dc(dc_error)
 
     def close(self) -> None:
         self._job.interrupt()

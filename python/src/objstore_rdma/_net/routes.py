@@ -205,9 +205,12 @@ class Router:
         return started
 
     def _run_probe(self, route: Route, limit: Deadline) -> None:
-        began = time.monotonic()
+        with self._lock:  # whoever has started this thread records that first
+            began = time.monotonic()
         result = self._probe(route, limit, self._is_awaited)
         with self._lock:
+            if result == "answered":
+                self._ports.presume_no_dc(route, self.nodes)
             self._ports.probe_ended(route, began, result)
             self._lock.notify_all()
 

@@ -42,10 +42,10 @@ from ..errors import (
 )
 from .attempt import (
     Attempt,
-    DeclinedError,
     NoClosingReadError,
     RefusedError,
     knows_tokens,
+    rc_may_work,
 )
 from .credentials import CredentialCache, Renewer, SigningKeys
 from .http import ConnectError, NoAnswerError, Request, Response, Signer
@@ -73,7 +73,7 @@ class NeedsStagingError(Error):
 
 
 class _NoDCError(Exception):
-    """The node declined DC, but may serve RC."""
+    """DC has failed, but RC may work."""
 
 
 @dataclass
@@ -377,18 +377,25 @@ class Transport:
             self.gpu_paths.require(rail, memory, lease.region, job.pause, writes=reads)
             job.pause()  # if these steps took too long, save the key and blame no node
             try:
-                if not dc:
-                    return "rc", attempt.over_rc(rail, lease, memory)
-                return "dc", attempt.over_dc(rail, lease, memory, self._ordering, promise=promise)
+                if dc:
+                    ordering = self._ordering
+                    return "dc", attempt.over_dc(rail, lease, memory, ordering, promise=promise)
+                response = attempt.over_rc(rail, lease, memory)
             except BaseException as error:
                 # Hang up before revoking, or the node would count a bad token against us.
                 if not (isinstance(error, RefusedError) and lease.answered):
                     attempt.channel.close()
-                no_dc = dc and isinstance(error, DeclinedError) and error.lacks_dc
-                if not no_dc or self.config.transport == "dc":
+                if not dc or self.config.transport == "dc":
                     raise
-                route.avoid_dc()
+                if not isinstance(error, RDMAUnavailableError):
+                    raise
+                if not rc_may_work(error, may_reach=route.node.has_probes):
+                    raise
+                route.avoid_dc(error)
                 raise _NoDCError from error
+        if problem := route.dc_problem:
+            self.fall_back(problem, "using RC instead of DC")
+        return "rc", response
 
     def fall_back(self, cause: RDMAUnavailableError | MemlockError, action: str) -> None:
         """Count a fallback, and warn of the first for each reason. Raise if it is not allowed."""

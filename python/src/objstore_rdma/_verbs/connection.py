@@ -66,6 +66,7 @@ class Connection:
         self.source = source
         self._markings = markings
         self.node_marking = Marking()
+        self.other_ports = 0  # of the node, which a new connection may get
         self._psn = secrets.randbits(24)
         self._reads = max(1, min(device.attributes.max_qp_rd_atom, _MAX_READS))
         self._lock = threading.RLock()
@@ -105,6 +106,7 @@ class Connection:
     def accept(self, answer: bytes, headers: Mapping[str, str]) -> None:
         """Connect to the server's end. Header names are in lower case."""
         peer = Answer.parse(answer)
+        self.other_ports = path_header(headers, "other-ports", 255) or 0
         if any(stated := Marking.from_headers(headers)):  # zeros may mean that it does not know
             self.node_marking = stated.otherwise(Marking(0, 0))
         marking = self._markings._replace(node=self.node_marking).chosen

@@ -14,7 +14,7 @@ from typing import NamedTuple
 def path_header(headers: Mapping[str, str], name: str, highest: int) -> int | None:
     """Read a header that describes the node's path, unless it is absent or invalid."""
     text = headers.get(f"x-amz-rdma-{name}", "")
-    return int(text) if re.fullmatch("[0-9]{1,3}", text) and int(text) <= highest else None
+    return int(text) if re.fullmatch("[0-9]{1,4}", text) and int(text) <= highest else None
 
 
 class Marking(NamedTuple):

@@ -73,6 +73,10 @@ class Rail:
     def gbps(self) -> int:
         return self.mbps // 1000
 
+    @property
+    def mtu_bytes(self) -> int:
+        return 128 << self._source.mtu
+
     def _set_source(self, source: Source) -> None:
         self._source = source
         self.address = gid_text(source.gid) if self._port.is_roce else None
