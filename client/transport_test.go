@@ -249,6 +249,24 @@ func TestOnlyTheNodesThatDifferGetRC(t *testing.T) {
 	}
 }
 
+func TestAPortThatNeverAnsweredGetsNoConnectionOnceDCWorks(t *testing.T) {
+	n := &transportNode{}
+	c := transportClient(t, Config{Adapters: twoRails}, n)
+	at := c.nodes.all()[0]
+	_, err := c.probe(t.Context(), at, at.links[0])
+	must(t, err)
+	n.setDC(dcOtherKey)
+	if _, err := c.probe(t.Context(), at, at.links[1]); declineIn(err) == nil {
+		t.Errorf("%v, expected a decline", err)
+	}
+	n.expect(t, "dc? dc?")
+
+	at.links[1].rail.answered = true
+	_, err = c.probe(t.Context(), at, at.links[1])
+	must(t, err)
+	n.expect(t, "dc? connect rc? dc?")
+}
+
 func TestAProbeOverRCTriesEachPortOfTheNodeOnce(t *testing.T) {
 	for _, c := range []struct {
 		otherPorts     uint8

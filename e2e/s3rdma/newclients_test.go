@@ -194,15 +194,8 @@ func TestEightUselessPortsBlameNoPortOfANode(t *testing.T) {
 	overDC := newHosts{count: 1, useless: 8, transport: "dc"}
 	awaitProbes(overDC, 8)
 	r.expectRDMA("DC", overDC)
-	connections := func() float64 { return r.metrics(0).Sum("objstore_s3_rdma_requests_total", "RDMAConnect") }
-	if n := connections(); n != 0 {
-		t.Errorf("hosts on which DC works asked for %v connections", n)
-	}
 	overRC := newHosts{count: 1, useless: 8, options: "/nodc", transport: "rc"}
 	awaitProbes(overRC, 2*8)
-	if n := connections(); n != 1+2*8 {
-		t.Errorf("a host without DC asked for %v connections", n)
-	}
 	r.expectRDMA("RC", overRC)
 	r.expectNoBlame()
 }

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from harness import PATIENCE_SECONDS, wait_until
 from objstore_rdma import Client
+from objstore_rdma._net.attempt import Attempt, DeclinedError
 from objstore_rdma._net.ports import Failure
 from objstore_rdma._net.prober import Prober
 from objstore_rdma._verbs import Rail
@@ -28,8 +29,17 @@ def read(client, bucket, buffer=None):
 
 def first_use(bucket, colliding_target=None):
     """No failed probe ever ends for the client. Neither a call nor the exit may wait for one."""
-    reasons, registered = {}, set()
+    reasons, registered, has_read = {}, set(), threading.Event()
     probe, register, dc_token = Prober.probe, Rail.register, Rail.dc_token
+    probe_dc = Attempt.probe_dc
+
+    def fail_after_first_read(attempt, rail):
+        """Silence takes longer than an answer, even on a busy machine."""
+        try:
+            return probe_dc(attempt, rail)
+        except DeclinedError:
+            has_read.wait(PATIENCE_SECONDS)
+            raise
 
     def hold_failure(prober, route, limit, _):
         result = probe(prober, route, limit, lambda: route.rail.name in ("storage:1", "gpu0:1"))
@@ -51,8 +61,10 @@ def first_use(bucket, colliding_target=None):
         return ":".join(fields)
 
     Prober.probe, Rail.register, Rail.dc_token = hold_failure, record, collide
+    Attempt.probe_dc = fail_after_first_read
     with Client() as client:
         read(client, bucket)
+        has_read.set()
         with client.register(buffer := bytearray(len(DATA))):
             read(client, bucket, buffer)
             client.put_from(bucket, "copy", buffer)
