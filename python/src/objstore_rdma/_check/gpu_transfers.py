@@ -97,8 +97,8 @@ class Transfers:
             job.run([partial(move, job)] * count)
             elapsed = time.monotonic() - began
         if self._transport.config.gpu == "direct" and counts["gpu_staged", ""] > staged:
-            causes = [str(w.message) for w in caught if w.category is FallbackWarning]
-            raise Error(causes[-1] if causes else "the data passed through host memory")
+            causes = (text for w in caught if "host memory" in (text := str(w.message)))
+            raise Error(next(causes, "the data passed through host memory"))
         return elapsed
 
     def _allow_short(self) -> AbstractContextManager[None]:

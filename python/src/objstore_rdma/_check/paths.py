@@ -42,7 +42,7 @@ _FIXES = {
     "user_network": "add this port's address to the user's --rdma-networks",
     "lid": "if you trust the whole partition, set OBJ_S3_RDMA_INFINIBAND=trusted on the nodes",
     "penalty": "stop the program that sends bad tokens with this key, and wait up to 10 minutes",
-    "mtu": "give this port and the node's the same active_mtu; `ibv_devinfo` shows it",
+    "mtu": "give all nodes and clients the same active_mtu; `ibv_devinfo` shows it",
     "no_answer": "check the route and the traffic class, and that --dc-key is OBJ_S3_RDMA_DC_KEY",
     "other_host": "connect the port to the nodes' fabric, where another host has its LID",
     "remote_access": "check this host's IOMMU settings and adapter driver",

@@ -185,7 +185,7 @@ def test_a_near_adapter_that_fails_its_test_is_not_replaced_by_a_far_one(cluster
         pytest.warns(FallbackWarning, match="mlx5_0:1 cannot write"),
     ):
         assert path(cluster, client, get, bucket) == "staged"
-        assert client.stats().fallbacks == {"gpu_adapter": 1, "gpu": 1}
+    assert client.stats().fallbacks == {"gpu_adapter": 1, "gpu": 1}
 
 
 def test_a_part_that_is_staged_after_an_unanswered_attempt_survives_that_attempt(cluster, bucket):
