@@ -22,6 +22,8 @@ type Report struct {
 	Rails []client.RailStatus `json:"rails,omitempty"` // likewise
 
 	Transport string `json:"transport,omitempty"` // DC or RC
+
+	TransportWarning string `json:"transport_warning,omitempty"` // see client.Client.TransportWarning
 }
 
 // Row is one size and way. Rates are over the time of its slices.

@@ -37,6 +37,9 @@ func Run(ctx context.Context, cfg Config) (rep Report, err error) {
 		if warning := b.client.ClassWarning(); warning != nil {
 			rep.ClassWarning = warning.Error()
 		}
+		if warning := b.client.TransportWarning(); warning != nil {
+			rep.TransportWarning = warning.Error()
+		}
 		rep.Nodes, rep.Rails = b.client.Nodes(), b.client.Rails()
 		if len(rep.Rails) > 0 {
 			rep.Transport = b.client.Transport().String()

@@ -15,6 +15,7 @@ import (
 	"objstore/client"
 	"objstore/client/bench"
 	"objstore/cmd/objstore/internal/estimate"
+	"objstore/internal/base/cli/terminal"
 	"objstore/internal/base/parse"
 	"objstore/internal/config"
 	"objstore/internal/loadgen"
@@ -220,6 +221,9 @@ func writeRDMABench(e env, r *rdmaBenchReport) error {
 	fmt.Fprintf(e.out, "%s, concurrency %d, %d rounds, adapter: %s\n", r.Op, r.Concurrency, r.Rounds, adapter)
 	if r.ClassWarning != "" {
 		fmt.Fprintf(e.out, "warning: %s; configure PFC on this host or pass --traffic-class\n", r.ClassWarning)
+	}
+	if r.TransportWarning != "" {
+		fmt.Fprintf(e.out, "warning: %s\n", terminal.Line(r.TransportWarning))
 	}
 	writeRails(e.out, r.Rails)
 	if len(r.Estimates) > 0 {

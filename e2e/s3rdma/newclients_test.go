@@ -155,6 +155,12 @@ func TestNewClientsWithAnotherMTUUseRC(t *testing.T) {
 	r := startHostRig(t)
 	r.expectRDMA("smaller", newHosts{count: 10, options: "/1024", transport: "rc", warning: "RDMA MTU is 4096, and"})
 	r.expectRDMA("equal", newHosts{count: 1, transport: "dc"})
+	out, err := r.benchFrom(r.nextHost(newHosts{options: "/1024"}), "put")
+	if err != nil || !strings.Contains(out, "warning: using RC instead of DC") {
+		t.Errorf("rdma-bench: %v\n%s", err, out)
+	}
+	r.nodeFaults(0, "blackhole any 0 -1 mlx5_0")
+	r.expectRDMA("and a silent port", newHosts{count: 10, options: "/1024", transport: "rc", warning: "RDMA MTU is 4096, and"})
 	r.expectNoBlame()
 }
 
