@@ -133,7 +133,7 @@ var ErrNoDC = errors.New("no adapter with DC (ConnectX-5 or later)")
 var (
 	ErrBusy        = staged.ErrBusy
 	ErrStaging     = staged.ErrStaging
-	ErrUnreachable = errors.New("the network has no way to the client's RDMA address")
+	ErrUnreachable = clientport.ErrUnreachable
 	ErrDown        = clientport.ErrDown
 	ErrSelfTest    = clientport.ErrSelfTest // always wrapped together with ErrDown
 )

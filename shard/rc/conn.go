@@ -43,8 +43,8 @@ type Conn struct {
 }
 
 // Connect makes a connection to a client whose queue pair is ready to be connected to, and returns it with this node's end of
-// it. Errors: dc.ErrDown where no port of the client's kind and address family is active; dc.ErrBusy while too many are being
-// made; dc.ErrUnreachable for what the kernel or the adapter refuses, or does not finish in time.
+// it. Errors: dc.ErrDown where no port of the client's kind is active; dc.ErrBusy while too many are being made;
+// dc.ErrUnreachable for another address family, and for what the kernel or the adapter refuses, or does not finish in time.
 func (f *Fabric) Connect(ctx context.Context, p Side) (*Conn, Side, error) {
 	c, err := f.connect(ctx, p)
 	if err != nil {

@@ -83,6 +83,7 @@ type failure struct {
 	retry       schedule
 	evidence    evidence
 	probeOnly   bool // only port probes have failed
+	probeFailed bool // at least one has
 }
 
 // schedule spaces the retries of something that is avoided.
@@ -150,7 +151,7 @@ func (h *Health) avoid(path Path) {
 func (h *Health) ProbeFailed(path Path) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.demoteLocked(path, time.Now())
+	h.demoteLocked(path, time.Now()).probeFailed = true
 }
 
 // demoteLocked ranks a path behind the client's other paths.
@@ -240,8 +241,9 @@ func (h *Health) answered(path Path, number uint32) {
 
 // standing ranks a path against others to the same client.
 type standing struct {
-	grade  int
-	failed time.Time // last; zero unless the grade is pathFailed
+	grade       int
+	failed      time.Time // last; zero unless the grade is pathFailed
+	probeFailed bool      // since the path's last answer
 }
 
 // The grades of a path, best first.
@@ -256,7 +258,7 @@ func (h *Health) standing(path Path) standing {
 	defer h.mu.Unlock()
 	p := h.portLocked(path.Port)
 	if f := p.failures[path.Client]; f != nil {
-		return standing{pathFailed, f.last}
+		return standing{pathFailed, f.last, f.probeFailed}
 	}
 	if p.suspect() {
 		return standing{grade: portSuspect}

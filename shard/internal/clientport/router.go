@@ -36,7 +36,7 @@ type Reach uint8
 // The ratings, worst first.
 const (
 	ReachNone    Reach = iota // the port must not be used
-	ReachUnknown              // it has an address of the client's family, and no port has a known route
+	ReachUnknown              // it has an address of the client's family, but no known route
 	ReachBackup               // it has a route, but another port has a more specific one
 	ReachSubnet               // its subnet contains the client, but the kernel prefers another subnet
 	ReachBest                 // no port has a more specific route; metrics do not matter
@@ -50,7 +50,7 @@ type route struct {
 }
 
 // Rate returns the Reach of each port. If no port can be used, the error wraps those of the ports
-// on the client's link layer.
+// on the client's link layer. It also wraps ErrUnreachable if one of them serves, and else ErrDown.
 func (r *Router) Rate(ports []Candidate, to Dest) ([]Reach, error) {
 	return rate(ports, to, r.route(to, len(ports) > 1))
 }
@@ -58,6 +58,7 @@ func (r *Router) Rate(ports []Candidate, to Dest) ([]Reach, error) {
 func rate(ports []Candidate, to Dest, route route) ([]Reach, error) {
 	reach, entries := make([]Reach, len(ports)), make([]*adapter.SourceRoute, len(ports))
 	var reasons []error
+	verdict := ErrDown
 	for i, p := range ports {
 		if p.State.InfiniBand() != (to.LID != 0) {
 			continue
@@ -66,6 +67,7 @@ func rate(ports []Candidate, to Dest, route route) ([]Reach, error) {
 			reasons = append(reasons, p.Err)
 			continue
 		}
+		verdict = ErrUnreachable
 		source, match, err := p.State.source(to, route)
 		if err != nil {
 			reasons = append(reasons, err)
@@ -80,21 +82,14 @@ func rate(ports []Candidate, to Dest, route route) ([]Reach, error) {
 		}
 	}
 	switch {
-	case slices.ContainsFunc(reach, func(r Reach) bool { return r > ReachUnknown }):
-		for i := range reach {
-			if reach[i] == ReachUnknown { // on separate rails, it would only add a failure
-				reach[i] = ReachNone
-			}
-		}
-		return reach, nil
-	case slices.Contains(reach, ReachUnknown):
+	case slices.ContainsFunc(reach, func(r Reach) bool { return r != ReachNone }):
 		return reach, nil
 	case len(reasons) > 0:
-		return nil, errors.Join(reasons...)
+		return nil, fmt.Errorf("%w: %w", verdict, errors.Join(reasons...))
 	case to.LID != 0:
-		return nil, errors.New("the client is on InfiniBand, and this node serves no InfiniBand port")
+		return nil, DownBecause(errors.New("the client is on InfiniBand, and this node serves no InfiniBand port"))
 	}
-	return nil, errors.New("the client is on Ethernet, and this node serves no Ethernet port")
+	return nil, DownBecause(errors.New("the client is on Ethernet, and this node serves no Ethernet port"))
 }
 
 // rate rates one source address. It also returns the address's route if the client is behind a

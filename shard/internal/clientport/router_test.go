@@ -72,8 +72,8 @@ func TestEveryPortWithARouteIsRated(t *testing.T) {
 		{"two metrics", "10.50.0.9", routes{{Table: main, Bits: 16}, {Table: main, Bits: 16}}, []Reach{ReachBest, ReachBest}},
 		{"a rule by source address", "10.50.0.9", routes{{Table: main, Bits: 16}, {Table: own}}, []Reach{ReachBest, ReachBest}},
 		{"a less specific route", "10.50.0.9", routes{{Table: main, Bits: 16}, {Table: main}}, []Reach{ReachBest, ReachBackup}},
-		{"routed rails", "10.50.0.9", routes{{Table: main, Bits: 16}, nil}, []Reach{ReachBest, ReachNone}},
-		{"rails in subnets", "10.1.0.9", routes{{Table: main, Bits: 24}, nil}, []Reach{ReachBest, ReachNone}},
+		{"routed rails", "10.50.0.9", routes{{Table: main, Bits: 16}, nil}, []Reach{ReachBest, ReachUnknown}},
+		{"rails in subnets", "10.1.0.9", routes{{Table: main, Bits: 24}, nil}, []Reach{ReachBest, ReachUnknown}},
 		{"a gateway between rails", "10.1.0.9", routes{{Table: main, Bits: 24}, {Table: own}}, []Reach{ReachBest, ReachBackup}},
 	} {
 		ports, subnets := hostWith([]string{"10.1.0.1/24", "10.2.0.1/24"})
@@ -81,6 +81,25 @@ func TestEveryPortWithARouteIsRated(t *testing.T) {
 		from := func(source netip.Addr) *adapter.SourceRoute { return c.routes[source.As4()[1]-1] }
 		if got, err := rate(ports, Dest{GID: gid(c.client)}, route{best, from}); err != nil || !slices.Equal(got, c.want) {
 			t.Errorf("%s: %v, %v, expected %v", c.name, got, err, c.want)
+		}
+	}
+}
+
+func TestAnotherAddressFamilyIsUnreachableWhileAnyPortServes(t *testing.T) {
+	for want, specs := range map[error][]string{
+		ErrUnreachable: {"fd00::1/64", "failed"},
+		ErrDown:        {"fd00::1/64 failed", "failed"},
+	} {
+		ports, _ := hostWith(specs)
+		for i := range ports {
+			if ports[i].Err != nil {
+				ports[i].Err = errors.New("no link")
+			}
+		}
+		to := Dest{GID: gid("10.1.0.9")}
+		_, err := rate(ports, to, route{Route: adapter.Route{Dest: to.GID.Addr()}})
+		if !errors.Is(err, want) || errors.Is(err, ErrDown) == errors.Is(err, ErrUnreachable) {
+			t.Errorf("%q: %v, expected only %q", specs, err, want)
 		}
 	}
 }

@@ -15,8 +15,9 @@ import (
 
 // Reasons for refusing a client.
 var (
-	ErrDown    = errors.New("no RDMA port is active")
-	ErrClosing = errors.New("the node is stopping")
+	ErrDown        = errors.New("no RDMA port is active")
+	ErrUnreachable = errors.New("the network has no way to the client's RDMA address")
+	ErrClosing     = errors.New("the node is stopping")
 )
 
 // DownBecause returns ErrDown with its reason.
