@@ -80,29 +80,34 @@ func (c *Client) connect(ctx context.Context, q call) (*Connection, error) {
 // Endpoint is the node that accepts the connection's tokens, as in NodeStatus.
 func (k *Connection) Endpoint() string { return k.endpoint }
 
+// portError marks a failure of this host's end of a connection, which says nothing about the node.
+type portError struct{ error }
+
+func (e portError) Unwrap() error { return e.error }
+
 func (k *Connection) make(ctx context.Context, q call) error {
 	a, state := k.rail, k.rail.state.Load()
 	k.generation = state.generation
 	port, err := a.dev.Port(a.name.Number)
 	if err != nil {
-		return err
+		return portError{err}
 	}
 	gid, err := a.dev.FindGID(a.name.Number, state.gid.GID, state.gid.Type) // its index may have moved
 	if err != nil {
-		return err
+		return portError{err}
 	}
 	pkeyIndex, _, err := a.dev.FindPKey(a.name.Number, k.c.cfg.PKey)
 	if err != nil {
-		return err
+		return portError{err}
 	}
 	if k.cq, err = a.dev.CreateCQ(2, a.dev.NextVector()); err != nil {
-		return err
+		return portError{err}
 	}
 	if k.qp, err = a.pd.CreateQP(verbs.QPConfig{SendCQ: k.cq, RecvCQ: k.cq, SendWR: 1, RecvWR: 1, SendSGE: 1}); err != nil {
-		return err
+		return portError{err}
 	}
 	if err := k.qp.Init(verbs.InitAttr{Port: a.name.Number, PKeyIndex: pkeyIndex, Access: verbs.AccessRemoteRead | verbs.AccessRemoteWrite}); err != nil {
-		return err
+		return portError{err}
 	}
 	mine := rdma.Side{GID: state.gid.GID, QPN: k.qp.Num(), PSN: rand.Uint32() & (1<<24 - 1), MTU: port.ActiveMTU.Bytes(),
 		RdAtomic: max(1, min(a.dev.Limits().MaxQPRdAtom, maxResponder))}
@@ -114,7 +119,7 @@ func (k *Connection) make(ctx context.Context, q call) error {
 		return err
 	}
 	if err := k.enter(port, gid.Index, mine, answer.Side, answer.Path); err != nil {
-		return oerr.E("client.connection", oerr.Unavailable, err)
+		return oerr.E("client.connection", oerr.Unavailable, portError{err})
 	}
 	k.node, k.id = answer.Node, answer.Conn
 	k.otherPorts = int(answer.Path.OtherPorts)

@@ -10,13 +10,14 @@ import (
 )
 
 const (
-	rememberFor      = time.Minute // after this, a feature that the server lacked is tried again
-	reasonAddress    = "address"
-	reasonSelfTest   = "self_test"
-	reasonNoAnswer   = "no_answer"
-	reasonMTU        = "mtu"
-	reasonConnection = "connection"
-	reasonClientPort = "client_port" // not from a node: this host's port is down or unusable
+	rememberFor        = time.Minute // after this, a feature that the server lacked is tried again
+	reasonAddress      = "address"
+	reasonSelfTest     = "self_test"
+	reasonNoAnswer     = "no_answer"
+	reasonMTU          = "mtu"
+	reasonConnection   = "connection"
+	reasonClientPort   = "client_port"   // not from a node: this host's port is down or unusable
+	reasonNotDelivered = "not_delivered" // not from a node: a read's bytes did not arrive
 )
 
 // serverLimits records what the server has recently shown that it lacks.

@@ -186,8 +186,12 @@ func (s *nodeSet) linkFailed(k *link, began time.Time, cause error) {
 	defer s.mu.Unlock()
 	rail, factor := k.rail, 1
 	rail.recordFailureLocked(cause)
-	if d := declineIn(cause); d != nil && d.unregistered() {
+	switch d := declineIn(cause); {
+	case d == nil:
+	case d.unregistered():
 		return // the path is not at fault, and other buffers may be registered
+	case d.reason == reasonNotDelivered:
+		k.probes.failure = d // a probe would pass at once, and each read would wait for its data again
 	}
 	if rail.bytes.Load() == 0 && rail != s.primaryLocked() {
 		factor = unprovenFactor

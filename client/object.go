@@ -26,7 +26,7 @@ type Result struct {
 	Size  int64 // of the whole object, after Head or where a range was asked for; otherwise −1
 	RDMA  bool  // the body went over RDMA
 	// Declined is why a server that was asked for RDMA answered over HTTP, as it says: a reason such as busy, or "" where
-	// it was not asked or did not decline.
+	// it was not asked or did not decline. The client's own reasons are client_port and not_delivered.
 	Declined string
 
 	VersionID string // "" in a bucket without versioning

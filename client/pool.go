@@ -36,8 +36,8 @@ func newConnections() *connections {
 	return &connections{slots: make(chan struct{}, maxConnections)}
 }
 
-// take returns a connection for one request; the error wraps ErrDeclined when the server makes none for now. With
-// fresh, it is a new one. Call put.
+// take returns a connection for one request; the error wraps ErrDeclined when the server makes none for now, and
+// is a *railDecline when this host's port cannot. With fresh, it is a new one. Call put.
 func (p *connections) take(ctx context.Context, c *Client, q call, fresh bool) (*Connection, error) {
 	select {
 	case p.slots <- struct{}{}:
@@ -58,6 +58,9 @@ func (p *connections) take(ctx context.Context, c *Client, q call, fresh bool) (
 	}
 	if err != nil {
 		<-p.slots
+	}
+	if _, own := errors.AsType[portError](err); own {
+		err = &railDecline{reason: reasonClientPort, cause: err}
 	}
 	return k, err
 }
@@ -171,7 +174,7 @@ func (c *Client) overOneConnection(ctx context.Context, q call, l *lease, fresh 
 func (k *Connection) request(ctx context.Context, q call, l *lease) (out outcome, good bool, err error) {
 	if q.reads {
 		if err := k.Expect(); err != nil {
-			return outcome{}, false, err
+			return outcome{}, false, &railDecline{reason: reasonClientPort, cause: err}
 		}
 	}
 	out, known, err := k.c.withToken(ctx, q, l, k.token)
@@ -190,7 +193,8 @@ func (k *Connection) request(ctx context.Context, q call, l *lease) (out outcome
 		}
 		if err != nil {
 			out.discardBody()
-			return outcome{}, false, fmt.Errorf("the answer says done, and the memory does not have it: %w", err)
+			err = fmt.Errorf("the node reported a read as done, but its data did not arrive: %w", err)
+			return outcome{}, false, &railDecline{reason: reasonNotDelivered, cause: err}
 		}
 	}
 	return out, true, nil

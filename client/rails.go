@@ -60,11 +60,11 @@ func (d *railDecline) Error() string {
 // unregistered reports whether the buffer could not be registered with the rail.
 func (d *railDecline) unregistered() bool { return d.reason == "" && d.cause != nil }
 
-// unanswered reports whether a probe has not reached the port. Other declines may hold for only one
-// node.
+// unanswered reports whether a probe or a read has not reached the port. Other declines may hold for
+// only one node.
 func (d *railDecline) unanswered() bool {
 	switch d.reason {
-	case reasonNoAnswer, "other_host", "unreachable", reasonAddress:
+	case reasonNoAnswer, "other_host", "unreachable", reasonAddress, reasonNotDelivered:
 		return true
 	}
 	return worthRetrying(slowDownIn(d.cause))
@@ -230,7 +230,7 @@ func (c *Client) tryTransfer(ctx context.Context, q call, try attempt) error {
 
 // withoutRails ends an attempt for which no rail is left. Further ports must not change the result,
 // so it is that of the primary rail: HTTP if that was declined or answers no probe, and otherwise its
-// error.
+// error. A node whose writes are lost first gives way to another, which may reach this host.
 func (c *Client) withoutRails(ctx context.Context, q call, try attempt, failures map[*link]error) error {
 	primary := c.nodes.primaryLink(q.node)
 	if primary.rail == nil {
@@ -245,6 +245,10 @@ func (c *Client) withoutRails(ctx context.Context, q call, try attempt, failures
 	}
 	switch {
 	case q.declined != nil:
+		lost := q.declined.reason == reasonNotDelivered
+		if lost && len(q.route.postponed) < nodesToBlameRail && c.nodes.postpone(q.route) {
+			return unsentError{q.declined}
+		}
 	case failed != nil:
 		return failed
 	case probed != nil:

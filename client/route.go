@@ -9,7 +9,7 @@ import (
 //
 // Waiting for an overloaded node is wasteful beside an idle one, so a SlowDown postpones the node
 // while an untried healthy one exists. That one may turn out to be down, so a postponed node can be
-// picked again, and is then retried.
+// picked again, and is then retried. A node whose writes do not arrive is postponed too.
 type route struct {
 	batch     bool
 	retries   int     // after SlowDown; also the most nodes that are postponed
@@ -44,8 +44,8 @@ func (r *route) prefersLocked(n, other *node) bool {
 	return cmp.Or(r.rankLocked(n)-r.rankLocked(other), n.running-other.running) < 0
 }
 
-// postpone reports whether to leave the current node after a SlowDown, and if so moves it from
-// tried to postponed.
+// postpone reports whether to leave the current node for now, and if so moves it from tried to
+// postponed.
 func (s *nodeSet) postpone(r *route) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
