@@ -204,7 +204,7 @@ func TestWithoutAnAnswerBodiesUseHTTPUntilARetestAtTheNextNodeSucceeds(t *testin
 	c := skipDiscovery(probingClient(t, Config{}, first, second))
 	expectReads(t, c, "no_answer no_answer no_answer no_answer")
 	_, noToken := bufferOf(t, c, 1).Token(0, 1)
-	if strings.Count(fmt.Sprint(c.NoRDMA()), "no_answer") != 4 || noToken == nil || registrations(c) > 0 {
+	if !strings.Contains(fmt.Sprint(c.NoRDMA()), "mlx5_0:1, mlx5_1:1, mlx5_1:2, mlx5_3:1: no_answer") || noToken == nil || registrations(c) > 0 {
 		t.Errorf("%v; %v; %d registrations", c.NoRDMA(), noToken, registrations(c))
 	}
 	makeRetestsDue(c)
@@ -313,7 +313,7 @@ func TestRefusedAddressesOfOffRoutePortsFailNoRequest(t *testing.T) {
 	}
 	expectReads(t, c, "address address address")
 	n.expect(t, "probe", 2)
-	if got := strings.Count(fmt.Sprint(c.NoRDMA()), "AccessDenied"); got != 2 {
+	if got := fmt.Sprint(c.NoRDMA()); strings.Count(got, "AccessDenied") != 1 || strings.Count(got, "mlx5_") != 2 {
 		t.Errorf("%v, expected the refusal of each port", c.NoRDMA())
 	}
 	n.on("probe", succeed)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -172,13 +173,14 @@ func (c *Client) callersRail(op string, preferred *adapter) (*adapter, error) {
 
 var errNoPortAnswers = errors.New("no RDMA port of this host reaches the nodes")
 
-// portFailures names each port and its failure if none works. It is nil if the nodes have only
-// refused RDMA, which each request reports.
+// portFailures names each failure once, with its ports, if no port works. It is nil if the nodes
+// have only refused RDMA, which each request reports.
 func (c *Client) portFailures() error {
 	c.nodes.mu.Lock()
 	defer c.nodes.mu.Unlock()
 	var (
-		failures             []error
+		failures             []error                 // one for each text
+		ports                = map[string][]string{} // by the text of their failure
 		refused, unreachable bool
 	)
 	for _, rail := range c.nodes.rails {
@@ -188,7 +190,15 @@ func (c *Client) portFailures() error {
 		}
 		refused = refused || !rail.uselessLocked()
 		unreachable = unreachable || rail.unreachable
-		failures = append(failures, fmt.Errorf("%s: %w", rail.name, failure))
+		text := failure.Error()
+		if ports[text] == nil {
+			failures = append(failures, failure)
+		}
+		ports[text] = append(ports[text], rail.name.String())
+	}
+	for i, failure := range failures {
+		names := slices.Sorted(slices.Values(ports[failure.Error()]))
+		failures[i] = fmt.Errorf("%s: %w", strings.Join(names, ", "), failure)
 	}
 	summary := verbs.ErrNoDevice
 	if unreachable {

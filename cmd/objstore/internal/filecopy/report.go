@@ -65,10 +65,24 @@ func (r *report) moved(res client.Result) {
 	}
 	r.httpBytes.Add(res.Bytes)
 	if res.Declined != "" {
-		r.noteHTTP("RDMA was declined: " + res.Declined)
+		r.noteHTTP(explainDecline(res.Declined))
 	} else if res.Bytes > inlineBytes {
 		r.noteHTTP(unregistered + ", or an endpoint is not objstore")
 	}
+}
+
+// explainDecline adds the cause to a reason whose name does not tell it.
+func explainDecline(reason string) string {
+	switch reason {
+	case "other":
+		return "the node's adapter reported an error (other); on the node, read objstore's log and dmesg"
+	case "not_delivered":
+		return "data that a node wrote by RDMA did not arrive (not_delivered); " +
+			"check both adapters, and run objstore pfc-check"
+	case "client_port":
+		return "this host's RDMA port is down, or cannot connect to a node (client_port); check rdma link and the routes"
+	}
+	return "RDMA was declined: " + reason
 }
 
 func (r *report) noteHTTP(reason string) { r.whyHTTP.CompareAndSwap(nil, &reason) }
@@ -88,6 +102,11 @@ func describe(err error) string {
 		err = e
 	}
 	return terminal.Line(oerr.Message(err))
+}
+
+// describeAll returns the causes that an error joins as one line.
+func describeAll(err error) string {
+	return terminal.Line(strings.ReplaceAll(oerr.Message(err), "\n", "; "))
 }
 
 // showProgress updates the meter until stop is called.

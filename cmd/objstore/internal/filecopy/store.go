@@ -91,7 +91,7 @@ func (s *store) whyHTTP() string {
 		return "the store is not objstore"
 	}
 	if err := s.data.NoRDMA(); err != nil {
-		return describe(err)
+		return describeAll(err)
 	}
 	return ""
 }

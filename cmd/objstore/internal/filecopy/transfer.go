@@ -14,7 +14,7 @@ func (r *run) allocate(n int) (*buffer, error) {
 	if err == nil {
 		return &buffer{b, r.store.data}, nil
 	}
-	r.report.noteHTTP(unregistered + ": " + describe(err))
+	r.report.noteHTTP(unregistered + ": " + describeAll(err))
 	b, err = r.store.plain.Alloc(n)
 	return &buffer{b, r.store.data.OverHTTP()}, err
 }
