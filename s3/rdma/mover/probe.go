@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"objstore/internal/edge/portprobe"
+	"objstore/internal/verbs"
 	"objstore/s3/rdma"
 	"objstore/shard/dc"
 	shardrc "objstore/shard/rc"
@@ -88,5 +90,9 @@ func probeRefusal(err error) error {
 	} else if reason := connectionReason(err); reason != ReasonLate { // which is its default
 		return refusal(reason, err)
 	}
-	return &rdma.Refusal{Reason: string(cause), Err: err, Advice: cause.Hint(0)}
+	advice := cause.Hint(0)
+	if status, ok := errors.AsType[verbs.Status](err); ok && cause == CauseOther { // no log has a probe's status
+		advice = fmt.Sprintf("the node's adapter reported an error (%v); on the node, read objstore's log and dmesg", status)
+	}
+	return &rdma.Refusal{Reason: string(cause), Err: err, Advice: advice}
 }

@@ -153,6 +153,9 @@ func refusal(reason string, err error) *rdma.Refusal {
 		no.Denied, no.Advice = true, rc.ErrOwner.Error()
 	case ReasonSelfTest:
 		no.Advice = "the node's RDMA port failed its self-test; objstore admin info shows why"
+	case ReasonUnreachable:
+		no.Advice = "the node has no route to the client's RDMA address, or uses the other IP version; " +
+			"if the client's port has both versions, name its other address"
 	}
 	return no
 }

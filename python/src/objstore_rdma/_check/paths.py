@@ -35,7 +35,11 @@ _FIXES = {
     "no_device": f"give the node an adapter, rdma-core and enough locked memory; {_ASK_NODE}",
     "port_down": "bring the port up; `rdma link` shows its state, here and on the node",
     "self_test": f"check the driver and firmware of the node's adapter; {_ASK_NODE}",
-    "unreachable": "give the node a route to this port's address",
+    "unreachable": (
+        "give the node a route to this port's address; if the nodes use the other IP version, "
+        "name the port's other address in OBJSTORE_DEVICES"
+    ),
+    "other": "the node's adapter reported an error; on the node, read objstore's log and dmesg",
     "address": f"connect from this port's address, or {_NETWORKS}",
     "proxy": f"connect to the nodes directly, or {_NETWORKS}",
     "node_address": "set OBJ_S3_RDMA_LOCAL=allow on the nodes",
