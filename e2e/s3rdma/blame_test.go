@@ -253,6 +253,8 @@ func TestStatusBlamesNodesForTheirOwnFailuresOnly(t *testing.T) {
 
 	r.nodeFaults(2, "error any 4 -1") // a local protection error
 	r.await(admin.HealthDegraded, "requests through node n3 are failing")
+	r.nodeFaults(2, "error any 4 -1", "error loopback 4 -1")
+	r.await(admin.HealthDegraded, "RDMA port mlx5_0:1 failed its self-test on node n3")
 	r.nodeFaults(2)
 
 	good := r.bareClient("mlx5_0", clientAddr, dc.DefaultKey, faultyBytes)

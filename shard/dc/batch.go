@@ -116,7 +116,7 @@ func (o *Order) run(ctx context.Context, in *initiator, wrs ...verbs.DCWR) error
 			return err
 		}
 		for _, c := range buf[:n] {
-			if err := c.Err(); err != nil {
+			if err := o.on.port.ErrorOf(c); err != nil {
 				return requestError{err, c.ID}
 			}
 			if c.ID == wrs[len(wrs)-1].ID {

@@ -47,7 +47,7 @@ func (f *Fabric) ProbePort(ctx context.Context, peer Peer, w Window, nonce []byt
 	}
 	ports := slices.Concat(choice.Best, choice.Avoided)
 	if choice.Failing {
-		ports = f.ports.Ports // earlier failures say nothing about which of them works now
+		ports = choice.Allowed // earlier failures say nothing about which of them works now
 	}
 	type result struct {
 		class Class
@@ -172,7 +172,7 @@ func (p portProbe) await(o *Order, in *initiator) error {
 		waited += min(time.Since(began), maxCountedSlice)
 		switch {
 		case n > 0:
-			return done[0].Err()
+			return o.on.port.ErrorOf(done[0])
 		case o.ctx.Err() != nil:
 			return clientport.DownBecause(context.Cause(o.ctx))
 		case err != nil && !expired:

@@ -60,6 +60,17 @@ func TestAPortProbeTellsTheClientFromAnotherHostAtItsAddress(t *testing.T) {
 	}
 }
 
+// A client whose probe fails sends no transfer that could reveal the fault.
+func TestAPortProbeAloneRevealsAFailingAdapter(t *testing.T) {
+	f := openFabric(t, Config{})
+	m := clientMemory(t, "mlx5_1", 4096, everything)
+	faults(t, "error any 4 -1", "error loopback 4 -1")
+	if _, err := f.ProbePort(t.Context(), m.peer, Window{}, nil); !errors.Is(err, verbs.StatusLocalProtection) {
+		t.Fatal(err)
+	}
+	testwait.Until(t, "the self-test to fail", func() bool { return f.Stats().Rails[0].SelfTest.Err != nil })
+}
+
 func TestSilentPortsCountAgainstNoPortOfTheNode(t *testing.T) {
 	f := openFabric(t, Config{})
 	m := clientMemory(t, "mlx5_1", 4096, everything)

@@ -79,7 +79,7 @@ func (t *Transfer) await(ctx context.Context, posted int) (done int, err error) 
 			return done, clientwait.Stopped(ctx)
 		}
 		for _, c := range buf[:n] {
-			done, err = int(c.ID)+1, cmp.Or(err, c.Err())
+			done, err = int(c.ID)+1, cmp.Or(err, t.c.o.port.ErrorOf(c))
 		}
 	}
 	return done, err

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"objstore/internal/verbs"
 	"objstore/shard/adapter"
 )
 
@@ -24,9 +26,14 @@ type SelfTest struct {
 
 // Gate keeps a port out of service until it has passed a self-test. The zero Gate is closed. One goroutine at a time calls Run
 // and Reset.
+//
+// An adapter can also start to fail its own requests while its link stays up. Clients then use HTTP, and nothing would
+// report the port. So such an error makes an open gate repeat the test. Invariant: that test closes the gate only if it meets
+// such an error too, and never because the port is busy with clients.
 type Gate struct {
-	pace  adapter.Pace
-	retry time.Time
+	pace    adapter.Pace
+	retry   time.Time
+	doubted atomic.Bool
 
 	mu struct {
 		sync.Mutex
@@ -38,11 +45,12 @@ type Gate struct {
 // port: the next test is due after a pause that doubles from adapter.FirstPause to adapter.MaxPause. A test that ctx
 // interrupts has no result.
 func (g *Gate) Run(ctx context.Context, port Name, test func(context.Context) error) {
-	if g.Result().Passed || time.Now().Before(g.retry) {
+	open, doubted := g.Result().Passed, g.doubted.Swap(false)
+	if (open && !doubted) || time.Now().Before(g.retry) {
 		return
 	}
 	err := test(ctx)
-	if ctx.Err() != nil {
+	if ctx.Err() != nil || (open && !isAdapterFault(err)) {
 		return
 	}
 	g.mu.Lock()
@@ -53,9 +61,24 @@ func (g *Gate) Run(ctx context.Context, port Name, test func(context.Context) er
 	}
 	// The cause is kept as text, so that callers do not take the test's timeout or overload for that of their own request.
 	g.mu.Err = fmt.Errorf("%w: %s: %s", ErrSelfTest, port, err.Error())
+	g.mu.Passed = false
 	g.mu.Failures++
 	now := time.Now()
 	g.retry = now.Add(g.pace.Next(now))
+}
+
+// Observe takes the result of a request that the port has sent.
+func (g *Gate) Observe(err error) {
+	if isAdapterFault(err) {
+		g.doubted.Store(true)
+	}
+}
+
+// isAdapterFault reports whether a completion blames the local adapter. A peer's MTU can cause a local length error.
+func isAdapterFault(err error) bool {
+	status, _ := errors.AsType[verbs.Status](err)
+	return status == verbs.StatusLocalOperation || status == verbs.StatusLocalProtection ||
+		status == verbs.StatusFatal || status == verbs.StatusGeneral
 }
 
 // Reset closes the gate and makes a test due at once. Call it when the port goes down or its device fails.

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"objstore/internal/verbs"
 )
 
 func TestGateRetriesWithABoundedBackOffUntilATestPasses(t *testing.T) {
@@ -32,6 +34,37 @@ func TestGateRetriesWithABoundedBackOffUntilATestPasses(t *testing.T) {
 			t.Errorf("pauses of %v s and %+v, expected %v and a pass", pauses, g.Result(), want)
 		}
 	})
+}
+
+func TestAnOpenGateClosesOnlyIfARepeatedTestConfirmsTheAdaptersFault(t *testing.T) {
+	const fault = verbs.StatusLocalProtection
+	for name, c := range map[string]struct {
+		observed, result error
+		tests            int
+		open             bool
+	}{
+		"confirmed":     {fault, fault, 1, false},
+		"a single one":  {fault, nil, 1, true},
+		"a busy port":   {fault, context.DeadlineExceeded, 1, true},
+		"a dead client": {verbs.StatusRetryExceeded, fault, 0, true},
+		"a wrong MTU":   {verbs.StatusLocalLength, fault, 0, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var g Gate
+			g.Run(t.Context(), Name{}, context.Context.Err)
+			g.Observe(c.observed)
+			tests := 0
+			for range 3 {
+				g.Run(t.Context(), Name{}, func(context.Context) error {
+					tests++
+					return c.result
+				})
+			}
+			if tests != c.tests || (g.Err() == nil) != c.open || g.Result().Passed != c.open {
+				t.Errorf("%s: %d tests and %+v, expected %d", name, tests, g.Result(), c.tests)
+			}
+		})
+	}
 }
 
 func TestAnInterruptedTestLeavesTheGateClosedWithoutAFailure(t *testing.T) {

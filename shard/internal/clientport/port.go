@@ -138,5 +138,13 @@ func (p *Port[D]) Status() Candidate {
 // SelfTest returns the port's self-test record.
 func (p *Port[D]) SelfTest() SelfTest { return p.gate.Result() }
 
+// ErrorOf returns the error of a request that the port has sent. If that blames the adapter, the port
+// repeats its self-test.
+func (p *Port[D]) ErrorOf(c verbs.Completion) error {
+	err := c.Err()
+	p.gate.Observe(err)
+	return err
+}
+
 // PathTo names the way from this port to a client.
 func (p *Port[D]) PathTo(to Dest) Path { return Path{Port: p.label, Client: to.Client()} }

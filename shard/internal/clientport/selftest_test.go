@@ -73,6 +73,19 @@ func TestAPortIsTestedAgainAfterAnOutage(t *testing.T) {
 	}
 }
 
+func TestAPortWhoseAdapterFailsInServiceDeclinesUntilItWorksAgain(t *testing.T) {
+	eachTransport(t, func(t *testing.T, transport string) {
+		s := openServer(t, transport, dc.Config{}, ethernet).awaitUp()
+		setFaults(t, "error any 4 -1", "error loopback 4 -1")
+		if err := s.serve(roceClient("10.1.0.9")); !errors.Is(err, verbs.StatusLocalProtection) {
+			t.Fatalf("serving a client: %v, expected the adapter's error", err)
+		}
+		s.expectSelfTestDecline()
+		setFaults(t)
+		check(t, s.awaitUp().serve(roceClient("10.1.0.9")))
+	})
+}
+
 func TestAPortThatComesUpLaterIsTestedAndServes(t *testing.T) {
 	eachTransport(t, func(t *testing.T, transport string) {
 		setFaults(t, "down any 0 -1 "+ethernetTwin)
