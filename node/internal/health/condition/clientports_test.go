@@ -58,6 +58,39 @@ func TestStatusNamesTheNodesWhoseRDMAMTUDiffers(t *testing.T) {
 	}
 }
 
+func TestStatusSendsTheOperatorToTheNodeThatRDMAFaultsShare(t *testing.T) {
+	for name, c := range map[string]struct {
+		failing  map[ident.Node][]uint32
+		railDown ident.Node
+		want     string
+	}{
+		"one pair": {map[ident.Node][]uint32{1: {3, 3}, 3: {1}}, 0,
+			"RDMA is failing on the link between nodes n1 and n3. On nodes n1 and n3, run"},
+		"a common peer": {map[ident.Node][]uint32{1: {3}, 2: {3}}, 0,
+			"RDMA is failing on the links between node n3 and nodes n1 and n2. On node n3, run"},
+		"a common sender": {map[ident.Node][]uint32{2: {1, 3, 4}}, 0,
+			"RDMA is failing on the links between node n2 and nodes n1, n3 and n4. On node n2, run"},
+		"nothing in common": {map[ident.Node][]uint32{1: {2}, 3: {4}}, 0,
+			"RDMA is failing on the link between nodes n1 and n2 and 1 other link. On nodes n1 and n2, run"},
+		"a rail that is down": {map[ident.Node][]uint32{1: {3}}, 3,
+			"RDMA rail mlx5_0:1 is down on node n3, and 1 more RDMA fault. On node n3, run"},
+	} {
+		s := newSim(t, standard(4))
+		for id := ident.Node(1); id <= 4; id++ {
+			s.reports[id] = func(r *condition.Report) {
+				r.RDMA = &admin.RDMAInfo{Node: uint32(id), Rails: []admin.RDMARail{{Rail: "mlx5_0:1", Up: id != c.railDown}}}
+				for _, peer := range c.failing[id] {
+					r.RDMA.Peers = append(r.RDMA.Peers, admin.RDMAPeer{Node: peer, State: "circuit_open"})
+				}
+			}
+		}
+		h := s.info().Health
+		if got := h.Summary + ". " + h.NextAction; got != c.want+": objstore pfc-check host" {
+			t.Errorf("%s: %q, expected %q", name, got, c.want)
+		}
+	}
+}
+
 func TestStatusTellsAPortsFailureFromItsClients(t *testing.T) {
 	used, unused := &admin.S3RDMAPaths{Bytes: 1}, &admin.S3RDMAPaths{}
 	for name, c := range map[string]struct {

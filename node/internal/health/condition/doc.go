@@ -31,6 +31,7 @@
 //	health.go    the order of the findings, the status and the outages
 //	nodes.go, links.go, slow.go, drives.go, replicas.go, rebuild.go, recovery.go, notices.go  the findings
 //	preflight.go what will break later: files, backups and settings; certificates.go has the expiries
+//	rdma.go      RDMA ports and links that fail
 //	mtu.go       nodes whose RDMA MTUs differ
 //	exhausted.go nodes that lack open files or memory for connections
 //	space.go     usable space, and what full drives hold up

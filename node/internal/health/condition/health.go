@@ -58,7 +58,7 @@ func (a *advisor) faults() []finding {
 	if len(faults) == 0 { // otherwise those explain the missing voters
 		faults = a.voterFaults()
 	}
-	faults = slices.Concat(faults, a.linkFaults(), a.slowFaults(), a.masterKeyFaults(), a.rebuildFaults(), a.repairFaults(), a.rdmaFaults())
+	faults = slices.Concat(faults, a.linkFaults(), a.slowFaults(), a.masterKeyFaults(), a.rebuildFaults(), a.rdmaFaults(), a.repairFaults())
 	if outage := a.Outage(); outage != nil {
 		outage.Steps = a.recoverSteps(outage)
 		faults = append(faults, *outage)

@@ -253,7 +253,7 @@ var statusCases = []struct {
 		s.reports[1] = func(r *condition.Report) {
 			r.RDMA = &admin.RDMAInfo{Node: 1, Peers: []admin.RDMAPeer{{Node: 2, State: "circuit_open"}}}
 		}
-	}, "DEGRADED: RDMA to node n2 is failing on node n1", nil},
+	}, "DEGRADED: RDMA is failing on the link between nodes n1 and n2", nil},
 	{func(s *sim) {
 		s.reports[1] = func(r *condition.Report) { r.RDMA = &admin.RDMAInfo{Node: 1, Check: &admin.KeptCheck{Verdict: "FAIL"}} }
 	}, "DEGRADED: the last pfc-check failed on node n1", nil},

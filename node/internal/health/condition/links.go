@@ -3,7 +3,6 @@ package condition
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"objstore/admin"
 	"objstore/internal/ident"
@@ -130,6 +129,14 @@ func (a *advisor) nameLinks(pairs []pair) string {
 	if len(pairs) == 1 {
 		return "the link between " + first
 	}
+	if hub, others := commonEnd(pairs); hub != 0 {
+		return fmt.Sprintf("the links between node %s and %s", a.name(hub), enumerate("node", a.names(others)))
+	}
+	return fmt.Sprintf("the link between %s and %s", first, count(len(pairs)-1, "other link"))
+}
+
+// commonEnd returns the one node that all links share and their other ends, or zero if there is none.
+func commonEnd(pairs []pair) (ident.Node, []ident.Node) {
 	for _, hub := range pairs[0] {
 		var others []ident.Node
 		for _, p := range pairs {
@@ -137,86 +144,9 @@ func (a *advisor) nameLinks(pairs []pair) string {
 				others = append(others, p[1-at])
 			}
 		}
-		if len(others) == len(pairs) {
-			return fmt.Sprintf("the links between node %s and %s", a.name(hub), enumerate("node", a.names(others)))
+		if len(others) == len(pairs) && len(pairs) > 1 {
+			return hub, others
 		}
 	}
-	return fmt.Sprintf("the link between %s and %s", first, count(len(pairs)-1, "other link"))
-}
-
-// rdmaFaults names the first fault and counts the rest, because the RDMA tables list them all.
-func (a *advisor) rdmaFaults() []finding {
-	var faults []finding
-	add := func(id uint32, what string) {
-		node := "node " + a.name(ident.Node(id))
-		faults = append(faults, degraded(admin.KindRDMA, node, what+" on "+node, offer("On "+node+", run", "objstore pfc-check host")...))
-	}
-	for _, n := range a.info.RDMA {
-		for _, r := range n.Rails {
-			if !r.Up {
-				add(n.Node, "RDMA rail "+r.Rail+" is down")
-			}
-		}
-		for _, p := range n.Peers {
-			if p.State == "circuit_open" && a.answered(ident.Node(p.Node)) {
-				add(n.Node, "RDMA to node "+a.name(ident.Node(p.Node))+" is failing")
-			}
-		}
-		if n.Check != nil && n.Check.Verdict == "FAIL" {
-			add(n.Node, "the last pfc-check failed")
-		}
-	}
-	for _, n := range a.info.S3RDMA {
-		for _, p := range n.Ports {
-			if p.FailedSelfTest() {
-				add(n.Node, "RDMA port "+p.Name+" failed its self-test")
-			}
-			if a.failedInService(ident.Node(n.Node), p) {
-				add(n.Node, "RDMA port "+p.Name+" is down")
-			}
-			// Without a broken path, it is an older release that has only met dead clients.
-			if fault := p.PathFault(); fault != "" && (cutOff(p) || (p.Paths.Silent && p.Paths.Broken > 0)) {
-				add(n.Node, "RDMA port "+p.Name+" "+fault)
-			}
-		}
-	}
-	if len(faults) > 1 {
-		faults[0].Text += ", and " + count(len(faults)-1, "more RDMA fault")
-	}
-	return faults[:min(len(faults), 1)]
-}
-
-func cutOff(p admin.S3RDMAPort) bool { return p.Paths != nil && p.Paths.CutOff }
-
-// failedInService reports whether a port that has carried clients' data is down, and has no other
-// fault that says so. A port that is unplugged or unused is no fault.
-func (a *advisor) failedInService(node ident.Node, p admin.S3RDMAPort) bool {
-	if p.Up || p.FailedSelfTest() || p.Paths == nil || p.Paths.Bytes == 0 {
-		return false
-	}
-	between := a.in.Reports[node].RDMA
-	return between == nil || !slices.ContainsFunc(between.Rails, func(r admin.RDMARail) bool {
-		port, _, _ := strings.Cut(r.Rail, "@")
-		return port == p.Name && !r.Up
-	})
-}
-
-// clientPathNotices names the clients that answer on only some ports of a node. The remaining
-// ports reach other clients, or have never reached these, so the search begins at the client.
-func (a *advisor) clientPathNotices() []finding {
-	var clients []string
-	for _, n := range a.info.S3RDMA {
-		for _, p := range n.Ports {
-			if p.PathFault() != "" && !p.Paths.Silent {
-				clients = append(clients, p.Paths.Clients...)
-			}
-		}
-	}
-	if len(clients) == 0 {
-		return nil
-	}
-	slices.Sort(clients)
-	subject := enumerate("client", slices.Compact(clients))
-	return []finding{notice(admin.KindRDMA, subject, "some RDMA ports do not reach "+subject,
-		say("Check the routes and switches from %s to the ports that are listed as partly silent.", subject))}
+	return 0, nil
 }
