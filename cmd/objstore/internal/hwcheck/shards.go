@@ -199,9 +199,9 @@ func countedBytes(report admin.NodeReport, op, transport string) int64 {
 }
 
 // judge returns a mismatch with the fixes if there are fallbacks, or if the gateway has no working
-// path to a living node. In a large cluster, one object misses most nodes.
+// path to a living node, or a failing one. In a large cluster, one object misses most nodes.
 func (t *shardTest) judge(fell fallbackError) error {
-	var faults, fixes, cutOff []string
+	var faults, fixes, cutOff, failing []string
 	if len(fell.shards) > 0 {
 		faults = append(faults, fell.Error())
 	}
@@ -210,10 +210,19 @@ func (t *shardTest) judge(fell fallbackError) error {
 		paths := slices.DeleteFunc(slices.Clone(t.last.RDMA.Peers), func(p admin.RDMAPeer) bool { return p.Node != n.ID })
 		// A path that keeps failing soon leaves the state connecting.
 		works := slices.ContainsFunc(paths, func(p admin.RDMAPeer) bool { return p.State == "ready" || p.State == "connecting" })
-		if n.State == admin.StateAlive && len(paths) > 0 && !works {
+		broken := slices.IndexFunc(paths, func(p admin.RDMAPeer) bool { return p.State == "circuit_open" })
+		switch {
+		case n.State != admin.StateAlive || len(paths) == 0:
+		case !works:
 			cutOff = append(cutOff, fmt.Sprintf("%s (%s)", n.Name, paths[0].State))
 			reasons = append(reasons, paths[0].State)
+		case broken >= 0: // the other rails hide it from the transfers
+			failing = append(failing, n.Name+" on "+paths[broken].Rail)
+			reasons = append(reasons, paths[broken].State)
 		}
+	}
+	if len(failing) > 0 {
+		faults = append(faults, fmt.Sprintf("RDMA from %s keeps failing to %s", t.gateway.Name, strings.Join(failing, ", ")))
 	}
 	if len(cutOff) > 0 {
 		faults = append(faults, fmt.Sprintf("%s has no RDMA path to %s", t.gateway.Name, strings.Join(cutOff, ", ")))

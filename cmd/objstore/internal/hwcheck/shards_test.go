@@ -136,7 +136,10 @@ func TestTheShardRowPassesOnlyWithProof(t *testing.T) {
 		"a node outside the test": {func(g *fakeGateway) { g.rdma.Peers[22].State = "peer" }, Fail, "path to n24 .*OBJ_RDMA_INTERNODE=on", 1},
 		"a node that connects":    {func(g *fakeGateway) { g.rdma.Peers[22].State = "connecting" }, Pass, "", 1},
 		"one of two rails": {func(g *fakeGateway) {
-			g.rdma.Peers = append(g.rdma.Peers, admin.RDMAPeer{Node: 24, State: "circuit_open"})
+			g.rdma.Peers = append(g.rdma.Peers, admin.RDMAPeer{Node: 24, Rail: "mlx5_1:1", State: "circuit_open"})
+		}, Fail, "from n1 keeps failing to n24 on mlx5_1:1; check the cables", 1},
+		"a peer with fewer rails": {func(g *fakeGateway) {
+			g.rdma.Peers = append(g.rdma.Peers, admin.RDMAPeer{Node: 24, State: "peer"})
 		}, Pass, "", 1},
 		"a dead node": {func(g *fakeGateway) {
 			g.rdma.Peers[22].State = "circuit_open"
