@@ -148,7 +148,7 @@ def test_a_wrong_setting_is_named(url, check, variables, finding):
 
 
 def test_bad_arguments_are_named(check):
-    assert check("s3://no-such-bucket").says("failed", "sample", "NoSuchBucket")
+    assert check("s3://no-such-bucket").says("failed", "sample", "NoSuchBucket", "bucket add")
     for argument in "http://127.0.0.1:1", "s3://", "--timeout=nan", "--dc-key=-1":
         with pytest.raises(SystemExit, match="2"):
             check(argument)

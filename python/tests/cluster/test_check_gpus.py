@@ -86,6 +86,7 @@ def test_a_broken_direct_path_fails_until_the_user_stages(folder, check, fault):
 
     result = check(folder, EMULATED_GPU=fault, OBJSTORE_GPU="staged")
     assert (result.failed, statuses(result)[ROWS[0]]) == (set(), "warning")
+    assert result.says("warning", "gpu_path", "do not set OBJSTORE_GPU=direct")
     assert result.says("ok", "gpu_setting", "keep OBJSTORE_GPU=staged")
 
 
@@ -103,6 +104,14 @@ def test_a_fault_that_only_a_large_part_meets_fails_its_row(folder, check, fault
     assert [key for key, status in statuses(result).items() if status != "ok"] == [row]
     assert result.says("failed", "gpu_path", cause)
     assert result.says("warning", "gpu_setting", "export OBJSTORE_GPU=staged")
+
+
+def test_the_upload_is_long_even_beside_a_short_sample(cluster, bucket, check):
+    cluster.s3.put_object(Bucket=bucket, Key="short", Body=DATA[: 1 << 20])
+    result = check(bucket, EMULATED_GPU="long reads")
+    assert result.says("ok", "gpu_path", "direct, 1 MiB verified;")
+    assert result.says("failed", "gpu_path", "direct", "BadDigest")
+    assert result.says("ok", "gpu_path", "staged, 5 MiB verified at")
 
 
 def test_a_broken_staged_path_fails_its_row(cluster, bucket, folder, check):

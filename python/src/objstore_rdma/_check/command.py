@@ -46,7 +46,8 @@ _MAX_TIMEOUT_SECONDS = 60
 _TIMEOUTS_PER_REQUEST = 5  # a request may have to wait for an election
 _DRIVER_FIX = "check the driver with `nvidia-smi`"
 _KEYS_FIX = "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or AWS_PROFILE"
-_SIGNATURE_FIXES = {
+_FIXES_BY_CODE = {
+    "NoSuchBucket": "correct the bucket's name, or create it with `objstore admin bucket add NAME`",
     "RequestTimeTooSkewed": "synchronize this host's clock",
     "AuthorizationHeaderMalformed": "set AWS_REGION to the cluster's region",
 }
@@ -119,7 +120,7 @@ def _check_store(
         check, fix = "sample", "pass an object that you may read, or a folder that ends with /"
         sample, upload = sampler.prepare(options.url, buckets)
     except S3Error as error:
-        report.add(Finding("failed", check, str(error), _SIGNATURE_FIXES.get(error.code, fix)))
+        report.add(Finding("failed", check, str(error), _FIXES_BY_CODE.get(error.code, fix)))
     except UnavailableError as error:
         report.add(Finding("failed", "store", str(error), "see `objstore admin info`"))
     else:

@@ -6,6 +6,7 @@ several downloads run at once, as in a job. They all bring the same bytes to the
 
 from __future__ import annotations
 
+import os
 import time
 import warnings
 from collections.abc import Callable
@@ -34,8 +35,9 @@ _WRONG_BYTES = "the read succeeded with wrong bytes; check this host's IOMMU and
 
 
 class Transfers:
-    """The sample's way to and from GPU memory, by the transport's path. Rates are bytes a second.
+    """The way to and from GPU memory, by the transport's path. Rates are bytes a second.
 
+    Downloads need memory of the sample's size. Uploads send random bytes, of any size.
     Each method raises Error unless the right bytes have taken exactly that path.
     """
 
@@ -61,7 +63,7 @@ class Transfers:
 
     def upload(self, part: Request) -> float:
         """The node compares what it reads with a checksum that has not passed through the GPU."""
-        source = Memory.of(self._sample.data, writable=False)
+        source = Memory.of(os.urandom(self._memory.size), writable=False)
         self._memory.copy_from(source)
         request = replace(
             part,

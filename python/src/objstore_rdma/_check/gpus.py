@@ -91,7 +91,7 @@ def _advise(all_rates: Sequence[Rates], current: GpuMode, size: int) -> Finding:
         message = f"{best} {cause} {current} on this host"
         return Finding("warning", "gpu_setting", message, f"export OBJSTORE_GPU={best}")
     if size < SHORT_BYTES:
-        message = "the sample is too short to show which path is faster"
+        message = "the sample is too short to test long downloads, or to show which path is faster"
         fix = "pass an empty folder, such as s3://BUCKET/check/, or an object of 64 MiB or more"
         return Finding("warning", "gpu_setting", message, fix)
     message = f"keep OBJSTORE_GPU={best}; no other value is clearly faster on this host"
@@ -129,10 +129,11 @@ def _try_paths(
     report: Report, store: Store, gpu: Gpu, rails: Sequence[Rail], taken: Path
 ) -> dict[Path, float] | None:
     """Return the rate of each path, or None if neither has worked."""
+    size = max(len(store.sample.data), SHORT_BYTES if store.upload else 0)
     try:
-        memory = Memory.allocate_on(gpu, len(store.sample.data))
+        memory = Memory.allocate_on(gpu, size)
     except OutOfMemoryError as error:
-        message = f"no room for {_size(len(store.sample.data))}: {error}"
+        message = f"no room for {_size(size)}: {error}"
         fix = "run the check before the job, or hide this GPU with CUDA_VISIBLE_DEVICES"
         report.add(Finding("unknown", "gpu_path", message, fix, gpu=str(gpu)))
         return None
@@ -140,8 +141,11 @@ def _try_paths(
     for path in _PATHS:
         findings, rates[path] = _try_path(store, memory, rails, path)
         for finding in findings:
-            status = "warning" if finding.status == "failed" and path != taken else finding.status
-            report.add(replace(finding, status=status, gpu=str(gpu), path=path))
+            row = replace(finding, gpu=str(gpu), path=path)
+            if row.status == "failed" and path != taken:
+                fix = f"the current setting avoids this path; do not set OBJSTORE_GPU={path}"
+                row = replace(row, status="warning", fix=fix)
+            report.add(row)
     return rates if any(rates.values()) else None
 
 
@@ -149,30 +153,33 @@ def _try_path(
     store: Store, memory: Memory, rails: Sequence[Rail], path: Path
 ) -> tuple[list[Finding], float]:
     """Return the findings and the rate of downloads: 0 after a failure, 1 for a short sample."""
-    config, is_long = replace(store.config, gpu=path), memory.size >= SHORT_BYTES
+    config, sample_size = replace(store.config, gpu=path), len(store.sample.data)
     findings, direction = [], "download"
 
-    def add(rate: float, more: str = "") -> None:
-        speed = f" at {rate / 1e9:.2f} GB/s" if is_long else ""
-        message = f"{path}, {_size(memory.size)} verified{speed}{more}"
+    def add(size: int, rate: float, more: str = "") -> None:
+        speed = f" at {rate / 1e9:.2f} GB/s" if size >= SHORT_BYTES else ""
+        message = f"{path}, {_size(size)} verified{speed}{more}"
         findings.append(Finding("ok", "gpu_path", message, direction=direction))
 
     try:
         # A client stages all GPUs for a while after one refusal, so each gets a new transport.
         with closing(open_transport(config, rails, store.nodes)) as transport:
-            transfers = Transfers(transport, store.sample, memory, store.seconds)
+            transfers = Transfers(
+                transport, store.sample, memory.slice(0, sample_size), store.seconds
+            )
             rate, more = transfers.download(), ""
             if path == "direct":
                 seconds = transfers.registration_seconds(rails[0])
                 more = f"; registration takes {1e3 * seconds:.1f} ms"
-            add(rate, more)
+            add(sample_size, rate, more)
             if store.upload:
                 direction = "upload"
-                add(transfers.upload(store.upload))
+                transfers = Transfers(transport, store.sample, memory, store.seconds)
+                add(memory.size, transfers.upload(store.upload))
     except Error as error:
         findings.append(Finding("failed", "gpu_path", f"{path}: {error}", direction=direction))
         return findings, 0
-    return findings, rate if is_long else 1
+    return findings, rate if sample_size >= SHORT_BYTES else 1
 
 
 def _size(size: int) -> str:
