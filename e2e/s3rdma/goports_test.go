@@ -148,7 +148,7 @@ func TestGoClientStartsAtOnceBesideEightUselessPorts(t *testing.T) {
 		t.Errorf("rdma-bench: %v\n%s", err, out)
 	}
 	out, err = c.benchFrom(strings.TrimSuffix(infiniBand, ","), "put")
-	if err == nil || strings.Count(out, ":1: no_answer") != 8 {
+	if err == nil || strings.Count(out, "mlx5_") != 8 || strings.Count(out, ":1: no_answer") != 1 {
 		t.Errorf("rdma-bench without a storage port: %v\n%s", err, out)
 	}
 	if n := c.metric(0, "objstore_s3_rdma_failures_total"); n != 0 {
