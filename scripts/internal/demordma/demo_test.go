@@ -95,6 +95,7 @@ func TestCheckPortsRequiresBothPortsAndAFailover(t *testing.T) {
 	for name, err := range map[string]error{
 		"a healthy port stayed idle":     checkPorts(onOnePort, get, manyBodies),
 		"no GET met the silent port":     checkPorts(put, onOnePort, manyBodies),
+		"the port was not avoided":       checkPorts(put, traffic{unanswered: maxUnanswered + 1, noAnswers: 1}, 1),
 		"the failure was not counted":    checkPorts(put, traffic{unanswered: 1}, 1),
 		"the silent port carried bodies": checkPorts(put, put, 1),
 		"the silent port carried shards": checkPorts(put, traffic{deviceShard: byPort{1, 0}}, 1),

@@ -3,21 +3,15 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 
 	"objstore/client"
 )
 
-// maxUnanswered is how many GETs of a session may fail before the node must avoid a silent port.
-const maxUnanswered = 3
-
 // session is a Go client of one node with a registered buffer of partBytes.
 type session struct {
 	client *client.Client
 	buffer *client.Buffer
-
-	unanswered int // GETs that were repeated because the node's port did not reach the client
 }
 
 func (s *session) upload(ctx context.Context, f file) error {
@@ -52,25 +46,12 @@ func (s *session) verify(ctx context.Context, f file) error {
 		if offset+partBytes < f.size {
 			length = partBytes
 		}
-		result, err := s.get(ctx, f.key, offset, length)
+		result, err := s.client.Get(ctx, bucket, f.key, s.buffer, offset, length)
 		if err == nil && !bytes.Equal(got[:result.Bytes], want) {
 			return differsAt(offset)
 		}
 		return requireRDMA(result, err)
 	})
-}
-
-// get repeats a GET whose transfer got no answer. A node learns from that failure that its port is
-// silent, so the next attempt uses the other port. A client with several endpoints would instead
-// move to another node by itself.
-func (s *session) get(ctx context.Context, key string, offset, length int64) (client.Result, error) {
-	for {
-		result, err := s.client.Get(ctx, bucket, key, s.buffer, offset, length)
-		if s3Err, ok := errors.AsType[*client.Error](err); !ok || s3Err.Reason != "no_answer" || s.unanswered == maxUnanswered {
-			return result, err
-		}
-		s.unanswered++
-	}
 }
 
 func differsAt(offset int64) error {

@@ -13,14 +13,18 @@ import (
 	"objstore/internal/verbs/double"
 )
 
-// manyBodies is enough requests that a fair choice never puts them all on one port.
-const manyBodies = 40
+const (
+	// manyBodies is enough requests that a fair choice never puts them all on one port.
+	manyBodies = 40
+	// maxUnanswered is how many GETs may fail before the node must avoid a silent port.
+	maxUnanswered = 3
+)
 
 // traffic counts the bytes of the PUTs or of the GETs.
 type traffic struct {
 	clientRDMA, clientHTTP, shardRDMA, shardTCP, shardLocal int64  // from the nodes' metrics
 	deviceClient, deviceShard                               byPort // from the device's log
-	unanswered                                              int    // as in session
+	unanswered                                              int    // transfers that got no answer, which the client repeats
 	noAnswers                                               int64  // that the nodes count on the first port
 
 	// uncounted bounds the bytes that the device moves but the nodes do not count: shard reads that failed midway.
@@ -61,9 +65,7 @@ func (c *cluster) measure(ctx context.Context, gateway *testcluster.Node, op str
 	if err != nil {
 		return traffic{}, err
 	}
-	t := trafficBetween(before, after, op)
-	t.unanswered = s.unanswered
-	return t, nil
+	return trafficBetween(before, after, op), nil
 }
 
 // snapshot waits until no transfer is in flight. A PUT's last shard may land after its response.
@@ -96,6 +98,7 @@ func trafficBetween(before, after snapshot, op string) traffic {
 		shardRDMA:  delta("rdma_pulled_bytes_total", ""),
 		shardTCP:   delta("shard_bytes_total", `transport="tcp"`),
 		shardLocal: delta("shard_bytes_total", `transport="local"`),
+		unanswered: int(delta("s3_rdma_failures_total", `cause="no_answer"`)),
 		noAnswers:  delta("s3_rdma_port_no_answer_total", `port="`+ports[0]),
 		uncounted:  maxPullBytes * delta("rdma_failed_pulls_total", ""),
 	}
@@ -137,6 +140,8 @@ func checkPorts(put, get traffic, bodies int) error {
 		return fmt.Errorf("GET: the silent port %s carried data", ports[0])
 	case get.unanswered > 0 && get.noAnswers == 0:
 		return fmt.Errorf("GET: the nodes counted no failure on the silent port %s", ports[0])
+	case get.unanswered > maxUnanswered:
+		return fmt.Errorf("GET: %d requests failed, so the node did not avoid the silent port %s", get.unanswered, ports[0])
 	case bodies < manyBodies:
 	case slices.Contains(put.deviceClient[:], 0):
 		return fmt.Errorf("PUT: a healthy port stayed idle; the ports carried %d body bytes", put.deviceClient)
