@@ -76,7 +76,8 @@ func (f *Fabric) witness(ctx context.Context, p *clientport.Port[*device], key u
 }
 
 // ProbeWitnesses tests whether a port reaches any of the targets that another node has opened. It
-// skips those to which the port would send no client's data. No result counts in Stats or Paths.
+// skips those that the port cannot send to, or that only another port has a route to, because their
+// silence would prove nothing. No result counts in Stats or Paths.
 func (f *Fabric) ProbeWitnesses(ctx context.Context, port string, targets []Peer) Reach {
 	at := slices.IndexFunc(f.ports.Ports, func(p *clientport.Port[*device]) bool { return p.Name.String() == port })
 	if at < 0 {
@@ -95,6 +96,9 @@ func (f *Fabric) ProbeWitnesses(ctx context.Context, port string, targets []Peer
 		target.portProbe = true
 		routes, err := f.ports.Router.Rate(candidates, target.dest())
 		if err != nil || routes[at] == clientport.ReachNone {
+			continue
+		}
+		if routes[at] == clientport.ReachUnknown && slices.Max(routes) > clientport.ReachUnknown {
 			continue
 		}
 		started := f.ports.GoCheck(func(ctx context.Context) {

@@ -3,6 +3,7 @@ package clientport_test
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -42,6 +43,18 @@ func TestSourceGIDAndClassFollowTheRoute(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A port on a network of its own would otherwise count as cut off whenever a client there dies.
+func TestAPortIsNotJudgedByANodeThatOnlyAnotherPortHasARouteTo(t *testing.T) {
+	addRoutes(t)
+	s := openServer(t, "dc", dc.Config{}, ethernet, ethernetTwin).awaitUp()
+	silentNode := []dc.Peer{{GID: verbs.GIDFromAddr(netip.MustParseAddr("10.2.0.9")), Global: true, Target: 1}}
+	for device, want := range map[string]dc.Reach{ethernet: dc.ReachSilent, ethernetTwin: dc.ReachUnknown} {
+		if got := s.dc.ProbeWitnesses(t.Context(), device+":1", silentNode); got != want {
+			t.Errorf("%s: %d, expected %d", device, got, want)
+		}
+	}
 }
 
 func TestCachedAddressHandlesFollowANewClass(t *testing.T) {
