@@ -25,6 +25,10 @@ import (
 const (
 	faultyBytes = 20_000  // of the object "small": several packets, and not inline
 	placedBytes = 1 << 20 // of the object "large", which is placed directly
+
+	// shortestRNRTimer is 0.01 ms. The code 0 means 655 ms, and the retries for a missing receive would then race the
+	// node's deadline.
+	shortestRNRTimer = 1
 )
 
 // faultyClient sends requests that must fail. Each has an HTTP address of its own, so that one's
@@ -196,7 +200,8 @@ func (f *faultyClient) overRC(ctx context.Context, send func() string) string {
 	path := f.path
 	path.DGID = conn.Side.GID
 	err = cmp.Or(err, f.qp.Init(verbs.InitAttr{Port: 1, Access: bareAccess}), f.qp.RTR(verbs.RTRAttr{Path: path,
-		MTU: verbs.MTUOf(conn.Side.MTU), DestQPN: conn.Side.QPN, RecvPSN: conn.Side.PSN, MaxDestRdAtomic: 1}))
+		MTU: verbs.MTUOf(conn.Side.MTU), DestQPN: conn.Side.QPN, RecvPSN: conn.Side.PSN, MaxDestRdAtomic: 1,
+		MinRNRTimer: shortestRNRTimer}))
 	if err != nil {
 		return err.Error()
 	}
