@@ -25,7 +25,7 @@ func (a *advisor) rdmaMTUNotices() (notices []finding) {
 		text := "the RDMA MTU of the " + layer + " ports differs between nodes: " +
 			a.listValues(nodes, func(_ int, mtus string) string { return mtus })
 		notices = append(notices, notice(admin.KindSettingsDiffer, "RDMA MTU", text,
-			say("DC needs the same on all nodes and clients; ibv_devinfo shows it as active_mtu.")))
+			say("DC needs the same MTU on all nodes and clients; ibv_devinfo shows it as active_mtu.")))
 	}
 	return notices
 }
