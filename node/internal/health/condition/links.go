@@ -8,6 +8,19 @@ import (
 	"objstore/internal/ident"
 )
 
+// PortInternode is the Link.Port that carries calls, Raft and shards.
+const PortInternode = "internode"
+
+// Link is a port of a peer that a node does not reach directly.
+type Link struct {
+	Peer    ident.Node `json:"peer"`
+	Port    string     `json:"port"` // internode, gossip-tcp or gossip-udp
+	Relayed bool       `json:"relayed,omitempty"`
+	Why     string     `json:"why,omitempty"`
+	// LargeLost means that small packets pass and large ones do not.
+	LargeLost bool `json:"large_lost,omitempty"`
+}
+
 const maxLinkCauses = 12
 
 const (
