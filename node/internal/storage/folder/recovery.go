@@ -28,8 +28,8 @@ func (r Recovery) Refusal(self ident.Node) error {
 	if !r.Excludes(self) {
 		return nil
 	}
-	return fmt.Errorf("the disaster recovery of %s declared this node lost, and it can never rejoin: "+
-		"empty its data folders and join with a new token (docs/operations/recovery.md)", time.UnixMilli(r.Began).UTC().Format(time.RFC3339))
+	return &ExpelledError{Reason: fmt.Sprintf("the disaster recovery of %s declared this node lost, and it can never rejoin: "+
+		"empty its data folders and join with a new token (docs/operations/recovery.md)", time.UnixMilli(r.Began).UTC().Format(time.RFC3339))}
 }
 
 // readRecovery sets s.Recovery to the newest record in the folders, and rejects the folders of drives that it gave up.
@@ -60,3 +60,9 @@ func (s *Set) readRecovery() {
 		}
 	}
 }
+
+// ExpelledError means that the cluster has removed the node or declared it lost. No later start on
+// the same data folders can succeed.
+type ExpelledError struct{ Reason string }
+
+func (e *ExpelledError) Error() string { return e.Reason }
