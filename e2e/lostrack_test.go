@@ -111,7 +111,7 @@ func loseRack(t *testing.T, founders, nodes int, fence bool) {
 		return err
 	})
 	c.run(drain...)
-	if !fence && !strings.Contains(string(out), "the loss of another rack may lose data") {
+	if !fence && !strings.Contains(string(out), "Warning: this drain puts more of some objects") {
 		t.Errorf("the drain does not warn about racks:\n%s", out)
 	}
 	l.awaitServing(c.running()...)

@@ -195,7 +195,10 @@ func (l *leveler) transfer(from, to *drive) bool {
 			if l.fitIn(pg, slot, to.in[levelRack], s.limits) != fitsNow || l.fitIn(pg, slot, to.in[levelNode], s.limits) != fitsNow {
 				continue
 			}
-			if l.fitIn(pg, slot, to.in[levelDrive], s.limits) == fitsNow && to.hasRoom(l.slotBytes(pg, slot)) && !l.weakens(pg, slot, to) {
+			if l.weakens(pg, slot, to) {
+				continue
+			}
+			if l.fitIn(pg, slot, to.in[levelDrive], s.limits) == fitsNow && to.hasRoom(l.slotBytes(pg, slot)) {
 				l.slots[from.ID][k] = slices.Delete(list, at, at+1)
 				l.move(pg, slot, to, cluster.MoveBalance)
 				return true

@@ -206,7 +206,7 @@ func all() bool { return true }
 func (c *testCluster) converge() Result {
 	c.Helper()
 	var moves []Move
-	for range 12 {
+	for range 24 {
 		if goals := RackGoals(c.view()); len(goals) > 0 {
 			c.exec(cluster.Command{Op: cluster.OpSetSetting, Settings: goals})
 		}

@@ -40,7 +40,6 @@ func (p *planner) evacuate() {
 func (p *planner) byRedundancy() []*cluster.PG {
 	var pgs []*cluster.PG
 	spare := make([]int, len(p.pgs))
-	lost := func(id ident.Drive) bool { return p.byID[id].Failed() || !p.byID[id].working }
 	for i := range p.pgs {
 		pg := &p.pgs[i]
 		if len(pg.Moves) == 0 && !slices.ContainsFunc(pg.Drives, func(id ident.Drive) bool { return !p.byID[id].takes }) {
@@ -48,7 +47,7 @@ func (p *planner) byRedundancy() []*cluster.PG {
 		}
 		pgs, spare[i] = append(pgs, pg), int(pg.Profile.M)
 		for slot := range pg.Drives {
-			if slices.ContainsFunc(pg.Holders(uint8(slot)), lost) {
+			if p.lacks(pg, slot) {
 				spare[i]--
 			}
 		}
@@ -62,10 +61,12 @@ func (p *planner) byRedundancy() []*cluster.PG {
 }
 
 // revert gives a slot back to the first of some of its sources that can have it. That drive still has shards of the
-// slot, so its free space does not matter.
+// slot, so its free space does not matter. While the target can finish the move, the group must not end up weaker.
 func (p *planner) revert(pg *cluster.PG, slot int, sources []ident.Drive) bool {
+	target := p.byID[pg.Drives[slot]]
 	for _, id := range sources {
-		if d := p.byID[id]; d.available() && p.fits(pg, slot, d, p.setOf[pg.ID].limits) {
+		d := p.byID[id]
+		if d.available() && p.fits(pg, slot, d, p.setOf[pg.ID].limits) && (!target.available() || !p.weakens(pg, slot, d)) {
 			p.move(pg, slot, d, cluster.MoveRevert)
 			return true
 		}
@@ -110,12 +111,12 @@ func (p *planner) redirect(pg *cluster.PG, m *cluster.Move) {
 // relocate moves a slot to the best other drive that has room. If there is none, it returns the cause and false.
 func (p *planner) relocate(pg *cluster.PG, slot int, reason cluster.MoveReason) (Cause, bool) {
 	from, l := p.byID[pg.Drives[slot]], p.setOf[pg.ID].limits
-	to, cause := p.evacuationTarget(pg, slot, reason)
+	givenUp := slices.ContainsFunc(pg.Holders(uint8(slot)), func(id ident.Drive) bool { return p.byID[id].givenUp() })
+	restores := givenUp || reason == cluster.MoveRebuild
+	to, cause := p.evacuationTarget(pg, slot, reason, restores)
 	// A shard in a crowded rack is better than no shard, and balancing corrects it later. A rack that is out as a whole
 	// is more likely to return, and would fill the others, so its slots wait until their drives are given up.
-	givenUp := slices.ContainsFunc(pg.Holders(uint8(slot)), func(id ident.Drive) bool { return p.byID[id].givenUp() })
-	lasting := to == nil && cause != OtherMove
-	if to == nil && (givenUp || (reason == cluster.MoveRebuild && from.in[levelRack].has(func(d *drive) bool { return d.takes }))) {
+	if to == nil && (givenUp || (restores && from.in[levelRack].has(func(d *drive) bool { return d.takes }))) {
 		for to == nil && l[levelRack] < len(pg.Drives) {
 			l[levelRack]++
 			to, cause = p.target(pg, slot, from.in[levelDrive], l, anyDrive)
@@ -127,29 +128,55 @@ func (p *planner) relocate(pg *cluster.PG, slot int, reason cluster.MoveReason) 
 	if len(p.in.View.SourcesAfter(pg, uint8(slot), to.ID)) > cluster.MaxMoveSources {
 		return OtherMove, false
 	}
-	if givenUp && lasting {
+	if (givenUp || reason == cluster.MoveDrain) && p.keepsProtectionOfSlot(pg, slot, to) == fitsNever {
 		p.crowding++
 	}
 	p.move(pg, slot, to, reason)
 	return cause, true
 }
 
-// evacuationTarget returns the best other drive within the limits, if possible one that keeps the
-// policy's floor. A drain may exceed a rack's limit as far as the floor allows: at 8+4, four racks
-// have a limit of 3, but survive no more than three racks do.
-func (p *planner) evacuationTarget(pg *cluster.PG, slot int, reason cluster.MoveReason) (*drive, Cause) {
-	s := p.setOf[pg.ID]
-	from, l := p.byID[pg.Drives[slot]].in[levelDrive], s.limits
-	keepsFloor := func(d *drive) bool { return !p.weakens(pg, slot, d) }
-	if to, cause := p.target(pg, slot, from, l, keepsFloor); to != nil {
-		return to, cause
-	}
-	to, cause := p.target(pg, slot, from, l, anyDrive)
-	if floor := s.floor[levelRack]; reason == cluster.MoveDrain && floor.reads > 0 {
-		for to == nil && cause != OtherMove && l[levelRack] < floor.limit(s.profile) {
-			l[levelRack]++
-			to, cause = p.target(pg, slot, from, l, keepsFloor)
+// keepsProtectionOfSlot is keepsProtection for a slot that may be moving already. Its shards are
+// still on the sources, so a place that is as good as one of those is no loss.
+func (p *planner) keepsProtectionOfSlot(pg *cluster.PG, slot int, to *drive) fit {
+	best := fitsNever
+	for _, id := range pg.Holders(uint8(slot)) {
+		if from := p.byID[id]; id == pg.Drives[slot] || !from.Failed() {
+			best = min(best, p.keepsProtection(pg, slot, from, to))
 		}
 	}
-	return to, cause
+	return best
+}
+
+// evacuationTarget returns the best other drive within the limits, if possible one that keeps the
+// group's protection. Only a drain, or a move that restores a lost shard, takes any other. The
+// latter does not wait for the group's other moves.
+//
+// A drain may exceed a rack's limit as far as the floor allows: at 8+4, four racks have a limit of
+// 3, but survive no more than three racks do.
+func (p *planner) evacuationTarget(pg *cluster.PG, slot int, reason cluster.MoveReason, restores bool) (*drive, Cause) {
+	s := p.setOf[pg.ID]
+	highest := s.limits[levelRack]
+	if floor := s.floor[levelRack]; reason == cluster.MoveDrain && floor.reads > 0 {
+		highest = max(highest, floor.limit(s.profile))
+	}
+	// find tries the racks that have fewer than limit shards first, and then ever more crowded ones.
+	find := func(limit int, accepted fit) (to *drive, cause Cause) {
+		allows := func(d *drive) bool { return p.keepsProtectionOfSlot(pg, slot, d) <= accepted }
+		l := s.limits
+		for l[levelRack] = limit; to == nil && l[levelRack] <= highest && (restores || cause != OtherMove); l[levelRack]++ {
+			to, cause = p.target(pg, slot, p.byID[pg.Drives[slot]].in[levelDrive], l, allows)
+		}
+		return to, cause
+	}
+	if to, cause := find(s.limits[levelRack], fitsNow); to != nil {
+		return to, cause
+	}
+	to, cause := find(s.limits[levelRack], fitsLater)
+	switch {
+	case !restores && (to != nil || cause == OtherMove):
+		return nil, OtherMove
+	case to != nil || (!restores && reason != cluster.MoveDrain):
+		return to, cause
+	}
+	return find(min(s.lowest[levelRack], s.limits[levelRack]), fitsNever)
 }

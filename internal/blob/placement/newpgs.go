@@ -161,13 +161,15 @@ func (p *planner) refine(in Input, profile erasure.Profile) []cluster.PG {
 	return slices.Clone(end.finished().View.PGs[first:])
 }
 
-// replaceWeak gives each new placement group that is below the floor the drives of an older one. It
-// reports false if those are not available.
+// replaceWeak pairs the new placement groups with the older ones, and gives each that is weaker than
+// its partner the partner's drives. It reports false if those are not available.
 func (p *planner) replaceWeak(pgs []cluster.PG, older *set) bool {
 	for i := range pgs {
+		partner := &p.pgs[older.pgs[i%len(older.pgs)]]
 		for _, level := range []int{levelNode, levelRack} {
-			if s, _ := p.survivalOf(&pgs[i], level); !s.covers(older.floor[level]) {
-				pgs[i].Drives = slices.Clone(p.pgs[older.pgs[i%len(older.pgs)]].Drives)
+			wanted, _ := p.survivalOf(partner, level)
+			if s, _ := p.survivalOf(&pgs[i], level); !s.covers(wanted) {
+				pgs[i].Drives = slices.Clone(partner.Drives)
 			}
 		}
 		if slices.ContainsFunc(pgs[i].Drives, func(id ident.Drive) bool { return !p.byID[id].available() }) {

@@ -17,6 +17,9 @@
 // racks as far as the protection is worth its cost (policy.go). A limit that costs almost nothing and
 // protects no better binds later moves, but starts none.
 //
+// Whatever the limits, no move weakens its own placement group (protection.go), unless it restores a
+// lost shard or drains a drive, and has no other place.
+//
 // # Steps
 //
 //  1. Slots leave drives that are out, least redundant groups first. A rebuild may exceed a rack's
@@ -24,7 +27,8 @@
 //     works again, and a slot whose target is out returns to a working source. A move to a nearly full
 //     target gets another.
 //  2. Slots leave draining and standby drives. They exceed a rack's limit only if the profile then
-//     survives as many racks, or if their drive is given up. Unfinished rebuilds leave slow targets.
+//     survives as many racks, or if their drive is given up. Result.Crowded counts those that weaken
+//     their group. Unfinished rebuilds leave slow targets.
 //  3. Slots leave domains that are above their limit, as after racks were labeled.
 //  4. Slots go from the drives furthest above their share to those furthest below it. Shares follow
 //     capacity, up to the limits. No slot moves to or from a drive that is down but not out.
@@ -40,6 +44,7 @@
 // # Files
 //
 // plan.go has the entry points; topology.go the failure domains; policy.go their limits; set.go the shares of the drives;
+// protection.go judges a move by its own placement group;
 // peak.go keeps moves from lowering the usable space; rackgoal.go remembers protection; slow.go bypasses slow targets;
 // space.go the sizes of slots; target.go chooses a drive for a slot; evacuate.go plans rebuilds and drains; balance.go
 // the other moves; newpgs.go new placement groups.
@@ -100,5 +105,5 @@ type Result struct {
 	Moves   []Move
 	Blocked []Blocked
 	Stuck   int // unfinished moves that have a full target and no other; Blocked includes them
-	Crowded int // moves off drives that were given up, which exceed a rack's limit for lack of another place
+	Crowded int // moves off drives that are drained or given up, which weaken their group for lack of another place
 }

@@ -61,6 +61,8 @@ type topology struct {
 	nodes  []*domain
 	drives []*drive // in ID order
 	byID   []*drive // index is ident.Drive
+
+	domains [levelRoot]int // The number of nodes and of racks that hold or take data.
 }
 
 // minWeight is the weight of a drive that is tiny or has no known capacity. It matches cluster.Plan.
@@ -102,6 +104,8 @@ func newTopology(v *cluster.View) *topology {
 		d.in[levelDrive].drive = d
 		d.weight = max(float64(d.Capacity)/float64(largest), minWeight)
 	}
+	t.domains[levelNode] = countDomains(t.nodes, (*drive).counts)
+	t.domains[levelRack] = countDomains(t.root.children, (*drive).counts)
 	return t
 }
 

@@ -10,9 +10,9 @@ import (
 
 const maxNamed = 6 // drives in one message
 
-// RackWarning is the note on a drain that exceeds the limits of racks (placement.Result.Crowded).
-const RackWarning = "The remaining racks take more than their share of each object's shards, so the loss of " +
-	"another rack may lose data. Add nodes in a new rack, and the shards spread out again."
+// RackWarning is the note on a drain that weakens placement groups (placement.Result.Crowded).
+const RackWarning = "Warning: this drain puts more of some objects' shards into one rack or node, whose loss may " +
+	"then stop writes or lose data. To spread them out again, add as much capacity in the same rack or in a new one."
 
 func newHold(kind HoldKind, rebuild bool, drives []ident.Drive, cause, fix string) Hold {
 	h := Hold{Kind: kind, Rebuild: rebuild, Drives: drives, Cause: cause, Fix: fix, Message: cause}
