@@ -109,6 +109,8 @@ const (
 	MethodTopRequests Method = 84 // the called node's busiest callers and slowest requests (traffic)
 
 	MethodRDMAWitness Method = 86 // the called node opens DC targets, for the caller to test its ports (s3rdma)
+
+	MethodClock Method = 88 // the called node's wall clock (clockwatch)
 )
 
 // Role says what a peer's certificate allows.
