@@ -296,7 +296,7 @@ func (r *keyRig) wantTokenRefused(via node, text string, current *pki.Credential
 	body, err := req.Encode()
 	must.Succeed(t, err)
 	for _, want := range []string{"you need a new token", "unknown or used up"} {
-		_, err := wire.CallOnce(testwait.Context(t, patience.Limit), via.Internode, pki.JoinConfig(token), pki.ProtoJoin, wire.MethodJoin, body)
+		_, err := wire.CallOnce(testwait.Context(t, patience.Limit), nil, via.Internode, pki.JoinConfig(token), pki.ProtoJoin, wire.MethodJoin, body)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("a join with an old token: %v, expected %q", err, want)
 		}

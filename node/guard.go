@@ -15,7 +15,7 @@ const commitSlack = 5 * time.Second
 
 func newGuard(cfg Config, o *owner) (*startguard.Guard, error) {
 	return startguard.New(startguard.Config{Self: o.Node, Credentials: o.Credentials, Dirs: usableDirs(o.folders), First: o.First, Member: o.Member,
-		Moved: cfg.Moved || len(cfg.Forsake) > 0, Settle: cfg.Settings.RetryDeadline + commitSlack, Now: time.Now, Log: cfg.Log})
+		Names: o.Names, Moved: cfg.Moved || len(cfg.Forsake) > 0, Settle: cfg.Settings.RetryDeadline + commitSlack, Now: time.Now, Log: cfg.Log})
 }
 
 func (s *storage) guardDeps(*services) startguard.Deps {

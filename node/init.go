@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/base/dnscache"
 	"objstore/internal/ident"
 	"objstore/internal/keys/secretfile"
 	"objstore/node/internal/keys/sealing"
@@ -30,20 +31,23 @@ func Init(ctx context.Context, cfg Config) error {
 	if err := sealing.SyncKeyFile(nodeKey); err != nil {
 		return Refused{err}
 	}
-	internode, err := net.Listen("tcp", cfg.Internode) // the cluster takes a node whose port is closed for one that gave up
+	names, bind := dnscache.New(lookupPatience), cfg
+	if err := resolveOwn(ctx, names, listenAddress{"--internode", &bind.Internode}, listenAddress{"--gossip", &bind.Gossip}); err != nil {
+		return err
+	}
+	internode, err := net.Listen("tcp", bind.Internode) // the cluster takes a node whose port is closed for one that gave up
 	if err != nil {
 		return Refused{fmt.Errorf("--internode: %w", err)}
 	}
 	defer func() { _ = internode.Close() }() // nothing was accepted
-	gossip, err := checkGossipAddress(cfg.Gossip)
-	if err != nil {
+	if err := checkGossipAddress(bind.Gossip); err != nil {
 		return Refused{fmt.Errorf("--gossip: %w", err)}
 	}
 	resumeOnly := cfg.BootstrapExpect == 0 && cfg.TokenFile == ""
-	id, set, err := membership.Establish(ctx, membership.Options{Node: advertised(cfg, gossip),
+	id, set, err := membership.Establish(ctx, membership.Options{Node: advertised(ctx, cfg, names, bind.Gossip),
 		Folders:         folder.Options{Dirs: cfg.Dirs, Existing: resumeOnly, AllowSharedDevice: cfg.AllowSharedDevice},
 		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, TokenFile: cfg.TokenFile, Listener: internode.Addr().(*net.TCPAddr).AddrPort(),
-		Settings: cfg.Settings, NodeKey: nodeKey, Log: cfg.Log})
+		Names: names, Settings: cfg.Settings, NodeKey: nodeKey, Log: cfg.Log})
 	if errors.Is(err, folder.ErrAllEmpty) {
 		err = errors.New("the data folders are empty: mount their drives, or pass --bootstrap-expect N to create a cluster, " +
 			"or --join HOST --token-file FILE to join one")
@@ -60,8 +64,9 @@ func Init(ctx context.Context, cfg Config) error {
 }
 
 // advertised returns the node with a new start ID, and with its addresses as other nodes reach them.
-func advertised(cfg Config, gossip string) cluster.Node {
-	advertise := func(addr string) string { return membership.Advertise(addr, cfg.Join, cfg.Existing) }
+func advertised(ctx context.Context, cfg Config, names *dnscache.Cache, gossip string) cluster.Node {
+	towards := membership.Towards(ctx, names, cfg.Join)
+	advertise := func(addr string) string { return membership.Advertise(addr, towards, cfg.Existing) }
 	return cluster.Node{Name: cfg.Name, StartID: ident.New(), S3: advertise(cfg.S3), Admin: advertise(cfg.Admin),
 		Internode: advertise(cfg.Internode), Gossip: advertise(gossip)}
 }

@@ -12,6 +12,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/base/dnscache"
 	"objstore/internal/keys/kms"
 	"objstore/node/internal/control/auditlog"
 	"objstore/node/internal/health/nodereport"
@@ -28,6 +29,7 @@ import (
 type ports struct {
 	addresses  cluster.Node // as other nodes reach them, with the start ID
 	gossipBind string
+	names      *dnscache.Cache
 	internode  net.Listener
 	http       *httpserver.Server
 	rdma       *rdmasetup.RDMA // nil if RDMA between nodes is off
@@ -49,7 +51,7 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil { // Go has raised it to the hard limit
 		return nil, fmt.Errorf("the limit of open files: %w", err)
 	}
-	o := &ports{openFiles: int(min(limit.Cur, 1<<30)), registry: prometheus.NewRegistry()}
+	o := &ports{openFiles: int(min(limit.Cur, 1<<30)), registry: prometheus.NewRegistry(), names: dnscache.New(lookupPatience)}
 	var err error
 	if o.metrics, err = admin.NewMetrics(o.registry, cfg.Settings.AdminRuntime); err != nil {
 		return nil, err
@@ -70,25 +72,31 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 	}
 	p.onClose(o.audit.Close)
 	o.registry.MustRegister(o.audit.Collectors()...)
-	if o.internode, err = net.Listen("tcp", cfg.Internode); err != nil {
+	bind := cfg
+	if err := resolveOwn(ctx, o.names, listenAddress{"--internode", &bind.Internode}, listenAddress{"--s3", &bind.S3},
+		listenAddress{"--admin", &bind.Admin}, listenAddress{"--gossip", &bind.Gossip}); err != nil {
+		return nil, err
+	}
+	if o.internode, err = net.Listen("tcp", bind.Internode); err != nil {
 		return nil, Refused{fmt.Errorf("--internode: %w", err)}
 	}
 	p.onClose(func() error {
 		_ = o.internode.Close() // its server has closed it, unless the start failed
 		return nil
 	})
-	if o.http, err = httpserver.Listen(httpserver.Config{S3Addr: cfg.S3, AdminAddr: cfg.Admin, TLSCert: cfg.TLSCert, TLSKey: cfg.TLSKey,
+	if o.http, err = httpserver.Listen(httpserver.Config{S3Addr: bind.S3, AdminAddr: bind.Admin, TLSCert: cfg.TLSCert, TLSKey: cfg.TLSKey,
 		TrustedProxies: cfg.Settings.TrustedProxies, Version: cfg.Version, Log: cfg.Log}); err != nil {
 		return nil, Refused{err}
 	}
 	p.drain = o.http.Shutdown
-	if o.gossipBind, err = checkGossipAddress(cfg.Gossip); err != nil {
+	o.gossipBind = bind.Gossip
+	if err := checkGossipAddress(bind.Gossip); err != nil {
 		return nil, Refused{fmt.Errorf("--gossip: %w", err)}
 	}
 	if err := s3rdma.CheckPorts(cfg.Settings); err != nil {
 		return nil, Refused{err}
 	}
-	o.addresses = advertised(cfg, o.gossipBind)
+	o.addresses = advertised(ctx, cfg, o.names, o.gossipBind)
 	o.rdma, err = rdmasetup.Open(ctx, rdmasetup.Config{Settings: cfg.Settings, StartID: o.addresses.StartID, Host: membership.HostOf(o.addresses.Internode),
 		Metrics: o.metrics, Out: cfg.Out, Log: o.rdmaLog.Tee(cfg.Log)})
 	if err != nil {
@@ -100,19 +108,15 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 	return o, nil
 }
 
-// checkGossipAddress verifies that gossip can bind addr for TCP and UDP. It returns addr, with an IP address for a host name.
-func checkGossipAddress(addr string) (string, error) {
+// checkGossipAddress verifies that gossip can bind addr for TCP and UDP.
+func checkGossipAddress(addr string) error {
 	tcp, err := net.Listen("tcp", addr)
 	if err != nil {
-		return "", err
+		return err
 	}
-	bound := tcp.Addr().String()
-	udp, err := net.ListenPacket("udp", bound)
+	udp, err := net.ListenPacket("udp", tcp.Addr().String())
 	if err == nil {
 		err = udp.Close()
 	}
-	if host, _, _ := net.SplitHostPort(addr); host != "" && !membership.HostOf(addr).IsValid() {
-		addr = bound
-	}
-	return addr, errors.Join(err, tcp.Close())
+	return errors.Join(err, tcp.Close())
 }

@@ -9,5 +9,7 @@
 //	hash              fast CRC32C, MD5 and SHA-256
 //	machine           the cores, memory and links that the process may use
 //	compaction        schedules Pebble's compactions
+//	dnscache          dials host names while the name servers are silent
 //	claim             decides which of several processes may act as a node
+//	medianclock       derives the cluster's time from the clocks of its nodes
 package base

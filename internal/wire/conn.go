@@ -67,7 +67,7 @@ func Retired(c net.Conn) bool {
 // starts over on the new one. The caller must authenticate the far end.
 func (ps *Paths) Dial(ctx context.Context, node ident.Node, addr string, timeout time.Duration) (*Conn, error) {
 	if ps == nil {
-		raw, err := DialTCP(ctx, addr, timeout)
+		raw, err := DialTCP(ctx, nil, addr, timeout)
 		if err != nil {
 			return nil, err
 		}
@@ -123,7 +123,7 @@ func (ps *Paths) dialCurrent(ctx context.Context, p *path, addr string, timeout 
 // connect opens a stream to node: through the relay via, or directly if via is 0.
 func (ps *Paths) connect(ctx context.Context, node, via ident.Node, addr string, timeout time.Duration) (*net.TCPConn, error) {
 	if via == 0 {
-		return DialTCP(ctx, addr, timeout)
+		return DialTCP(ctx, ps.cfg.Names, addr, timeout)
 	}
 	return ps.dialRelay(ctx, via, node, timeout)
 }

@@ -19,7 +19,7 @@ func newLargeClusterPair(t *testing.T, maxConns int) *pair {
 
 func dialTCP(t *testing.T, p *pair) net.Conn {
 	t.Helper()
-	c, err := wire.DialTCP(t.Context(), p.addr, patience)
+	c, err := wire.DialTCP(t.Context(), nil, p.addr, patience)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func TestEveryMemberCanOpenRPCConnectionsToAPortFullOfShards(t *testing.T) {
 		t.Errorf("%d shard connections were served, want at least half of the limit", served)
 	}
 	for i := range 3 * (largeCluster - 1) {
-		c, err := wire.DialTLS(t.Context(), p.addr, p.pki.Client(1), wire.ALPNRPC, patience, patience)
+		c, err := wire.DialTLS(t.Context(), nil, p.addr, p.pki.Client(1), wire.ALPNRPC, patience, patience)
 		if err != nil {
 			t.Fatalf("RPC connection %d: %v", i+1, err)
 		}

@@ -85,7 +85,7 @@ func (ps *Paths) smallPasses(ctx context.Context, p *path) bool {
 		})
 		return errors.Join(err, refused)
 	}}
-	raw, err := dialer.DialContext(ctx, "tcp", addr)
+	raw, err := ps.cfg.Names.Dial(ctx, &dialer, addr)
 	if err != nil {
 		return false
 	}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"time"
 
+	"objstore/internal/base/dnscache"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -21,8 +22,8 @@ func (e *handshakeError) Unwrap() error { return e.err }
 
 // DialTLS connects to addr and shakes hands for one protocol. The connection lies on a BatchConn, so that bulk writers
 // can gather records. Shard connections are made with it, too.
-func DialTLS(ctx context.Context, addr string, cfg *tls.Config, alpn string, connect, handshake time.Duration) (*tls.Conn, error) {
-	raw, err := DialTCP(ctx, addr, connect)
+func DialTLS(ctx context.Context, names *dnscache.Cache, addr string, cfg *tls.Config, alpn string, connect, handshake time.Duration) (*tls.Conn, error) {
+	raw, err := DialTCP(ctx, names, addr, connect)
 	if err != nil {
 		return nil, err
 	}
@@ -53,10 +54,9 @@ func Handshake(ctx context.Context, raw net.Conn, cfg *tls.Config, alpn string, 
 	return conn, nil
 }
 
-// DialTCP connects in plaintext, tuned like every other connection between nodes.
-func DialTCP(ctx context.Context, addr string, connect time.Duration) (*net.TCPConn, error) {
-	d := net.Dialer{Timeout: connect}
-	c, err := d.DialContext(ctx, "tcp", addr)
+// DialTCP connects in plaintext, tuned like every other connection between nodes. names may be nil.
+func DialTCP(ctx context.Context, names *dnscache.Cache, addr string, connect time.Duration) (*net.TCPConn, error) {
+	c, err := names.Dial(ctx, &net.Dialer{Timeout: connect}, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -71,18 +71,24 @@ func DialTCP(ctx context.Context, addr string, connect time.Duration) (*net.TCPC
 
 // CallOnce makes one call on a connection of its own: a node that joins has no Client yet (ALPNJoin). ctx must have a
 // deadline.
-func CallOnce(ctx context.Context, addr string, cfg *tls.Config, alpn string, m Method, req []byte) ([]byte, error) {
-	return (*Paths)(nil).CallOnce(ctx, 0, addr, cfg, alpn, m, req)
+func CallOnce(ctx context.Context, names *dnscache.Cache, addr string, cfg *tls.Config, alpn string, m Method, req []byte) ([]byte, error) {
+	dial := func(timeout time.Duration) (net.Conn, error) { return DialTCP(ctx, names, addr, timeout) }
+	return callOnce(ctx, dial, cfg, alpn, m, req)
 }
 
 // CallOnce is the function CallOnce on the current path to node, which listens at addr.
 func (ps *Paths) CallOnce(ctx context.Context, node ident.Node, addr string, cfg *tls.Config, alpn string, m Method, req []byte) ([]byte, error) {
+	dial := func(timeout time.Duration) (net.Conn, error) { return ps.Dial(ctx, node, addr, timeout) }
+	return callOnce(ctx, dial, cfg, alpn, m, req)
+}
+
+func callOnce(ctx context.Context, dial func(time.Duration) (net.Conn, error), cfg *tls.Config, alpn string, m Method, req []byte) ([]byte, error) {
 	const op = "wire.callonce"
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "call of method %d without a deadline", m)
 	}
-	raw, err := ps.Dial(ctx, node, addr, time.Until(deadline))
+	raw, err := dial(time.Until(deadline))
 	if err != nil {
 		return nil, oerr.E(op, oerr.Unavailable, err)
 	}

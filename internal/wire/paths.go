@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/internal/base/cadence"
+	"objstore/internal/base/dnscache"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -46,6 +47,7 @@ type PathsConfig struct {
 	Self    ident.Node
 	Peers   func() []ident.Node                     // the other members
 	Resolve func(ident.Node) (addr string, ok bool) // a member's internode address
+	Names   *dnscache.Cache                         // resolves the host names in those addresses; may be nil
 	// TLS returns a configuration that accepts only the given node.
 	TLS         func(node ident.Node, alpn string) *tls.Config
 	DialTimeout time.Duration

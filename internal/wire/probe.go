@@ -48,7 +48,11 @@ func (ps *Paths) ping(ctx context.Context, p *path, pr *probe) error {
 		if err != nil {
 			return err
 		}
-		if pr.conn, err = Handshake(ctx, raw, ps.cfg.TLS(p.node, ALPNRPC), ALPNRPC, DefaultTLSTimeout+ps.slack()); err != nil {
+		pr.conn, err = Handshake(ctx, raw, ps.cfg.TLS(p.node, ALPNRPC), ALPNRPC, DefaultTLSTimeout+ps.slack())
+		if pr.via == 0 && ctx.Err() == nil {
+			ps.cfg.Names.Verified(addr, raw, err == nil)
+		}
+		if err != nil {
 			return err
 		}
 		frame = []byte(preamble)

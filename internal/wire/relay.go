@@ -78,7 +78,7 @@ func (ps *Paths) dialRelay(ctx context.Context, via, target ident.Node, timeout 
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout+DefaultTLSTimeout)
 	defer cancel()
-	conn, err := DialTLS(ctx, addr, ps.cfg.TLS(via, ALPNRelay), ALPNRelay, timeout, max(timeout, DefaultTLSTimeout))
+	conn, err := DialTLS(ctx, ps.cfg.Names, addr, ps.cfg.TLS(via, ALPNRelay), ALPNRelay, timeout, max(timeout, DefaultTLSTimeout))
 	if err != nil {
 		return nil, fmt.Errorf("through node %d: %w", via, err)
 	}
@@ -157,7 +157,7 @@ func (ps *Paths) dialTarget(ctx context.Context, caller, target ident.Node) (*ne
 	if !known || target == caller || ps.Path(target).State != PathDirect {
 		return nil, oerr.Errorf(op, oerr.Unavailable, "node %d has no direct path to node %d", ps.cfg.Self, target)
 	}
-	far, err := DialTCP(ctx, addr, ps.cfg.DialTimeout)
+	far, err := DialTCP(ctx, ps.cfg.Names, addr, ps.cfg.DialTimeout)
 	if err != nil {
 		if p := ps.lookup(target); p != nil {
 			p.reprobe()

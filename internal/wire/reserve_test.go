@@ -14,10 +14,10 @@ func TestShardConnectionsLeaveRoomForRPC(t *testing.T) {
 	const maxConns, wantServed, magic = 16, 14, "plain"
 	for name, dial := range map[string]func(*pair) (net.Conn, error){
 		"TLS": func(p *pair) (net.Conn, error) {
-			return wire.DialTLS(t.Context(), p.addr, p.pki.Client(1), wire.ALPNShard, patience, patience)
+			return wire.DialTLS(t.Context(), nil, p.addr, p.pki.Client(1), wire.ALPNShard, patience, patience)
 		},
 		"plaintext": func(p *pair) (net.Conn, error) {
-			c, err := wire.DialTCP(t.Context(), p.addr, patience)
+			c, err := wire.DialTCP(t.Context(), nil, p.addr, patience)
 			if err == nil {
 				_, err = io.WriteString(c, magic)
 			}

@@ -372,7 +372,7 @@ func TestWhoMayCallWhat(t *testing.T) {
 		return fmt.Appendf(nil, "role %d node %d: %s", peer.Role, peer.Node, req), nil
 	})
 	call := func(cfg *tls.Config, alpn string, m wire.Method) (string, error) {
-		r, err := wire.CallOnce(within(t, patience), p.addr, cfg, alpn, m, []byte("x"))
+		r, err := wire.CallOnce(within(t, patience), nil, p.addr, cfg, alpn, m, []byte("x"))
 		return string(r), err
 	}
 	if r, err := call(p.pki.Client(0), wire.ALPNJoin, wire.MethodJoin); err != nil || r != "role 0 node 0: x" {
@@ -414,7 +414,7 @@ func TestAConnectionWithoutACertificateIsForOneCall(t *testing.T) {
 	p := newPair(t, wire.ServerConfig{}, wire.ClientConfig{})
 	var calls atomic.Int32
 	p.server.Handle(wire.MethodJoin, wire.RoleNone, func(context.Context, wire.Peer, []byte) ([]byte, error) { calls.Add(1); return nil, nil })
-	c, err := wire.DialTLS(within(t, patience), p.addr, p.pki.Client(0), wire.ALPNJoin, patience, patience)
+	c, err := wire.DialTLS(within(t, patience), nil, p.addr, p.pki.Client(0), wire.ALPNJoin, patience, patience)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -470,7 +470,7 @@ func TestGarbageIsClosedAndCounted(t *testing.T) {
 	send(impatient, "")
 	testwait.Until(t, "silence counted", func() bool { return impatient.server.Metrics().Ended[wire.ReasonHandshake] == 2 })
 
-	conn, err := wire.DialTLS(within(t, patience), p.addr, p.pki.Client(1), wire.ALPNRPC, patience, patience)
+	conn, err := wire.DialTLS(within(t, patience), nil, p.addr, p.pki.Client(1), wire.ALPNRPC, patience, patience)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,3 +32,13 @@ func describeLinks(links []transport.Link, now time.Time) (reaches []ident.Node,
 	}
 	return reaches, broken
 }
+
+// unresolvedPeers lists the peers whose host names this node cannot resolve.
+func unresolvedPeers(links []transport.Link) (peers []condition.Unresolved) {
+	for _, l := range links {
+		if l.Lookup.Err != nil {
+			peers = append(peers, condition.Unresolved{Peer: l.Peer, Why: l.Lookup.Err.Error(), Known: l.Lookup.Known})
+		}
+	}
+	return peers
+}

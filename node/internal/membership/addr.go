@@ -1,9 +1,12 @@
 package membership
 
 import (
+	"context"
 	"net"
 	"net/netip"
 	"strings"
+
+	"objstore/internal/base/dnscache"
 )
 
 // defaultInternodePort is where --join HOST without a port goes.
@@ -39,6 +42,15 @@ func ownAddress(towards string, existing bool) string {
 		}
 	}
 	return "127.0.0.1"
+}
+
+// Towards returns the value of --join as IP:PORT, for Advertise. It returns "" if the name does not resolve.
+func Towards(ctx context.Context, names *dnscache.Cache, join string) string {
+	if join == "" {
+		return ""
+	}
+	addr, _ := names.Resolve(ctx, withPort(join)) // the join reports the error
+	return addr
 }
 
 // withPort adds the default internode port to a host without one.

@@ -6,6 +6,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/base/dnscache"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -63,9 +64,9 @@ func (a *Admitter) running(ctx context.Context, id ident.Node) bool {
 	if !ok {
 		return false
 	}
-	conn, err := wire.DialTCP(ctx, addr, probeTimeout)
+	conn, err := wire.DialTCP(ctx, a.member.id.Names, addr, probeTimeout)
 	if err != nil {
-		return ctx.Err() != nil // an attempt that was cut short proves nothing
+		return ctx.Err() != nil || dnscache.Inconclusive(err) // an attempt that was cut short proves nothing
 	}
 	_ = conn.Close() // nothing was sent
 	return true

@@ -86,7 +86,7 @@ func (m *Member) askExcluded(ctx context.Context, peer ident.Node) (began int64,
 	conf := m.id.Credentials.MemberConfig(pki.ProtoJoin, m.acceptMember)
 	ctx, cancel := context.WithTimeout(ctx, exclusionTimeout)
 	defer cancel()
-	reply, err := wire.CallOnce(ctx, addr, conf, pki.ProtoJoin, wire.MethodExcluded, binary.LittleEndian.AppendUint32(nil, uint32(m.id.Node.ID)))
+	reply, err := wire.CallOnce(ctx, m.id.Names, addr, conf, pki.ProtoJoin, wire.MethodExcluded, binary.LittleEndian.AppendUint32(nil, uint32(m.id.Node.ID)))
 	if err != nil || len(reply) != 8 {
 		return 0, false
 	}

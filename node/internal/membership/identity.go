@@ -9,9 +9,11 @@ import (
 	"maps"
 	"net/netip"
 	"os"
+	"slices"
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/base/dnscache"
 	"objstore/internal/base/parse"
 	"objstore/internal/config"
 	"objstore/metadata/host"
@@ -29,7 +31,8 @@ type Options struct {
 	TokenFile       string
 	Listener        netip.AddrPort // where the internode port is bound
 	Settings        *config.Settings
-	NodeKey         *pki.NodeKey // may be nil
+	NodeKey         *pki.NodeKey    // may be nil
+	Names           *dnscache.Cache // may be nil
 	Log             *slog.Logger
 }
 
@@ -42,6 +45,7 @@ type Identity struct {
 	First       bool                   // this start formatted the folders
 	Root        *folder.RootCredential // set only by the start that creates the cluster
 	Member      string                 // the address in --join, if it is valid
+	Names       *dnscache.Cache        // has looked up the host names in Seeds and Member
 
 	founding    []*cluster.Command // the first commands of group 0, if they may not have been applied
 	foundingDir string
@@ -92,13 +96,15 @@ func Establish(ctx context.Context, o Options) (*Identity, *folder.Set, error) {
 	if first != nil {
 		id.First, id.Root = true, first.Root
 	}
+	// Otherwise a slow name server would make the first probes and requests fail.
+	o.Names.Prepare(ctx, append(slices.Collect(maps.Values(id.Seeds)), id.Member)...)
 	return id, set, nil
 }
 
 // formatEmpty joins or creates a cluster.
 func formatEmpty(ctx context.Context, o *Options) (_ *firststart.Result, err error) {
 	cfg := firststart.Config{Self: o.Node, Dirs: o.Folders.Dirs, Settings: o.Settings, Expect: o.BootstrapExpect, TokenFile: o.TokenFile,
-		Listener: o.Listener, NodeKey: o.NodeKey, Log: o.Log}
+		Listener: o.Listener, Names: o.Names, NodeKey: o.NodeKey, Log: o.Log}
 	if cfg.Self.Name == "" {
 		if cfg.Self.Name, err = os.Hostname(); err != nil {
 			return nil, fmt.Errorf("--name is required because the host name cannot be read: %w", err)
@@ -138,7 +144,7 @@ func load(o *Options, set *folder.Set) (*Identity, error) {
 	if set.Recovery.Pending {
 		return nil, errors.New("objstore recover was interrupted: stop all nodes and run it again with the same arguments (docs/operations/recovery.md)")
 	}
-	id := &Identity{Node: o.Node, Credentials: creds, Seeds: folder.Seeds{}, Recovery: set.Recovery, rack: o.Settings.Rack}
+	id := &Identity{Node: o.Node, Credentials: creds, Seeds: folder.Seeds{}, Recovery: set.Recovery, Names: o.Names, rack: o.Settings.Rack}
 	id.Node.ID = creds.Node
 	id.Member, _ = memberAddress(o.Join) // a member ignores a malformed address
 	for _, f := range set.Members() {

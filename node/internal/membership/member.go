@@ -45,8 +45,8 @@ type Member struct {
 // another node announces a new address, and must not block.
 func New(id *Identity, view func() *cluster.View, onMoved func(ident.Node), log *slog.Logger) *Member {
 	m := &Member{id: id, view: view, log: log, changed: make(chan struct{}, 1)}
-	m.book = addressbook.New(addressbook.Config{Self: id.Node, Credentials: id.Credentials, View: view, Seeds: id.Seeds, Member: id.Member, Log: log,
-		OnChange: func(moved ident.Node) {
+	m.book = addressbook.New(addressbook.Config{Self: id.Node, Credentials: id.Credentials, View: view, Seeds: id.Seeds, Member: id.Member,
+		Names: id.Names, Log: log, OnChange: func(moved ident.Node) {
 			onMoved(moved)
 			if g := m.gossip.Load(); g != nil {
 				g.Rejoin()

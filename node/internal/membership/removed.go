@@ -31,8 +31,9 @@ type removalNote struct {
 func (id *Identity) removalNote() removalNote { return removalNote{id.Credentials.Cluster, id.Node.ID} }
 
 func (id *Identity) removedError() error {
-	return withRootKey(fmt.Errorf("node %s (number %d) was removed from the cluster, and its data folders are no longer used; "+
-		"to add this machine again, empty them and join with a new token (objstore cluster token)", id.Node.Name, id.Node.ID), id.dirs)
+	reason := fmt.Sprintf("node %s (number %d) was removed from the cluster, and its data folders are no longer used; "+
+		"to add this machine again, empty them and join with a new token (objstore cluster token)", id.Node.Name, id.Node.ID)
+	return withRootKey(&folder.ExpelledError{Reason: reason}, id.dirs)
 }
 
 // withRootKey adds a warning to the advice to empty the folders, if one of them has the root key.
@@ -103,7 +104,7 @@ func (m *Member) removed(ctx context.Context, source cluster.Source, turn int) b
 			continue
 		}
 		conf := m.id.Credentials.MemberConfig(pki.ProtoJoin, m.acceptMember)
-		if standing, err := firststart.AskStanding(ctx, addr, conf, self); err == nil && standing.Removed {
+		if standing, err := firststart.AskStanding(ctx, m.id.Names, addr, conf, self); err == nil && standing.Removed {
 			return true
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"objstore/cluster"
+	"objstore/internal/base/dnscache"
 	"objstore/internal/ident"
 )
 
@@ -46,14 +47,21 @@ func (p *Plan) checkLost(ctx context.Context) error {
 		case declared[id]:
 			p.record.Lost = append(p.record.Lost, id)
 		default:
-			problems = append(problems, fmt.Errorf("node %s does not answer at %s: run objstore recover --wait there, or add it to --lost if it will never return",
-				nodeName(v, id), known[id]))
+			problems = append(problems, p.missingError(nodeName(v, id), known[id]))
 		}
 	}
 	if len(problems) > 0 && p.self.backup != nil {
 		problems = append(problems, errors.New("a node that is waiting but does not answer has other keys: pass --new-keys on all nodes or on none, with the same --backup"))
 	}
 	return errors.Join(errors.Join(problems...), p.checkLostDrives(v), p.checkSilent(ctx, v))
+}
+
+// missingError describes a node that neither takes part nor is declared lost.
+func (p *Plan) missingError(name, addr string) error {
+	if known, err := p.self.names.Check(addr); !known && err != nil {
+		return fmt.Errorf("node %s was not asked: %w; repair DNS or add the name to /etc/hosts, or add the node to --lost if it will never return", name, err)
+	}
+	return fmt.Errorf("node %s does not answer at %s: run objstore recover --wait there, or add it to --lost if it will never return", name, addr)
 }
 
 func (p *Plan) checkLostDrives(v *cluster.View) error {
@@ -84,20 +92,26 @@ func (p *Plan) checkLostDrives(v *cluster.View) error {
 func (p *Plan) checkSilent(ctx context.Context, v *cluster.View) error {
 	problems := make(chan error, len(p.record.Lost))
 	for _, id := range p.record.Lost {
-		go func() {
-			addr := p.addresses[id]
-			if addr != "" && listens(ctx, addr) && p.find(p.self.identify(ctx, addr)) == nil {
-				problems <- fmt.Errorf("node %s is declared lost, but something still answers at %s: stop it first", nodeName(v, id), addr)
-			} else {
-				problems <- nil
-			}
-		}()
+		go func() { problems <- p.checkStopped(ctx, nodeName(v, id), p.addresses[id]) }()
 	}
 	var err error
 	for range p.record.Lost {
 		err = errors.Join(err, <-problems)
 	}
 	return err
+}
+
+func (p *Plan) checkStopped(ctx context.Context, name, addr string) error {
+	if addr == "" {
+		return nil
+	}
+	switch err := p.self.connect(ctx, addr); {
+	case dnscache.Inconclusive(err):
+		return fmt.Errorf("cannot check that node %s has stopped: %w; repair DNS, or add the name to /etc/hosts", name, err)
+	case err == nil && p.find(p.self.identify(ctx, addr)) == nil:
+		return fmt.Errorf("node %s is declared lost, but something still answers at %s: stop it first", name, addr)
+	}
+	return nil
 }
 
 // nodeName returns the word by which --lost names a node.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/cluster/pki"
+	"objstore/internal/base/dnscache"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -120,6 +121,7 @@ func (w *waiter) handleReply(_ context.Context, _ wire.Peer, req []byte) ([]byte
 
 // peer is a waiting node, as the coordinator sees it.
 type peer struct {
+	names  *dnscache.Cache
 	creds  *pki.Credentials
 	addr   string
 	accept func(ident.Node) error // checks which node answers
@@ -150,14 +152,15 @@ func (p *peer) do(ctx context.Context, req *request) (reply, error) {
 }
 
 func (p *peer) call(ctx context.Context, m wire.Method, req []byte) ([]byte, error) {
-	return wire.CallOnce(ctx, p.addr, p.creds.MemberConfig(pki.ProtoRPC, p.accept), pki.ProtoRPC, m, req)
+	return wire.CallOnce(ctx, p.names, p.addr, p.creds.MemberConfig(pki.ProtoRPC, p.accept), pki.ProtoRPC, m, req)
 }
 
-// listens reports whether anything accepts connections at addr.
-func listens(ctx context.Context, addr string) bool {
-	c, err := wire.DialTCP(ctx, addr, dialTimeout)
+// connect returns nil if anything accepts connections at addr.
+func (n *Node) connect(ctx context.Context, addr string) error {
+	n.names.Prepare(ctx, addr)
+	c, err := wire.DialTCP(ctx, n.names, addr, dialTimeout)
 	if err == nil {
 		_ = c.Close() // nothing was sent
 	}
-	return err == nil
+	return err
 }

@@ -79,7 +79,7 @@ func (a *advisor) brokenOn(port string, skip map[pair]bool) (b brokenLinks) {
 			if (l.Port == PortInternode) != (port == PortInternode) || !a.answered(l.Peer) || skip[p] {
 				continue
 			}
-			if slices.Contains(exhausted, from) || slices.Contains(exhausted, l.Peer) {
+			if slices.Contains(exhausted, from) || slices.Contains(exhausted, l.Peer) || a.blamesDNS(from, l.Peer) {
 				continue
 			}
 			if !found[p] {

@@ -104,6 +104,7 @@ func (a *advisor) nodeFaults() []finding {
 		switch {
 		case a.v.Excluded(id):
 			excluded = append(excluded, id)
+		case a.blamesDNS(a.in.Self, id): // dnsFaults names it
 		case a.brokenLink(id).LargeLost && !a.brokenLink(id).Relayed:
 			wrongMTU = append(wrongMTU, id)
 		case len(a.witnesses(id)) > 0:
@@ -112,7 +113,7 @@ func (a *advisor) nodeFaults() []finding {
 			down = append(down, id)
 		}
 	}
-	faults := a.exhaustionFaults() // first, because they can make other nodes seem to be down
+	faults := append(a.exhaustionFaults(), a.dnsFaults()...) // first, because they can make other nodes seem to be down
 	if len(down) > 0 {
 		faults = append(faults, a.downFault(down))
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/cluster/pki"
+	"objstore/internal/base/dnscache"
 	"objstore/internal/base/retry"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
@@ -33,10 +34,13 @@ func (e *refusedError) Unwrap() error { return e.error }
 func ask(ctx context.Context, cfg Config, token pki.Token, req pki.JoinRequest) (*pki.JoinReply, error) {
 	var wait time.Duration
 	for {
-		if err := checkMember(ctx, cfg, token); err != nil {
+		var raw []byte
+		err := checkMember(ctx, cfg, token)
+		if err == nil {
+			raw, err = call(ctx, cfg, token, req)
+		} else if !dnscache.Unresolved(err) {
 			return nil, err
 		}
-		raw, err := call(ctx, cfg.Member, token, req)
 		switch {
 		case err == nil:
 			return pki.DecodeJoinReply(raw, token, len(req.Drives))
@@ -51,8 +55,11 @@ func ask(ctx context.Context, cfg Config, token pki.Token, req pki.JoinRequest) 
 		case !retry.Transient(err):
 			return nil, explain(cfg.Member, err) // the node may have been added, so the request stays saved
 		}
-		cfg.Log.Warn("join failed; retrying until it succeeds: if that member is down, start it, or give --join the address of another",
-			"member", cfg.Member, "error", err)
+		advice := "if that member is down, start it, or give --join the address of another"
+		if dnscache.Unresolved(err) {
+			advice = "check the host name, and the name servers in /etc/resolv.conf"
+		}
+		cfg.Log.Warn("join failed; retrying until it succeeds: "+advice, "member", cfg.Member, "error", err)
 		wait = retry.Next(wait, time.Second, maxBackoff)
 		if !retry.Pause(ctx, retry.Jitter(wait)) {
 			return nil, context.Cause(ctx)
@@ -61,7 +68,7 @@ func ask(ctx context.Context, cfg Config, token pki.Token, req pki.JoinRequest) 
 }
 
 // call makes one attempt. A member of the first release knows only wire.MethodJoin, and its cluster is at level 1.
-func call(ctx context.Context, member string, token pki.Token, req pki.JoinRequest) ([]byte, error) {
+func call(ctx context.Context, cfg Config, token pki.Token, req pki.JoinRequest) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	send := func(method wire.Method, levels *pki.JoinLevels) ([]byte, error) {
@@ -70,7 +77,7 @@ func call(ctx context.Context, member string, token pki.Token, req pki.JoinReque
 		if err != nil {
 			return nil, err
 		}
-		return wire.CallOnce(ctx, member, pki.JoinConfig(token), pki.ProtoJoin, method, body)
+		return wire.CallOnce(ctx, cfg.Names, cfg.Member, pki.JoinConfig(token), pki.ProtoJoin, method, body)
 	}
 	reply, err := send(wire.MethodJoinWithLevels, &pki.JoinLevels{Oldest: format.Oldest, Newest: format.Newest})
 	switch {

@@ -27,6 +27,7 @@ type savedJoin struct {
 // admitted it already. It may consume its token only if the file still holds that token. If the cluster refuses it,
 // Join makes a new request.
 func Join(ctx context.Context, cfg Config) (*Result, error) {
+	cfg.Names.Prepare(ctx, cfg.Member)
 	if isOwnAddress(ctx, cfg) {
 		return nil, fmt.Errorf("--join: %s is this node's own internode address; give that of a node that is already a member, "+
 			"or replace --join and --token-file with --bootstrap-expect to create a cluster", cfg.Member)

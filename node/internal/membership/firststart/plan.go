@@ -22,6 +22,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/base/dnscache"
 	"objstore/internal/config"
 	"objstore/internal/oerr"
 	"objstore/node/internal/storage/folder"
@@ -32,11 +33,12 @@ type Config struct {
 	Self      cluster.Node // name, start ID and advertised addresses
 	Dirs      []string     // absolute
 	Settings  *config.Settings
-	Expect    int            // for Found: the number of nodes that formation waits for
-	Member    string         // for Join: a member's internode HOST:PORT; if set, Resume refuses to found a cluster
-	TokenFile string         // for Join
-	Listener  netip.AddrPort // for Join: where this node's internode port is bound
-	NodeKey   *pki.NodeKey   // nil leaves the files in plaintext
+	Expect    int             // for Found: the number of nodes that formation waits for
+	Member    string          // for Join: a member's internode HOST:PORT; if set, Resume refuses to found a cluster
+	TokenFile string          // for Join
+	Listener  netip.AddrPort  // for Join: where this node's internode port is bound
+	Names     *dnscache.Cache // for Join; may be nil
+	NodeKey   *pki.NodeKey    // nil leaves the files in plaintext
 	Log       *slog.Logger
 }
 

@@ -14,13 +14,13 @@ func isOwnAddress(ctx context.Context, cfg Config) bool {
 	if cfg.Member == cfg.Self.Internode {
 		return true
 	}
-	host, port, err := net.SplitHostPort(cfg.Member)
+	_, port, err := net.SplitHostPort(cfg.Member)
 	if err != nil || port != strconv.Itoa(int(cfg.Listener.Port())) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, standingTimeout)
 	defer cancel()
-	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	ips, err := cfg.Names.Addresses(ctx, cfg.Member)
 	bound := cfg.Listener.Addr().Unmap()
 	return err == nil && !slices.ContainsFunc(ips, func(ip netip.Addr) bool {
 		ip = ip.Unmap()

@@ -9,6 +9,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/base/dnscache"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -41,10 +42,10 @@ func StandingHandler(answer func(ident.Node) Standing) wire.Handler {
 }
 
 // AskStanding asks the member at addr about a node. conf is for pki.ProtoJoin, and must verify the member.
-func AskStanding(ctx context.Context, addr string, conf *tls.Config, node ident.Node) (Standing, error) {
+func AskStanding(ctx context.Context, names *dnscache.Cache, addr string, conf *tls.Config, node ident.Node) (Standing, error) {
 	ctx, cancel := context.WithTimeout(ctx, standingTimeout)
 	defer cancel()
-	reply, err := wire.CallOnce(ctx, addr, conf, pki.ProtoJoin, wire.MethodStanding, binary.LittleEndian.AppendUint32(nil, uint32(node)))
+	reply, err := wire.CallOnce(ctx, names, addr, conf, pki.ProtoJoin, wire.MethodStanding, binary.LittleEndian.AppendUint32(nil, uint32(node)))
 	if err != nil {
 		return Standing{}, err
 	}
@@ -58,10 +59,13 @@ func AskStanding(ctx context.Context, addr string, conf *tls.Config, node ident.
 //
 // It also refuses to join through a member that answers at the --join address but not at the one it advertises.
 // A node that was started alone has guessed that address, and nothing has used it yet. If the member does not say, as the
-// first release does not, the join goes ahead.
+// first release does not, the join goes ahead. A failed DNS lookup postpones it, because the checks were not made.
 func checkMember(ctx context.Context, cfg Config, token pki.Token) error {
 	member := cfg.Member
-	s, unknown := AskStanding(ctx, member, pki.JoinConfig(token), 0)
+	s, unknown := AskStanding(ctx, cfg.Names, member, pki.JoinConfig(token), 0)
+	if dnscache.Unresolved(unknown) {
+		return unknown
+	}
 	if s.Sealed && cfg.NodeKey == nil {
 		return &refusedError{error: fmt.Errorf("--join: the member at %s seals the cluster's secrets, and this node would write them in plaintext: "+
 			"copy that member's node key file here, and set OBJ_NODE_KEY_FILE; the token stays valid", member)}
@@ -69,11 +73,15 @@ func checkMember(ctx context.Context, cfg Config, token pki.Token) error {
 	if unknown != nil || s.Internode == member {
 		return nil //nolint:nilerr // the join request reports a member that does not answer
 	}
+	cfg.Names.Prepare(ctx, s.Internode)
 	var err error
 	for range 3 {
-		if _, err = AskStanding(ctx, s.Internode, pki.JoinConfig(token), 0); err == nil || ctx.Err() != nil {
+		if _, err = AskStanding(ctx, cfg.Names, s.Internode, pki.JoinConfig(token), 0); err == nil || ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
+	}
+	if dnscache.Inconclusive(err) {
+		return err
 	}
 	return &refusedError{error: fmt.Errorf("--join: the member at %s advertises the address %q, which this node cannot reach (%s); "+
 		"restart that member with --internode and --gossip on an address that all nodes can reach", member, s.Internode, oerr.StripOps(oerr.Message(err)))}

@@ -49,6 +49,7 @@ import (
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/internal/base/claim"
+	"objstore/internal/base/dnscache"
 	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -65,10 +66,11 @@ const (
 type Config struct {
 	Self        cluster.Node // number, name, start ID and internode address
 	Credentials *pki.Credentials
-	Dirs        []string // the data folders that this process has locked, by drive number
-	First       bool     // this start has formatted them
-	Moved       bool     // the operator says that the earlier process has ended, so a claim waits for nobody
-	Member      string   // HOST:PORT of any member, or empty
+	Dirs        []string        // the data folders that this process has locked, by drive number
+	First       bool            // this start has formatted them
+	Moved       bool            // the operator says that the earlier process has ended, so a claim waits for nobody
+	Member      string          // HOST:PORT of any member, or empty
+	Names       *dnscache.Cache // may be nil
 	// Settle is how long a write may take from the acknowledgement of a shard to its commit.
 	Settle time.Duration
 	Now    func() time.Time

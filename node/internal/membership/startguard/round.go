@@ -45,9 +45,9 @@ func (g *Guard) call(ctx context.Context, addr string, o op) (answer, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	raw, err := wire.CallOnce(ctx, addr, g.cfg.Credentials.MemberConfig(pki.ProtoClaim, note), pki.ProtoClaim, wire.MethodStart, req)
+	raw, err := wire.CallOnce(ctx, g.cfg.Names, addr, g.cfg.Credentials.MemberConfig(pki.ProtoClaim, note), pki.ProtoClaim, wire.MethodStart, req)
 	if err != nil && strings.HasSuffix(err.Error(), "tls: no application protocol") { // crypto/tls does not export alerts
-		_, err = wire.CallOnce(ctx, addr, g.cfg.Credentials.MemberConfig(pki.ProtoJoin, note), pki.ProtoJoin, wire.MethodStart, req)
+		_, err = wire.CallOnce(ctx, g.cfg.Names, addr, g.cfg.Credentials.MemberConfig(pki.ProtoJoin, note), pki.ProtoJoin, wire.MethodStart, req)
 		if a.old = wire.UnknownMethod(err); a.old {
 			return a, nil
 		}

@@ -10,6 +10,7 @@ import (
 
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/claim"
+	"objstore/internal/base/dnscache"
 	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
@@ -25,6 +26,8 @@ const (
 	waitingWarning = "this node has a new address and waits for other nodes to confirm that its earlier process has ended: start them and check the network; " +
 		"if their addresses have changed too, restart this node with --join HOST:PORT, the current internode address of any other node; " +
 		"if they are down or unreachable and you are sure that no other copy of this node runs, restart it with --moved"
+	unresolvedWarning = "this node has a new address and waits for other nodes to confirm that its earlier process has ended, " +
+		"but cannot resolve their host names: check the name servers in /etc/resolv.conf"
 )
 
 // TwinError is why a process ends when another one acts as its node.
@@ -153,7 +156,11 @@ func (w *watcher) settle(ctx context.Context) error {
 			return err
 		}
 		if len(missing) > 0 && time.Since(began) >= warnAfter && ctx.Err() == nil {
-			w.cfg.Log.Warn(waitingWarning, "nodes", w.names(missing), "error", cause.err)
+			warning := waitingWarning
+			if dnscache.Inconclusive(cause.err) {
+				warning = unresolvedWarning
+			}
+			w.cfg.Log.Warn(warning, "nodes", w.names(missing), "error", cause.err)
 			warnAfter += min(warnAfter, maxWarningGap)
 		}
 		if !retry.Pause(ctx, pause) {

@@ -21,16 +21,18 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/base/dnscache"
 	"objstore/internal/ident"
 )
 
-// Config holds what a Book needs. Seeds, Member and OnChange are optional.
+// Config holds what a Book needs. Seeds, Member, Names and OnChange are optional.
 type Config struct {
 	Self        cluster.Node // this process: number, name, start ID and advertised addresses
 	Credentials *pki.Credentials
 	View        func() *cluster.View  // the newest cluster map; New does not call it
 	Seeds       map[ident.Node]string // internode addresses of nodes that are not in the map yet
 	Member      string                // HOST:PORT of any member, from --join
+	Names       *dnscache.Cache
 	// OnChange is called when a hint changes a node's addresses. It must not block.
 	OnChange func(ident.Node)
 	Log      *slog.Logger

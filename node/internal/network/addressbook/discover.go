@@ -11,6 +11,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/base/dnscache"
 	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -28,6 +29,7 @@ const (
 	noPeersWarning = "no other node is reachable: start the other nodes and check the network; if their addresses have changed, " +
 		"restart this node with --existing --join HOST:PORT, the current internode address of any other node; " +
 		"if objstore admin info on another node shows the same cluster ID but does not list this node, it was removed: keep any credentials.json, empty its data folders and join again with a new token"
+	unresolvedWarning = "no other node is reachable, and DNS lookups fail: check the name servers in /etc/resolv.conf"
 )
 
 // Run exchanges addresses with other nodes until ctx ends. It makes no calls while this node is registered, the map
@@ -52,7 +54,11 @@ func (b *Book) Run(ctx context.Context, src cluster.Source) {
 		if r.answered || b.registered(v) || len(b.peers(v)) == 0 {
 			lastAnswer, warnAfter = time.Now(), firstWarning
 		} else if time.Since(lastAnswer) >= warnAfter && ctx.Err() == nil {
-			b.cfg.Log.Warn(noPeersWarning, "cluster", v.ClusterID, "tried", targets[:min(len(targets), 8)], "error", r.err)
+			warning := noPeersWarning
+			if dnscache.Inconclusive(r.err) {
+				warning = unresolvedWarning
+			}
+			b.cfg.Log.Warn(warning, "cluster", v.ClusterID, "tried", targets[:min(len(targets), 8)], "error", r.err)
 			warnAfter += min(warnAfter, maxWarningGap)
 		}
 		retry.Pause(ctx, retry.Jitter(pause))
@@ -156,7 +162,7 @@ func (b *Book) exchange(ctx context.Context, addr string) (ident.Node, message, 
 	})
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	raw, err := wire.CallOnce(ctx, addr, conf, pki.ProtoRPC, wire.MethodAddresses, req)
+	raw, err := wire.CallOnce(ctx, b.cfg.Names, addr, conf, pki.ProtoRPC, wire.MethodAddresses, req)
 	var reply message
 	switch {
 	case wire.UnknownMethod(err):

@@ -27,13 +27,14 @@ type Link struct {
 	Port string
 	Rail string // for PortRDMA
 	wire.Path
+	Lookup Lookup // for PortInternode
 }
 
 // Links returns the state of every peer's ports, ordered by peer. It only reads memory.
 func (t *Transport) Links() []Link {
 	var links []Link
 	for _, id := range t.cfg.Peers() {
-		links = append(links, Link{Peer: id, Port: PortInternode, Path: t.paths.Path(id)},
+		links = append(links, Link{Peer: id, Port: PortInternode, Path: t.paths.Path(id), Lookup: t.lookup(id)},
 			t.ports.gossip(id, PortGossipTCP), t.ports.gossip(id, PortGossipUDP))
 		links = append(links, t.ports.rails(id)...)
 	}

@@ -34,7 +34,8 @@ func TestAGossipPortIsUnreachableOnlyWhileEveryTryFails(t *testing.T) {
 		var log bytes.Buffer
 		var network lossyUDP
 		view := &cluster.View{Nodes: map[ident.Node]*cluster.Node{2: {ID: 2, Gossip: "n2"}}}
-		tr := &Transport{cfg: Config{Self: 1, Peers: func() []ident.Node { return []ident.Node{2} },
+		tr := &Transport{cfg: Config{Resolve: func(ident.Node) (string, bool) { return "", false },
+			Self: 1, Peers: func() []ident.Node { return []ident.Node{2} },
 			View: func() *cluster.View { return view }, Log: slog.New(slog.NewTextHandler(&log, nil))}}
 		var overloaded atomic.Bool
 		go tr.watchPorts(t.Context(), &network, func(context.Context, ident.Node) bool { return overloaded.Load() })

@@ -12,6 +12,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/base/dnscache"
 	"objstore/internal/config"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
@@ -29,6 +30,7 @@ type Config struct {
 	Settings    *config.Settings
 	MaxFiles    int                                        // the process's limit of open files
 	Resolve     func(ident.Node) (addr string, known bool) // returns a node's internode address
+	Names       *dnscache.Cache                            // resolves the host names in those addresses; may be nil
 	Peers       func() []ident.Node                        // lists the other members
 	Allow       func(ident.Node) bool                      // reports whether a node may connect
 	View        func() *cluster.View
@@ -86,6 +88,7 @@ func (t *Transport) Handle(m wire.Method, role wire.Role, h wire.Handler) {
 // fatal is called if the listener fails.
 func (t *Transport) Start(l net.Listener, fatal func(error)) {
 	t.running.Go(t.trimPools)
+	t.running.Go(t.watchNames)
 	t.running.Go(func() { t.paths.Run(t.open) })
 	t.running.Go(func() {
 		if err := t.server.Serve(l); err != nil {
@@ -146,7 +149,7 @@ func (t *Transport) openRPC() (err error) {
 		return err
 	}
 	t.paths, err = wire.NewPaths(wire.PathsConfig{Self: t.cfg.Self, Peers: t.cfg.Peers, Resolve: t.cfg.Resolve, TLS: creds.ClientConfig,
-		DialTimeout: t.cfg.Settings.DialTimeout, OnChange: t.pathChanged})
+		Names: t.cfg.Names, DialTimeout: t.cfg.Settings.DialTimeout, OnChange: t.pathChanged})
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"objstore/cluster"
+	"objstore/internal/base/dnscache"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata/host"
@@ -58,6 +59,7 @@ func readView(stores []host.Config) (*cluster.View, error) {
 
 // checkLost refuses drives that this node can tell are not lost.
 func (h *Hosts) checkLost(ctx context.Context, v *cluster.View, folders []folder.Folder, lost []ident.Drive) error {
+	names := dnscache.New(0)
 	for _, id := range lost {
 		d := v.Drives[id]
 		if d == nil || d.State == cluster.DriveRemoved {
@@ -75,8 +77,12 @@ func (h *Hosts) checkLost(ctx context.Context, v *cluster.View, folders []folder
 				return fmt.Errorf("drive %d belongs to node %s, which also has drive %d: list all drives of a lost node", id, owner.Name, o.ID)
 			}
 		}
-		dialer := net.Dialer{Timeout: h.cfg.Settings.DialTimeout}
-		if c, err := dialer.DialContext(ctx, "tcp", owner.Internode); err == nil {
+		names.Prepare(ctx, owner.Internode)
+		c, err := names.Dial(ctx, &net.Dialer{Timeout: h.cfg.Settings.DialTimeout}, owner.Internode)
+		if dnscache.Inconclusive(err) {
+			return fmt.Errorf("cannot check that node %s has stopped: %w; repair DNS, or add the name to /etc/hosts", owner.Name, err)
+		}
+		if err == nil {
 			_ = c.Close() // nothing was sent
 			return fmt.Errorf("drive %d belongs to node %s, which still answers at %s: stop that node first", id, owner.Name, owner.Internode)
 		}
