@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -20,7 +21,7 @@ import (
 const (
 	listPage      = 256              // shards of a drive's inventory looked at in one go
 	firstOrphans  = 10 * time.Minute // from the start to the first pass, at most
-	orphansEvery  = 24 * time.Hour   // between two passes, at most
+	orphansEvery  = 24 * time.Hour   // between two passes, unless orphanInterval says otherwise
 	disownTimeout = 5 * time.Second  // for asking a writer
 	maxGone       = 10000            // buckets remembered as gone
 )
@@ -29,13 +30,10 @@ const (
 // They may all ask one bucket's leader. At the scrub's rate, 288 large drives would ask for 400,000.
 const maxOrphanLookups = 50_000
 
-// orphanLoop checks that every shard on this node's drives has a reference and belongs there, once in each verify interval
-// or day. The drives are checked in parallel.
+// orphanLoop checks that every shard on this node's drives has a reference and belongs there, once in each
+// orphanInterval. The drives are checked in parallel.
 func (w *Worker) orphanLoop(ctx context.Context) {
-	every := min(w.cfg.VerifyInterval, orphansEvery)
-	if every == 0 {
-		every = orphansEvery
-	}
+	every := min(cmp.Or(w.cfg.VerifyInterval, orphansEvery), orphansEvery)
 	for retry.Pause(ctx, min(every, firstOrphans)) {
 		drives := w.localDrives(cluster.DriveActive) // other drives refuse deletes
 		w.orphans.update(ctx, drives, func(d ident.Drive) *orphanPass { return w.newOrphanPass(d, every) })
@@ -77,8 +75,14 @@ type orphanPass struct {
 
 // round continues the drive's pass, or starts one if it is due.
 func (p *orphanPass) round(ctx context.Context) {
-	p.scan(ctx, fmt.Sprint("orphans/", p.drive), p.every)
+	interval := p.every
+	if interval > 0 {
+		interval = p.w.orphanInterval()
+	}
+	p.scan(ctx, p.name(), interval)
 }
+
+func (p *orphanPass) name() string { return fmt.Sprint("orphans/", p.drive) }
 
 // scan is Worker.scan over the drive. A position is a blob ID and a shard index.
 func (p *orphanPass) scan(ctx context.Context, name string, interval time.Duration) bool {
