@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -68,6 +69,54 @@ func (a *api) backupSavedRoute() route {
 // time in the backup's header. Nodes of release 0.4 and older record no backups, which is not an error.
 func (c *Client) BackupSaved(ctx context.Context, began time.Time) error {
 	err := c.call(ctx, "POST", "/v1/backup/saved", "time="+sigv4.EscapeQuery(began.UTC().Format(time.RFC3339Nano)), &struct{}{})
+	if oerr.Is(err, oerr.NotImplemented) {
+		return nil
+	}
+	return err
+}
+
+// BackupReport is what only the client of a backup knows. It has Failure, or the other fields, or both.
+type BackupReport struct {
+	// Failure is why the backup failed. Status shows up to 900 bytes of it, until a backup is saved.
+	Failure string `json:"failure,omitempty"`
+
+	Folder string `json:"folder,omitempty"` // where the backups are, for people to read
+	Keep   int    `json:"keep,omitempty"`   // how many backups it should hold
+	Fit    int    `json:"fit,omitempty"`    // how many it has room for; status warns below Keep, and below 2
+}
+
+// backupReporter is the part of a BackupWriter that serves POST /v1/backup/report.
+type backupReporter interface {
+	ReportBackup(ctx context.Context, report BackupReport) error
+}
+
+func (a *api) backupReportRoute() route {
+	reporter, served := a.backups.(backupReporter)
+	return route{"POST /v1/backup/report", "admin:CreateBackup", audit.Changed, served,
+		a.replyTo(func(ctx context.Context, c *call) (any, error) {
+			var report BackupReport
+			if err := c.decode(&report); err != nil {
+				return nil, err
+			}
+			if report.Keep < 0 || report.Fit < 0 || (report.Failure == "" && report.Keep == 0) {
+				return nil, oerr.Errorf("admin.backup", oerr.InvalidArgument,
+					"invalid report: give failure, or a keep of at least 1; neither keep nor fit may be negative")
+			}
+			c.detail = fmt.Sprintf("failed=%t keep=%d fit=%d", report.Failure != "", report.Keep, report.Fit)
+			return struct{}{}, reporter.ReportBackup(ctx, report)
+		})}
+}
+
+// ReportBackup tells the cluster how a backup went, for the warnings in Info. Call it after BackupSaved. Nodes of release
+// 0.5 and older take no reports, which is not an error.
+func (c *Client) ReportBackup(ctx context.Context, report BackupReport) error {
+	body, err := json.Marshal(report)
+	if err != nil {
+		return err
+	}
+	err = c.each(ctx, func(endpoint string) error {
+		return c.one(ctx, endpoint, "POST", "/v1/backup/report", "", body, &struct{}{})
+	})
 	if oerr.Is(err, oerr.NotImplemented) {
 		return nil
 	}

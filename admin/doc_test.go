@@ -38,6 +38,7 @@ var routeSummaries = map[string]string{
 	"POST /v1/layout":              "Apply `op` (see `LayoutRequest`): `nodes`, `drives`, `all`, `profile`, `abandon-shards`, `allow-unreadable`",
 	"GET /v1/backup":               "Stream a backup at `rate` bytes/s, encrypted to `key`, the public key from [`backup keygen`](operations/recovery.md#take-backups)",
 	"POST /v1/backup/saved":        "Record that the backup whose header has `time` is on stable storage, for `last_backup` in the status",
+	"POST /v1/backup/report":       "Record a failed backup, or how many backups fit, for the warnings in the status; body `BackupReport`",
 	"GET /v1/recovery":             "The state of a recovery",
 	"POST /v1/recovery/report":     "Stream its report as JSON lines",
 	"POST /v1/recovery/finish":     "Finish the recovery if `confirm` equals the field `confirm` of the report's summary. Streams the report again.",

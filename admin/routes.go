@@ -74,6 +74,7 @@ func (a *api) routes() []route {
 
 		{"GET /v1/backup", "admin:CreateBackup", audit.Allowed, a.backups != nil, stream("application/octet-stream", a.backup)},
 		a.backupSavedRoute(),
+		a.backupReportRoute(),
 		{"GET /v1/recovery", "admin:GetRecovery", unlogged, recovers, a.reply(a.recoveryStatus)},
 		{"POST /v1/recovery/report", "admin:ReportRecovery", unlogged, recovers, stream(lines, a.recoveryReport)},
 		{"POST /v1/recovery/finish", "admin:FinishRecovery", audit.Changed, recovers, stream(lines, a.finishRecovery)},

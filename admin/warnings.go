@@ -12,6 +12,8 @@ import (
 const (
 	KindCertificate    FindingKind = "certificate_expiring" // a certificate is near its end, or past it
 	KindBackup         FindingKind = "backup_overdue"       // no backup is recorded within OBJ_BACKUP_MAX_AGE
+	KindBackupFailed   FindingKind = "backup_failed"        // a backup has failed, and none was saved since
+	KindBackupRoom     FindingKind = "backup_lacks_room"    // fewer backups fit than --keep asks for
 	KindSettingsDiffer FindingKind = "settings_differ"      // nodes differ in a setting that must match
 	KindStartFile      FindingKind = "start_would_fail"     // a key or certificate file would fail a node's next start
 	KindNodeKeysDiffer FindingKind = "node_keys_differ"     // nodes seal their drives with different keys
@@ -19,7 +21,8 @@ const (
 
 func (e emitter) warnings(counts map[FindingKind]int) {
 	const help = "Warnings in admin info that announce a later failure. Only the leader of group 0 exports it."
-	for _, kind := range []FindingKind{KindCertificate, KindBackup, KindSettingsDiffer, KindStartFile, KindNodeKeysDiffer} {
+	for _, kind := range []FindingKind{KindCertificate, KindBackup, KindBackupFailed, KindBackupRoom,
+		KindSettingsDiffer, KindStartFile, KindNodeKeysDiffer} {
 		e.gauge("cluster_warnings", help, float64(counts[kind]), "kind", string(kind))
 	}
 }

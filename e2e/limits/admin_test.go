@@ -115,6 +115,8 @@ func adminRoutes(t *testing.T, n *node) (routes []route) {
 			must.Succeed(t, n.admin.AddMasterKey(t.Context(), "subject"))
 		case row.Pattern == "POST /v1/bucket": // it exists, which is a conflict unless the owner is the same
 			r.body = largestAdminBody(t, admin.BucketRequest{Owner: "root"})
+		case r.path == "/v1/backup/report":
+			r.body = largestAdminBody(t, admin.BackupReport{Failure: strings.Repeat("f", 60<<10)})
 		case r.path == "/v1/role":
 			r.body = largestAdminBody(t, largestRole("subject"))
 		case strings.HasPrefix(r.path, "/v1/replication"), strings.HasPrefix(r.path, "/v1/notification"):

@@ -4,12 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"objstore/admin"
-	"objstore/internal/base/parse"
 	"objstore/internal/config"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
@@ -29,14 +26,7 @@ type Preflight struct {
 // NodeKeyFile is the key of Preflight.BadFiles for the node key.
 const NodeKeyFile = "OBJ_NODE_KEY_FILE"
 
-const (
-	maxListedValues = 4
-	// clockSlack is how far in the future a backup may seem to be. A later one was recorded by a
-	// wrong clock, and would hide the lack of backups until then.
-	clockSlack = time.Hour
-)
-
-const backupCommand = "objstore admin backup FILE --key-file KEYFILE"
+const maxListedValues = 4
 
 // preflightNotices returns what will break later, beginning with the most harmful.
 func (a *advisor) preflightNotices() []finding {
@@ -85,27 +75,6 @@ func (a *advisor) fileNotices() (notices []finding) {
 		notices = append(notices, f)
 	}
 	return notices
-}
-
-// backupNotices is silent about a cluster without buckets, which has nothing to lose yet.
-func (a *advisor) backupNotices() []finding {
-	if a.in.BackupMaxAge == 0 || a.v.Format < format.BackupTimes || len(a.v.Buckets) == 0 {
-		return nil
-	}
-	last := a.v.LastBackup()
-	var text string
-	switch age := a.in.Now.Sub(last); {
-	case last.IsZero():
-		text = "no backup of the metadata is recorded"
-	case age < -clockSlack:
-		text = "the age of the last backup is unknown, because it is dated " + utc(last)
-	case age > a.in.BackupMaxAge:
-		text = fmt.Sprintf("the last backup is from %s, more than %s ago", utc(last), parse.FormatDuration(a.in.BackupMaxAge))
-	default:
-		return nil
-	}
-	return []finding{notice(admin.KindBackup, "cluster", text,
-		offer("Check the scheduled job, such as objstore-backup.timer, or take one now", backupCommand)...)}
 }
 
 func (a *advisor) nodeKeyNotices() []finding {

@@ -5,10 +5,12 @@ import (
 	"strconv"
 	"time"
 
+	"objstore/admin"
 	"objstore/cluster"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/node/internal/health/condition"
 )
 
 // RecordBackup notes in group 0 that a client has saved the backup that began at the given time.
@@ -22,8 +24,24 @@ func (s *Service) RecordBackup(ctx context.Context, began time.Time) error {
 		return oerr.Wrap(op, err)
 	}
 	ms := min(began.UnixMilli(), time.Now().UnixMilli()) // a later time would postpone the warning
-	res, err := s.cfg.Source.Exec(ctx, &cluster.Command{Op: cluster.OpSetSetting, RequestID: ident.New(),
-		Settings: map[string]string{cluster.SettingLastBackup: strconv.FormatInt(ms, 10)}})
+	return s.set(ctx, map[string]string{cluster.SettingLastBackup: strconv.FormatInt(ms, 10)})
+}
+
+// ReportBackup notes in group 0 why a client's backup failed, or how many backups fit its folder.
+// Like RecordBackup, it does nothing below format.BackupTimes.
+func (s *Service) ReportBackup(ctx context.Context, report admin.BackupReport) error {
+	v, err := s.cfg.Source.Sync(ctx)
+	if err != nil || v.Format < format.BackupTimes {
+		return oerr.Wrap(op, err)
+	}
+	return s.set(ctx, condition.BackupSettings(v, report, time.Now()))
+}
+
+func (s *Service) set(ctx context.Context, settings map[string]string) error {
+	if len(settings) == 0 {
+		return nil
+	}
+	res, err := s.cfg.Source.Exec(ctx, &cluster.Command{Op: cluster.OpSetSetting, RequestID: ident.New(), Settings: settings})
 	if err == nil {
 		err = res.Err()
 	}

@@ -1,0 +1,128 @@
+package condition
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"objstore/admin"
+	"objstore/cluster"
+	"objstore/internal/base/cli/terminal"
+	"objstore/internal/base/parse"
+	"objstore/internal/format"
+)
+
+// The backup command runs outside the nodes, so only it knows that a disk is full or a key file is
+// missing. It reports that, and group 0 keeps the last report of each kind as a setting.
+//
+// A node of release 0.5 stores these settings like any other, but never clears them. A failure
+// therefore names the last backup that was saved before it, and counts only while that is still the
+// last. Any saved backup ends the warning, whichever node records it and whatever the clocks say.
+const (
+	settingBackupFailure = "backup.failure"
+	settingBackupRoom    = "backup.room"
+
+	// maxBackupNoteBytes leaves room for the other fields within cluster.MaxSettingValue.
+	maxBackupNoteBytes = 900
+	// minBackupNoteLifetime is how long a report of a job that no longer runs is shown, unless
+	// OBJ_BACKUP_MAX_AGE is longer.
+	minBackupNoteLifetime = 25 * time.Hour
+	// clockSlack is how far in the future a backup may seem to be. A later one was recorded by a
+	// wrong clock, and would hide the lack of backups until then.
+	clockSlack = time.Hour
+
+	backupCommand = "objstore admin backup FILE --key-file KEYFILE"
+)
+
+// backupNote is the value of one of those settings.
+type backupNote struct {
+	at    time.Time
+	after int64 // View.LastBackup at that time, in Unix milliseconds
+	text  string
+}
+
+// encode escapes the text, which comes from a client. A long one loses its middle, because an error
+// begins with the file's name and ends with the cause.
+func (n backupNote) encode() string {
+	text := terminal.Line(n.text)
+	if len(text) > maxBackupNoteBytes {
+		const gap = " ... "
+		const half = (maxBackupNoteBytes - len(gap)) / 2
+		text = strings.ToValidUTF8(text[:half]+gap+text[len(text)-half:], "")
+	}
+	return fmt.Sprintf("%d %d %s", n.at.UnixMilli(), n.after, text)
+}
+
+func parseBackupNote(value string) (note backupNote, ok bool) {
+	fields := strings.SplitN(value, " ", 3)
+	if len(fields) != 3 {
+		return backupNote{}, false
+	}
+	at, atErr := strconv.ParseInt(fields[0], 10, 64)
+	after, afterErr := strconv.ParseInt(fields[1], 10, 64)
+	return backupNote{time.UnixMilli(at), after, fields[2]}, atErr == nil && afterErr == nil
+}
+
+// BackupSettings returns the settings of group 0 that must change to record a report.
+func BackupSettings(v *cluster.View, report admin.BackupReport, now time.Time) map[string]string {
+	note := func(text string) string {
+		return backupNote{at: now, after: max(v.LastBackup().UnixMilli(), 0), text: text}.encode()
+	}
+	changes := map[string]string{}
+	if report.Failure != "" {
+		changes[settingBackupFailure] = note(report.Failure)
+	}
+	switch {
+	case report.Keep == 0: // the report says nothing about room
+	case report.Fit < report.Keep:
+		changes[settingBackupRoom] = note(fmt.Sprintf("the folder %s has room for %s, but --keep asks for %d",
+			report.Folder, count(report.Fit, "backup"), report.Keep))
+	case report.Fit < 2:
+		changes[settingBackupRoom] = note("the folder " + report.Folder + " has no room for the next backup beside the newest")
+	case v.Setting[settingBackupRoom] != "":
+		changes[settingBackupRoom] = ""
+	}
+	return changes
+}
+
+func (a *advisor) backupNotices() (notices []finding) {
+	if a.v.Format < format.BackupTimes {
+		return nil
+	}
+	if n, ok := a.recentBackupNote(settingBackupFailure); ok && n.after == max(a.v.LastBackup().UnixMilli(), 0) {
+		notices = append(notices, notice(admin.KindBackupFailed, "cluster", "the last backup failed at "+utc(n.at)+": "+n.text,
+			say("Remove the cause, and run the backup again.")))
+	}
+	if n, ok := a.recentBackupNote(settingBackupRoom); ok {
+		notices = append(notices, notice(admin.KindBackupRoom, "cluster", n.text,
+			say("Give it room for one backup more than --keep: add space, or lower --keep.")))
+	}
+	return append(notices, a.overdueBackupNotices()...)
+}
+
+func (a *advisor) recentBackupNote(setting string) (backupNote, bool) {
+	n, ok := parseBackupNote(a.v.Setting[setting])
+	return n, ok && a.in.Now.Sub(n.at) <= max(a.in.BackupMaxAge, minBackupNoteLifetime)
+}
+
+// overdueBackupNotices is silent about a cluster without buckets, which has nothing to lose yet.
+func (a *advisor) overdueBackupNotices() []finding {
+	if a.in.BackupMaxAge == 0 || len(a.v.Buckets) == 0 {
+		return nil
+	}
+	last := a.v.LastBackup()
+	var text string
+	switch age := a.in.Now.Sub(last); {
+	case last.IsZero():
+		text = "no backup of the metadata is recorded"
+	case age < -clockSlack:
+		text = "the age of the last backup is unknown, because it is dated " + utc(last)
+	case age > a.in.BackupMaxAge:
+		text = fmt.Sprintf("the last backup is from %s, more than %s ago", utc(last), parse.FormatDuration(a.in.BackupMaxAge))
+	default:
+		return nil
+	}
+	return []finding{notice(admin.KindBackup, "cluster", text,
+		offer("Check the scheduled job, such as objstore-backup.timer, or take one now", backupCommand)...)}
+}
