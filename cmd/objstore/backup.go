@@ -15,7 +15,6 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"objstore/admin"
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/devcluster"
 	"objstore/cmd/objstore/internal/newfile"
@@ -33,8 +32,19 @@ type backupOptions struct {
 	adminOptions
 	key       string
 	force     bool
-	keep      int // 0 deletes nothing
-	rateBytes int64
+	keep      int   // 0 deletes nothing
+	rateBytes int64 // or autoSize
+	minFree   int64 // in bytes, or autoSize
+}
+
+// autoSize is the value of a size flag that is "auto".
+const autoSize = -1
+
+func sizeOrAuto(text string) (int64, error) {
+	if strings.EqualFold(parse.Trim(text), "auto") {
+		return autoSize, nil
+	}
+	return parse.Size(text)
 }
 
 func newAdminBackup(e env) *cobra.Command {
@@ -50,9 +60,12 @@ The node encrypts the backup to the key's public half, so a scheduled backup nee
 this command also checks that the backup decrypts. FILE appears only when it is complete and verified.
 
 In an existing FOLDER, the file is named objstore-TIME.backup. Once it is on stable storage, --keep deletes this cluster's
-oldest backups with such names. It touches no other file.`,
+oldest backups with such names. If the new one lacks room, --keep deletes them first, but never the newest good one.
+It touches no other file.
+
+objstore admin info warns after a failed backup, and while fewer backups fit than --keep asks for.`,
 			"0  the backup is complete and on stable storage",
-			"1  the backup failed and nothing was changed, or an old backup could not be deleted", "2  invalid flags, key or credentials, or FILE exists"),
+			"1  no backup was saved, or an old backup could not be deleted", "2  invalid flags, key or credentials, or FILE exists"),
 		Example: `  objstore admin backup keygen backup.key
   objstore admin backup monday.backup --key-file backup.key.pub
   objstore admin backup /var/backups/objstore --key-file backup.key.pub --keep 48`,
@@ -63,78 +76,12 @@ oldest backups with such names. It touches no other file.`,
 	parse.Var(c.Flags(), &o.key, "key-file", "", parse.Path, "public or secret key `file` from objstore admin backup keygen")
 	parse.BoolVar(c.Flags(), &o.force, "force", false, "replace FILE if it is a backup of the same cluster")
 	parse.Var(c.Flags(), &o.keep, "keep", "", parse.IntIn(1, math.MaxInt32), "`number` of backups to keep in FOLDER (default: all)")
-	parse.Var(c.Flags(), &o.rateBytes, "rate", "32MiB", parse.Size, "read at most this `size` of metadata per second; 0 is no limit")
+	parse.Var(c.Flags(), &o.rateBytes, "rate", "auto", sizeOrAuto,
+		"read at most this `size` of metadata per second; 0 is no limit, and auto starts at 32MiB and rises with the backup's size")
+	parse.Var(c.Flags(), &o.minFree, "min-free", "auto", sizeOrAuto,
+		"leave this `size` free in the file system; auto is a tenth of it, but at most 4GiB")
 	c.AddCommand(newBackupKeygen(e), newBackupVerify(e), newBackupImport(e))
 	return c
-}
-
-func runBackup(ctx context.Context, e env, o *backupOptions, name string) error {
-	path, err := outputPath(name)
-	switch {
-	case err != nil:
-		return usage(fmt.Errorf("FILE: %w", err))
-	case o.key == "":
-		return usage(errors.New("--key-file is required; create a key with: objstore admin backup keygen FILE"))
-	case o.rateBytes != 0 && o.rateBytes < admin.MinBackupRateBytes:
-		return usage(fmt.Errorf("--rate: use at least %s, or 0 for no limit", parse.FormatSize(admin.MinBackupRateBytes)))
-	}
-	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		path = nextBackupPath(ctx, path)
-	} else if o.keep > 0 {
-		return usage(fmt.Errorf("--keep needs a folder that exists, which %s is not; create or mount it", path))
-	}
-	var replaces ident.ID
-	if o.force {
-		if replaces, err = clusterOfBackup(path); err != nil {
-			return usage(fmt.Errorf("%w, so --force does not replace it; choose another name", err))
-		}
-	}
-	key, public, err := backup.ReadKeyFile(o.key)
-	if err != nil {
-		return usage(fmt.Errorf("--key-file: %w", err))
-	}
-	c, err := o.client(e)
-	if err != nil {
-		return err
-	}
-	meter := watch.NewDisplay(e.err, e.get("TERM"), o.json).Meter()
-	var summary *backup.Summary
-	err = newfile.Write(path, o.force, func(file io.Writer) error {
-		stream, err := c.Backup(ctx, admin.BackupRequest{PublicKey: public.String(), RateBytes: o.rateBytes})
-		if oerr.Is(err, oerr.NotImplemented) {
-			return fmt.Errorf("%w; upgrade every node first", err)
-		} else if err != nil {
-			return err
-		}
-		defer stream.Close()
-		summary, err = backup.Verify(io.TeeReader(stream, file), backup.VerifyOptions{Key: key, Progress: func(p backup.Progress) {
-			meter.Bytes(float64(p.GroupsDone)/float64(p.Groups), p.Bytes)
-		}})
-		if err == nil && summary.Header.KeyID != public.ID() {
-			err = backup.ErrWrongKey
-		}
-		if err == nil && !replaces.IsZero() && replaces != summary.Header.Cluster {
-			err = fmt.Errorf("%s is a backup of cluster %s, and this is cluster %s, so --force does not replace it; choose another name, "+
-				"or move that file away", path, replaces, summary.Header.Cluster)
-		}
-		return err
-	})
-	meter.Close()
-	if errors.Is(err, fs.ErrExist) {
-		return usage(fmt.Errorf("%s exists; choose another name, or pass --force", path))
-	} else if err != nil {
-		return fmt.Errorf("no backup was saved: %w", err)
-	}
-	if err := c.BackupSaved(ctx, summary.Header.Time); err != nil {
-		fmt.Fprintf(e.err, "warning: the backup is saved, but objstore admin info will not count it: %s\n", terminal.Quote(oerr.Message(err)))
-	}
-	result := describeBackup("Saved", path, summary)
-	if o.keep > 0 {
-		if result.Removed, err = pruneBackups(path, summary.Header.Cluster, o.keep); err != nil {
-			err = fmt.Errorf("the backup was saved, but --keep failed: %w", err)
-		}
-	}
-	return errors.Join(show(e.out, o.json, result), err)
 }
 
 // clusterOfBackup returns the cluster whose backup is at path, or zero if there is no file or it is too damaged to restore.

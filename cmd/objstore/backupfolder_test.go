@@ -7,7 +7,6 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/json"
-	"errors"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -25,6 +24,12 @@ import (
 // emptyBackup returns the backup of a new cluster without rows.
 func emptyBackup(t *testing.T, to *backup.PublicKey) string {
 	t.Helper()
+	return backupOf(t, ident.New(), to, 0)
+}
+
+// backupOf returns a cluster's backup with one row of the given size, or with none.
+func backupOf(t *testing.T, cluster ident.ID, to *backup.PublicKey, rowBytes int) string {
+	t.Helper()
 	ca, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -34,10 +39,16 @@ func emptyBackup(t *testing.T, to *backup.PublicKey) string {
 		t.Fatal(err)
 	}
 	var file bytes.Buffer
-	header := backup.Header{Origin: backup.Origin{Cluster: ident.New(), CACert: cert}, Format: 1, Groups: []ident.Group{0}}
+	header := backup.Header{Origin: backup.Origin{Cluster: cluster, CACert: cert}, Format: 1, Groups: []ident.Group{0}}
 	w, err := backup.NewWriter(&file, header, backup.Keys{}, to, ca)
 	if err == nil {
-		err = errors.Join(w.BeginGroup(backup.Snapshot{}), w.Close())
+		err = w.BeginGroup(backup.Snapshot{})
+	}
+	if err == nil && rowBytes > 0 {
+		err = w.Row([]byte("key"), make([]byte, rowBytes))
+	}
+	if err == nil {
+		err = w.Close()
 	}
 	if err != nil {
 		t.Fatal(err)
