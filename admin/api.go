@@ -105,6 +105,7 @@ type api struct {
 	rotator   KeyRotator
 	backlogs  BacklogManager
 	rules     ruleFinder
+	namer     nodeNamer
 }
 
 // New returns the handler of the admin port.
@@ -124,6 +125,7 @@ func New(cfg Config, node Node) (http.Handler, error) {
 	a.rotator, _ = node.(KeyRotator)
 	a.backlogs, _ = node.(BacklogManager)
 	a.rules, _ = node.(ruleFinder)
+	a.namer, _ = node.(nodeNamer)
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", admitScrapes(promhttp.HandlerFor(cfg.Metrics, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})))
 	mux.HandleFunc("GET /-/live", func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("ok\n")) })
@@ -157,7 +159,7 @@ func (a *api) replyTo(f func(context.Context, *call) (any, error)) handler {
 			return
 		}
 		c.finish(nil)
-		writeJSON(w, http.StatusOK, v)
+		writeJSON(w, http.StatusOK, nameNodesInAnswer(a.nodeNames(), v))
 	}
 }
 
@@ -228,12 +230,12 @@ func (a *api) recoveryStatus(ctx context.Context, _ *http.Request) (any, error) 
 }
 
 func (a *api) recoveryReport(r *http.Request, w io.Writer) error {
-	return streamComparison(w, func(o RecoveryObserver) (RecoverySummary, error) { return a.recoverer.RecoveryReport(r.Context(), o) })
+	return a.streamComparison(w, func(o RecoveryObserver) (RecoverySummary, error) { return a.recoverer.RecoveryReport(r.Context(), o) })
 }
 
 func (a *api) finishRecovery(r *http.Request, w io.Writer) error {
 	var failure error // the stream reports it to the client, and the result to the audit log
-	err := streamComparison(w, func(o RecoveryObserver) (summary RecoverySummary, _ error) {
+	err := a.streamComparison(w, func(o RecoveryObserver) (summary RecoverySummary, _ error) {
 		summary, failure = a.recoverer.FinishRecovery(r.Context(), r.URL.Query().Get("confirm"), o)
 		return summary, failure
 	})

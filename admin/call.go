@@ -17,6 +17,7 @@ import (
 	"objstore/internal/base/cli/terminal"
 	"objstore/internal/edge/forwarded"
 	"objstore/internal/iam/audit"
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
 
@@ -46,6 +47,7 @@ type call struct {
 	route  route
 	audit  audit.Recorder // may be nil
 
+	nodeNames func() ident.NodeNames
 	admission admission
 	received  []byte // the body; see call.body
 
@@ -56,7 +58,7 @@ type call struct {
 func (a *api) guard(rt route) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, maxAdminBody)
-		c := &call{Request: r, route: rt, audit: a.cfg.Audit}
+		c := &call{Request: r, route: rt, audit: a.cfg.Audit, nodeNames: a.nodeNames}
 		defer c.admission.release()
 		if err := a.accept(c); err != nil {
 			if oerr.Is(err, oerr.PermissionDenied) {
@@ -121,7 +123,7 @@ func (c *call) finish(err error) {
 // fail ends the call with an error response.
 func (c *call) fail(w http.ResponseWriter, err error) {
 	c.finish(err)
-	writeError(w, err)
+	writeError(w, nameNodesInError(c.nodeNames(), err))
 }
 
 // target returns the name parameter, and makes it the audit log's resource.

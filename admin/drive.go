@@ -51,6 +51,8 @@ type DriveTask struct {
 	Repair *RepairInfo `json:"repair,omitempty"`
 
 	AwaitsRestart bool `json:"awaits_restart,omitempty"` // as in DriveInfo
+
+	NodeName string `json:"node_name,omitempty"` // empty from release 0.5 and older
 }
 
 // WriteTable prints the task for people.
@@ -63,7 +65,7 @@ func (t *DriveTask) WriteTable(w io.Writer) error {
 	if t.Repair != nil && !t.Repair.Incomplete && (t.AwaitsRestart || t.State == StateMissing) { // the answer of an older node
 		uncounted = uncountedShards
 	}
-	fmt.Fprintf(tw, "drive\t%d of node %d, %s\n", t.Drive, t.Node, driveState)
+	fmt.Fprintf(tw, "drive\t%d of node %s, %s\n", t.Drive, nodeLabel(t.NodeName, t.Node), driveState)
 	if t.Op != "" {
 		state := "done"
 		switch {

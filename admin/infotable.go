@@ -69,8 +69,8 @@ func (i *Info) write(w io.Writer, verbose bool) {
 	i.writeNodes(w)
 	fmt.Fprintln(w)
 	i.writeDrives(w)
-	writeS3RDMA(w, i.S3RDMA, verbose)
-	writeRDMA(w, i.RDMA)
+	i.writeS3RDMA(w, verbose)
+	i.writeRDMA(w)
 	i.writeTCPShardsNote(w)
 	if verbose && healthy && len(i.Survives) > 0 {
 		fmt.Fprintf(w, "\n%s\n", strings.Join(i.Survives, "\n"))
@@ -88,7 +88,7 @@ func (i *Info) writeHeadline(w io.Writer) (healthy bool) {
 
 func (i *Info) writeWarnings(w io.Writer) {
 	if len(i.Warnings) > 0 {
-		fmt.Fprintf(w, "\nwarning: %s\n", strings.Join(i.Warnings, "\nwarning: "))
+		fmt.Fprintf(w, "\nwarning: %s\n", strings.Join(nameNodesInTexts(i.NodeNames(), i.Warnings), "\nwarning: "))
 	}
 }
 
@@ -227,7 +227,7 @@ func (i *Info) writeDrives(w io.Writer) {
 	fmt.Fprintln(w, driveColumns)
 	for _, d := range i.Drives {
 		if d.State != driveRemoved {
-			fmt.Fprintln(w, driveRow(d, i.driveState(d)))
+			fmt.Fprintln(w, i.driveRow(d, i.driveState(d)))
 		}
 	}
 }
@@ -248,7 +248,7 @@ func (d DriveInfo) counted() bool {
 }
 
 // driveRow returns the cells of driveColumns.
-func driveRow(d DriveInfo, state string) string {
+func (i *Info) driveRow(d DriveInfo, state string) string {
 	shards, free := fmt.Sprint(d.Shards), human(d.FreeBytes)
 	if !d.counted() {
 		shards = "?"
@@ -257,7 +257,7 @@ func driveRow(d DriveInfo, state string) string {
 	} else if d.FreeBytes == 0 {
 		free = "0 B"
 	}
-	return fmt.Sprintf("%d\t%d\t%s\t%s\t%s\t%s\t%s", d.ID, d.Node, state, human(d.CapacityBytes), free, shards, terminal.Quote(d.Path))
+	return fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s", d.ID, i.nodeName(d.Node), state, human(d.CapacityBytes), free, shards, terminal.Quote(d.Path))
 }
 
 // text describes the totals, or returns "" if they are unknown.
@@ -275,7 +275,7 @@ func (s *Stored) text() string {
 func (i *Info) nodeName(id uint32) string {
 	for _, n := range i.Nodes {
 		if n.ID == id {
-			return n.Name
+			return nodeLabel(n.Name, id)
 		}
 	}
 	return fmt.Sprint(id)

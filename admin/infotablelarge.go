@@ -157,7 +157,7 @@ func (i *Info) writeDriveProblems(w io.Writer) {
 		case n >= maxProblemRows:
 			omitted += len(row.drives)
 		case len(row.drives) == 1:
-			fmt.Fprintln(w, driveRow(row.drives[0], row.state))
+			fmt.Fprintln(w, i.driveRow(row.drives[0], row.state))
 		default:
 			var ids []int
 			var capacity uint64
@@ -166,7 +166,7 @@ func (i *Info) writeDriveProblems(w io.Writer) {
 				capacity += d.CapacityBytes
 			}
 			slices.Sort(ids)
-			fmt.Fprintf(w, "%s\t%d\t%s\t%s\t?\t?\t(%d drives)\n", partRanges(ids), row.drives[0].Node, row.state, human(capacity), len(ids))
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t?\t?\t(%d drives)\n", partRanges(ids), i.nodeName(row.drives[0].Node), row.state, human(capacity), len(ids))
 		}
 	}
 	if omitted > 0 {

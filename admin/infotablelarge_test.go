@@ -159,7 +159,7 @@ func TestManyProblemsAreCountedAndTheWorstListed(t *testing.T) {
 	}
 	info.Warnings = nil
 	got := printed(t, info.WriteTable)
-	for _, want := range []string{"PATH\n1188 99 fenced ", "\nand 6 more: objstore admin node list\n",
+	for _, want := range []string{"PATH\n1188 n99 fenced ", "\nand 6 more: objstore admin node list\n",
 		"\nand 911 more drives with a problem: objstore admin drive list\n", "\nand 114 more: objstore admin info --verbose\n", "\nr1 23 of 33 0 of 396 "} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in:\n%s", want, got)

@@ -104,6 +104,7 @@ func noteS3Link(notes *nodeNotes, node uint32, p S3RDMAPort) {
 
 // notePaths leaves out the paths that a node or rail which is down explains, and first attempts to connect.
 func (i *Info) notePaths(notes *nodeNotes) {
+	names := i.NodeNames()
 	alive := map[uint32]bool{}
 	for _, n := range i.Nodes {
 		alive[n.ID] = n.State == StateAlive
@@ -115,7 +116,7 @@ func (i *Info) notePaths(notes *nodeNotes) {
 				continue
 			}
 			port, _, _ := strings.Cut(p.Rail, "@") // without the address, nodes can share the line
-			notes.add(n.Node, "no path from %s to node %s: %s", port, i.nodeName(p.Node), strings.TrimSuffix(p.State+": "+p.Why, ": "))
+			notes.add(n.Node, "no path from %s to node %s: %s", port, i.nodeName(p.Node), strings.TrimSuffix(p.State+": "+names.Annotate(p.Why), ": "))
 		}
 	}
 }

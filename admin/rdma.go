@@ -88,7 +88,8 @@ type RDMAPeer struct {
 }
 
 // writeRDMA prints the section of `admin info`; nothing when RDMA is on nowhere.
-func writeRDMA(w io.Writer, nodes []RDMAInfo) {
+func (i *Info) writeRDMA(w io.Writer) {
+	nodes, names := i.RDMA, i.NodeNames()
 	if len(nodes) == 0 {
 		return
 	}
@@ -110,21 +111,23 @@ func writeRDMA(w io.Writer, nodes []RDMAInfo) {
 			if r.PKey != 0 {
 				pkey = fmt.Sprintf("0x%04x", r.PKey)
 			}
-			fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%d\t%s\t%d\t%s of %s\t%s\t%s\t%s\n", n.Node, name, r.State, r.GID, r.MTU, class, r.QueuePairs,
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%d\t%s of %s\t%s\t%s\t%s\n", i.nodeName(n.Node), name, r.State, r.GID, r.MTU, class, r.QueuePairs,
 				measured(r.InflightBytes), human(uint64(r.InflightLimit)), measured(r.QuarantinedBytes), level, pkey)
 		}
 	}
 	fmt.Fprintln(w, "\nRDMA NODE\tPEER\tRAIL\tTRANSPORT\tSTATE\tFAILURES\tWHY")
 	for _, n := range nodes {
 		for _, p := range n.Peers {
-			fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\t%d\t%s\n", n.Node, p.Node, p.Rail, p.Transport, p.State, p.Failures, p.Why)
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\n", i.nodeName(n.Node), i.nodeName(p.Node), p.Rail, p.Transport, p.State,
+				p.Failures, names.Annotate(p.Why))
 		}
 	}
 	plain := false
 	for _, n := range nodes {
+		name := i.nodeName(n.Node)
 		plain = plain || n.Plaintext
 		for _, port := range n.Skipped {
-			fmt.Fprintf(w, "\nnode %d: port %s carries no shards: %s\n", n.Node, port.Port, port.Why)
+			fmt.Fprintf(w, "\nnode %s: port %s carries no shards: %s\n", name, port.Port, port.Why)
 		}
 		var words []string
 		for _, reason := range slices.Sorted(maps.Keys(n.Fallbacks)) {
@@ -133,18 +136,18 @@ func writeRDMA(w io.Writer, nodes []RDMAInfo) {
 			}
 		}
 		if len(words) > 0 {
-			fmt.Fprintf(w, "\nnode %d, shards that RDMA did not carry: %s\n", n.Node, strings.Join(words, ", "))
+			fmt.Fprintf(w, "\nnode %s, shards that RDMA did not carry: %s\n", name, strings.Join(words, ", "))
 		}
 		if c := n.Check; c != nil {
 			drift := "nothing has changed since"
 			if len(c.Drift) > 0 {
 				drift = plural.Count(len(c.Drift), "change") + " since"
 			}
-			fmt.Fprintf(w, "\nnode %d: pfc-check (%s) reported %s on %s, %s ago; %s\n", n.Node, c.Mode, c.Verdict, c.Taken.UTC().Format("2006-01-02 15:04 UTC"),
+			fmt.Fprintf(w, "\nnode %s: pfc-check (%s) reported %s on %s, %s ago; %s\n", name, c.Mode, c.Verdict, c.Taken.UTC().Format("2006-01-02 15:04 UTC"),
 				ago(time.Duration(c.AgeSeconds)*time.Second), drift)
 		}
 		for _, doubt := range n.Fabric {
-			fmt.Fprintf(w, "\nwarning: node %d: %s\n", n.Node, doubt)
+			fmt.Fprintf(w, "\nwarning: node %s: %s\n", name, doubt)
 		}
 	}
 	if plain {

@@ -141,7 +141,7 @@ type recoveryEvent struct {
 }
 
 // streamComparison writes the events of run. It repeats the progress every second, so the client can tell slow from dead.
-func streamComparison(w io.Writer, run func(RecoveryObserver) (RecoverySummary, error)) error {
+func (a *api) streamComparison(w io.Writer, run func(RecoveryObserver) (RecoverySummary, error)) error {
 	var mu sync.Mutex // guards the encoder and at
 	var at RecoveryProgress
 	encoder := json.NewEncoder(w)
@@ -173,9 +173,9 @@ func streamComparison(w io.Writer, run func(RecoveryObserver) (RecoverySummary, 
 	close(done)
 	reporter.Wait()
 	if err != nil {
-		return send(recoveryEvent{Error: &Error{Kind: oerr.KindOf(err).String(), Message: oerr.Message(err)}})
+		return send(recoveryEvent{Error: &Error{Kind: oerr.KindOf(err).String(), Message: a.nodeNames().Annotate(oerr.Message(err))}})
 	}
-	return send(recoveryEvent{Summary: &summary})
+	return send(recoveryEvent{Summary: nameNodesInSummary(a.nodeNames(), summary)})
 }
 
 // RecoveryStatus describes the last disaster recovery.

@@ -60,11 +60,11 @@ func (e emitter) s3RDMADirect(d *S3RDMADirect) {
 }
 
 // writeS3RDMADirect prints a line for each node on which direct placement is on.
-func writeS3RDMADirect(w io.Writer, list []S3RDMAInfo) {
+func (i *Info) writeS3RDMADirect(w io.Writer) {
 	head := false
 	notPlaced := map[string]int64{}
-	for _, i := range list {
-		d := i.Direct
+	for _, n := range i.S3RDMA {
+		d := n.Direct
 		if d == nil {
 			continue
 		}
@@ -80,7 +80,7 @@ func writeS3RDMADirect(w io.Writer, list []S3RDMAInfo) {
 		if d.PlacedBytes+d.GatewayBytes > 0 {
 			share = fmt.Sprintf("%.1f %%", 100*d.Share())
 		}
-		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d transfers\n", share, i.Node, d.PlacedBytes, d.GatewayBytes, d.ServedBytes, not)
+		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\t%d transfers\n", share, i.nodeName(n.Node), d.PlacedBytes, d.GatewayBytes, d.ServedBytes, not)
 		for reason, n := range d.NotPlacedBytes {
 			notPlaced[reason] += n
 		}

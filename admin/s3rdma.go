@@ -5,7 +5,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 )
 
@@ -113,25 +112,25 @@ func hasS3RDMAPort(list []S3RDMAInfo) bool {
 }
 
 // writeS3RDMA prints a line for each node and port. Without any port, only verbose gives the reasons.
-func writeS3RDMA(w io.Writer, list []S3RDMAInfo, verbose bool) {
-	if len(list) == 0 {
+func (i *Info) writeS3RDMA(w io.Writer, verbose bool) {
+	if len(i.S3RDMA) == 0 {
 		return
 	}
-	if !hasS3RDMAPort(list) {
+	if !hasS3RDMAPort(i.S3RDMA) {
 		if verbose {
 			fmt.Fprintln(w, "\nNo node reports a port for S3 over RDMA. Ordinary S3 requests are not affected.")
-			writeS3RDMAReasons(w, list)
+			i.writeS3RDMAReasons(w)
 		}
-		writeS3RDMADirect(w, list)
+		i.writeS3RDMADirect(w)
 		return
 	}
 	fmt.Fprintln(w, "\nS3 OVER RDMA\tNODE\tPORT\tADDRESS\tRDMA MTU\tFREE INITIATORS\tCONNECTIONS\tDEVICE FAILED\tREOPENED")
-	for _, i := range list {
-		if len(i.Ports) == 0 {
-			fmt.Fprintf(w, "%s\t%d\t-\t-\t-\t-\t-\t-\t-\n", i.State, i.Node)
+	for _, n := range i.S3RDMA {
+		if len(n.Ports) == 0 {
+			fmt.Fprintf(w, "%s\t%s\t-\t-\t-\t-\t-\t-\t-\n", n.State, i.nodeName(n.Node))
 		}
-		for _, p := range i.Ports {
-			state := i.State
+		for _, p := range n.Ports {
+			state := n.State
 			if !p.Up && p.FailedSelfTest() {
 				state = S3RDMADeclining // the reason is in the table of self-tests
 			} else if !p.Up {
@@ -145,21 +144,21 @@ func writeS3RDMA(w io.Writer, list []S3RDMAInfo, verbose bool) {
 			if p.Soft {
 				name += " (soft)"
 			}
-			fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%d\t%d of %d\t%d\t%d\t%d\n", state, i.Node, name, p.Address, p.MTUBytes, p.Free, p.Initiators, p.Connections, p.DeviceFailures, p.Reopened)
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%d of %d\t%d\t%d\t%d\n", state, i.nodeName(n.Node), name, p.Address, p.MTUBytes, p.Free, p.Initiators, p.Connections, p.DeviceFailures, p.Reopened)
 		}
 	}
-	writeS3RDMAReasons(w, list)
-	writeS3RDMAPaths(w, list)
-	writeS3RDMALinks(w, list)
-	writeS3RDMADirect(w, list)
+	i.writeS3RDMAReasons(w)
+	i.writeS3RDMAPaths(w)
+	i.writeS3RDMALinks(w)
+	i.writeS3RDMADirect(w)
 }
 
 // writeS3RDMAReasons says why nodes decline. Nodes with the same reason share a line.
-func writeS3RDMAReasons(w io.Writer, list []S3RDMAInfo) {
+func (i *Info) writeS3RDMAReasons(w io.Writer) {
 	nodes := map[string][]string{}
-	for _, i := range list {
-		if i.Reason != "" {
-			nodes[i.Reason] = append(nodes[i.Reason], strconv.Itoa(int(i.Node)))
+	for _, n := range i.S3RDMA {
+		if n.Reason != "" {
+			nodes[n.Reason] = append(nodes[n.Reason], i.nodeName(n.Node))
 		}
 	}
 	for _, reason := range slices.Sorted(maps.Keys(nodes)) {

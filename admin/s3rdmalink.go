@@ -58,22 +58,22 @@ func (e emitter) s3RDMASelfTests(port string, tests []S3RDMASelfTest) {
 }
 
 // writeS3RDMALinks prints a table of self-tests and one of source addresses.
-func writeS3RDMALinks(w io.Writer, list []S3RDMAInfo) {
+func (i *Info) writeS3RDMALinks(w io.Writer) {
 	var tests, sources strings.Builder
-	for _, i := range list {
-		for _, p := range i.Ports {
+	for _, n := range i.S3RDMA {
+		for _, p := range n.Ports {
 			if p.Link == nil {
 				continue
 			}
 			for _, t := range p.Link.SelfTests {
-				fmt.Fprintf(&tests, "%s\t%d\t%s\t%s\t%d\t%s\n", t.Result, i.Node, p.Name, t.Transport, t.Failures, tableCell(t.Reason))
+				fmt.Fprintf(&tests, "%s\t%s\t%s\t%s\t%d\t%s\n", t.Result, i.nodeName(n.Node), p.Name, t.Transport, t.Failures, tableCell(t.Reason))
 			}
 			for _, s := range p.Link.Sources {
 				link := p.Link.Layer + " " + s.Interface
 				if p.Link.LID != 0 {
 					link = fmt.Sprintf("%s LID %d P_Key 0x%04x", p.Link.Layer, p.Link.LID, p.Link.PKey)
 				}
-				fmt.Fprintf(&sources, "%s\t%d\t%s\t%s\t%d\t%d\t%s\n", s.Address, i.Node, p.Name, tableCell(link), s.TrafficClass, s.ServiceLevel, tableCell(s.Warning))
+				fmt.Fprintf(&sources, "%s\t%s\t%s\t%s\t%d\t%d\t%s\n", s.Address, i.nodeName(n.Node), p.Name, tableCell(link), s.TrafficClass, s.ServiceLevel, tableCell(s.Warning))
 			}
 		}
 	}

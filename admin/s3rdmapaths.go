@@ -56,9 +56,9 @@ func (e emitter) s3RDMAPaths(port S3RDMAPort) {
 }
 
 // writeS3RDMAPaths prints a line for each port that does not reach its clients.
-func writeS3RDMAPaths(w io.Writer, list []S3RDMAInfo) {
-	for _, i := range list {
-		for _, p := range i.Ports {
+func (i *Info) writeS3RDMAPaths(w io.Writer) {
+	for _, n := range i.S3RDMA {
+		for _, p := range n.Ports {
 			fault := p.PathFault()
 			if fault == "" {
 				continue
@@ -66,7 +66,7 @@ func writeS3RDMAPaths(w io.Writer, list []S3RDMAInfo) {
 			if p.Paths.Silent && p.Paths.Broken > 0 {
 				fault += "; another port reaches " + p.Paths.nameClients()
 			}
-			fmt.Fprintf(w, "port %s of node %d %s\n", p.Name, i.Node, fault)
+			fmt.Fprintf(w, "port %s of node %s %s\n", p.Name, i.nodeName(n.Node), fault)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func stream(contentType string, f func(*http.Request, io.Writer) error) handler 
 		c.finish(err)
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(streamWriteTimeout)) // for the end of the response
 		if err != nil && !out.started {
-			writeError(w, err)
+			writeError(w, nameNodesInError(c.nodeNames(), err))
 		}
 	}
 }

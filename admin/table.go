@@ -49,11 +49,12 @@ func (r *SpeedReport) WriteTable(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "FROM\tTO\tOP\tMIB/S\tSHARDS\tCARRIED BY")
 	for _, x := range r.Results {
+		pair := nodeLabel(x.FromName, x.From) + "\t" + nodeLabel(x.ToName, x.To)
 		if x.Error != "" {
-			fmt.Fprintf(tw, "%d\t%d\t%s\t-\t-\t%s\n", x.From, x.To, x.Op, x.Error)
+			fmt.Fprintf(tw, "%s\t%s\t-\t-\t%s\n", pair, x.Op, x.Error)
 			continue
 		}
-		fmt.Fprintf(tw, "%d\t%d\t%s\t%.1f\t%d\t%s\n", x.From, x.To, x.Op, x.BytesPerSecond/(1<<20), x.Shards, carriedBy(x.Carried))
+		fmt.Fprintf(tw, "%s\t%s\t%.1f\t%d\t%s\n", pair, x.Op, x.BytesPerSecond/(1<<20), x.Shards, carriedBy(x.Carried))
 	}
 	return tw.Flush()
 }

@@ -15,7 +15,7 @@ func (i *Info) writeTCPShardsNote(w io.Writer) {
 	for _, n := range i.S3RDMA {
 		hasRails := slices.ContainsFunc(i.RDMA, func(r RDMAInfo) bool { return r.Node == n.Node })
 		if !hasRails && slices.ContainsFunc(n.Ports, used) {
-			nodes = append(nodes, fmt.Sprint(n.Node))
+			nodes = append(nodes, i.nodeName(n.Node))
 		}
 	}
 	if len(nodes) == 0 || len(i.S3RDMA) < 2 {

@@ -19,9 +19,10 @@ func TestTCPShardsAreNotedOnlyWhereRDMAClientsPayForThem(t *testing.T) {
 		"no client":      {Info{S3RDMA: served(0)}, false},
 		"one node":       {Info{S3RDMA: served(1)[:1]}, false},
 	} {
+		c.info.Nodes = []NodeInfo{{ID: 1, Name: "n3"}}
 		var text strings.Builder
 		err := c.info.WriteTable(&text)
-		if err != nil || strings.Contains(text.String(), "by TCP on node 1.") != c.noted {
+		if err != nil || strings.Contains(text.String(), "by TCP on node n3.") != c.noted {
 			t.Errorf("%s: %v\n%s", name, err, &text)
 		}
 	}

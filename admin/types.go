@@ -226,6 +226,10 @@ type SpeedResult struct {
 	BytesPerSecond float64           `json:"bytes_per_second"`
 	Carried        map[string]uint64 `json:"carried_bytes"`
 	Error          string            `json:"error,omitempty"` // instead of the numbers
+
+	// The names of From and To are added by the command that asked for the measurement.
+	FromName string `json:"from_name,omitempty"`
+	ToName   string `json:"to_name,omitempty"`
 }
 
 // SpeedReport is a measurement of every pair of nodes.

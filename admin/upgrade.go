@@ -42,7 +42,7 @@ func (u *Upgrade) Blockers() []string {
 	var blockers []string
 	for _, n := range u.Nodes {
 		if n.Error != "" {
-			blockers = append(blockers, fmt.Sprintf("node %s: %s", n.Name, n.Error))
+			blockers = append(blockers, fmt.Sprintf("node %s: %s", n.Name, u.nodeNames().Annotate(n.Error)))
 		} else if n.NewestFormat < u.Target {
 			blockers = append(blockers, fmt.Sprintf("node %s supports only level %d", n.Name, n.NewestFormat))
 		}
@@ -56,7 +56,7 @@ func (u *Upgrade) WriteTable(w io.Writer) error {
 	fmt.Fprintf(tw, "%s\n\nNODE\tNAME\tVERSION\tLEVELS\tFOLDERS\n", u.headline())
 	for _, n := range u.Nodes {
 		if n.Error != "" {
-			fmt.Fprintf(tw, "%d\t%s\t?\t?\t? (%s)\n", n.ID, n.Name, n.Error)
+			fmt.Fprintf(tw, "%d\t%s\t?\t?\t? (%s)\n", n.ID, n.Name, u.nodeNames().Annotate(n.Error))
 			continue
 		}
 		fmt.Fprintf(tw, "%d\t%s\t%s\t%d-%d\t%d\n", n.ID, n.Name, cmp.Or(n.Version, "first release"), n.OldestFormat, n.NewestFormat, n.FolderFormat)

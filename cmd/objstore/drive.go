@@ -12,6 +12,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/base/parse"
 	"objstore/internal/base/retry"
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
 
@@ -117,6 +118,11 @@ func runDrive(ctx context.Context, e env, o *driveOptions, op, name string) erro
 		return plain
 	}
 	t.Error = oerr.StripOps(t.Error)
+	if t.NodeName == "" { // release 0.5 and older send only the number
+		if info, err := c.Info(ctx); err == nil {
+			t.NodeName = info.NodeNames()[ident.Node(t.Node)]
+		}
+	}
 	if err := show(e.out, o.json, &t); err != nil {
 		return err
 	}

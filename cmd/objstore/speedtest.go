@@ -74,6 +74,7 @@ func runSpeedtestNet(ctx context.Context, e env, o *speedOptions) error {
 	if err != nil {
 		return err
 	}
+	names := info.NodeNames()
 	report := admin.SpeedReport{Results: []admin.SpeedResult{}}
 	for _, from := range info.Nodes {
 		for _, to := range info.Nodes {
@@ -89,6 +90,8 @@ func runSpeedtestNet(ctx context.Context, e env, o *speedOptions) error {
 				if err != nil {
 					res = admin.SpeedResult{SpeedRequest: req, Carried: map[string]uint64{}, Error: oerr.StripOps(oerr.Message(err))}
 				}
+				res.FromName, res.ToName = from.Name, to.Name
+				res.Error = names.Annotate(res.Error)
 				report.Results = append(report.Results, res)
 			}
 		}

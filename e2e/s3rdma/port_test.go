@@ -80,7 +80,7 @@ func TestAPortThatFailsItsSelfTestDeclinesUntilItPasses(t *testing.T) {
 		}
 	}
 	expectDCDeclined()
-	info := c.portReport("declining 1 mlx5_0:1", "failed 1 mlx5_0:1 dc", "failed 1 mlx5_0:1 rc", "WRITE:")
+	info := c.portReport("declining n1 mlx5_0:1", "failed n1 mlx5_0:1 dc", "failed n1 mlx5_0:1 rc", "WRITE:")
 	if p := info.Ports[0]; info.State != admin.S3RDMADeclining || p.Up || !strings.Contains(p.Reason, "self-test") {
 		t.Errorf("with both transports failing: %+v", info)
 	}
@@ -94,7 +94,7 @@ func TestAPortThatFailsItsSelfTestDeclinesUntilItPasses(t *testing.T) {
 	}
 	expectDCDeclined()
 	c.expectServedBy(client.TransportRC)
-	if info := c.portReport("failed 1 mlx5_0:1 dc", "passed 1 mlx5_0:1 rc"); info.State != admin.S3RDMAServing || !info.Ports[0].Up {
+	if info := c.portReport("failed n1 mlx5_0:1 dc", "passed n1 mlx5_0:1 rc"); info.State != admin.S3RDMAServing || !info.Ports[0].Up {
 		t.Errorf("with only DC failing: %+v", info)
 	}
 
@@ -128,14 +128,14 @@ func TestTheServersClassIsOnTheWire(t *testing.T) {
 	if len(kinds) != 4 {
 		t.Errorf("saw %v, expected READs and WRITEs of both transports", kinds)
 	}
-	c.portReport("10.77.0.1 1 mlx5_0:1 Ethernet servers 106 3 -")
+	c.portReport("10.77.0.1 n1 mlx5_0:1 Ethernet servers 106 3 -")
 }
 
 func TestAHostWithBothLinkLayersReportsPartitionAndLossyClass(t *testing.T) {
 	c := start(t, 1, "OBJ_S3_RDMA_INFINIBAND=trusted", "OBJ_S3_RDMA_PKEY=0x12",
 		double.EnvDevices+"=mlx5_0@10.77.0.1%servers,mlx5_1@/lid=77/pkeys=0xffff+0x8012")
 	c.awaitFailedSelfTests(0)
-	c.portReport("Ethernet servers 0 0 no lossless class", "InfiniBand LID 77 P_Key 0x8012 0 0 -", "passed 1 mlx5_1:1 dc", "passed 1 mlx5_1:1 rc")
+	c.portReport("Ethernet servers 0 0 no lossless class", "InfiniBand LID 77 P_Key 0x8012 0 0 -", "passed n1 mlx5_1:1 dc", "passed n1 mlx5_1:1 rc")
 	if n := strings.Count(c.nodes[0].said(), "S3 over RDMA has no lossless class"); n != 1 {
 		t.Errorf("%d warnings about the class, expected one", n)
 	}

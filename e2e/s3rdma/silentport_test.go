@@ -153,7 +153,7 @@ func (c *twoPorts) expectSilent(port string) {
 		}
 		return nil
 	})
-	info := c.portReport("silent 1 "+port, "port "+port+" of node 1 reaches no client; another port reaches client "+clientAddr)
+	info := c.portReport("silent n1 "+port, "port "+port+" of node n1 reaches no client; another port reaches client "+clientAddr)
 	for _, p := range info.Ports {
 		silent, noAnswers := c.metric(0, `objstore_s3_rdma_port_silent{port="`+p.Name+`"}`), p.Paths.NoAnswers
 		if want := p.Name == port; (p.PathFault() != "") != want || (silent == 1) != want || (want && noAnswers == 0) {
@@ -187,7 +187,7 @@ func (c *twoPorts) checkSilentPort(ops ...string) {
 		return nil
 	})
 	c.expectBothPortsCarry("GET")
-	for _, p := range c.portReport("serving 1 mlx5_0:1").Ports {
+	for _, p := range c.portReport("serving n1 mlx5_0:1").Ports {
 		if p.PathFault() != "" || p.Paths.Bytes == 0 {
 			c.t.Errorf("after healing, %s has the paths %+v", p.Name, p.Paths)
 		}

@@ -35,7 +35,7 @@ func (s *Service) Drive(ctx context.Context, req admin.DriveRequest) (admin.Driv
 		return s.fenceDrive(ctx, d)
 	}
 	if d.State == cluster.DriveRemoved && req.Op == admin.DriveStatus { // its node may be gone too
-		return admin.DriveTask{Drive: req.Drive, Node: uint32(d.Node), State: d.State.String()}, nil
+		return admin.DriveTask{Drive: req.Drive, Node: uint32(d.Node), NodeName: nodeName(v, d.Node), State: d.State.String()}, nil
 	}
 	if d.State == cluster.DriveRemoved {
 		return admin.DriveTask{}, oerr.Errorf(op, oerr.InvalidArgument, "drive %d was permanently removed; to add a new one, run objstore admin drive add", d.ID)
@@ -55,7 +55,7 @@ func (s *Service) Drive(ctx context.Context, req admin.DriveRequest) (admin.Driv
 	}
 	var t admin.DriveTask
 	if err := json.Unmarshal(reply, &t); err != nil || t.Drive != req.Drive {
-		return t, oerr.Errorf(op, oerr.NotImplemented, "node %d runs an older objstore that does not support this command", d.Node)
+		return t, oerr.Errorf(op, oerr.NotImplemented, "node %s runs an older objstore that does not support this command", nodeName(v, d.Node))
 	}
 	return t, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/base/dnscache"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -26,12 +27,14 @@ type Node struct {
 	former   pki.Keyring // the keys that BackupOptions.NewKeys replaces, if they could be read
 	backup   *backupFile
 	failures folder.Failures
+	names    *dnscache.Cache
 
 	mu struct {
 		sync.Mutex
 		report *report
-		dirty  bool   // the folders have changed since the report
-		config []byte // the rows of the most advanced replica of group 0
+		dirty  bool            // the folders have changed since the report
+		config []byte          // the rows of the most advanced replica of group 0
+		names  ident.NodeNames // from those rows
 	}
 }
 
@@ -73,7 +76,7 @@ func Open(dirs []string, nodeKeyFile string, from BackupOptions) (_ *Node, err e
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{set: set, folders: set.Usable()}
+	n := &Node{set: set, folders: set.Usable(), names: dnscache.New(0)}
 	defer func() {
 		if err != nil {
 			n.Close()
@@ -161,6 +164,7 @@ func (n *Node) inspectLocked() (*report, error) {
 	}
 	if newest.view != nil {
 		maps.Copy(r.Addresses, folder.SeedsOf(newest.view, 0))
+		n.mu.names = newest.view.NodeNames()
 	}
 	n.mu.report = r
 	n.mu.config = newest.rows

@@ -82,11 +82,25 @@ func (s *survey) find(id ident.Node) *survivor {
 	return nil
 }
 
+// nodeNames returns the names in the backup and in this node's copy of group 0. It may have neither.
+func (n *Node) nodeNames() ident.NodeNames {
+	names := ident.NodeNames{}
+	if n.backup != nil {
+		names = n.backup.view.NodeNames()
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	maps.Copy(names, n.mu.names)
+	return names
+}
+
 // callAll returns the nodes that wait at the addresses. A member that answers but does not wait is an error.
 func (n *Node) callAll(ctx context.Context, addrs []string) ([]*survivor, error) {
 	var mu sync.Mutex
 	var found []*survivor
+	names := n.nodeNames()
 	problems := map[ident.Node]error{}
+	n.names.Prepare(ctx, addrs...)
 	var calls errgroup.Group
 	calls.SetLimit(surveyCalls)
 	for _, addr := range addrs {
@@ -95,9 +109,9 @@ func (n *Node) callAll(ctx context.Context, addrs []string) ([]*survivor, error)
 			if id == 0 || n.excludes(id) {
 				return nil
 			}
-			p := &peer{creds: n.creds, addr: addr, accept: func(other ident.Node) error {
+			p := &peer{creds: n.creds, names: n.names, addr: addr, accept: func(other ident.Node) error {
 				if other != id {
-					return fmt.Errorf("node %d answers in place of node %d", other, id)
+					return fmt.Errorf("node %s answers in place of node %s", names.Of(other), names.Of(id))
 				}
 				return nil
 			}}
@@ -106,11 +120,11 @@ func (n *Node) callAll(ctx context.Context, addrs []string) ([]*survivor, error)
 			defer mu.Unlock()
 			switch {
 			case wire.UnknownMethod(err):
-				problems[id] = fmt.Errorf("node %d is still running at %s: stop it; if it has survived, run objstore recover --wait there", id, addr)
+				problems[id] = fmt.Errorf("node %s is still running at %s: stop it; if it has survived, run objstore recover --wait there", names.Of(id), addr)
 			case err != nil:
-				problems[id] = fmt.Errorf("node %d answers at %s, but does not take part: %w", id, addr, err)
+				problems[id] = fmt.Errorf("node %s answers at %s, but does not take part: %w", names.Of(id), addr, err)
 			case r.Report == nil || r.Report.Node != id:
-				problems[id] = fmt.Errorf("node %d at %s sent no valid report", id, addr)
+				problems[id] = fmt.Errorf("node %s at %s sent no valid report", names.Of(id), addr)
 			default:
 				found = append(found, &survivor{participant: p, report: r.Report, addr: addr})
 			}
@@ -130,7 +144,7 @@ func (n *Node) identify(ctx context.Context, addr string) (id ident.Node) {
 		id = peer
 		return nil
 	})
-	if c, err := wire.DialTLS(ctx, addr, conf, pki.ProtoRPC, dialTimeout, wire.DefaultHandshakeTimeout); err == nil {
+	if c, err := wire.DialTLS(ctx, n.names, addr, conf, pki.ProtoRPC, dialTimeout, wire.DefaultHandshakeTimeout); err == nil {
 		_ = c.Close() // nothing was sent
 	}
 	return id

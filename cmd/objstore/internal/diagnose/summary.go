@@ -14,6 +14,7 @@ import (
 	"objstore/internal/base/cli/terminal"
 	"objstore/internal/base/plural"
 	"objstore/internal/fabric"
+	"objstore/internal/ident"
 )
 
 const (
@@ -41,18 +42,34 @@ func (a *Archive) summary() string {
 	}
 	section(&s, "MISSING", a.GapLines())
 	if a.info != nil {
-		section(&s, "WARNINGS (cluster/info.txt)", limited(a.info.Warnings))
+		section(&s, "WARNINGS (cluster/info.txt)", limited(a.warningLines()))
 		section(&s, "ADVICE (cluster/info.json)", limited(adviceLines(a.info.Health)))
 	}
 	section(&s, "NODES (nodes/*/node.json)", nodeTable(all))
 	section(&s, "ADAPTERS", byNode(all, adapterLines))
-	section(&s, "RDMA BETWEEN NODES, BEFORE THE SPEED TEST (nodes/*/rdma.log)", byNode(a.nodes, internodeLines))
+	section(&s, "RDMA BETWEEN NODES, BEFORE THE SPEED TEST (nodes/*/rdma.log)", byNode(a.nodes, a.internodeLines))
 	section(&s, "S3 OVER RDMA", byNode(a.nodes, clientLines))
 	section(&s, "RDMA CHECK (this-machine/rdma-check.txt)", a.hardwareLines())
 	section(&s, "SETTINGS THAT DIFFER FROM THE DEFAULTS (nodes/*/settings.json)", byNode(all, settingLines))
 	section(&s, "PFC-CHECK (*/pfc-check.txt)", slices.Concat(a.checkLines(), byNode(all, savedCheckLines)))
-	section(&s, "SPEED TEST (cluster/speedtest.json)", slices.Concat(a.speedLines(), byNode(a.nodes, aftermathLines)))
+	section(&s, "SPEED TEST (cluster/speedtest.json)", slices.Concat(a.speedLines(), byNode(a.nodes, a.aftermathLines)))
 	return terminal.Text(s.String())
+}
+
+func (a *Archive) nodeNames() ident.NodeNames {
+	names := ident.NodeNames{}
+	for _, n := range a.nodes {
+		names[ident.Node(n.ID)] = n.Name
+	}
+	return names
+}
+
+func (a *Archive) warningLines() (lines []string) {
+	names := a.nodeNames()
+	for _, warning := range a.info.Warnings {
+		lines = append(lines, names.Annotate(warning))
+	}
+	return lines
 }
 
 // adviceLines returns the steps for each fault. The warnings have those of the notices.
@@ -129,8 +146,9 @@ func byNode(nodes []*node, describe func(*node) []string) []string {
 // GapLines describes what the archive lacks, and what to do about silent nodes.
 func (a *Archive) GapLines() []string {
 	var g grouped
+	names := a.nodeNames()
 	for _, gap := range a.Gaps() {
-		g.add(gap.Node, terminal.Text(strings.ReplaceAll(gap.What+": "+gap.Why, "\n", "; ")))
+		g.add(gap.Node, terminal.Text(strings.ReplaceAll(gap.What+": "+names.Annotate(gap.Why), "\n", "; ")))
 	}
 	if a.info == nil || slices.ContainsFunc(a.nodes, func(n *node) bool { return n.unreachable != nil }) {
 		g.add("", "the log of each node that does not answer: read and attach the output of journalctl -u objstore -n 500 from its machine")
@@ -235,7 +253,7 @@ func adapterLines(n *node) []string {
 	return lines
 }
 
-func internodeLines(n *node) []string {
+func (a *Archive) internodeLines(n *node) []string {
 	r := n.report.RDMA
 	switch {
 	case n.unreachable != nil, r == nil && n.report.S3RDMA == nil: // nothing was heard
@@ -251,26 +269,28 @@ func internodeLines(n *node) []string {
 	for _, port := range r.Skipped {
 		lines = append(lines, because(port.Port+" is not used", port.Why))
 	}
-	faults := pathFaults(r, nil)
+	faults := a.pathFaults(r, nil)
 	if len(r.Peers) > 0 && !slices.ContainsFunc(r.Peers, func(p admin.RDMAPeer) bool { return p.Transport != rdma }) {
 		lines = append(lines, "every path uses RDMA")
 	}
 	return append(lines, faults...)
 }
 
-func aftermathLines(n *node) []string {
+func (a *Archive) aftermathLines(n *node) []string {
 	if n.after == nil || n.after.RDMA == nil || n.report.RDMA == nil {
 		return nil
 	}
-	return pathFaults(n.after.RDMA, n.report.RDMA.Fallbacks)
+	return a.pathFaults(n.after.RDMA, n.report.RDMA.Fallbacks)
 }
 
 // pathFaults lists the fallbacks since an earlier count, and the paths that do not use RDMA.
-func pathFaults(r *admin.RDMAInfo, earlier map[string]uint64) []string {
+func (a *Archive) pathFaults(r *admin.RDMAInfo, earlier map[string]uint64) []string {
 	var lines, paths []string
+	names := a.nodeNames()
 	for _, p := range r.Peers {
 		if p.Transport != rdma {
-			paths = append(paths, because(fmt.Sprintf("path to node %d over %s uses TCP (%s)", p.Node, p.Rail, p.State), p.Why))
+			path := fmt.Sprintf("path to node %s over %s uses TCP (%s)", names.Of(ident.Node(p.Node)), p.Rail, p.State)
+			paths = append(paths, because(path, names.Annotate(p.Why)))
 		}
 	}
 	for _, reason := range slices.Sorted(maps.Keys(r.Fallbacks)) {
@@ -351,17 +371,14 @@ func (a *Archive) speedLines() []string {
 	if a.speed.Note != "" {
 		lines = append(lines, a.speed.Note)
 	}
-	names := map[uint32]string{}
-	for _, n := range a.nodes {
-		names[n.ID] = n.Name
-	}
-	pair := func(m measurement) string { return names[m.From] + " to " + names[m.To] }
+	names := a.nodeNames()
+	pair := func(m measurement) string { return names.Of(ident.Node(m.From)) + " to " + names.Of(ident.Node(m.To)) }
 	kinds := map[string][]measurement{}
 	for _, m := range a.speed.Results {
 		kind := strings.ToUpper(m.Transport) + " " + m.Op + emulatedMark(m.Emulated)
 		switch {
 		case m.Error != "":
-			faults = append(faults, fmt.Sprintf("%s, %s, failed: %s", kind, pair(m), m.Error))
+			faults = append(faults, fmt.Sprintf("%s, %s, failed: %s", kind, pair(m), names.Annotate(m.Error)))
 		case m.Carried[m.Transport] < m.Bytes:
 			faults = append(faults, fmt.Sprintf("%s, %s: %s of %s fell back to TCP", kind, pair(m), humanize(float64(m.Bytes-m.Carried[m.Transport])), humanize(float64(m.Bytes))))
 		default:

@@ -220,7 +220,7 @@ var statusCases = []struct {
 		}
 	}, "DEGRADED: the replicas of metadata group 1 differ, and none is known to be right", []string{"hash_disagreement in the log of node n2"}},
 	{func(s *sim) { s.stop(2, "destroyed") }, well, []string{"!warning"}},
-	{func(s *sim) { s.stop(2, "hash mismatch") }, "DEGRADED: 1 metadata replica stopped", []string{"Next: Wait", "warning: node 2 stopped its replica of group 1 on drive 2: hash mismatch"}},
+	{func(s *sim) { s.stop(2, "hash mismatch") }, "DEGRADED: 1 metadata replica stopped", []string{"Next: Wait", "warning: node n2 stopped its replica of group 1 on drive 2: hash mismatch"}},
 	{func(s *sim) {
 		s.reform(1, 4, 2, 2)
 		s.stop(2, "hash mismatch")

@@ -41,8 +41,8 @@ func (a *advisor) replicaFaults() []finding {
 	f := degraded(admin.KindReplicaStopped, "node "+a.name(ident.Node(stopped[0].Node)),
 		count(len(stopped), "metadata replica")+" stopped", a.replicaSteps(stopped[0])...)
 	for _, c := range causes {
-		f.Causes = append(f.Causes, fmt.Sprintf("node %d stopped its replica of %s on drive %d: %s",
-			c.Node, enumerate("group", numbers(groups[c])), c.Drive, c.Reason))
+		f.Causes = append(f.Causes, fmt.Sprintf("node %s stopped its replica of %s on drive %d: %s",
+			a.name(ident.Node(c.Node)), enumerate("group", numbers(groups[c])), c.Drive, c.Reason))
 	}
 	return []finding{f}
 }
