@@ -172,7 +172,7 @@ func TestTwoOfFourNodesAreDestroyedUnderWrites(t *testing.T) {
 	// The lost nodes were a majority. Together or alone, they stop and say why.
 	var returned sync.WaitGroup
 	for _, n := range gone {
-		returned.Go(func() { c.wantServerExit(n, "declared this node lost") })
+		returned.Go(func() { c.wantServerExit(n, exitStayDown, "declared this node lost") })
 	}
 	returned.Wait()
 	c.wantRefusal(gone[0], "declared this node lost", "--lost", behind.Name+","+learner.Name)
@@ -324,7 +324,7 @@ func TestOneNodeLosesTwoOfFourDrives(t *testing.T) {
 
 	marker := filepath.Join(left.Data[0], "recovery.json") // as if the last round had not reached this folder
 	must.Succeed(t, os.WriteFile(marker, []byte(`{"pending": true}`), 0o600))
-	c.wantServerExit(left, "objstore recover was interrupted")
+	c.wantServerExit(left, exitRefused, "objstore recover was interrupted")
 	c.wantRecover(left, "", []string{"--yes"}, "Recovered.")
 
 	c.serve(t, n, n.Data, "--existing")

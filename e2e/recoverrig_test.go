@@ -107,11 +107,12 @@ func foldersOf(nodes ...node) (dirs []string) {
 }
 
 // wantServerExit starts a node and expects it to fail with a message.
-func (c *cluster) wantServerExit(n node, message string) {
+func (c *cluster) wantServerExit(n node, status int, message string) {
 	c.t.Helper()
 	_, err := c.try(spareNode(c.t, n.Data...).Argv("--existing", "--allow-shared-device")[1:]...)
-	if err == nil || !strings.Contains(err.Error(), message) {
-		c.t.Errorf("node %s: %v, expected it to stop with %q", n.Name, err, message)
+	var exit *exec.ExitError
+	if !errors.As(err, &exit) || exit.ExitCode() != status || !strings.Contains(err.Error(), message) {
+		c.t.Errorf("node %s: %v, expected it to stop with status %d and %q", n.Name, err, status, message)
 	}
 }
 

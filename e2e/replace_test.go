@@ -42,11 +42,11 @@ func TestALostNodeIsReplaced(t *testing.T) {
 
 	// The lost one is found again.
 	old := spareNode(t, lost)
-	for _, status := range []int{1, 2} { // it stops by itself, and refuses its next start
+	for range 2 { // it stops by itself, and refuses its next start
 		must.Succeed(t, old.Start("--name", "n1", "--allow-shared-device"))
 		must.Succeed(t, old.Process.Wait())
-		if old.Process.Cmd.ProcessState.ExitCode() != status || !strings.Contains(old.Process.Output(), "was removed from the cluster") {
-			t.Errorf("the lost node did not exit with status %d: %v", status, old.Process.Err())
+		if old.Process.Cmd.ProcessState.ExitCode() != exitStayDown || !strings.Contains(old.Process.Output(), "was removed from the cluster") {
+			t.Errorf("the lost node did not exit with status %d: %v", exitStayDown, old.Process.Err())
 		}
 	}
 	s.read(c.Nodes[0])

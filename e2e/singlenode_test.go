@@ -111,6 +111,9 @@ func TestASingleNodeGrowsIntoAClusterThatSurvivesItsLoss(t *testing.T) {
 		})
 	}
 	c.awaitExit(c.all[3], "was removed from the cluster")
+	if p := c.all[3].server.Process; p.Cmd.ProcessState.ExitCode() != exitStayDown {
+		t.Errorf("the unit would restart the removed node: %v", p.Err())
+	}
 	c.awaitInfo(n1, "groups without n4", func(info *admin.Info) bool {
 		votes, ok := votesByNode(info)
 		return ok && votes[4] == 0 && !slices.ContainsFunc(info.Groups[0].Members, func(m admin.MemberInfo) bool { return m.Node == 4 })

@@ -40,7 +40,7 @@ func (p *process) claimFolders(ctx context.Context, ports *ports) (*owner, error
 	id, set, err := membership.Establish(ctx, membership.Options{Node: ports.addresses,
 		Folders: folder.Options{Dirs: cfg.Dirs, Existing: cfg.Existing, AllowSharedDevice: cfg.AllowSharedDevice}, Forsake: len(cfg.Forsake) > 0,
 		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, TokenFile: cfg.TokenFile, Listener: ports.internode.Addr().(*net.TCPAddr).AddrPort(),
-		Settings: cfg.Settings, NodeKey: ports.nodeKey, Log: cfg.Log})
+		Names: ports.names, Settings: cfg.Settings, NodeKey: ports.nodeKey, Log: cfg.Log})
 	if err != nil {
 		return nil, Refused{folder.AdviseNodeKey(err)}
 	}
@@ -50,8 +50,11 @@ func (p *process) claimFolders(ctx context.Context, ports *ports) (*owner, error
 	})
 	dirs := usableDirs(set)
 	folder.CopyRootCredential(dirs, dirs, id.Credentials.NodeKey())
-	cfg.Log.Info("node", "id", id.Node.ID, "cluster", id.Credentials.Cluster, "drives", len(set.Members()))
-	return &owner{id, set}, showStart(cfg, id, set)
+	cfg.Log.Info("node", "id", id.Node.ID, "name", id.Node.Name, "cluster", id.Credentials.Cluster, "drives", len(set.Members()))
+	if err := showStart(cfg, id, set); err != nil { // nothing is lost: a generated root secret is also in the folders
+		cfg.Log.Warn("cannot write to standard output; the node starts anyway", "error", err)
+	}
+	return &owner{id, set}, nil
 }
 
 // storage is the node's drives and metadata, and its connections to those of the other nodes.
@@ -94,7 +97,7 @@ func (p *process) openStorage(ctx context.Context, ports *ports, o *owner) (*sto
 	p.onClose(s.shards.Close)
 	s.transport, err = transport.New(transport.Config{Self: self, Credentials: o.Credentials, Settings: cfg.Settings, MaxFiles: ports.openFiles,
 		Resolve: s.member.Resolve, Peers: s.member.Peers, Allow: s.member.Allow, View: view, Store: s.shards.Store, RDMA: ports.rdma,
-		ObjectPool: ports.buffers.Pool, Metrics: ports.metrics, Log: cfg.Log})
+		Names: ports.names, ObjectPool: ports.buffers.Pool, Metrics: ports.metrics, Log: cfg.Log})
 	if err != nil {
 		return nil, err
 	}

@@ -48,7 +48,7 @@ func formatFolders(ctx context.Context, e env, o *initOptions, file *envfile.Fil
 		return nil
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return fmt.Errorf("init did not finish within %s; correct the cause above, and repeat the command", o.timeout)
-	case child.ProcessState.ExitCode() == exitUsage:
+	case child.ProcessState.ExitCode() == exitUsage, child.ProcessState.ExitCode() == exitStayDown:
 		return usage(errors.New("init was refused; correct the cause above, and repeat the command"))
 	}
 	return fmt.Errorf("init did not finish (%w); repeat the command", err)

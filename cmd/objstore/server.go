@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"os"
+	"os/signal"
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -23,10 +26,11 @@ import (
 
 const maxFolders = 64
 
-// serverOptions are the flags of objstore server.
-// exitTwin tells the service manager not to start the process again: it would take over when the other one restarts.
-const exitTwin = 3
+// exitStayDown tells the service manager not to start the process again. A copy of a running node would take over
+// when the other one restarts, and a node that is no member any more would be refused every time.
+const exitStayDown = 3
 
+// serverOptions are the flags of objstore server.
 type serverOptions struct {
 	name                         string
 	s3, admin, internode, gossip parse.Addr
@@ -84,9 +88,10 @@ three could, the server refuses to start and changes nothing. --forsake implies 
 TLS, SETTINGS AND SIGNALS
 With --tls-cert and --tls-key, the S3 and admin ports serve HTTPS. Both files are reloaded when they change.
 Settings are OBJ_ environment variables; objstore config lists them. An unknown or invalid setting is reported and stops the start.
-SIGTERM and SIGINT shut the node down cleanly. Under systemd, the node reports readiness as soon as its ports answer.`,
+SIGTERM and SIGINT shut the node down cleanly. Under systemd, the node reports readiness as soon as its ports answer.
+If its output goes to a full disk or a closed pipe, the node keeps running and drops the messages.`,
 			"0  clean shutdown", "1  the node failed; the last message gives the cause", "2  invalid flags, folders or settings",
-			"3  another process runs as this node"),
+			"3  do not restart: another process runs as this node, or the node was removed or declared lost"),
 		Example: `  objstore server --bootstrap-expect 4 /mnt/drive1 /mnt/drive2
   objstore server --join 10.0.0.1 --token-file token /mnt/drive1 /mnt/drive2
   objstore server --existing /mnt/drive1 /mnt/drive2`,
@@ -220,6 +225,9 @@ func (o *serverOptions) checkListeners() []error {
 }
 
 func runServer(ctx context.Context, e env, o *serverOptions) error {
+	// Go ends a process that writes to a closed pipe on its standard output or error, unless the process asks for the
+	// signal. A node must outlive the reader of its log. The request stays, so that the last message keeps the exit status.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	settings, err := nodeSettings(e, len(o.dirs))
 	if err != nil {
 		return err
@@ -249,11 +257,11 @@ func runServer(ctx context.Context, e env, o *serverOptions) error {
 		BootstrapExpect: o.expect, Join: o.join, TokenFile: o.tokenFile, AllowSharedDevice: o.sharedDevice, Existing: o.existing, TLSCert: o.tlsCert, TLSKey: o.tlsKey,
 		Forsake: forsake, Moved: o.moved, Version: version, Out: e.out, Log: log,
 	})
+	if node.IsDuplicate(err) || node.IsExpelled(err) {
+		return &exitError{exitStayDown, err}
+	}
 	if refused := (node.Refused{}); errors.As(err, &refused) {
 		return usage(err)
-	}
-	if node.IsDuplicate(err) {
-		return &exitError{exitTwin, err}
 	}
 	return err
 }
