@@ -59,29 +59,29 @@ func TestEveryRefusalOfRDMACountsAsADecline(t *testing.T) {
 	}
 }
 
-func TestTrafficTable(t *testing.T) {
+func TestVerboseTrafficTable(t *testing.T) {
 	const want = `TIME (UTC)  NODES  RECEIVED   SENT   REQUESTS/S  ERRORS/S  READ P50  READ P99  WRITE P50  WRITE P99  MOVED
 01:00:00    1      3.0 MiB/s  0 B/s  1.5         0.0       -         -         12.3 ms    2.5 s      0 B/s
 
-NODE  CLIENTS BY HTTP  CLIENTS BY RDMA
-n1    -                3.0 MiB/s, total 5.0 GiB
-n3    ?                ?
+NODE  CLIENTS BY HTTP  CLIENTS BY RDMA      SHARDS BY TCP    SHARDS BY RDMA
+n1    -                3.0 MiB/s (5.0 GiB)  0 B/s (2.0 KiB)  1.0 KiB/s (1.0 GiB)
+n3    ?                ?                    ?                ?
 
-NODE  PEER              SHARDS BY TCP         SHARDS BY RDMA
-n1    node 2 (removed)  0 B/s, total 2.0 KiB  -
-n1    n3                -                     1.0 KiB/s, total 1.0 GiB
+NODE  PEER              SHARDS BY TCP    SHARDS BY RDMA
+n1    node 2 (removed)  0 B/s (2.0 KiB)  -
+n1    n3                -                1.0 KiB/s (1.0 GiB)
 
 NODE  RDMA EVENT              REASON   RECENT  TOTAL
 n1    shard fell back to TCP  stalled  0       7
 n1    S3 request declined     window   1       2
 n1    S3 transfer failed      mtu      3       4
 
-A node's rates cover the last 10 seconds. Its totals count from its start.
+Rates cover 10 seconds, and (totals) count from a node's start.
 warning: n3 is not included: no answer within 1s
 `
 	var out strings.Builder
 	traffic := someTraffic()
-	if err := traffic.WriteTable(&out); err != nil || out.String() != want {
+	if err := traffic.WriteVerbose(&out); err != nil || out.String() != want {
 		t.Errorf("%v\n%s", err, &out)
 	}
 }

@@ -1,12 +1,16 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"strings"
 	"text/tabwriter"
 	"time"
 
 	"objstore/internal/base/cli/terminal"
+	"objstore/internal/base/plural"
+	"objstore/internal/ident"
 )
 
 // WriteTable prints the busiest callers as rates, and the slowest requests.
@@ -23,9 +27,39 @@ func (t *TopRequests) WriteTable(w io.Writer) error {
 	t.writeBusiest(tw, "ANONYMOUS CLIENT", &t.AnonymousClients)
 	t.writeSlowest(tw)
 	for _, n := range t.Missing {
-		fmt.Fprintf(tw, "warning: these lists lack the requests of %s: %s\n", tableCell(n.Name), tableCell(n.Error))
+		cause := ident.NodeNames{ident.Node(n.Node): n.Name}.Annotate(n.Error)
+		fmt.Fprintf(tw, "warning: these lists lack the requests of %s: %s\n", tableCell(n.Name), tableCell(cause))
 	}
 	return tw.Flush()
+}
+
+// WriteSummary prints one line with the busiest user, bucket and client, and one with the slowest request.
+func (t *TopRequests) WriteSummary(w io.Writer) error {
+	return writeReport(w, func(tw io.Writer) {
+		var busiest []string
+		add := func(kind string, b *Busiest) {
+			if len(b.Entries) > 0 {
+				busiest = append(busiest, kind+" "+terminal.Line(b.Entries[0].Name))
+			}
+		}
+		add("user", &t.Users)
+		add("bucket", &t.Buckets)
+		add("client", &t.Clients)
+		if len(t.Clients.Entries) == 0 {
+			add("anonymous client", &t.AnonymousClients)
+		}
+		partial := ""
+		if len(t.Missing) > 0 {
+			partial = " (without " + plural.Count(len(t.Missing), "node") + ")"
+		}
+		fmt.Fprintf(tw, "Busiest%s: %s\n", partial, cmp.Or(strings.Join(busiest, ", "), "none"))
+		slowest := "none"
+		if len(t.Slowest) > 0 {
+			r := &t.Slowest[0]
+			slowest = fmt.Sprintf("%s on %s took %s", tableCell(r.Operation), tableCell(r.Node), shortDuration(r.Seconds))
+		}
+		fmt.Fprintf(tw, "Slowest%s: %s. --verbose has the full lists.\n", partial, slowest)
+	})
 }
 
 func (t *TopRequests) writeBusiest(w io.Writer, heading string, b *Busiest) {

@@ -8,36 +8,43 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
 )
 
+// maxNodesWithLists is the most nodes whose rows leave room for the lists of callers and slow requests.
+const maxNodesWithLists = 16
+
 func newAdminTraffic(e env) *cobra.Command {
-	o := &adminOptions{}
+	o, verbose := &adminOptions{}, false
 	c := &cobra.Command{
 		Use:   "traffic",
 		Short: "show recent throughput, the busiest callers and the slowest requests",
 		Long: help(`
 Show the cluster's throughput, requests and latency over the last 20 seconds. With --json, show the last five minutes.
 
-For each node, show the object data of its S3 clients, and the shard data that it wrote to and read from each other
-node, by transport. If RDMA was not used or failed, show the reasons. RECENT counts the last five minutes.
+For each node, show the object data of its S3 clients, and the shard data that it wrote to and read from other nodes,
+by transport. If RDMA was not used or failed, show the reasons. RECENT counts the last five minutes. A warning names
+each pair of nodes that uses TCP while other pairs use RDMA.
 
 Then show the busiest users, buckets and clients of the last minute, and the slowest requests of the last 15 minutes.
 SLOT is a request's wait for a request slot or for memory, CLIENT its wait for the client, and CLUSTER the rest.
 An object's name is shown only if you may list it (s3:ListBucket).
 
+With more than 16 nodes, only the newest samples and the top of each list are shown, unless you pass --verbose.
 A node that does not answer within a second is left out, with a warning.`,
 			"0  the report was printed, even if some nodes or lists are left out", helpRefused, helpInvalid),
 		Example: `  objstore admin traffic
   objstore admin traffic --endpoint http://10.0.0.1:9001 --json`,
 		Args: noArguments,
-		RunE: func(c *cobra.Command, _ []string) error { return runAdminTraffic(c.Context(), e, o) },
+		RunE: func(c *cobra.Command, _ []string) error { return runAdminTraffic(c.Context(), e, o, verbose) },
 	}
 	o.register(c)
+	parse.BoolVar(c.Flags(), &verbose, "verbose", false, "list every pair of nodes and each node's reasons, and shorten no list")
 	return c
 }
 
-func runAdminTraffic(ctx context.Context, e env, o *adminOptions) error {
+func runAdminTraffic(ctx context.Context, e env, o *adminOptions, verbose bool) error {
 	c, err := o.client(e)
 	if err != nil {
 		return err
@@ -48,7 +55,7 @@ func runAdminTraffic(ctx context.Context, e env, o *adminOptions) error {
 	} else if err != nil {
 		return err
 	}
-	report := trafficReport{Traffic: traffic}
+	report := trafficReport{Traffic: traffic, verbose: verbose}
 	switch top, err := c.TopRequests(ctx); {
 	case err == nil:
 		report.Top = &top
@@ -65,12 +72,21 @@ type trafficReport struct {
 	admin.Traffic
 	Top      *admin.TopRequests `json:"top,omitempty"`
 	TopError string             `json:"top_error,omitempty"` // why Top is missing
+
+	verbose bool
 }
 
 // WriteTable prints the lists last, where a large cluster's many rows do not scroll them away.
 func (r *trafficReport) WriteTable(w io.Writer) error {
-	if err := r.Traffic.WriteTable(w); err != nil {
+	write := r.Traffic.WriteTable
+	if r.verbose {
+		write = r.WriteVerbose
+	}
+	if err := write(w); err != nil {
 		return err
+	}
+	if r.Top != nil && !r.verbose && len(r.Nodes) > maxNodesWithLists {
+		return r.Top.WriteSummary(w)
 	}
 	fmt.Fprintln(w)
 	if r.Top == nil {
