@@ -42,10 +42,10 @@ Without --endpoint, it checks the node on this machine. Unless --endpoint names 
   live     the process responds
   ready    the node can serve requests, although full drives may refuse writes
   cluster  enough nodes and drives are up, and have room, to read and write
-  stop     this node can stop without failing a request through the others, and the cluster has recovered from the last stop
+  stop     this node can stop without failing a request through the others, and no rebuild or backlog of repairs has to end first
 
-The answer to stop holds for one node at a time. A degraded cluster can pass every check. Use objstore admin info to see whether it
-needs attention.`,
+The answer to stop holds for one node at a time. It can be yes while another node is down, if the cluster can do without both.
+A degraded cluster can pass every check. Use objstore admin info to see whether it needs attention.`,
 			"0  the check passed", "1  the check failed or timed out", "2  invalid flags",
 			"3  the node runs release 0.4 or older, which cannot answer the stop check"),
 		Example: `  objstore healthcheck --endpoint n1.example.net --check cluster
