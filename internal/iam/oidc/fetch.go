@@ -13,13 +13,16 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"objstore/internal/base/dnscache"
 )
 
 const (
-	fetchInterval = 30 * time.Second // at least, between two fetches of a document
-	fetchTimeout  = 5 * time.Second
-	maxDocument   = 256 << 10 // bytes
-	maxRedirects  = 3
+	fetchInterval  = 30 * time.Second // at least, between two fetches of a document
+	fetchTimeout   = 5 * time.Second  // of one request, without the first lookup of its host name
+	refreshTimeout = 25 * time.Second
+	maxDocument    = 256 << 10 // bytes
+	maxRedirects   = 3
 )
 
 // cache keeps a document of the provider. Anyone can send a request that needs the document, so a
@@ -60,7 +63,7 @@ func (c *cache[T]) refresh(ctx context.Context) *fetched[T] {
 		return last
 	}
 	// A caller that hangs up must not spoil the interval's one fetch.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fetchTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), refreshTimeout)
 	defer cancel()
 	value, err := c.fetch(ctx)
 	now := c.now()
@@ -76,9 +79,14 @@ func (c *cache[T]) refresh(ctx context.Context) *fetched[T] {
 type fetcher struct {
 	issuer string
 	client *http.Client
+	names  *dnscache.Cache
 }
 
 func newFetcher(cfg Config) (*fetcher, error) {
+	return newFetcherWithNames(cfg, dnscache.New(dnscache.ServicePatience))
+}
+
+func newFetcherWithNames(cfg Config, names *dnscache.Cache) (*fetcher, error) {
 	var roots *x509.CertPool
 	if cfg.CA != "" {
 		roots = x509.NewCertPool()
@@ -86,8 +94,8 @@ func newFetcher(cfg Config) (*fetcher, error) {
 			return nil, errors.New("the CA must be certificates in PEM form, without a private key")
 		}
 	}
-	return &fetcher{issuer: cfg.Issuer, client: &http.Client{
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true,
+	return &fetcher{issuer: cfg.Issuer, names: names, client: &http.Client{
+		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, DialContext: names.DialFunc(0),
 			TLSClientConfig: &tls.Config{RootCAs: roots}, TLSHandshakeTimeout: fetchTimeout,
 			MaxResponseHeaderBytes: maxDocument},
 		CheckRedirect: func(next *http.Request, via []*http.Request) error {
@@ -146,7 +154,17 @@ func (f *fetcher) get(ctx context.Context, location string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	resp, err := f.client.Do(req)
+	if proxy, _ := http.ProxyFromEnvironment(req); proxy != nil { // Do reports an invalid one
+		err = f.names.Await(ctx, proxy.Hostname())
+	} else {
+		err = f.names.Await(ctx, req.URL.Hostname())
+	}
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	resp, err := f.client.Do(req.WithContext(ctx))
 	if errors.As(err, new(x509.UnknownAuthorityError)) {
 		return nil, fmt.Errorf("%w; give the provider's CA", err)
 	} else if err != nil {

@@ -10,12 +10,12 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net"
 	"net/http"
 	"net/url"
 	"strings"
 	"time"
 
+	"objstore/internal/base/dnscache"
 	"objstore/internal/base/parse"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
@@ -34,6 +34,7 @@ type vault struct {
 	url    string // of the engine's mount
 	token  secretFile
 	client *http.Client
+	names  *dnscache.Cache // nil without TLS, which alone proves that an old address is still Vault's
 }
 
 func tokenFile(cfg Config) secretFile {
@@ -73,14 +74,22 @@ func openVault(cfg Config) (Backend, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &vault{cfg.VaultURL, token, &http.Client{
+	var names *dnscache.Cache
+	if strings.HasPrefix(cfg.VaultURL, "https://") {
+		names = dnscache.New(dnscache.ServicePatience)
+	}
+	return newVault(cfg.VaultURL, token, roots, names), nil
+}
+
+func newVault(mount string, token secretFile, roots *x509.CertPool, names *dnscache.Cache) *vault {
+	return &vault{url: mount, token: token, names: names, client: &http.Client{
 		Timeout: vaultTimeout,
 		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, TLSHandshakeTimeout: vaultTimeout,
-			DialContext:     (&net.Dialer{Timeout: vaultTimeout}).DialContext,
+			DialContext:     names.DialFunc(vaultTimeout),
 			MaxConnsPerHost: vaultConnections, IdleConnTimeout: time.Minute, MaxResponseHeaderBytes: maxVaultReply},
 		// A redirect would take the token to another server.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}}, nil
+	}}
 }
 
 // vaultData is the body of a request, and the result in a reply.
@@ -178,6 +187,9 @@ func (v *vault) post(ctx context.Context, path, token string, data vaultData) (s
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, v.url+"/"+path, bytes.NewReader(body))
 	if err != nil {
+		return 0, nil, err
+	}
+	if err := v.names.Await(ctx, request.URL.Hostname()); err != nil {
 		return 0, nil, err
 	}
 	request.Header = http.Header{"X-Vault-Token": {token}, "X-Vault-Request": {"true"}, "Content-Type": {"application/json"},
