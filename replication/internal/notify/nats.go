@@ -172,7 +172,7 @@ type natsDialer struct {
 // Dial implements nats.CustomDialer.
 func (d *natsDialer) Dial(network, address string) (conn net.Conn, _ error) {
 	d.detach()
-	if conn, d.err = (&net.Dialer{Timeout: checkTimeout}).DialContext(d.ctx, network, address); d.err == nil {
+	if conn, d.err = (&net.Dialer{Timeout: dialTimeout}).DialContext(d.ctx, network, address); d.err == nil {
 		d.stop = context.AfterFunc(d.ctx, func() { _ = conn.Close() })
 	}
 	return conn, d.err

@@ -18,7 +18,8 @@ import (
 
 const (
 	sendTimeout  = 30 * time.Second // for one attempt
-	checkTimeout = 10 * time.Second // for one step of a check, and for connecting
+	checkTimeout = 10 * time.Second // for one step of a check, and for a handshake
+	dialTimeout  = 15 * time.Second // allows for a lookup past two silent name servers
 
 	maxResponseBytes   = 64 << 10 // of the headers, and of the body
 	maxIdleConnections = 64
@@ -36,7 +37,7 @@ type webhook struct {
 
 func newWebhook(e target.Endpoint) *webhook {
 	return &webhook{endpoint: e, transport: &http.Transport{
-		DialContext:     (&net.Dialer{Timeout: checkTimeout}).DialContext,
+		DialContext:     (&net.Dialer{Timeout: dialTimeout}).DialContext,
 		TLSClientConfig: e.TLS, TLSHandshakeTimeout: checkTimeout,
 		MaxIdleConnsPerHost: maxIdleConnections, IdleConnTimeout: time.Minute,
 		MaxResponseHeaderBytes: maxResponseBytes, DisableCompression: true,

@@ -3,7 +3,7 @@
 //
 // registry.go opens targets for senders, and endpoint.go is what they get. manage.go serves the
 // admin API, edit.go applies a request to a target, and address.go reads URLs. redact.go keeps
-// secrets out of errors.
+// secrets out of errors, and lookup.go names a DNS timeout in them.
 //
 // A Registry is safe for concurrent use.
 package target

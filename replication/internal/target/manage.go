@@ -140,7 +140,7 @@ func (r *Registry) check(ctx context.Context, t *cluster.Target, s secret) error
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	e := endpointOf(t, s)
-	if err := r.deps.Checks[t.Kind](ctx, e); err != nil {
+	if err := checkNamingDNS(ctx, r.deps.Checks[t.Kind], e); err != nil {
 		return oerr.Errorf(op, oerr.PreconditionFailed, "node %s cannot use %s: %s", r.deps.NodeName, t.URL, oerr.Message(e.Explain(err)))
 	}
 	return nil
