@@ -159,24 +159,22 @@ func (p *planner) evacuationTarget(pg *cluster.PG, slot int, reason cluster.Move
 	if floor := s.floor[levelRack]; reason == cluster.MoveDrain && floor.reads > 0 {
 		highest = max(highest, floor.limit(s.profile))
 	}
-	// find tries the racks that have fewer than limit shards first, and then ever more crowded ones.
-	find := func(limit int, accepted fit) (to *drive, cause Cause) {
+	find := func(accepted fit) (to *drive, cause Cause) {
 		allows := func(d *drive) bool { return p.keepsProtectionOfSlot(pg, slot, d) <= accepted }
-		l := s.limits
-		for l[levelRack] = limit; to == nil && l[levelRack] <= highest && (restores || cause != OtherMove); l[levelRack]++ {
+		for l := s.limits; to == nil && l[levelRack] <= highest && (restores || cause != OtherMove); l[levelRack]++ {
 			to, cause = p.target(pg, slot, p.byID[pg.Drives[slot]].in[levelDrive], l, allows)
 		}
 		return to, cause
 	}
-	if to, cause := find(s.limits[levelRack], fitsNow); to != nil {
+	if to, cause := find(fitsNow); to != nil {
 		return to, cause
 	}
-	to, cause := find(s.limits[levelRack], fitsLater)
+	to, cause := find(fitsLater)
 	switch {
 	case !restores && (to != nil || cause == OtherMove):
 		return nil, OtherMove
 	case to != nil || (!restores && reason != cluster.MoveDrain):
 		return to, cause
 	}
-	return find(min(s.lowest[levelRack], s.limits[levelRack]), fitsNever)
+	return find(fitsNever)
 }

@@ -120,6 +120,9 @@ func (p *planner) newSet(profile erasure.Profile, count int) ([]cluster.PG, erro
 	v.PGs = slices.Concat(v.PGs, pgs)
 	pol := p.policyFor(profile)
 	pol.spreads = [levelRoot]bool{levelNode: true, levelRack: true}
+	// While a rack is down its limit may be out of reach, and spreading would stop half way.
+	racks := countDomains(p.root.children, (*drive).available)
+	pol.limits[levelRack] = max(pol.limits[levelRack], (profile.N()+racks-1)/racks)
 	_, end := settle(Input{View: &v, Working: working, fixed: map[erasure.Profile]policy{profile: pol}}, balanceLastSet)
 	pgs = end.pgs[first:]
 	for i := range pgs {

@@ -124,7 +124,9 @@ type crossing struct {
 // judge compares the group before and after the move. With liveOnly, dead drives stay dead.
 func (m crossing) judge(liveOnly bool) fit {
 	// These count the group's other slots. Until a move ends, its shards may be on either side.
-	final, possible, certain := newTally(), newTally(), newTally()
+	final := newTally()    // The slots as the table has them.
+	possible := newTally() // Each slot in every domain that may have its shards.
+	certain := newTally()  // Only the slots that stay in one domain.
 	missing := 0
 	for slot, id := range m.pg.Drives {
 		if slot == m.slot {

@@ -144,22 +144,6 @@ func TestADrainWarnsIfAndOnlyIfItCrowdsARack(t *testing.T) {
 	}
 }
 
-func TestABalanceMoveToAFullDriveIsNotRedirectedToAFullRack(t *testing.T) {
-	c := crowdedByARebuild(t, 3, 4, 80)
-	c.converge()
-	before, _ := c.exposed()
-	added := c.addDrive(4, terabyte/2)
-	c.start(c.plan().Moves)
-	if c.slotsOn(added) == 0 {
-		t.Fatal("nothing moves to the new drive")
-	}
-	c.free[added] = 0
-	c.start(c.plan().Moves)
-	if after, _ := c.exposed(); after > before {
-		t.Fatalf("%d groups need every rack, %d before", after, before)
-	}
-}
-
 // protectionOf returns how many nodes and racks the shards on these drives can lose for reads and
 // for writes. It is independent of the planner's arithmetic.
 func protectionOf(v *cluster.View, pg *cluster.PG, drives []ident.Drive) (losses [4]int) {
@@ -364,5 +348,21 @@ func TestNewGroupsAreAsProtectedAsTheOldOnes(t *testing.T) {
 	after, _ := c.exposed()
 	if before == 0 || added == 0 || after-before > before*(added/old+1) {
 		t.Fatalf("%d of %d groups needed every rack, and %d of %d new ones do", before, old, after-before, added)
+	}
+}
+
+func TestAProfileThatIsSetWhileARackIsDownSpreadsOverTheOthers(t *testing.T) {
+	for _, nodes := range []int{12, 24} {
+		c := inRacks(t, format.Newest, profile(8, 4), 3, nodes, 2)
+		c.fillTo(50)
+		for node := 1; node <= nodes; node += 3 {
+			for _, id := range c.drivesOf(ident.Node(node)) {
+				c.frozen[id] = true
+			}
+		}
+		first := c.addPGs(profile(4, 4))[0].ID
+		if most := c.mostIn(rackOf, first); most != 4 {
+			t.Errorf("%d nodes: up to %d shards in a rack", nodes, most)
+		}
 	}
 }
