@@ -111,12 +111,21 @@ func together(a Arithmetic) string {
 	more := fmt.Sprintf(". With more down, buckets may be unavailable. "+
 		"Permanently losing %d of a group's %d replicas requires objstore recover, so keep the surviving drives", a.MetaDown()+1, a.RF)
 	r, w, u := a.ServeReads(), a.ServeWrites(), a.Unit
+	noWrites := a.WriteDown() == 0 && a.Domains == a.Profile.N() // Every placement group needs every domain.
+	outage := "some objects can be neither read nor written"
+	if a.RF == a.Domains { // Every metadata group has a replica in every domain.
+		outage = "all reads and writes fail"
+	} else if noWrites {
+		outage = "some reads and " + allWritesFail
+	}
 	switch {
 	case r == 0 && a.ReadDown() == 0:
-		return fmt.Sprintf("Overall, from a healthy state: with any %s down, some objects can be neither read nor written until it returns.", u)
+		return fmt.Sprintf("Overall, from a healthy state: with any %s down, %s until it returns.", u, outage)
 	case r == 0:
-		return fmt.Sprintf("Overall, from a healthy state: with any %s down, some objects can be neither read nor written until it returns. Losing it permanently loses no data: "+
-			"the other %s has a full copy and resumes when restarted with --forsake (objstore server --help).", u, u)
+		return fmt.Sprintf("Overall, from a healthy state: with any %s down, %s until it returns. Losing it permanently loses no data: "+
+			"the other %s has a full copy and resumes when restarted with --forsake (objstore server --help).", u, outage, u)
+	case noWrites:
+		return fmt.Sprintf("Overall, from a healthy state: with any %s down, all reads work, but %s%s.", plural.Count(r, u), allWritesFail, more)
 	case w == 0:
 		return fmt.Sprintf("Overall, from a healthy state: with any %s down, all reads work, but some placement groups accept no writes%s.", plural.Count(r, u), more)
 	case r == w:

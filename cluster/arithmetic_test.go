@@ -103,8 +103,10 @@ func TestTheSentencesSayWhatHoldsAndWhatDoesNot(t *testing.T) {
 		want []string
 	}{
 		{Arithmetic{unitNode, 1, erasure.Profile{K: 1}, 1, 1}, []string{"NO REDUNDANCY", "the node must be up"}},
-		{Arithmetic{unitNode, 2, erasure.Profile{K: 1, M: 1}, 2, 2}, []string{"both nodes must be up", "can be neither read nor written", "the other node has a full copy and resumes when restarted with --forsake"}},
-		{Arithmetic{unitNode, 3, erasure.Profile{K: 2, M: 1}, 3, 3}, []string{"all 3 nodes must be up", "with any 1 node down, all reads work, but some placement groups accept no writes"}},
+		{Arithmetic{unitNode, 2, erasure.Profile{K: 1, M: 1}, 2, 2}, []string{"both nodes must be up", "with any node down, all reads and writes fail", "the other node has a full copy and resumes when restarted with --forsake"}},
+		{Arithmetic{unitNode, 3, erasure.Profile{K: 2, M: 1}, 3, 3}, []string{"all 3 nodes must be up", "with any 1 node down, all reads work, but all writes above 8 KiB fail"}},
+		{Arithmetic{unitNode, 4, erasure.Profile{K: 2, M: 1}, 3, 3}, []string{"with any 1 node down, all reads work, but some placement groups accept no writes"}},
+		{Arithmetic{unitNode, 2, erasure.Profile{K: 1, M: 1}, 1, 1}, []string{"with any node down, some reads and all writes above 8 KiB fail"}},
 		{Arithmetic{unitNode, 4, erasure.Profile{K: 2, M: 2}, 3, 3}, []string{
 			"Profile 2+2 on 4 nodes: each object is 2 data and 2 parity shards on 4 different nodes.",
 			"survive the loss of any 2 nodes", "a write needs 3 of its 4 shards, so any 1 node of a placement group may be down",

@@ -151,16 +151,24 @@ func describeTolerance(v *View, t tolerance, unit string, moves int) []string {
 	if t.meta == 0 {
 		meta = fmt.Sprintf("some groups depend on a single %s", unit)
 	}
-	return append(lines, "Metadata, small objects included: "+meta+".", "Overall, from a healthy state: "+describeService(t, unit))
+	return append(lines, "Metadata, small objects included: "+meta+".", "Overall, from a healthy state: "+describeService(v, t, unit))
 }
 
-func describeService(t tolerance, unit string) string {
+func describeService(v *View, t tolerance, unit string) string {
 	reads, writes := t.serves()
 	part := func(n int, what string) string {
 		if n == 0 {
 			return fmt.Sprintf("with 1 %s down, some %s may fail", unit, what)
 		}
 		return fmt.Sprintf("with any %s down, all %s work", plural.Count(n, unit), what)
+	}
+	if writes == 0 {
+		if down := describeDown(v, unit, withoutMetadata(v, unit)); down != "" {
+			return down + ", all reads and writes fail."
+		}
+		if down := describeDown(v, unit, withoutWriteQuorum(v, unit)); down != "" {
+			return part(reads, "reads") + "; " + down + ", " + allWritesFail + "."
+		}
 	}
 	if reads == writes {
 		return part(reads, "reads and writes") + "."
@@ -172,7 +180,7 @@ func describeService(t tolerance, unit string) string {
 // metadata does, as in two racks. That costs space too, so it is stated.
 func describeRacks(v *View) string {
 	t := toleranceOf(v, unitRack)
-	text := "Racks: " + describeService(t, unitRack)
+	text := "Racks: " + describeService(v, t, unitRack)
 	if reads, _ := t.serves(); t.reads[v.Profile] > reads {
 		text += fmt.Sprintf(" The shards of profile %s survive the loss of any %s.",
 			v.Profile, plural.Count(t.reads[v.Profile], unitRack))

@@ -60,7 +60,8 @@ func TestTheDescriptionFollowsASingleNodeAsItGrows(t *testing.T) {
 	s.addNode(1)
 	s.addNode(1)
 	s.rest()
-	s.expectDescribed("any 2 drives, but not of every node", "Up to 3 shards", "with 1 node down, some reads and writes may fail")
+	s.expectDescribed("any 2 drives, but not of every node", "Up to 3 shards",
+		"some reads may fail; with 1 node down, all writes above 8 KiB fail")
 	s.moveAll(2, 4)
 	s.moveAll(3, 5)
 	s.expectDescribed("Unfinished moves: 32", "but not of every node", "with 1 node down, some reads may fail; with any 1 node down, all writes work")
@@ -101,7 +102,20 @@ func TestTheDescriptionSaysWhetherARackMayFail(t *testing.T) {
 	label(2, 3)
 	s.expectDescribed("OBJ_RACK is not set on 2 nodes")
 	label(2, 1)
-	s.expectDescribed("Racks: with 1 rack down, some reads and writes may fail")
+	s.expectDescribed("Racks: with 1 rack down, some reads may fail; with 1 rack down, all writes above 8 KiB fail")
 	label(3, 1)
-	s.expectDescribed("Racks: with any 1 rack down, all reads work; with 1 rack down, some writes may fail")
+	s.expectDescribed("Racks: with any 1 rack down, all reads work; with 1 rack down, all writes above 8 KiB fail")
+	label(5, 1)
+	s.expectDescribed("Racks: with any 1 rack down, all reads work; with 1 rack down, such as r1, all writes above 8 KiB fail")
+	label(1, 1)
+	s.expectDescribed("Racks: with 1 rack down, all reads and writes fail")
+}
+
+func TestTheDescriptionSaysSomeWritesWhileAnyPlacementGroupKeepsItsQuorum(t *testing.T) {
+	s := layoutSim(t, 7, 1)
+	for n := ident.Node(1); n <= 7; n++ {
+		s.ok(Command{Op: OpSetRack, Node: &Node{ID: n, Rack: fmt.Sprint("r", n%6)}})
+	}
+	s.rest()
+	s.expectDescribed("all reads work; with 1 rack down, some writes may fail")
 }

@@ -118,7 +118,7 @@ func loseRack(t *testing.T, founders, nodes int, fence bool) {
 	for _, name := range names {
 		c.run("admin", "node", "remove", name, "--dir", c.dir)
 	}
-	c.awaitSurvives("Racks: with 1 rack down, some reads and writes may fail")
+	c.awaitSurvives("Racks: with 1 rack down, ")
 	stop()
 	c.awaitHealthy()
 	l.verify(c.running()...)

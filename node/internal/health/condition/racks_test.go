@@ -52,9 +52,9 @@ func TestARebuildThatNeedsANodeWithoutALabelSaysSo(t *testing.T) {
 }
 
 func TestStatusSaysWhetherReadsAndWritesSurviveARack(t *testing.T) {
-	inRacks(t, format.Newest, 1).expectStatus("No action needed", "with 1 rack down, some reads and writes may fail")
+	inRacks(t, format.Newest, 1).expectStatus("No action needed", "with 1 rack down, all reads and writes fail")
 	inRacks(t, format.Newest, 2).expectStatus("reads do not survive the loss of rack r", "it needs 3 racks")
-	inRacks(t, format.Newest, 3).expectStatus("No action needed", "all reads work; with 1 rack down, some writes may fail")
+	inRacks(t, format.Newest, 3).expectStatus("No action needed", "all reads work; with 1 rack down, all writes above 8 KiB fail")
 	inRacks(t, format.Newest, 6).expectStatus("No action needed", "with any 1 rack down, all writes work")
 
 	s := inRacks(t, format.Newest, 3)
