@@ -79,7 +79,8 @@ func (s *Service) setProfile(ctx context.Context, v *cluster.View, text string) 
 	if v.Retirement(p) != nil {
 		return admin.LayoutChange{}, refusef("cannot set profile %s while it is being retired. First run: %s", p, cancelRetirementCommand(p))
 	}
-	survey := s.observe(ctx, v).Survey()
+	observed := s.observe(ctx, v)
+	survey := observed.Survey()
 	pgs, err := placement.NewPGs(everything(v, survey), p)
 	if err != nil {
 		return admin.LayoutChange{}, refusef("cannot change the profile: %w", err)
@@ -95,7 +96,11 @@ func (s *Service) setProfile(ctx context.Context, v *cluster.View, text string) 
 	if usable := condition.UsableSpace(everything(after, survey)); usable != nil {
 		notes = append(notes, fmt.Sprintf("Usable space: %s.", usable))
 	}
+	next := "To re-encode the existing objects, run: " + condition.RetireCommand(v.Profile)
+	if writable, _ := observed.Writable(); writable == 0 && p.N() < v.Profile.N() { // The change bridges an outage.
+		next = fmt.Sprintf("When the outage has ended, return to the former profile: objstore admin profile set %s", v.Profile)
+	}
 	return admin.LayoutChange{Summary: fmt.Sprintf("New objects now use profile %s. Existing objects keep their profile until you retire it.", p),
 		Notes:      notes,
-		NextAction: "To re-encode the existing objects, run: " + condition.RetireCommand(v.Profile)}, nil
+		NextAction: next}, nil
 }
