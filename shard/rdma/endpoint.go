@@ -38,7 +38,8 @@ type endpoint struct {
 	cancel  context.CancelFunc
 	polling chan struct{} // closed when that goroutine has ended; nil before it began
 	born    time.Time
-	last    atomic.Int64  // when the last completion came, in Unix nanoseconds
+	began   time.Time     // when polling began
+	last    atomic.Int64  // nanoseconds from began to the last completion, so that a step of the clock is no stall
 	gone    chan struct{} // closed when the queue pairs are destroyed
 	ended   int           // queue pairs destroyed, from the first; bury's
 	mu      struct {
@@ -164,7 +165,7 @@ func (e *endpoint) connect(peer hello) error {
 			return err
 		}
 	}
-	e.last.Store(time.Now().UnixNano())
+	e.began = time.Now()
 	e.polling = make(chan struct{})
 	go e.complete()
 	return nil
@@ -217,7 +218,7 @@ func (p *pace) short(now time.Time, n int) bool {
 // take notes completions and reports whether more are to come.
 func (e *endpoint) take(cs []verbs.Completion) (busy bool) {
 	if len(cs) > 0 {
-		e.last.Store(time.Now().UnixNano())
+		e.last.Store(int64(time.Since(e.began)))
 	}
 	var failed shard.Reason
 	e.mu.Lock()

@@ -146,7 +146,7 @@ func (e *endpoint) await(ctx context.Context, tr *transfer) {
 		case <-timer.C:
 		}
 		since := began
-		if last := time.Unix(0, e.last.Load()); last.After(since) {
+		if last := e.began.Add(time.Duration(e.last.Load())); last.After(since) {
 			since = last
 		}
 		if left := limit - time.Since(since); left > 0 {
