@@ -178,10 +178,17 @@ func (c *Credentials) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage) (wi
 	return peer, nil
 }
 
+// verifyChain accepts a certificate that is not valid yet. The cluster never issues one for later use, so either this
+// node's clock is behind or the issuer's was ahead. Neither may cut a node off.
 func verifyChain(leaf *x509.Certificate, cas []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) error {
 	roots := x509.NewCertPool()
 	for _, ca := range cas {
 		roots.AddCert(ca)
+	}
+	for _, c := range append([]*x509.Certificate{leaf}, cas...) {
+		if now.Before(c.NotBefore) {
+			now = c.NotBefore
+		}
 	}
 	_, err := leaf.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage}})
 	return err
