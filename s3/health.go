@@ -36,7 +36,7 @@ func unwell(err error) string {
 // mayTell bounds the log lines that askers without a credential can cause.
 func (h *Handler) mayTell() bool {
 	now, last := h.now().UnixNano(), h.told.Load()
-	return now-last >= int64(tellEvery) && h.told.CompareAndSwap(last, now)
+	return time.Duration(now-last).Abs() >= tellEvery && h.told.CompareAndSwap(last, now)
 }
 
 // strangerTime is what somebody without a credential has to send a body that nobody wants, and to take the answer.
