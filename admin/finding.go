@@ -52,6 +52,8 @@ const (
 	KindReads          FindingKind = "reads_fail"
 	KindWrites         FindingKind = "writes_fail"
 	KindUnknown        FindingKind = "state_unknown"
+
+	KindClock FindingKind = "clock_wrong" // a notice, unless requests fail because of it
 )
 
 // The kinds of notice.
@@ -66,6 +68,8 @@ const (
 	KindScrub      FindingKind = "scrub_behind" // a pass takes longer than OBJ_VERIFY_INTERVAL
 	KindVoidPolicy FindingKind = "void_policy"  // a stored policy has an entry that cannot match
 	KindProxy      FindingKind = "proxy"        // a policy's address or TLS condition cannot see the clients of a proxy
+
+	KindDNS FindingKind = "dns" // a node cannot resolve another node's host name
 
 	KindClientFaults FindingKind = "client_faults" // requests keep failing for causes that point to their clients
 	KindUnsealed     FindingKind = "unsealed"      // a node holds secrets in plaintext, although a node key is in use

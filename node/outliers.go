@@ -28,5 +28,9 @@ func (s *storage) driveActivity() map[ident.Drive]outlier.Activity {
 }
 
 func (s *storage) leaderHints(outliers *outlier.Monitor) replicas.Hints {
-	return replicas.Hints{Alive: s.liveness().Alive, Severed: s.transport.Severed, Slow: outliers.IsAside}
+	// A leader signs the requests of replication, which its target would refuse for a skewed clock.
+	unfit := func(node ident.Node, drive ident.Drive) bool {
+		return outliers.IsAside(node, drive) || s.hosts.Clock().Compare().Skewed[node]
+	}
+	return replicas.Hints{Alive: s.liveness().Alive, Severed: s.transport.Severed, Slow: unfit}
 }

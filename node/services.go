@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"crypto/x509"
+	"fmt"
 	"time"
 
 	"objstore/admin"
@@ -14,6 +16,7 @@ import (
 	"objstore/internal/wire"
 	"objstore/node/internal/control"
 	"objstore/node/internal/health/backlog"
+	"objstore/node/internal/health/clockwatch"
 	"objstore/node/internal/health/fabricwatch"
 	"objstore/node/internal/health/nodereport"
 	"objstore/node/internal/health/outlier"
@@ -58,6 +61,7 @@ type services struct {
 	preflight   *preflight.Checker
 	replication *replication.Service
 	backlogs    *backlog.Service
+	clocks      *clockwatch.Watcher
 }
 
 // adminAPI implements admin.Node.
@@ -86,6 +90,7 @@ var _ interface {
 type backupWriter interface {
 	admin.BackupWriter
 	RecordBackup(ctx context.Context, began time.Time) error
+	ReportBackup(ctx context.Context, report admin.BackupReport) error
 }
 
 type backlogManager interface {
@@ -111,6 +116,9 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	v := &services{mirror: replicas.NewMirror(s.hosts, s.group0, s.member.Peers)}
 	var err error
 	if v.controller, err = newController(cfg, ports, s); err != nil {
+		return nil, err
+	}
+	if v.clocks, err = newClockWatcher(cfg, s); err != nil {
 		return nil, err
 	}
 	keyring := kms.NewKeyring(ports.masterKeys, s.group0)
@@ -150,7 +158,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		ClientFaults: ports.metrics.S3ClientFaults, Proxies: ports.http.ProxyWarnings, Slow: v.outliers.List, Scrub: v.repair.ScrubWarning, Backlogs: v.backlogs,
 		KeyProblem: v.masterKeys.Problem, NamedKeys: v.masterKeys.NamedProblems, KeyReady: v.masterKeys.Ready,
 		Preflight: v.preflight.Report, BackupMaxAge: cfg.Settings.BackupMaxAge, Keyring: s.id.Credentials.Keyring,
-		Metrics: ports.registry, Log: cfg.Log})
+		Clock: s.hosts.Clock(), Metrics: ports.registry, Log: cfg.Log})
 	v.reports = nodereport.New(nodereport.Deps{Self: self.ID, Version: cfg.Version, Settings: cfg.Settings, View: s.group0.View, Caller: caller,
 		Metrics: ports.registry, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, RDMALog: &ports.rdmaLog})
 	v.traffic = newTraffic(ports, s, v)
@@ -158,10 +166,11 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		MasterKeys: v.masterKeys.InUse})
 	v.renewer = certrenew.New(certrenew.Config{Credentials: s.id.Credentials, View: s.group0.View, Save: s.saveCredentials, Log: cfg.Log})
 	v.rotation = keyrotation.New(keyrotation.Deps{Credentials: s.id.Credentials, Source: s.group0, Caller: caller, Connections: s.transport,
-		SetGossipKeys: s.member.SetGossipKeys, Save: s.saveCredentials, Now: time.Now, Log: cfg.Log})
+		SetGossipKeys: s.member.SetGossipKeys, Save: s.saveCredentials, Now: s.hosts.Clock().Now, Log: cfg.Log})
 	ports.registry.MustRegister(v.renewer.Collectors()...)
 	ports.registry.MustRegister(v.masterKeys.Collectors()...)
-	ports.registry.MustRegister(transport.LinkCollector(s.transport.Links), outlier.Collector(v.outliers.List), backlog.Collector(v.backlogs.Stats))
+	ports.registry.MustRegister(transport.LinkCollector(s.transport.Links), outlier.Collector(v.outliers.List), backlog.Collector(v.backlogs.Stats),
+		v.clocks.Collector())
 
 	s.router.Serve(handle)
 	s.group0.Serve(handle)
@@ -173,6 +182,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	handle(wire.MethodClientLoad, wire.RoleNode, s.load.Handle)
 	handle(wire.MethodOutliers, wire.RoleNode, v.outliers.Handle)
 	handle(wire.MethodBacklogErrors, wire.RoleNode, v.backlogs.Handle)
+	handle(wire.MethodClock, wire.RoleNode, v.clocks.Handle)
 	v.repair.ServeMoves(handle)
 	s.member.Serve(handle)
 	s.guard.Attach(s.guardDeps(v), handle)
@@ -188,6 +198,15 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	return v, admin.Sources{Node: self.Name, Version: cfg.Version, Drives: s.drives.Stats, Groups: s.hosts.GroupStats, Hosts: s.hosts.HostStats,
 		Cluster: v.control.ClusterStats, Repair: v.control.RepairStats, Memory: s.transport.PoolStats, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Stats,
 		Fabric: v.fabric.Stats, Health: v.control.HealthStats, Certificates: v.preflight.Expiries}.Register(ports.registry)
+}
+
+func newClockWatcher(cfg Config, s *storage) (*clockwatch.Watcher, error) {
+	ca, err := x509.ParseCertificate(s.id.Credentials.Keyring().Current.CACert)
+	if err != nil {
+		return nil, fmt.Errorf("reading the cluster's CA: %w", err)
+	}
+	return clockwatch.New(clockwatch.Config{Self: s.id.Node.ID, Clock: s.hosts.Clock(), Caller: s.transport.Client(), Peers: s.member.Peers,
+		View: s.group0.View, Created: ca.NotBefore, Log: cfg.Log}), nil
 }
 
 // saveCredentials writes the node's keys, as they are at that moment, to its data folders.
@@ -229,8 +248,8 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.essential(ctx, func(ctx context.Context) error { return s.member.Run(ctx, s.group0, s.drives, p.cfg.Forsake) })
 	p.essential(ctx, v.controller.Run)
 	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.control.Run, v.fabric.Run, v.renewer.Run, v.authority.Run,
-		v.authority.RetryProviders, v.outliers.Run, v.backlogs.Run,
-		control.NewRebalancer(v.control, time.Now).Run, v.traffic.Run, v.sealer.Run, v.preflight.Run, v.masterKeys.Run,
+		v.authority.RetryProviders, v.outliers.Run, v.backlogs.Run, v.clocks.Run,
+		control.NewRebalancer(v.control, s.hosts.Clock().Now).Run, v.traffic.Run, v.sealer.Run, v.preflight.Run, v.masterKeys.Run,
 		func(ctx context.Context) { s.load.Run(ctx, s.id.Node.ID, s.group0.View, s.transport.Client().Send) },
 		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.leaderHints(v.outliers)) })
 	if err := p.serveClients(ctx, ports, s, v); err != nil {

@@ -70,7 +70,7 @@ func newGarbagePass() garbagePass {
 	return garbagePass{skipped: map[ident.ID]bool{}, missed: map[ident.Drive]bool{}}
 }
 
-// steadyClock measures how long this node has led a group without a jump of the wall clock. The leader stamps garbage
+// steadyClock measures how long this node has led a group without a jump of the cluster's time. The leader stamps garbage
 // rows, so the stamps of that period can be compared with the present, and all other rows are older.
 type steadyClock struct {
 	since  time.Time // monotonic
@@ -87,8 +87,7 @@ func (c *steadyClock) steadyFor(now time.Time, wallMS int64) time.Duration {
 // garbageRound starts a round for each group that this node leads.
 func (w *Worker) garbageRound(ctx context.Context) time.Duration {
 	w.collectors.update(ctx, w.deps.Leads(), func(g ident.Group) *collector {
-		now := time.Now()
-		return &collector{w: w, group: g, clock: steadyClock{now, now.UnixMilli()}, swept: map[ident.Drive]int64{},
+		return &collector{w: w, group: g, clock: steadyClock{time.Now(), w.deps.Now().UnixMilli()}, swept: map[ident.Drive]int64{},
 			pass: newGarbagePass()}
 	})
 	return min(w.garbageInterval(), garbagePoll)
@@ -111,7 +110,7 @@ func (w *Worker) GarbageWaiting() (blobs, bytes int64) {
 // round runs a pass if one is due. A group without garbage costs one query.
 func (c *collector) round(ctx context.Context) {
 	w, now := c.w, time.Now()
-	c.clock.steadyFor(now, now.UnixMilli())
+	c.clock.steadyFor(now, w.deps.Now().UnixMilli())
 	if now.Before(c.rest) {
 		return
 	}
@@ -184,7 +183,7 @@ func longGarbagePage(v *cluster.View) int {
 // Invariant: each batch asks for readers and confirms the map after its own rows were read. The
 // cursor moves only if all batches could do so.
 func (c *collector) step(ctx context.Context, after []byte) (next []byte, ok bool) {
-	grace, now := c.grace(ctx), time.Now()
+	grace, now := c.grace(ctx), c.w.deps.Now()
 	if len(after) == 0 {
 		c.pass = newGarbagePass()
 		c.pass.fromStart, c.pass.swept = true, now.Add(-stampLag).UnixMilli()
@@ -219,7 +218,7 @@ func (c *collector) step(ctx context.Context, after []byte) (next []byte, ok boo
 			failed.Store(true)
 			break
 		}
-		now = time.Now() // after a slow batch, new rows would seem to be from the future
+		now = c.w.deps.Now() // after a slow batch, new rows would seem to be from the future
 		for i := range a.Garbage {
 			row := &a.Garbage[i]
 			blobs.Add(1)
@@ -267,8 +266,8 @@ func (c *collector) dropLeased(ctx context.Context, b *garbageBatch) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	now, grace := time.Now(), c.w.cfg.GarbageGrace
-	steady := c.clock.steadyFor(now, now.UnixMilli()) >= grace
+	now, grace := c.w.deps.Now(), c.w.cfg.GarbageGrace
+	steady := c.clock.steadyFor(time.Now(), now.UnixMilli()) >= grace
 	free := b.rows[:0]
 	for i, row := range b.rows {
 		switch {

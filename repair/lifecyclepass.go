@@ -40,7 +40,7 @@ type keptVersion struct {
 
 // continuePass applies the rules to the next page of a bucket.
 func (s *bucketScanner) continuePass(ctx context.Context, b *bucketTask, schedule *lifecycle.Schedule) (err error) {
-	p := &lifecyclePage{schedule: schedule, now: time.Now().UnixMilli()}
+	p := &lifecyclePage{schedule: schedule, now: s.w.deps.Now().UnixMilli()}
 	ended, _ := b.cursor.advance(ctx, func(after []byte) (next []byte, ok bool) {
 		if json.Unmarshal(after, &p.at) != nil {
 			p.at = lifecyclePosition{Rules: b.status.LifecycleID}

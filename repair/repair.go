@@ -118,6 +118,8 @@ type Deps struct {
 	DriveHealth *blob.HealthTable
 	// FillPercent is the function of that name for this node's drives. It may be nil.
 	FillPercent func() int
+	// Now returns the time with which metadata leaders stamp rows. If it is nil, time.Now is used.
+	Now func() time.Time
 }
 
 // Metrics count since the start of the process.
@@ -189,6 +191,9 @@ func New(cfg Config, deps Deps) *Worker {
 	cfg.Concurrency = max(cfg.Concurrency, 1)
 	if deps.DriveHealth == nil {
 		deps.DriveHealth = new(blob.HealthTable)
+	}
+	if deps.Now == nil {
+		deps.Now = time.Now
 	}
 	if deps.Cursors == nil {
 		deps.Cursors = NewFileCursors(func() []string { return nil })

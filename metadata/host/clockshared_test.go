@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"objstore/internal/ident"
 )
@@ -58,7 +59,7 @@ func TestANodeWithMostVotersAcceptsWritesAfterRestartingAlone(t *testing.T) {
 	c.set(2, 2, "a")
 }
 
-func TestALeaderWithAWrongClockHandsOverToAnotherNode(t *testing.T) {
+func TestTheDrivesOfANodeWithAWrongClockHaveOneVote(t *testing.T) {
 	t.Parallel()
 	c := newDriveCluster(t, 1, 1, 2, 3, 3)
 	c.until("node 3 to lead", func() bool {
@@ -89,8 +90,8 @@ func TestALoneLeaderWaitsForOtherClocks(t *testing.T) {
 		r := &replica{leader: true, members: []Member{{Node: 1}, {Node: tt.other}, {Node: 2}}}
 		c.order = append(c.order, r)
 		if tt.heard {
-			c.clock.sample(c, 2, tenYearsMS)
-			c.monotonicMS += 2 * clockPeerExpiryMS
+			c.clock.sample(2, tenYearsMS)
+			c.monotonicMS += (2 * time.Hour).Milliseconds()
 		}
 		for range loneElections * c.cfg.ElectionTicks {
 			if c.clock.allows(c, r) {

@@ -21,7 +21,7 @@ type stampChecker struct {
 }
 
 func (m *stampChecker) Stamp(data []byte, nowMS int64) []byte {
-	if abs(nowMS-time.Now().UnixMilli()) > time.Hour.Milliseconds() {
+	if time.Since(time.UnixMilli(nowMS)).Abs() > time.Hour {
 		m.wrong.Add(1)
 	}
 	return data
@@ -64,8 +64,8 @@ func TestAClockStepOnTheLeaderReachesNoEntry(t *testing.T) {
 				c.until("all nodes to have compared clocks", c.clocksConfirmed)
 				l := c.leader()
 				l.offset.Store(errorMS)
-				if _, err := l.Propose(c.ctx(), c.group, command(opSet, 2, 0, 2, "a")); err == nil {
-					t.Error("the leader accepted a write right after the step")
+				if _, err := l.Propose(c.ctx(), c.group, command(opSet, 2, 0, 2, "a")); isClockError(err) {
+					t.Errorf("the leader refused a write right after the step: %v", err)
 				}
 				c.set(3, 3, "a")
 			})
@@ -76,7 +76,7 @@ func TestAClockStepOnTheLeaderReachesNoEntry(t *testing.T) {
 func (c *cluster) clocksConfirmed() bool {
 	for _, h := range c.hosts {
 		confirmed := make(chan bool, 1)
-		if !h.down.Load() && h.Host.in.control(func() { confirmed <- h.core.clock.confirmed }) == nil && !<-confirmed {
+		if !h.down.Load() && h.Host.in.control(func() { confirmed <- h.core.clock.last.Agreed }) == nil && !<-confirmed {
 			return false
 		}
 	}
@@ -97,6 +97,12 @@ func TestANodeThatRestartsWithAWrongClockStampsNothing(t *testing.T) {
 			_ = c.hosts[1].TransferLeadership(ctx, c.group, replicaOf(2)) // fails if node 1 does not lead
 			_, err := wrong.Propose(ctx, c.group, command(opSet, 2, 0, 2, "a"))
 			return err == nil || isClockError(err)
+		})
+		c.until("node 2 to tell of its clock", func() bool {
+			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			defer cancel()
+			_ = c.hosts[1].TransferLeadership(ctx, c.group, replicaOf(2)) // fails if node 1 does not lead
+			return wrong.saw(EventClock)
 		})
 		c.set(3, 3, "a")
 	})
@@ -127,4 +133,18 @@ func TestTwoNodesThatStartWithDifferentClocksWaitForTheCorrection(t *testing.T) 
 		c.hosts[2].offset.Store(0)
 		c.set(3, 3, "a")
 	})
+}
+
+func TestClocksThatAllDifferRefuseNoWrite(t *testing.T) {
+	c := newStampCluster(t, 3)
+	for n, h := range c.hosts {
+		h.offset.Store(int64(n) * 30_000)
+	}
+	for n, h := range c.hosts {
+		c.until("a write with each leader", func() bool {
+			_ = c.leader().TransferLeadership(c.ctx(), c.group, replicaOf(n)) // tried again if it fails
+			_, err := h.Propose(c.ctx(), c.group, command(opSet, 2, 0, 2, "a"))
+			return err == nil
+		})
+	}
 }

@@ -465,23 +465,6 @@ func TestACorruptedReplicaIsFoundByItsHashAndStopped(t *testing.T) {
 	}
 }
 
-func TestALeaderWhoseClockIsOffHandsOver(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	c.bootstrap(1, 2, 3)
-	c.set(1, 1, "a")
-	c.until("an event that tells of the clock", func() bool {
-		l := c.leader()
-		l.offset.Store(-60_000)
-		c.until("another leader", func() bool { return c.leader() != l })
-		if !l.saw(EventClock) { // it lost an election before it saw
-			l.offset.Store(0)
-			return false
-		}
-		return true
-	})
-	c.set(2, 2, "a")
-}
-
 func TestASingleReplicaServesAndRestarts(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.bootstrap(1)

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"objstore/internal/base/medianclock"
 	"objstore/internal/ident"
 )
 
@@ -120,6 +121,8 @@ type Config struct {
 	// do so in Fatal.
 	Fatal func(error)
 
+	// Clock lets the hosts of a node share the cluster's time; nil: the host derives it from Now and its own peers.
+	Clock *medianclock.Clock
 	// Cache, from NewCache, lets the hosts of a node share one block cache; nil: the host makes its own.
 	Cache *pebble.Cache
 	// FileCache, from NewFileCache, lets the hosts that share Cache share their open tables too; nil: the host has its own.
@@ -132,17 +135,8 @@ type Config struct {
 	leaseClock func() time.Duration // bootClock, except in tests
 }
 
-// clock rule (PROTOCOLS D): a leader whose clock is further than this off its peers' median steps down.
-const (
-	maxClockOffsetMS  = 5000
-	clockPeerExpiryMS = 10000 // a peer's offset counts this long after its last batch
-	minClockPeers     = 2     // with a single peer nobody can say which of the two is wrong
-	clockStepMS       = 100   // a smaller step of this node's clock is noticed at the next tick
-	loneElections     = 3     // election timeouts for which a leader waits to hear another node's clock
-
-	// Two nodes that disagree may have to refuse all writes, so they get the tolerance of S3's request signatures.
-	maxPairOffsetMS = 15 * 60 * 1000
-)
+// loneElections is the number of election timeouts for which a leader waits to hear another node's clock.
+const loneElections = 3
 
 // A leader whose drive hangs hands over, too: after hungElections election timeouts in which one write or apply has not ended.
 const (
@@ -250,7 +244,7 @@ const (
 	EventSnapshotSent                          //
 	EventSnapshotFailed                        // Text says why; it is tried again
 	EventSnapshotReceived                      // installed
-	EventClock                                 // this node's clock is off its peers' median; leadership is handed over
+	EventClock                                 // the nodes' clocks agree on no time; leadership is handed over
 	EventTruncated                             // the log was cut
 	EventStore                                 // a store failed in the background and tries again; Text says how
 	EventHung                                  // a write or apply does not end; leadership is handed over

@@ -79,10 +79,12 @@ func newCore(cfg *Config, m *metrics) *core {
 		seed = rand.Uint64()
 	}
 	rng := rand.New(rand.NewPCG(seed, uint64(cfg.Node)))
-	return &core{
+	c := &core{
 		cfg: cfg, rng: rng, replicas: make(map[ident.Group]*replica), nonce: rng.Uint64(), metrics: m, onEvent: cfg.OnEvent,
-		clock: clockRule{peers: make(map[ident.Node]clockSample)}, logBudget: defaultLogBudget,
+		logBudget: defaultLogBudget,
 	}
+	c.clock = newClockRule(c)
+	return c
 }
 
 func (c *core) nextNonce() uint64 {
@@ -231,7 +233,7 @@ func (c *core) guard(r *replica, f func()) {
 
 // stepBatch takes messages that came from a node.
 func (c *core) stepBatch(b inBatch) {
-	c.clock.sample(c, b.from, b.nowMS)
+	c.clock.sample(b.from, b.nowMS)
 	for _, rec := range b.records {
 		r := c.replicas[rec.group]
 		if r == nil || r.stopped {
@@ -452,7 +454,7 @@ func (c *core) proposeBatch(r *replica, ps []proposal) {
 			continue
 		}
 		lo := len(c.arena)
-		c.arena = appendEntryData(c.arena, entryCommand, nonce, r.sm.Stamp(p.data, c.nowMS))
+		c.arena = appendEntryData(c.arena, entryCommand, nonce, r.sm.Stamp(p.data, c.clock.last.NowMS))
 		parts = append(parts, part{nonce, lo, len(c.arena), p.w})
 	}
 	if len(parts) == 0 {

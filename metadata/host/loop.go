@@ -178,7 +178,7 @@ func (h *Host) round(in *inputSet, tick bool) {
 	if tick {
 		h.countHung()
 		c.tick(c.nowMS)
-		h.metrics.clockOffset.Store(c.clock.offset)
+		h.metrics.clockOffset.Store(-c.clock.last.Offset.Milliseconds())
 		if c.logPressure() && !h.press.Swap(true) {
 			signal(h.flushed)
 		}

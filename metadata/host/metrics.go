@@ -59,7 +59,7 @@ type Metrics struct {
 	Truncations        uint64
 	HashChecks         uint64
 	HashMismatches     uint64
-	ClockOffset        time.Duration // median of the peers' clocks minus ours
+	ClockOffset        time.Duration // the cluster's time minus this node's clock
 	LeasedReads        uint64        // reads answered by LeasedIndex
 }
 

@@ -123,6 +123,8 @@ func (s *Service) probeReady(ctx context.Context) error {
 		return &s3.Unwell{Reason: "this node is starting: it has not registered with the cluster yet"}
 	case !v.Formed:
 		return forming(v)
+	case s.deps.Clock.Compare().Skewed[s.deps.Self]:
+		return &s3.Unwell{Reason: "this node's clock is far from those of most nodes, so it refuses correctly signed requests"}
 	}
 	if err := s.probeShard(ctx, v); err != nil {
 		return because("a shard could not be written", err)

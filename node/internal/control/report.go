@@ -42,7 +42,9 @@ func (s *Service) ownStatus() condition.Report {
 	}
 	st.Delivering = s.deps.Backlogs != nil && s.deps.Backlogs.Delivering()
 	st.Proxies = s.deps.Proxies()
-	st.Reaches, st.Broken = describeLinks(s.deps.Links(), time.Now())
+	links := s.deps.Links()
+	st.Reaches, st.Broken = describeLinks(links, time.Now())
+	st.Unresolved = unresolvedPeers(links)
 	for _, t := range s.deps.Twins() {
 		st.Twins = append(st.Twins, condition.Twin{Node: t.Node, Refused: t.Refused, Running: t.Running})
 	}

@@ -12,6 +12,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/base/medianclock"
 	"objstore/internal/edge/forwarded"
 	"objstore/internal/iam"
 	"objstore/internal/iam/oidc"
@@ -110,6 +111,7 @@ type Deps struct {
 	Backlogs     Backlogs                      // may be nil
 	Preflight    func() condition.Preflight    // may be nil
 	Keyring      func() pki.Keyring            // may be nil
+	Clock        *medianclock.Clock            // may be nil
 	Metrics      prometheus.Gatherer
 	Log          *slog.Logger
 }
@@ -129,6 +131,9 @@ type Service struct {
 
 // New returns a service. Run keeps its metrics current.
 func New(deps Deps) *Service {
+	if deps.Clock == nil {
+		deps.Clock = medianclock.New(deps.Self, medianclock.System)
+	}
 	s := &Service{deps: deps, counts: make(chan counted, 1)}
 	s.counts <- counted{}
 	return s

@@ -37,7 +37,8 @@ func (s *Service) gather(ctx context.Context, v *cluster.View) condition.Input {
 		})
 	}
 	wg.Wait()
-	in.Now = time.Now()
+	in.Now = s.deps.Clock.Now()
+	in.Clocks = s.deps.Clock.Compare()
 	if ctx.Err() == nil { // otherwise every node seems to be down
 		s.survey.Store(new(in))
 	}
@@ -61,7 +62,7 @@ func (s *Service) observe(ctx context.Context, v *cluster.View) *condition.Clust
 
 // recent is observe, but uses the last reports if they are a few seconds old and the map has the same epoch.
 func (s *Service) recent(ctx context.Context, v *cluster.View) *condition.Cluster {
-	if last := s.survey.Load(); last != nil && time.Since(last.Now) < surveyAge && last.View.Epoch == v.Epoch && last.View.Formed {
+	if last := s.survey.Load(); last != nil && s.deps.Clock.Now().Sub(last.Now).Abs() < surveyAge && last.View.Epoch == v.Epoch && last.View.Formed {
 		return condition.New(*last)
 	}
 	return s.observe(ctx, v)

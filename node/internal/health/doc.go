@@ -8,6 +8,6 @@
 //     with its next step, and condition/health.go ranks it among the others.
 //
 // The other packages each report one subject: backlog the undelivered replicas and events, traffic
-// the recent requests, fabricwatch the RDMA ports' counters, nodereport the machine, and preflight
-// the files and certificates that will fail later.
+// the recent requests, fabricwatch the RDMA ports' counters, clockwatch the other nodes' clocks,
+// nodereport the machine, and preflight the files and certificates that will fail later.
 package health

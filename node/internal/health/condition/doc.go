@@ -30,7 +30,10 @@
 //	info.go      admin.Info, and the protection verdict
 //	health.go    the order of the findings, the status and the outages
 //	nodes.go, links.go, slow.go, drives.go, replicas.go, rebuild.go, recovery.go, notices.go  the findings
-//	preflight.go what will break later: files, backups and settings; certificates.go has the expiries
+//	preflight.go what will break later: files and settings; certificates.go has the expiries
+//	backup.go    failed, overdue and crowded backups
+//	dns.go       host names that do not resolve
+//	clocks.go    nodes whose clocks are wrong
 //	rdma.go      RDMA ports and links that fail
 //	mtu.go       nodes whose RDMA MTUs differ
 //	exhausted.go nodes that lack open files or memory for connections

@@ -58,7 +58,7 @@ func (a *advisor) faults() []finding {
 	if len(faults) == 0 { // otherwise those explain the missing voters
 		faults = a.voterFaults()
 	}
-	faults = slices.Concat(faults, a.linkFaults(), a.slowFaults(), a.masterKeyFaults(), a.rebuildFaults(), a.rdmaFaults(), a.repairFaults())
+	faults = slices.Concat(faults, a.clockFaults(), a.linkFaults(), a.slowFaults(), a.masterKeyFaults(), a.rebuildFaults(), a.rdmaFaults(), a.repairFaults())
 	if outage := a.Outage(); outage != nil {
 		outage.Steps = a.recoverSteps(outage)
 		faults = append(faults, *outage)
@@ -161,14 +161,16 @@ func (c *Cluster) Outage() *admin.Finding {
 	outage := func(kind admin.FindingKind, format string, args ...any) *finding {
 		return new(critical(kind, "cluster", fmt.Sprintf(format, args...)))
 	}
+	writable, of := c.Writable()
 	if n := c.withoutQuorum(); n == len(c.groups) {
 		return outage(admin.KindNoQuorum, "no quorum in any metadata group, so all reads and writes fail")
+	} else if n > 0 && writable == 0 && len(c.drivesWhere(takesSmallShards)) == 0 {
+		return outage(admin.KindNoQuorum, "no quorum in %d of %s, so reads may fail and all writes above 8 KiB fail", n, groups)
 	} else if n > 0 {
 		return outage(admin.KindNoQuorum, "no quorum in %d of %s, so reads and writes may fail", n, groups)
 	}
 	// Group 0 takes writes without room, and objects of up to 8 KiB need no shards.
 	cramped := c.countGroups(func(g ident.Group, v Votes) bool { return g != 0 && !v.Writes() })
-	writable, of := c.Writable()
 	writes := "writes may fail"
 	if writable == 0 && cramped == len(c.groups)-1 {
 		writes = "all writes fail"

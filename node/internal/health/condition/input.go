@@ -7,6 +7,7 @@ import (
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/erasure"
+	"objstore/internal/base/medianclock"
 	"objstore/internal/blob/rebuildtime"
 	"objstore/internal/edge/forwarded"
 	"objstore/internal/iam"
@@ -20,8 +21,9 @@ import (
 type Input struct {
 	View    *cluster.View
 	Self    ident.Node
-	Scheme  string // of the admin ports, such as "http://"
-	Now     time.Time
+	Scheme  string    // of the admin ports, such as "http://"
+	Now     time.Time // the cluster's time
+	Clocks  medianclock.Comparison
 	Reports map[ident.Node]Report  // of the members that answered
 	Silent  map[ident.Node]Silence // of the other members
 	// Queues has the metadata groups that answered. Only Info needs it.
@@ -55,6 +57,8 @@ type Report struct {
 	Reaches []ident.Node `json:"reaches,omitempty"` // the peers that answer on the internode port, directly or relayed
 	Broken  []Link       `json:"broken,omitempty"`
 	Twins   []Twin       `json:"twins,omitempty"`
+	// Unresolved has the peers whose host names the node cannot resolve.
+	Unresolved []Unresolved `json:"unresolved,omitempty"`
 	// Slow has the drives and nodes of the cluster that this node treats as set aside.
 	Slow []outlier.Slow `json:"slow,omitempty"`
 	// Failing is the number of S3 requests in a run of failures that has not ended, or 0.

@@ -81,7 +81,7 @@ func (a *advisor) scrubNotices() []finding {
 
 // notices returns what needs attention without being a fault.
 func (a *advisor) notices() (notices []finding) {
-	notices = slices.Concat(a.preflightNotices(), a.rdmaMTUNotices(), a.roomNotices(), a.throttling(), a.clientFaultNotices())
+	notices = slices.Concat(a.clockNotices(), a.preflightNotices(), a.rdmaMTUNotices(), a.roomNotices(), a.throttling(), a.clientFaultNotices())
 	twins := map[ident.Node]bool{}
 	for _, id := range sortedKeys(a.in.Reports) {
 		for _, w := range a.in.Reports[id].Warnings {
@@ -101,7 +101,7 @@ func (a *advisor) notices() (notices []finding) {
 			say("Delete objects, or make room in the file system.")))
 	}
 	return slices.Concat(notices, a.scrubNotices(), a.layoutNotices(), a.policyNotices(), a.proxyNotices(), a.providerNotices(), a.sealingNotices(), a.rotationNotices(),
-		a.clientPathNotices())
+		a.clientPathNotices(), a.dnsNotices())
 }
 
 // layoutNotices describes the operator's choices that keep data from moving, and the drains that have ended.

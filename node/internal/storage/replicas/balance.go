@@ -27,7 +27,7 @@ const (
 type Hints struct {
 	Alive   func(ident.Node) bool
 	Severed func(ident.Node) bool              // calls to or from the node fail
-	Slow    func(ident.Node, ident.Drive) bool // the drive or its node is set aside
+	Slow    func(ident.Node, ident.Drive) bool // the drive or its node is set aside, or the node's clock is far off
 }
 
 // cutOff reports whether most members cannot exchange calls with this node. Raft does not notice

@@ -20,6 +20,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/internal/base/medianclock"
 	"objstore/internal/config"
 	"objstore/internal/format"
 	"objstore/internal/ident"
@@ -56,6 +57,7 @@ type Hosts struct {
 	cfg     Config
 	limits  host.Limits
 	caches  caches
+	clock   *medianclock.Clock
 	table   atomic.Pointer[table]
 	tableMu sync.Mutex    // serializes changes of table and sharing
 	sharing []ident.Drive // the drives that use caches, at most cfg.Drives
@@ -87,9 +89,13 @@ type driveHost struct {
 func New(cfg Config) *Hosts {
 	h := &Hosts{cfg: cfg, limits: hostLimits(cfg.Settings, cfg.Drives, cfg.OpenFiles)}
 	h.caches = caches{host.NewCache(h.limits, cfg.Drives), host.NewFileCache(h.limits, cfg.Drives)}
+	h.clock = medianclock.New(cfg.Self, medianclock.System)
 	h.table.Store(&table{})
 	return h
 }
+
+// Clock returns the cluster's time, with which the hosts stamp their entries.
+func (h *Hosts) Clock() *medianclock.Clock { return h.clock }
 
 // Release frees the shared caches. Call it after the last CloseDrive.
 func (h *Hosts) Release() { h.caches.release() }
@@ -174,7 +180,7 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 			return machine
 		},
 		Sender: sender{h}, Full: h.room(f.Drive).full, Admit: admit, Fatal: failed, Limits: limits,
-		Cache: shared.blocks, FileCache: shared.tables, Rehearse: machine.Rehearse,
+		Cache: shared.blocks, FileCache: shared.tables, Rehearse: machine.Rehearse, Clock: h.clock,
 		OnEvent: func(e host.Event) { h.logEvent(f.Drive, e) },
 	})
 	if err != nil {

@@ -1,0 +1,10 @@
+// Package clocks tests clusters whose nodes have wrong clocks.
+//
+// Linux has one wall clock for all processes. So the nodes run a binary in which the Go runtime's
+// call of clock_gettime adds an offset (testdata). Every reading of the wall clock gets it, also in
+// libraries, and the monotonic clock does not. The real binary has no way to change its clock.
+//
+//	cluster_test.go    the binary, the nodes and their clocks
+//	load_test.go       clocks that differ or step fail no request
+//	retention_test.go  a minority of wrong clocks ends no retention
+package clocks

@@ -1,0 +1,142 @@
+// Package clockwatch asks every other node for its clock, and so keeps the node's medianclock.Clock current.
+//
+// Raft messages carry clocks too, but only between the few nodes that share a metadata group. Three
+// wrong clocks of 24 could be most of those.
+package clockwatch
+
+import (
+	"context"
+	"encoding/binary"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
+
+	"objstore/cluster"
+	"objstore/internal/base/cadence"
+	"objstore/internal/base/medianclock"
+	"objstore/internal/base/retry"
+	"objstore/internal/ident"
+	"objstore/internal/wire"
+)
+
+const (
+	pollInterval = 3 * time.Second
+	// startInterval replaces pollInterval while the node has no time, and so cannot lead writes.
+	startInterval = 500 * time.Millisecond
+	// maxRoundTrip bounds the error of a reading, well below medianclock.Tolerance.
+	maxRoundTrip = 2 * time.Second
+	replyBytes   = 8
+
+	// A clock that shows a time before this year, and before the cluster's CA was made, was never set.
+	earliestYear = 2025
+)
+
+// Config is what a Watcher needs. Every field is required.
+type Config struct {
+	Self    ident.Node
+	Clock   *medianclock.Clock
+	Caller  wire.Caller
+	Peers   func() []ident.Node
+	View    func() *cluster.View
+	Created time.Time // The cluster's CA is valid from then.
+	Log     *slog.Logger
+}
+
+// Watcher polls the clocks. It is safe for concurrent use.
+type Watcher struct {
+	cfg Config
+}
+
+// New returns a watcher. Call it before the node accepts connections.
+func New(cfg Config) *Watcher {
+	earliest := time.Date(earliestYear, time.January, 1, 0, 0, 0, 0, time.UTC)
+	if cfg.Created.Before(earliest) {
+		earliest = cfg.Created
+	}
+	cfg.Clock.SetEarliest(earliest)
+	w := &Watcher{cfg: cfg}
+	w.setSize(len(cfg.Peers()), 0)
+	return w
+}
+
+// Handle serves wire.MethodClock.
+func (w *Watcher) Handle(context.Context, wire.Peer, []byte) ([]byte, error) {
+	return binary.LittleEndian.AppendUint64(nil, uint64(time.Now().UnixMilli())), nil
+}
+
+// Run polls until ctx ends, and logs when this node's clock becomes wrong or right.
+func (w *Watcher) Run(ctx context.Context) {
+	wasWrong := false
+	for {
+		w.poll(ctx)
+		now := w.cfg.Clock.Read()
+		wrong := now.Offset.Abs() > medianclock.Tolerance
+		if wrong && !wasWrong {
+			w.cfg.Log.Warn("this node's clock differs from the cluster's time; check its NTP client", "offset", now.Offset.Round(time.Second))
+		} else if wasWrong && !wrong && now.Agreed {
+			w.cfg.Log.Info("this node's clock agrees with the cluster's time again")
+		}
+		wasWrong = wrong
+		pause := pollInterval
+		if !now.Agreed {
+			pause = startInterval
+		}
+		if !retry.Pause(ctx, cadence.Next(pause)) {
+			return
+		}
+	}
+}
+
+// poll asks all peers at once, so that silent ones do not let the readings of the others grow old.
+func (w *Watcher) poll(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, maxRoundTrip)
+	defer cancel()
+	peers := w.cfg.Peers()
+	var older atomic.Int64
+	var calls errgroup.Group
+	calls.SetLimit(cluster.MaxNodes)
+	for _, peer := range peers {
+		calls.Go(func() error {
+			began := time.Now()
+			reply, err := w.cfg.Caller.Call(ctx, peer, wire.MethodClock, nil)
+			took := time.Since(began) // It exceeds the deadline if this process was stopped meanwhile.
+			if wire.UnknownMethod(err) {
+				older.Add(1)
+			} else if err == nil && len(reply) >= replyBytes && took <= maxRoundTrip {
+				w.cfg.Clock.Record(peer, int64(binary.LittleEndian.Uint64(reply))+took.Milliseconds()/2)
+			}
+			return nil
+		})
+	}
+	_ = calls.Wait() // The calls return no errors.
+	w.setSize(len(w.cfg.Peers()), int(older.Load()))
+}
+
+// setSize tells the clock how many votes to expect. Nodes of older releases vote only if they send
+// Raft messages to this one, so it does not wait for them.
+func (w *Watcher) setSize(peers, older int) {
+	v := w.cfg.View()
+	members := 0
+	for id, n := range v.Nodes {
+		if id != w.cfg.Self && !n.Removed && !v.Excluded(id) {
+			members++
+		}
+	}
+	others := max(peers, members)
+	if others == 0 && v.Nodes[w.cfg.Self] != nil { // A map that lacks this node is not loaded yet.
+		w.cfg.Clock.SetSize(1)
+		return
+	}
+	w.cfg.Clock.SetSize(1 + max(1, others-older))
+}
+
+// Collector returns the metric of this node's offset.
+func (w *Watcher) Collector() prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "objstore_clock_offset_seconds",
+		Help: "This node's clock minus the cluster's time, which is the median of the nodes' clocks.",
+	}, func() float64 { return w.cfg.Clock.Read().Offset.Seconds() })
+}
