@@ -51,7 +51,8 @@ func TestANodeRunsAlthoughItsOutputCannotBeWritten(t *testing.T) {
 			occupant, err := new(net.ListenConfig).Listen(t.Context(), "tcp", n.Internode())
 			must.Succeed(t, err)
 			refused := startWithOutput(t, n, file)
-			if err := refused.Wait(); refused.ProcessState.ExitCode() != exitRefused {
+			err = refused.Wait()
+			if refused.ProcessState.ExitCode() != exitRefused {
 				t.Fatalf("with its port in use, the node ended with %v", err)
 			}
 			must.Succeed(t, occupant.Close())
