@@ -101,8 +101,12 @@ func NewMetrics(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 		events:      counter("cluster_events_total", "Internal events of this node, by name, such as drive_fenced or ballast_released.", "event"),
 	}
 	m.portProbes.WithLabelValues("served", "")
+	// The standard process_start_time_seconds is optional, and changes whenever the clock steps.
+	startTime := prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "objstore", Name: "node_start_time_seconds",
+		Help: "Unix time at which this process started. It changes only with a restart."})
+	startTime.Set(float64(m.started.Unix()))
 	all := []prometheus.Collector{m.s3Requests, m.s3Seconds, m.s3In, m.s3Out, m.inFlight, m.s3RDMA, m.portProbes, m.s3RDMAFail, m.shardBytes, m.shardOps, m.shardTime, m.fallbacks,
-		m.wireRefused, m.events, m.s3Entries, m.s3Repeated}
+		m.wireRefused, m.events, m.s3Entries, m.s3Repeated, startTime}
 	if runtime {
 		all = append(all, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	}

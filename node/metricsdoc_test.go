@@ -15,13 +15,16 @@ import (
 	"github.com/prometheus/common/model"
 
 	"objstore/admin"
+	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/base/medianclock"
 	"objstore/internal/fabric"
 	"objstore/internal/ident"
 	"objstore/internal/keys/kms"
 	"objstore/internal/test/testdoc"
 	"objstore/node/internal/control/auditlog"
 	"objstore/node/internal/health/backlog"
+	"objstore/node/internal/health/clockwatch"
 	"objstore/node/internal/health/outlier"
 	"objstore/node/internal/keys/certrenew"
 	"objstore/node/internal/keys/masterkey"
@@ -37,7 +40,7 @@ var update = flag.Bool("update", false, "rewrite docs/metrics.md")
 // metricSections maps the sections of docs/metrics.md to the names in them. The first match wins.
 var metricSections = []struct{ name, prefixes string }{
 	{"s3-rdma", "s3_rdma"}, {"textfile", "pfc_check"}, {"fabric", "pfc"}, {"rdma", "rdma"}, {"requests", "s3|shard|audit"},
-	{"cluster", "cluster|kms"}, {"drives", "drive"}, {"metadata", "meta"}, {"repair", "repair"}, {"buckets", "bucket|lifecycle"},
+	{"cluster", "cluster|kms|node|clock"}, {"drives", "drive"}, {"metadata", "meta"}, {"repair", "repair"}, {"buckets", "bucket|lifecycle"},
 	{"backlogs", "backlog"},
 }
 
@@ -100,6 +103,8 @@ func everyMetric(t *testing.T) string {
 	must(t, registry.Register(transport.LinkCollector(func() []transport.Link { return nil })))
 	must(t, registry.Register(outlier.Collector(filled[func() []outlier.Slow]())))
 	must(t, registry.Register(backlog.Collector(filled[func() backlog.Stats]())))
+	registry.MustRegister(clockwatch.New(clockwatch.Config{Clock: medianclock.New(1, medianclock.System),
+		Peers: func() []ident.Node { return nil }, View: func() *cluster.View { return new(cluster.View) }}).Collector())
 	registry.MustRegister(masterkey.New(masterkey.Deps{Keyring: kms.NewKeyring(nil, nil)}).Collectors()...)
 	audit, err := auditlog.Open("", "n1", slog.New(slog.DiscardHandler))
 	must(t, err)

@@ -9,6 +9,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not answer on its admin port"
+      # A node that keeps crashing is never down long enough for the other alerts. An upgrade, its rollback and
+      # a change of settings make three restarts. The alert ends when the node has run for 20 minutes.
+      - alert: ObjstoreNodeRestarting
+        expr: changes(objstore_node_start_time_seconds[1h]) > 3 and changes(objstore_node_start_time_seconds[20m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has restarted at least {{ $value }} times in an hour: journalctl -u objstore there gives the cause"
       - alert: ObjstoreNodesDown
         expr: max by (job) (objstore_cluster_nodes - objstore_cluster_nodes_alive) > 0
         for: 5m
@@ -138,7 +145,8 @@ groups:
       # an event only if that scrape succeeded. Any event of a node that started since then is recent too.
       - alert: ObjstoreClockOff
         expr: >-
-          increase(objstore_cluster_events_total{event="raft_clock"}[10m]) > 0
+          abs(objstore_clock_offset_seconds) > 5
+          or increase(objstore_cluster_events_total{event="raft_clock"}[10m]) > 0
           or objstore_cluster_events_total{event="raft_clock"} and on (job, instance) (
             up offset 10m == 1 unless on (job, instance) objstore_cluster_events_total{event="raft_clock"} offset 10m
             or time() - process_start_time_seconds < 600)
@@ -166,6 +174,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "no backup has been saved within OBJ_BACKUP_MAX_AGE: check objstore-backup.timer, or whatever takes them"
+      - alert: ObjstoreBackupFailed
+        expr: max by (job) (last_over_time(objstore_cluster_warnings{kind="backup_failed"}[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the last backup failed: objstore admin info gives the cause"
+      - alert: ObjstoreBackupLacksRoom
+        expr: max by (job) (last_over_time(objstore_cluster_warnings{kind="backup_lacks_room"}[2m])) > 0
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: "fewer backups fit than --keep asks for: objstore admin info names the folder"
       # Changing a setting on one node at a time must take less than this.
       - alert: ObjstoreSettingsDiffer
         expr: max by (job) (last_over_time(objstore_cluster_warnings{kind="settings_differ"}[2m])) > 0

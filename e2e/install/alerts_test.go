@@ -27,10 +27,15 @@ func pfcResult(check, verdict string) history {
 	return history{fmt.Sprintf("objstore_pfc_check_result{check=%q,verdict=%q}", check, verdict): "1"}
 }
 
-const longAgo = "-100000000" // promtool's clock starts at 0
+const (
+	longAgo     = "-100000000" // promtool's clock starts at 0
+	startTime   = "objstore_node_start_time_seconds{}"
+	clockOffset = "objstore_clock_offset_seconds{}"
+)
 
 var alertCases = []alertCase{
 	{"ObjstoreNodeNotScraped", history{"up{}": "0"}, 0},
+	{"ObjstoreNodeRestarting", history{startTime: "0+60"}, 0},
 	{"ObjstoreNodesDown", history{"objstore_cluster_nodes{}": "4", "objstore_cluster_nodes_alive{}": "3"}, 0},
 	{"ObjstoreHealthNotReported", history{"objstore_cluster_formed{}": "1"}, 0},
 	{"ObjstoreCritical", history{`objstore_cluster_health{status="critical"}`: "1"}, 0},
@@ -53,9 +58,13 @@ var alertCases = []alertCase{
 	{"ObjstoreS3RDMAPortSilent", history{"objstore_s3_rdma_port_silent{}": "1"}, 0},
 	{"ObjstoreS3RDMAClientPathBroken", history{"objstore_s3_rdma_port_broken_paths{}": "1"}, 0},
 	{"ObjstoreClockOff", history{clockEvents: "0+1"}, 0},
+	{"ObjstoreClockOff", history{clockOffset: "6"}, 0},
+	{"ObjstoreClockOff", history{clockOffset: "-6"}, 0},
 	{"ObjstoreCertificateExpiring", warning(admin.KindCertificate), 0},
 	{"ObjstoreStartWouldFail", warning(admin.KindStartFile), 0},
 	{"ObjstoreBackupOverdue", warning(admin.KindBackup), 3 * 60},
+	{"ObjstoreBackupFailed", warning(admin.KindBackupFailed), 0},
+	{"ObjstoreBackupLacksRoom", warning(admin.KindBackupRoom), 3 * 60},
 	{"ObjstoreSettingsDiffer", warning(admin.KindSettingsDiffer), 3 * 60},
 	{"ObjstoreNodeKeysDiffer", warning(admin.KindNodeKeysDiffer), 40},
 	{"ObjstoreMasterKeyUnusable", history{"objstore_kms_key_unusable{}": "1"}, 0},
@@ -120,6 +129,23 @@ func TestEachFaultRaisesItsAlert(t *testing.T) {
 			expectAlerts(t, h, fmt.Sprint(minutes/evaluations, "m"), fmt.Sprint(minutes, "m"), strings.Fields(c.alerts)...)
 		})
 	}
+}
+
+func TestRepeatedRestartsRaiseAnAlertButPlannedOnesDoNot(t *testing.T) {
+	// Most scrapes fail while a node crashes, but never for two minutes.
+	crashing := history{"up{}": strings.Repeat("1 0 ", 6), startTime: "0 stale 120 stale 240 stale 360 stale 480 stale 600 stale"}
+	expectAlerts(t, crashing, "1m", "10m", "ObjstoreNodeRestarting")
+	expectAlerts(t, history{startTime: "1x11 2x11 3x11 4x11 5x11"}, "1m", "55m", "ObjstoreNodeRestarting")
+
+	// Each of 24 nodes is upgraded, rolled back and given a new setting, all within an hour.
+	planned := history{}
+	for node := range 24 {
+		planned[fmt.Sprintf(`objstore_node_start_time_seconds{node="%d"}`, node)] = fmt.Sprintf("1x%d stale 2x9 stale 3x9 stale 4x60", node)
+	}
+	expectAlerts(t, planned, "1m", "80m")
+
+	// The restarts are within the last hour when the rules are next evaluated, but have ended.
+	expectAlerts(t, history{startTime: "1+1x9 10x40"}, "35m", "40m")
 }
 
 // The series move with the leader of group 0, and a planned change takes some time to reach all nodes.

@@ -60,6 +60,7 @@ func TestNoAlertTakesMissingHistoryForAnEvent(t *testing.T) {
 		}
 		values[name+"{}"] = value
 	}
+	values[clockOffset] = -4
 	for shape, up := range map[string]string{
 		"V+0x119 stale V+0x60": "1+0x119 0 1+0x60",   // a failed scrape
 		"V+0x60 _x40 V+0x80":   "1+0x60 _x40 1+0x80", // Prometheus was down
