@@ -11,6 +11,7 @@ import (
 )
 
 func TestATargetsCheckNamesSilentNameServers(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return
