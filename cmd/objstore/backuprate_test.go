@@ -13,7 +13,7 @@ type endless struct{}
 
 func (endless) Read(b []byte) (int, error) { return len(b), nil }
 
-// The durations are those of docs/operations/recovery.md, in simulated time.
+// The durations are in simulated time, for a node and a folder of unlimited speed.
 func TestTheAutomaticRateFollowsTheSize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
@@ -21,14 +21,14 @@ func TestTheAutomaticRateFollowsTheSize(t *testing.T) {
 		buffer := make([]byte, 64<<20)
 		for _, c := range []struct {
 			bytes   int64
-			minutes time.Duration
+			minutes float64
 		}{{2e9, 1}, {20e9, 10}, {100e9, 26}, {1e12, 49}, {16e12, 77}} {
 			for pacer.bytes < c.bytes {
 				_, err := pacer.Read(buffer)
 				must.Succeed(t, err)
 			}
-			if took := time.Since(began); took.Round(time.Minute) != c.minutes*time.Minute {
-				t.Errorf("%d bytes took %s, want %d minutes", c.bytes, took, c.minutes)
+			if took := time.Since(began); took.Round(time.Minute).Minutes() != c.minutes {
+				t.Errorf("%d bytes took %s, want %v minutes", c.bytes, took, c.minutes)
 			}
 		}
 	})

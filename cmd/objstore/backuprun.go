@@ -195,7 +195,7 @@ func (r *backupRun) download(ctx context.Context, w io.Writer) (*backup.Summary,
 	} else if err != nil {
 		return nil, err
 	}
-	defer stream.Close() //nolint:errcheck // only read
+	defer stream.Close()
 	var source io.Reader = stream
 	if r.rateBytes == autoSize {
 		source = &backupPacer{ctx: ctx, source: stream}
