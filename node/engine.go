@@ -94,7 +94,7 @@ func newRepair(cfg Config, ports *ports, s *storage, engine *object.Engine, curs
 			FenceDeletes: s.shards.FenceDeletes, ClientLoad: s.load.Load, LocalDrives: s.shards.Status,
 			Liveness:    s.liveness().Running,
 			Reencode:    engine.Reencode,
-			Now:         s.hosts.Clock().Now,
+			Clock:       s.hosts.Clock(),
 			DriveHealth: engine.DriveHealth(),
 			FillPercent: func() int { return repair.FillPercent(s.group0.View(), s.shards.Status()) },
 			SpaceShort:  func() bool { return engine.SawFullDrive() || repair.LowOnSpace(s.shards.Status()) },

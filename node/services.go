@@ -2,8 +2,6 @@ package node
 
 import (
 	"context"
-	"crypto/x509"
-	"fmt"
 	"time"
 
 	"objstore/admin"
@@ -16,7 +14,6 @@ import (
 	"objstore/internal/wire"
 	"objstore/node/internal/control"
 	"objstore/node/internal/health/backlog"
-	"objstore/node/internal/health/clockwatch"
 	"objstore/node/internal/health/fabricwatch"
 	"objstore/node/internal/health/nodereport"
 	"objstore/node/internal/health/outlier"
@@ -61,7 +58,6 @@ type services struct {
 	preflight   *preflight.Checker
 	replication *replication.Service
 	backlogs    *backlog.Service
-	clocks      *clockwatch.Watcher
 }
 
 // adminAPI implements admin.Node.
@@ -118,9 +114,6 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	if v.controller, err = newController(cfg, ports, s); err != nil {
 		return nil, err
 	}
-	if v.clocks, err = newClockWatcher(cfg, s); err != nil {
-		return nil, err
-	}
 	keyring := kms.NewKeyring(ports.masterKeys, s.group0)
 	v.authority = iam.New(iam.Config{Source: s.group0, Keys: s.id.Credentials.Keyring, MaxAge: cfg.Settings.AuthMaxAge})
 	v.replication = newReplication(cfg, ports, s, v)
@@ -170,7 +163,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	ports.registry.MustRegister(v.renewer.Collectors()...)
 	ports.registry.MustRegister(v.masterKeys.Collectors()...)
 	ports.registry.MustRegister(transport.LinkCollector(s.transport.Links), outlier.Collector(v.outliers.List), backlog.Collector(v.backlogs.Stats),
-		v.clocks.Collector())
+		s.clocks.Collector())
 
 	s.router.Serve(handle)
 	s.group0.Serve(handle)
@@ -182,7 +175,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	handle(wire.MethodClientLoad, wire.RoleNode, s.load.Handle)
 	handle(wire.MethodOutliers, wire.RoleNode, v.outliers.Handle)
 	handle(wire.MethodBacklogErrors, wire.RoleNode, v.backlogs.Handle)
-	handle(wire.MethodClock, wire.RoleNode, v.clocks.Handle)
+	handle(wire.MethodClock, wire.RoleNode, s.clocks.Handle)
 	v.repair.ServeMoves(handle)
 	s.member.Serve(handle)
 	s.guard.Attach(s.guardDeps(v), handle)
@@ -198,15 +191,6 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	return v, admin.Sources{Node: self.Name, Version: cfg.Version, Drives: s.drives.Stats, Groups: s.hosts.GroupStats, Hosts: s.hosts.HostStats,
 		Cluster: v.control.ClusterStats, Repair: v.control.RepairStats, Memory: s.transport.PoolStats, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Stats,
 		Fabric: v.fabric.Stats, Health: v.control.HealthStats, Certificates: v.preflight.Expiries}.Register(ports.registry)
-}
-
-func newClockWatcher(cfg Config, s *storage) (*clockwatch.Watcher, error) {
-	ca, err := x509.ParseCertificate(s.id.Credentials.Keyring().Current.CACert)
-	if err != nil {
-		return nil, fmt.Errorf("reading the cluster's CA: %w", err)
-	}
-	return clockwatch.New(clockwatch.Config{Self: s.id.Node.ID, Clock: s.hosts.Clock(), Caller: s.transport.Client(), Peers: s.member.Peers,
-		View: s.group0.View, Created: ca.NotBefore, Log: cfg.Log}), nil
 }
 
 // saveCredentials writes the node's keys, as they are at that moment, to its data folders.
@@ -248,7 +232,7 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.essential(ctx, func(ctx context.Context) error { return s.member.Run(ctx, s.group0, s.drives, p.cfg.Forsake) })
 	p.essential(ctx, v.controller.Run)
 	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.control.Run, v.fabric.Run, v.renewer.Run, v.authority.Run,
-		v.authority.RetryProviders, v.outliers.Run, v.backlogs.Run, v.clocks.Run,
+		v.authority.RetryProviders, v.outliers.Run, v.backlogs.Run, s.clocks.Run,
 		control.NewRebalancer(v.control, s.hosts.Clock().Now).Run, v.traffic.Run, v.sealer.Run, v.preflight.Run, v.masterKeys.Run,
 		func(ctx context.Context) { s.load.Run(ctx, s.id.Node.ID, s.group0.View, s.transport.Client().Send) },
 		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.leaderHints(v.outliers)) })

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -16,6 +17,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata/router"
+	"objstore/node/internal/health/clockwatch"
 	"objstore/node/internal/membership"
 	"objstore/node/internal/membership/startguard"
 	"objstore/node/internal/network/transport"
@@ -68,6 +70,7 @@ type storage struct {
 	hosts     *replicas.Hosts
 	group0    *router.Group0
 	router    *router.Router
+	clocks    *clockwatch.Watcher
 	changer   *replicas.Changer
 	keeper    *replicas.Keeper
 	drives    *drives.Manager
@@ -109,6 +112,9 @@ func (p *process) openStorage(ctx context.Context, ports *ports, o *owner) (*sto
 	s.group0 = router.NewGroup0(router.Group0Deps{Self: self, Caller: caller, Replicas: s.hosts.Of, OnFollow: followed}, o.InitialView())
 	s.router = router.New(router.Deps{Self: self, Source: s.group0, Replicas: s.hosts.Of, Caller: caller, Window: cfg.Settings.RetryDeadline,
 		OnFollow: followed})
+	if s.clocks, err = newClockWatcher(cfg, s); err != nil {
+		return nil, err
+	}
 	s.changer = replicas.NewChanger(s.hosts, s.group0)
 	s.keeper = replicas.NewKeeper(s.hosts, s.group0, s.changer)
 	s.drives = drives.New(drives.Config{Cluster: o.Credentials.Cluster, Self: self, StartID: o.Node.StartID, AllowSharedDevice: cfg.AllowSharedDevice,
@@ -133,6 +139,15 @@ func (p *process) openStorage(ctx context.Context, ports *ports, o *owner) (*sto
 	return s, s.drives.Start(ctx)
 }
 
+func newClockWatcher(cfg Config, s *storage) (*clockwatch.Watcher, error) {
+	ca, err := x509.ParseCertificate(s.id.Credentials.Keyring().Current.CACert)
+	if err != nil {
+		return nil, fmt.Errorf("reading the cluster's CA: %w", err)
+	}
+	return clockwatch.New(clockwatch.Config{Self: s.id.Node.ID, Clock: s.hosts.Clock(), Caller: s.transport.Client(), Peers: s.member.Peers,
+		View: s.group0.View, Created: ca.NotBefore, Log: cfg.Log}), nil
+}
+
 // opened is called when a drive has opened. Without room for an added drive, the garbage collector would run constantly.
 func (s *storage) opened(settings *config.Settings) {
 	s.keeper.Wake()
@@ -155,6 +170,7 @@ func (s *storage) publish(ports *ports, v *cluster.View) {
 	s.keeper.Wake()
 	s.drives.Wake()
 	s.member.ViewChanged()
+	s.clocks.ViewChanged()
 	s.wakeReplication()
 	if v.Formed && !wasFormed {
 		close(s.formed)

@@ -87,7 +87,7 @@ func (c *steadyClock) steadyFor(now time.Time, wallMS int64) time.Duration {
 // garbageRound starts a round for each group that this node leads.
 func (w *Worker) garbageRound(ctx context.Context) time.Duration {
 	w.collectors.update(ctx, w.deps.Leads(), func(g ident.Group) *collector {
-		return &collector{w: w, group: g, clock: steadyClock{time.Now(), w.deps.Now().UnixMilli()}, swept: map[ident.Drive]int64{},
+		return &collector{w: w, group: g, clock: steadyClock{time.Now(), w.deps.Clock.Now().UnixMilli()}, swept: map[ident.Drive]int64{},
 			pass: newGarbagePass()}
 	})
 	return min(w.garbageInterval(), garbagePoll)
@@ -110,7 +110,7 @@ func (w *Worker) GarbageWaiting() (blobs, bytes int64) {
 // round runs a pass if one is due. A group without garbage costs one query.
 func (c *collector) round(ctx context.Context) {
 	w, now := c.w, time.Now()
-	c.clock.steadyFor(now, w.deps.Now().UnixMilli())
+	c.clock.steadyFor(now, w.deps.Clock.Now().UnixMilli())
 	if now.Before(c.rest) {
 		return
 	}
@@ -183,7 +183,7 @@ func longGarbagePage(v *cluster.View) int {
 // Invariant: each batch asks for readers and confirms the map after its own rows were read. The
 // cursor moves only if all batches could do so.
 func (c *collector) step(ctx context.Context, after []byte) (next []byte, ok bool) {
-	grace, now := c.grace(ctx), c.w.deps.Now()
+	grace, now := c.grace(ctx), c.w.deps.Clock.Now()
 	if len(after) == 0 {
 		c.pass = newGarbagePass()
 		c.pass.fromStart, c.pass.swept = true, now.Add(-stampLag).UnixMilli()
@@ -218,7 +218,7 @@ func (c *collector) step(ctx context.Context, after []byte) (next []byte, ok boo
 			failed.Store(true)
 			break
 		}
-		now = c.w.deps.Now() // after a slow batch, new rows would seem to be from the future
+		now = c.w.deps.Clock.Now() // after a slow batch, new rows would seem to be from the future
 		for i := range a.Garbage {
 			row := &a.Garbage[i]
 			blobs.Add(1)
@@ -266,7 +266,7 @@ func (c *collector) dropLeased(ctx context.Context, b *garbageBatch) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	now, grace := c.w.deps.Now(), c.w.cfg.GarbageGrace
+	now, grace := c.w.deps.Clock.Now(), c.w.cfg.GarbageGrace
 	steady := c.clock.steadyFor(time.Now(), now.UnixMilli()) >= grace
 	free := b.rows[:0]
 	for i, row := range b.rows {

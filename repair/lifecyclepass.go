@@ -40,7 +40,11 @@ type keptVersion struct {
 
 // continuePass applies the rules to the next page of a bucket.
 func (s *bucketScanner) continuePass(ctx context.Context, b *bucketTask, schedule *lifecycle.Schedule) (err error) {
-	p := &lifecyclePage{schedule: schedule, now: s.w.deps.Now().UnixMilli()}
+	now := s.w.deps.Clock.Read()
+	if !now.Confirmed {
+		return oerr.Errorf("repair.lifecycle", oerr.Unavailable, "too few nodes have confirmed the time")
+	}
+	p := &lifecyclePage{schedule: schedule, now: now.NowMS}
 	ended, _ := b.cursor.advance(ctx, func(after []byte) (next []byte, ok bool) {
 		if json.Unmarshal(after, &p.at) != nil {
 			p.at = lifecyclePosition{Rules: b.status.LifecycleID}

@@ -150,7 +150,7 @@ func (r *round) wait(ctx context.Context, priority int) {
 func (w *Worker) take(j *job, d *cluster.Drive) bool {
 	row := &j.row
 	// A row that is younger than it can be was stamped by a clock that has been put right since: it would wait for years.
-	if age := w.deps.Now().Sub(time.UnixMilli(row.Created)); !row.Checked && age.Abs() < w.cfg.CommitAge {
+	if age := w.deps.Clock.Now().Sub(time.UnixMilli(row.Created)); !row.Checked && age.Abs() < w.cfg.CommitAge {
 		return false
 	}
 	newlyLost := !row.Lost && inRetiredPG(w.deps.Source.View(), &row.Blob)

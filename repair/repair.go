@@ -29,6 +29,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/retry"
+	"objstore/internal/base/medianclock"
 	"objstore/internal/blob"
 	"objstore/internal/blob/read"
 	"objstore/internal/edge/lifecycle"
@@ -118,8 +119,8 @@ type Deps struct {
 	DriveHealth *blob.HealthTable
 	// FillPercent is the function of that name for this node's drives. It may be nil.
 	FillPercent func() int
-	// Now returns the time with which metadata leaders stamp rows. If it is nil, time.Now is used.
-	Now func() time.Time
+	// Clock has the time with which metadata leaders stamp rows. If it is nil, this node's clock is used.
+	Clock *medianclock.Clock
 }
 
 // Metrics count since the start of the process.
@@ -192,8 +193,9 @@ func New(cfg Config, deps Deps) *Worker {
 	if deps.DriveHealth == nil {
 		deps.DriveHealth = new(blob.HealthTable)
 	}
-	if deps.Now == nil {
-		deps.Now = time.Now
+	if deps.Clock == nil {
+		deps.Clock = medianclock.New(cfg.Self, medianclock.System)
+		deps.Clock.SetSize(1)
 	}
 	if deps.Cursors == nil {
 		deps.Cursors = NewFileCursors(func() []string { return nil })

@@ -80,6 +80,5 @@ func (k *clockRule) problem() string {
 	if k.last.Peers == 0 {
 		return "no other node has confirmed this node's clock"
 	}
-	return fmt.Sprintf("the clocks of this node and %d more have no majority that shows a plausible time; correct them, or start more nodes",
-		k.last.Peers)
+	return fmt.Sprintf("the %d clocks that this node knows do not settle the time; correct them, or start more nodes", k.last.Peers+1)
 }

@@ -38,6 +38,8 @@ const (
 	voteLifetime = time.Hour
 	// recentAge is the age up to which a reading shows what its clock says now.
 	recentAge = 10 * time.Second
+	// minorityWait is how long a node that has started waits for most votes before it uses fewer.
+	minorityWait = 5 * time.Second
 	// countInterval is how long a count of the votes is reused.
 	countInterval = 100 * time.Millisecond
 	// maxPeers bounds the readings. It is above the number of nodes that a cluster can have.
@@ -67,11 +69,13 @@ type Clock struct {
 		peers      map[ident.Node]reading
 		size       int   // The cluster has this many nodes, or an unknown number if it is 0.
 		earliestMS int64 // A clock that shows less was never set, and has no vote.
+		grewAt     int64 // The size last rose then, on the steady clock.
 		heard      bool  // Some peer has shown its clock since the start.
+		heardAt    int64 // The first did so then, on the steady clock.
 
 		base      int64 // This is the base of the cluster's time, if agreed is set.
 		agreed    bool
-		confirmed bool // The votes of most nodes have supported base since the start.
+		confirmed bool // At least half of the nodes have supported base since the start.
 
 		counted   bool // The last count is still valid, unless it is too old.
 		countedAt int64
@@ -91,9 +95,11 @@ type Time struct {
 	NowMS int64
 	// Offset is the node's clock minus the cluster's time, or 0 if Agreed is false.
 	Offset time.Duration
-	// Agreed is false if no peer has shown its clock, or if the clocks have been far apart since the
-	// start, with no majority on one side.
+	// Agreed is false while the node waits for the clocks of its peers after a start, and if those
+	// have been far apart since then, with no majority on one side.
 	Agreed bool
+	// Confirmed is false until half of the nodes have agreed. Work that can wait should not rely on less.
+	Confirmed bool
 	// Peers is the number of other nodes whose clocks are known.
 	Peers int
 	// Heard reports whether any peer has shown its clock since the start.
@@ -110,8 +116,12 @@ func New(self ident.Node, source Source) *Clock {
 
 // SetSize says how many nodes could vote, including this one. With 1, the node's clock is the time.
 func (c *Clock) SetSize(nodes int) {
+	_, steadyMS := c.source()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if nodes > c.mu.size {
+		c.mu.grewAt = steadyMS
+	}
 	if nodes == 1 {
 		clear(c.mu.peers)
 	}
@@ -151,7 +161,10 @@ func (c *Clock) note(peer ident.Node, peerMS int64, asked bool) {
 		return
 	}
 	c.mu.peers[peer] = next
-	c.mu.heard = true
+	if !c.mu.heard {
+		c.mu.heard = true
+		c.mu.heardAt = steadyMS
+	}
 	c.mu.counted = c.mu.counted && known
 }
 
@@ -167,7 +180,7 @@ func (c *Clock) readLocked(wallMS, steadyMS int64) Time {
 	if !c.mu.counted || c.mu.size == 1 || steadyMS-c.mu.countedAt >= countInterval.Milliseconds() {
 		c.countLocked(wallMS, steadyMS)
 	}
-	t := Time{NowMS: wallMS, Agreed: c.mu.agreed, Peers: len(c.mu.peers), Heard: c.mu.heard}
+	t := Time{NowMS: wallMS, Agreed: c.mu.agreed, Confirmed: c.mu.confirmed, Peers: len(c.mu.peers), Heard: c.mu.heard}
 	if t.Agreed {
 		t.Offset = duration(wallMS - steadyMS - c.mu.base)
 	}
@@ -202,13 +215,18 @@ func (c *Clock) countLocked(wallMS, steadyMS int64) {
 		return
 	}
 	votes := c.votesLocked(wallMS, steadyMS, voteLifetime)
+	unheard := max(0, c.mu.size-1-len(c.mu.peers))
 	if !c.mu.confirmed {
-		voters := len(votes) + max(0, c.mu.size-1-len(c.mu.peers))
-		if !conclusive(votes, voters) {
+		enough := len(votes) >= unheard
+		if !conclusive(votes, len(votes)+unheard) || (!enough && steadyMS-c.mu.heardAt < minorityWait.Milliseconds()) {
 			c.mu.agreed = false
 			return
 		}
-		c.mu.confirmed = 2*len(votes) > voters
+		c.mu.confirmed = enough
+	} else if steadyMS-c.mu.grewAt <= voteLifetime.Milliseconds() {
+		// A node that has not answered yet counts as one that is down, and votes for no change.
+		votes = append(votes, slices.Repeat([]int64{c.mu.base}, unheard)...)
+		slices.Sort(votes)
 	}
 	if len(votes) == 0 {
 		return

@@ -80,7 +80,10 @@ func TestWhichTimeANodeUses(t *testing.T) {
 		"a minority starts first":                  {[]offsets{{year, year, silent, silent, silent}, {year, year, 0, silent, silent}}, none},
 		"the others follow it":                     {[]offsets{{year, year, silent, silent, silent}, {year, year, 0, 0, 0}}, 0},
 		"a start with a dead node and a wrong one": {[]offsets{{0, year, 0, 0, silent}}, 0},
-		"a start with most nodes dead":             {[]offsets{{0, 0, silent, silent, silent}}, 0},
+		"a start with most nodes dead":             {[]offsets{{0, 0, silent, silent, silent}}, none},
+		"they stay dead":                           {[]offsets{{0, 0, silent, silent, silent}, {0, 0, silent, silent, silent}}, 0},
+		"a start with half of the nodes dead":      {[]offsets{{0, 0, silent, silent}}, 0},
+		"nodes that have not answered yet count":   {[]offsets{{0, 0, 0, silent, silent}, {year, year, 0, silent, silent}}, 0},
 		"most clocks were never set":               {[]offsets{{unset, unset, 0}}, 0},
 		"no clock was set":                         {[]offsets{{unset, unset, unset}}, none},
 		"all running clocks are reset":             {[]offsets{{0, 0, 0}, {unset, unset, unset}}, 0},
@@ -109,6 +112,17 @@ func TestTheVotesOfDeadNodesEnd(t *testing.T) {
 	r.elapsed += voteLifetime
 	if got := r.errorOf(r.poll(0, 0, silent, silent, silent)); got != 0 {
 		t.Errorf("the time is still wrong by %s", got)
+	}
+}
+
+func TestTheTimeOfAMinorityIsNotConfirmed(t *testing.T) {
+	r := newRig(5)
+	r.poll(year, year, silent, silent, silent)
+	if now := r.poll(year, year, silent, silent, silent); !now.Agreed || now.Confirmed {
+		t.Errorf("two nodes of five: got %+v", now)
+	}
+	if now := r.poll(year, year, 0, 0, 0); !now.Confirmed || r.errorOf(now) != 0 {
+		t.Errorf("all nodes: got %+v", now)
 	}
 }
 
@@ -166,9 +180,7 @@ func TestAMinorityNeverMovesTheTime(t *testing.T) {
 			if len(heard) == size && !now.Agreed {
 				t.Fatalf("seed %d: all clocks are known, but there is no time", seed)
 			}
-			// Until a node has heard all, those that it has heard are the cluster as far as it can tell.
-			outvoted := 2*len(slices.DeleteFunc(slices.Clone(wrong), func(i int) bool { return !heard[i] })) >= len(heard)
-			if got := r.errorOf(now); now.Agreed && !outvoted && (got < -Tolerance || got > time.Minute+Tolerance) {
+			if got := r.errorOf(now); now.Confirmed && (got < -Tolerance || got > time.Minute+Tolerance) {
 				t.Fatalf("seed %d: the time is wrong by %s with the clocks %v", seed, got, poll)
 			}
 		}
@@ -214,6 +226,7 @@ func TestOffsetsAreFromTheClustersTime(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 	r = newRig(2)
+	r.poll(year, 0)
 	r.poll(year, 0)
 	if got := r.Compare(); !got.Disputed || got.Offsets[2] != -year {
 		t.Errorf("a pair that disagrees: got %+v", got)

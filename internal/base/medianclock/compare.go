@@ -8,7 +8,7 @@ import (
 
 // Comparison describes the clocks that a node has read in the last few seconds, including its own.
 type Comparison struct {
-	// Offsets has each clock minus the cluster's time, or minus the node's clock if Disputed is set.
+	// Offsets has each clock minus the cluster's time, or minus the node's clock if it has no time.
 	Offsets map[ident.Node]time.Duration
 	// Disputed means that the node has peers and no time, so it cannot lead writes.
 	Disputed bool
@@ -33,7 +33,8 @@ func (c *Clock) Compare() Comparison {
 	if t.Agreed {
 		reference = c.mu.base
 	}
-	result := Comparison{Offsets: map[ident.Node]time.Duration{}, Disputed: !t.Agreed && t.Peers > 0, Skewed: map[ident.Node]bool{}}
+	waiting := steadyMS-c.mu.heardAt < minorityWait.Milliseconds()
+	result := Comparison{Offsets: map[ident.Node]time.Duration{}, Disputed: !t.Agreed && t.Peers > 0 && !waiting, Skewed: map[ident.Node]bool{}}
 	votes := c.votesLocked(wallMS, steadyMS, recentAge)
 	decided := hasMajority(votes)
 	for node, base := range bases {

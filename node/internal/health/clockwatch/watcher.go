@@ -8,6 +8,7 @@ import (
 	"context"
 	"encoding/binary"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -48,6 +49,10 @@ type Config struct {
 // Watcher polls the clocks. It is safe for concurrent use.
 type Watcher struct {
 	cfg Config
+	mu  struct {
+		sync.Mutex
+		older int // So many peers did not know the method in the last poll.
+	}
 }
 
 // New returns a watcher. Call it before the node accepts connections.
@@ -58,7 +63,7 @@ func New(cfg Config) *Watcher {
 	}
 	cfg.Clock.SetEarliest(earliest)
 	w := &Watcher{cfg: cfg}
-	w.setSize(len(cfg.Peers()), 0)
+	w.ViewChanged()
 	return w
 }
 
@@ -94,11 +99,10 @@ func (w *Watcher) Run(ctx context.Context) {
 func (w *Watcher) poll(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, maxRoundTrip)
 	defer cancel()
-	peers := w.cfg.Peers()
 	var older atomic.Int64
 	var calls errgroup.Group
 	calls.SetLimit(cluster.MaxNodes)
-	for _, peer := range peers {
+	for _, peer := range w.cfg.Peers() {
 		calls.Go(func() error {
 			began := time.Now()
 			reply, err := w.cfg.Caller.Call(ctx, peer, wire.MethodClock, nil)
@@ -112,12 +116,17 @@ func (w *Watcher) poll(ctx context.Context) {
 		})
 	}
 	_ = calls.Wait() // The calls return no errors.
-	w.setSize(len(w.cfg.Peers()), int(older.Load()))
+	w.mu.Lock()
+	w.mu.older = int(older.Load())
+	w.mu.Unlock()
+	w.ViewChanged()
 }
 
-// setSize tells the clock how many votes to expect. Nodes of older releases vote only if they send
-// Raft messages to this one, so it does not wait for them.
-func (w *Watcher) setSize(peers, older int) {
+// ViewChanged tells the clock how many votes to expect. It does not block. Nodes of older releases
+// vote only if they send Raft messages to this one, so the clock does not wait for them.
+func (w *Watcher) ViewChanged() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	v := w.cfg.View()
 	members := 0
 	for id, n := range v.Nodes {
@@ -125,12 +134,12 @@ func (w *Watcher) setSize(peers, older int) {
 			members++
 		}
 	}
-	others := max(peers, members)
+	others := max(len(w.cfg.Peers()), members)
 	if others == 0 && v.Nodes[w.cfg.Self] != nil { // A map that lacks this node is not loaded yet.
 		w.cfg.Clock.SetSize(1)
 		return
 	}
-	w.cfg.Clock.SetSize(1 + max(1, others-older))
+	w.cfg.Clock.SetSize(1 + max(1, others-w.mu.older))
 }
 
 // Collector returns the metric of this node's offset.

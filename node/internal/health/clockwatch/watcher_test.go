@@ -59,6 +59,22 @@ func poll(created time.Time, loaded bool, answers ...answer) medianclock.Time {
 	return clock.Read()
 }
 
+func TestNewMembersCountBeforeTheNextPoll(t *testing.T) {
+	view := &cluster.View{Nodes: map[ident.Node]*cluster.Node{1: {ID: 1}}}
+	clock := medianclock.New(1, medianclock.System)
+	w := New(Config{Self: 1, Clock: clock, Peers: func() []ident.Node { return nil }, View: func() *cluster.View { return view }})
+	clock.Read()
+	for id := ident.Node(2); id <= 5; id++ {
+		view.Nodes[id] = &cluster.Node{ID: id}
+	}
+	w.ViewChanged()
+	clock.Overhear(2, time.Now().Add(year).UnixMilli())
+	clock.Overhear(3, time.Now().Add(year).UnixMilli())
+	if got := clock.Read(); !got.Agreed || got.Offset.Abs() > time.Hour {
+		t.Errorf("two clocks of five have moved the time: %+v", got)
+	}
+}
+
 func TestWhoseVotesAreAwaited(t *testing.T) {
 	now := time.Now()
 	for name, tt := range map[string]struct {
