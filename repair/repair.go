@@ -28,8 +28,8 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/base/cadence"
-	"objstore/internal/base/retry"
 	"objstore/internal/base/medianclock"
+	"objstore/internal/base/retry"
 	"objstore/internal/blob"
 	"objstore/internal/blob/read"
 	"objstore/internal/edge/lifecycle"
