@@ -75,12 +75,14 @@ func (c *Client) BackupSaved(ctx context.Context, began time.Time) error {
 	return err
 }
 
-// BackupReport is what only the client of a backup knows. It has Failure, or the other fields, or both.
+// BackupReport is what only the client of a backup knows. It has Failure, or Keep, or both.
 type BackupReport struct {
-	// Failure is why the backup failed. Status shows up to 900 bytes of it, until a backup is saved.
+	// Failure is why the backup failed. Status shows up to 900 bytes of it, until a report for the same
+	// Folder has none. Without a Folder, any saved backup ends the warning.
 	Failure string `json:"failure,omitempty"`
 
-	Folder string `json:"folder,omitempty"` // where the backups are, for people to read
+	Host   string `json:"host,omitempty"`   // the machine that ran the command
+	Folder string `json:"folder,omitempty"` // where a scheduled job keeps its backups
 	Keep   int    `json:"keep,omitempty"`   // how many backups it should hold
 	Fit    int    `json:"fit,omitempty"`    // how many it has room for; status warns below Keep, and below 2
 }

@@ -12,7 +12,7 @@ import (
 const (
 	KindCertificate    FindingKind = "certificate_expiring" // a certificate is near its end, or past it
 	KindBackup         FindingKind = "backup_overdue"       // no backup is recorded within OBJ_BACKUP_MAX_AGE
-	KindBackupFailed   FindingKind = "backup_failed"        // a backup has failed, and none was saved since
+	KindBackupFailed   FindingKind = "backup_failed"        // the last backup, or the last of a scheduled job, has failed
 	KindBackupRoom     FindingKind = "backup_lacks_room"    // fewer backups fit than --keep asks for
 	KindSettingsDiffer FindingKind = "settings_differ"      // nodes differ in a setting that must match
 	KindStartFile      FindingKind = "start_would_fail"     // a key or certificate file would fail a node's next start

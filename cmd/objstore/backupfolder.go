@@ -23,7 +23,10 @@ import (
 const (
 	datedBackup = "objstore-20060102T150405Z.backup" // a time layout; such names sort by age
 
-	// abandonedAfter is when any unfinished file counts as that of a killed command. A backup fails after two minutes without data.
+	// stalledAfter is when an unfinished backup of this cluster counts as that of a killed command. A backup fails after two minutes
+	// without data, and older releases take no lock on their file.
+	stalledAfter = 3 * time.Minute
+	// abandonedAfter is the same for any other unfinished file.
 	abandonedAfter = 24 * time.Hour
 )
 
@@ -84,7 +87,7 @@ func (f *backupFolder) list(cluster ident.ID) (backups, leftovers []fs.FileInfo,
 			backups = append(backups, file)
 		}
 		idle := f.began.Sub(file.ModTime())
-		untouched := idle > 0 || time.Until(file.ModTime()) > abandonedAfter // by this run's start, or dated by a wrong clock
+		untouched := idle > stalledAfter || time.Until(file.ModTime()) > abandonedAfter // The latter was dated by a wrong clock.
 		if untouched && newfile.MayBeAbandoned(f.path(file)) && (idle > abandonedAfter || own(file)) {
 			leftovers = append(leftovers, file)
 		}
@@ -106,15 +109,32 @@ func (f *backupFolder) remove(file fs.FileInfo) error {
 }
 
 // prune deletes the backups that precede the one just saved, until keep remain with it. Files that a
-// wrong clock has dated later do not count, so they cannot displace a recent backup.
+// wrong clock has dated later do not count, so they cannot displace a recent backup. Nor do files
+// that were cut short.
 func (f *backupFolder) prune(cluster ident.ID, saved string, keep int) error {
 	backups, leftovers, err := f.list(cluster)
 	older := slices.DeleteFunc(backups, func(file fs.FileInfo) bool { return file.Name() >= saved })
-	errs := []error{err}
-	for _, file := range slices.Concat(leftovers, older[:max(len(older)+1-keep, 0)]) {
+	for kept := 1; kept < keep && len(older) > 0; older = older[:len(older)-1] {
+		if file := older[len(older)-1]; f.isComplete(file) {
+			kept++
+		} else {
+			fmt.Fprintf(f.env.err, "warning: %s is incomplete, so --keep does not count it\n", f.path(file))
+		}
+	}
+	errs := []error{err, f.forgetFreedNothing()}
+	for _, file := range slices.Concat(leftovers, older) {
 		errs = append(errs, f.remove(file))
 	}
 	return errors.Join(errs...)
+}
+
+func (f *backupFolder) isComplete(file fs.FileInfo) bool {
+	r, err := os.Open(f.path(file))
+	if err != nil {
+		return false
+	}
+	defer r.Close() //nolint:errcheck // only read
+	return backup.EndsWithSignature(r, file.Size())
 }
 
 // capacity returns how many backups like the one just saved the folder has room for.
@@ -163,10 +183,19 @@ func (f *backupFolder) makeRoom(ctx context.Context, cluster ident.ID, size, mar
 	if possible < size {
 		return f.noRoomError(size, possible, newestPast, newestFuture)
 	}
-	if err := f.removeUntil(ctx, victims, min(size+margin, possible)); err != nil && f.room() < size {
-		return err
+	if f.room() < size {
+		if err := f.checkFreedNothing(size); err != nil {
+			return err
+		}
 	}
-	return nil
+	err = f.removeUntil(ctx, victims, min(size+margin, possible))
+	if err == nil || f.room() >= size {
+		return nil
+	}
+	if errors.Is(err, errFreedNothing) && ctx.Err() == nil {
+		err = errors.Join(err, f.noteFreedNothing())
+	}
+	return err
 }
 
 func (f *backupFolder) room() int64 { return min(f.space().room, f.quota) }
@@ -213,8 +242,7 @@ func (f *backupFolder) removeUntil(ctx context.Context, files []fs.FileInfo, wan
 			f.limited = true
 		}
 		if !f.awaitRelease(ctx, before.room, file.Size(), want) {
-			return fmt.Errorf("deleting %s made no room: a snapshot or an open file holds its space, or another program fills the file system",
-				f.path(file))
+			return fmt.Errorf("deleting %s %w", f.path(file), errFreedNothing)
 		}
 	}
 	return nil

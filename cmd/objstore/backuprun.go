@@ -51,24 +51,29 @@ func runBackup(ctx context.Context, e env, o *backupOptions, name string) error 
 	if err != nil && o.keep == 0 {
 		return err // A mistyped command is no failed backup, but one with --keep is a scheduled job.
 	}
+	var result *backupResult
 	if err == nil {
-		err = r.run(ctx)
+		result, err = r.run(ctx)
 	}
 	if err != nil && (ctx.Err() == nil || o.keep > 0) {
 		message := terminal.Redact(oerr.StripOps(oerr.Message(err)), e.environ)
-		r.report.Failure = onThisHost(message[:min(len(message), maxBackupReportBytes)])
+		r.report.Failure = message[:min(len(message), maxBackupReportBytes)]
 	}
 	if r.report != (admin.BackupReport{}) {
-		r.sendReport(ctx)
+		r.sendReport(ctx, name)
+	}
+	if result != nil { // A backup has not failed merely because this cannot be printed.
+		err = errors.Join(show(e.out, o.json, result), err)
 	}
 	return err
 }
 
-func onThisHost(text string) string {
-	if host, err := os.Hostname(); err == nil {
-		return text + " (on " + host + ")"
+// absolute returns the name by which status knows a folder.
+func absolute(dir string) string {
+	if path, err := filepath.Abs(dir); err == nil {
+		return path
 	}
-	return text
+	return dir
 }
 
 // setTarget checks the arguments, and decides where the backup goes.
@@ -110,16 +115,16 @@ func (r *backupRun) notSaved(err error) error {
 	return fmt.Errorf("no backup was saved: %w", err)
 }
 
-func (r *backupRun) run(ctx context.Context) (err error) {
+func (r *backupRun) run(ctx context.Context) (result *backupResult, err error) {
 	if r.secret, r.public, err = backup.ReadKeyFile(r.key); err != nil {
-		return usage(fmt.Errorf("--key-file: %w", err))
+		return result, usage(fmt.Errorf("--key-file: %w", err))
 	}
 	if r.client, err = r.adminOptions.client(r.env); err != nil {
-		return err
+		return result, err
 	}
 	summary, err := r.save(ctx)
 	if err != nil {
-		return r.notSaved(err)
+		return result, r.notSaved(err)
 	}
 	if err := r.client.BackupSaved(ctx, summary.Header.Time); err != nil {
 		fmt.Fprintf(r.env.err, "warning: the backup is saved, but objstore admin info will not count it: %s\n",
@@ -130,9 +135,9 @@ func (r *backupRun) run(ctx context.Context) (err error) {
 			err = fmt.Errorf("the backup was saved, but --keep failed: %w", err)
 		}
 	}
-	result := describeBackup("Saved", r.path, summary)
+	result = describeBackup("Saved", r.path, summary)
 	result.Removed = r.folder.removed
-	return errors.Join(show(r.env.out, r.json, result), err)
+	return result, err
 }
 
 // save writes the backup, and with --keep makes room for it.
@@ -224,21 +229,24 @@ func (r *backupRun) applyKeep(saved *backup.Summary) error {
 	if err != nil {
 		return errors.Join(pruneErr, err)
 	}
-	dir, err := filepath.Abs(r.folder.dir)
-	if err != nil {
-		dir = r.folder.dir
-	}
-	r.report = admin.BackupReport{Folder: onThisHost(dir), Keep: r.keep, Fit: fit}
+	r.report = admin.BackupReport{Keep: r.keep, Fit: fit}
 	if fit < max(r.keep, 2) {
 		fmt.Fprintf(r.env.err, "warning: %s has room for %d of these backups (%s each), and --keep %d needs room for %d\n",
-			dir, fit, humanize.IBytes(uint64(saved.Bytes)), r.keep, r.keep+1)
+			absolute(r.folder.dir), fit, humanize.IBytes(uint64(saved.Bytes)), r.keep, r.keep+1)
 	}
 	return pruneErr
 }
 
 // sendReport tells the cluster how the run went, even after an interrupt. If that fails too, the
 // run's own error matters more, and status still warns once the last backup is overdue.
-func (r *backupRun) sendReport(ctx context.Context) {
+func (r *backupRun) sendReport(ctx context.Context, target string) {
+	r.report.Host, _ = os.Hostname() // Status can do without it.
+	if r.keep > 0 {
+		if r.folder != nil {
+			target = r.folder.dir
+		}
+		r.report.Folder = terminal.Redact(absolute(target), r.env.environ)
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), backupReportTimeout)
 	defer cancel()
 	var err error

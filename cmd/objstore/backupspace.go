@@ -131,7 +131,7 @@ func (f *backupFile) store(p []byte) {
 		s := f.folder.space()
 		f.checked = min(s.allocated(f.written)+s.room, f.initial, end+spaceCheckBytes)
 		if end > f.checked {
-			f.stop(fmt.Errorf("%s has no room for the backup; %s", f.folder.dir, s.reserveAdvice()))
+			f.stop(f.noRoomError(s))
 			return
 		}
 	}
@@ -143,6 +143,10 @@ func (f *backupFile) store(p []byte) {
 	} else {
 		f.failure = err
 	}
+}
+
+func (f *backupFile) noRoomError(s backupSpace) error {
+	return fmt.Errorf("%s has no room for the backup; %s", f.folder.dir, s.reserveAdvice())
 }
 
 // stop ends the writing for lack of room. Deleting a terabyte can take longer than the node waits
@@ -162,7 +166,10 @@ func (f *backupFile) stop(shortage error) {
 
 // finish syncs a complete backup of the given size, unless it was only measured.
 func (f *backupFile) finish(size int64) error {
-	if f.shortage == nil {
+	if s := f.folder.space(); f.shortage == nil && s.room < 0 { // Another program has written since the last look.
+		f.stop(f.noRoomError(s))
+	}
+	if f.shortage == nil && f.failure == nil {
 		err := f.draft.Finish()
 		if !lacksRoom(err) {
 			return err

@@ -259,7 +259,7 @@ func TestABackupMayChangeItsSizeAtAnyTime(t *testing.T) {
 
 func TestLeftoversOfKilledRunsGoBeforeBackups(t *testing.T) {
 	t.Parallel()
-	for _, age := range []time.Duration{time.Second, -365 * 24 * time.Hour} {
+	for _, age := range []time.Duration{time.Hour, -365 * 24 * time.Hour} {
 		f := newSmallFolder(t, 5)
 		f.seed(2001, 2002)
 		running, err := newfile.Create(f.dir)
@@ -368,9 +368,15 @@ func TestDeletingStopsIfItFreesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		folder := newBackupFolder(env{err: io.Discard}, f.dir, autoSize)
 		err := folder.makeRoom(t.Context(), f.cluster, backupUnit, 0)
-		if err == nil || !slices.Equal(f.files(), f.years(1992, 1993, 1994)) {
+		if err == nil || !slices.Equal(f.files()[1:], f.years(1992, 1993, 1994)) {
 			t.Errorf("%v, with %q left", err, f.files())
 		}
+		err = folder.makeRoom(t.Context(), f.cluster, backupUnit, 0)
+		note := f.files()[0]
+		if err == nil || !strings.Contains(err.Error(), "delete "+note) || !slices.Equal(f.files()[1:], f.years(1992, 1993, 1994)) {
+			t.Errorf("the next run: %v, with %q left", err, f.files())
+		}
+		must.Succeed(t, os.Remove(note))
 		time.AfterFunc(freeSpaceTimeout/2, func() { _ = second.Close() })
 		err = folder.makeRoom(t.Context(), f.cluster, backupUnit, 0)
 		if err != nil || !slices.Equal(f.files(), f.years(1993, 1994)) {
@@ -378,6 +384,73 @@ func TestDeletingStopsIfItFreesNothing(t *testing.T) {
 		}
 	})
 	must.Succeed(t, first.Close())
+}
+
+func TestDeletingResumesWhenHeldSpaceReturns(t *testing.T) {
+	t.Parallel()
+	f := newSmallFolder(t, 4)
+	f.seed(1991, 1992, 1993, 1994)
+	held, err := os.Open(f.dated(1991))
+	must.Succeed(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		folder := newBackupFolder(env{err: io.Discard}, f.dir, autoSize)
+		if err := folder.makeRoom(t.Context(), f.cluster, 2*backupUnit, 0); err == nil {
+			t.Error("a held file has made room")
+		}
+		must.Succeed(t, held.Close())
+		if err := folder.makeRoom(t.Context(), f.cluster, 2*backupUnit, 0); err != nil || !slices.Equal(f.files(), f.years(1993, 1994)) {
+			t.Errorf("%v, with %q left", err, f.files())
+		}
+	})
+}
+
+func TestKeepDoesNotCountBackupsThatWereCutShort(t *testing.T) {
+	t.Parallel()
+	f := newSmallFolder(t, 10)
+	f.seed(2000, 2001, 2002, 2003)
+	must.Succeed(t, os.Truncate(f.dated(2002), backupUnit/2))
+	must.Succeed(t, os.Truncate(f.dated(2003), backupUnit/2))
+	code, _, errs := f.run(f.dir, "--keep", "2")
+	if code != exitOK || !slices.Equal(f.files()[:3], f.years(2001, 2002, 2003)) || !strings.Contains(errs, f.dated(2003)+" is incomplete") {
+		t.Errorf("status %d, with %q left: %s", code, f.files(), errs)
+	}
+}
+
+// Release 0.5 takes no lock on the file that it is writing.
+func TestARecentlyWrittenDraftIsLeftAlone(t *testing.T) {
+	t.Parallel()
+	f := newSmallFolder(t, 4)
+	draft := filepath.Join(f.dir, ".objstore-1.partial")
+	f.write(draft, f.own[:len(f.own)/2])
+	must.Succeed(t, os.Chtimes(draft, time.Time{}, time.Now().Add(-time.Second)))
+	f.take("", nil)
+}
+
+func TestABackupIsNotFinishedInsideTheReserve(t *testing.T) {
+	t.Parallel()
+	f := newSmallFolder(t, 4)
+	file, err := newBackupFile(t.Context(), newBackupFolder(env{}, f.dir, 2*backupUnit), false)
+	must.Succeed(t, err)
+	defer file.close()
+	_, err = file.Write(make([]byte, backupUnit))
+	must.Succeed(t, err)
+	f.write(filepath.Join(f.dir, "other"), strings.Repeat("x", 3*backupUnit))
+	if err := file.finish(backupUnit); err == nil {
+		t.Error("the backup was finished")
+	}
+}
+
+func TestABackupWhoseResultCannotBePrintedHasNotFailed(t *testing.T) {
+	t.Parallel()
+	f := newSmallFolder(t, 4)
+	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
+	must.Succeed(t, err)
+	defer func() { must.Succeed(t, full.Close()) }()
+	e := env{out: full, err: full, environ: []string{"AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=s", "OBJSTORE_ADMIN_ENDPOINT=" + f.server.URL}}
+	execute(t.Context(), []string{"admin", "backup", f.dir, "--key-file", f.keyFile, "--keep", "2"}, e)
+	if report := f.lastReport(); report.Failure != "" || report.Keep != 2 {
+		t.Errorf("reported %+v", report)
+	}
 }
 
 func TestTwoBackupsAtOnceAreBothSaved(t *testing.T) {

@@ -2,6 +2,8 @@ package condition
 
 import (
 	"fmt"
+	"hash/crc32"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,13 +18,15 @@ import (
 // The backup command runs outside the nodes, so only it knows that a disk is full or a key file is
 // missing. It reports that, and group 0 keeps the last report of each kind as a setting.
 //
-// A node of release 0.5 stores these settings like any other, but never clears them. A failure
-// therefore names the last backup that was saved before it, and counts only while that is still the
-// last. Any saved backup ends the warning, whichever node records it and whatever the clocks say.
+// An hourly job that works must not hide a daily one that fails. So the settings of a scheduled job
+// end with a hash of its folder, and only its own next report ends its warnings. The failure of a
+// single backup names the last one that was saved before it, and counts while that is still the last.
 const (
 	settingBackupFailure = "backup.failure"
 	settingBackupRoom    = "backup.room"
 
+	// maxBackupNotes bounds the settings of each kind. The oldest gives way.
+	maxBackupNotes = 8
 	// maxBackupNoteBytes leaves room for the other fields within cluster.MaxSettingValue.
 	maxBackupNoteBytes = 900
 	// minBackupNoteLifetime is how long a report of a job that no longer runs is shown, unless
@@ -66,37 +70,77 @@ func parseBackupNote(value string) (note backupNote, ok bool) {
 
 // BackupSettings returns the settings of group 0 that must change to record a report.
 func BackupSettings(v *cluster.View, report admin.BackupReport, now time.Time) map[string]string {
-	note := func(text string) string {
-		return backupNote{at: now, after: max(v.LastBackup().UnixMilli(), 0), text: text}.encode()
+	var job, host string
+	if report.Folder != "" {
+		job = fmt.Sprintf(".%08x", crc32.ChecksumIEEE([]byte(report.Folder)))
+	}
+	if report.Host != "" {
+		host = " (on " + report.Host + ")"
 	}
 	changes := map[string]string{}
-	if report.Failure != "" {
-		changes[settingBackupFailure] = note(report.Failure)
+	set := func(kind, text string) {
+		if text == "" {
+			if v.Setting[kind+job] != "" {
+				changes[kind+job] = ""
+			}
+			return
+		}
+		others := slices.DeleteFunc(backupSettingNames(v, kind), func(name string) bool { return name == kind+job })
+		for _, name := range others[:max(0, len(others)+1-maxBackupNotes)] {
+			changes[name] = ""
+		}
+		changes[kind+job] = backupNote{at: now, after: max(v.LastBackup().UnixMilli(), 0), text: text}.encode()
 	}
 	switch {
-	case report.Keep == 0: // the report says nothing about room
+	case report.Failure == "":
+		set(settingBackupFailure, "")
+	case job == "":
+		set(settingBackupFailure, report.Failure+host)
+	default:
+		set(settingBackupFailure, report.Failure+"; the job saves into "+report.Folder+host)
+	}
+	switch {
+	case report.Keep == 0: // The report says nothing about room.
 	case report.Fit < report.Keep:
-		changes[settingBackupRoom] = note(fmt.Sprintf("the folder %s has room for %s, but --keep asks for %d",
-			report.Folder, count(report.Fit, "backup"), report.Keep))
+		set(settingBackupRoom, fmt.Sprintf("the folder %s has room for %s, but --keep asks for %d",
+			report.Folder+host, count(report.Fit, "backup"), report.Keep))
 	case report.Fit < 2:
-		changes[settingBackupRoom] = note("the folder " + report.Folder + " has no room for the next backup beside the newest")
-	case v.Setting[settingBackupRoom] != "":
-		changes[settingBackupRoom] = ""
+		set(settingBackupRoom, "the folder "+report.Folder+host+" has no room for the next backup beside the newest")
+	default:
+		set(settingBackupRoom, "")
 	}
 	return changes
+}
+
+// backupSettingNames returns the settings of one kind, oldest first.
+func backupSettingNames(v *cluster.View, kind string) []string {
+	names := slices.DeleteFunc(sortedKeys(v.Setting), func(name string) bool {
+		return !strings.HasPrefix(name, kind) || v.Setting[name] == ""
+	})
+	slices.SortStableFunc(names, func(x, y string) int {
+		first, _ := parseBackupNote(v.Setting[x])
+		second, _ := parseBackupNote(v.Setting[y])
+		return first.at.Compare(second.at)
+	})
+	return names
 }
 
 func (a *advisor) backupNotices() (notices []finding) {
 	if a.v.Format < format.BackupTimes {
 		return nil
 	}
-	if n, ok := a.recentBackupNote(settingBackupFailure); ok && n.after == max(a.v.LastBackup().UnixMilli(), 0) {
-		notices = append(notices, notice(admin.KindBackupFailed, "cluster", "the last backup failed at "+utc(n.at)+": "+n.text,
-			say("Remove the cause, and run the backup again.")))
+	for _, name := range backupSettingNames(a.v, settingBackupFailure) {
+		n, recent := a.recentBackupNote(name)
+		if recent && (name != settingBackupFailure || n.after == max(a.v.LastBackup().UnixMilli(), 0)) {
+			notices = append(notices, notice(admin.KindBackupFailed, "cluster", "the last backup failed at "+utc(n.at)+": "+n.text,
+				say("Remove the cause, and run the backup again.")))
+		}
 	}
-	if n, ok := a.recentBackupNote(settingBackupRoom); ok {
-		notices = append(notices, notice(admin.KindBackupRoom, "cluster", n.text,
-			say("Give it room for one backup more than --keep: add space, or lower --keep.")))
+	for _, name := range backupSettingNames(a.v, settingBackupRoom) {
+		if n, recent := a.recentBackupNote(name); recent {
+			notices = append(notices, notice(admin.KindBackupRoom, "cluster", n.text,
+				say("Give it room for one backup more than --keep: add space, or lower --keep.")))
+		}
 	}
 	return append(notices, a.overdueBackupNotices()...)
 }

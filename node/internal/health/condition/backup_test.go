@@ -34,6 +34,33 @@ func TestAFailedBackupWarnsUntilOneIsSaved(t *testing.T) {
 	}
 }
 
+func TestOneJobsSuccessDoesNotHideAnothersWarnings(t *testing.T) {
+	for kind, report := range map[admin.FindingKind]admin.BackupReport{
+		admin.KindBackupFailed: {Folder: "/daily", Host: "n1", Failure: "the disk is full"},
+		admin.KindBackupRoom:   {Folder: "/daily", Host: "n1", Keep: 7, Fit: 3},
+	} {
+		a := fleet(nil)
+		reportBackup(a, report)
+		saveBackup(a, newYear.Add(time.Second))
+		reportBackup(a, admin.BackupReport{Folder: "/hourly", Host: "n1", Keep: 48, Fit: 100})
+		wantNotice(t, a, kind, "/daily (on n1)")
+		reportBackup(a, admin.BackupReport{Folder: "/daily", Host: "n2", Keep: 7, Fit: 8})
+		wantNotice(t, a, "", "")
+	}
+}
+
+func TestTheReportsOfManyJobsAreBounded(t *testing.T) {
+	a := fleet(nil)
+	for i := range 3 * maxBackupNotes {
+		a.in.Now = a.in.Now.Add(time.Second)
+		reportBackup(a, admin.BackupReport{Folder: "/" + strconv.Itoa(i), Failure: "no such folder"})
+	}
+	notices := a.backupNotices()
+	if len(notices) != maxBackupNotes || !strings.HasSuffix(notices[0].Text, "/"+strconv.Itoa(2*maxBackupNotes)) {
+		t.Errorf("got %+v", notices)
+	}
+}
+
 func TestStatusWarnsWhileFewerBackupsFitThanWereAskedFor(t *testing.T) {
 	a := fleet(nil)
 	for _, c := range []struct {
