@@ -186,7 +186,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	v.backup.Serve(handle)
 	v.rotation.Serve(handle)
 	v.masterKeys.Serve(handle)
-	membership.NewAdmitter(s.member, s.group0, v.control.CanReplace).Serve(handle)
+	membership.NewAdmitter(s.member, s.group0, v.control.CanReplace, s.hosts.Clock().Now).Serve(handle)
 
 	return v, admin.Sources{Node: self.Name, Version: cfg.Version, Drives: s.drives.Stats, Groups: s.hosts.GroupStats, Hosts: s.hosts.HostStats,
 		Cluster: v.control.ClusterStats, Repair: v.control.RepairStats, Memory: s.transport.PoolStats, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Stats,

@@ -41,9 +41,12 @@ var steppedBinary = sync.OnceValues(func() (string, error) {
 
 type cluster struct {
 	testcluster.Cluster
-	t   *testing.T
-	dir string
-	s3  testclient.Client // It has the right time, and never retries.
+	t       *testing.T
+	program string
+	network *testcluster.Network
+	env     []string
+	dir     string
+	s3      testclient.Client // It has the right time, and never retries.
 }
 
 // startCluster forms a cluster with a node for each offset, which that node's clock has from the start.
@@ -55,21 +58,28 @@ func startCluster(t *testing.T, offsets []time.Duration, settings ...string) *cl
 	t.Parallel()
 	program, err := steppedBinary()
 	must.Succeed(t, err)
-	c := &cluster{t: t, dir: t.TempDir(), s3: testclient.Client{AccessKey: rootKey, SecretKey: rootSecret, Region: region}}
-	network := testcluster.MustReserve(t)
-	for i, offset := range offsets {
-		name := fmt.Sprint("n", i+1)
-		n := &testcluster.Node{Name: name, Binary: program, Host: network.Host(i + 1), Port: testcluster.BasePort,
-			Dirs: []string{filepath.Join(c.dir, name)}}
-		n.Env = append(testcluster.Settings(settings...), "OBJ_ROOT_ACCESS_KEY="+rootKey, "OBJ_ROOT_SECRET_KEY="+rootSecret,
-			"OBJ_DRIVE_BALLAST_BYTES=4MiB", "OBJ_DRIVE_SEGMENT_BYTES=16MiB", "OBJ_RETRY_DEADLINE=1m", "OBJ_GARBAGE_GRACE=10s",
-			"CLOCK_STEP_FILE="+c.stepFile(n))
-		c.setClock(n, offset)
-		c.Nodes = append(c.Nodes, n)
+	c := &cluster{t: t, program: program, network: testcluster.MustReserve(t), dir: t.TempDir(),
+		s3: testclient.Client{AccessKey: rootKey, SecretKey: rootSecret, Region: region}}
+	c.env = append(testcluster.Settings(settings...), "OBJ_ROOT_ACCESS_KEY="+rootKey, "OBJ_ROOT_SECRET_KEY="+rootSecret,
+		"OBJ_DRIVE_BALLAST_BYTES=4MiB", "OBJ_DRIVE_SEGMENT_BYTES=16MiB", "OBJ_RETRY_DEADLINE=1m", "OBJ_GARBAGE_GRACE=10s")
+	for _, offset := range offsets {
+		c.newNode(offset)
 	}
 	testcluster.Manage(t, c)
 	must.Succeed(t, c.Form(t.Context()))
 	return c
+}
+
+// newNode adds a node to the list, and does not start it.
+func (c *cluster) newNode(offset time.Duration) *testcluster.Node {
+	number := len(c.Nodes) + 1
+	name := fmt.Sprint("n", number)
+	n := &testcluster.Node{Name: name, Binary: c.program, Host: c.network.Host(number), Port: testcluster.BasePort,
+		Dirs: []string{filepath.Join(c.dir, name)}}
+	n.Env = append(slices.Clone(c.env), "CLOCK_STEP_FILE="+c.stepFile(n))
+	c.setClock(n, offset)
+	c.Nodes = append(c.Nodes, n)
+	return n
 }
 
 func (c *cluster) stepFile(n *testcluster.Node) string { return filepath.Join(c.dir, n.Name+".clock") }

@@ -5,6 +5,7 @@
 // libraries, and the monotonic clock does not. The real binary has no way to change its clock.
 //
 //	cluster_test.go    the binary, the nodes and their clocks
+//	join_test.go       a member with a wrong clock admits nodes
 //	load_test.go       clocks that differ or step fail no request
 //	retention_test.go  a minority of wrong clocks ends no retention
 package clocks

@@ -32,6 +32,8 @@ const (
 	Tolerance = 5 * time.Second
 	// MaxSkew is the difference at which a node refuses correctly signed S3 requests.
 	MaxSkew = 15 * time.Minute
+	// EarliestYear is before the first release. A clock that shows an earlier year was probably never set.
+	EarliestYear = 2025
 
 	// A node that is down keeps its vote for voteLifetime, so that a restart or a partition does not
 	// turn a minority into a majority. The steady clock drifts by less than Tolerance in that time.
@@ -218,25 +220,20 @@ func (c *Clock) countLocked(wallMS, steadyMS int64) {
 	unheard := max(0, c.mu.size-1-len(c.mu.peers))
 	if !c.mu.confirmed {
 		enough := len(votes) >= unheard
-		if !conclusive(votes, len(votes)+unheard) || (!enough && steadyMS-c.mu.heardAt < minorityWait.Milliseconds()) {
-			c.mu.agreed = false
-			return
-		}
-		c.mu.confirmed = enough
-	} else if steadyMS-c.mu.grewAt <= voteLifetime.Milliseconds() {
+		c.mu.base, c.mu.agreed = firstTime(votes, len(votes)+unheard)
+		c.mu.agreed = c.mu.agreed && (enough || steadyMS-c.mu.heardAt >= minorityWait.Milliseconds())
+		c.mu.confirmed = c.mu.agreed && enough
+		return
+	}
+	if steadyMS-c.mu.grewAt <= voteLifetime.Milliseconds() {
 		// A node that has not answered yet counts as one that is down, and votes for no change.
 		votes = append(votes, slices.Repeat([]int64{c.mu.base}, unheard)...)
 		slices.Sort(votes)
 	}
-	if len(votes) == 0 {
-		return
+	if len(votes) > 0 {
+		low, high := middle(votes)
+		c.mu.base = min(max(c.mu.base, low), high)
 	}
-	low, high := middle(votes)
-	if !c.mu.agreed {
-		c.mu.base = low // An early time ends no retention.
-	}
-	c.mu.base = min(max(c.mu.base, low), high)
-	c.mu.agreed = true
 }
 
 // votesLocked returns the sorted bases of this node's clock and of the readings up to an age.
@@ -252,22 +249,24 @@ func (c *Clock) votesLocked(wallMS, steadyMS int64, maxAge time.Duration) []int6
 	return votes
 }
 
-// conclusive reports whether a node that has just started may take the time from sorted votes. If a
-// rack with wrong clocks starts first, it is a majority of the votes, but not of the voters. So while
-// the clocks are far apart, the missing votes must be unable to change the result.
-func conclusive(votes []int64, voters int) bool {
+// firstTime chooses among sorted votes for a node that has just started. If a rack with wrong clocks
+// starts first, it is a majority of the votes, but not of the voters. So the result is the earliest
+// that the missing votes could make the median, because an early time ends no retention. There is none
+// if they could move the median far.
+func firstTime(votes []int64, voters int) (base int64, ok bool) {
 	if len(votes) == 0 {
-		return false
+		return 0, false
 	}
 	if len(votes) == voters && voters > 2 {
-		return true
+		base, _ = middle(votes)
+		return base, true
 	}
 	low, high := votes[0], votes[len(votes)-1]
 	if 2*len(votes) > voters {
 		minority := (voters - 1) / 2
 		low, high = votes[len(votes)-1-minority], votes[minority]
 	}
-	return duration(high-low).Abs() <= MaxSkew
+	return min(low, high), duration(high-low).Abs() <= MaxSkew
 }
 
 // middle returns the two middle ones of sorted votes. They are the same vote if the number is odd.

@@ -59,34 +59,36 @@ func TestWhichTimeANodeUses(t *testing.T) {
 		polls []offsets
 		want  time.Duration // the error of the time, or none
 	}{
-		"a clock within the tolerance is used":     {[]offsets{{4 * second, 0, 0}}, 4 * second},
-		"a clock beyond it is replaced":            {[]offsets{{6 * second, 0, 0}}, 0},
-		"one wrong peer of two":                    {[]offsets{{0, 0, year}}, 0},
-		"clocks are spread over a minute":          {[]offsets{{minute, 0, 20 * second, 40 * second, -second}}, 20 * second},
-		"an even split at the start":               {[]offsets{{year, year, 0, 0}}, 0},
-		"half of the clocks step forward":          {[]offsets{{0, 0, 0, 0}, {year, year, 0, 0}}, 0},
-		"half of the clocks step back":             {[]offsets{{0, 0, 0, 0}, {-year, -year, 0, 0}}, 0},
-		"two peers outvote a steady clock":         {[]offsets{{0, 0, 0}, {0, year, year}}, year},
-		"a pair starts 14 minutes apart":           {[]offsets{{14 * minute, 0}}, 0},
-		"a pair starts 16 minutes apart":           {[]offsets{{16 * minute, 0}}, none},
-		"that pair is corrected":                   {[]offsets{{16 * minute, 0}, {0, 0}}, 0},
-		"the only peer steps":                      {[]offsets{{0, 0}, {0, year}}, 0},
-		"a step with one peer":                     {[]offsets{{0, 0}, {-year, 0}, {-year, 0}}, 0},
-		"both clocks of a pair are corrected":      {[]offsets{{-year, -year}, {0, 0}}, 0},
-		"a step without peers":                     {[]offsets{{0, 0, 0}, {year, silent, silent}}, 0},
-		"no peer has answered":                     {[]offsets{{0, silent, silent}}, none},
-		"a single node follows its clock":          {[]offsets{{0}, {year}}, year},
-		"right nodes fail, and keep their votes":   {[]offsets{{0, 0, 0, 0, 0}, {year, year, 0, silent, silent}}, 0},
-		"a minority starts first":                  {[]offsets{{year, year, silent, silent, silent}, {year, year, 0, silent, silent}}, none},
-		"the others follow it":                     {[]offsets{{year, year, silent, silent, silent}, {year, year, 0, 0, 0}}, 0},
-		"a start with a dead node and a wrong one": {[]offsets{{0, year, 0, 0, silent}}, 0},
-		"a start with most nodes dead":             {[]offsets{{0, 0, silent, silent, silent}}, none},
-		"they stay dead":                           {[]offsets{{0, 0, silent, silent, silent}, {0, 0, silent, silent, silent}}, 0},
-		"a start with half of the nodes dead":      {[]offsets{{0, 0, silent, silent}}, 0},
-		"nodes that have not answered yet count":   {[]offsets{{0, 0, 0, silent, silent}, {year, year, 0, silent, silent}}, 0},
-		"most clocks were never set":               {[]offsets{{unset, unset, 0}}, 0},
-		"no clock was set":                         {[]offsets{{unset, unset, unset}}, none},
-		"all running clocks are reset":             {[]offsets{{0, 0, 0}, {unset, unset, unset}}, 0},
+		"a clock within the tolerance is used":      {[]offsets{{4 * second, 0, 0}}, 4 * second},
+		"a clock beyond it is replaced":             {[]offsets{{6 * second, 0, 0}}, 0},
+		"one wrong peer of two":                     {[]offsets{{0, 0, year}}, 0},
+		"clocks are spread over a minute":           {[]offsets{{minute, 0, 20 * second, 40 * second, -second}}, 20 * second},
+		"an even split at the start":                {[]offsets{{year, year, 0, 0}}, 0},
+		"half of the clocks step forward":           {[]offsets{{0, 0, 0, 0}, {year, year, 0, 0}}, 0},
+		"half of the clocks step back":              {[]offsets{{0, 0, 0, 0}, {-year, -year, 0, 0}}, 0},
+		"two peers outvote a steady clock":          {[]offsets{{0, 0, 0}, {0, year, year}}, year},
+		"a pair starts 14 minutes apart":            {[]offsets{{14 * minute, 0}}, 0},
+		"a pair starts 16 minutes apart":            {[]offsets{{16 * minute, 0}}, none},
+		"that pair is corrected":                    {[]offsets{{16 * minute, 0}, {0, 0}}, 0},
+		"the only peer steps":                       {[]offsets{{0, 0}, {0, year}}, 0},
+		"a step with one peer":                      {[]offsets{{0, 0}, {-year, 0}, {-year, 0}}, 0},
+		"both clocks of a pair are corrected":       {[]offsets{{-year, -year}, {0, 0}}, 0},
+		"a step without peers":                      {[]offsets{{0, 0, 0}, {year, silent, silent}}, 0},
+		"no peer has answered":                      {[]offsets{{0, silent, silent}}, none},
+		"a single node follows its clock":           {[]offsets{{0}, {year}}, year},
+		"right nodes fail, and keep their votes":    {[]offsets{{0, 0, 0, 0, 0}, {year, year, 0, silent, silent}}, 0},
+		"a minority starts first":                   {[]offsets{{year, year, silent, silent, silent}, {year, year, 0, silent, silent}}, none},
+		"a minority is 14 minutes ahead at a start": {[]offsets{{14 * minute, 14 * minute, 0, silent, silent}}, 0},
+		"it stays so":                               {[]offsets{{14 * minute, 14 * minute, 0, 0, silent}, {14 * minute, 14 * minute, 0, 0, silent}}, 0},
+		"the others follow it":                      {[]offsets{{year, year, silent, silent, silent}, {year, year, 0, 0, 0}}, 0},
+		"a start with a dead node and a wrong one":  {[]offsets{{0, year, 0, 0, silent}}, 0},
+		"a start with most nodes dead":              {[]offsets{{0, 0, silent, silent, silent}}, none},
+		"they stay dead":                            {[]offsets{{0, 0, silent, silent, silent}, {0, 0, silent, silent, silent}}, 0},
+		"a start with half of the nodes dead":       {[]offsets{{0, 0, silent, silent}}, 0},
+		"nodes that have not answered yet count":    {[]offsets{{0, 0, 0, silent, silent}, {year, year, 0, silent, silent}}, 0},
+		"most clocks were never set":                {[]offsets{{unset, unset, 0}}, 0},
+		"no clock was set":                          {[]offsets{{unset, unset, unset}}, none},
+		"all running clocks are reset":              {[]offsets{{0, 0, 0}, {unset, unset, unset}}, 0},
 	} {
 		r := newRig(len(tt.polls[0]))
 		var now Time
@@ -168,7 +170,7 @@ func TestAMinorityNeverMovesTheTime(t *testing.T) {
 			for i := range poll {
 				poll[i] = time.Duration(random.IntN(60)) * time.Second
 				if slices.Contains(wrong, i) {
-					poll[i] = offsets{year, year, -year, 0}[random.IntN(4)]
+					poll[i] = offsets{year, year, -year, 10 * time.Minute, 0}[random.IntN(5)]
 				}
 				if i > 0 && random.IntN(2) == 0 {
 					poll[i] = silent

@@ -19,12 +19,15 @@ type Admitter struct {
 	member     *Member
 	source     cluster.Source
 	canReplace func(context.Context, *cluster.View, ident.Node, bool) error
+	now        func() time.Time
 	unknown    allowance // for tokens that the local view does not have
 }
 
-// NewAdmitter returns an admitter. It asks canReplace before a new node takes the place of an old one.
-func NewAdmitter(m *Member, source cluster.Source, canReplace func(context.Context, *cluster.View, ident.Node, bool) error) *Admitter {
-	return &Admitter{member: m, source: source, canReplace: canReplace}
+// NewAdmitter returns an admitter. It asks canReplace before a new node takes the place of an old one. now is the cluster's
+// time, by which tokens and certificates expire.
+func NewAdmitter(m *Member, source cluster.Source, canReplace func(context.Context, *cluster.View, ident.Node, bool) error,
+	now func() time.Time) *Admitter {
+	return &Admitter{member: m, source: source, canReplace: canReplace, now: now}
 }
 
 // Serve registers the join handler, which is open to peers without a certificate.
@@ -40,7 +43,7 @@ func (a *Admitter) handleJoin(ctx context.Context, _ wire.Peer, raw []byte) ([]b
 	if err != nil {
 		return nil, err
 	}
-	m, now := a.member, time.Now()
+	m, now := a.member, a.now()
 	if !a.source.View().HasToken(pki.HashSecret(req.Secret), now) && !a.unknown.allow(now) {
 		return nil, oerr.Errorf("node.join", oerr.Busy, "more than %d joins with tokens that node %d does not know; it checks one every %s, so try again later",
 			strangerBurst, m.id.Node.ID, strangerEvery)

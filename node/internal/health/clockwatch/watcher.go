@@ -30,9 +30,6 @@ const (
 	// maxRoundTrip bounds the error of a reading, well below medianclock.Tolerance.
 	maxRoundTrip = 2 * time.Second
 	replyBytes   = 8
-
-	// A clock that shows a time before this year, and before the cluster's CA was made, was never set.
-	earliestYear = 2025
 )
 
 // Config is what a Watcher needs. Every field is required.
@@ -57,8 +54,8 @@ type Watcher struct {
 
 // New returns a watcher. Call it before the node accepts connections.
 func New(cfg Config) *Watcher {
-	earliest := time.Date(earliestYear, time.January, 1, 0, 0, 0, 0, time.UTC)
-	if cfg.Created.Before(earliest) {
+	earliest := time.Date(medianclock.EarliestYear, time.January, 1, 0, 0, 0, 0, time.UTC)
+	if cfg.Created.Before(earliest) { // Older releases create a cluster on any clock.
 		earliest = cfg.Created
 	}
 	cfg.Clock.SetEarliest(earliest)

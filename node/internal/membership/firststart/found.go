@@ -7,6 +7,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/base/medianclock"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/node/internal/storage/folder"
@@ -20,7 +21,7 @@ func Found(cfg Config) (*Result, error) {
 			return nil, fmt.Errorf("data folder %s holds an interrupted join: repeat the command with --join to finish it, or empty the data folders to create a new cluster", dir)
 		}
 	}
-	ca, creds, err := newClusterKeys()
+	ca, creds, err := newClusterKeys(time.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -55,9 +56,13 @@ func Found(cfg Config) (*Result, error) {
 	return p.apply(cfg.Settings)
 }
 
-// newClusterKeys returns a new cluster's CA and the credentials of its node 1.
-func newClusterKeys() (*pki.CA, *pki.Credentials, error) {
-	ca, err := pki.NewCA(ident.New(), time.Now())
+// newClusterKeys returns a new cluster's CA and the credentials of its node 1. It refuses a clock that was never
+// set, because the certificates would expire when it is corrected.
+func newClusterKeys(now time.Time) (*pki.CA, *pki.Credentials, error) {
+	if now.Year() < medianclock.EarliestYear {
+		return nil, nil, fmt.Errorf("this machine's clock shows %s: set it, or wait for NTP, before you create a cluster", now.Format(time.DateOnly))
+	}
+	ca, err := pki.NewCA(ident.New(), now)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -65,7 +70,7 @@ func newClusterKeys() (*pki.CA, *pki.Credentials, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	cert, err := pki.IssueNode(ca, 1, csr, time.Now())
+	cert, err := pki.IssueNode(ca, 1, csr, now)
 	if err != nil {
 		return nil, nil, err
 	}
