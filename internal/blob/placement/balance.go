@@ -68,7 +68,13 @@ func (p *planner) spread(pg *cluster.PG, level int) {
 		slots = slices.DeleteFunc(slots, func(i int) bool { return i == slot })
 		if dom := p.byID[pg.Drives[slot]].in[level]; p.crowded(pg, dom) {
 			allows := func(d *drive) bool { return !p.weakens(pg, slot, d) }
-			if to, _ := p.target(pg, slot, dom, s.limits, allows); to != nil {
+			to, _ := p.target(pg, slot, dom, s.limits, allows)
+			if to == nil && level == levelNode && s.lowest[levelRack] > int(s.profile.M) {
+				// With its shards on separate nodes, no group can survive a rack. One that does so only
+				// by sharing a node must not keep the whole cluster from surviving more nodes.
+				to, _ = p.target(pg, slot, dom, s.limits, anyDrive)
+			}
+			if to != nil {
 				p.move(pg, slot, to, cluster.MoveBalance)
 			}
 		}
@@ -104,7 +110,7 @@ func (p *planner) level(s *set) {
 	if !slices.ContainsFunc(p.drives, uneven) {
 		return
 	}
-	l := leveler{planner: p, set: s, slots: make([][2][]slotRef, len(p.byID)), failed: map[pair]bool{}, allows: p.evensOut(s)}
+	l := leveler{planner: p, set: s, slots: make([][2][]slotRef, len(p.byID)), failed: map[pair]bool{}, allows: p.levelsOut(s)}
 	l.order = slices.DeleteFunc(slices.Clone(p.drives), func(d *drive) bool { return !d.available() })
 	slices.SortFunc(l.order, l.compare)
 	for _, id := range s.pgs {

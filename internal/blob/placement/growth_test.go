@@ -92,8 +92,14 @@ func randomProfile(r *rand.Rand) erasure.Profile {
 //
 //test:norace
 func TestAddingANodeLowersNeitherProtectionNorUsableSpace(t *testing.T) {
-	mostDrives := testcluster.SoakSize(2, 12)
-	seeds(t, testcluster.SoakSize(10, 500), func(t *testing.T, r *rand.Rand) {
+	seeds(t, testcluster.SoakSize(10, 500), growRandomly(testcluster.SoakSize(2, 12)))
+	for name, seed := range map[string]uint64{"a group shares a node to survive a rack": 142, "protection keeps a small drive full": 236} {
+		t.Run(name, func(t *testing.T) { growRandomly(12)(t, rand.New(rand.NewPCG(seed, 0))) })
+	}
+}
+
+func growRandomly(mostDrives int) func(*testing.T, *rand.Rand) {
+	return func(t *testing.T, r *rand.Rand) {
 		p := randomProfile(r)
 		drives, racks := 1+r.IntN(1+r.IntN(mostDrives)), r.IntN(7)
 		founders := slices.Repeat([][]uint64{equal(drives)}, p.N()+r.IntN(p.N()+1))
@@ -130,7 +136,7 @@ func TestAddingANodeLowersNeitherProtectionNorUsableSpace(t *testing.T) {
 			}
 			survived, space = survives, usable
 		}
-	})
+	}
 }
 
 // claims returns what status says that the cluster survives.

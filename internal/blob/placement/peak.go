@@ -97,6 +97,19 @@ func (p *planner) evensOut(s *set) moveTest {
 	}
 }
 
+// levelsOut is evensOut without the moves to a small drive that relieve would undo. Where protection
+// keeps the peak high, slots would otherwise pass through that drive, a few in each plan.
+func (p *planner) levelsOut(s *set) moveTest {
+	evensOut := p.evensOut(s)
+	if !p.safeGrowth() {
+		return evensOut
+	}
+	sets, ceiling := p.setsOf(s.profile), tooDense*p.idealPeak(s.limits)
+	return func(from, to *drive) bool {
+		return evensOut(from, to) && (s.ideal[to.ID] >= minSlots || density(to, 1, sets...) <= ceiling)
+	}
+}
+
 // relieve takes slots off drives that are within a slot or two of their share, and yet far denser
 // than the others. Such a small drive would otherwise keep every later node from adding space.
 func (p *planner) relieve(s *set) {

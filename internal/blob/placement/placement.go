@@ -18,7 +18,8 @@
 // protects no better binds later moves, but starts none.
 //
 // Whatever the limits, no move weakens its own placement group (protection.go), unless it restores a
-// lost shard or drains a drive, and has no other place.
+// lost shard or drains a drive, and has no other place. If the racks are too uneven for a profile to
+// have its shards on separate nodes and also survive a rack, separate nodes come first.
 //
 // # Steps
 //
