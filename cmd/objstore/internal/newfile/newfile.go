@@ -25,7 +25,7 @@ func Write(path string, replace bool, fill func(io.Writer) error) error {
 		return err
 	}
 	defer draft.Discard()
-	if err := fill(draft); err != nil {
+	if err := fill(draft.file); err != nil { // A caller may change the file's owner.
 		return err
 	}
 	if err := draft.Finish(); err != nil {
