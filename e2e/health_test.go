@@ -54,7 +54,7 @@ func TestAdminInfoOpensWithHealthAndNextAction(t *testing.T) {
 	c.waitHealth(t, c.dir, "(?s).*\nscrub +last finished ")
 	for command, want := range map[string]string{
 		"node list":  `^NODE .*VERSION\n(\d +n\d +alive [^?\n]+\n){4}$`,
-		"drive list": `^DRIVE .*PATH\n(\d +\d +active .*\n){4}$`,
+		"drive list": `^DRIVE .*PATH\n(\d +n\d +active .*\n){4}$`,
 		"config":     `\nOBJ_REPAIR_AGE +1s \*`,
 	} {
 		testwait.Await(t, "admin "+command+" to match "+want, func() error {
