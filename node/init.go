@@ -14,6 +14,7 @@ import (
 	"objstore/internal/keys/secretfile"
 	"objstore/node/internal/keys/sealing"
 	"objstore/node/internal/membership"
+	"objstore/node/internal/membership/firststart"
 	"objstore/node/internal/membership/startguard"
 	"objstore/node/internal/storage/folder"
 )
@@ -22,8 +23,29 @@ import (
 // start does the rest. Init can be killed at any point, and repeated.
 //
 // It opens neither the client ports nor RDMA, because its process may lack the service's privileges and limits. Unlike Run,
-// it creates a cluster only if BootstrapExpect is set.
+// it creates a cluster only if BootstrapExpect is set. If the folders belong to a node, which may be running, it only checks
+// that they are all of one node, and of the token's cluster.
 func Init(ctx context.Context, cfg Config) error {
+	id, set, err := inspect(cfg, false)
+	if err == nil && id == nil {
+		if err := formatFolders(ctx, cfg); err != nil {
+			return err
+		}
+		id, set, err = inspect(cfg, true) // an interrupted join is finished without a look at the token
+	}
+	if err == nil {
+		err = set.Foreign()
+	}
+	if err == nil && cfg.TokenFile != "" {
+		err = checkSameCluster(cfg, id)
+	}
+	if err != nil {
+		return Refused{folder.AdviseNodeKey(err)}
+	}
+	return nil
+}
+
+func formatFolders(ctx context.Context, cfg Config) error {
 	nodeKey, err := secretfile.ReadNodeKey(cfg.Settings.NodeKeyFile, cfg.Dirs)
 	if err != nil {
 		return Refused{err}
@@ -34,6 +56,11 @@ func Init(ctx context.Context, cfg Config) error {
 	names, bind := dnscache.New(lookupPatience), cfg
 	if err := resolveOwn(ctx, names, listenAddress{"--internode", &bind.Internode}, listenAddress{"--gossip", &bind.Gossip}); err != nil {
 		return err
+	}
+	if cfg.BootstrapExpect > 1 {
+		if err := firststart.CheckOwnName(ctx, names, cfg.Internode, cfg.Gossip); err != nil {
+			return Refused{err}
+		}
 	}
 	internode, err := net.Listen("tcp", bind.Internode) // the cluster takes a node whose port is closed for one that gave up
 	if err != nil {

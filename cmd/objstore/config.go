@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -30,12 +29,14 @@ Show each setting's value in the current environment, its default and the accept
 differ from the default. Values are shown as objstore understood them: 1MB is 1000000. Secrets are hidden.
 Every file that a setting names is checked with your rights.
 
-Before you restart a node, run this as root with --service. It then checks the settings in the service's environment file
-(OBJSTORE_ENV_FILE, or `+envfile.Default+`), for its data folders and with the rights of their owner.
+Before you restart a node, run this as root with --service. It then reads the service's environment file
+(OBJSTORE_ENV_FILE, or `+envfile.Default+`), and names each line that would have no effect. As the owner of the data
+folders, it makes the server's own checks of the flags, settings, key files, addresses, RDMA ports and folders. It changes
+nothing, and does not see the unit's drop-ins or limits.
 
 Values marked (derived) come from this machine and this shell's limits, for a node with --drives data folders. A service
 may have other limits: objstore admin config shows the values of a running node.`,
-			"0  success", "2  a setting is unknown or invalid, or its file is unusable; every such setting is listed"),
+			"0  success", "2  a setting is unknown or invalid, or its file is unusable; with --service, the node would not start as intended"),
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if o.service {
@@ -65,7 +66,7 @@ func runConfig(_ context.Context, e env, o *configOptions) error {
 		fmt.Fprintln(e.err, "warning:", warning)
 	}
 	if path := first(e.get("OBJSTORE_ENV_FILE"), e.envFile); e.get("OBJSTORE_DIRS") == "" { // the file is not loaded
-		if _, err := readServiceFile(path); err == nil {
+		if file, err := envfile.Read(path); err == nil && len(file.Dirs()) > 0 {
 			fmt.Fprintf(e.err, "note: these are this shell's settings; to check %s, add --service\n", path)
 		}
 	}
@@ -82,14 +83,16 @@ func runServiceConfig(ctx context.Context, e env, o *configOptions, drivesGiven 
 	if err != nil {
 		return usage(err)
 	}
-	var owner *syscall.Credential
-	for _, dir := range file.Dirs() { // a node starts without some of its drives
-		if owner, err = folderOwner([]string{dir}); err == nil {
-			break
-		}
-	}
+	owner, err := anyFolderOwner(file.Dirs())
 	if err != nil {
 		return usage(err)
+	}
+	refused := usage(fmt.Errorf("correct the cause above before you restart the node; its settings are in %s", path))
+	err = checkService(ctx, e, file, owner, e.err, checkNeverMember(recordPath(path)) == nil).Run()
+	if isRefusal(err) {
+		return refused
+	} else if err != nil {
+		return err
 	}
 	drives := len(file.Dirs())
 	if drivesGiven {
@@ -98,8 +101,8 @@ func runServiceConfig(ctx context.Context, e env, o *configOptions, drivesGiven 
 	child := asService(ctx, e, file, owner)
 	child.Args = append(child.Args, "config", fmt.Sprint("--drives=", drives), fmt.Sprint("--json=", o.json))
 	err = child.Run()
-	if child.ProcessState.ExitCode() == exitUsage {
-		return usage(fmt.Errorf("correct the cause above before you restart the node; its settings are in %s", path))
+	if isRefusal(err) {
+		return refused
 	}
 	return err
 }

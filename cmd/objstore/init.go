@@ -38,11 +38,12 @@ On the first node, pass --bootstrap-expect N. This prints the root keys once, un
 OBJ_ROOT_SECRET_KEY give them. Start that node's service. On each other node, pass --join and a token from objstore
 cluster token, and then start its service. The cluster serves when N nodes run.
 
-If the command is interrupted, repeat it. Once the folders belong to a cluster, it changes nothing.
+If the command is interrupted, repeat it. Once the folders belong to a cluster, it changes nothing. It refuses folders
+of another cluster than the token's, and an internode address to which the member cannot connect.
 
 A join that fails never creates a cluster. Unmounted drives look like empty folders, so the cluster's ID is also saved
 beside the environment file, and --bootstrap-expect refuses empty folders while that record exists.`,
-			"0  the folders belong to a cluster", "1  it failed or timed out; repeat the command",
+			"0  the folders belong to a cluster; with --join, to the token's", "1  it failed or timed out; repeat the command",
 			"2  invalid flags, folders or settings, or the cluster refused the node"),
 		Example: `  objstore init --bootstrap-expect 4
   ssh n1.example.net objstore cluster token | objstore init --join n1.example.net --token-file -`,
@@ -84,21 +85,25 @@ func runInit(ctx context.Context, e env, o *initOptions) error {
 	if err != nil {
 		return usage(err)
 	}
-	dirs, record := file.Dirs(), path+".cluster"
+	dirs, record := file.Dirs(), recordPath(path)
 	found, err := node.ReadFolders(dirs)
 	if err != nil {
 		return usage(err)
 	}
+	member := found.Name != ""
+	if !member && o.expect > 0 && !found.Interrupted {
+		if err := checkNeverMember(record); err != nil {
+			return usage(err)
+		}
+	}
+	if err := initAsService(ctx, e, o, file, member); err != nil {
+		return err
+	}
 	verdict := "Nothing to do: this is already node %s of cluster %s.\n"
-	if found.Name == "" {
-		if o.expect > 0 && !found.Interrupted {
-			if err := checkNeverMember(record); err != nil {
-				return usage(err)
-			}
-		}
-		if err := formatFolders(ctx, e, o, file); err != nil {
-			return err
-		}
+	if member && o.expect > 0 {
+		verdict += "No cluster was created, so --bootstrap-expect had no effect.\n"
+	}
+	if !member {
 		if found, err = node.ReadFolders(dirs); err != nil || found.Name == "" {
 			return errors.Join(errors.New("the data folders have changed meanwhile; repeat the command"), err)
 		}
@@ -114,7 +119,7 @@ func runInit(ctx context.Context, e env, o *initOptions) error {
 	return err
 }
 
-// readServiceFile reads an environment file that names the data folders.
+// readServiceFile reads an environment file that names the data folders, and in which every line has its effect.
 func readServiceFile(path string) (*envfile.File, error) {
 	file, err := envfile.Read(path)
 	switch {
@@ -124,6 +129,8 @@ func readServiceFile(path string) (*envfile.File, error) {
 		return nil, fmt.Errorf("%w; install the package, or name the file in OBJSTORE_ENV_FILE", err)
 	case err != nil:
 		return nil, err
+	case len(file.Mistakes()) > 0:
+		return nil, errors.New(path + ", " + strings.Join(file.Mistakes(), "\n"+path+", "))
 	case len(file.Dirs()) == 0:
 		return nil, fmt.Errorf("set OBJSTORE_DIRS in %s to the data folders", path)
 	}
@@ -134,6 +141,9 @@ func readServiceFile(path string) (*envfile.File, error) {
 	}
 	return file, nil
 }
+
+// recordPath returns where the cluster's ID is recorded for an environment file.
+func recordPath(envFile string) string { return envFile + ".cluster" }
 
 // checkNeverMember refuses to create a cluster on a machine that has belonged to one.
 func checkNeverMember(record string) error {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"os"
 	"runtime"
 	"slices"
@@ -16,10 +18,15 @@ import (
 	"objstore/internal/keys/secretfile"
 )
 
-// formatFolders runs the first start in a child process, which has the service's command line, settings and user. It thus
-// refuses what the service would refuse, and creates no file that the service cannot read.
-func formatFolders(ctx context.Context, e env, o *initOptions, file *envfile.File) error {
-	owner, err := folderOwner(file.Dirs())
+// initAsService checks the service's command line, and then runs the first start. Both happen in child processes with the
+// service's flags, settings and user. They thus refuse what the service would refuse, and create no file that it cannot read.
+// If the folders are a member's already, the second child only compares them with the token.
+func initAsService(ctx context.Context, e env, o *initOptions, file *envfile.File, member bool) error {
+	findOwner := folderOwner
+	if member {
+		findOwner = anyFolderOwner
+	}
+	owner, err := findOwner(file.Dirs())
 	if err != nil {
 		return usage(err)
 	}
@@ -31,24 +38,30 @@ func formatFolders(ctx context.Context, e env, o *initOptions, file *envfile.Fil
 		child.Args = append(child.Args, "--bootstrap-expect", strconv.Itoa(o.expect))
 	}
 	if o.join != "" {
-		token, err := copyToken(o.tokenFile)
-		if err != nil {
+		switch token, err := copyToken(o.tokenFile); {
+		case err == nil:
+			defer func() { _ = token.Close() }() // it is only in memory
+			child.ExtraFiles = []*os.File{token}
+			child.Args = append(child.Args, "--join", o.join, "--token-file", "/proc/self/fd/3")
+		case member && errors.Is(err, fs.ErrNotExist): // a used token is often deleted
+			fmt.Fprintf(e.err, "warning: %s does not exist, so it is unknown whether %s is in this node's cluster\n", o.tokenFile, o.join)
+		default:
 			return usage(fmt.Errorf("--token-file: %w", err))
 		}
-		defer func() { _ = token.Close() }() // it is only in memory
-		child.ExtraFiles = []*os.File{token}
-		child.Args = append(child.Args, "--join", o.join, "--token-file", "/proc/self/fd/3")
 	}
 	child.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	runtime.LockOSThread() // the child is killed when this thread ends
 	defer runtime.UnlockOSThread()
-	err = child.Run()
+	err = checkService(ctx, e, file, owner, io.Discard, true).Run()
+	if err == nil {
+		err = child.Run()
+	}
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return fmt.Errorf("init did not finish within %s; correct the cause above, and repeat the command", o.timeout)
-	case child.ProcessState.ExitCode() == exitUsage, child.ProcessState.ExitCode() == exitStayDown:
+	case isRefusal(err):
 		return usage(errors.New("init was refused; correct the cause above, and repeat the command"))
 	}
 	return fmt.Errorf("init did not finish (%w); repeat the command", err)

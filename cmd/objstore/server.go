@@ -39,6 +39,7 @@ type serverOptions struct {
 	tlsCert, tlsKey              string
 	sharedDevice, existing       bool
 	devNode, moved, initOnly     bool
+	checkOnly, beforeInit        bool
 	forsake                      []int
 	dirs                         []string
 }
@@ -126,6 +127,10 @@ If its output goes to a full disk or a closed pipe, the node keeps running and d
 	f.Lookup("dev-node").Hidden = true
 	parse.BoolVar(f, &o.initOnly, "init-only", false, "set by objstore init: exit once the data folders belong to a cluster")
 	f.Lookup("init-only").Hidden = true
+	parse.BoolVar(f, &o.checkOnly, "check-only", false, "set by objstore config and init: make the checks of a start, and exit")
+	f.Lookup("check-only").Hidden = true
+	parse.BoolVar(f, &o.beforeInit, "before-init", false, "with --check-only: accept empty data folders")
+	f.Lookup("before-init").Hidden = true
 	return c
 }
 
@@ -236,8 +241,10 @@ func runServer(ctx context.Context, e env, o *serverOptions) error {
 		return usage(errors.New("OBJ_LIFECYCLE_DAY makes lifecycle rules delete data early, so only objstore dev accepts it; unset it"))
 	}
 	log := newLogger(e, settings)
-	for _, warning := range settings.Warnings() {
-		log.Warn(warning)
+	if !o.checkOnly { // its caller reports them
+		for _, warning := range settings.Warnings() {
+			log.Warn(warning)
+		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -248,7 +255,14 @@ func runServer(ctx context.Context, e env, o *serverOptions) error {
 		forsake = append(forsake, ident.Drive(id))
 	}
 	run := node.Run
-	if o.initOnly {
+	switch {
+	case o.checkOnly:
+		if err := checkAuditLog(settings.AuditLog); err != nil {
+			return usage(err)
+		}
+		run = node.Check
+		o.existing = !o.beforeInit
+	case o.initOnly:
 		run = node.Init
 	}
 	err = run(ctx, node.Config{

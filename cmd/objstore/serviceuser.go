@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"os/user"
@@ -33,6 +34,21 @@ func asService(ctx context.Context, e env, file *envfile.File, owner *syscall.Cr
 	return child
 }
 
+// checkService returns the command that tries the service's command line, without starting the node. Its warnings go to out.
+func checkService(ctx context.Context, e env, file *envfile.File, owner *syscall.Credential, out io.Writer, beforeInit bool) *exec.Cmd {
+	child := asService(ctx, e, file, owner)
+	child.Args = slices.Concat(child.Args, []string{"server", "--check-only", fmt.Sprint("--before-init=", beforeInit), "--existing"},
+		file.Flags(), file.Dirs())
+	child.Stdout = out
+	return child
+}
+
+// isRefusal reports whether a command from asService refused its input.
+func isRefusal(err error) bool {
+	var exit *exec.ExitError
+	return errors.As(err, &exit) && (exit.ExitCode() == exitUsage || exit.ExitCode() == exitStayDown)
+}
+
 // serviceEnviron returns the file's variables. Of the caller's settings it keeps only the root keys, which matter only at the
 // first start. Any other would be missing when the service starts.
 func serviceEnviron(environ []string, file *envfile.File) []string {
@@ -40,6 +56,16 @@ func serviceEnviron(environ []string, file *envfile.File) []string {
 		return strings.HasPrefix(variable, "OBJ_") && !strings.HasPrefix(variable, "OBJ_ROOT_")
 	})
 	return append(kept, file.Environ()...)
+}
+
+// anyFolderOwner is folderOwner for the first folder that has one. A node starts without some of its drives.
+func anyFolderOwner(dirs []string) (owner *syscall.Credential, err error) {
+	for _, dir := range dirs {
+		if owner, err = folderOwner([]string{dir}); err == nil {
+			break
+		}
+	}
+	return owner, err
 }
 
 // folderOwner returns the user who owns the folders, or nil if that is this process's user.

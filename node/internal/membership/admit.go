@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"net"
 	"time"
 
 	"objstore/cluster"
@@ -12,7 +13,10 @@ import (
 	"objstore/internal/wire"
 )
 
-const probeTimeout = 3 * time.Second
+const (
+	probeTimeout  = 3 * time.Second
+	reachAttempts = 3
+)
 
 // Admitter answers join requests.
 type Admitter struct {
@@ -48,6 +52,10 @@ func (a *Admitter) handleJoin(ctx context.Context, _ wire.Peer, raw []byte) ([]b
 		return nil, oerr.Errorf("node.join", oerr.Busy, "more than %d joins with tokens that node %d does not know; it checks one every %s, so try again later",
 			strangerBurst, m.id.Node.ID, strangerEvery)
 	}
+	if err := a.checkReachable(ctx, req, now); err != nil {
+		m.log.Warn("join request refused", "request", req.String(), "error", err)
+		return nil, err
+	}
 	reply, err := cluster.Admitter{Source: a.source, Credentials: m.id.Credentials,
 		CanReplace: func(v *cluster.View, id ident.Node) error {
 			return a.canReplace(ctx, v, id, v.TokenAbandons(pki.HashSecret(req.Secret)))
@@ -59,6 +67,31 @@ func (a *Admitter) handleJoin(ctx context.Context, _ wire.Peer, raw []byte) ([]b
 	}
 	m.log.Info("join request accepted", "name", req.Name, "node", reply.Node)
 	return reply.Encode()
+}
+
+// checkReachable connects back to a joiner, which opens its internode port before it asks. A node behind
+// a firewall could otherwise join, and would then count as a failed member. Only a valid token makes this
+// node connect anywhere, and the token stays valid.
+func (a *Admitter) checkReachable(ctx context.Context, req *pki.JoinRequest, now time.Time) error {
+	v, err := a.source.Sync(ctx)
+	if err != nil || !v.HasToken(pki.HashSecret(req.Secret), now) {
+		return err // without one, Admit refuses the request or repeats its earlier answer
+	}
+	a.member.id.Names.Prepare(ctx, req.Internode)
+	for range reachAttempts {
+		var conn net.Conn
+		if conn, err = wire.DialTCP(ctx, a.member.id.Names, req.Internode, probeTimeout); err == nil {
+			_ = conn.Close() // nothing was sent
+			return nil
+		}
+	}
+	kind := oerr.InvalidArgument
+	if ctx.Err() != nil || dnscache.Unresolved(err) { // the joiner asks again, and a new name may appear meanwhile
+		kind = oerr.Unavailable
+	}
+	return oerr.Errorf("node.join", kind, "the member cannot connect to this node at %s (%s): open the internode and gossip ports in this node's "+
+		"firewall, or set --internode and --gossip to an address that the members reach; the token stays valid",
+		req.Internode, oerr.StripOps(oerr.Message(err)))
 }
 
 // running reports whether a node's internode port is open. A node opens it before it joins, and answers calls only later.

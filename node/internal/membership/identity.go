@@ -101,6 +101,22 @@ func Establish(ctx context.Context, o Options) (*Identity, *folder.Set, error) {
 	return id, set, nil
 }
 
+// Inspect is Establish for folders that a running node may hold. It locks and changes nothing. Set o.Folders.Existing.
+func Inspect(o Options) (*Identity, *folder.Set, error) {
+	o.Folders.SkipForeign = true
+	o.Folders.Name = o.Node.Name
+	o.Folders.ReadOnly = true
+	set, err := folder.Scan(o.Folders)
+	if err != nil {
+		return nil, nil, err
+	}
+	id, err := load(&o, set)
+	if err != nil {
+		return nil, nil, err
+	}
+	return id, set, nil
+}
+
 // formatEmpty joins or creates a cluster.
 func formatEmpty(ctx context.Context, o *Options) (_ *firststart.Result, err error) {
 	cfg := firststart.Config{Self: o.Node, Dirs: o.Folders.Dirs, Settings: o.Settings, Expect: o.BootstrapExpect, TokenFile: o.TokenFile,

@@ -26,7 +26,9 @@ var validName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
 // File is the variables of an environment file.
 type File struct {
-	values map[string]string
+	values   map[string]string
+	lines    map[string]int // where each value is assigned
+	mistakes []string
 }
 
 // Read reads the file at path.
@@ -79,28 +81,43 @@ func Flag(arguments []string, name string) (value string) {
 
 // parse skips what is no assignment to a valid name. The last assignment wins.
 func parse(text string) *File {
-	f := &File{values: map[string]string{}}
+	f := &File{values: map[string]string{}, lines: map[string]int{}}
+	line := 1
 	for {
-		text = strings.TrimLeft(text, blanks+newlines)
-		stop := "=" + newlines
-		if strings.HasPrefix(text, "#") || strings.HasPrefix(text, ";") {
-			stop = newlines
-		}
-		end := strings.IndexAny(text, stop)
-		if end < 0 {
+		statement := strings.TrimLeft(text, blanks+newlines)
+		if statement == "" {
 			return f
 		}
-		if text[end] != '=' {
-			text = text[end:]
-			continue
-		}
-		name := strings.TrimRight(text[:end], blanks)
-		var value string
-		value, text = cutValue(text[end+1:])
-		if validName.MatchString(name) {
-			f.values[name] = value
-		}
+		line += strings.Count(text[:len(text)-len(statement)], "\n")
+		text = f.parseStatement(line, statement)
+		line += strings.Count(statement[:len(statement)-len(text)], "\n")
 	}
+}
+
+// parseStatement reads the comment or assignment at the start of text.
+func (f *File) parseStatement(line int, text string) (rest string) {
+	stop := "=" + newlines
+	if strings.HasPrefix(text, "#") || strings.HasPrefix(text, ";") {
+		stop = newlines
+	}
+	end := strings.IndexAny(text, stop)
+	if end < 0 {
+		end = len(text)
+	}
+	if !strings.HasPrefix(text[end:], "=") {
+		f.checkSkipped(line, text)
+		return text[end:]
+	}
+	name := strings.TrimRight(text[:end], blanks)
+	value, rest := cutValue(text[end+1:])
+	if !validName.MatchString(name) {
+		f.checkSkipped(line, text)
+		return rest
+	}
+	f.checkAssignment(line, name, value, text[end:len(text)-len(rest)])
+	f.values[name] = value
+	f.lines[name] = line
+	return rest
 }
 
 // cutValue reads any number of quoted strings, and then the rest of the line.

@@ -32,6 +32,9 @@ func Join(ctx context.Context, cfg Config) (*Result, error) {
 		return nil, fmt.Errorf("--join: %s is this node's own internode address; give that of a node that is already a member, "+
 			"or replace --join and --token-file with --bootstrap-expect to create a cluster", cfg.Member)
 	}
+	if err := CheckLoopback(ctx, cfg.Names, cfg.Self.Internode, cfg.Self.Gossip, cfg.Member); err != nil {
+		return nil, err
+	}
 	earlier, err := findJoin(cfg)
 	if err != nil {
 		return nil, err

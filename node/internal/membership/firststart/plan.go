@@ -9,6 +9,7 @@
 //	join.go   the saved request, and the plan of a joiner
 //	ask.go    calling the member
 //	self.go   recognizing the node's own address in --join
+//	loopback.go  refusing a listener that other machines cannot reach
 package firststart
 
 import (

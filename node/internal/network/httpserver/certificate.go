@@ -107,7 +107,15 @@ func (s *Server) CheckCertificateFiles() error {
 	if s.certificate == nil {
 		return nil
 	}
-	if _, err := s.certificate.read(); err != nil {
+	return CheckCertificate(s.certificate.certFile, s.certificate.keyFile)
+}
+
+// CheckCertificate returns the error with which Listen would refuse these TLS files. Without any, it returns nil.
+func CheckCertificate(certFile, keyFile string) error {
+	if certFile == "" {
+		return nil
+	}
+	if _, err := (&certificate{certFile: certFile, keyFile: keyFile}).read(); err != nil {
 		return fmt.Errorf("--tls-cert and --tls-key: %w", err)
 	}
 	return nil

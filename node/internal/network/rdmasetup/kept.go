@@ -2,6 +2,7 @@ package rdmasetup
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"objstore/admin"
@@ -29,6 +30,14 @@ func readKept(ctx context.Context, folder string, unchecked bool) *keptResult {
 	r := &keptResult{kept: kept}
 	r.doubts, r.refused = kept.Start(unchecked)
 	return r
+}
+
+// refusal returns the error of a start, or nil.
+func (k *keptResult) refusal() error {
+	if k.refused == nil {
+		return nil
+	}
+	return fmt.Errorf("OBJ_RDMA_INTERNODE=on: %s (set OBJ_RDMA_INTERNODE=unchecked to start anyway)", oerr.Message(k.refused))
 }
 
 // ReloadCheck reads the saved pfc-check result again, and compares it with the host's present configuration.

@@ -67,8 +67,8 @@ func Open(ctx context.Context, cfg Config) (*RDMA, error) {
 		return nil, nil
 	}
 	kept := readKept(ctx, fabricState, s.RDMAUnchecked)
-	if kept.refused != nil {
-		return nil, fmt.Errorf("OBJ_RDMA_INTERNODE=on: %s (set OBJ_RDMA_INTERNODE=unchecked to start anyway)", oerr.Message(kept.refused))
+	if err := kept.refusal(); err != nil {
+		return nil, err
 	}
 	r := &RDMA{cfg: cfg, parts: map[string]int64{}, next: rdma.Reserved, fallbacks: map[shard.Reason]*atomic.Uint64{}}
 	if err := r.open(s); err != nil {
@@ -79,6 +79,21 @@ func Open(ctx context.Context, cfg Config) (*RDMA, error) {
 		fmt.Fprintf(cfg.Out, "RDMA: warning: %s\n", w)
 	}
 	return r, nil
+}
+
+// Check returns the error with which Open would refuse the fabric or the ports. It pins no memory.
+func Check(ctx context.Context, cfg Config) error {
+	s := cfg.Settings
+	if !s.RDMAInternode {
+		return nil
+	}
+	if err := readKept(ctx, fabricState, s.RDMAUnchecked).refusal(); err != nil {
+		return err
+	}
+	if _, err := (&RDMA{cfg: cfg}).plan(s); err != nil {
+		return fmt.Errorf("OBJ_RDMA_INTERNODE=on: %w", err)
+	}
+	return nil
 }
 
 // Close closes the devices and unmaps the memory. Close the transport first.

@@ -1,6 +1,7 @@
 package folder
 
 import (
+	"errors"
 	"slices"
 
 	"objstore/internal/ident"
@@ -46,6 +47,17 @@ func (s *Set) rejectForeign(name string) {
 			*e = Entry{Folder: Folder{Dir: e.Dir}, Err: e.ForeignError(), foreign: true}
 		}
 	}
+}
+
+// Foreign returns the faults of the folders that hold another node's drive.
+func (s *Set) Foreign() error {
+	var errs []error
+	for _, e := range s.Entries {
+		if e.foreign {
+			errs = append(errs, e.Err)
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // ForeignError returns the fault of the folder for a node that it does not belong to.

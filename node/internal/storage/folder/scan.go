@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"objstore/cluster"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -31,7 +33,7 @@ var ErrInterrupted = errors.New("the first start was interrupted")
 // Entry is one data folder as it was found. Its Drive is 0 if the identity could not be read.
 type Entry struct {
 	Folder
-	Lock  *cluster.FolderLock // nil if Err is set
+	Lock  *cluster.FolderLock // nil if Err is set, and with Options.ReadOnly
 	Err   error               // why the folder cannot be used
 	Added bool                // it became a drive while the node ran, and the command line does not name it
 
@@ -58,6 +60,8 @@ type Options struct {
 	// SkipForeign makes another node's drive an Entry with Err set, instead of an error. Name is the value of --name, if any.
 	SkipForeign bool
 	Name        string
+	// ReadOnly takes no lock, so that the node may be running. It needs Existing.
+	ReadOnly bool
 }
 
 // Set is a node's data folders at start. Either all are empty and locked (Fresh), or at least one has an identity.
@@ -70,7 +74,9 @@ type Set struct {
 }
 
 // Probe reads the identity of dir and locks it.
-func Probe(dir string) Entry {
+func Probe(dir string) Entry { return probe(dir, false) }
+
+func probe(dir string, readOnly bool) Entry {
 	e := Entry{Folder: Folder{Dir: dir}}
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		e.Err = fmt.Errorf("data folder %s does not exist, and %w", dir, ErrUnformatted)
@@ -83,6 +89,11 @@ func Probe(dir string) Entry {
 		e.Err = err
 	case state == cluster.FolderEmpty:
 		e.Err = fmt.Errorf("data folder %s has no %s, and %w", dir, cluster.IdentityFile, ErrUnformatted)
+	case readOnly:
+		e.Identity = id
+		if err := unix.Access(dir, unix.W_OK); err != nil {
+			e.Err = fmt.Errorf("data folder %s: %w: it must be writable", dir, err)
+		}
 	default:
 		e.Identity = id
 		e.Lock, e.Err = cluster.LockFolder(dir)
@@ -100,7 +111,7 @@ func (e *Entry) Release() {
 
 // probeAll probes the folders in parallel, so that a drive that hangs delays the start only by probeTimeout.
 // With needOne, that time counts from the first usable folder, because a node cannot start without any.
-func probeAll(dirs []string, needOne bool) []Entry {
+func probeAll(dirs []string, needOne, readOnly bool) []Entry {
 	type result struct {
 		at int
 		Entry
@@ -115,7 +126,7 @@ func probeAll(dirs []string, needOne bool) []Entry {
 			"data folder %s did not respond within %s: %w", dir, probeTimeout, os.ErrDeadlineExceeded)}
 		go func() {
 			defer probing.Store(false)
-			e := Probe(dir)
+			e := probe(dir, readOnly)
 			select {
 			case results <- result{i, e}:
 			case <-over:
@@ -141,7 +152,7 @@ func probeAll(dirs []string, needOne bool) []Entry {
 // Scan finds out whose folders these are and locks them. It returns an error for mistakes on the command line. A faulty
 // drive is an Entry with Err set, as long as another folder has a readable identity.
 func Scan(o Options) (*Set, error) {
-	s := &Set{Entries: probeAll(o.Dirs, true)}
+	s := &Set{Entries: probeAll(o.Dirs, true, o.ReadOnly)}
 	if slices.ContainsFunc(s.Entries, func(e Entry) bool { return e.planned }) && !slices.ContainsFunc(s.Entries, func(e Entry) bool { return e.used }) {
 		s.Close()
 		return nil, ErrInterrupted
@@ -223,7 +234,7 @@ func (s *Set) checkMembers(o Options) error {
 	if o.SkipForeign {
 		s.rejectForeign(o.Name)
 	}
-	s.addReplacements()
+	s.addReplacements(o.ReadOnly)
 	s.markReplaced()
 	s.readRecovery()
 	found := map[string]cluster.Identity{}
@@ -254,7 +265,7 @@ func (s *Set) checkMembers(o Options) error {
 }
 
 // addReplacements adds the folders that became a drive while the node ran, unless the command line has them by now.
-func (s *Set) addReplacements() {
+func (s *Set) addReplacements(readOnly bool) {
 	var dirs []string
 	for _, f := range s.Members() {
 		var list []Replacement
@@ -271,7 +282,7 @@ func (s *Set) addReplacements() {
 		}
 	}
 	own := s.Members()[0]
-	for _, e := range probeAll(dirs, false) {
+	for _, e := range probeAll(dirs, false, readOnly) {
 		if e.Drive != 0 && (e.ClusterID != own.ClusterID || e.Node != own.Node) {
 			e.Release() // the path has been reused
 			continue
