@@ -85,11 +85,17 @@ func (w *Writer) Write(p []byte) (int, error) {
 // Screen returns the terminal that w writes to, or nil if there is none. A progress bar sends its
 // own control sequences there, and its text through Line.
 func Screen(w io.Writer) *os.File {
-	if escaping, ok := w.(*Writer); ok {
-		w = escaping.to
-	}
-	if f, ok := w.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+	if f := File(w); f != nil && term.IsTerminal(int(f.Fd())) {
 		return f
 	}
 	return nil
+}
+
+// File returns the file, pipe or device that w writes to, or nil if there is none.
+func File(w io.Writer) *os.File {
+	if escaping, ok := w.(*Writer); ok {
+		w = escaping.to
+	}
+	f, _ := w.(*os.File)
+	return f
 }
