@@ -98,6 +98,9 @@ func (a *access) flags(c *cobra.Command, port string) {
 // On a node, root's default profile is often an S3 user's. So an admin command that is told nothing prefers the node's key.
 func (a *access) resolve(e env) (r reached, err error) {
 	defer func() { err = usage(err) }()
+	if err := a.checkNamesCluster(); err != nil {
+		return r, err
+	}
 	if a.dir == "" && a.devRuns(e) {
 		a.dir = devDir
 	}
@@ -139,6 +142,19 @@ func (a *access) resolve(e env) (r reached, err error) {
 		return r, a.explainNoKey(folder.noKey)
 	}
 	return r, nil
+}
+
+// checkNamesCluster keeps an unset variable in a script from sending an admin command to the default cluster.
+func (a *access) checkNamesCluster() error {
+	if a.port != adminPort || a.given == nil || a.endpoint != "" || a.dir != "" {
+		return nil
+	}
+	for _, flag := range []string{"endpoint", "dir"} {
+		if a.given(flag) {
+			return fmt.Errorf("--%s: the value is empty; give one, or leave out the flag", flag)
+		}
+	}
+	return nil
 }
 
 // variable returns the name of the variable with the endpoints of the command's port.

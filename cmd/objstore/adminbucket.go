@@ -45,6 +45,7 @@ only while the bucket is empty.`,
 			parse.BoolVar(f, &req.Versioning, "versioning", false, "keep the old versions of objects; it can later be suspended, but not removed")
 			parse.BoolVar(f, &req.ObjectLock, "object-lock", false, "allow retention and legal holds, for good; includes --versioning")
 			parse.Var(f, &req.QuotaBytes, "quota", "", readNewQuota, "limit the bucket to this `size` (default: the owner's --bucket-quota)")
+			parse.RefuseEmpty(f, "owner", "quota")
 		},
 		run: func(ctx context.Context, s *session, args []string) error { return runBucketAdd(ctx, s, args[0], req) }}
 }
@@ -64,9 +65,11 @@ func runBucketAdd(ctx context.Context, s *session, text string, req admin.Bucket
 		return usage(err)
 	}
 	bucket, err := s.CreateBucket(ctx, name, req)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	defer s.noteTinyQuota(&req.QuotaBytes)
+	switch {
 	case s.options.json:
 		return writeJSON(s.out, bucket)
 	case bucket.Existed:
@@ -113,7 +116,8 @@ func runBucketQuota(ctx context.Context, s *session, args []string) error {
 	if bytes == 0 {
 		return s.report("Bucket %s has no quota.", name)
 	}
-	defer s.noteUnboundOwner(ctx, name)
+	defer s.noteQuotaEffects(ctx, name)
+	defer s.noteTinyQuota(&bytes)
 	return s.report("Bucket %s has a quota of %d bytes.", name, bytes)
 }
 

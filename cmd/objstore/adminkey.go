@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"objstore/admin"
 	"objstore/internal/base/cli/shellword"
@@ -37,7 +38,7 @@ Add an access key to a user, or to root, and print it as shell commands. The sec
 				if err != nil {
 					return err
 				}
-				return s.printKey(key, req)
+				return s.deliverKey(key, req)
 			}},
 		accessCommand{use: "list [USER]", short: "list access keys", long: "List the access keys of one user or of everyone, without secrets.",
 			example: "key list alice", absent: noSuchUser, run: runKeyList},
@@ -109,6 +110,13 @@ func keysOf(all admin.Identities, user string) admin.KeyList {
 // printKey prints a new key in a form that a shell can evaluate and that --key-file can read.
 // The text leaves out a secret that the request supplied, because the output may be a job's log.
 func (s *session) printKey(key admin.Key, req admin.KeyRequest) error {
+	if err := s.writeKey(key, req); err != nil {
+		return err
+	}
+	return syncOutput(s.out)
+}
+
+func (s *session) writeKey(key admin.Key, req admin.KeyRequest) error {
 	if s.options.json {
 		return writeJSON(s.out, key)
 	}
@@ -118,7 +126,7 @@ func (s *session) printKey(key admin.Key, req admin.KeyRequest) error {
 	}
 	text := fmt.Sprintf("# Access key of %s. %s\n", key.User, advice)
 	if !key.Expires.IsZero() {
-		text += "# It expires at " + key.Expires.UTC().Format(time.RFC3339) + ".\n"
+		text += expiryComment + key.Expires.UTC().Format(time.RFC3339) + ".\n"
 	}
 	text += "export AWS_ACCESS_KEY_ID=" + shellword.Quote(key.AccessKey) + "\n"
 	if key.Secret != "" {
@@ -135,17 +143,21 @@ func (s *session) printKey(key admin.Key, req admin.KeyRequest) error {
 type keyFlags struct {
 	expires time.Time
 	file    string
+	flag    *pflag.Flag // --expires; nil if the key cannot expire
 }
 
 func (f *keyFlags) register(c *cobra.Command) {
 	parse.Var(c.Flags(), &f.expires, "expires", "", func(text string) (time.Time, error) { return parse.Expiry(text, time.Now()) },
-		"`when` the key stops working: a duration such as 30d, a date (00:00 UTC) or an RFC 3339 time (default never)")
+		"`when` the key stops working: a duration such as 30d, a date (00:00 UTC) or an RFC 3339 time (default: never, or as in --key-file)")
+	parse.RefuseEmpty(c.Flags(), "expires")
+	f.flag = c.Flags().Lookup("expires")
 	f.registerFile(c)
 }
 
 func (f *keyFlags) registerFile(c *cobra.Command) {
 	parse.Var(c.Flags(), &f.file, "key-file", "", parse.Path,
 		"import the key from this `file` (- is standard input): JSON with access_key and secret_key, or AWS_ACCESS_KEY_ID= and AWS_SECRET_ACCESS_KEY= lines")
+	parse.RefuseEmpty(c.Flags(), "key-file")
 }
 
 func (f *keyFlags) resolve(s *session) (admin.KeyRequest, error) {
@@ -161,8 +173,23 @@ func (f *keyFlags) resolve(s *session) (admin.KeyRequest, error) {
 		if req, err = readKeyFile(string(text)); err != nil {
 			return req, usage(fmt.Errorf("--key-file: %w", err))
 		}
+		if f.flag != nil && !f.flag.Changed {
+			return withPrintedExpiry(req, string(text))
+		}
 	}
 	req.Expires = f.expires
+	return req, nil
+}
+
+// withPrintedExpiry keeps an import from making a temporary key permanent.
+func withPrintedExpiry(req admin.KeyRequest, text string) (_ admin.KeyRequest, err error) {
+	req.Expires, err = printedExpiry(text)
+	if err == nil && !req.Expires.IsZero() && !req.Expires.After(time.Now()) {
+		err = fmt.Errorf("the key expired at %s", req.Expires.Format(time.RFC3339))
+	}
+	if err != nil {
+		return req, usage(fmt.Errorf("--key-file: %w; to import it anyway, pass --expires", err))
+	}
 	return req, nil
 }
 

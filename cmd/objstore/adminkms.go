@@ -93,6 +93,7 @@ The bucket cannot encrypt with a key of that name until the version has returned
 		example: "kms abandon finance --bucket shared --force", absent: "the bucket does not exist, or never used the key",
 		flags: func(c *cobra.Command) {
 			parse.Var(c.Flags(), &bucket, "bucket", "", parse.Bucket, "the `bucket` (required)")
+			parse.RefuseSecond(c.Flags(), "bucket")
 			parse.BoolVar(c.Flags(), &force, "force", false, "give the key up although the bucket uses it")
 		},
 		run: func(ctx context.Context, s *session, args []string) error {

@@ -21,6 +21,26 @@ func registerLimitFlags(c *cobra.Command, l *admin.LimitsChange) {
 		bytes, err := readQuota(parse.Trim(text))
 		return &bytes, err
 	}, "the quota `size` of each bucket that it creates from now on, or \"none\"")
+	parse.RefuseEmpty(c.Flags(), "max-buckets", "max-policy-bytes", "bucket-quota")
+}
+
+// noteTinyQuota points out a quota that probably lacks its unit. bytes may be nil.
+func (s *session) noteTinyQuota(bytes *int64) {
+	if bytes != nil && *bytes > 0 && *bytes < 100_000 {
+		s.say("Note: the quota is only %d bytes. A larger size needs a unit, such as 500GiB.", *bytes)
+	}
+}
+
+// noteQuotaEffects points out a quota that stops all writes, or that the bucket's owner can get around.
+func (s *session) noteQuotaEffects(ctx context.Context, name string) {
+	bucket, err := s.Bucket(ctx, name)
+	if err != nil {
+		return
+	}
+	if st := bucket.Status; st != nil && st.QuotaBytes > 0 && st.Bytes+st.UploadBytes >= st.QuotaBytes {
+		s.say("Note: the bucket holds %d bytes already, so it now refuses new data.", st.Bytes+st.UploadBytes)
+	}
+	s.noteUnboundOwner(ctx, bucket)
 }
 
 // readLimit reads a number above zero, or "default" as zero.
@@ -39,9 +59,8 @@ func readLimit(read parse.Func[int64]) parse.Func[*int64] {
 
 // noteUnboundOwner points out that the owner of a bucket can get around its quota. It is silent if
 // the caller may not read users.
-func (s *session) noteUnboundOwner(ctx context.Context, name string) {
-	bucket, err := s.Bucket(ctx, name)
-	if err != nil || bucket.Owner == "root" {
+func (s *session) noteUnboundOwner(ctx context.Context, bucket admin.Bucket) {
+	if bucket.Owner == "root" {
 		return
 	}
 	all, _ := s.Identities(ctx)

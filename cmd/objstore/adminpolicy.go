@@ -103,6 +103,7 @@ func policyLinkCommand(verb, short string, changeOf func(...string) admin.Access
 		flags: func(c *cobra.Command) {
 			parse.Var(c.Flags(), &user, "user", "", parse.Name, "`name` of the user")
 			parse.Var(c.Flags(), &group, "group", "", parse.Name, "`name` of the group")
+			parse.RefuseSecond(c.Flags(), "user", "group")
 		},
 		run: func(ctx context.Context, s *session, args []string) error {
 			switch {

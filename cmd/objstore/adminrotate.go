@@ -48,6 +48,10 @@ func (r *rotation) run(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
+	if len(folders) == 0 && req.Secret == "" && discards(s.out) {
+		return usage(errors.New("the output is discarded, but would be the only copy of the new root key, because no credentials.json " +
+			"on this machine has the old one; send the output to a file, or run the command on the first node"))
+	}
 	key, err := s.CreateKey(ctx, iam.RootName, req)
 	if err != nil {
 		return err

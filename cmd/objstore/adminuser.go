@@ -51,6 +51,8 @@ func registerUserFlags(c *cobra.Command, f *rightsFlags) {
 	parse.RepeatedVar(c.Flags(), &f.change.Join, "group", parse.Name, "join the group with this `name`; may be repeated")
 	parse.Var(c.Flags(), &f.change.RDMANetworks, "rdma-networks", "", readRDMANetworks,
 		"the only `networks` that the user's RDMA tokens may name, such as 10.1.0.0/16,10.2.0.7; \"any\" leaves only the node's own rules")
+	parse.RefuseEmpty(c.Flags(), "rdma-networks")
+	parse.RefuseSecond(c.Flags(), "rdma-networks")
 }
 
 // readRDMANetworks reads a list of networks and addresses. "any" is the empty list.
@@ -84,13 +86,14 @@ Without --bucket, --policy or --group, the user has no rights yet.`,
 				return err
 			}
 			defer s.noteMissingBuckets(ctx, req.AccessChange)
+			defer s.noteTinyQuota(req.Limits.BucketQuota)
 			if u := created.User; len(u.Policies)+len(u.Grants)+len(u.Groups) == 0 {
 				defer s.say("Note: %s has no rights yet. Give some with objstore admin user set and --bucket, --policy or --group.", u.Name)
 			}
 			if req.NoKey {
 				return s.show(&admin.UserDetail{User: created.User})
 			}
-			return s.printKey(created.Key, req.Key)
+			return s.deliverKey(created.Key, req.Key)
 		}}
 }
 
@@ -103,6 +106,7 @@ func userSetCommand() accessCommand {
 			registerUserFlags(c, &rights)
 			rights.registerRemovals(c)
 			parse.RepeatedVar(c.Flags(), &rights.change.Leave, "remove-group", parse.Name, "leave the group with this `name`; may be repeated")
+			parse.RefuseEmpty(c.Flags(), "remove-group")
 		},
 		run: func(ctx context.Context, s *session, args []string) error {
 			change, err := rights.resolveEdit()
@@ -133,6 +137,8 @@ func (s *session) updateUser(ctx context.Context, name string, change admin.Acce
 		return err
 	}
 	defer s.noteMissingBuckets(ctx, change)
+	defer s.noteRemainingRights(ctx, user, change)
+	defer s.noteTinyQuota(change.Limits.BucketQuota)
 	if change.Limits.BucketQuota != nil && user.Owns.Buckets > 0 {
 		defer s.say("Note: existing buckets keep their quota, or none. Change it with objstore admin bucket quota.")
 	}

@@ -1,0 +1,77 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// Each of these used to succeed with another meaning: a key that never expires, a right that
+// stays, or a change to the cluster that the environment names.
+func TestAnEmptyOrRepeatedFlagDoesNotChangeACommandsMeaning(t *testing.T) {
+	var requests atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		requests.Add(1)
+		_, _ = fmt.Fprint(w, "{}")
+	}))
+	defer server.Close()
+	environ := []string{"AWS_ACCESS_KEY_ID=MYKEY", "AWS_SECRET_ACCESS_KEY=secret", adminEndpointSetting + "=" + server.URL}
+	const empty, twice, accepted = "is empty", "only once", ""
+	for line, want := range map[string]string{
+		"user remove a --endpoint=":                         empty,
+		"user remove a --dir=":                              empty,
+		"user remove a --dir= --endpoint=":                  empty,
+		"user remove a --dir= --endpoint " + server.URL:     accepted,
+		"user add a --expires=":                             empty,
+		"user add a --expires 1d --expires never":           accepted,
+		"user add a --key-file=":                            empty,
+		"user add a --rdma-networks=":                       empty,
+		"user add a --max-buckets=":                         empty,
+		"user add a --max-policy-bytes=":                    empty,
+		"user add a --bucket-quota=":                        empty,
+		"user add a --group= --policy= --bucket=":           accepted,
+		"user set a --bucket b --access=":                   empty,
+		"user set a --remove-bucket= --remove-bucket b":     empty,
+		"user set a --group g --remove-group=":              empty,
+		"user set a --rdma-networks ::1 --rdma-networks ::": twice,
+		"group set g --policy p --remove-policy=":           empty,
+		"group set g --policy p --remove-kms-key=":          empty,
+		"key create a --expires=":                           empty,
+		"key rotate-root --key-file=":                       empty,
+		"bucket add b --owner=":                             empty,
+		"bucket add b --quota=":                             empty,
+		"provider put p --issuer i --audience=":             empty,
+		"provider put p --issuer i --keys-file=":            empty,
+		"provider put p --issuer i --keys-url=":             empty,
+		"provider put p --issuer i --issuer-ca=":            empty,
+		"policy detach p --user a --user b":                 twice,
+		"policy attach p --group a --group b":               twice,
+		"policy detach p --user a --user a --group=":        accepted,
+		"kms abandon k --bucket a --bucket b":               twice,
+	} {
+		requests.Store(0)
+		code, _, errs := run(t, environ, strings.Fields("admin "+line)...)
+		refused := code == exitUsage && requests.Load() == 0 && strings.Contains(errs, want)
+		if (want == accepted && code != exitOK) || (want != accepted && !refused) {
+			t.Errorf("%s: exit status %d after %d requests, %q; want %q", line, code, requests.Load(), errs, want)
+		}
+	}
+}
+
+func FuzzPrintedExpiry(f *testing.F) {
+	f.Add("# It expires at 2030-01-02T03:04:05Z.\n", uint32(0))
+	f.Add(`{"key": {"expires": "2030-01-02T03:04:05.678Z"}}`, uint32(1<<31))
+	f.Fuzz(func(t *testing.T, text string, seconds uint32) {
+		want := time.Unix(int64(seconds), 0).UTC()
+		if got, err := printedExpiry(expiryComment + want.Format(time.RFC3339) + ".\n" + text); err != nil || !got.Equal(want) {
+			t.Errorf("got %s, %v; want %s", got, err, want)
+		}
+		if got, _ := printedExpiry(text); !got.IsZero() && !strings.Contains(text, "expires") {
+			t.Errorf("%q expires at %s", text, got)
+		}
+	})
+}
