@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os/signal"
 	"syscall"
 
@@ -21,6 +22,7 @@ type cpOptions struct {
 	run    filecopy.Options
 	region string
 	quiet  bool
+	dryRun bool
 }
 
 func newCp(e env) *cobra.Command {
@@ -31,6 +33,13 @@ func newCp(e env) *cobra.Command {
 		Long: help(`
 Copy a file to s3://BUCKET/KEY, or an object to a file. If DEST is a folder or ends with a slash, the
 copy keeps its name. With -r, the contents of the folder SOURCE go into the folder DEST.
+One object can also go to a device or a named pipe, or with - as DEST to standard output.
+
+A download keeps the owner, group, mode and ACL of a file that it replaces. It never writes through a
+symbolic link, unless DEST itself leads through a link to a folder.
+
+A pattern of --exclude must match a file's whole path below SOURCE, as in the AWS CLI. It may have ?,
+[a-z], [!a-z] and *, which also matches slashes.
 
 Data moves by RDMA where that works, and by HTTP otherwise. Checksums are verified, and a copy gets
 its name only when it is complete and durable. To resume, run the command again: it skips what a
@@ -44,7 +53,9 @@ address of the endpoint's name, or to the nodes in OBJSTORE_ENDPOINTS.`,
 			"3    the source does not exist",
 			"130  interrupted"),
 		Example: `  objstore cp model.safetensors s3://models/
-  objstore cp -r s3://datasets/speech /scratch/speech --profile training`,
+  objstore cp -r s3://datasets/speech /scratch/speech --profile training
+  objstore cp -r run s3://runs/7 --exclude '.git/*' --dry-run
+  objstore cp s3://datasets/speech.tar - | tar x`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 2 {
 				return usage(errors.New("cp takes two arguments, SOURCE and DEST; for several files, copy their folder with -r"))
@@ -63,6 +74,9 @@ address of the endpoint's name, or to the nodes in OBJSTORE_ENDPOINTS.`,
 	parse.Var(f, &o.region, "region", "", parse.Name, "`name` of the region (default: AWS_REGION, or the profile's)")
 	parse.Var(f, &o.caBundle, "ca-bundle", "", parse.Path, "trust the CAs in this PEM `file` (default: AWS_CA_BUNDLE, or the profile's)")
 	parse.Var(f, &o.run.Concurrency, "concurrency", "64", parse.IntIn(1, 256), "`number` of files or parts to copy at a time")
+	parse.AppendVar(f, (*[]*filecopy.Pattern)(&o.run.Exclude), "exclude", filecopy.ParsePattern, "leave out the paths that match this `pattern`; may be repeated")
+	parse.BoolVar(f, &o.dryRun, "dry-run", false, "list what would be copied or replaced, and change nothing")
+	parse.BoolVar(f, &o.dryRun, "dryrun", false, "--dry-run, as the AWS CLI names it")
 	parse.BoolVar(f, &o.run.SkipSymlinks, "no-follow-symlinks", false, "leave out the symbolic links below a local folder")
 	parse.BoolVar(f, &o.run.Client.HTTPOnly, "no-rdma", false, "use only HTTP")
 	parse.Var(f, &o.run.Client.Adapters, "adapters", "", parse.Verbatim, "use only these RDMA `ports`, such as mlx5_0,mlx5_1:2")
@@ -92,19 +106,25 @@ func runCp(ctx context.Context, e env, o *cpOptions, source, dest string) error 
 		defer stop()
 	}
 	o.run.Errors = e.err
-	if !o.quiet {
+	out := e.out
+	if o.quiet || (paths.ToDescriptor() && !o.dryRun) { // nothing may mix with the data
+		out = io.Discard
+	} else {
 		o.run.Meter = watch.NewDisplay(e.err, e.get("TERM"), false).Meter()
 	}
-	summary, err := filecopy.Run(ctx, paths, o.run)
-	if !o.quiet {
-		fmt.Fprint(e.out, summary)
+	if o.dryRun {
+		o.run.DryRun = out
 	}
+	summary, err := filecopy.Run(ctx, paths, o.run)
+	fmt.Fprint(out, summary)
 	switch {
+	case err != nil && ctx.Err() != nil && paths.ToDescriptor():
+		return &exitError{exitInterrupted, errors.New("interrupted; the output is incomplete")}
 	case err != nil && ctx.Err() != nil:
 		return &exitError{exitInterrupted, errors.New("interrupted; run the command again to copy the rest")}
 	case errors.Is(err, filecopy.ErrNoSource):
 		return &exitError{exitAbsent, err}
-	case errors.Is(err, filecopy.ErrFolder) || client.IsInvalidArgument(err):
+	case errors.Is(err, filecopy.ErrFolder) || errors.Is(err, filecopy.ErrStream) || client.IsInvalidArgument(err):
 		return usage(err)
 	}
 	return err

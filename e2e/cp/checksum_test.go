@@ -18,7 +18,14 @@ func (r *rig) verifies(dir, content string) {
 	r.damageReads()
 	r.cp(1, "-r @/"+dir+" "+dir, "do not have the object's checksum")
 	r.has(dir, files{})
+	out, errs := r.Exec(1, r.command("@/"+dir+"/f -"))
+	if r.Mentions(errs, "discard the output"); len(out) == len(content) {
+		r.Error("a stream got the end of a damaged object")
+	}
 	r.endpoint = r.store.URL
+	if out, _ := r.Exec(0, r.command("@/"+dir+"/f -")); out != content {
+		r.Errorf("a stream got %.40q", out)
+	}
 	r.cp(0, "-r @/"+dir+" "+dir)
 	r.has(dir, files{"f": content})
 	r.cp(0, "-r @/"+dir+" "+dir, "Skipped 1 file ")

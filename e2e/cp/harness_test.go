@@ -1,6 +1,7 @@
 package cp
 
 import (
+	"fmt"
 	"io/fs"
 	"maps"
 	"net/http"
@@ -15,9 +16,18 @@ import (
 
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 const partBytes = 16 << 20
+
+func TestMain(m *testing.M) {
+	if err := testenv.PrivateMounts(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	os.Exit(m.Run())
+}
 
 func TestCp(t *testing.T) {
 	shared := stores.New(t)
@@ -28,6 +38,16 @@ func TestCp(t *testing.T) {
 		"a-rerun-copies-only-differences":        testRerun,
 		"links-in-the-source-are-followed":       testSourceLinks,
 		"no-key-writes-outside":                  testEscapes,
+		"no-key-writes-through-a-link":           testCheckpointLinks,
+		"an-equal-file-behind-a-link-is-skipped": testHuggingFaceCache,
+		"only-the-named-files-change":            testRandomTrees,
+		"a-replaced-file-keeps-its-owner":        testOwners,
+		"keys-that-differ-in-case-share-no-file": testIgnoredCase,
+		"streams-are-written-in-place":           testStreams,
+		"a-stream-never-mixes-versions":          testChangedStream,
+		"a-slow-reader-holds-the-stream-back":    testSlowReader,
+		"patterns-leave-paths-out":               testExclude,
+		"a-dry-run-changes-nothing":              testDryRun,
 		"a-profile-is-enough":                    testProfile,
 		"every-kind-of-checksum-is-verified":     testChecksums,
 		"no-checksum-is-no-proof":                testNoProof,

@@ -48,13 +48,15 @@ func testTree(r *rig) {
 	r.write("in", tree)
 	r.Check(os.MkdirAll(r.path("in/hollow/folder"), 0o755))
 	r.cp(0, "-r in @/p+%", "Copied 1100 files")
+	r.showsTotal("-r in @/stalled --exclude empty", 20, "20/1099 files (590 KiB)")
+	r.showsTotal("-r @/p+% stalled --exclude empty", 1, "128/1099 files (590 KiB)")
 	requests := r.countRequests()
 	r.cp(0, "-r @/p+% out", "Copied 1100 files")
 	r.has("out", tree)
 	r.has("out/hollow/folder", files{})
 	r.cp(0, "-r @/p+% out", "Skipped 1100 files")
 	r.cp(0, "-r in @/p+%", "Skipped 1100 files")
-	if n := requests.Load(); n > 40 {
+	if n := requests.Load(); n > 42 {
 		r.Errorf("a download and two reruns took %d requests", n)
 	}
 }
@@ -95,13 +97,15 @@ func testEscapes(r *rig) {
 	for name, to := range map[string]string{"up": "../outside", "abs": r.path("top/outside"), "link": "../outside/kept", "in": "real"} {
 		r.Check(os.Symlink(to, r.path("top/out/"+name)))
 	}
-	refused := []string{"../outside/kept", "a/../../x", "/x", "a//b", "./x", "up/kept", "up/new/x", "abs/x", "link", "real", "real/file/x", "data/"}
-	for _, key := range append(refused, "in/ok") {
+	refused := []string{"../outside/kept", "a/../../x", "/x", "a//b", "./x", "up/kept", "up/new/x", "abs/x", "link", "real", "real/file/x", "data/", "in/file"}
+	for _, key := range append(refused, "real/ok") {
 		r.put("p/"+key, "new")
 	}
 	r.cp(1, "-r @/p top/out", fmt.Sprintf("could not copy %d files", len(refused)))
 	r.has("top", files{"outside/kept": "kept", "out/real/file": "old", "out/real/ok": "new"})
-	r.cp(0, "@/p/a//b top/out/link") // the user may name any key and any file
+	r.cp(1, "@/p/a//b top/out/link", "is a symbolic link")
+	r.has("top/outside", files{"kept": "kept"})
+	r.cp(0, "@/p/a//b top/out/up/kept") // the user may name any key and any folder
 	r.has("top/outside", files{"kept": "new"})
 }
 

@@ -142,7 +142,7 @@ func (r *run) compare(ctx context.Context, o object, data io.ReaderAt, p purpose
 		return r.compareChecksum(ctx, o.checksum, data, o.size)
 	}
 	byETag := unknown
-	if want, err := hex.DecodeString(o.etag); err == nil && len(want) == md5.Size && !o.randomETag {
+	if want, ok := o.md5(); ok {
 		got, err := hashRange(ctx, md5.New(), data, 0, o.size)
 		if byETag = verdictOf(got, want); err != nil || byETag == equal {
 			return byETag, err
@@ -157,14 +157,28 @@ func (r *run) compare(ctx context.Context, o object, data io.ReaderAt, p purpose
 			return r.compareChecksum(ctx, o.checksum, data, o.size)
 		}
 	}
-	_, suffix, _ := strings.Cut(o.etag, "-")
-	if count, err := strconv.Atoi(suffix); err == nil && count >= 1 && count <= maxParts {
-		return r.compareParts(ctx, o, count, data, p)
+	if o.partCount() > 0 {
+		return r.compareParts(ctx, o, data, p)
 	}
 	if o.randomETag {
 		return unknown, nil
 	}
 	return byETag, nil
+}
+
+// md5 returns the ETag if that may be the MD5 of the object.
+func (o object) md5() (sum []byte, ok bool) {
+	sum, err := hex.DecodeString(o.etag)
+	return sum, err == nil && len(sum) == md5.Size && !o.randomETag
+}
+
+// partCount is 0 unless the ETag is that of a multipart upload.
+func (o object) partCount() int {
+	_, suffix, _ := strings.Cut(o.etag, "-")
+	if count, err := strconv.Atoi(suffix); err == nil && count >= 1 && count <= maxParts {
+		return count
+	}
+	return 0
 }
 
 func (r *run) compareChecksum(ctx context.Context, c checksum, data io.ReaderAt, size int64) (verdict, error) {
@@ -183,13 +197,12 @@ func (r *run) compareChecksum(ctx context.Context, c checksum, data io.ReaderAt,
 }
 
 // compareParts compares with the parts' checksums or, to skip, with the MD5 of their MD5s.
-func (r *run) compareParts(ctx context.Context, o object, count int, data io.ReaderAt, p purpose) (verdict, error) {
-	parts, err := r.headParts(ctx, o, count, p)
-	if s := status(err); s == http.StatusBadRequest || s == http.StatusRequestedRangeNotSatisfiable || s == http.StatusNotImplemented {
-		return unknown, nil // the store does not describe parts
-	} else if err != nil || parts == nil {
+func (r *run) compareParts(ctx context.Context, o object, data io.ReaderAt, p purpose) (verdict, error) {
+	parts, err := r.headParts(ctx, o, p)
+	if err != nil || parts == nil {
 		return unknown, err
 	}
+	count := len(parts)
 	offsets := make([]int64, count+1)
 	byChecksum := true
 	var want []byte
@@ -197,9 +210,6 @@ func (r *run) compareParts(ctx context.Context, o object, count int, data io.Rea
 		offsets[i+1] = offsets[i] + part.size
 		byChecksum = byChecksum && p.accepts(part.checksum)
 		want = append(want, part.checksum.value...)
-	}
-	if offsets[count] != o.size {
-		return unknown, nil
 	}
 	sums := make([][]byte, count)
 	err = each(ctx, count, r.width(o.size), func(ctx context.Context, i int) (err error) {
@@ -220,16 +230,31 @@ func (r *run) compareParts(ctx context.Context, o object, count int, data io.Rea
 	return unknown, err
 }
 
-// headParts returns nil if the first part shows that they cannot serve the purpose.
-func (r *run) headParts(ctx context.Context, o object, count int, p purpose) ([]object, error) {
-	first, err := r.store.head(ctx, o.key, o.etag, 1)
-	if err != nil || (!p.accepts(first.checksum) && (p == toVerify || o.randomETag)) {
+// headParts returns nil if there are none, or if what the store says of them cannot serve the purpose.
+func (r *run) headParts(ctx context.Context, o object, p purpose) ([]object, error) {
+	parts := make([]object, o.partCount())
+	if len(parts) == 0 {
+		return nil, nil
+	}
+	var err error
+	if parts[0], err = r.store.head(ctx, o.key, o.etag, 1); err == nil {
+		if !p.accepts(parts[0].checksum) && (p == toVerify || o.randomETag) {
+			return nil, nil
+		}
+		err = each(ctx, len(parts)-1, r.width(o.size), func(ctx context.Context, i int) (err error) {
+			parts[i+1], err = r.store.head(ctx, o.key, o.etag, i+2)
+			return err
+		})
+	}
+	if s := status(err); s == http.StatusBadRequest || s == http.StatusRequestedRangeNotSatisfiable || s == http.StatusNotImplemented {
+		return nil, nil // the store does not describe parts
+	}
+	var size int64
+	for _, part := range parts {
+		size += part.size
+	}
+	if err != nil || size != o.size {
 		return nil, err
 	}
-	parts := make([]object, count)
-	parts[0] = first
-	return parts, each(ctx, count-1, r.width(o.size), func(ctx context.Context, i int) (err error) {
-		parts[i+1], err = r.store.head(ctx, o.key, o.etag, i+2)
-		return err
-	})
+	return parts, nil
 }

@@ -11,10 +11,14 @@
 //	transfer.go   requests with data, and when they use HTTP
 //	buffers.go    the memory budget
 //	checksum.go   comparing bytes with an object
+//	exclude.go    the patterns of --exclude
 //	walk.go       the files to upload
 //	upload.go     one file; multipart.go for a large one
 //	list.go       the objects to download
 //	download.go   one object, or a batch of small ones
 //	folder.go     the destination's folders, and the leftovers of a killed run
-//	partial.go    a file that is not complete yet
+//	casefold.go   keys that differ only in case
+//	partial.go    a file that is not complete yet; owner.go for what it keeps of the old one
+//	inspect.go    the pass that changes nothing: dry runs, and keys behind symbolic links
+//	stream.go     standard output, pipes and devices; verifier.go for their checksums
 package filecopy

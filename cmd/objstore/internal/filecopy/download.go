@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io/fs"
 	"slices"
 
 	"objstore/client"
@@ -20,23 +21,43 @@ type target struct {
 	name   string
 }
 
+// existing describes what has the target's name, or returns nil.
+func (t target) existing() fs.FileInfo {
+	if t.folder.created {
+		return nil
+	}
+	info, _ := t.folder.tree.root.Lstat(t.folder.path + t.name) // a write reports the error
+	return info
+}
+
 // mayBeEqual reports whether there is a file of the object's size.
 func (t target) mayBeEqual() bool {
-	if t.folder.created {
+	info := t.existing()
+	return info != nil && info.Mode().IsRegular() && info.Size() == t.size
+}
+
+// deferLink reports whether the target is a symbolic link, and leaves it to inspectLinks if so.
+func (t target) deferLink() bool {
+	info := t.existing()
+	if info == nil || info.Mode().Type() != fs.ModeSymlink {
 		return false
 	}
-	info, err := t.folder.tree.root.Lstat(t.folder.path + t.name)
-	return err == nil && info.Mode().IsRegular() && info.Size() == t.size
+	t.folder.tree.linked.Add(1)
+	return true
+}
+
+func (r *run) isUpToDate(ctx context.Context, t target) bool {
+	return t.mayBeEqual() && r.hasEqualFile(ctx, t.object, t.folder.tree.root.OpenFile, t.folder.path+t.name)
 }
 
 // hasEqualFile also syncs the file, which another program may have just written.
-func (r *run) hasEqualFile(ctx context.Context, t target) bool {
-	f, err := openLocal(t.folder.tree.root.OpenFile, t.folder.path+t.name)
+func (r *run) hasEqualFile(ctx context.Context, o object, open opener, name string) bool {
+	f, err := openLocal(open, name)
 	if err != nil {
 		return false
 	}
 	defer f.Close() //nolint:errcheck // only read
-	return r.provenEqual(ctx, t.object, f) && f.Sync() == nil
+	return r.provenEqual(ctx, o, f) && f.Sync() == nil
 }
 
 // download copies one object with requests of its own.
@@ -48,11 +69,11 @@ func (r *run) download(ctx context.Context, t target) {
 				return 0, err
 			}
 		}
-		if t.mayBeEqual() && r.hasEqualFile(ctx, t) {
+		if r.isUpToDate(ctx, t) {
 			return skipped, nil
 		}
 		err = t.write(func(f *partial) (err error) {
-			result, err = verified(r.readRanges(ctx, t.object, f))
+			result, err = verified(r.fill(ctx, t.object, f))
 			return err
 		})
 		return result, err
@@ -71,15 +92,31 @@ func verified(v verdict, err error) (outcome, error) {
 	return copied, nil
 }
 
-// readRanges writes an object to f. Each range requires the ETag, so two versions never mix.
-// A CRC is computed as the ranges arrive; for any other checksum, the file is read back.
-func (r *run) readRanges(ctx context.Context, o object, f *partial) (verdict, error) {
+// fill writes an object to f. A CRC is computed as the ranges arrive; for any other checksum, the
+// file is read back.
+func (r *run) fill(ctx context.Context, o object, f *partial) (verdict, error) {
 	if err := f.reserve(o.size, o.checksum.isCRC()); err != nil {
 		return unknown, err
 	}
+	crcs := newCRCVerifier(o)
+	err := r.readRanges(ctx, o, func(_ context.Context, i int, p []byte) error {
+		crcs.addRange(i, p)
+		return f.writeRange(p, int64(i)*rangeBytes)
+	})
+	switch {
+	case err != nil:
+		return unknown, err
+	case o.checksum.isCRC():
+		return crcs.verdict(), nil
+	}
+	return r.compare(ctx, o, f, toVerify)
+}
+
+// readRanges lends each range of an object to use. The reads start in order, and run concurrently.
+// Each requires the ETag, so two versions never mix.
+func (r *run) readRanges(ctx context.Context, o object, use func(ctx context.Context, i int, p []byte) error) error {
 	cut := pieces{o.size, rangeBytes}
-	sums := make([][]byte, cut.count())
-	err := each(ctx, len(sums), r.width(o.size), func(ctx context.Context, i int) error {
+	return each(ctx, cut.count(), r.width(o.size), func(ctx context.Context, i int) error {
 		offset, n := cut.at(i)
 		return r.withBuffer(ctx, n, func(b *buffer) error {
 			var got client.Result
@@ -93,19 +130,9 @@ func (r *run) readRanges(ctx context.Context, o object, f *partial) (verdict, er
 			if got.ETag != o.etag || got.Bytes != n {
 				return errChanged
 			}
-			if o.checksum.isCRC() {
-				sums[i] = sumOf(o.checksum.algorithm, b.Bytes()[:n])
-			}
-			return f.writeRange(b.Bytes()[:n], offset)
+			return use(ctx, i, b.Bytes()[:n])
 		})
 	})
-	switch {
-	case err != nil:
-		return unknown, err
-	case o.checksum.isCRC():
-		return verdictOf(joinCRCs(o.checksum.algorithm, cut, sums), o.checksum.value), nil
-	}
-	return r.compare(ctx, o, f, toVerify)
 }
 
 // withoutEqual skips the objects whose files are equal, and returns the others.
@@ -122,7 +149,7 @@ func (r *run) withoutEqual(ctx context.Context, batch []target, width int) []tar
 		if found != nil && found[i].Err == nil {
 			t.object = objectOf(t.key, found[i])
 		}
-		if !t.mayBeEqual() || !r.hasEqualFile(ctx, t) {
+		if !r.isUpToDate(ctx, t) {
 			return false
 		}
 		r.report.count(skipped, t.size)

@@ -12,17 +12,19 @@ import (
 	"syscall"
 )
 
-// tree is the destination of a download. Every access goes through an os.Root, so neither a key nor
-// a symbolic link leads outside it.
+// tree is the destination of a download. It enters no symbolic link. Every access also goes through
+// an os.Root, so not even a link that appears meanwhile leads outside it.
 //
 // A name is durable only once its folder is synced, and one sync for each file would double the cost
 // of small files. A listing has all keys of a folder in a row. So the tree holds only the folders that
 // lead to the current key, and a folder is synced when the listing and its last job have left it.
 type tree struct {
-	root       *os.Root
-	sweepLimit int64       // entries of a folder that are searched for leftovers
-	fail       func(error) // is told of a failed sync
-	open       []*folder   // from the root down; only the listing's goroutine uses it
+	root        *os.Root
+	sweepLimit  int64        // entries of a folder that are searched for leftovers
+	fail        func(error)  // is told of a failed sync
+	open        []*folder    // from the root down; only the listing's goroutine uses it
+	linked      atomic.Int64 // keys that are left to inspectLinks
+	ignoresCase bool
 }
 
 type folder struct {
@@ -30,6 +32,7 @@ type folder struct {
 	path    string // "" for the root; otherwise it ends with a slash
 	created bool   // by this run
 	users   atomic.Int64
+	claimed map[string]string // see claim; only the listing's goroutine uses it
 }
 
 func openTree(dir string, sweepLimit int64, fail func(error)) (*tree, error) {
@@ -89,14 +92,32 @@ func (t *tree) enter(path string) (*folder, error) {
 			return last, nil
 		}
 		name, _, _ := strings.Cut(below, "/")
+		if err := last.claim(name); err != nil {
+			return nil, err
+		}
 		err := t.root.Mkdir(last.path+name, 0o777)
-		if err == nil || errors.Is(err, fs.ErrExist) {
-			err = t.push(last.path+name+"/", err == nil)
+		created := err == nil
+		if errors.Is(err, fs.ErrExist) {
+			err = t.checkFolder(last.path + name)
+		}
+		if err == nil {
+			err = t.push(last.path+name+"/", created)
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
+}
+
+func (t *tree) checkFolder(path string) error {
+	info, err := t.root.Lstat(path)
+	switch {
+	case err != nil || info.IsDir():
+		return err
+	case info.Mode().Type() == fs.ModeSymlink:
+		return errLinked
+	}
+	return inTheWay(path, "folder")
 }
 
 func (t *tree) push(path string, created bool) error {

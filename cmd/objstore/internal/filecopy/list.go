@@ -1,6 +1,7 @@
 package filecopy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,17 @@ func checkPath(name string) error {
 		return errors.New(`the key has an empty, ".", ".." or reserved element; copy it alone, and name the file`)
 	}
 	return nil
+}
+
+// checkKey decides whether an object can be part of a tree, at a path below it.
+func checkKey(o object, relative string) error {
+	switch {
+	case isFolder(relative) && o.size > 0:
+		return errors.New("the key names a folder, but the object has data; read it with aws s3api get-object")
+	case relative == "":
+		return nil
+	}
+	return checkPath(strings.TrimSuffix(relative, "/"))
 }
 
 func (r *run) downloadAll(ctx context.Context) error {
@@ -57,14 +69,34 @@ func (r *run) downloadAll(ctx context.Context) error {
 }
 
 func (r *run) downloadSingle(ctx context.Context, o object) error {
+	if r.Exclude.match(path.Base(o.key)) {
+		r.report.excluded.Add(1)
+		return nil
+	}
+	r.report.total.Store(&tally{1, o.size})
+	if r.stream != nil {
+		r.downloadStream(ctx, o)
+		return nil
+	}
+	if r.toStream() && r.DryRun != nil {
+		r.plan(r.url(o.key), r.local, o.size, false)
+		r.report.count(copied, o.size)
+		return nil
+	}
 	dir, name := filepath.Split(r.local)
 	if info, err := os.Stat(r.local); name == "" || (err == nil && info.IsDir()) {
-		dir, name = r.local, path.Base(o.key)
+		dir, name = asFolder(r.local), path.Base(o.key)
 		if err := checkPath(name); err != nil {
 			return err
 		}
-	} else if resolved, err := filepath.EvalSymlinks(r.local); err == nil { // the user chose it, not a key
-		dir, name = filepath.Split(resolved)
+	}
+	p, err := inspect(dir, name)
+	if err != nil {
+		return err
+	}
+	if r.DryRun != nil || p.link != "" {
+		r.inspectObject(ctx, o, p)
+		return nil
 	}
 	// Searching a huge folder for leftovers must not cost much more than the copy.
 	t, err := openTree(dir, 10_000+o.size>>10, r.stop)
@@ -72,8 +104,6 @@ func (r *run) downloadSingle(ctx context.Context, o object) error {
 		return err
 	}
 	defer t.close()
-	r.report.foundBytes.Add(o.size)
-	r.report.walked.Store(true)
 	r.download(ctx, target{object: o, folder: t.open[0], name: name})
 	return nil
 }
@@ -81,52 +111,92 @@ func (r *run) downloadSingle(ctx context.Context, o object) error {
 // lister turns a listing into jobs.
 type lister struct {
 	*run
-	tree         *tree
+	tree         *tree // nil in a dry run, which uses the inspector instead
+	inspector    inspector
 	pending      []target // small objects
 	pendingBytes int64
 }
 
 // downloadFolder creates nothing unless the prefix has an object, or is a whole bucket.
 func (r *run) downloadFolder(ctx context.Context, prefix string) (found bool, err error) {
-	l := &lister{run: r}
-	defer l.finish(ctx)
-	for token, more := "", true; more; more = token != "" {
-		var page []object
-		if page, token, err = r.store.list(ctx, prefix, token); err != nil {
-			return false, fmt.Errorf("list %q: %s", r.url(prefix), describe(err))
+	l := &lister{run: r, inspector: inspector{run: r}}
+	err = r.store.eachPage(ctx, prefix, "", func(page []object, next string) (err error) {
+		if !found && (len(page) > 0 || prefix == "") {
+			found = true
+			r.countObjects(ctx, prefix, page, next)
+			err = l.open()
 		}
-		if l.tree == nil && (len(page) > 0 || prefix == "") {
-			if l.tree, err = openTree(r.local, math.MaxInt64, r.stop); err != nil {
-				return false, err
-			}
+		for i := 0; i < len(page) && err == nil; i++ {
+			l.visit(ctx, page[i], page[i].key[len(prefix):])
 		}
-		for _, o := range page {
-			r.report.foundBytes.Add(o.size)
-		}
-		r.report.walked.Store(token == "")
-		for _, o := range page {
-			if err := l.add(ctx, o, o.key[len(prefix):]); err != nil {
-				r.fail(ctx, r.url(o.key), err)
-			}
-		}
+		return cmp.Or(err, ctx.Err())
+	})
+	l.finish(ctx)
+	if err == nil && l.tree != nil && l.tree.linked.Load() > 0 {
+		err = r.inspectLinks(ctx, prefix, l.tree.linked.Load())
 	}
-	return l.tree != nil, nil
+	return found, err
+}
+
+// countObjects finds the total from a first page and the token of the next.
+func (r *run) countObjects(ctx context.Context, prefix string, first []object, next string) {
+	var total tally
+	add := func(page []object, _ string) error {
+		for _, o := range page {
+			if !isFolder(o.key) && !r.Exclude.match(o.key[len(prefix):]) {
+				total.add(o.size)
+			}
+		}
+		return nil
+	}
+	_ = add(first, next)
+	r.countAhead(ctx, func(ctx context.Context) (_ *tally, err error) {
+		if next != "" {
+			err = r.store.eachPage(ctx, prefix, next, add)
+		}
+		return &total, err
+	})
+}
+
+func (l *lister) open() (err error) {
+	if l.DryRun != nil {
+		return nil
+	}
+	if l.tree, err = openTree(l.local, math.MaxInt64, l.stop); err == nil {
+		l.tree.ignoresCase = ignoresCase(l.tree.root)
+	}
+	return err
+}
+
+func (l *lister) visit(ctx context.Context, o object, relative string) {
+	if l.Exclude.match(relative) {
+		l.report.excluded.Add(1)
+		return
+	}
+	err := checkKey(o, relative)
+	if err == nil && l.DryRun != nil {
+		err = l.inspector.add(ctx, o, relative)
+	} else if err == nil {
+		err = l.add(ctx, o, relative)
+	}
+	if errors.Is(err, errLinked) {
+		l.tree.linked.Add(1)
+	} else if err != nil {
+		l.fail(ctx, l.url(o.key), err)
+	}
 }
 
 // add queues an object for a path within the tree.
 func (l *lister) add(ctx context.Context, o object, relative string) error {
-	if isFolder(relative) && o.size > 0 {
-		return errors.New("the key names a folder, but the object has data; read it with aws s3api get-object")
-	}
-	if relative == "" || ctx.Err() != nil {
+	if ctx.Err() != nil {
 		return nil
-	}
-	if err := checkPath(strings.TrimSuffix(relative, "/")); err != nil {
-		return err
 	}
 	dir, name := path.Split(relative)
 	f, err := l.tree.enter(dir)
 	if err != nil || name == "" {
+		return err
+	}
+	if err := f.claim(name); err != nil {
 		return err
 	}
 	f.users.Add(1)
@@ -134,7 +204,9 @@ func (l *lister) add(ctx context.Context, o object, relative string) error {
 	if o.size > smallBytes || !l.store.objstore {
 		l.start(l.width(o.size), func() {
 			defer f.release()
-			l.download(ctx, t)
+			if !t.deferLink() {
+				l.download(ctx, t)
+			}
 		})
 		return nil
 	}
@@ -152,7 +224,8 @@ func (l *lister) startPending(ctx context.Context) {
 	l.pending, l.pendingBytes = nil, 0
 	width := min(batchWidth, l.Concurrency)
 	l.start(width, func() {
-		l.downloadBatch(ctx, l.withoutEqual(ctx, batch, width), room, width)
+		files := remaining(batch, width, func(_ int, t target) bool { return t.deferLink() })
+		l.downloadBatch(ctx, l.withoutEqual(ctx, files, width), room, width)
 		for _, t := range batch {
 			t.folder.release()
 		}
@@ -160,9 +233,10 @@ func (l *lister) startPending(ctx context.Context) {
 }
 
 func (l *lister) finish(ctx context.Context) {
+	l.inspector.flush(ctx)
 	if l.tree != nil {
 		l.startPending(ctx)
-		l.wait()
+		l.jobs.Wait()
 		l.tree.close()
 	}
 }

@@ -18,6 +18,12 @@ const directAlignment = 64 << 10
 
 var partialName = regexp.MustCompile(`^\.objstore-cp-[0-9a-f]{16}\.partial$`)
 
+func newPartialName() string { return fmt.Sprintf(".objstore-cp-%016x.partial", rand.Uint64()) }
+
+func lockPartial(f *os.File) {
+	_ = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) // not every file system has locks
+}
+
 func isLeftover(e fs.DirEntry) bool { return e.Type().IsRegular() && partialName.MatchString(e.Name()) }
 
 // partial is a download under a temporary name. Its writer holds a lock on it, which tells it apart
@@ -42,24 +48,26 @@ func (t target) write(fill func(*partial) error) error {
 	old, err := dir.Lstat(t.name)
 	switch {
 	case err == nil && !old.Mode().IsRegular():
-		return fmt.Errorf("%q exists and is not a regular file; remove it, or copy elsewhere", t.folder.path+t.name)
+		return inTheWay(t.folder.path+t.name, "regular file")
 	case err == nil:
-		mode = old.Mode().Perm() // a private file stays private
+		mode = 0o600 // until it has the old file's owner
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
-	f := &partial{dir: dir, name: fmt.Sprintf(".objstore-cp-%016x.partial", rand.Uint64())}
+	f := &partial{dir: dir, name: newPartialName()}
 	// O_NONBLOCK means nothing for a file, but saves the runtime four calls of fcntl.
 	if f.File, err = dir.OpenFile(f.name, os.O_RDWR|os.O_CREATE|os.O_EXCL|unix.O_NONBLOCK, mode); err != nil {
 		return err
 	}
-	// Not every file system has locks, modes and times.
-	_ = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+	lockPartial(f.File)
 	if old != nil {
-		_ = f.Chmod(mode)
+		err = f.inherit(asFolder(t.folder.tree.root.Name())+t.folder.path+t.name, old)
 	}
-	if err = fill(f); err == nil {
-		_ = dir.Chtimes(f.name, time.Time{}, t.modified)
+	if err == nil {
+		err = fill(f)
+	}
+	if err == nil {
+		_ = dir.Chtimes(f.name, time.Time{}, t.modified) // not every file system has times
 		err = f.publish(t.name)
 	}
 	if f.direct != nil {

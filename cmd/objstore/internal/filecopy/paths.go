@@ -12,6 +12,8 @@ var (
 	ErrNoSource = errors.New("the source does not exist")
 	// ErrFolder means that the source needs Options.Recursive.
 	ErrFolder = errors.New("the source is a folder; pass -r to copy it")
+	// ErrStream means that Options.Recursive was set for a destination that takes only one object.
+	ErrStream = errors.New("standard output, a pipe or a device takes one object; name it, and leave out -r")
 
 	s3URL    = regexp.MustCompile(`(?s)^[sS]3://([^/]*)/?(.*)$`)
 	otherURL = regexp.MustCompile(`^[a-z0-9]+://`)
@@ -40,8 +42,8 @@ func ParsePaths(source, dest string) (Paths, error) {
 	switch {
 	case p.bucket == "" || strings.Contains(p.bucket, ":"):
 		return p, errors.New("s3:// must be followed by a bucket's name; give the store's address with --endpoint-url")
-	case p.local == "-":
-		return p, errors.New("cp does not use standard input or output; name a file, or use aws s3 cp")
+	case p.local == "-" && p.upload:
+		return p, errors.New("cp does not read standard input; name a file, or use aws s3 cp")
 	case p.local == "" || otherURL.MatchString(p.local):
 		return p, fmt.Errorf("%q is not a local path; the current folder is \".\"", p.local)
 	}

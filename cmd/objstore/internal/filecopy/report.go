@@ -22,19 +22,35 @@ import (
 
 const (
 	progressInterval = 250 * time.Millisecond
-	inlineBytes      = 8 << 10 // the client uploads this much by HTTP, because that is faster
+	inlineBytes      = 8 << 10  // the client uploads this much by HTTP, because that is faster
+	fileCostBytes    = 64 << 10 // about as many bytes move in the time that creating a file takes
 	unregistered     = "memory could not be registered (see ulimit -l)"
 )
 
+// tally is an amount of work.
+type tally struct{ files, bytes int64 }
+
+func (t *tally) add(size int64) {
+	t.files++
+	t.bytes += size
+}
+
+// cost weighs files too, because a tree of tiny files takes long although it has few bytes.
+func (t *tally) cost() float64 { return float64(t.files)*fileCostBytes + float64(t.bytes) }
+
+// leftOut counts the paths that the user asked to leave out.
+type leftOut struct{ excluded, links atomic.Int64 }
+
 // report counts what a run has done. It is safe for concurrent use.
 type report struct {
-	began  time.Time
-	walked atomic.Bool // foundBytes is final
+	began time.Time
+	total atomic.Pointer[tally] // nil until all files are counted
+	leftOut
 
-	copied, unverified, skipped, failed            atomic.Int64 // files
-	unserved                                       atomic.Int64 // see maxUnserved
-	foundBytes, skippedBytes, rdmaBytes, httpBytes atomic.Int64
-	whyHTTP                                        atomic.Pointer[string] // the first reason
+	copied, unverified, skipped, failed              atomic.Int64 // files
+	unserved                                         atomic.Int64 // see maxUnserved
+	plannedBytes, skippedBytes, rdmaBytes, httpBytes atomic.Int64
+	whyHTTP                                          atomic.Pointer[string] // the first reason
 
 	screen sync.Mutex // orders the writes to these two
 	errors io.Writer
@@ -88,12 +104,18 @@ func explainDecline(reason string) string {
 func (r *report) noteHTTP(reason string) { r.whyHTTP.CompareAndSwap(nil, &reason) }
 
 func (r *report) warn(name, problem string) {
+	_ = r.print(r.errors, fmt.Sprintf("objstore: %s: %s\n", terminal.Quote(name), problem)) // the exit status tells too
+}
+
+// print writes a line in place of the meter.
+func (r *report) print(to io.Writer, line string) error {
 	r.screen.Lock()
 	defer r.screen.Unlock()
 	if r.meter != nil {
 		r.meter.Close()
 	}
-	fmt.Fprintf(r.errors, "objstore: %s: %s\n", terminal.Quote(name), problem)
+	_, err := io.WriteString(to, line)
+	return err
 }
 
 // describe returns an error as one line, without the names of the client's functions.
@@ -129,13 +151,26 @@ func (r *report) showProgress() (stop func()) {
 	}
 }
 
-// progress gives no share until the walk has found all files.
+// progress gives no share until all files are counted. Its text leaves room for the ETA in 80 columns.
 func (r *report) progress() (share float64, text string) {
-	share = -1
-	if total := r.foundBytes.Load(); r.walked.Load() && total > 0 {
-		share = float64(r.rdmaBytes.Load()+r.httpBytes.Load()+r.skippedBytes.Load()) / float64(total)
+	rdma, http := r.rdmaBytes.Load(), r.httpBytes.Load()
+	done := tally{r.copied.Load() + r.skipped.Load() + r.failed.Load(), rdma + http + r.skippedBytes.Load() + r.plannedBytes.Load()}
+	total := r.total.Load()
+	if total == nil || total.files == 0 {
+		return -1, files(done.files) + ", " + r.traffic()
 	}
-	return share, files(r.copied.Load()+r.skipped.Load()) + ", " + r.traffic()
+	text = fmt.Sprintf("%d/%s (%s)", done.files, files(total.files), humanize.IBytes(uint64(total.bytes)))
+	if rdma > http {
+		text += ", " + r.rate() + " by RDMA"
+	} else if http > 0 {
+		text += ", " + r.rate() + " by HTTP"
+	}
+	return done.cost() / total.cost(), text
+}
+
+func (r *report) rate() string {
+	moved := r.rdmaBytes.Load() + r.httpBytes.Load()
+	return humanize.IBytes(uint64(float64(moved)/time.Since(r.began).Seconds())) + "/s"
 }
 
 func files(n int64) string { return plural.Count(int(n), "file") }
@@ -152,8 +187,26 @@ func (r *report) traffic() string {
 	if len(amounts) == 0 {
 		return "no data moved"
 	}
-	rate := float64(rdma+http) / time.Since(r.began).Seconds()
-	return strings.Join(amounts, " and ") + ", " + humanize.IBytes(uint64(rate)) + "/s"
+	return strings.Join(amounts, " and ") + ", " + r.rate()
+}
+
+// notCopied returns a line for each reason why files needed no copy.
+func (r *report) notCopied() (lines string) {
+	if n := r.skipped.Load(); n > 0 {
+		lines += fmt.Sprintf("Skipped %s with equal contents.\n", files(n))
+	}
+	if n := r.excluded.Load(); n > 0 {
+		lines += fmt.Sprintf("Left out %s because of --exclude.\n", plural.Count(int(n), "path"))
+	}
+	if n := r.links.Load(); n > 0 {
+		lines += fmt.Sprintf("Left out %s because of --no-follow-symlinks.\n", plural.Count(int(n), "symbolic link"))
+	}
+	return lines
+}
+
+func (r *report) planSummary() string {
+	size := humanize.IBytes(uint64(r.plannedBytes.Load()))
+	return fmt.Sprintf("Would copy %s, %s. Nothing was changed.\n", files(r.copied.Load()), size) + r.notCopied()
 }
 
 // summary prefers whyHTTP, if that is set, to the reason of a single transfer.
@@ -169,9 +222,7 @@ func (r *report) summary(nodes []client.NodeStatus, whyHTTP string, warning erro
 	}
 	text := fmt.Sprintf("Copied %s in %s through %s: %s.\n", files(r.copied.Load()),
 		time.Since(r.began).Round(10*time.Millisecond), plural.Count(used, "node"), r.traffic())
-	if n := r.skipped.Load(); n > 0 {
-		text += fmt.Sprintf("Skipped %s with equal contents.\n", files(n))
-	}
+	text += r.notCopied()
 	if n := r.unverified.Load(); n > 0 {
 		text += fmt.Sprintf("The store has no checksum for %s, so only the size was verified.\n", files(n))
 	}

@@ -38,6 +38,8 @@ type Options struct {
 	Nodes        string // if set, replaces Client.Endpoint once that has answered as objstore
 	Recursive    bool
 	SkipSymlinks bool
+	Exclude      Patterns
+	DryRun       io.Writer    // if set, nothing is changed, and it gets a line for each file that would be
 	Concurrency  int          // at least 1
 	Errors       io.Writer    // gets a line for each file that is not copied
 	Meter        *watch.Meter // may be nil
@@ -50,10 +52,12 @@ type run struct {
 	store   *store
 	buffers *buffers
 	report  *report
+	stream  *stream // nil unless the data goes to one
 
-	stop  context.CancelCauseFunc
-	slots *semaphore.Weighted // Concurrency of them
-	jobs  sync.WaitGroup
+	stop     context.CancelCauseFunc
+	slots    *semaphore.Weighted // Concurrency of them
+	jobs     sync.WaitGroup
+	counting sync.WaitGroup // see countAhead
 
 	rdmaForbidden atomic.Bool
 }
@@ -61,12 +65,21 @@ type run struct {
 // Run copies, and returns lines that say what it did. It goes on after a failure that concerns only
 // one file. If the error is nil, every file is durable at the destination.
 func Run(ctx context.Context, paths Paths, o Options) (summary string, err error) {
+	var to *stream
+	if paths.toStream() && o.Recursive {
+		return "", ErrStream
+	} else if paths.toStream() && o.DryRun == nil { // first, so that a pipe's reader sees the end after any failure
+		if to, err = openStream(ctx, paths.local); err != nil {
+			return "", err
+		}
+		defer func() { err = cmp.Or(err, to.file.Close()) }()
+	}
 	s, err := connect(ctx, paths, o)
 	if err != nil {
 		return "", err
 	}
 	defer s.close()
-	r := &run{Options: o, Paths: paths, store: s, report: newReport(o), slots: semaphore.NewWeighted(int64(o.Concurrency))}
+	r := &run{Options: o, Paths: paths, store: s, stream: to, report: newReport(o), slots: semaphore.NewWeighted(int64(o.Concurrency))}
 	r.buffers = newBuffers(r.allocate, budgetBytes)
 	defer r.buffers.close()
 	ctx, r.stop = context.WithCancelCause(ctx)
@@ -78,16 +91,25 @@ func Run(ctx context.Context, paths Paths, o Options) (summary string, err error
 	} else {
 		err = r.downloadAll(ctx)
 	}
-	r.wait()
+	r.jobs.Wait()
 	stopProgress()
 	err = cmp.Or(context.Cause(ctx), err)
+	r.stop(nil)
+	r.counting.Wait()
+	unused := ""
+	if err == nil { // so every path has met the patterns
+		unused = o.Exclude.unused()
+	}
 	if failed := r.report.failed.Load(); err == nil && failed > 0 {
 		err = fmt.Errorf("could not copy %s", plural.Count(int(failed), "file"))
 	}
 	if err != nil && r.report.copied.Load()+r.report.skipped.Load() == 0 {
 		return "", err
 	}
-	return r.report.summary(s.data.Nodes(), s.whyHTTP(), s.data.TransportWarning()), err
+	if o.DryRun != nil {
+		return r.report.planSummary() + unused, err
+	}
+	return r.report.summary(s.data.Nodes(), s.whyHTTP(), s.data.TransportWarning()) + unused, err
 }
 
 // width is how many pieces of a file move at once.
@@ -104,10 +126,17 @@ func (r *run) start(slots int, job func()) {
 	})
 }
 
-// wait ends the walk, and waits for its jobs.
-func (r *run) wait() {
-	r.report.walked.Store(true)
-	r.jobs.Wait()
+// countAhead finds the total with a second walk, because the first one waits for the copies. The
+// copy does not depend on it: if it fails or is too slow, the progress only lacks a total.
+func (r *run) countAhead(ctx context.Context, count func(context.Context) (*tally, error)) {
+	if r.Meter == nil {
+		return
+	}
+	r.counting.Go(func() {
+		if total, err := count(ctx); err == nil {
+			r.report.total.Store(total)
+		}
+	})
 }
 
 // outcome is what became of a file without an error.
@@ -127,7 +156,7 @@ func (r *run) copyFile(ctx context.Context, name string, size int64, try func(at
 			r.report.count(result, size)
 			return
 		}
-		changed := errors.Is(err, errChanged) || status(err) == http.StatusPreconditionFailed
+		changed := hasChanged(err)
 		if changed {
 			err = errChanged
 		}
@@ -137,6 +166,10 @@ func (r *run) copyFile(ctx context.Context, name string, size int64, try func(at
 			return
 		}
 	}
+}
+
+func hasChanged(err error) bool {
+	return errors.Is(err, errChanged) || status(err) == http.StatusPreconditionFailed
 }
 
 // fail reports a file that is not copied. It ends the run if the other files would fail too.

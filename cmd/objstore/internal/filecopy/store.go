@@ -214,6 +214,21 @@ func (s *store) list(ctx context.Context, prefix, token string) (page []object, 
 	return parseListing(document, prefix, token)
 }
 
+// eachPage lists a prefix, from the page with this token or else the first. visit gets the token of
+// the next page, or "".
+func (s *store) eachPage(ctx context.Context, prefix, token string, visit func(page []object, next string) error) error {
+	for {
+		page, next, err := s.list(ctx, prefix, token)
+		if err != nil {
+			return fmt.Errorf("list %q: %s", "s3://"+s.bucket+"/"+prefix, describe(err))
+		}
+		if err := visit(page, next); err != nil || next == "" {
+			return err
+		}
+		token = next
+	}
+}
+
 func parseListing(document []byte, prefix, token string) (page []object, next string, err error) {
 	var listing struct {
 		XMLName                             xml.Name `xml:"ListBucketResult"`

@@ -30,6 +30,9 @@ func (r *run) withBuffer(ctx context.Context, n int64, f func(*buffer) error) er
 		r.stop(err)
 		return err
 	}
+	if errors.Is(err, errStillWriting) { // likewise, a blocked write may still read b
+		return err
+	}
 	r.buffers.put(b)
 	return err
 }

@@ -31,8 +31,11 @@ type localFile struct {
 	info fs.FileInfo
 }
 
+// opener is os.OpenFile, or that method of an os.Root.
+type opener func(string, int, fs.FileMode) (*os.File, error)
+
 // openLocal does not wait if the file has become a named pipe.
-func openLocal(open func(string, int, fs.FileMode) (*os.File, error), name string) (localFile, error) {
+func openLocal(open opener, name string) (localFile, error) {
 	f, err := open(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return localFile{}, err
@@ -92,10 +95,15 @@ func (r *run) uploadFile(ctx context.Context, s source) (outcome, error) {
 		return 0, err
 	}
 	defer f.Close() //nolint:errcheck // only read
-	if o, ok := r.existing(ctx, s); ok && r.provenEqual(ctx, o, f) {
+	o, exists := r.existing(ctx, s)
+	if exists && r.provenEqual(ctx, o, f) {
 		return skipped, nil
 	}
 	size := f.info.Size()
+	if r.DryRun != nil {
+		r.plan(s.path, r.url(s.key), size, exists)
+		return copied, nil
+	}
 	if size > pieceBytes {
 		return copied, r.uploadParts(ctx, s.key, f)
 	}
@@ -109,7 +117,7 @@ func (r *run) uploadFile(ctx context.Context, s source) (outcome, error) {
 
 // uploadMarker stores an empty folder as an empty object whose key ends with a slash.
 func (r *run) uploadMarker(ctx context.Context, s source) {
-	if _, ok := r.existing(ctx, s); ok {
+	if _, ok := r.existing(ctx, s); ok || r.DryRun != nil {
 		return
 	}
 	if err := r.withBuffer(ctx, 0, func(b *buffer) error { return r.put(ctx, s, b, 0) }); err != nil {

@@ -19,6 +19,15 @@ var errNotRegular = errors.New("it is not a regular file")
 
 // walker finds the files to upload. It reads folders in pages, so their size does not matter.
 type walker struct {
+	Options
+	root    string // the part of each path that no pattern has to match
+	found   func(source)
+	failed  func(path string, err error)
+	leftOut *leftOut
+}
+
+// uploader turns a walk into jobs.
+type uploader struct {
 	*run
 	pending []source // at most batchEntries
 }
@@ -36,37 +45,59 @@ func (r *run) uploadAll(ctx context.Context) error {
 	case !info.IsDir() && isFolder(key):
 		key += filepath.Base(r.local)
 	}
-	w := &walker{run: r}
-	w.visit(ctx, r.local, key, nil)
-	w.flush(ctx)
+	root, _ := filepath.Split(r.local)
+	if info.IsDir() {
+		root = asFolder(r.local)
+	}
+	r.countAhead(ctx, func(ctx context.Context) (*tally, error) {
+		total := &tally{}
+		count := func(s source) {
+			if !isFolder(s.key) {
+				total.add(s.size)
+			}
+		}
+		walker{r.Options, root, count, func(string, error) {}, &leftOut{}}.visit(ctx, r.local, key, nil)
+		return total, ctx.Err()
+	})
+	u := &uploader{run: r}
+	add := func(s source) { u.add(ctx, s) }
+	fail := func(path string, err error) { r.fail(ctx, path, err) }
+	walker{r.Options, root, add, fail, &r.report.leftOut}.visit(ctx, r.local, key, nil)
+	u.startPending(ctx)
 	return nil
 }
 
-// visit uploads a file or a folder. parents are the folders that led to it.
-func (w *walker) visit(ctx context.Context, path, key string, parents []fs.FileInfo) {
+// visit walks a file or a folder. parents are the folders that led to it.
+func (w walker) visit(ctx context.Context, path, key string, parents []fs.FileInfo) {
 	info, err := os.Stat(path)
+	isDir := err == nil && info.IsDir()
+	loops := isDir && slices.ContainsFunc(parents, func(p fs.FileInfo) bool { return os.SameFile(p, info) })
 	switch {
+	case isDir && w.Exclude.matchAllIn(asFolder(path)[len(w.root):]),
+		(!isDir || loops) && w.Exclude.match(path[len(w.root):]):
+		w.leftOut.excluded.Add(1)
+		return
 	case err != nil:
 		if _, notLink := os.Readlink(path); notLink == nil {
-			err = fmt.Errorf("%w; --no-follow-symlinks leaves links out", err)
+			err = fmt.Errorf("%w; leave the link out with --exclude", err)
 		}
 	case !utf8.ValidString(key) || len(key) > maxKeyBytes:
 		err = fmt.Errorf("a key must be UTF-8 and have at most %d bytes; rename it", maxKeyBytes)
 	case info.Mode().IsRegular():
-		w.add(ctx, source{path: path, key: key, size: info.Size()})
-	case !info.IsDir():
-		err = errNotRegular
-	case slices.ContainsFunc(parents, func(p fs.FileInfo) bool { return os.SameFile(p, info) }):
-		err = errors.New("it links to a folder that contains it; --no-follow-symlinks leaves links out")
+		w.found(source{path: path, key: key, size: info.Size()})
+	case !isDir:
+		err = fmt.Errorf("%w; leave it out with --exclude", errNotRegular)
+	case loops:
+		err = errors.New("it links to a folder that contains it; leave the link out with --exclude")
 	default:
 		err = w.visitFolder(ctx, asFolder(path), asFolder(key), append(parents, info))
 	}
 	if err != nil {
-		w.fail(ctx, path, err)
+		w.failed(path, err)
 	}
 }
 
-func (w *walker) visitFolder(ctx context.Context, path, prefix string, parents []fs.FileInfo) error {
+func (w walker) visitFolder(ctx context.Context, path, prefix string, parents []fs.FileInfo) error {
 	dir, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if err != nil {
 		return err
@@ -77,53 +108,48 @@ func (w *walker) visitFolder(ctx context.Context, path, prefix string, parents [
 		var entries []fs.DirEntry
 		entries, err = dir.ReadDir(batchEntries)
 		for _, e := range entries {
-			if isLeftover(e) || (w.SkipSymlinks && e.Type() == fs.ModeSymlink) {
-				continue
+			if w.SkipSymlinks && e.Type() == fs.ModeSymlink {
+				w.leftOut.links.Add(1)
+			} else if !isLeftover(e) {
+				empty = false
+				w.visit(ctx, path+e.Name(), prefix+e.Name(), parents)
 			}
-			empty = false
-			w.visit(ctx, path+e.Name(), prefix+e.Name(), parents)
 		}
 	}
 	if !errors.Is(err, io.EOF) {
 		return err
 	}
-	if empty && prefix != "" {
-		w.add(ctx, source{path: path, key: prefix})
+	if empty && prefix != "" && !w.Exclude.match(path[len(w.root):]) {
+		w.found(source{path: path, key: prefix})
 	}
 	return nil
 }
 
-func (w *walker) add(ctx context.Context, s source) {
-	w.report.foundBytes.Add(s.size)
-	if len(w.pending) == batchEntries {
-		w.startPending(ctx)
+func (u *uploader) add(ctx context.Context, s source) {
+	if len(u.pending) == batchEntries {
+		u.startPending(ctx)
 	}
-	w.pending = append(w.pending, s)
-}
-
-func (w *walker) flush(ctx context.Context) {
-	w.report.walked.Store(true)
-	w.startPending(ctx)
+	u.pending = append(u.pending, s)
 }
 
 // startPending looks up the pending files' keys together, and starts their uploads.
-func (w *walker) startPending(ctx context.Context) {
+func (u *uploader) startPending(ctx context.Context) {
 	var keys []string
-	for _, s := range w.pending {
+	for _, s := range u.pending {
 		keys = append(keys, s.key)
 	}
-	found := w.store.headBatch(ctx, keys)
-	for i, s := range w.pending {
+	found := u.store.headBatch(ctx, keys)
+	for i, s := range u.pending {
 		if found != nil {
 			s.found = &found[i]
 		}
-		w.start(w.width(s.size), func() {
+		u.start(u.width(s.size), func() {
 			if isFolder(s.key) {
-				w.uploadMarker(ctx, s)
+				u.uploadMarker(ctx, s)
 				return
 			}
-			w.copyFile(ctx, s.path, s.size, func(int) (outcome, error) { return w.uploadFile(ctx, s) })
+			u.copyFile(ctx, s.path, s.size, func(int) (outcome, error) { return u.uploadFile(ctx, s) })
 		})
 	}
-	w.pending = w.pending[:0]
+	u.pending = u.pending[:0]
 }
