@@ -37,6 +37,8 @@ type Bucket struct {
 	Status  *BucketStatus `json:"status,omitempty"` // nil is unknown
 	// PolicyWarnings has a line for each problem of the bucket's policy. A BucketList leaves it out.
 	PolicyWarnings string `json:"policy_warnings,omitempty"`
+	// Policy is the bucket's policy: "" is none, and nil is unknown. Only BucketsWithPolicies sets it.
+	Policy *string `json:"policy,omitempty"`
 }
 
 // BucketStatus is a bucket's settings and usage. Sizes are before erasure coding.
@@ -65,12 +67,6 @@ const (
 	UsageCounting    = "counting"    // the numbers are lower bounds
 	UsageUnavailable = "unavailable" // the cluster's format level keeps no counts
 )
-
-func (a *api) buckets(ctx context.Context, _ *call) (any, error) { return a.cfg.Buckets.Buckets(ctx) }
-
-func (a *api) bucket(ctx context.Context, c *call) (any, error) {
-	return a.cfg.Buckets.Bucket(ctx, c.target("bucket"))
-}
 
 func (a *api) setQuota(ctx context.Context, c *call) (any, error) {
 	name, text := c.target("bucket"), c.URL.Query().Get("bytes")

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"unicode/utf16"
 
 	"github.com/spf13/cobra"
 
@@ -34,12 +35,16 @@ backup of, so that its clients can fail over. Root is left out. So is a name tha
 else here, with all that depends on it. What was disabled stays disabled, but revocations after the
 backup are missing.
 
+No bucket is changed. The command prints the bucket policies that are missing here. A user who could
+do more here, because a Deny is missing or a bucket is this cluster's own, is imported but disabled.
+Set those policies or pass --accept-bucket, and run the command again.
+
 Run the command again after a failure, or to catch up with a newer backup. It sends the keys'
 secrets to the admin port, so use HTTPS or run it on a node.`,
-			"0  everything was imported, or would be",
+			"0  everything was imported, or would be, and no bucket here lacks its policy",
 			"1  the backup was refused, or the import ended early",
 			"2  invalid flags, key or credentials",
-			"3  some identities were skipped; the others were imported"),
+			"3  some identities were skipped or disabled, or a policy is missing; the others were imported"),
 		Example: `  objstore admin backup import-identities main.backup --key-file backup.key --dry-run ` +
 			`--ca-fingerprint 1eb1665123bb0ab115eb953d7035c7a970ba6a0cbfdd574d7c1345c1f3cd2143`,
 		Args: oneArgument("the backup file"),
@@ -51,6 +56,8 @@ secrets to the admin port, so use HTTPS or run it on a node.`,
 	parse.Var(f, &o.fingerprint, "ca-fingerprint", "", parseFingerprint, "`SHA256` of the other cluster's CA, from admin backup")
 	parse.AppendVar(f, &o.run.UsePolicies, "use-policy", parse.Verbatim,
 		"let this cluster's policy of this `name` stand in for the backup's; may be repeated")
+	parse.AppendVar(f, &o.run.AcceptBuckets, "accept-bucket", parse.Verbatim,
+		"enable users although their rights differ in the buckets of this `pattern`, such as photos or '*'; may be repeated")
 	parse.BoolVar(f, &o.run.DryRun, "dry-run", false, "report what would be done, and write nothing")
 	return c
 }
@@ -91,7 +98,7 @@ func runBackupImport(ctx context.Context, e env, o *backupImportOptions, name st
 		return fmt.Errorf("%w; run the command again to finish the import", err)
 	}
 	if slices.ContainsFunc(report.Notes, func(n iamimport.Note) bool { return n.Skipped }) {
-		return &exitError{exitAbsent, errors.New("some identities were skipped; see the report")}
+		return &exitError{exitAbsent, errors.New("some identities or bucket policies were skipped; see the report")}
 	}
 	return nil
 }
@@ -125,9 +132,36 @@ func (r *importResult) WriteTable(w io.Writer) error {
 		}
 		fmt.Fprintf(&text, "%s: %s: %s\n", level, terminal.Line(n.Subject), terminal.Line(n.Text))
 	}
+	if len(r.BucketPolicies) > 0 {
+		text.WriteString("These bucket policies of the backup are not set here. While the other cluster replicates to this one,\n" +
+			"make sure that no Deny covers the user with whose key it does so.\n")
+	}
+	for _, p := range r.BucketPolicies {
+		fmt.Fprintf(&text, "  aws s3api put-bucket-policy --bucket %s --policy '%s'\n", terminal.Line(p.Bucket), quotableJSON(p.Document))
+	}
 	for _, warning := range r.Warnings {
 		fmt.Fprintf(&text, "warning: %s\n", terminal.Line(warning))
 	}
 	_, err := io.WriteString(w, text.String())
 	return err
+}
+
+// quotableJSON returns an equivalent document on one line of ASCII without a single quote, so that
+// neither a terminal nor a shell acts on a bucket owner's text. JSON has the replaced characters
+// only inside strings, and line breaks only outside them.
+func quotableJSON(document string) string {
+	var out strings.Builder
+	for line := range strings.Lines(strings.TrimPrefix(document, "\uFEFF")) {
+		for _, unit := range utf16.Encode([]rune(strings.Trim(line, " \t\r\n"))) {
+			switch {
+			case unit == '\t' || unit == '\r':
+				out.WriteByte(' ')
+			case unit < ' ' || unit > '~' || unit == '\'':
+				fmt.Fprintf(&out, `\u%04x`, unit)
+			default:
+				out.WriteRune(rune(unit))
+			}
+		}
+	}
+	return out.String()
 }

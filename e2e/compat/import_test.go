@@ -86,6 +86,10 @@ func TestIdentitiesAreImportedFromTheBackupsOfReleases(t *testing.T) {
 				c.restart(current, n)
 				c.poll("the master key", func() error { return n.admin.AddMasterKey(t.Context(), namedKey) })
 			}
+			if archive.version == release05 {
+				n.expectFailure(t, "its policy had a Deny for rule-author", command...)
+				command = append(command, "--accept-bucket", "replicated")
+			}
 			before := storedIdentities(t, n)
 			n.expectOutput(t, "Would import", append(command, "--dry-run")...)
 			wantJSON(t, "the identities after a dry run", storedIdentities(t, n), before)

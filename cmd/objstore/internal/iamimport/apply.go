@@ -38,6 +38,8 @@ type source interface {
 	gave(holder, right string) bool
 	// revokeKey disables or deletes a key of an imported user, if it is outdated.
 	revokeKey(ctx context.Context, u admin.User, k admin.Key)
+	// holdUsers marks the planned users as disabled that must not work here yet. It follows findChanges.
+	holdUsers()
 }
 
 // change makes one change, and reports whether it took effect. A refusal becomes a note.
@@ -80,6 +82,7 @@ func (a *applier) run(ctx context.Context) error {
 	_, a.repeat = a.have.policies[a.have.marker]
 	a.putMarkers(ctx)
 	a.findChanges()
+	a.source.holdUsers()
 	for _, name := range sortedKeys(a.have.users) {
 		if u := a.have.users[name]; a.have.ownsUser(u.Name) {
 			a.revoke(ctx, u)
@@ -163,6 +166,11 @@ func (a *applier) noteDifference(about string, c admin.AccessChange) {
 	}
 }
 
+// touches reports whether the plan changes the rights of a user that is here.
+func (a *applier) touches(u admin.User) bool {
+	return !isEmpty(a.userChange(u.Name)) || anyOf(a.changing, "policy", u.Policies) || anyOf(a.changing, "group", u.Groups)
+}
+
 // revoke takes away an imported user's outdated keys, and disables it if its rights will change.
 func (a *applier) revoke(ctx context.Context, u admin.User) {
 	about, want := subject("user", u.Name), a.users[u.Name]
@@ -173,8 +181,7 @@ func (a *applier) revoke(ctx context.Context, u admin.User) {
 	if a.have.disabledHere(u.Name) && !want.disabled {
 		a.note(about, "it was disabled here, and stays disabled")
 	}
-	touched := !isEmpty(a.userChange(u.Name)) ||
-		anyOf(a.changing, "policy", u.Policies) || anyOf(a.changing, "group", u.Groups)
+	touched := a.touches(u)
 	for _, k := range a.have.keysOf[fold(u.Name)] {
 		a.source.revokeKey(ctx, u, k)
 	}
@@ -182,7 +189,7 @@ func (a *applier) revoke(ctx context.Context, u admin.User) {
 		c := admin.AccessChange{Disabled: new(true), Attach: []string{disabledMarker}}
 		a.mustChange(about, func() error { return errorOf(a.client.UpdateUser(ctx, u.Name, c)) })
 		a.suspended[u.Name] = true
-		if want.disabled {
+		if want.disabled && !want.held {
 			a.noteUpdate(about, "it is", "disabled")
 		}
 	}

@@ -145,3 +145,6 @@ func (a *archiveImport) signs(ctx context.Context, k admin.KeyRequest) (bool, er
 	}
 	return false, errors.Join(fmt.Errorf("test access key %s: %s answered %d", k.AccessKey, r.URL.Host, resp.StatusCode), err)
 }
+
+// holdUsers holds nobody, because MinIO's bucket policies apply only to anonymous callers.
+func (a *archiveImport) holdUsers() {}

@@ -5,24 +5,23 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/internal/format"
+	"objstore/internal/iam/policy"
 )
 
-const (
-	backupMarkerPrefix = "from-backup-"
-	maxNamedBuckets    = 20 // in a warning
-)
+const backupMarkerPrefix = "from-backup-"
 
 // BackupOptions are the choices of ImportBackup.
 type BackupOptions struct {
 	DryRun bool
 	// UsePolicies names policies of this cluster that stand in for the backup's of the same name.
 	UsePolicies []string
+	// AcceptBuckets has patterns of the buckets whose users are enabled although their rights differ here.
+	AcceptBuckets []string
 }
 
 // backupImport is the source for a backup, and its planner.
@@ -30,9 +29,11 @@ type backupImport struct {
 	applier
 	backup     *Backup
 	opts       BackupOptions
-	from       *inventory // the backup's identities
-	format     uint32     // this cluster's level
-	masterKeys []string   // of this cluster
+	from       *inventory              // the backup's identities
+	returning  *inventory              // the same; it owns those that came from this cluster
+	buckets    map[string]admin.Bucket // of this cluster
+	format     uint32                  // this cluster's level
+	masterKeys []string                // of this cluster
 }
 
 // ImportBackup creates or updates the identities of another cluster. It can be repeated, also after
@@ -87,6 +88,15 @@ func (a *backupImport) survey(ctx context.Context) error {
 		return err
 	}
 	a.from = newInventory(all, backupMarkerPrefix)
+	a.returning = newInventory(all, backupMarkerPrefix+digest(info.ClusterID))
+	list, err := a.client.BucketsWithPolicies(ctx)
+	if err != nil {
+		return fmt.Errorf("list the buckets and their policies: %w", err)
+	}
+	a.buckets = map[string]admin.Bucket{}
+	for _, b := range list.Buckets {
+		a.buckets[b.Name] = b
+	}
 	if slices.ContainsFunc(all.Users, func(u admin.User) bool { return len(u.KMSKeys) > 0 }) ||
 		slices.ContainsFunc(all.Groups, func(g admin.UserGroup) bool { return len(g.KMSKeys) > 0 }) {
 		status, err := a.client.KMSStatus(ctx)
@@ -114,6 +124,12 @@ func (a *backupImport) check() error {
 	for _, name := range a.opts.UsePolicies {
 		if a.have.policies[fold(name)].Name == "" || a.from.policies[fold(name)].Name == "" {
 			return fmt.Errorf("--use-policy: both this cluster and the backup must have a %s", subject("policy", name))
+		}
+	}
+	buckets := a.bucketNames()
+	for _, pattern := range a.opts.AcceptBuckets {
+		if pattern != "*" && !slices.ContainsFunc(buckets, func(name string) bool { return policy.Like(pattern, name) }) {
+			return fmt.Errorf("--accept-bucket: neither this cluster nor the backup has a %s", subject("bucket", pattern))
 		}
 	}
 	for _, u := range a.have.users {
@@ -157,24 +173,9 @@ func (a *backupImport) revokeKey(ctx context.Context, u admin.User, k admin.Key)
 	}
 }
 
-// Warnings returns what an import of the backup cannot know or carry over.
+// Warnings returns what an import of the backup cannot know.
 func (b *Backup) Warnings() []string {
-	warnings := []string{fmt.Sprintf("revocations after %s, when the backup was taken, are missing: those users, keys "+
+	return []string{fmt.Sprintf("revocations after %s, when the backup was taken, are missing: those users, keys "+
 		"and rights work here until you revoke them again; disable users and keys, because another import "+
 		"brings back what you remove", b.time.Format(time.RFC3339))}
-	var guarded []string
-	for name, bucket := range b.view.Buckets {
-		if access := b.view.Access[bucket.ID]; access != nil && access.Policy != "" {
-			guarded = append(guarded, name)
-		}
-	}
-	slices.Sort(guarded)
-	if n := len(guarded); n > maxNamedBuckets {
-		guarded = append(guarded[:maxNamedBuckets], fmt.Sprintf("and %d more", n-maxNamedBuckets))
-	}
-	if len(guarded) > 0 {
-		warnings = append(warnings, "bucket policies are not imported, so neither their Allow nor their Deny "+
-			"applies until you set them here; these buckets had one: "+strings.Join(guarded, ", "))
-	}
-	return warnings
 }

@@ -322,16 +322,6 @@ func TestAnImportThatWouldUndoRevocationsIsRefused(t *testing.T) {
 	refused(to, from.backup(), "is gone")
 }
 
-func TestTheWarningsNameTheBucketsThatHadAPolicy(t *testing.T) {
-	c := newTarget(t, format.Newest)
-	c.AddBucket("plain", iam.RootID)
-	b := c.AddBucket("guarded", iam.RootID)
-	c.Exec(&cluster.Command{Op: cluster.OpSetBucketPolicy, Bucket: b.Name, BucketID: b.ID, IAM: &cluster.IAMChange{Document: "{}"}})
-	if got := c.backup().Warnings(); len(got) != 2 || !strings.HasSuffix(got[1], "had one: guarded") {
-		t.Errorf("the warnings are %q", got)
-	}
-}
-
 // A later release must recognize what this one has imported.
 func TestTheWordingOfFactsIsStable(t *testing.T) {
 	one := []string{"x"}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -23,6 +24,7 @@ import (
 // It is left alone, and whatever depends on it is skipped.
 
 func (a *backupImport) build() {
+	a.leaveOutReturning()
 	for _, key := range sortedKeys(a.from.policies) {
 		a.planPolicy(a.from.policies[key])
 	}
@@ -37,6 +39,41 @@ func (a *backupImport) build() {
 		a.planRole(a.from.roles[key])
 	}
 	a.noteLimits(a.Report, a.have)
+}
+
+// leaveOutReturning drops what the backup's cluster has imported from this one. Its copy may be older
+// than a removal here. Only the groups and policies that its own users need remain.
+func (a *backupImport) leaveOutReturning() {
+	var names []string
+	needed := map[string]bool{}
+	need := func(r rights) {
+		for _, right := range r.subjects() {
+			needed[right] = true
+		}
+	}
+	for key, u := range a.from.users {
+		if a.returning.ownsUser(u.Name) {
+			names = append(names, u.Name)
+			delete(a.from.users, key)
+		} else {
+			need(userRights(u))
+		}
+	}
+	for key, g := range a.from.groups {
+		if a.returning.ownsGroup(g.Name) && !needed[subject("group", g.Name)] {
+			delete(a.from.groups, key)
+		} else {
+			need(groupRights(g))
+		}
+	}
+	maps.DeleteFunc(a.from.policies, func(_ string, p admin.Policy) bool {
+		return a.returning.ownsPolicy(p.Name) && !needed[subject("policy", p.Name)]
+	})
+	maps.DeleteFunc(a.from.roles, func(_ string, r admin.Role) bool { return a.returning.ownsUser(r.User) })
+	if len(names) > 0 {
+		a.note("identities", "the other cluster has imported these users from this one, so they are left out with their "+
+			"keys and roles, and whatever was changed there must be repeated here: %s", someOf(sortedSet(names)))
+	}
 }
 
 func isReserved(name string) bool {

@@ -5,6 +5,7 @@
 //	inventory.go  what the cluster has, and which of it an earlier import made; also ledger.go
 //	apply.go      the changes, in an order that is safe to interrupt; also rights.go and roles.go
 //	backup.go     the import of a backup; backupfile.go reads it, and backupplan.go is its planner
+//	buckets.go    the users that a bucket here would give more rights; bucketaccess.go compares those
 //	import.go     the import of an archive, and the report
 //
 // MinIO and objstore share a policy language but read it differently, so a copied policy

@@ -37,6 +37,8 @@ type Report struct {
 	Roles     int    `json:"roles,omitempty"`
 	Changes   int    `json:"changes"` // 0 if the cluster was up to date
 	Notes     []Note `json:"notes,omitempty"`
+
+	BucketPolicies []MissingPolicy `json:"bucket_policies,omitempty"`
 }
 
 // Note describes something that changes its meaning or, if Skipped, is not carried over.

@@ -33,6 +33,8 @@ type target struct {
 	client *admin.Client
 	opts   Options
 	writes atomic.Int64 // how many more changes succeed
+
+	hidesPolicies atomic.Bool // the caller lacks s3:GetBucketPolicy
 }
 
 func (c *target) Info(context.Context) (admin.Info, error) {
@@ -43,12 +45,13 @@ func newTarget(t *testing.T, level uint32) *target {
 	c := &target{Cluster: iamtest.New(t, iamtest.Options{Format: level}), t: t}
 	c.writes.Store(1 << 30)
 	api, err := admin.New(admin.Config{Metrics: prometheus.NewRegistry(), Settings: new(config.Settings), Authority: c.Authority,
+		Buckets: bucketRows{c},
 		Authorize: func(r *http.Request, _ string) (admin.Caller, error) {
 			if r.Method != http.MethodGet && c.writes.Add(-1) < 0 {
 				return admin.Caller{}, oerr.Errorf("test", oerr.Unavailable, "stopped")
 			}
 			sum, err := hex.DecodeString(r.Header.Get("X-Amz-Content-Sha256"))
-			return admin.Caller{User: "root", Root: true, BodySHA256: [sha256.Size]byte(sum)}, err
+			return admin.Caller{User: "root", Root: true, Permit: bucketRows{c}, BodySHA256: [sha256.Size]byte(sum)}, err
 		}}, c)
 	must(t, err)
 	verifier, err := auth.New(auth.Config{Region: "us-east-1", Identify: c.Authority.Identify})

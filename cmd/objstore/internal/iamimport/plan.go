@@ -39,6 +39,7 @@ type user struct {
 	limits   *limits // nil leaves them as they are
 	keys     []admin.KeyRequest
 	disabled bool
+	held     bool // it is disabled only because it would have more rights here
 	removed  bool // the source no longer has it
 }
 
