@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -80,10 +81,16 @@ func (b *bencher) close() error {
 func (b *bencher) bucket(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, opTimeout)
 	defer cancel()
-	err := b.client.CreateBucket(ctx, b.cfg.Bucket)
-	var e *client.Error
-	if errors.As(err, &e) && e.Code == "BucketAlreadyOwnedByYou" {
+	// A user may have no right to create a bucket that they can use, and on AWS, creating an existing one resets its ACL.
+	_, _, err := b.client.Do(ctx, http.MethodHead, b.cfg.Bucket, "", nil, nil)
+	if err == nil {
 		return nil
+	}
+	var e *client.Error
+	absent := errors.As(err, &e) && e.Status == http.StatusNotFound
+	err = b.client.CreateBucket(ctx, b.cfg.Bucket)
+	if errors.As(err, &e) && (e.Code == "BucketAlreadyOwnedByYou" || (e.Code == "AccessDenied" && !absent)) {
+		return nil // the first operation shows whether this user may use it
 	}
 	return err
 }
@@ -191,7 +198,7 @@ func (b *bencher) clean(ctx context.Context, size int64) error {
 	var errs []error
 	for _, k := range keys {
 		if err := b.client.Delete(ctx, b.cfg.Bucket, k); err != nil {
-			errs = append(errs, fmt.Errorf("clean: %s: %w", k, err))
+			errs = append(errs, fmt.Errorf("clean: objects may remain under %s/%s: %w", b.cfg.Bucket, b.cfg.Prefix, err))
 			break // the others would fail alike
 		}
 	}

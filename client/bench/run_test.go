@@ -39,6 +39,10 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	case http.MethodDelete:
 		delete(s.objects, r.URL.Path)
+	case http.MethodHead:
+		if _, exists := s.objects[r.URL.Path]; !exists {
+			w.WriteHeader(http.StatusNotFound)
+		}
 	case http.MethodGet:
 		w.Write(s.objects[r.URL.Path])
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -38,7 +39,7 @@ than the default, a --prefix is refused if the run could overwrite or delete obj
 
 The reported rate is the sum of each connection's operations divided by its running time. Latency is measured from the
 first byte sent to the last byte read.`,
-			"0  all operations succeeded", "1  nothing could be measured", "2  invalid flags or missing credentials", "3  results were printed, but some operations failed or were repeated"),
+			"0  all operations succeeded", "1  nothing could be measured", "2  invalid flags or missing credentials", "3  results were printed, but some operations failed or were repeated, or objects remain"),
 		Example: `  objstore bench --endpoint http://10.0.0.1:9000 --op get --size 1MiB --duration 30s`,
 		Args:    noArguments,
 		RunE:    func(c *cobra.Command, _ []string) error { return runBench(c.Context(), e, o) },
@@ -54,7 +55,7 @@ first byte sent to the last byte read.`,
 	parse.IntVar(f, &o.cfg.Objects, "objects", 0, "number of objects to prepare; for put, the number of keys to overwrite (default: depends on --op)")
 	parse.BoolVar(f, &o.cfg.Unsigned, "unsigned", false, "send UNSIGNED-PAYLOAD instead of the body's SHA-256")
 	parse.BoolVar(f, &o.cfg.Verify, "verify", false, "verify every byte read")
-	parse.BoolVar(f, &o.cfg.NoPrepare, "no-prepare", false, "reuse the objects of an earlier run with --keep and the same --prefix")
+	parse.BoolVar(f, &o.cfg.NoPrepare, "no-prepare", false, "reuse the objects of an earlier run with --keep and the same --prefix; without --keep, they are then deleted")
 	parse.BoolVar(f, &o.cfg.Warm, "warm", false, "read every object once before a get is measured")
 	parse.BoolVar(f, &o.cfg.Keep, "keep", false, "do not delete the objects afterwards")
 	parse.BoolVar(f, &o.json, "json", false, "print JSON")
@@ -76,6 +77,9 @@ func runBench(ctx context.Context, e env, o *benchOptions) error {
 	if err := cfg.Validate(); err != nil {
 		return usage(err)
 	}
+	if err := checkCleanup(ctx, e, cfg); err != nil {
+		return err
+	}
 	if onlyReads := cfg.NoPrepare && cfg.Keep && slices.Contains([]string{"get", "head", "list"}, cfg.Op); o.cfg.Prefix != "" && !onlyReads {
 		release, err := reservePrefix(ctx, e, cfg)
 		if err != nil {
@@ -96,13 +100,28 @@ func runBench(ctx context.Context, e env, o *benchOptions) error {
 	} else {
 		err = writeBench(e, &res)
 	}
-	if err == nil && res.Errors > 0 {
-		return &exitError{exitAbsent, fmt.Errorf("%d operations failed; first error: %s", res.Errors, res.FirstError)}
+	if err != nil {
+		return err
 	}
-	if err == nil && res.Failovers > 0 {
-		return &exitError{exitNotAsAsked, fmt.Errorf("%d requests were repeated on another endpoint; first cause: %s", res.Failovers, res.FirstFailover)}
+	return judgeBench(&cfg, &res)
+}
+
+// judgeBench says what was not as it was asked for.
+func judgeBench(cfg *loadgen.Config, res *loadgen.Result) error {
+	var errs []error
+	if res.Errors > 0 {
+		errs = append(errs, fmt.Errorf("%d operations failed; first error: %s", res.Errors, res.FirstError))
 	}
-	return err
+	if res.Failovers > 0 {
+		errs = append(errs, fmt.Errorf("%d requests were repeated on another endpoint; first cause: %s", res.Failovers, res.FirstFailover))
+	}
+	if res.CleanErrors > 0 {
+		errs = append(errs, fmt.Errorf("%d objects could not be deleted, and remain under %s/%s", res.CleanErrors, cfg.Bucket, cfg.Prefix))
+	}
+	if len(errs) == 0 {
+		return nil
+	}
+	return &exitError{exitNotAsAsked, errors.Join(errs...)}
 }
 
 // progressLine overwrites one line of a terminal.

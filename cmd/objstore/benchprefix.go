@@ -26,6 +26,23 @@ func (r *reached) loadConfig(cfg loadgen.Config, allAddresses bool) loadgen.Conf
 	return cfg
 }
 
+// checkCleanup refuses a bucket in which the benchmark's deletes would free nothing. Its data would stay as old versions,
+// which may be locked or replicated, and which a user with a read-write grant cannot remove.
+func checkCleanup(ctx context.Context, e env, cfg loadgen.Config) error {
+	if cfg.Keep {
+		return nil
+	}
+	versioned, err := loadgen.KeepsVersions(ctx, cfg)
+	if err != nil { // the benchmark itself explains a wrong endpoint or key
+		_, _ = fmt.Fprintln(e.err, "Warning: if the bucket has versioning, the objects will stay as old versions. That could not be checked:", err)
+	}
+	if versioned {
+		return usage(fmt.Errorf("bucket %s has versioning, so all that the benchmark writes would stay as old versions; "+
+			"choose another --bucket, or pass --keep to accept that", cfg.Bucket))
+	}
+	return nil
+}
+
 // reservePrefix refuses a prefix that the user chose if the benchmark could destroy other objects there. The caller
 // runs release when the benchmark has ended.
 func reservePrefix(ctx context.Context, e env, cfg loadgen.Config) (release func(), err error) {

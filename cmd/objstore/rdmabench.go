@@ -153,8 +153,11 @@ func runRDMABench(ctx context.Context, e env, o *rdmaBenchOptions) error {
 	if err != nil {
 		return usage(err)
 	}
+	place := r.loadConfig(loadgen.Config{Bucket: cfg.Bucket, Prefix: cfg.Prefix, Keep: cfg.Keep}, o.allAddresses)
+	if err := checkCleanup(ctx, e, place); err != nil {
+		return err
+	}
 	if o.cfg.Prefix != "" {
-		place := r.loadConfig(loadgen.Config{Bucket: cfg.Bucket, Prefix: cfg.Prefix}, o.allAddresses)
 		release, err := reservePrefix(ctx, e, place)
 		if err != nil {
 			return err

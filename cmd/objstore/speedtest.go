@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -53,7 +54,7 @@ connections as real shards and shares the links with other cluster traffic. It c
 CARRIED BY shows the transport actually used. Without --transport, it is chosen as for a real shard of this size
 (OBJ_RDMA_MIN_SIZE). With --transport, any bytes that fell back to another transport are shown and the exit status is 3.
 To choose OBJ_RDMA_MIN_SIZE, find the smallest --size at which rdma is faster than tcp.`,
-			"0  every pair was measured", "1  no node answered", "2  invalid flags or missing credentials", "3  a pair could not be measured, or did not use the requested transport"),
+			"0  every pair was measured", "1  no node answered, or there is only one", "2  invalid flags or missing credentials", "3  a pair could not be measured, or did not use the requested transport"),
 		Example: `  objstore admin speedtest net --transport rdma --size 1MiB`,
 		Args:    noArguments,
 		RunE:    func(c *cobra.Command, _ []string) error { return runSpeedtestNet(c.Context(), e, o) },
@@ -73,6 +74,9 @@ func runSpeedtestNet(ctx context.Context, e env, o *speedOptions) error {
 	info, err := c.Info(ctx)
 	if err != nil {
 		return err
+	}
+	if len(info.Nodes) < 2 {
+		return errors.New("the cluster has only one node, so there is no link to measure; to measure S3, use objstore bench")
 	}
 	names := info.NodeNames()
 	report := admin.SpeedReport{Results: []admin.SpeedResult{}}

@@ -2,7 +2,6 @@ package loadgen
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -13,19 +12,9 @@ const (
 	prepareWorkers = 32
 	prepareTimeout = time.Hour
 	prepareTries   = 5 // for each object
-)
 
-func (c *client) makeBucket(ctx context.Context, bucket string) error {
-	err := c.send(ctx, call{method: "PUT", path: "/" + bucket, hash: sigv4.EmptyPayload})
-	var se *statusError
-	if errors.As(err, &se) && se.status == 409 {
-		err = nil // it is there; whether it is ours shows in the first operation
-	}
-	if err != nil {
-		return fmt.Errorf("make bucket %s: %w", bucket, err)
-	}
-	return nil
-}
+	cleanGrace = 30 * time.Second // after an interruption
+)
 
 // prepare makes the bucket and the objects that the run reads.
 func (g *generator) prepare(ctx context.Context) error {
@@ -40,6 +29,14 @@ func (g *generator) prepare(ctx context.Context) error {
 	if !g.cfg.NoPrepare {
 		if err := g.each(ctx, "prepare", func(w *worker, ctx context.Context, i int64) (int64, error) { return w.putKey(ctx, w.key(i)) }); err != nil {
 			return fmt.Errorf("prepare: %w", err)
+		}
+	}
+	if g.cfg.NoPrepare && g.cfg.Op == "delete" { // S3 also answers the delete of an absent object with success
+		w := &worker{run: g.newRun(), c: c}
+		for _, i := range []int64{0, int64(g.cfg.Objects) - 1} {
+			if err := c.send(ctx, call{method: "HEAD", path: w.path(w.key(i)), hash: sigv4.EmptyPayload}); err != nil {
+				return fmt.Errorf("the objects to delete are not there; give the --prefix and --objects of a run with --keep: %w", err)
+			}
 		}
 	}
 	if g.cfg.Warm && g.cfg.Op == "get" {
@@ -69,7 +66,7 @@ func (g *generator) over(ctx context.Context, phase string, n int64, f func(*wor
 	ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
 	defer cancel()
 	g.workers(ctx, r, workers, time.Now().Add(prepareTimeout), phase, func(w *worker) func(context.Context) (int64, error) {
-		return func(ctx context.Context) (int64, error) {
+		return func(grace context.Context) (int64, error) {
 			i := r.next.Add(1) - 1
 			if i >= n {
 				return 0, errDone
@@ -77,7 +74,7 @@ func (g *generator) over(ctx context.Context, phase string, n int64, f func(*wor
 			var size int64
 			var err error
 			for range prepareTries {
-				if size, err = f(w, ctx, i); err == nil || ctx.Err() != nil {
+				if size, err = f(w, grace, i); err == nil || ctx.Err() != nil {
 					break
 				}
 			}
@@ -87,33 +84,42 @@ func (g *generator) over(ctx context.Context, phase string, n int64, f func(*wor
 	return r
 }
 
-// clean removes what the run left and returns how many objects it could not remove.
-func (g *generator) clean(ctx context.Context) int64 {
-	n := int64(g.cfg.Objects)
-	switch g.cfg.Op {
-	case "put":
-		if n == 0 || g.puts < n {
-			n = g.puts
-		}
-	case "delete":
-		if g.puts >= n { // all of them are gone
-			return 0
-		}
+// graceContext returns the context of a run's requests and of its cleanup. Unless the objects are kept, it outlives an
+// interruption for a while, also because the server may apply an abandoned PUT after the cleanup has deleted its key.
+func graceContext(ctx context.Context, keep bool) (context.Context, context.CancelFunc) {
+	if keep {
+		return context.WithCancel(ctx)
 	}
-	return g.over(ctx, "clean", n, func(w *worker, ctx context.Context, i int64) (int64, error) {
-		return 0, w.removeKey(ctx, w.key(i))
-	}).errors.Load()
+	grace, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(cleanGrace, cancel) })
+	return grace, func() {
+		stop()
+		cancel()
+	}
 }
 
-// cleanMixed removes what a worker of a mixed run still has.
-func (g *generator) cleanMixed(ctx context.Context, w *worker) {
-	if g.cfg.Keep {
-		return
+// clean removes what the run left and returns how many objects it could not remove. After a failure, the objects of an
+// earlier run stay.
+func (g *generator) clean(res *Result, failed bool) int64 {
+	n := int64(g.cfg.Objects)
+	switch {
+	case g.cfg.Keep:
+		return 0
+	case failed && !g.stored.Load(), failed && g.cfg.NoPrepare && g.cfg.Op != "put":
+		n = 0
+	case g.cfg.Op == "put" && (n == 0 || g.puts < n):
+		n = g.puts
+	case g.cfg.Op == "delete" && res.Ops == n: // all of them are gone
+		n = 0
 	}
-	for _, key := range w.mine {
-		if w.removeKey(ctx, key) != nil {
-			break
+	total := n + int64(len(g.mixedKeys))
+	if total == 0 {
+		return 0
+	}
+	return total - g.over(g.grace, "clean", total, func(w *worker, ctx context.Context, i int64) (int64, error) {
+		if i >= n {
+			return 0, w.removeKey(ctx, g.mixedKeys[i-n])
 		}
-	}
-	w.c.shut()
+		return 0, w.removeKey(ctx, w.key(i))
+	}).ops.Load()
 }

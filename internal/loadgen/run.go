@@ -9,6 +9,7 @@ import (
 	mrand "math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"objstore/internal/edge/sigv4"
@@ -37,6 +38,18 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	if cfg.Unsigned {
 		g.hash = sigv4.UnsignedPayload
 	}
+	var release context.CancelFunc
+	g.grace, release = graceContext(ctx, cfg.Keep)
+	defer release()
+	res, err := g.prepareAndMeasure(ctx)
+	res.CleanErrors = g.clean(&res, err != nil)
+	if err != nil && res.CleanErrors > 0 {
+		err = fmt.Errorf("%w; up to %d objects remain under %s/%s", err, res.CleanErrors, cfg.Bucket, cfg.Prefix)
+	}
+	return res, err
+}
+
+func (g *generator) prepareAndMeasure(ctx context.Context) (Result, error) {
 	began := time.Now()
 	if err := g.prepare(ctx); err != nil {
 		return Result{}, err
@@ -50,9 +63,6 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 		res.Failovers, res.FirstFailover = g.failovers.count.Load(), (*first).Error()
 	}
 	res.PrepareS = prepared.Seconds()
-	if !cfg.Keep {
-		res.CleanErrors = g.clean(ctx)
-	}
 	return res, nil
 }
 
@@ -63,6 +73,10 @@ type generator struct {
 	body    []byte
 	hash    string
 	puts    int64 // keys that the measured puts made
+
+	grace     context.Context // see graceContext
+	stored    atomic.Bool     // a PUT has succeeded
+	mixedKeys []string        // that the workers of a mixed run have left
 
 	credentials *sigv4.Source
 	failovers   failovers
@@ -92,7 +106,7 @@ func (g *generator) client(i int) *client {
 }
 
 func (g *generator) newRun() *run {
-	r := &run{cfg: g.cfg, objects: g.cfg.Objects, body: g.body, hash: g.hash, firstMu: make(chan struct{}, 1)}
+	r := &run{cfg: g.cfg, objects: g.cfg.Objects, body: g.body, hash: g.hash, stored: &g.stored, firstMu: make(chan struct{}, 1)}
 	r.firstMu <- struct{}{}
 	return r
 }
@@ -105,7 +119,7 @@ func (g *generator) workers(ctx context.Context, r *run, n int, deadline time.Ti
 	for i := range ws {
 		w := &worker{run: r, id: i, c: g.client(i), rng: mrand.New(mrand.NewPCG(uint64(i), uint64(time.Now().UnixNano())))}
 		ws[i] = w
-		wg.Go(func() { w.loop(ctx, deadline, op(w)) })
+		wg.Go(func() { w.loop(ctx, g.grace, deadline, op(w)) })
 	}
 	wg.Wait()
 	stop()
@@ -160,7 +174,7 @@ func (g *generator) measure(ctx context.Context) (Result, error) {
 			res.KeysPerS += float64(w.keys) / s
 		}
 		all.Merge(&w.hist)
-		g.cleanMixed(ctx, w)
+		g.mixedKeys = append(g.mixedKeys, w.mine...)
 	}
 	res.P50MS, res.P99MS = ms(all.Quantile(0.5)), ms(all.Quantile(0.99))
 	if r.first != nil {

@@ -20,6 +20,7 @@ type run struct {
 	objects int
 	body    []byte
 	hash    string
+	stored  *atomic.Bool // the generator's
 	next    atomic.Int64 // the next key to put or delete
 	ops     atomic.Int64
 	bytes   atomic.Int64
@@ -57,11 +58,11 @@ func (r *run) key(i int64) string {
 var errDone = fmt.Errorf("loadgen: done")
 
 // loop repeats op until the deadline or the end of ctx, at least once. An operation in flight at the deadline is finished
-// and counted.
-func (w *worker) loop(ctx context.Context, deadline time.Time, op func(context.Context) (int64, error)) {
+// and counted. Only the end of grace abandons one.
+func (w *worker) loop(ctx, grace context.Context, deadline time.Time, op func(context.Context) (int64, error)) {
 	start := time.Now()
 	for now := start; (now == start || now.Before(deadline)) && ctx.Err() == nil; {
-		n, err := op(ctx)
+		n, err := op(grace)
 		end := time.Now()
 		if err == errDone {
 			break
@@ -115,7 +116,11 @@ func (w *worker) putKey(ctx context.Context, key string) (int64, error) {
 	if q.sse != "" {
 		q.extra = []sigv4.Header{{Name: sseHeader, Value: q.sse}}
 	}
-	return int64(len(w.body)), w.c.send(ctx, q)
+	err := w.c.send(ctx, q)
+	if err == nil && !w.stored.Load() {
+		w.stored.Store(true)
+	}
+	return int64(len(w.body)), err
 }
 
 func (w *worker) put(ctx context.Context) (int64, error) {
