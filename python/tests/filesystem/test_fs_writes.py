@@ -9,6 +9,7 @@ import io
 import os
 import re
 import signal
+import struct
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -372,6 +373,26 @@ def test_an_interrupted_download_leaves_no_partial_file(fs, path, tmp_path):
         }
         fs.get_file(path, held.name, progress := Callback())
         assert (held.read(), progress.value, progress.size) == (b"remote", 6, 6)
+
+
+@pytest.mark.parametrize("acl_of", ["copy", "."])
+def test_a_download_keeps_the_group_and_the_acl(fs, path, tmp_path, acl_of):
+    def access():
+        acls = [os.getxattr(copy, name) for name in os.listxattr(copy) if "acl" in name]
+        return copy.stat().st_gid, copy.stat().st_mode, acls
+
+    copy = tmp_path / "copy"
+    copy.write_bytes(b"local")
+    with suppress(OSError):  # a user namespace may have only one group
+        os.chown(copy, -1, 1234)
+    user = os.geteuid()  # the entries are those of Linux's posix_acl_xattr.h
+    acl = struct.pack("<I" + 5 * "HHi", 2, 1, 6, -1, 2, 4, user, 4, 0, -1, 16, 4, -1, 32, 0, -1)
+    kind = "access" if acl_of == "copy" else "default"
+    os.setxattr(tmp_path / acl_of, f"system.posix_acl_{kind}", acl)
+    before = access()
+    fs.pipe(path, b"remote")
+    fs.get_file(path, copy)
+    assert (copy.read_bytes(), access()) == (b"remote", before)
 
 
 @pytest.mark.soak

@@ -7,6 +7,7 @@ import os
 import secrets
 import shutil
 import stat
+import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
@@ -28,6 +29,7 @@ from .readahead import DIRECT_BYTES, NO_BLOCK, Block, new_bytes
 
 _PIECE_BYTES = 8 << 20  # a port moves less than this faster than Python sends a request
 _PIECES_PER_RAIL = 2
+_ACL = "system.posix_acl_access"
 _MIN_PIECES = 4  # one node does not fill a port
 _CHUNK_BYTES = 64 << 20  # of a local file
 _READ_ATTEMPTS = 5
@@ -212,13 +214,29 @@ def _create(path: str) -> Iterator[BinaryIO]:
     try:
         with open(temporary, "xb") as file:
             with suppress(FileNotFoundError):
-                shutil.copymode(path, temporary)
+                _copy_access(path, temporary)
             yield file
         os.replace(temporary, path)
     except BaseException:
         with suppress(OSError):
             os.unlink(temporary)
         raise
+
+
+def _copy_access(old: str, new: str) -> None:
+    """Give a file the group, ACL and mode of the one that it replaces."""
+    group = os.stat(old).st_gid
+    if os.stat(new).st_gid != group:
+        os.chown(new, -1, group)
+    if sys.platform == "linux":
+        try:
+            os.setxattr(new, _ACL, os.getxattr(old, _ACL))
+        except OSError as error:
+            if error.errno not in (errno.ENODATA, errno.ENOTSUP):
+                raise
+            with suppress(OSError):  # it has one only if the folder has a default
+                os.removexattr(new, _ACL)
+    shutil.copymode(old, new)
 
 
 def _must_keep_inode(path: str) -> bool:
@@ -230,7 +248,8 @@ def _must_keep_inode(path: str) -> bool:
     folder = os.path.dirname(os.path.realpath(path))
     ordinary = stat.S_ISREG(status.st_mode) and status.st_nlink == 1
     ours = status.st_uid == os.geteuid() and os.access(path, os.W_OK) and os.access(folder, os.W_OK)
-    if not (ordinary and ours):
+    groups = (os.getegid(), *os.getgroups())
+    if not (ordinary and ours and (status.st_gid in groups or os.geteuid() == 0)):
         return True
     for descriptor in os.listdir("/dev/fd"):
         with suppress(OSError):  # closed meanwhile
