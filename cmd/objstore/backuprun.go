@@ -17,6 +17,7 @@ import (
 	"objstore/cmd/objstore/internal/watch"
 	"objstore/internal/backup"
 	"objstore/internal/base/cli/terminal"
+	"objstore/internal/base/machine"
 	"objstore/internal/base/parse"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -92,6 +93,9 @@ func (r *backupRun) setTarget(ctx context.Context, name string) (err error) {
 		r.dated = true
 	} else if r.keep > 0 {
 		return usage(fmt.Errorf("--keep needs a folder that exists, which %s is not; create or mount it", r.path))
+	}
+	if at := machine.MissingMount(absolute(filepath.Dir(r.path))); at != "" {
+		return usage(fmt.Errorf("/etc/fstab lists %s, but it is not mounted, so the backup would land on the disk below it; mount it", at))
 	}
 	r.folder = newBackupFolder(r.env, filepath.Dir(r.path), r.minFree)
 	if r.dated {

@@ -66,6 +66,9 @@ func runClusterToken(ctx context.Context, e env, o *tokenOptions) error {
 	if o.abandon && o.replaces == "" {
 		return usage(errors.New("--abandon-shards needs --replace with the name of the lost node"))
 	}
+	if o.ttl < 0 {
+		return usage(fmt.Errorf("--ttl must be greater than 0, not %s", o.ttl))
+	}
 	c, err := o.client(e)
 	if err != nil {
 		return err

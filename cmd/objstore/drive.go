@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/cluster"
 	"objstore/internal/base/parse"
 	"objstore/internal/base/retry"
 	"objstore/internal/ident"
@@ -104,6 +105,7 @@ func runDrive(ctx context.Context, e env, o *driveOptions, op, name string) erro
 	}
 	req := admin.DriveRequest{Op: op, Drive: uint32(id), Path: o.path, AbandonShards: o.abandon}
 	t, err := c.Drive(ctx, req)
+	started := t
 	for err == nil && t.Running && o.wait {
 		retry.Pause(ctx, drivePoll)
 		if err = ctx.Err(); err == nil {
@@ -129,5 +131,15 @@ func runDrive(ctx context.Context, e env, o *driveOptions, op, name string) erro
 	if op != admin.DriveStatus && t.Error != "" {
 		return fmt.Errorf("drive %d: %s failed: %s", id, op, t.Error)
 	}
+	if o.wait && !completed(op, started, t) {
+		return fmt.Errorf("drive %d: the %s was interrupted, as by a restart of its node; run the command again", id, op)
+	}
 	return nil
+}
+
+// completed reports whether the idle status last shows the end of the task that was started. A node
+// forgets its tasks when it restarts, and an inventory may follow a lift.
+func completed(op string, started, last admin.DriveTask) bool {
+	same := last.Op == op && last.Began.Equal(started.Began)
+	return same || (op == admin.DriveLift && last.State != cluster.DriveFenced.String())
 }

@@ -135,6 +135,11 @@ func (o *healthOptions) probe(ctx context.Context, e env) error {
 		}
 		return fmt.Errorf("%s: %s check failed (status %d): %s", o.endpoint, o.check, resp.StatusCode, answer.Reason)
 	}
+	var answer struct{ Status string }
+	adminIsLive := o.check == "live" && string(text) == "ok\n"
+	if !adminIsLive && (json.Unmarshal(text, &answer) != nil || answer.Status != "ok") { // some servers answer every path with 200
+		return fmt.Errorf("%s is not the S3 port of an objstore node; pass --endpoint with that port", parse.WithoutUser(o.endpoint))
+	}
 	result := o.check
 	switch o.check {
 	case "cluster":

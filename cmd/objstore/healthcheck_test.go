@@ -10,7 +10,7 @@ import (
 )
 
 func TestHealthcheckFindsTheLocalNodeAndItsScheme(t *testing.T) {
-	node := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	node := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`{"status":"ok"}`)) }))
 	defer node.Close()
 	address := node.Listener.Addr().String()
 	_, port, _ := strings.Cut(address, ":")
@@ -36,7 +36,7 @@ func TestHealthcheckSaysWhyANodeMayNotStop(t *testing.T) {
 	} {
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(status)
-			_, _ = w.Write([]byte(`{"reason":"repair is pending"}`))
+			_, _ = w.Write([]byte(`{"status":"ok","reason":"repair is pending"}`))
 		}))
 		code, out, errs := run(t, nil, "healthcheck", "--check", "stop", "--endpoint", node.URL)
 		node.Close()

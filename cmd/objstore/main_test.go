@@ -212,7 +212,9 @@ func TestHealthIsAsked(t *testing.T) {
 		if r.URL.Path != "/-/live" {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			w.Write([]byte(`{"status":"unavailable","reason":"no leader"}`))
+			return
 		}
+		w.Write([]byte(`{"status":"ok"}`))
 	}))
 	defer s.Close()
 	if code, out, errs := run(t, nil, "healthcheck", "--endpoint", s.URL+"/", "--check", "live"); code != 0 || !strings.Contains(out, "live") {

@@ -144,6 +144,9 @@ func runRecover(ctx context.Context, e env, in io.Reader, o *recoverOptions) err
 	if err != nil {
 		return usage(err)
 	}
+	if err := checkNotRoot(o.cfg.Dirs); err != nil {
+		return usage(err)
+	}
 	cfg := o.config()
 	cfg.Settings = settings
 	cfg.Out = e.out

@@ -58,7 +58,8 @@ func usage(err error) error {
 
 // execute runs the command line and returns the exit status. Every error is printed here, once.
 func execute(ctx context.Context, args []string, e env) int {
-	e.out, e.err = terminal.NewWriter(e.out), terminal.NewWriter(e.err)
+	out := terminal.NewWriter(e.out)
+	e.out, e.err = out, terminal.NewWriter(e.err)
 	root := newRoot(e)
 	if len(args) > 0 && (args[0] == cobra.ShellCompRequestCmd || args[0] == cobra.ShellCompNoDescRequestCmd) {
 		subcommand.Complete(root)
@@ -67,7 +68,10 @@ func execute(ctx context.Context, args []string, e env) int {
 	root.SetArgs(args)
 	root.SetOut(e.out)
 	root.SetErr(e.err)
-	err := root.ExecuteContext(ctx)
+	command, err := root.ExecuteContextC(ctx)
+	if name := shortPath(command); err == nil && out.Err() != nil && name != "server" && name != "dev" { // a node outlives its log
+		err = fmt.Errorf("the command did its work, but its output is incomplete: %w", out.Err())
+	}
 	if err == nil {
 		return exitOK
 	}

@@ -240,6 +240,9 @@ func runServer(ctx context.Context, e env, o *serverOptions) error {
 	if settings.LifecycleDay != lifecycle.Day && !o.devNode {
 		return usage(errors.New("OBJ_LIFECYCLE_DAY makes lifecycle rules delete data early, so only objstore dev accepts it; unset it"))
 	}
+	if err := checkNotRoot(serviceFolders(e, o.dirs)); err != nil {
+		return usage(err)
+	}
 	log := newLogger(e, settings)
 	if !o.checkOnly { // its caller reports them
 		for _, warning := range settings.Warnings() {

@@ -272,6 +272,7 @@ func TestAFailingNodeEndsTheStartWithItsLog(t *testing.T) {
 	cfg := config(t, dir, "FAKE_FAIL=n2")
 	cfg.Out = &buffer{}
 	os.WriteFile(filepath.Join(dir, stateFile), []byte("{}"), 0o600) // left by a crash
+	os.WriteFile(filepath.Join(dir, lockFile), nil, 0o600)
 	err := Run(context.Background(), cfg, nil)
 	if err == nil || !strings.Contains(err.Error(), "n2 fails as it was told to") || !strings.Contains(err.Error(), "exit status 1") {
 		t.Errorf("error %v", err)

@@ -44,6 +44,9 @@ func Run(ctx context.Context, cfg Config, ready func(*State)) error {
 		return err
 	}
 	cfg.Dir = dir
+	if err := checkNotForeign(cfg.Dir); err != nil {
+		return err
+	}
 	lock, err := lockDir(cfg.Dir)
 	if err != nil {
 		return err

@@ -60,6 +60,25 @@ func ReadState(dir string) (*State, error) {
 	return s, err
 }
 
+// checkNotForeign refuses a folder in which a dev cluster would replace files that are not its own.
+func checkNotForeign(dir string) error {
+	if _, err := os.Lstat(filepath.Join(dir, identityFile)); err == nil {
+		return fmt.Errorf("%s is a node's data folder; give --dir a new folder", dir)
+	}
+	if _, err := ReadCredentials(dir); err == nil {
+		return nil // objstore dev has run here, and writes them before the other two
+	}
+	if _, err := os.Lstat(filepath.Join(dir, lockFile)); err == nil {
+		return nil // the same, but the start must report the credentials
+	}
+	for _, name := range []string{stateFile, layoutFile} {
+		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
+			return fmt.Errorf("%s is not from objstore dev, which would replace it; give --dir a new folder", filepath.Join(dir, name))
+		}
+	}
+	return nil
+}
+
 // Endpoints is endpoints.json: where the node of a data folder serves. The server writes it at each start.
 type Endpoints struct {
 	S3    string `json:"s3"`

@@ -1,5 +1,6 @@
 // Package machine reads the resources that this process may use, from which package config derives default sizes.
-// It opens no device and keeps no state. cgroup.go reads the cgroup limits, links.go the RDMA ports.
+// It opens no device and keeps no state. cgroup.go reads the cgroup limits, links.go the RDMA ports, and
+// mounts.go finds file systems that are not mounted.
 package machine
 
 import (

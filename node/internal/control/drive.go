@@ -68,8 +68,11 @@ func (s *Service) fenceDrive(ctx context.Context, d *cluster.Drive) (admin.Drive
 	if err := retrylog.Command(ctx, s.deps.Source, s.deps.Log, drives.FenceCommand(d)); err != nil {
 		return admin.DriveTask{}, err
 	}
-	return admin.DriveTask{Drive: uint32(d.ID), Node: uint32(d.Node), State: cluster.DriveFenced.String(),
-		Note: "its metadata replicas and shards are rebuilt on other drives where possible (objstore admin info says if not); to use the drive again, run objstore admin drive lift or replace"}, nil
+	note := "its metadata replicas and shards are rebuilt on other drives where possible (objstore admin info says if not); to use the drive again, run objstore admin drive lift or replace"
+	if drives.FencesStopWrites(s.deps.Source.View(), d.ID) {
+		note = fmt.Sprintf("WRITES NOW FAIL, because too many drives are fenced (objstore admin info); replace this drive, or if it works, run objstore admin drive lift %d", d.ID)
+	}
+	return admin.DriveTask{Drive: uint32(d.ID), Node: uint32(d.Node), State: cluster.DriveFenced.String(), Note: note}, nil
 }
 
 // handleDrive answers another node's Drive.

@@ -30,7 +30,9 @@ func TestAJoinerIsAdmittedOnlyIfTheMemberCanConnectToIt(t *testing.T) {
 	req.StartID = ident.New()
 	req.Drives = []pki.JoinDrive{{UUID: ident.New(), Path: "/d1", Capacity: 1 << 30}}
 	req.Internode = testport.Reserve(t)
-	req.S3, req.Admin, req.Gossip = "n2:1", "n2:2", "n2:3"
+	req.S3 = "n2:1"
+	req.Admin = "n2:2"
+	req.Gossip = "n2:3"
 	raw, err := req.Encode()
 	must.Succeed(t, err)
 	a := NewAdmitter(New(&Identity{}, source.View, nil, slog.New(slog.DiscardHandler)), source, nil, time.Now)

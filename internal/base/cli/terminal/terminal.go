@@ -61,6 +61,7 @@ type Writer struct {
 	mu struct {
 		sync.Mutex
 		partial string // the start of a character that the next write completes
+		failure error
 	}
 }
 
@@ -77,9 +78,19 @@ func (w *Writer) Write(p []byte) (int, error) {
 	w.mu.partial = strings.Clone(text[end:])
 	w.mu.Unlock()
 	if _, err := w.to.Write([]byte(Text(text[:end]))); err != nil {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.mu.failure = err
 		return 0, err
 	}
 	return len(p), nil
+}
+
+// Err returns the error of the last write that failed, or nil.
+func (w *Writer) Err() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.mu.failure
 }
 
 // Screen returns the terminal that w writes to, or nil if there is none. A progress bar sends its

@@ -224,7 +224,7 @@ func (t *Tasks) Lift(ctx context.Context, mapped *cluster.Drive) error {
 	}
 	return t.begin(id, admin.DriveLift, func(ctx context.Context, note func(repair.Tally)) error {
 		var err error
-		if fencesStopWrites(t.m.cfg.Source.View(), id) {
+		if FencesStopWrites(t.m.cfg.Source.View(), id) {
 			err = d.do(ctx, func() error {
 				d.rechecked = false
 				return d.recheck("its fence is being lifted")
@@ -250,8 +250,8 @@ func (t *Tasks) Lift(ctx context.Context, mapped *cluster.Drive) error {
 	})
 }
 
-// fencesStopWrites reports whether fences keep one of the drive's placement groups below its write quorum.
-func fencesStopWrites(v *cluster.View, id ident.Drive) bool {
+// FencesStopWrites reports whether fences keep one of the drive's placement groups below its write quorum.
+func FencesStopWrites(v *cluster.View, id ident.Drive) bool {
 	return slices.ContainsFunc(v.PGs, func(p cluster.PG) bool {
 		active := slices.DeleteFunc(slices.Clone(p.Drives), func(d ident.Drive) bool { return v.Drives[d].State != cluster.DriveActive })
 		return p.Profile == v.Profile && slices.Contains(p.Drives, id) && len(active) < p.Profile.WriteQuorum()

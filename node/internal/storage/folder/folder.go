@@ -9,6 +9,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/base/machine"
 	"objstore/internal/config"
 	"objstore/internal/ident"
 	"objstore/repair"
@@ -91,6 +92,14 @@ func Check(dir string) (cluster.FolderState, cluster.Identity, error) {
 		names = append(names, name, name+".tmp")
 	}
 	return cluster.CheckFolder(dir, names...)
+}
+
+// CheckMounted refuses an empty folder whose drive is listed in /etc/fstab but is not mounted.
+func CheckMounted(dir string) error {
+	if at := machine.MissingMount(dir); at != "" {
+		return fmt.Errorf("data folder %s is empty, and the drive that /etc/fstab lists for %s is not mounted: mount it, then try again", dir, at)
+	}
+	return nil
 }
 
 // Capacity returns the size in bytes of the file system under dir, or 0 if it is unknown.

@@ -1,31 +1,27 @@
-package folder
+package machine
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 )
 
-// CheckMounted refuses an empty folder whose drive is listed in /etc/fstab but is not mounted. It cannot detect drives that
-// are mounted by other means.
-func CheckMounted(dir string) error {
+// MissingMount returns the mount point above dir that /etc/fstab lists but that is not mounted, or "". It cannot detect
+// file systems that are mounted by other means.
+func MissingMount(dir string) string {
 	fstab, err := os.ReadFile("/etc/fstab")
 	if err != nil {
-		return nil // there is none: nothing says what ought to be mounted
+		return "" // there is none: nothing says what ought to be mounted
 	}
 	mounts, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {
-		return nil
+		return ""
 	}
 	if resolved, err := filepath.EvalSymlinks(dir); err == nil {
 		dir = resolved
 	}
-	if at := missingMount(dir, string(fstab), string(mounts)); at != "" {
-		return fmt.Errorf("data folder %s is empty, and the drive that /etc/fstab lists for %s is not mounted: mount it, then try again", dir, at)
-	}
-	return nil
+	return missingMount(dir, string(fstab), string(mounts))
 }
 
 // missingMount returns the mount point of fstab that dir is on, if nothing is mounted there; both tables have the form of fstab(5).
