@@ -78,6 +78,11 @@ for n in 1 2; do
   await curl -fsS "http://10.77.0.1:90${n}0/-/ready"
 done
 
+# The check before a restart passes beside a running node, and refuses an adapter that the machine lacks.
+OBJSTORE_ENV_FILE=/etc/objstore/n1.env objstore config --service >/out/config.log 2>&1
+{ cat /etc/objstore/n1.env && echo OBJ_RDMA_DEVICES=absent0; } >/etc/objstore/absent.env
+OBJSTORE_ENV_FILE=/etc/objstore/absent.env objstore config --service 2>&1 | grep -q 'no device "absent0"'
+
 s3 -X PUT http://10.77.0.1:9010/unit
 for n in 1 2; do
   # A starved machine may send a shard over TCP, so each node sends several.
