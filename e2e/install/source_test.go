@@ -48,6 +48,7 @@ func TestMakeInstall(t *testing.T) {
 		c.await(nodeReady)
 		c.storeFiles()
 		c.checkFiles()
+		checkInstallerSlips(c)
 	})
 
 	t.Run("into a prefix with a space", func(t *testing.T) {
@@ -65,4 +66,19 @@ func TestMakeInstall(t *testing.T) {
 		}
 		c.expect("find /usr/local -type f", "")
 	})
+}
+
+// checkInstallerSlips needs a running service that was installed from alice's clone.
+func checkInstallerSlips(c *container) {
+	const files = "find /usr/local -type f -exec cksum {} + | sort"
+	c.run("echo mine >/usr/local/bin/objstore.new")
+	before := c.run(files)
+	c.run("~alice/clone/deploy/install | grep 'not restarted'")
+	c.run("! ~alice/clone/deploy/install --uninstall 2>/tmp/error && grep 'the node runs' /tmp/error")
+	// Bytes 18 and 19 of an ELF file name its processor.
+	c.run(`printf '\377\377' | dd of=/home/alice/clone/bin/objstore bs=1 seek=18 conv=notrunc
+		! ~alice/clone/deploy/install 2>/tmp/error && grep 'does not run on this machine' /tmp/error`)
+	c.expect(files, before)
+	c.run("systemctl disable --now objstore objstore-backup.timer; ~alice/clone/deploy/install --uninstall")
+	c.expect("find /usr/local -type f", "/usr/local/bin/objstore.new")
 }
