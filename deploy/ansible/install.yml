@@ -1,12 +1,7 @@
-# Creates the cluster, or adds the hosts that are not members yet. It restarts no node, and may be repeated at any time.
+# Creates the cluster, or adds the hosts that are not members yet. It restarts no running node, and may be repeated.
 #
 #   ansible-playbook -i inventory.yml install.yml
-- name: Find the members
-  hosts: objstore
-  gather_subset: [min, network]
-  tasks:
-    - ansible.builtin.import_role: {name: objstore, tasks_from: discover}
-      become: true
+- ansible.builtin.import_playbook: discover.yml
 
 # A host that could not be reached above takes no part.
 - name: Install the cluster

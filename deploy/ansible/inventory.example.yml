@@ -6,7 +6,5 @@ objstore:
     n3.example.net: {objstore_rack: c}
     n4.example.net: {objstore_rack: d}
   vars:
-    objstore_package: objstore_1.0.0-1_amd64.deb
+    objstore_package: objstore_VERSION_amd64.deb
     objstore_dirs: [/mnt/drive1, /mnt/drive2]
-    objstore_settings:
-      OBJ_RDMA_INTERNODE: off

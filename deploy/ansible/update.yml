@@ -2,12 +2,7 @@
 # It ends at the first node that may not stop or does not come back. Repeat it to continue.
 #
 #   ansible-playbook -i inventory.yml update.yml
-- name: Find the members
-  hosts: objstore
-  gather_subset: [min, network]
-  tasks:
-    - ansible.builtin.import_role: {name: objstore, tasks_from: discover}
-      become: true
+- ansible.builtin.import_playbook: discover.yml
 
 - name: Prepare the update
   hosts: objstore
@@ -20,6 +15,7 @@
         that: not objstore_is_new
         fail_msg: No node has run on this host. Mount its drives, or run install.yml first.
         quiet: true
+    - ansible.builtin.import_role: {name: objstore, tasks_from: check}
     - ansible.builtin.import_role: {name: objstore, tasks_from: keys}
     - ansible.builtin.import_role: {name: objstore, tasks_from: fabric}
       when: objstore_outdated
@@ -36,3 +32,15 @@
   tasks:
     - ansible.builtin.include_role: {name: objstore, tasks_from: restart}
       when: objstore_outdated
+
+- name: Report the result
+  hosts: objstore
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Say if the backups differ from the inventory
+      ansible.builtin.debug: {msg: This node's backups are not set up as the inventory says. Run install.yml to change them.}
+      when: inventory_hostname == groups.objstore[0] and objstore_backup_line not in objstore_file.stdout_lines
+    - ansible.builtin.import_role: {name: objstore, tasks_from: status}
+      vars: {objstore_accepted_statuses: [0, 3]}
+      when: inventory_hostname in objstore_admins[:1]

@@ -34,6 +34,7 @@ type fleet struct {
 	bridge   string // a process in the bridge's network namespace
 	hosts    []*container
 	vars     object
+	hostVars []object
 	settings object // objstore_settings
 }
 
@@ -71,6 +72,7 @@ func hostAddress(i int) string { return fmt.Sprint("10.9.0.", i+1) }
 func (f *fleet) addHost() *container {
 	i, c := len(f.hosts), boot(f.T, f.dir)
 	f.hosts = append(f.hosts, c)
+	f.hostVars = append(f.hostVars, object{"ansible_host": c.pid, "objstore_rack": fmt.Sprint("rack", i%4)})
 	mustShell(f.T, ".", `nsenter -t "$1" -n ip link add "port$3" up master br0 type veth peer eth0 netns "$2"`, f.bridge, c.pid, fmt.Sprint(i))
 	c.run(`hostname "${1%%.*}"; echo "127.0.1.1 $1" >>/etc/hosts
 		ip address add "$2/24" dev eth0; ip link set eth0 up; ip route add default via 10.9.0.254
@@ -81,8 +83,8 @@ func (f *fleet) addHost() *container {
 // try runs a playbook with the present hosts and variables. No collection but Ansible's own is available.
 func (f *fleet) try(playbook string, flags ...string) (string, error) {
 	hosts := object{}
-	for i, c := range f.hosts {
-		hosts[hostName(i)] = object{"ansible_host": c.pid, "objstore_rack": fmt.Sprint("rack", i%4)}
+	for i, vars := range f.hostVars {
+		hosts[hostName(i)] = vars
 	}
 	inventory, err := json.Marshal(object{"objstore": object{"hosts": hosts, "vars": f.vars}})
 	must.Succeed(f.T, err)
@@ -103,15 +105,26 @@ func (f *fleet) play(playbook string, flags ...string) string {
 	return out
 }
 
-// expectRefusal runs a playbook that must fail with the text, and leave every process as it is.
-func (f *fleet) expectRefusal(text, playbook string, flags ...string) {
+// expectRefusal runs a playbook that must fail with the text, and leave every process as it is. It returns the output.
+func (f *fleet) expectRefusal(text, playbook string, flags ...string) string {
 	f.Helper()
 	before := f.processes()
-	if out, err := f.try(playbook, flags...); err == nil || !strings.Contains(out, text) {
+	out, err := f.try(playbook, flags...)
+	if err == nil || !strings.Contains(out, text) {
 		f.Fatalf("%s did not fail with %q:\n%s", playbook, text, out)
 	}
 	if after := f.processes(); after != before {
 		f.Fatalf("%s changed the processes from %s to %s", playbook, before, after)
+	}
+	return out
+}
+
+func (f *fleet) expectTexts(out string, texts ...string) {
+	f.Helper()
+	for _, text := range texts {
+		if !strings.Contains(out, text) {
+			f.Fatalf("the playbook did not print %q:\n%s", text, out)
+		}
 	}
 }
 

@@ -12,7 +12,11 @@ objstore_address: "{{ ansible_facts.default_ipv4.address | default('') }}"
 # The node's rack. Give one to every host, or to none.
 objstore_rack: ""
 
-# OBJ_ settings. With OBJ_RDMA_INTERNODE on, a host must pass pfc-check before it gets them.
+# The name of the lost node whose place this new host takes. That node can never rejoin.
+objstore_replaces: ""
+
+# OBJ_ settings. Give them to the group, with a variable for each value that differs between hosts. The value null omits one.
+# With OBJ_RDMA_INTERNODE on, a host must pass pfc-check before it gets them.
 objstore_settings: {}
 
 # More flags of objstore server, and of objstore pfc-check host.
@@ -38,7 +42,11 @@ objstore_create_ca: false
 # Where the control host keeps the CA, the root credential and the key of the backups.
 objstore_secrets_dir: secrets
 
-# The first node saves an hourly backup in this folder, and keeps this many. Mount storage from outside the cluster there.
+# Whether you keep backup.key elsewhere, so that the playbooks find only backup.key.pub in that folder.
+objstore_backup_key_offline: false
+
+# The inventory's first host saves an hourly backup in this folder, and keeps this many. Mount storage from outside the cluster there.
+# Only install.yml applies a change.
 objstore_backup_dir: /var/backups/objstore
 objstore_backup_keep: 48
 

@@ -1,19 +1,30 @@
+# Other programs also have files named meta, plan.json or credentials.json, so those names alone prove nothing.
 - name: Read the data folders
-  ansible.builtin.find:
-    paths: "{{ objstore_dirs }}"
-    patterns: [objstore.json, plan.json, credentials.json, meta]
-    file_type: any
+  ansible.builtin.shell: |
+    for dir in {{ objstore_dirs | map('quote') | join(' ') }}; do
+      [ -e "$dir/objstore.json" ] || [ "$(stat -c %U "$dir/plan.json" 2>/dev/null)" = objstore ] || continue
+      echo "folder $dir"
+      sed -En 's/.*"(cluster_id|node)": *"?([0-9a-f]*).*/\1 \2/p' "$dir/objstore.json" 2>/dev/null
+      [ ! -e "$dir/meta" ] || echo has-run
+      [ ! -e "$dir/credentials.json" ] || echo "credentials $dir/credentials.json"
+    done
+    for file in /usr/local/bin/objstore /etc/systemd/system/objstore.service /usr/local/lib/systemd/system/objstore.service; do
+      [ ! -f "$file" ] || echo "shadow $file"
+    done
+    [ ! -e /etc/objstore/objstore.env.cluster ] || echo was-member
+    [ ! -e /etc/objstore/backup.key.pub ] || echo "backup-key $(grep -o '^age1[0-9a-z]*' /etc/objstore/backup.key.pub)."
   register: objstore_files
-
-- name: Look for the record that objstore init leaves on the system disk
-  ansible.builtin.stat: {path: /etc/objstore/objstore.env.cluster, get_checksum: false, get_mime: false, get_attributes: false}
-  register: objstore_record
+  changed_when: false
 
 - name: Classify the host
   vars:
-    paths: "{{ objstore_files.files | map(attribute='path') | sort }}"
+    text: "{{ objstore_files.stdout }}"
   ansible.builtin.set_fact:
-    objstore_was_member: "{{ objstore_record.stat.exists }}"
-    objstore_is_member: "{{ paths | length > 0 }}"
-    objstore_has_run: "{{ 'meta' in paths | map('basename') }}"
-    objstore_credentials: "{{ paths | select('search', '/credentials[.]json$') | first | default('') }}"
+    objstore_was_member: "{{ 'was-member' in objstore_files.stdout_lines }}"
+    objstore_has_run: "{{ 'has-run' in objstore_files.stdout_lines }}"
+    objstore_is_member: "{{ text is search('(?m)^folder ') }}"
+    objstore_own_dirs: "{{ text | regex_findall('(?m)^folder (.*)') }}"
+    objstore_clusters: "{{ text | regex_findall('(?m)^cluster_id (.*)') | unique }}"
+    objstore_nodes: "{{ text | regex_findall('(?m)^node (.*)') | unique }}"
+    objstore_credentials: "{{ text | regex_findall('(?m)^credentials (.*)') | first | default('') }}"
+    objstore_node_backup_keys: "{{ text | regex_findall('(?m)^backup-key (.*)[.]') }}"

@@ -8,7 +8,8 @@
       - (objstore_secrets ~ '/credentials.json') is not exists
       - objstore_found | selectattr('objstore_was_member') | length == 0
     fail_msg: >-
-      No member of a cluster was found, but one may exist. To extend it, start its members and mount their drives.
+      No member of a cluster was found, but one may exist. To extend it, include its first node in any --limit, start its members and
+      mount their drives.
       To create a cluster, every host must answer, without --limit (missing: {{ objstore_absent | join(', ') or 'none' }}).
       An earlier cluster must have left neither
       {{ objstore_secrets }}/credentials.json nor /etc/objstore/objstore.env.cluster on any host.
@@ -16,27 +17,57 @@
   when: objstore_members | length == 0
   run_once: true
 
-# A member whose system disk was reinstalled counts as new too.
-- name: Prepare the new hosts
+# A member whose system disk was reinstalled counts as new too. What an interrupted objstore init has left belongs to objstore.
+- name: Refuse data folders that are not mounted, or that hold other files
+  ansible.builtin.shell: |
+    for dir in {{ objstore_dirs | map('quote') | join(' ') }}; do
+      [ "$(findmnt -fno TARGET -T "$dir" || echo /)" != / ] || { echo "$dir is not on a drive of its own; mount one" >&2; exit 1; }
+      [ ! -e "$dir/objstore.json" ] || continue
+      entries=$(find "$dir/" -mindepth 1 -maxdepth 1 ! -name lost+found -printf '%u:%f\n') || exit 1
+      foreign=$(printf '%s\n' "$entries" | sed -n '/^objstore:/d; s/^[^:]*://p' | head -n 3 | paste -sd ' ')
+      [ -z "$foreign" ] || { echo "$dir holds files that are not objstore's, such as $foreign; use an empty folder" >&2; exit 1; }
+    done
+  changed_when: false
   when: objstore_is_new
+
+- ansible.builtin.import_tasks: check.yml
+
+- name: Require the root credential
+  ansible.builtin.assert:
+    that: objstore_admins | length > 0 or (objstore_secrets ~ '/credentials.json') is exists
+    fail_msg: >-
+      A cluster exists on {{ objstore_members | join(', ') }}, but neither a host that answered nor {{ objstore_secrets }} has its
+      credentials.json. Restore that folder, or start the first node and include it in any --limit.
+    quiet: true
+  when: objstore_found | selectattr('objstore_clusters') | length > 0
+  run_once: true
+
+# A node whose service keeps failing gets the corrected inventory too.
+- name: Prepare the new hosts
+  when: objstore_needs_setup
   block:
-    - name: Refuse data folders whose drives are not mounted
-      ansible.builtin.shell: |
-        for dir in {{ objstore_dirs | map('quote') | join(' ') }}; do
-          [ "$(findmnt -fno TARGET -T "$dir" || echo /)" != / ] || { echo "$dir is not on a drive of its own; mount one" >&2; exit 1; }
-        done
-      changed_when: false
     - ansible.builtin.import_tasks: package.yml
+
+    # After a reinstallation, the service's user may have another number. Only that user's files change hands, the folder itself last.
     - name: Give the data folders to the service
-      ansible.builtin.shell: test "$(stat -Lc %U {{ item | quote }})" = objstore || chown -RH objstore:objstore {{ item | quote }}
+      ansible.builtin.shell: |
+        set -e
+        for dir in {{ objstore_dirs | map('quote') | join(' ') }}; do
+          cd "$dir"
+          [ "$(stat -c %U .)" != objstore ] || continue
+          [ ! -e objstore.json ] ||
+            find . -xdev -mindepth 1 -path ./lost+found -prune -o -uid "$(stat -c %u .)" -exec chown -h objstore:objstore {} +
+          chown objstore:objstore .
+        done
       changed_when: true
-      loop: "{{ objstore_dirs }}"
+      when: objstore_is_new
+
     - ansible.builtin.import_tasks: fabric.yml
 
 - ansible.builtin.import_tasks: keys.yml
 
 - ansible.builtin.import_tasks: settings.yml
-  when: objstore_is_new
+  when: objstore_needs_setup
 
 # Without flags, init finishes an interrupted first start, or only records the cluster's ID. Its standard output has the root keys.
 - name: Create the cluster
@@ -45,14 +76,35 @@
   changed_when: true
 
 - ansible.builtin.import_tasks: folders.yml
+  when: objstore_is_new
 
-- name: Start the members
-  ansible.builtin.systemd: {name: objstore, state: started, enabled: true}
-  when: objstore_is_member
+- name: Save the cluster's ID on the control host
+  ansible.builtin.copy: {content: "{{ objstore_clusters | first }}\n", dest: "{{ objstore_secrets }}/cluster-id", mode: "0644"}
+  when: inventory_hostname == objstore_admin
+  delegate_to: localhost
+  become: false
 
-- name: Require the root credential
-  ansible.builtin.assert: {that: objstore_admins | length > 0, fail_msg: "{{ objstore_no_admin }}", quiet: true}
-  run_once: true
+- ansible.builtin.import_tasks: start.yml
+  vars: {objstore_verb: "{{ 'restart' if objstore_failing else 'start' }}"}
+  when: objstore_is_member and not objstore_running
+
+- ansible.builtin.import_tasks: credential.yml
+  when: inventory_hostname == objstore_admin and objstore_credentials == ''
+
+# An outdated copy must not replace the control host's.
+- name: Try the root credential
+  ansible.builtin.shell: |
+    error=$(objstore admin node list --dir {{ objstore_credentials | dirname | quote }} 2>&1 >/dev/null) && exit
+    echo "$error" >&2
+    case $error in *InvalidAccessKeyId* | *SignatureDoesNotMatch*) ;; *) exit 1 ;; esac
+    echo "Delete credentials.json in this host's data folders, and put the current one in" {{ objstore_secrets | quote }} >&2
+    exit 2
+  register: objstore_tried
+  until: objstore_tried.rc != 1
+  retries: "{{ [objstore_retries | int, 30] | min }}"
+  delay: 2
+  changed_when: false
+  when: inventory_hostname == objstore_admin
 
 - name: Save the root credential on the control host
   ansible.builtin.fetch: {src: "{{ objstore_credentials }}", dest: "{{ objstore_secrets }}/", flat: true}
@@ -60,20 +112,32 @@
   no_log: true
 
 - ansible.builtin.import_tasks: join.yml
-  when: not objstore_is_member
+  when: objstore_is_new and not objstore_is_member
 
-- name: Wait until the cluster serves
-  ansible.builtin.command: objstore healthcheck --check cluster
-  register: objstore_serving
-  until: objstore_serving.rc == 0
-  retries: "{{ objstore_retries }}"
-  delay: 2
-  changed_when: false
-  when: objstore_process.stdout == ''
+- ansible.builtin.import_tasks: folders.yml
+  when: objstore_is_new
+
+- ansible.builtin.import_tasks: start.yml
+  vars: {objstore_verb: restart}
+  when: objstore_join is not skipped
+
+- name: Start the node at every boot
+  ansible.builtin.systemd: {name: objstore, enabled: true}
+
+- ansible.builtin.import_tasks: ready.yml
+  vars: {objstore_health_check: cluster}
+  when: not objstore_running
+
+- ansible.builtin.import_tasks: credential.yml
+  when: inventory_hostname == groups.objstore[0] and objstore_credentials == ''
 
 - ansible.builtin.import_tasks: backup.yml
-  when: inventory_hostname == objstore_admin
+  when: inventory_hostname == groups.objstore[0]
 
 - name: Name the members that differ from the inventory
   ansible.builtin.debug: {msg: This node has another package or other settings. Run update.yml to change it.}
-  when: objstore_outdated and objstore_process.stdout != ''
+  when: objstore_outdated and not objstore_needs_setup and objstore_running
+
+- ansible.builtin.import_tasks: status.yml
+  vars: {objstore_accepted_statuses: [0]}
+  when: inventory_hostname == objstore_admin

@@ -1,6 +1,7 @@
 # no_log hides a task's error along with the token, so the last task prints it.
 - name: Create a token
-  ansible.builtin.command: objstore cluster token
+  ansible.builtin.command:
+    argv: "{{ ['objstore', 'cluster', 'token'] + (['--replace', objstore_replaces | string] if objstore_replaces else []) }}"
   delegate_to: "{{ objstore_admin }}"
   register: objstore_token
   until: objstore_token.rc == 0 or objstore_token.attempts | default(0) >= 10
@@ -21,8 +22,8 @@
   no_log: true
 
 - name: Report a failed join
-  ansible.builtin.fail: {msg: "{{ objstore_join.stderr | default(objstore_token.stderr) }}"}
+  ansible.builtin.fail:
+    msg: >-
+      {{ objstore_join.stderr | default(objstore_token.stderr) }}
+      {{ '' if objstore_replaces else "If this host takes the place of a lost node, set objstore_replaces to that node's name." }}
   when: objstore_join.rc | default(1) != 0
-
-- name: Start the new node
-  ansible.builtin.systemd: {name: objstore, state: started, enabled: true}

@@ -3,11 +3,11 @@
 
 # The package is installed only when the node may stop, because a crash would start the new version at any time.
 - name: Wait until the node may stop
-  when: objstore_process.stdout != '' and not objstore_force_restart | bool
+  when: objstore_running and not objstore_force_restart | bool
   block:
     # Status 2 or 3 means that the installed or the running release is too old to answer.
     - name: Ask the node
-      ansible.builtin.command: objstore healthcheck --check stop
+      ansible.builtin.shell: systemctl is-active --quiet objstore || exit 0; objstore healthcheck --check stop
       register: objstore_stop
       until: objstore_stop.rc != 1
       retries: "{{ objstore_retries }}"
@@ -16,7 +16,10 @@
       changed_when: false
 
     - name: Require the root credential
-      ansible.builtin.assert: {that: objstore_admins | length > 0, fail_msg: "{{ objstore_no_admin }}", quiet: true}
+      ansible.builtin.assert:
+        that: objstore_admins | length > 0
+        fail_msg: No host that answered has the root credential. Start the first node, and include it in any --limit.
+        quiet: true
       when: objstore_stop.rc != 0
 
     # Over HTTPS, such a release needs a name from the certificate.
@@ -37,7 +40,7 @@
 
 - ansible.builtin.import_tasks: settings.yml
 
-- name: Restart the node
-  ansible.builtin.systemd: {name: objstore, state: restarted}
+- ansible.builtin.import_tasks: start.yml
+  vars: {objstore_verb: restart}
 
 - ansible.builtin.import_tasks: ready.yml

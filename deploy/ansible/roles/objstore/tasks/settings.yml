@@ -1,15 +1,30 @@
-# The block stands at the end of the file, so it overrides the lines above it. The installed version checks the result first.
+# The inventory's block goes to the end of a copy, and the installed version checks that copy. Release 0.4 lacks --service.
 - name: Write the settings
-  ansible.builtin.blockinfile:
-    path: /etc/objstore/objstore.env
-    block: "{{ objstore_environment }}OBJSTORE_REVISION={{ objstore_revision }}"
-    validate: >-
-      sh -ac '. "$0" && exec setpriv --reuid=objstore --regid=objstore --init-groups
-      objstore config --drives {{ objstore_dirs | length }} >/dev/null' %s
+  ansible.builtin.shell:
+    cmd: |
+      set -e
+      file=$(readlink -f /etc/objstore/objstore.env)
+      if grep -qx '{{ objstore_begin }}' "$file" && ! grep -qx '{{ objstore_end }}' "$file"; then
+        echo "$file lacks the line '{{ objstore_end }}'; put it back after OBJSTORE_REVISION" >&2
+        exit 1
+      fi
+      copy=$(mktemp "$file.XXXXXX")
+      trap 'rm -f "$copy"' EXIT
+      cp -p "$file" "$copy"
+      { sed -E '/^{{ objstore_begin }}$/,/^{{ objstore_end }}$/d; s/^\s*OBJSTORE_(DIRS|FLAGS)\s*=/#&/; $a\' "$file"; cat; } >"$copy"
+      if objstore config --help | grep -q -e --service; then
+        OBJSTORE_ENV_FILE=$copy objstore config --service
+      else
+        sh -ac '. "$0" && exec setpriv --reuid=objstore --regid=objstore --init-groups objstore config' "$copy"
+      fi >/dev/null
+      sync "$copy"
+      mv "$copy" "$file"
+    stdin: "{{ objstore_block }}"
   register: objstore_written
-  ignore_errors: true
+  changed_when: objstore_written.rc == 0
+  failed_when: false
   no_log: true
 
 - name: Report invalid settings
-  ansible.builtin.fail: {msg: "{{ objstore_written.msg }}"}
-  when: objstore_written is failed
+  ansible.builtin.fail: {msg: "{{ objstore_written.stderr }}"}
+  when: objstore_written.rc != 0
