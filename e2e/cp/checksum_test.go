@@ -19,7 +19,8 @@ func (r *rig) verifies(dir, content string) {
 	r.cp(1, "-r @/"+dir+" "+dir, "do not have the object's checksum")
 	r.has(dir, files{})
 	out, errs := r.Exec(1, r.command("@/"+dir+"/f -"))
-	if r.Mentions(errs, "discard the output"); len(out) == len(content) {
+	r.Mentions(errs, "discard the output")
+	if len(out) == len(content) {
 		r.Error("a stream got the end of a damaged object")
 	}
 	r.endpoint = r.store.URL

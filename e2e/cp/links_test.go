@@ -181,7 +181,8 @@ func (r *rig) judge(objects files, before, after map[string]entry, status int, o
 				e := after[name]
 				e.content = content
 				if exists {
-					e.mode, e.uid, e.gid = old.mode, old.uid, old.gid
+					e.mode = old.mode
+					e.uid, e.gid = old.uid, old.gid
 				}
 				want[name] = e
 			}

@@ -24,7 +24,7 @@ func testExclude(r *rig) {
 	r.link("in/loop", ".")
 	socket, err := net.Listen("unix", r.path("in/s"))
 	r.Check(err)
-	defer socket.Close() //nolint:errcheck // never used
+	defer socket.Close()
 	const special = " --exclude dangling --exclude loop --exclude s"
 	r.cp(1, "-r in @/all", "could not copy 3 files", "--exclude")
 	r.cp(0, "-r in @/some --exclude .git/* --exclude *.pt"+special, "Copied 2 files", "Left out 6 paths")
@@ -88,7 +88,7 @@ func (r *rig) objects(prefix string) files {
 func (r *rig) showsTotal(line string, served int64, total string) {
 	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	r.Check(err)
-	defer screen.Close() //nolint:errcheck // only read
+	defer screen.Close()
 	r.Check(unix.IoctlSetPointerInt(int(screen.Fd()), unix.TIOCSPTLCK, 0))
 	number, err := unix.IoctlGetInt(int(screen.Fd()), unix.TIOCGPTN)
 	r.Check(err)

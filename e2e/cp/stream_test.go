@@ -82,7 +82,8 @@ func testChangedStream(r *rig) {
 	}
 	replaceBefore(isSecondPiece)
 	out, errs := r.Exec(1, r.command("@/f - --concurrency 1"))
-	if r.Mentions(errs, "discard the output"); out != content[:partBytes] {
+	r.Mentions(errs, "discard the output")
+	if out != content[:partBytes] {
 		r.Errorf("the output has %d bytes", len(out))
 	}
 	replaceBefore(func(q *http.Request) bool { return q.Header.Get("Range") != "" })

@@ -53,6 +53,15 @@ func (r *cpRig) succeeds(cmd *exec.Cmd, texts ...string) {
 	r.Mentions(out, texts...)
 }
 
+// streams replaces a file with the command's standard output.
+func (r *cpRig) streams(cmd *exec.Cmd, name string) {
+	r.Helper()
+	f, err := os.Create(filepath.Join(r.Home, name))
+	r.Check(err)
+	cmd.Stdout, cmd.Stderr = f, r.Output()
+	r.Check(errors.Join(cmd.Run(), f.Close()))
+}
+
 func (r *cpRig) randomFile(name string, size int64) {
 	path := filepath.Join(r.Home, name)
 	r.Check(os.MkdirAll(filepath.Dir(path), 0o755))
@@ -120,6 +129,7 @@ func TestCpCopiesATreeBothWaysThroughANodesDeath(t *testing.T) {
 	r.throughDeath(0, requests, r.cp("in", "s3://bucket", concurrency), "RDMA")
 	r.throughDeath(1, requests, r.cp("s3://bucket", "out", concurrency), "RDMA")
 	r.succeeds(r.cp("s3://bucket", "out"), "Copied 0 files")
+	r.streams(r.cp("s3://bucket/large", "-", "--recursive=false"), "out/large")
 	r.compareAndRemove("in")
 	r.throughDeath(2, requests, r.cp("s3://bucket", "out", concurrency, "--no-rdma"), "HTTP")
 	r.compareAndRemove("in")
@@ -137,6 +147,9 @@ func TestCpUsesHTTPWhereRDMAIsImpossible(t *testing.T) {
 				r.succeeds(cmd, want...)
 			}
 		}
+		stream := r.cp(remote+"/large", "-", "--recursive=false")
+		stream.Env = append(stream.Env, env...)
+		r.streams(stream, "out/large")
 		r.compareAndRemove("in")
 	}
 	roundTrip("s3://bucket/no-adapter", "Reason for HTTP", double.Env(nil, double.Lib(), r.c.fabric, "")...)

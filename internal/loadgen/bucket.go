@@ -5,9 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 
 	"objstore/internal/edge/sigv4"
+)
+
+const (
+	statusNotFound       = 404
+	statusConflict       = 409
+	statusNotImplemented = 501
 )
 
 // statusOf returns the status of a response that was not 2xx, or 0 for any other error.
@@ -29,7 +34,7 @@ func (c *client) makeBucket(ctx context.Context, bucket string) error {
 	refused, _ := errors.AsType[*statusError](err)
 	denied := refused != nil && refused.code == "AccessDenied"
 	switch {
-	case err == nil || statusOf(err) == http.StatusConflict || (denied && statusOf(absent) != http.StatusNotFound):
+	case err == nil || statusOf(err) == statusConflict || (denied && statusOf(absent) != statusNotFound):
 		return nil // the first operation shows whether this user may use it
 	case denied:
 		return fmt.Errorf("make bucket %s: %w; name an existing bucket with --bucket", bucket, err)
@@ -53,7 +58,7 @@ func KeepsVersions(ctx context.Context, cfg Config) (bool, error) {
 			document, err = io.ReadAll(io.LimitReader(r, maxErrorBody))
 			return err
 		}})
-	if status := statusOf(err); status == http.StatusNotFound || status == http.StatusNotImplemented {
+	if status := statusOf(err); status == statusNotFound || status == statusNotImplemented {
 		return false, nil
 	}
 	return element(document, "Status") == "Enabled", err

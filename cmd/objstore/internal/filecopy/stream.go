@@ -56,9 +56,10 @@ func descriptorOf(path string) (descriptor int, ok bool) {
 		if err != nil {
 			break
 		}
-		if path = target; !strings.HasPrefix(target, "/") {
-			path = dir + target
+		if !strings.HasPrefix(target, "/") {
+			target = dir + target
 		}
+		path = target
 	}
 	return 0, false
 }
