@@ -50,7 +50,12 @@ the first node of --endpoint or --dir.`,
   objstore migrate https://s3.example.com --endpoint http://10.0.0.1:9000 --bucket photos
   objstore migrate https://data.example.org/open/speech --anonymous --to datasets/speech`,
 		Args: oneArgument("the source's mc alias or URL"),
-		RunE: func(c *cobra.Command, args []string) error { return runMigrate(c.Context(), e, o, args[0]) },
+		RunE: func(c *cobra.Command, args []string) error {
+			if err := o.checkEmptySelection(c); err != nil {
+				return usage(err)
+			}
+			return runMigrate(c.Context(), e, o, args[0])
+		},
 	}
 	o.flags(c, "S3")
 	f := c.Flags()
@@ -63,6 +68,8 @@ the first node of --endpoint or --dir.`,
 	parse.Var(f, &o.to, "to", "", parse.Verbatim, "copy one bucket's objects into this `bucket`, or into BUCKET/FOLDER")
 	parse.BoolVar(f, &o.anonymous, "anonymous", false, "read a public bucket without credentials")
 	parse.Var(f, &o.iam, "iam", "", parse.Path, "import identities from this `file` of 'mc admin cluster iam export'")
+	parse.AppendVar(f, &o.run.AcceptBuckets, "accept-bucket", parse.Verbatim,
+		"let imported users use the unrelated buckets here of this `pattern`; may be repeated")
 	parse.Var(f, &o.adminEndpoint, "admin-endpoint", "", parse.Endpoint("9001"),
 		"`URL` of the admin port, for --iam and quotas without --dir")
 	parse.Var(f, &o.run.Concurrency, "concurrency", "16", parse.IntIn(1, 256), "`number` of keys to copy at a time")
@@ -84,6 +91,20 @@ the first node of --endpoint or --dir.`,
 	parse.BoolVar(f, &o.verbose, "verbose", false, "print every finding as it is made, not only failures")
 	parse.BoolVar(f, &o.json, "json", false, "print JSON")
 	return c
+}
+
+// checkEmptySelection keeps a shell variable that is not set from widening a run that removes
+// versions or marks buckets as finished.
+func (o *migrateOptions) checkEmptySelection(c *cobra.Command) error {
+	for _, flag := range []struct {
+		name  string
+		empty bool
+	}{{"bucket", len(slices.Concat(o.buckets...)) == 0}, {"prefix", o.run.Prefix == ""}, {"to", o.to == ""}} {
+		if flag.empty && c.Flags().Changed(flag.name) && (o.run.Delete || o.run.Overwrite || o.run.Finish) {
+			return fmt.Errorf("--%s is empty, which --delete, --overwrite and --finish do not accept; give it a value, or leave it out", flag.name)
+		}
+	}
+	return nil
 }
 
 // selectKeys fills in what o.run copies, and where to. path is the BUCKET/FOLDER of the source.
@@ -112,6 +133,8 @@ func (o *migrateOptions) selectKeys(path string) (err error) {
 		return errors.New("a folder, --prefix, --to and --anonymous apply to one bucket; name it as SOURCE/BUCKET")
 	case o.anonymous && o.iam != "":
 		return errors.New("--iam needs the source's root key, not --anonymous")
+	case run.AcceptBuckets != nil && o.iam == "":
+		return errors.New("--accept-bucket has no effect without --iam")
 	case run.BypassGovernance && !run.Delete && !run.Overwrite:
 		return errors.New("--bypass-governance has no effect without --delete or --overwrite")
 	}

@@ -11,7 +11,7 @@ import (
 // request, but comparing a user's rights in two clusters is about all requests that it could send.
 // For example, an Allow for team-*/public/* reaches the bucket team-a, and not the bucket logs.
 //
-// Invariant: a statement that matches any request of the caller to the bucket is in the result of
+// Invariant: a statement that can decide a request of the caller to the bucket is in the result of
 // Clauses. Others may be too.
 type Reach struct {
 	index index
@@ -23,17 +23,28 @@ type Clause struct {
 }
 
 // NewReach prepares a policy for many questions. It leaves out the statements that concern no
-// existing bucket, such as those for admin actions or for s3:CreateBucket alone.
+// existing bucket, such as those for admin actions or for s3:CreateBucket alone, and those that
+// allow nothing by themselves.
 func NewReach(p *Policy) *Reach {
 	actions := slices.DeleteFunc(Actions(), func(action string) bool {
 		return !isS3(action) || action == "s3:CreateBucket" || action == "s3:ListAllMyBuckets"
 	})
 	statements := slices.DeleteFunc(slices.Clone(p.statements), func(s statement) bool {
-		return !slices.ContainsFunc(actions, func(action string) bool {
+		return s.onlyTagsUploads() || !slices.ContainsFunc(actions, func(action string) bool {
 			return s.hasAction(new(math.MaxInt), appendLower(nil, action))
 		})
 	})
 	return &Reach{newIndex(p.kind, statements)}
+}
+
+// onlyTagsUploads reports whether a statement only allows tags on an upload, which needs another
+// Allow. Policies that were translated from MinIO's have one for all buckets.
+func (s *statement) onlyTagsUploads() bool {
+	requiresUpload := func(c condition) bool {
+		return c.key == KeyObjectCreation && c.family == null && len(c.operands) == 1 && !c.operands[0].truth
+	}
+	return s.effect == Allow && !s.notAction && slices.Equal(s.actionNames, []string{"s3:PutObjectTagging"}) &&
+		slices.ContainsFunc(s.conditions, requiresUpload)
 }
 
 // Clauses returns the statements with an effect that can match a request of a caller to a bucket.

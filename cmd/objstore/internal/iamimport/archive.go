@@ -63,6 +63,20 @@ func (a *archiveImport) checkArchive(ctx context.Context) error {
 		"replaces those keys or disables them, and removes the imported groups and policies that it lacks", working)
 }
 
+// advanceTime refuses an archive that is older than the last, and records the time of any other.
+// That does not count as a change, because each export has a new time.
+func (a *archiveImport) advanceTime(ctx context.Context) error {
+	if a.export.time.IsZero() {
+		return nil
+	}
+	if err := a.checkTime(a.export.time); err != nil && !a.opts.AcceptSource {
+		return err
+	}
+	a.putTime(ctx, a.export.time)
+	a.Changes = 0
+	return a.err
+}
+
 func (e *Export) secretOf(accessKey string) (secret string, exported bool) {
 	if u, isUser := e.users[accessKey]; isUser {
 		return u.SecretKey, true
@@ -145,6 +159,3 @@ func (a *archiveImport) signs(ctx context.Context, k admin.KeyRequest) (bool, er
 	}
 	return false, errors.Join(fmt.Errorf("test access key %s: %s answered %d", k.AccessKey, r.URL.Host, resp.StatusCode), err)
 }
-
-// holdUsers holds nobody, because MinIO's bucket policies apply only to anonymous callers.
-func (a *archiveImport) holdUsers() {}

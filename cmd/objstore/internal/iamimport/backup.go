@@ -10,7 +10,6 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/internal/format"
-	"objstore/internal/iam/policy"
 )
 
 const backupMarkerPrefix = "from-backup-"
@@ -48,9 +47,7 @@ func ImportBackup(ctx context.Context, c *admin.Client, b *Backup, opts BackupOp
 		return Report{}, fmt.Errorf("nothing was changed: %w", err)
 	}
 	a.build()
-	if taken := b.time.Format(time.RFC3339Nano); idOf(a.have.policies[a.timeRecord()]) != taken {
-		a.putRecord(ctx, a.timeRecord(), taken)
-	}
+	a.putTime(ctx, b.time)
 	err := a.run(ctx)
 	report := *a.Report
 	if err != nil || opts.DryRun {
@@ -112,25 +109,17 @@ func (a *backupImport) survey(ctx context.Context) error {
 	return a.takeInventory(ctx)
 }
 
-// timeRecord names the policy that holds the time of the newest backup that was imported.
-func (a *backupImport) timeRecord() string { return a.have.marker + "-time" }
-
 func (a *backupImport) check() error {
-	last, err := time.Parse(time.RFC3339Nano, idOf(a.have.policies[a.timeRecord()]))
-	if err == nil && last.After(a.backup.time) {
-		return fmt.Errorf("a newer backup, of %s, has been imported, and this one would undo its revocations; "+
-			"use that one, or first remove the policy %s", last.Format(time.RFC3339), a.timeRecord())
+	if err := a.checkTime(a.backup.time); err != nil {
+		return err
 	}
 	for _, name := range a.opts.UsePolicies {
 		if a.have.policies[fold(name)].Name == "" || a.from.policies[fold(name)].Name == "" {
 			return fmt.Errorf("--use-policy: both this cluster and the backup must have a %s", subject("policy", name))
 		}
 	}
-	buckets := a.bucketNames()
-	for _, pattern := range a.opts.AcceptBuckets {
-		if pattern != "*" && !slices.ContainsFunc(buckets, func(name string) bool { return policy.Like(pattern, name) }) {
-			return fmt.Errorf("--accept-bucket: neither this cluster nor the backup has a %s", subject("bucket", pattern))
-		}
+	if err := CheckAccepted(a.opts.AcceptBuckets, a.bucketNames()); err != nil {
+		return err
 	}
 	for _, u := range a.have.users {
 		if len(a.have.ledger) == 0 && a.have.ownsUser(u.Name) {

@@ -49,7 +49,7 @@ type bucketPair struct {
 type userPair struct {
 	name        string
 	there, here caller
-	settled     bool // it works here already, and this import leaves its rights as they are
+	settled     bool
 }
 
 // bucketNames returns the buckets of both clusters.
@@ -84,15 +84,41 @@ func (a *backupImport) holdUsers() {
 			}
 		}
 	}
-	for _, name := range sortedKeys(held) {
-		a.users[name].disabled, a.users[name].held = true, true
-		a.skip(subject("user", name), "it would have more rights here, so it is disabled; "+
-			"correct or accept the buckets above, and import again")
-	}
+	a.hold(held)
 	if len(shared) > 0 && slices.ContainsFunc(users, func(u userPair) bool { return !a.have.ownsUser(u.name) }) {
 		a.note("buckets", "imported grants and wildcards apply to these buckets here, "+
 			"which count as copies of the other cluster's: %s", someOf(shared))
 	}
+}
+
+// hold plans some users as disabled.
+func (a *applier) hold(users map[string]bool) {
+	for _, name := range sortedKeys(users) {
+		a.users[name].disabled, a.users[name].held = true, true
+		a.skip(subject("user", name), "it would have more rights here, so it is disabled; "+
+			"correct or accept the buckets in this report, and import again")
+	}
+}
+
+// enables reports whether a planned user would work after the import.
+func (a *applier) enables(name string) bool {
+	return !a.users[name].disabled && !a.have.disabledHere(name)
+}
+
+// settled reports whether a planned user works here already, and keeps its rights.
+func (a *applier) settled(name string) bool {
+	old, exists := a.have.users[fold(name)]
+	return exists && !old.Disabled && !a.touches(old)
+}
+
+// CheckAccepted refuses a pattern of --accept-bucket that matches none of the buckets.
+func CheckAccepted(patterns, buckets []string) error {
+	for _, pattern := range patterns {
+		if pattern != "*" && !slices.ContainsFunc(buckets, func(name string) bool { return policy.Like(pattern, name) }) {
+			return fmt.Errorf("--accept-bucket: neither side has a %s", subject("bucket", pattern))
+		}
+	}
+	return nil
 }
 
 func matching(bucket string) func(pattern string) bool {
@@ -267,7 +293,7 @@ func (a *backupImport) userPairs() (pairs []userPair) {
 		return parsed[name]
 	}
 	for _, name := range sortedKeys(a.users) {
-		if a.users[name].disabled || a.have.disabledHere(name) {
+		if !a.enables(name) {
 			continue
 		}
 		original := a.from.users[fold(name)]
@@ -283,10 +309,9 @@ func (a *backupImport) userPairs() (pairs []userPair) {
 			}
 			there.grants[g.Bucket] = append(there.grants[g.Bucket], reach(equivalent))
 		}
-		old, exists := a.have.users[fold(name)]
 		here := there
-		here.principal.ID = cmp.Or(old.ID, newUserID)
-		pairs = append(pairs, userPair{name, there, here, exists && !old.Disabled && !a.touches(old)})
+		here.principal.ID = cmp.Or(a.have.users[fold(name)].ID, newUserID)
+		pairs = append(pairs, userPair{name, there, here, a.settled(name)})
 	}
 	return pairs
 }

@@ -25,6 +25,8 @@ const (
 
 // Export is the content of an archive. It holds secrets.
 type Export struct {
+	time time.Time // when MinIO wrote it; zero if unknown
+
 	policies map[string]json.RawMessage
 	users    map[string]credential
 	groups   map[string]exportedGroup
@@ -102,6 +104,9 @@ func readArchive(data []byte) (*Export, error) {
 		return nil, err
 	}
 	e := new(Export)
+	if len(z.File) > 0 && z.File[0].ModifiedDate != 0 { //nolint:staticcheck // Modified has no value for "not set"
+		e.time = z.File[0].Modified.UTC()
+	}
 	return e, cmp.Or(
 		readTable(z, "policies.json", &e.policies),
 		readTable(z, "users.json", &e.users),

@@ -23,6 +23,9 @@ type Options struct {
 	SourceKey string
 	// AcceptSource allows an archive that has no key in common with the earlier import.
 	AcceptSource bool
+	// Namesakes are buckets here that have the name of one in MinIO, and other objects. A user whose
+	// rights would cover one stays disabled, unless a pattern in AcceptBuckets matches it.
+	Namesakes, AcceptBuckets []string
 	// Endpoint and Region are those of objstore's S3 port.
 	Endpoint, Region string
 }
@@ -89,6 +92,9 @@ func Import(ctx context.Context, c *admin.Client, e *Export, opts Options) (Repo
 	a := &archiveImport{s3: s3, export: e, opts: opts}
 	a.applier = applier{plan: p.plan, Report: report, client: c, source: a, have: have, dryRun: opts.DryRun}
 	if err = a.checkArchive(ctx); err == nil {
+		err = a.advanceTime(ctx)
+	}
+	if err == nil {
 		err = a.run(ctx)
 	}
 	return *report, err

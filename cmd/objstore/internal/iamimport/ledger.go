@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // A key of an imported user that the source lacks was either revoked there or added here. The first
@@ -100,4 +101,22 @@ func (a *applier) putLedger(ctx context.Context) {
 // putRecord stores a text as the Id of a policy that gives no rights.
 func (a *applier) putRecord(ctx context.Context, name, text string) {
 	a.mustChange(subject("policy", name), func() error { return a.client.PutPolicy(ctx, name, encode(text, noRights)) })
+}
+
+// timeRecord names the policy that holds the time of the newest backup or archive that was imported.
+func (a *applier) timeRecord() string { return a.have.marker + "-time" }
+
+func (a *applier) checkTime(taken time.Time) error {
+	last, err := time.Parse(time.RFC3339Nano, idOf(a.have.policies[a.timeRecord()]))
+	if err == nil && last.After(taken) {
+		return fmt.Errorf("a newer %s, of %s, has been imported, and this one would undo its revocations; "+
+			"use that one, or first remove the policy %s", a.source.noun(), last.Format(time.RFC3339), a.timeRecord())
+	}
+	return nil
+}
+
+func (a *applier) putTime(ctx context.Context, taken time.Time) {
+	if text := taken.Format(time.RFC3339Nano); idOf(a.have.policies[a.timeRecord()]) != text {
+		a.putRecord(ctx, a.timeRecord(), text)
+	}
 }

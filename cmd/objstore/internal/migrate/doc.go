@@ -10,6 +10,7 @@
 //	bucket.go      the order of work in one bucket
 //	record.go      what a bucket remembers of each source
 //	identity.go    whether the source is the recorded one
+//	slips.go       swapped stores, unrelated buckets of the same name, and a wrong admin port
 //	versioning.go  versioning and object lock of the bucket
 //	settings.go    its other settings; document.go compares and translates them
 //	quota.go       MinIO's bucket quota

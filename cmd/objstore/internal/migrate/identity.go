@@ -34,7 +34,8 @@ var (
 		"have deleted since; leave it out with --bucket or --exclude, or pass --ignore-finish")
 )
 
-// preflight refuses the whole run before its first write, if any bucket is finished or has another source.
+// preflight refuses the whole run before its first write, if any bucket is finished, has another
+// source, or is the original of the source's.
 func (m *migration) preflight(ctx context.Context, buckets []*bucketSync) error {
 	refused := map[error][]string{}
 	for _, b := range buckets {
@@ -42,11 +43,17 @@ func (m *migration) preflight(ctx context.Context, buckets []*bucketSync) error 
 		if err != nil {
 			continue // identify reads them again, and reports this
 		}
-		if _, err := b.loadRecord(tags); err != nil {
+		if _, err = b.loadRecord(tags); err == nil {
+			err = b.checkDirection(ctx)
+			if err != nil && !errors.Is(err, errSwapped) {
+				return fmt.Errorf("read the tags of %s: %w", b.name, err)
+			}
+		}
+		if err != nil {
 			refused[err] = append(refused[err], b.name)
 		}
 	}
-	for _, err := range []error{errOtherSource, errFinished} {
+	for _, err := range []error{errOtherSource, errFinished, errSwapped} {
 		if names := refused[err]; names != nil {
 			return fmt.Errorf("nothing was changed: %s: %w", examples(names, int64(len(names))), err)
 		}
@@ -186,11 +193,11 @@ func (b *bucketSync) chooseRecordName(records map[string]record) error {
 	}
 	switch {
 	case b.recordName == recordTag:
-	case b.whole() && !known && !b.empty && !b.Overwrite:
+	case b.whole() && !known && !b.empty && !b.merges(b.name):
 		return errors.New("a bucket of this name has objects here, and was not migrated from this source; " +
 			"--to NAME adds only the objects to this bucket or another, and --accept-source continues the " +
-			"migration of a source that has moved; --overwrite merges the two, and discards what differs here")
-	case b.whole() && (b.empty || (!b.shared && (b.Overwrite || b.record[firstField] != ""))):
+			"migration of a source that has moved; --overwrite with --bucket merges the two, and discards what differs here")
+	case b.whole() && (b.empty || (!b.shared && (b.merges(b.name) || b.record[firstField] != ""))):
 		b.recordName = recordTag
 		delete(b.record, firstField)
 	default:

@@ -63,8 +63,9 @@ type Options struct {
 	KMSKey           string // if set, replaces each of the source's KMS keys
 	IgnoreEncryption bool   // copies get the default encryption of the bucket here, which may be none
 
-	Identities *iamimport.Export // may be nil
-	Admin      *admin.Client     // needed for Identities and quotas
+	Identities    *iamimport.Export // may be nil
+	Admin         *admin.Client     // needed for Identities and quotas
+	AcceptBuckets []string          // patterns of the unrelated buckets here that the Identities may use
 
 	// These are called one at a time, and may be nil. share is 0 until the source has been counted.
 	OnProgress func(share float64, bytes int64)
@@ -84,6 +85,8 @@ type migration struct {
 	outages             atomic.Int64
 	stop                context.CancelCauseFunc
 	progress            struct{ total, done, bytes atomic.Int64 }
+
+	createdThere, createdHere map[string]time.Time // of the buckets that the stores listed at the start
 
 	newestFormat bool // the destination is known to be at format level 4 or higher
 	keepTimes    bool
@@ -110,6 +113,13 @@ func Run(ctx context.Context, o Options) (_ *Report, err error) {
 		err = m.preflight(ctx, buckets)
 	}
 	if err == nil {
+		err = m.checkAdmin(ctx)
+	}
+	var namesakes []string
+	if err == nil && o.Identities != nil {
+		namesakes, err = m.namesakes(ctx)
+	}
+	if err == nil {
 		err = m.probeTimes(ctx)
 	}
 	if err != nil {
@@ -127,6 +137,7 @@ func Run(ctx context.Context, o Options) (_ *Report, err error) {
 	if o.Identities != nil { // first, because bucket policies name users
 		r, err := iamimport.Import(ctx, o.Admin, o.Identities, iamimport.Options{DryRun: o.DryRun,
 			Source: m.source.URL.Host, SourceKey: o.Source.AccessKey, AcceptSource: o.AcceptSource,
+			Namesakes: namesakes, AcceptBuckets: o.AcceptBuckets,
 			Endpoint: o.Destination.URL, Region: o.Destination.Region})
 		m.log.imported(r.Notes)
 		report.Identities = &Identities{r.Users, r.Groups, r.Keys, r.Policies, r.Changes}
@@ -203,9 +214,9 @@ func (m *migration) chooseBuckets(ctx context.Context) (chosen []*bucketSync, er
 	if err != nil {
 		return nil, fmt.Errorf("list the buckets of %s: %w", m.Destination.URL, m.destination.Wrap(err))
 	}
-	existsHere := map[string]bool{}
+	m.createdThere, m.createdHere = all, map[string]time.Time{}
 	for _, b := range here {
-		existsHere[b.Name] = true
+		m.createdHere[b.Name] = b.CreationDate
 		created, exists := all[b.Name]
 		if exists && created.Equal(b.CreationDate) { // another node or name of this cluster
 			return nil, ErrSameStore
@@ -231,10 +242,14 @@ func (m *migration) chooseBuckets(ctx context.Context) (chosen []*bucketSync, er
 			continue
 		}
 		b := m.newBucketSync(name, all[name])
-		b.dst.Absent = !existsHere[b.dst.Bucket]
+		_, exists := m.createdHere[b.dst.Bucket]
+		b.dst.Absent = !exists
 		chosen = append(chosen, b)
 	}
-	return chosen, nil
+	if len(names) < len(all) {
+		m.partial.Store(true)
+	}
+	return chosen, iamimport.CheckAccepted(m.AcceptBuckets, slices.AppendSeq(slices.Collect(maps.Keys(all)), maps.Keys(m.createdHere)))
 }
 
 func work(versions []copier.Version) (bytes int64) {

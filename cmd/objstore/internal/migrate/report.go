@@ -63,7 +63,7 @@ type Identities struct {
 type Report struct {
 	DryRun   bool `json:"dry_run"`
 	Complete bool `json:"complete"` // the run reached its end, and nothing failed
-	Partial  bool `json:"partial"`  // it was limited to some keys or versions
+	Partial  bool `json:"partial"`  // it was limited to some buckets, keys or versions
 	Finished bool `json:"finished"` // later runs refuse
 	Buckets  int  `json:"buckets"`
 	Counts
