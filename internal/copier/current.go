@@ -20,11 +20,15 @@ import (
 // came from the destination, and that is gone there, is not sent back.
 //
 // Invariant: a plan that compares the current versions leaves both stores serving the same, or is a
-// conflict. The exceptions are a store's own expiry, and keys that only the destination ever had.
+// conflict. The exceptions are a store's own expiry, keys that only the destination ever had, and the
+// deletions that archive.go leaves out.
 
 // recopySuffix ends the Stamp.Source of a recopy. Release 0.4 therefore takes it for another source's
 // copy, and does not remove it as a duplicate.
 const recopySuffix = "+"
+
+// afterLastChange ends the conflicts that suggest a failover. admin.ReplicationFailures looks for it.
+const afterLastChange = "after the source's last change"
 
 // evidence is what a plan knows besides the two histories.
 type evidence struct {
@@ -166,7 +170,7 @@ func (h *histories) addMissing(missing []*entry, s *entry) []*entry {
 	switch {
 	case h.deletedThere(s):
 		return nil // the destination has had whatever lies below, or has displaced it
-	case s.expiryMarker() && !h.sendsExpiry(s, top(missing)):
+	case s.expiryMarker() && !h.sendsExpiry(s, top(missing)), h.archivedOver(s), h.lostToDeletion(s):
 		return missing
 	}
 	return append(missing, s)
@@ -176,7 +180,7 @@ func (h *histories) addMissing(missing []*entry, s *entry) []*entry {
 // changes, it may be theirs, and must wait for their turn.
 func (h *histories) comparesCurrent() bool {
 	later := h.src[h.due(h.src):]
-	if h.hidden || slices.ContainsFunc(later, func(s *entry) bool { return s.peer != nil }) {
+	if h.hidden || slices.ContainsFunc(later, func(s *entry) bool { return s.peer != nil || h.deletedThere(s) }) {
 		return false
 	}
 	if len(later) > 0 && !serves(top(h.src[:len(h.src)-len(later)])) {
@@ -203,6 +207,8 @@ func (h *histories) planCurrent() (*entry, error) {
 	rolledBackThere := h.Removed == nil && s != nil && s.peer == nil && h.deletedThere(s)
 	switch {
 	case serveSame(s, d), s != nil && s.customerKey, !serves(s) && !h.Markers:
+		return nil, nil
+	case s != nil && (h.archivedOver(s) || h.lostToDeletion(s)):
 		return nil, nil
 	case s == nil && h.Listed && !expired:
 		return h.planStray(d)
@@ -265,7 +271,9 @@ func (h *histories) conflict(from int, newest *entry) error {
 		case (d.isCopy() || (d.CopiedMarker() && !h.raised(d))) && d.created().After(newest.Modified):
 			return fmt.Errorf("%w: the destination has the copy of a newer version, which the source lacks", ErrConflict)
 		case !newest.Marker && h.deletedAfter(d, newest.Modified) && !h.yields(d):
-			return fmt.Errorf("%w: the key was deleted at the destination after version %s was written", ErrConflict, newest.ID)
+			return fmt.Errorf("%w: the key was deleted at the destination %s", ErrConflict, afterLastChange)
+		case !deleted && !d.Marker && !d.isCopy() && d.Modified.After(newest.Modified):
+			return fmt.Errorf("%w: version %s was written at the destination %s", ErrConflict, d.ID, afterLastChange)
 		case !deleted && !d.Marker && !d.isCopy():
 			return fmt.Errorf("%w: version %s was written at the destination, and the source lacks it", ErrConflict, d.ID)
 		}

@@ -184,6 +184,42 @@ func TestAKeyIsDoneOnlyWhenBothStoresServeTheSame(t *testing.T) {
 	}
 }
 
+// After a failover, a job repeats its lost work at the destination, with the same bytes.
+func TestAnOlderChangeDoesNotCoverAWriteOfTheSameBytes(t *testing.T) {
+	for name, c := range map[string]struct {
+		steps, want string
+		conflict    bool
+		needsTimes  bool
+	}{
+		"a deletion":                        {"0a- 1a 0>", "a- a", true, false},
+		"an overwrite":                      {"0x>ab 1a 0>", "xab xa", true, false},
+		"an overwrite that a walk finds":    {"0x>ab 1a 0?", "xab xa", true, false},
+		"two repeated writes":               {"0abc 1ab 0>", "abc ab", true, false},
+		"a repeated deletion":               {"0x>-b 1- 0>", "x-b x-", true, true},
+		"the sender wins":                   {"0x>ab 1a 0=", "xab xab", false, false},
+		"the receiver wins":                 {"0x>ab 1a= 0>", "xaba xa", false, false},
+		"everything was repeated":           {"0ab 1ab 0>", "ab ab", false, false},
+		"a change after another tool's run": {"0a 1a 0b>", "ab ab", false, false},
+	} {
+		for _, keepTimes := range []bool{true, c.needsTimes} {
+			m := newSites()
+			m.keepTimes = keepTimes
+			m.evidence[0].keepTimes = keepTimes
+			p := m.act(c.steps)
+			if got := m.spell(0) + " " + m.spell(1); got != c.want || (p.conflict != nil) != c.conflict {
+				t.Errorf("%s, keepTimes=%t: got %q, want %q: %+v", name, keepTimes, got, c.want, p)
+			}
+		}
+	}
+}
+
+func TestALateCopyWithoutRoomForAStampIsNoConflict(t *testing.T) {
+	m := &model{unstamped: true}
+	if p := m.play("0ab!>", false); p.conflict != nil || m.spell(1) != "ab" {
+		t.Errorf("got %s, %v", m.spell(1), p.conflict)
+	}
+}
+
 func TestTheSenderDoesNotWinAgainstALaterWrite(t *testing.T) {
 	m := newSites()
 	m.act("0a>b 1x")

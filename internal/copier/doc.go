@@ -29,6 +29,7 @@
 //	survey.go          which versions of a key to read
 //	plan.go            what to do with the key, without I/O; sync.go does it
 //	current.go         rollbacks, expiry and conflicts: what the destination must serve
+//	archive.go         what differs for a rule without delete markers
 //	tail.go            how the next request for a key goes on without a plan
 //	admit.go           whether a version may be sent
 //	syncattributes.go  which store's tags and locks win
@@ -64,9 +65,9 @@
 //   - A copy with neither a stamp nor its original's time looks like a new write, if the original
 //     was already hidden by entries that were not copied. On the way back it is a conflict, or is
 //     copied over a marker. Such copies can also be sent back if markers lie between them.
-//   - A write at the destination that equals an old version of the source looks like another tool's
-//     copy, if no newer version is common to both. The source's later versions are copied over it.
-//     Failing back first prevents that.
+//   - A write at the destination that equals a version of the source looks like another tool's copy,
+//     so changes that the source makes later are copied over it. If the destination keeps no times and
+//     the metadata leaves no room for a stamp, so are earlier ones.
 //   - Whether a version was already hidden is judged by the two sites' clocks.
 //   - A marker that the source has removed stands in for one that follows it directly.
 //   - A marker that lands on a concurrent write stays if its response is lost or its removal fails.

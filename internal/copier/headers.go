@@ -98,6 +98,18 @@ func (t *Transfer) fits(h http.Header) bool {
 	return n <= metadata.MaxUserMeta
 }
 
+// crowded reports whether some store may refuse a stamp beside the metadata of a response.
+func crowded(h http.Header) bool {
+	const maxStampBytes = 512 // with a long version ID
+	n := maxStampBytes
+	for name, values := range storedHeaders(h) {
+		if strings.HasPrefix(name, metaPrefix) {
+			n += len(name) + len(values[0])
+		}
+	}
+	return n > metadata.MaxUserMeta
+}
+
 // chooseMetadata sets the headers and the stamp that the copy of o will have.
 func (t *Transfer) chooseMetadata(ctx context.Context, o *Original) (err error) {
 	o.stamp = t.newStamp(o.Version, o.Attrs)

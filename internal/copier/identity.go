@@ -21,7 +21,8 @@ func (r *Replicator) Identity(ctx context.Context) (string, error) {
 	return s.identity, nil
 }
 
-// Identify is Identity without a Replicator. It always asks the store.
+// Identify is Identity without a Replicator. It always asks the store, and fails unless that has
+// described the bucket. objstore takes one request for that, and other stores three.
 func Identify(ctx context.Context, e Endpoint, bucket string) (string, error) {
 	store, err := openReplicating(ErrDestination, e, true)
 	if err != nil {
@@ -29,22 +30,39 @@ func Identify(ctx context.Context, e Endpoint, bucket string) (string, error) {
 	}
 	defer store.Close()
 	h, err := store.describe(ctx, bucket)
-	if Response(err).StatusCode == http.StatusNotFound { // HEAD has no error code, and a proxy may have answered
-		_, cause := store.Document(ctx, Address{Bucket: bucket}, "versioning")
-		err = errors.Join(cause, err)
-	}
-	if err != nil {
+	if Transient(err) {
 		return "", err
 	}
-	return store.bucketIdentity(ctx, bucket, h)
+	if err != nil || h.Get(statedProbeHeader) == "" { // HEAD has no error code, and a proxy may have answered
+		var versioning Element
+		switch cause := store.Decode(ctx, Address{Bucket: bucket}, "versioning", &versioning); {
+		case cause != nil:
+			return "", explain(needs(cause, "s3:GetBucketVersioning"))
+		case err != nil:
+			return "", explain(needs(err, "s3:ListBucket"))
+		case versioning.XMLName.Local != "VersioningConfiguration":
+			return "", Permanentf("the answer is not that of an S3 store; check the target's address")
+		case versioning.Child("Status").Text != Enabled:
+			return "", errUnversioned
+		}
+	}
+	return store.bucketIdentity(ctx, bucket, h, Transient)
 }
+
+// StoreFailed reports whether an error of Identify is likely to be the same for the store's other buckets.
+func StoreFailed(err error) bool {
+	code := Response(err).Code
+	return unanswered(err) || code == "InvalidAccessKeyId" || code == "SignatureDoesNotMatch"
+}
+
+func unanswered(err error) bool { return Transient(err) && Response(err).StatusCode == 0 }
 
 // Gone reports whether an error says that the destination's bucket does not exist.
 func Gone(err error) bool { return Response(err).Code == "NoSuchBucket" && !errors.Is(err, ErrSource) }
 
 // bucketIdentity takes the headers from describe. In other stores, the bucket's creation time serves,
-// if the key may see it.
-func (s *Store) bucketIdentity(ctx context.Context, bucket string, h http.Header) (string, error) {
+// if the key may see it. A failure to read it leaves the identity unknown, unless that is fatal.
+func (s *Store) bucketIdentity(ctx context.Context, bucket string, h http.Header, fatal func(error) bool) (string, error) {
 	if peer := bucketid.Parse(h.Get(bucketid.Header)); peer.ID != "" {
 		return peer.Generation(), nil
 	}
@@ -52,7 +70,7 @@ func (s *Store) bucketIdentity(ctx context.Context, bucket string, h http.Header
 		return metadata.DestinationUnknown, nil
 	}
 	doc, _, err := s.Send(ctx, Call{Method: http.MethodGet, Query: url.Values{"prefix": {bucket}}})
-	if lostInTransit(err) && Response(err).StatusCode == 0 {
+	if fatal(err) {
 		return "", err
 	}
 	var list struct {

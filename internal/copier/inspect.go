@@ -13,6 +13,7 @@ type Inspected struct {
 	Headers    string // digest of the stored headers
 	Encryption Encryption
 	delivered  bool // its own bucket's replication has copied it
+	crowded    bool // its metadata may leave no room for a stamp
 
 	AttributeHeaders http.Header // from which the caller can read attrs
 	Attrs            Attributes
@@ -34,6 +35,7 @@ func (b *Bucket) ReadStamp(ctx context.Context, key string, l *Inspected) error 
 		return err
 	}
 	l.Encryption, l.Headers = EncryptionOf(h), HeadersDigest(h)
+	l.crowded = crowded(h)
 	l.delivered = h.Get("X-Amz-Replication-Status") == "COMPLETED"
 	// MinIO's listing and HEAD can give different ETags for an encrypted object.
 	if ETagOf(h) != l.ETag && (!b.otherVendor || l.Encryption.Algorithm == "") {

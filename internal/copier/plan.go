@@ -23,6 +23,7 @@ type entry struct {
 	customerKey bool // it uses SSE-C, so they cannot be
 	// At the source, one of these is set if Request.IsReplica has been asked.
 	replica, local bool
+	deletedBy      *entry // the nearest marker above it that dropMarkers has taken out, or nil
 
 	// makePlan sets the rest.
 	index        int
@@ -139,6 +140,8 @@ func (h *histories) makePlan(sourceID string) (p plan) {
 				p.skipped = append(p.skipped, Skip{s.ID, skipUnencrypted})
 			}
 			next = max(next, s.peer.index+1)
+		case i >= due && h.deletedThere(s): // although it is not due, it has displaced the older changes
+			p.missing = nil
 		case i >= due:
 		case i > anchor:
 			p.missing = h.addMissing(p.missing, s)
@@ -152,7 +155,7 @@ func (h *histories) makePlan(sourceID string) (p plan) {
 		}
 	}
 	if p.missing != nil {
-		p.conflict = h.conflict(next, top(p.missing))
+		p.conflict = h.conflict(h.firstOwnChange(next, p.missing[0]), top(p.missing))
 	} else if h.comparesCurrent() {
 		var cover *entry
 		if cover, p.conflict = h.planCurrent(); cover != nil {
@@ -161,6 +164,26 @@ func (h *histories) makePlan(sourceID string) (p plan) {
 	}
 	h.linkEarlierCopies()
 	return p
+}
+
+// firstOwnChange returns the index in dst from which the destination's own changes may lie. That is
+// next, unless linkAlike has passed entries that users made there after the source's oldest missing
+// change. Equal content does not make those copies: after a failover, a job repeats its lost work.
+func (h *histories) firstOwnChange(next int, oldestMissing *entry) int {
+	at := oldestMissing.becameCurrent()
+	for _, d := range slices.Backward(h.dst[:next]) {
+		switch {
+		case d.peer == nil:
+		case d.relation != alike:
+			return next
+		case d.Marker && !h.deletedAfter(d, at):
+		case d.isCopy() || !d.Modified.After(at):
+		case d.crowded && !h.keepTimes: // a copy would have neither a stamp nor its original's time
+		default:
+			next = d.index
+		}
+	}
+	return next
 }
 
 // linkEarlierCopies lets a version's tags and locks reach all its copies.
@@ -273,7 +296,7 @@ func (h *histories) linkAlike(s *entry, from int) {
 		case s.Marker:
 			match = nil // a marker below an older version stands for an earlier deletion
 		case s.read && d.read && d.ETag == s.ETag && d.Size == s.Size && d.Headers == s.Headers &&
-			!s.exposedBy(d) && (!d.Stamped() || d.created().Equal(s.created())) && !h.writtenAgain(s, d):
+			!s.exposedBy(d) && (!d.Stamped() || d.created().Equal(s.created())) && !h.writtenAgain(s, d) && !h.diverged(s, d):
 			link(s, d, alike)
 			return
 		}
@@ -281,6 +304,24 @@ func (h *histories) linkAlike(s *entry, from int) {
 	if match != nil {
 		link(s, match, alike)
 	}
+}
+
+// diverged reports whether users wrote s and the older d separately, because the destination has other
+// changes between d and the last common version. In the other direction those are a conflict, and so they
+// must be in this one. Otherwise a failback would succeed, and leave that conflict to the old site.
+func (h *histories) diverged(s, d *entry) bool {
+	if h.cameFromDestination(s) { // its stamp names another version there
+		return true
+	}
+	if s.isCopy() || s.replica || s.crowded || !d.Modified.Before(s.Modified) {
+		return false
+	}
+	for _, below := range slices.Backward(h.dst[:d.index]) {
+		if !below.duplicate && (below.peer == nil || !below.Marker) {
+			return below.peer == nil
+		}
+	}
+	return false
 }
 
 // writtenAgain reports whether s is a new write of d's content, because d was already hidden at the

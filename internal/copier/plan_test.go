@@ -21,6 +21,9 @@ type model struct {
 	reads     int             // of headers at the destination
 	evidence  [2]evidence     // of each store as the source
 	replicas  map[string]bool // by ID; if nil, the source does not say
+
+	withoutMarkers [2]bool // the store's rule does not copy them
+	locked         bool    // duplicates cannot be removed
 }
 
 func (m *model) add(side int, v Inspected, stated bool) {
@@ -37,7 +40,7 @@ func (m *model) add(side int, v Inspected, stated bool) {
 }
 
 func (m *model) write(side int, name string) {
-	v := Inspected{Headers: name, Version: Version{Marker: name == "-"}}
+	v := Inspected{Headers: name, Version: Version{Marker: name == "-"}, crowded: m.unstamped}
 	if !v.Marker {
 		v.ETag = "all alike"
 	}
@@ -93,6 +96,10 @@ func (m *model) plan(from int, full bool) plan {
 		}}
 		v.src, v.srcCut = list(from)
 		v.dst, v.dstCut = list(1 - from)
+		if m.withoutMarkers[from] {
+			v.Markers = false
+			v.dropMarkers()
+		}
 		if (full && v.all() == nil) || (!full && v.newest() == nil) {
 			return v.makePlan(modelSource(from))
 		}
@@ -101,7 +108,7 @@ func (m *model) plan(from int, full bool) plan {
 
 func (m *model) sync(from int, full bool) plan {
 	p := m.plan(from, full)
-	for ; p.duplicates != nil; p = m.plan(from, full) {
+	for ; p.duplicates != nil && !m.locked; p = m.plan(from, full) {
 		m.purge(1-from, m.find(1-from, p.duplicates[0].ID))
 	}
 	if p.covers {

@@ -15,6 +15,8 @@ import (
 
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/sync/singleflight"
+
+	"objstore/internal/edge/bucketid"
 )
 
 const (
@@ -162,6 +164,9 @@ func (r *Replicator) load(ctx context.Context) (*settings, error) {
 		s, err := loadDestination(ctx, r.dst, r.cfg.DestinationBucket)
 		if err != nil {
 			return nil, err
+		}
+		if s.peer.ID == bucketid.Of(r.cfg.Owner) {
+			return nil, Permanentf("the destination is the source bucket itself; check the target's address, and where its name leads")
 		}
 		s.src = Bucket{Store: r.src, Bucket: r.cfg.SourceBucket}
 		if _, _, err := s.src.Load(ctx); err != nil {

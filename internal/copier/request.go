@@ -12,7 +12,7 @@ var ErrOverwrites = Permanentf("the destination serves another version of the ke
 // Request asks for one key to be brought up to date.
 type Request struct {
 	Key     string
-	Markers bool // copy delete markers too
+	Markers bool // copy delete markers too, and follow deletions by ID
 
 	Changed []string // IDs of the versions whose tags or locks a user has changed
 	Relayed []string // and of those that another store's replication has changed

@@ -45,6 +45,6 @@ func loadDestination(ctx context.Context, store *Store, bucket string) (*setting
 	s.dst.otherVendor = times == ""
 	s.rules = WriteRules{KeepTimes: times == "allowed", NewestFormat: times == "allowed" || times == "denied",
 		DefaultRetention: lock.Child("Rule").Children != nil, DefaultEncryption: DefaultOf(encryption)}
-	s.identity, err = store.bucketIdentity(ctx, bucket, described)
+	s.identity, err = store.bucketIdentity(ctx, bucket, described, unanswered)
 	return s, err
 }

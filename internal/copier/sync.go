@@ -113,8 +113,7 @@ func (k *keySync) compare(ctx context.Context, h *histories, limit int) (err err
 		return k.syncFolder(ctx, h)
 	}
 	if !k.Markers {
-		h.hidden = !serves(top(h.src[:k.due(h.src)]))
-		h.src = slices.DeleteFunc(h.src, func(e *entry) bool { return e.Marker })
+		h.dropMarkers()
 	} else if !k.addsMarker(Version{}) {
 		h.src = slices.CompactFunc(h.src, func(a, b *entry) bool { return a.Marker && b.Marker })
 	}

@@ -54,7 +54,7 @@ func (c *consumer) Wants(change *metadata.Change) bool {
 	case !selected || change.Kind == metadata.ChangeExpired:
 		return false
 	case change.Kind == metadata.ChangeDelete:
-		return c.mayRollBack(change)
+		return filter.DeleteMarkers && c.mayRollBack(change)
 	default:
 		return filter.DeleteMarkers || !change.DeleteMarker
 	}
