@@ -158,6 +158,9 @@ type ReplicationProgress struct {
 	Arrived bool `json:"arrived"`
 	// Attempted means that whatever has not arrived is in the list of failures.
 	Attempted bool `json:"attempted"`
+	// Confirmed means that the destination has just answered, and is the bucket that got the copies.
+	// Arrived and Attempted imply it, except in the answers of release 0.5 and older.
+	Confirmed bool `json:"confirmed"`
 	// Remaining counts the logged changes before the mark. It leaves out a walk and the failures.
 	Remaining uint64 `json:"remaining"`
 	// Retrying and Blocked count the failures that are retried automatically, and those that need the

@@ -152,14 +152,26 @@ func (s *BacklogSummary) writeRows(row func(label, text string)) {
 	}
 }
 
+// suggestsFailover reports whether a user has changed the key at the destination after this site did.
+func (x ReplicationFailure) suggestsFailover() bool {
+	return x.Reason == FailureConflict && strings.Contains(x.Error, "after the source's last change")
+}
+
 // Steps says what to do about each reason that occurs in the list.
 func (f *ReplicationFailures) Steps() (steps []Step) {
 	resync := "objstore admin replication resync " + f.Bucket
+	conflict := "A key with a conflict differs between the sites. The site that the clients use must win, so after a failover, " +
+		"run nothing at the old site. Only if the clients use this site, let it replace the other's data"
+	resolve := "objstore admin replication resolve " + f.Bucket + " --sender-wins"
+	if slices.ContainsFunc(f.Failures, ReplicationFailure.suggestsFailover) {
+		conflict = "The destination has newer changes than this site, as after a failover. Do not resolve the conflicts here " +
+			"while the clients use that site, because older data would replace theirs. Fail back as the manual's failover page says. " +
+			"If the clients use this site, see objstore admin replication resolve --help."
+		resolve = ""
+	}
 	for _, advice := range []struct{ reason, text, command string }{
 		{FailureRefused, "A refused key is retried automatically. Remove the cause that its error names.", ""},
-		{FailureConflict, "A key with a conflict differs between the sites, and either may be right. Read both versions. " +
-			"To let this site win all conflicts, and keep the other's as old versions",
-			"objstore admin replication resolve " + f.Bucket + " --sender-wins"},
+		{FailureConflict, conflict, resolve},
 		{FailureSkipped, "A skipped version is not retried. If it uses SSE-C, upload it again with another encryption, and delete " +
 			"the skipped version by its ID. Otherwise remove the cause, and compare again", resync},
 	} {

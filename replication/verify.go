@@ -6,8 +6,17 @@ import (
 	"objstore/metadata"
 )
 
-// VerifyDestination asks a rule's destination for its identity. If that is news, it returns the
-// arguments of the metadata.OpControlReplication that records it.
-func (s *Service) VerifyDestination(ctx context.Context, state *metadata.ReplicationState) *metadata.ReplicationCommand {
+// ConfirmDestination asks a rule's destination for its identity. If that is news, it returns the
+// arguments of the metadata.OpControlReplication that records it, also beside an error. The error is
+// nil only if the destination has answered, and Unavailable if the whole target seems to have failed.
+func (s *Service) ConfirmDestination(ctx context.Context, state *metadata.ReplicationState) (*metadata.ReplicationCommand, error) {
 	return s.replicator.Verify(ctx, state)
+}
+
+// VerifyDestination is ConfirmDestination without the error.
+//
+// Deprecated: A destination that has not answered looks unchanged. Use ConfirmDestination.
+func (s *Service) VerifyDestination(ctx context.Context, state *metadata.ReplicationState) *metadata.ReplicationCommand {
+	news, _ := s.replicator.Verify(ctx, state)
+	return news
 }

@@ -15,7 +15,7 @@ import (
 	"objstore/internal/oerr"
 )
 
-// Exit statuses of admin replication wait.
+// Exit statuses of admin replication.
 const (
 	exitWaitTimeout = 4
 	exitWaitPaused  = 5
@@ -108,8 +108,8 @@ func replicationWaitCommand() accessCommand {
 	return accessCommand{use: "wait BUCKET", short: "wait until everything written so far has been copied", long: `
 Wait until the destination has everything that the rule covers and that was written before this command began. That
 includes the objects from before the rule, and keys that are being retried. Later writes do not delay the command.
-It waits for a destination that is down, and for up to 5 minutes for this cluster. Progress goes to standard error.
-Interrupting the command does not stop replication.`,
+It succeeds only after the destination has answered, so it waits for one that is down, and for up to 5 minutes for this
+cluster. Progress goes to standard error. Interrupting the command does not stop replication.`,
 		example: "replication wait photos --timeout 1h",
 		absent:  "no such bucket, rule or target, or the rule was deleted or replaced meanwhile",
 		statuses: []string{"4  the timeout has passed", "5  replication is paused, or every rule is disabled",
@@ -182,8 +182,9 @@ func replicationResolveCommand() accessCommand {
 	c := replicationChangeCommand(admin.ReplicationSenderWins, "settle a bucket's conflicts", `
 Make the destination serve what this site serves, for each key that objstore admin replication failed lists as a
 conflict, and for those that the present backlog has yet to find. The destination keeps what it served as an old version.
-Whatever is written there after this command is a new conflict. To let the other site win, run the command there.
-The command returns at once; objstore admin replication wait follows the copies.`)
+Whatever is written there after this command is a new conflict. Run it at the site that the clients use: after a failover,
+the old site's older data would replace theirs. The command needs an answer from the destination, and then returns;
+objstore admin replication wait follows the copies.`)
 	c.use, c.example = "resolve BUCKET", "replication resolve photos --sender-wins"
 	c.flags = func(c *cobra.Command) {
 		parse.BoolVar(c.Flags(), &senderWins, "sender-wins", false, "let this site win (required)")
@@ -199,13 +200,21 @@ The command returns at once; objstore admin replication wait follows the copies.
 }
 
 func replicationChangeCommand(op admin.ReplicationOp, short, long string) accessCommand {
-	return accessCommand{use: string(op) + " BUCKET", short: short, long: long, example: "replication " + string(op) + " photos", absent: helpNoRule,
+	var statuses []string
+	if op != admin.ReplicationPause {
+		statuses = []string{"5  the change is recorded, but nothing is copied: replication is paused, or every rule is disabled"}
+	}
+	return accessCommand{use: string(op) + " BUCKET", short: short, long: long, example: "replication " + string(op) + " photos",
+		absent: helpNoRule, statuses: statuses,
 		run: withBucket(func(ctx context.Context, s *session, bucket string, _ []string) error {
 			backlog, err := s.ChangeReplication(ctx, bucket, op)
 			if err != nil {
 				return err
 			}
-			return s.show(&backlog)
+			if err := s.show(&backlog); err != nil || op == admin.ReplicationPause || backlog.PausedBy == "" {
+				return err
+			}
+			return &exitError{exitWaitPaused, errors.New("the change is recorded, but nothing is copied while replication is paused")}
 		})}
 }
 

@@ -46,8 +46,13 @@ func (backlogNode) ReplicationProgress(_ context.Context, bucket, _ string) (adm
 	if kind, ok := map[string]oerr.Kind{"plain": oerr.NoSuchEntity, "replaced": oerr.Conflict}[bucket]; ok {
 		return admin.ReplicationProgress{}, oerr.Errorf("test", kind, "the cause")
 	}
-	return map[string]admin.ReplicationProgress{"arrived": {Arrived: true}, "blocked": {Attempted: true, Blocked: 1},
-		"paused": {Backlog: admin.Backlog{PausedBy: admin.PausedByOperator, LastError: foreignText}}}[bucket], nil
+	return map[string]admin.ReplicationProgress{"arrived": {Arrived: true, Confirmed: true}, "older": {Arrived: true},
+		"blocked": {Attempted: true, Confirmed: true, Blocked: 1},
+		"paused":  {Backlog: admin.Backlog{PausedBy: admin.PausedByOperator, LastError: foreignText}}}[bucket], nil
+}
+
+func (backlogNode) ChangeReplication(_ context.Context, bucket string, _ admin.ReplicationOp) (admin.Backlog, error) {
+	return admin.Backlog{Bucket: bucket, PausedBy: map[string]string{"paused": admin.PausedByOperator}[bucket]}, nil
 }
 
 func TestBacklogCommandsHaveTheirExitStatusesAndEscapeForeignText(t *testing.T) {
@@ -73,6 +78,14 @@ func TestBacklogCommandsHaveTheirExitStatusesAndEscapeForeignText(t *testing.T) 
 		{"replication failed photos --limit 0", 2, "--limit"},
 		{"replication wait s3://arrived/", 0, "has arrived"},
 		{"replication wait arrived --timeout=-1s", 2, "--timeout"},
+		{"target set dr --rate 1GiB --key-file=", 2, "--key-file: the value is empty"},
+		{"target set dr --rate 1GiB --remove-user=", 2, "--remove-user: the value is empty"},
+		{"replication wait older", 1, "upgraded node"},
+		{"replication pause paused", 0, "Paused by an operator"},
+		{"replication resume photos", 0, "photos"},
+		{"replication resume paused", 5, "nothing is copied"},
+		{"replication resync paused", 5, "nothing is copied"},
+		{"replication resolve paused --sender-wins", 5, "nothing is copied"},
 		{"replication wait plain", 3, "the cause"},
 		{"replication wait replaced", 3, "the cause"},
 		{"replication wait slow --timeout 20ms", 4, "timed out after 20ms"},

@@ -121,7 +121,18 @@ func (r *receivers) setRules(m manifest, via *node) {
 	_, err = w.s3.PutBucketNotificationConfiguration(ctx, &s3.PutBucketNotificationConfigurationInput{Bucket: w.bucket,
 		NotificationConfiguration: &types.NotificationConfiguration{QueueConfigurations: []types.QueueConfiguration{queue}}})
 	must.Succeed(t, err)
-	via.expectOutput(t, "", "replication", "wait", sourceBucket)
+	via.awaitCopies(t)
+}
+
+// awaitCopies runs objstore admin replication wait. An older node does not say whether the destination
+// has answered, so the command must not pass that node's verdict on as a success.
+func (n *node) awaitCopies(t *testing.T) {
+	t.Helper()
+	if n.version == current {
+		n.expectOutput(t, "has arrived", "replication", "wait", sourceBucket)
+	} else {
+		n.expectFailure(t, "upgraded node", "replication", "wait", sourceBucket)
+	}
 }
 
 // addBacklog writes versions and a delete marker to sourceBucket.
@@ -168,7 +179,7 @@ func (c *testCluster) awaitUndelivered(f backlog) {
 func (c *testCluster) awaitDelivered(m manifest, f backlog, r *receivers) {
 	t, site := c.t, r.site.nodes[0]
 	t.Helper()
-	c.running()[0].expectOutput(t, "", "replication", "wait", sourceBucket)
+	c.running()[0].awaitCopies(t)
 	c.awaitBacklogs("the delivery", func(b admin.Backlog) bool { return b.Pending == 0 })
 	for _, e := range f.Events {
 		if _, ok := r.events.Load(e); !ok {

@@ -7,15 +7,17 @@ import (
 
 	"objstore/internal/copier"
 	"objstore/internal/format"
+	"objstore/internal/oerr"
 	"objstore/metadata"
+	"objstore/replication/internal/delivery"
 )
 
 // A cursor says that versions have reached a bucket, which proves nothing once that bucket has been
 // deleted or restored. So the state records the destination's identity, and a new one starts a walk.
-// Each attempt reports the identity, and so does each wait that is about to succeed.
+// Each attempt reports the identity, and so does Verify, for waits and for idle buckets.
 
-// verifyTimeout limits how long a destination that is down delays a wait.
-const verifyTimeout = 3 * time.Second
+// verifyTimeout is half of an admin request's time. A destination that takes longer has not answered.
+const verifyTimeout = 15 * time.Second
 
 // identifyCommand returns the command that records what was seen, or nil if that is nothing new.
 // seen is empty if the destination has not answered.
@@ -40,15 +42,18 @@ func (s *Service) identifyCommand(state *metadata.ReplicationState, seen string)
 }
 
 // Verify asks for the identity of a rule's destination. If the state lacks it, Verify returns the
-// arguments of the OpControlReplication that records it. A destination that is down changes nothing.
-func (s *Service) Verify(ctx context.Context, state *metadata.ReplicationState) *metadata.ReplicationCommand {
+// arguments of the OpControlReplication that records it, also beside an error.
+//
+// The error is nil only if the destination has described its bucket. Its kind is Unavailable if the
+// target's other buckets are likely to fail too.
+func (s *Service) Verify(ctx context.Context, state *metadata.ReplicationState) (*metadata.ReplicationCommand, error) {
 	endpoint, err := s.deps.Targets(state.Rule.Target)
 	if err != nil {
-		return nil
+		return nil, err
 	}
 	dest, err := newDestination(endpoint)
 	if err != nil {
-		return nil
+		return nil, err
 	}
 	defer dest.transport.CloseIdleConnections()
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
@@ -57,10 +62,17 @@ func (s *Service) Verify(ctx context.Context, state *metadata.ReplicationState) 
 	if copier.Gone(err) {
 		seen = metadata.DestinationGone
 	}
-	if cmd := s.identifyCommand(state, seen); cmd != nil && seen != "" {
-		return cmd.Replication
+	if err != nil {
+		kind := oerr.PreconditionFailed
+		if copier.StoreFailed(err) {
+			kind = oerr.Unavailable
+		}
+		err = oerr.Errorf("replicator.verify", kind, "%s", delivery.ErrorText(dest.Explain(err)))
 	}
-	return nil
+	if cmd := s.identifyCommand(state, seen); cmd != nil && seen != "" {
+		return cmd.Replication, err
+	}
+	return nil, err
 }
 
 // noteIdentity takes what an attempt has seen. A replacement stands until it is committed, because a

@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,9 @@ var (
 	ErrPaused  = errors.New("replication is paused")
 	ErrBlocked = errors.New("some versions cannot be copied")
 )
+
+var errUnconfirmed = errors.New("it is unknown what has arrived, because the node's release does not confirm that the destination answers; " +
+	"pass the --endpoint of an upgraded node, or use the node's own objstore together with objstore admin target check")
 
 const (
 	firstPoll = 100 * time.Millisecond // short, because a failover holds up writes while it waits
@@ -91,6 +95,8 @@ func (w Replication) Run(ctx context.Context) (*admin.ReplicationProgress, error
 // only after all others have arrived, so that the list of failures is then all that is missing.
 func obstacle(p *admin.ReplicationProgress, stalled time.Duration) error {
 	switch b := &p.Backlog; {
+	case (p.Arrived || p.Attempted) && !p.Confirmed:
+		return errUnconfirmed
 	case p.Arrived:
 	case b.PausedBy != "":
 		return fmt.Errorf("%w%s", ErrPaused, advice(b))
@@ -118,10 +124,10 @@ func outstanding(p *admin.ReplicationProgress) string {
 	if p.Retrying > 0 {
 		parts = append(parts, plural.Count(int(p.Retrying), "failed key"))
 	}
-	if p.Remaining > 0 || len(parts) == 0 {
+	if p.Remaining > 0 {
 		parts = append(parts, plural.Count(int(p.Remaining), "change"))
 	}
-	return strings.Join(parts, " and ")
+	return cmp.Or(strings.Join(parts, " and "), "the destination")
 }
 
 func (d *Display) replication(p *admin.ReplicationProgress, total uint64) {

@@ -16,8 +16,8 @@ func TestAWaitForReplicationEndsOnlyWithAVerdict(t *testing.T) {
 	type progress = admin.ReplicationProgress
 	down, stopping := oerr.Errorf("", oerr.Unavailable, "no leader"), oerr.Errorf("", oerr.Closed, "stopping")
 	replaced := oerr.Errorf("", oerr.Conflict, "replaced")
-	behind, arrived := progress{Remaining: 5}, progress{Arrived: true, Attempted: true}
-	refused := func(keys uint64) progress { return progress{Attempted: true, Retrying: keys} }
+	behind, arrived := progress{Remaining: 5}, progress{Arrived: true, Attempted: true, Confirmed: true}
+	refused := func(keys uint64) progress { return progress{Attempted: true, Confirmed: true, Retrying: keys} }
 	for name, tc := range map[string]struct {
 		answers []any // each lasts a little less than refusedLimit, and the last one for ever
 		want    error
@@ -27,10 +27,13 @@ func TestAWaitForReplicationEndsOnlyWithAVerdict(t *testing.T) {
 		"an outage":            {[]any{behind, down}, down, "unknown what has arrived"},
 		"a replaced rule":      {[]any{behind, replaced, arrived}, replaced, ""},
 		"a pause":              {[]any{progress{Backlog: admin.Backlog{PausedBy: admin.PausedByRecovery}}}, ErrPaused, "disaster recovery"},
-		"a conflict":           {[]any{progress{Attempted: true, Blocked: 2}, arrived}, ErrBlocked, "except for 2 keys"},
+		"a conflict":           {[]any{progress{Attempted: true, Confirmed: true, Blocked: 2}, arrived}, ErrBlocked, "except for 2 keys"},
 		"a conflict in a walk": {[]any{progress{Blocked: 2}, arrived}, nil, ""},
 		"retries that succeed": {[]any{behind, behind, refused(3), refused(2), refused(1), arrived}, nil, "3 failed keys"},
 		"retries that fail":    {[]any{refused(1)}, ErrBlocked, "replication failed"},
+		"an older node":        {[]any{behind, progress{Arrived: true, Attempted: true}}, errUnconfirmed, "upgraded node"},
+		"a silent destination": {[]any{progress{Backlog: admin.Backlog{FailingSeconds: 1, LastError: "no key"}}, arrived},
+			nil, "waiting for the destination; failing: no key"},
 		"a dead destination": {[]any{progress{Remaining: 1, Backlog: admin.Backlog{FailingSeconds: 9, LastError: "no\nroute"}}},
 			ErrTimeout, `Failing for 9s: no\u000aroute`},
 	} {

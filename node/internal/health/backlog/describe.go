@@ -80,7 +80,7 @@ func describe(v *cluster.View, log *bucketLog, sub *metadata.Subscriber, state *
 	b.Author = authorName(v, sub.Author)
 	last := facts[subscriberKey(log.Span.Bucket, sub.Kind, sub.Name)]
 	b.LastError, b.LastErrorAt = last.Text, last.At
-	if b.PausedBy == "" && (b.Pending > 0 || b.Walk != nil || b.Failed > 0) { // otherwise no attempt could end the failure
+	if b.PausedBy == "" && (b.Pending > 0 || b.Walk != nil || b.Failed > 0 || last.FromCheck) { // otherwise nothing could end the failure
 		b.FailingSeconds = last.FailingSeconds
 		b.Denied = last.Denied && last.FailingSeconds > 0
 	}

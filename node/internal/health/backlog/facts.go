@@ -35,6 +35,8 @@ type lastError struct {
 	At             time.Time `json:"at"`
 	FailingSeconds float64   `json:"failing_seconds,omitempty"` // by the leader's clock
 	Denied         bool      `json:"denied,omitempty"`
+	// FromCheck says that the failure is that of destinationChecks, which ends it even if nothing is pending.
+	FromCheck bool `json:"from_check,omitempty"`
 }
 
 func subscriberKey(bucket ident.ID, kind metadata.SubscriberKind, name string) string {
@@ -56,10 +58,19 @@ func (s *Service) Handle(_ context.Context, _ wire.Peer, raw []byte) ([]byte, er
 func (s *Service) ownErrors(req errorsRequest) lastErrors {
 	found := lastErrors{}
 	for _, f := range s.deps.Facts() {
-		if f.LastError == "" || f.Group != req.Group || !slices.Contains(req.Buckets, f.Bucket) {
+		var check checkFailure
+		if f.Kind == metadata.SubscriberReplication {
+			check = s.checks.failure(f.Target, f.Bucket)
+		}
+		if (f.LastError == "" && check.text == "") || f.Group != req.Group || !slices.Contains(req.Buckets, f.Bucket) {
 			continue
 		}
-		last := lastError{Text: fmt.Sprintf("%.*s", maxErrorRunes, f.LastError), At: f.ErrorTime.UTC(), Denied: f.Denied}
+		if check.text != "" && f.FailingSince.IsZero() { // otherwise delivery knows better
+			f.LastError, f.ErrorTime = check.text, check.last
+			f.FailingSince, f.Denied = check.since, false
+		}
+		last := lastError{Text: fmt.Sprintf("%.*s", maxErrorRunes, f.LastError), At: f.ErrorTime.UTC(), Denied: f.Denied,
+			FromCheck: check.text != ""}
 		if !f.FailingSince.IsZero() {
 			last.FailingSeconds = max(time.Since(f.FailingSince), time.Millisecond).Seconds()
 		}

@@ -43,6 +43,7 @@ type sample struct {
 
 // Run reads the backlogs until ctx ends. A scrape needs no credentials, so it must cause no query.
 func (s *Service) Run(ctx context.Context) {
+	defer s.checks.running.Wait()
 	for retry.Pause(ctx, cadence.Align(sampleInterval)) {
 		s.refresh(ctx)
 	}
@@ -50,8 +51,12 @@ func (s *Service) Run(ctx context.Context) {
 
 func (s *Service) refresh(ctx context.Context) {
 	next := new(sample)
+	replicated := map[string][]ident.ID{}
 	if v := s.deps.Source.View(); v.Format >= format.ChangeLog && (len(v.Targets) > 0 || s.Delivering()) {
 		next.unanswered = s.eachBacklog(ctx, v, s.deps.Leads(), func(b *admin.Backlog) {
+			if bucket := v.Buckets[b.Bucket]; bucket != nil && checksDestination(b) {
+				replicated[b.Target] = append(replicated[b.Target], bucket.ID)
+			}
 			if next.backlogs = append(next.backlogs, *b); len(next.backlogs) == 2*maxExported {
 				next.keepWorst()
 			}
@@ -59,6 +64,7 @@ func (s *Service) refresh(ctx context.Context) {
 		next.keepWorst()
 	}
 	s.sample.Store(next)
+	s.checks.start(ctx, replicated, s.checkDestination)
 }
 
 func (s *sample) keepWorst() {

@@ -1,6 +1,7 @@
 package backlog
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
+	"objstore/node/internal/health/condition"
 )
 
 func noRule(bucket string) error {
@@ -121,21 +123,43 @@ func (s *Service) ReplicationProgress(ctx context.Context, bucket, since string)
 	void := retargeted(v, state) || b.PausedBy == admin.PausedByRecovery || len(state.Rule.Filters) == 0
 	p.Attempted = !void && state.Attempted(m.position)
 	p.Arrived = !void && state.Arrived(m.position) && state.Skipped == 0
-	if p.Attempted && p.Retrying == 0 && s.destinationReplaced(ctx, log, state) {
-		p.Attempted, p.Arrived = false, false
+	if p.Attempted {
+		s.confirm(ctx, log, state, &p)
 	}
 	return p, nil
 }
 
-// destinationReplaced starts a walk if the destination is another bucket than the one that got the
-// copies. An idle bucket's leader would not notice.
-func (s *Service) destinationReplaced(ctx context.Context, log *bucketLog, state *metadata.ReplicationState) bool {
-	cmd := log.Command(metadata.OpControlReplication, metadata.LogCommand{})
-	if cmd.Replication = s.deps.Verify(ctx, state); cmd.Replication == nil {
-		return false
+// confirm withdraws a verdict unless the bucket that got the copies answers now.
+func (s *Service) confirm(ctx context.Context, log *bucketLog, state *metadata.ReplicationState, p *admin.ReplicationProgress) {
+	began := time.Now()
+	replaced, err := s.askDestination(ctx, log, state)
+	if p.Confirmed = err == nil && !replaced; !p.Confirmed {
+		p.Attempted, p.Arrived = false, false
 	}
-	_, _ = s.deps.Router.GroupCommand(ctx, log.group, cmd) // the caller's next poll tries again
-	return state.Replaced(cmd.Replication.Destination)
+	if b := &p.Backlog; err != nil {
+		b.LastError, b.LastErrorAt = oerr.Message(err), time.Now().UTC()
+		b.FailingSeconds = max(b.FailingSeconds, time.Since(began).Seconds(), time.Millisecond.Seconds())
+		b.Denied, b.Steps = false, nil
+		condition.JudgeBacklog(b)
+	}
+}
+
+// checkResolve refuses to let this site win unless the destination answers. After a failover, the old
+// site is shut out. The decision would stay in force, and replace the clients' data once it is let in.
+func (s *Service) checkResolve(ctx context.Context, v *cluster.View, log *bucketLog, bucket string) error {
+	if err := v.Require(format.Rollbacks, "resolving conflicts"); err != nil {
+		return err
+	}
+	state, err := s.readState(ctx, log)
+	if err != nil || state == nil {
+		return cmp.Or(err, noRule(bucket))
+	}
+	if _, err := s.askDestination(ctx, log, state); err != nil {
+		return oerr.Errorf(op, oerr.PreconditionFailed, "nothing was resolved, because target %s does not let this site in: %s; "+
+			"if the clients have failed over to that site, run the command there, and otherwise remove the cause first",
+			state.Rule.Target, oerr.Message(err))
+	}
+	return nil
 }
 
 // ChangeReplication implements admin.BacklogManager.
@@ -151,7 +175,7 @@ func (s *Service) ChangeReplication(ctx context.Context, bucket string, change a
 		return b, err
 	}
 	if action == metadata.ResolveConflicts {
-		if err := v.Require(format.Rollbacks, "resolving conflicts"); err != nil {
+		if err := s.checkResolve(ctx, v, log, bucket); err != nil {
 			return b, err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -35,6 +36,9 @@ type rig struct {
 	rows    map[ident.Group]*hosttest.Rows
 	index   uint64
 	queries int
+
+	destination atomic.Pointer[destination]
+	questions   atomic.Int64
 }
 
 func withRig(t *testing.T, test func(*rig)) {
@@ -44,9 +48,9 @@ func withRig(t *testing.T, test func(*rig)) {
 			v: &cluster.View{Format: format.ChangeLog, Groups: map[ident.Group]*cluster.Group{0: group, 1: group, 2: group},
 				Buckets: map[string]*cluster.Bucket{}, ByID: map[ident.ID]*cluster.Bucket{},
 				Targets: map[string]*cluster.Target{"dr": {Incarnation: ident.New()}, "hook": {}, "bus": {}}}}
-		same := func(context.Context, *metadata.ReplicationState) *metadata.ReplicationCommand { return nil }
-		r.Service = New(Deps{r, r, r, func() []ident.Group { return nil }, func() []replication.Fact { return nil }, same})
-		r.leader = New(Deps{r, r, r, func() []ident.Group { return r.leads }, func() []replication.Fact { return r.facts }, same})
+		r.answer(nil)
+		r.Service = New(Deps{r, r, r, func() []ident.Group { return nil }, func() []replication.Fact { return nil }, r.verify})
+		r.leader = New(Deps{r, r, r, func() []ident.Group { return r.leads }, func() []replication.Fact { return r.facts }, r.verify})
 		test(r)
 	})
 }
@@ -75,6 +79,8 @@ func (r *rig) GroupQuery(ctx context.Context, g ident.Group, q *metadata.Query) 
 }
 
 func (r *rig) GroupCommand(_ context.Context, g ident.Group, cmd *metadata.Command) (metadata.Result, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	cmd.RequestID, cmd.Now = ident.New(), time.Now().UnixMilli()
 	r.index++
 	raw, err := metadata.NewMachine().Apply(r.rows[g], g, r.index, cmd.Append(nil))

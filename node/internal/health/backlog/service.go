@@ -10,6 +10,7 @@
 //	author.go       the rules of one user
 //	facts.go        the call that fetches a leader's last errors
 //	replication.go  progress towards a mark, failures, pause, resume and resync
+//	destination.go  whether a destination still answers, also if its bucket is idle
 //	metrics.go      the metrics of the groups that this node leads
 package backlog
 
@@ -48,17 +49,18 @@ type Deps struct {
 	Caller wire.Caller               // must reach this node too
 	Leads  func() []ident.Group      // the groups that this node leads
 	Facts  func() []replication.Fact // of those groups
-	// Verify is replication.Service.VerifyDestination.
-	Verify func(context.Context, *metadata.ReplicationState) *metadata.ReplicationCommand
+	// Verify is replication.Service.ConfirmDestination.
+	Verify func(context.Context, *metadata.ReplicationState) (*metadata.ReplicationCommand, error)
 }
 
 // Service implements admin.BacklogManager.
 type Service struct {
 	deps   Deps
 	sample atomic.Pointer[sample]
+	checks destinationChecks
 }
 
-// New returns a service. Run keeps its metrics current.
+// New returns a service. Run keeps its metrics current, and checks the destinations.
 func New(deps Deps) *Service {
 	s := &Service{deps: deps}
 	s.sample.Store(new(sample))
