@@ -93,16 +93,6 @@ func TestThePlaybookAdmitsOnlyReachableHostsAndReplacesTheFirst(t *testing.T) {
 	n1.expect("find "+backups+" ! -user objstore", "")
 	f.expectUsableBackup(backups)
 	f.hosts[1].run("! systemctl is-enabled objstore-backup.timer && test ! -e " + backups)
-
-	t.Log("an outdated root credential does not replace the saved one")
-	saved := string(f.secret("credentials.json"))
-	n1.run(`sed -i 's/"access_key": *"/&X/' /mnt/drive1/credentials.json`)
-	f.expectRefusal("Delete credentials.json in this host's data folders", "install.yml", "--limit", hostName(0))
-	if string(f.secret("credentials.json")) != saved {
-		t.Fatal("the control host's credential has changed")
-	}
-	n1.run("rm /mnt/drive1/credentials.json")
-	checkBackupSlips(f, backups)
 }
 
 // installDespiteNetworkSlips installs three hosts whose nodes talk over a second network, 10.8.0.0/24.
@@ -155,32 +145,45 @@ func checkJoinByHand(f *fleet, c *container) {
 
 func storageAddress(i int) string { return strings.Replace(hostAddress(i), "10.9.", "10.8.", 1) }
 
-// checkBackupSlips runs on the first host alone, which is quicker.
-func checkBackupSlips(f *fleet, backups string) {
-	n1, alone := f.hosts[0], "--limit="+hostName(0)
-	f.Log("the secret key alone is lost, cut short, or another one")
-	mustShell(f.T, f.dir, "mv secrets/backup.key offline.key")
-	f.expectRefusal("Nobody could open the backups", "update.yml", alone)
-	mustShell(f.T, f.dir, "head -c -10 offline.key >secrets/backup.key")
-	f.expectRefusal("Nobody could open the backups", "install.yml", alone)
-	mustShell(f.T, f.dir, `echo "$1" >secrets/backup.key`, n1.run("objstore admin backup keygen /tmp/other >/dev/null; cat /tmp/other"))
-	f.expectRefusal("Nobody could open the backups", "install.yml", alone)
-	mustShell(f.T, f.dir, "rm secrets/backup.key")
+func TestThePlaybookGuardsTheSecretsAndTheBackupFolder(t *testing.T) {
+	testcluster.Soak(t)
+	t.Parallel()
+	f := newFleet(t, 1)
+	n1 := f.hosts[0]
+	f.expectTexts(f.play("install.yml"), "on its system disk")
+
+	t.Log("an outdated root credential does not replace the saved one")
+	saved := string(f.secret("credentials.json"))
+	n1.run(`sed -i 's/"access_key": *"/&X/' /mnt/drive1/credentials.json`)
+	f.expectRefusal("Delete credentials.json in this host's data folders", "install.yml")
+	if string(f.secret("credentials.json")) != saved {
+		t.Fatal("the control host's credential has changed")
+	}
+	n1.run("rm /mnt/drive1/credentials.json")
+
+	t.Log("the secret key alone is lost, cut short, or another one")
+	mustShell(t, f.dir, "mv secrets/backup.key offline.key")
+	f.expectRefusal("Nobody could open the backups", "update.yml")
+	mustShell(t, f.dir, "head -c -10 offline.key >secrets/backup.key")
+	f.expectRefusal("Nobody could open the backups", "install.yml")
+	mustShell(t, f.dir, `echo "$1" >secrets/backup.key`, n1.run("objstore admin backup keygen /tmp/other >/dev/null; cat /tmp/other"))
+	f.expectRefusal("Nobody could open the backups", "install.yml")
+	mustShell(t, f.dir, "rm secrets/backup.key")
 	f.vars["objstore_backup_key_offline"] = true
 
-	f.Log("a share with other files keeps its owner")
+	t.Log("a share with other files keeps its owner")
 	n1.run("mkdir /mnt/nas; mount -t tmpfs -o mode=755 nas /mnt/nas; touch /mnt/nas/report; chown -R alice /mnt/nas")
 	f.vars["objstore_backup_dir"] = "/mnt/nas"
-	f.expectRefusal("holds other files, such as report", "install.yml", alone)
+	f.expectRefusal("holds other files, such as report", "install.yml")
 	n1.expect("find /mnt/nas ! -user alice", "")
 	delete(f.vars, "objstore_backup_dir")
 	delete(f.vars, "objstore_backup_key_offline")
 
-	f.Log("the refusal's advice starts a new key")
-	mustShell(f.T, f.dir, "rm secrets/backup.key.pub")
+	t.Log("the refusal's advice starts a new key")
+	mustShell(t, f.dir, "rm secrets/backup.key.pub")
 	n1.run("rm /etc/objstore/backup.key.pub")
-	f.play("install.yml", alone)
-	f.expectUsableBackup(backups)
+	f.play("install.yml")
+	f.expectUsableBackup("/var/backups/objstore")
 }
 
 func TestThePlaybookAppliesTheInventoryOrSaysWhyNot(t *testing.T) {

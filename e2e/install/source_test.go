@@ -76,7 +76,7 @@ func checkInstallerSlips(c *container) {
 	c.run("~alice/clone/deploy/install | grep 'not restarted'")
 	c.run("! ~alice/clone/deploy/install --uninstall 2>/tmp/error && grep 'the node runs' /tmp/error")
 	// Bytes 18 and 19 of an ELF file name its processor.
-	c.run(`printf '\377\377' | dd of=/home/alice/clone/bin/objstore bs=1 seek=18 conv=notrunc
+	c.run(`printf '\377\377' | dd of="$(echo ~alice)/clone/bin/objstore" bs=1 seek=18 conv=notrunc
 		! ~alice/clone/deploy/install 2>/tmp/error && grep 'does not run on this machine' /tmp/error`)
 	c.expect(files, before)
 	c.run("systemctl disable --now objstore objstore-backup.timer; ~alice/clone/deploy/install --uninstall")
