@@ -196,7 +196,7 @@ func (a *backupImport) reportBucket(b bucketPair, e bucketEffect) {
 		a.skip(about, "it does not exist here yet, and its policy had a Deny for %s; "+
 			"create it with the policy below, or pass %s if it is not needed", someOf(e.lostDeny), accept)
 	case e.lostDeny != nil:
-		a.skip(about, "it had a Deny for %s that is missing here; set the policy below, or pass %s to do without it",
+		a.skip(about, "it had a Deny for %s that is missing here; set the backup's policy, or pass %s to do without it",
 			someOf(e.lostDeny), accept)
 	case b.exists && b.local == "" && b.documentThere != "" && (e.lostAllow || b.document == ""):
 		a.skip(about, "its policy is missing here, in whole or in part; set the policy below, or pass %s to do without it", accept)

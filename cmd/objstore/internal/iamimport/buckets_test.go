@@ -182,6 +182,10 @@ func TestABucketHereGivesImportedUsersNothingNew(t *testing.T) {
 		c.user("local", change)
 		c.AddBucket("data", c.idOf("local"))
 	}
+	granted := func(c *target, write bool) {
+		c.AddBucket("data", iam.RootID)
+		c.group("locals", grant("data", write))
+	}
 	for name, c := range map[string]struct {
 		prepare          func(*target)
 		disabled, bucket string
@@ -190,8 +194,8 @@ func TestABucketHereGivesImportedUsersNothingNew(t *testing.T) {
 		"an administrator's": {func(c *target) { owned(c, attach("admin")) }, "", ""},
 		"a user's":           {func(c *target) { owned(c, attach("own-buckets")) }, withAccess, "data"},
 		"a removed user's":   {func(c *target) { c.AddBucket("data", strings.Repeat("e", 64)) }, withAccess, "data"},
-		"with a writer":      {func(c *target) { owned(c, attach("admin")); c.group("locals", grant("data", true)) }, withAccess, "data"},
-		"with a reader":      {func(c *target) { owned(c, attach("admin")); c.group("locals", grant("data", false)) }, "", ""},
+		"with a writer":      {func(c *target) { granted(c, true) }, withAccess, "data"},
+		"with a reader":      {func(c *target) { granted(c, false) }, "", ""},
 		"unversioned":        {func(c *target) { c.AddBucket("unversioned", iam.RootID) }, "job", "unversioned"},
 		"public": {func(c *target) {
 			c.AddBucket("data", iam.RootID)
@@ -218,6 +222,17 @@ func TestABucketHereGivesImportedUsersNothingNew(t *testing.T) {
 			to.importing(from.backup(), "", "", "*")
 		})
 	}
+}
+
+func TestTheSamePolicyHoldsAUserIfItDependsOnTheOwner(t *testing.T) {
+	from, to := twoSites(t)
+	from.user("ann", attach("read-write"))
+	from.AddBucket("data", from.idOf("ann"))
+	to.AddBucket("data", iam.RootID)
+	for _, c := range []*target{from, to} {
+		c.bucketPolicy("data", `* Deny GetObject data/a "StringEquals":{"objstore:BucketOwner":"${aws:userid}"}`)
+	}
+	to.importing(from.backup(), "ann", "data")
 }
 
 func TestANewBucketHereStopsOnlyTheUsersWhoseRightsChange(t *testing.T) {

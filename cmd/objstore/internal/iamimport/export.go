@@ -104,7 +104,7 @@ func readArchive(data []byte) (*Export, error) {
 		return nil, err
 	}
 	e := new(Export)
-	if len(z.File) > 0 && z.File[0].ModifiedDate != 0 { //nolint:staticcheck // Modified has no value for "not set"
+	if len(z.File) > 0 && z.File[0].ModifiedDate != 0 { // Modified has no value for "not set"
 		e.time = z.File[0].Modified.UTC()
 	}
 	return e, cmp.Or(

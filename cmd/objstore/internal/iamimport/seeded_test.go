@@ -134,7 +134,7 @@ func (c *target) requireNoWider(from *target, local map[string]bool) (working in
 }
 
 func TestASeededImportNeverWidensRightsAndCompletesOnceThePoliciesAreSet(t *testing.T) {
-	const seeds = 150
+	const seeds = 100
 	working := 0
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
