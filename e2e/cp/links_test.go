@@ -177,7 +177,8 @@ func (r *rig) judge(objects files, before, after map[string]entry, status int, o
 			for dir := path.Dir(name); want[dir] == (entry{}); dir = path.Dir(dir) {
 				want[dir] = after[dir]
 			}
-			if old, exists := before[name]; !strings.HasSuffix(name, "/") {
+			old, exists := before[name]
+			if !strings.HasSuffix(name, "/") {
 				e := after[name]
 				e.content = content
 				if exists {
