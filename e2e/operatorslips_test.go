@@ -28,7 +28,8 @@ func TestABackupDoesNotLandBelowAnUnmountedFolder(t *testing.T) {
 		t.Skip("only root can mount")
 	}
 	s := startService(t)
-	key, fstab, nas := filepath.Join(s.root, "key"), filepath.Join(s.root, "fstab"), t.TempDir()
+	key, fstab := filepath.Join(s.root, "key"), filepath.Join(s.root, "fstab")
+	nas := t.TempDir()
 	_, err := s.Run(t.Context(), "admin", "backup", "keygen", key)
 	must.Succeed(t, err)
 	must.WriteFile(t, fstab, fmt.Sprintf("nas:/backups %s nfs nofail 0 0\n", nas))
