@@ -103,9 +103,11 @@ func (t *checkedTarget) keep(ids []ident.ID) {
 	old := t.buckets
 	t.buckets = make(map[ident.ID]*checkedBucket, len(ids))
 	for _, id := range ids {
-		if t.buckets[id] = old[id]; old[id] == nil {
-			t.buckets[id] = &checkedBucket{id: id, checked: time.Now()}
+		b := old[id]
+		if b == nil {
+			b = &checkedBucket{id: id, checked: time.Now()}
 		}
+		t.buckets[id] = b
 	}
 }
 

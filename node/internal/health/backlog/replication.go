@@ -136,7 +136,8 @@ func (s *Service) confirm(ctx context.Context, log *bucketLog, state *metadata.R
 	if p.Confirmed = err == nil && !replaced; !p.Confirmed {
 		p.Attempted, p.Arrived = false, false
 	}
-	if b := &p.Backlog; err != nil {
+	if err != nil {
+		b := &p.Backlog
 		b.LastError, b.LastErrorAt = oerr.Message(err), time.Now().UTC()
 		b.FailingSeconds = max(b.FailingSeconds, time.Since(began).Seconds(), time.Millisecond.Seconds())
 		b.Denied, b.Steps = false, nil
