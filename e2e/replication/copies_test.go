@@ -29,6 +29,9 @@ func TestOneNodeReplicates(t *testing.T) {
 			{"existing objects and later changes arrive", existingObjects, dr},
 			{"a new version costs at most 10 requests", longHistory, other},
 			{"permanent deletions are followed and remove nothing", permanentDeletions, dr},
+			{"a purge leaves an archive alone", purgedSource, dr},
+			{"older changes do not cover a write of the same bytes", repeatedWork, dr},
+			{"a wait needs an answer from the destination", silentDestination, dr},
 			{"a resync finds the keys that differ", unloggedDeletions, dr},
 			{"a replaced bucket is filled again", replacedBucket, dr},
 			{"versions behind a new rule do not expire", pendingBehindNewRule, dr},
@@ -51,6 +54,8 @@ func TestOneNodeReplicates(t *testing.T) {
 			}
 		}
 	})
+	r.subtest("a target that leads back to the source", func(r *rig) { ownBucket(r, source, dr) })
+	r.subtest("MinIO does not list a key below another", func(r *rig) { unlistedKey(r.newLink(source, other)) })
 	r.subtest("through a kill, lost responses and a gap", func(r *rig) {
 		testcluster.Soak(r) // CI applies these faults to three nodes
 		survivesFaults(r, source, 1, r.newLink(source, dr))

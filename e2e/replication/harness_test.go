@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -202,6 +203,11 @@ func rule(target, destination, prefix string) string {
 <Destination><Bucket>arn:aws:s3:::%s</Bucket></Destination></Rule></ReplicationConfiguration>`, target, prefix, destination)
 }
 
+// withoutMarkers turns the result of rule into a configuration that leaves delete markers out.
+func withoutMarkers(rule string) string {
+	return strings.Replace(rule, "<DeleteMarkerReplication><Status>Enabled", "<DeleteMarkerReplication><Status>Disabled", 1)
+}
+
 // wait runs objstore admin replication wait, and requires an exit status.
 func (r *rig) wait(s *site, bucket string, status int) {
 	r.Helper()
@@ -210,6 +216,16 @@ func (r *rig) wait(s *site, bucket string, status int) {
 		limit = 2 * time.Second // longer than a cursor takes to be committed
 	}
 	r.Exec(status, r.adminCommand(s, "replication", "wait", bucket, "--timeout", limit.String()))
+}
+
+// arrives waits, and reports whether that ended without conflicts.
+func (r *rig) arrives(s *site, bucket string) bool {
+	r.Helper()
+	out, err := r.adminCommand(s, "replication", "wait", bucket, "--timeout", patience.Limit.String()).CombinedOutput()
+	if exit, ok := errors.AsType[*exec.ExitError](err); err != nil && (!ok || exit.ExitCode() != blocked) {
+		r.Fatalf("wait for %s: %v\n%s", bucket, err, out)
+	}
+	return err == nil
 }
 
 func (r *rig) failures(s *site, bucket string) []admin.ReplicationFailure {

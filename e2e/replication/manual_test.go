@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/minio/minio-go/v7"
+
 	"objstore/admin"
 	"objstore/internal/test/must"
 	"objstore/internal/test/stores"
@@ -80,12 +82,36 @@ func (o *operator) follow(heading string) {
 	}
 }
 
-// agree requires both sites to have the same versions with the same times, and no more than were written.
-func (o *operator) agree(written int) {
+// failBack follows the sections about failing back in the manual's order, except for one.
+func (o *operator) failBack(skipped string) {
 	o.Helper()
-	o.HasContents(o.main.Server, "photos", o.Contents(o.dr.Server, "photos"))
+	var headings []string
+	for _, b := range testdoc.Blocks(o.T, failoverPage) {
+		if !slices.Contains(append([]string{"Fail over", "Resolve conflicts", skipped}, headings...), b.Heading) {
+			headings = append(headings, b.Heading)
+		}
+	}
+	for _, heading := range headings {
+		if heading == "Move the clients back" {
+			o.wait(o.dr, "photos", blocked)
+			o.follow("Resolve conflicts")
+		}
+		o.follow(heading)
+	}
+}
+
+// agree requires both sites to have the same versions with the same times, and no more than were written.
+// For the keys that it has lost in a conflict, main has more.
+func (o *operator) agree(written int, lost ...string) {
+	o.Helper()
+	want, atMain := o.Contents(o.dr.Server, "photos"), o.Contents(o.main.Server, "photos")
+	for _, key := range lost {
+		want[key] = atMain[key]
+	}
+	o.HasContents(o.main.Server, "photos", want)
+	isLost := func(v minio.ObjectInfo) bool { return slices.Contains(lost, v.Key) }
 	versions := o.versions(o.dr, "photos", "")
-	o.sameTimes(o.versions(o.main, "photos", ""), versions)
+	o.sameTimes(slices.DeleteFunc(o.versions(o.main, "photos", ""), isLost), slices.DeleteFunc(slices.Clone(versions), isLost))
 	if len(versions) != written {
 		o.Fatalf("%d versions, want %d", len(versions), written)
 	}
@@ -98,7 +124,7 @@ func TestTheManualFailsOverAndBack(t *testing.T) {
 	o := &operator{rig: r, main: r.startSite(1, trust), dr: r.startSite(1, trust), done: map[testdoc.Block]bool{}}
 	r.Check(os.WriteFile(filepath.Join(r.Home, "replicator.json"), []byte(r.documentedPolicy()), 0o600))
 	r.LockedBucket(o.main.Server, "photos")
-	for _, key := range []string{"cat.jpg", "edited", "deleted", "tagged", "stranded"} {
+	for _, key := range []string{"cat.jpg", "edited", "deleted", "tagged", "stranded", "in use"} {
 		r.Put(o.main.Server, "photos/"+key, "twin", stores.Retained("COMPLIANCE")...)
 	}
 	r.Put(o.main.Server, "photos/opaque", "secret", sseHeader, "aws:kms")
@@ -107,7 +133,7 @@ func TestTheManualFailsOverAndBack(t *testing.T) {
 	o.follow("Start replicating")
 	o.follow("Check the copy")
 	o.follow("Pause and resync")
-	o.agree(6)
+	o.agree(7)
 	r.admin(o.main, "user", "add", "trainer")
 	r.Exec(0, r.Command(r.binary, "admin", "backup", "keygen", "backup.key"))
 	o.ca = adminJSON[struct {
@@ -116,6 +142,8 @@ func TestTheManualFailsOverAndBack(t *testing.T) {
 
 	o.follow("Fail over")
 	r.Put(o.main.Server, "photos/stranded", "written at main only")
+	r.Put(o.main.Server, "photos/only at main", "x")
+	r.Remove(o.main.Server, "photos/in use", "")
 	r.wait(o.main, "photos", timedOut)
 	o.main.Nodes[0].Kill()
 	r.Put(o.dr.Server, "photos/edited", "twin")
@@ -123,13 +151,16 @@ func TestTheManualFailsOverAndBack(t *testing.T) {
 	r.Remove(o.dr.Server, "photos/deleted", "")
 	r.Set(o.dr.Server, "photos/tagged", "tagging", stores.TagSet("by", "dr"))
 	r.restart(o.main)
-	o.follow("Replicate from the old cluster again")
-	o.follow("Copy back")
-	o.follow("Resolve conflicts")
-	o.follow("Move the clients back")
+	r.Mentions(r.adminFails(o.main, 1, "replication", "resolve", "photos", "--sender-wins"), "run the command there")
+	o.failBack("Replicate from a new cluster")
+	for key, want := range map[string]string{"in use": "twin", "stranded": "twin", "only at main": "x"} {
+		if atMain, atDR := r.served(o.main, "photos/"+key), r.served(o.dr, "photos/"+key); atMain != want || atDR != want {
+			t.Errorf("%s is %q at main and %q at dr, want %q", key, atMain, atDR, want)
+		}
+	}
 	r.Put(o.main.Server, "photos/edited", "twin")
 	o.follow("Pause and resync")
-	o.agree(11)
+	o.agree(12, "in use", "stranded")
 	r.Mentions(r.Contents(o.main.Server, "photos")["tagged"], `"by":"dr"`)
 
 	if toNewCluster := testcluster.SoakSize(false, true); !toNewCluster {
@@ -145,7 +176,8 @@ func TestTheManualFailsOverAndBack(t *testing.T) {
 	o.follow("Replicate from a new cluster")
 	r.Put(o.main.Server, "photos/edited", "twin")
 	o.follow("Start replicating")
-	o.agree(13)
+	o.follow("Remove the way back")
+	o.agree(14)
 
 	for _, b := range o.shellBlocks() {
 		if !o.done[b] {

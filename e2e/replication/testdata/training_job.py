@@ -1,7 +1,9 @@
-"""A deterministic training job for resume_test.go.
+"""A deterministic training job for resume_test.go and failback_test.go.
 
 training_job.py save MIB SECONDS   trains, and saves both kinds of checkpoint after each step
 training_job.py resume MIB FILE    resumes from each kind with the manual's code, which is in FILE
+training_job.py advance MIB A-B    loads step A unless that is 0, and trains and saves up to step B
+training_job.py verify MIB STEP    requires both kinds of checkpoint to hold that step
 """
 
 import runpy
@@ -11,7 +13,7 @@ import time
 import fsspec
 import torch
 import torch.distributed.checkpoint as dcp
-from objstore_rdma.checkpoint import StorageWriter
+from objstore_rdma.checkpoint import StorageReader, StorageWriter
 
 MAX_STEPS = 150
 WIDTH = 512
@@ -77,4 +79,24 @@ def resume(mib, manual):
         torch.testing.assert_close(job.state, uninterrupted.state, rtol=0, atol=0)
 
 
-{"save": save, "resume": resume}[sys.argv[1]](int(sys.argv[2]), sys.argv[3])
+def verify(mib, step):
+    uninterrupted = Job(mib)
+    for _ in range(int(step)):
+        uninterrupted.train()
+    for path in f"s3://rotating/step-{step}", "s3://one-path/latest":
+        job = Job(mib)
+        dcp.load(job.state, storage_reader=StorageReader(path))
+        torch.testing.assert_close(job.state, uninterrupted.state, rtol=0, atol=0)
+    return job
+
+
+def advance(mib, steps):
+    first, last = map(int, steps.split("-"))
+    job = verify(mib, first) if first else Job(mib)
+    while job.state["step"] < last:
+        job.train()
+        job.save_in_place()
+        job.save_and_rotate()
+
+
+{"save": save, "resume": resume, "advance": advance, "verify": verify}[sys.argv[1]](int(sys.argv[2]), sys.argv[3])
