@@ -201,8 +201,8 @@ objstore admin replication wait follows the copies.`)
 
 func replicationChangeCommand(op admin.ReplicationOp, short, long string) accessCommand {
 	var statuses []string
-	if op != admin.ReplicationPause {
-		statuses = []string{"5  the change is recorded, but nothing is copied: replication is paused, or every rule is disabled"}
+	if op == admin.ReplicationResume {
+		statuses = []string{"5  the pause has ended, but every rule is disabled"}
 	}
 	return accessCommand{use: string(op) + " BUCKET", short: short, long: long, example: "replication " + string(op) + " photos",
 		absent: helpNoRule, statuses: statuses,
@@ -211,10 +211,10 @@ func replicationChangeCommand(op admin.ReplicationOp, short, long string) access
 			if err != nil {
 				return err
 			}
-			if err := s.show(&backlog); err != nil || op == admin.ReplicationPause || backlog.PausedBy == "" {
+			if err := s.show(&backlog); err != nil || op != admin.ReplicationResume || backlog.PausedBy == "" {
 				return err
 			}
-			return &exitError{exitWaitPaused, errors.New("the change is recorded, but nothing is copied while replication is paused")}
+			return &exitError{exitWaitPaused, errors.New("nothing is copied, because replication is still paused")}
 		})}
 }
 
