@@ -39,7 +39,7 @@ A download keeps the owner, group, mode and ACL of a file that it replaces. It n
 symbolic link, unless DEST itself leads through a link to a folder.
 
 A pattern of --exclude must match a file's whole path below SOURCE, as in the AWS CLI. It may have ?,
-[a-z], [!a-z] and *, which also matches slashes.
+[a-z], [!a-z] and *, which also matches slashes. A folder's path leaves out everything in it.
 
 Data moves by RDMA where that works, and by HTTP otherwise. Checksums are verified, and a copy gets
 its name only when it is complete and durable. To resume, run the command again: it skips what a
@@ -54,7 +54,7 @@ address of the endpoint's name, or to the nodes in OBJSTORE_ENDPOINTS.`,
 			"130  interrupted"),
 		Example: `  objstore cp model.safetensors s3://models/
   objstore cp -r s3://datasets/speech /scratch/speech --profile training
-  objstore cp -r run s3://runs/7 --exclude '.git/*' --dry-run
+  objstore cp -r run s3://runs/7 --exclude .git --dry-run
   objstore cp s3://datasets/speech.tar - | tar x`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 2 {

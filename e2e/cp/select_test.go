@@ -30,7 +30,9 @@ func testExclude(r *rig) {
 	r.cp(0, "-r in @/some --exclude .git/* --exclude *.pt"+special, "Copied 2 files", "Left out 6 paths")
 	r.cp(0, "-r @/some some")
 	r.has("some", files{"d/.git/config": "2", "d/c,d": "5"})
-	r.cp(0, "-r in @/all --exclude .git"+special, `--exclude ".git" matched nothing`)
+	r.cp(0, "-r in @/some --exclude .git --exclude d/"+special, "Copied 1 file")
+	r.cp(0, "-r @/some some --exclude d", "Copied 1 file", "Left out 2 paths")
+	r.cp(0, "-r in @/all --exclude config"+special, `--exclude "config" matched nothing`)
 
 	r.put("all/d", "") // some programs mark a folder like this
 	r.cp(1, "-r @/all clash", "--exclude")

@@ -5,11 +5,11 @@ import (
 	"testing"
 )
 
-// The expected results are those of Python's fnmatch, which the AWS CLI uses.
+// The expected results are those of Python's fnmatch, which the AWS CLI uses, except for the paths of folders.
 func TestPatternsMatchWholePaths(t *testing.T) {
 	paths := strings.Fields(`.git/c d/.git/c a.pt d/b.pt x1 x[1] x] x^ x\ x[ ü`)
 	for pattern, want := range map[string]string{
-		".git": "", ".git/*": ".git/c", "*.git/*": ".git/c d/.git/c", "*.pt": "a.pt d/b.pt", "b.pt": "", "d??.pt": "d/b.pt",
+		".git": ".git/c", "./d/": "d/.git/c d/b.pt", ".gi": "", ".git/*": ".git/c", "*.git/*": ".git/c d/.git/c", "*.pt": "a.pt d/b.pt", "b.pt": "", "d??.pt": "d/b.pt",
 		"?": "ü", "x[0-9]": "x1", "x[!1]": `x] x^ x\ x[`, "x[[]1]": "x[1]", "x[]^]": "x] x^", "x[^1]": "x1 x^", `x\`: `x\`,
 		"x[": "x[", "x[!]": "", "": "",
 	} {
