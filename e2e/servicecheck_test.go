@@ -93,13 +93,18 @@ func TestTheCheckBeforeARestartRefusesWhatTheServerWould(t *testing.T) {
 		for _, slip := range append(slips, []struct{ old, new, want string }{
 			{key, otherKey, "OBJ_NODE_KEY_FILE"},
 			{flags, `"`, "on one device"},
+			{"--name n1", "--name n9", "cannot be renamed"},
+			{flags, more("--forsake 1"), "drive 1 is present"},
+			{first, `OBJSTORE_BACKUP_FLAGS="/backups --kep 3"` + "\n" + first, "--kep"},
 			{strings.Join(s.Dirs, " "), empty, "is empty: mount its drive"},
 		}...) {
 			s.withEnvironment(slip.old, slip.new, func() { s.expectCheck(2, slip.want) })
 		}
 		s.expectCheck(0, "OBJ_NODE_KEY_FILE")
 		s.withEnvironment(flags, more("--tls-cert "+cert.File+" --tls-key "+cert.KeyFile), func() { s.expectCheck(0, "") })
-		s.withEnvironment(s.Dirs[1], empty, func() { s.expectCheck(0, "would start without a drive") })
+		s.withEnvironment(s.Dirs[1], empty, func() { s.expectCheck(0, "is empty or missing") })
+		s.withEnvironment(s.Dirs[1], "/absent", func() { s.expectInit("/absent is empty or missing", true, "") })
+		s.withEnvironment(first, `OBJSTORE_BACKUP_FLAGS="/backups --key-file /key --keep 3"`+"\n"+first, func() { s.expectCheck(0, "") })
 		must.Succeed(t, c.AwaitReady(t.Context()))
 	})
 }

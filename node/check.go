@@ -50,9 +50,17 @@ func checkMember(ctx context.Context, cfg Config, names *dnscache.Cache) error {
 		fmt.Fprintln(cfg.Out, "note: the data folders do not belong to a cluster yet, so the service starts only after objstore init")
 		return nil
 	}
+	if saved := set.Members()[0].NodeName; id.Node.Name != saved {
+		return fmt.Errorf("--name: the data folders belong to node %s, which cannot be renamed; use that name, or remove the flag", saved)
+	}
 	for _, e := range set.Entries {
-		if e.Err != nil {
+		switch {
+		case errors.Is(e.Err, folder.ErrUnformatted):
+			fmt.Fprintf(cfg.Out, "warning: data folder %s is empty or missing: mount its drive, or add it with objstore admin drive add\n", e.Dir)
+		case e.Err != nil:
 			fmt.Fprintf(cfg.Out, "warning: the node would start without a drive: %s\n", oerr.Message(e.Err))
+		case slices.Contains(cfg.Forsake, e.Drive):
+			return fmt.Errorf("--forsake: drive %d is present at %s: omit that folder if the drive is lost, or omit --forsake if it was replaced", e.Drive, e.Dir)
 		}
 	}
 	return firststart.CheckLoopback(ctx, names, cfg.Internode, cfg.Gossip, slices.Sorted(maps.Values(id.Seeds))...)

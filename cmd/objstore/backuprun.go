@@ -83,6 +83,8 @@ func (r *backupRun) setTarget(ctx context.Context, name string) (err error) {
 	switch {
 	case err != nil:
 		return usage(fmt.Errorf("FILE: %w", err))
+	case r.path == "-":
+		return usage(errors.New("a backup cannot go to standard output; name a file or a folder"))
 	case r.key == "":
 		return usage(errors.New("--key-file is required; create a key with: objstore admin backup keygen FILE"))
 	case r.rateBytes > 0 && r.rateBytes < admin.MinBackupRateBytes:

@@ -83,6 +83,9 @@ func runServiceConfig(ctx context.Context, e env, o *configOptions, drivesGiven 
 	if err != nil {
 		return usage(err)
 	}
+	if err := checkBackupFlags(e, file); err != nil {
+		return usage(fmt.Errorf("OBJSTORE_BACKUP_FLAGS in %s: %w", path, err))
+	}
 	owner, err := anyFolderOwner(file.Dirs())
 	if err != nil {
 		return usage(err)
@@ -105,6 +108,22 @@ func runServiceConfig(ctx context.Context, e env, o *configOptions, drivesGiven 
 		return refused
 	}
 	return err
+}
+
+// checkBackupFlags parses the command line of objstore-backup.service, which cannot report such a mistake to the cluster.
+func checkBackupFlags(e env, file *envfile.File) error {
+	words := envfile.Words(file.Get("OBJSTORE_BACKUP_FLAGS"))
+	if len(words) == 0 {
+		return nil
+	}
+	backup := newAdminBackup(e)
+	if err := backup.ParseFlags(words); err != nil {
+		return err
+	}
+	if backup.Flags().NArg() != 1 {
+		return fmt.Errorf("give one folder besides the flags, not %d", backup.Flags().NArg())
+	}
+	return nil
 }
 
 // nodeSettings reads the settings from the environment and derives the remaining sizes from this machine.

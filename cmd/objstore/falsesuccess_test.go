@@ -72,6 +72,18 @@ func TestADriveTaskThatItsNodeForgotIsNoSuccess(t *testing.T) {
 	}
 }
 
+func TestABackupCommandTakesNoSlipForAChoice(t *testing.T) {
+	for want, args := range map[string][]string{
+		"--key-file":      {"verify", "file", "--key-file", ""},
+		"--dir":           {"verify", "file", "--dir", ""},
+		"standard output": {"-", "--key-file", "key"},
+	} {
+		if code, _, errs := run(t, nil, append([]string{"admin", "backup"}, args...)...); code != exitUsage || !strings.Contains(errs, want) {
+			t.Errorf("%q: status %d: %s", args, code, errs)
+		}
+	}
+}
+
 func TestAnotherServersAnswerIsNoHealthCheck(t *testing.T) {
 	for _, body := range []string{"", "<html>Welcome</html>", `{"items":[]}`} {
 		if code, out, _ := run(t, nil, "healthcheck", "--check", "stop", "--endpoint", answering(t, body)); code != exitFailed {

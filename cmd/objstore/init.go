@@ -112,9 +112,6 @@ func runInit(ctx context.Context, e env, o *initOptions) error {
 	if err := saveRecord(record, found.Cluster); err != nil {
 		fmt.Fprintf(e.err, "warning: cannot record the cluster's ID: %v\n", err)
 	}
-	for _, dir := range found.Empty {
-		fmt.Fprintf(e.err, "warning: data folder %s is empty: mount its drive, or add it with objstore admin drive add\n", dir)
-	}
 	_, err = fmt.Fprintf(e.out, verdict, found.Name, found.Cluster)
 	return err
 }

@@ -22,9 +22,9 @@ import (
 // service's flags, settings and user. They thus refuse what the service would refuse, and create no file that it cannot read.
 // If the folders are a member's already, the second child only compares them with the token.
 func initAsService(ctx context.Context, e env, o *initOptions, file *envfile.File, member bool) error {
-	findOwner := folderOwner
+	findOwner, warnings := folderOwner, io.Discard
 	if member {
-		findOwner = anyFolderOwner
+		findOwner, warnings = anyFolderOwner, e.err
 	}
 	owner, err := findOwner(file.Dirs())
 	if err != nil {
@@ -52,7 +52,7 @@ func initAsService(ctx context.Context, e env, o *initOptions, file *envfile.Fil
 	child.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	runtime.LockOSThread() // the child is killed when this thread ends
 	defer runtime.UnlockOSThread()
-	err = checkService(ctx, e, file, owner, io.Discard, true).Run()
+	err = checkService(ctx, e, file, owner, warnings, true).Run()
 	if err == nil {
 		err = child.Run()
 	}
