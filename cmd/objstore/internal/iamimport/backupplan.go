@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/base/cli/shellword"
 	"objstore/cluster"
 	"objstore/internal/format"
 	"objstore/internal/iam/policy"
@@ -24,6 +25,7 @@ import (
 // It is left alone, and whatever depends on it is skipped.
 
 func (a *backupImport) build() {
+	a.reportRevokedThere()
 	a.leaveOutReturning()
 	for _, key := range sortedKeys(a.from.policies) {
 		a.planPolicy(a.from.policies[key])
@@ -39,6 +41,29 @@ func (a *backupImport) build() {
 		a.planRole(a.from.roles[key])
 	}
 	a.noteLimits(a.Report, a.have)
+}
+
+// reportRevokedThere names this cluster's own users and keys that work here, although an operator has revoked
+// their copies in the backup's cluster. After a failback to a new cluster, that is where revocations are made.
+// An import changes only what it has created, so it leaves the revocation to the operator.
+func (a *backupImport) reportRevokedThere() {
+	const text = "it is this cluster's own and works here, but the other cluster has revoked its copy; to do the same, run: objstore admin %s disable %s"
+	for _, key := range sortedKeys(a.have.users) {
+		u := a.have.users[key]
+		if u.Disabled {
+			continue
+		}
+		if a.returning.ownsUser(u.Name) && a.returning.disabledHere(u.Name) {
+			a.skip(subject("user", u.Name), text, "user", shellword.Quote(u.Name))
+			continue
+		}
+		for _, k := range a.have.keysOf[key] {
+			there, exists := a.returning.keys[k.AccessKey]
+			if !k.Disabled && a.returning.ownsKey(k.AccessKey) && (!exists || there.Disabled) {
+				a.skip(subject("access key", k.AccessKey), text, "key", shellword.Quote(k.AccessKey))
+			}
+		}
+	}
 }
 
 // leaveOutReturning drops what the backup's cluster has imported from this one. Its copy may be older

@@ -266,3 +266,36 @@ func TestWhatWasRemovedHereDoesNotReturnFromTheOtherSite(t *testing.T) {
 		t.Errorf("something was skipped: %v", report.Notes)
 	}
 }
+
+func TestARevocationOfThisClustersOwnUsersAtTheOtherSiteIsReported(t *testing.T) {
+	dr, main := twoSites(t)
+	names := []string{"disabled", "removed", "leaked", "untouched"}
+	for _, name := range names {
+		dr.user(name, attach())
+	}
+	main.restore(dr.backup())
+	skipped := func() (notes string) {
+		report, err := ImportBackup(t.Context(), dr.client, main.backup(), BackupOptions{})
+		must(t, err)
+		for _, n := range report.Notes {
+			if n.Skipped {
+				notes += n.Text + "\n"
+			}
+		}
+		return notes
+	}
+	ctx := t.Context()
+	main.update("disabled", admin.AccessChange{Disabled: new(true)})
+	must(t, errors.Join(main.Authority.DeleteUser(ctx, "removed"), main.Authority.SetKeyDisabled(ctx, "leaked", true)))
+	notes := skipped()
+	for _, command := range []string{"user disable disabled", "key disable removed", "key disable leaked"} {
+		if !strings.Contains(notes, command) || strings.Count(notes, "\n") != 3 {
+			t.Errorf("want %q among three notes:\n%s", command, notes)
+		}
+	}
+	dr.update("disabled", admin.AccessChange{Disabled: new(true)})
+	must(t, errors.Join(dr.Authority.SetKeyDisabled(ctx, "removed", true), dr.Authority.SetKeyDisabled(ctx, "leaked", true)))
+	if notes := skipped(); notes != "" {
+		t.Errorf("after the same revocations here:\n%s", notes)
+	}
+}
