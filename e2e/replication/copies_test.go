@@ -31,6 +31,7 @@ func TestOneNodeReplicates(t *testing.T) {
 			{"permanent deletions are followed and remove nothing", permanentDeletions, dr},
 			{"a purge leaves an archive alone", purgedSource, dr},
 			{"older changes do not cover a write of the same bytes", repeatedWork, dr},
+			{"what the live site keeps outlasts expiry at the old one", keptThroughExpiry, dr},
 			{"a wait needs an answer from the destination", silentDestination, dr},
 			{"a resync finds the keys that differ", unloggedDeletions, dr},
 			{"a replaced bucket is filled again", replacedBucket, dr},

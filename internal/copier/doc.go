@@ -29,6 +29,7 @@
 //	survey.go          which versions of a key to read
 //	plan.go            what to do with the key, without I/O; sync.go does it
 //	current.go         rollbacks, expiry and conflicts: what the destination must serve
+//	expiry.go          versions that a user has kept, and the destination has expired
 //	archive.go         what differs for a rule without delete markers
 //	tail.go            how the next request for a key goes on without a plan
 //	admit.go           whether a version may be sent

@@ -211,7 +211,8 @@ func (r *rig) skips(result Result, ids ...string) {
 
 func TestAgainstRealStores(t *testing.T) {
 	shared := stores.New(t)
-	node := testcluster.StartHTTPS(t, testcluster.MasterKey(t), "OBJ_ROOT_ACCESS_KEY=root-key", "OBJ_ROOT_SECRET_KEY=root-secret")
+	node := testcluster.StartHTTPS(t, testcluster.MasterKey(t), "OBJ_ROOT_ACCESS_KEY=root-key", "OBJ_ROOT_SECRET_KEY=root-secret",
+		"OBJ_LIFECYCLE_INTERVAL=1s")
 	objstore := shared.ConnectTLS(node.S3(), node.TLS, "root-key", "root-secret")
 	for _, vendor := range []string{"objstore", "MinIO"} {
 		t.Run(vendor, func(t *testing.T) {
@@ -233,6 +234,7 @@ func TestAgainstRealStores(t *testing.T) {
 			} else {
 				maps.Copy(tests, map[string]func(*rig){"failover": failsOverAndBack, "tags both ways": keepsNewerTags,
 					"tail": continuesWithoutAPlan, "one read": readsPartsOnce,
+					"expiry of kept versions": listsKeptVersions, "ordinary expiry": ignoresOrdinaryExpiry,
 					"probe objects": skipsOnlyProbeObjects, "repeated content": failsBackRepeatedContent})
 			}
 			maps.Copy(tests, transferTests)

@@ -98,7 +98,8 @@ type plan struct {
 	missing    []*entry
 	covers     bool // missing is one recopy or marker, which only makes both stores serve the same
 	skipped    []Skip
-	conflict   error // if set, missing must not be copied
+	conflict   error  // if set, missing must not be copied
+	expired    *entry // at the destination; it keeps its tags and locks, from which a retry finds the conflict again
 }
 
 const (

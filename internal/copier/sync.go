@@ -121,6 +121,9 @@ func (k *keySync) compare(ctx context.Context, h *histories, limit int) (err err
 		return err
 	}
 	p := h.makePlan(k.rules.SourceID)
+	if err := k.planKept(ctx, h, &p); err != nil {
+		return err
+	}
 	if p.covers {
 		if err := k.checkSource(ctx, newest); err != nil {
 			return err
@@ -183,6 +186,9 @@ func (k *keySync) carryOut(ctx context.Context, h *histories, p plan) (err error
 	var owed []string
 	for _, d := range h.dst {
 		top = d.Version
+		if d == p.expired {
+			continue
+		}
 		err := k.syncAttributes(ctx, d)
 		if Transient(err) {
 			return err
