@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/internal/base/cli/shellword"
 	"objstore/cluster"
+	"objstore/internal/base/cli/shellword"
 	"objstore/internal/format"
 	"objstore/internal/iam/policy"
 )
