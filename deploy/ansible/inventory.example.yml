@@ -6,5 +6,6 @@ objstore:
     n3.example.net: {objstore_rack: c}
     n4.example.net: {objstore_rack: d}
   vars:
+    # The name of the file that make dist has built, such as objstore_0.0.0+812.g3cc98b8-1_amd64.deb.
     objstore_package: objstore_VERSION_amd64.deb
     objstore_dirs: [/mnt/drive1, /mnt/drive2]

@@ -60,6 +60,24 @@ func TestThePlaybooksRefuseAnInventoryWithoutHosts(t *testing.T) {
 	}
 }
 
+// The hosts are this machine. Both runs end at checks that only read the inventory.
+func TestThePlaybooksNameAMisspeltVariableAndAMissingPackage(t *testing.T) {
+	requirePrograms(t, "ansible-playbook")
+	t.Parallel()
+	for variable, want := range map[string]string{
+		"objstore_adress":  "Unknown variable: objstore_adress.",
+		"objstore_address": "objstore_VERSION_amd64.deb does not exist",
+	} {
+		out, err := shell(t.Context(), repository+"/deploy/ansible", `cp inventory.example.yml "$1/inventory.yml"
+			mkdir "$1/host_vars"; echo "$2: 127.0.0.1" >"$1/host_vars/n1.example.net.yml"
+			HOME=$1 LC_ALL=C.UTF-8 ansible-playbook -i "$1/inventory.yml" --connection local --limit n1.example.net update.yml`,
+			t.TempDir(), variable)
+		if err == nil || !strings.Contains(out, want) {
+			t.Errorf("with %s, got %v; want %q:\n%s", variable, err, want, out)
+		}
+	}
+}
+
 func TestThePlaybookAdmitsOnlyReachableHostsAndReplacesTheFirst(t *testing.T) {
 	testcluster.Soak(t)
 	requirePrograms(t, "nft")

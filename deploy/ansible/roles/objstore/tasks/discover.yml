@@ -5,6 +5,19 @@
   ansible.builtin.set_fact: {ansible_become: false}
   when: ansible_facts.effective_user_id == 0
 
+# hostvars omits the role's own variables. It does have the results of tasks, so a second playbook of the same run skips this.
+- name: Refuse unknown variables
+  vars:
+    known: "{{ lookup('ansible.builtin.file', role_path ~ '/defaults/main.yml') | regex_findall('(?m)^objstore_[a-z0-9_]+') }}"
+    unknown: "{{ hostvars[inventory_hostname] | list | select('match', 'objstore_') | reject('in', known) | list }}"
+  ansible.builtin.assert:
+    that: unknown | length == 0
+    fail_msg: >-
+      Unknown variable: {{ unknown | join(', ') }}. {{ role_path }}/defaults/main.yml lists those that the playbooks read.
+      Give your own variables another prefix.
+    quiet: true
+  when: objstore_package_stat is not defined
+
 - name: Check the inventory
   ansible.builtin.assert:
     that:
