@@ -28,7 +28,7 @@ func (c *container) checkFiles() {
 	c.runAs("alice", s3+`for file in sent/*; do s3 -o received `+endpoint+`/files/$file; cmp received $file; done`)
 }
 
-// configure follows docs/operations/install.md up to the first start of the service, with the data folder /mnt/drive1.
+// configure follows docs/operations/install-by-hand.md up to the first start of the service, with the data folder /mnt/drive1.
 func (c *container) configure(firstStartFlags string) {
 	c.Helper()
 	c.run(`install -d -o objstore -g objstore /mnt/drive1

@@ -199,7 +199,7 @@ func checkSwitchFromManualInstall(c *container, m manager) {
 	c.run(m.install+"; "+remove, "/srv/new")
 	c.expect(state, before)
 
-	// "Switch to the package" in docs/operations/install.md.
+	// "Switch to the package" in docs/operations/install-by-hand.md.
 	c.run(m.install, "/srv/new")
 	c.run(`systemctl disable --now objstore
 		mv /etc/systemd/system/objstore.service /usr/local/bin/objstore /var/tmp/

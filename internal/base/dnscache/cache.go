@@ -4,7 +4,12 @@
 // one silent server would fail every new connection. A Cache therefore looks names up in the
 // background, under a deadline of its own. A dial waits briefly for the new answer, and otherwise
 // uses the previous one, as RFC 8767 describes for resolvers. A name that moves is followed as soon
-// as any server answers.
+// as any server answers. A name may have several addresses, of either family.
+//
+// Connections to other nodes, to Vault and to OpenID Connect providers work in this way. If the
+// first server in resolv.conf is silent, requests are not affected, and with the resolver's default
+// timeout a node's start takes about 10 s longer. If the name of a replication or notification
+// target stops resolving, delivery waits until the name resolves again.
 //
 // Invariant: only an answer with addresses replaces a name's addresses. They may therefore be of
 // any age and belong to another machine by now, so the caller must authenticate the far end.

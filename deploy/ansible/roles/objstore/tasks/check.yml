@@ -67,7 +67,8 @@
   ansible.builtin.assert:
     that: shadows | length == 0
     fail_msg: >-
-      The package would have no effect, because of {{ shadows | join(' and ') }}. See "Switch to the package" in docs/operations/install.md.
+      The package would have no effect, because of {{ shadows | join(' and ') }}. See "Switch to the package" in
+      docs/operations/install-by-hand.md.
     quiet: true
 
 - name: Refuse to change the CA of an existing cluster
