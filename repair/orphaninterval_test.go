@@ -9,7 +9,7 @@ import (
 	"objstore/shard/store"
 )
 
-// The planning page gives these figures for 288 drives at 8+4.
+// docs/internals/estimates.md gives these figures for 288 drives at 8+4.
 func TestTheOrphanPassPausesLongerInALargeCluster(t *testing.T) {
 	const drives, day, week = 288, 24 * time.Hour, 7 * 24 * time.Hour
 	for _, tc := range []struct {

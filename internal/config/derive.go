@@ -90,6 +90,10 @@ const (
 // The last two rules lower only pinned memory. Replication and notifications have no allowance of
 // their own: they read within their users' shares, and keep their backlogs on the drives.
 // docs/operations/plan.md has examples.
+//
+// Go's memory limit follows an explicit metadata cache or request limit. A higher request limit
+// also allows more connections, and more memory for listings and XML bodies. In an explicit pool
+// below 178 MiB, the buffers are smaller than objstore config shows.
 func (s *Settings) Derive(m Machine) *Settings {
 	out := *s
 	m.MemoryBytes -= m.MemoryBytes % (2 * mib)                                                  // whole steps of the request limit keep the result monotonic

@@ -1,6 +1,6 @@
 // Package estimate computes the rate that a cluster should reach for large objects over RDMA.
 //
-// Ports, drives and cores each set a limit, and the lowest one applies. docs/operations/plan.md
+// Ports, drives and cores each set a limit, and the lowest one applies. docs/internals/estimates.md
 // derives the formulas. None of them has been compared with RDMA hardware. The package has no state.
 package estimate
 
