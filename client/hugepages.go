@@ -22,6 +22,10 @@ const (
 // clearing huge pages. They waste nothing, because registration allocates the whole range anyway.
 // Memory that is in use would gain nothing, and is left alone. So are the ends of the range, whose
 // huge pages would cover other data.
+//
+// The advice lasts until the memory is unmapped, so in the Go heap it outlives the buffer and
+// overrides GODEBUG=disablethp. To avoid that, a caller uses Alloc, or writes to the memory before
+// registering it. Read-only memory gets no advice.
 type hugePageAdvisor struct {
 	ranges atomic.Int64
 }

@@ -35,6 +35,8 @@ func (q *request) requireIAM(feature string) error {
 }
 
 // serveForm serves a POST upload. Its credentials are in the form, so it authenticates the request itself.
+// A form with If-Match or If-None-Match gets 501. One that is signed in an Authorization header or
+// in the query, or that has an RDMA token, gets 400.
 func (q *request) serveForm() error {
 	if !auth.Anonymous(q.r.Header, q.query) {
 		path, _ := wirePath(q.r)

@@ -1,6 +1,10 @@
 // Package form reads the multipart form of a POST upload and checks it against its POST policy. It verifies no
 // signature and stores nothing. A Form belongs to one request.
 //
+// Only the fields before the file describe the object; the file part's own Content-Type does not.
+// They may have 64 KiB in total, and the server requires them to arrive within 10 s. Their names may
+// have any letter case, and each may appear only once.
+//
 // Rules: https://docs.aws.amazon.com/AmazonS3/latest/API/RESTObjectPOST.html
 //
 //	form.go    the fields and the file

@@ -4,6 +4,11 @@
 // is remembered of a finished file, so memory does not grow with the number of files. No state is
 // saved between runs either: a file is skipped only if its bytes have the object's checksum.
 //
+// Buffers take at most 512 MiB for files of up to 5 TB. Data in buffers that ulimit -l does not allow
+// to be pinned travels by HTTP. Each request must end within 10 minutes, so a link below 10 Mbit/s
+// needs a lower --concurrency. The command does not ask the cluster for its nodes' addresses, because
+// that would bypass a load balancer.
+//
 //	paths.go      the arguments
 //	run.go        jobs, and which failures end a run
 //	report.go     progress and the summary
