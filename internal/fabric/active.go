@@ -25,7 +25,7 @@ func activeChecks() []Check {
 		{ID: "active.payload", Layer: L6, Reads: "checksums of received data", Rule: "PASS when all match; FAIL otherwise",
 			Why: "received data differs from sent data: memory, PCIe or the adapter corrupts it", Fix: "take the adapter out of service; look at dmesg for MCE and AER, and test memory"},
 		{ID: "active.carried", Layer: L7, Reads: "bytes by transport, and shards that RDMA did not carry, by reason", Rule: "PASS when RDMA carried every byte; FAIL when some went by TCP; UNKNOWN for a node with RDMA off",
-			Why: "these shards fell back from RDMA to TCP, which is slower but does not affect correctness", Fix: "objstore admin info shows the path and the reason; docs/operations/rdma-troubleshooting.md#shards-fall-back-to-tcp explains each reason"},
+			Why: "these shards fell back from RDMA to TCP, which is slower but does not affect correctness", Fix: "objstore admin info shows the path and the reason; docs/operations/rdma-troubleshooting.md#shards-fall-back-to-tcp explains the common reasons, and the console's RDMA page the others"},
 		{ID: "active.loss", Layer: L6, Reads: "growth of loss counters on every host", Rule: "PASS when none grew; FAIL when one did; WARN when only ambiguous ones did; UNKNOWN when none can be read",
 			Why: "packets were lost under this load: the fabric is not lossless", WhyWarn: ambiguousGrowth,
 			Fix: "compare PFC of both hosts and of every switch port between them (discards there name the hop), then cable lengths and headroom"},
