@@ -82,9 +82,9 @@ func TestFailingLookupsAreReportedAsSuchUntilTheyEnd(t *testing.T) {
 	if slices.ContainsFunc(health.All(), func(f admin.Finding) bool { return strings.Contains(f.Advice(), "firewall") }) {
 		t.Errorf("status blames a firewall: %+v", health.All())
 	}
+	// The log comes from a periodic check, so the fault must last until that check has seen it.
+	c.awaitLog(restarted, "cannot resolve a node's host name")
 	c.dns.set(answering, answering)
 	c.awaitNotice("")
-	for _, want := range []string{"cannot resolve a node's host name", "a node's host name resolves again"} {
-		c.awaitLog(restarted, want)
-	}
+	c.awaitLog(restarted, "a node's host name resolves again")
 }
