@@ -121,9 +121,16 @@ func runLogged(t *testing.T, cmd *exec.Cmd) {
 		process.Kill()
 	}
 	t.Log("\n" + process.Output())
-	if !cmd.ProcessState.Success() {
-		t.Fatalf("%s: %s", cmd, cmd.ProcessState)
+	if cmd.ProcessState.Success() {
+		return
 	}
+	// The summary of a run shows only the first line of each message, so each failed case gets its own.
+	for line := range strings.Lines(process.Output()) {
+		if strings.HasPrefix(line, "FAILED ") || strings.HasPrefix(line, "ERROR ") {
+			t.Error(strings.TrimSpace(line))
+		}
+	}
+	t.Fatalf("%s: %s", cmd, cmd.ProcessState)
 }
 
 func pythonPath(t *testing.T) string {
