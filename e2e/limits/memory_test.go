@@ -15,7 +15,7 @@ import (
 	"objstore/internal/test/testcluster"
 )
 
-// promisedMiB is the memory of a dev node in docs/configuration.md.
+// promisedMiB is the memory of a dev node in docs/testing.md.
 const promisedMiB = 512
 
 // flood sends the requests at once. It reads only the head of each answer, and keeps every

@@ -19,7 +19,7 @@
 //     itself.
 //   - If restarts waited for their peers too, one dead node would block every restart and every
 //     change of address. The price is that a copy which looks like a restart can still lose writes
-//     (docs/limits.md).
+//     (docs/internals/fault-limits.md).
 //   - With a lease, a node that lost contact with most nodes would stop voting, and take down
 //     groups that still have a majority.
 //
