@@ -36,7 +36,7 @@ var explanations = map[eventKind]map[string]explanation{
 		"no_device":       {"The node has no usable RDMA adapter.", "Run the network check to see what the node lacks, or let the client use HTTP."},
 		"foreign_token":   {"The client's token belongs to another RDMA protocol.", "Use a client that sends cuObject tokens, or let it use HTTP."},
 		"foreign_headers": {"The client's headers belong to another RDMA protocol.", "Use a client that sends `x-amz-rdma-token`, or let it use HTTP."},
-		"operation":       {"Only GetObject, PutObject and UploadPart can use RDMA.", "Send other requests without a token."},
+		"operation":       {"Only GetObject, PutObject, UploadPart and batched GETs can use RDMA.", "Send other requests without a token."},
 		"body":            {"The request had both a token and an HTTP body.", "Send an empty body with a token."},
 		"window":          {"The object or range is larger than the client's buffer.", "Use a larger buffer, or read in ranges."},
 		"connection":      {"The client's RDMA connection had closed, after a failure, an idle timeout or a restart.", "Let the client connect again."},
