@@ -101,7 +101,7 @@ const (
 	clientPortShare = 0.9
 	gbPerGiB        = (1 << 30) / 1e9
 
-	// CPU seconds of all nodes for each GiB, rounded from the rows for 8+4 in docs/performance.md.
+	// CPU seconds of all nodes for each GiB, with a margin over the rows for 8+4 in docs/performance.md.
 	getCPU     = 1.3
 	putCPU     = 4.6
 	fastPutCPU = 2.7
