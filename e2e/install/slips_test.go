@@ -3,6 +3,7 @@ package install
 import (
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -60,22 +61,44 @@ func TestThePlaybooksRefuseAnInventoryWithoutHosts(t *testing.T) {
 	}
 }
 
-// The hosts are this machine. Both runs end at checks that only read the inventory.
+// The hosts are this machine. Every run ends at checks that only read the inventory.
 func TestThePlaybooksNameAMisspeltVariableAndAMissingPackage(t *testing.T) {
 	requirePrograms(t, "ansible-playbook")
 	t.Parallel()
-	for variable, want := range map[string]string{
-		"objstore_adress":  "Unknown variable: objstore_adress.",
-		"objstore_address": "objstore_VERSION_amd64.deb does not exist",
+	const missing = "objstore_VERSION_amd64.deb does not exist"
+	texts := []string{missing, "Rename objstore_", "the playbooks do not read objstore_"}
+	for variables, want := range map[string][]string{
+		"objstore_replaces: n0": {missing},
+		"objstore_replace: n0, objstore_flgas: a": {
+			"Rename objstore_replace to objstore_replaces.", "Rename objstore_flgas to objstore_flags."},
+		"objstore_version: 1": {missing, "the playbooks do not read objstore_version."},
+		"objstore_dir: /mnt":  {missing, "the playbooks do not read objstore_dir."}, // objstore_dirs is set
 	} {
 		out, err := shell(t.Context(), repository+"/deploy/ansible", `cp inventory.example.yml "$1/inventory.yml"
-			mkdir "$1/host_vars"; echo "$2: 127.0.0.1" >"$1/host_vars/n1.example.net.yml"
+			mkdir "$1/host_vars"; echo "{objstore_address: 127.0.0.1, $2}" >"$1/host_vars/n1.example.net.yml"
 			HOME=$1 LC_ALL=C.UTF-8 ansible-playbook -i "$1/inventory.yml" --connection local --limit n1.example.net update.yml`,
-			t.TempDir(), variable)
-		if err == nil || !strings.Contains(out, want) {
-			t.Errorf("with %s, got %v; want %q:\n%s", variable, err, want, out)
+			t.TempDir(), variables)
+		if err == nil {
+			t.Errorf("with %s, the playbook succeeded", variables)
+		}
+		for _, text := range slices.Concat(texts, want) {
+			if wanted := strings.Contains(strings.Join(want, "\n"), text); strings.Contains(out, text) != wanted {
+				t.Errorf("with %s, want %q printed: %t, but got:\n%s", variables, text, wanted, out)
+			}
 		}
 	}
+}
+
+func TestThePlaybookRestartsASingleNodeOnlyIfForced(t *testing.T) {
+	testcluster.Soak(t)
+	t.Parallel()
+	f := newFleet(t, 1)
+	f.play("install.yml")
+	f.settings["OBJ_ACCESS_LOG"] = true
+	f.expectTexts(f.expectRefusal("set objstore_force_restart", "update.yml"), `"rc": 4`)
+	f.vars["objstore_force_restart"] = true
+	f.play("update.yml")
+	f.hosts[0].run(`grep -z ^OBJ_ACCESS_LOG=on /proc/$1/environ`, process(f.hosts[0]))
 }
 
 func TestThePlaybookAdmitsOnlyReachableHostsAndReplacesTheFirst(t *testing.T) {

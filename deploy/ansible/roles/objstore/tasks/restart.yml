@@ -6,8 +6,17 @@
   when: objstore_running and not objstore_force_restart | bool
   block:
     # Status 2 or 3 means that the installed or the running release is too old to answer.
+    # With one or two nodes, every stop causes an outage, and waiting cannot change that answer.
     - name: Ask the node
-      ansible.builtin.shell: systemctl is-active --quiet objstore || exit 0; objstore healthcheck --check stop
+      ansible.builtin.shell: |
+        systemctl is-active --quiet objstore || exit 0
+        answer=$(objstore healthcheck --check stop 2>&1) && exit
+        status=$?
+        echo "$answer" >&2
+        case {{ groups.objstore | length }}:$answer in
+          [12]:*afterwards,*) echo "With fewer than three nodes, set objstore_force_restart to accept that." >&2; exit 4 ;;
+        esac
+        exit $status
       register: objstore_stop
       until: objstore_stop.rc != 1
       retries: "{{ objstore_retries }}"
