@@ -108,9 +108,12 @@ func longHistory(l *link) {
 	l.drain()
 	l.requests.Store(0)
 	l.put("k", "one more", append(stores.Retained("COMPLIANCE"), tagsHeader, "a=b")...)
+	// The count ends before the wait, whose own checks of the destination are no cost of the version.
+	l.await(l.from, "the new version", func() bool { return l.status("k", "") == "COMPLETED" })
+	requests := l.requests.Load()
 	l.converges()
-	l.Logf("version %d took %d requests", history+1, l.requests.Load())
-	if l.requests.Load() > 10 {
+	l.Logf("version %d took %d requests", history+1, requests)
+	if requests > 10 {
 		l.Error("want at most 10")
 	}
 }
