@@ -390,6 +390,7 @@ func TestTooFewNodesAnswer503Soon(t *testing.T) {
 	for _, n := range []string{"n2", "n3", "n4"} {
 		c.kill(n)
 	}
+	awaitEndOfLeaderLeases(t, cl, buckets)
 	var wg sync.WaitGroup
 	for _, b := range buckets {
 		for name, ask := range map[string]func(ctx context.Context) error{
@@ -430,6 +431,17 @@ func TestTooFewNodesAnswer503Soon(t *testing.T) {
 	}
 	wg.Wait()
 	c.comeBack(t, buckets, large, small)
+}
+
+// awaitEndOfLeaderLeases waits until a node without a majority answers no read. A leader lease lets it answer for up to 50 ms.
+func awaitEndOfLeaderLeases(t *testing.T, cl *s3.Client, buckets []string) {
+	t.Helper()
+	const longerThanALease = 100 * time.Millisecond
+	for _, bucket := range buckets {
+		testwait.Until(t, "a read of "+bucket+" that is not answered", func() bool {
+			return get(testwait.Context(t, longerThanALease), cl, bucket, "small") != nil
+		})
+	}
 }
 
 // comeBack starts the three nodes, together, for none of them is ready alone.
