@@ -105,6 +105,14 @@ func (m *movedBytes) next() (by []uint64, total uint64) {
 	return by, total
 }
 
+// peek is next, except that the same bytes are reported again afterwards.
+func (m *movedBytes) peek() []uint64 {
+	m.c.t.Helper()
+	reader := *m
+	by, _ := reader.next()
+	return by
+}
+
 // guard is room behind what is asked for, in which nothing may be written.
 const guard = 64 << 10
 

@@ -121,6 +121,17 @@ func (c *cluster) rested(nodes ...int) {
 	})
 }
 
+// awaitIdle waits until a node has ended all its S3 requests.
+func (c *cluster) awaitIdle(i int) {
+	c.t.Helper()
+	c.poll("an idle node", func() error {
+		if requests := c.metric(i, "objstore_s3_requests_in_flight"); requests > 0 {
+			return errorf("node %d serves %v requests", i, requests)
+		}
+		return nil
+	})
+}
+
 // reused fills memory as a client's next request would, and expects nobody else to write there for a while.
 func (c *placedCluster) reused(n int, delay time.Duration) {
 	c.t.Helper()
@@ -136,17 +147,18 @@ func (c *placedCluster) reused(n int, delay time.Duration) {
 
 // abandoned expects that nobody writes for a request that has lost its client or its gateway. The nodes' adapters delay its
 // writes. On a busy machine the loss may come so late that the gateway has taken over, or that the delay is running out.
-// Then only what is written after the orders' budget counts.
-func (c *placedCluster) abandoned(t *testing.T, began time.Time, n int) {
+// Then only what is written after the orders' budget counts. The gateway must have ended the request, or died. What it wrote
+// until then does not count either: it sends the body itself while it avoids the nodes after an earlier, slow request.
+func (c *placedCluster) abandoned(t *testing.T, gateway int, took time.Duration, n int) {
 	t.Helper()
 	const soon, quiet = 500 * time.Millisecond, 2500 * time.Millisecond // the gateway takes over after a second
-	if took := time.Since(began); took > soon {
+	if took > soon {
 		t.Logf("the request was abandoned only after %s", took)
 		time.Sleep(quiet)
 		c.moved.next()
 	}
 	c.reused(n, quiet)
-	if by, total := c.moved.next(); total > 0 {
+	if by, total := c.moved.next(); total > by[gateway] {
 		t.Errorf("nodes wrote %v for an abandoned request", by)
 	}
 }
@@ -285,7 +297,8 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 			defer c.nodeFaults(i)
 		}
 		var began time.Time
-		c.poll("a request that is cancelled before its answer", func() error {
+		var took time.Duration
+		c.poll("a request that is cancelled before the gateway sends any of it", func() error {
 			c.rested(data...)
 			ctx, cancel := context.WithCancel(context.Background())
 			done := c.leased(victim, func() <-chan got {
@@ -302,9 +315,14 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 			if g := <-done; g.err == nil {
 				return errorf("an answer came: %v", g.answer)
 			}
+			took = time.Since(began)
+			c.awaitIdle(gateway)
+			if by := c.moved.peek(); by[gateway] > 0 {
+				return errorf("nodes wrote %v, the gateway being %d", by, gateway)
+			}
 			return nil
 		})
-		c.abandoned(t, began, n)
+		c.abandoned(t, gateway, took, n)
 	})
 	t.Run("a block on its drive is wrong", func(t *testing.T) {
 		c.put("damaged", body)
@@ -364,7 +382,7 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 		if g := <-done; g.err == nil {
 			t.Logf("the gateway took over and answered before it was killed: %v", g.answer)
 		}
-		c.abandoned(t, began, n)
+		c.abandoned(t, asked, time.Since(began), n)
 	})
 }
 
