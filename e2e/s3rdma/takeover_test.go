@@ -93,7 +93,12 @@ func (c *cluster) leased(i int, begin func() <-chan got) (done <-chan got) {
 		if done == nil {
 			done = begin()
 		}
-		free := c.metric(i, "objstore_s3_rdma_initiators_free")
+		// The pauses of poll can be as long as the second after which the gateway takes over.
+		var free float64
+		testwait.Poll(c.t.Context(), time.Second, testwait.Fast, func() bool {
+			free = c.metric(i, "objstore_s3_rdma_initiators_free")
+			return free < 64 || len(done) > 0
+		})
 		select {
 		case g := <-done:
 			done = nil
