@@ -16,6 +16,7 @@ from botocore.handlers import disable_signing
 from botocore.httpsession import URLLib3Session
 from calls import MIB, get_range, round_trip
 
+from harness import wait_for_probes
 from objstore_rdma._boto3 import hooks, stores
 from proxy import Call, as_other_store, proxy
 
@@ -238,6 +239,7 @@ def test_another_store_never_sees_a_token(cluster, connect, bucket, stored, movi
         if first_call == "get_object":
             assert get_range(s3, bucket).read() == stored
         round_trip(s3, bucket, stored)
+        wait_for_probes()  # an upload does not wait for the second port's probe
         ours = [call for call in calls if "Boto3" not in call.headers["user-agent"]]
         assert all("authorization" not in call.headers and not call.body for call in ours)
         calls.clear()

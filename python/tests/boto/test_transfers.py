@@ -324,7 +324,8 @@ def test_a_download_gets_larger_parts_only_unnoticed_and_by_rdma(
     with mock.patch.object(s3, "get_object", wraps=s3.get_object) as get_object:
         target = Keeper() if case == "own_file" else io.BytesIO()
         s3.download_fileobj(bucket, "key", target, Config=config)
-    assert (get_object.call_count, config.multipart_chunksize) == (requests, part)
+    # Threads make these calls, and Python 3.11 increments call_count without a lock.
+    assert (len(get_object.call_args_list), config.multipart_chunksize) == (requests, part)
     assert case == "own_file" or target.getvalue() == stored
 
 
