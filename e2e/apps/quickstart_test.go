@@ -1,6 +1,7 @@
 package apps
 
 import (
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -8,8 +9,10 @@ import (
 	"testing"
 
 	"objstore/internal/test/must"
+	"objstore/internal/test/testclient"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testwait"
 )
 
 func TestTheREADMEsQuickStartPrintsWhatItShows(t *testing.T) {
@@ -29,9 +32,23 @@ func TestTheREADMEsQuickStartPrintsWhatItShows(t *testing.T) {
 	f.check(os.Mkdir(filepath.Join(clone, "bin"), 0o700))
 	f.check(os.Symlink(testcluster.MustBinary(t), filepath.Join(clone, "bin", "objstore")))
 
+	const info = "bin/objstore admin info\n"
+	before, after, _ := strings.Cut(blocks[1], info)
+	output := string(f.run("sh", "-ec", before))
+	// While any node still reports a path to the killed one, the status blames the network.
+	for _, n := range dev.Nodes {
+		if n.Name == "n2" {
+			continue
+		}
+		testwait.Until(t, n.Name+" to lose its link to n2", func() bool {
+			metrics, err := testclient.Scrape(http.DefaultClient, n.Admin)
+			return err == nil && metrics.Sum("objstore_cluster_links", `port="internode"`, `state="unreachable"`) > 0
+		})
+	}
+	output += string(f.run("sh", "-ec", info+after))
+
 	// A killed node counts as down only after some seconds.
 	varying := regexp.MustCompile(`pid \d+|is not responding|is down`)
-	output := string(f.run("sh", "-ec", blocks[1]))
 	rest := varying.ReplaceAllString(output, "")
 	for line := range strings.Lines(strings.ReplaceAll(blocks[2], "…\n", "")) {
 		var found bool

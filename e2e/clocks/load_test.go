@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testrand"
 )
@@ -97,8 +96,6 @@ func TestClocksThatDifferOrStepFailNoRequest(t *testing.T) {
 		awaitRounds()
 		c.awaitClockFinding(c.Nodes[0], admin.HealthHealthy, phase.texts...)
 		awaitRounds()
-		for _, n := range c.Nodes {
-			must.Succeed(t, n.Ready(t.Context()))
-		}
+		c.awaitReadiness(nil)
 	}
 }

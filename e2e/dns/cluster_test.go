@@ -29,6 +29,8 @@ const (
 	// These are options of resolv.conf. By default, the resolver waits 5 s for each server, twice.
 	defaultTimeouts = "timeout:5 attempts:2"
 	shortTimeouts   = "timeout:1 attempts:1"
+	// The name servers run in the test's process, which may stall for longer than one timeout.
+	repeatedQueries = "timeout:1 attempts:5"
 )
 
 // cluster is nodes that use a host name in all their flags. The test itself uses their IP addresses.

@@ -13,7 +13,7 @@ func TestAFailedLookupIsNoProofThatANodeHasStopped(t *testing.T) {
 	if !testcluster.Isolate(t) {
 		return
 	}
-	c := newCluster(t, 2, shortTimeouts)
+	c := newCluster(t, 2, repeatedQueries)
 	c.form()
 	survivor, other := c.nodes[0], c.nodes[1]
 	c.stop(survivor)

@@ -11,7 +11,7 @@ func TestNodesFollowNamesThatMove(t *testing.T) {
 	if !testcluster.Isolate(t) {
 		return
 	}
-	c := newCluster(t, 4, shortTimeouts)
+	c := newCluster(t, 4, repeatedQueries)
 	for _, n := range c.nodes { // nothing listens on the first address, and the last has no route
 		c.dns.publish(n.Host, "::1", n.ip, "192.0.2.1")
 	}

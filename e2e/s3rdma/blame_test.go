@@ -272,7 +272,14 @@ func TestStatusBlamesNodesForTheirOwnFailuresOnly(t *testing.T) {
 
 func TestStatusAndErrorsNameAnOddRDMAMTU(t *testing.T) {
 	r := startBlameRig(t, "", "", "/1024", "")
-	if f := findingOf(r.health(), admin.KindSettingsDiffer); !strings.Contains(f.Text, "1024 on node n3; 4096 on nodes n1, n2 and n4") {
+	var info admin.Info
+	r.poll("all nodes to report", func() (err error) {
+		if info, err = r.api.Info(t.Context()); err == nil && len(info.S3RDMA) < len(r.nodes) {
+			return errorf("%d have reported", len(info.S3RDMA))
+		}
+		return err
+	})
+	if f := findingOf(info.Health, admin.KindSettingsDiffer); !strings.Contains(f.Text, "1024 on node n3; 4096 on nodes n1, n2 and n4") {
 		t.Errorf("status reports %+v", f)
 	}
 	a := r.bareClient("mlx5_0", clientAddr, dc.DefaultKey, faultyBytes).send(2, "GET", "small")

@@ -116,10 +116,6 @@ func TestFourNodesServeWholeObjectsRangesAndParts(t *testing.T) {
 	})
 	t.Run("admin info names the ports", func(t *testing.T) {
 		cmd := c.inside(c.bin, "admin", "info", "--json", "--dir", c.nodes[0].dir)
-		out, err := exec.Command(cmd[0], cmd[1:]...).Output()
-		if err != nil {
-			t.Fatal(err)
-		}
 		var info struct {
 			S3RDMA []struct {
 				State string `json:"state"`
@@ -129,9 +125,18 @@ func TestFourNodesServeWholeObjectsRangesAndParts(t *testing.T) {
 				} `json:"ports"`
 			} `json:"s3_rdma"`
 		}
-		if err := json.Unmarshal(out, &info); err != nil {
-			t.Fatal(err)
-		}
+		var out []byte
+		c.poll("the three running nodes to report", func() (err error) {
+			if out, err = exec.Command(cmd[0], cmd[1:]...).Output(); err != nil {
+				return err
+			}
+			info.S3RDMA = nil
+			c.check(json.Unmarshal(out, &info))
+			if len(info.S3RDMA) < 3 {
+				return errorf("%d have reported", len(info.S3RDMA))
+			}
+			return nil
+		})
 		if len(info.S3RDMA) != 3 || info.S3RDMA[0].State != "serving" || len(info.S3RDMA[0].Ports) != 1 || info.S3RDMA[0].Ports[0].Address != "10.77.0.1" || info.S3RDMA[0].Ports[0].MTU != 4096 {
 			t.Errorf("%s", out)
 		}

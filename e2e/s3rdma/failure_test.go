@@ -196,7 +196,7 @@ func TestFailuresAreNeverSuccessNorVisible(t *testing.T) {
 		c.idle()
 	})
 	t.Run("memory that is deregistered in the middle", func(t *testing.T) {
-		c.faults("delay any 300 -1")
+		c.faults("pause any 0 -1")
 		gone, err := cl.Alloc(n)
 		if err != nil {
 			t.Fatal(err)
@@ -204,13 +204,17 @@ func TestFailuresAreNeverSuccessNorVisible(t *testing.T) {
 		token := c.token(gone, 0, n)
 		done := make(chan answer, 1)
 		go func() { done <- c.do("PUT", "/bucket/gone", token) }()
-		if err := gone.Close(); err != nil {
-			t.Fatal(err)
-		}
+		c.poll("the transfer to begin", func() error {
+			if c.metric(0, "objstore_s3_rdma_initiators_free") == 64 {
+				return errorf("no initiator is in use")
+			}
+			return nil
+		})
+		c.check(gone.Close())
+		c.faults()
 		if a := <-done; a.status != 500 || a.etag != "" {
 			t.Errorf("%v, expected 500", a)
 		}
-		c.faults()
 		c.absent("gone")
 	})
 	t.Run("and afterwards all is well", func(t *testing.T) {

@@ -112,7 +112,7 @@ func TestAClientOrServerThatDiesLeavesNothingHalf(t *testing.T) {
 		c.absent("dead")
 	})
 	t.Run("a server that dies in the middle", func(t *testing.T) {
-		b := c.buffer(cl, victimBytes)
+		b := c.buffer(c.probed(cl), victimBytes)
 		copy(b.Bytes(), body)
 		c.faults(slowly)
 		done := make(chan error, 1)

@@ -39,13 +39,13 @@ func TestByDefaultNodesPlaceOnlyForClientsThatPromise(t *testing.T) {
 
 	r.nodeFaults(r.holder, "error write 12 -1")
 	r.get(cl, b)
-	orders := func() float64 { return r.metric(r.gateway, "objstore_s3_rdma_direct_not_placed_total") }
-	first := orders()
+	first := r.metric(r.gateway, "objstore_s3_rdma_direct_not_placed_total")
+	before := r.notPlaced(r.gateway, "no_answer") // a node that stalls is counted as silent instead
 	for range 5 {
 		r.get(cl, b)
 	}
-	if now := orders(); first == 0 || now != first {
-		t.Errorf("a holder without a path failed %v orders of the first GET, and %v later", first, now-first)
+	if later := r.notPlaced(r.gateway, "no_answer") - before; first == 0 || later != 0 {
+		t.Errorf("a holder without a path failed %v orders of the first GET, and %v later", first, later)
 	}
 	r.nodeFaults(r.holder)
 	r.awaitPlacement(cl, b)

@@ -226,18 +226,23 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 	t.Logf("data shards at nodes %v, asked node %d, victim %d (from 0)", data, gateway, victim)
 
 	t.Run("its adapter fails", func(t *testing.T) {
-		c.healthy(t, gateway, "there", body, 0, n)
-		before := c.notPlaced(gateway, "other")
-		g := inTime(t, func() got {
-			c.moved.next()
-			c.nodeFaults(victim, "error write 11 1")
-			defer c.nodeFaults(victim)
-			return <-c.begin(gateway, "there", n)
+		c.poll("a GET during which no node stalls", func() error {
+			c.healthy(t, gateway, "there", body, 0, n)
+			before, silent := c.notPlaced(gateway, "other"), c.notPlaced(gateway, "silent")
+			c.whole(t, inTime(t, func() got {
+				c.moved.next()
+				c.nodeFaults(victim, "error write 11 1")
+				defer c.nodeFaults(victim)
+				return <-c.begin(gateway, "there", n)
+			}), body)
+			if c.notPlaced(gateway, "silent") != silent {
+				return errorf("a node did not answer in time")
+			}
+			if by, _ := c.moved.next(); by[gateway] == 0 || c.notPlaced(gateway, "other") == before {
+				t.Errorf("nodes wrote %v: nothing was taken over", by)
+			}
+			return nil
 		})
-		c.whole(t, g, body)
-		if by, _ := c.moved.next(); by[gateway] == 0 || c.notPlaced(gateway, "other") == before {
-			t.Errorf("nodes wrote %v: nothing was taken over", by)
-		}
 	})
 	t.Run("its adapter loses a completion", func(t *testing.T) {
 		c.healthy(t, gateway, "there", body, 0, n)
