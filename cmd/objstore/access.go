@@ -144,12 +144,12 @@ func (a *access) resolve(e env) (r reached, err error) {
 	return r, nil
 }
 
-// checkNamesCluster keeps an unset variable in a script from sending an admin command to the default cluster.
+// checkNamesCluster keeps an unset variable in a script from sending a command to the default cluster.
 func (a *access) checkNamesCluster() error {
-	if a.port != adminPort || a.given == nil || a.endpoint != "" || a.dir != "" {
+	if a.given == nil || a.endpoint != "" || a.dir != "" {
 		return nil
 	}
-	for _, flag := range []string{"endpoint", "dir"} {
+	for _, flag := range []string{"endpoint", "endpoint-url", "dir"} {
 		if a.given(flag) {
 			return fmt.Errorf("--%s: the value is empty; give one, or leave out the flag", flag)
 		}
@@ -203,8 +203,6 @@ func (a *access) readFolder(e env) (folderInfo, error) {
 		}
 		return f, err
 	case a.hasEndpoint(e):
-		return folderInfo{}, nil
-	case a.given != nil && (a.given("dir") || a.given("endpoint")): // an unset variable in a script must not mean this cluster
 		return folderInfo{}, nil
 	}
 	return findLocalNode(e).readAny(), nil

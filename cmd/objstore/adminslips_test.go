@@ -62,6 +62,34 @@ func TestAnEmptyOrRepeatedFlagDoesNotChangeACommandsMeaning(t *testing.T) {
 	}
 }
 
+// An unset variable in a script used to send the data to the store that the environment names.
+func TestAnEmptyEndpointDoesNotMeanTheDefaultStore(t *testing.T) {
+	var requests atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		requests.Add(1)
+		w.WriteHeader(http.StatusForbidden)
+	}))
+	defer server.Close()
+	environ := []string{"AWS_ACCESS_KEY_ID=MYKEY", "AWS_SECRET_ACCESS_KEY=secret", "AWS_ENDPOINT_URL=" + server.URL}
+	upload := "cp main.go s3://bucket/ --no-rdma"
+	for line, refused := range map[string]bool{
+		upload + " --endpoint=":                         true,
+		upload + " --endpoint-url=":                     true,
+		upload + " --dir=":                              true,
+		upload + " --dir= --endpoint-url " + server.URL: false,
+		upload:                            false,
+		"bench --op put --endpoint=":      true,
+		"rdma-bench --op put --endpoint=": true,
+		"migrate --anonymous --endpoint= " + server.URL + "/bucket": true,
+	} {
+		requests.Store(0)
+		code, _, errs := run(t, environ, strings.Fields(line)...)
+		if refused != (code == exitUsage && strings.Contains(errs, "is empty")) || refused != (requests.Load() == 0) {
+			t.Errorf("%s: exit status %d after %d requests, %q", line, code, requests.Load(), errs)
+		}
+	}
+}
+
 func FuzzPrintedExpiry(f *testing.F) {
 	f.Add("# It expires at 2030-01-02T03:04:05Z.\n", uint32(0))
 	f.Add(`{"key": {"expires": "2030-01-02T03:04:05.678Z"}}`, uint32(1<<31))
