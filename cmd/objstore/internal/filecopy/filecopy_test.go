@@ -98,6 +98,17 @@ func TestPiecesThatWereNotStartedAreNoSuccess(t *testing.T) {
 	}
 }
 
+// Python's pathlib and Go's filepath.Join both turn s3://bucket into s3:/bucket.
+func TestAURLWithOneSlashIsNoLocalPath(t *testing.T) {
+	for local, refused := range map[string]bool{"s3:/bucket/x": true, "S3:/bucket": true, "./s3:/bucket": false, "s3": false, "s3:notes": false} {
+		_, download := ParsePaths("s3://bucket/key", local)
+		_, upload := ParsePaths(local, "s3://bucket/key")
+		if (download != nil) != refused || (upload != nil) != refused {
+			t.Errorf("%q: a download gives %v, and an upload %v", local, download, upload)
+		}
+	}
+}
+
 func FuzzKeysAreLiteralAndStayInside(f *testing.F) {
 	for _, key := range []string{"a/b", "../a", "/a", "a//b", ".", "a%41?\n#"} {
 		f.Add(key)

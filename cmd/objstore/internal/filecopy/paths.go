@@ -44,6 +44,8 @@ func ParsePaths(source, dest string) (Paths, error) {
 		return p, errors.New("s3:// must be followed by a bucket's name; give the store's address with --endpoint-url")
 	case p.local == "-" && p.upload:
 		return p, errors.New("cp does not read standard input; name a file, or use aws s3 cp")
+	case strings.HasPrefix(strings.ToLower(p.local), "s3:/"):
+		return p, fmt.Errorf("%q lacks a slash of s3://, and SOURCE or DEST must be local; if it is a local path, start it with ./", p.local)
 	case p.local == "" || otherURL.MatchString(p.local):
 		return p, fmt.Errorf("%q is not a local path; the current folder is \".\"", p.local)
 	}
