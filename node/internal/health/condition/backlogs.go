@@ -95,8 +95,12 @@ func backlogProblems(b *admin.Backlog) map[backlogProblem]finding {
 	case b.Denied:
 		addSteps(deliveryFails, admin.KindBacklogStuck, "waits, because the rule's author lacks a right", deniedSteps(b), b.LastError)
 	case b.FailingSeconds > 0:
-		add(deliveryFails, admin.KindBacklogStuck, "is failing",
-			"Remove the cause that the error names; delivery then continues by itself. To test the connection", "target check "+target, b.LastError)
+		advice := "Remove the cause that the error names; delivery then continues by itself. "
+		if b.Kind == admin.BacklogReplication {
+			advice = "If the clients have failed over to that site, leave this until they are back, or old changes could delete their files. " +
+				"Otherwise remove the cause that the error names; copying then continues by itself. "
+		}
+		add(deliveryFails, admin.KindBacklogStuck, "is failing", advice+"To test the connection", "target check "+target, b.LastError)
 	case b.Kind == admin.BacklogReplication && b.Gaps > 0:
 		add(walkAfterGap, admin.KindBacklogGap, "is catching up after its change log overflowed",
 			"A walk of the bucket copies what the log dropped. To follow it", "replication wait "+b.Bucket)

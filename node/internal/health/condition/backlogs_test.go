@@ -67,3 +67,14 @@ func TestBacklogsAreReportedWithoutMakingTheClusterUnhealthy(t *testing.T) {
 		}
 	}
 }
+
+// After a failover, the old site is shut out on purpose. If it is let in early, its unsent deletes remove the live site's files.
+func TestAFailingReplicationsAdviceExceptsAFailover(t *testing.T) {
+	for kind, want := range map[admin.BacklogKind]bool{admin.BacklogReplication: true, admin.BacklogNotification: false} {
+		b := admin.Backlog{Kind: kind, Bucket: "photos", Target: "dr", Pending: 1, FailingSeconds: 60}
+		condition.JudgeBacklog(&b)
+		if len(b.Steps) != 1 || strings.Contains(b.Steps[0].Text, "failed over") != want {
+			t.Errorf("%s: %+v", kind, b.Steps)
+		}
+	}
+}
