@@ -96,8 +96,8 @@ func TestThePlaybookRestartsASingleNodeOnlyIfForced(t *testing.T) {
 	f.play("install.yml")
 	f.settings["OBJ_ACCESS_LOG"] = true
 	f.expectTexts(f.expectRefusal("set objstore_force_restart", "update.yml"), `"rc": 4`)
-	f.vars["objstore_force_restart"] = true
-	f.play("update.yml")
+	f.hosts[0].run("objstore admin node maintenance --all on") // which causes a warning
+	f.expectTexts(f.play("update.yml", "-e", "objstore_force_restart=true"), "warnings that objstore admin info prints")
 	f.hosts[0].run(`grep -z ^OBJ_ACCESS_LOG=on /proc/$1/environ`, process(f.hosts[0]))
 }
 
