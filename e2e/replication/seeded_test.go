@@ -346,6 +346,13 @@ func (h *history) settle() {
 	h.check(slices.Collect(maps.Keys(h.want)))
 	for key := range h.archive {
 		h.archive[key] = []archived{{body: h.get(h.dr, key)}}
+		if h.versions(h.dr.site, h.dr.bucket, key) != nil {
+			continue
+		}
+		// dr's users have deleted every copy. Any later walk may send main's versions again.
+		for _, entry := range h.spell(h.main, key) {
+			h.archive[key] = append(h.archive[key], archived{body: strings.TrimPrefix(entry, "copy:"), removed: true})
+		}
 	}
 }
 
