@@ -45,3 +45,24 @@ func TestHealthcheckSaysWhyANodeMayNotStop(t *testing.T) {
 		}
 	}
 }
+
+// With an unset variable in a script, the local node's answer would let the script stop another node.
+func TestHealthcheckDoesNotAskTheLocalNodeForAnEmptyEndpoint(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write([]byte(`{"status":"ok"}`))
+	}))
+	defer node.Close()
+	file := filepath.Join(t.TempDir(), "objstore.env")
+	if err := os.WriteFile(file, []byte(`OBJSTORE_FLAGS="--s3 `+node.Listener.Addr().String()+`"`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	environ := []string{"OBJSTORE_ENV_FILE=" + file}
+	code, out, errs := run(t, environ, "healthcheck", "--check", "stop", "--endpoint", "")
+	if code != exitUsage || !strings.Contains(errs, "is empty") {
+		t.Errorf("an empty endpoint: status %d, %q, %q", code, out, errs)
+	}
+	code, out, errs = run(t, environ, "healthcheck", "--check", "stop")
+	if code != exitOK {
+		t.Errorf("no endpoint: status %d, %q, %q", code, out, errs)
+	}
+}
