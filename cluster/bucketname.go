@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"strings"
 
+	"objstore/internal/format/frozentext"
 	"objstore/internal/oerr"
 )
 
@@ -72,7 +73,7 @@ func looksLikeIPv4(name string) bool {
 func quoteShort(s string) string {
 	const limit = 80
 	if len(s) > limit {
-		return fmt.Sprintf("%q… (%d bytes)", s[:limit], len(s))
+		return frozentext.Sprintf("%q… (%d bytes)", s[:limit], len(s))
 	}
-	return fmt.Sprintf("%q", s)
+	return frozentext.Sprintf("%q", s)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 
+	"objstore/internal/format/frozentext"
 	"objstore/internal/oerr"
 )
 
@@ -88,7 +89,7 @@ func (r CommandResult) Err() error {
 }
 
 func refuse(kind oerr.Kind, format string, args ...any) CommandResult {
-	return CommandResult{Code: 1 + uint8(kind), Detail: fmt.Sprintf(format, args...)}
+	return CommandResult{Code: 1 + uint8(kind), Detail: frozentext.Sprintf(format, args...)}
 }
 
 // decodeStrict reads exactly one JSON value of at most limit bytes into v.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"objstore/internal/format"
+	"objstore/internal/format/frozentext"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -36,7 +37,7 @@ const (
 )
 
 // FoldName returns the form in which the names of users, groups and policies are compared and referred to.
-func FoldName(name string) string { return strings.ToLower(name) }
+func FoldName(name string) string { return frozentext.ToLower(name) }
 
 // Bytes is an immutable byte string. It is base64 in JSON, so every byte survives and the encoded size is predictable.
 type Bytes string

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 
+	"objstore/internal/format/frozentext"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata/host"
@@ -60,7 +61,7 @@ type refused struct {
 func (r *refused) Error() string { return r.detail }
 
 func refuse(kind oerr.Kind, format string, args ...any) error {
-	return &refused{kind, fmt.Sprintf(format, args...)}
+	return &refused{kind, frozentext.Sprintf(format, args...)}
 }
 
 // Apply applies one entry and returns an encoded Result. After an error the replica must stop without skipping the

@@ -4,6 +4,7 @@
 //	log_test.go             the file format
 //	replay_test.go          the replay
 //	coverage_test.go        the proof that the logs hold every command, field and refusal
+//	unicode_test.go         refusals with characters that are newer than the releases' Go
 //	freeze*_test.go         the generator, which scripts/freeze-release runs inside a release's source tree
 //	freeze_level*_test.go   its parts for format levels 2 to 5, which are left out for an older release
 package applylog
