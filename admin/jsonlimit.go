@@ -56,7 +56,7 @@ func checkValue(d *json.Decoder, field string, depth int) error {
 		if err := checkValue(d, field, depth+1); err != nil {
 			return err
 		}
-		// Only now: since Go 1.27, More also reports true where the text breaks off.
+		// Only now: More also reports true where the text breaks off.
 		if limit := listLimit(field); open == json.Delim('[') && items > limit {
 			return fmt.Errorf("too many items in %.40q: the limit is %d", field, limit)
 		}

@@ -178,9 +178,8 @@ func newNodeJS(t *testing.T, c *cluster, n node) client {
 	return startScript(t, command("node", script), c, n)
 }
 
-// sdkJS is one release and not the last: what appears there tomorrow says nothing about objstore. Later ones ask for a later
-// node than Debian 12 has.
-const sdkJS = "@aws-sdk/client-s3@3.800.0"
+// sdkJS is one release and not the last: what appears there tomorrow says nothing about objstore.
+const sdkJS = "@aws-sdk/client-s3@3.1202.0"
 
 // nodeModules returns a folder in which @aws-sdk/client-s3 is installed: one that is kept between runs. The registry may be out of
 // reach for a while.
@@ -189,7 +188,7 @@ func nodeModules(t *testing.T) string {
 	if err != nil {
 		cache = os.TempDir()
 	}
-	dir := filepath.Join(cache, "objstore-e2e", "node")
+	dir := filepath.Join(cache, "objstore-e2e", "node", filepath.Base(sdkJS))
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}

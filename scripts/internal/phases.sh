@@ -14,10 +14,6 @@ unset "${!OBJ_@}" "${!AWS_@}"
 unset PYTHONDONTWRITEBYTECODE
 trap 'exit 130' INT TERM
 
-# In Go 1.26, the race detector crashes at random in tests that use testing/synctest (https://go.dev/issue/78156), and the
-# fuzzer sometimes reports the end of its time as a failure (https://go.dev/issue/75804).
-newer_toolchain=${RACE_TOOLCHAIN:-go1.27.3}
-
 # check_names KNOWN NAME… exits unless every name is one of the words in KNOWN.
 check_names() {
   local known=$1 name
@@ -67,12 +63,11 @@ with_less_gc() { GOGC=${GOGC:-400} "$@"; }
 go_test() {
   local gotestsum count=(-count=1)
   [ -z "$use_cache" ] || count=()
-  gotestsum=$(GOTOOLCHAIN=${own_toolchain} scripts/go-tool gotest.tools/gotestsum@v1.13.0) || return
+  gotestsum=$(scripts/go-tool gotest.tools/gotestsum@v1.13.0) || return
   "$gotestsum" --format-hide-empty-pkg --format-icons text --hide-summary skipped --jsonfile "$results/$1.json" \
     --raw-command -- "$GO" test -json "${count[@]}" -vet=off -timeout "${TEST_TIMEOUT:-40m}" "${@:2}"
 }
 use_cache=
-own_toolchain=${GOTOOLCHAIN:-} # the newer toolchain needs no gotestsum of its own
 
 # All process tests run this one binary.
 export E2E_BINARY=$PWD/bin/objstore

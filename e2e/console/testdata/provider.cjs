@@ -4,13 +4,13 @@
 const { generateKeyPairSync, randomUUID } = require("node:crypto");
 const { readFileSync } = require("node:fs");
 const https = require("node:https");
+const { Provider } = require("oidc-provider");
 
 const [folder, client] = process.argv.slice(2);
 const groups = { alice: ["photographers"], bob: ["photographers", "operators"] };
 const server = https.createServer({ cert: readFileSync(`${folder}/cert.pem`), key: readFileSync(`${folder}/key.pem`) });
 
-server.listen(0, "127.0.0.1", async () => {
-  const { Provider } = await import(require.resolve("oidc-provider"));
+server.listen(0, "127.0.0.1", () => {
   const issuer = `https://127.0.0.1:${server.address().port}`;
   const provider = new Provider(issuer, {
     clients: [JSON.parse(client)],

@@ -36,7 +36,7 @@ func decodeJSON(document []byte) (any, error) {
 // describeSyntax adds the place to an error, and names a whole character instead of its first byte.
 func describeSyntax(document []byte, err *json.SyntaxError) error {
 	at := max(0, min(int(err.Offset), len(document))-1)
-	// Go 1.26 points at the first byte of an invalid character, and Go 1.27 at its last.
+	// The offset points at the last byte of an invalid character.
 	for at > 0 && !utf8.RuneStart(document[at]) && strings.HasPrefix(err.Error(), "invalid character") {
 		at--
 	}

@@ -109,9 +109,9 @@ func TestNATSWithATokenOrACredsFile(t *testing.T) {
 	wantError(t, CheckNATS(t.Context(), target.Endpoint{URL: n.URL, Subject: "s", Token: "right"}), loggedIn)
 	n.Process.Kill()
 
-	operator, _ := nkeys.CreateOperator()
-	account, _ := nkeys.CreateAccount()
-	user, _ := nkeys.CreateUser()
+	operator, _ := nkeys.CreateOperator(nkeys.AlgEd25519)
+	account, _ := nkeys.CreateAccount(nkeys.AlgEd25519)
+	user, _ := nkeys.CreateUser(nkeys.AlgEd25519)
 	public := func(k nkeys.KeyPair) string {
 		text, _ := k.PublicKey()
 		return text
