@@ -27,7 +27,7 @@ func (x *reader) blobVersions(q *Query, a *Answer) error {
 		if err != nil {
 			return err
 		}
-		e := VersionEntry{Entry: Entry{Key: ref.Key}, Seq: v.Seq, Versioned: v.Versioned, Latest: latest.Seq == v.Seq, Lock: v.Lock}
+		e := VersionEntry{Key: ref.Key, Seq: v.Seq, Versioned: v.Versioned, Latest: latest.Seq == v.Seq, Lock: v.Lock}
 		row := currentOf(&v)
 		row.fill(&e.Entry)
 		a.Versions = append(a.Versions, e)

@@ -132,7 +132,7 @@ func (x *reader) listVersions(q *Query, a *Answer) (err error) {
 		if err != nil {
 			return err
 		}
-		e := VersionEntry{Entry: Entry{Key: key}, Seq: v.Seq, Versioned: v.Versioned, DeleteMarker: v.DeleteMarker, Lock: v.Lock,
+		e := VersionEntry{Key: key, Seq: v.Seq, Versioned: v.Versioned, DeleteMarker: v.DeleteMarker, Lock: v.Lock,
 			Latest: key != last && (key != q.After || v.Seq == resumed.Seq)}
 		row := currentOf(&v)
 		row.fill(&e.Entry)

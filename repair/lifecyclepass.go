@@ -221,7 +221,7 @@ func (p *lifecyclePage) finishKey() {
 	if p.at.Kept != 1 || !marker.LatestMarker {
 		return
 	}
-	e := &metadata.VersionEntry{Entry: metadata.Entry{Key: string(p.at.Key), Version: marker.ID}, Seq: marker.Seq}
+	e := &metadata.VersionEntry{Key: string(p.at.Key), Version: marker.ID, Seq: marker.Seq}
 	if expiry := p.schedule.Current(lifecycle.Version{Key: e.Key, DeleteMarker: true}, marker.Created); expiry.Reached(p.now) {
 		p.expired = append(p.expired, expirationOf(metadata.ExpireMarker, e, expiry))
 	}

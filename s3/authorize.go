@@ -282,7 +282,7 @@ func (q *request) hideMissing(subject target, err error) error {
 	if code != apierr.NoSuchKey && code != apierr.NoSuchVersion {
 		return err
 	}
-	list := permission{action: "s3:ListBucket", target: target{bucket: subject.bucket}, prefix: subject.key}
+	list := permission{action: "s3:ListBucket", bucket: subject.bucket, prefix: subject.key}
 	if code == apierr.NoSuchVersion {
 		if allowed, _ := q.may(list.with("s3:ListBucketVersions")); allowed {
 			return err

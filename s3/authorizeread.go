@@ -32,7 +32,7 @@ func (q *request) reconsiderRead(p permission, denial error) error {
 		instead = p
 		instead.action, instead.version = "s3:GetObject"+rest, ""
 	case p.action == "s3:GetObject" && q.op.action == p.action:
-		instead = permission{action: "s3:ListBucket", target: target{bucket: p.bucket}, prefix: p.key}
+		instead = permission{action: "s3:ListBucket", bucket: p.bucket, prefix: p.key}
 	default:
 		return denial
 	}

@@ -86,7 +86,7 @@ func (q *request) serveCORS() (answered bool, err error) {
 
 // servePreflight needs no credentials, so its refusal does not reveal whether the bucket exists.
 func (q *request) servePreflight() error {
-	q.op = &route{operation: operation{name: "PreflightRequest", method: http.MethodOptions, level: q.level()}}
+	q.op = &route{name: "PreflightRequest", method: http.MethodOptions, level: q.level()}
 	if q.r.Header.Get("Origin") == "" {
 		return apierr.Errorf(apierr.BadRequest, "Insufficient information. Origin request header needed.")
 	}

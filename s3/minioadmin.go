@@ -93,7 +93,7 @@ func (q *request) listableBuckets() (names []string, err error) {
 		if err := q.checkClient(); err != nil {
 			return nil, err
 		}
-		switch allowed, err := q.may(permission{action: "s3:ListBucket", target: target{bucket: b.Name}, optional: true}); {
+		switch allowed, err := q.may(permission{action: "s3:ListBucket", bucket: b.Name, optional: true}); {
 		case err != nil:
 			return nil, err
 		case allowed && len(names) == maxUsageBuckets:

@@ -15,8 +15,7 @@ func setRDMAHeader(h http.Header, name, value string) { h[strings.ToLower(name)]
 
 // refusalIn returns the refusal that err wraps, or an empty one.
 func refusalIn(err error) *rdma.Refusal {
-	var refusal *rdma.Refusal
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*rdma.Refusal](err); ok {
 		return refusal
 	}
 	return &rdma.Refusal{}

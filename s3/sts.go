@@ -78,7 +78,7 @@ func (q *request) runSTS(path string) error {
 		return stsErrorf("InvalidAction", apierr.InvalidArgument,
 			"The action %q is not supported. Use AssumeRole, AssumeRoleWithWebIdentity or GetCallerIdentity.", printable(action))
 	}
-	q.op = &route{operation: operation{name: strings.Clone(action), method: http.MethodPost, level: onService}}
+	q.op = &route{name: strings.Clone(action), method: http.MethodPost, level: onService}
 	return handle(q, params)
 }
 

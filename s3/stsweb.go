@@ -35,7 +35,7 @@ var roleARN = regexp.MustCompile(`^(?:arn:[a-z-]+:iam:[a-z0-9-]*:\d*:role/)?([\w
 // assumeRoleWithWebIdentity exchanges a provider's token for a session. The token is the only
 // credential: a signature adds nothing.
 func assumeRoleWithWebIdentity(q *request, params auth.Query) error {
-	q.op = &route{operation: operation{name: opWebIdentity, method: http.MethodPost, level: onService}}
+	q.op = &route{name: opWebIdentity, method: http.MethodPost, level: onService}
 	q.w.slot.release()
 	q.grant = nil
 	role := roleARN.FindStringSubmatch(strings.TrimSpace(params.Get("RoleArn")))

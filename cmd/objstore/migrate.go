@@ -14,7 +14,6 @@ import (
 	"objstore/cmd/objstore/internal/watch"
 	"objstore/internal/base/cli/terminal"
 	"objstore/internal/base/parse"
-	"objstore/internal/edge/sigv4"
 )
 
 // migrateOptions are the flags of objstore migrate.
@@ -158,7 +157,7 @@ func (o *migrateOptions) complete(e env, source string) (err error) {
 		return err
 	}
 	o.run.Destination = migrate.Endpoint{URL: r.s3[0], Region: r.region, Fetch: r.fetch, TLS: r.tlsConfig(r.s3[0]),
-		Credentials: sigv4.Credentials{AccessKey: r.accessKey, SecretKey: r.secretKey, SessionToken: r.sessionToken}}
+		AccessKey: r.accessKey, SecretKey: r.secretKey, SessionToken: r.sessionToken}
 	if o.adminEndpoint != "" {
 		r.admin, r.pins = []string{o.adminEndpoint}, nil
 	}

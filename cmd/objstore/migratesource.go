@@ -85,15 +85,15 @@ func mcAlias(e env, name string) (s migrate.Endpoint, err error) {
 	if value := parse.Trim(e.get("MC_HOST_" + name)); value != "" {
 		// The keys are not URL-encoded, and a secret may contain / and @.
 		scheme, rest, _ := strings.Cut(value, "://")
-		at := strings.LastIndex(rest, "@")
-		if at < 0 && strings.Contains(value, "://") { // a public store
+		keys, host, hasKeys := strings.CutLast(rest, "@")
+		if !hasKeys && strings.Contains(value, "://") { // a public store
 			s.URL = value
 			return s, nil
-		} else if at < 0 {
+		} else if !hasKeys {
 			return s, fmt.Errorf("MC_HOST_%s must have the form https://ACCESS_KEY:SECRET_KEY@HOST", name)
 		}
-		s.URL = scheme + "://" + rest[at+1:]
-		s.AccessKey, rest, _ = strings.Cut(rest[:at], ":")
+		s.URL = scheme + "://" + host
+		s.AccessKey, rest, _ = strings.Cut(keys, ":")
 		s.SecretKey, s.SessionToken, _ = strings.Cut(rest, ":")
 		return s, nil
 	}

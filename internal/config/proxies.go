@@ -15,7 +15,7 @@ func ParseProxies(v string) ([]netip.Prefix, error) {
 		return nil, err
 	}
 	var networks []netip.Prefix
-	for _, item := range strings.Fields(strings.Join(items, " ")) {
+	for item := range strings.FieldsSeq(strings.Join(items, " ")) {
 		network, err := parseProxy(item)
 		if err != nil {
 			return nil, err

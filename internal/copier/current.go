@@ -254,7 +254,7 @@ func (h *histories) cover(s *entry) *entry {
 	if n := len(h.Removed); n > 0 {
 		marker.Modified = h.Removed[n-1].Modified
 	}
-	return &entry{Inspected: Inspected{Version: marker}}
+	return &entry{Version: marker}
 }
 
 // conflict says why copies up to newest must not go on top of dst[from:], which the source lacks.

@@ -119,9 +119,9 @@ func (a *Authority) identifyUser(v *cluster.View, id string) (*Identity, error) 
 	case !valid:
 		return nil, oerr.Errorf("iam.identify", oerr.PermissionDenied, "the user who set the rule has been deleted: set the rule again as another user")
 	case u == nil:
-		return &Identity{Principal: policy.Principal{Root: true, Name: RootName, ID: RootID}, key: ref}, nil
+		return &Identity{Root: true, Name: RootName, ID: RootID, key: ref}, nil
 	default:
-		return &Identity{Principal: policy.Principal{Name: u.Name, ID: u.ID}, key: ref}, nil
+		return &Identity{Name: u.Name, ID: u.ID, key: ref}, nil
 	}
 }
 

@@ -156,13 +156,13 @@ func sortedSet(items []string) []string {
 func seconds(d time.Duration) int64 { return int64(d / time.Second) }
 
 func providerOf(p *cluster.Provider) Provider {
-	return Provider{Name: p.Name, ProviderRequest: ProviderRequest{Issuer: p.Issuer,
-		Audiences: slices.Clone(p.Audiences), Keys: string(p.Keys), KeysURL: p.KeysURL, CA: string(p.CA)}}
+	return Provider{Name: p.Name, Issuer: p.Issuer,
+		Audiences: slices.Clone(p.Audiences), Keys: string(p.Keys), KeysURL: p.KeysURL, CA: string(p.CA)}
 }
 
 func roleOf(v *cluster.View, r *cluster.Role) Role {
-	role := Role{Name: r.Name, ARN: iamapi.RoleARNPrefix + r.Name, RoleRequest: RoleRequest{
-		Provider: r.Provider, User: r.User, Subjects: slices.Clone(r.Subjects), MaxSessionSeconds: r.MaxSession}}
+	role := Role{Name: r.Name, ARN: iamapi.RoleARNPrefix + r.Name,
+		Provider: r.Provider, User: r.User, Subjects: slices.Clone(r.Subjects), MaxSessionSeconds: r.MaxSession}
 	if p, u := v.Providers[r.Provider], v.Users[r.User]; p != nil && u != nil {
 		role.Provider, role.User = p.Name, u.Name
 	}

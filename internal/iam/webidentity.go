@@ -159,7 +159,7 @@ func (a *Authority) RolesFor(ctx context.Context, provider, raw string) (roles [
 }
 
 func roleIdentity(r *cluster.Role, u *cluster.User, subject string) *Identity {
-	return &Identity{Principal: policy.Principal{Name: u.Name, ID: u.ID}, RDMANetworks: u.RDMANetworks,
+	return &Identity{Name: u.Name, ID: u.ID, RDMANetworks: u.RDMANetworks,
 		Role: r.Name, Subject: subject, holder: "role/" + r.Name + "/" + subject,
 		key: keyRef{role: cluster.FoldName(r.Name), generation: r.Generation, userID: u.ID}}
 }

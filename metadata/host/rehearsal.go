@@ -35,7 +35,7 @@ type rehearsal struct {
 // rehearse runs jobs until they or maxBytes run out. After a panic it returns no answers.
 func rehearse(db *pebble.DB, jobs iter.Seq[rehearsalJob], maxBytes int) answers {
 	defer func() { _ = recover() }() // if the cause is real, apply meets it too
-	x := &rehearsal{answers: answers{points: make(map[string]*heldValue)}, bytesLeft: maxBytes}
+	x := &rehearsal{points: make(map[string]*heldValue), bytesLeft: maxBytes}
 	defer x.leaveGroup()
 	for job := range jobs {
 		if job.r != x.r {

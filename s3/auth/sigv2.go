@@ -90,11 +90,11 @@ func signV2(secret, stringToSign string) string {
 func parseV2Header(r *Request, now time.Time) (v2Credential, error) {
 	header := r.HTTP.Header
 	value := strings.TrimPrefix(header.Get("Authorization"), "AWS ")
-	colon := strings.LastIndexByte(value, ':')
-	if colon < 1 || colon == len(value)-1 || len(value) > MaxAuthHeader {
+	accessKey, signature, _ := strings.CutLast(value, ":")
+	if accessKey == "" || signature == "" || len(value) > MaxAuthHeader {
 		return v2Credential{}, apierr.Errorf(apierr.InvalidArgument, "The Authorization header is invalid; expected \"AWS AccessKeyId:Signature\".")
 	}
-	credential := v2Credential{accessKey: value[:colon], signature: value[colon+1:]}
+	credential := v2Credential{accessKey: accessKey, signature: signature}
 	date := header.Get("Date")
 	if _, ok := httpdate.Parse(date); ok {
 		credential.dates = []string{date}

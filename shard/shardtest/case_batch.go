@@ -10,7 +10,7 @@ import (
 )
 
 func batchRead(ref shard.Ref, off, n uint64) *shard.BatchRead {
-	return &shard.BatchRead{ReadRequest: shard.ReadRequest{Ref: ref, Offset: off, Length: n}, Dst: make([]byte, n)}
+	return &shard.BatchRead{Ref: ref, Offset: off, Length: n, Dst: make([]byte, n)}
 }
 
 func testReadBatch(s *suite) {

@@ -66,8 +66,7 @@ func TestAPausedWriterLivesAsLongAsItsNodeRenewsIt(t *testing.T) {
 		}
 		after := func(d time.Duration, want int) {
 			t.Helper()
-			time.Sleep(d)
-			synctest.Wait()
+			synctest.Sleep(d)
 			if m.Writers() != want {
 				t.Fatalf("%d writers after %v, expected %d", m.Writers(), d, want)
 			}

@@ -22,7 +22,6 @@ import (
 	"strings"
 
 	"github.com/hanwen/go-fuse/v2/fs"
-	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 )
 
@@ -53,7 +52,7 @@ func run() error {
 		p.disks = append(p.disks, &disk{power: p, medium: medium, size: size, cache: map[int64][]byte{}})
 	}
 	root := &fs.Inode{}
-	options := &fs.Options{MountOptions: fuse.MountOptions{DirectMountStrict: true, FsName: "volatiledisk", MaxWrite: 1 << 20, DisableSplice: true}}
+	options := &fs.Options{DirectMountStrict: true, FsName: "volatiledisk", MaxWrite: 1 << 20, DisableSplice: true}
 	if _, err := fs.Mount(os.Args[1], root, options); err != nil {
 		return fmt.Errorf("mounting FUSE needs root and /dev/fuse: %w", err)
 	}

@@ -40,8 +40,8 @@ func Address(text string) (Addr, error) {
 
 // invalidAddress leaves out the parts of a URL that may hold a secret: the user information and the query.
 func invalidAddress(text, why string) error {
-	if at := strings.LastIndex(text, "@"); at >= 0 {
-		text = "..." + text[at:]
+	if _, after, ok := strings.CutLast(text, "@"); ok {
+		text = "...@" + after
 	}
 	if before, _, ok := strings.Cut(text, "?"); ok {
 		text = before + "?..."

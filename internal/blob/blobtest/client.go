@@ -41,7 +41,7 @@ type PacedClient struct {
 
 // NewPacedClient returns a client that takes rate bytes per second.
 func NewPacedClient(want []byte, rate int) *PacedClient {
-	return &PacedClient{Verifier: Verifier{Want: want}, rate: rate, resumed: make(chan struct{})}
+	return &PacedClient{Want: want, rate: rate, resumed: make(chan struct{})}
 }
 
 // Resume lifts the limit of a client that is stalled in Wait.

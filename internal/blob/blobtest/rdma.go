@@ -153,7 +153,7 @@ var ErrClientGone = errors.New("the client is gone")
 
 // NewBatchClient returns a client whose port needs inFlight bytes to stay busy.
 func NewBatchClient(want []byte, inFlight int64) *BatchClient {
-	return &BatchClient{Gatherer: Gatherer{Verifier: Verifier{Want: want}, InFlight: inFlight, Delay: time.Millisecond}}
+	return &BatchClient{Want: want, InFlight: inFlight, Delay: time.Millisecond}
 }
 
 func (c *BatchClient) Reaches(buf *shard.Buf) bool { return c.Reachable == nil || c.Reachable(buf) }

@@ -59,8 +59,7 @@ func TestAStalledDownloadHoldsItsLeaseAndNoMemory(t *testing.T) {
 			if h.Pool.InUse() == 0 {
 				t.Error("no window is being offered")
 			}
-			time.Sleep(h.Reader.WindowTime)
-			synctest.Wait()
+			synctest.Sleep(h.Reader.WindowTime)
 			if h.Pool.InUse() != 0 || admitted(h) != 0 {
 				t.Errorf("the download holds %d bytes, and %d are admitted", h.Pool.InUse(), admitted(h))
 			}

@@ -67,7 +67,7 @@ type history struct {
 // Run writes the shard. If the result has the wrong digest, it tries again without the sources that
 // explain that.
 func (b *Rebuild) Run(ctx context.Context) (err error) {
-	b.r = &Reader{Config: Config{Drives: b.Drives, ReadTimeout: never, HedgeMin: 2 * never}}
+	b.r = &Reader{Drives: b.Drives, ReadTimeout: never, HedgeMin: 2 * never}
 	if b.src, err = b.r.Open(ctx, b.Blob, Owner{}); err != nil {
 		return err
 	}

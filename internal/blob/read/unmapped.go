@@ -40,7 +40,7 @@ func (u *Unmapped) Fill(ctx context.Context, off int64, out [][]byte) error {
 
 // fill works in steps. It repeats one that fails block by block, for the reason given at Reader.salvage.
 func (u *Unmapped) fill(ctx context.Context, buf *blob.Buffer, off int64, out [][]byte, step int) error {
-	r := &Reader{Config: Config{Drives: &blob.Drives{}, ReadTimeout: never, HedgeMin: 2 * never}}
+	r := &Reader{Drives: &blob.Drives{}, ReadTimeout: never, HedgeMin: 2 * never}
 	src := &Source{Blob: &metadata.Blob{}, g: u.Geometry, codec: u.Codec}
 	holders, ranges := make([]blob.Target, len(out)), make([][]byte, len(out))
 	unknown := new(blob.Health) // the caller chooses the drives

@@ -215,7 +215,7 @@ func (r *Keyring) rewrapAndTest(ctx context.Context, name, version string, wrapp
 }
 
 func (r *Keyring) replace(ctx context.Context, old *cluster.MasterKey, check []byte) error {
-	change := &cluster.MasterKeyChange{MasterKey: cluster.MasterKey{Name: old.Name, Check: cluster.Bytes(check)}, Old: old.Check}
+	change := &cluster.MasterKeyChange{Name: old.Name, Check: cluster.Bytes(check), Old: old.Check}
 	if old.Check != "" {
 		former := append(slices.Clone(old.Former), Version([]byte(old.Check)))
 		change.Former = former[max(0, len(former)-cluster.MaxFormerVersions):]

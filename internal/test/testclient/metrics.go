@@ -42,15 +42,15 @@ func ParseMetrics(text string) (Metrics, error) {
 	metrics := Metrics{}
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
-		at := strings.LastIndexByte(line, ' ')
-		if strings.HasPrefix(line, "#") || at < 0 {
+		series, number, ok := strings.CutLast(line, " ")
+		if strings.HasPrefix(line, "#") || !ok {
 			continue
 		}
-		value, err := strconv.ParseFloat(line[at+1:], 64)
+		value, err := strconv.ParseFloat(number, 64)
 		if err != nil {
 			return nil, fmt.Errorf("metrics: read %q: %w", line, err)
 		}
-		metrics[line[:at]] = value
+		metrics[series] = value
 	}
 	return metrics, nil
 }

@@ -78,7 +78,7 @@ func startedMoves(v *cluster.View, perSlot uint64) []placement.Move {
 	for i := range v.PGs {
 		p := &v.PGs[i]
 		for _, m := range p.Moves {
-			move := placement.Move{SlotMove: cluster.SlotMove{PG: p.ID, Slot: m.Slot, To: p.Drives[m.Slot], Reason: m.Reason}, Bytes: perSlot}
+			move := placement.Move{PG: p.ID, Slot: m.Slot, To: p.Drives[m.Slot], Reason: m.Reason, Bytes: perSlot}
 			if len(m.Sources) > 0 {
 				move.From = m.Sources[0]
 			}

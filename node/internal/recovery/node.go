@@ -140,7 +140,7 @@ func (n *Node) inspectLocked() (*report, error) {
 	r := &report{Session: ident.New(), Node: n.creds.Node, Name: n.Name(), Recovery: n.set.Recovery, Keys: reportKeys(n.creds.Keyring()), Addresses: folder.Seeds{}}
 	var newest configCopy
 	for _, f := range n.folders {
-		d := driveReport{Drive: cluster.Drive{ID: f.Drive, UUID: f.DriveUUID, Incarnation: f.Incarnation, Path: f.Dir, Capacity: folder.Capacity(f.Dir)}}
+		d := driveReport{ID: f.Drive, UUID: f.DriveUUID, Incarnation: f.Incarnation, Path: f.Dir, Capacity: folder.Capacity(f.Dir)}
 		content, err := inspectDrive(f, &d, n.failure(f), n.set.Recovery.Pending)
 		if err != nil {
 			return nil, fmt.Errorf("data folder %s: %w", f.Dir, err)

@@ -244,7 +244,7 @@ func (p *Plan) chooseSource(id ident.Group) groupPlan {
 	refill := len(g.spans) == 0 && (p.restartedAfterBackup(id, cluster.SourceEmpty) || p.restartedAfterBackup(id, cluster.SourceBackup))
 	if b := p.self.backup; b != nil && (g.source != cluster.SourceMajority || refill) {
 		s, ok := b.groups[id]
-		saved := replicaReport{StoredReplica: host.StoredReplica{LastTerm: s.Term, LastIndex: s.Index}}
+		saved := replicaReport{LastTerm: s.Term, LastIndex: s.Index}
 		if ok && (refill || g.best == nil || saved.ahead(g.best.replicaReport)) {
 			g.source = cluster.SourceBackup
 			g.newest = s.Time.UnixMilli()

@@ -13,7 +13,6 @@ import (
 	"objstore/internal/copier"
 	"objstore/internal/edge/arn"
 	"objstore/internal/edge/bucketid"
-	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
 	"objstore/replication/internal/delivery"
 	"objstore/replication/internal/target"
@@ -89,7 +88,7 @@ func newDestination(e target.Endpoint) (d *destination, err error) {
 
 func (d *destination) endpoint() copier.Endpoint {
 	return copier.Endpoint{URL: d.URL, Region: d.Region, Transport: d.transport,
-		Credentials: sigv4.Credentials{AccessKey: d.AccessKey, SecretKey: string(d.SecretKey)}}
+		AccessKey: d.AccessKey, SecretKey: string(d.SecretKey)}
 }
 
 // copierConfig describes the copying of a subscription's bucket to one of this target.

@@ -50,7 +50,7 @@ func (r *Registry) AddTarget(ctx context.Context, name string, req admin.TargetR
 	if err != nil {
 		return admin.Target{}, err
 	}
-	return r.put(ctx, v, draft{Target: cluster.Target{Name: cluster.FoldName(name), Kind: arn.Kind(req.Kind)}}, req)
+	return r.put(ctx, v, draft{Name: cluster.FoldName(name), Kind: arn.Kind(req.Kind)}, req)
 }
 
 // UpdateTarget implements admin.TargetManager.

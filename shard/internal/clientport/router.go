@@ -172,7 +172,7 @@ func sharesRouteSubnet(addr netip.Addr, route adapter.Route) bool {
 func (r *Router) route(to Dest, choice bool) route {
 	dest := to.GID.Addr()
 	if !choice || to.LID != 0 {
-		return route{Route: adapter.Route{Dest: dest}}
+		return route{Dest: dest}
 	}
 	from := func(source netip.Addr) *adapter.SourceRoute {
 		return r.bySource.get([2]netip.Addr{source, dest}, func() *adapter.SourceRoute {

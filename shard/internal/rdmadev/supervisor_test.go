@@ -50,8 +50,7 @@ func (h *host) fail(call string, err error) {
 
 // after lets time pass, and returns the calls since the last after.
 func (h *host) after(d time.Duration) []string {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	calls := h.calls

@@ -153,7 +153,7 @@ func (a *Archive) noteErrors(n *node) {
 
 // readLocal describes this machine. It may be an RDMA client, or the host of a node that does not start.
 func (a *Archive) readLocal(ctx context.Context) *node {
-	n := &node{NodeInfo: admin.NodeInfo{Name: thisMachine}, report: admin.NodeReport{Version: a.opts.Version}}
+	n := &node{Name: thisMachine, report: admin.NodeReport{Version: a.opts.Version}}
 	system := fabric.Live()
 	system.LLDP = nil
 	if settings, err := config.Load(a.opts.Environ); err != nil { // the error quotes the values

@@ -160,7 +160,7 @@ func (k *keySync) inspect(ctx context.Context, v copier.Version) (*local, error)
 	if l := k.known[v.Origin()]; l != nil && v.ID != "" {
 		return l, nil
 	}
-	l := &local{Inspected: copier.Inspected{Version: v}, checked: v.Marker}
+	l := &local{Version: v, checked: v.Marker}
 	if !v.Marker {
 		err := k.dst.ReadStamp(ctx, k.key, &l.Inspected)
 		if errors.Is(err, copier.ErrCustomerKey) {

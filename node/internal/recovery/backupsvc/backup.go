@@ -76,7 +76,7 @@ func (s *Service) WriteBackup(ctx context.Context, req admin.BackupRequest, out 
 	if err != nil {
 		return err
 	}
-	header := backup.Header{Origin: backup.Origin{Cluster: v.ClusterID, CACert: v.Secrets().CACert},
+	header := backup.Header{Cluster: v.ClusterID, CACert: v.Secrets().CACert,
 		Format: max(v.Format, format.Oldest), Time: time.Now().UTC(), Groups: groupsOf(v)}
 	if err := persist(ctx, func() (err error) {
 		header.MasterKeys, err = s.cfg.MasterKeys(ctx)

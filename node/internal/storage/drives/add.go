@@ -75,7 +75,7 @@ func (t *Tasks) Add(ctx context.Context, path string) (Addition, error) {
 	proposalErr := retrylog.Command(ctx, m.cfg.Source, m.cfg.Log, &cluster.Command{Op: cluster.OpAddDrive,
 		Drive: &cluster.Drive{Node: m.cfg.Self, UUID: id.DriveUUID, Path: dir, Capacity: folder.Capacity(dir)}})
 	// The folder is watched even after an error, because the proposal may still be applied.
-	err = m.swap(ctx, opAdd, folder.Entry{Folder: folder.Folder{Dir: dir}, Err: folder.ErrUnformatted, Added: result.Unlisted})
+	err = m.swap(ctx, opAdd, folder.Entry{Dir: dir, Err: folder.ErrUnformatted, Added: result.Unlisted})
 	mapped := withUUID(m.cfg.Source.View(), id.DriveUUID)
 	switch {
 	case mapped == nil && proposalErr != nil:

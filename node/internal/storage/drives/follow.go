@@ -157,7 +157,7 @@ func (d *drive) reportFences(ctx context.Context, v *cluster.View) error {
 		own := holder == d && (d.Drive == 0 || d.Incarnation == mapped.Incarnation)
 		var failure *folder.Failure
 		if holder == nil || (holder == d && d.Drive == 0) {
-			failure = d.m.failure(folder.Folder{Identity: cluster.Identity{Drive: mapped.ID, Incarnation: mapped.Incarnation}}, 0)
+			failure = d.m.failure(folder.Folder{Drive: mapped.ID, Incarnation: mapped.Incarnation}, 0)
 		} else if own {
 			failure = d.failure()
 		}

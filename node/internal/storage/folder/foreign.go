@@ -44,7 +44,7 @@ func (s *Set) rejectForeign(name string) {
 		// A folder that a running node has locked is a mistake on the command line.
 		if e := &s.Entries[i]; e.Drive != 0 && e.owner() != self && !oerr.Is(e.Err, oerr.Busy) {
 			e.Release()
-			*e = Entry{Folder: Folder{Dir: e.Dir}, Err: e.ForeignError(), foreign: true}
+			*e = Entry{Dir: e.Dir, Err: e.ForeignError(), foreign: true}
 		}
 	}
 }

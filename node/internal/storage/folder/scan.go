@@ -77,7 +77,7 @@ type Set struct {
 func Probe(dir string) Entry { return probe(dir, false) }
 
 func probe(dir string, readOnly bool) Entry {
-	e := Entry{Folder: Folder{Dir: dir}}
+	e := Entry{Dir: dir}
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		e.Err = fmt.Errorf("data folder %s does not exist, and %w", dir, ErrUnformatted)
 		return e
@@ -122,7 +122,7 @@ func probeAll(dirs []string, needOne, readOnly bool) []Entry {
 	for i, dir := range dirs {
 		probing := new(atomic.Bool)
 		probing.Store(true)
-		entries[i] = Entry{Folder: Folder{Dir: dir}, probing: probing, Err: oerr.Errorf("folder.probe", oerr.DeadlineExceeded,
+		entries[i] = Entry{Dir: dir, probing: probing, Err: oerr.Errorf("folder.probe", oerr.DeadlineExceeded,
 			"data folder %s did not respond within %s: %w", dir, probeTimeout, os.ErrDeadlineExceeded)}
 		go func() {
 			defer probing.Store(false)

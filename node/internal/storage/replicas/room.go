@@ -113,7 +113,7 @@ func (k *Keeper) leaveFullDrives(ctx context.Context, v *cluster.View, now time.
 			continue
 		}
 		var list []cluster.RetiredReplica
-		for _, r := range Recorded(v, folder.Folder{Identity: cluster.Identity{Drive: d.ID, Incarnation: d.Incarnation}}) {
+		for _, r := range Recorded(v, folder.Folder{Drive: d.ID, Incarnation: d.Incarnation}) {
 			if r.Group == 0 || r.Replica.Retired {
 				continue
 			}
