@@ -48,6 +48,10 @@ var (
 	loggingOff       = fixedSetting{root: "BucketLoggingStatus"}
 	notificationsOff = fixedSetting{root: "NotificationConfiguration"}
 	requesterPaysOff = fixedSetting{"RequestPaymentConfiguration", "Payer", "BucketOwner"}
+
+	// Its operations need the lifecycle actions. Nodes of format level 5 cannot parse a policy that
+	// names AWS's own actions for them.
+	standardClass = fixedSetting{"DefaultStorageClassConfiguration", "DefaultStorageClass", "STANDARD"}
 )
 
 func (s fixedSetting) get(q *request) error {

@@ -50,6 +50,7 @@ func TestAnAbsentFeatureCanBeTurnedOffButNotOn(t *testing.T) {
 	for _, c := range []struct{ query, root, on string }{
 		{"abac", "AbacStatus", "<Status>Enabled</Status>"},
 		{"accelerate", "AccelerateConfiguration", "<Status>Enabled</Status><Status>Suspended</Status>"},
+		{"default-storage-class", "DefaultStorageClassConfiguration", "<DefaultStorageClass>INTELLIGENT_TIERING</DefaultStorageClass>"},
 		{"logging", "BucketLoggingStatus", "<LoggingEnabled><TargetBucket>logs</TargetBucket></LoggingEnabled>"},
 		{"notification", "NotificationConfiguration", "<EventBridgeConfiguration/>"},
 		{"requestPayment", "RequestPaymentConfiguration", "<Payer>Requester</Payer>"},
@@ -66,6 +67,16 @@ func TestAnAbsentFeatureCanBeTurnedOffButNotOn(t *testing.T) {
 		s.expect(s.root, code, "PUT /bucket?versioning",
 			"<VersioningConfiguration><Status>Enabled</Status>"+element+"</VersioningConfiguration>")
 	}
+}
+
+func TestTheSDKReadsAndSetsTheStandardClass(t *testing.T) {
+	s := startTeam(t)
+	got, err := s.sdk(s.root).GetBucketDefaultStorageClass(t.Context(), &awss3.GetBucketDefaultStorageClassInput{Bucket: new("bucket")})
+	if err != nil || got.DefaultStorageClassConfiguration.DefaultStorageClass != "STANDARD" {
+		t.Fatalf("got %+v, %v", got, err)
+	}
+	s.check(s.sdk(s.root).PutBucketDefaultStorageClass(t.Context(), &awss3.PutBucketDefaultStorageClassInput{
+		Bucket: new("bucket"), DefaultStorageClassConfiguration: got.DefaultStorageClassConfiguration}))
 }
 
 func TestDeletedOwnershipControlsReadAsAbsent(t *testing.T) {

@@ -61,6 +61,7 @@ func operations() []operation {
 		{name: "GetBucketAnalyticsConfiguration", method: get, level: onBucket, query: "analytics id", action: "s3:GetAnalyticsConfiguration", handle: getAbsent(apierr.NoSuchConfiguration), note: absentNote},
 		{name: "ListBucketAnalyticsConfigurations", method: get, level: onBucket, query: "analytics", action: "s3:GetAnalyticsConfiguration", params: "continuation-token", handle: listAbsent("ListBucketAnalyticsConfigurationResult"), note: absentNote},
 		{name: "GetBucketCors", method: get, level: onBucket, query: "cors", action: "s3:GetBucketCORS", handle: getBucketCORS},
+		{name: "GetBucketDefaultStorageClass", method: get, level: onBucket, query: "default-storage-class", action: "s3:GetLifecycleConfiguration", handle: standardClass.get, note: "Always STANDARD."},
 		{name: "GetBucketEncryption", method: get, level: onBucket, query: "encryption", action: "s3:GetEncryptionConfiguration", handle: getBucketEncryption},
 		{name: "GetBucketIntelligentTieringConfiguration", method: get, level: onBucket, query: "intelligent-tiering id", action: "s3:GetIntelligentTieringConfiguration", handle: getAbsent(apierr.NoSuchConfiguration), note: absentNote},
 		{name: "ListBucketIntelligentTieringConfigurations", method: get, level: onBucket, query: "intelligent-tiering", action: "s3:GetIntelligentTieringConfiguration", params: "continuation-token", handle: listAbsent("ListBucketIntelligentTieringConfigurationsOutput"), note: absentNote},
@@ -93,6 +94,7 @@ func operations() []operation {
 		{name: "PutBucketAcl", method: put, level: onBucket, query: "acl", action: "s3:PutBucketAcl", body: true, handle: putACL, note: aclNote},
 		{name: "PutBucketAnalyticsConfiguration", method: put, level: onBucket, query: "analytics", action: "s3:PutAnalyticsConfiguration"},
 		{name: "PutBucketCors", method: put, level: onBucket, query: "cors", action: "s3:PutBucketCORS", body: true, handle: putBucketCORS},
+		{name: "PutBucketDefaultStorageClass", method: put, level: onBucket, query: "default-storage-class", action: "s3:PutLifecycleConfiguration", body: true, handle: standardClass.put, note: "Accepts only STANDARD."},
 		{name: "PutBucketEncryption", method: put, level: onBucket, query: "encryption", action: "s3:PutEncryptionConfiguration", body: true, handle: putBucketEncryption},
 		{name: "PutBucketIntelligentTieringConfiguration", method: put, level: onBucket, query: "intelligent-tiering", action: "s3:PutIntelligentTieringConfiguration"},
 		{name: "PutBucketInventoryConfiguration", method: put, level: onBucket, query: "inventory", action: "s3:PutInventoryConfiguration"},
@@ -140,6 +142,7 @@ func operations() []operation {
 
 		{name: "GetObjectAcl", method: get, level: onObject, query: "acl", params: "versionId", action: "s3:GetObjectAcl", handle: getObjectACL, note: "Reports that the owner has FULL_CONTROL."},
 		{name: "GetObjectTagging", method: get, level: onObject, query: "tagging", params: "versionId", action: "s3:GetObjectTagging", handle: getObjectTagging},
+		{name: "GetPart", method: get, level: onObject, query: "part", action: "s3:GetObject"},
 		{name: "ListParts", method: get, level: onObject, query: "uploadId", params: "max-parts part-number-marker", action: "s3:ListMultipartUploadParts", handle: listParts},
 		{name: "GetObjectAttributes", method: get, level: onObject, query: "attributes", params: "versionId", action: "s3:GetObjectAttributes", handle: getObjectAttributes, note: "Parts are numbered from 1 without gaps, as in GetObject."},
 		{name: "GetObjectAnnotation", method: get, level: onObject, query: "annotation annotationName", action: "s3:GetObjectAnnotation"},

@@ -18,6 +18,7 @@ func s3AbsentCases() map[string]s3Case {
 	}
 	for name, root := range map[string]string{"Abac": "AbacStatus", "Logging": "BucketLoggingStatus",
 		"AccelerateConfiguration": "AccelerateConfiguration",
+		"DefaultStorageClass":     "DefaultStorageClassConfiguration",
 		"RequestPayment":          "RequestPaymentConfiguration"} {
 		cases["GetBucket"+name] = s3Case{}
 		cases["PutBucket"+name] = s3Case{enlarge: withXML("<"+root+"/>", configBytes)}
