@@ -329,7 +329,7 @@ func TestMemoryDoesNotGrowWithTheFile(t *testing.T) {
 }
 
 func TestKeyFiles(t *testing.T) {
-	f, classic := newFixture(), must(age.GenerateX25519Identity())
+	f, classic := newFixture(), must(age.GenerateX25519Identity()) //nolint:staticcheck // such keys must keep working
 	for name, c := range map[string]struct {
 		text, public string
 		secret       bool
@@ -390,7 +390,7 @@ func FuzzContent(f *testing.F) {
 
 func FuzzKeyFile(f *testing.F) {
 	f.Add(string(must(os.ReadFile("testdata/v1.key"))))
-	f.Add(must(age.GenerateX25519Identity()).Recipient().String())
+	f.Add(must(age.GenerateX25519Identity()).Recipient().String()) //nolint:staticcheck // such keys must keep working
 	f.Fuzz(func(t *testing.T, text string) {
 		if _, public, err := parseKeyFile(text); err == nil && must(ParsePublicKey(public.String())).ID() != public.ID() {
 			t.Error("the public key does not read back")

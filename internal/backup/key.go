@@ -67,7 +67,7 @@ func ParsePublicKey(text string) (*PublicKey, error) {
 	if r, err := age.ParseHybridRecipient(text); err == nil {
 		return &PublicKey{r, r.String()}, nil
 	}
-	if r, err := age.ParseX25519Recipient(text); err == nil {
+	if r, err := age.ParseX25519Recipient(text); err == nil { //nolint:staticcheck // operators may already use such a key
 		return &PublicKey{r, r.String()}, nil
 	}
 	return nil, errors.New("not a public backup key")
