@@ -13,11 +13,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"objstore/iam/audit"
 	"objstore/internal/base/parse"
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/format"
-	"objstore/internal/iam/audit"
 	"objstore/internal/oerr"
 )
 

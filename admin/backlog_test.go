@@ -9,8 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"objstore/iam/audit"
 	"objstore/internal/config"
-	"objstore/internal/iam/audit"
 	"objstore/internal/oerr"
 )
 

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"time"
 
+	"objstore/iam/audit"
 	"objstore/internal/edge/sigv4"
-	"objstore/internal/iam/audit"
 	"objstore/internal/oerr"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"objstore/internal/iam/audit"
+	"objstore/iam/audit"
 	"objstore/internal/oerr"
 )
 

@@ -14,9 +14,9 @@ import (
 	"strings"
 	"time"
 
+	"objstore/iam/audit"
 	"objstore/internal/base/cli/terminal"
 	"objstore/internal/edge/forwarded"
-	"objstore/internal/iam/audit"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/iam/iamapi"
+	"objstore/iam/iamapi"
 	"objstore/internal/oerr"
 )
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"objstore/iam/audit"
 	"objstore/internal/edge/sigv4"
-	"objstore/internal/iam/audit"
 )
 
 // KeyManager is an optional extension of Node. It serves the routes for master keys.

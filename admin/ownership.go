@@ -3,7 +3,7 @@ package admin
 import (
 	"fmt"
 
-	"objstore/internal/iam/iamapi"
+	"objstore/iam/iamapi"
 )
 
 type (

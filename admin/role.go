@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"objstore/internal/iam/iamapi"
+	"objstore/iam/iamapi"
 	"objstore/internal/oerr"
 )
 

@@ -6,8 +6,8 @@ import (
 	"net/http/pprof"
 	"slices"
 
-	"objstore/internal/iam/audit"
-	"objstore/internal/iam/policy"
+	"objstore/iam/audit"
+	"objstore/iam/policy"
 )
 
 // Route is a call of the admin API, and the action that its caller needs.

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"objstore/internal/iam/audit"
-	"objstore/internal/iam/policy"
+	"objstore/iam/audit"
+	"objstore/iam/policy"
 	"objstore/internal/oerr"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"objstore/internal/iam/audit"
+	"objstore/iam/audit"
 )
 
 // TargetManager is an optional extension of Node. It serves the routes for the services that

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"objstore/internal/iam/policy"
+	"objstore/iam/policy"
 	"objstore/internal/ident"
 )
 

@@ -6,8 +6,8 @@ import (
 	"io"
 	"time"
 
+	"objstore/iam/iamapi"
 	"objstore/internal/base/cli/terminal"
-	"objstore/internal/iam/iamapi"
 )
 
 // rulesTimeout is short, because an operator who revokes a user waits for the answer.

@@ -3,8 +3,8 @@ package cluster
 import (
 	"context"
 
+	"objstore/internal/edge/bucketpin"
 	"objstore/internal/format"
-	"objstore/internal/iam/bucketpin"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/iam/bucketpin"
+	"objstore/internal/edge/bucketpin"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/iam"
-	"objstore/internal/iam/policy"
+	"objstore/iam"
+	"objstore/iam/policy"
 )
 
 //test:race-soak

@@ -16,8 +16,8 @@ import (
 	"objstore/console/internal/traffic"
 	"objstore/console/internal/transfer"
 	"objstore/console/internal/ui"
-	"objstore/internal/iam"
-	"objstore/internal/iam/audit"
+	"objstore/iam"
+	"objstore/iam/audit"
 	"objstore/internal/oerr"
 )
 

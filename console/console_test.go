@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"objstore/console/internal/ui"
-	"objstore/internal/iam"
-	"objstore/internal/iam/audit"
-	"objstore/internal/iam/iamtest"
+	"objstore/iam"
+	"objstore/iam/audit"
+	"objstore/iam/iamtest"
 	"objstore/internal/oerr"
 )
 

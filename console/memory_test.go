@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"objstore/console/internal/ui"
-	"objstore/internal/iam"
+	"objstore/iam"
 )
 
 // holdDownloads starts downloads that stall, until one is refused. The result ends them.

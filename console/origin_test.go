@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/iam/iamtest"
 	"objstore/internal/edge/forwarded"
-	"objstore/internal/iam/iamtest"
 )
 
 func newProxiedFixture(t *testing.T) *fixture {

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"objstore/internal/iam"
+	"objstore/iam"
 )
 
 const (

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"objstore/console/internal/ui"
+	"objstore/iam"
+	"objstore/iam/audit"
 	"objstore/internal/base/parse"
 	"objstore/internal/edge/forwarded"
-	"objstore/internal/iam"
-	"objstore/internal/iam/audit"
 	"objstore/internal/oerr"
 )
 

@@ -16,10 +16,10 @@ import (
 	"time"
 
 	"objstore/console/internal/ui"
+	"objstore/iam"
+	"objstore/iam/audit"
+	"objstore/iam/oidc"
 	"objstore/internal/base/fair"
-	"objstore/internal/iam"
-	"objstore/internal/iam/audit"
-	"objstore/internal/iam/oidc"
 	"objstore/internal/oerr"
 )
 

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"objstore/console/internal/ui"
-	"objstore/internal/iam"
-	"objstore/internal/iam/audit"
-	"objstore/internal/iam/iamapi"
-	"objstore/internal/iam/oidc/oidctest"
+	"objstore/iam"
+	"objstore/iam/audit"
+	"objstore/iam/iamapi"
+	"objstore/iam/oidc/oidctest"
 )
 
 // signOnFixture has the provider "corp", whose role "readers" admits the subjects p-*.

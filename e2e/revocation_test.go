@@ -16,7 +16,7 @@ import (
 	"objstore/internal/test/testwait"
 )
 
-// The test logs how long a revocation takes. internal/iam proves the bound with a simulated clock.
+// The test logs how long a revocation takes. iam proves the bound with a simulated clock.
 func TestRevokedKeysStopWorkingOnEveryNode(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{nodes: 3, env: []string{"OBJ_AUTH_MAX_AGE=3s"}})

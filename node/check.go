@@ -9,8 +9,8 @@ import (
 
 	"objstore/cluster/pki"
 	"objstore/internal/base/dnscache"
-	"objstore/internal/keys/secretfile"
 	"objstore/internal/oerr"
+	"objstore/keys/secretfile"
 	"objstore/node/internal/health/preflight"
 	"objstore/node/internal/membership"
 	"objstore/node/internal/membership/firststart"

@@ -11,7 +11,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/base/dnscache"
 	"objstore/internal/ident"
-	"objstore/internal/keys/secretfile"
+	"objstore/keys/secretfile"
 	"objstore/node/internal/keys/sealing"
 	"objstore/node/internal/membership"
 	"objstore/node/internal/membership/firststart"

@@ -13,7 +13,7 @@ import (
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/internal/base/dnscache"
-	"objstore/internal/keys/kms"
+	"objstore/keys/kms"
 	"objstore/node/internal/control/auditlog"
 	"objstore/node/internal/health/nodereport"
 	"objstore/node/internal/health/preflight"

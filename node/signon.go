@@ -4,8 +4,8 @@ import (
 	"strings"
 
 	"objstore/console"
+	"objstore/iam"
 	"objstore/internal/config"
-	"objstore/internal/iam"
 )
 
 func consoleSignOn(s *config.Settings, ports *ports, authority *iam.Authority) console.SignOn {

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/blob/clientload"
 	"objstore/cluster"
-	"objstore/internal/blob/clientload"
 	"objstore/internal/config"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"objstore/blob"
+	"objstore/blob/read"
 	"objstore/cluster"
-	"objstore/internal/blob"
-	"objstore/internal/blob/read"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/blob/blobtest"
 	"objstore/erasure"
-	"objstore/internal/blob/blobtest"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/shard/shardtest"

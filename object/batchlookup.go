@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"objstore/blob"
+	"objstore/blob/readlease"
 	"objstore/internal/base/fair"
-	"objstore/internal/blob"
-	"objstore/internal/blob/readlease"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -3,11 +3,11 @@ package object
 import (
 	"context"
 
+	"objstore/blob"
+	"objstore/blob/read"
+	"objstore/blob/readlease"
+	"objstore/blob/write"
 	"objstore/internal/base/fair"
-	"objstore/internal/blob"
-	"objstore/internal/blob/read"
-	"objstore/internal/blob/readlease"
-	"objstore/internal/blob/write"
 	"objstore/internal/ident"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"objstore/cluster"
-	"objstore/internal/iam/bucketpin"
+	"objstore/internal/edge/bucketpin"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )

@@ -4,9 +4,9 @@ import (
 	"context"
 	"testing"
 
+	"objstore/blob/blobtest"
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/blob/blobtest"
 	"objstore/internal/oerr"
 )
 

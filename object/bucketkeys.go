@@ -8,9 +8,9 @@ import (
 
 	"objstore/internal/format"
 	"objstore/internal/ident"
-	"objstore/internal/keys/kms"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
+	"objstore/keys/kms"
 	"objstore/metadata"
 )
 

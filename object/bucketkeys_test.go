@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/blob/blobtest"
 	"objstore/cluster"
-	"objstore/internal/blob/blobtest"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"objstore/internal/blob/blobtest"
-	"objstore/internal/keys/kms"
+	"objstore/blob/blobtest"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
+	"objstore/keys/kms"
 	"objstore/metadata"
 	"objstore/object"
 )

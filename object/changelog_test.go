@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob/blobtest"
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/blob/blobtest"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"

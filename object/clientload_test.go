@@ -5,8 +5,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/blob/blobtest"
 	"objstore/erasure"
-	"objstore/internal/blob/blobtest"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
 	"objstore/shard/shardtest"

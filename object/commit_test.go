@@ -5,7 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"objstore/internal/blob/blobtest"
+	"objstore/blob/blobtest"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"objstore/internal/blob"
-	"objstore/internal/blob/read"
+	"objstore/blob"
+	"objstore/blob/read"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
 )

@@ -1,5 +1,5 @@
 // Package object is the engine a gateway runs: put, get, list, multipart, copy. It owns keys, versions and encryption,
-// and knows no HTTP. Metadata goes through metadata/router, and bodies through internal/blob, which codes them into shards
+// and knows no HTTP. Metadata goes through metadata/router, and bodies through blob, which codes them into shards
 // with bounded memory.
 //
 // It must not import net/http, s3 or a transport. All methods of Engine are safe for concurrent use.

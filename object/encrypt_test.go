@@ -10,8 +10,8 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"objstore/blob/blobtest"
 	"objstore/erasure"
-	"objstore/internal/blob/blobtest"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
 	"objstore/internal/test/ssetest"

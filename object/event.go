@@ -1,7 +1,7 @@
 package object
 
 import (
-	"objstore/internal/blob"
+	"objstore/blob"
 	"objstore/internal/ident"
 )
 

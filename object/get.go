@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"objstore/internal/blob/read"
+	"objstore/blob/read"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"objstore/blob/blobtest"
 	"objstore/erasure"
-	"objstore/internal/blob/blobtest"
 	"objstore/internal/oerr"
 )
 

@@ -3,7 +3,7 @@ package object_test
 import (
 	"testing"
 
-	"objstore/internal/blob/blobtest"
+	"objstore/blob/blobtest"
 )
 
 func TestMain(m *testing.M) { blobtest.Main(m) }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"objstore/internal/blob/write"
+	"objstore/blob/write"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"

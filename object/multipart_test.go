@@ -9,8 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"objstore/blob/blobtest"
 	"objstore/erasure"
-	"objstore/internal/blob/blobtest"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"objstore/internal/blob/blobtest"
+	"objstore/blob/blobtest"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -12,9 +12,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/blob/blobtest"
+	"objstore/blob/readlease"
 	"objstore/erasure"
-	"objstore/internal/blob/blobtest"
-	"objstore/internal/blob/readlease"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"objstore/blob/blobtest"
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/blob/blobtest"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -3,7 +3,7 @@ package object
 import (
 	"context"
 
-	"objstore/internal/blob/read"
+	"objstore/blob/read"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"objstore/internal/blob/read"
+	"objstore/blob/read"
 )
 
 // deliver brings the ranges to w. If w allows it, storage nodes place the large, unencrypted ones

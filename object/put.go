@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"objstore/internal/blob/write"
+	"objstore/blob/write"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"objstore/blob/blobtest"
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/blob/blobtest"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"objstore/internal/blob/readlease"
+	"objstore/blob/readlease"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"

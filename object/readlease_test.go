@@ -8,10 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/blob/blobtest"
+	"objstore/blob/readlease"
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/blob/blobtest"
-	"objstore/internal/blob/readlease"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"

@@ -5,10 +5,10 @@ import (
 	"context"
 	"io"
 
-	"objstore/internal/blob"
-	"objstore/internal/blob/clientload"
-	"objstore/internal/blob/read"
-	"objstore/internal/blob/write"
+	"objstore/blob"
+	"objstore/blob/clientload"
+	"objstore/blob/read"
+	"objstore/blob/write"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )

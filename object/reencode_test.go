@@ -5,9 +5,9 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"objstore/blob"
+	"objstore/blob/blobtest"
 	"objstore/erasure"
-	"objstore/internal/blob"
-	"objstore/internal/blob/blobtest"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -7,7 +7,7 @@ import (
 	"io"
 	"slices"
 
-	"objstore/internal/blob/read"
+	"objstore/blob/read"
 	"objstore/metadata"
 )
 

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob/blobtest"
 	"objstore/erasure"
-	"objstore/internal/blob/blobtest"
 )
 
 func TestTheVersionIDOfAPutBeginsWithItsTime(t *testing.T) {

@@ -3,9 +3,9 @@ package object_test
 import (
 	"testing"
 
+	"objstore/blob/blobtest"
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/blob/blobtest"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"

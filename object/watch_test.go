@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/blob/blobtest"
 	"objstore/erasure"
 	"objstore/internal/base/fair"
-	"objstore/internal/blob/blobtest"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"

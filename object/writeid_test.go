@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/blob/blobtest"
 	"objstore/erasure"
-	"objstore/internal/blob/blobtest"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob/rebuildtime"
 	"objstore/cluster"
 	"objstore/internal/base/retry"
-	"objstore/internal/blob/rebuildtime"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"

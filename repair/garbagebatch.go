@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"objstore/blob"
+	"objstore/blob/readlease"
 	"objstore/cluster"
-	"objstore/internal/blob"
-	"objstore/internal/blob/readlease"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

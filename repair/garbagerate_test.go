@@ -10,10 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/blob/readlease"
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/base/retry"
-	"objstore/internal/blob/readlease"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"objstore/blob"
 	"objstore/cluster"
-	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"objstore/blob"
 	"objstore/cluster"
 	"objstore/internal/base/retry"
-	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -13,8 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/bucket/lifecycle"
 	"objstore/cluster"
-	"objstore/internal/edge/lifecycle"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"

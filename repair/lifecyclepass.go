@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"objstore/bucket/lifecycle"
 	"objstore/cluster"
-	"objstore/internal/edge/lifecycle"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"

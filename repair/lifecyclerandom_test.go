@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/edge/lifecycle"
+	"objstore/bucket/lifecycle"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

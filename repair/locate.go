@@ -3,8 +3,8 @@ package repair
 import (
 	"context"
 
+	"objstore/blob"
 	"objstore/cluster"
-	"objstore/internal/blob"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/shard"

@@ -7,9 +7,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"objstore/blob"
+	"objstore/blob/read"
 	"objstore/cluster"
-	"objstore/internal/blob"
-	"objstore/internal/blob/read"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

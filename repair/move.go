@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/sync/singleflight"
 
+	"objstore/blob"
 	"objstore/cluster"
 	"objstore/internal/base/retry"
-	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
 	"objstore/metadata"

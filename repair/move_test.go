@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob/read"
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/blob/read"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
+	"objstore/blob"
+	"objstore/blob/readlease"
 	"objstore/cluster"
 	"objstore/internal/base/retry"
-	"objstore/internal/blob"
-	"objstore/internal/blob/readlease"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/shard"

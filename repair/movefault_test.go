@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob"
 	"objstore/cluster"
 	"objstore/internal/base/retry"
-	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob"
+	"objstore/blob/readlease"
 	"objstore/cluster"
-	"objstore/internal/blob"
-	"objstore/internal/blob/readlease"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"

@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
+	"objstore/blob"
+	"objstore/blob/read"
 	"objstore/cluster"
 	"objstore/internal/base/retry"
-	"objstore/internal/blob"
-	"objstore/internal/blob/read"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"objstore/blob/readlease"
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/base/retry"
-	"objstore/internal/blob/readlease"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"

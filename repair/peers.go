@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"objstore/blob/placement"
 	"objstore/cluster"
-	"objstore/internal/blob/placement"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
 	"objstore/shard/store"

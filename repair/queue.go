@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"objstore/blob"
 	"objstore/cluster"
 	"objstore/internal/base/retry"
-	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/metadata"
 )

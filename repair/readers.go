@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"objstore/internal/blob/readlease"
+	"objstore/blob/readlease"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )

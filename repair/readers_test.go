@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob/readlease"
 	"objstore/cluster"
 	"objstore/internal/base/retry"
-	"objstore/internal/blob/readlease"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"

@@ -5,9 +5,9 @@ import (
 	"context"
 	"math/bits"
 
+	"objstore/blob"
+	"objstore/blob/read"
 	"objstore/erasure"
-	"objstore/internal/blob"
-	"objstore/internal/blob/read"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"

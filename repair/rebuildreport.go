@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"objstore/blob/rebuildtime"
 	"objstore/cluster"
-	"objstore/internal/blob/rebuildtime"
 	"objstore/internal/ident"
 )
 

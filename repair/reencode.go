@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
+	"objstore/blob/placement"
+	"objstore/blob/read"
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/blob/placement"
-	"objstore/internal/blob/read"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
 	"objstore/metadata"

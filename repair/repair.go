@@ -15,7 +15,7 @@
 //
 // For each metadata group the node that leads it directs the work, driven by rows in the group itself, so a change of
 // leader loses nothing. Every loop is bounded and every call has a deadline. It
-// reads and copies shards through internal/blob, and knows no HTTP.
+// reads and copies shards through blob, and knows no HTTP.
 package repair
 
 import (
@@ -26,13 +26,13 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"objstore/blob"
+	"objstore/blob/read"
+	"objstore/bucket/lifecycle"
 	"objstore/cluster"
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/medianclock"
 	"objstore/internal/base/retry"
-	"objstore/internal/blob"
-	"objstore/internal/blob/read"
-	"objstore/internal/edge/lifecycle"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
 	"objstore/metadata"

@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
+	"objstore/blob/readlease"
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/base/retry"
-	"objstore/internal/blob/readlease"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

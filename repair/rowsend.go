@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/blob"
 	"objstore/internal/base/retry"
-	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"

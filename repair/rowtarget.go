@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"objstore/internal/blob"
+	"objstore/blob"
 	"objstore/internal/wire"
 )
 

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob"
+	"objstore/blob/read"
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/blob"
-	"objstore/internal/blob/read"
 	"objstore/internal/ident"
 	"objstore/shard"
 	"objstore/shard/shardtest"

@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"objstore/blob/read"
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/blob/read"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/testrand"

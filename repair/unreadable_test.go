@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/blob"
+	"objstore/blob"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/testwait"

@@ -3,8 +3,8 @@ package replication
 import (
 	"context"
 
-	"objstore/internal/edge/event"
-	"objstore/internal/iam"
+	"objstore/bucket/event"
+	"objstore/iam"
 	"objstore/metadata"
 	"objstore/replication/internal/delivery"
 )

@@ -11,9 +11,9 @@ import (
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
+	"objstore/iam"
+	"objstore/iam/iamtest"
 	"objstore/internal/format"
-	"objstore/internal/iam"
-	"objstore/internal/iam/iamtest"
 )
 
 func TestEveryAbsentSettingCanBeReadAndDeleted(t *testing.T) {

@@ -3,9 +3,9 @@ package s3
 import (
 	"errors"
 
+	"objstore/iam"
+	"objstore/iam/policy"
 	"objstore/internal/edge/forwarded"
-	"objstore/internal/iam"
-	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
 	"objstore/s3/apierr"
 )

@@ -3,7 +3,7 @@ package s3
 import (
 	"testing"
 
-	"objstore/internal/iam"
+	"objstore/iam"
 )
 
 func TestACannedACLSucceedsOnlyWhereThePolicyHasItsEffect(t *testing.T) {

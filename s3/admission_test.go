@@ -15,9 +15,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/iam"
 	"objstore/internal/base/fair"
 	"objstore/internal/format"
-	"objstore/internal/iam"
 	"objstore/internal/oerr"
 	"objstore/object"
 	"objstore/s3/auth/authtest"

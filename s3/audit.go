@@ -7,8 +7,8 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"objstore/iam/audit"
 	"objstore/internal/edge/forwarded"
-	"objstore/internal/iam/audit"
 	"objstore/s3/apierr"
 )
 

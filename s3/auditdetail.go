@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/iam"
-	"objstore/internal/iam/audit"
+	"objstore/iam"
+	"objstore/iam/audit"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/iam"
-	"objstore/internal/iam/policy"
+	"objstore/iam"
+	"objstore/iam/policy"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

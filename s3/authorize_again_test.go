@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/iam"
+	"objstore/iam"
 )
 
 // beforeEnd calls a function before the handler gets the end of a body.

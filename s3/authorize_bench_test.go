@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/iam"
-	"objstore/internal/iam/policy"
+	"objstore/iam"
+	"objstore/iam/policy"
 )
 
 // BenchmarkAuthorizationOverhead compares the CPU time of a 4 KiB GET with and without an Authority. The user has an

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"objstore/iam"
+	"objstore/iam/iamtest"
+	"objstore/iam/policy"
 	"objstore/internal/edge/batchget"
-	"objstore/internal/iam"
-	"objstore/internal/iam/iamtest"
-	"objstore/internal/iam/policy"
 )
 
 func TestABucketPolicyWithAVoidDenyIsRefused(t *testing.T) {

@@ -17,9 +17,9 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/iam"
-	"objstore/internal/iam/audit"
-	"objstore/internal/iam/iamtest"
+	"objstore/iam"
+	"objstore/iam/audit"
+	"objstore/iam/iamtest"
 	"objstore/internal/ident"
 	"objstore/internal/test/ssetest"
 	"objstore/metadata"

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/iam"
-	"objstore/internal/iam/audit"
-	"objstore/internal/iam/policy"
+	"objstore/iam"
+	"objstore/iam/audit"
+	"objstore/iam/policy"
 	"objstore/internal/oerr"
 )
 

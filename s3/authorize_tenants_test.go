@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/iam"
+	"objstore/iam"
 	"objstore/object"
 )
 

@@ -14,9 +14,9 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	miniosigner "github.com/minio/minio-go/v7/pkg/signer"
 
-	"objstore/internal/iam"
-	"objstore/internal/iam/iamtest"
-	"objstore/internal/iam/policy"
+	"objstore/iam"
+	"objstore/iam/iamtest"
+	"objstore/iam/policy"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"

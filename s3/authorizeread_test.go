@@ -3,8 +3,8 @@ package s3
 import (
 	"testing"
 
+	"objstore/iam"
 	"objstore/internal/edge/batchget"
-	"objstore/internal/iam"
 )
 
 // expectRead requires the same status from GET, HEAD and a batched GET.

@@ -7,8 +7,8 @@ import (
 	"net/http/httptest"
 	"slices"
 
+	"objstore/iam"
 	"objstore/internal/edge/batchget"
-	"objstore/internal/iam"
 	"objstore/s3/rdma"
 )
 

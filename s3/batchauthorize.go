@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"slices"
 
-	"objstore/internal/iam"
-	"objstore/internal/iam/policy"
+	"objstore/iam"
+	"objstore/iam/policy"
 	"objstore/metadata"
 	"objstore/s3/apierr"
 )

@@ -10,10 +10,10 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 
+	"objstore/iam"
+	"objstore/iam/audit"
+	"objstore/iam/policy"
 	"objstore/internal/edge/batchget"
-	"objstore/internal/iam"
-	"objstore/internal/iam/audit"
-	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )

@@ -5,8 +5,8 @@ import (
 	"io"
 	"net/http"
 
-	"objstore/internal/iam"
-	"objstore/internal/iam/policy"
+	"objstore/iam"
+	"objstore/iam/policy"
 	"objstore/internal/oerr"
 	"objstore/s3/apierr"
 )

@@ -7,9 +7,9 @@ import (
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
-	"objstore/internal/iam"
-	"objstore/internal/iam/audit"
-	"objstore/internal/iam/policy"
+	"objstore/iam"
+	"objstore/iam/audit"
+	"objstore/iam/policy"
 )
 
 func TestABucketPolicyIsStoredEnforcedAndRemoved(t *testing.T) {

@@ -3,7 +3,7 @@ package s3
 import (
 	"slices"
 
-	"objstore/internal/iam/bucketpin"
+	"objstore/internal/edge/bucketpin"
 	"objstore/metadata"
 	"objstore/s3/apierr"
 )

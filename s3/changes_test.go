@@ -13,7 +13,7 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"objstore/internal/iam"
+	"objstore/iam"
 )
 
 func TestStalledChangesDelayOnlyTheirUsersChanges(t *testing.T) {

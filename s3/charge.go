@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/edge/bucketpin"
 	"objstore/internal/edge/forwarded"
 	"objstore/internal/edge/portprobe"
 	"objstore/internal/edge/top"
-	"objstore/internal/iam/bucketpin"
 	"objstore/internal/ident"
 )
 

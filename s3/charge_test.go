@@ -13,9 +13,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/iam"
 	"objstore/internal/edge/forwarded"
 	"objstore/internal/edge/top"
-	"objstore/internal/iam"
 	"objstore/internal/test/testwait"
 	"objstore/s3/auth/authtest"
 )

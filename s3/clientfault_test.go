@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/iam"
+	"objstore/iam"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"objstore/iam"
+	"objstore/iam/policy"
 	"objstore/internal/edge/forwarded"
-	"objstore/internal/iam"
-	"objstore/internal/iam/policy"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/iam/policy"
+	"objstore/iam/policy"
 	"objstore/s3/auth"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/iam"
-	"objstore/internal/iam/policy"
+	"objstore/iam"
+	"objstore/iam/policy"
 	"objstore/s3/auth/authtest"
 )
 

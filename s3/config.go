@@ -7,9 +7,9 @@ import (
 	"log/slog"
 	"time"
 
+	"objstore/iam"
+	"objstore/iam/audit"
 	"objstore/internal/edge/top"
-	"objstore/internal/iam"
-	"objstore/internal/iam/audit"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/object"

@@ -6,7 +6,7 @@ import (
 	"io"
 	"net/http"
 
-	"objstore/internal/iam/policy"
+	"objstore/iam/policy"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
 	"objstore/s3/rdma"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"objstore/internal/iam"
+	"objstore/iam"
 	"objstore/s3/apierr"
 )
 

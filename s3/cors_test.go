@@ -16,9 +16,9 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/iam"
+	"objstore/iam/iamtest"
 	"objstore/internal/format"
-	"objstore/internal/iam"
-	"objstore/internal/iam/iamtest"
 	"objstore/object/objecttest"
 	"objstore/s3/auth/authtest"
 	"objstore/shard/shardtest"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/iam"
+	"objstore/iam"
 	"objstore/internal/oerr"
 )
 

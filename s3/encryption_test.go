@@ -16,8 +16,8 @@ import (
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/cluster"
+	"objstore/iam/policy"
 	"objstore/internal/format"
-	"objstore/internal/iam/policy"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
 	"objstore/metadata"

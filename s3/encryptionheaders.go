@@ -8,8 +8,8 @@ import (
 	"regexp"
 	"strings"
 
+	"objstore/iam/policy"
 	"objstore/internal/edge/forwarded"
-	"objstore/internal/iam/policy"
 	"objstore/internal/keys/sse"
 	"objstore/metadata"
 	"objstore/object"

@@ -3,7 +3,7 @@ package s3
 import (
 	"context"
 
-	"objstore/internal/iam"
+	"objstore/iam"
 	"objstore/metadata"
 	"objstore/object"
 )

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"objstore/internal/edge/lifecycle"
+	"objstore/bucket/lifecycle"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/s3/apierr"

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/edge/lifecycle"
+	"objstore/bucket/lifecycle"
 	"objstore/metadata"
 )
 

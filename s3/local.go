@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"net/http"
 
+	"objstore/iam"
 	"objstore/internal/base/stack"
-	"objstore/internal/iam"
-	"objstore/internal/iam/bucketpin"
+	"objstore/internal/edge/bucketpin"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/s3/apierr"

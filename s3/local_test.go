@@ -10,9 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"objstore/internal/iam"
-	"objstore/internal/iam/bucketpin"
-	"objstore/internal/iam/policy"
+	"objstore/iam"
+	"objstore/iam/policy"
+	"objstore/internal/edge/bucketpin"
 	"objstore/internal/ident"
 	"objstore/object"
 )

@@ -10,7 +10,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"objstore/internal/iam"
+	"objstore/iam"
 	"objstore/s3/auth/authtest"
 )
 

@@ -7,9 +7,9 @@ import (
 	"net/http"
 	"slices"
 
+	"objstore/bucket/event"
+	"objstore/iam"
 	"objstore/internal/edge/arn"
-	"objstore/internal/edge/event"
-	"objstore/internal/iam"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"

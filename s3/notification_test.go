@@ -10,10 +10,10 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/cluster"
+	"objstore/iam"
+	"objstore/iam/iamtest"
 	"objstore/internal/edge/arn"
 	"objstore/internal/format"
-	"objstore/internal/iam"
-	"objstore/internal/iam/iamtest"
 	"objstore/metadata"
 )
 

@@ -3,7 +3,7 @@ package s3
 import (
 	"context"
 
-	"objstore/internal/edge/event"
+	"objstore/bucket/event"
 	"objstore/internal/edge/forwarded"
 	"objstore/metadata"
 	"objstore/object"

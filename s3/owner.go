@@ -3,7 +3,7 @@ package s3
 import (
 	"cmp"
 
-	"objstore/internal/iam"
+	"objstore/iam"
 	"objstore/s3/apierr"
 )
 

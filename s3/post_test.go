@@ -27,9 +27,9 @@ import (
 	"github.com/minio/minio-go/v7"
 	miniocreds "github.com/minio/minio-go/v7/pkg/credentials"
 
+	"objstore/iam"
+	"objstore/iam/iamtest"
 	"objstore/internal/format"
-	"objstore/internal/iam"
-	"objstore/internal/iam/iamtest"
 	"objstore/s3/internal/form"
 	"objstore/s3/rdma"
 )

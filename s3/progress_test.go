@@ -10,8 +10,8 @@ import (
 	"testing/iotest"
 
 	"objstore/erasure"
-	"objstore/internal/iam"
-	"objstore/internal/iam/iamtest"
+	"objstore/iam"
+	"objstore/iam/iamtest"
 	"objstore/object/objecttest"
 	"objstore/s3/auth/authtest"
 	"objstore/shard/shardtest"

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/iam"
-	"objstore/internal/iam/policy"
+	"objstore/iam"
+	"objstore/iam/policy"
 	"objstore/s3/auth/authtest"
 	"objstore/s3/rdma"
 )

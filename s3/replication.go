@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"strings"
 
+	"objstore/iam"
 	"objstore/internal/edge/arn"
-	"objstore/internal/iam"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"

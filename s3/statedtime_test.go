@@ -9,8 +9,8 @@ import (
 
 	miniosigner "github.com/minio/minio-go/v7/pkg/signer"
 
+	"objstore/iam"
 	"objstore/internal/format"
-	"objstore/internal/iam"
 	"objstore/metadata"
 	"objstore/object"
 )

@@ -15,9 +15,9 @@ import (
 	ststypes "github.com/aws/aws-sdk-go-v2/service/sts/types"
 	miniocreds "github.com/minio/minio-go/v7/pkg/credentials"
 
+	"objstore/iam"
+	"objstore/iam/iamtest"
 	"objstore/internal/format"
-	"objstore/internal/iam"
-	"objstore/internal/iam/iamtest"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
 	"objstore/s3/auth/authtest"

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/iam"
-	"objstore/internal/iam/iamapi"
-	"objstore/internal/iam/oidc"
+	"objstore/iam"
+	"objstore/iam/iamapi"
+	"objstore/iam/oidc"
 	"objstore/internal/oerr"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"

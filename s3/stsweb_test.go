@@ -17,9 +17,9 @@ import (
 	miniocreds "github.com/minio/minio-go/v7/pkg/credentials"
 
 	"objstore/cluster"
+	"objstore/iam"
+	"objstore/iam/oidc/oidctest"
 	"objstore/internal/format"
-	"objstore/internal/iam"
-	"objstore/internal/iam/oidc/oidctest"
 )
 
 func webIdentityForm(role, token string) string {

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"objstore/cluster"
+	"objstore/iam"
 	"objstore/internal/edge/forwarded"
-	"objstore/internal/iam"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/s3/apierr"

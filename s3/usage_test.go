@@ -3,8 +3,8 @@ package s3
 import (
 	"testing"
 
+	"objstore/iam/iamtest"
 	"objstore/internal/format"
-	"objstore/internal/iam/iamtest"
 	"objstore/metadata"
 )
 

@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"time"
 
-	"objstore/internal/edge/event"
-	"objstore/internal/iam"
-	"objstore/internal/iam/policy"
+	"objstore/bucket/event"
+	"objstore/iam"
+	"objstore/iam/policy"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"

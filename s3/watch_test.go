@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/edge/event"
+	"objstore/bucket/event"
+	"objstore/iam"
+	"objstore/iam/iamtest"
 	"objstore/internal/format"
-	"objstore/internal/iam"
-	"objstore/internal/iam/iamtest"
 	"objstore/internal/test/patience"
 	"objstore/metadata"
 	"objstore/s3/auth/authtest"

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"objstore/internal/edge/lifecycle"
+	"objstore/bucket/lifecycle"
 	"objstore/metadata"
 	"objstore/s3/apierr"
 )

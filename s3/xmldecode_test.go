@@ -6,7 +6,7 @@ import (
 	"testing"
 	"unicode/utf16"
 
-	"objstore/internal/edge/lifecycle"
+	"objstore/bucket/lifecycle"
 	"objstore/s3/apierr"
 )
 

@@ -17,10 +17,10 @@ import (
 	"objstore/admin"
 	"objstore/client"
 	"objstore/cmd/objstore/devcluster"
+	"objstore/iam/iamapi"
 	"objstore/internal/base/parse"
 	"objstore/internal/edge/certpin"
 	"objstore/internal/edge/sigv4"
-	"objstore/internal/iam/iamapi"
 )
 
 // access says how a command reaches a cluster and as whom.

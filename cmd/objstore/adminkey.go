@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"objstore/admin"
+	"objstore/iam"
 	"objstore/internal/base/cli/shellword"
 	"objstore/internal/base/parse"
-	"objstore/internal/iam"
 )
 
 const noSuchKey = "no such access key"

@@ -12,8 +12,8 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/iam/policy"
 	"objstore/internal/base/parse"
-	"objstore/internal/iam/policy"
 )
 
 func newAdminPolicy(e env) *cobra.Command {

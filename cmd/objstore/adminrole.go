@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/iam"
 	"objstore/internal/base/parse"
-	"objstore/internal/iam"
 )
 
 func newAdminRole(e env) *cobra.Command {

@@ -12,8 +12,8 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/devcluster"
+	"objstore/iam"
 	"objstore/internal/base/parse"
-	"objstore/internal/iam"
 	"objstore/internal/oerr"
 )
 

@@ -15,16 +15,16 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
+	"objstore/admin/watch"
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/devcluster"
 	"objstore/cmd/objstore/internal/newfile"
-	"objstore/cmd/objstore/internal/watch"
 	"objstore/internal/backup"
 	"objstore/internal/base/cli/terminal"
 	"objstore/internal/base/parse"
 	"objstore/internal/ident"
-	"objstore/internal/keys/nodekey"
 	"objstore/internal/oerr"
+	"objstore/keys/nodekey"
 	"objstore/node"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"objstore/cmd/objstore/internal/iamimport"
+	"objstore/copier/iamimport"
 	"objstore/internal/backup"
 	"objstore/internal/base/cli/terminal"
 	"objstore/internal/base/parse"

@@ -13,8 +13,8 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"objstore/admin"
+	"objstore/admin/watch"
 	"objstore/cmd/objstore/internal/newfile"
-	"objstore/cmd/objstore/internal/watch"
 	"objstore/internal/backup"
 	"objstore/internal/base/cli/terminal"
 	"objstore/internal/base/machine"

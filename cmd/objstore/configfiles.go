@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/config"
-	"objstore/internal/keys/kms"
-	"objstore/internal/keys/secretfile"
+	"objstore/keys/kms"
+	"objstore/keys/secretfile"
 )
 
 // checkFiles tries every file that a setting names, with the rights of this user. It changes none,

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"objstore/admin/watch"
 	"objstore/client"
-	"objstore/cmd/objstore/internal/filecopy"
-	"objstore/cmd/objstore/internal/watch"
+	"objstore/copier/filecopy"
 	"objstore/internal/base/parse"
 )
 

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/admin"
+	"objstore/client/hwcheck"
 	"objstore/cmd/objstore/internal/diagnose"
-	"objstore/cmd/objstore/internal/hwcheck"
 	"objstore/cmd/objstore/internal/newfile"
 	"objstore/internal/base/cli/terminal"
 	"objstore/internal/base/parse"

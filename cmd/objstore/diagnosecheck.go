@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/client"
-	"objstore/cmd/objstore/internal/hwcheck"
+	"objstore/client/hwcheck"
 	"objstore/internal/base/parse"
 	"objstore/internal/base/plural"
 	"objstore/internal/config"

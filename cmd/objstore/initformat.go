@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/cmd/objstore/internal/envfile"
-	"objstore/internal/keys/secretfile"
+	"objstore/keys/secretfile"
 )
 
 // initAsService checks the service's command line, and then runs the first start. Both happen in child processes with the

@@ -14,7 +14,7 @@ import (
 	"objstore/cmd/objstore/internal/envfile"
 	"objstore/internal/base/parse"
 	"objstore/internal/edge/certpin"
-	"objstore/internal/keys/nodekey"
+	"objstore/keys/nodekey"
 )
 
 // folderTimeout is how long a hung drive delays a command that can use another one. It allows for a disk that must spin up.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"objstore/cmd/objstore/internal/iamimport"
-	"objstore/cmd/objstore/internal/migrate"
-	"objstore/cmd/objstore/internal/watch"
+	"objstore/admin/watch"
+	"objstore/copier/iamimport"
+	"objstore/copier/migrate"
 	"objstore/internal/base/cli/terminal"
 	"objstore/internal/base/parse"
 )

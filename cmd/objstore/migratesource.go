@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"objstore/cmd/objstore/internal/migrate"
+	"objstore/copier/migrate"
 	"objstore/internal/base/parse"
 	"objstore/internal/edge/sigv4"
 )

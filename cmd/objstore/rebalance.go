@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
-	"objstore/cmd/objstore/internal/watch"
+	"objstore/admin/watch"
 	"objstore/internal/base/parse"
 )
 

@@ -16,9 +16,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/bucket/lifecycle"
 	"objstore/internal/base/parse"
 	"objstore/internal/config"
-	"objstore/internal/edge/lifecycle"
 	"objstore/internal/ident"
 	"objstore/metadata/host"
 	"objstore/node"

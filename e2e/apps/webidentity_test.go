@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"objstore/client"
-	"objstore/internal/iam/iamapi"
-	"objstore/internal/iam/oidc/oidctest"
+	"objstore/iam/iamapi"
+	"objstore/iam/oidc/oidctest"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"

@@ -10,7 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 
 	"objstore/admin"
-	"objstore/internal/iam/oidc/oidctest"
+	"objstore/iam/oidc/oidctest"
 	"objstore/internal/test/must"
 )
 

@@ -18,10 +18,10 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster/pki"
-	"objstore/internal/iam/oidc/oidctest"
+	"objstore/iam/oidc/oidctest"
 	"objstore/internal/keys/keyfile"
-	"objstore/internal/keys/nodekey"
 	"objstore/internal/test/must"
+	"objstore/keys/nodekey"
 )
 
 const (

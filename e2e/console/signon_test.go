@@ -17,8 +17,8 @@ import (
 
 	"objstore/admin"
 	"objstore/e2e/internal/browser"
-	"objstore/internal/iam/audit"
-	"objstore/internal/iam/oidc/oidctest"
+	"objstore/iam/audit"
+	"objstore/iam/oidc/oidctest"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"

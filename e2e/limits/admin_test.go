@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/iam/oidc/oidctest"
 	"objstore/internal/backup"
-	"objstore/internal/iam/oidc/oidctest"
 	"objstore/internal/oerr"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"objstore/admin"
-	"objstore/internal/iam/oidc/oidctest"
+	"objstore/iam/oidc/oidctest"
 	"objstore/internal/test/must"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"objstore/admin"
 	"objstore/client"
-	"objstore/internal/iam/oidc/oidctest"
+	"objstore/iam/oidc/oidctest"
 	"objstore/internal/test/testrand"
 	"objstore/s3/rdma"
 )

@@ -9,6 +9,5 @@
 //     access to the client's memory only while the client waits.
 //  4. Package meter counts the request.
 //
-// Packages lifecycle and event hold the rules that a bucket's owner writes, and arn the names by
-// which such rules refer to targets.
+// Package arn has the names by which a bucket's rules refer to targets.
 package edge

@@ -1,13 +1,3 @@
-// Package keys groups the ciphers and key files that nodes and commands share. It has no code of its
-// own. The services that rotate keys are in node/internal/keys.
-//
-// An encrypted PUT gets its key like this:
-//
-//  1. kms/keyring.go finds the master key, which is in a file (kms/file.go) or in Vault
-//     (kms/vault.go). That key unwraps the bucket's key.
-//  2. sse/keys.go has the hierarchy from the bucket's key down to that of one body.
-//  3. sse/segment.go encrypts the body before it is erasure coded.
-//
-// Package keyfile parses the files of the master key and the node key, secretfile reads secrets as
-// editors save them, and nodekey finds the node key for a command that opens a data folder.
+// Package keys groups the leaves of encryption. It has no code of its own. Package sse encrypts bodies, and keyfile
+// parses the files of the master key and the node key. The services that use them are in the top-level folder keys.
 package keys

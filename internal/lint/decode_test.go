@@ -24,7 +24,7 @@ func TestStoredDataIsDecodedInOnePlace(t *testing.T) {
 			}
 		}
 	}
-	if want := []string{"internal/blob/read/decode.go"}; !slices.Equal(uses, want) {
+	if want := []string{"blob/read/decode.go"}; !slices.Equal(uses, want) {
 		t.Errorf("Reconstruct is used in %v, expected once in %v; use a fetch or a Rebuild", uses, want)
 	}
 }

@@ -103,10 +103,10 @@ func TestNoExportedOptionalInterfaceIsAdded(t *testing.T) {
 
 func TestAPackageDoesNotGainTheImportsOfItsGroup(t *testing.T) {
 	for _, c := range []struct{ dir, imports, want string }{
-		{"internal/iam", "objstore/cluster", ""},
-		{"internal/iam/policy", "objstore/cluster", "above it"},
+		{"iam", "objstore/cluster", ""},
+		{"iam/policy", "objstore/cluster", "above it"},
 		{"internal/verbs/bond", "unsafe", "does not call"},
-		{"s3", "objstore/internal/copier", "above it"},
+		{"s3", "objstore/copier", "above it"},
 		{"node", "objstore/console", ""},
 		{"console/internal/ui", "objstore/node", "above it"},
 		{"console", "objstore/replication", "only the admin and S3 APIs"},

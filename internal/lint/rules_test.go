@@ -106,9 +106,9 @@ func TestAKnownSettingMayBeNamed(t *testing.T) {
 func TestAClientMayNotLinkAnEngineThroughOtherPackages(t *testing.T) {
 	var files []*File
 	for path, imported := range map[string]string{
-		"admin/a.go":         "objstore/internal/iam",
-		"client/a_test.go":   "objstore/internal/iam",
-		"internal/iam/a.go":  "objstore/metadata/host",
+		"admin/a.go":         "objstore/iam",
+		"client/a_test.go":   "objstore/iam",
+		"iam/a.go":           "objstore/metadata/host",
 		"metadata/host/a.go": "go.etcd.io/raft/v3",
 	} {
 		f, err := NewFile(path, fmt.Appendf(nil, "%s\nimport _ %q\n", doc, imported))

@@ -37,9 +37,9 @@ func CheckState(files []*File) []Problem {
 	return out
 }
 
-// mayDeclareVars exempts the programs, and two packages whose sentinel errors are pointers to their own types.
+// mayDeclareVars exempts the programs, and three packages whose sentinel errors are pointers to their own types.
 func mayDeclareVars(dir string) bool {
-	return under(dir, "cmd") || under(dir, "scripts") || under(dir, "console") || dir == "internal/copier"
+	return under(dir, "cmd") || under(dir, "scripts") || under(dir, "console") || dir == "copier" || dir == "copier/migrate"
 }
 
 func (f *File) checkVars(d *ast.GenDecl, written map[string]bool) []Problem {

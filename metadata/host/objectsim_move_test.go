@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/blob/placement"
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/blob/placement"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/iam/bucketpin"
+	"objstore/internal/edge/bucketpin"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

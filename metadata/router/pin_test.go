@@ -3,7 +3,7 @@ package router
 import (
 	"testing"
 
-	"objstore/internal/iam/bucketpin"
+	"objstore/internal/edge/bucketpin"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"net/http"
 
-	"objstore/internal/iam"
+	"objstore/iam"
 	"objstore/s3/apierr"
 )
 

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/iam"
-	"objstore/internal/iam/iamtest"
+	"objstore/iam"
+	"objstore/iam/iamtest"
 	"objstore/s3/auth/authtest"
 )
 

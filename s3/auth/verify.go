@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/iam"
+	"objstore/iam"
 	"objstore/s3/apierr"
 	"objstore/s3/internal/httpdate"
 )

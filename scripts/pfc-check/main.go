@@ -16,13 +16,13 @@ import (
 	"objstore/admin"
 	"objstore/admin/pfccheck"
 	"objstore/cmd/objstore/devcluster"
+	"objstore/iam/iamapi"
 	"objstore/internal/base/cli/terminal"
 	"objstore/internal/base/parse"
 	"objstore/internal/config"
 	"objstore/internal/edge/certpin"
 	"objstore/internal/fabric"
 	"objstore/internal/fabric/cli"
-	"objstore/internal/iam/iamapi"
 	"objstore/internal/oerr"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/newfile"
-	"objstore/internal/keys/nodekey"
+	"objstore/keys/nodekey"
 )
 
 // ReplaceKey durably puts a new root key into dir's credentials.json, and into dev.json if a dev cluster runs there.

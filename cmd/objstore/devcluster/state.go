@@ -10,7 +10,7 @@ import (
 
 	"objstore/internal/base/parse"
 	"objstore/internal/edge/certpin"
-	"objstore/internal/keys/nodekey"
+	"objstore/keys/nodekey"
 )
 
 // State is dev.json: what a running dev cluster is and how to reach it. It exists only while every node was ready.

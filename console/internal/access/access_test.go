@@ -18,11 +18,11 @@ import (
 
 	"objstore/admin"
 	"objstore/console/internal/ui"
+	"objstore/iam"
+	"objstore/iam/audit"
+	"objstore/iam/iamtest"
+	"objstore/iam/oidc/oidctest"
 	"objstore/internal/config"
-	"objstore/internal/iam"
-	"objstore/internal/iam/audit"
-	"objstore/internal/iam/iamtest"
-	"objstore/internal/iam/oidc/oidctest"
 	"objstore/internal/oerr"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	"objstore/admin"
 	"objstore/console/internal/ui"
+	"objstore/iam"
 	"objstore/internal/base/cli/shellword"
 	"objstore/internal/base/parse"
-	"objstore/internal/iam"
 )
 
 // keyTable is the data of the template "access-keys".

@@ -6,7 +6,7 @@ import (
 
 	"objstore/admin"
 	"objstore/console/internal/ui"
-	"objstore/internal/iam/policy"
+	"objstore/iam/policy"
 )
 
 // examplePolicy is the text that a new policy starts with.

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 
 	"objstore/admin"
-	"objstore/internal/iam"
-	"objstore/internal/iam/iamtest"
+	"objstore/iam"
+	"objstore/iam/iamtest"
 )
 
 // ruleNode gives every user the same rules.

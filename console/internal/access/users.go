@@ -7,8 +7,8 @@ import (
 
 	"objstore/admin"
 	"objstore/console/internal/ui"
-	"objstore/internal/iam"
-	"objstore/internal/iam/iamapi"
+	"objstore/iam"
+	"objstore/iam/iamapi"
 )
 
 type userRow struct {

@@ -10,7 +10,7 @@ import (
 
 	"objstore/admin"
 	"objstore/console/internal/ui"
-	"objstore/internal/iam/iamtest"
+	"objstore/iam/iamtest"
 )
 
 func TestKeyRows(t *testing.T) {

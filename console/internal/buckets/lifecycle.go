@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"slices"
 
+	"objstore/bucket/lifecycle"
 	"objstore/console/internal/ui"
-	"objstore/internal/edge/lifecycle"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/console/internal/ui"
-	"objstore/internal/iam/policy"
+	"objstore/iam/policy"
 )
 
 const examplePolicy = `{

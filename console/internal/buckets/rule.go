@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"net/url"
 
+	"objstore/bucket/lifecycle"
 	"objstore/console/internal/ui"
-	"objstore/internal/edge/lifecycle"
 )
 
 // ruleView is the data of lifecycle-rule.html.

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"objstore/bucket/lifecycle"
 	"objstore/console/internal/ui"
 	"objstore/internal/base/parse"
-	"objstore/internal/edge/lifecycle"
 	"objstore/metadata"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/edge/lifecycle"
+	"objstore/bucket/lifecycle"
 )
 
 func TestEditingARuleKeepsWhatWasNotEdited(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"objstore/bucket/lifecycle"
 	"objstore/console/internal/ui"
-	"objstore/internal/edge/lifecycle"
 )
 
 // ruleText says in plain words what a lifecycle rule does.

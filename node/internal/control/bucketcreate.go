@@ -8,7 +8,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/internal/iam"
+	"objstore/iam"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )

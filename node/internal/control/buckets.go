@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/bucket/lifecycle"
 	"objstore/cluster"
-	"objstore/internal/edge/lifecycle"
+	"objstore/iam"
 	"objstore/internal/format"
-	"objstore/internal/iam"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"objstore/admin"
+	"objstore/blob/placement"
 	"objstore/cluster"
-	"objstore/internal/blob/placement"
 	"objstore/internal/oerr"
 	"objstore/node/internal/health/condition"
 )

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"objstore/admin"
+	"objstore/blob/placement"
 	"objstore/cluster"
-	"objstore/internal/blob/placement"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/node/internal/health/condition"

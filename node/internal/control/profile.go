@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"objstore/admin"
+	"objstore/blob/placement"
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/base/parse"
-	"objstore/internal/blob/placement"
 	"objstore/internal/oerr"
 	"objstore/node/internal/health/condition"
 	"objstore/repair"

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"objstore/blob/placement"
 	"objstore/cluster"
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/retry"
-	"objstore/internal/blob/placement"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/blob/placement"
 	"objstore/cluster"
-	"objstore/internal/blob/placement"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/node/internal/health/condition"

@@ -10,9 +10,9 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"objstore/admin"
+	"objstore/blob/placement"
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/blob/placement"
 	"objstore/internal/oerr"
 	"objstore/node/internal/health/condition"
 	"objstore/repair"

@@ -13,8 +13,8 @@ import (
 	"objstore/cluster/pki"
 	"objstore/internal/backup"
 	"objstore/internal/ident"
-	"objstore/internal/keys/nodekey"
-	"objstore/internal/keys/secretfile"
+	"objstore/keys/nodekey"
+	"objstore/keys/secretfile"
 	"objstore/node/internal/storage/folder"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/edge/arn"
-	"objstore/internal/keys/kms"
+	"objstore/keys/kms"
 	"objstore/metadata/host"
 	"objstore/node/internal/health/condition"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"objstore/internal/edge/event"
+	"objstore/bucket/event"
 	"objstore/replication/internal/delivery"
 	"objstore/replication/internal/target"
 )

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"objstore/bucket/event"
 	"objstore/cluster"
 	"objstore/internal/edge/arn"
-	"objstore/internal/edge/event"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/replication/internal/delivery"

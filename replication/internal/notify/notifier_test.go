@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/bucket/event"
 	"objstore/cluster"
 	"objstore/internal/edge/arn"
-	"objstore/internal/edge/event"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/replication/internal/delivery"

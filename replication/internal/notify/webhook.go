@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/edge/event"
+	"objstore/bucket/event"
 	"objstore/replication/internal/delivery"
 	"objstore/replication/internal/target"
 )

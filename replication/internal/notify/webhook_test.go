@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"objstore/bucket/event"
 	"objstore/internal/edge/arn"
-	"objstore/internal/edge/event"
 	"objstore/replication/internal/delivery"
 	"objstore/replication/internal/target"
 )

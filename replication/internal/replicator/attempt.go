@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/copier"
 	"objstore/internal/base/stack"
-	"objstore/internal/copier"
 	"objstore/metadata"
 	"objstore/replication/internal/delivery"
 )

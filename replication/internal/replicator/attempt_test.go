@@ -3,7 +3,7 @@ package replicator
 import (
 	"testing"
 
-	"objstore/internal/copier"
+	"objstore/copier"
 	"objstore/metadata"
 )
 

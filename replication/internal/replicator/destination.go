@@ -9,8 +9,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"objstore/cluster"
+	"objstore/copier"
 	"objstore/internal/base/fair"
-	"objstore/internal/copier"
 	"objstore/internal/edge/arn"
 	"objstore/internal/edge/bucketid"
 	"objstore/internal/oerr"

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/copier"
+	"objstore/copier"
 	"objstore/metadata"
 	"objstore/replication/internal/delivery"
 	dt "objstore/replication/internal/delivery/deliverytest"

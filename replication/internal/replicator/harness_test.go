@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/copier"
 	"objstore/internal/base/retry"
-	"objstore/internal/copier"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"

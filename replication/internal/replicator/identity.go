@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"objstore/internal/copier"
+	"objstore/copier"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"objstore/internal/copier"
+	"objstore/copier"
 	"objstore/metadata"
 	"objstore/replication/internal/delivery"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/copier"
+	"objstore/copier"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	dt "objstore/replication/internal/delivery/deliverytest"

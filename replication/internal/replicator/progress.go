@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"objstore/internal/copier"
+	"objstore/copier"
 	"objstore/metadata"
 	"objstore/replication/internal/delivery"
 )

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"objstore/copier"
 	"objstore/internal/base/retry"
-	"objstore/internal/copier"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )

@@ -3,7 +3,7 @@ package replicator
 import (
 	"time"
 
-	"objstore/internal/copier"
+	"objstore/copier"
 	"objstore/metadata"
 )
 

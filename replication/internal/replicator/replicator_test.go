@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/copier"
 	"objstore/internal/base/retry"
-	"objstore/internal/copier"
 	"objstore/metadata"
 	dt "objstore/replication/internal/delivery/deliverytest"
 )

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"objstore/internal/copier"
+	"objstore/copier"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )

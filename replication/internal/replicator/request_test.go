@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/copier"
+	"objstore/copier"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
 	"objstore/metadata"

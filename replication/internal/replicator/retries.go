@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"time"
 
+	"objstore/copier"
 	"objstore/internal/base/retry"
-	"objstore/internal/copier"
 	"objstore/metadata"
 	"objstore/replication/internal/delivery"
 )

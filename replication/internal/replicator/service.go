@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"objstore/cluster"
-	"objstore/internal/copier"
+	"objstore/copier"
 	"objstore/internal/format"
 	"objstore/metadata"
 	"objstore/replication/internal/delivery"

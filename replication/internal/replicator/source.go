@@ -1,7 +1,7 @@
 package replicator
 
 import (
-	"objstore/internal/copier"
+	"objstore/copier"
 	"objstore/metadata"
 	"objstore/replication/internal/delivery"
 	"objstore/s3"

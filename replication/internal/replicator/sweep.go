@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"objstore/internal/edge/lifecycle"
+	"objstore/bucket/lifecycle"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/replication/internal/delivery"

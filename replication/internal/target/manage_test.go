@@ -9,10 +9,10 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/iam"
+	"objstore/iam/iamtest"
 	"objstore/internal/edge/arn"
 	"objstore/internal/format"
-	"objstore/internal/iam"
-	"objstore/internal/iam/iamtest"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )

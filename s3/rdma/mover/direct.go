@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"sync/atomic"
 
-	"objstore/internal/blob/read"
+	"objstore/blob/read"
 	"objstore/internal/ident"
 	"objstore/s3/rdma"
 	"objstore/shard"

@@ -1,7 +1,7 @@
 package mover
 
 import (
-	"objstore/internal/blob/read"
+	"objstore/blob/read"
 	"objstore/internal/ident"
 	"objstore/shard"
 )

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"objstore/internal/blob/read"
+	"objstore/blob/read"
 	"objstore/internal/edge/clientwait"
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"

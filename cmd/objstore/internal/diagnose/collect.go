@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
-	"objstore/cmd/objstore/internal/hwcheck"
+	"objstore/client/hwcheck"
 	"objstore/internal/base/plural"
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"

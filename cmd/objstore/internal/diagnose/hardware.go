@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"objstore/admin"
-	"objstore/cmd/objstore/internal/hwcheck"
+	"objstore/client/hwcheck"
 )
 
 // CheckRDMA adds the hardware check to the archive. Without an endpoint in opts, it uses the node

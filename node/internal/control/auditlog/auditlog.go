@@ -21,9 +21,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"objstore/iam/audit"
+	"objstore/iam/iamapi"
 	"objstore/internal/base/cli/terminal"
-	"objstore/internal/iam/audit"
-	"objstore/internal/iam/iamapi"
 )
 
 const (

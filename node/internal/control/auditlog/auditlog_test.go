@@ -14,7 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"objstore/internal/iam/audit"
+	"objstore/iam/audit"
 )
 
 // open returns a log, and the node's log, which shows only errors.

@@ -7,8 +7,8 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/iam/iamapi"
 	"objstore/internal/format"
-	"objstore/internal/iam/iamapi"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/node/internal/health/condition"

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"objstore/admin"
+	"objstore/blob/placement"
 	"objstore/cluster"
-	"objstore/internal/blob/placement"
 	"objstore/internal/ident"
 	"objstore/metadata/host"
 )

@@ -7,7 +7,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/internal/ident"
-	"objstore/internal/keys/kms"
+	"objstore/keys/kms"
 )
 
 // Info describes the cluster. The caller adds what only it knows, such as its version.

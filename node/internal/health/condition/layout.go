@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"slices"
 
+	"objstore/blob/placement"
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/blob/placement"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"objstore/blob/placement"
 	"objstore/cluster"
-	"objstore/internal/blob/placement"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 )

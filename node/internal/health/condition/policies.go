@@ -4,9 +4,9 @@ import (
 	"fmt"
 
 	"objstore/admin"
+	"objstore/iam/policy"
 	"objstore/internal/base/cli/shellword"
 	"objstore/internal/format"
-	"objstore/internal/iam/policy"
 )
 
 // maxPolicyNotices keeps many faulty policies from burying the rest of the status.

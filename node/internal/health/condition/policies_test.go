@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/iam"
-	"objstore/internal/iam/policy"
+	"objstore/iam"
+	"objstore/iam/policy"
 )
 
 func TestManyVoidPoliciesMakeFewNotices(t *testing.T) {

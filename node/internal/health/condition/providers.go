@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/iam/oidc"
 	"objstore/internal/base/cli/shellword"
-	"objstore/internal/iam/oidc"
 	"objstore/internal/ident"
 )
 

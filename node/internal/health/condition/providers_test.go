@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/iam/oidc"
+	"objstore/iam/oidc"
 	"objstore/internal/ident"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/blob/rebuildtime"
 	"objstore/cluster"
-	"objstore/internal/blob/rebuildtime"
 	"objstore/internal/ident"
 )
 

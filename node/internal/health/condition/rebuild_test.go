@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"objstore/admin"
+	"objstore/blob/rebuildtime"
 	"objstore/cluster"
-	"objstore/internal/blob/rebuildtime"
 	"objstore/internal/ident"
 	"objstore/node/internal/health/condition"
 )

@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"objstore/admin"
+	"objstore/blob/placement"
 	"objstore/erasure"
-	"objstore/internal/blob/placement"
 	"objstore/internal/ident"
 )
 

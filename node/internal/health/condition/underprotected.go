@@ -7,8 +7,8 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"objstore/admin"
+	"objstore/blob/placement"
 	"objstore/erasure"
-	"objstore/internal/blob/placement"
 	"objstore/internal/format"
 )
 

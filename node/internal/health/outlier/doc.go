@@ -11,7 +11,7 @@
 // The leaders of a part that is set aside move to other voters, unless those are slow too or have
 // less room. Reads prefer other shards. PUTs prefer other placement groups, and do not wait for it
 // once they have a write quorum, unless OBJ_PUT_GRACE is above its default. Detection takes seconds
-// and can miss a drive under load, so rebuilds also time their own reads (internal/blob/lag.go).
+// and can miss a drive under load, so rebuilds also time their own reads (blob/lag.go).
 //
 // A drive's own node measures it, because a gateway's latencies include its own queues and say
 // nothing about Raft logs. Packet loss delays only some calls, as a busy CPU does, so links also

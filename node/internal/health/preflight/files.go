@@ -7,8 +7,8 @@ import (
 
 	"objstore/cluster/pki"
 	"objstore/internal/config"
-	"objstore/internal/keys/kms"
-	"objstore/internal/keys/secretfile"
+	"objstore/keys/kms"
+	"objstore/keys/secretfile"
 	"objstore/node/internal/health/condition"
 )
 

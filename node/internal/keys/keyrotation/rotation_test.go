@@ -14,8 +14,8 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/iam"
 	"objstore/internal/format"
-	"objstore/internal/iam"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )

@@ -12,7 +12,7 @@ import (
 
 	"objstore/internal/base/parallel"
 	"objstore/internal/ident"
-	"objstore/internal/keys/kms"
+	"objstore/keys/kms"
 	"objstore/metadata"
 )
 

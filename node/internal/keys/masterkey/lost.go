@@ -7,8 +7,8 @@ import (
 
 	"objstore/internal/format"
 	"objstore/internal/ident"
-	"objstore/internal/keys/kms"
 	"objstore/internal/oerr"
+	"objstore/keys/kms"
 	"objstore/metadata"
 )
 

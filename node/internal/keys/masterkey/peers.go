@@ -13,10 +13,10 @@ import (
 	"objstore/cluster"
 	"objstore/internal/base/parallel"
 	"objstore/internal/ident"
-	"objstore/internal/keys/kms"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
+	"objstore/keys/kms"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"objstore/internal/keys/kms"
+	"objstore/keys/kms"
 )
 
 // A policy that all nodes share must not make them leave one by one, as each notices it.

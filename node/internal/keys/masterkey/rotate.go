@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"objstore/admin"
-	"objstore/internal/keys/kms"
 	"objstore/internal/keys/sse"
+	"objstore/keys/kms"
 	"objstore/metadata"
 )
 

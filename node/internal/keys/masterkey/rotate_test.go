@@ -19,12 +19,12 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/iam/iamtest"
 	"objstore/internal/format"
-	"objstore/internal/iam/iamtest"
 	"objstore/internal/ident"
-	"objstore/internal/keys/kms"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
+	"objstore/keys/kms"
 	"objstore/metadata"
 )
 

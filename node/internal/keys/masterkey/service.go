@@ -35,10 +35,10 @@ import (
 	"objstore/cluster"
 	"objstore/internal/format"
 	"objstore/internal/ident"
-	"objstore/internal/keys/kms"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
+	"objstore/keys/kms"
 	"objstore/metadata"
 )
 

@@ -11,8 +11,8 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/internal/base/parallel"
-	"objstore/internal/keys/kms"
 	"objstore/internal/keys/sse"
+	"objstore/keys/kms"
 	"objstore/metadata"
 )
 

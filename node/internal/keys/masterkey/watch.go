@@ -14,8 +14,8 @@ import (
 	"objstore/internal/base/parallel"
 	"objstore/internal/base/retry"
 	"objstore/internal/format"
-	"objstore/internal/keys/kms"
 	"objstore/internal/keys/sse"
+	"objstore/keys/kms"
 )
 
 const (

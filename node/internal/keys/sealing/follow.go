@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"objstore/cluster/pki"
-	"objstore/internal/keys/nodekey"
+	"objstore/keys/nodekey"
 )
 
 // Follow tells the Sealer what the key file holds now; file is nil if it cannot be read. It returns

@@ -9,7 +9,7 @@ import (
 	"objstore/cluster/pki"
 	"objstore/internal/format"
 	"objstore/internal/ident"
-	"objstore/internal/keys/secretfile"
+	"objstore/keys/secretfile"
 	"objstore/node/internal/storage/folder"
 )
 

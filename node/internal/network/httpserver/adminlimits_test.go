@@ -15,9 +15,9 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/iam"
+	"objstore/iam/iamtest"
 	"objstore/internal/config"
-	"objstore/internal/iam"
-	"objstore/internal/iam/iamtest"
 	"objstore/s3/auth"
 )
 

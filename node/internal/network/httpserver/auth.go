@@ -5,10 +5,10 @@ import (
 	"net/http"
 
 	"objstore/admin"
+	"objstore/iam"
+	"objstore/iam/policy"
 	"objstore/internal/base/fair"
 	"objstore/internal/edge/forwarded"
-	"objstore/internal/iam"
-	"objstore/internal/iam/policy"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/s3/apierr"

@@ -16,10 +16,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
+	"objstore/iam"
+	"objstore/iam/audit"
+	"objstore/iam/iamtest"
 	"objstore/internal/config"
-	"objstore/internal/iam"
-	"objstore/internal/iam/audit"
-	"objstore/internal/iam/iamtest"
 	"objstore/s3/auth"
 )
 

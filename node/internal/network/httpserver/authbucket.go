@@ -1,6 +1,6 @@
 package httpserver
 
-import "objstore/internal/iam"
+import "objstore/iam"
 
 // AuthorizeCreation decides an action of a request that creates a bucket through the admin port.
 func (p adminPermit) AuthorizeCreation(action, bucket string) error {

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"objstore/internal/keys/secretfile"
+	"objstore/keys/secretfile"
 )
 
 const certificateEvery = 10 * time.Second // between two looks whether the files have changed

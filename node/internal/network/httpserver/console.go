@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"objstore/console"
+	"objstore/iam"
+	"objstore/iam/policy"
 	"objstore/internal/edge/forwarded"
-	"objstore/internal/iam"
-	"objstore/internal/iam/policy"
 	"objstore/internal/oerr"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/iam"
-	"objstore/internal/iam/iamtest"
+	"objstore/iam"
+	"objstore/iam/iamtest"
 )
 
 func TestAPageThatHasSpentItsBudgetLeavesDecisionsToTheAPI(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
+	"objstore/iam"
 	"objstore/internal/config"
-	"objstore/internal/iam"
 	"objstore/internal/ident"
 	"objstore/s3/auth"
 )

@@ -5,9 +5,9 @@ import (
 	"context"
 	"slices"
 
+	blobio "objstore/blob"
+	"objstore/blob/read"
 	"objstore/erasure"
-	blobio "objstore/internal/blob"
-	"objstore/internal/blob/read"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/shard"

@@ -1,0 +1,9 @@
+package read_test
+
+import (
+	"testing"
+
+	"objstore/blob/blobtest"
+)
+
+func TestMain(m *testing.M) { blobtest.Main(m) }

@@ -1,0 +1,178 @@
+package read
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"objstore/blob"
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+	"objstore/shard"
+)
+
+// BatchPlacer is a Placer that sends a node several placements in one message. The message and its
+// wake-ups cost as much CPU as reading and verifying a placement's bytes. A read therefore collects
+// placements for each node, across parts, and sends them when the batch is full or the range ends.
+type BatchPlacer interface {
+	Placer
+	// PlacementLimits returns the most placements of one batch, and how many must be under way to
+	// keep the client's port busy.
+	PlacementLimits() (batch, inFlight int)
+	// PlaceBatch is Place for several placements. After an error, none of them counts as placed.
+	PlaceBatch(ctx context.Context, node ident.Node, ps []shard.Placement) error
+}
+
+// placingNode is one node's part in a read.
+type placingNode struct {
+	ctx   context.Context // ends early if one of its drives is hedged
+	stop  context.CancelFunc
+	batch []placeJob // not full yet; belongs to the planner
+}
+
+func (x *Placing) node(id ident.Node) *placingNode {
+	node := x.nodes[id]
+	if node == nil {
+		node = &placingNode{}
+		node.ctx, node.stop = context.WithCancel(x.ctx)
+		x.nodes[id] = node
+	}
+	return node
+}
+
+// placeJob is a placement that has not been sent yet.
+type placeJob struct {
+	p       *shard.Placement
+	holder  *blob.Target
+	node    *placingNode // of holder
+	run     Extent       // that p is a part of
+	offset  int64        // of run, in the client's memory
+	failed  *atomic.Bool // shared by the jobs of one shard: after a failure, its rest is written
+	avoided bool         // the node is not expected to reach the client
+}
+
+// detour returns why the job is not to be placed, if there is a reason.
+func (job placeJob) detour() Detour {
+	switch {
+	case job.node.ctx.Err() != nil: // or the whole read has failed, and then nothing is counted
+		return DetourHedged
+	case job.failed.Load():
+		return DetourFailed
+	case job.avoided:
+		return DetourAvoided
+	}
+	return NoDetour
+}
+
+// extent returns the body bytes of one of the job's pieces.
+func (job placeJob) extent(piece shard.Piece) Extent {
+	x := job.run
+	x.skip(int64(piece.Window) - job.offset)
+	x.N = int64(piece.Len)
+	return x
+}
+
+// fallBack queues the jobs' bytes for the gateway. Its fetch reports a shard that is missing or
+// corrupt.
+func (x *Placing) fallBack(jobs ...placeJob) {
+	for _, job := range jobs {
+		for _, piece := range job.p.Pieces {
+			x.queue(job.extent(piece), job.detour())
+		}
+	}
+}
+
+// add puts a job into its node's batch, and starts the batch if it is full.
+func (x *Placing) add(job placeJob) {
+	if job.holder.Next != nil { // the shard is being moved, so it may have to be asked for elsewhere
+		x.start([]placeJob{job})
+		return
+	}
+	node := job.node
+	node.batch = append(node.batch, job)
+	if len(node.batch) >= x.batchSize {
+		x.start(node.batch)
+		node.batch = nil
+	}
+}
+
+// start waits for room and runs a batch on its own goroutine.
+func (x *Placing) start(jobs []placeJob) {
+	var weight int64
+	for _, job := range jobs {
+		weight += max(int64(job.p.Read.Length), minPlacementWeight)
+	}
+	if x.room.Acquire(jobs[0].node.ctx, weight) != nil {
+		x.fallBack(jobs...)
+		return
+	}
+	x.running.Go(func() {
+		defer x.room.Release(weight)
+		wanted := jobs[:0]
+		for _, job := range jobs {
+			if job.detour() != NoDetour {
+				x.fallBack(job)
+			} else {
+				wanted = append(wanted, job)
+			}
+		}
+		if len(wanted) > 0 {
+			x.runBatch(wanted)
+		}
+	})
+}
+
+// runBatch places or queues the jobs. Its duration is no sample of the drives' latency, because it
+// includes the wait for the client's port.
+func (x *Placing) runBatch(jobs []placeJob) {
+	began := time.Now()
+	defer x.watch(jobs, began)()
+	defer x.r.Drives.Load.Add(x.ctx, began, 1/float64(jobs[0].run.Source.g.K))
+	placed := x.placeBatch(jobs)
+	for _, job := range jobs {
+		if !placed {
+			job.failed.Store(true)
+			x.fallBack(job)
+		} else if job.holder.Next == nil {
+			job.holder.Health.RecordRead(began, time.Now())
+			job.holder.Health.RecordSuccess()
+		}
+	}
+}
+
+// placeBatch reports whether the jobs' node placed all of them.
+func (x *Placing) placeBatch(jobs []placeJob) bool {
+	first := jobs[0]
+	if len(jobs) == 1 {
+		return x.place(first.node.ctx, first.run.Source, first.holder, first.p)
+	}
+	ps := make([]shard.Placement, len(jobs))
+	for i, job := range jobs {
+		ps[i] = *job.p
+	}
+	err := x.p.(BatchPlacer).PlaceBatch(first.node.ctx, first.holder.Node, ps)
+	if oerr.Is(err, oerr.Unavailable) {
+		for _, job := range jobs {
+			job.holder.Health.RecordFailure(err, time.Now())
+		}
+	}
+	return err == nil
+}
+
+// place has t place p, or the next healthy holder of the slot if that fails. It reports success.
+// A Placer does not tell a missing shard from other refusals.
+func (x *Placing) place(ctx context.Context, src *Source, t *blob.Target, p *shard.Placement) bool {
+	for {
+		err := x.p.Place(ctx, t.Node, p)
+		if oerr.Is(err, oerr.Unavailable) { // else it may have been the client that did not answer
+			t.Health.RecordFailure(err, time.Now())
+		}
+		if err == nil || t.Next == nil || x.r.rank(src, t.Next, time.Now()) > rankGood {
+			return err == nil
+		}
+		t = t.Next
+		next := *p
+		next.Read.Ref = t.Ref
+		p = &next
+	}
+}

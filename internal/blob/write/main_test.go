@@ -1,9 +1,0 @@
-package write_test
-
-import (
-	"testing"
-
-	"objstore/internal/blob/blobtest"
-)
-
-func TestMain(m *testing.M) { blobtest.Main(m) }
