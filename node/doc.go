@@ -11,7 +11,8 @@
 //  3. storage.go opens each drive with its shard store and its Raft host (internal/storage).
 //  4. services.go builds the object engine and repair (engine.go), replication (replication.go) and
 //     the admin API (internal/control, internal/health, internal/keys). guard.go waits until no
-//     other process acts as this node. Only then are clients served.
+//     other process acts as this node. Only then are clients served. On data below format.Serving,
+//     gate.go holds back clients and upkeep until the operator finalizes.
 //
 // Commands that work without a running node enter through init.go, recover.go (internal/recovery)
 // and machine.go.

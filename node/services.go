@@ -176,7 +176,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	handle(wire.MethodOutliers, wire.RoleNode, v.outliers.Handle)
 	handle(wire.MethodBacklogErrors, wire.RoleNode, v.backlogs.Handle)
 	handle(wire.MethodClock, wire.RoleNode, s.clocks.Handle)
-	v.repair.ServeMoves(handle)
+	v.repair.ServeMoves(s.handleWhileServing)
 	s.member.Serve(handle)
 	s.guard.Attach(s.guardDeps(v), handle)
 	v.mirror.Serve(handle)
@@ -230,22 +230,27 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.onClose(gossip.Close)
 	p.background(ctx, func(ctx context.Context) { s.transport.WatchPorts(ctx, gossip) })
 	p.essential(ctx, func(ctx context.Context) error { return s.member.Run(ctx, s.group0, s.drives, p.cfg.Forsake) })
-	p.essential(ctx, v.controller.Run)
-	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.control.Run, v.fabric.Run, v.renewer.Run, v.authority.Run,
-		v.authority.RetryProviders, v.outliers.Run, v.backlogs.Run, s.clocks.Run,
-		control.NewRebalancer(v.control, s.hosts.Clock().Now).Run, v.traffic.Run, v.sealer.Run, v.preflight.Run, v.masterKeys.Run,
+	p.background(ctx, s.keeper.Run, v.mirror.Run, v.fabric.Run, v.renewer.Run, v.authority.Run, s.clocks.Run, v.traffic.Run, v.preflight.Run)
+	p.essential(ctx, func(ctx context.Context) error {
+		if !s.gate.wait(ctx) {
+			return nil
+		}
+		return v.controller.Run(ctx)
+	})
+	p.background(ctx, s.gate.behind(v.tasks.Run, v.repair.Run, v.cursors.Run, v.control.Run, v.authority.RetryProviders, v.outliers.Run,
+		v.backlogs.Run, control.NewRebalancer(v.control, s.hosts.Clock().Now).Run, v.sealer.Run, v.masterKeys.Run,
 		func(ctx context.Context) { s.load.Run(ctx, s.id.Node.ID, s.group0.View, s.transport.Client().Send) },
-		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.leaderHints(v.outliers)) })
+		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.leaderHints(v.outliers)) })...)
 	if err := p.serveClients(ctx, ports, s, v); err != nil {
 		return err
 	}
-	p.background(ctx, v.replication.Run) // replication reads through the S3 handler
-	p.background(ctx, func(ctx context.Context) {
+	p.background(ctx, s.gate.behind(v.replication.Run)...) // replication reads through the S3 handler
+	p.background(ctx, s.gate.behind(func(ctx context.Context) {
 		select {
 		case <-s.formed:
 			showFormed(p.cfg.Out, s.group0.View(), s.id.Node)
 		case <-ctx.Done():
 		}
-	})
+	})...)
 	return nil
 }

@@ -77,6 +77,7 @@ type storage struct {
 
 	replication atomic.Pointer[replication.Service] // nil until the services exist, which is after the hosts have started
 
+	gate       *gate
 	formed     chan struct{} // closed when the view first shows a formed cluster
 	publishing sync.Mutex    // several replicas of group 0 may publish views
 	resizing   sync.Mutex    // several drives may open at once
@@ -86,7 +87,7 @@ func (p *process) openStorage(ctx context.Context, ports *ports, o *owner) (*sto
 	cfg := p.cfg
 	self := o.Node.ID
 	count := len(o.folders.Entries)
-	s := &storage{id: o.Identity, formed: make(chan struct{})}
+	s := &storage{id: o.Identity, gate: newGate(), formed: make(chan struct{})}
 	// The cluster map says where the other nodes are, and it comes from them. No constructor calls view.
 	view := func() *cluster.View { return s.group0.View() }
 	s.member = membership.New(o.Identity, view, func(moved ident.Node) { s.transport.Reset(moved) }, cfg.Log)
@@ -166,6 +167,7 @@ func (s *storage) publish(ports *ports, v *cluster.View) {
 	if !s.group0.Publish(v) {
 		return
 	}
+	s.gate.follow(v)
 	ports.rdma.Follow(v)
 	s.keeper.Wake()
 	s.drives.Wake()

@@ -151,6 +151,8 @@ func (u *Unwell) Unwrap() error { return u.Err }
 // Health answers /-/live, /-/ready and /-/cluster: nil is 200, an error is 503. What the error says goes to the log; the
 // asker sees the Reason of an *Unwell.
 type Health interface {
+	// Serving is asked before every S3 request. An error refuses the request with 503, and an *Unwell says why.
+	Serving(ctx context.Context) error
 	Live(ctx context.Context) error
 	Ready(ctx context.Context) error
 	Cluster(ctx context.Context) error

@@ -186,6 +186,9 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	err := func() error {
 		defer q.w.slot.release()
+		if err := h.deps.Health.Serving(r.Context()); err != nil {
+			return notServing(err)
+		}
 		return run(path, raw)
 	}()
 	if err != nil { // without the slot: a refusal may take as long as its client likes, who may be anybody

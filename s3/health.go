@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"net/http"
 	"time"
+
+	"objstore/s3/apierr"
 )
 
 // tellEvery is the least time between two log lines on failed checks.
@@ -31,6 +33,15 @@ func unwell(err error) string {
 		Reason string `json:"reason"`
 	}{"unavailable", u.Reason})
 	return string(b) + "\n"
+}
+
+// notServing is the refusal of a request that Health.Serving has not let through.
+func notServing(err error) error {
+	refusal := &apierr.Error{Code: apierr.ServiceUnavailable, Err: err}
+	if u, ok := errors.AsType[*Unwell](err); ok {
+		refusal.Detail = "This node does not serve requests yet, because " + u.Reason + "."
+	}
+	return refusal
 }
 
 // mayTell bounds the log lines that askers without a credential can cause.

@@ -19,10 +19,12 @@ import (
 )
 
 type fakeHealth struct {
-	err   error
-	ready atomic.Int32 // checks
+	err        error
+	ready      atomic.Int32 // checks
+	notServing error
 }
 
+func (h *fakeHealth) Serving(context.Context) error { return h.notServing }
 func (h *fakeHealth) Live(context.Context) error    { return nil }
 func (h *fakeHealth) Ready(context.Context) error   { h.ready.Add(1); return h.err }
 func (h *fakeHealth) Cluster(context.Context) error { return h.err }

@@ -13,6 +13,10 @@ const (
 	Newest = 5 // new clusters start here
 )
 
+// Serving is the lowest level at which a node serves. Below it, a node only opens its data and waits for the operator
+// to finalize, so serving code needs no branch for a lower level. It is never above the last release's level.
+const Serving = 5
+
 // Frozen is the newest level that has been released, in release 0.5. Nothing may be added to it or to a lower level.
 // It rises with releases, so code and tests that mean one particular level use a feature's constant.
 const Frozen = 5

@@ -34,7 +34,7 @@ func features(t *testing.T) map[string][]string {
 	}
 	byLevel := map[string][]string{}
 	for _, name := range pkg.Scope().Names() {
-		if c, ok := pkg.Scope().Lookup(name).(*types.Const); ok && !slices.Contains([]string{"Oldest", "Newest", "Frozen"}, name) {
+		if c, ok := pkg.Scope().Lookup(name).(*types.Const); ok && !slices.Contains([]string{"Oldest", "Newest", "Serving", "Frozen"}, name) {
 			byLevel[c.Val().String()] = append(byLevel[c.Val().String()], name)
 		}
 	}

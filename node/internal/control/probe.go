@@ -90,6 +90,14 @@ func (p *probed) run(life context.Context, limit time.Duration, check func(conte
 // Live implements s3.Health: the process answers.
 func (p *Probes) Live(context.Context) error { return nil }
 
+// Serving implements s3.Health: the cluster's format level allows requests.
+func (p *Probes) Serving(ctx context.Context) error {
+	if err := cluster.RequireServing(ctx, p.node.deps.Source); err != nil {
+		return &s3.Unwell{Reason: oerr.Message(err), Err: err}
+	}
+	return nil
+}
+
 // Ready implements s3.Health: a load balancer should send requests to this node. What fails through
 // every node alike, such as full drives or a few groups without a quorum, does not count: taking all
 // nodes out would also stop the reads and deletes that still work.
@@ -119,6 +127,8 @@ func forming(v *cluster.View) error {
 func (s *Service) probeReady(ctx context.Context) error {
 	v := s.deps.Source.View()
 	switch {
+	case v.NeedsFinalize():
+		return &s3.Unwell{Reason: v.FinalizeAdvice()}
 	case !s.deps.Members.Registered():
 		return &s3.Unwell{Reason: "this node is starting: it has not registered with the cluster yet"}
 	case !v.Formed:
@@ -233,6 +243,9 @@ func (s *Service) probeCluster(ctx context.Context, writes bool) error {
 	v, err := s.deps.Source.Sync(ctx)
 	if err != nil {
 		return because("the cluster's configuration has no quorum", err)
+	}
+	if v.NeedsFinalize() {
+		return &s3.Unwell{Reason: v.FinalizeAdvice()}
 	}
 	if !v.Formed {
 		return forming(v)

@@ -21,6 +21,9 @@ const (
 	raiseTimeout = 15 * time.Second // for all members to rewrite their folders' identities
 )
 
+// lostNodeAdvice is the way forward for a cluster that does not serve, and therefore cannot replace a node.
+const lostNodeAdvice = "If a node is lost for good, stop the others and run objstore recover --lost NODE (docs/operations/upgrade.md)"
+
 // UpgradeStatus implements admin.Upgrader. It needs no quorum.
 func (s *Service) UpgradeStatus(ctx context.Context) (admin.Upgrade, error) {
 	v := s.deps.Source.View()
@@ -51,7 +54,9 @@ func (s *Service) upgradeStatus(ctx context.Context, v *cluster.View) admin.Upgr
 func (s *Service) FinalizeUpgrade(ctx context.Context) (admin.Upgrade, error) {
 	const op = "upgrade.finalize"
 	v, err := s.deps.Source.Sync(ctx)
-	if err != nil {
+	if err != nil && s.deps.Source.View().NeedsFinalize() {
+		return admin.Upgrade{}, oerr.Errorf(op, oerr.KindOf(err), "%s. Start every node. %s", oerr.Message(err), lostNodeAdvice)
+	} else if err != nil {
 		return admin.Upgrade{}, oerr.Wrap(op, err)
 	}
 	u := s.upgradeStatus(ctx, v)
@@ -59,8 +64,12 @@ func (s *Service) FinalizeUpgrade(ctx context.Context) (admin.Upgrade, error) {
 		return u, nil
 	}
 	if blockers := u.Blockers(); len(blockers) > 0 {
+		advice := "Every node must be running the newer objstore"
+		if v.NeedsFinalize() {
+			advice += ". " + lostNodeAdvice
+		}
 		return admin.Upgrade{}, oerr.Errorf(op, oerr.PreconditionFailed,
-			"cannot finalize format level %d: %s. Every node must be running the newer objstore", u.Target, strings.Join(blockers, "; "))
+			"cannot finalize format level %d: %s. %s", u.Target, strings.Join(blockers, "; "), advice)
 	}
 	u.Nodes = callAll(ctx, v, askTimeout, func(ctx context.Context, id ident.Node) (versionReport, error) {
 		return decodeVersion(s.deps.Caller.Call(ctx, id, wire.MethodVersion, []byte(checkFolders)))
@@ -96,7 +105,7 @@ func unraised(u admin.Upgrade) []string {
 	var blockers []string
 	for _, n := range u.Nodes {
 		if n.FolderFormat < u.Target {
-			blockers = append(blockers, "node "+n.Name+" has no usable data folder: restart it with a working drive, or replace the node")
+			blockers = append(blockers, "node "+n.Name+" has no usable data folder: restart it with a working drive, or give it up with objstore recover --lost")
 		}
 	}
 	return blockers

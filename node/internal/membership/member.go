@@ -12,7 +12,6 @@ import (
 	"objstore/cluster"
 	"objstore/cluster/gossip"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -111,8 +110,8 @@ func (m *Member) Run(ctx context.Context, source cluster.Source, drives Drives, 
 	m.registered.Store(true)
 	drives.SetRegistered()
 	m.log.Info("registered in group 0", "index", m.view().Index)
-	if err := m.view().Require(format.Moves, "OBJ_RACK"); err != nil && m.id.rack != "" {
-		m.log.Warn("this node's rack will be recorded after the upgrade", "error", err)
+	if v := m.view(); v.NeedsFinalize() {
+		m.log.Warn("not serving: " + v.FinalizeAdvice())
 	}
 	var saved folder.Seeds
 	for rackRecorded := false; ; {

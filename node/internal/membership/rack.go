@@ -4,17 +4,16 @@ import (
 	"context"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/node/internal/retrylog"
 )
 
-// recordRack makes the cluster map show this node's rack. It reports false while the format level is too low for that.
+// recordRack makes the cluster map show this node's rack. It reports false until the cluster serves.
 func (m *Member) recordRack(ctx context.Context, source cluster.Source) (done bool) {
 	v, self := m.view(), m.id.Node.ID
 	if v.Nodes[self].Rack == m.id.rack {
 		return true
 	}
-	if v.Format < format.Moves {
+	if v.NeedsFinalize() {
 		return false
 	}
 	if m.id.rack == "" && v.RequiresRack() {

@@ -11,7 +11,6 @@ import (
 	"objstore/cluster/pki"
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/node/internal/membership/firststart"
 	"objstore/node/internal/storage/folder"
@@ -59,7 +58,7 @@ func (id *Identity) checkNotRemoved() error {
 }
 
 func removedIn(v *cluster.View, id ident.Node) bool {
-	return v.Format >= format.Moves && v.Nodes[id] != nil && v.Nodes[id].Removed
+	return v.Nodes[id] != nil && v.Nodes[id].Removed
 }
 
 // StopIfRemoved calls stop when the cluster has removed this node, and then marks the data folders. It ends with ctx.
@@ -90,9 +89,6 @@ func (m *Member) removed(ctx context.Context, source cluster.Source, turn int) b
 	if m.Registered() {
 		call, cancel := context.WithTimeout(ctx, removalCheck)
 		defer cancel()
-		if m.view().Format < format.Moves {
-			return false
-		}
 		if v, err := source.Sync(call); err == nil {
 			return removedIn(v, self)
 		}

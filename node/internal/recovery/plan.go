@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/metadata/host"
@@ -113,13 +114,19 @@ func (n *Node) plan(ctx context.Context, s *survey, o Options, now time.Time) (*
 		return nil, err
 	}
 	newKeys := n.reissued && !bytes.Equal(n.creds.CACert, before.Secrets().CACert)
-	if !newKeys && !slices.ContainsFunc(p.groups, func(g groupPlan) bool { return g.source != cluster.SourceMajority }) &&
+	// A cluster that does not serve cannot replace a node, and cannot be finalized without it.
+	stranded := p.level < format.Serving && len(p.record.Lost) > 0
+	if !newKeys && !stranded && !slices.ContainsFunc(p.groups, func(g groupPlan) bool { return g.source != cluster.SourceMajority }) &&
 		!slices.ContainsFunc(s.survivors, func(v *survivor) bool { return v.Recovery.Pending }) {
 		if unused := p.unusedBackupNotes(); len(unused) > 0 {
 			return nil, errors.New(strings.Join(unused, "\n"))
 		}
 		if before.Recovering() && len(p.record.Lost) == 0 {
 			return nil, ErrRecovered
+		}
+		if p.level < format.Serving {
+			return nil, errors.New("no node is lost and every metadata group has a majority, so there is nothing to recover: " +
+				"start the nodes, and run objstore admin upgrade finalize")
 		}
 		return nil, errors.New("every metadata group still has a majority, so there is nothing to recover: " +
 			"start the nodes, and replace what is lost (docs/operations/failures.md)")

@@ -137,7 +137,7 @@ func (s *Server) Start(d Deps) error {
 	if err != nil {
 		return err
 	}
-	a, err := admin.New(admin.Config{Authorize: adminGuard{verifier, d.Authority}.authorize, Audit: d.Audit, Authority: d.Authority, Buckets: d.Buckets,
+	a, err := admin.New(admin.Config{Authorize: whileServing(d.Health, adminGuard{verifier, d.Authority}.authorize), Audit: d.Audit, Authority: d.Authority, Buckets: d.Buckets,
 		Metrics: d.Registry, Settings: set, Pprof: set.AdminRuntime, Upgrader: d.Upgrader}, d.Admin)
 	if err != nil {
 		return err

@@ -9,7 +9,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/node/internal/storage/folder"
@@ -43,7 +42,7 @@ func (d *drive) follow() (pending bool, err error) {
 		err = errors.Join(d.raiseFormat(d.ctx, max(v.Format, d.m.level.Load())), d.noteStart(), d.noteDoubt())
 	}
 	err = errors.Join(err, d.applyMap(v))
-	if !registered || d.obsolete() {
+	if !registered || d.obsolete() || v.NeedsFinalize() {
 		return false, err
 	}
 	ctx, cancel := context.WithTimeout(d.ctx, proposalTimeout)
@@ -117,8 +116,8 @@ func (d *drive) applyMap(v *cluster.View) error {
 		}
 		d.mapFenced = true
 		return shards.Fence(d.Drive, errMapFence)
-	case d.mustFence(v) != nil:
-		return shards.Fence(d.Drive, d.mustFence(v))
+	case d.mustFence() != nil:
+		return shards.Fence(d.Drive, d.mustFence())
 	case !d.mapFenced || mapped == nil || mapped.State != cluster.DriveActive || mapped.Incarnation != d.Incarnation:
 		return nil
 	}
@@ -131,15 +130,14 @@ func (d *drive) applyMap(v *cluster.View) error {
 }
 
 // mustFence returns the fault for which the drive has to be fenced in group 0.
-func (d *drive) mustFence(v *cluster.View) error {
+func (d *drive) mustFence() error {
 	if err := d.broken(); err != nil {
 		return err
 	}
 	if f := d.failure(); f != nil {
 		return errors.New(f.Cause)
 	}
-	// Before the upgrade is finalized, only a fence moves damaged replicas.
-	if (d.m.registered.Load() && v.Format < format.FreshReplicaIDs) || d.erasedTooOften() {
+	if d.erasedTooOften() {
 		return d.damage
 	}
 	return nil
@@ -161,12 +159,11 @@ func (d *drive) reportFences(ctx context.Context, v *cluster.View) error {
 		} else if own {
 			failure = d.failure()
 		}
-		if failure == nil && (!own || d.mustFence(v) == nil) {
+		if failure == nil && (!own || d.mustFence() == nil) {
 			continue
 		}
 		fence := FenceCommand(mapped)
 		switch {
-		case v.Format < format.FailedMounts:
 		case own && d.broken() != nil:
 			fence.Drive.FailedMount = string(d.mount.ID)
 		case failure != nil:

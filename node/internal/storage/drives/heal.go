@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata/host"
@@ -66,7 +65,7 @@ func (d *drive) erasedTooOften() bool {
 }
 
 func (d *drive) eraseStore(v *cluster.View) error {
-	if d.mustFence(v) != nil && !fencedIn(v, d.Folder) {
+	if d.mustFence() != nil && !fencedIn(v, d.Folder) {
 		return nil // the fence comes first, or the next step would not know of the damage
 	}
 	d.inventoried = false // the damage may be newer than the last inventory
@@ -97,7 +96,7 @@ func (d *drive) retire(ctx context.Context, v *cluster.View, damaged []replicas.
 			list = append(list, cluster.RetiredReplica{Group: r.Group, ID: r.Replica.ID})
 		}
 	}
-	if len(list) == 0 || v.Format < format.FreshReplicaIDs {
+	if len(list) == 0 {
 		return nil
 	}
 	_, err := d.m.cfg.Source.Exec(ctx, &cluster.Command{Op: cluster.OpRetireReplicas, RequestID: ident.New(),

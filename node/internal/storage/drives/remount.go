@@ -80,7 +80,7 @@ func (d *drive) takeBack(ctx context.Context, v *cluster.View) error {
 			return err
 		}
 	}
-	if !d.mayLift(v) || d.mustFence(v) != nil {
+	if !d.mayLift(v) || d.mustFence() != nil {
 		return nil
 	}
 	if err := d.recheck(remounted); err != nil {

@@ -9,7 +9,6 @@ import (
 	"objstore/cluster"
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata/host"
 )
@@ -96,9 +95,6 @@ func nextLeader(v *cluster.View, s *host.GroupStatus, hints Hints, cutOff bool) 
 	fit := bestSuccessor(v, s, hints.fit)
 	if hints.Slow(s.LeaderOn, host.ReplicaDrive(s.Replica)) && caughtUp(fit) && s.Full[fit] <= s.Full[s.Replica] {
 		return fit, true
-	}
-	if s.Group == 0 && v.Format < format.Moves {
-		return 0, false
 	}
 	reachable := bestSuccessor(v, s, func(node ident.Node, _ uint64) bool { return !hints.Severed(node) })
 	if !mayLead(v, s.Replica) {

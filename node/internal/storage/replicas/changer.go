@@ -21,7 +21,7 @@ const (
 	opCreate  changeOp = "create"
 	opAdd     changeOp = "add"
 	opPromote changeOp = "promote"
-	opDemote  changeOp = "demote" // from format.Moves on
+	opDemote  changeOp = "demote"
 	opRemove  changeOp = "remove"
 )
 

@@ -10,7 +10,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata/host"
 )
@@ -52,6 +51,12 @@ func (k *Keeper) Run(ctx context.Context) {
 	var without time.Time // since when the node has had no replica of group 0
 	for {
 		v := k.source.View()
+		if v.NeedsFinalize() { // The keeper does not wait at the node's gate, because it also works without a view.
+			if !retry.Wait(ctx, k.wake, keeperIdle) {
+				return
+			}
+			continue
+		}
 		err := k.createFounders(ctx, v)
 		pending, dropErr := k.dropRemoved(ctx, v, time.Now())
 		err = errors.Join(err, dropErr, k.leaveFullDrives(ctx, v, time.Now()))
@@ -128,7 +133,7 @@ func (k *Keeper) dropRemoved(ctx context.Context, v *cluster.View, now time.Time
 			leader := func() (host.GroupStatus, error) { return k.changer.Status(ctx, s.Group) }
 			drop := left(v, &s, leader)
 			key := replicaKey{s.Group, s.Replica}
-			if !drop && v.Format >= format.Moves && s.Group != 0 && s.Applied == 0 {
+			if !drop && s.Group != 0 && s.Applied == 0 {
 				// A learner that was removed before it received anything never hears of that.
 				empty[key] = cmp.Or(k.emptySince[key], now)
 				drop = now.Sub(empty[key]) >= emptyGrace && unknownToLeader(&s, leader)
@@ -136,7 +141,7 @@ func (k *Keeper) dropRemoved(ctx context.Context, v *cluster.View, now time.Time
 			if drop {
 				errs = append(errs, d.DestroyReplica(ctx, s.Group, s.Replica))
 			}
-			pending = pending || (!drop && v.Format >= format.Moves)
+			pending = pending || !drop
 		}
 	}
 	k.emptySince = empty

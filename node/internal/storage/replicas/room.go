@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -102,7 +101,7 @@ func (h *Hosts) SetFree(id ident.Drive, free, reserve int64) (ballast bool) {
 func (k *Keeper) leaveFullDrives(ctx context.Context, v *cluster.View, now time.Time) error {
 	cfg := &k.hosts.cfg
 	after := cfg.Settings.RebuildAfter
-	if after == 0 || v.Format < format.FreshReplicaIDs || v.Recovering() {
+	if after == 0 || v.Recovering() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
