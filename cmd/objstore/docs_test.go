@@ -97,7 +97,7 @@ func (d docCommand) check() error {
 //test:norace
 func TestDocumentedCommandsParse(t *testing.T) {
 	root := os.DirFS("../..")
-	pages := []string{"README.md"}
+	pages := []string{"README.md", "CHANGELOG.md"}
 	err := fs.WalkDir(root, "docs", func(name string, _ fs.DirEntry, err error) error {
 		if path.Ext(name) == ".md" {
 			pages = append(pages, name)

@@ -23,7 +23,7 @@ func TestUninstallSaysWhenItFindsNothing(t *testing.T) {
 // The programs are empty files, so that nothing is built.
 func TestTheManualAndThePlaybooksAreInstalledWhole(t *testing.T) {
 	dir := t.TempDir()
-	mustShell(t, repository, `mkdir "$1/tree"; cp -r deploy docs README.md LICENSE "$1/tree"; cd "$1/tree"
+	mustShell(t, repository, `mkdir "$1/tree"; cp -r deploy docs README.md CHANGELOG.md LICENSE "$1/tree"; cd "$1/tree"
 		mkdir -p bin/completions deploy/ansible/roles/a/b deploy/ansible/secrets
 		deploy/install --sources | grep ^bin/ | xargs touch
 		echo text >'deploy/ansible/roles/a/b/two words.yml'; install /dev/null deploy/ansible/roles/a/script
@@ -33,7 +33,7 @@ func TestTheManualAndThePlaybooksAreInstalledWhole(t *testing.T) {
 	mustShell(t, dir, run) // an upgrade finds the links in place
 	mustShell(t, dir, `cd staged/opt/share/doc/objstore
 		test ! -e deploy/ansible/secrets; rm -r "$1/tree/deploy/ansible/secrets"
-		for path in README.md LICENSE docs deploy/ansible deploy/prometheus; do diff -r -x '.*' "$1/tree/$path" $path; done
+		for path in README.md CHANGELOG.md LICENSE docs deploy/ansible deploy/prometheus; do diff -r -x '.*' "$1/tree/$path" $path; done
 		test -x deploy/ansible/roles/a/script -a ! -x README.md
 		touch deploy/ansible/my-inventory`, dir)
 

@@ -103,7 +103,7 @@ func checkFreshInstall(c *container, m manager) {
 		test -s objstore/haproxy/https.cfg -a -s objstore/nginx/https.conf
 		grep -q 'Apache License' doc/objstore/copyright
 		cd doc/objstore
-		test -s README.md -a -s LICENSE -a -s docs/operations/install.md -a -s deploy/grafana/objstore.json`)
+		test -s README.md -a -s CHANGELOG.md -a -s LICENSE -a -s docs/operations/install.md -a -s deploy/grafana/objstore.json`)
 
 	notices := c.run("grep ^======== /usr/share/doc/objstore/THIRD-PARTY-NOTICES")
 	modules := mustShell(c.T, repository, `go version -m "$1" | awk '$1 == "dep" { print $2 "@" $3 }'`, filepath.Join("/proc", c.pid, "root", "usr/bin/objstore"))
