@@ -289,10 +289,8 @@ func limitMemory(ctx context.Context, e env, s *config.Settings) {
 		debug.SetMemoryLimit(s.MemoryLimitBytes)
 	}
 	if e.get("GOGC") == "" {
-		debug.SetGCPercent(s.GCPercent)
-		if e.get("OBJ_GC_PERCENT") == "" {
-			go limitGarbage(ctx, s)
-		}
+		debug.SetGCPercent(maxGCPercent)
+		go limitGarbage(ctx, s)
 	}
 }
 

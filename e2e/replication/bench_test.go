@@ -169,7 +169,7 @@ func (r *rig) compareWithMigrate(count int, size int64, drainFirst bool) (drain,
 // The metadata cache has its smallest size, because any read of a larger bucket fills more of it.
 // The collector runs early, because a short drain would not use up its usual allowance of garbage.
 func (r *rig) measureMemory(count int, size int64) {
-	p := r.objstorePair("OBJ_META_CACHE_BYTES=8MiB", "OBJ_GC_PERCENT=100")
+	p := r.objstorePair("OBJ_META_CACHE_BYTES=8MiB", "GOGC=100")
 	r.buildBacklog(p, count, size)
 	r.Check(p.from.Stop())
 	r.restart(p.from)

@@ -53,6 +53,8 @@ func TestProblemsAreNamed(t *testing.T) {
 	}{
 		{"OBJ_SHARD_TSL=off", []string{"OBJ_SHARD_TSL", "no such setting", "OBJ_SHARD_TLS?"}},
 		{"OBJ_COMPLETELY_DIFFERENT=1", []string{"OBJ_COMPLETELY_DIFFERENT", "objstore config"}},
+		{"OBJ_GC_PERCENT=100", []string{"OBJ_GC_PERCENT", "was removed", "GOGC"}},
+		{"OBJ_S3_RDMA_HOP_LIMIT=", []string{"OBJ_S3_RDMA_HOP_LIMIT", "was removed; unset it"}},
 		{"OBJ_=1", []string{"OBJ_:", "no such setting"}},
 		{"OBJ_SHARD_TLS=maybe", []string{"OBJ_SHARD_TLS", `"maybe"`, "on or off"}},
 		{"OBJ_SHARD_TLS=", []string{"OBJ_SHARD_TLS", `""`, "on or off"}},

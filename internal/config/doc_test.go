@@ -20,8 +20,7 @@ const (
 		RACK REBUILD_AFTER S3_DOMAIN S3_ETAG AUDIT_LOG LOG_FORMAT`
 	advancedSettings = `PUT_BUFFER_BYTES GET_BUFFER_BYTES SHARD_BUFFER_BYTES PUT_GRACE HEDGE_AFTER
 		DIAL_TIMEOUT RETRY_DEADLINE REPAIR_AGE REPAIR_CONCURRENCY DRIVE_WORKERS DRIVE_SEGMENT_BYTES
-		DRIVE_BALLAST_BYTES LIFECYCLE_DAY`
-	deprecatedSettings = `GC_PERCENT META_LOG_ENTRIES S3_RDMA_HOP_LIMIT`
+		DRIVE_BALLAST_BYTES META_LOG_ENTRIES LIFECYCLE_DAY`
 )
 
 const docTableHead = "| Setting | Default | Accepted | Description |\n|---|---|---|---|\n"
@@ -32,7 +31,7 @@ const docTableHead = "| Setting | Default | Accepted | Description |\n|---|---|-
 func TestTheTableInTheDocsIsCurrent(t *testing.T) {
 	rest := table(Default())
 	for _, section := range []struct{ name, settings string }{
-		{"common", commonSettings}, {"advanced", advancedSettings}, {"deprecated", deprecatedSettings},
+		{"common", commonSettings}, {"advanced", advancedSettings},
 	} {
 		text := docTableHead
 		for name := range strings.FieldsSeq(section.settings) {

@@ -99,7 +99,21 @@ func (s *Settings) check(refused map[string]bool) []error {
 	return problems
 }
 
+// removedAdvice says what to do about a setting that an earlier release had. It is "" for other names.
+func removedAdvice(name string) string {
+	switch name {
+	case "OBJ_GC_PERCENT":
+		return "unset it, or give its value to GOGC instead"
+	case "OBJ_S3_RDMA_HOP_LIMIT":
+		return "unset it, because the hop limit is always 64"
+	}
+	return ""
+}
+
 func unknown(name string, rows []entry) error {
+	if advice := removedAdvice(name); advice != "" {
+		return fmt.Errorf("%s: this setting was removed; %s", name, advice)
+	}
 	best, distance := "", maxNameDistance+1
 	for _, e := range rows {
 		if d := editDistance(name, e.name); d < distance {

@@ -22,16 +22,15 @@ type Settings struct {
 	S3ETag             string // "md5" or "fast"
 	RootAccessKey      string // "" generates one; used only when a cluster is made
 	RootSecretKey      string
-	MaxRequests        int    // S3 requests served at once
-	S3RDMA             string // "auto" or "off"
-	S3RDMADecline      string // "error" or "ok"
-	S3RDMADevices      string // ParseRDMAPorts reads it
-	S3RDMAPeer         string // "address" or "network"
-	S3RDMANetworks     string // ParseNetworks reads it
-	S3RDMALocal        string // "deny" or "allow"
-	S3RDMADCKey        string // ParseDCKey reads it
-	S3RDMATrafficClass int    // DSCP<<2 | ECN, or Auto
-	S3RDMAHopLimit     int
+	MaxRequests        int           // S3 requests served at once
+	S3RDMA             string        // "auto" or "off"
+	S3RDMADecline      string        // "error" or "ok"
+	S3RDMADevices      string        // ParseRDMAPorts reads it
+	S3RDMAPeer         string        // "address" or "network"
+	S3RDMANetworks     string        // ParseNetworks reads it
+	S3RDMALocal        string        // "deny" or "allow"
+	S3RDMADCKey        string        // ParseDCKey reads it
+	S3RDMATrafficClass int           // DSCP<<2 | ECN, or Auto
 	S3RDMATimeout      int           // code: an answer nominally takes at most 4.096 µs × 2^code
 	S3RDMABufferBytes  int64         // staging memory, registered at start
 	S3RDMADirect       string        // auto, on or off: nodes that hold a body place it themselves
@@ -51,7 +50,6 @@ type Settings struct {
 	ShardBufferBytes int64 // buffers of shards that other nodes write and read here
 	MetaCacheBytes   int64 // block caches and log entries of the metadata stores, and shard index caches, all drives
 	MemoryLimitBytes int64 // soft limit of the Go heap; 0 leaves it to GOMEMLIMIT
-	GCPercent        int   // heap growth between collections, per cent
 
 	ChangeLogBytes int64 // limit of each bucket's change log
 

@@ -116,8 +116,6 @@ func memoryTable(s *Settings) []entry {
 			"Memory for the metadata and shard index caches of all drives. Each drive uses at least 60 MiB for metadata regardless.")),
 		s.derivable(&s.auto.memoryLimit, bytesEntry("OBJ_MEMORY_LIMIT_BYTES", &s.MemoryLimitBytes, 448*mib, 0, 16*tib,
 			"Soft memory limit of the Go runtime. With 0, only GOMEMLIMIT applies.")),
-		intEntry("OBJ_GC_PERCENT", &s.GCPercent, 200, 10, 10_000,
-			"Heap growth, in percent, that triggers a garbage collection."),
 	}
 }
 
@@ -242,8 +240,6 @@ func s3RDMATable(s *Settings) []entry {
 			"The shortest request timeout among your RDMA clients. If this exceeds a client's real timeout, a transfer can access a buffer that the client has reused.").shared(),
 		choiceEntry("OBJ_S3_RDMA_PROXIES", &s.S3RDMAProxies, "possible",
 			"Whether TCP proxies stand between RDMA clients and this node. In a long transfer, the node sends `100 Continue` to learn whether the client still waits, which works only without a proxy. `possible` does so only if the connection comes from the client's RDMA address, `none` for any address, and `always` never.", "possible", "none", "always"),
-		intEntry("OBJ_S3_RDMA_HOP_LIMIT", &s.S3RDMAHopLimit, 64, 1, 255,
-			"Hop limit of RDMA packets to clients."),
 		intEntry("OBJ_S3_RDMA_TIMEOUT", &s.S3RDMATimeout, 14, 8, 18,
 			"Acknowledgement timeout before each of the adapter's six retries. A value of n nominally means 4.096 µs × 2^n. ConnectX firmware treats 8 to 16 alike, and gives up after about 3 s in all."),
 		s.derivable(&s.auto.staging, bytesEntry("OBJ_S3_RDMA_BUFFER_BYTES", &s.S3RDMABufferBytes, baseStagingBytes, 16*mib, maxBufferBytes,

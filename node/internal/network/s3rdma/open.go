@@ -26,7 +26,7 @@ func (s *Service) openClientRDMA(ctx context.Context, c *clientRDMA, cfg dc.Conf
 	staging, err := s.stagingFor(c.fabric, cfg.StagingBytes, near)
 	if err == nil {
 		c.conns, err = rc.Open(ctx, rc.Config{Ports: cfg.Ports, Classes: cfg.Classes, PKey: cfg.PKey, EthernetOnly: cfg.EthernetOnly,
-			HopLimit: cfg.HopLimit, Timeout: cfg.Timeout, Buffers: cfg.Buffers, Paths: cfg.Paths}, staging, s.connectionEvent)
+			Timeout: cfg.Timeout, Buffers: cfg.Buffers, Paths: cfg.Paths}, staging, s.connectionEvent)
 	}
 	switch {
 	case err == nil:

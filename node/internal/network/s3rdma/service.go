@@ -195,7 +195,7 @@ func clientRDMAConfig(s *config.Settings) (dc.Config, mover.Rule, error) {
 	ports, err1 := config.ParseRDMAPorts(s.S3RDMADevices)
 	networks, err2 := config.ParseNetworks(s.S3RDMANetworks)
 	key, err3 := config.ParseDCKey(s.S3RDMADCKey)
-	cfg := dc.Config{Key: key, HopLimit: uint8(s.S3RDMAHopLimit), Timeout: uint8(s.S3RDMATimeout),
+	cfg := dc.Config{Key: key, Timeout: uint8(s.S3RDMATimeout),
 		StagingBytes: s.S3RDMABufferBytes, PKey: s.S3RDMAPKey, EthernetOnly: s.S3RDMAInfiniBand != "trusted"}
 	for _, p := range ports {
 		cfg.Ports = append(cfg.Ports, dc.Port{Device: p.Device, Number: p.Port, Addr: p.Addr})
