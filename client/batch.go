@@ -20,7 +20,7 @@ import (
 const MaxBatch = batchget.MaxEntries
 
 // ErrNoBatches means that the server does not know batched GETs.
-var ErrNoBatches = errors.New("the server does not support batched GETs; upgrade objstore, or use Get and Head")
+var ErrNoBatches = errors.New("the server does not support batched GETs; use Get and Head")
 
 // BatchEntry names an object, or a range of one, and its place in the buffer.
 type BatchEntry struct {
@@ -150,7 +150,7 @@ func batchCall(bucket string, request *batchget.Request) (call, error) {
 	}
 	body, err := json.Marshal(request)
 	sum := sha256.Sum256(body)
-	q := call{method: http.MethodPost, bucket: bucket, query: batchget.Query + "=", body: body, hash: hex.EncodeToString(sum[:]), reads: true, batch: true}
+	q := call{method: http.MethodPost, bucket: bucket, query: batchget.Query + "=", body: body, hash: hex.EncodeToString(sum[:]), reads: true}
 	return q.with("content-type", "application/json"), err
 }
 
@@ -159,8 +159,6 @@ func lacksBatches(e *Error) bool {
 	switch e.Code {
 	case "NotImplemented", "MethodNotAllowed", "MalformedPOSTRequest", "PreconditionFailed":
 		return true
-	case "AccessDenied": // for a user who may only read
-		return strings.Contains(e.Message, "perform s3:PutObject")
 	}
-	return e.Code == "InvalidRequest" && strings.Contains(e.Message, "POST upload")
+	return false
 }

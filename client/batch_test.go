@@ -81,37 +81,11 @@ func TestUnknownNeverCountsAsAbsent(t *testing.T) {
 	}
 }
 
-func TestABatchSkipsNodesThatLackBatches(t *testing.T) {
-	old := refuse(http.StatusNotImplemented, "NotImplemented")
-	withForms := func(w http.ResponseWriter, _ *http.Request) {
-		const answer = "<Error><Code>InvalidRequest</Code><Message>A POST upload has its credentials in the form.</Message></Error>"
-		http.Error(w, answer, http.StatusBadRequest)
-	}
-	if _, err := clientOf(t, Config{HTTPOnly: true}, withForms, nil).Exists(t.Context(), "bucket", []string{"key"}); !errors.Is(err, ErrNoBatches) {
-		t.Errorf("got %v, expected ErrNoBatches", err)
-	}
-	toReader := func(w http.ResponseWriter, _ *http.Request) {
-		const answer = "<Error><Code>AccessDenied</Code><Message>not allowed to perform s3:PutObject on bucket</Message></Error>"
-		http.Error(w, answer, http.StatusForbidden)
-	}
-	c := clientOf(t, Config{HTTPOnly: true}, toReader, old, old, old, old, manifestOf(`{"status":200}`))
-	if _, err := c.Exists(t.Context(), "bucket", []string{"key"}); err != nil || c.Nodes()[0].Avoided {
-		t.Errorf("during an upgrade: %v, %+v", err, c.Nodes())
-	}
-}
-
-func TestANodeThatLacksBatchesIsAskedForThemLast(t *testing.T) {
-	old := refuse(http.StatusNotImplemented, "NotImplemented")
-	c := clientOf(t, Config{HTTPOnly: true}, old, manifestOf(`{"status":200}`))
-	for range 3 {
-		_, err := c.Exists(t.Context(), "bucket", []string{"key"})
-		must(t, err)
-	}
-	if n := c.Nodes()[0].Requests; n != 1 {
-		t.Fatalf("the old node got %d batches", n)
-	}
-	err := runOperation(t, c, "head")
-	if c.Nodes()[0].Requests != 2 {
-		t.Errorf("the old node lost its turn for another request: %v, %+v", err, c.Nodes())
+func TestAStoreWithoutBatchesGivesErrNoBatchesAndIsNotAvoided(t *testing.T) {
+	for code, status := range map[string]int{"NotImplemented": 501, "MethodNotAllowed": 405, "MalformedPOSTRequest": 400} {
+		c := clientOf(t, Config{HTTPOnly: true}, refuse(status, code))
+		if _, err := c.Exists(t.Context(), "bucket", []string{"key"}); !errors.Is(err, ErrNoBatches) || c.Nodes()[0].Avoided {
+			t.Errorf("%s: %v, %+v", code, err, c.Nodes())
+		}
 	}
 }

@@ -66,7 +66,7 @@ type Config struct {
 	// Before that, it moves on to as many untried healthy nodes without a pause.
 	Retries int
 	// FastETag lets the server skip the MD5 in Put and PutPart. Bodies above 8 KiB then get a random ETag, and their
-	// CRC64NVME is still verified. An older objstore ignores this.
+	// CRC64NVME is still verified. Other stores ignore this.
 	FastETag bool
 	// SmallPutsOverRDMA makes a Put of up to 8 KiB ask for RDMA too. By default it goes in the HTTP body
 	// if the cluster has write IDs, which saves a round trip.
@@ -76,7 +76,7 @@ type Config struct {
 	// every 30 s. Certificates are still checked against the name.
 	AllAddresses bool
 	// RepeatWrites repeats a Put or Delete on another node even if the first attempt's outcome is
-	// unknown and no write ID protects it, as on a cluster below format level 4. That attempt may then
+	// unknown and no write ID protects it, as on another S3 store. That attempt may then
 	// take effect after the call has succeeded, and undo a later write of the key or add a version.
 	// Set it if each key is written only once.
 	RepeatWrites bool

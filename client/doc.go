@@ -34,7 +34,7 @@
 //	class.go       traffic class and service level
 //	dial.go        the source address of HTTP connections
 //	transport.go   from DC to RC, and back
-//	fallback.go    from RDMA to HTTP, and older servers
+//	fallback.go    from RDMA to HTTP, and what a server lacks
 //	retry.go       retrying 503 SlowDown
 //	connection.go  a reliable connection: making it, its tokens
 //	pool.go        those that a Client keeps, and requests over them

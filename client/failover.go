@@ -35,7 +35,7 @@ func (c *Client) withFailover(ctx context.Context, q call, try attempt) error {
 		unknown  error   // the first attempt that may still take effect
 		err      error
 	)
-	r := &route{batch: q.batch, retries: c.cfg.Retries}
+	r := &route{retries: c.cfg.Retries}
 	q.route = r
 	for sends := 0; sends < maxSends; {
 		if q.node = c.nodes.pick(r); q.node == nil {
@@ -66,8 +66,8 @@ func (c *Client) withFailover(ctx context.Context, q call, try attempt) error {
 		if suspect {
 			suspects = append(suspects, q.node)
 		}
-		if _, unsent := errors.AsType[unsentError](err); unsent || errors.Is(err, ErrNoBatches) {
-			if previous != nil && (unsent || sends > 0) {
+		if _, unsent := errors.AsType[unsentError](err); unsent {
+			if previous != nil {
 				err = previous // it says more about the request
 			}
 			continue
@@ -106,7 +106,7 @@ func failedAtNode(err error) bool {
 	if err == nil || IsInvalidArgument(err) || errors.Is(err, errNoCredentials) {
 		return false
 	}
-	if e, ok := errors.AsType[*Error](err); ok && !errors.Is(err, ErrNoBatches) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Status >= http.StatusInternalServerError && e.Status != http.StatusNotImplemented
 	}
 	return true

@@ -247,21 +247,6 @@ func TestASlowOrStoppingNodeFinishesItsRequest(t *testing.T) {
 	}
 }
 
-func TestLimitsAreRememberedForEachNode(t *testing.T) {
-	old, current := &scriptedServer{reasons: []string{"foreign_headers"}}, &scriptedServer{}
-	c := clientOf(t, Config{}, old.ServeHTTP, current.ServeHTTP)
-	for range 4 {
-		must(t, runOperation(t, c, "put"))
-	}
-	for server, want := range map[*scriptedServer]string{old: "token/600 token/none token/none", current: "token/600 token/600"} {
-		server.mu.Lock()
-		if got := strings.Join(server.seen, " "); got != want {
-			t.Errorf("a node got %q, expected %q", got, want)
-		}
-		server.mu.Unlock()
-	}
-}
-
 func TestRequestsGoToTheLeastBusyNodesInTurn(t *testing.T) {
 	c := clientOf(t, Config{HTTPOnly: true}, succeed, succeed, succeed)
 	defer c.nodes.release(c.nodes.pick(&route{}), true)

@@ -22,12 +22,10 @@ const (
 
 // serverLimits records what the server has recently shown that it lacks.
 type serverLimits struct {
-	noWrites        atomic.Bool  // its last answer to a read lacked rdma.HeaderWrites
-	noTimeoutHeader expiringFlag // it is an older version that declines rdma.HeaderTimeout
-	noBatches       expiringFlag // it gave ErrNoBatches
-	noProbes        expiringFlag // it gave errNoProbes
-	noWriteHeaders  expiringFlag // a write's signature was valid only without the ID's headers
-	noWriteEcho     atomic.Bool  // its last success for a write with an ID did not echo that
+	noWrites       atomic.Bool  // its last answer to a read lacked rdma.HeaderWrites
+	noProbes       expiringFlag // it gave errNoProbes
+	noWriteHeaders expiringFlag // a write's signature was valid only without the ID's headers
+	noWriteEcho    atomic.Bool  // its last success for a write with an ID did not echo that
 }
 
 // expiringFlag is true for rememberFor after each set.
@@ -85,17 +83,7 @@ func worthRetrying(slowDown *Error) bool {
 }
 
 // withToken sends a request with a token for the lease. known says that the server answered, which it does only when none of its
-// work requests is posted any more. An older server declines the timeout header, and gets the request again without it.
-// With relaxed memory, the header for the closing READ is the likelier cause, and the caller drops that first.
+// work requests is posted any more.
 func (c *Client) withToken(ctx context.Context, q call, l *lease, token tokenFunc) (out outcome, known bool, err error) {
-	q = q.requireClosingRead()
-	if !q.node.limits.noTimeoutHeader.isSet() {
-		out, known, err = c.sendLeased(ctx, q.with(timeoutHeader, wholeSeconds(c.cfg.Timeout)), l, token)
-		if q.relaxed || !out.declinedHeaders() {
-			return out, known, err
-		}
-		out.discardBody()
-		q.node.limits.noTimeoutHeader.set()
-	}
-	return c.sendLeased(ctx, q, l, token)
+	return c.sendLeased(ctx, q.requireClosingRead().with(timeoutHeader, wholeSeconds(c.cfg.Timeout)), l, token)
 }

@@ -58,9 +58,9 @@ func TestRetriesComeBeforeFallback(t *testing.T) {
 		{TransportRC, 2, "limit", "connect http http", "limit"},
 		{TransportAny, 1, "late", "token/600 http", "late"},
 		{TransportRC, 2, "off", "connect http http", "off"},
-		{TransportAny, 2, "foreign_headers", "token/600 token/none token/none", ""},
+		{TransportAny, 1, "foreign_headers", "token/600 http", "foreign_headers"},
 		{TransportAny, 1, "self_test no_device", "token/600 connect http", "self_test"},
-		{TransportAny, 1, "NotImplemented", "token/600 token/none", ""},
+		{TransportAny, 1, "NotImplemented", "token/600 http", "NotImplemented"},
 		{TransportDC, 1, "self_test", "token/600 http", "self_test"},
 	} {
 		script := &scriptedServer{reasons: strings.Fields(c.reasons)}

@@ -31,10 +31,6 @@ func (s *nodeSet) recordFailure(n *node, err error) (suspect bool) {
 	if errors.Is(err, errNoWriteIDs) {
 		return false
 	}
-	if errors.Is(err, ErrNoBatches) {
-		n.limits.noBatches.set()
-		return false
-	}
 	s.mu.Lock()
 	n.status.Failures++
 	n.status.LastError = err.Error()

@@ -13,11 +13,11 @@ import (
 //
 // Relaxed ordering is much faster on some hosts, but it lets the adapter's writes pass each other, so
 // something must prove that all of them are in memory. Over RC that is the receive completion. Over
-// DC it is the server's closing READ, which older releases lack.
+// DC it is the server's closing READ, which other stores may lack.
 //
 // Invariant: a DC read into relaxed memory succeeds only if its request required the closing READ
 // and its response confirmed it. Safety therefore never depends on what the client remembers of a
-// node, which may have been rolled back since. The state here only avoids repeated requests: the
+// node, whose address may lead elsewhere by now. The state here only avoids repeated requests: the
 // client is strict from a response without the confirmation until one with it, at least
 // rememberFor later.
 type ordering struct {

@@ -14,7 +14,7 @@ import (
 // changingNode answers as one kind of server at a time, and records the ordering of each request.
 type changingNode struct {
 	mu   sync.Mutex
-	kind string // current, released or foreign
+	kind string // current, declining or foreign
 	seen []string
 }
 
@@ -25,14 +25,11 @@ func (n *changingNode) serve(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get(closingReadHeader) == rdma.ClosingReadRequired {
 		ordering = "relaxed"
 	}
-	if r.Header.Get(timeoutHeader) == "" {
-		ordering += "-without-timeout"
-	}
 	n.seen = append(n.seen, ordering)
 	switch {
 	case n.kind == "current":
 		succeed(w, r)
-	case n.kind == "released" && ordering != "strict":
+	case n.kind == "declining" && ordering != "strict":
 		w.Header().Set(replyHeader, "501")
 		w.WriteHeader(http.StatusNotImplemented)
 		fmt.Fprintf(w, "<Error><Code>NotImplemented</Code><Reason>%s</Reason></Error>", rdma.ReasonForeignHeaders)
@@ -60,7 +57,7 @@ func (n *changingNode) expect(t *testing.T, b *Buffer, kind, requests string) {
 }
 
 func TestReadsUseRelaxedMemoryOnlyWithTheClosingRead(t *testing.T) {
-	for _, lacking := range []string{"released", "foreign"} {
+	for _, lacking := range []string{"declining", "foreign"} {
 		n := &changingNode{}
 		c := clientOf(t, Config{}, n.serve)
 		b, other := bufferOf(t, c, 100), bufferOf(t, c, 100)

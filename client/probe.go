@@ -25,8 +25,8 @@ const (
 	maxOtherPorts = 3
 )
 
-// errNoProbes means that a probe was answered by a server that does not know probes, such as a node
-// that has been rolled back, or that a policy forbids the probe.
+// errNoProbes means that a probe was answered by a server that does not know probes, such as
+// another store, or that a policy forbids the probe.
 var errNoProbes = errors.New("the node does not support port probes")
 
 // probe asks a node to reach a link's port with an empty transfer (docs/rdma-protocol.md#port-probes). It

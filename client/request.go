@@ -67,7 +67,6 @@ type call struct {
 	once                bool   // it names memory: what the server may still do for one sending, another must not be answered for
 	reads               bool   // it changes nothing in the store
 	small               bool   // it is a Put for which RDMA costs more than it saves
-	batch               bool   // older nodes cannot serve it
 	relaxed             bool   // it is a DC read into memory with relaxed ordering
 	dc                  bool   // its token is for DC
 	transfers           bool   // it moves object data, so it is spread over the rails
@@ -91,7 +90,7 @@ func (q call) with(name, value string) call {
 	return q
 }
 
-// inBody reports whether a Put skips RDMA. Older clusters and other stores get a token at any size.
+// inBody reports whether a Put skips RDMA. Other stores get a token at any size.
 func (q call) inBody() bool { return q.small && q.node.takesWriteIDs() }
 
 func wholeSeconds(d time.Duration) string { return strconv.FormatInt(int64(d/time.Second), 10) }
@@ -188,8 +187,8 @@ type outcome struct {
 	unregistered error  // the memory could not be registered, so the request was not sent
 }
 
-// declinedHeaders reports whether the node may have declined a header that it does not know. An older one gives no reason
-// under OBJ_S3_RDMA_DECLINE=ok. It has touched no memory.
+// declinedHeaders reports whether the node may have declined a header that it does not know. Another store may give no
+// reason. It has touched no memory.
 func (o outcome) declinedHeaders() bool {
 	return o.reason == rdma.ReasonForeignHeaders || o.reason == "NotImplemented" || o.reason == noReason
 }

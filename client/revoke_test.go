@@ -40,7 +40,7 @@ func registrations(c *Client) int64 { return c.nodes.rails[0].lib.Stats().MRs }
 func TestAPromiseIsKeptBeforeEachRetryFallbackAndReturn(t *testing.T) {
 	answers := map[string]http.HandlerFunc{"success": succeed, "404": refuse(404, "NoSuchKey"),
 		"failure": withReason(500, "InternalError", "no_answer"), "overload": withReason(503, "SlowDown", "busy"),
-		"decline": withReason(501, "NotImplemented", "off"), "older": withReason(501, "NotImplemented", "foreign_headers")}
+		"decline": withReason(501, "NotImplemented", "off"), "unknown header": withReason(501, "NotImplemented", "foreign_headers")}
 	for name, answer := range answers {
 		for _, writes := range []string{"ended", "open", "", "soon", "ended open"} {
 			for _, batch := range []bool{false, true} {
@@ -84,7 +84,7 @@ func TestAPromiseIsKeptBeforeEachRetryFallbackAndReturn(t *testing.T) {
 	}
 }
 
-func TestAnOlderNodeCostsOneRevocation(t *testing.T) {
+func TestAStoreThatNeverConfirmsCostsOneRevocation(t *testing.T) {
 	writes, promised := make(chan string, 1), make(chan bool, 1)
 	c := clientOf(t, Config{}, func(w http.ResponseWriter, r *http.Request) {
 		promised <- strings.Contains(r.Header.Get("Authorization"), strings.ToLower(rdma.HeaderDirectPlacement))
@@ -97,9 +97,9 @@ func TestAnOlderNodeCostsOneRevocation(t *testing.T) {
 		promises, revokes bool
 	}{
 		{"", 0, true, true}, {"", 0, false, false},
-		{"ended", 0, false, false}, {"ended", 0, true, false}, // upgraded
+		{"ended", 0, false, false}, {"ended", 0, true, false}, // now objstore answers
 		{"ended", minPlaced - 1, false, false}, {"open", 1, false, true},
-		{"", minPlaced, true, true}, // rolled back
+		{"", minPlaced, true, true}, // the other store again
 	} {
 		writes <- step.writes
 		res, err := c.Get(t.Context(), "bucket", "key", b, 0, step.length)

@@ -11,7 +11,6 @@ import (
 // while an untried healthy one exists. That one may turn out to be down, so a postponed node can be
 // picked again, and is then retried. A node whose writes do not arrive is postponed too.
 type route struct {
-	batch     bool
 	retries   int     // after SlowDown; also the most nodes that are postponed
 	tried     []*node // never picked again
 	postponed []*node
@@ -23,7 +22,6 @@ type route struct {
 const (
 	rankHealthy = iota
 	rankPostponed
-	rankNoBatches
 	rankAvoided
 )
 
@@ -34,8 +32,6 @@ func (r *route) rankLocked(n *node) int {
 		return rankPostponed
 	case n.status.Avoided:
 		return rankAvoided
-	case r.batch && n.limits.noBatches.isSet():
-		return rankNoBatches
 	}
 	return rankHealthy
 }

@@ -193,7 +193,7 @@ func (c *check) probeLink(ctx context.Context, s *scope, k link) (string, error)
 	case err != nil:
 		return "", err
 	case !strings.Contains(a.header.Get("X-Objstore-Features"), portprobe.Feature):
-		return "", fmt.Errorf("the endpoint does not know port probes (%s); name the S3 port of a node newer than release 0.4", a)
+		return "", fmt.Errorf("the endpoint does not know port probes (%s); name the S3 port of an objstore node", a)
 	case a.reason() == "other_host":
 		return "", errOtherHost
 	case a.refusal != nil:

@@ -64,7 +64,7 @@ class Config:
     traffic_class: int | None
     service_level: int | None
     pkey: int | None
-    strict_ordering: bool = False  # absent from the pickles of older versions
+    strict_ordering: bool = False
     verify_store: bool = False
     memlock_fallback: bool = False  # use HTTP instead of raising MemlockError
     gpu: GpuMode = "auto"

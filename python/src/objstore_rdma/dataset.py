@@ -81,11 +81,6 @@ class ObjectDataset(Dataset[_Sample]):
                     "cannot be a pattern or an object: to select objects, pass a folder and keys"
                 )
 
-    def __setstate__(self, state: dict[str, object]) -> None:
-        vars(self).update(state)
-        if "_folders" not in state:  # Release 0.3 pickled a single folder.
-            vars(self).update(_folders=[state["_folder"]], _starts=[0])
-
     def __len__(self) -> int:
         return len(self._sizes)
 

@@ -1,4 +1,3 @@
-import pickle
 import random
 from pathlib import Path
 from unittest import mock
@@ -138,10 +137,3 @@ def test_either_spelling_of_a_folder_is_found(client, bucket, keys):
         ObjectDataset(path, client, keys=keys)
     client.delete(bucket, "a//b/0")
     assert list(ObjectDataset(path, client, keys=keys)) == [b"normalized"]
-
-
-def test_a_pickle_with_the_released_attributes_loads(client, path):
-    dataset = ObjectDataset(path, client)
-    (dataset._folder,) = dataset._folders
-    del dataset._folders, dataset._starts
-    assert pickle.loads(pickle.dumps(dataset))[1] == OBJECTS["é 0/1"]

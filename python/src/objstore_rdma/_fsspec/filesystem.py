@@ -365,7 +365,7 @@ class S3FileSystem(FreshListingFileSystem):
             await in_thread(partial(transfers.get, location, lpath, partial(_report, callback)))
 
 
-ObjstoreFileSystem = S3FileSystem  # the name in older pickles
+ObjstoreFileSystem = S3FileSystem  # for modules that also use s3fs's class
 
 
 def _creates(args: Sequence[object], kwargs: Mapping[str, object]) -> bool:

@@ -34,7 +34,7 @@ _MIN_PLACED_BYTES = 1 << 20
 _RECONNECTS = 2  # the first new connection may test a failed port of the node, and end too
 _MAX_OTHER_PORTS = 3  # each silent one takes a second; the next probe goes on with the rest
 _UNSUPPORTED = ("the store does not support RDMA", "unsupported")
-# The reasons with which a node declines an unknown header. An older one may name none.
+# The reasons with which a node declines an unknown header. Another store may name none.
 _DECLINED_HEADERS = ("foreign_headers", "declined")
 
 
@@ -118,7 +118,7 @@ class Attempt:
         """Report whether a DC request should let storage nodes write to the memory directly.
 
         For that it promises to revoke its key unless the response says that all writes have ended.
-        An older gateway never says so, and would cost a revocation for every read.
+        Another store never says so, and would cost a revocation for every read.
         """
         longest = min(memory.size, self.request.longest_entry or memory.size)
         reads = self.request.method != "PUT"
@@ -282,8 +282,6 @@ def _classify(response: Response, refusal: Refusal) -> Exception:
     reply, reason = response.headers.get(_REPLY), refusal.reason
     if refusal.status == HTTPStatus.FORBIDDEN and reason:
         return DeniedError(str(refusal), reason)
-    if reason == "operation":  # an older node lacks batches, which says nothing about the route
-        return RefusedError(refusal)
     if reason == "late" or (reply == "500" and reason != "internal"):
         return RDMAUnavailableError(str(refusal), reason or "failed")
     if reply == "501" and (refusal.code != "SlowDown" or reason == "limit"):

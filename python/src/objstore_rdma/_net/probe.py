@@ -12,7 +12,6 @@ from botocore.credentials import ReadOnlyCredentials
 from .features import Features
 from .http import Channel, ConnectError, NoAnswerError, Request, Signer
 
-# Release 0.3 and older identify themselves only in their refusal of the second.
 PROBES = (Request("HEAD", "/-/live"), Request("OPTIONS", "/"))
 
 _ANONYMOUS = Signer(ReadOnlyCredentials("", "", None), "")

@@ -100,11 +100,8 @@ def _bodies(
 def _explain(error: S3Error) -> Exception:
     if error.code == "InvalidArgument":
         return ValueError(str(error))
-    taken_for_upload = error.code == "AccessDenied" and "s3:PutObject" in str(error)
-    if taken_for_upload or (
-        error.status in (400, 405, 412, 501) and error.code not in _CALLER_ERRORS
-    ):
-        message = f"{error} (batches need a release of objstore after 0.2 on every endpoint)"
+    if error.status in (400, 405, 412, 501) and error.code not in _CALLER_ERRORS:
+        message = f"{error} (batches need objstore on every endpoint)"
         return BatchesUnsupportedError(message, error.status, error.code)
     return error
 

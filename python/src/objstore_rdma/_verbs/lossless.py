@@ -1,6 +1,6 @@
 """Finds the traffic class that the host protects with priority flow control (PFC).
 
-It applies if the nodes state no class, which releases up to 0.4 never do for DC. The rules follow
+It applies if the nodes state no class, as other stores do. The rules follow
 the server's (internal/fabric/class.go), and need no privilege.
 """
 
