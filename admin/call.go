@@ -16,6 +16,7 @@ import (
 
 	"objstore/iam/audit"
 	"objstore/internal/base/cli/terminal"
+	"objstore/internal/base/parse"
 	"objstore/internal/edge/forwarded"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -158,7 +159,7 @@ func (c *call) decode(v any) error {
 	if err != nil {
 		return err
 	}
-	b = bytes.TrimPrefix(b, []byte("\uFEFF")) // some editors start a file with a byte order mark
+	b = parse.TrimBOM(b)
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	if err := checkJSON(b); err != nil {

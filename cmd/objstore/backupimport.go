@@ -151,7 +151,7 @@ func (r *importResult) WriteTable(w io.Writer) error {
 // only inside strings, and line breaks only outside them.
 func quotableJSON(document string) string {
 	var out strings.Builder
-	for line := range strings.Lines(strings.TrimPrefix(document, "\uFEFF")) {
+	for line := range strings.Lines(parse.TrimBOM(document)) {
 		for _, unit := range utf16.Encode([]rune(strings.Trim(line, " \t\r\n"))) {
 			switch {
 			case unit == '\t' || unit == '\r':

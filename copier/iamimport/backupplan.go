@@ -14,6 +14,7 @@ import (
 	"objstore/cluster"
 	"objstore/iam/policy"
 	"objstore/internal/base/cli/shellword"
+	"objstore/internal/base/parse"
 	"objstore/internal/format"
 )
 
@@ -160,7 +161,7 @@ func (a *backupImport) planPolicy(p admin.Policy) {
 
 // parseJSON returns nil for an invalid document.
 func parseJSON(document string) (value any) {
-	d := json.NewDecoder(strings.NewReader(strings.TrimPrefix(document, "\uFEFF")))
+	d := json.NewDecoder(strings.NewReader(parse.TrimBOM(document)))
 	d.UseNumber()
 	if d.Decode(&value) != nil {
 		return nil

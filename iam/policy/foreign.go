@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"objstore/internal/base/parse"
 )
 
 // Policies written for AWS or MinIO name actions that objstore does not have, such as kms:Decrypt.
@@ -105,7 +107,7 @@ func Unwrap(document []byte) []byte {
 	}
 	for _, member := range []string{"policyInfo", "Policy"} {
 		var outer map[string]json.RawMessage
-		err := json.Unmarshal(bytes.TrimPrefix(document, []byte("\uFEFF")), &outer)
+		err := json.Unmarshal(parse.TrimBOM(document), &outer)
 		if err != nil || outer["Statement"] != nil || !bytes.HasPrefix(outer[member], []byte("{")) {
 			continue
 		}

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
@@ -96,7 +95,8 @@ func JSONFile[T any](name string, v *T) error {
 }
 
 // Text reads at most 4 MiB of UTF-8 or UTF-16 and returns UTF-8 with LF line endings and no byte order marks.
-// UTF-16 without a byte order mark must start with an ASCII character.
+// UTF-16 needs a byte order mark. The text may be a secret, so no character is ever replaced: invalid UTF-8 is returned as
+// it is, and invalid UTF-16 is an error.
 func Text(r io.Reader) ([]byte, error) {
 	raw, err := io.ReadAll(io.LimitReader(r, maxTextBytes+1))
 	if err != nil {
@@ -105,20 +105,25 @@ func Text(r io.Reader) ([]byte, error) {
 	if len(raw) > maxTextBytes {
 		return nil, fmt.Errorf("the file is larger than %s; check that it is the right file", FormatSize(maxTextBytes))
 	}
-	unmarked := encoding.Nop
-	if len(raw) >= 2 && raw[0] == 0 {
-		unmarked = unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)
-	} else if len(raw) >= 2 && raw[1] == 0 {
-		unmarked = unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)
-	}
-	text, _, err := transform.Bytes(unicode.BOMOverride(unmarked.NewDecoder()), raw)
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), raw)
 	text = bytes.TrimRight(text, "\x00") // some tools end PEM files like C strings
-	if err != nil || bytes.IndexByte(text, 0) >= 0 {
-		return nil, errors.New("the file is not UTF-8 or UTF-16 text; save it as UTF-8")
+	replaced := bytes.Count(text, []byte("\ufffd")) > bytes.Count(raw, []byte("\ufffd"))
+	if err != nil || replaced || bytes.IndexByte(text, 0) >= 0 {
+		return nil, errors.New("the file is not UTF-8 text, or UTF-16 with a byte order mark; save it as UTF-8")
 	}
 	// Concatenated files, such as a certificate chain, can have a byte order mark at the start of any line.
 	lines := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text))
 	return []byte(strings.ReplaceAll(lines, "\n\ufeff", "\n")), nil
+}
+
+// TrimBOM removes the UTF-8 byte order mark with which some editors start a file. It is for documents that are signed or
+// stored as they are, which must not be converted as Text does.
+func TrimBOM[T string | []byte](document T) T {
+	const mark = "\ufeff"
+	if len(document) >= len(mark) && string(document[:len(mark)]) == mark {
+		return document[len(mark):]
+	}
+	return document
 }
 
 // PEMFile is TextFile without indentation, because encoding/pem silently skips an indented block.

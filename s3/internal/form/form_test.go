@@ -118,7 +118,7 @@ func TestFileDoesNotDependOnHowTheBodyArrives(t *testing.T) {
 	}
 }
 
-func parse(document string) (*Policy, error) {
+func parseText(document string) (*Policy, error) {
 	return ParsePolicy(base64.StdEncoding.EncodeToString([]byte(document)))
 }
 
@@ -137,7 +137,7 @@ func TestInvalidPoliciesAreRefused(t *testing.T) {
 		documents = append(documents, withConditions(condition))
 	}
 	for _, document := range documents {
-		if _, err := parse(document); code(err) != "InvalidPolicyDocument" {
+		if _, err := parseText(document); code(err) != "InvalidPolicyDocument" {
 			t.Errorf("%s: %v", document, err)
 		}
 	}
@@ -150,7 +150,7 @@ func TestInvalidPoliciesAreRefused(t *testing.T) {
 }
 
 func TestPolicyChecksEveryField(t *testing.T) {
-	p, err := parse(withConditions(`{"Bucket": "b"}, ["Starts-With", "$Key", "\$in\\$/"], ["eq", "$success_action_status", 201],
+	p, err := parseText(withConditions(`{"Bucket": "b"}, ["Starts-With", "$Key", "\$in\\$/"], ["eq", "$success_action_status", 201],
 		["starts-with", "$Content-Type", "image/"], ["starts-with", "$x-amz-meta-note", ""], {"x-amz-security-token": "secret"},
 		["content-length-range", "1", 1e3], ["content-length-range", 0, 2000]`))
 	if err != nil || p.MinSize != 1 || p.MaxSize != 1000 {
@@ -181,7 +181,7 @@ func TestPolicyChecksEveryField(t *testing.T) {
 func FuzzPolicy(f *testing.F) {
 	f.Add(withConditions(`{"bucket": "b"}, ["starts-with", "$key", "\$"], ["content-length-range", 0, 10]`))
 	f.Fuzz(func(t *testing.T, document string) {
-		p, err := parse(document)
+		p, err := parseText(document)
 		if err != nil {
 			if code(err) != "InvalidPolicyDocument" {
 				t.Fatal(err)

@@ -1,7 +1,6 @@
 package form
 
 import (
-	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"maps"
@@ -11,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"objstore/internal/base/parse"
 	"objstore/s3/apierr"
 )
 
@@ -40,7 +40,7 @@ func ParsePolicy(encoded string) (*Policy, error) {
 	if err != nil {
 		return nil, invalidPolicy("The policy field is not valid base64.")
 	}
-	document = bytes.TrimPrefix(document, []byte("\uFEFF")) // some editors start a file with a byte order mark
+	document = parse.TrimBOM(document)
 	// S3 has two escapes that JSON lacks. The first pair keeps an escaped backslash from starting one.
 	text := strings.NewReplacer(`\\`, `\\`, `\$`, `$`, `\v`, `\u000b`).Replace(string(document))
 	var elements map[string]json.RawMessage // a struct would match names in any letter case
