@@ -2,48 +2,57 @@ package policy
 
 import (
 	"bytes"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"objstore/internal/base/parse"
 )
 
-// object is a JSON object. Its values are object, []any, string, json.Number, bool or nil.
+// object is a JSON object. Its values are object, []any, string, number, bool or nil.
 type object map[string]any
+
+// number is a JSON number as it was written.
+type number string
 
 // maxDepth bounds nesting. A list of condition values is at depth 6, or 8 in a wrapper.
 const maxDepth = 9
 
-// decodeJSON decodes a document. Unlike json.Unmarshal it refuses duplicate keys, of which one would be ignored.
+// decodeJSON decodes a document. It refuses duplicate keys, of which one would be ignored.
 func decodeJSON(document []byte) (any, error) {
-	document = bytes.TrimPrefix(document, []byte("\uFEFF")) // some editors start a file with a byte order mark
+	document = parse.TrimBOM(document)
 	if !utf8.Valid(document) {
 		return nil, errors.New("the policy is not valid UTF-8; save the file in that encoding")
 	}
-	var syntaxErr *json.SyntaxError
-	if err := json.Unmarshal(document, new(json.RawMessage)); errors.As(err, &syntaxErr) {
-		return nil, describeSyntax(document, syntaxErr)
+	// A stored policy may escape half of a surrogate pair, which stands for U+FFFD.
+	dec := jsontext.NewDecoder(bytes.NewBuffer(document), jsontext.AllowInvalidUTF8(true))
+	v, err := decodeValue(dec)
+	rest := bytes.TrimLeft(document[dec.InputOffset():], " \t\r\n")
+	syntax, invalid := errors.AsType[*jsontext.SyntacticError](err)
+	switch {
+	case invalid && errors.Is(err, jsontext.ErrDuplicateName):
+		return nil, fmt.Errorf("%q appears twice in one JSON object; merge the two", syntax.JSONPointer.LastToken())
+	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
+		return nil, describeSyntax(document, len(document), "unexpected end of the text")
+	case invalid:
+		return nil, describeSyntax(document, int(syntax.ByteOffset), syntax.Err.Error())
+	case err == nil && len(rest) > 0:
+		return nil, describeSyntax(document, len(document)-len(rest), "more text follows the policy")
 	}
-	dec := json.NewDecoder(bytes.NewReader(document))
-	dec.UseNumber()
-	return decodeValue(dec, 1)
+	return v, err
 }
 
-// describeSyntax adds the place to an error, and names a whole character instead of its first byte.
-func describeSyntax(document []byte, err *json.SyntaxError) error {
-	at := max(0, min(int(err.Offset), len(document))-1)
-	// The offset points at the last byte of an invalid character.
-	for at > 0 && !utf8.RuneStart(document[at]) && strings.HasPrefix(err.Error(), "invalid character") {
-		at--
-	}
+// describeSyntax adds the place to an error, and names a character that is not ASCII.
+func describeSyntax(document []byte, at int, cause string) error {
 	before := document[:at]
 	line := 1 + bytes.Count(before, []byte("\n"))
 	column := 1 + utf8.RuneCount(before[bytes.LastIndexByte(before, '\n')+1:])
-	cause := err.Error()
 	if r, size := utf8.DecodeRune(document[at:]); size > 1 {
 		cause = "found " + describeRune(r)
 		if strings.ContainsRune(curlyQuotes, r) {
@@ -55,42 +64,55 @@ func describeSyntax(document []byte, err *json.SyntaxError) error {
 	return fmt.Errorf("the policy is not valid JSON: line %d, column %d: %s", line, column, cause)
 }
 
-func decodeValue(dec *json.Decoder, depth int) (any, error) {
-	if depth > maxDepth {
+func decodeValue(dec *jsontext.Decoder) (any, error) {
+	if dec.StackDepth() >= maxDepth {
 		return nil, errors.New("the policy is nested too deeply")
 	}
-	tok, err := dec.Token()
-	if _, nested := tok.(json.Delim); !nested {
-		return tok, err
+	tok, err := dec.ReadToken()
+	if err != nil {
+		return nil, err
 	}
-	isObject := tok == json.Delim('{')
-	members, list := object{}, []any{}
-	for dec.More() {
-		var name string
-		if isObject {
-			key, err := dec.Token()
-			if err != nil {
-				return nil, err
-			}
-			name, _ = key.(string)
-			if _, dup := members[name]; dup {
-				return nil, fmt.Errorf("%q appears twice in one JSON object; merge the two", name)
-			}
+	switch tok.Kind() {
+	case jsontext.KindBeginObject:
+		return decodeObject(dec)
+	case jsontext.KindBeginArray:
+		return decodeList(dec)
+	case jsontext.KindString:
+		return tok.String(), nil
+	case jsontext.KindNumber:
+		return number(tok.String()), nil
+	case jsontext.KindTrue, jsontext.KindFalse:
+		return tok.Bool(), nil
+	default:
+		return nil, nil
+	}
+}
+
+func decodeObject(dec *jsontext.Decoder) (object, error) {
+	members := object{}
+	for {
+		tok, err := dec.ReadToken()
+		if err != nil || tok.Kind() == jsontext.KindEndObject {
+			return members, err
 		}
-		v, err := decodeValue(dec, depth+1)
+		name := tok.String() // the next read invalidates tok
+		if members[name], err = decodeValue(dec); err != nil {
+			return nil, err
+		}
+	}
+}
+
+func decodeList(dec *jsontext.Decoder) ([]any, error) {
+	list := []any{}
+	for dec.PeekKind() != jsontext.KindEndArray {
+		v, err := decodeValue(dec)
 		if err != nil {
 			return nil, err
 		}
-		if isObject {
-			members[name] = v
-		} else {
-			list = append(list, v)
-		}
+		list = append(list, v)
 	}
-	if _, err := dec.Token(); err != nil || !isObject {
-		return list, err
-	}
-	return members, nil
+	_, err := dec.ReadToken()
+	return list, err
 }
 
 // names returns o's keys in order, so that a document always gets the same error.
@@ -146,8 +168,8 @@ func asStrings(element string, v any, scalars bool) ([]string, error) {
 	for _, item := range asList(v) {
 		s, ok := item.(string)
 		switch item := item.(type) {
-		case json.Number:
-			s, ok = item.String(), scalars
+		case number:
+			s, ok = string(item), scalars
 		case bool:
 			s, ok = strconv.FormatBool(item), scalars
 		}

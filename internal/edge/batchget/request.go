@@ -1,16 +1,16 @@
 package batchget
 
 import (
-	"bytes"
-	"encoding/json"
+	jsonv1 "encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
-	"io"
 	"reflect"
-	"strconv"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"objstore/internal/base/parse"
 )
 
 const (
@@ -95,25 +95,26 @@ func (e *Entry) Validate() error {
 
 func negative(n *int64) bool { return n != nil && *n < 0 }
 
+// decodeOptions match names in any letter case, and stop allocating at MaxEntries.
+var decodeOptions = json.JoinOptions(
+	json.RejectUnknownMembers(true), json.MatchCaseInsensitiveNames(true), jsonv1.MatchCaseSensitiveDelimiter(true),
+	json.WithUnmarshalers(json.UnmarshalFromFunc(func(d *jsontext.Decoder, _ *Entry) error {
+		if _, decoded := d.StackIndex(d.StackDepth()); decoded >= MaxEntries {
+			return errTooMany
+		}
+		return errors.ErrUnsupported // decode it as usual
+	})))
+
 // ParseRequest decodes and validates a request. It refuses unknown fields, because ignoring a
-// misspelled "offset" would return the wrong bytes. A null field counts as absent.
+// misspelled "offset" would return the wrong bytes. It also refuses invalid UTF-8 and unpaired
+// surrogates, because U+FFFD in their place would name another key. A null field counts as absent.
 func ParseRequest(body []byte) (*Request, error) {
 	if len(body) > MaxRequestBytes {
 		return nil, fmt.Errorf("the body exceeds %d bytes", MaxRequestBytes)
 	}
-	body = bytes.TrimPrefix(body, []byte("\uFEFF")) // some editors start a file with a byte order mark
-	// encoding/json replaces both with U+FFFD, which names another key.
-	if !utf8.Valid(body) || hasLoneSurrogate(body) {
-		return nil, errors.New("the body has invalid UTF-8 or an unpaired surrogate escape")
-	}
-	d := json.NewDecoder(bytes.NewReader(body))
-	d.DisallowUnknownFields()
 	r := new(Request)
-	if err := r.decode(d); err != nil {
-		return nil, err
-	}
-	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("the body continues after the JSON object")
+	if err := json.Unmarshal(parse.TrimBOM(body), r, decodeOptions); err != nil {
+		return nil, explain(err)
 	}
 	if err := r.Validate(); err != nil {
 		return nil, err
@@ -121,108 +122,50 @@ func ParseRequest(body []byte) (*Request, error) {
 	return r, nil
 }
 
-func (r *Request) decode(d *json.Decoder) error {
-	if t, _ := d.Token(); t != json.Delim('{') {
+// explain rewords an error of the decoder, whose texts name Go types and quote input of any length.
+func explain(err error) error {
+	if errors.Is(err, errTooMany) {
+		return errTooMany
+	}
+	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		if errors.Is(err, jsontext.ErrDuplicateName) {
+			return inEntry(syntax.JSONPointer, fmt.Errorf("%.40q is given twice", syntax.JSONPointer.LastToken()))
+		}
+		return inEntry(syntax.JSONPointer, fmt.Errorf("invalid JSON at byte %d: %.200v", syntax.ByteOffset, syntax.Err))
+	}
+	if mismatch, ok := errors.AsType[*json.SemanticError](err); ok && mismatch.GoType != nil {
+		return inEntry(mismatch.JSONPointer, explainMismatch(mismatch))
+	}
+	return fmt.Errorf("invalid JSON: %.200v", err)
+}
+
+func explainMismatch(e *json.SemanticError) error {
+	name, isRequest := e.JSONPointer.LastToken(), e.GoType == reflect.TypeFor[Request]()
+	switch unknown, kind := errors.Is(e, json.ErrUnknownName), e.GoType.Kind(); {
+	case unknown && isRequest:
+		return fmt.Errorf("unknown field %.40q; a request has head, capacity and entries", name)
+	case unknown:
+		return fmt.Errorf("unknown field %.40q; an entry has key, versionId, ifMatch, offset, length and at", name)
+	case isRequest:
 		return errors.New(`the body must be a JSON object, such as {"entries":[{"key":"name"}]}`)
+	case kind == reflect.Struct:
+		return errors.New(`expected an object, such as {"key":"name"}`)
+	case kind == reflect.Slice:
+		return fmt.Errorf("%q must be an array", name)
+	case kind == reflect.Bool:
+		return fmt.Errorf("%q must be true or false", name)
+	case kind == reflect.String:
+		return fmt.Errorf("%q must be a string", name)
 	}
-	seen := map[json.Token]bool{}
-	for d.More() {
-		name, err := d.Token()
-		switch {
-		case err != nil:
-			return explain(err, "")
-		case seen[name]:
-			return fmt.Errorf("%q is given twice", name)
-		case name == "head":
-			err = explain(d.Decode(&r.Head), "head")
-		case name == "capacity":
-			err = explain(d.Decode(&r.Capacity), "capacity")
-		case name == "entries":
-			err = r.decodeEntries(d)
-		default:
-			return fmt.Errorf("unknown field %.40q; a request has head, capacity and entries", name)
-		}
-		if err != nil {
-			return err
-		}
-		seen[name] = true
-	}
-	_, err := d.Token()
-	return explain(err, "")
+	return fmt.Errorf("%q must be an integer below 2^63", name)
 }
 
-// decodeEntries decodes one entry at a time, so that it stops allocating at the limit.
-func (r *Request) decodeEntries(d *json.Decoder) error {
-	if t, _ := d.Token(); t != json.Delim('[') {
-		return errors.New(`"entries" must be an array`)
+// inEntry adds the entry's index to an error, if its place is in one.
+func inEntry(place jsontext.Pointer, err error) error {
+	rest, ok := strings.CutPrefix(string(place), "/entries/")
+	if !ok {
+		return err
 	}
-	for i := 0; d.More(); i++ {
-		if i == MaxEntries {
-			return errTooMany
-		}
-		r.Entries = append(r.Entries, Entry{})
-		if err := d.Decode(&r.Entries[i]); err != nil {
-			return fmt.Errorf("entry %d: %w", i, explain(err, ""))
-		}
-	}
-	_, err := d.Token()
-	return explain(err, "")
-}
-
-// explain rewords an error of encoding/json, whose texts name Go types and quote input of any
-// length. field names the value that was decoded, unless that is an entry.
-func explain(err error, field string) error {
-	if err == nil {
-		return nil
-	}
-	if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		field += mismatch.Field
-		switch mismatch.Type.Kind() {
-		case reflect.Bool:
-			return fmt.Errorf("%q must be true or false", field)
-		case reflect.String:
-			return fmt.Errorf("%q must be a string", field)
-		case reflect.Int64:
-			return fmt.Errorf("%q must be an integer below 2^63", field)
-		default:
-			return errors.New(`expected an object, such as {"key":"name"}`)
-		}
-	}
-	if name, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok {
-		return fmt.Errorf("unknown field %.40s; an entry has key, versionId, ifMatch, offset, length and at", name)
-	}
-	if errors.Is(err, io.EOF) {
-		err = io.ErrUnexpectedEOF
-	}
-	return fmt.Errorf("invalid JSON: %w", err)
-}
-
-// hasLoneSurrogate reports whether JSON text escapes half of a UTF-16 surrogate pair. Python writes
-// such escapes for file names that are not UTF-8.
-func hasLoneSurrogate(text []byte) bool {
-	for {
-		i := bytes.IndexByte(text, '\\')
-		if i < 0 || i == len(text)-1 {
-			return false
-		}
-		switch first := escapedRune(text[i:]); {
-		case !utf16.IsSurrogate(first):
-			text = text[i+2:]
-		case utf16.DecodeRune(first, escapedRune(text[i+escapeLen:])) == utf8.RuneError:
-			return true
-		default:
-			text = text[i+2*escapeLen:]
-		}
-	}
-}
-
-const escapeLen = len(`\u0000`)
-
-// escapedRune returns the value of the \u escape that text starts with, or 0.
-func escapedRune(text []byte) rune {
-	if len(text) < escapeLen || text[0] != '\\' || text[1] != 'u' {
-		return 0
-	}
-	n, _ := strconv.ParseUint(string(text[2:escapeLen]), 16, 16)
-	return rune(n)
+	index, _, _ := strings.Cut(rest, "/")
+	return fmt.Errorf("entry %.40s: %w", index, err)
 }

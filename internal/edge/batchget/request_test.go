@@ -4,11 +4,14 @@ import (
 	"encoding/json"
 	"math"
 	"reflect"
+	"strconv"
 	"strings"
 	"testing"
+
+	"objstore/internal/base/parse"
 )
 
-const example = `{"head":true,"capacity":0,"entries":[{"key":"k","versionId":"v","ifMatch":"e",` +
+const example = `{"head":true,"capacity":0,"entries":[{"key":"k","versionID":"v","ifMatch":"e",` +
 	`"offset":1,"length":0,"at":0},{"key":"\ud83d\ude00\\ud800","length":null}]}`
 
 func TestParseRequestKeepsZeroApartFromAbsent(t *testing.T) {
@@ -23,7 +26,7 @@ func TestParseRequestKeepsZeroApartFromAbsent(t *testing.T) {
 func withEntries(list string) string { return `{"entries":[` + list + `]}` }
 
 var badRequests = []struct{ body, want string }{
-	{``, "must be a JSON object"},
+	{``, "unexpected EOF"},
 	{`["a"]`, "must be a JSON object"},
 	{`{}`, "at least one entry"},
 	{`{"keys":[]}`, `unknown field "keys"`},
@@ -31,22 +34,24 @@ var badRequests = []struct{ body, want string }{
 	{`{"head":true,"head":false}`, `"head" is given twice`},
 	{`{"capacity":-1,"entries":[{"key":"a"}]}`, `"capacity" is negative`},
 	{`{"entries":{}}`, "must be an array"},
-	{`{"entries":[{"key":"a"}]`, "invalid JSON: unexpected"}, // the rest depends on the Go version
-	{`{"entries":[{"key":"a"}]}{}`, "continues after"},
+	{`{"entries":[{"key":"a"}]`, "invalid JSON at byte 24"},
+	{`{"entries":[{"key":"a"}]}{}`, "after top-level value"},
 	{withEntries(`{"key":"a"},`), "invalid JSON"},
 	{withEntries(`"a"`), "entry 0: expected an object"},
 	{withEntries(`{"key":"a"},null`), `entry 1: "key" is missing`},
+	{withEntries(`{"key":"a","Key":"b"}`), `entry 0: "Key" is given twice`},
+	{withEntries(`{"key":"a","version_id":"v"}`), `unknown field "version_id"`},
 	{withEntries(`{"key":1}`), `"key" must be a string`},
 	{withEntries(`{"key":"a","start":1}`), `unknown field "start"; an entry has`},
 	{withEntries(`{"key":"a","offset":-1}`), `"offset" is negative`},
 	{withEntries(`{"key":"a","length":-1}`), "omit it to read to the end"},
 	{withEntries(`{"key":"a","at":-1}`), `"at" is negative`},
 	{withEntries(`{"key":"a","at":9223372036854775808}`), `"at" must be an integer`},
-	{withEntries(`{"key":"\udc80"}`), "unpaired surrogate"},
-	{withEntries(`{"key":"\ud83dx"}`), "unpaired surrogate"},
+	{withEntries(`{"key":"\udc80"}`), "surrogate"},
+	{withEntries(`{"key":"\ud83dx"}`), "surrogate"},
 	{withEntries("{\"key\":\"\xff\"}"), "invalid UTF-8"},
 	{withEntries(`{"key":"a","ifMatch":"` + strings.Repeat(",", 1025) + `"}`), "exceeds 1024 bytes"},
-	{withEntries(strings.Repeat("{},", MaxEntries) + "never parsed"), "at most 1024"},
+	{withEntries(strings.Repeat("{},", MaxEntries) + `{"never parsed"`), "at most 1024"},
 }
 
 func TestParseRequestNamesTheProblem(t *testing.T) {
@@ -76,6 +81,21 @@ func TestClip(t *testing.T) {
 	}
 }
 
+func BenchmarkParseRequest(b *testing.B) {
+	const entry = `{"key":"train/shard-000123/sample-000456.jpg","offset":4096,"length":65536,"at":131072}`
+	for _, entries := range []int{1, MaxEntries} {
+		body := []byte(withEntries(strings.Repeat(entry+",", entries-1) + entry))
+		b.Run(strconv.Itoa(entries), func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				if _, err := ParseRequest(body); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}
+
 func FuzzParseRequest(f *testing.F) {
 	f.Add([]byte(example))
 	for _, c := range badRequests {
@@ -90,7 +110,7 @@ func FuzzParseRequest(f *testing.F) {
 			return
 		}
 		want := new(Request)
-		if err := json.Unmarshal(body, want); err != nil || !reflect.DeepEqual(got, want) {
+		if err := json.Unmarshal(parse.TrimBOM(body), want); err != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("got %+v, but encoding/json gives %+v, %v", got, want, err)
 		}
 	})
