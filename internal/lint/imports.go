@@ -90,6 +90,7 @@ func forbiddenImports() []forbidden {
 		{dir: "erasure", path: "objstore/metadata", why: "the codec is a pure function over buffers"},
 		{dir: "blob", path: "objstore/metadata/router", why: "the blob layer proposes nothing; its callers do"},
 		{dir: "shard", path: "objstore/metadata", why: "shards know no keys"},
+		{dir: "internal", path: Module, except: []string{"internal/test"}, why: "internal holds only the leaves; move this package to its layer", tests: true},
 		{dir: "internal/lint", path: "objstore", why: "the lint test imports nothing that it judges"},
 		{path: "log", except: []string{"cluster/gossip"}, why: "engines return errors and emit events; the node logs through slog"},
 		{path: "log/slog", except: []string{"cmd", "node", "replication", "s3", "admin", "cluster/gossip", "internal/config", "scripts", "e2e"}, why: "engines return errors and emit events; the node logs"},
