@@ -1,5 +1,7 @@
 # Run with scripts/lint. The project's own rules (imports, sizes, gofmt) are in internal/lint.
 version: "2"
+run:
+  build-tags: [nvidia] # nothing else compiles these tests in CI
 linters:
   default: standard # errcheck, govet, ineffassign, staticcheck, unused
   enable:

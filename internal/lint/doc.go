@@ -5,5 +5,5 @@
 // load.go reads the tree, imports.go has the layers, linking.go what clients may link,
 // state.go what packages may declare, style.go form and tests, statements.go the form of statements,
 // layout.go folders and exported interfaces, marks.go the tiers of tests,
-// text.go what is looked for in every text file. Exceptions are listed, with their reasons, in exceptions.go.
+// api_test.go the promised Go API, text.go what is looked for in every text file. Exceptions are listed, with their reasons, in exceptions.go.
 package lint

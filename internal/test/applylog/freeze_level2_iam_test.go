@@ -130,7 +130,7 @@ func (l clusterLog) bucketAccess() {
 	l.ok(public, bucketOp(cluster.OpBucketState, "one", 1, cluster.BucketDeleting), bucketOp(cluster.OpRemoveBucket, "one", 1, 0))
 }
 
-// identityLimits leaves out MaxUsers and MaxKeys, which take a minute to reach. apidiff keeps their values from changing.
+// identityLimits leaves out MaxUsers and MaxKeys, which take a minute to reach. A test in package cluster pins their values.
 func (l clusterLog) identityLimits() {
 	l.ok(initCluster(1), raise(2, 0))
 	l.send(iam(cluster.OpCreateGroup, change{Name: counter}), cluster.MaxUserGroups+1, false)
