@@ -9,10 +9,11 @@
 # make presubmit       the checks that most often fail in CI, on what has changed: about a minute
 # make generate        rewrite the generated parts of the manual
 # make test            go test -short ./... and a few real clusters: no root needed
-# make test-all        lint and every test; needs root. make test-slow leaves out lint. CI runs make test, then make test-rest.
+# make test-all        lint and every test; needs root. make test-slow leaves out lint.
+# make test-rest       what make test has left of test-all. CI runs the two, within 45 minutes on two cores.
 # make test-nvidia     the tests with NVIDIA's client library, after you have accepted its licence
 # make soak            long and random tests; SOAK selects some of sim, fuzz, race, power, deadlines, softroce and cluster
-# make lint            go vet, golangci-lint on the Go files added since 0.1, the released APIs, ruff and mypy
+# make lint            golangci-lint, which has the checks of go vet; the released Python API, ruff and mypy
 # make check           every build variant, go vet and gofmt
 # make unit, race, e2e, test-s3rdma, test-python, test-softroce, test-fabric   one layer each
 #
@@ -107,7 +108,7 @@ vet:
 	$(GO) vet ./...
 	$(GO) vet -tags nvidia ./e2e/s3rdma
 
-lint: vet
+lint:
 	scripts/lint
 	scripts/lint-python
 

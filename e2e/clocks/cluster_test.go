@@ -36,7 +36,7 @@ var steppedBinary = sync.OnceValues(func() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return program, testcluster.GoBuild("-overlay", "testdata/overlay.json", "-ldflags=-checklinkname=0", "-o", program, "objstore/cmd/objstore")
+	return program, testcluster.GoBuild("-overlay", "testdata/overlay.json", "-ldflags=-s -w -checklinkname=0", "-o", program, "objstore/cmd/objstore")
 })
 
 type cluster struct {

@@ -108,7 +108,7 @@ func build(t *testing.T, dir, folder string, packages ...string) string {
 func buildTests(t *testing.T, dir, folder string, packages ...string) {
 	t.Helper()
 	for _, p := range packages {
-		goCommand(t, dir, "test", "-c", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", filepath.Join(folder, filepath.Base(p)+".test"), p)
+		goCommand(t, dir, "test", "-c", "-vet=off", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", filepath.Join(folder, filepath.Base(p)+".test"), p)
 	}
 }
 

@@ -2,6 +2,9 @@
 #
 # A run is a list of phases, each a function phase_NAME. A phase that fails does not stop the later ones, so that one
 # long run reports every failure. Times are printed, and never judged.
+#
+# Two lists may run at once. The background one gets only the processor time that the other leaves, so its phases
+# must have no time limits of their own.
 
 export GO=${GO:-go} PATH="$PATH:/usr/sbin:/sbin"
 # As in the shipped binary. Tests, binaries and linters then share one compilation, also between clones.
@@ -58,7 +61,7 @@ attempt() { "$@" || failed=1; }
 # it, because nodes would inherit the setting.
 with_less_gc() { GOGC=${GOGC:-400} "$@"; }
 
-# go_test NAME ARGUMENT… runs go test, and saves its events as NAME.json. The lint phase runs vet.
+# go_test NAME ARGUMENT… runs go test, and saves its events as NAME.json. The lint phase has vet's checks.
 # It uses no cached result, unless $use_cache is set.
 go_test() {
   local gotestsum count=(-count=1)
@@ -77,31 +80,71 @@ phase_build() {
   with_less_gc make --no-print-directory binary
 }
 
-# run_phases NAME… runs the phases and saves the report. It sets $failed_phases.
-run_phases() {
-  local name status TIMEFORMAT='%0R %0U %0S'
+# timed NAME prints the argument of go test -exec that records the time of each package for the report.
+timed() { echo "'$PWD/scripts/internal/timed' '$PWD/$results/packages' $1"; }
+
+start_run() {
   rm -rf "$results"
   mkdir -p "$results"
-  failed_phases=()
-  for name; do
-    printf '\n=== %s\n' "$name"
-    set +e # in a condition, the subshell would ignore its own set -e
-    { time { (set -e; failed=0; "phase_$name" 2>&3 3>&-; exit "$failed"); }; } 3>&2 2>"$results/time"
-    status=$?
-    set -e
-    [ "$status" -eq 0 ] || failed_phases+=("$name")
-    echo "$name $status $(tail -n 1 "$results/time")" >>"$results/phases"
-  done
-  "$GO" run ./scripts/internal/testreport "$results" >"$results/report.txt" || failed_phases+=(report)
-  awk 'function row(name, wall, cpu, result) {
-      printf "%-12s %4d:%02d %4d:%02d  %s\n", name, wall / 60, wall % 60, cpu / 60, cpu % 60, result
-    }
-    BEGIN { printf "\n%-12s %7s %7s\n", "Phase", "Wall", "CPU" }
-    { row($1, $3, $4 + $5, $2 ? "FAIL" : "ok"); wall += $3; cpu += $4 + $5 }
-    END { row("total", wall, cpu, "") }' "$results/phases" >>"$results/report.txt"
+  SECONDS=0
 }
 
-# print_report prints the slowest, skipped and failed tests, and the time of each phase.
+# run_phases NAME… runs phases one after the other, and records their status and times.
+run_phases() {
+  local name status began TIMEFORMAT='%0R %0U %0S'
+  for name; do
+    printf '\n=== %s\n' "$name"
+    began=$SECONDS
+    set +e # in a condition, the subshell would ignore its own set -e
+    { time { (set -e; failed=0; "phase_$name" 2>&3 3>&-; exit "$failed"); }; } 3>&2 2>"$results/$name.time"
+    status=$?
+    set -e
+    echo "$name $status $began $(tail -n 1 "$results/$name.time") $lane" >>"$results/phases"
+    rm "$results/$name.time"
+  done
+}
+lane=
+
+# run_beside 'BACKGROUND…' NAME… is run_phases for both lists at once. The output of the background comes last.
+# The pipe carries nothing: unlike &, it keeps both sides in the terminal's foreground, where Ctrl-C reaches them.
+run_beside() {
+  local background
+  read -ra background <<<"$1"
+  run_when_idle "${background[@]}" >"$results/background.log" 2>&1 </dev/null | run_phases "${@:2}"
+  cat "$results/background.log"
+}
+
+# run_when_idle NAME… is run_phases at the lowest priority, which this shell keeps. A process that wakes up preempts
+# the idle class at once, so the timers of real nodes are not delayed.
+run_when_idle() {
+  local shell=$BASHPID lane=background
+  chrt --idle --pid 0 "$shell" || renice -n 19 -p "$shell" || true
+  run_phases "$@"
+}
+
+# end_run saves the report, and sets $failed_phases.
+end_run() {
+  mapfile -t failed_phases < <(awk '$2 { print $1 }' "$results/phases" | sort)
+  "$GO" run ./scripts/internal/testreport "$results" >"$results/report.txt" || failed_phases+=(report)
+  print_times >>"$results/report.txt"
+}
+
+# print_times prints the 25 packages that took most processor time, and all phases in the order of their start.
+print_times() {
+  local clock='function clock(seconds) { return sprintf("%4d:%02d", seconds / 60, seconds % 60) }'
+  if [ -s "$results/packages" ]; then
+    printf '\n%7s %7s  %s\n' Wall CPU Package
+    awk '{ print $4 + $5, $0 }' "$results/packages" | sort -rn |
+      awk "$clock"' NR <= 25 { printf "%s %s  %s (%s)\n", clock($4), clock($1), $3, $2 }'
+  fi
+  printf '\n%-12s %7s %7s %7s\n' Phase Start Wall CPU
+  sort -s -n -k 3,3 "$results/phases" | awk -v wall="$SECONDS" "$clock"'
+    { printf "%-12s %s %s %s  %s\n", $1, clock($3), clock($4), clock($5 + $6), ($2 ? "FAIL" : "ok") ($7 ? ", in the " $7 : "") }
+    { cpu += $5 + $6 }
+    END { printf "%-12s %7s %s %s\n", "total", "", clock(wall), clock(cpu) }'
+}
+
+# print_report prints the slowest, skipped and failed tests, and the times of packages and phases.
 print_report() {
   printf '\n=== report\n'
   cat "$results/report.txt"
