@@ -23,10 +23,11 @@ type Cluster struct {
 	stateMu sync.Mutex // dev.json
 	stopped bool       // under stateMu: dev.json is not written any more
 
-	published atomic.Bool // dev.json has been written
-	adding    sync.Mutex  // one node or drive at a time
-	saving    sync.Mutex  // layout.json
-	mu        struct {
+	published     atomic.Bool // dev.json has been written
+	needsFinalize atomic.Bool // A node has said that it serves only after finalizing.
+	adding        sync.Mutex  // one node or drive at a time
+	saving        sync.Mutex  // layout.json
+	mu            struct {
 		sync.Mutex
 		children []*child
 		layout   layout
@@ -110,6 +111,9 @@ func (c *Cluster) serve(ctx context.Context, ready func(*State)) error {
 	}
 	if ready != nil {
 		ready(c.state())
+	}
+	if c.needsFinalize.Load() {
+		fmt.Fprintf(c.cfg.Out, "This data is from an older release. The cluster serves after you run: objstore admin upgrade finalize --dir %s\n", c.cfg.Dir)
 	}
 	c.watch(ctx)
 	return nil

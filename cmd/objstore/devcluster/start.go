@@ -1,9 +1,11 @@
 package devcluster
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -19,6 +21,9 @@ import (
 )
 
 const tokenTTL = 10 * time.Minute
+
+// errNeedsFinalize is the readiness of a node whose folders are from a release below format.Serving.
+var errNeedsFinalize = errors.New("the upgrade is not finalized")
 
 // bringUp starts every node and returns when all are ready. A node without an identity is made a member first: the
 // first one founds the cluster, the others join it with a one-time token each. One that was a member and lost its folders takes
@@ -223,7 +228,11 @@ func (c *Cluster) awaitReady(ctx context.Context, ch *child) error {
 	}
 	last := errors.New("never asked")
 	for {
-		if last = c.ready(ctx, ch); last == nil {
+		switch last = c.ready(ctx, ch); {
+		case last == nil:
+			return nil
+		case errors.Is(last, errNeedsFinalize): // The node is as far as it gets without the user.
+			c.needsFinalize.Store(true)
 			return nil
 		}
 		select {
@@ -250,6 +259,9 @@ func (c *Cluster) ready(ctx context.Context, ch *child) error {
 		return err
 	}
 	defer resp.Body.Close()
+	if body, err := io.ReadAll(resp.Body); err == nil && bytes.Contains(body, []byte("upgrade finalize")) {
+		return errNeedsFinalize
+	}
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("readiness: read status %d, expected 200", resp.StatusCode)
 	}

@@ -127,10 +127,10 @@ func forming(v *cluster.View) error {
 func (s *Service) probeReady(ctx context.Context) error {
 	v := s.deps.Source.View()
 	switch {
-	case v.NeedsFinalize():
-		return &s3.Unwell{Reason: v.FinalizeAdvice()}
 	case !s.deps.Members.Registered():
 		return &s3.Unwell{Reason: "this node is starting: it has not registered with the cluster yet"}
+	case v.NeedsFinalize(): // Before it has registered, a node may still be replaying the log of a new cluster.
+		return &s3.Unwell{Reason: v.FinalizeAdvice()}
 	case !v.Formed:
 		return forming(v)
 	case s.deps.Clock.Compare().Skewed[s.deps.Self]:

@@ -35,7 +35,7 @@ func TestTheRackIsRecordedOnceTheFormatLevelAllowsIt(t *testing.T) {
 	if index := source.View().Index; m.recordRack(t.Context(), source) || source.View().Index != index {
 		t.Fatal("the rack was proposed at level 1")
 	}
-	apply(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Moves})
+	apply(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Serving})
 	for _, m.id.rack = range []string{"r1", "r2", ""} {
 		if !m.recordRack(t.Context(), source) || source.View().Nodes[1].Rack != m.id.rack {
 			t.Fatalf("the map has rack %q, expected %q", source.View().Nodes[1].Rack, m.id.rack)
@@ -47,7 +47,7 @@ func TestTheRackIsRecordedOnceTheFormatLevelAllowsIt(t *testing.T) {
 }
 
 func TestANodeThatStartsWithoutItsLabelKeepsIt(t *testing.T) {
-	v := &cluster.View{Formed: true, Format: format.SafeGrowth, Nodes: map[ident.Node]*cluster.Node{1: {Rack: "a"}, 2: {Rack: "b"}}}
+	v := &cluster.View{Formed: true, Format: format.Newest, Nodes: map[ident.Node]*cluster.Node{1: {Rack: "a"}, 2: {Rack: "b"}}}
 	m := &Member{id: &Identity{Node: cluster.Node{ID: 1}}, view: func() *cluster.View { return v }, log: slog.New(slog.DiscardHandler)}
 	if !m.recordRack(t.Context(), nil) { // it proposes nothing
 		t.Fatal("the node will try again")

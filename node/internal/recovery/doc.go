@@ -29,8 +29,9 @@
 //     too, because the lost nodes may have used some.
 //   - Group 0 and each folder record the survivors instead of the lost nodes, which also shuts out
 //     nodes that a restored map has never heard of.
-//   - The cluster rises to the newest format level, because release 0.1 would ignore the open recovery
-//     and delete shards.
+//   - The cluster rises to the newest format level, because a cluster below format.Serving does not
+//     serve, and its lost nodes would block finalizing. For that reason, such a cluster can be
+//     recovered even if every group has a majority.
 //
 // # Keys
 //

@@ -173,8 +173,7 @@ func TestPlansThatAreRefused(t *testing.T) {
 		o      Options
 		reason string
 	}{
-		{"n1 n2 n3 n4", Options{}, "still has a majority"},
-		{"n2 n3 n4", Options{Lost: []string{"n1"}}, "still has a majority"},
+		{"n1 n2 n3 n4", Options{}, "upgrade finalize"},
 		{"n3 n4", Options{Lost: []string{"n1", "n2", "n9"}}, `no node "n9"`},
 		{"n3 n4", Options{Lost: []string{"n1"}}, "node n2 does not answer"},
 		{"n3 n4", Options{Lost: []string{"n1", "n2"}, LostDrives: []ident.Drive{3}}, "drive 3 is not lost"},
@@ -183,6 +182,25 @@ func TestPlansThatAreRefused(t *testing.T) {
 		if _, err := s.recover(c.nodes, c.o); err == nil || !strings.Contains(err.Error(), c.reason) {
 			t.Errorf("%s with %+v: %v, expected %q", c.nodes, c.o, err, c.reason)
 		}
+	}
+}
+
+func TestWithAMajorityOnlyAClusterThatDoesNotServeIsRecovered(t *testing.T) {
+	s := newSite(t) // It is at level 1.
+	p, err := s.recover("n2 n3 n4", Options{Lost: []string{"n1"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if p.view.Format != format.Newest || !p.view.Excluded(1) {
+		t.Errorf("the cluster is at level %d, or node 1 may return", p.view.Format)
+	}
+	for _, g := range p.groups {
+		if g.source != cluster.SourceMajority {
+			t.Errorf("group %d restarts from %v, although it has a majority", g.ID, g.source)
+		}
+	}
+	if _, err := s.recover("n2 n3", Options{Lost: []string{"n4"}}); err == nil || !strings.Contains(err.Error(), "still has a majority") {
+		t.Errorf("a cluster that serves, and can replace the node: %v", err)
 	}
 }
 

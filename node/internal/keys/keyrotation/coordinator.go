@@ -16,7 +16,6 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cluster/pki"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -62,9 +61,6 @@ func (s *Service) RotateClusterKeys(ctx context.Context, req admin.RotateRequest
 	v, err := s.deps.Source.Sync(ctx)
 	if err != nil {
 		return admin.ClusterKeys{}, oerr.Wrap(op, err)
-	}
-	if err := v.Require(format.KeyRotation, "rotating the cluster's keys"); err != nil {
-		return admin.ClusterKeys{}, err
 	}
 	waiting, err := s.step(ctx, v, req)
 	// After a conflict, another command has taken the step or a node has joined. The caller asks again.

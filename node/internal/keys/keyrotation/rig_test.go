@@ -61,7 +61,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func newRig(t *testing.T, level uint32, nodes int) *rig {
+func newRig(t *testing.T, nodes int) *rig {
 	r := &rig{t: t, now: time.Now(), nodes: map[ident.Node]*member{}, state: cluster.NewState(), secrets: map[string]string{"root": "root-secret"}}
 	ca, err := pki.NewCA(ident.New(), r.now)
 	must(t, err)
@@ -72,7 +72,7 @@ func newRig(t *testing.T, level uint32, nodes int) *rig {
 	first, err := cluster.Init(ca, creds.SealKey, creds.Gossip, 1, "root", r.secrets["root"])
 	must(t, err)
 	addr := "10.0.0.1:1"
-	for _, cmd := range []*cluster.Command{first, {Op: cluster.OpRaiseFormat, Format: level},
+	for _, cmd := range []*cluster.Command{first, {Op: cluster.OpRaiseFormat, Format: format.Newest},
 		{Op: cluster.OpAddNode, Node: &cluster.Node{Name: "n1", S3: addr, Admin: addr, Internode: addr, Gossip: addr}}} {
 		must(t, r.apply(cmd).Err())
 	}

@@ -15,7 +15,6 @@ import (
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/iam"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -47,7 +46,7 @@ func accepts(t *testing.T, node, peer *pki.Credentials) error {
 }
 
 func TestOldCertificatesAndSessionsWorkUntilTheDrop(t *testing.T) {
-	r := newRig(t, format.KeyRotation, 2)
+	r := newRig(t, 2)
 	n := r.nodes[1]
 	authority := iam.New(iam.Config{Source: n, Keys: n.creds.Keyring})
 	newSession := func() (use func() error) {
@@ -83,7 +82,7 @@ func TestTheDropWaitsForSessionsAndTransfers(t *testing.T) {
 	if cluster.SessionWait < iam.MaxSession {
 		t.Fatal("a session can outlast the wait")
 	}
-	r := newRig(t, format.KeyRotation, 2)
+	r := newRig(t, 2)
 	r.steps(3)
 	for _, c := range []struct {
 		after    time.Duration
@@ -108,7 +107,7 @@ func TestTheDropWaitsForSessionsAndTransfers(t *testing.T) {
 }
 
 func TestOnlyNowLimitsTheWaitForTransfers(t *testing.T) {
-	r := newRig(t, format.KeyRotation, 3)
+	r := newRig(t, 3)
 	r.nodes[3].retiring = 1
 	for generation := range uint32(2) { // each rotation has a grace period of its own
 		r.steps(3)
@@ -138,7 +137,7 @@ func TestOnlyNowLimitsTheWaitForTransfers(t *testing.T) {
 
 func TestEveryStepWaitsForADeadNodeUntilItIsRemoved(t *testing.T) {
 	for done := range 5 {
-		r := newRig(t, format.KeyRotation, 3)
+		r := newRig(t, 3)
 		r.steps(done)
 		before := r.view().Index
 		r.nodes[3].down = true
@@ -154,7 +153,7 @@ func TestEveryStepWaitsForADeadNodeUntilItIsRemoved(t *testing.T) {
 }
 
 func TestKeysThatDiedWithTheirMakerAreReplaced(t *testing.T) {
-	r := newRig(t, format.KeyRotation, 3)
+	r := newRig(t, 3)
 	r.fault = func(_ *member, point string) bool { return point == "after rotate_keys" }
 	_, err := r.step(r.nodes[1])
 	wantError(t, err, oerr.Unavailable)
@@ -168,7 +167,7 @@ func TestKeysThatDiedWithTheirMakerAreReplaced(t *testing.T) {
 }
 
 func TestANodeThatJoinsAfterTheCheckHoldsTheStepBack(t *testing.T) {
-	r := newRig(t, format.KeyRotation, 2)
+	r := newRig(t, 2)
 	token := r.token(r.nodes[2])
 	r.steps(1)
 	r.fault = func(_ *member, point string) bool {
@@ -185,7 +184,7 @@ func TestANodeThatJoinsAfterTheCheckHoldsTheStepBack(t *testing.T) {
 }
 
 func TestJoinTokensEndWithTheirCA(t *testing.T) {
-	r := newRig(t, format.KeyRotation, 2)
+	r := newRig(t, 2)
 	must(t, r.newKey(r.nodes[1], "older")())
 	token := r.token(r.nodes[1])
 	r.steps(2) // node 2 has not heard of the second
@@ -197,7 +196,7 @@ func TestJoinTokensEndWithTheirCA(t *testing.T) {
 }
 
 func TestAccessKeysMadeDuringTheRotation(t *testing.T) {
-	r := newRig(t, format.KeyRotation, 2)
+	r := newRig(t, 2)
 	n := r.nodes[1]
 	for i := range 130 { // more than one batch
 		must(t, r.newKey(n, fmt.Sprint("old", i))())
@@ -233,7 +232,7 @@ func TestAccessKeysMadeDuringTheRotation(t *testing.T) {
 }
 
 func TestNewKeysGoToAnUnsealedNodeOnlyOnRequest(t *testing.T) {
-	r := newRig(t, format.KeyRotation, 2)
+	r := newRig(t, 2)
 	key := pki.NewNodeKey("node.key", [][]byte{pki.NewSealKey()})
 	step := func() error {
 		_, err := r.nodes[1].RotateClusterKeys(t.Context(), admin.RotateRequest{Start: true})
@@ -254,20 +253,8 @@ func TestNewKeysGoToAnUnsealedNodeOnlyOnRequest(t *testing.T) {
 	r.wantPhase(cluster.PhaseUse)
 }
 
-func TestARotationNeedsLevel4(t *testing.T) {
-	r := newRig(t, format.KeyRotation-1, 2)
-	_, err := r.step(r.nodes[1])
-	wantError(t, err, oerr.NotImplemented, "upgrade finalize")
-	must(t, r.newKey(r.nodes[1], "key")())
-	for _, cmd := range r.log {
-		data, err := cmd.Encode()
-		must(t, err)
-		must(t, r.view().CheckEntry(data))
-	}
-}
-
 func TestANodeRefusesACAFromItsFuture(t *testing.T) {
-	r := newRig(t, format.KeyRotation, 2)
+	r := newRig(t, 2)
 	r.nodes[1].deps.Now = func() time.Time { return r.now.Add(2 * time.Hour) }
 	_, err := r.step(r.nodes[1])
 	wantError(t, err, oerr.PreconditionFailed, "node n2", "correct the clocks")
@@ -279,7 +266,7 @@ func TestANodeRefusesACAFromItsFuture(t *testing.T) {
 }
 
 func TestANodeWithOnlyAnOldFolderIsNamed(t *testing.T) {
-	r := newRig(t, format.KeyRotation, 2)
+	r := newRig(t, 2)
 	n := r.nodes[2]
 	old := n.folders
 	r.steps(2)
@@ -295,7 +282,7 @@ func TestANodeWithOnlyAnOldFolderIsNamed(t *testing.T) {
 }
 
 func TestCertificatesAreRenewedInEveryPhase(t *testing.T) {
-	r := newRig(t, format.KeyRotation, 2)
+	r := newRig(t, 2)
 	n := r.nodes[1]
 	for range 5 {
 		r.steps(1)

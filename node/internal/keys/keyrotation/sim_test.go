@@ -10,7 +10,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -135,7 +134,7 @@ func TestRotationsSurviveCrashesJoinsAndNewKeys(t *testing.T) {
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
-			s := &simulation{rig: newRig(t, format.KeyRotation, 3), rnd: rand.New(rand.NewPCG(seed, 0))}
+			s := &simulation{rig: newRig(t, 3), rnd: rand.New(rand.NewPCG(seed, 0))}
 			first := s.nodes[1].creds.Keyring()
 			var dice [128]*rand.Rand
 			for id := range dice {

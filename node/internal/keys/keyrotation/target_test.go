@@ -5,12 +5,11 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/edge/arn"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 )
 
 func TestARotationResealsTargetsAndUndoesNoChange(t *testing.T) {
-	r := newRig(t, format.Targets, 2)
+	r := newRig(t, 2)
 	creds := r.nodes[1].creds
 	oldKeys := creds.Keyring().Current
 	put := func(secret cluster.SecretString) error {

@@ -5,7 +5,6 @@ import (
 	"math"
 	"slices"
 
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/keys/kms"
@@ -15,11 +14,8 @@ import (
 // AbandonBucketKey implements admin.BucketKeyAbandoner.
 func (s *Service) AbandonBucketKey(ctx context.Context, name, bucket string, force bool) error {
 	const op = "kms.abandon"
-	v, err := s.view(ctx)
+	v, err := s.deps.Source.Sync(ctx)
 	if err != nil {
-		return err
-	}
-	if err := v.Require(format.AbandonedKeys, "giving up a bucket key"); err != nil {
 		return err
 	}
 	keys, err := s.keysUnder(ctx, name)

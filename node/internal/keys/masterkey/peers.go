@@ -29,7 +29,7 @@ const (
 type sample struct {
 	Name    string `json:"name"`
 	Wrapped []byte `json:"wrapped"`
-	// Only asks just whether the node can use the samples' keys. Release 0.3 ignores it, and tries all keys.
+	// Only asks just whether the node can use the samples' keys.
 	Only bool `json:"only,omitempty"`
 }
 
@@ -64,7 +64,7 @@ func (s *Service) handleProbe(ctx context.Context, _ wire.Peer, request []byte) 
 		return nil, err
 	}
 	defer s.probing.release()
-	v, err := s.view(ctx)
+	v, err := s.deps.Source.Sync(ctx)
 	if err != nil {
 		return nil, err
 	}

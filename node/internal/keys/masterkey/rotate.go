@@ -22,7 +22,7 @@ import (
 // The invariant: every node can unwrap every bucket key at all times, because a version is used
 // only after step 1. The wrapped keys record the progress, so a rotation is resumed by repeating it.
 func (s *Service) RotateMasterKeys(ctx context.Context) (r admin.KMSRotation, _ error) {
-	v, err := s.view(ctx)
+	v, err := s.deps.Source.Sync(ctx)
 	if err != nil {
 		return r, err
 	}
@@ -36,7 +36,7 @@ func (s *Service) RotateMasterKeys(ctx context.Context) (r admin.KMSRotation, _ 
 		}
 	}
 	if len(e.nodes.newest) > 0 {
-		if v, err = s.view(ctx); err != nil {
+		if v, err = s.deps.Source.Sync(ctx); err != nil {
 			return r, err
 		}
 		e.settled, e.unsettled = v, s.settle(ctx, v)

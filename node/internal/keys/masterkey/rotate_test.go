@@ -20,7 +20,6 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/iam/iamtest"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -62,10 +61,8 @@ func (s twoMembers) Sync(ctx context.Context) (*cluster.View, error) {
 	return s.View(), err
 }
 
-func newRig(t *testing.T, keys int) *rig { return newRigAt(t, 0, keys) }
-
-func newRigAt(t *testing.T, level uint32, keys int) *rig {
-	c := iamtest.New(t, iamtest.Options{Format: level})
+func newRig(t *testing.T, keys int) *rig {
+	c := iamtest.New(t, iamtest.Options{})
 	r := &rig{t: t, nodes: map[ident.Node]*testNode{}, bucket: c.AddBucket("data", cluster.RootID).ID,
 		onRewrap: func() error { return nil }}
 	for _, id := range []ident.Node{1, 2} {
@@ -381,13 +378,6 @@ func TestALostBucketKeyBlocksOnlyWhileItIsWanted(t *testing.T) {
 	}
 }
 
-func TestGivingUpWaitsForTheUpgrade(t *testing.T) {
-	r := newRigAt(t, format.AbandonedKeys-1, 1)
-	wantKind(t, r.nodes[1].AbandonBucketKey(t.Context(), "default", "data", true), oerr.NotImplemented)
-	r.install("ab", 1, 2)
-	r.rotate(true, version("a"))
-}
-
 func TestOnlyAKeyThatIsShownToBeUnusedIsRemovedWithoutForce(t *testing.T) {
 	r := newRig(t, 1)
 	remove := func() error { return r.nodes[1].RemoveMasterKey(t.Context(), "default", false) }
@@ -409,7 +399,7 @@ func TestANodeIsUnreadyOnlyWhileAnotherCanUseTheKey(t *testing.T) {
 		defer running.Wait()
 		defer cancel()
 		for _, n := range r.nodes {
-			_, err := n.view(ctx)
+			_, err := n.deps.Source.Sync(ctx)
 			r.check(err)
 			running.Go(func() { n.Run(ctx) })
 		}

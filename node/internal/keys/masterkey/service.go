@@ -33,7 +33,6 @@ import (
 	"sync/atomic"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
@@ -94,14 +93,6 @@ func New(deps Deps) *Service {
 	return s
 }
 
-func (s *Service) view(ctx context.Context) (*cluster.View, error) {
-	v, err := s.deps.Source.Sync(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return v, v.Require(format.Encryption, "encryption")
-}
-
 // InUse names every version of a master key that the cluster needs. It works without the keys.
 func (s *Service) InUse(ctx context.Context) ([]string, error) {
 	buckets, err := s.countBuckets(ctx, nil)
@@ -119,7 +110,7 @@ func (s *Service) AddMasterKey(ctx context.Context, name string) error {
 // RemoveMasterKey implements admin.KeyManager.
 func (s *Service) RemoveMasterKey(ctx context.Context, name string, force bool) error {
 	const op = "kms.remove"
-	v, err := s.view(ctx)
+	v, err := s.deps.Source.Sync(ctx)
 	if err != nil {
 		return err
 	}

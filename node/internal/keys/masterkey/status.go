@@ -42,7 +42,7 @@ func (s *Service) KMSStatus(ctx context.Context) (status admin.KMSStatus, _ erro
 		return status, err
 	}
 	defer s.checking.release()
-	v, err := s.view(ctx)
+	v, err := s.deps.Source.Sync(ctx)
 	if err != nil {
 		return status, err
 	}
@@ -94,7 +94,7 @@ func (s *Service) brokenKeys(ctx context.Context, v *cluster.View) map[string]er
 }
 
 func (s *Service) describe(ctx context.Context, e *evidence) (admin.KMSStatus, error) {
-	v, err := s.view(ctx)
+	v, err := s.deps.Source.Sync(ctx)
 	if err != nil {
 		return admin.KMSStatus{}, err
 	}

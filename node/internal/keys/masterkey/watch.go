@@ -13,7 +13,6 @@ import (
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/parallel"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/keys/sse"
 	"objstore/keys/kms"
 )
@@ -82,9 +81,7 @@ type watched struct {
 func (s *Service) Run(ctx context.Context) {
 	w := watch{s, map[string]*watched{sse.DefaultKeyName: {}}}
 	for retry.Pause(ctx, cadence.Align(viewInterval)) {
-		if v := s.deps.Source.View(); v.Format >= format.Encryption {
-			w.round(ctx, v)
-		}
+		w.round(ctx, s.deps.Source.View())
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"objstore/cluster/pki"
-	"objstore/internal/format"
 	"objstore/node/internal/storage/folder"
 )
 
@@ -28,7 +27,6 @@ func keyFiles(t *testing.T) func(letters string) *pki.NodeKey {
 
 func sealedNode(t *testing.T, key *pki.NodeKey) (*node, *Sealer) {
 	n := newNode(t)
-	n.raise(format.SealedSecrets)
 	s, err := n.start(key)
 	must(t, err)
 	must(t, s.Check(t.Context(), time.Now()))
@@ -132,7 +130,6 @@ func TestTheFirstSealingUsesWhatTheFileHoldsThen(t *testing.T) {
 	s, err := n.start(file("a"))
 	must(t, err)
 	must(t, s.Follow(nil))
-	n.raise(format.SealedSecrets)
 	must(t, s.Check(t.Context(), time.Now()))
 	if s.cfg.Credentials.Sealed() {
 		t.Fatal("the folders are sealed with a key whose file is gone")

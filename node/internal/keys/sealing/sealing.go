@@ -8,7 +8,7 @@
 // forgotten. A sealed file names the path of its key, because commands run in shells that lack the
 // service's environment. The server never follows that path, so a lost setting is noticed.
 //
-// The previous release cannot read sealed files, so a node that has a key waits for format.SealedSecrets. It then records
+// A node that has a key seals its folders once the cluster serves, because releases up to 0.3 cannot read them. It records
 // in group 0 that the cluster's keys have been on a drive in plaintext, and only afterwards seals: a crash in between
 // repeats the record, and never loses it. Each file is replaced atomically, and a start accepts any mix of both forms.
 //
@@ -29,7 +29,6 @@ import (
 	"objstore/cluster/pki"
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/node/internal/health/condition"
 	"objstore/node/internal/storage/folder"
 )
@@ -111,7 +110,7 @@ func (s *Sealer) Check(ctx context.Context, now time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, execTimeout)
 	defer cancel()
 	creds, v := s.cfg.Credentials, s.cfg.Source.View()
-	if s.hasFile() && !creds.Sealed() && v.Format >= format.SealedSecrets {
+	if s.hasFile() && !creds.Sealed() {
 		if err := cluster.RecordUnsealed(ctx, s.cfg.Source); err != nil {
 			return err
 		}
@@ -124,7 +123,7 @@ func (s *Sealer) Check(ctx context.Context, now time.Time) error {
 		return err
 	}
 	err = errors.Join(err, s.sealFiles(ctx, now))
-	if v.Format >= format.SealedSecrets && len(v.Secrets().GossipKey) > 0 { // Reseal removes it with the first root key's plaintext
+	if len(v.Secrets().GossipKey) > 0 { // Reseal removes it with the first root key's plaintext
 		err = errors.Join(err, cluster.Reseal(ctx, s.cfg.Source, creds))
 	}
 	return err

@@ -47,12 +47,8 @@ func newNode(t *testing.T) *node {
 	must(t, folder.ReadState(n.dirs[0], folder.FoundingFile, &founding))
 	must(t, n.state.Apply(founding.Commands[0]).Err())
 	n.root = *result.Root
-	n.raise(format.SealedSecrets - 1)
+	must(t, n.state.Apply(&cluster.Command{Op: cluster.OpRaiseFormat, RequestID: ident.New(), Format: format.Newest}).Err())
 	return n
-}
-
-func (n *node) raise(level uint32) {
-	must(n.t, n.state.Apply(&cluster.Command{Op: cluster.OpRaiseFormat, RequestID: ident.New(), Format: level}).Err())
 }
 
 func (n *node) write(f func() error) error {
@@ -130,7 +126,6 @@ func TestTheConversionSurvivesAKillAfterEachWrite(t *testing.T) {
 	key := newNodeKey()
 	for writes, killed := 0, true; killed; writes++ {
 		n := newNode(t)
-		n.raise(format.SealedSecrets)
 		s, err := n.start(key)
 		must(t, err)
 		n.writes = writes
@@ -148,16 +143,14 @@ func TestTheConversionSurvivesAKillAfterEachWrite(t *testing.T) {
 	}
 }
 
-func TestNothingIsWrittenWithoutAKeyOrBeforeTheLevel(t *testing.T) {
+func TestNothingIsWrittenWithoutAKey(t *testing.T) {
 	n := newNode(t)
 	n.writes = 0
 	s, err := n.start(newNodeKey())
 	must(t, err)
-	must(t, s.Check(t.Context(), time.Now()))
 	if s.State() != condition.SealingDue {
 		t.Errorf("state %q", s.State())
 	}
-	n.raise(format.SealedSecrets)
 	plain, err := n.start(nil)
 	must(t, err)
 	must(t, plain.Check(t.Context(), time.Now()))

@@ -19,7 +19,6 @@ import (
 	"objstore/cluster/pki"
 	"objstore/internal/backup"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -77,7 +76,7 @@ func (s *Service) WriteBackup(ctx context.Context, req admin.BackupRequest, out 
 		return err
 	}
 	header := backup.Header{Cluster: v.ClusterID, CACert: v.Secrets().CACert,
-		Format: max(v.Format, format.Oldest), Time: time.Now().UTC(), Groups: groupsOf(v)}
+		Format: v.Format, Time: time.Now().UTC(), Groups: groupsOf(v)}
 	if err := persist(ctx, func() (err error) {
 		header.MasterKeys, err = s.cfg.MasterKeys(ctx)
 		return err
@@ -198,8 +197,6 @@ func (s *Service) open(ctx context.Context, g ident.Group) (ident.Node, openRepl
 		case err == nil:
 			err = decode(reply, &opened)
 			return r.Node, opened, err
-		case wire.UnknownMethod(err):
-			return 0, opened, oerr.Errorf(op, oerr.NotImplemented, "node %s runs an objstore without backups; upgrade every node first", v.Nodes[r.Node].Name)
 		case oerr.Is(err, oerr.Busy):
 			failure = err
 		}

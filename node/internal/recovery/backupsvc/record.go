@@ -7,31 +7,24 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/node/internal/health/condition"
 )
 
 // RecordBackup notes in group 0 that a client has saved the backup that began at the given time.
-// Below format.BackupTimes it does nothing, so that scheduled backups outlast an upgrade.
 //
 // Only the client knows that the file is on stable storage. A node can send a whole backup into the
 // socket of a client whose disk is full, so WriteBackup records nothing.
 func (s *Service) RecordBackup(ctx context.Context, began time.Time) error {
-	v, err := s.cfg.Source.Sync(ctx)
-	if err != nil || v.Format < format.BackupTimes {
-		return oerr.Wrap(op, err)
-	}
 	ms := min(began.UnixMilli(), time.Now().UnixMilli()) // a later time would postpone the warning
 	return s.set(ctx, map[string]string{cluster.SettingLastBackup: strconv.FormatInt(ms, 10)})
 }
 
 // ReportBackup notes in group 0 why a client's backup failed, or how many backups fit its folder.
-// Like RecordBackup, it does nothing below format.BackupTimes.
 func (s *Service) ReportBackup(ctx context.Context, report admin.BackupReport) error {
 	v, err := s.cfg.Source.Sync(ctx)
-	if err != nil || v.Format < format.BackupTimes {
+	if err != nil {
 		return oerr.Wrap(op, err)
 	}
 	return s.set(ctx, condition.BackupSettings(v, report, time.Now()))

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 )
 
 // recorder is a node whose group 0 takes settings.
@@ -20,12 +19,9 @@ func (r recorder) Exec(_ context.Context, cmd *cluster.Command) (cluster.Command
 func TestABackupCountsOnlyOnceItsClientHasSavedIt(t *testing.T) {
 	n := newNode(t)
 	n.cfg.Source = recorder{n}
-	n.view.Format = format.BackupTimes - 1
-	must(0, n.RecordBackup(t.Context(), time.Now()))
-	n.view.Format = format.BackupTimes
 	began := must(n.backup(t, 0)).Header.Time
 	if len(n.view.Setting) > 0 {
-		t.Fatalf("recorded %v below the level, or without the client", n.view.Setting)
+		t.Fatalf("recorded %v without the client", n.view.Setting)
 	}
 	must(0, n.RecordBackup(t.Context(), began))
 	if got := n.view.LastBackup(); got.UnixMilli() != began.UnixMilli() {

@@ -8,7 +8,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
@@ -43,19 +42,14 @@ func isRetired(v *cluster.View, pg ident.PG) bool {
 	return int(pg) < len(v.PGs) && v.PGs[pg].State == cluster.PGRetired
 }
 
-// unusedPG fills a gap in the table. It is retired if the format allows, so that a later report can
+// unusedPG fills a gap in the table. It is retired, so that a later report can
 // still give it a profile: shards of that group may be on drives that do not answer now.
 //
 // The gap can be large. An original blob can outlive its row on a drive that was out, and its ID names
 // a random group. Relinking a record to it pads the table up to that number, which leaves fewer of the
 // 65,536 groups for later profiles.
-func unusedPG(v *cluster.View, previous *cluster.PG) cluster.PG {
-	id := previous.ID + 1
-	if v.Format >= format.Reencoding {
-		return cluster.PG{ID: id, Profile: previous.Profile, State: cluster.PGRetired}
-	}
-	like := &v.PGs[int(id)%len(v.PGs)] // no record refers to the group, so any drives will do
-	return cluster.PG{ID: id, Profile: like.Profile, Drives: like.Drives}
+func unusedPG(previous *cluster.PG) cluster.PG {
+	return cluster.PG{ID: previous.ID + 1, Profile: previous.Profile, State: cluster.PGRetired}
 }
 
 // restoredTable returns the table with all missing groups, and those among them that v has as retired.
@@ -67,7 +61,7 @@ func (x *scan) restoredTable(v *cluster.View) (table, reopened []cluster.PG, _ e
 			continue // another report has restored it
 		}
 		for len(table) <= int(id) {
-			table = append(table, unusedPG(v, &table[len(table)-1]))
+			table = append(table, unusedPG(&table[len(table)-1]))
 		}
 		p := x.mu.missing[id]
 		if table[id] = (cluster.PG{ID: id, Profile: p.profile, Drives: p.drives(v, requiresRack)}); table[id].Drives == nil {

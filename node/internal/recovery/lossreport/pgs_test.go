@@ -75,7 +75,7 @@ func TestASlotOfARestoredGroupIsFilledWhenItsDriveIsUnknown(t *testing.T) {
 }
 
 func TestARestoredSlotGoesToANodeWithoutALabelOnlyAsALastResort(t *testing.T) {
-	v := &cluster.View{Formed: true, Format: format.SafeGrowth,
+	v := &cluster.View{Formed: true, Format: format.Newest,
 		Nodes: map[ident.Node]*cluster.Node{}, Drives: map[ident.Drive]*cluster.Drive{}}
 	for i, rack := range []string{"a", "", "b"} {
 		node, drive := ident.Node(i+1), ident.Drive(i+1)

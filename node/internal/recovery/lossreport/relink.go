@@ -8,7 +8,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )
@@ -63,7 +62,7 @@ func rankOf(v *cluster.View, layout *metadata.Blob, found uint32) int {
 func (x *scan) relink(ctx context.Context, generations []*blob) (settled bool) {
 	v := x.source.View()
 	at := slices.IndexFunc(generations, func(b *blob) bool { return b.record != nil })
-	if at < 0 || len(generations) == 1 || v.Format < format.Reencoding {
+	if at < 0 || len(generations) == 1 {
 		return true
 	}
 	old := generations[at]

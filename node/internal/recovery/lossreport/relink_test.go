@@ -12,7 +12,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -35,7 +34,7 @@ func content(size int) []byte {
 func (w *world) store(key string, data []byte, k, m uint8, old ident.ID) metadata.Blob {
 	w.t.Helper()
 	pg := cluster.PG{ID: ident.PG(len(w.View().PGs)), Profile: erasure.Profile{K: k, M: m}, Drives: []ident.Drive{1, 2, 3, 4, 5, 6}[:k+m]}
-	w.Edit(func(v *cluster.View) { v.Format, v.PGs = format.Reencoding, append(slices.Clip(v.PGs), pg) })
+	w.Edit(func(v *cluster.View) { v.PGs = append(slices.Clip(v.PGs), pg) })
 	only := objecttest.NewSource(pg.Profile, 6)
 	only.Edit(func(v *cluster.View) {
 		*v = *w.View()

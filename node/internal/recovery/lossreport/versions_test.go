@@ -6,14 +6,12 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/metadata"
 	"objstore/object/objecttest"
 )
 
 func TestTheReportNamesAnUnreadableNoncurrentVersion(t *testing.T) {
 	w := newWorld(t)
-	w.Edit(func(v *cluster.View) { v.Format = format.Versioning })
 	w.must(w.saved.ConfigureBucket(t.Context(), objecttest.Bucket, metadata.SetVersioning, metadata.BucketSettings{Versioning: metadata.VersioningEnabled}))
 	w.drop(w.put(w.saved, "key"), 0, 1, 2)
 	o, err := w.saved.Open(t.Context(), objecttest.Bucket, "key", false)

@@ -10,7 +10,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/base/parse"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/node/internal/retrylog"
@@ -43,9 +42,6 @@ func (t *Tasks) Add(ctx context.Context, path string) (Addition, error) {
 	m := t.m
 	v, err := m.cfg.Source.Sync(ctx)
 	if err != nil {
-		return Addition{}, err
-	}
-	if err := v.Require(format.Moves, "adding a drive"); err != nil {
 		return Addition{}, err
 	}
 	result := Addition{Dir: dir, Unlisted: true}

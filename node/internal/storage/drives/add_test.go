@@ -13,7 +13,6 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cluster/pki"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/node/internal/storage/folder"
@@ -219,10 +218,6 @@ func TestAFolderThatCannotBeAddedIsRefusedUnchanged(t *testing.T) {
 		"--allow-shared-device": func(r *addRig, dir string) string {
 			r.shared = false
 			r.restart(true)
-			return dir
-		},
-		"upgrade finalize": func(r *addRig, dir string) string {
-			r.publish(func(v *cluster.View) { v.Format = format.Oldest })
 			return dir
 		},
 		"which is the limit": func(r *addRig, dir string) string {

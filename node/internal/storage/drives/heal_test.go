@@ -56,12 +56,16 @@ func TestTheOnlyVoterIsNeverRetired(t *testing.T) {
 	}
 }
 
-func TestBeforeTheUpgradeIsFinalizedACorruptStoreFencesItsDrive(t *testing.T) {
+func TestBeforeTheUpgradeIsFinalizedACorruptStoreIsLeftAlone(t *testing.T) {
 	r := startCorrupt(t)
-	r.publish(func(v *cluster.View) { v.Format = format.Oldest })
+	r.publish(func(v *cluster.View) { v.Format = format.Serving - 1 })
 	r.register()
-	if r.sent(cluster.OpRetireReplicas) || !r.sent(cluster.OpDriveState) {
-		t.Errorf("commands %v", r.commands)
+	if len(r.commands) > 0 || !r.exists(folder.MetaDir, "witness") {
+		t.Errorf("the store was erased, or the node sent the commands %v", r.commands)
+	}
+	r.publish(func(v *cluster.View) { v.Format = format.Serving })
+	if !r.sent(cluster.OpRetireReplicas) {
+		t.Errorf("after finalizing, the node sent the commands %v", r.commands)
 	}
 }
 

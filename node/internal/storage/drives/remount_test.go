@@ -11,7 +11,6 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/node/internal/storage/folder"
 	"objstore/repair"
@@ -37,7 +36,7 @@ func (r *rig) verifiesShards() bool {
 }
 
 func TestARestartWithoutARemountTrustsNoFailedStore(t *testing.T) {
-	for _, level := range []uint32{format.FailedMounts - 1, format.FailedMounts} {
+	for _, oldRecord := range []bool{true, false} {
 		r := newRig(t)
 		stop, mount := r.start(), folder.MountOf(r.folder.Dir).ID
 		d := r.all()[0]
@@ -46,23 +45,21 @@ func TestARestartWithoutARemountTrustsNoFailedStore(t *testing.T) {
 			return nil
 		}))
 		stop()
-		if level < format.FailedMounts {
+		if oldRecord {
 			r.must(os.Remove(r.path(folder.FailuresFile))) // as an older release leaves it
-			mount = ""
 		}
 		r.start()
-		r.publish(func(v *cluster.View) { v.Format = level })
 		r.register()
 		if !r.sent(cluster.OpRetireReplicas) || !r.sentState(cluster.DriveFenced, mount) {
-			t.Errorf("level %d: commands %v", level, r.commands)
+			t.Errorf("old record %t: commands %v", oldRecord, r.commands)
 		}
 		r.publish(fencedOn(mount), withoutReplica)
 		err := NewTasks(r.Manager, failingRepairer{}, "n1", nil).Lift(t.Context(), r.View().Drives[1])
 		if info := r.info(); len(r.hosts.Of(0)) != 0 || !info.PermanentFence || info.Unreadable || !strings.Contains(fmt.Sprint(err), "remount") {
-			t.Errorf("level %d: %d hosts run on drive %+v; the lift returned %v", level, len(r.hosts.Of(0)), info, err)
+			t.Errorf("old record %t: %d hosts run on drive %+v; the lift returned %v", oldRecord, len(r.hosts.Of(0)), info, err)
 		}
 		if f := folder.ReadFailures(r.folder)[1]; f.Mount == "" {
-			t.Errorf("level %d: no remount can end %+v", level, f)
+			t.Errorf("old record %t: no remount can end %+v", oldRecord, f)
 		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata/host"
 	"objstore/node/internal/viewtest"
@@ -58,7 +57,7 @@ func TestAGroupIsHandedToAVoterThatCanLeadIt(t *testing.T) {
 func TestLeadersLeaveDrainingDrives(t *testing.T) {
 	for _, group := range []ident.Group{0, 1} {
 		v := viewtest.New(2, 2)
-		v.Format, v.Groups[0] = format.Moves, v.Groups[1]
+		v.Groups[0] = v.Groups[1]
 		s := host.GroupStatus{Group: group, Progress: map[uint64]uint64{}}
 		for d := ident.Drive(1); d <= 3; d++ {
 			s.Members = append(s.Members, host.Member{Replica: host.ReplicaID(d, 1), Node: ident.Node(d)})

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/wire"
 	"objstore/metadata/host"
 	"objstore/node/internal/storage/folder"
@@ -74,7 +73,7 @@ func TestAnEmptyReplicaStaysWhileTheMapOrTheLeaderListsIt(t *testing.T) {
 		{"the leader lists nobody", viewtest.New(1, 0), host.GroupStatus{Replica: 1, Leader: 1}, true},
 		{"neither lists it", viewtest.New(1, 0), leaderWith(9), false},
 	} {
-		leader, step.view.Format = step.leader, format.Moves
+		leader = step.leader
 		for range 2 {
 			now = now.Add(emptyGrace)
 			_, err := keeper.dropRemoved(t.Context(), step.view, now)

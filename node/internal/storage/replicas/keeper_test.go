@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/test/patience"
 	"objstore/metadata/host"
@@ -38,11 +37,10 @@ func TestAnEmptyReplicaThatWasNeverFilledIsDeleted(t *testing.T) {
 
 	keeper, now := NewKeeper(h, source, changer), time.Now()
 	for _, step := range []struct {
-		level uint32
 		after time.Duration
 		kept  bool
-	}{{1, 0, true}, {1, emptyGrace, true}, {format.Moves, 0, true}, {format.Moves, emptyGrace - 1, true}, {format.Moves, 1, false}} {
-		v.Format, now = step.level, now.Add(step.after)
+	}{{0, true}, {emptyGrace - 1, true}, {1, false}} {
+		now = now.Add(step.after)
 		_, err := keeper.dropRemoved(ctx, v, now)
 		must(t, err)
 		if _, kept := spare.held(1); kept != step.kept {
