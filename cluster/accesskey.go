@@ -23,11 +23,8 @@ func validAccessKey(accessKey string, level uint32) bool {
 // CheckAccessKey explains why apply would refuse a new key's ID. Apply's own text is frozen, and
 // describes level 2. The error does not repeat the ID, which may be a secret in the wrong place.
 func (v *View) CheckAccessKey(accessKey string) error {
-	switch {
-	case validAccessKey(accessKey, v.Format):
+	if validAccessKey(accessKey, v.Format) {
 		return nil
-	case validAccessKey(accessKey, format.WideAccessKeys):
-		return v.Require(format.WideAccessKeys, "an access key with @, + or :")
 	}
 	return oerr.Errorf("cluster.access_key", oerr.InvalidArgument,
 		"invalid access key: use %d to %d letters, digits and -_.@+:", minAccessKey, maxAccessKey)

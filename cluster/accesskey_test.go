@@ -21,7 +21,7 @@ func TestWideAccessKeysNeedLevel3(t *testing.T) {
 	}
 	const wide = "corp:svc+backup@example.com"
 	d.ok(Command{Op: OpRaiseFormat, Format: format.WideAccessKeys - 1})
-	check(wide, oerr.NotImplemented)
+	check(wide, oerr.InvalidArgument)
 	d.ok(Command{Op: OpRaiseFormat, Format: format.WideAccessKeys})
 	d.ok(Command{Op: OpCreateKey, IAM: &IAMChange{Name: RootName, Key: &NewKey{AccessKey: wide, Sealed: "sealed"}}})
 	for _, key := range []string{"a@", "a,b", "a b", "a/b", "a$b", "a\nb", strings.Repeat("@", 129)} {

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"objstore/cluster/pki"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -36,7 +35,7 @@ func NewJoinToken(ctx context.Context, src Source, now time.Time, ttl time.Durat
 }
 
 // NewAbandoningToken is NewJoinToken for a node whose shards the operator gives up, even if objects
-// need them. It needs format.Reencoding.
+// need them.
 func NewAbandoningToken(ctx context.Context, src Source, now time.Time, ttl time.Duration, replaces ident.Node) (pki.Token, error) {
 	return newToken(ctx, src, now.Add(ttl), replaces, true)
 }
@@ -75,11 +74,6 @@ func OpenCA(v *View, creds *pki.Credentials) (*pki.CA, error) {
 		}
 	}
 	return nil, oerr.Wrap(op, err)
-}
-
-// Admit is Admitter.Admit with spare as CanReplace.
-func Admit(ctx context.Context, src Source, creds *pki.Credentials, now time.Time, req *pki.JoinRequest, spare func(*View, ident.Node) error) (*pki.JoinReply, error) {
-	return Admitter{Source: src, Credentials: creds, CanReplace: spare}.Admit(ctx, now, req)
 }
 
 // Admitter answers join requests. It is safe for concurrent use.
@@ -132,10 +126,7 @@ func (a Admitter) admit(ctx context.Context, now time.Time, req *pki.JoinRequest
 	if err := a.recheck(ctx, v, req, node); err != nil {
 		return nil, err
 	}
-	reply.Node = node
-	if req.Levels != nil {
-		reply.Format = v.Format
-	}
+	reply.Node, reply.Format = node, v.Format
 	if err := a.addDrives(ctx, v, req, reply); err != nil {
 		return nil, err
 	}
@@ -189,9 +180,6 @@ func joined(v *View, req *pki.JoinRequest) bool {
 	return false
 }
 
-// levelOfRelease02 may be named in an entry of any cluster. Release 0.2 was the first to stop at a level above its own.
-const levelOfRelease02 = 2
-
 // addNode consumes the token and returns the new node's number.
 func (a Admitter) addNode(ctx context.Context, v *View, now time.Time, req *pki.JoinRequest) (ident.Node, error) {
 	add := &Command{Op: OpAddNode, RequestID: req.StepID(0), Token: pki.HashSecret(req.Secret),
@@ -199,14 +187,10 @@ func (a Admitter) addNode(ctx context.Context, v *View, now time.Time, req *pki.
 	if err := checkJoinLevels(v, req); err != nil {
 		return 0, err
 	}
-	add.Format = format.Oldest
-	if req.Levels != nil {
-		add.Format = req.Levels.Newest
-	}
-	if add.Format > max(v.Format, levelOfRelease02) {
-		// A member that supports only the cluster's level would stop at this entry. The check is not
-		// needed either: recheck repeats it after the entry has committed.
-		add.Format = 0
+	// An entry never names a higher level than the cluster's, because a member that lacks it would stop.
+	// A joiner that supports more is checked by recheck, after the entry has committed.
+	if req.Levels.Newest == v.Format {
+		add.Format = v.Format
 	}
 	token, unused := v.Secrets().tokens[add.Token]
 	switch {

@@ -5,22 +5,15 @@ import (
 	"slices"
 
 	"objstore/cluster/pki"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata/host"
 )
 
-// smallClusterNodes is the most nodes that a cluster below format.LargeClusters can have.
-const smallClusterNodes = host.MaxLevel1Members
-
 // checkJoinLevels refuses a joiner that does not support the cluster's format level.
 func checkJoinLevels(v *View, req *pki.JoinRequest) error {
 	const op = "cluster.join"
-	levels := pki.JoinLevels{Oldest: 1, Newest: 1}
-	if req.Levels != nil {
-		levels = *req.Levels
-	}
+	levels := req.Levels
 	switch {
 	case v.Format > levels.Newest:
 		return oerr.Errorf(op, oerr.InvalidArgument, "the cluster is at format level %d, but node %.64q supports only up to level %d: upgrade objstore on that node",
@@ -32,7 +25,7 @@ func checkJoinLevels(v *View, req *pki.JoinRequest) error {
 	return nil
 }
 
-// checkJoinRoom refuses a node that the cluster's format level has no room for. node is its number, or 0 before it has one.
+// checkJoinRoom refuses a node that group 0 has no room for. node is its number, or 0 before it has one.
 func checkJoinRoom(v *View, req *pki.JoinRequest, node ident.Node) error {
 	older := 0
 	for _, n := range v.Nodes {
@@ -43,12 +36,7 @@ func checkJoinRoom(v *View, req *pki.JoinRequest, node ident.Node) error {
 	if older >= host.MaxMembers { // every node is a member of group 0
 		return oerr.Errorf("cluster.join", oerr.InvalidArgument, "node %.64q cannot join: a cluster has at most %d nodes", req.Name, host.MaxMembers)
 	}
-	if v.Format >= format.LargeClusters || older < smallClusterNodes {
-		return nil
-	}
-	return oerr.Errorf("cluster.join", oerr.InvalidArgument,
-		"node %.64q cannot join: a cluster at format level %d has at most %d nodes; upgrade every node, then run objstore admin upgrade finalize",
-		req.Name, v.Format, smallClusterNodes)
+	return nil
 }
 
 // removeAbandoned removes the members that stand in a joiner's way, store nothing and are not running. Typically their

@@ -80,7 +80,7 @@ func (c *joinCluster) request(i int, replaces ident.Node) *pki.JoinRequest {
 	req.Internode = n.Internode
 	req.Gossip = n.Gossip
 	req.Drives = []pki.JoinDrive{{UUID: ident.New(), Path: "/d1", Capacity: 1 << 40}, {UUID: ident.New(), Path: "/d2", Capacity: 1 << 40}}
-	req.Levels = &pki.JoinLevels{Oldest: format.Oldest, Newest: format.Newest}
+	req.Levels = pki.JoinLevels{Oldest: format.Oldest, Newest: format.Newest}
 	req.StartID = req.ResumeID()
 	return req
 }
@@ -129,7 +129,7 @@ func TestAJoinResumesAfterAnyCommandWithoutTheDedupWindow(t *testing.T) {
 	for _, replaces := range []ident.Node{0, 3} {
 		for commands := range 4 {
 			t.Run(fmt.Sprintf("replaces %d, stopped after %d commands", replaces, commands), func(t *testing.T) {
-				c := newJoinCluster(t, format.Oldest, 4, 4)
+				c := newJoinCluster(t, format.Newest, 4, 4)
 				c.ok(Command{Op: OpForm})
 				req, left := c.request(5, replaces), commands
 				c.onExec = func(*Command) error {
@@ -190,29 +190,22 @@ func TestAJoinerMustSupportTheClustersLevel(t *testing.T) {
 	c := newJoinCluster(t, format.Newest, 3, 1)
 	req := c.request(2, 0)
 	levels := req.Levels
-	req.Levels = nil
+	req.Levels = pki.JoinLevels{Oldest: format.Oldest, Newest: format.Newest - 1}
 	c.mustRefuse(req, "upgrade objstore on that node")
-	req.Levels = &pki.JoinLevels{Oldest: format.Newest + 1, Newest: format.Newest + 1}
+	req.Levels = pki.JoinLevels{Oldest: format.Newest + 1, Newest: format.Newest + 1}
 	c.mustRefuse(req, "objstore admin upgrade finalize")
 	req.Levels = levels
 	if reply := c.mustAdmit(req); reply.Format != format.Newest {
 		t.Errorf("the reply has level %d", reply.Format)
 	}
-
-	c = newJoinCluster(t, format.Oldest, 3, 1)
-	req = c.request(2, 0)
-	req.Levels = nil
-	if raw, err := c.mustAdmit(req).Encode(); err != nil || strings.Contains(string(raw), `"format"`) {
-		t.Errorf("the release cannot read this reply: %v", err)
-	}
 }
 
-// Release 0.2 stops at an entry that names a level above its own.
+// An old binary stops at an entry that names a level above its own.
 func TestAJoinNamesNoLevelThatAMemberMayLack(t *testing.T) {
-	for _, level := range []uint32{1, 2} {
+	for level := uint32(format.Oldest); level <= format.Newest; level++ {
 		c := newJoinCluster(t, level, 3, 1)
 		c.onExec = func(cmd *Command) error {
-			if cmd.Format > 2 {
+			if cmd.Format > level {
 				t.Errorf("at level %d, %s names level %d", level, cmd.Op, cmd.Format)
 			}
 			return nil
@@ -224,7 +217,7 @@ func TestAJoinNamesNoLevelThatAMemberMayLack(t *testing.T) {
 func TestAJoinerIsRemovedIfTheLevelRisesPastIt(t *testing.T) {
 	c := newJoinCluster(t, format.Oldest, 3, 1)
 	req := c.request(2, 0)
-	req.Levels = nil
+	req.Levels.Newest = format.Newest - 1
 	c.onExec = func(*Command) error {
 		c.onExec = nil
 		c.ok(Command{Op: OpRaiseFormat, Format: format.Newest})
@@ -235,27 +228,26 @@ func TestAJoinerIsRemovedIfTheLevelRisesPastIt(t *testing.T) {
 	}
 }
 
-func TestTheSeventeenthNodeNeedsTheNewLevel(t *testing.T) {
-	c := newJoinCluster(t, format.Oldest, 15, 15)
-	c.ok(Command{Op: OpForm})
-	first, second := c.request(16, 0), c.request(17, 0)
+func TestOfTwoConcurrentJoinsOnlyOneGetsTheLastPlace(t *testing.T) {
+	c := newJoinCluster(t, format.Newest, 3, 3)
+	c.ok(Command{Op: OpForm, PGCount: 16})
+	for i := 4; i < host.MaxMembers; i++ {
+		c.running[c.join(i, 1<<40)] = true
+	}
+	first, second := c.request(host.MaxMembers, 0), c.request(host.MaxMembers+1, 0)
 	c.onExec = func(*Command) error { // both have passed the check when the first is added
 		c.onExec = nil
 		c.mustAdmit(first)
 		return nil
 	}
-	if _, err := c.admit(second); err == nil || len(c.members()) != 16 {
-		t.Fatalf("concurrent joins: got %v, members %v", err, c.members())
+	if _, err := c.admit(second); err == nil || len(c.members()) != host.MaxMembers {
+		t.Fatalf("got %v, and %d members", err, len(c.members()))
 	}
-	req := c.request(18, 0)
-	c.mustRefuse(req, "objstore admin upgrade finalize")
 	c.mustAdmit(c.request(3, 3)) // a replacement does not add to the count
-	c.ok(Command{Op: OpRaiseFormat, Format: format.LargeClusters})
-	c.mustAdmit(req)
 }
 
 func TestANodeThatGroup0HasNoRoomForIsRefused(t *testing.T) {
-	v := &View{Format: format.LargeClusters, Nodes: map[ident.Node]*Node{}}
+	v := &View{Nodes: map[ident.Node]*Node{}}
 	for id := ident.Node(1); id <= host.MaxMembers; id++ {
 		if err := checkJoinRoom(v, &pki.JoinRequest{}, 0); err != nil {
 			t.Fatalf("node %d: %v", id, err)
@@ -279,7 +271,7 @@ func TestAnAbandonedMemberYieldsToANewJoiner(t *testing.T) {
 			if name == "the last free place" {
 				expect = 3
 			}
-			c := newJoinCluster(t, format.Oldest, expect, 2)
+			c := newJoinCluster(t, format.Newest, expect, 2)
 			abandoned := c.request(3, 0)
 			c.mustAdmit(abandoned)
 			req := c.request(3, 0)
@@ -294,7 +286,7 @@ func TestAnAbandonedMemberYieldsToANewJoiner(t *testing.T) {
 }
 
 func TestAMemberThatRunsOrStoresDataKeepsItsName(t *testing.T) {
-	c := newJoinCluster(t, format.Oldest, 4, 4)
+	c := newJoinCluster(t, format.Newest, 4, 4)
 	req := c.request(3, 0)
 	req.Internode = "10.9.9.9:9002"
 	c.mustRefuse(req, "node name n3 belongs to node 3")

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"objstore/cluster/pki"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -56,6 +57,7 @@ func TestANodeIsAdmittedOnceForEachToken(t *testing.T) {
 	req := pki.NewJoinRequest(tok, csr)
 	req.Name, req.S3, req.Admin, req.Internode, req.Gossip, req.StartID = n.Name, n.S3, n.Admin, n.Internode, n.Gossip, n.StartID
 	req.Drives = []pki.JoinDrive{{UUID: testID(31), Path: "/d1", Capacity: 1 << 40}, {UUID: testID(32), Path: "/d2", Capacity: 1 << 41}}
+	req.Levels = pki.JoinLevels{Oldest: format.Oldest, Newest: format.Newest}
 	wire, err := req.Encode()
 	if err != nil {
 		t.Fatal(err)
@@ -66,14 +68,14 @@ func TestANodeIsAdmittedOnceForEachToken(t *testing.T) {
 	}
 	bad := *got
 	bad.CSR = []byte("no request")
-	if _, err := Admit(ctx, src, creds, time.Now(), &bad, nil); !oerr.Is(err, oerr.InvalidArgument) {
+	if _, err := (Admitter{Source: src, Credentials: creds}).Admit(ctx, time.Now(), &bad); !oerr.Is(err, oerr.InvalidArgument) {
 		t.Fatalf("a bad certificate request was answered %v", err)
 	}
-	reply, err := Admit(ctx, src, creds, time.Now(), got, nil)
+	reply, err := (Admitter{Source: src, Credentials: creds}).Admit(ctx, time.Now(), got)
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, err := Admit(ctx, src, creds, time.Now(), got, nil)
+	again, err := (Admitter{Source: src, Credentials: creds}).Admit(ctx, time.Now(), got)
 	if err != nil || again.Node != reply.Node || !reflect.DeepEqual(again.Drives, reply.Drives) {
 		t.Fatalf("asked again: %v, %v; first %v", again, err, reply)
 	}
@@ -102,7 +104,7 @@ func TestANodeIsAdmittedOnceForEachToken(t *testing.T) {
 	if before.HasToken(tok.Hash(), time.UnixMilli(1000)) {
 		t.Error("the token is still there to be used")
 	}
-	if _, err := Admit(context.Background(), src, creds, time.Now(), second, nil); !oerr.Is(err, oerr.PermissionDenied) {
+	if _, err := (Admitter{Source: src, Credentials: creds}).Admit(context.Background(), time.Now(), second); !oerr.Is(err, oerr.PermissionDenied) {
 		t.Fatalf("a used token was answered %v, expected permission_denied", err)
 	}
 	if after := src.View(); after.Index != before.Index {

@@ -5,6 +5,7 @@ import (
 
 	"objstore/erasure"
 	"objstore/internal/base/plural"
+	"objstore/internal/format"
 )
 
 // Arithmetic is what a layout can lose. Counts are of failure domains that are down, whichever they are.
@@ -29,10 +30,8 @@ func ArithmeticOf(v *View) Arithmetic {
 	if !v.Formed {
 		return a
 	}
-	least := ReplicationFactor(a.Domains, a.Profile) // a group with fewer voters has a fault, which is reported elsewhere
-	if followsLayout(v) {
-		least = min(least, newMetaLayout(v).voters)
-	}
+	// A group with fewer voters than it had at the oldest level has a fault, which is reported elsewhere.
+	least := min(ReplicationFactorAt(format.Oldest, a.Domains, a.Profile), newMetaLayout(v).voters)
 	for id, g := range v.Groups {
 		if voters := max(countVoters(g.Replicas), least); id == 0 {
 			a.Voters = min(a.Voters, voters)

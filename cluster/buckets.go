@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"objstore/internal/edge/bucketpin"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -70,16 +69,14 @@ func finishCreate(ctx context.Context, deps BucketDeps, b *Bucket) (*Bucket, err
 		if err := span(ctx, deps, sp.Group, cmd); err != nil && !oerr.Is(err, oerr.Exists) {
 			return nil, err
 		}
-		if b.CreateLocked {
+		if b.CreateLocked { // the lock's command starts the usage count too
 			lock := spanCommand(deps, metadata.OpConfigure, b, sp)
 			lock.Setting = metadata.EnableLock
 			if err := span(ctx, deps, sp.Group, lock); err != nil {
 				return nil, err
 			}
-		} else if deps.Source.View().Format >= format.Versioning { // the lock's command starts the usage count too
-			if err := span(ctx, deps, sp.Group, spanCommand(deps, metadata.OpCountUsage, b, sp)); err != nil {
-				return nil, err
-			}
+		} else if err := span(ctx, deps, sp.Group, spanCommand(deps, metadata.OpCountUsage, b, sp)); err != nil {
+			return nil, err
 		}
 		if b.CreateQuota > 0 {
 			quota := spanCommand(deps, metadata.OpConfigure, b, sp)
@@ -89,10 +86,9 @@ func finishCreate(ctx context.Context, deps BucketDeps, b *Bucket) (*Bucket, err
 				return nil, err
 			}
 		}
-		if deps.Source.View().Format >= format.PGIndex { // the span is empty, so this completes its index
-			if err := span(ctx, deps, sp.Group, spanCommand(deps, metadata.OpIndexBlobs, b, sp)); err != nil {
-				return nil, err
-			}
+		// The span is empty, so this completes its index.
+		if err := span(ctx, deps, sp.Group, spanCommand(deps, metadata.OpIndexBlobs, b, sp)); err != nil {
+			return nil, err
 		}
 	}
 	res, err := exec(ctx, deps.Source, bucketCommand(OpBucketState, b, BucketActive))

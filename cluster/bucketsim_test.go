@@ -306,7 +306,13 @@ func (noChanges) Promote(context.Context, ident.Group, uint64) error         { r
 func (noChanges) Held(context.Context, ident.Node, ident.Group) (host.GroupStatus, error) {
 	return host.GroupStatus{}, nil
 }
+func (noChanges) Demote(context.Context, ident.Group, uint64) error { return nil }
 func (noChanges) Remove(context.Context, ident.Group, uint64) error { return nil }
+
+// noSpans lists no span of any group.
+type noSpans struct{}
+
+func (noSpans) Spans(context.Context, ident.Group) ([]metadata.Span, error) { return nil, nil }
 
 // quiet is a world without faults for one caller at a time.
 func quiet(t *testing.T) (*world, *gateway) {

@@ -26,6 +26,8 @@ type ReplicaChanger interface {
 	AddLearner(ctx context.Context, g ident.Group, m host.Member) error
 	// Promote makes a learner that has caught up a voter.
 	Promote(ctx context.Context, g ident.Group, replica uint64) error
+	// Demote makes a voter a learner. If it leads, leadership moves away first.
+	Demote(ctx context.Context, g ident.Group, replica uint64) error
 	// Remove takes a replica out of the group; if it leads, leadership moves away first.
 	Remove(ctx context.Context, g ident.Group, replica uint64) error
 }
@@ -56,7 +58,7 @@ const (
 type ControllerConfig struct {
 	BucketDeps
 	Replicas ReplicaChanger
-	Lister   SpanLister // nil: spans that no bucket has are not looked for, and minimum epochs not raised
+	Lister   SpanLister
 	// Leading reports whether this node leads group 0. It does not block.
 	Leading func() bool
 	// Alive reports whether a node seems to be there, so that no replica is planned on one that is not. It does not block. nil: all are.
@@ -82,6 +84,9 @@ func (c ControllerConfig) Validate() error {
 	}
 	if c.Replicas == nil {
 		errs = append(errs, errors.New("no replica changer"))
+	}
+	if c.Lister == nil {
+		errs = append(errs, errors.New("no span lister"))
 	}
 	if c.Leading == nil {
 		errs = append(errs, errors.New("no Leading"))
@@ -284,7 +289,7 @@ func (c *Controller) delete(ctx context.Context, b *Bucket) error {
 // in a view that is newer than the list: a span is made after its bucket, so what is missing then is gone for ever.
 func (c *Controller) spans(ctx context.Context) {
 	now := c.cfg.Now()
-	if c.cfg.Lister == nil || !c.spanAt.IsZero() && now.Sub(c.spanAt) < spanCheckInterval {
+	if !c.spanAt.IsZero() && now.Sub(c.spanAt) < spanCheckInterval {
 		return
 	}
 	c.spanAt = now

@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata/host"
@@ -208,11 +209,22 @@ func (s stateSource) Exec(_ context.Context, c *Command) (CommandResult, error) 
 	return r, nil
 }
 
+const servingGroups = 8
+
+// serving returns a cluster that was formed at a level at which the controller runs.
+func serving(t *testing.T, nodes, drives int) *driver {
+	t.Helper()
+	d := clusterOf(t, nodes, drives)
+	d.ok(raiseTo(format.Serving))
+	d.ok(Command{Op: OpForm, PGCount: 16, GroupCount: servingGroups})
+	return d
+}
+
 func controllerOf(t *testing.T, d *driver, f *fakeRaft, events *[]Event) *Controller {
 	t.Helper()
 	src := stateSource{d, f}
 	c, err := NewController(ControllerConfig{
-		BucketDeps: BucketDeps{Source: src, Spans: &gateway{}}, Replicas: f, Leading: func() bool { return true },
+		BucketDeps: BucketDeps{Source: src, Spans: &gateway{}}, Replicas: f, Lister: noSpans{}, Leading: func() bool { return true },
 		OnEvent: func(e Event) {
 			if events != nil {
 				*events = append(*events, e)
@@ -282,6 +294,7 @@ func TestAClusterFormsWhenTheExpectedNodesFollowGroupZero(t *testing.T) {
 	for _, nodes := range []int{1, 2, 3, 4, 8, 12} {
 		d := newDriver(t)
 		d.ok(initCommand(nodes))
+		d.ok(raiseTo(format.Serving))
 		var f *fakeRaft
 		var c *Controller
 		for i := 1; i <= nodes; i++ {
@@ -310,7 +323,7 @@ func TestAClusterFormsWhenTheExpectedNodesFollowGroupZero(t *testing.T) {
 // TestOneNodeKeepsGroupZeroOnSeveralDrives: whichever of them is lost, as many are left as of any other group.
 func TestOneNodeKeepsGroupZeroOnSeveralDrives(t *testing.T) {
 	for drives := 1; drives <= 8; drives++ {
-		d := formed(t, 1, drives)
+		d := serving(t, 1, drives)
 		f := newFakeRaft(uint64(drives), d.s)
 		c := controllerOf(t, d, f, nil)
 		pass(t, c, f, 60)
@@ -321,7 +334,7 @@ func TestOneNodeKeepsGroupZeroOnSeveralDrives(t *testing.T) {
 		if g0, g1 := v.Groups[0].Replicas, v.Groups[1].Replicas; len(g0) != len(g1) {
 			t.Errorf("%d drives: group 0 has %d replicas, group 1 has %d", drives, len(g0), len(g1))
 		}
-		if drives < 4 {
+		if drives == len(v.Groups[1].Replicas) {
 			continue // nowhere to go: the voter on the fenced drive stays, as those of other groups do
 		}
 		d.ok(Command{Op: OpDriveState, Drive: &Drive{ID: 1, Incarnation: 1, State: DriveFenced}})
@@ -334,7 +347,7 @@ func TestOneNodeKeepsGroupZeroOnSeveralDrives(t *testing.T) {
 
 // TestANodeThatLostItsReplicaOfGroupZeroGetsAnother: it was started without the drive that has it.
 func TestANodeThatLostItsReplicaOfGroupZeroGetsAnother(t *testing.T) {
-	d := formed(t, 4, 2)
+	d := serving(t, 4, 2)
 	f := newFakeRaft(1, d.s)
 	c := controllerOf(t, d, f, nil)
 	now := time.Unix(0, 0)
@@ -357,6 +370,8 @@ func TestANodeThatNeverStartedHoldsFormationUp(t *testing.T) {
 	d.ok(initCommand(2))
 	d.join(1, 1<<40)
 	d.join(2, 1<<40)
+	drives := d.s.View().Drives
+	d.ok(Command{Op: OpSetReplicas, Replicas: []Replica{replicaOn(drives[1]), replicaOn(drives[2])}})
 	f := newFakeRaft(1, d.s)
 	st, _ := f.Status(t.Context(), 0)
 	if readyToForm(d.s.View(), st) {
@@ -378,7 +393,7 @@ func TestReplicasOfFailedDrivesAreReplacedOneAtATime(t *testing.T) {
 	base := seedOf(t)
 	for i := range uint64(60) {
 		r := rand.New(rand.NewPCG(base+i, 9))
-		d := formed(t, 4+r.IntN(3), 1+r.IntN(2))
+		d := serving(t, []int{4, 6, 7}[r.IntN(3)], 1+r.IntN(2)) // each size has a spare node
 		f := newFakeRaft(base+i, d.s)
 		c := controllerOf(t, d, f, nil)
 		pass(t, c, f, 60)
@@ -408,7 +423,7 @@ func TestAReplicaIDThatLeftNeverComesBack(t *testing.T) {
 	base := seedOf(t)
 	for i := range uint64(40) {
 		r := rand.New(rand.NewPCG(base+i, 11))
-		d := formed(t, 5, 2)
+		d := serving(t, 5, 2)
 		f := newFakeRaft(base+i, d.s)
 		c := controllerOf(t, d, f, nil)
 		settle := func(what string, id ident.Drive) {
@@ -442,17 +457,16 @@ func TestAReplicaIDThatLeftNeverComesBack(t *testing.T) {
 }
 
 func TestANodeWhoseOnlyDriveIsFencedStillFollowsGroupZero(t *testing.T) {
-	d := formed(t, 4, 1)
+	d := serving(t, 4, 1)
 	f := newFakeRaft(1, d.s)
 	c := controllerOf(t, d, f, nil)
 	pass(t, c, f, 20)
-	before := fmt.Sprint(f.groups[0])
 	d.ok(Command{Op: OpDriveState, Drive: &Drive{ID: 2, Incarnation: 1, State: DriveFenced}})
 	pass(t, c, f, 40)
-	if after := fmt.Sprint(f.groups[0]); after != before {
-		t.Fatalf("group 0 was %s, became %s", before, after)
+	if !slices.Contains(f.groups[0], host.Member{Replica: host.ReplicaID(2, 1), Node: 2, Learner: true}) {
+		t.Fatalf("group 0 has %+v", f.groups[0])
 	}
-	for id := ident.Group(1); id <= DefaultGroupCount; id++ {
+	for id := ident.Group(1); id <= servingGroups; id++ {
 		for _, m := range f.groups[id] {
 			if m.Node == 2 {
 				t.Fatalf("group %d is still on the fenced drive: %+v", id, f.groups[id])
@@ -462,13 +476,13 @@ func TestANodeWhoseOnlyDriveIsFencedStillFollowsGroupZero(t *testing.T) {
 }
 
 func TestWithoutASpareDomainAFailedReplicaStays(t *testing.T) {
-	d := formed(t, 3, 1)
+	d := serving(t, 3, 1)
 	f := newFakeRaft(1, d.s)
 	c := controllerOf(t, d, f, nil)
 	pass(t, c, f, 20)
 	d.ok(Command{Op: OpDriveState, Drive: &Drive{ID: 2, Incarnation: 1, State: DriveFenced}})
 	pass(t, c, f, 20)
-	for id := ident.Group(1); id <= DefaultGroupCount; id++ {
+	for id := ident.Group(1); id <= servingGroups; id++ {
 		if n := len(f.groups[id]); n != 3 {
 			t.Fatalf("group %d has %d members: removing one without a successor weakens the group", id, n)
 		}
@@ -476,7 +490,7 @@ func TestWithoutASpareDomainAFailedReplicaStays(t *testing.T) {
 }
 
 func TestNoReplicaIsPlannedOnANodeThatIsDown(t *testing.T) {
-	d := formed(t, 5, 1)
+	d := serving(t, 7, 1)
 	f := newFakeRaft(1, d.s)
 	c := controllerOf(t, d, f, nil)
 	pass(t, c, f, 20)
@@ -488,7 +502,7 @@ func TestNoReplicaIsPlannedOnANodeThatIsDown(t *testing.T) {
 	d.ok(Command{Op: OpDriveState, Drive: &Drive{ID: 2, Incarnation: 1, State: DriveFenced}})
 	pass(t, c, f, 60)
 	moved := 0
-	for id := ident.Group(1); id <= DefaultGroupCount; id++ {
+	for id := ident.Group(1); id <= servingGroups; id++ {
 		if fmt.Sprintf("%+v", f.groups[id]) == before[id] {
 			continue
 		}
@@ -504,14 +518,14 @@ func TestNoReplicaIsPlannedOnANodeThatIsDown(t *testing.T) {
 
 // A drive that had a replica of a group once cannot have it again; others are asked instead.
 func TestADriveThatRefusesAReplicaDoesNotHoldTheGroupUp(t *testing.T) {
-	d := formed(t, 5, 1)
+	d := serving(t, 7, 1)
 	f := newFakeRaft(1, d.s)
 	c := controllerOf(t, d, f, nil)
 	pass(t, c, f, 20)
 	f.refuses = map[ident.Node]bool{4: true}
 	d.ok(Command{Op: OpDriveState, Drive: &Drive{ID: 2, Incarnation: 1, State: DriveFenced}})
 	pass(t, c, f, 60)
-	for id := ident.Group(1); id <= DefaultGroupCount; id++ {
+	for id := ident.Group(1); id <= servingGroups; id++ {
 		if slices.ContainsFunc(f.groups[id], func(m host.Member) bool { return m.Node == 2 }) {
 			t.Errorf("group %d is still on the fenced drive: %+v", id, f.groups[id])
 		}
@@ -519,7 +533,7 @@ func TestADriveThatRefusesAReplicaDoesNotHoldTheGroupUp(t *testing.T) {
 }
 
 func TestARunningControllerStopsWithItsContext(t *testing.T) {
-	d := formed(t, 1, 1)
+	d := serving(t, 1, 1)
 	f := newFakeRaft(1, d.s)
 	c := controllerOf(t, d, f, nil)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -538,7 +552,7 @@ func TestARunningControllerStopsWithItsContext(t *testing.T) {
 
 func TestAControllerNamesEverythingItLacks(t *testing.T) {
 	_, err := NewController(ControllerConfig{PGCount: -1})
-	for _, s := range []string{"source", "span commander", "replica changer", "Leading", "negative"} {
+	for _, s := range []string{"source", "span commander", "replica changer", "span lister", "Leading", "negative"} {
 		if err == nil || !strings.Contains(err.Error(), s) {
 			t.Errorf("%v does not name %q", err, s)
 		}

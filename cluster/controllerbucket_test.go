@@ -47,7 +47,7 @@ func TestTheControllerWaitsForTheGatewayBeforeItFinishesABucket(t *testing.T) {
 
 func TestTheSpanOfAnUnknownBucketIsKeptDuringARecovery(t *testing.T) {
 	w, g := quiet(t)
-	c, err := NewController(ControllerConfig{BucketDeps: BucketDeps{Source: g, Spans: g}, Replicas: noChanges{}, Leading: func() bool { return true }})
+	c, err := NewController(ControllerConfig{BucketDeps: BucketDeps{Source: g, Spans: g}, Replicas: noChanges{}, Lister: noSpans{}, Leading: func() bool { return true }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,64 +7,28 @@ import (
 	"slices"
 	"time"
 
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata/host"
 )
 
-// replicas takes one step for each of a few groups.
+// replicas takes one step for each of a few groups. Before formation, group 0 is the only one.
 func (c *Controller) replicas(ctx context.Context, v *View) {
-	if followsLayout(v) {
+	if v.Formed {
 		c.followLayout(ctx, v)
 		return
 	}
-	ids := sortedKeys(v.Groups)
-	done, want := 0, metaVoters(v)
-	for i := range ids {
-		g := v.Groups[ids[(int(c.next)+i)%len(ids)]]
-		if g.ID != 0 && !needsStep(v, g, want) {
-			continue
-		}
-		done++
-		if done > maxGroupsPass {
-			c.next = ident.Group((int(c.next) + i) % len(ids))
-			return
-		}
-		c.stepGroup(ctx, v, g)
-	}
-	c.next = 0
-}
-
-// needsStep reports, from the view alone, whether a metadata group may need a change.
-func needsStep(v *View, g *Group, want int) bool {
-	if len(g.Replicas) != max(len(g.Founders), want) {
-		return true
-	}
-	for _, r := range g.Replicas {
-		if r.Learner || !v.Fit(r) {
-			return true
-		}
-	}
-	return false
-}
-
-func (c *Controller) stepGroup(ctx context.Context, v *View, g *Group) {
 	ctx, cancel := context.WithTimeout(ctx, controllerStep)
 	defer cancel()
-	st, ok := c.groupStatus(ctx, g)
+	st, ok := c.groupStatus(ctx, v.Groups[0])
 	if !ok {
 		return
 	}
-	s := planGroup(v, g, st, c.choice(g.ID))
-	if s.kind == stepNone && g.ID == 0 {
+	s := planUnformed(v, st, c.choice(0))
+	if s.kind == stepNone {
 		s = c.blindNode(ctx, v, st)
 	}
-	if s.kind == stepAdd && len(st.Members) >= host.MaxLevel1Members && v.Format < format.LargeClusters {
-		c.report("replica", v.Require(format.LargeClusters, "a 17th member of group 0"), "group %d: %s %#x", g.ID, s.kind, s.replica.ID)
-		return
-	}
-	c.takeStep(ctx, v, g.ID, s)
+	c.takeStep(ctx, v, 0, s)
 }
 
 // groupStatus returns a group's status at its leader, and notes the drives of its retired replicas.
@@ -90,18 +54,18 @@ func (c *Controller) takeStep(ctx context.Context, v *View, g ident.Group, s ste
 	case stepRecord:
 		_, err = exec(ctx, c.cfg.Source, &Command{Op: OpSetReplicas, Group: g, Replicas: s.members})
 	case stepAdd:
-		err = c.addLearner(ctx, v, g, s.replica)
+		err = c.addLearner(ctx, g, s.replica)
 	case stepRetire:
 		err = c.retire(ctx, g, s.replica)
 	case stepPromote:
 		err = c.cfg.Replicas.Promote(ctx, g, s.replica.ID)
 	case stepDemote:
-		err = c.demote(ctx, g, s.replica.ID)
+		err = c.cfg.Replicas.Demote(ctx, g, s.replica.ID)
 	case stepRemove:
 		err = c.cfg.Replicas.Remove(ctx, g, s.replica.ID)
 	}
 	newMember := g == 0 && (s.kind == stepAdd || s.kind == stepRecord)
-	midMove := followsLayout(v) && (s.kind == stepPromote || s.kind == stepRecord) // the group may have an even number of voters
+	midMove := v.Formed && (s.kind == stepPromote || s.kind == stepRecord) // the group may have an even number of voters
 	if err == nil && (newMember || midMove) {
 		c.hurry = true
 	}
@@ -110,7 +74,7 @@ func (c *Controller) takeStep(ctx context.Context, v *View, g ident.Group, s ste
 
 // addLearner adds r and remembers a refusal. If the node has lost a replica with this ID before it was recorded, the ID
 // is retired so that the next attempt has a fresh one. That happens at most once in refusedFor.
-func (c *Controller) addLearner(ctx context.Context, v *View, g ident.Group, r Replica) error {
+func (c *Controller) addLearner(ctx context.Context, g ident.Group, r Replica) error {
 	err := c.cfg.Replicas.AddLearner(ctx, g, host.Member{Replica: r.ID, Node: r.Node, Learner: true})
 	if g == 0 {
 		c.lastAdd = r.Node
@@ -123,7 +87,7 @@ func (c *Controller) addLearner(ctx context.Context, v *View, g ident.Group, r R
 		return err
 	}
 	c.refused[key] = c.cfg.Now()
-	if v.Format >= format.FreshReplicaIDs && oerr.Is(err, oerr.DriveFenced) {
+	if oerr.Is(err, oerr.DriveFenced) {
 		return errors.Join(err, c.retire(ctx, g, r))
 	}
 	return err
@@ -203,7 +167,7 @@ func (c *Controller) blindNode(ctx context.Context, v *View, st host.GroupStatus
 	if d == nil || d.Node != st.Members[i].Node || d.NoMeta || d.State != DriveActive || !d.created(held.Replica) {
 		return step{}
 	}
-	if v.Format >= format.FreshReplicaIDs && held.Replica != c.lastBlind && d.created(c.lastBlind) {
+	if held.Replica != c.lastBlind && d.created(c.lastBlind) {
 		return step{kind: stepRetire, replica: Replica{ID: c.lastBlind, Node: d.Node, Drive: d.ID}}
 	}
 	if slices.ContainsFunc(st.Members, func(m host.Member) bool { return d.created(m.Replica) }) {

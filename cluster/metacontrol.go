@@ -17,13 +17,6 @@ const (
 	auditInterval    = time.Minute      // between comparisons of a quiet group's record with Raft
 )
 
-// ReplicaDemoter is a ReplicaChanger that can take a replica's vote. With a plain ReplicaChanger, a voter of group 0 is
-// removed and then added again as a learner.
-type ReplicaDemoter interface {
-	// Demote makes a voter a learner. If it leads, leadership moves away first.
-	Demote(ctx context.Context, g ident.Group, replica uint64) error
-}
-
 // groupWatch is what the controller has seen of a group during this leadership.
 type groupWatch struct {
 	quietAt     time.Time            // when Raft last agreed with the record and needed no step; zero after a step
@@ -39,8 +32,8 @@ type balanceSearch struct {
 	fruitless int // groups in a row that had no move
 }
 
-// followLayout makes the groups follow the map, from format.Moves on. It takes one step for each of a few groups, and
-// then starts at most one balance move.
+// followLayout makes the groups follow the map. It takes one step for each of a few groups, and then
+// starts at most one balance move.
 func (c *Controller) followLayout(ctx context.Context, v *View) {
 	l := newMetaLayout(v)
 	ids := sortedKeys(v.Groups)
@@ -183,11 +176,4 @@ func (c *Controller) spreadLeaders(ctx context.Context, l *metaLayout) {
 	defer cancel()
 	_, err := exec(ctx, c.cfg.Source, &Command{Op: OpSetReplicas, Group: g, Replicas: order})
 	c.report("replica", err, "group %d: prefer %#x as leader", g, order[0].ID)
-}
-
-func (c *Controller) demote(ctx context.Context, g ident.Group, replica uint64) error {
-	if d, ok := c.cfg.Replicas.(ReplicaDemoter); ok {
-		return d.Demote(ctx, g, replica)
-	}
-	return c.cfg.Replicas.Remove(ctx, g, replica)
 }

@@ -6,7 +6,6 @@ import (
 
 	"objstore/erasure"
 	"objstore/internal/base/plural"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -17,7 +16,7 @@ const (
 	maxVoters     = 7 // the largest result of ReplicationFactorAt
 )
 
-// metaLayout is what a formed cluster's map asks of the Raft groups, from format.Moves on.
+// metaLayout is what a formed cluster's map asks of the Raft groups.
 type metaLayout struct {
 	v       *View
 	profile erasure.Profile // the one with the most parity
@@ -37,9 +36,6 @@ type metaLayout struct {
 	driveLoad map[ident.Drive]int
 	dataLoad  map[ident.Drive]DriveLoad // nil until inService needs it
 }
-
-// followsLayout reports whether metaplan.go plans the groups. Otherwise replica.go does.
-func followsLayout(v *View) bool { return v.Formed && v.Format >= format.Moves }
 
 func newMetaLayout(v *View) *metaLayout {
 	l := &metaLayout{v: v, profile: v.Profile, racks: hasRacks(v), nodeLoad: map[ident.Node]int{}, driveLoad: map[ident.Drive]int{}}
@@ -182,12 +178,9 @@ func (v *View) VotersOn(drives []ident.Drive) int {
 
 // CheckMetadataDrain reports whether the metadata groups can do without the drives, in addition to those that are already
 // draining. For a node, pass all its drives. Call it before a drain or a removal; the drives may already be in ModeDrain.
-// The error is oerr.PreconditionFailed with the reason and the fix, or oerr.NotImplemented below format.Moves.
+// The error is oerr.PreconditionFailed with the reason and the fix.
 func (v *View) CheckMetadataDrain(drives []ident.Drive) error {
 	const op = "cluster.drain"
-	if err := v.Require(format.Moves, "moving metadata replicas"); err != nil {
-		return err
-	}
 	if !v.Formed {
 		return oerr.Errorf(op, oerr.PreconditionFailed, "the cluster has not formed yet")
 	}

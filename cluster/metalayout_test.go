@@ -40,7 +40,7 @@ func TestADrainIsRefusedIfMetadataCannotDoWithoutTheDrives(t *testing.T) {
 		"a grown node, three to two":     {nodes: 1, drives: 3, joiners: 2, drain: ids{1, 2, 3}, refusal: "survive the loss of one"},
 	} {
 		d := clusterOf(t, tc.nodes, tc.drives)
-		d.ok(raiseTo(format.Moves))
+		d.ok(raiseTo(format.Serving))
 		d.ok(Command{Op: OpForm, PGCount: 16})
 		for i := range tc.joiners {
 			d.join(tc.nodes+1+i, 1<<40, 1<<40, 1<<40)
@@ -51,9 +51,6 @@ func TestADrainIsRefusedIfMetadataCannotDoWithoutTheDrives(t *testing.T) {
 		if (err == nil) != (tc.refusal == "") || (err != nil && (!oerr.Is(err, oerr.PreconditionFailed) || !strings.Contains(err.Error(), tc.refusal))) {
 			t.Errorf("%s: got %v, want %q", name, err, tc.refusal)
 		}
-	}
-	if err := formed(t, 5, 1).s.View().CheckMetadataDrain(ids{1}); !oerr.Is(err, oerr.NotImplemented) {
-		t.Errorf("at level 1: %v", err)
 	}
 }
 

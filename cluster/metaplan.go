@@ -8,7 +8,7 @@ import (
 	"objstore/metadata/host"
 )
 
-// groupPlan plans the membership of one group of a formed cluster, from format.Moves on. It is pure and keeps nothing
+// groupPlan plans the membership of one group of a formed cluster. It is pure and keeps nothing
 // between steps: a voter is replaced by adding a learner, promoting it, and then dropping the voter that fits worst.
 type groupPlan struct {
 	*metaLayout

@@ -46,7 +46,7 @@ func voteShare(v *View, g ident.Group) (want, share int) {
 // old voter is then leaving, or the group has one too many. simulation.rest checks that the extra vote goes again.
 func (f *fakeRaft) checkNewVote(g ident.Group, n ident.Node) error {
 	v := f.s.View()
-	if !followsLayout(v) {
+	if !v.Formed {
 		return nil
 	}
 	l := newMetaLayout(v)

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -16,20 +15,13 @@ import (
 // firstEpoch is the map epoch of a cluster in which no drive was replaced: nothing can be placed on an older map.
 const firstEpoch = 1
 
-// raiseLimits bounds the work of one pass. Each group has its own budget, so that none waits for another.
-type raiseLimits struct {
-	groups, parallelGroups int
-	spans, parallelSpans   int // of each group
-}
-
-// raiseLimitsAt returns the limits for a format level. With moves, the epoch rises often and every move waits for it.
-// Concurrent proposals to a group share one log sync.
-func raiseLimitsAt(level uint32) raiseLimits {
-	if level < format.Moves {
-		return raiseLimits{groups: maxGroupsPass, parallelGroups: 1, spans: 64, parallelSpans: 1}
-	}
-	return raiseLimits{groups: 64, parallelGroups: 16, spans: 256, parallelSpans: 16}
-}
+// These bound the work of one pass. Each group has its own budget, so that none waits for another. The epoch rises
+// often and every move waits for it, so the spans of a group are raised concurrently, and share one log sync.
+const (
+	maxRaisedGroups = 64
+	maxRaisedSpans  = 256 // of each group
+	parallelRaises  = 16  // groups, and spans of each
+)
 
 // spanID names a span of a bucket.
 type spanID struct {
@@ -40,7 +32,7 @@ type spanID struct {
 // minEpochs raises the minimum map epoch of every span to that of the map. What a replaced drive or the source of a move
 // acknowledged under an older map must not be committed, nor recorded as landed. Refills and moves wait for this.
 func (c *Controller) minEpochs(ctx context.Context, v *View) {
-	if c.cfg.Lister == nil || v.Epoch <= firstEpoch {
+	if v.Epoch <= firstEpoch {
 		return
 	}
 	behind := map[ident.Group][]spanID{}
@@ -55,14 +47,14 @@ func (c *Controller) minEpochs(ctx context.Context, v *View) {
 		}
 	}
 	maps.DeleteFunc(c.raised, func(id spanID, _ uint64) bool { return v.ByID[id.bucket] == nil })
-	groups, limits := sortedKeys(behind), raiseLimitsAt(v.Format)
+	groups := sortedKeys(behind)
 	at, found := slices.BinarySearch(groups, c.lastRaise)
 	if found {
 		at++ // a group that does not answer has had its turn
 	}
-	groups = slices.Concat(groups[at:], groups[:at])[:min(len(groups), limits.groups)]
+	groups = slices.Concat(groups[at:], groups[:at])[:min(len(groups), maxRaisedGroups)]
 	results := make([]raiseResult, len(groups))
-	inParallel(len(groups), limits.parallelGroups, func(i int) { results[i] = c.raiseGroup(ctx, v, groups[i], limits) })
+	inParallel(len(groups), parallelRaises, func(i int) { results[i] = c.raiseGroup(ctx, v, groups[i]) })
 	for i, g := range groups {
 		c.lastRaise, c.activity.busyAt = g, c.cfg.Now()
 		r := results[i]
@@ -85,7 +77,7 @@ type raiseResult struct {
 
 // raiseGroup raises the spans of a group that are furthest behind, so that an epoch that keeps rising starves none. A
 // bucket whose span the group does not have, or has sealed, takes no commits. It may run concurrently.
-func (c *Controller) raiseGroup(ctx context.Context, v *View, g ident.Group, limits raiseLimits) raiseResult {
+func (c *Controller) raiseGroup(ctx context.Context, v *View, g ident.Group) raiseResult {
 	ctx, cancel := context.WithTimeout(ctx, controllerStep)
 	defer cancel()
 	all, err := c.cfg.Lister.Spans(ctx, g)
@@ -94,8 +86,8 @@ func (c *Controller) raiseGroup(ctx context.Context, v *View, g ident.Group, lim
 	}
 	spans := slices.DeleteFunc(slices.Clone(all), func(sp metadata.Span) bool { return sp.Sealed || sp.MinEpoch >= v.Epoch || v.ByID[sp.Bucket] == nil })
 	slices.SortStableFunc(spans, func(a, b metadata.Span) int { return cmp.Compare(a.MinEpoch, b.MinEpoch) })
-	errs := make([]error, min(len(spans), limits.spans))
-	inParallel(len(errs), limits.parallelSpans, func(i int) {
+	errs := make([]error, min(len(spans), maxRaisedSpans))
+	inParallel(len(errs), parallelRaises, func(i int) {
 		if errs[i] = ctx.Err(); errs[i] != nil {
 			return
 		}

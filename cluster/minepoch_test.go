@@ -72,7 +72,7 @@ func (s *slowSpans) behind(epoch uint64) (n int) {
 }
 
 func manyBuckets(t *testing.T, buckets int) (*slowSpans, *Controller) {
-	v := &View{Format: format.Moves, Epoch: 2, ByID: map[ident.ID]*Bucket{}}
+	v := &View{Format: format.Serving, Epoch: 2, ByID: map[ident.ID]*Bucket{}}
 	for i := range buckets {
 		v.ByID[testID(i)] = &Bucket{ID: testID(i), Name: fmt.Sprint(i), State: BucketActive, Spans: []SpanRef{{Group: ident.Group(1 + i%DefaultGroupCount)}}}
 	}

@@ -76,7 +76,7 @@ func checkShares(t *testing.T, domains []domain, pgs []PG, p erasure.Profile, al
 
 func checkGroups(t *testing.T, v *View, domains []domain, p erasure.Profile, groups []Group, domainOf func(ident.Drive) uint64) {
 	t.Helper()
-	rf := ReplicationFactor(len(domains), p)
+	rf := ReplicationFactorAt(v.Format, len(domains), p)
 	per, leads := map[uint64]int{}, map[uint64]int{}
 	for i, g := range groups {
 		if g.ID != ident.Group(i+1) || len(g.Replicas) != rf || !reflect.DeepEqual(g.Replicas, g.Founders) {

@@ -8,11 +8,6 @@ import (
 	"objstore/internal/ident"
 )
 
-// ReplicationFactor is ReplicationFactorAt for format level 1.
-func ReplicationFactor(domains int, p erasure.Profile) int {
-	return ReplicationFactorAt(format.Oldest, domains, p)
-}
-
 // ReplicationFactorAt returns how many voters a Raft group has at a cluster format level, if the
 // failure domains are nodes. From level 5 on, that is 7 with eight or more domains and m ≥ 3. It is 5
 // with five or more domains and m ≥ 2 (m ≥ 3 at level 1). Otherwise it is 3, but never more than
@@ -33,22 +28,10 @@ func groupSize(level uint32, domains, nodes int, p erasure.Profile) int {
 	return min(3, domains)
 }
 
-// metaVoters returns how many voters the metadata groups of a formed cluster should have below format.Moves.
-func metaVoters(v *View) int {
-	domains := v.Profile.N() // a lower bound, which saves a scan of the placement groups in large clusters
-	if domains < 5 {
-		domains = formedDomains(v)
-	}
-	return ReplicationFactorAt(v.Format, domains, v.Profile)
-}
-
-// nodeVoters returns how many voters group 0 should have when the failure domains are nodes.
+// nodeVoters returns how many voters group 0 should have before formation.
 func nodeVoters(v *View) int {
-	nodes, p := memberNodes(v), v.Profile
-	if !v.Formed && v.Format >= format.FiveReplicas {
-		p = erasure.DefaultProfile(nodes)
-	}
-	return ReplicationFactorAt(v.Format, nodes, p)
+	nodes := memberNodes(v)
+	return ReplicationFactorAt(v.Format, nodes, erasure.DefaultProfile(nodes))
 }
 
 // planGroups lays out metadata groups 1..count: replicas on distinct domains, spread evenly over domains and, within
@@ -78,12 +61,6 @@ func planGroups(domains []domain, count, rf int, r rng) []Group {
 // replicaOn is a new voter on the drive.
 func replicaOn(d *Drive) Replica {
 	return Replica{ID: d.nextReplicaID(), Node: d.Node, Drive: d.ID}
-}
-
-// Group0Voters returns how many voters group 0 has with this many nodes at format level 1; all further nodes are
-// learners. For other levels, use ReplicationFactorAt.
-func Group0Voters(nodes int, p erasure.Profile) int {
-	return ReplicationFactor(nodes, p)
 }
 
 func ones(n int) []uint64 {

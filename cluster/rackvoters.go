@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
@@ -16,13 +15,10 @@ import (
 // keep their size, and their shared nodes, until the other racks have grown too. They never shrink
 // for the sake of racks.
 
-// guardsRacks reports whether the rules of this file apply.
-func (l *metaLayout) guardsRacks() bool { return l.racks && l.v.Format >= format.SafeGrowth }
-
 // rackSafeSize returns the largest group size, up to voters, that survives as many rack failures as
 // the present size does.
 func (l *metaLayout) rackSafeSize(voters int) int {
-	if !l.guardsRacks() {
+	if !l.racks {
 		return voters
 	}
 	present := l.presentSize()
@@ -35,7 +31,7 @@ func (l *metaLayout) rackSafeSize(voters int) int {
 // needsSharedNodes reports whether five voters that share nodes survive more rack failures than they
 // would on separate nodes.
 func (l *metaLayout) needsSharedNodes() bool {
-	if !l.guardsRacks() || !l.byDrive {
+	if !l.racks || !l.byDrive {
 		return false
 	}
 	survived := 0
@@ -113,7 +109,7 @@ func (l *metaLayout) deal(count, perNode int, racksFirst bool) map[any]int {
 // A new voter is promoted before the old one leaves, so a move within the first of racks with 3+2+2
 // votes passes through 4+2+2, which does not survive that rack's loss. A move through 3+3+2 does.
 func (l *metaLayout) rackFull(members []Replica, n ident.Node) bool {
-	if !l.guardsRacks() {
+	if !l.racks {
 		return false
 	}
 	votes := 0

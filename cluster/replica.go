@@ -3,7 +3,6 @@ package cluster
 import (
 	"slices"
 
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata/host"
 )
@@ -38,8 +37,10 @@ const caughtUpEntries = 64
 // choice says whether a drive may get a replica, and how many replicas more it is taken to have.
 type choice func(*Drive) (more int, ok bool)
 
-// planGroup returns the next step for one group. v is group 0's view, st the status of the group at its leader.
-func planGroup(v *View, g *Group, st host.GroupStatus, may choice) step {
+// planUnformed returns the next step for group 0 of a cluster that has not formed. st is the group's status at its
+// leader. After formation, groupPlan plans every group.
+func planUnformed(v *View, st host.GroupStatus, may choice) step {
+	g := v.Groups[0]
 	actual := actualReplicas(v, g, st)
 	if len(actual) == 0 {
 		return step{} // the leader does not say: nothing may be concluded
@@ -50,10 +51,7 @@ func planGroup(v *View, g *Group, st host.GroupStatus, may choice) step {
 	if r, ok := removableRetired(actual, st); ok {
 		return step{kind: stepRemove, replica: r}
 	}
-	if g.ID == 0 {
-		return planGroup0(v, actual, st, may)
-	}
-	return planMetaGroup(v, g, actual, st, may)
+	return planGroup0(v, actual, st, may)
 }
 
 // actualReplicas is what Raft says, in the order of the record with new ones behind it, so that it is compared stably.
@@ -129,88 +127,9 @@ func promotable(st host.GroupStatus, id uint64) bool {
 	return caughtUp(st, id) && !slices.Contains(st.Silent, id)
 }
 
-// planMetaGroup keeps as many fit voters as the group was formed with, or more if the format level asks for more.
-func planMetaGroup(v *View, g *Group, actual []Replica, st host.GroupStatus, may choice) step {
-	return planVoters(v, actual, st, max(len(g.Founders), metaVoters(v)), may)
-}
-
-// planVoters keeps as many fit voters as wanted: a replica on a drive that is fenced, removed or formatted again is
-// replaced on another, its voter leaving only after the new one votes. A learner that is not needed any more stays as a
-// spare.
-func planVoters(v *View, actual []Replica, st host.GroupStatus, want int, may choice) step {
-	var good int
-	var bad, learner *Replica
-	for i := range actual {
-		r := &actual[i]
-		switch {
-		case v.Fit(*r) && !r.Learner:
-			good++
-		case v.Fit(*r):
-			if learner == nil || promotable(st, r.ID) {
-				learner = r
-			}
-		case bad == nil || r.Learner: // a learner that is of no use goes first
-			bad = r
-		}
-	}
-	switch {
-	case bad != nil && (bad.Learner || good >= want):
-		return step{kind: stepRemove, replica: *bad}
-	case good >= want:
-		return step{}
-	case learner != nil && promotable(st, learner.ID):
-		return step{kind: stepPromote, replica: *learner}
-	case learner != nil:
-		return step{}
-	}
-	if r, ok := replacement(v, actual, may); ok {
-		return step{kind: stepAdd, replica: r}
-	}
-	return step{}
-}
-
-// replacement picks the drive with the fewest replicas among those that may have one and whose failure domain holds no fit replica.
-func replacement(v *View, actual []Replica, may choice) (Replica, bool) {
-	load := map[ident.Drive]int{}
-	for _, g := range v.Groups {
-		for _, r := range g.Replicas {
-			load[r.Drive]++
-		}
-	}
-	unit := domainUnit(v)
-	var best *Drive
-	for _, id := range sortedKeys(v.Drives) {
-		d := v.Drives[id]
-		more, ok := may(d)
-		if load[id] += more; d.NoMeta || !ok || !v.Fit(replicaOn(d)) || best != nil && load[id] >= load[best.ID] {
-			continue
-		}
-		taken := slices.ContainsFunc(actual, func(r Replica) bool {
-			same := r.Drive == d.ID
-			if unit == unitNode {
-				same = r.Node == d.Node
-			}
-			return same && v.Fit(r)
-		})
-		if !taken && !holds(actual, d) {
-			best = d
-		}
-	}
-	if best == nil {
-		return Replica{}, false
-	}
-	r := replicaOn(best)
-	r.Learner = true
-	return r, true
-}
-
 // planGroup0 gives every node a replica of group 0, on its first active drive, and makes the first of them voters. A node
-// whose drives are all fenced keeps the replica it has: it would be blind without. Where all data is on one node, its drives
-// are what may be lost, so the voters are on different ones, as those of the other groups are.
+// whose drives are all fenced keeps the replica it has: it would be blind without.
 func planGroup0(v *View, actual []Replica, st host.GroupStatus, may choice) step {
-	if v.Formed && domainUnit(v) == unitDrive {
-		return planVoters(v, actual, st, metaVoters(v), may)
-	}
 	want := nodeVoters(v)
 	good := 0
 	var bad, promote *Replica
@@ -299,7 +218,7 @@ func readyToForm(v *View, st host.GroupStatus) bool {
 	if v.Formed || v.Expect == 0 {
 		return false
 	}
-	if v.Format >= format.FiveReplicas && countVoters(v.Groups[0].Replicas) < nodeVoters(v) {
+	if countVoters(v.Groups[0].Replicas) < nodeVoters(v) {
 		return false // group 0 must be as safe as the other groups from the first write on
 	}
 	following := map[ident.Node]bool{}

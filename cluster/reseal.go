@@ -78,9 +78,6 @@ func Reseal(ctx context.Context, src Source, creds *pki.Credentials) error {
 // resealCommand returns the next batch.
 func resealCommand(v *View, keys pki.Keyring) (*Command, error) {
 	const op = "cluster.reseal"
-	if err := v.Require(format.KeyRotation, "resealing secrets"); err != nil {
-		return nil, err
-	}
 	g := keys.Find(v.Rotation.Generation)
 	if g == nil {
 		return nil, oerr.Errorf(op, oerr.Unavailable, "this node does not have key generation %d", v.Rotation.Generation)

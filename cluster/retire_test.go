@@ -203,15 +203,17 @@ func TestReplicaIDsStayUniqueThroughRetirementsAndFences(t *testing.T) {
 
 func TestADriveFencedAtLevelOneTakesReplicasAfterFinalizing(t *testing.T) {
 	d := formed(t, 4, 1)
+	d.ok(Command{Op: OpDriveState, Drive: &Drive{ID: 2, Incarnation: 1, State: DriveFenced}})
+	d.ok(Command{Op: OpDriveState, Drive: &Drive{ID: 2, Incarnation: 1, State: DriveActive}})
+	if !d.s.View().Drives[2].NoMeta {
+		t.Fatal("the fence did not bar replicas")
+	}
+	d.ok(raiseTo(format.Serving))
 	s := &simulation{driver: d, raft: newFakeRaft(1, d.s)}
 	s.controller = controllerOf(t, d, s.raft, nil)
-	s.settle("formation")
-	d.ok(Command{Op: OpDriveState, Drive: &Drive{ID: 2, Incarnation: 1, State: DriveFenced}})
-	s.settle("the first fence")
-	d.ok(Command{Op: OpDriveState, Drive: &Drive{ID: 2, Incarnation: 1, State: DriveActive}})
-	d.ok(raiseTo(2))
+	s.settle("finalizing")
 	d.ok(Command{Op: OpDriveState, Drive: &Drive{ID: 3, Incarnation: 1, State: DriveFenced}})
-	s.settle("the second fence") // only drive 2 is free
+	s.settle("the second fence") // every group needs drive 2
 }
 
 func TestALearnerThatWasLostBeforeItWasRecordedGetsAFreshID(t *testing.T) {
@@ -320,7 +322,8 @@ func TestASilentLearnerIsNotPromoted(t *testing.T) {
 				st.Silent = append(st.Silent, r.ID)
 			}
 		}
-		for name, s := range map[string]step{"planGroup0": planGroup0(v, actual, st, may), "planVoters": planVoters(v, actual, st, 3, may)} {
+		formed := newMetaLayout(v).plan(&Group{ID: 1, Replicas: actual}, st, may, func(Replica) bool { return false })
+		for name, s := range map[string]step{"planGroup0": planGroup0(v, actual, st, may), "groupPlan": formed.next()} {
 			var got ident.Drive
 			if s.kind == stepPromote {
 				got = s.replica.Drive

@@ -95,7 +95,7 @@ func (t tolerance) serves() (reads, writes int) {
 // formation. It also covers racks, shards that share a node, older profiles and unfinished moves.
 func DescribeLayout(v *View) []string {
 	a := ArithmeticOf(v)
-	if !followsLayout(v) {
+	if !v.Formed {
 		return Describe(a)
 	}
 	moves := 0

@@ -2,7 +2,8 @@ package cluster
 
 import (
 	"context"
-	"strings"
+	"maps"
+	"slices"
 	"testing"
 	"testing/synctest"
 
@@ -20,9 +21,9 @@ func unformed(t *testing.T, level uint32, nodes, drives int) *simulation {
 	return s
 }
 
-func TestNewClustersFormWithFiveVotersFromFiveNodesOn(t *testing.T) {
-	for nodes, want := range map[int]int{2: 2, 3: 3, 4: 3, 5: 5, 6: 5, 7: 5, 8: 5} {
-		s := unformed(t, format.FiveReplicas, nodes, 1)
+func TestNewClustersFormWithAllTheirVoters(t *testing.T) {
+	for nodes, want := range map[int]int{2: 2, 3: 3, 4: 3, 5: 5, 6: 5, 7: 5, 8: 7} {
+		s := unformed(t, format.Serving, nodes, 1)
 		for i := 0; i < 200 && !s.s.View().Formed; i++ {
 			pass(t, s.controller, s.raft, 1)
 		}
@@ -44,12 +45,13 @@ func TestGroupsGrowToFiveVotersAfterFinalizing(t *testing.T) {
 		d.ok(Command{Op: OpForm, PGCount: 16})
 		s := &simulation{driver: d, raft: newFakeRaft(seedOf(t), d.s)}
 		s.controller = controllerOf(t, d, s.raft, nil)
-		s.settle("formation")
-		pass(t, s.controller, s.raft, 10)
+		// The old binary has given group 0 three voters too.
+		d.ok(Command{Op: OpSetReplicas, Replicas: d.s.View().Groups[1].Replicas})
+		s.raft.groups[0], s.raft.match[0], s.raft.leader[0] = slices.Clone(s.raft.groups[1]), maps.Clone(s.raft.match[1]), s.raft.leader[1]
 		if countVoters(d.s.View().Groups[1].Replicas) != 3 {
-			t.Fatalf("%v: group 1 grew at level 1", size)
+			t.Fatalf("%v: group 1 did not form with three voters", size)
 		}
-		d.ok(raiseTo(format.FiveReplicas))
+		d.ok(raiseTo(format.Serving))
 		s.raft.faults = true
 		for i := 0; i < 1000 && checkMembership(d.s.View(), s.raft) != nil; i++ {
 			v := d.s.View()
@@ -63,21 +65,6 @@ func TestGroupsGrowToFiveVotersAfterFinalizing(t *testing.T) {
 		if a := ArithmeticOf(d.s.View()); a.RF != 5 || a.ServeReads() != 2 {
 			t.Errorf("%v: %+v after growing", size, a)
 		}
-	}
-}
-
-func TestGroupZeroGetsA17thMemberOnlyAfterFinalizing(t *testing.T) {
-	s := unformed(t, 1, 17, 1)
-	var last error
-	s.controller.cfg.OnEvent = func(e Event) { last = e.Err }
-	pass(t, s.controller, s.raft, 80)
-	if n := len(s.raft.groups[0]); n != 16 || last == nil || !strings.Contains(last.Error(), "objstore admin upgrade finalize") {
-		t.Fatalf("group 0 has %d members at level 1; the last event was %v", n, last)
-	}
-	s.ok(raiseTo(format.LargeClusters))
-	pass(t, s.controller, s.raft, 40)
-	if !s.s.View().Formed {
-		t.Fatalf("not formed; group 0 has %d members", len(s.raft.groups[0]))
 	}
 }
 

@@ -28,6 +28,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster/pki"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/must"
@@ -292,6 +293,7 @@ func (r *keyRig) wantTokenRefused(via node, text string, current *pki.Credential
 	_, csr, err := pki.NewKey()
 	must.Succeed(t, err)
 	req := pki.NewJoinRequest(token, csr)
+	req.Levels = pki.JoinLevels{Oldest: format.Oldest, Newest: format.Newest}
 	req.Drives = []pki.JoinDrive{{UUID: ident.New(), Path: "/d", Capacity: 1 << 30}}
 	body, err := req.Encode()
 	must.Succeed(t, err)

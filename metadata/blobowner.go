@@ -1,10 +1,6 @@
 package metadata
 
-import (
-	"objstore/internal/format"
-	"objstore/internal/ident"
-	"objstore/internal/oerr"
-)
+import "objstore/internal/ident"
 
 // QueryBlobVersions takes Key and Blobs. It returns the version that each blob belongs to, in Versions and without tags.
 // It leaves out garbage and the parts of open uploads. It needs format.Versioning.
@@ -36,29 +32,8 @@ func (x *reader) blobVersions(q *Query, a *Answer) error {
 }
 
 // IsDropped reports whether a blob is known to have lost its reference since b was read, so that its shards may have been
-// collected. A noncurrent version keeps its blobs. ask queries the blob's bucket, and level is the caller's format level,
-// which may lag behind the cluster's.
-func (b *BlobRef) IsDropped(level uint32, ask func(*Query) (*Answer, error)) (bool, error) {
-	q := &Query{Op: QueryBlobRows, Key: b.Key, Blobs: []ident.ID{b.Blob.ID}}
-	switch {
-	case level >= format.Moves:
-	case !b.UploadID.IsZero():
-		q.Op = QueryReferenced // it also counts a blob whose garbage row remains
-		a, err := ask(q)
-		return err == nil && len(a.Referenced) == 1 && !a.Referenced[0], err
-	default:
-		a, err := ask(GetQuery(level, b.Key, false, PartSelection{By: SelectNone}))
-		if oerr.Is(err, oerr.NoSuchKey) { // the key has no version at all
-			return true, nil
-		}
-		if err != nil || a.Version == nil {
-			return false, err
-		}
-		if a.Version.Bucket.Versioning == VersioningOff {
-			return a.Version.ID != b.Version, nil
-		}
-		// The bucket has versions, so the cluster's level is higher than the caller knows.
-	}
-	a, err := ask(q)
+// collected. A noncurrent version keeps its blobs. ask queries the blob's bucket.
+func (b *BlobRef) IsDropped(ask func(*Query) (*Answer, error)) (bool, error) {
+	a, err := ask(&Query{Op: QueryBlobRows, Key: b.Key, Blobs: []ident.ID{b.Blob.ID}})
 	return err == nil && len(a.Referenced) == 1 && len(a.Blobs) == 0, err
 }

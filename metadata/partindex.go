@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 )
 
@@ -33,10 +32,9 @@ type OmittedParts struct {
 	BytesBefore   int64 // the offset of Parts[0] in the body
 }
 
-// GetQuery returns the query for a key's current version in a cluster at this format level. The answer has at least the
-// selected parts. Below format.PartIndex it has all of them.
-func GetQuery(level uint32, key string, withBody bool, parts PartSelection) *Query {
-	if level < format.PartIndex || parts.By == SelectAll {
+// GetQuery returns the query for a key's current version. The answer has at least the selected parts.
+func GetQuery(key string, withBody bool, parts PartSelection) *Query {
+	if parts.By == SelectAll {
 		return &Query{Op: QueryGet, Key: key, WithBody: withBody}
 	}
 	return &Query{Op: QueryGetSelected, Key: key, WithBody: withBody, Select: parts}

@@ -7,7 +7,6 @@ import (
 	"reflect"
 	"testing"
 
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata/host"
 	"objstore/metadata/host/hosttest"
@@ -125,7 +124,7 @@ func (c *chunkCounter) Get(key []byte) ([]byte, bool, error) {
 func (c *chunkCounter) Iter(_, _ []byte) (host.Iterator, error) { return nil, errStore }
 
 func selectQuery(s PartSelection) *Query {
-	q := GetQuery(format.PartIndex, "k", true, s)
+	q := GetQuery("k", true, s)
 	q.Bucket, q.Generation = bucketA, 7
 	return q
 }

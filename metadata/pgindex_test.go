@@ -8,7 +8,6 @@ import (
 	"slices"
 	"testing"
 
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata/host"
@@ -213,17 +212,15 @@ func TestManySpansWithoutAWantedBlobEndAPage(t *testing.T) {
 
 func TestBlobsQueryUsesTheIndexWhereItIsCheaper(t *testing.T) {
 	for _, c := range []struct {
-		level      uint32
 		pgs, total int
 		want       QueryOp
 	}{
-		{format.PGIndex - 1, 1, 4096, QueryBlobs},
-		{format.PGIndex, 0, 4096, QueryPGBlobs},
-		{format.PGIndex, 200, 4096, QueryPGBlobs},
-		{format.PGIndex, 128, 128, QueryPGBlobs},
-		{format.PGIndex, 4096, 4096, QueryBlobs},
+		{0, 4096, QueryPGBlobs},
+		{200, 4096, QueryPGBlobs},
+		{128, 128, QueryPGBlobs},
+		{4096, 4096, QueryBlobs},
 	} {
-		if q := BlobsQuery(c.level, make([]ident.PG, c.pgs), c.total, "", 256); q.Op != c.want {
+		if q := BlobsQuery(make([]ident.PG, c.pgs), c.total, "", 256); q.Op != c.want {
 			t.Errorf("%+v: query %d", c, q.Op)
 		}
 	}

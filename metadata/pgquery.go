@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata/host"
@@ -28,12 +27,12 @@ const maxQueryPGs = 1 << 16
 
 // BlobsQuery returns the cheapest query for a page of the blobs in some of a cluster's total
 // placement groups. pgs must be sorted, without repeats. The answer may have other blobs too.
-// level is the cluster's format level. The cursor of any page is valid for every later query.
-func BlobsQuery(level uint32, pgs []ident.PG, total int, after string, rows int) *Query {
+// The cursor of any page is valid for every later query.
+func BlobsQuery(pgs []ident.PG, total int, after string, rows int) *Query {
 	q := &Query{Op: QueryBlobs, After: after, Max: rows}
 	// For one page of wanted blobs, the index reads a further row for each wanted PG. A scan reads
 	// two rows for each blob of any PG.
-	if n := q.pageSize(); level >= format.PGIndex && (n+len(pgs))*len(pgs) <= 2*n*total {
+	if n := q.pageSize(); (n+len(pgs))*len(pgs) <= 2*n*total {
 		q.Op, q.PGs = QueryPGBlobs, pgs
 	}
 	return q

@@ -17,7 +17,7 @@ func (e *Engine) Open(ctx context.Context, bucket, key string, withBody bool) (*
 // OpenParts is Open for a reader that needs only some parts of a multipart object. The object has at least the selected
 // parts, all from one version. WriteRange fails for bytes in an omitted part.
 func (e *Engine) OpenParts(ctx context.Context, bucket, key string, withBody bool, parts metadata.PartSelection) (*Object, error) {
-	return e.open(ctx, bucket, metadata.GetQuery(e.d.Cluster.View().Format, key, withBody, parts))
+	return e.open(ctx, bucket, metadata.GetQuery(key, withBody, parts))
 }
 
 // open opens the version that a query returns.

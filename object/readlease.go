@@ -59,7 +59,7 @@ func (e *Engine) SawFullDrive() bool { return e.drives.AnyFull(time.Now().Add(-f
 // they were collected, which is no fault of their drives.
 func (e *Engine) superseded(b *badShard) bool {
 	ref := metadata.BlobRef{Blob: *b.blob, Key: b.Key, Version: b.Version}
-	dropped, err := ref.IsDropped(e.d.Cluster.View().Format, func(q *metadata.Query) (*metadata.Answer, error) {
+	dropped, err := ref.IsDropped(func(q *metadata.Query) (*metadata.Answer, error) {
 		return e.query(e.ctx, b.bucket, q)
 	})
 	return dropped || oerr.Is(err, oerr.NoSuchBucket)

@@ -21,7 +21,7 @@ const (
 // blobsQuery returns the query for one page of the blobs in some PGs, which must be sorted. The
 // answer may have blobs of other PGs too.
 func blobsQuery(v *cluster.View, pgs []ident.PG, after []byte, rows int) *metadata.Query {
-	return metadata.BlobsQuery(v.Format, pgs, len(v.PGs), string(after), rows)
+	return metadata.BlobsQuery(pgs, len(v.PGs), string(after), rows)
 }
 
 // selectPGs returns the sorted IDs of the PGs that f accepts.

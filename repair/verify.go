@@ -154,7 +154,7 @@ func (w *Worker) verifyPage(ctx context.Context, g ident.Group, blobs []metadata
 // superseded reports whether a blob is known to have been deleted since its row was read. Its shards may then be missing
 // because they were collected.
 func (w *Worker) superseded(ctx context.Context, b *metadata.BlobRef) bool {
-	dropped, err := b.IsDropped(w.deps.Source.View().Format, func(q *metadata.Query) (*metadata.Answer, error) {
+	dropped, err := b.IsDropped(func(q *metadata.Query) (*metadata.Answer, error) {
 		return w.bucketQuery(ctx, b.Bucket, q)
 	})
 	return dropped || oerr.Is(err, oerr.NoSuchBucket) && w.deps.Source.View().ByID[b.Bucket] == nil

@@ -36,10 +36,9 @@ type JoinRequest struct {
 	Gossip    string      `json:"gossip"`
 	StartID   ident.ID    `json:"start_id"`
 	Drives    []JoinDrive `json:"drives"`
-	// Levels is sent only with wire.MethodJoinWithLevels. A joiner that omits it supports level 1.
-	Levels *JoinLevels `json:"levels,omitempty"`
+	// Levels is zero only in a request that is saved, because another binary may send it.
+	Levels JoinLevels `json:"levels,omitzero"`
 	// ResumeOnly forbids consuming the token: the request succeeds only if an earlier attempt was admitted.
-	// It is sent only with wire.MethodJoinWithLevels.
 	ResumeOnly bool `json:"resume_only,omitempty"`
 }
 
@@ -70,9 +69,9 @@ type JoinReply struct {
 	GossipKey    []byte              `json:"gossip_key"`
 	Members      []JoinMember        `json:"members"` // of group 0, to start its learner with
 	Nodes        []JoinNode          `json:"nodes"`   // where to reach the members
-	// Format is the cluster's format level. It is sent only if the request has Levels; 0 means level 1.
+	// Format is the cluster's format level.
 	Format uint32 `json:"format,omitempty"`
-	// Rotation is sent only after a key rotation, and so only to a joiner that supports it.
+	// Rotation is sent only after a key rotation.
 	Rotation *JoinRotation `json:"rotation,omitempty"`
 }
 
@@ -149,7 +148,7 @@ func (r *JoinRequest) validate() error {
 		return oerr.Errorf(op, oerr.InvalidArgument, "join request: secret of %d bytes, expected %d", len(r.Secret), len(Token{}.Secret))
 	case len(r.Drives) == 0 || len(r.Drives) > maxJoinDrives:
 		return oerr.Errorf(op, oerr.InvalidArgument, "join request: %d drives, need 1 to %d", len(r.Drives), maxJoinDrives)
-	case r.Levels != nil && (r.Levels.Oldest == 0 || r.Levels.Oldest > r.Levels.Newest):
+	case r.Levels.Oldest == 0 || r.Levels.Oldest > r.Levels.Newest:
 		return oerr.Errorf(op, oerr.InvalidArgument, "join request: format levels %d to %d are not a range", r.Levels.Oldest, r.Levels.Newest)
 	}
 	return nil

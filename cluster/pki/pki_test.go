@@ -346,6 +346,7 @@ func joinRequest(t testing.TB) *JoinRequest {
 		t.Fatal(err)
 	}
 	r := NewJoinRequest(NewToken([]byte("ca")), csr)
+	r.Levels = JoinLevels{Oldest: 1, Newest: 5}
 	r.Name, r.S3, r.Admin, r.Internode, r.Gossip = "n2", "h:9000", "h:9001", "h:9002", "h:7946"
 	r.Drives = []JoinDrive{{UUID: ident.New(), Path: "/d1", Capacity: 1 << 40}}
 	return r

@@ -26,8 +26,7 @@ const startScheme = "objstore-start"
 // startState is what a process shows and checks in addition to the node certificate.
 //
 // Two processes can have the same node certificate, so each appends a third certificate to its chain that holds its
-// claim.Start. Its own signature is not checked: the handshake signs the whole chain with the node's key. Releases
-// without starts look only at the first certificate.
+// claim.Start. Its own signature is not checked: the handshake signs the whole chain with the node's key.
 type startState struct {
 	cert   []byte // nil while the process must be silent
 	accept func(ident.Node, claim.Start) error

@@ -116,8 +116,7 @@ func encodeReport(direct []ident.Node, size int) []byte {
 	return b[:max(len(b), size)]
 }
 
-// parseReport returns the nodes in a report, sorted. Anything else names no node, so a release that cannot
-// relay, whose reply is empty, is never asked to.
+// parseReport returns the nodes in a report, sorted. Anything else names no node.
 func parseReport(b []byte) []ident.Node {
 	if len(b) < 3 || b[0] != reportVersion {
 		return nil

@@ -33,6 +33,7 @@ import (
 )
 
 // Method numbers a call. Values are part of the wire format: append, never reuse.
+// The numbers 8 and 14 are retired.
 type Method uint16
 
 const (
@@ -40,17 +41,15 @@ const (
 	MethodRaft          Method = 2  // one-way: a batch of Raft messages (metadata/host)
 	MethodSnapshot      Method = 3  // a chunk of a Raft snapshot (metadata/host)
 	MethodPropose       Method = 4  // propose a command to a metadata group's leader (metadata/router)
-	MethodQuery         Method = 5  // a linearizable read at a metadata group's leader (metadata/router)
+	MethodQuery         Method = 5  // as MethodQueryAt, without the index; release 0.6 probes for a leader with it (metadata/router)
 	MethodClusterExec   Method = 6  // propose a group-0 command at its leader (cluster)
 	MethodClusterSync   Method = 7  // a group-0 ReadIndex: reply is the applied index to wait for (cluster)
-	MethodJoin          Method = 8  // admit a node; open to a peer without a certificate (cluster/pki)
 	MethodShardTicket   Method = 9  // one-time ticket for a plaintext shard connection (shard/tcp, OBJ_SHARD_TLS=off)
 	MethodDisown        Method = 10 // ask a gateway process whether it still holds a blob in flight (repair)
 	MethodAdmin         Method = 11 // admin API fan-out between nodes (admin)
 	MethodReplicaStatus Method = 12 // status of this node's Raft replicas (cluster controller)
 	MethodReplicaChange Method = 13 // create or remove a Raft replica, change membership at the leader (cluster controller)
-	MethodReportShard   Method = 14 // a check found a shard bad: make a repair row (repair)
-	MethodQueryAt       Method = 15 // as MethodQuery, and says at which index it was answered (metadata/router)
+	MethodQueryAt       Method = 15 // a linearizable read at a metadata group's leader, and the index at which it was answered (metadata/router)
 	MethodTraffic       Method = 16 // the called node's recent traffic (admin)
 	MethodShardRead     Method = 17 // read up to 128 KiB of a shard, as a Fetch (shard/tcp)
 	MethodQueryLeased   Method = 18 // as MethodQueryAt, and the leader lease may answer it (metadata/router)
@@ -71,7 +70,7 @@ const (
 
 	MethodAddresses Method = 38 // exchange the addresses at which nodes currently listen
 
-	MethodJoinWithLevels Method = 40 // as MethodJoin, with the format levels that the joiner supports (cluster/pki)
+	MethodJoin Method = 40 // admit a node; open to a peer without a certificate (cluster/pki)
 
 	MethodReadLeases Method = 44 // the blobs that the called gateway is still reading
 

@@ -139,19 +139,6 @@ func (h *Host) Campaign(ctx context.Context, g ident.Group) error {
 	return h.call(ctx, func(w *waiter) { h.core.campaign(g, w) })
 }
 
-// CheckHashes has the replicas' hashes compared now. Leader only.
-func (h *Host) CheckHashes(ctx context.Context, g ident.Group) error {
-	return h.call(ctx, func(w *waiter) {
-		r := h.core.replicas[g]
-		if r == nil || r.stopped || !r.isReady() {
-			w.done(Applied{}, oerr.Errorf("host.check_hashes", oerr.NotLeader, "group %d is not led here", g))
-			return
-		}
-		h.core.checkHashes(r)
-		w.done(Applied{}, nil)
-	})
-}
-
 // call runs f on the loop and waits for the outcome.
 func (h *Host) call(ctx context.Context, f func(w *waiter)) error {
 	if err := h.refusal("host", oerr.NotLeader); err != nil {

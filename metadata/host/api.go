@@ -113,6 +113,8 @@ type API interface {
 	Propose(ctx context.Context, g ident.Group, data []byte) (Applied, error)
 	// ReadIndex returns when everything acknowledged before the call is applied here. Leader only (NotLeader else).
 	ReadIndex(ctx context.Context, g ident.Group) (applied uint64, err error)
+	// LeasedIndex is ReadIndex without a round. ok is false unless a replica here holds g's leader lease.
+	LeasedIndex(g ident.Group) (applied uint64, ok bool)
 	// View calls f with a consistent reader of the group's applied state, without any linearizability of its own.
 	View(g ident.Group, f func(r Reader) error) error
 	// Leader returns the node that leads, 0 if unknown.

@@ -98,11 +98,9 @@ type hashReport struct {
 	copied      bool // the rows are an unverified copy
 }
 
-// appendHashReport writes a copy's report twice, first with copiedBit. This version counts only a sender's first report.
-// Releases 0.1 and 0.2 count the second, because the first seems to come from no member.
 func appendHashReport(dst []byte, g ident.Group, r hashReport) []byte {
 	if r.copied {
-		dst = appendHashReport(dst, g, hashReport{from: r.from | copiedBit, to: r.to, index: r.index, hash: r.hash})
+		r.from |= copiedBit
 	}
 	dst = append(binary.AppendUvarint(dst, uint64(g)), recHashReport)
 	dst = binary.AppendUvarint(dst, r.from)

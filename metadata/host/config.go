@@ -35,10 +35,6 @@ const (
 // MaxMembers is the largest number of replicas in one group, learners included.
 const MaxMembers = maxReplicas
 
-// MaxLevel1Members is the limit below format.LargeClusters: the first release cannot read a group with more members.
-// The host does not know the cluster's level, so whoever adds members has to check this.
-const MaxLevel1Members = 16
-
 // Limits are the settings that bound a host; zero fields get the defaults.
 type Limits struct {
 	MaxEntry          int    // largest proposal (1 MiB + 4 KiB)
@@ -86,9 +82,9 @@ type Config struct {
 	// HashTicks is how many ticks a leader lets pass between two comparisons of its replicas' hashes (6000 = 10 min);
 	// negative: none. Nothing is compared once all rows were compared and nothing was written since.
 	HashTicks int
-	// RangeHashes reports whether a comparison may cover one range of keys instead of all rows. That needs every member to
-	// know the entry (format.RangeHashes). It must not block; nil: never.
-	RangeHashes func() bool
+	// HashChecks reports whether a leader may propose comparisons. It must be false while the log may still be read by
+	// a binary that does not know their entry. It must not block; nil: always.
+	HashChecks func() bool
 	// CopyMarks reports whether the state store may record that its rows are an unverified copy (format.CopyMarks).
 	// Otherwise a restart forgets that. It must not block; nil: never.
 	CopyMarks func() bool
@@ -164,8 +160,8 @@ func (c *Config) setDefaults() {
 	if c.CopyMarks == nil {
 		c.CopyMarks = func() bool { return false }
 	}
-	if c.RangeHashes == nil {
-		c.RangeHashes = func() bool { return false }
+	if c.HashChecks == nil {
+		c.HashChecks = func() bool { return true }
 	}
 	if c.OnEvent == nil {
 		c.OnEvent = func(Event) {}

@@ -14,9 +14,9 @@ import (
 // no-op at the start of a term.
 const (
 	entryCommand    = 1 // nonce (8), the state machine's data
-	entryHashCheck  = 2 // nonce (8): each replica hashes its rows as of this entry
+	entryHashCheck  = 2 // nonce (8): each replica hashes all its rows as of this entry; only old logs have it
 	entryHashVerify = 3 // nonce (8), index (8), hash (8): a majority had this hash at this index
-	entryRangeCheck = 4 // nonce (8), byte limit (8), first key: a hash check of one range; needs format.RangeHashes
+	entryRangeCheck = 4 // nonce (8), byte limit (8), first key: a hash check of one range
 	lastEntryKind   = entryRangeCheck
 
 	entryHeader     = 9

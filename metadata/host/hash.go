@@ -11,13 +11,13 @@ import (
 // the same hash the leader proposes it for verification. A replica that had another one stops. Fresh copies of
 // one replica are no such majority; see witness.go.
 //
-// With Config.RangeHashes, a check covers one range of keys, and a pass over all rows takes as many checks as it needs.
+// A check covers one range of keys, and a pass over all rows takes as many checks as it needs.
 // The next range begins when a majority has reported. Each replica stores where the last check began, so a restart or a
 // new leader repeats at most one range.
 
 // tickHash proposes the next hash check when it is due. The interval starts when this replica has finished the last one.
 func (c *core) tickHash(r *replica) {
-	if c.cfg.HashTicks < 0 || !r.isReady() || (r.hashAfter != 0 && r.shared.hashed.Load() <= r.hashAfter) {
+	if c.cfg.HashTicks < 0 || !r.isReady() || !c.cfg.HashChecks() || (r.hashAfter != 0 && r.shared.hashed.Load() <= r.hashAfter) {
 		return
 	}
 	if r.hashTicks--; r.hashTicks > 0 {
@@ -31,14 +31,10 @@ func (c *core) tickHash(r *replica) {
 }
 
 func (c *core) checkHashes(r *replica) {
-	data := appendEntryData(nil, entryHashCheck, c.nextNonce(), nil)
-	if c.cfg.RangeHashes() {
-		data = rangeCheckData(c.nextNonce(), c.cfg.Limits.HashRangeBytes, r.hashFrom)
-	}
-	if !c.proposeOwn(r, data) {
+	if !c.proposeOwn(r, rangeCheckData(c.nextNonce(), c.cfg.Limits.HashRangeBytes, r.hashFrom)) {
 		return
 	}
-	if data[0] == entryHashCheck || len(r.hashFrom) == 0 {
+	if len(r.hashFrom) == 0 {
 		r.hashApplied = r.applied.index
 	}
 	r.hashApplied += 2 // the check and the verification are no writes

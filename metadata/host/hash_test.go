@@ -2,10 +2,12 @@ package host
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"objstore/internal/ident"
+	"objstore/internal/oerr"
 )
 
 const hashedKeys = 12
@@ -21,7 +24,7 @@ const hashedKeys = 12
 func newRangeCluster(t *testing.T, hashTicks int) *cluster {
 	t.Helper()
 	c := newCluster(t, 3, func(_ ident.Node, cfg *Config) {
-		cfg.RangeHashes, cfg.Limits.HashRangeBytes = func() bool { return true }, 2*hashRowCost
+		cfg.Limits.HashRangeBytes = 2 * hashRowCost
 	})
 	c.bootstrap(1, 2, 3)
 	for i := range hashedKeys {
@@ -85,7 +88,7 @@ func TestRangeChecksFindAStrayRowAnywhereInAnIdleGroup(t *testing.T) {
 
 func TestAnIdleGroupFinishesItsPassAndThenRests(t *testing.T) {
 	c := newCluster(t, 1, func(_ ident.Node, cfg *Config) {
-		cfg.RangeHashes, cfg.Limits.HashRangeBytes = func() bool { return true }, 2*hashRowCost
+		cfg.Limits.HashRangeBytes = 2 * hashRowCost
 	})
 	c.bootstrap(1)
 	for i := range hashedKeys {
@@ -148,7 +151,7 @@ func TestTheRangeSurvivesRestartsAndLeaderChanges(t *testing.T) {
 	}
 }
 
-func TestHashingAllRowsIsPacedAndUsesTheOldEntry(t *testing.T) {
+func TestTheCheckOfAnOldLogHashesAllRowsAtAPace(t *testing.T) {
 	const rate = 4 << 20
 	c := newCluster(t, 1, func(_ ident.Node, cfg *Config) { cfg.Limits.HashBytesPerSecond = rate })
 	c.bootstrap(1)
@@ -156,7 +159,11 @@ func TestHashingAllRowsIsPacedAndUsesTheOldEntry(t *testing.T) {
 		c.set(1, 1, fmt.Sprint(i, strings.Repeat("x", 32<<10)))
 	}
 	h, start := c.leader(), time.Now()
-	if err := h.CheckHashes(c.ctx(), c.group); err != nil {
+	err := h.call(c.ctx(), func(w *waiter) {
+		h.core.proposeOwn(h.core.replicas[c.group], appendEntryData(nil, entryHashCheck, h.core.nextNonce(), nil))
+		w.done(Applied{}, nil)
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
 	c.until("the hash", func() bool { return h.replica(c.group).shared.hashed.Load() > 0 })
@@ -166,6 +173,28 @@ func TestHashingAllRowsIsPacedAndUsesTheOldEntry(t *testing.T) {
 	if checks := c.checks(h); len(checks) != 1 || checks[0].kind != entryHashCheck {
 		t.Errorf("the log has %+v", checks)
 	}
+}
+
+func TestNoCheckIsProposedUntilTheFormatLevelAllowsIt(t *testing.T) {
+	var allowed atomic.Bool
+	var asked atomic.Int64
+	c := newCluster(t, 1, func(_ ident.Node, cfg *Config) {
+		cfg.HashTicks = 1
+		cfg.HashChecks = func() bool {
+			asked.Add(1)
+			return allowed.Load()
+		}
+	})
+	c.bootstrap(1)
+	c.set(1, 1, "key")
+	h, before := c.leader(), asked.Load()
+	c.until("several checks that were due", func() bool { return asked.Load() > before+3 })
+	c.set(1, 1, "later") // whatever was proposed before is now in the log
+	if checks := c.checks(h); len(checks) != 0 {
+		t.Fatalf("the log has %+v", checks)
+	}
+	allowed.Store(true)
+	c.until("a check", func() bool { return len(c.checks(h)) > 0 })
 }
 
 func TestAScanKeepsItsViewButNotItsTables(t *testing.T) {
@@ -248,4 +277,17 @@ func TestADisagreementWithoutAMajorityIsReported(t *testing.T) {
 	if a, b := c.hosts[1].Status()[0], c.hosts[2].Status()[0]; a.Stopped+b.Stopped != "" {
 		t.Fatalf("a replica stopped without a majority against it: %+v, %+v", a, b)
 	}
+}
+
+// CheckHashes has the replicas' hashes compared now. Leader only.
+func (h *Host) CheckHashes(ctx context.Context, g ident.Group) error {
+	return h.call(ctx, func(w *waiter) {
+		r := h.core.replicas[g]
+		if r == nil || r.stopped || !r.isReady() {
+			w.done(Applied{}, oerr.Errorf("host.check_hashes", oerr.NotLeader, "group %d is not led here", g))
+			return
+		}
+		h.core.checkHashes(r)
+		w.done(Applied{}, nil)
+	})
 }

@@ -26,11 +26,11 @@ func TestALargeClusterFormsAndServes(t *testing.T) {
 		t.Fatal(err)
 	}
 	g := simGroup0{l}
-	if res, err := g.Exec(t.Context(), &cluster.Command{Op: cluster.OpRaiseFormat, RequestID: l.id(), Format: format.LargeClusters}); err != nil || res.Code != 0 {
+	if res, err := g.Exec(t.Context(), &cluster.Command{Op: cluster.OpRaiseFormat, RequestID: l.id(), Format: format.Serving}); err != nil || res.Code != 0 {
 		t.Fatalf("%+v, %v", res, err)
 	}
 	controller, err := cluster.NewController(cluster.ControllerConfig{
-		BucketDeps: cluster.BucketDeps{Source: g, Spans: g}, Replicas: g, Leading: func() bool { return true }, GroupCount: 1,
+		BucketDeps: cluster.BucketDeps{Source: g, Spans: g}, Replicas: g, Lister: g, Leading: func() bool { return true }, GroupCount: 1,
 		OnEvent: func(e cluster.Event) {
 			if e.Err != nil {
 				t.Errorf("%s: %s: %v", e.Duty, e.Detail, e.Err)
@@ -119,6 +119,12 @@ func (g simGroup0) AddLearner(_ context.Context, group ident.Group, m host.Membe
 
 func (g simGroup0) Promote(_ context.Context, group ident.Group, replica uint64) error {
 	return g.l.w.Join(group, host.Member{Replica: replica})
+}
+
+func (simGroup0) Spans(context.Context, ident.Group) ([]metadata.Span, error) { return nil, nil }
+
+func (simGroup0) Demote(context.Context, ident.Group, uint64) error {
+	return oerr.Errorf("sim", oerr.Internal, "a forming cluster demotes no replica")
 }
 
 func (simGroup0) Remove(context.Context, ident.Group, uint64) error {

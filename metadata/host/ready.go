@@ -131,7 +131,7 @@ func (c *core) send(r *replica, m *pb.Message) {
 			return
 		}
 	case pb.MsgPreVoteResp:
-		m.LogTerm = new(r.log.last.term) // or a start check would take it for an older release's answer
+		m.LogTerm = new(r.log.last.term) // without it, release 0.6 takes this for an answer to its start check
 	}
 	if m.GetType() == pb.MsgApp && r.group != 0 && c.delay(r, o) {
 		return

@@ -218,7 +218,6 @@ func (x *simNode) open() error {
 	cfg := &Config{
 		Dir: "/d", FS: x.fs, Node: x.id, ElectionTicks: 6, HeartbeatTick: 1, HashTicks: -1, Sender: nopSender{}, Seed: x.w.rng.Uint64() | 1,
 		StateMachines: func(g ident.Group) StateMachine { return &watched{x.w.load.Machine(x.id, g), x.w} },
-		RangeHashes:   func() bool { return x.w.seed%2 == 1 },
 		Limits:        x.w.limits,
 		TickInterval:  x.w.promiseInterval(),
 		LeaderLease:   true,

@@ -109,7 +109,7 @@ func (c *core) tickStartCheck(r *replica) {
 		if m.Learner || k.answered[m.Replica] {
 			continue
 		}
-		// No real pre-vote has this term. Releases 0.1 and 0.2 reject it, and so tell their term.
+		// No real pre-vote has this term.
 		c.out.msgs = append(c.out.msgs, outMsg{node: m.Node, group: r.group, r: r, m: &pb.Message{
 			Type: pb.MsgPreVote.Enum(), To: new(m.Replica), From: new(r.id),
 			Term: new(uint64(bootstrapTerm)), Context: k.nonce,
@@ -131,8 +131,7 @@ func (c *core) stepStartCheck(r *replica, m *pb.Message) bool {
 		})
 		return false
 	case t == pb.MsgPreVoteResp && m.GetReject():
-		// Only an older release leaves out the log term; see send.
-		if k.answered != nil && (bytes.Equal(m.Context, k.nonce) || m.GetLogTerm() == 0) {
+		if k.answered != nil && bytes.Equal(m.Context, k.nonce) {
 			if !k.answered[m.GetFrom()] {
 				c.promise(r)
 			}

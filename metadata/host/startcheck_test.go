@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	pb "go.etcd.io/raft/v3/raftpb"
 
 	"objstore/internal/ident"
 )
@@ -257,33 +256,6 @@ func TestAReplicaThatIsAloneDoesNotUseUpItsWait(t *testing.T) {
 	w.settle(2 * longestElections * b.core.cfg.ElectionTicks)
 	if !b.core.awaitsAnswers(b.replica(simGroup)) {
 		t.Fatal("it no longer waits for answers")
-	}
-}
-
-// Releases 0.1 and 0.2 pass the question on to raft.
-func TestAnOlderReleaseAnswersTheStartCheckUnawares(t *testing.T) {
-	w := scripted(t, 3, "")
-	b := w.nodes[1]
-	term := b.replica(simGroup).term
-	w.must("crash", b.crash())
-	b.core.tick(w.nowMS(b))
-	for _, question := range b.core.ready().msgs {
-		old := w.nodes[question.node-1].replica(simGroup).rn
-		w.must("step", old.Step(question.m))
-		rd := old.Ready()
-		if rd.HardState != nil || rd.SoftState != nil {
-			t.Errorf("the question changed node %d: %+v", question.node, rd)
-		}
-		for _, m := range rd.Messages {
-			for _, answer := range append(m.Responses, m) {
-				if answer.GetType() == pb.MsgPreVoteResp {
-					b.core.step(b.replica(simGroup), question.node, answer, 0)
-				}
-			}
-		}
-	}
-	if r := b.replica(simGroup); r.silentVoters() > 0 || r.check.term != term || w.err != nil {
-		t.Fatalf("%+v, %v", r.check, w.err)
 	}
 }
 

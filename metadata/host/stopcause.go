@@ -13,7 +13,7 @@ type StopCause uint8
 
 // The causes of a stop.
 const (
-	StopNone         StopCause = iota // the replica runs, or an older node reported it
+	StopNone         StopCause = iota // the replica runs
 	StopRemoved                       // it left its group
 	StopDamaged                       // its rows differ from the majority's, or its log or state is inconsistent
 	StopRolledBack                    // its log lacks entries that it acknowledged

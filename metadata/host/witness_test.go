@@ -88,12 +88,10 @@ func TestACopyIsComparedSoonAfterItsSnapshot(t *testing.T) {
 	}
 }
 
-// Releases 0.1 and 0.2 read the sender as it is on the wire.
-func TestACopysReportAlsoHasTheFormOfOlderReleases(t *testing.T) {
-	plain := appendHashReport(nil, 7, hashReport{from: 1, to: 2, index: 3, hash: 4})
+func TestACopysReportMarksItsSender(t *testing.T) {
 	marked := appendHashReport(nil, 7, hashReport{from: 1 | 1<<63, to: 2, index: 3, hash: 4})
 	got := appendHashReport(nil, 7, hashReport{from: 1, to: 2, index: 3, hash: 4, copied: true})
-	if !slices.Equal(got, slices.Concat(marked, plain)) {
+	if !slices.Equal(got, marked) {
 		t.Fatalf("%x", got)
 	}
 }

@@ -37,7 +37,7 @@ func (l *leasingLeader) View(ident.Group, func(host.Reader) error) error {
 	return oerr.Errorf("test", oerr.NoSuchKey, "no rows")
 }
 
-// handlers delivers calls to a router. A method without a handler is one that its release lacks.
+// handlers delivers calls to a router.
 type handlers map[wire.Method]wire.Handler
 
 func (h handlers) Call(ctx context.Context, _ ident.Node, m wire.Method, req []byte) ([]byte, error) {
@@ -49,8 +49,6 @@ func (h handlers) Call(ctx context.Context, _ ident.Node, m wire.Method, req []b
 
 func (handlers) Send(ident.Node, wire.Method, []byte) bool { return true }
 
-var _ leasingHost = (*host.Host)(nil)
-
 func TestOnlyClientsReadsUseTheLeaderLease(t *testing.T) {
 	bucket := ident.New()
 	byName := func(op metadata.QueryOp) func(*Router) error {
@@ -60,13 +58,12 @@ func TestOnlyClientsReadsUseTheLeaderLease(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		ask                         func(*Router) error
-		expired, released, isLeased bool
+		ask               func(*Router) error
+		expired, isLeased bool
 	}{
 		"a lookup":                 {ask: byName(metadata.QueryGet), isLeased: true},
 		"a listing":                {ask: byName(metadata.QueryList), isLeased: true},
 		"a lookup after the lease": {ask: byName(metadata.QueryGet), expired: true},
-		"a lookup at release 0.5":  {ask: byName(metadata.QueryGet), released: true},
 		"a bucket's keys":          {ask: byName(metadata.QueryEncryption)},
 		"a lookup by bucket ID": {ask: func(r *Router) error {
 			_, err := r.QueryByID(t.Context(), bucket, &metadata.Query{Op: metadata.QueryGet, Key: "k"})
@@ -84,10 +81,6 @@ func TestOnlyClientsReadsUseTheLeaderLease(t *testing.T) {
 			served := handlers{}
 			local.Serve(func(m wire.Method, _ wire.Role, h wire.Handler) { served[m] = h })
 			gateways := []*Router{newRouter(source, served), local}
-			if c.released {
-				delete(served, wire.MethodQueryLeased)
-				gateways = gateways[:1]
-			}
 			for _, gateway := range gateways {
 				if err := c.ask(gateway); !oerr.Is(err, oerr.NoSuchKey) {
 					t.Fatalf("got %v", err)
@@ -101,5 +94,17 @@ func TestOnlyClientsReadsUseTheLeaderLease(t *testing.T) {
 				t.Errorf("rounds and leased reads: %v, expected %v", got, want)
 			}
 		})
+	}
+}
+
+// Release 0.6 asks with wire.MethodQuery whether a node leads a group.
+func TestTheLeaderProbeOfTheLastReleaseIsAnswered(t *testing.T) {
+	leader, served := &leasingLeader{holdsLease: true}, handlers{}
+	New(Deps{Self: 2, Replicas: func(ident.Group) []host.API { return []host.API{leader} }}).
+		Serve(func(m wire.Method, _ wire.Role, h wire.Handler) { served[m] = h })
+	probe := metadata.Query{Op: metadata.QueryGet, Key: "probe"}
+	_, err := served.Call(t.Context(), 2, wire.MethodQuery, probe.Append([]byte{7, 0, 0, 0}))
+	if !oerr.Is(err, oerr.NoSuchKey) || leader.rounds != 1 {
+		t.Errorf("got %v after %d rounds", err, leader.rounds)
 	}
 }

@@ -93,7 +93,7 @@ func leaderAmong(replicas []host.API, g ident.Group) ident.Node {
 // Serve registers the calls that other nodes' routers make.
 func (r *Router) Serve(handle func(wire.Method, wire.Role, wire.Handler)) {
 	handle(wire.MethodPropose, wire.RoleNode, r.handlePropose)
-	for _, method := range queryMethods(true) {
+	for _, method := range []wire.Method{wire.MethodQuery, wire.MethodQueryAt, wire.MethodQueryLeased} {
 		handle(method, wire.RoleNode, func(ctx context.Context, _ wire.Peer, req []byte) ([]byte, error) {
 			return r.handleQuery(ctx, req, method)
 		})

@@ -75,7 +75,7 @@ func (r *Router) route(ctx context.Context, g ident.Group, f attempt) (asked boo
 }
 
 // probe asks a node whether it leads g. The question is a lookup in no bucket, which a leader
-// of any release refuses after its ReadIndex.
+// refuses after its ReadIndex.
 func (r *Router) probe(ctx context.Context, g ident.Group, node ident.Node) (leads bool, named ident.Node) {
 	if node == r.deps.Self {
 		replicas := r.deps.Replicas(g)
@@ -83,7 +83,7 @@ func (r *Router) probe(ctx context.Context, g ident.Group, node ident.Node) (lea
 		return err == nil, leaderAmong(replicas, g)
 	}
 	q := metadata.Query{Op: metadata.QueryGet, Key: "probe"}
-	raw, err := r.deps.Caller.Call(ctx, node, wire.MethodQuery, q.Append(binary.LittleEndian.AppendUint32(nil, uint32(g))))
+	raw, err := r.deps.Caller.Call(ctx, node, wire.MethodQueryAt, q.Append(binary.LittleEndian.AppendUint32(nil, uint32(g))))
 	if err != nil {
 		return false, 0
 	}
@@ -207,6 +207,10 @@ func (r *Router) query(ctx context.Context, g ident.Group, q *metadata.Query, ma
 	if err := q.Validate(); err != nil {
 		return nil, oerr.Wrap("router.query", err)
 	}
+	method := wire.MethodQueryAt
+	if mayLease {
+		method = wire.MethodQueryLeased
+	}
 	var answer *metadata.Answer
 	var data []byte
 	_, err := r.route(ctx, g, func(ctx context.Context, node ident.Node) (bool, ident.Node, bool, error) {
@@ -229,7 +233,7 @@ func (r *Router) query(ctx context.Context, g ident.Group, q *metadata.Query, ma
 		if data == nil {
 			data = q.Append(binary.LittleEndian.AppendUint32(nil, uint32(g)))
 		}
-		raw, method, err := r.callQuery(ctx, node, data, mayLease)
+		raw, err := r.deps.Caller.Call(ctx, node, method, data)
 		if err != nil {
 			return !retriable(err), 0, false, err
 		}
@@ -241,15 +245,11 @@ func (r *Router) query(ctx context.Context, g ident.Group, q *metadata.Query, ma
 			return false, leader, false, nil
 		case status == statusRefused && len(rest) > 0:
 			return true, 0, false, oerr.E("router.query", oerr.Kind(rest[0]), errors.New(string(rest[1:])))
+		case len(rest) < 8:
+			return true, 0, false, oerr.Errorf("router.query", oerr.Internal, "reply of %d bytes, expected at least 8", len(rest))
 		}
-		if method != wire.MethodQuery {
-			if len(rest) < 8 {
-				return true, 0, false, oerr.Errorf("router.query", oerr.Internal, "reply of %d bytes, expected at least 8", len(rest))
-			}
-			r.leaders.heard(g, binary.LittleEndian.Uint64(rest))
-			rest = rest[8:]
-		}
-		answer, err = metadata.DecodeAnswer(rest)
+		r.leaders.heard(g, binary.LittleEndian.Uint64(rest))
+		answer, err = metadata.DecodeAnswer(rest[8:])
 		return true, 0, false, err
 	})
 	if err != nil {

@@ -173,19 +173,6 @@ func TestARetrySaysAnIndexThatAQueryShowed(t *testing.T) {
 	})
 }
 
-func TestANodeOfAnOlderBinaryIsAskedAsItKnows(t *testing.T) {
-	c := &caller{f: func(_ context.Context, _ ident.Node, m wire.Method, _ int) ([]byte, error) {
-		if m == wire.MethodQueryAt {
-			return nil, oerr.Errorf("test", oerr.NotImplemented, "method %d is not known here", m)
-		}
-		return (&metadata.Answer{Pending: 3}).Append([]byte{statusDone}), nil
-	}}
-	r := newRouter(&source{view: viewWith(ident.New(), 1)}, c)
-	if a, err := r.GroupQuery(t.Context(), 7, &metadata.Query{Op: metadata.QueryRepairCount}); err != nil || a.Pending != 3 {
-		t.Fatal(a, err)
-	}
-}
-
 func TestACommandThatMayHaveHappenedIsUnknownNotRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &caller{f: func(context.Context, ident.Node, wire.Method, int) ([]byte, error) {

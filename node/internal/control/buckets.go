@@ -13,7 +13,6 @@ import (
 	"objstore/bucket/lifecycle"
 	"objstore/cluster"
 	"objstore/iam"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -37,20 +36,14 @@ func (s *Service) Buckets(ctx context.Context) (admin.BucketList, error) {
 		return list, err
 	}
 	list.Buckets = slices.Grow(list.Buckets, len(view.Buckets))
-	counted := view.Format >= format.Versioning
-	var statuses map[ident.ID]*admin.BucketStatus
-	if counted {
-		statuses, list.Unanswered = s.surveyBuckets(ctx, view)
-	}
+	statuses, unanswered := s.surveyBuckets(ctx, view)
+	list.Unanswered = unanswered
 	for _, b := range view.Buckets {
 		if b.State == cluster.BucketCreating {
 			continue
 		}
 		bucket := s.describeBucket(object.BucketInfo{Name: b.Name, Created: b.Created, Owner: b.Owner})
 		bucket.Status = statuses[b.ID]
-		if !counted {
-			bucket.Status = describeStatus(&metadata.BucketStatus{}, false)
-		}
 		list.Buckets = append(list.Buckets, bucket)
 	}
 	slices.SortFunc(list.Buckets, func(a, b admin.Bucket) int { return strings.Compare(a.Name, b.Name) })
@@ -76,7 +69,7 @@ func (s *Service) surveyBuckets(ctx context.Context, view *cluster.View) (map[id
 			errs[i] = s.eachBucket(ctx, g, func(b *metadata.BucketStatus) {
 				mu.Lock()
 				defer mu.Unlock()
-				statuses[b.Bucket] = describeStatus(b, true)
+				statuses[b.Bucket] = describeStatus(b)
 			})
 		})
 	}
@@ -129,7 +122,7 @@ func (s *Service) Bucket(ctx context.Context, name string) (admin.Bucket, error)
 	}
 	bucket := s.describeBucket(info)
 	bucket.PolicyWarnings = strings.Join(iam.BucketWarnings(view, name), "\n")
-	bucket.Status = describeStatus(&status, view.Format >= format.Versioning)
+	bucket.Status = describeStatus(&status)
 	bucket.Status.LifecycleWarning = lifecycleWarning(status.Settings.Lifecycle)
 	if access := view.Access[status.Bucket]; access != nil {
 		bucket.Status.PolicyBytes = int64(len(access.Policy) + len(access.CORS))
@@ -162,7 +155,7 @@ func (s *Service) describeBucket(b object.BucketInfo) admin.Bucket {
 	return admin.Bucket{Name: b.Name, Created: time.UnixMilli(b.Created).UTC(), Owner: s.deps.UserName(b.Owner), OwnerID: b.Owner}
 }
 
-func describeStatus(s *metadata.BucketStatus, counted bool) *admin.BucketStatus {
+func describeStatus(s *metadata.BucketStatus) *admin.BucketStatus {
 	u := s.Usage
 	out := &admin.BucketStatus{Versioning: "off", ObjectLock: s.Settings.Lock.Enabled, DefaultRetention: describeRetention(s.Settings.Lock),
 		Lifecycle: s.LifecycleID != ident.ID{}, QuotaBytes: s.Settings.QuotaBytes, Usage: admin.UsageExact,
@@ -173,10 +166,7 @@ func describeStatus(s *metadata.BucketStatus, counted bool) *admin.BucketStatus 
 	case metadata.VersioningSuspended:
 		out.Versioning = "suspended"
 	}
-	switch {
-	case !counted:
-		out.Usage = admin.UsageUnavailable
-	case !u.Complete:
+	if !u.Complete {
 		out.Usage = admin.UsageCounting
 	}
 	return out

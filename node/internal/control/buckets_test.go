@@ -6,7 +6,6 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -16,12 +15,10 @@ import (
 type twoGroups struct {
 	cluster.Source
 	Router
-	level uint32
 }
 
 func (c twoGroups) Sync(context.Context) (*cluster.View, error) {
 	v := &cluster.View{Buckets: map[string]*cluster.Bucket{}}
-	v.Format = c.level
 	for i, name := range []string{"counted", "counting", "down"} {
 		v.Buckets[name] = &cluster.Bucket{ID: ident.ID{byte(i)}, Name: name, State: cluster.BucketActive, Spans: []cluster.SpanRef{{Group: ident.Group(1 + i/2)}}}
 	}
@@ -40,23 +37,18 @@ func (twoGroups) GroupQuery(_ context.Context, g ident.Group, q *metadata.Query)
 }
 
 func TestTheListSaysWhichUsageIsKnown(t *testing.T) {
-	for level, want := range map[uint32][3]string{
-		format.Oldest:     {admin.UsageUnavailable, admin.UsageUnavailable, admin.UsageUnavailable},
-		format.Versioning: {admin.UsageExact, admin.UsageCounting, ""},
-	} {
-		c := twoGroups{level: level}
-		list, err := New(Deps{Source: c, Router: c, UserName: func(string) string { return "" }}).Buckets(t.Context())
-		if err != nil || len(list.Buckets) != len(want) {
-			t.Fatalf("level %d: %+v, %v", level, list, err)
+	want := [3]string{admin.UsageExact, admin.UsageCounting, ""}
+	list, err := New(Deps{Source: twoGroups{}, Router: twoGroups{}, UserName: func(string) string { return "" }}).Buckets(t.Context())
+	if err != nil || len(list.Buckets) != len(want) {
+		t.Fatalf("%+v, %v", list, err)
+	}
+	var got [3]string
+	for i, b := range list.Buckets {
+		if b.Status != nil {
+			got[i] = b.Status.Usage
 		}
-		var got [3]string
-		for i, b := range list.Buckets {
-			if b.Status != nil {
-				got[i] = b.Status.Usage
-			}
-		}
-		if got != want || (len(list.Unanswered) == 1) != (want[2] == "") {
-			t.Errorf("level %d: usage %q, want %q; unanswered: %v", level, got, want, list.Unanswered)
-		}
+	}
+	if got != want || len(list.Unanswered) != 1 {
+		t.Errorf("usage %q, want %q; unanswered: %v", got, want, list.Unanswered)
 	}
 }

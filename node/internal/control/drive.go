@@ -55,7 +55,7 @@ func (s *Service) Drive(ctx context.Context, req admin.DriveRequest) (admin.Driv
 	}
 	var t admin.DriveTask
 	if err := json.Unmarshal(reply, &t); err != nil || t.Drive != req.Drive {
-		return t, oerr.Errorf(op, oerr.NotImplemented, "node %s runs an older objstore that does not support this command", nodeName(v, d.Node))
+		return t, oerr.Errorf(op, oerr.Internal, "node %s sent an invalid reply: %.100q", nodeName(v, d.Node), reply)
 	}
 	return t, nil
 }

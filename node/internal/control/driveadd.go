@@ -8,7 +8,6 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
 )
@@ -19,9 +18,6 @@ const opAddDrive = "admin.add_drive"
 func (s *Service) AddDrive(ctx context.Context, req admin.AddDriveRequest) (added admin.AddedDrive, err error) {
 	v, err := s.deps.Source.Sync(ctx)
 	if err != nil {
-		return added, err
-	}
-	if err := v.Require(format.Moves, "adding a drive"); err != nil {
 		return added, err
 	}
 	n := memberCalled(v, req.Node)

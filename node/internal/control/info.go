@@ -7,7 +7,6 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/node/internal/health/condition"
@@ -42,9 +41,7 @@ func (s *Service) Info(ctx context.Context) (admin.Info, error) {
 func (s *Service) assess(ctx context.Context, v *cluster.View) admin.Info {
 	in := s.gatherData(ctx, v)
 	in.BackupMaxAge = s.deps.BackupMaxAge
-	if s.deps.Keyring != nil {
-		in.Keyring = s.deps.Keyring()
-	}
+	in.Keyring = s.deps.Keyring()
 	observed := condition.New(in)
 	var counted sync.WaitGroup
 	counted.Go(func() { in.Unreadable = s.countUnreadable(ctx, v, observed) })
@@ -62,7 +59,7 @@ func (s *Service) sumBacklogs(ctx context.Context, v *cluster.View, reports map[
 	for _, r := range reports {
 		used = used || r.Delivering
 	}
-	if !used || s.deps.Backlogs == nil {
+	if !used {
 		return condition.Backlogs{}
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*statusTimeout)
@@ -107,9 +104,9 @@ func (s *Service) readQueue(ctx context.Context, g ident.Group) (condition.Queue
 	return q, nil
 }
 
-// countStored adds up the usage of all buckets. It returns nil if the cluster keeps no counts.
+// countStored adds up the usage of all buckets. It returns nil before the cluster has formed.
 func (s *Service) countStored(ctx context.Context, v *cluster.View) *admin.Stored {
-	if !v.Formed || v.Format < format.Versioning {
+	if !v.Formed {
 		return nil
 	}
 	type sum struct{ objects, bytes, complete int64 }

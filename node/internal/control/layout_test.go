@@ -182,12 +182,6 @@ func TestPauseAndCancelTellWhatTheyDo(t *testing.T) {
 func TestStandbyNodesGetDataOnlyWhenActivated(t *testing.T) {
 	c := newClusterAt(t, format.Oldest, erasure.Profile{K: 2, M: 2}, 4, 1)
 	c.join("late", 1)
-	for _, op := range []string{admin.LayoutDrain, admin.LayoutRemove, admin.LayoutPause, admin.LayoutMaintenanceOn, admin.LayoutSetProfile} {
-		c.refuses(onNodes(op, "late"), oerr.PreconditionFailed, "objstore admin upgrade finalize")
-	}
-	if _, err := c.Rebalance(t.Context()); !oerr.Is(err, oerr.PreconditionFailed) {
-		t.Errorf("status at level 1: %v", err)
-	}
 	c.apply(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Newest})
 	c.reports(admin.RebalanceIdle, "objstore admin node activate late")
 	c.accepts(onNodes(admin.LayoutActivate, "late"), "Activated node late.")

@@ -11,7 +11,6 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -187,7 +186,6 @@ type description struct {
 func (s *Service) describeVersions(ctx context.Context, rows []metadata.BlobRef) map[ident.ID]description {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	hasVersions := s.deps.Source.View().Format >= format.Versioning
 	answers, asked := make([]*metadata.Answer, len(rows)), map[ident.ID]bool{}
 	var lookups errgroup.Group
 	lookups.SetLimit(maxLookups)
@@ -196,10 +194,7 @@ func (s *Service) describeVersions(ctx context.Context, rows []metadata.BlobRef)
 			continue
 		}
 		asked[row.Version] = true
-		q := &metadata.Query{Op: metadata.QueryList, Prefix: row.Key, Max: 1} // its cost does not depend on the part count
-		if hasVersions {
-			q = &metadata.Query{Op: metadata.QueryBlobVersions, Key: row.Key, Blobs: []ident.ID{row.Blob.ID}}
-		}
+		q := &metadata.Query{Op: metadata.QueryBlobVersions, Key: row.Key, Blobs: []ident.ID{row.Blob.ID}}
 		lookups.Go(func() (err error) {
 			answers[i], err = s.deps.Router.QueryByID(ctx, row.Bucket, q)
 			return err
@@ -208,11 +203,7 @@ func (s *Service) describeVersions(ctx context.Context, rows []metadata.BlobRef)
 	_ = lookups.Wait() // the object is listed without its description
 	found := map[ident.ID]description{}
 	for _, a := range answers {
-		switch {
-		case a == nil:
-		case len(a.Entries) == 1:
-			found[a.Entries[0].Version] = description{size: &a.Entries[0].Size}
-		case len(a.Versions) == 1:
+		if a != nil && len(a.Versions) == 1 {
 			found[a.Versions[0].Version] = description{&a.Versions[0].Size, DescribeVersion(&a.Versions[0])}
 		}
 	}

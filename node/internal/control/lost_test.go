@@ -143,9 +143,11 @@ func TestLostObjectsAreListedAcrossPages(t *testing.T) {
 		for n := 2; n <= parts; n++ {
 			numbers = append(numbers, n)
 		}
+		null := admin.VersionInfo{VersionID: "null"}
 		want := admin.LostReport{PendingShards: 2, Unanswered: []admin.UnansweredGroup{}, Objects: []admin.LostObject{
-			{Bucket: objecttest.Bucket, Key: "b", Version: single.String(), Size: new(int64(blobSize)), Shards: 2, MissingSince: now},
-			{Bucket: objecttest.Bucket, Key: "d", Version: large.Version.ID.String(), Size: new(int64(parts * blobSize)), Parts: numbers, Shards: 2 * (parts - 1), MissingSince: now},
+			{Bucket: objecttest.Bucket, Key: "b", Version: single.String(), Size: new(int64(blobSize)), Shards: 2, MissingSince: now, VersionInfo: null},
+			{Bucket: objecttest.Bucket, Key: "d", Version: large.Version.ID.String(), Size: new(int64(parts * blobSize)), Parts: numbers, Shards: 2 * (parts - 1), MissingSince: now,
+				VersionInfo: null},
 			{Bucket: objecttest.Bucket, Key: "e", UploadID: open.UploadID.String(), Parts: []int{2}, Shards: 2, MissingSince: now},
 		}}
 		if got, pages := r.list(); pages != 2 || !reflect.DeepEqual(got, want) {
@@ -162,7 +164,7 @@ func TestWhatDoesNotAnswerIsReportedAsUnknown(t *testing.T) {
 	}{
 		{metadata.QueryRepairCount, []uint32{1, 2, 3}, 0},
 		{metadata.QueryRepair, []uint32{2, 3, 1}, 0},
-		{metadata.QueryList, []uint32{2, 3}, 1},
+		{metadata.QueryBlobVersions, []uint32{2, 3}, 1},
 	} {
 		t.Run(fmt.Sprint("query ", c.hangs), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/metadata"
 	"objstore/object/objecttest"
 )
@@ -16,7 +14,6 @@ import (
 func TestEachLostVersionIsNamedAndLeavesTheListWhenItIsDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, until := newLostRig(t, 1), time.Now().Add(time.Hour).UTC()
-		r.source.Edit(func(v *cluster.View) { v.Format = format.Versioning })
 		put := func() metadata.VersionID {
 			r.putDamaged("key", true)
 			a, err := r.Query(t.Context(), objecttest.Bucket, &metadata.Query{Op: metadata.QueryGet, Key: "key"})

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )
@@ -29,15 +28,6 @@ func (s *Service) Object(ctx context.Context, bucket, key string) (admin.ObjectR
 func (s *Service) ObjectVersion(ctx context.Context, bucket, key, versionID string) (admin.ObjectReport, error) {
 	id, err := metadata.ParseVersionID(versionID)
 	if err != nil {
-		return admin.ObjectReport{}, err
-	}
-	v := s.deps.Source.View()
-	if v.Format < format.Versioning { // this node may not have seen the finalization yet
-		if v, err = s.deps.Source.Sync(ctx); err != nil {
-			return admin.ObjectReport{}, err
-		}
-	}
-	if err := v.Require(format.Versioning, "inspecting a version"); err != nil {
 		return admin.ObjectReport{}, err
 	}
 	return s.inspect(ctx, bucket, &metadata.Query{Op: metadata.QueryGetVersion, Key: key, Target: id})

@@ -11,7 +11,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/node/internal/health/condition"
@@ -47,7 +46,7 @@ func (s *Service) emptyProfiles(ctx context.Context, v *cluster.View) (empty []e
 		profiles.Go(func() {
 			groups, ctx := errgroup.WithContext(ctx)
 			for _, g := range metadataGroups(v) {
-				groups.Go(func() error { return s.checkEmpty(ctx, v, g, pgs) })
+				groups.Go(func() error { return s.checkEmpty(ctx, g, pgs) })
 			}
 			if groups.Wait() == nil {
 				mu.Lock()
@@ -61,11 +60,9 @@ func (s *Service) emptyProfiles(ctx context.Context, v *cluster.View) (empty []e
 }
 
 // checkEmpty returns nil if a metadata group has no blob in the sorted placement groups.
-func (s *Service) checkEmpty(ctx context.Context, v *cluster.View, g ident.Group, pgs []ident.PG) error {
-	q := metadata.BlobsQuery(v.Format, pgs, len(v.PGs), "", firstSearchRows)
-	if v.Format >= format.PGIndex { // a scan could prove absence only by reading every blob
-		q.Op, q.PGs = metadata.QueryPGBlobs, pgs
-	}
+func (s *Service) checkEmpty(ctx context.Context, g ident.Group, pgs []ident.PG) error {
+	// A scan could prove absence only by reading every blob, so this always asks for the index.
+	q := &metadata.Query{Op: metadata.QueryPGBlobs, PGs: pgs, Max: firstSearchRows}
 	for {
 		a, err := s.deps.Router.GroupQuery(ctx, g, q)
 		if err != nil {

@@ -6,7 +6,6 @@ import (
 	"unicode"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/node/internal/health/condition"
 )
@@ -15,9 +14,6 @@ import (
 // The drives of a node change in one command, so that two never share a path. A failure is left to
 // the next pass, because it must not delay a rebuild.
 func (s *Service) recordPaths(ctx context.Context, v *cluster.View, observed *condition.Cluster) {
-	if v.Format < format.DrivePaths {
-		return
-	}
 	moved := map[ident.Node][]cluster.Drive{}
 	for _, d := range presentDrives(v) {
 		path := observed.Path(d.ID)

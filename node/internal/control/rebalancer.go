@@ -12,7 +12,6 @@ import (
 	"objstore/cluster"
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/node/internal/health/condition"
@@ -83,7 +82,7 @@ func (r *Rebalancer) Run(ctx context.Context) {
 		if v.Index != index {
 			interval = min(interval, time.Second)
 		}
-		if !v.Formed || v.Format < format.Moves || time.Since(last) < interval {
+		if !v.Formed || time.Since(last) < interval {
 			continue
 		}
 		if err := r.Pass(ctx); err != nil && ctx.Err() == nil {
@@ -129,7 +128,7 @@ func (r *Rebalancer) Pass(ctx context.Context) error {
 	if len(a.Plan.Moves) > 0 {
 		return r.start(ctx, v, a.Plan.Moves)
 	}
-	if lacksDomains(a) && v.Format >= format.Reencoding {
+	if lacksDomains(a) {
 		// Only if that ends the hold: a retirement may also lower the number of metadata replicas.
 		empty := condition.Dispensable(v, r.node.emptyProfiles(ctx, v))
 		if len(empty) > 0 && !lacksDomains(r.node.assessMoves(condition.AfterRetiring(v, empty...), survey)) {
@@ -165,9 +164,6 @@ func (r *Rebalancer) note(v *cluster.View, survey condition.Survey, now time.Tim
 
 // slowDrives returns the drives that have been set aside for slowDelay, alone or with their node.
 func (r *Rebalancer) slowDrives(v *cluster.View, now time.Time) map[ident.Drive]bool {
-	if r.node.deps.Slow == nil {
-		return nil
-	}
 	list := r.node.deps.Slow()
 	aside, slow := map[ident.Drive]time.Time{}, map[ident.Drive]bool{}
 	for id, d := range v.Drives {

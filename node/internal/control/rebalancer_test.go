@@ -53,11 +53,11 @@ func (w *world) exec(cmd cluster.Command) cluster.CommandResult {
 	return res
 }
 
-func newWorld(t *testing.T, nodes int, level uint32) *world {
+func newWorld(t *testing.T, nodes int) *world {
 	w := &world{t: t, state: cluster.NewState(), now: time.Unix(1e9, 0), down: map[ident.Node]bool{}, space: placement.Space{Used: 1 << 30, Free: 1 << 40}, after: rebuildAfter}
 	w.exec(cluster.Command{Op: cluster.OpInit, ClusterID: ident.ID{1}, Format: 1, Expect: nodes, AccessKey: "root-access", Secret: "root-secret-value",
 		CACert: []byte("cert"), CAKey: []byte("key"), GossipKey: make([]byte, 32)})
-	w.exec(cluster.Command{Op: cluster.OpRaiseFormat, Format: level})
+	w.exec(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Newest})
 	for range nodes {
 		w.join()
 	}
@@ -121,7 +121,7 @@ func (w *world) expectHold(kind condition.HoldKind, text string) {
 }
 
 func TestTheWaitForADeadNodeSurvivesChangesOfLeader(t *testing.T) {
-	w := newWorld(t, 7, format.Moves)
+	w := newWorld(t, 7)
 	w.down[3] = true
 	for range 3 {
 		w.run(rebuildAfter/3 - time.Minute)
@@ -137,7 +137,7 @@ func TestTheWaitForADeadNodeSurvivesChangesOfLeader(t *testing.T) {
 }
 
 func TestANewLeaderSeesAnOutageForItself(t *testing.T) {
-	w := newWorld(t, 7, format.Moves)
+	w := newWorld(t, 7)
 	w.down[3] = true
 	w.run(time.Minute)
 	w.now = w.now.Add(10 * rebuildAfter) // the whole cluster was off
@@ -151,7 +151,7 @@ func TestANewLeaderSeesAnOutageForItself(t *testing.T) {
 }
 
 func TestAFencedDriveIsRebuiltAtOnceAndGetsItsSlotsBack(t *testing.T) {
-	w := newWorld(t, 7, format.Moves)
+	w := newWorld(t, 7)
 	had := w.slots(3)
 	w.exec(cluster.Command{Op: cluster.OpDriveState, Drive: &cluster.Drive{ID: 3, Incarnation: 1, State: cluster.DriveFenced}})
 	w.run(0)
@@ -173,29 +173,25 @@ func TestARebuildIsHeldAndSaysWhy(t *testing.T) {
 	for _, c := range []struct {
 		kind    condition.HoldKind
 		nodes   int
-		level   uint32
 		text    string
 		prepare func(*world)
 	}{
-		{condition.HoldFormat, 7, 1, "upgrade finalize", func(*world) {}},
-		{condition.HoldOff, 7, format.Moves, "OBJ_REBUILD_AFTER", func(w *world) {
+		{condition.HoldOff, 7, "OBJ_REBUILD_AFTER", func(w *world) {
 			w.after = 0
 			w.elect()
 		}},
-		{condition.HoldMaintenance, 7, format.Moves, "drive 3 (n3)", func(w *world) {
+		{condition.HoldMaintenance, 7, "drive 3 (n3)", func(w *world) {
 			w.exec(cluster.Command{Op: cluster.OpSetMaintenance, Node: &cluster.Node{ID: 3, Maintenance: true}})
 		}},
-		{condition.HoldTooMany, 7, format.Moves, "3 nodes vanished", func(w *world) { w.down[1], w.down[2] = true, true }},
-		{condition.HoldDomains, 6, format.Moves, "failure domain", func(*world) {}},
-		{condition.HoldSpace, 7, format.Moves, "lack space", func(w *world) { w.space = placement.Space{Used: 95 << 30, Free: 5 << 30} }},
+		{condition.HoldTooMany, 7, "3 nodes vanished", func(w *world) { w.down[1], w.down[2] = true, true }},
+		{condition.HoldDomains, 6, "failure domain", func(*world) {}},
+		{condition.HoldSpace, 7, "lack space", func(w *world) { w.space = placement.Space{Used: 95 << 30, Free: 5 << 30} }},
 	} {
 		t.Run(string(c.kind), func(t *testing.T) {
-			w := newWorld(t, c.nodes, c.level)
+			w := newWorld(t, c.nodes)
 			w.down[3] = true
 			c.prepare(w)
-			if c.level >= format.Moves { // Run makes no pass before
-				w.run(2 * rebuildAfter)
-			}
+			w.run(2 * rebuildAfter)
 			if w.View().Loads()[3].Outgoing != 0 {
 				t.Error("data moves")
 			}
@@ -205,7 +201,7 @@ func TestARebuildIsHeldAndSaysWhy(t *testing.T) {
 }
 
 func TestNodesThatDieOneAfterAnotherAreAllRebuilt(t *testing.T) {
-	w := newWorld(t, 7, format.Moves)
+	w := newWorld(t, 7)
 	for range 3 {
 		w.join()
 	}
@@ -226,7 +222,7 @@ func TestGrowthWaitsForOtherJoinersAndForTheOperator(t *testing.T) {
 		"cancelled":  {cluster.SettingRebalance: cluster.RebalanceCancelled},
 		"recovering": {cluster.SettingRecovery: "open"},
 	} {
-		w := newWorld(t, 4, format.Moves)
+		w := newWorld(t, 4)
 		w.run(time.Minute)
 		w.exec(cluster.Command{Op: cluster.OpSetSetting, Settings: setting})
 		first := w.join()
@@ -249,7 +245,7 @@ func TestGrowthWaitsForOtherJoinersAndForTheOperator(t *testing.T) {
 
 func TestARebuildLeavesATargetThatStaysSlow(t *testing.T) {
 	for _, part := range []outlier.Part{{Node: 1}, {Node: 1, Drive: 1}} {
-		w := newWorld(t, 15, format.Newest)
+		w := newWorld(t, 15)
 		var slow []outlier.Slow
 		w.controller.node.deps.Slow = func() []outlier.Slow { return slow }
 		w.exec(cluster.Command{Op: cluster.OpDriveState, Drive: &cluster.Drive{ID: 3, Incarnation: 1, State: cluster.DriveFenced}})
@@ -269,7 +265,7 @@ func TestARebuildLeavesATargetThatStaysSlow(t *testing.T) {
 }
 
 func TestTheLeaderRecordsHowManyRacksTheClusterSurvives(t *testing.T) {
-	w := newWorld(t, 6, format.Newest)
+	w := newWorld(t, 6)
 	for id := range w.View().Nodes {
 		w.exec(cluster.Command{Op: cluster.OpSetRack, Node: &cluster.Node{ID: id, Rack: fmt.Sprint("r", id)}})
 	}

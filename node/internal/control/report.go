@@ -20,27 +20,15 @@ const statusTimeout = 2 * time.Second
 func (s *Service) ownStatus() condition.Report {
 	st := condition.Report{Addresses: s3rdma.InterfaceAddresses(), S3RDMA: s.deps.S3RDMA(), EmulatedRDMA: verbs.EmulatedSysfs(),
 		Version: s.deps.Version, Failing: s.deps.S3Failing(), Throttled: s.deps.S3Throttled(), KeyProblem: s.deps.KeyProblem()}
-	if s.deps.ClientFaults != nil {
-		st.ClientFaults = s.deps.ClientFaults()
-	}
-	if s.deps.Sealing != nil {
-		st.Sealing = s.deps.Sealing()
-	}
-	if s.deps.Preflight != nil {
-		st.Preflight = s.deps.Preflight()
-	}
+	st.ClientFaults = s.deps.ClientFaults()
+	st.Sealing = s.deps.Sealing()
+	st.Preflight = s.deps.Preflight()
 	st.NamedKeyProblems = s.deps.NamedKeys()
-	if s.deps.Providers != nil {
-		st.Providers = s.deps.Providers()
-	}
+	st.Providers = s.deps.Providers()
 	st.Drives, st.Warnings = s.deps.Drives.Status()
-	if s.deps.Slow != nil {
-		st.Slow = s.deps.Slow()
-	}
-	if s.deps.Scrub != nil {
-		st.ScrubBehind = s.deps.Scrub()
-	}
-	st.Delivering = s.deps.Backlogs != nil && s.deps.Backlogs.Delivering()
+	st.Slow = s.deps.Slow()
+	st.ScrubBehind = s.deps.Scrub()
+	st.Delivering = s.deps.Backlogs.Delivering()
 	st.Proxies = s.deps.Proxies()
 	links := s.deps.Links()
 	st.Reaches, st.Broken = describeLinks(links, time.Now())

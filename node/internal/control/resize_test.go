@@ -6,21 +6,18 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/internal/format"
 )
 
 func TestCapacityFollowsAResizedFileSystem(t *testing.T) {
 	for name, tc := range map[string]struct {
-		level      uint32
 		size, want uint64
 	}{
-		"larger":        {format.ResizedDrives, 2 * capacity, 2 * capacity},
-		"smaller":       {format.ResizedDrives, capacity / 2, capacity / 2},
-		"a variation":   {format.ResizedDrives, capacity + capacity/25, capacity},
-		"unknown":       {format.ResizedDrives, 0, capacity},
-		"not finalized": {format.ResizedDrives - 1, 2 * capacity, capacity},
+		"larger":      {2 * capacity, 2 * capacity},
+		"smaller":     {capacity / 2, capacity / 2},
+		"a variation": {capacity + capacity/25, capacity},
+		"unknown":     {0, capacity},
 	} {
-		w := newWorld(t, 4, tc.level)
+		w := newWorld(t, 4)
 		before := w.View().Index
 		w.controller = NewRebalancer(newService(Deps{Source: w}, func(d *cluster.Drive) *admin.DriveInfo {
 			info := w.drive(d)

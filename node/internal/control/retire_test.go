@@ -3,7 +3,6 @@ package control
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"objstore/admin"
 	"objstore/cluster"
@@ -19,9 +18,9 @@ func onProfile(op, profile string) admin.LayoutRequest {
 }
 
 // withOlderProfile returns a cluster that stored 4 GiB as k+m before it got another default.
-func withOlderProfile(t *testing.T, level uint32, nodes int, k, m uint8, next string) *testCluster {
+func withOlderProfile(t *testing.T, nodes int, k, m uint8, next string) *testCluster {
 	old := erasure.Profile{K: k, M: m}
-	c := newClusterAt(t, level, old, nodes, 1)
+	c := newClusterAt(t, format.Newest, old, nodes, 1)
 	c.apply(cluster.Command{Op: cluster.OpSetReplicas, Replicas: c.View().Groups[1].Replicas})
 	c.accepts(onProfile(admin.LayoutSetProfile, next))
 	c.progress = repair.MoveProgress{Counted: true, Profiles: []repair.ProfileUsage{{Profile: old, Bytes: 4 << 30}}}
@@ -36,7 +35,7 @@ func (c *testCluster) finishRetirement() {
 }
 
 func TestARetirementCanBeRepeatedPausedAndCancelled(t *testing.T) {
-	c := withOlderProfile(t, format.Newest, 6, 4, 2, "2+2")
+	c := withOlderProfile(t, 6, 4, 2, "2+2")
 	c.moveShards()
 	retire, cancel := onProfile(admin.LayoutRetireProfile, " 4 + 2"), onProfile(admin.LayoutReopenProfile, "4+2")
 	set := onProfile(admin.LayoutSetProfile, "4+2")
@@ -71,12 +70,11 @@ func TestARetirementCanBeRepeatedPausedAndCancelled(t *testing.T) {
 }
 
 func TestARefusedRetirementNamesTheFix(t *testing.T) {
-	c := withOlderProfile(t, format.Reencoding-1, 4, 1, 0, "2+2")
+	c := withOlderProfile(t, 4, 1, 0, "2+2")
 	c.refuses(onProfile(admin.LayoutRetireProfile, "two"), oerr.InvalidArgument, "K+M")
-	for profile, fix := range map[string]string{"2+2": "profile set", "3+1": "has no profile 3+1", "1+0": "upgrade finalize"} {
+	for profile, fix := range map[string]string{"2+2": "profile set", "3+1": "has no profile 3+1"} {
 		c.refuses(onProfile(admin.LayoutRetireProfile, profile), oerr.PreconditionFailed, fix)
 	}
-	c.apply(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Reencoding})
 	c.apply(cluster.Command{Op: cluster.OpSetSetting, Settings: map[string]string{cluster.SettingRecovery: "open"}})
 	c.refuses(onProfile(admin.LayoutRetireProfile, "1+0"), oerr.PreconditionFailed, "recovery finish")
 }
@@ -88,7 +86,7 @@ func TestTheDryRunWarnsOfLessProtectionAndTooLittleSpace(t *testing.T) {
 		warning      string
 	}{{"2+2", 0, 8 << 30, ""}, {"4+1", 0, 5 << 30, "protection drops"},
 		{"2+2", capacity / 100 * 85, 8 << 30, ""}, {"2+2", capacity / 100 * 91, 8 << 30, "90% full"}} {
-		c := withOlderProfile(t, format.Newest, 6, 4, 2, tc.next)
+		c := withOlderProfile(t, 6, 4, 2, tc.next)
 		c.used = tc.used
 		plan, err := c.RetirementPlan(t.Context(), "4+2")
 		warnings := strings.Join(plan.Warnings, "")
@@ -111,24 +109,22 @@ func TestAProfileIsWeakerIfItsShardsShareNodes(t *testing.T) {
 
 func TestAProfileStopsCountingOnlyWhenEveryGroupSaysThatItIsEmpty(t *testing.T) {
 	for name, blobs := range map[string]blobIndex{"data": {}, "unknown": {empty: true, mute: 3}, "empty": {empty: true}} {
-		for _, level := range []uint32{format.Moves, format.Newest} {
-			c := withOlderProfile(t, level, 5, 1, 0, "2+2")
-			c.blobs, c.down[5] = blobs, true
-			c.progress.Profiles = nil // an old count
-			health := c.assess(t.Context(), c.View()).Health
-			_, drain := c.ChangeLayout(t.Context(), onNodes(admin.LayoutDrain, "n5"))
-			for what, counts := range map[string]bool{"status": health.Status == admin.HealthCritical, "finding": strings.Contains(health.Summary, "1+0"),
-				"drain": drain != nil, "replace": c.CanReplace(t.Context(), c.View(), 5, false) != nil, "probe": c.probeCluster(t.Context(), true) != nil} {
-				if counts == (name == "empty") {
-					t.Errorf("%s at level %d: the profile counts for %s: %t; %s", name, level, what, counts, health.Summary)
-				}
+		c := withOlderProfile(t, 5, 1, 0, "2+2")
+		c.blobs, c.down[5] = blobs, true
+		c.progress.Profiles = nil // an old count
+		health := c.assess(t.Context(), c.View()).Health
+		_, drain := c.ChangeLayout(t.Context(), onNodes(admin.LayoutDrain, "n5"))
+		for what, counts := range map[string]bool{"status": health.Status == admin.HealthCritical, "finding": strings.Contains(health.Summary, "1+0"),
+			"drain": drain != nil, "replace": c.CanReplace(t.Context(), c.View(), 5, false) != nil, "probe": c.probeCluster(t.Context(), true) != nil} {
+			if counts == (name == "empty") {
+				t.Errorf("%s: the profile counts for %s: %t; %s", name, what, counts, health.Summary)
 			}
 		}
 	}
 }
 
 func TestAnEmptyProfileIsRetiredOnlyIfItIsInTheWay(t *testing.T) {
-	c := withOlderProfile(t, format.Newest, 4, 2, 2, "2+1")
+	c := withOlderProfile(t, 4, 2, 2, "2+1")
 	c.refuses(onNodes(admin.LayoutDrain, "n4"), oerr.PreconditionFailed, "profile 2+2 needs 4 nodes", "profile retire 2+2")
 	c.blobs.empty = true
 	c.refuses(onNodes(admin.LayoutDrain, "n3", "n4"), oerr.PreconditionFailed, "profile 2+1 needs 3 nodes")
@@ -137,7 +133,7 @@ func TestAnEmptyProfileIsRetiredOnlyIfItIsInTheWay(t *testing.T) {
 		t.Error("the drain did not retire the profile")
 	}
 
-	c = withOlderProfile(t, format.Newest, 5, 3, 2, "4+1")
+	c = withOlderProfile(t, 5, 3, 2, "4+1")
 	c.blobs.empty = true
 	c.markOut(5)
 	c.moveShards()
@@ -145,7 +141,7 @@ func TestAnEmptyProfileIsRetiredOnlyIfItIsInTheWay(t *testing.T) {
 		t.Error("a profile was retired, although the default holds the rebuild too")
 	}
 
-	c = withOlderProfile(t, format.Newest, 5, 2, 2, "2+1")
+	c = withOlderProfile(t, 5, 2, 2, "2+1")
 	c.blobs.empty = true
 	c.accepts(onNodes(admin.LayoutDrain, "n5"))
 	c.moveShards()
@@ -160,7 +156,7 @@ func TestAnEmptyProfileIsRetiredOnlyIfItIsInTheWay(t *testing.T) {
 }
 
 func TestAbandoningOverrulesOnlyTheNeedForShards(t *testing.T) {
-	c := withOlderProfile(t, format.Newest, 4, 1, 0, "2+2")
+	c := withOlderProfile(t, 4, 1, 0, "2+2")
 	want := func(err error, text string) {
 		t.Helper()
 		if (err == nil) != (text == "") || (err != nil && !strings.Contains(oerr.Message(err), text)) {
@@ -180,10 +176,4 @@ func TestAbandoningOverrulesOnlyTheNeedForShards(t *testing.T) {
 	want(node(true), "not a majority")
 	want(drive(true), "not a majority")
 
-	c = withOlderProfile(t, format.Reencoding-1, 4, 1, 0, "2+2")
-	c.down[4] = true
-	want(node(true), "objstore admin node drain n4 --allow-unreadable")
-	if _, err := cluster.NewAbandoningToken(t.Context(), c, time.Now(), time.Hour, 4); !oerr.Is(err, oerr.NotImplemented) {
-		t.Errorf("a token that older members cannot read: %v", err)
-	}
 }

@@ -96,22 +96,22 @@ type Deps struct {
 	RDMA         func() (info admin.RDMAInfo, on bool)
 	S3RDMA       func() admin.S3RDMAInfo
 	Links        func() []transport.Link
-	Slow         func() []outlier.Slow // may be nil
-	Scrub        func() string         // why the scrub is behind; may be nil
+	Slow         func() []outlier.Slow
+	Scrub        func() string // why the scrub is behind
 	Twins        func() []startguard.Twin
 	S3Failing    func() int
 	S3Throttled  func() int
-	ClientFaults func() int // may be nil
+	ClientFaults func() int
 	Proxies      func() []forwarded.Warning
-	KeyProblem   func() string            // why this node cannot use the default master key, or ""
-	Sealing      func() condition.Sealing // may be nil
+	KeyProblem   func() string // why this node cannot use the default master key, or ""
+	Sealing      func() condition.Sealing
 	NamedKeys    func() (problems map[string]string)
-	KeyReady     func() error                  // fails while other nodes should serve in place of this one
-	Providers    func() map[string]oidc.Outage // may be nil
-	Backlogs     Backlogs                      // may be nil
-	Preflight    func() condition.Preflight    // may be nil
-	Keyring      func() pki.Keyring            // may be nil
-	Clock        *medianclock.Clock            // may be nil
+	KeyReady     func() error // fails while other nodes should serve in place of this one
+	Providers    func() map[string]oidc.Outage
+	Backlogs     Backlogs
+	Preflight    func() condition.Preflight
+	Keyring      func() pki.Keyring
+	Clock        *medianclock.Clock
 	Metrics      prometheus.Gatherer
 	Log          *slog.Logger
 }
@@ -131,9 +131,6 @@ type Service struct {
 
 // New returns a service. Run keeps its metrics current.
 func New(deps Deps) *Service {
-	if deps.Clock == nil {
-		deps.Clock = medianclock.New(deps.Self, medianclock.System)
-	}
 	s := &Service{deps: deps, counts: make(chan counted, 1)}
 	s.counts <- counted{}
 	return s

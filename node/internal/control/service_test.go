@@ -7,10 +7,13 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cluster/pki"
+	"objstore/internal/base/medianclock"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
 	"objstore/node/internal/health/condition"
+	"objstore/node/internal/health/outlier"
 )
 
 // peers plays the members that a survey calls. A node without a drive to report does not answer.
@@ -29,6 +32,11 @@ func newService(deps Deps, drive func(*cluster.Drive) *admin.DriveInfo) *Service
 	deps.Caller = p
 	deps.Members = p
 	deps.Log = slog.New(slog.DiscardHandler)
+	deps.Clock = medianclock.New(deps.Self, medianclock.System)
+	deps.Keyring = func() pki.Keyring { return pki.Keyring{} }
+	if deps.Slow == nil {
+		deps.Slow = func() []outlier.Slow { return nil }
+	}
 	return New(deps)
 }
 

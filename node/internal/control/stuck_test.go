@@ -41,7 +41,7 @@ func TestAShardThatFitsNoTargetBlocksItsMove(t *testing.T) {
 }
 
 func TestALostRackIsDrainedNodeByNodeAndRemoved(t *testing.T) {
-	c := newClusterAt(t, format.Moves, erasure.Profile{K: 4, M: 2}, 9, 1)
+	c := newClusterAt(t, format.Newest, erasure.Profile{K: 4, M: 2}, 9, 1)
 	for id := range c.View().Nodes {
 		c.apply(cluster.Command{Op: cluster.OpSetRack, Node: &cluster.Node{ID: id, Rack: []string{"a", "b", "c"}[id%3]}})
 	}

@@ -108,7 +108,7 @@ func (s *search) exposedBlobs(ctx context.Context, g ident.Group, after string) 
 	if len(s.exposed) == 0 {
 		return nil, "", nil
 	}
-	a, err := s.deps.Router.GroupQuery(ctx, g, metadata.BlobsQuery(s.view.Format, s.exposed, len(s.view.PGs), after, scanRows))
+	a, err := s.deps.Router.GroupQuery(ctx, g, metadata.BlobsQuery(s.exposed, len(s.view.PGs), after, scanRows))
 	if err != nil {
 		return nil, "", err
 	}

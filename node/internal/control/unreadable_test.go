@@ -14,7 +14,6 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/object/objecttest"
@@ -23,16 +22,15 @@ import (
 
 // newOutageRig has 2+2 on seven drives. PG i has drives i+1 to i+4, counting round. Use it under synctest:
 // on the real clock, a busy machine cuts a count short at countTimeout.
-func newOutageRig(t *testing.T, level uint32, groups ...ident.Group) *lostRig {
+func newOutageRig(t *testing.T, indexed bool, groups ...ident.Group) *lostRig {
 	r := newLostRig(t, groups...)
 	wide := objecttest.NewSource(erasure.Profile{K: 2, M: 2}, 7).View()
 	r.source.Edit(func(v *cluster.View) {
-		v.Format = level
 		v.PGs = wide.PGs
 		v.Nodes = wide.Nodes
 		v.Drives = wide.Drives
 	})
-	if level >= format.PGIndex {
+	if indexed {
 		r.apply(metadata.Command{Op: metadata.OpIndexBlobs})
 	}
 	return r
@@ -74,8 +72,8 @@ func (r *lostRig) expectUnreadable(want ...string) {
 
 func TestRandomOutagesListExactlyTheObjectsWithTooFewShards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, level := range []uint32{format.Oldest, format.Newest} {
-			r, rng := newOutageRig(t, level, 1), rand.New(rand.NewPCG(uint64(level), 0))
+		for seed, indexed := range []bool{false, true} { // the index is built after an upgrade
+			r, rng := newOutageRig(t, indexed, 1), rand.New(rand.NewPCG(uint64(seed), 0))
 			bad := make([]uint32, 400)
 			for i := range bad {
 				bad[i] = rng.Uint32() & rng.Uint32() & 15
@@ -132,7 +130,7 @@ func (d stores) Stat(_ context.Context, ref shard.Ref, _ bool) (shard.Info, erro
 
 func TestDrivesAreAskedAboutSlotsThatAreBeingRebuilt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newOutageRig(t, format.Newest, 1)
+		r := newOutageRig(t, true, 1)
 		r.shards = map[ident.ID]ident.Drive{r.putIn("rebuilt", 0, 0b0011): 7, r.putIn("refilled", 7, 0b0010): 1}
 		r.putIn("waits", 0, 0b0011)
 		r.putIn("empty", 7, 0b0010)
@@ -150,7 +148,7 @@ func TestDrivesAreAskedAboutSlotsThatAreBeingRebuilt(t *testing.T) {
 
 func TestTheRepairRowsOfAnOutageAreSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newOutageRig(t, format.Newest, 1)
+		r := newOutageRig(t, true, 1)
 		for i := range 3 * scanRows {
 			r.putIn(fmt.Sprint(i), 0, 0b1000)
 		}
@@ -163,7 +161,7 @@ func TestTheRepairRowsOfAnOutageAreSkipped(t *testing.T) {
 
 func TestACountIsReusedOnlyForTheSameOutageAndSaysWhenItIsIncomplete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newOutageRig(t, format.Newest, 1, 2)
+		r := newOutageRig(t, true, 1, 2)
 		r.putIn("a", 0, 0b0011)
 		f := r.lister()
 		expect := func(objects int64, took time.Duration, down ...ident.Drive) {

@@ -19,7 +19,8 @@ type versionReport struct {
 	Folders uint32 `json:"folders"` // the highest format among the node's data folders
 }
 
-// decodeVersion reads the outcome of a call. The first release has neither method and supports only level 1.
+// decodeVersion reads the outcome of a call. Release 0.1 has neither method and supports only level 1. It must still
+// show as a blocker if the operator has left a node on it.
 func decodeVersion(reply []byte, err error) (versionReport, error) {
 	if oerr.Is(err, oerr.NotImplemented) {
 		return versionReport{Oldest: 1, Newest: 1, Folders: 1}, nil
@@ -37,7 +38,6 @@ func decodeVersion(reply []byte, err error) (versionReport, error) {
 func encodeLevel(level uint32) []byte { return binary.LittleEndian.AppendUint32(nil, level) }
 
 // checkFolders, as the request of wire.MethodVersion, makes the call fail unless the node can write to its data folders.
-// Releases up to 0.3 ignore the request.
 const checkFolders = "check"
 
 func (s *Service) handleVersion(ctx context.Context, _ wire.Peer, req []byte) ([]byte, error) {
@@ -50,7 +50,7 @@ func (s *Service) handleVersion(ctx context.Context, _ wire.Peer, req []byte) ([
 }
 
 // handleRaiseFolders replies only after the folders are raised durably. Its errors are never NotImplemented, which
-// would pass for the first release.
+// would pass for release 0.1.
 func (s *Service) handleRaiseFolders(ctx context.Context, peer wire.Peer, req []byte) ([]byte, error) {
 	const op = "upgrade.raise_folders"
 	if len(req) != 4 {

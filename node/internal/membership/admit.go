@@ -37,7 +37,6 @@ func NewAdmitter(m *Member, source cluster.Source, canReplace func(context.Conte
 // Serve registers the join handler, which is open to peers without a certificate.
 func (a *Admitter) Serve(handle func(wire.Method, wire.Role, wire.Handler)) {
 	handle(wire.MethodJoin, wire.RoleNone, a.handleJoin)
-	handle(wire.MethodJoinWithLevels, wire.RoleNone, a.handleJoin)
 }
 
 // handleJoin admits a node with a valid token. A token that the local view lacks may be new. Checking it costs a read at group 0's

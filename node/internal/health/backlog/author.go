@@ -8,7 +8,6 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/iam/iamapi"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/node/internal/health/condition"
@@ -35,8 +34,8 @@ func (s *Service) UserID(ctx context.Context, name string) (string, error) {
 // RulesOf returns an author's rules in the groups that answer before ctx ends.
 func (s *Service) RulesOf(ctx context.Context, userID string) (rules admin.UserRules) {
 	v, err := s.deps.Source.Sync(ctx)
-	if err != nil || v.Format < format.ChangeLog {
-		return admin.UserRules{Complete: err == nil}
+	if err != nil {
+		return admin.UserRules{}
 	}
 	kinds := map[admin.BacklogKind]bool{}
 	unanswered := s.eachLog(ctx, v, func(log *bucketLog) {

@@ -10,7 +10,6 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -43,7 +42,6 @@ func (r *rig) verify(ctx context.Context, state *metadata.ReplicationState) (*me
 
 // addIdle adds buckets that have nothing to copy. Each destination has its bucket's name.
 func (r *rig) addIdle(target string, n int) {
-	r.v.Format = format.Rollbacks
 	r.v.Targets[target] = &cluster.Target{Incarnation: ident.New()}
 	for i := range n {
 		name := fmt.Sprint(target, i)
@@ -100,7 +98,6 @@ func TestAVerdictNeedsAnAnswerFromTheDestination(t *testing.T) {
 
 func TestASiteThatIsShutOutCannotResolve(t *testing.T) {
 	withRule(t, func(r *rig) {
-		r.v.Format = format.Rollbacks
 		r.commit(progress{WalkDone: true, Retries: owed("k", metadata.RetryConflict, 0)})
 		r.answer(errSiteDown)
 		_, err := r.ChangeReplication(r.t.Context(), "a", admin.ReplicationSenderWins)

@@ -104,7 +104,7 @@ func (s *Service) eachBacklog(ctx context.Context, v *cluster.View, groups []ide
 	}, visit)
 }
 
-// Summary adds up all backlogs for the cluster's condition. It needs format.ChangeLog.
+// Summary adds up all backlogs for the cluster's condition.
 func (s *Service) Summary(ctx context.Context, v *cluster.View) (sum condition.Backlogs) {
 	sum.Incomplete = len(s.eachBacklog(ctx, v, groupsFrom(v, 1), sum.Add)) > 0
 	return sum
@@ -113,7 +113,7 @@ func (s *Service) Summary(ctx context.Context, v *cluster.View) (sum condition.B
 // BucketsUsing returns the buckets that have a rule for a target, or that were deleted and still
 // have events to send there, named as in the status table. It fails unless every group answers.
 func (s *Service) BucketsUsing(ctx context.Context, target string) (buckets []string, err error) {
-	v, err := s.view(ctx)
+	v, err := s.deps.Source.Sync(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -155,7 +155,7 @@ func (s *Service) Backlogs(ctx context.Context, q admin.BacklogQuery) (list admi
 	if err != nil {
 		return list, err
 	}
-	v, err := s.view(ctx)
+	v, err := s.deps.Source.Sync(ctx)
 	if err != nil {
 		return list, err
 	}
@@ -259,7 +259,7 @@ func (s *Service) AcknowledgeMissed(ctx context.Context, bucket, target string) 
 			return done, oerr.E(op, oerr.InvalidArgument, err)
 		}
 	}
-	v, err := s.view(ctx)
+	v, err := s.deps.Source.Sync(ctx)
 	if err != nil {
 		return done, err
 	}

@@ -137,18 +137,6 @@ func TestADeletedBucketIsDistinctFromANewOneOfItsName(t *testing.T) {
 	})
 }
 
-func TestAnOlderFormatLevelIsAskedNothing(t *testing.T) {
-	withRig(t, func(r *rig) {
-		r.v.Format--
-		_, err := r.Backlogs(r.t.Context(), query{})
-		r.refused(err, oerr.NotImplemented, "upgrade finalize")
-		r.leader.refresh(r.t.Context())
-		if r.queries > 0 {
-			t.Errorf("%d queries", r.queries)
-		}
-	})
-}
-
 func FuzzCursorsAndMarks(f *testing.F) {
 	for _, seed := range []string{"", "1.00ff", "1.0", "-1.", "abc.0.7", ".."} {
 		f.Add(seed)

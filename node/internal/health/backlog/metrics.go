@@ -11,7 +11,6 @@ import (
 	"objstore/admin"
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/node/internal/health/condition"
 )
@@ -52,7 +51,7 @@ func (s *Service) Run(ctx context.Context) {
 func (s *Service) refresh(ctx context.Context) {
 	next := new(sample)
 	replicated := map[string][]ident.ID{}
-	if v := s.deps.Source.View(); v.Format >= format.ChangeLog && (len(v.Targets) > 0 || s.Delivering()) {
+	if v := s.deps.Source.View(); len(v.Targets) > 0 || s.Delivering() {
 		next.unanswered = s.eachBacklog(ctx, v, s.deps.Leads(), func(b *admin.Backlog) {
 			if bucket := v.Buckets[b.Bucket]; bucket != nil && checksDestination(b) {
 				replicated[b.Target] = append(replicated[b.Target], bucket.ID)

@@ -10,7 +10,6 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/node/internal/health/condition"
@@ -21,7 +20,7 @@ func noRule(bucket string) error {
 }
 
 func (s *Service) find(ctx context.Context, bucket string) (*cluster.View, *bucketLog, error) {
-	v, err := s.view(ctx)
+	v, err := s.deps.Source.Sync(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -147,10 +146,7 @@ func (s *Service) confirm(ctx context.Context, log *bucketLog, state *metadata.R
 
 // checkResolve refuses to let this site win unless the destination answers. After a failover, the old
 // site is shut out. The decision would stay in force, and replace the clients' data once it is let in.
-func (s *Service) checkResolve(ctx context.Context, v *cluster.View, log *bucketLog, bucket string) error {
-	if err := v.Require(format.Rollbacks, "resolving conflicts"); err != nil {
-		return err
-	}
+func (s *Service) checkResolve(ctx context.Context, log *bucketLog, bucket string) error {
 	state, err := s.readState(ctx, log)
 	if err != nil || state == nil {
 		return cmp.Or(err, noRule(bucket))
@@ -176,7 +172,7 @@ func (s *Service) ChangeReplication(ctx context.Context, bucket string, change a
 		return b, err
 	}
 	if action == metadata.ResolveConflicts {
-		if err := s.checkResolve(ctx, v, log, bucket); err != nil {
+		if err := s.checkResolve(ctx, log, bucket); err != nil {
 			return b, err
 		}
 	}

@@ -45,7 +45,7 @@ func withRig(t *testing.T, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		group := &cluster.Group{Replicas: []cluster.Replica{{Node: 1}, {Node: 2}, {Node: 3}}}
 		r := &rig{t: t, leads: []ident.Group{1, 2}, rows: map[ident.Group]*hosttest.Rows{1: hosttest.NewRows(), 2: hosttest.NewRows()},
-			v: &cluster.View{Format: format.ChangeLog, Groups: map[ident.Group]*cluster.Group{0: group, 1: group, 2: group},
+			v: &cluster.View{Format: format.Newest, Groups: map[ident.Group]*cluster.Group{0: group, 1: group, 2: group},
 				Buckets: map[string]*cluster.Bucket{}, ByID: map[ident.ID]*cluster.Bucket{},
 				Targets: map[string]*cluster.Target{"dr": {Incarnation: ident.New()}, "hook": {}, "bus": {}}}}
 		r.answer(nil)

@@ -20,9 +20,7 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
-	"objstore/internal/oerr"
 	"objstore/internal/wire"
 	"objstore/metadata"
 	"objstore/replication"
@@ -69,16 +67,6 @@ func New(deps Deps) *Service {
 
 // Delivering reports whether this node works for a subscriber. One can outlast its target.
 func (s *Service) Delivering() bool { return len(s.deps.Facts()) > 0 }
-
-// view returns the current state of group 0, unless the cluster can have no backlogs yet.
-func (s *Service) view(ctx context.Context) (*cluster.View, error) {
-	v, err := s.deps.Source.Sync(ctx)
-	if err == nil && v.Format < format.ChangeLog {
-		err = oerr.Errorf(op, oerr.NotImplemented, "replication and notifications need format level %d, and the cluster is at %d; "+
-			"upgrade every node, and run objstore admin upgrade finalize", format.ChangeLog, v.Format)
-	}
-	return v, err
-}
 
 // secondsSince returns the age of a time in Unix milliseconds. It is 0 for 0, and for a clock that is ahead.
 func secondsSince(ms int64) float64 {

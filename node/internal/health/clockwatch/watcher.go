@@ -9,7 +9,6 @@ import (
 	"encoding/binary"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -46,16 +45,13 @@ type Config struct {
 // Watcher polls the clocks. It is safe for concurrent use.
 type Watcher struct {
 	cfg Config
-	mu  struct {
-		sync.Mutex
-		older int // So many peers did not know the method in the last poll.
-	}
+	mu  sync.Mutex // serializes ViewChanged, so that an old count cannot replace a newer one
 }
 
 // New returns a watcher. Call it before the node accepts connections.
 func New(cfg Config) *Watcher {
 	earliest := time.Date(medianclock.EarliestYear, time.January, 1, 0, 0, 0, 0, time.UTC)
-	if cfg.Created.Before(earliest) { // Older releases create a cluster on any clock.
+	if cfg.Created.Before(earliest) { // An old cluster may have been created on any clock.
 		earliest = cfg.Created
 	}
 	cfg.Clock.SetEarliest(earliest)
@@ -96,7 +92,6 @@ func (w *Watcher) Run(ctx context.Context) {
 func (w *Watcher) poll(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, maxRoundTrip)
 	defer cancel()
-	var older atomic.Int64
 	var calls errgroup.Group
 	calls.SetLimit(cluster.MaxNodes)
 	for _, peer := range w.cfg.Peers() {
@@ -104,23 +99,17 @@ func (w *Watcher) poll(ctx context.Context) {
 			began := time.Now()
 			reply, err := w.cfg.Caller.Call(ctx, peer, wire.MethodClock, nil)
 			took := time.Since(began) // It exceeds the deadline if this process was stopped meanwhile.
-			if wire.UnknownMethod(err) {
-				older.Add(1)
-			} else if err == nil && len(reply) >= replyBytes && took <= maxRoundTrip {
+			if err == nil && len(reply) >= replyBytes && took <= maxRoundTrip {
 				w.cfg.Clock.Record(peer, int64(binary.LittleEndian.Uint64(reply))+took.Milliseconds()/2)
 			}
 			return nil
 		})
 	}
 	_ = calls.Wait() // The calls return no errors.
-	w.mu.Lock()
-	w.mu.older = int(older.Load())
-	w.mu.Unlock()
 	w.ViewChanged()
 }
 
-// ViewChanged tells the clock how many votes to expect. It does not block. Nodes of older releases
-// vote only if they send Raft messages to this one, so the clock does not wait for them.
+// ViewChanged tells the clock how many votes to expect. It does not block.
 func (w *Watcher) ViewChanged() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -136,7 +125,7 @@ func (w *Watcher) ViewChanged() {
 		w.cfg.Clock.SetSize(1)
 		return
 	}
-	w.cfg.Clock.SetSize(1 + max(1, others-w.mu.older))
+	w.cfg.Clock.SetSize(1 + max(1, others))
 }
 
 // Collector returns the metric of this node's offset.

@@ -13,7 +13,6 @@ import (
 	"objstore/cluster"
 	"objstore/internal/base/medianclock"
 	"objstore/internal/ident"
-	"objstore/internal/oerr"
 	"objstore/internal/wire"
 )
 
@@ -30,9 +29,6 @@ func shows(offset time.Duration) answer {
 
 func down() ([]byte, error)  { return nil, errors.New("connection refused") }
 func short() ([]byte, error) { return []byte{1, 2, 3}, nil }
-func older() ([]byte, error) {
-	return nil, oerr.Errorf("wire.call", oerr.NotImplemented, "method 88 is not known here")
-}
 
 type peers struct {
 	wire.Caller
@@ -87,8 +83,6 @@ func TestWhoseVotesAreAwaited(t *testing.T) {
 		"two peers are a year ahead":          {poll(now, true, shows(year), shows(year)), true, -year},
 		"two more are down":                   {poll(now, true, shows(year), shows(year), down, down), false, 0},
 		"two more send too few bytes":         {poll(now, true, shows(year), shows(year), short, short), false, 0},
-		"two more run an older release":       {poll(now, true, shows(year), shows(year), older, older), true, -year},
-		"all peers run an older release":      {poll(now, true, older, older), false, 0},
 		"two clocks were never set":           {poll(now, true, shows(-30*year), shows(-30*year)), true, 0},
 		"the cluster was created at that age": {poll(now.Add(-31*year), true, shows(-30*year), shows(-30*year)), true, 30 * year},
 	} {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"objstore/admin"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -23,27 +22,13 @@ func (c *Cluster) AbandonNode(id ident.Node) error {
 	if _, err := c.ReplaceNode(id); err != nil && !errors.As(err, new(NeededError)) {
 		return err
 	}
-	if c.v.Format < format.Reencoding {
-		return refusef("--abandon-shards needs cluster format level %d, but the cluster is at level %d. %s",
-			format.Reencoding, c.v.Format, c.abandonAdvice(id))
-	}
 	return nil
-}
-
-// abandonAdvice says how to give up a node. While it is down, the format level cannot rise.
-func (c *Cluster) abandonAdvice(id ident.Node) string {
-	switch {
-	case c.v.Format >= format.Reencoding:
-		return fmt.Sprintf("If node %s will never return, accept the loss: objstore cluster token --replace %s --abandon-shards", c.name(id), c.word(id))
-	case c.v.Format >= format.Moves:
-		return fmt.Sprintf("If node %s will never return, join a new node, and then run: objstore admin node drain %s --allow-unreadable --wait=false", c.name(id), c.word(id))
-	}
-	return fmt.Sprintf("If node %s will never return, copy the other objects to a new cluster.", c.name(id))
 }
 
 // ExplainNeededNode adds the ways forward to a refusal with a NeededError.
 func (c *Cluster) ExplainNeededNode(refusal error, id ident.Node, u *admin.UnreadableObjects) error {
-	return explainNeeded(refusal, listAdvice(u)+"\n"+c.abandonAdvice(id))
+	return explainNeeded(refusal, fmt.Sprintf("%s\nIf node %s will never return, accept the loss: objstore cluster token --replace %s --abandon-shards",
+		listAdvice(u), c.name(id), c.word(id)))
 }
 
 // ExplainNeededDrive is ExplainNeededNode for a drive.

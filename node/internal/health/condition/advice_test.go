@@ -41,7 +41,7 @@ func randomSim(t *testing.T, seed uint64) *sim {
 	s := newSim(t, l)
 	for range 1 + r.IntN(4) {
 		s.disturb(r)
-		if v := s.View(); !v.Formed || v.Format < format.Moves || r.IntN(2) == 0 {
+		if v := s.View(); !v.Formed || v.Format < format.Serving || r.IntN(2) == 0 {
 			continue
 		}
 		s.startMoves()
@@ -52,7 +52,8 @@ func randomSim(t *testing.T, seed uint64) *sim {
 			}
 		}
 	}
-	if v := s.View(); v.Formed && v.Format >= format.Recovery && r.IntN(4) == 0 {
+	s.try(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Newest}) // no advice is given below format.Serving
+	if s.View().Formed && r.IntN(4) == 0 {
 		s.openRecovery(r)
 	}
 	return s
@@ -186,9 +187,6 @@ func (s *sim) run(ctx context.Context, command string) (name string, err error) 
 	case "admin rebalance status":
 		_, err = s.node(self).Rebalance(ctx)
 	case "admin drive fence":
-		if args[0] == "DRIVE" {
-			name, drives = name+" DRIVE", []uint32{s.firstStoppedDrive()}
-		}
 		_, err = s.node(self).Drive(ctx, admin.DriveRequest{Op: admin.DriveFence, Drive: drives[0]})
 	case "admin drive replace", "admin drive lift", "admin drive status":
 		err = s.driveTask(ctx, words[2], ident.Drive(drives[0]))
@@ -206,16 +204,6 @@ func (s *sim) run(ctx context.Context, command string) (name string, err error) 
 		err = fmt.Errorf("the test cannot run %q", command)
 	}
 	return name, err
-}
-
-// firstStoppedDrive returns the drive that the operator finds in the log of a node that names none.
-func (s *sim) firstStoppedDrive() uint32 {
-	for _, id := range slices.Sorted(maps.Keys(s.reports)) {
-		if r := s.report(id); len(r.Groups) > 0 && s.silent[id] == "" {
-			return uint32(condition.DrivesOf(s.View(), id)[0])
-		}
-	}
-	return 0
 }
 
 func (s *sim) listLost(ctx context.Context) error {
@@ -321,7 +309,7 @@ func (s *sim) failsRequests() bool {
 var advised = []string{
 	"cluster token", "cluster token --replace",
 	"admin node activate", "admin node drain", "admin node maintenance", "admin node remove",
-	"admin drive drain", "admin drive fence", "admin drive fence DRIVE", "admin drive lift",
+	"admin drive drain", "admin drive fence", "admin drive lift",
 	"admin drive remove", "admin drive replace", "admin drive status",
 	"admin rebalance resume", "admin rebalance status", "admin lost", "admin object BUCKET/KEY",
 	"admin recovery report", "admin recovery finish", "recover --help", "pfc-check host",

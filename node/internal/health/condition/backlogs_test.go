@@ -26,7 +26,7 @@ func (list backlogs) Summary(context.Context, *cluster.View) (sum condition.Back
 }
 
 func TestBacklogsAreReportedWithoutMakingTheClusterUnhealthy(t *testing.T) {
-	s := caseSim(t, func(s *sim) { s.reform(int(format.ChangeLog), 4, 2, 2) })
+	s := caseSim(t, func(s *sim) { s.reform(format.Newest, 4, 2, 2) })
 	s.backlogs = backlogs{{}}
 	if s.info().Backlogs != nil {
 		t.Error("a cluster without targets asked for its backlogs")

@@ -12,7 +12,6 @@ import (
 	"objstore/cluster"
 	"objstore/internal/base/cli/terminal"
 	"objstore/internal/base/parse"
-	"objstore/internal/format"
 )
 
 // The backup command runs outside the nodes, so only it knows that a disk is full or a key file is
@@ -126,9 +125,6 @@ func backupSettingNames(v *cluster.View, kind string) []string {
 }
 
 func (a *advisor) backupNotices() (notices []finding) {
-	if a.v.Format < format.BackupTimes {
-		return nil
-	}
 	for _, name := range backupSettingNames(a.v, settingBackupFailure) {
 		n, recent := a.recentBackupNote(name)
 		if recent && (name != settingBackupFailure || n.after == max(a.v.LastBackup().UnixMilli(), 0)) {

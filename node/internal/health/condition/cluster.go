@@ -113,7 +113,7 @@ func (c *Cluster) describeDrive(mapped *cluster.Drive) admin.DriveInfo {
 	switch {
 	case mapped.State == cluster.DriveRemoved:
 		d = admin.DriveInfo{State: stateRemoved}
-	case slices.Contains(report.Replaced, mapped.ID), at >= 0 && d.Incarnation < uint32(mapped.Incarnation):
+	case at >= 0 && d.Incarnation < uint32(mapped.Incarnation):
 		d.State = cmp.Or(d.State, admin.StateMissing)
 		d.AwaitsRestart = true
 		d.CapacityBytes = mapped.Capacity
@@ -252,7 +252,7 @@ func (c *Cluster) voters(g ident.Group) []admin.MemberInfo {
 func (c *Cluster) replicaLost(g ident.Group, m admin.MemberInfo) bool {
 	drive := ident.Drive(m.Drive)
 	return slices.ContainsFunc(c.stopped, func(s admin.StoppedReplica) bool {
-		return s.Group == uint32(g) && !left(s) && (s.Drive == m.Drive || (s.Drive == 0 && s.Node == m.Node)) // older nodes name no drive
+		return s.Group == uint32(g) && s.Drive == m.Drive
 	}) || slices.ContainsFunc(c.v.Groups[g].Replicas, func(r cluster.Replica) bool {
 		return r.Drive == drive && !r.Learner && (r.Retired || host.ReplicaIncarnation(r.ID) != c.v.Drives[drive].Incarnation)
 	})

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	rolledBackLog = "panic: tocommit(68) is out of range [lastIndex(67)]. Was the raft log corrupted, truncated, or lost?"
+	rolledBackLog = "its log lacks entries that it had acknowledged: the drive lost writes or was restored from an old copy"
 	well          = "HEALTHY: 4 nodes and 4 drives are up; no repairs are pending"
 )
 
@@ -202,7 +202,7 @@ var statusCases = []struct {
 	{func(s *sim) { s.drives[2] = func(d *admin.DriveInfo) { d.State, d.Unreadable = "failed", true } }, "DEGRADED: drive 2 is unusable", []string{"Fix the cause in /mnt/d0 on node n2"}},
 	{func(s *sim) { s.drives[2] = func(d *admin.DriveInfo) { d.MetadataFault = "corrupt" } }, "DEGRADED: drive 2 is without working metadata", []string{"recreated automatically"}},
 	{func(s *sim) { s.drives[2] = refilling(2) }, "DEGRADED: drive 2 is being rebuilt", []string{"objstore admin drive status 2"}},
-	{func(s *sim) { s.reports[4] = func(r *condition.Report) { r.Replaced = []ident.Drive{4} } }, "DEGRADED: drive 4 is replaced but not in use yet", []string{"Restart node n4 with the new folder"}},
+	{func(s *sim) { s.drives[4] = func(d *admin.DriveInfo) { d.Incarnation = 0 } }, "DEGRADED: drive 4 is replaced but not in use yet", []string{"Restart node n4 with the new folder"}},
 	{func(s *sim) { s.fill(2) }, "DEGRADED: drive 2 is full", []string{"OBJ_GARBAGE_GRACE", "!nearly full"}},
 	{func(s *sim) { s.fill(3, 4) }, "CRITICAL: drives 3 and 4 are full; too few drives accept shards, so all writes above 8 KiB fail", nil},
 	{func(s *sim) { s.fill(1, 2, 3, 4) }, "CRITICAL: drives 1, 2, 3 and 4 are full; too few drives accept shards, so all writes fail", nil},
@@ -219,20 +219,8 @@ var statusCases = []struct {
 				Members: []admin.MemberInfo{{Node: 1, Drive: 1}, {Node: 2, Drive: 2}, {Node: 3, Drive: 3}}}}
 		}
 	}, "DEGRADED: the replicas of metadata group 1 differ, and none is known to be right", []string{"hash_disagreement in the log of node n2"}},
-	{func(s *sim) { s.stop(2, "destroyed") }, well, []string{"!warning"}},
 	{func(s *sim) { s.stop(2, "hash mismatch") }, "DEGRADED: 1 metadata replica stopped", []string{"Next: Wait", "warning: node n2 stopped its replica of group 1 on drive 2: hash mismatch"}},
-	{func(s *sim) {
-		s.reform(1, 4, 2, 2)
-		s.stop(2, "hash mismatch")
-	}, "DEGRADED: 1 metadata replica stopped", []string{"objstore admin drive fence 2"}},
-	{func(s *sim) {
-		s.reform(1, 4, 2, 2)
-		s.reports[2] = func(r *condition.Report) { r.Groups = []admin.GroupInfo{{ID: 1, Stopped: "hash mismatch"}} } // an older node names no drive
-	}, "DEGRADED: 1 metadata replica stopped", []string{"objstore admin drive fence DRIVE\n"}},
-	{func(s *sim) {
-		s.reform(1, 4, 2, 2)
-		s.stop(2, rolledBackLog)
-	}, "DEGRADED: 1 metadata replica stopped", []string{"Stop it", "!tocommit"}},
+	{func(s *sim) { s.stop(2, rolledBackLog) }, "DEGRADED: 1 metadata replica stopped", []string{"catches up automatically"}},
 	{func(s *sim) {
 		s.reports[2] = func(r *condition.Report) {
 			r.Groups = []admin.GroupInfo{{ID: 1, Drive: 2, Stopped: "op", NeedsUpgrade: true}, {ID: 2, Drive: 2, Stopped: "op"}}
@@ -319,9 +307,10 @@ var statusCases = []struct {
 	}, "HEALTHY: 5 nodes and 5 drives are up; no repairs are pending",
 		[]string{"active, drained", "node remove n1 --endpoint http://10.0.0.2:9001"}},
 	{func(s *sim) {
-		s.reform(1, 4, 2, 2)
+		s.reform(format.Oldest, 4, 2, 2) // the metrics have the condition at every level
 		s.join("", 1)
-	}, "HEALTHY: 5 nodes and 5 drives are up; no repairs are pending", []string{"warning: node n5 is without shards"}},
+		s.kill(4)
+	}, "DEGRADED: node n4 is down", nil},
 	{func(s *sim) {
 		s.reform(1, 4, 2, 2)
 		s.join("", 1)
@@ -427,7 +416,7 @@ func TestNoDestructiveStepIsAdvisedAtTheCostOfQuorumOrData(t *testing.T) {
 			s.kill(3)
 		},
 		"stop the only node": func(s *sim) {
-			s.reform(1, 1, 1, 0)
+			s.reform(format.Newest, 1, 1, 0)
 			s.stop(1, rolledBackLog)
 		},
 		"stop during repair": func(s *sim) {
@@ -435,7 +424,7 @@ func TestNoDestructiveStepIsAdvisedAtTheCostOfQuorumOrData(t *testing.T) {
 			s.damage(0)
 		},
 		"fence one of three": func(s *sim) {
-			s.reform(1, 3, 2, 1)
+			s.reform(format.Newest, 3, 2, 1)
 			s.stop(1, "hash")
 		},
 		"fence a second drive": func(s *sim) {
@@ -463,12 +452,12 @@ func TestNoDestructiveStepIsAdvisedAtTheCostOfQuorumOrData(t *testing.T) {
 			s.damage(0, 1)
 		},
 		"replace the only, fenced drive": func(s *sim) {
-			s.reform(1, 1, 1, 0)
+			s.reform(format.Newest, 1, 1, 0)
 			s.fence(1)
 		},
 		"replace two failed voters": func(s *sim) { s.drives[1], s.drives[2] = failed, failed },
 		"forsake the only full copy": func(s *sim) {
-			s.reform(1, 2, 1, 1)
+			s.reform(format.Newest, 2, 1, 1)
 			s.kill(2)
 			s.drives[1] = refilling(1)
 		},
@@ -478,13 +467,13 @@ func TestNoDestructiveStepIsAdvisedAtTheCostOfQuorumOrData(t *testing.T) {
 			s.drives[2] = func(d *admin.DriveInfo) { d.State, d.Unreadable = "failed", true }
 		},
 		"forsake the only good replica": func(s *sim) {
-			s.reform(1, 2, 1, 1)
+			s.reform(format.Newest, 2, 1, 1)
 			s.kill(2)
 			s.stop(1, "hash")
 		},
 	} {
 		s := newSim(t, standard(4))
-		s.reform(format.Oldest, 4, 2, 2)
+		s.voteOn(1, 2, 3)
 		change(s)
 		text := s.text()
 		for _, f := range s.info().Health.All() { // the table omits some steps

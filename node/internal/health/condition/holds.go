@@ -26,8 +26,6 @@ func newHold(kind HoldKind, rebuild bool, drives []ident.Drive, cause, fix strin
 func waitingHold(v *cluster.View, kind HoldKind, drives []ident.Drive, vanished int) Hold {
 	var why, fix string
 	switch kind {
-	case HoldFormat:
-		why, fix = "the upgrade is not finalized", "when every node is running, run objstore admin upgrade finalize"
 	case HoldOff:
 		why, fix = "OBJ_REBUILD_AFTER is off", "start what is down"
 	case HoldMaintenance:

@@ -41,14 +41,13 @@ type Input struct {
 	Keyring      pki.Keyring   // shows which targets have credentials; only Info needs it
 }
 
-// Report is a node's account of itself. It is sent between nodes, and older releases omit fields.
+// Report is a node's account of itself. It is sent between nodes, and the last release may omit fields.
 type Report struct {
 	Drives    []admin.DriveInfo `json:"drives"`
 	RDMA      *admin.RDMAInfo   `json:"rdma,omitempty"`
 	Groups    []admin.GroupInfo `json:"groups"`              // those that it leads, and those whose replica has stopped
 	Addresses []string          `json:"addresses,omitempty"` // of its interfaces, for OBJ_S3_RDMA_LOCAL
 	S3RDMA    admin.S3RDMAInfo  `json:"s3_rdma"`
-	Replaced  []ident.Drive     `json:"replaced,omitempty"` // only from older nodes: drives that wait for a restart
 	Warnings  []string          `json:"warnings,omitempty"` // about data folders that hold no drive
 
 	EmulatedRDMA bool   `json:"emulated_rdma,omitempty"`

@@ -7,7 +7,6 @@ import (
 	"objstore/blob/placement"
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -16,13 +15,10 @@ func refusef(format string, args ...any) error {
 	return oerr.Errorf("admin.scaling", oerr.PreconditionFailed, format, args...)
 }
 
-// CheckMoves refuses every change of the layout in a cluster that cannot move data.
+// CheckMoves refuses every change of the layout in a cluster that has not formed.
 func CheckMoves(v *cluster.View) error {
 	if !v.Formed {
 		return oerr.Errorf("admin.scaling", oerr.Unavailable, "the cluster has not formed yet: %d of %d nodes have joined", len(v.Nodes), v.Expect)
-	}
-	if err := v.Require(format.Moves, "moving data"); err != nil {
-		return oerr.E("admin.scaling", oerr.PreconditionFailed, err) // NotImplemented would mean that this node is not upgraded
 	}
 	return nil
 }

@@ -7,7 +7,6 @@ import (
 
 	"objstore/blob/placement"
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
@@ -20,7 +19,6 @@ type HoldKind string
 // The kinds of hold.
 const (
 	HoldOff         HoldKind = "off"            // OBJ_REBUILD_AFTER is off
-	HoldFormat      HoldKind = "format"         // the upgrade is not finalized
 	HoldMaintenance HoldKind = "maintenance"    // the drive's node is in maintenance
 	HoldTooMany     HoldKind = "too_many_nodes" // the outage looks like a network or power failure
 	HoldDomains     HoldKind = "failure_domains"
@@ -59,10 +57,8 @@ func Assess(v *cluster.View, survey Survey, after time.Duration, now time.Time) 
 		return a
 	}
 	a.Waiting, a.Holds = Waits(v, survey, after, now)
-	if v.Format >= format.Moves {
-		a.Plan = placement.Plan(a.Input)
-		a.Holds = append(a.Holds, blockedHolds(v, a.Plan.Blocked)...)
-	}
+	a.Plan = placement.Plan(a.Input)
+	a.Holds = append(a.Holds, blockedHolds(v, a.Plan.Blocked)...)
 	return a
 }
 
@@ -105,8 +101,6 @@ func Waits(v *cluster.View, survey Survey, after time.Duration, now time.Time) (
 		}
 		var kind HoldKind
 		switch {
-		case v.Format < format.Moves:
-			kind = HoldFormat
 		case after == 0:
 			kind = HoldOff
 		case v.Nodes[d.Node].Maintenance:

@@ -6,7 +6,6 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
@@ -120,12 +119,6 @@ func (a *advisor) layoutNotices() (notices []finding) {
 	}
 	hasDrive := func(node ident.Node, match func(ident.Drive) bool) bool {
 		return slices.ContainsFunc(DrivesOf(a.v, node), match)
-	}
-	if ids, names := nodesWhere(func(id ident.Node) bool {
-		return a.v.Formed && a.v.Format < format.Moves && !hasDrive(id, func(d ident.Drive) bool { return !a.drives[d].Unplaced })
-	}); len(ids) > 0 {
-		notices = append(notices, notice(admin.KindLayout, enumerate("node", names), describe("node", names, "without shards"),
-			say("To move data there, finalize the upgrade, and then activate the node.")))
 	}
 	if ids, names := nodesWhere(func(id ident.Node) bool {
 		return hasDrive(id, func(d ident.Drive) bool { return a.v.Drives[d].Mode == cluster.ModeStandby })

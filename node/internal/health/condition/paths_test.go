@@ -20,45 +20,39 @@ func TestStatusShowsWhereADriveIsMountedNow(t *testing.T) {
 		"swapped and absent":     {[]string{b, "", c}, []string{b, a, c}},
 		"moved up behind a loss": {[]string{"", a, b}, []string{c, a, b}},
 	} {
-		for _, level := range []int{format.DrivePaths - 1, format.DrivePaths} {
-			s := newSim(t, layout{level: level, nodes: 4, drives: 3, k: 2, m: 2})
-			expect := func(when string, want []string) {
-				var got []string
-				for _, d := range s.info().Drives[9:] {
-					got = append(got, d.Path)
-				}
-				if !slices.Equal(got, want) {
-					t.Errorf("%s, level %d, %s: got %q, want %q", name, level, when, got, want)
-				}
+		s := newSim(t, layout{level: format.Newest, nodes: 4, drives: 3, k: 2, m: 2})
+		expect := func(when string, want []string) {
+			var got []string
+			for _, d := range s.info().Drives[9:] {
+				got = append(got, d.Path)
 			}
-			for i, path := range tc.mounted {
-				s.drives[ident.Drive(10+i)] = func(d *admin.DriveInfo) { d.Path = path }
-				s.missing[ident.Drive(10+i)] = path == ""
-			}
-			expect("at the start", tc.want)
-			if at := slices.Index(tc.mounted, ""); at >= 0 {
-				s.shows("Mount " + tc.want[at] + ",")
-			}
-			s.startMoves()
-			expect("later", tc.want)
-			s.kill(4)
-			if level >= format.DrivePaths {
-				expect("while the node is down", tc.want)
+			if !slices.Equal(got, want) {
+				t.Errorf("%s, %s: got %q, want %q", name, when, got, want)
 			}
 		}
+		for i, path := range tc.mounted {
+			s.drives[ident.Drive(10+i)] = func(d *admin.DriveInfo) { d.Path = path }
+			s.missing[ident.Drive(10+i)] = path == ""
+		}
+		expect("at the start", tc.want)
+		if at := slices.Index(tc.mounted, ""); at >= 0 {
+			s.shows("Mount " + tc.want[at] + ",")
+		}
+		s.startMoves()
+		expect("later", tc.want)
+		s.kill(4)
+		expect("while the node is down", tc.want)
 	}
 }
 
-func TestTheMapTakesOnlyAValidPathAndOnlyOnceFinalized(t *testing.T) {
+func TestTheMapTakesOnlyAValidPath(t *testing.T) {
 	for _, tc := range []struct {
-		level      int
 		path, want string
 	}{
-		{format.DrivePaths, "/new", "/new"},
-		{format.DrivePaths, "/a\nb", "/mnt/d0"},
-		{format.DrivePaths - 1, "/new", "/mnt/d0"},
+		{"/new", "/new"},
+		{"/a\nb", "/mnt/d0"},
 	} {
-		s := newSim(t, layout{level: tc.level, nodes: 4, drives: 1, k: 2, m: 2})
+		s := newSim(t, layout{level: format.Newest, nodes: 4, drives: 1, k: 2, m: 2})
 		s.apply(cluster.Command{Op: cluster.OpDriveHealth, Drives: []cluster.Drive{{ID: 1, Incarnation: 1, Path: tc.path}}})
 		s.drives[1] = func(d *admin.DriveInfo) { d.Path = tc.path }
 		before := len(s.log)

@@ -6,7 +6,6 @@ import (
 	"objstore/admin"
 	"objstore/iam/policy"
 	"objstore/internal/base/cli/shellword"
-	"objstore/internal/format"
 )
 
 // maxPolicyNotices keeps many faulty policies from burying the rest of the status.
@@ -53,9 +52,5 @@ func (a *advisor) keyRemovalNotices() []finding {
 	if len(lost.Users) > 0 {
 		text += ", and takes that right from " + list("user", lost.Users, shown)
 	}
-	advice := "Add an Allow or a Deny of admin:DeleteMasterKeys to each policy."
-	if a.v.Format < format.NewActions {
-		advice = "After you finalize the upgrade, add an Allow or a Deny of admin:DeleteMasterKeys to each policy."
-	}
-	return []finding{notice(admin.KindLostRight, policies, text, say("%s", advice))}
+	return []finding{notice(admin.KindLostRight, policies, text, say("Add an Allow or a Deny of admin:DeleteMasterKeys to each policy."))}
 }

@@ -12,7 +12,7 @@ import (
 
 // Preflight is what a node that works today reports about its future: what will expire, what would
 // fail its next start, and what must equal the other nodes' values. Each yields only a notice, and
-// one notice covers all nodes with the same problem. Older nodes report nothing, which is never
+// one notice covers all nodes with the same problem. A value that is not reported is never
 // taken for a difference.
 type Preflight struct {
 	Certificates map[CertificateUse]Expiry `json:"certificates,omitempty"` // those in use

@@ -162,7 +162,6 @@ func TestABackupIsOverdueOnlyIfThereIsSomethingToLose(t *testing.T) {
 	}
 	for _, excuse := range []func(*advisor){
 		func(a *advisor) { a.v.Buckets = nil },
-		func(a *advisor) { a.v.Format = format.BackupTimes - 1 },
 		func(a *advisor) { a.in.BackupMaxAge = 0 },
 	} {
 		a := fleet(nil)

@@ -8,7 +8,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
@@ -113,9 +112,6 @@ func CheckRetire(v *cluster.View, p erasure.Profile) error {
 		return refusef("the cluster has no profile %s. To list its profiles, run: objstore admin profile", p)
 	case v.Recovering():
 		return refusef("cannot retire profile %s while a disaster recovery is open. First run: objstore admin recovery finish", p)
-	}
-	if err := v.Require(format.Reencoding, "retiring a profile"); err != nil {
-		return refusef("%w", err)
 	}
 	return nil
 }

@@ -34,7 +34,6 @@ func (a *advisor) rdmaFaults() []finding {
 			if a.failedInService(ident.Node(n.Node), p) {
 				add(n.Node, "RDMA port "+p.Name+" is down")
 			}
-			// Without a broken path, it is an older release that has only met dead clients.
 			if fault := p.PathFault(); fault != "" && (cutOff(p) || (p.Paths.Silent && p.Paths.Broken > 0)) {
 				add(n.Node, "RDMA port "+p.Name+" "+fault)
 			}

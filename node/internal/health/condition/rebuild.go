@@ -80,10 +80,7 @@ func (a *advisor) fullRedundancy() *admin.Estimate {
 
 // holdSteps returns the ways to end a hold.
 func (c *Cluster) holdSteps(h Hold) (steps []step) {
-	switch h.Kind {
-	case HoldFormat:
-		return []step{say("Finalize the upgrade when every node is running.")}
-	case HoldMaintenance:
+	if h.Kind == HoldMaintenance {
 		if c.movable() {
 			steps = offer("To end it", "objstore admin node maintenance "+c.word(c.v.Drives[h.Drives[0]].Node)+" off")
 		}

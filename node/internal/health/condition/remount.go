@@ -6,7 +6,6 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/base/cli/shellword"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
@@ -47,21 +46,17 @@ func (a *advisor) unknownSteps() []step {
 
 // remountSteps is the advice for a failed drive that the cluster still needs.
 func (a *advisor) remountSteps(id ident.Drive) []step {
-	d, keep := a.drives[id], a.nextRemountStep(id)
-	switch {
-	case keep != nil:
-	case a.quorumUntrusted():
-		return nil // the outage has the steps
-	case d.PermanentFence && a.v.Format < format.FreshReplicaIDs:
-		keep = []step{say("Finalize the upgrade, so that the drive's metadata replicas can be recreated.")}
-	default:
-		return []step{say("Wait; the drive returns by itself while its metadata groups have a quorum.")}
+	if keep := a.nextRemountStep(id); keep != nil {
+		return a.orReplace(id, keep, "If the drive is faulty, replace it")
 	}
-	return a.orReplace(id, keep, "If the drive is faulty, replace it")
+	if a.quorumUntrusted() {
+		return nil // the outage has the steps
+	}
+	return []step{say("Wait; the drive returns by itself while its metadata groups have a quorum.")}
 }
 
 // quorumUntrusted reports whether a group can never regain its quorum, because too many of its voters
-// are in stores that failed a write. Older nodes set no Remount, and run such voters after a restart.
+// are in stores that failed a write.
 func (a *advisor) quorumUntrusted() bool {
 	return a.countGroups(func(g ident.Group, v Votes) bool {
 		failed := countFunc(a.voters(g), func(m admin.MemberInfo) bool {

@@ -184,12 +184,6 @@ func (c *Cluster) nothingToSave() bool {
 	return r.Known && r.Lost == 0 && (u == nil || (u.Complete && u.Objects == 0)) && c.redundancy().UnreadablePGs == 0
 }
 
-// canTakeOffline reports whether drives that still work can be stopped without failing a request.
-func (c *Cluster) canTakeOffline(drives []ident.Drive) bool {
-	return c.advisable(c.lose("", drives)) && c.repairs().Pending == 0 && unfinishedMoves(c.v).Rebuilding == 0 &&
-		c.Without(drives).Outage() == nil
-}
-
 // survivor returns the node on which --forsake overcomes the loss of the drives, or 0. That needs
 // groups of two voters, which have no quorum now, so their repair queues are unknown, and a node that
 // has restarted cannot verify its drives.

@@ -2,27 +2,20 @@ package condition
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"objstore/admin"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
-// left recognises a replica that left its group normally. Only older nodes report it.
-func left(s admin.StoppedReplica) bool { return s.Reason == "destroyed" }
-
-// rolledBack recognises a log that lacks entries that the replica had acknowledged. Older nodes pass
-// on the Raft library's message.
+// rolledBack recognises a log that lacks entries that the replica had acknowledged.
 func rolledBack(s admin.StoppedReplica) bool {
-	return strings.Contains(s.Reason, "restored from an old copy") ||
-		(strings.Contains(s.Reason, "tocommit(") && strings.Contains(s.Reason, "is out of range"))
+	return strings.Contains(s.Reason, "restored from an old copy")
 }
 
 // replicaFaults has one cause for each drive and reason, and the steps for the first.
 func (a *advisor) replicaFaults() []finding {
-	stopped := slices.DeleteFunc(slices.Clone(a.stopped), left)
+	stopped := a.stopped
 	if len(stopped) == 0 {
 		return nil
 	}
@@ -52,30 +45,10 @@ func (a *advisor) replicaSteps(s admin.StoppedReplica) []step {
 	switch {
 	case s.NeedsUpgrade:
 		return []step{say("Upgrade objstore on node %s.", node)}
-	case a.v.Format >= format.FreshReplicaIDs && rolledBack(s):
+	case rolledBack(s):
 		return []step{say("Wait. Node %s lost writes or was restored from an old copy, and catches up automatically while the other replicas have a quorum.", node)}
-	case a.v.Format >= format.FreshReplicaIDs:
-		return []step{say("Wait; the replica is recreated automatically while the others have a quorum. Then test the drives and the memory of node %s.", node)}
 	}
-	drives := DrivesOf(a.v, ident.Node(s.Node))
-	if s.Drive != 0 && !rolledBack(s) {
-		drives = []ident.Drive{ident.Drive(s.Drive)}
-	}
-	steps := []step{say("Replicas are recreated automatically only after the upgrade is finalized.")}
-	if rolledBack(s) {
-		steps = append(steps, say("Node %s lost writes or was restored from an old copy.", node))
-	} else {
-		steps = append(steps, say("Check the log, the drives and the memory of node %s.", node))
-	}
-	switch {
-	case !a.canTakeOffline(drives):
-		return append(steps, say("Keep the node running: the cluster cannot spare it now. Resolve any other faults, then check again. If there are none, back up the objects."))
-	case rolledBack(s): // a node that answers cannot be replaced
-		return append(steps, say("Stop it, and then ask another node how to replace it."))
-	case s.Drive == 0:
-		return append(steps, offer("Find the drive in that log, then move its replicas", "objstore admin drive fence DRIVE")...)
-	}
-	return append(steps, offer("To move the replicas to other drives", fmt.Sprint("objstore admin drive fence ", s.Drive))...)
+	return []step{say("Wait; the replica is recreated automatically while the others have a quorum. Then test the drives and the memory of node %s.", node)}
 }
 
 // disputeFaults names no command, because only the operator can tell which drive is suspect.

@@ -1,9 +1,6 @@
 package condition
 
-import (
-	"objstore/internal/format"
-	"objstore/internal/ident"
-)
+import "objstore/internal/ident"
 
 // resizeShare is the part of its capacity by which a drive's size must change. Some file systems
 // report a size that varies with use, which must not keep data moving.
@@ -11,9 +8,6 @@ const resizeShare = 20
 
 // Resized returns the sizes in bytes of the working drives whose capacity in the map is outdated.
 func (c *Cluster) Resized() map[ident.Drive]uint64 {
-	if c.v.Format < format.ResizedDrives {
-		return nil
-	}
 	sizes := map[ident.Drive]uint64{}
 	for id := range c.Survey() {
 		size, mapped := c.drives[id].CapacityBytes, c.v.Drives[id].Capacity

@@ -6,7 +6,6 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
@@ -37,12 +36,9 @@ func (a *advisor) sealingNotices() []finding {
 			say("Set OBJ_NODE_KEY_FILE as on the other nodes, and restart one node at a time.")))
 	}
 	if len(due) > 0 {
-		f := notice(admin.KindUnsealed, enumerate("node", due), describe("node", due, "not sealed yet, although OBJ_NODE_KEY_FILE is set"),
-			say("If this lasts, check the log of %s.", enumerate("node", due)))
-		if a.v.Format < format.SealedSecrets {
-			f.Steps = offer("Upgrade every node, and then run", "objstore admin upgrade finalize")
-		}
-		notices = append(notices, f)
+		notices = append(notices, notice(admin.KindUnsealed, enumerate("node", due),
+			describe("node", due, "not sealed yet, although OBJ_NODE_KEY_FILE is set"),
+			say("If this lasts, check the log of %s.", enumerate("node", due))))
 	}
 	keys, targets := a.v.RevealedSecrets(a.in.Keyring, a.in.Now)
 	if !a.v.KeysWereUnsealed() {

@@ -16,7 +16,9 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cluster/pki"
 	"objstore/erasure"
+	"objstore/internal/base/medianclock"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -25,6 +27,7 @@ import (
 	"objstore/metadata/host"
 	"objstore/node/internal/control"
 	"objstore/node/internal/health/condition"
+	"objstore/node/internal/health/outlier"
 	"objstore/repair"
 	"objstore/shard"
 )
@@ -92,6 +95,7 @@ func newSim(t *testing.T, l layout) *sim {
 func (s *sim) node(self ident.Node) *control.Service {
 	return control.New(control.Deps{Backlogs: s.backlogs, Self: self, Scheme: "http://", TokenTTL: time.Hour, RebuildAfter: time.Hour, Source: s, Caller: s,
 		Router: s, Members: s, Dialer: s, Repair: repair.New(repair.Config{}, repair.Deps{Source: s, Dialer: s, Alive: s.Alive, Pool: new(shard.Pool)}),
+		Clock: medianclock.New(self, medianclock.System), Keyring: func() pki.Keyring { return pki.Keyring{} }, Slow: func() []outlier.Slow { return nil },
 		Metrics: prometheus.NewRegistry(), Log: slog.New(slog.DiscardHandler),
 		Progress: func(context.Context) (repair.MoveProgress, error) { return repair.MoveProgress{}, nil }})
 }

@@ -24,7 +24,7 @@ func UsableSpace(in placement.Input) *admin.UsableSpace {
 }
 
 // usesReserve tells the two kinds of full drive apart. One that has only refused a shard still has
-// room for metadata and for smaller shards. Releases that report no reserve have no such drives.
+// room for metadata and for smaller shards. A drive without a reserve is never of that kind.
 func usesReserve(d *admin.DriveInfo) bool {
 	return d.State == stateFull && (d.ReserveBytes == 0 || d.FreeBytes < d.ReserveBytes)
 }

@@ -9,7 +9,6 @@ import (
 	"objstore/admin"
 	"objstore/blob/placement"
 	"objstore/erasure"
-	"objstore/internal/format"
 )
 
 // Usage is the size of each profile. It may be old, so it never shows that a profile is empty.
@@ -41,7 +40,7 @@ func (c *Cluster) underprotectedText(p erasure.Profile) string {
 // profileNotices names the data that could be better protected, and the retirements.
 //
 // They are in the health line, but are no faults: a rolling upgrade waits for a healthy cluster, and
-// must end before an older cluster can re-encode anything.
+// must not have to wait for a re-encoding.
 func (a *advisor) profileNotices() (notices []finding) {
 	weak := a.underprotected()
 	for _, p := range weak {
@@ -58,8 +57,6 @@ func (a *advisor) profileNotices() (notices []finding) {
 
 func (a *advisor) retireSteps(p erasure.Profile) (steps []step) {
 	switch {
-	case a.v.Format < format.Reencoding:
-		return []step{say("To re-encode it, finalize the upgrade, and then retire the profile.")}
 	case a.v.Retirement(p) == nil:
 		return offer("Re-encode it to "+a.v.Profile.String(), a.retireCommand(p))
 	case a.v.Paused() && a.movable():

@@ -72,9 +72,6 @@ func (s *Service) NodeReport(ctx context.Context, node uint32) (admin.NodeReport
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	reply, err := s.deps.Caller.Call(ctx, id, wire.MethodNodeReport, nil)
-	if wire.UnknownMethod(err) {
-		return report, oerr.Errorf(op, oerr.NotImplemented, "node %d runs an older version, which has no node report", id)
-	}
 	if err == nil {
 		err = json.Unmarshal(reply, &report)
 	}

@@ -95,7 +95,7 @@ func (m *Monitor) Run(ctx context.Context) {
 		if list, err := m.exchange(ctx); err == nil {
 			answered = time.Now()
 			m.publish(list)
-		} else if time.Since(answered) > listTTL { // also under a leader of an older release
+		} else if time.Since(answered) > listTTL {
 			m.publish(nil)
 		}
 	}

@@ -23,7 +23,7 @@ type nodes = []ident.Node
 // state is the condition of five simulated nodes, each with the drive of its own number.
 type state struct {
 	leader                 ident.Node // 0 means node 1
-	old                    ident.Node // does not know MethodOutliers
+	mute                   ident.Node // fails every call of MethodOutliers
 	slowDrives, idleDrives nodes
 	slowNodes              nodes
 	lossIn, lossOut        nodes
@@ -52,7 +52,7 @@ func (n *simNode) Call(ctx context.Context, to ident.Node, m wire.Method, req []
 	switch {
 	case m == wire.MethodPing:
 		return nil, nil
-	case to == s.old:
+	case to == s.mute:
 		return nil, oerr.E("test", oerr.NotImplemented, nil)
 	}
 	return n.monitors[to].Handle(ctx, wire.Peer{Node: n.id}, req)
@@ -176,10 +176,10 @@ func TestADriveReturnsIfItsIdlePeersAreJustAsSlow(t *testing.T) {
 	})
 }
 
-func TestTheListExpiresUnderALeaderOfAnOlderRelease(t *testing.T) {
+func TestTheListExpiresUnderALeaderThatDoesNotAnswer(t *testing.T) {
 	simulate(t, func(s *sim) {
 		s.expect(state{slowDrives: nodes{2}}, toEnter, Part{2, 2})
-		s.expect(state{slowDrives: nodes{2}, leader: 3, old: 3}, toLeave)
+		s.expect(state{slowDrives: nodes{2}, leader: 3, mute: 3}, toLeave)
 	})
 }
 

@@ -62,10 +62,9 @@ func (s *shared[T]) get(ctx context.Context, gather func(context.Context) T) (re
 
 // question is a call that every node answers with a report of type T.
 type question[T any] struct {
-	method  wire.Method
-	subject string    // completes "does not report"
-	local   func() *T // returns this node's report
-	decode  func([]byte) (*T, error)
+	method wire.Method
+	local  func() *T // returns this node's report
+	decode func([]byte) (*T, error)
 }
 
 // reply is one node's report, or the reason why there is none.
@@ -117,8 +116,6 @@ func (q *question[T]) ask(ctx context.Context, caller wire.Caller, r *reply[T]) 
 	}
 	switch {
 	case err == nil:
-	case wire.UnknownMethod(err):
-		r.node.Error = fmt.Sprintf("this node's version does not report %s; upgrade it", q.subject)
 	case ctx.Err() != nil || oerr.Is(err, oerr.DeadlineExceeded):
 		r.node.Error = fmt.Sprintf("no answer within %v", gatherTimeout)
 	default:

@@ -69,7 +69,7 @@ func (s *Service) Serve(handle func(wire.Method, wire.Role, wire.Handler)) {
 // share the result, and must not change it.
 func (s *Service) Traffic(ctx context.Context) (admin.Traffic, error) {
 	return s.traffic.get(ctx, func(ctx context.Context) admin.Traffic {
-		q := question[report]{wire.MethodTraffic, "traffic", s.history.report, decode}
+		q := question[report]{wire.MethodTraffic, s.history.report, decode}
 		var answers []answer
 		for _, r := range q.askAll(ctx, &s.cfg) {
 			answers = append(answers, answer(r))

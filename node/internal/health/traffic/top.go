@@ -29,7 +29,7 @@ type topResult struct {
 // for which mayList returns false. Callers share the rest of the result, and must not change it.
 func (s *Service) TopRequests(ctx context.Context, mayList func(bucket string, id ident.ID, key string) bool) (admin.TopRequests, error) {
 	result, err := s.top.get(ctx, func(ctx context.Context) topResult {
-		q := question[top.Report]{wire.MethodTopRequests, "its busiest callers and slowest requests", s.recorder.Report, decodeTop}
+		q := question[top.Report]{wire.MethodTopRequests, s.recorder.Report, decodeTop}
 		return mergeTop(q.askAll(ctx, &s.cfg))
 	})
 	if err != nil {

@@ -32,7 +32,7 @@ func TestTheBusiestAreSummedOverTheNodesThatAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(6) // the last one hangs
 		n.handlers[5] = func(context.Context, wire.Peer, []byte) ([]byte, error) {
-			return nil, oerr.Errorf("wire", oerr.NotImplemented, "is not known here")
+			return nil, oerr.Errorf("wire", oerr.Unavailable, "connection refused")
 		}
 		var s *Service
 		for id := range ident.Node(4) {
@@ -50,7 +50,7 @@ func TestTheBusiestAreSummedOverTheNodesThatAnswer(t *testing.T) {
 			users[len(users)-1] != (admin.Load{Name: "bytes", Requests: 4, ReceivedBytes: 1200, SentBytes: 800, RDMABytes: 400, CopiedBytes: 200}) {
 			t.Errorf("over %v seconds, the users are %+v", got.BusiestSeconds, users)
 		}
-		if m := got.Missing; len(m) != 2 || m[0].Name != "n5" || !strings.Contains(m[0].Error, "upgrade") ||
+		if m := got.Missing; len(m) != 2 || m[0].Name != "n5" || !strings.Contains(m[0].Error, "refused") ||
 			m[1] != (admin.MissingNode{Node: 6, Name: "n6", Error: "no answer within 1s"}) {
 			t.Errorf("missing: %+v", m)
 		}

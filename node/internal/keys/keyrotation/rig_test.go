@@ -136,7 +136,7 @@ func (r *rig) join(via *member, token pki.Token) error {
 	req.Internode = addr
 	req.Gossip = addr
 	req.Drives = []pki.JoinDrive{{UUID: ident.New(), Path: "/d", Capacity: 1 << 40}}
-	req.Levels = &pki.JoinLevels{Oldest: format.Oldest, Newest: format.Newest}
+	req.Levels = pki.JoinLevels{Oldest: format.Oldest, Newest: format.Newest}
 	reply, err := cluster.Admitter{Source: via, Credentials: via.creds}.Admit(r.t.Context(), r.now, req)
 	if err != nil {
 		return err

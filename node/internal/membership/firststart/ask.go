@@ -67,27 +67,16 @@ func ask(ctx context.Context, cfg Config, token pki.Token, req pki.JoinRequest) 
 	}
 }
 
-// call makes one attempt. A member of the first release knows only wire.MethodJoin, and its cluster is at level 1.
+// call makes one attempt.
 func call(ctx context.Context, cfg Config, token pki.Token, req pki.JoinRequest) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	send := func(method wire.Method, levels *pki.JoinLevels) ([]byte, error) {
-		req.Levels = levels
-		body, err := req.Encode()
-		if err != nil {
-			return nil, err
-		}
-		return wire.CallOnce(ctx, cfg.Names, cfg.Member, pki.JoinConfig(token), pki.ProtoJoin, method, body)
+	req.Levels = pki.JoinLevels{Oldest: format.Oldest, Newest: format.Newest}
+	body, err := req.Encode()
+	if err != nil {
+		return nil, err
 	}
-	reply, err := send(wire.MethodJoinWithLevels, &pki.JoinLevels{Oldest: format.Oldest, Newest: format.Newest})
-	switch {
-	case !wire.UnknownMethod(err):
-		return reply, err
-	case req.ResumeOnly: // the first release would consume the token
-		return nil, oerr.Errorf("node.join", oerr.PreconditionFailed, "--token-file no longer holds the token of the interrupted join, and this member "+
-			"runs the first release: restore the earlier token, join through an upgraded member, or empty the data folders to begin again")
-	}
-	return send(wire.MethodJoin, nil)
+	return wire.CallOnce(ctx, cfg.Names, cfg.Member, pki.JoinConfig(token), pki.ProtoJoin, wire.MethodJoin, body)
 }
 
 // explain adds the fix to the refusals whose text is part of the replicated state and cannot say it.
@@ -98,7 +87,7 @@ func explain(member string, err error) error {
 	} else if oerr.Is(err, oerr.PermissionDenied) && strings.Contains(cause, "join token") {
 		cause += "; each node needs its own token from objstore cluster token"
 	} else if oerr.Is(err, oerr.NotImplemented) && strings.Contains(cause, "one-node cluster") {
-		cause += "; upgrade that node, then run objstore admin upgrade finalize"
+		cause += "; first run objstore admin upgrade finalize"
 	}
 	return oerr.Errorf("node.join", oerr.KindOf(err), "join %s: %s", member, cause)
 }

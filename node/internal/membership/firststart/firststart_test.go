@@ -75,7 +75,7 @@ type member struct {
 	killed func() // if set, it is called in place of sending the next reply
 }
 
-// newMember founds a cluster. A released member is at level 1 and knows only the old method.
+// newMember founds a cluster. With released, it stays at level 1, as if release 0.1 had founded it.
 func newMember(t *testing.T, released bool) *member {
 	cfg := newConfig(t, "n1")
 	cfg.Dirs = cfg.Dirs[:1]
@@ -91,10 +91,7 @@ func newMember(t *testing.T, released bool) *member {
 		if err != nil {
 			return nil, err
 		}
-		if released && req.Levels != nil {
-			t.Error("the release cannot decode this request")
-		}
-		reply, err := cluster.Admit(ctx, m, creds, time.Now(), req, nil)
+		reply, err := cluster.Admitter{Source: m, Credentials: creds}.Admit(ctx, time.Now(), req)
 		if err != nil {
 			return nil, err
 		}
@@ -105,16 +102,11 @@ func newMember(t *testing.T, released bool) *member {
 		return reply.Encode()
 	}
 	server.Handle(wire.MethodJoin, wire.RoleNone, handle)
-	if !released {
-		server.Handle(wire.MethodJoinWithLevels, wire.RoleNone, handle)
-	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	m.addr = l.Addr().String()
 	m.advertised.Store(m.addr)
-	if !released {
-		server.Handle(wire.MethodStanding, wire.RoleNone, StandingHandler(func(ident.Node) Standing { return Standing{Internode: m.advertised.Load().(string)} }))
-	}
+	server.Handle(wire.MethodStanding, wire.RoleNone, StandingHandler(func(ident.Node) Standing { return Standing{Internode: m.advertised.Load().(string)} }))
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(func() { must(t, server.Close()) })
 	return m
@@ -299,14 +291,6 @@ func TestARefusedRequestGivesWayToANewOne(t *testing.T) {
 	checkFormatted(t, cfg, m.View(), 3)
 }
 
-func TestAJoinerFallsBackToTheOldMethod(t *testing.T) {
-	m := newMember(t, true)
-	cfg := m.invite(newConfig(t, "n2"))
-	_, err := start(t.Context(), cfg)
-	must(t, err)
-	checkFormatted(t, cfg, m.View(), 2)
-}
-
 func TestAPlanIsAppliedOnlyToItsOwnFolders(t *testing.T) {
 	cfg, other := newConfig(t, "n1"), newConfig(t, "other")
 	_, err := Found(other)
@@ -344,16 +328,15 @@ func TestAStrayPlanDoesNotConcernANodeThatHasRun(t *testing.T) {
 
 func TestASavedTokenIsNotSpentAfterTheTokenFileChanged(t *testing.T) {
 	for name, tc := range map[string]struct {
-		released, malformed bool
-		refusal             string
+		malformed bool
+		refusal   string
 	}{
 		"a new token":       {},
 		"a malformed token": {malformed: true, refusal: "--token-file"},
-		"a released member": {released: true, refusal: "restore the earlier token"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := newMember(t, tc.released)
+			m := newMember(t, false)
 			cfg := m.invite(newConfig(t, "n2"))
 			interrupt(t, cfg, cfg.Dirs[1], folder.JoinFile) // saved, but never sent
 			saved, _ := findJoin(cfg)

@@ -150,7 +150,7 @@ func (s *savedJoin) join(ctx context.Context, cfg Config, resumeOnly bool) (*Res
 		return nil, err
 	}
 	p := &plan{Seeds: folder.Seeds{}}
-	if reply.Format >= format.SealedSecrets { // below it, the previous release must be able to open the folders
+	if reply.Format >= format.SealedSecrets { // below it, the old binary must be able to open the folders
 		p.key = cfg.NodeKey
 	}
 	if p.Credentials, err = creds.Encode(); err != nil {
@@ -160,7 +160,7 @@ func (s *savedJoin) join(ctx context.Context, cfg Config, resumeOnly bool) (*Res
 		p.Seeds[n.Node] = n.Internode
 	}
 	for i, d := range req.Drives {
-		id := cluster.Identity{Format: max(reply.Format, format.Oldest), ClusterID: reply.ClusterID, Node: reply.Node, NodeName: req.Name,
+		id := cluster.Identity{Format: reply.Format, ClusterID: reply.ClusterID, Node: reply.Node, NodeName: req.Name,
 			Drive: reply.Drives[i], DriveUUID: d.UUID, Incarnation: 1}
 		if len(reply.Incarnations) > 0 {
 			id.Incarnation = reply.Incarnations[i]

@@ -58,8 +58,8 @@ func AskStanding(ctx context.Context, names *dnscache.Cache, addr string, conf *
 // checkMember refuses a join that would write a sealed member's secrets in plaintext, which only a key rotation can undo.
 //
 // It also refuses to join through a member that answers at the --join address but not at the one it advertises.
-// A node that was started alone has guessed that address, and nothing has used it yet. If the member does not say, as the
-// first release does not, the join goes ahead. A failed DNS lookup postpones it, because the checks were not made.
+// A node that was started alone has guessed that address, and nothing has used it yet. If the member does not say,
+// the join goes ahead. A failed DNS lookup postpones it, because the checks were not made.
 func checkMember(ctx context.Context, cfg Config, token pki.Token) error {
 	member := cfg.Member
 	s, unknown := AskStanding(ctx, cfg.Names, member, pki.JoinConfig(token), 0)

@@ -145,8 +145,7 @@ func (b *Book) appendLeads(leads []string, reply message) []string {
 	return leads
 }
 
-// exchange announces this node to the member at addr, records its hint and returns its number. The reply of a member
-// that does not know the method is empty.
+// exchange announces this node to the member at addr, records its hint and returns its number.
 func (b *Book) exchange(ctx context.Context, addr string) (ident.Node, message, error) {
 	req, err := json.Marshal(message{Self: locationOf(&b.cfg.Self)})
 	if err != nil {
@@ -163,20 +162,14 @@ func (b *Book) exchange(ctx context.Context, addr string) (ident.Node, message, 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	raw, err := wire.CallOnce(ctx, b.cfg.Names, addr, conf, pki.ProtoRPC, wire.MethodAddresses, req)
-	var reply message
-	switch {
-	case wire.UnknownMethod(err):
-		b.mu.Lock()
-		delete(b.mu.hints, peer) // it was rolled back to a version that gives no hints
-		b.mu.Unlock()
-	case err != nil:
+	if err != nil {
 		return 0, message{}, err
-	default:
-		if reply, err = decodeMessage(raw); err != nil {
-			return 0, message{}, err
-		}
-		b.record(peer, reply.Self)
 	}
+	reply, err := decodeMessage(raw)
+	if err != nil {
+		return 0, message{}, err
+	}
+	b.record(peer, reply.Self)
 	b.mu.Lock()
 	delete(b.mu.greet, peer)
 	b.mu.Unlock()

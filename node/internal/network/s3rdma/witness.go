@@ -149,8 +149,8 @@ func testPort(nodes []ident.Node, probe func(ident.Node) dc.Reach) dc.Reach {
 	return dc.ReachUnknown
 }
 
-// probeNode has a node open targets, and probes them from a port. A node of an older release, or
-// without DC, does not know the method.
+// probeNode has a node open targets, and probes them from a port. A node without DC
+// does not know the method.
 func (s *Service) probeNode(ctx context.Context, c *clientRDMA, port string, id ident.Node, key uint64) dc.Reach {
 	if c.fabric == nil {
 		return dc.ReachUnknown

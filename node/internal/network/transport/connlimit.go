@@ -7,7 +7,6 @@ import (
 )
 
 // MaxStreamedUploads limits a gateway's concurrent streamed uploads, and so its connections to each peer to 256.
-// Fifteen such gateways leave room for Raft among the 4,096 connections that release 7f63dd8 accepts.
 const MaxStreamedUploads = 192
 
 // The internode port accepts connections up to 1/internodeFileShare of RLIMIT_NOFILE. The node's memory plays no part,

@@ -49,7 +49,7 @@ func (t *Transport) Path(id ident.Node) wire.Path {
 	return t.paths.Path(id)
 }
 
-// Heard returns when a probe from id last arrived, or the zero time. Older releases send none.
+// Heard returns when a probe from id last arrived, or the zero time.
 func (t *Transport) Heard(id ident.Node) time.Time { return t.paths.Heard(id) }
 
 // Severed reports whether calls between this node and id are known to fail in either direction.

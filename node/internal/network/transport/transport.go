@@ -84,7 +84,7 @@ func (t *Transport) Handle(m wire.Method, role wire.Role, h wire.Handler) {
 	t.server.Handle(m, role, h)
 }
 
-// Start serves l in the background until Close. Register handlers first: peers take a missing one for an older release.
+// Start serves l in the background until Close. Register handlers first: peers do not retry a call of an unknown method.
 // fatal is called if the listener fails.
 func (t *Transport) Start(l net.Listener, fatal func(error)) {
 	t.running.Go(t.trimPools)

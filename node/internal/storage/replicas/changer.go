@@ -38,7 +38,7 @@ type Changer struct {
 	source cluster.Source
 }
 
-var _ cluster.ReplicaDemoter = (*Changer)(nil)
+var _ cluster.ReplicaChanger = (*Changer)(nil)
 
 // NewChanger returns a changer for the node's hosts.
 func NewChanger(hosts *Hosts, source cluster.Source) *Changer {
@@ -111,7 +111,7 @@ func (c *Changer) Promote(ctx context.Context, g ident.Group, replica uint64) er
 	return c.atLeader(ctx, change{opPromote, g, host.Member{Replica: replica}})
 }
 
-// Demote implements cluster.ReplicaDemoter.
+// Demote implements cluster.ReplicaChanger.
 func (c *Changer) Demote(ctx context.Context, g ident.Group, replica uint64) error {
 	return c.atLeader(ctx, change{opDemote, g, host.Member{Replica: replica}})
 }

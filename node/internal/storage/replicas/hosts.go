@@ -64,9 +64,9 @@ type Hosts struct {
 	late    sync.Map      // by drive UUID, the result (a chan error) of an open that timed out
 	rooms   sync.Map      // *metadataRoom by ident.Drive
 
-	rangeHashes atomic.Bool // the cluster has reached format.RangeHashes
-	copyMarks   atomic.Bool // the cluster has reached format.CopyMarks
-	aligned     atomic.Bool // a host was opened with AlignTicks
+	hashChecks atomic.Bool // the cluster has reached format.Serving
+	copyMarks  atomic.Bool // the cluster has reached format.CopyMarks
+	aligned    atomic.Bool // a host was opened with AlignTicks
 }
 
 // table is an immutable list of the open hosts, by drive number, in the three forms that callers need.
@@ -153,8 +153,8 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 		hashTicks = -1
 	}
 	zero := newConfigMachine(func(v *cluster.View) {
-		if v.Format >= format.RangeHashes {
-			h.rangeHashes.Store(true)
+		if v.Format >= format.Serving {
+			h.hashChecks.Store(true)
 		}
 		if v.Format >= format.CopyMarks {
 			h.copyMarks.Store(true)
@@ -169,7 +169,7 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 		Dir: filepath.Join(f.Dir, folder.MetaDir), Node: h.cfg.Self, TickInterval: tickInterval, HashTicks: hashTicks,
 		AlignTicks:    !h.aligned.Swap(true),
 		LeaderLease:   s.MetaLeaderLease,
-		RangeHashes:   h.rangeHashes.Load,
+		HashChecks:    h.hashChecks.Load,
 		CopyMarks:     h.copyMarks.Load,
 		LowSpace:      h.room(f.Drive).low.Load,
 		ElectionTicks: max(int(s.MetaElectionTimeout/tickInterval), 6),
