@@ -27,6 +27,7 @@ import (
 
 const (
 	maxAnswer     = 64 << 20 // bytes; an object of 10,000 parts on 12 shards each is about 30 MB of JSON
+	maxErrorBytes = 64 << 10 // of the refusal of a stream
 	clientTimeout = 40 * time.Second
 )
 

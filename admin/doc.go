@@ -1,9 +1,11 @@
-// Package admin is the second port of a node: what operators and their tools ask. /metrics and /-/live answer
-// everybody; everything else is signed as an S3 request is, and needs the action that routes.go lists.
+// Package admin is the client of the admin API, which each node serves on its second port, and the
+// JSON documents of that API. Client and the types that it reaches keep their names, fields and
+// signatures from one release to the next.
 //
-// admission.go shares slots and memory among callers, jsonlimit.go bounds their requests, and answer.go sends the answers.
-// routes.go has the routes, call.go their authorization and audit, types.go the JSON documents, metrics.go the hooks that count and time, collect.go what is
-// read from the components when somebody scrapes, fabric.go the fabric's counters among that, pfccheck.go the questions of
-// pfc-check, client.go the client that the commands use, table.go prints for people. The package knows no component: the node gives it small interfaces. It must not import s3 (authentication is
-// a function in Config) nor hold a global registry.
+// client.go signs requests and tries one endpoint after another, stream.go reads the answers that
+// have no time limit, and status.go maps error kinds to HTTP statuses. types.go, health.go and
+// finding.go describe a cluster. Each other file has the documents and calls of one subject.
+//
+// The packages below this one are not promised: server answers the API, metrics exports to
+// Prometheus, and table prints for people. This package must import none of them.
 package admin

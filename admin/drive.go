@@ -3,11 +3,8 @@ package admin
 import (
 	"context"
 	"encoding/json"
-	"fmt"
-	"io"
 	"net/http"
 	"strconv"
-	"text/tabwriter"
 	"time"
 
 	"objstore/internal/edge/sigv4"
@@ -53,66 +50,6 @@ type DriveTask struct {
 	AwaitsRestart bool `json:"awaits_restart,omitempty"` // as in DriveInfo
 
 	NodeName string `json:"node_name,omitempty"` // empty from release 0.5 and older
-}
-
-// WriteTable prints the task for people.
-func (t *DriveTask) WriteTable(w io.Writer) error {
-	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	driveState, uncounted := t.State, ""
-	if t.AwaitsRestart {
-		driveState = awaitsRestart
-	}
-	if t.Repair != nil && !t.Repair.Incomplete && (t.AwaitsRestart || t.State == StateMissing) { // the answer of an older node
-		uncounted = uncountedShards
-	}
-	fmt.Fprintf(tw, "drive\t%d of node %s, %s\n", t.Drive, nodeLabel(t.NodeName, t.Node), driveState)
-	if t.Op != "" {
-		state := "done"
-		switch {
-		case t.Running:
-			state = "running"
-		case t.Error != "":
-			state = "failed: " + t.Error
-		}
-		fmt.Fprintf(tw, "%s\t%s\n", t.Op, state)
-		if t.Op != DriveReplace { // formatting checks no shards
-			fmt.Fprintf(tw, "shards\t%d checked, %s, %d unknown (shards already queued for repair are skipped)\n", t.Checked, t.bad(), t.Unknown)
-		}
-	}
-	if t.Repair != nil {
-		fmt.Fprintf(tw, "repair\t%s in the whole cluster%s\n", *t.Repair, uncounted)
-	}
-	if t.Note != "" {
-		fmt.Fprintf(tw, "next\t%s\n", t.Note)
-	}
-	return tw.Flush()
-}
-
-// bad describes the shards that the task found missing or corrupt, and what has become of them.
-func (t *DriveTask) bad() string {
-	switch r := t.Repair; {
-	case t.Bad == 0:
-		return "0 missing or corrupt"
-	case r != nil && r.Known && !r.Incomplete && r.Pending == 0 && r.Lost == 0:
-		return fmt.Sprintf("%d repaired", t.Bad)
-	}
-	return fmt.Sprintf("%d found missing or corrupt and queued for repair", t.Bad)
-}
-
-func (a *api) drive(ctx context.Context, r *http.Request) (any, error) {
-	q := r.URL.Query()
-	id, err := strconv.ParseUint(q.Get("drive"), 10, 32)
-	if err != nil || id == 0 {
-		return nil, oerr.Errorf("admin.drive", oerr.InvalidArgument, "drive: invalid value %q; use the number of a drive", q.Get("drive"))
-	}
-	req := DriveRequest{Op: q.Get("op"), Drive: uint32(id), Path: q.Get("path"), AbandonShards: q.Get("abandon-shards") == "true"}
-	switch {
-	case r.Method == http.MethodGet:
-		req.Op, req.Path = DriveStatus, ""
-	case req.Op != DriveCheck && req.Op != DriveLift && req.Op != DriveReplace && req.Op != DriveFence:
-		return nil, oerr.Errorf("admin.drive", oerr.InvalidArgument, "op: invalid value %q; use %s, %s, %s or %s", req.Op, DriveCheck, DriveLift, DriveReplace, DriveFence)
-	}
-	return a.node.Drive(ctx, req)
 }
 
 // Drive begins what req says, or asks how far it came, and returns at once.

@@ -83,8 +83,8 @@ const (
 // Notice reports whether a healthy cluster can have the finding.
 func (f Finding) Notice() bool { return f.Status == HealthHealthy }
 
-// inHeadline reports whether the finding is a notice that the health line names.
-func (f Finding) inHeadline() bool {
+// InHeadline reports whether the finding is a notice that the health line names.
+func (f Finding) InHeadline() bool {
 	return f.Kind == KindUnneeded || f.Kind == KindUnderprotected || f.Kind == KindRetiring || f.AboutBacklog()
 }
 
@@ -107,7 +107,7 @@ func (f Finding) Warnings() []string {
 	switch {
 	case f.AboutBacklog():
 		return f.Causes
-	case f.inHeadline() || f.Kind == KindDrive || f.Kind == KindDriveFull:
+	case f.InHeadline() || f.Kind == KindDrive || f.Kind == KindDriveFull:
 		return nil
 	case !f.Notice():
 		return f.Causes

@@ -76,7 +76,7 @@ func (i *Info) signs() []sign {
 		{HealthUnknown, "metadata groups without a known leader", leaderless * int(flag(down == 0))},
 		{HealthDegraded, "nodes that do not answer", down},
 		{HealthDegraded, "drives that do not work fully", count(i.Drives, func(d DriveInfo) bool {
-			return d.State != driveRemoved && (!d.AcceptsShards() || d.Refilling)
+			return d.State != StateRemoved && (!d.AcceptsShards() || d.Refilling)
 		})},
 		{HealthDegraded, "stopped metadata replicas", count(i.ReplicaWarnings(), func(w string) bool { return !strings.HasSuffix(w, ": destroyed") })},
 		{HealthDegraded, "metadata groups that lack voters", count(i.Groups, func(g GroupInfo) bool {
@@ -98,4 +98,11 @@ func count[T any](items []T, match func(T) bool) (n int) {
 		}
 	}
 	return n
+}
+
+func flag(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
 }

@@ -2,12 +2,7 @@ package admin
 
 import (
 	"cmp"
-	"fmt"
-	"io"
 	"slices"
-	"strings"
-
-	"objstore/internal/base/cli/terminal"
 )
 
 // UnreadableObjects counts the entries that LostReport.Unreadable would have.
@@ -59,23 +54,4 @@ func mergeUnreadable(all []UnreadableObject) (merged []UnreadableObject) {
 		merged[i].Parts = slices.Compact(merged[i].Parts)
 	}
 	return merged
-}
-
-func (r *LostReport) writeUnreadable(w io.Writer) {
-	if len(r.Unreadable) == 0 {
-		return
-	}
-	if len(r.Objects) > 0 {
-		fmt.Fprintln(w)
-	}
-	fmt.Fprintln(w, "These objects cannot be read until drives return. Abandoning the shards on those drives would destroy them.")
-	fmt.Fprintln(w, "BUCKET\tKEY\tSIZE\tPARTS\tNEEDS DRIVES\tVERSION ID")
-	for _, o := range r.Unreadable {
-		drives := strings.ReplaceAll(strings.Trim(fmt.Sprint(o.Drives), "[]"), " ", ",")
-		if o.Needed < len(o.Drives) {
-			drives = fmt.Sprintf("any %d of %s", o.Needed, drives)
-		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", o.Bucket, terminal.Quote(o.Key), sizeCell(o.UploadID, o.Size),
-			partRanges(o.Parts), drives, cmp.Or(o.describe(), "-"))
-	}
 }

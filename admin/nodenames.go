@@ -1,103 +1,6 @@
 package admin
 
-import (
-	"cmp"
-	"slices"
-	"strconv"
-
-	"objstore/internal/ident"
-	"objstore/internal/oerr"
-)
-
-// nodeNamer is an optional extension of Node. With it, errors and diagnostics give the name of each
-// node that they mention by number.
-type nodeNamer interface {
-	NodeNames() ident.NodeNames
-}
-
-// nodeNames returns nil if the node does not supply names.
-func (a *api) nodeNames() ident.NodeNames {
-	if a.namer == nil {
-		return nil
-	}
-	return a.namer.NodeNames()
-}
-
-// nameNodesInError returns an error of the same kind, with names added to its message.
-func nameNodesInError(names ident.NodeNames, err error) error {
-	message := oerr.Message(err)
-	if named := names.Annotate(message); named != message {
-		return oerr.Errorf("admin", oerr.KindOf(err), "%s", named)
-	}
-	return err
-}
-
-// nameNodesInAnswer adds names to the answers that do not list the nodes, so that a client could not
-// look them up. It does not change the original, which the node may share between calls.
-func nameNodesInAnswer(names ident.NodeNames, answer any) any {
-	switch v := answer.(type) {
-	case DriveTask:
-		v.NodeName = cmp.Or(v.NodeName, names[ident.Node(v.Node)])
-		v.Error = names.Annotate(v.Error)
-		return v
-	case Rebalance:
-		v.Summary = names.Annotate(v.Summary)
-		v.NextAction = names.Annotate(v.NextAction)
-		v.Holds = nameNodesInTexts(names, v.Holds)
-		v.Reencoding = nameNodesInReencoding(names, v.Reencoding)
-		return v
-	case Profiles:
-		v.Reencoding = nameNodesInReencoding(names, v.Reencoding)
-		return v
-	case KMSStatus:
-		v.Problems = nameNodesInTexts(names, v.Problems)
-		return v
-	case LostReport:
-		v.Unanswered = nameNodesInGroups(names, v.Unanswered)
-		return v
-	case BucketList:
-		v.Unanswered = nameNodesInGroups(names, v.Unanswered)
-		return v
-	case BacklogList:
-		v.Unanswered = nameNodesInGroups(names, v.Unanswered)
-		return v
-	}
-	return answer
-}
-
-func nameNodesInTexts(names ident.NodeNames, texts []string) []string {
-	texts = slices.Clone(texts)
-	for i, text := range texts {
-		texts[i] = names.Annotate(text)
-	}
-	return texts
-}
-
-func nameNodesInGroups(names ident.NodeNames, groups []UnansweredGroup) []UnansweredGroup {
-	groups = slices.Clone(groups)
-	for i, g := range groups {
-		groups[i].Error = names.Annotate(g.Error)
-	}
-	return groups
-}
-
-func nameNodesInReencoding(names ident.NodeNames, r *Reencoding) *Reencoding {
-	if r == nil {
-		return nil
-	}
-	named := *r
-	named.Holds = nameNodesInTexts(names, r.Holds)
-	return &named
-}
-
-func nameNodesInSummary(names ident.NodeNames, s RecoverySummary) *RecoverySummary {
-	s.KeyProblems = nameNodesInTexts(names, s.KeyProblems)
-	s.Unchecked = slices.Clone(s.Unchecked)
-	for i, u := range s.Unchecked {
-		s.Unchecked[i].Error = names.Annotate(u.Error)
-	}
-	return &s
-}
+import "objstore/internal/ident"
 
 // The next reports list the nodes, so their tables add the names, whichever release has answered.
 
@@ -110,23 +13,11 @@ func (i *Info) NodeNames() ident.NodeNames {
 	return names
 }
 
-func (t *Traffic) nodeNames() ident.NodeNames {
-	names := ident.NodeNames{}
-	for _, n := range t.Nodes {
-		names[ident.Node(n.Node)] = n.Name
-	}
-	return names
-}
-
-func (u *Upgrade) nodeNames() ident.NodeNames {
+// NodeNames returns the names of the members by their numbers.
+func (u *Upgrade) NodeNames() ident.NodeNames {
 	names := ident.NodeNames{}
 	for _, n := range u.Nodes {
 		names[ident.Node(n.ID)] = n.Name
 	}
 	return names
-}
-
-// nodeLabel returns a node's name as a table cell, or its number if the name is unknown.
-func nodeLabel(name string, id uint32) string {
-	return tableCell(cmp.Or(name, strconv.FormatUint(uint64(id), 10)))
 }

@@ -1,6 +1,12 @@
 package admin
 
-import "time"
+import (
+	"fmt"
+	"time"
+
+	"objstore/admin/internal/display"
+	"objstore/internal/base/plural"
+)
 
 // RebalanceState says whether data is moving.
 type RebalanceState string
@@ -121,4 +127,16 @@ func (r *Rebalance) RemainingMoves() int {
 		n += m.Started + m.Queued
 	}
 	return n
+}
+
+// Progress describes in one line how much has moved, how much is left, the rate and the ETA.
+func (r *Rebalance) Progress(movedBytes uint64) string {
+	text := fmt.Sprintf("%s of %s, %s left", display.Size(movedBytes), display.Size(movedBytes+r.RemainingBytes), plural.Count(r.RemainingMoves(), "move"))
+	if r.BytesPerSecond >= 1 {
+		text += fmt.Sprintf(", %s/s", display.Size(uint64(r.BytesPerSecond)))
+	}
+	if r.ETASeconds > 0 {
+		text += ", ETA " + display.ETA(r.ETASeconds).String()
+	}
+	return text
 }

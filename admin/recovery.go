@@ -1,29 +1,17 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"io"
-	"sync"
+	"slices"
 	"time"
 
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
 )
-
-// Recoverer is an optional extension of Node. It serves the routes under /v1/recovery.
-type Recoverer interface {
-	// RecoveryStatus describes the last disaster recovery.
-	RecoveryStatus(ctx context.Context) (RecoveryStatus, error)
-	// RecoveryReport compares all metadata with the drives, relinks records to re-encoded shards, and adds the drives with
-	// misplaced shards to the map. It calls the observer from one goroutine.
-	// Without an open recovery, the error is PreconditionFailed.
-	RecoveryReport(ctx context.Context, o RecoveryObserver) (RecoverySummary, error)
-	// FinishRecovery repeats the comparison without changing anything. It ends the recovery if the summary has no Blockers and
-	// confirm equals its Confirm. Otherwise the summary says that the recovery is still open.
-	FinishRecovery(ctx context.Context, confirm string, o RecoveryObserver) (RecoverySummary, error)
-}
 
 // RecoveryObserver follows a comparison. An error from Finding stops it.
 type RecoveryObserver struct {
@@ -132,50 +120,12 @@ type RecoverySummary struct {
 	Confirm   string      `json:"confirm,omitempty"` // names what finishing deletes; empty if there are blockers
 }
 
-// recoveryEvent is one line of a comparison's stream. It has one field. The last line is a summary or an error.
-type recoveryEvent struct {
+// RecoveryEvent is one line of a comparison's stream. It has one field. The last line is a summary or an error.
+type RecoveryEvent struct {
 	Finding  *RecoveryFinding  `json:"finding,omitempty"`
 	Progress *RecoveryProgress `json:"progress,omitempty"`
 	Summary  *RecoverySummary  `json:"summary,omitempty"`
 	Error    *Error            `json:"error,omitempty"`
-}
-
-// streamComparison writes the events of run. It repeats the progress every second, so the client can tell slow from dead.
-func (a *api) streamComparison(w io.Writer, run func(RecoveryObserver) (RecoverySummary, error)) error {
-	var mu sync.Mutex // guards the encoder and at
-	var at RecoveryProgress
-	encoder := json.NewEncoder(w)
-	send := func(e recoveryEvent) error {
-		mu.Lock()
-		defer mu.Unlock()
-		return encoder.Encode(e)
-	}
-	var reporter sync.WaitGroup
-	done := make(chan struct{})
-	reporter.Go(func() {
-		for ticks := time.Tick(time.Second); ; {
-			select {
-			case <-done:
-				return
-			case <-ticks:
-				_ = send(recoveryEvent{Progress: &at}) // a broken connection ends the request's context
-			}
-		}
-	})
-	summary, err := run(RecoveryObserver{
-		Finding: func(f RecoveryFinding) error { return send(recoveryEvent{Finding: &f}) },
-		Progress: func(p RecoveryProgress) {
-			mu.Lock()
-			defer mu.Unlock()
-			at = p
-		},
-	})
-	close(done)
-	reporter.Wait()
-	if err != nil {
-		return send(recoveryEvent{Error: &Error{Kind: oerr.KindOf(err).String(), Message: a.nodeNames().Annotate(oerr.Message(err))}})
-	}
-	return send(recoveryEvent{Summary: nameNodesInSummary(a.nodeNames(), summary)})
 }
 
 // RecoveryStatus describes the last disaster recovery.
@@ -201,7 +151,7 @@ func (c *Client) comparison(ctx context.Context, path, query string, o RecoveryO
 	}
 	defer body.Close()
 	for decoder := json.NewDecoder(body); err == nil; {
-		var e recoveryEvent
+		var e RecoveryEvent
 		switch err = decoder.Decode(&e); {
 		case err != nil:
 			if errors.Is(err, io.EOF) {
@@ -219,4 +169,11 @@ func (c *Client) comparison(ctx context.Context, path, query string, o RecoveryO
 		}
 	}
 	return RecoverySummary{}, err
+}
+
+// SortFindings orders findings by kind, bucket, key and part.
+func SortFindings(list []RecoveryFinding) {
+	slices.SortFunc(list, func(a, b RecoveryFinding) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Bucket, b.Bucket), cmp.Compare(a.Key, b.Key), cmp.Compare(a.Part, b.Part), cmp.Compare(a.Blob, b.Blob))
+	})
 }

@@ -3,18 +3,10 @@ package admin
 import (
 	"context"
 	"fmt"
-	"io"
-	"net/http"
 	"net/url"
-	"strings"
-	"text/tabwriter"
-)
 
-// RetirementPlanner is an optional extension of Node.
-type RetirementPlanner interface {
-	// RetirementPlan previews LayoutRetireProfile, and refuses what that would refuse.
-	RetirementPlan(ctx context.Context, profile string) (RetirementPlan, error)
-}
+	"objstore/admin/internal/display"
+)
 
 // RetirementPlan says what the retirement of an erasure profile would do. Sizes are estimates.
 type RetirementPlan struct {
@@ -31,22 +23,6 @@ type RetirementPlan struct {
 	UsableAfter *UsableSpace `json:"usable_after,omitempty"`
 }
 
-// WriteTable prints the sizes, the resulting protection and the warnings.
-func (p *RetirementPlan) WriteTable(w io.Writer) error {
-	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(tw, "The data of profile %s would be re-encoded to %s. This command has changed nothing.\n\n", p.Profile, p.Target)
-	if p.Known {
-		fmt.Fprintf(tw, "data\t%s\nspace needed\t%s\nspace released\t%s\n", size(p.Bytes), size(p.NeededBytes), size(p.ReleasedBytes))
-	} else {
-		fmt.Fprintln(tw, "data\tnot counted yet; run the command again later")
-	}
-	fmt.Fprintf(tw, "\nAfterwards:\n%s%s\n", p.UsableAfter.line("Usable space"), strings.Join(p.Survives, "\n"))
-	for _, warning := range p.Warnings {
-		fmt.Fprintf(tw, "Warning: %s\n", warning)
-	}
-	return tw.Flush()
-}
-
 // Reencoding is the progress of all retirements of profiles. Sizes exclude parity.
 type Reencoding struct {
 	DoneBytes      uint64   `json:"done_bytes"` // a new metadata leader lowers it
@@ -60,21 +36,13 @@ type Reencoding struct {
 // Progress describes in one line how much is done, how much is left, the rate and the ETA.
 func (r *Reencoding) Progress() string {
 	if !r.Known {
-		return size(r.DoneBytes) + " re-encoded, the rest is not counted yet"
+		return display.Size(r.DoneBytes) + " re-encoded, the rest is not counted yet"
 	}
-	text := fmt.Sprintf("%s re-encoded, %s left", size(r.DoneBytes), size(r.RemainingBytes))
+	text := fmt.Sprintf("%s re-encoded, %s left", display.Size(r.DoneBytes), display.Size(r.RemainingBytes))
 	if r.BytesPerSecond >= 1 && r.RemainingBytes > 0 {
-		text += fmt.Sprintf(", %s/s, ETA %s", size(uint64(r.BytesPerSecond)), eta(float64(r.RemainingBytes)/r.BytesPerSecond))
+		text += fmt.Sprintf(", %s/s, ETA %s", display.Size(uint64(r.BytesPerSecond)), display.ETA(float64(r.RemainingBytes)/r.BytesPerSecond))
 	}
 	return text
-}
-
-func (a *api) retirementPlanRoute() route {
-	planner, served := a.node.(RetirementPlanner)
-	plan := func(ctx context.Context, r *http.Request) (any, error) {
-		return planner.RetirementPlan(ctx, r.URL.Query().Get("retire"))
-	}
-	return route{"GET /v1/profiles/plan", "admin:GetRebalance", unlogged, served, reserving(pageBytes, a.reply(plan))}
 }
 
 // RetirementPlan returns what the retirement of a profile, such as "4+2", would do. It changes nothing.

@@ -1,12 +1,6 @@
 package admin
 
-import (
-	"cmp"
-	"fmt"
-	"io"
-	"slices"
-	"strings"
-)
+import "slices"
 
 // S3RDMALink says how a port reaches clients, and whether it has been seen to move bytes.
 type S3RDMALink struct {
@@ -48,42 +42,3 @@ const (
 func (p S3RDMAPort) FailedSelfTest() bool {
 	return p.Link != nil && slices.ContainsFunc(p.Link.SelfTests, func(t S3RDMASelfTest) bool { return t.Result == SelfTestFailed })
 }
-
-func (e emitter) s3RDMASelfTests(port string, tests []S3RDMASelfTest) {
-	for _, t := range tests {
-		l := []string{"port", port, "transport", t.Transport}
-		e.gauge("s3_rdma_self_test_failed", "1 while the port declines the transport because its last self-test failed.", flag(t.Result == SelfTestFailed), l...)
-		e.counter("s3_rdma_self_test_failures_total", "Self-tests that failed, retries included.", float64(t.Failures), l...)
-	}
-}
-
-// writeS3RDMALinks prints a table of self-tests and one of source addresses.
-func (i *Info) writeS3RDMALinks(w io.Writer) {
-	var tests, sources strings.Builder
-	for _, n := range i.S3RDMA {
-		for _, p := range n.Ports {
-			if p.Link == nil {
-				continue
-			}
-			for _, t := range p.Link.SelfTests {
-				fmt.Fprintf(&tests, "%s\t%s\t%s\t%s\t%d\t%s\n", t.Result, i.nodeName(n.Node), p.Name, t.Transport, t.Failures, tableCell(t.Reason))
-			}
-			for _, s := range p.Link.Sources {
-				link := p.Link.Layer + " " + s.Interface
-				if p.Link.LID != 0 {
-					link = fmt.Sprintf("%s LID %d P_Key 0x%04x", p.Link.Layer, p.Link.LID, p.Link.PKey)
-				}
-				fmt.Fprintf(&sources, "%s\t%s\t%s\t%s\t%d\t%d\t%s\n", s.Address, i.nodeName(n.Node), p.Name, tableCell(link), s.TrafficClass, s.ServiceLevel, tableCell(s.Warning))
-			}
-		}
-	}
-	if tests.Len() > 0 {
-		fmt.Fprint(w, "\nS3 RDMA SELF-TEST\tNODE\tPORT\tTRANSPORT\tFAILURES\tREASON\n", tests.String())
-	}
-	if sources.Len() > 0 {
-		fmt.Fprint(w, "\nS3 RDMA SOURCE\tNODE\tPORT\tLINK\tTRAFFIC CLASS\tSERVICE LEVEL\tWARNING\n", sources.String())
-	}
-}
-
-// tableCell puts text on one line without tabs.
-func tableCell(text string) string { return cmp.Or(strings.Join(strings.Fields(text), " "), "-") }

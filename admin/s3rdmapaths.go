@@ -2,7 +2,6 @@ package admin
 
 import (
 	"fmt"
-	"io"
 	"strings"
 )
 
@@ -31,42 +30,16 @@ func (p S3RDMAPort) PathFault() string {
 	case p.Paths.Silent:
 		return "reaches no client"
 	case p.Paths.Broken > 0:
-		return "does not reach " + p.Paths.nameClients()
+		return "does not reach " + p.Paths.NameClients()
 	}
 	return ""
 }
 
-func (p *S3RDMAPaths) nameClients() string {
+// NameClients lists the clients that the port does not reach, such as "client 10.0.0.7 and 2 more".
+func (p *S3RDMAPaths) NameClients() string {
 	text := "client " + strings.Join(p.Clients, ", ")
 	if more := p.Broken - len(p.Clients); more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
 	return text
-}
-
-func (e emitter) s3RDMAPaths(port S3RDMAPort) {
-	p, l := *port.Paths, []string{"port", port.Name}
-	if !port.Up { // s3_rdma_port_up reports that
-		p.Silent, p.Broken = false, 0
-	}
-	e.gauge("s3_rdma_port_silent", "1 while no client answers on the port, and other nodes or ports show that the clients are not to blame.", flag(p.Silent), l...)
-	e.gauge("s3_rdma_port_broken_paths", "Clients that answer on another port, but not on this one.", float64(p.Broken), l...)
-	e.counter("s3_rdma_port_no_answer_total", "Batches, path tests and address lookups that got no answer on the port.", float64(p.NoAnswers), l...)
-	e.counter("s3_rdma_port_bytes_total", "Body bytes that the port moved to and from clients.", float64(p.Bytes), l...)
-}
-
-// writeS3RDMAPaths prints a line for each port that does not reach its clients.
-func (i *Info) writeS3RDMAPaths(w io.Writer) {
-	for _, n := range i.S3RDMA {
-		for _, p := range n.Ports {
-			fault := p.PathFault()
-			if fault == "" {
-				continue
-			}
-			if p.Paths.Silent && p.Paths.Broken > 0 {
-				fault += "; another port reaches " + p.Paths.nameClients()
-			}
-			fmt.Fprintf(w, "port %s of node %s %s\n", p.Name, i.nodeName(n.Node), fault)
-		}
-	}
 }

@@ -2,27 +2,10 @@ package admin
 
 import (
 	"context"
-	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
-
-	"objstore/internal/oerr"
 )
-
-// Scaler is an optional extension of Node. It shows and changes where data belongs. Below format level 2 every method
-// returns PreconditionFailed.
-type Scaler interface {
-	// Rebalance reports the moves that are under way or due.
-	Rebalance(ctx context.Context) (Rebalance, error)
-	// RebalancePlan reports what would move if the selection, which may be empty, were drained. It changes nothing.
-	RebalancePlan(ctx context.Context, drain Selection) (RebalancePlan, error)
-	// Profiles reports the erasure profiles in use.
-	Profiles(ctx context.Context) (Profiles, error)
-	// ChangeLayout makes a change and returns before any data has moved. Every change may be repeated. An unsafe
-	// change is refused with PreconditionFailed.
-	ChangeLayout(ctx context.Context, req LayoutRequest) (LayoutChange, error)
-}
 
 // The operations of a LayoutRequest.
 const (
@@ -100,48 +83,8 @@ func (r *LayoutRequest) query() url.Values {
 	return q
 }
 
-func parseLayoutRequest(q url.Values) (LayoutRequest, error) {
-	list := func(name string) []string {
-		return strings.FieldsFunc(q.Get(name), func(r rune) bool { return r == ',' })
-	}
-	req := LayoutRequest{Op: q.Get("op"), Profile: q.Get("profile"), AllNodes: q.Get("all") == "true", AbandonShards: q.Get("abandon-shards") == "true"}
-	req.Nodes, req.AllowUnreadable = list("nodes"), q.Get("allow-unreadable") == "true"
-	for _, text := range list("drives") {
-		id, err := strconv.ParseUint(text, 10, 32)
-		if err != nil {
-			return req, oerr.Errorf("admin.layout", oerr.InvalidArgument, "drives: invalid value %q; use the number of a drive", text)
-		}
-		req.Drives = append(req.Drives, uint32(id))
-	}
-	return req, nil
-}
-
 // signedQuery encodes q in the canonical form of a signature.
 func signedQuery(q url.Values) string { return strings.ReplaceAll(q.Encode(), "+", "%20") }
-
-func (a *api) rebalance(ctx context.Context, _ *http.Request) (any, error) {
-	return a.scaler.Rebalance(ctx)
-}
-
-func (a *api) erasureProfiles(ctx context.Context, _ *http.Request) (any, error) {
-	return a.scaler.Profiles(ctx)
-}
-
-func (a *api) rebalancePlan(ctx context.Context, r *http.Request) (any, error) {
-	req, err := parseLayoutRequest(r.URL.Query())
-	if err != nil {
-		return nil, err
-	}
-	return a.scaler.RebalancePlan(ctx, req.Selection)
-}
-
-func (a *api) changeLayout(ctx context.Context, r *http.Request) (any, error) {
-	req, err := parseLayoutRequest(r.URL.Query())
-	if err != nil {
-		return nil, err
-	}
-	return a.scaler.ChangeLayout(ctx, req)
-}
 
 // Rebalance returns the moves that are under way or due.
 func (c *Client) Rebalance(ctx context.Context) (Rebalance, error) {

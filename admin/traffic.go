@@ -1,22 +1,9 @@
 package admin
 
 import (
-	"cmp"
 	"context"
-	"net/http"
-	"slices"
-	"strconv"
 	"time"
-
-	"objstore/internal/oerr"
 )
-
-// TrafficReporter is an optional extension of Node. It serves GET /v1/traffic.
-type TrafficReporter interface {
-	// Traffic asks every node for its recent traffic. A node that does not answer in time has an Error. Callers may share
-	// the result, and must not change it.
-	Traffic(ctx context.Context) (Traffic, error)
-}
 
 // Traffic is what the cluster has moved in the last few minutes.
 type Traffic struct {
@@ -82,23 +69,6 @@ type ReasonCount struct {
 	Reason string `json:"reason"`
 	Total  uint64 `json:"total"`  // never 0
 	Recent uint64 `json:"recent"` // in the period that Traffic.Samples covers
-}
-
-func (a *api) traffic(ctx context.Context, r *http.Request) (any, error) {
-	const op = "admin.traffic"
-	value := cmp.Or(r.URL.Query().Get("peers"), "true")
-	peers, err := strconv.ParseBool(value)
-	if err != nil {
-		return nil, oerr.Errorf(op, oerr.InvalidArgument, "peers: invalid value %q; use true or false", value)
-	}
-	t, err := a.reporter.Traffic(ctx)
-	if !peers {
-		t.Nodes = slices.Clone(t.Nodes)
-		for i := range t.Nodes {
-			t.Nodes[i].Peers = nil
-		}
-	}
-	return t, err
 }
 
 // Traffic returns the cluster's recent traffic.

@@ -4,13 +4,9 @@ import (
 	"net/http"
 
 	"objstore/internal/edge/sigv4"
-	"objstore/internal/oerr"
 )
 
 // NewTransportClient returns a client that sends its requests through transport. endpoint has the form http[s]://HOST[:PORT].
 func NewTransportClient(transport http.RoundTripper, endpoint, accessKey, secretKey, region string) *Client {
 	return &Client{endpoints: []string{endpoint}, signer: sigv4.New(accessKey, secretKey, region, Service), http: &http.Client{Transport: transport}}
 }
-
-// HTTPStatus returns the status with which the admin API reports an error.
-func HTTPStatus(err error) int { return statusOf(oerr.KindOf(err)) }

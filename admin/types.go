@@ -1,6 +1,22 @@
 package admin
 
-import "time"
+import (
+	"fmt"
+	"time"
+
+	"objstore/admin/internal/display"
+)
+
+// String is for people.
+func (r RepairInfo) String() string {
+	known := ""
+	if !r.Known {
+		known = " (incomplete: a metadata group did not answer)"
+	} else if r.Incomplete {
+		known = display.UncountedShards
+	}
+	return fmt.Sprintf("%d pending, %d lost%s", r.Pending, r.Lost, known)
+}
 
 // Node states as Info has them. Unknown is not dead: nobody has heard either way.
 const (

@@ -3,6 +3,7 @@ package admin
 import (
 	"fmt"
 
+	"objstore/admin/internal/display"
 	"objstore/internal/base/plural"
 )
 
@@ -20,17 +21,9 @@ func (u *UsableSpace) String() string {
 	if u == nil {
 		return ""
 	}
-	text := fmt.Sprintf("%s free for objects, limited by drive %d (%s)", size(u.Bytes), u.LimitedBy.Drive, u.LimitedBy.Node)
+	text := fmt.Sprintf("%s free for objects, limited by drive %d (%s)", display.Size(u.Bytes), u.LimitedBy.Drive, u.LimitedBy.Node)
 	if u.UnmeasuredDrives > 0 {
 		text += ", not counting " + plural.Count(u.UnmeasuredDrives, "unavailable drive")
 	}
 	return text
-}
-
-// line returns the space as a sentence on a line of its own, or "" for nil.
-func (u *UsableSpace) line(label string) string {
-	if u == nil {
-		return ""
-	}
-	return fmt.Sprintf("%s: %s.\n", label, u)
 }

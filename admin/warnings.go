@@ -1,13 +1,5 @@
 package admin
 
-import (
-	"cmp"
-	"maps"
-	"slices"
-	"strings"
-	"time"
-)
-
 // The kinds of notice that announce a later failure. The metric objstore_cluster_warnings counts each.
 const (
 	KindCertificate    FindingKind = "certificate_expiring" // a certificate is near its end, or past it
@@ -18,48 +10,3 @@ const (
 	KindStartFile      FindingKind = "start_would_fail"     // a key or certificate file would fail a node's next start
 	KindNodeKeysDiffer FindingKind = "node_keys_differ"     // nodes seal their drives with different keys
 )
-
-func (e emitter) warnings(counts map[FindingKind]int) {
-	const help = "Warnings in admin info that announce a later failure. Only the leader of group 0 exports it."
-	for _, kind := range []FindingKind{KindCertificate, KindBackup, KindBackupFailed, KindBackupRoom,
-		KindSettingsDiffer, KindStartFile, KindNodeKeysDiffer} {
-		e.gauge("cluster_warnings", help, float64(counts[kind]), "kind", string(kind))
-	}
-}
-
-func unixSeconds(t time.Time) float64 {
-	if t.IsZero() {
-		return 0
-	}
-	return float64(t.Unix())
-}
-
-// writeRecoveryRows prints what a restart or a recovery depends on. row omits an empty text.
-func (i *Info) writeRecoveryRows(row func(label, text string)) {
-	row("node key", i.nodeKeyText())
-	if !i.LastBackup.IsZero() {
-		row("last backup", ago(i.Time.Sub(i.LastBackup))+" ago, at "+i.LastBackup.UTC().Format(time.DateTime)+" UTC")
-	}
-}
-
-// nodeKeyText returns a bare ID only if every node has confirmed it, because the operator then
-// deletes the previous key.
-func (i *Info) nodeKeyText() string {
-	const unknown = "none reported"
-	nodes := map[string][]string{}
-	for _, n := range i.Nodes {
-		id := cmp.Or(n.NodeKeyID, unknown)
-		nodes[id] = append(nodes[id], n.Name)
-	}
-	if len(nodes[unknown]) == len(i.Nodes) {
-		return ""
-	}
-	parts := slices.Sorted(maps.Keys(nodes))
-	if len(parts) == 1 {
-		return parts[0]
-	}
-	for n, id := range parts {
-		parts[n] = id + " on " + enumerate("node", nodes[id])
-	}
-	return strings.Join(parts, "; ")
-}

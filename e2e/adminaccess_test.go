@@ -17,6 +17,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 
 	"objstore/admin"
+	adminserver "objstore/admin/server"
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
@@ -122,7 +123,7 @@ func checkEveryAdminRoute(o operator) {
 	allow("others", "Action", "s3:GetObject")
 	keys := map[string]admin.Key{"no rights": o.newKey("user add nobody", "nobody has no rights yet"), "only that action": o.newKey("user add only --policy only"),
 		"all other actions": o.newKey("user add others --policy others"), "anonymous": {}}
-	for _, route := range admin.Routes() {
+	for _, route := range adminserver.Routes() {
 		allow("only", "Action", route.Action)
 		allow("others", "NotAction", route.Action)
 		method, path, _ := strings.Cut(route.Pattern, " ")

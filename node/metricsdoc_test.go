@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"objstore/admin"
+	"objstore/admin/metrics"
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/internal/base/medianclock"
@@ -91,7 +92,7 @@ func sectionOf(t *testing.T, metric string) string {
 // once, and those that pfc-check writes to a file.
 func everyMetric(t *testing.T) string {
 	registry := &listingRegistry{Registry: prometheus.NewRegistry()}
-	m, err := admin.NewMetrics(registry, false)
+	m, err := metrics.New(registry, false)
 	must(t, err)
 	declareSeries(m)
 	m.Fallback("a", 1)
@@ -148,8 +149,8 @@ func (r *listingRegistry) Register(c prometheus.Collector) error {
 }
 
 // everySource fills in all sources. Only names that come from data need to be given here.
-func everySource() admin.Sources {
-	s := filled[admin.Sources]()
+func everySource() metrics.Sources {
+	s := filled[metrics.Sources]()
 	between, _ := s.RDMA()
 	between.Rails[0].Counters = rdmasetup.RailInfo(rdma.RailStats{}, 0).Counters
 	s.RDMA = func() (admin.RDMAInfo, bool) { return between, true }
@@ -159,7 +160,7 @@ func everySource() admin.Sources {
 			yield(fabric.Count{Metric: k.Metric}, 1)
 		}
 	}
-	s.Fabric = func() admin.FabricStats { return counters }
+	s.Fabric = func() metrics.FabricStats { return counters }
 	return s
 }
 

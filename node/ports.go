@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
-	"objstore/admin"
+	"objstore/admin/metrics"
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/internal/base/dnscache"
@@ -36,7 +36,7 @@ type ports struct {
 	buffers    s3rdma.Buffers
 	openFiles  int // the process's limit
 	registry   *prometheus.Registry
-	metrics    *admin.Metrics
+	metrics    *metrics.Metrics
 	audit      *auditlog.Log
 	rdmaLog    nodereport.Log
 	masterKeys kms.Backend  // nil if none is configured
@@ -53,7 +53,7 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 	}
 	o := &ports{openFiles: int(min(limit.Cur, 1<<30)), registry: prometheus.NewRegistry(), names: dnscache.New(lookupPatience)}
 	var err error
-	if o.metrics, err = admin.NewMetrics(o.registry, cfg.Settings.AdminRuntime); err != nil {
+	if o.metrics, err = metrics.New(o.registry, cfg.Settings.AdminRuntime); err != nil {
 		return nil, err
 	}
 	declareSeries(o.metrics)

@@ -3,7 +3,7 @@ package node
 import (
 	"net/http"
 
-	"objstore/admin"
+	"objstore/admin/metrics"
 	"objstore/s3/rdma"
 	"objstore/s3/rdma/mover"
 )
@@ -11,7 +11,7 @@ import (
 // declareSeries exports the counters of rare events before their first event, so that the dashboard and the alerts in
 // deploy/ see that one too. S3 operations that are not listed here appear with their first request.
 // Cluster events must not be declared: the alert ObjstoreClockOff fires when its series appears.
-func declareSeries(m *admin.Metrics) {
+func declareSeries(m *metrics.Metrics) {
 	for _, op := range []string{"GetObject", "BatchGetObjects", "HeadObject", "PutObject", "UploadPart", "CompleteMultipartUpload", "DeleteObject", "ListObjectsV2"} {
 		for _, code := range []int{http.StatusInternalServerError, http.StatusServiceUnavailable} {
 			m.DeclareS3(op, code)

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/admin/metrics"
+	"objstore/admin/server"
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/iam"
@@ -66,31 +68,31 @@ type adminAPI struct {
 	speedTester
 	fabricChecker
 	backupWriter
-	admin.Recoverer
-	admin.TrafficReporter
-	admin.NodeReporter
-	admin.KeyManager
-	admin.BucketKeyAbandoner
-	admin.KeyRotator
-	admin.TargetManager
+	server.Recoverer
+	server.TrafficReporter
+	server.NodeReporter
+	server.KeyManager
+	server.BucketKeyAbandoner
+	server.KeyRotator
+	server.TargetManager
 	backlogManager
 }
 
 // The admin API looks for these at run time.
 var _ interface {
-	admin.LostLister
-	admin.Scaler
+	server.LostLister
+	server.Scaler
 } = adminAPI{}
 
 // backupWriter also records the backups that clients have saved.
 type backupWriter interface {
-	admin.BackupWriter
+	server.BackupWriter
 	RecordBackup(ctx context.Context, began time.Time) error
 	ReportBackup(ctx context.Context, report admin.BackupReport) error
 }
 
 type backlogManager interface {
-	admin.BacklogManager
+	server.BacklogManager
 	UserID(ctx context.Context, name string) (string, error)
 	RulesOf(ctx context.Context, userID string) admin.UserRules
 }
@@ -188,7 +190,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	v.masterKeys.Serve(handle)
 	membership.NewAdmitter(s.member, s.group0, v.control.CanReplace, s.hosts.Clock().Now).Serve(handle)
 
-	return v, admin.Sources{Node: self.Name, Version: cfg.Version, Drives: s.drives.Stats, Groups: s.hosts.GroupStats, Hosts: s.hosts.HostStats,
+	return v, metrics.Sources{Node: self.Name, Version: cfg.Version, Drives: s.drives.Stats, Groups: s.hosts.GroupStats, Hosts: s.hosts.HostStats,
 		Cluster: v.control.ClusterStats, Repair: v.control.RepairStats, Memory: s.transport.PoolStats, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Stats,
 		Fabric: v.fabric.Stats, Health: v.control.HealthStats, Certificates: v.preflight.Expiries}.Register(ports.registry)
 }

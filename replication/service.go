@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"net/http"
 
-	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/iam"
@@ -103,7 +103,7 @@ func (s *Service) LogChanged(g ident.Group, bucket ident.ID) { s.scanner.LogChan
 func (s *Service) Facts() []Fact { return s.scanner.Facts() }
 
 // Targets returns the part of the admin API that manages targets.
-func (s *Service) Targets() admin.TargetManager { return s.targets }
+func (s *Service) Targets() server.TargetManager { return s.targets }
 
 // Prober returns the check that a replication rule must pass before it is stored.
 func (s *Service) Prober() s3.ReplicationProber { return s.replicator }

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
@@ -23,7 +24,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // many is one node of a cluster of many, two of which have the same name; each answers with its number.
 type many struct {
-	admin.Node
+	server.Node
 	nodes int
 }
 
@@ -41,7 +42,7 @@ func (m many) Check(_ context.Context, node uint32, q fabric.Question) (fabric.A
 }
 
 func TestEveryNodeOfALargeClusterIsReachedByItsName(t *testing.T) {
-	h, err := admin.New(admin.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(*http.Request) error { return nil }}, many{nodes: 60})
+	h, err := server.New(server.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(*http.Request) error { return nil }}, many{nodes: 60})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/cmd/objstore/devcluster"
 	"objstore/internal/base/cli/shellword"
 	"objstore/internal/base/parse"
@@ -102,9 +103,9 @@ func runAdminInfo(ctx context.Context, e env, o *adminOptions, verbose bool) err
 		info.Health.NextAction = strings.TrimSpace("Run: " + command + "\n" + info.RebuildAdvice())
 	}
 	if verbose && !o.json {
-		return info.WriteVerbose(e.out)
+		return table.VerboseInfo(e.out, &info)
 	}
-	return show(e.out, o.json, &info)
+	return show(e.out, o.json, table.Info, &info)
 }
 
 // startsWithNodeDown reports whether the first thing to resolve is a node that no other reaches.
@@ -166,13 +167,13 @@ func runAdminObject(ctx context.Context, e env, o *adminOptions, name, versionID
 	if err != nil {
 		return err
 	}
-	return show(e.out, o.json, &report)
+	return show(e.out, o.json, table.ObjectReport, &report)
 }
 
 // show prints v for people or for programs.
-func show(w io.Writer, asJSON bool, v interface{ WriteTable(io.Writer) error }) error {
+func show[T any](w io.Writer, asJSON bool, write func(io.Writer, T) error, v T) error {
 	if !asJSON {
-		return v.WriteTable(w)
+		return write(w, v)
 	}
 	return writeJSON(w, v)
 }

@@ -99,8 +99,8 @@ func (d accessCommand) execute(ctx context.Context, s *session, args []string) (
 }
 
 // show prints v for people or for programs.
-func (s *session) show(v interface{ WriteTable(io.Writer) error }) error {
-	return show(s.out, s.options.json, v)
+func (s *session) show[T any](write func(io.Writer, T) error, v T) error {
+	return show(s.out, s.options.json, write, v)
 }
 
 // report prints the result of a change that returns no document.

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/admin/watch"
 	"objstore/internal/base/parse"
 	"objstore/internal/base/plural"
@@ -97,7 +98,7 @@ func runBacklogStatus(ctx context.Context, s *session, q admin.BacklogQuery) err
 	default:
 		return s.report("Bucket %s has no %s rule.", q.Bucket, q.Kind)
 	}
-	if err := s.show(&list); err != nil || len(list.Unanswered) == 0 {
+	if err := s.show(table.BacklogList, &list); err != nil || len(list.Unanswered) == 0 {
 		return err
 	}
 	return &exitError{exitAbsent, errors.New("some backlogs are unknown; check objstore admin info")}
@@ -173,7 +174,7 @@ A long list ends with the value to pass to --after. The exit status is 0 whether
 				}
 				list.Failures, list.Next = append(list.Failures, page.Failures...), page.Next
 			}
-			return s.show(&list)
+			return s.show(table.ReplicationFailures, &list)
 		})}
 }
 
@@ -211,7 +212,7 @@ func replicationChangeCommand(op admin.ReplicationOp, short, long string) access
 			if err != nil {
 				return err
 			}
-			if err := s.show(&backlog); err != nil || op != admin.ReplicationResume || backlog.PausedBy == "" {
+			if err := s.show(table.Backlog, &backlog); err != nil || op != admin.ReplicationResume || backlog.PausedBy == "" {
 				return err
 			}
 			return &exitError{exitWaitPaused, errors.New("nothing is copied, because replication is still paused")}

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/internal/config"
 	"objstore/internal/oerr"
 )
@@ -19,7 +20,7 @@ const foreignText = "a\x1b[2J\nforged\tb"
 // backlogNode answers according to the bucket's name. Its lists have two pages.
 type backlogNode struct {
 	fakeNode
-	admin.BacklogManager
+	server.BacklogManager
 }
 
 func (backlogNode) Backlogs(_ context.Context, q admin.BacklogQuery) (list admin.BacklogList, _ error) {
@@ -56,7 +57,7 @@ func (backlogNode) ChangeReplication(_ context.Context, bucket string, _ admin.R
 }
 
 func TestBacklogCommandsHaveTheirExitStatusesAndEscapeForeignText(t *testing.T) {
-	handler, err := admin.New(admin.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(),
+	handler, err := server.New(server.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(),
 		Authenticate: func(*http.Request) error { return nil }}, backlogNode{})
 	if err != nil {
 		t.Fatal(err)

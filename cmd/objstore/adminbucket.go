@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/internal/base/parse"
 )
 
@@ -83,7 +84,7 @@ func runBucketList(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	if err := s.show(&list); err != nil || len(list.Unanswered) == 0 {
+	if err := s.show(table.BucketList, &list); err != nil || len(list.Unanswered) == 0 {
 		return err
 	}
 	return &exitError{exitAbsent, errors.New("the usage of some buckets is unknown; check objstore admin info")}
@@ -98,7 +99,7 @@ func runBucketShow(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	return s.show(&bucket)
+	return s.show(table.Bucket, &bucket)
 }
 
 func runBucketQuota(ctx context.Context, s *session, args []string) error {

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/internal/base/parse"
 	"objstore/internal/base/retry"
 )
@@ -75,7 +76,7 @@ func runRotateKeys(ctx context.Context, e env, o *rotateKeysOptions) error {
 			return fmt.Errorf("%w; run the command again to finish the rotation", ctx.Err())
 		}
 	}
-	if err := show(e.out, o.json, &keys); err != nil || keys.Phase == "" {
+	if err := show(e.out, o.json, table.ClusterKeys, &keys); err != nil || keys.Phase == "" {
 		return err
 	}
 	return &exitError{exitUnfinished, errors.New("the rotation is not finished: the old keys still work")}

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/iam"
 	"objstore/internal/base/cli/shellword"
 	"objstore/internal/base/parse"
@@ -95,12 +96,12 @@ func runKeyList(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	if len(args) == 0 {
-		return s.show(append(admin.KeyList{}, all.Keys...))
+		return s.show(table.KeyList, append(admin.KeyList{}, all.Keys...))
 	}
 	if _, err := findUser(all, args[0]); err != nil && !strings.EqualFold(args[0], iam.RootName) {
 		return err
 	}
-	return s.show(keysOf(all, args[0]))
+	return s.show(table.KeyList, keysOf(all, args[0]))
 }
 
 func keysOf(all admin.Identities, user string) admin.KeyList {

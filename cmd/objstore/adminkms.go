@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/admin/table"
 	"objstore/internal/base/parse"
 	"objstore/internal/keys/sse"
 )
@@ -40,7 +41,7 @@ func runKMSStatus(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	if err := s.show(&status); err != nil || len(status.Problems) == 0 {
+	if err := s.show(table.KMSStatus, &status); err != nil || len(status.Problems) == 0 {
 		return err
 	}
 	return errors.New("the master keys have problems")
@@ -51,7 +52,7 @@ func runKMSRotate(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	switch err := s.show(&rotation); {
+	switch err := s.show(table.KMSRotation, &rotation); {
 	case err != nil:
 		return err
 	case !rotation.Rotated() || rotation.More:

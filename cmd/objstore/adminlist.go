@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/cluster"
 )
 
@@ -14,7 +15,7 @@ func newNodeList(e env) *cobra.Command {
 	return newListCommand(e, "node", `
 List the nodes with their state, addresses and version, as admin info does. LEADS counts the metadata groups that a node
 leads. The version is ? if the node did not answer, or runs release 0.2 or older.`,
-		(*admin.Info).WriteNodes, func(i *admin.Info) []admin.NodeInfo { return i.Nodes })
+		table.Nodes, func(i *admin.Info) []admin.NodeInfo { return i.Nodes })
 }
 
 func newDriveList(e env) *cobra.Command {
@@ -22,11 +23,11 @@ func newDriveList(e env) *cobra.Command {
 	return newListCommand(e, "drive", `
 List the drives with their node, state, space and path, as admin info does. A figure is ? if it could not be read.
 Removed drives are left out.`,
-		(*admin.Info).WriteDrives, func(i *admin.Info) []admin.DriveInfo { return slices.DeleteFunc(i.Drives, removed) })
+		table.Drives, func(i *admin.Info) []admin.DriveInfo { return slices.DeleteFunc(i.Drives, removed) })
 }
 
 // newListCommand returns a command that prints one table of admin info, or its rows as a JSON array.
-func newListCommand[T any](e env, noun, long string, table func(*admin.Info, io.Writer) error, rows func(*admin.Info) []T) *cobra.Command {
+func newListCommand[T any](e env, noun, long string, write func(io.Writer, *admin.Info) error, rows func(*admin.Info) []T) *cobra.Command {
 	o := &adminOptions{}
 	c := &cobra.Command{
 		Use:     "list",
@@ -42,7 +43,7 @@ func newListCommand[T any](e env, noun, long string, table func(*admin.Info, io.
 			if o.json {
 				return writeJSON(e.out, append([]T{}, rows(&info)...)) // never null
 			}
-			return table(&info, e.out)
+			return write(e.out, &info)
 		},
 	}
 	o.register(c)

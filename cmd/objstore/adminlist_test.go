@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/internal/config"
 )
 
@@ -28,7 +29,7 @@ func TestListsAndSettingsComeFromTheNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	settings.AuditLog = "/log/\x1b[2J"
-	h, err := admin.New(admin.Config{Metrics: prometheus.NewRegistry(), Settings: settings, Authenticate: func(*http.Request) error { return nil }}, listedNode{})
+	h, err := server.New(server.Config{Metrics: prometheus.NewRegistry(), Settings: settings, Authenticate: func(*http.Request) error { return nil }}, listedNode{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/cluster"
 	"objstore/iam/policy"
 	"objstore/internal/base/parse"
@@ -75,7 +76,7 @@ func runPolicyList(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	return s.show(admin.PolicyUses(all))
+	return s.show(table.PolicyList, admin.PolicyUses(all))
 }
 
 func runPolicyShow(ctx context.Context, s *session, args []string) error {

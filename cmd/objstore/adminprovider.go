@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/internal/base/parse"
 )
 
@@ -76,7 +77,7 @@ For Kubernetes, these commands print the issuer and the keys:
 				return err
 			}
 			s.sayWarnings(p.Warnings)
-			return s.show(&admin.ProviderDetail{Provider: p})
+			return s.show(table.ProviderDetail, &admin.ProviderDetail{Provider: p})
 		}}
 }
 
@@ -107,7 +108,7 @@ func runProviderList(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	return s.show(append(admin.ProviderList{}, all.Providers...))
+	return s.show(table.ProviderList, append(admin.ProviderList{}, all.Providers...))
 }
 
 func runProviderShow(ctx context.Context, s *session, args []string) error {
@@ -119,5 +120,5 @@ func runProviderShow(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	return s.show(&admin.ProviderDetail{Provider: p})
+	return s.show(table.ProviderDetail, &admin.ProviderDetail{Provider: p})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/admin/watch"
 	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
@@ -49,7 +50,7 @@ func newRecoveryStatus(e env) *cobra.Command {
 			if err != nil {
 				return recoveryError(err)
 			}
-			return show(e.out, o.json, &status)
+			return show(e.out, o.json, table.RecoveryStatus, &status)
 		},
 	}
 	o.register(c)
@@ -139,7 +140,7 @@ func (f *findingsWriter) flush() error {
 	f.batch = f.batch[:0]
 	admin.SortFindings(batch)
 	if !f.json {
-		return admin.WriteFindings(f.w, batch)
+		return table.RecoveryFindings(f.w, batch)
 	}
 	for _, finding := range batch {
 		before := ","
@@ -162,7 +163,7 @@ func (f *findingsWriter) finish(summary *admin.RecoverySummary) error {
 		return err
 	}
 	if !f.json {
-		return summary.WriteTable(f.w)
+		return table.RecoverySummary(f.w, summary)
 	}
 	before := "\n"
 	if !f.started {
@@ -213,7 +214,7 @@ func runRecoveryFinish(ctx context.Context, e env, o *recoveryFinishOptions) err
 	if err != nil {
 		return recoveryError(err)
 	}
-	if err := show(e.out, o.json, &summary); err != nil || !summary.Status.Open {
+	if err := show(e.out, o.json, table.RecoverySummary, &summary); err != nil || !summary.Status.Open {
 		return err
 	}
 	why := "it cannot be finished yet"

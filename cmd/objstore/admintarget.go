@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/internal/base/parse"
 	"objstore/internal/edge/arn"
 )
@@ -215,5 +216,5 @@ func runTargetList(ctx context.Context, s *session, _ []string) error {
 	for _, t := range list {
 		s.sayWarnings(t.Warnings)
 	}
-	return s.show(list)
+	return s.show(table.TargetList, list)
 }

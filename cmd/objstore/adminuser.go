@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/internal/base/parse"
 )
 
@@ -42,7 +43,7 @@ func runUserRemove(ctx context.Context, s *session, args []string) error {
 	if err := s.report("%s", summary); err != nil {
 		return err
 	}
-	return admin.WriteUserRules(s.out, &rules, true)
+	return table.UserRules(s.out, &rules, true)
 }
 
 func registerUserFlags(c *cobra.Command, f *rightsFlags) {
@@ -91,7 +92,7 @@ Without --bucket, --policy or --group, the user has no rights yet.`,
 				defer s.say("Note: %s has no rights yet. Give some with objstore admin user set and --bucket, --policy or --group.", u.Name)
 			}
 			if req.NoKey {
-				return s.show(&admin.UserDetail{User: created.User})
+				return s.show(table.UserDetail, &admin.UserDetail{User: created.User})
 			}
 			return s.deliverKey(created.Key, req.Key)
 		}}
@@ -142,7 +143,7 @@ func (s *session) updateUser(ctx context.Context, name string, change admin.Acce
 	if change.Limits.BucketQuota != nil && user.Owns.Buckets > 0 {
 		defer s.say("Note: existing buckets keep their quota, or none. Change it with objstore admin bucket quota.")
 	}
-	return s.show(&admin.UserDetail{User: user})
+	return s.show(table.UserDetail, &admin.UserDetail{User: user})
 }
 
 func runUserList(ctx context.Context, s *session, _ []string) error {
@@ -150,7 +151,7 @@ func runUserList(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	return s.show(append(admin.UserList{}, all.Users...))
+	return s.show(table.UserList, append(admin.UserList{}, all.Users...))
 }
 
 func runUserShow(ctx context.Context, s *session, args []string) error {
@@ -170,7 +171,7 @@ func runUserShow(ctx context.Context, s *session, args []string) error {
 			detail.Roles = append(detail.Roles, role.Name)
 		}
 	}
-	return s.show(detail)
+	return s.show(table.UserDetail, detail)
 }
 
 func findUser(all admin.Identities, name string) (admin.User, error) {

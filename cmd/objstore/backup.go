@@ -216,7 +216,7 @@ func runBackupVerify(ctx context.Context, e env, o *backupVerifyOptions, name st
 	}
 	result := describeBackup("Verified", path, summary)
 	result.ClusterChecked = opts.Origin != nil
-	return show(e.out, o.json, result)
+	return show(e.out, o.json, writeBackupResult, result)
 }
 
 // readBackupFile opens a file for read, shows its progress, and interrupts it when ctx ends.
@@ -265,8 +265,8 @@ func describeBackup(verb, path string, s *backup.Summary) *backupResult {
 		Time: h.Time, KeyID: h.KeyID, Decrypted: s.Snapshots != nil, Groups: s.Snapshots, MasterKeys: h.MasterKeys}
 }
 
-// WriteTable prints the result for people.
-func (r *backupResult) WriteTable(w io.Writer) error {
+// writeBackupResult prints the result for people.
+func writeBackupResult(w io.Writer, r *backupResult) error {
 	content, signer := "complete, signed and encrypted", ""
 	if r.verb == "Verified" { // the checks that this command could add
 		content += "; add --key-file to check its rows too"

@@ -94,7 +94,7 @@ func runBackupImport(ctx context.Context, e env, o *backupImportOptions, name st
 		return err
 	}
 	result := &importResult{Report: report, DryRun: o.run.DryRun, Complete: err == nil, Warnings: b.Warnings()}
-	if err = errors.Join(err, show(e.out, o.json, result)); err != nil {
+	if err = errors.Join(err, show(e.out, o.json, writeImportResult, result)); err != nil {
 		return fmt.Errorf("%w; run the command again to finish the import", err)
 	}
 	if slices.ContainsFunc(report.Notes, func(n iamimport.Note) bool { return n.Skipped }) {
@@ -110,8 +110,8 @@ type importResult struct {
 	Warnings []string `json:"warnings"`
 }
 
-// WriteTable prints the result for people.
-func (r *importResult) WriteTable(w io.Writer) error {
+// writeImportResult prints the result for people.
+func writeImportResult(w io.Writer, r *importResult) error {
 	var text strings.Builder
 	switch {
 	case !r.Complete:

@@ -64,7 +64,7 @@ func runBackup(ctx context.Context, e env, o *backupOptions, name string) error 
 		r.sendReport(ctx, name)
 	}
 	if result != nil { // A backup has not failed merely because this cannot be printed.
-		err = errors.Join(show(e.out, o.json, result), err)
+		err = errors.Join(show(e.out, o.json, writeBackupResult, result), err)
 	}
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/cluster"
 	"objstore/internal/base/parse"
 	"objstore/internal/base/retry"
@@ -125,7 +126,7 @@ func runDrive(ctx context.Context, e env, o *driveOptions, op, name string) erro
 			t.NodeName = info.NodeNames()[ident.Node(t.Node)]
 		}
 	}
-	if err := show(e.out, o.json, &t); err != nil {
+	if err := show(e.out, o.json, table.DriveTask, &t); err != nil {
 		return err
 	}
 	if op != admin.DriveStatus && t.Error != "" {

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
 )
@@ -53,7 +54,7 @@ func runDriveAdd(ctx context.Context, e env, o *driveAddOptions, node string) er
 	}
 	added, err := c.AddDrive(ctx, admin.AddDriveRequest{Node: node, Path: o.path})
 	if err == nil {
-		return show(e.out, o.json, &added)
+		return show(e.out, o.json, table.AddedDrive, &added)
 	}
 	plain := errors.New(oerr.StripOps(oerr.Message(err)))
 	if oerr.Is(err, oerr.InvalidArgument) {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/admin/watch"
 	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
@@ -73,11 +74,11 @@ func runLayout(ctx context.Context, e env, o *layoutOptions, req admin.LayoutReq
 		return layoutError(err)
 	}
 	if !o.wait {
-		return show(e.out, o.json, &change)
+		return show(e.out, o.json, table.LayoutChange, &change)
 	}
 	change.NextAction = ""
 	if !o.json {
-		if err := change.WriteTable(e.out); err != nil {
+		if err := table.LayoutChange(e.out, &change); err != nil {
 			return err
 		}
 	}
@@ -98,7 +99,7 @@ func runLayout(ctx context.Context, e env, o *layoutOptions, req admin.LayoutReq
 	case err != nil:
 		return layoutError(err)
 	}
-	return done.WriteTable(e.out)
+	return table.LayoutChange(e.out, &done)
 }
 
 func drainedChange(s admin.Selection) admin.LayoutChange {

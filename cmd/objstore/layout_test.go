@@ -13,13 +13,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/internal/config"
 )
 
 // scalingNode records the last change, and answers every status request with status.
 type scalingNode struct {
 	fakeNode
-	admin.Scaler
+	server.Scaler
 	req    admin.LayoutRequest
 	status func() admin.Rebalance
 }
@@ -34,7 +35,7 @@ func (n *scalingNode) Rebalance(context.Context) (admin.Rebalance, error) { retu
 // run executes an admin command against the node.
 func (n *scalingNode) run(ctx context.Context, t *testing.T, command string) (code int, out, errs string) {
 	t.Helper()
-	handler, err := admin.New(admin.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(*http.Request) error { return nil }}, n)
+	handler, err := server.New(server.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(*http.Request) error { return nil }}, n)
 	if err != nil {
 		t.Fatal(err)
 	}

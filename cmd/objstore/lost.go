@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
 )
@@ -65,7 +66,7 @@ func runAdminLost(ctx context.Context, e env, o *lostOptions) error {
 		}
 		report.Add(page)
 	}
-	if err := show(e.out, o.json, &report); err != nil {
+	if err := show(e.out, o.json, table.LostReport, &report); err != nil {
 		return err
 	}
 	if len(report.Unanswered) > 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/internal/config"
 )
 
@@ -26,7 +27,7 @@ func (lostNode) Lost(_ context.Context, after string) (admin.LostReport, error) 
 }
 
 func TestAdminLostFollowsPagesUpToTheLimit(t *testing.T) {
-	handler, err := admin.New(admin.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(*http.Request) error { return nil }}, lostNode{})
+	handler, err := server.New(server.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(*http.Request) error { return nil }}, lostNode{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/cmd/objstore/devcluster"
 	"objstore/internal/config"
 	"objstore/internal/fabric"
@@ -70,7 +71,7 @@ func (f fakeNode) Check(_ context.Context, node uint32, q fabric.Question) (fabr
 // adminServer serves the admin API for the access key "root" and writes a dev.json that names it.
 func adminServer(t *testing.T, err error) (url, dir string) {
 	t.Helper()
-	h, e := admin.New(admin.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(r *http.Request) error {
+	h, e := server.New(server.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(r *http.Request) error {
 		if !strings.Contains(r.Header.Get("Authorization"), "Credential=root/") {
 			return oerr.Errorf("test", oerr.PermissionDenied, "not root")
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -201,7 +202,7 @@ func runMigrate(ctx context.Context, e env, o *migrateOptions, source string) er
 	if report == nil {
 		return err
 	}
-	switch err = errors.Join(err, show(e.out, o.json, report)); {
+	switch err = errors.Join(err, show(e.out, o.json, writeMigrationReport, report)); {
 	case err != nil:
 		return fmt.Errorf("%w; run the command again to resume", err)
 	case !report.Complete:
@@ -211,3 +212,5 @@ func runMigrate(ctx context.Context, e env, o *migrateOptions, source string) er
 	}
 	return nil
 }
+
+func writeMigrationReport(w io.Writer, r *migrate.Report) error { return r.WriteTable(w) }

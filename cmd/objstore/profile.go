@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/internal/base/parse"
 )
 
@@ -36,7 +37,7 @@ func runProfile(ctx context.Context, e env, o *adminOptions) error {
 	if err != nil {
 		return layoutError(err)
 	}
-	return show(e.out, o.json, &profiles)
+	return show(e.out, o.json, table.Profiles, &profiles)
 }
 
 func newProfileSet(e env) *cobra.Command {
@@ -106,5 +107,5 @@ func runProfileRetire(ctx context.Context, e env, o *retireOptions, profile stri
 	if err != nil {
 		return layoutError(err)
 	}
-	return show(e.out, o.json, &plan)
+	return show(e.out, o.json, table.RetirementPlan, &plan)
 }

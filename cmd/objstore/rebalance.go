@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/admin/watch"
 	"objstore/internal/base/parse"
 )
@@ -81,13 +82,13 @@ func runRebalanceStatus(ctx context.Context, e env, o *layoutOptions) error {
 		if err != nil {
 			return layoutError(err)
 		}
-		return show(e.out, o.json, &status)
+		return show(e.out, o.json, table.Rebalance, &status)
 	}
 	last, err := o.follow(ctx, e, c, watch.Idle)
 	if last == nil || (errors.Is(err, watch.ErrInterrupted) && !o.json) {
 		return layoutError(err)
 	}
-	return errors.Join(layoutError(err), show(e.out, o.json, last))
+	return errors.Join(layoutError(err), show(e.out, o.json, table.Rebalance, last))
 }
 
 // planOptions are the flags of objstore admin rebalance plan.
@@ -131,7 +132,7 @@ func runRebalancePlan(ctx context.Context, e env, o *planOptions) error {
 	if err != nil {
 		return layoutError(err)
 	}
-	if err := show(e.out, o.json, &plan); err != nil || plan.Refusal == "" {
+	if err := show(e.out, o.json, table.RebalancePlan, &plan); err != nil || plan.Refusal == "" {
 		return err
 	}
 	return &exitError{exitUnfinished, errors.New("the drain would be refused")}

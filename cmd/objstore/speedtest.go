@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
 )
@@ -100,7 +101,7 @@ func runSpeedtestNet(ctx context.Context, e env, o *speedOptions) error {
 			}
 		}
 	}
-	if err := show(e.out, o.json, &report); err != nil {
+	if err := show(e.out, o.json, table.SpeedReport, &report); err != nil {
 		return err
 	}
 	return o.judge(&report)

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/internal/base/parse"
 	"objstore/internal/oerr"
 )
@@ -64,7 +65,7 @@ func runAdminTraffic(ctx context.Context, e env, o *adminOptions, verbose bool) 
 	default:
 		report.TopError = oerr.Message(err)
 	}
-	return show(e.out, o.json, &report)
+	return show(e.out, o.json, writeTrafficReport, &report)
 }
 
 // trafficReport is the output of admin traffic.
@@ -76,22 +77,22 @@ type trafficReport struct {
 	verbose bool
 }
 
-// WriteTable prints the lists last, where a large cluster's many rows do not scroll them away.
-func (r *trafficReport) WriteTable(w io.Writer) error {
-	write := r.Traffic.WriteTable
+// writeTrafficReport prints the lists last, where a large cluster's many rows do not scroll them away.
+func writeTrafficReport(w io.Writer, r *trafficReport) error {
+	write := table.Traffic
 	if r.verbose {
-		write = r.WriteVerbose
+		write = table.VerboseTraffic
 	}
-	if err := write(w); err != nil {
+	if err := write(w, &r.Traffic); err != nil {
 		return err
 	}
 	if r.Top != nil && !r.verbose && len(r.Nodes) > maxNodesWithLists {
-		return r.Top.WriteSummary(w)
+		return table.TopSummary(w, r.Top)
 	}
 	fmt.Fprintln(w)
 	if r.Top == nil {
 		_, err := fmt.Fprintf(w, "warning: the busiest callers and slowest requests are unknown: %s\n", r.TopError)
 		return err
 	}
-	return r.Top.WriteTable(w)
+	return table.TopRequests(w, r.Top)
 }

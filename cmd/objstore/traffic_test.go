@@ -105,7 +105,7 @@ func TestTrafficOf24NodesFitsAScreenAndShowsBadPairs(t *testing.T) {
 			r := busyCluster()
 			c.change(r)
 			var out strings.Builder
-			must.Succeed(t, r.WriteTable(&out))
+			must.Succeed(t, writeTrafficReport(&out, r))
 			var lines, warnings []string
 			for line := range strings.Lines(out.String()) {
 				line = strings.TrimSuffix(line, "\n")
@@ -128,7 +128,7 @@ func TestVerboseTrafficOmitsNoPairAndNoCaller(t *testing.T) {
 	r := busyCluster()
 	r.verbose = true
 	var out strings.Builder
-	must.Succeed(t, r.WriteTable(&out))
+	must.Succeed(t, writeTrafficReport(&out, r))
 	if text := out.String(); strings.Count(text, flowOfAPair) != 24*23 || strings.Count(text, "connecting") != 24 || strings.Count(text, "trainer") != 20 {
 		t.Error(text)
 	}

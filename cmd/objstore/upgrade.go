@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/internal/oerr"
 )
 
@@ -61,5 +62,5 @@ func runUpgrade(ctx context.Context, e env, o *adminOptions, call upgradeCall) e
 	if err != nil {
 		return err
 	}
-	return show(e.out, o.json, &u)
+	return show(e.out, o.json, table.Upgrade, &u)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/cluster"
 	"objstore/iam"
 	"objstore/iam/iamtest"
@@ -27,7 +28,7 @@ import (
 
 // target is the real admin API over a real group 0 in memory.
 type target struct {
-	admin.Node
+	server.Node
 	*iamtest.Cluster
 	t      *testing.T
 	client *admin.Client
@@ -44,14 +45,14 @@ func (c *target) Info(context.Context) (admin.Info, error) {
 func newTarget(t *testing.T, level uint32) *target {
 	c := &target{Cluster: iamtest.New(t, iamtest.Options{Format: level}), t: t}
 	c.writes.Store(1 << 30)
-	api, err := admin.New(admin.Config{Metrics: prometheus.NewRegistry(), Settings: new(config.Settings), Authority: c.Authority,
+	api, err := server.New(server.Config{Metrics: prometheus.NewRegistry(), Settings: new(config.Settings), Authority: c.Authority,
 		Buckets: bucketRows{c},
-		Authorize: func(r *http.Request, _ string) (admin.Caller, error) {
+		Authorize: func(r *http.Request, _ string) (server.Caller, error) {
 			if r.Method != http.MethodGet && c.writes.Add(-1) < 0 {
-				return admin.Caller{}, oerr.Errorf("test", oerr.Unavailable, "stopped")
+				return server.Caller{}, oerr.Errorf("test", oerr.Unavailable, "stopped")
 			}
 			sum, err := hex.DecodeString(r.Header.Get("X-Amz-Content-Sha256"))
-			return admin.Caller{User: "root", Root: true, Permit: bucketRows{c}, BodySHA256: [sha256.Size]byte(sum)}, err
+			return server.Caller{User: "root", Root: true, Permit: bucketRows{c}, BodySHA256: [sha256.Size]byte(sum)}, err
 		}}, c)
 	must(t, err)
 	verifier, err := auth.New(auth.Config{Region: "us-east-1", Identify: c.Authority.Identify})

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/iam/oidc/oidctest"
 	"objstore/internal/backup"
 	"objstore/internal/oerr"
@@ -84,7 +85,7 @@ func adminRoutes(t *testing.T, n *node) (routes []route) {
 	must.Succeed(t, err)
 	_, err = n.admin.CreateGroup(t.Context(), "subject", change)
 	must.Succeed(t, err)
-	for _, row := range append(admin.Routes(), admin.Route{Pattern: "GET /metrics"}, admin.Route{Pattern: "GET /-/live"}) {
+	for _, row := range append(server.Routes(), server.Route{Pattern: "GET /metrics"}, server.Route{Pattern: "GET /-/live"}) {
 		r := request{endpoint: n.Nodes[0].Admin, query: "name=subject", anonymous: row.Action == "",
 			header: map[string]string{"User-Agent": strings.Repeat("u", 8<<10)},
 			body:   fmt.Appendf(nil, "%-65536s", grants)}

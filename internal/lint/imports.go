@@ -95,7 +95,7 @@ func forbiddenImports() []forbidden {
 		{path: "log", except: []string{"cluster/gossip"}, why: "engines return errors and emit events; the node logs through slog"},
 		{path: "log/slog", except: []string{"cmd", "node", "replication", "s3", "admin", "cluster/gossip", "internal/config", "scripts", "e2e"}, why: "engines return errors and emit events; the node logs"},
 		{path: "github.com/prometheus/client_golang/prometheus/promauto", why: "no global registry"},
-		{path: "github.com/prometheus/client_golang", except: []string{"admin", "node"}, why: "metrics are plain structs below admin"},
+		{path: "github.com/prometheus/client_golang", except: []string{"admin/metrics", "admin/server", "node"}, why: "metrics are plain structs below admin"},
 		{path: "math/rand", except: []string{"math/rand/v2"}, why: "use math/rand/v2 with a seed, or crypto/rand", tests: true},
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/console/internal/ui"
 	"objstore/iam"
 	"objstore/iam/audit"
@@ -40,10 +41,10 @@ type fixture struct {
 
 func newFixture(t *testing.T, options iamtest.Options) *fixture {
 	f := &fixture{T: t, Cluster: iamtest.New(t, options), mux: http.NewServeMux()}
-	api, err := admin.New(admin.Config{Authority: f.Authority, Metrics: prometheus.NewRegistry(), Settings: &config.Settings{},
+	api, err := server.New(server.Config{Authority: f.Authority, Metrics: prometheus.NewRegistry(), Settings: &config.Settings{},
 		Audit: func(e audit.Event) { f.events = append(f.events, e) },
-		Authorize: func(r *http.Request, _ string) (admin.Caller, error) {
-			caller := admin.Caller{User: iam.RootName, Root: true}
+		Authorize: func(r *http.Request, _ string) (server.Caller, error) {
+			caller := server.Caller{User: iam.RootName, Root: true}
 			_, err := hex.Decode(caller.BodySHA256[:], []byte(r.Header.Get("X-Amz-Content-Sha256")))
 			return caller, err
 		}}, &f.node)

@@ -8,13 +8,14 @@ import (
 	"testing/synctest"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/iam"
 	"objstore/iam/iamtest"
 )
 
 // ruleNode gives every user the same rules.
 type ruleNode struct {
-	admin.Node
+	server.Node
 	list   []admin.UserRule
 	silent bool // a metadata group does not answer
 }

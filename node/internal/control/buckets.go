@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/bucket/lifecycle"
 	"objstore/cluster"
 	"objstore/iam"
@@ -32,7 +33,7 @@ func (s *Service) Buckets(ctx context.Context) (admin.BucketList, error) {
 	if err != nil {
 		return list, err
 	}
-	if err := admin.Reserve(ctx, len(view.Buckets)*bucketBytes+pagesBytes(view)); err != nil {
+	if err := server.Reserve(ctx, len(view.Buckets)*bucketBytes+pagesBytes(view)); err != nil {
 		return list, err
 	}
 	list.Buckets = slices.Grow(list.Buckets, len(view.Buckets))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/cluster"
 	"objstore/internal/ident"
 	"objstore/metadata"
@@ -23,7 +24,7 @@ const reviewTime = time.Second
 func (s *Service) Info(ctx context.Context) (admin.Info, error) {
 	v := s.deps.Source.View()
 	const driveBytes = 1 << 10
-	if err := admin.Reserve(ctx, len(v.Drives)*driveBytes+pagesBytes(v)); err != nil {
+	if err := server.Reserve(ctx, len(v.Drives)*driveBytes+pagesBytes(v)); err != nil {
 		return admin.Info{}, err
 	}
 	var stored *admin.Stored

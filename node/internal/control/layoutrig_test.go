@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/format"
@@ -184,7 +185,7 @@ func (c *testCluster) accepts(req admin.LayoutRequest, want ...string) {
 	c.t.Helper()
 	change, err := c.ChangeLayout(c.t.Context(), req)
 	var text strings.Builder
-	if err != nil || change.WriteTable(&text) != nil {
+	if err != nil || table.LayoutChange(&text, &change) != nil {
 		c.t.Fatalf("%+v: %v", req, err)
 	}
 	c.contains(text.String(), want)
@@ -206,7 +207,7 @@ func (c *testCluster) reports(state admin.RebalanceState, want ...string) admin.
 	c.t.Helper()
 	r, err := c.Rebalance(c.t.Context())
 	var text strings.Builder
-	if err != nil || r.WriteTable(&text) != nil || r.State != state {
+	if err != nil || table.Rebalance(&text, &r) != nil || r.State != state {
 		c.t.Fatalf("want %s, got %v\n%s", state, err, text.String())
 	}
 	c.contains(text.String(), want)

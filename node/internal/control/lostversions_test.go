@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/metadata"
 	"objstore/object/objecttest"
 )
@@ -34,11 +35,11 @@ func TestEachLostVersionIsNamedAndLeavesTheListWhenItIsDeleted(t *testing.T) {
 					t.Errorf("got %+v, want %+v with their sizes", got, want)
 				}
 			}
-			var table strings.Builder
-			if err := report.WriteTable(&table); err != nil {
+			var out strings.Builder
+			if err := table.LostReport(&out, &report); err != nil {
 				t.Fatal(err)
 			}
-			return table.String()
+			return out.String()
 		}
 		null := put()
 		r.apply(metadata.Command{Op: metadata.OpConfigure, Setting: metadata.EnableLock})

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/admin/metrics"
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/retry"
 	"objstore/metadata"
@@ -32,12 +33,12 @@ func (s *Service) Run(ctx context.Context) {
 }
 
 // healthStats returns the cluster's condition if this node leads group 0. One node is enough, because it has to ask all others.
-func (s *Service) healthStats(ctx context.Context) *admin.HealthStats {
+func (s *Service) healthStats(ctx context.Context) *metrics.HealthStats {
 	if !s.deps.Replicas.LeadsConfig() {
 		return nil
 	}
 	info := s.assess(ctx, s.deps.Source.View())
-	stats := &admin.HealthStats{Status: info.Health.Status, Redundancy: *info.Redundancy, Moves: info.Moves, Holds: info.Holds,
+	stats := &metrics.HealthStats{Status: info.Health.Status, Redundancy: *info.Redundancy, Moves: info.Moves, Holds: info.Holds,
 		Findings: map[admin.FindingKind]int{}}
 	for _, f := range info.Health.All() {
 		stats.Findings[f.Kind]++
@@ -54,12 +55,12 @@ func (s *Service) healthStats(ctx context.Context) *admin.HealthStats {
 }
 
 // HealthStats returns the cluster's last assessed condition, or nil if another node exports it.
-func (s *Service) HealthStats() *admin.HealthStats { return s.health.Load() }
+func (s *Service) HealthStats() *metrics.HealthStats { return s.health.Load() }
 
 // ClusterStats returns the metrics of the cluster map.
-func (s *Service) ClusterStats() admin.ClusterStats {
+func (s *Service) ClusterStats() metrics.ClusterStats {
 	v := s.deps.Source.View()
-	st := admin.ClusterStats{Formed: v.Formed, MapEpoch: v.Epoch, Buckets: len(v.Buckets), PolicyBytes: v.AccessBytes(), LastBackup: v.LastBackup()}
+	st := metrics.ClusterStats{Formed: v.Formed, MapEpoch: v.Epoch, Buckets: len(v.Buckets), PolicyBytes: v.AccessBytes(), LastBackup: v.LastBackup()}
 	for id, n := range v.Nodes {
 		if n.Removed {
 			continue
@@ -73,8 +74,8 @@ func (s *Service) ClusterStats() admin.ClusterStats {
 }
 
 // RepairStats returns the metrics of this node's repair worker.
-func (s *Service) RepairStats() admin.RepairStats {
-	st := admin.RepairStats{Pending: s.pending.Load(), Lost: s.lost.Load()}
+func (s *Service) RepairStats() metrics.RepairStats {
+	st := metrics.RepairStats{Pending: s.pending.Load(), Lost: s.lost.Load()}
 	m := &s.deps.Repair.Metrics
 	count := func(c *atomic.Int64) uint64 { return uint64(max(c.Load(), 0)) }
 	st.Landed = count(&m.Landed)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )
@@ -65,7 +66,7 @@ func (s *Service) inspect(ctx context.Context, bucket string, q *metadata.Query)
 			shards += int(p.Blob.K) + int(p.Blob.M)
 		}
 	}
-	if err := admin.Reserve(ctx, shards*shardReportBytes); err != nil {
+	if err := server.Reserve(ctx, shards*shardReportBytes); err != nil {
 		return admin.ObjectReport{}, err
 	}
 	rep.Shards = slices.Grow(rep.Shards, shards)

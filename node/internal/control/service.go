@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
+	"objstore/admin/metrics"
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/iam"
@@ -121,12 +122,12 @@ type Service struct {
 	policies iam.Reviewer
 
 	deps          Deps
-	pending, lost atomic.Int64                      // the repair rows of the groups that this node leads, as last counted
-	health        atomic.Pointer[admin.HealthStats] // nil unless this node leads group 0
-	survey        atomic.Pointer[condition.Input]   // the last one
-	usage         atomic.Pointer[savedUsage]        // the last complete count by profile
-	counts        chan counted                      // holds the latest count of unreadable objects, except while it is used or renewed
-	gathering     sync.Mutex                        // admits one copy of all metrics, which takes megabytes
+	pending, lost atomic.Int64                        // the repair rows of the groups that this node leads, as last counted
+	health        atomic.Pointer[metrics.HealthStats] // nil unless this node leads group 0
+	survey        atomic.Pointer[condition.Input]     // the last one
+	usage         atomic.Pointer[savedUsage]          // the last complete count by profile
+	counts        chan counted                        // holds the latest count of unreadable objects, except while it is used or renewed
+	gathering     sync.Mutex                          // admits one copy of all metrics, which takes megabytes
 }
 
 // New returns a service. Run keeps its metrics current.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/oerr"
@@ -13,10 +14,10 @@ import (
 )
 
 // printed returns what a command prints of an answer.
-func (c *testCluster) printed(answer interface{ WriteTable(io.Writer) error }, err error) string {
+func (c *testCluster) printed[T any](write func(io.Writer, T) error, answer T, err error) string {
 	c.t.Helper()
 	var text strings.Builder
-	if err != nil || answer.WriteTable(&text) != nil {
+	if err != nil || write(&text, answer) != nil {
 		c.t.Fatalf("cannot print: %v", err)
 	}
 	return text.String()
@@ -35,19 +36,19 @@ func TestEveryCommandNamesTheSmallDriveAndTheSameUsableSpace(t *testing.T) {
 	})
 	want := []string{"10.0 GiB free for objects, limited by drive 4 (n4)"}
 	c.accepts(onProfile(admin.LayoutSetProfile, "1+3"), want...)
-	c.contains(c.printed(new(c.assess(t.Context(), c.View())), nil), want)
+	c.contains(c.printed(table.Info, new(c.assess(t.Context(), c.View())), nil), want)
 	profiles, err := c.Profiles(t.Context())
-	c.contains(c.printed(&profiles, err), want)
+	c.contains(c.printed(table.Profiles, &profiles, err), want)
 	moves, err := c.RebalancePlan(t.Context(), admin.Selection{})
-	c.contains(c.printed(&moves, err), want)
+	c.contains(c.printed(table.RebalancePlan, &moves, err), want)
 
 	// The 40 GiB of objects need another 20 GiB on each drive. The drives together have plenty.
 	c.progress = repair.MoveProgress{Counted: true, Profiles: []repair.ProfileUsage{{Profile: erasure.Profile{K: 2, M: 2}, Bytes: 40 * gib}}}
 	plan, err := c.RetirementPlan(t.Context(), "2+2")
-	c.contains(c.printed(&plan, err), []string{"lacks about 13 GiB on drive 4 (n4)", ": 0 B free for objects"})
+	c.contains(c.printed(table.RetirementPlan, &plan, err), []string{"lacks about 13 GiB on drive 4 (n4)", ": 0 B free for objects"})
 	room = 25 * gib
 	plan, err = c.RetirementPlan(t.Context(), "2+2")
-	c.contains(c.printed(&plan, err), []string{": 5.0 GiB free for objects, limited by drive 4 (n4)"})
+	c.contains(c.printed(table.RetirementPlan, &plan, err), []string{": 5.0 GiB free for objects, limited by drive 4 (n4)"})
 	if len(plan.Warnings) > 0 {
 		t.Errorf("the data fits, but: %q", plan.Warnings)
 	}

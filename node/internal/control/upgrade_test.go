@@ -9,6 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"objstore/admin/table"
 	"objstore/cluster"
 	"objstore/internal/format"
 	"objstore/internal/ident"
@@ -116,14 +117,14 @@ func (c *upgradeRig) Call(ctx context.Context, id ident.Node, method wire.Method
 // expectStatus checks the printed status.
 func (c *upgradeRig) expectStatus(texts ...string) {
 	c.t.Helper()
-	var table strings.Builder
+	var out strings.Builder
 	u, err := c.members[1].service.UpgradeStatus(c.t.Context())
-	if err = errors.Join(err, u.WriteTable(&table)); err != nil {
+	if err = errors.Join(err, table.Upgrade(&out, &u)); err != nil {
 		c.t.Fatal(err)
 	}
 	for _, text := range texts {
-		if !strings.Contains(table.String(), text) {
-			c.t.Errorf("%q is missing in\n%s", text, table.String())
+		if !strings.Contains(out.String(), text) {
+			c.t.Errorf("%q is missing in\n%s", text, out.String())
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/cluster"
 	"objstore/internal/base/plural"
 	"objstore/internal/edge/arn"
@@ -26,7 +27,7 @@ const (
 	maxNamedBuckets = 20               // in an error
 )
 
-var _ admin.TargetManager = (*Registry)(nil)
+var _ server.TargetManager = (*Registry)(nil)
 
 // Targets implements admin.TargetManager.
 func (r *Registry) Targets(ctx context.Context) (admin.TargetList, error) {

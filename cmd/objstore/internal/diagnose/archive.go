@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/internal/base/cli/terminal"
 	"objstore/internal/fabric"
 )
@@ -111,7 +112,7 @@ func (w *writer) json(name string, v any) {
 func (w *writer) info(dir string, info *admin.Info) {
 	if info != nil {
 		w.json(dir+"info.json", info)
-		w.render(dir+"info.txt", info.WriteVerbose)
+		w.render(dir+"info.txt", func(out io.Writer) error { return table.VerboseInfo(out, info) })
 	}
 }
 

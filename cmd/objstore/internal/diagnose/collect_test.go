@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
@@ -19,7 +20,7 @@ import (
 
 // partitioned is a node behind the real admin API that reaches no other node.
 type partitioned struct {
-	admin.Node
+	server.Node
 	t       *testing.T
 	cluster string
 	id      uint32
@@ -47,7 +48,7 @@ func (p partitioned) Check(_ context.Context, _ uint32, q fabric.Question) (fabr
 }
 
 func (p partitioned) serve() string {
-	handler, err := admin.New(admin.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(*http.Request) error { return nil }}, p)
+	handler, err := server.New(server.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(*http.Request) error { return nil }}, p)
 	if err != nil {
 		p.t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/cluster"
 	"objstore/internal/edge/forwarded"
 	"objstore/internal/format"
@@ -26,7 +27,7 @@ const (
 
 func (s *sim) text() string {
 	var out strings.Builder
-	if info := s.info(); info.WriteTable(&out) != nil {
+	if info := s.info(); table.Info(&out, &info) != nil {
 		s.t.Fatal("cannot print")
 	}
 	return out.String()

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/blob/rebuildtime"
 	"objstore/cluster"
 	"objstore/internal/ident"
@@ -45,11 +46,11 @@ func TestStatusGivesTheTimeUntilFullRedundancy(t *testing.T) {
 		}
 		in.Reports[1] = leader
 		info := condition.New(in).Info()
-		var table strings.Builder
-		if err := info.WriteTable(&table); err != nil {
+		var out strings.Builder
+		if err := table.Info(&out, &info); err != nil {
 			t.Fatal(err)
 		}
-		if (info.FullRedundancy == nil) != (tc.want == "") || !strings.Contains(table.String(), tc.want) {
+		if (info.FullRedundancy == nil) != (tc.want == "") || !strings.Contains(out.String(), tc.want) {
 			t.Errorf("%s: got %+v, want %q", name, info.FullRedundancy, tc.want)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"objstore/admin"
+	"objstore/admin/metrics"
 	"objstore/cluster"
 	"objstore/internal/base/retry"
 	"objstore/internal/config"
@@ -87,8 +87,8 @@ func (w *Watcher) Run(ctx context.Context) {
 }
 
 // Stats returns the latest sample for the metrics.
-func (w *Watcher) Stats() admin.FabricStats {
-	s := admin.FabricStats{Kept: w.deps.RDMA.KeptCheck(), Counts: w.meter.Each}
+func (w *Watcher) Stats() metrics.FabricStats {
+	s := metrics.FabricStats{Kept: w.deps.RDMA.KeptCheck(), Counts: w.meter.Each}
 	if last := w.sample.Load(); last != nil {
 		s.SampledUnix, s.Active = last.taken.Unix(), last.active
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/cluster"
 	"objstore/internal/config"
 	"objstore/internal/ident"
@@ -58,7 +59,7 @@ func (s *Service) NodeReport(ctx context.Context, node uint32) (admin.NodeReport
 	const op = "admin.node"
 	// Most of a report is its metrics, which cover up to 1,000 buckets.
 	const baseBytes, bucketBytes = 1 << 20, 5 << 10
-	if err := admin.Reserve(ctx, baseBytes+min(len(s.deps.View().Buckets), 1000)*bucketBytes); err != nil {
+	if err := server.Reserve(ctx, baseBytes+min(len(s.deps.View().Buckets), 1000)*bucketBytes); err != nil {
 		return admin.NodeReport{}, err
 	}
 	id := ident.Node(node)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/cluster"
 	"objstore/iam/iamtest"
 	"objstore/internal/ident"
@@ -159,7 +160,7 @@ func (r *rig) tryRotate(complete bool, want string) admin.KMSRotation {
 	result, err := r.nodes[1].RotateMasterKeys(r.t.Context())
 	r.check(err)
 	var text strings.Builder
-	r.check(result.WriteTable(&text))
+	r.check(table.KMSRotation(&text, &result))
 	if strings.Contains(text.String(), "may retire") != complete || !strings.Contains(text.String(), want) {
 		r.t.Fatalf("want complete=%t and %q:\n%s", complete, want, &text)
 	}

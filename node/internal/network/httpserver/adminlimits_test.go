@@ -14,6 +14,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
+	"objstore/admin/metrics"
+	"objstore/admin/server"
 	"objstore/cluster"
 	"objstore/iam"
 	"objstore/iam/iamtest"
@@ -45,7 +47,7 @@ func TestAdminBodiesStopAtTheClustersLimits(t *testing.T) {
 
 // disablingBackup disables alice in the middle of a backup.
 type disablingBackup struct {
-	admin.Node
+	server.Node
 	authority *iam.Authority
 }
 
@@ -69,7 +71,7 @@ func TestAStreamEndsWithItsUser(t *testing.T) {
 	alice := c.AddUser("alice", iam.Change{Attach: []string{"backups"}})
 	verifier, err := auth.New(auth.Config{Region: "us-east-1", Identify: c.Authority.Identify})
 	check(err)
-	handler, err := admin.New(admin.Config{Authorize: adminGuard{verifier, c.Authority}.authorize,
+	handler, err := server.New(server.Config{Authorize: adminGuard{verifier, c.Authority}.authorize,
 		Metrics: prometheus.NewRegistry(), Settings: config.Default()}, disablingBackup{authority: c.Authority})
 	check(err)
 	server := httptest.NewServer(handler)
@@ -86,7 +88,7 @@ func TestAStreamEndsWithItsUser(t *testing.T) {
 
 func TestSlowDownIsNotTheNodesFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, err := admin.NewMetrics(prometheus.NewRegistry(), false)
+		m, err := metrics.New(prometheus.NewRegistry(), false)
 		if err != nil {
 			t.Fatal(err)
 		}

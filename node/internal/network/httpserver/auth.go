@@ -4,7 +4,7 @@ import (
 	"errors"
 	"net/http"
 
-	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/iam"
 	"objstore/iam/policy"
 	"objstore/internal/base/fair"
@@ -26,11 +26,11 @@ type adminGuard struct {
 }
 
 // authorize implements admin.Config.Authorize.
-func (g adminGuard) authorize(r *http.Request, action string) (admin.Caller, error) {
+func (g adminGuard) authorize(r *http.Request, action string) (server.Caller, error) {
 	const op = "admin.auth"
 	q, err := auth.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return admin.Caller{}, oerr.E(op, oerr.InvalidArgument, err)
+		return server.Caller{}, oerr.E(op, oerr.InvalidArgument, err)
 	}
 	grant, err := g.verifier.Verify(r.Context(), r, r.URL.EscapedPath(), q)
 	if err != nil {
@@ -38,7 +38,7 @@ func (g adminGuard) authorize(r *http.Request, action string) (admin.Caller, err
 	}
 	who := grant.Identity
 	fair.ClaimConnection(r.Context(), who.Name)
-	caller := admin.Caller{User: who.Name, AccessKey: grant.AccessKey, Root: who.Root && !who.Temporary,
+	caller := server.Caller{User: who.Name, AccessKey: grant.AccessKey, Root: who.Root && !who.Temporary,
 		Role: who.Role, Subject: who.Subject}
 	if grant.Mode == auth.Literal {
 		caller.BodySHA256 = grant.SHA256
@@ -96,8 +96,8 @@ func (c listingContext) Values(key string) ([]string, error) {
 }
 
 // unauthenticated returns the access key that a refused request claimed, and the error for its sender.
-func unauthenticated(refusal *apierr.Error) (admin.Caller, error) {
-	var caller admin.Caller
+func unauthenticated(refusal *apierr.Error) (server.Caller, error) {
+	var caller server.Caller
 	for _, field := range refusal.Fields {
 		if field.Name == "AWSAccessKeyId" {
 			caller.AccessKey = field.Value

@@ -15,7 +15,7 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/iam"
 	"objstore/iam/audit"
 	"objstore/iam/iamtest"
@@ -37,7 +37,7 @@ func newAdminPort(t *testing.T) *adminPort {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.handler, err = admin.New(admin.Config{Authorize: adminGuard{verifier, p.Authority}.authorize, Authority: p.Authority,
+	p.handler, err = server.New(server.Config{Authorize: adminGuard{verifier, p.Authority}.authorize, Authority: p.Authority,
 		Audit: func(e audit.Event) { p.events = append(p.events, e) }, Metrics: prometheus.NewRegistry(), Settings: config.Default()}, nil)
 	if err != nil {
 		t.Fatal(err)

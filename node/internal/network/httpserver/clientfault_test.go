@@ -8,13 +8,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"objstore/admin"
+	"objstore/admin/metrics"
 	"objstore/internal/test/must"
 )
 
 func TestClientFaultsNeitherStartNorHideNorProlongARunOfFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, err := admin.NewMetrics(prometheus.NewRegistry(), false)
+		m, err := metrics.New(prometheus.NewRegistry(), false)
 		must.Succeed(t, err)
 		for i, step := range []struct {
 			own          bool

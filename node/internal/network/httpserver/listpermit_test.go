@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/iam"
 	"objstore/internal/config"
 	"objstore/internal/ident"
@@ -18,7 +19,7 @@ import (
 
 // slowNode reports slow requests for two keys of the bucket "photos".
 type slowNode struct {
-	admin.Node
+	server.Node
 	bucket ident.ID
 }
 
@@ -37,7 +38,7 @@ func TestSlowRequestsNameOnlyObjectsThatTheCallerMayList(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	handler, err := admin.New(admin.Config{Authorize: adminGuard{verifier, p.Authority}.authorize, Metrics: prometheus.NewRegistry(),
+	handler, err := server.New(server.Config{Authorize: adminGuard{verifier, p.Authority}.authorize, Metrics: prometheus.NewRegistry(),
 		Settings: config.Default()}, slowNode{bucket: p.AddBucket("photos", iam.RootID).ID})
 	if err != nil {
 		t.Fatal(err)

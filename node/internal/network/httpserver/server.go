@@ -12,7 +12,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"objstore/admin"
+	"objstore/admin/metrics"
+	"objstore/admin/server"
 	"objstore/console"
 	"objstore/iam"
 	"objstore/iam/audit"
@@ -50,16 +51,16 @@ type Deps struct {
 	NodeName  string
 	MaxFiles  int // the process's limit of open files
 	Audit     audit.Recorder
-	Buckets   admin.BucketManager
+	Buckets   server.BucketManager
 	Authority *iam.Authority
 	Engine    *object.Engine
 	Health    s3.Health
-	Admin     admin.Node
-	Upgrader  admin.Upgrader
+	Admin     server.Node
+	Upgrader  server.Upgrader
 	Prober    s3.ReplicationProber
 	RDMA      rdma.Server    // nil declines S3 over RDMA
 	SignOn    console.SignOn // of the console
-	Metrics   *admin.Metrics
+	Metrics   *metrics.Metrics
 	Top       *top.Recorder // may be nil
 	Registry  prometheus.Gatherer
 	Fatal     func(error) // called when a listener fails; must not block
@@ -137,7 +138,7 @@ func (s *Server) Start(d Deps) error {
 	if err != nil {
 		return err
 	}
-	a, err := admin.New(admin.Config{Authorize: whileServing(d.Health, adminGuard{verifier, d.Authority}.authorize), Audit: d.Audit, Authority: d.Authority, Buckets: d.Buckets,
+	a, err := server.New(server.Config{Authorize: whileServing(d.Health, adminGuard{verifier, d.Authority}.authorize), Audit: d.Audit, Authority: d.Authority, Buckets: d.Buckets,
 		Metrics: d.Registry, Settings: set, Pprof: set.AdminRuntime, Upgrader: d.Upgrader}, d.Admin)
 	if err != nil {
 		return err
@@ -195,7 +196,7 @@ func (s *Server) serve(l net.Listener, h http.Handler, connections int, limits f
 }
 
 // s3Metrics counts requests.
-type s3Metrics struct{ m *admin.Metrics }
+type s3Metrics struct{ m *metrics.Metrics }
 
 // ObserveRequest implements s3.Metrics.
 func (s s3Metrics) ObserveRequest(op string, status int, code string, in, out int64, d time.Duration) {

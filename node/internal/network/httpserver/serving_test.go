@@ -7,7 +7,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/cluster"
 	"objstore/s3"
 )
@@ -40,8 +40,8 @@ func TestUntilTheClusterServesTheAdminPortOnlyFinalizes(t *testing.T) {
 		{http.MethodGet, "admin:GetInfo", cluster.ErrLevelUnknown, nil, nil},
 		{http.MethodPost, "admin:ChangeDrive", cluster.ErrLevelUnknown, nil, cluster.ErrLevelUnknown},
 	} {
-		authorize := whileServing(servingHealth{reason: c.reason}, func(*http.Request, string) (admin.Caller, error) {
-			return admin.Caller{}, c.denial
+		authorize := whileServing(servingHealth{reason: c.reason}, func(*http.Request, string) (server.Caller, error) {
+			return server.Caller{}, c.denial
 		})
 		if _, err := authorize(httptest.NewRequest(c.method, "/", nil), c.action); !errors.Is(err, c.want) {
 			t.Errorf("%+v: got %v", c, err)

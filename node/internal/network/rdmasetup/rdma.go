@@ -12,7 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"objstore/admin"
+	"objstore/admin/metrics"
 	"objstore/cluster"
 	"objstore/internal/config"
 	"objstore/internal/fabric"
@@ -30,7 +30,7 @@ type Config struct {
 	Settings *config.Settings
 	StartID  ident.ID   // of this process
 	Host     netip.Addr // of the internode port; zero if that is a host name
-	Metrics  *admin.Metrics
+	Metrics  *metrics.Metrics
 	Out      io.Writer // receives the start-up banner
 	Log      *slog.Logger
 }

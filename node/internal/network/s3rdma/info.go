@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"objstore/admin"
+	"objstore/admin/metrics"
 	"objstore/internal/oerr"
 	"objstore/shard/dc"
 )
@@ -70,15 +71,15 @@ func selfTestInfo(transport string, t dc.SelfTest) admin.S3RDMASelfTest {
 }
 
 // Stats returns the counters for the metrics, or nil while S3 over RDMA is declined.
-func (s *Service) Stats() *admin.S3RDMAStats {
+func (s *Service) Stats() *metrics.S3RDMAStats {
 	c := s.active.Load()
 	if c == nil {
 		return nil
 	}
-	out := &admin.S3RDMAStats{Ports: c.ports(), Direct: c.directInfo()}
+	out := &metrics.S3RDMAStats{Ports: c.ports(), Direct: c.directInfo()}
 	if c.fabric != nil {
 		st := c.fabric.Stats()
-		*out = admin.S3RDMAStats{Ports: out.Ports, Direct: out.Direct, StagingBytes: st.StagingBytes, StagingFree: st.StagedFree, Transfers: st.Leases, Busy: st.Busy,
+		*out = metrics.S3RDMAStats{Ports: out.Ports, Direct: out.Direct, StagingBytes: st.StagingBytes, StagingFree: st.StagedFree, Transfers: st.Leases, Busy: st.Busy,
 			Requests: st.Requests, ReadBytes: st.ReadBytes, WrittenBytes: st.WrittenBytes, Mended: st.Mended, Stuck: st.Stuck, Handles: st.Handles,
 			Unreachable: st.Unreachable, ProbeRight: st.ProbeRight, ProbeWrong: st.ProbeWrong, ProbeRefused: st.ProbeRefused, UnstagedBytes: st.UnstagedBytes}
 	}

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"objstore/admin"
+	"objstore/admin/metrics"
 	"objstore/cluster"
 	"objstore/internal/config"
 	"objstore/internal/ident"
@@ -67,7 +67,7 @@ type Deps struct {
 	Handle    func(wire.Method, wire.Role, wire.Handler) // registers an internode handler
 	Store     *store.Store
 	Buffers   *verbs.Memory // from NewBuffers; nil if every body is staged
-	Metrics   *admin.Metrics
+	Metrics   *metrics.Metrics
 	Log       *slog.Logger
 }
 

@@ -3,7 +3,7 @@ package transport
 import (
 	"time"
 
-	"objstore/admin"
+	"objstore/admin/metrics"
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/retry"
 	"objstore/node/internal/network/rdmasetup"
@@ -38,10 +38,10 @@ func (t *Transport) ObjectPool() *shard.Pool { return t.pools[rdmasetup.PoolObje
 func (t *Transport) RepairPool() *shard.Pool { return t.pools[rdmasetup.PoolRepair] }
 
 // PoolStats returns the usage of every pool for the metrics.
-func (t *Transport) PoolStats() []admin.PoolStats {
-	var out []admin.PoolStats
+func (t *Transport) PoolStats() []metrics.PoolStats {
+	var out []metrics.PoolStats
 	for name, p := range t.pools {
-		out = append(out, admin.PoolStats{Pool: name, BudgetBytes: p.Budget(), InUseBytes: p.InUse()})
+		out = append(out, metrics.PoolStats{Pool: name, BudgetBytes: p.Budget(), InUseBytes: p.InUse()})
 	}
 	return out
 }

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"objstore/admin"
+	"objstore/admin/metrics"
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/internal/base/dnscache"
@@ -37,7 +37,7 @@ type Config struct {
 	Store       *store.Store
 	RDMA        *rdmasetup.RDMA // nil if RDMA between nodes is off
 	ObjectPool  *shard.Pool     // the put and get buffers; if nil, New creates them
-	Metrics     *admin.Metrics
+	Metrics     *metrics.Metrics
 	Log         *slog.Logger
 }
 

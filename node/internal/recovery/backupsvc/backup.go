@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/internal/backup"
@@ -49,7 +50,7 @@ type Service struct {
 	exports exports
 }
 
-var _ admin.BackupWriter = (*Service)(nil)
+var _ server.BackupWriter = (*Service)(nil)
 
 // New returns a Service. Register its handlers with Serve.
 func New(cfg Config) *Service { return &Service{cfg: cfg} }

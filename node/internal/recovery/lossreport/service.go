@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"objstore/admin"
+	"objstore/admin/server"
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/base/plural"
@@ -55,7 +56,7 @@ type Service struct {
 	stripes  *semaphore.Weighted // of verifyMemory
 }
 
-var _ admin.Recoverer = (*Service)(nil)
+var _ server.Recoverer = (*Service)(nil)
 
 // New returns a Service.
 func New(router Router, source cluster.Source, dialer shard.Dialer, keys Keys) *Service {

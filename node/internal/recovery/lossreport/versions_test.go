@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"objstore/admin"
+	"objstore/admin/table"
 	"objstore/cluster"
 	"objstore/metadata"
 	"objstore/object/objecttest"
@@ -28,9 +29,9 @@ func TestTheReportNamesAnUnreadableNoncurrentVersion(t *testing.T) {
 			return nil
 		}})
 	w.must(err)
-	var table strings.Builder
-	w.must(admin.WriteFindings(&table, findings))
-	if want := "version " + o.VersionID().String() + ", noncurrent\n"; summary.Readable != 2 || len(findings) != 1 || !strings.Contains(table.String(), want) {
-		t.Errorf("%d readable, want 2 and one finding with %q:\n%s", summary.Readable, want, &table)
+	var out strings.Builder
+	w.must(table.RecoveryFindings(&out, findings))
+	if want := "version " + o.VersionID().String() + ", noncurrent\n"; summary.Readable != 2 || len(findings) != 1 || !strings.Contains(out.String(), want) {
+		t.Errorf("%d readable, want 2 and one finding with %q:\n%s", summary.Readable, want, &out)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"objstore/admin"
+	"objstore/admin/metrics"
 	"objstore/cluster"
 	"objstore/internal/base/cli/shellword"
 	"objstore/internal/ident"
@@ -106,16 +107,16 @@ func (m *Manager) unusedFolder(v *cluster.View, s *state) string {
 }
 
 // Stats returns the metrics of each drive. A drive that is not open counts as fenced.
-func (m *Manager) Stats() []admin.DriveStats {
+func (m *Manager) Stats() []metrics.DriveStats {
 	counters := map[ident.Drive]store.Metrics{}
 	for _, c := range m.cfg.Shards.Metrics() {
 		counters[c.Drive] = c
 	}
 	drives, _ := m.Status()
-	out := make([]admin.DriveStats, 0, len(drives))
+	out := make([]metrics.DriveStats, 0, len(drives))
 	for _, d := range drives {
 		c := counters[ident.Drive(d.ID)]
-		out = append(out, admin.DriveStats{Drive: d.ID, Path: d.Path, CapacityBytes: d.CapacityBytes, FreeBytes: d.FreeBytes, Shards: d.Shards,
+		out = append(out, metrics.DriveStats{Drive: d.ID, Path: d.Path, CapacityBytes: d.CapacityBytes, FreeBytes: d.FreeBytes, Shards: d.Shards,
 			ShardBytes: d.ShardBytes, Fenced: c.Fenced || d.State == stateFailed, Stuck: c.Stuck, Reads: uint64(c.Reads), ReadBytes: uint64(c.ReadBytes),
 			DirectReadBytes: uint64(c.DirectReadBytes),
 			Writes:          uint64(c.ShardsWritten), WriteBytes: uint64(c.WrittenBytes), Syncs: uint64(c.Syncs), SyncSeconds: c.SyncTime.Seconds(),

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"objstore/admin"
+	"objstore/admin/metrics"
 	"objstore/metadata/host"
 )
 
@@ -15,7 +15,7 @@ func TestReplicasOfOneGroupShareOneSeries(t *testing.T) {
 		{Group: 0, Replica: 2, Leader: 2, Applied: 8, Commit: 9},
 		{Group: 7, Replica: 2, Stopped: "removed", Cause: host.StopRemoved},
 	})
-	want := []admin.GroupStats{
+	want := []metrics.GroupStats{
 		{Group: 0, Leader: true, Known: true, Applied: 8, Commit: 9, Stopped: true},
 		{Group: 7, Known: true, Applied: 2, Commit: 3},
 	}

@@ -18,7 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"objstore/admin"
+	"objstore/admin/metrics"
 	"objstore/cluster"
 	"objstore/internal/base/medianclock"
 	"objstore/internal/config"
@@ -290,15 +290,15 @@ func (h *Hosts) Leads() []ident.Group {
 }
 
 // GroupStats returns the metrics of each group that has a replica on the node.
-func (h *Hosts) GroupStats() []admin.GroupStats { return groupStats(h.Status()) }
+func (h *Hosts) GroupStats() []metrics.GroupStats { return groupStats(h.Status()) }
 
 // groupStats merges the replicas of each group. Several drives can have one, and a series must not appear twice.
-func groupStats(replicas []host.GroupStatus) []admin.GroupStats {
-	var out []admin.GroupStats
+func groupStats(replicas []host.GroupStatus) []metrics.GroupStats {
+	var out []metrics.GroupStats
 	index := map[ident.Group]int{}
 	for _, s := range replicas {
 		if _, seen := index[s.Group]; !seen {
-			index[s.Group], out = len(out), append(out, admin.GroupStats{Group: uint32(s.Group)})
+			index[s.Group], out = len(out), append(out, metrics.GroupStats{Group: uint32(s.Group)})
 		}
 		g := &out[index[s.Group]]
 		g.Leader, g.Known = g.Leader || s.Leader == s.Replica, g.Known || s.Leader != 0
@@ -309,11 +309,11 @@ func groupStats(replicas []host.GroupStatus) []admin.GroupStats {
 }
 
 // HostStats returns the metrics of each host.
-func (h *Hosts) HostStats() []admin.HostStats {
-	var out []admin.HostStats
+func (h *Hosts) HostStats() []metrics.HostStats {
+	var out []metrics.HostStats
 	for _, d := range h.drives() {
 		m := d.Metrics()
-		out = append(out, admin.HostStats{Drive: uint32(d.folder.Drive), Proposals: m.Proposals, Entries: m.Applied, EntryBytes: m.LogBytes,
+		out = append(out, metrics.HostStats{Drive: uint32(d.folder.Drive), Proposals: m.Proposals, Entries: m.Applied, EntryBytes: m.LogBytes,
 			Syncs: m.Syncs, SyncSeconds: m.SyncTime.Seconds(), Elections: m.Elections, SnapshotsSent: m.SnapshotsOut,
 			SnapshotsReceived: m.SnapshotsIn, Rejected: m.Rejected, ReadRounds: m.ReadRounds, LeasedReads: m.LeasedReads})
 	}

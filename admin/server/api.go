@@ -1,0 +1,278 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"runtime"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"objstore/admin"
+	"objstore/iam/audit"
+	"objstore/internal/base/parse"
+	"objstore/internal/config"
+	"objstore/internal/fabric"
+	"objstore/internal/format"
+	"objstore/internal/oerr"
+)
+
+const (
+	requestTimeout  = 30 * time.Second // of one admin request; profiles take as long as they were asked for
+	maxTokenTTL     = 7 * 24 * time.Hour
+	minTokenTTL     = time.Minute
+	maxProfileTime  = 2 * time.Minute
+	maxSpeedTime    = 15 * time.Second // of one measurement: it must end within requestTimeout
+	maxAdminBody    = 64 << 10         // bytes; a policy document has at most 20 KiB
+	stackDumpBytes  = 4 << 10          // of one goroutine in a profile
+	pageBytes       = 4 << 20          // of a page of lost objects, or a plan of moves
+	retryAfterSecs  = "1"
+	contentTypeJSON = "application/json"
+)
+
+// Node is what the API asks of the node. Errors carry an oerr.Kind; Unavailable says that too few nodes answered.
+type Node interface {
+	// Info never waits for a node that does not answer longer than ctx: what is not known is said to be unknown.
+	Info(ctx context.Context) (admin.Info, error)
+	// Object reads every shard of the current version and queues repair of what it finds bad.
+	Object(ctx context.Context, bucket, key string) (admin.ObjectReport, error)
+	// Drive begins a task on a drive, or says how far it came. It returns at once.
+	Drive(ctx context.Context, req admin.DriveRequest) (admin.DriveTask, error)
+	// Token makes a one-time join token; with replaces, a member's name, for the node that takes its place.
+	Token(ctx context.Context, ttl time.Duration, replaces string) (admin.Token, error)
+	// Speed measures the shard transport between two nodes, one way, without touching a drive.
+	Speed(ctx context.Context, req admin.SpeedRequest) (admin.SpeedResult, error)
+	// Check puts a question of pfc-check to a node of the cluster. It returns within seconds.
+	Check(ctx context.Context, node uint32, q fabric.Question) (fabric.Answer, error)
+}
+
+// Config is what New needs beside the node.
+type Config struct {
+	// Authenticate verifies the signature and that the credential may administer. A nil error lets the request in.
+	// PermissionDenied is 403, Unavailable 503.
+	Authenticate func(*http.Request) error
+	Metrics      prometheus.Gatherer
+	Settings     *config.Settings
+	Pprof        bool
+	Upgrader     Upgrader // optional; without it the upgrade routes answer NotImplemented
+
+	// Authorize replaces Authenticate if it is set. It verifies the signature and that the caller may perform the action,
+	// such as "admin:GetInfo". It must not read the body. With an error, it returns what it knows of the caller.
+	Authorize func(r *http.Request, action string) (Caller, error)
+	Audit     audit.Recorder  // optional; receives changes and denials
+	Authority IdentityManager // optional; serves the routes for users, groups, keys and policies, and needs Authorize
+	Buckets   BucketManager   // optional; serves the bucket routes
+}
+
+// Validate returns every problem at once.
+func (c *Config) Validate() error {
+	var p []error
+	if c.Authenticate == nil && c.Authorize == nil {
+		p = append(p, errors.New("admin: Authenticate is nil"))
+	}
+	if c.Authority != nil && c.Authorize == nil {
+		p = append(p, errors.New("admin: Authority is set, but Authorize is nil"))
+	}
+	if c.Metrics == nil {
+		p = append(p, errors.New("admin: Metrics is nil"))
+	}
+	if c.Settings == nil {
+		p = append(p, errors.New("admin: Settings is nil"))
+	}
+	return errors.Join(p...)
+}
+
+// api serves the admin port.
+type api struct {
+	cfg  Config
+	node Node
+
+	root, users *budget
+
+	// The optional extensions of node. Each may be nil.
+	lister    LostLister
+	adder     DriveAdder
+	scaler    Scaler
+	backups   BackupWriter
+	recoverer Recoverer
+	reporter  TrafficReporter
+	top       topReporter
+	keys      KeyManager
+	rotator   KeyRotator
+	backlogs  BacklogManager
+	rules     ruleFinder
+	namer     nodeNamer
+}
+
+// New returns the handler of the admin port.
+func New(cfg Config, node Node) (http.Handler, error) {
+	if err := cfg.Validate(); err != nil {
+		return nil, err
+	}
+	a := &api{cfg: cfg, node: node, root: newBudget(), users: newBudget()}
+	a.lister, _ = node.(LostLister)
+	a.adder, _ = node.(DriveAdder)
+	a.scaler, _ = node.(Scaler)
+	a.backups, _ = node.(BackupWriter)
+	a.recoverer, _ = node.(Recoverer)
+	a.reporter, _ = node.(TrafficReporter)
+	a.top, _ = node.(topReporter)
+	a.keys, _ = node.(KeyManager)
+	a.rotator, _ = node.(KeyRotator)
+	a.backlogs, _ = node.(BacklogManager)
+	a.rules, _ = node.(ruleFinder)
+	a.namer, _ = node.(nodeNamer)
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", admitScrapes(promhttp.HandlerFor(cfg.Metrics, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})))
+	mux.HandleFunc("GET /-/live", func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("ok\n")) })
+	if err := a.register(mux, a.routes()); err != nil {
+		return nil, err
+	}
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		writeError(w, oerr.Errorf("admin", oerr.NotImplemented, "no such admin call: %s %s", r.Method, r.URL.EscapedPath()))
+	})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ContentLength != 0 { // net/http lifts the deadline at the end of the body
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(stallTimeout))
+		}
+		mux.ServeHTTP(w, r)
+	}), nil
+}
+
+// reply serves f's result as JSON, under a deadline.
+func (a *api) reply(f func(context.Context, *http.Request) (any, error)) handler {
+	return a.replyTo(func(ctx context.Context, c *call) (any, error) { return f(ctx, c.Request) })
+}
+
+// replyTo is reply for a function that needs the caller or the body.
+func (a *api) replyTo(f func(context.Context, *call) (any, error)) handler {
+	return func(w http.ResponseWriter, c *call) {
+		ctx, cancel := context.WithTimeout(c.Context(), requestTimeout)
+		defer cancel()
+		v, err := f(ctx, c)
+		if err != nil {
+			c.fail(w, err)
+			return
+		}
+		c.finish(nil)
+		writeJSON(w, http.StatusOK, nameNodesInAnswer(a.nodeNames(), v))
+	}
+}
+
+func (a *api) info(ctx context.Context, r *http.Request) (any, error) {
+	info, err := a.node.Info(ctx)
+	info.NewestFormat = format.Newest
+	a.hideBacklogErrors(r, &info)
+	return info, err
+}
+
+func (a *api) object(ctx context.Context, r *http.Request) (any, error) {
+	bucket, key := r.URL.Query().Get("bucket"), r.URL.Query().Get("key")
+	if bucket == "" || key == "" {
+		return nil, oerr.Errorf("admin.object", oerr.InvalidArgument, "both bucket and key are required, but bucket is %q and key is %q", bucket, key)
+	}
+	return a.objectVersion(ctx, bucket, key, r.URL.Query().Get("version_id"))
+}
+
+func (a *api) token(ctx context.Context, r *http.Request) (any, error) {
+	ttl := a.cfg.Settings.TokenTTL
+	if s := r.URL.Query().Get("ttl"); s != "" {
+		d, err := parse.Duration(s)
+		if err != nil || d < minTokenTTL || d > maxTokenTTL {
+			return nil, oerr.Errorf("admin.token", oerr.InvalidArgument, "ttl: invalid value %q; use a duration from %s to %s", s, minTokenTTL, maxTokenTTL)
+		}
+		ttl = d
+	}
+	if q := r.URL.Query(); q.Get("abandon-shards") == "true" {
+		return a.abandonNode(ctx, ttl, q.Get("replaces"))
+	}
+	return a.node.Token(ctx, ttl, r.URL.Query().Get("replaces"))
+}
+
+func (a *api) speed(ctx context.Context, r *http.Request) (any, error) {
+	const op = "admin.speed"
+	q := r.URL.Query()
+	req := admin.SpeedRequest{Op: q.Get("op"), Transport: q.Get("transport")}
+	var p []error
+	for _, f := range []struct {
+		name string
+		bits int
+		set  func(uint64)
+	}{{"from", 32, func(v uint64) { req.From = uint32(v) }}, {"to", 32, func(v uint64) { req.To = uint32(v) }}, {"size", 64, func(v uint64) { req.Size = v }}} {
+		v, err := strconv.ParseUint(q.Get(f.name), 10, f.bits)
+		if err != nil {
+			p = append(p, oerr.Errorf(op, oerr.InvalidArgument, "%s: invalid value %q; use a number", f.name, q.Get(f.name)))
+		}
+		f.set(v)
+	}
+	var err error
+	if req.Duration, err = parse.Duration(q.Get("duration")); err != nil || req.Duration <= 0 || req.Duration > maxSpeedTime {
+		p = append(p, oerr.Errorf(op, oerr.InvalidArgument, "duration: invalid value %q; use a duration of at most %s", q.Get("duration"), maxSpeedTime))
+	}
+	if len(p) > 0 {
+		return nil, oerr.E(op, oerr.InvalidArgument, errors.Join(p...))
+	}
+	return a.node.Speed(ctx, req)
+}
+
+func (a *api) config(context.Context, *http.Request) (any, error) { return a.cfg.Settings.Rows(), nil }
+
+func (a *api) lost(ctx context.Context, r *http.Request) (any, error) {
+	return a.lister.Lost(ctx, r.URL.Query().Get("after"))
+}
+
+func (a *api) recoveryStatus(ctx context.Context, _ *http.Request) (any, error) {
+	return a.recoverer.RecoveryStatus(ctx)
+}
+
+func (a *api) recoveryReport(r *http.Request, w io.Writer) error {
+	return a.streamComparison(w, func(o admin.RecoveryObserver) (admin.RecoverySummary, error) {
+		return a.recoverer.RecoveryReport(r.Context(), o)
+	})
+}
+
+func (a *api) finishRecovery(r *http.Request, w io.Writer) error {
+	var failure error // the stream reports it to the client, and the result to the audit log
+	err := a.streamComparison(w, func(o admin.RecoveryObserver) (summary admin.RecoverySummary, _ error) {
+		summary, failure = a.recoverer.FinishRecovery(r.Context(), r.URL.Query().Get("confirm"), o)
+		return summary, failure
+	})
+	return errors.Join(failure, err)
+}
+
+// profile serves a handler of net/http/pprof. A profile may take longer than requestTimeout, never longer than
+// maxProfileTime.
+func profile(h http.HandlerFunc) handler {
+	return func(w http.ResponseWriter, c *call) {
+		if s := c.URL.Query().Get("seconds"); s != "" {
+			if n, err := strconv.Atoi(s); err != nil || n < 0 || n > int(maxProfileTime.Seconds()) {
+				c.fail(w, oerr.Errorf("admin.pprof", oerr.InvalidArgument, "seconds: invalid value %q; use 0 to %d", s, int(maxProfileTime.Seconds())))
+				return
+			}
+		}
+		err := c.admission.admitStream()
+		if err == nil && strings.HasSuffix(c.URL.Path, "/goroutine") {
+			err = Reserve(c.Context(), runtime.NumGoroutine()*stackDumpBytes)
+		}
+		if err != nil {
+			c.fail(w, err)
+			return
+		}
+		c.finish(nil)
+		h(newStallWriter(w), c.Request)
+	}
+}
+
+func writeError(w http.ResponseWriter, err error) {
+	kind := oerr.KindOf(err)
+	status := admin.HTTPStatus(err)
+	if status == http.StatusServiceUnavailable {
+		w.Header().Set("Retry-After", retryAfterSecs)
+	}
+	writeJSON(w, status, admin.Error{Kind: kind.String(), Message: oerr.Message(err)})
+}

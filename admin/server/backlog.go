@@ -1,0 +1,69 @@
+package server
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"objstore/admin"
+	"objstore/internal/oerr"
+)
+
+// BacklogManager is an optional extension of Node. Its methods are described at Client.
+type BacklogManager interface {
+	Backlogs(ctx context.Context, q admin.BacklogQuery) (admin.BacklogList, error)
+	ReplicationFailures(ctx context.Context, bucket, after string) (admin.ReplicationFailures, error)
+	ReplicationProgress(ctx context.Context, bucket, mark string) (admin.ReplicationProgress, error)
+	ChangeReplication(ctx context.Context, bucket string, op admin.ReplicationOp) (admin.Backlog, error)
+	AcknowledgeMissed(ctx context.Context, bucket, target string) (admin.Acknowledgement, error)
+}
+
+// hideBacklogErrors removes the errors of deliveries, which name objects, unless the caller may list them.
+func (a *api) hideBacklogErrors(r *http.Request, info *admin.Info) {
+	for i, f := range info.Health.All() {
+		if !f.AboutBacklog() || len(f.Causes) == 0 {
+			continue
+		}
+		if _, err := a.authorize(r, "admin:ListBacklogs"); err != nil {
+			info.Warnings = slices.DeleteFunc(info.Warnings, func(w string) bool { return slices.Contains(f.Causes, w) })
+			(*info.Health.Findings)[i].Causes = nil
+		}
+	}
+}
+
+func (a *api) listBacklogs(ctx context.Context, c *call) (any, error) {
+	q := c.URL.Query()
+	kind := admin.BacklogKind(q.Get("kind"))
+	if !slices.Contains([]admin.BacklogKind{"", admin.BacklogReplication, admin.BacklogNotification}, kind) {
+		return nil, oerr.Errorf("admin", oerr.InvalidArgument, "kind: invalid value %.40q; use replication or notification", kind)
+	}
+	return a.backlogs.Backlogs(ctx, admin.BacklogQuery{Kind: kind, Bucket: q.Get("bucket"), After: q.Get("after")})
+}
+
+// replyForBucket serves a call that requires the parameter bucket, and has one other.
+func (a *api) replyForBucket(other string, f func(ctx context.Context, bucket, other string) (any, error)) handler {
+	return a.replyTo(func(ctx context.Context, c *call) (any, error) {
+		q := c.URL.Query()
+		if q.Get("bucket") == "" {
+			return nil, oerr.Errorf("admin", oerr.InvalidArgument, "the parameter bucket is required")
+		}
+		c.resource = "bucket/" + q.Get("bucket")
+		return f(ctx, q.Get("bucket"), q.Get(other))
+	})
+}
+
+func (a *api) replicationFailures(ctx context.Context, bucket, after string) (any, error) {
+	return a.backlogs.ReplicationFailures(ctx, bucket, after)
+}
+
+func (a *api) replicationProgress(ctx context.Context, bucket, mark string) (any, error) {
+	return a.backlogs.ReplicationProgress(ctx, bucket, mark)
+}
+
+func (a *api) changeReplication(ctx context.Context, bucket, op string) (any, error) {
+	return a.backlogs.ChangeReplication(ctx, bucket, admin.ReplicationOp(op))
+}
+
+func (a *api) acknowledgeMissed(ctx context.Context, bucket, target string) (any, error) {
+	return a.backlogs.AcknowledgeMissed(ctx, bucket, target)
+}

@@ -1,0 +1,116 @@
+package table
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"objstore/admin"
+	"objstore/admin/internal/display"
+)
+
+// BucketList prints the list for people.
+func BucketList(w io.Writer, l *admin.BucketList) error {
+	var out strings.Builder
+	out.WriteString("BUCKET\tOWNER\tVERSIONING\tLOCK\tOBJECTS\tVERSIONS\tSIZE\tQUOTA\n")
+	note := ""
+	for _, b := range l.Buckets {
+		s := b.Status
+		if s == nil {
+			fmt.Fprintf(&out, "%s\t%s\t?\t?\t?\t?\t?\t?\n", b.Name, ownerText(&b))
+			continue
+		}
+		fmt.Fprintf(&out, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", b.Name, ownerText(&b), s.Versioning, onOff(s.ObjectLock),
+			bucketCount(s, s.Objects), bucketCount(s, s.Versions), bucketSize(s, s.Bytes+s.UploadBytes), quotaText(s))
+		note = cmp.Or(note, bucketNote(s))
+	}
+	out.WriteString(note)
+	for _, g := range l.Unanswered {
+		fmt.Fprintf(&out, "Metadata group %d did not answer, so its buckets show ?: %s\n", g.Group, g.Error)
+	}
+	return writeColumns(w, out.String())
+}
+
+// Bucket prints the bucket for people.
+func Bucket(w io.Writer, b *admin.Bucket) error {
+	var out strings.Builder
+	fmt.Fprintf(&out, "bucket\t%s\nowner\t%s\ncreated\t%s\n", b.Name, ownerText(b), b.Created.UTC().Format(time.RFC3339))
+	if s := b.Status; s != nil {
+		lock := onOff(s.ObjectLock)
+		if s.DefaultRetention != "" {
+			lock += " (default retention: " + s.DefaultRetention + ")"
+		}
+		fmt.Fprintf(&out, "versioning\t%s\nobject lock\t%s\nlifecycle\t%s\n", s.Versioning, lock, onOff(s.Lifecycle))
+		if s.PolicyBytes > 0 {
+			fmt.Fprintf(&out, "policy and CORS\t%s\n", display.Human(uint64(s.PolicyBytes)))
+		}
+		fmt.Fprintf(&out, "objects\t%s\nversions\t%s\ndelete markers\t%s\n", bucketCount(s, s.Objects), bucketCount(s, s.Versions), bucketCount(s, s.DeleteMarkers))
+		fmt.Fprintf(&out, "size\t%s\nunfinished uploads\t%s\nquota\t%s\n%s", bucketSize(s, s.Bytes), bucketSize(s, s.UploadBytes), quotaText(s), bucketNote(s))
+		if s.LifecycleWarning != "" {
+			fmt.Fprintf(&out, "Warning: %s\n", s.LifecycleWarning)
+		}
+	}
+	for line := range strings.Lines(b.PolicyWarnings) {
+		fmt.Fprintf(&out, "Warning: policy %s\n", strings.TrimSpace(line))
+	}
+	return writeColumns(w, out.String())
+}
+
+// writeColumns aligns tab-separated text.
+func writeColumns(w io.Writer, text string) error {
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	if _, err := io.WriteString(tw, text); err != nil {
+		return err
+	}
+	return tw.Flush()
+}
+
+func onOff(on bool) string {
+	if on {
+		return "on"
+	}
+	return "off"
+}
+
+func ownerText(b *admin.Bucket) string { return cmp.Or(b.Owner, "(removed)") }
+
+func bucketCount(s *admin.BucketStatus, n int64) string { return qualify(s, strconv.FormatInt(n, 10)) }
+
+func bucketSize(s *admin.BucketStatus, n int64) string {
+	if n <= 0 {
+		return qualify(s, "0 B")
+	}
+	return qualify(s, display.Human(uint64(n)))
+}
+
+// qualify marks a figure that is not exact.
+func qualify(s *admin.BucketStatus, figure string) string {
+	switch s.Usage {
+	case admin.UsageExact:
+		return figure
+	case admin.UsageCounting:
+		return figure + "+"
+	}
+	return "?"
+}
+
+func quotaText(s *admin.BucketStatus) string {
+	if s.QuotaBytes <= 0 {
+		return "none"
+	}
+	return display.Human(uint64(s.QuotaBytes))
+}
+
+func bucketNote(s *admin.BucketStatus) string {
+	switch s.Usage {
+	case admin.UsageCounting:
+		return "Usage is still being counted: a figure with + is a lower bound.\n"
+	case admin.UsageUnavailable:
+		return "Usage is counted only after objstore admin upgrade finalize.\n"
+	}
+	return ""
+}

@@ -1,0 +1,27 @@
+package table
+
+import (
+	"strings"
+	"testing"
+
+	"objstore/admin"
+)
+
+func TestBucketListMarksWhatIsNotKnown(t *testing.T) {
+	list := admin.BucketList{Unanswered: []admin.UnansweredGroup{{Group: 3, Error: "no leader"}}, Buckets: []admin.Bucket{
+		{Name: "empty", Owner: "root", Status: &admin.BucketStatus{Versioning: "off", Usage: admin.UsageExact}},
+		{Name: "large", Status: &admin.BucketStatus{Versioning: "enabled", ObjectLock: true, Usage: admin.UsageCounting, Objects: 5, Versions: 7, Bytes: 1024, UploadBytes: 1024, QuotaBytes: 1 << 30}},
+		{Name: "silent", Owner: "alice"},
+	}}
+	const want = `BUCKET  OWNER      VERSIONING  LOCK  OBJECTS  VERSIONS  SIZE      QUOTA
+empty   root       off         off   0        0         0 B       none
+large   (removed)  enabled     on    5+       7+        2.0 KiB+  1.0 GiB
+silent  alice      ?           ?     ?        ?         ?         ?
+Usage is still being counted: a figure with + is a lower bound.
+Metadata group 3 did not answer, so its buckets show ?: no leader
+`
+	var got strings.Builder
+	if err := BucketList(&got, &list); err != nil || got.String() != want {
+		t.Errorf("error %v, table:\n%s", err, &got)
+	}
+}

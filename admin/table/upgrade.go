@@ -1,0 +1,56 @@
+package table
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+
+	"objstore/admin"
+)
+
+// Upgrade prints the state of the upgrade, the next action and the nodes.
+func Upgrade(w io.Writer, u *admin.Upgrade) error {
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(tw, "%s\n\nNODE\tNAME\tVERSION\tLEVELS\tFOLDERS\n", upgradeHeadline(u))
+	for _, n := range u.Nodes {
+		if n.Error != "" {
+			fmt.Fprintf(tw, "%d\t%s\t?\t?\t? (%s)\n", n.ID, n.Name, u.NodeNames().Annotate(n.Error))
+			continue
+		}
+		fmt.Fprintf(tw, "%d\t%s\t%s\t%d-%d\t%d\n", n.ID, n.Name, cmp.Or(n.Version, "first release"), n.OldestFormat, n.NewestFormat, n.FolderFormat)
+	}
+	return tw.Flush()
+}
+
+func upgradeHeadline(u *admin.Upgrade) string {
+	if u.Format >= u.Target {
+		return fmt.Sprintf("FINALIZED: the cluster is at format level %d.\nNext: No action needed.", u.Format)
+	}
+	var raised, silent, old []string
+	for _, n := range u.Nodes {
+		switch {
+		case n.Error != "":
+			silent = append(silent, n.Name)
+		case n.NewestFormat < u.Target:
+			old = append(old, n.Name)
+		case n.FolderFormat > u.Format:
+			raised = append(raised, n.Name)
+		}
+	}
+	state := fmt.Sprintf("NOT FINALIZED: the cluster is at format level %d of %d.", u.Format, u.Target)
+	if len(raised) > 0 {
+		state += " Finalizing has begun, so " + enumerate("node", raised) + " cannot be rolled back."
+	} else if len(silent) == 0 {
+		state += " Every node can be rolled back."
+	}
+	var next []string
+	if len(silent) > 0 {
+		next = append(next, "Start "+enumerate("node", silent)+", or check the network.")
+	}
+	if len(old) > 0 {
+		next = append(next, "Upgrade "+enumerate("node", old)+", one node at a time.")
+	}
+	return state + "\nNext: " + cmp.Or(strings.Join(next, " "), "objstore admin upgrade finalize")
+}
