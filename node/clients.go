@@ -4,8 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"objstore/admin"
-	"objstore/internal/ident"
+	"objstore/admin/server"
 	"objstore/node/internal/control"
 	"objstore/node/internal/health/traffic"
 	"objstore/node/internal/network/httpserver"
@@ -23,23 +22,37 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 		return err
 	}
 	p.saveEndpoints(ctx, ports, s)
-	api := adminAPI{v.control, s.transport, v.fabric, v.backup, lossreport.New(s.router, s.group0, s.transport.Dialer(), v.masterKeys),
-		v.traffic, v.reports, v.masterKeys, v.masterKeys, v.rotation, v.replication.Targets(), v.backlogs}
 	return ports.http.Start(httpserver.Deps{Settings: p.cfg.Settings, NodeName: self.Name, MaxFiles: ports.openFiles, Engine: v.engine,
 		Authority: v.authority, Audit: ports.audit.Record, SignOn: consoleSignOn(p.cfg.Settings, ports, v.authority),
-		Buckets: v.control, Upgrader: v.control, Health: control.NewProbes(ctx, v.control), RDMA: overRDMA, Prober: v.replication.Prober(),
-		Admin: adminWithTop{api, v.traffic}, Top: v.traffic.Recorder(),
+		Health: control.NewProbes(ctx, v.control), RDMA: overRDMA, Prober: v.replication.Prober(),
+		Admin: adminDeps(s, v), Top: v.traffic.Recorder(),
 		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
 }
 
-// adminWithTop adds GET /v1/traffic/top to the admin API.
-type adminWithTop struct {
-	adminAPI
-	topReporter
-}
-
-type topReporter interface {
-	TopRequests(context.Context, func(bucket string, id ident.ID, key string) bool) (admin.TopRequests, error)
+// adminDeps says which service answers each part of the admin API.
+func adminDeps(s *storage, v *services) server.Deps {
+	return server.Deps{
+		Cluster:         v.control,
+		ObjectInspector: v.control,
+		DriveManager:    v.control,
+		Scaler:          v.control,
+		Upgrader:        v.control,
+		SpeedTester:     s.transport,
+		FabricChecker:   v.fabric,
+		NodeReporter:    v.reports,
+		TrafficReporter: v.traffic,
+		BackupManager:   v.backup,
+		Recoverer:       lossreport.New(s.router, s.group0, s.transport.Dialer(), v.masterKeys),
+		KeyRotator:      v.rotation,
+		KeyManager:      v.masterKeys,
+		IdentityManager: v.authority,
+		RoleManager:     v.authority,
+		RuleFinder:      v.backlogs,
+		BucketManager:   v.control,
+		PolicyFinder:    v.authority,
+		TargetManager:   v.replication.Targets(),
+		BacklogManager:  v.backlogs,
+	}
 }
 
 func newTraffic(ports *ports, s *storage, v *services) *traffic.Service {

@@ -2,15 +2,11 @@ package node
 
 import (
 	"context"
-	"time"
 
-	"objstore/admin"
 	"objstore/admin/metrics"
-	"objstore/admin/server"
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/iam"
-	"objstore/internal/fabric"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
 	"objstore/keys/kms"
@@ -60,49 +56,6 @@ type services struct {
 	preflight   *preflight.Checker
 	replication *replication.Service
 	backlogs    *backlog.Service
-}
-
-// adminAPI implements admin.Node.
-type adminAPI struct {
-	*control.Service
-	speedTester
-	fabricChecker
-	backupWriter
-	server.Recoverer
-	server.TrafficReporter
-	server.NodeReporter
-	server.KeyManager
-	server.BucketKeyAbandoner
-	server.KeyRotator
-	server.TargetManager
-	backlogManager
-}
-
-// The admin API looks for these at run time.
-var _ interface {
-	server.LostLister
-	server.Scaler
-} = adminAPI{}
-
-// backupWriter also records the backups that clients have saved.
-type backupWriter interface {
-	server.BackupWriter
-	RecordBackup(ctx context.Context, began time.Time) error
-	ReportBackup(ctx context.Context, report admin.BackupReport) error
-}
-
-type backlogManager interface {
-	server.BacklogManager
-	UserID(ctx context.Context, name string) (string, error)
-	RulesOf(ctx context.Context, userID string) admin.UserRules
-}
-
-type speedTester interface {
-	Speed(context.Context, admin.SpeedRequest) (admin.SpeedResult, error)
-}
-
-type fabricChecker interface {
-	Check(ctx context.Context, node uint32, q fabric.Question) (fabric.Answer, error)
 }
 
 // newServices constructs the services and registers their internode handlers. It starts nothing.

@@ -4,18 +4,16 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"net/http/httptest"
 	"slices"
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
 	"objstore/admin"
 	"objstore/admin/server"
-	"objstore/internal/config"
+	"objstore/admin/server/servertest"
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
 )
@@ -24,7 +22,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // many is one node of a cluster of many, two of which have the same name; each answers with its number.
 type many struct {
-	server.Node
+	servertest.Node
 	nodes int
 }
 
@@ -42,10 +40,7 @@ func (m many) Check(_ context.Context, node uint32, q fabric.Question) (fabric.A
 }
 
 func TestEveryNodeOfALargeClusterIsReachedByItsName(t *testing.T) {
-	h, err := server.New(server.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(*http.Request) error { return nil }}, many{nodes: 60})
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := servertest.Handler(t, server.Config{}, many{nodes: 60})
 	s := httptest.NewServer(h)
 	defer s.Close()
 	c, err := admin.NewClient([]string{s.URL}, "root", "secret", "us-east-1")

@@ -81,7 +81,7 @@ func tooMany(what string, limit int) error {
 		"too many %s are in progress (at most %d for one caller); try again", what, limit)
 }
 
-// Reserve waits until the admin request of ctx may hold this many bytes. An implementation of Node
+// Reserve waits until the admin request of ctx may hold this many bytes. A part of Deps
 // calls it once, before it builds an answer that grows with the cluster. The reservation ends with
 // the response. An answer larger than a caller's share takes the whole share. The error is Busy.
 // Outside an admin request, Reserve does nothing.

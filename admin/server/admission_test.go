@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
+	"objstore/iam/audit"
 	"objstore/internal/config"
 )
 
@@ -56,14 +57,16 @@ func withPipePort(t *testing.T, test func(p *pipePort)) {
 		p := &pipePort{t: t, conns: make(chan net.Conn)}
 		metrics := prometheus.NewRegistry()
 		metrics.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "long", Help: strings.Repeat("h", 64<<10)}))
-		var err error
-		p.handler, err = New(Config{Metrics: metrics, Settings: config.Default(), Authority: p, Pprof: true,
-			Authorize: func(r *http.Request, _ string) (Caller, error) {
-				return Caller{User: r.Header.Get("User"), Root: r.Header.Get("User") == "root"}, nil
-			}}, streamingNode{backup: func(_ context.Context, _ admin.BackupRequest, w io.Writer) error {
+		deps := depsOf(streamingNode{backup: func(_ context.Context, _ admin.BackupRequest, w io.Writer) error {
 			_, err := io.WriteString(w, "backup")
 			return err
 		}})
+		deps.IdentityManager = p
+		var err error
+		p.handler, err = New(Config{Metrics: metrics, Settings: config.Default(), Audit: func(audit.Event) {}, Pprof: true,
+			Authorize: func(r *http.Request, _ string) (Caller, error) {
+				return Caller{User: r.Header.Get("User"), Root: r.Header.Get("User") == "root", Permit: lastingPermit{}}, nil
+			}}, deps)
 		if err != nil {
 			t.Fatal(err)
 		}

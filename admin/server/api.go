@@ -17,7 +17,6 @@ import (
 	"objstore/iam/audit"
 	"objstore/internal/base/parse"
 	"objstore/internal/config"
-	"objstore/internal/fabric"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 )
@@ -35,48 +34,25 @@ const (
 	contentTypeJSON = "application/json"
 )
 
-// Node is what the API asks of the node. Errors carry an oerr.Kind; Unavailable says that too few nodes answered.
-type Node interface {
-	// Info never waits for a node that does not answer longer than ctx: what is not known is said to be unknown.
-	Info(ctx context.Context) (admin.Info, error)
-	// Object reads every shard of the current version and queues repair of what it finds bad.
-	Object(ctx context.Context, bucket, key string) (admin.ObjectReport, error)
-	// Drive begins a task on a drive, or says how far it came. It returns at once.
-	Drive(ctx context.Context, req admin.DriveRequest) (admin.DriveTask, error)
-	// Token makes a one-time join token; with replaces, a member's name, for the node that takes its place.
-	Token(ctx context.Context, ttl time.Duration, replaces string) (admin.Token, error)
-	// Speed measures the shard transport between two nodes, one way, without touching a drive.
-	Speed(ctx context.Context, req admin.SpeedRequest) (admin.SpeedResult, error)
-	// Check puts a question of pfc-check to a node of the cluster. It returns within seconds.
-	Check(ctx context.Context, node uint32, q fabric.Question) (fabric.Answer, error)
-}
-
-// Config is what New needs beside the node.
+// Config is how the admin port is set up. Every field but Pprof is required.
 type Config struct {
-	// Authenticate verifies the signature and that the credential may administer. A nil error lets the request in.
-	// PermissionDenied is 403, Unavailable 503.
-	Authenticate func(*http.Request) error
-	Metrics      prometheus.Gatherer
-	Settings     *config.Settings
-	Pprof        bool
-	Upgrader     Upgrader // optional; without it the upgrade routes answer NotImplemented
-
-	// Authorize replaces Authenticate if it is set. It verifies the signature and that the caller may perform the action,
-	// such as "admin:GetInfo". It must not read the body. With an error, it returns what it knows of the caller.
+	// Authorize verifies the signature and that the caller may perform the action, such as "admin:GetInfo". It must not
+	// read the body. PermissionDenied is 403, Unavailable 503. With an error, it returns what it knows of the caller.
 	Authorize func(r *http.Request, action string) (Caller, error)
-	Audit     audit.Recorder  // optional; receives changes and denials
-	Authority IdentityManager // optional; serves the routes for users, groups, keys and policies, and needs Authorize
-	Buckets   BucketManager   // optional; serves the bucket routes
+	Audit     audit.Recorder // receives changes and denials
+	Metrics   prometheus.Gatherer
+	Settings  *config.Settings
+	Pprof     bool
 }
 
 // Validate returns every problem at once.
 func (c *Config) Validate() error {
 	var p []error
-	if c.Authenticate == nil && c.Authorize == nil {
-		p = append(p, errors.New("admin: Authenticate is nil"))
+	if c.Authorize == nil {
+		p = append(p, errors.New("admin: Authorize is nil"))
 	}
-	if c.Authority != nil && c.Authorize == nil {
-		p = append(p, errors.New("admin: Authority is set, but Authorize is nil"))
+	if c.Audit == nil {
+		p = append(p, errors.New("admin: Audit is nil"))
 	}
 	if c.Metrics == nil {
 		p = append(p, errors.New("admin: Metrics is nil"))
@@ -90,47 +66,25 @@ func (c *Config) Validate() error {
 // api serves the admin port.
 type api struct {
 	cfg  Config
-	node Node
+	node Deps
 
 	root, users *budget
-
-	// The optional extensions of node. Each may be nil.
-	lister    LostLister
-	adder     DriveAdder
-	scaler    Scaler
-	backups   BackupWriter
-	recoverer Recoverer
-	reporter  TrafficReporter
-	top       topReporter
-	keys      KeyManager
-	rotator   KeyRotator
-	backlogs  BacklogManager
-	rules     ruleFinder
-	namer     nodeNamer
 }
 
 // New returns the handler of the admin port.
-func New(cfg Config, node Node) (http.Handler, error) {
-	if err := cfg.Validate(); err != nil {
+func New(cfg Config, deps Deps) (http.Handler, error) {
+	if err := errors.Join(cfg.Validate(), deps.validate()); err != nil {
 		return nil, err
 	}
-	a := &api{cfg: cfg, node: node, root: newBudget(), users: newBudget()}
-	a.lister, _ = node.(LostLister)
-	a.adder, _ = node.(DriveAdder)
-	a.scaler, _ = node.(Scaler)
-	a.backups, _ = node.(BackupWriter)
-	a.recoverer, _ = node.(Recoverer)
-	a.reporter, _ = node.(TrafficReporter)
-	a.top, _ = node.(topReporter)
-	a.keys, _ = node.(KeyManager)
-	a.rotator, _ = node.(KeyRotator)
-	a.backlogs, _ = node.(BacklogManager)
-	a.rules, _ = node.(ruleFinder)
-	a.namer, _ = node.(nodeNamer)
+	a := &api{cfg: cfg, node: deps, root: newBudget(), users: newBudget()}
+	routes := a.routes()
+	if cfg.Pprof {
+		routes = append(routes, profileRoutes()...)
+	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", admitScrapes(promhttp.HandlerFor(cfg.Metrics, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})))
 	mux.HandleFunc("GET /-/live", func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("ok\n")) })
-	if err := a.register(mux, a.routes()); err != nil {
+	if err := a.register(mux, routes); err != nil {
 		return nil, err
 	}
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
@@ -160,7 +114,7 @@ func (a *api) replyTo(f func(context.Context, *call) (any, error)) handler {
 			return
 		}
 		c.finish(nil)
-		writeJSON(w, http.StatusOK, nameNodesInAnswer(a.nodeNames(), v))
+		writeJSON(w, http.StatusOK, nameNodesInAnswer(a.node.NodeNames(), v))
 	}
 }
 
@@ -176,7 +130,10 @@ func (a *api) object(ctx context.Context, r *http.Request) (any, error) {
 	if bucket == "" || key == "" {
 		return nil, oerr.Errorf("admin.object", oerr.InvalidArgument, "both bucket and key are required, but bucket is %q and key is %q", bucket, key)
 	}
-	return a.objectVersion(ctx, bucket, key, r.URL.Query().Get("version_id"))
+	if versionID := r.URL.Query().Get("version_id"); versionID != "" {
+		return a.node.ObjectVersion(ctx, bucket, key, versionID)
+	}
+	return a.node.Object(ctx, bucket, key)
 }
 
 func (a *api) token(ctx context.Context, r *http.Request) (any, error) {
@@ -188,10 +145,14 @@ func (a *api) token(ctx context.Context, r *http.Request) (any, error) {
 		}
 		ttl = d
 	}
-	if q := r.URL.Query(); q.Get("abandon-shards") == "true" {
-		return a.abandonNode(ctx, ttl, q.Get("replaces"))
+	replaces := r.URL.Query().Get("replaces")
+	switch {
+	case r.URL.Query().Get("abandon-shards") != "true":
+		return a.node.Token(ctx, ttl, replaces)
+	case replaces == "":
+		return nil, oerr.Errorf("admin.token", oerr.InvalidArgument, "abandon-shards needs replaces, the name of the lost node")
 	}
-	return a.node.Token(ctx, ttl, r.URL.Query().Get("replaces"))
+	return a.node.AbandonNode(ctx, ttl, replaces)
 }
 
 func (a *api) speed(ctx context.Context, r *http.Request) (any, error) {
@@ -223,23 +184,23 @@ func (a *api) speed(ctx context.Context, r *http.Request) (any, error) {
 func (a *api) config(context.Context, *http.Request) (any, error) { return a.cfg.Settings.Rows(), nil }
 
 func (a *api) lost(ctx context.Context, r *http.Request) (any, error) {
-	return a.lister.Lost(ctx, r.URL.Query().Get("after"))
+	return a.node.Lost(ctx, r.URL.Query().Get("after"))
 }
 
 func (a *api) recoveryStatus(ctx context.Context, _ *http.Request) (any, error) {
-	return a.recoverer.RecoveryStatus(ctx)
+	return a.node.RecoveryStatus(ctx)
 }
 
 func (a *api) recoveryReport(r *http.Request, w io.Writer) error {
 	return a.streamComparison(w, func(o admin.RecoveryObserver) (admin.RecoverySummary, error) {
-		return a.recoverer.RecoveryReport(r.Context(), o)
+		return a.node.RecoveryReport(r.Context(), o)
 	})
 }
 
 func (a *api) finishRecovery(r *http.Request, w io.Writer) error {
 	var failure error // the stream reports it to the client, and the result to the audit log
 	err := a.streamComparison(w, func(o admin.RecoveryObserver) (summary admin.RecoverySummary, _ error) {
-		summary, failure = a.recoverer.FinishRecovery(r.Context(), r.URL.Query().Get("confirm"), o)
+		summary, failure = a.node.FinishRecovery(r.Context(), r.URL.Query().Get("confirm"), o)
 		return summary, failure
 	})
 	return errors.Join(failure, err)

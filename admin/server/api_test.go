@@ -13,6 +13,7 @@ import (
 
 	"objstore/admin"
 	"objstore/admin/metrics"
+	"objstore/iam/audit"
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
@@ -20,6 +21,7 @@ import (
 
 // fakeNode answers from fields.
 type fakeNode struct {
+	partialNode
 	drive admin.DriveRequest
 	err   error
 	block chan struct{} // Info waits for it
@@ -63,7 +65,7 @@ func (f *fakeNode) Check(_ context.Context, node uint32, q fabric.Question) (fab
 	return fabric.Answer{Done: true, Body: q.Body}, f.err
 }
 
-func serve(t *testing.T, node Node) (*httptest.Server, *admin.Client) {
+func serve(t *testing.T, node any) (*httptest.Server, *admin.Client) {
 	t.Helper()
 	reg := prometheus.NewRegistry()
 	m, err := metrics.New(reg, false)
@@ -71,12 +73,13 @@ func serve(t *testing.T, node Node) (*httptest.Server, *admin.Client) {
 		t.Fatal(err)
 	}
 	m.CountShard("tcp", "put", 100, time.Millisecond)
-	h, err := New(Config{Metrics: reg, Settings: config.Default(), Pprof: true, Authenticate: func(r *http.Request) error {
-		if !strings.Contains(r.Header.Get("Authorization"), "Credential=root/") {
-			return oerr.Errorf("test", oerr.PermissionDenied, "not root")
-		}
-		return nil
-	}}, node)
+	h, err := New(Config{Metrics: reg, Settings: config.Default(), Pprof: true, Audit: func(audit.Event) {},
+		Authorize: func(r *http.Request, _ string) (Caller, error) {
+			if !strings.Contains(r.Header.Get("Authorization"), "Credential=root/") {
+				return Caller{}, oerr.Errorf("test", oerr.PermissionDenied, "not root")
+			}
+			return Caller{Permit: lastingPermit{}}, nil
+		}}, depsOf(node))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -219,7 +222,7 @@ func TestAnswersThatAreNotOursAreErrors(t *testing.T) {
 	if _, err := admin.NewClient([]string{"ftp://x"}, "", "", ""); err == nil || !strings.Contains(err.Error(), "ftp") || !strings.Contains(err.Error(), "credentials") {
 		t.Errorf("error %v", err)
 	}
-	if err := (&Config{}).Validate(); err == nil || strings.Count(err.Error(), "nil") != 3 {
+	if err := (&Config{}).Validate(); err == nil || strings.Count(err.Error(), "nil") != 4 {
 		t.Errorf("error %v", err)
 	}
 }
@@ -237,7 +240,9 @@ func TestRequestsAreCountedByOperationAndStatus(t *testing.T) {
 	m.S3End()
 	m.ConnectionRefused("magic")
 	m.Event("x")
-	h, _ := New(Config{Metrics: reg, Settings: config.Default(), Authenticate: func(*http.Request) error { return nil }}, &fakeNode{})
+	cfg := refusing(nil)
+	cfg.Metrics = reg
+	h, _ := New(cfg, depsOf(&fakeNode{}))
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 	for _, line := range []string{`objstore_s3_requests_total{code="200",op="PutObject"} 2`, `objstore_s3_received_bytes_total{op="PutObject"} 20`,

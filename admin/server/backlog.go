@@ -9,7 +9,7 @@ import (
 	"objstore/internal/oerr"
 )
 
-// BacklogManager is an optional extension of Node. Its methods are described at Client.
+// BacklogManager shows and steers replication and notifications. Its methods are described at admin.Client.
 type BacklogManager interface {
 	Backlogs(ctx context.Context, q admin.BacklogQuery) (admin.BacklogList, error)
 	ReplicationFailures(ctx context.Context, bucket, after string) (admin.ReplicationFailures, error)
@@ -24,7 +24,7 @@ func (a *api) hideBacklogErrors(r *http.Request, info *admin.Info) {
 		if !f.AboutBacklog() || len(f.Causes) == 0 {
 			continue
 		}
-		if _, err := a.authorize(r, "admin:ListBacklogs"); err != nil {
+		if _, err := a.cfg.Authorize(r, "admin:ListBacklogs"); err != nil {
 			info.Warnings = slices.DeleteFunc(info.Warnings, func(w string) bool { return slices.Contains(f.Causes, w) })
 			(*info.Health.Findings)[i].Causes = nil
 		}
@@ -37,7 +37,7 @@ func (a *api) listBacklogs(ctx context.Context, c *call) (any, error) {
 	if !slices.Contains([]admin.BacklogKind{"", admin.BacklogReplication, admin.BacklogNotification}, kind) {
 		return nil, oerr.Errorf("admin", oerr.InvalidArgument, "kind: invalid value %.40q; use replication or notification", kind)
 	}
-	return a.backlogs.Backlogs(ctx, admin.BacklogQuery{Kind: kind, Bucket: q.Get("bucket"), After: q.Get("after")})
+	return a.node.Backlogs(ctx, admin.BacklogQuery{Kind: kind, Bucket: q.Get("bucket"), After: q.Get("after")})
 }
 
 // replyForBucket serves a call that requires the parameter bucket, and has one other.
@@ -53,17 +53,17 @@ func (a *api) replyForBucket(other string, f func(ctx context.Context, bucket, o
 }
 
 func (a *api) replicationFailures(ctx context.Context, bucket, after string) (any, error) {
-	return a.backlogs.ReplicationFailures(ctx, bucket, after)
+	return a.node.ReplicationFailures(ctx, bucket, after)
 }
 
 func (a *api) replicationProgress(ctx context.Context, bucket, mark string) (any, error) {
-	return a.backlogs.ReplicationProgress(ctx, bucket, mark)
+	return a.node.ReplicationProgress(ctx, bucket, mark)
 }
 
 func (a *api) changeReplication(ctx context.Context, bucket, op string) (any, error) {
-	return a.backlogs.ChangeReplication(ctx, bucket, admin.ReplicationOp(op))
+	return a.node.ChangeReplication(ctx, bucket, admin.ReplicationOp(op))
 }
 
 func (a *api) acknowledgeMissed(ctx context.Context, bucket, target string) (any, error) {
-	return a.backlogs.AcknowledgeMissed(ctx, bucket, target)
+	return a.node.AcknowledgeMissed(ctx, bucket, target)
 }

@@ -15,10 +15,7 @@ import (
 	"objstore/internal/oerr"
 )
 
-type stuckNode struct {
-	Node
-	BacklogManager
-}
+type stuckNode struct{ partialNode }
 
 func (stuckNode) Info(context.Context) (admin.Info, error) {
 	f := admin.Finding{Kind: admin.KindBacklogStuck, Status: admin.HealthHealthy, Causes: []string{"key salaries.csv: 500"}}
@@ -37,7 +34,7 @@ func askStuckNode(t *testing.T, denied, method, target string) (body string, eve
 				return Caller{}, oerr.Errorf("test", oerr.PermissionDenied, "no")
 			}
 			return Caller{}, nil
-		}}, stuckNode{})
+		}}, depsOf(stuckNode{}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,14 +9,17 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/iam/audit"
 	"objstore/internal/oerr"
 )
 
-// BackupWriter is an optional extension of Node. It serves GET /v1/backup.
-type BackupWriter interface {
+// BackupManager takes backups, and records what became of them.
+type BackupManager interface {
 	// WriteBackup writes a backup file (docs/formats/backup.md). After an error, what it has written is not a valid file.
 	WriteBackup(ctx context.Context, req admin.BackupRequest, w io.Writer) error
+	// RecordBackup notes that the backup which began at this time is on stable storage.
+	RecordBackup(ctx context.Context, began time.Time) error
+	// ReportBackup notes that a backup has failed, or how many backups fit.
+	ReportBackup(ctx context.Context, report admin.BackupReport) error
 }
 
 func (a *api) backup(r *http.Request, w io.Writer) error {
@@ -25,48 +28,30 @@ func (a *api) backup(r *http.Request, w io.Writer) error {
 	if err != nil || (rate != 0 && rate < admin.MinBackupRateBytes) {
 		return oerr.Errorf("admin.backup", oerr.InvalidArgument, "rate: invalid value %.40q; use 0, or at least %d bytes per second", q.Get("rate"), admin.MinBackupRateBytes)
 	}
-	return a.backups.WriteBackup(r.Context(), admin.BackupRequest{PublicKey: q.Get("key"), RateBytes: rate}, w)
+	return a.node.WriteBackup(r.Context(), admin.BackupRequest{PublicKey: q.Get("key"), RateBytes: rate}, w)
 }
 
-// backupRecorder is the part of a BackupWriter that serves POST /v1/backup/saved.
-type backupRecorder interface {
-	RecordBackup(ctx context.Context, began time.Time) error
+// backupSaved is logged as a change, because it ends the warning about backups.
+func (a *api) backupSaved(ctx context.Context, c *call) (any, error) {
+	text := c.URL.Query().Get("time")
+	began, err := time.Parse(time.RFC3339, text)
+	if err != nil || began.Unix() <= 0 {
+		return nil, oerr.Errorf("admin.backup", oerr.InvalidArgument,
+			"time: invalid value %.40q; use the time in the backup's header, such as 2030-01-02T03:04:05Z", text)
+	}
+	c.detail = "time=" + began.UTC().Format(time.RFC3339)
+	return struct{}{}, a.node.RecordBackup(ctx, began)
 }
 
-// backupSavedRoute is logged as Changed, because it ends the warning about backups.
-func (a *api) backupSavedRoute() route {
-	recorder, served := a.backups.(backupRecorder)
-	return route{"POST /v1/backup/saved", "admin:CreateBackup", audit.Changed, served,
-		a.replyTo(func(ctx context.Context, c *call) (any, error) {
-			text := c.URL.Query().Get("time")
-			began, err := time.Parse(time.RFC3339, text)
-			if err != nil || began.Unix() <= 0 {
-				return nil, oerr.Errorf("admin.backup", oerr.InvalidArgument,
-					"time: invalid value %.40q; use the time in the backup's header, such as 2030-01-02T03:04:05Z", text)
-			}
-			c.detail = "time=" + began.UTC().Format(time.RFC3339)
-			return struct{}{}, recorder.RecordBackup(ctx, began)
-		})}
-}
-
-// backupReporter is the part of a BackupWriter that serves POST /v1/backup/report.
-type backupReporter interface {
-	ReportBackup(ctx context.Context, report admin.BackupReport) error
-}
-
-func (a *api) backupReportRoute() route {
-	reporter, served := a.backups.(backupReporter)
-	return route{"POST /v1/backup/report", "admin:CreateBackup", audit.Changed, served,
-		a.replyTo(func(ctx context.Context, c *call) (any, error) {
-			var report admin.BackupReport
-			if err := c.decode(&report); err != nil {
-				return nil, err
-			}
-			if report.Keep < 0 || report.Fit < 0 || (report.Failure == "" && report.Keep == 0) {
-				return nil, oerr.Errorf("admin.backup", oerr.InvalidArgument,
-					"invalid report: give failure, or a keep of at least 1; neither keep nor fit may be negative")
-			}
-			c.detail = fmt.Sprintf("failed=%t keep=%d fit=%d", report.Failure != "", report.Keep, report.Fit)
-			return struct{}{}, reporter.ReportBackup(ctx, report)
-		})}
+func (a *api) backupReport(ctx context.Context, c *call) (any, error) {
+	var report admin.BackupReport
+	if err := c.decode(&report); err != nil {
+		return nil, err
+	}
+	if report.Keep < 0 || report.Fit < 0 || (report.Failure == "" && report.Keep == 0) {
+		return nil, oerr.Errorf("admin.backup", oerr.InvalidArgument,
+			"invalid report: give failure, or a keep of at least 1; neither keep nor fit may be negative")
+	}
+	c.detail = fmt.Sprintf("failed=%t keep=%d fit=%d", report.Failure != "", report.Keep, report.Fit)
+	return struct{}{}, a.node.ReportBackup(ctx, report)
 }

@@ -9,11 +9,12 @@ import (
 	"objstore/internal/oerr"
 )
 
-// BucketManager reports the settings and usage of buckets, and sets their quotas.
+// BucketManager creates buckets, reports their settings and usage, and sets their quotas.
 type BucketManager interface {
 	// Buckets returns every bucket, sorted by name. One whose metadata group does not answer has no Status.
 	Buckets(ctx context.Context) (admin.BucketList, error)
 	Bucket(ctx context.Context, name string) (admin.Bucket, error)
+	CreateBucket(ctx context.Context, name string, req admin.BucketRequest) (admin.NewBucket, error)
 	// SetQuota limits a bucket's size in bytes. Zero removes the limit.
 	SetQuota(ctx context.Context, name string, bytes int64) error
 }
@@ -25,5 +26,5 @@ func (a *api) setQuota(ctx context.Context, c *call) (any, error) {
 		return nil, oerr.Errorf("admin.quota", oerr.InvalidArgument, "bytes: invalid value %.40q; use a number, or 0 for no quota", text)
 	}
 	c.detail = fmt.Sprintf("bytes=%d", bytes)
-	return done{}, a.cfg.Buckets.SetQuota(ctx, name, bytes)
+	return done{}, a.node.SetQuota(ctx, name, bytes)
 }

@@ -7,50 +7,31 @@ import (
 	"strings"
 
 	"objstore/admin"
-	"objstore/iam/audit"
 	"objstore/internal/oerr"
 )
 
-// bucketCreator is an optional extension of BucketManager.
-type bucketCreator interface {
-	CreateBucket(ctx context.Context, name string, req admin.BucketRequest) (admin.NewBucket, error)
-}
-
-// creationPermit is an optional extension of Permit.
-type creationPermit interface {
-	// AuthorizeCreation decides one more action of the call, as the S3 port would for CreateBucket. An admin action has no bucket.
-	AuthorizeCreation(action, bucket string) error
-}
-
-// createBucketRoute has the action of the one setting that only the admin API offers. A new action would have widened stored
+// createBucket has the action of the one setting that only the admin API offers. A new action would have widened stored
 // policies such as admin:Create*, and would have let a caller pass by a Deny of s3:CreateBucket.
-func (a *api) createBucketRoute() route {
-	creator, served := a.cfg.Buckets.(bucketCreator)
-	return route{"POST /v1/bucket", "admin:SetBucketQuota", audit.Changed, served, a.replyTo(func(ctx context.Context, c *call) (any, error) {
-		name := c.target("bucket")
-		var req admin.BucketRequest
-		if err := c.decode(&req); err != nil {
-			return nil, err
-		}
-		req.Owner = cmp.Or(req.Owner, c.caller.User)
-		req.Versioning = req.Versioning || req.ObjectLock
-		c.detail = fmt.Sprintf("create owner=%.64q versioning=%t object_lock=%t quota=%d", req.Owner, req.Versioning, req.ObjectLock, req.QuotaBytes)
-		if req.QuotaBytes < 0 {
-			return nil, oerr.Errorf("admin.bucket", oerr.InvalidArgument, "quota_bytes: invalid value %d; use a size, or leave it out", req.QuotaBytes)
-		}
-		if err := authorizeCreation(c.caller, name, req); err != nil {
-			return nil, err
-		}
-		return creator.CreateBucket(ctx, name, req)
-	})}
+func (a *api) createBucket(ctx context.Context, c *call) (any, error) {
+	name := c.target("bucket")
+	var req admin.BucketRequest
+	if err := c.decode(&req); err != nil {
+		return nil, err
+	}
+	req.Owner = cmp.Or(req.Owner, c.caller.User)
+	req.Versioning = req.Versioning || req.ObjectLock
+	c.detail = fmt.Sprintf("create owner=%.64q versioning=%t object_lock=%t quota=%d", req.Owner, req.Versioning, req.ObjectLock, req.QuotaBytes)
+	if req.QuotaBytes < 0 {
+		return nil, oerr.Errorf("admin.bucket", oerr.InvalidArgument, "quota_bytes: invalid value %d; use a size, or leave it out", req.QuotaBytes)
+	}
+	if err := authorizeCreation(c.caller, name, req); err != nil {
+		return nil, err
+	}
+	return a.node.CreateBucket(ctx, name, req)
 }
 
 // authorizeCreation requires the rights that the same steps need on the S3 port. Choosing an owner gives that user rights.
 func authorizeCreation(caller Caller, name string, req admin.BucketRequest) error {
-	permit, ok := caller.Permit.(creationPermit)
-	if !ok {
-		return oerr.Errorf("admin.bucket", oerr.NotImplemented, "this node cannot authorize a new bucket; use an S3 client")
-	}
 	for _, need := range []struct {
 		applies        bool
 		action, bucket string
@@ -63,7 +44,7 @@ func authorizeCreation(caller Caller, name string, req admin.BucketRequest) erro
 		if !need.applies {
 			continue
 		}
-		if err := permit.AuthorizeCreation(need.action, need.bucket); err != nil {
+		if err := caller.Permit.AuthorizeCreation(need.action, need.bucket); err != nil {
 			return err
 		}
 	}

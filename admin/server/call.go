@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"objstore/iam/audit"
+	"objstore/iam/policy"
 	"objstore/internal/base/cli/terminal"
 	"objstore/internal/base/parse"
 	"objstore/internal/edge/forwarded"
@@ -29,7 +30,7 @@ type Caller struct {
 	Root      bool // the request is signed with one of root's own keys, not with temporary credentials
 	// BodySHA256 is the hash of the body that the signature covers. It is zero if the signature covers no body.
 	BodySHA256 [sha256.Size]byte
-	// Permit, if set, ends a stream when its caller loses the right to it.
+	// Permit is required if the request is authorized.
 	Permit Permit
 	// Role and Subject are set if the caller signed in with a provider's token.
 	Role, Subject string
@@ -37,8 +38,12 @@ type Caller struct {
 
 // Permit is the authorization of a request. Unlike the request's signature, it does not age.
 type Permit interface {
-	// Revoked returns a PermissionDenied error if the caller has lost the right, and otherwise nil.
+	// Revoked returns a PermissionDenied error if the caller has lost the right, and otherwise nil. That ends a stream.
 	Revoked() error
+	// AuthorizeCreation decides one more action of the call, as the S3 port would for CreateBucket. An admin action has no bucket.
+	AuthorizeCreation(action, bucket string) error
+	// MayList reports whether the caller could list the key. All questions of a request share one budget.
+	MayList(bucket string, id ident.ID, key string, budget *policy.Budget) bool
 }
 
 // call is one request to a route.
@@ -46,7 +51,7 @@ type call struct {
 	*http.Request
 	caller Caller
 	route  route
-	audit  audit.Recorder // may be nil
+	audit  audit.Recorder
 
 	nodeNames func() ident.NodeNames
 	admission admission
@@ -59,7 +64,7 @@ type call struct {
 func (a *api) guard(rt route) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, maxAdminBody)
-		c := &call{Request: r, route: rt, audit: a.cfg.Audit, nodeNames: a.nodeNames}
+		c := &call{Request: r, route: rt, audit: a.cfg.Audit, nodeNames: a.node.NodeNames}
 		defer c.admission.release()
 		if err := a.accept(c); err != nil {
 			if oerr.Is(err, oerr.PermissionDenied) {
@@ -77,7 +82,7 @@ func (a *api) guard(rt route) http.Handler {
 // because net/http notices only after the body that a client has left.
 func (a *api) accept(c *call) (err error) {
 	const op = "admin.body"
-	if c.caller, err = a.authorize(c.Request, c.route.action); err != nil {
+	if c.caller, err = a.cfg.Authorize(c.Request, c.route.action); err != nil {
 		return err
 	}
 	if err := a.admit(c); err != nil || c.ContentLength == 0 {
@@ -91,15 +96,8 @@ func (a *api) accept(c *call) (err error) {
 	case err != nil:
 		return oerr.Errorf(op, oerr.InvalidArgument, "cannot read the body: %w", err)
 	}
-	_, err = a.authorize(c.Request, c.route.action) // the caller may have lost its rights meanwhile
+	_, err = a.cfg.Authorize(c.Request, c.route.action) // the caller may have lost its rights meanwhile
 	return err
-}
-
-func (a *api) authorize(r *http.Request, action string) (Caller, error) {
-	if a.cfg.Authorize != nil {
-		return a.cfg.Authorize(r, action)
-	}
-	return Caller{}, a.cfg.Authenticate(r)
 }
 
 // finish records the call's result in the audit log.
@@ -111,7 +109,7 @@ func (c *call) finish(err error) {
 	case err != nil && outcome != unlogged:
 		outcome = audit.Failed
 	}
-	if outcome == unlogged || c.audit == nil {
+	if outcome == unlogged {
 		return
 	}
 	if err != nil {

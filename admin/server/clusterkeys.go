@@ -9,7 +9,7 @@ import (
 	"objstore/internal/oerr"
 )
 
-// KeyRotator is an optional extension of Node. It replaces the cluster's own keys: its CA, seal key,
+// KeyRotator replaces the cluster's own keys: its CA, seal key,
 // gossip key and node keys. Master keys belong to KeyManager.
 type KeyRotator interface {
 	// ClusterKeys says which keys are in use, and how far a rotation has come.
@@ -20,7 +20,7 @@ type KeyRotator interface {
 }
 
 func (a *api) clusterKeys(ctx context.Context, _ *call) (any, error) {
-	return a.rotator.ClusterKeys(ctx)
+	return a.node.ClusterKeys(ctx)
 }
 
 func (a *api) rotateClusterKeys(ctx context.Context, c *call) (_ any, err error) {
@@ -38,7 +38,7 @@ func (a *api) rotateClusterKeys(ctx context.Context, c *call) (_ any, err error)
 		}
 		req.Start, req.From = true, uint32(from)
 	}
-	keys, err := a.rotator.RotateClusterKeys(ctx, req)
+	keys, err := a.node.RotateClusterKeys(ctx, req)
 	c.resource, c.detail = "cluster-keys", fmt.Sprintf("now=%t allow_unsealed=%t", req.Now, req.AllowUnsealed)
 	if err == nil {
 		c.detail += fmt.Sprintf(" generation=%d phase=%s", keys.Generation, keys.Phase)

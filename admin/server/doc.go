@@ -2,7 +2,7 @@
 // everybody. Every other request is signed as an S3 request is, and needs the action that routes.go
 // lists.
 //
-// api.go has the dependencies, and call.go authorizes and audits each request. admission.go shares
+// deps.go lists what the node supplies, and call.go authorizes and audits each request. admission.go shares
 // slots and memory among callers, jsonlimit.go bounds their requests, and answer.go and stream.go
 // send the answers. Each other file has the handlers of one subject.
 //

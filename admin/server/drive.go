@@ -9,6 +9,15 @@ import (
 	"objstore/internal/oerr"
 )
 
+// DriveManager changes the drives of any node.
+type DriveManager interface {
+	// Drive begins a task on a drive, or says how far it came. It returns at once.
+	Drive(ctx context.Context, req admin.DriveRequest) (admin.DriveTask, error)
+	// AddDrive makes an empty folder a new drive of a running node. It may be repeated. A folder that cannot be used is
+	// InvalidArgument, and nothing has changed then.
+	AddDrive(ctx context.Context, req admin.AddDriveRequest) (admin.AddedDrive, error)
+}
+
 func (a *api) drive(ctx context.Context, r *http.Request) (any, error) {
 	q := r.URL.Query()
 	id, err := strconv.ParseUint(q.Get("drive"), 10, 32)
@@ -23,4 +32,8 @@ func (a *api) drive(ctx context.Context, r *http.Request) (any, error) {
 		return nil, oerr.Errorf("admin.drive", oerr.InvalidArgument, "op: invalid value %q; use %s, %s, %s or %s", req.Op, admin.DriveCheck, admin.DriveLift, admin.DriveReplace, admin.DriveFence)
 	}
 	return a.node.Drive(ctx, req)
+}
+
+func (a *api) addDrive(ctx context.Context, r *http.Request) (any, error) {
+	return a.node.AddDrive(ctx, admin.AddDriveRequest{Node: r.URL.Query().Get("node"), Path: r.URL.Query().Get("path")})
 }

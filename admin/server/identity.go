@@ -33,24 +33,18 @@ type IdentityManager interface {
 
 	PutPolicy(ctx context.Context, name, document string) error
 	DeletePolicy(ctx context.Context, name string) error
-}
-
-// identityIndex is an optional extension of IdentityManager, for directories that are large.
-type identityIndex interface {
 	KeyOwner(ctx context.Context, accessKey string) (string, error) // "" if there is no such key
-	DirectoryBytes() int
+	DirectoryBytes() int                                            // about how much memory Directory takes
 }
 
 // done is the answer of a change that has nothing to report.
 type done struct{}
 
 func (a *api) identities(ctx context.Context, _ *call) (any, error) {
-	if index, ok := a.cfg.Authority.(identityIndex); ok {
-		if err := Reserve(ctx, index.DirectoryBytes()); err != nil {
-			return nil, err
-		}
+	if err := Reserve(ctx, a.node.DirectoryBytes()); err != nil {
+		return nil, err
 	}
-	return a.cfg.Authority.Directory(ctx)
+	return a.node.Directory(ctx)
 }
 
 func (a *api) createUser(ctx context.Context, c *call) (any, error) {
@@ -63,7 +57,7 @@ func (a *api) createUser(ctx context.Context, c *call) (any, error) {
 	if req.NoKey {
 		return a.createUserWithoutKey(ctx, name, req)
 	}
-	user, key, err := a.cfg.Authority.CreateUser(ctx, name, req.AccessChange, req.Key)
+	user, key, err := a.node.CreateUser(ctx, name, req.AccessChange, req.Key)
 	if err == nil {
 		c.detail = strings.TrimSpace(describeKey(key) + " " + c.detail)
 	}
@@ -83,7 +77,7 @@ func applyChange[T any](ctx context.Context, c *call, kind string, f func(contex
 
 func (a *api) updateUser(ctx context.Context, c *call) (any, error) {
 	return applyChange(ctx, c, "user", func(ctx context.Context, name string, change admin.AccessChange) (admin.User, error) {
-		user, err := a.cfg.Authority.UpdateUser(ctx, name, change)
+		user, err := a.node.UpdateUser(ctx, name, change)
 		if err == nil && change.Disabled != nil && *change.Disabled {
 			user.Rules = a.rulesOf(ctx, user.ID)
 		}
@@ -93,28 +87,25 @@ func (a *api) updateUser(ctx context.Context, c *call) (any, error) {
 
 func (a *api) deleteUser(ctx context.Context, c *call) (any, error) {
 	name := c.target("user")
-	var id string
-	if a.rules != nil {
-		lookup, cancel := context.WithTimeout(ctx, rulesTimeout)
-		defer cancel()
-		id, _ = a.rules.UserID(lookup, name) // without it, the rules are unknown
-	}
-	if err := a.cfg.Authority.DeleteUser(ctx, name); err != nil {
+	lookup, cancel := context.WithTimeout(ctx, rulesTimeout)
+	defer cancel()
+	id, _ := a.node.UserID(lookup, name) // without it, the rules are unknown
+	if err := a.node.DeleteUser(ctx, name); err != nil {
 		return nil, err
 	}
 	return admin.RemovedUser{Rules: *a.rulesOf(ctx, id)}, nil
 }
 
 func (a *api) createGroup(ctx context.Context, c *call) (any, error) {
-	return applyChange(ctx, c, "group", a.cfg.Authority.CreateGroup)
+	return applyChange(ctx, c, "group", a.node.CreateGroup)
 }
 
 func (a *api) updateGroup(ctx context.Context, c *call) (any, error) {
-	return applyChange(ctx, c, "group", a.cfg.Authority.UpdateGroup)
+	return applyChange(ctx, c, "group", a.node.UpdateGroup)
 }
 
 func (a *api) deleteGroup(ctx context.Context, c *call) (any, error) {
-	return done{}, a.cfg.Authority.DeleteGroup(ctx, c.target("group"))
+	return done{}, a.node.DeleteGroup(ctx, c.target("group"))
 }
 
 func (a *api) createKey(ctx context.Context, c *call) (any, error) {
@@ -126,7 +117,7 @@ func (a *api) createKey(ctx context.Context, c *call) (any, error) {
 	if err := c.decode(&req); err != nil {
 		return nil, err
 	}
-	key, err := a.cfg.Authority.CreateKey(ctx, user, req)
+	key, err := a.node.CreateKey(ctx, user, req)
 	if err == nil {
 		c.detail = describeKey(key)
 	}
@@ -144,7 +135,7 @@ func (a *api) updateKey(ctx context.Context, c *call) (any, error) {
 		return nil, oerr.Errorf("admin.key", oerr.InvalidArgument, "disabled: invalid value %.40q; use true or false", text)
 	}
 	c.detail += fmt.Sprintf(" disabled=%t", disabled)
-	return done{}, a.cfg.Authority.SetKeyDisabled(ctx, key, disabled)
+	return done{}, a.node.SetKeyDisabled(ctx, key, disabled)
 }
 
 func (a *api) deleteKey(ctx context.Context, c *call) (any, error) {
@@ -152,7 +143,7 @@ func (a *api) deleteKey(ctx context.Context, c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return done{}, a.cfg.Authority.DeleteKey(ctx, key)
+	return done{}, a.node.DeleteKey(ctx, key)
 }
 
 // changeableKey returns the access key that the request names, if the caller may change it. An unknown name stays out
@@ -160,7 +151,7 @@ func (a *api) deleteKey(ctx context.Context, c *call) (any, error) {
 func (a *api) changeableKey(ctx context.Context, c *call) (string, error) {
 	c.detail = ""
 	name := c.URL.Query().Get("name")
-	user, err := a.keyOwner(ctx, name)
+	user, err := a.node.KeyOwner(ctx, name)
 	if err != nil {
 		return "", err
 	}
@@ -169,19 +160,6 @@ func (a *api) changeableKey(ctx context.Context, c *call) (string, error) {
 		return name, c.mayChangeKeysOf(user)
 	}
 	return "", oerr.Errorf("admin.key", oerr.NoSuchEntity, "no such access key; check the list of keys in the console or with objstore admin key list")
-}
-
-func (a *api) keyOwner(ctx context.Context, accessKey string) (string, error) {
-	if index, ok := a.cfg.Authority.(identityIndex); ok {
-		return index.KeyOwner(ctx, accessKey)
-	}
-	all, err := a.cfg.Authority.Directory(ctx)
-	for _, key := range all.Keys {
-		if key.AccessKey == accessKey {
-			return key.User, err
-		}
-	}
-	return "", err
 }
 
 func (c *call) mayChangeKeysOf(user string) error {
@@ -198,7 +176,7 @@ func (a *api) putPolicy(ctx context.Context, c *call) (any, error) {
 		return nil, err
 	}
 	c.detail = fmt.Sprintf("sha256=%x", sha256.Sum256(document))
-	if err := a.cfg.Authority.PutPolicy(ctx, name, string(document)); err != nil {
+	if err := a.node.PutPolicy(ctx, name, string(document)); err != nil {
 		return nil, err
 	}
 	c.detail = string(document) // only now: a refused file may be anything, even a credential
@@ -206,7 +184,7 @@ func (a *api) putPolicy(ctx context.Context, c *call) (any, error) {
 }
 
 func (a *api) deletePolicy(ctx context.Context, c *call) (any, error) {
-	return done{}, a.cfg.Authority.DeletePolicy(ctx, c.target("policy"))
+	return done{}, a.node.DeletePolicy(ctx, c.target("policy"))
 }
 
 // describeChange returns a change for the audit log, or "" if it is empty.

@@ -5,10 +5,9 @@ import (
 	"fmt"
 
 	"objstore/admin"
-	"objstore/iam/audit"
 )
 
-// KeyManager is an optional extension of Node. It serves the routes for master keys.
+// KeyManager manages the master keys.
 type KeyManager interface {
 	// KMSStatus has every node try every key, and counts the bucket keys.
 	KMSStatus(ctx context.Context) (admin.KMSStatus, error)
@@ -19,25 +18,21 @@ type KeyManager interface {
 	// RotateMasterKeys wraps bucket keys with the newest version that all nodes have. It may be
 	// interrupted and repeated.
 	RotateMasterKeys(ctx context.Context) (admin.KMSRotation, error)
-}
-
-// BucketKeyAbandoner is an optional extension of Node.
-type BucketKeyAbandoner interface {
 	// AbandonBucketKey gives up what a bucket has encrypted with a master key that is lost or removed,
 	// so that rotations stop waiting for it. Without force, a key that may be in use is a Conflict.
 	AbandonBucketKey(ctx context.Context, name, bucket string, force bool) error
 }
 
-func (a *api) kmsStatus(ctx context.Context, _ *call) (any, error) { return a.keys.KMSStatus(ctx) }
+func (a *api) kmsStatus(ctx context.Context, _ *call) (any, error) { return a.node.KMSStatus(ctx) }
 
 func (a *api) rotateMasterKeys(ctx context.Context, c *call) (any, error) {
-	r, err := a.keys.RotateMasterKeys(ctx)
+	r, err := a.node.RotateMasterKeys(ctx)
 	c.resource, c.detail = "master-key/*", fmt.Sprintf("rewrapped=%d complete=%t", r.Rewrapped, err == nil && r.Rotated())
 	return r, err
 }
 
 func (a *api) addMasterKey(ctx context.Context, c *call) (any, error) {
-	return done{}, a.keys.AddMasterKey(ctx, c.target("master-key"))
+	return done{}, a.node.AddMasterKey(ctx, c.target("master-key"))
 }
 
 func (a *api) removeMasterKey(ctx context.Context, c *call) (any, error) {
@@ -46,20 +41,15 @@ func (a *api) removeMasterKey(ctx context.Context, c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return done{}, a.keys.RemoveMasterKey(ctx, name, force)
+	return done{}, a.node.RemoveMasterKey(ctx, name, force)
 }
 
-// abandonRoute is the row of POST /v1/kms/abandon in the route table.
-func (a *api) abandonRoute() route {
-	abandoner, served := a.node.(BucketKeyAbandoner)
-	abandon := func(ctx context.Context, c *call) (any, error) {
-		name, bucket := c.target("master-key"), c.URL.Query().Get("bucket")
-		force, err := c.flag("force")
-		if err != nil {
-			return nil, err
-		}
-		c.detail += " bucket=" + bucket
-		return done{}, abandoner.AbandonBucketKey(ctx, name, bucket, force)
+func (a *api) abandonBucketKey(ctx context.Context, c *call) (any, error) {
+	name, bucket := c.target("master-key"), c.URL.Query().Get("bucket")
+	force, err := c.flag("force")
+	if err != nil {
+		return nil, err
 	}
-	return route{"POST /v1/kms/abandon", "admin:DeleteMasterKeys", audit.Changed, served, a.replyTo(abandon)}
+	c.detail += " bucket=" + bucket
+	return done{}, a.node.AbandonBucketKey(ctx, name, bucket, force)
 }

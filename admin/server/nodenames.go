@@ -9,20 +9,6 @@ import (
 	"objstore/internal/oerr"
 )
 
-// nodeNamer is an optional extension of Node. With it, errors and diagnostics give the name of each
-// node that they mention by number.
-type nodeNamer interface {
-	NodeNames() ident.NodeNames
-}
-
-// nodeNames returns nil if the node does not supply names.
-func (a *api) nodeNames() ident.NodeNames {
-	if a.namer == nil {
-		return nil
-	}
-	return a.namer.NodeNames()
-}
-
 // nameNodesInError returns an error of the same kind, with names added to its message.
 func nameNodesInError(names ident.NodeNames, err error) error {
 	message := oerr.Message(err)

@@ -10,6 +10,12 @@ import (
 	"objstore/internal/oerr"
 )
 
+// FabricChecker takes part in pfc-check.
+type FabricChecker interface {
+	// Check puts a question of pfc-check to a node of the cluster. It returns within seconds.
+	Check(ctx context.Context, node uint32, q fabric.Question) (fabric.Answer, error)
+}
+
 // maxQuestion bounds the body of a question of pfc-check, in bytes: it travels in the query, below the limit of a head.
 const maxQuestion = 16 << 10
 

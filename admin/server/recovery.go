@@ -11,7 +11,7 @@ import (
 	"objstore/internal/oerr"
 )
 
-// Recoverer is an optional extension of Node. It serves the routes under /v1/recovery.
+// Recoverer reports on a disaster recovery, and ends it.
 type Recoverer interface {
 	// RecoveryStatus describes the last disaster recovery.
 	RecoveryStatus(ctx context.Context) (admin.RecoveryStatus, error)
@@ -57,7 +57,7 @@ func (a *api) streamComparison(w io.Writer, run func(admin.RecoveryObserver) (ad
 	close(done)
 	reporter.Wait()
 	if err != nil {
-		return send(admin.RecoveryEvent{Error: &admin.Error{Kind: oerr.KindOf(err).String(), Message: a.nodeNames().Annotate(oerr.Message(err))}})
+		return send(admin.RecoveryEvent{Error: &admin.Error{Kind: oerr.KindOf(err).String(), Message: a.node.NodeNames().Annotate(oerr.Message(err))}})
 	}
-	return send(admin.RecoveryEvent{Summary: nameNodesInSummary(a.nodeNames(), summary)})
+	return send(admin.RecoveryEvent{Summary: nameNodesInSummary(a.node.NodeNames(), summary)})
 }

@@ -10,8 +10,8 @@ import (
 	"objstore/internal/oerr"
 )
 
-// roleManager is an optional extension of IdentityManager.
-type roleManager interface {
+// RoleManager stores identity providers, roles, and the users that only roles act as.
+type RoleManager interface {
 	CreateUserWithoutKey(ctx context.Context, name string, change admin.AccessChange) (admin.User, error)
 	PutProvider(ctx context.Context, name string, req admin.ProviderRequest) (admin.Provider, error)
 	DeleteProvider(ctx context.Context, name string, withRoles bool) error
@@ -19,20 +19,11 @@ type roleManager interface {
 	DeleteRole(ctx context.Context, name string) error
 }
 
-// roles returns nil if the node has none.
-func (a *api) roles() roleManager {
-	m, _ := a.cfg.Authority.(roleManager)
-	return m
-}
-
 func (a *api) createUserWithoutKey(ctx context.Context, name string, req admin.UserRequest) (any, error) {
-	switch {
-	case a.roles() == nil:
-		return nil, oerr.Errorf("admin.user", oerr.NotImplemented, "this node cannot create a user without a key")
-	case req.Key != admin.KeyRequest{}:
+	if req.Key != (admin.KeyRequest{}) {
 		return nil, oerr.Errorf("admin.user", oerr.InvalidArgument, "a user without a key takes no key and no expiry")
 	}
-	user, err := a.roles().CreateUserWithoutKey(ctx, name, req.AccessChange)
+	user, err := a.node.CreateUserWithoutKey(ctx, name, req.AccessChange)
 	return admin.NewUser{User: user}, err
 }
 
@@ -42,7 +33,7 @@ func (a *api) putProvider(ctx context.Context, c *call) (any, error) {
 	if err := c.decode(&req); err != nil {
 		return nil, err
 	}
-	p, err := a.roles().PutProvider(ctx, name, req)
+	p, err := a.node.PutProvider(ctx, name, req)
 	if err != nil {
 		return nil, err // without detail: a refused key set may hold a private key
 	}
@@ -59,7 +50,7 @@ func (a *api) deleteProvider(ctx context.Context, c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return done{}, a.roles().DeleteProvider(ctx, name, withRoles)
+	return done{}, a.node.DeleteProvider(ctx, name, withRoles)
 }
 
 func (a *api) putRole(ctx context.Context, c *call) (any, error) {
@@ -71,11 +62,11 @@ func (a *api) putRole(ctx context.Context, c *call) (any, error) {
 	if err := c.describe(req); err != nil {
 		return nil, err
 	}
-	return a.roles().PutRole(ctx, name, req)
+	return a.node.PutRole(ctx, name, req)
 }
 
 func (a *api) deleteRole(ctx context.Context, c *call) (any, error) {
-	return done{}, a.roles().DeleteRole(ctx, c.target("role"))
+	return done{}, a.node.DeleteRole(ctx, c.target("role"))
 }
 
 // describe makes a request the audit log's detail.

@@ -18,7 +18,7 @@ import (
 
 func TestARouteNeedsAKnownAction(t *testing.T) {
 	for _, action := range []string{"", "admin:Unheard", "s3:GetObject"} {
-		if err := new(api).register(http.NewServeMux(), []route{{pattern: "GET /v1/new", action: action, served: true}}); err == nil {
+		if err := new(api).register(http.NewServeMux(), []route{{pattern: "GET /v1/new", action: action}}); err == nil {
 			t.Errorf("registered a route with action %q", action)
 		}
 	}
@@ -35,7 +35,7 @@ func TestEveryActionHasARoute(t *testing.T) {
 
 func TestReadOnlyActionsOnlyReadAndChangesAreAudited(t *testing.T) {
 	probes := []string{"admin:RunSpeedtest", "admin:RunPFCCheck", "admin:ReportRecovery", "admin:CheckTarget"}
-	for _, r := range new(api).routes() {
+	for _, r := range append(new(api).routes(), profileRoutes()...) {
 		get := strings.HasPrefix(r.pattern, "GET ")
 		if (strings.HasPrefix(r.action, "admin:Get") || strings.HasPrefix(r.action, "admin:List")) && (!get || r.success != unlogged) {
 			t.Errorf("%s is open to the monitor policy as %s", r.pattern, r.action)

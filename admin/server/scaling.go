@@ -11,8 +11,7 @@ import (
 	"objstore/internal/oerr"
 )
 
-// Scaler is an optional extension of Node. It shows and changes where data belongs. Below format level 2 every method
-// returns PreconditionFailed.
+// Scaler shows and changes where data belongs.
 type Scaler interface {
 	// Rebalance reports the moves that are under way or due.
 	Rebalance(ctx context.Context) (admin.Rebalance, error)
@@ -20,6 +19,8 @@ type Scaler interface {
 	RebalancePlan(ctx context.Context, drain admin.Selection) (admin.RebalancePlan, error)
 	// Profiles reports the erasure profiles in use.
 	Profiles(ctx context.Context) (admin.Profiles, error)
+	// RetirementPlan previews LayoutRetireProfile, and refuses what that would refuse.
+	RetirementPlan(ctx context.Context, profile string) (admin.RetirementPlan, error)
 	// ChangeLayout makes a change and returns before any data has moved. Every change may be repeated. An unsafe
 	// change is refused with PreconditionFailed.
 	ChangeLayout(ctx context.Context, req admin.LayoutRequest) (admin.LayoutChange, error)
@@ -42,11 +43,11 @@ func parseLayoutRequest(q url.Values) (admin.LayoutRequest, error) {
 }
 
 func (a *api) rebalance(ctx context.Context, _ *http.Request) (any, error) {
-	return a.scaler.Rebalance(ctx)
+	return a.node.Rebalance(ctx)
 }
 
 func (a *api) erasureProfiles(ctx context.Context, _ *http.Request) (any, error) {
-	return a.scaler.Profiles(ctx)
+	return a.node.Profiles(ctx)
 }
 
 func (a *api) rebalancePlan(ctx context.Context, r *http.Request) (any, error) {
@@ -54,7 +55,11 @@ func (a *api) rebalancePlan(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.scaler.RebalancePlan(ctx, req.Selection)
+	return a.node.RebalancePlan(ctx, req.Selection)
+}
+
+func (a *api) retirementPlan(ctx context.Context, r *http.Request) (any, error) {
+	return a.node.RetirementPlan(ctx, r.URL.Query().Get("retire"))
 }
 
 func (a *api) changeLayout(ctx context.Context, r *http.Request) (any, error) {
@@ -62,5 +67,5 @@ func (a *api) changeLayout(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.scaler.ChangeLayout(ctx, req)
+	return a.node.ChangeLayout(ctx, req)
 }

@@ -14,7 +14,6 @@ import (
 // fakeScaler records the last request.
 type fakeScaler struct {
 	fakeNode
-	Scaler
 	req admin.LayoutRequest
 }
 
@@ -45,23 +44,20 @@ func TestLayoutRequestsReachTheNodeUnchanged(t *testing.T) {
 	}
 }
 
-func TestScalingRoutesNeedTheRootCredentialAndAScaler(t *testing.T) {
+func TestScalingRoutesNeedTheRootCredential(t *testing.T) {
 	s, _ := serve(t, &fakeScaler{})
 	stranger, err := admin.NewClient([]string{s.URL}, "other", "secret", "us-east-1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, old := serve(t, &fakeNode{})
-	for c, want := range map[*admin.Client]oerr.Kind{stranger: oerr.PermissionDenied, old: oerr.NotImplemented} {
-		var errs [4]error
-		_, errs[0] = c.Rebalance(t.Context())
-		_, errs[1] = c.RebalancePlan(t.Context(), admin.Selection{})
-		_, errs[2] = c.Profiles(t.Context())
-		_, errs[3] = c.ChangeLayout(t.Context(), admin.LayoutRequest{Op: admin.LayoutPause})
-		for i, err := range errs {
-			if !oerr.Is(err, want) {
-				t.Errorf("call %d: got %v, want %s", i, err, want)
-			}
+	var errs [4]error
+	_, errs[0] = stranger.Rebalance(t.Context())
+	_, errs[1] = stranger.RebalancePlan(t.Context(), admin.Selection{})
+	_, errs[2] = stranger.Profiles(t.Context())
+	_, errs[3] = stranger.ChangeLayout(t.Context(), admin.LayoutRequest{Op: admin.LayoutPause})
+	for i, err := range errs {
+		if !oerr.Is(err, oerr.PermissionDenied) {
+			t.Errorf("call %d: got %v", i, err)
 		}
 	}
 }

@@ -34,15 +34,13 @@ func stream(contentType string, f func(*http.Request, io.Writer) error) handler 
 // streamWriter sends each write at once, under its own deadline.
 type streamWriter struct {
 	w       http.ResponseWriter
-	permit  Permit // may be nil
+	permit  Permit
 	started bool
 }
 
 func (s *streamWriter) Write(p []byte) (int, error) {
-	if s.permit != nil {
-		if err := s.permit.Revoked(); err != nil {
-			return 0, err
-		}
+	if err := s.permit.Revoked(); err != nil {
+		return 0, err
 	}
 	s.started = true
 	control := http.NewResponseController(s.w)

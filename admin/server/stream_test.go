@@ -4,22 +4,17 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net/http"
 	"net/http/httptest"
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"objstore/admin"
-	"objstore/internal/config"
 	"objstore/internal/oerr"
 )
 
 // streamingNode serves the routes that stream.
 type streamingNode struct {
-	Node
-	Recoverer
+	partialNode
 	backup func(context.Context, admin.BackupRequest, io.Writer) error
 	report func(admin.RecoveryObserver) (admin.RecoverySummary, error)
 }
@@ -36,7 +31,7 @@ const streamServerLimit = time.Second
 
 func streamingClient(t *testing.T, n streamingNode, denial error) (*admin.Client, *httptest.Server) {
 	t.Helper()
-	handler, err := New(Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(*http.Request) error { return denial }}, n)
+	handler, err := New(refusing(denial), depsOf(n))
 	if err != nil {
 		t.Fatal(err)
 	}

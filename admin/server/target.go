@@ -4,11 +4,10 @@ import (
 	"context"
 
 	"objstore/admin"
-	"objstore/iam/audit"
 )
 
-// TargetManager is an optional extension of Node. It serves the routes for the services that
-// receive replicas and notifications. A failed connection check is PreconditionFailed.
+// TargetManager stores the services that receive replicas and notifications. A failed
+// connection check is PreconditionFailed.
 type TargetManager interface {
 	// Targets returns all targets, sorted by name.
 	Targets(ctx context.Context) (admin.TargetList, error)
@@ -22,28 +21,27 @@ type TargetManager interface {
 	RemoveTarget(ctx context.Context, name string, force bool) error
 }
 
-// targetRoutes are the rows for targets in the route table.
-func (a *api) targetRoutes() []route {
-	m, served := a.node.(TargetManager)
-	list := func(ctx context.Context, _ *call) (any, error) { return m.Targets(ctx) }
-	add := func(ctx context.Context, c *call) (any, error) { return putTarget(ctx, c, m.AddTarget) }
-	update := func(ctx context.Context, c *call) (any, error) { return putTarget(ctx, c, m.UpdateTarget) }
-	check := func(ctx context.Context, c *call) (any, error) { return m.CheckTarget(ctx, c.target("target")) }
-	remove := func(ctx context.Context, c *call) (any, error) {
-		name := c.target("target")
-		force, err := c.flag("force")
-		if err != nil {
-			return nil, err
-		}
-		return done{}, m.RemoveTarget(ctx, name, force)
+func (a *api) targets(ctx context.Context, _ *call) (any, error) { return a.node.Targets(ctx) }
+
+func (a *api) addTarget(ctx context.Context, c *call) (any, error) {
+	return putTarget(ctx, c, a.node.AddTarget)
+}
+
+func (a *api) updateTarget(ctx context.Context, c *call) (any, error) {
+	return putTarget(ctx, c, a.node.UpdateTarget)
+}
+
+func (a *api) checkTarget(ctx context.Context, c *call) (any, error) {
+	return a.node.CheckTarget(ctx, c.target("target"))
+}
+
+func (a *api) removeTarget(ctx context.Context, c *call) (any, error) {
+	name := c.target("target")
+	force, err := c.flag("force")
+	if err != nil {
+		return nil, err
 	}
-	return []route{
-		{"GET /v1/targets", "admin:ListTargets", unlogged, served, reserving(pageBytes, a.replyTo(list))},
-		{"POST /v1/target", "admin:CreateTarget", audit.Changed, served, a.replyTo(add)},
-		{"PATCH /v1/target", "admin:UpdateTarget", audit.Changed, served, a.replyTo(update)},
-		{"POST /v1/target/check", "admin:CheckTarget", audit.Allowed, served, a.replyTo(check)},
-		{"DELETE /v1/target", "admin:DeleteTarget", audit.Changed, served, a.replyTo(remove)},
-	}
+	return done{}, a.node.RemoveTarget(ctx, name, force)
 }
 
 // putTarget records the result in the audit log, because the request holds secrets.

@@ -17,9 +17,9 @@ type Upgrader interface {
 }
 
 func (a *api) upgradeStatus(ctx context.Context, _ *http.Request) (any, error) {
-	return a.cfg.Upgrader.UpgradeStatus(ctx)
+	return a.node.UpgradeStatus(ctx)
 }
 
 func (a *api) finalizeUpgrade(ctx context.Context, _ *http.Request) (any, error) {
-	return a.cfg.Upgrader.FinalizeUpgrade(ctx)
+	return a.node.FinalizeUpgrade(ctx)
 }

@@ -10,8 +10,8 @@ import (
 // rulesTimeout is short, because an operator who revokes a user waits for the answer.
 const rulesTimeout = 4 * time.Second
 
-// ruleFinder is an optional extension of Node.
-type ruleFinder interface {
+// RuleFinder finds the replication and notification rules that act with a user's rights.
+type RuleFinder interface {
 	UserID(ctx context.Context, name string) (string, error) // asks only group 0
 	RulesOf(ctx context.Context, userID string) admin.UserRules
 }
@@ -20,14 +20,14 @@ type ruleFinder interface {
 func (a *api) rulesOf(ctx context.Context, userID string) *admin.UserRules {
 	ctx, cancel := context.WithTimeout(ctx, rulesTimeout)
 	defer cancel()
-	if a.rules == nil || userID == "" || Reserve(ctx, pageBytes) != nil {
+	if userID == "" || Reserve(ctx, pageBytes) != nil {
 		return &admin.UserRules{}
 	}
-	return new(a.rules.RulesOf(ctx, userID))
+	return new(a.node.RulesOf(ctx, userID))
 }
 
 func (a *api) userRules(ctx context.Context, c *call) (any, error) {
-	id, err := a.rules.UserID(ctx, c.target("user"))
+	id, err := a.node.UserID(ctx, c.target("user"))
 	if err != nil {
 		return nil, err
 	}

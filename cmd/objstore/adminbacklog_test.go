@@ -2,26 +2,20 @@ package main
 
 import (
 	"context"
-	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"objstore/admin"
 	"objstore/admin/server"
-	"objstore/internal/config"
+	"objstore/admin/server/servertest"
 	"objstore/internal/oerr"
 )
 
 const foreignText = "a\x1b[2J\nforged\tb"
 
 // backlogNode answers according to the bucket's name. Its lists have two pages.
-type backlogNode struct {
-	fakeNode
-	server.BacklogManager
-}
+type backlogNode struct{ fakeNode }
 
 func (backlogNode) Backlogs(_ context.Context, q admin.BacklogQuery) (list admin.BacklogList, _ error) {
 	switch {
@@ -57,11 +51,7 @@ func (backlogNode) ChangeReplication(_ context.Context, bucket string, _ admin.R
 }
 
 func TestBacklogCommandsHaveTheirExitStatusesAndEscapeForeignText(t *testing.T) {
-	handler, err := server.New(server.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(),
-		Authenticate: func(*http.Request) error { return nil }}, backlogNode{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	handler := servertest.Handler(t, server.Config{}, backlogNode{})
 	server := httptest.NewServer(handler)
 	defer server.Close()
 	_, dir := adminServer(t, nil)

@@ -2,16 +2,14 @@ package main
 
 import (
 	"context"
-	"net/http"
 	"net/http/httptest"
 	"regexp"
 	"strings"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"objstore/admin"
 	"objstore/admin/server"
+	"objstore/admin/server/servertest"
 	"objstore/internal/config"
 )
 
@@ -29,10 +27,7 @@ func TestListsAndSettingsComeFromTheNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	settings.AuditLog = "/log/\x1b[2J"
-	h, err := server.New(server.Config{Metrics: prometheus.NewRegistry(), Settings: settings, Authenticate: func(*http.Request) error { return nil }}, listedNode{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := servertest.Handler(t, server.Config{Settings: settings}, listedNode{})
 	server := httptest.NewServer(h)
 	defer server.Close()
 	shell := []string{"AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b", "OBJ_LOG_LEVEL=debug"}

@@ -4,23 +4,19 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"net/http"
 	"net/http/httptest"
 	"reflect"
 	"strings"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"objstore/admin"
 	"objstore/admin/server"
-	"objstore/internal/config"
+	"objstore/admin/server/servertest"
 )
 
 // scalingNode records the last change, and answers every status request with status.
 type scalingNode struct {
 	fakeNode
-	server.Scaler
 	req    admin.LayoutRequest
 	status func() admin.Rebalance
 }
@@ -35,10 +31,7 @@ func (n *scalingNode) Rebalance(context.Context) (admin.Rebalance, error) { retu
 // run executes an admin command against the node.
 func (n *scalingNode) run(ctx context.Context, t *testing.T, command string) (code int, out, errs string) {
 	t.Helper()
-	handler, err := server.New(server.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(*http.Request) error { return nil }}, n)
-	if err != nil {
-		t.Fatal(err)
-	}
+	handler := servertest.Handler(t, server.Config{}, n)
 	server := httptest.NewServer(handler)
 	defer server.Close()
 	var o, e bytes.Buffer

@@ -3,16 +3,13 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"objstore/admin"
 	"objstore/admin/server"
-	"objstore/internal/config"
+	"objstore/admin/server/servertest"
 )
 
 // lostNode has three pages of one object each. The cursor grows by one byte with each.
@@ -27,10 +24,7 @@ func (lostNode) Lost(_ context.Context, after string) (admin.LostReport, error) 
 }
 
 func TestAdminLostFollowsPagesUpToTheLimit(t *testing.T) {
-	handler, err := server.New(server.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(*http.Request) error { return nil }}, lostNode{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	handler := servertest.Handler(t, server.Config{}, lostNode{})
 	server := httptest.NewServer(handler)
 	defer server.Close()
 	oldNode, dir := adminServer(t, nil)

@@ -14,11 +14,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
 	"objstore/admin/server"
+	"objstore/admin/server/servertest"
 	"objstore/cmd/objstore/devcluster"
 	"objstore/internal/config"
 	"objstore/internal/fabric"
@@ -37,7 +37,10 @@ func run(t *testing.T, environ []string, args ...string) (code int, out, errs st
 }
 
 // fakeNode is behind the admin API of these tests.
-type fakeNode struct{ err error }
+type fakeNode struct {
+	servertest.Node
+	err error
+}
 
 func (f fakeNode) Info(context.Context) (admin.Info, error) {
 	return admin.Info{ClusterID: "c1", Formed: true, Nodes: []admin.NodeInfo{{ID: 1, Name: "n1", State: admin.StateAlive}, {ID: 2, Name: "n2", State: admin.StateAlive}}}, f.err
@@ -71,15 +74,12 @@ func (f fakeNode) Check(_ context.Context, node uint32, q fabric.Question) (fabr
 // adminServer serves the admin API for the access key "root" and writes a dev.json that names it.
 func adminServer(t *testing.T, err error) (url, dir string) {
 	t.Helper()
-	h, e := server.New(server.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(r *http.Request) error {
+	h := servertest.Handler(t, server.Config{Authorize: func(r *http.Request, action string) (server.Caller, error) {
 		if !strings.Contains(r.Header.Get("Authorization"), "Credential=root/") {
-			return oerr.Errorf("test", oerr.PermissionDenied, "not root")
+			return server.Caller{}, oerr.Errorf("test", oerr.PermissionDenied, "not root")
 		}
-		return nil
-	}}, fakeNode{err})
-	if e != nil {
-		t.Fatal(e)
-	}
+		return servertest.AsRoot(r, action)
+	}}, fakeNode{err: err})
 	s := httptest.NewServer(h)
 	t.Cleanup(s.Close)
 	dir = t.TempDir()

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/admin/server"
+	"objstore/admin/server/servertest"
 	"objstore/iam"
 	"objstore/iam/oidc/oidctest"
 	"objstore/internal/oerr"
@@ -17,7 +19,11 @@ import (
 
 // bucketRows serves the buckets of group 0, without the metadata groups that hold their objects.
 // The bucket "unversioned" has one.
-type bucketRows struct{ c *target }
+type bucketRows struct {
+	server.BucketManager
+	servertest.Permit
+	c *target
+}
 
 func (r bucketRows) Buckets(ctx context.Context) (list admin.BucketList, err error) {
 	for _, name := range sortedKeys(r.c.Source.View().Buckets) {
@@ -35,10 +41,6 @@ func (r bucketRows) Bucket(_ context.Context, name string) (admin.Bucket, error)
 	}
 	return admin.Bucket{Name: name, Created: time.UnixMilli(b.Created), Owner: r.c.Authority.UserName(b.Owner), OwnerID: b.Owner, Status: status}, nil
 }
-
-func (bucketRows) SetQuota(context.Context, string, int64) error { return errors.ErrUnsupported }
-
-func (bucketRows) Revoked() error { return nil }
 
 func (r bucketRows) AuthorizeCreation(action, _ string) error {
 	if r.c.hidesPolicies.Load() {

@@ -12,14 +12,12 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"objstore/admin"
 	"objstore/admin/server"
+	"objstore/admin/server/servertest"
 	"objstore/cluster"
 	"objstore/iam"
 	"objstore/iam/iamtest"
-	"objstore/internal/config"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/s3/apierr"
@@ -28,7 +26,7 @@ import (
 
 // target is the real admin API over a real group 0 in memory.
 type target struct {
-	server.Node
+	servertest.Node
 	*iamtest.Cluster
 	t      *testing.T
 	client *admin.Client
@@ -45,16 +43,13 @@ func (c *target) Info(context.Context) (admin.Info, error) {
 func newTarget(t *testing.T, level uint32) *target {
 	c := &target{Cluster: iamtest.New(t, iamtest.Options{Format: level}), t: t}
 	c.writes.Store(1 << 30)
-	api, err := server.New(server.Config{Metrics: prometheus.NewRegistry(), Settings: new(config.Settings), Authority: c.Authority,
-		Buckets: bucketRows{c},
-		Authorize: func(r *http.Request, _ string) (server.Caller, error) {
-			if r.Method != http.MethodGet && c.writes.Add(-1) < 0 {
-				return server.Caller{}, oerr.Errorf("test", oerr.Unavailable, "stopped")
-			}
-			sum, err := hex.DecodeString(r.Header.Get("X-Amz-Content-Sha256"))
-			return server.Caller{User: "root", Root: true, Permit: bucketRows{c}, BodySHA256: [sha256.Size]byte(sum)}, err
-		}}, c)
-	must(t, err)
+	api := servertest.Handler(t, server.Config{Authorize: func(r *http.Request, _ string) (server.Caller, error) {
+		if r.Method != http.MethodGet && c.writes.Add(-1) < 0 {
+			return server.Caller{}, oerr.Errorf("test", oerr.Unavailable, "stopped")
+		}
+		sum, err := hex.DecodeString(r.Header.Get("X-Amz-Content-Sha256"))
+		return server.Caller{User: "root", Root: true, Permit: bucketRows{c: c}, BodySHA256: [sha256.Size]byte(sum)}, err
+	}}, c.Authority, bucketRows{c: c}, c)
 	verifier, err := auth.New(auth.Config{Region: "us-east-1", Identify: c.Authority.Identify})
 	must(t, err)
 	mux := http.NewServeMux()

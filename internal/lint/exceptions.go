@@ -48,9 +48,6 @@ func plannedSettings() map[string]string {
 // releasedOptionalInterfaces are those of release 0.4, by folder. This list is closed.
 func releasedOptionalInterfaces() map[string][]string {
 	return map[string][]string{
-		"admin/server": {"BacklogManager", "BackupWriter", "BucketKeyAbandoner", "DriveAdder",
-			"KeyManager", "KeyRotator", "LostLister", "NodeAbandoner", "NodeReporter", "Recoverer",
-			"RetirementPlanner", "Scaler", "TargetManager", "TrafficReporter", "VersionInspector"},
 		"object": {"LockedBuckets"},
 		"s3": {"BatchObserver", "BatchOpener", "BucketSettings", "DataObserver", "Encrypter",
 			"FeatureGate", "NotifyingBuckets", "PartOpener", "ReadHealth", "RepeatObserver",

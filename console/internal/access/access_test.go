@@ -2,7 +2,6 @@ package access
 
 import (
 	"context"
-	"encoding/hex"
 	"fmt"
 	"html"
 	"net/http"
@@ -14,16 +13,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"objstore/admin"
 	"objstore/admin/server"
+	"objstore/admin/server/servertest"
 	"objstore/console/internal/ui"
 	"objstore/iam"
 	"objstore/iam/audit"
 	"objstore/iam/iamtest"
 	"objstore/iam/oidc/oidctest"
-	"objstore/internal/config"
 	"objstore/internal/oerr"
 )
 
@@ -41,14 +38,7 @@ type fixture struct {
 
 func newFixture(t *testing.T, options iamtest.Options) *fixture {
 	f := &fixture{T: t, Cluster: iamtest.New(t, options), mux: http.NewServeMux()}
-	api, err := server.New(server.Config{Authority: f.Authority, Metrics: prometheus.NewRegistry(), Settings: &config.Settings{},
-		Audit: func(e audit.Event) { f.events = append(f.events, e) },
-		Authorize: func(r *http.Request, _ string) (server.Caller, error) {
-			caller := server.Caller{User: iam.RootName, Root: true}
-			_, err := hex.Decode(caller.BodySHA256[:], []byte(r.Header.Get("X-Amz-Content-Sha256")))
-			return caller, err
-		}}, &f.node)
-	f.must(err)
+	api := servertest.Handler(t, server.Config{Audit: func(e audit.Event) { f.events = append(f.events, e) }}, f.Authority, &f.node)
 	site, err := ui.NewSite(Section())
 	f.must(err)
 	backend := &ui.Backend{Admin: api, Region: "us-east-1", S3URL: func(*http.Request) string { return "http://[::1]:9000" }}

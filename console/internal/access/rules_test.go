@@ -8,14 +8,14 @@ import (
 	"testing/synctest"
 
 	"objstore/admin"
-	"objstore/admin/server"
+	"objstore/admin/server/servertest"
 	"objstore/iam"
 	"objstore/iam/iamtest"
 )
 
 // ruleNode gives every user the same rules.
 type ruleNode struct {
-	server.Node
+	servertest.Node
 	list   []admin.UserRule
 	silent bool // a metadata group does not answer
 }

@@ -9,18 +9,16 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"objstore/admin"
 	"objstore/admin/server"
-	"objstore/internal/config"
+	"objstore/admin/server/servertest"
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
 )
 
 // partitioned is a node behind the real admin API that reaches no other node.
 type partitioned struct {
-	server.Node
+	servertest.Node
 	t       *testing.T
 	cluster string
 	id      uint32
@@ -47,11 +45,16 @@ func (p partitioned) Check(_ context.Context, _ uint32, q fabric.Question) (fabr
 	return fabric.Answer{Done: true, Body: []byte("{}")}, nil
 }
 
+func (p partitioned) Traffic(context.Context) (admin.Traffic, error) {
+	return admin.Traffic{}, oerr.E("test", oerr.Unavailable, errors.New("no route"))
+}
+
+func (p partitioned) UpgradeStatus(context.Context) (admin.Upgrade, error) {
+	return admin.Upgrade{}, oerr.E("test", oerr.Unavailable, errors.New("no route"))
+}
+
 func (p partitioned) serve() string {
-	handler, err := server.New(server.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(*http.Request) error { return nil }}, p)
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	handler := servertest.Handler(p.t, server.Config{}, p)
 	server := httptest.NewServer(handler)
 	p.t.Cleanup(server.Close)
 	return server.Listener.Addr().String()
@@ -70,7 +73,9 @@ func collectFrom(t *testing.T, addresses ...string) *Archive {
 
 func TestANodeThatIsCutOffIsAskedDirectlyAndNeverMistakenForAnother(t *testing.T) {
 	var members []admin.NodeInfo
-	serve := func(cluster string, id uint32) string { return partitioned{nil, t, cluster, id, &members}.serve() }
+	serve := func(cluster string, id uint32) string {
+		return partitioned{servertest.Node{}, t, cluster, id, &members}.serve()
+	}
 	first := serve("ours", 1)
 	for i, address := range []string{first, serve("ours", 2), first, serve("theirs", 4)} {
 		members = append(members, admin.NodeInfo{ID: uint32(i + 1), Name: "n" + string(rune('1'+i)), State: admin.StateDead, Admin: address})
@@ -95,7 +100,7 @@ func TestAnEndpointThatHangsIsNotWaitedFor(t *testing.T) {
 	hung := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 	defer hung.Close()
 	members := []admin.NodeInfo{{ID: 1, Name: "n1"}}
-	working := partitioned{nil, t, "ours", 1, &members}.serve()
+	working := partitioned{servertest.Node{}, t, "ours", 1, &members}.serve()
 	if a := collectFrom(t, hung.Listener.Addr().String(), working); a.endpoint != "http://"+working {
 		t.Errorf("used %q: %v", a.endpoint, a.Gaps())
 	}

@@ -16,10 +16,10 @@ import (
 	"objstore/admin"
 	"objstore/admin/metrics"
 	"objstore/admin/server"
+	"objstore/admin/server/servertest"
 	"objstore/cluster"
 	"objstore/iam"
 	"objstore/iam/iamtest"
-	"objstore/internal/config"
 	"objstore/s3/auth"
 )
 
@@ -47,7 +47,7 @@ func TestAdminBodiesStopAtTheClustersLimits(t *testing.T) {
 
 // disablingBackup disables alice in the middle of a backup.
 type disablingBackup struct {
-	server.Node
+	servertest.Node
 	authority *iam.Authority
 }
 
@@ -71,9 +71,7 @@ func TestAStreamEndsWithItsUser(t *testing.T) {
 	alice := c.AddUser("alice", iam.Change{Attach: []string{"backups"}})
 	verifier, err := auth.New(auth.Config{Region: "us-east-1", Identify: c.Authority.Identify})
 	check(err)
-	handler, err := server.New(server.Config{Authorize: adminGuard{verifier, c.Authority}.authorize,
-		Metrics: prometheus.NewRegistry(), Settings: config.Default()}, disablingBackup{authority: c.Authority})
-	check(err)
+	handler := servertest.Handler(t, server.Config{Authorize: adminGuard{verifier, c.Authority}.authorize}, disablingBackup{authority: c.Authority})
 	server := httptest.NewServer(handler)
 	defer server.Close()
 	client, err := admin.NewClient([]string{server.URL}, alice.AccessKey, string(alice.Secret), "us-east-1")

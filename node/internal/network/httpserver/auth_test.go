@@ -13,13 +13,12 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
-	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin/server"
+	"objstore/admin/server/servertest"
 	"objstore/iam"
 	"objstore/iam/audit"
 	"objstore/iam/iamtest"
-	"objstore/internal/config"
 	"objstore/s3/auth"
 )
 
@@ -37,11 +36,8 @@ func newAdminPort(t *testing.T) *adminPort {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.handler, err = server.New(server.Config{Authorize: adminGuard{verifier, p.Authority}.authorize, Authority: p.Authority,
-		Audit: func(e audit.Event) { p.events = append(p.events, e) }, Metrics: prometheus.NewRegistry(), Settings: config.Default()}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	p.handler = servertest.Handler(t, server.Config{Authorize: adminGuard{verifier, p.Authority}.authorize,
+		Audit: func(e audit.Event) { p.events = append(p.events, e) }}, p.Authority)
 	return p
 }
 

@@ -7,19 +7,17 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"objstore/admin"
 	"objstore/admin/server"
+	"objstore/admin/server/servertest"
 	"objstore/iam"
-	"objstore/internal/config"
 	"objstore/internal/ident"
 	"objstore/s3/auth"
 )
 
 // slowNode reports slow requests for two keys of the bucket "photos".
 type slowNode struct {
-	server.Node
+	servertest.Node
 	bucket ident.ID
 }
 
@@ -38,11 +36,8 @@ func TestSlowRequestsNameOnlyObjectsThatTheCallerMayList(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	handler, err := server.New(server.Config{Authorize: adminGuard{verifier, p.Authority}.authorize, Metrics: prometheus.NewRegistry(),
-		Settings: config.Default()}, slowNode{bucket: p.AddBucket("photos", iam.RootID).ID})
-	if err != nil {
-		t.Fatal(err)
-	}
+	handler := servertest.Handler(t, server.Config{Authorize: adminGuard{verifier, p.Authority}.authorize},
+		slowNode{bucket: p.AddBucket("photos", iam.RootID).ID})
 	expect := func(who *iam.Identity, want string) {
 		t.Helper()
 		w := httptest.NewRecorder()

@@ -51,12 +51,10 @@ type Deps struct {
 	NodeName  string
 	MaxFiles  int // the process's limit of open files
 	Audit     audit.Recorder
-	Buckets   server.BucketManager
 	Authority *iam.Authority
 	Engine    *object.Engine
 	Health    s3.Health
-	Admin     server.Node
-	Upgrader  server.Upgrader
+	Admin     server.Deps
 	Prober    s3.ReplicationProber
 	RDMA      rdma.Server    // nil declines S3 over RDMA
 	SignOn    console.SignOn // of the console
@@ -138,8 +136,8 @@ func (s *Server) Start(d Deps) error {
 	if err != nil {
 		return err
 	}
-	a, err := server.New(server.Config{Authorize: whileServing(d.Health, adminGuard{verifier, d.Authority}.authorize), Audit: d.Audit, Authority: d.Authority, Buckets: d.Buckets,
-		Metrics: d.Registry, Settings: set, Pprof: set.AdminRuntime, Upgrader: d.Upgrader}, d.Admin)
+	a, err := server.New(server.Config{Authorize: whileServing(d.Health, adminGuard{verifier, d.Authority}.authorize), Audit: d.Audit,
+		Metrics: d.Registry, Settings: set, Pprof: set.AdminRuntime}, d.Admin)
 	if err != nil {
 		return err
 	}

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/admin/server"
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/internal/backup"
@@ -44,18 +43,16 @@ type Config struct {
 	MasterKeys func(context.Context) ([]string, error)
 }
 
-// Service implements admin.BackupWriter and serves this node's snapshots to other nodes.
+// Service implements server.BackupManager and serves this node's snapshots to other nodes.
 type Service struct {
 	cfg     Config
 	exports exports
 }
 
-var _ server.BackupWriter = (*Service)(nil)
-
 // New returns a Service. Register its handlers with Serve.
 func New(cfg Config) *Service { return &Service{cfg: cfg} }
 
-// WriteBackup implements admin.BackupWriter.
+// WriteBackup implements server.BackupManager.
 func (s *Service) WriteBackup(ctx context.Context, req admin.BackupRequest, out io.Writer) error {
 	to, err := backup.ParsePublicKey(req.PublicKey)
 	if err != nil {
