@@ -5,10 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -155,6 +157,7 @@ func TestAnswersInPartsEqualTheirJSON(t *testing.T) {
 	policies := []admin.Policy{{Document: "\n  ]<\n  \"keys\": ["}, {Name: "b"}}
 	for _, v := range []any{nil, done{}, policies, admin.Identities{}, &admin.Identities{Policies: policies},
 		admin.Identities{Users: make([]admin.User, 2000), Keys: make([]admin.Key, 1), Policies: policies, NeedsUpgrade: true},
+		admin.SpeedResult{SpeedRequest: admin.SpeedRequest{Duration: time.Second}, Carried: map[string]uint64{"tcp": 1, "rdma": 2, "\xff": 3}},
 		admin.BucketList{Buckets: []admin.Bucket{{}, {Status: &admin.BucketStatus{}}}},
 		admin.Info{Nodes: make([]admin.NodeInfo, 3), Drives: make([]admin.DriveInfo, 2), Warnings: []string{"a", "b"}},
 	} {
@@ -179,6 +182,53 @@ func TestALongListIsNotEncodedAheadOfItsClient(t *testing.T) {
 	runtime.ReadMemStats(&after)
 	if after.TotalAlloc-before.TotalAlloc > 1<<20 {
 		t.Errorf("allocated %d bytes", after.TotalAlloc-before.TotalAlloc)
+	}
+}
+
+// patientClient discards what it gets.
+type patientClient struct{ http.ResponseWriter }
+
+func (patientClient) Write(p []byte) (int, error) { return len(p), nil }
+
+func TestALongListIsNeverHeldWhole(t *testing.T) {
+	list := admin.BucketList{Buckets: slices.Repeat([]admin.Bucket{{Name: "photos", Status: &admin.BucketStatus{}}}, 20_000)}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	writeJSON(patientClient{httptest.NewRecorder()}, http.StatusOK, list)
+	runtime.ReadMemStats(&after)
+	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > 1<<20 {
+		t.Errorf("allocated %d bytes for a document of 7 MB", allocated)
+	}
+}
+
+func TestAnAnswerWithoutAJSONFormIsAnInternalError(t *testing.T) {
+	w := httptest.NewRecorder()
+	writeJSON(w, http.StatusOK, admin.SpeedResult{Seconds: math.NaN()})
+	var answer admin.Error
+	if err := json.Unmarshal(w.Body.Bytes(), &answer); err != nil || w.Code != http.StatusInternalServerError || answer.Kind != "internal" {
+		t.Errorf("status %d, %v: %s", w.Code, err, w.Body)
+	}
+}
+
+func TestRequestBodiesAreStrictJSONWithinTheLimits(t *testing.T) {
+	list := func(item string, n int) string {
+		return "[" + strings.Join(slices.Repeat([]string{item}, n), ",") + "]"
+	}
+	for body, want := range map[string]string{
+		`{"attach":` + list(`"p"`, 20) + `,"grant":` + list(`{"join":[]}`, 100) + `}`: "",
+		`{"Attach":` + list(`"p"`, 21) + `}`:                                          `too many items in "Attach": the limit is 20`,
+		`{"grant":` + list(`{"join":[]}`, 101) + `}`:                                  `too many items in "grant": the limit is 100`,
+		`{"join":[` + list(`1`, 17) + `]}`:                                            `too many items in "join": the limit is 16`,
+		`[[[[[[[[]]]]]]]]`:                                                            "",
+		`[[[[[[[[[]]]]]]]]]`:                                                          "nested too deeply",
+		`{"disabled":true,"disabled":false}`:                                          "duplicate",
+		"{\"attach\":[\"\xff\"]}":                                                     "invalid UTF-8",
+		`{} {}`:                                                                       "more text follows",
+		``:                                                                            "must be one JSON object",
+	} {
+		if err := checkJSON([]byte(body)); (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%.60q: got %v, want %q", body, err, want)
+		}
 	}
 }
 

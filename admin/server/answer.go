@@ -1,13 +1,12 @@
 package server
 
 import (
-	"bytes"
-	"encoding/json"
-	"io"
+	"bufio"
+	jsonv1 "encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"net/http"
-	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"objstore/admin"
@@ -43,81 +42,34 @@ func (s stallWriter) Write(p []byte) (written int, _ error) {
 	return written, nil
 }
 
+// writeJSON sends the text of json.MarshalIndent while it is produced. That function would keep the
+// whole document in memory three times over, and the list of all buckets has 40 MB.
 func writeJSON(w http.ResponseWriter, status int, v any) {
-	answer, err := newJSONAnswer(v)
-	if err != nil {
-		writeJSON(w, http.StatusInternalServerError, admin.Error{Kind: "internal", Message: "the answer has no JSON form"})
-		return
-	}
 	w.Header().Set("Content-Type", contentTypeJSON)
 	w.Header().Set("Cache-Control", "no-store")
-	w.WriteHeader(status)
-	_ = answer.writeTo(newStallWriter(w)) // the client has left, or finds the document incomplete
-}
-
-// jsonAnswer produces the text of json.MarshalIndent without holding it. encoding/json keeps a
-// whole document in memory three times over, and the list of all buckets has 40 MB. So a struct is
-// encoded with only the first item of each of its lists, and the other items are inserted while
-// that outline is written.
-type jsonAnswer struct {
-	outline []byte
-	lists   []jsonList // in the order of the outline
-}
-
-type jsonList struct {
-	name  string
-	items reflect.Value
-}
-
-func newJSONAnswer(v any) (a jsonAnswer, err error) {
-	if whole := reflect.ValueOf(v); whole.Kind() == reflect.Struct && !marshalsItself(v) {
-		short := reflect.New(whole.Type()).Elem()
-		short.Set(whole)
-		for field, items := range whole.Fields() {
-			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-			if name != "" && name != "-" && items.Kind() == reflect.Slice && items.Len() > 1 &&
-				field.Type.Elem().Kind() == reflect.Struct && !marshalsItself(items.Interface()) {
-				a.lists = append(a.lists, jsonList{name, items})
-				short.FieldByIndex(field.Index).SetLen(1)
-			}
-		}
-		v = short.Interface()
+	answer := &answerWriter{out: newStallWriter(w), status: status}
+	parts := bufio.NewWriterSize(answer, answerPartBytes)
+	// The options of version 1 keep null for nil lists, the meaning of omitempty, and durations in nanoseconds.
+	switch err := json.MarshalWrite(parts, v, jsonv1.DefaultOptionsV1(), jsontext.WithIndent("  ")); {
+	case err == nil:
+		_ = parts.WriteByte('\n')
+		_ = parts.Flush() // the client has left
+	case !answer.started: // otherwise the client has left, or finds the document incomplete
+		writeJSON(w, http.StatusInternalServerError, admin.Error{Kind: "internal", Message: "the answer has no JSON form"})
 	}
-	a.outline, err = json.MarshalIndent(v, "", "  ")
-	return a, err
 }
 
-func marshalsItself(v any) bool {
-	_, ok := v.(json.Marshaler)
-	return ok
+// answerWriter sends the status with the first part, so that a failure before that can change it.
+type answerWriter struct {
+	out     stallWriter
+	status  int
+	started bool
 }
 
-func (a jsonAnswer) writeTo(w io.Writer) error {
-	const itemIndent = "    "
-	var part bytes.Buffer
-	encoder := json.NewEncoder(&part)
-	encoder.SetIndent(itemIndent, "  ")
-	rest := a.outline
-	for _, list := range a.lists {
-		// No string has a raw line break, so the indentation identifies the struct's own fields.
-		end := bytes.Index(rest, []byte("\n  \""+list.name+"\": ["))
-		end += bytes.Index(rest[end:], []byte("\n  ]"))
-		part.Write(rest[:end])
-		rest = rest[end:]
-		for i := 1; i < list.items.Len(); i++ {
-			part.WriteString(",\n" + itemIndent)
-			if err := encoder.Encode(list.items.Index(i).Addr().Interface()); err != nil {
-				return err
-			}
-			part.Truncate(part.Len() - len("\n"))
-			if part.Len() < answerPartBytes {
-				continue
-			}
-			if _, err := part.WriteTo(w); err != nil {
-				return err
-			}
-		}
+func (a *answerWriter) Write(p []byte) (int, error) {
+	if !a.started {
+		a.started = true
+		a.out.WriteHeader(a.status)
 	}
-	_, err := w.Write(slices.Concat(part.Bytes(), rest, []byte("\n")))
-	return err
+	return a.out.Write(p)
 }

@@ -2,7 +2,7 @@ package server
 
 import (
 	"bytes"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -24,51 +24,32 @@ func listLimit(field string) int {
 	return 100
 }
 
-// checkJSON accepts one JSON value within the limits. It stops at the first item past a limit,
-// before decoding has turned 64 KiB of empty items into megabytes.
+// checkJSON accepts one JSON value within the limits, in valid UTF-8 and without duplicate names. It
+// stops at the first item past a limit, before decoding has turned 64 KiB of empty items into megabytes.
 func checkJSON(body []byte) error {
-	d := json.NewDecoder(bytes.NewReader(body))
-	if err := checkValue(d, "", 1); err != nil {
-		return err
+	d := jsontext.NewDecoder(bytes.NewReader(body))
+	var fields [maxBodyDepth + 1]string // by depth, the name of the member that is being read
+	for done := false; !done; done = d.StackDepth() == 0 {
+		token, err := d.ReadToken()
+		if err != nil {
+			return fmt.Errorf("the body must be one JSON object: %w", err)
+		}
+		depth := d.StackDepth()
+		if depth > maxBodyDepth {
+			return fmt.Errorf("the body is nested too deeply: the limit is %d levels", maxBodyDepth)
+		}
+		switch kind, length := d.StackIndex(depth); {
+		case kind == jsontext.KindBeginObject && length%2 == 1:
+			fields[depth] = token.String()
+		case kind == jsontext.KindBeginArray:
+			fields[depth] = fields[depth-1]
+			if limit := listLimit(fields[depth]); length > int64(limit) {
+				return fmt.Errorf("too many items in %.40q: the limit is %d", fields[depth], limit)
+			}
+		}
 	}
-	if _, err := d.Token(); !errors.Is(err, io.EOF) {
+	if _, err := d.ReadToken(); !errors.Is(err, io.EOF) {
 		return errors.New("the body must be one JSON object, but more text follows")
 	}
 	return nil
-}
-
-func checkValue(d *json.Decoder, field string, depth int) error {
-	open, err := nextToken(d)
-	if _, nested := open.(json.Delim); !nested {
-		return err
-	}
-	if depth > maxBodyDepth {
-		return fmt.Errorf("the body is nested too deeply: the limit is %d levels", maxBodyDepth)
-	}
-	for items := 1; d.More(); items++ {
-		if open == json.Delim('{') {
-			name, err := nextToken(d)
-			if err != nil {
-				return err
-			}
-			field, _ = name.(string)
-		}
-		if err := checkValue(d, field, depth+1); err != nil {
-			return err
-		}
-		// Only now: More also reports true where the text breaks off.
-		if limit := listLimit(field); open == json.Delim('[') && items > limit {
-			return fmt.Errorf("too many items in %.40q: the limit is %d", field, limit)
-		}
-	}
-	_, err = nextToken(d)
-	return err
-}
-
-func nextToken(d *json.Decoder) (json.Token, error) {
-	token, err := d.Token()
-	if err != nil {
-		return nil, fmt.Errorf("the body must be one JSON object: %w after byte %d", err, d.InputOffset())
-	}
-	return token, nil
 }
