@@ -159,7 +159,7 @@ type ReplicationProgress struct {
 	// Attempted means that whatever has not arrived is in the list of failures.
 	Attempted bool `json:"attempted"`
 	// Confirmed means that the destination has just answered, and is the bucket that got the copies.
-	// Arrived and Attempted imply it, except in the answers of release 0.5 and older.
+	// Arrived and Attempted imply it.
 	Confirmed bool `json:"confirmed"`
 	// Remaining counts the logged changes before the mark. It leaves out a walk and the failures.
 	Remaining uint64 `json:"remaining"`

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"objstore/internal/edge/sigv4"
-	"objstore/internal/oerr"
 )
 
 // MinBackupRateBytes is the lowest pace of a backup, in bytes per second. A slower one would let its snapshots expire.
@@ -27,13 +26,9 @@ func (c *Client) Backup(ctx context.Context, req BackupRequest) (io.ReadCloser, 
 }
 
 // BackupSaved tells the cluster that a backup is complete and on stable storage, which sets Info.LastBackup. began is the
-// time in the backup's header. Nodes of release 0.4 and older record no backups, which is not an error.
+// time in the backup's header.
 func (c *Client) BackupSaved(ctx context.Context, began time.Time) error {
-	err := c.call(ctx, "POST", "/v1/backup/saved", "time="+sigv4.EscapeQuery(began.UTC().Format(time.RFC3339Nano)), &struct{}{})
-	if oerr.Is(err, oerr.NotImplemented) {
-		return nil
-	}
-	return err
+	return c.call(ctx, "POST", "/v1/backup/saved", "time="+sigv4.EscapeQuery(began.UTC().Format(time.RFC3339Nano)), &struct{}{})
 }
 
 // BackupReport is what only the client of a backup knows. It has Failure, or Keep, or both.
@@ -48,18 +43,13 @@ type BackupReport struct {
 	Fit    int    `json:"fit,omitempty"`    // how many it has room for; status warns below Keep, and below 2
 }
 
-// ReportBackup tells the cluster how a backup went, for the warnings in Info. Call it after BackupSaved. Nodes of release
-// 0.5 and older take no reports, which is not an error.
+// ReportBackup tells the cluster how a backup went, for the warnings in Info. Call it after BackupSaved.
 func (c *Client) ReportBackup(ctx context.Context, report BackupReport) error {
 	body, err := json.Marshal(report)
 	if err != nil {
 		return err
 	}
-	err = c.each(ctx, func(endpoint string) error {
+	return c.each(ctx, func(endpoint string) error {
 		return c.one(ctx, endpoint, "POST", "/v1/backup/report", "", body, &struct{}{})
 	})
-	if oerr.Is(err, oerr.NotImplemented) {
-		return nil
-	}
-	return err
 }

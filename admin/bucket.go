@@ -49,7 +49,7 @@ type BucketStatus struct {
 const (
 	UsageExact       = "exact"
 	UsageCounting    = "counting"    // the numbers are lower bounds
-	UsageUnavailable = "unavailable" // the cluster's format level keeps no counts
+	UsageUnavailable = "unavailable" // the node has no counts
 )
 
 // Buckets returns every bucket with its settings and usage.

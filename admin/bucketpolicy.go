@@ -23,8 +23,6 @@ func (c *Client) BucketsWithPolicies(ctx context.Context) (BucketList, error) {
 			b.Policy = new("")
 		case err != nil:
 			return list, err
-		case b.Status != nil && b.Status.PolicyBytes == 0: // all that release 0.5 reveals
-			b.Policy = new("")
 		}
 		list.Buckets[i].Policy = b.Policy
 	}

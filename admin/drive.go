@@ -49,7 +49,7 @@ type DriveTask struct {
 
 	AwaitsRestart bool `json:"awaits_restart,omitempty"` // as in DriveInfo
 
-	NodeName string `json:"node_name,omitempty"` // empty from release 0.5 and older
+	NodeName string `json:"node_name,omitempty"`
 }
 
 // Drive begins what req says, or asks how far it came, and returns at once.

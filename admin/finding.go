@@ -119,23 +119,18 @@ func (f Finding) Warnings() []string {
 	return []string{f.Text + ". " + f.Advice()}
 }
 
-// warningsOf returns the warnings of one kind. Without findings, it recognises them by the wording of release 0.2.
-func (i *Info) warningsOf(kind FindingKind, wording ...string) (warnings []string) {
+// warningsOf returns the warnings of one kind.
+func (i *Info) warningsOf(kind FindingKind) (warnings []string) {
 	for _, f := range i.Health.All() {
 		if f.Kind == kind {
 			warnings = append(warnings, f.Warnings()...)
-		}
-	}
-	for _, w := range i.Warnings {
-		if i.Health.Findings == nil && slices.ContainsFunc(wording, func(text string) bool { return strings.Contains(w, text) }) {
-			warnings = append(warnings, w)
 		}
 	}
 	return warnings
 }
 
 // All returns a copy of the findings: first the faults, in the order in which to resolve them, and
-// then the notices. Nodes of release 0.2 and older report none.
+// then the notices.
 func (h Health) All() []Finding {
 	if h.Findings == nil {
 		return nil

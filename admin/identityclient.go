@@ -35,11 +35,7 @@ func (c *Client) CreateUser(ctx context.Context, name string, req UserRequest) (
 
 // UpdateUser changes a user.
 func (c *Client) UpdateUser(ctx context.Context, name string, change AccessChange) (User, error) {
-	user, err := changeWith[User](ctx, c, "PATCH", "/v1/user", name, change)
-	if change.Disabled != nil && user.Disabled && user.Rules == nil { // an older node does not look for them
-		user.Rules = &UserRules{}
-	}
-	return user, err
+	return changeWith[User](ctx, c, "PATCH", "/v1/user", name, change)
 }
 
 // DeleteUser removes a user, its access keys and its roles.

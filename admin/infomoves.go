@@ -25,7 +25,7 @@ type MoveHold struct {
 }
 
 // RebuildAdvice says when the data of the nodes that are down is rebuilt elsewhere, or why it is not.
-// It may be empty. Nodes of release 0.2 have this only in Health.NextAction.
+// It may be empty.
 func (i *Info) RebuildAdvice() string {
 	for _, f := range i.Health.All() {
 		if f.Kind == KindNodeDown {
@@ -39,5 +39,5 @@ func (i *Info) RebuildAdvice() string {
 // LayoutWarnings returns those of i.Warnings that are about the operator's choices that keep data
 // from moving, and about the drains that have ended.
 func (i *Info) LayoutWarnings() []string {
-	return i.warningsOf(KindLayout, "objstore admin node activate", " in maintenance", " drained: ", " are paused")
+	return i.warningsOf(KindLayout)
 }

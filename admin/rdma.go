@@ -61,8 +61,8 @@ type RDMARail struct {
 	Lost             map[string]uint64 `json:"lost"`              // connections, by reason
 	HW               map[string]uint64 `json:"hw_counters"`       // of the driver, by its names
 
-	ServiceLevel *uint8 `json:"service_level,omitempty"` // nil from older nodes
-	PKey         uint16 `json:"pkey,omitempty"`          // 0 on Ethernet and from older nodes
+	ServiceLevel *uint8 `json:"service_level,omitempty"`
+	PKey         uint16 `json:"pkey,omitempty"` // 0 on Ethernet
 }
 
 // RDMAPeer is another node over one rail.

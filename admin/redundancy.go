@@ -39,4 +39,4 @@ func (d DriveInfo) Offline() bool {
 }
 
 // SpaceWarnings returns those of i.Warnings that name drives that are nearly full, but still accept writes.
-func (i *Info) SpaceWarnings() []string { return i.warningsOf(KindNearlyFull, " nearly full, ") }
+func (i *Info) SpaceWarnings() []string { return i.warningsOf(KindNearlyFull) }

@@ -12,5 +12,5 @@ type StoppedReplica struct {
 
 // ReplicaWarnings returns those of i.Warnings that are about stopped replicas.
 func (i *Info) ReplicaWarnings() []string {
-	return i.warningsOf(KindReplicaStopped, "stopped its replica")
+	return i.warningsOf(KindReplicaStopped)
 }

@@ -18,7 +18,7 @@ type S3RDMAPort struct {
 	Reopened       int64 `json:"reopened"`        // times that it was opened again
 	Unclosed       int   `json:"unclosed"`        // devices that failed and could not be closed yet
 
-	Link  *S3RDMALink  `json:"link,omitempty"`  // nil from a node of an older version
+	Link  *S3RDMALink  `json:"link,omitempty"`
 	Paths *S3RDMAPaths `json:"paths,omitempty"` // likewise
 }
 

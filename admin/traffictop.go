@@ -72,7 +72,6 @@ type MissingNode struct {
 }
 
 // TopRequests returns the busiest users, buckets and clients, and the slowest recent requests.
-// Releases up to 0.4 answer NotImplemented.
 func (c *Client) TopRequests(ctx context.Context) (TopRequests, error) {
 	var v TopRequests
 	return v, c.call(ctx, "GET", "/v1/traffic/top", "", &v)

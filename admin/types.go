@@ -61,9 +61,9 @@ type Info struct {
 	S3RDMA     []S3RDMAInfo     `json:"s3_rdma,omitempty"`         // of the nodes that answered
 	Warnings   []string         `json:"warnings,omitempty"`        // what could not be found out, and what needs a hand
 
-	Health          Health           `json:"health,omitzero"` // zero from older nodes; Assess computes it
+	Health          Health           `json:"health,omitzero"`
 	StoppedReplicas []StoppedReplica `json:"stopped_replicas,omitempty"`
-	Redundancy      *Redundancy      `json:"redundancy,omitempty"`    // nil from older nodes
+	Redundancy      *Redundancy      `json:"redundancy,omitempty"`
 	NewestFormat    uint32           `json:"newest_format,omitempty"` // that the answering node supports; above Format until the upgrade is finalized
 
 	Time  time.Time       `json:"time,omitzero"` // on the answering node
@@ -74,12 +74,12 @@ type Info struct {
 
 	Recovering bool `json:"recovering,omitempty"` // a disaster recovery is open, so nothing is deleted
 
-	Unreadable *UnreadableObjects `json:"unreadable,omitempty"` // nil if no drive is down, and from release 0.2 and older
+	Unreadable *UnreadableObjects `json:"unreadable,omitempty"` // nil if no drive is down
 
-	Protection Protection `json:"protection,omitzero"` // zero from release 0.2 and older
-	Stored     *Stored    `json:"stored,omitempty"`    // nil from those releases, and at format level 1, which keeps no counts
+	Protection Protection `json:"protection,omitzero"`
+	Stored     *Stored    `json:"stored,omitempty"`
 
-	Usable *UsableSpace `json:"usable,omitempty"` // nil if no drive is measured, and from release 0.4 and older
+	Usable *UsableSpace `json:"usable,omitempty"` // nil if no drive is measured
 
 	MasterKeys []string `json:"master_keys,omitempty"` // with the version in use, such as "default (vault:v2)"
 
@@ -103,7 +103,7 @@ type NodeInfo struct {
 
 	EmulatedRDMA bool `json:"emulated_rdma,omitempty"` // all its RDMA devices are emulated, even those whose ports are not Soft
 
-	Version string `json:"version,omitempty"` // empty if it did not answer, or runs release 0.2 or older
+	Version string `json:"version,omitempty"` // empty if it did not answer
 
 	DownSince time.Time `json:"down_since,omitzero"` // when it stopped answering; zero if it is alive, or the time is not known
 
@@ -119,7 +119,7 @@ type DriveInfo struct {
 	State         string `json:"state"` // active, full, stalled, fenced, removed or missing; unknown when its node did not answer
 	CapacityBytes uint64 `json:"capacity_bytes"`
 	FreeBytes     uint64 `json:"free_bytes"`
-	ReserveBytes  uint64 `json:"reserve_bytes,omitempty"` // of FreeBytes, closed to shards; 0 from an older node
+	ReserveBytes  uint64 `json:"reserve_bytes,omitempty"` // of FreeBytes, closed to shards
 	Shards        uint64 `json:"shards"`
 	ShardBytes    uint64 `json:"shard_bytes"`
 	DirectIO      bool   `json:"direct_io"`

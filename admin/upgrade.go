@@ -16,7 +16,7 @@ type Upgrade struct {
 type NodeVersion struct {
 	ID           uint32 `json:"id"`
 	Name         string `json:"name"`
-	Version      string `json:"version"` // empty for the first release, which does not report it
+	Version      string `json:"version"`
 	OldestFormat uint32 `json:"oldest_format"`
 	NewestFormat uint32 `json:"newest_format"`
 	FolderFormat uint32 `json:"folder_format"` // the level that a binary must support to open the node's folders

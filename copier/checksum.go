@@ -19,11 +19,11 @@ const (
 )
 
 var (
-	// level4Algorithms are stored only by a destination at format level 4.
-	level4Algorithms = []minio.ChecksumType{minio.ChecksumSHA512, minio.ChecksumMD5,
+	// newerAlgorithms are stored by objstore, but not by every other destination.
+	newerAlgorithms = []minio.ChecksumType{minio.ChecksumSHA512, minio.ChecksumMD5,
 		minio.ChecksumXXHash64, minio.ChecksumXXHash3, minio.ChecksumXXHash128}
 	checksumAlgorithms = append([]minio.ChecksumType{minio.ChecksumCRC64NVME, minio.ChecksumCRC32C,
-		minio.ChecksumCRC32, minio.ChecksumSHA256, minio.ChecksumSHA1}, level4Algorithms...)
+		minio.ChecksumCRC32, minio.ChecksumSHA256, minio.ChecksumSHA1}, newerAlgorithms...)
 )
 
 // checksum is an object's S3 checksum. Zero is none.
@@ -42,7 +42,7 @@ func checksumOf(h http.Header) checksum {
 func (t *Transfer) keptChecksum(o *Original) checksum {
 	c := checksumOf(o.Header)
 	isNew := func(a minio.ChecksumType) bool { return a.String() == c.algorithm }
-	if !t.NewestFormat && slices.ContainsFunc(level4Algorithms, isNew) {
+	if !t.AllChecksums && slices.ContainsFunc(newerAlgorithms, isNew) {
 		t.OnChange("its " + c.algorithm + " checksum is not kept")
 		return checksum{}
 	}

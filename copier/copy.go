@@ -33,7 +33,7 @@ type WriteRules struct {
 
 	CurrentOnly      bool // originals are copied without their histories
 	KeepTimes        bool
-	NewestFormat     bool // the destination is objstore at format level 4 or higher
+	AllChecksums     bool // the destination is objstore, which stores every kind of checksum
 	DefaultRetention bool // the destination's bucket has one
 	DryRun           bool
 

@@ -132,7 +132,7 @@ func (t *Transfer) chooseMetadata(ctx context.Context, o *Original) (err error) 
 }
 
 // hasRoomForStamp reports whether the destination accepts o's headers together with the stamp.
-// objstore does from format.ExemptStamps on, which an empty upload shows before any data is sent.
+// objstore does unless the stamp is unusually long, which an empty upload shows before any data is sent.
 func (t *Transfer) hasRoomForStamp(ctx context.Context, o *Original) (bool, error) {
 	h := maps.Clone(o.stored)
 	h.Set(StampHeader, o.stamp.format("", "", "")) // its length is the same for any object

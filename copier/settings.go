@@ -43,7 +43,7 @@ func loadDestination(ctx context.Context, store *Store, bucket string) (*setting
 	times := described.Get(statedProbeHeader)
 	s.peer = bucketid.Parse(described.Get(bucketid.Header))
 	s.dst.otherVendor = times == ""
-	s.rules = WriteRules{KeepTimes: times == "allowed", NewestFormat: times == "allowed" || times == "denied",
+	s.rules = WriteRules{KeepTimes: times == "allowed", AllChecksums: times == "allowed" || times == "denied",
 		DefaultRetention: lock.Child("Rule").Children != nil, DefaultEncryption: DefaultOf(encryption)}
 	s.identity, err = store.bucketIdentity(ctx, bucket, described, unanswered)
 	return s, err

@@ -44,8 +44,8 @@ func (v Version) expiryMarker() bool {
 	return v.Marker && err == nil && id.ID.IsExpiry()
 }
 
-// StatedTimes asks what a write that states its time would do. objstore answers "allowed", "denied"
-// or "upgrade", and other stores nothing. Without a bucket, the caller must be allowed to list them.
+// StatedTimes asks what a write that states its time would do. objstore answers "allowed" or
+// "denied", and other stores nothing. Without a bucket, the caller must be allowed to list them.
 func (s *Store) StatedTimes(ctx context.Context, bucket string) (verdict string, err error) {
 	answer, err := s.describe(ctx, bucket)
 	return answer.Get(statedProbeHeader), err

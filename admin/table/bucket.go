@@ -106,11 +106,8 @@ func quotaText(s *admin.BucketStatus) string {
 }
 
 func bucketNote(s *admin.BucketStatus) string {
-	switch s.Usage {
-	case admin.UsageCounting:
+	if s.Usage == admin.UsageCounting {
 		return "Usage is still being counted: a figure with + is a lower bound.\n"
-	case admin.UsageUnavailable:
-		return "Usage is counted only after objstore admin upgrade finalize.\n"
 	}
 	return ""
 }

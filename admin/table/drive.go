@@ -6,18 +6,14 @@ import (
 	"text/tabwriter"
 
 	"objstore/admin"
-	"objstore/admin/internal/display"
 )
 
 // DriveTask prints the task for people.
 func DriveTask(w io.Writer, t *admin.DriveTask) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	driveState, uncounted := t.State, ""
+	driveState := t.State
 	if t.AwaitsRestart {
 		driveState = awaitsRestart
-	}
-	if t.Repair != nil && !t.Repair.Incomplete && (t.AwaitsRestart || t.State == admin.StateMissing) { // the answer of an older node
-		uncounted = display.UncountedShards
 	}
 	fmt.Fprintf(tw, "drive\t%d of node %s, %s\n", t.Drive, nodeLabel(t.NodeName, t.Node), driveState)
 	if t.Op != "" {
@@ -34,7 +30,7 @@ func DriveTask(w io.Writer, t *admin.DriveTask) error {
 		}
 	}
 	if t.Repair != nil {
-		fmt.Fprintf(tw, "repair\t%s in the whole cluster%s\n", *t.Repair, uncounted)
+		fmt.Fprintf(tw, "repair\t%s in the whole cluster\n", *t.Repair)
 	}
 	if t.Note != "" {
 		fmt.Fprintf(tw, "next\t%s\n", t.Note)

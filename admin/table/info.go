@@ -134,11 +134,7 @@ func writeSummary(w io.Writer, i *admin.Info, healthy bool) {
 	if i.Format != 0 && i.Format < i.NewestFormat {
 		row("upgrade", fmt.Sprintf("not finalized, format level %d of %d; see objstore admin upgrade status", i.Format, i.NewestFormat))
 	}
-	repair := i.Repair.String()
-	if !i.Repair.Incomplete && slices.ContainsFunc(i.Drives, admin.DriveInfo.LacksShards) { // the answer of an older node
-		repair += display.UncountedShards
-	}
-	row("repair", repair)
+	row("repair", i.Repair.String())
 	fmt.Fprint(w, redundancyRow(i)+movesRow(i))
 	row("redundancy", estimateText(i.FullRedundancy))
 	row("scrub", lastScrub(i))

@@ -79,6 +79,7 @@ func silence(i *admin.Info, id uint32) {
 }
 
 func withFaults(i *admin.Info) {
+	i.Repair.Incomplete = true
 	i.Health = admin.Health{Status: admin.HealthDegraded, Summary: "node n17 is down; drives 230, 251 and 288 have faults",
 		NextAction: "Start node n17, or check the network."}
 	i.Nodes[1].Maintenance = true
@@ -103,6 +104,7 @@ func withFaults(i *admin.Info) {
 }
 
 func withoutARack(i *admin.Info) {
+	i.Repair.Incomplete = true
 	i.Health = admin.Health{Status: admin.HealthDegraded, Summary: "nodes n3, n6, n9 and 5 more are down", NextAction: "Start them, or check the network."}
 	for id := uint32(3); id <= 24; id += 3 {
 		silence(i, id)

@@ -11,7 +11,7 @@ func TestRDMATablesNameTheNodes(t *testing.T) {
 	port := admin.S3RDMAPort{Name: "mlx5_0:1", Up: true, Paths: &admin.S3RDMAPaths{Silent: true},
 		Link: &admin.S3RDMALink{SelfTests: []admin.S3RDMASelfTest{{Result: "passed"}}, Sources: []admin.S3RDMASource{{Address: "10.0.0.1"}}}}
 	info := admin.Info{Nodes: []admin.NodeInfo{{ID: 2, Name: "n3"}, {ID: 4, Name: "n2"}},
-		Warnings: []string{"node 2 stopped its replica"}, // as release 0.5 words it
+		Warnings: []string{"node 2 stopped its replica"},
 		S3RDMA: []admin.S3RDMAInfo{{Node: 2, Ports: []admin.S3RDMAPort{port}, Direct: &admin.S3RDMADirect{PlacedBytes: 1}},
 			{Node: 4, State: admin.S3RDMADeclining, Reason: "no adapter"}},
 		RDMA: []admin.RDMAInfo{{Node: 2, Rails: []admin.RDMARail{{Rail: "rail"}}, Peers: []admin.RDMAPeer{{Node: 4, Rail: "rail", Why: "no path to node 4"}},

@@ -22,8 +22,7 @@ var (
 	ErrBlocked = errors.New("some versions cannot be copied")
 )
 
-var errUnconfirmed = errors.New("it is unknown what has arrived, because the node's release does not confirm that the destination answers; " +
-	"pass the --endpoint of an upgraded node, or use the node's own objstore together with objstore admin target check")
+var errUnconfirmed = errors.New("it is unknown what has arrived, because the node does not confirm that the destination answers")
 
 const (
 	firstPoll = 100 * time.Millisecond // short, because a failover holds up writes while it waits

@@ -31,7 +31,7 @@ func TestAWaitForReplicationEndsOnlyWithAVerdict(t *testing.T) {
 		"a conflict in a walk": {[]any{progress{Blocked: 2}, arrived}, nil, ""},
 		"retries that succeed": {[]any{behind, behind, refused(3), refused(2), refused(1), arrived}, nil, "3 failed keys"},
 		"retries that fail":    {[]any{refused(1)}, ErrBlocked, "replication failed"},
-		"an older node":        {[]any{behind, progress{Arrived: true, Attempted: true}}, errUnconfirmed, "upgraded node"},
+		"no confirmation":      {[]any{behind, progress{Arrived: true, Attempted: true}}, errUnconfirmed, "does not confirm"},
 		"a silent destination": {[]any{progress{Backlog: admin.Backlog{FailingSeconds: 1, LastError: "no key"}}, arrived},
 			nil, "waiting for the destination; failing: no key"},
 		"a dead destination": {[]any{progress{Remaining: 1, Backlog: admin.Backlog{FailingSeconds: 9, LastError: "no\nroute"}}},

@@ -98,7 +98,6 @@ func runAdminInfo(ctx context.Context, e env, o *adminOptions, verbose bool) err
 	if err != nil {
 		return err
 	}
-	info.Health = info.Assess() // older nodes report none
 	if command := o.devStartCommand(info.Nodes); command != "" && info.Repair.Lost == 0 && startsWithNodeDown(info.Health) {
 		info.Health.NextAction = strings.TrimSpace("Run: " + command + "\n" + info.RebuildAdvice())
 	}

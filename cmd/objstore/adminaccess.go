@@ -92,8 +92,6 @@ func (d accessCommand) execute(ctx context.Context, s *session, args []string) (
 		return &exitError{exitAbsent, err}
 	case oerr.Is(err, oerr.InvalidArgument):
 		return usage(err)
-	case oerr.Is(err, oerr.NotImplemented) && strings.Contains(err.Error(), "no such admin call"):
-		return fmt.Errorf("%w; that node runs an older objstore, so upgrade the cluster first", err)
 	}
 	return err
 }

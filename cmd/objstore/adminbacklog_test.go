@@ -41,7 +41,7 @@ func (backlogNode) ReplicationProgress(_ context.Context, bucket, _ string) (adm
 	if kind, ok := map[string]oerr.Kind{"plain": oerr.NoSuchEntity, "replaced": oerr.Conflict}[bucket]; ok {
 		return admin.ReplicationProgress{}, oerr.Errorf("test", kind, "the cause")
 	}
-	return map[string]admin.ReplicationProgress{"arrived": {Arrived: true, Confirmed: true}, "older": {Arrived: true},
+	return map[string]admin.ReplicationProgress{"arrived": {Arrived: true, Confirmed: true}, "unconfirmed": {Arrived: true},
 		"blocked": {Attempted: true, Confirmed: true, Blocked: 1},
 		"paused":  {Backlog: admin.Backlog{PausedBy: admin.PausedByOperator, LastError: foreignText}}}[bucket], nil
 }
@@ -71,7 +71,7 @@ func TestBacklogCommandsHaveTheirExitStatusesAndEscapeForeignText(t *testing.T) 
 		{"replication wait arrived --timeout=-1s", 2, "--timeout"},
 		{"target set dr --rate 1GiB --key-file=", 2, "--key-file: the value is empty"},
 		{"target set dr --rate 1GiB --remove-user=", 2, "--remove-user: the value is empty"},
-		{"replication wait older", 1, "upgraded node"},
+		{"replication wait unconfirmed", 1, "does not confirm"},
 		{"replication pause paused", 0, "Paused by an operator"},
 		{"replication resume photos", 0, "photos"},
 		{"replication resume paused", 5, "nothing is copied"},

@@ -57,8 +57,8 @@ func runKMSRotate(ctx context.Context, s *session, _ []string) error {
 		return err
 	case !rotation.Rotated() || rotation.More:
 		return errors.New("the rotation is incomplete: keep the old keys, fix any problems, and run it again")
-	case rotation.Rewrapped == 0 && !rotation.HasRetirable(): // a node of release 0.3 does not report this
-		return errors.New("no new key was found, or the node is too old to tell: keep the old keys")
+	case rotation.Rewrapped == 0 && !rotation.HasRetirable():
+		return errors.New("no new key was found: keep the old keys")
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 func newNodeList(e env) *cobra.Command {
 	return newListCommand(e, "node", `
 List the nodes with their state, addresses and version, as admin info does. LEADS counts the metadata groups that a node
-leads. The version is ? if the node did not answer, or runs release 0.2 or older.`,
+leads. The version is ? if the node did not answer.`,
 		table.Nodes, func(i *admin.Info) []admin.NodeInfo { return i.Nodes })
 }
 

@@ -58,9 +58,6 @@ func newRecoveryStatus(e env) *cobra.Command {
 }
 
 func recoveryError(err error) error {
-	if oerr.Is(err, oerr.NotImplemented) {
-		return fmt.Errorf("%w; pass --endpoint with a node that has been upgraded", err)
-	}
 	return errors.New(oerr.StripOps(oerr.Message(err)))
 }
 

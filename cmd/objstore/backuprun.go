@@ -201,9 +201,7 @@ func (r *backupRun) attempt(ctx context.Context) (*backup.Summary, error) {
 // download copies a backup to w, and verifies it on the way.
 func (r *backupRun) download(ctx context.Context, w io.Writer) (*backup.Summary, error) {
 	stream, err := r.client.Backup(ctx, admin.BackupRequest{PublicKey: r.public.String(), RateBytes: max(r.rateBytes, 0)})
-	if oerr.Is(err, oerr.NotImplemented) {
-		return nil, fmt.Errorf("%w; upgrade every node first", err)
-	} else if err != nil {
+	if err != nil {
 		return nil, err
 	}
 	defer stream.Close()

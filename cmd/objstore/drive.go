@@ -14,7 +14,6 @@ import (
 	"objstore/cluster"
 	"objstore/internal/base/parse"
 	"objstore/internal/base/retry"
-	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
 
@@ -48,7 +47,7 @@ Read every shard that belongs on the drive, as fast as the client load allows. M
 queued for repair.`),
 		newDriveCommand(e, admin.DriveLift, "verify a fenced drive and allow writes to it again", `
 Verify the drive as admin drive check does, then lift its fence if the state of every shard is known. Missing and corrupt
-shards are then rebuilt on it. It can receive metadata replicas again, unless the cluster is still at format level 1.
+shards are then rebuilt on it. It can receive metadata replicas again.
 
 A drive that has failed is opened again first; its node needs no restart. A drive that failed a write must be remounted,
 and then normally returns by itself. If fences keep writes below their quorum, the fence is lifted before the verification.`),
@@ -121,11 +120,6 @@ func runDrive(ctx context.Context, e env, o *driveOptions, op, name string) erro
 		return plain
 	}
 	t.Error = oerr.StripOps(t.Error)
-	if t.NodeName == "" { // release 0.5 and older send only the number
-		if info, err := c.Info(ctx); err == nil {
-			t.NodeName = info.NodeNames()[ident.Node(t.Node)]
-		}
-	}
 	if err := show(e.out, o.json, table.DriveTask, &t); err != nil {
 		return err
 	}

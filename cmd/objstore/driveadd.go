@@ -31,7 +31,7 @@ device as another drive of the node, unless the node runs with --allow-shared-de
 line too, before or afterwards. Until then the node finds it through a record on its other drives.
 
 If the command is interrupted, repeat it.`,
-			"0  the drive was added, now or by an earlier run", "1  a node did not answer, or the cluster's upgrade is not finalized",
+			"0  the drive was added, now or by an earlier run", "1  a node did not answer, or the request was refused",
 			"2  invalid flags or arguments, missing credentials, or a folder that cannot be used"),
 		Example: `  objstore admin drive add n2 --path /mnt/drive3`,
 		Args:    oneArgument("a node's name from objstore admin info"),

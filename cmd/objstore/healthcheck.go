@@ -46,8 +46,7 @@ Without --endpoint, it checks the node on this machine. Unless --endpoint names 
 
 The answer to stop holds for one node at a time. It can be yes while another node is down, if the cluster can do without both.
 A degraded cluster can pass every check. Use objstore admin info to see whether it needs attention.`,
-			"0  the check passed", "1  the check failed or timed out", "2  invalid flags",
-			"3  the node runs release 0.4 or older, which cannot answer the stop check"),
+			"0  the check passed", "1  the check failed or timed out", "2  invalid flags"),
 		Example: `  objstore healthcheck --endpoint n1.example.net --check cluster
   objstore healthcheck --check stop && systemctl restart objstore`,
 		Args: noArguments,
@@ -126,10 +125,6 @@ func (o *healthOptions) probe(ctx context.Context, e env) error {
 		}
 		if o.check == "stop" && resp.StatusCode == http.StatusPreconditionFailed {
 			return fmt.Errorf("%s: do not stop this node: %s", parse.WithoutUser(o.endpoint), answer.Reason)
-		}
-		if o.check == "stop" && resp.StatusCode == http.StatusNotFound {
-			return &exitError{exitAbsent, fmt.Errorf("%s: this node's release cannot tell; stop it only if objstore admin info "+
-				"says HEALTHY and tolerates a node being down", parse.WithoutUser(o.endpoint))}
 		}
 		if answer.Kind == oerr.NotImplemented.String() {
 			return fmt.Errorf("%s answers as an admin port; use the S3 port (9000 unless the server has --s3)", o.endpoint)

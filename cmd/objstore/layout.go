@@ -55,8 +55,6 @@ func layoutError(err error) error {
 		return &exitError{exitInterrupted, fmt.Errorf("%w\nto watch again: objstore admin rebalance status --wait", err)}
 	case errors.Is(err, watch.ErrUnfinished):
 		return &exitError{exitUnfinished, err}
-	case oerr.Is(err, oerr.NotImplemented):
-		return fmt.Errorf("%w; that node runs an older objstore: upgrade every node, then run objstore admin upgrade finalize", err)
 	case oerr.Is(err, oerr.InvalidArgument):
 		return usage(err)
 	}

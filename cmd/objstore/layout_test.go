@@ -89,12 +89,3 @@ func TestADrainPrintsOneJSONDocumentHoweverItEnds(t *testing.T) {
 		}
 	}
 }
-
-func TestLayoutCommandsAskForAnUpgradeOfAnOlderNode(t *testing.T) {
-	_, dir := adminServer(t, nil)
-	for _, command := range []string{"node drain n1", "rebalance status", "rebalance status --wait", "rebalance plan", "profile"} {
-		if code, _, errs := run(t, nil, append(strings.Fields("admin "+command), "--dir", dir)...); code != exitFailed || !strings.Contains(errs, "upgrade every node") {
-			t.Errorf("%s: status %d: %s", command, code, errs)
-		}
-	}
-}

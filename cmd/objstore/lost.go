@@ -10,7 +10,6 @@ import (
 	"objstore/admin"
 	"objstore/admin/table"
 	"objstore/internal/base/parse"
-	"objstore/internal/oerr"
 )
 
 type lostOptions struct {
@@ -58,9 +57,6 @@ func runAdminLost(ctx context.Context, e env, o *lostOptions) error {
 	report := admin.LostReport{Next: o.after}
 	for more := true; more; more = report.Next != "" && len(report.Objects)+len(report.Unreadable) < o.limit {
 		page, err := c.Lost(ctx, report.Next)
-		if oerr.Is(err, oerr.NotImplemented) {
-			return fmt.Errorf("%w; pass --endpoint with a node that has been upgraded", err)
-		}
 		if err != nil {
 			return err
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"net/http/httptest"
-	"strings"
 	"testing"
 
 	"objstore/admin"
@@ -27,7 +26,7 @@ func TestAdminLostFollowsPagesUpToTheLimit(t *testing.T) {
 	handler := servertest.Handler(t, server.Config{}, lostNode{})
 	server := httptest.NewServer(handler)
 	defer server.Close()
-	oldNode, dir := adminServer(t, nil)
+	_, dir := adminServer(t, nil)
 	for flag, want := range map[string]string{"--limit=9": "key key+ key++ ", "--limit=2": "key key+ ++", "--after=++": "key++ "} {
 		code, out, errs := run(t, nil, "admin", "lost", "--json", "--dir", dir, "--endpoint", server.URL, flag)
 		var report admin.LostReport
@@ -45,8 +44,5 @@ func TestAdminLostFollowsPagesUpToTheLimit(t *testing.T) {
 	}
 	if code, _, _ := run(t, nil, "admin", "lost", "--dir", dir, "--limit=0"); code != exitUsage {
 		t.Errorf("--limit=0: status %d", code)
-	}
-	if code, _, errs := run(t, nil, "admin", "lost", "--dir", dir, "--endpoint", oldNode); code != 1 || !strings.Contains(errs, "upgraded") {
-		t.Errorf("a node without the route: status %d: %s", code, errs)
 	}
 }

@@ -51,19 +51,14 @@ func runAdminTraffic(ctx context.Context, e env, o *adminOptions, verbose bool) 
 		return err
 	}
 	traffic, err := c.Traffic(ctx)
-	if oerr.Is(err, oerr.NotImplemented) {
-		return fmt.Errorf("%w; that node runs an older objstore: upgrade it, or ask another node", err)
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	report := trafficReport{Traffic: traffic, verbose: verbose}
-	switch top, err := c.TopRequests(ctx); {
-	case err == nil:
-		report.Top = &top
-	case oerr.Is(err, oerr.NotImplemented):
-		report.TopError = "the node that was asked runs an older objstore: upgrade it, or ask another node"
-	default:
+	if top, err := c.TopRequests(ctx); err != nil {
 		report.TopError = oerr.Message(err)
+	} else {
+		report.Top = &top
 	}
 	return show(e.out, o.json, writeTrafficReport, &report)
 }

@@ -2,13 +2,11 @@ package main
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
 	"objstore/admin/table"
-	"objstore/internal/oerr"
 )
 
 func newAdminUpgrade(e env) *cobra.Command {
@@ -56,9 +54,6 @@ func runUpgrade(ctx context.Context, e env, o *adminOptions, call upgradeCall) e
 		return err
 	}
 	u, err := call(c, ctx)
-	if oerr.Is(err, oerr.NotImplemented) {
-		return fmt.Errorf("%w; that node runs an older objstore, so upgrade it or ask a node that is upgraded", err)
-	}
 	if err != nil {
 		return err
 	}

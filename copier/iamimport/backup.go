@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/cluster"
-	"objstore/internal/format"
 )
 
 const backupMarkerPrefix = "from-backup-"
@@ -31,7 +29,6 @@ type backupImport struct {
 	from       *inventory              // the backup's identities
 	returning  *inventory              // the same; it owns those that came from this cluster
 	buckets    map[string]admin.Bucket // of this cluster
-	format     uint32                  // this cluster's level
 	masterKeys []string                // of this cluster
 }
 
@@ -74,11 +71,6 @@ func (a *backupImport) survey(ctx context.Context) error {
 	if info.ClusterID == a.backup.view.ClusterID.String() {
 		return errors.New("the backup is from this cluster, where an import would bring back removed users; " +
 			"name the other cluster with --endpoint or --dir")
-	}
-	a.format = info.Format
-	here := cluster.View{Format: info.Format}
-	if err := here.Require(format.ClaimPatterns, "importing identities"); err != nil {
-		return err
 	}
 	all, err := a.backup.identities(ctx)
 	if err != nil {

@@ -15,8 +15,6 @@ import (
 	"objstore/iam"
 	"objstore/iam/oidc/oidctest"
 	"objstore/internal/backup"
-	"objstore/internal/format"
-	"objstore/internal/oerr"
 )
 
 func attach(policies ...string) iam.Change { return iam.Change{Attach: policies} }
@@ -103,7 +101,7 @@ func (c *target) access(tokens ...string) map[string]string {
 }
 
 func twoSites(t *testing.T) (from, to *target) {
-	return newTarget(t, format.Newest), newTarget(t, format.Newest)
+	return newTarget(t), newTarget(t)
 }
 
 func (c *target) populate(issuer *oidctest.Issuer) {
@@ -126,7 +124,7 @@ func (c *target) populate(issuer *oidctest.Issuer) {
 
 //test:race-soak
 func TestAnInterruptedImportOfABackupGivesOldRightsNewOnesOrNone(t *testing.T) {
-	from, ctx := newTarget(t, format.Newest), t.Context()
+	from, ctx := newTarget(t), t.Context()
 	issuer, next := oidctest.New(t), oidctest.New(t)
 	tokens := []string{issuer.Token("pod-1", nil), next.Token("pod-1", nil)}
 	from.populate(issuer)
@@ -150,7 +148,7 @@ func TestAnInterruptedImportOfABackupGivesOldRightsNewOnesOrNone(t *testing.T) {
 	}
 
 	for writes, stopped := int64(0), true; stopped; writes++ {
-		c := newTarget(t, format.Newest)
+		c := newTarget(t)
 		stopped = false
 		step := func(b *Backup, old, want map[string]string) {
 			c.writes.Store(writes)
@@ -177,7 +175,7 @@ func TestAnInterruptedImportOfABackupGivesOldRightsNewOnesOrNone(t *testing.T) {
 func TestAClashingNameIsSkippedWithAllThatDependsOnIt(t *testing.T) {
 	issuer, other := oidctest.New(t), oidctest.New(t)
 	tokens := []string{issuer.Token("pod-1", nil), other.Token("pod-1", nil)}
-	from := newTarget(t, format.Newest)
+	from := newTarget(t)
 	from.populate(issuer)
 	from.key("root", "second-root", time.Time{})
 	const annsKeys = "ann:hunter-1 gone:hunter-2 leaked:hunter-2"
@@ -195,7 +193,7 @@ func TestAClashingNameIsSkippedWithAllThatDependsOnIt(t *testing.T) {
 		"equal provider": {prepare: func(c *target) { c.provider("Job", issuer) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			to := newTarget(t, format.Newest)
+			to := newTarget(t)
 			c.prepare(to)
 			before, want := to.Source.View(), from.access(tokens...)
 			for key := range strings.FieldsSeq(c.lost) {
@@ -279,26 +277,21 @@ func TestFullListsOfPoliciesSurviveAFailoverAndAFailback(t *testing.T) {
 	from.user("dan", iam.Change{Attach: append(names, "z"), Disabled: new(true)})
 	to.restore(from.backup(), "holds the rest")
 	to.wantReadable(map[string]string{"ann:hunter-1": "cd"})
-	rebuilt := newTarget(t, format.Newest)
+	rebuilt := newTarget(t)
 	rebuilt.restore(to.backup())
 	rebuilt.wantReadable(from.readable())
 }
 
 func TestKeysOfABackupThatCannotBeCreatedAreLeftOut(t *testing.T) {
-	from, to := newTarget(t, format.Newest), newTarget(t, format.DisabledKeys-1)
+	from, to := newTarget(t), newTarget(t)
 	from.user("ann", attach("admin"))
-	from.key("ann", "disabled", time.Time{})
-	must(t, from.Authority.SetKeyDisabled(t.Context(), "disabled", true))
 	for _, key := range []*cluster.NewKey{{AccessKey: "expired", Sealed: "x", Expires: 1}, {AccessKey: "unreadable", Sealed: "x"}} {
 		from.Exec(&cluster.Command{Op: cluster.OpCreateKey, IAM: &cluster.IAMChange{Name: "ann", Key: key}})
 	}
 	b := from.backup()
 	b.keys = backup.Keys{Seal: pki.NewSealKey(), PreviousSeal: from.SealKey} // as during a rotation
-	to.restore(b, "upgrade is finalized", "has expired", "do not open its secret")
+	to.restore(b, "has expired", "do not open its secret")
 	to.wantReadable(map[string]string{"ann:hunter-1": "abcd"})
-	if _, err := to.client.CreateKey(t.Context(), "ann", admin.KeyRequest{Disabled: true}); !oerr.Is(err, oerr.NotImplemented) {
-		t.Errorf("a disabled key at a released level: %v", err)
-	}
 }
 
 func TestAnImportThatWouldUndoRevocationsIsRefused(t *testing.T) {

@@ -15,7 +15,6 @@ import (
 	"objstore/iam/policy"
 	"objstore/internal/base/cli/shellword"
 	"objstore/internal/base/parse"
-	"objstore/internal/format"
 )
 
 // Policies and clients refer to identities by name, so those of a backup keep theirs. But a name may
@@ -289,8 +288,6 @@ func (a *backupImport) planKey(u *user, k admin.Key) {
 		a.skip(about, "a key with this ID exists here, and belongs to %s", subject("user", old.User))
 	case err != nil || secret == "":
 		a.skip(about, "the backup's keys do not open its secret; use another backup, or create a new key")
-	case k.Disabled && a.format < format.DisabledKeys:
-		a.note(about, "it is disabled, and is left out until this cluster's upgrade is finalized")
 	default:
 		u.keys = append(u.keys, admin.KeyRequest{AccessKey: k.AccessKey, Secret: secret, Expires: k.Expires, Disabled: k.Disabled})
 		a.facts = append(a.facts, keyOrigin(k))

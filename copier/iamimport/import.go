@@ -7,9 +7,7 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/cluster"
 	"objstore/internal/base/cli/terminal"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 )
 
@@ -68,20 +66,12 @@ func (r *Report) skip(about, format string, args ...any) {
 // Import creates or updates the users, groups, keys and policies of an archive. It can be repeated,
 // also after a failure. The report is valid even with an error.
 func Import(ctx context.Context, c *admin.Client, e *Export, opts Options) (Report, error) {
-	info, err := c.Info(ctx)
-	if err != nil {
-		return Report{}, err
-	}
-	view := cluster.View{Format: info.Format}
-	if err := view.Require(format.Identities, "importing users"); err != nil {
-		return Report{}, err
-	}
 	all, err := c.Identities(ctx)
 	if err != nil {
 		return Report{}, err
 	}
 	report, have := new(Report), newInventory(all, archiveMarker(opts.Source))
-	p := planner{Report: report, export: e, have: have, sourceKey: opts.SourceKey, format: info.Format, now: time.Now()}
+	p := planner{Report: report, export: e, have: have, sourceKey: opts.SourceKey, now: time.Now()}
 	p.build()
 	if len(p.users) > 0 {
 		report.note("identities", "unlike in MinIO, ListBuckets shows only the buckets that a user may list or locate, "+

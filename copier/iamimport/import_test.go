@@ -18,7 +18,6 @@ import (
 	"objstore/cluster"
 	"objstore/iam"
 	"objstore/iam/iamtest"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
@@ -40,8 +39,8 @@ func (c *target) Info(context.Context) (admin.Info, error) {
 	return admin.Info{ClusterID: c.Source.View().ClusterID.String(), Format: c.Source.View().Format}, nil
 }
 
-func newTarget(t *testing.T, level uint32) *target {
-	c := &target{Cluster: iamtest.New(t, iamtest.Options{Format: level}), t: t}
+func newTarget(t *testing.T) *target {
+	c := &target{Cluster: iamtest.New(t, iamtest.Options{}), t: t}
 	c.writes.Store(1 << 30)
 	api := servertest.Handler(t, server.Config{Authorize: func(r *http.Request, _ string) (server.Caller, error) {
 		if r.Method != http.MethodGet && c.writes.Add(-1) < 0 {
@@ -156,7 +155,7 @@ func TestAnInterruptedImportGivesEachKeyItsOldRightsItsNewOnesOrNone(t *testing.
 	second := map[string]string{"ann:hunter-2": "bc", "bob:hunter-1": "bc", "dan:hunter-2": "bc",
 		"job:hunter-1": "b", "idle:hunter-1": "bc"}
 	for writes, stopped := int64(0), true; stopped; writes++ {
-		c := newTarget(t, format.Newest)
+		c := newTarget(t)
 		stopped = false
 		step := func(f files, old, want map[string]string) {
 			c.writes.Store(writes)
@@ -182,7 +181,7 @@ func TestAnInterruptedImportGivesEachKeyItsOldRightsItsNewOnesOrNone(t *testing.
 }
 
 func TestADryRunReportsTheSameAndWritesNothing(t *testing.T) {
-	c := newTarget(t, format.Newest)
+	c := newTarget(t)
 	for _, f := range []files{before(), after()} {
 		c.opts.DryRun = true
 		allowed := c.writes.Swap(0)
@@ -196,7 +195,7 @@ func TestADryRunReportsTheSameAndWritesNothing(t *testing.T) {
 }
 
 func TestARepeatKeepsOrReportsWhatAnOperatorDid(t *testing.T) {
-	c := newTarget(t, format.Newest)
+	c := newTarget(t)
 	a, ctx := c.Authority, t.Context()
 	c.run(before())
 	must(t, errorOf(a.UpdateUser(ctx, "ann", iam.Change{Disabled: new(true)})))
@@ -216,7 +215,7 @@ func TestARepeatKeepsOrReportsWhatAnOperatorDid(t *testing.T) {
 }
 
 func TestNamesThatExistHereAreNotTakenOver(t *testing.T) {
-	c := newTarget(t, format.Newest)
+	c := newTarget(t)
 	everything := iam.Change{Attach: []string{"admin"}}
 	must(t, errorOf(c.Authority.CreateGroup(t.Context(), "team", everything)))
 	_, _, err := c.Authority.CreateUser(t.Context(), "Ann", everything, iam.KeyRequest{AccessKey: "bob", Secret: "local-secret"})
@@ -236,9 +235,9 @@ func TestNamesThatExistHereAreNotTakenOver(t *testing.T) {
 }
 
 func TestKeysThatCannotBeCarriedOverGetNothing(t *testing.T) {
-	c := newTarget(t, format.WideAccessKeys-1)
+	c := newTarget(t)
 	c.run(files{
-		"users":            `"a@corp":` + on + `,"a b\u001b":` + on + `,"padded":{"secretKey":"hunter-1 ","status":"enabled"}`,
+		"users":            `"a b\u001b":` + on + `,"padded":{"secretKey":"hunter-1 ","status":"enabled"}`,
 		"stsuser_mappings": `"uid=ann":{"policy":"readonly"}`,
 		"group_mappings":   `"cn=team":{"policy":"readonly"}`,
 		"svcaccts": `"orphan":` + account("nobody", "") +
@@ -246,7 +245,7 @@ func TestKeysThatCannotBeCarriedOverGetNothing(t *testing.T) {
 			`,"hidden":` + account("minio-root", `,"claims":{"sa-policy":"embedded-policy"}`) +
 			`,"expired":` + account("minio-root", `,"expiration":"2001-01-01T00:00:00Z"`) +
 			`,"valid":` + account("minio-root", `,"expiration":"2200-01-01T00:00:00Z"`),
-	}, "upgrade finalize", `\x1b" invalid access key`, "invalid secret key", `"uid=ann" LDAP and OpenID identities`,
+	}, `\x1b" invalid access key`, "invalid secret key", `"uid=ann" LDAP and OpenID identities`,
 		`"cn=team" LDAP and OpenID identities`, "is not in the archive", "come from LDAP", "denies everything", "has expired")
 	c.wantReadable(map[string]string{"valid:hunter-1": "abcd"})
 	if c.Source.View().Keys["valid"].Expires != 7258118400000 {
@@ -258,7 +257,7 @@ func TestKeysThatCannotBeCarriedOverGetNothing(t *testing.T) {
 }
 
 func TestRightsSurviveTheLimitsOfOneUser(t *testing.T) {
-	c := newTarget(t, format.Newest)
+	c := newTarget(t)
 	large := append(strings.Split(repeat(60, "Allow Get* bucket#/*"), ","), "Deny * data/a")
 	f := files{
 		"policies":       repeat(25, `"p#":`+doc("Allow GetObject *")) + `,"large":` + doc(large...),
@@ -280,7 +279,7 @@ func TestRightsSurviveTheLimitsOfOneUser(t *testing.T) {
 }
 
 func TestAUserWhoseDenyHasNoRoomGetsNothing(t *testing.T) {
-	c := newTarget(t, format.Newest)
+	c := newTarget(t)
 	c.run(before())
 	for i := len(c.Source.View().Policies); i < cluster.MaxPolicies; i++ {
 		c.Exec(&cluster.Command{Op: cluster.OpPutPolicy, IAM: &cluster.IAMChange{Name: fmt.Sprint("p", i), Document: "{}"}})
@@ -293,7 +292,7 @@ func TestAUserWhoseDenyHasNoRoomGetsNothing(t *testing.T) {
 }
 
 func TestNoKeyIsCreatedThatARepeatCouldNotRevoke(t *testing.T) {
-	c := newTarget(t, format.Newest)
+	c := newTarget(t)
 	for i := range cluster.MaxPolicies - 2 { // only the markers have room
 		c.Exec(&cluster.Command{Op: cluster.OpPutPolicy, IAM: &cluster.IAMChange{Name: fmt.Sprint("p", i), Document: "{}"}})
 	}
@@ -303,7 +302,7 @@ func TestNoKeyIsCreatedThatARepeatCouldNotRevoke(t *testing.T) {
 }
 
 func TestARepeatDisablesOnlyKeysThatItImported(t *testing.T) {
-	c := newTarget(t, format.Newest)
+	c := newTarget(t)
 	c.run(before())
 	must(t, errorOf(c.Authority.CreateKey(t.Context(), "bob", iam.KeyRequest{AccessKey: "added", Secret: "local-secret"})))
 	c.run(after(), `"added" it is not in the archive, and is kept`)
@@ -312,7 +311,7 @@ func TestARepeatDisablesOnlyKeysThatItImported(t *testing.T) {
 	}
 
 	// Release 0.3 listed no keys.
-	c = newTarget(t, format.Newest)
+	c = newTarget(t)
 	c.run(before())
 	must(t, c.Authority.DeletePolicy(t.Context(), newInventory(admin.Identities{}, archiveMarker(c.opts.Source)).pageName(0)))
 	f := before()
@@ -323,7 +322,7 @@ func TestARepeatDisablesOnlyKeysThatItImported(t *testing.T) {
 }
 
 func TestTheArchiveOfAnotherMinIOChangesNothing(t *testing.T) {
-	c := newTarget(t, format.Newest)
+	c := newTarget(t)
 	c.run(before())
 	want, other := c.readable(), files{"users": `"ann":` + rotated + `,"zed":` + on}
 	if report, err := c.try(other); report.Changes != 0 || !strings.Contains(fmt.Sprint(err), "--accept-source") {

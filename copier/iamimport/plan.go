@@ -50,7 +50,6 @@ type planner struct {
 	export    *Export
 	have      *inventory
 	sourceKey string
-	format    uint32 // the cluster's level
 	now       time.Time
 
 	userNames, groupNames, policyNames *namespace

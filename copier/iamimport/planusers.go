@@ -9,6 +9,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/internal/format"
 )
 
 // ownPolicies returns the policies that MinIO has attached to a user.
@@ -57,7 +58,7 @@ func (p *planner) active(name string) bool {
 
 // usable reports whether a key can be imported, and notes why not.
 func (p *planner) usable(about string, k admin.KeyRequest) bool {
-	view := cluster.View{Format: p.format}
+	view := cluster.View{Format: format.Serving}
 	if err := cmp.Or(view.CheckAccessKey(k.AccessKey), cluster.CheckSecret(k.Secret)); err != nil {
 		p.Notes = append(p.Notes, skipped(about, err))
 		return false

@@ -11,7 +11,7 @@ func (k *keySync) newTransfer() *copier.Transfer {
 	return &copier.Transfer{Src: &k.src, Dst: &k.dst, Key: k.key,
 		WriteRules: copier.WriteRules{SourceID: k.record[idField], UploadMark: k.uploadMark(),
 			Adopts: [][]byte{k.uploadMark()}, Uploads: k.uploads,
-			CurrentOnly: k.currentOnly, KeepTimes: k.keepTimes, NewestFormat: k.newestFormat,
+			CurrentOnly: k.currentOnly, KeepTimes: k.keepTimes, AllChecksums: k.allChecksums,
 			DefaultRetention: k.defaultRetention, DefaultEncryption: k.defaultEncryption,
 			KMSKey: k.KMSKey, IgnoreEncryption: k.IgnoreEncryption, DryRun: k.DryRun},
 		Wrote:    k.wrote,

@@ -88,7 +88,7 @@ type migration struct {
 
 	createdThere, createdHere map[string]time.Time // of the buckets that the stores listed at the start
 
-	newestFormat bool // the destination is known to be at format level 4 or higher
+	allChecksums bool // the destination is known to store every kind of checksum
 	keepTimes    bool
 }
 

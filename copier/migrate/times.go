@@ -19,16 +19,13 @@ func (m *migration) probeTimes(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("list the buckets of %s: %w", m.Destination.URL, err)
 	}
-	m.newestFormat = verdict == "allowed"
-	if m.keepTimes = m.newestFormat && !m.NewTimes; m.keepTimes || m.NewTimes {
+	m.allChecksums = verdict == "allowed"
+	if m.keepTimes = m.allChecksums && !m.NewTimes; m.keepTimes || m.NewTimes {
 		return nil
 	}
 	fix := "upgrade the cluster"
-	switch verdict {
-	case "denied":
+	if verdict == "denied" {
 		fix = "use a key with the right admin:SetObjectTime"
-	case "upgrade":
-		fix = "run 'objstore admin upgrade finalize'"
 	}
 	warning := "copies get new modification times, which a later run cannot correct; to keep the times, first " + fix
 	m.log.note(Changed, "times", warning)

@@ -11,8 +11,6 @@ import (
 
 // Limits.
 const (
-	// Deprecated: Validate allows host.MaxMembers nodes.
-	MaxNodes     = 32
 	MaxDrives    = 16  // for each node
 	portsPerNode = 10  // node i uses BasePort + 10*(i-1) and the three ports after it
 	maxMembers   = 255 // host.MaxMembers; pfc-check imports this package, and must not link Raft

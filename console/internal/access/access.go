@@ -51,16 +51,15 @@ func Section() ui.Section {
 
 // frame is the part of a page's data that the shared templates need.
 type frame struct {
-	Tab          string
-	NeedsUpgrade bool
-	CSRFToken    string
-	Form         url.Values // of a refused change
+	Tab       string
+	CSRFToken string
+	Form      url.Values // of a refused change
 
 	viewer *ui.Viewer
 }
 
 // Can reports whether the page offers an admin action.
-func (f frame) Can(action string) bool { return !f.NeedsUpgrade && f.viewer.Can(action, "", "") }
+func (f frame) Can(action string) bool { return f.viewer.Can(action, "", "") }
 
 // Posted reports whether a refused form had a value in a field.
 func (f frame) Posted(field, value string) bool { return slices.Contains(f.Form[field], value) }
@@ -76,7 +75,6 @@ func load(c *ui.Call, tab string) (admin.Identities, frame, error) {
 		return admin.Identities{}, f, c.Outage
 	}
 	all, err := c.Admin().Identities(c.R.Context())
-	f.NeedsUpgrade = all.NeedsUpgrade
 	return all, f, err
 }
 

@@ -222,18 +222,6 @@ func TestAMembershipCanBeEndedFromEitherPage(t *testing.T) {
 	}
 }
 
-func TestBeforeTheUpgradeIsFinalizedPagesNameTheFixAndOfferNothing(t *testing.T) {
-	f := newFixture(t, iamtest.Options{Format: 1})
-	const fix = "objstore admin upgrade finalize"
-	for _, name := range []string{"users", "groups", "keys", "policies", "policy?name=admin", "new-user", "new-group", "new-key", "new-policy"} {
-		_, page, _ := strings.Cut(f.send(name, nil, http.StatusOK, fix), "<main")
-		if strings.Contains(page, `method="post"`) || strings.Contains(page, "/console/new-") || strings.Contains(page, `id="problem"`) {
-			t.Errorf("%s has a control or an error:\n%s", name, page)
-		}
-	}
-	f.send("new-policy", url.Values{"name": {"p"}, "document": {allowRead}}, http.StatusNotImplemented, fix, allowRead)
-}
-
 func TestLongListsArePaged(t *testing.T) {
 	f := newFixture(t, iamtest.Options{})
 	_, err := f.Authority.CreateGroup(f.Context(), "all", iam.Change{})

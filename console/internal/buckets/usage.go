@@ -50,7 +50,7 @@ func newUsage(s *admin.BucketStatus) *usage {
 	case admin.UsageCounting:
 		bound, u.Note = "≥ ", "Usage is still being counted. A figure with ≥ is a lower bound."
 	default:
-		u.Note = "Usage is counted only after you run objstore admin upgrade finalize."
+		u.Note = "The node reports no usage."
 		return u
 	}
 	size := float64(s.Bytes + s.UploadBytes)

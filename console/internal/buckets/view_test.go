@@ -19,7 +19,7 @@ func TestUsageThatIsNotKnownIsNotShownAsZero(t *testing.T) {
 		note                 string
 	}{
 		"no answer":    {nil, unknown, unknown, unknown, meter{}, "did not answer"},
-		"older format": {&admin.BucketStatus{Usage: admin.UsageUnavailable}, unknown, unknown, "None", meter{}, "upgrade finalize"},
+		"no counts":    {&admin.BucketStatus{Usage: admin.UsageUnavailable}, unknown, unknown, "None", meter{}, "no usage"},
 		"counting":     {&admin.BucketStatus{Usage: admin.UsageCounting, Bytes: 5, Objects: 1200, QuotaBytes: 10}, "≥ 5 B", "≥ 1,200", "10 B", meter{}, "lower bound"},
 		"empty":        {&admin.BucketStatus{Usage: admin.UsageExact}, "0 B", "0", "None", meter{}, ""},
 		"half full":    {&admin.BucketStatus{Usage: admin.UsageExact, Bytes: 5, QuotaBytes: 10}, "5 B", "0", "10 B", meter{50, "info"}, ""},

@@ -52,7 +52,7 @@ func toneOf(status admin.HealthStatus) string {
 }
 
 func newHealth(info *admin.Info) health {
-	state := cmp.Or(info.Health, info.Assess())
+	state := info.Assess()
 	h := emptyHealth(toneOf(state.Status), capitalize(string(state.Status)), sentence(state.Summary))
 	h.Survives = info.Survives
 	for _, f := range state.All() {

@@ -17,7 +17,7 @@ import (
 	"objstore/console/internal/ui"
 )
 
-// fill sets v to a random value. Many parts stay zero, as in the answers of older nodes, and IDs may refer to nothing.
+// fill sets v to a random value. Many parts stay zero, and IDs may refer to nothing.
 func fill(random *rand.Rand, v reflect.Value) {
 	words := []string{"alive", "dead", "unknown", "active", "full", "removed", "missing", "drain", "2+2", "1+0", "rdma", "peer", "serving", "off", "ended", "require"}
 	switch {

@@ -17,7 +17,7 @@ func clientVerdict(nodes []*node, events []event) verdict {
 	v := verdict{ID: "clients", Hop: "Clients to nodes", Other: "HTTP", Shares: bytes.shares(), Emulated: slices.ContainsFunc(nodes, (*node).emulatedPorts)}
 	known := filter(nodes, func(n *node) bool { return n.s3 != nil })
 	if len(known) == 0 {
-		v.judgement = judge(unknown, "Unknown", "No node reports whether it serves S3 over RDMA.", "Upgrade the nodes.")
+		v.judgement = judge(unknown, "Unknown", "No node reports whether it serves S3 over RDMA.", "See the overview for the cluster's health.")
 		return v
 	}
 	j, obstructed := obstacle(known)

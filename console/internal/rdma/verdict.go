@@ -92,7 +92,7 @@ func (j judgement) withUnknown(missing []*node) judgement {
 	return j
 }
 
-// withUncounted notes the nodes that respond but report no traffic, such as older ones. They may be falling back unnoticed.
+// withUncounted notes the nodes that respond but report no traffic. They may be falling back unnoticed.
 func (j judgement) withUncounted(nodes []*node) judgement {
 	missing := filter(nodes, func(n *node) bool { return !n.silent() && n.traffic == nil })
 	if len(missing) == 0 || (j.Tone != good && j.Tone != normal) {

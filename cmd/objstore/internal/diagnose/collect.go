@@ -112,12 +112,7 @@ func (a *Archive) miss(node, what string, err error) {
 	a.mu.gaps = append(a.mu.gaps, Gap{node, what, explain(err)})
 }
 
-func explain(err error) string {
-	if oerr.Is(err, oerr.NotImplemented) {
-		return "the node runs an older version, which does not report this"
-	}
-	return oerr.StripOps(oerr.Message(err))
-}
+func explain(err error) string { return oerr.StripOps(oerr.Message(err)) }
 
 // ask makes one admin call under callTimeout.
 func ask[T any](ctx context.Context, call func(context.Context) (T, error)) (T, error) {

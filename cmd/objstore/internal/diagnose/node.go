@@ -32,7 +32,7 @@ type node struct {
 }
 
 // readNode asks for a node through the endpoint that answered. The node's own admin port, which is often not reachable,
-// is needed only if that fails: for an older version, or in a partition.
+// is needed only if that fails: in a partition, or without the right to the report.
 func (a *Archive) readNode(ctx context.Context, n *node) {
 	if err := n.readReport(ctx); err != nil {
 		a.readDirectly(ctx, n, err)
@@ -69,14 +69,14 @@ func (n *node) readReport(ctx context.Context) error {
 // readDirectly gets what the node's own admin port offers. relayErr is why the other way failed.
 func (a *Archive) readDirectly(ctx context.Context, n *node, relayErr error) {
 	const detail = "adapter details, library versions, RDMA log and saved pfc-check"
-	refused := func(err error) bool { return oerr.Is(err, oerr.NotImplemented) || oerr.Is(err, oerr.PermissionDenied) }
+	refused := oerr.Is(relayErr, oerr.PermissionDenied)
 	client, view, err := a.connectDirectly(ctx, n)
 	switch {
-	case err != nil && refused(relayErr) && n.State == admin.StateAlive:
+	case err != nil && refused && n.State == admin.StateAlive:
 		a.miss(n.Name, detail, relayErr)
 		a.miss(n.Name, "version, settings and metrics", fmt.Errorf("its own admin port: %w", err))
 		return
-	case err != nil && refused(relayErr):
+	case err != nil && refused:
 		n.unreachable = fmt.Errorf("its state is %s; its own admin port: %s", n.State, explain(err))
 		return
 	case err != nil:

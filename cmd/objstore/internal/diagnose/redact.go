@@ -55,7 +55,7 @@ func ownMetrics(text string) string {
 
 // redactInfo cuts the details from errors of drives and replicas, which can quote the key of a row, and so an object's name.
 func redactInfo(info admin.Info) *admin.Info {
-	info.Health = info.Assess() // older nodes report none
+	info.Health = info.Assess()
 	var faults []string
 	texts := []*string{&info.Health.Summary, &info.Health.NextAction}
 	if info.Health.Findings != nil {
@@ -81,10 +81,6 @@ func redactInfo(info admin.Info) *admin.Info {
 	}
 	for i := range info.Warnings {
 		texts = append(texts, &info.Warnings[i])
-		head, fault, _ := strings.Cut(info.Warnings[i], ": ")
-		if len(info.StoppedReplicas) == 0 && strings.Contains(head, "stopped its replica") { // older nodes report it only here
-			faults = append(faults, fault)
-		}
 	}
 	slices.SortFunc(faults, func(a, b string) int { return len(b) - len(a) }) // one may be the start of another
 	for _, fault := range faults {

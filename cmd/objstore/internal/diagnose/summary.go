@@ -185,7 +185,7 @@ func machineCells(n *node) []string {
 		return []string{limit(m.MemlockBytes), fmt.Sprint(m.Cores), humanize(float64(m.MemoryBytes)), m.Kernel, m.OS + ", " + m.Arch}
 	}
 	memlock, kernel := unknown, unknown
-	if h := n.member.Host; h != nil { // an older node
+	if h := n.member.Host; h != nil { // the report was refused
 		kernel = cmp.Or(h.Kernel.Value, unknown)
 		if h.Limits.LockAny.Value || h.Limits.Memlock.Value > math.MaxInt64 {
 			memlock = limit(-1)
