@@ -8,6 +8,7 @@ import (
 	"text/tabwriter"
 
 	"objstore/admin"
+	"objstore/internal/format"
 )
 
 // Upgrade prints the state of the upgrade, the next action and the nodes.
@@ -19,7 +20,7 @@ func Upgrade(w io.Writer, u *admin.Upgrade) error {
 			fmt.Fprintf(tw, "%d\t%s\t?\t?\t? (%s)\n", n.ID, n.Name, u.NodeNames().Annotate(n.Error))
 			continue
 		}
-		fmt.Fprintf(tw, "%d\t%s\t%s\t%d-%d\t%d\n", n.ID, n.Name, cmp.Or(n.Version, "first release"), n.OldestFormat, n.NewestFormat, n.FolderFormat)
+		fmt.Fprintf(tw, "%d\t%s\t%s\t%d-%d\t%d\n", n.ID, n.Name, cmp.Or(n.Version, "?"), n.OldestFormat, n.NewestFormat, n.FolderFormat)
 	}
 	return tw.Flush()
 }
@@ -40,6 +41,10 @@ func upgradeHeadline(u *admin.Upgrade) string {
 		}
 	}
 	state := fmt.Sprintf("NOT FINALIZED: the cluster is at format level %d of %d.", u.Format, u.Target)
+	stopped := u.Format < format.Serving
+	if stopped {
+		state += fmt.Sprintf(" Below level %d, this version serves nothing until the upgrade is finalized.", format.Serving)
+	}
 	if len(raised) > 0 {
 		state += " Finalizing has begun, so " + enumerate("node", raised) + " cannot be rolled back."
 	} else if len(silent) == 0 {
@@ -49,7 +54,12 @@ func upgradeHeadline(u *admin.Upgrade) string {
 	if len(silent) > 0 {
 		next = append(next, "Start "+enumerate("node", silent)+", or check the network.")
 	}
-	if len(old) > 0 {
+	if len(silent) > 0 && stopped {
+		next = append(next, "If a node is lost for good, stop the others and run objstore recover --lost NODE.")
+	}
+	if len(old) > 0 && stopped {
+		next = append(next, "Stop all nodes, upgrade "+enumerate("node", old)+", and start them again.")
+	} else if len(old) > 0 {
 		next = append(next, "Upgrade "+enumerate("node", old)+", one node at a time.")
 	}
 	return state + "\nNext: " + cmp.Or(strings.Join(next, " "), "objstore admin upgrade finalize")

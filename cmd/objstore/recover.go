@@ -46,7 +46,10 @@ can be repaired, repair them instead. docs/operations/recovery.md has the full p
 4. Start the nodes. No shard is deleted until you run objstore admin recovery finish.
 
 Nothing changes before you confirm the plan. If the recovery is interrupted, repeat steps 2 and 3.
-Recovery finalizes an unfinished upgrade, so the previous release refuses the folders afterwards.`,
+Recovery finalizes an unfinished upgrade, so the previous release refuses the folders afterwards.
+
+A cluster below format level 5 does not serve, and cannot be finalized without a node that is lost for good. Follow the
+same steps to give that node up, even if every group still has a majority.`,
 			"0  the cluster is recovered, or the plan was printed", "1  the recovery was refused, declined or interrupted", "2  invalid flags or settings"),
 		Example: `  objstore recover --wait /mnt/drive1 /mnt/drive2
   objstore recover --lost n1,n2 --dry-run /mnt/drive1 /mnt/drive2

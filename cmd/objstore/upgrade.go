@@ -12,10 +12,13 @@ import (
 func newAdminUpgrade(e env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "upgrade",
-		Short: "show or finalize a rolling upgrade",
+		Short: "show or finalize an upgrade",
 		Long: help(`
-To upgrade a cluster, restart one node at a time with the new binary, then finalize. Until then the cluster keeps its
-format level, and any node can go back to the previous binary.`, "see the help of each subcommand"),
+To upgrade from the last release, restart one node at a time with the new binary, then finalize. Until then the cluster
+keeps its format level, and any node can go back to the previous binary.
+
+From an older release, or below format level 5, stop all nodes and then start the new binary on each. Below level 5 the
+cluster serves nothing until you finalize. If one of its nodes is lost for good, run objstore recover --lost instead.`, "see the help of each subcommand"),
 		Example: `  objstore admin upgrade status
   objstore admin upgrade finalize --endpoint http://10.0.0.1:9001`,
 		Args: noArguments,
@@ -27,12 +30,12 @@ format level, and any node can go back to the previous binary.`, "see the help o
 Show the cluster's format level and the next action. For each node, LEVELS is the range of format levels that its binary
 supports, and FOLDERS is the level that a binary needs to open its data folders. In scripts, use --json: the upgrade is
 finalized when format equals target.`,
-			"0  the report was printed", "1  no upgraded node answered, or the request was refused", invalid)),
+			"0  the report was printed", "1  no node answered, or the request was refused", invalid)),
 		newUpgradeCommand(e, (*admin.Client).FinalizeUpgrade, "finalize", "raise the cluster's format level; this cannot be undone", help(`
 Raise the cluster's format level to the newest, which enables the features that need it. Every node must be running and
 support that level. Afterwards the previous binary refuses the data folders, so no node can be rolled back.
 
-The cluster keeps serving. If the command is interrupted, run it again.`,
+A cluster at level 5 or above keeps serving, and one below it begins to. If the command is interrupted, run it again.`,
 			"0  the cluster is at the newest level", "1  a node is down or not upgraded, or the request was refused", invalid)))
 	return c
 }
