@@ -40,9 +40,10 @@ func unreadSettings() map[string]string {
 	return map[string]string{}
 }
 
-// plannedSettings may be named in prose although no process knows them yet.
-func plannedSettings() map[string]string {
-	return map[string]string{}
+// removedSettings may be named although no process accepts them, each for its reason.
+func removedSettings() map[string]string {
+	const why = "the refusal and the changelog give the upgrade step"
+	return map[string]string{"OBJ_GC_PERCENT": why, "OBJ_S3_RDMA_HOP_LIMIT": why}
 }
 
 // releasedOptionalInterfaces are those of release 0.4, by folder. This list is closed.

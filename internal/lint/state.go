@@ -78,7 +78,7 @@ func docText(g *ast.CommentGroup) string {
 // makers are functions whose result is as good as a constant.
 func makers() []string {
 	return []string{"errors.New", "fmt.Errorf", "oerr.E", "oerr.Errorf", "regexp.MustCompile", "crc32.MakeTable", "crc64.MakeTable", "strings.NewReplacer",
-		"bytes.Repeat", "strings.Repeat", "binary.BigEndian", "base64.StdEncoding.WithPadding", "time.Unix", "xml.Name"}
+		"bytes.Repeat", "strings.Repeat", "binary.BigEndian", "base64.StdEncoding.WithPadding", "time.Unix", "xml.Name", "json.JoinOptions"}
 }
 
 // constantValue reports whether e is a literal, a table, a conversion, or a call of one of makers.

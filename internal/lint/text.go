@@ -30,7 +30,7 @@ func CheckText(files []*File) []Problem {
 				continue
 			}
 			for _, name := range settingName.FindAllString(line, -1) {
-				if !known[name] && plannedSettings()[name] == "" {
+				if !known[name] && removedSettings()[name] == "" {
 					out = append(out, Problem{f.Path, i + 1, name + " is no setting: a process would refuse it"})
 				}
 			}
