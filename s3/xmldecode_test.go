@@ -2,8 +2,11 @@ package s3
 
 import (
 	"encoding/binary"
+	"io"
+	"slices"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"unicode/utf16"
 
 	"objstore/bucket/lifecycle"
@@ -106,4 +109,41 @@ func TestXMLIsReadInItsEncoding(t *testing.T) {
 			}
 		}
 	}
+}
+
+// FuzzUTF16NeverChangesAKey compares the source with package utf16, for whole and for bytewise reads.
+func FuzzUTF16NeverChangesAKey(f *testing.F) {
+	for _, order := range []binary.AppendByteOrder{binary.BigEndian, binary.LittleEndian} {
+		unit := func(u uint16) string { return string(order.AppendUint16(nil, u)) }
+		high, low, a := unit(0xd8fd), unit(0xdcfd), unit('a')
+		for _, text := range []string{unit(0xfffd), high + low, high, low, high + a, low + high, low + low, high + high + low,
+			unit(0xfffd) + low + a, unit(0xfffd)[:1], high + low[:1], unit(0xfeff), unit(0xfffe)} {
+			f.Add([]byte(text), order == binary.BigEndian)
+			f.Add([]byte(strings.Repeat(a, 2046)+text), order == binary.BigEndian) // across a buffer's end
+		}
+	}
+	f.Fuzz(func(t *testing.T, text []byte, bigEndian bool) {
+		text = text[:min(len(text), maxXMLToken/2)]
+		start, read := "<\x00", binary.LittleEndian.Uint16
+		if bigEndian {
+			start, read = "\x00<", binary.BigEndian.Uint16
+		}
+		var units []uint16
+		for i := 0; i+1 < len(text); i += 2 {
+			units = append(units, read(text[i:]))
+		}
+		want := utf16.Decode(units)
+		valid := len(text)%2 == 0 && slices.Equal(utf16.Encode(want), units)
+		document := start + string(text)
+		for _, r := range []io.Reader{strings.NewReader(document), iotest.OneByteReader(strings.NewReader(document))} {
+			source, err := newXMLSource(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got, err := io.ReadAll(source)
+			if valid != (err == nil) || (valid && string(got) != "<"+string(want)) {
+				t.Fatalf("%d units that end in %04x: read %d bytes, %v", len(units), units[max(0, len(units)-4):], len(got), err)
+			}
+		}
+	})
 }

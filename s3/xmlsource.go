@@ -2,13 +2,15 @@ package s3
 
 import (
 	"bufio"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
-	"unicode/utf16"
-	"unicode/utf8"
+
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // maxXMLToken bounds a tag with its attributes, a text or a comment, in bytes. A stored CORS
@@ -18,13 +20,9 @@ const maxXMLToken = MaxConfigXML
 // xmlSource feeds a document to encoding/xml as UTF-8. The decoder collects a whole token before it
 // returns, so only its source can stop it inside one that is too long.
 type xmlSource struct {
-	in         *bufio.Reader
-	tokenBytes int // read for the current token
-
-	decode  func() (rune, error) // nil for UTF-8
-	settled bool                 // a byte order mark or a declaration has chosen the encoding
-	pending []byte               // the rest of a decoded character
-	buffer  [utf8.UTFMax]byte
+	in         *bufio.Reader // UTF-8
+	tokenBytes int           // read for the current token
+	settled    bool          // a byte order mark or a declaration has chosen the encoding
 }
 
 // newXMLSource detects UTF-16 from the first bytes, as in appendix F of XML 1.0.
@@ -33,9 +31,9 @@ func newXMLSource(r io.Reader) (*xmlSource, error) {
 	start, err := s.in.Peek(2)
 	switch string(start) {
 	case "\xff\xfe", "<\x00":
-		s.decode = func() (rune, error) { return s.readUTF16(binary.LittleEndian) }
+		s.decode(newStrictUTF16(unicode.LittleEndian))
 	case "\xfe\xff", "\x00<":
-		s.decode = func() (rune, error) { return s.readUTF16(binary.BigEndian) }
+		s.decode(newStrictUTF16(unicode.BigEndian))
 	case "\xef\xbb": // the byte order mark of UTF-8
 	default:
 		s.settled = false
@@ -47,13 +45,13 @@ func newXMLSource(r io.Reader) (*xmlSource, error) {
 }
 
 // declare is the decoder's CharsetReader.
-func (s *xmlSource) declare(encoding string, _ io.Reader) (io.Reader, error) {
-	switch withoutSeparators(strings.ToLower(encoding)) {
+func (s *xmlSource) declare(name string, _ io.Reader) (io.Reader, error) {
+	switch withoutSeparators(strings.ToLower(name)) {
 	case "utf8", "usascii", "ascii":
 	case "utf16", "utf16le", "utf16be": // the first bytes decide: .NET declares it for text that is then sent as UTF-8
 	case "iso88591", "latin1":
 		if !s.settled {
-			s.decode = s.readLatin1
+			s.decode(charmap.ISO8859_1.NewDecoder())
 		}
 	default:
 		return nil, errors.New("use UTF-8, UTF-16, ISO-8859-1 or US-ASCII")
@@ -62,27 +60,9 @@ func (s *xmlSource) declare(encoding string, _ io.Reader) (io.Reader, error) {
 	return s, nil
 }
 
-func (s *xmlSource) readLatin1() (rune, error) {
-	b, err := s.in.ReadByte()
-	return rune(b), err
-}
-
-// readUTF16 refuses half a surrogate pair. x/text would replace it, and so name another key.
-func (s *xmlSource) readUTF16(order binary.ByteOrder) (rune, error) {
-	unit := func() (rune, error) {
-		_, err := io.ReadFull(s.in, s.buffer[:2])
-		return rune(order.Uint16(s.buffer[:2])), err
-	}
-	first, err := unit()
-	if err != nil || !utf16.IsSurrogate(first) {
-		return first, err
-	}
-	second, err := unit()
-	r := utf16.DecodeRune(first, second)
-	if errors.Is(err, io.EOF) || (err == nil && r == utf8.RuneError) {
-		err = errors.New("invalid UTF-16")
-	}
-	return r, err
+// decode passes the rest of the document through a decoder.
+func (s *xmlSource) decode(t transform.Transformer) {
+	s.in = bufio.NewReader(transform.NewReader(s.in, t))
 }
 
 // ReadByte implements io.ByteReader, which keeps the decoder from reading ahead.
@@ -91,19 +71,7 @@ func (s *xmlSource) ReadByte() (byte, error) {
 	if s.tokenBytes > maxXMLToken {
 		return 0, fmt.Errorf("a tag, text or comment is longer than the limit of %d bytes", maxXMLToken)
 	}
-	if s.decode == nil {
-		return s.in.ReadByte()
-	}
-	if len(s.pending) == 0 {
-		r, err := s.decode()
-		if err != nil {
-			return 0, err
-		}
-		s.pending = utf8.AppendRune(s.buffer[:0], r)
-	}
-	b := s.pending[0]
-	s.pending = s.pending[1:]
-	return b, nil
+	return s.in.ReadByte()
 }
 
 func (s *xmlSource) Read(p []byte) (n int, err error) {
@@ -113,4 +81,30 @@ func (s *xmlSource) Read(p []byte) (n int, err error) {
 		}
 	}
 	return len(p), nil
+}
+
+// strictUTF16 refuses half a surrogate pair. The library's decoder replaces it with U+FFFD, which
+// would name another key. A text is therefore valid only as far as encoding it again gives the input.
+type strictUTF16 struct {
+	*encoding.Decoder
+	encoder *encoding.Encoder
+}
+
+func newStrictUTF16(order unicode.Endianness) strictUTF16 {
+	e := unicode.UTF16(order, unicode.IgnoreBOM)
+	return strictUTF16{e.NewDecoder(), e.NewEncoder()}
+}
+
+// Transform implements transform.Transformer. It returns the text before an error, so that the
+// error has the right line and column.
+func (t strictUTF16) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err error) {
+	nDst, nSrc, err = t.Decoder.Transform(dst, src, atEOF)
+	again, _ := t.encoder.Bytes(dst[:nDst]) // a failure shows as a difference
+	for i := 0; i < nSrc; i += 2 {
+		if i+2 > min(nSrc, len(again)) || again[i] != src[i] || again[i+1] != src[i+1] {
+			nDst, nSrc, _ = t.Decoder.Transform(dst, src[:i], false)
+			return nDst, nSrc, errors.New("invalid UTF-16")
+		}
+	}
+	return nDst, nSrc, err
 }
