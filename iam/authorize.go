@@ -10,7 +10,6 @@ import (
 	"objstore/cluster"
 	"objstore/iam/policy"
 	"objstore/internal/edge/bucketpin"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 )
 
@@ -64,7 +63,7 @@ func (a *Authority) Authorize(ctx context.Context, who *Identity, req *Request) 
 	confirmed := since != never && a.fresh.confirmedAfter(since)
 	v := a.cfg.Source.View()
 	denial := a.decideAndPin(ctx, v, who, req)
-	if denial == nil || confirmed || req.Optional || v.Format < format.Identities || !oerr.Is(denial, oerr.PermissionDenied) {
+	if denial == nil || confirmed || req.Optional || !oerr.Is(denial, oerr.PermissionDenied) {
 		return denial
 	}
 	// The right may just have been granted through another node.

@@ -6,7 +6,6 @@ import (
 	"objstore/cluster"
 	"objstore/iam/policy"
 	"objstore/internal/edge/bucketpin"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -59,7 +58,7 @@ func (a *Authority) CachedBucketID(name string) ident.ID {
 // SetBucketPolicy stores a bucket policy, or removes it if document is empty. A document that admitPolicy refuses is
 // InvalidArgument. A public one is PermissionDenied if the bucket blocks public policies.
 func (a *Authority) SetBucketPolicy(ctx context.Context, bucket, document string) error {
-	return a.setAccess(ctx, cluster.OpSetBucketPolicy, "a bucket policy", bucket, &cluster.IAMChange{Document: cluster.Bytes(document)})
+	return a.setAccess(ctx, cluster.OpSetBucketPolicy, bucket, &cluster.IAMChange{Document: cluster.Bytes(document)})
 }
 
 // SetPublicAccessBlock stores a bucket's public access block, or removes it if block is nil.
@@ -68,7 +67,7 @@ func (a *Authority) SetPublicAccessBlock(ctx context.Context, bucket string, blo
 	if block != nil {
 		change.Block = new(cluster.PublicAccessBlock(*block))
 	}
-	return a.setAccess(ctx, cluster.OpSetPublicAccessBlock, "a public access block", bucket, change)
+	return a.setAccess(ctx, cluster.OpSetPublicAccessBlock, bucket, change)
 }
 
 // SetCORS stores a bucket's CORS rules, or removes them if rules is empty.
@@ -76,7 +75,7 @@ func (a *Authority) SetCORS(ctx context.Context, bucket, rules string) error {
 	if len(rules) > MaxCORS {
 		return oerr.Errorf("iam.set_cors", oerr.InvalidArgument, "the CORS rules have %d bytes, but the limit is %d", len(rules), MaxCORS)
 	}
-	return a.setAccess(ctx, cluster.OpSetCORS, "CORS", bucket, &cluster.IAMChange{Document: cluster.Bytes(rules)})
+	return a.setAccess(ctx, cluster.OpSetCORS, bucket, &cluster.IAMChange{Document: cluster.Bytes(rules)})
 }
 
 // HasCORS reports whether this node's copy has CORS rules for a bucket. It neither blocks nor allocates.
@@ -88,25 +87,18 @@ func (a *Authority) HasCORS(bucket string) bool {
 
 // SetOwnershipControls records whether a bucket has ownership controls. A new bucket has them.
 func (a *Authority) SetOwnershipControls(ctx context.Context, bucket string, present bool) error {
-	const feature = "deleting ownership controls"
 	v, b, err := a.currentBucket(ctx, bucket)
 	if err != nil || accessOf(v, b).NoOwnershipControls != present {
 		return err
 	}
-	if err := v.Require(format.Ownership, feature); err != nil {
-		return err
-	}
-	return a.setAccess(ctx, cluster.OpSetOwnership, feature, bucket, &cluster.IAMChange{Disabled: new(!present)})
+	return a.setAccess(ctx, cluster.OpSetOwnership, bucket, &cluster.IAMChange{Disabled: new(!present)})
 }
 
 // setAccess changes the bucket that the name means in this node's copy, because that is the one the caller was authorized
 // for. If the name has been reused since, the result is NoSuchBucket.
-func (a *Authority) setAccess(ctx context.Context, op cluster.Op, feature, bucket string, change *cluster.IAMChange) error {
-	v, err := a.viewFor(ctx, feature)
-	if err != nil {
-		return err
-	}
-	b := bucketIn(v, bucket)
+func (a *Authority) setAccess(ctx context.Context, op cluster.Op, bucket string, change *cluster.IAMChange) error {
+	var err error
+	b := bucketIn(a.cfg.Source.View(), bucket)
 	if b == nil {
 		if _, b, err = a.currentBucket(ctx, bucket); err != nil {
 			return err
@@ -122,7 +114,7 @@ func (a *Authority) setAccess(ctx context.Context, op cluster.Op, feature, bucke
 		}
 		change.Public = p.Public()
 	}
-	change.ByRoot = v.Format >= format.OwnerLimits && ctx.Value(rootKey{}) != nil
+	change.ByRoot = ctx.Value(rootKey{}) != nil
 	err = a.exec(ctx, &cluster.Command{Op: op, Bucket: b.Name, BucketID: b.ID, IAM: change})
 	if oerr.Is(err, oerr.InvalidArgument) { // the document is valid, so there is no room for it
 		return oerr.E("iam.set_access", oerr.LimitExceeded, err)

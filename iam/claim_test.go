@@ -60,15 +60,8 @@ func TestARefusalSaysWhatTheTokenHasForTheRolesClaims(t *testing.T) {
 	}
 }
 
-// A node of release 0.3 would stop at the unknown field.
-func TestAClaimPatternNeedsLevelFour(t *testing.T) {
-	r := newWebRig(t, iamtest.Options{Format: format.ClaimPatterns - 1})
-	r.role.Claims = []iamapi.Claim{{Name: "ref", Value: "main", Pattern: true}}
-	must(t, r.putRole())
-	r.role.Claims[0].Value = "v*"
-	if err := r.putRole(); !oerr.Is(err, oerr.NotImplemented) || !strings.Contains(err.Error(), "wildcards") {
-		t.Errorf("got %v", err)
-	}
+func TestAnEntryWithAClaimPatternNeedsLevelFour(t *testing.T) {
+	r := iamtest.New(t, iamtest.Options{Format: format.ClaimPatterns - 1})
 	change := new(cluster.IAMChange)
 	change.Role = &cluster.Role{Claims: []cluster.RoleClaim{{Pattern: true}}}
 	entry, err := (&cluster.Command{Op: cluster.OpPutRole, RequestID: r.Source.View().ClusterID, IAM: change}).Encode()

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 )
 
 // Directory returns all entities as of the call.
@@ -17,7 +16,7 @@ func (a *Authority) Directory(ctx context.Context) (Directory, error) {
 	if err != nil {
 		return Directory{}, err
 	}
-	d := Directory{Users: []User{}, Groups: []Group{}, NeedsUpgrade: v.Format < format.Identities}
+	d := Directory{Users: []User{}, Groups: []Group{}}
 	for _, name := range slices.Sorted(maps.Keys(v.Users)) {
 		d.Users = append(d.Users, userOf(v, v.Users[name]))
 	}

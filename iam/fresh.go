@@ -9,7 +9,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 )
 
@@ -140,10 +139,9 @@ func (a *Authority) confirm(ctx context.Context, places limiter, since time.Dura
 	}
 }
 
-// Stale returns an Unavailable error if this node's copy of group 0 is older than MaxAge. It never blocks. A cluster at
-// format level 1 cannot revoke anything, so its nodes are never stale.
+// Stale returns an Unavailable error if this node's copy of group 0 is older than MaxAge. It never blocks.
 func (a *Authority) Stale() error {
-	if a.cfg.MaxAge == 0 || a.fresh.confirmedAfter(a.fresh.now()-a.cfg.MaxAge) || a.cfg.Source.View().Format < format.Identities {
+	if a.cfg.MaxAge == 0 || a.fresh.confirmedAfter(a.fresh.now()-a.cfg.MaxAge) {
 		return nil
 	}
 	return oerr.Errorf("iam.authorize", oerr.Unavailable,

@@ -10,6 +10,7 @@ import (
 	"objstore/cluster"
 	"objstore/iam"
 	"objstore/iam/iamtest"
+	"objstore/internal/format"
 	"objstore/internal/oerr"
 )
 
@@ -87,16 +88,17 @@ func TestANodeThatIsCutOffStopsAfterMaxAge(t *testing.T) {
 	})
 }
 
-func TestLevelOneIsNeverStaleAndHasNoUsers(t *testing.T) {
-	c := withBucket(t, iamtest.Options{Format: 1, MaxAge: time.Nanosecond})
-	_, _, err := c.Authority.CreateUser(t.Context(), "alice", iam.Change{}, iam.KeyRequest{})
-	wantKind(t, err, oerr.NotImplemented)
-	wantKind(t, c.Authority.SetCORS(t.Context(), "data", "rules"), oerr.NotImplemented)
-	_, err = c.Authority.NewSession(t.Context(), c.Root(), &iam.SessionRequest{})
-	wantKind(t, err, oerr.NotImplemented)
-	c.Source.Fail(errors.New("cut off"))
-	expect(t, c, c.Root(), "s3:GetObject data/k")
-	expect(t, c, nil, "!s3:GetObject data/k")
+func TestRootMayFinalizeAtEveryOldLevel(t *testing.T) {
+	for level := uint32(format.Oldest); level < format.Newest; level++ {
+		c := iamtest.New(t, iamtest.Options{Format: level, MaxAge: time.Hour})
+		rights := []string{"admin:GetUpgrade", "admin:FinalizeUpgrade", "admin:GetConfig"}
+		expect(t, c, c.Root(), rights...)
+		expect(t, c, nil, "!admin:FinalizeUpgrade")
+		if level >= format.Identities {
+			expect(t, c, c.AddUser("boss", attach("admin")), rights...)
+			expect(t, c, c.AddUser("watcher", attach("monitor")), "admin:GetUpgrade", "!admin:FinalizeUpgrade")
+		}
+	}
 }
 
 // slowSource takes three seconds for a read.

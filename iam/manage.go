@@ -11,7 +11,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/iam/policy"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -178,10 +177,7 @@ func deletedMeanwhile(kind, name string) error {
 
 // createKey proposes a command with a new access key, whose secret it seals first.
 func (a *Authority) createKey(ctx context.Context, op cluster.Op, args *cluster.IAMChange, req KeyRequest) (Key, error) {
-	v, err := a.viewFor(ctx, managing)
-	if err != nil {
-		return Key{}, err
-	}
+	v := a.cfg.Source.View()
 	accessKey, secret := strings.TrimSpace(req.AccessKey), strings.TrimSpace(req.Secret)
 	if accessKey == "" {
 		accessKey = NewAccessKey()
@@ -189,13 +185,9 @@ func (a *Authority) createKey(ctx context.Context, op cluster.Op, args *cluster.
 	if secret == "" {
 		secret = newSecret()
 	}
-	if v.CheckAccessKey(accessKey) != nil {
-		if v, err = a.current(ctx); err != nil { // the upgrade may just have been finalized
-			return Key{}, err
-		}
-		if err := v.CheckAccessKey(accessKey); err != nil {
-			return Key{}, err
-		}
+	err := v.CheckAccessKey(accessKey)
+	if err != nil {
+		return Key{}, err
 	}
 	args.Key = &cluster.NewKey{AccessKey: accessKey, Disabled: req.Disabled}
 	if !req.Expires.IsZero() {
@@ -228,47 +220,14 @@ func NewAccessKey() string { return "OBJ" + rand.Text()[:17] }
 // newSecret returns 40 characters with 200 random bits.
 func newSecret() string { return rand.Text() + rand.Text()[:14] }
 
-const managing = "managing users, groups, access keys and policies"
-
 func (a *Authority) change(ctx context.Context, op cluster.Op, args *cluster.IAMChange) error {
-	if _, err := a.viewFor(ctx, managing); err != nil {
-		return err
-	}
 	return a.exec(ctx, &cluster.Command{Op: op, IAM: args})
-}
-
-// Require returns a NotImplemented error that names the feature and the fix if the cluster is at format level 1. It never
-// blocks, so it answers the same when group 0 is unreachable.
-func (a *Authority) Require(_ context.Context, feature string) error {
-	return a.cfg.Source.View().Require(format.Identities, feature)
-}
-
-// viewFor returns this node's copy if the cluster's format level has identities.
-func (a *Authority) viewFor(ctx context.Context, feature string) (*cluster.View, error) {
-	v := a.cfg.Source.View()
-	if v.Format >= format.Identities {
-		return v, nil
-	}
-	v, err := a.current(ctx) // the upgrade may just have been finalized
-	if err != nil {
-		return nil, err
-	}
-	return v, v.Require(format.Identities, feature)
 }
 
 // exec proposes a command. A stale node proposes nothing: the root key that it accepted may have been revoked.
 func (a *Authority) exec(ctx context.Context, cmd *cluster.Command) error {
 	if err := a.Stale(); err != nil {
 		return err
-	}
-	if cmd.IAM != nil && cmd.IAM.Limits != (cluster.OwnerLimitsChange{}) {
-		v, err := a.current(ctx)
-		if err != nil {
-			return err
-		}
-		if err := v.Require(format.OwnerLimits, "a limit for a user"); err != nil {
-			return err
-		}
 	}
 	cmd.RequestID = ident.New()
 	if _, err := cmd.Encode(); err != nil { // too large

@@ -6,7 +6,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/iam/policy"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 )
 
@@ -18,9 +17,6 @@ func (a *Authority) MayUseKey(ctx context.Context, who *Identity, name string) e
 		return oerr.Errorf(op, oerr.PermissionDenied, "an anonymous request cannot name a master key")
 	}
 	return a.checkView(ctx, func(v *cluster.View) error {
-		if err := v.Require(format.Encryption, "encryption"); err != nil {
-			return err
-		}
 		switch user, valid := a.resolve(v, who.key); {
 		case !valid:
 			return oerr.E(op, oerr.PermissionDenied, ErrUnknownKey)

@@ -42,12 +42,3 @@ func TestOnlyRootAndGranteesMayNameAMasterKey(t *testing.T) {
 		}
 	}
 }
-
-func TestKeyGrantsNeedTheFormatLevel(t *testing.T) {
-	c := iamtest.New(t, iamtest.Options{Format: 2})
-	c.AddUser("ann", iam.Change{})
-	_, err := c.Authority.UpdateUser(t.Context(), "ann", iam.Change{GrantKMSKeys: []string{"finance"}})
-	if !oerr.Is(err, oerr.NotImplemented) {
-		t.Error(err)
-	}
-}

@@ -8,8 +8,6 @@ import (
 	"objstore/cluster"
 	"objstore/iam"
 	"objstore/iam/iamtest"
-	"objstore/internal/format"
-	"objstore/internal/oerr"
 )
 
 func everywhere(effect, element, action string) string {
@@ -23,41 +21,33 @@ func TestOnlyItsOwnActionRemovesAMasterKey(t *testing.T) {
 	const add, rotate, remove = "admin:CreateMasterKeys", "admin:UpdateMasterKeys", "admin:DeleteMasterKeys"
 	all := allowing("*")
 	for _, tc := range []struct {
-		released   bool // release 0.3 can parse it
 		statements []string
 		want       []string
 	}{
-		{true, []string{allowing("admin:DeleteKey")}, []string{"admin:DeleteKey", "!" + remove, "!" + add}},
-		{true, []string{allowing("admin:*Key")}, []string{add, rotate, "!" + remove}},
-		{true, []string{allowing("admin:CreateKey")}, []string{add, "!" + rotate}},
-		{true, []string{allowing("admin:Delete*")}, []string{remove, "!" + add}},
-		{true, []string{all, denying("admin:DeleteKey")}, []string{add, rotate, "!" + remove}},
-		{true, []string{all, denying("admin:*Key")}, []string{"!" + add, "!" + rotate, "!" + remove}},
-		{true, []string{everywhere("Allow", "NotAction", "admin:DeleteKey")}, []string{add, "!" + remove}},
-		{true, []string{everywhere("Allow", "NotAction", "s3:*")}, []string{add, rotate, remove}},
-		{true, []string{all, everywhere("Deny", "NotAction", "admin:*Key")}, []string{add, rotate, "!" + remove}},
-		{false, []string{allowing(remove)}, []string{remove, "!admin:DeleteKey"}},
-		{false, []string{allowing(remove), denying("admin:DeleteKey")}, []string{"!" + remove}},
-		{false, []string{all, denying("admin:*MasterKeys")}, []string{"admin:DeleteKey", "!" + add, "!" + remove}},
-		{false, []string{everywhere("Allow", "NotAction", add)}, []string{"admin:CreateKey", "!" + add, remove}},
-		{false, []string{all, everywhere("Deny", "NotAction", remove)}, []string{remove, "!admin:DeleteKey"}},
+		{[]string{allowing("admin:DeleteKey")}, []string{"admin:DeleteKey", "!" + remove, "!" + add}},
+		{[]string{allowing("admin:*Key")}, []string{add, rotate, "!" + remove}},
+		{[]string{allowing("admin:CreateKey")}, []string{add, "!" + rotate}},
+		{[]string{allowing("admin:Delete*")}, []string{remove, "!" + add}},
+		{[]string{all, denying("admin:DeleteKey")}, []string{add, rotate, "!" + remove}},
+		{[]string{all, denying("admin:*Key")}, []string{"!" + add, "!" + rotate, "!" + remove}},
+		{[]string{everywhere("Allow", "NotAction", "admin:DeleteKey")}, []string{add, "!" + remove}},
+		{[]string{everywhere("Allow", "NotAction", "s3:*")}, []string{add, rotate, remove}},
+		{[]string{all, everywhere("Deny", "NotAction", "admin:*Key")}, []string{add, rotate, "!" + remove}},
+		{[]string{allowing(remove)}, []string{remove, "!admin:DeleteKey"}},
+		{[]string{allowing(remove), denying("admin:DeleteKey")}, []string{"!" + remove}},
+		{[]string{all, denying("admin:*MasterKeys")}, []string{"admin:DeleteKey", "!" + add, "!" + remove}},
+		{[]string{everywhere("Allow", "NotAction", add)}, []string{"admin:CreateKey", "!" + add, remove}},
+		{[]string{all, everywhere("Deny", "NotAction", remove)}, []string{remove, "!admin:DeleteKey"}},
 	} {
-		for _, level := range []uint32{format.NewActions - 1, format.NewActions} {
-			c, doc := iamtest.New(t, iamtest.Options{Format: level}), document(tc.statements...)
-			t.Log(level, doc)
-			stored := c.Authority.PutPolicy(t.Context(), "p", doc)
-			s, err := c.Authority.NewSession(t.Context(), c.AddUser("boss", attach("admin")), &iam.SessionRequest{Policy: doc})
-			if level < format.NewActions && !tc.released {
-				wantKind(t, stored, oerr.NotImplemented)
-				wantKind(t, err, oerr.NotImplemented)
-				continue
-			}
-			must(t, stored)
-			must(t, err)
-			expect(t, c, c.AddUser("ann", attach("p")), tc.want...)
-			expect(t, c, c.Identify(s.AccessKey, string(s.Token)), tc.want...)
-			expect(t, c, c.AddUser("watcher", attach("monitor", "s3-admin")), "!"+add, "!"+rotate, "!"+remove)
-		}
+		c, doc := iamtest.New(t, iamtest.Options{}), document(tc.statements...)
+		t.Log(doc)
+		stored := c.Authority.PutPolicy(t.Context(), "p", doc)
+		s, err := c.Authority.NewSession(t.Context(), c.AddUser("boss", attach("admin")), &iam.SessionRequest{Policy: doc})
+		must(t, stored)
+		must(t, err)
+		expect(t, c, c.AddUser("ann", attach("p")), tc.want...)
+		expect(t, c, c.Identify(s.AccessKey, string(s.Token)), tc.want...)
+		expect(t, c, c.AddUser("watcher", attach("monitor", "s3-admin")), "!"+add, "!"+rotate, "!"+remove)
 	}
 }
 

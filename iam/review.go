@@ -3,14 +3,12 @@ package iam
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"objstore/cluster"
 	"objstore/iam/policy"
-	"objstore/internal/format"
 )
 
 // usersOf returns the argument of policy.Check for a view.
@@ -21,15 +19,14 @@ func usersOf(v *cluster.View) func(policy.Principal) bool {
 	}
 }
 
-// admitPolicy parses a document that is about to be stored. It refuses a Deny that cannot match, and
-// whatever an older node of the cluster could not load.
+// admitPolicy parses a document that is about to be stored. It refuses a Deny that cannot match.
 func (a *Authority) admitPolicy(ctx context.Context, document string, kind policy.Kind, bucket string) (*policy.Policy, error) {
 	p, err := policy.Parse([]byte(document), kind, bucket)
 	if err != nil {
 		return nil, err
 	}
 	return p, a.checkView(ctx, func(v *cluster.View) error {
-		return cmp.Or(policy.Refusal(p.Check(usersOf(v))), requireFormat(v, p))
+		return policy.Refusal(p.Check(usersOf(v)))
 	})
 }
 
@@ -43,15 +40,7 @@ func ParseSessionPolicy(document string) (*policy.Policy, error) {
 	return p, policy.Refusal(p.Check(nil))
 }
 
-func (a *Authority) admitSessionPolicy(ctx context.Context, document string) error {
-	p, err := ParseSessionPolicy(document)
-	if err != nil {
-		return err
-	}
-	return a.checkView(ctx, func(v *cluster.View) error { return requireFormat(v, p) })
-}
-
-// checkView confirms this node's copy before a refusal: the user or the format level may be new.
+// checkView confirms this node's copy before a refusal: the user, key or target may be new.
 func (a *Authority) checkView(ctx context.Context, check func(*cluster.View) error) error {
 	if check(a.cfg.Source.View()) == nil {
 		return nil
@@ -61,16 +50,6 @@ func (a *Authority) checkView(ctx context.Context, check func(*cluster.View) err
 		return err
 	}
 	return check(v)
-}
-
-func requireFormat(v *cluster.View, p *policy.Policy) error {
-	if action := p.NewAction(); action != "" {
-		return v.Require(format.NewActions, fmt.Sprintf("a policy with the action %.80q", action))
-	}
-	if action := p.ForeignAction(); action != "" {
-		return v.Require(format.OtherActions, fmt.Sprintf("a policy with the action %.80q", action))
-	}
-	return nil
 }
 
 // BucketWarnings returns the findings of a bucket's policy.

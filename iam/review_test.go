@@ -11,7 +11,6 @@ import (
 	"objstore/iam"
 	"objstore/iam/iamtest"
 	"objstore/iam/policy"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 )
 
@@ -43,18 +42,14 @@ func TestEveryKindOfPolicyRefusesAVoidDeny(t *testing.T) {
 	must(t, behind.Authority.SetBucketPolicy(t.Context(), "data", document(denyCarol)))
 }
 
-func TestForeignActionsWaitForTheUpgrade(t *testing.T) {
-	c := withBucket(t, iamtest.Options{Format: format.OtherActions - 1})
+func TestForeignActionsAndMinIOsWrappedPoliciesAreAccepted(t *testing.T) {
+	c := withBucket(t, iamtest.Options{})
 	const statement = `"Effect":"Allow","Action":"s3:HeadBucket","Resource":"arn:aws:s3:::data"`
-	for _, err := range submit(t, c, statement) {
-		wantKind(t, err, oerr.NotImplemented)
-	}
 	plain := document(`"Effect":"Allow","Action":"*","Resource":"*"`)
 	must(t, c.Authority.PutPolicy(t.Context(), "p", `{"PolicyName":"p","Policy":`+plain+`}`))
 	if stored := string(c.Source.View().Policies["p"].Document); stored != plain {
 		t.Errorf("stored %s", stored)
 	}
-	c.Exec(&cluster.Command{Op: cluster.OpRaiseFormat, Format: format.OtherActions})
 	must(t, errors.Join(submit(t, c, statement)...))
 }
 

@@ -11,7 +11,6 @@ import (
 	"objstore/cluster"
 	"objstore/iam/iamapi"
 	"objstore/iam/oidc"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 )
 
@@ -19,9 +18,6 @@ import (
 // first, so that a mistake shows now and not when a job starts.
 func (a *Authority) PutProvider(ctx context.Context, name string, req ProviderRequest) (Provider, error) {
 	const op = "iam.put_provider"
-	if err := a.requireWebIdentity(ctx); err != nil {
-		return Provider{}, err
-	}
 	p := &cluster.Provider{Name: strings.TrimSpace(name), Issuer: strings.TrimSpace(req.Issuer),
 		Audiences: sortedSet(req.Audiences), KeysURL: strings.TrimSpace(req.KeysURL), CA: cluster.Bytes(req.CA)}
 	if len(p.Audiences) == 0 || slices.Contains(p.Audiences, "") {
@@ -56,7 +52,7 @@ func (a *Authority) PutProvider(ctx context.Context, name string, req ProviderRe
 func (a *Authority) DeleteProvider(ctx context.Context, name string, withRoles bool) error {
 	args := named(name)
 	args.WithRoles = withRoles
-	return a.changeWebIdentity(ctx, cluster.OpDeleteProvider, args)
+	return a.change(ctx, cluster.OpDeleteProvider, args)
 }
 
 // PutRole creates or replaces a role.
@@ -73,15 +69,9 @@ func (a *Authority) PutRole(ctx context.Context, name string, req RoleRequest) (
 	if err := checkRole(r); err != nil {
 		return Role{}, err
 	}
-	if r.HasClaimPatterns() {
-		require := func(v *cluster.View) error { return v.Require(format.ClaimPatterns, "a claim with wildcards") }
-		if err := a.checkView(ctx, require); err != nil {
-			return Role{}, err
-		}
-	}
 	args := new(cluster.IAMChange)
 	args.Role, args.KeepSessions = r, req.KeepSessions
-	err := a.changeWebIdentity(ctx, cluster.OpPutRole, args)
+	err := a.change(ctx, cluster.OpPutRole, args)
 	return roleOf(a.cfg.Source.View(), r), err
 }
 
@@ -122,30 +112,17 @@ func claimWarning(c cluster.RoleClaim) string {
 
 // DeleteRole removes a role and ends its sessions.
 func (a *Authority) DeleteRole(ctx context.Context, name string) error {
-	return a.changeWebIdentity(ctx, cluster.OpDeleteRole, named(name))
+	return a.change(ctx, cluster.OpDeleteRole, named(name))
 }
 
 // CreateUserWithoutKey creates a user for roles to act as.
 func (a *Authority) CreateUserWithoutKey(ctx context.Context, name string, change Change) (User, error) {
 	args := arguments(name, change)
 	args.UserID, args.NoKey = newUserID(), true
-	if err := a.changeWebIdentity(ctx, cluster.OpCreateUser, args); err != nil {
+	if err := a.change(ctx, cluster.OpCreateUser, args); err != nil {
 		return User{}, err
 	}
 	return a.user(name)
-}
-
-func (a *Authority) changeWebIdentity(ctx context.Context, op cluster.Op, args *cluster.IAMChange) error {
-	if err := a.requireWebIdentity(ctx); err != nil {
-		return err
-	}
-	return a.change(ctx, op, args)
-}
-
-const webIdentityFeature = "sign-in by OpenID Connect"
-
-func (a *Authority) requireWebIdentity(ctx context.Context) error {
-	return a.checkView(ctx, func(v *cluster.View) error { return v.Require(format.WebIdentity, webIdentityFeature) })
 }
 
 // sortedSet gives a list one form. Storing the same terms again then ends no session.

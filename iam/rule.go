@@ -6,7 +6,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/iam/policy"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -43,9 +42,6 @@ func (a *Authority) AdmitRule(who *Identity, r *Rule) error {
 	// A session may have fewer rights than its user.
 	if err := a.checkBucket(v, who, r, false); err != nil {
 		return err
-	}
-	if v.Format < format.RuleOrigins {
-		r.Origin = metadata.RuleOrigin{}
 	}
 	author, err := a.checkAuthor(v, r)
 	if err != nil {
@@ -131,7 +127,7 @@ func (a *Authority) checkBucket(v *cluster.View, who *Identity, r *Rule, deleted
 		keys.prefix = n.prefix
 		req := &Request{Action: n.action, Bucket: r.Bucket, Key: n.key, Implied: n.implied,
 			Context: keys, Budget: &budget, deleted: deleted}
-		return a.ExplainRule(keys, who, req, a.decide(v, who, req))
+		return keys.Explain(who, req, a.decide(v, who, req))
 	}
 	for _, prefix := range r.Events {
 		// A policy that only freezes the bucket's settings leaves the right to watch it.
@@ -176,9 +172,9 @@ func copyNeeds(key string, locked bool) []need {
 	return needs
 }
 
-// ExplainRule adds the conditions and the fix to the denial of a request that was decided with keys.
+// Explain adds the conditions and the fix to the denial of a request that was decided with k.
 // It returns other results unchanged.
-func (a *Authority) ExplainRule(keys *RuleKeys, who *Identity, req *Request, err error) error {
+func (k *RuleKeys) Explain(who *Identity, req *Request, err error) error {
 	if !oerr.Is(err, oerr.PermissionDenied) {
 		return err
 	}
@@ -191,5 +187,5 @@ func (a *Authority) ExplainRule(keys *RuleKeys, who *Identity, req *Request, err
 		fix = "allow it"
 	}
 	return oerr.Errorf(ruleOp, oerr.PermissionDenied, "user %s, the rule's author, needs %s on %.100q, but %s%s: %s, or %s",
-		who.Name, req.Action, resource, oerr.Message(err), keys.describe(), fix, keys.advice(a.cfg.Source.View()))
+		who.Name, req.Action, resource, oerr.Message(err), k.describe(), fix, k.advice())
 }

@@ -9,7 +9,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/iam/policy"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )
@@ -135,16 +134,13 @@ func (k *RuleKeys) describe() string {
 }
 
 // advice says what may help besides a change of the policies.
-func (k *RuleKeys) advice(v *cluster.View) string {
+func (k *RuleKeys) advice() string {
 	address := k.asked[policy.KeySourceIP] != ""
 	insecure := cmp.Or(k.asked[policy.KeySecureTransport], "true") != "true"
 	scheme := insecure && k.origin.Scheme != "https" && (k.use != forCopies || !k.origin.IsZero())
 	var steps []string
 	if k.plainTarget && (insecure || k.asked[policy.KeyTLSVersion] != "") {
 		steps = append(steps, "give the target an HTTPS address")
-	}
-	if (address || scheme) && k.origin.IsZero() && v.Format < format.RuleOrigins {
-		steps = append(steps, "let rules keep their request's address and scheme with objstore admin upgrade finalize")
 	}
 	again := "set the rule again as a user who has the right"
 	if address {

@@ -55,10 +55,7 @@ func (a *Authority) NewSession(ctx context.Context, who *Identity, req *SessionR
 	if who == nil || who.Temporary {
 		return Session{}, oerr.Errorf(op, oerr.PermissionDenied, "only a permanent access key can create a session")
 	}
-	v, err := a.viewFor(ctx, "AssumeRole")
-	if err != nil {
-		return Session{}, err
-	}
+	v := a.cfg.Source.View()
 	claims, err := a.sessionClaims(ctx, req)
 	if err != nil {
 		return Session{}, err
@@ -97,7 +94,7 @@ func (a *Authority) sessionClaims(ctx context.Context, req *SessionRequest) (*cl
 	}
 	c := &claims{name: req.Name, expires: a.cfg.Now().Add(duration).Unix(), policy: req.Policy}
 	if req.Policy != "" {
-		if err := a.admitSessionPolicy(ctx, req.Policy); err != nil {
+		if _, err := ParseSessionPolicy(req.Policy); err != nil {
 			return nil, oerr.Wrap(op, err)
 		}
 		if compact := new(bytes.Buffer); json.Compact(compact, []byte(req.Policy)) == nil {

@@ -6,7 +6,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/edge/arn"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 )
 
@@ -23,9 +22,6 @@ func (a *Authority) ResolveTarget(ctx context.Context, who *Identity, ref string
 	}
 	v, err := a.current(ctx) // a rule records the target's incarnation
 	if err != nil {
-		return nil, err
-	}
-	if err := v.Require(format.Targets, "a target"); err != nil {
 		return nil, err
 	}
 	name, kind, err := arn.Parse(ref)
@@ -61,7 +57,7 @@ func (a *Authority) mayUseTarget(v *cluster.View, who *Identity, name string) er
 	}
 	return oerr.Errorf(op, oerr.PermissionDenied,
 		"user %s has no grant for target %.80q, and %s%s: have an administrator run objstore admin target set NAME --user %s, or %s",
-		who.Name, name, oerr.Message(err), keys.describe(), who.Name, keys.advice(v))
+		who.Name, name, oerr.Message(err), keys.describe(), who.Name, keys.advice())
 }
 
 func hasTargetGrant(v *cluster.View, userID, name string) bool {

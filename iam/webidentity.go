@@ -12,7 +12,6 @@ import (
 	"objstore/cluster"
 	"objstore/iam/oidc"
 	"objstore/iam/policy"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 )
 
@@ -44,9 +43,6 @@ func (a *Authority) confirmRoles(ctx context.Context) error {
 
 func (a *Authority) identifyWeb(ctx context.Context, v *cluster.View, role, raw string) (*Identity, *oidc.Token, error) {
 	const op = "iam.identify_web"
-	if err := v.Require(format.WebIdentity, webIdentityFeature); err != nil {
-		return nil, nil, err
-	}
 	r := v.Roles[foldName(role)]
 	if r == nil || v.Providers[r.Provider] == nil {
 		return nil, nil, oerr.Errorf(op, oerr.PermissionDenied, "there is no role %.64q", role)

@@ -12,7 +12,6 @@ import (
 	"objstore/iam/iamtest"
 	"objstore/iam/oidc"
 	"objstore/iam/oidc/oidctest"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 )
 
@@ -189,16 +188,4 @@ func TestAnExchangeUsesTheCurrentRole(t *testing.T) {
 	lagging.Source.Fail(nil)
 	s, _ := lagging.assume("pod", iam.SessionRequest{})
 	r.Identify(s.AccessKey, string(s.Token))
-}
-
-func TestWebIdentityNeedsLevelThree(t *testing.T) {
-	r := newWebRig(t, iamtest.Options{})
-	r.Cluster = iamtest.New(t, iamtest.Options{Format: format.WebIdentity - 1})
-	for _, err := range []error{r.putProvider(), r.putRole(), r.try("pod", nil),
-		errorOf(r.Authority.CreateUserWithoutKey(t.Context(), "job", iam.Change{}))} {
-		wantKind(t, err, oerr.NotImplemented)
-		if !strings.Contains(err.Error(), "OpenID Connect") { // group 0 would name only its command
-			t.Errorf("the refusal does not name the feature: %v", err)
-		}
-	}
 }

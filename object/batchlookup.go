@@ -1,7 +1,6 @@
 package object
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"math"
@@ -10,12 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"objstore/blob"
 	"objstore/blob/readlease"
 	"objstore/internal/base/fair"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )
@@ -26,7 +22,6 @@ const (
 	usualFootprint  = 2 << 10   // bytes admitted for each lookup, apart from an inline body
 	entryFootprint  = 1 << 10   // bytes for each entry's request and result, here and in the caller
 	writerFootprint = 256 << 10 // bytes for the caller's buffer of bodies
-	singleLookups   = 16        // at a time, below format.BatchLookups
 	// maxLookupGap is the most unwanted body bytes between two ranges that share a lookup. Otherwise
 	// the header and footer of a large object would cost its whole part list.
 	maxLookupGap = 32 << 20
@@ -142,13 +137,9 @@ func (b *batchLookup) run(ctx context.Context) (err error) {
 			b.leases = append(b.leases, e.leases.Acquire(l.Key))
 		}
 	}
-	ask := b.askPage
-	if e.d.Cluster.View().Format < format.BatchLookups {
-		ask = b.askSingly
-	}
 	b.found = make([]metadata.LookupResult, 0, len(b.lookups))
 	for len(b.found) < len(b.lookups) {
-		page, err := ask(ctx, b.lookups[len(b.found):])
+		page, err := b.askPage(ctx, b.lookups[len(b.found):])
 		if err != nil {
 			return err
 		}
@@ -179,36 +170,6 @@ func (b *batchLookup) askPage(ctx context.Context, lookups []metadata.Lookup) ([
 		}
 	}
 	return ans.Found, nil
-}
-
-// askSingly is askPage for a cluster whose leaders may run an earlier release.
-func (b *batchLookup) askSingly(ctx context.Context, lookups []metadata.Lookup) ([]metadata.LookupResult, error) {
-	page := make([]metadata.LookupResult, min(len(lookups), singleLookups))
-	g, ctx := errgroup.WithContext(ctx)
-	for i, l := range lookups[:len(page)] {
-		g.Go(func() error {
-			o, err := b.e.OpenVersion(ctx, b.bucket, l.Key, l.Target, b.withBody, l.Select)
-			if err != nil {
-				switch oerr.KindOf(err) {
-				case oerr.NoSuchKey, oerr.NoSuchVersion, oerr.IsDeleteMarker, oerr.Corrupt:
-					page[i].Err, err = err, nil
-				}
-				return err
-			}
-			defer o.Close()
-			if o.Unlock != nil {
-				return oerr.Errorf("object.query", oerr.Unavailable, "this node has not yet learned that the upgrade was finalized")
-			}
-			var body bytes.Buffer
-			if o.Inline && b.withBody {
-				err = o.WriteRange(ctx, &body, 0, o.Size)
-			}
-			version := o.Version // a pointer into o would keep a second copy of the body
-			page[i] = metadata.LookupResult{Version: &version, Body: body.Bytes()}
-			return err
-		})
-	}
-	return page, g.Wait()
 }
 
 // keep adds a page to the results, narrows its read leases and accounts for its memory.

@@ -11,33 +11,10 @@ import (
 	"objstore/internal/ident"
 )
 
-// CRC is a digest that is computed while encoding, if it is the first such among Body.Digests.
-type CRC interface{ write.CRC }
-
-// PacedWriter is a writer for which WriteRange holds no memory while the client takes nothing.
-type PacedWriter interface{ read.PacedWriter }
-
-// Placer is a writer whose bytes may be put where they belong by the nodes that hold them.
-type Placer interface{ read.Placer }
-
-// BatchPlacer is a Placer that sends a node several placements in one message.
-type BatchPlacer interface{ read.BatchPlacer }
-
-// Interrupter is a writer whose blocked Write another goroutine can make fail.
-//
-// Deprecated: the engine interrupts no download. Implement PacedWriter instead.
-type Interrupter interface{ Interrupt() }
-
 // WithCaller names the user whose share of the engine's memory a call takes. Unnamed callers count
 // as one user.
 func WithCaller(ctx context.Context, name string) context.Context {
 	return &fair.Context{Context: ctx, Caller: name}
-}
-
-// layerObserver is the Dialer of package blobtest. Through it, the blob layer's tests get that layer
-// as the engine configures it, without a name in the public API.
-type layerObserver interface {
-	ObserveBlobLayer(*read.Reader, *write.Writer, *readlease.Table)
 }
 
 // newBlobLayer divides the pool, and connects the reader and the writer to the metadata.
@@ -62,9 +39,11 @@ func (e *Engine) newBlobLayer() {
 		MaxStreams: cfg.MaxStreams, Drives: e.drives, Slabs: blob.NewMemory(pool, slabs, slabs/smallShare), Copies: decoding,
 		Inboxes: e.waiting, NewID: e.d.NewID, OnLanded: e.announce, Abandon: e.abandon,
 		Go: func(f func(context.Context)) bool { return e.background(func() { f(e.ctx) }) }})
-	if o, ok := e.d.Dialer.(layerObserver); ok {
-		o.ObserveBlobLayer(e.reader, e.writer, &e.leases)
-	}
+}
+
+// BlobLayer returns the blob layer as the engine has configured it. The blob layer's tests run on it.
+func (e *Engine) BlobLayer() (*read.Reader, *write.Writer, *readlease.Table) {
+	return e.reader, e.writer, &e.leases
 }
 
 // Disowned reports whether this process is not, or no longer, writing the blob that carries

@@ -63,7 +63,7 @@ func (e *Engine) HeadBucket(ctx context.Context, name string) (BucketInfo, error
 	if err != nil {
 		return BucketInfo{}, err
 	}
-	// Any query will do. Every format level has this one, and the prefix keeps it from scanning rows.
+	// Any query will do. The prefix keeps this one from scanning rows.
 	if _, err := e.query(ctx, name, &metadata.Query{Op: metadata.QueryUploads, Prefix: "\x01", Max: 1}); err != nil {
 		return BucketInfo{}, oerr.Wrap("object.head_bucket", err)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"objstore/internal/edge/bucketid"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )
@@ -18,14 +17,12 @@ func (e *Engine) BucketIdentity(ctx context.Context, name string) (string, error
 	view := e.d.Cluster.View()
 	identity := bucketid.Identity{ID: bucketid.Of(bucketid.Owner(view.ClusterID, b.SpanOf("").Group, b.ID)),
 		CreatedMS: b.Created, RecoveredMS: view.RecoveryTime()}
-	if view.Format >= format.Rollbacks {
-		a, err := e.query(ctx, name, &metadata.Query{Op: metadata.QueryRetries, Max: 1})
-		if err != nil {
-			return "", oerr.Wrap("object.bucket_identity", err)
-		}
-		if a.Replication != nil {
-			identity.Destination = a.Replication.State.Destination
-		}
+	a, err := e.query(ctx, name, &metadata.Query{Op: metadata.QueryRetries, Max: 1})
+	if err != nil {
+		return "", oerr.Wrap("object.bucket_identity", err)
+	}
+	if a.Replication != nil {
+		identity.Destination = a.Replication.State.Destination
 	}
 	return identity.String(), nil
 }

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
@@ -109,7 +108,7 @@ func (e *Engine) BucketKeys(ctx context.Context) iter.Seq2[metadata.BucketKey, e
 			return
 		}
 		for _, g := range slices.Sorted(maps.Keys(view.Groups)) {
-			if g != 0 && view.Format >= format.Encryption && !e.yieldGroupKeys(ctx, g, yield) {
+			if g != 0 && !e.yieldGroupKeys(ctx, g, yield) {
 				return
 			}
 		}

@@ -11,7 +11,6 @@ import (
 
 	"objstore/blob/blobtest"
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
@@ -114,13 +113,11 @@ func TestAWrappedKeyIsStoredOnlyIfItUnwraps(t *testing.T) {
 	secondGateway(h).Expect("key", []byte("hello"))
 }
 
-func TestEncryptionNeedsAKMSAndItsFormatLevel(t *testing.T) {
-	h := blobtest.New(t, blobtest.TwoPlusTwo, 0).AtLevel(format.Encryption - 1)
+func TestEncryptionNeedsAKMS(t *testing.T) {
+	h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
 	h.Engine.Deps().KMS = nil
-	h.ExpectError(oerr.NotImplemented, h.PutWith(blobtest.WithOwnKey, "key", nil))
-	h.ExpectError(oerr.NotImplemented, h.Engine.SetDefaultEncryption(t.Context(), blobtest.Bucket, blobtest.DefaultToS3))
 	h.Must(h.Engine.SetDefaultEncryption(t.Context(), blobtest.Bucket, metadata.DefaultEncryption{}))
-	h.ExpectError(oerr.KMSRefused, h.AtLevel(format.Encryption).PutWith(blobtest.WithS3, "key", nil))
+	h.ExpectError(oerr.KMSRefused, h.PutWith(blobtest.WithS3, "key", nil))
 	h.ExpectError(oerr.EncryptionMismatch, h.PutWith(object.Encryption{CustomerKey: &sse.Key{}}, "key", nil))
 	h.ExpectNoKey("key")
 }
@@ -176,7 +173,4 @@ func TestAnOutdatedViewDelaysEncryptedReads(t *testing.T) {
 	ofDeletedBucket := h.Open("key")
 	ofDeletedBucket.Encryption.KeyID = ident.New()
 	h.ExpectError(oerr.Unavailable, ofDeletedBucket.Unlock(t.Context(), nil, true))
-	_, err := h.AtLevel(format.Encryption-1).Engine.OpenBatch(t.Context(), blobtest.Bucket,
-		[]object.BatchEntry{{Key: "key"}}, true)
-	h.ExpectError(oerr.Unavailable, err)
 }

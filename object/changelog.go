@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -23,25 +22,14 @@ func WithOrigin(ctx context.Context, o metadata.Origin, putKind metadata.ChangeK
 	return context.WithValue(ctx, originKey{}, &origin{o, putKind})
 }
 
-// addOrigin never waits for group 0. A node that has yet to learn of the format level sends no
-// origin, and the change is logged without one.
-func (e *Engine) addOrigin(ctx context.Context, cmd *metadata.Command) {
-	if o, ok := ctx.Value(originKey{}).(*origin); ok && e.d.Cluster.View().Format >= format.ChangeLog {
+func addOrigin(ctx context.Context, cmd *metadata.Command) {
+	if o, ok := ctx.Value(originKey{}).(*origin); ok {
 		cmd.SetOrigin(o.Origin, o.putKind)
 	}
 }
 
-// RequireChangeLog returns NotImplemented, with the fix, while the cluster's format level is too low
-// for a feature that needs the change log.
-func (e *Engine) RequireChangeLog(ctx context.Context, feature string) error {
-	return e.requireFormat(ctx, format.ChangeLog, feature)
-}
-
 // logCommand proposes a command that may add a subscriber, with what the log must know of the bucket.
-func (e *Engine) logCommand(ctx context.Context, bucket, feature string, cmd *metadata.Command) (metadata.Result, error) {
-	if err := e.RequireChangeLog(ctx, feature); err != nil {
-		return metadata.Result{}, err
-	}
+func (e *Engine) logCommand(ctx context.Context, bucket string, cmd *metadata.Command) (metadata.Result, error) {
 	for retried := false; ; retried = true {
 		b, err := e.bucket(ctx, bucket)
 		if err != nil {
@@ -60,7 +48,7 @@ func (e *Engine) logCommand(ctx context.Context, bucket, feature string, cmd *me
 // SetNotifications replaces a bucket's notification subscribers. It applies to every later write.
 func (e *Engine) SetNotifications(ctx context.Context, bucket string, subscribers []metadata.Subscriber) error {
 	cmd := &metadata.Command{Op: metadata.OpSetNotifications, Log: metadata.LogCommand{Subscribers: subscribers}}
-	_, err := e.logCommand(ctx, bucket, "bucket notification", cmd)
+	_, err := e.logCommand(ctx, bucket, cmd)
 	return oerr.Wrap("object.set_notifications", err)
 }
 
@@ -68,7 +56,7 @@ func (e *Engine) SetNotifications(ctx context.Context, bucket string, subscriber
 // is not at.ID, the earlier watch has lapsed. A lifetime of 0 removes the watch.
 func (e *Engine) RenewWatch(ctx context.Context, bucket string, at metadata.CursorAdvance, lifetime time.Duration) (id ident.ID, end uint64, err error) {
 	cmd := &metadata.Command{Op: metadata.OpRenewWatch, Log: metadata.LogCommand{Advance: at, LifetimeMS: lifetime.Milliseconds()}}
-	res, err := e.logCommand(ctx, bucket, "watching a bucket", cmd)
+	res, err := e.logCommand(ctx, bucket, cmd)
 	return res.Version, res.Seq, oerr.Wrap("object.renew_watch", err)
 }
 
@@ -80,18 +68,9 @@ type ChangeLog struct {
 	RecoveryTime int64
 }
 
-// ChangeLog returns a bucket's change log, with the configurations of its subscribers. Below
-// format.ChangeLog it is empty.
+// ChangeLog returns a bucket's change log, with the configurations of its subscribers.
 func (e *Engine) ChangeLog(ctx context.Context, bucket string) (ChangeLog, error) {
 	const op = "object.change_log"
-	ok, err := e.hasFormat(ctx, format.ChangeLog)
-	if err != nil {
-		return ChangeLog{}, err
-	}
-	if !ok {
-		_, err := e.bucket(ctx, bucket)
-		return ChangeLog{}, err
-	}
 	ans, err := e.query(ctx, bucket, &metadata.Query{Op: metadata.QueryLog})
 	if err != nil {
 		return ChangeLog{}, oerr.Wrap(op, err)

@@ -7,14 +7,12 @@ import (
 	"objstore/blob/blobtest"
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
-	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"
 )
 
-func TestAGatewayBelowTheFormatLevelSendsNoOriginButItsWritesAreLogged(t *testing.T) {
-	h := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 0).AtLevel(format.ChangeLog)
+func TestWritesAreLoggedWithTheOriginOfTheirContext(t *testing.T) {
+	h := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 0)
 	h.Source.Edit(func(v *cluster.View) { v.Recovery = &cluster.Recovery{Began: 77} })
 	h.Engine.Config().ChangeLogBytes = metadata.MinLogLimit
 	origin := metadata.Origin{Caller: "alice"}
@@ -29,15 +27,9 @@ func TestAGatewayBelowTheFormatLevelSendsNoOriginButItsWritesAreLogged(t *testin
 	_, err = h.Engine.Put(ctx, &object.PutRequest{Bucket: blobtest.Bucket, Key: "k", Body: blobtest.BodyOf([]byte("x"))})
 	h.Must(err)
 
-	h.AtLevel(format.ChangeLog - 1)
-	h.Must(h.Engine.Delete(ctx, blobtest.Bucket, "k", metadata.Precondition{}))
+	h.Must(h.Engine.Delete(t.Context(), blobtest.Bucket, "k", metadata.Precondition{}))
 	got, _, err := h.Engine.Changes(ctx, &log, 0, 0)
 	if err != nil || len(got) != 2 || got[0].Origin != origin || got[1].Origin != (metadata.Origin{}) {
 		t.Errorf("logged %+v, %v", got, err)
-	}
-	h.ExpectError(oerr.NotImplemented, h.Engine.SetNotifications(ctx, blobtest.Bucket,
-		[]metadata.Subscriber{{Name: "hook"}}))
-	if log, err := h.Engine.ChangeLog(ctx, blobtest.Bucket); err != nil || log.End != 0 {
-		t.Errorf("a leader below the level was asked: %+v, %v", log, err)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -52,7 +51,7 @@ func (e *Engine) ResolveEncryption(ctx context.Context, bucket string, asked Enc
 			return asked, oerr.Errorf(op, oerr.PermissionDenied, "bucket %q blocks SSE-C: use another mode, or change its encryption configuration", bucket)
 		}
 	}
-	return asked, e.requireFormat(ctx, format.Encryption, "encryption")
+	return asked, nil
 }
 
 func (e *Engine) cachedDefault(ctx context.Context, bucket string) (metadata.DefaultEncryption, error) {
@@ -61,7 +60,7 @@ func (e *Engine) cachedDefault(ctx context.Context, bucket string) (metadata.Def
 	if err != nil {
 		return metadata.DefaultEncryption{}, err
 	}
-	if !b.MayEncrypt && (current || e.d.Cluster.View().Format < format.Encryption) {
+	if !b.MayEncrypt && current {
 		return metadata.DefaultEncryption{}, nil
 	}
 	return e.defaults.get(ctx, b.ID, func(ctx context.Context) (metadata.DefaultEncryption, error) {
@@ -71,12 +70,6 @@ func (e *Engine) cachedDefault(ctx context.Context, bucket string) (metadata.Def
 
 // DefaultEncryption returns a bucket's encryption configuration, which is zero if it has none.
 func (e *Engine) DefaultEncryption(ctx context.Context, bucket string) (metadata.DefaultEncryption, error) {
-	if ok, err := e.hasFormat(ctx, format.Encryption); !ok {
-		if err == nil {
-			_, err = e.bucket(ctx, bucket)
-		}
-		return metadata.DefaultEncryption{}, err
-	}
 	ans, err := e.query(ctx, bucket, &metadata.Query{Op: metadata.QueryEncryption})
 	if err != nil {
 		return metadata.DefaultEncryption{}, oerr.Wrap("object.default_encryption", err)
@@ -92,9 +85,6 @@ func (e *Engine) SetDefaultEncryption(ctx context.Context, bucket string, def me
 		if old, err := e.DefaultEncryption(ctx, bucket); err != nil || old == def {
 			return err
 		}
-	}
-	if err := e.requireFormat(ctx, format.Encryption, "default encryption"); err != nil {
-		return err
 	}
 	if def.Mode.UsesKMS() {
 		if _, err := e.bucketKey(ctx, bucket, cmp.Or(def.KeyName, sse.DefaultKeyName), true); err != nil {

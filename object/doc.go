@@ -16,7 +16,6 @@
 //	send.go       ranges on their way to a client; parts.go: their blobs
 //	openbatch.go  OpenBatch; batchlookup.go: its lookups
 //	encrypt.go    slabs of ciphertext; decrypt.go: plaintext from windows; opaque.go: encrypted checksums
-//	checksum.go   which checksums the format level can store
 //	objectkey.go  the key of a version or upload; unlock.go: versions that were opened without it
 //	bucketkeys.go keys from the KMS; defaultencryption.go: which mode a write gets; expiring.go: their caches
 //	announce.go   landings of late shards and reports of bad ones; batch.go: their batches

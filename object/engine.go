@@ -132,7 +132,9 @@ func (c Config) Validate() error {
 // Buckets makes and removes buckets over their two groups (PROTOCOLS B).
 type Buckets interface {
 	Create(ctx context.Context, name, owner string) error // BucketExists
-	Delete(ctx context.Context, name string) error        // NoSuchBucket, BucketNotEmpty
+	// CreateLocked is Create for a bucket that has versioning and object lock from the start.
+	CreateLocked(ctx context.Context, name, owner string) error
+	Delete(ctx context.Context, name string) error // NoSuchBucket, BucketNotEmpty
 }
 
 // Deps is what the engine works with. Router, Cluster, Dialer, Pool and Buckets are needed, the rest may be nil.
@@ -258,10 +260,7 @@ func (e *Engine) background(f func()) bool {
 func (e *Engine) command(ctx context.Context, bucket string, cmd *metadata.Command) (metadata.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, e.cfg.MetadataTimeout)
 	defer cancel()
-	if err := e.requireChecksumLevel(ctx, cmd.ChecksumLevel()); err != nil {
-		return metadata.Result{}, err
-	}
-	e.addOrigin(ctx, cmd)
+	addOrigin(ctx, cmd)
 	defer e.d.Load.Add(ctx, time.Now(), clientload.Small)
 	return e.d.Router.Command(ctx, bucket, cmd)
 }
@@ -270,10 +269,7 @@ func (e *Engine) command(ctx context.Context, bucket string, cmd *metadata.Comma
 func (e *Engine) commandByID(ctx context.Context, bucket ident.ID, cmd *metadata.Command) (metadata.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, e.cfg.MetadataTimeout)
 	defer cancel()
-	if err := e.requireChecksumLevel(ctx, cmd.ChecksumLevel()); err != nil {
-		return metadata.Result{}, err
-	}
-	e.addOrigin(ctx, cmd)
+	addOrigin(ctx, cmd)
 	defer e.d.Load.Add(ctx, time.Now(), clientload.Small)
 	return e.d.Router.CommandByID(ctx, bucket, cmd)
 }

@@ -19,7 +19,6 @@ const (
 	MaxWatches      = maxWatches
 	MaxWatchPause   = maxWatchPause
 	MinStreamed     = minStreamed
-	SingleLookups   = singleLookups
 	WatchLifetime   = watchLifetime
 	WatchQueueBytes = watchQueueBytes
 	WatchQueueLen   = watchQueueLen

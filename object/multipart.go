@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"objstore/blob/write"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
@@ -15,10 +14,7 @@ import (
 
 // CreateUpload opens a multipart upload.
 func (e *Engine) CreateUpload(ctx context.Context, req *CreateUploadRequest) (ident.ID, error) {
-	if err := e.checkStamp(ctx, req.Headers); err != nil {
-		return ident.ID{}, err
-	}
-	if err := e.checkAttributes(ctx, req.Bucket, req.Tags, req.Lock); err != nil {
+	if err := e.checkLock(ctx, req.Bucket, req.Lock); err != nil {
 		return ident.ID{}, err
 	}
 	enc, _, err := e.newObjectKey(ctx, req.Bucket, req.Encryption)
@@ -118,7 +114,7 @@ func setSealed(p *metadata.Part, s Sealed) {
 // Complete stitches the listed parts into the key's new version. A repeated Complete within a day gets the first answer.
 func (e *Engine) Complete(ctx context.Context, req *CompleteRequest) (metadata.Version, error) {
 	const op = "object.complete"
-	if err := e.checkStatedTime(ctx, req.StatedTime); err != nil {
+	if err := checkStatedTime(req.StatedTime); err != nil {
 		return metadata.Version{}, err
 	}
 	ans, err := e.query(ctx, req.Bucket, &metadata.Query{Op: metadata.QueryUpload, Key: req.Key, UploadID: req.UploadID})
@@ -171,7 +167,7 @@ func (e *Engine) Complete(ctx context.Context, req *CompleteRequest) (metadata.V
 	view := e.d.Cluster.View()
 	res, err := e.command(ctx, req.Bucket, &metadata.Command{Op: metadata.OpCompleteUpload, Key: req.Key, UploadID: req.UploadID,
 		Complete: proposedParts(u, req.Parts), MinPartSize: req.MinPartSize, Precondition: req.Precondition, Version: &metadata.Version{ID: v.ID},
-		Checksums: key.encryptChecksums(v.Checksums), ETag: v.ETag, Epoch: view.Epoch, IndexParts: view.Format >= format.PartIndex,
+		Checksums: key.encryptChecksums(v.Checksums), ETag: v.ETag, Epoch: view.Epoch, IndexParts: true,
 		StatedTime: req.StatedTime})
 	if err != nil {
 		return metadata.Version{}, oerr.Wrap(op, err)

@@ -15,101 +15,97 @@ import (
 	"objstore/blob/blobtest"
 	"objstore/blob/readlease"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"
+	"objstore/object/objecttest"
 )
 
-func TestABatchFindsWhatSingleLookupsFindAtEachFormatLevel(t *testing.T) {
-	for level := uint32(format.Oldest); level <= format.Newest; level++ {
-		h := blobtest.New(t, erasure.Profile{K: 2, M: 2}, 0).AtLevel(level)
-		h.Router.AfterQuery(func(q *metadata.Query) {
-			if q.Op == metadata.QueryGetMany && level < format.BatchLookups {
-				t.Errorf("a leader at level %d may not know query %d", level, q.Op)
-			}
-		})
-		entries, want := h.PutMany(20, 100, 20_000, 0)
-		entries = append(entries, object.BatchEntry{Key: "absent"},
-			object.BatchEntry{Key: "1", Version: metadata.VersionID{Seq: 999, ID: [16]byte{1}}},
-			object.BatchEntry{Key: "0", Version: metadata.VersionID{Null: true}, Offset: 1, Length: math.MaxInt64})
-		want = append(want, want[1:100]...)
-		if level >= format.Versioning {
-			err := h.Engine.ConfigureBucket(t.Context(), blobtest.Bucket, metadata.SetVersioning,
-				metadata.BucketSettings{Versioning: metadata.VersioningEnabled})
-			old := h.Put("deleted", []byte("old")).Version
-			marker, err2 := h.Engine.DeleteVersion(t.Context(), &object.DeleteRequest{Bucket: blobtest.Bucket, Key: "deleted"})
-			if err != nil || err2 != nil {
-				t.Fatal(err, err2)
-			}
-			entries = append(entries, object.BatchEntry{Key: "deleted"},
-				object.BatchEntry{Key: "deleted", Version: marker.Version},
-				object.BatchEntry{Key: "deleted", Version: old.VersionID(), Length: -1})
-			want = append(want, "old"...)
-		}
-		h.ExpectBatch(entries, want)
-		b, err := h.Engine.OpenBatch(t.Context(), blobtest.Bucket, entries, false)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for i, got := range b.Results {
-			o, err := h.Engine.OpenVersion(t.Context(), blobtest.Bucket, entries[i].Key, entries[i].Version,
-				false, metadata.PartSelection{})
-			var marker *object.DeleteMarkerError
-			if oerr.KindOf(got.Err) != oerr.KindOf(err) || errors.As(got.Err, &marker) != errors.As(err, &marker) ||
-				(err == nil && (got.Version.ID != o.ID || got.Version.Bucket != o.Bucket)) {
-				t.Errorf("level %d, %+v: got %+v, want %+v and %v", level, entries[i], got, o, err)
-			}
-		}
-		b.Close()
+func TestABatchFindsWhatSingleLookupsFind(t *testing.T) {
+	h := blobtest.New(t, erasure.Profile{K: 2, M: 2}, 0)
+	entries, want := h.PutMany(20, 100, 20_000, 0)
+	entries = append(entries, object.BatchEntry{Key: "absent"},
+		object.BatchEntry{Key: "1", Version: metadata.VersionID{Seq: 999, ID: [16]byte{1}}},
+		object.BatchEntry{Key: "0", Version: metadata.VersionID{Null: true}, Offset: 1, Length: math.MaxInt64})
+	want = append(want, want[1:100]...)
+	err := h.Engine.ConfigureBucket(t.Context(), blobtest.Bucket, metadata.SetVersioning,
+		metadata.BucketSettings{Versioning: metadata.VersioningEnabled})
+	old := h.Put("deleted", []byte("old")).Version
+	marker, err2 := h.Engine.DeleteVersion(t.Context(), &object.DeleteRequest{Bucket: blobtest.Bucket, Key: "deleted"})
+	if err != nil || err2 != nil {
+		t.Fatal(err, err2)
 	}
+	entries = append(entries, object.BatchEntry{Key: "deleted"},
+		object.BatchEntry{Key: "deleted", Version: marker.Version},
+		object.BatchEntry{Key: "deleted", Version: old.VersionID(), Length: -1})
+	want = append(want, "old"...)
+	h.ExpectBatch(entries, want)
+	b, err := h.Engine.OpenBatch(t.Context(), blobtest.Bucket, entries, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, got := range b.Results {
+		o, err := h.Engine.OpenVersion(t.Context(), blobtest.Bucket, entries[i].Key, entries[i].Version,
+			false, metadata.PartSelection{})
+		var marker *object.DeleteMarkerError
+		if oerr.KindOf(got.Err) != oerr.KindOf(err) || errors.As(got.Err, &marker) != errors.As(err, &marker) ||
+			(err == nil && (got.Version.ID != o.ID || got.Version.Bucket != o.Bucket)) {
+			t.Errorf("%+v: got %+v, want %+v and %v", entries[i], got, o, err)
+		}
+	}
+	b.Close()
 }
 
 func TestABatchLooksUpEachKeyOnceAndNeverTakesUnknownForAbsent(t *testing.T) {
-	for level, queries := range map[uint32]int64{format.BatchLookups - 1: 150, format.BatchLookups: 2} {
-		blobtest.InBubble(t, fmt.Sprint(level), func(t *testing.T) {
-			h := blobtest.New(t, erasure.Profile{K: 2, M: 2}, 0).AtLevel(level)
-			entries, want := h.PutMany(150, metadata.MaxInline)
-			h.Router.Queries.Store(0)
-			h.ExpectBatch(slices.Repeat(entries, 2), bytes.Repeat(want, 2))
-			if h.Router.Queries.Load() != queries {
-				t.Errorf("%d queries, want %d", h.Router.Queries.Load(), queries)
-			}
-			h.Router.AfterQuery(func(*metadata.Query) { h.Router.QueryDelay.Store(int64(time.Hour)) })
-			if _, err := h.Engine.OpenBatch(t.Context(), blobtest.Bucket, entries, true); !oerr.Is(err, oerr.Unavailable) {
-				t.Errorf("without a leader for the second page: %v", err)
-			}
-			leased := h.Leases.InUse(t.Context(), []readlease.Blob{{KeyHash: readlease.HashKey("99")}})[0]
-			if used := h.Engine.LookupMemory().Used(); used != 0 || leased {
-				t.Errorf("%d bytes are still admitted; a lease remains: %t", used, leased)
-			}
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h := blobtest.New(t, erasure.Profile{K: 2, M: 2}, 0)
+		entries, want := h.PutMany(150, metadata.MaxInline)
+		h.Router.Queries.Store(0)
+		h.ExpectBatch(slices.Repeat(entries, 2), bytes.Repeat(want, 2))
+		if h.Router.Queries.Load() != 2 {
+			t.Errorf("%d queries, want 2", h.Router.Queries.Load())
+		}
+		h.Router.AfterQuery(func(*metadata.Query) { h.Router.QueryDelay.Store(int64(time.Hour)) })
+		if _, err := h.Engine.OpenBatch(t.Context(), blobtest.Bucket, entries, true); !oerr.Is(err, oerr.Unavailable) {
+			t.Errorf("without a leader for the second page: %v", err)
+		}
+		leased := h.Leases.InUse(t.Context(), []readlease.Blob{{KeyHash: readlease.HashKey("99")}})[0]
+		if used := h.Engine.LookupMemory().Used(); used != 0 || leased {
+			t.Errorf("%d bytes are still admitted; a lease remains: %t", used, leased)
+		}
+	})
 }
 
 func TestABatchLeasesItsBlobsFromBeforeTheLookupUntilClose(t *testing.T) {
-	for _, level := range []uint32{format.BatchLookups - 1, format.BatchLookups} {
-		blobtest.InBubble(t, fmt.Sprint(level), func(t *testing.T) {
-			h := blobtest.New(t, erasure.Profile{K: 2, M: 2}, 0).AtLevel(level)
-			entries, _ := h.PutMany(2, 100, 20_000)
-			blobs := []readlease.Blob{{ID: h.Blob("1").ID, KeyHash: readlease.HashKey("1")}}
-			expect := func(when string, want bool) {
-				if got := h.Leases.InUse(context.Background(), blobs)[0]; got != want {
-					t.Errorf("leased %s: %t", when, got)
-				}
+	synctest.Test(t, func(t *testing.T) {
+		h := blobtest.New(t, erasure.Profile{K: 2, M: 2}, 0)
+		entries, _ := h.PutMany(2, 100, 20_000)
+		blobs := []readlease.Blob{{ID: h.Blob("1").ID, KeyHash: readlease.HashKey("1")}}
+		expect := func(when string, want bool) {
+			if got := h.Leases.InUse(context.Background(), blobs)[0]; got != want {
+				t.Errorf("leased %s: %t", when, got)
 			}
-			h.Router.AfterQuery(func(*metadata.Query) { expect("during the lookup", true) })
-			b, _ := h.OpenBatch(entries)
-			expect("while open", true)
-			b.Close()
-			b.Close()
-			expect("after Close", false)
-		})
-	}
+		}
+		h.Router.AfterQuery(func(*metadata.Query) { expect("during the lookup", true) })
+		b, _ := h.OpenBatch(entries)
+		expect("while open", true)
+		b.Close()
+		b.Close()
+		expect("after Close", false)
+	})
+}
+
+// shortPages answers only the first lookup of each query, as a leader does whose page is full.
+type shortPages struct{ *objecttest.Router }
+
+func (r shortPages) Query(ctx context.Context, bucket string, q *metadata.Query) (*metadata.Answer, error) {
+	first := *q
+	first.Lookups = q.Lookups[:min(1, len(q.Lookups))]
+	return r.Router.Query(ctx, bucket, &first)
 }
 
 func TestDistantRangesOfABatchSkipThePartsBetweenAndShareAVersion(t *testing.T) {
-	h := blobtest.New(t, erasure.Profile{K: 1}, 0).AtLevel(format.Newest)
+	h := blobtest.New(t, erasure.Profile{K: 1}, 0)
 	body := blobtest.RandomBody(1, object.MaxLookupGap+300)
 	h.PutParts("key", body, 5<<20)
 	entries := []object.BatchEntry{{Key: "key", Offset: object.MaxLookupGap + 200, Length: -1}, {Key: "key", Length: 100}}
@@ -120,14 +116,14 @@ func TestDistantRangesOfABatchSkipThePartsBetweenAndShareAVersion(t *testing.T) 
 	}
 	b.Close()
 
-	before, _ := h.AtLevel(format.BatchLookups-1).PutMany(object.SingleLookups-1, 1) // the header's lookup ends a page
+	h.Engine.Deps().Router = shortPages{h.Router}
 	var overwritten atomic.Bool
 	h.Router.AfterQuery(func(q *metadata.Query) {
 		if q.Key == "key" && !overwritten.Swap(true) {
 			h.Put("key", []byte("new"))
 		}
 	})
-	b, _ = h.OpenBatch(append(entries, before...))
+	b, _ = h.OpenBatch(entries)
 	defer b.Close()
 	if footer, header := b.Results[0].Version, b.Results[1].Version; footer.ID != header.ID {
 		t.Errorf("the footer is from version %s and the header from %s", footer.ID, header.ID)
@@ -135,7 +131,7 @@ func TestDistantRangesOfABatchSkipThePartsBetweenAndShareAVersion(t *testing.T) 
 }
 
 func TestABatchChecksAllRangesBeforeItWrites(t *testing.T) {
-	h := blobtest.New(t, erasure.Profile{K: 2, M: 2}, 0).AtLevel(format.Newest)
+	h := blobtest.New(t, erasure.Profile{K: 2, M: 2}, 0)
 	entries, _ := h.PutMany(1, 100)
 	b, good := h.OpenBatch(append(entries, object.BatchEntry{Key: "absent"}))
 	defer b.Close()

@@ -7,9 +7,7 @@ import (
 	"testing/synctest"
 
 	"objstore/blob/blobtest"
-	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )
@@ -18,7 +16,6 @@ func TestAnObjectOpenedForARangeServesThatRangeOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partSize, parts = 20_000, 40
 		h := blobtest.New(t, erasure.Profile{K: 2, M: 2}, 0)
-		h.Source.Edit(func(v *cluster.View) { v.Format = format.PartIndex })
 		body := blobtest.RandomBody(1, partSize*parts)
 		req := blobtest.CompleteOf("key", h.CreateUpload("key"))
 		req.MinPartSize = 0

@@ -10,7 +10,7 @@ import (
 // deliver brings the ranges to w. If w allows it, storage nodes place the large, unencrypted ones
 // while the gateway sends the others.
 func (s sender) deliver(ctx context.Context, w io.Writer, ranges ...bodyRange) error {
-	p, ok := w.(Placer)
+	p, ok := w.(read.Placer)
 	if s.batch { // its ranges may be scattered
 		p, ok = w.(read.ClientPlacer)
 	}
@@ -41,7 +41,7 @@ func (s sender) deliver(ctx context.Context, w io.Writer, ranges ...bodyRange) e
 }
 
 // detour returns why no byte of a range is placed, if there is a reason.
-func (s sender) detour(p Placer, x bodyRange) read.Detour {
+func (s sender) detour(p read.Placer, x bodyRange) read.Detour {
 	switch {
 	case x.key != nil:
 		return read.DetourEncrypted
@@ -52,7 +52,7 @@ func (s sender) detour(p Placer, x bodyRange) read.Detour {
 }
 
 // sendAt sends each range to its position, and adjacent ones together.
-func (s sender) sendAt(ctx context.Context, p Placer, ranges []bodyRange) error {
+func (s sender) sendAt(ctx context.Context, p read.Placer, ranges []bodyRange) error {
 	for len(ranges) > 0 {
 		n := 1
 		for n < len(ranges) && ranges[n].at == ranges[n-1].at+ranges[n-1].n {

@@ -18,16 +18,10 @@ func (e *Engine) Put(ctx context.Context, req *PutRequest) (PutResult, error) {
 	if req.Body.Length < 0 || req.Body.Reader == nil {
 		return PutResult{}, oerr.Errorf(op, oerr.InvalidArgument, "body of %d bytes: the length must be known", req.Body.Length)
 	}
-	if err := e.checkStamp(ctx, req.Headers); err != nil {
+	if err := e.checkLock(ctx, req.Bucket, req.Lock); err != nil {
 		return PutResult{}, err
 	}
-	if err := e.checkAttributes(ctx, req.Bucket, req.Tags, req.Lock); err != nil {
-		return PutResult{}, err
-	}
-	if err := e.checkStatedTime(ctx, req.StatedTime); err != nil {
-		return PutResult{}, err
-	}
-	if err := e.checkWriteID(ctx, req.WriteID); err != nil {
+	if err := checkStatedTime(req.StatedTime); err != nil {
 		return PutResult{}, err
 	}
 	enc, key, err := e.newObjectKey(ctx, req.Bucket, req.Encryption)

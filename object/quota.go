@@ -3,7 +3,6 @@ package object
 import (
 	"context"
 
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )
@@ -15,7 +14,7 @@ const earlyQuotaBytes = 32 << 20
 // checkQuotaEarly refuses a large body that does not fit the bucket's quota. replaced returns the bytes that the upload
 // would free. Only the commit enforces the quota, so a lookup that fails here lets the upload proceed.
 func (e *Engine) checkQuotaEarly(ctx context.Context, bucket string, size int64, replaced func(versioning uint8) (int64, error)) error {
-	if size < earlyQuotaBytes || e.d.Cluster.View().Format < format.Versioning {
+	if size < earlyQuotaBytes {
 		return nil
 	}
 	status, err := e.BucketStatus(ctx, bucket)

@@ -6,9 +6,7 @@ import (
 	"testing/iotest"
 
 	"objstore/blob/blobtest"
-	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"
@@ -16,7 +14,6 @@ import (
 
 func TestLargeUploadsOverQuotaAreRefusedBeforeTheBodyIsRead(t *testing.T) {
 	h, ctx := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 0), t.Context()
-	h.Source.Edit(func(v *cluster.View) { v.Format = format.Versioning })
 	configure := func(setting metadata.Setting, value metadata.BucketSettings) {
 		t.Helper()
 		if err := h.Engine.ConfigureBucket(ctx, blobtest.Bucket, setting, value); err != nil {

@@ -10,9 +10,7 @@ import (
 
 	"objstore/blob/blobtest"
 	"objstore/blob/readlease"
-	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/object"
@@ -102,23 +100,20 @@ func TestAMissingShardOfASupersededVersionIsNotBad(t *testing.T) {
 }
 
 func TestAReadReportsTheMissingShardOfANoncurrentVersion(t *testing.T) {
-	for name, level := range map[string]uint32{"current view": format.Versioning, "old view": format.Oldest} {
-		blobtest.InBubble(t, name, func(t *testing.T) {
-			h := blobtest.New(t, erasure.Profile{K: 2, M: 2}, 0)
-			h.Source.Edit(func(v *cluster.View) { v.Format = level })
-			if _, err := h.Router.Command(t.Context(), blobtest.Bucket, &metadata.Command{Op: metadata.OpConfigure, Setting: metadata.EnableLock}); err != nil {
-				t.Fatal(err)
-			}
-			h.Put("key", blobtest.RandomBody(1, 100<<10))
-			o, b := h.Open("key"), h.Blob("key")
-			defer o.Close()
-			h.Put("key", blobtest.RandomBody(2, 100<<10))
-			h.Mem(b, 0).Drop(h.Ref(b, 0))
-			h.Mem(b, 1).Drop(h.Ref(b, 1))
-			if err := o.WriteRange(t.Context(), io.Discard, 0, o.Size); err != nil {
-				t.Fatal(err)
-			}
-			h.Eventually("a repair row", func() bool { return h.RepairRows() > 0 })
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h := blobtest.New(t, erasure.Profile{K: 2, M: 2}, 0)
+		if _, err := h.Router.Command(t.Context(), blobtest.Bucket, &metadata.Command{Op: metadata.OpConfigure, Setting: metadata.EnableLock}); err != nil {
+			t.Fatal(err)
+		}
+		h.Put("key", blobtest.RandomBody(1, 100<<10))
+		o, b := h.Open("key"), h.Blob("key")
+		defer o.Close()
+		h.Put("key", blobtest.RandomBody(2, 100<<10))
+		h.Mem(b, 0).Drop(h.Ref(b, 0))
+		h.Mem(b, 1).Drop(h.Ref(b, 1))
+		if err := o.WriteRange(t.Context(), io.Discard, 0, o.Size); err != nil {
+			t.Fatal(err)
+		}
+		h.Eventually("a repair row", func() bool { return h.RepairRows() > 0 })
+	})
 }

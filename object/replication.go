@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -12,47 +11,29 @@ import (
 
 type ruleOriginKey struct{}
 
-// WithRuleOrigin returns a context in which SetReplication stores this origin with its rule. The
-// origin must be zero below format.RuleOrigins.
+// WithRuleOrigin returns a context in which SetReplication stores this origin with its rule.
 func WithRuleOrigin(ctx context.Context, o metadata.RuleOrigin) context.Context {
 	return context.WithValue(ctx, ruleOriginKey{}, o)
 }
 
 // SetReplication replaces a bucket's replication rule and its S3 document. A nil rule deletes them.
 func (e *Engine) SetReplication(ctx context.Context, bucket string, rule *metadata.ReplicationRule, document []byte) error {
-	if rule == nil {
-		if ok, err := e.canReplicate(ctx, bucket); !ok {
-			return err
-		}
-	}
 	args := &metadata.ReplicationCommand{Rule: rule, Document: document, Recovery: e.d.Cluster.View().RecoveryTime()}
 	cmd := &metadata.Command{Op: metadata.OpSetReplication, Replication: args}
 	if o, _ := ctx.Value(ruleOriginKey{}).(metadata.RuleOrigin); !o.IsZero() {
 		cmd.Log.Subscribers = []metadata.Subscriber{{Name: metadata.ReplicationSubscriberName, Origin: o}}
 	}
-	_, err := e.logCommand(ctx, bucket, "replication", cmd)
+	_, err := e.logCommand(ctx, bucket, cmd)
 	return oerr.Wrap("object.set_replication", err)
 }
 
 // Replication returns a bucket's replication state and S3 document, or nil if it has no rule.
 func (e *Engine) Replication(ctx context.Context, bucket string) (*metadata.ReplicationAnswer, error) {
-	if ok, err := e.canReplicate(ctx, bucket); !ok {
-		return nil, err
-	}
 	ans, err := e.query(ctx, bucket, &metadata.Query{Op: metadata.QueryReplication, WithBody: true})
 	if err != nil {
 		return nil, oerr.Wrap("object.replication", err)
 	}
 	return ans.Replication, nil
-}
-
-// canReplicate reports whether the format level allows rules. If not, it checks that the bucket exists.
-func (e *Engine) canReplicate(ctx context.Context, bucket string) (bool, error) {
-	ok, err := e.hasFormat(ctx, format.ChangeLog)
-	if err == nil && !ok {
-		_, err = e.bucket(ctx, bucket)
-	}
-	return ok && err == nil, err
 }
 
 // replicationStatus returns the status of the version that a lookup found.

@@ -2,11 +2,10 @@ package object_test
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"objstore/blob/blobtest"
-	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -14,9 +13,8 @@ import (
 )
 
 func TestReadingANullVersionNeedsNoGroup0(t *testing.T) {
-	blobtest.InBubble(t, "old view", func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		h := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 0)
-		h.Source.Edit(func(v *cluster.View) { v.Format = format.Oldest })
 		h.Source.FailSync(oerr.Errorf("test", oerr.Unavailable, "no quorum"))
 		open := func(key string) (*object.Object, error) {
 			return h.Engine.OpenVersion(t.Context(), blobtest.Bucket, key, metadata.VersionID{Null: true},
@@ -39,10 +37,10 @@ func TestReadingANullVersionNeedsNoGroup0(t *testing.T) {
 			}
 		}
 		expectNull("without versioning")
-		if _, err := open("missing"); !oerr.Is(err, oerr.NoSuchKey) {
+		if _, err := open("missing"); !oerr.Is(err, oerr.NoSuchVersion) {
 			t.Errorf("a missing key: %v", err)
 		}
-		command(&metadata.Command{Op: metadata.OpConfigure, Setting: metadata.EnableLock}) // through a node with a newer view
+		command(&metadata.Command{Op: metadata.OpConfigure, Setting: metadata.EnableLock})
 		h.Put("key", []byte("newer"))
 		expectNull("under a newer version")
 		command(&metadata.Command{Op: metadata.OpDelete, Key: "key"})
@@ -69,7 +67,7 @@ func TestDeletingAVersionRemovesThatVersionOnly(t *testing.T) {
 }
 
 func TestWithoutVersioningOnlyTheNullVersionNamesAnObject(t *testing.T) {
-	h := blobtest.New(t, blobtest.TwoPlusTwo, 0).AtLevel(format.Versioning - 1)
+	h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
 	body := []byte("body")
 	h.Put("key", body)
 	other := metadata.Version{ID: ident.New(), Seq: 7, Versioned: true}
@@ -77,9 +75,4 @@ func TestWithoutVersioningOnlyTheNullVersionNamesAnObject(t *testing.T) {
 	h.Expect("key", body)
 	h.Must(deleteVersion(h, metadata.VersionID{Null: true}))
 	h.ExpectNoKey("key")
-
-	h.Put("key", body)
-	h.Source.FailSync(errNoLeader) // the cluster may have versioning by now
-	h.ExpectError(oerr.Unavailable, deleteVersion(h, metadata.VersionID{Null: true}))
-	h.Expect("key", body)
 }

@@ -11,7 +11,6 @@ import (
 	"objstore/blob/blobtest"
 	"objstore/erasure"
 	"objstore/internal/base/fair"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"
@@ -22,7 +21,7 @@ func everyChange(*metadata.Change) bool { return true }
 // withWatches runs a test in simulated time, with the smallest change log.
 func withWatches(t *testing.T, test func(h *blobtest.Harness)) {
 	synctest.Test(t, func(t *testing.T) {
-		test(blobtest.New(t, erasure.Profile{K: 2, M: 1}, 0, func(c *object.Config) { c.ChangeLogBytes = metadata.MinLogLimit }).AtLevel(format.ChangeLog))
+		test(blobtest.New(t, erasure.Profile{K: 2, M: 1}, 0, func(c *object.Config) { c.ChangeLogBytes = metadata.MinLogLimit }))
 	})
 }
 

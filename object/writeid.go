@@ -5,21 +5,9 @@ import (
 	"context"
 	"strings"
 
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )
-
-// HasWriteIDs reports whether this node knows that the cluster's format level allows write IDs. It
-// never waits. A request with an ID also succeeds on a node that has yet to learn of that level.
-func (e *Engine) HasWriteIDs() bool { return e.d.Cluster.View().Format >= format.WriteIDs }
-
-func (e *Engine) checkWriteID(ctx context.Context, id metadata.WriteID) error {
-	if id.IsZero() {
-		return nil
-	}
-	return e.requireFormat(ctx, format.WriteIDs, "a write ID")
-}
 
 // putResult returns the result of a successful put. own is the version that this attempt proposed,
 // with its checksums in plaintext.

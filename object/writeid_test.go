@@ -9,7 +9,6 @@ import (
 
 	"objstore/blob/blobtest"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
@@ -27,7 +26,7 @@ func putWithID(h *blobtest.Harness, id metadata.WriteID, body object.Body) (obje
 
 func TestOnlyTheFirstAttemptKeepsItsShards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 0).AtLevel(format.WriteIDs)
+		h := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 0)
 		id, body := newWriteID(), blobtest.RandomBody(1, 50_000)
 		first, err := putWithID(h, id, blobtest.BodyOf(body))
 		h.Must(err)
@@ -48,7 +47,7 @@ func TestOnlyTheFirstAttemptKeepsItsShards(t *testing.T) {
 }
 
 func TestOnlyTheCommitJudgesTheQuotaOfAWriteWithAnID(t *testing.T) {
-	h := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 0).AtLevel(format.WriteIDs)
+	h := blobtest.New(t, erasure.Profile{K: 2, M: 1}, 0)
 	h.Must(h.Engine.ConfigureBucket(t.Context(), blobtest.Bucket, metadata.SetQuota, metadata.BucketSettings{QuotaBytes: 1}))
 	id, errRead := newWriteID(), errors.New("the body was read")
 	if _, err := putWithID(h, id, object.Body{Reader: iotest.ErrReader(errRead), Length: object.EarlyQuotaBytes}); !errors.Is(err, errRead) {
@@ -121,14 +120,4 @@ func TestRepeatingARefusedWriteRepeatsItsRefusal(t *testing.T) {
 		req.Precondition.IfNoneMatchAny = true
 		h.ExpectError(oerr.PreconditionFailed, errorOf(h.Engine.Put(t.Context(), req)))
 	}
-}
-
-func TestAWriteIDNeedsItsFormatLevel(t *testing.T) {
-	h := blobtest.New(t, blobtest.TwoPlusTwo, 0).AtLevel(format.WriteIDs - 1)
-	remove := &object.DeleteRequest{Bucket: blobtest.Bucket, Key: "k", WriteID: newWriteID()}
-	h.ExpectError(oerr.NotImplemented, errorOf(putWithID(h, newWriteID(), blobtest.BodyOf(nil))))
-	h.ExpectError(oerr.NotImplemented, errorOf(h.Engine.DeleteVersion(t.Context(), remove)))
-	h.AtLevel(format.WriteIDs)
-	h.Must(errorOf(putWithID(h, newWriteID(), blobtest.BodyOf(nil))))
-	h.Must(errorOf(h.Engine.DeleteVersion(t.Context(), remove)))
 }

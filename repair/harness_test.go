@@ -345,5 +345,6 @@ func (l *eventLog) count(kind string) int { return strings.Count(l.text(), kind+
 
 type nopBuckets struct{}
 
-func (nopBuckets) Create(context.Context, string, string) error { return nil }
-func (nopBuckets) Delete(context.Context, string) error         { return nil }
+func (nopBuckets) Create(context.Context, string, string) error       { return nil }
+func (nopBuckets) CreateLocked(context.Context, string, string) error { return nil }
+func (nopBuckets) Delete(context.Context, string) error               { return nil }

@@ -12,11 +12,3 @@ import (
 func (s *Service) ConfirmDestination(ctx context.Context, state *metadata.ReplicationState) (*metadata.ReplicationCommand, error) {
 	return s.replicator.Verify(ctx, state)
 }
-
-// VerifyDestination is ConfirmDestination without the error.
-//
-// Deprecated: A destination that has not answered looks unchanged. Use ConfirmDestination.
-func (s *Service) VerifyDestination(ctx context.Context, state *metadata.ReplicationState) *metadata.ReplicationCommand {
-	news, _ := s.replicator.Verify(ctx, state)
-	return news
-}

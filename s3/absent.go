@@ -46,7 +46,6 @@ var (
 	abacOff          = fixedSetting{"AbacStatus", "Status", "Disabled"}
 	accelerationOff  = fixedSetting{"AccelerateConfiguration", "Status", "Suspended"}
 	loggingOff       = fixedSetting{root: "BucketLoggingStatus"}
-	notificationsOff = fixedSetting{root: "NotificationConfiguration"}
 	requesterPaysOff = fixedSetting{"RequestPaymentConfiguration", "Payer", "BucketOwner"}
 
 	// Its operations need the lifecycle actions. Nodes of format level 5 cannot parse a policy that

@@ -12,8 +12,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/iam"
-	"objstore/iam/iamtest"
-	"objstore/internal/format"
 )
 
 func TestEveryAbsentSettingCanBeReadAndDeleted(t *testing.T) {
@@ -90,13 +88,6 @@ func TestDeletedOwnershipControlsReadAsAbsent(t *testing.T) {
 	s.expect(s.root, "AccessControlListNotSupported", "PUT /bucket/key", "", "x-amz-acl", "public-read")
 	s.expect(s.root, "(200)", "PUT"+target, controls)
 	s.expect(s.root, "(200)", "GET"+target, "")
-
-	old := startTeamWith(t, Config{}, iamtest.Options{Format: format.Ownership - 1})
-	old.expect(old.root, "(200)", "PUT"+target, controls)
-	old.expect(old.root, "(200)", "PUT /bucket?cors", corsDocument("*")) // root's change needs no new field
-	if a := old.expect(old.root, "NotImplemented", "DELETE"+target, ""); !strings.Contains(a.element("Message"), "finalize") {
-		t.Errorf("the refusal does not give the fix: %s", a.body)
-	}
 }
 
 func TestCreateBucketStoresTagsForACallerWhoMayTag(t *testing.T) {
@@ -121,7 +112,7 @@ func TestCreateBucketStoresTagsForACallerWhoMayTag(t *testing.T) {
 		}
 	}
 
-	s.serve(Config{}, func(deps *Deps) { deps.Buckets = takenOver{s.store} })
+	s.serve(Config{}, func(deps *Deps) { deps.Engine = takenOver{s.store} })
 	s.fails("BucketAlreadyExists")(create(owner, "taken", "team"))
 	s.expect(s.root, "NoSuchTagSet", "GET /taken?tagging", "")
 }

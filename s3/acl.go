@@ -21,8 +21,7 @@ func (op *operation) takesACL() bool { return storeRequests.includes(op) || op.s
 // aclHeaders carry an ACL.
 var aclHeaders = patterns{"x-amz-acl", "x-amz-grant-*"}
 
-// checkACLHeaders refuses an ACL that grants more than the bucket's policy does. In a cluster without policies,
-// checkHeaders answers 501 instead.
+// checkACLHeaders refuses an ACL that grants more than the bucket's policy does.
 func (q *request) checkACLHeaders() error {
 	if !q.op.takesACL() {
 		return nil
@@ -50,7 +49,7 @@ func (q *request) checkACLHeaders() error {
 		classify(p.Name, p.Value)
 	}
 	switch {
-	case (!public && !other) || !q.hasPolicies():
+	case !public && !other:
 		return nil
 	case q.op.name == "CreateBucket":
 		return apierr.New(apierr.InvalidBucketACLWithObjectOwnership)
@@ -98,14 +97,6 @@ func (q *request) sendACL() error {
 	return q.sendXML(http.StatusOK, x)
 }
 
-// needPolicies fails unless the cluster has policies and the bucket exists.
-func (q *request) needPolicies() error {
-	if _, err := q.policyAuthority(); err != nil {
-		return err
-	}
-	return q.needBucket()
-}
-
 type aclXML struct {
 	XMLName xml.Name `xml:"AccessControlPolicy"`
 	Owner   string   `xml:"Owner>ID"`
@@ -123,7 +114,7 @@ func (a *aclXML) isFullControlOf(owner string) bool {
 // putACL accepts an ACL that changes nothing for a bucket or an object. checkACLHeaders has refused the headers
 // that grant more. A document must be the one that sendACL writes, which s3cmd puts back after each copy.
 func putACL(q *request) error {
-	if err := q.needPolicies(); err != nil {
+	if err := q.needBucket(); err != nil {
 		return err
 	}
 	var in aclXML
@@ -166,7 +157,7 @@ func getOwnershipControls(q *request) error {
 }
 
 func putOwnershipControls(q *request) error {
-	if err := q.needPolicies(); err != nil {
+	if err := q.needBucket(); err != nil {
 		return err
 	}
 	var in struct {
@@ -194,11 +185,7 @@ func deleteOwnershipControls(q *request) error {
 // setOwnershipControls records whether the bucket has ownership controls. That changes no right, but
 // Terraform waits until deleted controls read as absent.
 func (q *request) setOwnershipControls(present bool, status int) error {
-	a, err := q.policyAuthority()
-	if err != nil {
-		return err
-	}
-	if err := a.SetOwnershipControls(q.ctx(), q.bucket, present); err != nil {
+	if err := q.h.deps.Authority.SetOwnershipControls(q.ctx(), q.bucket, present); err != nil {
 		return err
 	}
 	return q.sendEmpty(status)

@@ -17,7 +17,6 @@ import (
 
 	"objstore/iam"
 	"objstore/internal/base/fair"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/object"
 	"objstore/s3/auth/authtest"
@@ -31,7 +30,7 @@ const (
 
 // gatedEngine delays the listings and batches of "slow" until its gate is closed.
 type gatedEngine struct {
-	*object.Engine
+	Engine
 	gate    chan struct{}
 	entered *atomic.Int64
 }
@@ -75,10 +74,9 @@ type crowd struct {
 func withCrowd(t *testing.T, cfg Config, test func(*testing.T, *crowd)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &crowd{t: t, signers: map[string]*authtest.Signer{}}
-		c.browserServer = newBrowserServer(t, cfg, format.Newest, func(d *Deps) {
-			c.engine = gatedEngine{d.Objects.(*object.Engine), make(chan struct{}), new(atomic.Int64)}
-			d.Objects = c.engine
-			d.Uploads = &smallParts{Engine: c.engine.Engine}
+		c.browserServer = newBrowserServer(t, cfg, func(d *Deps) {
+			c.engine = gatedEngine{&smallParts{Engine: d.Engine.(*object.Engine)}, make(chan struct{}), new(atomic.Int64)}
+			d.Engine = c.engine
 			d.RDMA = &memory{}
 		})
 		c.finish = sync.OnceFunc(func() { close(c.engine.gate) })

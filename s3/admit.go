@@ -141,7 +141,7 @@ func (q *request) checkUnusedHeader(name, value string) error {
 		return nil
 	}
 	feature := requestedFeature(unsupportedHeaders, &q.op.operation, name, value)
-	if feature == "" || aclHeaders.match(name) && q.hasPolicies() { // checkACLHeaders has accepted the ACL
+	if feature == "" {
 		return nil
 	}
 	name = printable(strings.ToLower(name)) // the value is not quoted: it may be an encryption key

@@ -19,14 +19,14 @@ func (ts *testServer) doPresigned(t *testing.T, method, target, body string) ans
 }
 
 func TestIrrelevantInputDoesNotChangeAResponse(t *testing.T) {
-	ts := start(t, Config{})
+	ts := startEngine(t)
 	ts.expectOK(t, "PUT", "/bucket/key", "data")
 	noise := []string{"x-amz-api-version", "2006-03-01", "x-amz-new", "1", "x-amz-new", "2", "x-amz-te", "append-md5", "x-amz-acl", "public-read",
 		"x-amz-storage-class", "GLACIER", "x-amz-copy-source", "bucket/absent", "x-amz-metadata-directive", "MERGE", "x-amz-request-payer", "x",
 		"x-amz-source-expected-bucket-owner", "other", "Content-MD5", md5B64(nil), "x-amz-checksum-crc32", "junk", "x-amz-sdk-checksum-algorithm", "SHA512"}
 	for _, target := range []string{"/?", "/bucket?list-type=2", "/bucket?versions", "/bucket?uploads", "/bucket/key?", "/bucket/key?acl"} {
 		plain := ts.expectOK(t, "GET", target, "")
-		noisy := ts.expectOK(t, "GET", target+"&_=1&_=2&id=7&metadata=true&x-amz-new=1&marker=%FF&versionId=null", "", noise...)
+		noisy := ts.expectOK(t, "GET", target+"&_=1&_=2&id=7&x-amz-new=1&marker=%FF&versionId=null", "", noise...)
 		for _, name := range []string{"Date", "X-Amz-Request-Id"} {
 			noisy.Header[name] = plain.Header[name]
 		}
@@ -42,16 +42,14 @@ func TestUnsupportedGuaranteesAreRefusedInHeaderAndQuery(t *testing.T) {
 	ts.expectOK(t, "PUT", "/bucket/key", "data")
 	before := ts.engine.snapshot()
 	for request, headers := range map[string][]string{
-		"PUT /bucket/key": {"x-amz-server-side-encryption=aws:kms", "x-amz-server-side-encryption-customer-key=secret", "x-amz-object-lock-legal-hold=on",
-			"x-amz-object-lock-retain-until-date=2099-01-01T00:00:00Z", "x-amz-write-offset-bytes=0", "content-range=bytes 4-6/7", "x-amz-grant-write=id",
-			"x-amz-tagging=a=b", "x-amz-checksum-future=AA",
+		"PUT /bucket/key": {"x-amz-server-side-encryption=aws:kms:dsse", "x-amz-server-side-encryption-future-key=secret", "x-amz-object-lock-event-hold=on",
+			"x-amz-write-offset-bytes=0", "content-range=bytes 4-6/7", "x-amz-checksum-future=AA",
 			"x-amz-rename-source=/bucket/a", "x-goog-if-generation-match=0", "x-oss-forbid-overwrite=true",
 			"x-amz-move-source=bucket/a", "x-goog-copy-source=bucket/a", "x-oss-copy-source=bucket/a"},
-		"POST /bucket/key?uploads":      {"x-amz-server-side-encryption=AES256", "if-none-match=*"},
-		"GET /bucket/key":               {"x-amz-server-side-encryption-customer-key=secret"},
+		"POST /bucket/key?uploads":      {"x-amz-server-side-encryption=aws:kms:dsse", "if-none-match=*"},
 		"DELETE /bucket/key":            {"x-amz-if-match-size=1", "x-amz-if-match-last-modified-time=x", "if-unmodified-since=x", "if-none-match=*"},
 		"DELETE /bucket/key?uploadId=1": {"x-amz-if-match-initiated-time=x"},
-		"PUT /second":                   {"x-amz-bucket-object-lock-enabled=TRUE", "x-amz-object-ownership=ObjectWriter", "x-amz-acl=public-read"},
+		"PUT /second":                   {"x-amz-object-lock-mode=GOVERNANCE", "x-amz-object-ownership=ObjectWriter"},
 	} {
 		method, target, _ := strings.Cut(request, " ")
 		path, query, _ := strings.Cut(target, "?")
@@ -65,7 +63,7 @@ func TestUnsupportedGuaranteesAreRefusedInHeaderAndQuery(t *testing.T) {
 			}
 		}
 	}
-	for _, name := range []string{"x-amz-copy-source-server-side-encryption-customer-key", "x-amz-copy-source-range", "x-amz-copy-source-if-size"} {
+	for _, name := range []string{"x-amz-copy-source-server-side-encryption-future-key", "x-amz-copy-source-range", "x-amz-copy-source-if-size"} {
 		ts.expectCode(t, "NotImplemented", "PUT", "/bucket/copy", "", "x-amz-copy-source", "bucket/key", name, "1")
 	}
 }

@@ -41,12 +41,7 @@ func (q *request) identify(path string) error {
 
 // servesAnonymous reports whether a bucket policy could allow the request.
 func (q *request) servesAnonymous() bool {
-	return q.bucket != "" && q.op != nil && q.op.action != "" && q.op.name != "CreateBucket" && q.hasPolicies()
-}
-
-// hasPolicies reports whether there is an Authority, and the cluster's format level has users and policies.
-func (q *request) hasPolicies() bool {
-	return q.h.deps.Authority != nil && q.h.deps.Authority.Require(q.ctx(), "policies") == nil
+	return q.bucket != "" && q.op != nil && q.op.action != "" && q.op.name != "CreateBucket"
 }
 
 // anonymous reports whether the caller has shown no valid credentials.

@@ -7,8 +7,6 @@ import (
 	"net/http/httptest"
 	"testing"
 	"testing/synctest"
-
-	"objstore/internal/format"
 )
 
 // Authority.Bucket would wait in the queue of the authenticated callers.
@@ -27,7 +25,7 @@ func TestAnAnonymousRequestReadsGroupZeroOnlyToConfirmItsDenial(t *testing.T) {
 // startOnPipes starts a server without sockets, for use under synctest.
 func startOnPipes(t *testing.T, cfg Config) (*browserServer, *pipes) {
 	t.Helper()
-	s := newBrowserServer(t, cfg, format.Newest)
+	s := newBrowserServer(t, cfg)
 	return s, s.servePipes()
 }
 

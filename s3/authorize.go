@@ -51,10 +51,8 @@ func (q *request) authorizeRequest() error {
 			return err
 		}
 	}
-	if q.h.deps.Authority != nil {
-		if err := q.authorizeActions(); err != nil {
-			return err
-		}
+	if err := q.authorizeActions(); err != nil {
+		return err
 	}
 	if err := q.authorizeStatedTime(); err != nil {
 		return err
@@ -203,21 +201,9 @@ func (q *request) mayBypass(p permission) (bool, error) {
 	return q.may(p.with("s3:BypassGovernanceRetention"))
 }
 
-// bypassesGovernance reports whether an authorized request for one object asked to bypass governance retention and may.
-func (q *request) bypassesGovernance() bool {
-	if q.h.deps.Authority == nil {
-		bypass, _ := q.mayBypass(permission{})
-		return bypass
-	}
-	return q.access.bypass
-}
-
 // authorizeOpened checks a version that a handler opened, or that a copy reads. If the decision depended on other tags,
 // it decides again.
 func (q *request) authorizeOpened(_ string, v *metadata.Version) error {
-	if q.h.deps.Authority == nil {
-		return nil
-	}
 	tags := &q.access.tags
 	stale := tags.used && !slices.Equal(tags.pairs, v.Tags)
 	tags.known = true
@@ -270,7 +256,7 @@ func (q *request) authorizeService(action string) error {
 
 // hideMissingKey turns a handler's 404 for an object into 403, unless the caller could list the key.
 func (q *request) hideMissingKey(err error) error {
-	if err == nil || q.h.deps.Authority == nil || q.op.level != onObject {
+	if err == nil || q.op.level != onObject {
 		return err
 	}
 	return q.hideMissing(q.access.subject.target, err)
@@ -330,9 +316,6 @@ func (p permission) with(action string) permission {
 
 // decide asks the Authority.
 func (q *request) decide(p *permission) error {
-	if q.h.deps.Authority == nil {
-		return nil
-	}
 	if q.access.authorized && q.ctx().Err() != nil { // a handler may have thousands more to ask
 		return q.ctx().Err()
 	}
@@ -392,7 +375,7 @@ func (q *request) require(p permission) error {
 	}
 	if q.access.rule != nil {
 		read := &iam.Request{Action: p.action, Bucket: p.bucket, Key: p.key}
-		return explainRule(q.h.deps.Authority.ExplainRule(q.access.rule, q.grant.Identity, read, err))
+		return explainRule(q.access.rule.Explain(q.grant.Identity, read, err))
 	}
 	return apierr.Errorf(apierr.AccessDenied, "Access Denied: user %s is not allowed to perform %s on %s.", q.grant.Identity.Name, p.action, p.arn())
 }

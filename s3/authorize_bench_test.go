@@ -3,11 +3,9 @@ package s3
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -16,8 +14,8 @@ import (
 	"objstore/iam/policy"
 )
 
-// BenchmarkAuthorizationOverhead compares the CPU time of a 4 KiB GET with and without an Authority. The user has an
-// identity policy of five statements, and the bucket a policy of four. Both servers share the real engine with its
+// BenchmarkAuthorizationOverhead compares the CPU time of a 4 KiB GET by root and by a user. Root meets no policy. The user has an
+// identity policy of five statements, and the bucket a policy of four. Both servers run the real engine with its
 // metadata in memory, and a minimal client over loopback is part of the time. A real node also pays for Raft and its
 // drives, so its ratio is lower. One iteration is a pair of rounds; run it with -benchtime 200x.
 func BenchmarkAuthorizationOverhead(b *testing.B) {
@@ -36,14 +34,10 @@ func BenchmarkAuthorizationOverhead(b *testing.B) {
 	target := "/bucket/home/" + who.Name + "/2040/samples/000123.bin"
 	s.expect(who, "(200)", "PUT "+target, strings.Repeat("x", 4096))
 
-	deps := s.deps()
-	deps.Credentials = func(context.Context, string) (string, bool, error) { return string(who.Secret), true, nil }
-	handler, err := New(Config{}, deps)
-	s.check(handler, err)
-	plain := &teamServer{t: b, testServer: &testServer{Server: httptest.NewServer(handler)}}
-	defer plain.Close()
+	plain := startTeam(b)
+	plain.expect(plain.root, "(200)", "PUT "+target, strings.Repeat("x", 4096))
 
-	without, with := getRound(b, plain, who, target), getRound(b, s, who, target)
+	without, with := getRound(b, plain, plain.root, target), getRound(b, s, who, target)
 	var ratios []float64
 	var base float64
 	for b.Loop() {

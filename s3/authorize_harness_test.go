@@ -56,7 +56,6 @@ type teamEngine struct {
 func (e teamEngine) publish(_ *cluster.Bucket, err error) error {
 	current := e.deps.Source.View()
 	e.source.Edit(func(v *cluster.View) {
-		v.Format = current.Format
 		v.Buckets = current.Buckets
 		v.ByID = current.ByID
 	})
@@ -83,6 +82,7 @@ func (s teamSpans) SpanCommand(ctx context.Context, g ident.Group, cmd *metadata
 
 // recordingRDMA declines every transfer and connection, and keeps the caller's networks of each.
 type recordingRDMA struct {
+	noDevice
 	mu    sync.Mutex
 	asked []*rdma.Networks
 }
@@ -131,7 +131,6 @@ func startTeamWith(t testing.TB, cfg Config, options iamtest.Options) *teamServe
 // serve sends later requests to a new handler for the same cluster.
 func (s *teamServer) serve(cfg Config, edit func(*Deps)) {
 	deps := s.deps()
-	deps.Authority = s.cluster.Authority
 	edit(&deps)
 	handler, err := New(cfg, deps)
 	s.check(handler, err)
@@ -140,12 +139,14 @@ func (s *teamServer) serve(cfg Config, edit func(*Deps)) {
 }
 
 func (s *teamServer) deps() Deps {
-	return Deps{Buckets: s.store, Objects: s.store, Uploads: s.store, Parts: s.store, Health: &fakeHealth{}, RDMA: s.nic,
-		Audit: func(e audit.Event) {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.events = append(s.events, e)
-		}}
+	deps := requiredDeps(s.store, s.cluster.Authority)
+	deps.RDMA = s.nic
+	deps.Audit = func(e audit.Event) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.events = append(s.events, e)
+	}
+	return deps
 }
 
 // takeEvents returns the audit events since its last call. A short response is sent only after its event is recorded.

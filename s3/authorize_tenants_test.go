@@ -28,7 +28,7 @@ func TestAnAuthorizedUploadDoesNotReachANewBucketOfTheSameName(t *testing.T) {
 	first, second := s.cluster.AddUser("first", own), s.cluster.AddUser("second", own)
 	s.expect(first, "(200)", "PUT /shared", "")
 	deps := s.deps()
-	deps.Authority, deps.Objects = s.cluster.Authority, lateEngine{s.store.Engine, func() {
+	deps.Authority, deps.Engine = s.cluster.Authority, lateEngine{s.store.Engine, func() {
 		s.expect(first, "(204)", "DELETE /shared", "")
 		s.expect(second, "(200)", "PUT /shared", "")
 	}}

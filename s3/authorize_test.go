@@ -321,27 +321,6 @@ func TestAnUnknownDecisionIsNeitherAllowedNorDenied(t *testing.T) {
 	s.expect(nobody, "ServiceUnavailable", "GET /absent/key", "")
 }
 
-func TestFormatLevelOneAnswersAsBefore(t *testing.T) {
-	s := startTeamWith(t, Config{}, iamtest.Options{Format: 1})
-	syncs := s.cluster.Source.Syncs()
-	s.expect(nil, accessDenied, "GET /bucket/key", "")
-	s.expect(nil, accessDenied, "GET /absent/key", "")
-	if s.cluster.Source.Syncs() != syncs {
-		t.Error("an anonymous request read group 0")
-	}
-	for _, line := range []string{"GET /bucket?policy", "PUT /bucket?policy", "DELETE /bucket?policy", "GET /bucket?policyStatus", "GET /bucket?publicAccessBlock",
-		"PUT /bucket?publicAccessBlock", "DELETE /bucket?publicAccessBlock", "PUT /bucket?acl", "PUT /bucket/key?acl", "GET /bucket?ownershipControls"} {
-		if a := s.expect(s.root, "NotImplemented", line, ""); !strings.Contains(a.element("Message"), "format") {
-			t.Errorf("%s does not name the fix: %s", line, a.body)
-		}
-	}
-	s.expect(s.root, "NotImplemented", "PUT /bucket/key", "", "x-amz-acl", "public-read")
-	s.expect(s.root, "(200)", "PUT /bucket", "", "x-amz-expected-bucket-owner", iam.RootID)
-	if a := s.expect(s.root, "(200)", "GET /bucket/key?acl", ""); a.element("Owner") != "<ID>"+iam.RootID+"</ID><DisplayName>objstore</DisplayName>" {
-		t.Errorf("%s", a.body)
-	}
-}
-
 func TestALockThatStopsDeleteObjectsIsAudited(t *testing.T) {
 	s := startTeam(t)
 	root := s.sdk(s.root)

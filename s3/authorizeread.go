@@ -97,7 +97,7 @@ func (b *batch) authorizeByCurrent() error {
 	if len(indexes) == 0 {
 		return nil
 	}
-	found, err := b.engine.OpenBatch(b.q.ctx(), b.q.bucket, entries, false)
+	found, err := b.q.h.deps.Engine.OpenBatch(b.q.ctx(), b.q.bucket, entries, false)
 	if err != nil {
 		return err
 	}

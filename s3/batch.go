@@ -17,19 +17,6 @@ import (
 
 const opBatchGet = "BatchGetObjects"
 
-// BatchOpener is an optional extension of Objects. Without it, a batched GET answers 501.
-type BatchOpener interface {
-	OpenBatch(ctx context.Context, bucket string, entries []object.BatchEntry, withBody bool) (*object.Batch, error)
-}
-
-var _ BatchOpener = (*object.Engine)(nil)
-
-// BatchObserver is an optional extension of Metrics. It must not block.
-type BatchObserver interface {
-	// ObserveBatchEntries counts n entries of an answered batched GET that have this status.
-	ObserveBatchEntries(status, n int)
-}
-
 // batch is one batched GET (docs/formats/batch-get.md). A small GET spends most of its time on the
 // signature, the metadata query and system calls, so a batch shares them among its entries.
 //
@@ -38,7 +25,6 @@ type BatchObserver interface {
 type batch struct {
 	*batchget.Request
 	q       *request
-	engine  BatchOpener
 	items   []batchItem       // one for each entry
 	results []batchget.Result // one for each entry
 
@@ -58,11 +44,7 @@ type batchItem struct {
 }
 
 func batchGetObjects(q *request) error {
-	engine, ok := q.h.deps.Objects.(BatchOpener)
-	if !ok {
-		return q.notBuilt()
-	}
-	key, err := q.customerKey(ownKeyHeaders)
+	key, err := ownKeyHeaders.parse(q.r)
 	if err != nil {
 		return err
 	}
@@ -74,7 +56,7 @@ func batchGetObjects(q *request) error {
 		return err
 	}
 	n := len(req.Entries)
-	b := &batch{Request: req, q: q, engine: engine, items: make([]batchItem, n), results: make([]batchget.Result, n)}
+	b := &batch{Request: req, q: q, items: make([]batchItem, n), results: make([]batchget.Result, n)}
 	q.batch = b
 	allowed, err := b.authorize()
 	if err != nil {
@@ -144,7 +126,7 @@ func (b *batch) lookUp(indexes []int, withBody bool) (*object.Batch, error) {
 			entries[position].Length = *e.Length
 		}
 	}
-	opened, err := b.q.openBatch(b.engine, entries, withBody)
+	opened, err := b.q.openBatch(entries, withBody)
 	if oerr.Is(err, oerr.InvalidArgument) { // its text says which limit the batch exceeds
 		return nil, invalidBatch(err)
 	}
@@ -234,15 +216,11 @@ func (b *batch) recordFailures() error {
 }
 
 func (b *batch) countEntries() {
-	observer, ok := b.q.h.deps.Metrics.(BatchObserver)
-	if !ok {
-		return
-	}
 	counts := map[int]int{}
 	for i := range b.results {
 		counts[b.results[i].Status]++
 	}
 	for status, n := range counts {
-		observer.ObserveBatchEntries(status, n)
+		b.q.h.deps.Metrics.ObserveBatchEntries(status, n)
 	}
 }

@@ -22,7 +22,6 @@ var (
 // restart replaces the handler with one that has other settings and dependencies.
 func (s *teamServer) restart(cfg Config, change func(*Deps)) {
 	deps := s.deps()
-	deps.Authority = s.cluster.Authority
 	change(&deps)
 	handler, err := New(cfg, deps)
 	s.check(handler, err)

@@ -64,7 +64,7 @@ func (e alteredBatches) OpenBatch(ctx context.Context, bucket string, entries []
 }
 
 func (s *teamServer) alterBatches(alter func(*object.Batch)) {
-	s.restart(Config{}, func(d *Deps) { d.Objects = alteredBatches{s.store, alter} })
+	s.restart(Config{}, func(d *Deps) { d.Engine = alteredBatches{s.store, alter} })
 }
 
 func TestAnUnknownEntryIsNeitherAbsentNorDenied(t *testing.T) {
@@ -96,15 +96,9 @@ func TestABatchThatFailsMidwayNeverLooksComplete(t *testing.T) {
 	}
 }
 
-// contiguousRDMA accepts transfers, but cannot scatter them.
-type contiguousRDMA struct{ io.ReadWriter }
-
-func (c contiguousRDMA) Accept(context.Context, *rdma.Transfer) (rdma.Mover, error) { return c, nil }
-func (contiguousRDMA) Close() error                                                 { return nil }
-
 func TestADeclinedBatchIsAnErrorOrTheOrdinaryAnswer(t *testing.T) {
 	s := startTeam(t)
-	for _, server := range []rdma.Server{nil, s.nic, contiguousRDMA{}} {
+	for _, server := range []rdma.Server{nil, s.nic, &memory{}} { // the last cannot scatter
 		req := batchOf("key")
 		s.restart(Config{}, func(d *Deps) { d.RDMA = server })
 		if r := s.expect(s.root, "NotImplemented", postBatch, s.encode(req), withToken...).rdma(); r.reply != "501" {

@@ -62,7 +62,7 @@ func (q *request) holdRefusals(entries, refused int) error {
 
 // openBatch looks entries up, and holds no slot meanwhile. The engine admits lookups itself, and the
 // batches ahead may be waiting for their clients. An RDMA client is declined in time.
-func (q *request) openBatch(engine BatchOpener, entries []object.BatchEntry, withBody bool) (*object.Batch, error) {
+func (q *request) openBatch(entries []object.BatchEntry, withBody bool) (*object.Batch, error) {
 	ctx := q.ctx()
 	if q.hasRDMAToken() && !q.rdma.declined {
 		var cancel context.CancelFunc
@@ -70,7 +70,7 @@ func (q *request) openBatch(engine BatchOpener, entries []object.BatchEntry, wit
 		defer cancel()
 	}
 	q.w.slot.pause()
-	opened, err := engine.OpenBatch(ctx, q.bucket, entries, withBody)
+	opened, err := q.h.deps.Engine.OpenBatch(ctx, q.bucket, entries, withBody)
 	if err == nil {
 		q.w.slot.resume()
 	}

@@ -60,11 +60,7 @@ func (b *batch) limit() int64 {
 func (b *batch) writeRDMA() error {
 	q, mover := b.q, b.q.rdma.verdict.Mover
 	if b.total > 0 {
-		scatterer, ok := mover.(shard.Scatterer)
-		if !ok {
-			return &rdma.Refusal{Reason: rdma.ReasonOperation}
-		}
-		if err := scatterer.Scatter(b.destinations()); err != nil {
+		if err := mover.Scatter(b.destinations()); err != nil {
 			return err
 		}
 		err := q.writeInTime(func(ctx context.Context) error { return b.opened.WriteRanges(ctx, mover, b.ranges) })

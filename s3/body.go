@@ -43,8 +43,8 @@ type bodyReader struct {
 	cut   atomic.Bool // Interrupt was called
 	pause *time.Timer // pauses the request after bodyGrace
 
-	upload   bool         // the body is object data
-	observer DataObserver // nil unless it is
+	upload   bool    // the body is object data
+	observer Metrics // nil unless it is
 }
 
 // Interrupt makes a Read fail that is blocked in another goroutine, and all later ones.
@@ -166,9 +166,6 @@ func (q *request) openBody(limit int64, over apierr.Code, etag bool) (*payload, 
 	var fast bool
 	if etag {
 		if fast, err = q.fastETag(); err != nil {
-			return nil, err
-		}
-		if err := q.requireStorable(p.algorithm); err != nil {
 			return nil, err
 		}
 	}

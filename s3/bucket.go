@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"objstore/internal/oerr"
+	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/apierr"
 )
@@ -18,7 +19,7 @@ func listBuckets(q *request) error {
 	if err := q.holdBucketList(); err != nil {
 		return err
 	}
-	all, err := q.h.deps.Buckets.ListBuckets(q.ctx())
+	all, err := q.h.deps.Engine.ListBuckets(q.ctx())
 	if err != nil {
 		return err
 	}
@@ -134,12 +135,9 @@ func (q *request) addBucket() error {
 		if lock := q.r.Header.Get(lockEnabledHeader); lock != "" && !strings.EqualFold(lock, "false") {
 			return invalidHeader(lockEnabledHeader, "true or false")
 		}
-		return q.h.deps.Buckets.CreateBucket(q.ctx(), q.bucket, q.callerID())
+		return q.h.deps.Engine.CreateBucket(q.ctx(), q.bucket, q.callerID())
 	}
-	if err := q.requireForHeaders("object lock", lockEnabledHeader); err != nil {
-		return err
-	}
-	return q.h.deps.Buckets.(BucketSettings).CreateLockedBucket(q.ctx(), q.bucket, q.callerID())
+	return q.h.deps.Engine.CreateLockedBucket(q.ctx(), q.bucket, q.callerID())
 }
 
 // createAgain returns the result of creating a bucket that exists. S3 lets the owner do that in us-east-1 only.
@@ -176,12 +174,22 @@ func headBucket(q *request) error {
 
 // needBucket fails unless the bucket is there.
 func (q *request) needBucket() error {
-	_, err := q.h.deps.Buckets.HeadBucket(q.ctx(), q.bucket)
+	_, err := q.h.deps.Engine.HeadBucket(q.ctx(), q.bucket)
 	return err
 }
 
+// bucketStatus returns the settings and usage of the request's bucket.
+func (q *request) bucketStatus() (metadata.BucketStatus, error) {
+	return q.readStatus(q.ctx(), q.bucket)
+}
+
+// configureBucket changes one setting of the request's bucket.
+func (q *request) configureBucket(setting metadata.Setting, value metadata.BucketSettings) error {
+	return q.h.deps.Engine.ConfigureBucket(q.ctx(), q.bucket, setting, value)
+}
+
 func deleteBucket(q *request) error {
-	if err := q.h.deps.Buckets.DeleteBucket(q.ctx(), q.bucket); err != nil {
+	if err := q.h.deps.Engine.DeleteBucket(q.ctx(), q.bucket); err != nil {
 		return err
 	}
 	return q.sendEmpty(http.StatusNoContent)

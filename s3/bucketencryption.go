@@ -76,9 +76,6 @@ func (in *encryptionDefaultXML) config() (c metadata.DefaultEncryption, err erro
 }
 
 func putBucketEncryption(q *request) error {
-	if q.h.encrypter == nil {
-		return q.notBuilt()
-	}
 	var in encryptionConfigXML
 	if err := q.readRequiredXML(MaxConfigXML, false, &in); err != nil {
 		return err
@@ -90,17 +87,14 @@ func putBucketEncryption(q *request) error {
 	if err := q.authorizeKey(config.KeyName); err != nil {
 		return err
 	}
-	if err := q.h.encrypter.SetDefaultEncryption(q.ctx(), q.bucket, config); err != nil {
+	if err := q.h.deps.Engine.SetDefaultEncryption(q.ctx(), q.bucket, config); err != nil {
 		return err
 	}
 	return q.sendEmpty(http.StatusOK)
 }
 
 func getBucketEncryption(q *request) error {
-	if q.h.encrypter == nil {
-		return getAbsent(apierr.EncryptionConfigurationNotFound)(q)
-	}
-	config, err := q.h.encrypter.DefaultEncryption(q.ctx(), q.bucket)
+	config, err := q.h.deps.Engine.DefaultEncryption(q.ctx(), q.bucket)
 	if err != nil {
 		return err
 	}
@@ -130,10 +124,7 @@ func (x *xmlBuf) encryptionConfig(config metadata.DefaultEncryption) {
 }
 
 func deleteBucketEncryption(q *request) error {
-	if q.h.encrypter == nil {
-		return deleteAbsent(q)
-	}
-	if err := q.h.encrypter.SetDefaultEncryption(q.ctx(), q.bucket, metadata.DefaultEncryption{}); err != nil {
+	if err := q.h.deps.Engine.SetDefaultEncryption(q.ctx(), q.bucket, metadata.DefaultEncryption{}); err != nil {
 		return err
 	}
 	return q.sendEmpty(http.StatusNoContent)

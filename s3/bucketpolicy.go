@@ -11,26 +11,9 @@ import (
 	"objstore/s3/apierr"
 )
 
-// policyAuthority returns the Authority, or NotImplemented with the fix if the cluster has no policies.
-func (q *request) policyAuthority() (*iam.Authority, error) {
-	a, err := q.authority()
-	if err != nil {
-		return nil, err
-	}
-	err = a.Require(q.ctx(), q.op.name)
-	if oerr.Is(err, oerr.NotImplemented) {
-		return nil, &apierr.Error{Code: apierr.NotImplemented, Detail: oerr.Message(err), Err: err}
-	}
-	return a, err
-}
-
 // currentAccess returns the bucket's access settings, including every change made before the request.
 func (q *request) currentAccess() (*iam.BucketAccess, error) {
-	a, err := q.policyAuthority()
-	if err != nil {
-		return nil, err
-	}
-	return a.Bucket(q.ctx(), q.bucket)
+	return q.h.deps.Authority.Bucket(q.ctx(), q.bucket)
 }
 
 func getBucketPolicy(q *request) error {
@@ -61,15 +44,11 @@ func getBucketPolicyStatus(q *request) error {
 }
 
 func putBucketPolicy(q *request) error {
-	a, err := q.policyAuthority()
-	if err != nil {
-		return err
-	}
 	document, err := q.readPolicy()
 	if err != nil {
 		return err
 	}
-	switch err := a.SetBucketPolicy(iam.OnBehalfOf(q.ctx(), q.grant.Identity), q.bucket, document); {
+	switch err := q.h.deps.Authority.SetBucketPolicy(iam.OnBehalfOf(q.ctx(), q.grant.Identity), q.bucket, document); {
 	case err == nil:
 		return q.sendEmpty(http.StatusNoContent)
 	case oerr.Is(err, oerr.InvalidArgument):
@@ -106,11 +85,7 @@ func (q *request) readPolicy() (string, error) {
 }
 
 func deleteBucketPolicy(q *request) error {
-	a, err := q.policyAuthority()
-	if err != nil {
-		return err
-	}
-	if err := a.SetBucketPolicy(q.ctx(), q.bucket, ""); err != nil {
+	if err := q.h.deps.Authority.SetBucketPolicy(q.ctx(), q.bucket, ""); err != nil {
 		return err
 	}
 	return q.sendEmpty(http.StatusNoContent)
@@ -146,10 +121,6 @@ type publicAccessBlockXML struct {
 }
 
 func putPublicAccessBlock(q *request) error {
-	a, err := q.policyAuthority()
-	if err != nil {
-		return err
-	}
 	var in publicAccessBlockXML
 	switch present, err := q.readXML(MaxConfigXML, false, &in); {
 	case err != nil:
@@ -159,7 +130,7 @@ func putPublicAccessBlock(q *request) error {
 	case len(in.Other) > 0: // a misspelled setting would leave the bucket open
 		return apierr.Errorf(apierr.MalformedXML, "PublicAccessBlockConfiguration has no element %s.", printable(in.Other[0].XMLName.Local))
 	}
-	err = a.SetPublicAccessBlock(q.ctx(), q.bucket, &iam.PublicAccessBlock{BlockPublicACLs: bool(in.BlockPublicACLs),
+	err := q.h.deps.Authority.SetPublicAccessBlock(q.ctx(), q.bucket, &iam.PublicAccessBlock{BlockPublicACLs: bool(in.BlockPublicACLs),
 		IgnorePublicACLs: bool(in.IgnorePublicACLs), BlockPublicPolicy: bool(in.BlockPublicPolicy), RestrictPublicBuckets: bool(in.RestrictPublicBuckets)})
 	if err != nil {
 		return err
@@ -168,11 +139,7 @@ func putPublicAccessBlock(q *request) error {
 }
 
 func deletePublicAccessBlock(q *request) error {
-	a, err := q.policyAuthority()
-	if err != nil {
-		return err
-	}
-	if err := a.SetPublicAccessBlock(q.ctx(), q.bucket, nil); err != nil {
+	if err := q.h.deps.Authority.SetPublicAccessBlock(q.ctx(), q.bucket, nil); err != nil {
 		return err
 	}
 	return q.sendEmpty(http.StatusNoContent)

@@ -22,9 +22,6 @@ func (q *request) newBucketTags() ([]metadata.Pair, error) {
 	if err != nil || len(tags) == 0 {
 		return nil, err
 	}
-	if err := q.requireFeature("tagging"); err != nil {
-		return nil, err
-	}
 	return tags, q.require(q.ownPermission("s3:PutBucketTagging"))
 }
 

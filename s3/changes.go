@@ -74,7 +74,7 @@ func (l *changeLimits) admit(ctx context.Context, caller string) (done func(), e
 // admitChange admits a request that changes a bucket. It comes before authorization, so that the
 // rights are those after the wait, and a refusal is no audit event. Root never waits.
 func (q *request) admitChange() (done func(), err error) {
-	if who := q.grant.Identity; q.h.deps.Authority == nil || (who != nil && who.Root && !who.Temporary) {
+	if who := q.grant.Identity; who != nil && who.Root && !who.Temporary {
 		return func() {}, nil
 	}
 	q.w.slot.pause() // the changes ahead may be waiting for their clients

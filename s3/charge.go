@@ -83,9 +83,6 @@ func (q *request) clientHost() string {
 
 // bucketID returns zero unless the request's bucket is known to exist.
 func (q *request) bucketID() ident.ID {
-	if q.h.deps.Authority == nil {
-		return ident.ID{}
-	}
 	return q.h.deps.Authority.CachedBucketID(q.bucket)
 }
 

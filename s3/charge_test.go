@@ -45,7 +45,7 @@ func startMetered(t *testing.T) *meteredTeam {
 func (s *meteredTeam) reset() {
 	s.recorder = top.NewRecorder()
 	deps := s.deps()
-	deps.Authority, deps.Top = s.cluster.Authority, s.recorder
+	deps.Top = s.recorder
 	var ahead time.Duration
 	deps.ObserveStart = func() { ahead += s.stepped }
 	deps.Now = func() time.Time { return time.Now().Add(ahead) }
@@ -147,11 +147,11 @@ func TestRDMABytesAreCharged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		recorder := top.NewRecorder()
 		ts, lines := startLogging(t, func(d *Deps) { d.RDMA, d.Top = &memory{b: make([]byte, 1000)}, recorder })
-		before := usageIn(recorder, top.Users)[testKey]
+		before := usageIn(recorder, top.Users)[iam.RootName]
 		ts.do(t, "GET", "/bucket/k", nil, "Range", "bytes=0-999", withToken[0], withToken[1])
 		lines.expect(t, "transport=rdma", "status=206")
 		before.Add(top.Usage{Requests: 1, Sent: 1000, RDMA: 1000})
-		if got := usageIn(recorder, top.Users)[testKey]; got != before {
+		if got := usageIn(recorder, top.Users)[iam.RootName]; got != before {
 			t.Errorf("got %+v, want %+v", got, before)
 		}
 	})

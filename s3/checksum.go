@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"context"
 	"crypto/md5"
 	"crypto/sha1"
 	"crypto/sha256"
@@ -18,7 +17,6 @@ import (
 
 	"objstore/internal/base/hash/crcmath"
 	"objstore/metadata"
-	"objstore/object"
 	"objstore/s3/apierr"
 )
 
@@ -60,22 +58,6 @@ func unknownAlgorithm() error {
 	names := strings.ToUpper(strings.ReplaceAll(strings.Join(checksumHeaders(), ", "), "x-amz-checksum-", ""))
 	return apierr.Errorf(apierr.InvalidRequest,
 		"Checksum algorithm provided is unsupported. Please try again with any of the valid types: [%s]", names)
-}
-
-// checksumRequirer is an optional extension of Objects.
-type checksumRequirer interface {
-	RequireChecksum(ctx context.Context, algorithm uint8) error
-}
-
-var _ checksumRequirer = (*object.Engine)(nil)
-
-// requireStorable refuses an algorithm that the cluster's format level cannot store. a may be nil.
-// Verifying and dropping the value would leave the client believing that it can check the object later.
-func (q *request) requireStorable(a *algorithm) error {
-	if engine, ok := q.h.deps.Objects.(checksumRequirer); ok && a != nil {
-		return engine.RequireChecksum(q.ctx(), a.id)
-	}
-	return nil
 }
 
 // algorithmByID returns nil for 0 and for what is not known.

@@ -14,8 +14,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/minio/minio-go/v7"
 
-	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"
@@ -191,51 +189,20 @@ func TestLaterChecksumsVerifyAnRDMAUpload(t *testing.T) {
 	}
 }
 
-func TestStoringALaterChecksumNeedsItsFormatLevel(t *testing.T) {
+func TestEveryWriteTakesTheLaterChecksums(t *testing.T) {
 	s := startTeam(t)
 	s.setBucketPolicy(allowing("s3:PutObject", "bucket/form", toEveryone))
 	upload := s.beginUpload(s.root)
-	for _, level := range []uint32{format.MoreChecksums - 1, format.MoreChecksums} {
-		s.store.source.Edit(func(v *cluster.View) { v.Format = level })
-		refused := level < format.MoreChecksums
-		answers := func(success string) string {
-			if refused {
-				return "NotImplemented"
-			}
-			return success
-		}
-		before := s.router.Commands.Load()
-		for name := range laterChecksums {
-			sum := []string{"x-amz-checksum-" + strings.ToLower(name), checksumOf(name, "data")}
-			for _, a := range []answer{
-				s.expect(s.root, answers("(200)"), "PUT /bucket/new", "data", sum...),
-				s.expect(s.root, answers("(200)"), "PUT "+upload+"&partNumber=1", "data", sum...),
-				s.expect(s.root, answers("(200)"), "POST /bucket/new?uploads", "", "x-amz-checksum-algorithm", name),
-				s.expect(s.root, answers("(200)"), "PUT /bucket/new", "", "x-amz-copy-source", "bucket/key", "x-amz-checksum-algorithm", name),
-				s.postForm(answers("(204)"), "data", sum...),
-			} {
-				if refused && !strings.Contains(a.element("Message"), "upgrade finalize") {
-					t.Errorf("the refusal does not name the fix: %s", a.body)
-				}
-			}
-			// Nothing of a batch is stored.
-			s.expect(s.root, "(200)", postBatch, s.encode(batchOf("key")), sum[0], checksumOf(name, s.encode(batchOf("key"))))
-		}
-		// The refusal comes before the body, which here would be a bad one.
-		s.expect(s.root, answers("BadDigest"), "PUT /bucket/new", "data", "x-amz-checksum-md5", checksumOf("MD5", "other"))
-		for _, size := range []int{4, 2 * metadata.MaxInline} { // the engine does not rely on its callers
-			_, err := s.store.Put(t.Context(), &object.PutRequest{Bucket: "bucket", Key: "new", Body: object.Body{
-				Reader: strings.NewReader(string(random(size))), Length: int64(size), Seal: func() (object.Sealed, error) {
-					return object.Sealed{ETag: "e", Checksums: []metadata.Checksum{{Algorithm: metadata.MD5}}}, nil
-				}}})
-			if oerr.Is(err, oerr.NotImplemented) != refused {
-				t.Errorf("level %d, %d bytes: %v", level, size, err)
-			}
-		}
-		if n := s.router.Commands.Load() - before; refused && n > 0 {
-			t.Errorf("%d commands were proposed", n)
-		}
+	for name := range laterChecksums {
+		sum := []string{"x-amz-checksum-" + strings.ToLower(name), checksumOf(name, "data")}
+		s.expect(s.root, "(200)", "PUT /bucket/new", "data", sum...)
+		s.expect(s.root, "(200)", "PUT "+upload+"&partNumber=1", "data", sum...)
+		s.expect(s.root, "(200)", "POST /bucket/new?uploads", "", "x-amz-checksum-algorithm", name)
+		s.expect(s.root, "(200)", "PUT /bucket/new", "", "x-amz-copy-source", "bucket/key", "x-amz-checksum-algorithm", name)
+		s.postForm("(204)", "data", sum...)
+		s.expect(s.root, "(200)", postBatch, s.encode(batchOf("key")), sum[0], checksumOf(name, s.encode(batchOf("key"))))
 	}
+	s.expect(s.root, "BadDigest", "PUT /bucket/new", "data", "x-amz-checksum-md5", checksumOf("MD5", "other"))
 }
 
 //test:race-soak

@@ -10,14 +10,13 @@ import (
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
-	"objstore/internal/format"
 	"objstore/s3/auth/authtest"
 	"objstore/s3/rdma"
 )
 
 func TestOnlyCheapUploadsGetADefaultChecksum(t *testing.T) {
 	const header, mode = "X-Amz-Checksum-Crc64nvme", "X-Amz-Checksum-Mode"
-	s := startSDKServer(t, format.Oldest) // every release can store and serve it
+	s := startSDKServer(t)
 	for _, c := range []struct {
 		size int
 		etag string

@@ -16,14 +16,17 @@ import (
 )
 
 // blameMetrics says which hook has heard of each request.
-type blameMetrics chan string
+type blameMetrics struct {
+	noMetrics
+	heard chan string
+}
 
 func (m blameMetrics) ObserveRequest(_ string, status int, _ string, _, _ int64, _ time.Duration) {
-	m <- "node " + itoa(int64(status))
+	m.heard <- "node " + itoa(int64(status))
 }
 
 func (m blameMetrics) ObserveClientFault(_ string, status int, _, _ int64, _ time.Duration) {
-	m <- "client " + itoa(int64(status))
+	m.heard <- "client " + itoa(int64(status))
 }
 
 func TestMetricsHearOfAClientsFaultSeparately(t *testing.T) {
@@ -36,9 +39,9 @@ func TestMetricsHearOfAClientsFaultSeparately(t *testing.T) {
 		{&rdma.Failure{Reason: "other", Err: io.ErrClosedPipe}, "node 500"},
 		{rdma.Late(marked), "node 503"}, // which is SlowDown
 	} {
-		ts := &testServer{engine: newFake(), health: &fakeHealth{}}
+		ts := &testServer{engine: newFake(t), health: &fakeHealth{}}
 		ts.engine.readAll = true
-		metrics := make(blameMetrics, 1)
+		metrics := blameMetrics{heard: make(chan string, 1)}
 		deps := ts.deps()
 		deps.RDMA, deps.Metrics = &memory{late: c.err}, metrics
 		h, err := New(Config{}, deps)
@@ -51,10 +54,10 @@ func TestMetricsHearOfAClientsFaultSeparately(t *testing.T) {
 			t.Fatal(err)
 		}
 		ts.do(t, "PUT", "/bucket/key", []byte("x"))
-		<-metrics
+		<-metrics.heard
 		for _, method := range []string{"GET", "PUT"} {
 			ts.rdmaDo(t, method, "/bucket/key", rdma.HeaderToken, tokenOf(1))
-			if got := <-metrics; got != c.want {
+			if got := <-metrics.heard; got != c.want {
 				t.Errorf("%s with %v: %s, expected %s", method, c.err, got, c.want)
 			}
 		}
@@ -102,15 +105,15 @@ func TestLosingARaceWithAnotherRequestIsNotTheNodesFault(t *testing.T) {
 		{"PUT /shared/key", strings.Repeat("x", 64<<10), true},
 		{"DELETE /shared/key?tagging", "", false},
 	} {
-		metrics, deps := make(blameMetrics, 1), s.deps()
-		deps.Authority, deps.Metrics = s.cluster.Authority, metrics
-		deps.Objects = racingEngine{s.store.Engine, recreate, c.afterBody}
+		metrics, deps := blameMetrics{heard: make(chan string, 1)}, s.deps()
+		deps.Metrics = metrics
+		deps.Engine = racingEngine{s.store.Engine, recreate, c.afterBody}
 		h, err := New(Config{}, deps)
 		s.check(h, err)
 		r := s.build(user, c.line, c.body)
 		r.RemoteAddr = "127.0.0.1:1"
 		h.ServeHTTP(httptest.NewRecorder(), r)
-		if got := <-metrics; got != "client 503" {
+		if got := <-metrics.heard; got != "client 503" {
 			t.Errorf("%s, after the body is %t: %s", c.line, c.afterBody, got)
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/object"
-	"objstore/s3/auth"
 	"objstore/s3/rdma"
 )
 
@@ -43,7 +42,6 @@ const (
 type Config struct {
 	Region      string      // "" is us-east-1
 	Domain      string      // with it, HOST = bucket.Domain is virtual-host style; "" is path style only
-	OwnerID     string      // canonical ID of the owner of everything, without Deps.Authority; "" has a fixed one
 	HostID      string      // shown as x-amz-id-2: which node answered
 	MaxRequests int         // requests that work at once, 3/4 of them for one user; more queue. 0 is DefaultMaxRequests
 	RDMA        rdma.Config // requests that ask for RDMA
@@ -83,9 +81,6 @@ func (c *Config) fill() {
 	if c.Region == "" {
 		c.Region = DefaultRegion
 	}
-	if c.OwnerID == "" {
-		c.OwnerID = iam.RootID
-	}
 	if c.HostID == "" {
 		c.HostID = "objstore"
 	}
@@ -103,18 +98,47 @@ func (c *Config) fill() {
 // Buckets is the part of the engine that knows buckets.
 type Buckets interface {
 	CreateBucket(ctx context.Context, name, owner string) error
+	CreateLockedBucket(ctx context.Context, name, owner string) error
 	HeadBucket(ctx context.Context, name string) (object.BucketInfo, error)
 	DeleteBucket(ctx context.Context, name string) error
 	ListBuckets(ctx context.Context) ([]object.BucketInfo, error)
+	BucketCount() int
 }
 
-// Objects is the part of the engine that knows objects.
+// Settings is the part of the engine that knows a bucket's settings.
+type Settings interface {
+	BucketStatus(ctx context.Context, bucket string) (metadata.BucketStatus, error)
+	ConfigureBucket(ctx context.Context, bucket string, setting metadata.Setting, settings metadata.BucketSettings) error
+	ResolveEncryption(ctx context.Context, bucket string, asked object.Encryption) (object.Encryption, error)
+	DefaultEncryption(ctx context.Context, bucket string) (metadata.DefaultEncryption, error)
+	SetDefaultEncryption(ctx context.Context, bucket string, config metadata.DefaultEncryption) error
+}
+
+// Subscriptions is the part of the engine that tells notification targets, watchers and replicas
+// of a bucket's changes.
+type Subscriptions interface {
+	SetNotifications(ctx context.Context, bucket string, subscribers []metadata.Subscriber) error
+	ChangeLog(ctx context.Context, bucket string) (object.ChangeLog, error)
+	Watch(ctx context.Context, bucket string, match func(*metadata.Change) bool) (*object.Watch, error)
+	SetReplication(ctx context.Context, bucket string, rule *metadata.ReplicationRule, document []byte) error
+	Replication(ctx context.Context, bucket string) (*metadata.ReplicationAnswer, error)
+	BucketIdentity(ctx context.Context, bucket string) (string, error)
+}
+
+// Objects is the part of the engine that reads and writes objects. A zero version ID addresses the current version.
 type Objects interface {
 	Put(ctx context.Context, req *object.PutRequest) (object.PutResult, error)
-	Open(ctx context.Context, bucket, key string, withBody bool) (*object.Object, error)
-	Delete(ctx context.Context, bucket, key string, pre metadata.Precondition) error
 	Copy(ctx context.Context, req *object.CopyRequest) (object.CopyResult, error)
+	OpenVersion(ctx context.Context, bucket, key string, id metadata.VersionID, withBody bool, parts metadata.PartSelection) (*object.Object, error)
+	OpenBatch(ctx context.Context, bucket string, entries []object.BatchEntry, withBody bool) (*object.Batch, error)
+	DeleteVersion(ctx context.Context, req *object.DeleteRequest) (object.DeleteResult, error)
+	UpdateVersion(ctx context.Context, req *object.UpdateRequest) (metadata.VersionID, error)
+}
+
+// Listings is the part of the engine that lists objects.
+type Listings interface {
 	List(ctx context.Context, req *object.ListRequest) (object.ListResult, error)
+	ListVersions(ctx context.Context, req *object.ListVersionsRequest) (object.ListVersionsResult, error)
 }
 
 // Uploads is the part of the engine that knows multipart uploads.
@@ -130,6 +154,17 @@ type Uploads interface {
 type Parts interface {
 	PutPart(ctx context.Context, req *object.PutPartRequest) (metadata.Part, error)
 	CopyPart(ctx context.Context, req *object.CopyRequest) (object.CopyResult, error)
+}
+
+// Engine is all that a Handler needs of an *object.Engine.
+type Engine interface {
+	Buckets
+	Settings
+	Subscriptions
+	Objects
+	Listings
+	Uploads
+	Parts
 }
 
 // Unwell is why a check failed. Reason goes to the asker, who is not authenticated: it names no address, path or key.
@@ -156,23 +191,26 @@ type Health interface {
 	Live(ctx context.Context) error
 	Ready(ctx context.Context) error
 	Cluster(ctx context.Context) error
-}
-
-// ReadHealth is an optional extension of Health. It answers MinIO's cluster/read probe, which
-// otherwise equals /-/cluster.
-type ReadHealth interface {
+	// ClusterReads answers MinIO's cluster/read probe.
 	ClusterReads(ctx context.Context) error
+	// MayStop answers /-/stop, where an error is 412.
+	MayStop(ctx context.Context) error
 }
 
-// Metrics hears of each request once, after its last byte. It must not block.
+// Metrics counts requests. Its methods must not block.
 type Metrics interface {
+	// ObserveRequest hears of each request once, after its last byte.
 	ObserveRequest(op string, status int, code string, in, out int64, d time.Duration)
-}
-
-// clientFaultObserver is an extension of Metrics. It hears of a request, instead of ObserveRequest,
-// if its client can have caused its 5xx.
-type clientFaultObserver interface {
+	// ObserveClientFault hears of a request, instead of ObserveRequest, if its client can have caused its 5xx.
 	ObserveClientFault(op string, status int, in, out int64, d time.Duration)
+	// ObserveReceived and ObserveSent hear of the object data in HTTP bodies while a request runs, so
+	// that a long transfer shows as a steady rate.
+	ObserveReceived(bytes int)
+	ObserveSent(bytes int)
+	// ObserveBatchEntries counts n entries of an answered batched GET that have this status.
+	ObserveBatchEntries(status, n int)
+	// ObserveRepeatedWrite hears of each request that got the outcome of an earlier one with its write ID.
+	ObserveRepeatedWrite(op string)
 }
 
 // KeyGrants decides who may name a master key other than the default one.
@@ -181,29 +219,24 @@ type KeyGrants interface {
 	MayUseKey(ctx context.Context, who *iam.Identity, name string) error
 }
 
-// Deps is what a Handler works with. Metrics, Logger, RDMA, ObserveRDMA and Now may be nil.
+// Deps is what a Handler works with. The fields of the first group are required, and the others may be nil.
 type Deps struct {
-	Buckets     Buckets
-	Objects     Objects
-	Uploads     Uploads
-	Parts       Parts
-	Credentials auth.Lookup
+	Engine      Engine
+	Authority   *iam.Authority // identifies and authorizes callers
+	KeyGrants   KeyGrants
+	Targets     Targets
+	Replication ReplicationProber
 	Health      Health
-	Logger      *slog.Logger // the access log: one line for each request
 	Metrics     Metrics
+
+	Logger      *slog.Logger // the access log: one line for each request
 	RDMA        rdma.Server  // moves bodies over RDMA; nil declines them all
-	ObserveRDMA rdma.Observe // hears of each request that asks for RDMA; may be nil
-	// ObserveStart is called at the start of each request that Metrics will hear of. It may be nil.
+	ObserveRDMA rdma.Observe // hears of each request that asks for RDMA
+	// ObserveStart is called at the start of each request that Metrics will hear of.
 	ObserveStart func()
 	Now          func() time.Time
-	// Authority identifies and authorizes callers. If it is nil, every key in Credentials has full access.
-	Authority *iam.Authority
-	Audit     audit.Recorder // may be nil
-	KeyGrants KeyGrants      // needs Authority; if nil, only root may name a master key
-	Targets   Targets        // needs Authority; if nil, no rule can name a target
-	// Replication needs Targets. If either is nil, PutBucketReplication answers 501.
-	Replication ReplicationProber
-	// Top collects the busiest callers and the slowest requests. It may be nil.
+	Audit        audit.Recorder
+	// Top collects the busiest callers and the slowest requests.
 	Top *top.Recorder
 }
 
@@ -213,8 +246,8 @@ func (d *Deps) validate() error {
 		name string
 		set  bool
 	}{
-		{"Buckets", d.Buckets != nil}, {"Objects", d.Objects != nil}, {"Uploads", d.Uploads != nil},
-		{"Parts", d.Parts != nil}, {"Credentials", d.Credentials != nil || d.Authority != nil}, {"Health", d.Health != nil},
+		{"Engine", d.Engine != nil}, {"Authority", d.Authority != nil}, {"KeyGrants", d.KeyGrants != nil}, {"Targets", d.Targets != nil},
+		{"Replication", d.Replication != nil}, {"Health", d.Health != nil}, {"Metrics", d.Metrics != nil},
 	} {
 		if !dep.set {
 			errs = append(errs, fmt.Errorf("s3: Deps.%s is nil", dep.name))

@@ -18,6 +18,7 @@ const (
 
 // connecting is a Server that makes connections only.
 type connecting struct {
+	noDevice
 	asked  *rdma.ConnectRequest
 	refuse error
 }

@@ -24,10 +24,8 @@ func (q *request) copySource() (source target, id metadata.VersionID, err error)
 	if !ok {
 		return source, id, apierr.New(apierr.InvalidURI)
 	}
-	if id, err = parseVersionID(version); err != nil {
-		return source, id, err
-	}
-	return source, id, q.checkAddressable(id)
+	id, err = parseVersionID(version)
+	return source, id, err
 }
 
 func parseSourceName(v string) (target, error) {
@@ -63,7 +61,7 @@ func (q *request) copyRequest() (*object.CopyRequest, error) {
 			return nil, apierr.Errorf(apierr.InvalidArgument, "The copy source condition %q is not a date. Use the form %q.", printable(date), http.TimeFormat)
 		}
 	}
-	key, err := q.customerKey(sourceKeyHeaders)
+	key, err := sourceKeyHeaders.parse(q.r)
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +163,7 @@ func copyObject(q *request) error {
 		}
 		return nil
 	}
-	res, err := q.h.deps.Objects.Copy(q.writeCtxAs(metadata.ChangeCopy), req)
+	res, err := q.h.deps.Engine.Copy(q.writeCtxAs(metadata.ChangeCopy), req)
 	if err := q.finishCopy(&res.Source, err); err != nil {
 		return err
 	}
@@ -187,9 +185,6 @@ func (q *request) setCopyDigests(req *object.CopyRequest, mode metadata.Encrypti
 		if alg = algorithmByName(v); alg == nil {
 			return unknownAlgorithm()
 		}
-	}
-	if err := q.requireStorable(alg); err != nil {
-		return err
 	}
 	fast, err := q.fastETag()
 	if err != nil {
@@ -267,7 +262,7 @@ func uploadPartCopy(q *request) error {
 		return err
 	}
 	// The part gets the checksum that the upload was opened for.
-	up, err := q.h.deps.Uploads.ListParts(q.ctx(), q.bucket, q.key, id, 0, 1)
+	up, err := q.h.deps.Engine.ListParts(q.ctx(), q.bucket, q.key, id, 0, 1)
 	if err != nil {
 		return err
 	}
@@ -280,7 +275,7 @@ func uploadPartCopy(q *request) error {
 	req.Digests = func(src *metadata.Version) ([]hash.Hash, func() (object.Sealed, error)) {
 		return copyDigests(alg, q.copyMD5(fast, src.Size), "")
 	}
-	res, err := q.h.deps.Parts.CopyPart(q.ctx(), req)
+	res, err := q.h.deps.Engine.CopyPart(q.ctx(), req)
 	if err := q.finishCopy(&res.Source, err); err != nil {
 		return uploadError(err)
 	}

@@ -16,9 +16,6 @@ const maxPreflightHeaders = 128
 const corsVary = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method"
 
 func getBucketCORS(q *request) error {
-	if err := q.requireIAM("CORS"); err != nil {
-		return err
-	}
 	access, err := q.h.deps.Authority.Bucket(q.ctx(), q.bucket)
 	if err != nil {
 		return err
@@ -31,9 +28,6 @@ func getBucketCORS(q *request) error {
 }
 
 func putBucketCORS(q *request) error {
-	if err := q.requireIAM("CORS"); err != nil {
-		return err
-	}
 	var config corsConfig
 	if _, err := q.readXML(MaxConfigXML, false, &config); err != nil {
 		return err
@@ -55,9 +49,6 @@ func putBucketCORS(q *request) error {
 }
 
 func deleteBucketCORS(q *request) error {
-	if err := q.requireIAM("CORS"); err != nil {
-		return err
-	}
 	if err := q.h.deps.Authority.SetCORS(q.ctx(), q.bucket, ""); err != nil {
 		return err
 	}
@@ -66,9 +57,6 @@ func deleteBucketCORS(q *request) error {
 
 // serveCORS adds the CORS headers of the bucket's rules to the response. It answers a preflight request itself.
 func (q *request) serveCORS() (answered bool, err error) {
-	if q.h.deps.Authority == nil {
-		return false, nil
-	}
 	// Also without Origin: a browser would otherwise reuse the cached response for a script, and block it.
 	if q.bucket != "" && q.h.deps.Authority.HasCORS(q.bucket) {
 		q.w.set("Vary", corsVary)

@@ -14,11 +14,9 @@ import (
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
-	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/iam"
 	"objstore/iam/iamtest"
-	"objstore/internal/format"
 	"objstore/object/objecttest"
 	"objstore/s3/auth/authtest"
 	"objstore/shard/shardtest"
@@ -31,9 +29,9 @@ type browserServer struct {
 	handler http.Handler
 }
 
-func startBrowserServer(t *testing.T, cfg Config, level uint32) *browserServer {
+func startBrowserServer(t *testing.T, cfg Config) *browserServer {
 	t.Helper()
-	s := newBrowserServer(t, cfg, level)
+	s := newBrowserServer(t, cfg)
 	s.Server = httptest.NewServer(s.handler)
 	s.Client().CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	t.Cleanup(s.Close)
@@ -41,17 +39,16 @@ func startBrowserServer(t *testing.T, cfg Config, level uint32) *browserServer {
 }
 
 // newBrowserServer builds the handler, but does not listen.
-func newBrowserServer(t *testing.T, cfg Config, level uint32, edits ...func(*Deps)) *browserServer {
+func newBrowserServer(t *testing.T, cfg Config, edits ...func(*Deps)) *browserServer {
 	t.Helper()
 	profile := erasure.Profile{K: 2, M: 1}
 	source := objecttest.NewSource(profile, profile.N())
-	source.Edit(func(v *cluster.View) { v.Format = level })
 	engine := newEngine(t, source, objecttest.NewRouter(source), shardtest.NewCluster(profile.N()))
 	s := &browserServer{testServer: &testServer{metrics: &fakeMetrics{}},
-		iam: iamtest.New(t, iamtest.Options{Format: level})}
+		iam: iamtest.New(t, iamtest.Options{})}
 	s.iam.AddBucketWithID("bucket", iam.RootID, source.View().Buckets["bucket"].ID)
-	deps := Deps{Buckets: engine, Objects: engine, Uploads: engine, Parts: engine,
-		Authority: s.iam.Authority, Health: &fakeHealth{}, Metrics: s.metrics}
+	deps := requiredDeps(engine, s.iam.Authority)
+	deps.Metrics = s.metrics
 	for _, edit := range edits {
 		edit(&deps)
 	}
@@ -128,7 +125,7 @@ func (s *browserServer) preflight(t *testing.T, target, origin, method, headers 
 }
 
 func TestSDKStoresReadsAndDeletesCORSRules(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	client, bucket := s.sdk(s.rootKey()), aws.String("bucket")
 	s.expectCode(t, "NoSuchCORSConfiguration", "GET", "/bucket?cors", "")
 	rules := []types.CORSRule{
@@ -155,7 +152,7 @@ func TestSDKStoresReadsAndDeletesCORSRules(t *testing.T) {
 }
 
 func TestInvalidCORSRulesAreRefused(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	valid := corsAllow("*", "GET")
 	many := func(n int) string { return corsXML(strings.Split(strings.Repeat(valid+"|", n-1)+valid, "|")...) }
 	for _, c := range [][2]string{
@@ -187,7 +184,7 @@ func TestInvalidCORSRulesAreRefused(t *testing.T) {
 }
 
 func TestPreflightUsesTheFirstRuleThatAllowsEverything(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	s.expectOK(t, "PUT", "/bucket?cors", corsXML(
 		corsAllow(" https://app.example ", "PUT", "post")+"<AllowedHeader>Content-Type</AllowedHeader><AllowedHeader>x-amz-*</AllowedHeader>"+
 			"<ExposeHeader>ETag</ExposeHeader><ExposeHeader>x-amz-version-id</ExposeHeader><MaxAgeSeconds>600</MaxAgeSeconds>",
@@ -226,7 +223,7 @@ func TestPreflightUsesTheFirstRuleThatAllowsEverything(t *testing.T) {
 }
 
 func TestPreflightDoesNotRevealWhetherABucketExists(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	exists, missing := s.preflight(t, "/bucket", "null", "GET", ""), s.preflight(t, "/missing", "null", "GET", "")
 	if exists.code() != "AccessForbidden" || missing.code() != exists.code() || missing.element("Message") != exists.element("Message") {
 		t.Fatalf("%s\n%s", exists.body, missing.body)
@@ -234,7 +231,7 @@ func TestPreflightDoesNotRevealWhetherABucketExists(t *testing.T) {
 }
 
 func TestResponsesAndErrorsHaveCORSHeaders(t *testing.T) {
-	s := startBrowserServer(t, Config{Domain: "s3.test"}, format.Newest)
+	s := startBrowserServer(t, Config{Domain: "s3.test"})
 	const origin = "https://app.example"
 	s.expectOK(t, "PUT", "/bucket?cors", corsXML(corsAllow(origin, "GET")))
 	etag := s.expectOK(t, "PUT", "/bucket/key", "data").Header.Get("ETag")
@@ -288,18 +285,6 @@ func TestRequestsWithoutOriginAllocateNothingForCORS(t *testing.T) {
 		r: httptest.NewRequestWithContext(t.Context(), "GET", "/bucket/key", nil)}
 	if allocs := testing.AllocsPerRun(10000, func() { _, _ = q.serveCORS() }); allocs != 0 {
 		t.Fatalf("%v allocations", allocs)
-	}
-}
-
-func TestBrowserFeaturesNeedFormatLevel2(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Oldest)
-	for _, a := range []answer{
-		s.do(t, "GET", "/bucket?cors", nil), s.do(t, "DELETE", "/bucket?cors", nil), s.do(t, "PUT", "/bucket?cors", []byte(corsXML(corsAllow("*", "GET")))),
-		s.post(t, "/bucket", s.signForm(t, s.rootKey(), "key"), "data"), s.callSTS(t, s.rootKey(), "", "Action=AssumeRole"),
-	} {
-		if a.code() != "NotImplemented" || !strings.Contains(a.element("Message"), "upgrade finalize") {
-			t.Errorf("%s %s: %s", a.Request.Method, a.Request.URL, a.body)
-		}
 	}
 }
 

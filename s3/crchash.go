@@ -7,9 +7,9 @@ import (
 
 	"github.com/minio/crc64nvme"
 
+	"objstore/blob/write"
 	"objstore/internal/base/hash/crc32c"
 	"objstore/internal/base/hash/crcmath"
-	"objstore/object"
 )
 
 // polyNVME is the reflected polynomial of CRC64NVME.
@@ -27,13 +27,13 @@ type crcHash struct {
 	shiftBytes int64
 }
 
-var _ object.CRC = (*crcHash)(nil)
+var _ write.CRC = (*crcHash)(nil)
 
 func newCRC32() hash.Hash     { return &crcHash{size: 4, poly: crc32.IEEE} }
 func newCRC32C() hash.Hash    { return &crcHash{size: 4, poly: crc32.Castagnoli} }
 func newCRC64NVME() hash.Hash { return &crcHash{size: 8, poly: polyNVME} }
 
-// Update implements object.CRC.
+// Update implements write.CRC.
 func (h *crcHash) Update(crc uint64, p []byte) uint64 {
 	switch h.poly {
 	case crc32.IEEE:
@@ -44,7 +44,7 @@ func (h *crcHash) Update(crc uint64, p []byte) uint64 {
 	return crc64nvme.Update(crc, p)
 }
 
-// Combine implements object.CRC.
+// Combine implements write.CRC.
 func (h *crcHash) Combine(crc uint64, n int64) {
 	width := uint(8 * h.size)
 	if h.shift == 0 || n != h.shiftBytes {

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"objstore/object"
+	"objstore/blob/write"
 )
 
 func TestCRCsOfCombinedRangesEqualTheStandardLibrary(t *testing.T) {
@@ -22,7 +22,7 @@ func TestCRCsOfCombinedRangesEqualTheStandardLibrary(t *testing.T) {
 	} {
 		want.Write(data)
 		for _, n := range []int{0, 1, 4097, 1 << 20} {
-			h, middle := algorithmByName(name).create().(object.CRC), data[9:][:n]
+			h, middle := algorithmByName(name).create().(write.CRC), data[9:][:n]
 			h.Write(data[:9])
 			h.Combine(h.Update(h.Update(0, middle[:n/2]), middle[n/2:]), int64(n))
 			for rest := range slices.Chunk(data[9+n:len(data)-1], 300_000) { // equal lengths, and another

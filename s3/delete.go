@@ -26,7 +26,7 @@ func deleteObject(q *request) error {
 		return err
 	}
 	res, err := q.deleteVersion(&object.DeleteRequest{Bucket: q.bucket, Key: q.key, Version: id,
-		Precondition: metadata.Precondition{IfMatch: pre.IfMatch}, BypassGovernance: q.bypassesGovernance(),
+		Precondition: metadata.Precondition{IfMatch: pre.IfMatch}, BypassGovernance: q.access.bypass,
 		StatedTime: q.access.statedTime, WriteID: writeID})
 	q.reportWriteID(res.Repeated)
 	if err != nil {
@@ -43,15 +43,9 @@ func deleteObject(q *request) error {
 }
 
 func (q *request) deleteVersion(req *object.DeleteRequest) (object.DeleteResult, error) {
-	if versions, ok := q.h.deps.Objects.(Versions); ok {
-		res, err := versions.DeleteVersion(q.writeCtx(), req)
-		q.auditDelete(req, res, err)
-		return res, err
-	}
-	if err := q.checkAddressable(req.Version); err != nil {
-		return object.DeleteResult{}, err
-	}
-	return object.DeleteResult{}, q.h.deps.Objects.Delete(q.writeCtx(), req.Bucket, req.Key, req.Precondition)
+	res, err := q.h.deps.Engine.DeleteVersion(q.writeCtx(), req)
+	q.auditDelete(req, res, err)
+	return res, err
 }
 
 // deleteObjects deletes up to 1,000 keys, each on its own: the answer lists what was deleted and what was not.

@@ -30,7 +30,6 @@
 //	sts.go stserror.go               the STS API
 //	aclpublic.go absent.go           ACLs that the policy makes true; settings that are always off
 //	minioadmin.go listmetadata.go    MinIO's admin paths; its listings with headers and tags
-//	features.go                      the engine's optional interfaces
 //	unsupported.go                   the headers and parameters that get 501
 //	path.go                          bucket and key: the one parser for paths and copy sources
 //	rdma.go, connect.go              bodies that travel over RDMA, judged by s3/rdma; connections for that

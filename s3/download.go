@@ -7,9 +7,9 @@ import (
 	"net/http"
 	"time"
 
+	"objstore/blob/read"
 	"objstore/internal/base/fair"
 	"objstore/internal/edge/pace"
-	"objstore/object"
 	"objstore/s3/apierr"
 )
 
@@ -25,19 +25,19 @@ const minPacedBytes = 2 << 10
 type download struct {
 	w         *responseWriter
 	status    int
-	observer  DataObserver // may be nil
-	prefix    []byte       // what is left of the bytes that precede the engine's
-	length    int64        // with the prefix
-	fragments bool         // see pace.Writer.Begin
+	observer  Metrics
+	prefix    []byte // what is left of the bytes that precede the engine's
+	length    int64  // with the prefix
+	fragments bool   // see pace.Writer.Begin
 	begun     bool
 	paced     bool // if not, Offer blocks like Write
 }
 
-var _ object.PacedWriter = (*download)(nil)
+var _ read.PacedWriter = (*download)(nil)
 
 // sendDownload sends a prefix, and then the n bytes that the engine writes.
 func (q *request) sendDownload(status int, prefix []byte, n int64, engine func(io.Writer) error) (err error) {
-	d := &download{w: q.w, status: status, observer: q.h.data, prefix: prefix,
+	d := &download{w: q.w, status: status, observer: q.h.deps.Metrics, prefix: prefix,
 		length: int64(len(prefix)) + n, fragments: prefix != nil}
 	defer func() { // also after a panic, which must not keep the allowance
 		if !d.paced {
@@ -59,7 +59,7 @@ func (q *request) sendDownload(status int, prefix []byte, n int64, engine func(i
 
 func (d *download) Write(p []byte) (int, error) { return d.Offer(p, time.Time{}) }
 
-// Offer implements object.PacedWriter.
+// Offer implements read.PacedWriter.
 func (d *download) Offer(p []byte, deadline time.Time) (int, error) {
 	if !d.begun {
 		d.begun, d.w.observer = true, d.observer
@@ -98,7 +98,7 @@ func (d *download) offer(p []byte, deadline time.Time) (int, error) {
 	return n, d.w.note(err)
 }
 
-// Wait implements object.PacedWriter.
+// Wait implements read.PacedWriter.
 func (d *download) Wait(ctx context.Context) error {
 	if pipe, ok := d.w.ResponseWriter.(*localPipe); ok {
 		defer d.w.slot.resume()

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob/read"
 	"objstore/internal/base/fair"
 	"objstore/internal/edge/pace"
 	"objstore/internal/test/patience"
-	"objstore/object"
 	"objstore/s3/auth/authtest"
 )
 
@@ -46,7 +46,7 @@ func awaitOffer(t *testing.T, returned <-chan struct{}) {
 	}
 }
 
-// startPaced serves one large object, which the engine writes as object.PacedWriter describes. The
+// startPaced serves one large object, which the engine writes as read.PacedWriter describes. The
 // channel reports that the engine has had to wait for a client.
 func startPaced(t *testing.T, cfg Config) (*testServer, []byte, logLines, <-chan struct{}) {
 	ts := start(t, cfg)
@@ -61,7 +61,7 @@ func startPaced(t *testing.T, cfg Config) (*testServer, []byte, logLines, <-chan
 	waits := make(chan struct{}, 1)
 	ts.engine.set(func() {
 		ts.engine.failRead = func(w io.Writer, body []byte) error {
-			for paced := w.(object.PacedWriter); len(body) > 0; {
+			for paced := w.(read.PacedWriter); len(body) > 0; {
 				if err := paced.Wait(t.Context()); err != nil {
 					return err
 				}
@@ -114,7 +114,7 @@ func TestAPrefixPrecedesTheBodyHoweverSlowTheClient(t *testing.T) {
 		q := &request{h: &Handler{}, r: r, w: newResponseWriter(w, r, patience.Limit)}
 		q.pins.Context = r.Context()
 		err := q.sendDownload(http.StatusOK, prefix, 4, func(w io.Writer) error {
-			paced := w.(object.PacedWriter)
+			paced := w.(read.PacedWriter)
 			if err := paced.Wait(t.Context()); err != nil || q.w.status != 0 {
 				t.Errorf("before the first byte: status %d, error %v", q.w.status, err)
 			}

@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"cmp"
 	"context"
 
 	"objstore/internal/keys/sse"
@@ -11,63 +10,15 @@ import (
 	"objstore/s3/apierr"
 )
 
-// Encrypter is an optional extension of Objects, Uploads and Parts.
-//
-// An engine that predates encryption would ignore the new fields of its requests and store
-// plaintext. So a request that asks for encryption gets 501 unless all three implement this.
-type Encrypter interface {
-	ResolveEncryption(ctx context.Context, bucket string, asked object.Encryption) (object.Encryption, error)
-	DefaultEncryption(ctx context.Context, bucket string) (metadata.DefaultEncryption, error)
-	SetDefaultEncryption(ctx context.Context, bucket string, config metadata.DefaultEncryption) error
-}
-
-var _ Encrypter = (*object.Engine)(nil)
-
-// encrypter returns nil if the engine cannot encrypt.
-func (d *Deps) encrypter() Encrypter {
-	objects, _ := d.Objects.(Encrypter)
-	_, uploads := d.Uploads.(Encrypter)
-	_, parts := d.Parts.(Encrypter)
-	if !uploads || !parts {
-		return nil
-	}
-	return objects
-}
-
-func (q *request) requireEncrypter() error {
-	if q.h.encrypter == nil {
-		return apierr.Errorf(apierr.NotImplemented, "%s with server-side encryption is not implemented.", q.opName())
-	}
-	return nil
-}
-
-// customerKey returns one of the request's SSE-C keys, or nil.
-func (q *request) customerKey(headers customerHeaders) (*sse.Key, error) {
-	key, err := headers.parse(q.r)
-	if key == nil && err == nil {
-		return nil, nil
-	}
-	return key, cmp.Or(q.requireEncrypter(), err)
-}
-
-// askedEncryption returns what a write asks for. Zero is the bucket's default.
-func (q *request) askedEncryption() (object.Encryption, error) {
-	asked, err := parseEncryption(q.r)
-	if err == nil && asked.Mode == metadata.Unencrypted {
-		return asked, nil
-	}
-	return asked, cmp.Or(q.requireEncrypter(), err)
-}
-
 // newEncryption returns what the request asks for a new object, and what the object will get.
 // The engine must be given asked, so that it notices a default that changes meanwhile.
 func (q *request) newEncryption() (asked, resolved object.Encryption, err error) {
-	if asked, err = q.askedEncryption(); err != nil || q.h.encrypter == nil {
+	if asked, err = parseEncryption(q.r); err != nil {
 		return asked, asked, err
 	}
 	if asked.KeyName != "" {
 		// Every writer gets the bucket's own key without naming it, and tools repeat it when they copy.
-		usual, err := q.h.encrypter.ResolveEncryption(q.ctx(), q.bucket, object.Encryption{})
+		usual, err := q.h.deps.Engine.ResolveEncryption(q.ctx(), q.bucket, object.Encryption{})
 		if err == nil && usual.KeyName != asked.KeyName {
 			err = q.authorizeKey(asked.KeyName)
 		}
@@ -75,7 +26,7 @@ func (q *request) newEncryption() (asked, resolved object.Encryption, err error)
 			return asked, resolved, err
 		}
 	}
-	resolved, err = q.h.encrypter.ResolveEncryption(q.ctx(), q.bucket, asked)
+	resolved, err = q.h.deps.Engine.ResolveEncryption(q.ctx(), q.bucket, asked)
 	if asked.Mode == metadata.SSEC && oerr.Is(err, oerr.PermissionDenied) {
 		err = apierr.Errorf(apierr.AccessDenied,
 			"Access Denied: this bucket blocks uploads with customer keys (SSE-C). Use SSE-S3 or SSE-KMS.")
@@ -85,16 +36,11 @@ func (q *request) newEncryption() (asked, resolved object.Encryption, err error)
 
 // authorizeKey fails unless the caller may name a master key.
 func (q *request) authorizeKey(name string) error {
-	if name == "" || name == sse.DefaultKeyName || q.h.deps.Authority == nil {
+	if name == "" || name == sse.DefaultKeyName {
 		return nil
 	}
-	who := q.grant.Identity
-	if grants := q.h.deps.KeyGrants; grants != nil {
-		if err := grants.MayUseKey(q.ctx(), who, name); !oerr.Is(err, oerr.PermissionDenied) {
-			return err
-		}
-	} else if who != nil && who.Root {
-		return nil
+	if err := q.h.deps.KeyGrants.MayUseKey(q.ctx(), q.grant.Identity, name); !oerr.Is(err, oerr.PermissionDenied) {
+		return err
 	}
 	return apierr.Errorf(apierr.AccessDenied,
 		"Access Denied: you may not use the KMS key %q. Check its name, or ask an administrator to grant it.", name)
@@ -103,7 +49,7 @@ func (q *request) authorizeKey(name string) error {
 // uploadKey returns the customer key of a part or a completion, or nil. Some clients repeat the
 // headers of SSE-S3 or SSE-KMS there, which is accepted if the upload is encrypted that way.
 func (q *request) uploadKey() (*sse.Key, error) {
-	asked, err := q.askedEncryption()
+	asked, err := parseEncryption(q.r)
 	if err != nil || sseAlgorithm(asked.Mode) == "" {
 		return asked.CustomerKey, err
 	}
@@ -124,7 +70,7 @@ func (q *request) uploadEncryption() (*metadata.Encryption, error) {
 	if err != nil {
 		return nil, err
 	}
-	open, err := q.h.deps.Uploads.ListParts(q.ctx(), q.bucket, q.key, id, 0, 1)
+	open, err := q.h.deps.Engine.ListParts(q.ctx(), q.bucket, q.key, id, 0, 1)
 	found := open.Upload.Encryption
 	if oerr.Is(err, oerr.NoSuchUpload) && q.op.name == "CompleteMultipartUpload" {
 		obj, openErr := q.openVersion(q.bucket, q.key, metadata.VersionID{}, false, metadata.PartSelection{By: metadata.SelectNone})
@@ -148,10 +94,10 @@ func (q *request) uploadEncryption() (*metadata.Encryption, error) {
 func (q *request) reconsiderUpload(p permission, decision error) error {
 	actual := q.access.upload
 	for _, mode := range [...]metadata.EncryptionMode{metadata.Unencrypted, metadata.SSEKMS} {
-		if q.h.encrypter == nil || !actual.Mode.UsesKMS() || !oerr.Is(decision, oerr.PermissionDenied) {
+		if !actual.Mode.UsesKMS() || !oerr.Is(decision, oerr.PermissionDenied) {
 			break
 		}
-		resolved, err := q.h.encrypter.ResolveEncryption(q.ctx(), q.bucket, object.Encryption{Mode: mode})
+		resolved, err := q.h.deps.Engine.ResolveEncryption(q.ctx(), q.bucket, object.Encryption{Mode: mode})
 		if err != nil {
 			return err
 		}
@@ -178,7 +124,7 @@ func (q *request) unlock(obj *object.Object, body, checksums bool) error {
 	if headerValue(q.r.Header, sseHeader) != "" && obj.Encryption.Encrypted() { // releases ignored it
 		return invalidHeader(sseHeader, "omitted when reading")
 	}
-	key, err := q.customerKey(ownKeyHeaders)
+	key, err := ownKeyHeaders.parse(q.r)
 	switch mode := obj.Encryption.Mode; {
 	case err != nil:
 		return err

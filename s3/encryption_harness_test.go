@@ -51,7 +51,7 @@ func (testGrants) MayUseKey(_ context.Context, who *iam.Identity, name string) e
 
 func startEncrypting(t *testing.T) *teamServer {
 	s := startTeam(t)
-	s.serveTLS(func(d *Deps) { d.KeyGrants = testGrants{} })
+	s.serveTLS(func(*Deps) {})
 	return s
 }
 

@@ -15,9 +15,7 @@ import (
 
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"objstore/cluster"
 	"objstore/iam/policy"
-	"objstore/internal/format"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -146,7 +144,7 @@ func (e md5Refuser) PutPart(ctx context.Context, req *object.PutPartRequest) (me
 
 func TestARandomETagCostsNoMD5(t *testing.T) {
 	s := startTeam(t)
-	s.serveTLS(func(d *Deps) { d.Objects, d.Parts = md5Refuser{s.store}, md5Refuser{s.store} })
+	s.serveTLS(func(d *Deps) { d.Engine = md5Refuser{s.store} })
 	for name, code := range map[string]string{"s3": "BadDigest", "kms": "(200)", "customer": "(200)"} {
 		headers := sseModes[name].create
 		for _, target := range []string{"/bucket/new", s.beginUpload(s.root, headers...) + "&partNumber=1"} {
@@ -224,16 +222,8 @@ func TestARequestForEncryptionNeverStoresPlaintext(t *testing.T) {
 	s.kms.Fail(oerr.Errorf("test", oerr.KMSUnavailable, "sealed"))
 	refuseObjects("ServiceUnavailable", withSSES3)
 
-	s.serveTLS(func(d *Deps) { d.Parts = struct{ Parts }{d.Parts} })
-	for _, headers := range [][]string{withSSES3, withSSEC} {
-		refuseObjects("NotImplemented", headers)
-		refuseParts("NotImplemented", headers)
-	}
 	s.serve(Config{}, func(*Deps) {}) // without TLS
 	refuseObjects("InvalidArgument", withSSEC)
-	s.store.source.Edit(func(v *cluster.View) { v.Format = format.Encryption - 1 })
-	refuseObjects("NotImplemented", withSSES3)
-	s.expect(s.root, "(204)", "DELETE /bucket?encryption", "")
 	if a := s.expect(s.root, "(200)", "GET /bucket?list-type=2", ""); a.element("KeyCount") != "1" {
 		t.Errorf("something was stored: %s", a.body)
 	}
@@ -290,7 +280,7 @@ func TestNamingAKeyNeedsAGrant(t *testing.T) {
 		s.expect(user, code, "POST /bucket/new?uploads", "", withKMSKey(id)...)
 	}
 	s.expect(user, "AccessDenied", "PUT /bucket?encryption", encryptionRule(byDefault("aws:kms", "payroll")))
-	s.serve(Config{}, func(*Deps) {}) // without KeyGrants
+	s.serve(Config{}, func(d *Deps) { d.KeyGrants = s.cluster.Authority }) // which has granted nothing
 	s.expect(user, "AccessDenied", "PUT /bucket/new", "data", withKMSKey("models")...)
 }
 

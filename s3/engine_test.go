@@ -23,8 +23,9 @@ import (
 // fixedBuckets refuses to change the one bucket that objecttest provides.
 type fixedBuckets struct{}
 
-func (fixedBuckets) Create(context.Context, string, string) error { return errors.ErrUnsupported }
-func (fixedBuckets) Delete(context.Context, string) error         { return errors.ErrUnsupported }
+func (fixedBuckets) Create(context.Context, string, string) error       { return errors.ErrUnsupported }
+func (fixedBuckets) CreateLocked(context.Context, string, string) error { return errors.ErrUnsupported }
+func (fixedBuckets) Delete(context.Context, string) error               { return errors.ErrUnsupported }
 
 // startEngine serves the real object engine and metadata state machine, with shards in memory and one bucket, "bucket".
 func startEngine(t *testing.T) *testServer {
@@ -32,7 +33,7 @@ func startEngine(t *testing.T) *testServer {
 	profile := erasure.Profile{K: 2, M: 1}
 	source := objecttest.NewSource(profile, profile.N())
 	engine := newEngine(t, source, objecttest.NewRouter(source), shardtest.NewCluster(profile.N()))
-	return serveEngine(t, Deps{Buckets: engine, Objects: engine, Uploads: engine, Parts: engine})
+	return serveEngine(t, engine)
 }
 
 func newEngine(t testing.TB, source *objecttest.Source, routes metarouter.API, shards shard.Dialer) *object.Engine {
@@ -57,10 +58,9 @@ func newEngineWithKMS(t testing.TB, source *objecttest.Source, routes metarouter
 	return engine
 }
 
-func serveEngine(t *testing.T, deps Deps) *testServer {
+func serveEngine(t *testing.T, engine Engine) *testServer {
 	t.Helper()
-	deps.Credentials, deps.Health = lookup, &fakeHealth{}
-	handler, err := New(Config{}, deps)
+	handler, err := New(Config{}, rootDeps(t, engine))
 	if err != nil {
 		t.Fatal(err)
 	}

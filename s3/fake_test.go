@@ -8,22 +8,29 @@ import (
 	"sort"
 	"strings"
 	"sync"
+	"testing"
 	"time"
 
+	"objstore/iam"
+	"objstore/iam/iamtest"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"
 )
 
-// fakeEngine keeps everything in memory and follows the contract of object/api.go.
+// fakeEngine keeps everything in memory and follows the contract of object/api.go. Its buckets have
+// no settings and no versions. Tests of those use the real engine.
 type fakeEngine struct {
+	Engine // nil, so the other methods panic
+	group0 *iamtest.Cluster
+
 	mu       sync.Mutex
 	buckets  map[string]*fakeBucket
 	clock    int64
 	failRead func(w io.Writer, body []byte) error // in place of writing the body
 	failWith error                                // every call answers this
-	onOpen   func(context.Context) error          // Open calls it first
+	onOpen   func(context.Context) error          // OpenVersion calls it first
 	giveUp   time.Duration                        // a body that takes longer is interrupted; 0 is never
 	readAll  bool                                 // Put reads up to io.EOF; otherwise exactly Length bytes
 }
@@ -45,8 +52,8 @@ type fakeUpload struct {
 	part  map[int]metadata.Part
 }
 
-func newFake() *fakeEngine {
-	return &fakeEngine{buckets: map[string]*fakeBucket{}, clock: time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC).UnixMilli()}
+func newFake(t testing.TB) *fakeEngine {
+	return &fakeEngine{group0: newGroup0(t), buckets: map[string]*fakeBucket{}, clock: time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC).UnixMilli()}
 }
 
 // set changes what the engine does, between requests.
@@ -77,6 +84,7 @@ func (f *fakeEngine) CreateBucket(_ context.Context, name, _ string) error {
 	if f.buckets[name] != nil {
 		return oerr.E("fake", oerr.BucketExists, nil)
 	}
+	f.group0.AddBucket(name, iam.RootID)
 	f.buckets[name] = &fakeBucket{created: f.tick(), objects: map[string]*fakeObject{}, uploads: map[ident.ID]*fakeUpload{}}
 	return nil
 }
@@ -101,6 +109,7 @@ func (f *fakeEngine) DeleteBucket(_ context.Context, name string) error {
 	if len(b.objects) > 0 {
 		return oerr.E("fake", oerr.BucketNotEmpty, nil)
 	}
+	f.group0.RemoveBucket(name)
 	delete(f.buckets, name)
 	return nil
 }
@@ -113,6 +122,21 @@ func (f *fakeEngine) ListBuckets(context.Context) ([]object.BucketInfo, error) {
 		out = append(out, object.BucketInfo{Name: name, Created: b.created})
 	}
 	return out, f.failWith
+}
+
+func (f *fakeEngine) BucketCount() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.buckets)
+}
+
+func (f *fakeEngine) BucketStatus(ctx context.Context, name string) (metadata.BucketStatus, error) {
+	_, err := f.HeadBucket(ctx, name)
+	return metadata.BucketStatus{}, err
+}
+
+func (*fakeEngine) ResolveEncryption(_ context.Context, _ string, asked object.Encryption) (object.Encryption, error) {
+	return asked, nil
 }
 
 // readBody does what the engine does with a body.
@@ -203,7 +227,10 @@ func (f *fakeEngine) get(bucket, key string) (*fakeObject, error) {
 	return o, nil
 }
 
-func (f *fakeEngine) Open(ctx context.Context, bucket, key string, withBody bool) (*object.Object, error) {
+func (f *fakeEngine) OpenVersion(ctx context.Context, bucket, key string, id metadata.VersionID, withBody bool, _ metadata.PartSelection) (*object.Object, error) {
+	if !id.IsZero() && !id.Null {
+		return nil, oerr.E("fake", oerr.NoSuchVersion, nil)
+	}
 	f.mu.Lock()
 	onOpen := f.onOpen
 	f.mu.Unlock()
@@ -231,18 +258,17 @@ func (f *fakeEngine) Open(ctx context.Context, bucket, key string, withBody bool
 	}}, nil
 }
 
-func (f *fakeEngine) Delete(_ context.Context, bucket, key string, pre metadata.Precondition) error {
+func (f *fakeEngine) DeleteVersion(_ context.Context, r *object.DeleteRequest) (object.DeleteResult, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	b, err := f.bucket(bucket)
-	if err != nil {
-		return err
+	b, err := f.bucket(r.Bucket)
+	if err == nil {
+		err = check(r.Precondition, b.objects[r.Key])
 	}
-	if err := check(pre, b.objects[key]); err != nil {
-		return err
+	if err == nil && (r.Version.IsZero() || r.Version.Null) {
+		delete(b.objects, r.Key)
 	}
-	delete(b.objects, key)
-	return nil
+	return object.DeleteResult{}, err
 }
 
 func (f *fakeEngine) copyBody(r *object.CopyRequest) (*fakeObject, []byte, object.Sealed, error) {
@@ -330,6 +356,15 @@ func (f *fakeEngine) List(_ context.Context, r *object.ListRequest) (object.List
 	return res, nil
 }
 
+func (f *fakeEngine) ListVersions(ctx context.Context, r *object.ListVersionsRequest) (object.ListVersionsResult, error) {
+	current, err := f.List(ctx, &r.ListRequest)
+	page := object.ListVersionsResult{Prefixes: current.Prefixes, Truncated: current.Truncated, NextKey: current.Next}
+	for _, entry := range current.Entries {
+		page.Versions = append(page.Versions, metadata.VersionEntry{Entry: entry, Latest: true})
+	}
+	return page, err
+}
+
 func (f *fakeEngine) CreateUpload(_ context.Context, r *object.CreateUploadRequest) (ident.ID, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -371,11 +406,13 @@ func (f *fakeEngine) storePart(bucket, key string, id ident.ID, n int, body []by
 }
 
 func (f *fakeEngine) PutPart(_ context.Context, r *object.PutPartRequest) (metadata.Part, error) {
-	f.set(func() {
-		if u, err := f.upload(r.Bucket, r.Key, r.UploadID); err == nil && r.ExtraDigests != nil {
-			r.Body.Digests = append(r.Body.Digests, r.ExtraDigests(&u.up)...)
-		}
-	})
+	f.mu.Lock()
+	u, err := f.upload(r.Bucket, r.Key, r.UploadID)
+	f.mu.Unlock()
+	if err != nil {
+		return metadata.Part{}, err
+	}
+	r.Body.Digests = append(r.Body.Digests, r.ExtraDigests(&u.up)...)
 	body, s, err := f.readBody(&r.Body)
 	if err != nil {
 		return metadata.Part{}, err

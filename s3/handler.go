@@ -37,8 +37,7 @@ type Handler struct {
 	routes *router
 	rdma   *rdma.Gate
 	md5    *md5batch.Batcher
-	data   DataObserver // may be nil
-	slots  *fair.Pool   // one for each request that works; see requestSlot
+	slots  *fair.Pool // one for each request that works; see requestSlot
 	now    func() time.Time
 	told   atomic.Int64 // when a failed check was last logged, Unix nanoseconds
 
@@ -53,9 +52,6 @@ type Handler struct {
 	statusReads *fair.Pool // see readStatus
 	exchanges   *fair.Pool // see exchangePlaces
 
-	clientFaults clientFaultObserver // may be nil
-
-	encrypter Encrypter // may be nil
 	keysPool  sync.Pool // of *conditionKeys
 	changes   changeLimits
 	cors      corsCache
@@ -74,11 +70,8 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 	if deps.Now == nil {
 		deps.Now = time.Now
 	}
-	signatures := auth.Config{Region: cfg.Region, Lookup: deps.Credentials, Now: deps.Now,
+	signatures := auth.Config{Region: cfg.Region, Identify: deps.Authority.Identify, Now: deps.Now,
 		AnyRegion: cfg.AnyRegion, SigV2: cfg.SigV2, RelaxedV4: cfg.RelaxedV4}
-	if deps.Authority != nil {
-		signatures.Identify = deps.Authority.Identify
-	}
 	v, err := auth.New(signatures)
 	if err != nil {
 		return nil, err
@@ -92,9 +85,6 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 	h.memory, h.smallMemory = fair.New(cfg.MemoryBytes), fair.New(int64(cfg.MaxRequests)*slotBytes)
 	h.statusReads = fair.New(int64(max(4, cfg.MaxRequests/slotsPerStatusRead)))
 	h.exchanges = fair.New(exchangePlaces)
-	h.encrypter = deps.encrypter()
-	h.data, _ = deps.Metrics.(DataObserver)
-	h.clientFaults, _ = deps.Metrics.(clientFaultObserver)
 	h.lifecycle.MaxBytes = cfg.LifecycleCacheBytes
 	// One catch-all. Without SkipClean and UseEncodedPath keys with "//", ".." or "%2F" would be redirected or changed.
 	m := mux.NewRouter().SkipClean(true).UseEncodedPath()
@@ -152,7 +142,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 	if r.ContentLength == 0 && r.ProtoAtLeast(1, 1) && strings.EqualFold(r.Header.Get("Expect"), "100-continue") {
 		w.WriteHeader(http.StatusContinue)
 	}
-	h.advertiseFeatures(w.Header())
+	w.Header()[featuresHeader] = featureList
 	path, raw := wirePath(r)
 	own := strings.HasPrefix(path, "/-/") && virtualBucket(r.Host, h.cfg.Domain) == ""
 	if own && !isRDMASetup(path) {
@@ -311,9 +301,9 @@ func (q *request) finish() {
 	status, code := q.recordedStatus()
 	timing := q.timing(d, in)
 	q.recordUsage(status, in, timing)
-	if q.h.clientFaults != nil && q.failedByClient(status) {
-		q.h.clientFaults.ObserveClientFault(q.opName(), status, in, q.w.bytes, d)
-	} else if q.h.deps.Metrics != nil {
+	if q.failedByClient(status) {
+		q.h.deps.Metrics.ObserveClientFault(q.opName(), status, in, q.w.bytes, d)
+	} else {
 		q.h.deps.Metrics.ObserveRequest(q.opName(), status, code, in, q.w.bytes, d)
 	}
 	q.log(status, code, in, timing)

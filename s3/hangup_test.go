@@ -116,7 +116,7 @@ func skipThrough(t *testing.T, br *bufio.Reader, prefix string) {
 
 // startLogging serves the fake engine, with the object k, over connections in memory.
 func startLogging(t *testing.T, edit func(*Deps)) (*testServer, logLines) {
-	ts := &testServer{engine: newFake(), metrics: &fakeMetrics{}, health: &fakeHealth{}}
+	ts := &testServer{engine: newFake(t), metrics: &fakeMetrics{}, health: &fakeHealth{}}
 	lines := make(logLines, 16)
 	p := newPipes()
 	deps := ts.deps()

@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"log/slog"
@@ -16,11 +15,6 @@ const tellEvery = time.Second
 
 // stopCheck asks whether this node may stop. The answer no is 412, as with MinIO's probe.
 const stopCheck = "/-/stop"
-
-// stopChecker extends Health.
-type stopChecker interface {
-	MayStop(ctx context.Context) error
-}
 
 // unwell is the body of a check that failed.
 func unwell(err error) string {
@@ -78,16 +72,9 @@ func (h *Handler) serveHealth(w http.ResponseWriter, r *http.Request, path strin
 	case "/-/cluster":
 		err = h.deps.Health.Cluster(r.Context())
 	case minioReadCheck:
-		if reads, ok := h.deps.Health.(ReadHealth); ok {
-			err = reads.ClusterReads(r.Context())
-		} else {
-			err = h.deps.Health.Cluster(r.Context())
-		}
+		err = h.deps.Health.ClusterReads(r.Context())
 	case stopCheck:
-		err = &Unwell{Reason: "this server cannot tell whether it is safe to stop"}
-		if checker, ok := h.deps.Health.(stopChecker); ok {
-			err = checker.MayStop(r.Context())
-		}
+		err = h.deps.Health.MayStop(r.Context())
 	default:
 		http.Error(w, "not found", http.StatusNotFound)
 		return

@@ -4,27 +4,17 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"net/http/httptest"
 	"testing"
 	"time"
 )
 
 func (h *fakeHealth) MayStop(context.Context) error { return h.err }
 
-func TestAServerThatCannotTellRefusesToStop(t *testing.T) {
-	h := &Handler{deps: Deps{Health: struct{ Health }{&fakeHealth{}}}}
-	w := httptest.NewRecorder()
-	h.serveHealth(w, httptest.NewRequest(http.MethodGet, stopCheck, nil), stopCheck)
-	if w.Code != http.StatusPreconditionFailed {
-		t.Errorf("got %d: %s", w.Code, w.Body)
-	}
-}
-
 func TestMinIOHealthPaths(t *testing.T) {
 	healthy, failing := start(t, Config{}), start(t, Config{})
 	failing.health.err = errors.New("no quorum")
 	for path, want := range map[string][2]int{
-		"live": {200, 200}, "ready": {200, 503}, "cluster": {200, 503}, "cluster/read": {200, 503}, "other": {403, 403},
+		"live": {200, 200}, "ready": {200, 503}, "cluster": {200, 503}, "cluster/read": {200, 503}, "other": {404, 404},
 		"cluster?maintenance=false": {200, 503}, "cluster?maintenance=true": {200, 412},
 	} {
 		for i, ts := range []*testServer{healthy, failing} {

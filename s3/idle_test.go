@@ -110,7 +110,7 @@ func TestARefusalTakesNoRequestsPlace(t *testing.T) {
 		if res, err := http.ReadResponse(br, nil); err != nil || res.StatusCode != 200 {
 			t.Errorf("beside a refusal that is not over: %v %v", res, err)
 		}
-		if res, err := http.ReadResponse(refused, nil); err != nil || res.StatusCode != 403 {
+		if res, err := http.ReadResponse(refused, nil); err != nil || res.StatusCode != 400 {
 			t.Errorf("the refusal: %v %v", res, err)
 		}
 	})

@@ -28,9 +28,6 @@ const (
 type lifecycleCache = lifecycle.Cache
 
 func getBucketLifecycle(q *request) error {
-	if err := q.requireFeature("lifecycle"); err != nil {
-		return err
-	}
 	if err := q.hold(lifecycleAnswerBytes); err != nil {
 		return err
 	}
@@ -54,9 +51,6 @@ func getBucketLifecycle(q *request) error {
 }
 
 func putBucketLifecycle(q *request) error {
-	if err := q.requireFeature("lifecycle"); err != nil {
-		return err
-	}
 	var root lifecycle.Element
 	if err := q.readRequiredXML(maxLifecycleXML, true, &root); err != nil {
 		return err
@@ -78,9 +72,6 @@ func putBucketLifecycle(q *request) error {
 }
 
 func deleteBucketLifecycle(q *request) error {
-	if err := q.requireFeature("lifecycle"); err != nil {
-		return err
-	}
 	if err := q.configureBucket(metadata.SetLifecycle, metadata.BucketSettings{}); err != nil {
 		return err
 	}
@@ -136,13 +127,12 @@ func (q *request) lifecycleSchedule(id ident.ID) *lifecycle.Schedule {
 	if cached := q.h.lifecycle.Get(id); cached != nil {
 		return cached.Schedule
 	}
-	settings, ok := q.h.deps.Buckets.(BucketSettings)
-	if !ok || !q.h.lifecycle.ShouldLoad(id, q.h.now()) {
+	if !q.h.lifecycle.ShouldLoad(id, q.h.now()) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(q.ctx(), lifecycleWait)
 	defer cancel()
-	status, err := q.readStatus(ctx, settings, q.bucket)
+	status, err := q.readStatus(ctx, q.bucket)
 	if err != nil || status.LifecycleID.IsZero() {
 		return nil
 	}

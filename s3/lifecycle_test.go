@@ -19,9 +19,7 @@ import (
 	miniocreds "github.com/minio/minio-go/v7/pkg/credentials"
 	ilm "github.com/minio/minio-go/v7/pkg/lifecycle"
 
-	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/object/objecttest"
@@ -47,10 +45,9 @@ func startLifecycleServer(t *testing.T) (*testServer, *watchedStatus) {
 	t.Helper()
 	profile := erasure.Profile{K: 2, M: 1}
 	source := objecttest.NewSource(profile, profile.N())
-	source.Edit(func(v *cluster.View) { v.Format = format.Versioning })
 	engine := newEngine(t, source, objecttest.NewRouter(source), shardtest.NewCluster(profile.N()))
 	buckets := &watchedStatus{Engine: engine}
-	return serveEngine(t, Deps{Buckets: buckets, Objects: engine, Uploads: engine, Parts: engine}), buckets
+	return serveEngine(t, buckets), buckets
 }
 
 func (ts *testServer) putLifecycleRule(t *testing.T, code, rule string) answer {
@@ -138,15 +135,6 @@ func TestARefusedLifecycleConfigurationChangesNothing(t *testing.T) {
 	}
 	ts.expectCode(t, "InternalError", "GET", "/bucket?lifecycle", "") // unreadable rules are not absent
 	ts.expectOK(t, "PUT", "/bucket/key", "data")
-}
-
-func TestLifecycleNeedsFormatLevelTwo(t *testing.T) {
-	ts := startEngine(t)
-	for _, method := range []string{"GET", "PUT", "DELETE"} {
-		if a := ts.expectCode(t, "NotImplemented", method, "/bucket?lifecycle", ""); !strings.Contains(a.element("Message"), "upgrade finalize") {
-			t.Errorf("%s: %s", method, a.body)
-		}
-	}
 }
 
 func TestExpirationHeaderCostsNoQueryAndNeverFailsARequest(t *testing.T) {

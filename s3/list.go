@@ -76,7 +76,7 @@ func (q *request) page(l *listing) (object.ListResult, error) {
 	return readPage(q, l.Max, func(limit int) (object.ListResult, pageSize, error) {
 		req := l.ListRequest
 		req.Max = limit
-		page, err := q.h.deps.Objects.List(q.ctx(), &req)
+		page, err := q.h.deps.Engine.List(q.ctx(), &req)
 		key := func(e *metadata.Entry) string { return e.Key }
 		return page, sizeOfPage(page.Entries, key, page.Prefixes, page.Truncated), err
 	})

@@ -1,9 +1,6 @@
 package s3
 
-import (
-	"objstore/metadata"
-	"objstore/object"
-)
+import "objstore/metadata"
 
 // What the entries of a listing take in memory. Their XML is sent in pieces: see sendSoFar.
 const (
@@ -50,15 +47,7 @@ func readPage[P any](q *request, limit int, read func(limit int) (P, pageSize, e
 	return page, err
 }
 
-// bucketCounter is an optional extension of Buckets.
-type bucketCounter interface{ BucketCount() int }
-
-var _ bucketCounter = (*object.Engine)(nil)
-
 // holdBucketList holds memory for the list of all buckets, from which ListBuckets picks its page.
 func (q *request) holdBucketList() error {
-	if counter, ok := q.h.deps.Buckets.(bucketCounter); ok {
-		return q.hold(int64(counter.BucketCount()) * bucketEntryBytes)
-	}
-	return nil
+	return q.hold(int64(q.h.deps.Engine.BucketCount()) * bucketEntryBytes)
 }

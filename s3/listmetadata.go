@@ -36,8 +36,7 @@ type listedVersion struct {
 // describedPage returns the page that list returns. For a request with metadata=true, it lowers l.Max
 // until the page fits, and fills q.described.
 func describedPage[P any](q *request, l *listing, list func() (P, error), entries func(P) []listedVersion) (P, error) {
-	engine, ok := q.h.deps.Objects.(BatchOpener)
-	if !ok || !strings.EqualFold(q.query.Get("metadata"), "true") {
+	if !strings.EqualFold(q.query.Get("metadata"), "true") {
 		return list()
 	}
 	if q.grant.SigV2 && q.grant.Presigned { // whoever holds the URL could have added the parameter
@@ -50,7 +49,7 @@ func describedPage[P any](q *request, l *listing, list func() (P, error), entrie
 		if err != nil {
 			return page, err
 		}
-		if fits, err := q.describeEntries(engine, entries(page)); fits || err != nil {
+		if fits, err := q.describeEntries(entries(page)); fits || err != nil {
 			return page, err
 		}
 	}
@@ -72,7 +71,7 @@ func listedVersions(page object.ListVersionsResult) (entries []listedVersion) {
 	return entries
 }
 
-func (q *request) describeEntries(engine BatchOpener, entries []listedVersion) (fits bool, err error) {
+func (q *request) describeEntries(entries []listedVersion) (fits bool, err error) {
 	if len(entries) == 0 {
 		return true, nil
 	}
@@ -84,7 +83,7 @@ func (q *request) describeEntries(engine BatchOpener, entries []listedVersion) (
 	for i, e := range entries {
 		lookups[i] = object.BatchEntry{Key: e.Key, Version: e.id}
 	}
-	found, err := q.openBatch(engine, lookups, false)
+	found, err := q.openBatch(lookups, false)
 	if err != nil {
 		return false, err
 	}

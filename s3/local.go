@@ -76,7 +76,7 @@ func (q *request) localReader() *LocalReader {
 // identifyLocal is identify for a LocalReader's request.
 func (q *request) identifyLocal(l *LocalReader) error {
 	reads := q.r.Method == http.MethodGet || q.r.Method == http.MethodHead
-	if !reads || q.bucket != l.Bucket || q.h.deps.Authority == nil {
+	if !reads || q.bucket != l.Bucket {
 		return apierr.Errorf(apierr.AccessDenied, "Replication may only read its source bucket.")
 	}
 	who, err := q.h.deps.Authority.IdentifyUser(l.UserID)

@@ -82,7 +82,7 @@ func TestALocalReaderOnlyReadsItsBucket(t *testing.T) {
 
 // pinCheckingObjects checks a bucket's ID as the real router does.
 type pinCheckingObjects struct {
-	Objects
+	Engine
 	id ident.ID
 }
 
@@ -92,7 +92,7 @@ func (o pinCheckingObjects) List(ctx context.Context, req *object.ListRequest) (
 
 func TestALocalReaderIgnoresANewBucketOfTheSameName(t *testing.T) {
 	s := startTeam(t)
-	s.serve(Config{}, func(d *Deps) { d.Objects = pinCheckingObjects{d.Objects, s.localReader(s.root).BucketID} })
+	s.serve(Config{}, func(d *Deps) { d.Engine = pinCheckingObjects{d.Engine, s.localReader(s.root).BucketID} })
 	l := s.localReader(s.root)
 	expectLocal(t, l, 200, "GET", "/bucket")
 	l.BucketID = ident.New()

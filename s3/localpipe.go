@@ -13,7 +13,7 @@ import (
 	"objstore/internal/base/retry"
 )
 
-// localPipeBytes is what object.PacedWriter promises to take without waiting.
+// localPipeBytes is what read.PacedWriter promises to take without waiting.
 const localPipeBytes = 64 << 10
 
 // localPipe is a handler's http.ResponseWriter at one end, and a response's body at the other.

@@ -63,9 +63,6 @@ func (in *defaultRetentionXML) config() (metadata.LockConfig, error) {
 }
 
 func putLockConfiguration(q *request) error {
-	if err := q.requireFeature("object lock"); err != nil {
-		return err
-	}
 	var in lockConfigXML
 	if err := q.readRequiredXML(MaxConfigXML, true, &in); err != nil {
 		return err
@@ -86,9 +83,6 @@ func putLockConfiguration(q *request) error {
 
 // lockConfig returns the object lock configuration of the request's bucket.
 func (q *request) lockConfig() (metadata.LockConfig, error) {
-	if err := q.requireFeature("object lock"); err != nil {
-		return metadata.LockConfig{}, err
-	}
 	status, err := q.bucketStatus()
 	return status.Settings.Lock, err
 }

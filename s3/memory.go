@@ -107,7 +107,7 @@ const slotsPerStatusRead = 16
 // readStatus reads the settings of a bucket. They can take 2 MiB on their way, but only
 // briefly, and small requests need them. So such reads take turns outside the budget, where no slow
 // client can hold them up.
-func (q *request) readStatus(ctx context.Context, settings BucketSettings, bucket string) (metadata.BucketStatus, error) {
+func (q *request) readStatus(ctx context.Context, bucket string) (metadata.BucketStatus, error) {
 	waiting, cancel := context.WithTimeout(ctx, queueWait)
 	defer cancel()
 	turn, err := q.h.statusReads.Acquire(waiting, q.share, 1)
@@ -115,7 +115,7 @@ func (q *request) readStatus(ctx context.Context, settings BucketSettings, bucke
 		return metadata.BucketStatus{}, cmp.Or(q.checkClient(), error(apierr.New(apierr.SlowDown)))
 	}
 	defer turn.Release()
-	return settings.BucketStatus(ctx, bucket)
+	return q.h.deps.Engine.BucketStatus(ctx, bucket)
 }
 
 // checkClient fails once the client has left. Loops over the items of a request call it.

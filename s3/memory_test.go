@@ -15,13 +15,12 @@ import (
 	"time"
 
 	"objstore/internal/base/fair"
-	"objstore/internal/format"
 	"objstore/metadata"
 	"objstore/s3/apierr"
 )
 
 // manyBuckets claims to have as many buckets as a cluster can.
-type manyBuckets struct{ teamEngine }
+type manyBuckets struct{ Engine }
 
 func (manyBuckets) BucketCount() int { return 100_000 }
 
@@ -38,7 +37,7 @@ func TestOnlyLargeRequestsNeedTheBudget(t *testing.T) {
 	t.Parallel() // it spends queueWait idle
 	s := startTeam(t)
 	s.restart(Config{MemoryBytes: 2 << 20}, func(d *Deps) {
-		d.Uploads, d.Buckets = &smallParts{Engine: s.store.Engine}, manyBuckets{s.store}
+		d.Engine = manyBuckets{&smallParts{Engine: s.store.Engine}}
 	})
 	upload := func(key string, parts int) (target, list string) {
 		target = key + "?uploadId=" + s.expect(s.root, "(200)", "POST "+key+"?uploads", "").element("UploadId")
@@ -142,7 +141,7 @@ func TestALongListingIsSentInPieces(t *testing.T) {
 }
 
 func TestAnObjectOfManyPartsIsReadWhole(t *testing.T) {
-	s, body := startAtLevel(t, format.PartIndex), random(fewParts+10)
+	s, body := startSmallParts(t), random(fewParts+10)
 	s.uploadParts(t, "/bucket/key", "CRC32", slices.Collect(slices.Chunk(body, 1))...)
 	s.expectContent(t, "/bucket/key", string(body))
 	a := s.expectOK(t, "GET", "/bucket/key?attributes", "", "X-Amz-Object-Attributes", "ObjectParts")

@@ -50,8 +50,7 @@ func (q *request) explainMinIOAdmin(err error) error {
 // serveMinIOAdmin serves only the usage report, because `mc stat BUCKET` shows any error of that call
 // as an empty bucket. The report is authorized and counted as ListBuckets.
 func (q *request) serveMinIOAdmin(path string) error {
-	settings, ok := q.h.deps.Buckets.(BucketSettings)
-	if !ok || q.r.Method != http.MethodGet || !strings.HasSuffix(q.key, "/datausageinfo") {
+	if q.r.Method != http.MethodGet || !strings.HasSuffix(q.key, "/datausageinfo") {
 		q.op = nil
 		return q.noMinIOAdmin()
 	}
@@ -71,7 +70,7 @@ func (q *request) serveMinIOAdmin(path string) error {
 	}
 	usage := make([]metadata.Usage, len(names))
 	for i, name := range names {
-		status, err := q.readStatus(q.ctx(), settings, name)
+		status, err := q.readStatus(q.ctx(), name)
 		if err != nil && !isAbsent(err) {
 			return err
 		}
@@ -85,7 +84,7 @@ func (q *request) listableBuckets() (names []string, err error) {
 	if err := q.holdBucketList(); err != nil {
 		return nil, err
 	}
-	all, err := q.h.deps.Buckets.ListBuckets(q.ctx())
+	all, err := q.h.deps.Engine.ListBuckets(q.ctx())
 	if err != nil {
 		return nil, err
 	}

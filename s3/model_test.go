@@ -107,17 +107,7 @@ func routeOf(t *testing.T, routes *router, r *http.Request) *route {
 	return row
 }
 
-// needsOptionalDeps reports whether an operation answers 501 without an Authority and the engine's optional interfaces.
-func needsOptionalDeps(name string) bool {
-	for _, setting := range []string{"Cors", "Lifecycle", "OwnershipControls", "Policy", "PublicAccessBlock", "BucketTagging", "ObjectLock", "LegalHold", "Retention"} {
-		if strings.Contains(name, setting) {
-			return true
-		}
-	}
-	return slices.Contains([]string{"PutBucketVersioning", "PutBucketEncryption", "PutBucketReplication", "PutBucketAcl", "PutObjectAcl", "PutObjectTagging", "DeleteObjectTagging"}, name)
-}
-
-func TestEveryModelOperationIsServedOrAnswered501(t *testing.T) {
+func TestEveryModelOperationHasItsRouteAndAHandlerOr501(t *testing.T) {
 	ts, routes := start(t, Config{}), newRouter(operations())
 	for name, r := range modelRequests(t) {
 		row := routeOf(t, routes, r)
@@ -125,13 +115,15 @@ func TestEveryModelOperationIsServedOrAnswered501(t *testing.T) {
 			t.Errorf("%s (%s %s) is routed to %s", name, r.Method, r.URL, row.name)
 			continue
 		}
+		if row.handle != nil {
+			continue // the next test sends it
+		}
 		var headers []string
 		if row.header != "" {
 			headers = []string{row.header, r.Header.Get(row.header)}
 		}
 		a := ts.do(t, r.Method, r.URL.RequestURI(), nil, headers...)
-		refused := a.StatusCode == http.StatusNotImplemented && strings.Contains(a.element("Message"), name)
-		if served := row.handle != nil && !needsOptionalDeps(name); (!served && !refused) || (served && a.StatusCode >= 500) {
+		if a.StatusCode != http.StatusNotImplemented || !strings.Contains(a.element("Message"), name) {
 			t.Errorf("%s: %d %s", name, a.StatusCode, a.body)
 		}
 	}
@@ -171,6 +163,7 @@ func TestEveryModelHeaderAndParameterIsClassified(t *testing.T) {
 		for header, values := range r.Header {
 			switch {
 			case standard.match(header), irrelevant.match(header), row.usesHeader(header):
+			case row.takesACL() && aclHeaders.match(header):
 			case conditionalReads.includes(&row.operation) && strings.HasPrefix(header, "If-"):
 			case requestedFeature(unsupportedHeaders, &row.operation, header, values[0]) == "":
 				t.Errorf("%s ignores the header %s", name, header)

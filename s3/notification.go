@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"context"
 	"errors"
 	"maps"
 	"net/http"
@@ -10,9 +9,7 @@ import (
 	"objstore/bucket/event"
 	"objstore/iam"
 	"objstore/internal/edge/arn"
-	"objstore/internal/oerr"
 	"objstore/metadata"
-	"objstore/object"
 	"objstore/s3/apierr"
 )
 
@@ -24,23 +21,11 @@ const (
 	notificationAnswerBytes = 16 * maxNotificationXML
 )
 
-// NotifyingBuckets is an optional extension of Buckets. Without it, notifications are always off.
-type NotifyingBuckets interface {
-	SetNotifications(ctx context.Context, bucket string, subscribers []metadata.Subscriber) error
-	ChangeLog(ctx context.Context, bucket string) (object.ChangeLog, error)
-}
-
-var _ NotifyingBuckets = (*object.Engine)(nil)
-
 func getBucketNotification(q *request) error {
-	buckets, ok := q.h.deps.Buckets.(NotifyingBuckets)
-	if !ok {
-		return notificationsOff.get(q)
-	}
 	if err := q.hold(notificationAnswerBytes); err != nil {
 		return err
 	}
-	log, err := buckets.ChangeLog(q.ctx(), q.bucket)
+	log, err := q.h.deps.Engine.ChangeLog(q.ctx(), q.bucket)
 	if err != nil {
 		return err
 	}
@@ -67,10 +52,6 @@ func getBucketNotification(q *request) error {
 
 // putBucketNotification sends no test event, so rules can be changed while a target is down.
 func putBucketNotification(q *request) error {
-	buckets, ok := q.h.deps.Buckets.(NotifyingBuckets)
-	if !ok || q.h.deps.Targets == nil {
-		return notificationsOff.put(q)
-	}
 	rules, err := q.readNotificationRules()
 	if err != nil {
 		return err
@@ -79,11 +60,7 @@ func putBucketNotification(q *request) error {
 	if err != nil {
 		return err
 	}
-	err = buckets.SetNotifications(q.ctx(), q.bucket, subscribers)
-	if len(rules) == 0 && oerr.Is(err, oerr.NotImplemented) { // at this format level there are none to remove
-		err = q.needBucket()
-	}
-	if err != nil {
+	if err := q.h.deps.Engine.SetNotifications(q.ctx(), q.bucket, subscribers); err != nil {
 		return err
 	}
 	return q.sendEmpty(http.StatusOK)

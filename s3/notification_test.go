@@ -11,9 +11,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/iam"
-	"objstore/iam/iamtest"
 	"objstore/internal/edge/arn"
-	"objstore/internal/format"
 	"objstore/metadata"
 )
 
@@ -21,11 +19,7 @@ const putNotification, getNotification = "PUT /bucket?notification", "GET /bucke
 
 type notifyingServer struct{ *teamServer }
 
-func startNotifying(t *testing.T, level uint32) notifyingServer {
-	s := startTeamWith(t, Config{}, iamtest.Options{Format: level})
-	s.serve(Config{}, func(deps *Deps) { deps.Targets = s.cluster.Authority })
-	return notifyingServer{s}
-}
+func startNotifying(t *testing.T) notifyingServer { return notifyingServer{startTeam(t)} }
 
 func (s notifyingServer) register(name string, kind arn.Kind, users ...string) {
 	s.cluster.Exec(&cluster.Command{Op: cluster.OpPutTarget,
@@ -49,7 +43,7 @@ func notificationDocument(prefix string, targets ...string) string {
 }
 
 func TestNotificationRulesReadBackAsTheyWerePut(t *testing.T) {
-	s := startNotifying(t, format.ChangeLog)
+	s := startNotifying(t)
 	s.register("a", arn.Webhook)
 	s.register("b", arn.NATS)
 	events := []types.Event{"s3:ObjectRemoved:*", "s3:LifecycleExpiration:Delete"}
@@ -78,7 +72,7 @@ func TestNotificationRulesReadBackAsTheyWerePut(t *testing.T) {
 }
 
 func TestNotificationRulesNeedTheActionAndAGrantForEachTarget(t *testing.T) {
-	s := startNotifying(t, format.ChangeLog)
+	s := startNotifying(t)
 	writer, reader := s.user(allowing("s3:PutBucketNotification", "*")), s.user(allowing("s3:GetBucketNotification", "*"))
 	s.register("granted", arn.Webhook, writer.ID, reader.ID)
 	s.register("private", arn.Webhook)
@@ -93,7 +87,7 @@ func TestNotificationRulesNeedTheActionAndAGrantForEachTarget(t *testing.T) {
 }
 
 func TestNotificationRulesHonorADenyOfListing(t *testing.T) {
-	s := startNotifying(t, format.ChangeLog)
+	s := startNotifying(t)
 	user := s.user(allowing("s3:*", "*"), denying("s3:ListBucket", "bucket", onCondition("StringNotLike", "s3:prefix", "mine/*")))
 	s.register("hook", arn.Webhook, user.ID)
 	s.refuses(user, notificationDocument("", "hook"), "AccessDenied", "s3:ListBucket")
@@ -102,7 +96,7 @@ func TestNotificationRulesHonorADenyOfListing(t *testing.T) {
 }
 
 func TestNotificationRulesAreRefusedWithTheirCause(t *testing.T) {
-	s := startNotifying(t, format.ChangeLog)
+	s := startNotifying(t)
 	s.register("dr", arn.S3)
 	var names []string
 	for i := range metadata.MaxNotificationSubscribers + 1 {
@@ -117,9 +111,5 @@ func TestNotificationRulesAreRefusedWithTheirCause(t *testing.T) {
 	s.refuses(s.root, "<Other/>", "MalformedXML", "Other")
 	s.expect(s.root, "(200)", putNotification, notificationDocument(strings.Repeat("'", 750), names[1:]...))
 	s.expect(s.root, "(200)", putNotification, string(s.expect(s.root, "(200)", getNotification, "").body))
-
-	old := startNotifying(t, format.ChangeLog-1)
-	old.refuses(old.root, notificationDocument("", "t0"), "NotImplemented", "finalize")
-	old.expect(old.root, "(200)", putNotification, string(old.expect(old.root, "(200)", getNotification, "").body))
-	old.expect(old.root, "NoSuchBucket", "PUT /absent?notification", notificationDocument(""))
+	s.expect(s.root, "NoSuchBucket", "PUT /absent?notification", notificationDocument(""))
 }

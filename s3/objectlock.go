@@ -40,31 +40,18 @@ func (q *request) readLock() (lock metadata.Lock, err error) {
 	switch {
 	case q.op.name == "PutObjectRetention":
 		var in retentionXML
-		if err = q.readLockXML(&in); err == nil {
+		if err = q.readRequiredXML(MaxConfigXML, true, &in); err == nil {
 			lock.Retention, err = in.retention(q.h.now())
 		}
 	case q.op.name == "PutObjectLegalHold":
 		var in legalHoldXML
-		if err = q.readLockXML(&in); err == nil {
+		if err = q.readRequiredXML(MaxConfigXML, true, &in); err == nil {
 			lock.Hold, err = in.hold()
 		}
 	case objectCreations.includes(&q.op.operation):
-		headers := []string{lockModeHeader, lockUntilHeader, legalHoldHeader}
-		if strings.EqualFold(q.r.Header.Get(legalHoldHeader), "OFF") { // true of every object without object lock
-			headers = headers[:2]
-		}
-		if err = q.requireForHeaders("object lock", headers...); err == nil {
-			lock, err = parseLockHeaders(q.r.Header, q.h.now())
-		}
+		lock, err = parseLockHeaders(q.r.Header, q.h.now())
 	}
 	return lock, err
-}
-
-func (q *request) readLockXML(v any) error {
-	if err := q.requireFeature("object lock"); err != nil {
-		return err
-	}
-	return q.readRequiredXML(MaxConfigXML, true, v)
 }
 
 // newObjectAttributes returns the tags and the lock to store with an object that the request creates.
@@ -246,7 +233,7 @@ func putRetention(q *request) error {
 	if err != nil {
 		return err
 	}
-	if err := q.updateVersion(&object.UpdateRequest{Retention: &lock.Retention, BypassGovernance: q.bypassesGovernance()}); err != nil {
+	if err := q.updateVersion(&object.UpdateRequest{Retention: &lock.Retention, BypassGovernance: q.access.bypass}); err != nil {
 		return err
 	}
 	return q.sendEmpty(http.StatusOK)

@@ -1,19 +1,9 @@
 package s3
 
 import (
-	"context"
-
 	"objstore/metadata"
 	"objstore/object"
 )
-
-// PartOpener is an optional extension of Objects. With it, the cost of a read does not grow with the object's part count.
-type PartOpener interface {
-	// OpenParts is Open for a reader that needs only the selected parts. The object may have more.
-	OpenParts(ctx context.Context, bucket, key string, withBody bool, parts metadata.PartSelection) (*object.Object, error)
-}
-
-var _ PartOpener = (*object.Engine)(nil)
 
 const (
 	partBytes = 512                   // a part in memory, with its blob and checksum

@@ -17,7 +17,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
 	"objstore/metadata"
@@ -75,12 +74,11 @@ func openShardStore(b *testing.B, drives int) *store.Store {
 	return s
 }
 
-func newPartsCluster(b *testing.B, level uint32) *partsCluster {
+func newPartsCluster(b *testing.B) *partsCluster {
 	const leader, gateway, group = 1, 2, 1
 	source := objecttest.NewSource(erasure.Profile{K: 2, M: 2}, 4)
 	replica := host.ReplicaID(1, 1)
 	source.Edit(func(v *cluster.View) {
-		v.Format = level
 		v.Groups = map[ident.Group]*cluster.Group{group: {ID: group, Replicas: []cluster.Replica{{ID: replica, Node: leader}}}}
 	})
 	h, err := host.Open(host.Config{Dir: b.TempDir(), Node: leader, Sender: noPeers{}, HashTicks: -1, Now: func() int64 { return time.Now().UnixMilli() },
@@ -98,7 +96,7 @@ func newPartsCluster(b *testing.B, level uint32) *partsCluster {
 	succeed(b, err)
 
 	c := &partsCluster{engine: newEngine(b, source, routes, network)}
-	c.handler, err = New(Config{}, Deps{Buckets: c.engine, Objects: c.engine, Uploads: c.engine, Parts: c.engine, Credentials: lookup, Health: &fakeHealth{}})
+	c.handler, err = New(Config{}, rootDeps(b, c.engine))
 	succeed(b, err)
 	return c
 }
@@ -149,7 +147,6 @@ func processCPU(b *testing.B) time.Duration {
 
 // comparison is one kind of request on several data sets. The first set is the baseline.
 type comparison struct {
-	level        uint32
 	name, method string
 	distinct     int // the most parts that one round reads
 	sets         []dataSet
@@ -158,9 +155,6 @@ type comparison struct {
 // measure returns the CPU microseconds of one request. A GET reads a random part as a range.
 func (c *partsCluster) measure(b *testing.B, r *rand.Rand, kind comparison, set dataSet) float64 {
 	count, want := 1000, http.StatusOK
-	if kind.level < format.PartIndex {
-		count = min(count, 50_000/set.parts) // a request can take milliseconds
-	}
 	targets := r.Perm(set.objects * set.parts)
 	targets = targets[:min(len(targets), kind.distinct)]
 	requests := make([]*http.Request, count)
@@ -186,7 +180,7 @@ func (c *partsCluster) measure(b *testing.B, r *rand.Rand, kind comparison, set 
 	return (processCPU(b) - start).Seconds() * 1e6 / float64(count)
 }
 
-// BenchmarkPartCount compares the CPU time of HEAD and of a range GET across part counts and format levels. One iteration
+// BenchmarkPartCount compares the CPU time of HEAD and of a range GET across part counts. One iteration
 // is a round of all cases, in random order; the result is the median. One process runs the handler,
 // the engine, a Raft host with one replica and a 2+2 store, with encoded queries but no sockets.
 // A real request has more fixed cost, but its larger parts miss more caches. In the plain range GET,
@@ -194,16 +188,12 @@ func (c *partsCluster) measure(b *testing.B, r *rand.Rand, kind comparison, set 
 func BenchmarkPartCount(b *testing.B) {
 	single := []dataSet{{1, 2}, {1, 2000}, {1, metadata.MaxParts}}
 	spread := []dataSet{{1000, 2}, {metadata.MaxParts / 2, 2}} // as many parts, in small objects
-	clusters := map[uint32]*partsCluster{}
-	var comparisons []comparison
-	for _, level := range []uint32{format.Oldest, format.PartIndex} {
-		clusters[level] = newPartsCluster(b, level)
-		for _, set := range []dataSet{spread[1], single[1], single[2]} {
-			clusters[level].load(b, set)
-		}
-		comparisons = append(comparisons, comparison{level, "HEAD", http.MethodHead, 1, single}, comparison{level, "GET", http.MethodGet, 2, single})
+	node := newPartsCluster(b)
+	for _, set := range []dataSet{spread[1], single[1], single[2]} {
+		node.load(b, set)
 	}
-	comparisons = append(comparisons, comparison{format.PartIndex, "scattered", http.MethodGet, metadata.MaxParts, slices.Concat(single, spread)})
+	comparisons := []comparison{{"HEAD", http.MethodHead, 1, single}, {"GET", http.MethodGet, 2, single},
+		{"scattered", http.MethodGet, metadata.MaxParts, slices.Concat(single, spread)}}
 
 	r := rand.New(rand.NewPCG(1, 1))
 	samples := map[string][]float64{} // by metric
@@ -212,12 +202,11 @@ func BenchmarkPartCount(b *testing.B) {
 		for _, c := range comparisons {
 			cost := make([]float64, len(c.sets))
 			for _, i := range r.Perm(len(c.sets)) {
-				cost[i] = clusters[c.level].measure(b, r, c, c.sets[i])
+				cost[i] = node.measure(b, r, c, c.sets[i])
 			}
-			name := fmt.Sprintf("level%d-%s", c.level, c.name)
-			record(name+"-1x2-µs", cost[0])
+			record(c.name+"-1x2-µs", cost[0])
 			for i, set := range c.sets[1:] {
-				record(fmt.Sprintf("%s-%dx%d-ratio", name, set.objects, set.parts), cost[i+1]/cost[0])
+				record(fmt.Sprintf("%s-%dx%d-ratio", c.name, set.objects, set.parts), cost[i+1]/cost[0])
 			}
 		}
 	}

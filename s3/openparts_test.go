@@ -11,9 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/object/objecttest"
@@ -31,46 +29,27 @@ func (e *smallParts) Complete(ctx context.Context, req *object.CompleteRequest) 
 	return e.Engine.Complete(ctx, req)
 }
 
-func (e *smallParts) OpenParts(ctx context.Context, bucket, key string, withBody bool, parts metadata.PartSelection) (*object.Object, error) {
-	obj, err := e.Engine.OpenParts(ctx, bucket, key, withBody, parts)
+func (e *smallParts) OpenVersion(ctx context.Context, bucket, key string, id metadata.VersionID, withBody bool, parts metadata.PartSelection) (*object.Object, error) {
+	obj, err := e.Engine.OpenVersion(ctx, bucket, key, id, withBody, parts)
 	if err == nil {
 		e.opened.Add(int64(len(obj.Parts)))
 	}
 	return obj, err
 }
 
-// levelServer is an S3 server whose cluster format level can be set.
-type levelServer struct {
+// smallPartsServer is an S3 server over smallParts.
+type smallPartsServer struct {
 	*testServer
 	objects *smallParts
-	source  *objecttest.Source
 	router  *objecttest.Router
 }
 
-// startAtLevel fails the test if the server proposes or asks anything that its current level does not have.
-func startAtLevel(t *testing.T, level uint32) *levelServer {
-	s := &levelServer{source: objecttest.NewSource(erasure.Profile{K: 2, M: 1}, 3)}
-	s.setLevel(level)
-	s.router = objecttest.NewRouter(s.source)
-	s.objects = &smallParts{Engine: newEngine(t, s.source, s.router, shardtest.NewCluster(3))}
-	s.testServer = serveEngine(t, Deps{Buckets: s.objects, Objects: s.objects, Uploads: s.objects, Parts: s.objects})
-	indexed := func() bool { return s.source.View().Format >= format.PartIndex }
-	s.router.OnCommand(func(c *metadata.Command) error {
-		if c.Op == metadata.OpCompleteUpload && c.IndexParts != indexed() {
-			t.Errorf("IndexParts is %t at level %d", c.IndexParts, s.source.View().Format)
-		}
-		return nil
-	})
-	s.router.AfterQuery(func(q *metadata.Query) {
-		if q.Op == metadata.QueryGetSelected && !indexed() {
-			t.Error("a query selected parts below format.PartIndex")
-		}
-	})
+func startSmallParts(t *testing.T) *smallPartsServer {
+	source := objecttest.NewSource(erasure.Profile{K: 2, M: 1}, 3)
+	s := &smallPartsServer{router: objecttest.NewRouter(source)}
+	s.objects = &smallParts{Engine: newEngine(t, source, s.router, shardtest.NewCluster(3))}
+	s.testServer = serveEngine(t, s.objects)
 	return s
-}
-
-func (s *levelServer) setLevel(level uint32) {
-	s.source.Edit(func(v *cluster.View) { v.Format = level })
 }
 
 // readRequest is a request that reads the object /bucket/key.
@@ -110,7 +89,7 @@ type outcome struct {
 	body   string
 }
 
-func (s *levelServer) run(t *testing.T, req readRequest) outcome {
+func (s *smallPartsServer) run(t *testing.T, req readRequest) outcome {
 	t.Helper()
 	if req.method == "COPY" { // the ETag is the MD5 of the copied bytes
 		id := s.expectOK(t, "POST", "/bucket/copy?uploads", "").element("UploadId")
@@ -133,7 +112,7 @@ func (s *levelServer) run(t *testing.T, req readRequest) outcome {
 }
 
 //test:race-soak
-func TestReadsAreTheSameAtEveryFormatLevel(t *testing.T) {
+func TestReadsAreTheSameWithAndWithoutAPartIndex(t *testing.T) {
 	seen := map[string]bool{}
 	for seed, count := range []int{1, 3, 32, 33, 100} {
 		r := rand.New(rand.NewPCG(uint64(seed), 0))
@@ -142,13 +121,14 @@ func TestReadsAreTheSameAtEveryFormatLevel(t *testing.T) {
 			parts[i] = random(r.IntN(4) * r.IntN(300)) // a quarter are empty
 		}
 		whole := slices.Concat(parts...)
-		old := startAtLevel(t, format.Oldest)
-		indexed := startAtLevel(t, format.PartIndex)
-		upgraded := startAtLevel(t, format.Oldest)
-		for _, s := range []*levelServer{old, indexed, upgraded} {
+		old, indexed := startSmallParts(t), startSmallParts(t)
+		old.router.OnCommand(func(c *metadata.Command) error {
+			c.IndexParts = false // as objects were stored at format level 1
+			return nil
+		})
+		for _, s := range []*smallPartsServer{old, indexed} {
 			s.uploadParts(t, "/bucket/key", []string{"SHA256", "CRC64NVME"}[seed%2], parts...)
 		}
-		upgraded.setLevel(format.PartIndex)
 		etag := old.expectOK(t, "HEAD", "/bucket/key", "").Header.Get("ETag")
 		for range 120 {
 			req := randomRead(r, parts, etag)
@@ -158,10 +138,8 @@ func TestReadsAreTheSameAtEveryFormatLevel(t *testing.T) {
 			if n, _ := fmt.Sscanf(want.header.Get("Content-Range"), "bytes %d-%d/", &from, &to); n == 2 && req.method == "GET" && want.body != string(whole[from:to+1]) {
 				t.Fatalf("seed %d, %+v: wrong bytes", seed, req)
 			}
-			for name, s := range map[string]*levelServer{"indexed": indexed, "upgraded": upgraded} {
-				if got := s.run(t, req); !reflect.DeepEqual(got, want) {
-					t.Fatalf("seed %d, %s, %+v:\ngot  %q\nwant %q", seed, name, req, got, want)
-				}
+			if got := indexed.run(t, req); !reflect.DeepEqual(got, want) {
+				t.Fatalf("seed %d, %+v:\ngot  %q\nwant %q", seed, req, got, want)
 			}
 		}
 		indexed.expectOK(t, "PUT", "/bucket/copy", "", "X-Amz-Copy-Source", "bucket/key")
@@ -175,7 +153,7 @@ func TestReadsAreTheSameAtEveryFormatLevel(t *testing.T) {
 }
 
 func TestReadsLookUpOnlyThePartsTheyNeed(t *testing.T) {
-	s := startAtLevel(t, format.PartIndex)
+	s := startSmallParts(t)
 	s.uploadParts(t, "/bucket/key", "CRC32", slices.Repeat([][]byte{[]byte("0123456789")}, 70)...)
 	for _, c := range []struct {
 		req   readRequest
@@ -207,7 +185,7 @@ func TestReadsLookUpOnlyThePartsTheyNeed(t *testing.T) {
 }
 
 func TestAFailedIfRangeAnswersFromOneVersion(t *testing.T) {
-	s := startAtLevel(t, format.PartIndex)
+	s := startSmallParts(t)
 	s.uploadParts(t, "/bucket/key", "CRC32", []byte("old"), []byte("body"))
 	var overwritten atomic.Bool
 	s.router.AfterQuery(func(*metadata.Query) {

@@ -119,7 +119,7 @@ func TestClientsOwnParametersAndNamesOfOperationsAreLetThrough(t *testing.T) {
 	if a := ts.do(t, "PUT", "/bucket/k?x-id=PutObject&x-trace=7", []byte("x")); a.StatusCode != 200 {
 		t.Errorf("%d %s", a.StatusCode, a.body)
 	}
-	if a := ts.do(t, "PUT", "/bucket/k?x-amz-acl=public-read", []byte("x")); a.StatusCode != 501 {
+	if a := ts.do(t, "PUT", "/bucket/k?x-amz-storage-class=GLACIER", []byte("x")); a.StatusCode != 501 {
 		t.Errorf("an x-amz parameter of a request that is not presigned: %d %s", a.StatusCode, a.body)
 	}
 }
@@ -147,7 +147,7 @@ func TestPresignedParametersStandForHeaders(t *testing.T) {
 		return ts.send(t, r)
 	}
 	for query, want := range map[string]string{
-		"x-amz-acl=private&x-amz-meta-a=1": "(200)", "x-amz-acl=public-read": "NotImplemented", "x-amz-server-side-encryption=AES256": "NotImplemented",
+		"x-amz-acl=private&x-amz-meta-a=1": "(200)", "x-amz-acl=public-read": "AccessControlListNotSupported", "x-amz-server-side-encryption=AES128": "InvalidArgument",
 		"x-amz-checksum-crc32=AAAAAQ%3D%3D": "BadDigest", "x-amz-copy-source=/bucket/none": "NoSuchKey",
 		"x-amz-content-sha256=" + authtest.Hash([]byte("x")): "SignatureDoesNotMatch", "X-Amz-Content-Sha256=" + authtest.Hash([]byte("x")): "SignatureDoesNotMatch",
 	} {

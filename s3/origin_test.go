@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/format"
 	"objstore/metadata"
 	"objstore/object"
 )
@@ -55,7 +54,7 @@ func TestEveryWriteNamesItsOriginInTheChangeLog(t *testing.T) {
 
 func TestAFormUploadOfAnySizeIsLoggedAsAPost(t *testing.T) {
 	var engine *object.Engine
-	s := newBrowserServer(t, Config{}, format.Newest, func(d *Deps) { engine = d.Uploads.(*object.Engine) })
+	s := newBrowserServer(t, Config{}, func(d *Deps) { engine = d.Engine.(*object.Engine) })
 	s.Server = httptest.NewServer(s.handler)
 	t.Cleanup(s.Close)
 	logged := subscribeToOrigins(t, engine, s.iam.Root().Name)

@@ -14,7 +14,6 @@ const rootDisplayName = "objstore"
 type bucketOwner struct{ id, name string }
 
 // bucketAccess returns a bucket's access settings from this node's copy, or from group 0 if the copy lacks the bucket.
-// It needs an Authority.
 func (q *request) bucketAccess(bucket string) (*iam.BucketAccess, error) {
 	if access := q.h.deps.Authority.CachedBucket(bucket); access != nil {
 		return access, nil
@@ -27,12 +26,12 @@ func (q *request) callerID() string {
 	if who := q.grant.Identity; who != nil {
 		return who.ID
 	}
-	return q.h.cfg.OwnerID
+	return iam.RootID
 }
 
 // ownerID returns the canonical ID of a bucket's owner. For a request without a bucket, it is the caller's.
 func (q *request) ownerID(bucket string) (string, error) {
-	if q.h.deps.Authority == nil || bucket == "" {
+	if bucket == "" {
 		return q.callerID(), nil
 	}
 	access, err := q.bucketAccess(bucket)
@@ -56,7 +55,7 @@ func (q *request) bucketOwner() *bucketOwner {
 	if q.access.owner == nil {
 		id, _ := q.ownerID(q.bucket)
 		q.access.owner = &bucketOwner{id, rootDisplayName}
-		if q.h.deps.Authority != nil && id != iam.RootID {
+		if id != iam.RootID {
 			q.access.owner.name = q.h.deps.Authority.UserName(id)
 		}
 	}

@@ -18,20 +18,8 @@ import (
 )
 
 // postObject answers a POST upload that was signed like an ordinary request. That signature does not cover the form.
-func postObject(q *request) error {
-	if err := q.requireIAM("A POST upload"); err != nil {
-		return err
-	}
+func postObject(*request) error {
 	return apierr.Errorf(apierr.InvalidRequest, "A POST upload has its credentials in the form. Remove the Authorization header or the signed query, or use PutObject.")
-}
-
-// requireIAM returns 501 without an Authority, and below the format level that has identities.
-func (q *request) requireIAM(feature string) error {
-	authority, err := q.authority()
-	if err != nil {
-		return err
-	}
-	return authority.Require(q.ctx(), feature)
 }
 
 // serveForm serves a POST upload. Its credentials are in the form, so it authenticates the request itself.
@@ -81,7 +69,7 @@ func (q *request) serveForm() error {
 
 // checkFormRequest checks what can be checked before the form is read.
 func (q *request) checkFormRequest() error {
-	if err := cmp.Or(q.checkNames(), q.h.routes.checkParams(q.op, q.query), q.requireIAM("A POST upload")); err != nil {
+	if err := cmp.Or(q.checkNames(), q.h.routes.checkParams(q.op, q.query)); err != nil {
 		return err
 	}
 	if rdma.Requested(q.r.Header) {

@@ -29,7 +29,6 @@ import (
 
 	"objstore/iam"
 	"objstore/iam/iamtest"
-	"objstore/internal/format"
 	"objstore/s3/internal/form"
 	"objstore/s3/rdma"
 )
@@ -129,7 +128,7 @@ func (s *browserServer) expectNothingStored(t *testing.T) {
 }
 
 func TestFormStoresFilesOfEverySizeExactly(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	const framing = len("\r\n--"+formBoundary+"\r\nContent-Disposition: form-data; name=\"submit\"\r\n\r\n") + len("\r\n--"+formBoundary+"--\r\n")
 	for _, size := range []int{0, 1, 9000, maxBufferedFile, maxBufferedFile + form.MaxTrailer, streamedSize, 3<<20 + 1} {
 		// The file ends with something that resembles the boundary.
@@ -150,7 +149,7 @@ func TestFormStoresFilesOfEverySizeExactly(t *testing.T) {
 }
 
 func TestRefusedFormLeavesNoObjectAndNoUpload(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	for _, size := range []int{100, streamedSize} {
 		file, fields := string(random(size)), s.signFields(t, "key")
 		limited := func(low, high int) formFields {
@@ -184,7 +183,7 @@ func TestRefusedFormLeavesNoObjectAndNoUpload(t *testing.T) {
 }
 
 func TestFormFieldsSetTheObjectsAttributes(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	s.expectOK(t, "PUT", "/bucket?versioning", "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
 	lock := "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>"
 	s.expectOK(t, "PUT", "/bucket?object-lock", lock, "x-amz-checksum-crc32", crcB64([]byte(lock)))
@@ -210,7 +209,7 @@ func TestFormFieldsSetTheObjectsAttributes(t *testing.T) {
 }
 
 func TestFormRefusesFieldsThatAPutWouldRefuse(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	for _, c := range [][]string{
 		{"NotImplemented", "x-amz-storage-class", "GLACIER"},
 		{"NotImplemented", "x-amz-checksum-future", "AA=="},
@@ -236,7 +235,7 @@ func TestFormRefusesFieldsThatAPutWouldRefuse(t *testing.T) {
 }
 
 func TestOnlyTheFormDecidesWhatIsStored(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	body := s.signFields(t, "key").encode("data")
 	request := func(target string, headers ...string) *http.Request {
 		return s.request(t, "POST", target, body, append(headers, "Content-Type", formType)...)
@@ -274,7 +273,7 @@ func TestOnlyTheFormDecidesWhatIsStored(t *testing.T) {
 }
 
 func TestFormNeedsAValidSignatureAndPolicy(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	fields := s.signFields(t, "key")
 	credential := func(old, replacement string) formFields {
 		return fields.with("X-Amz-Credential", strings.Replace(fields["X-Amz-Credential"], old, replacement, 1))
@@ -305,8 +304,8 @@ func TestV2FormsNeedTheSetting(t *testing.T) {
 		mac.Write([]byte(policy))
 		return formFields{"key": "key", "AWSAccessKeyId": iamtest.RootAccessKey, "policy": policy, "signature": base64.StdEncoding.EncodeToString(mac.Sum(nil))}
 	}
-	startBrowserServer(t, Config{}, format.Newest).expectPost(t, "InvalidRequest", sign(time.Hour), "data")
-	s := startBrowserServer(t, Config{SigV2: true}, format.Newest)
+	startBrowserServer(t, Config{}).expectPost(t, "InvalidRequest", sign(time.Hour), "data")
+	s := startBrowserServer(t, Config{SigV2: true})
 	s.expectPost(t, "AccessDenied", sign(-time.Second), "data")
 	s.expectPost(t, "SignatureDoesNotMatch", sign(time.Hour).with("signature", sign(2 * time.Hour)["signature"]), "data")
 	s.expectPost(t, "InvalidArgument", sign(time.Hour).without("signature"), "data")
@@ -315,7 +314,7 @@ func TestV2FormsNeedTheSetting(t *testing.T) {
 }
 
 func TestMinIOClientSignsForms(t *testing.T) {
-	s := startBrowserServer(t, Config{SigV2: true}, format.Newest)
+	s := startBrowserServer(t, Config{SigV2: true})
 	for _, key := range []*miniocreds.Credentials{miniocreds.NewStaticV4(iamtest.RootAccessKey, iamtest.RootSecret, ""), miniocreds.NewStaticV2(iamtest.RootAccessKey, iamtest.RootSecret, "")} {
 		client, err := minio.New(s.Listener.Addr().String(), &minio.Options{Creds: key, Region: "us-east-1"})
 		policy := minio.NewPostPolicy()
@@ -333,7 +332,7 @@ func TestMinIOClientSignsForms(t *testing.T) {
 }
 
 func TestFormHasTheRightsOfItsSigner(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	reader := s.userKey("reader", iam.Change{Grant: []iam.Grant{{Bucket: "bucket"}}})
 	writer := s.userKey("writer", iam.Change{Grant: []iam.Grant{{Bucket: "bucket", Write: true}}})
 	session := s.assume(t, writer, url.Values{"Policy": {allowOn("s3:PutObject", "bucket/in/*")}})
@@ -357,7 +356,7 @@ func TestFormHasTheRightsOfItsSigner(t *testing.T) {
 }
 
 func TestAnonymousFormNeedsABucketPolicy(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	const page = "https://app.example/upload"
 	send := func(code string, fields formFields, referer string) {
 		t.Helper()
@@ -380,7 +379,7 @@ func TestAnonymousFormNeedsABucketPolicy(t *testing.T) {
 }
 
 func TestFormChoosesItsResponse(t *testing.T) {
-	s := startBrowserServer(t, Config{Domain: "s3.test"}, format.Newest)
+	s := startBrowserServer(t, Config{Domain: "s3.test"})
 	const key, etag = "a/<b> &c", "8d777f385d3dfec8815d20f7496026dc"
 	object, result := s.URL+"/bucket/a/%3Cb%3E%20%26c", "bucket=bucket&key=a%2F%3Cb%3E%20%26c&etag=%22"+etag+"%22"
 	for _, c := range [][]string{
@@ -440,7 +439,7 @@ func TestFormsAreBoundedBeforeAuthentication(t *testing.T) {
 }
 
 func TestBucketPolicySeesHowAFormWasSigned(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	if err := s.iam.Authority.SetBucketPolicy(t.Context(), "bucket", `{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Principal": "*",
 		"Action": "s3:PutObject", "Resource": "arn:aws:s3:::bucket/*",
 		"Condition": {"StringEquals": {"s3:authType": "POST"}, "NumericLessThan": {"s3:signatureAge": 3600000}}}}`); err != nil {

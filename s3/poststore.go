@@ -55,7 +55,7 @@ func (u *formUpload) store(q *request) (metadata.Version, error) {
 		return metadata.Version{}, err
 	}
 	u.put.Body.Seal = u.payload.seal
-	result, err := q.h.deps.Objects.Put(q.writeCtxAs(metadata.ChangePost), &u.put)
+	result, err := q.h.deps.Engine.Put(q.writeCtxAs(metadata.ChangePost), &u.put)
 	return result.Version, err
 }
 
@@ -70,9 +70,6 @@ func (u *formUpload) prepare(q *request) (err error) {
 	}
 	p := &u.payload
 	if p.promise, err = readPromise(q.r.Header); err != nil {
-		return err
-	}
-	if err := q.requireStorable(p.algorithm); err != nil {
 		return err
 	}
 	if err := p.readMD5(q.r.Header); err != nil {
@@ -115,7 +112,7 @@ func (u *formUpload) readRest(offset int64) (object.Body, error) {
 }
 
 func (u *formUpload) storeParts(q *request) (version metadata.Version, err error) {
-	uploads := q.h.deps.Uploads
+	uploads := q.h.deps.Engine
 	id, err := uploads.CreateUpload(q.ctx(), &object.CreateUploadRequest{Bucket: q.bucket, Key: q.key, Headers: u.put.Headers,
 		Tags: u.put.Tags, Lock: u.put.Lock, Encryption: u.put.Encryption})
 	if err != nil {
@@ -132,7 +129,7 @@ func (u *formUpload) storeParts(q *request) (version metadata.Version, err error
 	putPart := func(body object.Body) error {
 		// A random ETag makes Complete fail if someone else replaces the part.
 		body.Seal = func() (object.Sealed, error) { return object.Sealed{ETag: etagOf(nil)}, nil }
-		part, err := q.h.deps.Parts.PutPart(q.ctx(), &object.PutPartRequest{Bucket: q.bucket, Key: q.key, UploadID: id,
+		part, err := q.h.deps.Engine.PutPart(q.ctx(), &object.PutPartRequest{Bucket: q.bucket, Key: q.key, UploadID: id,
 			Number: len(complete.Parts) + 1, Body: body, CustomerKey: complete.CustomerKey})
 		complete.Parts = append(complete.Parts, metadata.CompletePart{Number: part.Number, ETag: part.ETag})
 		return err

@@ -31,8 +31,10 @@ func startObserved(t *testing.T) (*browserServer, *dataMetrics) {
 	engine := newEngine(t, source, objecttest.NewRouter(source), shardtest.NewCluster(profile.N()))
 	s := &browserServer{testServer: &testServer{}, iam: iamtest.New(t, iamtest.Options{})}
 	s.iam.AddBucketWithID("bucket", iam.RootID, source.View().Buckets["bucket"].ID)
+	deps := requiredDeps(engine, s.iam.Authority)
+	deps.Metrics = m
 	var err error
-	s.handler, err = New(Config{}, Deps{Buckets: engine, Objects: engine, Uploads: engine, Parts: engine, Authority: s.iam.Authority, Health: &fakeHealth{}, Metrics: m})
+	s.handler, err = New(Config{}, deps)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,10 @@ import (
 )
 
 // transferSpy declines every transfer, and tells what it was asked.
-type transferSpy chan spiedTransfer
+type transferSpy struct {
+	noDevice
+	asked chan spiedTransfer
+}
 
 type spiedTransfer struct {
 	rdma.Transfer
@@ -21,13 +24,13 @@ type spiedTransfer struct {
 }
 
 func (s transferSpy) Accept(ctx context.Context, t *rdma.Transfer) (rdma.Mover, error) {
-	s <- spiedTransfer{*t, fair.Host(ctx)}
+	s.asked <- spiedTransfer{*t, fair.Host(ctx)}
 	return nil, &rdma.Refusal{Reason: rdma.ReasonNoDevice}
 }
 
 // The token names memory at 10.0.0.2. The RDMA server would allow that for a requester at that address.
 func TestAForwardedAddressNeverBecomesTheRequesterOfRDMA(t *testing.T) {
-	spy := make(transferSpy, 1)
+	spy := transferSpy{asked: make(chan spiedTransfer, 1)}
 	ts, _ := startRDMA(t, rdma.Config{}, spy)
 	ts.Close()
 	ts.Server = httptest.NewServer(forwarded.New([]netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}).Handler(ts.Config.Handler))
@@ -35,7 +38,7 @@ func TestAForwardedAddressNeverBecomesTheRequesterOfRDMA(t *testing.T) {
 	for host, headers := range map[string][]string{"10.0.0.2": {"X-Forwarded-For", "10.0.0.2"}, "127.0.0.1": nil} {
 		ts.rdmaDo(t, "PUT", "/bucket/key", append(headers, "X-Amz-Rdma-Token", rdmaToken)...)
 		select {
-		case got := <-spy:
+		case got := <-spy.asked:
 			if !strings.HasPrefix(got.Remote, "127.0.0.1:") || !got.Proxied || got.host != host {
 				t.Errorf("%q: the requester is %s, proxied %t, with the share of %s", headers, got.Remote, got.Proxied, got.host)
 			}

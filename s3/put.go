@@ -55,7 +55,7 @@ func putObject(q *request) error {
 			return p.seal()
 		}
 	}
-	res, err := q.h.deps.Objects.Put(q.writeCtx(), &object.PutRequest{Bucket: q.bucket, Key: q.key, Body: body, Headers: headers, Precondition: pre,
+	res, err := q.h.deps.Engine.Put(q.writeCtx(), &object.PutRequest{Bucket: q.bucket, Key: q.key, Body: body, Headers: headers, Precondition: pre,
 		Tags: tags, Lock: lock, Encryption: asked, StatedTime: q.access.statedTime, WriteID: writeID})
 	q.reportWriteID(res.Repeated)
 	if err != nil {

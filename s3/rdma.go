@@ -115,7 +115,7 @@ func (q *request) sentRDMA(status int, n int64) error {
 	setRDMAHeader(q.w.Header(), rdma.HeaderReply, itoa(int64(status)))
 	setRDMAHeader(q.w.Header(), rdma.HeaderBytes, itoa(n))
 	setRDMAHeader(q.w.Header(), rdma.HeaderClosingRead, rdma.ClosingReadSupported)
-	if m, ok := q.rdma.verdict.Mover.(rdma.PlacementCounter); ok && m.BytesPlaced() > 0 {
+	if m := q.rdma.verdict.Mover; m != nil && m.BytesPlaced() > 0 {
 		setRDMAHeader(q.w.Header(), rdma.HeaderBytesPlaced, itoa(m.BytesPlaced()))
 	}
 	q.reportWrites()
@@ -129,7 +129,7 @@ func (q *request) reportWrites() {
 		return
 	}
 	writes, m := rdma.WritesOpen, q.rdma.verdict.Mover
-	if tracker, ok := m.(rdma.WriteTracker); m == nil || ok && tracker.WritesEnded() {
+	if m == nil || m.WritesEnded() {
 		writes = rdma.WritesEnded
 	}
 	setRDMAHeader(q.w.Header(), rdma.HeaderWrites, writes)
@@ -157,9 +157,7 @@ func (q *request) servesRDMA() bool {
 // declined before anything moves.
 func (q *request) writeRDMA(write func(m rdma.Mover) error, n int64, status int) error {
 	if n > 0 {
-		if m, ok := q.rdma.verdict.Mover.(rdma.LengthSetter); ok {
-			m.SetLength(n)
-		}
+		q.rdma.verdict.Mover.SetLength(n)
 		if err := write(q.rdma.verdict.Mover); err != nil {
 			return err
 		}

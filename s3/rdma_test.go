@@ -16,6 +16,7 @@ import (
 
 	"objstore/s3/auth/authtest"
 	"objstore/s3/rdma"
+	"objstore/shard"
 )
 
 const rdmaToken = "00007f1234560000:00400000:01f2e973:0000:007a03:1:00000000000000000000ffff0a000002"
@@ -112,7 +113,7 @@ func (v *verdicts) take() string {
 
 func startRDMA(t *testing.T, cfg rdma.Config, server rdma.Server) (*testServer, *verdicts) {
 	t.Helper()
-	ts := &testServer{engine: newFake(), metrics: &fakeMetrics{}, health: &fakeHealth{}}
+	ts := &testServer{engine: newFake(t), metrics: &fakeMetrics{}, health: &fakeHealth{}}
 	ts.engine.readAll = true
 	v := &verdicts{}
 	d := ts.deps()
@@ -283,6 +284,7 @@ func TestRDMARequestsAreJudgedInTheirOrder(t *testing.T) {
 
 // memory is a client's memory with a server that reaches it.
 type memory struct {
+	noDevice
 	mu     sync.Mutex
 	b      []byte
 	refuse error
@@ -339,6 +341,26 @@ func (v *memoryMover) Close() error {
 		return &rdma.Failure{Reason: "mtu", Advice: "set the MTU", Err: errors.New("completion with error")}
 	}
 	return nil
+}
+
+func (*memoryMover) SetLength(int64)    {}
+func (*memoryMover) BytesPlaced() int64 { return 0 }
+
+func (*memoryMover) Scatter([]shard.Destination) error {
+	return &rdma.Refusal{Reason: rdma.ReasonOperation}
+}
+
+// noDevice declines connections and probes. The RDMA servers of tests embed it.
+type noDevice struct{}
+
+func (noDevice) MTUTo(rdma.Token) int { return 0 }
+
+func (noDevice) Connect(context.Context, *rdma.ConnectRequest) (rdma.Answer, error) {
+	return rdma.Answer{}, &rdma.Refusal{Reason: rdma.ReasonNoDevice}
+}
+
+func (noDevice) Probe(context.Context, *rdma.Transfer, []byte) (*rdma.PathOptions, error) {
+	return nil, &rdma.Refusal{Reason: rdma.ReasonNoDevice}
 }
 
 func tokenOf(size int) string {

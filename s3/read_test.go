@@ -231,7 +231,7 @@ func TestHealthNeedsNoCredentialAndHidesNoObject(t *testing.T) {
 
 func TestAskersWithoutACredentialCauseFewLogLinesAndNoNeedlessCheck(t *testing.T) {
 	var buf bytes.Buffer
-	ts := &testServer{engine: newFake(), metrics: &fakeMetrics{}, health: &fakeHealth{err: errors.New("no quorum")}}
+	ts := &testServer{engine: newFake(t), metrics: &fakeMetrics{}, health: &fakeHealth{err: errors.New("no quorum")}}
 	deps := ts.deps()
 	deps.Logger = slog.New(slog.NewTextHandler(&buf, nil))
 	deps.Now = func() time.Time { return time.Unix(1_700_000_000, 0) }
@@ -316,7 +316,7 @@ func TestARefusalComesBeforeTheBodyIsAskedFor(t *testing.T) {
 
 func TestTheAccessLogHasOneLineForEachRequestAndNoKey(t *testing.T) {
 	var buf bytes.Buffer
-	ts := &testServer{engine: newFake(), metrics: &fakeMetrics{}, health: &fakeHealth{}}
+	ts := &testServer{engine: newFake(t), metrics: &fakeMetrics{}, health: &fakeHealth{}}
 	deps := ts.deps()
 	deps.Logger = slog.New(slog.NewTextHandler(&buf, nil))
 	h, err := New(Config{}, deps)
@@ -345,7 +345,7 @@ func TestTheAccessLogHasOneLineForEachRequestAndNoKey(t *testing.T) {
 
 func TestNewNamesEverythingThatIsMissing(t *testing.T) {
 	_, err := New(Config{}, Deps{})
-	for _, want := range []string{"Buckets", "Objects", "Uploads", "Parts", "Credentials", "Health"} {
+	for _, want := range []string{"Engine", "Authority", "KeyGrants", "Targets", "Replication", "Health", "Metrics"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("the error does not name %s: %v", want, err)
 		}

@@ -13,14 +13,6 @@ import (
 	"objstore/s3/apierr"
 )
 
-// ReplicatedBuckets is an optional extension of Buckets. Without it, no bucket has a replication rule.
-type ReplicatedBuckets interface {
-	SetReplication(ctx context.Context, bucket string, rule *metadata.ReplicationRule, document []byte) error
-	Replication(ctx context.Context, bucket string) (*metadata.ReplicationAnswer, error)
-}
-
-var _ ReplicatedBuckets = (*object.Engine)(nil)
-
 // ReplicationProber tests a rule's destination before the rule is stored.
 type ReplicationProber interface {
 	// ProbeReplication gets a rule with at least one filter. The error is InvalidArgument with the
@@ -29,14 +21,10 @@ type ReplicationProber interface {
 }
 
 func getBucketReplication(q *request) error {
-	buckets, ok := q.h.deps.Buckets.(ReplicatedBuckets)
-	if !ok {
-		return getAbsent(apierr.ReplicationConfigurationNotFound)(q)
-	}
 	if err := q.hold(3 * metadata.MaxReplicationDocument); err != nil { // the answer, and two copies in its decoder
 		return err
 	}
-	stored, err := buckets.Replication(q.ctx(), q.bucket)
+	stored, err := q.h.deps.Engine.Replication(q.ctx(), q.bucket)
 	if err != nil {
 		return err
 	}
@@ -49,11 +37,7 @@ func getBucketReplication(q *request) error {
 }
 
 func deleteBucketReplication(q *request) error {
-	buckets, ok := q.h.deps.Buckets.(ReplicatedBuckets)
-	if !ok {
-		return deleteAbsent(q)
-	}
-	if err := buckets.SetReplication(q.ctx(), q.bucket, nil, nil); err != nil {
+	if err := q.h.deps.Engine.SetReplication(q.ctx(), q.bucket, nil, nil); err != nil {
 		return err
 	}
 	if strings.Contains(q.r.UserAgent(), "minio-go/") { // mc replicate rm reports S3's 204 as a failure
@@ -63,10 +47,6 @@ func deleteBucketReplication(q *request) error {
 }
 
 func putBucketReplication(q *request) error {
-	buckets, ok := q.h.deps.Buckets.(ReplicatedBuckets)
-	if !ok || q.h.deps.Targets == nil || q.h.deps.Replication == nil {
-		return q.notBuilt()
-	}
 	var in replicationXML
 	if err := q.readRequiredXML(metadata.MaxReplicationDocument, false, &in); err != nil {
 		return err
@@ -90,7 +70,7 @@ func putBucketReplication(q *request) error {
 			return err
 		}
 	}
-	if err := buckets.SetReplication(object.WithRuleOrigin(q.ctx(), origin), q.bucket, rule, in.document()); err != nil {
+	if err := q.h.deps.Engine.SetReplication(object.WithRuleOrigin(q.ctx(), origin), q.bucket, rule, in.document()); err != nil {
 		return err
 	}
 	return q.sendEmpty(http.StatusOK)

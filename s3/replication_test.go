@@ -17,7 +17,6 @@ import (
 	"objstore/iam/audit"
 	"objstore/iam/oidc/oidctest"
 	"objstore/internal/edge/arn"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -182,19 +181,6 @@ func TestReplicationStatusHeader(t *testing.T) {
 	s.expectStatus("key", "COMPLETED")
 	s.putTarget("dr", arn.S3) // the bucket's leader has yet to notice
 	s.expectStatus("key", "PENDING")
-}
-
-func TestReplicationSendsNothingNewBelowItsFormatLevel(t *testing.T) {
-	s := startReplicating(t)
-	s.store.source.Edit(func(v *cluster.View) { v.Format = format.ChangeLog - 1 })
-	before := s.engineCalls()
-	s.expect(s.root, "ReplicationConfigurationNotFoundError", "GET /bucket?replication", "")
-	s.expect(s.root, "(204)", "DELETE /bucket?replication", "")
-	s.expect(s.root, "NoSuchBucket", "DELETE /absent?replication", "")
-	if after := s.engineCalls(); after != before {
-		t.Errorf("%s, then %s", before, after)
-	}
-	s.refuses(s.root, "NotImplemented", "level 4", replicationDocument(""))
 }
 
 func TestMinIOClientDeletesReplication(t *testing.T) {

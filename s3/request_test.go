@@ -70,7 +70,6 @@ func TestBadRequestsGetTheCodeAWSDocuments(t *testing.T) {
 		{"bucket elsewhere", "PUT", "/bucket2", []byte("<CreateBucketConfiguration><LocationConstraint>mars</LocationConstraint></CreateBucketConfiguration>"), nil, "IllegalLocationConstraintException"},
 		{"bucket with an empty tag", "PUT", "/bucket2", []byte("<CreateBucketConfiguration><Tags><Tag/></Tags></CreateBucketConfiguration>"), nil, "MalformedXML"},
 		{"bucket with broken XML", "PUT", "/bucket2", []byte("<CreateBucketConfiguration>"), nil, "MalformedXML"},
-		{"bucket with object lock", "PUT", "/bucket2", nil, []string{"x-amz-bucket-object-lock-enabled", "true"}, "NotImplemented"},
 		{"bucket that is absent", "GET", "/absent?list-type=2", nil, nil, "NoSuchBucket"},
 		{"key of 1,025 bytes", "PUT", "/bucket/" + strings.Repeat("k", 1025), hello, nil, "KeyTooLongError"},
 		{"key that is not UTF-8", "PUT", "/bucket/%ff", hello, nil, "InvalidURI"},
@@ -78,18 +77,16 @@ func TestBadRequestsGetTheCodeAWSDocuments(t *testing.T) {
 		{"version that is absent", "GET", "/bucket/there?versionId=x", nil, nil, "NoSuchVersion"},
 		{"empty version", "GET", "/bucket/there?versionId=", nil, nil, "InvalidArgument"},
 		{"method that is none", "PATCH", "/bucket/there", nil, nil, "MethodNotAllowed"},
-		{"operation that is not built", "GET", "/bucket?policy", nil, nil, "NotImplemented"},
+		{"operation that is not built", "GET", "/bucket/there?torrent", nil, nil, "NotImplemented"},
 		{"sub-resource of another operation", "PUT", "/bucket/there?attributes", hello, nil, "NotImplemented"},
 		{"parameter given twice", "GET", "/bucket?prefix=a&prefix=b", nil, nil, "InvalidArgument"},
 		{"broken escape in the query", "GET", "/bucket?prefix=%zz", nil, nil, "InvalidURI"},
-		{"encryption", "PUT", "/bucket/k", hello, []string{"x-amz-server-side-encryption", "AES256"}, "NotImplemented"},
-		{"public ACL", "PUT", "/bucket/k", hello, []string{"x-amz-acl", "public-read"}, "NotImplemented"},
-		{"an ACL given twice", "PUT", "/bucket/k", hello, []string{"x-amz-acl", "private", "x-amz-acl", "public-read"}, "NotImplemented"},
+		{"public ACL", "PUT", "/bucket/k", hello, []string{"x-amz-acl", "public-read"}, "AccessControlListNotSupported"},
+		{"an ACL given twice", "PUT", "/bucket/k", hello, []string{"x-amz-acl", "private", "x-amz-acl", "public-read"}, "AccessControlListNotSupported"},
 		{"two copy sources", "PUT", "/bucket/k", nil, []string{"x-amz-copy-source", "bucket/there", "x-amz-copy-source", "bucket/b"}, "InvalidArgument"},
-		{"grant", "PUT", "/bucket/k", hello, []string{"x-amz-grant-read", "id=1"}, "NotImplemented"},
+		{"grant", "PUT", "/bucket/k", hello, []string{"x-amz-grant-read", "id=1"}, "AccessControlListNotSupported"},
 		{"other storage class", "PUT", "/bucket/k", hello, []string{"x-amz-storage-class", "GLACIER"}, "NotImplemented"},
-		{"tags", "PUT", "/bucket/k", hello, []string{"x-amz-tagging", "a=b"}, "NotImplemented"},
-		{"object lock", "PUT", "/bucket/k", hello, []string{"x-amz-object-lock-mode", "GOVERNANCE"}, "NotImplemented"},
+		{"event hold", "PUT", "/bucket/k", hello, []string{"x-amz-object-lock-event-hold", "ON"}, "NotImplemented"},
 		{"redirect", "PUT", "/bucket/k", hello, []string{"x-amz-website-redirect-location", "/x"}, "NotImplemented"},
 		{"append", "PUT", "/bucket/k", hello, []string{"x-amz-write-offset-bytes", "5"}, "NotImplemented"},
 		{"conditional put by date", "PUT", "/bucket/k", hello, []string{"If-Unmodified-Since", time.Now().UTC().Format(http.TimeFormat)}, "NotImplemented"},
@@ -310,7 +307,7 @@ func TestEveryPayloadModeGoodAndBad(t *testing.T) {
 	}
 }
 
-// Nobody without a valid signature learns whether anything exists.
+// Nobody without a valid signature learns whether an object exists. As in AWS, anybody learns that a bucket does not.
 func TestUnauthorisedRequestsLookTheSameWhateverExists(t *testing.T) {
 	ts := start(t, Config{})
 	ts.do(t, "PUT", "/bucket/there", []byte("x"))
@@ -325,6 +322,9 @@ func TestUnauthorisedRequestsLookTheSameWhateverExists(t *testing.T) {
 					s.Sign(r, authtest.Hash(nil))
 				}
 				a := ts.send(t, r)
+				if how == "none" && path == "/absent/there" && a.code() == "NoSuchBucket" {
+					continue
+				}
 				got := how + " " + strconv.Itoa(a.StatusCode) + a.code()
 				if how == "none" && got != "none 403AccessDenied" || how == "wrong" && got != "wrong 403SignatureDoesNotMatch" {
 					t.Errorf("%s%s with %s credential: %s", path, q, how, got)
@@ -337,17 +337,10 @@ func TestUnauthorisedRequestsLookTheSameWhateverExists(t *testing.T) {
 	r := ts.request(t, "GET", "/bucket/there", nil)
 	s := signer()
 	s.AccessKey = "UNKNOWABLE"
+	ts.engine.group0.Source.Fail(oerr.E("test", oerr.Unavailable, nil))
 	s.Sign(r, authtest.Hash(nil))
 	if a := ts.send(t, r); a.StatusCode != 503 || a.Header.Get("Retry-After") == "" {
 		t.Errorf("credentials that cannot be looked up: %d %s", a.StatusCode, a.body)
-	}
-}
-
-func TestBrowserFormsAreRefusedByName(t *testing.T) {
-	ts := start(t, Config{})
-	a := ts.send(t, ts.request(t, "POST", "/bucket", []byte("--x--"), "Content-Type", "multipart/form-data; boundary=x"))
-	if a.StatusCode != 501 || !strings.Contains(string(a.body), "PostObject") {
-		t.Errorf("%d %s", a.StatusCode, a.body)
 	}
 }
 

@@ -33,7 +33,7 @@ type responseWriter struct {
 	// clientWait is the time spent waiting for the client, other than that in spent and in paced.
 	clientWait waitClock
 
-	observer DataObserver // nil unless the body is object data
+	observer Metrics // nil unless the body is object data
 	slot     requestSlot
 
 	paced  pace.Writer     // without a Conn until beginPaced finds one

@@ -8,11 +8,9 @@ import (
 
 	"objstore/cluster"
 	"objstore/iam"
-	"objstore/iam/iamtest"
 	"objstore/iam/policy"
 	"objstore/internal/edge/arn"
 	"objstore/internal/edge/forwarded"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -25,8 +23,8 @@ type ruleServer struct {
 	guard  iam.RuleGuard
 }
 
-func startRules(t *testing.T, level uint32) *ruleServer {
-	s := &ruleServer{replicatingServer: &replicatingServer{teamServer: startTeamWith(t, Config{}, iamtest.Options{Format: level})}}
+func startRules(t *testing.T) *ruleServer {
+	s := &ruleServer{replicatingServer: &replicatingServer{teamServer: startTeam(t)}}
 	s.serve(Config{}, func(d *Deps) { d.Targets, d.Replication = s.cluster.Authority, s })
 	proxies := forwarded.New([]netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")})
 	s.testServer = &testServer{Server: httptest.NewServer(proxies.Handler(s.Config.Handler))}
@@ -89,7 +87,7 @@ func (s *ruleServer) waits(rule iam.Rule, cause string) {
 }
 
 func TestRulesKeepTheAddressOfTheirRequest(t *testing.T) {
-	s := startRules(t, format.RuleOrigins)
+	s := startRules(t)
 	s.denyOutside("10.0.0.0/8")
 	boss := s.user(allowing("*", "*", onCondition("IpAddress", policy.KeySourceIP, "10.0.0.0/8"))) // has no grant
 	events := s.notify(boss)
@@ -104,34 +102,35 @@ func TestRulesKeepTheAddressOfTheirRequest(t *testing.T) {
 	expectLocal(t, reader, 403, "GET", "/bucket/key")
 }
 
-func TestRulesWithoutAnOriginAreRefusedOnlyIfTheyCouldNotDeliver(t *testing.T) {
-	s := startRules(t, format.RuleOrigins-1)
+// Rules that were stored below format.RuleOrigins have no origin.
+func TestRulesWithoutAnOriginWaitOnlyIfTheyCouldNotDeliver(t *testing.T) {
+	s := startRules(t)
 	copies, reader := s.replicate(s.root)
+	copies.Origin, reader.Origin = metadata.RuleOrigin{}, metadata.RuleOrigin{}
+	s.delivers(copies)
 	s.denyOutside("10.0.0.0/8")
-	for _, text := range []string{"aws:SourceIp is absent", "upgrade finalize"} {
-		s.refuses(s.root, "AccessDenied", text, replicationDocument(""), fromOffice()...)
+	for _, text := range []string{"aws:SourceIp is absent", "set the rule again"} {
+		s.waits(copies, text)
 		if body := expectLocal(t, reader, 403, "GET", "/bucket?versioning"); !strings.Contains(body, text) {
 			t.Errorf("no %q in %s", text, body)
 		}
 	}
 	inside := onCondition("IpAddress", policy.KeySourceIP, "10.0.0.0/8")
 	team := s.user(allowing("*", "*", inside))
-	s.refuses(team, "AccessDenied", "no grant for target", replicationDocument(""), fromOffice()...)
-	s.putTarget("hook", arn.Webhook, team.ID)
 	events := s.notify(team)
-	if !events.Origin.IsZero() || !copies.Origin.IsZero() {
-		t.Fatalf("stored %+v and %+v below their format level", events.Origin, copies.Origin)
-	}
+	events.Origin = metadata.RuleOrigin{}
+	s.waits(events, "no grant for target")
+	s.putTarget("hook", arn.Webhook, team.ID)
 	s.delivers(events)
 	s.check(s.cluster.Authority.UpdateUser(t.Context(), team.Name, iam.Change{Detach: []string{team.Name}}))
 	s.waits(events, "s3:PutBucketNotification")
 
-	s.setBucketPolicy(denying("s3:GetObject*", "bucket/*", toEveryone, inside)) // the rule would escape this
+	s.setBucketPolicy(denying("s3:GetObject*", "bucket/*", toEveryone, inside))
 	s.refuses(s.root, "AccessDenied", "aws:SourceIp is 10.1.2.3", replicationDocument(""), fromOffice()...)
 }
 
 func TestRulesThatCouldCopyNothingAreRefusedWithTheCondition(t *testing.T) {
-	s := startRules(t, format.RuleOrigins)
+	s := startRules(t)
 	all := replicationDocument("")
 	denyReads := func(operator, key, value string) {
 		s.setBucketPolicy(denying("s3:GetObject*", "bucket/*", toEveryone, onCondition(operator, key, value)))
@@ -153,7 +152,7 @@ func TestRulesThatCouldCopyNothingAreRefusedWithTheCondition(t *testing.T) {
 }
 
 func TestRulesSendEventsOnlyWhileTheirAuthorHasTheRight(t *testing.T) {
-	s := startRules(t, format.RuleOrigins)
+	s := startRules(t)
 	team := s.user(allowing("s3:*", "*"))
 	s.putTarget("hook", arn.Webhook, team.ID)
 	events := s.notify(team)
@@ -167,7 +166,7 @@ func TestRulesSendEventsOnlyWhileTheirAuthorHasTheRight(t *testing.T) {
 }
 
 func TestRulesKeepTheirLastDecisionWhenTheBucketIsDeleted(t *testing.T) {
-	s := startRules(t, format.RuleOrigins)
+	s := startRules(t)
 	guest, banned := s.user(), s.user(allowing("s3:*", "*"))
 	owner := s.cluster.AddUser("owner", iam.Change{Attach: []string{"own-buckets"}})
 	s.putTarget("hook", arn.Webhook, guest.ID, banned.ID, owner.ID)
@@ -189,7 +188,7 @@ func TestRulesKeepTheirLastDecisionWhenTheBucketIsDeleted(t *testing.T) {
 }
 
 func TestRulesWithAnEncodedPrefixRevealNoOtherFolder(t *testing.T) {
-	s := startRules(t, format.RuleOrigins)
+	s := startRules(t)
 	team := s.user(allowing("s3:*", "*"), denying("s3:ListBucket", "bucket", onCondition("StringLike", "s3:prefix", "a b/*")))
 	s.putTarget("hook", arn.Webhook, team.ID)
 	s.expect(team, "AccessDenied", putNotification, notificationDocument("a%20b/", "hook"))

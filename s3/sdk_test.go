@@ -227,7 +227,7 @@ func TestAWSSDKKeepsMetadataAndConditions(t *testing.T) {
 	if _, err := c.GetObject(ctx, &awss3.GetObjectInput{Bucket: in.Bucket, Key: aws.String("none")}); !errors.As(err, &nsk) {
 		t.Errorf("GetObject of none: %v", err)
 	}
-	if _, err := c.PutObject(ctx, &awss3.PutObjectInput{Bucket: in.Bucket, Key: in.Key, ServerSideEncryption: types.ServerSideEncryptionAes256}); apiCode(err) != "NotImplemented" {
+	if _, err := c.PutObject(ctx, &awss3.PutObjectInput{Bucket: in.Bucket, Key: in.Key, ServerSideEncryption: types.ServerSideEncryptionAwsKmsDsse}); apiCode(err) != "NotImplemented" {
 		t.Errorf("SSE: %v", err)
 	}
 }

@@ -14,7 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/oerr"
+	"objstore/iam"
+	"objstore/iam/iamtest"
+	"objstore/metadata"
 	"objstore/s3/auth/authtest"
 )
 
@@ -46,7 +48,18 @@ type observed struct {
 	in, out int64
 }
 
+// noMetrics counts nothing. Other metrics embed it.
+type noMetrics struct{}
+
+func (noMetrics) ObserveRequest(string, int, string, int64, int64, time.Duration) {}
+func (noMetrics) ObserveClientFault(string, int, int64, int64, time.Duration)     {}
+func (noMetrics) ObserveReceived(int)                                             {}
+func (noMetrics) ObserveSent(int)                                                 {}
+func (noMetrics) ObserveBatchEntries(int, int)                                    {}
+func (noMetrics) ObserveRepeatedWrite(string)                                     {}
+
 type fakeMetrics struct {
+	noMetrics
 	mu  sync.Mutex
 	all []observed
 }
@@ -55,6 +68,10 @@ func (m *fakeMetrics) ObserveRequest(op string, status int, code string, in, out
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.all = append(m.all, observed{op, status, code, in, out})
+}
+
+func (m *fakeMetrics) ObserveClientFault(op string, status int, in, out int64, d time.Duration) {
+	m.ObserveRequest(op, status, "", in, out, d)
 }
 
 func (m *fakeMetrics) last() observed {
@@ -68,7 +85,7 @@ func (m *fakeMetrics) last() observed {
 
 const (
 	testKey    = "AKTEST"
-	testSecret = "a secret/for+tests"
+	testSecret = "a-secret/for+tests"
 )
 
 // testServer is a real HTTP server over the fake engine.
@@ -79,19 +96,35 @@ type testServer struct {
 	health  *fakeHealth
 }
 
-func lookup(_ context.Context, key string) (string, bool, error) {
-	switch key {
-	case testKey:
-		return testSecret, true, nil
-	case "UNKNOWABLE":
-		return "", false, oerr.E("fake", oerr.Unavailable, nil)
-	}
-	return "", false, nil
+// newGroup0 returns a cluster without buckets, whose root has the key of signer.
+func newGroup0(t testing.TB) *iamtest.Cluster {
+	return iamtest.New(t, iamtest.Options{AccessKey: testKey, Secret: testSecret})
+}
+
+// reachableReplicas accepts the destination of every replication rule.
+type reachableReplicas struct{}
+
+func (reachableReplicas) ProbeReplication(context.Context, string, *metadata.ReplicationRule) error {
+	return nil
+}
+
+// requiredDeps has only the dependencies that a Handler cannot do without.
+func requiredDeps(engine Engine, a *iam.Authority) Deps {
+	return Deps{Engine: engine, Authority: a, KeyGrants: testGrants{}, Targets: a, Replication: reachableReplicas{},
+		Health: &fakeHealth{}, Metrics: noMetrics{}}
+}
+
+// rootDeps is requiredDeps for an engine whose only bucket is "bucket", and whose only user is signer.
+func rootDeps(t testing.TB, engine Engine) Deps {
+	group0 := newGroup0(t)
+	group0.AddBucket("bucket", iam.RootID)
+	return requiredDeps(engine, group0.Authority)
 }
 
 func (ts *testServer) deps() Deps {
-	e := ts.engine
-	return Deps{Buckets: e, Objects: e, Uploads: e, Parts: e, Credentials: lookup, Health: ts.health, Metrics: ts.metrics}
+	deps := requiredDeps(ts.engine, ts.engine.group0.Authority)
+	deps.Health, deps.Metrics = ts.health, ts.metrics
+	return deps
 }
 
 func start(t testing.TB, cfg Config) *testServer {
@@ -102,7 +135,7 @@ func start(t testing.TB, cfg Config) *testServer {
 // startOn serves connections in memory, unless p is nil.
 func startOn(t testing.TB, cfg Config, p *pipes) *testServer {
 	t.Helper()
-	ts := &testServer{engine: newFake(), metrics: &fakeMetrics{}, health: &fakeHealth{}}
+	ts := &testServer{engine: newFake(t), metrics: &fakeMetrics{}, health: &fakeHealth{}}
 	ts.engine.readAll = true
 	h, err := New(cfg, ts.deps())
 	if err != nil {

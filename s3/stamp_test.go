@@ -4,12 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/format"
 	"objstore/metadata"
 )
 
-func TestAStampIsExemptFromTheMetadataLimitAtItsFormatLevel(t *testing.T) {
-	s := startAtLevel(t, format.ExemptStamps-1)
+func TestAStampIsExemptFromTheMetadataLimit(t *testing.T) {
+	s := startSmallParts(t)
 	write := func(code string, userBytes, stampBytes int) {
 		t.Helper()
 		headers := []string{"X-Amz-Meta-A", strings.Repeat("u", userBytes-len("a")),
@@ -18,8 +17,6 @@ func TestAStampIsExemptFromTheMetadataLimitAtItsFormatLevel(t *testing.T) {
 		s.expectCode(t, code, "POST", "/bucket/k?uploads", "", headers...)
 	}
 	write("(200)", metadata.MaxUserMeta-200, 200)
-	write("NotImplemented", metadata.MaxUserMeta-200, 201)
-	s.setLevel(format.ExemptStamps)
 	write("(200)", metadata.MaxUserMeta, 512)
 	write("MetadataTooLarge", metadata.MaxUserMeta, 513)
 	write("MetadataTooLarge", metadata.MaxUserMeta+1, 200)

@@ -1,17 +1,14 @@
 package s3
 
 import (
-	"context"
 	"time"
 
-	"objstore/internal/oerr"
-	"objstore/object"
 	"objstore/s3/apierr"
 	"objstore/s3/internal/httpdate"
 )
 
 // A tool that copies versions from another store states their times in a header. A write with that
-// header either honors it or fails. Release 0.3 ignores it, so a tool first sends it with
+// header either honors it or fails. Other stores ignore it, so a tool first sends it with
 // HeadBucket or ListBuckets, whose response says what a write would do.
 
 const (
@@ -27,16 +24,6 @@ const (
 var datedWrites = scope{"writes that add a version or delete marker", func(op *operation) bool {
 	return op.name == "PutObject" || op.name == "CopyObject" || op.name == "CompleteMultipartUpload" || op.name == "DeleteObject"
 }}
-
-// StatedTimes is an optional extension of Objects, which also covers Uploads and Versions. Without
-// it, a write that states its time gets 501.
-type StatedTimes interface {
-	// RequireStatedTimes returns NotImplemented, with the fix, unless the engine honors the
-	// StatedTime of its requests.
-	RequireStatedTimes(ctx context.Context) error
-}
-
-var _ StatedTimes = (*object.Engine)(nil)
 
 // authorizeStatedTime sets accessState.statedTime for a write, or answers a probe.
 func (q *request) authorizeStatedTime() error {
@@ -60,14 +47,7 @@ func (q *request) authorizeStatedTime() error {
 		return invalidHeader(statedTimeHeader, "a time after 1970-01-01, such as 2024-05-01T10:00:00.123Z")
 	}
 	q.access.statedTime = at.UnixMilli()
-	return q.requireStatedTimes()
-}
-
-func (q *request) requireStatedTimes() error {
-	if engine, ok := q.h.deps.Objects.(StatedTimes); ok {
-		return engine.RequireStatedTimes(q.ctx())
-	}
-	return oerr.Errorf("s3.stated_time", oerr.NotImplemented, "stating the time of a write is not implemented")
+	return nil
 }
 
 func (q *request) answerStatedTimeProbe() error {
@@ -75,19 +55,13 @@ func (q *request) answerStatedTimeProbe() error {
 		q.w.set(statedProbeHeader, "denied")
 		return nil
 	}
-	answer := "upgrade"
-	switch err := q.requireStatedTimes(); {
-	case err == nil:
-		allowed, err := q.may(permission{action: actionStateTime})
-		if err != nil {
-			return err
-		}
-		answer = "denied"
-		if allowed {
-			answer = "allowed"
-		}
-	case !oerr.Is(err, oerr.NotImplemented):
+	allowed, err := q.may(permission{action: actionStateTime})
+	if err != nil {
 		return err
+	}
+	answer := "denied"
+	if allowed {
+		answer = "allowed"
 	}
 	q.w.set(statedProbeHeader, answer)
 	return nil

@@ -10,9 +10,7 @@ import (
 	miniosigner "github.com/minio/minio-go/v7/pkg/signer"
 
 	"objstore/iam"
-	"objstore/internal/format"
 	"objstore/metadata"
-	"objstore/object"
 )
 
 const statedTime = "2020-05-01T10:00:00.123Z"
@@ -159,49 +157,5 @@ func TestAStatedTimeIsHonoredOrRefused(t *testing.T) {
 	s.expect(s.root, "(200)", "GET /bucket/key", "", statedTimeHeader, statedTime)
 	if a := s.expect(s.root, "(204)", "DELETE /bucket/key", "", statedTimeHeader, statedTime); a.Header[statedTimeHeader] != nil {
 		t.Error("a delete without a marker reports a time")
-	}
-}
-
-func TestStatingATimeNeedsItsFormatLevel(t *testing.T) {
-	s := startAtLevel(t, format.StatedTimes-1)
-	s.router.OnCommand(func(c *metadata.Command) error {
-		if c.StatedTime != 0 && s.source.View().Format < format.StatedTimes {
-			t.Errorf("op %d stated a time below its level", c.Op)
-		}
-		return nil
-	})
-	ok := func(line, body string, headers ...string) answer {
-		method, target, _ := strings.Cut(line, " ")
-		return s.expectOK(t, method, target, body, headers...)
-	}
-	probe := func() string {
-		return ok("HEAD /bucket", "", statedTimeHeader, statedTime).Header.Get(statedProbeHeader)
-	}
-	writes := datedRequests(t, func(line, body string) answer { return ok(line, body, "Content-MD5", md5B64([]byte(body))) })
-	if got := probe(); got != "upgrade" {
-		t.Errorf("the probe says %q", got)
-	}
-	for _, w := range writes {
-		method, target, _ := strings.Cut(w.line, " ")
-		if a := s.expectCode(t, "NotImplemented", method, target, w.body, w.headers...); !strings.Contains(a.element("Message"), "finalize") {
-			t.Errorf("%s does not name the fix: %s", w.line, a.body)
-		}
-	}
-	// The engine has callers besides the S3 server.
-	_, put := s.objects.Put(t.Context(), &object.PutRequest{Bucket: "bucket", Key: "k", Body: object.Body{Reader: http.NoBody}, StatedTime: 1})
-	_, marker := s.objects.DeleteVersion(t.Context(), &object.DeleteRequest{Bucket: "bucket", Key: "k", StatedTime: 1})
-	if put == nil || marker == nil {
-		t.Errorf("the engine answered %v and %v", put, marker)
-	}
-
-	s.setLevel(format.StatedTimes)
-	if got := probe(); got != "allowed" {
-		t.Errorf("after the upgrade, the probe says %q", got)
-	}
-	for _, w := range writes {
-		method, target, _ := strings.Cut(w.line, " ")
-		if got := s.expectCode(t, w.success, method, target, w.body, w.headers...).Header.Get(statedTimeHeader); got != statedTime {
-			t.Errorf("%s: stored %q", w.line, got)
-		}
 	}
 }

@@ -28,7 +28,7 @@ const (
 
 // isSTS reports whether the request is for the STS API, which shares the S3 port. S3 itself has no POST /.
 func (q *request) isSTS() bool {
-	return q.r.Method == http.MethodPost && q.target == target{} && q.h.deps.Authority != nil &&
+	return q.r.Method == http.MethodPost && q.target == target{} &&
 		(q.query.Has("Action") || patterns{"application/x-www-form-urlencoded*"}.match(q.r.Header.Get("Content-Type")))
 }
 
@@ -42,9 +42,6 @@ func (q *request) serveSTS(path string) error {
 }
 
 func (q *request) runSTS(path string) error {
-	if err := q.requireIAM("STS"); err != nil {
-		return err
-	}
 	if auth.Anonymous(q.r.Header, q.query) {
 		return q.runUnsignedSTS()
 	}

@@ -17,7 +17,6 @@ import (
 
 	"objstore/iam"
 	"objstore/iam/iamtest"
-	"objstore/internal/format"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
 	"objstore/s3/auth/authtest"
@@ -66,7 +65,7 @@ func (s *browserServer) putAs(t *testing.T, key aws.Credentials, name string) er
 }
 
 func TestSDKAssumesARoleWithSessionPolicies(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	user := s.userKey("alice", iam.Change{Grant: []iam.Grant{{Bucket: "bucket", Write: true}}})
 	if err := s.iam.Authority.PutPolicy(t.Context(), "named", allowOn("s3:PutObject", "bucket/named/*")); err != nil {
 		t.Fatal(err)
@@ -104,7 +103,7 @@ func TestSDKAssumesARoleWithSessionPolicies(t *testing.T) {
 }
 
 func TestMinIOClientAssumesARole(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	provider, err := miniocreds.NewSTSAssumeRole(s.URL, miniocreds.STSAssumeRoleOptions{AccessKey: iamtest.RootAccessKey, SecretKey: iamtest.RootSecret, Policy: allowOn("s3:*", "bucket/in/*")})
 	if err != nil {
 		t.Fatal(err)
@@ -120,7 +119,7 @@ func TestMinIOClientAssumesARole(t *testing.T) {
 }
 
 func TestAPolicyCanDenyAssumeRole(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	if err := s.iam.Authority.PutPolicy(t.Context(), "no-sts", `{"Version": "2012-10-17", "Statement": {"Effect": "Deny", "Action": "sts:*", "Resource": "*"}}`); err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +133,7 @@ func TestAPolicyCanDenyAssumeRole(t *testing.T) {
 }
 
 func TestAssumeRoleAcceptsWhatTableCatalogsSend(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	document := policyWith(allowing("s3:PutObject", "bucket/table/*"),
 		`{"Effect":"Allow","Action":"kms:Decrypt","Resource":"arn:aws:kms:us-east-1:123456789012:key/*"}`)
 	session := s.assume(t, s.rootKey(), url.Values{"Policy": {document}, "ExternalId": {"catalog-1"}, "SourceIdentity": {"spark"},
@@ -145,7 +144,7 @@ func TestAssumeRoleAcceptsWhatTableCatalogsSend(t *testing.T) {
 }
 
 func TestSTSRefusesParametersByName(t *testing.T) {
-	s := startBrowserServer(t, Config{}, format.Newest)
+	s := startBrowserServer(t, Config{})
 	const assume = "Action=AssumeRole&"
 	for _, c := range []struct{ query, body, code, text string }{
 		{"", "", "MissingAction", "Action"},
@@ -177,7 +176,7 @@ func TestSTSRefusesParametersByName(t *testing.T) {
 }
 
 func TestSTSNeedsItsOwnSignatureOverTheBody(t *testing.T) {
-	s := startBrowserServer(t, Config{SigV2: true, RelaxedV4: true, AnyRegion: true}, format.Newest)
+	s := startBrowserServer(t, Config{SigV2: true, RelaxedV4: true, AnyRegion: true})
 	const body, unsigned = "Action=AssumeRole", "UNSIGNED-PAYLOAD"
 	root := s.rootKey()
 	now := time.Now()

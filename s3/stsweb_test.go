@@ -19,7 +19,6 @@ import (
 	"objstore/cluster"
 	"objstore/iam"
 	"objstore/iam/oidc/oidctest"
-	"objstore/internal/format"
 )
 
 func webIdentityForm(role, token string) string {
@@ -27,7 +26,7 @@ func webIdentityForm(role, token string) string {
 }
 
 func TestSDKsExchangeATokenForASession(t *testing.T) {
-	s, issuer := startBrowserServer(t, Config{}, format.Newest), oidctest.New(t)
+	s, issuer := startBrowserServer(t, Config{}), oidctest.New(t)
 	role := s.iam.AddRole("job", issuer, iam.Change{Attach: []string{"read-write"}})
 	token := issuer.Token("pod<1>", nil) + "\n"
 	out, err := s.stsClient(aws.Credentials{}).AssumeRoleWithWebIdentity(t.Context(), &sts.AssumeRoleWithWebIdentityInput{
@@ -63,7 +62,7 @@ func TestSDKsExchangeATokenForASession(t *testing.T) {
 }
 
 func TestWebIdentityRefusalsHaveTheCodesOfAWS(t *testing.T) {
-	s, issuer := startBrowserServer(t, Config{}, format.Newest), oidctest.New(t)
+	s, issuer := startBrowserServer(t, Config{}), oidctest.New(t)
 	if err := s.iam.Authority.PutPolicy(t.Context(), "no-sts", `{"Statement": {"Effect": "Deny", "Action": "sts:*"}}`); err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +108,7 @@ func TestBadTokensAreLimitedAndLeaveRoomForOtherAddresses(t *testing.T) {
 // floodWithBadTokens formats each request's number with sender to get its remote address.
 func floodWithBadTokens(t *testing.T, sender string) {
 	synctest.Test(t, func(t *testing.T) {
-		s, issuer := newBrowserServer(t, Config{}, format.Newest), oidctest.New(t)
+		s, issuer := newBrowserServer(t, Config{}), oidctest.New(t)
 		s.iam.AddRole("job", issuer, iam.Change{})
 		exchange := func(from, token string) int {
 			w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/?"+webIdentityForm("job", token), nil)

@@ -42,9 +42,6 @@ func (q *request) readTags() ([]metadata.Pair, error) {
 	case !objectCreations.includes(&q.op.operation):
 		return nil, nil
 	}
-	if err := q.requireForHeaders("tagging", "X-Amz-Tagging"); err != nil {
-		return nil, err
-	}
 	if q.op.name == "CopyObject" {
 		if replace, err := q.replaces("X-Amz-Tagging-Directive"); !replace {
 			return nil, err
@@ -105,9 +102,6 @@ func (in *taggingXML) tags(limit int) ([]metadata.Pair, error) {
 }
 
 func (q *request) readTaggingXML(limit int) ([]metadata.Pair, error) {
-	if err := q.requireFeature("tagging"); err != nil {
-		return nil, err
-	}
 	in := taggingXML{limit: limit}
 	if err := q.readRequiredXML(MaxTaggingXML, false, &in); err != nil {
 		return nil, err
@@ -175,9 +169,6 @@ func (q *request) setTagCount(v *metadata.Version) {
 }
 
 func getBucketTagging(q *request) error {
-	if err := q.requireFeature("tagging"); err != nil {
-		return err
-	}
 	status, err := q.bucketStatus()
 	if err != nil {
 		return err
@@ -197,9 +188,6 @@ func putBucketTagging(q *request) error {
 }
 
 func deleteBucketTagging(q *request) error {
-	if err := q.requireFeature("tagging"); err != nil {
-		return err
-	}
 	return q.setBucketTags(nil)
 }
 
@@ -210,7 +198,6 @@ func (q *request) setBucketTags(tags []metadata.Pair) error {
 	return q.sendEmpty(http.StatusNoContent)
 }
 
-// getObjectTagging works at every format level, because the AWS CLI calls it when it copies in parts.
 func getObjectTagging(q *request) error {
 	v, err := q.stat()
 	if err != nil {
@@ -232,9 +219,6 @@ func putObjectTagging(q *request) error {
 }
 
 func deleteObjectTagging(q *request) error {
-	if err := q.requireFeature("tagging"); err != nil {
-		return err
-	}
 	if err := q.updateVersion(&object.UpdateRequest{Tags: new([]metadata.Pair)}); err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"
 )
@@ -73,7 +72,7 @@ func TestTagsBelongToAVersion(t *testing.T) {
 }
 
 func TestTagsOfCopiesAndMultipartUploads(t *testing.T) {
-	s := startSDKServer(t, format.Versioning)
+	s := startSDKServer(t)
 	target, list := s.multipart("key", "data", "x-amz-tagging", "from=source")
 	s.call("(200)", "POST", target, list, "x-amz-tagging", "from=completion")
 	s.expectTags("key", nil, "from", "source")
@@ -97,7 +96,7 @@ func TestTagsOfCopiesAndMultipartUploads(t *testing.T) {
 }
 
 func TestInvalidTagsChangeNothing(t *testing.T) {
-	s := startSDKServer(t, format.Versioning)
+	s := startSDKServer(t)
 	s.put("key", "data", "x-amz-tagging", "a=b")
 	commands := s.router.Commands.Load()
 	var eleven []string
@@ -129,7 +128,7 @@ func TestInvalidTagsChangeNothing(t *testing.T) {
 }
 
 func TestBucketTags(t *testing.T) {
-	s := startSDKServer(t, format.Versioning)
+	s := startSDKServer(t)
 	s.call("NoSuchTagSet", "GET", "/bucket?tagging", "")
 	s.call("(204)", "PUT", "/bucket?tagging", strings.ReplaceAll(tagsDoc(numberedTags(50)...), "𠀀", "&#x20000;"))
 	s.call("InvalidTag", "PUT", "/bucket?tagging", tagsDoc(numberedTags(51)...))

@@ -176,7 +176,7 @@ func TestStoredHeaders(t *testing.T) {
 }
 
 func TestListingsHaveTheFormAWSDocuments(t *testing.T) {
-	ts := start(t, Config{OwnerID: "owner"})
+	ts := start(t, Config{})
 	ts.engine.clock = 1700000000000
 	for _, k := range []string{"a&b", "dir/1", "dir/2", "e\x01", "plain", "ü +"} {
 		if a := ts.do(t, "PUT", "/bucket/"+awsEscape(k), []byte(k), "x-amz-checksum-crc32", crcB64([]byte(k))); a.StatusCode != 200 {

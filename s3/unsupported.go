@@ -80,8 +80,6 @@ var unsupportedHeaders = []unsupportedFeature{
 	{"event holds", objectCreations, patterns{"x-amz-object-lock-event-hold"}, patterns{"OFF"}},
 	{"other object lock options", objectCreations, patterns{"x-amz-object-lock-*"}, nil},
 	{"locks and tags in the headers of a new bucket", only("CreateBucket"), patterns{"x-amz-object-lock-*", "x-amz-tagging"}, patterns{"OFF"}},
-	{"canned ACLs", storeRequests, patterns{"x-amz-acl"}, patterns{"private", "bucket-owner-read", "bucket-owner-full-control"}},
-	{"grants", storeRequests, patterns{"x-amz-grant-*"}, nil},
 	{"ownership controls", only("CreateBucket"), patterns{"x-amz-object-ownership"}, patterns{"BucketOwnerEnforced"}},
 	{"bucket namespaces", only("CreateBucket"), patterns{"x-amz-bucket-namespace"}, patterns{"global"}},
 	{"other storage classes", storeRequests, patterns{"x-amz-storage-class"}, patterns{"STANDARD", "REDUCED_REDUNDANCY"}},

@@ -38,7 +38,7 @@ func createMultipartUpload(q *request) error {
 	if alg != nil {
 		req.Algorithm, req.Composite = alg.id, composite
 	}
-	id, err := q.h.deps.Uploads.CreateUpload(q.ctx(), req)
+	id, err := q.h.deps.Engine.CreateUpload(q.ctx(), req)
 	if err != nil {
 		return err
 	}
@@ -126,16 +126,14 @@ func uploadPart(q *request) error {
 	}
 	defer p.close()
 	req := &object.PutPartRequest{Bucket: q.bucket, Key: q.key, UploadID: id, Number: number, Body: p.engineBody(),
-		ExtraDigests: p.uploadDigests, CustomerKey: key}
-	if q.h.encrypter != nil { // only the upload tells whether the part needs an MD5
-		req.Body.Digests = nil
-		req.ExtraDigests = func(upload *metadata.Upload) []hash.Hash {
-			q.setEncryption(&upload.Encryption)
-			q.skipMD5(p, upload.Encryption.Mode)
-			return append(p.digests(), p.uploadDigests(upload)...)
-		}
+		CustomerKey: key}
+	req.Body.Digests = nil // only the upload tells whether the part needs an MD5
+	req.ExtraDigests = func(upload *metadata.Upload) []hash.Hash {
+		q.setEncryption(&upload.Encryption)
+		q.skipMD5(p, upload.Encryption.Mode)
+		return append(p.digests(), p.uploadDigests(upload)...)
 	}
-	part, err := q.h.deps.Parts.PutPart(q.ctx(), req)
+	part, err := q.h.deps.Engine.PutPart(q.ctx(), req)
 	if err != nil {
 		return uploadError(err)
 	}
@@ -158,7 +156,7 @@ func abortMultipartUpload(q *request) error {
 	if err != nil {
 		return err
 	}
-	if err := q.h.deps.Uploads.AbortUpload(q.ctx(), q.bucket, q.key, id); err != nil {
+	if err := q.h.deps.Engine.AbortUpload(q.ctx(), q.bucket, q.key, id); err != nil {
 		return err
 	}
 	return q.sendEmpty(http.StatusNoContent)
@@ -192,7 +190,7 @@ func completeMultipartUpload(q *request) error {
 	if err := s.readParts(in.Parts); err != nil {
 		return err
 	}
-	v, err := q.h.deps.Uploads.Complete(q.writeCtx(), &object.CompleteRequest{Bucket: q.bucket, Key: q.key, UploadID: id, Parts: s.parts,
+	v, err := q.h.deps.Engine.Complete(q.writeCtx(), &object.CompleteRequest{Bucket: q.bucket, Key: q.key, UploadID: id, Parts: s.parts,
 		MinPartSize: MinPartSize, Precondition: pre, Seal: s.seal, CustomerKey: key, StatedTime: q.access.statedTime})
 	if err != nil {
 		return uploadError(err)

@@ -14,7 +14,7 @@ func listParts(q *request) error {
 	if err != nil {
 		return err
 	}
-	key, err := q.customerKey(ownKeyHeaders)
+	key, err := ownKeyHeaders.parse(q.r)
 	if err != nil {
 		return err
 	}
@@ -30,7 +30,7 @@ func listParts(q *request) error {
 		}
 	}
 	res, err := readPage(q, max(limit, 1), func(limit int) (object.ListPartsResult, pageSize, error) {
-		page, err := q.h.deps.Uploads.ListParts(q.ctx(), q.bucket, q.key, id, after, limit)
+		page, err := q.h.deps.Engine.ListParts(q.ctx(), q.bucket, q.key, id, after, limit)
 		return page, pageSize{int64(len(page.Parts)) * partBytes, page.Truncated}, err
 	})
 	if err != nil {
@@ -113,7 +113,7 @@ func listMultipartUploads(q *request) error {
 	}
 	res, err := readPage(q, req.Max, func(limit int) (object.ListUploadsResult, pageSize, error) {
 		req.Max = limit
-		page, err := q.h.deps.Uploads.ListUploads(q.ctx(), req)
+		page, err := q.h.deps.Engine.ListUploads(q.ctx(), req)
 		key := func(u *metadata.Upload) string { return u.Key }
 		return page, sizeOfPage(page.Uploads, key, page.Prefixes, page.Truncated), err
 	})

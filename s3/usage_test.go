@@ -3,8 +3,6 @@ package s3
 import (
 	"testing"
 
-	"objstore/iam/iamtest"
-	"objstore/internal/format"
 	"objstore/metadata"
 )
 
@@ -19,16 +17,4 @@ func TestUsageIsExactFromABucketsFirstWrite(t *testing.T) {
 			t.Errorf("bucket %s has usage %+v (%v), expected %+v", bucket, status.Usage, err, want)
 		}
 	}
-}
-
-// A node of the first release stops at a command that it does not know.
-func TestANewBucketIsNotCountedBeforeTheUpgradeIsFinalized(t *testing.T) {
-	s := startTeamWith(t, Config{}, iamtest.Options{Format: format.Versioning - 1})
-	s.router.OnCommand(func(cmd *metadata.Command) error {
-		if cmd.Op != metadata.OpCreateSpan {
-			t.Errorf("the creation proposed op %d", cmd.Op)
-		}
-		return nil
-	})
-	s.expect(s.root, "(200)", "PUT /new", "")
 }

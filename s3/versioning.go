@@ -1,55 +1,15 @@
 package s3
 
 import (
-	"context"
 	"encoding/xml"
 	"errors"
 	"net/http"
-	"strings"
 
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/apierr"
 )
-
-// FeatureGate is an optional extension of Buckets. Without it, the engine has the features whose interfaces it implements.
-type FeatureGate interface {
-	// RequireVersioning returns NotImplemented, with the fix, while the cluster's format level is too low for a feature
-	// that came with versioning.
-	RequireVersioning(ctx context.Context, feature string) error
-}
-
-var _ FeatureGate = (*object.Engine)(nil)
-
-// requireFeature returns 501 unless the engine can store versions, tags, locks and bucket settings.
-func (q *request) requireFeature(feature string) error {
-	_, versions := q.h.deps.Objects.(Versions)
-	_, settings := q.h.deps.Buckets.(BucketSettings)
-	if !versions || !settings {
-		return apierr.Errorf(apierr.NotImplemented, "%s with %s is not implemented.", q.opName(), feature)
-	}
-	if gate, ok := q.h.deps.Buckets.(FeatureGate); ok {
-		return gate.RequireVersioning(q.ctx(), feature)
-	}
-	return nil
-}
-
-// requireForHeaders is requireFeature for a request that has one of these headers.
-func (q *request) requireForHeaders(feature string, names ...string) error {
-	for _, name := range names {
-		if q.r.Header.Get(name) == "" {
-			continue
-		}
-		err := q.requireFeature(feature)
-		if !oerr.Is(err, oerr.NotImplemented) {
-			return err
-		}
-		name = strings.ToLower(name)
-		return apierr.Errorf(apierr.NotImplemented, "The header %s is not implemented: %s", name, apierr.From(err).Text()).With("Header", name)
-	}
-	return nil
-}
 
 type versioningXML struct {
 	XMLName        xml.Name     `xml:"VersioningConfiguration"`
@@ -86,9 +46,6 @@ func (in *versioningXML) state() (uint8, error) {
 }
 
 func putBucketVersioning(q *request) error {
-	if err := q.requireFeature("versioning"); err != nil {
-		return err
-	}
 	var in versioningXML
 	if err := q.readRequiredXML(MaxConfigXML, false, &in); err != nil {
 		return err
@@ -147,37 +104,11 @@ func parseVersionID(text string) (metadata.VersionID, error) {
 
 // openVersion opens a version of any object with at least the selected parts. It does not authorize the version.
 func (q *request) openVersion(bucket, key string, id metadata.VersionID, withBody bool, parts metadata.PartSelection) (*object.Object, error) {
-	if !id.IsZero() {
-		if versions, ok := q.h.deps.Objects.(Versions); ok {
-			return versions.OpenVersion(q.ctx(), bucket, key, id, withBody, parts)
-		}
-	}
-	if err := q.checkAddressable(id); err != nil {
-		return nil, err
-	}
-	if opener, ok := q.h.deps.Objects.(PartOpener); ok {
-		return opener.OpenParts(q.ctx(), bucket, key, withBody, parts)
-	}
-	return q.h.deps.Objects.Open(q.ctx(), bucket, key, withBody)
+	return q.h.deps.Engine.OpenVersion(q.ctx(), bucket, key, id, withBody, parts)
 }
 
-// checkAddressable refuses an ID that an engine without versions would take for the current version.
-func (q *request) checkAddressable(id metadata.VersionID) error {
-	if id.IsZero() || id.Null {
-		return nil
-	}
-	if _, ok := q.h.deps.Objects.(Versions); ok {
-		return nil
-	}
-	return apierr.New(apierr.NoSuchVersion).With("VersionId", id.String())
-}
-
-// updateVersion changes an attribute of the request's version, and sets x-amz-version-id. Call requireFeature first.
+// updateVersion changes an attribute of the request's version, and sets x-amz-version-id.
 func (q *request) updateVersion(req *object.UpdateRequest) (err error) {
-	versions, ok := q.h.deps.Objects.(Versions)
-	if !ok {
-		return q.notBuilt()
-	}
 	if req.Version, err = q.versionID(); err != nil {
 		return err
 	}
@@ -187,7 +118,7 @@ func (q *request) updateVersion(req *object.UpdateRequest) (err error) {
 	req.Bucket = q.bucket
 	req.Key = q.key
 	req.Expect = q.authorizedVersion()
-	id, err := versions.UpdateVersion(q.writeCtx(), req)
+	id, err := q.h.deps.Engine.UpdateVersion(q.writeCtx(), req)
 	q.auditUpdate(req, id, err)
 	if oerr.Is(err, oerr.PreconditionFailed) { // the client set no condition, and a retry is authorized anew
 		return oerr.ByClient(apierr.Errorf(apierr.ServiceUnavailable, "The object was replaced during the request. Try again."))

@@ -9,9 +9,7 @@ import (
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
-	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/object"
 	"objstore/object/objecttest"
 	"objstore/shard/shardtest"
@@ -27,27 +25,22 @@ type versionedServer struct {
 	router *objecttest.Router
 }
 
-func startSDKServer(t *testing.T, level uint32) *versionedServer {
+func startSDKServer(t *testing.T) *versionedServer {
 	t.Helper()
 	profile := erasure.Profile{K: 2, M: 1}
 	s := &versionedServer{t: t, source: objecttest.NewSource(profile, profile.N())}
-	s.setLevel(level)
 	s.router = objecttest.NewRouter(s.source)
 	s.store = newEngine(t, s.source, s.router, shardtest.NewCluster(profile.N()))
-	s.testServer = serveEngine(t, Deps{Buckets: s.store, Objects: s.store, Uploads: s.store, Parts: s.store})
+	s.testServer = serveEngine(t, s.store)
 	s.client = awsClient(t, s.testServer)
 	return s
 }
 
 func startVersioned(t *testing.T) *versionedServer {
 	t.Helper()
-	s := startSDKServer(t, format.Versioning)
+	s := startSDKServer(t)
 	s.setVersioning(types.BucketVersioningStatusEnabled)
 	return s
-}
-
-func (s *versionedServer) setLevel(level uint32) {
-	s.source.Edit(func(v *cluster.View) { v.Format = level })
 }
 
 func (s *versionedServer) check(_ any, err error) {

@@ -11,7 +11,6 @@ import (
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"
 )
@@ -25,7 +24,7 @@ const (
 func absentVersion() string { return metadata.VersionID{Seq: 1, ID: ident.New()}.String() }
 
 func TestVersioningConfiguration(t *testing.T) {
-	s := startSDKServer(t, format.Versioning)
+	s := startSDKServer(t)
 	expect := func(want types.BucketVersioningStatus) {
 		t.Helper()
 		out, err := s.client.GetBucketVersioning(t.Context(), &awss3.GetBucketVersioningInput{Bucket: new("bucket")})
@@ -113,9 +112,8 @@ func TestDeleteMarkersHideAKeyUntilTheyAreRemoved(t *testing.T) {
 }
 
 func TestNullVersionsAcrossEnablingAndSuspension(t *testing.T) {
-	s := startSDKServer(t, format.Oldest)
+	s := startSDKServer(t)
 	s.put("key", "before")
-	s.setLevel(format.Versioning)
 	s.expectHeaders(s.call("(200)", "GET", "/bucket/key", ""), versionHeader, "")
 	s.expectHeaders(s.call("(204)", "DELETE", "/bucket/absent", ""), versionHeader, "", markerHeader, "")
 	s.setVersioning("Enabled")
@@ -184,7 +182,7 @@ func TestCopiesReadAVersion(t *testing.T) {
 		s.call("NoSuchVersion", "PUT", destination, "", source, "bucket/key?versionId="+absentVersion())
 	}
 
-	plain := startSDKServer(t, format.Versioning)
+	plain := startSDKServer(t)
 	plain.put("key", "data")
 	plain.call("InvalidRequest", "PUT", "/bucket/key", "", source, "bucket/key?versionId=null")
 	plain.expectHeaders(plain.call("(200)", "PUT", "/bucket/copy", "", source, "bucket/key"), sourceVersion, "", versionHeader, "")
@@ -251,7 +249,9 @@ func TestAnOldVersionIsReadOverRDMA(t *testing.T) {
 	body := string(random(100 << 10))
 	old := s.put("key", body)
 	marker, client := s.remove("key"), &memory{b: make([]byte, len(body))}
-	handler, err := New(Config{}, Deps{Buckets: s.store, Objects: s.store, Uploads: s.store, Parts: s.store, Credentials: lookup, Health: &fakeHealth{}, RDMA: client})
+	deps := rootDeps(t, s.store)
+	deps.RDMA = client
+	handler, err := New(Config{}, deps)
 	s.check(handler, err)
 	ts := &testServer{Server: httptest.NewServer(handler)}
 	defer ts.Close()
@@ -264,47 +264,4 @@ func TestAnOldVersionIsReadOverRDMA(t *testing.T) {
 		t.Errorf("a deleted key: %+v", a.rdma())
 	}
 	s.expectHeaders(a, markerHeader, "true", versionHeader, marker)
-}
-
-func TestAnEngineWithoutVersionsNeverTakesAnIDForTheCurrentObject(t *testing.T) {
-	ts, id := start(t, Config{}), absentVersion()
-	ts.expectOK(t, "PUT", "/bucket/key", "data")
-	ts.expectCode(t, "NoSuchVersion", "GET", "/bucket/key?versionId="+id, "")
-	ts.expectCode(t, "NoSuchVersion", "DELETE", "/bucket/key?versionId="+id, "")
-	ts.expectCode(t, "NoSuchVersion", "PUT", "/bucket/copy", "", "x-amz-copy-source", "bucket/key?versionId="+id)
-	ts.expectContent(t, "/bucket/key", "data")
-}
-
-func TestFormatLevel1RefusesVersioningLockAndTagsAndProposesNothing(t *testing.T) {
-	s := startSDKServer(t, format.Oldest)
-	s.put("key", "data", "x-amz-object-lock-legal-hold", "OFF")
-	commands := s.router.Commands.Load()
-	refused := func(method, target, body string, headers ...string) {
-		t.Helper()
-		if a := s.call("NotImplemented", method, target, body, headers...); !strings.Contains(a.element("Message"), "objstore admin upgrade finalize") {
-			t.Errorf("%s %s %q does not name the fix: %s", method, target, headers, a.body)
-		}
-	}
-	refused("PUT", "/bucket?versioning", "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
-	for target, body := range map[string]string{"/bucket?object-lock": lockConfigDoc(""), "/bucket/key?retention": retentionDoc("GOVERNANCE", farFuture),
-		"/bucket/key?legal-hold": legalHoldDoc("ON"), "/bucket?tagging": tagsDoc("a", "b")} {
-		refused("PUT", target, body)
-		refused("GET", target, "")
-	}
-	refused("PUT", "/bucket/key?tagging", tagsDoc("a", "b"))
-	refused("DELETE", "/bucket/key?tagging", "")
-	refused("DELETE", "/bucket?tagging", "")
-	for _, headers := range [][]string{{"x-amz-tagging", "a=b"}, {legalHoldHeader, "ON"}, {lockModeHeader, "GOVERNANCE", lockUntilHeader, farFuture}} {
-		refused("PUT", "/bucket/key", "other", headers...)
-		refused("POST", "/bucket/key?uploads", "", headers...)
-		refused("PUT", "/bucket/copy", "", append(headers, "x-amz-copy-source", "bucket/key")...)
-	}
-	s.call("(200)", "GET", "/bucket?versioning", "")
-	s.call("(200)", "GET", "/bucket/key?tagging", "")
-	s.call("NoSuchVersion", "GET", "/bucket/key?versionId="+absentVersion(), "")
-	s.call("(204)", "DELETE", "/bucket/key?versionId="+absentVersion(), "")
-	s.expectHistory("key null latest")
-	if n := s.router.Commands.Load() - commands; n != 0 {
-		t.Errorf("%d commands were proposed", n)
-	}
 }

@@ -24,7 +24,7 @@ func listObjectVersions(q *request) error {
 		if l.After == "" {
 			return apierr.Errorf(apierr.InvalidArgument, "A version-id-marker needs a key-marker.").With("ArgumentName", "version-id-marker")
 		}
-		if after, err = metadata.ParseVersionID(versionMarker); err != nil || q.checkAddressable(after) != nil {
+		if after, err = metadata.ParseVersionID(versionMarker); err != nil {
 			return apierr.Errorf(apierr.InvalidArgument, "version-id-marker must be null or a version ID from a listing.").With("ArgumentName", "version-id-marker")
 		}
 	}
@@ -57,23 +57,18 @@ func listObjectVersions(q *request) error {
 	return q.sendXML(http.StatusOK, x)
 }
 
-// versionsPage returns one page. With an engine that has no versions, each object is its key's null version.
+// versionsPage returns one page.
 func (q *request) versionsPage(l *listing, after metadata.VersionID) (object.ListVersionsResult, error) {
-	if versions, ok := q.h.deps.Objects.(Versions); ok && l.Max > 0 {
-		return readPage(q, l.Max, func(limit int) (object.ListVersionsResult, pageSize, error) {
-			req := object.ListVersionsRequest{ListRequest: l.ListRequest, AfterVersion: after}
-			req.Max = limit
-			page, err := versions.ListVersions(q.ctx(), &req)
-			key := func(e *metadata.VersionEntry) string { return e.Key }
-			return page, sizeOfPage(page.Versions, key, page.Prefixes, page.Truncated), err
-		})
+	if l.Max == 0 {
+		return object.ListVersionsResult{}, q.needBucket()
 	}
-	current, err := q.page(l)
-	page := object.ListVersionsResult{Prefixes: current.Prefixes, Truncated: current.Truncated, NextKey: current.Next}
-	for _, entry := range current.Entries {
-		page.Versions = append(page.Versions, metadata.VersionEntry{Entry: entry, Latest: true})
-	}
-	return page, err
+	return readPage(q, l.Max, func(limit int) (object.ListVersionsResult, pageSize, error) {
+		req := object.ListVersionsRequest{ListRequest: l.ListRequest, AfterVersion: after}
+		req.Max = limit
+		page, err := q.h.deps.Engine.ListVersions(q.ctx(), &req)
+		key := func(e *metadata.VersionEntry) string { return e.Key }
+		return page, sizeOfPage(page.Versions, key, page.Prefixes, page.Truncated), err
+	})
 }
 
 func (q *request) versionEntry(x *xmlBuf, e *metadata.VersionEntry) {

@@ -17,12 +17,6 @@ import (
 	"objstore/s3/apierr"
 )
 
-// Watcher is an optional extension of Buckets. It serves ListenBucketNotification.
-type Watcher interface {
-	// Watch is object.Engine.Watch.
-	Watch(ctx context.Context, bucket string, match func(*metadata.Change) bool) (*object.Watch, error)
-}
-
 const (
 	watchCheckPeriod = time.Second // between two authorizations of a stream
 	maxPingSeconds   = 60
@@ -54,10 +48,6 @@ type watchLine struct {
 type watchError struct{ Code, Message string }
 
 func listenBucketNotification(q *request) error {
-	watcher, ok := q.h.deps.Buckets.(Watcher)
-	if !ok {
-		return q.notBuilt()
-	}
 	filter, ping, err := q.watchParams()
 	if err != nil {
 		return err
@@ -68,7 +58,7 @@ func listenBucketNotification(q *request) error {
 	if err := q.authorizeWatch(); err != nil {
 		return err
 	}
-	w, err := watcher.Watch(q.ctx(), q.bucket, filter.Match)
+	w, err := q.h.deps.Engine.Watch(q.ctx(), q.bucket, filter.Match)
 	if err != nil {
 		return explainWatch(err)
 	}
@@ -203,7 +193,7 @@ func (s *watchStream) check() error {
 		return q.ctx().Err()
 	}
 	s.authorized = time.Now()
-	if a := q.h.deps.Authority; a != nil && !q.anonymous() && !a.StillValid(q.grant.Identity) {
+	if !q.anonymous() && !q.h.deps.Authority.StillValid(q.grant.Identity) {
 		const cause = "the credentials were revoked or have expired"
 		q.access.denials.add(&q.access.subject, oerr.Errorf("s3.watch", oerr.PermissionDenied, cause))
 		return apierr.Errorf(apierr.AccessDenied, "Access Denied: %s.", cause)

@@ -16,7 +16,6 @@ import (
 	"objstore/bucket/event"
 	"objstore/iam"
 	"objstore/iam/iamtest"
-	"objstore/internal/format"
 	"objstore/internal/test/patience"
 	"objstore/metadata"
 	"objstore/s3/auth/authtest"
@@ -119,11 +118,6 @@ func TestWatchRefusals(t *testing.T) {
 	r := s.build(nil, watchAll, "")
 	signerOf(s.root).Presign(r, time.Minute)
 	s.expectOf("InvalidRequest", r)
-
-	old := startTeamWith(t, Config{}, iamtest.Options{Format: format.ChangeLog - 1})
-	if a := old.expect(old.root, "NotImplemented", watchAll, ""); !strings.Contains(string(a.body), "upgrade finalize") {
-		t.Errorf("%s", a.body)
-	}
 }
 
 func TestAWatchEndsWithItsKeyItsSessionOrItsRight(t *testing.T) {

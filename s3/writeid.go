@@ -7,11 +7,9 @@ import (
 	"objstore/internal/edge/portprobe"
 	"objstore/internal/ident"
 	"objstore/metadata"
-	"objstore/object"
-	"objstore/s3/apierr"
 )
 
-// A client that gets no answer may repeat a write with the same ID on any node. Older releases
+// A client that gets no answer may repeat a write with the same ID on any node. Other servers
 // ignore the ID, so every response says whether it is supported. A write that has one either honors
 // it or fails. See docs/formats/write-id.md.
 const (
@@ -30,36 +28,8 @@ var (
 		return op.writes() && !repeatableWrites.includes(op)
 	}}
 
-	// featureLists is indexed by two bits: write IDs, then port probes.
-	featureLists = [][]string{{"none"}, {"write-id"}, {portprobe.Feature}, {"write-id, " + portprobe.Feature}}
+	featureList = []string{"write-id, " + portprobe.Feature}
 )
-
-// WriteIDs is an optional extension of Objects, for an engine that never ignores the WriteID of a
-// request. Without it, a write with an ID gets 501.
-type WriteIDs interface {
-	Versions
-	// HasWriteIDs reports whether to advertise write IDs. It must not block.
-	HasWriteIDs() bool
-}
-
-var _ WriteIDs = (*object.Engine)(nil)
-
-// RepeatObserver is an optional extension of Metrics. It is told of each request that got the outcome
-// of an earlier one with its write ID. It must not block.
-type RepeatObserver interface {
-	ObserveRepeatedWrite(op string)
-}
-
-func (h *Handler) advertiseFeatures(header http.Header) {
-	features := 0
-	if engine, ok := h.deps.Objects.(WriteIDs); ok && engine.HasWriteIDs() {
-		features |= 1
-	}
-	if h.rdma.Probes() {
-		features |= 2
-	}
-	header[featuresHeader] = featureLists[features]
-}
 
 // writeID returns the request's write ID, which is zero if it has none. Only the metadata leader
 // judges the deadline, because nothing verifies the clock of a gateway.
@@ -67,9 +37,6 @@ func (q *request) writeID() (metadata.WriteID, error) {
 	h := q.r.Header
 	if !hasWriteID(h) {
 		return metadata.WriteID{}, nil
-	}
-	if _, ok := q.h.deps.Objects.(WriteIDs); !ok {
-		return metadata.WriteID{}, apierr.Errorf(apierr.NotImplemented, "Write IDs are not implemented.")
 	}
 	return parseWriteID(h.Get(writeIDHeader), h.Get(writeDeadlineHeader))
 }
@@ -97,7 +64,5 @@ func (q *request) reportWriteID(repeated bool) {
 		return
 	}
 	q.w.set(writeRepeatedHeader, "true")
-	if observer, ok := q.h.deps.Metrics.(RepeatObserver); ok {
-		observer.ObserveRepeatedWrite(q.opName())
-	}
+	q.h.deps.Metrics.ObserveRepeatedWrite(q.opName())
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
-	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
@@ -76,7 +75,7 @@ func TestAttemptsAreComparedByTheDigestsThatBothHave(t *testing.T) {
 }
 
 func TestRepeatedWritesAddNoVersions(t *testing.T) {
-	s := startSDKServer(t, format.WriteIDs)
+	s := startSDKServer(t)
 	s.setVersioning(types.BucketVersioningStatusEnabled)
 	var late []func()
 	write := func(code, method, query string, headers ...string) string {
@@ -154,31 +153,17 @@ func TestAWriteIDIsHonoredOrRefused(t *testing.T) {
 	if a := s.expect(s.root, "(200)", "GET /bucket/key", "", id...); string(a.body) != "data" {
 		t.Errorf("the object holds %q", a.body)
 	}
-	s.serve(Config{}, func(d *Deps) { d.Objects = struct{ Objects }{d.Objects} })
-	s.expect(s.root, "NotImplemented", "DELETE /bucket/key", "", id...)
 }
 
-func TestWriteIDsFollowTheFormatLevel(t *testing.T) {
-	s := startSDKServer(t, format.WriteIDs-1)
-	advertises := func(want string) {
-		t.Helper()
-		for _, target := range []string{"/-/live", "/bucket", "/bucket/absent"} {
-			s.expectHeaders(s.do(t, "HEAD", target, nil), featuresHeader, want)
-			s.expectHeaders(s.send(t, s.request(t, "GET", target, nil)), featuresHeader, want)
-		}
+func TestEveryResponseAdvertisesWriteIDs(t *testing.T) {
+	s := startSDKServer(t)
+	const want = "write-id, rdma-probe"
+	for _, target := range []string{"/-/live", "/bucket", "/bucket/absent"} {
+		s.expectHeaders(s.do(t, "HEAD", target, nil), featuresHeader, want)
+		s.expectHeaders(s.send(t, s.request(t, "GET", target, nil)), featuresHeader, want)
 	}
-	advertises("rdma-probe")
-	for _, method := range []string{"PUT", "DELETE"} {
-		if a := s.call("NotImplemented", method, "/bucket/key", "", withWriteID()...); !strings.Contains(a.element("Message"), "finalize") {
-			t.Errorf("%s does not name the fix: %s", method, a.body)
-		}
-	}
-	upgraded := *s.source.View()
-	upgraded.Format = format.WriteIDs
-	s.source.SetNext(&upgraded) // this node has not heard of it yet
 	id := withWriteID()
 	s.expectHeaders(s.call("(200)", "PUT", "/bucket/key", "", id...), id[0], id[1])
-	advertises("write-id, rdma-probe")
 }
 
 func FuzzParseWriteID(f *testing.F) {

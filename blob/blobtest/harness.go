@@ -66,16 +66,6 @@ type Layer struct {
 	Leases *readlease.Table
 }
 
-// observer is a Dialer to which object.New shows the blob layer.
-type observer struct {
-	shard.Dialer
-	layer Layer
-}
-
-func (o *observer) ObserveBlobLayer(r *read.Reader, w *write.Writer, leases *readlease.Table) {
-	o.layer = Layer{Drives: w.Drives, Reader: r, Writer: w, Leases: leases}
-}
-
 // New returns a harness with one node for each shard of p, and spare further ones. Node i has drive
 // i. The format level is the newest; see AtLevel.
 func New(t testing.TB, p erasure.Profile, spare int, tune ...func(*object.Config)) *Harness {
@@ -99,13 +89,13 @@ func NewWithPool(t testing.TB, size int64, p erasure.Profile, spare int, tune ..
 	for _, f := range tune {
 		f(&cfg)
 	}
-	dialer := &observer{Dialer: h.Nodes}
-	engine, err := object.New(cfg, object.Deps{Router: h.Router, Cluster: h.Source, Dialer: dialer,
+	engine, err := object.New(cfg, object.Deps{Router: h.Router, Cluster: h.Source, Dialer: h.Nodes,
 		Pool: h.Pool, Buckets: NopBuckets{}, KMS: h.KMS, Alive: h.isAlive, CountShard: h.count,
 		OnEvent: h.Events.add, Load: new(clientload.Meter)})
 	h.Must(err)
 	h.Engine = engine
-	h.Layer = dialer.layer
+	reader, writer, leases := engine.BlobLayer()
+	h.Layer = Layer{Drives: writer.Drives, Reader: reader, Writer: writer, Leases: leases}
 	t.Cleanup(h.close)
 	return h
 }
@@ -186,6 +176,9 @@ func (l *EventLog) Count(k object.EventKind) int {
 type NopBuckets struct{}
 
 func (NopBuckets) Create(context.Context, string, string) error { return nil }
+
+// CreateLocked implements object.Buckets.
+func (NopBuckets) CreateLocked(context.Context, string, string) error { return nil }
 
 func (NopBuckets) Delete(context.Context, string) error { return nil }
 

@@ -43,7 +43,7 @@ type User struct {
 	Rules *Rules `json:"rules,omitempty"`
 }
 
-// Ownership is what the buckets that a user has created take. Its limits are zero below format level 3.
+// Ownership is what the buckets that a user has created take.
 type Ownership struct {
 	Buckets        int64 `json:"buckets"`
 	PolicyBytes    int64 `json:"policy_bytes"` // of their policies and CORS rules
@@ -100,7 +100,7 @@ type Directory struct {
 
 	Providers []Provider `json:"providers,omitempty"`
 	Roles     []Role     `json:"roles,omitempty"`
-	// NeedsUpgrade is set while the cluster's format level allows no changes to the entities.
+	// NeedsUpgrade is always false, because a node serves identities only at a level that can change them.
 	NeedsUpgrade bool `json:"needs_upgrade,omitempty"`
 }
 
@@ -128,5 +128,5 @@ type KeyRequest struct {
 	AccessKey string    `json:"access_key,omitempty"`
 	Secret    string    `json:"secret_key,omitempty"`
 	Expires   time.Time `json:"expires,omitzero"`
-	Disabled  bool      `json:"disabled,omitempty"` // needs cluster format level 5
+	Disabled  bool      `json:"disabled,omitempty"`
 }

@@ -37,7 +37,7 @@ type RoleRequest struct {
 type Claim struct {
 	Name  string `json:"name"` // dots lead into objects
 	Value string `json:"value"`
-	// Pattern makes * and ? in Value wildcards. It needs cluster format level 4.
+	// Pattern makes * and ? in Value wildcards.
 	Pattern bool `json:"pattern,omitempty"`
 }
 

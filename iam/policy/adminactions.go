@@ -4,16 +4,7 @@ import "slices"
 
 // AdminActions returns every action of the admin API. None has a resource. The actions that match admin:Get* and
 // admin:List* change nothing, and expose no secret, object data or runtime profile.
-func AdminActions() []string { return append(releasedAdminActions(), newAdminActions()...) }
-
-// newAdminActions are those that release 0.3 does not know.
-func newAdminActions() []string {
-	return []string{"admin:SetObjectTime", "admin:CreateMasterKeys", "admin:UpdateMasterKeys", "admin:DeleteMasterKeys", "admin:UpdateClusterKeys",
-		"admin:ListTargets", "admin:CheckTarget", "admin:CreateTarget", "admin:UpdateTarget", "admin:DeleteTarget",
-		"admin:ListBacklogs", "admin:UpdateBacklog"}
-}
-
-func releasedAdminActions() []string {
+func AdminActions() []string {
 	return []string{
 		"admin:GetInfo", "admin:GetConfig", "admin:GetDrive", "admin:GetUpgrade", "admin:GetRebalance", "admin:GetRecovery",
 		"admin:GetTraffic", "admin:GetNodeReport", "admin:GetBucket", "admin:ListBuckets", "admin:ListLostObjects", "admin:ListIdentities",
@@ -27,27 +18,12 @@ func releasedAdminActions() []string {
 		"admin:CreateGroup", "admin:UpdateGroup", "admin:DeleteGroup",
 		"admin:CreateKey", "admin:UpdateKey", "admin:DeleteKey",
 		"admin:PutPolicy", "admin:DeletePolicy",
-	}
-}
 
-// NewAction returns an entry of Action or NotAction that matches only actions that release 0.3
-// lacks, or "". That release cannot parse such a policy.
-func (p *Policy) NewAction() string {
-	var released []string
-	for _, action := range Actions() {
-		if !slices.Contains(newAdminActions(), action) && action != actionWatch {
-			released = append(released, lower(action))
-		}
+		// These cover stated times, keys and targets.
+		"admin:SetObjectTime", "admin:CreateMasterKeys", "admin:UpdateMasterKeys", "admin:DeleteMasterKeys", "admin:UpdateClusterKeys",
+		"admin:ListTargets", "admin:CheckTarget", "admin:CreateTarget", "admin:UpdateTarget", "admin:DeleteTarget",
+		"admin:ListBacklogs", "admin:UpdateBacklog",
 	}
-	for i := range p.statements {
-		s := &p.statements[i]
-		for j, entry := range s.actions {
-			if !isWatch(s.actionNames[j]) && !slices.ContainsFunc(released, func(action string) bool { return match(entry, action) }) {
-				return s.actionNames[j]
-			}
-		}
-	}
-	return ""
 }
 
 // In release 0.3, the actions for access keys also governed master keys. Policies written then must

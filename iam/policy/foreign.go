@@ -85,20 +85,6 @@ func foreignAdvice(name string) string {
 	return "you can remove it"
 }
 
-// ForeignAction returns an action of another product that the policy names, or "". Release 0.2
-// cannot parse such a policy.
-func (p *Policy) ForeignAction() string {
-	for i := range p.statements {
-		if names := p.statements[i].foreign; len(names) > 0 {
-			return names[0]
-		}
-		if slices.ContainsFunc(p.statements[i].actionNames, isWatch) {
-			return actionWatch
-		}
-	}
-	return ""
-}
-
 // Unwrap returns the policy in the output of `mc admin policy info`, with or without --json. It
 // returns any other document unchanged.
 func Unwrap(document []byte) []byte {

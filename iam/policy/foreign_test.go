@@ -1,6 +1,7 @@
 package policy_test
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -17,8 +18,9 @@ func TestForeignActionsGrantNothing(t *testing.T) {
 		`"Action":["kms:Decrypt","s3:GetObject"],"Resource":["arn:aws:kms:r:1:key/*","arn:aws:s3:::data/*"]`:             "s3:GetObject",
 	} {
 		p := parse(t, document(`"Effect":"Allow",`+statement))
-		if found := p.Check(nil); p.ForeignAction() == "" || len(found) != 1 || !strings.Contains(found[0].Text, p.ForeignAction()) {
-			t.Errorf("%s: foreign action %q, findings %q", statement, p.ForeignAction(), found)
+		foreign := regexp.MustCompile(`\w+:[\w*]+`).FindString(statement) // each statement names it first
+		if found := p.Check(nil); len(found) != 1 || !strings.Contains(found[0].Text, foreign) {
+			t.Errorf("%s: findings %q", statement, found)
 		}
 		for _, action := range policy.Actions() {
 			if got, err := p.Evaluate(request(alice, action, "data/k", nil)); got != allowIf(action == granted) || err != nil {

@@ -26,12 +26,6 @@ func TestStoredStatementsForWatchingStillParseAndFailClosed(t *testing.T) {
 			if found := p.Check(nil); effect == "Allow" && (len(found) == 0) != valid {
 				t.Errorf("%s: findings %q", statement, found)
 			}
-			if p.ForeignAction() != watch || p.NewAction() != "" {
-				t.Errorf("%s %s must need the level of release 0.3", effect, statement)
-			}
 		}
-	}
-	if p := parse(t, document(`"Effect":"Allow",`+acting("s3:Listen*", "data"))); p.NewAction() == "" {
-		t.Error("release 0.3 cannot parse s3:Listen*")
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
@@ -134,9 +133,6 @@ func (r *Keyring) current(ctx context.Context, name string) (*cluster.MasterKey,
 	v, err := r.source.Sync(ctx)
 	if err != nil {
 		return nil, fail(oerr.KMSUnavailable, err, "this node cannot read the list of master keys")
-	}
-	if err := v.Require(format.Encryption, "encryption"); err != nil {
-		return nil, err
 	}
 	if r.backend == nil && (v.MasterKeys[name] != nil || name == sse.DefaultKeyName || len(v.MasterKeys) == 0) {
 		return nil, r.notConfigured()

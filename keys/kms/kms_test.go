@@ -195,11 +195,6 @@ func TestOnlyListedNamesWork(t *testing.T) {
 	}
 }
 
-func TestKeysNeedTheFormatLevel(t *testing.T) {
-	r := NewKeyring(openFile(t, oldLine), iamtest.New(t, iamtest.Options{Format: 2}).Source)
-	wantError(t, r.Add(t.Context(), "finance"), oerr.NotImplemented, "upgrade finalize")
-}
-
 const token = "test-token"
 
 var completeReply = `{"data":{"ciphertext":"vault:v1:AA==","plaintext":"` + strings.Repeat("A", 43) + `="}}`

@@ -18,7 +18,7 @@ const unknownVersion = "unknown"
 const abandonedMark = "abandoned:"
 
 // Abandon marks a wrapped bucket key as given up, so that rotations stop waiting for it. Nothing is
-// destroyed: the key still unwraps if its master key returns. It needs format.AbandonedKeys.
+// destroyed: the key still unwraps if its master key returns.
 func Abandon(wrapped []byte) []byte { return append([]byte(abandonedMark), unmarked(wrapped)...) }
 
 // Abandoned reports whether a wrapped key has the mark of Abandon.

@@ -32,7 +32,7 @@ type Source struct {
 
 // NewSource has nodes nodes with one drive each, and placement groups of profile p over them.
 func NewSource(p erasure.Profile, nodes int) *Source {
-	v := &cluster.View{Index: 1, Formed: true, Profile: p, Epoch: 7, Nodes: map[ident.Node]*cluster.Node{}, Drives: map[ident.Drive]*cluster.Drive{},
+	v := &cluster.View{Index: 1, Format: format.Newest, Formed: true, Profile: p, Epoch: 7, Nodes: map[ident.Node]*cluster.Node{}, Drives: map[ident.Drive]*cluster.Drive{},
 		Buckets: map[string]*cluster.Bucket{}, ByID: map[ident.ID]*cluster.Bucket{}}
 	for i := 1; i <= nodes; i++ {
 		v.Nodes[ident.Node(i)] = &cluster.Node{ID: ident.Node(i)}
@@ -78,7 +78,7 @@ func (s *Source) Edit(f func(*cluster.View)) {
 // Moved returns a copy of v at the next epoch, in which a slot has begun to move to another drive.
 func Moved(v *cluster.View, pg ident.PG, slot int, to ident.Drive) *cluster.View {
 	next := Finished(v, pg, slot)
-	next.Epoch, next.Format = v.Epoch+1, max(v.Format, format.Moves)
+	next.Epoch = v.Epoch + 1
 	sources := slices.DeleteFunc(slices.Clone(v.PGs[pg].Holders(uint8(slot))), func(d ident.Drive) bool { return d == to })
 	p := &next.PGs[pg]
 	p.Drives[slot] = to

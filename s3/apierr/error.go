@@ -1,7 +1,6 @@
 package apierr
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 
@@ -140,17 +139,7 @@ func From(err error) *Error {
 	if k := oerr.KindOf(err); int(k) < len(kinds) {
 		code = kinds[k]
 	}
-	return &Error{Code: code, Detail: cmp.Or(formatLevelMessage(err), kindMessage(err)), Err: err}
-}
-
-// formatLevelMessage returns the text of cluster.View.Require's error, which tells how to enable the feature, or "".
-func formatLevelMessage(err error) string {
-	for ; err != nil; err = errors.Unwrap(err) {
-		if e, ok := errors.AsType[*oerr.Error](err); ok && e.Op == "cluster.format" && e.Kind == oerr.NotImplemented && e.Err != nil {
-			return e.Err.Error() + "."
-		}
-	}
-	return ""
+	return &Error{Code: code, Detail: kindMessage(err), Err: err}
 }
 
 // kindMessage returns the text for a kind that its code's own text does not explain, or "".

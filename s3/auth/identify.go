@@ -12,7 +12,7 @@ import (
 const tokenName = "X-Amz-Security-Token" //nolint:gosec // the name of a header, not a credential
 
 // sessionToken returns the session token of a Signature V4 request, or "" if it has none.
-func (v *Verifier) sessionToken(h http.Header, q Query) (string, error) {
+func sessionToken(h http.Header, q Query) (string, error) {
 	header, inQuery := h[tokenName], q.count(tokenName)
 	if len(header)+inQuery == 0 {
 		return "", nil
@@ -21,7 +21,7 @@ func (v *Verifier) sessionToken(h http.Header, q Query) (string, error) {
 	if inQuery == 0 {
 		token = header[0]
 	}
-	if v.identify == nil || token == "" || inQuery > 1 || len(header) > 1 || (len(header) == 1 && header[0] != token) {
+	if token == "" || inQuery > 1 || len(header) > 1 || (len(header) == 1 && header[0] != token) {
 		return "", apierr.New(apierr.InvalidToken)
 	}
 	return token, nil
@@ -29,17 +29,11 @@ func (v *Verifier) sessionToken(h http.Header, q Query) (string, error) {
 
 // secret returns the secret of g.AccessKey, and sets g.Identity.
 func (v *Verifier) secret(ctx context.Context, g *Grant, token string) (string, error) {
-	var secret string
-	var ok bool
 	var err error
-	if v.identify == nil {
-		secret, ok, err = v.lookup(ctx, g.AccessKey)
-	} else if g.Identity, err = v.identify(ctx, g.AccessKey, token); g.Identity != nil {
-		secret, ok = string(g.Identity.Secret), true
-	}
+	g.Identity, err = v.identify(ctx, g.AccessKey, token)
 	switch {
-	case err == nil && ok && secret != "":
-		return secret, nil
+	case err == nil && g.Identity != nil && g.Identity.Secret != "":
+		return string(g.Identity.Secret), nil
 	case err == nil || errors.Is(err, iam.ErrUnknownKey):
 		return "", apierr.New(apierr.InvalidAccessKeyID).With("AWSAccessKeyId", g.AccessKey)
 	case errors.Is(err, iam.ErrInvalidToken):

@@ -12,7 +12,7 @@ import (
 // lenientVerifier has every option on, as a node has by default.
 func lenientVerifier(t testing.TB, now time.Time) *Verifier {
 	t.Helper()
-	v, err := New(Config{Region: "us-east-1", Lookup: exampleLookup, Now: func() time.Time { return now }, AnyRegion: true, SigV2: true, RelaxedV4: true})
+	v, err := New(Config{Region: "us-east-1", Identify: exampleLookup, Now: func() time.Time { return now }, AnyRegion: true, SigV2: true, RelaxedV4: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,7 +31,7 @@ func (v *Verifier) VerifySTS(ctx context.Context, r *Request) (*Grant, error) {
 	if err := c.fresh(v.now()); err != nil {
 		return nil, err
 	}
-	token, err := v.sessionToken(header, r.Query)
+	token, err := sessionToken(header, r.Query)
 	if err != nil {
 		return nil, err
 	}

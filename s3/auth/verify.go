@@ -19,15 +19,11 @@ import (
 // MaxSkew is how far a request's time may be from the server's, either way.
 const MaxSkew = 15 * time.Minute
 
-// Lookup finds the secret of an access key. ok is false only when the key is known not to exist; when that cannot be
-// found out it returns an error, and the request is answered 503, never 403.
-type Lookup func(ctx context.Context, accessKey string) (secret string, ok bool, err error)
-
 // Config is what a Verifier needs.
 type Config struct {
 	Region string
-	Lookup Lookup
-	// Identify replaces Lookup if it is set, and adds session tokens.
+	// Identify finds the secret of an access key. It returns iam.ErrUnknownKey only when the key is known not to
+	// exist. When that cannot be found out, the request is answered 503, never 403.
 	Identify func(ctx context.Context, accessKey, sessionToken string) (*iam.Identity, error)
 	Now      func() time.Time // the clock; nil is time.Now
 
@@ -39,7 +35,6 @@ type Config struct {
 // Verifier checks signatures. It is safe for concurrent use.
 type Verifier struct {
 	region   string // "" accepts any
-	lookup   Lookup
 	identify func(ctx context.Context, accessKey, sessionToken string) (*iam.Identity, error)
 	now      func() time.Time
 	keys     keyCache
@@ -49,8 +44,8 @@ type Verifier struct {
 
 // New makes a Verifier.
 func New(cfg Config) (*Verifier, error) {
-	if cfg.Region == "" || cfg.Lookup == nil && cfg.Identify == nil {
-		return nil, errors.New("s3/auth: Region and either Lookup or Identify must be set")
+	if cfg.Region == "" || cfg.Identify == nil {
+		return nil, errors.New("s3/auth: Region and Identify must be set")
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -58,7 +53,7 @@ func New(cfg Config) (*Verifier, error) {
 	if cfg.AnyRegion {
 		cfg.Region = ""
 	}
-	return &Verifier{region: cfg.Region, lookup: cfg.Lookup, identify: cfg.Identify, now: cfg.Now, sigV2: cfg.SigV2, relaxedV4: cfg.RelaxedV4}, nil
+	return &Verifier{region: cfg.Region, identify: cfg.Identify, now: cfg.Now, sigV2: cfg.SigV2, relaxedV4: cfg.RelaxedV4}, nil
 }
 
 // Grant says that a request is authentic, and how its body is protected.
@@ -121,7 +116,7 @@ func (v *Verifier) VerifyRequest(ctx context.Context, r *Request) (*Grant, error
 }
 
 func (v *Verifier) verifyV4(ctx context.Context, r *Request, presigned bool) (*Grant, error) {
-	token, err := v.sessionToken(r.HTTP.Header, r.Query)
+	token, err := sessionToken(r.HTTP.Header, r.Query)
 	if err != nil {
 		return nil, err
 	}

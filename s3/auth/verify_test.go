@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"objstore/cluster"
+	"objstore/iam"
 	"objstore/s3/apierr"
 	"objstore/s3/auth/authtest"
 )
@@ -22,18 +24,20 @@ const (
 
 var exampleTime = time.Date(2013, 5, 24, 0, 0, 0, 0, time.UTC)
 
-func exampleLookup(_ context.Context, key string) (string, bool, error) {
-	switch key {
-	case exampleKey:
-		return exampleSecret, true, nil
-	case "UNKNOWABLE":
-		return "", false, errors.New("no quorum")
+func exampleLookup(_ context.Context, key, token string) (*iam.Identity, error) {
+	switch {
+	case token != "":
+		return nil, iam.ErrInvalidToken
+	case key == exampleKey:
+		return &iam.Identity{Secret: exampleSecret}, nil
+	case key == "UNKNOWABLE":
+		return nil, errors.New("no quorum")
 	}
-	return "", false, nil
+	return nil, iam.ErrUnknownKey
 }
 
 func exampleVerifier(t testing.TB, now time.Time) *Verifier {
-	v, err := New(Config{Region: "us-east-1", Lookup: exampleLookup, Now: func() time.Time { return now }})
+	v, err := New(Config{Region: "us-east-1", Identify: exampleLookup, Now: func() time.Time { return now }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -287,7 +291,9 @@ func TestPathsAreSignedAsTheyStandOnTheWireOrInNormalForm(t *testing.T) {
 func TestAChangedSecretIsNotServedFromTheKeyCache(t *testing.T) {
 	secret := exampleSecret
 	v, err := New(Config{Region: "us-east-1", Now: func() time.Time { return exampleTime },
-		Lookup: func(context.Context, string) (string, bool, error) { return secret, true, nil }})
+		Identify: func(context.Context, string, string) (*iam.Identity, error) {
+			return &iam.Identity{Secret: cluster.SecretString(secret)}, nil
+		}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -65,11 +65,6 @@ type ConnectRequest struct {
 	Networks *Networks // as in Transfer
 }
 
-// Connector makes connections. An error is a *Refusal.
-type Connector interface {
-	Connect(ctx context.Context, r *ConnectRequest) (Answer, error)
-}
-
 // Offer is the body of a connect request.
 func (s Side) Offer() string { return rcPrefix + ":" + s.text() }
 
@@ -161,10 +156,10 @@ func (g *Gate) connect(ctx context.Context, body string, r ConnectRequest) (Answ
 		return Answer{}, Verdict{Outcome: Malformed, Reason: ReasonToken, Err: err}
 	case g.cfg.Off:
 		return Answer{}, decline(ReasonOff, nil)
-	case g.connector == nil:
+	case g.server == nil:
 		return Answer{}, decline(ReasonNoDevice, nil)
 	}
-	a, err := g.connector.Connect(ctx, &r)
+	a, err := g.server.Connect(ctx, &r)
 	if err != nil {
 		return Answer{}, refused(err)
 	}

@@ -55,19 +55,17 @@ type Observe func(op, outcome, reason string)
 
 // Gate judges requests.
 type Gate struct {
-	cfg       Config
-	server    Server    // nil: no device
-	connector Connector // nil: the server makes no connections
-	observe   Observe
+	cfg     Config
+	server  Server // nil: no device
+	observe Observe
 }
 
-// NewGate makes a gate. server and observe may be nil; a server that is a Connector too makes connections.
+// NewGate makes a gate. server and observe may be nil.
 func NewGate(cfg Config, server Server, observe Observe) *Gate {
 	if observe == nil {
 		observe = func(string, string, string) {}
 	}
-	connector, _ := server.(Connector)
-	return &Gate{cfg, server, connector, observe}
+	return &Gate{cfg, server, observe}
 }
 
 // Request is what the gate has to know of a request whose signature covers every x-amz-* header.
@@ -168,7 +166,7 @@ func (g *Gate) accept(ctx context.Context, r *Request, t Token) Verdict {
 	return refused(err)
 }
 
-// refused is the verdict on what a Server or a Connector refuses.
+// refused is the verdict on what a Server refuses.
 func refused(err error) Verdict {
 	var no *Refusal
 	if !errors.As(err, &no) {

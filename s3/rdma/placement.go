@@ -63,17 +63,3 @@ func ParsePromise(values []string) Promise {
 	}
 	return p
 }
-
-// WriteTracker is a Mover that can prove the end of its writes. A response never says WritesEnded
-// for any other Mover.
-type WriteTracker interface {
-	// WritesEnded reports, after Close, whether every adapter that was given a write has confirmed
-	// its end. A deadline that has passed is no confirmation.
-	WritesEnded() bool
-}
-
-// PlacementCounter is a Mover whose bytes storage nodes may write.
-type PlacementCounter interface {
-	// BytesPlaced returns, after Close, how many they have written.
-	BytesPlaced() int64
-}

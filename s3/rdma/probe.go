@@ -12,18 +12,6 @@ import (
 	"objstore/internal/edge/portprobe"
 )
 
-// prober is a Server that tests clients' ports. The class is nil, and the MTU 0, if it is unknown.
-type prober interface {
-	Probe(ctx context.Context, t *Transfer, nonce []byte) (class *PathOptions, err error)
-	MTUTo(t Token) int
-}
-
-// Probes reports whether the verdict on a port probe predicts that on a transfer.
-func (g *Gate) Probes() bool {
-	_, ok := g.server.(prober)
-	return ok || g.server == nil
-}
-
 // Probe judges a port probe (docs/rdma-protocol.md#port-probes), has it sent, and counts the verdict. With
 // Served it returns the headers of the response.
 func (g *Gate) Probe(ctx context.Context, r *Request, body string) (map[string]string, Verdict) {
@@ -34,16 +22,15 @@ func (g *Gate) Probe(ctx context.Context, r *Request, body string) (map[string]s
 
 func (g *Gate) probe(ctx context.Context, r *Request, body string) (map[string]string, Verdict) {
 	token, nonce, err := parseProbe(body)
-	server, ok := g.server.(prober)
 	switch {
 	case err != nil:
 		return nil, Verdict{Outcome: Malformed, Reason: ReasonToken, Err: err}
 	case g.cfg.Off:
 		return nil, decline(ReasonOff, nil)
-	case !ok:
+	case g.server == nil:
 		return nil, decline(ReasonNoDevice, nil)
 	}
-	class, err := server.Probe(ctx, &Transfer{Token: token, Remote: r.Remote, AccessKey: r.AccessKey,
+	class, err := g.server.Probe(ctx, &Transfer{Token: token, Remote: r.Remote, AccessKey: r.AccessKey,
 		Began: r.Began, Proxied: forwarded.ThroughProxy(ctx, r.Header), Networks: r.Networks}, nonce)
 	if err != nil {
 		return nil, refused(err)
@@ -53,7 +40,7 @@ func (g *Gate) probe(ctx context.Context, r *Request, body string) (map[string]s
 		headers[headerTrafficClass] = strconv.Itoa(int(class.TrafficClass))
 		headers[headerServiceLevel] = strconv.Itoa(int(class.ServiceLevel))
 	}
-	if mtu := server.MTUTo(token); mtu != 0 {
+	if mtu := g.server.MTUTo(token); mtu != 0 {
 		headers[portprobe.HeaderMTU] = strconv.Itoa(mtu)
 	}
 	return headers, Verdict{Outcome: Served}

@@ -6,6 +6,8 @@ import (
 	"io"
 	"net/netip"
 	"time"
+
+	"objstore/shard"
 )
 
 // Direction is the way a body takes.
@@ -37,7 +39,7 @@ type Transfer struct {
 	AccessKey string    // who signed
 	Began     time.Time // when the request's headers had been read: all deadlines count from here
 	Networks  *Networks // nil: the signer has no limit of its own
-	Scattered bool      // a batched GET, which is declined unless the Mover is a shard.Scatterer
+	Scattered bool      // a batched GET, whose Mover must take a Scatter
 	Relaxed   bool      // the request has HeaderClosingRead: no WRITE counts without its closing READ
 	Promise   Promise   // from a signed HeaderDirectPlacement
 }
@@ -51,12 +53,12 @@ type Server interface {
 	// with Denied it is answered 403, otherwise the request is declined with its reason. ctx is the request's; when it
 	// ends, the mover has to stop posting.
 	Accept(ctx context.Context, t *Transfer) (Mover, error)
-}
-
-// LengthSetter is a Mover that wants to know the length of a GET's body, which may be less than the token's size.
-type LengthSetter interface {
-	// SetLength is called before the first write.
-	SetLength(n int64)
+	// Connect makes an RC connection. An error is a *Refusal.
+	Connect(ctx context.Context, r *ConnectRequest) (Answer, error)
+	// Probe tests a client's port. The class is nil if it is unknown.
+	Probe(ctx context.Context, t *Transfer, nonce []byte) (class *PathOptions, err error)
+	// MTUTo returns the RDMA MTU in bytes that a token's port must have, or 0 if that is unknown.
+	MTUTo(t Token) int
 }
 
 // Mover is one accepted transfer. Its methods are called by one goroutine. The caller owns every slice before and after
@@ -67,6 +69,16 @@ type Mover interface {
 	// Close returns when no posted work is left and says whether all that was written has been delivered. It must be
 	// called before the request is answered, and may be called twice.
 	Close() error
+
+	// SetLength is called before the first write of a GET, whose body may be shorter than the token's size.
+	SetLength(n int64)
+	// Scatter is called before the first write of a batched GET, with the places of its bodies.
+	Scatter(destinations []shard.Destination) error
+	// WritesEnded reports, after Close, whether every adapter that was given a write has confirmed
+	// its end. A deadline that has passed is no confirmation.
+	WritesEnded() bool
+	// BytesPlaced returns, after Close, how many bytes storage nodes have written.
+	BytesPlaced() int64
 }
 
 // Refusal is a Server's no.

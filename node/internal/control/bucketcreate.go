@@ -22,11 +22,6 @@ func (s *Service) CreateBucket(ctx context.Context, name string, req admin.Bucke
 	if err != nil {
 		return result, err
 	}
-	if req.Versioning || req.QuotaBytes > 0 {
-		if err := s.deps.Engine.RequireVersioning(ctx, "versioning or a quota"); err != nil {
-			return result, err
-		}
-	}
 	create := s.deps.Engine.CreateBucket
 	if req.ObjectLock {
 		create = s.deps.Engine.CreateLockedBucket

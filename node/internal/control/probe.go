@@ -234,7 +234,7 @@ func (p *Probes) Cluster(ctx context.Context) error {
 	return p.cluster.ask(ctx, p.life, 2*probeTimeout, func(ctx context.Context) error { return p.node.probeCluster(ctx, true) })
 }
 
-// ClusterReads implements s3.ReadHealth: it is Cluster, but passes if only writes fail.
+// ClusterReads implements s3.Health: it is Cluster, but passes if only writes fail.
 func (p *Probes) ClusterReads(ctx context.Context) error {
 	return p.reads.ask(ctx, p.life, 2*probeTimeout, func(ctx context.Context) error { return p.node.probeCluster(ctx, false) })
 }

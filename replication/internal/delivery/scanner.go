@@ -16,7 +16,6 @@ import (
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/fair"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"
 )
@@ -113,9 +112,6 @@ func (s *Scanner) Run(ctx context.Context) {
 	// A host whose drive has failed reports no event, so leadership is also polled.
 	for ok := true; ok; ok = retry.Wait(ctx, s.wake, cadence.Next(time.Second)) {
 		v := s.cfg.View()
-		if v.Format < format.ChangeLog {
-			continue
-		}
 		if v != seen {
 			retargeted := !maps.EqualFunc(v.Targets, seen.Targets, SameSettings)
 			for _, g := range *s.groups.Load() {

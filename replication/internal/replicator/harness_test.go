@@ -16,7 +16,6 @@ import (
 	"objstore/cluster"
 	"objstore/copier"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/replication/internal/delivery"
@@ -56,7 +55,6 @@ type copyID struct {
 func test(t *testing.T, f func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{Group: dt.New(t), copies: map[copyID]string{}, identity: "first"}
-		r.Source.Edit(func(v *cluster.View) { v.Format = format.Newest })
 		r.fail("", nil)
 		s := New(Deps{Source: r.Source, S3: http.NotFoundHandler, Targets: r.endpoint})
 		s.newCopier = func(cfg copier.Config) (keyCopier, error) { return &modelCopier{rig: r, cfg: cfg}, nil }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"objstore/copier"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/replication/internal/delivery"
@@ -21,23 +20,16 @@ const verifyTimeout = 15 * time.Second
 
 // identifyCommand returns the command that records what was seen, or nil if that is nothing new.
 // seen is empty if the destination has not answered.
-func (s *Service) identifyCommand(state *metadata.ReplicationState, seen string) *metadata.Command {
+func identifyCommand(state *metadata.ReplicationState, seen string) *metadata.Command {
 	if seen == metadata.DestinationUnknown && state.Destination != metadata.DestinationGone {
 		seen = ""
 	}
 	seen = cmp.Or(seen, state.Destination, metadata.DestinationUnknown)
-	args := &metadata.ReplicationCommand{Action: metadata.IdentifyDestination, Destination: seen,
-		Progress: metadata.ReplicationProgress{Revision: state.Revision}}
-	walksAll := state.Walk.Active() && state.Walk.First == 0 && state.Walk.After == ""
-	switch {
-	case seen == state.Destination:
-		return nil
-	case s.deps.Source.View().Format >= format.Rollbacks:
-	case seen == metadata.DestinationGone && !walksAll:
-		args.Action, args.Incarnation = metadata.RetargetReplication, state.Rule.Incarnation
-	default:
+	if seen == state.Destination {
 		return nil
 	}
+	args := &metadata.ReplicationCommand{Action: metadata.IdentifyDestination, Destination: seen,
+		Progress: metadata.ReplicationProgress{Revision: state.Revision}}
 	return &metadata.Command{Op: metadata.OpControlReplication, Replication: args}
 }
 
@@ -69,7 +61,7 @@ func (s *Service) Verify(ctx context.Context, state *metadata.ReplicationState) 
 		}
 		err = oerr.Errorf("replicator.verify", kind, "%s", delivery.ErrorText(dest.Explain(err)))
 	}
-	if cmd := s.identifyCommand(state, seen); cmd != nil && seen != "" {
+	if cmd := identifyCommand(state, seen); cmd != nil && seen != "" {
 		return cmd.Replication, err
 	}
 	return nil, err

@@ -104,7 +104,7 @@ func (c *consumer) Checkpoint(q *delivery.Queue) func(context.Context) error {
 	last := &commands[len(commands)-1]
 	last.Cursor = q.Cursor()
 	c.walk.checkpoint(last)
-	identify := c.service.identifyCommand(c.state, c.seen)
+	identify := identifyCommand(c.state, c.seen)
 	replaced := identify != nil && c.state.Replaced(identify.Replication.Destination)
 	c.seen = ""
 	if identify == nil && last.Cursor == p.cursor && last.WalkID == 0 && len(p.rows)+len(p.skipped) == 0 {

@@ -8,7 +8,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/copier"
-	"objstore/internal/format"
 	"objstore/metadata"
 	"objstore/replication/internal/delivery"
 	"objstore/replication/internal/target"
@@ -62,8 +61,8 @@ func (s *Service) Open(ctx context.Context, sub delivery.Subscription) (delivery
 		return nil, delivery.ErrRestart
 	case state.Rule.Incarnation != sub.Target.Incarnation:
 		return nil, s.retarget(ctx, &sub, state)
-	case state.Destination == "" && view.Format >= format.Rollbacks: // apply records rollbacks from then on
-		_, err := sub.Commit(ctx, s.identifyCommand(state, ""))
+	case state.Destination == "": // apply records rollbacks from then on
+		_, err := sub.Commit(ctx, identifyCommand(state, ""))
 		return nil, cmp.Or(err, delivery.ErrRestart)
 	case state.Stopped(view.RecoveryTime()):
 		return nil, delivery.ErrIdle

@@ -15,7 +15,6 @@ import (
 	"objstore/cluster"
 	"objstore/internal/base/plural"
 	"objstore/internal/edge/arn"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -45,9 +44,6 @@ func (r *Registry) Targets(ctx context.Context) (admin.TargetList, error) {
 // AddTarget implements admin.TargetManager.
 func (r *Registry) AddTarget(ctx context.Context, name string, req admin.TargetRequest) (admin.Target, error) {
 	v, err := r.deps.Source.Sync(ctx)
-	if err == nil {
-		err = v.Require(format.Targets, "a target")
-	}
 	if err != nil {
 		return admin.Target{}, err
 	}

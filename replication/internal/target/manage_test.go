@@ -12,7 +12,6 @@ import (
 	"objstore/iam"
 	"objstore/iam/iamtest"
 	"objstore/internal/edge/arn"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -92,8 +91,6 @@ func TestBadRequestsNameTheirFix(t *testing.T) {
 	}
 	r.refuses(r.add("hook", request{Kind: "webhook", URL: url}), oerr.Conflict, "target set")
 	r.refuses(r.set(request{Kind: "s3", URL: url}), oerr.InvalidArgument, "cannot change")
-	r.deps.Source = iamtest.New(t, iamtest.Options{Format: format.Targets - 1}).Source
-	r.refuses(r.add("new", request{Kind: "webhook", URL: url}), oerr.NotImplemented, "upgrade finalize")
 }
 
 func TestASecretGoesOnlyToItsAddress(t *testing.T) {

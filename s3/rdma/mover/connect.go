@@ -14,8 +14,6 @@ import (
 	shardrc "objstore/shard/rc"
 )
 
-var _ rdma.Connector = (*Server)(nil)
-
 // keeper is what is used of *rc.Connections.
 type keeper interface {
 	Connect(ctx context.Context, o rc.Owner, p shardrc.Side) (ident.Node, ident.ID, shardrc.Side, error)
@@ -34,7 +32,7 @@ func (k kept) Lease(ctx context.Context, node ident.Node, id ident.ID, o rc.Owne
 	return l, l.GID, nil
 }
 
-// Connect implements rdma.Connector. Whose memory a connection leads to is judged here, once: its requester's, as for a token.
+// Connect implements rdma.Server. Whose memory a connection leads to is judged here, once: its requester's, as for a token.
 func (s *Server) Connect(ctx context.Context, r *rdma.ConnectRequest) (rdma.Answer, error) {
 	if s.keeper == nil {
 		return rdma.Answer{}, s.rule.noDevice(r.Side.LID)

@@ -97,20 +97,20 @@ func (s *Server) withPlacement(ctx context.Context, m *transfer) rdma.Mover {
 // Places reports whether node is expected to place for this client.
 func (d *directGet) Places(node ident.Node) bool { return d.orders.Places(node) }
 
-// Place implements object.Placer.
+// Place implements read.Placer.
 func (d *directGet) Place(ctx context.Context, node ident.Node, p *shard.Placement) error {
 	return d.orders.Place(ctx, node, p)
 }
 
-// PlaceBatch implements object.BatchPlacer.
+// PlaceBatch implements read.BatchPlacer.
 func (d *directGet) PlaceBatch(ctx context.Context, node ident.Node, ps []shard.Placement) error {
 	return d.orders.PlaceBatch(ctx, node, ps)
 }
 
-// PlacementLimits implements object.BatchPlacer.
+// PlacementLimits implements read.BatchPlacer.
 func (d *directGet) PlacementLimits() (batch, inFlight int) { return d.orders.PlacementLimits() }
 
-// At implements object.Placer.
+// At implements read.Placer.
 func (d *directGet) At(off int64) error { return d.failed(d.dc.At(uint64(off))) }
 
 // Close implements rdma.Mover.
@@ -133,11 +133,8 @@ func (d *directGet) Close() error {
 	return err
 }
 
-// WritesEnded implements rdma.WriteTracker.
+// WritesEnded implements rdma.Mover.
 func (d *directGet) WritesEnded() bool { return d.transfer.WritesEnded() && d.orders.WritesEnded() }
-
-// BytesPlaced implements rdma.PlacementCounter.
-func (d *directGet) BytesPlaced() int64 { return d.placed }
 
 func (c *directCounts) add(placed, moved int64) {
 	switch {

@@ -8,18 +8,18 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob/read"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 	"objstore/internal/wire"
-	"objstore/object"
 	"objstore/s3/rdma"
 	"objstore/shard"
 	"objstore/shard/dc"
 	"objstore/shard/dc/direct"
 )
 
-var _ object.BatchPlacer = (*directGet)(nil)
+var _ read.BatchPlacer = (*directGet)(nil)
 
 // refusing is a cluster of nodes that do not place.
 type refusing struct{}

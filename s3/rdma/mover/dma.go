@@ -3,6 +3,7 @@ package mover
 import (
 	"objstore/s3/rdma"
 	"objstore/shard"
+	shardrc "objstore/shard/rc"
 )
 
 var _ shard.GatherWriter = (*transfer)(nil)
@@ -31,9 +32,9 @@ func (m *transfer) InFlightBytes() int64 {
 	return m.dma.InFlightBytes()
 }
 
-// SetLength implements rdma.LengthSetter.
+// SetLength implements rdma.Mover. Only an RC transfer needs the length.
 func (m *transfer) SetLength(n int64) {
-	if to, ok := m.dma.(rdma.LengthSetter); ok {
+	if to, ok := m.dma.(*shardrc.Transfer); ok {
 		to.SetLength(n)
 	}
 }

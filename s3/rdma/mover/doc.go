@@ -1,6 +1,6 @@
 // Package mover serves the requests that s3/rdma accepts: it judges whether the memory in a token is the requester's
 // own, keeps access keys away that name memory they may not touch, and moves bodies through shard/dc, or over connections
-// (s3/rdma/rc), which it lets clients make. It is the one implementation of rdma.Server and rdma.Connector. It knows no HTTP
+// (s3/rdma/rc), which it lets clients make. It is the one implementation of rdma.Server. It knows no HTTP
 // and no objects. Safe for concurrent use; one transfer belongs to one goroutine.
 //
 //	address.go   whose memory a token may name

@@ -138,13 +138,16 @@ func (m *transfer) Close() error {
 	return m.failed(err)
 }
 
-// WritesEnded implements rdma.WriteTracker.
+// WritesEnded implements rdma.Mover.
 func (m *transfer) WritesEnded() bool {
 	if m.dc != nil {
 		return m.dc.Settled()
 	}
 	return m.closed && (m.result == nil || outOfTime(m.result))
 }
+
+// BytesPlaced implements rdma.Mover.
+func (m *transfer) BytesPlaced() int64 { return m.placed }
 
 func (m *transfer) ended(err error) {
 	if err == nil || causeOf(err) == CauseStopped && errors.Is(err, context.Canceled) { // a hang-up is no failure
@@ -184,3 +187,9 @@ func (empty) Read([]byte) (int, error)    { return 0, io.EOF }
 func (e empty) Write([]byte) (int, error) { return 0, e.s.failed(dc.ErrWindow, 0) }
 func (empty) Close() error                { return nil }
 func (empty) WritesEnded() bool           { return true }
+func (empty) BytesPlaced() int64          { return 0 }
+func (empty) SetLength(int64)             {}
+
+func (empty) Scatter([]shard.Destination) error {
+	return &rdma.Refusal{Reason: rdma.ReasonOperation}
+}

@@ -125,7 +125,7 @@ func (s *Server) Start(d Deps) error {
 		AnyRegion: set.S3Region == "", SigV2: set.S3SigV2, RelaxedV4: true, LifecycleDay: set.LifecycleDay, LifecycleCacheBytes: set.MemoryLimitBytes / 8,
 		RDMA:        rdma.Config{Off: set.S3RDMA == "off", DeclineOK: set.S3RDMADecline == "ok", ClientTimeout: set.S3RDMAClientTimeout},
 		MemoryBytes: set.RequestBudgetBytes()},
-		s3.Deps{Buckets: d.Engine, Objects: d.Engine, Uploads: d.Engine, Parts: d.Engine, Authority: d.Authority, Audit: d.Audit, Health: d.Health,
+		s3.Deps{Engine: d.Engine, Authority: d.Authority, Audit: d.Audit, Health: d.Health,
 			Logger: access, Metrics: s3Metrics{d.Metrics}, RDMA: d.RDMA, ObserveRDMA: d.Metrics.S3RDMA, ObserveStart: d.Metrics.S3Begin, KeyGrants: d.Authority,
 			Targets: d.Authority, Replication: d.Prober, Top: d.Top})
 	if err != nil {
@@ -214,12 +214,8 @@ func (s s3Metrics) ObserveClientFault(op string, status int, in, out int64, d ti
 	s.m.S3End()
 }
 
-var _ s3.BatchObserver = s3Metrics{}
-
-// ObserveBatchEntries implements s3.BatchObserver.
+// ObserveBatchEntries implements s3.Metrics.
 func (s s3Metrics) ObserveBatchEntries(status, n int) { s.m.S3BatchEntries(status, n) }
 
-var _ s3.RepeatObserver = s3Metrics{}
-
-// ObserveRepeatedWrite implements s3.RepeatObserver.
+// ObserveRepeatedWrite implements s3.Metrics.
 func (s s3Metrics) ObserveRepeatedWrite(op string) { s.m.S3RepeatedWrite(op) }

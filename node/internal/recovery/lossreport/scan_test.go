@@ -46,8 +46,9 @@ func (*world) UnusableKeys(context.Context) (map[ident.ID][]string, []string, er
 
 type noBuckets struct{}
 
-func (noBuckets) Create(context.Context, string, string) error { return nil }
-func (noBuckets) Delete(context.Context, string) error         { return nil }
+func (noBuckets) Create(context.Context, string, string) error       { return nil }
+func (noBuckets) CreateLocked(context.Context, string, string) error { return nil }
+func (noBuckets) Delete(context.Context, string) error               { return nil }
 
 func newWorld(t *testing.T) *world {
 	w := &world{Source: objecttest.NewSource(erasure.Profile{K: 2, M: 2}, 6), t: t, drives: shardtest.NewCluster(6)}

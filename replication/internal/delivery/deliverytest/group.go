@@ -15,7 +15,6 @@ import (
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/edge/arn"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -36,7 +35,7 @@ type Group struct {
 // New returns a group without a scanner.
 func New(t *testing.T) *Group {
 	g := &Group{T: t, Source: objecttest.NewSource(erasure.Profile{K: 1}, 1)}
-	g.Source.Edit(func(v *cluster.View) { v.Format, v.Targets = format.ChangeLog, map[string]*cluster.Target{} })
+	g.Source.Edit(func(v *cluster.View) { v.Targets = map[string]*cluster.Target{} })
 	g.Router = objecttest.NewRouter(g.Source)
 	return g
 }
