@@ -138,11 +138,16 @@ func (c *testCluster) start(n *node, v version, flags ...string) {
 	must.Succeed(c.t, n.Start(flags...))
 }
 
-// restart starts stopped nodes on their folders and waits until they serve.
-func (c *testCluster) restart(v version, nodes ...*node) {
+// startAll starts stopped nodes on their folders and does not wait for them.
+func (c *testCluster) startAll(v version, nodes ...*node) {
 	for _, n := range nodes {
 		c.start(n, v, "--existing")
 	}
+}
+
+// restart starts stopped nodes on their folders and waits until they serve.
+func (c *testCluster) restart(v version, nodes ...*node) {
+	c.startAll(v, nodes...)
 	c.awaitReady()
 }
 

@@ -32,7 +32,7 @@ func TestFoldersOfRelease02Open(t *testing.T) {
 	n1, n5 := c.nodes[0], c.nodes[4]
 	c.renewCertificates()
 	c.setenv("OBJ_LIFECYCLE_INTERVAL=1s")
-	c.restart(current, c.nodes...)
+	c.open(release02, c.nodes...)
 	c.awaitUnfinishedMoves()
 	c.awaitExpiry(m)
 	m.verify(t, n5)

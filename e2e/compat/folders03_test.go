@@ -63,7 +63,7 @@ func TestFoldersOfRelease03Open(t *testing.T) {
 	var frozen admin.KMSStatus
 	c.load(kmsFile, &frozen)
 	c.renewCertificates()
-	c.restart(current, c.nodes...)
+	c.open(release03, c.nodes...)
 	c.awaitHealthy()
 	status, err := n2.admin.KMSStatus(t.Context())
 	must.Succeed(t, err)

@@ -34,7 +34,7 @@ func TestFoldersOfRelease04Open(t *testing.T) {
 	r := startReceivers(t, current)
 	c.useNodeKey()
 	c.renewCertificates()
-	c.restart(current, c.nodes...)
+	c.open(release04, c.nodes...)
 	c.awaitHealthy()
 	var frozen admin.ClusterKeys
 	c.load(clusterKeysFile, &frozen)

@@ -45,7 +45,7 @@ func TestFoldersOfRelease05Open(t *testing.T) {
 	n9 := c.unlabelled()
 	r := startReceivers(t, current)
 	c.renewCertificates()
-	c.restart(current, c.nodes...)
+	c.open(release05, c.nodes...)
 	c.awaitHealthy()
 	var lastBackup time.Time
 	c.load(lastBackupFile, &lastBackup)

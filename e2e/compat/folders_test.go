@@ -103,12 +103,12 @@ func openUsed(t *testing.T, name string) {
 	c, m := unpack(t, release01, name)
 	c.renewCertificates()
 	n1, n4 := c.nodes[0], c.nodes[3]
-	c.restart(current, c.nodes[:3]...)
-	c.awaitInfo("the release's repair queue", func(_ *node, info admin.Info) bool { return info.Repair.Pending > 0 && info.Repair.Lost > 0 })
+	c.open(release01, c.nodes...)
+	c.awaitInfo("the release's lost shards", func(_ *node, info admin.Info) bool { return info.Repair.Lost > 0 })
+	c.awaitHealthy()
+	c.verifyShards(m) // Nothing has been read yet, so only the release's repair queue can have given n4 its shards.
 	m.verify(t, n1)
 
-	c.restart(current, n4)
-	c.awaitHealthy()
 	for bucket := range m {
 		m.writer(t, n4, bucket).finishUploads()
 	}
@@ -132,7 +132,7 @@ func openUsed(t *testing.T, name string) {
 func TestFoldersOfRelease01KilledSoonAfterFormationOpen(t *testing.T) {
 	c, m := unpack(t, release01, "killed-early")
 	c.renewCertificates()
-	c.restart(current, c.nodes...)
+	c.open(release01, c.nodes...)
 	c.awaitInfo("the release's fence", func(_ *node, info admin.Info) bool {
 		return len(info.Drives) == nodeCount && info.Drives[3].State == "fenced"
 	})

@@ -20,20 +20,20 @@ func TestFoldersOfRelease01AreIndexedAndDrained(t *testing.T) {
 	testcluster.Soak(t)
 	c, m := unpack(t, release01, "stopped")
 	c.setenv("OBJ_MOVE_RATE_BYTES=0")
-	c.indexAndDrain(m)
+	c.indexAndDrain(release01, m)
 }
 
 // The release's moves are unfinished, so they end with the index too.
 func TestFoldersOfRelease02AreIndexedAndDrained(t *testing.T) {
 	c, m, features := unpackMoving(t)
 	c.setenv("OBJ_LIFECYCLE_INTERVAL=off")
-	c.indexAndDrain(m)
+	c.indexAndDrain(release02, m)
 	features.verify(t, c.nodes[1])
 }
 
 // indexAndDrain finalizes the upgrade of frozen folders, and then moves all shards of the second
 // node to a new drive. A blob that the index lacks would stay behind.
-func (c *testCluster) indexAndDrain(m manifest) {
+func (c *testCluster) indexAndDrain(from version, m manifest) {
 	t := c.t
 	n1 := c.nodes[0]
 	n2 := c.nodes[1]
@@ -41,9 +41,8 @@ func (c *testCluster) indexAndDrain(m manifest) {
 	for _, n := range c.nodes {
 		c.start(n, current, "--existing", "--allow-shared-device")
 	}
-	c.awaitReady()
+	c.finalize(from)
 	c.awaitHealthy()
-	n1.expectOutput(t, "FINALIZED", "upgrade", "finalize")
 	c.poll("a complete index", func() error {
 		for _, n := range c.nodes {
 			if left, err := metric(n.Node, "objstore_repair_unindexed_buckets"); err != nil || left > 0 {
