@@ -11,10 +11,8 @@ import (
 	"objstore/internal/verbs/double"
 )
 
-// Addresses change before the upgrade is finalized, so the release must still be able to follow group 0 afterwards.
-func TestAddressesChangeDuringAnUpgradeOverRDMA(t *testing.T) { eachRelease(t, changeAddresses) }
-
-func changeAddresses(t *testing.T, old version) {
+// Addresses change during an upgrade, and the last release must still follow group 0 afterwards.
+func TestAddressesChangeDuringAnUpgradeOverRDMA(t *testing.T) {
 	lib, fabric := t.TempDir(), t.TempDir()
 	must.Succeed(t, double.Build(lib))
 	c := newCluster(t)
@@ -29,7 +27,7 @@ func changeAddresses(t *testing.T, old version) {
 	for i, n := range c.nodes {
 		move(n, 1+i)
 	}
-	c.bootstrap(old, current, current, current)
+	c.bootstrap(previous, current, current, current)
 	c.awaitHealthy()
 	m := manifest{}
 	m.writer(t, c.nodes[0], bucketName(0)).writeBasic("before/")
@@ -51,7 +49,7 @@ func changeAddresses(t *testing.T, old version) {
 	c.awaitRDMA(m, fabric)
 
 	c.stop(syscall.SIGTERM, c.nodes[3])
-	c.restart(old, c.nodes[3])
+	c.restart(previous, c.nodes[3])
 	c.awaitHealthy()
 	c.compareReplicas()
 	m.verify(t, c.nodes[3])

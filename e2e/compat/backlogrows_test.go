@@ -23,22 +23,16 @@ import (
 // Release 0.4 is killed with logged changes and events, and either a walk or the retry rows of
 // refused keys and a long copy. The rules' author is a user, of whose request that release stored nothing.
 func TestBacklogsOfRelease04Continue(t *testing.T) {
-	t.Run("a walk before finalizing", func(t *testing.T) { continueBacklogs(t, "walk", false) })
-	t.Run("retries after finalizing", func(t *testing.T) { continueBacklogs(t, "retries", true) })
-	t.Run("a walk after finalizing", func(t *testing.T) {
-		testcluster.Soak(t)
-		continueBacklogs(t, "walk", true)
-	})
-	t.Run("retries before finalizing", func(t *testing.T) {
-		testcluster.Soak(t)
-		continueBacklogs(t, "retries", false)
-	})
+	testcluster.Soak(t)
+	for _, work := range []string{"walk", "retries"} {
+		t.Run(work, func(t *testing.T) { continueBacklogs(t, work) })
+	}
 }
 
-func continueBacklogs(t *testing.T, work string, finalizeFirst bool) {
+func continueBacklogs(t *testing.T, work string) {
 	c, n := startAlone(t, release04)
 	m, f := manifest{}, backlog{}
-	r := startReceivers(t, release04)
+	r := startReceivers(t, current)
 	var blocked atomic.Bool
 	r.siteURL = obstruct(t, r.site.nodes[0], &blocked)
 	author, err := n.admin.CreateUser(t.Context(), "author", admin.UserRequest{AccessChange: admin.AccessChange{Attach: []string{"admin"}}})
@@ -69,22 +63,15 @@ func continueBacklogs(t *testing.T, work string, finalizeFirst bool) {
 	f.addBacklog(w, "logged/")
 	c.stop(syscall.SIGKILL, n)
 
-	c.restart(current, n)
-	if finalizeFirst {
-		n.expectOutput(t, "FINALIZED", "upgrade", "finalize")
-	}
+	c.open(release04, n)
 	blocked.Store(false)
 	n.expectOutput(t, "", "target", "set", "site", "--rate", "0")
 	r.stop()
-	r.start(release04)
+	r.start(current)
 	n.expectOutput(t, "", "replication", "resume", sourceBucket)
 	c.awaitReplication("the retries", func(b admin.Backlog) bool { return b.Failed == 0 })
 	c.awaitDelivered(m, f, r)
 
-	if !finalizeFirst { // the release must understand what this version has stored
-		c.stop(syscall.SIGKILL, n)
-		c.restart(release04, n)
-	}
 	f.addBacklog(w, "new/")
 	c.awaitDelivered(m, f, r)
 }

@@ -10,8 +10,8 @@ import (
 	"objstore/internal/test/must"
 )
 
-// verifyBatches reads each bucket with one batched GET, through a node of the current version. The
-// ranges are small and in reverse order, so the nodes of a release get pipelined shard reads.
+// verifyBatches reads each bucket with one batched GET. The
+// ranges are small and in reverse order, so the other nodes get pipelined shard reads.
 func (m manifest) verifyBatches(t *testing.T, via *node) {
 	const step = 200_000
 	c, err := client.New(client.Config{Endpoint: via.S3(), Region: region, AccessKey: accessKey, SecretKey: secretKey, HTTPOnly: true})

@@ -131,6 +131,9 @@ func (c *testCluster) awaitJoined(n *node) {
 
 func (c *testCluster) start(n *node, v version, flags ...string) {
 	n.version, n.Binary = v, v.binary()
+	if n.Binary == "" {
+		c.t.Fatalf("release %s is built only for soak tests", v)
+	}
 	n.Env = slices.DeleteFunc(n.Env, func(kv string) bool { return kv == testcluster.NoCache })
 	if v.level() >= release03.level() { // an older release would refuse the setting
 		n.Env = append(n.Env, testcluster.NoCache)

@@ -1,9 +1,7 @@
 package compat
 
 import (
-	"errors"
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 
@@ -12,21 +10,16 @@ import (
 )
 
 // checkMixedDiagnosis expects admin diagnose to describe the nodes of both versions, through either.
-func (c *testCluster) checkMixedDiagnosis(old version) {
+func (c *testCluster) checkMixedDiagnosis() {
 	t := c.t
 	for _, via := range c.nodes[:2] {
 		archive := filepath.Join(t.TempDir(), "archive.tar.gz")
 		out, err := via.runAdmin(t, "diagnose", archive, "--no-speedtest")
-		if exit, ok := errors.AsType[*exec.ExitError](err); old == release01 && (!ok || exit.ExitCode() != 3) {
-			t.Fatalf("through %s: %v, want exit status 3\n%s", via.Name, err, out)
-		} else if old != release01 && err != nil {
+		if err != nil {
 			t.Fatalf("through %s: %v\n%s", via.Name, err, out)
 		}
 		files := diagnosed.Unpack(t, archive)
 		files.Expect(t, "summary.txt", "--no-speedtest")
-		if old == release01 {
-			files.Expect(t, "summary.txt", "n1, n3: adapter details.*older version")
-		}
 		for i, n := range c.nodes {
 			dir := fmt.Sprintf("nodes/%d-%s/", i+1, n.Name)
 			info, err := n.admin.Info(t.Context())
@@ -35,9 +28,7 @@ func (c *testCluster) checkMixedDiagnosis(old version) {
 			files.Expect(t, dir+"settings.json", `"OBJ_ROOT_ACCESS_KEY",\s+"value": "\*\*redacted`)
 			files.Expect(t, dir+"metrics.txt", fmt.Sprintf(`objstore_\w+{[^}]*%q`, n.Name))
 			files.Expect(t, dir+"fabric.json", `"memlock"`)
-			if n.version != release01 {
-				files.Expect(t, dir+"node.json", `"machine"`)
-			}
+			files.Expect(t, dir+"node.json", `"machine"`)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"objstore/metadata"
 )
 
-// unpackMoving returns the five stopped nodes that TestFreezeLevel2 archived.
+// unpackMoving returns the five stopped nodes of release 0.2.
 func unpackMoving(t *testing.T) (c *testCluster, m manifest, features level2) {
 	c, m = unpack(t, release02, "moving")
 	c.addNode()

@@ -19,7 +19,7 @@ const (
 	largeKey      = sseKMS + "large"
 )
 
-// unpackEncrypted returns the four stopped nodes that TestFreezeLevel3 archived.
+// unpackEncrypted returns the four stopped nodes of release 0.3.
 func unpackEncrypted(t *testing.T) (c *testCluster, m manifest, features level3) {
 	c, m = unpack(t, release03, "encrypted")
 	c.load(level3File, &features)

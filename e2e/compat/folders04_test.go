@@ -16,7 +16,7 @@ import (
 	"objstore/metadata/host/hosttest"
 )
 
-// unpackSealed returns the four stopped nodes that TestFreezeLevel4 archived, without their node key set.
+// unpackSealed returns the four stopped nodes of release 0.4, without their node key set.
 func unpackSealed(t *testing.T) (c *testCluster, m manifest, features *level4) {
 	c, m = unpack(t, release04, "sealed")
 	c.load(level4File, &features)

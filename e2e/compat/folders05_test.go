@@ -13,9 +13,9 @@ import (
 	"objstore/metadata"
 )
 
-// unpackRacks returns the nine stopped nodes that TestFreezeLevel5 archived, without their labels set.
-func unpackRacks(t *testing.T) (c *testCluster, m manifest, features *level5) {
-	c, m = unpack(t, release05, "racks")
+// unpackRacks returns the nine stopped nodes that TestFreezeFolders archived, without their labels set.
+func unpackRacks(t *testing.T, v version) (c *testCluster, m manifest, features *level5) {
+	c, m = unpack(t, v, "racks")
 	c.addRackNodes()
 	c.load(level5File, &features)
 	return c, m, features
@@ -36,16 +36,19 @@ func (c *testCluster) awaitNewPath(moved *node) {
 	})
 }
 
+func TestFoldersOfRelease05Open(t *testing.T) { openRacks(t, release05) }
+func TestFoldersOfRelease06Open(t *testing.T) { openRacks(t, release06) }
+
 // No node has OBJ_RACK, so the labels come from the frozen map. The second site is new, so it gets what
 // the release had delivered only if the frozen identity of the destination shows that it was replaced.
-func TestFoldersOfRelease05Open(t *testing.T) {
-	c, m, features := unpackRacks(t)
+func openRacks(t *testing.T, from version) {
+	c, m, features := unpackRacks(t, from)
 	n1 := c.nodes[0]
 	n2 := c.nodes[1]
 	n9 := c.unlabelled()
 	r := startReceivers(t, current)
 	c.renewCertificates()
-	c.open(release05, c.nodes...)
+	c.open(from, c.nodes...)
 	c.awaitHealthy()
 	var lastBackup time.Time
 	c.load(lastBackupFile, &lastBackup)
@@ -84,8 +87,11 @@ func TestFoldersOfRelease05Open(t *testing.T) {
 	c.checkPebbleFormat()
 }
 
-func TestBackupOfRelease05Restores(t *testing.T) {
-	c, m, features := unpackRacks(t)
+func TestBackupOfRelease05Restores(t *testing.T) { restoreRacks(t, release05) }
+func TestBackupOfRelease06Restores(t *testing.T) { restoreRacks(t, release06) }
+
+func restoreRacks(t *testing.T, from version) {
+	c, m, features := unpackRacks(t, from)
 	n1, n2 := c.nodes[0], c.nodes[1]
 	r := startReceivers(t, current)
 	c.restoreBackup()
@@ -100,7 +106,7 @@ func TestBackupOfRelease05Restores(t *testing.T) {
 }
 
 func TestFoldersOfRelease05HaveEntriesToReplay(t *testing.T) {
-	c, _, _ := unpackRacks(t)
+	c, _, _ := unpackRacks(t, release05)
 	kinds := map[string]int{}
 	for _, n := range c.nodes {
 		n.unappliedEntries(t, kinds)

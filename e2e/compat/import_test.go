@@ -68,8 +68,9 @@ func TestIdentitiesAreImportedFromTheBackupsOfReleases(t *testing.T) {
 		{release03, "encrypted", level3File},
 		{release04, "sealed", level4File},
 		{release05, "racks", level5File},
+		{release06, "racks", level5File},
 	} {
-		t.Run(archive.name, func(t *testing.T) {
+		t.Run(string(archive.version), func(t *testing.T) {
 			var frozen struct {
 				Identities admin.Identities
 				Keys       map[string]admin.Key
@@ -86,7 +87,7 @@ func TestIdentitiesAreImportedFromTheBackupsOfReleases(t *testing.T) {
 				c.restart(current, n)
 				c.poll("the master key", func() error { return n.admin.AddMasterKey(t.Context(), namedKey) })
 			}
-			if archive.version == release05 {
+			if archive.name == "racks" {
 				n.expectFailure(t, "its policy had a Deny for rule-author", command...)
 				command = append(command, "--accept-bucket", "replicated")
 			}

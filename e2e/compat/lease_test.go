@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -48,40 +49,38 @@ func (c *testCluster) awaitLeading(n *node) {
 	})
 }
 
-func TestLeaderLeasesNeedVotersThatPromise(t *testing.T) {
+func TestLeaderLeasesWorkInAMixedClusterUntilTheyAreTurnedOff(t *testing.T) {
 	c, m := newCluster(t), manifest{}
 	first := c.nodes[0]
-	c.bootstrap(current, release05, release05, release05)
+	c.bootstrap(current, previous, previous, previous)
 	for i := range groupCount {
 		m.writer(t, first, bucketName(i))
 	}
 	c.awaitLeading(first)
-	if reads := c.leasedReads(first); reads != 0 {
-		t.Errorf("%v reads were leased although the other voters run release 0.5", reads)
+	for _, leaders := range [][]*node{c.nodes[:1], c.nodes[1:]} {
+		c.poll("leased reads", func() error {
+			if c.leasedReads(leaders...) == 0 {
+				return errors.New("there are none")
+			}
+			return nil
+		})
 	}
 
-	c.roll(m, current, c.nodes[1:]...)
-	c.poll("leased reads", func() error {
-		if c.leasedReads(c.nodes...) == 0 {
-			return errors.New("there are none")
-		}
-		return nil
-	})
-
+	c.stop(syscall.SIGTERM, c.nodes...)
 	c.setenv("OBJ_META_LEADER_LEASE=off")
-	c.roll(m, current, c.nodes...)
+	c.restart(current, c.nodes...)
 	if reads := c.leasedReads(c.nodes...); reads != 0 {
 		t.Errorf("%v reads were leased although the setting is off", reads)
 	}
 }
 
-// BenchmarkSmallGets compares GETs of 4 KiB with release 0.5, in two clusters of twelve nodes at 8+4.
+// BenchmarkSmallGets compares GETs of 4 KiB with the last release, in two clusters of twelve nodes at 8+4.
 // One iteration is four rounds of 1.5 s, in the order old, new, new, old; run it with -benchtime 6x.
 // The results are medians, and include heartbeats. It counts all of the machine's TCP segments,
 // so nothing else may run.
 func BenchmarkSmallGets(b *testing.B) {
-	old := startPutClusterOf(b, release05, release05, 12)
-	now := startPutCluster(b, release05, 12)
+	old := startPutClusterOf(b, previous, previous, 12)
+	now := startPutCluster(b, previous, 12)
 	for _, c := range []*putCluster{old, now} {
 		c.awaitVoters(7)
 		c.getCosts(32, true)
@@ -115,13 +114,13 @@ func (c *putCluster) getCosts(clients int, prepare bool) map[string]float64 {
 	for i := range c.Nodes { // a single client gets another gateway in each round
 		cfg.Endpoints = append(cfg.Endpoints, c.Nodes[(c.keys+i)%len(c.Nodes)].S3())
 	}
-	secondsBefore, _ := c.processTotals()
+	secondsBefore := c.cpuSeconds()
 	segmentsBefore := sentSegments(c.b)
 	res, err := loadgen.Run(c.b.Context(), cfg)
 	if err != nil || res.Errors > 0 || res.Ops == 0 {
 		c.b.Fatalf("%+v: %v", res, err)
 	}
-	seconds, _ := c.processTotals()
+	seconds := c.cpuSeconds()
 	gets := float64(res.Ops)
 	return map[string]float64{
 		"cpu-ms":   (seconds - secondsBefore) * 1000 / gets,

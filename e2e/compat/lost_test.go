@@ -105,7 +105,7 @@ func TestFoldersOfRelease04OpenWithoutANode(t *testing.T) {
 }
 
 func TestFoldersOfRelease05OpenWithoutANode(t *testing.T) {
-	c, m, features := unpackRacks(t)
+	c, m, features := unpackRacks(t, release05)
 	r := startReceivers(t, current)
 	c.openWithout(release05, c.nodes[0])
 	features.verify(t, c.nodes[0])

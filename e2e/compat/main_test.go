@@ -21,6 +21,8 @@ const (
 	release03 version = release.V03
 	release04 version = release.V04
 	release05 version = release.V05
+	release06 version = release.V06
+	previous  version = release.Last
 	current   version = "current"
 )
 
@@ -31,15 +33,15 @@ func (v version) binary() string { return binaries[v] }
 
 // level returns the newest format level that the version supports.
 func (v version) level() uint32 {
-	return map[version]uint32{release01: 1, release02: 2, release03: 3, release04: 4, release05: 5, current: format.Newest}[v]
+	return map[version]uint32{release01: 1, release02: 2, release03: 3, release04: 4, release05: 5, release06: 5, current: format.Newest}[v]
 }
 
-// findBinaries builds those that are missing.
+// findBinaries builds those that are missing. Only soak tests run the releases below the serving level.
 func findBinaries() (err error) {
 	if binaries[current], err = testcluster.Binary(); err != nil {
 		return err
 	}
-	for _, v := range []version{release01, release02, release03, release04, release05} {
+	for _, v := range testcluster.SoakSize([]version{previous}, []version{previous, release04, release03, release02, release01}) {
 		if binaries[v], err = release.Binary(string(v)); err != nil {
 			return err
 		}
@@ -63,27 +65,4 @@ func TestMain(m *testing.M) {
 		os.Exit(m.Run())
 	}
 	os.Exit(testcluster.RunIsolated(nil))
-}
-
-// eachRelease runs a test against release 0.3, and in a soak run against the others too. CI takes 0.3 because
-// it makes this version use more of the older formats and messages than later releases do.
-func eachRelease(t *testing.T, test func(t *testing.T, old version)) {
-	testenv.RequireE2E(t)
-	t.Run("0.5", func(t *testing.T) {
-		testcluster.Soak(t) // CI has the rolling upgrade from it
-		test(t, release05)
-	})
-	t.Run("0.4", func(t *testing.T) {
-		testcluster.Soak(t) // CI has the rolling upgrade from it
-		test(t, release04)
-	})
-	t.Run("0.3", func(t *testing.T) { test(t, release03) })
-	t.Run("0.2", func(t *testing.T) {
-		testcluster.Soak(t)
-		test(t, release02)
-	})
-	t.Run("0.1", func(t *testing.T) {
-		testcluster.Soak(t)
-		test(t, release01)
-	})
 }

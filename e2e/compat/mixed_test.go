@@ -8,15 +8,12 @@ import (
 	"testing"
 
 	"objstore/admin"
-	"objstore/internal/format"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
 
-func TestMixedClusterOverRDMA(t *testing.T) { eachRelease(t, mixOverRDMA) }
-
-func mixOverRDMA(t *testing.T, old version) {
+func TestMixedClusterOverRDMA(t *testing.T) {
 	lib, fabric := t.TempDir(), t.TempDir()
 	must.Succeed(t, double.Build(lib))
 	c := newCluster(t)
@@ -26,39 +23,35 @@ func mixOverRDMA(t *testing.T, old version) {
 		n.Env = append(double.Env(n.Env, lib, fabric, "mlx5_0@"+address),
 			"OBJ_RDMA_INTERNODE=on", "OBJ_RDMA_POOL_BYTES=64MiB", "OBJ_RDMA_TRAFFIC_CLASS=0")
 	}
-	m := c.bootstrapMixed(old)
+	m := c.bootstrapMixed()
 	c.awaitRDMA(m, fabric)
-	c.exchangeEncrypted(m, old)
-	c.rollingUpgrade(m, old)
+	c.exchangeEncrypted(m)
+	c.rollingUpgrade(m)
 	c.awaitRDMA(m, fabric)
 }
 
-// Release 0.1 sends its first request with the ticket, and later versions wait for the server's proof.
-func TestMixedClusterInPlaintext(t *testing.T) { eachRelease(t, mixInPlaintext) }
-
-func mixInPlaintext(t *testing.T, old version) {
+func TestMixedClusterInPlaintext(t *testing.T) {
 	c := newCluster(t)
 	c.setenv("OBJ_SHARD_TLS=off")
-	m := c.bootstrapMixed(old)
+	m := c.bootstrapMixed()
 	for i, n := range c.nodes {
 		m.writer(t, n, bucketName(i)).put("object", fileSize)
 	}
-	c.exchangeEncrypted(m, old)
+	c.exchangeEncrypted(m)
 	c.verifyShards(m)
 	for _, n := range c.nodes {
 		m.verify(t, n)
 	}
 	m.verifyBatches(t, c.nodes[1])
 	c.checkMixedTraffic()
-	c.checkMixedDiagnosis(old)
+	c.checkMixedCommands()
+	c.checkMixedDiagnosis()
 }
 
-// bootstrapMixed forms a healthy cluster in which the versions alternate. It can encrypt if the release can.
-func (c *testCluster) bootstrapMixed(old version) manifest {
-	if old.level() >= format.Encryption {
-		c.useEncryption()
-	}
-	c.bootstrap(old, current, old, current)
+// bootstrapMixed forms a healthy cluster in which the versions alternate. It can encrypt.
+func (c *testCluster) bootstrapMixed() manifest {
+	c.useEncryption()
+	c.bootstrap(previous, current, previous, current)
 	c.awaitHealthy()
 	m := manifest{}
 	for i := range groupCount { // first, so that each group gets one
@@ -67,11 +60,8 @@ func (c *testCluster) bootstrapMixed(old version) manifest {
 	return m
 }
 
-// exchangeEncrypted has each version read the large encrypted objects of the other, if the release can.
-func (c *testCluster) exchangeEncrypted(m manifest, old version) {
-	if old.level() < format.Encryption {
-		return
-	}
+// exchangeEncrypted has each version read the large encrypted objects of the other.
+func (c *testCluster) exchangeEncrypted(m manifest) {
 	m.createEncryptedBuckets(c.t, c.nodes[0])
 	for _, n := range c.nodes[:2] {
 		m.writeLargeEncrypted(c.t, n, n.Name+"/")
@@ -136,16 +126,14 @@ func (c *testCluster) exerciseMixed(m manifest) {
 		m.writer(t, n, "deleted").put("object", segmentSize)
 		m.deleteBucket(t, c.nodes[1-i], "deleted")
 		m.verify(t, n)
-		if n.version == current {
-			m.verifyBatches(t, n)
-		}
+		m.verifyBatches(t, n)
 	}
 	c.compareReplicas()
 }
 
 // rollingUpgrade replaces the release one node at a time, with writes while each is down. First it rolls one node back, so
 // the release also has to open a folder that the current version wrote, and catch up.
-func (c *testCluster) rollingUpgrade(m manifest, old version) {
+func (c *testCluster) rollingUpgrade(m manifest) {
 	swap := func(i int, to version) {
 		n, peer := c.nodes[i], c.nodes[(i+1)%nodeCount]
 		c.stop(syscall.SIGTERM, n)
@@ -154,15 +142,26 @@ func (c *testCluster) rollingUpgrade(m manifest, old version) {
 		c.awaitHealthy()
 	}
 	c.awaitHealthy()
-	swap(slices.IndexFunc(c.nodes, func(n *node) bool { return n.version == current }), old)
+	swap(slices.IndexFunc(c.nodes, func(n *node) bool { return n.version == current }), previous)
 	c.compareReplicas()
 	c.verifyShards(m)
 	for i, n := range c.nodes {
-		if n.version == old {
+		if n.version == previous {
 			swap(i, current)
 		}
 	}
 	c.compareReplicas()
 	c.verifyShards(m)
 	m.verify(c.t, c.nodes[0])
+}
+
+// checkMixedCommands runs the admin commands of each version against a node of the other.
+func (c *testCluster) checkMixedCommands() {
+	for i, via := range c.nodes[:2] {
+		other := c.nodes[1-i]
+		for _, command := range [][]string{{"info"}, {"upgrade", "status"}, {"user", "list"}, {"rebalance", "status"}, {"traffic"}} {
+			_, err := other.Run(c.t.Context(), slices.Concat([]string{"admin"}, command, []string{"--dir", via.Dirs[0], "--endpoint", via.Admin()})...)
+			must.Succeed(c.t, err)
+		}
+	}
 }

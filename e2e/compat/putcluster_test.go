@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
+	"objstore/internal/format"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
@@ -30,7 +31,8 @@ func startPutCluster(b testing.TB, founder version, nodes int) *putCluster {
 	return startPutClusterOf(b, founder, current, nodes)
 }
 
-// startPutClusterOf runs the given version instead of this binary.
+// startPutClusterOf runs the given version instead of this binary. It finalizes an upgrade from
+// below the serving level.
 func startPutClusterOf(b testing.TB, founder, running version, nodes int) *putCluster {
 	testenv.RequireE2E(b)
 	c := &putCluster{b: b}
@@ -51,28 +53,19 @@ func startPutClusterOf(b testing.TB, founder, running version, nodes int) *putCl
 		n.Binary = running.binary()
 		must.Succeed(c.b, n.Start("--existing"))
 	}
-	must.Succeed(c.b, c.AwaitReady(b.Context()))
 	var err error
 	c.admin, err = admin.NewClient([]string{c.Nodes[0].Admin()}, accessKey, secretKey, region)
 	must.Succeed(c.b, err)
+	if founder.level() < format.Serving {
+		must.Succeed(c.b, c.Await(b.Context(), "the upgrade", func() error {
+			_, err := c.admin.FinalizeUpgrade(b.Context())
+			return err
+		}))
+	}
+	must.Succeed(c.b, c.AwaitReady(b.Context()))
 	_, err = c.clients[0].CreateBucket(b.Context(), &s3.CreateBucketInput{Bucket: new("bench")})
 	must.Succeed(c.b, err)
 	return c
-}
-
-func (c *putCluster) finalize() {
-	_, err := c.admin.FinalizeUpgrade(c.b.Context())
-	must.Succeed(c.b, err)
-}
-
-// total adds up a metric over all nodes.
-func (c *putCluster) total(name string) (sum float64) {
-	for _, n := range c.Nodes {
-		value, err := metric(n, name)
-		must.Succeed(c.b, err)
-		sum += value
-	}
-	return sum
 }
 
 // putObjects writes a thousand new objects on 16 connections.

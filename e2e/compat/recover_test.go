@@ -2,6 +2,7 @@ package compat
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -65,8 +66,9 @@ func (c *testCluster) awaitVoters(want int) {
 	})
 }
 
-// TestAClusterOfRelease01Recovers loses two nodes while the release runs. Later it loses all metadata, and is restored
-// from a backup that is older than the first recovery and than the replacements of those nodes.
+// The cluster loses two nodes while the release runs, and they return without knowing of the
+// recovery. Later it loses all metadata, and is restored from a backup that is older than the
+// replacements of those nodes.
 func TestAClusterOfRelease01Recovers(t *testing.T) {
 	testcluster.Soak(t)
 	c := newCluster(t)
@@ -79,21 +81,16 @@ func TestAClusterOfRelease01Recovers(t *testing.T) {
 	for i := range groupCount {
 		m.writer(t, n1, bucketName(i)).writeBasic("old-")
 	}
-	key, backup := filepath.Join(t.TempDir(), "key"), filepath.Join(t.TempDir(), "backup")
-	testcluster.MustRun(t, exec.Command(current.binary(), "admin", "backup", "keygen", key))
-	c.stop(syscall.SIGTERM, c.nodes...)
-	c.restart(current, c.nodes...)
-	n1.expectOutput(t, "", "backup", backup, "--key-file", key)
-	c.stop(syscall.SIGTERM, c.nodes...)
-	c.restart(release01, c.nodes...)
 	c.awaitHealthy()
 	c.stop(syscall.SIGKILL, c.nodes...)
 
 	if plan := c.recover([]*node{n3, n4}, nil, "--lost", "n1,n2"); !strings.Contains(plan, fmt.Sprint("rises from 1 to ", current.level())) {
 		t.Errorf("the plan does not mention the format level:\n%s", plan)
 	}
-	c.expectRefusal(n3, newestFormatRefused)
-	c.expectRefusal(n4, newestFormatRefused)
+	for _, n := range []*node{n3, n4} {
+		c.start(n, release01, "--existing")
+		c.expectExit(n, fmt.Sprintf("read format %d, expected 1", current.level()))
+	}
 
 	// The lost nodes run the release, so they cannot learn of the recovery. They have a majority of group 0.
 	c.start(n1, release01, "--existing")
@@ -104,9 +101,11 @@ func TestAClusterOfRelease01Recovers(t *testing.T) {
 		_, err := n1.admin.Token(t.Context(), time.Hour, "")
 		return err
 	})
+	c.poll("the survivors to serve", func() error { return errors.Join(n3.Ready(t.Context()), n4.Ready(t.Context())) })
 	m.verify(t, n4)
 	c.stop(syscall.SIGKILL, n1, n2)
 	c.awaitVoters(2)
+	c.saveBackup(n3)
 
 	c.nodes = []*node{n3, n4, n1, n2} // the first one admits new nodes
 	for _, n := range []*node{n1, n2} {
@@ -125,7 +124,7 @@ func TestAClusterOfRelease01Recovers(t *testing.T) {
 	for _, n := range c.nodes {
 		must.Succeed(t, os.RemoveAll(filepath.Join(n.Dirs[0], "meta")))
 	}
-	c.recover(c.nodes, nil, "--backup", backup, "--key-file", key)
+	c.recover(c.nodes, nil, "--backup", filepath.Join(c.dir, backupFile), "--key-file", filepath.Join(c.dir, backupKeyFile))
 	c.restart(current, c.nodes...)
 	c.awaitHealthy()
 	m.verify(t, n2)

@@ -28,14 +28,14 @@ func TestBackupOfRelease02RestoresAfterReencoding(t *testing.T) {
 	features.verify(t, c.nodes[1])
 }
 
-// Release 0.1 takes no backups, so this one is taken after the upgrade, at format level 1.
+// Release 0.1 takes no backups, so this one is taken after the upgrade.
 func TestDataOfRelease01RestoresAfterReencoding(t *testing.T) {
 	testcluster.Soak(t)
 	c, m := newCluster(t), manifest{}
 	c.bootstrap(release01, release01, release01, release01)
 	m.writer(t, c.nodes[0], bucketName(0)).writeAll("")
 	c.stop(syscall.SIGTERM, c.nodes...)
-	c.restart(current, c.nodes...)
+	c.open(release01, c.nodes...)
 	c.awaitHealthy()
 	c.saveBackup(c.nodes[0])
 	c.stop(syscall.SIGTERM, c.nodes...)

@@ -16,16 +16,15 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/admin"
-	"objstore/internal/format"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
 
-func TestSingleCopiesOfRelease03GainParity(t *testing.T) { gainParity(t, release03) }
+func TestSingleCopiesOfTheLastReleaseGainParity(t *testing.T) { gainParity(t, previous) }
 
 func TestSingleCopiesOfOtherVersionsGainParity(t *testing.T) {
 	testcluster.Soak(t)
-	for _, v := range []version{current, release05, release04, release02, release01} {
+	for _, v := range []version{current, release04, release03, release02, release01} {
 		t.Run(string(v), func(t *testing.T) { gainParity(t, v) })
 	}
 }
@@ -38,7 +37,7 @@ func gainParity(t *testing.T, old version) {
 	n1 := c.nodes[0]
 	n2 := c.nodes[1]
 	n4 := c.nodes[3]
-	encrypts := old.level() >= format.Encryption
+	encrypts := old.level() >= release03.level()
 	if encrypts {
 		c.useEncryption()
 	}
@@ -65,8 +64,7 @@ func gainParity(t *testing.T, old version) {
 		n.Env = slices.DeleteFunc(n.Env, func(kv string) bool { return strings.HasPrefix(kv, "OBJ_KMS_") })
 	}
 	c.setenv("OBJ_MOVE_RATE_BYTES=0", "OBJ_GARBAGE_GRACE=0s", "OBJ_IDLE_TIMEOUT=1h")
-	c.restart(current, n1)
-	c.poll("the upgrade", func() error { return n1.succeeds(t, "upgrade", "finalize") })
+	c.open(old, n1)
 	listed := m.versionListings(t, n1)
 	for _, n := range c.nodes[1:] {
 		c.join(n, current, "")
@@ -156,35 +154,32 @@ func (m manifest) versionListings(t *testing.T, via *node) map[string][2]any {
 
 func TestSixNodesOfAReleaseShrinkToFour(t *testing.T) {
 	testcluster.Soak(t)
-	eachRelease(t, func(t *testing.T, old version) {
-		c, m := newCluster(t), manifest{}
-		n1, leaving := c.nodes[0], []*node{c.addNode(), c.addNode()}
-		c.start(n1, old, "--bootstrap-expect", fmt.Sprint(len(c.nodes)))
-		for _, n := range c.nodes[1:] {
-			c.join(n, old, "")
-		}
-		c.awaitReady()
-		m.writer(t, n1, bucketName(0)).writeAll("")
-		c.stop(syscall.SIGTERM, c.nodes...)
-		c.setenv("OBJ_MOVE_RATE_BYTES=0")
-		c.restart(current, c.nodes...)
-		c.awaitHealthy()
-		if old != release01 { // format level 1 has only one profile
-			n1.expectOutput(t, "", "profile", "set", "2+2")
-		}
-		if old.level() < format.Reencoding {
-			n1.expectFailure(t, "upgrade finalize", "profile", "retire", "4+2")
-			n1.expectOutput(t, "FINALIZED", "upgrade", "finalize")
-		}
-		c.poll("the new profile", func() error { return n1.succeeds(t, "profile", "set", "2+2") })
-		n1.expectOutput(t, "", "profile", "retire", "4+2", "--wait")
-		for _, n := range leaving {
-			n1.expectOutput(t, "", "node", "drain", n.Name)
-			c.stop(syscall.SIGTERM, n)
-			n1.expectOutput(t, "", "node", "remove", n.Name)
-		}
-		c.verifyShards(m)
-		m.writer(t, n1, bucketName(0)).finishUploads()
-		m.verify(t, c.nodes[3])
-	})
+	for _, v := range []version{previous, release04, release03, release02, release01} {
+		t.Run(string(v), func(t *testing.T) { shrinkToFour(t, v) })
+	}
+}
+
+func shrinkToFour(t *testing.T, old version) {
+	c, m := newCluster(t), manifest{}
+	n1, leaving := c.nodes[0], []*node{c.addNode(), c.addNode()}
+	c.start(n1, old, "--bootstrap-expect", fmt.Sprint(len(c.nodes)))
+	for _, n := range c.nodes[1:] {
+		c.join(n, old, "")
+	}
+	c.awaitReady()
+	m.writer(t, n1, bucketName(0)).writeAll("")
+	c.stop(syscall.SIGTERM, c.nodes...)
+	c.setenv("OBJ_MOVE_RATE_BYTES=0")
+	c.open(old, c.nodes...)
+	c.awaitHealthy()
+	c.poll("the new profile", func() error { return n1.succeeds(t, "profile", "set", "2+2") })
+	n1.expectOutput(t, "", "profile", "retire", "4+2", "--wait")
+	for _, n := range leaving {
+		n1.expectOutput(t, "", "node", "drain", n.Name)
+		c.stop(syscall.SIGTERM, n)
+		n1.expectOutput(t, "", "node", "remove", n.Name)
+	}
+	c.verifyShards(m)
+	m.writer(t, n1, bucketName(0)).finishUploads()
+	m.verify(t, c.nodes[3])
 }

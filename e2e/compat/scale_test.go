@@ -32,9 +32,7 @@ func TestAClusterOfRelease01HealsGrowsAndShrinks(t *testing.T) {
 	for _, n := range c.nodes {
 		tune(n)
 	}
-	c.restart(current, c.nodes...)
-	n1.expectFailure(t, "upgrade finalize", "node", "drain", "n4")
-	n1.expectOutput(t, "FINALIZED", "upgrade", "finalize")
+	c.open(release01, c.nodes...)
 	c.awaitRebalance("n5 to be on standby", func(r *admin.Rebalance) bool { return r.State == admin.RebalanceIdle && len(r.Standby) == 1 })
 
 	c.underLoad(m, func(*load) {

@@ -28,7 +28,7 @@ const (
 func TestShardTLSChangesOneNodeAtATime(t *testing.T) {
 	c := newCluster(t)
 	c.setenv(tlsOn, "OBJ_PUT_GRACE=10s") // so that only a refused shard is left to repair
-	c.bootstrap(release04, current, current, release04)
+	c.bootstrap(previous, current, current, previous)
 	c.awaitHealthy()
 	m := manifest{}
 	fill := byte('a')
@@ -40,9 +40,7 @@ func TestShardTLSChangesOneNodeAtATime(t *testing.T) {
 		{1, current, tlsOff},
 		{2, current, tlsOff}, // the node before returns to plaintext towards it
 		{0, current, tlsOff},
-		{3, release04, tlsOff},
-		// With TLS off, the release cannot reach this node's shards. Its writes rely on the quorum, and if it
-		// leads the bucket's group, their repairs wait for the next step.
+		{3, previous, tlsOff},
 		{0, current, tlsOn},
 		{3, current, tlsOn},
 		{1, current, tlsOn},

@@ -16,8 +16,8 @@ import (
 	"objstore/internal/test/must"
 )
 
-// versionedBucket is written by the release, and gets versioning after the upgrade.
-const versionedBucket = "versioned"
+// versionedBucket has every kind of object in the folders of release 0.1.
+const versionedBucket = "bucket-0"
 
 const nullVersion = "null"
 
@@ -27,28 +27,14 @@ func (w writer) enableVersioning() error {
 	return err
 }
 
-// expectNoVersioning checks that format level 1 refuses everything that the release could not read after a rollback.
-func (w writer) expectNoVersioning() {
-	t := w.t
-	ctx := w.t.Context()
-	key := new("inline")
-	tags := &types.Tagging{TagSet: []types.Tag{{Key: new("a"), Value: new("b")}}}
-	wantCode(t, w.enableVersioning(), "NotImplemented")
-	_, err := w.s3.PutObjectTagging(ctx, &s3.PutObjectTaggingInput{Bucket: w.bucket, Key: key, Tagging: tags})
-	wantCode(t, err, "NotImplemented")
-	_, err = w.s3.PutObject(ctx, &s3.PutObjectInput{Bucket: w.bucket, Key: key, Tagging: new("a=b")})
-	wantCode(t, err, "NotImplemented")
-	_, err = w.s3.PutBucketTagging(ctx, &s3.PutBucketTaggingInput{Bucket: w.bucket, Tagging: tags})
-	wantCode(t, err, "NotImplemented")
-	_, err = w.s3.PutObjectLegalHold(ctx, &s3.PutObjectLegalHoldInput{Bucket: w.bucket, Key: key,
-		LegalHold: &types.ObjectLockLegalHold{Status: types.ObjectLockLegalHoldStatusOn}})
-	wantCode(t, err, "NotImplemented")
-	_, err = w.s3.PutBucketLifecycleConfiguration(ctx, &s3.PutBucketLifecycleConfigurationInput{Bucket: w.bucket,
-		LifecycleConfiguration: &types.BucketLifecycleConfiguration{Rules: []types.LifecycleRule{{Status: types.ExpirationStatusEnabled,
-			Filter: &types.LifecycleRuleFilter{Prefix: new("")}, Expiration: &types.LifecycleExpiration{Days: new(int32(1))}}}}})
-	wantCode(t, err, "NotImplemented")
-	_, err = w.s3.CreateBucket(ctx, &s3.CreateBucketInput{Bucket: new("locked"), ObjectLockEnabledForBucket: new(true)})
-	wantCode(t, err, "NotImplemented")
+func TestObjectsOfRelease01BecomeNullVersions(t *testing.T) {
+	c, m := unpack(t, release01, "stopped")
+	c.renewCertificates()
+	c.open(release01, c.nodes...)
+	w := m.writer(t, c.nodes[0], versionedBucket)
+	w.put("old/open", segmentSize)
+	c.expectNullVersions(w)
+	m.verify(t, c.nodes[1])
 }
 
 // expectNullVersions enables versioning on a bucket of the release, and hides every object under a new version and a delete
@@ -111,7 +97,7 @@ func (c *testCluster) expectNullVersions(w writer) {
 
 	// An upload that the release opened becomes an ordinary version, and keeps the null version of its key.
 	w.finishUploads()
-	list, err = w.s3.ListObjectVersions(ctx, &s3.ListObjectVersionsInput{Bucket: w.bucket, Prefix: new("open")})
+	list, err = w.s3.ListObjectVersions(ctx, &s3.ListObjectVersionsInput{Bucket: w.bucket, Prefix: new("old/open")})
 	must.Succeed(t, err)
 	if v := list.Versions; len(v) != 3 || *v[0].VersionId == nullVersion || *v[1].VersionId != nullVersion || *v[2].VersionId == nullVersion {
 		t.Errorf("the completed uploads have %d versions, want a new one over a null version, and another new one", len(v))

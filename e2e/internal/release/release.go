@@ -18,13 +18,18 @@ import (
 	"objstore/internal/test/testenv"
 )
 
-// The commits of the releases. A release's binary reports its commit as its version.
+// The commits of the releases. A release's binary reports its commit as its version. CI builds only
+// Last. The older ones name frozen data, and soak tests run them to write more.
 const (
 	V01 = "7f63dd8"  // format level 1
 	V02 = "3d6fd0b"  // format level 2
 	V03 = "d34572a"  // format level 3
 	V04 = "b605a832" // format level 4
 	V05 = "bc198492" // format level 5
+	V06 = "a373fdee" // format level 5
+
+	// Last is the only release whose nodes and clients must work with this version.
+	Last = V06
 )
 
 // Binary returns the path of a release's binary, and builds it if it is not in the cache. The build may download modules,
