@@ -1,7 +1,8 @@
-// Package compat has only tests. They run the current binary on data folders that a release wrote, and in one cluster
-// with a release's binary, which is built from git history and cached. See docs/compatibility.md.
+// Package compat has only tests. They run the current binary on the data folders and backups of every release, and in one
+// cluster with the last release, whose binary is built from git history and cached. See docs/compatibility.md.
 //
-// The archives in testdata come from freeze_test.go. Their keys were made for the test, and their certificates are
+// Each archive in testdata was written by its release. TestFreezeFolders writes that of the last release, and commit
+// a373fdee has the generators of the earlier ones. The keys were made for the test, and the certificates are
 // replaced at each run, so that they do not expire.
 //
 //   - Release 0.1: three clusters of four nodes, stopped cleanly, killed, and killed soon after formation. They hold
@@ -19,7 +20,7 @@
 //     with disabled keys and the records of the imports. A policy on their author's name, address and scheme holds back a
 //     replication rule and a notification rule. It also has the destination's identity, the time of the backup, and an
 //     object whose metadata fits only because its stamp does not count.
+//   - Release 0.6: the same as for release 0.5.
 //
-// Tests that need a running cluster of release 0.1 or 0.2 are left to make soak, except for one short upgrade from 0.1.
-// So are the mixed clusters of eachRelease with 0.4 and 0.5, and the rolling upgrade of the nine nodes of 0.5.
+// Tests that run a binary of the releases 0.1 to 0.4 are left to make soak.
 package compat

@@ -13,6 +13,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
+	"objstore/e2e/internal/release"
 	"objstore/internal/loadgen"
 	"objstore/internal/test/benchprobe"
 	"objstore/internal/test/must"
@@ -74,13 +75,14 @@ func TestLeaderLeasesWorkInAMixedClusterUntilTheyAreTurnedOff(t *testing.T) {
 	}
 }
 
-// BenchmarkSmallGets compares GETs of 4 KiB with the last release, in two clusters of twelve nodes at 8+4.
+// BenchmarkSmallGets compares GETs of 4 KiB with release 0.5, in two clusters of twelve nodes at 8+4.
 // One iteration is four rounds of 1.5 s, in the order old, new, new, old; run it with -benchtime 6x.
 // The results are medians, and include heartbeats. It counts all of the machine's TCP segments,
 // so nothing else may run.
 func BenchmarkSmallGets(b *testing.B) {
-	old := startPutClusterOf(b, previous, previous, 12)
-	now := startPutCluster(b, previous, 12)
+	binaries[release05] = release.MustBinary(b, release.V05)
+	old := startPutClusterOf(b, release05, release05, 12)
+	now := startPutCluster(b, release05, 12)
 	for _, c := range []*putCluster{old, now} {
 		c.awaitVoters(7)
 		c.getCosts(32, true)
