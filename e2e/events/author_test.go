@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -175,15 +176,18 @@ func TestRulesOfRelease04Continue(t *testing.T) {
 
 	r.Check(r.cluster.Stop())
 	r.cluster.Binary = testcluster.MustBinary(t)
-	r.Check(r.cluster.Start(r.Context()))
-	for i, key := range []string{"upgraded", "finalized"} {
-		r.Put(root, "fenced/"+key, "x")
-		r.Put(root, "partial/"+key, "x", "X-Amz-Tagging", "share=yes")
-		r.awaitEvents(hook, i+1)
-		r.awaitCopy("partial", key)
-		r.awaitStatus("replication", "fenced", "aws:SourceIp is absent")
-		r.objstore("admin", "upgrade", "finalize")
-	}
+	started := make(chan error, 1)
+	go func() { started <- r.cluster.Start(r.Context()) }() // It waits until the node serves.
+	testwait.Await(t, "the upgrade", func() error {
+		_, err := r.cluster.Run(r.Context(), "admin", "upgrade", "finalize", "--dir", filepath.Join(r.cluster.Dir, "n1", "d1"))
+		return err
+	})
+	r.Check(<-started)
+	r.Put(root, "fenced/upgraded", "x")
+	r.Put(root, "partial/upgraded", "x", "X-Amz-Tagging", "share=yes")
+	r.awaitEvents(hook, 1)
+	r.awaitCopy("partial", "upgraded")
+	r.awaitStatus("replication", "fenced", "aws:SourceIp is absent")
 	r.replicate(root, "fenced")
 	r.awaitCopy("fenced", "upgraded")
 }

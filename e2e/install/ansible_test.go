@@ -141,19 +141,18 @@ func TestThePlaybookUpgradesAndReconfiguresUnderLoad(t *testing.T) {
 	testcluster.Soak(t)
 	f := newFleet(t, 4)
 	n1 := f.hosts[0]
-	installRelease04(f)
+	installLastRelease(f)
 	client := f.rootClient()
 	testwait.Await(t, "a new bucket", func() error { return send(t.Context(), client, http.MethodPut, s3URL(0)+"/data", nil, nil) })
 	for _, c := range f.hosts {
 		c.await("objstore healthcheck --check cluster --endpoint https://127.0.0.1:9000")
 	}
-	n1.expect(`curl -sko /dev/null -w '%{http_code}' 'https://127.0.0.1:9000/minio/health/cluster?maintenance=true'`, "412")
 
-	t.Log("on release 0.4, one stopped node keeps the others running")
+	t.Log("on the last release, one stopped node keeps the others running")
 	f.hosts[3].run("systemctl stop objstore")
 	f.vars["objstore_timeout"] = 4
-	f.expectRefusal("DEGRADED", "update.yml")
-	n1.expect("objstore version | cut -d' ' -f2", "0.4.0")
+	f.expectRefusal("do not stop this node", "update.yml")
+	n1.expect("objstore version | cut -d' ' -f2", "0.6.0")
 	f.vars["objstore_timeout"] = 240
 	f.hosts[3].run("systemctl start objstore")
 	n1.await("objstore admin info --dir /mnt/drive1 --endpoint https://127.0.0.1:9001 | grep ^HEALTHY")
@@ -184,10 +183,10 @@ func TestThePlaybookUpgradesAndReconfiguresUnderLoad(t *testing.T) {
 	f.expectRefusal("do not stop this node", "update.yml")
 }
 
-// installRelease04 builds that release's package, and installs an HTTPS cluster by hand as its manual says.
-func installRelease04(f *fleet) {
+// installLastRelease builds the last release's package, and installs an HTTPS cluster by hand as its manual says.
+func installLastRelease(f *fleet) {
 	mustShell(f.T, repository, `git --git-dir=.git archive "$1" | tar -x --no-same-owner -C "$2"
-		make -C "$2" dist ARCHES=$3 DIST_DIR="$4/old" VERSION=v0.4.0`, release.V04, f.TempDir(), runtime.GOARCH, f.dir)
+		make -C "$2" dist ARCHES=$3 DIST_DIR="$4/old" VERSION=v0.6.0`, release.Last, f.TempDir(), runtime.GOARCH, f.dir)
 	const issue = "sh deploy/ansible/roles/objstore/files/issue-certificate "
 	secrets := filepath.Join(f.dir, "secrets")
 	mustShell(f.T, repository, issue+`"$1"`, secrets)

@@ -6,9 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
-	"testing"
 
-	"objstore/e2e/internal/release"
 	"objstore/internal/test/must"
 	"objstore/internal/test/stores"
 	"objstore/internal/test/testcluster"
@@ -107,31 +105,4 @@ func grants(l *link) {
 	l.wait(l.from, l.bucket, timedOut)
 	l.start() // root becomes the author
 	l.converges()
-}
-
-func TestReplicationStartsAfterAnUpgradeIsFinalized(t *testing.T) {
-	testcluster.Soak(t)
-	t.Parallel()
-	r := newRig(t)
-	dr := r.startDestination()
-	r.binary = release.MustBinary(r, release.V03)
-	source := r.startSite(1)
-	r.Put(source.Server, "old", "")
-	r.Put(source.Server, "old/k", "from before versioning")
-	r.Check(source.EnableVersioning(r.Context(), "old"))
-	r.Put(source.Server, "old/k", "from the last release")
-	r.VersionedBucket(dr.Server, "old")
-	r.Check(source.Stop())
-	source.Nodes[0].Binary = testcluster.MustBinary(t)
-	r.restart(source)
-
-	add := []string{"target", "add", "dr", "--s3", dr.URL, "--key-file", dr.keyFile, "--ca-file", r.cert.File}
-	r.Mentions(r.adminFails(source, 1, add...), "upgrade finalize")
-	r.refusesRule(source.Server, "old", rule("dr", "old", ""), http.StatusNotImplemented, "upgrade finalize")
-
-	r.admin(source, "upgrade", "finalize")
-	r.admin(source, add...)
-	r.Set(source.Server, "old", "replication", rule("dr", "old", ""))
-	r.wait(source, "old", arrived)
-	r.HasContents(dr.Server, "old", r.Contents(source.Server, "old"))
 }

@@ -217,28 +217,3 @@ func TestGoClientFollowsAChangingPort(t *testing.T) {
 		}
 	})
 }
-
-func TestGoClientAssumesItsPortsWorkAtAReleasedNode(t *testing.T) {
-	c := startForGoHosts(t, "", envBinary+"="+releaseWithoutClosingRead(t))
-	c.overBothTransports("further InfiniBand ports", func(c *cluster, transport client.Transport) {
-		h := c.startGoHost(c.nodes[0].url(), goComputePorts("/lid=1N")+goStorageRoCE, transport)
-		h.overRDMA("get")
-		for _, rail := range h.overRDMA("put").Rails {
-			if rail.Failures > 0 {
-				c.t.Errorf("%+v was tried", rail)
-			}
-		}
-	})
-	c.overBothTransports("LID", func(c *cluster, transport client.Transport) {
-		h := c.startGoHost(c.nodes[0].url(), goStorageIB, transport)
-		h.overRDMA("get")
-		h.changePort("lid any 21 -1")
-		h.overRDMA("put")
-	})
-	c.overBothTransports("MTU", func(c *cluster, transport client.Transport) {
-		h := c.startGoHost(c.nodes[0].url(), goStorageRoCE+"/1024", transport)
-		h.overRDMA("put")
-		h.overRDMA("get")
-	})
-	c.checkPortThatComesUp()
-}

@@ -63,7 +63,7 @@ func isolate(m *testing.M) int {
 	if err := double.Prepare(lib); err != nil {
 		return double.Absent(m, err)
 	}
-	_, _ = release.Binary(release.V03) // the build may need the network; the tests that use it report an error
+	_, _ = release.Binary(release.Last) // the build may need the network; the tests that use it report an error
 	if *pythonBenchmarks != "" {
 		_, _ = release.Binary(release.V05)
 	}

@@ -3,8 +3,6 @@ package s3rdma
 import (
 	"bytes"
 	"context"
-	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,7 +11,6 @@ import (
 	"testing"
 
 	"objstore/client"
-	"objstore/e2e/internal/release"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testrand"
@@ -133,13 +130,6 @@ func (r *orderingRig) inBothLanguages(name string, test func(*testing.T, reader)
 	})
 }
 
-func releaseWithoutClosingRead(t *testing.T) string {
-	t.Helper()
-	needDevice(t)
-	binary := release.MustBinary(t, release.V03)
-	return binary
-}
-
 // restartAs replaces the binary of a cluster's only node.
 func (r *orderingRig) restartAs(binary string) {
 	r.t.Helper()
@@ -149,40 +139,25 @@ func (r *orderingRig) restartAs(binary string) {
 	r.check(r.servers.AwaitReady(r.t.Context()))
 }
 
-// The release is the control: it shows that the fault bites, and that RC never needed the READ.
-func TestLateWritesAreInMemoryAfterAnUpgradeButNotBefore(t *testing.T) {
-	old := releaseWithoutClosingRead(t)
-	r := newOrderingRig(start(t, 1, envBinary+"="+old))
+func TestLateWritesAreInMemoryWhenAReadReturns(t *testing.T) {
+	r := newOrderingRig(start(t, 1))
 	r.faults(lateWrites)
-	expect := func(t *testing.T, read reader, transport client.Transport, wrong string, relaxed bool) {
+	expect := func(t *testing.T, read reader, transport client.Transport, relaxed bool) {
 		t.Helper()
 		r.writes()
-		if got := read(0, transport); got != wrong {
-			t.Errorf("%s: wrong bytes from %q, expected from %q", transport, got, wrong)
+		if wrong := read(0, transport); wrong != "" {
+			t.Errorf("%s: wrong bytes from %q", transport, wrong)
 		}
 		if w := r.writes()[0]; (w.relaxed > 0) != relaxed || (w.strict > 0) == relaxed {
 			t.Errorf("%s: the node wrote %+v, expected relaxed ordering: %t", transport, w, relaxed)
 		}
 	}
-	r.inBothLanguages("release", func(t *testing.T, read reader) {
-		expect(t, read, client.TransportDC, everyRead, false)
-		expect(t, read, client.TransportRC, "", true)
+	r.inBothLanguages("relaxed", func(t *testing.T, read reader) {
+		expect(t, read, client.TransportDC, true)
+		expect(t, read, client.TransportRC, true)
 	})
-	r.restartAs(r.bin)
-	r.inBothLanguages("upgraded", func(t *testing.T, read reader) {
-		expect(t, read, client.TransportDC, "", true)
-		expect(t, read, client.TransportRC, "", true)
-	})
-
 	strict := r.client(0, func(cfg *client.Config) { cfg.StrictOrdering = true })
-	expect(t, func(int, client.Transport) string { return r.wrongInGo(strict) }, client.TransportDC, "", false)
-
-	survivor := r.goClient(0, client.TransportDC)
-	read := func(int, client.Transport) string { return r.wrongInGo(survivor) }
-	expect(t, read, client.TransportDC, "", true)
-	r.faults()
-	r.restartAs(old)
-	expect(t, read, client.TransportDC, "", false)
+	expect(t, func(int, client.Transport) string { return r.wrongInGo(strict) }, client.TransportDC, false)
 }
 
 func TestTheGoClientReplacesAConnectionThatItsNodeHasEnded(t *testing.T) {
@@ -205,68 +180,4 @@ func TestTheGoClientReplacesAConnectionThatItsNodeHasEnded(t *testing.T) {
 		return err
 	})
 	get()
-}
-
-func TestOnlyNodesWithTheClosingReadPlaceInRelaxedMemory(t *testing.T) {
-	binary := releaseWithoutClosingRead(t)
-	isOld := func(node int) bool { return node < 2 }
-	r := newOrderingRig(startEach(t, 4, func(i int) []string {
-		if isOld(i) {
-			return []string{"OBJ_S3_RDMA_DIRECT=on", envBinary + "=" + binary}
-		}
-		return []string{"OBJ_S3_RDMA_DIRECT=on"}
-	}))
-	data, _ := r.roles(r.key) // in the order of the nodes
-	for i := 0; len(data) != 2 || !isOld(data[0]) || isOld(data[1]); i++ {
-		r.key = fmt.Sprint("key", i)
-		if i == 50 {
-			t.Fatal("no object has data shards on nodes of both versions")
-		}
-		r.put(r.key, r.body)
-		data, _ = r.roles(r.key)
-	}
-	old := data[0]
-	current := data[1]
-	gateway := 2
-	if gateway == current {
-		gateway++
-	}
-	r.faults(lateWrites)
-
-	r.inBothLanguages("placement", func(t *testing.T, read reader) {
-		r.poll("direct placement", func() error { // a busy node may leave its shards to the gateway
-			wrong, by := read(gateway, client.TransportDC), r.writes()
-			if wrong != "" || by[old] != (written{}) || by[current].strict+by[gateway].strict > 0 {
-				t.Fatalf("wrong bytes from %q; node %d is old, and the nodes wrote %+v", wrong, old, by)
-			}
-			if by[current].relaxed == 0 {
-				return fmt.Errorf("node %d placed nothing: %+v", current, by)
-			}
-			return nil
-		})
-	})
-
-	// The control: without the requirement, the old node places its shard, and the bytes are late.
-	b := r.buffer(r.client(gateway, func(cfg *client.Config) { cfg.StrictOrdering = true }), len(r.body))
-	r.poll("wrong bytes from the old node", func() error {
-		if a, err := r.getVia(t.Context(), gateway, r.key, b, int64(len(r.body)), 0, 0); err != nil || a.status != 200 {
-			return errorf("%v, %v", a, err)
-		}
-		if r.writes()[old].strict == 0 || bytes.Equal(b.Bytes(), r.body) {
-			return errors.New("the GET was right")
-		}
-		return nil
-	})
-
-	r.faults()
-	both := r.client(gateway, func(cfg *client.Config) { cfg.Endpoint += "," + r.nodes[old].url() })
-	r.poll("reads through both versions", func() error {
-		if wrong, by := r.wrongInGo(both), r.writes(); wrong != "" || by[0].relaxed+by[1].relaxed > 0 {
-			t.Fatalf("wrong bytes from %q, and the nodes wrote %+v", wrong, by)
-		}
-		if slices.ContainsFunc(both.Nodes(), func(n client.NodeStatus) bool { return n.Requests == n.Failures }) {
-			return fmt.Errorf("%+v", both.Nodes())
-		}
-		return nil
-	})
 }

@@ -26,10 +26,14 @@ func TestPythonCheckpointsTakeTheFastPathAtEightPlusFour(t *testing.T) {
 	start(t, 12, eightPlusFour("128MiB")...).runPython(python, "-m pytest -rP --show-capture=stdout "+cmp.Or(*pytestArgs, "tests/wide"))
 }
 
-func TestPythonLoadsWhatAReleasePickled(t *testing.T) {
-	python := testcluster.Python(t, "pytest", "torch", "s3fs")
-	released := strings.Replace(releasedPythonPath(t, release.V05), "PYTHONPATH", "E2E_RELEASED_PATH", 1)
-	start(t, 4).runPython(python, "-m pytest "+cmp.Or(*pytestArgs, "tests/pickles"), released)
+// Saved checkpoints outlive the package that wrote them, so this also takes an earlier one.
+func TestPythonLoadsTheCheckpointsOfReleases(t *testing.T) {
+	python := testcluster.Python(t, "pytest", "torch")
+	c := start(t, 1)
+	for _, commit := range []string{release.V05, release.Last} {
+		released := strings.Replace(releasedPythonPath(t, commit), "PYTHONPATH", "E2E_RELEASED_PATH", 1)
+		c.runPython(python, "-m pytest "+cmp.Or(*pytestArgs, "tests/pickles"), released)
+	}
 }
 
 // runBesideRelease runs a script on twelve nodes, with twelve more of release 0.5 for that release's package.

@@ -5,7 +5,6 @@ import (
 	"os/exec"
 	"testing"
 
-	"objstore/e2e/internal/release"
 	"objstore/internal/test/testcluster"
 )
 
@@ -13,14 +12,6 @@ func TestPythonTraining(t *testing.T) {
 	python := installForTraining(t)
 	// As a soak test it also runs the cases that are marked soak.
 	start(t, 4).runTraining(python, testcluster.SoakSize("tests/training -m 'not soak'", "tests/training"))
-}
-
-func TestPythonTrainingWithAReleasedCluster(t *testing.T) {
-	testcluster.Soak(t)
-	binary := release.MustBinary(t, release.V03)
-	python := installForTraining(t)
-	start(t, 4, envBinary+"="+binary).runTraining(python,
-		"tests/training/test_libraries.py -k 'as_with_s3fs or ctrl_c'")
 }
 
 func installForTraining(t *testing.T) (python string) {

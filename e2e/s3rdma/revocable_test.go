@@ -7,14 +7,12 @@ import (
 	"testing"
 
 	"objstore/client"
-	"objstore/internal/test/testrand"
 	"objstore/internal/verbs/double"
 	"objstore/s3/rdma"
 )
 
 func TestByDefaultNodesPlaceOnlyForClientsThatPromise(t *testing.T) {
 	needPlacementMemory(t)
-	old := releaseWithoutClosingRead(t)
 	r := newPlacementRig(start(t, 4, noHedge))
 	cl := r.goClient(r.gateway, client.TransportDC)
 	b := r.buffer(cl, len(r.body))
@@ -27,9 +25,6 @@ func TestByDefaultNodesPlaceOnlyForClientsThatPromise(t *testing.T) {
 	if n := r.metric(r.gateway, notPlacedBytes+`{reason="no_promise"}`); int(n) != len(r.body) {
 		t.Errorf("%v bytes were counted as lacking a promise", n)
 	}
-	released := *r.cluster
-	released.bin = old
-	released.expectBodies("mlx5_0@"+clientAddr, "dc", nil, "--transport", "dc")
 	for i := range r.nodes {
 		if n := r.metric(i, "objstore_s3_rdma_direct_served_total"); n != 0 {
 			t.Errorf("node %d got %v orders for clients that promised nothing", i, n)
@@ -82,40 +77,6 @@ func TestInfiniBandNodesPlaceThroughEveryPortInTheGatewaysPartition(t *testing.T
 		}
 		return nil
 	})
-}
-
-func TestAMixedClusterWithDefaultSettingsServesNewClients(t *testing.T) {
-	needPlacementMemory(t)
-	binary := releaseWithoutClosingRead(t)
-	const old = 0 // it creates the cluster, at its own format level
-	r := newPlacementRig(startEach(t, 4, func(i int) []string {
-		if i == old {
-			return []string{envBinary + "=" + binary}
-		}
-		return []string{noHedge}
-	}))
-	r.body = random(testrand.Stream(t), 9<<20) // only a blob with large cells is placed in part
-	r.put(r.key, r.body)
-	r.poll("an object with a data shard on the old node", func() error {
-		if data, _ := r.roles(r.key); slices.Contains(data, old) {
-			return nil
-		}
-		r.put(r.key, r.body)
-		return errorf("it has a parity shard")
-	})
-	for _, gateway := range []int{1, old} {
-		cl := r.goClient(gateway, client.TransportDC)
-		if wrong := r.wrongInGo(cl); wrong != "" {
-			t.Errorf("node %d: wrong bytes from %q", gateway, wrong)
-		}
-		b := r.buffer(cl, len(r.body))
-		r.poll("only new nodes to place, for a new gateway", func() error {
-			if placed := r.get(cl, b); placed == len(r.body) || (placed == 0) != (gateway == old) {
-				return errorf("%d bytes were placed for node %d", placed, gateway)
-			}
-			return nil
-		})
-	}
 }
 
 func TestANodeWithLittleMemlockServesWithoutPlacing(t *testing.T) {

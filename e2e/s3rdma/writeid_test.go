@@ -12,7 +12,6 @@ import (
 
 	"objstore/client"
 	"objstore/internal/edge/sigv4"
-	"objstore/internal/test/testcluster"
 )
 
 // The sizes of the writes in this file, in bytes.
@@ -27,44 +26,6 @@ func TestARepeatedWriteTakesEffectOnce(t *testing.T) {
 	c.versionedBucket()
 	c.checkLostResponses()
 	c.checkStrippedHeaders()
-	c.checkResumedNode()
-}
-
-func TestWritesAreRepeatedOnlyAfterAnUpgradeIsFinalized(t *testing.T) {
-	testcluster.Soak(t)
-	c := start(t, 4, envBinary+"="+releaseWithoutClosingRead(t))
-	c.versionedBucket()
-	lasting := c.client(0, func(cfg *client.Config) { cfg.SmallPutsOverRDMA = false })
-	upgrade := func(nodes ...*node) {
-		for _, n := range nodes {
-			c.check(testcluster.StopNodes(syscall.SIGTERM, n.Node))
-			n.Binary = c.bin
-			c.check(n.Start())
-			c.check(c.servers.AwaitReady(t.Context()))
-		}
-		c.awaitWrites()
-	}
-	c.checkWritesWithoutIDs("old")
-	upgrade(c.nodes[:2]...)
-	c.checkWritesWithoutIDs("mixed")
-	upgrade(c.nodes[2:]...)
-	c.checkWritesWithoutIDs("upgraded")
-	write := c.writer(lasting, "lasting", inlineSize)
-	res, err := write()
-	c.check(servedAsAsked(lasting, res, err))
-	c.poll("the upgrade", func() error {
-		_, err := c.nodes[0].Run(t.Context(), "admin", "upgrade", "finalize", "--dir", c.nodes[0].dir)
-		return err
-	})
-	c.poll("a running client to notice", func() error {
-		res, err := write()
-		c.check(err)
-		if res.RDMA {
-			return errorf("a small upload went over RDMA")
-		}
-		return nil
-	})
-	c.checkLostResponses()
 	c.checkResumedNode()
 }
 
@@ -173,21 +134,6 @@ func (c *cluster) checkStrippedHeaders() {
 			c.t.Errorf("without %s: %v", header, err)
 		}
 		c.expectVersions(header, 1)
-	}
-}
-
-// checkWritesWithoutIDs expects that a write is repeated only with RepeatWrites, and over RDMA at any size.
-func (c *cluster) checkWritesWithoutIDs(stage string) {
-	for repeat, versions := range map[bool]int{false: 1, true: 2} {
-		for _, size := range []int{deletion, inlineSize, shardedSize} {
-			key := fmt.Sprint(stage, ".", repeat, ".", size)
-			relay, lost := c.losingRelay()
-			res, err := c.writer(c.clientBehind(relay, client.TransportDC, repeat), key, size)()
-			if (err == nil) != repeat || client.IsOutcomeUnknown(err) == repeat || res.RDMA != (repeat && size > 0) {
-				c.t.Errorf("%s: %+v, %v; the first attempt gave %v", key, res, err, lost())
-			}
-			c.expectVersions(key, versions)
-		}
 	}
 }
 

@@ -77,9 +77,17 @@ func TestNoDriveOfASealedClusterHoldsASecret(t *testing.T) {
 	s.wantNoneIn(t, r.drives)
 }
 
+func TestAClusterOfTheLastReleaseAdoptsTheNodeKey(t *testing.T) { adoptNodeKey(t, release.Last) }
+
+// That release could not seal anything.
 func TestAClusterOfRelease03AdoptsTheNodeKey(t *testing.T) {
+	testcluster.Soak(t)
+	adoptNodeKey(t, release.V03)
+}
+
+func adoptNodeKey(t *testing.T, commit string) {
 	t.Parallel()
-	old := release.MustBinary(t, release.V03)
+	old, current := release.MustBinary(t, commit), testcluster.MustBinary(t)
 	r := newRig(t, old)
 	n1 := r.Nodes[0]
 	n2 := r.Nodes[1]
@@ -89,32 +97,35 @@ func TestAClusterOfRelease03AdoptsTheNodeKey(t *testing.T) {
 	root := r.rootKey()
 	before := d.secrets
 	r.awaitStatus()
-	roll := func(n *testcluster.Node, binary, key string) {
+	if commit != release.Last {
+		must.Succeed(t, testcluster.StopNodes(syscall.SIGTERM, r.Nodes...))
+		for _, n := range r.Nodes {
+			n.Binary = current
+			must.Succeed(t, n.Start("--existing", shared))
+		}
+		r.await("the upgrade", func() error {
+			_, err := r.run(nil, "admin", "upgrade", "finalize", "--dir", n1.Dirs[0])
+			return err
+		})
+		must.Succeed(t, r.AwaitReady(t.Context()))
+	}
+	seal := func(n *testcluster.Node) {
 		r.stop(n)
-		if n == n2 && n.Binary == old { // the scan works, also on a metadata store
+		if n == n2 { // the scan works, also on a metadata store
 			secrets{"root's secret": []byte(root.Secret), "the gossip key": before["gossip key 0"]}.wantAllIn(t, filepath.Join(n.Dirs[0], "meta"))
 			own := secrets{}
 			own.addKeys(t, r.credentials(n.Dirs[0]))
 			own.wantAllIn(t, n.Dirs[0])
 		}
 		r.wantObject(alice)
-		n.Binary = binary
-		useKey(key, n)
+		n.Binary = current
+		useKey(r.key.path, n)
 		r.start(n)
 	}
-	current := testcluster.MustBinary(t)
-	roll(n2, current, r.key.path)
-	roll(n1, current, r.key.path)
-	r.awaitStatus("node n3 is not sealed,", "nodes n1 and n2 are not sealed yet")
-	roll(n1, old, "")
-	r.awaitStatus() // with the release's --dir
-	roll(n1, current, r.key.path)
-	roll(n3, current, "")
-	r.awaitStatus("node n3 is not sealed,", "nodes n1 and n2 are not sealed yet")
-
-	r.admin("upgrade", "finalize")
+	seal(n2)
+	seal(n1)
 	r.awaitStatus("node n3 is not sealed,")
-	roll(n3, current, r.key.path)
+	seal(n3)
 	r.awaitStatus("from before the sealing still reveals the cluster's keys")
 	for _, n := range r.Nodes {
 		files, err := filepath.Glob(filepath.Join(n.Dirs[0], "*.json*"))

@@ -19,7 +19,7 @@ import (
 )
 
 // The commits of the releases. A release's binary reports its commit as its version. CI builds only
-// Last. The older ones name frozen data, and soak tests run them to write more.
+// Last. The older ones name frozen data, and only soak tests and benchmarks run them.
 const (
 	V01 = "7f63dd8"  // format level 1
 	V02 = "3d6fd0b"  // format level 2

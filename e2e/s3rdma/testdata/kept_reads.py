@@ -1,6 +1,6 @@
 """kept_reads.py FILE KEY: reads an object by GET and by batch into a registered buffer, three times.
 
-It uses only the API of release 0.3, and fails if a read is wrong or does not use DC.
+It fails if a read is wrong or does not use DC.
 """
 
 import sys
