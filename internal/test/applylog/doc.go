@@ -5,6 +5,6 @@
 //	replay_test.go          the replay
 //	coverage_test.go        the proof that the logs hold every command, field and refusal
 //	unicode_test.go         refusals with characters that are newer than the releases' Go
-//	freeze*_test.go         the generator, which scripts/freeze-release runs inside a release's source tree
-//	freeze_level*_test.go   its parts for format levels 2 to 5, which are left out for an older release
+//	freeze*_test.go         the generator; scripts/freeze-release runs the copy that the release itself has
+//	freeze_level*_test.go   its parts for format levels 2 to 5
 package applylog
