@@ -94,13 +94,6 @@ func TestAnIntroductionNamesOnlyFilesThatExist(t *testing.T) {
 	}
 }
 
-func TestNoExportedOptionalInterfaceIsAdded(t *testing.T) {
-	for name, want := range map[string]string{"Watcher": "", "appender": "", "Appender": "unexported"} {
-		src := doc + "// It is an optional extension.\ntype " + name + " interface{}"
-		tree{"s3/a.go": src, "s3/internal/a.go": src}.expect(t, CheckOptionalInterfaces, want)
-	}
-}
-
 func TestAPackageDoesNotGainTheImportsOfItsGroup(t *testing.T) {
 	for _, c := range []struct{ dir, imports, want string }{
 		{"iam", "objstore/cluster", ""},

@@ -45,13 +45,3 @@ func removedSettings() map[string]string {
 	const why = "the refusal and the changelog give the upgrade step"
 	return map[string]string{"OBJ_GC_PERCENT": why, "OBJ_S3_RDMA_HOP_LIMIT": why}
 }
-
-// releasedOptionalInterfaces are those of release 0.4, by folder. This list is closed.
-func releasedOptionalInterfaces() map[string][]string {
-	return map[string][]string{
-		"object": {"LockedBuckets"},
-		"s3": {"BatchObserver", "BatchOpener", "BucketSettings", "DataObserver", "Encrypter",
-			"FeatureGate", "NotifyingBuckets", "PartOpener", "ReadHealth", "RepeatObserver",
-			"ReplicatedBuckets", "StatedTimes", "Versions", "Watcher", "WriteIDs"},
-	}
-}

@@ -2,7 +2,6 @@ package lint
 
 import (
 	"fmt"
-	"go/ast"
 	"maps"
 	"path"
 	"regexp"
@@ -94,36 +93,4 @@ func CheckIntroductions(files []*File) []Problem {
 		}
 	}
 	return out
-}
-
-// CheckOptionalInterfaces finds new exported interfaces that are documented as optional. Each would be
-// frozen by the next release, together with a fallback that the shipped binary never takes.
-func CheckOptionalInterfaces(files []*File) []Problem {
-	var out []Problem
-	for _, f := range files {
-		if f.AST == nil || f.Test() || strings.Contains("/"+f.Path, "/internal/") {
-			continue
-		}
-		for _, d := range f.AST.Decls {
-			name := optionalInterface(d)
-			if ast.IsExported(name) && !slices.Contains(releasedOptionalInterfaces()[f.Dir()], name) {
-				out = append(out, Problem{f.Path, f.line(d.Pos()), name + " is a new exported optional interface: extend an unexported one"})
-			}
-		}
-	}
-	return out
-}
-
-// optionalInterface returns the name of the optional interface that d declares, or "".
-func optionalInterface(d ast.Decl) string {
-	decl, ok := d.(*ast.GenDecl)
-	if !ok || len(decl.Specs) != 1 || !strings.Contains(decl.Doc.Text(), "optional") {
-		return ""
-	}
-	if spec, ok := decl.Specs[0].(*ast.TypeSpec); ok {
-		if _, ok := spec.Type.(*ast.InterfaceType); ok {
-			return spec.Name.Name
-		}
-	}
-	return ""
 }

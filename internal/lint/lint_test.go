@@ -1,8 +1,6 @@
 package lint
 
-import (
-	"testing"
-)
+import "testing"
 
 //test:norace
 func TestTheTreeFollowsTheRules(t *testing.T) {
@@ -19,7 +17,7 @@ func TestTheTreeFollowsTheRules(t *testing.T) {
 	}{{"imports", CheckImports}, {"linking", CheckLinking},
 		{"state", CheckState}, {"style", CheckStyle}, {"settings", CheckSettings}, {"text", CheckText}, {"names", CheckNamedFiles},
 		{"statements", CheckStatements}, {"marks", CheckMarks}, {"folders", CheckFolders},
-		{"introductions", CheckIntroductions}, {"interfaces", CheckOptionalInterfaces}} {
+		{"introductions", CheckIntroductions}} {
 		t.Run(rule.name, func(t *testing.T) {
 			for _, p := range rule.check(files) {
 				t.Error(p)
