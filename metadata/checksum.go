@@ -3,8 +3,6 @@ package metadata
 import (
 	"bytes"
 	"slices"
-
-	"objstore/internal/format"
 )
 
 // The checksum algorithms that need format.MoreChecksums. The number 6 stays unused, because
@@ -27,35 +25,6 @@ const (
 )
 
 func isLaterAlgorithm(algorithm uint8) bool { return algorithm >= SHA512 && algorithm <= XXHash128 }
-
-// ChecksumLevel returns the format level from which a checksum algorithm may be stored.
-func ChecksumLevel(algorithm uint8) uint32 {
-	if isLaterAlgorithm(algorithm) {
-		return format.MoreChecksums
-	}
-	return format.Oldest
-}
-
-// ChecksumLevel returns the format level that the checksums in the command need.
-func (c *Command) ChecksumLevel() uint32 {
-	level := uint32(format.Oldest)
-	note := func(sums ...Checksum) {
-		for i := range sums {
-			level = max(level, ChecksumLevel(sums[i].Algorithm))
-		}
-	}
-	note(c.Checksums...)
-	if c.Version != nil {
-		note(c.Version.Checksums...)
-	}
-	if c.Part != nil && c.Part.Checksum != nil {
-		note(*c.Part.Checksum)
-	}
-	if c.Upload != nil {
-		note(Checksum{Algorithm: c.Upload.Algorithm})
-	}
-	return level
-}
 
 // ShortenChecksums returns a Complete's list with each SHA-512 cut to its first half. The caller
 // compares the whole values; apply needs only enough to notice a part that was replaced meanwhile.

@@ -194,25 +194,3 @@ type ListPartsResult struct {
 	// Unlock is nil unless the upload's encryption is opaque. It adds the checksums to Parts.
 	Unlock func(ctx context.Context, customerKey *sse.Key) error
 }
-
-// The engine's methods, in the groups the S3 edge consumes them in (it declares its own interfaces):
-//
-//	CreateBucket(ctx, name, owner string) error            // BucketExists
-//	HeadBucket(ctx, name string) (BucketInfo, error)        // NoSuchBucket
-//	DeleteBucket(ctx, name string) error                    // NoSuchBucket, BucketNotEmpty
-//	ListBuckets(ctx) ([]BucketInfo, error)
-//
-//	Put(ctx, *PutRequest) (PutResult, error)
-//	Open(ctx, bucket, key string, withBody bool) (*Object, error)  // one metadata read; withBody false for HEAD
-//	OpenParts(ctx, bucket, key string, withBody bool, metadata.PartSelection) (*Object, error)
-//	Delete(ctx, bucket, key string, metadata.Precondition) error    // absent is success
-//	Copy(ctx, *CopyRequest) (CopyResult, error)
-//	List(ctx, *ListRequest) (ListResult, error)
-//
-//	CreateUpload(ctx, *CreateUploadRequest) (ident.ID, error)
-//	PutPart(ctx, *PutPartRequest) (metadata.Part, error)
-//	CopyPart(ctx, *CopyRequest) (CopyResult, error)
-//	Complete(ctx, *CompleteRequest) (metadata.Version, error)
-//	AbortUpload(ctx, bucket, key string, id ident.ID) error         // NoSuchUpload
-//	ListParts(ctx, bucket, key string, id ident.ID, after, max int) (ListPartsResult, error)
-//	ListUploads(ctx, *ListUploadsRequest) (ListUploadsResult, error)
