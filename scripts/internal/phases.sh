@@ -9,6 +9,8 @@
 export GO=${GO:-go} PATH="$PATH:/usr/sbin:/sbin"
 # As in the shipped binary. Tests, binaries and linters then share one compilation, also between clones.
 export CGO_ENABLED=0 GOFLAGS="${GOFLAGS:-} -trimpath -buildvcs=false -gcflags=all=-dwarf=false"
+# The compiler and the linker are short-lived, and much faster if they collect no garbage. Their output is the same.
+GOFLAGS+=" '-toolexec=env GOGC=off GOMEMLIMIT=3GiB'"
 # Turns on the process tests, the virtual machines and the simulators (internal/test/testenv).
 export E2E=1
 # The caller may have exported the settings and keys of a real cluster.
@@ -57,8 +59,8 @@ select_marked() {
 # attempt COMMAND… runs a command. If it fails, the phase goes on, but has failed.
 attempt() { "$@" || failed=1; }
 
-# with_less_gc COMMAND… trades memory for a quarter of the compiler's and the simulators' time. Process tests must not use
-# it, because nodes would inherit the setting.
+# with_less_gc COMMAND… trades memory for a quarter of the time of the simulators and linters. Process tests must not
+# use it, because nodes would inherit the setting.
 with_less_gc() { GOGC=${GOGC:-400} "$@"; }
 
 # go_test NAME ARGUMENT… runs go test, and saves its events as NAME.json. The lint phase has vet's checks.
@@ -77,7 +79,7 @@ export E2E_BINARY=$PWD/bin/objstore
 phase_build() {
   "$GO" mod download # gotestsum would report the download messages as errors
   rm -f "$E2E_BINARY" # no test may pass on an older one
-  with_less_gc make --no-print-directory binary
+  make --no-print-directory binary
 }
 
 # timed NAME prints the argument of go test -exec that records the time of each package for the report.
