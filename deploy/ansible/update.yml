@@ -1,8 +1,15 @@
 # Gives each member the inventory's package and settings, and restarts those that change, one at a time.
 # It ends at the first node that may not stop or does not come back. Repeat it to continue.
+# It changes nothing if the cluster's format level is below 5, or a member is older than release 0.6.
 #
 #   ansible-playbook -i inventory.yml update.yml
 - ansible.builtin.import_playbook: discover.yml
+
+- name: Find the members' releases
+  hosts: objstore
+  gather_facts: false
+  tasks:
+    - ansible.builtin.import_role: {name: objstore, tasks_from: releases}
 
 - name: Prepare the update
   hosts: objstore
@@ -16,6 +23,7 @@
         fail_msg: No node has run on this host. Mount its drives, or run install.yml first.
         quiet: true
     - ansible.builtin.import_role: {name: objstore, tasks_from: check}
+    - ansible.builtin.import_role: {name: objstore, tasks_from: upgradable}
     - ansible.builtin.import_role: {name: objstore, tasks_from: keys}
     - ansible.builtin.import_role: {name: objstore, tasks_from: fabric}
       when: objstore_outdated

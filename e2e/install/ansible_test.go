@@ -153,16 +153,23 @@ func TestThePlaybookUpgradesAndReconfiguresUnderLoad(t *testing.T) {
 	f.vars["objstore_timeout"] = 4
 	f.expectRefusal("do not stop this node", "update.yml")
 	n1.expect("objstore version | cut -d' ' -f2", "0.6.0")
+	checkOlderClustersAreRefused(f, f.hosts[3])
 	f.vars["objstore_timeout"] = 240
 	f.hosts[3].run("systemctl start objstore")
 	n1.await("objstore admin info --dir /mnt/drive1 --endpoint https://127.0.0.1:9001 | grep ^HEALTHY")
 
 	stopLoad := startLoad(f, client)
-	f.play("update.yml")
-	for _, c := range f.hosts {
-		c.expect("/proc/"+process(c)+"/exe version | cut -d' ' -f2", "1.0.0")
+	expectVersions := func(versions ...string) {
+		for i, c := range f.hosts {
+			c.expect("/proc/"+process(c)+"/exe version | cut -d' ' -f2", versions[i])
+		}
 	}
-	n1.run("objstore admin upgrade finalize")
+	f.play("update.yml", "--limit", hostName(1))
+	expectVersions("0.6.0", "1.0.0", "0.6.0", "0.6.0")
+	f.play("update.yml", "-e", "objstore_package=old/objstore_0.6.0-1_"+runtime.GOARCH+".deb")
+	expectVersions("0.6.0", "0.6.0", "0.6.0", "0.6.0")
+	f.play("update.yml")
+	expectVersions("1.0.0", "1.0.0", "1.0.0", "1.0.0")
 	f.settings["OBJ_SHARD_TLS"] = false
 	f.play("update.yml")
 	for _, c := range f.hosts {
@@ -180,7 +187,21 @@ func TestThePlaybookUpgradesAndReconfiguresUnderLoad(t *testing.T) {
 	t.Log("with one machine dead, no other node stops")
 	mustShell(t, ".", `kill -KILL "$1"; while [ -e "/proc/$1/ns/mnt" ]; do sleep 0.1; done`, f.hosts[2].pid)
 	f.settings["OBJ_SHARD_TLS"], f.vars["objstore_timeout"] = true, 4
-	f.expectRefusal("do not stop this node", "update.yml")
+	f.expectRefusal("the release of n3 is unknown", "update.yml")
+	f.expectRefusal("do not stop this node", "update.yml", "-e", "objstore_accept_unknown_release=true")
+}
+
+// checkOlderClustersAreRefused makes a stopped member look older for a while.
+func checkOlderClustersAreRefused(f *fleet, stopped *container) {
+	mustShell(f.T, f.dir, `cp "$1" objstore-0.5`, release.MustBinary(f.T, release.V05))
+	stopped.run("mv /usr/bin/objstore /usr/bin/objstore-last; cp /srv/objstore-0.5 /usr/bin/objstore")
+	f.expectRefusal(noFinalize, "update.yml", "--limit", hostName(1))
+	stopped.run(`sed -i 's/"format": 5/"format": 4/' /mnt/drive1/objstore.json`)
+	f.expectRefusal(finalizeAdvice, "update.yml")
+	for _, c := range f.hosts {
+		c.expect("dpkg-query --show --showformat='${Version}' objstore", "0.6.0-1")
+	}
+	stopped.run(`sed -i 's/"format": 4/"format": 5/' /mnt/drive1/objstore.json; mv /usr/bin/objstore-last /usr/bin/objstore`)
 }
 
 // installLastRelease builds the last release's package, and installs an HTTPS cluster by hand as its manual says.

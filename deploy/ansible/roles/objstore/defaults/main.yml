@@ -55,3 +55,6 @@ objstore_timeout: 1800
 
 # Restarts nodes without asking whether they may stop, so requests can fail. A cluster of one or two nodes needs this.
 objstore_force_restart: false
+
+# Lets update.yml continue although it cannot read the release of a member, such as a dead machine. That must be 0.6 or later.
+objstore_accept_unknown_release: false

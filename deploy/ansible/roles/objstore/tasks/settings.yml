@@ -1,4 +1,4 @@
-# The inventory's block goes to the end of a copy, and the installed version checks that copy. Release 0.4 lacks --service.
+# The inventory's block goes to the end of a copy, and the installed version checks that copy.
 - name: Write the settings
   ansible.builtin.shell:
     cmd: |
@@ -12,11 +12,7 @@
       trap 'rm -f "$copy"' EXIT
       cp -p "$file" "$copy"
       { sed -E '/^{{ objstore_begin }}$/,/^{{ objstore_end }}$/d; s/^\s*OBJSTORE_(DIRS|FLAGS)\s*=/#&/; $a\' "$file"; cat; } >"$copy"
-      if objstore config --help | grep -q -e --service; then
-        OBJSTORE_ENV_FILE=$copy objstore config --service
-      else
-        sh -ac '. "$0" && exec setpriv --reuid=objstore --regid=objstore --init-groups objstore config' "$copy"
-      fi >/dev/null
+      OBJSTORE_ENV_FILE=$copy objstore config --service >/dev/null
       sync "$copy"
       mv "$copy" "$file"
     stdin: "{{ objstore_block }}"

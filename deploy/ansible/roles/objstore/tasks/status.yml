@@ -1,4 +1,4 @@
-# Without the root credential, or with a release whose command cannot connect, update.yml relies on its other checks.
+# If the status cannot be read, update.yml relies on its other checks.
 - name: Wait until the members reach every host
   ansible.builtin.command:
     argv: >-
