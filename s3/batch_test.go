@@ -20,7 +20,7 @@ func TestBadBatchesAreRefusedAsAWhole(t *testing.T) {
 	s := startTeam(t)
 	good := s.encode(batchOf("key"))
 	for body, want := range map[string]string{
-		``:                                      "must be a JSON object",
+		``:                                      "invalid JSON at byte 0",
 		`{"entries":[{"key":"key","start":1}]}`: "entry 0: unknown field",
 		`{"entries":[{"key":"key"},{"key":"key","at":3}]}`:        "overlaps entry 1",
 		`{"capacity":67,"entries":[{"key":"key"},{"key":"key"}]}`: "the batch needs 68",

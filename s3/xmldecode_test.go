@@ -115,7 +115,8 @@ func TestXMLIsReadInItsEncoding(t *testing.T) {
 func FuzzUTF16NeverChangesAKey(f *testing.F) {
 	for _, order := range []binary.AppendByteOrder{binary.BigEndian, binary.LittleEndian} {
 		unit := func(u uint16) string { return string(order.AppendUint16(nil, u)) }
-		high, low, a := unit(0xd8fd), unit(0xdcfd), unit('a')
+		high, low := unit(0xd8fd), unit(0xdcfd)
+		a := unit('a')
 		for _, text := range []string{unit(0xfffd), high + low, high, low, high + a, low + high, low + low, high + high + low,
 			unit(0xfffd) + low + a, unit(0xfffd)[:1], high + low[:1], unit(0xfeff), unit(0xfffe)} {
 			f.Add([]byte(text), order == binary.BigEndian)
