@@ -47,7 +47,9 @@ func TestGroupsGrowToFiveVotersAfterFinalizing(t *testing.T) {
 		s.controller = controllerOf(t, d, s.raft, nil)
 		// The old binary has given group 0 three voters too.
 		d.ok(Command{Op: OpSetReplicas, Replicas: d.s.View().Groups[1].Replicas})
-		s.raft.groups[0], s.raft.match[0], s.raft.leader[0] = slices.Clone(s.raft.groups[1]), maps.Clone(s.raft.match[1]), s.raft.leader[1]
+		s.raft.groups[0] = slices.Clone(s.raft.groups[1])
+		s.raft.match[0] = maps.Clone(s.raft.match[1])
+		s.raft.leader[0] = s.raft.leader[1]
 		if countVoters(d.s.View().Groups[1].Replicas) != 3 {
 			t.Fatalf("%v: group 1 did not form with three voters", size)
 		}

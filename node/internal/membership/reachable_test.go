@@ -9,6 +9,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/must"
@@ -26,6 +27,7 @@ func TestAJoinerIsAdmittedOnlyIfTheMemberCanConnectToIt(t *testing.T) {
 	_, csr, err := pki.NewKey()
 	must.Succeed(t, err)
 	req := pki.NewJoinRequest(token, csr)
+	req.Levels = pki.JoinLevels{Oldest: format.Oldest, Newest: format.Newest}
 	req.Name = "n2"
 	req.StartID = ident.New()
 	req.Drives = []pki.JoinDrive{{UUID: ident.New(), Path: "/d1", Capacity: 1 << 30}}
