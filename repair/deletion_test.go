@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -15,7 +14,7 @@ import (
 
 func (h *harness) setRecovering(on bool) {
 	h.source.Edit(func(v *cluster.View) {
-		v.Format, v.Setting = format.Recovery, nil
+		v.Setting = nil
 		if on {
 			v.Setting = map[string]string{cluster.SettingRecovery: "open"}
 		}

@@ -41,25 +41,16 @@ func (r *moveRig) replaceDrive(d ident.Drive) {
 	r.restart(1)
 }
 
-func TestANodeRefillsItsOwnDriveUnlessItIsTooOld(t *testing.T) {
-	for _, old := range []bool{false, true} {
-		inMoveRig(t, rigOptions{}, func(r *moveRig) {
-			r.fill("key", 20, small)
-			worker := 3
-			if old {
-				worker = 1
-				r.handle(3, wire.MethodRepairShards, func(context.Context, wire.Peer, []byte) ([]byte, error) {
-					return nil, oerr.Errorf("test", oerr.NotImplemented, "the method is not known here")
-				})
-			}
-			r.replaceDrive(3)
-			r.within(time.Second, "the rows end", r.repaired)
-			r.clean()
-			if n := r.workers[worker].Load().Metrics.Rebuilt.Load(); n != 20 {
-				t.Errorf("node %d rebuilt %d of 20 shards", worker, n)
-			}
-		})
-	}
+func TestANodeRefillsItsOwnDrive(t *testing.T) {
+	inMoveRig(t, rigOptions{}, func(r *moveRig) {
+		r.fill("key", 20, small)
+		r.replaceDrive(3)
+		r.within(time.Second, "the rows end", r.repaired)
+		r.clean()
+		if n := r.workers[3].Load().Metrics.Rebuilt.Load(); n != 20 {
+			t.Errorf("node 3 rebuilt %d of 20 shards", n)
+		}
+	})
 }
 
 func TestARowDoesNotLandIfTheReplyIsLostOrTheDriveIsReplacedBeforeIt(t *testing.T) {

@@ -11,7 +11,6 @@ import (
 
 	"objstore/blob/readlease"
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"
 )
@@ -153,25 +152,14 @@ func (c *collector) grace(ctx context.Context) time.Duration {
 	return c.w.cfg.GarbageGrace
 }
 
-// separateDeletes is a level at which every node limits its deletes apart from its writers.
-const separateDeletes = format.PausedWrites
-
 // concurrentBatches returns how many batches a group collects at a time.
 func concurrentBatches(v *cluster.View) int {
 	drives := len(v.Drives)
-	if v.Format < separateDeletes || drives <= drivesPerBatch {
+	if drives <= drivesPerBatch {
 		return 1
 	}
 	wanted := (drives + drivesPerBatch - 1) / drivesPerBatch
 	return max(min(wanted, maxBatches, maxPeerDeletes*len(v.Nodes)/drives), 1)
-}
-
-// longGarbagePage returns the most garbage rows for which every node accepts a query.
-func longGarbagePage(v *cluster.View) int {
-	if v.Format < format.LongGarbagePages {
-		return metadata.MaxListKeys
-	}
-	return metadata.MaxGarbageRows
 }
 
 // step reads some pages, and removes their due rows that nobody is reading.
@@ -191,7 +179,7 @@ func (c *collector) step(ctx context.Context, after []byte) (next []byte, ok boo
 	c.pass.swept = min(c.pass.swept, now.Add(-grace).UnixMilli())
 	width, pageSize := concurrentBatches(c.w.deps.Source.View()), metadata.MaxListKeys
 	if width > 1 {
-		pageSize = longGarbagePage(c.w.deps.Source.View())
+		pageSize = metadata.MaxGarbageRows
 	}
 	var blobs, bytes atomic.Int64 // rows seen and not ended
 	var failed atomic.Bool

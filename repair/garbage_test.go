@@ -261,7 +261,7 @@ func TestACommitBetweenReferencedAndAbandonKeepsTheBlob(t *testing.T) {
 		commit := h.orphaned("key")
 		committed, abandons := false, 0
 		h.router.AfterQuery(func(q *metadata.Query) {
-			if q.Op == metadata.QueryReferenced && !committed {
+			if q.Op == metadata.QueryBlobRows && !committed {
 				committed = true
 				if _, err := h.router.CommandByID(context.Background(), h.bucket(), commit); err != nil {
 					t.Error(err)
@@ -330,7 +330,7 @@ func TestOrphanPassesAskForManyShardsAtATime(t *testing.T) {
 		}
 		asked := 0
 		h.router.AfterQuery(func(q *metadata.Query) {
-			if q.Op == metadata.QueryReferenced {
+			if q.Op == metadata.QueryBlobRows {
 				asked++
 			}
 		})

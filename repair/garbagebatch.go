@@ -22,10 +22,9 @@ const (
 	deleteTimeout = 30 * time.Second // for one call to one drive
 	probeTimeout  = 5 * time.Second  // for the first delete on a drive that failed earlier
 
-	// deleteBurst is the most shards that all groups together delete on one drive at a time. A released node has 2,048
-	// claims for a drive's deletes and writers together, and refuses writes when they are taken.
+	// deleteBurst is the most shards that all groups together delete on one drive at a time.
 	deleteBurst = 1024
-	// minDeleteCall is the least share of that from separateDeletes on. Each call waits for two syncs.
+	// minDeleteCall is the least share of that. Each call waits for two syncs.
 	minDeleteCall = 256
 )
 
@@ -212,10 +211,7 @@ func (b *garbageBatch) delete(ctx context.Context, selected func(*dueRow, ident.
 func (b *garbageBatch) deleteOn(ctx context.Context, d *cluster.Drive, list []removal) (failed []removal) {
 	w := b.c.w
 	ep, _ := w.deps.Dialer.Endpoint(d.Node, 0)
-	share := max(deleteBurst/max(len(groupsOf(b.view)), 1), 1)
-	if b.view.Format >= separateDeletes {
-		share = max(share, minDeleteCall)
-	}
+	share := max(deleteBurst/max(len(groupsOf(b.view)), 1), minDeleteCall)
 	for len(list) > 0 {
 		n, timeout := min(len(list), share), deleteTimeout
 		if !w.drives.Health(d.ID).Healthy(blob.Deletes) {

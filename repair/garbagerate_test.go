@@ -14,7 +14,6 @@ import (
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -68,7 +67,6 @@ func newBusyCluster(t *testing.T, rows int) *busyCluster {
 	profile := erasure.Profile{K: 8, M: 4}
 	source := objecttest.NewSource(profile, 24)
 	source.Edit(func(v *cluster.View) {
-		v.Format = format.Newest
 		v.PGs = make([]cluster.PG, len(c.drives)/profile.N())
 		for i := range c.drives {
 			d := &cluster.Drive{ID: ident.Drive(i + 1), Node: ident.Node(i%24 + 1)}
@@ -217,11 +215,6 @@ func TestOnlyLargeClustersCollectBatchesConcurrently(t *testing.T) {
 		for i := range c.nodes * c.drivesEach {
 			v.Drives[ident.Drive(i+1)] = &cluster.Drive{}
 		}
-		v.Format = format.Oldest
-		if got := concurrentBatches(v); got != 1 {
-			t.Errorf("%+v: %d batches could take the writers' claims on an old node", c, got)
-		}
-		v.Format = format.Newest
 		if got := concurrentBatches(v); got != c.want {
 			t.Errorf("%+v: got %d", c, got)
 		}

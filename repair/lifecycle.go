@@ -10,7 +10,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -67,11 +66,7 @@ type bucketTask struct {
 
 // lifecycleRound starts a round for each group that this node leads.
 func (w *Worker) lifecycleRound(ctx context.Context) time.Duration {
-	var groups []ident.Group
-	if w.deps.Source.View().Format >= format.Versioning {
-		groups = w.deps.Leads()
-	}
-	w.bucketScanners.update(ctx, groups, w.newBucketScanner)
+	w.bucketScanners.update(ctx, w.deps.Leads(), w.newBucketScanner)
 	return roundInterval
 }
 

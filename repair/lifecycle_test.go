@@ -15,7 +15,6 @@ import (
 
 	"objstore/bucket/lifecycle"
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/object/objecttest"
@@ -38,7 +37,6 @@ func withLifecycleRig(t *testing.T, f func(t *testing.T, r *lifecycleRig)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		r := &lifecycleRig{t: t, source: objecttest.NewSource(profile22, profile22.N()), stop: func() {}}
-		r.source.Edit(func(v *cluster.View) { v.Format = format.Versioning })
 		r.router = objecttest.NewRouter(r.source)
 		r.pages = &shortPages{API: r.router}
 		r.w = New(Config{LifecycleInterval: time.Hour, LifecycleDay: lifecycle.Day},
@@ -191,18 +189,6 @@ func TestManyBucketsCostFewQueriesAndANewOneIsCountedAtOnce(t *testing.T) {
 		pass(30 * time.Second)
 		if n, st := r.router.Queries.Load()-queries, r.w.LifecycleStats(); n > 30 || len(st.Buckets) != len(names)+2 {
 			t.Errorf("%d queries in 30 idle seconds; %d buckets are counted", n, len(st.Buckets))
-		}
-	})
-}
-
-func TestNothingHappensAtFormatLevelOne(t *testing.T) {
-	withLifecycleRig(t, func(t *testing.T, r *lifecycleRig) {
-		r.source.Edit(func(v *cluster.View) { v.Format = format.Oldest })
-		commands := r.router.Commands.Load()
-		r.run()
-		pass(time.Minute)
-		if r.router.Commands.Load() != commands || r.router.Queries.Load() != 0 {
-			t.Error("the group was asked something that a released node does not know")
 		}
 	})
 }

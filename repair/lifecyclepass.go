@@ -9,7 +9,6 @@ import (
 
 	"objstore/bucket/lifecycle"
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -132,9 +131,6 @@ func (s *bucketScanner) expire(ctx context.Context, b *bucketTask, all []metadat
 // withoutUnreplicated leaves out the versions under a replication rule whose state is outdated. Apply
 // skips other pending versions itself, but cannot know of a recovery or of a target's new address.
 func (s *bucketScanner) withoutUnreplicated(ctx context.Context, v *cluster.View, b *bucketTask, all []metadata.Expiration) ([]metadata.Expiration, error) {
-	if v.Format < format.ChangeLog {
-		return all, nil
-	}
 	// QueryReplication would read every retry row.
 	a, err := s.w.bucketQuery(ctx, b.status.Bucket, &metadata.Query{Op: metadata.QueryRetries, Max: 1})
 	if err != nil || a.Replication == nil {

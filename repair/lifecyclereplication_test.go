@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -26,7 +25,6 @@ func (r *lifecycleRig) replicateAll(prefix string) {
 
 func TestNothingExpiresWhileTheReplicationStateIsUnknown(t *testing.T) {
 	withLifecycleRig(t, func(t *testing.T, r *lifecycleRig) {
-		r.source.Edit(func(v *cluster.View) { v.Format = format.ChangeLog })
 		r.fill(testBucket, "", 1)
 		r.setRules(testBucket, expireAtOnce)
 		r.pages.fail(metadata.QueryRetries, oerr.Unavailable)
@@ -40,7 +38,6 @@ func TestNothingExpiresWhileTheReplicationStateIsUnknown(t *testing.T) {
 
 func TestReplicatedVersionsDoNotExpireWhileTheirCopiesProveNothing(t *testing.T) {
 	current := func(v *cluster.View) {
-		v.Format = format.ChangeLog
 		v.Targets = map[string]*cluster.Target{"dr": {}}
 		v.Recovery = nil
 	}

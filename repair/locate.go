@@ -38,7 +38,7 @@ func (w *Worker) locate(ctx context.Context, b *metadata.BlobRef, index uint8, a
 			return at
 		}
 		// Drives accept an old map after a move, so their answers do not show that the map is current.
-		now, err := w.currentView(ctx)
+		now, err := w.drives.Sync(ctx)
 		switch {
 		case err != nil:
 		case now.Epoch == v.Epoch:

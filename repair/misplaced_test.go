@@ -9,7 +9,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/object/objecttest"
@@ -162,17 +161,14 @@ func TestASweepKeepsAShardIfTheMapChangesDuringTheCheck(t *testing.T) {
 	}
 }
 
-func TestTheOrphanPassFindsMisplacedShardsOnlyAtLevelTwo(t *testing.T) {
-	for _, level := range []uint32{format.Oldest, format.Moves} {
-		withLeftover(t, 20<<10, func(l *leftover) {
-			l.source.Edit(func(v *cluster.View) { v.Format = level })
-			l.run()
-			pass(firstOrphans + time.Minute)
-			if l.gone() != (level == format.Moves) {
-				t.Errorf("level %d: deleted is %t", level, l.gone())
-			}
-		})
-	}
+func TestTheOrphanPassFindsMisplacedShards(t *testing.T) {
+	withLeftover(t, 20<<10, func(l *leftover) {
+		l.run()
+		pass(firstOrphans + time.Minute)
+		if !l.gone() {
+			t.Error("the misplaced shard remains")
+		}
+	})
 }
 
 func TestAFinishedSweepIsNotRepeatedAfterARestart(t *testing.T) {

@@ -65,7 +65,6 @@ func (w *Worker) ServeMoves(handle func(wire.Method, wire.Role, wire.Handler)) {
 	handle(wire.MethodMoveShards, wire.RoleNode, renewable(w.mover.stopped, w.mover.serveShards))
 	handle(wire.MethodRepairShards, wire.RoleNode, renewable(w.mover.stopped, w.serveRows))
 	handle(wire.MethodMoveProgress, wire.RoleNode, w.mover.serveProgress)
-	handle(wire.MethodMoveYield, wire.RoleNode, w.pacer.serveYield)
 	handle(wire.MethodReencode, wire.RoleNode, renewable(w.mover.stopped, w.mover.serveReencode))
 }
 

@@ -21,11 +21,7 @@ import (
 // It returns the shards that may have a reader. Those move like any other, so that the read can finish.
 func (p *movePass) dropGarbage(ctx context.Context, shards []moveShard) (read []moveShard, err error) {
 	w := p.g.w
-	burst := deleteBurst
-	if v := w.deps.Source.View(); v.Format < separateDeletes {
-		burst /= len(v.Nodes) // each target has a pass, and they may share a source
-	}
-	for part := range slices.Chunk(shards, min(readlease.MaxBlobs, max(burst, 1))) {
+	for part := range slices.Chunk(shards, min(readlease.MaxBlobs, deleteBurst)) {
 		blobs := make([]readlease.Blob, len(part))
 		for i := range part {
 			blobs[i] = readlease.Blob{ID: part[i].Blob.ID, KeyHash: readlease.HashKey(part[i].Key)}

@@ -158,7 +158,7 @@ func (p *movePass) read(ctx context.Context, at passPosition, pages int) (shards
 		q := blobsQuery(p.g.w.deps.Source.View(), pgs, next, metadata.MaxListKeys)
 		if at.phase == phaseGarbage { // these rows need no lookup, and do not grow with the stored data
 			q.Op, q.PGs = metadata.QueryGarbage, nil
-			q.Max = longGarbagePage(p.g.w.deps.Source.View())
+			q.Max = metadata.MaxGarbageRows
 		}
 		a, err := p.g.w.groupQuery(ctx, p.g.group, q)
 		if err != nil {

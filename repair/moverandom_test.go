@@ -12,21 +12,19 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/shard"
 	"objstore/shard/shardtest"
 )
 
 // Slots move and move back while objects come and go, nodes stop, drives slow down, and workers
-// restart. At the format levels that allow it, profiles are retired and reopened meanwhile.
+// restart. With some seeds, profiles are retired and reopened, or the bucket has no PG index.
 //
 //test:race-soak
 func TestRandomMovesNeitherLoseNorLeakAShard(t *testing.T) {
-	levels := []uint32{format.Moves, format.PGIndex, format.Reencoding, format.Newest}
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			inRetireRig(t, rigOptions{level: levels[int(seed)%len(levels)]}, func(r *retireRig) {
+			inRetireRig(t, rigOptions{unindexed: seed%4 == 0}, func(r *retireRig) {
 				r.config.CommitAge = 0
 				r.restart(1)
 				r.fill("first", 30, small)
@@ -40,7 +38,7 @@ func TestRandomMovesNeitherLoseNorLeakAShard(t *testing.T) {
 				})
 				rng := rand.New(rand.NewPCG(seed, 0))
 				for step := range 64 {
-					if r.View().Format >= format.Reencoding && step%10 == 5 {
+					if seed%4 >= 2 && step%10 == 5 {
 						r.randomRetirement(rng)
 					}
 					if step%8 == 0 { // the hint may be right, absent or out of date

@@ -1,7 +1,6 @@
 package repair
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -59,7 +58,8 @@ type rigWorker struct {
 type rigOptions struct {
 	groups int // with 2, keys that start with "2" are in group 2
 	rate   int64
-	level  uint32 // the cluster's format level; 0 is the newest
+
+	unindexed bool // the bucket gets no PG index until the test replaces the router's OnCommand
 }
 
 func inMoveRig(t *testing.T, o rigOptions, f func(r *moveRig)) {
@@ -67,7 +67,10 @@ func inMoveRig(t *testing.T, o rigOptions, f func(r *moveRig)) {
 	inBubble(t, options{spare: rigNodes - profile22.N()}, func(h *harness) {
 		r := &moveRig{harness: h, state: cluster.NewState(), bodies: map[string][]byte{}, cursors: NewFileCursors(func() []string { return nil }),
 			config: Config{Concurrency: 4, CommitAge: time.Hour, GarbageGrace: time.Hour, MoveRate: o.rate}}
-		r.form(max(o.groups, 1), cmp.Or(o.level, format.Newest))
+		r.form(max(o.groups, 1))
+		if o.unindexed {
+			r.router.OnCommand(refuseIndexing)
+		}
 		for node := range ident.Node(rigNodes) {
 			r.restart(node + 1)
 		}
@@ -80,11 +83,11 @@ func inMoveRig(t *testing.T, o rigOptions, f func(r *moveRig)) {
 	})
 }
 
-func (r *moveRig) form(groups int, level uint32) {
+func (r *moveRig) form(groups int) {
 	bucket := r.bucket()
 	r.exec(cluster.Command{Op: cluster.OpInit, ClusterID: ident.New(), Format: cluster.FormatVersion, Expect: 1, AccessKey: "root-access", Secret: "root-secret-value",
 		CACert: []byte("cert"), CAKey: []byte("key"), GossipKey: make([]byte, 32)})
-	r.exec(cluster.Command{Op: cluster.OpRaiseFormat, Format: level})
+	r.exec(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Newest})
 	for i := 1; i <= rigNodes; i++ {
 		addr := fmt.Sprintf("127.0.0.%d:", i)
 		join := cluster.Command{Op: cluster.OpAddNode, Node: &cluster.Node{Name: fmt.Sprint("n", i), S3: addr + "1", Admin: addr + "2",

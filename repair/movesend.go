@@ -119,7 +119,6 @@ func (w *Worker) callMover(ctx context.Context, node ident.Node, method wire.Met
 			why = fmt.Sprintf("node %d is down", node)
 		}
 		reply = moveReply{Results: slices.Repeat([]shardResult{{State: shardRefused, Why: why}}, n)}
-		reply.unknownMethod = wire.UnknownMethod(err)
 	}
 	return reply
 }

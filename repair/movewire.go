@@ -111,8 +111,6 @@ type shardResult struct {
 type moveReply struct {
 	Results []shardResult `json:"results"`
 	Unclean []ident.Drive `json:"unclean,omitempty"` // sources that may still have old copies
-
-	unknownMethod bool // the node is too old for the request
 }
 
 func decodeMoveReply(b []byte, shards int) (moveReply, error) {

@@ -11,7 +11,6 @@ import (
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -183,11 +182,7 @@ func (p *orphanPass) span(ctx context.Context, s span, list []shard.Info) (first
 	for i := range list {
 		blobs[i] = list[i].Blob
 	}
-	op := metadata.QueryBlobRows
-	if p.w.deps.Source.View().Format < format.Moves {
-		op = metadata.QueryReferenced // no rows, so no shard is found misplaced
-	}
-	a, err := p.w.bucketQuery(ctx, s.bucket, &metadata.Query{Op: op, Key: list[0].Key, Blobs: blobs})
+	a, err := p.w.bucketQuery(ctx, s.bucket, &metadata.Query{Op: metadata.QueryBlobRows, Key: list[0].Key, Blobs: blobs})
 	if oerr.Is(err, oerr.NoSuchBucket) {
 		return p.bucketless(ctx, s.bucket, list)
 	}

@@ -120,7 +120,7 @@ func (h *harness) failCommands(op metadata.Op) (undo func()) {
 func TestAnOrphanStaysUntilEveryCheckHasPassed(t *testing.T) {
 	for name, hinder := range map[string]func(h *harness) (undo func()){
 		"the lookup fails": func(h *harness) func() {
-			h.pages.fail(metadata.QueryReferenced, oerr.Unavailable)
+			h.pages.fail(metadata.QueryBlobRows, oerr.Unavailable)
 			return h.pages.heal
 		},
 		"abandoning fails": func(h *harness) func() { return h.failCommands(metadata.OpAbandon) },

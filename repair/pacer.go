@@ -12,7 +12,6 @@ import (
 	"objstore/cluster"
 	"objstore/internal/base/retry"
 	"objstore/internal/ident"
-	"objstore/internal/wire"
 )
 
 const (
@@ -291,12 +290,6 @@ func (p *pacer) readsAtOnce(k int) int { return int(math.Ceil(float64(k) * p.all
 // scanPause is how long a leader rests after a page of rows that took this long.
 func (p *pacer) scanPause(took time.Duration) time.Duration {
 	return time.Duration(float64(min(took, maxPieceTime)) * max(1/p.allowance()-1, 0))
-}
-
-// serveYield is the handler of wire.MethodMoveYield, with which releases up to 0.4 pace their moves.
-func (p *pacer) serveYield(context.Context, wire.Peer, []byte) ([]byte, error) {
-	load := byte(min(p.load(), 1) * math.MaxUint8)
-	return []byte{min(load, 1), load}, nil
 }
 
 // fanIn is the factor by which a node slows its copies, so that no source sends more than one target may receive. It is

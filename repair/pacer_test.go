@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"objstore/internal/wire"
 	"objstore/shard"
 	"objstore/shard/shardtest"
 )
@@ -231,15 +230,6 @@ func TestMovesYieldToTheirOwnNodesLoadUntilItEnds(t *testing.T) {
 		r.within(3*time.Second, "the rest has moved", func() bool { return r.shardsOn(5) == 100 })
 		r.clean()
 	})
-}
-
-func TestOlderNodesStillLearnTheLoad(t *testing.T) {
-	for load, want := range map[float64][]byte{0: {0, 0}, 0.2: {1, 51}, 30: {1, 255}} {
-		p := newPacer(Config{Concurrency: 1, MoveRate: noCap}, func() float64 { return load })
-		if got, err := p.serveYield(t.Context(), wire.Peer{}, nil); err != nil || !slices.Equal(got, want) {
-			t.Errorf("load %v: got %v, %v, want %v", load, got, err, want)
-		}
-	}
 }
 
 func TestRepairsKeepToTheOperatorsCap(t *testing.T) {

@@ -132,7 +132,7 @@ func eachNode(v *cluster.View, f func(ident.Node)) {
 func FillPercent(v *cluster.View, drives []store.Status) (most int) {
 	for _, d := range drives {
 		if in := v.Drives[d.Drive]; in != nil && in.TakesData() && d.Capacity > 0 {
-			space := placement.SpaceOf(uint64(d.Used), uint64(max(d.Free, 0)), uint64(d.Reserve), uint64(d.Capacity))
+			space := placement.SpaceOf(uint64(d.Used), uint64(max(d.Free, 0)), uint64(d.Reserve))
 			most = max(most, space.FillPercent())
 		}
 	}

@@ -8,7 +8,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"
 )
@@ -45,7 +44,7 @@ type indexer struct {
 }
 
 // unindexed returns how many spans lack a complete PG index in the groups that this node leads.
-// It is unknown below format.PGIndex, and until each of those groups has answered.
+// It is unknown until each of those groups has answered.
 func (w *Worker) unindexed() (spans int, known bool) {
 	answered := map[ident.Group]*int{}
 	w.indexers.each(func(x *indexer) { answered[x.group] = x.open.Load() })
@@ -55,14 +54,12 @@ func (w *Worker) unindexed() (spans int, known bool) {
 		}
 		spans += *answered[g]
 	}
-	return spans, w.deps.Source.View().Format >= format.PGIndex
+	return spans, true
 }
 
 // indexRound starts a round for each group that this node leads.
 func (w *Worker) indexRound(ctx context.Context) time.Duration {
-	if w.deps.Source.View().Format >= format.PGIndex {
-		w.indexers.update(ctx, w.deps.Leads(), func(g ident.Group) *indexer { return &indexer{w: w, group: g} })
-	}
+	w.indexers.update(ctx, w.deps.Leads(), func(g ident.Group) *indexer { return &indexer{w: w, group: g} })
 	return roundInterval
 }
 

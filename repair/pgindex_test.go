@@ -11,7 +11,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -21,6 +20,13 @@ import (
 func (r *moveRig) indexed() bool {
 	a, err := r.router.GroupQuery(context.Background(), 1, &metadata.Query{Op: metadata.QueryUnindexed})
 	return err == nil && len(a.Spans) == 0
+}
+
+func refuseIndexing(c *metadata.Command) error {
+	if c.Op == metadata.OpIndexBlobs {
+		return oerr.Errorf("test", oerr.Unavailable, "no leader")
+	}
+	return nil
 }
 
 // pgWatcher counts the blobs of each PG that queries return.
@@ -69,9 +75,14 @@ func TestAMoveItsProgressAndAnInventoryReadOnlyTheirPGs(t *testing.T) {
 	})
 }
 
-func TestIndexingStartsWithLevel3AndSurvivesFailures(t *testing.T) {
-	inMoveRig(t, rigOptions{level: format.PGIndex - 1}, func(r *moveRig) {
+func TestAMoveNeedsNoIndexAndIndexingSurvivesFailures(t *testing.T) {
+	inMoveRig(t, rigOptions{unindexed: true}, func(r *moveRig) {
 		r.fill("key", indexStepBlobs+1, small)
+		r.begin(r.slotsOn(4, 5, cluster.MoveDrain, 0))
+		r.done()
+		if spans, known := r.workers[1].Load().unindexed(); !known || spans != 1 {
+			t.Fatalf("%d unindexed spans (known: %t), want 1", spans, known)
+		}
 		var commands atomic.Int64
 		r.router.OnCommand(func(c *metadata.Command) error {
 			if c.Op == metadata.OpIndexBlobs && commands.Add(1) == 2 {
@@ -79,23 +90,10 @@ func TestIndexingStartsWithLevel3AndSurvivesFailures(t *testing.T) {
 			}
 			return nil
 		})
-		r.router.AfterQuery(func(q *metadata.Query) {
-			if q.Op >= metadata.QueryPGBlobs && r.View().Format < format.PGIndex {
-				t.Errorf("query %d at level 2", q.Op)
-			}
+		r.within(time.Minute, "no span is unindexed", func() bool {
+			spans, known := r.workers[1].Load().unindexed()
+			return known && spans == 0
 		})
-		r.begin(r.slotsOn(4, 5, cluster.MoveDrain, 0))
-		r.done()
-		if commands.Load() != 0 {
-			t.Fatal("indexing began at level 2")
-		}
-		r.exec(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.PGIndex})
-		for _, want := range []int{1, 0} {
-			r.within(time.Minute, fmt.Sprint(want, " unindexed spans"), func() bool {
-				spans, known := r.workers[1].Load().unindexed()
-				return known && spans == want
-			})
-		}
 		pass(3 * roundMax)
 		if commands.Load() != 3 || !r.indexed() {
 			t.Errorf("%d commands, want two and one that failed", commands.Load())
@@ -103,20 +101,20 @@ func TestIndexingStartsWithLevel3AndSurvivesFailures(t *testing.T) {
 	})
 }
 
-// The pass keeps its cursor while the level rises and the index becomes complete.
-func TestAPassContinuesAcrossTheUpgrade(t *testing.T) {
-	inMoveRig(t, rigOptions{level: format.PGIndex - 1}, func(r *moveRig) {
+// The pass keeps its cursor while the index becomes complete.
+func TestAPassContinuesWhenTheIndexIsCompleted(t *testing.T) {
+	inMoveRig(t, rigOptions{unindexed: true}, func(r *moveRig) {
 		r.fill("key", 20, small)
 		var sent atomic.Int64
-		upgrade := func(_ ident.Node, shards []moveShard) {
+		complete := func(_ ident.Node, shards []moveShard) {
 			if sent.Add(int64(len(shards))) == int64(len(shards)) {
-				r.exec(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.PGIndex})
+				r.router.OnCommand(func(*metadata.Command) error { return nil })
 				for !r.indexed() {
 					retry.Pause(context.Background(), roundInterval/4)
 				}
 			}
 		}
-		r.onCall.Store(&upgrade)
+		r.onCall.Store(&complete)
 		r.drain(4, 5)
 		r.clean()
 		if sent.Load() != int64(len(r.bodies)) {

@@ -7,7 +7,6 @@ import (
 
 	"objstore/blob/readlease"
 	"objstore/internal/ident"
-	"objstore/internal/oerr"
 )
 
 const (
@@ -78,13 +77,10 @@ func (w *Worker) askNode(ctx context.Context, node ident.Node, blobs []readlease
 	if ctx.Err() != nil {
 		return nil, coverageNone
 	}
-	unsupported := oerr.Is(err, oerr.NotImplemented)
-	w.noteAnswer(node, err == nil || unsupported)
+	w.noteAnswer(node, err == nil)
 	switch {
 	case err == nil:
 		return used, coverageAll
-	case unsupported:
-		return nil, coveragePartial
 	case !w.silence(node).long():
 		return nil, coverageNone
 	case alive:
@@ -106,7 +102,7 @@ func (w *Worker) ping(ctx context.Context, node ident.Node) bool {
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 	_, err := readlease.Ask(ctx, w.deps.Peers, node, nil)
-	return err == nil || oerr.Is(err, oerr.NotImplemented)
+	return err == nil
 }
 
 func (w *Worker) noteAnswer(node ident.Node, answered bool) {

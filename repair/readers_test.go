@@ -249,7 +249,7 @@ func TestTheGraceIsShortOnlyWhenSpaceIsShortAndAllReadersAreKnown(t *testing.T) 
 			net.short.Store(false)
 			net.statuses.Store(ident.Node(4), byte(statusSpaceShort))
 		}, true},
-		{"a node runs the release", func(_ *harness, net *network) { net.fail(3, oerr.NotImplemented) }, false},
+		{"a live node has no engine", func(_ *harness, net *network) { net.fail(3, oerr.NotImplemented) }, false},
 		{"a live node is silent", func(_ *harness, net *network) { net.fail(3, oerr.DeadlineExceeded) }, false},
 		{"a node is dead", func(h *harness, net *network) {
 			net.fail(3, oerr.Unavailable)

@@ -8,7 +8,6 @@ import (
 	"objstore/blob"
 	"objstore/blob/read"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -187,9 +186,6 @@ func (w *Worker) sendReport(ctx context.Context, g ident.Group, b *metadata.Blob
 // mapIsCurrent reports whether a search at this epoch has looked on the right drives. With a newer
 // map, shards may have moved on.
 func (w *Worker) mapIsCurrent(ctx context.Context, epoch uint64) bool {
-	if w.deps.Source.View().Format < format.Moves {
-		return true
-	}
 	v, err := w.drives.Sync(ctx)
 	return err == nil && v.Epoch == epoch
 }

@@ -103,10 +103,6 @@ type Deps struct {
 	Cursors CursorStore
 	// FenceDeletes makes a local drive refuse deletes from older maps. If it is nil, this node accepts no moves.
 	FenceDeletes func(drive ident.Drive, epoch uint64) error
-	// ClientsIdle is not used.
-	//
-	// Deprecated: set ClientLoad.
-	ClientsIdle func() time.Duration
 	// ClientLoad is the mean number of client operations that this node has recently had in flight.
 	// If it is nil, background work does not yield.
 	ClientLoad func() float64

@@ -118,7 +118,7 @@ func (w *Worker) stillDue(jobs []*job) []*job {
 	})
 }
 
-// call returns a result for each row. The leader does the work for a node of release 0.4 or older.
+// call returns a result for each row.
 func (q *rowQueue) call(ctx context.Context, batch []*job) []shardResult {
 	w := q.w
 	if q.node == w.cfg.Self || w.deps.Peers == nil {
@@ -126,9 +126,6 @@ func (q *rowQueue) call(ctx context.Context, batch []*job) []shardResult {
 	}
 	req := encodeRowsRequest(w.deps.Source.View().Epoch, batch)
 	reply := w.callMover(ctx, q.node, wire.MethodRepairShards, req, len(batch), rebuildTimeout)
-	if reply.unknownMethod {
-		return w.repairRows(ctx, batch)
-	}
 	for i, result := range reply.Results {
 		if result.State == shardRefused {
 			w.note(ctx, batch[i].drive, blob.Writes, oerr.E("repair.rows", oerr.Unavailable, nil))

@@ -8,7 +8,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
@@ -51,9 +50,6 @@ func (w *Worker) saveSweep(d ident.Drive, state sweepState) {
 
 // sweepRound starts a round for each of this node's active drives, and notes the fenced ones.
 func (w *Worker) sweepRound(ctx context.Context) time.Duration {
-	if w.deps.Source.View().Format < format.Moves {
-		return idleInterval
-	}
 	w.sweepers.update(ctx, w.localDrives(cluster.DriveActive), func(d ident.Drive) *sweeper { return &sweeper{pass: w.newOrphanPass(d, 0)} })
 	for _, d := range w.localDrives(cluster.DriveFenced) {
 		if state, running := w.loadSweep(d); running || !state.Fenced {

@@ -6,14 +6,12 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/shard"
 	"objstore/shard/shardtest"
 )
 
-// enableVersioning changes only the bucket, so the view keeps its format level.
 func (h *harness) enableVersioning() {
 	h.t.Helper()
 	h.command(&metadata.Command{Op: metadata.OpConfigure, Setting: metadata.SetVersioning, Settings: metadata.BucketSettings{Versioning: metadata.VersioningEnabled}})
@@ -52,16 +50,8 @@ func (h *harness) hasAll(blobs []*metadata.Blob) bool {
 	return true
 }
 
-// withNoncurrent runs f on a node that knows the format level, and on one whose view lags behind it.
 func withNoncurrent(t *testing.T, o options, f func(h *harness, blobs []*metadata.Blob)) {
-	for name, level := range map[string]uint32{"current view": format.Versioning, "old view": format.Oldest} {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, o, func(h *harness) {
-				h.source.Edit(func(v *cluster.View) { v.Format = level })
-				f(h, h.noncurrent())
-			})
-		})
-	}
+	inBubble(t, o, func(h *harness) { f(h, h.noncurrent()) })
 }
 
 func TestTheScrubRepairsNoncurrentVersionsAndNothingCollectsThem(t *testing.T) {

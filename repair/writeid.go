@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -16,9 +15,6 @@ const trimWritesInterval = 5 * time.Minute
 // trimWritesRound removes the outcomes of expired write IDs in the groups that this node leads. Each
 // write with an ID does that for its own bucket, so this matters only after the last one.
 func (w *Worker) trimWritesRound(ctx context.Context) time.Duration {
-	if w.deps.Source.View().Format < format.WriteIDs {
-		return trimWritesInterval
-	}
 	for _, g := range w.deps.Leads() {
 		if err := w.trimWrites(ctx, g); err != nil && !expected(err) {
 			w.failed(ctx, fmt.Sprint("write IDs of group ", g), err)

@@ -5,8 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata"
 )
@@ -20,11 +18,6 @@ func TestIdleBucketsLoseTheirWriteIDsAndThenGetNoCommands(t *testing.T) {
 			r.w.loop(ctx, nil, r.w.trimWritesRound)
 			return r.router.Commands.Load() - before
 		}
-		commandsIn(time.Hour)
-		if r.router.Queries.Load() != 0 {
-			t.Error("a leader below the format level got the query")
-		}
-		r.source.Edit(func(v *cluster.View) { v.Format = format.WriteIDs })
 		r.createBuckets("one", "two")
 		for _, bucket := range []string{"one", "two"} {
 			c := putCommand("k", 1)

@@ -24,7 +24,6 @@ import (
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/fair"
 	"objstore/internal/base/retry"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -98,7 +97,7 @@ func (m *Meter) Run(ctx context.Context, self ident.Node, view func() *cluster.V
 		}
 		each := half / float64(len(others)+1)
 		m.load.Store(math.Float64bits(half + each + m.fromOthers()))
-		if each >= leastPart && v.Format >= format.ClientLoad {
+		if each >= leastPart {
 			for _, id := range others {
 				send(id, wire.MethodClientLoad, binary.LittleEndian.AppendUint32(nil, uint32(each/unit)))
 			}

@@ -10,7 +10,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/base/fair"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
 )
@@ -18,17 +17,15 @@ import (
 func TestAGatewaySharesItsLoadWithTheOtherNodesUntilItEnds(t *testing.T) {
 	for name, c := range map[string]struct {
 		caller       string
-		level        uint32
 		pause        time.Duration // between two operations of each of 8 clients
 		own, another float64
 	}{
-		"busy clients":      {"root", format.Newest, 0, 5, 1},
-		"a trickle":         {"root", format.Newest, time.Second, 0, 0},
-		"re-encoding":       {Reencoder, format.Newest, 0, 0, 0},
-		"during an upgrade": {"root", format.ClientLoad - 1, 0, 5, 0},
+		"busy clients": {"root", 0, 5, 1},
+		"a trickle":    {"root", time.Second, 0, 0},
+		"re-encoding":  {Reencoder, 0, 0, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			v := &cluster.View{Format: c.level, Nodes: map[ident.Node]*cluster.Node{0: {}, 1: {}, 2: {}, 3: {}, 4: {Removed: true}}}
+			v := &cluster.View{Nodes: map[ident.Node]*cluster.Node{0: {}, 1: {}, 2: {}, 3: {}, 4: {Removed: true}}}
 			var meters [4]Meter
 			var sent atomic.Int64
 			for id := range ident.Node(len(meters)) {

@@ -10,7 +10,7 @@ import (
 
 // balance first spreads placement groups over more failure domains and then evens out the drives. It converges: each
 // move of the first kind lowers the number of shards above a limit, and each of the second kind leaves that number alone
-// and lowers the sum of the squares of the drives' excesses or, from format.SafeGrowth on, the higher of two densities.
+// and lowers the sum of the squares of the drives' excesses or the higher of two densities.
 func (p *planner) balance(sets []*set) {
 	for _, s := range sets {
 		total := 0 // without the slots that cannot leave other drives
@@ -32,9 +32,7 @@ func (p *planner) balance(sets []*set) {
 	}
 	for _, s := range sets {
 		p.level(s)
-		if p.safeGrowth() {
-			p.relieve(s)
-		}
+		p.relieve(s)
 	}
 }
 

@@ -37,10 +37,6 @@ func profile(k, m uint8) erasure.Profile { return erasure.Profile{K: k, M: m} }
 
 // newCluster forms a cluster of nodes with drives of the given capacities.
 func newCluster(tb testing.TB, p erasure.Profile, pgs int, nodes ...[]uint64) *testCluster {
-	return newClusterAt(tb, format.Newest, p, pgs, nodes...)
-}
-
-func newClusterAt(tb testing.TB, level uint32, p erasure.Profile, pgs int, nodes ...[]uint64) *testCluster {
 	c := &testCluster{
 		TB: tb, state: cluster.NewState(),
 		frozen: map[ident.Drive]bool{}, free: map[ident.Drive]uint64{}, bytes: map[ident.PG]uint64{0: slotSize},
@@ -50,7 +46,7 @@ func newClusterAt(tb testing.TB, level uint32, p erasure.Profile, pgs int, nodes
 		Op: cluster.OpInit, ClusterID: c.id(), Format: cluster.FormatVersion, Expect: len(nodes), AccessKey: "access", Secret: "secret-value",
 		CACert: []byte("cert"), CAKey: []byte("key"), GossipKey: make([]byte, 32),
 	})
-	c.exec(cluster.Command{Op: cluster.OpRaiseFormat, Format: level})
+	c.exec(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Newest})
 	for _, drives := range nodes {
 		c.addNode(drives...)
 	}

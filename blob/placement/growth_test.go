@@ -11,7 +11,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/test/testcluster"
 )
@@ -61,8 +60,8 @@ func (c *testCluster) rebalance() {
 }
 
 // inRacks returns a balanced cluster of equal nodes, which are dealt to the racks in turn.
-func inRacks(t *testing.T, level uint32, p erasure.Profile, racks, nodes, drives int) *testCluster {
-	c := newClusterAt(t, level, p, 0, slices.Repeat([][]uint64{equal(drives)}, nodes)...)
+func inRacks(t *testing.T, p erasure.Profile, racks, nodes, drives int) *testCluster {
+	c := newCluster(t, p, 0, slices.Repeat([][]uint64{equal(drives)}, nodes)...)
 	for i := range nodes {
 		c.setRack(ident.Node(i+1), i%racks)
 	}
@@ -150,7 +149,7 @@ func TestEqualNodesInEveryRackTakeTheirShare(t *testing.T) {
 	seeds(t, testcluster.SoakSize(5, 100), func(t *testing.T, r *rand.Rand) {
 		p := randomProfile(r)
 		drives, racks := 1+r.IntN(mostDrives), 2+r.IntN(5)
-		c := inRacks(t, format.Newest, p, racks, (p.N()+racks-1)/racks*racks, drives)
+		c := inRacks(t, p, racks, (p.N()+racks-1)/racks*racks, drives)
 		for len(c.view().Nodes)+racks <= 48 {
 			for rack := range racks {
 				c.setRack(c.addNode(equal(drives)...), rack)
@@ -174,7 +173,7 @@ func TestASmallNewRackAddsItsSpace(t *testing.T) {
 		p                    erasure.Profile
 		nodes, drives, added int
 	}{{profile(2, 2), 6, 1, 1}, {profile(8, 4), 24, 12, 3}} {
-		c := inRacks(t, format.Newest, tc.p, 3, tc.nodes, tc.drives)
+		c := inRacks(t, tc.p, 3, tc.nodes, tc.drives)
 		survived, perNode := c.survives(), c.usable()/float64(tc.nodes)
 		for range tc.added {
 			c.setRack(c.addNode(equal(tc.drives)...), 3)
@@ -205,17 +204,22 @@ func TestANodeWithoutALabelTakesNoDataUntilItHasOne(t *testing.T) {
 	}
 }
 
-func TestAnUpgradeMovesNothingUntilItIsFinalized(t *testing.T) {
-	c := inRacks(t, format.SafeGrowth-1, profile(8, 4), 3, 24, 1)
+// Below level 5, the planner gave each rack an equal part of every group, however small the rack was.
+func TestALayoutWithTheLowestLimitsRegainsItsSpace(t *testing.T) {
+	p := profile(8, 4)
+	c := inRacks(t, p, 3, 24, 1)
 	for range 3 {
 		c.setRack(c.addNode(terabyte), 3)
 	}
-	c.converge()
+	in := c.input()
+	in.fixed = map[erasure.Profile]policy{p: {limits: limits{1, 1, 3, 12}, lowest: [levelRoot]int{levelNode: 1, levelRack: 3},
+		spreads: [levelRoot]bool{levelNode: true, levelRack: true}}}
+	c.start(Plan(in).Moves)
+	c.finish(all)
 	if most := c.mostIn(rackOf, 0); most != 3 {
-		t.Fatalf("up to %d shards in a rack, but release 0.4 plans 3", most)
+		t.Fatalf("up to %d shards in a rack, but the test needs 3", most)
 	}
 	survived, space := c.survives(), c.usable()
-	c.exec(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.SafeGrowth})
 	c.converge()
 	if c.usable() < 2*space || c.survives() != survived {
 		t.Fatalf("%.2f times the space; survives %v, was %v", c.usable()/space, c.survives(), survived)
@@ -223,7 +227,7 @@ func TestAnUpgradeMovesNothingUntilItIsFinalized(t *testing.T) {
 }
 
 func TestASmallThirdRackGetsAShardOfEverythingOnlyIfThatFits(t *testing.T) {
-	c := inRacks(t, format.Newest, profile(2, 1), 2, 4, 1)
+	c := inRacks(t, profile(2, 1), 2, 4, 1)
 	c.bytes[0] = terabyte / 4 / uint64(len(c.view().PGs))
 	space := c.usable()
 	c.setRack(c.addNode(terabyte/5), 2)
@@ -240,7 +244,7 @@ func TestASmallThirdRackGetsAShardOfEverythingOnlyIfThatFits(t *testing.T) {
 
 func TestSurvivingASecondRackIsWorthAFifthOfTheSpace(t *testing.T) {
 	for nodes, want := range map[int]int{7: 1, 8: 2} {
-		c := inRacks(t, format.Newest, profile(4, 2), 6, nodes, 1)
+		c := inRacks(t, profile(4, 2), 6, nodes, 1)
 		if most := c.mostIn(rackOf, 0); most != want {
 			t.Errorf("%d nodes in 6 racks: up to %d shards in a rack, want %d", nodes, most, want)
 		}
@@ -281,7 +285,7 @@ func TestATinyDriveDoesNotKeepLaterNodesFromAddingSpace(t *testing.T) {
 }
 
 func TestGrowthKeepsWhatSmallRacksSurviveBeyondTheirLimit(t *testing.T) {
-	c := inRacks(t, format.Newest, profile(3, 3), 5, 6, 1) // 2+1+1+1+1 shards survive two racks
+	c := inRacks(t, profile(3, 3), 5, 6, 1) // 2+1+1+1+1 shards survive two racks
 	survived := c.survives()
 	c.setRack(c.addNode(equal(24)...), 1)
 	c.rebalance()
@@ -291,7 +295,7 @@ func TestGrowthKeepsWhatSmallRacksSurviveBeyondTheirLimit(t *testing.T) {
 }
 
 func TestShardsShareNodesRatherThanCrowdARack(t *testing.T) {
-	c := inRacks(t, format.Newest, profile(4, 2), 1, 1, 6)
+	c := inRacks(t, profile(4, 2), 1, 1, 6)
 	for i, rack := range []int{1, 2, 0, 0, 0, 1, 2} {
 		c.setRack(c.addNode(equal(2)...), rack)
 		c.converge()

@@ -130,10 +130,7 @@ func (p *planner) newSet(profile erasure.Profile, count int) ([]cluster.PG, erro
 			return nil, oerr.Errorf(opNewPGs, oerr.Unavailable, "too few nodes are working for new placement groups of profile %s", profile)
 		}
 	}
-	if p.safeGrowth() {
-		return p.refine(end.finished(), profile), nil
-	}
-	return slices.Clone(end.finished().View.PGs[first:]), nil
+	return p.refine(end.finished(), profile), nil
 }
 
 func balanceLastSet(p *planner) Result {

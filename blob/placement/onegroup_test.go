@@ -6,7 +6,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
@@ -23,7 +22,7 @@ const nodesPerRack = 9
 // newOneGroup puts so many shards on the first drives of each rack. Each node has one drive.
 func newOneGroup(t *testing.T, shards ...int) *oneGroup {
 	p, racks := profile(8, 4), len(shards)
-	g := &oneGroup{Input: inRacks(t, format.Newest, p, racks, racks*nodesPerRack, 1).input(), racks: racks}
+	g := &oneGroup{Input: inRacks(t, p, racks, racks*nodesPerRack, 1).input(), racks: racks}
 	v := *g.View
 	v.PGs = slices.Clone(v.PGs[:1])
 	g.View, g.pg = &v, &v.PGs[0]

@@ -87,9 +87,6 @@ type moveTest func(from, to *drive) bool
 // set than the source was, so such moves cannot go in a circle. It must also stay within the
 // present peak of the whole profile, over which new data spreads.
 func (p *planner) evensOut(s *set) moveTest {
-	if !p.safeGrowth() {
-		return func(_, _ *drive) bool { return true }
-	}
 	sets := p.setsOf(s.profile)
 	peak := p.peak(sets...) * roundingError
 	return func(from, to *drive) bool {
@@ -101,9 +98,6 @@ func (p *planner) evensOut(s *set) moveTest {
 // keeps the peak high, slots would otherwise pass through that drive, a few in each plan.
 func (p *planner) levelsOut(s *set) moveTest {
 	evensOut := p.evensOut(s)
-	if !p.safeGrowth() {
-		return evensOut
-	}
 	sets, ceiling := p.setsOf(s.profile), tooDense*p.idealPeak(s.limits)
 	return func(from, to *drive) bool {
 		return evensOut(from, to) && (s.ideal[to.ID] >= minSlots || density(to, 1, sets...) <= ceiling)
@@ -142,7 +136,7 @@ func anyDrive(*drive) bool { return true }
 // overload returns the slots that a drive would have with one more, as a multiple of its share. It is
 // 1 unless the share is so small that rounding it up matters.
 func (p *planner) overload(s *set, d *drive) float64 {
-	if !p.safeGrowth() || s.ideal[d.ID] >= minSlots {
+	if s.ideal[d.ID] >= minSlots {
 		return 1
 	}
 	return max(float64(s.load[d.ID]+1)/s.ideal[d.ID], 1)

@@ -12,10 +12,9 @@
 // A move is checked only against the limits of the domains that it enters. A slot that is still
 // moving counts for both its source and its target, unless the source has failed.
 //
-// Below format.SafeGrowth, the planner uses the lowest limits. From then on, it starts with the
-// highest limits that keep what a profile survives now, and lowers that of nodes and then that of
-// racks as far as the protection is worth its cost (policy.go). A limit that costs almost nothing and
-// protects no better binds later moves, but starts none.
+// The planner starts with the highest limits that keep what a profile survives now, and lowers that
+// of nodes and then that of racks as far as the protection is worth its cost (policy.go). A limit
+// that costs almost nothing and protects no better binds later moves, but starts none.
 //
 // Whatever the limits, no move weakens its own placement group (protection.go), unless it restores a
 // lost shard or drains a drive, and has no other place. If the racks are too uneven for a profile to

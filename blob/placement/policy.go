@@ -2,7 +2,6 @@ package placement
 
 import (
 	"objstore/erasure"
-	"objstore/internal/format"
 )
 
 // The costs of a lower limit, as the usable space without it over the usable space with it.
@@ -14,10 +13,10 @@ const (
 // policy is how the placement groups of one profile are spread.
 //
 // The lowest possible limits can waste most of a cluster. At 8+4, three nodes in a fourth rack would
-// get a quarter of all shards, and the cluster would still survive the loss of only one rack. From
-// format.SafeGrowth on, a limit therefore follows the sizes of the domains, unless protection needs a
-// lower one. The invariant is that balancing gives up usable space only to raise the failures that
-// the table survives. protection.go keeps it from lowering them.
+// get a quarter of all shards, and the cluster would still survive the loss of only one rack. A
+// limit therefore follows the sizes of the domains, unless protection needs a lower one. The invariant
+// is that balancing gives up usable space only to raise the failures that the table survives.
+// protection.go keeps it from lowering them.
 type policy struct {
 	limits limits
 
@@ -40,21 +39,10 @@ func (s survival) limit(profile erasure.Profile) int {
 	return limit
 }
 
-// safeGrowth reports whether the upgrade that brought these rules is finalized. Until then, plans
-// are those of the older release, so that the upgrade moves no data.
-func (p *planner) safeGrowth() bool { return p.in.View.Format >= format.SafeGrowth }
-
 // policyFor returns the policy of a profile, which need not have placement groups yet.
 func (p *planner) policyFor(profile erasure.Profile) policy {
 	n := profile.N()
 	pol := policy{limits: limits{1, n, n, n}}
-	if !p.safeGrowth() {
-		for _, level := range []int{levelNode, levelRack} {
-			pol.limits[level] = p.lowestLimit(pol.limits, level)
-			pol.lowest[level], pol.spreads[level] = pol.limits[level], true
-		}
-		return pol
-	}
 	for _, level := range []int{levelNode, levelRack} {
 		for pg := range p.in.View.LivePGs() {
 			if pg.Profile != profile {

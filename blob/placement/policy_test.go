@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 )
 
 func TestRebuildsAndDrainsKeepWhatTheTableSurvivesIfTheyCan(t *testing.T) {
@@ -12,7 +11,7 @@ func TestRebuildsAndDrainsKeepWhatTheTableSurvivesIfTheyCan(t *testing.T) {
 		"rebuild": func(c *testCluster) { c.setOut(true, c.drivesOf(3)[0]) },
 		"drain":   func(c *testCluster) { c.setMode(cluster.ModeDrain, c.drivesOf(3)[0]) },
 	} {
-		c := inRacks(t, format.Newest, profile(3, 3), 5, 6, 2) // 2+1+1+1+1 shards survive two racks
+		c := inRacks(t, profile(3, 3), 5, 6, 2) // 2+1+1+1+1 shards survive two racks
 		c.setRack(c.addNode(equal(2)...), 1)
 		c.converge()
 		survived := c.survives()
@@ -29,11 +28,10 @@ func TestRebuildsAndDrainsKeepWhatTheTableSurvivesIfTheyCan(t *testing.T) {
 
 func TestARackCanBeDrainedIfTheOthersSurviveAsMuch(t *testing.T) {
 	for _, tc := range []struct {
-		level   uint32
 		racks   int
 		blocked bool
-	}{{format.SafeGrowth, 4, false}, {format.SafeGrowth, 3, true}, {format.SafeGrowth - 1, 4, true}} {
-		c := inRacks(t, tc.level, profile(8, 4), tc.racks, 6*tc.racks, 1)
+	}{{4, false}, {3, true}} {
+		c := inRacks(t, profile(8, 4), tc.racks, 6*tc.racks, 1)
 		survived := c.survives()
 		for id := range c.view().Drives {
 			if rackOf(c.view(), id) == "r0" {
@@ -47,7 +45,7 @@ func TestARackCanBeDrainedIfTheOthersSurviveAsMuch(t *testing.T) {
 }
 
 func TestASmallThirdRackIsNotFilledByProfilesThatFitOnlyOneAtATime(t *testing.T) {
-	c := inRacks(t, format.Newest, profile(2, 1), 2, 6, 1)
+	c := inRacks(t, profile(2, 1), 2, 6, 1)
 	c.bytes[0] = terabyte / 6 / uint64(len(c.view().PGs))
 	second := c.addPGs(profile(4, 2))
 	c.bytes[second[0].Set] = terabyte / 12 / uint64(len(second))

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/test/testcluster"
 )
@@ -63,7 +62,7 @@ func (c *testCluster) rebuild() Result {
 
 // crowdedByARebuild returns 24 nodes at 8+4 whose first node was rebuilt when its rack lacked room.
 func crowdedByARebuild(t *testing.T, racks, drives int, percent float64) *testCluster {
-	c := inRacks(t, format.Newest, profile(8, 4), racks, 24, drives)
+	c := inRacks(t, profile(8, 4), racks, 24, drives)
 	c.fillTo(percent)
 	c.setOut(true, c.drivesOf(1)...)
 	if res := c.rebuild(); len(res.Blocked) > 0 {
@@ -247,9 +246,8 @@ func (c *testCluster) describe(pg *cluster.PG) (text string) {
 func fullCluster(t *testing.T, r *rand.Rand) (c *testCluster, racks int) {
 	p := randomProfile(r)
 	racks = 3 + r.IntN(5)
-	level := []uint32{format.SafeGrowth - 1, format.Newest, format.Newest}[r.IntN(3)]
 	nodes := slices.Repeat([][]uint64{equal(1 + r.IntN(2))}, max(p.N()+1, racks)+r.IntN(p.N()+1))
-	c = newClusterAt(t, level, p, 128, nodes...)
+	c = newCluster(t, p, 128, nodes...)
 	for i := range nodes {
 		c.setRack(ident.Node(i+1), i%racks)
 	}
@@ -353,7 +351,7 @@ func TestNewGroupsAreAsProtectedAsTheOldOnes(t *testing.T) {
 
 func TestAProfileThatIsSetWhileARackIsDownSpreadsOverTheOthers(t *testing.T) {
 	for _, nodes := range []int{12, 24} {
-		c := inRacks(t, format.Newest, profile(8, 4), 3, nodes, 2)
+		c := inRacks(t, profile(8, 4), 3, nodes, 2)
 		c.fillTo(50)
 		for node := 1; node <= nodes; node += 3 {
 			for _, id := range c.drivesOf(ident.Node(node)) {

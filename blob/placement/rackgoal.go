@@ -7,7 +7,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 )
 
 // A rack goal is the number of rack losses that a profile has survived, if that is more than one.
@@ -30,9 +29,6 @@ func rackGoal(v *cluster.View, p erasure.Profile) int {
 
 // RackGoals returns the cluster settings that must change to record the rack goals.
 func RackGoals(v *cluster.View) map[string]string {
-	if v.Format < format.SafeGrowth {
-		return nil
-	}
 	racks := map[string]bool{}
 	for _, d := range v.Drives {
 		if n := v.Nodes[d.Node]; d.State != cluster.DriveRemoved && !n.Removed && n.Rack != "" {

@@ -4,12 +4,11 @@ import (
 	"testing"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 )
 
 // lopsided survives two racks at 4+2, which costs it far more than a fifth of its space.
 func lopsided(t *testing.T) *testCluster {
-	c := inRacks(t, format.Newest, profile(4, 2), 6, 6, 1)
+	c := inRacks(t, profile(4, 2), 6, 6, 1)
 	for rack := range 5 {
 		c.setRack(c.addNode(equal(2)...), rack)
 	}
@@ -49,10 +48,4 @@ func TestARackGoalEndsWhenTooFewRacksAreLeft(t *testing.T) {
 	c.expectRackLosses("with five racks", 1)
 	c.setRack(c.addNode(terabyte/10), 5)
 	c.expectRackLosses("with a tiny sixth rack", 1)
-}
-
-func TestNoRackGoalIsRecordedBeforeAnUpgradeIsFinalized(t *testing.T) {
-	if v := inRacks(t, format.SafeGrowth-1, profile(4, 2), 6, 6, 1).view(); len(v.Setting) > 0 {
-		t.Fatal(v.Setting)
-	}
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	"objstore/internal/format"
 	"objstore/internal/test/testdoc"
 )
 
@@ -29,7 +28,7 @@ func TestThePlanningPageSaysWhatRacksSurviveAndHowFullTheyMayBe(t *testing.T) {
 	table := "| Racks | Nodes | Racks that may be down for reads | For writes | Fill limit |\n|---|---|---|---|---|\n"
 	for _, size := range [][2]int{{3, 12}, {3, 15}, {3, 24}, {3, 48}, {4, 24}, {6, 12}, {6, 24}, {6, 48}} {
 		racks, nodes := size[0], size[1]
-		c := inRacks(t, format.Newest, profile(8, 4), racks, nodes, 12)
+		c := inRacks(t, profile(8, 4), racks, nodes, 12)
 		survives := c.survives()[levelRack]
 		c.setOut(true, c.drivesOf(1)...)
 		limit := "A dead node must be replaced."

@@ -10,7 +10,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
@@ -35,16 +34,15 @@ func randomDrives(r *rand.Rand, n int) []uint64 {
 }
 
 func randomCluster(t *testing.T, r *rand.Rand) *testCluster {
-	level := []uint32{format.SafeGrowth - 1, format.Newest, format.Newest}[r.IntN(3)]
 	p := profile(uint8(1+r.IntN(4)), uint8(r.IntN(3)))
 	if r.IntN(5) == 0 {
-		return newClusterAt(t, level, p, 0, randomDrives(r, p.N()+r.IntN(3)))
+		return newCluster(t, p, 0, randomDrives(r, p.N()+r.IntN(3)))
 	}
 	nodes := make([][]uint64, max(2, p.N()+r.IntN(5)))
 	for i := range nodes {
 		nodes[i] = randomDrives(r, 1+r.IntN(3))
 	}
-	return newClusterAt(t, level, p, 128+r.IntN(128), nodes...)
+	return newCluster(t, p, 128+r.IntN(128), nodes...)
 }
 
 func TestANewTableIsLeftAlone(t *testing.T) {
@@ -91,13 +89,10 @@ func (c *testCluster) change(r *rand.Rand, racks int) {
 	}
 }
 
-// rule returns the highest limits that the planner may use. From format.SafeGrowth on, they need only
+// rule returns the highest limits that the planner may use. They need only
 // survive as many nodes as the lowest ones, and one rack if those do.
 func rule(v *cluster.View, p erasure.Profile) (perNode, perRack int) {
 	perNode, perRack = lowestLimits(v, p.N())
-	if v.Format < format.SafeGrowth {
-		return perNode, perRack
-	}
 	m := int(p.M)
 	switch {
 	case perNode > m:

@@ -14,9 +14,6 @@ const slowShare = 3
 
 // markSlowTargets sets drive.slow and drive.bypassed.
 func (p *planner) markSlowTargets() {
-	if !p.safeGrowth() {
-		return
-	}
 	for _, d := range p.drives {
 		d.slow = p.in.Slow[d.ID]
 	}

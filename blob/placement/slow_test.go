@@ -5,13 +5,12 @@ import (
 	"testing"
 
 	"objstore/cluster"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
 // rebuilding has lost drive 1 of twelve nodes at 8+4, so its only targets are drives 2 to 7.
-func rebuilding(t *testing.T, level uint32) *testCluster {
-	c := inRacks(t, level, profile(8, 4), 3, 12, 7)
+func rebuilding(t *testing.T) *testCluster {
+	c := inRacks(t, profile(8, 4), 3, 12, 7)
 	c.setOut(true, 1)
 	c.start(c.plan().Moves)
 	return c
@@ -38,7 +37,7 @@ func (c *testCluster) movesTo(id ident.Drive) (moves []cluster.Move) {
 }
 
 func TestARebuildBypassesSlowTargetsWhichGetTheirShareAfterwards(t *testing.T) {
-	c := rebuilding(t, format.Newest)
+	c := rebuilding(t)
 	survived, share := c.survives(), c.slotsOn(2)
 	c.start(c.planWithSlow(2, 3))
 	c.start(c.plan().Moves) // without work, the drives seem prompt again
@@ -52,7 +51,7 @@ func TestARebuildBypassesSlowTargetsWhichGetTheirShareAfterwards(t *testing.T) {
 }
 
 func TestARebuildBypassesASlowTargetOnlyOnce(t *testing.T) {
-	c := rebuilding(t, format.Newest)
+	c := rebuilding(t)
 	c.start(c.planWithSlow(2))
 	c.start(c.planWithSlow(3))
 	if len(c.movesTo(2)) > 0 || len(c.movesTo(3)) == 0 {
@@ -65,16 +64,14 @@ func TestARebuildBypassesASlowTargetOnlyOnce(t *testing.T) {
 	}
 }
 
-func TestSlowTargetsStayIfTheyAreManyOrTheUpgradeIsNotFinalized(t *testing.T) {
-	for level, slow := range map[uint32][]ident.Drive{format.Newest: {2, 3, 4}, format.SafeGrowth - 1: {2}} {
-		if moves := rebuilding(t, level).planWithSlow(slow...); len(moves) > 0 {
-			t.Errorf("level %d, slow drives %v: %d moves", level, slow, len(moves))
-		}
+func TestSlowTargetsStayIfTheyAreMany(t *testing.T) {
+	if moves := rebuilding(t).planWithSlow(2, 3, 4); len(moves) > 0 {
+		t.Errorf("%d moves", len(moves))
 	}
 }
 
 func TestASlowNodeIsBypassedAlsoWhenItIsTheLastTarget(t *testing.T) {
-	c := inRacks(t, format.Newest, profile(8, 4), 3, 24, 2)
+	c := inRacks(t, profile(8, 4), 3, 24, 2)
 	survived, slow := c.survives(), c.drivesOf(4)
 	c.setOut(true, c.drivesOf(1)...)
 	moves := c.plan().Moves
@@ -103,7 +100,7 @@ func TestADrainBypassesASlowTargetOnceItsSourceIsDead(t *testing.T) {
 }
 
 func TestASlowTargetStaysIfEveryOtherProtectsLess(t *testing.T) {
-	c := inRacks(t, format.Newest, profile(3, 3), 5, 6, 2) // 2+1+1+1+1 shards survive two racks
+	c := inRacks(t, profile(3, 3), 5, 6, 2) // 2+1+1+1+1 shards survive two racks
 	c.setRack(c.addNode(equal(2)...), 1)
 	c.converge()
 	survived, drives := c.survives(), c.drivesOf(3)

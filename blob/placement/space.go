@@ -20,12 +20,9 @@ const (
 	fitRounds = 100
 )
 
-// SpaceOf converts what a node reports about a drive: the bytes of its shards, and the free, reserved
-// and total bytes of its file system. Releases up to 0.2 report no reserve, and get the default.
-func SpaceOf(used, free, reserve, capacity uint64) Space {
-	if reserve == 0 {
-		reserve = min(max(capacity/20, 4<<30), capacity/10)
-	}
+// SpaceOf converts what a node reports about a drive: the bytes of its shards, and the free and
+// reserved bytes of its file system.
+func SpaceOf(used, free, reserve uint64) Space {
 	return Space{Used: used, Free: free - min(free, reserve+segmentBytes)}
 }
 

@@ -11,13 +11,12 @@ import (
 
 func TestSpaceOfLeavesOutWhatTheStoreRefuses(t *testing.T) {
 	const mib = 1 << 20
-	for _, c := range []struct{ free, reserve, capacity, want uint64 }{
-		{100 * mib, 20 * mib, 300 * mib, 76 * mib},
-		{100 * mib, 0, 300 * mib, 66 * mib}, // an older node
-		{33 * mib, 30 * mib, 300 * mib, 0},  // no segment fits
-		{1 * mib, 30 * mib, 300 * mib, 0},
+	for _, c := range []struct{ free, reserve, want uint64 }{
+		{100 * mib, 20 * mib, 76 * mib},
+		{33 * mib, 30 * mib, 0}, // no segment fits
+		{1 * mib, 30 * mib, 0},
 	} {
-		if got := SpaceOf(7, c.free, c.reserve, c.capacity); got != (Space{Used: 7, Free: c.want}) {
+		if got := SpaceOf(7, c.free, c.reserve); got != (Space{Used: 7, Free: c.want}) {
 			t.Errorf("%+v: got %+v", c, got)
 		}
 	}

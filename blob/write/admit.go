@@ -11,7 +11,6 @@ import (
 	"objstore/blob"
 	"objstore/erasure"
 	"objstore/internal/base/fair"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/shard"
 )
@@ -119,7 +118,6 @@ func (u *upload) admit(ctx context.Context) (err error) {
 	}
 	u.stripes = u.width() * blob.SlabStripes(u.g)
 	narrow := u.narrowed()
-	canPause := v.Format >= format.PausedWrites
 	quick := true
 	inbox := true
 	if u.req.Origin == FromClient {
@@ -137,11 +135,6 @@ func (u *upload) admit(ctx context.Context) (err error) {
 	switch {
 	case u.in.left == 0 || (!waitsForClient && u.weight() <= blob.SmallBuffer):
 		lease, err = u.Slabs.AdmitSmall(ctx, u.weight(), u.timeout())
-	case !canPause && u.slabMemory() > u.Slabs.Bulk.Capacity():
-		return oerr.Errorf("blob.admit", oerr.Unavailable, "profile %s needs %d bytes of buffers for a put, this node has %d",
-			u.g.Profile, u.slabMemory(), u.Slabs.Bulk.Capacity())
-	case !canPause:
-		lease, err = blob.Await(ctx, u.Slabs.Bulk, u.weight(), u.timeout())
 	case !inbox: // the limit of slow uploads is reached, so this one must not stall
 		u.layout = narrow
 		lease, err = u.awaitSlab(ctx, 2*u.SlabTime, u.timeout())

@@ -31,8 +31,8 @@ func TestOneUsersStalledUploadsDelayNoOtherUser(t *testing.T) {
 		"after the first slab": {blobtest.Large, 2<<20 + 100<<10},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bothLevels(t, func(t *testing.T, level uint32) {
-				h := blobtest.NewWithPool(t, 96<<20, blobtest.TwoPlusTwo, 0).AtLevel(level)
+			synctest.Test(t, func(t *testing.T) {
+				h := blobtest.NewWithPool(t, 96<<20, blobtest.TwoPlusTwo, 0)
 				discard(h, "stalled")
 				defer crowd(t, stalledPut(h, int64(c.length), c.sent))()
 				if h.Writer.Slabs.Bulk.Waiting() == 0 && c.length == blobtest.Large {
@@ -73,8 +73,8 @@ func TestOnlyAStalledHolderOfMemoryThatOthersWantIsEvicted(t *testing.T) {
 		"held up by its drives":            {waiter: "modest", drives: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bothLevels(t, func(t *testing.T, level uint32) {
-				h := blobtest.New(t, blobtest.TwoPlusTwo, 0).AtLevel(level)
+			synctest.Test(t, func(t *testing.T) {
+				h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
 				bulk, pause := h.Writer.Slabs.Bulk, 8*time.Second
 				greedy, _ := bulk.TryAcquire("greedy", bulk.Capacity()/2)
 				defer greedy.Release()

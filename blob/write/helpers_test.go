@@ -3,14 +3,12 @@ package write_test
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"objstore/blob/blobtest"
-	"objstore/internal/format"
 	"objstore/object"
 )
 
@@ -41,13 +39,6 @@ func roundTrip(h *blobtest.Harness, user string, body []byte, limit time.Duratio
 	}
 	if took := time.Since(began); err != nil || took > limit || !bytes.Equal(got.Bytes(), body) {
 		h.T.Errorf("%s read %d of %d bytes after %v: %v", user, got.Len(), len(body), took, err)
-	}
-}
-
-// bothLevels runs f in fake time, at the last format level without paused writers and at the newest.
-func bothLevels(t *testing.T, f func(t *testing.T, level uint32)) {
-	for _, level := range []uint32{format.PausedWrites - 1, format.Newest} {
-		blobtest.InBubble(t, fmt.Sprint("level ", level), func(t *testing.T) { f(t, level) })
 	}
 }
 

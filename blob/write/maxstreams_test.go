@@ -22,9 +22,9 @@ func (p pausedBody) Read([]byte) (int, error) {
 }
 
 func TestUploadsBeyondMaxStreamsHoldNoConnection(t *testing.T) {
-	bothLevels(t, func(t *testing.T, level uint32) {
+	synctest.Test(t, func(t *testing.T) {
 		const maxStreams, usersShare, shards, sentBytes = 8, 7, 4, 2<<20 + 1
-		h := blobtest.New(t, blobtest.TwoPlusTwo, 0, func(c *object.Config) { c.MaxStreams = maxStreams }).AtLevel(level)
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0, func(c *object.Config) { c.MaxStreams = maxStreams })
 		body, resume := blobtest.RandomBody(1, 3<<20), make(pausedBody)
 		var puts errgroup.Group
 		for range 2 * maxStreams {

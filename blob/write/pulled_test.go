@@ -3,6 +3,7 @@ package write_test
 import (
 	"bytes"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"objstore/blob/blobtest"
@@ -11,8 +12,8 @@ import (
 )
 
 func TestAPulledBodyQueuesUnreadForItsOwnTimeout(t *testing.T) {
-	bothLevels(t, func(t *testing.T, level uint32) {
-		h := blobtest.New(t, blobtest.TwoPlusTwo, 0, func(c *object.Config) { c.AdmitTimeout = time.Second }).AtLevel(level)
+	synctest.Test(t, func(t *testing.T) {
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0, func(c *object.Config) { c.AdmitTimeout = time.Second })
 		release, body := occupySlabs(h), blobtest.RandomBody(1, 5<<20)
 		req := h.Request("key", body)
 		reader := bytes.NewReader(body)

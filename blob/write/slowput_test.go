@@ -19,7 +19,6 @@ import (
 
 	"objstore/blob/blobtest"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
@@ -205,20 +204,15 @@ func TestBodiesReadBackWhateverTheirPaceAndTheMemory(t *testing.T) {
 		blobtest.InBubble(t, fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 52))
 			p := blobtest.Pick(r, append([]erasure.Profile{{K: 2, M: 1}, {K: 5, M: 3}, {K: 16, M: 4}}, profiles...)...)
-			level, pool := uint32(format.Newest), blobtest.Pick[int64](r, blobtest.MinPool, 64<<20, 320<<20)
-			if r.IntN(5) == 0 {
-				level, pool = format.PausedWrites-1, 320<<20
-			}
+			pool := blobtest.Pick[int64](r, blobtest.MinPool, 64<<20, 320<<20)
 			h := blobtest.NewWithPool(t, pool, p, 0, func(c *object.Config) {
 				c.MaxStreams = blobtest.Pick(r, 0, 192)
 				c.SlabTime = time.Hour
 				c.AdmitTimeout = time.Hour
-			}).AtLevel(level)
+			})
 			w := h.Writer
-			if level == format.Newest { // one kind of memory may be exhausted
-				share := blobtest.Pick(r, w.Slabs.Bulk, w.Inboxes)
-				defer blobtest.Occupy(share, share.Capacity()*r.Int64N(2))()
-			}
+			share := blobtest.Pick(r, w.Slabs.Bulk, w.Inboxes) // one kind of memory may be exhausted
+			defer blobtest.Occupy(share, share.Capacity()*r.Int64N(2))()
 			var puts errgroup.Group
 			for n := range 4 {
 				k := int(p.K)
@@ -386,14 +380,14 @@ func TestASlowUploadFollowsItsSlotsAndWritesHeadersThatMatchItsRow(t *testing.T)
 	}
 }
 
-func TestNothingPausesBeforeItsFormatLevel(t *testing.T) {
-	bothLevels(t, func(t *testing.T, level uint32) {
-		h := blobtest.New(t, blobtest.TwoPlusTwo, 0).AtLevel(level)
+func TestASlowUploadPausesAndHasSmallCells(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
 		body := blobtest.RandomBody(1, blobtest.ManySlabs)
 		for _, burst := range []int{0, 1 << 20} {
 			h.Must(<-upload(h, "key", body, steady(burst)))
 			paused, narrow := h.Nodes.Node(1).Calls(shardtest.OpPause) > 0, h.Blob("key").CellSize < 1<<20
-			if want := level >= format.PausedWrites; paused != want || narrow != want {
+			if !paused || !narrow {
 				t.Errorf("paused: %t, small cells: %t", paused, narrow)
 			}
 		}
@@ -444,8 +438,8 @@ func TestAProfileWhoseOrdinarySlabFitsNoBufferGetsNarrowOnes(t *testing.T) {
 }
 
 func TestSmallUploadsPassLargeOnesThatWaitForSlabs(t *testing.T) {
-	bothLevels(t, func(t *testing.T, level uint32) {
-		h := blobtest.New(t, blobtest.TwoPlusTwo, 0, blobtest.DefaultTimeouts).AtLevel(level)
+	synctest.Test(t, func(t *testing.T) {
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0, blobtest.DefaultTimeouts)
 		defer blobtest.Occupy(h.Writer.Slabs.Bulk, h.Writer.Slabs.Bulk.Capacity())()
 		for _, size := range []int{100 << 10, 256<<10 + 1, 512 << 10} {
 			body, began := blobtest.RandomBody(1, size), time.Now()

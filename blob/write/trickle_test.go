@@ -130,8 +130,8 @@ func TestUploadsThatTrickleEndUpWithoutBuffers(t *testing.T) {
 }
 
 func TestSmallBodiesDoNotQueueBehindLargeOnes(t *testing.T) {
-	bothLevels(t, func(t *testing.T, level uint32) {
-		h := blobtest.New(t, blobtest.TwoPlusTwo, 0).AtLevel(level)
+	synctest.Test(t, func(t *testing.T) {
+		h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
 		bulk := h.Writer.Slabs.Bulk
 		_, end := tricklers(h, int(bulk.Capacity()/slab22)+4, func(ctx context.Context) *trickle {
 			return &trickle{ctx: ctx, burst: 1 << 20, tick: 10 * time.Millisecond}

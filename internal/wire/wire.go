@@ -76,9 +76,9 @@ const (
 
 	MethodRepairStatus Method = 45 // whether the called node is short of space, and whether it is scrubbing (repair)
 
+	// Method 48 is retired.
 	MethodMoveShards   Method = 46 // copy or rebuild shards onto the called node's drives (repair)
 	MethodMoveProgress Method = 47 // the progress of moves in the groups that the called node leads (repair)
-	MethodMoveYield    Method = 48 // the called node's client load; only releases up to 0.4 ask (repair)
 	MethodReencode     Method = 49 // replace blobs by blobs of the default profile; needs format.Reencoding (repair)
 	MethodRepairShards Method = 51 // rebuild the shards of repair rows onto the called node's drives (repair)
 

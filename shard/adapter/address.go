@@ -1,7 +1,6 @@
 package adapter
 
 import (
-	"errors"
 	"fmt"
 	"net/netip"
 
@@ -12,9 +11,6 @@ import (
 
 // Inactive is why a port carries nothing now. It is no reason not to open it: a switch may be up later than its hosts.
 func Inactive(name string, s verbs.PortState) error { return &inactive{name, s} }
-
-// IsInactive reports an error that says no more than that.
-func IsInactive(err error) bool { return errors.As(err, new(*inactive)) }
 
 type inactive struct {
 	name  string

@@ -2,13 +2,11 @@ package dc
 
 import (
 	"context"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 
 	"objstore/internal/base/fair"
 	"objstore/internal/verbs"
-	"objstore/shard/adapter"
 	"objstore/shard/internal/staged"
 )
 
@@ -74,7 +72,3 @@ func (s *Staging) Bytes() (all, free int64) {
 
 // Close unmaps memory that NewStaging made.
 func (s *Staging) Close() error { return s.s.mem.Close() }
-
-// SourceFor asks the kernel's routes for the address that a packet to a peer's adapter would come from; the zero Addr when
-// there is no way. Nothing is sent.
-func SourceFor(peer netip.Addr) netip.Addr { return adapter.RouteTo(verbs.GIDFromAddr(peer)).From }

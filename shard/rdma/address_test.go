@@ -59,28 +59,20 @@ func TestAPathThatCannotWorkSaysWhy(t *testing.T) {
 	for _, c := range []struct {
 		name, says string
 		a, b       uint16
-		config     func(ident.Node, *Config)
 	}{
-		{"different partitions", "0x8012 and node 2 has 0x8013: set OBJ_RDMA_PKEY", 0x8012, 0x8013, nil},
-		{"two limited members", "full members", 0x7fff, 0x7fff, nil},
-		{"GRH and an older peer", "upgrade node 2", 0xffff, 0xffff, olderPeers},
+		{"different partitions", "0x8012 and node 2 has 0x8013: set OBJ_RDMA_PKEY", 0x8012, 0x8013},
+		{"two limited members", "full members", 0x7fff, 0x7fff},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h := infiniBandHosts([]uint16{c.a}, []uint16{c.b})
 			h.devices["n1d0"].grh = true
-			a, _ := h.start(t, testOptions{config: c.config})
+			a, _ := h.start(t, testOptions{})
 			testwait.Until(t, "the path says "+c.says, func() bool {
 				p := a.fabric.Paths()[0]
 				return p.State == "peer" && strings.Contains(p.Why, c.says)
 			})
 		})
 	}
-}
-
-func TestOlderPeersAreReachedInTheFirstPartition(t *testing.T) {
-	a, b := infiniBandHosts([]uint16{0x7fff, 0x8012}, []uint16{0xffff}).start(t, testOptions{require: true, config: olderPeers})
-	agreed(t, a, b)
-	check(t, roundTrip(t, a, 1<<20))
 }
 
 func TestChangesByTheSubnetManagerAreFollowed(t *testing.T) {

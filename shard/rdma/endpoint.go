@@ -99,16 +99,8 @@ func newEndpoint(p *path, gen uint64, remote remoteRail) (*endpoint, error) {
 func (e *endpoint) make(port verbs.Port, remote remoteRail) error {
 	f, r := e.r.f, e.r
 	grh := port.GRHRequired && port.LinkLayer == verbs.LinkInfiniBand
-	if grh && !remote.extended {
-		return oerr.Errorf("rdma.connect", oerr.NotImplemented, "%s of node %d requires a global route header: upgrade node %d and enable RDMA on it",
-			r.cfg, f.self.Load(), e.p.node)
-	}
 	e.addr = r.address()
 	e.source = e.addr.sourceFor(&f.cfg, remote.gids)
-	pkey, pkeyIndex := e.addr.pkey, e.addr.pkeyIndex
-	if !remote.extended && f.cfg.PKey == 0 { // such a peer always uses index 0
-		pkey, pkeyIndex = 0, 0
-	}
 	var err error
 	// As many entries as there are credits, and as many credits as all send queues have room: nothing can overrun.
 	if e.cq, err = e.o.Dev.CreateQueue(f.cfg.work()); err != nil {
@@ -117,8 +109,8 @@ func (e *endpoint) make(port verbs.Port, remote remoteRail) error {
 	limits := e.o.Dev.Limits()
 	var psn [4 * queuePairs]byte
 	rand.Read(psn[:])
-	e.mine = hello{rail: remote.number, extended: remote.extended, grh: grh, link: port.LinkLayer, mtu: port.ActiveMTU,
-		class: e.source.class.Traffic, sl: e.source.class.Service, pkey: pkey,
+	e.mine = hello{rail: remote.number, grh: grh, link: port.LinkLayer, mtu: port.ActiveMTU,
+		class: e.source.class.Traffic, sl: e.source.class.Service, pkey: e.addr.pkey,
 		initiator: uint8(max(1, min(limits.MaxQPInitRdAtom, maxRdAtomic))), responder: uint8(max(1, min(limits.MaxQPRdAtom, maxRdAtomic))),
 		lid: e.addr.lid, start: f.cfg.Start, gen: e.gen, gid: e.source.gid, chunk: uint32(min(chunkSize, int(port.MaxMsg))),
 		probeKey: e.o.slabs[0].RKey(), probeAddr: e.o.slabs[0].Addr(0)}
@@ -129,7 +121,7 @@ func (e *endpoint) make(port verbs.Port, remote remoteRail) error {
 		}
 		e.qps = append(e.qps, qp)
 		r.n.qps.Add(1)
-		if err := qp.Init(verbs.InitAttr{Port: r.cfg.Port, PKeyIndex: pkeyIndex, Access: verbs.AccessRemoteRead}); err != nil {
+		if err := qp.Init(verbs.InitAttr{Port: r.cfg.Port, PKeyIndex: e.addr.pkeyIndex, Access: verbs.AccessRemoteRead}); err != nil {
 			return err
 		}
 		e.mine.qps[i] = qpHello{qp.Num(), binary.LittleEndian.Uint32(psn[4*i:]) & psnMask}

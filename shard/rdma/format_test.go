@@ -40,6 +40,17 @@ func TestHelloAndDescriptorBytesAreAsDocumented(t *testing.T) {
 	}
 }
 
+func TestAHelloWithoutTheRequiredFlagIsRefused(t *testing.T) {
+	h := someHello()
+	b := h.append(nil)
+	_, err := parseHello(b)
+	check(t, err)
+	b[68] &^= flagExtended
+	if _, err := parseHello(b); err == nil {
+		t.Error("the hello was accepted")
+	}
+}
+
 func FuzzHello(f *testing.F) {
 	h := someHello()
 	f.Add(h.append(nil))

@@ -104,9 +104,6 @@ func (p *path) sayHello(ctx context.Context, gen uint64) (*endpoint, error) {
 	hctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	raw, err := p.f.cfg.Caller.Call(hctx, p.node, wire.MethodRDMAHello, e.mine.append(nil))
-	if wire.UnknownMethod(err) {
-		return e, oerr.Errorf("rdma.hello", oerr.NotImplemented, "node %d runs without OBJ_RDMA_INTERNODE=on", p.node)
-	}
 	if err != nil {
 		return e, err
 	}
@@ -231,7 +228,7 @@ func (p *path) hello(h hello) ([]byte, error) {
 			e.retire(shard.ReasonGeneration)
 		}
 	}
-	e, err := newEndpoint(p, h.gen, remoteRail{number: h.rail, gids: []verbs.GID{h.gid}, extended: h.extended})
+	e, err := newEndpoint(p, h.gen, remoteRail{number: h.rail, gids: []verbs.GID{h.gid}})
 	if err != nil {
 		return nil, err
 	}

@@ -16,16 +16,15 @@ const (
 	psnMask      = 1<<24 - 1
 )
 
-// Flags of a hello. Nodes without RDMARails refuse any flag, so they are sent none.
+// Flags of a hello.
 const (
-	flagExtended = 1 << iota
+	flagExtended = 1 << iota // required: the sender understands backup descriptors and RDMAClosed
 	flagGRH
 )
 
 // hello is what one side says of itself; the reply is one, too.
 type hello struct {
 	rail      uint8 // number of the called node's rail
-	extended  bool  // the sender understands backup descriptors and RDMAClosed
 	grh       bool  // the sender's InfiniBand port requires a global route header
 	link      verbs.LinkLayer
 	mtu       verbs.MTU
@@ -57,10 +56,7 @@ func (h *hello) append(b []byte) []byte {
 	b = le.AppendUint32(b, h.chunk)
 	b = le.AppendUint32(b, uint32(h.probeKey))
 	b = le.AppendUint64(b, h.probeAddr)
-	var flags uint64
-	if h.extended {
-		flags |= flagExtended
-	}
+	flags := uint64(flagExtended)
 	if h.grh {
 		flags |= flagGRH
 	}
@@ -88,7 +84,7 @@ func parseHello(b []byte) (h hello, err error) {
 	h = hello{rail: b[1], link: verbs.LinkLayer(b[2]), mtu: verbs.MTU(b[3]), sl: b[4], class: b[5], initiator: b[6], responder: b[7],
 		lid: le.Uint16(b[8:]), pkey: le.Uint16(b[10:]), start: ident.ID(b[12:28]), gen: le.Uint64(b[28:]), gid: verbs.GID(b[36:52]),
 		chunk: le.Uint32(b[52:]), probeKey: verbs.RKey(le.Uint32(b[56:])), probeAddr: le.Uint64(b[60:]),
-		extended: b[68]&flagExtended != 0, grh: b[68]&flagGRH != 0}
+		grh: b[68]&flagGRH != 0}
 	switch {
 	case h.mtu < 1 || h.mtu > 5:
 		return bad("read MTU code %d, expected 1 to 5", h.mtu)
@@ -106,6 +102,8 @@ func parseHello(b []byte) (h hello, err error) {
 		return bad("read probe address %x", h.probeAddr)
 	case le.Uint64(b[68:])&^(flagExtended|flagGRH) != 0:
 		return bad("reserved bytes are not zero")
+	case b[68]&flagExtended == 0:
+		return bad("the sender does not state that it understands backup descriptors")
 	case le.Uint32(b[76:]) != queuePairs:
 		return bad("read %d queue pairs, expected %d", le.Uint32(b[76:]), queuePairs)
 	}

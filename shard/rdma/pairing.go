@@ -25,9 +25,8 @@ type railEntry struct {
 
 // remoteRail is what a node knows of the other end before it creates an endpoint.
 type remoteRail struct {
-	number   uint8 // the rail number in the handshake, which is always the called node's
-	gids     []verbs.GID
-	extended bool // the peer understands hello flags, backup descriptors and RDMAClosed
+	number uint8 // the rail number in the handshake, which is always the called node's
+	gids   []verbs.GID
 }
 
 // railEntries lists all rails, including those that are down: a link failure must not change how the others are paired.
@@ -71,14 +70,13 @@ func parseRailEntries(b []byte) ([]railEntry, error) {
 	return entries, nil
 }
 
-// findRemote asks the peer for its rails and returns the one that is paired with this path's. A peer that does not know the
-// call pairs rails by number.
+// findRemote asks the peer for its rails and returns the one that is paired with this path's.
 func (p *path) findRemote(ctx context.Context) (remoteRail, error) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	reply, err := p.f.cfg.Caller.Call(ctx, p.node, wire.MethodRDMARails, nil)
-	if oerr.Is(err, oerr.NotImplemented) {
-		return remoteRail{number: p.r.number}, nil
+	if wire.UnknownMethod(err) {
+		return remoteRail{}, oerr.Errorf("rdma.rails", oerr.NotImplemented, "node %d runs without OBJ_RDMA_INTERNODE=on", p.node)
 	}
 	if err != nil {
 		return remoteRail{}, fmt.Errorf("%w: %w", errPeerNotReady, err)
@@ -91,7 +89,7 @@ func (p *path) findRemote(ctx context.Context) (remoteRail, error) {
 	if !ok {
 		return remoteRail{}, oerr.Errorf("rdma.rails", oerr.NotImplemented, "node %d has no %s rail left to pair with %s", p.node, p.r.atStart.LinkLayer, p.r.cfg)
 	}
-	remote := remoteRail{number: partner.Number, extended: true}
+	remote := remoteRail{number: partner.Number}
 	for _, a := range partner.Addresses {
 		remote.gids = append(remote.gids, verbs.GIDFromAddr(a.Addr()))
 	}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"math/rand/v2"
 	"net/netip"
 	"strings"
@@ -63,22 +62,6 @@ func TestBothNodesComputeTheSamePairs(t *testing.T) {
 	}
 }
 
-// withoutRailsCall makes every peer look like a node that does not know RDMARails and refuses hello flags.
-type withoutRailsCall struct{ wire.Caller }
-
-func (c withoutRailsCall) Call(ctx context.Context, node ident.Node, m wire.Method, req []byte) ([]byte, error) {
-	if m == wire.MethodRDMARails {
-		return nil, oerr.Errorf("test", oerr.NotImplemented, "method %d is not known here", m)
-	}
-	reply, err := c.Caller.Call(ctx, node, m, req)
-	if err == nil && m == wire.MethodRDMAHello && req[68]|reply[68] != 0 {
-		return nil, errors.New("reserved bytes are not zero")
-	}
-	return reply, err
-}
-
-func olderPeers(_ ident.Node, cfg *Config) { cfg.Caller = withoutRailsCall{cfg.Caller} }
-
 // toPlainPeer calls methods that no node handles, as if the peer had not registered those of RDMA.
 type toPlainPeer struct{ wire.Caller }
 
@@ -96,21 +79,8 @@ func TestStatusNamesTheSettingOfAPeerWithoutRDMA(t *testing.T) {
 	}
 }
 
-func TestOlderPeersArePairedByNumberAndGetPlainDescriptors(t *testing.T) {
-	a, b := newTestHosts("- 10.0.1.1 10.0.2.1", "10.0.0.2 10.0.1.2 10.0.2.2").start(t, testOptions{config: olderPeers})
-	waitConnections(t, a, b, "n1d1-n2d1 n1d2-n2d2")
-	for from, to := range map[*testNode]ident.Node{a: b.id, b: a.id} {
-		src := testBuffer(t, from)
-		o, err := from.fabric.Offer(within(t, patience), to, src, src.B)
-		check(t, err)
-		_, err = parseDescriptor(o.Descriptor())
-		o.Withdraw()
-		check(t, err)
-	}
-}
-
 func TestOffersOnALostRailDoNotCountAgainstAnother(t *testing.T) {
-	h, a, b := twoRails(t, testOptions{config: olderPeers})
+	h, a, b := twoRails(t, testOptions{})
 	src := testBuffer(t, a)
 	o := a.fabric.paths(b.id)[1].current().offer(src, Reserved, shard.BlockSize)
 	defer o.Withdraw()
@@ -190,7 +160,7 @@ func TestRailListAndHelloFlagsAreAsDocumented(t *testing.T) {
 	if err != nil || string(list) != `[{"number":1,"link":2,"addresses":["10.2.0.1/24"]}]` {
 		t.Errorf("%s, %v", list, err)
 	}
-	for want, h := range []hello{{}, {extended: true}, {grh: true}} {
+	for want, h := range map[int]hello{1: {}, 3: {grh: true}} {
 		if got := h.append(nil)[68]; int(got) != want {
 			t.Errorf("flags %d, expected %d", got, want)
 		}

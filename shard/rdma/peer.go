@@ -79,7 +79,7 @@ func (f *Fabric) pick(ctx context.Context, node ident.Node) (primary, backup *en
 		}
 		turn := int(paths[0].peer.turn.Add(1) % uint64(len(ready)))
 		primary = ready[turn]
-		if next := ready[(turn+1)%len(ready)]; next != primary && primary.peer.extended && next.peer.extended {
+		if next := ready[(turn+1)%len(ready)]; next != primary {
 			backup = next
 		}
 		return true, nil

@@ -377,17 +377,6 @@ func (s *Store) Fence(drive ident.Drive, cause error) error {
 	return nil
 }
 
-// FenceIfHung fences a drive on which a write has been under way for Limits.FenceAfter.
-//
-// Deprecated: such a drive refuses writes by itself until the late one ends, and Status reports it as stalled.
-func (s *Store) FenceIfHung(drive ident.Drive) {
-	if d := s.byID(drive); d != nil && d.failed.Load() == nil {
-		if cause := d.stall(); cause != nil {
-			d.fence(cause)
-		}
-	}
-}
-
 // Vanished returns an error that wraps ErrVanished if the drive's folder is gone. A fence keeps only its first cause, so it may not say so.
 func (s *Store) Vanished(drive ident.Drive) error {
 	if d := s.byID(drive); d != nil && d.failed.Load() == nil {

@@ -166,7 +166,6 @@ func (c *Client) Reset(node ident.Node) {
 	p := c.mu.peers[node]
 	c.mu.Unlock()
 	if p != nil {
-		p.smallRefused.Store(nil)
 		p.mu.Lock()
 		p.mu.fails, p.mu.notUntil = 0, time.Time{}
 		p.mu.Unlock()

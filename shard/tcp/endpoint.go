@@ -6,7 +6,6 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/wire"
 	"objstore/shard"
 )
 
@@ -40,11 +39,9 @@ func (p *peer) Read(ctx context.Context, req shard.ReadRequest, dst []byte) (crc
 	if err := checkRead(&req, dst); err != nil {
 		return nil, err
 	}
-	small := p.takesSmall(req.Length)
-	if small {
+	if p.takesSmall(req.Length) {
 		crcs, err = p.readSmall(ctx, &req, dst)
-	}
-	if !small || err != nil && wire.UnknownMethod(err) {
+	} else {
 		crcs, err = p.readFrames(ctx, req, dst)
 	}
 	if err != nil {

@@ -83,13 +83,12 @@ func TestAPausedWriterLivesAsLongAsItsNodeRenewsIt(t *testing.T) {
 	})
 }
 
-// An older server closes the connection at a pause frame, whose kind it does not know.
 func TestOnlyItsOwnAnswerCompletesAPauseOrACommit(t *testing.T) {
 	for name, c := range map[string]struct {
 		last   byte
 		answer []byte
 	}{
-		"an older server":    {kindPause, nil},
+		"no answer":          {kindPause, nil},
 		"an ack for a pause": {kindPause, EncodeAck(shard.Ack{})},
 		"an ok for a commit": {kindCommit, sealed(kindOK, 0, nil)},
 	} {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"objstore/internal/ident"
@@ -28,7 +27,6 @@ type peer struct {
 	smallSlots   chan struct{} // one element per open small read
 	smallReserve chan struct{} // the same, for those that found smallSlots full
 	smallDrives  driveSlots
-	smallRefused atomic.Pointer[time.Time] // when the peer last said that it has no small reads
 
 	mu struct {
 		sync.Mutex

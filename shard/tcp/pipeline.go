@@ -14,8 +14,8 @@ import (
 // ordinary read frames in one write. A server that finds several in its buffer reads them
 // concurrently, and answers in one write.
 //
-// Invariant: the frames and their order are those of single reads. A server of any release can
-// therefore answer them, and nothing is negotiated.
+// Invariant: the frames and their order are those of single reads. A server may therefore
+// answer them one by one.
 const (
 	readFrameSize = headerSize + 57
 	// maxPipelined requests fit the server's read buffer, so sending them never waits for an answer.

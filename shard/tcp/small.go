@@ -2,7 +2,6 @@ package tcp
 
 import (
 	"context"
-	"time"
 
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -20,8 +19,6 @@ const (
 	smallReserve = wire.DefaultMaxConcurrent / 4
 	// servedPerDrive bounds the reply buffers that wait for one drive, over all connections.
 	servedPerDrive = 64
-	// askAgainAfter is how long a peer without small reads is not asked for them. It may be upgraded.
-	askAgainAfter = time.Minute
 )
 
 // smallRead is a read that travels as a wire.Fetch.
@@ -48,14 +45,10 @@ type smallRead struct {
 
 // takesSmall reports whether a read of this length should use the shared connection.
 func (p *peer) takesSmall(length uint64) bool {
-	if p.c.cfg.SmallReads == nil || length > maxSmallRead {
-		return false
-	}
-	refused := p.smallRefused.Load()
-	return refused == nil || time.Since(*refused) > askAgainAfter
+	return p.c.cfg.SmallReads != nil && length <= maxSmallRead
 }
 
-// readSmall fails with wire.UnknownMethod if the peer runs a release without small reads.
+// readSmall reads over the shared connection.
 func (p *peer) readSmall(ctx context.Context, req *shard.ReadRequest, dst []byte) ([]uint32, error) {
 	if p.c.ctx.Err() != nil {
 		return nil, oerr.Errorf("shard.tcp.read", oerr.Closed, "the client was closed")
@@ -75,10 +68,6 @@ func (p *peer) readSmall(ctx context.Context, req *shard.ReadRequest, dst []byte
 		return nil, err
 	}
 	err = p.c.cfg.SmallReads.Fetch(ctx, p.node, wire.MethodShardRead, appendRead(r.req[:0], req), r)
-	if err != nil && wire.UnknownMethod(err) {
-		now := time.Now()
-		p.smallRefused.Store(&now)
-	}
 	return r.crcs, err
 }
 

@@ -15,7 +15,6 @@ import (
 	"objstore/internal/test/testwait"
 	"objstore/internal/wire"
 	"objstore/shard"
-	"objstore/shard/shardtest"
 	"objstore/shard/tcp"
 )
 
@@ -154,27 +153,6 @@ func TestAServerBoundsTheSmallReadsOfOneDriveOverAllPeers(t *testing.T) {
 	close(drives.open)
 	if err := reads.Wait(); err != nil {
 		t.Error(err)
-	}
-}
-
-func TestAReleasedPeerIsAskedForSmallReadsOnceUntilItReturns(t *testing.T) {
-	n := start(t, shardtest.NewMem(3), options{small: true, released: true})
-	s := spec(1, 16<<10)
-	if _, err := write(t.Context(), n.ep, s, 64<<10); err != nil {
-		t.Fatal(err)
-	}
-	for range 3 {
-		if _, err := read(t.Context(), n.ep, s); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if calls, m := n.rpc.Metrics().Calls, n.client.Metrics(); calls != 1 || len(m.Errors) > 0 || m.BytesRead != 3*s.Length {
-		t.Errorf("%d calls, want 1; %+v", calls, m)
-	}
-	n.wire.Handle(wire.MethodShardRead, wire.RoleNode, n.server.ServeSmallRead)
-	n.client.Reset(2)
-	if _, err := read(t.Context(), n.ep, s); err != nil || n.wire.Metrics().Methods[wire.MethodShardRead].Calls != 1 {
-		t.Errorf("the upgraded peer served no small read: %v", err)
 	}
 }
 

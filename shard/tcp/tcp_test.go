@@ -40,13 +40,12 @@ type node struct {
 }
 
 type options struct {
-	plain    bool
-	small    bool // the client tries small reads
-	released bool // the server has none
-	pool     int64
-	client   tcp.Config
-	mover    *shardtest.Memory
-	server   tcp.ServerConfig
+	plain  bool
+	small  bool // the client tries small reads
+	pool   int64
+	client tcp.Config
+	mover  *shardtest.Memory
+	server tcp.ServerConfig
 }
 
 func start(t testing.TB, ep shard.Endpoint, o options) *node {
@@ -74,9 +73,7 @@ func start(t testing.TB, ep shard.Endpoint, o options) *node {
 	n.server, err = tcp.NewServer(ep, n.pool, o.server)
 	check(err)
 	n.wire.Handle(wire.MethodShardTicket, wire.RoleNode, n.tickets.Handler())
-	if !o.released {
-		n.wire.Handle(wire.MethodShardRead, wire.RoleNode, n.server.ServeSmallRead)
-	}
+	n.wire.Handle(wire.MethodShardRead, wire.RoleNode, n.server.ServeSmallRead)
 	n.wire.HandleConn(wire.ALPNShard, n.server.ServeConn)
 	n.wire.HandlePlain(tcp.PlainMagic, n.server.ServePlain)
 	l, err := net.Listen("tcp", testport.Reserve(t))

@@ -49,7 +49,7 @@ func (r *rig) get(t *testing.T, s *Server) *directGet {
 }
 
 func directServer(r *rig) *Server {
-	return New(Rule{}, Deps{Fabric: r.fabric, Direct: direct.NewGateway(refusing{}), Node: func(a netip.Addr) bool { return a == netip.MustParseAddr("10.77.0.1") }})
+	return New(Rule{}, Deps{Fabric: r.fabric, Direct: direct.NewGateway(refusing{}, func() int64 { return direct.InFlight }), Node: func(a netip.Addr) bool { return a == netip.MustParseAddr("10.77.0.1") }})
 }
 
 func TestAGetThatNodesMayPlaceTakesNothingOfItsOwnBeforeItWrites(t *testing.T) {

@@ -58,7 +58,7 @@ func (a *avoidance) check(client clientKey) (avoided bool, due *outage) {
 	defer a.mu.Unlock()
 	o := a.mu.silent
 	if o == nil {
-		// Older releases refuse probes, so their failures have to expire.
+		// A failure expires, in case the probes are turned away for another reason, such as overload.
 		if o = a.mu.clients[client]; o == nil || o.lifted || time.Since(o.failed) >= avoidLife {
 			return false, nil
 		}
@@ -149,7 +149,6 @@ func (tr *Transfer) avoids(node ident.Node, r *remote) bool {
 // probe asks a node to test its path to the client. It writes nothing, so it may outlast the GET.
 func (tr *Transfer) probe(node ident.Node, r *remote) {
 	o := tr.newOrder([]shard.Placement{{Read: shard.ReadRequest{Length: 1}, Pieces: []shard.Piece{{Len: 1}}}})
-	needsNewRelease := o.extended()
 	o.probe = true
 	o.transfer = ident.New()
 	o.remaining = Budget
@@ -157,10 +156,9 @@ func (tr *Transfer) probe(node ident.Node, r *remote) {
 	if ReasonOf(res.err) == ReasonClock {
 		res = tr.g.send(node, r, o)
 	}
-	switch reason := ReasonOf(res.err); {
-	case reason == ReasonNone:
+	if reason := ReasonOf(res.err); reason == ReasonNone {
 		r.avoid.lift(tr.client)
-	case reason != ReasonOff || needsNewRelease:
+	} else {
 		r.avoid.record(tr.client, reason)
 	}
 }

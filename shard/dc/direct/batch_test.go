@@ -8,7 +8,6 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"objstore/internal/oerr"
 	"objstore/shard"
@@ -39,35 +38,6 @@ func TestBatchBytesAreAsDocumentedAndMalformedOnesAreRefused(t *testing.T) {
 	}
 }
 
-func TestANodeThatRefusesBatchesGetsSinglePlacementsUntilItIsUpgraded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var sizes []int
-		upgraded := false
-		g := NewGateway(&scripted{reply: func(_ context.Context, o *order) (*answer, error) {
-			sizes = append(sizes, len(o.placements))
-			if len(o.placements) > 1 && !upgraded {
-				return nil, oerr.Errorf("test", oerr.InvalidArgument, "expected version 1")
-			}
-			return done()
-		}})
-		place := func() {
-			tr := g.Begin(t.Context(), target())
-			defer tr.Close()
-			if err := tr.PlaceBatch(t.Context(), 2, sampleBatch(2).placements); err != nil {
-				t.Error(err)
-			}
-		}
-		place()
-		place()
-		upgraded = true
-		<-time.After(batchRetry)
-		place()
-		if want := []int{2, 1, 1, 1, 1, 2}; !slices.Equal(sizes, want) {
-			t.Errorf("orders of %v placements, expected %v", sizes, want)
-		}
-	})
-}
-
 func TestTheLinkBoundsTheBytesOrderedForAClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
@@ -75,7 +45,7 @@ func TestTheLinkBoundsTheBytesOrderedForAClient(t *testing.T) {
 			<-release
 			return done()
 		}}
-		tr := NewGatewayFor(s, func() int64 { return 48 << 20 }).Begin(t.Context(), target())
+		tr := NewGateway(s, func() int64 { return 48 << 20 }).Begin(t.Context(), target())
 		defer tr.Close()
 		size, _ := tr.PlacementLimits()
 		var wg sync.WaitGroup

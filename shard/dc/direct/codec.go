@@ -28,7 +28,7 @@ const (
 	maxClock     = 1 << 53 // µs; 285 years
 )
 
-// The flags of an order. Releases up to 0.3 know only flagGlobal, and refuse the others as reserved.
+// The flags of an order. The other bits are reserved, and refused.
 const (
 	flagGlobal    = 1 << 0 // dc.Peer.Global
 	flagRelaxed   = 1 << 1 // dc.Window.Relaxed
@@ -57,9 +57,6 @@ func (o *order) flags() byte {
 	return flag(o.peer.Global, flagGlobal) | flag(o.window.Relaxed, flagRelaxed) |
 		flag(o.revocable, flagRevocable) | flag(o.probe, flagProbe)
 }
-
-// extended reports whether the order uses a field that releases up to 0.3 refuse.
-func (o *order) extended() bool { return o.flags()&^flagGlobal != 0 || o.peer.Partition.PKey != 0 }
 
 func appendOrder(b []byte, o *order) []byte {
 	le, p, v := binary.LittleEndian, &o.placements[0], byte(version)

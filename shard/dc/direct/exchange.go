@@ -2,7 +2,6 @@ package direct
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"objstore/internal/ident"
@@ -19,28 +18,8 @@ type result struct {
 	over time.Time // when a node that is running has stopped writing; zero if it has said so
 }
 
-// errNoBatches means that a node refused an order's version, as releases without batches do.
-var errNoBatches = errors.New("the node takes one placement in an order")
-
-// negotiate sends the placements as one order, or one after another to a node that refuses that.
-func (tr *Transfer) negotiate(node ident.Node, r *remote, ps []shard.Placement) (res result) {
-	if int64(tr.g.now()) >= r.batchFrom.Load() {
-		if res = tr.exchange(node, r, ps); !errors.Is(res.err, errNoBatches) {
-			return res
-		}
-		r.batchFrom.Store(int64(tr.g.now() + batchRetry))
-	}
-	for i := range ps {
-		if res = tr.exchange(node, r, ps[i:i+1]); res.err != nil {
-			break
-		}
-	}
-	return res
-}
-
 // newOrder states in every order what the node must support, such as the closing READ or a revocable
-// key. An older node refuses the unknown flag before it posts anything. A list of capable nodes
-// would be out of date as soon as one was rolled back.
+// key. A node refuses a flag that it does not know before it posts anything.
 func (tr *Transfer) newOrder(ps []shard.Placement) order {
 	return order{transfer: tr.id, requester: tr.t.Requester, accessKey: tr.t.AccessKey,
 		peer: tr.t.Peer, window: tr.t.Window, revocable: tr.t.Revocable, placements: ps}
@@ -86,7 +65,7 @@ func (g *Gateway) send(node ident.Node, r *remote, o order) result {
 	if wire.Unsent(err) {
 		return result{err: notPlaced(ReasonUnsent, oerr.Message(err))}
 	}
-	if refusal := refusalOf(&o, err); refusal != nil {
+	if refusal := refusalOf(err); refusal != nil {
 		r.avoid.replied()
 		return result{err: refusal}
 	}
@@ -111,14 +90,9 @@ func (g *Gateway) send(node ident.Node, r *remote, o order) result {
 
 // refusalOf recognises the errors of a call that prove that the node has not begun the order. It
 // returns nil for any other.
-func refusalOf(o *order, err error) error {
-	invalid := oerr.Is(err, oerr.InvalidArgument)
+func refusalOf(err error) error {
 	switch {
-	case invalid && o.extended():
-		return notPlaced(ReasonOff, "the node's release is too old for this client")
-	case invalid && len(o.placements) > 1:
-		return errNoBatches
-	case invalid:
+	case oerr.Is(err, oerr.InvalidArgument):
 		return notPlaced(ReasonOther, oerr.Message(err))
 	case oerr.Is(err, oerr.NotImplemented):
 		return notPlaced(ReasonOff, oerr.Message(err))

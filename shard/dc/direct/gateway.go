@@ -17,7 +17,7 @@ const (
 	// AnswerGrace is how much longer a node's answer is waited for before the client is answered.
 	AnswerGrace = 2 * time.Second
 	// InFlight bounds the bytes that are ordered for one client, over all nodes and requests of this gateway.
-	// NewGatewayFor raises it for fast links.
+	// NewGateway raises it for fast links.
 	InFlight = 4 << 20
 
 	leastBudget = 100 * time.Millisecond // an order with less is not sent
@@ -27,8 +27,7 @@ const (
 	nodeOrders  = 96                     // that one node has of this gateway at one time: calls of other kinds need room too
 	maxSends    = 4                      // of one order that a node refuses for its clock, or after queueing it
 
-	leastOrders = 3           // that fit in flight to a client, so that reads and writes overlap
-	batchRetry  = time.Minute // a node that refused a batch gets single placements for this long
+	leastOrders = 3 // that fit in flight to a client, so that reads and writes overlap
 )
 
 // Gateway orders placements for the GETs that this node is asked.
@@ -49,20 +48,14 @@ type Gateway struct {
 
 // remote is what a gateway knows of one node.
 type remote struct {
-	clock     clock
-	slots     *fair.Pool // nodeOrders, by user and client
-	avoid     avoidance
-	batchFrom atomic.Int64 // the Gateway.now from which batches are sent
+	clock clock
+	slots *fair.Pool // nodeOrders, by user and client
+	avoid avoidance
 }
 
-// NewGateway returns a gateway that orders through caller, itself included.
-func NewGateway(caller wire.Caller) *Gateway {
-	return NewGatewayFor(caller, func() int64 { return InFlight })
-}
-
-// NewGatewayFor is NewGateway with the bytes in flight to one client taken from inFlight, such as
-// dc.Fabric.InFlightBytes. Less than InFlight counts as InFlight.
-func NewGatewayFor(caller wire.Caller, inFlight func() int64) *Gateway {
+// NewGateway returns a gateway that orders through caller, itself included. inFlight, such as
+// dc.Fabric.InFlightBytes, limits the bytes in flight to one client. Less than InFlight counts as InFlight.
+func NewGateway(caller wire.Caller, inFlight func() int64) *Gateway {
 	g := &Gateway{caller: caller, epoch: time.Now(), pace: newPace(), inFlight: inFlight}
 	g.mu.nodes = map[ident.Node]*remote{}
 	return g

@@ -104,7 +104,7 @@ func TestATransferIsClosedWhenNothingOfItCanBePosted(t *testing.T) {
 		}, ReasonOff, 0, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			g := NewGateway(&scripted{reply: c.reply})
+			g := newGateway(&scripted{reply: c.reply})
 			began := time.Now()
 			tr := g.Begin(t.Context(), target())
 			err := tr.Place(t.Context(), 2, placementOf(1000))
@@ -136,7 +136,7 @@ func TestAnOrderIsSentAgainOnceTheNodesClockIsKnown(t *testing.T) {
 			a.clock = time.Since(epoch)
 			return a, after(ctx, 20*time.Millisecond) // back
 		}
-		g := NewGateway(s)
+		g := newGateway(s)
 		tr := g.Begin(t.Context(), target())
 		for range 3 {
 			if err := tr.Place(t.Context(), 2, placementOf(1)); err != nil {
@@ -169,7 +169,7 @@ func TestOrdersForOneClientArePaced(t *testing.T) {
 			mu.Unlock()
 			return &answer{ending: dc.Completed, start: thisStart}, err
 		}
-		g := NewGateway(s)
+		g := newGateway(s)
 		var wg sync.WaitGroup
 		for range 3 { // requests of one client
 			tr := g.Begin(t.Context(), target())
@@ -198,7 +198,7 @@ func TestNodesAreToldWhenTheRequestEnds(t *testing.T) {
 		s := &scripted{reply: func(ctx context.Context, _ *order) (*answer, error) {
 			return &answer{ending: dc.Reset, reason: ReasonStopped, start: thisStart}, after(ctx, 50*time.Millisecond)
 		}}
-		g := NewGateway(s)
+		g := newGateway(s)
 		ctx, cancel := context.WithCancel(t.Context())
 		tr := g.Begin(ctx, target())
 		known := make(chan error, 1)
@@ -223,7 +223,7 @@ func TestNothingIsOrderedWhenTheRequestIsTooOld(t *testing.T) {
 	s := &scripted{reply: func(context.Context, *order) (*answer, error) { return done() }}
 	old := target()
 	old.Began = time.Now().Add(-dc.PostWindow)
-	tr := NewGateway(s).Begin(t.Context(), old)
+	tr := newGateway(s).Begin(t.Context(), old)
 	defer tr.Close()
 	if r := ReasonOf(tr.Place(t.Context(), 2, placementOf(1))); r != ReasonLate || len(s.orders) != 0 {
 		t.Errorf("%v, and %d orders", r, len(s.orders))
@@ -279,4 +279,8 @@ func TestACancelReachesOrdersBeforeAndAfterIt(t *testing.T) {
 	if len(r.mu.by) != 0 {
 		t.Error("it is remembered for ever")
 	}
+}
+
+func newGateway(caller wire.Caller) *Gateway {
+	return NewGateway(caller, func() int64 { return InFlight })
 }

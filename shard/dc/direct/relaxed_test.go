@@ -22,44 +22,10 @@ func TestRelaxedMemoryIsBitOneOfAnOrdersFlags(t *testing.T) {
 	}
 }
 
-func TestANodeWithoutTheClosingReadPlacesNothingInRelaxedMemory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		upgraded := false
-		s := &scripted{reply: func(_ context.Context, o *order) (*answer, error) {
-			if o.window.Relaxed && !upgraded {
-				return nil, oerr.Errorf("test", oerr.InvalidArgument, "reserved bytes are not zero")
-			}
-			return done()
-		}}
-		g := NewGateway(s)
-		place := func(window dc.Window) Reason {
-			to := target()
-			to.Window = window
-			tr := g.Begin(t.Context(), to)
-			defer tr.Close()
-			return ReasonOf(tr.PlaceBatch(t.Context(), 2, sampleBatch(2).placements))
-		}
-		strict, relaxed := target().Window, target().Window
-		relaxed.Relaxed = true
-		if got := place(relaxed); got != ReasonOff {
-			t.Errorf("relaxed memory: %v, expected off", got)
-		}
-		if got := place(strict); got != ReasonNone {
-			t.Errorf("strict memory: %v", got)
-		}
-		upgraded = true
-		place(relaxed) // starts a probe
-		synctest.Wait()
-		if got := place(relaxed); got != ReasonNone || len(s.orders) != 4 {
-			t.Errorf("after the upgrade: %v, and %d orders in all, expected one for each batch and a probe", got, len(s.orders))
-		}
-	})
-}
-
 func TestACancelledGetCountsNoFallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, hangUp := context.WithCancel(t.Context())
-		g := NewGateway(&scripted{reply: func(context.Context, *order) (*answer, error) {
+		g := newGateway(&scripted{reply: func(context.Context, *order) (*answer, error) {
 			hangUp()
 			return &answer{ending: dc.Reset, reason: ReasonStopped, start: thisStart}, nil
 		}})

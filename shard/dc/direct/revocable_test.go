@@ -32,7 +32,7 @@ func TestWritesEndOnlyWithProof(t *testing.T) {
 	}{
 		"completed":        {answer: ending(dc.Completed, ReasonNone), ended: true},
 		"refused":          {answer: ending(dc.NonePosted, ReasonShard), ended: true},
-		"old release":      {err: oerr.Errorf("test", oerr.InvalidArgument, "reserved"), ended: true},
+		"invalid order":    {err: oerr.Errorf("test", oerr.InvalidArgument, "reserved"), ended: true},
 		"reset":            {answer: ending(dc.Reset, ReasonNoAnswer)},
 		"reset while busy": {answer: ending(dc.Reset, ReasonBusy), delay: shareWait},
 		"stuck":            {answer: ending(dc.Unknown, ReasonStopped)},
@@ -42,7 +42,7 @@ func TestWritesEndOnlyWithProof(t *testing.T) {
 		"frozen":           {delay: time.Hour},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			g := NewGateway(&scripted{reply: func(ctx context.Context, _ *order) (*answer, error) {
+			g := newGateway(&scripted{reply: func(ctx context.Context, _ *order) (*answer, error) {
 				if err := after(ctx, c.delay); err != nil {
 					return nil, err
 				}
@@ -66,7 +66,7 @@ func TestAFailingNodeDelaysOneGetAndReturnsAfterAProbe(t *testing.T) {
 	for _, reason := range []Reason{ReasonSilent, ReasonNoAnswer, ReasonUnreachable, ReasonDenied, ReasonOff} {
 		synctest.Test(t, func(t *testing.T) {
 			var healed atomic.Bool
-			g := NewGateway(&scripted{reply: func(ctx context.Context, _ *order) (*answer, error) {
+			g := newGateway(&scripted{reply: func(ctx context.Context, _ *order) (*answer, error) {
 				if healed.Load() {
 					return done()
 				} else if reason == ReasonSilent {
@@ -109,7 +109,7 @@ func TestAPathThatPassesOnlyProbesDelaysFewRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var failed atomic.Int64
 		var healed atomic.Bool
-		g := NewGateway(&scripted{reply: func(_ context.Context, o *order) (*answer, error) {
+		g := newGateway(&scripted{reply: func(_ context.Context, o *order) (*answer, error) {
 			if o.probe || healed.Load() {
 				return done()
 			}
@@ -137,7 +137,7 @@ func TestAPathThatPassesOnlyProbesDelaysFewRequests(t *testing.T) {
 func TestOrdersQueueAtASaturatedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var calls atomic.Int64
-		tr := NewGateway(&scripted{reply: func(ctx context.Context, _ *order) (*answer, error) {
+		tr := newGateway(&scripted{reply: func(ctx context.Context, _ *order) (*answer, error) {
 			if calls.Add(1) <= 8 {
 				return ending(dc.NonePosted, ReasonBusy), after(ctx, shareWait)
 			}
@@ -164,7 +164,7 @@ func TestAStatedRateIsBoundedAndBindsOnlyItsUser(t *testing.T) {
 				<-release
 				return done()
 			}}
-			g := NewGateway(s)
+			g := newGateway(s)
 			var wg sync.WaitGroup
 			flood := func(user string, mbps int) (sent int) {
 				to, before := revocable(), len(s.orders)
@@ -232,7 +232,7 @@ func TestAStoppedNodeIsCountedAndLeavesThePortToTheOthers(t *testing.T) {
 			}
 			return done()
 		}}
-		g := NewGateway(s)
+		g := newGateway(s)
 		began, tr := time.Now(), g.Begin(t.Context(), revocable())
 		ctx, giveUp := context.WithCancel(t.Context())
 		for range InFlight / size {

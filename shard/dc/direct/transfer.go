@@ -214,7 +214,7 @@ func (tr *Transfer) order(node ident.Node, r *remote, ps []shard.Placement, rele
 		release() // the other nodes need the room
 		known <- notPlaced(ReasonSilent, "")
 	})
-	res := tr.negotiate(node, r, ps)
+	res := tr.exchange(node, r, ps)
 	stopWatching()
 	reason := ReasonOf(res.err)
 	if reason == ReasonNone || !tr.ended(node) { // a client that has left may have destroyed its target

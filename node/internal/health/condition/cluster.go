@@ -157,7 +157,7 @@ func (c *Cluster) Survey() Survey {
 		case s.Readable && usesReserve(&d):
 			survey[id] = placement.Space{Used: d.ShardBytes}
 		case s.Writable, s.Readable && takesSmallShards(id, d): // one large PUT must not stop a rebuild
-			survey[id] = placement.SpaceOf(d.ShardBytes, d.FreeBytes, d.ReserveBytes, d.CapacityBytes)
+			survey[id] = placement.SpaceOf(d.ShardBytes, d.FreeBytes, d.ReserveBytes)
 		}
 	}
 	return survey
