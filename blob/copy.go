@@ -63,7 +63,7 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 		}
 		if w != nil {
 			call, cancel := context.WithTimeout(ctx, c.Timeout)
-			c.TargetErr = shard.AppendChecked(call, w, buf, buf.B[:n], crcs[first:])
+			c.TargetErr = w.AppendChecked(call, buf, buf.B[:n], crcs[first:])
 			cancel()
 		}
 		buf.Release()
@@ -114,7 +114,7 @@ func (c *Copy) From(ep shard.Endpoint, ref shard.Ref, get func(ctx context.Conte
 		defer cancel()
 		req := shard.ReadRequest{Ref: ref, Offset: uint64(off), Length: uint64(n),
 			Digest: c.Blob.Digests[ref.Index]}
-		if err := shard.ReadChecked(ctx, ep, req, buf.B); err != nil {
+		if err := ep.ReadChecked(ctx, req, nil, buf.B); err != nil {
 			buf.Release()
 			return nil, err
 		}

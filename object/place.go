@@ -11,9 +11,6 @@ import (
 // while the gateway sends the others.
 func (s sender) deliver(ctx context.Context, w io.Writer, ranges ...bodyRange) error {
 	p, ok := w.(read.Placer)
-	if s.batch { // its ranges may be scattered
-		p, ok = w.(read.ClientPlacer)
-	}
 	if !ok {
 		return s.send(ctx, w, ranges...)
 	}
@@ -23,7 +20,7 @@ func (s sender) deliver(ctx context.Context, w io.Writer, ranges ...bodyRange) e
 		x.at = at
 		at += x.n
 		if why := s.detour(p, x); why != read.NoDetour {
-			read.CountDetour(w, why, x.n)
+			p.CountDetour(why, x.n)
 			others = append(others, x)
 		} else {
 			placed = append(placed, x)

@@ -25,8 +25,8 @@ func (d wrongReads) Endpoint(node ident.Node, length uint64) (shard.Endpoint, st
 	return wrongEndpoint{ep}, transport
 }
 
-func (e wrongEndpoint) Read(ctx context.Context, req shard.ReadRequest, dst []byte) ([]uint32, error) {
-	_, err := e.Endpoint.Read(ctx, req, dst)
+func (e wrongEndpoint) Read(ctx context.Context, req shard.ReadRequest, _ *shard.Buf, dst []byte) ([]uint32, error) {
+	_, err := e.Endpoint.Read(ctx, req, nil, dst)
 	dst[0] ^= 1
 	return shard.AppendCRCs(nil, req.Blob, req.Index, req.Offset/shard.BlockSize, dst), err
 }

@@ -490,6 +490,10 @@ func (w *holdingWriter) Append(ctx context.Context, buf *shard.Buf, data []byte,
 	return w.Writer.Append(ctx, buf, data, crcs)
 }
 
+func (w *holdingWriter) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return w.Append(ctx, buf, data, crcs)
+}
+
 func (w *holdingWriter) release() {
 	for _, b := range w.held {
 		b.Release()

@@ -186,9 +186,9 @@ func (d lax) Endpoint(n ident.Node, length uint64) (shard.Endpoint, string) {
 	return laxEndpoint{ep}, name
 }
 
-func (e laxEndpoint) Read(ctx context.Context, req shard.ReadRequest, dst []byte) ([]uint32, error) {
+func (e laxEndpoint) Read(ctx context.Context, req shard.ReadRequest, _ *shard.Buf, dst []byte) ([]uint32, error) {
 	req.Digest = 0
-	return e.Endpoint.Read(ctx, req, dst)
+	return e.Endpoint.Read(ctx, req, nil, dst)
 }
 
 func (e laxEndpoint) Create(ctx context.Context, spec shard.Spec) (shard.Writer, error) {
@@ -200,6 +200,12 @@ func (w *laxWriter) Append(ctx context.Context, buf *shard.Buf, data []byte, crc
 	w.release()
 	return w.holdingWriter.Append(ctx, buf, data, crcs)
 }
+
+func (w *laxWriter) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return w.Append(ctx, buf, data, crcs)
+}
+
+func (*laxWriter) Pause(context.Context) error { return nil }
 
 func dialLax(d shard.Dialer) shard.Dialer { return lax{d} }
 

@@ -16,28 +16,12 @@ type BatchRead struct {
 	Err error  // the outcome: nil if Dst is filled and verified
 }
 
-// BatchReader is an Endpoint for which many small reads cost less together than one by one.
-type BatchReader interface {
-	// ReadBatch is ReadChecked for each read, and sets each Err. The reads fail separately, but one
-	// that hangs may delay the others until ctx ends.
-	ReadBatch(ctx context.Context, reads []*BatchRead)
-}
-
-// ReadBatch calls ep's ReadBatch if it has one, and otherwise ReadEach.
-func ReadBatch(ctx context.Context, ep Endpoint, reads []*BatchRead) {
-	if b, ok := ep.(BatchReader); ok {
-		b.ReadBatch(ctx, reads)
-	} else {
-		ReadEach(ctx, ep, reads)
-	}
-}
-
-// ReadEach does the work of ReadBatch with a call for each read.
+// ReadEach does the work of Endpoint.ReadBatch with a call for each read.
 func ReadEach(ctx context.Context, ep Endpoint, reads []*BatchRead) {
 	parallel.For(len(reads), BatchDepth, func(i int) {
 		r := reads[i]
 		if r.Err = ctx.Err(); r.Err == nil {
-			r.Err = ReadChecked(ctx, ep, r.ReadRequest, r.Dst)
+			r.Err = ep.ReadChecked(ctx, r.ReadRequest, nil, r.Dst)
 		}
 	})
 }

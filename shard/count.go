@@ -8,16 +8,11 @@ import (
 // Count is told of shard bytes that travelled: the transport's name, how many, and how long it took. It must not block.
 type Count func(transport string, bytes int, took time.Duration)
 
-// countable is an endpoint whose bytes travel by more than one transport: it counts them itself.
-type countable interface {
-	Counted(count Count) Endpoint
-}
-
 // Counted returns ep with every shard byte counted once, when it has travelled. transport is what the Dialer said; an
 // endpoint that can use several knows better.
 func Counted(ep Endpoint, transport string, count Count) Endpoint {
-	if c, ok := ep.(countable); ok {
-		return c.Counted(count)
+	if own := ep.CountingItself(count); own != nil {
+		return own
 	}
 	return &counted{ep, transport, count}
 }
@@ -29,24 +24,24 @@ type counted struct {
 }
 
 // Read implements Endpoint.
-func (c *counted) Read(ctx context.Context, req ReadRequest, dst []byte) ([]uint32, error) {
-	return c.ReadBuf(ctx, req, nil, dst)
-}
-
-// ReadBuf implements BufReader.
-func (c *counted) ReadBuf(ctx context.Context, req ReadRequest, buf *Buf, dst []byte) ([]uint32, error) {
+func (c *counted) Read(ctx context.Context, req ReadRequest, buf *Buf, dst []byte) ([]uint32, error) {
 	began := time.Now()
-	crcs, err := ReadBuf(ctx, c.Endpoint, req, buf, dst)
+	crcs, err := c.Endpoint.Read(ctx, req, buf, dst)
 	if err == nil {
 		c.count(c.transport, len(dst), time.Since(began))
 	}
 	return crcs, err
 }
 
-// ReadBatch implements BatchReader. Each read counts with an equal share of the time.
+// ReadChecked implements Endpoint. The verification does not count as time of the transport.
+func (c *counted) ReadChecked(ctx context.Context, req ReadRequest, buf *Buf, dst []byte) error {
+	return ReadThenCheck(ctx, c, req, buf, dst)
+}
+
+// ReadBatch implements Endpoint. Each read counts with an equal share of the time.
 func (c *counted) ReadBatch(ctx context.Context, reads []*BatchRead) {
 	began := time.Now()
-	ReadBatch(ctx, c.Endpoint, reads)
+	c.Endpoint.ReadBatch(ctx, reads)
 	took := time.Since(began)
 	for _, r := range reads {
 		if r.Err == nil {
@@ -79,15 +74,12 @@ func (w *countedWriter) Append(ctx context.Context, buf *Buf, data []byte, crcs 
 	return err
 }
 
-// AppendChecked implements CheckedAppender.
+// AppendChecked implements Writer.
 func (w *countedWriter) AppendChecked(ctx context.Context, buf *Buf, data []byte, crcs []uint32) error {
 	began := time.Now()
-	err := AppendChecked(ctx, w.Writer, buf, data, crcs)
+	err := w.Writer.AppendChecked(ctx, buf, data, crcs)
 	if err == nil {
 		w.c.count(w.c.transport, len(data), time.Since(began))
 	}
 	return err
 }
-
-// Pause implements Pauser.
-func (w *countedWriter) Pause(ctx context.Context) error { return Pause(ctx, w.Writer) }

@@ -22,6 +22,9 @@ type Mover interface {
 	// more, whatever the outcome: somewhat after ctx has ended, when there is work in flight. It checks that the
 	// descriptor names exactly len(dst) bytes; it does not check what the bytes are.
 	Pull(ctx context.Context, node ident.Node, descriptor []byte, dst []byte) error
+	// PullBatch is Pull for several offers as one transfer, which wakes its caller once. They succeed or fail
+	// together. If they cannot form one transfer, it does nothing and reports false.
+	PullBatch(ctx context.Context, node ident.Node, pulls []Pull) (batched bool, err error)
 }
 
 // Offer is memory that another node may read. Exactly one of Withdraw and Abandon ends it.

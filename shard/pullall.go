@@ -13,18 +13,11 @@ type Pull struct {
 	Dst        []byte
 }
 
-// BatchMover is a Mover that can fetch several offers as one transfer, which wakes its caller once.
-type BatchMover interface {
-	// PullBatch is Mover.Pull for all of pulls, which succeed or fail together. If they cannot form
-	// one transfer, it does nothing and reports false.
-	PullBatch(ctx context.Context, node ident.Node, pulls []Pull) (batched bool, err error)
-}
-
 // PullAll fetches one or more offers concurrently. It returns how many arrived before the first that
 // failed, and that one's error. Nothing writes to any destination after it returns.
 func PullAll(ctx context.Context, m Mover, node ident.Node, pulls []Pull) (int, error) {
-	if b, ok := m.(BatchMover); ok && len(pulls) > 1 {
-		if batched, err := b.PullBatch(ctx, node, pulls); err != nil {
+	if len(pulls) > 1 {
+		if batched, err := m.PullBatch(ctx, node, pulls); err != nil {
 			return 0, err
 		} else if batched {
 			return len(pulls), nil

@@ -111,8 +111,14 @@ type Endpoint interface {
 	Create(ctx context.Context, spec Spec) (Writer, error)
 	// Read fills dst (len(dst) == req.Length) and returns the CRCs of the blocks read, as stored. It does NOT check
 	// them: the reader of the object does (CheckBlocks), after the transfer, before use. dst stays the caller's; it
-	// may have been written to when an error returns, and is not touched after return.
-	Read(ctx context.Context, req ReadRequest, dst []byte) (crcs []uint32, err error)
+	// may have been written to when an error returns. If buf is nil, dst is not touched after return. Otherwise dst
+	// lies inside buf, and the error may wrap a *PendingRead.
+	Read(ctx context.Context, req ReadRequest, buf *Buf, dst []byte) (crcs []uint32, err error)
+	// ReadChecked is Read, and verifies every block once. A block that differs from its stored checksum is Corrupt.
+	ReadChecked(ctx context.Context, req ReadRequest, buf *Buf, dst []byte) error
+	// ReadBatch is ReadChecked for each read, and sets each Err. The reads fail separately, but one that hangs may
+	// delay the others until ctx ends.
+	ReadBatch(ctx context.Context, reads []*BatchRead)
 	// Stat says what the drive has. verify reads and checks every block, header and footer, from the drive, not from
 	// the page cache where that is possible.
 	Stat(ctx context.Context, ref Ref, verify bool) (Info, error)
@@ -121,15 +127,36 @@ type Endpoint interface {
 	// List returns up to max shards of a drive in (blob, index) order, starting after (after, afterIndex); headers are
 	// not read, so only Ref, State, Length and Digest are set. It is a drive's inventory.
 	List(ctx context.Context, drive ident.Drive, after ident.ID, afterIndex uint8, max int) ([]Info, error)
+	// CountingItself serves Counted. An endpoint that chooses between transports returns a copy of itself that tells
+	// count which of them carried the bytes. Any other returns nil.
+	CountingItself(count Count) Endpoint
 }
 
 // Writer writes one shard from one goroutine. Exactly one of Commit and Abort ends it; Abort after either is a no-op.
+//
+// A shard is written at the pace of the client that uploads it. Unless it pauses, a writer keeps a
+// connection until its commit, and the buffers of a small shard too, so a few hundred slow clients
+// would use up both.
+//
+// A paused writer keeps the claim on its shard, its checksums and one open file. Without an open
+// descriptor, Linux may forget a failed writeback, and the commit's sync would succeed. A failed
+// pause or resume is not repeated on another connection, because the gateway would have to keep its
+// buffers until the server has answered. As after any failed shard, the upload succeeds if enough
+// others remain.
 type Writer interface {
 	// Append adds data, which lies inside buf, and its block CRCs (one for each BlockSize, the last block may be
 	// short only at the shard's end). Who stores them checks the CRCs first: what was damaged on its way is Corrupt, here
 	// or in Commit, and never acknowledged. The total appended must be Spec.Length at Commit. A writer that needs data
 	// after returning retains buf and releases it when done; data must not change until then.
 	Append(ctx context.Context, buf *Buf, data []byte, crcs []uint32) error
+	// AppendChecked is Append for data that has just passed CheckBlocks for its place in the shard, in the same
+	// memory, or from which the caller computed crcs. The writer need not verify it again.
+	AppendChecked(ctx context.Context, buf *Buf, data []byte, crcs []uint32) error
+	// Pause lets the writer wait for a long time without holding anything scarce. It returns when the drive's node
+	// has taken over everything that was appended. From then on, the writer holds no connection, and no buffer on
+	// either node. The next Append, Commit or Abort continues it. Pause makes nothing durable. An error ends the
+	// writer, as in Append.
+	Pause(ctx context.Context) error
 	// Commit returns after the shard, its end mark and its directory entry are on stable storage.
 	Commit(ctx context.Context) (Ack, error)
 	// Abort drops the shard. It does not wait for the drive.

@@ -5,8 +5,9 @@ import (
 	"syscall"
 )
 
-// Splicer is an Endpoint that can pass cells from its drives to a socket without copying them.
-type Splicer interface {
+// Local is the Endpoint of this node's own drives, which can pass cells to a socket without copying them.
+type Local interface {
+	Endpoint
 	// Splice is like Read, but leaves the cells in the kernel. It returns nil cells and a nil error if it cannot do so for
 	// this request; the caller then uses Read.
 	Splice(ctx context.Context, req ReadRequest) (cells Spliced, crcs []uint32, err error)

@@ -9,10 +9,16 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob/read"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 	"objstore/shard"
+)
+
+var (
+	_ shard.GatherWriter = (*FakeDMA)(nil)
+	_ read.Placer        = (*MemPlacer)(nil)
 )
 
 // FakeDMA is a body that records the size of each transfer by DMA.
@@ -33,6 +39,11 @@ func (d *FakeDMA) ReadInto(buf *shard.Buf, pieces [][]byte) error {
 func (d *FakeDMA) WriteFrom(buf *shard.Buf, pieces [][]byte) error {
 	return d.transfer(buf, pieces, d.Write)
 }
+
+// InFlightBytes is 0, so that a download sends one window at a time.
+func (d *FakeDMA) InFlightBytes() int64 { return 0 }
+
+func (d *FakeDMA) WriteSpans([]shard.Span) error { return errors.ErrUnsupported }
 
 func (d *FakeDMA) transfer(buf *shard.Buf, pieces [][]byte, move func([]byte) (int, error)) error {
 	size := 0
@@ -88,7 +99,7 @@ func (m *MemPlacer) Place(ctx context.Context, node ident.Node, p *shard.Placeme
 	}
 	ep, _ := m.Harness.Nodes.Endpoint(node, 0)
 	dst := make([]byte, p.Read.Length)
-	crcs, err := ep.Read(ctx, p.Read, dst)
+	crcs, err := ep.Read(ctx, p.Read, nil, dst)
 	if err == nil {
 		err = shard.CheckBlocks(p.Read.Blob, p.Read.Index, p.Read.Offset/shard.BlockSize, dst, crcs)
 	}
@@ -103,6 +114,20 @@ func (m *MemPlacer) Place(ctx context.Context, node ident.Node, p *shard.Placeme
 	}
 	return nil
 }
+
+// PlacementLimits allows no batches.
+func (m *MemPlacer) PlacementLimits() (batch, inFlight int) { return 1, 0 }
+
+func (m *MemPlacer) PlaceBatch(context.Context, ident.Node, []shard.Placement) error {
+	return errors.ErrUnsupported
+}
+
+func (m *MemPlacer) Selective() bool                             { return false }
+func (m *MemPlacer) Places(ident.Node) bool                      { return true }
+func (m *MemPlacer) StopPlacing(ident.Node)                      {}
+func (m *MemPlacer) CountDetour(read.Detour, int64)              {}
+func (m *MemPlacer) Locate(at, n int64) (offset, adjacent int64) { return at, n }
+func (m *MemPlacer) WriteSpansAt([]shard.Span, []int64) error    { return errors.ErrUnsupported }
 
 func (m *MemPlacer) put(at int64, b []byte) {
 	copy(m.Mem[at:], b)

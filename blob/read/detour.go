@@ -26,9 +26,9 @@ var detourNames = [Detours]string{"none", "small", "encrypted", "hot", "degraded
 // String returns the detour's label in metrics.
 func (d Detour) String() string { return detourNames[d] }
 
-// CountDetour tells w, if it is a ClientPlacer, why the gateway sends n bytes itself.
+// CountDetour tells w, if it is a Placer, why the gateway sends n bytes itself.
 func CountDetour(w io.Writer, why Detour, n int64) {
-	if c, ok := w.(ClientPlacer); ok {
+	if c, ok := w.(Placer); ok {
 		c.CountDetour(why, n)
 	}
 }

@@ -45,10 +45,10 @@ type Download struct {
 
 	r        *Reader
 	w        io.Writer
-	paced    PacedWriter // w, or nil
-	dma      shard.DMA   // w, or nil
-	placer   Placer      // w, if each extent goes to its own position
-	outbox   *Outbox     // of the Filter, or nil
+	paced    PacedWriter        // w, or nil
+	dma      shard.GatherWriter // w, or nil
+	placer   Placer             // w, if each extent goes to its own position
+	outbox   *Outbox            // of the Filter, or nil
 	sent     int64
 	limit    int64         // of the next window
 	waited   time.Duration // for the client, since the last window
@@ -66,7 +66,7 @@ type Download struct {
 func (r *Reader) NewDownload(w io.Writer) *Download {
 	d := &Download{r: r, w: w, limit: MaxWindow}
 	d.paced, _ = w.(PacedWriter)
-	d.dma, _ = w.(shard.DMA)
+	d.dma, _ = w.(shard.GatherWriter)
 	return d
 }
 
@@ -276,10 +276,10 @@ func (d *Download) sendClaims(ctx context.Context, batch []*claim) error {
 			positions, at = append(positions, at), at+int64(len(p))
 		}
 	}
-	if client, ok := d.placer.(ClientPlacer); ok {
-		return client.WriteSpansAt(spans, positions)
+	if d.placer != nil {
+		return d.placer.WriteSpansAt(spans, positions)
 	}
-	return d.w.(shard.GatherWriter).WriteSpans(spans)
+	return d.dma.WriteSpans(spans)
 }
 
 // SendBytes sends bytes that are in no blob.

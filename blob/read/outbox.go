@@ -51,13 +51,12 @@ type output struct {
 // OpenOutbox returns an outbox for n bytes, which CloseOutbox must end. It returns nil if that is
 // not worth the goroutines: for few bytes, or for a connection, whose socket already buffers.
 func (d *Download) OpenOutbox(n int64) *Outbox {
-	w, ok := d.w.(shard.GatherWriter)
-	if !ok || n <= 2*OutputBytes || d.depth() == 0 {
+	if n <= 2*OutputBytes || d.depth() == 0 {
 		return nil
 	}
 	bytes := min(2*d.depth(), d.r.Windows.Bulk.Capacity()/aheadShare)
 	limit := max(bytes/OutputBytes, minOutputs)
-	d.outbox = &Outbox{d: d, w: w, queue: make(chan *output, limit), results: make(chan error, limit)}
+	d.outbox = &Outbox{d: d, w: d.dma, queue: make(chan *output, limit), results: make(chan error, limit)}
 	d.outbox.filling.SetLimit(runtime.GOMAXPROCS(0))
 	go d.outbox.run()
 	return d.outbox

@@ -14,7 +14,7 @@ import (
 	"objstore/shard"
 )
 
-// placesPerRead bounds the concurrent placements of one read, unless a BatchPlacer asks for more.
+// placesPerRead bounds the concurrent placements of one read, unless the Placer asks for more.
 // Each has at most blob.SlabBytes of one shard, which is what shard.MaxPlacement allows. It is bytes
 // that keep a port busy, so smaller ones count in proportion, down to minPlacementWeight bytes.
 const (
@@ -30,21 +30,20 @@ const (
 	minSeparateBytes = 256 << 10
 )
 
-// Placer is a writer to whose memory the nodes that hold the bytes can write directly.
+// Placer is an RDMA client to whose memory the nodes that hold the bytes can write directly.
 type Placer interface {
 	io.Writer
-	// Place has node read, verify and place p. Window offsets count from the range's first byte.
+	// Place has node read, verify and place p. Its window offsets are those that Locate returns.
 	// Calls are concurrent. After an error the pieces are written instead, although the node may
 	// still be putting the same bytes there.
 	Place(ctx context.Context, node ident.Node, p *shard.Placement) error
-	// At makes off the place of the next byte written, counted from the range's first.
+	// At makes off the place of the next byte written, counted from the response's first.
 	At(off int64) error
-}
-
-// ClientPlacer is a BatchPlacer for the memory of an RDMA client. Its placements have the offsets
-// that Locate returns, and At counts the bytes of the response.
-type ClientPlacer interface {
-	BatchPlacer
+	// PlacementLimits returns the most placements of one batch, and how many must be under way to
+	// keep the client's port busy.
+	PlacementLimits() (batch, inFlight int)
+	// PlaceBatch is Place for several placements. After an error, none of them counts as placed.
+	PlaceBatch(ctx context.Context, node ident.Node, ps []shard.Placement) error
 	// Selective reports whether the gateway should send what it serves better: small ranges, hot
 	// bytes and those of a slow drive. Otherwise everything is placed that can be.
 	Selective() bool
@@ -63,8 +62,7 @@ type ClientPlacer interface {
 
 // WorthPlacing reports whether p wants a range of n bytes placed.
 func WorthPlacing(p Placer, n int64) bool {
-	c, ok := p.(ClientPlacer)
-	return !ok || !c.Selective() || n >= minPlacedRange
+	return !p.Selective() || n >= minPlacedRange
 }
 
 // Placing is one read by direct placement.
@@ -81,7 +79,6 @@ func WorthPlacing(p Placer, n int64) bool {
 type Placing struct {
 	r         *Reader
 	p         Placer
-	client    ClientPlacer // p, or nil
 	selective bool
 	left      *unplaced
 
@@ -92,7 +89,7 @@ type Placing struct {
 	running sync.WaitGroup
 
 	// These belong to the planner until it closes left.added.
-	batchSize int // 1 unless p is a BatchPlacer
+	batchSize int
 	nodes     map[ident.Node]*placingNode
 	held      []*recentRun
 	err       error
@@ -101,14 +98,9 @@ type Placing struct {
 // Place starts to deliver each extent to its position. The caller may write other bytes to p until
 // it calls Finish. It must call Close.
 func (r *Reader) Place(ctx context.Context, p Placer, extents Extents) *Placing {
-	x := &Placing{r: r, p: p, left: newUnplaced(), batchSize: 1, nodes: map[ident.Node]*placingNode{}}
+	batchSize, inFlight := p.PlacementLimits()
+	x := &Placing{r: r, p: p, selective: p.Selective(), left: newUnplaced(), batchSize: batchSize, nodes: map[ident.Node]*placingNode{}}
 	x.ctx, x.cancel = context.WithCancel(ctx)
-	x.client, _ = p.(ClientPlacer)
-	x.selective = x.client != nil && x.client.Selective()
-	inFlight := 0
-	if b, ok := p.(BatchPlacer); ok {
-		x.batchSize, inFlight = b.PlacementLimits()
-	}
 	x.room = semaphore.NewWeighted(int64(max(placesPerRead, inFlight, x.batchSize)) * shard.MaxPlacement)
 	x.probing = semaphore.NewWeighted(1)
 	go func() {
@@ -172,10 +164,9 @@ func (x *Placing) planExtent(rest Extent) error {
 		if err := blob.Ended(x.ctx, "blob.place"); err != nil {
 			return err
 		}
-		run, offset := rest, rest.At
-		if x.client != nil {
-			offset, run.N = x.client.Locate(rest.At, rest.N)
-		}
+		offset, adjacent := x.p.Locate(rest.At, rest.N)
+		run := rest
+		run.N = adjacent
 		fragment := run.N < min(rest.N, minSeparateBytes) // one of a batch's small, adjacent ranges
 		run.N = min(run.N, slot-run.Off%slot)
 		switch {
@@ -203,7 +194,7 @@ func (x *Placing) isHot(run Extent) (hot bool) {
 
 // queue leaves an extent to the gateway.
 func (x *Placing) queue(extent Extent, why Detour) {
-	CountDetour(x.p, why, extent.N)
+	x.p.CountDetour(why, extent.N)
 	x.left.push(extent)
 }
 
@@ -252,7 +243,7 @@ func (x *Placing) shardJobs(run Extent, offset int64, failed []atomic.Bool) ([]p
 			return nil, DetourDegraded
 		}
 		jobs[i] = placeJob{holder: holder, node: x.node(holder.Node), run: run, offset: offset,
-			failed: &failed[i], avoided: x.client != nil && !x.client.Places(holder.Node)}
+			failed: &failed[i], avoided: !x.p.Places(holder.Node)}
 		if why := jobs[i].detour(); why != NoDetour {
 			refusal = why
 		} else {

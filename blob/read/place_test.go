@@ -40,7 +40,7 @@ type rdmaClient struct {
 }
 
 var (
-	_ read.ClientPlacer  = (*rdmaClient)(nil)
+	_ read.Placer        = (*rdmaClient)(nil)
 	_ shard.GatherWriter = (*rdmaClient)(nil)
 )
 
@@ -139,7 +139,7 @@ func (c *rdmaClient) PlaceBatch(ctx context.Context, node ident.Node, ps []shard
 			continue
 		}
 		data[i] = make([]byte, p.Read.Length)
-		reads.Go(func() { errs[i] = shard.ReadChecked(ctx, ep, p.Read, data[i]) })
+		reads.Go(func() { errs[i] = ep.ReadChecked(ctx, p.Read, nil, data[i]) })
 	}
 	reads.Wait()
 	if errors.Join(errs...) != nil {

@@ -11,19 +11,11 @@ import (
 	"objstore/shard"
 )
 
-// BatchPlacer is a Placer that sends a node several placements in one message. The message and its
-// wake-ups cost as much CPU as reading and verifying a placement's bytes. A read therefore collects
-// placements for each node, across parts, and sends them when the batch is full or the range ends.
-type BatchPlacer interface {
-	Placer
-	// PlacementLimits returns the most placements of one batch, and how many must be under way to
-	// keep the client's port busy.
-	PlacementLimits() (batch, inFlight int)
-	// PlaceBatch is Place for several placements. After an error, none of them counts as placed.
-	PlaceBatch(ctx context.Context, node ident.Node, ps []shard.Placement) error
-}
-
 // placingNode is one node's part in a read.
+//
+// A message and its wake-ups cost as much CPU as reading and verifying a placement's bytes. A read
+// therefore collects placements for each node, across parts, and sends them when the batch is full or
+// the range ends.
 type placingNode struct {
 	ctx   context.Context // ends early if one of its drives is hedged
 	stop  context.CancelFunc
@@ -150,7 +142,7 @@ func (x *Placing) placeBatch(jobs []placeJob) bool {
 	for i, job := range jobs {
 		ps[i] = *job.p
 	}
-	err := x.p.(BatchPlacer).PlaceBatch(first.node.ctx, first.holder.Node, ps)
+	err := x.p.PlaceBatch(first.node.ctx, first.holder.Node, ps)
 	if oerr.Is(err, oerr.Unavailable) {
 		for _, job := range jobs {
 			job.holder.Health.RecordFailure(err, time.Now())

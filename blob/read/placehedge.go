@@ -39,7 +39,7 @@ func (x *Placing) watch(jobs []placeJob, began time.Time) (stop func()) {
 			hedgeDelay = retry.Next(hedgeDelay, 0, math.MaxInt64) // only ctx limits it
 		}
 		node.stop()
-		x.client.StopPlacing(jobs[0].holder.Node)
+		x.p.StopPlacing(jobs[0].holder.Node)
 	})
 	return func() {
 		cancel()

@@ -3,8 +3,6 @@ package read
 import (
 	"context"
 	"slices"
-
-	"objstore/shard"
 )
 
 // Read-ahead hides the latency of drives and links: at 400 Gb/s, one millisecond is six parts of
@@ -102,8 +100,8 @@ func (d *Download) claimShared(ctx context.Context, f *fetch) *claim {
 
 // depth returns how many bytes to read ahead, and to send at once. 0 means one window.
 func (d *Download) depth() int64 {
-	if g, ok := d.w.(shard.GatherWriter); ok {
-		return min(g.InFlightBytes(), d.r.Windows.Bulk.Capacity()/aheadShare)
+	if d.dma != nil {
+		return min(d.dma.InFlightBytes(), d.r.Windows.Bulk.Capacity()/aheadShare)
 	}
 	return 0
 }
@@ -166,9 +164,6 @@ func (d *Download) reaches(w *loaded) bool {
 // gather returns first, and the windows after it that have arrived and can go in the same transfer.
 func (d *Download) gather(first *claim) []*claim {
 	batch := []*claim{first}
-	if _, skips := d.placer.(ClientPlacer); d.placer != nil && !skips {
-		return batch
-	}
 	room, joins := d.depth(), func(w *loaded) bool { return d.outbox != nil || d.reaches(w) }
 	if d.outbox != nil { // more windows would only wait for the client
 		room = min(room, d.outbox.room())

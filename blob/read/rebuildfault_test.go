@@ -226,9 +226,9 @@ func (d uncheckedReads) Endpoint(node ident.Node, length uint64) (shard.Endpoint
 	return uncheckedEndpoint{ep, d.unsure}, transport
 }
 
-func (e uncheckedEndpoint) Read(ctx context.Context, req shard.ReadRequest, dst []byte) ([]uint32, error) {
+func (e uncheckedEndpoint) Read(ctx context.Context, req shard.ReadRequest, _ *shard.Buf, dst []byte) ([]uint32, error) {
 	req.Digest = 0
-	return e.Endpoint.Read(ctx, req, dst)
+	return e.Endpoint.Read(ctx, req, nil, dst)
 }
 
 func (e uncheckedEndpoint) Stat(ctx context.Context, ref shard.Ref, verify bool) (shard.Info, error) {

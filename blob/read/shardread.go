@@ -78,7 +78,7 @@ func (f *fetch) readOnce(ctx context.Context, t *blob.Target, lo int64, buf *sha
 	ep := f.r.Drives.Endpoint(t.Node, f.src.dialLength(len(dst)), "get")
 	req := shard.ReadRequest{Ref: t.Ref, Offset: uint64(lo), Length: uint64(len(dst)),
 		Digest: f.src.Blob.Digests[t.Ref.Index]}
-	err := shard.ReadBufChecked(ctx, ep, req, buf, dst)
+	err := ep.ReadChecked(ctx, req, buf, dst)
 	shard.AwaitRead(err)
 	return err
 }

@@ -34,9 +34,9 @@ type hungDriveEndpoint struct {
 	d *hungDrive
 }
 
-func (e hungDriveEndpoint) ReadBuf(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) ([]uint32, error) {
-	if req.Drive != e.d.drive {
-		return e.Read(ctx, req, dst)
+func (e hungDriveEndpoint) Read(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) ([]uint32, error) {
+	if req.Drive != e.d.drive || buf == nil {
+		return e.Endpoint.Read(ctx, req, buf, dst)
 	}
 	pinned := buf.Pin(ctx, req.Drive)
 	<-ctx.Done()

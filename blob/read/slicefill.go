@@ -96,7 +96,7 @@ func (s *Slice) askNodes(parent context.Context, buf *blob.Buffer, nodes []*node
 		buf.Retain()
 		go func() {
 			growStack(0)
-			shard.ReadBatch(ctx, n.ep, n.reads)
+			n.ep.ReadBatch(ctx, n.reads)
 			buf.Release()
 			done <- struct{}{}
 		}()

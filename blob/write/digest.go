@@ -5,22 +5,18 @@ import (
 	"iter"
 	"slices"
 	"sync"
+
+	"objstore/internal/base/hash/md5batch"
 )
 
 // inlineDigest is the most bytes for which a goroutine, or waiting for a batch, is not worth it.
 const inlineDigest = 256 << 10
 
-// batchedHash is a hash that is computed together with those of other uploads. It takes a whole
-// slab in one call, because each call may wait briefly for the others.
-type batchedHash interface {
-	// WriteBuffers hashes bufs in order. It neither changes nor retains them.
-	WriteBuffers(bufs [][]byte)
-}
-
 // digest feeds size bytes to all hashes in parallel, and waits for them.
 func digest(hashes []hash.Hash, pieces iter.Seq[[]byte], size int64) {
 	feed := func(h hash.Hash) {
-		if b, ok := h.(batchedHash); ok && size > inlineDigest {
+		// A batched MD5 takes a whole slab in one call, because each call may wait briefly for other uploads.
+		if b, ok := h.(*md5batch.Hash); ok && size > inlineDigest {
 			b.WriteBuffers(slices.Collect(pieces))
 			return
 		}

@@ -68,6 +68,12 @@ func (w brokenWriter) Append(ctx context.Context, _ *shard.Buf, _ []byte, _ []ui
 	}
 }
 
+func (w brokenWriter) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return w.Append(ctx, buf, data, crcs)
+}
+
+func (brokenWriter) Pause(context.Context) error { return nil }
+
 type readingEndpoint struct {
 	shard.Endpoint
 	r *reader
@@ -87,6 +93,12 @@ func (w readingWriter) Append(ctx context.Context, buf *shard.Buf, data []byte, 
 	w.r.once.Do(func() { close(w.r.held) })
 	return ctx.Err()
 }
+
+func (w readingWriter) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return w.Append(ctx, buf, data, crcs)
+}
+
+func (readingWriter) Pause(context.Context) error { return nil }
 
 func (readingWriter) Commit(ctx context.Context) (shard.Ack, error) {
 	<-ctx.Done()

@@ -77,7 +77,7 @@ func (a *attempt) runSingle(i int, s *slab, crcs []uint32) {
 	var ack shard.Ack
 	w, err := a.endpoint(i).Create(a.ctx, a.spec(i))
 	if err == nil {
-		if err = shard.AppendChecked(a.ctx, w, s.bufOf(i), s.region(i), crcs); err == nil {
+		if err = w.AppendChecked(a.ctx, s.bufOf(i), s.region(i), crcs); err == nil {
 			a.sealing.Or(1 << i)
 			ack, err = w.Commit(a.ctx)
 		}

@@ -17,6 +17,12 @@ func (w *sinkWriter) Append(_ context.Context, _ *shard.Buf, _ []byte, crcs []ui
 	return nil
 }
 
+func (w *sinkWriter) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return w.Append(ctx, buf, data, crcs)
+}
+
+func (*sinkWriter) Pause(context.Context) error { return nil }
+
 func (w *sinkWriter) Commit(context.Context) (shard.Ack, error) {
 	return shard.Ack{Drive: w.spec.Drive, Incarnation: w.spec.Incarnation, Digest: shard.Digest(w.crcs)}, nil
 }

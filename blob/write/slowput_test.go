@@ -141,6 +141,10 @@ func (w *discardWriter) Append(ctx context.Context, buf *shard.Buf, data []byte,
 	return w.sinkWriter.Append(ctx, buf, data, crcs)
 }
 
+func (w *discardWriter) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return w.Append(ctx, buf, data, crcs)
+}
+
 func (w *discardWriter) Commit(ctx context.Context) (shard.Ack, error) {
 	w.setActive(0)
 	return w.sinkWriter.Commit(ctx)

@@ -292,11 +292,11 @@ func (p *pipeline) run(i int, st *stream) {
 	for s := range st.in {
 		step(func(ctx context.Context) error {
 			defer p.Drives.Load.Add(ctx, time.Now(), 1/float64(len(p.streams)))
-			return shard.AppendChecked(ctx, w, s.bufOf(i), s.region(i), s.crcs[i])
+			return w.AppendChecked(ctx, s.bufOf(i), s.region(i), s.crcs[i])
 		})
 		if p.narrow && !s.isLast() && len(st.in) == 0 {
 			step(func(ctx context.Context) error {
-				err := shard.Pause(ctx, w)
+				err := w.Pause(ctx)
 				if oerr.Is(err, oerr.Busy) {
 					p.unpaused.Or(1 << i)
 				}

@@ -16,6 +16,7 @@ type (
 		Port(number int) (verbs.Port, error)
 		GIDs(port int) ([]verbs.GIDEntry, error)
 		FindGID(port int, gid verbs.GID, kind verbs.GIDType) (verbs.GIDEntry, error)
+		FindPKey(port int, want uint16) (index int, value uint16, err error)
 		NextEvent(ctx context.Context) (verbs.AsyncEvent, error)
 		// CreateQueue makes a completion queue for depth completions.
 		CreateQueue(depth int) (Queue, error)

@@ -4,7 +4,6 @@
 //	device.go   Device and what is made from it, over internal/verbs or a test's adapters
 //	address.go  addresses of a port that may be used
 //	route.go    the source GID for a destination; sourceroute.go: the route from one local address
-//	pkey.go     InfiniBand partitions
 //	left.go     Unclosed: devices that were given up, until they are closed
 //	pace.go     Pace: pauses between tries to open a device
 package adapter

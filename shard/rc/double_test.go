@@ -110,6 +110,8 @@ func (a *fakeAdapter) FindGID(_ int, gid verbs.GID, kind verbs.GIDType) (verbs.G
 	return verbs.GIDEntry{}, verbs.ErrNoGID
 }
 
+func (a *fakeAdapter) FindPKey(int, uint16) (int, uint16, error) { return 0, 0xffff, nil }
+
 func (a *fakeAdapter) NextEvent(ctx context.Context) (verbs.AsyncEvent, error) {
 	select {
 	case e := <-a.events:

@@ -133,7 +133,7 @@ func (r *railPlan) readAddress(dev device, port verbs.Port, pkey uint16) (portAd
 		return a, oerr.Errorf("rdma.address", oerr.Unavailable, "%w: the port no longer has the address %s", verbs.ErrNoGID, r.sources[0].gid.Addr())
 	}
 	if r.kind == verbs.GIDTypeIB {
-		if a.pkeyIndex, a.pkey, err = adapter.FindPKey(dev, r.cfg.Port, pkey); err != nil {
+		if a.pkeyIndex, a.pkey, err = dev.FindPKey(r.cfg.Port, pkey); err != nil {
 			return a, fmt.Errorf("%w; check OBJ_RDMA_PKEY", err)
 		}
 	}

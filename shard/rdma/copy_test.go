@@ -20,9 +20,9 @@ func (k *keeper) Create(_ context.Context, spec shard.Spec) (shard.Writer, error
 }
 
 // Read fills all of dst. With the race detector, released buffers are poisoned and would fail their checksums.
-func (k *keeper) Read(ctx context.Context, req shard.ReadRequest, dst []byte) ([]uint32, error) {
+func (k *keeper) Read(ctx context.Context, req shard.ReadRequest, _ *shard.Buf, dst []byte) ([]uint32, error) {
 	clear(dst)
-	return k.sink.Read(ctx, req, dst)
+	return k.sink.Read(ctx, req, nil, dst)
 }
 
 type keeperWriter struct {
@@ -36,6 +36,12 @@ func (w *keeperWriter) Append(_ context.Context, _ *shard.Buf, data []byte, _ []
 	}
 	return nil
 }
+
+func (w *keeperWriter) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return w.Append(ctx, buf, data, crcs)
+}
+
+func (*keeperWriter) Pause(context.Context) error { return nil }
 
 func TestNoByteOfALargeShardPassesThroughTheHeap(t *testing.T) {
 	d := newDouble()

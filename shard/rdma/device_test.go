@@ -90,7 +90,7 @@ func carryWhole(t *testing.T, a *testNode, undisturbed func() bool) {
 	_, err = w.Commit(within(t, patience))
 	check(t, err)
 	clear(buf.B)
-	got, err := ep.Read(within(t, patience), shard.ReadRequest{Ref: s.Ref, Length: s.Length}, buf.B)
+	got, err := ep.Read(within(t, patience), shard.ReadRequest{Ref: s.Ref, Length: s.Length}, nil, buf.B)
 	check(t, err)
 	check(t, shard.CheckBlocks(s.Blob, s.Index, 0, buf.B, got))
 	if undisturbed() && (counts["rdma"] != 2*len(data) || counts["tcp"] != 0) {

@@ -118,7 +118,7 @@ func (c *testCluster) start(t testing.TB, id ident.Node, ep shard.Endpoint, o te
 		return p
 	}
 	n.put, n.receive, n.offering = part(48<<20), part(16<<20), part(16<<20)
-	n.server, err = tcp.NewServer(ep, n.receive, tcp.ServerConfig{Mover: n.fabric, Offers: n.offering, FrameLimit: patience})
+	n.server, err = tcp.NewServer(shardtest.Unspliced(ep), n.receive, tcp.ServerConfig{Mover: n.fabric, Offers: n.offering, FrameLimit: patience})
 	check(t, err)
 	n.wire.HandleConn(wire.ALPNShard, n.server.ServeConn)
 	n.fabric.Handle(n.wire.Handle)
@@ -237,16 +237,16 @@ type viaPool struct {
 	pool *shard.Pool
 }
 
-func (v *viaPool) Read(ctx context.Context, req shard.ReadRequest, dst []byte) ([]uint32, error) {
+func (v *viaPool) Read(ctx context.Context, req shard.ReadRequest, _ *shard.Buf, dst []byte) ([]uint32, error) {
 	if len(dst) == 0 || uint64(len(dst)) != req.Length {
-		return v.Endpoint.Read(ctx, req, dst)
+		return v.Endpoint.Read(ctx, req, nil, dst)
 	}
 	b, err := v.pool.Get(ctx, len(dst))
 	if err != nil {
 		return nil, oerr.Wrap("test.read", err)
 	}
 	defer b.Release()
-	crcs, err := v.Endpoint.Read(ctx, req, b.B)
+	crcs, err := v.Endpoint.Read(ctx, req, nil, b.B)
 	copy(dst, b.B)
 	return crcs, err
 }
@@ -264,8 +264,6 @@ type viaWriter struct {
 	pool *shard.Pool
 }
 
-func (w *viaWriter) Pause(ctx context.Context) error { return shard.Pause(ctx, w.Writer) }
-
 func (w *viaWriter) Append(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
 	if len(data) == 0 {
 		return w.Writer.Append(ctx, buf, data, crcs)
@@ -277,6 +275,10 @@ func (w *viaWriter) Append(ctx context.Context, buf *shard.Buf, data []byte, crc
 	defer b.Release()
 	copy(b.B, data)
 	return w.Writer.Append(ctx, b, b.B, crcs)
+}
+
+func (w *viaWriter) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return w.Append(ctx, buf, data, crcs)
 }
 
 // testShard is a shard of node 2's drive with reproducible bytes.

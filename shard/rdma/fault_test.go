@@ -81,7 +81,7 @@ func getShard(ctx context.Context, n *testNode, ep shard.Endpoint, s shard.Spec,
 	}
 	defer buf.Release()
 	clear(buf.B)
-	crcs, err := ep.Read(ctx, shard.ReadRequest{Ref: s.Ref, Length: s.Length}, buf.B)
+	crcs, err := ep.Read(ctx, shard.ReadRequest{Ref: s.Ref, Length: s.Length}, nil, buf.B)
 	if err == nil {
 		err = shard.CheckBlocks(s.Blob, s.Index, 0, buf.B, crcs)
 	}

@@ -7,7 +7,7 @@ import (
 	"objstore/shard"
 )
 
-// PullBatch implements shard.BatchMover. The offers must name one connection, have no backup rail, and
+// PullBatch implements shard.Mover. The offers must name one connection, have no backup rail, and
 // fit the connection's permits together. Everything else, invalid offers included, is left to Pull.
 // An offer with a backup rail remains a transfer of its own, so that it can fail over separately.
 func (f *Fabric) PullBatch(ctx context.Context, node ident.Node, pulls []shard.Pull) (bool, error) {

@@ -19,13 +19,20 @@ func (s *sink) Create(_ context.Context, spec shard.Spec) (shard.Writer, error) 
 	return &sinkWriter{spec}, nil
 }
 
-func (s *sink) Read(_ context.Context, req shard.ReadRequest, dst []byte) ([]uint32, error) {
+func (s *sink) Read(_ context.Context, req shard.ReadRequest, _ *shard.Buf, dst []byte) ([]uint32, error) {
 	clear(dst[:min(len(dst), probeSize)])
 	first := req.Offset / shard.BlockSize
 	return s.crcs[first : first+uint64(shard.Blocks(req.Length))], nil
 }
 
 func (w *sinkWriter) Append(context.Context, *shard.Buf, []byte, []uint32) error { return nil }
+
+func (w *sinkWriter) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return w.Append(ctx, buf, data, crcs)
+}
+
+func (*sinkWriter) Pause(context.Context) error { return nil }
+
 func (w *sinkWriter) Commit(context.Context) (shard.Ack, error) {
 	return shard.Ack{Drive: w.spec.Drive, Incarnation: w.spec.Incarnation}, nil
 }
@@ -33,7 +40,7 @@ func (w *sinkWriter) Abort(error) {}
 
 func benchOne(ctx context.Context, ep shard.Endpoint, spec shard.Spec, buf *shard.Buf, crcs []uint32, dir string) error {
 	if dir == "get" {
-		_, err := ep.Read(ctx, shard.ReadRequest{Ref: spec.Ref, Length: spec.Length}, buf.B)
+		_, err := ep.Read(ctx, shard.ReadRequest{Ref: spec.Ref, Length: spec.Length}, nil, buf.B)
 		return err
 	}
 	w, err := ep.Create(ctx, spec)

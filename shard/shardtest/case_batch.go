@@ -32,7 +32,7 @@ func testReadBatch(s *suite) {
 		all = append(all, r)
 	}
 	s.rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	shard.ReadBatch(s.ctx, s.Endpoint, all)
+	s.Endpoint.ReadBatch(s.ctx, all)
 	for _, r := range good {
 		if r.Err != nil || !bytes.Equal(r.Dst, data[r.Offset:][:r.Length]) {
 			s.Errorf("%d bytes at %d: read wrong (error %v)", r.Length, r.Offset, r.Err)
@@ -43,7 +43,7 @@ func testReadBatch(s *suite) {
 	}
 
 	misfit := batchRead(spec.Ref, 1, 4096)
-	shard.ReadBatch(s.ctx, s.Endpoint, []*shard.BatchRead{misfit, good[0]})
+	s.Endpoint.ReadBatch(s.ctx, []*shard.BatchRead{misfit, good[0]})
 	if good[0].Err != nil {
 		s.Errorf("read behind an unaligned one: %v", good[0].Err)
 	}
@@ -57,7 +57,7 @@ func testHungBatch(s *suite) {
 	ctx, cancel := context.WithTimeout(s.ctx, 20*time.Millisecond)
 	defer cancel()
 	reads := []*shard.BatchRead{batchRead(spec.Ref, 0, 4096), batchRead(spec.Ref, 0, 4096)}
-	shard.ReadBatch(ctx, s.Endpoint, reads)
+	s.Endpoint.ReadBatch(ctx, reads)
 	for _, r := range reads {
 		s.wantKind("read of a hung drive", r.Err, oerr.DeadlineExceeded)
 	}

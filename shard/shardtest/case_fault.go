@@ -95,7 +95,7 @@ func testCorrupt(s *suite) {
 
 // calls runs each operation once and tells check how it ended.
 func (s *suite) calls(ctx context.Context, present shard.Spec, check func(what string, err error)) {
-	_, err := s.Endpoint.Read(ctx, shard.ReadRequest{Ref: present.Ref, Length: present.Length}, make([]byte, present.Length))
+	_, err := s.Endpoint.Read(ctx, shard.ReadRequest{Ref: present.Ref, Length: present.Length}, nil, make([]byte, present.Length))
 	check("read", err)
 	_, err = s.Endpoint.Stat(ctx, present.Ref, false)
 	check("stat", err)

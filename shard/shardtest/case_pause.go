@@ -12,16 +12,6 @@ import (
 // pauseLengths are a shard that transports send in one piece, and one that they stream.
 var pauseLengths = []uint64{640 << 10, 1<<20 + 68<<10}
 
-// pause insists on shard.Pauser, because shard.Pause hides a wrapper that has lost the method.
-func (s *suite) pause(w shard.Writer) error {
-	s.Helper()
-	p, ok := w.(shard.Pauser)
-	if !ok {
-		s.Fatalf("a %T cannot pause", w)
-	}
-	return p.Pause(s.ctx)
-}
-
 // pausedShard is a writer that has paused after its first block.
 type pausedShard struct {
 	shard.Writer
@@ -39,7 +29,7 @@ func (s *suite) paused(ctx context.Context, length uint64) pausedShard {
 		err = s.appendAll(s.ctx, p.Writer, p.data[:shard.BlockSize], p.crcs, shard.BlockSize)
 	}
 	if err == nil {
-		err = s.pause(p.Writer)
+		err = p.Writer.Pause(s.ctx)
 	}
 	if err != nil {
 		s.Fatalf("pausing a shard of %d bytes: %v", length, err)
@@ -71,7 +61,7 @@ func testPause(s *suite) {
 			}
 			for off := 0; ; {
 				for always || s.rng.IntN(2) == 0 {
-					if err := s.pause(w); err != nil {
+					if err := w.Pause(s.ctx); err != nil {
 						s.Fatalf("pause at %d of %d: %v", off, length, err)
 					}
 					s.eventually("a paused writer holds no buffer", func() bool {
@@ -93,7 +83,7 @@ func testPause(s *suite) {
 			if ack, err := w.Commit(s.ctx); err != nil || ack.Digest != shard.Digest(crcs) {
 				s.Fatalf("commit of %d bytes: %+v, %v", length, ack, err)
 			}
-			if s.pause(w) == nil {
+			if w.Pause(s.ctx) == nil {
 				s.Error("a pause after the commit succeeded")
 			}
 			if got, gotCRCs, err := s.read(spec.Ref, 0, length); err != nil || !bytes.Equal(got, data) || !slices.Equal(gotCRCs, crcs) {
@@ -125,7 +115,7 @@ func testPausedWriterEnds(s *suite) {
 			case "wrong checksum":
 				err := s.appendAll(s.ctx, p.Writer, p.data[:shard.BlockSize], p.crcs, shard.BlockSize) // the first block again
 				if err == nil {
-					err = s.pause(p.Writer)
+					err = p.Writer.Pause(s.ctx)
 				}
 				s.wantKind(how, err, oerr.Corrupt)
 			}
@@ -157,7 +147,7 @@ func testPauseFaults(s *suite) {
 				go cancel()
 			}
 			if err == nil {
-				err = shard.Pause(ctx, p.Writer)
+				err = p.Writer.Pause(ctx)
 			}
 			cancel()
 			undo()

@@ -47,10 +47,10 @@ func testBadReads(s *suite) {
 		if uint64(len(dst)) != c.n {
 			continue // too much to allocate; the next one covers a length that lies
 		}
-		_, err := s.Endpoint.Read(s.ctx, shard.ReadRequest{Ref: spec.Ref, Offset: c.off, Length: c.n}, dst)
+		_, err := s.Endpoint.Read(s.ctx, shard.ReadRequest{Ref: spec.Ref, Offset: c.off, Length: c.n}, nil, dst)
 		s.wantKind("read that does not fit", err, oerr.InvalidArgument)
 	}
-	_, err := s.Endpoint.Read(s.ctx, shard.ReadRequest{Ref: spec.Ref, Length: 128 << 10}, make([]byte, 64<<10))
+	_, err := s.Endpoint.Read(s.ctx, shard.ReadRequest{Ref: spec.Ref, Length: 128 << 10}, nil, make([]byte, 64<<10))
 	s.wantKind("read into a buffer of another length", err, oerr.InvalidArgument)
 	got, crcs, err := s.read(spec.Ref, 0, length)
 	if err != nil || !bytes.Equal(got, data) {
@@ -58,9 +58,9 @@ func testBadReads(s *suite) {
 	}
 	dst := make([]byte, length)
 	digest := shard.Digest(crcs)
-	_, err = s.Endpoint.Read(s.ctx, shard.ReadRequest{Ref: spec.Ref, Length: length, Digest: digest ^ 1}, dst)
+	_, err = s.Endpoint.Read(s.ctx, shard.ReadRequest{Ref: spec.Ref, Length: length, Digest: digest ^ 1}, nil, dst)
 	s.wantKind("read of a shard that is not the committed one", err, oerr.Corrupt)
-	if _, err = s.Endpoint.Read(s.ctx, shard.ReadRequest{Ref: spec.Ref, Length: length, Digest: digest}, dst); err != nil {
+	if _, err = s.Endpoint.Read(s.ctx, shard.ReadRequest{Ref: spec.Ref, Length: length, Digest: digest}, nil, dst); err != nil {
 		s.Errorf("read of the committed shard: %v", err)
 	}
 }

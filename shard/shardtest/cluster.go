@@ -89,3 +89,12 @@ func Down() shard.Endpoint {
 	})
 	return m
 }
+
+// Unspliced makes ep the drives of a server, which then takes every read to ep's Read.
+func Unspliced(ep shard.Endpoint) shard.Local { return unspliced{ep} }
+
+type unspliced struct{ shard.Endpoint }
+
+func (unspliced) Splice(context.Context, shard.ReadRequest) (shard.Spliced, []uint32, error) {
+	return nil, nil, nil
+}

@@ -244,7 +244,7 @@ func (m *Mem) Create(ctx context.Context, spec shard.Spec) (shard.Writer, error)
 }
 
 // Read implements shard.Endpoint.
-func (m *Mem) Read(ctx context.Context, req shard.ReadRequest, dst []byte) ([]uint32, error) {
+func (m *Mem) Read(ctx context.Context, req shard.ReadRequest, _ *shard.Buf, dst []byte) ([]uint32, error) {
 	const op = "shardtest.read"
 	if err := m.enter(ctx, Call{Op: OpRead, Ref: req.Ref, Offset: req.Offset, Length: req.Length}); err != nil {
 		return nil, err
@@ -272,6 +272,24 @@ func (m *Mem) Read(ctx context.Context, req shard.ReadRequest, dst []byte) ([]ui
 	copy(dst, s.data[req.Offset:])
 	first := int(req.Offset / shard.BlockSize)
 	return slices.Clone(s.crcs[first : first+shard.Blocks(req.Length)]), nil
+}
+
+// ReadChecked implements shard.Endpoint.
+func (m *Mem) ReadChecked(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) error {
+	return shard.ReadThenCheck(ctx, m, req, buf, dst)
+}
+
+// ReadBatch implements shard.Endpoint.
+func (m *Mem) ReadBatch(ctx context.Context, reads []*shard.BatchRead) {
+	shard.ReadEach(ctx, m, reads)
+}
+
+// CountingItself implements shard.Endpoint. All bytes take the same way.
+func (*Mem) CountingItself(shard.Count) shard.Endpoint { return nil }
+
+// Splice implements shard.Local. It declines, because the shards are not in files.
+func (*Mem) Splice(context.Context, shard.ReadRequest) (shard.Spliced, []uint32, error) {
+	return nil, nil, nil
 }
 
 // Stat implements shard.Endpoint. A shard that is not there is StateMissing, not an error.

@@ -140,6 +140,9 @@ func (m *Memory) Pull(ctx context.Context, _ ident.Node, descriptor, dst []byte)
 	return err
 }
 
+// PullBatch implements shard.Mover. It leaves every offer to Pull.
+func (*Memory) PullBatch(context.Context, ident.Node, []shard.Pull) (bool, error) { return false, nil }
+
 // Descriptor implements shard.Offer.
 func (o *memOffer) Descriptor() []byte { return binary.LittleEndian.AppendUint64(nil, o.number) }
 

@@ -251,7 +251,7 @@ func (s *suite) state(ref shard.Ref) shard.State {
 
 func (s *suite) read(ref shard.Ref, off, n uint64) ([]byte, []uint32, error) {
 	dst := make([]byte, n)
-	crcs, err := s.Endpoint.Read(s.ctx, shard.ReadRequest{Ref: ref, Offset: off, Length: n}, dst)
+	crcs, err := s.Endpoint.Read(s.ctx, shard.ReadRequest{Ref: ref, Offset: off, Length: n}, nil, dst)
 	return dst, crcs, err
 }
 

@@ -97,7 +97,12 @@ func (w *memWriter) Append(ctx context.Context, buf *shard.Buf, data []byte, crc
 	return nil
 }
 
-// Pause implements shard.Pauser.
+// AppendChecked implements shard.Writer. It is no different from Append.
+func (w *memWriter) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return w.Append(ctx, buf, data, crcs)
+}
+
+// Pause implements shard.Writer.
 func (w *memWriter) Pause(ctx context.Context) error {
 	if err := w.m.enter(ctx, Call{Op: OpPause, Ref: w.spec.Ref}); err != nil {
 		w.end(oerr.KindOf(err), err)

@@ -27,7 +27,7 @@ const (
 
 // Endpoint answers for scratch shards, and passes everything else on.
 type Endpoint struct {
-	shard.Endpoint
+	shard.Local
 	noise []byte // one block, repeated through every scratch shard
 	now   func() time.Time
 	mu    struct {
@@ -46,8 +46,8 @@ type grant struct {
 }
 
 // New returns an endpoint in front of a node's drives.
-func New(drives shard.Endpoint) *Endpoint {
-	e := &Endpoint{Endpoint: drives, noise: noise(), now: time.Now}
+func New(drives shard.Local) *Endpoint {
+	e := &Endpoint{Local: drives, noise: noise(), now: time.Now}
 	e.mu.grants = map[ident.ID]*grant{}
 	return e
 }
@@ -134,7 +134,7 @@ func (g *grant) leave() { <-g.slots }
 // Create implements shard.Endpoint.
 func (e *Endpoint) Create(ctx context.Context, spec shard.Spec) (shard.Writer, error) {
 	if spec.Drive != ScratchDrive {
-		return e.Endpoint.Create(ctx, spec)
+		return e.Local.Create(ctx, spec)
 	}
 	const op = "shard.speed.create"
 	g, err := e.enter(op, spec.Ref)
@@ -149,9 +149,9 @@ func (e *Endpoint) Create(ctx context.Context, spec shard.Spec) (shard.Writer, e
 }
 
 // Read implements shard.Endpoint.
-func (e *Endpoint) Read(ctx context.Context, req shard.ReadRequest, dst []byte) ([]uint32, error) {
+func (e *Endpoint) Read(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) ([]uint32, error) {
 	if req.Drive != ScratchDrive {
-		return e.Endpoint.Read(ctx, req, dst)
+		return e.Local.Read(ctx, req, buf, dst)
 	}
 	const op = "shard.speed.read"
 	g, err := e.enter(op, req.Ref)
@@ -168,6 +168,16 @@ func (e *Endpoint) Read(ctx context.Context, req shard.ReadRequest, dst []byte) 
 	}
 	first := req.Offset / shard.BlockSize
 	return append([]uint32(nil), g.crcs[first:first+uint64(shard.Blocks(req.Length))]...), nil
+}
+
+// ReadChecked implements shard.Endpoint.
+func (e *Endpoint) ReadChecked(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) error {
+	return shard.ReadThenCheck(ctx, e, req, buf, dst)
+}
+
+// ReadBatch implements shard.Endpoint.
+func (e *Endpoint) ReadBatch(ctx context.Context, reads []*shard.BatchRead) {
+	shard.ReadEach(ctx, e, reads)
 }
 
 // sink takes a scratch shard in and drops it. The transport has checked the blocks; the digest shows that they were all
@@ -192,6 +202,14 @@ func (s *sink) Append(ctx context.Context, _ *shard.Buf, data []byte, crcs []uin
 	s.crcs = append(s.crcs, crcs...)
 	return nil
 }
+
+// AppendChecked implements shard.Writer. It is no different from Append.
+func (s *sink) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return s.Append(ctx, buf, data, crcs)
+}
+
+// Pause implements shard.Writer. The sink holds no buffer.
+func (*sink) Pause(context.Context) error { return nil }
 
 // Commit implements shard.Writer.
 func (s *sink) Commit(context.Context) (shard.Ack, error) {

@@ -185,7 +185,7 @@ func (r *run) write(ctx context.Context, part []byte) error {
 func (r *run) read(ctx context.Context, part []byte) error {
 	for off := uint64(0); off < r.cfg.Size; off += pieceBytes {
 		n := min(r.cfg.Size-off, pieceBytes)
-		crcs, err := r.cfg.Endpoint.Read(ctx, shard.ReadRequest{Ref: r.ref(), Offset: off, Length: n, Digest: r.want}, part[:n])
+		crcs, err := r.cfg.Endpoint.Read(ctx, shard.ReadRequest{Ref: r.ref(), Offset: off, Length: n, Digest: r.want}, nil, part[:n])
 		if err != nil {
 			return err
 		}

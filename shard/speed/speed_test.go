@@ -76,6 +76,10 @@ func (w *checkingWriter) Append(ctx context.Context, buf *shard.Buf, data []byte
 	return w.Writer.Append(ctx, buf, data, crcs)
 }
 
+func (w *checkingWriter) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return w.Append(ctx, buf, data, crcs)
+}
+
 func TestNobodyReachesAScratchShardWithoutItsGrant(t *testing.T) {
 	e, _, pool := fixture(t)
 	now := time.Now()
@@ -86,7 +90,7 @@ func TestNobodyReachesAScratchShardWithoutItsGrant(t *testing.T) {
 	}
 	read := func(blob ident.ID, index uint8) error {
 		dst := make([]byte, shard.BlockSize)
-		_, err := e.Read(t.Context(), shard.ReadRequest{Ref: shard.Ref{Drive: ScratchDrive, Blob: blob, Index: index}, Length: shard.BlockSize}, dst)
+		_, err := e.Read(t.Context(), shard.ReadRequest{Ref: shard.Ref{Drive: ScratchDrive, Blob: blob, Index: index}, Length: shard.BlockSize}, nil, dst)
 		return err
 	}
 	if err := read(id, 0); err != nil {
@@ -187,7 +191,7 @@ func TestOtherShardsGoToTheDrives(t *testing.T) {
 	drives := shardtest.NewMem(1)
 	e := New(drives)
 	want := shard.Ref{Drive: 1, Incarnation: 1, Blob: ident.New()}
-	_, err := e.Read(t.Context(), shard.ReadRequest{Ref: want, Length: shard.BlockSize}, make([]byte, shard.BlockSize))
+	_, err := e.Read(t.Context(), shard.ReadRequest{Ref: want, Length: shard.BlockSize}, nil, make([]byte, shard.BlockSize))
 	if !oerr.Is(err, oerr.ShardMissing) {
 		t.Errorf("read %v, expected the drive's answer: shard missing", err)
 	}

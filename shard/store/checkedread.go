@@ -10,8 +10,8 @@ import (
 // still in the core's L2 cache, which the beginning of a 4 MiB read has left by its end.
 const checkStep = 4 * shard.BlockSize
 
-// ReadBufChecked has the result of shard.ReadBufChecked, but needs less CPU time for cached data.
-func (s *Store) ReadBufChecked(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) error {
+// ReadChecked implements shard.Endpoint. For cached data it needs less CPU time than shard.ReadThenCheck.
+func (s *Store) ReadChecked(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) error {
 	d, err := s.lookup(ctx, "store.read", &req.Ref)
 	if err != nil {
 		return err

@@ -29,7 +29,7 @@ func TestACheckedReadFindsDamageInEveryBlock(t *testing.T) {
 	got := make([]byte, req.Length)
 	for at := uint64(7); at < spec.Length; at += shard.BlockSize {
 		write(at, ^want[at])
-		err := r.ReadBufChecked(testCtx(t), req, nil, got)
+		err := r.ReadChecked(testCtx(t), req, nil, got)
 		if at < req.Offset && (err != nil || !bytes.Equal(got, want[req.Offset:])) {
 			t.Fatalf("with damage outside the read: %v, or wrong bytes", err)
 		} else if at >= req.Offset && !oerr.IsCorrupt(err) {

@@ -23,9 +23,18 @@ type current struct{ s atomic.Pointer[Store] }
 func (c *current) Create(ctx context.Context, spec shard.Spec) (shard.Writer, error) {
 	return c.s.Load().Create(ctx, spec)
 }
-func (c *current) Read(ctx context.Context, r shard.ReadRequest, dst []byte) ([]uint32, error) {
-	return c.s.Load().Read(ctx, r, dst)
+func (c *current) Read(ctx context.Context, r shard.ReadRequest, buf *shard.Buf, dst []byte) ([]uint32, error) {
+	return c.s.Load().Read(ctx, r, buf, dst)
 }
+
+func (c *current) ReadChecked(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) error {
+	return c.s.Load().ReadChecked(ctx, req, buf, dst)
+}
+func (c *current) ReadBatch(ctx context.Context, reads []*shard.BatchRead) {
+	c.s.Load().ReadBatch(ctx, reads)
+}
+func (*current) CountingItself(shard.Count) shard.Endpoint { return nil }
+
 func (c *current) Stat(ctx context.Context, r shard.Ref, verify bool) (shard.Info, error) {
 	return c.s.Load().Stat(ctx, r, verify)
 }
@@ -117,7 +126,7 @@ func overTCP(t *testing.T, ep shard.Endpoint, pool *shard.Pool) shard.Endpoint {
 	ws, err := wire.NewServer(wire.ServerConfig{Self: 2, TLS: pki.Server(2), PeerOf: wiretest.PeerOf, HandshakeTimeout: patience})
 	check(err)
 	tickets := tcp.NewTickets()
-	srv, err := tcp.NewServer(ep, pool, tcp.ServerConfig{Tickets: tickets})
+	srv, err := tcp.NewServer(shardtest.Unspliced(ep), pool, tcp.ServerConfig{Tickets: tickets})
 	check(err)
 	ws.Handle(wire.MethodShardTicket, wire.RoleNode, tickets.Handler())
 	ws.HandlePlain(tcp.PlainMagic, srv.ServePlain)

@@ -45,29 +45,20 @@ const (
 	readFilling // through the page cache, in steps of fillStep
 )
 
-// probedFile is a File that can tell what the page cache lacks.
-type probedFile interface {
-	// uncached reports whether the page at off is known not to be cached. It does not wait for the
-	// device, but may start to read that page.
-	uncached(off int64) bool
-	// cachestat reports whether the page at off is known to be cached.
-	cachestat(off int64) bool
-}
-
-// uncached needs two system calls, because each can mislead. cachestat(2) is missing before Linux
+// Uncached needs two system calls, because each can mislead. cachestat(2) is missing before Linux
 // 6.5, and sees no pages on stacked file systems. RWF_NOWAIT starts the read of a missing page, and
 // succeeds if the device is quick enough.
-func (f *osFile) uncached(off int64) bool {
-	if f.cachestat(off) {
+func (f *osFile) Uncached(off int64) bool {
+	if f.Cached(off) {
 		return false
 	}
 	var b [1]byte
 	_, err := unix.Preadv2(f.fd, [][]byte{b[:]}, off, unix.RWF_NOWAIT)
-	return errors.Is(err, unix.EAGAIN) || (err == nil && f.cachestat(off))
+	return errors.Is(err, unix.EAGAIN) || (err == nil && f.Cached(off))
 }
 
-// cachestat reports whether cachestat(2) works and finds the page at off.
-func (f *osFile) cachestat(off int64) bool {
+// Cached reports whether cachestat(2) works and finds the page at off.
+func (f *osFile) Cached(off int64) bool {
 	var st unix.Cachestat_t
 	err := unix.Cachestat(uint(f.fd), &unix.CachestatRange{Off: uint64(off), Len: 1}, &st, 0)
 	return err == nil && st.Cache > 0
@@ -75,12 +66,11 @@ func (f *osFile) cachestat(off int64) bool {
 
 // readModeOf chooses how to read n bytes at off. Segments are opened without read-ahead.
 func (d *drive) readModeOf(f File, r *row, off int64, n int) readMode {
-	p, ok := f.(probedFile)
 	switch last := off + int64(n) - 1; {
-	case !ok || n < minDirectRead || !d.direct || d.bufferedReads:
-	case p.uncached(last):
+	case n < minDirectRead || !d.direct || d.bufferedReads:
+	case f.Uncached(last):
 		return readDirect
-	case n >= largeRead && r.Kind != rowRecord && !p.cachestat(off+int64(n)/2) && p.cachestat(last):
+	case n >= largeRead && r.Kind != rowRecord && !f.Cached(off+int64(n)/2) && f.Cached(last):
 		return readFilling
 	}
 	return readBuffered

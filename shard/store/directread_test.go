@@ -18,12 +18,10 @@ import (
 	"objstore/shard"
 )
 
-// uncached is true when a fault hides the page cache.
-func (f *faultFile) uncached(off int64) bool {
-	return f.fs.do("cached", f.path) != nil || f.File.(probedFile).uncached(off)
+// Uncached is true when a fault hides the page cache.
+func (f *faultFile) Uncached(off int64) bool {
+	return f.fs.do("cached", f.path) != nil || f.File.Uncached(off)
 }
-
-func (f *faultFile) cachestat(off int64) bool { return f.File.(probedFile).cachestat(off) }
 
 // readBuf reads a whole shard into a new pool buffer, compares it and releases the buffer.
 func (r *rig) readBuf(ctx context.Context, spec *shard.Spec) error {
@@ -34,7 +32,7 @@ func (r *rig) readBuf(ctx context.Context, spec *shard.Spec) error {
 	defer buf.Release()
 	clear(buf.B)
 	ep := shard.Counted(r.Store, "local", func(string, int, time.Duration) {})
-	err = shard.ReadBufChecked(ctx, ep, shard.ReadRequest{Ref: spec.Ref, Length: spec.Length}, buf, buf.B)
+	err = ep.ReadChecked(ctx, shard.ReadRequest{Ref: spec.Ref, Length: spec.Length}, buf, buf.B)
 	if err == nil && !bytes.Equal(buf.B, content(spec)) {
 		err = errors.New("bytes differ though the checksums fit")
 	}
@@ -90,16 +88,16 @@ func TestOnlyRangesThatAreReadAgainEnterThePageCache(t *testing.T) {
 		if _, err := f.Pread(make([]byte, 1), marker); err != nil {
 			t.Fatal(err)
 		}
-		if !f.cachestat(marker) || f.PreadCached(make([]byte, 1), marker) == 0 {
+		if !f.Cached(marker) || f.PreadCached(make([]byte, 1), marker) == 0 {
 			t.Skip("the temporary folder does not support both cachestat and RWF_NOWAIT")
 		}
 		for range 3 {
 			testwait.Until(t, "the marker is evicted", func() bool {
 				f.Fadvise(0, 0, unix.FADV_DONTNEED)
-				return !f.cachestat(marker)
+				return !f.Cached(marker)
 			})
 			r.wantRead(&spec, "direct")
-			if f.cachestat(marker - int64(length)/2) {
+			if f.Cached(marker - int64(length)/2) {
 				t.Fatal("a direct read filled the page cache")
 			}
 		}

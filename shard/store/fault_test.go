@@ -339,7 +339,7 @@ func TestNothingOutlivesItsDeadlineOnAHangingDrive(t *testing.T) {
 	dst := make([]byte, 64<<10)
 	busy := 0
 	for range 4 {
-		_, err := r.Read(short(), shard.ReadRequest{Ref: small.Ref, Length: 64 << 10}, dst)
+		_, err := r.Read(short(), shard.ReadRequest{Ref: small.Ref, Length: 64 << 10}, nil, dst)
 		switch oerr.KindOf(err) {
 		case oerr.Busy:
 			busy++
@@ -363,7 +363,7 @@ func TestNothingOutlivesItsDeadlineOnAHangingDrive(t *testing.T) {
 		if r.Status()[0].Stuck >= 3 {
 			return true
 		}
-		r.Read(short(), shard.ReadRequest{Ref: small.Ref, Length: 64 << 10}, dst) // deadlines may have been over too soon
+		r.Read(short(), shard.ReadRequest{Ref: small.Ref, Length: 64 << 10}, nil, dst) // deadlines may have been over too soon
 		r.put(short(), specOf(1, 64<<10), 1<<20)
 		return false
 	})

@@ -57,7 +57,7 @@ func (w *fileWriter) Append(ctx context.Context, buf *shard.Buf, data []byte, cr
 	return w.append(ctx, buf, data, crcs, false)
 }
 
-// AppendChecked implements shard.CheckedAppender.
+// AppendChecked implements shard.Writer.
 func (w *fileWriter) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
 	return w.append(ctx, buf, data, crcs, true)
 }
@@ -132,7 +132,7 @@ func (w *fileWriter) rest() bool {
 	return !w.running
 }
 
-// Pause implements shard.Pauser. The writer keeps its open file and its checksums.
+// Pause implements shard.Writer. The writer keeps its open file and its checksums.
 func (w *fileWriter) Pause(ctx context.Context) error {
 	for {
 		w.mu.Lock()

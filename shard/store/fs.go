@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"syscall"
+
+	"objstore/shard/internal/splice"
 )
 
 // FS is the file system under a store, as far as shards go. Tests put faults between it and the operating system.
@@ -34,6 +36,13 @@ type File interface {
 	Pread(b []byte, off int64) (n int, err error)
 	// PreadCached reads what can be had without waiting for the device: 0 when nothing can.
 	PreadCached(b []byte, off int64) (n int)
+	// Uncached reports whether the page at off is known not to be cached. It does not wait for the
+	// device, but may start to read that page.
+	Uncached(off int64) bool
+	// Cached reports whether the page at off is known to be cached.
+	Cached(off int64) bool
+	// Splice reads n bytes at off into a pipe.
+	Splice(off int64, n int) (*splice.Pipe, error)
 	Fdatasync() error
 	Fallocate(mode uint32, off, n int64) error
 	Fadvise(off, n int64, advice int)

@@ -197,7 +197,7 @@ func BenchmarkIndexScale(b *testing.B) {
 		dst := make([]byte, 8<<10)
 		for range ops {
 			spec := &s.shards[rand.IntN(len(s.shards))]
-			if _, err := s.Read(context.Background(), shard.ReadRequest{Ref: spec.Ref, Length: spec.Length}, dst); err != nil {
+			if _, err := s.Read(context.Background(), shard.ReadRequest{Ref: spec.Ref, Length: spec.Length}, nil, dst); err != nil {
 				b.Fatal(err)
 			}
 		}

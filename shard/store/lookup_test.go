@@ -58,7 +58,7 @@ func TestLookupsEndAtTheirDeadlineWhileTheIndexHangs(t *testing.T) {
 
 	for name, call := range map[string]func(ctx context.Context) error{
 		"read": func(ctx context.Context) error {
-			_, err := r.Read(ctx, shard.ReadRequest{Ref: spec.Ref, Length: 64 << 10}, make([]byte, 64<<10))
+			_, err := r.Read(ctx, shard.ReadRequest{Ref: spec.Ref, Length: 64 << 10}, nil, make([]byte, 64<<10))
 			return err
 		},
 		"stat":   func(ctx context.Context) error { _, err := r.Stat(ctx, spec.Ref, false); return err },

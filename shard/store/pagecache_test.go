@@ -47,7 +47,7 @@ func (r *rig) readInPieces(t *testing.T, spec *shard.Spec, piece uint64) int64 {
 	before, got := r.Metrics()[0].DeviceReads, make([]byte, spec.Length)
 	for off := uint64(0); off < spec.Length; off += piece {
 		req := shard.ReadRequest{Ref: spec.Ref, Offset: off, Length: piece}
-		must(t, shard.ReadChecked(testCtx(t), r.Store, req, got[off:][:piece]))
+		must(t, r.Store.ReadChecked(testCtx(t), req, nil, got[off:][:piece]))
 	}
 	if !bytes.Equal(got, content(spec)) {
 		t.Fatal("the bytes differ")
@@ -88,14 +88,14 @@ type probeCounter struct {
 	probes atomic.Int32
 }
 
-func (f *probeCounter) uncached(off int64) bool {
+func (f *probeCounter) Uncached(off int64) bool {
 	f.probes.Add(1)
-	return f.osFile.uncached(off)
+	return f.osFile.Uncached(off)
 }
 
-func (f *probeCounter) cachestat(off int64) bool {
+func (f *probeCounter) Cached(off int64) bool {
 	f.probes.Add(1)
-	return f.osFile.cachestat(off)
+	return f.osFile.Cached(off)
 }
 
 func TestACachedSmallReadProbesThePageCacheAtMostOnce(t *testing.T) {

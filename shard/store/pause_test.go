@@ -25,7 +25,7 @@ func (r *rig) tryPause(ctx context.Context, spec *shard.Spec) (shard.Writer, err
 	data := content(spec)
 	for off := 0; err == nil && off < 2*shard.BlockSize; off += shard.BlockSize {
 		if err = r.append(ctx, w, spec, uint64(off), data[off:off+shard.BlockSize]); err == nil {
-			err = shard.Pause(ctx, w)
+			err = w.Pause(ctx)
 		}
 	}
 	return w, err

@@ -62,7 +62,7 @@ func inSlot[T any](ctx context.Context, d *drive, pool *ioPool, slot int, f func
 	return r.v, r.err
 }
 
-// read implements Store.ReadBuf for one drive. check may be nil.
+// read implements Store.Read for one drive. check may be nil.
 func (d *drive) read(ctx context.Context, req *shard.ReadRequest, buf *shard.Buf, dst []byte, check *blockCheck) ([]uint32, error) {
 	const op = "store.read"
 	start := time.Now()

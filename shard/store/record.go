@@ -24,7 +24,7 @@ func (w *recordWriter) Append(ctx context.Context, buf *shard.Buf, data []byte, 
 	return w.append(ctx, buf, data, crcs, false)
 }
 
-// AppendChecked implements shard.CheckedAppender.
+// AppendChecked implements shard.Writer.
 func (w *recordWriter) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
 	return w.append(ctx, buf, data, crcs, true)
 }

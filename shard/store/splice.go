@@ -15,12 +15,7 @@ import (
 // the pipe capacity that Linux grants a user by default (fs.pipe-user-pages-soft).
 const maxPipes = 32
 
-// spliceFile is a File that can be read into a pipe.
-type spliceFile interface {
-	splice(off int64, n int) (*splice.Pipe, error)
-}
-
-func (f *osFile) splice(off int64, n int) (*splice.Pipe, error) {
+func (f *osFile) Splice(off int64, n int) (*splice.Pipe, error) {
 	p, err := splice.Read(f.fd, off, n)
 	return p, pathErr("splice", f.path, err)
 }
@@ -36,7 +31,7 @@ func (c splicedCells) Close() {
 	c.store.pipes.Add(-1)
 }
 
-// Splice implements shard.Splicer for shards that have a file of their own. Such a file is never modified, whereas space in a
+// Splice implements shard.Local for shards that have a file of their own. Such a file is never modified, whereas space in a
 // segment can be freed while a socket still references its pages.
 func (s *Store) Splice(ctx context.Context, req shard.ReadRequest) (shard.Spliced, []uint32, error) {
 	d, err := s.lookup(ctx, "store.read", &req.Ref)
@@ -99,11 +94,7 @@ func (d *drive) spliceFrom(key rowKey, r *row, off int64, n int) (pipedRead, err
 		return pipedRead{}, err
 	}
 	defer d.fds.release(e)
-	f, ok := e.f.(spliceFile)
-	if !ok {
-		return pipedRead{}, splice.ErrUnavailable
-	}
-	pipe, err := f.splice(off, n)
+	pipe, err := e.f.Splice(off, n)
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		d.fds.forget(fk)

@@ -13,11 +13,11 @@ import (
 	"objstore/shard/internal/splice/splicetest"
 )
 
-func (f *faultFile) splice(off int64, n int) (*splice.Pipe, error) {
+func (f *faultFile) Splice(off int64, n int) (*splice.Pipe, error) {
 	if err := f.fs.do("splice", f.path); err != nil {
 		return nil, err
 	}
-	return f.File.(spliceFile).splice(off, n)
+	return f.File.Splice(off, n)
 }
 
 // spliceRig returns a store with one shard in a file, and a request for its last two blocks.

@@ -33,7 +33,7 @@ type spool struct {
 // block as a header, and a client's bytes must not pass for one.
 const spoolStart = headerSize
 
-// Pause implements shard.Pauser.
+// Pause implements shard.Writer.
 func (w *recordWriter) Pause(ctx context.Context) error {
 	slot, err := w.d.writes.acquire(ctx)
 	if err != nil {

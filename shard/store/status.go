@@ -128,7 +128,7 @@ type Metrics struct {
 	WriteErrors int64         // failed syncs, and writes that failed through the drive's fault
 	Rejected    int64         // operations refused because a queue was full
 
-	DirectReadBytes int64 // read with O_DIRECT by Read and ReadBuf
+	DirectReadBytes int64 // read with O_DIRECT by Read and ReadChecked
 }
 
 type meters struct {

@@ -241,12 +241,7 @@ func (d *drive) replaces(ctx context.Context, op string, spec *shard.Spec) (*row
 }
 
 // Read implements shard.Endpoint.
-func (s *Store) Read(ctx context.Context, req shard.ReadRequest, dst []byte) ([]uint32, error) {
-	return s.ReadBuf(ctx, req, nil, dst)
-}
-
-// ReadBuf implements shard.BufReader.
-func (s *Store) ReadBuf(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) ([]uint32, error) {
+func (s *Store) Read(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) ([]uint32, error) {
 	d, err := s.lookup(ctx, "store.read", &req.Ref)
 	if err != nil {
 		return nil, err
@@ -254,6 +249,14 @@ func (s *Store) ReadBuf(ctx context.Context, req shard.ReadRequest, buf *shard.B
 	defer d.leave()
 	return d.read(ctx, &req, buf, dst, nil)
 }
+
+// ReadBatch implements shard.Endpoint.
+func (s *Store) ReadBatch(ctx context.Context, reads []*shard.BatchRead) {
+	shard.ReadEach(ctx, s, reads)
+}
+
+// CountingItself implements shard.Endpoint. All bytes take the same way.
+func (*Store) CountingItself(shard.Count) shard.Endpoint { return nil }
 
 // Stat implements shard.Endpoint. A shard that is not there is StateMissing, not an error.
 func (s *Store) Stat(ctx context.Context, ref shard.Ref, verify bool) (shard.Info, error) {

@@ -150,7 +150,7 @@ func (r *rig) put(ctx context.Context, spec shard.Spec, piece int) (shard.Ack, e
 			return shard.Ack{}, err
 		}
 		if r.pauses != nil && r.pauses(&spec) {
-			if err := shard.Pause(ctx, w); err != nil {
+			if err := w.Pause(ctx); err != nil {
 				return shard.Ack{}, err
 			}
 		}
@@ -181,7 +181,7 @@ func (r *rig) mustPut(spec shard.Spec) shard.Ack {
 func (r *rig) check(spec *shard.Spec) error {
 	ctx := testCtx(r.t)
 	dst := make([]byte, spec.Length)
-	crcs, err := r.Read(ctx, shard.ReadRequest{Ref: spec.Ref, Length: spec.Length}, dst)
+	crcs, err := r.Read(ctx, shard.ReadRequest{Ref: spec.Ref, Length: spec.Length}, nil, dst)
 	if err != nil {
 		return err
 	}
@@ -268,7 +268,7 @@ func TestRangesAreReadAtBlockBoundaries(t *testing.T) {
 					continue
 				}
 				dst := make([]byte, size)
-				crcs, err := r.Read(testCtx(t), shard.ReadRequest{Ref: spec.Ref, Offset: off, Length: size}, dst)
+				crcs, err := r.Read(testCtx(t), shard.ReadRequest{Ref: spec.Ref, Offset: off, Length: size}, nil, dst)
 				if err != nil || !bytes.Equal(dst, want[off:off+size]) {
 					t.Fatalf("read of %d at %d: wrong bytes or %v", size, off, err)
 				}
@@ -279,7 +279,7 @@ func TestRangesAreReadAtBlockBoundaries(t *testing.T) {
 		}
 		for _, req := range []shard.ReadRequest{{Offset: 1, Length: 65536}, {Offset: n, Length: 4096}, {Length: n + 4096}, {Length: 4096}, {}} {
 			req.Ref = spec.Ref
-			_, err := r.Read(testCtx(t), req, make([]byte, req.Length))
+			_, err := r.Read(testCtx(t), req, nil, make([]byte, req.Length))
 			wantKind(t, err, oerr.InvalidArgument)
 		}
 	}
@@ -308,7 +308,7 @@ func TestRequestsFromAnotherMapAreRefusedByKind(t *testing.T) {
 			ctx := testCtx(t)
 			_, err := r.Create(ctx, s)
 			wantKind(t, err, c.kind)
-			_, err = r.Read(ctx, shard.ReadRequest{Ref: s.Ref, Length: 8192}, make([]byte, 8192))
+			_, err = r.Read(ctx, shard.ReadRequest{Ref: s.Ref, Length: 8192}, nil, make([]byte, 8192))
 			wantKind(t, err, c.kind)
 			_, err = r.Stat(ctx, s.Ref, false)
 			wantKind(t, err, c.kind)
@@ -340,7 +340,7 @@ func TestDeletedShardsAreMissingForEver(t *testing.T) {
 			if err != nil || info.State != shard.StateMissing {
 				t.Fatalf("state %v, %v, expected missing", info.State, err)
 			}
-			_, err = r.Read(testCtx(t), shard.ReadRequest{Ref: ref, Length: 4096}, make([]byte, 4096))
+			_, err = r.Read(testCtx(t), shard.ReadRequest{Ref: ref, Length: 4096}, nil, make([]byte, 4096))
 			wantKind(t, err, oerr.ShardMissing)
 		}
 		if st := r.Status()[0]; st.Shards != 0 || st.Used != 0 {

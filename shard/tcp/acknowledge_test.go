@@ -33,7 +33,7 @@ func answering(t *testing.T, kind byte, frames ...[]byte) *peer {
 }
 
 // serving returns a peer with a real server. Its pool is so small that each offer is pulled alone.
-func serving(t *testing.T, drive shard.Endpoint, mover shard.Mover) *peer {
+func serving(t *testing.T, drive shard.Local, mover shard.Mover) *peer {
 	pool, offers := shard.NewPool(2*maxData), shard.NewPool(2*maxData)
 	t.Cleanup(pool.Close)
 	t.Cleanup(offers.Close)
@@ -105,7 +105,7 @@ func TestCellsThatArePulledAfterAFailedPullAreNotStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := make([]byte, len(want))
-	err = shard.ReadChecked(t.Context(), drive, shard.ReadRequest{Ref: someSpec().Ref, Length: 2 * maxData}, got)
+	err = drive.ReadChecked(t.Context(), shard.ReadRequest{Ref: someSpec().Ref, Length: 2 * maxData}, nil, got)
 	if err != nil || !bytes.Equal(got, want) {
 		t.Errorf("%v, or wrong bytes", err)
 	}

@@ -19,10 +19,13 @@ func cpu() time.Duration {
 }
 
 // sink is an endpoint that does nothing: what is measured is the transport, both ends.
-type sink struct{ crcs []uint32 }
+type sink struct {
+	shard.Endpoint // nil: a server calls no other method
+	crcs           []uint32
+}
 
 func (s *sink) Create(context.Context, shard.Spec) (shard.Writer, error) { return s, nil }
-func (s *sink) Read(_ context.Context, r shard.ReadRequest, dst []byte) ([]uint32, error) {
+func (s *sink) Read(_ context.Context, r shard.ReadRequest, _ *shard.Buf, dst []byte) ([]uint32, error) {
 	return s.crcs[:shard.Blocks(uint64(len(dst)))], nil
 }
 func (s *sink) Stat(context.Context, shard.Ref, bool) (shard.Info, error) { return shard.Info{}, nil }
@@ -31,8 +34,15 @@ func (s *sink) List(context.Context, ident.Drive, ident.ID, uint8, int) ([]shard
 	return nil, nil
 }
 func (s *sink) Append(context.Context, *shard.Buf, []byte, []uint32) error { return nil }
-func (s *sink) Commit(context.Context) (shard.Ack, error)                  { return shard.Ack{}, nil }
-func (s *sink) Abort(error)                                                {}
+
+func (s *sink) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return s.Append(ctx, buf, data, crcs)
+}
+
+func (*sink) Pause(context.Context) error { return nil }
+
+func (s *sink) Commit(context.Context) (shard.Ack, error) { return shard.Ack{}, nil }
+func (s *sink) Abort(error)                               {}
 
 func BenchmarkShard(b *testing.B) {
 	for _, plain := range []bool{true, false} {
@@ -67,7 +77,7 @@ func bench(b *testing.B, o options, op string, size int) {
 		defer cancel()
 		if op == "read" {
 			for off := 0; off < size; off += len(buf.B) {
-				if _, err := n.ep.Read(ctx, shard.ReadRequest{Ref: s.Ref, Offset: uint64(off), Length: uint64(len(buf.B))}, buf.B); err != nil {
+				if _, err := n.ep.Read(ctx, shard.ReadRequest{Ref: s.Ref, Offset: uint64(off), Length: uint64(len(buf.B))}, nil, buf.B); err != nil {
 					return err
 				}
 			}

@@ -17,9 +17,11 @@ type bufDrives struct {
 	bytes atomic.Uint64
 }
 
-func (d *bufDrives) ReadBuf(ctx context.Context, req shard.ReadRequest, _ *shard.Buf, dst []byte) ([]uint32, error) {
-	d.bytes.Add(req.Length)
-	return d.Read(ctx, req, dst)
+func (d *bufDrives) Read(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) ([]uint32, error) {
+	if buf != nil {
+		d.bytes.Add(req.Length)
+	}
+	return d.Endpoint.Read(ctx, req, buf, dst)
 }
 
 func TestDrivesGetTheBuffersOfFramesAndOffers(t *testing.T) {
@@ -30,9 +32,9 @@ func TestDrivesGetTheBuffersOfFramesAndOffers(t *testing.T) {
 			t.Fatal(err)
 		}
 		req := shard.ReadRequest{Ref: s.Ref, Length: s.Length}
-		err := shard.ReadChecked(within(t, patience), start(t, drives, o).ep, req, make([]byte, s.Length))
+		err := start(t, drives, o).ep.ReadChecked(within(t, patience), req, nil, make([]byte, s.Length))
 		if got := drives.bytes.Load(); err != nil || got != s.Length {
-			t.Errorf("%s: ReadBuf got %d of %d bytes; error %v", name, got, s.Length, err)
+			t.Errorf("%s: Read got a buffer for %d of %d bytes; error %v", name, got, s.Length, err)
 		}
 	}
 }
@@ -53,7 +55,7 @@ func TestAReadSurvivesTheFailureOfAnyPullOfABatch(t *testing.T) {
 			return nil
 		})
 		ep := shard.Counted(n.ep, "rdma", counts.count)
-		err := shard.ReadChecked(within(t, patience), ep, shard.ReadRequest{Ref: s.Ref, Length: s.Length}, dst)
+		err := ep.ReadChecked(within(t, patience), shard.ReadRequest{Ref: s.Ref, Length: s.Length}, nil, dst)
 		if err != nil || !bytes.Equal(dst, data) {
 			t.Fatalf("part %d fails: read wrong (error %v)", part, err)
 		}

@@ -165,7 +165,7 @@ func TestTheReportsOfAReaderThatHungUpAreStillRead(t *testing.T) {
 		runtime.Gosched() // lets whatever that triggers come first
 		return shard.Unmoved("test", shard.ReasonEnded, "injected")
 	})
-	if _, err := n.ep.Read(ctx, shard.ReadRequest{Ref: s.Ref, Length: s.Length}, make([]byte, s.Length)); !oerr.Is(err, oerr.Canceled) {
+	if _, err := n.ep.Read(ctx, shard.ReadRequest{Ref: s.Ref, Length: s.Length}, nil, make([]byte, s.Length)); !oerr.Is(err, oerr.Canceled) {
 		t.Fatalf("the read ended with %v", err)
 	}
 	<-noticed

@@ -32,11 +32,11 @@ func TestReadCheckedTellsDamageOnTheDriveFromDamageInTransit(t *testing.T) {
 		}
 		mover.SetFault(fault)
 		req, dst := shard.ReadRequest{Ref: s.Ref, Offset: shard.BlockSize, Length: s.Length - shard.BlockSize}, make([]byte, s.Length-shard.BlockSize)
-		if err := shard.ReadChecked(within(t, patience), n.ep, req, dst); err != nil || !bytes.Equal(dst, data[shard.BlockSize:]) {
+		if err := n.ep.ReadChecked(within(t, patience), req, nil, dst); err != nil || !bytes.Equal(dst, data[shard.BlockSize:]) {
 			t.Errorf("%s: %v, or wrong bytes", name, err)
 		}
 		drive.Corrupt(s.Ref, 2<<20)
-		if err := shard.ReadChecked(within(t, patience), n.ep, req, dst); !oerr.IsCorrupt(err) {
+		if err := n.ep.ReadChecked(within(t, patience), req, nil, dst); !oerr.IsCorrupt(err) {
 			t.Errorf("%s: a corrupt shard was read with %v", name, err)
 		}
 	}

@@ -7,7 +7,7 @@
 // are received into pooled buffers of that size. Checksums travel with the cells; the store checks them before it keeps
 // anything, the reader of the object checks them on its side.
 //
-// A writer that pauses (shard.Pauser) gives its connection back, and continues on any other.
+// A writer that pauses gives its connection back, and continues on any other.
 //
 // With Config.SmallReads, reads of up to 128 KiB bypass that pool and share one connection to each peer.
 //

@@ -33,7 +33,7 @@ func checkRead(req *shard.ReadRequest, dst []byte) error {
 }
 
 // Read implements shard.Endpoint.
-func (p *peer) Read(ctx context.Context, req shard.ReadRequest, dst []byte) (crcs []uint32, err error) {
+func (p *peer) Read(ctx context.Context, req shard.ReadRequest, _ *shard.Buf, dst []byte) (crcs []uint32, err error) {
 	p.c.n.reads.Add(1)
 	defer func() { p.c.n.count(err) }()
 	if err := checkRead(&req, dst); err != nil {
@@ -50,6 +50,14 @@ func (p *peer) Read(ctx context.Context, req shard.ReadRequest, dst []byte) (crc
 	p.c.n.bytesRead.Add(req.Length)
 	return crcs, nil
 }
+
+// ReadChecked implements shard.Endpoint.
+func (p *peer) ReadChecked(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) error {
+	return shard.ReadThenCheck(ctx, p, req, buf, dst)
+}
+
+// CountingItself implements shard.Endpoint. All bytes take the same way.
+func (*peer) CountingItself(shard.Count) shard.Endpoint { return nil }
 
 // readFrames takes a connection for one request, and reads frames of at most 1 MiB straight into dst.
 func (p *peer) readFrames(ctx context.Context, req shard.ReadRequest, dst []byte) (crcs []uint32, err error) {

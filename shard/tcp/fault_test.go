@@ -49,7 +49,7 @@ func write(ctx context.Context, ep shard.Endpoint, s shard.Spec, piece int) ([]b
 
 func read(ctx context.Context, ep shard.Endpoint, s shard.Spec) ([]byte, error) {
 	dst := make([]byte, s.Length)
-	crcs, err := ep.Read(ctx, shard.ReadRequest{Ref: s.Ref, Length: s.Length}, dst)
+	crcs, err := ep.Read(ctx, shard.ReadRequest{Ref: s.Ref, Length: s.Length}, nil, dst)
 	if err == nil {
 		err = shard.CheckBlocks(s.Blob, s.Index, 0, dst, crcs)
 	}

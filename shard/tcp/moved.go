@@ -28,8 +28,8 @@ func (c *Client) Moved(node ident.Node) shard.Endpoint {
 	return &moved{c.peer(node), func(string, int, time.Duration) {}}
 }
 
-// Counted returns the same endpoint with its bytes counted as they travel.
-func (m *moved) Counted(count shard.Count) shard.Endpoint { return &moved{m.peer, count} }
+// CountingItself returns the same endpoint with its bytes counted as they travel.
+func (m *moved) CountingItself(count shard.Count) shard.Endpoint { return &moved{m.peer, count} }
 
 // Create implements shard.Endpoint.
 func (m *moved) Create(ctx context.Context, spec shard.Spec) (shard.Writer, error) {
@@ -50,13 +50,13 @@ func (m *moved) Create(ctx context.Context, spec shard.Spec) (shard.Writer, erro
 }
 
 // Read implements shard.Endpoint.
-func (m *moved) Read(ctx context.Context, req shard.ReadRequest, dst []byte) ([]uint32, error) {
+func (m *moved) Read(ctx context.Context, req shard.ReadRequest, _ *shard.Buf, dst []byte) ([]uint32, error) {
 	crcs, _, err := m.read(ctx, req, dst)
 	return crcs, err
 }
 
-// ReadChecked implements shard.CheckedReader.
-func (m *moved) ReadChecked(ctx context.Context, req shard.ReadRequest, dst []byte) error {
+// ReadChecked implements shard.Endpoint.
+func (m *moved) ReadChecked(ctx context.Context, req shard.ReadRequest, _ *shard.Buf, dst []byte) error {
 	crcs, checked, err := m.read(ctx, req, dst)
 	if err != nil || checked {
 		return err
@@ -91,7 +91,7 @@ func (m *moved) readInline(ctx context.Context, req shard.ReadRequest, dst []byt
 		return nil, m.required("shard.tcp.read", reason)
 	}
 	began := time.Now()
-	crcs, err := m.peer.Read(ctx, req, dst)
+	crcs, err := m.peer.Read(ctx, req, nil, dst)
 	if err == nil {
 		m.count("tcp", len(dst), time.Since(began))
 	}

@@ -176,7 +176,7 @@ func TestEveryByteIsCountedAsItTravelledAndEachShardFallsBackOnce(t *testing.T) 
 			t.Errorf("%s: written %v with fallbacks %v", c.name, b, r)
 		}
 		dst := make([]byte, length)
-		got, err := ep.Read(within(t, patience), shard.ReadRequest{Ref: s.Ref, Length: length}, dst)
+		got, err := ep.Read(within(t, patience), shard.ReadRequest{Ref: s.Ref, Length: length}, nil, dst)
 		if err != nil || !bytes.Equal(dst, data) || fmt.Sprint(got) != fmt.Sprint(crcs) {
 			t.Fatalf("%s: read wrong (error %v)", c.name, err)
 		}
@@ -205,13 +205,13 @@ func TestInRequireModeAShardThatIsNotMovedFails(t *testing.T) {
 			}
 			return nil
 		})
-		_, err := n.ep.Read(within(t, patience), shard.ReadRequest{Ref: s.Ref, Length: s.Length}, make([]byte, s.Length))
+		_, err := n.ep.Read(within(t, patience), shard.ReadRequest{Ref: s.Ref, Length: s.Length}, nil, make([]byte, s.Length))
 		if !oerr.Is(err, oerr.Unavailable) || shard.ReasonOf(err) != shard.ReasonTransport {
 			t.Errorf("failing %s: read: %v", where, err)
 		}
 		block := shard.ReadRequest{Ref: s.Ref, Length: shard.BlockSize}
 		batch := []*shard.BatchRead{{ReadRequest: block, Dst: make([]byte, block.Length)}, {ReadRequest: block, Dst: make([]byte, block.Length)}}
-		if shard.ReadBatch(within(t, patience), n.ep, batch); !oerr.Is(batch[0].Err, oerr.Unavailable) {
+		if n.ep.ReadBatch(within(t, patience), batch); !oerr.Is(batch[0].Err, oerr.Unavailable) {
 			t.Errorf("failing %s: batch: %v", where, batch[0].Err)
 		}
 		s2, data, crcs := randomSpec(rng, 3<<20)
@@ -222,7 +222,7 @@ func TestInRequireModeAShardThatIsNotMovedFails(t *testing.T) {
 			t.Errorf("failing %s: %d shards are stored, expected 1", where, m.Shards())
 		}
 		mover.SetFault(nil)
-		if _, err := n.ep.Read(within(t, patience), shard.ReadRequest{Ref: s.Ref, Length: s.Length}, make([]byte, s.Length)); err != nil {
+		if _, err := n.ep.Read(within(t, patience), shard.ReadRequest{Ref: s.Ref, Length: s.Length}, nil, make([]byte, s.Length)); err != nil {
 			t.Errorf("read afterwards: %v", err)
 		}
 	}
@@ -280,7 +280,7 @@ func TestGivingUpWaitsForPullsInFlightAndAbandonsNothing(t *testing.T) {
 	ctx, cancel = context.WithCancel(t.Context())
 	dst := make([]byte, stored.Length)
 	go func() {
-		_, err := n.ep.Read(ctx, shard.ReadRequest{Ref: stored.Ref, Length: stored.Length}, dst)
+		_, err := n.ep.Read(ctx, shard.ReadRequest{Ref: stored.Ref, Length: stored.Length}, nil, dst)
 		read <- err
 	}()
 	for <-running <= uint64(written) { // the pulls of the writes' offers
@@ -355,7 +355,7 @@ func TestClientsThatNeverReportDoNotStopOthersFromReading(t *testing.T) {
 	done := make(chan error, 2)
 	for range 2 {
 		go func() {
-			_, err := n.ep.Read(t.Context(), shard.ReadRequest{Ref: s.Ref, Length: s.Length}, make([]byte, s.Length))
+			_, err := n.ep.Read(t.Context(), shard.ReadRequest{Ref: s.Ref, Length: s.Length}, nil, make([]byte, s.Length))
 			done <- err
 		}()
 	}
@@ -364,7 +364,7 @@ func TestClientsThatNeverReportDoNotStopOthersFromReading(t *testing.T) {
 	}
 	mover.SetFault(nil)
 	dst := make([]byte, s.Length)
-	if _, err := n.ep.Read(within(t, patience), shard.ReadRequest{Ref: s.Ref, Length: s.Length}, dst); err != nil || !bytes.Equal(dst, data) {
+	if _, err := n.ep.Read(within(t, patience), shard.ReadRequest{Ref: s.Ref, Length: s.Length}, nil, dst); err != nil || !bytes.Equal(dst, data) {
 		t.Errorf("a read beside clients that are stuck: %v", err)
 	}
 	if _, r := counts.take(); r[shard.ReasonPermit] != 1 {

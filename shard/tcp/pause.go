@@ -14,7 +14,7 @@ import (
 // DefaultRenewEvery is the default of Config.RenewEvery.
 const DefaultRenewEvery = 20 * time.Second
 
-// Pause implements shard.Pauser.
+// Pause implements shard.Writer.
 func (w *writer) Pause(ctx context.Context) error {
 	const op = "shard.tcp.pause"
 	switch {

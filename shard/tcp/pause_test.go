@@ -64,7 +64,7 @@ func (w *slowWrite) step() error {
 	if err := w.append(ctx, shard.BlockSize); err != nil {
 		return err
 	}
-	return shard.Pause(ctx, w.Writer)
+	return w.Writer.Pause(ctx)
 }
 
 func (w *slowWrite) mustStep() *slowWrite {

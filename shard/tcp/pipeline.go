@@ -22,7 +22,7 @@ const (
 	maxPipelined = readBuffer / readFrameSize
 )
 
-// ReadBatch implements shard.BatchReader on one connection.
+// ReadBatch implements shard.Endpoint on one connection.
 func (p *peer) ReadBatch(ctx context.Context, reads []*shard.BatchRead) {
 	invalid := func(r *shard.BatchRead) bool { return checkRead(&r.ReadRequest, r.Dst) != nil }
 	if len(reads) < 2 || slices.ContainsFunc(reads, invalid) {
@@ -79,7 +79,7 @@ func (p *peer) receiveRead(l *link, r *shard.BatchRead) error {
 	return err
 }
 
-// ReadBatch implements shard.BatchReader. It hides the peer's, which would send the cells by TCP.
+// ReadBatch implements shard.Endpoint. It hides the peer's, which would send the cells by TCP.
 func (m *moved) ReadBatch(ctx context.Context, reads []*shard.BatchRead) {
 	shard.ReadEach(ctx, m, reads)
 }
@@ -116,7 +116,7 @@ func (c *serverConn) serveReads(ctx context.Context, first shard.ReadRequest) er
 	}
 	parallel.For(len(reads), shard.BatchDepth, func(i int) {
 		r := &reads[i]
-		r.crcs, r.err = c.s.ep.Read(ctx, r.req, r.data)
+		r.crcs, r.err = c.s.ep.Read(ctx, r.req, nil, r.data)
 	})
 	return c.answerReads(reads)
 }

@@ -22,7 +22,7 @@ func TestPipelinedReadsShareAConnectionAndWaitForDrivesTogether(t *testing.T) {
 		drives, reads := newGatedDrives(), blockReads(120)
 		n := start(t, drives, options{plain: plain})
 		var wg sync.WaitGroup
-		wg.Go(func() { shard.ReadBatch(t.Context(), n.ep, reads) })
+		wg.Go(func() { n.ep.ReadBatch(t.Context(), reads) })
 		drives.await(t, shard.BatchDepth)
 		close(drives.open)
 		wg.Wait()

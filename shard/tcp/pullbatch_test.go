@@ -71,7 +71,7 @@ func TestOffersThatArriveTogetherAreStoredUpToTheFirstFailure(t *testing.T) {
 			appendErr := w.Append(ctx, buf, buf.B, crcs)
 			_, commitErr := w.Commit(ctx)
 			got := make([]byte, size)
-			readErr := shard.ReadChecked(ctx, drive, shard.ReadRequest{Ref: spec.Ref, Length: size}, got)
+			readErr := drive.ReadChecked(ctx, shard.ReadRequest{Ref: spec.Ref, Length: size}, nil, got)
 			if err := errors.Join(appendErr, commitErr, readErr); err != nil || !bytes.Equal(got, data) {
 				t.Fatalf("%v, or wrong bytes", err)
 			}

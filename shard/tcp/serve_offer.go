@@ -110,7 +110,7 @@ func (o *outgoing) offer() error {
 		req.Length = maxData
 	}
 	cells := o.buf.B[at : at+int(req.Length)]
-	crcs, err := shard.ReadBuf(o.ctx, o.c.s.ep, req, o.buf, cells)
+	crcs, err := o.c.s.ep.Read(o.ctx, req, o.buf, cells)
 	if err != nil { // the drive may still write to cells, which are not used again
 		o.failed = true
 		return o.c.fail(err)

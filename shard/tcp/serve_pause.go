@@ -190,7 +190,7 @@ func (in *incoming) pause(h header) error {
 	}
 	ctx, cancel := c.context(in.ctx, h)
 	defer cancel()
-	if err := shard.Pause(ctx, in.w); err != nil {
+	if err := in.w.Pause(ctx); err != nil {
 		return in.refuse(err)
 	}
 	in.releaseBuffer()

@@ -209,13 +209,13 @@ func (p *pulling) store(x *pull) error {
 	}
 	ctx, cancel := p.in.c.context(p.ctx, x.h)
 	defer cancel()
-	if err := shard.AppendChecked(ctx, p.in.w, x.buf, x.buf.B[:n], crcs); err != nil {
+	if err := p.in.w.AppendChecked(ctx, x.buf, x.buf.B[:n], crcs); err != nil {
 		return err
 	}
 	p.in.done += n
 	p.in.c.s.n.bytesWritten.Add(n)
 	if length := p.in.spec.Length; length < shard.SegmentLimit && p.in.done < length {
-		return shard.Pause(ctx, p.in.w) // or the store would keep this buffer while the next pull waits for one
+		return p.in.w.Pause(ctx) // or the store would keep this buffer while the next pull waits for one
 	}
 	return nil
 }

@@ -28,8 +28,8 @@ func (c *serverConn) cells(ctx context.Context, req shard.ReadRequest) error {
 
 // sendFrame sends one frame of cells. After readErr nothing of the frame was sent, so the connection remains usable.
 func (c *serverConn) sendFrame(ctx context.Context, req shard.ReadRequest) (readErr, connErr error) {
-	if drives, ok := c.s.ep.(shard.Splicer); ok && c.l.raw != nil && req.Length >= minSplice {
-		cells, crcs, err := drives.Splice(ctx, req)
+	if c.l.raw != nil && req.Length >= minSplice {
+		cells, crcs, err := c.s.ep.Splice(ctx, req)
 		if err != nil {
 			return err, nil
 		}
@@ -45,7 +45,7 @@ func (c *serverConn) sendFrame(ctx context.Context, req shard.ReadRequest) (read
 		return err, nil
 	}
 	defer buf.Release()
-	crcs, err := shard.ReadBuf(ctx, c.s.ep, req, buf, buf.B)
+	crcs, err := c.s.ep.Read(ctx, req, buf, buf.B)
 	if err != nil {
 		return err, nil
 	}

@@ -38,7 +38,7 @@ type ServerConfig struct {
 
 // Server answers shard connections with one node's drives.
 type Server struct {
-	ep   shard.Endpoint
+	ep   shard.Local
 	pool *shard.Pool
 	cfg  ServerConfig
 	n    counters
@@ -53,7 +53,7 @@ type Server struct {
 
 // NewServer returns a server of ep. pool is the memory for cells on their way in or out; nothing else may hold buffers
 // of it while it waits for one. Its budget must allow two of 1 MiB.
-func NewServer(ep shard.Endpoint, pool *shard.Pool, cfg ServerConfig) (*Server, error) {
+func NewServer(ep shard.Local, pool *shard.Pool, cfg ServerConfig) (*Server, error) {
 	if pool.Budget() < 2*maxData {
 		return nil, oerr.Errorf("shard.tcp.server", oerr.InvalidArgument, "pool of %d bytes, expected at least %d", pool.Budget(), 2*maxData)
 	}

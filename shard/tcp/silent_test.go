@@ -70,7 +70,7 @@ func TestASilentNodeLeavesBuffersToTheOthers(t *testing.T) {
 					if op == "write" {
 						err = putShard(ctx, ep, s, fresh, crcs)
 					} else {
-						_, err = ep.Read(ctx, shard.ReadRequest{Ref: stored.Ref, Length: shardBytes}, fresh)
+						_, err = ep.Read(ctx, shard.ReadRequest{Ref: stored.Ref, Length: shardBytes}, nil, fresh)
 						if !bytes.Equal(fresh, data) {
 							t.Error("read wrong bytes")
 						}
@@ -134,7 +134,7 @@ func TestOnlyAShardThatIsStillWantedCountsAsAFallback(t *testing.T) {
 				if c.write {
 					err = putShard(ctx, n.ep, s, data, crcs)
 				} else {
-					_, err = n.ep.Read(ctx, shard.ReadRequest{Ref: stored.Ref, Length: stored.Length}, data)
+					_, err = n.ep.Read(ctx, shard.ReadRequest{Ref: stored.Ref, Length: stored.Length}, nil, data)
 				}
 				cancel()
 				if !cancelled && err != nil {

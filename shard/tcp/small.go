@@ -135,7 +135,7 @@ func (s *Server) ServeSmallRead(ctx context.Context, _ wire.Peer, body []byte) (
 	}
 	defer s.smallDrives.release(drive)
 	data := wire.ReplyBuffer(ctx, smallReplySize(int(req.Length)))[:req.Length]
-	crcs, err := s.ep.Read(ctx, req, data)
+	crcs, err := s.ep.Read(ctx, req, nil, data)
 	if err != nil {
 		return nil, errorOf(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"objstore/internal/test/testwait"
 	"objstore/internal/wire"
 	"objstore/shard"
+	"objstore/shard/shardtest"
 	"objstore/shard/tcp"
 )
 
@@ -30,7 +31,7 @@ type gatedDrives struct {
 
 func newGatedDrives() *gatedDrives { return &gatedDrives{open: make(chan struct{})} }
 
-func (g *gatedDrives) Read(ctx context.Context, req shard.ReadRequest, dst []byte) ([]uint32, error) {
+func (g *gatedDrives) Read(ctx context.Context, req shard.ReadRequest, _ *shard.Buf, dst []byte) ([]uint32, error) {
 	if req.Drive != 0 {
 		g.arrived.Add(1)
 		select {
@@ -50,7 +51,7 @@ func (g *gatedDrives) await(t *testing.T, reads int64) {
 
 func readBlock(ctx context.Context, ep shard.Endpoint, drive, block int, dst []byte) error {
 	req := shard.ReadRequest{Ref: shard.Ref{Drive: ident.Drive(drive)}, Offset: uint64(block) * shard.BlockSize, Length: uint64(len(dst))}
-	_, err := ep.Read(ctx, req, dst)
+	_, err := ep.Read(ctx, req, nil, dst)
 	if err == nil && !bytes.HasPrefix(dst, fmt.Append(nil, block)) {
 		err = fmt.Errorf("read %q for block %d", dst[:8], block)
 	}
@@ -192,7 +193,7 @@ func FuzzServeSmallRead(f *testing.F) {
 	}
 	drives := newGatedDrives()
 	close(drives.open)
-	server, err := tcp.NewServer(drives, shard.NewPool(2<<20), tcp.ServerConfig{})
+	server, err := tcp.NewServer(shardtest.Unspliced(drives), shard.NewPool(2<<20), tcp.ServerConfig{})
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -47,11 +47,11 @@ func TestPlaintextReadsOfAFileNeedNoBuffer(t *testing.T) {
 	data := make([]byte, 2<<20+300<<10)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data) // never fails
 	s, ref := storedShard(t, data)
-	n := start(t, speed.New(s), options{plain: true}) // wrapped as in a node
-	n.pool.Close()                                    // any copy through a buffer now fails
+	n := start(t, s, options{plain: true, spliced: speed.New(s)}) // wrapped as in a node
+	n.pool.Close()                                                // any copy through a buffer now fails
 
 	req, got := shard.ReadRequest{Ref: ref, Length: uint64(len(data))}, make([]byte, len(data))
-	crcs, err := n.ep.Read(within(t, patience), req, got)
+	crcs, err := n.ep.Read(within(t, patience), req, nil, got)
 	must(t, err)
 	must(t, shard.CheckBlocks(ref.Blob, 0, 0, got, crcs))
 	if !bytes.Equal(got, data) {
@@ -62,7 +62,7 @@ func TestPlaintextReadsOfAFileNeedNoBuffer(t *testing.T) {
 	info, err := s.Stat(t.Context(), ref, false)
 	must(t, err)
 	must(t, os.Truncate(info.Path, 3<<19))
-	if _, err := n.ep.Read(within(t, patience), req, got); !oerr.IsCorrupt(err) {
+	if _, err := n.ep.Read(within(t, patience), req, nil, got); !oerr.IsCorrupt(err) {
 		t.Errorf("reading a truncated shard: got %v, want a corruption error", err)
 	}
 	if broken := n.client.Metrics().Broken; broken != 0 {

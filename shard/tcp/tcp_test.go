@@ -40,12 +40,13 @@ type node struct {
 }
 
 type options struct {
-	plain  bool
-	small  bool // the client tries small reads
-	pool   int64
-	client tcp.Config
-	mover  *shardtest.Memory
-	server tcp.ServerConfig
+	spliced shard.Local // served in place of the endpoint
+	plain   bool
+	small   bool // the client tries small reads
+	pool    int64
+	client  tcp.Config
+	mover   *shardtest.Memory
+	server  tcp.ServerConfig
 }
 
 func start(t testing.TB, ep shard.Endpoint, o options) *node {
@@ -70,7 +71,11 @@ func start(t testing.TB, ep shard.Endpoint, o options) *node {
 	if o.mover != nil {
 		o.server.Mover, o.server.Offers, o.client.Mover = cmp.Or[shard.Mover](o.server.Mover, o.mover), n.offers, o.mover
 	}
-	n.server, err = tcp.NewServer(ep, n.pool, o.server)
+	drives := shardtest.Unspliced(ep)
+	if o.spliced != nil {
+		drives = o.spliced
+	}
+	n.server, err = tcp.NewServer(drives, n.pool, o.server)
 	check(err)
 	n.wire.Handle(wire.MethodShardTicket, wire.RoleNode, n.tickets.Handler())
 	n.wire.Handle(wire.MethodShardRead, wire.RoleNode, n.server.ServeSmallRead)
@@ -161,7 +166,7 @@ func (n *node) restart(t *testing.T, ep shard.Endpoint) {
 		t.Fatal(err)
 	}
 	tickets := tcp.NewTickets()
-	s, err := tcp.NewServer(ep, n.pool, tcp.ServerConfig{Tickets: tickets})
+	s, err := tcp.NewServer(shardtest.Unspliced(ep), n.pool, tcp.ServerConfig{Tickets: tickets})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -116,6 +116,11 @@ func (w *writer) Append(ctx context.Context, buf *shard.Buf, data []byte, crcs [
 	return nil
 }
 
+// AppendChecked implements shard.Writer. It is no different from Append.
+func (w *writer) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return w.Append(ctx, buf, data, crcs)
+}
+
 // hold cuts data into frames that the next write sends.
 func (w *writer) hold(data []byte, crcs []uint32, ms uint32) {
 	for len(data) > 0 {

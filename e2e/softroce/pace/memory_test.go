@@ -46,7 +46,7 @@ func (m *memory) fill(b []byte) {
 }
 
 // Read implements shard.Endpoint.
-func (m *memory) Read(_ context.Context, req shard.ReadRequest, dst []byte) ([]uint32, error) {
+func (m *memory) Read(_ context.Context, req shard.ReadRequest, _ *shard.Buf, dst []byte) ([]uint32, error) {
 	m.fill(dst)
 	first := req.Offset / shard.BlockSize
 	return m.crcs[first : first+uint64(shard.Blocks(req.Length))], nil
@@ -67,6 +67,12 @@ func (w *taker) Append(_ context.Context, _ *shard.Buf, data []byte, _ []uint32)
 	w.done += uint64(len(data))
 	return nil
 }
+
+func (w *taker) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return w.Append(ctx, buf, data, crcs)
+}
+
+func (*taker) Pause(context.Context) error { return nil }
 
 // Commit implements shard.Writer.
 func (w *taker) Commit(context.Context) (shard.Ack, error) {

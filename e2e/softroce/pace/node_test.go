@@ -16,6 +16,7 @@ import (
 	"objstore/internal/wire/wiretest"
 	"objstore/shard"
 	"objstore/shard/rdma"
+	"objstore/shard/shardtest"
 	"objstore/shard/tcp"
 )
 
@@ -75,7 +76,7 @@ func start(t *testing.T, self ident.Node, ep shard.Endpoint) *node {
 		return p
 	}
 	n.put, n.receive, n.offering = part(putBytes), part(oneWay), part(oneWay)
-	server, err := tcp.NewServer(ep, n.receive, tcp.ServerConfig{Mover: n.fabric, Offers: n.offering})
+	server, err := tcp.NewServer(shardtest.Unspliced(ep), n.receive, tcp.ServerConfig{Mover: n.fabric, Offers: n.offering})
 	must.Succeed(t, err)
 	n.wire.HandleConn(wire.ALPNShard, server.ServeConn)
 	n.wire.Handle(controlMethod, wire.RoleNode, n.control.handle)

@@ -254,7 +254,7 @@ func (n *node) move(ctx context.Context, m *memory, dir direction, size int) (fl
 // one moves one shard, as an object's is.
 func one(ctx context.Context, ep shard.Endpoint, spec shard.Spec, buf *shard.Buf, crcs []uint32, dir direction) error {
 	if dir == get {
-		_, err := ep.Read(ctx, shard.ReadRequest{Ref: spec.Ref, Length: spec.Length}, buf.B)
+		_, err := ep.Read(ctx, shard.ReadRequest{Ref: spec.Ref, Length: spec.Length}, nil, buf.B)
 		return err
 	}
 	w, err := ep.Create(ctx, spec)

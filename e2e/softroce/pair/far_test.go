@@ -53,9 +53,18 @@ func (d *drives) fresh() { d.now.Store(shardtest.NewMem(farDrive)) }
 func (d *drives) Create(ctx context.Context, spec shard.Spec) (shard.Writer, error) {
 	return d.now.Load().Create(ctx, spec)
 }
-func (d *drives) Read(ctx context.Context, r shard.ReadRequest, dst []byte) ([]uint32, error) {
-	return d.now.Load().Read(ctx, r, dst)
+func (d *drives) Read(ctx context.Context, r shard.ReadRequest, _ *shard.Buf, dst []byte) ([]uint32, error) {
+	return d.now.Load().Read(ctx, r, nil, dst)
 }
+
+func (d *drives) ReadChecked(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) error {
+	return shard.ReadThenCheck(ctx, d, req, buf, dst)
+}
+func (d *drives) ReadBatch(ctx context.Context, reads []*shard.BatchRead) {
+	shard.ReadEach(ctx, d, reads)
+}
+func (*drives) CountingItself(shard.Count) shard.Endpoint { return nil }
+
 func (d *drives) Stat(ctx context.Context, r shard.Ref, verify bool) (shard.Info, error) {
 	return d.now.Load().Stat(ctx, r, verify)
 }

@@ -21,6 +21,7 @@ import (
 	"objstore/internal/wire/wiretest"
 	"objstore/shard"
 	"objstore/shard/rdma"
+	"objstore/shard/shardtest"
 	"objstore/shard/tcp"
 )
 
@@ -95,7 +96,7 @@ func start(t *testing.T, pki *wiretest.PKI, id ident.Node, ep shard.Endpoint, fa
 		return p
 	}
 	n.put, n.receive, n.offering = part(poolBytes), part(serverBytes), part(serverBytes)
-	srv, err := tcp.NewServer(ep, n.receive, tcp.ServerConfig{Mover: n.fabric, Offers: n.offering})
+	srv, err := tcp.NewServer(shardtest.Unspliced(ep), n.receive, tcp.ServerConfig{Mover: n.fabric, Offers: n.offering})
 	must.Succeed(t, err)
 	server.HandleConn(wire.ALPNShard, srv.ServeConn)
 	n.fabric.Handle(server.Handle)
@@ -146,16 +147,16 @@ type inPool struct {
 	pool *shard.Pool
 }
 
-func (v *inPool) Read(ctx context.Context, req shard.ReadRequest, dst []byte) ([]uint32, error) {
+func (v *inPool) Read(ctx context.Context, req shard.ReadRequest, _ *shard.Buf, dst []byte) ([]uint32, error) {
 	if len(dst) == 0 || uint64(len(dst)) != req.Length {
-		return v.Endpoint.Read(ctx, req, dst)
+		return v.Endpoint.Read(ctx, req, nil, dst)
 	}
 	b, err := v.pool.Get(ctx, len(dst))
 	if err != nil {
 		return nil, oerr.Wrap("pair.read", err)
 	}
 	defer b.Release()
-	crcs, err := v.Endpoint.Read(ctx, req, b.B)
+	crcs, err := v.Endpoint.Read(ctx, req, nil, b.B)
 	copy(dst, b.B)
 	return crcs, err
 }
@@ -173,8 +174,6 @@ type inPoolWriter struct {
 	pool *shard.Pool
 }
 
-func (w *inPoolWriter) Pause(ctx context.Context) error { return shard.Pause(ctx, w.Writer) }
-
 func (w *inPoolWriter) Append(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
 	if len(data) == 0 {
 		return w.Writer.Append(ctx, buf, data, crcs)
@@ -186,4 +185,8 @@ func (w *inPoolWriter) Append(ctx context.Context, buf *shard.Buf, data []byte, 
 	defer b.Release()
 	copy(b.B, data)
 	return w.Writer.Append(ctx, b, b.B, crcs)
+}
+
+func (w *inPoolWriter) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return w.Append(ctx, buf, data, crcs)
 }

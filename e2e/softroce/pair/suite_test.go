@@ -141,7 +141,7 @@ func (n *node) moveWhole(t *testing.T, seed byte, length int, counts *tally) {
 	_, err = w.Commit(testwait.Context(t, patience))
 	must.Succeed(t, err)
 	clear(buf.B)
-	got, err := ep.Read(testwait.Context(t, patience), shard.ReadRequest{Ref: s.Ref, Length: s.Length}, buf.B)
+	got, err := ep.Read(testwait.Context(t, patience), shard.ReadRequest{Ref: s.Ref, Length: s.Length}, nil, buf.B)
 	must.Succeed(t, err)
 	must.Succeed(t, shard.CheckBlocks(s.Blob, s.Index, 0, buf.B, got))
 	if string(buf.B) != string(data) {

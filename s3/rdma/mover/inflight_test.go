@@ -113,8 +113,12 @@ type allDrives struct {
 	cluster *shardtest.Cluster
 }
 
-func (a allDrives) Read(ctx context.Context, r shard.ReadRequest, dst []byte) ([]uint32, error) {
-	return a.cluster.Node(ident.Node(r.Drive)).Read(ctx, r, dst)
+func (a allDrives) Read(ctx context.Context, r shard.ReadRequest, _ *shard.Buf, dst []byte) ([]uint32, error) {
+	return a.cluster.Node(ident.Node(r.Drive)).Read(ctx, r, nil, dst)
+}
+
+func (a allDrives) ReadChecked(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) error {
+	return shard.ReadThenCheck(ctx, a, req, buf, dst)
 }
 
 func check(t *testing.T, err error) {

@@ -41,10 +41,10 @@ func (s *Server) placeTogether(ctx context.Context, ps []shard.Placement, send d
 	at := reads[0].Length
 	for _, r := range reads[1:] {
 		dst := buf.B[at:][:r.Length]
-		others.Go(func() error { return s.readChecked(ctx, r, buf, dst) })
+		others.Go(func() error { return s.cfg.Shards.ReadChecked(ctx, r, buf, dst) })
 		at += r.Length
 	}
-	err = s.readChecked(ctx, reads[0], buf, buf.B[:reads[0].Length])
+	err = s.cfg.Shards.ReadChecked(ctx, reads[0], buf, buf.B[:reads[0].Length])
 	switch err = errors.Join(err, others.Wait()); {
 	case err == nil:
 		return send(buf, pieces)
@@ -52,18 +52,6 @@ func (s *Server) placeTogether(ctx context.Context, ps []shard.Placement, send d
 		return ctx.Err()
 	}
 	return fmt.Errorf("%w: %w", errShard, err)
-}
-
-// checkingStore is a shard.Endpoint that verifies blocks while it reads them, as store.Store does.
-type checkingStore interface {
-	ReadBufChecked(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) error
-}
-
-func (s *Server) readChecked(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) error {
-	if store, ok := s.cfg.Shards.(checkingStore); ok {
-		return store.ReadBufChecked(ctx, req, buf, dst)
-	}
-	return shard.ReadBufChecked(ctx, s.cfg.Shards, req, buf, dst)
 }
 
 // coalesce lays the placements out one after another in a buffer. It merges adjacent reads of one

@@ -36,13 +36,17 @@ type oneShard struct {
 	crcs []uint32
 }
 
-func (s *oneShard) Read(_ context.Context, r shard.ReadRequest, dst []byte) ([]uint32, error) {
+func (s *oneShard) Read(_ context.Context, r shard.ReadRequest, _ *shard.Buf, dst []byte) ([]uint32, error) {
 	if r.Ref != s.ref || r.Offset+r.Length > uint64(len(s.data)) {
 		return nil, oerr.Errorf("test", oerr.ShardMissing, "no such shard")
 	}
 	copy(dst, s.data[r.Offset:])
 	first := r.Offset / shard.BlockSize
 	return s.crcs[first : first+uint64(shard.Blocks(r.Length))], nil
+}
+
+func (s *oneShard) ReadChecked(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) error {
+	return shard.ReadThenCheck(ctx, s, req, buf, dst)
 }
 
 // rig is a server with one shard over the double, and a client's memory.

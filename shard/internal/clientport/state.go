@@ -66,8 +66,8 @@ func Read(dev adapter.Device, name Name, pkey uint16, classes Classifier) (State
 	if s.GIDs, err = rdmaport.Addresses(dev, rdmaport.Name(name), port); err != nil {
 		return down, err
 	}
-	if table, ok := dev.(adapter.Partitioned); ok && s.InfiniBand() {
-		if s.PKeyIndex, s.PKey, err = table.FindPKey(name.Number, pkey); err != nil {
+	if s.InfiniBand() {
+		if s.PKeyIndex, s.PKey, err = dev.FindPKey(name.Number, pkey); err != nil {
 			return down, oerr.Errorf(op, oerr.Unavailable, "OBJ_S3_RDMA_PKEY: %w", err)
 		}
 		if s.PKey&verbs.PKeyFull == 0 { // a limited member cannot reach itself, so its self-test could never pass

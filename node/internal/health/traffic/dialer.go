@@ -30,8 +30,8 @@ type peerEndpoint struct {
 	peer      *meter.Peer
 }
 
-// Counted is called by shard.Counted. The result does not wrap the endpoint again, so it keeps its optional interfaces.
-func (e *peerEndpoint) Counted(count shard.Count) shard.Endpoint {
+// CountingItself implements shard.Endpoint.
+func (e *peerEndpoint) CountingItself(count shard.Count) shard.Endpoint {
 	return shard.Counted(e.Endpoint, e.transport, func(transport string, bytes int, took time.Duration) {
 		e.peer.Add(transport, bytes)
 		count(transport, bytes, took)

@@ -27,23 +27,25 @@ func (threeNodes) Endpoint(node ident.Node, _ uint64) (shard.Endpoint, string) {
 
 type plainEndpoint struct{ shard.Endpoint }
 
-func (plainEndpoint) Read(context.Context, shard.ReadRequest, []byte) ([]uint32, error) {
+func (plainEndpoint) Read(context.Context, shard.ReadRequest, *shard.Buf, []byte) ([]uint32, error) {
 	return nil, nil
 }
+
+func (plainEndpoint) CountingItself(shard.Count) shard.Endpoint { return nil }
 
 type fallingEndpoint struct {
 	shard.Endpoint
 	count shard.Count
 }
 
-func (fallingEndpoint) Counted(count shard.Count) shard.Endpoint {
+func (fallingEndpoint) CountingItself(count shard.Count) shard.Endpoint {
 	return fallingEndpoint{count: count}
 }
 
-func (e fallingEndpoint) ReadChecked(_ context.Context, _ shard.ReadRequest, dst []byte) error {
+func (e fallingEndpoint) Read(_ context.Context, _ shard.ReadRequest, _ *shard.Buf, dst []byte) ([]uint32, error) {
 	e.count("rdma", len(dst)/4, 0)
 	e.count("tcp", len(dst)-len(dst)/4, 0)
-	return nil
+	return nil, nil
 }
 
 func TestBytesCountForThePeerAndTheTransportThatCarriedThem(t *testing.T) {
@@ -52,13 +54,7 @@ func TestBytesCountForThePeerAndTheTransportThatCarriedThem(t *testing.T) {
 	for _, node := range []ident.Node{1, 2, 3} {
 		ep, transport := d.Endpoint(node, 0)
 		ep = shard.Counted(ep, transport, func(transport string, bytes int, _ time.Duration) { metric[transport] += bytes })
-		var err error
-		if checked, ok := ep.(shard.CheckedReader); ok {
-			err = checked.ReadChecked(t.Context(), shard.ReadRequest{}, make([]byte, 100))
-		} else {
-			_, err = ep.Read(t.Context(), shard.ReadRequest{}, make([]byte, 100))
-		}
-		if err != nil {
+		if _, err := ep.Read(t.Context(), shard.ReadRequest{}, nil, make([]byte, 100)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -70,7 +66,6 @@ func TestBytesCountForThePeerAndTheTransportThatCarriedThem(t *testing.T) {
 	}
 }
 
-// shard.Pause does nothing for a wrapper that has lost the method, so only its effect can tell.
 func TestAPausePassesThroughTheMeter(t *testing.T) {
 	nodes := shardtest.NewCluster(2)
 	nodes.Local = 1
@@ -79,7 +74,7 @@ func TestAPausePassesThroughTheMeter(t *testing.T) {
 		ep = shard.Counted(ep, transport, func(string, int, time.Duration) {})
 		w, err := ep.Create(t.Context(), shard.Spec{Ref: shard.Ref{Drive: ident.Drive(node), Incarnation: 1}, Length: shard.BlockSize})
 		if err == nil {
-			err = shard.Pause(t.Context(), w)
+			err = w.Pause(t.Context())
 		}
 		if err != nil || nodes.ActiveWriters() != 0 {
 			t.Errorf("%s: %d writers are active after a pause (error %v)", transport, nodes.ActiveWriters(), err)

@@ -68,7 +68,7 @@ func (x *scan) reader(ctx context.Context, s *successor) (*read.Unmapped, error)
 		return slices.ContainsFunc(s.shards, func(e entry) bool {
 			return e.index == index && e.sealed && x.ask(ctx, e, func(ctx context.Context, ep shard.Endpoint, ref shard.Ref) error {
 				req := shard.ReadRequest{Ref: ref, Offset: uint64(off), Length: uint64(len(dst)), Digest: e.digest}
-				return shard.ReadChecked(ctx, ep, req, dst)
+				return ep.ReadChecked(ctx, req, nil, dst)
 			})
 		})
 	}
