@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -67,12 +68,18 @@ func TestNothingIsDeletedDuringARecovery(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, options{config: everyMinute}, func(h *harness) {
 				prepare(h)
-				commands := h.router.Commands.Load()
+				var commands atomic.Int64
+				h.router.OnCommand(func(c *metadata.Command) error {
+					if c.Op != metadata.OpIndexBlobs { // indexing deletes nothing
+						commands.Add(1)
+					}
+					return nil
+				})
 				h.hideFromLocalView(func() { h.setRecovering(true) })
 				h.run()
 				pass(time.Hour)
-				if h.nodes.Shards() != 4 || h.router.Commands.Load() != commands {
-					t.Fatalf("%d of 4 shards are left after %d commands", h.nodes.Shards(), h.router.Commands.Load()-commands)
+				if h.nodes.Shards() != 4 || commands.Load() != 0 {
+					t.Fatalf("%d of 4 shards are left after %d commands", h.nodes.Shards(), commands.Load())
 				}
 				h.setRecovering(false)
 				pass(time.Hour)

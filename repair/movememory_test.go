@@ -43,6 +43,8 @@ func (g generatedGroup) GroupQuery(ctx context.Context, group ident.Group, q *me
 // everyShard is a cluster whose drives have every shard and keep no state.
 type everyShard struct{ shard.Endpoint }
 
+func (everyShard) CountingItself(shard.Count) shard.Endpoint { return nil }
+
 func (everyShard) Stat(context.Context, shard.Ref, bool) (shard.Info, error) {
 	return shard.Info{State: shard.StateOK, Digest: 1}, nil
 }

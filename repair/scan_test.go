@@ -184,6 +184,8 @@ func (a allDrives) List(ctx context.Context, d ident.Drive, after ident.ID, inde
 	return a.nodes.Node(ident.Node(d)).List(ctx, d, after, index, n)
 }
 
+func (allDrives) CountingItself(shard.Count) shard.Endpoint { return nil }
+
 func (a allDrives) Stat(ctx context.Context, ref shard.Ref, verify bool) (shard.Info, error) {
 	return a.nodes.Node(ident.Node(ref.Drive)).Stat(ctx, ref, verify)
 }

@@ -184,7 +184,7 @@ func (w *Worker) counted(s shard.State) shard.State {
 	return s
 }
 
-// Judge turns a drive's answer to CheckInfo into a state.
+// Judge turns a drive's answer to Stat into a state.
 func (w *Worker) Judge(b *metadata.BlobRef, index uint8, info shard.Info, err error) shard.State {
 	switch {
 	case oerr.Is(err, oerr.ShardMissing), oerr.Is(err, oerr.WrongIncarnation):
@@ -199,11 +199,6 @@ func (w *Worker) Judge(b *metadata.BlobRef, index uint8, info shard.Info, err er
 	return info.State
 }
 
-// CheckInfo is Check with all that the drive says.
-func (w *Worker) CheckInfo(ctx context.Context, b *metadata.BlobRef, index uint8) (shard.Info, error) {
-	at := w.Locate(ctx, b, index)
-	return at.Info, at.Err
-}
 
 // stat asks one drive for a shard. With verify, the drive reads all of it.
 func (w *Worker) stat(ctx context.Context, b *metadata.BlobRef, index uint8, d *cluster.Drive, verify bool) (shard.Info, error) {

@@ -7,14 +7,10 @@ import (
 
 	"objstore/internal/base/fair"
 	"objstore/internal/verbs"
-	"objstore/shard/internal/staged"
 )
 
 // SlotSize is the bytes of one slot of staging memory, which is one work request at most.
 const SlotSize = slotSize
-
-// OrderSlots is how many slots one transfer gets at most.
-const OrderSlots = staged.Depth
 
 // Staging is a node's staging memory: mapped once, lent in slots of SlotSize, one budget for all that moves bodies to and
 // from clients' memory. Whoever lends from it registers Memory with an adapter of its own. Safe for concurrent use.
@@ -29,11 +25,9 @@ type Staging struct {
 	}
 }
 
-// NewStaging maps memory for a node without a Fabric. The caller closes it, after all regions of it.
-func NewStaging(bytes int64) (*Staging, error) { return NewStagingNear(bytes) }
-
-// NewStagingNear is NewStaging on the NUMA nodes of the given adapters.
-func NewStagingNear(bytes int64, near ...verbs.DeviceInfo) (*Staging, error) {
+// NewStaging maps memory for a node without a Fabric, on the NUMA nodes of the given adapters. The caller closes it,
+// after all regions of it.
+func NewStaging(bytes int64, near ...verbs.DeviceInfo) (*Staging, error) {
 	s, err := newStaging(bytes, 0, near...)
 	if err != nil {
 		return nil, err

@@ -69,10 +69,7 @@ func (d *drive) status() Status {
 // latencyBounds are the upper bounds of the latency buckets, in seconds; one more bucket is for what is slower.
 var latencyBounds = [...]float64{.0001, .0002, .0005, .001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 2, 5, 10}
 
-// LatencyBounds returns the upper bounds of the buckets of Latency, in seconds.
-func LatencyBounds() []float64 { return append([]float64(nil), latencyBounds[:]...) }
-
-// Latency is a histogram: Buckets[i] counts what took at most LatencyBounds()[i] (and more than the one before), the
+// Latency is a histogram: Buckets[i] counts what took at most latencyBounds[i] seconds (and more than the one before), the
 // last bucket the rest.
 type Latency struct {
 	Buckets [len(latencyBounds) + 1]int64

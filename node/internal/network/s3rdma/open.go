@@ -70,7 +70,7 @@ func (s *Service) stagingFor(f *dc.Fabric, bytes int64, near []verbs.DeviceInfo)
 	if f != nil {
 		return f.Staging(), nil
 	}
-	staging, err := dc.NewStagingNear(bytes, near...)
+	staging, err := dc.NewStaging(bytes, near...)
 	if err == nil {
 		s.closing(staging.Close)
 	}
