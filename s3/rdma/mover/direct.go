@@ -102,12 +102,12 @@ func (d *directGet) Place(ctx context.Context, node ident.Node, p *shard.Placeme
 	return d.orders.Place(ctx, node, p)
 }
 
-// PlaceBatch implements read.BatchPlacer.
+// PlaceBatch implements read.Placer.
 func (d *directGet) PlaceBatch(ctx context.Context, node ident.Node, ps []shard.Placement) error {
 	return d.orders.PlaceBatch(ctx, node, ps)
 }
 
-// PlacementLimits implements read.BatchPlacer.
+// PlacementLimits implements read.Placer.
 func (d *directGet) PlacementLimits() (batch, inFlight int) { return d.orders.PlacementLimits() }
 
 // At implements read.Placer.

@@ -19,7 +19,7 @@ import (
 	"objstore/shard/dc/direct"
 )
 
-var _ read.BatchPlacer = (*directGet)(nil)
+var _ read.Placer = (*directGet)(nil)
 
 // refusing is a cluster of nodes that do not place.
 type refusing struct{}
