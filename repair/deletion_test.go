@@ -114,11 +114,10 @@ func TestAStuckWriterIsNotCancelledDuringARecovery(t *testing.T) {
 	})
 }
 
-func TestGarbageWaitsForGroupZeroOnceSlotsCanMove(t *testing.T) {
+func TestGarbageWaitsForGroupZero(t *testing.T) {
 	inBubble(t, options{}, func(h *harness) {
 		h.put("key", 20<<10)
 		h.delete("key")
-		h.setRecovering(false)
 		h.source.FailSync(oerr.E("test", oerr.Unavailable, nil))
 		h.run()
 		pass(time.Hour)

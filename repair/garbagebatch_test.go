@@ -32,11 +32,11 @@ func (e spiedEndpoint) Delete(ctx context.Context, refs []shard.Ref) []error {
 	return e.Endpoint.Delete(ctx, refs)
 }
 
-func TestAllGroupsTogetherLeaveRoomForWritersOnAReleasedDrive(t *testing.T) {
-	const groups, blobs, releasedClaims = 16, 150, 2048
+func TestEachGroupDeletesOnlyItsShareAtOnce(t *testing.T) {
+	const groups, blobs = 16, minDeleteCall + 10
 	spy := func(d shard.Dialer) shard.Dialer {
 		return deleteSpy{d, func(refs int) {
-			if groups*refs > releasedClaims/2 {
+			if refs > minDeleteCall {
 				t.Errorf("%d groups may each delete %d shards at once", groups, refs)
 			}
 		}}

@@ -205,7 +205,7 @@ func TestABlobIsNotTakenForDeletedBecauseTheLocalMapLacksItsBucket(t *testing.T)
 		if h.w.superseded(h.t.Context(), b) {
 			t.Error("a live blob counts as deleted")
 		}
-		h.pages.fail(metadata.QueryGet, oerr.NoSuchBucket)
+		h.pages.fail(metadata.QueryBlobRows, oerr.NoSuchBucket)
 		if !h.w.superseded(h.t.Context(), b) {
 			t.Error("the blob counts as live although its group lacks the bucket too")
 		}

@@ -283,6 +283,7 @@ func TestTheGraceIsShortOnlyWhenSpaceIsShortAndAllReadersAreKnown(t *testing.T) 
 					if gone() {
 						t.Fatal("the shard was removed within the grace period")
 					}
+					h.source.FailSync(nil) // nothing is deleted without group 0
 					pass(time.Minute)
 				}
 				h.within(45*time.Second, "the shard is removed", gone)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/bits"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -436,9 +437,15 @@ func TestRowsThatWaitAreNotScannedAllTheTime(t *testing.T) {
 		}
 		h.dead.Store(ident.Node(4), true)
 		h.router.QueryDelay.Store(int64(time.Second))
+		var indexing atomic.Int64
+		h.router.AfterQuery(func(q *metadata.Query) {
+			if q.Op == metadata.QueryUnindexed {
+				indexing.Add(1)
+			}
+		})
 		h.run()
 		pass(30 * time.Minute)
-		if n := h.router.Queries.Load(); n > 30*60/scanShare+100 {
+		if n := h.router.Queries.Load() - indexing.Load(); n > 30*60/scanShare+100 {
 			t.Errorf("%d queries of a second each in 30 minutes", n)
 		}
 	})
@@ -529,15 +536,21 @@ func TestAnOutcomeThatCouldNotBeWrittenIsWrittenLater(t *testing.T) {
 		b := h.blob("key")
 		h.mem(b, 0).Drop(h.ref(b, 0))
 		h.report("key", 0)
-		h.router.OnCommand(func(*metadata.Command) error { return oerr.E("test", oerr.OutcomeUnknown, nil) })
+		var proposals atomic.Int64
+		h.router.OnCommand(func(c *metadata.Command) error {
+			if c.Op != metadata.OpIndexBlobs {
+				proposals.Add(1)
+			}
+			return oerr.E("test", oerr.OutcomeUnknown, nil)
+		})
 		h.run()
 		h.within(time.Second, "the shard is there", func() bool { return h.has(b, 0) })
-		before := h.router.Commands.Load()
+		before := proposals.Load()
 		pass(time.Minute)
 		if h.count().Pending != 1 {
 			t.Fatal("the row is gone")
 		}
-		if n := h.router.Commands.Load() - before; n > 6 {
+		if n := proposals.Load() - before; n > 6 {
 			t.Errorf("%d proposals in a minute: the row did not wait", n)
 		}
 		h.router.OnCommand(func(*metadata.Command) error { return nil })

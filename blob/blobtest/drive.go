@@ -45,12 +45,6 @@ func (h *Harness) RepairRows() int64 {
 	return ans.Pending
 }
 
-// AtLevel sets the cluster's format level.
-func (h *Harness) AtLevel(level uint32) *Harness {
-	h.Source.Edit(func(v *cluster.View) { v.Format = level })
-	return h
-}
-
 // StoredBody returns a blob's body as the data shards have it.
 func (h *Harness) StoredBody(b *metadata.Blob) (body []byte) {
 	g, err := erasure.StoredGeometry(erasure.Profile{K: b.K, M: b.M}, b.Size, b.CellSize)

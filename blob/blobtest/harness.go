@@ -17,7 +17,6 @@ import (
 	"objstore/blob/write"
 	"objstore/erasure"
 	"objstore/internal/base/fair"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/ssetest"
@@ -67,7 +66,7 @@ type Layer struct {
 }
 
 // New returns a harness with one node for each shard of p, and spare further ones. Node i has drive
-// i. The format level is the newest; see AtLevel.
+// i.
 func New(t testing.TB, p erasure.Profile, spare int, tune ...func(*object.Config)) *Harness {
 	return NewWithPool(t, 192<<20, p, spare, tune...)
 }
@@ -78,7 +77,6 @@ func NewWithPool(t testing.TB, size int64, p erasure.Profile, spare int, tune ..
 		KMS: &ssetest.KMS{}, Events: &EventLog{}}
 	h.Bytes.ByPath = map[string]int{}
 	h.Source = objecttest.NewSource(p, p.N()+spare)
-	h.AtLevel(format.Newest)
 	h.Router = objecttest.NewRouter(h.Source)
 	const long = 10 * time.Second // nothing healthy is given up, however loaded the machine
 	cfg := object.Config{

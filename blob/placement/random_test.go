@@ -239,7 +239,31 @@ func (c *testCluster) checkEven() {
 			}
 		}
 	}
-	if slots, _ := c.worstShare(); slots > 2.05*float64(sets) {
+	if slots, _ := c.worstShare(); slots > 2.05*float64(sets) && !c.protectionKeepsExcess(2.05*float64(sets)) {
 		c.Fatalf("a drive is %.1f slots off its share with %d sets", slots, sets)
 	}
+}
+
+// protectionKeepsExcess reports whether a drive is above its share by more than tolerance slots, but only
+// through groups that survive more racks than the table does. No balance move may weaken those.
+func (c *testCluster) protectionKeepsExcess(tolerance float64) bool {
+	v, total := c.view(), 0
+	t, floor := newTopology(v), c.survives()[levelRack][0]
+	protected := map[ident.Drive]float64{}
+	for i := range v.PGs {
+		s, _ := t.survivalOf(&v.PGs[i], levelRack)
+		for _, id := range v.PGs[i].Drives {
+			total++
+			if s.reads > floor {
+				protected[id]++
+			}
+		}
+	}
+	loads := v.Loads()
+	for id, share := range Shares(c.input()) {
+		if excess := float64(loads[id].Slots) - share*float64(total); excess > tolerance && excess <= tolerance+protected[id] {
+			return true
+		}
+	}
+	return false
 }

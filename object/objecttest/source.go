@@ -104,7 +104,7 @@ func (s *Source) FailSync(err error) { s.err.Store(&err) }
 
 // Sync returns the newest map.
 func (s *Source) Sync(context.Context) (*cluster.View, error) {
-	if err := s.err.Load(); err != nil {
+	if err := s.err.Load(); err != nil && *err != nil {
 		return nil, *err
 	}
 	if v := s.next.Swap(nil); v != nil {

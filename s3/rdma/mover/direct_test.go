@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"objstore/blob/read"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
@@ -18,8 +17,6 @@ import (
 	"objstore/shard/dc"
 	"objstore/shard/dc/direct"
 )
-
-var _ read.Placer = (*directGet)(nil)
 
 // refusing is a cluster of nodes that do not place.
 type refusing struct{}
