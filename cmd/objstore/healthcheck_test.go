@@ -32,7 +32,7 @@ func TestHealthcheckSaysWhyANodeMayNotStop(t *testing.T) {
 	for status, want := range map[int]string{
 		http.StatusOK:                 "this node may stop",
 		http.StatusPreconditionFailed: "do not stop this node: repair is pending",
-		http.StatusNotFound:           "only if objstore admin info says HEALTHY",
+		http.StatusNotFound:           "stop check failed",
 	} {
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(status)

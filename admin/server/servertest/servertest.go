@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"objstore/admin"
 	"objstore/admin/server"
 	"objstore/iam/audit"
 	"objstore/iam/policy"
@@ -21,16 +22,19 @@ import (
 )
 
 // Node has every method of server.Deps. A fake embeds it, and defines the methods that its test
-// calls. The others panic, apart from two that many routes call on the side.
+// calls. The others panic, apart from three that many routes call on the side.
 type Node struct{ server.Deps }
 
 // NodeNames knows no names.
 func (Node) NodeNames() ident.NodeNames { return nil }
 
-// UserID finds no user, so the rules of a user are unknown.
+// UserID finds no user.
 func (Node) UserID(context.Context, string) (string, error) {
 	return "", oerr.Errorf("servertest", oerr.Unavailable, "the test has no rules")
 }
+
+// RulesOf reports that the rules are unknown.
+func (Node) RulesOf(context.Context, string) admin.UserRules { return admin.UserRules{} }
 
 // Handler returns the admin API. Each field of server.Deps is the first of the parts that fits it.
 // What cfg leaves out gets a default: everybody is root, and nothing is audited.

@@ -22,7 +22,8 @@ const gib = 1 << 30
 
 // testInfo is a healthy cluster with profile 2+2. Each drive has 100 GiB, of which 60 are free and 5 of those reserved.
 func testInfo(nodes, drivesEach int) *admin.Info {
-	info := &admin.Info{Formed: true, Profile: "2+2", PGs: 128, Format: 2, NewestFormat: 2, Time: time.Unix(1e9, 0),
+	info := &admin.Info{Formed: true, Profile: "2+2", PGs: 128, Format: 5, NewestFormat: 5, Time: time.Unix(1e9, 0),
+		Health: admin.Health{Status: admin.HealthHealthy, Summary: "everything is up", NextAction: "No action needed."},
 		Repair: admin.RepairInfo{Known: true}, Redundancy: &admin.Redundancy{},
 		Usable: &admin.UsableSpace{Bytes: 110 * gib, LimitedBy: admin.DriveRef{Drive: 1, Node: "n1"}}}
 	for n := uint32(1); n <= uint32(nodes); n++ {
@@ -111,6 +112,7 @@ func TestPageShowsWhatItCouldFindOut(t *testing.T) {
 	turnOnRDMA(rdma)
 	moving.Moves.ByReason = map[string]int{"drain": 7}
 	noQuorum.Moves, noQuorum.Repair.Known = moving.Moves, false
+	forming := admin.Info{Expect: 4, Health: admin.Health{Status: admin.HealthForming}}
 	healthy, quiet := testInfo(4, 1), testTraffic(3, nil)
 	quiet.Nodes = append(quiet.Nodes, admin.NodeTraffic{Node: 3}, admin.NodeTraffic{Node: 4})
 	for name, c := range map[string]struct {
@@ -127,7 +129,7 @@ func TestPageShowsWhatItCouldFindOut(t *testing.T) {
 		"traffic denied":  {answers: map[string]any{"/v1/info": healthy}, denied: "admin:GetTraffic", notAsked: "/v1/traffic?peers=false", want: []string{"Healthy", "admin:GetTraffic"}},
 		"info fails":      {answers: map[string]any{"/v1/info": 503, "/v1/traffic": quiet}, want: []string{"<h2>Unknown</h2>", "Not now.", "No requests"}},
 		"all hangs":       {took: infoTimeout + detailTimeout, want: []string{"<h2>Unknown</h2>"}},
-		"not formed":      {answers: map[string]any{"/v1/info": admin.Info{Expect: 4}, "/v1/traffic": admin.Traffic{}}, want: []string{"Forming", "no samples yet"}},
+		"not formed":      {answers: map[string]any{"/v1/info": forming, "/v1/traffic": admin.Traffic{}}, want: []string{"Forming", "no samples yet"}},
 		"rebalance hangs": {answers: map[string]any{"/v1/info": moving, "/v1/traffic": quiet}, took: detailTimeout, want: []string{"Progress unknown", "7 to drain"}},
 		"no quorum":       {answers: map[string]any{"/v1/info": noQuorum, "/v1/traffic": quiet}, notAsked: "/v1/rebalance", want: []string{"7 to drain"}},
 	} {

@@ -81,6 +81,10 @@ func redactInfo(info admin.Info) *admin.Info {
 	}
 	for i := range info.Warnings {
 		texts = append(texts, &info.Warnings[i])
+		head, fault, _ := strings.Cut(info.Warnings[i], ": ")
+		if len(info.StoppedReplicas) == 0 && strings.Contains(head, "stopped its replica") { // not even an unsupported node may leak a key
+			faults = append(faults, fault)
+		}
 	}
 	slices.SortFunc(faults, func(a, b string) int { return len(b) - len(a) }) // one may be the start of another
 	for _, fault := range faults {
