@@ -20,7 +20,7 @@ import (
 // driveCallTimeout is how long another node may take to start a task or to format a folder.
 const driveCallTimeout = 20 * time.Second
 
-// Drive implements admin.Node: the node that has the drive answers.
+// Drive implements server.DriveManager: the node that has the drive answers.
 func (s *Service) Drive(ctx context.Context, req admin.DriveRequest) (admin.DriveTask, error) {
 	const op = "admin.drive"
 	v, err := s.deps.Source.Sync(ctx)

@@ -14,7 +14,7 @@ import (
 
 const opAddDrive = "admin.add_drive"
 
-// AddDrive implements admin.DriveAdder. The node that has the folder does the work.
+// AddDrive implements server.DriveManager. The node that has the folder does the work.
 func (s *Service) AddDrive(ctx context.Context, req admin.AddDriveRequest) (added admin.AddedDrive, err error) {
 	v, err := s.deps.Source.Sync(ctx)
 	if err != nil {

@@ -20,7 +20,7 @@ const queueHead = 128
 // reviewTime is how long one status may spend on policies that it has not seen before.
 const reviewTime = time.Second
 
-// Info implements admin.Node. Every node is asked at the same time; who does not answer is reported as it is known.
+// Info implements server.Cluster. Every node is asked at the same time; who does not answer is reported as it is known.
 func (s *Service) Info(ctx context.Context) (admin.Info, error) {
 	v := s.deps.Source.View()
 	const driveBytes = 1 << 10

@@ -30,7 +30,7 @@ func (s *Service) view(ctx context.Context) (*cluster.View, error) {
 	return v, nil
 }
 
-// ChangeLayout implements admin.Scaler. A change that was checked against an outdated map is checked again.
+// ChangeLayout implements server.Scaler. A change that was checked against an outdated map is checked again.
 func (s *Service) ChangeLayout(ctx context.Context, req admin.LayoutRequest) (admin.LayoutChange, error) {
 	for range maxAttempts {
 		v, err := s.view(ctx)

@@ -24,7 +24,7 @@ const (
 	maxLookups  = 16 // version lookups at once
 )
 
-// Lost implements admin.LostLister. It reads no shard data, and works at any format level.
+// Lost implements server.ObjectInspector. It reads no shard data, and works at any format level.
 //
 // It returns one page: first the lost objects, made from up to metadata.MaxListKeys repair rows of one group, and
 // then the unreadable ones. The first page also asks every group whether it has lost shards, so a group that is down

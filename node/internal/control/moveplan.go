@@ -13,7 +13,7 @@ import (
 	"objstore/node/internal/health/condition"
 )
 
-// RebalancePlan implements admin.Scaler.
+// RebalancePlan implements server.Scaler.
 func (s *Service) RebalancePlan(ctx context.Context, drain admin.Selection) (admin.RebalancePlan, error) {
 	var plan admin.RebalancePlan
 	v, err := s.view(ctx)

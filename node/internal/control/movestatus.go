@@ -45,7 +45,7 @@ func (s *Service) assessMoves(v *cluster.View, survey condition.Survey) conditio
 	return condition.Assess(v, survey, s.deps.RebuildAfter, time.Now())
 }
 
-// Rebalance implements admin.Scaler. Without the newest map it fails, so it never reports an outdated idle.
+// Rebalance implements server.Scaler. Without the newest map it fails, so it never reports an outdated idle.
 func (s *Service) Rebalance(ctx context.Context) (admin.Rebalance, error) {
 	v, err := s.view(ctx)
 	if err != nil {

@@ -19,13 +19,13 @@ const (
 	shardReportBytes = 320 // the memory of an admin.ShardReport and its texts
 )
 
-// Object implements admin.Node: every shard of the current version is read on its drive, and repair of what is found
+// Object implements server.ObjectInspector: every shard of the current version is read on its drive, and repair of what is found
 // missing or corrupt is queued.
 func (s *Service) Object(ctx context.Context, bucket, key string) (admin.ObjectReport, error) {
 	return s.inspect(ctx, bucket, &metadata.Query{Op: metadata.QueryGet, Key: key})
 }
 
-// ObjectVersion implements admin.VersionInspector.
+// ObjectVersion implements server.ObjectInspector.
 func (s *Service) ObjectVersion(ctx context.Context, bucket, key, versionID string) (admin.ObjectReport, error) {
 	id, err := metadata.ParseVersionID(versionID)
 	if err != nil {

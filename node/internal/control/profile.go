@@ -17,7 +17,7 @@ import (
 	"objstore/repair"
 )
 
-// Profiles implements admin.Scaler.
+// Profiles implements server.Scaler.
 func (s *Service) Profiles(ctx context.Context) (admin.Profiles, error) {
 	v, err := s.view(ctx)
 	if err != nil {

@@ -24,12 +24,12 @@ const (
 	sparePage    = 1000             // rows of one answer
 )
 
-// Token implements admin.Node.
+// Token implements server.Cluster.
 func (s *Service) Token(ctx context.Context, ttl time.Duration, replaces string) (admin.Token, error) {
 	return s.token(ctx, ttl, replaces, false)
 }
 
-// AbandonNode implements admin.NodeAbandoner.
+// AbandonNode implements server.Cluster.
 func (s *Service) AbandonNode(ctx context.Context, ttl time.Duration, name string) (admin.Token, error) {
 	return s.token(ctx, ttl, name, true)
 }

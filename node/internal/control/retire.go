@@ -18,7 +18,7 @@ import (
 	"objstore/repair"
 )
 
-// RetirementPlan implements admin.RetirementPlanner.
+// RetirementPlan implements server.Scaler.
 func (s *Service) RetirementPlan(ctx context.Context, profile string) (admin.RetirementPlan, error) {
 	p, err := parseProfile(profile)
 	if err != nil {

@@ -117,7 +117,7 @@ type Deps struct {
 	Log          *slog.Logger
 }
 
-// Service implements most of admin.Node, and admin.Scaler, LostLister, BucketManager and Upgrader.
+// Service implements the parts of server.Deps for the cluster, objects, drives, buckets, scaling and upgrades.
 type Service struct {
 	policies iam.Reviewer
 

@@ -24,7 +24,7 @@ const (
 // lostNodeAdvice is the way forward for a cluster that does not serve, and therefore cannot replace a node.
 const lostNodeAdvice = "If a node is lost for good, stop the others and run objstore recover --lost NODE (docs/operations/upgrade.md)"
 
-// UpgradeStatus implements admin.Upgrader. It needs no quorum.
+// UpgradeStatus implements server.Upgrader. It needs no quorum.
 func (s *Service) UpgradeStatus(ctx context.Context) (admin.Upgrade, error) {
 	v := s.deps.Source.View()
 	if v.ClusterID.IsZero() {
@@ -44,7 +44,7 @@ func (s *Service) upgradeStatus(ctx context.Context, v *cluster.View) admin.Upgr
 	return u
 }
 
-// FinalizeUpgrade implements admin.Upgrader. It raises the cluster's format level (docs/compatibility.md):
+// FinalizeUpgrade implements server.Upgrader. It raises the cluster's format level (docs/compatibility.md):
 //
 //  1. Every member must answer and support the level, and its data folders must be writable.
 //  2. Every member raises the format of its data folders, so that an older binary refuses them.

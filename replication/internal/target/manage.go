@@ -28,7 +28,7 @@ const (
 
 var _ server.TargetManager = (*Registry)(nil)
 
-// Targets implements admin.TargetManager.
+// Targets implements server.TargetManager.
 func (r *Registry) Targets(ctx context.Context) (admin.TargetList, error) {
 	v, err := r.deps.Source.Sync(ctx)
 	if err != nil {
@@ -41,7 +41,7 @@ func (r *Registry) Targets(ctx context.Context) (admin.TargetList, error) {
 	return list, nil
 }
 
-// AddTarget implements admin.TargetManager.
+// AddTarget implements server.TargetManager.
 func (r *Registry) AddTarget(ctx context.Context, name string, req admin.TargetRequest) (admin.Target, error) {
 	v, err := r.deps.Source.Sync(ctx)
 	if err != nil {
@@ -50,7 +50,7 @@ func (r *Registry) AddTarget(ctx context.Context, name string, req admin.TargetR
 	return r.put(ctx, v, draft{Name: cluster.FoldName(name), Kind: arn.Kind(req.Kind)}, req)
 }
 
-// UpdateTarget implements admin.TargetManager.
+// UpdateTarget implements server.TargetManager.
 func (r *Registry) UpdateTarget(ctx context.Context, name string, req admin.TargetRequest) (admin.Target, error) {
 	v, t, err := r.find(ctx, name)
 	if err != nil {
@@ -116,7 +116,7 @@ func (d *draft) plaintextWarnings() []string {
 	return nil
 }
 
-// CheckTarget implements admin.TargetManager.
+// CheckTarget implements server.TargetManager.
 func (r *Registry) CheckTarget(ctx context.Context, name string) (admin.Target, error) {
 	v, t, err := r.find(ctx, name)
 	if err != nil {
@@ -143,7 +143,7 @@ func (r *Registry) check(ctx context.Context, t *cluster.Target, s secret) error
 	return nil
 }
 
-// RemoveTarget implements admin.TargetManager. Rules are in other Raft groups, so one that is set
+// RemoveTarget implements server.TargetManager. Rules are in other Raft groups, so one that is set
 // during the call is left without its target, as after force.
 func (r *Registry) RemoveTarget(ctx context.Context, name string, force bool) error {
 	_, t, err := r.find(ctx, name)

@@ -148,7 +148,7 @@ func parseCursor(text string) (part uint32, after string, err error) {
 	return uint32(n), string(raw), nil
 }
 
-// Backlogs implements admin.BacklogManager. Pages follow the groups and their spans, because an
+// Backlogs implements server.BacklogManager. Pages follow the groups and their spans, because an
 // order by name would make each page read everything.
 func (s *Service) Backlogs(ctx context.Context, q admin.BacklogQuery) (list admin.BacklogList, err error) {
 	first, after, err := parseCursor(q.After)
@@ -251,7 +251,7 @@ func (s *Service) readLog(ctx context.Context, log *bucketLog) error {
 	return nil
 }
 
-// AcknowledgeMissed implements admin.BacklogManager. It covers deleted buckets of the same name too,
+// AcknowledgeMissed implements server.BacklogManager. It covers deleted buckets of the same name too,
 // whose warnings could otherwise not be cleared. Events that are missed meanwhile stay counted.
 func (s *Service) AcknowledgeMissed(ctx context.Context, bucket, target string) (done admin.Acknowledgement, err error) {
 	if target != "" {

@@ -88,7 +88,7 @@ func (m mark) earlier(text string) (mark, error) {
 	return old, err
 }
 
-// ReplicationProgress implements admin.BacklogManager. The verdict rests on one linearizable read,
+// ReplicationProgress implements server.BacklogManager. The verdict rests on one linearizable read,
 // so it cannot miss a change that moves from the log to a walk or a retry row.
 func (s *Service) ReplicationProgress(ctx context.Context, bucket, since string) (p admin.ReplicationProgress, err error) {
 	v, log, err := s.find(ctx, bucket)
@@ -159,7 +159,7 @@ func (s *Service) checkResolve(ctx context.Context, log *bucketLog, bucket strin
 	return nil
 }
 
-// ChangeReplication implements admin.BacklogManager.
+// ChangeReplication implements server.BacklogManager.
 func (s *Service) ChangeReplication(ctx context.Context, bucket string, change admin.ReplicationOp) (b admin.Backlog, err error) {
 	action, ok := map[admin.ReplicationOp]metadata.ReplicationAction{admin.ReplicationPause: metadata.PauseReplication,
 		admin.ReplicationResume: metadata.ResumeReplication, admin.ReplicationResync: metadata.ResyncReplication,
@@ -196,7 +196,7 @@ const (
 	partEnd
 )
 
-// ReplicationFailures implements admin.BacklogManager.
+// ReplicationFailures implements server.BacklogManager.
 func (s *Service) ReplicationFailures(ctx context.Context, bucket, cursor string) (admin.ReplicationFailures, error) {
 	list := admin.ReplicationFailures{Bucket: bucket, Failures: []admin.ReplicationFailure{}}
 	part, after, err := parseCursor(cursor)

@@ -51,7 +51,7 @@ type Deps struct {
 	Verify func(context.Context, *metadata.ReplicationState) (*metadata.ReplicationCommand, error)
 }
 
-// Service implements admin.BacklogManager.
+// Service implements server.BacklogManager.
 type Service struct {
 	deps   Deps
 	sample atomic.Pointer[sample]

@@ -22,7 +22,7 @@ const (
 	transportRDMA   = "rdma"
 )
 
-// Check implements admin.Node: the node that is named answers, whichever was asked.
+// Check implements server.FabricChecker: the node that is named answers, whichever was asked.
 func (w *Watcher) Check(ctx context.Context, to uint32, q fabric.Question) (fabric.Answer, error) {
 	const op = "admin.pfc-check"
 	if nd := w.deps.View().Nodes[ident.Node(to)]; nd == nil || nd.Removed {

@@ -37,7 +37,7 @@ type Deps struct {
 	RDMALog  *Log
 }
 
-// Service implements admin.NodeReporter. It needs no quorum.
+// Service implements server.NodeReporter. It needs no quorum.
 type Service struct {
 	deps    Deps
 	started time.Time
@@ -54,7 +54,7 @@ func (s *Service) Serve(handle func(wire.Method, wire.Role, wire.Handler)) {
 	})
 }
 
-// NodeReport implements admin.NodeReporter.
+// NodeReport implements server.NodeReporter.
 func (s *Service) NodeReport(ctx context.Context, node uint32) (admin.NodeReport, error) {
 	const op = "admin.node"
 	// Most of a report is its metrics, which cover up to 1,000 buckets.

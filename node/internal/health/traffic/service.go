@@ -24,7 +24,7 @@ type Config struct {
 	MovedBytes func() int64                   // total
 }
 
-// Service implements admin.TrafficReporter.
+// Service implements server.TrafficReporter.
 type Service struct {
 	cfg      Config
 	history  *history
@@ -65,7 +65,7 @@ func (s *Service) Serve(handle func(wire.Method, wire.Role, wire.Handler)) {
 	})
 }
 
-// Traffic implements admin.TrafficReporter. However many callers there are, it asks the nodes at most once a second. The callers
+// Traffic implements server.TrafficReporter. However many callers there are, it asks the nodes at most once a second. The callers
 // share the result, and must not change it.
 func (s *Service) Traffic(ctx context.Context) (admin.Traffic, error) {
 	return s.traffic.get(ctx, func(ctx context.Context) admin.Traffic {

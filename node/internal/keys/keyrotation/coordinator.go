@@ -34,7 +34,7 @@ const (
 
 const unsealedReason = "it would store the new keys in plaintext: set OBJ_NODE_KEY_FILE there and restart it, or pass --allow-unsealed"
 
-// ClusterKeys implements admin.KeyRotator.
+// ClusterKeys implements server.KeyRotator.
 func (s *Service) ClusterKeys(ctx context.Context) (admin.ClusterKeys, error) {
 	v, err := s.deps.Source.Sync(ctx)
 	if err != nil {
@@ -55,7 +55,7 @@ func statusOf(v *cluster.View) admin.ClusterKeys {
 		Began: at(r.Began), SessionsEnd: at(r.SessionsEnd), Finished: at(r.Finished)}
 }
 
-// RotateClusterKeys implements admin.KeyRotator.
+// RotateClusterKeys implements server.KeyRotator.
 func (s *Service) RotateClusterKeys(ctx context.Context, req admin.RotateRequest) (admin.ClusterKeys, error) {
 	const op = "keyrotation.rotate"
 	v, err := s.deps.Source.Sync(ctx)

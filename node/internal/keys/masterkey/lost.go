@@ -11,7 +11,7 @@ import (
 	"objstore/metadata"
 )
 
-// AbandonBucketKey implements admin.BucketKeyAbandoner.
+// AbandonBucketKey implements server.KeyManager.
 func (s *Service) AbandonBucketKey(ctx context.Context, name, bucket string, force bool) error {
 	const op = "kms.abandon"
 	v, err := s.deps.Source.Sync(ctx)

@@ -12,7 +12,7 @@ import (
 	"objstore/metadata"
 )
 
-// RotateMasterKeys implements admin.KeyManager.
+// RotateMasterKeys implements server.KeyManager.
 //
 //  1. Every member must have a key's version in use, and the same newest version.
 //  2. Group 0 puts the newest version into use.

@@ -64,7 +64,7 @@ type Deps struct {
 	Log     *slog.Logger
 }
 
-// Service implements admin.KeyManager and BucketKeyAbandoner. It is safe for concurrent use.
+// Service implements server.KeyManager. It is safe for concurrent use.
 type Service struct {
 	deps Deps
 	// These admit one probe and one status, which leaves connections to Vault for S3 requests.
@@ -99,7 +99,7 @@ func (s *Service) InUse(ctx context.Context) ([]string, error) {
 	return kms.Labels(s.deps.Source.View(), buckets.uses), err
 }
 
-// AddMasterKey implements admin.KeyManager.
+// AddMasterKey implements server.KeyManager.
 func (s *Service) AddMasterKey(ctx context.Context, name string) error {
 	if err := s.deps.Keyring.Add(ctx, name); err != nil {
 		return oerr.Errorf("kms.add", oerr.KindOf(err), "%s", kms.Explain(err))
@@ -107,7 +107,7 @@ func (s *Service) AddMasterKey(ctx context.Context, name string) error {
 	return nil
 }
 
-// RemoveMasterKey implements admin.KeyManager.
+// RemoveMasterKey implements server.KeyManager.
 func (s *Service) RemoveMasterKey(ctx context.Context, name string, force bool) error {
 	const op = "kms.remove"
 	v, err := s.deps.Source.Sync(ctx)

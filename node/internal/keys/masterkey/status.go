@@ -34,7 +34,7 @@ type evidence struct {
 // errReturned keeps a version from being named as retirable while objects are read with it again.
 var errReturned = errors.New("it was given up, but works again; to keep it, run objstore admin kms rotate")
 
-// KMSStatus implements admin.KeyManager. Check values alone would miss a restored bucket that needs
+// KMSStatus implements server.KeyManager. Check values alone would miss a restored bucket that needs
 // a retired version. So every node tries one bucket key of each version, and this node tries all:
 // a key that was recreated in Vault reuses its version numbers.
 func (s *Service) KMSStatus(ctx context.Context) (status admin.KMSStatus, _ error) {

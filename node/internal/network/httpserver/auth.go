@@ -25,7 +25,7 @@ type adminGuard struct {
 	authority *iam.Authority
 }
 
-// authorize implements admin.Config.Authorize.
+// authorize implements server.Config.Authorize.
 func (g adminGuard) authorize(r *http.Request, action string) (server.Caller, error) {
 	const op = "admin.auth"
 	q, err := auth.ParseQuery(r.URL.RawQuery)
@@ -50,7 +50,7 @@ func (g adminGuard) authorize(r *http.Request, action string) (server.Caller, er
 	return caller, g.authority.Authorize(r.Context(), who, &iam.Request{Action: action, Context: requestContext{r}})
 }
 
-// adminPermit implements admin.Permit with this node's copy of group 0.
+// adminPermit implements server.Permit with this node's copy of group 0.
 type adminPermit struct {
 	authority *iam.Authority
 	who       *iam.Identity

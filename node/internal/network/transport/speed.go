@@ -54,7 +54,7 @@ func (t *Transport) handleSpeedRun(ctx context.Context, _ wire.Peer, raw []byte)
 	return json.Marshal(res)
 }
 
-// Speed implements admin.Node: the node that is named first measures, whichever node was asked.
+// Speed implements server.SpeedTester: the node that is named first measures, whichever node was asked.
 func (t *Transport) Speed(ctx context.Context, req admin.SpeedRequest) (admin.SpeedResult, error) {
 	const op = "admin.speed"
 	for _, id := range []uint32{req.From, req.To} {

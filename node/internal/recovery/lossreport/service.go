@@ -45,7 +45,7 @@ type Keys interface {
 	UnusableKeys(context.Context) (names map[ident.ID][]string, reasons []string, _ error)
 }
 
-// Service implements admin.Recoverer.
+// Service implements server.Recoverer.
 type Service struct {
 	router   Router
 	source   cluster.Source
@@ -64,7 +64,7 @@ func New(router Router, source cluster.Source, dialer shard.Dialer, keys Keys) *
 		stripes: semaphore.NewWeighted(verifyMemory)}
 }
 
-// RecoveryStatus implements admin.Recoverer.
+// RecoveryStatus implements server.Recoverer.
 func (s *Service) RecoveryStatus(ctx context.Context) (admin.RecoveryStatus, error) {
 	v, err := s.source.Sync(ctx)
 	if err != nil {
@@ -114,7 +114,7 @@ func nodeName(v *cluster.View, id ident.Node) string {
 	return fmt.Sprint("number ", id)
 }
 
-// RecoveryReport implements admin.Recoverer.
+// RecoveryReport implements server.Recoverer.
 func (s *Service) RecoveryReport(ctx context.Context, o admin.RecoveryObserver) (admin.RecoverySummary, error) {
 	began := s.source.View().Setting[cluster.SettingRecovery]
 	summary, err := s.compare(ctx, true, o)
@@ -125,7 +125,7 @@ func (s *Service) RecoveryReport(ctx context.Context, o admin.RecoveryObserver) 
 	return summary, err
 }
 
-// FinishRecovery implements admin.Recoverer.
+// FinishRecovery implements server.Recoverer.
 func (s *Service) FinishRecovery(ctx context.Context, confirm string, o admin.RecoveryObserver) (admin.RecoverySummary, error) {
 	summary, err := s.compare(ctx, false, o)
 	if err != nil || len(summary.Blockers) > 0 || confirm != summary.Confirm {
