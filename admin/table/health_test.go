@@ -23,12 +23,6 @@ func healthyInfo(nodes uint32, profile string) admin.Info {
 	return i
 }
 
-func killNodes(i *admin.Info, ids ...int) {
-	for _, id := range ids {
-		i.Nodes[id-1].State, i.Drives[id-1].State = admin.StateDead, admin.StateUnknown
-	}
-}
-
 func TestTheToleranceIsShownOnlyIfTheNodeSaysHealthy(t *testing.T) {
 	for want, status := range map[string]admin.HealthStatus{"HEALTHY": admin.HealthHealthy, "DEGRADED": admin.HealthDegraded, "UNKNOWN": ""} {
 		info := healthyInfo(4, "2+2")

@@ -25,12 +25,12 @@ func TestEachFindingIsPrintedOnce(t *testing.T) {
 	// The API repeats the findings in these fields for older clients.
 	info.Health.Summary, info.Health.NextAction = "n"+down, command
 	info.Warnings, info.Holds = []string{"c" + cause, "drive 3 is nearly full"}, []admin.MoveHold{{Message: "n" + hold}}
-	info.Format, info.RDMA = 1, []admin.RDMAInfo{{Node: 2, Fabric: []string{"never checked"}}}
+	info.NewestFormat, info.RDMA = 6, []admin.RDMAInfo{{Node: 2, Fabric: []string{"never checked"}}}
 	page, err := (&adminAPI{answers: map[string]any{"/v1/info": info, "/v1/traffic": 503}}).render(t)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{down, cause, hold, "node drain", "rive 3 is nearly full", "2 problems.", "format level 1 of 2",
+	for _, want := range []string{down, cause, hold, "node drain", "rive 3 is nearly full", "2 problems.", "format level 5 of 6",
 		"RDMA on node n2: never checked", `<code id="problems-0-1">objstore admin node drain &#39;a, b&#39;</code>`,
 		`A rail is down. <a href="/console/rdma">`} {
 		if n := strings.Count(page, want); n != 1 {
