@@ -33,7 +33,7 @@ func TestABucketKeyIsUsedByVersionsUploadsAndTheDefault(t *testing.T) {
 			h.Must(err)
 		}
 		want(true)
-		h.Must(h.Engine.Delete(ctx, blobtest.Bucket, "z", metadata.Precondition{}))
+		h.Must(errorOf(h.Engine.DeleteVersion(ctx, &object.DeleteRequest{Bucket: blobtest.Bucket, Key: "z"})))
 		want(false)
 
 		upload, err := h.Engine.CreateUpload(ctx, &object.CreateUploadRequest{Bucket: blobtest.Bucket,
@@ -51,7 +51,7 @@ func TestABucketKeyIsUsedByVersionsUploadsAndTheDefault(t *testing.T) {
 			metadata.BucketSettings{Versioning: metadata.VersioningEnabled}))
 		h.Must(h.PutWith(blobtest.WithKMS, "z", nil))
 		h.Must(h.PutWith(blobtest.WithS3, "z", nil))
-		h.Must(h.Engine.Delete(ctx, blobtest.Bucket, "z", metadata.Precondition{}))
+		h.Must(errorOf(h.Engine.DeleteVersion(ctx, &object.DeleteRequest{Bucket: blobtest.Bucket, Key: "z"})))
 		want(true)
 
 		cancelled, cancel := context.WithCancel(ctx)

@@ -27,7 +27,7 @@ func TestWritesAreLoggedWithTheOriginOfTheirContext(t *testing.T) {
 	_, err = h.Engine.Put(ctx, &object.PutRequest{Bucket: blobtest.Bucket, Key: "k", Body: blobtest.BodyOf([]byte("x"))})
 	h.Must(err)
 
-	h.Must(h.Engine.Delete(t.Context(), blobtest.Bucket, "k", metadata.Precondition{}))
+	h.Must(errorOf(h.Engine.DeleteVersion(t.Context(), &object.DeleteRequest{Bucket: blobtest.Bucket, Key: "k"})))
 	got, _, err := h.Engine.Changes(ctx, &log, 0, 0)
 	if err != nil || len(got) != 2 || got[0].Origin != origin || got[1].Origin != (metadata.Origin{}) {
 		t.Errorf("logged %+v, %v", got, err)

@@ -40,7 +40,9 @@ func TestNoWriteIsAcknowledgedWithoutItsCommit(t *testing.T) {
 			{"inline put", func() error { return errorOf(e.Put(ctx, h.Request("key", body[:9]))) }},
 			{"put", func() error { return errorOf(e.Put(ctx, h.Request("key", body))) }},
 			{"copy", func() error { return errorOf(e.Copy(ctx, copying)) }},
-			{"delete", func() error { return e.Delete(ctx, blobtest.Bucket, "key", metadata.Precondition{}) }},
+			{"delete", func() error {
+				return errorOf(e.DeleteVersion(ctx, &object.DeleteRequest{Bucket: blobtest.Bucket, Key: "key"}))
+			}},
 			{"create upload", func() error { return errorOf(e.CreateUpload(ctx, create)) }},
 			{"empty part", func() error { return errorOf(e.PutPart(ctx, part(nil))) }},
 			{"part", func() error { return errorOf(e.PutPart(ctx, part(body))) }},

@@ -8,11 +8,11 @@
 //	engine.go     Config, Deps, New, Close; blob.go: the blob layer and its memory
 //	bucket.go     buckets, through the node's view of group 0
 //	settings.go   a bucket's settings and usage; quota.go: the quota check before a large body is read
-//	put.go        Put, Delete, the commit of a blob; writeid.go: writes that a client repeats
+//	put.go        Put, the commit of a blob; writeid.go: writes that a client repeats
 //	versions.go   opening, deleting, listing and updating versions
 //	changelog.go  a bucket's change log and subscribers; the origin of a write
 //	watch*.go     clients that follow a change log, and the one reader that they share
-//	get.go        Open; readlease.go: what keeps its blobs readable
+//	get.go        OpenParts; readlease.go: what keeps its blobs readable
 //	send.go       ranges on their way to a client; parts.go: their blobs
 //	openbatch.go  OpenBatch; batchlookup.go: its lookups
 //	encrypt.go    slabs of ciphertext; decrypt.go: plaintext from windows; opaque.go: encrypted checksums

@@ -9,13 +9,9 @@ import (
 	"objstore/metadata"
 )
 
-// Open looks an object up: one metadata read. withBody false is for HEAD; WriteRange of an inline body fails then.
-func (e *Engine) Open(ctx context.Context, bucket, key string, withBody bool) (*Object, error) {
-	return e.OpenParts(ctx, bucket, key, withBody, metadata.PartSelection{})
-}
-
-// OpenParts is Open for a reader that needs only some parts of a multipart object. The object has at least the selected
-// parts, all from one version. WriteRange fails for bytes in an omitted part.
+// OpenParts looks the current version up with one metadata read. withBody false is for HEAD; WriteRange of an inline
+// body fails then. A multipart object has at least the selected parts, all from one version.
+// WriteRange fails for bytes in an omitted part.
 func (e *Engine) OpenParts(ctx context.Context, bucket, key string, withBody bool, parts metadata.PartSelection) (*Object, error) {
 	return e.open(ctx, bucket, metadata.GetQuery(key, withBody, parts))
 }

@@ -253,11 +253,12 @@ func TestConditionsAreCheckedAtTheCommit(t *testing.T) {
 				t.Errorf("if-match with the etag: %v", err)
 			}
 			h.Expect(key, blobtest.RandomBody(2, size))
-			if err := h.Engine.Delete(t.Context(), blobtest.Bucket, key, metadata.Precondition{IfMatch: []string{"other"}}); !oerr.Is(err, oerr.PreconditionFailed) {
+			if _, err := h.Engine.DeleteVersion(t.Context(), &object.DeleteRequest{Bucket: blobtest.Bucket, Key: key,
+				Precondition: metadata.Precondition{IfMatch: []string{"other"}}}); !oerr.Is(err, oerr.PreconditionFailed) {
 				t.Errorf("conditional delete: %v", err)
 			}
 			for range 2 { // absent is success
-				if err := h.Engine.Delete(t.Context(), blobtest.Bucket, key, metadata.Precondition{}); err != nil {
+				if _, err := h.Engine.DeleteVersion(t.Context(), &object.DeleteRequest{Bucket: blobtest.Bucket, Key: key}); err != nil {
 					t.Error(err)
 				}
 			}

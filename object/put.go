@@ -160,9 +160,3 @@ func (e *Engine) abandon(ctx context.Context, bucket ident.ID, key string, b *me
 	}
 	return err
 }
-
-// Delete removes the current version, or with versioning adds a delete marker. Absent is success.
-func (e *Engine) Delete(ctx context.Context, bucket, key string, pre metadata.Precondition) error {
-	_, err := e.command(ctx, bucket, &metadata.Command{Op: metadata.OpDelete, Key: key, Precondition: pre})
-	return oerr.Wrap("object.delete", err)
-}

@@ -76,7 +76,7 @@ func TestAMissingShardOfASupersededVersionIsNotBad(t *testing.T) {
 	for name, supersede := range map[string]func(h *blobtest.Harness){
 		"overwritten": func(h *blobtest.Harness) { h.Put("key", blobtest.RandomBody(2, 100<<10)) },
 		"deleted": func(h *blobtest.Harness) {
-			_ = h.Engine.Delete(context.Background(), blobtest.Bucket, "key", metadata.Precondition{})
+			_, _ = h.Engine.DeleteVersion(context.Background(), &object.DeleteRequest{Bucket: blobtest.Bucket, Key: "key"})
 		},
 	} {
 		blobtest.InBubble(t, name, func(t *testing.T) {

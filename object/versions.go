@@ -53,7 +53,8 @@ type DeleteResult struct {
 	Repeated     bool  // as in PutResult
 }
 
-// DeleteVersion is Delete for any version. A version that does not exist is a success, and a locked one is ObjectLocked.
+// DeleteVersion removes a version. Without one, it removes the current version, or with versioning adds a delete marker.
+// A version that does not exist is a success, and a locked one is ObjectLocked.
 func (e *Engine) DeleteVersion(ctx context.Context, req *DeleteRequest) (DeleteResult, error) {
 	if err := checkStatedTime(req.StatedTime); err != nil {
 		return DeleteResult{}, err

@@ -218,7 +218,7 @@ func (h *harness) tryPut(key string, size int) ([]byte, error) {
 
 func (h *harness) expect(key string, want []byte) {
 	h.t.Helper()
-	o, err := h.e.Open(context.Background(), testBucket, key, true)
+	o, err := h.e.OpenParts(context.Background(), testBucket, key, true, metadata.PartSelection{})
 	if err != nil {
 		h.t.Fatalf("open %q: %v", key, err)
 	}
@@ -242,7 +242,7 @@ func (h *harness) blob(key string) *metadata.Blob { h.t.Helper(); return h.versi
 
 func (h *harness) delete(key string) {
 	h.t.Helper()
-	if err := h.e.Delete(context.Background(), testBucket, key, metadata.Precondition{}); err != nil {
+	if _, err := h.e.DeleteVersion(context.Background(), &object.DeleteRequest{Bucket: testBucket, Key: key}); err != nil {
 		h.t.Fatal(err)
 	}
 }

@@ -70,7 +70,7 @@ func (n *network) Call(ctx context.Context, node ident.Node, m wire.Method, req 
 
 func (h *harness) open(key string) *object.Object {
 	h.t.Helper()
-	o, err := h.e.Open(context.Background(), testBucket, key, true)
+	o, err := h.e.OpenParts(context.Background(), testBucket, key, true, metadata.PartSelection{})
 	if err != nil {
 		h.t.Fatal(err)
 	}

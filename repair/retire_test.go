@@ -245,7 +245,7 @@ func TestAReaderKeepsItsPGButAFailedDriveDoesNot(t *testing.T) {
 	for _, down := range []bool{false, true} {
 		inRetireRig(t, rigOptions{}, func(r *retireRig) {
 			r.fill("key", 3, 20<<10)
-			o, err := r.e.Open(context.Background(), testBucket, "key0", true)
+			o, err := r.e.OpenParts(context.Background(), testBucket, "key0", true, metadata.PartSelection{})
 			if err != nil {
 				t.Fatal(err)
 			}

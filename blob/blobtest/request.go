@@ -48,7 +48,7 @@ func ETagOf(b []byte) string {
 // Open opens an object with its body, or fails the test.
 func (h *Harness) Open(key string) *object.Object {
 	h.T.Helper()
-	o, err := h.Engine.Open(h.T.Context(), Bucket, key, true)
+	o, err := h.Engine.OpenParts(h.T.Context(), Bucket, key, true, metadata.PartSelection{})
 	if err != nil {
 		h.T.Fatalf("open %q: %v", key, err)
 	}
@@ -78,7 +78,7 @@ func (h *Harness) Expect(key string, want []byte) {
 // ExpectNoKey fails the test unless the key is known to be absent.
 func (h *Harness) ExpectNoKey(key string) {
 	h.T.Helper()
-	if _, err := h.Engine.Open(h.T.Context(), Bucket, key, true); !oerr.Is(err, oerr.NoSuchKey) {
+	if _, err := h.Engine.OpenParts(h.T.Context(), Bucket, key, true, metadata.PartSelection{}); !oerr.Is(err, oerr.NoSuchKey) {
 		h.T.Fatalf("open %q: %v, expected %s", key, err, oerr.NoSuchKey)
 	}
 }

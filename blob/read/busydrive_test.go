@@ -11,6 +11,7 @@ import (
 	"objstore/blob/blobtest"
 	"objstore/erasure"
 	"objstore/internal/oerr"
+	"objstore/metadata"
 	"objstore/object"
 	"objstore/shard/shardtest"
 )
@@ -79,7 +80,7 @@ func TestOnlyDrivesThatAnswerOthersExtendARead(t *testing.T) {
 			})
 			defer others.Wait()
 			defer cancel()
-			o, err := h.Engine.Open(ctx, blobtest.Bucket, "key", true)
+			o, err := h.Engine.OpenParts(ctx, blobtest.Bucket, "key", true, metadata.PartSelection{})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -272,7 +272,7 @@ func putAndCompare(h *blobtest.Harness, put putFunc, req *object.PutRequest, bod
 		(req.Encryption.CustomerKey == nil && res.Version.ETag != sealed.ETag) {
 		return fmt.Errorf("%d bytes: wrong digests", len(body))
 	}
-	o, err := h.Engine.Open(ctx, blobtest.Bucket, req.Key, true)
+	o, err := h.Engine.OpenParts(ctx, blobtest.Bucket, req.Key, true, metadata.PartSelection{})
 	if err != nil {
 		return err
 	}

@@ -222,7 +222,7 @@ func (c *fastCluster) get(t *testing.T, deps Deps, token rdma.Token) error {
 	c.drives.SetFault(gate.read)
 	ctx, cancel := context.WithTimeout(t.Context(), dc.KillAfter)
 	defer cancel()
-	obj, err := c.engine.Open(ctx, objecttest.Bucket, "key", true)
+	obj, err := c.engine.OpenParts(ctx, objecttest.Bucket, "key", true, metadata.PartSelection{})
 	if err != nil {
 		return err
 	}

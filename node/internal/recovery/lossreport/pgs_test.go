@@ -10,7 +10,6 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
-	"objstore/object/objecttest"
 )
 
 func TestMissingPlacementGroupsAreRestoredAndBlockTheFinishUntilThen(t *testing.T) {
@@ -24,7 +23,7 @@ func TestMissingPlacementGroupsAreRestoredAndBlockTheFinishUntilThen(t *testing.
 	was := w.View().PGs[b.PG].Drives
 	other := w.put(w.saved, "other")
 	for other.PG != b.PG {
-		w.must(w.saved.Delete(t.Context(), objecttest.Bucket, "other", metadata.Precondition{}))
+		w.must(w.remove("other"))
 		other = w.put(w.saved, "other")
 	}
 	moved := w.misplace(other)
@@ -61,7 +60,7 @@ func TestASlotOfARestoredGroupIsFilledWhenItsDriveIsUnknown(t *testing.T) {
 	w := newWorld(t)
 	var b metadata.Blob
 	for b.PG == 0 {
-		w.must(w.saved.Delete(t.Context(), objecttest.Bucket, "key", metadata.Precondition{}))
+		w.must(w.remove("key"))
 		b = w.put(w.saved, "key")
 	}
 	w.drop(b, 3) // as if its drive had joined after the backup, and were lost

@@ -50,6 +50,12 @@ func (noBuckets) Create(context.Context, string, string) error       { return ni
 func (noBuckets) CreateLocked(context.Context, string, string) error { return nil }
 func (noBuckets) Delete(context.Context, string) error               { return nil }
 
+// remove deletes a key in the saved metadata.
+func (w *world) remove(key string) error {
+	_, err := w.saved.DeleteVersion(w.t.Context(), &object.DeleteRequest{Bucket: objecttest.Bucket, Key: key})
+	return err
+}
+
 func newWorld(t *testing.T) *world {
 	w := &world{Source: objecttest.NewSource(erasure.Profile{K: 2, M: 2}, 6), t: t, drives: shardtest.NewCluster(6)}
 	w.router = objecttest.NewRouter(w.Source)
@@ -143,7 +149,7 @@ func (w *world) put(e *object.Engine, key string) metadata.Blob {
 	ctx := w.t.Context()
 	_, err := e.Put(ctx, &object.PutRequest{Bucket: objecttest.Bucket, Key: key, Body: body()})
 	w.must(err)
-	o, err := e.Open(ctx, objecttest.Bucket, key, false)
+	o, err := e.OpenParts(ctx, objecttest.Bucket, key, false, metadata.PartSelection{})
 	w.must(err)
 	defer o.Close()
 	return *o.Version.Parts[0].Blob
@@ -227,7 +233,7 @@ func TestTheReportListsExactlyTheLosses(t *testing.T) {
 	w.drop(w.put(w.saved, "overwritten"), 0, 1, 2, 3)
 	w.put(w.lost, "overwritten")
 	w.put(w.saved, "garbage")
-	w.must(w.saved.Delete(t.Context(), objecttest.Bucket, "garbage", metadata.Precondition{}))
+	w.must(w.remove("garbage"))
 	w.putPart(w.saved, "open")
 	w.drop(w.putPart(w.saved, "aborted"), 0, 1, 2, 3)
 	w.put(w.lost, "kept") // a prefix of other keys

@@ -15,11 +15,11 @@ func TestTheReportNamesAnUnreadableNoncurrentVersion(t *testing.T) {
 	w := newWorld(t)
 	w.must(w.saved.ConfigureBucket(t.Context(), objecttest.Bucket, metadata.SetVersioning, metadata.BucketSettings{Versioning: metadata.VersioningEnabled}))
 	w.drop(w.put(w.saved, "key"), 0, 1, 2)
-	o, err := w.saved.Open(t.Context(), objecttest.Bucket, "key", false)
+	o, err := w.saved.OpenParts(t.Context(), objecttest.Bucket, "key", false, metadata.PartSelection{})
 	w.must(err)
 	w.put(w.saved, "key")
 	w.put(w.saved, "key")
-	w.must(w.saved.Delete(t.Context(), objecttest.Bucket, "key", metadata.Precondition{}))
+	w.must(w.remove("key"))
 	w.restore(cluster.SourceBackup)
 
 	var findings []admin.RecoveryFinding
