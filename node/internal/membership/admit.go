@@ -51,7 +51,7 @@ func (a *Admitter) handleJoin(ctx context.Context, _ wire.Peer, raw []byte) ([]b
 		return nil, oerr.Errorf("node.join", oerr.Busy, "more than %d joins with tokens that node %d does not know; it checks one every %s, so try again later",
 			strangerBurst, m.id.Node.ID, strangerEvery)
 	}
-	if err := a.checkReachable(ctx, req, now); err != nil {
+	if err := a.checkNewJoin(ctx, req, now); err != nil {
 		m.log.Warn("join request refused", "request", req.String(), "error", err)
 		return nil, err
 	}
@@ -68,13 +68,19 @@ func (a *Admitter) handleJoin(ctx context.Context, _ wire.Peer, raw []byte) ([]b
 	return reply.Encode()
 }
 
-// checkReachable connects back to a joiner, which opens its internode port before it asks. A node behind
+// checkNewJoin refuses a new member while the cluster does not serve, because the release that wrote the
+// data may not cope with it. A join that was already admitted may finish, since finalizing needs that node.
+//
+// It then connects back to the joiner, which opens its internode port before it asks. A node behind
 // a firewall could otherwise join, and would then count as a failed member. Only a valid token makes this
 // node connect anywhere, and the token stays valid.
-func (a *Admitter) checkReachable(ctx context.Context, req *pki.JoinRequest, now time.Time) error {
+func (a *Admitter) checkNewJoin(ctx context.Context, req *pki.JoinRequest, now time.Time) error {
 	v, err := a.source.Sync(ctx)
 	if err != nil || !v.HasToken(pki.HashSecret(req.Secret), now) {
 		return err // without one, Admit refuses the request or repeats its earlier answer
+	}
+	if v.NeedsFinalize() {
+		return oerr.Errorf("node.join", oerr.InvalidArgument, "no node can join yet, because %s; the token stays valid", v.FinalizeAdvice())
 	}
 	a.member.id.Names.Prepare(ctx, req.Internode)
 	for range reachAttempts {

@@ -17,7 +17,7 @@ import (
 	"objstore/internal/wire"
 )
 
-func TestAJoinerIsAdmittedOnlyIfTheMemberCanConnectToIt(t *testing.T) {
+func TestAJoinerIsAdmittedOnlyIfTheClusterServesAndTheMemberCanConnectToIt(t *testing.T) {
 	source, now := stateSource{cluster.NewState()}, time.Now()
 	_, err := source.Exec(t.Context(), &cluster.Command{Op: cluster.OpInit, ClusterID: ident.New(), Format: cluster.FormatVersion, Expect: 2,
 		AccessKey: "access", Secret: "secret-value", CACert: []byte("cert"), CAKey: []byte("key"), GossipKey: make([]byte, 32)})
@@ -40,16 +40,22 @@ func TestAJoinerIsAdmittedOnlyIfTheMemberCanConnectToIt(t *testing.T) {
 	a := NewAdmitter(New(&Identity{}, source.View, nil, slog.New(slog.DiscardHandler)), source, nil, time.Now)
 
 	_, err = a.handleJoin(t.Context(), wire.Peer{}, raw)
+	if !oerr.Is(err, oerr.InvalidArgument) || !strings.Contains(err.Error(), "upgrade finalize") || !source.View().HasToken(token.Hash(), now) {
+		t.Fatalf("at level 1, the join gives %v", err)
+	}
+	_, err = source.Exec(t.Context(), &cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Serving})
+	must.Succeed(t, err)
+	_, err = a.handleJoin(t.Context(), wire.Peer{}, raw)
 	if !oerr.Is(err, oerr.InvalidArgument) || !strings.Contains(err.Error(), req.Internode) || !source.View().HasToken(token.Hash(), now) {
 		t.Fatalf("with a closed port, the join gives %v", err)
 	}
 	stranger := pki.NewJoinRequest(pki.NewToken([]byte("cert")), csr)
 	stranger.Internode = req.Internode
-	if err := a.checkReachable(t.Context(), stranger, now); err != nil {
+	if err := a.checkNewJoin(t.Context(), stranger, now); err != nil {
 		t.Errorf("the member connected without a valid token: %v", err)
 	}
 	port, err := net.Listen("tcp", req.Internode)
 	must.Succeed(t, err)
-	must.Succeed(t, a.checkReachable(t.Context(), req, now))
+	must.Succeed(t, a.checkNewJoin(t.Context(), req, now))
 	must.Succeed(t, port.Close())
 }
