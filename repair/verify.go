@@ -199,7 +199,6 @@ func (w *Worker) Judge(b *metadata.BlobRef, index uint8, info shard.Info, err er
 	return info.State
 }
 
-
 // stat asks one drive for a shard. With verify, the drive reads all of it.
 func (w *Worker) stat(ctx context.Context, b *metadata.BlobRef, index uint8, d *cluster.Drive, verify bool) (shard.Info, error) {
 	if d.State == cluster.DriveRemoved || !w.deps.Alive(d.Node) {
