@@ -97,7 +97,8 @@ func (f *level5) importIdentities(m manifest, via *node, r *receivers) {
 	must.Succeed(t, err)
 
 	from, _, features := unpackMoving(t)
-	_, err = via.Run(t.Context(), slices.Concat([]string{"admin"}, from.importCommand(), []string{"--dir", via.Dirs[0]})...)
+	_, err = via.Run(t.Context(), slices.Concat([]string{"admin"}, from.importCommand(),
+		[]string{"--accept-bucket", historyBucket, "--dir", via.Dirs[0]})...)
 	must.Succeed(t, err)
 	f.Keys = features.Keys
 	f.Identities = storedIdentities(t, via)
