@@ -57,6 +57,8 @@ func (c *testCluster) load(file string, value any) {
 
 // renewCertificates signs the frozen certificates again with today's dates, under a new CA key, so that the folders never
 // expire. Group 0 keeps the original CA, so no new node can join this cluster.
+//
+// After a key rotation the nodes have their CA's key, and a recovery compares their CAs. Such a cluster keeps its CA.
 func (c *testCluster) renewCertificates() {
 	caKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must.Succeed(c.t, err)
@@ -70,12 +72,22 @@ func (c *testCluster) renewCertificates() {
 		creds, err := pki.OpenCredentials(n.Dirs[0], c.nodeKey())
 		must.Succeed(c.t, err)
 		keys := creds.Keyring()
-		ca, leaf := renewed(keys.Current.CACert), renewed(keys.Current.Cert)
-		ca.PublicKey = caKey.Public()
-		keys.Current.CACert, err = x509.CreateCertificate(rand.Reader, ca, ca, ca.PublicKey, caKey)
-		must.Succeed(c.t, err)
-		keys.Current.Cert, err = x509.CreateCertificate(rand.Reader, leaf, ca, leaf.PublicKey, caKey)
-		must.Succeed(c.t, err)
+		g := &keys.Current
+		if g.CAKey != nil {
+			der, err := pki.Unseal(g.SealKey, creds.Cluster, g.CAKey)
+			must.Succeed(c.t, err)
+			ca, err := pki.ParseCA(creds.Cluster, g.CACert, der)
+			must.Succeed(c.t, err)
+			g.Cert, g.Key, err = ca.NewNodeKey(creds.Node, time.Now())
+			must.Succeed(c.t, err)
+		} else {
+			ca, leaf := renewed(g.CACert), renewed(g.Cert)
+			ca.PublicKey = caKey.Public()
+			g.CACert, err = x509.CreateCertificate(rand.Reader, ca, ca, ca.PublicKey, caKey)
+			must.Succeed(c.t, err)
+			g.Cert, err = x509.CreateCertificate(rand.Reader, leaf, ca, leaf.PublicKey, caKey)
+			must.Succeed(c.t, err)
+		}
 		must.Succeed(c.t, creds.SetKeyring(keys))
 		must.Succeed(c.t, creds.Write(n.Dirs[0]))
 	}

@@ -79,7 +79,7 @@ func TestFoldersOfRelease02OpenWithoutANode(t *testing.T) {
 // object must fail to be read, and no other.
 func TestFoldersOfRelease03OpenWithoutANode(t *testing.T) {
 	c, m, features := unpackEncrypted(t)
-	c.openWithout(release03, c.nodes[0])
+	c.openWithout(release03, c.nodes[1])
 	large := m[encryptedBucket].Objects[largeKey]
 	large.Lost = true
 	m[encryptedBucket].Objects[largeKey] = large

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/cluster/pki"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 )
@@ -155,6 +156,8 @@ type snapshot struct {
 // machines change only by entries, so it leaves them out.
 func (c *testCluster) snapshot() snapshot {
 	const ownRow, entryRow = 0, 3
+	// These record a process, its peers and its paths. A release that does not know one ignores it.
+	startFiles := []string{"lock", "endpoints.json", "claims.json", "starts.json", "seeds.json", "replacements.json", "keys.json"}
 	t := c.t
 	s := snapshot{map[string][sha256.Size]byte{}, map[entryID]string{}, map[string]bool{}}
 	for _, n := range c.nodes {
@@ -165,10 +168,13 @@ func (c *testCluster) snapshot() snapshot {
 				return err
 			case e.IsDir() && (e.Name() == "meta" || e.Name() == "index"): // Pebble rewrites its files.
 				return filepath.SkipDir
-			case e.IsDir() || slices.Contains([]string{"lock", "endpoints.json"}, e.Name()): // Every start writes these.
+			case e.IsDir() || slices.Contains(startFiles, e.Name()):
 				return nil
 			}
 			content, err := os.ReadFile(path)
+			if err == nil && e.Name() == pki.CredentialsFile { // A sealed file notes where its key is now.
+				content, err = c.nodeKey().Open(e.Name(), content)
+			}
 			s.files[strings.TrimPrefix(path, c.dir+"/")] = sha256.Sum256(content)
 			return err
 		}))

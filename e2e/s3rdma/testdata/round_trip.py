@@ -10,7 +10,8 @@ from objstore_rdma import Client
 
 way = sys.argv[1]
 PART = 5 << 20
-bodies = {f"python-{way}/{size}": random.randbytes(size) for size in (100, 300_001, PART + 1)}
+SIZES = 128, 300_032, PART + 1  # A batch aligns each entry, so only the last size may be odd.
+bodies = {f"python-{way}/{size}": random.randbytes(size) for size in SIZES}
 options = {} if way == "http" else {"transport": way, "devices": "mlx5_0", "require_rdma": True}
 
 with Client(part_size=PART, **options) as client:
