@@ -205,7 +205,7 @@ func (s *sim) report(node ident.Node) (r condition.Report) {
 	for _, id := range condition.DrivesOf(v, node) {
 		const used = 1 << 30
 		d := admin.DriveInfo{ID: uint32(id), Incarnation: uint32(v.Drives[id].Incarnation), State: "active",
-			CapacityBytes: capacity, FreeBytes: capacity - used, ShardBytes: used}
+			CapacityBytes: capacity, FreeBytes: capacity - used, ReserveBytes: capacity / 20, ShardBytes: used}
 		if edit := s.drives[id]; edit != nil {
 			edit(&d)
 		}
