@@ -51,7 +51,7 @@ type RuleKeys struct {
 // CopyKeys returns the keys of replication's reads. Those count as secure only with an HTTPS target:
 // a bucket that denies insecure transport must not cross the network in plain text.
 //
-// A rule that was stored below format.RuleOrigins has a zero origin until it is set again. Its reads
+// A rule that was stored below format level 5 has a zero origin until it is set again. Its reads
 // have no aws:SourceIp, and only the target's scheme decides whether they are secure.
 func CopyKeys(origin metadata.RuleOrigin, httpsTarget bool) *RuleKeys {
 	return &RuleKeys{origin: origin, use: forCopies, plainTarget: !httpsTarget}

@@ -7,7 +7,7 @@ import (
 )
 
 // The commands of the change log, with the fields of Command.Log that they use. They need
-// format.ChangeLog. All but the first also work in a deleted bucket; see LogState.Command.
+// format level 4. All but the first also work in a deleted bucket; see LogState.Command.
 const (
 	// OpSetNotifications replaces the notification subscribers: Subscribers, BucketName,
 	// BucketCreated. One that keeps its name and target keeps its cursor. New ones start at the end.

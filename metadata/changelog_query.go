@@ -6,7 +6,7 @@ import (
 	"objstore/metadata/host"
 )
 
-// The queries of the change log. They need format.ChangeLog. A deleted bucket answers them while it
+// The queries of the change log. They need format level 4. A deleted bucket answers them while it
 // has subscribers, and with NoSuchBucket afterwards.
 const (
 	// QueryChanges returns up to Max consecutive Changes after Position, and the log's state in Logs.

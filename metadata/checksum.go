@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// The checksum algorithms that need format.MoreChecksums. The number 6 stays unused, because
+// The checksum algorithms that need format level 4. The number 6 stays unused, because
 // released logs hold its refusal.
 const (
 	SHA512    = 7

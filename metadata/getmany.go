@@ -8,7 +8,7 @@ import (
 )
 
 // QueryGetMany is QueryGetVersion for each of Lookups, from one view. Key must be the first lookup's
-// key. It needs format.BatchLookups.
+// key. It needs format level 3.
 //
 // The answer is one page: Found has the results of the first lookups, and at least one. A page ends
 // when it is full, or before a key of another span. The caller asks again for the rest.

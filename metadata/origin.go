@@ -28,7 +28,7 @@ func takesOrigin(op Op) bool {
 }
 
 // SetOrigin sets Origin and PutKind as far as the op has them. It shortens long texts, which must
-// never fail a write. Call it only in a cluster at format.ChangeLog or higher.
+// never fail a write. Call it only in a cluster at format level 4 or higher.
 func (c *Command) SetOrigin(o Origin, putKind ChangeKind) {
 	if takesOrigin(c.Op) {
 		c.Origin = Origin{clipOrigin(o.RequestID), clipOrigin(o.Caller), clipOrigin(o.Address), o.Replica}

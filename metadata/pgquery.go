@@ -12,7 +12,7 @@ import (
 	"objstore/metadata/host"
 )
 
-// Queries that need format.PGIndex. Both are group-wide.
+// Queries that need format level 3. Both are group-wide.
 const (
 	// QueryPGBlobs is QueryBlobs for the placement groups in PGs, with the same order and cursors.
 	// A page may be empty although more follow. See BlobsQuery.

@@ -7,7 +7,7 @@ import "cmp"
 // counts as that version's last change, which makes it PENDING and lets a walk find it. If the key has
 // no version left, ReplicationState.Emptied makes the walk list the destination.
 //
-// All of this needs format.Rollbacks. It begins with a span's first IdentifyDestination, so apply
+// All of this needs format level 5. It begins with a span's first IdentifyDestination, so apply
 // decides by the span's own rows.
 
 // Values of ReplicationState.Destination that name no bucket.

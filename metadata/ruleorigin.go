@@ -1,7 +1,7 @@
 package metadata
 
 // RuleOrigin describes the request that stored a subscriber's rules, for the conditions of policies.
-// It needs format.RuleOrigins, and is zero for rules that were stored below that level. A field is
+// It needs format level 5, and is zero for rules that were stored below that level. A field is
 // "unknown" if a trusted proxy did not state it.
 type RuleOrigin struct {
 	Address string // the client's IP address

@@ -124,13 +124,13 @@ const (
 	OpConfigure      Op = 20 // Setting, Settings
 	OpExpire         Op = 21 // LifecycleID, Expirations
 	OpCountUsage     Op = 22 // extends an incomplete Usage by one page of rows
-	OpIndexBlobs     Op = 23 // Count: extends the span's index of blobs by placement group. It needs format.PGIndex
+	OpIndexBlobs     Op = 23 // Count: extends the span's index of blobs by placement group. It needs format level 3
 
 	OpSetDefaultEncryption Op = 24 // DefaultEncryption. This and the next need format.Encryption
 	OpSetBucketKey         Op = 25 // BucketKey, OldWrapped
 
 	OpReplaceBlob Op = 26 // Key, OldBlob, NewBlob, Epoch. NoSuchKey if OldBlob is not referenced. It needs format.Reencoding
-	OpTrimWrites  Op = 27 // removes the outcomes of expired write IDs. It needs format.WriteIDs
+	OpTrimWrites  Op = 27 // removes the outcomes of expired write IDs. It needs format level 4
 )
 
 // Command is one log entry of a metadata group. Only the fields that Op names are encoded.
@@ -164,13 +164,13 @@ type Command struct {
 	Blobs        []ident.ID
 	// Abandoned may give the placement of some of Blobs (OpAbandon), so that their garbage rows know it.
 	Abandoned []Blob
-	// IndexParts selects version 3 of OpCompleteUpload. Set it only in a cluster at format.PartIndex or higher.
+	// IndexParts selects version 3 of OpCompleteUpload. Set it only in a cluster at format level 2 or higher.
 	IndexParts bool
 	// StatedTime, unless zero, is the ModTime that OpPut, OpDelete or OpCompleteUpload asks for, in Unix
-	// milliseconds. Set it only in a cluster at format.StatedTimes or higher. It implies IndexParts.
+	// milliseconds. Set it only in a cluster at format level 4 or higher. It implies IndexParts.
 	StatedTime int64
 	// WriteID, unless zero, makes OpPut, OpDelete or OpDeleteVersion take effect at most once.
-	// Set it only in a cluster at format.WriteIDs or higher.
+	// Set it only in a cluster at format level 4 or higher.
 	WriteID WriteID
 	// Origin and PutKind describe a write in the change log; see SetOrigin. They imply IndexParts.
 	Origin  Origin
@@ -351,7 +351,7 @@ const (
 	QueryReferenced  QueryOp = 9 // Key, Blobs: which of them are referenced, in open uploads included, or were and are garbage now
 	QuerySpans       QueryOp = 10
 	QueryRepairCount QueryOp = 11 // group-wide: pending and lost rows
-	QueryGetSelected QueryOp = 12 // QueryGet with only the parts that Select names; needs format.PartIndex, see GetQuery
+	QueryGetSelected QueryOp = 12 // QueryGet with only the parts that Select names; needs format level 2, see GetQuery
 	QueryBlobOrder   QueryOp = 13 // group-wide: Blobs and Garbage of all spans, by blob ID: After (a blob ID), Max; needs format.Recovery
 	QueryBlobRows    QueryOp = 14 // QueryReferenced with the rows of those blobs, in Blobs and Garbage; needs format.Moves
 	QueryGetVersion  QueryOp = 15 // QueryGetSelected for the version Target. This and later queries need format.Versioning

@@ -148,7 +148,7 @@ func validHeaders(headers []Pair) error {
 		}
 		all += len(h.Name) + len(h.Value)
 		user += stamp.UserBytes(h.Name, h.Value)
-		// Proposers validate too, so no log below format.ExemptStamps has a command that needs this.
+		// Proposers validate too, so no log below format level 5 has a command that needs this.
 		exempt = max(exempt, stamp.ExemptBytes(h.Name, h.Value))
 	}
 	if user-exempt > MaxUserMeta || all > MaxHeaders {

@@ -9,7 +9,7 @@ import (
 )
 
 // QueryUntrimmed returns, in Spans, up to Max spans that hold outcomes of write IDs, of the buckets
-// after the ID in After. It is group-wide, and needs format.WriteIDs.
+// after the ID in After. It is group-wide, and needs format level 4.
 const QueryUntrimmed QueryOp = 25
 
 // These limits are part of the format, because they decide which rows apply writes.

@@ -34,7 +34,7 @@ func selectPGs(v *cluster.View, f func(*cluster.PG) bool) (pgs []ident.PG) {
 }
 
 // indexer completes the PG index of the spans in a group that this node leads. A span lacks it if
-// it is older than format.PGIndex or comes from such a backup. Its position is in the span's row,
+// it is older than format level 3 or comes from such a backup. Its position is in the span's row,
 // so a new leader continues there.
 type indexer struct {
 	w     *Worker

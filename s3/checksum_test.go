@@ -21,7 +21,7 @@ import (
 	"objstore/s3/rdma"
 )
 
-// laterChecksums are the algorithms of format.MoreChecksums, as minio-go computes them.
+// laterChecksums are the algorithms of format level 4, as minio-go computes them.
 var laterChecksums = map[string]minio.ChecksumType{"SHA512": minio.ChecksumSHA512, "MD5": minio.ChecksumMD5,
 	"XXHASH64": minio.ChecksumXXHash64, "XXHASH3": minio.ChecksumXXHash3, "XXHASH128": minio.ChecksumXXHash128}
 

@@ -102,7 +102,7 @@ func TestRulesKeepTheAddressOfTheirRequest(t *testing.T) {
 	expectLocal(t, reader, 403, "GET", "/bucket/key")
 }
 
-// Rules that were stored below format.RuleOrigins have no origin.
+// Rules that were stored below format level 5 have no origin.
 func TestRulesWithoutAnOriginWaitOnlyIfTheyCouldNotDeliver(t *testing.T) {
 	s := startRules(t)
 	copies, reader := s.replicate(s.root)

@@ -44,12 +44,10 @@ func features(t *testing.T) map[string][]string {
 func TestReleasedLevelsAreClosed(t *testing.T) {
 	released := []string{
 		1: "",
-		2: "FiveReplicas FreshReplicaIDs Identities LargeClusters Moves PartIndex RangeHashes Recovery Versioning",
-		3: "BatchLookups CopyMarks Encryption OtherActions OwnerLimits Ownership PGIndex WebIdentity WideAccessKeys",
-		4: "AbandonedKeys ChangeLog ClaimPatterns FailedMounts KeyRotation MoreChecksums NewActions " +
-			"PausedWrites Reencoding ResizedDrives SealedSecrets StatedTimes Targets WriteIDs",
-		5: "BackupTimes ClientLoad DisabledKeys DrivePaths ExemptStamps LongGarbagePages Rollbacks " +
-			"RuleOrigins SafeGrowth SevenReplicas",
+		2: "FiveReplicas FreshReplicaIDs Identities Moves Recovery Versioning",
+		3: "CopyMarks Encryption OwnerLimits Ownership WebIdentity WideAccessKeys",
+		4: "ClaimPatterns FailedMounts KeyRotation Reencoding ResizedDrives SealedSecrets Targets",
+		5: "DisabledKeys DrivePaths SafeGrowth SevenReplicas",
 	}
 	if len(released) != Frozen+1 {
 		t.Fatalf("this test lists %d levels, but %d are frozen", len(released)-1, Frozen)

@@ -99,7 +99,7 @@ const (
 
 	MethodKeyRotation Method = 72 // the called node saves the keys of a rotation's step, and reports them (keyrotation)
 
-	MethodClientLoad Method = 74 // one-way: what the sender's clients ask of the receiver; needs format.ClientLoad
+	MethodClientLoad Method = 74 // one-way: what the sender's clients ask of the receiver
 
 	MethodOutliers Method = 76 // the caller's measurements; the reply lists the slow drives and nodes (outlier)
 

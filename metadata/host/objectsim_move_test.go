@@ -139,13 +139,7 @@ func runMoves(seed uint64, m *moveSim) error {
 	if err := l.form(len(l.gateways)); err != nil {
 		return fmt.Errorf("forming: %w", err)
 	}
-	level := uint32(format.Moves)
-	if m.reencode {
-		level = format.Reencoding
-	} else if m.writeIDs {
-		level = format.WriteIDs
-	}
-	if err := l.execAll(&cluster.Command{Op: cluster.OpRaiseFormat, Format: level}); err != nil {
+	if err := l.execAll(&cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Newest}); err != nil {
 		return err
 	}
 	for l.round = range perWorld {

@@ -9,7 +9,7 @@ import "strings"
 const (
 	name = "x-amz-meta-objstore-source"
 
-	// maxBytes is several times a usual stamp. Raft apply depends on it; see format.ExemptStamps.
+	// maxBytes is several times a usual stamp. Raft apply depends on it from format level 5 on.
 	maxBytes = 512
 )
 

@@ -232,25 +232,6 @@ func TestOfTwoCopiesThatStartAtOnceOneRemains(t *testing.T) {
 	a.joined(n1, n2)
 }
 
-func TestAReleaseWithoutStartsIsAPeerAndARival(t *testing.T) {
-	t.Parallel()
-	sites := newSites(t, 3)
-	sites[0].release, sites[2].release = true, true
-	n1 := sites[0].start()
-	n2 := sites[1].start()
-	n3 := sites[2].start()
-	n2.joined(n1, n3)
-	must(t, n1.ping(2))
-	upgraded := n3.copied().readdressed()
-	upgraded.release = false
-	twin := upgraded.start()
-	twin.wantEnd(TwinError{Name: "n3", Address: n3.addr})
-	twin.stop()
-	n3.stop()
-	upgraded.start().joined(n1, n2).stop()
-	must(t, sites[2].start().ping(2)) // rolled back
-}
-
 func TestPartnersAreTheMembersOfSharedGroups(t *testing.T) {
 	v := &cluster.View{Groups: map[ident.Group]*cluster.Group{
 		0: {Replicas: []cluster.Replica{{Node: 1}, {Node: 2, Learner: true}, {Node: 9, Learner: true}}},

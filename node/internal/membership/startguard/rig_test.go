@@ -43,7 +43,6 @@ type site struct {
 	id        ident.Node
 	dir, addr string
 	view      *cluster.View
-	release   bool // it runs a release without starts
 	noMap     bool // it knows only its peers' addresses
 	slowDrive bool // its drive never records an inventory
 	noLeader  bool // its process cannot register in group 0
@@ -136,9 +135,6 @@ func (s site) start(options ...func(*Config)) *process {
 	must(t, err)
 	resolve := func(id ident.Node) (string, bool) { return s.view.Nodes[id].Internode, true }
 	conf := creds.ServerConfig(nil)
-	if s.release {
-		conf.NextProtos = []string{pki.ProtoRPC, pki.ProtoShard, pki.ProtoJoin}
-	}
 	p.Server, err = wire.NewServer(wire.ServerConfig{Self: s.id, TLS: conf, PeerOf: creds.PeerOf})
 	must(t, err)
 	p.Handle(wire.MethodPing, wire.RoleNode, func(context.Context, wire.Peer, []byte) ([]byte, error) { return nil, nil })
@@ -147,22 +143,20 @@ func (s site) start(options ...func(*Config)) *process {
 	p.client, err = wire.NewClient(wire.ClientConfig{Self: s.id, Resolve: resolve, Paths: p.paths, PeerOf: creds.PeerOf,
 		TLS: func(id ident.Node) *tls.Config { return creds.ClientConfig(id, pki.ProtoRPC) }})
 	must(t, err)
-	if !s.release {
-		cfg := Config{Self: cluster.Node{ID: s.id, Name: s.view.Nodes[s.id].Name, StartID: ident.New(), Internode: s.addr},
-			Credentials: creds, Dirs: []string{s.dir}, Now: time.Now, Log: slog.New(slog.NewTextHandler(p, nil))}
-		for _, o := range options {
-			o(&cfg)
-		}
-		p.guard, err = New(cfg)
-		must(t, err)
-		view := s.view
-		if s.noMap {
-			view = &cluster.View{}
-		}
-		p.guard.Attach(Deps{View: func() *cluster.View { return view }, Peers: p.peers, Resolve: resolve, Network: p, Share: p.share,
-			Registered: p.registered, Inventory: func(string) { p.inventories.Add(1) },
-			InventoryRecorded: func() bool { return !s.slowDrive }}, p.Handle)
+	cfg := Config{Self: cluster.Node{ID: s.id, Name: s.view.Nodes[s.id].Name, StartID: ident.New(), Internode: s.addr},
+		Credentials: creds, Dirs: []string{s.dir}, Now: time.Now, Log: slog.New(slog.NewTextHandler(p, nil))}
+	for _, o := range options {
+		o(&cfg)
 	}
+	p.guard, err = New(cfg)
+	must(t, err)
+	view := s.view
+	if s.noMap {
+		view = &cluster.View{}
+	}
+	p.guard.Attach(Deps{View: func() *cluster.View { return view }, Peers: p.peers, Resolve: resolve, Network: p, Share: p.share,
+		Registered: p.registered, Inventory: func(string) { p.inventories.Add(1) },
+		InventoryRecorded: func() bool { return !s.slowDrive }}, p.Handle)
 	p.listener, err = net.Listen("tcp", s.addr)
 	must(t, err)
 	ctx, cancel := context.WithCancel(context.Background())

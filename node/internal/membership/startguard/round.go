@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -28,7 +27,6 @@ type answer struct {
 	reply
 	node ident.Node
 	addr string
-	old  bool // the node's release has no starts, and the reply is empty
 }
 
 // call asks whichever member listens at addr.
@@ -46,12 +44,6 @@ func (g *Guard) call(ctx context.Context, addr string, o op) (answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	raw, err := wire.CallOnce(ctx, g.cfg.Names, addr, g.cfg.Credentials.MemberConfig(pki.ProtoClaim, note), pki.ProtoClaim, wire.MethodStart, req)
-	if err != nil && strings.HasSuffix(err.Error(), "tls: no application protocol") { // crypto/tls does not export alerts
-		_, err = wire.CallOnce(ctx, g.cfg.Names, addr, g.cfg.Credentials.MemberConfig(pki.ProtoJoin, note), pki.ProtoJoin, wire.MethodStart, req)
-		if a.old = wire.UnknownMethod(err); a.old {
-			return a, nil
-		}
-	}
 	if err == nil {
 		a.reply, err = decodeReply(raw)
 	}
@@ -60,7 +52,7 @@ func (g *Guard) call(ctx context.Context, addr string, o op) (answer, error) {
 
 // isRival reports whether the answer comes from a process that acts as node, other than the start newcomer.
 func (a answer) isRival(node ident.Node, newcomer ident.ID) bool {
-	return a.node == node && (a.old || (a.Active && a.Self.ID != newcomer))
+	return a.node == node && a.Active && a.Self.ID != newcomer
 }
 
 // runsAt reports whether a process of node other than newcomer answers at addr.

@@ -240,7 +240,7 @@ func (w *watcher) mayHaveRunHere(survey round) bool {
 // without a claim yields to any, and one with a claim only to a start that is not older.
 func (w *watcher) rivalIn(a answer, self claim.Start, p phase) string {
 	switch {
-	case a.isRival(w.cfg.Self.ID, self.ID) && (p == seeking || a.old || !claim.Accepts(a.Self, self)):
+	case a.isRival(w.cfg.Self.ID, self.ID) && (p == seeking || !claim.Accepts(a.Self, self)):
 		return a.addr
 	case a.Running && (p == seeking || !claim.Accepts(a.Known, self)):
 		return a.Known.Address
@@ -330,7 +330,7 @@ func (w *watcher) ask(ctx context.Context, id ident.Node, self claim.Start) (rep
 	first, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	raw, err := w.deps.Network.Client().Call(first, id, wire.MethodStart, req)
-	if err == nil || wire.UnknownMethod(err) {
+	if err == nil {
 		r, err := decodeReply(raw)
 		return r, err == nil
 	}
