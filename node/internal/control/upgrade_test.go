@@ -159,8 +159,8 @@ func TestFinalizeNamesEveryNodeInTheWayAndChangesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newUpgradeRig(t)
 		c.members[2].released, c.members[3].hung = true, true
-		c.expectStatus("NOT FINALIZED", "Start node n3", "Upgrade node n2", "first release")
-		c.expectRefusal("node n2 supports only level 1", "node n3: context deadline exceeded")
+		c.expectStatus("NOT FINALIZED", "Start node n3", "recover --lost", "Stop all nodes, upgrade node n2")
+		c.expectRefusal("node n2 supports only level 1", "node n3: context deadline exceeded", "recover --lost")
 		c.members[2].released, c.members[3].hung = false, false
 		c.expectStatus("Every node can be rolled back", "Next: objstore admin upgrade finalize")
 		c.expectFinalized()
