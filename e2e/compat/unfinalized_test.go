@@ -65,8 +65,14 @@ func (c *testCluster) runUnfinalized(from version) {
 			return nil
 		})
 	}
-	<-time.After(unfinalizedFor) // No event shows that nothing happens.
-	c.expectGateClosed(from)
+	began := time.Now()
+	c.poll("the time that background work would need", func() error {
+		c.expectGateClosed(from)
+		if ran := time.Since(began); ran < unfinalizedFor {
+			return fmt.Errorf("the nodes have run for %v", ran)
+		}
+		return nil
+	})
 	c.awaitUpgradeStatus(from, 0)
 	c.stop(syscall.SIGTERM, c.nodes...)
 }
