@@ -66,9 +66,6 @@ func (s *Store) bucketIdentity(ctx context.Context, bucket string, h http.Header
 	if peer := bucketid.Parse(h.Get(bucketid.Header)); peer.ID != "" {
 		return peer.Generation(), nil
 	}
-	if h.Get(statedProbeHeader) != "" { // release 0.4, whose nodes may answer in turn with upgraded ones
-		return metadata.DestinationUnknown, nil
-	}
 	doc, _, err := s.Send(ctx, Call{Method: http.MethodGet, Query: url.Values{"prefix": {bucket}}})
 	if fatal(err) {
 		return "", err

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"objstore/internal/edge/certpin"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testport"
 )
@@ -102,31 +103,34 @@ func TestTheKeyAndTheEndpointComeFromTheFirstSourceThatHasThem(t *testing.T) {
 	}
 }
 
-func TestANodeThatRecordsNoCertificateIsVerifiedByTheServicesFlags(t *testing.T) {
+func TestTheLocalNodeIsVerifiedByTheCertificateThatItRecords(t *testing.T) {
 	t.Chdir(t.TempDir())
 	s := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"token": "t"}`) }))
 	defer s.Close()
 	other := testcluster.NewCertificate(t, "127.0.0.1")
 	writeTree(t, map[string]string{
 		"n1/credentials.json": `{"access_key": "root", "secret_key": "secret"}`,
-		"n1/endpoints.json":   fmt.Sprintf(`{"s3": %q, "admin": %[1]q}`, s.URL),
 		"cert.pem":            string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw})),
 		".aws/config": "[profile p]\nca_bundle=cert.pem\nadmin_endpoint_url=" + s.URL +
 			"\ncredential_process=echo '{\"AccessKeyId\": \"a\", \"SecretAccessKey\": \"s\"}'",
 	})
-	for variable, want := range map[string]int{
-		"OBJSTORE_FLAGS=--name n1 --tls-cert cert.pem": exitOK,
-		"OBJSTORE_FLAGS=--tls-cert=cert.pem":           exitOK,
-		"OBJSTORE_FLAGS=--tls-cert " + other.File:      exitFailed,
-		"OBJSTORE_FLAGS=--tls-cert":                    exitFailed,
-		"AWS_PROFILE=p":                                exitOK,
-	} {
-		if code, _, errs := run(t, []string{"OBJSTORE_DIRS=n1", "HOME=.", variable}, "cluster", "token"); code != want {
-			t.Errorf("%s: status %d, want %d: %s", variable, code, want, errs)
+	for _, c := range []struct {
+		recorded, profile string
+		want              int
+	}{{other.File, "", exitFailed}, {other.File, "p", exitOK}, {"cert.pem", "", exitOK}} {
+		pin, err := certpin.OfFile(c.recorded)
+		if err != nil {
+			t.Fatal(err)
+		}
+		endpoints := fmt.Sprintf(`{"s3": %q, "admin": %[1]q, "cert_sha256": %q}`, s.URL, pin)
+		writeTree(t, map[string]string{"n1/endpoints.json": endpoints})
+		code, _, errs := run(t, []string{"OBJSTORE_DIRS=n1", "HOME=.", "AWS_PROFILE=" + c.profile}, "cluster", "token")
+		if code != c.want {
+			t.Errorf("%+v: status %d: %s", c, code, errs)
 		}
 	}
 	for _, flag := range []string{"--dir", "--endpoint"} {
-		code, _, errs := run(t, []string{"OBJSTORE_DIRS=n1", "OBJSTORE_FLAGS=--tls-cert=cert.pem"}, "cluster", "token", flag, "")
+		code, _, errs := run(t, []string{"OBJSTORE_DIRS=n1"}, "cluster", "token", flag, "")
 		if code != exitUsage {
 			t.Errorf("an empty %s reached this machine's node: status %d, %s", flag, code, errs)
 		}

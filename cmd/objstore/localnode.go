@@ -13,7 +13,6 @@ import (
 	"objstore/cmd/objstore/devcluster"
 	"objstore/cmd/objstore/internal/envfile"
 	"objstore/internal/base/parse"
-	"objstore/internal/edge/certpin"
 	"objstore/keys/nodekey"
 )
 
@@ -23,7 +22,6 @@ const folderTimeout = 10 * time.Second
 // localNode is what the service's configuration says about this machine's node.
 type localNode struct {
 	dirs        []string
-	certFile    string
 	nodeKeyFile string
 	unreadable  error // why an environment file that exists says nothing
 }
@@ -41,7 +39,6 @@ func findLocalNode(e env) (n localNode) {
 	get := func(name string) string { return first(parse.Trim(e.get(name)), file.Get(name)) }
 	n.dirs = envfile.Words(get("OBJSTORE_DIRS"))
 	n.nodeKeyFile = get(nodekey.Setting)
-	n.certFile = envfile.Flag(envfile.Words(get("OBJSTORE_FLAGS")), "--tls-cert")
 	return n
 }
 
@@ -71,12 +68,7 @@ func (n localNode) read(dir string) (folderInfo, error) {
 		f.noKey = err
 	}
 	if isHTTPS(endpoints.Admin) {
-		f.certFile = first(endpoints.CertFile, n.certFile)
-	}
-	if len(f.Pins) == 0 && f.certFile != "" { // the node runs a release that records no certificate
-		if pin, err := certpin.OfFile(f.certFile); err == nil {
-			f.Pins = []string{pin}
-		}
+		f.certFile = endpoints.CertFile
 	}
 	return f, nil
 }

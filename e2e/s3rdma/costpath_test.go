@@ -89,19 +89,17 @@ func (b *costTestbed) path(name, baseline string) *costPath {
 
 func (b *costTestbed) start(settings, baseline string) *cluster {
 	binary := cmp.Or(baseline, b.bin)
-	noCache, err := benchprobe.NoGatewayCache(b.t.Context(), binary)
-	b.check(err)
 	if baseline == "" {
 		settings += " " + *costEnv
 	}
 	c := b.startAnother(*costNodes, 20*(len(b.clusters)+1), func(i int) []string {
 		// The long grace period keeps garbage collection out of later slices.
 		env := []string{envBinary + "=" + binary, "OBJ_SHARD_TLS=off", "OBJ_GARBAGE_GRACE=1h", "OBJ_RDMA_TRAFFIC_CLASS=104",
-			"OBJ_S3_ETAG=" + []string{"md5", "fast"}[i%2], benchprobe.NoScrub}
+			"OBJ_S3_ETAG=" + []string{"md5", "fast"}[i%2], benchprobe.NoScrub, benchprobe.NoGatewayCache}
 		if i >= costGatewayNodes { // otherwise, each node sizes itself for the whole machine
 			env = append(env, "OBJ_PUT_BUFFER_BYTES=16MiB", "OBJ_GET_BUFFER_BYTES=16MiB", "OBJ_SHARD_BUFFER_BYTES=48MiB")
 		}
-		return slices.Concat(env, noCache, strings.Fields(settings))
+		return slices.Concat(env, strings.Fields(settings))
 	})
 	c.bucket(c.client(0, nil), "bucket")
 	return c

@@ -108,12 +108,9 @@ func (s *session) start(ctx context.Context, o *options, dir string, basePort in
 	case storeBaseline:
 		binary = o.baseline
 	}
-	env, err := benchprobe.NoGatewayCache(ctx, binary)
-	if err != nil {
-		return nil, err
-	}
-	if o.gatewayCache {
-		env = nil
+	var env []string
+	if !o.gatewayCache {
+		env = append(env, benchprobe.NoGatewayCache)
 	}
 	// Measure a server's segments, not dev's small ones.
 	segment := cmp.Or(os.Getenv("OBJ_DRIVE_SEGMENT_BYTES"), "auto")

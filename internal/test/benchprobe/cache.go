@@ -1,13 +1,10 @@
 package benchprobe
 
 import (
-	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
@@ -46,21 +43,8 @@ func evictFile(path string) error {
 	return os.NewSyscallError("fadvise", unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
 }
 
-// NoGatewayCache returns the environment that turns off the gateway cache of an objstore binary.
-// It is empty for a release without that cache, which would refuse the unknown setting.
-func NoGatewayCache(ctx context.Context, binary string) ([]string, error) {
-	const setting = "OBJ_GET_CACHE_BYTES"
-	cmd := exec.CommandContext(ctx, binary, "config")
-	cmd.Env = []string{}
-	out, err := cmd.Output()
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", cmd, err)
-	}
-	if !bytes.Contains(out, []byte(setting)) {
-		return nil, nil
-	}
-	return []string{setting + "=0"}, nil
-}
+// NoGatewayCache turns the gateway cache off.
+const NoGatewayCache = "OBJ_GET_CACHE_BYTES=0"
 
 // NoScrub turns the scrub off. Its first pass may find a benchmark's objects, and Warm would take
 // its reads for cache misses.
