@@ -2,13 +2,11 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"strconv"
 	"time"
 
 	"objstore/internal/edge/sigv4"
-	"objstore/internal/oerr"
 )
 
 // What can be asked of a drive.
@@ -67,13 +65,4 @@ func (c *Client) Drive(ctx context.Context, req DriveRequest) (DriveTask, error)
 	}
 	var v DriveTask
 	return v, c.call(ctx, method, "/v1/drive", query, &v)
-}
-
-// DecodeDriveRequest reads what one node sends to another.
-func DecodeDriveRequest(b []byte) (DriveRequest, error) {
-	var r DriveRequest
-	if err := json.Unmarshal(b, &r); err != nil {
-		return r, oerr.E("admin.drive", oerr.InvalidArgument, err)
-	}
-	return r, nil
 }

@@ -2,18 +2,6 @@ package admin
 
 import "slices"
 
-// Lists that print as tables.
-type (
-	// UserList is a list of users.
-	UserList []User
-	// UserGroupList is a list of groups of users.
-	UserGroupList []UserGroup
-	// KeyList is a list of access keys.
-	KeyList []Key
-	// PolicyList is a list of policies with their holders.
-	PolicyList []PolicyUse
-)
-
 // PolicyUse is a policy, and the users and groups that it is attached to.
 type PolicyUse struct {
 	Policy
@@ -22,8 +10,8 @@ type PolicyUse struct {
 }
 
 // PolicyUses returns each policy with its holders.
-func PolicyUses(all Identities) PolicyList {
-	list := make(PolicyList, len(all.Policies))
+func PolicyUses(all Identities) []PolicyUse {
+	list := make([]PolicyUse, len(all.Policies))
 	for i, p := range all.Policies {
 		list[i].Policy = p
 		for _, u := range all.Users {
@@ -43,9 +31,6 @@ func PolicyUses(all Identities) PolicyList {
 // UserDetail is a user, its access keys and the roles that act as it.
 type UserDetail struct {
 	User
-	Keys  KeyList  `json:"keys,omitempty"`
+	Keys  []Key    `json:"keys,omitempty"`
 	Roles []string `json:"roles,omitempty"`
 }
-
-// UserGroupDetail is a group of users that prints as a table.
-type UserGroupDetail struct{ UserGroup }

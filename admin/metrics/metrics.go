@@ -3,7 +3,6 @@ package metrics
 import (
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -34,9 +33,6 @@ type Metrics struct {
 	wireRefused *prometheus.CounterVec
 	events      *prometheus.CounterVec
 
-	s3Active  atomic.Int64 // requests in flight
-	s3Ended   atomic.Int64 // when the last one ended, in nanoseconds after started
-	started   time.Time
 	failures  failureRun
 	slowDowns failureRun
 
@@ -82,7 +78,6 @@ func New(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "objstore", Name: name, Help: help}, labels)
 	}
 	m := &Metrics{
-		started:     time.Now(),
 		s3Requests:  counter("s3_requests_total", "S3 requests answered, by operation and HTTP status.", "op", "code"),
 		s3Seconds:   prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "objstore", Name: "s3_request_seconds", Help: "Time from receiving the request headers to the end of the response.", Buckets: latencyBuckets()}, []string{"op"}),
 		s3In:        counter("s3_received_bytes_total", "Body bytes received from S3 clients.", "op"),
@@ -104,7 +99,7 @@ func New(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 	// The standard process_start_time_seconds is optional, and changes whenever the clock steps.
 	startTime := prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "objstore", Name: "node_start_time_seconds",
 		Help: "Unix time at which this process started. It changes only with a restart."})
-	startTime.Set(float64(m.started.Unix()))
+	startTime.Set(float64(time.Now().Unix()))
 	all := []prometheus.Collector{m.s3Requests, m.s3Seconds, m.s3In, m.s3Out, m.inFlight, m.s3RDMA, m.portProbes, m.s3RDMAFail, m.shardBytes, m.shardOps, m.shardTime, m.fallbacks,
 		m.wireRefused, m.events, m.s3Entries, m.s3Repeated, startTime}
 	if runtime {
@@ -178,25 +173,10 @@ func (m *Metrics) S3RDMA(op, outcome, reason string) {
 }
 
 // S3Begin and S3End keep the number of requests in flight.
-func (m *Metrics) S3Begin() {
-	m.inFlight.Inc()
-	m.s3Active.Add(1)
-}
+func (m *Metrics) S3Begin() { m.inFlight.Inc() }
 
 // S3End ends what S3Begin began.
-func (m *Metrics) S3End() {
-	m.inFlight.Dec()
-	m.s3Ended.Store(int64(time.Since(m.started)))
-	m.s3Active.Add(-1)
-}
-
-// S3Idle returns how long no S3 request has been in flight.
-func (m *Metrics) S3Idle() time.Duration {
-	if m.s3Active.Load() > 0 {
-		return 0
-	}
-	return time.Since(m.started) - time.Duration(m.s3Ended.Load())
-}
+func (m *Metrics) S3End() { m.inFlight.Dec() }
 
 // S3RDMAFailure counts one transfer over RDMA that failed.
 func (m *Metrics) S3RDMAFailure(cause string) {

@@ -40,8 +40,8 @@ func writeAccess(w io.Writer, u *admin.UserDetail) error {
 	return KeyList(w, u.Keys)
 }
 
-// UserGroupDetail prints the group for people.
-func UserGroupDetail(w io.Writer, g *admin.UserGroupDetail) error {
+// UserGroup prints the group for people.
+func UserGroup(w io.Writer, g *admin.UserGroup) error {
 	return writeColumns(w, fmt.Sprintf("group\t%s\nmembers\t%s\npolicies\t%s\nbuckets\t%s\n",
 		g.Name, listText(g.Members), listText(g.Policies), grantsText(g.Grants))+kmsKeysRow(g.KMSKeys))
 }
@@ -54,21 +54,21 @@ func kmsKeysRow(names []string) string {
 }
 
 // UserList prints the list for people.
-func UserList(w io.Writer, l admin.UserList) error {
+func UserList(w io.Writer, l []admin.User) error {
 	return writeRows(w, "USER\tSTATUS\tGROUPS\tPOLICIES\tBUCKETS", l, func(u admin.User) []string {
 		return []string{u.Name, enabledText(u.Disabled), listText(u.Groups), listText(u.Policies), grantsText(u.Grants)}
 	})
 }
 
 // UserGroupList prints the list for people.
-func UserGroupList(w io.Writer, l admin.UserGroupList) error {
+func UserGroupList(w io.Writer, l []admin.UserGroup) error {
 	return writeRows(w, "GROUP\tMEMBERS\tPOLICIES\tBUCKETS", l, func(g admin.UserGroup) []string {
 		return []string{g.Name, listText(g.Members), listText(g.Policies), grantsText(g.Grants)}
 	})
 }
 
 // KeyList prints the list for people.
-func KeyList(w io.Writer, l admin.KeyList) error {
+func KeyList(w io.Writer, l []admin.Key) error {
 	return writeRows(w, "ACCESS KEY\tUSER\tSTATUS\tCREATED\tEXPIRES", l, func(k admin.Key) []string {
 		status := enabledText(k.Disabled)
 		if !k.Expires.IsZero() && !time.Now().Before(k.Expires) {
@@ -79,7 +79,7 @@ func KeyList(w io.Writer, l admin.KeyList) error {
 }
 
 // PolicyList prints the list for people.
-func PolicyList(w io.Writer, l admin.PolicyList) error {
+func PolicyList(w io.Writer, l []admin.PolicyUse) error {
 	return writeRows(w, "POLICY\tTYPE\tUSERS\tGROUPS", l, func(p admin.PolicyUse) []string {
 		kind := "custom"
 		if p.BuiltIn {

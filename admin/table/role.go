@@ -13,14 +13,14 @@ import (
 )
 
 // ProviderList prints the list for people.
-func ProviderList(w io.Writer, l admin.ProviderList) error {
+func ProviderList(w io.Writer, l []admin.Provider) error {
 	return writeRows(w, "PROVIDER\tISSUER\tAUDIENCES", l, func(p admin.Provider) []string {
 		return []string{p.Name, terminal.Quote(p.Issuer), quotedList(p.Audiences)}
 	})
 }
 
-// ProviderDetail prints the provider for people.
-func ProviderDetail(w io.Writer, p *admin.ProviderDetail) error {
+// Provider prints the provider for people.
+func Provider(w io.Writer, p *admin.Provider) error {
 	keys := "fetched from " + cmp.Or(terminal.Quote(p.KeysURL), "the issuer")
 	if p.CA != "" {
 		keys += ", with its own CA"
@@ -38,14 +38,14 @@ func ProviderDetail(w io.Writer, p *admin.ProviderDetail) error {
 }
 
 // RoleList prints the list for people.
-func RoleList(w io.Writer, l admin.RoleList) error {
+func RoleList(w io.Writer, l []admin.Role) error {
 	return writeRows(w, "ROLE\tPROVIDER\tUSER\tSUBJECTS\tCLAIMS", l, func(r admin.Role) []string {
 		return []string{r.Name, r.Provider, r.User, quotedList(r.Subjects), claimsText(r.Claims)}
 	})
 }
 
-// RoleDetail prints the role for people.
-func RoleDetail(w io.Writer, r *admin.RoleDetail) error {
+// Role prints the role for people.
+func Role(w io.Writer, r *admin.Role) error {
 	return writeColumns(w, fmt.Sprintf("role\t%s\narn\t%s\nprovider\t%s\nuser\t%s\nsubjects\t%s\nclaims\t%s\nmax session\t%s\n",
 		r.Name, r.ARN, r.Provider, r.User, quotedList(r.Subjects), claimsText(r.Claims),
 		parse.FormatDuration(time.Duration(r.MaxSessionSeconds)*time.Second)))

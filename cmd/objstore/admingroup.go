@@ -57,7 +57,7 @@ func (s *session) changeGroup(ctx context.Context, name string, resolve func() (
 		return err
 	}
 	defer s.noteMissingBuckets(ctx, change)
-	return s.show(table.UserGroupDetail, &admin.UserGroupDetail{UserGroup: group})
+	return s.show(table.UserGroup, &group)
 }
 
 func runGroupList(ctx context.Context, s *session, _ []string) error {
@@ -65,7 +65,7 @@ func runGroupList(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	return s.show(table.UserGroupList, append(admin.UserGroupList{}, all.Groups...))
+	return s.show(table.UserGroupList, append([]admin.UserGroup{}, all.Groups...))
 }
 
 func runGroupShow(ctx context.Context, s *session, args []string) error {
@@ -77,5 +77,5 @@ func runGroupShow(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	return s.show(table.UserGroupDetail, &admin.UserGroupDetail{UserGroup: group})
+	return s.show(table.UserGroup, &group)
 }

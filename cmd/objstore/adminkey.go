@@ -96,7 +96,7 @@ func runKeyList(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	if len(args) == 0 {
-		return s.show(table.KeyList, append(admin.KeyList{}, all.Keys...))
+		return s.show(table.KeyList, append([]admin.Key{}, all.Keys...))
 	}
 	if _, err := findUser(all, args[0]); err != nil && !strings.EqualFold(args[0], iam.RootName) {
 		return err
@@ -104,8 +104,8 @@ func runKeyList(ctx context.Context, s *session, args []string) error {
 	return s.show(table.KeyList, keysOf(all, args[0]))
 }
 
-func keysOf(all admin.Identities, user string) admin.KeyList {
-	return slices.DeleteFunc(append(admin.KeyList{}, all.Keys...), func(k admin.Key) bool { return !strings.EqualFold(k.User, user) })
+func keysOf(all admin.Identities, user string) []admin.Key {
+	return slices.DeleteFunc(append([]admin.Key{}, all.Keys...), func(k admin.Key) bool { return !strings.EqualFold(k.User, user) })
 }
 
 // printKey prints a new key in a form that a shell can evaluate and that --key-file can read.

@@ -77,7 +77,7 @@ For Kubernetes, these commands print the issuer and the keys:
 				return err
 			}
 			s.sayWarnings(p.Warnings)
-			return s.show(table.ProviderDetail, &admin.ProviderDetail{Provider: p})
+			return s.show(table.Provider, &p)
 		}}
 }
 
@@ -108,7 +108,7 @@ func runProviderList(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	return s.show(table.ProviderList, append(admin.ProviderList{}, all.Providers...))
+	return s.show(table.ProviderList, append([]admin.Provider{}, all.Providers...))
 }
 
 func runProviderShow(ctx context.Context, s *session, args []string) error {
@@ -120,5 +120,5 @@ func runProviderShow(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	return s.show(table.ProviderDetail, &admin.ProviderDetail{Provider: p})
+	return s.show(table.Provider, &p)
 }

@@ -72,7 +72,7 @@ Its session has the rights of --user. Create that with objstore admin user add a
 			s.sayWarnings(role.Warnings)
 			defer s.say("Clients need AWS_ROLE_ARN, AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ENDPOINT_URL. " +
 				"Without the last, they send their token to AWS.")
-			return s.show(table.RoleDetail, &admin.RoleDetail{Role: role})
+			return s.show(table.Role, &role)
 		}}
 }
 
@@ -106,7 +106,7 @@ func runRoleList(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	return s.show(table.RoleList, append(admin.RoleList{}, all.Roles...))
+	return s.show(table.RoleList, append([]admin.Role{}, all.Roles...))
 }
 
 func runRoleShow(ctx context.Context, s *session, args []string) error {
@@ -119,5 +119,5 @@ func runRoleShow(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	s.sayWarnings(role.Warnings)
-	return s.show(table.RoleDetail, &admin.RoleDetail{Role: role})
+	return s.show(table.Role, &role)
 }

@@ -151,7 +151,7 @@ func runUserList(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	return s.show(table.UserList, append(admin.UserList{}, all.Users...))
+	return s.show(table.UserList, append([]admin.User{}, all.Users...))
 }
 
 func runUserShow(ctx context.Context, s *session, args []string) error {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin/watch"
+	"objstore/copier"
 	"objstore/copier/iamimport"
 	"objstore/copier/migrate"
 	"objstore/internal/base/cli/terminal"
@@ -157,7 +158,7 @@ func (o *migrateOptions) complete(e env, source string) (err error) {
 	if err != nil {
 		return err
 	}
-	o.run.Destination = migrate.Endpoint{URL: r.s3[0], Region: r.region, Fetch: r.fetch, TLS: r.tlsConfig(r.s3[0]),
+	o.run.Destination = copier.Endpoint{URL: r.s3[0], Region: r.region, Fetch: r.fetch, TLS: r.tlsConfig(r.s3[0]),
 		AccessKey: r.accessKey, SecretKey: r.secretKey, SessionToken: r.sessionToken}
 	if o.adminEndpoint != "" {
 		r.admin, r.pins = []string{o.adminEndpoint}, nil

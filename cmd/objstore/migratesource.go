@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"objstore/copier/migrate"
+	"objstore/copier"
 	"objstore/internal/base/parse"
 	"objstore/internal/edge/sigv4"
 )
@@ -18,7 +18,7 @@ import (
 const sourceKeyAdvice = "set SOURCE_ACCESS_KEY_ID and SOURCE_SECRET_ACCESS_KEY, or name an alias of mc"
 
 // resolveSource reads the argument of migrate: an alias of mc or an address, and maybe BUCKET/FOLDER.
-func resolveSource(e env, text string, anonymous bool) (s migrate.Endpoint, path string, err error) {
+func resolveSource(e env, text string, anonymous bool) (s copier.Endpoint, path string, err error) {
 	text = strings.TrimRight(parse.Trim(text), "/")
 	host := 0
 	if i := strings.Index(text, "://"); i >= 0 {
@@ -81,7 +81,7 @@ func mcAuthorities(e env) *x509.CertPool {
 }
 
 // mcAlias looks for an alias where mc does. It returns zero if there is none.
-func mcAlias(e env, name string) (s migrate.Endpoint, err error) {
+func mcAlias(e env, name string) (s copier.Endpoint, err error) {
 	if value := parse.Trim(e.get("MC_HOST_" + name)); value != "" {
 		// The keys are not URL-encoded, and a secret may contain / and @.
 		scheme, rest, _ := strings.Cut(value, "://")

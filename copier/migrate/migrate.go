@@ -30,12 +30,9 @@ const (
 // ErrSameStore is returned before anything is written.
 var ErrSameStore = errors.New("the source and the destination are the same store")
 
-// Endpoint says how to reach a store.
-type Endpoint = copier.Endpoint
-
 // Options describe a migration.
 type Options struct {
-	Source, Destination Endpoint
+	Source, Destination copier.Endpoint
 	Buckets             []string // empty for all
 	Concurrency         int      // keys at a time, and parts at a time
 

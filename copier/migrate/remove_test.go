@@ -26,7 +26,7 @@ type cannedKey struct {
 
 func newCannedKey(t *testing.T, src, dst string, o Options) *cannedKey {
 	c := &cannedKey{here: copiesOf(dst), sourceStatus: http.StatusNotFound, deleteStatus: http.StatusNoContent}
-	store, err := copier.OpenStore(t.Context(), copier.ErrSource, Endpoint{URL: "http://127.0.0.1", Transport: c,
+	store, err := copier.OpenStore(t.Context(), copier.ErrSource, copier.Endpoint{URL: "http://127.0.0.1", Transport: c,
 		Region: "us-east-1", Credentials: sigv4.Credentials{AccessKey: "key", SecretKey: "secret"}}, false)
 	if err != nil {
 		t.Fatal(err)

@@ -46,19 +46,6 @@ func DriveBytes(pid int) (read, written int64, err error) {
 	return read, written, nil
 }
 
-// WriteCalls returns a process's write system calls, to sockets and to files (proc_pid_io(5)).
-func WriteCalls(pid int) (calls int64, err error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
-	if err != nil {
-		return 0, err
-	}
-	_, rest, _ := strings.Cut(string(b), "\nsyscw:")
-	if _, err := fmt.Sscan(rest, &calls); err != nil {
-		return 0, fmt.Errorf("proc io: %w", err)
-	}
-	return calls, nil
-}
-
 // PeakResidentBytes returns the most resident memory that a process has had (proc_pid_status(5)).
 func PeakResidentBytes(pid int) (int, error) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))

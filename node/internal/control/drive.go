@@ -77,9 +77,9 @@ func (s *Service) fenceDrive(ctx context.Context, d *cluster.Drive) (admin.Drive
 
 // handleDrive answers another node's Drive.
 func (s *Service) handleDrive(ctx context.Context, raw []byte) ([]byte, error) {
-	req, err := admin.DecodeDriveRequest(raw)
-	if err != nil {
-		return nil, err
+	var req admin.DriveRequest
+	if err := json.Unmarshal(raw, &req); err != nil {
+		return nil, oerr.E("admin.drive", oerr.InvalidArgument, err)
 	}
 	v, err := s.deps.Source.Sync(ctx)
 	if err != nil {
