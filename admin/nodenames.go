@@ -2,8 +2,6 @@ package admin
 
 import "objstore/internal/ident"
 
-// The next reports list the nodes, so their tables add the names, whichever release has answered.
-
 // NodeNames returns the names of the members by their numbers.
 func (i *Info) NodeNames() ident.NodeNames {
 	names := ident.NodeNames{}

@@ -118,6 +118,11 @@ func (a *api) replyTo(f func(context.Context, *call) (any, error)) handler {
 	}
 }
 
+// replyFrom is reply for a method of Deps that needs nothing from the request.
+func (a *api) replyFrom[T any](method func(Deps, context.Context) (T, error)) handler {
+	return a.replyTo(func(ctx context.Context, _ *call) (any, error) { return method(a.node, ctx) })
+}
+
 func (a *api) info(ctx context.Context, r *http.Request) (any, error) {
 	info, err := a.node.Info(ctx)
 	info.NewestFormat = format.Newest
@@ -185,10 +190,6 @@ func (a *api) config(context.Context, *http.Request) (any, error) { return a.cfg
 
 func (a *api) lost(ctx context.Context, r *http.Request) (any, error) {
 	return a.node.Lost(ctx, r.URL.Query().Get("after"))
-}
-
-func (a *api) recoveryStatus(ctx context.Context, _ *http.Request) (any, error) {
-	return a.node.RecoveryStatus(ctx)
 }
 
 func (a *api) recoveryReport(r *http.Request, w io.Writer) error {

@@ -41,29 +41,13 @@ func (a *api) listBacklogs(ctx context.Context, c *call) (any, error) {
 }
 
 // replyForBucket serves a call that requires the parameter bucket, and has one other.
-func (a *api) replyForBucket(other string, f func(ctx context.Context, bucket, other string) (any, error)) handler {
+func (a *api) replyForBucket[P ~string, T any](other string, method func(Deps, context.Context, string, P) (T, error)) handler {
 	return a.replyTo(func(ctx context.Context, c *call) (any, error) {
 		q := c.URL.Query()
 		if q.Get("bucket") == "" {
 			return nil, oerr.Errorf("admin", oerr.InvalidArgument, "the parameter bucket is required")
 		}
 		c.resource = "bucket/" + q.Get("bucket")
-		return f(ctx, q.Get("bucket"), q.Get(other))
+		return method(a.node, ctx, q.Get("bucket"), P(q.Get(other)))
 	})
-}
-
-func (a *api) replicationFailures(ctx context.Context, bucket, after string) (any, error) {
-	return a.node.ReplicationFailures(ctx, bucket, after)
-}
-
-func (a *api) replicationProgress(ctx context.Context, bucket, mark string) (any, error) {
-	return a.node.ReplicationProgress(ctx, bucket, mark)
-}
-
-func (a *api) changeReplication(ctx context.Context, bucket, op string) (any, error) {
-	return a.node.ChangeReplication(ctx, bucket, admin.ReplicationOp(op))
-}
-
-func (a *api) acknowledgeMissed(ctx context.Context, bucket, target string) (any, error) {
-	return a.node.AcknowledgeMissed(ctx, bucket, target)
 }

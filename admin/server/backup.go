@@ -40,7 +40,7 @@ func (a *api) backupSaved(ctx context.Context, c *call) (any, error) {
 			"time: invalid value %.40q; use the time in the backup's header, such as 2030-01-02T03:04:05Z", text)
 	}
 	c.detail = "time=" + began.UTC().Format(time.RFC3339)
-	return struct{}{}, a.node.RecordBackup(ctx, began)
+	return done{}, a.node.RecordBackup(ctx, began)
 }
 
 func (a *api) backupReport(ctx context.Context, c *call) (any, error) {
@@ -53,5 +53,5 @@ func (a *api) backupReport(ctx context.Context, c *call) (any, error) {
 			"invalid report: give failure, or a keep of at least 1; neither keep nor fit may be negative")
 	}
 	c.detail = fmt.Sprintf("failed=%t keep=%d fit=%d", report.Failure != "", report.Keep, report.Fit)
-	return struct{}{}, a.node.ReportBackup(ctx, report)
+	return done{}, a.node.ReportBackup(ctx, report)
 }

@@ -19,10 +19,6 @@ type KeyRotator interface {
 	RotateClusterKeys(ctx context.Context, req admin.RotateRequest) (admin.ClusterKeys, error)
 }
 
-func (a *api) clusterKeys(ctx context.Context, _ *call) (any, error) {
-	return a.node.ClusterKeys(ctx)
-}
-
 func (a *api) rotateClusterKeys(ctx context.Context, c *call) (_ any, err error) {
 	var req admin.RotateRequest
 	if req.Now, err = c.flag("now"); err != nil {

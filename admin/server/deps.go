@@ -74,3 +74,12 @@ type SpeedTester interface {
 	// Speed measures the shard transport between two nodes, one way, without touching a drive.
 	Speed(ctx context.Context, req admin.SpeedRequest) (admin.SpeedResult, error)
 }
+
+// Upgrader is what the upgrade routes ask of a node.
+type Upgrader interface {
+	// UpgradeStatus asks every member for its version. A member that does not answer is reported with its error.
+	UpgradeStatus(ctx context.Context) (admin.Upgrade, error)
+	// FinalizeUpgrade raises the cluster's format level to Upgrade.Target. It may be repeated. If a member does not
+	// answer or does not support the level, the error is PreconditionFailed and names it.
+	FinalizeUpgrade(ctx context.Context) (admin.Upgrade, error)
+}

@@ -23,8 +23,6 @@ type KeyManager interface {
 	AbandonBucketKey(ctx context.Context, name, bucket string, force bool) error
 }
 
-func (a *api) kmsStatus(ctx context.Context, _ *call) (any, error) { return a.node.KMSStatus(ctx) }
-
 func (a *api) rotateMasterKeys(ctx context.Context, c *call) (any, error) {
 	r, err := a.node.RotateMasterKeys(ctx)
 	c.resource, c.detail = "master-key/*", fmt.Sprintf("rewrapped=%d complete=%t", r.Rewrapped, err == nil && r.Rotated())

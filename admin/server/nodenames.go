@@ -29,14 +29,14 @@ func nameNodesInAnswer(names ident.NodeNames, answer any) any {
 	case admin.Rebalance:
 		v.Summary = names.Annotate(v.Summary)
 		v.NextAction = names.Annotate(v.NextAction)
-		v.Holds = nameNodesInTexts(names, v.Holds)
+		v.Holds = names.AnnotateAll(v.Holds)
 		v.Reencoding = nameNodesInReencoding(names, v.Reencoding)
 		return v
 	case admin.Profiles:
 		v.Reencoding = nameNodesInReencoding(names, v.Reencoding)
 		return v
 	case admin.KMSStatus:
-		v.Problems = nameNodesInTexts(names, v.Problems)
+		v.Problems = names.AnnotateAll(v.Problems)
 		return v
 	case admin.LostReport:
 		v.Unanswered = nameNodesInGroups(names, v.Unanswered)
@@ -49,14 +49,6 @@ func nameNodesInAnswer(names ident.NodeNames, answer any) any {
 		return v
 	}
 	return answer
-}
-
-func nameNodesInTexts(names ident.NodeNames, texts []string) []string {
-	texts = slices.Clone(texts)
-	for i, text := range texts {
-		texts[i] = names.Annotate(text)
-	}
-	return texts
 }
 
 func nameNodesInGroups(names ident.NodeNames, groups []admin.UnansweredGroup) []admin.UnansweredGroup {
@@ -72,17 +64,15 @@ func nameNodesInReencoding(names ident.NodeNames, r *admin.Reencoding) *admin.Re
 		return nil
 	}
 	named := *r
-	named.Holds = nameNodesInTexts(names, r.Holds)
+	named.Holds = names.AnnotateAll(r.Holds)
 	return &named
 }
 
 func nameNodesInSummary(names ident.NodeNames, s admin.RecoverySummary) *admin.RecoverySummary {
-	s.KeyProblems = nameNodesInTexts(names, s.KeyProblems)
+	s.KeyProblems = names.AnnotateAll(s.KeyProblems)
 	s.Unchecked = slices.Clone(s.Unchecked)
 	for i, u := range s.Unchecked {
 		s.Unchecked[i].Error = names.Annotate(u.Error)
 	}
 	return &s
 }
-
-// The next reports list the nodes, so their tables add the names, whichever release has answered.

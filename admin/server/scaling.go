@@ -42,14 +42,6 @@ func parseLayoutRequest(q url.Values) (admin.LayoutRequest, error) {
 	return req, nil
 }
 
-func (a *api) rebalance(ctx context.Context, _ *http.Request) (any, error) {
-	return a.node.Rebalance(ctx)
-}
-
-func (a *api) erasureProfiles(ctx context.Context, _ *http.Request) (any, error) {
-	return a.node.Profiles(ctx)
-}
-
 func (a *api) rebalancePlan(ctx context.Context, r *http.Request) (any, error) {
 	req, err := parseLayoutRequest(r.URL.Query())
 	if err != nil {

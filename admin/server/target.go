@@ -21,8 +21,6 @@ type TargetManager interface {
 	RemoveTarget(ctx context.Context, name string, force bool) error
 }
 
-func (a *api) targets(ctx context.Context, _ *call) (any, error) { return a.node.Targets(ctx) }
-
 func (a *api) addTarget(ctx context.Context, c *call) (any, error) {
 	return putTarget(ctx, c, a.node.AddTarget)
 }

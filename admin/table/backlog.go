@@ -19,12 +19,8 @@ func BacklogList(w io.Writer, l *admin.BacklogList) error {
 			fmt.Fprintln(w, "BUCKET\tTARGET\tSTATE\tPENDING\tOLDEST\tLOG\tUNDELIVERED")
 		}
 		for _, b := range l.Backlogs {
-			size := "0 B"
-			if b.LogBytes > 0 {
-				size = display.Human(b.LogBytes)
-			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s\t%s\n", b.From(), b.To(), b.State, b.Pending, cmp.Or(b.Total().Age(), "-"), size,
-				cmp.Or(b.Total().Undelivered(), "-"))
+			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s\t%s\n", b.From(), b.To(), b.State, b.Pending, cmp.Or(b.Total().Age(), "-"),
+				display.Size(b.LogBytes), cmp.Or(b.Total().Undelivered(), "-"))
 		}
 		for _, b := range l.Backlogs {
 			lines := b.Details()

@@ -11,6 +11,7 @@ import (
 
 	"objstore/admin"
 	"objstore/admin/internal/display"
+	"objstore/internal/base/parse"
 )
 
 // BucketList prints the list for people.
@@ -24,8 +25,8 @@ func BucketList(w io.Writer, l *admin.BucketList) error {
 			fmt.Fprintf(&out, "%s\t%s\t?\t?\t?\t?\t?\t?\n", b.Name, ownerText(&b))
 			continue
 		}
-		fmt.Fprintf(&out, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", b.Name, ownerText(&b), s.Versioning, onOff(s.ObjectLock),
-			bucketCount(s, s.Objects), bucketCount(s, s.Versions), bucketSize(s, s.Bytes+s.UploadBytes), quotaText(s))
+		fmt.Fprintf(&out, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", b.Name, ownerText(&b), s.Versioning, parse.FormatSwitch(s.ObjectLock),
+			bucketCount(s, s.Objects), bucketCount(s, s.Versions), bucketSize(s, s.Bytes+s.UploadBytes), quotaText(s.QuotaBytes))
 		note = cmp.Or(note, bucketNote(s))
 	}
 	out.WriteString(note)
@@ -40,16 +41,16 @@ func Bucket(w io.Writer, b *admin.Bucket) error {
 	var out strings.Builder
 	fmt.Fprintf(&out, "bucket\t%s\nowner\t%s\ncreated\t%s\n", b.Name, ownerText(b), b.Created.UTC().Format(time.RFC3339))
 	if s := b.Status; s != nil {
-		lock := onOff(s.ObjectLock)
+		lock := parse.FormatSwitch(s.ObjectLock)
 		if s.DefaultRetention != "" {
 			lock += " (default retention: " + s.DefaultRetention + ")"
 		}
-		fmt.Fprintf(&out, "versioning\t%s\nobject lock\t%s\nlifecycle\t%s\n", s.Versioning, lock, onOff(s.Lifecycle))
+		fmt.Fprintf(&out, "versioning\t%s\nobject lock\t%s\nlifecycle\t%s\n", s.Versioning, lock, parse.FormatSwitch(s.Lifecycle))
 		if s.PolicyBytes > 0 {
 			fmt.Fprintf(&out, "policy and CORS\t%s\n", display.Human(uint64(s.PolicyBytes)))
 		}
 		fmt.Fprintf(&out, "objects\t%s\nversions\t%s\ndelete markers\t%s\n", bucketCount(s, s.Objects), bucketCount(s, s.Versions), bucketCount(s, s.DeleteMarkers))
-		fmt.Fprintf(&out, "size\t%s\nunfinished uploads\t%s\nquota\t%s\n%s", bucketSize(s, s.Bytes), bucketSize(s, s.UploadBytes), quotaText(s), bucketNote(s))
+		fmt.Fprintf(&out, "size\t%s\nunfinished uploads\t%s\nquota\t%s\n%s", bucketSize(s, s.Bytes), bucketSize(s, s.UploadBytes), quotaText(s.QuotaBytes), bucketNote(s))
 		if s.LifecycleWarning != "" {
 			fmt.Fprintf(&out, "Warning: %s\n", s.LifecycleWarning)
 		}
@@ -69,23 +70,11 @@ func writeColumns(w io.Writer, text string) error {
 	return tw.Flush()
 }
 
-func onOff(on bool) string {
-	if on {
-		return "on"
-	}
-	return "off"
-}
-
 func ownerText(b *admin.Bucket) string { return cmp.Or(b.Owner, "(removed)") }
 
 func bucketCount(s *admin.BucketStatus, n int64) string { return qualify(s, strconv.FormatInt(n, 10)) }
 
-func bucketSize(s *admin.BucketStatus, n int64) string {
-	if n <= 0 {
-		return qualify(s, "0 B")
-	}
-	return qualify(s, display.Human(uint64(n)))
-}
+func bucketSize(s *admin.BucketStatus, n int64) string { return qualify(s, measured(n)) }
 
 // qualify marks a figure that is not exact.
 func qualify(s *admin.BucketStatus, figure string) string {
@@ -98,11 +87,11 @@ func qualify(s *admin.BucketStatus, figure string) string {
 	return "?"
 }
 
-func quotaText(s *admin.BucketStatus) string {
-	if s.QuotaBytes <= 0 {
+func quotaText(bytes int64) string {
+	if bytes <= 0 {
 		return "none"
 	}
-	return display.Human(uint64(s.QuotaBytes))
+	return display.Human(uint64(bytes))
 }
 
 func bucketNote(s *admin.BucketStatus) string {

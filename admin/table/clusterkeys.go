@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"objstore/admin"
@@ -38,9 +37,5 @@ func ClusterKeys(w io.Writer, k *admin.ClusterKeys) error {
 		fmt.Fprintf(&b, "\nA drive from before the rotation still reveals the credentials of these targets. Replace them with\n"+
 			"objstore admin target set NAME --key-file FILE.\n\nTARGET\n%s\n", strings.Join(k.OlderTargets, "\n"))
 	}
-	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	if _, err := io.WriteString(tw, b.String()); err != nil {
-		return err
-	}
-	return tw.Flush()
+	return writeColumns(w, b.String())
 }

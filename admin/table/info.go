@@ -36,7 +36,7 @@ func VerboseInfo(w io.Writer, i *admin.Info) error {
 
 // Nodes prints only the table of nodes.
 func Nodes(w io.Writer, i *admin.Info) error {
-	return writeReport(w, func(tw io.Writer) { writeNodes(tw, i) })
+	return writeReport(w, func(tw io.Writer) { writeNodeRows(tw, i, i.Nodes) })
 }
 
 // Drives prints only the table of drives. Removed drives are left out.
@@ -72,7 +72,7 @@ func writeInfo(w io.Writer, i *admin.Info, verbose bool) {
 	fmt.Fprintln(w)
 	writeSummary(w, i, healthy)
 	fmt.Fprintln(w)
-	writeNodes(w, i)
+	writeNodeRows(w, i, i.Nodes)
 	fmt.Fprintln(w)
 	writeDrives(w, i)
 	writeS3RDMA(w, i, verbose)
@@ -94,7 +94,7 @@ func writeHeadline(w io.Writer, i *admin.Info) (healthy bool) {
 
 func writeWarnings(w io.Writer, i *admin.Info) {
 	if len(i.Warnings) > 0 {
-		fmt.Fprintf(w, "\nwarning: %s\n", strings.Join(nameNodesInTexts(i.NodeNames(), i.Warnings), "\nwarning: "))
+		fmt.Fprintf(w, "\nwarning: %s\n", strings.Join(i.NodeNames().AnnotateAll(i.Warnings), "\nwarning: "))
 	}
 }
 
@@ -193,8 +193,6 @@ func rackColumn(i *admin.Info, text string) string {
 	}
 	return "\t" + cmp.Or(terminal.Quote(text), "-")
 }
-
-func writeNodes(w io.Writer, i *admin.Info) { writeNodeRows(w, i, i.Nodes) }
 
 func writeNodeRows(w io.Writer, i *admin.Info, nodes []admin.NodeInfo) {
 	fmt.Fprintf(w, "NODE\tNAME\tSTATE\tLEADS\tS3\tADMIN\tINTERNODE\tVERSION%s\n", rackColumn(i, "RACK"))

@@ -2,22 +2,11 @@ package table
 
 import (
 	"cmp"
-	"slices"
 	"strconv"
 
 	"objstore/admin"
 	"objstore/internal/ident"
 )
-
-func nameNodesInTexts(names ident.NodeNames, texts []string) []string {
-	texts = slices.Clone(texts)
-	for i, text := range texts {
-		texts[i] = names.Annotate(text)
-	}
-	return texts
-}
-
-// The next reports list the nodes, so their tables add the names, whichever release has answered.
 
 func trafficNodeNames(t *admin.Traffic) ident.NodeNames {
 	names := ident.NodeNames{}

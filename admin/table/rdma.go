@@ -82,12 +82,7 @@ func writeRDMA(w io.Writer, i *admin.Info) {
 }
 
 // measured formats a size for which 0 means none, not unknown.
-func measured(bytes int64) string {
-	if bytes <= 0 {
-		return "0 B"
-	}
-	return display.Human(uint64(bytes))
-}
+func measured(bytes int64) string { return display.Size(uint64(max(bytes, 0))) }
 
 // ago writes an age in the unit that fits.
 func ago(d time.Duration) string {

@@ -2,6 +2,7 @@ package ident
 
 import (
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -35,6 +36,15 @@ func (n NodeNames) Annotate(text string) string {
 		}
 		return mention + " (" + n[Node(id)] + ")"
 	})
+}
+
+// AnnotateAll returns a copy of texts in which each is annotated.
+func (n NodeNames) AnnotateAll(texts []string) []string {
+	texts = slices.Clone(texts)
+	for i, text := range texts {
+		texts[i] = n.Annotate(text)
+	}
+	return texts
 }
 
 func (n NodeNames) isName(word string) bool {
