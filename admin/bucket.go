@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"objstore/internal/oerr"
 )
 
 // BucketList is the answer of GET /v1/buckets.
@@ -67,4 +69,47 @@ func (c *Client) Bucket(ctx context.Context, name string) (Bucket, error) {
 // SetQuota limits a bucket's size in bytes. Zero removes the limit.
 func (c *Client) SetQuota(ctx context.Context, name string, bytes int64) error {
 	return c.call(ctx, "PUT", "/v1/bucket/quota", fmt.Sprintf("bytes=%d&%s", bytes, nameQuery(name)), new(done))
+}
+
+// BucketRequest is the body of POST /v1/bucket.
+type BucketRequest struct {
+	Owner      string `json:"owner,omitempty"` // a user's name; empty is the caller
+	Versioning bool   `json:"versioning,omitempty"`
+	ObjectLock bool   `json:"object_lock,omitempty"` // includes versioning
+	QuotaBytes int64  `json:"quota_bytes,omitempty"` // 0 leaves it to the owner's limits
+}
+
+// NewBucket is the answer of POST /v1/bucket.
+type NewBucket struct {
+	Bucket
+	Existed bool `json:"existed"`
+}
+
+// CreateBucket creates a bucket. It may be repeated, and then completes the settings of a bucket that is still empty. The error is a
+// Conflict if the bucket has another owner, or settings that this call does not change.
+func (c *Client) CreateBucket(ctx context.Context, name string, req BucketRequest) (NewBucket, error) {
+	return changeWith[NewBucket](ctx, c, "POST", "/v1/bucket", name, req)
+}
+
+// BucketsWithPolicies is Buckets, and also sets each Policy that the caller may read. That costs one
+// more request for each bucket that has a policy.
+func (c *Client) BucketsWithPolicies(ctx context.Context) (BucketList, error) {
+	var list BucketList
+	if err := c.call(ctx, "GET", "/v1/buckets", "policy=true", &list); err != nil {
+		return list, err
+	}
+	for i, listed := range list.Buckets {
+		if listed.Policy != nil || listed.Status == nil {
+			continue
+		}
+		var b Bucket
+		switch err := c.call(ctx, "GET", "/v1/bucket", nameQuery(listed.Name)+"&policy=true", &b); {
+		case oerr.Is(err, oerr.NoSuchBucket):
+			b.Policy = new("")
+		case err != nil:
+			return list, err
+		}
+		list.Buckets[i].Policy = b.Policy
+	}
+	return list, nil
 }

@@ -2,5 +2,5 @@
 // document, and is named after it. Programs should read the JSON, because the wording may change.
 //
 // info.go prints a cluster, and infolarge.go sums up a large one. Each other file prints the documents
-// of the file with the same name in package admin. The package has no state, and sends no requests.
+// of one subject. The package has no state, and sends no requests.
 package table

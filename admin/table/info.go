@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -279,4 +280,100 @@ func enumerate(noun string, names []string) string {
 		return noun + "s " + strings.Join(names[:last], ", ") + " and " + names[last]
 	}
 	return fmt.Sprintf("%ss %s and %d more", noun, strings.Join(names[:shown], ", "), len(names)-shown)
+}
+
+// modeDrain is the DriveInfo.Mode of a drive that gives up its data.
+const modeDrain = "drain"
+
+func estimateText(e *admin.Estimate) string {
+	switch {
+	case e == nil:
+		return ""
+	case e.AtLeast:
+		return "full in " + display.ETA(e.ETASeconds).String() + " at the earliest"
+	}
+	return "full in about " + display.ETA(e.ETASeconds).String()
+}
+
+// movesRow returns the table row that describes i.Moves, or "" if nothing moves.
+func movesRow(i *admin.Info) string {
+	var counts []string
+	for _, reason := range display.MoveReasons() {
+		if n := i.Moves.ByReason[reason]; n > 0 {
+			counts = append(counts, fmt.Sprintf("%d %s", n, reason))
+		}
+	}
+	if len(counts) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("moves\t%s unfinished; see objstore admin rebalance status\n", strings.Join(counts, ", "))
+}
+
+// layoutState returns what the table adds to a drive's state, such as ", out".
+func layoutState(i *admin.Info, d admin.DriveInfo) (text string) {
+	if d.Out {
+		text = ", out"
+	}
+	switch {
+	case d.Mode == modeDrain && d.Unplaced && !hasVoter(i, d.ID):
+		return text + ", drained"
+	case d.Mode == modeDrain:
+		return text + ", draining"
+	case d.Mode != "":
+		return text + ", " + d.Mode
+	}
+	return text
+}
+
+func hasVoter(i *admin.Info, drive uint32) bool {
+	return slices.ContainsFunc(i.Groups, func(g admin.GroupInfo) bool {
+		return slices.ContainsFunc(g.Members, func(m admin.MemberInfo) bool { return m.Drive == drive && !m.Learner })
+	})
+}
+
+// redundancyRow returns the table row that describes i.Redundancy, or "" if there is nothing to report.
+func redundancyRow(i *admin.Info) string {
+	r := i.Redundancy
+	if r == nil || r.DegradedPGs == 0 {
+		return ""
+	}
+	if r.UnavailableDrives == 0 {
+		return fmt.Sprintf("degraded\t%d of %s are being rebuilt\n", r.DegradedPGs, plural.Count(i.PGs, "placement group"))
+	}
+	readable := "all still have enough drives to be read"
+	if r.UnreadablePGs > 0 {
+		readable = fmt.Sprintf("too few drives remain to read %d of them", r.UnreadablePGs)
+	}
+	return fmt.Sprintf("degraded\t%d of %s, because of %s; %s\n", r.DegradedPGs, plural.Count(i.PGs, "placement group"),
+		plural.Count(r.UnavailableDrives, "unavailable drive"), readable)
+}
+
+// writeRecoveryRows prints what a restart or a recovery depends on. row omits an empty text.
+func writeRecoveryRows(i *admin.Info, row func(label, text string)) {
+	row("node key", nodeKeyText(i))
+	if !i.LastBackup.IsZero() {
+		row("last backup", ago(i.Time.Sub(i.LastBackup))+" ago, at "+i.LastBackup.UTC().Format(time.DateTime)+" UTC")
+	}
+}
+
+// nodeKeyText returns a bare ID only if every node has confirmed it, because the operator then
+// deletes the previous key.
+func nodeKeyText(i *admin.Info) string {
+	const unknown = "none reported"
+	nodes := map[string][]string{}
+	for _, n := range i.Nodes {
+		id := cmp.Or(n.NodeKeyID, unknown)
+		nodes[id] = append(nodes[id], n.Name)
+	}
+	if len(nodes[unknown]) == len(i.Nodes) {
+		return ""
+	}
+	parts := slices.Sorted(maps.Keys(nodes))
+	if len(parts) == 1 {
+		return parts[0]
+	}
+	for n, id := range parts {
+		parts[n] = id + " on " + enumerate("node", nodes[id])
+	}
+	return strings.Join(parts, "; ")
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/admin/internal/display"
 	"objstore/internal/base/cli/terminal"
 	"objstore/internal/base/plural"
 )
@@ -85,4 +86,38 @@ func partRanges(parts []int) string {
 		return fmt.Sprintf("%s and %d more", strings.Join(ranges, ","), len(parts))
 	}
 	return cmp.Or(strings.Join(ranges, ","), "-")
+}
+
+func writeUnreadable(w io.Writer, r *admin.LostReport) {
+	if len(r.Unreadable) == 0 {
+		return
+	}
+	if len(r.Objects) > 0 {
+		fmt.Fprintln(w)
+	}
+	fmt.Fprintln(w, "These objects cannot be read until drives return. Abandoning the shards on those drives would destroy them.")
+	fmt.Fprintln(w, "BUCKET\tKEY\tSIZE\tPARTS\tNEEDS DRIVES\tVERSION ID")
+	for _, o := range r.Unreadable {
+		drives := strings.ReplaceAll(strings.Trim(fmt.Sprint(o.Drives), "[]"), " ", ",")
+		if o.Needed < len(o.Drives) {
+			drives = fmt.Sprintf("any %d of %s", o.Needed, drives)
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", o.Bucket, terminal.Quote(o.Key), sizeCell(o.UploadID, o.Size),
+			partRanges(o.Parts), drives, cmp.Or(describeVersion(o.VersionInfo), "-"))
+	}
+}
+
+// describeVersion returns the version ID, followed by what affects deleting the version.
+func describeVersion(v admin.VersionInfo) string {
+	text := v.VersionID
+	if v.Noncurrent {
+		text += ", noncurrent"
+	}
+	if !v.RetainUntil.IsZero() {
+		text += ", locked until " + display.UTC(v.RetainUntil)
+	}
+	if v.LegalHold {
+		text += ", legal hold"
+	}
+	return text
 }

@@ -169,3 +169,27 @@ func LayoutChange(w io.Writer, c *admin.LayoutChange) error {
 	_, err := fmt.Fprintln(w, strings.Join(lines, "\n"))
 	return err
 }
+
+// RetirementPlan prints the sizes, the resulting protection and the warnings.
+func RetirementPlan(w io.Writer, p *admin.RetirementPlan) error {
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(tw, "The data of profile %s would be re-encoded to %s. This command has changed nothing.\n\n", p.Profile, p.Target)
+	if p.Known {
+		fmt.Fprintf(tw, "data\t%s\nspace needed\t%s\nspace released\t%s\n", display.Size(p.Bytes), display.Size(p.NeededBytes), display.Size(p.ReleasedBytes))
+	} else {
+		fmt.Fprintln(tw, "data\tnot counted yet; run the command again later")
+	}
+	fmt.Fprintf(tw, "\nAfterwards:\n%s%s\n", usableLine(p.UsableAfter, "Usable space"), strings.Join(p.Survives, "\n"))
+	for _, warning := range p.Warnings {
+		fmt.Fprintf(tw, "Warning: %s\n", warning)
+	}
+	return tw.Flush()
+}
+
+// usableLine returns the space as a sentence on a line of its own, or "" for nil.
+func usableLine(u *admin.UsableSpace, label string) string {
+	if u == nil {
+		return ""
+	}
+	return fmt.Sprintf("%s: %s.\n", label, u)
+}
