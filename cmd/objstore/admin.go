@@ -25,13 +25,8 @@ const (
 )
 
 func newAdmin(e env) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "admin",
-		Short: "inspect a cluster and manage its nodes, drives, users and buckets",
-		Long:  help("Inspect and manage a cluster through the admin port of any node. Start with: objstore admin info", "see the help of each subcommand"),
-		Args:  noArguments,
-		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
+	c := newParent("admin", "inspect a cluster and manage its nodes, drives, users and buckets",
+		"Inspect and manage a cluster through the admin port of any node. Start with: objstore admin info")
 	addGroup(c, "Inspect", newAdminInfo(e), newAdminConfig(e), newAdminTraffic(e), newAdminObject(e), newAdminLost(e),
 		newAdminSpeedtest(e), newAdminDiagnose(e))
 	addGroup(c, "Change the cluster", newAdminNode(e), newAdminDrive(e), newAdminRebalance(e), newAdminProfile(e), newAdminUpgrade(e),
@@ -85,16 +80,17 @@ or a check has found it. In scripts, use --json: test health.status, and read he
 	return c
 }
 
-func (o *adminOptions) info(ctx context.Context, e env) (admin.Info, error) {
+// ask makes the only request of a command. call is a method of admin.Client.
+func (o *adminOptions) ask[T any](ctx context.Context, e env, call func(*admin.Client, context.Context) (T, error)) (T, error) {
 	c, err := o.client(e)
 	if err != nil {
-		return admin.Info{}, err
+		return *new(T), err
 	}
-	return c.Info(ctx)
+	return call(c, ctx)
 }
 
 func runAdminInfo(ctx context.Context, e env, o *adminOptions, verbose bool) error {
-	info, err := o.info(ctx, e)
+	info, err := o.ask(ctx, e, (*admin.Client).Info)
 	if err != nil {
 		return err
 	}

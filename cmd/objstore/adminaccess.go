@@ -38,8 +38,7 @@ type session struct {
 
 // newAccessParent returns a command that only has subcommands.
 func newAccessParent(e env, use, short, long string, subcommands ...accessCommand) *cobra.Command {
-	c := &cobra.Command{Use: use, Short: short, Long: help(long, "see the help of each subcommand"), Args: noArguments,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
+	c := newParent(use, short, long)
 	for _, sub := range subcommands {
 		c.AddCommand(sub.command(e))
 	}
@@ -119,6 +118,17 @@ func (s *session) readFile(name string) ([]byte, error) {
 	}
 	text, err := parse.TextFile(name)
 	return text, usage(err)
+}
+
+// withIdentities is for a command that begins by reading all users, groups, keys, policies, providers and roles.
+func withIdentities(run func(s *session, all admin.Identities, args []string) error) func(context.Context, *session, []string) error {
+	return func(ctx context.Context, s *session, args []string) error {
+		all, err := s.Identities(ctx)
+		if err != nil {
+			return err
+		}
+		return run(s, all, args)
+	}
 }
 
 // find returns the element of list that has a name, in any letter case. kind is the parent command.

@@ -24,11 +24,11 @@ A figure with + is still being counted, and ? is unknown.`,
 			example: "bucket list", absent: "the list was printed, but a metadata group did not answer", run: runBucketList},
 		accessCommand{use: "show BUCKET", short: "show a bucket's settings, usage and quota",
 			long:    "Show a bucket's owner, versioning, object lock, usage and quota. Sizes are before erasure coding.",
-			example: "bucket show photos", absent: noSuchBucket, run: runBucketShow},
+			example: "bucket show photos", absent: noSuchBucket, run: withBucket(runBucketShow)},
 		accessCommand{use: "quota BUCKET SIZE", short: "limit a bucket's size", long: `
 Limit the size of all versions and unfinished uploads in a bucket. SIZE is a size such as 500GiB, or "none".
 A write that would exceed the quota is refused. Reads and deletes still work, and nothing is removed.`,
-			example: "bucket quota photos 500GiB", absent: noSuchBucket, run: runBucketQuota})
+			example: "bucket quota photos 500GiB", absent: noSuchBucket, run: withBucket(runBucketQuota)})
 }
 
 func addBucketCommand() accessCommand {
@@ -48,7 +48,9 @@ only while the bucket is empty.`,
 			parse.Var(f, &req.QuotaBytes, "quota", "", readNewQuota, "limit the bucket to this `size` (default: the owner's --bucket-quota)")
 			parse.RefuseEmpty(f, "owner", "quota")
 		},
-		run: func(ctx context.Context, s *session, args []string) error { return runBucketAdd(ctx, s, args[0], req) }}
+		run: withBucket(func(ctx context.Context, s *session, name string, _ []string) error {
+			return runBucketAdd(ctx, s, name, req)
+		})}
 }
 
 // readNewQuota refuses "none", because the request cannot lift the quota that an owner's new buckets get.
@@ -60,11 +62,7 @@ func readNewQuota(text string) (int64, error) {
 	return bytes, nil
 }
 
-func runBucketAdd(ctx context.Context, s *session, text string, req admin.BucketRequest) error {
-	name, err := parse.Bucket(text)
-	if err != nil {
-		return usage(err)
-	}
+func runBucketAdd(ctx context.Context, s *session, name string, req admin.BucketRequest) error {
 	bucket, err := s.CreateBucket(ctx, name, req)
 	if err != nil {
 		return err
@@ -90,11 +88,7 @@ func runBucketList(ctx context.Context, s *session, _ []string) error {
 	return &exitError{exitAbsent, errors.New("the usage of some buckets is unknown; check objstore admin info")}
 }
 
-func runBucketShow(ctx context.Context, s *session, args []string) error {
-	name, err := parse.Bucket(args[0])
-	if err != nil {
-		return usage(err)
-	}
+func runBucketShow(ctx context.Context, s *session, name string, _ []string) error {
 	bucket, err := s.Bucket(ctx, name)
 	if err != nil {
 		return err
@@ -102,12 +96,8 @@ func runBucketShow(ctx context.Context, s *session, args []string) error {
 	return s.show(table.Bucket, &bucket)
 }
 
-func runBucketQuota(ctx context.Context, s *session, args []string) error {
-	name, err := parse.Bucket(args[0])
-	if err != nil {
-		return usage(err)
-	}
-	bytes, err := readQuota(args[1])
+func runBucketQuota(ctx context.Context, s *session, name string, size []string) error {
+	bytes, err := readQuota(size[0])
 	if err != nil {
 		return usage(err)
 	}

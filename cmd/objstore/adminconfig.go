@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/admin"
 	"objstore/internal/config"
 )
 
@@ -30,11 +31,7 @@ as --endpoint. To check this shell's settings before a start, use objstore confi
 }
 
 func runAdminConfig(ctx context.Context, e env, o *adminOptions) error {
-	c, err := o.client(e)
-	if err != nil {
-		return err
-	}
-	rows, err := c.Settings(ctx)
+	rows, err := o.ask(ctx, e, (*admin.Client).Settings)
 	if err != nil {
 		return err
 	}

@@ -30,9 +30,9 @@ A group gives its buckets and policies to its members. Add a member with: objsto
 			run: func(ctx context.Context, s *session, args []string) error {
 				return s.changeGroup(ctx, args[0], edited.resolveEdit, s.UpdateGroup)
 			}},
-		accessCommand{use: "list", short: "list the groups", long: "List the groups with their members, policies and buckets.", example: "group list", run: runGroupList},
+		accessCommand{use: "list", short: "list the groups", long: "List the groups with their members, policies and buckets.", example: "group list", run: withIdentities(runGroupList)},
 		accessCommand{use: "show NAME", short: "show a group", long: "Show a group's members, policies and buckets.",
-			example: "group show analysts", absent: noSuchGroup, run: runGroupShow},
+			example: "group show analysts", absent: noSuchGroup, run: withIdentities(runGroupShow)},
 		accessCommand{use: "remove NAME", short: "remove a group that has no members",
 			long:    "Remove a group. First remove each member with: objstore admin user set USER --remove-group GROUP",
 			example: "group remove analysts", absent: noSuchGroup,
@@ -60,19 +60,11 @@ func (s *session) changeGroup(ctx context.Context, name string, resolve func() (
 	return s.show(table.UserGroup, &group)
 }
 
-func runGroupList(ctx context.Context, s *session, _ []string) error {
-	all, err := s.Identities(ctx)
-	if err != nil {
-		return err
-	}
+func runGroupList(s *session, all admin.Identities, _ []string) error {
 	return s.show(table.UserGroupList, append([]admin.UserGroup{}, all.Groups...))
 }
 
-func runGroupShow(ctx context.Context, s *session, args []string) error {
-	all, err := s.Identities(ctx)
-	if err != nil {
-		return err
-	}
+func runGroupShow(s *session, all admin.Identities, args []string) error {
 	group, err := find(all.Groups, "group", args[0], func(g admin.UserGroup) string { return g.Name })
 	if err != nil {
 		return err

@@ -42,7 +42,7 @@ Add an access key to a user, or to root, and print it as shell commands. The sec
 				return s.deliverKey(key, req)
 			}},
 		accessCommand{use: "list [USER]", short: "list access keys", long: "List the access keys of one user or of everyone, without secrets.",
-			example: "key list alice", absent: noSuchUser, run: runKeyList},
+			example: "key list alice", absent: noSuchUser, run: withIdentities(runKeyList)},
 		keySwitchCommand(true), keySwitchCommand(false), rotateRootCommand(),
 		accessCommand{use: "remove ACCESS_KEY", short: "revoke an access key",
 			long:    "Revoke an access key, with its sessions and presigned URLs. For the root key in use, see rotate-root.",
@@ -90,11 +90,7 @@ func (s *session) checkNotOwnKey(accessKey string) error {
 	return nil
 }
 
-func runKeyList(ctx context.Context, s *session, args []string) error {
-	all, err := s.Identities(ctx)
-	if err != nil {
-		return err
-	}
+func runKeyList(s *session, all admin.Identities, args []string) error {
 	if len(args) == 0 {
 		return s.show(table.KeyList, append([]admin.Key{}, all.Keys...))
 	}

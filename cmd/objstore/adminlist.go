@@ -36,7 +36,7 @@ func newListCommand[T any](e env, noun, long string, write func(io.Writer, *admi
 		Example: "  objstore admin " + noun + " list",
 		Args:    noArguments,
 		RunE: func(c *cobra.Command, _ []string) error {
-			info, err := o.info(c.Context(), e)
+			info, err := o.ask(c.Context(), e, (*admin.Client).Info)
 			if err != nil {
 				return err
 			}

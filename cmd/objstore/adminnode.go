@@ -12,13 +12,8 @@ import (
 )
 
 func newAdminNode(e env) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "node",
-		Short: "list, drain, activate or remove nodes, or put them in maintenance",
-		Long:  help("List, drain, activate or remove nodes, or put them in maintenance. NODE is a name or number from the list.", "see the help of each subcommand"),
-		Args:  noArguments,
-		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
+	c := newParent("node", "list, drain, activate or remove nodes, or put them in maintenance",
+		"List, drain, activate or remove nodes, or put them in maintenance. NODE is a name or number from the list.")
 	c.AddCommand(append(nodeSubject().commands(e), newNodeList(e), newNodeMaintenance(e))...)
 	return c
 }

@@ -26,9 +26,9 @@ Store the policy in FILE, or in standard input if FILE is -. An element that obj
 So is a Deny that cannot match; such an Allow gets a warning. FILE may be the output of mc admin policy info.
 A replaced policy applies at once to everyone who has it.`,
 			example: "policy put uploaders uploaders.json", run: runPolicyPut},
-		accessCommand{use: "list", short: "list the policies", long: "List the built-in and custom policies, and who has them.", example: "policy list", run: runPolicyList},
+		accessCommand{use: "list", short: "list the policies", long: "List the built-in and custom policies, and who has them.", example: "policy list", run: withIdentities(runPolicyList)},
 		accessCommand{use: "show NAME", short: "print a policy's document", long: "Print a policy's document. With --json, also print who has it.",
-			example: "policy show read-only", absent: noSuchPolicy, run: runPolicyShow},
+			example: "policy show read-only", absent: noSuchPolicy, run: withIdentities(runPolicyShow)},
 		policyLinkCommand("attach", "attach a policy to a user or a group", func(names ...string) admin.AccessChange { return admin.AccessChange{Attach: names} }),
 		policyLinkCommand("detach", "detach a policy from a user or a group", func(names ...string) admin.AccessChange { return admin.AccessChange{Detach: names} }),
 		accessCommand{use: "remove NAME", short: "remove a policy that nobody has", long: "Remove a custom policy. First detach it from every user and group.",
@@ -71,19 +71,11 @@ func (s *session) warnOfPolicy(document []byte, identities func() (admin.Identit
 	}
 }
 
-func runPolicyList(ctx context.Context, s *session, _ []string) error {
-	all, err := s.Identities(ctx)
-	if err != nil {
-		return err
-	}
+func runPolicyList(s *session, all admin.Identities, _ []string) error {
 	return s.show(table.PolicyList, admin.PolicyUses(all))
 }
 
-func runPolicyShow(ctx context.Context, s *session, args []string) error {
-	all, err := s.Identities(ctx)
-	if err != nil {
-		return err
-	}
+func runPolicyShow(s *session, all admin.Identities, args []string) error {
 	p, err := find(admin.PolicyUses(all), "policy", args[0], func(p admin.PolicyUse) string { return p.Name })
 	if err != nil {
 		return err

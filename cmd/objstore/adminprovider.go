@@ -21,9 +21,9 @@ func newAdminProvider(e env) *cobra.Command {
 A provider, such as a Kubernetes cluster, issues tokens. Its roles say which of them may act as which user.`,
 		providerPutCommand(),
 		accessCommand{use: "list", short: "list the providers", long: "List the providers with their issuers and audiences.",
-			example: "provider list", run: runProviderList},
+			example: "provider list", run: withIdentities(runProviderList)},
 		accessCommand{use: "show NAME", short: "show a provider", long: "Show a provider. With --json, also print its key set or CA.",
-			example: "provider show k8s", absent: noSuchProvider, run: runProviderShow},
+			example: "provider show k8s", absent: noSuchProvider, run: withIdentities(runProviderShow)},
 		accessCommand{use: "remove NAME", short: "remove a provider", long: "Remove a provider that has no roles.",
 			example: "provider remove k8s", absent: noSuchProvider,
 			flags: func(c *cobra.Command) {
@@ -103,19 +103,11 @@ func (s *session) readOptionalFile(flag, name string) (string, error) {
 	return string(text), err
 }
 
-func runProviderList(ctx context.Context, s *session, _ []string) error {
-	all, err := s.Identities(ctx)
-	if err != nil {
-		return err
-	}
+func runProviderList(s *session, all admin.Identities, _ []string) error {
 	return s.show(table.ProviderList, append([]admin.Provider{}, all.Providers...))
 }
 
-func runProviderShow(ctx context.Context, s *session, args []string) error {
-	all, err := s.Identities(ctx)
-	if err != nil {
-		return err
-	}
+func runProviderShow(s *session, all admin.Identities, args []string) error {
 	p, err := find(all.Providers, "provider", args[0], func(p admin.Provider) string { return p.Name })
 	if err != nil {
 		return err

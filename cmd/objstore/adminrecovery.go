@@ -20,15 +20,9 @@ import (
 const findingsBatch = 100000
 
 func newAdminRecovery(e env) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "recovery",
-		Short: "see what a disaster recovery may have lost, and end it",
-		Long: help("After objstore recover, the cluster serves clients but deletes nothing. Run report to see what may be lost, and then finish.",
-			"see the help of each subcommand"),
-		Example: `  objstore admin recovery report`,
-		Args:    noArguments,
-		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
+	c := newParent("recovery", "see what a disaster recovery may have lost, and end it",
+		"After objstore recover, the cluster serves clients but deletes nothing. Run report to see what may be lost, and then finish.")
+	c.Example = `  objstore admin recovery report`
 	c.AddCommand(newRecoveryStatus(e), newRecoveryReport(e), newRecoveryFinish(e))
 	return c
 }

@@ -22,9 +22,9 @@ func newAdminRole(e env) *cobra.Command {
 A job exchanges its provider's token for a session of a role, and so needs no stored key.`,
 		rolePutCommand(),
 		accessCommand{use: "list", short: "list the roles", long: "List the roles, and who may assume them.",
-			example: "role list", run: runRoleList},
+			example: "role list", run: withIdentities(runRoleList)},
 		accessCommand{use: "show NAME", short: "show a role", long: "Show a role and its ARN.",
-			example: "role show trainer", absent: noSuchRole, run: runRoleShow},
+			example: "role show trainer", absent: noSuchRole, run: withIdentities(runRoleShow)},
 		accessCommand{use: "remove NAME", short: "remove a role and end its sessions",
 			long: "Remove a role and end its sessions. Its user stays.", example: "role remove trainer", absent: noSuchRole,
 			run: func(ctx context.Context, s *session, args []string) error {
@@ -101,19 +101,11 @@ func readServiceAccount(text string) (string, error) {
 	return "system:serviceaccount:" + m[1] + ":" + m[2], nil
 }
 
-func runRoleList(ctx context.Context, s *session, _ []string) error {
-	all, err := s.Identities(ctx)
-	if err != nil {
-		return err
-	}
+func runRoleList(s *session, all admin.Identities, _ []string) error {
 	return s.show(table.RoleList, append([]admin.Role{}, all.Roles...))
 }
 
-func runRoleShow(ctx context.Context, s *session, args []string) error {
-	all, err := s.Identities(ctx)
-	if err != nil {
-		return err
-	}
+func runRoleShow(s *session, all admin.Identities, args []string) error {
 	role, err := find(all.Roles, "role", args[0], func(r admin.Role) string { return r.Name })
 	if err != nil {
 		return err

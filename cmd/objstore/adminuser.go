@@ -22,7 +22,7 @@ func newAdminUser(e env) *cobra.Command {
 	return newAccessParent(e, "user", "manage users", `
 A user has its own access keys. It may do only what its buckets, policies and groups, or a bucket policy, allow.`,
 		userAddCommand(), userSetCommand(), userSwitchCommand(true), userSwitchCommand(false),
-		accessCommand{use: "list", short: "list the users", long: "List the users with their groups, policies and buckets.", example: "user list", run: runUserList},
+		accessCommand{use: "list", short: "list the users", long: "List the users with their groups, policies and buckets.", example: "user list", run: withIdentities(runUserList)},
 		accessCommand{use: "show NAME", short: "show a user and its access keys",
 			long:    "Show a user's rights, its access keys without secrets, and the replication and notification rules that it has set.",
 			example: "user show alice", absent: noSuchUser, run: runUserShow},
@@ -146,11 +146,7 @@ func (s *session) updateUser(ctx context.Context, name string, change admin.Acce
 	return s.show(table.UserDetail, &admin.UserDetail{User: user})
 }
 
-func runUserList(ctx context.Context, s *session, _ []string) error {
-	all, err := s.Identities(ctx)
-	if err != nil {
-		return err
-	}
+func runUserList(s *session, all admin.Identities, _ []string) error {
 	return s.show(table.UserList, append([]admin.User{}, all.Users...))
 }
 

@@ -13,15 +13,9 @@ import (
 
 // newCluster is both objstore cluster and objstore admin cluster.
 func newCluster(e env) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "cluster",
-		Short: "create join tokens, and replace the cluster's own keys",
-		Long: help(`
+	c := newParent("cluster", "create join tokens, and replace the cluster's own keys", `
 Admit new nodes, and manage the keys with which the nodes know each other and protect stored secrets.
-objstore cluster and objstore admin cluster are the same.`, "see the help of each subcommand"),
-		Args: noArguments,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
+objstore cluster and objstore admin cluster are the same.`)
 	c.AddCommand(newClusterToken(e), newRotateKeys(e))
 	return c
 }

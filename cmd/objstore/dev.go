@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -110,15 +111,9 @@ func (o *devOptions) config(e env) (devcluster.Config, error) {
 	if err := devcluster.Remember(o.dir, &c); err != nil {
 		return c, err
 	}
-	if c.Nodes == 0 {
-		c.Nodes = devNodes
-	}
-	if c.Drives == 0 {
-		c.Drives = devDrives
-	}
-	if c.BasePort == 0 {
-		c.BasePort = devBasePort
-	}
+	c.Nodes = cmp.Or(c.Nodes, devNodes)
+	c.Drives = cmp.Or(c.Drives, devDrives)
+	c.BasePort = cmp.Or(c.BasePort, devBasePort)
 	c.Host = first(c.Host, devHost)
 	return c, c.Validate()
 }

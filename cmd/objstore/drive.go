@@ -28,15 +28,10 @@ type driveOptions struct {
 }
 
 func newAdminDrive(e env) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "drive",
-		Short: "list, add, check, fence, replace, drain or remove drives",
-		Long:  help("List, add, check, fence, replace, drain or remove drives. DRIVE is a number from the list.", "see the help of each subcommand"),
-		Example: `  objstore admin drive status 4
-  objstore admin drive replace 4 --path /mnt/new --endpoint http://10.0.0.1:9001`,
-		Args: noArguments,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
+	c := newParent("drive", "list, add, check, fence, replace, drain or remove drives",
+		"List, add, check, fence, replace, drain or remove drives. DRIVE is a number from the list.")
+	c.Example = `  objstore admin drive status 4
+  objstore admin drive replace 4 --path /mnt/new --endpoint http://10.0.0.1:9001`
 	c.AddCommand(
 		newDriveList(e),
 		newDriveAdd(e),

@@ -29,11 +29,7 @@ Show the default erasure profile, what it survives, and an estimate of how much 
 }
 
 func runProfile(ctx context.Context, e env, o *adminOptions) error {
-	c, err := o.client(e)
-	if err != nil {
-		return err
-	}
-	profiles, err := c.Profiles(ctx)
+	profiles, err := o.ask(ctx, e, (*admin.Client).Profiles)
 	if err != nil {
 		return layoutError(err)
 	}

@@ -13,15 +13,9 @@ import (
 )
 
 func newAdminRebalance(e env) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "rebalance",
-		Short: "show, pause, resume or cancel the movement of data",
-		Long: help(`
+	c := newParent("rebalance", "show, pause, resume or cancel the movement of data", `
 The cluster moves data by itself: to rebuild a failed drive, to drain a drive, and to balance the drives after growth. A
-move gives one slot of a placement group to another drive.`, "see the help of each subcommand"),
-		Args: noArguments,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
+move gives one slot of a placement group to another drive.`)
 	c.AddCommand(newRebalanceStatus(e), newRebalancePlan(e),
 		newRebalanceChange(e, admin.LayoutPause, "stop all moves except rebuilds", `
 Stop drain and balance moves, and the re-encoding of admin profile retire, until admin rebalance resume.

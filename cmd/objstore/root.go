@@ -123,6 +123,12 @@ make install in /usr/local/share/doc/objstore.`,
 	return root
 }
 
+// newParent returns a command that only has subcommands.
+func newParent(use, short, long string) *cobra.Command {
+	return &cobra.Command{Use: use, Short: short, Long: help(long, "see the help of each subcommand"), Args: noArguments,
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
+}
+
 // addGroup adds commands under a heading of the parent's help, and returns the group's ID.
 func addGroup(parent *cobra.Command, title string, commands ...*cobra.Command) string {
 	parent.AddGroup(&cobra.Group{ID: title, Title: title + ":"})

@@ -24,13 +24,8 @@ const (
 const exitNotAsAsked = 3
 
 func newAdminSpeedtest(e env) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "speedtest",
-		Short: "measure the speed of cluster components",
-		Long:  help("Measure the speed of components of a running cluster.", "see the help of each subcommand"),
-		Args:  noArguments,
-		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
+	c := newParent("speedtest", "measure the speed of cluster components",
+		"Measure the speed of components of a running cluster.")
 	c.AddCommand(newSpeedtestNet(e))
 	return c
 }

@@ -10,20 +10,14 @@ import (
 )
 
 func newAdminUpgrade(e env) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "upgrade",
-		Short: "show or finalize an upgrade",
-		Long: help(`
+	c := newParent("upgrade", "show or finalize an upgrade", `
 To upgrade from the last release, restart one node at a time with the new binary, then finalize. Until then the cluster
 keeps its format level, and any node can go back to the previous binary.
 
 From an older release, or below format level 5, stop all nodes and then start the new binary on each. Below level 5 the
-cluster serves nothing until you finalize. If one of its nodes is lost for good, run objstore recover --lost instead.`, "see the help of each subcommand"),
-		Example: `  objstore admin upgrade status
-  objstore admin upgrade finalize --endpoint http://10.0.0.1:9001`,
-		Args: noArguments,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
+cluster serves nothing until you finalize. If one of its nodes is lost for good, run objstore recover --lost instead.`)
+	c.Example = `  objstore admin upgrade status
+  objstore admin upgrade finalize --endpoint http://10.0.0.1:9001`
 	const invalid = "2  invalid flags or missing credentials"
 	c.AddCommand(
 		newUpgradeCommand(e, (*admin.Client).UpgradeStatus, "status", "show the cluster's format level and each node's version", help(`
@@ -52,11 +46,7 @@ func newUpgradeCommand(e env, call upgradeCall, use, short, long string) *cobra.
 }
 
 func runUpgrade(ctx context.Context, e env, o *adminOptions, call upgradeCall) error {
-	c, err := o.client(e)
-	if err != nil {
-		return err
-	}
-	u, err := call(c, ctx)
+	u, err := o.ask(ctx, e, call)
 	if err != nil {
 		return err
 	}
