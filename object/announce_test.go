@@ -82,10 +82,10 @@ func TestABadShardIsReportedOnce(t *testing.T) {
 		h.Mem(b, 1).Corrupt(h.Ref(b, 1), 1)
 		for range 5 {
 			var got bytes.Buffer
-			if err := o.WriteRange(t.Context(), &got, 0, blobtest.OneSlab); err != nil || !bytes.Equal(got.Bytes(), body) {
+			if err := o.WriteRange(t.Context(), blobtest.To(&got), 0, blobtest.OneSlab); err != nil || !bytes.Equal(got.Bytes(), body) {
 				t.Fatal("wrong bytes", err)
 			}
-			if err := o.WriteRange(t.Context(), &got, blobtest.OneSlab-1, 1); err != nil { // needs shard 1 even where there is local parity
+			if err := o.WriteRange(t.Context(), blobtest.To(&got), blobtest.OneSlab-1, 1); err != nil { // needs shard 1 even where there is local parity
 				t.Fatal(err)
 			}
 		}

@@ -6,9 +6,11 @@ import (
 	"io"
 	"time"
 
+	"objstore/blob/read"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
 	"objstore/metadata"
+	"objstore/shard"
 )
 
 // BucketInfo is a bucket as ListBuckets shows it.
@@ -35,6 +37,8 @@ type Body struct {
 	// Pulled says that this node fetches the body itself, by RDMA. Its client cannot stall it, so it is neither read before
 	// it has memory nor interrupted.
 	Pulled bool
+	// DMA, if not nil, reads the same body as Reader, straight into the engine's buffers.
+	DMA shard.DMA
 
 	lazy bool // reading takes memory of its own, so it must not begin before the put has its
 }
@@ -73,8 +77,8 @@ type PutResult struct {
 type Object struct {
 	metadata.Version
 	// WriteRange writes body bytes [off, off+n) to w in order. Every byte was checked before it was written. After an
-	// error nothing may be concluded from what w got: the edge must abort the connection. w may be a PacedWriter.
-	WriteRange func(ctx context.Context, w io.Writer, off, n int64) error
+	// error nothing may be concluded from what w got: the edge must abort the connection.
+	WriteRange func(ctx context.Context, w read.Client, off, n int64) error
 	Close      func()
 	// Unlock is nil unless the object is encrypted. It fetches the key or checks the customer's, and can add the checksums
 	// that an opaque mode hides. WriteRange calls it if necessary, without a customer key. It must not run beside other calls.

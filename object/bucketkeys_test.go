@@ -78,7 +78,7 @@ func TestAKMSOutageStopsReadsAndWritesAfterTheCacheTime(t *testing.T) {
 		if kms.Calls.Load() != calls+1 {
 			t.Error("the batch waited for the KMS twice")
 		}
-		h.ExpectError(oerr.KMSUnavailable, h.Open("key").WriteRange(t.Context(), &blobtest.Verifier{}, 0, 1))
+		h.ExpectError(oerr.KMSUnavailable, h.Open("key").WriteRange(t.Context(), blobtest.To(&blobtest.Verifier{}), 0, 1))
 		h.ExpectError(oerr.KMSUnavailable, h.PutWith(blobtest.WithKMS, "key", body))
 		h.ExpectError(oerr.KMSUnavailable, h.Engine.SetDefaultEncryption(t.Context(), blobtest.Bucket, blobtest.DefaultToS3))
 		if h.Nodes.Shards() != shards || kms.Calls.Load() != calls+2 {

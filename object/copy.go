@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 
+	"objstore/blob/read"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )
@@ -111,7 +112,7 @@ func (c *copyReader) Read(p []byte) (int, error) {
 		r, w := io.Pipe()
 		c.r = r
 		c.wg.Go(func() {
-			w.CloseWithError(c.src.WriteRange(c.ctx, w, c.off, c.n)) // nil is io.EOF
+			w.CloseWithError(c.src.WriteRange(c.ctx, read.Client{Writer: w}, c.off, c.n)) // nil is io.EOF
 		})
 	}
 	return c.r.Read(p)

@@ -38,7 +38,8 @@ func TestShardsHoldExactlyTheSpecifiedCiphertext(t *testing.T) {
 				req.Encryption, req.Body.Digests = blobtest.WithOwnKey, append(req.Body.Digests, sum, crc32.NewIEEE())
 				req.Body.Reader = iotest.HalfReader(req.Body.Reader)
 				if byDMA {
-					req.Body.Reader, req.Body.Pulled = dma, true
+					req.Body.Reader, req.Body.DMA = dma, dma
+					req.Body.Pulled = true
 				}
 				res, err := h.Engine.Put(t.Context(), req)
 				h.Must(err)
@@ -140,7 +141,7 @@ func expectByEveryPath(h *blobtest.Harness, key string, off int64, want []byte, 
 	h.Must(err)
 	defer o.Close()
 	rest := &blobtest.Verifier{Want: want}
-	if err := o.WriteRange(h.T.Context(), rest, off, n); err != nil || len(rest.Want) > 0 || o.Encryption.Encrypted() != encrypted {
+	if err := o.WriteRange(h.T.Context(), blobtest.To(rest), off, n); err != nil || len(rest.Want) > 0 || o.Encryption.Encrypted() != encrypted {
 		h.T.Fatalf("%q, %d+%d: %v, %d bytes missing, mode %d", key, off, n, err, len(rest.Want), o.Encryption.Mode)
 	}
 	dma := &blobtest.FakeDMA{T: h.T.(*testing.T)}
@@ -149,7 +150,7 @@ func expectByEveryPath(h *blobtest.Harness, key string, off int64, want []byte, 
 		h.T.Errorf("%q: %d of %d bytes went by DMA", key, dma.Total, n)
 	}
 	gathered := blobtest.NewBatchClient(want, 4<<20)
-	if err := o.WriteRange(h.T.Context(), gathered, off, n); err != nil || len(gathered.Want) > 0 {
+	if err := o.WriteRange(h.T.Context(), blobtest.To(gathered), off, n); err != nil || len(gathered.Want) > 0 {
 		h.T.Fatalf("%q, %d+%d, gathered: %v, %d bytes missing", key, off, n, err, len(gathered.Want))
 	}
 	placer, err := h.ReadPlaced(key, off, n, nil)
@@ -170,8 +171,8 @@ func TestAForgedSegmentNeverReachesTheClient(t *testing.T) {
 		h.Forge(b, 0, slices.Concat(block, genuine[len(block):]))
 		var plain, batch bytes.Buffer
 		dma := &blobtest.FakeDMA{T: t}
-		h.ExpectError(oerr.Corrupt, h.Open("key").WriteRange(t.Context(), &plain, 0, int64(len(body))))
-		h.ExpectError(oerr.Corrupt, h.Open("key").WriteRange(t.Context(), dma, 0, int64(len(body))))
+		h.ExpectError(oerr.Corrupt, h.Open("key").WriteRange(t.Context(), blobtest.To(&plain), 0, int64(len(body))))
+		h.ExpectError(oerr.Corrupt, h.Open("key").WriteRange(t.Context(), blobtest.To(dma), 0, int64(len(body))))
 		h.ExpectError(oerr.Corrupt, h.WriteBatch(&batch, []object.BatchEntry{{Key: "key", Length: 3 * s}}))
 		for _, got := range []*bytes.Buffer{&plain, &dma.Buffer, &batch} {
 			if !bytes.HasPrefix(body[:sse.PlainSegment], got.Bytes()) {
@@ -194,5 +195,5 @@ func TestAForgedInlineBodyNeverReachesTheClient(t *testing.T) {
 	h.Must(h.PutWith(blobtest.WithS3, "key", []byte("hello")))
 	o := h.Open("key")
 	h.ExpectError(oerr.Corrupt, o.Unlock(t.Context(), nil, true))
-	h.ExpectError(oerr.Corrupt, o.WriteRange(t.Context(), &blobtest.Verifier{}, 0, 5))
+	h.ExpectError(oerr.Corrupt, o.WriteRange(t.Context(), blobtest.To(&blobtest.Verifier{}), 0, 5))
 }

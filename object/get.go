@@ -2,11 +2,11 @@ package object
 
 import (
 	"context"
-	"io"
 
 	"objstore/blob/read"
 	"objstore/internal/oerr"
 	"objstore/metadata"
+	"objstore/shard"
 )
 
 // OpenParts looks the current version up with one metadata read. withBody false is for HEAD; WriteRange of an inline
@@ -37,16 +37,16 @@ func (e *Engine) open(ctx context.Context, bucket string, q *metadata.Query) (*O
 	if locked != nil {
 		o.Unlock = locked.unlock
 	}
-	o.WriteRange = func(ctx context.Context, w io.Writer, off, n int64) error {
+	o.WriteRange = func(ctx context.Context, w read.Client, off, n int64) error {
 		if err := checkRange(v, withBody, off, n); err != nil || n == 0 {
 			return err
 		}
 		if locked != nil {
-			read.CountDetour(w, read.DetourEncrypted, n)
+			w.CountDetour(shard.DetourEncrypted, n)
 			return locked.writeRange(ctx, w, off, n)
 		}
 		if v.Inline {
-			read.CountDetour(w, read.DetourSmall, n)
+			w.CountDetour(shard.DetourSmall, n)
 			_, err := w.Write(ans.Body[off : off+n])
 			return err
 		}

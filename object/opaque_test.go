@@ -53,7 +53,7 @@ func expectUnlocks(h *blobtest.Harness, key *sse.Key, repeats int) {
 	h.Must(o.Unlock(h.T.Context(), key, false))
 	h.Must(o.Unlock(h.T.Context(), key, true))
 	expectSums(h, o.Checksums...)
-	h.Must(o.WriteRange(h.T.Context(), &blobtest.Verifier{Want: bytes.Repeat([]byte(telltale), repeats)},
+	h.Must(o.WriteRange(h.T.Context(), blobtest.To(&blobtest.Verifier{Want: bytes.Repeat([]byte(telltale), repeats)}),
 		0, int64(repeats*len(telltale))))
 }
 

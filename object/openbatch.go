@@ -2,9 +2,9 @@ package object
 
 import (
 	"context"
-	"io"
 	"sync"
 
+	"objstore/blob/read"
 	"objstore/internal/base/fair"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
@@ -35,8 +35,8 @@ type BatchRange struct {
 type Batch struct {
 	Results []BatchResult // in the order of the entries
 	// WriteRanges writes the ranges to w in order, with nothing between them. In other respects it is
-	// like Object.WriteRange, but only the RDMA mover's writer gets direct placement.
-	WriteRanges func(ctx context.Context, w io.Writer, ranges []BatchRange) error
+	// like Object.WriteRange.
+	WriteRanges func(ctx context.Context, w read.Client, ranges []BatchRange) error
 	Close       func()
 	// Unlock is Object.Unlock for all encrypted entries, without checksums. It changes the Results
 	// of those that fail. Entries that need no customer key ignore it.
@@ -76,7 +76,7 @@ func (b *batchLookup) report(results []BatchResult) {
 }
 
 // writeRanges checks all ranges before it writes any, and joins those that continue each other.
-func (b *batchLookup) writeRanges(ctx context.Context, w io.Writer, ranges []BatchRange) error {
+func (b *batchLookup) writeRanges(ctx context.Context, w read.Client, ranges []BatchRange) error {
 	joined := make([]bodyRange, 0, len(ranges))
 	for _, r := range ranges {
 		if !b.withBody || r.Entry < 0 || r.Entry >= len(b.ofEntry) || b.found[b.ofEntry[r.Entry]].Err != nil {

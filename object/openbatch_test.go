@@ -140,7 +140,7 @@ func TestABatchChecksAllRangesBeforeItWrites(t *testing.T) {
 		{Offset: -1, Length: 1}, {Offset: 1, Length: 100}, {Offset: 1, Length: -1},
 	} {
 		var w bytes.Buffer
-		if err := b.WriteRanges(t.Context(), &w, append(good, bad)); err == nil || w.Len() > 0 {
+		if err := b.WriteRanges(t.Context(), blobtest.To(&w), append(good, bad)); err == nil || w.Len() > 0 {
 			t.Errorf("%+v: %v after %d bytes", bad, err, w.Len())
 		}
 	}

@@ -39,16 +39,16 @@ func TestAnObjectOpenedForARangeServesThatRangeOnly(t *testing.T) {
 		h.Put("key", []byte("overwritten"))
 
 		var written bytes.Buffer
-		if err := o.WriteRange(t.Context(), &written, off, n); err != nil || !bytes.Equal(written.Bytes(), body[off:off+n]) {
+		if err := o.WriteRange(t.Context(), blobtest.To(&written), off, n); err != nil || !bytes.Equal(written.Bytes(), body[off:off+n]) {
 			t.Errorf("read %d bytes, %v", written.Len(), err)
 		}
 		placer := &blobtest.MemPlacer{Harness: h, Mem: make([]byte, n), Times: make([]uint8, n)}
-		if err := o.WriteRange(t.Context(), placer, off, n); err != nil || placer.Placed != n {
+		if err := o.WriteRange(t.Context(), blobtest.To(placer), off, n); err != nil || placer.Placed != n {
 			t.Errorf("placed %d of %d bytes, %v", placer.Placed, n, err)
 		}
 		placer.Expect("direct read", body[off:off+n])
 		for _, outside := range []int64{0, 30*partSize - 1, 33*partSize - 1} {
-			if err := o.WriteRange(t.Context(), io.Discard, outside, 2); !oerr.Is(err, oerr.Internal) {
+			if err := o.WriteRange(t.Context(), blobtest.To(io.Discard), outside, 2); !oerr.Is(err, oerr.Internal) {
 				t.Errorf("offset %d is in an omitted part: got %v, want Internal", outside, err)
 			}
 		}

@@ -107,7 +107,7 @@ func (e *Engine) putBlob(ctx context.Context, bucket string, to write.Request, b
 	part *metadata.Part, sealed func(Sealed)) (res metadata.Result, err error) {
 	const op = "object.commit"
 	to.Key, to.Body, to.Length, to.Digests = cmd.Key, body.Reader, body.Length, body.Digests
-	to.Interrupt, to.AdmitTimeout = body.Interrupt, body.AdmitTimeout
+	to.DMA, to.Interrupt, to.AdmitTimeout = body.DMA, body.Interrupt, body.AdmitTimeout
 	if body.Pulled {
 		to.Origin = write.FromAdapter
 	} else if body.lazy {

@@ -58,7 +58,7 @@ func TestAnRDMAGetHoldsItsLeaseUntilItIsClosed(t *testing.T) {
 		dma := &blobtest.FakeDMA{T: t}
 		for _, dst := range []io.Writer{placer, dma} {
 			o := h.Open("key")
-			if err := o.WriteRange(t.Context(), dst, 0, o.Size); err != nil || !leased() {
+			if err := o.WriteRange(t.Context(), blobtest.To(dst), 0, o.Size); err != nil || !leased() {
 				t.Errorf("%T: the read returned %v; leased before Close: %t", dst, err, leased())
 			}
 			o.Close()
@@ -88,7 +88,7 @@ func TestAMissingShardOfASupersededVersionIsNotBad(t *testing.T) {
 			for i := range 4 {
 				h.Mem(b, i).Drop(h.Ref(b, i))
 			}
-			if err := o.WriteRange(context.Background(), io.Discard, 0, o.Size); err == nil {
+			if err := o.WriteRange(context.Background(), blobtest.To(io.Discard), 0, o.Size); err == nil {
 				t.Error("a version without shards was read")
 			}
 			<-time.After(time.Second)
@@ -111,7 +111,7 @@ func TestAReadReportsTheMissingShardOfANoncurrentVersion(t *testing.T) {
 		h.Put("key", blobtest.RandomBody(2, 100<<10))
 		h.Mem(b, 0).Drop(h.Ref(b, 0))
 		h.Mem(b, 1).Drop(h.Ref(b, 1))
-		if err := o.WriteRange(t.Context(), io.Discard, 0, o.Size); err != nil {
+		if err := o.WriteRange(t.Context(), blobtest.To(io.Discard), 0, o.Size); err != nil {
 			t.Fatal(err)
 		}
 		h.Eventually("a repair row", func() bool { return h.RepairRows() > 0 })

@@ -28,7 +28,7 @@ func (e *Engine) Reencode(ctx context.Context, old *metadata.BlobRef, pace func(
 		return read.SourceError{Err: err}
 	}
 	// It needs no read lease: if the blob is collected meanwhile, its replacement is not wanted.
-	stored := &Object{Close: func() {}, WriteRange: func(ctx context.Context, w io.Writer, off, n int64) error {
+	stored := &Object{Close: func() {}, WriteRange: func(ctx context.Context, w read.Client, off, n int64) error {
 		left := read.Extent{Source: src, Off: off, N: n}
 		return e.reader.NewDownload(w).Stream(ctx, func(context.Context) (x read.Extent, _ error) {
 			x, left = left, x

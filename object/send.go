@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"slices"
 
 	"objstore/blob/read"
@@ -47,7 +46,7 @@ type sender struct {
 
 // send writes the ranges to w. When the client stalls, the download drops what it has read. It then
 // starts again at the first byte that was not sent, which the caller's read leases keep readable.
-func (s sender) send(ctx context.Context, w io.Writer, ranges ...bodyRange) error {
+func (s sender) send(ctx context.Context, w read.Client, ranges ...bodyRange) error {
 	s.Download = s.e.reader.NewDownload(w)
 	for len(ranges) > 0 {
 		before := s.Sent()

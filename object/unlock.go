@@ -2,8 +2,8 @@ package object
 
 import (
 	"context"
-	"io"
 
+	"objstore/blob/read"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -55,7 +55,7 @@ func (l *lockedVersion) unlocked(ctx context.Context) (key *objectKey, err error
 }
 
 // writeRange never uses direct placement, because the holders of shards have only ciphertext.
-func (l *lockedVersion) writeRange(ctx context.Context, w io.Writer, off, n int64) error {
+func (l *lockedVersion) writeRange(ctx context.Context, w read.Client, off, n int64) error {
 	key, err := l.unlocked(ctx)
 	if err != nil {
 		return err

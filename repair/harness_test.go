@@ -16,6 +16,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"objstore/blob/read"
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/ident"
@@ -224,7 +225,7 @@ func (h *harness) expect(key string, want []byte) {
 	}
 	defer o.Close()
 	var got bytes.Buffer
-	if err := o.WriteRange(context.Background(), &got, 0, int64(len(want))); err != nil || !bytes.Equal(got.Bytes(), want) {
+	if err := o.WriteRange(context.Background(), read.Client{Writer: &got}, 0, int64(len(want))); err != nil || !bytes.Equal(got.Bytes(), want) {
 		h.t.Fatalf("read %q: %d bytes, expected %d others; %v", key, got.Len(), len(want), err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob/read"
 	"objstore/blob/readlease"
 	"objstore/cluster"
 	"objstore/internal/base/retry"
@@ -81,7 +82,7 @@ func (h *harness) finishRead(o *object.Object, want []byte) {
 	h.t.Helper()
 	defer o.Close()
 	var got bytes.Buffer
-	if err := o.WriteRange(context.Background(), &got, 0, o.Size); err != nil || !bytes.Equal(got.Bytes(), want) {
+	if err := o.WriteRange(context.Background(), read.Client{Writer: &got}, 0, o.Size); err != nil || !bytes.Equal(got.Bytes(), want) {
 		h.t.Fatalf("read %d bytes, expected the %d of the opened version: %v", got.Len(), len(want), err)
 	}
 }

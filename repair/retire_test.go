@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob/read"
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/ident"
@@ -253,7 +254,7 @@ func TestAReaderKeepsItsPGButAFailedDriveDoesNot(t *testing.T) {
 			r.convert(profile21)
 			r.waits(0, "while clients read them")
 			var got bytes.Buffer
-			if err := o.WriteRange(context.Background(), &got, 0, o.Size); err != nil || !bytes.Equal(got.Bytes(), r.bodies["key0"]) {
+			if err := o.WriteRange(context.Background(), read.Client{Writer: &got}, 0, o.Size); err != nil || !bytes.Equal(got.Bytes(), r.bodies["key0"]) {
 				t.Errorf("the stalled read got %d bytes: %v", got.Len(), err)
 			}
 			o.Close()

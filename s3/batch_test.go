@@ -2,12 +2,12 @@ package s3
 
 import (
 	"context"
-	"io"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
 
+	"objstore/blob/read"
 	"objstore/internal/edge/batchget"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -81,7 +81,7 @@ func TestABatchThatFailsMidwayNeverLooksComplete(t *testing.T) {
 		for written := range 2 {
 			s.alterBatches(func(b *object.Batch) {
 				write := b.WriteRanges
-				b.WriteRanges = func(ctx context.Context, w io.Writer, ranges []object.BatchRange) error {
+				b.WriteRanges = func(ctx context.Context, w read.Client, ranges []object.BatchRange) error {
 					if err := write(ctx, w, ranges[:written]); err != nil {
 						t.Error(err)
 					}

@@ -3,9 +3,9 @@ package s3
 import (
 	"context"
 	"errors"
-	"io"
 	"net/http"
 
+	"objstore/blob/read"
 	"objstore/internal/edge/batchget"
 	"objstore/s3/rdma"
 	"objstore/shard"
@@ -63,7 +63,7 @@ func (b *batch) writeRDMA() error {
 		if err := mover.Scatter(b.destinations()); err != nil {
 			return err
 		}
-		err := q.writeInTime(func(ctx context.Context) error { return b.opened.WriteRanges(ctx, mover, b.ranges) })
+		err := q.writeInTime(func(ctx context.Context) error { return b.opened.WriteRanges(ctx, moverClient(mover), b.ranges) })
 		if err != nil {
 			return err
 		}
@@ -91,7 +91,7 @@ func (b *batch) sendHTTP(manifest []byte) error {
 	}
 	q.w.set("Content-Type", batchget.ContentTypeBodies)
 	q.w.set("Content-Length", itoa(int64(len(framed))+b.total))
-	return q.sendDownload(http.StatusOK, framed, b.total, func(w io.Writer) error {
+	return q.sendDownload(http.StatusOK, framed, b.total, func(w read.Client) error {
 		return b.opened.WriteRanges(q.ctx(), w, b.ranges)
 	})
 }

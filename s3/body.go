@@ -20,6 +20,7 @@ import (
 	"objstore/object"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
+	"objstore/shard"
 )
 
 // bodyGrace is how long a request keeps its slot while its body arrives. Small uploads thus keep
@@ -122,6 +123,7 @@ func (b *bodyReader) disarm() {
 type payload struct {
 	promise
 	r      io.Reader
+	dma    shard.DMA         // of r, if the body comes by RDMA
 	chunks *auth.ChunkReader // nil unless aws-chunked
 	length int64
 	cut    func() // makes a blocked Read of r fail; nil over RDMA, which has a limit of its own
@@ -292,7 +294,8 @@ func (p *payload) uploadDigests(upload *metadata.Upload) []hash.Hash {
 
 // engineBody is the payload as the engine takes it.
 func (p *payload) engineBody() object.Body {
-	return object.Body{Reader: p.r, Length: p.length, Digests: p.digests(), Seal: p.seal, Interrupt: p.cut, AdmitTimeout: p.admitWait, Pulled: p.admitWait > 0}
+	return object.Body{Reader: p.r, DMA: p.dma, Length: p.length, Digests: p.digests(), Seal: p.seal, Interrupt: p.cut,
+		AdmitTimeout: p.admitWait, Pulled: p.admitWait > 0}
 }
 
 // verify compares every promise with what came, after the last byte.

@@ -3,7 +3,6 @@ package s3
 import (
 	"context"
 	"errors"
-	"io"
 	"net/http"
 	"time"
 
@@ -33,10 +32,8 @@ type download struct {
 	paced     bool // if not, Offer blocks like Write
 }
 
-var _ read.PacedWriter = (*download)(nil)
-
 // sendDownload sends a prefix, and then the n bytes that the engine writes.
-func (q *request) sendDownload(status int, prefix []byte, n int64, engine func(io.Writer) error) (err error) {
+func (q *request) sendDownload(status int, prefix []byte, n int64, engine func(read.Client) error) (err error) {
 	d := &download{w: q.w, status: status, observer: q.h.deps.Metrics, prefix: prefix,
 		length: int64(len(prefix)) + n, fragments: prefix != nil}
 	defer func() { // also after a panic, which must not keep the allowance
@@ -48,7 +45,7 @@ func (q *request) sendDownload(status int, prefix []byte, n int64, engine func(i
 			err = q.w.note(tail)
 		}
 	}()
-	if err := engine(d); err != nil {
+	if err := engine(read.Client{Writer: d, Paced: d}); err != nil {
 		return err
 	}
 	if q.w.bytes != d.length {

@@ -60,8 +60,8 @@ func startPaced(t *testing.T, cfg Config) (*testServer, []byte, logLines, <-chan
 	ts.Server = servePaced(t, h)
 	waits := make(chan struct{}, 1)
 	ts.engine.set(func() {
-		ts.engine.failRead = func(w io.Writer, body []byte) error {
-			for paced := w.(read.PacedWriter); len(body) > 0; {
+		ts.engine.failRead = func(w read.Client, body []byte) error {
+			for paced := w.Paced; len(body) > 0; {
 				if err := paced.Wait(t.Context()); err != nil {
 					return err
 				}
@@ -113,8 +113,8 @@ func TestAPrefixPrecedesTheBodyHoweverSlowTheClient(t *testing.T) {
 	srv := servePaced(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		q := &request{h: &Handler{}, r: r, w: newResponseWriter(w, r, patience.Limit)}
 		q.pins.Context = r.Context()
-		err := q.sendDownload(http.StatusOK, prefix, 4, func(w io.Writer) error {
-			paced := w.(read.PacedWriter)
+		err := q.sendDownload(http.StatusOK, prefix, 4, func(w read.Client) error {
+			paced := w.Paced
 			if err := paced.Wait(t.Context()); err != nil || q.w.status != 0 {
 				t.Errorf("before the first byte: status %d, error %v", q.w.status, err)
 			}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob/read"
 	"objstore/iam"
 	"objstore/iam/iamtest"
 	"objstore/internal/ident"
@@ -28,11 +29,11 @@ type fakeEngine struct {
 	mu       sync.Mutex
 	buckets  map[string]*fakeBucket
 	clock    int64
-	failRead func(w io.Writer, body []byte) error // in place of writing the body
-	failWith error                                // every call answers this
-	onOpen   func(context.Context) error          // OpenVersion calls it first
-	giveUp   time.Duration                        // a body that takes longer is interrupted; 0 is never
-	readAll  bool                                 // Put reads up to io.EOF; otherwise exactly Length bytes
+	failRead func(w read.Client, body []byte) error // in place of writing the body
+	failWith error                                  // every call answers this
+	onOpen   func(context.Context) error            // OpenVersion calls it first
+	giveUp   time.Duration                          // a body that takes longer is interrupted; 0 is never
+	readAll  bool                                   // Put reads up to io.EOF; otherwise exactly Length bytes
 }
 
 type fakeBucket struct {
@@ -243,7 +244,7 @@ func (f *fakeEngine) OpenVersion(ctx context.Context, bucket, key string, id met
 	if err != nil {
 		return nil, err
 	}
-	return &object.Object{Version: o.v, Close: func() {}, WriteRange: func(_ context.Context, w io.Writer, off, n int64) error {
+	return &object.Object{Version: o.v, Close: func() {}, WriteRange: func(_ context.Context, w read.Client, off, n int64) error {
 		if !withBody {
 			panic("the body of a HEAD was read")
 		}

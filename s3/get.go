@@ -2,10 +2,10 @@ package s3
 
 import (
 	"errors"
-	"io"
 	"net/http"
 	"strings"
 
+	"objstore/blob/read"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/apierr"
@@ -146,7 +146,7 @@ func (q *request) sendBody(obj *object.Object, s span, status int, body bool) er
 		q.w.WriteHeader(status)
 		return nil
 	}
-	return q.sendDownload(status, nil, s.n, func(w io.Writer) error { return obj.WriteRange(q.ctx(), w, s.off, s.n) })
+	return q.sendDownload(status, nil, s.n, func(w read.Client) error { return obj.WriteRange(q.ctx(), w, s.off, s.n) })
 }
 
 // lastModified is a time as CopyObject's answer shows it.

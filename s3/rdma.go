@@ -144,7 +144,8 @@ func (q *request) attachRDMA(p *payload) error {
 	if p.trailer != "" {
 		return apierr.Errorf(apierr.InvalidRequest, "x-amz-trailer cannot be used with x-amz-rdma-token.")
 	}
-	p.r, p.admitWait = q.rdma.verdict.Mover, admitWait(q.rdma.guard)
+	m := q.rdma.verdict.Mover
+	p.r, p.dma, p.admitWait = m, m.DMA(), admitWait(q.rdma.guard)
 	return nil
 }
 

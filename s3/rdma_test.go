@@ -343,8 +343,10 @@ func (v *memoryMover) Close() error {
 	return nil
 }
 
-func (*memoryMover) SetLength(int64)    {}
-func (*memoryMover) BytesPlaced() int64 { return 0 }
+func (*memoryMover) DMA() shard.GatherWriter { return nil }
+func (*memoryMover) Placer() shard.Placer    { return nil }
+func (*memoryMover) SetLength(int64)         {}
+func (*memoryMover) BytesPlaced() int64      { return 0 }
 
 func (*memoryMover) Scatter([]shard.Destination) error {
 	return &rdma.Refusal{Reason: rdma.ReasonOperation}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"objstore/blob/read"
 	"objstore/internal/edge/clientwait"
 	"objstore/internal/oerr"
 	"objstore/object"
@@ -66,7 +67,12 @@ func admitWait(g *clientwait.Guard) time.Duration {
 
 // writeRangeInTime writes a GET's body to the mover.
 func (q *request) writeRangeInTime(obj *object.Object, m rdma.Mover, s span) error {
-	return q.writeInTime(func(ctx context.Context) error { return obj.WriteRange(ctx, m, s.off, s.n) })
+	return q.writeInTime(func(ctx context.Context) error { return obj.WriteRange(ctx, moverClient(m), s.off, s.n) })
+}
+
+// moverClient gives the engine every way in which the mover can send.
+func moverClient(m rdma.Mover) read.Client {
+	return read.Client{Writer: m, DMA: m.DMA(), Placer: m.Placer()}
 }
 
 // writeInTime runs a write to the mover. It stops waiting for the engine once nothing may be posted any more,

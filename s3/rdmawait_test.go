@@ -2,13 +2,13 @@ package s3
 
 import (
 	"context"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"objstore/blob/read"
 	"objstore/internal/edge/clientwait"
 	"objstore/object"
 	"objstore/s3/rdma"
@@ -19,10 +19,10 @@ func TestAGetThatWaitsForTheEngineIsDeclinedBeforeItsClientTimesOut(t *testing.T
 		q := &request{h: &Handler{now: time.Now}, r: httptest.NewRequest(http.MethodGet, "/bucket/key", nil), start: time.Now()}
 		q.pins.Context = q.r.Context()
 		q.rdma.guard = clientwait.New(clientwait.Config{Began: q.start})
-		err := q.writeRangeInTime(&object.Object{WriteRange: func(ctx context.Context, _ io.Writer, _, _ int64) error {
+		err := q.writeRangeInTime(&object.Object{WriteRange: func(ctx context.Context, _ read.Client, _, _ int64) error {
 			<-ctx.Done()
 			return ctx.Err()
-		}}, nil, span{})
+		}}, &memoryMover{}, span{})
 		if no := refusalIn(err); !no.Overload || no.Reason != "late" || time.Since(q.start) != 5*time.Second {
 			t.Errorf("%v after %v", err, time.Since(q.start))
 		}

@@ -17,6 +17,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"objstore/blob/read"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/s3/auth/authtest"
@@ -154,7 +155,7 @@ func TestAFailingReadAbortsTheConnection(t *testing.T) {
 	broken := oerr.E("x", oerr.Unavailable, nil)
 	for _, n := range []int{1, 100, 2 << 20} {
 		ts.engine.set(func() {
-			ts.engine.failRead = func(w io.Writer, b []byte) error {
+			ts.engine.failRead = func(w read.Client, b []byte) error {
 				if _, err := w.Write(b[:n]); err != nil {
 					return err
 				}
@@ -176,12 +177,12 @@ func TestAFailingReadAbortsTheConnection(t *testing.T) {
 			}
 		}
 	}
-	ts.engine.set(func() { ts.engine.failRead = func(io.Writer, []byte) error { return broken } })
+	ts.engine.set(func() { ts.engine.failRead = func(read.Client, []byte) error { return broken } })
 	if a := ts.do(t, "GET", "/bucket/k", nil); a.StatusCode != 503 || a.code() != "ServiceUnavailable" || a.Header.Get("Etag") != "" {
 		t.Errorf("an error before the first byte: %d %s %v", a.StatusCode, a.body, a.Header)
 	}
 	ts.engine.set(func() { // short, and no error
-		ts.engine.failRead = func(w io.Writer, b []byte) error { _, err := w.Write(b[:10]); return err }
+		ts.engine.failRead = func(w read.Client, b []byte) error { _, err := w.Write(b[:10]); return err }
 	})
 	r := ts.request(t, "GET", "/bucket/k", nil)
 	signer().Sign(r, authtest.Hash(nil))

@@ -18,8 +18,17 @@ import (
 
 var (
 	_ shard.GatherWriter = (*FakeDMA)(nil)
-	_ read.Placer        = (*MemPlacer)(nil)
+	_ shard.Placer       = (*MemPlacer)(nil)
 )
+
+// To returns the client that uses every way of sending that a test's writer has.
+func To(w io.Writer) read.Client {
+	c := read.Client{Writer: w}
+	c.Paced, _ = w.(read.PacedWriter)
+	c.DMA, _ = w.(shard.GatherWriter)
+	c.Placer, _ = w.(shard.Placer)
+	return c
+}
 
 // FakeDMA is a body that records the size of each transfer by DMA.
 type FakeDMA struct {
@@ -65,7 +74,8 @@ func (h *Harness) PutByDMA(key string, body []byte, src *FakeDMA) {
 	h.T.Helper()
 	src.Write(body)
 	req := h.Request(key, body)
-	req.Body.Reader, req.Body.Pulled = src, true
+	req.Body.Reader, req.Body.DMA = src, src
+	req.Body.Pulled = true
 	if res, err := h.Engine.Put(h.T.Context(), req); err != nil || res.Version.ETag != ETagOf(body) {
 		h.T.Fatalf("put of %d bytes: %+v, %v", len(body), res, err)
 	}
@@ -74,7 +84,7 @@ func (h *Harness) PutByDMA(key string, body []byte, src *FakeDMA) {
 // ExpectByDMA reads a range into dst, and compares it.
 func (h *Harness) ExpectByDMA(key string, off int, want []byte, dst *FakeDMA) {
 	h.T.Helper()
-	if err := h.Open(key).WriteRange(h.T.Context(), dst, int64(off), int64(len(want))); err != nil || !bytes.Equal(dst.Bytes(), want) {
+	if err := h.Open(key).WriteRange(h.T.Context(), To(dst), int64(off), int64(len(want))); err != nil || !bytes.Equal(dst.Bytes(), want) {
 		h.T.Fatalf("read of %d bytes at %d: %v, or wrong bytes", len(want), off, err)
 	}
 }
@@ -125,7 +135,7 @@ func (m *MemPlacer) PlaceBatch(context.Context, ident.Node, []shard.Placement) e
 func (m *MemPlacer) Selective() bool                             { return false }
 func (m *MemPlacer) Places(ident.Node) bool                      { return true }
 func (m *MemPlacer) StopPlacing(ident.Node)                      {}
-func (m *MemPlacer) CountDetour(read.Detour, int64)              {}
+func (m *MemPlacer) CountDetour(shard.Detour, int64)             {}
 func (m *MemPlacer) Locate(at, n int64) (offset, adjacent int64) { return at, n }
 func (m *MemPlacer) WriteSpansAt([]shard.Span, []int64) error    { return errors.ErrUnsupported }
 
@@ -151,7 +161,7 @@ func (m *MemPlacer) Write(p []byte) (int, error) {
 func (h *Harness) ReadPlaced(key string, off, n int64, refuse func(ident.Node, *shard.Placement) bool) (*MemPlacer, error) {
 	h.T.Helper()
 	m := &MemPlacer{Harness: h, Mem: make([]byte, n), Times: make([]uint8, n), Refuse: refuse}
-	return m, h.Open(key).WriteRange(h.T.Context(), m, off, n)
+	return m, h.Open(key).WriteRange(h.T.Context(), To(m), off, n)
 }
 
 // Expect fails the test unless each byte of want was written exactly once.
@@ -199,7 +209,7 @@ func (c *BatchClient) WriteSpans(spans []shard.Span) error {
 
 // Get reads the object named "key".
 func (c *BatchClient) Get(ctx context.Context, h *Harness) error {
-	return h.Open("key").WriteRange(ctx, c, 0, int64(len(c.Want)))
+	return h.Open("key").WriteRange(ctx, To(c), 0, int64(len(c.Want)))
 }
 
 // Gatherer is an RDMA client. Each transfer to it takes Delay.

@@ -59,7 +59,7 @@ func (h *Harness) Open(key string) *object.Object {
 func (h *Harness) Read(key string, off, n int64) ([]byte, error) {
 	h.T.Helper()
 	b := bytes.NewBuffer(make([]byte, 0, max(0, min(n, 64<<20))))
-	err := h.Open(key).WriteRange(h.T.Context(), b, off, n)
+	err := h.Open(key).WriteRange(h.T.Context(), To(b), off, n)
 	return b.Bytes(), err
 }
 
@@ -99,7 +99,7 @@ func (h *Harness) PutWith(enc object.Encryption, key string, body []byte) error 
 // Verify reads a range, and may be called from any goroutine.
 func (h *Harness) Verify(key string, off int, want []byte) {
 	v := &Verifier{Want: want}
-	if err := h.Open(key).WriteRange(h.T.Context(), v, int64(off), int64(len(want))); err != nil || len(v.Want) > 0 {
+	if err := h.Open(key).WriteRange(h.T.Context(), To(v), int64(off), int64(len(want))); err != nil || len(v.Want) > 0 {
 		h.T.Errorf("read of %d bytes at %d of %s: %d are missing, %v", len(want), off, key, len(v.Want), err)
 	}
 }
@@ -179,7 +179,7 @@ func (h *Harness) OpenBatch(entries []object.BatchEntry) (b *object.Batch, range
 func (h *Harness) WriteBatch(w io.Writer, entries []object.BatchEntry) error {
 	b, ranges := h.OpenBatch(entries)
 	defer b.Close()
-	return b.WriteRanges(h.T.Context(), w, ranges)
+	return b.WriteRanges(h.T.Context(), To(w), ranges)
 }
 
 // ExpectBatch reads a batch, and compares its bytes.

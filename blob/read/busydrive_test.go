@@ -89,7 +89,7 @@ func TestOnlyDrivesThatAnswerOthersExtendARead(t *testing.T) {
 			if busy {
 				want += h.Reader.AdmitTimeout
 			}
-			err = o.WriteRange(ctx, io.Discard, 0, int64(len(body)))
+			err = o.WriteRange(ctx, blobtest.To(io.Discard), 0, int64(len(body)))
 			if took := time.Since(began); !oerr.Is(err, oerr.Unavailable) || took != want {
 				t.Errorf("after %s, expected %s: %v", took, want, err)
 			}

@@ -127,7 +127,7 @@ func TestACachedWindowCountsOnlyTowardsItsReader(t *testing.T) {
 				}
 				return len(p), nil
 			})
-			err := h.Open("key").WriteRange(object.WithCaller(t.Context(), user), client, 0, 2<<20)
+			err := h.Open("key").WriteRange(object.WithCaller(t.Context(), user), blobtest.To(client), 0, 2<<20)
 			synctest.Wait()
 			if err != nil || admitted(h) != 0 {
 				t.Errorf("after %s has read, %d bytes are admitted: %v", user, admitted(h), err)
@@ -158,7 +158,7 @@ func TestAWindowThatAnAdapterKeepsStaysAdmitted(t *testing.T) {
 		h.Put("key", body)
 		h.Expect("key", body) // the next read makes the window hot
 		a := &brokenAdapter{}
-		if err := h.Open("key").WriteRange(t.Context(), a, 0, 2<<20); !errors.Is(err, blobtest.ErrHungUp) {
+		if err := h.Open("key").WriteRange(t.Context(), blobtest.To(a), 0, 2<<20); !errors.Is(err, blobtest.ErrHungUp) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -181,7 +181,7 @@ func TestReadersOutliveTheOneWhoseFetchTheyJoined(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		first := make(chan error, 1)
-		go func() { first <- h.Open("key").WriteRange(ctx, io.Discard, 0, int64(len(body))) }()
+		go func() { first <- h.Open("key").WriteRange(ctx, blobtest.To(io.Discard), 0, int64(len(body))) }()
 		synctest.Wait()
 		slowestOf(h, body, 16)
 		if asked.Load() != 2*int64(len(body)) {
@@ -228,7 +228,7 @@ func TestRandomReadersGetTheirBytesThroughTheCache(t *testing.T) {
 				readers.Go(func() {
 					ctx, cancel := context.WithTimeout(t.Context(), limit)
 					defer cancel()
-					err := h.Open("key").WriteRange(ctx, w, int64(off), int64(len(v.Want)))
+					err := h.Open("key").WriteRange(ctx, blobtest.To(w), int64(off), int64(len(v.Want)))
 					if (err == nil && len(v.Want) > 0) || (err != nil && (limit == time.Hour || ctx.Err() == nil)) {
 						t.Errorf("read at %d: %d bytes are missing, %v", off, len(v.Want), err)
 					}

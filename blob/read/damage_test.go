@@ -63,7 +63,7 @@ func readDamaged(t *testing.T, seed uint64) {
 	}
 	off := rng.Int64N(size)
 	placer := &timedPlacer{blobtest.MemPlacer{Harness: h, Mem: make([]byte, size-off), Times: make([]uint8, size-off)}}
-	if err := h.Open("key").WriteRange(t.Context(), placer, off, size-off); err != nil || !bytes.Equal(placer.Mem, body[off:]) {
+	if err := h.Open("key").WriteRange(t.Context(), blobtest.To(placer), off, size-off); err != nil || !bytes.Equal(placer.Mem, body[off:]) {
 		t.Fatalf("placing the bytes from %d: %v", off, err)
 	}
 	for i := range p.N() { // a copy needs a write quorum

@@ -109,7 +109,7 @@ func TestPlacingEndsWithItsContext(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		m := &blobtest.MemPlacer{Harness: h, Mem: make([]byte, len(body)), Times: make([]uint8, len(body))}
 		m.Refuse = func(ident.Node, *shard.Placement) bool { cancel(); return true }
-		if err := h.Open("key").WriteRange(ctx, m, 0, int64(len(body))); oerr.KindOf(err) != oerr.Canceled {
+		if err := h.Open("key").WriteRange(ctx, blobtest.To(m), 0, int64(len(body))); oerr.KindOf(err) != oerr.Canceled {
 			t.Errorf("%v, expected it cancelled", err)
 		}
 	})
@@ -127,7 +127,7 @@ func TestPlacementsForOneNodeAreBatchedAndARefusedBatchIsWritten(t *testing.T) {
 			6 << 20:  func(_ ident.Node, p *shard.Placement) bool { return p.Read.Index == 1 },
 		} {
 			b := &batchPlacer{MemPlacer: &blobtest.MemPlacer{Harness: h, Mem: make([]byte, len(body)), Times: make([]uint8, len(body)), Refuse: refuse}}
-			if err := h.Open("key").WriteRange(t.Context(), b, 0, int64(len(body))); err != nil || b.Placed != placed {
+			if err := h.Open("key").WriteRange(t.Context(), blobtest.To(b), 0, int64(len(body))); err != nil || b.Placed != placed {
 				t.Fatalf("%d bytes were placed, %v, expected %d", b.Placed, err, placed)
 			}
 			b.Expect("batches", body)

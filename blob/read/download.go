@@ -47,7 +47,7 @@ type Download struct {
 	w        io.Writer
 	paced    PacedWriter        // w, or nil
 	dma      shard.GatherWriter // w, or nil
-	placer   Placer             // w, if each extent goes to its own position
+	placer   shard.Placer       // w, if each extent goes to its own position
 	outbox   *Outbox            // of the Filter, or nil
 	sent     int64
 	limit    int64         // of the next window
@@ -62,12 +62,9 @@ type Download struct {
 	err   error           // of more
 }
 
-// NewDownload returns a download to w. It holds nothing between calls, and needs no closing.
-func (r *Reader) NewDownload(w io.Writer) *Download {
-	d := &Download{r: r, w: w, limit: MaxWindow}
-	d.paced, _ = w.(PacedWriter)
-	d.dma, _ = w.(shard.GatherWriter)
-	return d
+// NewDownload returns a download to a client. It holds nothing between calls, and needs no closing.
+func (r *Reader) NewDownload(to Client) *Download {
+	return &Download{r: r, w: to.Writer, paced: to.Paced, dma: to.DMA, limit: MaxWindow}
 }
 
 // Sent returns how many bytes the client has been given.

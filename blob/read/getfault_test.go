@@ -127,7 +127,7 @@ func TestACopyThatStandsInIsReadFromItsOwnMemory(t *testing.T) {
 		h.Nodes.Node(1).SetFault(shardtest.Hang())
 		for i := range 12 {
 			c := &busyClient{h: h}
-			if err := h.Open(fmt.Sprint(i)).WriteRange(t.Context(), c, 0, int64(len(body))); err != nil || !bytes.Equal(c.got.Bytes(), body) {
+			if err := h.Open(fmt.Sprint(i)).WriteRange(t.Context(), blobtest.To(c), 0, int64(len(body))); err != nil || !bytes.Equal(c.got.Bytes(), body) {
 				t.Errorf("object %d: %v, %d bytes, right %t", i, err, c.got.Len(), bytes.Equal(c.got.Bytes(), body))
 			}
 		}
@@ -270,12 +270,12 @@ func TestAReaderThatFailsEndsTheRead(t *testing.T) {
 		h.Put("key", blobtest.RandomBody(1, blobtest.ManySlabs))
 		gone := errors.New("client went away")
 		w := &failingWriter{left: 3 << 20, err: gone}
-		if err := h.Open("key").WriteRange(t.Context(), w, 0, blobtest.ManySlabs); err != gone {
+		if err := h.Open("key").WriteRange(t.Context(), blobtest.To(w), 0, blobtest.ManySlabs); err != gone {
 			t.Errorf("%v, expected %v", err, gone)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if err := h.Open("key").WriteRange(ctx, w, 0, blobtest.ManySlabs); !oerr.Is(err, oerr.Canceled) {
+		if err := h.Open("key").WriteRange(ctx, blobtest.To(w), 0, blobtest.ManySlabs); !oerr.Is(err, oerr.Canceled) {
 			t.Errorf("%v, expected %s", err, oerr.Canceled)
 		}
 		h.Eventually("buffers are back", func() bool { return h.Pool.InUse() == 0 })

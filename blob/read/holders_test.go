@@ -202,7 +202,7 @@ func TestALongReadFollowsMovesThatItsNodeHasNotHeardOf(t *testing.T) {
 				}
 				m.Source.SetNext(m.finished())
 			}}
-			if err := m.Open("key").WriteRange(t.Context(), w, 0, int64(len(m.body))); err != nil || !bytes.Equal(w.got.Bytes(), m.body) {
+			if err := m.Open("key").WriteRange(t.Context(), blobtest.To(w), 0, int64(len(m.body))); err != nil || !bytes.Equal(w.got.Bytes(), m.body) {
 				t.Fatalf("read %d of %d bytes: %v", w.got.Len(), len(m.body), err)
 			}
 			m.expectNoReports()

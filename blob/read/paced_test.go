@@ -54,7 +54,7 @@ func TestAStalledDownloadHoldsItsLeaseAndNoMemory(t *testing.T) {
 			c := blobtest.NewPacedClient(body[7:], 0)
 			done := make(chan error)
 			defer o.Close()
-			go func() { done <- o.WriteRange(t.Context(), c, 7, o.Size-7) }()
+			go func() { done <- o.WriteRange(t.Context(), blobtest.To(c), 7, o.Size-7) }()
 			synctest.Wait()
 			if h.Pool.InUse() == 0 {
 				t.Error("no window is being offered")
@@ -86,7 +86,7 @@ func TestASteadyClientCausesOneStallAndLittleRereading(t *testing.T) {
 			for _, rate := range []int{4 << 10, 600 << 10, 2500 << 10, 5 << 20, 100 << 20} {
 				asked.Store(0)
 				c, began := blobtest.NewPacedClient(body, rate), time.Now()
-				h.Must(h.Open("key").WriteRange(t.Context(), c, 0, int64(len(body))))
+				h.Must(h.Open("key").WriteRange(t.Context(), blobtest.To(c), 0, int64(len(body))))
 				const windows = 2*3<<20 + shard.BlockSize // the first, and the one that was read ahead
 				if again := asked.Load() - int64(len(body)); c.Stalls > 1 || again > int64(c.Stalls)*windows {
 					t.Errorf("at %d bytes/s: %d stalls, and %d bytes were read again", rate, c.Stalls, again)
@@ -112,7 +112,7 @@ func TestWindowsGrowBackAndReadAheadResumes(t *testing.T) {
 			}
 		}
 		time.AfterFunc(time.Minute, c.Resume)
-		h.Must(h.Open("key").WriteRange(t.Context(), c, 0, int64(len(body))))
+		h.Must(h.Open("key").WriteRange(t.Context(), blobtest.To(c), 0, int64(len(body))))
 		if len(held) > 30 || held[0] > 2*shard.BlockSize || held[len(held)-4] != 4<<20 {
 			t.Errorf("held %v, want one block at first, and two full windows later", held)
 		}
@@ -198,7 +198,7 @@ func readErratically(h *blobtest.Harness, c *erraticClient, bodies [][]byte) err
 	}
 	o := h.Open(entries[0].Key)
 	defer o.Close()
-	return o.WriteRange(h.T.Context(), c, entries[0].Offset, entries[0].Length)
+	return o.WriteRange(h.T.Context(), blobtest.To(c), entries[0].Offset, entries[0].Length)
 }
 
 //test:race-soak

@@ -2,7 +2,6 @@ package read
 
 import (
 	"context"
-	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,38 +29,8 @@ const (
 	minSeparateBytes = 256 << 10
 )
 
-// Placer is an RDMA client to whose memory the nodes that hold the bytes can write directly.
-type Placer interface {
-	io.Writer
-	// Place has node read, verify and place p. Its window offsets are those that Locate returns.
-	// Calls are concurrent. After an error the pieces are written instead, although the node may
-	// still be putting the same bytes there.
-	Place(ctx context.Context, node ident.Node, p *shard.Placement) error
-	// At makes off the place of the next byte written, counted from the response's first.
-	At(off int64) error
-	// PlacementLimits returns the most placements of one batch, and how many must be under way to
-	// keep the client's port busy.
-	PlacementLimits() (batch, inFlight int)
-	// PlaceBatch is Place for several placements. After an error, none of them counts as placed.
-	PlaceBatch(ctx context.Context, node ident.Node, ps []shard.Placement) error
-	// Selective reports whether the gateway should send what it serves better: small ranges, hot
-	// bytes and those of a slow drive. Otherwise everything is placed that can be.
-	Selective() bool
-	// Places reports whether node is likely to reach the client.
-	Places(node ident.Node) bool
-	// StopPlacing tells node to end this response's placements. It does not wait.
-	StopPlacing(node ident.Node)
-	// CountDetour records why the gateway sends n bytes itself. Calls are concurrent.
-	CountDetour(why Detour, n int64)
-	// Locate returns where byte at of the response belongs in the client's memory, and how many of
-	// the n bytes from there on are adjacent, at least one. It may be called during a write.
-	Locate(at, n int64) (offset, adjacent int64)
-	// WriteSpansAt is shard.GatherWriter's WriteSpans, with each span's position in the response.
-	WriteSpansAt(spans []shard.Span, at []int64) error
-}
-
 // WorthPlacing reports whether p wants a range of n bytes placed.
-func WorthPlacing(p Placer, n int64) bool {
+func WorthPlacing(p shard.Placer, n int64) bool {
 	return !p.Selective() || n >= minPlacedRange
 }
 
@@ -78,7 +47,8 @@ func WorthPlacing(p Placer, n int64) bool {
 // exactly once.
 type Placing struct {
 	r         *Reader
-	p         Placer
+	to        Client
+	p         shard.Placer // of to
 	selective bool
 	left      *unplaced
 
@@ -95,11 +65,12 @@ type Placing struct {
 	err       error
 }
 
-// Place starts to deliver each extent to its position. The caller may write other bytes to p until
-// it calls Finish. It must call Close.
-func (r *Reader) Place(ctx context.Context, p Placer, extents Extents) *Placing {
+// Place starts to deliver each extent to its position. The caller may write other bytes to the
+// client, which must have a Placer, until it calls Finish. It must call Close.
+func (r *Reader) Place(ctx context.Context, to Client, extents Extents) *Placing {
+	p := to.Placer
 	batchSize, inFlight := p.PlacementLimits()
-	x := &Placing{r: r, p: p, selective: p.Selective(), left: newUnplaced(), batchSize: batchSize, nodes: map[ident.Node]*placingNode{}}
+	x := &Placing{r: r, to: to, p: p, selective: p.Selective(), left: newUnplaced(), batchSize: batchSize, nodes: map[ident.Node]*placingNode{}}
 	x.ctx, x.cancel = context.WithCancel(ctx)
 	x.room = semaphore.NewWeighted(int64(max(placesPerRead, inFlight, x.batchSize)) * shard.MaxPlacement)
 	x.probing = semaphore.NewWeighted(1)
@@ -113,7 +84,7 @@ func (r *Reader) Place(ctx context.Context, p Placer, extents Extents) *Placing 
 
 // Finish sends what is not placed, and returns when every byte has been delivered.
 func (x *Placing) Finish() error {
-	d := x.r.NewDownload(x.p)
+	d := x.r.NewDownload(x.to)
 	d.placer, d.added = x.p, x.left.added
 	for range x.left.added {
 		if err := d.Stream(x.ctx, x.left.pop); err != nil {
@@ -171,10 +142,10 @@ func (x *Placing) planExtent(rest Extent) error {
 		run.N = min(run.N, slot-run.Off%slot)
 		switch {
 		case fragment:
-			x.queue(run, DetourSmall)
+			x.queue(run, shard.DetourSmall)
 		case x.isHot(run):
 			run.hot = true
-			x.queue(run, DetourHot)
+			x.queue(run, shard.DetourHot)
 		default:
 			x.placeRun(run, offset, failed)
 		}
@@ -193,7 +164,7 @@ func (x *Placing) isHot(run Extent) (hot bool) {
 }
 
 // queue leaves an extent to the gateway.
-func (x *Placing) queue(extent Extent, why Detour) {
+func (x *Placing) queue(extent Extent, why shard.Detour) {
 	x.p.CountDetour(why, extent.N)
 	x.left.push(extent)
 }
@@ -202,7 +173,7 @@ func (x *Placing) queue(extent Extent, why Detour) {
 func (x *Placing) placeRun(run Extent, offset int64, failed []atomic.Bool) {
 	src := run.Source
 	jobs, why := x.shardJobs(run, offset, failed)
-	if why != NoDetour {
+	if why != shard.NoDetour {
 		x.queue(run, why)
 		return
 	}
@@ -213,7 +184,7 @@ func (x *Placing) placeRun(run Extent, offset int64, failed []atomic.Bool) {
 			job.p = placement(src, i, job.holder, win, win.off/slab*blob.SlabBytes, offset-run.Off)
 			switch {
 			case job.p == nil:
-			case job.detour() != NoDetour:
+			case job.detour() != shard.NoDetour:
 				x.fallBack(job)
 			default:
 				x.add(job)
@@ -226,32 +197,32 @@ func (x *Placing) placeRun(run Extent, offset int64, failed []atomic.Bool) {
 // returns a detour instead if one shard cannot be placed and placing the others would gain nothing:
 // to decode a shard, the gateway has to read them anyway, and small cells are too costly to fetch
 // one by one.
-func (x *Placing) shardJobs(run Extent, offset int64, failed []atomic.Bool) ([]placeJob, Detour) {
+func (x *Placing) shardJobs(run Extent, offset int64, failed []atomic.Bool) ([]placeJob, shard.Detour) {
 	src := run.Source
 	if blob.SlabBytes%int64(src.g.CellSize) != 0 { // a slab holds whole cells
-		return nil, DetourFailed
+		return nil, shard.DetourFailed
 	}
 	ts, now := x.r.holders(src), time.Now()
 	jobs := make([]placeJob, src.g.K)
-	refusal, anyPlaced := NoDetour, false
+	refusal, anyPlaced := shard.NoDetour, false
 	for i := range jobs {
 		if lo, hi := src.g.ShardRange(i, run.Off, run.N); lo == hi {
 			continue
 		}
 		holder := x.r.healthyHolder(src, ts, i, now)
 		if holder == nil {
-			return nil, DetourDegraded
+			return nil, shard.DetourDegraded
 		}
 		jobs[i] = placeJob{holder: holder, node: x.node(holder.Node), run: run, offset: offset,
 			failed: &failed[i], avoided: !x.p.Places(holder.Node)}
-		if why := jobs[i].detour(); why != NoDetour {
+		if why := jobs[i].detour(); why != shard.NoDetour {
 			refusal = why
 		} else {
 			anyPlaced = true
 		}
 	}
 	if anyPlaced && src.g.CellSize >= minSeparateBytes {
-		return jobs, NoDetour
+		return jobs, shard.NoDetour
 	}
 	return jobs, refusal
 }

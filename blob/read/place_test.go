@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"objstore/blob/blobtest"
-	"objstore/blob/read"
 	"objstore/erasure"
 	"objstore/internal/base/retry"
 	"objstore/internal/ident"
@@ -34,13 +33,13 @@ type rdmaClient struct {
 
 	at                      int64
 	placed, unstaged, stops atomic.Int64
-	detours                 [read.Detours]atomic.Int64
+	detours                 [shard.Detours]atomic.Int64
 	mu                      sync.Mutex
 	got                     map[int64]int64 // the length of each write, by offset
 }
 
 var (
-	_ read.Placer        = (*rdmaClient)(nil)
+	_ shard.Placer       = (*rdmaClient)(nil)
 	_ shard.GatherWriter = (*rdmaClient)(nil)
 )
 
@@ -55,7 +54,7 @@ func (c *rdmaClient) Places(node ident.Node) bool { return node != c.avoided }
 
 func (c *rdmaClient) StopPlacing(ident.Node) { c.stops.Add(1) }
 
-func (c *rdmaClient) CountDetour(why read.Detour, n int64) { c.detours[why].Add(n) }
+func (c *rdmaClient) CountDetour(why shard.Detour, n int64) { c.detours[why].Add(n) }
 
 func (c *rdmaClient) PlacementLimits() (int, int) { return 4, 48 }
 
@@ -162,7 +161,7 @@ func (c *rdmaClient) PlaceBatch(ctx context.Context, node ident.Node, ps []shard
 func (c *rdmaClient) expectComplete(err error) {
 	c.h.T.Helper()
 	writes, unexplained := 0, -c.placed.Load()
-	for why := read.NoDetour + 1; why < read.Detours; why++ {
+	for why := shard.NoDetour + 1; why < shard.Detours; why++ {
 		unexplained -= c.detours[why].Load()
 	}
 	for _, d := range c.destinations {
@@ -183,7 +182,7 @@ func (c *rdmaClient) expectComplete(err error) {
 // get reads from off on, and returns how many bytes were placed.
 func (c *rdmaClient) get(key string, off int) int {
 	c.h.T.Helper()
-	c.expectComplete(c.h.Open(key).WriteRange(c.h.T.Context(), c, int64(off), int64(len(c.want))))
+	c.expectComplete(c.h.Open(key).WriteRange(c.h.T.Context(), blobtest.To(c), int64(off), int64(len(c.want))))
 	return int(c.placed.Load())
 }
 

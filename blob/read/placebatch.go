@@ -44,16 +44,16 @@ type placeJob struct {
 }
 
 // detour returns why the job is not to be placed, if there is a reason.
-func (job placeJob) detour() Detour {
+func (job placeJob) detour() shard.Detour {
 	switch {
 	case job.node.ctx.Err() != nil: // or the whole read has failed, and then nothing is counted
-		return DetourHedged
+		return shard.DetourHedged
 	case job.failed.Load():
-		return DetourFailed
+		return shard.DetourFailed
 	case job.avoided:
-		return DetourAvoided
+		return shard.DetourAvoided
 	}
-	return NoDetour
+	return shard.NoDetour
 }
 
 // extent returns the body bytes of one of the job's pieces.
@@ -102,7 +102,7 @@ func (x *Placing) start(jobs []placeJob) {
 		defer x.room.Release(weight)
 		wanted := jobs[:0]
 		for _, job := range jobs {
-			if job.detour() != NoDetour {
+			if job.detour() != shard.NoDetour {
 				x.fallBack(job)
 			} else {
 				wanted = append(wanted, job)

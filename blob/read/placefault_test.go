@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"objstore/blob/blobtest"
-	"objstore/blob/read"
 	"objstore/erasure"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -41,7 +40,7 @@ func TestEveryByteArrivesOnceWhateverIsPlaced(t *testing.T) {
 					shardtest.Delay(250*time.Millisecond)))
 				e := entries[0]
 				if len(entries) == 1 {
-					c.expectComplete(h.Open(e.Key).WriteRange(t.Context(), c, e.Offset, e.Length))
+					c.expectComplete(h.Open(e.Key).WriteRange(t.Context(), blobtest.To(c), e.Offset, e.Length))
 				} else {
 					c.expectComplete(h.WriteBatch(c, entries))
 				}
@@ -171,18 +170,18 @@ func TestALostHedgeStopsOnlyTheSlowDrivesNode(t *testing.T) {
 		c := newRDMAClient(h, body)
 		c.delay = time.Second // the other node's placement outlasts the hedge
 		placed := c.get("key", 0)
-		if hedged := int(c.detours[read.DetourHedged].Load()); placed != len(body)/2 || hedged != placed {
+		if hedged := int(c.detours[shard.DetourHedged].Load()); placed != len(body)/2 || hedged != placed {
 			t.Errorf("%d bytes were placed and %d hedged, expected half each", placed, hedged)
 		}
 	})
 }
 
 func TestBytesThatAreNotPlacedAreCountedUnderTheirCause(t *testing.T) {
-	for why, cause := range map[read.Detour]func(*rdmaClient, ident.Node){
-		read.DetourHot:      func(c *rdmaClient, _ ident.Node) { newRDMAClient(c.h, c.want).get("key", 0) },
-		read.DetourDegraded: func(c *rdmaClient, holder ident.Node) { c.h.Dead.Store(holder, true) },
-		read.DetourAvoided:  func(c *rdmaClient, holder ident.Node) { c.avoided = holder },
-		read.DetourFailed: func(c *rdmaClient, _ ident.Node) {
+	for why, cause := range map[shard.Detour]func(*rdmaClient, ident.Node){
+		shard.DetourHot:      func(c *rdmaClient, _ ident.Node) { newRDMAClient(c.h, c.want).get("key", 0) },
+		shard.DetourDegraded: func(c *rdmaClient, holder ident.Node) { c.h.Dead.Store(holder, true) },
+		shard.DetourAvoided:  func(c *rdmaClient, holder ident.Node) { c.avoided = holder },
+		shard.DetourFailed: func(c *rdmaClient, _ ident.Node) {
 			c.refuse = func(ident.Node, *shard.Placement) bool { return true }
 		},
 	} {

@@ -28,7 +28,7 @@ func TestReadAheadCrossesPartsAsDeepAsThePortNeeds(t *testing.T) {
 			delayReads(h, time.Millisecond-1) // a read ends just before the transfer beside it
 			w, began := &blobtest.Gatherer{Verifier: blobtest.Verifier{Want: body}, InFlight: c.inFlight,
 				Delay: time.Millisecond}, time.Now()
-			if err := h.Open("key").WriteRange(t.Context(), w, 0, int64(len(body))); err != nil || len(w.Want) > 0 {
+			if err := h.Open("key").WriteRange(t.Context(), blobtest.To(w), 0, int64(len(body))); err != nil || len(w.Want) > 0 {
 				t.Fatalf("%d bytes are missing, %v", len(w.Want), err)
 			}
 			if rounds := time.Since(began).Round(time.Millisecond).Milliseconds(); rounds < c.least || rounds > c.most {
@@ -59,7 +59,7 @@ func TestAnUnreadablePartFailsTheReadAfterThePartsBeforeIt(t *testing.T) {
 			h.Mem(o.Parts[2].Blob, i).Drop(h.Ref(o.Parts[2].Blob, i))
 		}
 		w := &blobtest.Gatherer{Verifier: blobtest.Verifier{Want: body}, InFlight: 8 << 20, Delay: time.Millisecond}
-		if err := o.WriteRange(t.Context(), w, 0, int64(len(body))); !oerr.Is(err, oerr.Unavailable) || len(w.Want) != 2<<20 {
+		if err := o.WriteRange(t.Context(), blobtest.To(w), 0, int64(len(body))); !oerr.Is(err, oerr.Unavailable) || len(w.Want) != 2<<20 {
 			t.Errorf("%d bytes are missing, %v; want two parts missing", len(w.Want), err)
 		}
 	})
@@ -95,7 +95,7 @@ func TestAStuckReadLeavesTheMemoryForRebuildingFree(t *testing.T) {
 			h, body := stuckPart(t, part)
 			w := &blobtest.Gatherer{Verifier: blobtest.Verifier{Want: body[9:]}, InFlight: 8 << 20, Delay: 3 * h.Reader.HedgeMax}
 			done := make(chan error, 1)
-			go func() { done <- h.Open("key").WriteRange(t.Context(), w, 9, int64(len(body)-9)) }()
+			go func() { done <- h.Open("key").WriteRange(t.Context(), blobtest.To(w), 9, int64(len(body)-9)) }()
 			if part == 1 {
 				defer exhaustReadMemory(h)()
 			}

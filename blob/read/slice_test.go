@@ -171,7 +171,7 @@ func TestABatchGetsAroundBadShardsAndDrives(t *testing.T) {
 		defer b.Close()
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Millisecond, cancel)
-		if err := b.WriteRanges(ctx, io.Discard, ranges); !oerr.Is(err, oerr.Canceled) {
+		if err := b.WriteRanges(ctx, blobtest.To(io.Discard), ranges); !oerr.Is(err, oerr.Canceled) {
 			t.Errorf("got %v, want Canceled", err)
 		}
 	})
@@ -182,7 +182,7 @@ func TestABatchGetsAroundBadShardsAndDrives(t *testing.T) {
 			b, ranges := h.OpenBatch(entries[:40])
 			wg.Go(func() {
 				defer b.Close()
-				_ = b.WriteRanges(ctx, blobtest.NewPacedClient(want, 0), ranges)
+				_ = b.WriteRanges(ctx, blobtest.To(blobtest.NewPacedClient(want, 0)), ranges)
 			})
 		}
 		synctest.Wait()

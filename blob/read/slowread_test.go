@@ -31,7 +31,7 @@ func slowClients(h *blobtest.Harness, n, users, rate int, key string, body []byt
 	for i := range n {
 		wg.Go(func() {
 			user := object.WithCaller(ctx, fmt.Sprint("slow ", i%users))
-			if err := o.WriteRange(user, blobtest.NewPacedClient(body, rate), 0, o.Size); ctx.Err() == nil {
+			if err := o.WriteRange(user, blobtest.To(blobtest.NewPacedClient(body, rate)), 0, o.Size); ctx.Err() == nil {
 				h.T.Errorf("a GET whose client takes almost nothing has ended: %v", err)
 			}
 		})
@@ -44,7 +44,7 @@ func slowClients(h *blobtest.Harness, n, users, rate int, key string, body []byt
 func timedRead(h *blobtest.Harness, user, key string, body []byte) time.Duration {
 	h.T.Helper()
 	began, c := time.Now(), blobtest.NewPacedClient(body, blobtest.Unlimited)
-	if err := h.Open(key).WriteRange(object.WithCaller(h.T.Context(), user), c, 0, int64(len(body))); err != nil || len(c.Want) > 0 {
+	if err := h.Open(key).WriteRange(object.WithCaller(h.T.Context(), user), blobtest.To(c), 0, int64(len(body))); err != nil || len(c.Want) > 0 {
 		h.T.Errorf("%s read %s: %v, with %d bytes missing", user, key, err, len(c.Want))
 	}
 	return time.Since(began)
@@ -103,7 +103,7 @@ func TestBlockingWritersAreNotGivenUpWhileOthersWait(t *testing.T) {
 			o, pause := h.Open("key"), sync.OnceFunc(func() { <-time.After(8 * time.Second) })
 			client := writerFunc(func(b []byte) (int, error) { pause(); return len(b), nil })
 			wg.Go(func() {
-				if err := o.WriteRange(t.Context(), client, 0, size); err != nil {
+				if err := o.WriteRange(t.Context(), blobtest.To(client), 0, size); err != nil {
 					t.Error(err)
 				}
 			})
@@ -117,13 +117,13 @@ func TestABegunDownloadWaitsLongerForMemoryThanANewOne(t *testing.T) {
 		h, body := blobtest.New(t, blobtest.TwoPlusTwo, 0), blobtest.RandomBody(1, 1<<20)
 		h.Put("key", body)
 		c, done, o := blobtest.NewPacedClient(body, 0), make(chan error), h.Open("key")
-		go func() { done <- o.WriteRange(t.Context(), c, 0, o.Size) }()
+		go func() { done <- o.WriteRange(t.Context(), blobtest.To(c), 0, o.Size) }()
 		<-time.After(time.Minute)
 		defer exhaustReadMemory(h)()
 		mem := h.Reader.Windows.Small
 		time.AfterFunc(2*h.Reader.AdmitTimeout, blobtest.Occupy(mem, mem.Capacity()))
 		c.Resume()
-		h.ExpectError(oerr.Busy, o.WriteRange(t.Context(), io.Discard, 0, o.Size))
+		h.ExpectError(oerr.Busy, o.WriteRange(t.Context(), blobtest.To(io.Discard), 0, o.Size))
 		if err := <-done; err != nil || len(c.Want) > 0 {
 			t.Errorf("%v, with %d bytes missing", err, len(c.Want))
 		}
@@ -138,11 +138,11 @@ func TestNothingIsReadAheadWhileMemoryIsScarce(t *testing.T) {
 		ahead := func() (most int64) {
 			asked.Store(0)
 			var sent int64
-			h.Must(h.Open("key").WriteRange(t.Context(), writerFunc(func(p []byte) (int, error) {
+			h.Must(h.Open("key").WriteRange(t.Context(), blobtest.To(writerFunc(func(p []byte) (int, error) {
 				synctest.Wait()
 				most, sent = max(most, asked.Load()-sent), sent+int64(len(p))
 				return len(p), nil
-			}), 0, int64(len(body))))
+			})), 0, int64(len(body))))
 			return most
 		}
 		// Memory must be scarce without the download's buffers, which depend on the blob's placement.
@@ -215,7 +215,7 @@ func TestASlowClientKeepsNoMemoryForRebuilding(t *testing.T) {
 				})
 				return got.Write(p)
 			})
-			if err := o.WriteRange(t.Context(), w, 0, int64(len(body))); err != nil || !bytes.Equal(got.Bytes(), body) {
+			if err := o.WriteRange(t.Context(), blobtest.To(w), 0, int64(len(body))); err != nil || !bytes.Equal(got.Bytes(), body) {
 				t.Fatalf("%d bytes, %v", got.Len(), err)
 			}
 		})

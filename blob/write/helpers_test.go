@@ -35,7 +35,7 @@ func roundTrip(h *blobtest.Harness, user string, body []byte, limit time.Duratio
 	var got bytes.Buffer
 	_, err := h.Engine.Put(ctx, h.Request(user, body))
 	if err == nil {
-		err = h.Open(user).WriteRange(ctx, &got, 0, int64(len(body)))
+		err = h.Open(user).WriteRange(ctx, blobtest.To(&got), 0, int64(len(body)))
 	}
 	if took := time.Since(began); err != nil || took > limit || !bytes.Equal(got.Bytes(), body) {
 		h.T.Errorf("%s read %d of %d bytes after %v: %v", user, got.Len(), len(body), took, err)

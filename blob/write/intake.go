@@ -29,7 +29,8 @@ var errSlow = errors.New("the body has become slow")
 // apart from one. Admitting the whole inbox at first means that no upload waits for a chunk.
 type intake struct {
 	r            io.Reader
-	length, left int64 // of the body; left has not been read from r
+	dma          shard.DMA // of r, or nil
+	length, left int64     // of the body; left has not been read from r
 
 	pool       *sync.Pool
 	chunks     []*chunk
@@ -91,12 +92,12 @@ func (in *intake) gather(n int64) error {
 
 // fill fills pieces of buf with the body's next bytes.
 func (in *intake) fill(buf *shard.Buf, pieces iter.Seq[[]byte]) (err error) {
-	if dma, ok := in.r.(shard.DMA); ok && len(in.chunks) == 0 && dma.Reaches(buf) {
+	if in.dma != nil && len(in.chunks) == 0 && in.dma.Reaches(buf) {
 		list := slices.Collect(pieces)
 		for _, p := range list {
 			in.left -= int64(len(p))
 		}
-		if err := dma.ReadInto(buf, list); err != nil || in.left > 0 {
+		if err := in.dma.ReadInto(buf, list); err != nil || in.left > 0 {
 			return err
 		}
 		return ExpectEOF(in, in.length)

@@ -22,7 +22,8 @@ func TestABodyThatComesByDMAIsCommittedOnlyIfAllOfItArrives(t *testing.T) {
 				return nil
 			})
 			req.Origin = write.FromAdapter
-			req.Body = &blobtest.FakeDMA{T: t, Buffer: *bytes.NewBuffer(make([]byte, blobtest.OneSlab+extra))}
+			dma := &blobtest.FakeDMA{T: t, Buffer: *bytes.NewBuffer(make([]byte, blobtest.OneSlab+extra))}
+			req.Body, req.DMA = dma, dma
 			err := h.Writer.Write(t.Context(), req)
 			if committed != (extra == 0) || committed != (err == nil) {
 				t.Errorf("%+d bytes: committed %t, %v", extra, committed, err)

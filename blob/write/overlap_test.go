@@ -47,7 +47,8 @@ func TestAnRDMAPUTReadsTheNextSlabWhileSeveralCoresWork(t *testing.T) {
 			h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
 			body, sum := blobtest.RandomBody(1, 2*slab+70_001), &gatedCRC{open: make(chan struct{})}
 			req, dma := h.Request("key", body), &watchedDMA{FakeDMA: blobtest.FakeDMA{T: t, Buffer: *bytes.NewBuffer(body)}}
-			req.Body.Reader, req.Body.Pulled = dma, true
+			req.Body.Reader, req.Body.DMA = dma, dma
+			req.Body.Pulled = true
 			req.Encryption, req.Body.Digests = encryption, append(req.Body.Digests, sum)
 			done := make(chan error)
 			go func() {

@@ -228,8 +228,9 @@ func TestBodiesReadBackWhateverTheirPaceAndTheMemory(t *testing.T) {
 				put := h.Engine.Put
 				switch r.IntN(5) {
 				case 0:
-					req.Body.Reader, req.Body.Pulled = &blobtest.FakeDMA{T: t, Buffer: *bytes.NewBuffer(body),
-						Unreachable: r.IntN(4) == 0}, true
+					dma := &blobtest.FakeDMA{T: t, Buffer: *bytes.NewBuffer(body), Unreachable: r.IntN(4) == 0}
+					req.Body.Reader, req.Body.DMA = dma, dma
+					req.Body.Pulled = true
 				case 1:
 					put = putByCopy(h, body)
 				default:
@@ -281,7 +282,7 @@ func putAndCompare(h *blobtest.Harness, put putFunc, req *object.PutRequest, bod
 		err = o.Unlock(ctx, req.Encryption.CustomerKey, true)
 	}
 	var got bytes.Buffer
-	if err = errors.Join(err, o.WriteRange(ctx, &got, 0, o.Size)); err != nil || !bytes.Equal(got.Bytes(), body) {
+	if err = errors.Join(err, o.WriteRange(ctx, blobtest.To(&got), 0, o.Size)); err != nil || !bytes.Equal(got.Bytes(), body) {
 		return errors.Join(err, fmt.Errorf("%d bytes came back wrong", len(body)))
 	}
 	return nil

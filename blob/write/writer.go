@@ -37,6 +37,7 @@ import (
 	"objstore/internal/base/fair"
 	"objstore/internal/ident"
 	"objstore/metadata"
+	"objstore/shard"
 )
 
 // Config is a Writer's limits and dependencies. object.Config describes the limits.
@@ -79,6 +80,7 @@ type Request struct {
 	Replaces ident.ID
 
 	Body         io.Reader
+	DMA          shard.DMA // reads the same body straight into slabs; or nil
 	Length       int64
 	Origin       Origin
 	Interrupt    func()
@@ -119,7 +121,7 @@ func New(cfg Config) *Writer {
 // Write stores a body that is not empty, and commits it once a write quorum of its shards is
 // durable. Unless the commit succeeds or has an unknown outcome, the shards are removed again.
 func (w *Writer) Write(ctx context.Context, req *Request) error {
-	in := &intake{r: req.Body, length: req.Length, left: req.Length, pool: &w.chunks}
+	in := &intake{r: req.Body, dma: req.DMA, length: req.Length, left: req.Length, pool: &w.chunks}
 	defer in.inbox.Release()
 	u := &upload{Writer: w, req: req, in: in}
 	u.sum, u.digests = splitDigests(req.Digests)

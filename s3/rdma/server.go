@@ -70,6 +70,10 @@ type Mover interface {
 	// called before the request is answered, and may be called twice.
 	Close() error
 
+	// DMA returns the same transfer as one that uses pool buffers, or nil if it has no bytes.
+	DMA() shard.GatherWriter
+	// Placer returns the same transfer as one that storage nodes take part in, or nil if they do not.
+	Placer() shard.Placer
 	// SetLength is called before the first write of a GET, whose body may be shorter than the token's size.
 	SetLength(n int64)
 	// Scatter is called before the first write of a batched GET, with the places of its bodies.

@@ -17,19 +17,26 @@ import (
 // keeper is what is used of *rc.Connections.
 type keeper interface {
 	Connect(ctx context.Context, o rc.Owner, p shardrc.Side) (ident.Node, ident.ID, shardrc.Side, error)
-	Lease(ctx context.Context, node ident.Node, id ident.ID, o rc.Owner, w dc.Window, began time.Time) (order, [16]byte, error)
+	Lease(ctx context.Context, node ident.Node, id ident.ID, o rc.Owner, w dc.Window, began time.Time) (leased, error)
+}
+
+// leased is what is used of an *rc.Lease.
+type leased struct {
+	order
+	transfer rc.Transfer // nil if there are no bytes
+	gid      [16]byte    // that the connection leads to
 }
 
 // kept is a keeper over *rc.Connections.
 type kept struct{ *rc.Connections }
 
-// Lease also returns the GID that the connection leads to.
-func (k kept) Lease(ctx context.Context, node ident.Node, id ident.ID, o rc.Owner, w dc.Window, began time.Time) (order, [16]byte, error) {
+// Lease implements keeper.
+func (k kept) Lease(ctx context.Context, node ident.Node, id ident.ID, o rc.Owner, w dc.Window, began time.Time) (leased, error) {
 	l, err := k.Connections.Lease(ctx, node, id, o, w, began)
 	if err != nil {
-		return nil, [16]byte{}, err
+		return leased{}, err
 	}
-	return l, l.GID, nil
+	return leased{l, l.Transfer, l.GID}, nil
 }
 
 // Connect implements rdma.Server. Whose memory a connection leads to is judged here, once: its requester's, as for a token.
@@ -98,7 +105,7 @@ func (s *Server) acceptConnection(ctx context.Context, t *rdma.Transfer) (rdma.M
 		return nil, denied(ReasonAddress, "requester %q: %w", t.Remote, err)
 	}
 	w := dc.Window{Addr: t.Token.Addr, Size: uint64(t.Token.Size), Key: verbs.RKey(t.Token.RKey)}
-	lease, gid, err := s.keeper.Lease(ctx, t.Token.Node, t.Token.Conn, owner, w, t.Began)
+	lease, err := s.keeper.Lease(ctx, t.Token.Node, t.Token.Conn, owner, w, t.Began)
 	if err != nil {
 		no := refusal(connectionReason(err), err)
 		if no.Denied {
@@ -107,18 +114,14 @@ func (s *Server) acceptConnection(ctx context.Context, t *rdma.Transfer) (rdma.M
 		return nil, no
 	}
 	// The user's networks may have changed since the connection was made.
-	if no := cmp.Or(judgeUser(t.Networks, gid, false), s.rule.judgeProxy(gid, t.Proxied)); no != nil {
+	if no := cmp.Or(judgeUser(t.Networks, lease.gid, false), s.rule.judgeProxy(lease.gid, t.Proxied)); no != nil {
 		_ = lease.Close() // nothing was posted
 		return nil, no
 	}
 	named := *t
-	named.Token.GID = gid // for events
+	named.Token.GID = lease.gid // for events
 	s.markDirect(ctx, &named)
-	m := &transfer{s: s, o: lease, t: named, hungUp: ctx.Done()}
-	if l, ok := lease.(*rc.Lease); ok {
-		m.dma = l.DMA()
-	}
-	return m, nil
+	return &transfer{s: s, o: lease.order, rc: lease.transfer, dma: lease.transfer, t: named, hungUp: ctx.Done()}, nil
 }
 
 func ownerOf(accessKey, remote string) (rc.Owner, error) {

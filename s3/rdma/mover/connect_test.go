@@ -34,13 +34,13 @@ func (k *fakeKeeper) Connect(_ context.Context, o rc.Owner, p shardrc.Side) (ide
 	return 3, ident.ID{1}, shardrc.Side{GID: verbs.GIDFromAddr(netip.MustParseAddr("10.0.0.1")), QPN: 9, PSN: 8, MTU: 3, RdAtomic: 4}, k.err
 }
 
-func (k *fakeKeeper) Lease(_ context.Context, _ ident.Node, _ ident.ID, o rc.Owner, w dc.Window, _ time.Time) (order, [16]byte, error) {
+func (k *fakeKeeper) Lease(_ context.Context, _ ident.Node, _ ident.ID, o rc.Owner, w dc.Window, _ time.Time) (leased, error) {
 	k.owner, k.window = o, w
 	gid := k.gid
 	if gid == [16]byte{} {
 		gid = netip.MustParseAddr("10.0.0.7").As16()
 	}
-	return k.order, gid, k.err
+	return leased{order: k.order, gid: gid}, k.err
 }
 
 // brokenOrder fails.

@@ -5,7 +5,6 @@ import (
 	"net/netip"
 	"sync/atomic"
 
-	"objstore/blob/read"
 	"objstore/internal/ident"
 	"objstore/s3/rdma"
 	"objstore/shard"
@@ -18,7 +17,7 @@ type directCounts struct {
 	all, partly, none atomic.Int64 // GETs that succeeded: their bytes were placed by nodes, some of them, none
 	placed, moved     atomic.Int64 // their body bytes: placed by nodes, written by this node
 
-	detours [read.Detours]atomic.Int64 // moved, and the bytes of GETs that did not qualify
+	detours [shard.Detours]atomic.Int64 // moved, and the bytes of GETs that did not qualify
 }
 
 // DirectStats counts since the start.
@@ -37,7 +36,7 @@ func (s *Server) DirectStats() (DirectStats, bool) {
 	}
 	c := &s.directed
 	notPlaced := map[string]int64{}
-	for why := read.NoDetour + 1; why < read.Detours; why++ {
+	for why := shard.NoDetour + 1; why < shard.Detours; why++ {
 		notPlaced[why.String()] = c.detours[why].Load()
 	}
 	return DirectStats{All: c.all.Load(), Partly: c.partly.Load(), None: c.none.Load(), PlacedBytes: c.placed.Load(), MovedBytes: c.moved.Load(),
@@ -68,7 +67,7 @@ func tokenOf(p dc.Peer) rdma.Token {
 type directGet struct {
 	*transfer
 	orders  *direct.Transfer
-	detours [read.Detours]atomic.Int64 // bytes; counted for the node if the GET succeeds
+	detours [shard.Detours]atomic.Int64 // bytes; counted for the node if the GET succeeds
 }
 
 // withPlacement lets storage nodes take part in a DC transfer, if the request qualifies.
@@ -81,9 +80,9 @@ func (s *Server) withPlacement(ctx context.Context, m *transfer) rdma.Mover {
 		return m
 	}
 	if !revocable && !byDeadline {
-		m.detour = read.DetourNoPromise
+		m.detour = shard.DetourNoPromise
 		if t.Promise.Revocable {
-			m.detour = read.DetourProxy
+			m.detour = shard.DetourProxy
 		}
 		return m
 	}
@@ -97,20 +96,20 @@ func (s *Server) withPlacement(ctx context.Context, m *transfer) rdma.Mover {
 // Places reports whether node is expected to place for this client.
 func (d *directGet) Places(node ident.Node) bool { return d.orders.Places(node) }
 
-// Place implements read.Placer.
+// Place implements shard.Placer.
 func (d *directGet) Place(ctx context.Context, node ident.Node, p *shard.Placement) error {
 	return d.orders.Place(ctx, node, p)
 }
 
-// PlaceBatch implements read.Placer.
+// PlaceBatch implements shard.Placer.
 func (d *directGet) PlaceBatch(ctx context.Context, node ident.Node, ps []shard.Placement) error {
 	return d.orders.PlaceBatch(ctx, node, ps)
 }
 
-// PlacementLimits implements read.Placer.
+// PlacementLimits implements shard.Placer.
 func (d *directGet) PlacementLimits() (batch, inFlight int) { return d.orders.PlacementLimits() }
 
-// At implements read.Placer.
+// At implements shard.Placer.
 func (d *directGet) At(off int64) error { return d.failed(d.dc.At(uint64(off))) }
 
 // Close implements rdma.Mover.

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob/read"
 	"objstore/erasure"
 	"objstore/internal/ident"
 	"objstore/internal/test/testcluster"
@@ -197,7 +198,7 @@ func (c *fastCluster) connect(t *testing.T) (*rc.Connections, rdma.Token) {
 	r, token := need(t), c.token
 	qp, err := r.pd.CreateQP(verbs.QPConfig{SendCQ: r.cq, RecvCQ: r.cq, SendWR: 1, RecvWR: 1, SendSGE: 1})
 	check(t, err)
-	connections := rc.New(context.Background(), 1, c.conns)
+	connections := rc.New(context.Background(), 1, c.conns, rc.DefaultLimit)
 	t.Cleanup(func() { check(t, errors.Join(connections.Close(), qp.Close())) })
 	var server shardrc.Side
 	token.Kind = rdma.RC
@@ -232,7 +233,7 @@ func (c *fastCluster) get(t *testing.T, deps Deps, token rdma.Token) error {
 	if err != nil {
 		return err
 	}
-	err = errors.Join(obj.WriteRange(ctx, m, 0, multipartBytes), m.Close())
+	err = errors.Join(obj.WriteRange(ctx, read.Client{Writer: m, DMA: m.DMA(), Placer: m.Placer()}, 0, multipartBytes), m.Close())
 	sent := unstaged() - unstagedBefore
 	if stats, on := s.DirectStats(); on {
 		sent = stats.PlacedBytes

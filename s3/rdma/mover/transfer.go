@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io"
 
-	"objstore/blob/read"
 	"objstore/internal/edge/clientwait"
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 	"objstore/s3/rdma"
+	"objstore/s3/rdma/rc"
 	"objstore/shard"
 	"objstore/shard/dc"
 	shardrc "objstore/shard/rc"
@@ -99,13 +99,14 @@ type order interface {
 type transfer struct {
 	s       *Server
 	o       order
-	dc      *dc.Order          // the same, when it is one
-	dma     shard.GatherWriter // the same, unless it has no bytes
+	dc      *dc.Order   // the same, when it is one
+	rc      rc.Transfer // the same, when it is over a connection and has bytes
+	dma     adapterBody // the same, unless it has no bytes
 	t       rdma.Transfer
 	hungUp  <-chan struct{} // closed when the client has left
 	confirm func() error    // DC only: fails if the client has closed its connection
 	placed  int64           // bytes that storage nodes wrote
-	detour  read.Detour     // DC only: why a GET does not qualify for direct placement
+	detour  shard.Detour    // DC only: why a GET does not qualify for direct placement
 	closed  bool
 	result  error // of closing o
 }
@@ -131,7 +132,7 @@ func (m *transfer) Close() error {
 	if !m.closed {
 		m.closed, m.result = true, err
 		m.ended(err)
-		if err == nil && m.detour != read.NoDetour {
+		if err == nil && m.detour != shard.NoDetour {
 			m.s.directed.detours[m.detour].Add(m.dc.Written())
 		}
 	}
@@ -188,6 +189,8 @@ func (e empty) Write([]byte) (int, error) { return 0, e.s.failed(dc.ErrWindow, 0
 func (empty) Close() error                { return nil }
 func (empty) WritesEnded() bool           { return true }
 func (empty) BytesPlaced() int64          { return 0 }
+func (empty) DMA() shard.GatherWriter     { return nil }
+func (empty) Placer() shard.Placer        { return nil }
 func (empty) SetLength(int64)             {}
 
 func (empty) Scatter([]shard.Destination) error {

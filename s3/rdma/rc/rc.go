@@ -17,7 +17,7 @@ import (
 	"objstore/shard/rc"
 )
 
-// DefaultLimit is how many connections New allows, those being made included.
+// DefaultLimit is how many connections a node allows, those being made included.
 const DefaultLimit = 1024
 
 const sweepEvery = 5 * time.Second
@@ -40,16 +40,17 @@ type Owner struct {
 	Source    netip.Addr // of its HTTP requests
 }
 
-// transfer is a body on its way: *rc.Transfer, or a test's.
-type transfer interface {
-	Read(p []byte) (int, error)
-	Write(p []byte) (int, error)
-	Close() error
+// Transfer is a body on its way: *rc.Transfer, or a test's.
+type Transfer interface {
+	io.ReadWriteCloser
+	shard.GatherWriter
+	shard.Scatterer
+	SetLength(n int64)
 }
 
 // link is what is used of a connection: a *rc.Conn, or a test's.
 type link interface {
-	begin(ctx context.Context, w dc.Window, began time.Time) (transfer, error)
+	begin(ctx context.Context, w dc.Window, began time.Time) (Transfer, error)
 	Probe(ctx context.Context, w dc.Window) error
 	Retire(why error)
 	Ended() <-chan struct{}
@@ -86,7 +87,7 @@ type entry struct {
 
 type fabricLink struct{ *rc.Conn }
 
-func (l fabricLink) begin(ctx context.Context, w dc.Window, began time.Time) (transfer, error) {
+func (l fabricLink) begin(ctx context.Context, w dc.Window, began time.Time) (Transfer, error) {
 	t, err := l.Begin(ctx, w, began)
 	if err != nil {
 		return nil, err
@@ -94,14 +95,9 @@ func (l fabricLink) begin(ctx context.Context, w dc.Window, began time.Time) (tr
 	return t, nil
 }
 
-// New keeps connections over a fabric, which it does not own, for the node of this number.
-func New(ctx context.Context, node ident.Node, f *rc.Fabric) *Connections {
-	return NewWithLimit(ctx, node, f, DefaultLimit)
-}
-
-// NewWithLimit is New for up to limit connections, or as many as the fabric's adapters allow. One
-// user may have three quarters of them.
-func NewWithLimit(ctx context.Context, node ident.Node, f *rc.Fabric, limit int) *Connections {
+// New keeps connections over a fabric, which it does not own, for the node of this number. It allows
+// limit connections, or as many as the fabric's adapters do. One user may have three quarters of them.
+func New(ctx context.Context, node ident.Node, f *rc.Fabric, limit int) *Connections {
 	return newConnections(ctx, node, max(min(limit, f.MaxConnections()), 2), func(ctx context.Context, p rc.Side) (link, rc.Side, error) {
 		c, side, err := f.Connect(ctx, p)
 		if err != nil {
@@ -160,16 +156,17 @@ func (c *Connections) Lease(ctx context.Context, node ident.Node, id ident.ID, o
 	}
 	l := &Lease{c: c, e: e, GID: e.gid}
 	if w.Size == 0 {
-		l.transfer = nothing{}
+		l.ReadWriteCloser = nothing{}
 		return l, nil
 	}
-	if l.transfer, err = e.link.begin(ctx, w, began); err != nil {
+	if l.Transfer, err = e.link.begin(ctx, w, began); err != nil {
 		c.unuse(e)
 		if errors.Is(err, rc.ErrGone) {
 			err = errors.Join(ErrUnknown, err)
 		}
 		return nil, err
 	}
+	l.ReadWriteCloser = l.Transfer
 	return l, nil
 }
 
@@ -251,27 +248,22 @@ func (c *Connections) Close() error {
 
 // Lease is a transfer over a connection. One goroutine owns it.
 type Lease struct {
-	transfer
-	GID    [16]byte // of the client
-	c      *Connections
-	e      *entry
-	closed bool
+	io.ReadWriteCloser
+	Transfer Transfer // the same body, or nil if it has no bytes; only the Lease may close it
+	GID      [16]byte // of the client
+	c        *Connections
+	e        *entry
+	closed   bool
 }
 
 // Close ends the transfer, as rc.Transfer does, and gives the connection back.
 func (l *Lease) Close() error {
-	err := l.transfer.Close()
+	err := l.ReadWriteCloser.Close()
 	if !l.closed {
 		l.closed = true
 		l.c.unuse(l.e)
 	}
 	return err
-}
-
-// DMA returns the transfer as one that can use pool buffers, or nil if it has no bytes.
-func (l *Lease) DMA() shard.GatherWriter {
-	dma, _ := l.transfer.(shard.GatherWriter)
-	return dma
 }
 
 // nothing is the transfer of an empty object.

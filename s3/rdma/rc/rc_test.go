@@ -34,12 +34,12 @@ type fakeLink struct {
 	err   error // of the transfers' Close
 }
 
-func (l *fakeLink) begin(context.Context, dc.Window, time.Time) (transfer, error) {
+func (l *fakeLink) begin(context.Context, dc.Window, time.Time) (Transfer, error) {
 	if l.refus != nil {
 		return nil, l.refus
 	}
 	l.began++
-	return fakeTransfer{l.err}, nil
+	return fakeTransfer{err: l.err}, nil
 }
 
 func (l *fakeLink) Probe(context.Context, dc.Window) error { return nil }
@@ -53,7 +53,10 @@ func (l *fakeLink) Retire(why error) {
 
 func (l *fakeLink) Ended() <-chan struct{} { return l.ended }
 
-type fakeTransfer struct{ err error }
+type fakeTransfer struct {
+	Transfer // unused methods
+	err      error
+}
 
 func (fakeTransfer) Read([]byte) (int, error)    { return 0, io.EOF }
 func (fakeTransfer) Write(p []byte) (int, error) { return len(p), nil }

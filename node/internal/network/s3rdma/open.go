@@ -50,7 +50,7 @@ func (s *Service) openClientRDMA(ctx context.Context, c *clientRDMA, cfg dc.Conf
 	if err != nil {
 		return nil, err
 	}
-	connections := s3rc.NewWithLimit(ctx, s.deps.Self, c.conns, limit)
+	connections := s3rc.New(ctx, s.deps.Self, c.conns, limit)
 	s.closing(connections.Close)
 	return connections, nil
 }
