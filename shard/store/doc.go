@@ -36,7 +36,7 @@
 //	header.go footer.go log.go row.go  encodings  index.go   the Pebble                segment.go segment files
 //	commit.go  group commit            record.go  writer of records                    file.go    writer of files
 //	writer.go  what both writers share placed.go  is the folder still there?
-//	filer.go   directory syncs         reclaim.go holes, dead segments, checkpoints    read.go stat.go verify.go lookup.go
+//	filer.go   directory syncs         reclaim.go holes, dead segments, checkpoints    read.go stat.go lookup.go
 //	fs.go osfs.go the file-system seam iopool.go  bounded I/O                          status.go  status and metrics
 //	splice.go  reads without a copy    table.go   Add and Remove                       close.go revoke.go closing a drive
 //	newer.go   formats of later versions                 spool.go   the cells of a paused record

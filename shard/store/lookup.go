@@ -27,3 +27,19 @@ func (d *drive) find(ctx context.Context, key rowKey) (row, bool, error) {
 func (d *drive) slow() bool {
 	return d.index.fs.reads.older(slowAfter) > 0 || d.reads.older(slowAfter) > 0 || d.oldestWrite() > slowAfter
 }
+
+type listed struct {
+	key rowKey
+	row row
+}
+
+// page returns up to n rows after the given key.
+func (d *drive) page(ctx context.Context, after *rowKey, n int) ([]listed, error) {
+	return onDevice(ctx, d, d.lookups, func() (rows []listed, err error) {
+		err = d.index.shards(after, func(k rowKey, r row) bool {
+			rows = append(rows, listed{k, r})
+			return len(rows) < n
+		})
+		return rows, err
+	}, nil)
+}

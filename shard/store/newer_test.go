@@ -111,11 +111,6 @@ func TestANewerShardIsNeitherCorruptNorOverwritten(t *testing.T) {
 				_, err := r.Stat(testCtx(t), c.spec.Ref, verify)
 				wantNewer(t, "stat, "+how, err)
 			}
-			must(t, r.Verify(testCtx(t), 1, 0, func(info shard.Info) {
-				if info.Blob == c.spec.Blob && info.State != shard.StateUnknown {
-					t.Errorf("verify, %s: %v", how, info.State)
-				}
-			}))
 			c.spec.Repair = true
 			_, err := r.put(testCtx(t), c.spec, 1<<20)
 			wantNewer(t, "repair, "+how, err)

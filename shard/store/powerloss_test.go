@@ -165,12 +165,9 @@ func (h *history) verify(t *testing.T, r *rig) {
 		}
 	}
 	// Whatever else is listed is whole.
-	err := r.Verify(testCtx(t), 1, 0, func(info shard.Info) {
+	for _, info := range r.verifyAll() {
 		if info.State != shard.StateOK {
 			t.Errorf("shard %s of %d bytes is listed and %v: %s", info.Blob, info.Length, info.State, info.Detail)
 		}
-	})
-	if err != nil {
-		t.Error(err)
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -323,7 +322,24 @@ func TestConcurrentDeletesNeverGiveWrongBytes(t *testing.T) {
 	}
 }
 
-func TestVerifyFindsWhatIsWrongAtItsPace(t *testing.T) {
+// verifyAll reads and checks every shard that the first drive lists.
+func (r *rig) verifyAll() map[rowKey]shard.Info {
+	r.t.Helper()
+	all := map[rowKey]shard.Info{}
+	for last := (shard.Info{}); ; {
+		page, err := r.List(testCtx(r.t), 1, last.Blob, last.Index, MaxList)
+		must(r.t, err)
+		if len(page) == 0 {
+			return all
+		}
+		for _, last = range page {
+			all[keyOf(last.Blob, last.Index)], err = r.Stat(testCtx(r.t), last.Ref, true)
+			must(r.t, err)
+		}
+	}
+}
+
+func TestVerifyingFindsWhatIsWrong(t *testing.T) {
 	r := newRig(t, 1, nil)
 	var specs []shard.Spec
 	for i := range 12 {
@@ -339,18 +355,7 @@ func TestVerifyFindsWhatIsWrongAtItsPace(t *testing.T) {
 	if err := os.Remove(r.state(&specs[11], false).Path); err != nil {
 		t.Fatal(err)
 	}
-	got := map[rowKey]shard.Info{}
-	var size int64
-	for i := range specs {
-		size += int64(specs[i].Length)
-	}
-	start := time.Now()
-	if err := r.Verify(testCtx(t), 1, size*4, func(i shard.Info) { got[keyOf(i.Blob, i.Index)] = i }); err != nil {
-		t.Fatal(err)
-	}
-	if took := time.Since(start); took < 200*time.Millisecond {
-		t.Fatalf("a pass over %d bytes at %d bytes/s took %s", size, size*4, took)
-	}
+	got := r.verifyAll()
 	for i := range specs {
 		want := shard.StateOK
 		switch i {
