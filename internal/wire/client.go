@@ -59,11 +59,11 @@ type Client struct {
 		peers  map[ident.Node]*peer
 		self   chan selfMessage
 	}
-	calls, errors, sends, dials, bytesIn, bytesOut atomic.Uint64
-	conns                                          atomic.Int64
-	dialErrors, dropped, ended                     counters
-	results                                        sync.Pool // *pending
-	pools                                          reqPools  // for the replies of fetches
+	calls, dials               atomic.Uint64
+	conns                      atomic.Int64
+	dialErrors, dropped, ended counters
+	results                    sync.Pool // *pending
+	pools                      reqPools  // for the replies of fetches
 }
 
 type peer struct{ calls, fetches, oneWay *link }
@@ -105,11 +105,7 @@ var _ Caller = (*Client)(nil)
 // Call implements Caller.
 func (c *Client) Call(ctx context.Context, node ident.Node, m Method, req []byte) ([]byte, error) {
 	c.calls.Add(1)
-	reply, err := c.call(ctx, node, m, req)
-	if err != nil {
-		c.errors.Add(1)
-	}
-	return reply, err
+	return c.call(ctx, node, m, req)
 }
 
 // check validates a call and returns its deadline.
@@ -160,14 +156,12 @@ func (c *Client) Send(node ident.Node, m Method, msg []byte) bool {
 	reason := ReasonQueueFull
 	if node == c.cfg.Self {
 		if c.sendSelf(m, msg) {
-			c.sends.Add(1)
 			return true
 		}
 	} else if len(msg) <= c.cfg.MaxFrame {
 		p, err := c.peer(node)
 		if err == nil {
 			if reason = p.oneWay.send(m, msg); reason == "" {
-				c.sends.Add(1)
 				return true
 			}
 		} else {
@@ -309,8 +303,7 @@ func (c *Client) Close() error {
 // Metrics returns a snapshot.
 func (c *Client) Metrics() ClientMetrics {
 	return ClientMetrics{
-		Calls: c.calls.Load(), Errors: c.errors.Load(), Sends: c.sends.Load(), Dials: c.dials.Load(),
+		Calls: c.calls.Load(), Dials: c.dials.Load(), Conns: c.conns.Load(),
 		DialErrors: c.dialErrors.snapshot(), Dropped: c.dropped.snapshot(), Ended: c.ended.snapshot(),
-		BytesOut: c.bytesOut.Load(), BytesIn: c.bytesIn.Load(), Conns: c.conns.Load(),
 	}
 }

@@ -34,9 +34,6 @@ func (c *Client) Fetch(ctx context.Context, node ident.Node, m Method, req []byt
 	if !running {
 		f.Done()
 	}
-	if err != nil {
-		c.errors.Add(1)
-	}
 	return err
 }
 

@@ -359,8 +359,7 @@ func (s *session) breakLocked(reason string, err error) {
 func (s *session) write() {
 	defer s.l.c.wg.Done()
 	var renewed time.Time
-	err := s.out.run(s.conn, preamble, func(_, n int) {
-		s.l.c.bytesOut.Add(uint64(n))
+	err := s.out.run(s.conn, preamble, func() {
 		// Nothing is read from a connection for one-way messages: it would count as idle while it is busy.
 		if now := time.Now(); now.Sub(renewed) > readRenew {
 			s.conn.SetReadDeadline(now.Add(clientIdle))
@@ -420,7 +419,6 @@ func (s *session) deliver(br *bufio.Reader, h header) error {
 	if h.kind != kindReply && h.kind != kindError {
 		return fmt.Errorf("%w: read a request (kind %d) from a server", errGarbage, h.kind)
 	}
-	s.l.c.bytesIn.Add(uint64(h.length) + headerSize)
 	s.mu.Lock()
 	s.mu.read++
 	p, next := s.mu.calls[h.id], s.mu.next

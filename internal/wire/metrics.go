@@ -1,8 +1,8 @@
 package wire
 
 import (
+	"maps"
 	"sync"
-	"sync/atomic"
 )
 
 // Reasons for which a connection is refused or closed by this side. They are metric labels.
@@ -29,32 +29,22 @@ const (
 // maxMethod bounds the method table.
 const maxMethod = 96
 
-// MethodMetrics counts one method.
-type MethodMetrics struct {
-	Calls, Errors, Bytes uint64 // Bytes: request payloads
-}
-
 // ServerMetrics is a snapshot of a server's counters.
 type ServerMetrics struct {
 	Conns    int64             // open, handshakes included
-	Pending  int64             // handshakes
 	Accepted uint64            // connections
 	Ended    map[string]uint64 // connections by reason
-	Busy     uint64            // calls answered Busy
 	Denied   uint64            // calls answered PermissionDenied
-	Methods  map[Method]MethodMetrics
-	BytesOut uint64 // reply payloads and headers
+	Calls    map[Method]uint64
 }
 
 // ClientMetrics is a snapshot of a client's counters.
 type ClientMetrics struct {
-	Calls, Errors, Sends uint64
-	Dials                uint64
-	DialErrors           map[string]uint64 // by reason
-	Dropped              map[string]uint64 // one-way messages by reason
-	Ended                map[string]uint64 // connections by reason
-	BytesOut, BytesIn    uint64
-	Conns                int64
+	Calls, Dials uint64
+	DialErrors   map[string]uint64 // by reason
+	Dropped      map[string]uint64 // one-way messages by reason
+	Ended        map[string]uint64 // connections by reason
+	Conns        int64
 }
 
 // counters counts by reason; the set of reasons is the fixed one above.
@@ -75,13 +65,5 @@ func (c *counters) add(reason string) {
 func (c *counters) snapshot() map[string]uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	out := make(map[string]uint64, len(c.n))
-	for k, v := range c.n {
-		out[k] = v
-	}
-	return out
-}
-
-type methodCounters struct {
-	calls, errors, bytes atomic.Uint64
+	return maps.Clone(c.n)
 }

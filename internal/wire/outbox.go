@@ -155,7 +155,7 @@ func (o *outbox) take(empty queue) (queue, error) {
 }
 
 // run writes until the outbox is closed or a write fails; sent is told of each batch. lead goes before everything.
-func (o *outbox) run(c net.Conn, lead string, sent func(frames, bytes int)) error {
+func (o *outbox) run(c net.Conn, lead string, sent func()) error {
 	w := newConnWriter(c)
 	empty := queue{}
 	for {
@@ -173,7 +173,7 @@ func (o *outbox) run(c net.Conn, lead string, sent func(frames, bytes int)) erro
 		if err := w.write(q); err != nil {
 			return err
 		}
-		sent(q.frames, q.bytes)
+		sent()
 		empty = queue{}
 		if cap(q.buf) <= keepBuffer {
 			empty.buf = q.buf[:0]

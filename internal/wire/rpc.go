@@ -58,7 +58,7 @@ func (s *Server) serveRPC(c net.Conn, peer Peer) (reason string) {
 	}
 	writeErr := make(chan error, 1)
 	go func() {
-		err := r.out.run(c, "", func(_, n int) { s.bytesOut.Add(uint64(n)) })
+		err := r.out.run(c, "", func() {})
 		r.out.close(errConnClosed)
 		cancel()
 		c.Close() // wakes the reader
@@ -173,7 +173,6 @@ func (r *rpcConn) dispatch(k call) {
 		go r.worker(k)
 		return
 	}
-	r.s.busy.Add(1)
 	h := k.h
 	k.buf.free()
 	r.unreserve(int(h.length))
@@ -248,11 +247,9 @@ func (s *Server) invoke(ctx context.Context, peer Peer, m Method, req []byte) (r
 		s.denied.Add(1)
 		return nil, false, oerr.Errorf("wire.serve", oerr.PermissionDenied, "method %d needs a member's certificate", m)
 	}
-	h.n.calls.Add(1)
-	h.n.bytes.Add(uint64(len(req)))
+	h.calls.Add(1)
 	reply, err = h.handler(ctx, peer, req)
 	if err != nil {
-		h.n.errors.Add(1)
 		return nil, false, err
 	}
 	return reply, overlaps(reply, req), nil

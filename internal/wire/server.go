@@ -90,15 +90,15 @@ type Server struct {
 		plainMagic string
 		plain      func(context.Context, net.Conn)
 	}
-	unproved                         *newcomers.List // MaxPending connections whose peers are not known yet
-	accepted, busy, denied, bytesOut atomic.Uint64
-	ended                            counters
+	unproved         *newcomers.List // MaxPending connections whose peers are not known yet
+	accepted, denied atomic.Uint64
+	ended            counters
 }
 
 type method struct {
 	min     Role
 	handler Handler
-	n       methodCounters
+	calls   atomic.Uint64
 }
 
 // NewServer returns a server that listens nowhere yet.
@@ -361,14 +361,14 @@ func (s *Server) Close() error {
 
 // Metrics returns a snapshot.
 func (s *Server) Metrics() ServerMetrics {
-	m := ServerMetrics{Accepted: s.accepted.Load(), Busy: s.busy.Load(), Denied: s.denied.Load(),
-		BytesOut: s.bytesOut.Load(), Ended: s.ended.snapshot(), Methods: map[Method]MethodMetrics{}}
+	m := ServerMetrics{Accepted: s.accepted.Load(), Denied: s.denied.Load(), Ended: s.ended.snapshot(),
+		Calls: map[Method]uint64{}}
 	s.mu.Lock()
-	m.Conns, m.Pending = int64(len(s.mu.conns)), int64(s.unproved.Len())
+	m.Conns = int64(len(s.mu.conns))
 	s.mu.Unlock()
 	for i := range s.methods {
 		if h := s.methods[i].Load(); h != nil {
-			m.Methods[Method(i)] = MethodMetrics{Calls: h.n.calls.Load(), Errors: h.n.errors.Load(), Bytes: h.n.bytes.Load()}
+			m.Calls[Method(i)] = h.calls.Load()
 		}
 	}
 	return m

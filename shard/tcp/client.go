@@ -60,44 +60,25 @@ type Config struct {
 
 // Metrics is a snapshot of a client's or server's counters.
 type Metrics struct {
-	Reads, Writes, Stats, Deletes, Lists uint64 // operations begun
-	Errors                               map[oerr.Kind]uint64
-	BytesRead, BytesWritten              uint64 // cells
-	Conns                                int64  // open
-	Dials, DialErrors                    uint64 // client
-	Retries                              uint64 // client: repeated on a fresh connection
-	Broken                               uint64 // connections given up in the middle of an operation
-	Garbage                              uint64 // connections closed because of what was read
-	BadTickets                           uint64 // server
-	Paused                               int64  // server: writers that have paused and not ended
+	Reads      uint64 // begun
+	BytesRead  uint64 // cells
+	Conns      int64  // open
+	Dials      uint64 // client
+	Broken     uint64 // connections given up in the middle of an operation
+	Garbage    uint64 // connections closed because of what was read
+	BadTickets uint64 // server
+	Paused     int64  // server: writers that have paused and not ended
 }
 
 type counters struct {
-	reads, writes, stats, deletes, lists atomic.Uint64
-	bytesRead, bytesWritten              atomic.Uint64
-	conns                                atomic.Int64
-	dials, dialErrors, retries           atomic.Uint64
-	broken, garbage, badTickets          atomic.Uint64
-	errors                               [64]atomic.Uint64 // by kind
-}
-
-func (c *counters) count(err error) {
-	if err != nil {
-		c.errors[min(int(oerr.KindOf(err)), len(c.errors)-1)].Add(1)
-	}
+	reads, bytesRead, dials     atomic.Uint64
+	conns                       atomic.Int64
+	broken, garbage, badTickets atomic.Uint64
 }
 
 func (c *counters) snapshot() Metrics {
-	m := Metrics{Reads: c.reads.Load(), Writes: c.writes.Load(), Stats: c.stats.Load(), Deletes: c.deletes.Load(), Lists: c.lists.Load(),
-		BytesRead: c.bytesRead.Load(), BytesWritten: c.bytesWritten.Load(), Conns: c.conns.Load(), Dials: c.dials.Load(),
-		DialErrors: c.dialErrors.Load(), Retries: c.retries.Load(), Broken: c.broken.Load(), Garbage: c.garbage.Load(),
-		BadTickets: c.badTickets.Load(), Errors: map[oerr.Kind]uint64{}}
-	for k := range c.errors {
-		if n := c.errors[k].Load(); n > 0 {
-			m.Errors[oerr.Kind(k)] = n
-		}
-	}
-	return m
+	return Metrics{Reads: c.reads.Load(), BytesRead: c.bytesRead.Load(), Conns: c.conns.Load(), Dials: c.dials.Load(),
+		Broken: c.broken.Load(), Garbage: c.garbage.Load(), BadTickets: c.badTickets.Load()}
 }
 
 // Client reaches the shards of other nodes.
@@ -201,7 +182,6 @@ func (c *Client) dial(ctx context.Context, p *peer) (*link, error) {
 	c.n.dials.Add(1)
 	l, err := c.connect(ctx, p)
 	if err != nil {
-		c.n.dialErrors.Add(1)
 	}
 	return l, err
 }

@@ -44,7 +44,6 @@ func (c *Client) connectPlain(ctx context.Context, p *peer, addr string) (*link,
 		return l, err
 	}
 	p.wallet.clear()
-	c.n.retries.Add(1)
 	return c.connectWithTicket(ctx, p, addr)
 }
 

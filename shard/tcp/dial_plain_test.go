@@ -143,7 +143,7 @@ func TestARelayCarriesNoPlaintext(t *testing.T) {
 	}
 	testwait.Until(t, "node 1 finds the relay", func() bool { return from.paths.Path(2).State == wire.PathRelayed })
 	from.exchange(t, 1)
-	tickets := to.server.Metrics().Methods[wire.MethodShardTicket].Calls
+	tickets := to.server.Metrics().Calls[wire.MethodShardTicket]
 	if plain := to.plain.Load(); plain > 0 || to.secured.Load() == 0 || tickets > 0 {
 		t.Errorf("%d plaintext and %d TLS connections, and %d calls for tickets", plain, to.secured.Load(), tickets)
 	}

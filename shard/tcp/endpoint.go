@@ -35,7 +35,6 @@ func checkRead(req *shard.ReadRequest, dst []byte) error {
 // Read implements shard.Endpoint.
 func (p *peer) Read(ctx context.Context, req shard.ReadRequest, _ *shard.Buf, dst []byte) (crcs []uint32, err error) {
 	p.c.n.reads.Add(1)
-	defer func() { p.c.n.count(err) }()
 	if err := checkRead(&req, dst); err != nil {
 		return nil, err
 	}
@@ -96,8 +95,6 @@ func (l *link) receiveCells(dst []byte) ([]uint32, error) {
 
 // Stat implements shard.Endpoint.
 func (p *peer) Stat(ctx context.Context, ref shard.Ref, verify bool) (info shard.Info, err error) {
-	p.c.n.stats.Add(1)
-	defer func() { p.c.n.count(err) }()
 	err = p.do(ctx, "shard.tcp.stat", func(l *link) error {
 		l.open()
 		l.out = appendBool(appendRef(l.out, ref), verify)
@@ -128,7 +125,6 @@ func (p *peer) Delete(ctx context.Context, refs []shard.Ref) []error {
 }
 
 func (p *peer) delete(ctx context.Context, refs []shard.Ref) (errs []error) {
-	p.c.n.deletes.Add(1)
 	err := p.do(ctx, "shard.tcp.delete", func(l *link) error {
 		l.open()
 		l.out = le.AppendUint16(l.out, uint16(len(refs)))
@@ -145,7 +141,6 @@ func (p *peer) delete(ctx context.Context, refs []shard.Ref) (errs []error) {
 		errs, err = parseMeta(l.meta, func(d *dec) []error { return d.errors(len(refs)) })
 		return err
 	})
-	p.c.n.count(err)
 	if err != nil {
 		errs = make([]error, len(refs))
 		for i := range errs {
@@ -158,7 +153,6 @@ func (p *peer) delete(ctx context.Context, refs []shard.Ref) (errs []error) {
 // List implements shard.Endpoint. It asks again until max rows are there or the drive has no more.
 func (p *peer) List(ctx context.Context, drive ident.Drive, after ident.ID, afterIndex uint8, max int) ([]shard.Info, error) {
 	const op = "shard.tcp.list"
-	p.c.n.lists.Add(1)
 	if max <= 0 {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "list of %d shards", max)
 	}
@@ -167,7 +161,6 @@ func (p *peer) List(ctx context.Context, drive ident.Drive, after ident.ID, afte
 		want := min(max-len(all), maxRows)
 		rows, err := p.list(ctx, op, drive, after, afterIndex, want)
 		if err != nil {
-			p.c.n.count(err)
 			return nil, err
 		}
 		all = append(all, rows...)

@@ -68,7 +68,6 @@ func (m *moved) ReadChecked(ctx context.Context, req shard.ReadRequest, _ *shard
 func (m *moved) read(ctx context.Context, req shard.ReadRequest, dst []byte) (crcs []uint32, checked bool, err error) {
 	const op = "shard.tcp.read"
 	m.c.n.reads.Add(1)
-	defer func() { m.c.n.count(err) }()
 	if err := checkRead(&req, dst); err != nil {
 		return nil, false, err
 	}

@@ -6,11 +6,8 @@ import (
 	"objstore/shard"
 )
 
-// Limits of moved transfers.
-const (
-	maxOffers   = 4 // of one operation that are open at one time
-	offerFields = 8 + 4
-)
+// maxOffers is how many offers of one operation may be open at one time.
+const maxOffers = 4
 
 // offer is what kindOffer and kindOffered say. Transfers are numbered from 1 within an operation, in order.
 type offer struct {

@@ -153,7 +153,6 @@ func (p *peer) sendLeases(r renewal) {
 			return err
 		})
 		cancel()
-		p.c.n.count(err)
 		if err != nil {
 			return
 		}

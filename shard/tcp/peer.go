@@ -234,7 +234,6 @@ func (p *peer) exchange(ctx context.Context, op string, begin func(*link, contex
 		if try > 0 || !l.reused || ctx.Err() != nil || errors.Is(err, errFrame) {
 			return connError(ctx, op, p.who, err)
 		}
-		p.c.n.retries.Add(1)
 	}
 }
 

@@ -47,7 +47,6 @@ func (p *peer) ReadBatch(ctx context.Context, reads []*shard.BatchRead) {
 	})
 	for _, unanswered := range reads {
 		unanswered.Err = err
-		p.c.n.count(err)
 	}
 }
 
@@ -69,7 +68,6 @@ func (p *peer) receiveRead(l *link, r *shard.BatchRead) error {
 	crcs, err := l.receiveCells(r.Dst)
 	if far, ok := errors.AsType[*farError](err); ok {
 		r.Err = far.err
-		p.c.n.count(far.err)
 		return nil
 	}
 	if err == nil {
@@ -154,7 +152,6 @@ func (c *serverConn) answerReads(reads []servedRead) error {
 	for _, r := range reads { // if l.out moves, l.iov keeps the earlier frames in its old array
 		at := len(l.out)
 		if r.err != nil {
-			c.s.n.count(r.err)
 			l.out = appendError(openFrame(l.out), r.err)
 			sealFrame(l.out, at, kindError, 0, 0)
 			l.iov = append(l.iov, l.out[at:])

@@ -63,7 +63,8 @@ func (s *Server) serve(ctx context.Context, l *link, node ident.Node, proof []by
 		}
 		if err != nil {
 			if errors.Is(err, errFrame) {
-				s.refuse(l.conn, "frame", err)
+				s.n.garbage.Add(1)
+				l.conn.Close()
 			} else if err != io.EOF && ctx.Err() == nil {
 				s.n.broken.Add(1)
 			}
@@ -120,10 +121,9 @@ func (c *serverConn) operation(h header) error {
 	}
 	ctx, cancel := c.context(c.ctx, h)
 	defer cancel()
-	n := &c.s.n
 	switch h.kind {
 	case kindRead, kindReadMoved:
-		n.reads.Add(1)
+		c.s.n.reads.Add(1)
 		req, err := parseMeta(c.l.meta, (*dec).read)
 		if err != nil {
 			return err
@@ -133,13 +133,10 @@ func (c *serverConn) operation(h header) error {
 		}
 		return c.serveReads(ctx, req)
 	case kindStat:
-		n.stats.Add(1)
 		return c.stat(ctx)
 	case kindDelete:
-		n.deletes.Add(1)
 		return c.delete(ctx)
 	case kindList:
-		n.lists.Add(1)
 		return c.list(ctx)
 	}
 	return fmt.Errorf("%w: read kind %d between operations", errFrame, h.kind)
@@ -179,7 +176,6 @@ func (c *serverConn) delete(ctx context.Context) error {
 	}
 	errs := c.s.ep.Delete(ctx, refs)
 	for i, err := range errs {
-		c.s.n.count(err)
 		if err != nil {
 			errs[i] = errorOf(err)
 		}
@@ -238,7 +234,6 @@ func (c *serverConn) answer(kind byte) error {
 
 // fail answers with an error; the connection goes on.
 func (c *serverConn) fail(err error) error {
-	c.s.n.count(err)
 	c.l.open()
 	c.l.out = appendError(c.l.out, err)
 	return c.answer(kindError)

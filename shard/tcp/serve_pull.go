@@ -213,7 +213,6 @@ func (p *pulling) store(x *pull) error {
 		return err
 	}
 	p.in.done += n
-	p.in.c.s.n.bytesWritten.Add(n)
 	if length := p.in.spec.Length; length < shard.SegmentLimit && p.in.done < length {
 		return p.in.w.Pause(ctx) // or the store would keep this buffer while the next pull waits for one
 	}

@@ -34,7 +34,6 @@ func (c *serverConn) write(h header) error {
 	if err != nil {
 		return err
 	}
-	c.s.n.writes.Add(1)
 	in := &incoming{c: c}
 	in.spec = spec
 	life := maxDeadline
@@ -161,7 +160,6 @@ func (in *incoming) data(h header) error {
 	if err := c.l.cells(dst); err != nil {
 		return err
 	}
-	c.s.n.bytesWritten.Add(n)
 	in.done += n
 	in.claimed = in.done
 	ctx, cancel := c.context(in.ctx, h)

@@ -3,7 +3,6 @@ package tcp
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"net"
 	"time"
@@ -32,8 +31,6 @@ type ServerConfig struct {
 	FrameLimit time.Duration
 	PauseLease time.Duration // a paused writer is dropped after this long without a renewal
 	MaxPaused  int           // writers that have paused; one node may have three quarters of them
-	// Refused is told, when set, of each connection closed because of what was read from it.
-	Refused func(reason string, remote net.Addr, err error)
 }
 
 // Server answers shard connections with one node's drives.
@@ -94,26 +91,19 @@ func (s *Server) ServePlain(ctx context.Context, c net.Conn) {
 	c.SetDeadline(time.Now().Add(DefaultTicketLimit))
 	var half [ticketHalf]byte
 	if _, err := io.ReadFull(l.br, half[:]); err != nil || s.cfg.Tickets == nil {
-		s.refuse(c, "ticket", errors.Join(err, errFrame))
+		s.refuseTicket(c)
 		return
 	}
 	node, proof, ok := s.cfg.Tickets.take(half)
 	if !ok {
-		s.refuse(c, "ticket", oerr.Errorf("shard.tcp.serve", oerr.PermissionDenied, "unknown, used or expired ticket"))
+		s.refuseTicket(c)
 		return
 	}
 	wire.Authenticated(ctx)
 	s.serve(ctx, l, node, proof[:])
 }
 
-func (s *Server) refuse(c net.Conn, reason string, err error) {
-	if reason == "ticket" {
-		s.n.badTickets.Add(1)
-	} else {
-		s.n.garbage.Add(1)
-	}
-	if s.cfg.Refused != nil {
-		s.cfg.Refused(reason, c.RemoteAddr(), err)
-	}
+func (s *Server) refuseTicket(c net.Conn) {
+	s.n.badTickets.Add(1)
 	c.Close()
 }

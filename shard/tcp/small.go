@@ -120,7 +120,6 @@ func (r *smallRead) Done() {
 func (s *Server) ServeSmallRead(ctx context.Context, _ wire.Peer, body []byte) (reply []byte, err error) {
 	const op = "shard.tcp.serve"
 	s.n.reads.Add(1)
-	defer func() { s.n.count(err) }()
 	d := dec{b: body}
 	req := d.read()
 	if err := d.end(); err != nil {

@@ -63,11 +63,8 @@ func (p *peer) Create(ctx context.Context, spec shard.Spec) (shard.Writer, error
 
 func (p *peer) create(ctx context.Context, spec shard.Spec) (*writer, error) {
 	const op = "shard.tcp.create"
-	p.c.n.writes.Add(1)
 	if spec.Length == 0 || spec.Length%shard.Align != 0 || len(spec.Key) > maxKey {
-		err := oerr.Errorf(op, oerr.InvalidArgument, "shard length %d, key of %d bytes: expected a positive multiple of %d, and at most %d", spec.Length, len(spec.Key), shard.Align, maxKey)
-		p.c.n.count(err)
-		return nil, err
+		return nil, oerr.Errorf(op, oerr.InvalidArgument, "shard length %d, key of %d bytes: expected a positive multiple of %d, and at most %d", spec.Length, len(spec.Key), shard.Align, maxKey)
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, oerr.E(op, oerr.KindOf(err), err)
@@ -326,7 +323,6 @@ func (w *writer) Commit(ctx context.Context) (shard.Ack, error) {
 // succeed ends the writer after its acknowledgement.
 func (w *writer) succeed() {
 	w.ended = true
-	w.p.c.n.bytesWritten.Add(w.spec.Length)
 	if w.unlease != nil {
 		w.unlease(false)
 	}
@@ -409,7 +405,6 @@ func (w *writer) drain() {
 
 // fail ends the writer with err.
 func (w *writer) fail(err error) error {
-	w.p.c.n.count(err)
 	w.end(err)
 	return err
 }
