@@ -6,10 +6,7 @@ import (
 	"objstore/internal/oerr"
 )
 
-const (
-	nounAH  = "address handles"
-	nounSRQ = "shared receive queues"
-)
+const nounAH = "address handles"
 
 // AH is an address handle: the way to a port, resolved.
 type AH struct {

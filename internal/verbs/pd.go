@@ -24,9 +24,6 @@ func (d *Device) AllocPD() (*PD, error) {
 	return &PD{dev: d, ptr: ptr}, nil
 }
 
-// Device is the device that the domain is of.
-func (p *PD) Device() *Device { return p.dev }
-
 // Close frees the domain. Its regions and QPs are closed before.
 func (p *PD) Close() error {
 	const op = "verbs.PD.Close"

@@ -188,11 +188,6 @@ func (q *QP) PostWrite(id uint64, local SGE, remote Remote) error {
 	return q.post1(SendWR{ID: id, Op: OpWrite, Remote: remote}, local)
 }
 
-// PostWriteImm is PostWrite that also completes one of the peer's receives, with imm.
-func (q *QP) PostWriteImm(id uint64, local SGE, remote Remote, imm uint32) error {
-	return q.post1(SendWR{ID: id, Op: OpWriteImm, Remote: remote, Imm: imm}, local)
-}
-
 // PostSend sends local into one of the peer's receives.
 func (q *QP) PostSend(id uint64, local SGE) error {
 	return q.post1(SendWR{ID: id, Op: OpSend}, local)

@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"objstore/internal/oerr"
 	"objstore/internal/verbs"
+	"objstore/internal/verbs/rdmaport"
 )
 
 func TestPausesGrowUntilADeviceHasServedForAWhile(t *testing.T) {
@@ -41,9 +41,9 @@ func TestAddressesAreThoseOthersCanReachIPv4First(t *testing.T) {
 		kind verbs.GIDType
 		want []int
 	}{{verbs.GIDTypeRoCEv2, []int{4, 1}}, {verbs.GIDTypeIB, []int{5}}} {
-		got, err := Usable("mlx5_0:1", table, c.kind)
-		if err != nil || len(got) != len(c.want) {
-			t.Fatalf("%v: %v, %v; expected entries %v", c.kind, got, err, c.want)
+		got := rdmaport.Usable(table, c.kind, netip.Addr{})
+		if len(got) != len(c.want) {
+			t.Fatalf("%v: %v; expected entries %v", c.kind, got, c.want)
 		}
 		for i := range got {
 			if got[i].Index != c.want[i] {
@@ -51,8 +51,8 @@ func TestAddressesAreThoseOthersCanReachIPv4First(t *testing.T) {
 			}
 		}
 	}
-	if _, err := Usable("mlx5_0:1", table[:1], verbs.GIDTypeRoCEv2); !oerr.Is(err, oerr.Unavailable) {
-		t.Errorf("no address but a link-local one: %v", err)
+	if got := rdmaport.Usable(table[:1], verbs.GIDTypeRoCEv2, netip.Addr{}); len(got) > 0 {
+		t.Errorf("no address but a link-local one: %v", got)
 	}
 }
 

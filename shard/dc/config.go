@@ -57,14 +57,13 @@ type Port struct {
 type Config struct {
 	Ports        []Port // none: every active port of every device that has DC
 	Key          uint64
-	TrafficClass uint8 // DSCP<<2 | ECN
 	HopLimit     uint8
 	Timeout      uint8 // code: 4.096 µs × 2^Timeout
 	Retry        uint8 // 1–6
 	Initiators   int   // for each rail
 	StagingBytes int64
 
-	Classes      Classifier // nil: TrafficClass and service level 0 for every address
+	Classes      Classifier // nil: traffic class and service level 0 for every address
 	PKey         uint16     // InfiniBand partition; 0 is the port's first full membership
 	EthernetOnly bool       // do not open InfiniBand ports
 
@@ -83,7 +82,7 @@ type Config struct {
 
 func (c *Config) fill() {
 	if c.Classes == nil {
-		c.Classes = Class{TrafficClass: c.TrafficClass}
+		c.Classes = Class{}
 	}
 	set := func(p *uint8, v uint8) {
 		if *p == 0 {

@@ -25,13 +25,12 @@ const (
 
 // Config says what a Fabric uses. Zero values of the numbers are shard/dc's defaults.
 type Config struct {
-	Ports        []dc.Port // none: every active port of every device
-	TrafficClass uint8     // DSCP<<2 | ECN
-	HopLimit     uint8
-	Timeout      uint8 // code: 4.096 µs × 2^Timeout, 8 to 20
-	Retry        uint8 // 1–6
+	Ports    []dc.Port // none: every active port of every device
+	HopLimit uint8
+	Timeout  uint8 // code: 4.096 µs × 2^Timeout, 8 to 20
+	Retry    uint8 // 1–6
 
-	Classes      dc.Classifier // nil: TrafficClass and service level 0 for every address
+	Classes      dc.Classifier // nil: traffic class and service level 0 for every address
 	PKey         uint16        // InfiniBand partition; 0 is the port's first full membership
 	EthernetOnly bool          // do not open InfiniBand ports
 
@@ -50,7 +49,7 @@ type Config struct {
 
 func (c *Config) fill() {
 	if c.Classes == nil {
-		c.Classes = dc.Class{TrafficClass: c.TrafficClass}
+		c.Classes = dc.Class{}
 	}
 	c.RetryPause = cmp.Or(c.RetryPause, adapter.FirstPause)
 	for _, d := range []struct {

@@ -182,6 +182,3 @@ func railStats(p *clientport.Port[*opened]) RailStats {
 	}
 	return s
 }
-
-// InfiniBand reports whether the peer's end is on InfiniBand, where a GID is no IP address.
-func (s Side) InfiniBand() bool { return s.LID != 0 }
