@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"objstore/blob"
 	"objstore/cluster"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
@@ -62,9 +63,9 @@ func newEngine(cfg Config, ports *ports, s *storage, keys sse.KMS, confirmed fun
 	if inline == 0 {
 		inline = -1
 	}
-	onEvent := func(e object.Event) {
+	onEvent := func(e blob.Event) {
 		ports.metrics.Event(e.Kind.String())
-		notable := e.Kind == object.EventShardBad || e.Kind == object.EventShardFailed || e.Kind == object.EventLeftOrphan
+		notable := e.Kind == blob.EventShardBad || e.Kind == blob.EventShardFailed || e.Kind == blob.EventLeftOrphan
 		if notable && !oerr.Is(e.Err, oerr.Unavailable) && !oerr.Is(e.Err, oerr.Canceled) {
 			cfg.Log.Warn("object", "event", e.Kind.String(), "blob", e.Blob, "shard", e.Index, "drive", e.Drive, "error", e.Err)
 		}

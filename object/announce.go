@@ -71,7 +71,7 @@ type badShard struct {
 	bucket string
 	blob   *metadata.Blob
 	metadata.Report
-	missing *Event // of a missing shard: emitted unless its version has been removed
+	missing *blob.Event // of a missing shard: emitted unless its version has been removed
 }
 
 type badKey struct {
@@ -88,7 +88,7 @@ type badShards struct {
 // reportBad makes a repair row for a shard, once in a while.
 func (e *Engine) reportBad(src *read.Source, t *blob.Target, err error) {
 	i := t.Ref.Index
-	event := &Event{Kind: EventShardBad, Blob: src.Blob.ID, Index: i, Drive: t.Ref.Drive, Err: err}
+	event := &blob.Event{Kind: blob.EventShardBad, Blob: src.Blob.ID, Index: i, Drive: t.Ref.Drive, Err: err}
 	if !oerr.Is(err, oerr.ShardMissing) {
 		e.d.OnEvent(*event)
 		event = nil

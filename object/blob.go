@@ -25,7 +25,7 @@ func (e *Engine) newBlobLayer() {
 	budget := e.d.Pool.Budget()
 	e.drives = &blob.Drives{Self: cfg.Node, Cluster: e.d.Cluster, Dialer: e.d.Dialer, Alive: e.d.Alive,
 		HealthTable: &blob.HealthTable{Slow: e.d.Slow},
-		Count:       e.d.CountShard, OnEvent: e.emit, SyncTimeout: cfg.MetadataTimeout, Load: e.d.Load}
+		Count:       e.d.CountShard, OnEvent: e.d.OnEvent, SyncTimeout: cfg.MetadataTimeout, Load: e.d.Load}
 	slabs := budget / 2
 	windows := budget / 16 * 5
 	decoding := blob.NewMemory(pool, budget/16*3, 0)
@@ -55,21 +55,6 @@ func (e *Engine) Disowned(start ident.ID, put uint64, blob ident.ID) bool {
 
 // DriveHealth returns the node's table of drive health, which background work shares.
 func (e *Engine) DriveHealth() *blob.HealthTable { return e.drives.HealthTable }
-
-// InFlight returns the number of blobs this process is writing.
-func (e *Engine) InFlight() int { return e.writer.InFlight() }
-
-// Latency is the recent 99th percentile of each kind of request to a drive; 0 if unknown.
-type Latency blob.Latency
-
-// Latencies returns what is known of each drive, in order of their numbers.
-func (e *Engine) Latencies() []Latency {
-	all := []Latency{}
-	for _, l := range e.drives.Latencies() {
-		all = append(all, Latency(l))
-	}
-	return all
-}
 
 // CacheStats describes the gateway's cache of hot data.
 type CacheStats struct {

@@ -154,7 +154,7 @@ type Deps struct {
 
 	Alive      func(ident.Node) bool                                     // a hint; nil: all nodes
 	CountShard func(transport, op string, bytes int, took time.Duration) // each shard byte once, as it travelled; op is put or get
-	OnEvent    func(Event)                                               // must not block
+	OnEvent    func(blob.Event)                                          // must not block
 	Now        func() time.Time                                          // for creation times; nil: time.Now
 	NewID      func() ident.ID                                           // nil: ident.New
 
@@ -214,7 +214,7 @@ func New(cfg Config, deps Deps) (*Engine, error) {
 		deps.CountShard = func(string, string, int, time.Duration) {}
 	}
 	if deps.OnEvent == nil {
-		deps.OnEvent = func(Event) {}
+		deps.OnEvent = func(blob.Event) {}
 	}
 	if deps.Alive == nil {
 		deps.Alive = func(ident.Node) bool { return true }

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/blob"
 	"objstore/blob/blobtest"
 	"objstore/blob/readlease"
 	"objstore/erasure"
@@ -92,7 +93,7 @@ func TestAMissingShardOfASupersededVersionIsNotBad(t *testing.T) {
 				t.Error("a version without shards was read")
 			}
 			<-time.After(time.Second)
-			if n := h.Events.Count(object.EventShardBad); n != 0 {
+			if n := h.Events.Count(blob.EventShardBad); n != 0 {
 				t.Errorf("%d shard_bad events", n)
 			}
 		})

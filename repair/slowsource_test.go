@@ -194,13 +194,13 @@ func TestRebuildsDoNotChangeHowClientsSeeADrive(t *testing.T) {
 	inBubble(t, options{}, func(h *harness) {
 		h.put("key", small)
 		b := h.blob("key")
-		before := h.e.Latencies()
+		before := h.e.DriveHealth().Latencies()
 		h.nodes.SetFault(shardtest.Delay(time.Second, shardtest.OpRead))
 		h.mem(b, 1).SetDown(true)
 		for range 16 {
 			h.mem(b, 0).Drop(h.ref(b, 0))
 			_, _, err := h.rebuildOnce(b)
-			if after := h.e.Latencies(); err != nil || !slices.Equal(before, after) {
+			if after := h.e.DriveHealth().Latencies(); err != nil || !slices.Equal(before, after) {
 				t.Fatalf("%v became %v: %v", before, after, err)
 			}
 		}

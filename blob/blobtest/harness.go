@@ -127,7 +127,7 @@ func (h *Harness) count(transport, op string, n int, _ time.Duration) {
 // close ends the engine and checks that nothing is left behind.
 func (h *Harness) close() {
 	h.Nodes.SetFault(nil)
-	h.Eventually("no blob in flight and no buffer in use", func() bool { return h.Engine.InFlight() == 0 })
+	h.Eventually("no blob in flight and no buffer in use", func() bool { return h.Writer.InFlight() == 0 })
 	h.Engine.Close()
 	h.Engine.Close()
 	h.Eventually("buffers are back", func() bool { return h.Pool.InUse() == 0 })
@@ -144,27 +144,27 @@ func (h *Harness) Eventually(what string, f func() bool) {
 	h.T.Helper()
 	if !testwait.Within(10*time.Second, f) {
 		h.T.Fatalf("not within 10 s: %s; %d bytes in use, %d blobs in flight, %d writers",
-			what, h.Pool.InUse(), h.Engine.InFlight(), h.Nodes.Writers())
+			what, h.Pool.InUse(), h.Writer.InFlight(), h.Nodes.Writers())
 	}
 }
 
 // EventLog counts an engine's events.
 type EventLog struct {
 	mu sync.Mutex
-	n  map[object.EventKind]int
+	n  map[blob.EventKind]int
 }
 
-func (l *EventLog) add(ev object.Event) {
+func (l *EventLog) add(ev blob.Event) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.n == nil {
-		l.n = map[object.EventKind]int{}
+		l.n = map[blob.EventKind]int{}
 	}
 	l.n[ev.Kind]++
 }
 
 // Count returns the number of events of one kind.
-func (l *EventLog) Count(k object.EventKind) int {
+func (l *EventLog) Count(k blob.EventKind) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.n[k]

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/blob"
 	"objstore/blob/blobtest"
 	"objstore/cluster"
 	"objstore/erasure"
@@ -76,13 +77,13 @@ func TestEachShardMayAilInEachWay(t *testing.T) {
 						}
 					}
 					if !a.reported {
-						if n := h.Events.Count(object.EventShardBad); n != 0 {
+						if n := h.Events.Count(blob.EventShardBad); n != 0 {
 							t.Errorf("%d reports: unreachable is not bad", n)
 						}
 						return
 					}
 					<-time.After(time.Second) // a missing shard is reported after its version was checked
-					if h.Events.Count(object.EventShardBad) > 0 {
+					if h.Events.Count(blob.EventShardBad) > 0 {
 						h.Eventually("the bad shards have repair rows", func() bool { return h.RepairRows() > 0 })
 					} else if i < int(p.K) && p.K > 1 {
 						t.Error("a bad data shard was not reported")

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/blob"
 	"objstore/blob/blobtest"
 	"objstore/cluster"
 	"objstore/erasure"
@@ -81,7 +82,7 @@ func (m *moving) finished() *cluster.View {
 func (m *moving) expectNoReports() {
 	m.T.Helper()
 	<-time.After(time.Second)
-	if rows, events := m.RepairRows(), m.Events.Count(object.EventShardBad); rows != 0 || events != 0 {
+	if rows, events := m.RepairRows(), m.Events.Count(blob.EventShardBad); rows != 0 || events != 0 {
 		m.T.Errorf("%d repair rows and %d bad shards, expected none", rows, events)
 	}
 }
@@ -106,7 +107,7 @@ func TestReadsFindShardsAtEveryStageOfAMove(t *testing.T) {
 					m.carry(i)
 				}
 			}
-			if n := m.Events.Count(object.EventDegraded); n != 0 {
+			if n := m.Events.Count(blob.EventDegraded); n != 0 {
 				t.Errorf("%d degraded reads, expected none", n)
 			}
 			m.expectNoReports()
@@ -169,7 +170,7 @@ func TestAFailingSourceDoesNotMakeItsTargetSuspect(t *testing.T) {
 		m.carry(0)
 		m.Nodes.Node(ident.Node(m.from[0])).SetDown(true)
 		m.Expect("key", m.body)
-		for _, l := range m.Engine.Latencies() {
+		for _, l := range m.Engine.DriveHealth().Latencies() {
 			if l.Suspect != (l.Drive == m.from[0]) {
 				t.Errorf("drive %d: suspect is %t, but drive %d failed", l.Drive, l.Suspect, m.from[0])
 			}

@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob"
 	"objstore/blob/blobtest"
 	"objstore/erasure"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
-	"objstore/object"
 	"objstore/shard"
 	"objstore/shard/shardtest"
 )
@@ -58,7 +58,7 @@ func TestLocalParityReplacesOneRemoteShard(t *testing.T) {
 				if got := shardBytes(h); !maps.Equal(got, want) {
 					t.Errorf("read %v, want %v", got, want)
 				}
-				if n := h.Events.Count(object.EventDegraded); n != 0 {
+				if n := h.Events.Count(blob.EventDegraded); n != 0 {
 					t.Errorf("a healthy read was reported as degraded %d times", n)
 				}
 			})
@@ -147,7 +147,7 @@ func TestDecodingAvoidsTheMemoryOfAHedgeThatDoesNotEnd(t *testing.T) {
 			return oerr.Errorf("test", oerr.Unavailable, "released")
 		})
 		h.Expect(key, body)
-		if n := h.Events.Count(object.EventHedged); n != 1 {
+		if n := h.Events.Count(blob.EventHedged); n != 1 {
 			t.Errorf("%d hedged reads, want 1", n)
 		}
 	})

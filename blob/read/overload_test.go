@@ -43,7 +43,7 @@ func spendHedges(h *blobtest.Harness, body []byte) {
 		return shardtest.Delay(h.Reader.HedgeMin+time.Millisecond, shardtest.OpRead)(ctx, c)
 	})
 	h.Expect("key", body)
-	if n := h.Events.Count(object.EventHedged); n < hedgeBurst {
+	if n := h.Events.Count(blob.EventHedged); n < hedgeBurst {
 		h.T.Fatalf("only %d hedges were spent", n)
 	}
 	delayReads(h, time.Millisecond)
@@ -66,7 +66,7 @@ func TestOverloadIsNotAmplifiedByHedges(t *testing.T) {
 		for i, latency := range []time.Duration{400 * time.Millisecond, 1500 * time.Millisecond} {
 			delayReads(h, latency)
 			slowestOf(h, body, 200)
-			if hedges, gets := h.Events.Count(object.EventHedged), 200*(i+1); hedges == 0 || hedges*20 > gets {
+			if hedges, gets := h.Events.Count(blob.EventHedged), 200*(i+1); hedges == 0 || hedges*20 > gets {
 				t.Errorf("with every read taking %s: %d hedges in %d GETs", latency, hedges, gets)
 			}
 		}

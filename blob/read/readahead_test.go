@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/blob"
 	"objstore/blob/blobtest"
 	"objstore/erasure"
 	"objstore/internal/oerr"
@@ -100,7 +101,7 @@ func TestAStuckReadLeavesTheMemoryForRebuildingFree(t *testing.T) {
 				defer exhaustReadMemory(h)()
 			}
 			<-time.After(2 * h.Reader.HedgeMax)
-			if held, rebuilt := h.Reader.Decoding.Bulk.Used(), h.Events.Count(object.EventDegraded); held != 0 || rebuilt != 1 {
+			if held, rebuilt := h.Reader.Decoding.Bulk.Used(), h.Events.Count(blob.EventDegraded); held != 0 || rebuilt != 1 {
 				t.Errorf("after %d windows were rebuilt, %d bytes are held", rebuilt, held)
 			}
 			if err := <-done; err != nil || len(w.Want) > 0 || h.Reader.Decoding.Bulk.Used() != 0 {

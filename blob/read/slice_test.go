@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/blob"
 	"objstore/blob/blobtest"
 	"objstore/erasure"
 	"objstore/internal/ident"
@@ -230,8 +231,8 @@ func TestABatchFollowsMovedShards(t *testing.T) {
 			move(m)
 			m.ExpectBatch([]object.BatchEntry{{Key: "key", Length: -1}}, m.body)
 			<-time.After(time.Second)
-			if m.RepairRows() != 0 || m.Events.Count(object.EventDegraded) != 0 {
-				t.Errorf("%d repair rows and %d rebuilds for healthy shards", m.RepairRows(), m.Events.Count(object.EventDegraded))
+			if m.RepairRows() != 0 || m.Events.Count(blob.EventDegraded) != 0 {
+				t.Errorf("%d repair rows and %d rebuilds for healthy shards", m.RepairRows(), m.Events.Count(blob.EventDegraded))
 			}
 		})
 	}

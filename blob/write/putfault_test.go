@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/blob"
 	"objstore/blob/blobtest"
 	"objstore/erasure"
 	"objstore/internal/ident"
@@ -96,7 +97,7 @@ func TestASlowShardIsAckedEarlyAndLandsLate(t *testing.T) {
 			t.Fatalf("%d shards missing, %d repair rows", got, h.RepairRows())
 		}
 		h.Expect("key", body)
-		if h.Events.Count(object.EventEarlyAck) != 1 {
+		if h.Events.Count(blob.EventEarlyAck) != 1 {
 			t.Error("no event for the early acknowledgement")
 		}
 		close(gate)
@@ -115,8 +116,8 @@ func TestAStuckShardIsCancelledAfterLateMax(t *testing.T) {
 			t.Errorf("the put took %s", took)
 		}
 		h.Eventually("the stuck writer is cancelled", func() bool { return h.Nodes.Writers() == 0 && h.Pool.InUse() == 0 })
-		if h.RepairRows() != 1 || h.Events.Count(object.EventLanded) != 0 {
-			t.Errorf("%d repair rows, %d landings", h.RepairRows(), h.Events.Count(object.EventLanded))
+		if h.RepairRows() != 1 || h.Events.Count(blob.EventLanded) != 0 {
+			t.Errorf("%d repair rows, %d landings", h.RepairRows(), h.Events.Count(blob.EventLanded))
 		}
 	})
 }
@@ -129,7 +130,7 @@ func TestLateStreamsBeyondTheBudgetAreCancelledAtOnce(t *testing.T) {
 			h.Put(fmt.Sprint(i), blobtest.RandomBody(1, blobtest.OneSlab))
 		}
 		h.Eventually("only one stream is left open", func() bool { return h.Nodes.Writers() == 1 })
-		if l := h.Engine.Latencies(); l[1].Late != 1 {
+		if l := h.Engine.DriveHealth().Latencies(); l[1].Late != 1 {
 			t.Errorf("drive 2 shows %d late streams", l[1].Late)
 		}
 	})
@@ -145,8 +146,8 @@ func TestAStreamThatHoldsAPutUpIsDropped(t *testing.T) {
 		if took := time.Since(began); took > h.Writer.WriteIdle*3/4 {
 			t.Errorf("the put took %s", took)
 		}
-		if h.Events.Count(object.EventShardDropped) != 1 || h.RepairRows() != 1 {
-			t.Errorf("%d streams dropped, %d repair rows", h.Events.Count(object.EventShardDropped), h.RepairRows())
+		if h.Events.Count(blob.EventShardDropped) != 1 || h.RepairRows() != 1 {
+			t.Errorf("%d streams dropped, %d repair rows", h.Events.Count(blob.EventShardDropped), h.RepairRows())
 		}
 		h.Expect("key", body)
 	})
@@ -158,8 +159,8 @@ func TestAStreamIsNotDroppedWhereTheQuorumNeedsIt(t *testing.T) {
 		h.Nodes.Node(2).SetFault(shardtest.Delay(250*time.Millisecond, shardtest.OpAppend)) // slower than Laggard
 		body := blobtest.RandomBody(1, 10<<20)
 		h.Put("key", body)
-		if h.Events.Count(object.EventShardDropped) != 0 || h.RepairRows() != 0 {
-			t.Errorf("%d streams dropped, %d repair rows", h.Events.Count(object.EventShardDropped), h.RepairRows())
+		if h.Events.Count(blob.EventShardDropped) != 0 || h.RepairRows() != 0 {
+			t.Errorf("%d streams dropped, %d repair rows", h.Events.Count(blob.EventShardDropped), h.RepairRows())
 		}
 	})
 }
@@ -254,7 +255,7 @@ func TestACommitWithoutAnOutcomeIsNeverAbandoned(t *testing.T) {
 			if _, err := h.Engine.Put(t.Context(), h.Request("key", body)); !oerr.Is(err, kind) {
 				t.Fatalf("%v, expected %s", err, kind)
 			}
-			h.Eventually("the put is over", func() bool { return h.Engine.InFlight() == 0 })
+			h.Eventually("the put is over", func() bool { return h.Writer.InFlight() == 0 })
 			h.Expect("key", body) // it happened
 		}
 	})
@@ -322,7 +323,7 @@ func TestAClientThatGoesAwayLeavesNothing(t *testing.T) {
 		h.Nodes.SetFault(shardtest.Hang(shardtest.OpCommit, shardtest.OpAppend))
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() {
-			h.Eventually("the put has started", func() bool { return h.Engine.InFlight() == 1 && h.Nodes.Writers() == 4 })
+			h.Eventually("the put has started", func() bool { return h.Writer.InFlight() == 1 && h.Nodes.Writers() == 4 })
 			cancel()
 		}()
 		if _, err := h.Engine.Put(ctx, h.Request("key", blobtest.RandomBody(1, size))); !oerr.Is(err, oerr.Canceled) {

@@ -7,12 +7,12 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"objstore/blob"
 	"objstore/blob/blobtest"
 	"objstore/blob/write"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
-	"objstore/object"
 	"objstore/shard/shardtest"
 )
 
@@ -32,11 +32,11 @@ func TestShardsAreDeletedOnlyAfterTheirBlobIsAbandoned(t *testing.T) {
 	for name, c := range map[string]struct {
 		answer error
 		shards int
-		event  object.EventKind
+		event  blob.EventKind
 	}{
-		"abandoned":       {nil, 0, object.EventAbandoned},
-		"no leader":       {failure(oerr.Unavailable), 4, object.EventLeftOrphan},
-		"unknown outcome": {failure(oerr.OutcomeUnknown), 4, object.EventLeftOrphan},
+		"abandoned":       {nil, 0, blob.EventAbandoned},
+		"no leader":       {failure(oerr.Unavailable), 4, blob.EventLeftOrphan},
+		"unknown outcome": {failure(oerr.OutcomeUnknown), 4, blob.EventLeftOrphan},
 	} {
 		blobtest.InBubble(t, name, func(t *testing.T) {
 			h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
