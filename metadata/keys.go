@@ -176,12 +176,5 @@ func (k *keys) bounds(tag byte, more ...byte) (lower, upper []byte) {
 // successor returns the least key greater than every key that begins with prefix, in memory of its own. Prefixes here
 // begin with a tag below 0xff, so there is one.
 func successor(prefix []byte) []byte {
-	b := append([]byte(nil), prefix...)
-	for len(b) > 0 && b[len(b)-1] == 0xff {
-		b = b[:len(b)-1]
-	}
-	if len(b) > 0 {
-		b[len(b)-1]++
-	}
-	return b
+	return nextAfter(append([]byte(nil), prefix...))
 }

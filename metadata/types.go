@@ -93,11 +93,6 @@ type Precondition struct {
 	IfMatch        []string // ETags; "*" matches any current version; NoSuchKey when there is none
 }
 
-// IsZero reports whether there is no condition.
-func (p Precondition) IsZero() bool {
-	return !p.IfNoneMatchAny && len(p.IfNoneMatch) == 0 && len(p.IfMatch) == 0
-}
-
 // Op says which command an entry is. Values are part of the log format: append, never reuse.
 type Op uint8
 

@@ -21,7 +21,7 @@ func (s longSnapshots) SendSnapshot(ctx context.Context, n ident.Node, chunks fu
 	h := s.c.hosts[s.from]
 	return s.clusterSender.SendSnapshot(ctx, n, func() ([]byte, error) {
 		b, err := chunks()
-		for until := h.AppliedIndex(s.c.group) + s.entries; err != io.EOF && h.AppliedIndex(s.c.group) < until && ctx.Err() == nil; {
+		for until := h.appliedIndex(s.c.group) + s.entries; err != io.EOF && h.appliedIndex(s.c.group) < until && ctx.Err() == nil; {
 			<-time.After(time.Millisecond)
 		}
 		return b, err
@@ -43,7 +43,7 @@ func TestAReplicaCatchesUpWhileTheGroupIsBusy(t *testing.T) {
 	if l.cfg.Node == 1 {
 		lag = 2
 	}
-	behind := l.AppliedIndex(c.group)
+	behind := l.appliedIndex(c.group)
 	c.close(lag)
 	ctx, stop := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -57,6 +57,6 @@ func TestAReplicaCatchesUpWhileTheGroupIsBusy(t *testing.T) {
 	c.until("a log that begins after what the replica has", func() bool { return l.cutTo() > behind })
 	c.open(lag)
 	c.until("the replica to follow", func() bool {
-		return c.hosts[lag].AppliedIndex(c.group)+keep > l.AppliedIndex(c.group)
+		return c.hosts[lag].appliedIndex(c.group)+keep > l.appliedIndex(c.group)
 	})
 }

@@ -216,7 +216,6 @@ func (c *core) stop(r *replica, cause StopCause, why string) {
 	r.endLease()
 	r.leader, r.lead = false, 0
 	r.publish()
-	c.metrics.stopped.Add(1)
 	c.event(EventStopped, r, r.applied.index, why)
 }
 
@@ -474,7 +473,6 @@ func (c *core) proposeBatch(r *replica, ps []proposal) {
 	if err == nil {
 		return
 	}
-	c.metrics.dropped.Add(uint64(len(parts)))
 	for _, p := range parts {
 		if r.takeWaiter(p.nonce) != nil {
 			p.w.done(Applied{}, oerr.Errorf(op, oerr.Busy, "group %d: %w", r.group, err))

@@ -46,9 +46,6 @@ func decodeBatch(data []byte) (inBatch, error) {
 func Deliver(hosts []*Host, data []byte) error {
 	b, err := decodeBatch(data)
 	if err != nil {
-		for _, h := range hosts {
-			h.metrics.badBatches.Add(1)
-		}
 		return err
 	}
 	for _, h := range hosts {

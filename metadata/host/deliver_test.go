@@ -78,13 +78,13 @@ func TestAQueueIsChargedForTheWholeBatchThatItKeepsInMemory(t *testing.T) {
 	}
 }
 
-func TestAMalformedBatchIsCountedAndDropped(t *testing.T) {
+func TestAMalformedBatchIsDropped(t *testing.T) {
 	h := idleHosts(1)[0]
 	data := heartbeats(7, 1, 1)
-	if err := h.HandleRaft(data[:len(data)-1]); !oerr.Is(err, oerr.Corrupt) {
+	if err := Deliver([]*Host{h}, data[:len(data)-1]); !oerr.Is(err, oerr.Corrupt) {
 		t.Errorf("got %v, want Corrupt", err)
 	}
-	if bad, queued := h.metrics.badBatches.Load(), len(h.in.mu.batches); bad != 1 || queued != 0 {
-		t.Errorf("%d bad and %d queued batches, want 1 and 0", bad, queued)
+	if queued := len(h.in.mu.batches); queued != 0 {
+		t.Errorf("%d batches were queued", queued)
 	}
 }

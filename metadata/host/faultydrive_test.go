@@ -115,7 +115,7 @@ func (d *faultyDrive) checkFailed() {
 	want("HandleSnapshot", oerr.Unavailable, h.HandleSnapshot(ctx, nil))
 	want("CreateReplica", oerr.Unavailable, h.CreateReplica(ctx, g+1, 5))
 	want("DestroyReplica", oerr.Unavailable, h.DestroyReplica(ctx, g, replicaOf(1)))
-	if err := h.HandleRaft(appendBatchHeader(nil, 2, 0)); err != nil {
+	if err := Deliver([]*Host{h.Host}, appendBatchHeader(nil, 2, 0)); err != nil {
 		d.tb.Errorf("a failed host makes Deliver fail for the node's other hosts: %v", err)
 	}
 	if s := h.Status()[0]; s.Cause != StopStoreFailed || s.Stopped == "" || s.Leader != 0 || s.LeaderOn != 0 || h.Leader(g) != 0 {

@@ -39,7 +39,6 @@ func (c *core) checkHashes(r *replica) {
 	}
 	r.hashApplied += 2 // the check and the verification are no writes
 	r.hashAfter = r.applied.index
-	c.metrics.hashChecks.Add(1)
 }
 
 // rangeCompared moves on to the next range, if the check at index covered the current one. It need not be the newest
@@ -140,9 +139,6 @@ func (c *core) hashVerify(r *replica, v hashAt) {
 			r.disputed = nil
 		}
 		return
-	}
-	if !r.stopped { // a batch may hold several comparisons
-		c.metrics.hashMismatches.Add(1)
 	}
 	c.condemn(r, StopDamaged, condemned)
 }

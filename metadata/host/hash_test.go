@@ -118,7 +118,7 @@ func TestTheRangeSurvivesRestartsAndLeaderChanges(t *testing.T) {
 		var from []byte
 		c.until("a check that all replicas have compared", func() bool {
 			l := c.leader()
-			before := l.AppliedIndex(c.group)
+			before := l.appliedIndex(c.group)
 			if l.CheckHashes(c.ctx(), c.group) != nil {
 				return false
 			}

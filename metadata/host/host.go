@@ -287,14 +287,6 @@ func (h *Host) Leader(g ident.Group) ident.Node {
 	return 0
 }
 
-// AppliedIndex returns how far the group is applied and visible here.
-func (h *Host) AppliedIndex(g ident.Group) uint64 {
-	if r := h.replica(g); r != nil {
-		return r.shared.applied.Load()
-	}
-	return 0
-}
-
 // Status implements API. Commit, Last and Progress may be one tick old.
 func (h *Host) Status() []GroupStatus {
 	m := *h.replicas.Load()
@@ -311,9 +303,6 @@ func (h *Host) Status() []GroupStatus {
 	slices.SortFunc(out, func(a, b GroupStatus) int { return cmp.Compare(a.Group, b.Group) })
 	return out
 }
-
-// HandleRaft is Deliver for a node with one host.
-func (h *Host) HandleRaft(batch []byte) error { return Deliver([]*Host{h}, batch) }
 
 // HandleSnapshot takes a chunk of a snapshot, and after the last one waits until it is installed. The chunk may be
 // reused afterwards.

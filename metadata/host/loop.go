@@ -178,7 +178,6 @@ func (h *Host) round(in *inputSet, tick bool) {
 	if tick {
 		h.countHung()
 		c.tick(c.nowMS)
-		h.metrics.clockOffset.Store(-c.clock.last.Offset.Milliseconds())
 		if c.logPressure() && !h.press.Swap(true) {
 			signal(h.flushed)
 		}
@@ -198,8 +197,6 @@ func (h *Host) round(in *inputSet, tick bool) {
 		}
 	}
 	for _, b := range in.batches {
-		h.metrics.batchesIn.Add(1)
-		h.metrics.bytesIn.Add(uint64(b.wireBytes))
 		c.stepBatch(b)
 	}
 	for _, f := range in.control {

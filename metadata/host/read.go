@@ -37,7 +37,6 @@ func (c *core) startRead(r *replica) {
 	r.readNonce = c.nextNonce()
 	c.beginLeaseRound(r)
 	c.metrics.readRounds.Add(1)
-	c.metrics.reads.Add(uint64(len(r.inflight)))
 	c.guard(r, func() { r.rn.ReadIndex(binary.LittleEndian.AppendUint64(nil, r.readNonce)) })
 }
 

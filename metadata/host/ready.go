@@ -197,7 +197,6 @@ func (c *core) snapshotSent(r *replica, to uint64, err error) {
 	if err != nil {
 		status = raft.SnapshotFailure
 		delete(r.holds, to)
-		c.metrics.snapshotsFailed.Add(1)
 		c.event(EventSnapshotFailed, r, 0, fmt.Sprintf("to %#x: %v", to, err))
 	} else {
 		r.hashTicks, r.hashApplied = 1, 0 // have the copy verified while the other replicas are still there

@@ -64,10 +64,10 @@ func TestOneSnapshotIsEnoughHoweverManyEntriesItTakes(t *testing.T) {
 	c.addLearner(2)
 	var installed uint64
 	c.until("a snapshot", func() bool {
-		installed = c.hosts[2].AppliedIndex(c.group)
+		installed = c.hosts[2].appliedIndex(c.group)
 		return installed > 0
 	})
-	head := c.hosts[1].AppliedIndex(c.group)
+	head := c.hosts[1].appliedIndex(c.group)
 	c.until("the learner to follow", func() bool { return c.hosts[2].Status()[0].Last >= head })
 	if n := c.hosts[2].Metrics().SnapshotsIn; n > 1 {
 		t.Fatalf("it took %d snapshots", n)
@@ -84,7 +84,7 @@ func TestARestartedReplicaCatchesUpFromTheLog(t *testing.T) {
 	c.until("the leader to know that the first snapshot arrived", func() bool { return leader.Status()[0].Progress[replicaOf(2)] > 0 })
 	c.close(2)
 	stop := c.keepWriting(fmt.Sprint("k", strings.Repeat("x", 1<<10)))
-	c.until("30,000 entries and 30 MiB", func() bool { return leader.AppliedIndex(c.group) > 30_000 })
+	c.until("30,000 entries and 30 MiB", func() bool { return leader.appliedIndex(c.group) > 30_000 })
 	stop()
 	head := c.set(2, 2, "a").Index
 	c.open(2)
@@ -117,10 +117,10 @@ func TestTheLogKeptForASnapshotIsBoundedByFreeSpace(t *testing.T) {
 	c.addLearner(2)
 	leader := c.hosts[1]
 	c.until("a transfer", func() bool { return c.onLoop(leader, func(r *replica) bool { return len(r.holds) > 0 }) })
-	start := leader.AppliedIndex(c.group)
+	start := leader.appliedIndex(c.group)
 	defer c.keepWriting(strings.Repeat("x", 32<<10))()
 	c.until("a cut past the snapshot", func() bool {
-		if leader.AppliedIndex(c.group) > start+16*minLogBudget/(32<<10) {
+		if leader.appliedIndex(c.group) > start+16*minLogBudget/(32<<10) {
 			t.Fatal("the log has grown far beyond its budget")
 		}
 		return leader.cutTo() > start

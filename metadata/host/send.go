@@ -62,10 +62,7 @@ func (h *Host) sendAll(msgs []outMsg) {
 }
 
 func (h *Host) flushNode(n ident.Node, b *nodeBuffer) {
-	h.metrics.batchesOut.Add(1)
-	h.metrics.bytesOut.Add(uint64(len(b.b)))
 	if !h.cfg.Sender.SendRaft(n, b.b) {
-		h.metrics.sendDropped.Add(1)
 		for _, m := range b.apps {
 			if !m.r.stopped {
 				h.core.guard(m.r, func() { m.r.rn.ReportUnreachable(m.m.GetTo()) })

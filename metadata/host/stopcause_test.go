@@ -73,7 +73,7 @@ func TestAReplicaRestoredFromAnOldCopyStopsAndIsRecreated(t *testing.T) {
 		c.close(h.cfg.Node)
 		h.cfg.FS = old
 		c.open(h.cfg.Node)
-		c.until("a stop or the entry", func() bool { return h.Status()[0].Stopped != "" || h.AppliedIndex(c.group) >= index })
+		c.until("a stop or the entry", func() bool { return h.Status()[0].Stopped != "" || h.appliedIndex(c.group) >= index })
 		return h.Status()[0].Stopped != ""
 	})
 	if s := h.Status()[0]; s.Cause != StopRolledBack || s.Stopped != rolledBack {
