@@ -93,7 +93,7 @@ func (c *Controller) visitGroup(ctx context.Context, l *metaLayout, g *Group, bu
 	w := c.watch(g.ID)
 	w.quietAt = time.Time{}
 	st, ok := c.groupStatus(ctx, g)
-	actual := actualReplicas(l.v, g, st)
+	actual := actualReplicas(g, st)
 	if !ok || len(actual) == 0 {
 		return
 	}

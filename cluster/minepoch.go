@@ -5,8 +5,8 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
 
+	"objstore/internal/base/parallel"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -54,7 +54,7 @@ func (c *Controller) minEpochs(ctx context.Context, v *View) {
 	}
 	groups = slices.Concat(groups[at:], groups[:at])[:min(len(groups), maxRaisedGroups)]
 	results := make([]raiseResult, len(groups))
-	inParallel(len(groups), parallelRaises, func(i int) { results[i] = c.raiseGroup(ctx, v, groups[i]) })
+	parallel.For(len(groups), parallelRaises, func(i int) { results[i] = c.raiseGroup(ctx, v, groups[i]) })
 	for i, g := range groups {
 		c.lastRaise, c.activity.busyAt = g, c.cfg.Now()
 		r := results[i]
@@ -87,7 +87,7 @@ func (c *Controller) raiseGroup(ctx context.Context, v *View, g ident.Group) rai
 	spans := slices.DeleteFunc(slices.Clone(all), func(sp metadata.Span) bool { return sp.Sealed || sp.MinEpoch >= v.Epoch || v.ByID[sp.Bucket] == nil })
 	slices.SortStableFunc(spans, func(a, b metadata.Span) int { return cmp.Compare(a.MinEpoch, b.MinEpoch) })
 	errs := make([]error, min(len(spans), maxRaisedSpans))
-	inParallel(len(errs), parallelRaises, func(i int) {
+	parallel.For(len(errs), parallelRaises, func(i int) {
 		if errs[i] = ctx.Err(); errs[i] != nil {
 			return
 		}
@@ -99,24 +99,4 @@ func (c *Controller) raiseGroup(ctx context.Context, v *View, g ident.Group) rai
 		}
 	})
 	return raiseResult{tried: len(errs), more: len(errs) < len(spans), err: cmp.Or(errs...)}
-}
-
-// inParallel calls f for 0 to n-1 on at most limit goroutines, of which the caller's is one.
-func inParallel(n, limit int, f func(i int)) {
-	next := make(chan int, n)
-	for i := range n {
-		next <- i
-	}
-	close(next)
-	work := func() {
-		for i := range next {
-			f(i)
-		}
-	}
-	var workers sync.WaitGroup
-	for range min(n, limit) - 1 {
-		workers.Go(work)
-	}
-	work()
-	workers.Wait()
 }

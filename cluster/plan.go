@@ -28,7 +28,6 @@ const (
 
 // domain is a failure domain: a node with its drives, or one drive when there is one node.
 type domain struct {
-	node   ident.Node
 	drives []*Drive // active, in number order
 }
 
@@ -45,7 +44,7 @@ func planDomains(v *View) ([]domain, string) {
 		if v.Nodes[id].Removed {
 			continue
 		}
-		d := domain{node: id, drives: active[id]}
+		d := domain{drives: active[id]}
 		if len(d.drives) > 0 {
 			nodes = append(nodes, d)
 		}
@@ -55,7 +54,7 @@ func planDomains(v *View) ([]domain, string) {
 	}
 	drives := make([]domain, 0, len(nodes[0].drives))
 	for _, dr := range nodes[0].drives {
-		drives = append(drives, domain{node: dr.Node, drives: []*Drive{dr}})
+		drives = append(drives, domain{drives: []*Drive{dr}})
 	}
 	return drives, unitDrive
 }

@@ -41,7 +41,7 @@ type choice func(*Drive) (more int, ok bool)
 // leader. After formation, groupPlan plans every group.
 func planUnformed(v *View, st host.GroupStatus, may choice) step {
 	g := v.Groups[0]
-	actual := actualReplicas(v, g, st)
+	actual := actualReplicas(g, st)
 	if len(actual) == 0 {
 		return step{} // the leader does not say: nothing may be concluded
 	}
@@ -55,7 +55,7 @@ func planUnformed(v *View, st host.GroupStatus, may choice) step {
 }
 
 // actualReplicas is what Raft says, in the order of the record with new ones behind it, so that it is compared stably.
-func actualReplicas(v *View, g *Group, st host.GroupStatus) []Replica {
+func actualReplicas(g *Group, st host.GroupStatus) []Replica {
 	byID := make(map[uint64]host.Member, len(st.Members))
 	for _, m := range st.Members {
 		byID[m.Replica] = m

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"objstore/internal/format"
@@ -77,19 +76,6 @@ func (r *KeyRotation) Certificates() (certs [][]byte) {
 		certs = append(certs, []byte(der))
 	}
 	return certs
-}
-
-// KeysBeforeRotation returns, in order, the access keys whose secrets an earlier seal key has sealed.
-// A drive from that time still reveals them. RevealedSecrets has all that an operator must replace.
-func (v *View) KeysBeforeRotation() []*Credential {
-	var keys []*Credential
-	for _, c := range v.Keys {
-		if c.CreatedUnder < v.Rotation.Generation {
-			keys = append(keys, c)
-		}
-	}
-	slices.SortFunc(keys, func(a, b *Credential) int { return strings.Compare(a.AccessKey, b.AccessKey) })
-	return keys
 }
 
 func (s *State) putRotation(r *KeyRotation) {

@@ -88,7 +88,7 @@ func TestAnOnlineBackupIsCompleteSecretAndAtomic(t *testing.T) {
 	key := c.backupKey()
 	dir := t.TempDir()
 	file, data := filepath.Join(dir, "a.backup"), c.node("n1").Data[0]
-	credentials, err := pki.ReadCredentials(data)
+	credentials, err := pki.OpenCredentials(data, nil)
 	must.Succeed(t, err)
 	secrets := []string{c.SecretKey}
 	for i := range 6 {

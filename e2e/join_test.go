@@ -154,7 +154,7 @@ func (c *hosts) awaitRenewed(h *host) {
 	soon := time.Now().AddDate(9, 0, 0)
 	c.await("the new certificate of "+h.Name, func() error {
 		for _, dir := range h.Data {
-			if creds, err := pki.ReadCredentials(dir); err != nil || creds.Expiry().Before(soon) {
+			if creds, err := pki.OpenCredentials(dir, nil); err != nil || creds.Expiry().Before(soon) {
 				return errors.Join(err, errors.New(dir+" does not have it"))
 			}
 		}
@@ -176,7 +176,7 @@ func plannedCA(t *testing.T, dir string) *pki.CA {
 	}
 	data := must.ReadFile(t, filepath.Join(dir, "founding.json"))
 	must.Succeed(t, json.Unmarshal(data, &founding))
-	creds, err := pki.ReadCredentials(dir)
+	creds, err := pki.OpenCredentials(dir, nil)
 	must.Succeed(t, err)
 	key, err := pki.Unseal(creds.SealKey, creds.Cluster, founding.Commands[0].CAKey)
 	must.Succeed(t, err)
@@ -188,7 +188,7 @@ func plannedCA(t *testing.T, dir string) *pki.CA {
 // reissue gives a stopped node a certificate with this expiry.
 func reissue(t *testing.T, ca *pki.CA, dirs []string, expiry time.Time) {
 	t.Helper()
-	creds, err := pki.ReadCredentials(dirs[0])
+	creds, err := pki.OpenCredentials(dirs[0], nil)
 	must.Succeed(t, err)
 	must.Succeed(t, creds.Renew(ca, expiry.Add(-10*365*24*time.Hour)))
 	if got := creds.Expiry(); got.Sub(expiry).Abs() > time.Second {

@@ -221,7 +221,7 @@ func TestNoUploadPathLeavesPlaintextOrKeysBehind(t *testing.T) {
 		}
 	}
 	data := c.Nodes[0].Dirs[0]
-	nodeCredentials, err := pki.ReadCredentials(data)
+	nodeCredentials, err := pki.OpenCredentials(data, nil)
 	must.Succeed(t, err)
 	key := filepath.Join(c.succeed("admin", "backup", "keygen", "key"), "key")
 	backup := filepath.Join(c.succeed("admin", "backup", "all", "--key-file", key+".pub", "--dir", data), "all")

@@ -18,7 +18,7 @@ func newGuard(cfg Config, o *owner) (*startguard.Guard, error) {
 		Names: o.Names, Moved: cfg.Moved || len(cfg.Forsake) > 0, Settle: cfg.Settings.RetryDeadline + commitSlack, Now: time.Now, Log: cfg.Log})
 }
 
-func (s *storage) guardDeps(*services) startguard.Deps {
+func (s *storage) guardDeps() startguard.Deps {
 	return startguard.Deps{View: s.group0.View, Peers: s.member.Peers, Resolve: s.member.Resolve, Registered: s.member.Registered,
 		Network: s.transport, Share: s.drives.ShareAny, Inventory: s.drives.RestartInventories, InventoryRecorded: s.drives.InventoriesRecorded}
 }

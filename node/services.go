@@ -133,7 +133,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	handle(wire.MethodClock, wire.RoleNode, s.clocks.Handle)
 	v.repair.ServeMoves(s.handleWhileServing)
 	s.member.Serve(handle)
-	s.guard.Attach(s.guardDeps(v), handle)
+	s.guard.Attach(s.guardDeps(), handle)
 	v.mirror.Serve(handle)
 	v.control.Serve(handle)
 	v.reports.Serve(handle)

@@ -182,17 +182,6 @@ func (g *Gossip) Alive(node ident.Node) (alive, known bool) {
 	return p.alive, ok
 }
 
-// StartID returns the start id that a node's newest gossip carries.
-func (g *Gossip) StartID(node ident.Node) (ident.ID, bool) {
-	if node == g.cfg.Node {
-		return g.cfg.StartID, true
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	p, ok := g.mu.nodes[node]
-	return p.startID, ok
-}
-
 // join contacts the seeds until all of them are members, and looks again from time to time: members that lost sight of
 // each other for long give up by themselves.
 func (g *Gossip) join(ctx context.Context) {

@@ -64,6 +64,12 @@ func start(t *testing.T, cfg Config, s *seeds) *Gossip {
 	return g
 }
 
+func startID(g *Gossip, n ident.Node) ident.ID {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.mu.nodes[n].startID
+}
+
 func sees(g *Gossip, n ident.Node, alive bool) func() bool {
 	return func() bool { a, known := g.Alive(n); return known && a == alive }
 }
@@ -88,7 +94,7 @@ func TestNodesSeeEachOtherComeGoAndComeBack(t *testing.T) {
 			testwait.Until(t, fmt.Sprintf("node %d sees node %d", g.cfg.Node, n), sees(g, n, true))
 		}
 	}
-	if id, ok := a.StartID(2); !ok || id != b.cfg.StartID {
+	if id := startID(a, 2); id != b.cfg.StartID {
 		t.Fatalf("start id %s, expected %s", id, b.cfg.StartID)
 	}
 	if err := b.Close(); err != nil {
@@ -97,8 +103,7 @@ func TestNodesSeeEachOtherComeGoAndComeBack(t *testing.T) {
 	testwait.Until(t, "node 1 sees node 2 leave", sees(a, 2, false))
 	again := start(t, config(2, cluster, 1, s), s) // another port, another start id
 	testwait.Until(t, "node 1 sees node 2 again", func() bool {
-		id, _ := a.StartID(2)
-		return sees(a, 2, true)() && id == again.cfg.StartID
+		return sees(a, 2, true)() && startID(a, 2) == again.cfg.StartID
 	})
 	mu.Lock()
 	defer mu.Unlock()

@@ -48,9 +48,6 @@ func (c *Credentials) Encode() ([]byte, error) {
 	return c.NodeKey().Seal(CredentialsFile, content)
 }
 
-// DecodeCredentials reads what Encode returned, unless it is sealed.
-func DecodeCredentials(data []byte) (*Credentials, error) { return decodeCredentials(data) }
-
 // Write puts the credentials into a data folder, durably.
 func (c *Credentials) Write(dir string) error {
 	const op = "pki.write_credentials"
@@ -63,9 +60,6 @@ func (c *Credentials) Write(dir string) error {
 	}
 	return nil
 }
-
-// ReadCredentials is OpenCredentials without a node key.
-func ReadCredentials(dir string) (*Credentials, error) { return OpenCredentials(dir, nil) }
 
 // OpenCredentials reads what Write wrote. A file that others may read is refused. If the file is sealed, it needs key, and
 // the result is sealed with it.
@@ -87,7 +81,7 @@ func OpenCredentials(dir string, key *NodeKey) (*Credentials, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	c, err := decodeCredentials(content)
+	c, err := DecodeCredentials(content)
 	if err != nil {
 		return nil, oerr.Errorf(op, oerr.Corrupt, "%s: %w", path, err)
 	}
@@ -97,7 +91,8 @@ func OpenCredentials(dir string, key *NodeKey) (*Credentials, error) {
 	return c, nil
 }
 
-func decodeCredentials(data []byte) (*Credentials, error) {
+// DecodeCredentials reads what Encode returned, unless it is sealed.
+func DecodeCredentials(data []byte) (*Credentials, error) {
 	const op = "pki.read_credentials"
 	var f credentialsFile
 	if err := decodeJoin(data, &f); err != nil {

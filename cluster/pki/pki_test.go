@@ -244,7 +244,7 @@ func TestCredentialsOnDiskAreTheOwnersAlone(t *testing.T) {
 	if err != nil || st.Mode().Perm() != 0o600 {
 		t.Fatalf("mode %v, %v; expected 0600", st.Mode(), err)
 	}
-	back, err := ReadCredentials(dir)
+	back, err := OpenCredentials(dir, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -258,7 +258,7 @@ func TestCredentialsOnDiskAreTheOwnersAlone(t *testing.T) {
 	if err := os.Chmod(path, 0o640); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ReadCredentials(dir); !oerr.Is(err, oerr.PermissionDenied) || !strings.Contains(err.Error(), path) {
+	if _, err := OpenCredentials(dir, nil); !oerr.Is(err, oerr.PermissionDenied) || !strings.Contains(err.Error(), path) {
 		t.Fatalf("a file others may read was answered %v", err)
 	}
 }
@@ -268,11 +268,11 @@ func TestPartsOfDifferentIdentitiesDoNotMix(t *testing.T) {
 	a, b := credentials(t, ca, 1, time.Now()), credentials(t, ca, 2, time.Now())
 	stranger := credentials(t, newCA(t, ident.New()), 1, time.Now())
 	for name, err := range map[string]error{
-		"another node's key": second(NewCredentials(a.Cluster, 1, a.CACert, a.Cert, b.key, a.SealKey, nil)),
-		"another node":       second(NewCredentials(a.Cluster, 2, a.CACert, a.Cert, a.key, a.SealKey, nil)),
-		"another cluster":    second(NewCredentials(stranger.Cluster, 1, stranger.CACert, a.Cert, a.key, a.SealKey, nil)),
-		"another CA's id":    second(NewCredentials(a.Cluster, 1, stranger.CACert, a.Cert, a.key, a.SealKey, nil)),
-		"short seal key":     second(NewCredentials(a.Cluster, 1, a.CACert, a.Cert, a.key, nil, nil)),
+		"another node's key": second(NewCredentials(a.Cluster, 1, a.CACert, a.Cert, b.Keyring().Current.Key, a.SealKey, nil)),
+		"another node":       second(NewCredentials(a.Cluster, 2, a.CACert, a.Cert, a.Keyring().Current.Key, a.SealKey, nil)),
+		"another cluster":    second(NewCredentials(stranger.Cluster, 1, stranger.CACert, a.Cert, a.Keyring().Current.Key, a.SealKey, nil)),
+		"another CA's id":    second(NewCredentials(a.Cluster, 1, stranger.CACert, a.Cert, a.Keyring().Current.Key, a.SealKey, nil)),
+		"short seal key":     second(NewCredentials(a.Cluster, 1, a.CACert, a.Cert, a.Keyring().Current.Key, nil, nil)),
 	} {
 		if !oerr.IsCorrupt(err) {
 			t.Errorf("%s: answered %v, expected corrupt", name, err)
@@ -465,7 +465,7 @@ func FuzzDecodeCredentials(f *testing.F) {
 	f.Add(good)
 	f.Add([]byte(`{"format":1}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if _, err := decodeCredentials(data); err != nil && !oerr.IsCorrupt(err) {
+		if _, err := DecodeCredentials(data); err != nil && !oerr.IsCorrupt(err) {
 			t.Fatalf("damaged credentials are reported as %v", err)
 		}
 	})

@@ -63,7 +63,7 @@ func TestARenewedCertificateIsUsedInBothDirectionsAndSaved(t *testing.T) {
 	if err := expired.Write(dir); err != nil {
 		t.Fatal(err)
 	}
-	if saved, err := ReadCredentials(dir); err != nil || !saved.Expiry().After(later) {
+	if saved, err := OpenCredentials(dir, nil); err != nil || !saved.Expiry().After(later) {
 		t.Fatalf("the saved certificate is not the new one: %v", err)
 	}
 }

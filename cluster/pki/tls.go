@@ -32,7 +32,6 @@ type Credentials struct {
 	SealKey []byte // unseals the CA key in group 0
 	Gossip  []byte // memberlist's primary key
 
-	key      []byte      // PKCS #8, of Cert
 	updating *sync.Mutex // held while ring and pair are replaced
 	ring     *atomic.Pointer[ring]
 	pair     *atomic.Pointer[tls.Certificate] // the current certificate
@@ -58,7 +57,7 @@ func NewCredentialsFrom(cluster ident.ID, node ident.Node, k Keyring) (*Credenti
 	}
 	g := k.Current
 	c := &Credentials{
-		Cluster: cluster, Node: node, CACert: g.CACert, Cert: g.Cert, SealKey: g.SealKey, Gossip: g.GossipKey, key: g.Key, now: time.Now,
+		Cluster: cluster, Node: node, CACert: g.CACert, Cert: g.Cert, SealKey: g.SealKey, Gossip: g.GossipKey, now: time.Now,
 		updating: new(sync.Mutex), ring: new(atomic.Pointer[ring]), pair: new(atomic.Pointer[tls.Certificate]),
 		initial: r.pair.Leaf, start: new(atomic.Pointer[startState]),
 	}

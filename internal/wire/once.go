@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"objstore/internal/base/dnscache"
-	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
 
@@ -72,23 +71,12 @@ func DialTCP(ctx context.Context, names *dnscache.Cache, addr string, connect ti
 // CallOnce makes one call on a connection of its own: a node that joins has no Client yet (ALPNJoin). ctx must have a
 // deadline.
 func CallOnce(ctx context.Context, names *dnscache.Cache, addr string, cfg *tls.Config, alpn string, m Method, req []byte) ([]byte, error) {
-	dial := func(timeout time.Duration) (net.Conn, error) { return DialTCP(ctx, names, addr, timeout) }
-	return callOnce(ctx, dial, cfg, alpn, m, req)
-}
-
-// CallOnce is the function CallOnce on the current path to node, which listens at addr.
-func (ps *Paths) CallOnce(ctx context.Context, node ident.Node, addr string, cfg *tls.Config, alpn string, m Method, req []byte) ([]byte, error) {
-	dial := func(timeout time.Duration) (net.Conn, error) { return ps.Dial(ctx, node, addr, timeout) }
-	return callOnce(ctx, dial, cfg, alpn, m, req)
-}
-
-func callOnce(ctx context.Context, dial func(time.Duration) (net.Conn, error), cfg *tls.Config, alpn string, m Method, req []byte) ([]byte, error) {
 	const op = "wire.callonce"
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "call of method %d without a deadline", m)
 	}
-	raw, err := dial(time.Until(deadline))
+	raw, err := DialTCP(ctx, names, addr, time.Until(deadline))
 	if err != nil {
 		return nil, oerr.E(op, oerr.Unavailable, err)
 	}

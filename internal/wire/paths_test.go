@@ -250,10 +250,6 @@ func TestABrokenLinkIsBypassedUntilItHeals(t *testing.T) {
 			mesh[1].await(t, 2, wire.PathRelayed, 3)
 			mesh[1].awaitEcho(t)
 
-			if _, err := mesh[1].paths.CallOnce(within(t, patience), 2, mesh[1].cables[2].addr, mesh[1].tls, wire.ALPNRPC, methodEcho, nil); err != nil {
-				t.Errorf("a call on its own connection: %v", err)
-			}
-
 			release := holdCall(t, mesh)
 			mesh[1].cables[2].fault.Store(intact)
 			mesh[1].await(t, 2, wire.PathDirect, 0)

@@ -88,7 +88,7 @@ func checkRekeyed(t *testing.T, v *cluster.View, want, first pki.Generation) {
 	if !bytes.Equal(ca.Cert.Raw, want.CACert) || secret != "root-secret" || v.NeedsReseal() || r.Generation != want.Number || r.Phase != "" {
 		t.Errorf("group 0 is not sealed under generation %d alone: %+v", want.Number, r)
 	}
-	if slices.Contains(r.FormerCAs, cluster.Bytes(first.CACert)) != rotated || (len(v.KeysBeforeRotation()) == 1) != rotated || v.KeysWereUnsealed() == rotated {
+	if slices.Contains(r.FormerCAs, cluster.Bytes(first.CACert)) != rotated || (v.Keys["root-key"].CreatedUnder < r.Generation) != rotated || v.KeysWereUnsealed() == rotated {
 		t.Errorf("older backups would not verify, or the status would give the wrong advice: %+v", r)
 	}
 }

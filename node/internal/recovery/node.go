@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"path/filepath"
 	"sync"
 
 	"objstore/cluster"
@@ -118,11 +117,7 @@ func (n *Node) Close() {
 	}
 }
 
-func openStore(f folder.Folder, readOnly bool) (*host.Offline, error) {
-	return openStoreAt(filepath.Join(f.Dir, folder.MetaDir), readOnly)
-}
-
-func openStoreAt(dir string, readOnly bool) (*host.Offline, error) {
+func openStore(dir string, readOnly bool) (*host.Offline, error) {
 	config, groups := cluster.NewMachine(cluster.MachineConfig{}), metadata.NewMachine()
 	return host.OpenOffline(host.Config{Dir: dir, StateMachines: func(g ident.Group) host.StateMachine {
 		if g == 0 {

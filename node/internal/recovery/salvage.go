@@ -99,7 +99,7 @@ func inspectStore(dir string) (c storeContent, _ error) {
 }
 
 func readStore(dir string, f func(*host.Offline) error) error {
-	store, err := openStoreAt(dir, true)
+	store, err := openStore(dir, true)
 	if err != nil {
 		return err
 	}

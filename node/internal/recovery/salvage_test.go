@@ -14,6 +14,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/metadata/host"
+	"objstore/node/internal/storage/folder"
 )
 
 // damageGroup gives a node's replica of a group many blocks of rows, and corrupts one of them.
@@ -21,7 +22,7 @@ func (s site) damageGroup(name string, g ident.Group) {
 	marker := []byte(rand.Text())
 	s.with(name, func(n *Node, found *survey) {
 		r := (&Plan{survey: found, self: n}).chooseSource(g).best
-		store, err := openStore(n.folders[0], false)
+		store, err := openStore(filepath.Join(n.folders[0].Dir, folder.MetaDir), false)
 		check(s.t, err)
 		to := host.Restart{Group: g, Replica: r.Replica, Term: r.Term, Index: r.LastIndex, Members: r.Configs[0]}
 		check(s.t, store.Replace(to, func(rw host.ReadWriter) (err error) {

@@ -212,7 +212,7 @@ func (n *Node) withStores(f func(storeOf) error) (err error) {
 		if err != nil {
 			return nil, err
 		}
-		s, err := openStore(at, false)
+		s, err := openStore(filepath.Join(at.Dir, folder.MetaDir), false)
 		if err != nil {
 			return nil, fmt.Errorf("data folder %s: %w", at.Dir, err)
 		}

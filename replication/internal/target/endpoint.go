@@ -18,10 +18,9 @@ import (
 
 // Endpoint is a target with its secrets unsealed. It prints only its name.
 type Endpoint struct {
-	Name        string
-	Kind        arn.Kind
-	Incarnation ident.ID // see cluster.Target
-	Revision    ident.ID // a sender may keep its connections while this is the same
+	Name     string
+	Kind     arn.Kind
+	Revision ident.ID // a sender may keep its connections while this is the same
 
 	// URL never has a user or password. A webhook's path and query may be secret: see Explain.
 	// For NATS it may list several servers, separated by commas.

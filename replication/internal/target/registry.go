@@ -72,7 +72,7 @@ func (r *Registry) unseal(v *cluster.View, t *cluster.Target) (s secret, err err
 }
 
 func endpointOf(t *cluster.Target, s secret) Endpoint {
-	e := Endpoint{Name: t.Name, Kind: t.Kind, Incarnation: t.Incarnation, Revision: t.Revision,
+	e := Endpoint{Name: t.Name, Kind: t.Kind, Revision: t.Revision,
 		URL: t.URL + s.Path, Region: t.Region, BytesPerSec: t.BytesPerSec, Subject: t.Subject,
 		AccessKey: s.AccessKey, SecretKey: cluster.SecretString(s.SecretKey), User: s.User, Password: cluster.SecretString(s.Password),
 		Token: cluster.SecretString(s.Token), Creds: cluster.SecretString(s.Creds)}

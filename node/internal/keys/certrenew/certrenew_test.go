@@ -51,7 +51,7 @@ func newConfig(t *testing.T) (Config, string) {
 
 func savedExpiry(t *testing.T, dir string) time.Time {
 	t.Helper()
-	c, err := pki.ReadCredentials(dir)
+	c, err := pki.OpenCredentials(dir, nil)
 	must(t, err)
 	return c.Expiry()
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
@@ -55,7 +56,7 @@ func (r *rig) checkInvariants() {
 func (r *rig) checkRevealsNothingNew(old pki.Keyring) {
 	r.t.Helper()
 	v, current := r.view(), r.members()[0].creds.Keyring().Current
-	listed := v.KeysBeforeRotation()
+	listed, _ := v.RevealedSecrets(r.members()[0].creds.Keyring(), time.Time{})
 	for _, cmd := range r.log[1:] {
 		data, err := cmd.Encode()
 		must(r.t, err)

@@ -177,7 +177,7 @@ func TestNothingIsWrittenWithoutAKey(t *testing.T) {
 func TestAStartNeedsTheNodeKeyOfTheNewestCredentials(t *testing.T) {
 	n, lines := newNode(t), [][]byte{pki.NewSealKey(), pki.NewSealKey()}
 	short, whole := pki.NewNodeKey("", lines[:1]), pki.NewNodeKey("", lines)
-	creds, err := pki.ReadCredentials(n.dirs[0])
+	creds, err := pki.OpenCredentials(n.dirs[0], nil)
 	must(t, err)
 	creds.SealWith(short)
 	must(t, creds.Write(n.dirs[0]))

@@ -82,7 +82,7 @@ func newMember(t *testing.T, released bool) *member {
 	_, err := Found(cfg)
 	must(t, err)
 	m := &member{t: t, state: replayFounding(t, cfg.Dirs[0], released)}
-	creds, err := pki.ReadCredentials(cfg.Dirs[0])
+	creds, err := pki.OpenCredentials(cfg.Dirs[0], nil)
 	must(t, err)
 	server, err := wire.NewServer(wire.ServerConfig{Self: 1, TLS: creds.ServerConfig(nil), PeerOf: creds.PeerOf})
 	must(t, err)
@@ -171,7 +171,7 @@ func checkFormatted(t *testing.T, cfg Config, v *cluster.View, node ident.Node) 
 		_, id, err := folder.Check(dir)
 		must(t, err)
 		must(t, cluster.CheckAgainstView(dir, id, v))
-		creds, err := pki.ReadCredentials(dir)
+		creds, err := pki.OpenCredentials(dir, nil)
 		must(t, err)
 		if id.Node != node || creds.Node != node || id.Format != v.Format || len(v.Nodes) != int(node) || v.Drives[id.Drive].Path != dir {
 			t.Errorf("%s: identity %+v and credentials %s in %s at level %d", dir, id, creds, v, v.Format)

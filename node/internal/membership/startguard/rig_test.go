@@ -131,7 +131,7 @@ func (s site) start(options ...func(*Config)) *process {
 	p := &process{site: s, ended: make(chan struct{})}
 	lock, err := cluster.LockFolder(s.dir)
 	must(t, err)
-	creds, err := pki.ReadCredentials(s.dir)
+	creds, err := pki.OpenCredentials(s.dir, nil)
 	must(t, err)
 	resolve := func(id ident.Node) (string, bool) { return s.view.Nodes[id].Internode, true }
 	conf := creds.ServerConfig(nil)

@@ -2,14 +2,12 @@ package transport
 
 import (
 	"context"
-	"crypto/tls"
 	"log/slog"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/internal/ident"
-	"objstore/internal/oerr"
 	"objstore/internal/wire"
 )
 
@@ -62,15 +60,6 @@ func (t *Transport) Segments(id ident.Node) (sent, lost int) { return t.paths.Se
 func (t *Transport) Drop(id ident.Node) {
 	t.paths.Drop(id)
 	t.Reset(id)
-}
-
-// CallOnce makes one call to a node on a connection of its own, through a relay if the node needs one.
-func (t *Transport) CallOnce(ctx context.Context, id ident.Node, conf *tls.Config, alpn string, m wire.Method, req []byte) ([]byte, error) {
-	addr, known := t.cfg.Resolve(id)
-	if !known {
-		return nil, oerr.Errorf("transport.call", oerr.Unavailable, "node %d: no address is known", id)
-	}
-	return t.paths.CallOnce(ctx, id, addr, conf, alpn, m, req)
 }
 
 // pathChanged ends the clients' backoff when a peer has become reachable.
