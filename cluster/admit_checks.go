@@ -45,7 +45,7 @@ func checkJoinRoom(v *View, req *pki.JoinRequest, node ident.Node) error {
 // A member is in the way if it has the joiner's name or address. Before formation, it is also in the way if it never
 // started and the joiner would exceed the expected number of nodes: formation would otherwise place data on it.
 func (a Admitter) removeAbandoned(ctx context.Context, v *View, req *pki.JoinRequest) error {
-	members := slices.DeleteFunc(sortedKeys(v.Nodes), func(id ident.Node) bool { return v.Nodes[id].Removed })
+	members := v.Members()
 	var abandoned []ident.Node
 	for _, id := range members {
 		n := v.Nodes[id]

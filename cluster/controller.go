@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"objstore/internal/base/cadence"
@@ -253,11 +254,7 @@ func (c *Controller) buckets(ctx context.Context, v *View) {
 		done++
 		c.finishBucket(ctx, b)
 	}
-	for id := range c.halfDone {
-		if !seen[id] {
-			delete(c.halfDone, id)
-		}
-	}
+	maps.DeleteFunc(c.halfDone, func(id ident.ID, _ sighting) bool { return !seen[id] })
 }
 
 func (c *Controller) finishBucket(ctx context.Context, b *Bucket) {

@@ -189,15 +189,12 @@ func (g *Gossip) join(ctx context.Context) {
 	wait := firstJoin
 	for {
 		g.joinMissing(ctx)
-		t := time.NewTimer(retry.Jitter(wait))
 		select {
 		case <-ctx.Done():
-			t.Stop()
 			return
 		case <-g.rejoin:
-			t.Stop()
 			wait = firstJoin
-		case <-t.C:
+		case <-time.After(retry.Jitter(wait)):
 			wait = retry.Next(wait, firstJoin, rejoinEvery)
 		}
 	}
@@ -218,10 +215,7 @@ func (g *Gossip) joinMissing(ctx context.Context) {
 
 // Rejoin reads Config.Seeds again without delay. Call it when a member's address has changed. It does not block.
 func (g *Gossip) Rejoin() {
-	select {
-	case g.rejoin <- struct{}{}:
-	default:
-	}
+	retry.Signal(g.rejoin)
 }
 
 func (g *Gossip) missingSeeds() []string {

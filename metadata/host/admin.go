@@ -6,6 +6,7 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -148,7 +149,7 @@ func (h *Host) call(ctx context.Context, f func(w *waiter)) error {
 	if err := h.in.control(func() { f(w) }); err != nil {
 		return err
 	}
-	signal(h.wake)
+	retry.Signal(h.wake)
 	select {
 	case o := <-w.ch:
 		return o.err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -58,7 +59,7 @@ func (h *testHost) idle() bool {
 	if h.Host.in.control(func() { idle <- !h.writing && !h.applying && len(h.pendingAppends)+len(h.pendingApplies) == 0 }) != nil {
 		return false
 	}
-	signal(h.wake)
+	retry.Signal(h.wake)
 	return <-idle
 }
 

@@ -3,6 +3,7 @@ package host
 import (
 	"slices"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -59,7 +60,7 @@ func Deliver(hosts []*Host, data []byte) error {
 			h.metrics.rejected.Add(1)
 			err = oerr.Errorf("host.raft", oerr.Busy, "%d bytes of messages wait already", h.cfg.Limits.QueueBytes)
 		} else if len(part.records) > 0 {
-			signal(h.wake)
+			retry.Signal(h.wake)
 		}
 	}
 	return err

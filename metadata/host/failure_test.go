@@ -19,6 +19,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"go.uber.org/goleak"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -226,7 +227,7 @@ func TestAHangingDriveHoldsUpNeitherCallersNorClose(t *testing.T) {
 			hung, release := make(chan struct{}, 1), make(chan struct{})
 			d.inject(func(op errorfs.Op) error {
 				if slices.Contains(syncOps, op.Kind) {
-					signal(hung)
+					retry.Signal(hung)
 					<-release
 				}
 				return nil
@@ -272,7 +273,7 @@ func TestTheLocksAreHeldUntilAHangingWriteReturns(t *testing.T) {
 	hung, release := make(chan struct{}, 1), make(chan struct{})
 	d.inject(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpCreate {
-			signal(hung)
+			retry.Signal(hung)
 			<-release
 		}
 		return nil
@@ -305,7 +306,7 @@ func TestTheLocksOfAHangingHostAreReleased(t *testing.T) {
 	defer close(release)
 	d.inject(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileReadAt {
-			signal(hung)
+			retry.Signal(hung)
 			<-release
 		}
 		return nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
 )
 
@@ -77,7 +78,7 @@ func (q *hashQueue) push(j *hashJob) {
 		return
 	}
 	q.mu.jobs = append(q.mu.jobs, j)
-	signal(q.ready)
+	retry.Signal(q.ready)
 }
 
 // pop returns the oldest job, or nil.
@@ -119,6 +120,6 @@ func (h *Host) hash(j *hashJob) {
 	}
 	j.r.shared.hashed.Store(j.index)
 	if err == nil && h.in.control(func() { h.core.hashComputed(j.r, res) }) == nil {
-		signal(h.wake)
+		retry.Signal(h.wake)
 	}
 }

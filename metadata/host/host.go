@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -81,7 +83,7 @@ func Open(cfg Config) (*Host, error) {
 	h.core.nowMS = cfg.Now()
 	h.replicas.Store(&map[ident.Group]*replica{})
 	var err error
-	h.stores, err = openStores(&h.cfg, storeHooks{flushed: func() { signal(h.flushed) }})
+	h.stores, err = openStores(&h.cfg, storeHooks{flushed: func() { retry.Signal(h.flushed) }})
 	if err != nil {
 		h.cancel()
 		return nil, err
@@ -159,9 +161,7 @@ func (c *core) restart(s *stores, g ident.Group, id identity) (*replica, error) 
 func (h *Host) publish(g ident.Group, r *replica) {
 	old := *h.replicas.Load()
 	m := make(map[ident.Group]*replica, len(old)+1)
-	for k, v := range old {
-		m[k] = v
-	}
+	maps.Copy(m, old)
 	if r == nil {
 		delete(m, g)
 	} else {
@@ -193,7 +193,7 @@ func (h *Host) Propose(ctx context.Context, g ident.Group, data []byte) (Applied
 		h.metrics.rejected.Add(1)
 		return Applied{}, err
 	}
-	signal(h.wake)
+	retry.Signal(h.wake)
 	select {
 	case o := <-w.ch:
 		return o.applied, o.err
@@ -216,7 +216,7 @@ func (h *Host) ReadIndex(ctx context.Context, g ident.Group) (uint64, error) {
 		h.metrics.rejected.Add(1)
 		return 0, err
 	}
-	signal(h.wake)
+	retry.Signal(h.wake)
 	select {
 	case o := <-w.ch:
 		return o.applied.Index, o.err
@@ -321,7 +321,7 @@ func (h *Host) receiveChunk(ctx context.Context, chunk []byte) error {
 		st.finish(err)
 		return err
 	}
-	signal(h.wake)
+	retry.Signal(h.wake)
 	select {
 	case err := <-st.done:
 		return err
@@ -329,12 +329,5 @@ func (h *Host) receiveChunk(ctx context.Context, chunk []byte) error {
 		return oerr.Wrap("host.snapshot", ctx.Err())
 	case <-h.ctx.Done():
 		return h.refusal("host.snapshot", oerr.Unavailable)
-	}
-}
-
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default: // one is there already
 	}
 }

@@ -1,10 +1,13 @@
 package host
 
 import (
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	"objstore/internal/base/cadence"
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -179,7 +182,7 @@ func (h *Host) round(in *inputSet, tick bool) {
 		h.countHung()
 		c.tick(c.nowMS)
 		if c.logPressure() && !h.press.Swap(true) {
-			signal(h.flushed)
+			retry.Signal(h.flushed)
 		}
 	}
 	for _, ts := range in.appended {
@@ -299,7 +302,7 @@ func (h *Host) runWriter() {
 			h.metrics.logBytes.Add(uint64(n))
 			h.metrics.logBatches.Add(1)
 			h.in.appendDone(ts)
-			signal(h.wake)
+			retry.Signal(h.wake)
 		}
 	}
 }
@@ -315,7 +318,7 @@ func (h *Host) runApplier() {
 				return
 			}
 			h.in.applyDone(ts)
-			signal(h.wake)
+			retry.Signal(h.wake)
 		}
 	}
 }
@@ -354,11 +357,7 @@ func (h *Host) maintain() {
 			}
 			h.press.Store(false)
 		}
-		m := *h.replicas.Load()
-		groups := make([]ident.Group, 0, len(m))
-		for g := range m {
-			groups = append(groups, g)
-		}
+		groups := slices.Collect(maps.Keys(*h.replicas.Load()))
 		durable, err := h.stores.state.durable(groups)
 		if oerr.Exhausted(err) {
 			continue
@@ -375,7 +374,7 @@ func (h *Host) maintain() {
 			h.core.truncate(durable)
 		})
 		if err == nil {
-			signal(h.wake)
+			retry.Signal(h.wake)
 		}
 	}
 }

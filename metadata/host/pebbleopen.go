@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"objstore/internal/base/compaction"
+	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
 )
 
@@ -147,6 +148,6 @@ func (*pebbleMonitor) Errorf(string, ...any) {}
 func (m *pebbleMonitor) Fatalf(format string, args ...any) {
 	text, _, _ := strings.Cut(fmt.Sprintf(format, args...), "\n") // the rest is a stack trace
 	m.fs.fail(oerr.Errorf("host.store", oerr.Corrupt, "pebble: %s", text))
-	signal(m.parked)
+	retry.Signal(m.parked)
 	select {}
 }

@@ -7,6 +7,7 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -88,7 +89,7 @@ func (h *Host) startSnapshot(o snapshotOrder) {
 			h.snapshotsOut--
 			h.core.snapshotSent(o.r, o.to, err)
 		})
-		signal(h.wake)
+		retry.Signal(h.wake)
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -156,7 +157,7 @@ func TestDestroyingAReplicaDuringAnInstallDoesNotFailItsHost(t *testing.T) {
 	c := newCluster(t, 2, func(_ ident.Node, cfg *Config) {
 		cfg.FS = errorfs.Wrap(cfg.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpOpen && strings.Contains(op.Path, stageFolder) {
-				signal(installing)
+				retry.Signal(installing)
 				<-release
 			}
 			return nil

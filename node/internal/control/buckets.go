@@ -14,6 +14,7 @@ import (
 	"objstore/bucket/lifecycle"
 	"objstore/cluster"
 	"objstore/iam"
+	"objstore/internal/base/parallel"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -64,17 +65,13 @@ func (s *Service) surveyBuckets(ctx context.Context, view *cluster.View) (map[id
 	groups := slices.Sorted(maps.Keys(used))
 	statuses, errs := make(map[ident.ID]*admin.BucketStatus, len(view.Buckets)), make([]error, len(groups))
 	var mu sync.Mutex
-	var queries sync.WaitGroup
-	for i, g := range groups {
-		queries.Go(func() {
-			errs[i] = s.eachBucket(ctx, g, func(b *metadata.BucketStatus) {
-				mu.Lock()
-				defer mu.Unlock()
-				statuses[b.Bucket] = describeStatus(b)
-			})
+	parallel.For(len(groups), len(groups), func(i int) {
+		errs[i] = s.eachBucket(ctx, groups[i], func(b *metadata.BucketStatus) {
+			mu.Lock()
+			defer mu.Unlock()
+			statuses[b.Bucket] = describeStatus(b)
 		})
-	}
-	queries.Wait()
+	})
 	var unanswered []admin.UnansweredGroup
 	for i, g := range groups {
 		if errs[i] != nil {

@@ -75,7 +75,7 @@ func (s *Service) activate(ctx context.Context, v *cluster.View, named admin.Sel
 		change.Notes = append(change.Notes, "Balancing was off since a cancel. It is on again for the whole cluster.")
 	}
 	if failed := sel.where(v, (*cluster.Drive).Failed); len(failed) > 0 {
-		change.Notes = append(change.Notes, fmt.Sprintf("No data moves to %s while down or fenced; see objstore admin info.", nameDrives(v, failed)))
+		change.Notes = append(change.Notes, fmt.Sprintf("No data moves to %s while down or fenced; see objstore admin info.", condition.NameDrives(v, failed)))
 	}
 	noteHeld(v, &change)
 	return change, nil

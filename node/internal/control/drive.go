@@ -35,7 +35,7 @@ func (s *Service) Drive(ctx context.Context, req admin.DriveRequest) (admin.Driv
 		return s.fenceDrive(ctx, d)
 	}
 	if d.State == cluster.DriveRemoved && req.Op == admin.DriveStatus { // its node may be gone too
-		return admin.DriveTask{Drive: req.Drive, Node: uint32(d.Node), NodeName: nodeName(v, d.Node), State: d.State.String()}, nil
+		return admin.DriveTask{Drive: req.Drive, Node: uint32(d.Node), NodeName: v.NodeName(d.Node), State: d.State.String()}, nil
 	}
 	if d.State == cluster.DriveRemoved {
 		return admin.DriveTask{}, oerr.Errorf(op, oerr.InvalidArgument, "drive %d was permanently removed; to add a new one, run objstore admin drive add", d.ID)
@@ -55,7 +55,7 @@ func (s *Service) Drive(ctx context.Context, req admin.DriveRequest) (admin.Driv
 	}
 	var t admin.DriveTask
 	if err := json.Unmarshal(reply, &t); err != nil || t.Drive != req.Drive {
-		return t, oerr.Errorf(op, oerr.Internal, "node %s sent an invalid reply: %.100q", nodeName(v, d.Node), reply)
+		return t, oerr.Errorf(op, oerr.Internal, "node %s sent an invalid reply: %.100q", v.NodeName(d.Node), reply)
 	}
 	return t, nil
 }
@@ -124,7 +124,7 @@ func (s *Service) ownDrive(ctx context.Context, d *cluster.Drive, req admin.Driv
 		t = admin.DriveTask{Op: req.Op, Note: fmt.Sprintf("the rebuild has started; to see its progress: objstore admin drive status %d", d.ID)}
 	}
 	if added && oldPath != d.Path {
-		t.Note += fmt.Sprintf("; before node %s next starts, put %s in place of %s on its command line", nodeName(v, d.Node), d.Path, oldPath)
+		t.Note += fmt.Sprintf("; before node %s next starts, put %s in place of %s on its command line", v.NodeName(d.Node), d.Path, oldPath)
 	}
 	t.Drive = uint32(d.ID)
 	t.Node = uint32(s.deps.Self)
@@ -147,17 +147,10 @@ func (s *Service) ownDrive(ctx context.Context, d *cluster.Drive, req admin.Driv
 	return t, nil
 }
 
-func nodeName(v *cluster.View, id ident.Node) string {
-	if nd := v.Nodes[id]; nd != nil {
-		return nd.Name
-	}
-	return fmt.Sprint(id)
-}
-
 // driveCallError explains a failed call to the node of d. A refusal and a failed dial can have the same kind, so it pings the node.
 func (s *Service) driveCallError(ctx context.Context, v *cluster.View, d *cluster.Drive, err error) error {
 	const op = "admin.drive"
-	name := nodeName(v, d.Node)
+	name := v.NodeName(d.Node)
 	if s.answers(context.WithoutCancel(ctx), d.Node) {
 		return oerr.Errorf(op, oerr.KindOf(err), "node %s: %w", name, err)
 	}
@@ -176,7 +169,7 @@ func (s *Service) answers(ctx context.Context, id ident.Node) bool {
 // bringBack says what to do about a drive without which its node was started.
 func bringBack(v *cluster.View, d *cluster.Drive, path string) string {
 	text := fmt.Sprintf("mount %s and make sure that the command line of node %s names it, or replace the drive (objstore admin drive replace %d --path NEW_FOLDER)",
-		path, nodeName(v, d.Node), d.ID)
+		path, v.NodeName(d.Node), d.ID)
 	if g := v.Groups[0]; g != nil && len(g.Replicas) == 2 { // neither is a majority without the other
 		text += fmt.Sprintf("; if it is permanently lost, first restart only the surviving node with --forsake %d", d.ID)
 	}

@@ -171,12 +171,12 @@ func (w *work) addDrives(r *admin.Rebalance, a condition.Assessment) {
 		r.Down = append(r.Down, down)
 	}
 	if len(unjudged) > 0 {
-		r.Holds = append(r.Holds, fmt.Sprintf("no data can move to %s while down; start what is down, or remove it", nameDrives(v, unjudged)))
+		r.Holds = append(r.Holds, fmt.Sprintf("no data can move to %s while down; start what is down, or remove it", condition.NameDrives(v, unjudged)))
 	}
 	if len(withReplicas) > 0 {
 		if err := v.CheckMetadataDrain(withReplicas); err != nil {
 			w.replicas = 0
-			r.Holds = append(r.Holds, fmt.Sprintf("metadata replicas cannot leave %s: %s", nameDrives(v, withReplicas), oerr.Message(err)))
+			r.Holds = append(r.Holds, fmt.Sprintf("metadata replicas cannot leave %s: %s", condition.NameDrives(v, withReplicas), oerr.Message(err)))
 		}
 	}
 }
@@ -198,9 +198,9 @@ func (w *work) judge(v *cluster.View, c *condition.Cluster, r *admin.Rebalance) 
 		if drain := c.DrainCommand(w.due); drain != "" {
 			next += " To rebuild now, run: " + drain
 		}
-		return admin.RebalanceWaiting, fmt.Sprintf("%s %s down.", nameDrives(v, w.due), english.PluralWord(len(w.due), "is", "are")), next
+		return admin.RebalanceWaiting, fmt.Sprintf("%s %s down.", condition.NameDrives(v, w.due), english.PluralWord(len(w.due), "is", "are")), next
 	case len(w.returned) > 0:
-		return admin.RebalanceWaiting, fmt.Sprintf("%s returned, and must keep working for a moment to be used again.", nameDrives(v, w.returned)), actionWatch
+		return admin.RebalanceWaiting, fmt.Sprintf("%s returned, and must keep working for a moment to be used again.", condition.NameDrives(v, w.returned)), actionWatch
 	case w.full: // the planner sees room, but a single shard can be larger than the mean slot
 		return admin.RebalanceBlocked, "a drive has no room for the shards that move to it.",
 			"Add a drive or a node, or delete objects. The work then goes on by itself."
@@ -229,7 +229,7 @@ func describeMoves(r *admin.Rebalance) string {
 
 // retireCommand returns what takes an empty drive, or its node, out of the cluster. It returns "" if that would be refused.
 func retireCommand(v *cluster.View, c *condition.Cluster, d *cluster.Drive) string {
-	drives, remove := drivesOf(v, d.Node), "objstore admin node remove "+v.Nodes[d.Node].Name
+	drives, remove := condition.DrivesOf(v, d.Node), "objstore admin node remove "+v.Nodes[d.Node].Name
 	if slices.ContainsFunc(drives, func(id ident.Drive) bool { return !leaves(v.Drives[id]) }) {
 		drives, remove = []ident.Drive{d.ID}, fmt.Sprint("objstore admin drive remove ", uint32(d.ID))
 	}

@@ -25,7 +25,7 @@ func (s *Service) recordPaths(ctx context.Context, v *cluster.View, observed *co
 	}
 	for node, drives := range moved {
 		if err := s.exec(ctx, &cluster.Command{Op: cluster.OpDriveHealth, Drives: drives}); err != nil {
-			s.deps.Log.Warn("cannot record the new paths of drives; retrying", "node", nodeName(v, node), "error", err)
+			s.deps.Log.Warn("cannot record the new paths of drives; retrying", "node", v.NodeName(node), "error", err)
 			return
 		}
 		for _, d := range drives {

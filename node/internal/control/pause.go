@@ -10,6 +10,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/node/internal/health/condition"
 )
 
 func (s *Service) maintenance(ctx context.Context, v *cluster.View, req admin.LayoutRequest) (admin.LayoutChange, error) {
@@ -48,7 +49,7 @@ func (s *Service) maintenance(ctx context.Context, v *cluster.View, req admin.La
 		}
 	}
 	if len(out) > 0 {
-		change.Notes = append(change.Notes, fmt.Sprintf("The rebuild of %s had already started. Maintenance does not stop it.", nameDrives(v, out)))
+		change.Notes = append(change.Notes, fmt.Sprintf("The rebuild of %s had already started. Maintenance does not stop it.", condition.NameDrives(v, out)))
 	}
 	return change, nil
 }
@@ -101,9 +102,9 @@ func describeCancel(before, after *cluster.View) admin.LayoutChange {
 	change := admin.LayoutChange{Summary: "Nothing to cancel: no drain or balancing is under way."}
 	switch {
 	case len(undrained) > 0 && cancelled(after):
-		change.Summary = fmt.Sprintf("Cancelled balancing and the drain of %s.", nameDrives(after, undrained))
+		change.Summary = fmt.Sprintf("Cancelled balancing and the drain of %s.", condition.NameDrives(after, undrained))
 	case len(undrained) > 0:
-		change.Summary = fmt.Sprintf("Cancelled the drain of %s. Balancing gives back the data that has already moved.", nameDrives(after, undrained))
+		change.Summary = fmt.Sprintf("Cancelled the drain of %s. Balancing gives back the data that has already moved.", condition.NameDrives(after, undrained))
 	case cancelled(after):
 		change.Summary = "Cancelled balancing."
 	}

@@ -30,7 +30,7 @@ func (s *Service) removeNode(ctx context.Context, v *cluster.View, name string, 
 	if n.Removed {
 		return admin.LayoutChange{Summary: fmt.Sprintf("Node %s is already removed.", n.Name)}, nil
 	}
-	sel, c := selection{drives: drivesOf(v, n.ID)}, condition.New(s.gatherData(ctx, v))
+	sel, c := selection{drives: condition.DrivesOf(v, n.ID)}, condition.New(s.gatherData(ctx, v))
 	notes, err := c.CheckRemoveNode(n.ID, abandon)
 	if err != nil {
 		return admin.LayoutChange{}, s.explainWait(ctx, err)
@@ -57,7 +57,7 @@ func (s *Service) removeDrive(ctx context.Context, v *cluster.View, id uint32, a
 		return admin.LayoutChange{Summary: fmt.Sprintf("Drive %d is already removed.", id)}, nil
 	}
 	node := v.Nodes[d.Node].Name
-	sel := selection{drives: []ident.Drive{d.ID}, name: nameDrives(v, []ident.Drive{d.ID})}
+	sel := selection{drives: []ident.Drive{d.ID}, name: condition.NameDrives(v, []ident.Drive{d.ID})}
 	c := condition.New(s.gatherData(ctx, v))
 	notes, err := c.CheckRemoveDrive(d.ID, abandon)
 	if err != nil {

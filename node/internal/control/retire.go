@@ -64,7 +64,7 @@ func (s *Service) planRetirement(ctx context.Context, v *cluster.View, p erasure
 		}
 		plan.Warnings = append(plan.Warnings, fmt.Sprintf(
 			"the work stops when a drive is %d%% full, so it lacks about %s on %s. Add a drive or a node, or delete objects.",
-			placement.ReencodeLimit(p, v.Profile), humanize.IBytes(sum), nameDrives(v, slices.Sorted(maps.Keys(lacking)))))
+			placement.ReencodeLimit(p, v.Profile), humanize.IBytes(sum), condition.NameDrives(v, slices.Sorted(maps.Keys(lacking)))))
 	}
 	return plan, nil
 }

@@ -38,7 +38,7 @@ func resolve(v *cluster.View, named admin.Selection) (selection, error) {
 			return s, oerr.Errorf(opLayout, oerr.InvalidArgument, "node %s was removed from the cluster", n.Name)
 		case !slices.Contains(s.nodes, n):
 			s.nodes = append(s.nodes, n)
-			s.drives = append(s.drives, drivesOf(v, n.ID)...)
+			s.drives = append(s.drives, condition.DrivesOf(v, n.ID)...)
 			nodes = append(nodes, n.Name)
 		}
 	}
@@ -95,10 +95,8 @@ func findDrive(v *cluster.View, id uint32) (*cluster.Drive, error) {
 // members returns the nodes that are not removed, in order.
 func members(v *cluster.View) []*cluster.Node {
 	var nodes []*cluster.Node
-	for _, id := range slices.Sorted(maps.Keys(v.Nodes)) {
-		if n := v.Nodes[id]; !n.Removed {
-			nodes = append(nodes, n)
-		}
+	for _, id := range v.Members() {
+		nodes = append(nodes, v.Nodes[id])
 	}
 	return nodes
 }
@@ -113,8 +111,6 @@ func presentDrives(v *cluster.View) []*cluster.Drive {
 	}
 	return drives
 }
-
-func drivesOf(v *cluster.View, node ident.Node) []ident.Drive { return condition.DrivesOf(v, node) }
 
 // where returns the selected drives that match.
 func (s selection) where(v *cluster.View, match func(*cluster.Drive) bool) []ident.Drive {
@@ -136,8 +132,6 @@ func driveRef(v *cluster.View, d *cluster.Drive) admin.DriveRef {
 func driveName(v *cluster.View, id ident.Drive) string {
 	return fmt.Sprintf("%d (%s)", id, v.Nodes[v.Drives[id].Node].Name)
 }
-
-func nameDrives(v *cluster.View, ids []ident.Drive) string { return condition.NameDrives(v, ids) }
 
 // list returns text such as "nodes a and b", or "" for no names.
 func list(noun string, names []string) string {

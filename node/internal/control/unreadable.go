@@ -5,9 +5,8 @@ import (
 	"math/bits"
 	"slices"
 
-	"golang.org/x/sync/errgroup"
-
 	"objstore/cluster"
+	"objstore/internal/base/parallel"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/node/internal/health/condition"
@@ -84,15 +83,8 @@ func (s *search) page(ctx context.Context, at step, after string) (found []unrea
 		return nil, "", err
 	}
 	found = make([]unreadable, len(blobs))
-	var checks errgroup.Group
-	checks.SetLimit(maxLookups)
-	for i, b := range blobs {
-		checks.Go(func() error {
-			found[i] = s.judge(ctx, b)
-			return ctx.Err() // an answer that was cut short says nothing
-		})
-	}
-	if err := checks.Wait(); err != nil {
+	parallel.For(len(blobs), maxLookups, func(i int) { found[i] = s.judge(ctx, blobs[i]) })
+	if err := ctx.Err(); err != nil { // an answer that was cut short says nothing
 		return nil, "", err
 	}
 	return slices.DeleteFunc(found, func(u unreadable) bool { return u.needed <= 0 }), next, nil

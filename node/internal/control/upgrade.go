@@ -5,11 +5,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/internal/base/parallel"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -121,25 +121,19 @@ func callAll(ctx context.Context, v *cluster.View, timeout time.Duration, call f
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var nodes []admin.NodeVersion
-	for _, id := range slices.Sorted(maps.Keys(v.Nodes)) {
-		if n := v.Nodes[id]; !n.Removed {
-			nodes = append(nodes, admin.NodeVersion{ID: uint32(id), Name: n.Name})
+	for _, id := range v.Members() {
+		nodes = append(nodes, admin.NodeVersion{ID: uint32(id), Name: v.Nodes[id].Name})
+	}
+	parallel.For(len(nodes), len(nodes), func(i int) {
+		n := &nodes[i]
+		r, err := call(ctx, ident.Node(n.ID))
+		if err != nil {
+			n.Error = oerr.Message(err)
 		}
-	}
-	var calls sync.WaitGroup
-	for i := range nodes {
-		calls.Go(func() {
-			n := &nodes[i]
-			r, err := call(ctx, ident.Node(n.ID))
-			if err != nil {
-				n.Error = oerr.Message(err)
-			}
-			n.Version = r.Version
-			n.OldestFormat = r.Oldest
-			n.NewestFormat = r.Newest
-			n.FolderFormat = r.Folders
-		})
-	}
-	calls.Wait()
+		n.Version = r.Version
+		n.OldestFormat = r.Oldest
+		n.NewestFormat = r.Newest
+		n.FolderFormat = r.Folders
+	})
 	return nodes
 }

@@ -47,7 +47,7 @@ func (p *Plan) checkLost(ctx context.Context) error {
 		case declared[id]:
 			p.record.Lost = append(p.record.Lost, id)
 		default:
-			problems = append(problems, p.missingError(nodeName(v, id), known[id]))
+			problems = append(problems, p.missingError(v.NodeName(id), known[id]))
 		}
 	}
 	if len(problems) > 0 && p.self.backup != nil {
@@ -92,7 +92,7 @@ func (p *Plan) checkLostDrives(v *cluster.View) error {
 func (p *Plan) checkSilent(ctx context.Context, v *cluster.View) error {
 	problems := make(chan error, len(p.record.Lost))
 	for _, id := range p.record.Lost {
-		go func() { problems <- p.checkStopped(ctx, nodeName(v, id), p.addresses[id]) }()
+		go func() { problems <- p.checkStopped(ctx, v.NodeName(id), p.addresses[id]) }()
 	}
 	var err error
 	for range p.record.Lost {
@@ -112,12 +112,4 @@ func (p *Plan) checkStopped(ctx context.Context, name, addr string) error {
 		return fmt.Errorf("node %s is declared lost, but something still answers at %s: stop it first", name, addr)
 	}
 	return nil
-}
-
-// nodeName returns the word by which --lost names a node.
-func nodeName(v *cluster.View, id ident.Node) string {
-	if n := v.Nodes[id]; n != nil {
-		return n.Name
-	}
-	return strconv.Itoa(int(id))
 }

@@ -24,7 +24,7 @@ func (p *Plan) String() string {
 		survivors = append(survivors, s.Name)
 	}
 	for _, id := range p.record.Lost {
-		lost = append(lost, nodeName(p.view, id))
+		lost = append(lost, p.view.NodeName(id))
 	}
 	for _, id := range p.options.LostDrives {
 		lostDrives = append(lostDrives, fmt.Sprint(id))

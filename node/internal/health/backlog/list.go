@@ -13,6 +13,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/internal/base/parallel"
 	"objstore/internal/edge/arn"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -35,11 +36,7 @@ func eachGroup(ctx context.Context, groups []ident.Group, ask func(ctx context.C
 	ctx, cancel := context.WithTimeout(ctx, groupTimeout)
 	defer cancel()
 	errs := make([]error, len(groups))
-	var all sync.WaitGroup
-	for i := range groups {
-		all.Go(func() { errs[i] = ask(ctx, i) })
-	}
-	all.Wait()
+	parallel.For(len(groups), len(groups), func(i int) { errs[i] = ask(ctx, i) })
 	unanswered := []admin.UnansweredGroup{}
 	for i, err := range errs {
 		if err != nil {

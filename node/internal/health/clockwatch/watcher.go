@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/errgroup"
 
 	"objstore/cluster"
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/medianclock"
+	"objstore/internal/base/parallel"
 	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
@@ -92,20 +92,15 @@ func (w *Watcher) Run(ctx context.Context) {
 func (w *Watcher) poll(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, maxRoundTrip)
 	defer cancel()
-	var calls errgroup.Group
-	calls.SetLimit(cluster.MaxNodes)
-	for _, peer := range w.cfg.Peers() {
-		calls.Go(func() error {
-			began := time.Now()
-			reply, err := w.cfg.Caller.Call(ctx, peer, wire.MethodClock, nil)
-			took := time.Since(began) // It exceeds the deadline if this process was stopped meanwhile.
-			if err == nil && len(reply) >= replyBytes && took <= maxRoundTrip {
-				w.cfg.Clock.Record(peer, int64(binary.LittleEndian.Uint64(reply))+took.Milliseconds()/2)
-			}
-			return nil
-		})
-	}
-	_ = calls.Wait() // The calls return no errors.
+	peers := w.cfg.Peers()
+	parallel.For(len(peers), cluster.MaxNodes, func(i int) {
+		began := time.Now()
+		reply, err := w.cfg.Caller.Call(ctx, peers[i], wire.MethodClock, nil)
+		took := time.Since(began) // It exceeds the deadline if this process was stopped meanwhile.
+		if err == nil && len(reply) >= replyBytes && took <= maxRoundTrip {
+			w.cfg.Clock.Record(peers[i], int64(binary.LittleEndian.Uint64(reply))+took.Milliseconds()/2)
+		}
+	})
 	w.ViewChanged()
 }
 

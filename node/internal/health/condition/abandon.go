@@ -28,7 +28,7 @@ func (c *Cluster) AbandonNode(id ident.Node) error {
 // ExplainNeededNode adds the ways forward to a refusal with a NeededError.
 func (c *Cluster) ExplainNeededNode(refusal error, id ident.Node, u *admin.UnreadableObjects) error {
 	return explainNeeded(refusal, fmt.Sprintf("%s\nIf node %s will never return, accept the loss: objstore cluster token --replace %s --abandon-shards",
-		listAdvice(u), c.name(id), c.word(id)))
+		listAdvice(u), c.v.NodeName(id), c.word(id)))
 }
 
 // ExplainNeededDrive is ExplainNeededNode for a drive.

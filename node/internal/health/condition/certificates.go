@@ -106,7 +106,7 @@ func (a *advisor) certificateNotices() (notices []finding) {
 		{UseClusterCA, "the cluster's CA certificate", step{Text: "Replace the cluster's keys", Command: "objstore admin cluster rotate-keys"}},
 	} {
 		expiry := func(id ident.Node) Expiry { return a.in.Reports[id].Certificates[kind.use] }
-		due := slices.DeleteFunc(a.members(), func(id ident.Node) bool { return !expiry(id).Due(a.in.Now) })
+		due := slices.DeleteFunc(a.v.Members(), func(id ident.Node) bool { return !expiry(id).Due(a.in.Now) })
 		if len(due) == 0 {
 			continue
 		}

@@ -32,7 +32,7 @@ func (a *advisor) clockNotices() []finding {
 // clockFinding covers all wrong clocks, or is nil if there is none.
 func (a *advisor) clockFinding() *finding {
 	clocks := a.in.Clocks
-	known := slices.DeleteFunc(a.members(), func(id ident.Node) bool {
+	known := slices.DeleteFunc(a.v.Members(), func(id ident.Node) bool {
 		_, read := clocks.Offsets[id]
 		return !read || !a.answered(id)
 	})
@@ -63,7 +63,7 @@ func (a *advisor) clockFinding() *finding {
 
 // disputedClocks explains why the answering node has no time. Its offsets are from its own clock.
 func (a *advisor) disputedClocks(different []ident.Node) *finding {
-	self := a.name(a.in.Self)
+	self := a.v.NodeName(a.in.Self)
 	text := fmt.Sprintf("node %s cannot tell the time, so writes may fail: ", self)
 	if len(different) == 0 {
 		text += "the clocks show " + utc(a.in.Now) + ", which is before the cluster was created"

@@ -48,7 +48,7 @@ func (a *advisor) failedLookups(breaking bool) *failedLookups {
 			}
 			askers[from], peers[u.Peer] = true, true
 			if len(f.causes) < maxLinkCauses {
-				f.causes = append(f.causes, fmt.Sprintf("node %s cannot resolve node %s: %s", a.name(from), a.name(u.Peer), u.Why))
+				f.causes = append(f.causes, fmt.Sprintf("node %s cannot resolve node %s: %s", a.v.NodeName(from), a.v.NodeName(u.Peer), u.Why))
 			}
 		}
 	}

@@ -66,7 +66,7 @@ func (a *advisor) driveFaults() (faults []finding) {
 
 func (a *advisor) driveSteps(id ident.Drive) []step {
 	d := a.drives[id]
-	node := a.name(ident.Node(d.Node))
+	node := a.v.NodeName(ident.Node(d.Node))
 	if d.Remount != "" && !d.AwaitsRestart {
 		return a.remountSteps(id)
 	}
@@ -132,13 +132,13 @@ func (a *advisor) forsakeSteps(id ident.Drive) []step {
 		return nil
 	}
 	d := a.v.Drives[id]
-	node, all := a.name(d.Node), DrivesOf(a.v, d.Node)
+	node, all := a.v.NodeName(d.Node), DrivesOf(a.v, d.Node)
 	if a.survivor([]ident.Drive{id}) == d.Node {
 		return []step{say("If the drive is permanently lost, restart node %s with --forsake %d and without %s, and then replace the drive.", node, id, a.Path(id))}
 	}
 	if survivor := a.survivor(all); survivor != 0 && a.survivor([]ident.Drive{id}) == survivor {
 		return []step{say("If the drive is permanently lost, power off node %s first, then restart only node %s with --forsake %s, and replace node %s.",
-			node, a.name(survivor), strings.Join(numbers(all), ","), node)}
+			node, a.v.NodeName(survivor), strings.Join(numbers(all), ","), node)}
 	}
 	return nil
 }

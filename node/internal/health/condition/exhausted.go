@@ -46,10 +46,10 @@ func (a *advisor) exhaustionFaults() (faults []finding) {
 	for _, r := range resources {
 		var nodes []ident.Node
 		var causes []string
-		for _, id := range a.members() {
+		for _, id := range a.v.Members() {
 			if lacks, cause := a.exhausted(id); lacks == r {
 				nodes = append(nodes, id)
-				causes = append(causes, fmt.Sprintf("node %s cannot connect: %s", a.name(id), cause))
+				causes = append(causes, fmt.Sprintf("node %s cannot connect: %s", a.v.NodeName(id), cause))
 			}
 		}
 		if names := a.names(nodes); len(names) > 0 {
@@ -63,7 +63,7 @@ func (a *advisor) exhaustionFaults() (faults []finding) {
 
 // exhaustedNodes returns the members that have run out of any resource.
 func (c *Cluster) exhaustedNodes() []ident.Node {
-	return slices.DeleteFunc(c.members(), func(id ident.Node) bool {
+	return slices.DeleteFunc(c.v.Members(), func(id ident.Node) bool {
 		_, cause := c.exhausted(id)
 		return cause == ""
 	})

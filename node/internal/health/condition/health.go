@@ -118,7 +118,7 @@ func (a *advisor) health() admin.Health {
 func (a *advisor) wellClauses(someDown bool) []string {
 	up := countFunc(sortedKeys(a.states), func(id ident.Drive) bool { return driveCondition(a.drives[id]) == stateActive })
 	clauses := []string{fmt.Sprintf("%s and %s are up; no repairs are pending",
-		count(countFunc(a.members(), a.answered), "node"), count(up, "drive"))}
+		count(countFunc(a.v.Members(), a.answered), "node"), count(up, "drive"))}
 	if a.v.Profile.M == 0 {
 		clauses = append(clauses, fmt.Sprintf("profile %s has no redundancy", a.v.Profile))
 	}
@@ -141,12 +141,12 @@ func (a *advisor) forming() finding {
 			Text: "this node has not loaded the cluster configuration", Steps: []step{say("Check this node's log, or ask another node with --endpoint.")}}
 	}
 	f := finding{Kind: admin.KindForming, Status: admin.HealthForming, Subject: "cluster",
-		Text: fmt.Sprintf("%d of %s joined; S3 requests are not served yet", len(a.members()), count(a.v.Expect, "node"))}
+		Text: fmt.Sprintf("%d of %s joined; S3 requests are not served yet", len(a.v.Members()), count(a.v.Expect, "node"))}
 	switch votes := a.Quorum(0); {
 	case len(a.silent()) > 0: // their finding has the next action
 	case votes.Voters > 0 && !votes.Reads(): // it has none until the first drive is registered
 		f.Steps = []step{say("Metadata group 0 has no quorum, so no node can join. If this lasts, check the drives and the node logs.")}
-	case len(a.members()) < a.v.Expect:
+	case len(a.v.Members()) < a.v.Expect:
 		f.Steps = offer("Start each remaining node with --join and --token-file. Create a token for each", "objstore cluster token")
 	default:
 		f.Steps = []step{say("Wait for the cluster to form. If it takes more than a minute, check the node logs.")}
@@ -203,7 +203,7 @@ func (a *advisor) unknown() string {
 	for _, d := range a.info.Drives {
 		node := ident.Node(d.Node)
 		if d.Unverified {
-			return fmt.Sprintf("node %s has not yet verified that drive %d is up to date", a.name(node), d.ID)
+			return fmt.Sprintf("node %s has not yet verified that drive %d is up to date", a.v.NodeName(node), d.ID)
 		}
 		known := slices.Contains([]string{stateActive, stateFenced, stateFailed, stateFull, stateRemoved, admin.StateMissing, admin.StateStalled}, d.State)
 		if !known && a.answered(node) {
@@ -215,7 +215,7 @@ func (a *advisor) unknown() string {
 
 // requestFaults covers the failures that no other finding explains.
 func (a *advisor) requestFaults() []finding {
-	failing := slices.DeleteFunc(a.members(), func(id ident.Node) bool { return a.in.Reports[id].Failing == 0 })
+	failing := slices.DeleteFunc(a.v.Members(), func(id ident.Node) bool { return a.in.Reports[id].Failing == 0 })
 	if len(failing) == 0 {
 		return nil
 	}

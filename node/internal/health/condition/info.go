@@ -28,7 +28,7 @@ func (c *Cluster) Info() admin.Info {
 		info.Groups = append(info.Groups, c.groups[id])
 		leads[ident.Node(c.groups[id].Leader)]++
 	}
-	for _, id := range c.members() {
+	for _, id := range c.v.Members() {
 		n, report := v.Nodes[id], c.in.Reports[id]
 		info.Nodes = append(info.Nodes, admin.NodeInfo{ID: uint32(id), Name: n.Name, State: c.nodeState(id), S3: n.S3, Admin: n.Admin,
 			Internode: n.Internode, Leaders: leads[id], Rack: n.Rack, Maintenance: n.Maintenance, EmulatedRDMA: report.EmulatedRDMA,

@@ -96,7 +96,7 @@ func (c *Cluster) explainBlocked(widest erasure.Profile, drives []ident.Drive, b
 	nodes := map[ident.Node]bool{}
 	usable := 0
 	var unused []ident.Drive
-	for _, id := range DrivesOf(c.v, c.members()...) {
+	for _, id := range DrivesOf(c.v, c.v.Members()...) {
 		switch _, works := survey[id]; {
 		case slices.Contains(drives, id):
 		case works && c.v.Drives[id].TakesData():
@@ -106,7 +106,7 @@ func (c *Cluster) explainBlocked(widest erasure.Profile, drives []ident.Drive, b
 		}
 	}
 	cause, fix := "the other nodes cannot take the shards without putting too many of one object on a node or in a rack", "Add a node first"
-	if len(c.members()) == 1 {
+	if len(c.v.Members()) == 1 {
 		cause, fix = fmt.Sprintf("profile %s needs %s, but %d would remain", widest, count(widest.N(), "drive"), usable), "Add a drive first"
 	} else if len(nodes) < widest.N() {
 		cause = fmt.Sprintf("profile %s needs %s, but %d would remain", widest, count(widest.N(), "node"), len(nodes))
@@ -127,7 +127,7 @@ func (c *Cluster) explainBlocked(widest erasure.Profile, drives []ident.Drive, b
 
 // CheckRemoveNode refuses to remove a node that the cluster still needs. The notes say what abandon gives up.
 func (c *Cluster) CheckRemoveNode(id ident.Node, abandon bool) (notes []string, err error) {
-	return c.checkRemove(DrivesOf(c.v, id), "node "+c.name(id), "objstore admin node drain "+c.word(id), abandon)
+	return c.checkRemove(DrivesOf(c.v, id), "node "+c.v.NodeName(id), "objstore admin node drain "+c.word(id), abandon)
 }
 
 // CheckRemoveDrive is CheckRemoveNode for a drive.
@@ -250,7 +250,7 @@ func (c *Cluster) elsewhere(removed ident.Node) string {
 
 // OtherEndpoint returns the admin port of a member that has answered, other than this node.
 func (c *Cluster) OtherEndpoint() string {
-	for _, id := range c.members() {
+	for _, id := range c.v.Members() {
 		if id != c.in.Self && c.answered(id) {
 			return c.in.Scheme + c.v.Nodes[id].Admin
 		}

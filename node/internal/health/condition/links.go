@@ -87,7 +87,7 @@ func (a *advisor) brokenOn(port string, skip map[pair]bool) (b brokenLinks) {
 			}
 			b.unrelayed, b.largeLost = b.unrelayed || !l.Relayed, b.largeLost || l.LargeLost
 			if len(b.causes) < maxLinkCauses {
-				b.causes = append(b.causes, fmt.Sprintf("node %s does not reach node %s directly (%s): %s", a.name(from), a.name(l.Peer), l.Port, l.Why))
+				b.causes = append(b.causes, fmt.Sprintf("node %s does not reach node %s directly (%s): %s", a.v.NodeName(from), a.v.NodeName(l.Peer), l.Port, l.Why))
 			}
 		}
 	}
@@ -107,7 +107,7 @@ func (a *advisor) brokenLink(peer ident.Node) Link {
 // mtuFault names nodes that run, but whose answers are too large to arrive.
 func (a *advisor) mtuFault(silent []ident.Node) finding {
 	nodes := enumerate("node", a.names(silent))
-	text := fmt.Sprintf("large packets between node %s and %s are lost", a.name(a.in.Self), nodes)
+	text := fmt.Sprintf("large packets between node %s and %s are lost", a.v.NodeName(a.in.Self), nodes)
 	f := degraded(admin.KindLink, nodes, text+mtuClause, step{Text: mtuAdvice})
 	f.Causes = a.silences(silent)
 	if a.v.Formed {
@@ -120,7 +120,7 @@ func (a *advisor) mtuFault(silent []ident.Node) finding {
 // be called. An election can outlast that query, so it takes a wrong MTU or failing requests too.
 func (a *advisor) leaderFault() *finding {
 	lasting := func(id ident.Node) bool { return a.brokenLink(id).LargeLost || a.in.Reports[id].Failing > 0 }
-	if !slices.ContainsFunc(a.members(), lasting) {
+	if !slices.ContainsFunc(a.v.Members(), lasting) {
 		return nil
 	}
 	someSilent := len(a.silent()) > 0
@@ -143,7 +143,7 @@ func (a *advisor) nameLinks(pairs []pair) string {
 		return "the link between " + first
 	}
 	if hub, others := commonEnd(pairs); hub != 0 {
-		return fmt.Sprintf("the links between node %s and %s", a.name(hub), enumerate("node", a.names(others)))
+		return fmt.Sprintf("the links between node %s and %s", a.v.NodeName(hub), enumerate("node", a.names(others)))
 	}
 	return fmt.Sprintf("the link between %s and %s", first, count(len(pairs)-1, "other link"))
 }

@@ -10,7 +10,7 @@ import (
 
 // masterKeyFaults names the nodes that cannot use the default master key.
 func (a *advisor) masterKeyFaults() []finding {
-	ids := slices.DeleteFunc(a.members(), func(id ident.Node) bool { return a.in.Reports[id].KeyProblem == "" })
+	ids := slices.DeleteFunc(a.v.Members(), func(id ident.Node) bool { return a.in.Reports[id].KeyProblem == "" })
 	if len(ids) == 0 {
 		return a.namedKeyFaults()
 	}
@@ -18,7 +18,7 @@ func (a *advisor) masterKeyFaults() []finding {
 	f := degraded(admin.KindMasterKey, nodes, nodes+" cannot use the master key",
 		offer("Correct the key file or the access to Vault, and then check", "objstore admin kms status")...)
 	for _, id := range ids {
-		f.Causes = append(f.Causes, "node "+a.name(id)+": "+a.in.Reports[id].KeyProblem)
+		f.Causes = append(f.Causes, "node "+a.v.NodeName(id)+": "+a.in.Reports[id].KeyProblem)
 	}
 	return append([]finding{f}, a.namedKeyFaults()...)
 }
@@ -26,7 +26,7 @@ func (a *advisor) masterKeyFaults() []finding {
 // namedKeyFaults names the other listed keys that some node cannot use.
 func (a *advisor) namedKeyFaults() []finding {
 	failing := map[string][]ident.Node{}
-	for _, id := range a.members() {
+	for _, id := range a.v.Members() {
 		for name := range a.in.Reports[id].NamedKeyProblems {
 			if a.v.MasterKeys[name] != nil {
 				failing[name] = append(failing[name], id)

@@ -95,7 +95,7 @@ func (c *Cluster) needed(id ident.Node) bool {
 
 // silent returns the members that did not answer, and that the cluster depends on.
 func (c *Cluster) silent() []ident.Node {
-	return slices.DeleteFunc(c.members(), func(id ident.Node) bool { return c.answered(id) || !c.needed(id) })
+	return slices.DeleteFunc(c.v.Members(), func(id ident.Node) bool { return c.answered(id) || !c.needed(id) })
 }
 
 func (a *advisor) nodeFaults() []finding {
@@ -121,7 +121,7 @@ func (a *advisor) nodeFaults() []finding {
 		faults = append(faults, a.mtuFault(wrongMTU))
 	}
 	if len(cutOff) > 0 {
-		nodes, self := enumerate("node", a.names(cutOff)), a.name(a.in.Self)
+		nodes, self := enumerate("node", a.names(cutOff)), a.v.NodeName(a.in.Self)
 		f := degraded(admin.KindLink, nodes, fmt.Sprintf("node %s gets no answer from %s, which other nodes reach", self, nodes),
 			say("Check the network between node %s and the internode port of %s. For more of the picture, ask another node with --endpoint.", self, nodes))
 		f.Causes = a.silences(cutOff)
@@ -155,9 +155,9 @@ func (a *advisor) downFault(down []ident.Node) finding {
 	switch {
 	case len(stopped) < len(down):
 		f.Steps = []step{say("Check that %s, and that the other nodes can reach the internode port there.", describe("node", names, "running"))}
-	case 2*len(a.in.Reports) <= len(a.members()): // the others may be well, and have a majority
+	case 2*len(a.in.Reports) <= len(a.v.Members()): // the others may be well, and have a majority
 		f.Steps = []step{say("If %s, start %s. Otherwise node %s is cut off: check the network, and ask another node with --endpoint.",
-			describe("node", names, "stopped"), english.PluralWord(len(names), "it", "them"), a.name(a.in.Self))}
+			describe("node", names, "stopped"), english.PluralWord(len(names), "it", "them"), a.v.NodeName(a.in.Self))}
 	default:
 		f.Steps = []step{say("Start %s, or check the network.", nodes)}
 	}
@@ -171,7 +171,7 @@ func (a *advisor) downFault(down []ident.Node) finding {
 	f.Steps = append(f.Steps, a.replaceNodeStep(stopped, "If node %s is permanently lost, replace it")...)
 	if survivor := a.survivor(drives); survivor != 0 && len(down) == 1 {
 		f.Steps = append(f.Steps, say("If node %s is permanently lost, power it off first, then restart node %s with --forsake %s. Never use --forsake on both nodes.",
-			names[0], a.name(survivor), strings.Join(numbers(drives), ",")))
+			names[0], a.v.NodeName(survivor), strings.Join(numbers(drives), ",")))
 	}
 	return f
 }
@@ -181,7 +181,7 @@ func (a *advisor) replaceNodeStep(nodes []ident.Node, text string) []step {
 	const tried = 4 // each check reads the whole table
 	for _, id := range nodes[:min(len(nodes), tried)] {
 		if a.advisable(a.ReplaceNode(id)) {
-			return offer(fmt.Sprintf(text, a.name(id)), "objstore cluster token --replace "+a.word(id))
+			return offer(fmt.Sprintf(text, a.v.NodeName(id)), "objstore cluster token --replace "+a.word(id))
 		}
 	}
 	return nil
@@ -192,7 +192,7 @@ var callPrefixes = regexp.MustCompile(`^(node \d+(, not tried again yet)?: )+`)
 
 func (c *Cluster) silences(nodes []ident.Node) (causes []string) {
 	for _, id := range nodes {
-		causes = append(causes, fmt.Sprintf("node %s did not answer: %s", c.name(id), callPrefixes.ReplaceAllString(c.in.Silent[id].Cause, "")))
+		causes = append(causes, fmt.Sprintf("node %s did not answer: %s", c.v.NodeName(id), callPrefixes.ReplaceAllString(c.in.Silent[id].Cause, "")))
 	}
 	return causes
 }

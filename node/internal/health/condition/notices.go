@@ -11,12 +11,12 @@ import (
 
 // unneeded names the nodes and drives that are down, but hold nothing.
 func (a *advisor) unneeded() (notices []finding) {
-	nodes := slices.DeleteFunc(a.members(), func(id ident.Node) bool { return a.answered(id) || a.needed(id) })
+	nodes := slices.DeleteFunc(a.v.Members(), func(id ident.Node) bool { return a.answered(id) || a.needed(id) })
 	if len(nodes) > 0 {
 		id, names := nodes[0], a.names(nodes)
 		f := notice(admin.KindUnneeded, enumerate("node", names), describe("node", names, "down but no longer needed"))
 		if !a.v.Excluded(id) && len(a.witnesses(id)) == 0 {
-			f.Steps = []step{say("Start node %s to use it again.", a.name(id))}
+			f.Steps = []step{say("Start node %s to use it again.", a.v.NodeName(id))}
 		}
 		if _, err := a.CheckRemoveNode(id, false); err == nil && a.movable() {
 			f.Steps = append(f.Steps, offer("If it will not return, remove it", "objstore admin node remove "+a.word(id))...)
@@ -43,7 +43,7 @@ func (c *Cluster) drivesWhere(match func(ident.Drive, admin.DriveInfo) bool) []i
 
 // throttling names the nodes that keep turning requests away.
 func (a *advisor) throttling() []finding {
-	busy := slices.DeleteFunc(a.members(), func(id ident.Node) bool { return a.in.Reports[id].Throttled == 0 })
+	busy := slices.DeleteFunc(a.v.Members(), func(id ident.Node) bool { return a.in.Reports[id].Throttled == 0 })
 	if len(busy) == 0 {
 		return nil
 	}
@@ -55,7 +55,7 @@ func (a *advisor) throttling() []finding {
 // clientFaultNotices names the nodes whose clients keep causing failures. A port that no other node
 // can test may be to blame instead, so the advice mentions it.
 func (a *advisor) clientFaultNotices() []finding {
-	failing := slices.DeleteFunc(a.members(), func(id ident.Node) bool {
+	failing := slices.DeleteFunc(a.v.Members(), func(id ident.Node) bool {
 		r := a.in.Reports[id]
 		return r.ClientFaults == 0 || slices.ContainsFunc(r.S3RDMA.Ports, cutOff)
 	})
@@ -69,7 +69,7 @@ func (a *advisor) clientFaultNotices() []finding {
 
 // scrubNotices names the nodes whose scrub does not keep its interval.
 func (a *advisor) scrubNotices() []finding {
-	late := slices.DeleteFunc(a.members(), func(id ident.Node) bool { return a.in.Reports[id].ScrubBehind == "" })
+	late := slices.DeleteFunc(a.v.Members(), func(id ident.Node) bool { return a.in.Reports[id].ScrubBehind == "" })
 	if len(late) == 0 {
 		return nil
 	}
@@ -84,10 +84,10 @@ func (a *advisor) notices() (notices []finding) {
 	twins := map[ident.Node]bool{}
 	for _, id := range sortedKeys(a.in.Reports) {
 		for _, w := range a.in.Reports[id].Warnings {
-			notices = append(notices, notice(admin.KindFolder, "node "+a.name(id), fmt.Sprintf("node %s: %s", a.name(id), w)))
+			notices = append(notices, notice(admin.KindFolder, "node "+a.v.NodeName(id), fmt.Sprintf("node %s: %s", a.v.NodeName(id), w)))
 		}
 		for _, t := range a.in.Reports[id].Twins {
-			node := "node " + a.name(t.Node)
+			node := "node " + a.v.NodeName(t.Node)
 			if !twins[t.Node] {
 				twins[t.Node] = true
 				notices = append(notices, notice(admin.KindTwin, node, fmt.Sprintf("a second process of %s was refused at %s, because the node runs at %s", node, t.Refused, t.Running),
@@ -114,7 +114,7 @@ func (a *advisor) layoutNotices() (notices []finding) {
 		notices = append(notices, f)
 	}
 	nodesWhere := func(match func(ident.Node) bool) ([]ident.Node, []string) {
-		ids := slices.DeleteFunc(a.members(), func(id ident.Node) bool { return !match(id) })
+		ids := slices.DeleteFunc(a.v.Members(), func(id ident.Node) bool { return !match(id) })
 		return ids, a.names(ids)
 	}
 	hasDrive := func(node ident.Node, match func(ident.Drive) bool) bool {

@@ -36,7 +36,7 @@ func (a *advisor) preflightNotices() []finding {
 // groupBy returns the members by a value of their reports. It omits those for which known is false.
 func (a *advisor) groupBy(value func(Report) (text string, known bool)) map[string][]ident.Node {
 	groups := map[string][]ident.Node{}
-	for _, id := range a.members() {
+	for _, id := range a.v.Members() {
 		if text, known := value(a.in.Reports[id]); known {
 			groups[text] = append(groups[text], id)
 		}
@@ -58,14 +58,14 @@ func (a *advisor) reportedNames(of func(Report) map[string]string) []string {
 func (a *advisor) fileNotices() (notices []finding) {
 	for _, file := range a.reportedNames(func(r Report) map[string]string { return r.BadFiles }) {
 		cause := func(id ident.Node) string { return a.in.Reports[id].BadFiles[file] }
-		ids := slices.DeleteFunc(a.members(), func(id ident.Node) bool { return cause(id) == "" })
+		ids := slices.DeleteFunc(a.v.Members(), func(id ident.Node) bool { return cause(id) == "" })
 		if len(ids) == 0 {
 			continue
 		}
 		nodes := enumerate("node", a.names(ids))
 		text := nodes + " would fail to start again: "
 		if slices.ContainsFunc(ids, func(id ident.Node) bool { return cause(id) != cause(ids[0]) }) {
-			text += "on node " + a.name(ids[0]) + ", "
+			text += "on node " + a.v.NodeName(ids[0]) + ", "
 		}
 		f := notice(admin.KindStartFile, nodes, text+cause(ids[0]), say("Correct the file before the next restart."))
 		if file == NodeKeyFile {

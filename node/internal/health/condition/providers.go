@@ -13,7 +13,7 @@ import (
 // providerNotices names the OpenID Connect providers whose keys some nodes cannot fetch.
 func (a *advisor) providerNotices() (notices []finding) {
 	nodes, oldest := map[string][]ident.Node{}, map[string]oidc.Outage{}
-	for _, id := range a.members() {
+	for _, id := range a.v.Members() {
 		for name, outage := range a.in.Reports[id].Providers {
 			nodes[name] = append(nodes[name], id)
 			if from := oldest[name].KeysFrom; from.IsZero() || (!outage.KeysFrom.IsZero() && outage.KeysFrom.Before(from)) {

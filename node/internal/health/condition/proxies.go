@@ -47,7 +47,7 @@ func (a *advisor) proxyNotices() (notices []finding) {
 func (a *advisor) proxyWarnings(cause forwarded.Cause) (nodes []ident.Node, text string) {
 	requests := map[netip.Addr]int64{}
 	var peers []netip.Addr
-	for _, id := range a.members() {
+	for _, id := range a.v.Members() {
 		for _, w := range a.in.Reports[id].Proxies {
 			if w.Cause != cause {
 				continue

@@ -13,7 +13,7 @@ import (
 func (a *advisor) rdmaFaults() []finding {
 	var faults []finding
 	add := func(id uint32, what string) {
-		node := "node " + a.name(ident.Node(id))
+		node := "node " + a.v.NodeName(ident.Node(id))
 		faults = append(faults, rdmaFault(node, what+" on "+node))
 	}
 	for _, n := range a.info.RDMA {

@@ -13,7 +13,7 @@ import (
 // command at a time, because a file system that is mounted while its node holds it keeps its page cache.
 func (a *advisor) nextRemountStep(id ident.Drive) []step {
 	d := a.drives[id]
-	node, point := a.name(ident.Node(d.Node)), shellword.Quote(d.MountPoint)
+	node, point := a.v.NodeName(ident.Node(d.Node)), shellword.Quote(d.MountPoint)
 	switch d.Remount {
 	case admin.RemountUnmount:
 		return offer(fmt.Sprintf("Drive %d can return after a remount. On node %s, fix the cause and unmount it, then ask again", id, node), "umount --lazy "+point)
@@ -76,8 +76,8 @@ func (a *advisor) recoverRemountedSteps() []step {
 		return offer("Only if a failed drive cannot be remounted, restore the metadata without it", "objstore recover --help")
 	}
 	steps := []step{say("Too many metadata replicas failed a write, so their groups must restart from the newest copy. Stop objstore on every node.")}
-	if len(a.members()) > 1 {
-		steps = append(steps, step{Text: "On every node but " + a.name(a.in.Self) + ", leave this running", Command: "objstore recover --wait FOLDERS"})
+	if len(a.v.Members()) > 1 {
+		steps = append(steps, step{Text: "On every node but " + a.v.NodeName(a.in.Self) + ", leave this running", Command: "objstore recover --wait FOLDERS"})
 	}
 	command := "objstore recover"
 	for _, id := range DrivesOf(a.v, a.in.Self) {
@@ -85,5 +85,5 @@ func (a *advisor) recoverRemountedSteps() []step {
 			command += " " + shellword.Quote(a.drives[id].Path)
 		}
 	}
-	return append(steps, step{Text: "On node " + a.name(a.in.Self) + ", run this as the folders' owner, and then start every node", Command: command})
+	return append(steps, step{Text: "On node " + a.v.NodeName(a.in.Self) + ", run this as the folders' owner, and then start every node", Command: command})
 }

@@ -31,17 +31,17 @@ func (a *advisor) replicaFaults() []finding {
 		}
 		groups[cause] = append(groups[cause], s.Group)
 	}
-	f := degraded(admin.KindReplicaStopped, "node "+a.name(ident.Node(stopped[0].Node)),
+	f := degraded(admin.KindReplicaStopped, "node "+a.v.NodeName(ident.Node(stopped[0].Node)),
 		count(len(stopped), "metadata replica")+" stopped", a.replicaSteps(stopped[0])...)
 	for _, c := range causes {
 		f.Causes = append(f.Causes, fmt.Sprintf("node %s stopped its replica of %s on drive %d: %s",
-			a.name(ident.Node(c.Node)), enumerate("group", numbers(groups[c])), c.Drive, c.Reason))
+			a.v.NodeName(ident.Node(c.Node)), enumerate("group", numbers(groups[c])), c.Drive, c.Reason))
 	}
 	return []finding{f}
 }
 
 func (a *advisor) replicaSteps(s admin.StoppedReplica) []step {
-	node := a.name(ident.Node(s.Node))
+	node := a.v.NodeName(ident.Node(s.Node))
 	switch {
 	case s.NeedsUpgrade:
 		return []step{say("Upgrade objstore on node %s.", node)}
@@ -59,7 +59,7 @@ func (a *advisor) disputeFaults() []finding {
 			faults = append(faults, degraded(admin.KindReplicasDiffer, fmt.Sprint("group ", id),
 				fmt.Sprintf("the replicas of metadata group %d differ, and none is known to be right", id),
 				say("Find hash_disagreement in the log of node %s. Test the drives and the memory of the nodes that it names, and fence the faulty drive.",
-					a.name(ident.Node(g.Leader)))))
+					a.v.NodeName(ident.Node(g.Leader)))))
 		}
 	}
 	return faults

@@ -26,7 +26,7 @@ const maxListedKeys = 20
 // replace the access keys and the targets' credentials from before.
 func (a *advisor) sealingNotices() []finding {
 	in := func(state Sealing) []string {
-		return a.names(slices.DeleteFunc(a.members(), func(id ident.Node) bool { return !a.answered(id) || a.in.Reports[id].Sealing != state }))
+		return a.names(slices.DeleteFunc(a.v.Members(), func(id ident.Node) bool { return !a.answered(id) || a.in.Reports[id].Sealing != state }))
 	}
 	var notices []finding
 	plain, due := in(NotSealed), in(SealingDue)

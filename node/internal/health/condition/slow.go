@@ -20,7 +20,7 @@ func (a *advisor) slowFaults() (faults []finding) {
 		}
 	}
 	for _, p := range slices.SortedFunc(maps.Keys(aside), outlier.Part.Compare) {
-		s, subject := aside[p], "node "+a.name(p.Node)
+		s, subject := aside[p], "node "+a.v.NodeName(p.Node)
 		state, check := "is slow", "the CPU load, memory and network"
 		cause := fmt.Sprintf("typically takes %.2f s to answer", s.DelaySeconds)
 		switch {

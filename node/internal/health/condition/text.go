@@ -75,27 +75,15 @@ func DrivesOf(v *cluster.View, nodes ...ident.Node) []ident.Drive {
 	})
 }
 
-// members returns the nodes that are not removed, in order.
-func (c *Cluster) members() []ident.Node {
-	return slices.DeleteFunc(sortedKeys(c.v.Nodes), func(id ident.Node) bool { return c.v.Nodes[id].Removed })
-}
-
-func (c *Cluster) name(id ident.Node) string {
-	if n := c.v.Nodes[id]; n != nil {
-		return n.Name
-	}
-	return fmt.Sprint(uint32(id))
-}
-
 // names returns the nodes' names, sorted.
 func (c *Cluster) names(ids []ident.Node) []string {
 	names := make([]string, len(ids))
 	for i, id := range ids {
-		names[i] = c.name(id)
+		names[i] = c.v.NodeName(id)
 	}
 	slices.Sort(names)
 	return names
 }
 
 // word returns a node's name as an argument of a command.
-func (c *Cluster) word(id ident.Node) string { return shellword.Quote(c.name(id)) }
+func (c *Cluster) word(id ident.Node) string { return shellword.Quote(c.v.NodeName(id)) }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/base/parallel"
 	"objstore/internal/fabric"
 	"objstore/internal/fabric/load"
 	"objstore/internal/ident"
@@ -103,11 +104,7 @@ type shardMover struct {
 func (m shardMover) Move(ctx context.Context, to []uint32, d time.Duration) []fabric.LoadResult {
 	out := make([]fabric.LoadResult, len(to))
 	streams := max(1, speed.Streams/len(to)) // so that the buffers of all fit
-	var all sync.WaitGroup
-	for i, id := range to {
-		all.Go(func() { out[i] = m.move(ctx, id, d, streams) })
-	}
-	all.Wait()
+	parallel.For(len(to), len(to), func(i int) { out[i] = m.move(ctx, to[i], d, streams) })
 	return out
 }
 

@@ -2,7 +2,6 @@ package outlier
 
 import (
 	"context"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -140,7 +139,7 @@ func (m *Monitor) ping(ctx context.Context, peer ident.Node) (took time.Duration
 // watched returns the i-th peer that self measures, or 0. All nodes use the same offsets in the list
 // of members, so each has as many observers. The offsets are far apart, as neighbours often share a rack.
 func watched(v *cluster.View, self ident.Node, i int) ident.Node {
-	members := slices.DeleteFunc(slices.Sorted(maps.Keys(v.Nodes)), func(id ident.Node) bool { return v.Nodes[id].Removed })
+	members := v.Members()
 	at, peers := slices.Index(members, self), len(members)-1
 	if at < 0 || i >= peers || len(members) < minParts {
 		return 0

@@ -8,9 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"objstore/admin"
+	"objstore/internal/base/parallel"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -94,15 +93,8 @@ func (q *question[T]) askAll(ctx context.Context, cfg *Config) []reply[T] {
 			down = append(down, r)
 		}
 	}
-	var calls errgroup.Group
-	calls.SetLimit(maxCalls)
-	for _, r := range append(up, down...) {
-		calls.Go(func() error {
-			q.ask(ctx, cfg.Caller, r)
-			return nil
-		})
-	}
-	_ = calls.Wait() // the errors are in the replies
+	asked := append(up, down...)
+	parallel.For(len(asked), maxCalls, func(i int) { q.ask(ctx, cfg.Caller, asked[i]) })
 	return replies
 }
 

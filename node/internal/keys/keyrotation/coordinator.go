@@ -10,12 +10,12 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/base/parallel"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -225,23 +225,19 @@ func (s *Service) confirm(ctx context.Context, v *cluster.View, req request, obj
 	if err != nil {
 		return nil, err
 	}
-	members := slices.DeleteFunc(slices.Sorted(maps.Keys(v.Nodes)), func(id ident.Node) bool { return v.Nodes[id].Removed || v.Excluded(id) })
+	members := slices.DeleteFunc(v.Members(), v.Excluded)
 	reports, errs := make([]report, len(members)), make([]error, len(members))
 	calls, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
-	var wg sync.WaitGroup
-	for i, id := range members {
-		wg.Go(func() {
-			var raw []byte
-			if raw, errs[i] = s.deps.Caller.Call(calls, id, wire.MethodKeyRotation, body); errs[i] == nil {
-				reports[i], errs[i] = decode[report](raw)
-			}
-			if errs[i] == nil && objection(reports[i]) != "" {
-				errs[i] = oerr.Errorf("keyrotation.confirm", oerr.PreconditionFailed, "%s", objection(reports[i]))
-			}
-		})
-	}
-	wg.Wait()
+	parallel.For(len(members), len(members), func(i int) {
+		var raw []byte
+		if raw, errs[i] = s.deps.Caller.Call(calls, members[i], wire.MethodKeyRotation, body); errs[i] == nil {
+			reports[i], errs[i] = decode[report](raw)
+		}
+		if errs[i] == nil && objection(reports[i]) != "" {
+			errs[i] = oerr.Errorf("keyrotation.confirm", oerr.PreconditionFailed, "%s", objection(reports[i]))
+		}
+	})
 	if errors.Join(errs...) == nil {
 		return reports, nil
 	}

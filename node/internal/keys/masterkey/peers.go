@@ -12,7 +12,6 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/base/parallel"
-	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -128,7 +127,7 @@ func (s *Service) callAll(ctx context.Context, v *cluster.View, method wire.Meth
 	use func(node string, reply []byte) error) (problems []string) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	ids := members(v)
+	ids := v.Members()
 	replies, errs := make([][]byte, len(ids)), make([]error, len(ids))
 	parallel.For(len(ids), len(ids), func(i int) { replies[i], errs[i] = s.deps.Caller.Call(ctx, ids[i], method, request) })
 	for i, err := range errs {
@@ -141,10 +140,6 @@ func (s *Service) callAll(ctx context.Context, v *cluster.View, method wire.Meth
 		}
 	}
 	return problems
-}
-
-func members(v *cluster.View) []ident.Node {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(v.Nodes)), func(id ident.Node) bool { return v.Nodes[id].Removed })
 }
 
 // survey is what the members say about the keys.
@@ -174,7 +169,7 @@ func (s *Service) survey(ctx context.Context, v *cluster.View, samples []sample)
 		}
 		return err
 	})...)
-	versions, all := map[string][]string{}, len(members(v))
+	versions, all := map[string][]string{}, len(v.Members())
 	for p, names := range nodes {
 		result.usable[p.Name] = result.usable[p.Name] || p.Error == ""
 		switch where := strings.Join(names, ", "); {

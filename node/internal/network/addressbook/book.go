@@ -22,6 +22,7 @@ import (
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/internal/base/dnscache"
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 )
 
@@ -146,7 +147,7 @@ func (b *Book) ViewChanged() {
 		}
 	}
 	b.mu.Unlock()
-	b.signal()
+	retry.Signal(b.wake)
 }
 
 // LivenessChanged must be called when gossip sees a node come or go. A node that comes back may have missed an address
@@ -159,14 +160,7 @@ func (b *Book) LivenessChanged(id ident.Node, alive bool) {
 		delete(b.mu.greet, id)
 	}
 	b.mu.Unlock()
-	b.signal()
-}
-
-func (b *Book) signal() {
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
+	retry.Signal(b.wake)
 }
 
 func removed(v *cluster.View, id ident.Node) bool {

@@ -3,7 +3,9 @@ package addressbook
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"net"
+	"slices"
 
 	"objstore/cluster"
 	"objstore/internal/ident"
@@ -44,10 +46,7 @@ func decodeMessage(data []byte) (message, error) {
 	if m.Self.StartID.IsZero() || len(m.Others) > cluster.MaxNodes {
 		return message{}, oerr.Errorf(op, oerr.InvalidArgument, "start ID %s and %d addresses, expected a random ID and at most %d", m.Self.StartID, len(m.Others), cluster.MaxNodes)
 	}
-	addrs := []string{m.Self.Internode, m.Self.Gossip}
-	for _, addr := range m.Others {
-		addrs = append(addrs, addr)
-	}
+	addrs := slices.AppendSeq([]string{m.Self.Internode, m.Self.Gossip}, maps.Values(m.Others))
 	for _, addr := range addrs {
 		if host, port, err := net.SplitHostPort(addr); err != nil || host == "" || port == "" || len(addr) > cluster.MaxAddrLen {
 			return message{}, oerr.Errorf(op, oerr.InvalidArgument, "address %.80q, expected HOST:PORT", addr)

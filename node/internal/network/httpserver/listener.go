@@ -15,6 +15,7 @@ import (
 
 	"objstore/internal/base/fair"
 	"objstore/internal/base/newcomers"
+	"objstore/internal/base/retry"
 )
 
 // newConnGrace is how long a new connection is safe from eviction, so that a burst of healthy
@@ -145,10 +146,7 @@ func (l *fairListener) takePlace(c *fairConn, assignLocked func()) bool {
 // wakeWaiterLocked wakes one caller of takePlace if a place is free. That one wakes the next.
 func (l *fairListener) wakeWaiterLocked() {
 	if l.mu.taken < l.limit {
-		select {
-		case l.freed <- struct{}{}:
-		default:
-		}
+		retry.Signal(l.freed)
 	}
 }
 

@@ -7,9 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"objstore/cluster"
+	"objstore/internal/base/parallel"
 	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/metadata"
@@ -169,15 +168,8 @@ func (l *list) fill(ctx context.Context, pageSize int) {
 // next returns the next window of blobs in order, each with all its entries and all its other
 // generations. It is empty at the end.
 func (m *merge) next(ctx context.Context) ([]*blob, error) {
-	var calls errgroup.Group
-	calls.SetLimit(maxCalls)
-	for _, l := range m.lists {
-		calls.Go(func() error {
-			l.fill(ctx, m.pageSize)
-			return ctx.Err()
-		})
-	}
-	if err := calls.Wait(); err != nil {
+	parallel.For(len(m.lists), maxCalls, func(i int) { m.lists[i].fill(ctx, m.pageSize) })
+	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
 	// A drive can have several shards of a blob, so even the last blob of a page may continue on the next.

@@ -10,6 +10,7 @@ package lossreport
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -243,10 +244,7 @@ func conclude(summary *admin.RecoverySummary, v *cluster.View, m *merge) {
 
 // addSources makes readers and the mover use the drives on which shards were found. It returns how many it added.
 func (s *Service) addSources(ctx context.Context, found map[cluster.SlotMove]bool) (added int, err error) {
-	var moves []cluster.SlotMove
-	for m := range found {
-		moves = append(moves, m)
-	}
+	moves := slices.Collect(maps.Keys(found))
 	for batch := range slices.Chunk(moves, cluster.MaxMovesPerCommand) {
 		if err := s.exec(ctx, &cluster.Command{Op: cluster.OpAddSources, Moves: batch}); err != nil {
 			return added, err

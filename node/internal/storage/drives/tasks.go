@@ -3,6 +3,7 @@ package drives
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -78,10 +79,7 @@ func (t *Tasks) Run(ctx context.Context) {
 	}
 	t.mu.Lock()
 	t.mu.stopped = true
-	var ids []ident.Drive
-	for id := range t.mu.last {
-		ids = append(ids, id)
-	}
+	ids := slices.Collect(maps.Keys(t.mu.last))
 	t.mu.Unlock()
 	for _, id := range ids {
 		t.stop(context.WithoutCancel(ctx), id)
