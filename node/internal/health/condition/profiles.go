@@ -42,7 +42,7 @@ func AfterRetiring(v *cluster.View, profiles ...erasure.Profile) *cluster.View {
 // Weaker reports whether profile p survives the loss of fewer drives or nodes than q, once the shards
 // are spread evenly. On four nodes, 6+2 is weaker than 2+2, because each node has two of its shards.
 func Weaker(v *cluster.View, p, q erasure.Profile) bool {
-	nodes := max(dataNodes(v), 1)
+	nodes := max(len(dataNodes(v)), 1)
 	mayLose := func(p erasure.Profile) int { return int(p.M) / ((p.N() + nodes - 1) / nodes) }
 	return p.M < q.M || mayLose(p) < mayLose(q)
 }
@@ -92,15 +92,15 @@ func (c *Cluster) usedPGs() iter.Seq[*cluster.PG] {
 	}
 }
 
-// dataNodes counts the nodes that are meant to hold shards, whether or not they work now.
-func dataNodes(v *cluster.View) int {
+// dataNodes returns the nodes that are meant to hold shards, whether or not they work now.
+func dataNodes(v *cluster.View) map[ident.Node]bool {
 	nodes := map[ident.Node]bool{}
 	for _, d := range v.Drives {
 		if d.State != cluster.DriveRemoved && d.Mode == cluster.ModeIn {
 			nodes[d.Node] = true
 		}
 	}
-	return len(nodes)
+	return nodes
 }
 
 // CheckRetire reports why a profile cannot be retired. One that is already retired passes.

@@ -15,14 +15,8 @@ const minRacks = 3
 
 // nodesByRack returns the names of the nodes that are meant to take data, by their label or "".
 func nodesByRack(v *cluster.View) map[string][]string {
-	nodes := map[ident.Node]bool{}
-	for _, d := range v.Drives {
-		if d.State != cluster.DriveRemoved && d.Mode == cluster.ModeIn {
-			nodes[d.Node] = true
-		}
-	}
 	racks := map[string][]string{}
-	for _, id := range sortedKeys(nodes) {
+	for _, id := range sortedKeys(dataNodes(v)) {
 		n := v.Nodes[id]
 		racks[n.Rack] = append(racks[n.Rack], n.Name)
 	}

@@ -73,7 +73,7 @@ func (a *advisor) retireSteps(p erasure.Profile) (steps []step) {
 
 // parityNotices advises a profile with parity to a cluster that has grown without one.
 func (a *advisor) parityNotices() []finding {
-	nodes := dataNodes(a.v)
+	nodes := len(dataNodes(a.v))
 	if a.v.Profile.M > 0 || nodes < 2 || !a.movable() || a.v.Recovering() {
 		return nil
 	}
