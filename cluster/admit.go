@@ -51,7 +51,7 @@ func newToken(ctx context.Context, src Source, expires time.Time, replaces ident
 		return pki.Token{}, oerr.Errorf(op, oerr.Unavailable, "this node has not read group 0 yet")
 	}
 	t := pki.NewToken(cert)
-	if _, err := exec(ctx, src, &Command{Op: OpAddToken, Token: t.Hash(), Expires: expires.UnixMilli(), Replaces: replaces,
+	if _, err := Exec(ctx, src, &Command{Op: OpAddToken, Token: t.Hash(), Expires: expires.UnixMilli(), Replaces: replaces,
 		AbandonShards: abandon, KeyGeneration: v.Rotation.Generation}); err != nil {
 		return pki.Token{}, oerr.Wrap(op, err)
 	}
@@ -211,7 +211,7 @@ func (a Admitter) addNode(ctx context.Context, v *View, now time.Time, req *pki.
 			return 0, err
 		}
 	}
-	res, err := exec(ctx, a.Source, add)
+	res, err := Exec(ctx, a.Source, add)
 	return res.Node, err
 }
 
@@ -235,7 +235,7 @@ func (a Admitter) recheck(ctx context.Context, v *View, req *pki.JoinRequest, no
 }
 
 func (a Admitter) remove(ctx context.Context, node ident.Node) error {
-	_, err := exec(ctx, a.Source, &Command{Op: OpUpdateNode, Node: &Node{ID: node, Removed: true}})
+	_, err := Exec(ctx, a.Source, &Command{Op: OpUpdateNode, Node: &Node{ID: node, Removed: true}})
 	if n := a.Source.View().Nodes[node]; n != nil && n.Removed {
 		return nil // perhaps by a concurrent join
 	}
@@ -256,7 +256,7 @@ func (a Admitter) addDrives(ctx context.Context, v *View, req *pki.JoinRequest, 
 			reply.Drives, incarnations = append(reply.Drives, have.ID), append(incarnations, have.Incarnation)
 			continue
 		}
-		res, err := exec(ctx, a.Source, &Command{
+		res, err := Exec(ctx, a.Source, &Command{
 			Op: OpAddDrive, RequestID: req.StepID(i + 1),
 			Drive: &Drive{Node: reply.Node, UUID: d.UUID, Path: d.Path, Capacity: d.Capacity},
 		})

@@ -43,7 +43,7 @@ func createBucket(ctx context.Context, deps BucketDeps, name, owner string, lock
 	if err := ValidateBucketName(name); err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
-	res, err := exec(ctx, deps.Source, &Command{Op: OpCreateBucket, Bucket: name, BucketID: ident.New(), Owner: owner, CreateLocked: locked})
+	res, err := Exec(ctx, deps.Source, &Command{Op: OpCreateBucket, Bucket: name, BucketID: ident.New(), Owner: owner, CreateLocked: locked})
 	if oerr.Is(res.Err(), oerr.Busy) { // apply's frozen refusal, which clients would retry
 		return nil, oerr.Errorf(op, oerr.TooManyBuckets, "a cluster can have at most %d buckets: delete unused ones", MaxBuckets)
 	}
@@ -91,7 +91,7 @@ func finishCreate(ctx context.Context, deps BucketDeps, b *Bucket) (*Bucket, err
 			return nil, err
 		}
 	}
-	res, err := exec(ctx, deps.Source, bucketCommand(OpBucketState, b, BucketActive))
+	res, err := Exec(ctx, deps.Source, bucketCommand(OpBucketState, b, BucketActive))
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func DeleteBucket(ctx context.Context, deps BucketDeps, name string) error {
 		if err := bucketpin.Check(ctx, name, b.ID); err != nil {
 			return oerr.Wrap(op, err)
 		}
-		res, err := exec(ctx, deps.Source, bucketCommand(OpBucketState, b, BucketDeleting))
+		res, err := Exec(ctx, deps.Source, bucketCommand(OpBucketState, b, BucketDeleting))
 		if oerr.Is(err, oerr.NoSuchBucket) { // this node's view was older than the bucket
 			if _, err := deps.Source.Sync(ctx); err != nil {
 				return oerr.Wrap(op, err)
@@ -145,7 +145,7 @@ func finishDelete(ctx context.Context, deps BucketDeps, b *Bucket) error {
 		case oerr.Is(err, oerr.BucketNotEmpty):
 			back := bucketCommand(OpBucketState, b, BucketActive)
 			back.Attempt = b.Attempt
-			if _, rerr := exec(ctx, deps.Source, back); rerr != nil {
+			if _, rerr := Exec(ctx, deps.Source, back); rerr != nil {
 				return rerr
 			}
 			return err
@@ -153,7 +153,7 @@ func finishDelete(ctx context.Context, deps BucketDeps, b *Bucket) error {
 			return err
 		}
 	}
-	if _, err := exec(ctx, deps.Source, bucketCommand(OpRemoveBucket, b, 0)); err != nil {
+	if _, err := Exec(ctx, deps.Source, bucketCommand(OpRemoveBucket, b, 0)); err != nil {
 		return err
 	}
 	for _, sp := range b.Spans {
@@ -191,8 +191,8 @@ func span(ctx context.Context, deps BucketDeps, g ident.Group, cmd *metadata.Com
 	return err
 }
 
-// exec proposes a group-0 command under a fresh request id and turns a refusal into an error.
-func exec(ctx context.Context, src Source, cmd *Command) (CommandResult, error) {
+// Exec proposes a group-0 command under a fresh request id and turns a refusal into an error.
+func Exec(ctx context.Context, src Source, cmd *Command) (CommandResult, error) {
 	if cmd.RequestID.IsZero() {
 		cmd.RequestID = ident.New()
 	}

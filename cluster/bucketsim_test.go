@@ -265,7 +265,7 @@ func bucketSchedule(t *testing.T, seed uint64) error {
 	actors = append(actors, func() { // a drive is replaced twice while all that goes on
 		g := &gateway{w: w, view: w.view}
 		for i := range uint64(2) {
-			_, _ = exec(t.Context(), g, &Command{Op: OpDriveState, Drive: &Drive{ID: 1, Incarnation: g.view.Drives[1].Incarnation + 1, UUID: testID(int(9000 + i))}})
+			_, _ = Exec(t.Context(), g, &Command{Op: OpDriveState, Drive: &Drive{ID: 1, Incarnation: g.view.Drives[1].Incarnation + 1, UUID: testID(int(9000 + i))}})
 		}
 	})
 	w.run(actors)

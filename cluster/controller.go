@@ -228,7 +228,7 @@ func (c *Controller) form(ctx context.Context, v *View) {
 	if err != nil || !readyToForm(v, st) {
 		return
 	}
-	_, err = exec(ctx, c.cfg.Source, &Command{Op: OpForm, PGCount: c.cfg.PGCount, GroupCount: c.cfg.GroupCount})
+	_, err = Exec(ctx, c.cfg.Source, &Command{Op: OpForm, PGCount: c.cfg.PGCount, GroupCount: c.cfg.GroupCount})
 	c.report("form", err, "%d nodes", v.Expect)
 }
 
@@ -274,7 +274,7 @@ func (c *Controller) finishBucket(ctx context.Context, b *Bucket) {
 
 // delete begins an attempt of its own, so that an older one that is still under way cannot undo it.
 func (c *Controller) delete(ctx context.Context, b *Bucket) error {
-	res, err := exec(ctx, c.cfg.Source, bucketCommand(OpBucketState, b, BucketDeleting))
+	res, err := Exec(ctx, c.cfg.Source, bucketCommand(OpBucketState, b, BucketDeleting))
 	if err != nil {
 		return err
 	}

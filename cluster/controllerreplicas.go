@@ -52,7 +52,7 @@ func (c *Controller) takeStep(ctx context.Context, v *View, g ident.Group, s ste
 	case stepNone:
 		return
 	case stepRecord:
-		_, err = exec(ctx, c.cfg.Source, &Command{Op: OpSetReplicas, Group: g, Replicas: s.members})
+		_, err = Exec(ctx, c.cfg.Source, &Command{Op: OpSetReplicas, Group: g, Replicas: s.members})
 	case stepAdd:
 		err = c.addLearner(ctx, g, s.replica)
 	case stepRetire:
@@ -108,7 +108,7 @@ func (c *Controller) holdsElsewhere(ctx context.Context, r Replica) bool {
 }
 
 func (c *Controller) retire(ctx context.Context, g ident.Group, r Replica) error {
-	_, err := exec(ctx, c.cfg.Source, &Command{Op: OpRetireReplicas,
+	_, err := Exec(ctx, c.cfg.Source, &Command{Op: OpRetireReplicas,
 		Drive: &Drive{ID: r.Drive, Incarnation: host.ReplicaIncarnation(r.ID)}, Retire: []RetiredReplica{{Group: g, ID: r.ID}}})
 	return err
 }

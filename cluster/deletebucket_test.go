@@ -17,7 +17,7 @@ func (s *lateAttempts) Exec(ctx context.Context, cmd *Command) (CommandResult, e
 	if cmd.Attempt != 0 && s.left > 0 {
 		s.left--
 		late := bucketCommand(OpBucketState, s.view.Buckets[cmd.Bucket], BucketDeleting)
-		if _, err := exec(ctx, s.gateway, late); err != nil {
+		if _, err := Exec(ctx, s.gateway, late); err != nil {
 			return CommandResult{}, err
 		}
 	}

@@ -174,6 +174,6 @@ func (c *Controller) spreadLeaders(ctx context.Context, l *metaLayout) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, controllerStep)
 	defer cancel()
-	_, err := exec(ctx, c.cfg.Source, &Command{Op: OpSetReplicas, Group: g, Replicas: order})
+	_, err := Exec(ctx, c.cfg.Source, &Command{Op: OpSetReplicas, Group: g, Replicas: order})
 	c.report("replica", err, "group %d: prefer %#x as leader", g, order[0].ID)
 }

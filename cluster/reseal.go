@@ -65,7 +65,7 @@ func Reseal(ctx context.Context, src Source, creds *pki.Credentials) error {
 	for ; err == nil && v.NeedsReseal(); v = src.View() {
 		var cmd *Command
 		if cmd, err = resealCommand(v, creds.Keyring()); err == nil {
-			_, err = exec(ctx, src, cmd)
+			_, err = Exec(ctx, src, cmd)
 			if cmd.Op == OpPutTarget && oerr.Is(err, oerr.Conflict) { // the target was changed meanwhile
 				_, err = src.Sync(ctx)
 			}

@@ -18,7 +18,7 @@ func RecordUnsealed(ctx context.Context, src Source) error {
 		if v.Rotation.Phase == PhaseTrust {
 			newest = v.Rotation.Next
 		}
-		_, err = exec(ctx, src, &Command{Op: OpSetSetting, Settings: map[string]string{settingUnsealed: strconv.FormatUint(uint64(newest), 10)}})
+		_, err = Exec(ctx, src, &Command{Op: OpSetSetting, Settings: map[string]string{settingUnsealed: strconv.FormatUint(uint64(newest), 10)}})
 	}
 	return oerr.Wrap("cluster.record_unsealed", err)
 }

@@ -233,10 +233,7 @@ func (a *Authority) exec(ctx context.Context, cmd *cluster.Command) error {
 	if _, err := cmd.Encode(); err != nil { // too large
 		return err
 	}
-	res, err := a.cfg.Source.Exec(ctx, cmd)
-	if err == nil {
-		err = res.Err()
-	}
+	_, err := cluster.Exec(ctx, a.cfg.Source, cmd)
 	if oerr.Is(err, oerr.NoSuchEntity) && cmd.IAM != nil {
 		return cmp.Or(a.checkPoliciesExist(cmd.IAM.Attach), err)
 	}

@@ -87,13 +87,8 @@ func (s *Service) FinalizeUpgrade(ctx context.Context) (admin.Upgrade, error) {
 	if blockers := unraised(u); len(blockers) > 0 {
 		return admin.Upgrade{}, incomplete(oerr.PreconditionFailed, strings.Join(blockers, "; "))
 	}
-	raise := &cluster.Command{Op: cluster.OpRaiseFormat, RequestID: ident.New(), Format: u.Target,
-		LastNode: slices.Max(slices.Collect(maps.Keys(v.Nodes)))}
-	res, err := s.deps.Source.Exec(ctx, raise)
-	if err == nil {
-		err = res.Err()
-	}
-	if err != nil {
+	raise := &cluster.Command{Op: cluster.OpRaiseFormat, Format: u.Target, LastNode: slices.Max(slices.Collect(maps.Keys(v.Nodes)))}
+	if _, err := cluster.Exec(ctx, s.deps.Source, raise); err != nil {
 		return admin.Upgrade{}, incomplete(oerr.KindOf(err), oerr.Message(err))
 	}
 	u.Format = u.Target

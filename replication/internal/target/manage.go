@@ -200,11 +200,8 @@ func (r *Registry) find(ctx context.Context, ref string) (*cluster.View, *cluste
 }
 
 func (r *Registry) exec(ctx context.Context, command cluster.Op, t *cluster.Target) error {
-	res, err := r.deps.Source.Exec(ctx, &cluster.Command{Op: command, RequestID: ident.New(), Target: t})
-	if err != nil {
-		return err
-	}
-	return res.Err()
+	_, err := cluster.Exec(ctx, r.deps.Source, &cluster.Command{Op: command, Target: t})
+	return err
 }
 
 func (r *Registry) describe(v *cluster.View, t *cluster.Target) admin.Target {

@@ -60,11 +60,8 @@ func (b *Book) Register(ctx context.Context, src cluster.Source) error {
 
 // update uses a new request ID each time, because group 0 would answer a repeated ID with the earlier refusal.
 func update(ctx context.Context, src cluster.Source, n cluster.Node) error {
-	res, err := src.Exec(ctx, &cluster.Command{Op: cluster.OpUpdateNode, RequestID: ident.New(), Node: &n})
-	if err != nil {
-		return err
-	}
-	return res.Err()
+	_, err := cluster.Exec(ctx, src, &cluster.Command{Op: cluster.OpUpdateNode, Node: &n})
+	return err
 }
 
 // restoreAddress registers again if a placeholder has overwritten this process's entry. update_node has no precondition,

@@ -7,7 +7,6 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/node/internal/health/condition"
 )
@@ -34,9 +33,6 @@ func (s *Service) set(ctx context.Context, settings map[string]string) error {
 	if len(settings) == 0 {
 		return nil
 	}
-	res, err := s.cfg.Source.Exec(ctx, &cluster.Command{Op: cluster.OpSetSetting, RequestID: ident.New(), Settings: settings})
-	if err == nil {
-		err = res.Err()
-	}
+	_, err := cluster.Exec(ctx, s.cfg.Source, &cluster.Command{Op: cluster.OpSetSetting, Settings: settings})
 	return oerr.Wrap(op, err)
 }

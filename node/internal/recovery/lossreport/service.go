@@ -143,12 +143,8 @@ func (s *Service) FinishRecovery(ctx context.Context, confirm string, o admin.Re
 func (s *Service) exec(ctx context.Context, cmd *cluster.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	cmd.RequestID = ident.New()
-	res, err := s.source.Exec(ctx, cmd)
-	if err != nil {
-		return err
-	}
-	return res.Err()
+	_, err := cluster.Exec(ctx, s.source, cmd)
+	return err
 }
 
 // openView returns the newest view. It fails unless a recovery is open.
