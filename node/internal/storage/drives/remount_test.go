@@ -49,6 +49,7 @@ func TestARestartWithoutARemountTrustsNoFailedStore(t *testing.T) {
 			r.must(os.Remove(r.path(folder.FailuresFile))) // as an older release leaves it
 		}
 		r.start()
+		r.publish()
 		r.register()
 		if !r.sent(cluster.OpRetireReplicas) || !r.sentState(cluster.DriveFenced, mount) {
 			t.Errorf("old record %t: commands %v", oldRecord, r.commands)
