@@ -31,7 +31,8 @@ class Item:
 
 
 def is_public(name):
-    return not name.startswith("_") or name.endswith("__")
+    hook = name == "__setstate__"  # Only pickle calls it, and a class can be unpickled without it.
+    return not name.startswith("_") or (name.endswith("__") and not hook)
 
 
 def last_name(node):
