@@ -21,6 +21,8 @@ type NodeVersion struct {
 	NewestFormat uint32 `json:"newest_format"`
 	FolderFormat uint32 `json:"folder_format"` // the level that a binary must support to open the node's folders
 	Error        string `json:"error,omitempty"`
+	// TooOld means that the node runs a release before 0.6, and so cannot serve together with the answering node.
+	TooOld bool `json:"too_old,omitempty"`
 }
 
 // Blockers returns one clause for each node that prevents finalizing.

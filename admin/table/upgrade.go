@@ -26,19 +26,21 @@ func Upgrade(w io.Writer, u *admin.Upgrade) error {
 }
 
 func upgradeHeadline(u *admin.Upgrade) string {
-	if u.Format >= u.Target {
-		return fmt.Sprintf("FINALIZED: the cluster is at format level %d.\nNext: No action needed.", u.Format)
-	}
 	var raised, silent, old []string
 	for _, n := range u.Nodes {
 		switch {
 		case n.Error != "":
 			silent = append(silent, n.Name)
-		case n.NewestFormat < u.Target:
+		case n.TooOld || n.NewestFormat < u.Target:
 			old = append(old, n.Name)
 		case n.FolderFormat > u.Format:
 			raised = append(raised, n.Name)
 		}
+	}
+	if u.Format >= u.Target && len(old) > 0 {
+		return "MIXED: this version cannot serve together with release 0.5, so some requests fail.\nNext: Upgrade " + enumerate("node", old) + " now."
+	} else if u.Format >= u.Target {
+		return fmt.Sprintf("FINALIZED: the cluster is at format level %d.\nNext: No action needed.", u.Format)
 	}
 	state := fmt.Sprintf("NOT FINALIZED: the cluster is at format level %d of %d.", u.Format, u.Target)
 	stopped := u.Format < format.Serving

@@ -10,6 +10,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 	"objstore/metadata"
 )
 
@@ -37,7 +38,12 @@ func (c *testCluster) awaitNewPath(moved *node) {
 }
 
 func TestFoldersOfRelease05Open(t *testing.T) { openRacks(t, release05) }
-func TestFoldersOfRelease06Open(t *testing.T) { openRacks(t, release06) }
+
+// Release 0.6 writes the formats of 0.5, and the rolling upgrade opens its folders in every run.
+func TestFoldersOfRelease06Open(t *testing.T) {
+	testcluster.Soak(t)
+	openRacks(t, release06)
+}
 
 // No node has OBJ_RACK, so the labels come from the frozen map. The second site is new, so it gets what
 // the release had delivered only if the frozen identity of the destination shows that it was replaced.
@@ -88,7 +94,11 @@ func openRacks(t *testing.T, from version) {
 }
 
 func TestBackupOfRelease05Restores(t *testing.T) { restoreRacks(t, release05) }
-func TestBackupOfRelease06Restores(t *testing.T) { restoreRacks(t, release06) }
+
+func TestBackupOfRelease06Restores(t *testing.T) {
+	testcluster.Soak(t)
+	restoreRacks(t, release06)
+}
 
 func restoreRacks(t *testing.T, from version) {
 	c, m, features := unpackRacks(t, from)

@@ -234,6 +234,9 @@ func (r *Router) query(ctx context.Context, g ident.Group, q *metadata.Query, ma
 			data = q.Append(binary.LittleEndian.AppendUint32(nil, uint32(g)))
 		}
 		raw, err := r.deps.Caller.Call(ctx, node, method, data)
+		if wire.UnknownMethod(err) { // The client's request is not at fault.
+			err = oerr.Errorf("router.query", oerr.Unavailable, "node %d does not answer queries: check objstore admin upgrade status", node)
+		}
 		if err != nil {
 			return !retriable(err), 0, false, err
 		}

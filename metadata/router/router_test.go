@@ -227,6 +227,18 @@ func TestAMissIsNotAbsentWithoutQuorum(t *testing.T) {
 	}
 }
 
+func TestANodeThatLacksTheQueryMakesItUnavailable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old := &caller{f: func(_ context.Context, _ ident.Node, m wire.Method, _ int) ([]byte, error) {
+			return nil, oerr.Errorf("wire.serve", oerr.NotImplemented, "method %d is not known here", m)
+		}}
+		r := newRouter(&source{view: viewWith(ident.New(), 1)}, old)
+		if _, err := r.Query(t.Context(), "b", &metadata.Query{Op: metadata.QueryGet, Key: "k"}); !oerr.Is(err, oerr.Unavailable) {
+			t.Fatalf("got %v, expected unavailable", err)
+		}
+	})
+}
+
 func TestAStaleSpanIsRefreshedAndTriedAsAnotherRequest(t *testing.T) {
 	id := ident.New()
 	s := &source{view: viewWith(id, 1), next: viewWith(id, 2)}

@@ -45,6 +45,9 @@ func (c *Cluster) addNode(ctx context.Context) (*child, error) {
 	if !slices.ContainsFunc(c.members(), (*child).alive) {
 		return nil, errors.New("cannot add a node: no node is running; start one with objstore dev start")
 	}
+	if c.needsFinalize.Load() && slices.ContainsFunc(c.members(), func(ch *child) bool { return errors.Is(c.ready(ctx, ch), errNeedsFinalize) }) {
+		return nil, fmt.Errorf("cannot add a node yet: first run objstore admin upgrade finalize --dir %s", c.cfg.Dir)
+	}
 	ch := &child{spec: c.cfg.spec(grown.Nodes)}
 	if err := ch.checkPorts(); err != nil {
 		return nil, err

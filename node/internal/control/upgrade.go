@@ -34,9 +34,7 @@ func (s *Service) UpgradeStatus(ctx context.Context) (admin.Upgrade, error) {
 }
 
 func (s *Service) upgradeStatus(ctx context.Context, v *cluster.View) admin.Upgrade {
-	nodes := callAll(ctx, v, askTimeout, func(ctx context.Context, id ident.Node) (versionReport, error) {
-		return decodeVersion(s.deps.Caller.Call(ctx, id, wire.MethodVersion, nil))
-	})
+	nodes := callAll(ctx, v, askTimeout, s.askVersion)
 	u := admin.Upgrade{Format: v.Format, Target: format.Newest, Nodes: nodes}
 	for _, n := range nodes {
 		u.Target = max(u.Target, n.NewestFormat)
@@ -65,7 +63,7 @@ func (s *Service) FinalizeUpgrade(ctx context.Context) (admin.Upgrade, error) {
 	}
 	if blockers := u.Blockers(); len(blockers) > 0 {
 		advice := "Every node must be running the newer objstore"
-		if v.NeedsFinalize() {
+		if v.NeedsFinalize() && slices.ContainsFunc(u.Nodes, func(n admin.NodeVersion) bool { return n.Error != "" }) {
 			advice += ". " + lostNodeAdvice
 		}
 		return admin.Upgrade{}, oerr.Errorf(op, oerr.PreconditionFailed,
@@ -126,6 +124,7 @@ func callAll(ctx context.Context, v *cluster.View, timeout time.Duration, call f
 			n.Error = oerr.Message(err)
 		}
 		n.Version = r.Version
+		n.TooOld = r.tooOld
 		n.OldestFormat = r.Oldest
 		n.NewestFormat = r.Newest
 		n.FolderFormat = r.Folders

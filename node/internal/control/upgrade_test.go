@@ -21,6 +21,7 @@ import (
 type member struct {
 	Drives
 	released, hung bool
+	release05      bool
 	drivesFailed   bool
 	diskErr        error
 	checkErr       error
@@ -103,7 +104,7 @@ func (c *upgradeRig) Call(ctx context.Context, id ident.Node, method wire.Method
 	case m.hung:
 		<-ctx.Done()
 		return nil, ctx.Err()
-	case m.released || (raising && id == c.rolledBack):
+	case m.released || (m.release05 && method == wire.MethodQueryLeased) || (raising && id == c.rolledBack):
 		return nil, oerr.Errorf("wire.serve", oerr.NotImplemented, "method %d is not known here", method)
 	}
 	m.service.Serve(func(served wire.Method, _ wire.Role, h wire.Handler) {
@@ -189,6 +190,15 @@ func TestAnInterruptedFinalizeKeepsTheLevelAndCanBeRepeated(t *testing.T) {
 			c.expectFinalized()
 		})
 	}
+}
+
+func TestTheStatusNamesANodeOfRelease05(t *testing.T) {
+	c := newUpgradeRig(t)
+	c.expectFinalized()
+	c.members[3].release05 = true
+	c.expectStatus("MIXED", "Upgrade node n3")
+	c.members[3].release05 = false
+	c.expectStatus("FINALIZED", "No action needed")
 }
 
 func TestARemovedNodeIsNotWaitedFor(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 
 	"objstore/internal/format"
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
 )
@@ -17,6 +18,17 @@ type versionReport struct {
 	Oldest  uint32 `json:"oldest"` // the range of format levels that the binary supports
 	Newest  uint32 `json:"newest"`
 	Folders uint32 `json:"folders"` // the highest format among the node's data folders
+	tooOld  bool   // It is not part of the reply; see askVersion.
+}
+
+// askVersion asks a node what it runs. Releases 0.5 and 0.6 report the same levels, but only 0.6 knows leased queries.
+func (s *Service) askVersion(ctx context.Context, id ident.Node) (versionReport, error) {
+	r, err := decodeVersion(s.deps.Caller.Call(ctx, id, wire.MethodVersion, nil))
+	if err == nil {
+		_, refusal := s.deps.Caller.Call(ctx, id, wire.MethodQueryLeased, nil) // Any later release refuses it as malformed.
+		r.tooOld = wire.UnknownMethod(refusal)
+	}
+	return r, err
 }
 
 // decodeVersion reads the outcome of a call. Release 0.1 has neither method and supports only level 1. It must still

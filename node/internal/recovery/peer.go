@@ -57,6 +57,17 @@ type waiter struct {
 	}
 }
 
+func (w *waiter) serve(handle func(wire.Method, wire.Role, wire.Handler)) {
+	handle(wire.MethodRecover, wire.RoleNode, w.handleRequest)
+	handle(wire.MethodRecoverReply, wire.RoleNode, w.handleReply)
+	// A node that is still running would take "unknown method" as final, exit, and then look lost.
+	for _, method := range []wire.Method{wire.MethodClusterSync, wire.MethodClusterExec} {
+		handle(method, wire.RoleNode, func(context.Context, wire.Peer, []byte) ([]byte, error) {
+			return nil, oerr.Errorf("recovery.wait", oerr.Unavailable, "node %s is waiting for objstore recover", w.node.Name())
+		})
+	}
+}
+
 // Wait serves the coordinator on l. It returns nil when the recovery is complete.
 func (n *Node) Wait(ctx context.Context, l net.Listener) error {
 	ctx, stop := context.WithCancelCause(ctx)
@@ -68,8 +79,7 @@ func (n *Node) Wait(ctx context.Context, l net.Listener) error {
 		return err
 	}
 	w := &waiter{node: n, done: func() { stop(errDone) }}
-	server.Handle(wire.MethodRecover, wire.RoleNode, w.handleRequest)
-	server.Handle(wire.MethodRecoverReply, wire.RoleNode, w.handleReply)
+	w.serve(server.Handle)
 	var serving sync.WaitGroup
 	serving.Go(func() { stop(server.Serve(l)) })
 	<-ctx.Done()
