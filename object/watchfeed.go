@@ -86,7 +86,7 @@ func (f *feed) follow(ctx context.Context) error {
 			}
 		}
 		if !hungry {
-			pauseFeed(ctx, time.Second, f.woken)
+			retry.Wait(ctx, f.woken, time.Second)
 			continue
 		}
 		changes, state, err := f.e.Changes(ctx, &f.log, f.at.Position, watchPage)
@@ -104,18 +104,10 @@ func (f *feed) follow(ctx context.Context) error {
 			pause = minWatchPause
 		}
 		if f.at.Position >= state.End {
-			pauseFeed(ctx, pause, nil)
+			retry.Pause(ctx, pause)
 		}
 	}
 	return oerr.Errorf("object.watch", oerr.Closed, "the node is shutting down")
-}
-
-func pauseFeed(ctx context.Context, d time.Duration, woken <-chan struct{}) {
-	select {
-	case <-time.After(d):
-	case <-woken:
-	case <-ctx.Done():
-	}
 }
 
 func errWatchLapsed() error {
@@ -161,10 +153,7 @@ func (f *feed) demand() (watched, hungry bool) {
 }
 
 func (f *feed) wake() {
-	select {
-	case f.woken <- struct{}{}:
-	default:
-	}
+	retry.Signal(f.woken)
 }
 
 // add reports false if the feed is ending.

@@ -142,10 +142,7 @@ func (m *mover) counts(ctx context.Context) map[ident.Group]*census {
 		if !old || time.Since(began) >= countWait {
 			return counts
 		}
-		select {
-		case m.recount <- struct{}{}:
-		default:
-		}
+		retry.Signal(m.recount)
 		if !retry.Pause(ctx, poll) {
 			return counts
 		}

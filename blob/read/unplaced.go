@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sort"
 	"sync"
+
+	"objstore/internal/base/retry"
 )
 
 // maxUnplaced is the length of the queue at which a read plans no further. Only the run that is
@@ -24,13 +26,6 @@ type unplaced struct {
 
 func newUnplaced() *unplaced {
 	return &unplaced{added: make(chan struct{}, 1), taken: make(chan struct{}, 1)}
-}
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // continues reports whether x follows before without a gap, in the blob and in the response.
@@ -57,7 +52,7 @@ func (q *unplaced) push(x Extent) {
 		x.N = all[from].N + x.N
 	}
 	q.mu.extents = slices.Replace(all, from, to, x)
-	signal(q.added)
+	retry.Signal(q.added)
 }
 
 // pop is an Extents. It never waits, because its caller holds windows.
@@ -66,7 +61,7 @@ func (q *unplaced) pop(context.Context) (x Extent, _ error) {
 	defer q.mu.Unlock()
 	if len(q.mu.extents) > 0 {
 		x, q.mu.extents = q.mu.extents[0], q.mu.extents[1:]
-		signal(q.taken)
+		retry.Signal(q.taken)
 	}
 	return x, nil
 }

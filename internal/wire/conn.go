@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -91,7 +92,7 @@ func (ps *Paths) dialCurrent(ctx context.Context, p *path, addr string, timeout 
 	if current.State == PathUnreachable {
 		timeout = min(timeout, unreachableDialTimeout)
 	} else {
-		signal(p.recheck) // a dial often follows a broken connection
+		retry.Signal(p.recheck) // a dial often follows a broken connection
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -105,7 +106,7 @@ func (ps *Paths) dialCurrent(ctx context.Context, p *path, addr string, timeout 
 		return nil, route.Err() != nil, err
 	}
 	if current.State == PathUnreachable {
-		signal(p.recheck)
+		retry.Signal(p.recheck)
 	}
 	c = &Conn{TCPConn: raw, path: p, via: current.Via}
 	p.mu.Lock()

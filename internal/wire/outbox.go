@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
 )
 
@@ -111,7 +112,7 @@ func (o *outbox) admitLocked(n int, wait bool) error {
 	}
 	o.mu.q.bytes += headerSize + n
 	if o.mu.q.frames++; o.mu.q.frames == 1 {
-		signal(o.wake)
+		retry.Signal(o.wake)
 	}
 	return nil
 }
@@ -125,10 +126,7 @@ func (o *outbox) close(err error) {
 	}
 	o.mu.room.Broadcast()
 	o.mu.Unlock()
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	retry.Signal(o.wake)
 }
 
 // take swaps the filled queue for the empty one and waits while there is nothing.

@@ -11,6 +11,7 @@ import (
 
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/dnscache"
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -180,7 +181,7 @@ func (ps *Paths) Path(node ident.Node) Path {
 // Recheck asks for an early probe of node, after a sign that its path has changed. It does not block.
 func (ps *Paths) Recheck(node ident.Node) {
 	if p := ps.lookup(node); p != nil {
-		signal(p.recheck)
+		retry.Signal(p.recheck)
 	}
 }
 
@@ -229,7 +230,7 @@ func (ps *Paths) Drop(node ident.Node) {
 // a stateful firewall passes it and refuses all new ones.
 func (p *path) reprobe() {
 	p.dropped.Store(true)
-	signal(p.recheck)
+	retry.Signal(p.recheck)
 }
 
 // rerouteLocked makes the dials in progress start over.
@@ -258,7 +259,7 @@ func (ps *Paths) ensure(node ident.Node) *path {
 		p.mu.route, p.mu.reroute = context.WithCancel(context.Background())
 		p.mu.conns = map[*Conn]struct{}{}
 		ps.mu.paths[node] = p
-		signal(ps.added)
+		retry.Signal(ps.added)
 	}
 	return p
 }
@@ -308,12 +309,5 @@ func (ps *Paths) set(p *path, to Path) {
 	}
 	if changed && ps.cfg.OnChange != nil {
 		ps.cfg.OnChange(p.node, from, to)
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

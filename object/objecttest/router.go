@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -130,17 +131,10 @@ func call(hook *atomic.Pointer[func(*metadata.Command) error], cmd *metadata.Com
 }
 
 func wait(ctx context.Context, ns int64) error {
-	if ns == 0 {
-		return ctx.Err()
+	if ns != 0 {
+		retry.Pause(ctx, time.Duration(ns))
 	}
-	timer := time.NewTimer(time.Duration(ns))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return ctx.Err()
 }
 
 // Query asks the group of a bucket's span.

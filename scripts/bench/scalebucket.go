@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"objstore/cmd/objstore/devcluster"
+	"objstore/internal/base/retry"
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/loadgen"
 )
@@ -154,10 +155,8 @@ func (b *scaleBucket) waitIdle(ctx context.Context) (usage, error) {
 	defer cancel()
 	last, err := readUsage(b.State)
 	for idle := 0; err == nil && idle < idleWindows; {
-		select {
-		case <-ctx.Done():
+		if !retry.Pause(ctx, idleWindow) {
 			return last, fmt.Errorf("wait for the servers to become idle: %w", ctx.Err())
-		case <-time.After(idleWindow):
 		}
 		previous := last.servers
 		last, err = readUsage(b.State)

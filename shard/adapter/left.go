@@ -47,10 +47,7 @@ func (u *Unclosed[D]) Add(d D) {
 
 // Wake has Run close what can be closed.
 func (u *Unclosed[D]) Wake() {
-	select {
-	case u.wake <- struct{}{}:
-	default:
-	}
+	retry.Signal(u.wake)
 }
 
 // Abandon closes a device that was never in use, now or, after an error, later. Its Unused is closed.

@@ -103,10 +103,7 @@ func (p *path) connectedLocked() bool {
 }
 
 func (p *path) wake() {
-	select {
-	case p.kick <- struct{}{}:
-	default:
-	}
+	retry.Signal(p.kick)
 }
 
 func (p *path) changedLocked() {

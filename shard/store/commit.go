@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
 )
 
@@ -73,10 +74,7 @@ func (c *committer) push(op logOp) error {
 		c.d.met.rejected.Add(1)
 		return oerr.Errorf("store.commit", oerr.Busy, "drive %d: %d commits are queued", c.d.cfg.ID, n)
 	}
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	retry.Signal(c.wake)
 	return nil
 }
 
@@ -84,10 +82,7 @@ func (c *committer) stop() {
 	c.mu.Lock()
 	c.mu.stop = true
 	c.mu.Unlock()
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	retry.Signal(c.wake)
 }
 
 func (c *committer) run() {

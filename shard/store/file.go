@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
 	"objstore/shard"
 )
@@ -124,10 +125,7 @@ func (w *fileWriter) rest() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.running = !w.idleLocked(); !w.running {
-		select {
-		case w.room <- struct{}{}:
-		default:
-		}
+		retry.Signal(w.room)
 	}
 	return !w.running
 }
@@ -191,10 +189,7 @@ func (w *fileWriter) run() {
 			return
 		}
 		w.mu.Unlock()
-		select {
-		case w.room <- struct{}{}:
-		default:
-		}
+		retry.Signal(w.room)
 		err := w.write(pieces, state == writerQueued)
 		release(pieces)
 		if err != nil {
@@ -383,10 +378,7 @@ func (w *fileWriter) cancel(err error) {
 	}
 	w.err = err
 	w.endLocked()
-	select {
-	case w.room <- struct{}{}:
-	default:
-	}
+	retry.Signal(w.room)
 	w.kickLocked()
 }
 
@@ -439,10 +431,7 @@ func (w *fileWriter) finish(err error) {
 	}
 	w.d.claims.release(w.key)
 	close(w.done)
-	select {
-	case w.room <- struct{}{}:
-	default:
-	}
+	retry.Signal(w.room)
 }
 
 func (w *fileWriter) unreserve() {

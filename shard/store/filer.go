@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
 )
 
@@ -24,10 +25,7 @@ type filer struct {
 func newFiler(d *drive) *filer { return &filer{d: d, wake: make(chan struct{}, 1)} }
 
 func (f *filer) signal() {
-	select {
-	case f.wake <- struct{}{}:
-	default:
-	}
+	retry.Signal(f.wake)
 }
 
 // seal takes over a file whose data is durable.

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/base/cadence"
+	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
 )
 
@@ -39,10 +40,7 @@ func newReclaimer(d *drive) *reclaimer {
 }
 
 func (r *reclaimer) signal() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	retry.Signal(r.wake)
 }
 
 // punch queues holes. They are in the index too, so that what does not fit here is found there later.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
 	"objstore/shard"
 )
@@ -310,8 +311,5 @@ func (mv *moving) answered(kind byte, rep report) error {
 }
 
 func (mv *moving) signal() {
-	select {
-	case mv.changed <- struct{}{}:
-	default:
-	}
+	retry.Signal(mv.changed)
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -102,10 +103,7 @@ func (p *peer) endLease(id ident.ID, abort bool) {
 	defer l.Unlock()
 	if _, ok := l.live[id]; ok && abort {
 		l.aborted = append(l.aborted, id)
-		select {
-		case l.wake <- struct{}{}:
-		default:
-		}
+		retry.Signal(l.wake)
 	}
 	delete(l.live, id)
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -131,10 +132,7 @@ func (p *peer) park(l *link) {
 		p.mu.reaper = time.AfterFunc(p.c.cfg.IdleTimeout, p.reap)
 	}
 	p.mu.Unlock()
-	select {
-	case p.freed <- struct{}{}:
-	default:
-	}
+	retry.Signal(p.freed)
 }
 
 // discard closes a connection whose state is not known to be clean.

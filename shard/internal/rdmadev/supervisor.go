@@ -125,10 +125,7 @@ func (s *Supervisor[D]) Counts() (failures, reopened int64) {
 
 // Recheck has Run call Config.Check soon, because something outside the device has changed.
 func (s *Supervisor[D]) Recheck() {
-	select {
-	case s.recheck <- struct{}{}:
-	default:
-	}
+	retry.Signal(s.recheck)
 }
 
 // Run watches the device, and replaces it after each failure, until ctx ends.
