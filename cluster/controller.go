@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -149,9 +150,7 @@ func NewController(cfg ControllerConfig) (*Controller, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	if cfg.Interval == 0 {
-		cfg.Interval = controllerInterval
-	}
+	cfg.Interval = cmp.Or(cfg.Interval, controllerInterval)
 	if cfg.Alive == nil {
 		cfg.Alive = func(ident.Node) bool { return true }
 	}

@@ -1,6 +1,7 @@
 package object
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,30 +71,23 @@ const minPool = 32 << 20 // bytes
 
 // withDefaults fills in what is zero.
 func (c Config) withDefaults() Config {
-	def := func(d *time.Duration, v time.Duration) {
-		if *d == 0 {
-			*d = v
-		}
-	}
-	def(&c.GraceMin, write.DefaultGraceMin)
-	def(&c.GraceMax, 2*time.Second)
-	def(&c.GraceCold, 250*time.Millisecond)
-	def(&c.Laggard, time.Second)
-	def(&c.WriteIdle, 10*time.Second)
-	def(&c.LateMax, 10*time.Second)
-	def(&c.HedgeMin, 20*time.Millisecond)
-	def(&c.HedgeMax, time.Second)
-	def(&c.HedgeCold, 100*time.Millisecond)
-	def(&c.ReadTimeout, max(5*time.Second, 2*c.HedgeMin))
-	def(&c.MetadataTimeout, 12*time.Second)
-	def(&c.AdmitTimeout, 30*time.Second)
-	def(&c.HeadTime, 250*time.Millisecond)
-	def(&c.SlabTime, 5*time.Second)
-	def(&c.WindowTime, time.Second)
-	def(&c.KeyCacheTime, 5*time.Minute)
-	if c.LateCount == 0 {
-		c.LateCount = 256
-	}
+	c.GraceMin = cmp.Or(c.GraceMin, write.DefaultGraceMin)
+	c.GraceMax = cmp.Or(c.GraceMax, 2*time.Second)
+	c.GraceCold = cmp.Or(c.GraceCold, 250*time.Millisecond)
+	c.Laggard = cmp.Or(c.Laggard, time.Second)
+	c.WriteIdle = cmp.Or(c.WriteIdle, 10*time.Second)
+	c.LateMax = cmp.Or(c.LateMax, 10*time.Second)
+	c.HedgeMin = cmp.Or(c.HedgeMin, 20*time.Millisecond)
+	c.HedgeMax = cmp.Or(c.HedgeMax, time.Second)
+	c.HedgeCold = cmp.Or(c.HedgeCold, 100*time.Millisecond)
+	c.ReadTimeout = cmp.Or(c.ReadTimeout, max(5*time.Second, 2*c.HedgeMin))
+	c.MetadataTimeout = cmp.Or(c.MetadataTimeout, 12*time.Second)
+	c.AdmitTimeout = cmp.Or(c.AdmitTimeout, 30*time.Second)
+	c.HeadTime = cmp.Or(c.HeadTime, 250*time.Millisecond)
+	c.SlabTime = cmp.Or(c.SlabTime, 5*time.Second)
+	c.WindowTime = cmp.Or(c.WindowTime, time.Second)
+	c.KeyCacheTime = cmp.Or(c.KeyCacheTime, 5*time.Minute)
+	c.LateCount = cmp.Or(c.LateCount, 256)
 	switch {
 	case c.MaxInline == 0:
 		c.MaxInline = metadata.MaxInline

@@ -2,6 +2,7 @@
 package iamtest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"testing"
@@ -45,9 +46,7 @@ func New(t testing.TB, options Options) *Cluster {
 	if options.AccessKey == "" {
 		options.AccessKey, options.Secret = RootAccessKey, RootSecret
 	}
-	if options.Format == 0 {
-		options.Format = format.Newest
-	}
+	options.Format = cmp.Or(options.Format, format.Newest)
 	c := &Cluster{Source: newSource(), SealKey: pki.NewSealKey(), t: t, options: options}
 	c.Exec(&cluster.Command{Op: cluster.OpInit, ClusterID: ident.New(), Format: cluster.FormatVersion, Expect: 1,
 		AccessKey: options.AccessKey, Secret: options.Secret, CACert: []byte("unused"), CAKey: []byte("unused"), GossipKey: make([]byte, 32)})

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"net"
@@ -78,22 +79,12 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 	if cfg.Resolve == nil || cfg.TLS == nil {
 		return nil, oerr.Errorf("wire.client", oerr.InvalidArgument, "Resolve and TLS must be set")
 	}
-	def := func(p *int, v int) {
-		if *p <= 0 {
-			*p = v
-		}
-	}
-	defTime := func(p *time.Duration, v time.Duration) {
-		if *p <= 0 {
-			*p = v
-		}
-	}
-	def(&cfg.MaxFrame, DefaultMaxFrame)
-	def(&cfg.MaxQueued, DefaultMaxQueued)
-	def(&cfg.MaxCalls, DefaultMaxCalls)
-	defTime(&cfg.DialTimeout, DefaultDialTimeout)
-	defTime(&cfg.TLSTimeout, DefaultTLSTimeout)
-	defTime(&cfg.MaxBackoff, DefaultMaxBackoff)
+	cfg.MaxFrame = cmp.Or(cfg.MaxFrame, DefaultMaxFrame)
+	cfg.MaxQueued = cmp.Or(cfg.MaxQueued, DefaultMaxQueued)
+	cfg.MaxCalls = cmp.Or(cfg.MaxCalls, DefaultMaxCalls)
+	cfg.DialTimeout = cmp.Or(cfg.DialTimeout, DefaultDialTimeout)
+	cfg.TLSTimeout = cmp.Or(cfg.TLSTimeout, DefaultTLSTimeout)
+	cfg.MaxBackoff = cmp.Or(cfg.MaxBackoff, DefaultMaxBackoff)
 	c := &Client{cfg: cfg}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.mu.peers = map[ident.Node]*peer{}

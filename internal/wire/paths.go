@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"maps"
@@ -115,12 +116,8 @@ func NewPaths(cfg PathsConfig) (*Paths, error) {
 	if cfg.Peers == nil || cfg.Resolve == nil || cfg.TLS == nil {
 		return nil, oerr.Errorf("wire.paths", oerr.InvalidArgument, "Peers, Resolve and TLS must be set")
 	}
-	if cfg.DialTimeout <= 0 {
-		cfg.DialTimeout = DefaultDialTimeout
-	}
-	if cfg.Interval <= 0 {
-		cfg.Interval = DefaultProbeInterval
-	}
+	cfg.DialTimeout = cmp.Or(cfg.DialTimeout, DefaultDialTimeout)
+	cfg.Interval = cmp.Or(cfg.Interval, DefaultProbeInterval)
 	ps := &Paths{cfg: cfg, added: make(chan struct{}, 1)}
 	ps.mu.paths = map[ident.Node]*path{}
 	return ps, nil

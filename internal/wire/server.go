@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -53,22 +54,13 @@ type ServerConfig struct {
 }
 
 func (c *ServerConfig) fill() {
-	def := func(p *int, v int) {
-		if *p <= 0 {
-			*p = v
-		}
-	}
-	def(&c.MaxConcurrent, DefaultMaxConcurrent)
-	def(&c.MaxFrame, DefaultMaxFrame)
-	def(&c.MaxInFlight, DefaultMaxInFlight)
-	def(&c.MaxConns, DefaultMaxConns)
-	def(&c.MaxPending, DefaultMaxPending)
-	if c.HandshakeTimeout <= 0 {
-		c.HandshakeTimeout = DefaultHandshakeTimeout
-	}
-	if c.IdleTimeout <= 0 {
-		c.IdleTimeout = DefaultIdleTimeout
-	}
+	c.MaxConcurrent = cmp.Or(c.MaxConcurrent, DefaultMaxConcurrent)
+	c.MaxFrame = cmp.Or(c.MaxFrame, DefaultMaxFrame)
+	c.MaxInFlight = cmp.Or(c.MaxInFlight, DefaultMaxInFlight)
+	c.MaxConns = cmp.Or(c.MaxConns, DefaultMaxConns)
+	c.MaxPending = cmp.Or(c.MaxPending, DefaultMaxPending)
+	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, DefaultHandshakeTimeout)
+	c.IdleTimeout = cmp.Or(c.IdleTimeout, DefaultIdleTimeout)
 }
 
 // Server answers on the internode port. Register handlers, then Serve; handlers may also be added later.

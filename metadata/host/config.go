@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -144,10 +145,10 @@ func (c *Config) setDefaults() {
 	if c.FS == nil {
 		c.FS = vfs.Default
 	}
-	def(&c.TickInterval, 100*time.Millisecond)
-	def(&c.ElectionTicks, 15)
-	def(&c.HeartbeatTick, 2)
-	def(&c.HashTicks, 6000)
+	c.TickInterval = cmp.Or(c.TickInterval, 100*time.Millisecond)
+	c.ElectionTicks = cmp.Or(c.ElectionTicks, 15)
+	c.HeartbeatTick = cmp.Or(c.HeartbeatTick, 2)
+	c.HashTicks = cmp.Or(c.HashTicks, 6000)
 	if c.Now == nil {
 		c.Now = func() int64 { return time.Now().UnixMilli() }
 	}
@@ -173,34 +174,27 @@ func (c *Config) setDefaults() {
 }
 
 func (l *Limits) setDefaults() {
-	def(&l.MaxEntry, 1<<20+4<<10)
-	def(&l.MaxSizePerMsg, 512<<10)
-	def(&l.MaxInflightMsgs, 256)
-	def(&l.MaxInflightBytes, 8<<20)
-	def(&l.MaxUncommitted, 8<<20)
-	def(&l.MaxCommittedBatch, 4<<20)
-	def(&l.QueueBytes, 16<<20)
-	def(&l.QueueProposals, 8192)
-	def(&l.EntryCache, 8<<20)
-	def(&l.BlockCache, 8<<20)
-	def(&l.OpenTables, 512)
-	def(&l.LogMemTable, 16<<20)
-	def(&l.StateMemTable, 8<<20)
-	def(&l.Compactions, 2)
-	def(&l.LogKeepEntries, 1_000_000)
-	def(&l.LogKeepBytes, 1<<30)
-	def(&l.SnapshotChunk, 512<<10)
-	def(&l.SnapshotsOut, 1)
-	def(&l.PromoteLag, 128)
-	def(&l.HashRangeBytes, 512<<20)
-	def(&l.HashBytesPerSecond, 32<<20)
-}
-
-func def[T comparable](p *T, v T) {
-	var zero T
-	if *p == zero {
-		*p = v
-	}
+	l.MaxEntry = cmp.Or(l.MaxEntry, 1<<20+4<<10)
+	l.MaxSizePerMsg = cmp.Or(l.MaxSizePerMsg, 512<<10)
+	l.MaxInflightMsgs = cmp.Or(l.MaxInflightMsgs, 256)
+	l.MaxInflightBytes = cmp.Or(l.MaxInflightBytes, 8<<20)
+	l.MaxUncommitted = cmp.Or(l.MaxUncommitted, 8<<20)
+	l.MaxCommittedBatch = cmp.Or(l.MaxCommittedBatch, 4<<20)
+	l.QueueBytes = cmp.Or(l.QueueBytes, 16<<20)
+	l.QueueProposals = cmp.Or(l.QueueProposals, 8192)
+	l.EntryCache = cmp.Or(l.EntryCache, 8<<20)
+	l.BlockCache = cmp.Or(l.BlockCache, 8<<20)
+	l.OpenTables = cmp.Or(l.OpenTables, 512)
+	l.LogMemTable = cmp.Or(l.LogMemTable, 16<<20)
+	l.StateMemTable = cmp.Or(l.StateMemTable, 8<<20)
+	l.Compactions = cmp.Or(l.Compactions, 2)
+	l.LogKeepEntries = cmp.Or(l.LogKeepEntries, 1_000_000)
+	l.LogKeepBytes = cmp.Or(l.LogKeepBytes, 1<<30)
+	l.SnapshotChunk = cmp.Or(l.SnapshotChunk, 512<<10)
+	l.SnapshotsOut = cmp.Or(l.SnapshotsOut, 1)
+	l.PromoteLag = cmp.Or(l.PromoteLag, 128)
+	l.HashRangeBytes = cmp.Or(l.HashRangeBytes, 512<<20)
+	l.HashBytesPerSecond = cmp.Or(l.HashBytesPerSecond, 32<<20)
 }
 
 // Validate returns every problem at once. Zero fields with a default are no problem.

@@ -84,24 +84,13 @@ func (c *Config) fill() {
 	if c.Classes == nil {
 		c.Classes = Class{}
 	}
-	set := func(p *uint8, v uint8) {
-		if *p == 0 {
-			*p = v
-		}
-	}
-	set(&c.HopLimit, DefaultHopLimit)
-	set(&c.Timeout, DefaultTimeout)
-	set(&c.Retry, DefaultRetry)
+	c.HopLimit = cmp.Or(c.HopLimit, DefaultHopLimit)
+	c.Timeout = cmp.Or(c.Timeout, DefaultTimeout)
+	c.Retry = cmp.Or(c.Retry, DefaultRetry)
 	c.RetryPause = cmp.Or(c.RetryPause, adapter.FirstPause)
-	if c.Key == 0 {
-		c.Key = DefaultKey
-	}
-	if c.Initiators == 0 {
-		c.Initiators = DefaultInitiators
-	}
-	if c.StagingBytes == 0 {
-		c.StagingBytes = DefaultStagingBytes
-	}
+	c.Key = cmp.Or(c.Key, DefaultKey)
+	c.Initiators = cmp.Or(c.Initiators, DefaultInitiators)
+	c.StagingBytes = cmp.Or(c.StagingBytes, DefaultStagingBytes)
 }
 
 // Validate names every problem at once.

@@ -1,6 +1,7 @@
 package speed
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -85,9 +86,7 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	if err := cfg.Validate(); err != nil {
 		return Result{}, err
 	}
-	if cfg.Streams == 0 {
-		cfg.Streams = Streams
-	}
+	cfg.Streams = cmp.Or(cfg.Streams, Streams)
 	ctx, cancel := context.WithTimeout(ctx, cfg.Duration+tail)
 	defer cancel()
 	piece := min(cfg.Size, pieceBytes)

@@ -1,6 +1,7 @@
 package tcp
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"sync"
@@ -104,20 +105,13 @@ func NewClient(cfg Config) (*Client, error) {
 	case cfg.mayUsePlaintext() && cfg.Caller == nil:
 		return nil, oerr.Errorf("shard.tcp.client", oerr.InvalidArgument, "plaintext needs Caller, to fetch tickets with")
 	}
-	if cfg.MaxConns <= 0 {
-		cfg.MaxConns = DefaultMaxConns
-	}
-	def := func(p *time.Duration, v time.Duration) {
-		if *p <= 0 {
-			*p = v
-		}
-	}
-	def(&cfg.DialTimeout, DefaultDialTimeout)
-	def(&cfg.TLSTimeout, DefaultTLSTimeout)
-	def(&cfg.IdleTimeout, DefaultIdleTimeout)
-	def(&cfg.MaxBackoff, DefaultMaxBackoff)
-	def(&cfg.OpTimeout, DefaultOpTimeout)
-	def(&cfg.RenewEvery, DefaultRenewEvery)
+	cfg.MaxConns = cmp.Or(cfg.MaxConns, DefaultMaxConns)
+	cfg.DialTimeout = cmp.Or(cfg.DialTimeout, DefaultDialTimeout)
+	cfg.TLSTimeout = cmp.Or(cfg.TLSTimeout, DefaultTLSTimeout)
+	cfg.IdleTimeout = cmp.Or(cfg.IdleTimeout, DefaultIdleTimeout)
+	cfg.MaxBackoff = cmp.Or(cfg.MaxBackoff, DefaultMaxBackoff)
+	cfg.OpTimeout = cmp.Or(cfg.OpTimeout, DefaultOpTimeout)
+	cfg.RenewEvery = cmp.Or(cfg.RenewEvery, DefaultRenewEvery)
 	c := &Client{cfg: cfg, word: cancelWait}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.mu.peers = map[ident.Node]*peer{}

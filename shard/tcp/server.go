@@ -57,15 +57,10 @@ func NewServer(ep shard.Local, pool *shard.Pool, cfg ServerConfig) (*Server, err
 	if cfg.Mover != nil && (cfg.Offers == nil || cfg.Offers == pool || cfg.Offers.Budget() < offerWindow*maxData) {
 		return nil, oerr.Errorf("shard.tcp.server", oerr.InvalidArgument, "offers need a pool of their own of at least %d bytes", offerWindow*maxData)
 	}
-	def := func(p *time.Duration, v time.Duration) {
-		if *p <= 0 {
-			*p = v
-		}
-	}
-	def(&cfg.Idle, DefaultServerIdle)
-	def(&cfg.StreamIdle, DefaultStreamIdle)
-	def(&cfg.FrameLimit, DefaultFrameLimit)
-	def(&cfg.PauseLease, DefaultPauseLease)
+	cfg.Idle = cmp.Or(cfg.Idle, DefaultServerIdle)
+	cfg.StreamIdle = cmp.Or(cfg.StreamIdle, DefaultStreamIdle)
+	cfg.FrameLimit = cmp.Or(cfg.FrameLimit, DefaultFrameLimit)
+	cfg.PauseLease = cmp.Or(cfg.PauseLease, DefaultPauseLease)
 	s := &Server{ep: ep, pool: pool, cfg: cfg, abortWatchAfter: watchAfter,
 		pulled: newSharedPool(pool), offered: newSharedPool(cfg.Offers)}
 	s.paused.room, s.paused.lease = fair.New(int64(cmp.Or(cfg.MaxPaused, DefaultMaxPaused))), cfg.PauseLease

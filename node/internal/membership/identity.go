@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -165,9 +166,7 @@ func load(o *Options, set *folder.Set) (*Identity, error) {
 	id.Member, _ = memberAddress(o.Join) // a member ignores a malformed address
 	for _, f := range set.Members() {
 		id.dirs = append(id.dirs, f.Dir)
-		if id.Node.Name == "" {
-			id.Node.Name = f.NodeName
-		}
+		id.Node.Name = cmp.Or(id.Node.Name, f.NodeName)
 		var seeds folder.Seeds
 		if folder.ReadState(f.Dir, folder.SeedsFile, &seeds) == nil { // they are only hints, and every folder has them
 			maps.Copy(seeds, id.Seeds)

@@ -43,9 +43,7 @@ func (s *Set) Keys() (all Keys) {
 			continue
 		}
 		all.Generation = max(all.Generation, k.Generation)
-		if all.NodeKeyFile == "" {
-			all.NodeKeyFile = k.NodeKeyFile
-		}
+		all.NodeKeyFile = cmp.Or(all.NodeKeyFile, k.NodeKeyFile)
 	}
 	return all
 }
