@@ -279,7 +279,7 @@ func enumerate(noun string, names []string) string {
 	case last <= shown:
 		return noun + "s " + strings.Join(names[:last], ", ") + " and " + names[last]
 	}
-	return fmt.Sprintf("%ss %s and %d more", noun, strings.Join(names[:shown], ", "), len(names)-shown)
+	return noun + "s " + plural.First(names, shown)
 }
 
 // modeDrain is the DriveInfo.Mode of a drive that gives up its data.

@@ -6,7 +6,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strings"
 
 	"objstore/admin"
 	"objstore/internal/base/plural"
@@ -66,13 +65,7 @@ func writeEvents(w io.Writer, rows []eventRow, limit int) (omitted int) {
 }
 
 // firstNames returns text such as "n1, n2" or "n1, n2 and 5 more".
-func firstNames(names []string) string {
-	const shown = 2
-	if len(names) <= shown {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
-}
+func firstNames(names []string) string { return plural.First(names, 2) }
 
 // tcpPeers returns the peers with which the node uses TCP, although it uses RDMA with the others.
 //

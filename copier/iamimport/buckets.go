@@ -10,6 +10,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/iam/policy"
+	"objstore/internal/base/plural"
 )
 
 // A user's rights depend on the buckets too, and a backup's import changes no bucket: the policy of
@@ -125,12 +126,7 @@ func matching(bucket string) func(pattern string) bool {
 	return func(pattern string) bool { return policy.Like(pattern, bucket) }
 }
 
-func someOf(names []string) string {
-	if len(names) > maxNames {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
-	}
-	return strings.Join(names, ", ")
-}
+func someOf(names []string) string { return plural.First(names, maxNames) }
 
 // namesIDs reports whether a bucket policy may mean something else where users and owners have other IDs.
 func namesIDs(document string) bool {

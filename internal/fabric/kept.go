@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"objstore/internal/base/plural"
 	"objstore/internal/oerr"
 )
 
@@ -212,10 +213,7 @@ func (k Kept) Start(override bool) (warnings []string, err error) {
 		warnings = append(warnings, fmt.Sprintf("pfc-check of %s has an accepted FAIL: %s", date, accepted))
 	}
 	if ports := k.Report.classlessPorts(); len(ports) > 0 {
-		list := strings.Join(ports[:min(len(ports), maxBannered)], ", ")
-		if n := len(ports) - maxBannered; n > 0 {
-			list += fmt.Sprintf(" and %d more", n)
-		}
+		list := plural.First(ports, maxBannered)
 		warnings = append(warnings, fmt.Sprintf("pfc-check of %s found no lossless class on %s: configure PFC there, "+
 			"or name only the storage ports in OBJ_RDMA_DEVICES, and run it again", date, list))
 	}

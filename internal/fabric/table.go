@@ -99,10 +99,7 @@ func (g *group) write(b *strings.Builder) {
 	if g.Accepted {
 		verdict = "accepted " + verdict
 	}
-	where := strings.Join(g.where[:min(len(g.where), maxNamed)], ", ")
-	if n := len(g.where) - maxNamed; n > 0 {
-		where += fmt.Sprintf(" and %d more", n)
-	}
+	where := plural.First(g.where, maxNamed)
 	if g.Verdict == Pass {
 		fmt.Fprintf(b, "%-4s  %s %-*s  %s: %s\n", verdict, g.Layer, nameColumn, g.Check, where, g.Read)
 		return

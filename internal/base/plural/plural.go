@@ -1,8 +1,11 @@
-// Package plural counts things in messages. Its output is frozen, because errors of Raft apply
-// contain it. For thousands separators or irregular nouns, use go-humanize's english.Plural.
+// Package plural counts things in messages. The output of Count is frozen, because errors of Raft
+// apply contain it. For thousands separators or irregular nouns, use go-humanize's english.Plural.
 package plural
 
-import "strconv"
+import (
+	"strconv"
+	"strings"
+)
 
 // Count returns text such as "1 node" or "1200 nodes".
 func Count(n int, noun string) string {
@@ -10,4 +13,12 @@ func Count(n int, noun string) string {
 		noun += "s"
 	}
 	return strconv.Itoa(n) + " " + noun
+}
+
+// First lists at most limit names and counts the others, such as "a, b" or "a, b and 5 more".
+func First(names []string, limit int) string {
+	if len(names) <= limit {
+		return strings.Join(names, ", ")
+	}
+	return strings.Join(names[:limit], ", ") + " and " + strconv.Itoa(len(names)-limit) + " more"
 }

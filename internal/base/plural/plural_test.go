@@ -9,3 +9,12 @@ func TestCountAddsOnlyAnS(t *testing.T) {
 		}
 	}
 }
+
+func TestFirstCountsTheNamesBeyondTheLimit(t *testing.T) {
+	names := []string{"a", "b", "c", "d"}
+	for n, want := range []string{"", "a", "a, b", "a, b and 1 more", "a, b and 2 more"} {
+		if got := First(names[:n], 2); got != want {
+			t.Errorf("%q, expected %q", got, want)
+		}
+	}
+}

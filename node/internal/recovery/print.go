@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/base/plural"
 	"objstore/internal/edge/arn"
 	"objstore/keys/kms"
 	"objstore/metadata/host"
@@ -175,11 +177,5 @@ func (p *Plan) usesBackup() bool {
 }
 
 func listNames(names []string) string {
-	switch {
-	case len(names) == 0:
-		return "none"
-	case len(names) > maxListed:
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListed], ", "), len(names)-maxListed)
-	}
-	return strings.Join(names, ", ")
+	return cmp.Or(plural.First(names, maxListed), "none")
 }

@@ -123,11 +123,7 @@ func (g *grouped) add(name, line string) {
 func (g *grouped) lines() []string {
 	var lines []string
 	for _, line := range g.order {
-		names := g.names[line]
-		who := strings.Join(names[:min(len(names), maxNamed)], ", ")
-		if len(names) > maxNamed {
-			who += fmt.Sprintf(" and %d more", len(names)-maxNamed)
-		}
+		who := plural.First(g.names[line], maxNamed)
 		lines = append(lines, strings.TrimPrefix(who+": "+line, ": "))
 	}
 	return lines
