@@ -402,18 +402,26 @@ func (c *core) handOver(r *replica, why EventKind, text string) {
 	}
 }
 
+// leading returns the group's replica, or an error if it does not lead.
+func (c *core) leading(op string, g ident.Group) (*replica, error) {
+	r := c.replicas[g]
+	switch {
+	case r == nil:
+		return nil, oerr.Errorf(op, oerr.NotLeader, "group %d has no replica here", g)
+	case r.stopped:
+		return nil, r.stoppedError(op)
+	case !r.leader:
+		return nil, r.notLeader(op)
+	}
+	return r, nil
+}
+
 // propose stamps and proposes; each waiter gets its outcome, now or after apply.
 func (c *core) propose(g ident.Group, ps []proposal) {
 	const op = "host.propose"
-	r := c.replicas[g]
-	var err error
+	r, err := c.leading(op, g)
 	switch {
-	case r == nil:
-		err = oerr.Errorf(op, oerr.NotLeader, "group %d has no replica here", g)
-	case r.stopped:
-		err = r.stoppedError(op)
-	case !r.leader:
-		err = r.notLeader(op)
+	case err != nil:
 	case c.hung > 0:
 		err = oerr.Errorf(op, oerr.Unavailable, "group %d: the drive of its leader hangs", g)
 	case !c.clock.allows(c, r):

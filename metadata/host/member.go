@@ -22,20 +22,15 @@ const demotionID = 1
 // proposeChange is changeMember. With demote, an "add learner" change takes the vote of a voter.
 func (c *core) proposeChange(g ident.Group, typ pb.ConfChangeType, m Member, demote bool, w *waiter) {
 	const op = "host.change_member"
-	r := c.replicas[g]
+	r, err := c.leading(op, g)
+	if err != nil {
+		w.done(Applied{}, err)
+		return
+	}
 	fail := func(kind oerr.Kind, format string, args ...any) {
 		w.done(Applied{}, oerr.Errorf(op, kind, "group %d: %s", g, fmt.Sprintf(format, args...)))
 	}
 	switch {
-	case r == nil:
-		fail(oerr.NotLeader, "no replica here")
-		return
-	case r.stopped:
-		w.done(Applied{}, r.stoppedError(op))
-		return
-	case !r.leader:
-		w.done(Applied{}, r.notLeader(op))
-		return
 	case !r.isReady():
 		fail(oerr.Unavailable, "the leader has not applied an entry of its term yet")
 		return
@@ -184,14 +179,9 @@ func (c *core) keepCommit(r *replica) {
 // transfer hands leadership to another voter; the call only starts it.
 func (c *core) transfer(g ident.Group, to uint64, w *waiter) {
 	const op = "host.transfer"
-	r := c.replicas[g]
-	switch {
-	case r == nil:
-		w.done(Applied{}, oerr.Errorf(op, oerr.NotLeader, "group %d has no replica here", g))
-	case r.stopped:
-		w.done(Applied{}, r.stoppedError(op))
-	case !r.leader:
-		w.done(Applied{}, r.notLeader(op))
+	switch r, err := c.leading(op, g); {
+	case err != nil:
+		w.done(Applied{}, err)
 	case r.member(to) == nil || r.member(to).Learner:
 		w.done(Applied{}, oerr.Errorf(op, oerr.InvalidArgument, "group %d: replica %#x is no voter", g, to))
 	default:

@@ -12,14 +12,9 @@ import (
 // readIndex asks for a read; w gets the applied index.
 func (c *core) readIndex(g ident.Group, w *waiter) {
 	const op = "host.read_index"
-	r := c.replicas[g]
-	switch {
-	case r == nil:
-		w.done(Applied{}, oerr.Errorf(op, oerr.NotLeader, "group %d has no replica here", g))
-	case r.stopped:
-		w.done(Applied{}, r.stoppedError(op))
-	case !r.leader:
-		w.done(Applied{}, r.notLeader(op))
+	switch r, err := c.leading(op, g); {
+	case err != nil:
+		w.done(Applied{}, err)
 	case len(r.reads) >= maxReadWaiters:
 		w.done(Applied{}, oerr.Errorf(op, oerr.Busy, "group %d: %d reads wait already", g, maxReadWaiters))
 	default:
