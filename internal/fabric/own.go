@@ -215,21 +215,26 @@ func (a *active) run(p *Phase, rails []rail, flows []*flow) {
 			for _, i := range mine {
 				body.Ends = append(body.Ends, flows[i].reader)
 			}
-			var results []LoadResult
-			err := a.remotes[host].Call(ctx, opRun, body, &results)
-			if err == nil && len(results) != len(mine) {
-				err = fmt.Errorf("read %d results of %d flows", len(results), len(mine))
-			}
-			for n, i := range mine {
-				if err != nil {
-					p.Flows[i].Err = oerr.Message(err)
-					continue
-				}
-				p.Flows[i].take(results[n])
-			}
+			a.load(ctx, host, opRun, body, p, mine)
 		})
 	}
 	all.Wait()
+}
+
+// load sends a request to one host, and records its answer in the given flows of p.
+func (a *active) load(ctx context.Context, host int, op string, body any, p *Phase, flows []int) {
+	var results []LoadResult
+	err := a.remotes[host].Call(ctx, op, body, &results)
+	if err == nil && len(results) != len(flows) {
+		err = fmt.Errorf("read %d results of %d flows", len(results), len(flows))
+	}
+	for n, i := range flows {
+		if err != nil {
+			p.Flows[i].Err = oerr.Message(err)
+			continue
+		}
+		p.Flows[i].take(results[n])
+	}
 }
 
 // close gives a flow's ends back. An agent that does not answer gives them back when the connection ends.

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"objstore/internal/oerr"
 )
 
 // NodeFacts are what only a running node can tell of itself.
@@ -68,18 +66,7 @@ func (a *active) shards(kind string, members []Member, on []int, pairs []pair) {
 				for _, i := range mine {
 					body.To = append(body.To, members[on[pairs[i].to]].Host.Node.ID)
 				}
-				var results []LoadResult
-				err := a.remotes[on[sender]].Call(ctx, opMove, body, &results)
-				if err == nil && len(results) != len(mine) {
-					err = fmt.Errorf("read %d results of %d flows", len(results), len(mine))
-				}
-				for n, i := range mine {
-					if err != nil {
-						p.Flows[i].Err = oerr.Message(err)
-						continue
-					}
-					p.Flows[i].take(results[n])
-				}
+				a.load(ctx, on[sender], opMove, body, p, mine)
 			})
 		}
 		all.Wait()
