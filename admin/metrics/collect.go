@@ -9,8 +9,8 @@ import (
 	"objstore/admin"
 )
 
-// Sources are read at each scrape. A nil function contributes nothing. They must answer from memory: a scrape waits
-// for no drive and no other node.
+// Sources are read at each scrape. All are required. They must answer from memory: a scrape waits for no drive and no
+// other node.
 type Sources struct {
 	Node    string // label on objstore_cluster_info
 	Version string
@@ -130,84 +130,42 @@ func (c *collector) Describe(chan<- *prometheus.Desc) {}
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	e := emitter{ch}
 	e.gauge("cluster_info", "Always 1.", 1, "node", c.s.Node, "version", c.s.Version)
-	if c.s.Drives != nil {
-		for _, d := range c.s.Drives() {
-			e.drive(d)
-		}
+	for _, d := range c.s.Drives() {
+		e.drive(d)
 	}
-	if c.s.Groups != nil {
-		for _, g := range c.s.Groups() {
-			e.group(g)
-		}
+	for _, g := range c.s.Groups() {
+		e.group(g)
 	}
-	if c.s.Hosts != nil {
-		for _, h := range c.s.Hosts() {
-			e.host(h)
-		}
+	for _, h := range c.s.Hosts() {
+		e.host(h)
 	}
-	if c.s.Cluster != nil {
-		v := c.s.Cluster()
-		e.gauge("cluster_formed", "1 when the cluster is formed.", flag(v.Formed))
-		e.gauge("cluster_map_epoch", "Epoch of the placement-group map that this node follows.", float64(v.MapEpoch))
-		e.gauge("cluster_nodes", "Nodes of the cluster.", float64(v.Nodes))
-		e.gauge("cluster_nodes_alive", "Nodes that gossip considers alive.", float64(v.NodesAlive))
-		e.gauge("cluster_buckets", "Buckets.", float64(v.Buckets))
-		e.gauge("cluster_bucket_policy_bytes", "Size of all bucket policies and CORS rules.", float64(v.PolicyBytes))
-		e.gauge("cluster_last_backup_timestamp_seconds", "Unix time at which the last saved backup began; 0 if none is recorded.", unixSeconds(v.LastBackup))
+	v := c.s.Cluster()
+	e.gauge("cluster_formed", "1 when the cluster is formed.", flag(v.Formed))
+	e.gauge("cluster_map_epoch", "Epoch of the placement-group map that this node follows.", float64(v.MapEpoch))
+	e.gauge("cluster_nodes", "Nodes of the cluster.", float64(v.Nodes))
+	e.gauge("cluster_nodes_alive", "Nodes that gossip considers alive.", float64(v.NodesAlive))
+	e.gauge("cluster_buckets", "Buckets.", float64(v.Buckets))
+	e.gauge("cluster_bucket_policy_bytes", "Size of all bucket policies and CORS rules.", float64(v.PolicyBytes))
+	e.gauge("cluster_last_backup_timestamp_seconds", "Unix time at which the last saved backup began; 0 if none is recorded.", unixSeconds(v.LastBackup))
+	for use, ends := range c.s.Certificates() {
+		e.gauge("cluster_tls_expiry_timestamp_seconds", "Unix time at which this node's HTTPS chain (`https`) or Vault CA (`vault_ca`) expires.",
+			unixSeconds(ends), "use", use)
 	}
-	if c.s.Certificates != nil {
-		for use, ends := range c.s.Certificates() {
-			e.gauge("cluster_tls_expiry_timestamp_seconds", "Unix time at which this node's HTTPS chain (`https`) or Vault CA (`vault_ca`) expires.",
-				unixSeconds(ends), "use", use)
-		}
+	e.repair(c.s.Repair())
+	if v := c.s.Health(); v != nil {
+		e.health(v)
+		e.warnings(v.Findings)
 	}
-	if c.s.Repair != nil {
-		v := c.s.Repair()
-		e.gauge("repair_pending", "Shards queued for repair in the groups that this node leads.", float64(v.Pending))
-		e.gauge("repair_lost", "Shards that cannot be rebuilt, in the groups that this node leads.", float64(v.Lost))
-		for _, o := range []struct {
-			outcome string
-			n       uint64
-		}{{"landed", v.Landed}, {"rebuilt", v.Rebuilt}, {"superseded", v.Superseded}, {"lost", v.GivenUp}, {"failed", v.Failed}} {
-			e.counter("repair_done_total", "Repairs attempted, by outcome; failed repairs are retried.", float64(o.n), "outcome", o.outcome)
-		}
-		e.counter("repair_garbage_blobs_total", "Deleted blobs whose shards were removed.", float64(v.GarbageBlobs))
-		e.gauge("repair_garbage_waiting_blobs", "Deleted blobs whose shards are not all removed yet, in the groups that this node leads.", float64(v.GarbageWaiting))
-		e.gauge("repair_garbage_waiting_bytes", "Size of the deleted blobs that are waiting, without parity.", float64(v.GarbageWaitingBytes))
-		e.counter("repair_orphan_blobs_total", "Blobs without a reference that were abandoned.", float64(v.Orphans))
-		e.counter("repair_moved_shards_total", "Shards that rebuilds, drains and rebalancing wrote to this node's drives.", float64(v.MovedShards))
-		e.counter("repair_moved_bytes_total", "Size of the shards that moves wrote to this node's drives.", float64(v.MovedBytes))
-		e.counter("repair_reencoded_bytes_total", "Object data that this node re-encoded to retire a profile.", float64(v.ReencodedBytes))
-		e.counter("repair_verified_shards_total", "Shards that the background check read.", float64(v.Verified))
-		e.counter("repair_bad_shards_total", "Shards that the background check found missing or corrupt.", float64(v.Bad))
-		e.counter("repair_unknown_shards_total", "Shards that the background check could not verify because their drive did not answer.", float64(v.Unknown))
-		e.gauge("repair_verify_pass_seconds", "Duration of the last full check of the slowest group that this node leads; 0 before the first.", v.PassSeconds)
-		e.gauge("repair_verify_oldest_seconds", "Upper bound on the time since any shard was last checked, in the groups that this node leads.", v.OldestSeconds)
+	if v, on := c.s.RDMA(); on {
+		e.rdma(v)
 	}
-	if c.s.Health != nil {
-		if v := c.s.Health(); v != nil {
-			e.health(v)
-			e.warnings(v.Findings)
-		}
+	if v := c.s.S3RDMA(); v != nil {
+		e.s3RDMA(v)
 	}
-	if c.s.RDMA != nil {
-		if v, on := c.s.RDMA(); on {
-			e.rdma(v)
-		}
-	}
-	if c.s.S3RDMA != nil {
-		if v := c.s.S3RDMA(); v != nil {
-			e.s3RDMA(v)
-		}
-	}
-	if c.s.Fabric != nil {
-		e.fabric(c.s.Fabric())
-	}
-	if c.s.Memory != nil {
-		for _, p := range c.s.Memory() {
-			e.gauge("shard_buffer_budget_bytes", "Limit of a buffer pool.", float64(p.BudgetBytes), "pool", p.Pool)
-			e.gauge("shard_buffer_in_use_bytes", "Bytes of a buffer pool that are handed out.", float64(p.InUseBytes), "pool", p.Pool)
-		}
+	e.fabric(c.s.Fabric())
+	for _, p := range c.s.Memory() {
+		e.gauge("shard_buffer_budget_bytes", "Limit of a buffer pool.", float64(p.BudgetBytes), "pool", p.Pool)
+		e.gauge("shard_buffer_in_use_bytes", "Bytes of a buffer pool that are handed out.", float64(p.InUseBytes), "pool", p.Pool)
 	}
 }
 
@@ -228,6 +186,29 @@ func (e emitter) send(t prometheus.ValueType, name, help string, v float64, labe
 		names, values = append(names, labels[i]), append(values, labels[i+1])
 	}
 	e.ch <- prometheus.MustNewConstMetric(prometheus.NewDesc("objstore_"+name, help, names, nil), t, v, values...)
+}
+
+func (e emitter) repair(v RepairStats) {
+	e.gauge("repair_pending", "Shards queued for repair in the groups that this node leads.", float64(v.Pending))
+	e.gauge("repair_lost", "Shards that cannot be rebuilt, in the groups that this node leads.", float64(v.Lost))
+	for _, o := range []struct {
+		outcome string
+		n       uint64
+	}{{"landed", v.Landed}, {"rebuilt", v.Rebuilt}, {"superseded", v.Superseded}, {"lost", v.GivenUp}, {"failed", v.Failed}} {
+		e.counter("repair_done_total", "Repairs attempted, by outcome; failed repairs are retried.", float64(o.n), "outcome", o.outcome)
+	}
+	e.counter("repair_garbage_blobs_total", "Deleted blobs whose shards were removed.", float64(v.GarbageBlobs))
+	e.gauge("repair_garbage_waiting_blobs", "Deleted blobs whose shards are not all removed yet, in the groups that this node leads.", float64(v.GarbageWaiting))
+	e.gauge("repair_garbage_waiting_bytes", "Size of the deleted blobs that are waiting, without parity.", float64(v.GarbageWaitingBytes))
+	e.counter("repair_orphan_blobs_total", "Blobs without a reference that were abandoned.", float64(v.Orphans))
+	e.counter("repair_moved_shards_total", "Shards that rebuilds, drains and rebalancing wrote to this node's drives.", float64(v.MovedShards))
+	e.counter("repair_moved_bytes_total", "Size of the shards that moves wrote to this node's drives.", float64(v.MovedBytes))
+	e.counter("repair_reencoded_bytes_total", "Object data that this node re-encoded to retire a profile.", float64(v.ReencodedBytes))
+	e.counter("repair_verified_shards_total", "Shards that the background check read.", float64(v.Verified))
+	e.counter("repair_bad_shards_total", "Shards that the background check found missing or corrupt.", float64(v.Bad))
+	e.counter("repair_unknown_shards_total", "Shards that the background check could not verify because their drive did not answer.", float64(v.Unknown))
+	e.gauge("repair_verify_pass_seconds", "Duration of the last full check of the slowest group that this node leads; 0 before the first.", v.PassSeconds)
+	e.gauge("repair_verify_oldest_seconds", "Upper bound on the time since any shard was last checked, in the groups that this node leads.", v.OldestSeconds)
 }
 
 func (e emitter) drive(d DriveStats) {

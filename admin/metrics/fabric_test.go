@@ -35,7 +35,7 @@ func adapter(sequence uint64) []fabric.PortSample {
 func gathered(t *testing.T, s FabricStats) map[string]float64 {
 	t.Helper()
 	reg := prometheus.NewRegistry()
-	if err := (Sources{Fabric: func() FabricStats { return s }}).Register(reg); err != nil {
+	if err := complete(Sources{Fabric: func() FabricStats { return s }}).Register(reg); err != nil {
 		t.Fatal(err)
 	}
 	families, err := reg.Gather()
@@ -44,6 +44,9 @@ func gathered(t *testing.T, s FabricStats) map[string]float64 {
 	}
 	got := map[string]float64{}
 	for _, f := range families {
+		if !strings.HasPrefix(f.GetName(), "objstore_pfc_") && f.GetName() != "objstore_cluster_info" {
+			continue // of another source
+		}
 		for _, m := range f.GetMetric() {
 			name := f.GetName()
 			for _, l := range m.GetLabel() {

@@ -14,7 +14,7 @@ func TestTheAlertsOnMovesUseExportedGauges(t *testing.T) {
 	stats := &HealthStats{OutDrives: 2, Moves: admin.UnfinishedMoves{ByReason: map[string]int{"drain": 7}, Paused: true},
 		Holds: []admin.MoveHold{{Kind: "space", Rebuild: true}, {Kind: "failure_domains"}}}
 	reg := prometheus.NewRegistry()
-	if err := (Sources{Health: func() *HealthStats { return stats }}).Register(reg); err != nil {
+	if err := complete(Sources{Health: func() *HealthStats { return stats }}).Register(reg); err != nil {
 		t.Fatal(err)
 	}
 	families, err := reg.Gather()

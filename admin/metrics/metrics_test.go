@@ -6,14 +6,40 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"objstore/admin"
 )
+
+// complete gives s an empty source for each one that it lacks.
+func complete(s Sources) Sources {
+	orEmpty(&s.Drives)
+	orEmpty(&s.Groups)
+	orEmpty(&s.Hosts)
+	orEmpty(&s.Cluster)
+	orEmpty(&s.Repair)
+	orEmpty(&s.Memory)
+	orEmpty(&s.S3RDMA)
+	orEmpty(&s.Fabric)
+	orEmpty(&s.Health)
+	orEmpty(&s.Certificates)
+	if s.RDMA == nil {
+		s.RDMA = func() (admin.RDMAInfo, bool) { return admin.RDMAInfo{}, false }
+	}
+	return s
+}
+
+func orEmpty[T any](source *func() T) {
+	if *source == nil {
+		*source = func() (empty T) { return empty }
+	}
+}
 
 func TestEverySourceBecomesMetrics(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
 	if _, err := New(reg, false); err != nil {
 		t.Fatal(err)
 	}
-	err := Sources{Node: "n1", Version: "v",
+	err := complete(Sources{Node: "n1", Version: "v",
 		Drives: func() []DriveStats {
 			return []DriveStats{{Drive: 1, Path: "/d1", FreeBytes: 5}, {Drive: 2, Path: "/d2", Fenced: true}}
 		},
@@ -22,7 +48,7 @@ func TestEverySourceBecomesMetrics(t *testing.T) {
 		Cluster: func() ClusterStats { return ClusterStats{Nodes: 4} },
 		Repair:  func() RepairStats { return RepairStats{Pending: 2, Rebuilt: 3} },
 		Memory:  func() []PoolStats { return []PoolStats{{Pool: "put", BudgetBytes: 1}} },
-	}.Register(reg)
+	}).Register(reg)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ func someRDMA() admin.RDMAInfo {
 
 func TestRDMAIsExportedWithEachSeriesOnce(t *testing.T) {
 	reg := prometheus.NewRegistry()
-	if err := (Sources{RDMA: func() (admin.RDMAInfo, bool) { return someRDMA(), true }}).Register(reg); err != nil {
+	if err := complete(Sources{RDMA: func() (admin.RDMAInfo, bool) { return someRDMA(), true }}).Register(reg); err != nil {
 		t.Fatal(err)
 	}
 	families, err := reg.Gather()

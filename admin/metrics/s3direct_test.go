@@ -25,7 +25,7 @@ func TestTheShareOfDirectPlacementIsShownWhereItIsOn(t *testing.T) {
 		}
 	}
 	reg := prometheus.NewRegistry()
-	if err := (Sources{S3RDMA: func() *S3RDMAStats { return &S3RDMAStats{Direct: d} }}).Register(reg); err != nil {
+	if err := complete(Sources{S3RDMA: func() *S3RDMAStats { return &S3RDMAStats{Direct: d} }}).Register(reg); err != nil {
 		t.Fatal(err)
 	}
 	families, err := reg.Gather()
