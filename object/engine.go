@@ -131,7 +131,7 @@ type Buckets interface {
 	Delete(ctx context.Context, name string) error // NoSuchBucket, BucketNotEmpty
 }
 
-// Deps is what the engine works with. Router, Cluster, Dialer, Pool and Buckets are needed, the rest may be nil.
+// Deps is what the engine works with. A field is required unless its comment says what nil means.
 type Deps struct {
 	Router  router.API
 	Cluster cluster.Source
@@ -146,10 +146,9 @@ type Deps struct {
 	// Load is told of the clients' operations. It may be nil.
 	Load *clientload.Meter
 
-	Alive      func(ident.Node) bool                                     // a hint; nil: all nodes
+	Alive      func(ident.Node) bool                                     // a hint
 	CountShard func(transport, op string, bytes int, took time.Duration) // each shard byte once, as it travelled; op is put or get
 	OnEvent    func(blob.Event)                                          // must not block
-	Now        func() time.Time                                          // for creation times; nil: time.Now
 	NewID      func() ident.ID                                           // nil: ident.New
 
 	// Slow is a hint that requests should not wait for a drive while others suffice. It may be nil.
@@ -198,20 +197,8 @@ func New(cfg Config, deps Deps) (*Engine, error) {
 	if deps.Pool.Budget() < minPool {
 		return nil, fmt.Errorf("object: buffer pool of %d bytes, need at least %d", deps.Pool.Budget(), minPool)
 	}
-	if deps.Now == nil {
-		deps.Now = time.Now
-	}
 	if deps.NewID == nil {
 		deps.NewID = ident.New
-	}
-	if deps.CountShard == nil {
-		deps.CountShard = func(string, string, int, time.Duration) {}
-	}
-	if deps.OnEvent == nil {
-		deps.OnEvent = func(blob.Event) {}
-	}
-	if deps.Alive == nil {
-		deps.Alive = func(ident.Node) bool { return true }
 	}
 	e := &Engine{cfg: cfg.withDefaults(), d: deps, land: make(chan landing, maxLandings), watches: newWatches()}
 	e.newBlobLayer()
@@ -281,4 +268,4 @@ func (e *Engine) query(ctx context.Context, bucket string, q *metadata.Query) (*
 }
 
 // nowMS is for creation times only; apply settles every time that decides something.
-func (e *Engine) nowMS() int64 { return e.d.Now().UnixMilli() }
+func (e *Engine) nowMS() int64 { return time.Now().UnixMilli() }

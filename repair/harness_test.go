@@ -16,6 +16,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"objstore/blob"
 	"objstore/blob/read"
 	"objstore/cluster"
 	"objstore/erasure"
@@ -114,7 +115,7 @@ func newHarness(t *testing.T, o options) *harness {
 	}
 	h.e, err = object.New(ocfg,
 		object.Deps{Router: h.router, Cluster: h.source, Dialer: dialer, Pool: h.puts, Buckets: nopBuckets{}, Alive: alive,
-			Slow: h.isSetAside})
+			Slow: h.isSetAside, CountShard: func(string, string, int, time.Duration) {}, OnEvent: func(blob.Event) {}})
 	if err != nil {
 		t.Fatal(err)
 	}

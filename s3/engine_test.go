@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob"
 	"objstore/erasure"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
@@ -47,7 +48,9 @@ func newEngineWithKMS(t testing.TB, source *objecttest.Source, routes metarouter
 	const wait = time.Minute // no healthy shard times out on an overloaded machine
 	engine, err := object.New(object.Config{Node: 1, StartID: ident.New(), GraceMin: wait, GraceCold: wait, GraceMax: wait, Laggard: wait,
 		WriteIdle: 2 * wait, LateMax: wait, HedgeMin: wait, HedgeCold: wait, HedgeMax: wait, ReadTimeout: 2 * wait, MetadataTimeout: wait, AdmitTimeout: 2 * wait},
-		object.Deps{Router: routes, Cluster: source, Dialer: shards, Pool: pool, Buckets: fixedBuckets{}, KMS: kms})
+		object.Deps{Router: routes, Cluster: source, Dialer: shards, Pool: pool, Buckets: fixedBuckets{}, KMS: kms,
+			Alive:      func(ident.Node) bool { return true },
+			CountShard: func(string, string, int, time.Duration) {}, OnEvent: func(blob.Event) {}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/blob"
 	"objstore/blob/read"
 	"objstore/erasure"
 	"objstore/internal/ident"
@@ -167,7 +168,9 @@ func newFastCluster(t *testing.T) *fastCluster {
 		object.Config{Node: 1, StartID: ident.New(), GraceMin: long, GraceCold: long, GraceMax: long, Laggard: long,
 			WriteIdle: 2 * long, LateMax: long, HedgeMin: long, HedgeCold: long, HedgeMax: long, ReadTimeout: 2 * long},
 		object.Deps{Router: objecttest.NewRouter(source), Cluster: source, Dialer: c.drives,
-			Pool: shard.NewPoolIn(buffers.Bytes(), int64(buffers.Len())), Buckets: struct{ object.Buckets }{}})
+			Pool: shard.NewPoolIn(buffers.Bytes(), int64(buffers.Len())), Buckets: struct{ object.Buckets }{},
+			Alive:      func(ident.Node) bool { return true },
+			CountShard: func(string, string, int, time.Duration) {}, OnEvent: func(blob.Event) {}})
 	check(t, err)
 	t.Cleanup(c.engine.Close)
 	c.upload(t)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	bloblayer "objstore/blob"
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/ident"
@@ -70,7 +71,8 @@ func (w *world) engine(r *objecttest.Router, start ident.ID) *object.Engine {
 func (w *world) engineOn(source cluster.Source, r *objecttest.Router, start ident.ID, newID func() ident.ID) *object.Engine {
 	pool, long := shard.NewPool(64<<20), patience.Limit
 	e, err := object.New(object.Config{Node: 1, StartID: start, MaxInline: -1, GraceMin: long, GraceCold: long, GraceMax: long, Laggard: long, WriteIdle: 2 * long, LateMax: long},
-		object.Deps{Router: r, Cluster: source, NewID: newID, Dialer: w.drives, Pool: pool, Buckets: noBuckets{}, Alive: func(ident.Node) bool { return true }})
+		object.Deps{Router: r, Cluster: source, NewID: newID, Dialer: w.drives, Pool: pool, Buckets: noBuckets{}, Alive: func(ident.Node) bool { return true },
+			CountShard: func(string, string, int, time.Duration) {}, OnEvent: func(bloblayer.Event) {}})
 	w.must(err)
 	w.t.Cleanup(func() {
 		e.Close()
