@@ -79,7 +79,7 @@ func newBusyCluster(t *testing.T, rows int) *busyCluster {
 			v.Groups[g] = &cluster.Group{ID: g}
 		}
 	})
-	c.w = New(Config{}, Deps{Router: c, Source: source, Dialer: c, Peers: c, Pool: new(shard.Pool),
+	c.w = newWorker(Config{}, Deps{Router: c, Source: source, Dialer: c, Peers: c, Pool: new(shard.Pool),
 		Leads: func() []ident.Group { return []ident.Group{1} },
 		Alive: func(ident.Node) bool { return true },
 		Event: func(kind, detail string) { t.Error(kind, detail) }})

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/md5"
 	"encoding/hex"
@@ -20,6 +21,7 @@ import (
 	"objstore/blob/read"
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/base/medianclock"
 	"objstore/internal/ident"
 	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
@@ -126,9 +128,9 @@ func newHarness(t *testing.T, o options) *harness {
 	if o.dialer != nil {
 		dialer = o.dialer(dialer)
 	}
-	h.w = New(cfg, Deps{Router: h.pages, Source: h.source, Dialer: dialer, Pool: h.pool, Leads: h.leads,
+	h.w = newWorker(cfg, Deps{Router: h.pages, Source: h.source, Dialer: dialer, Pool: h.pool, Leads: h.leads,
 		Alive: alive, Count: func(string, string, int, time.Duration) {}, Event: h.events.add,
-		DriveHealth: h.e.DriveHealth(),
+		DriveHealth: h.e.DriveHealth(), Reencode: h.e.Reencode,
 		Disowned: func(ctx context.Context, node ident.Node, by shard.WriterID, blob ident.ID) (bool, error) {
 			if h.disown != nil {
 				return h.disown(ctx, node, by, blob)
@@ -136,6 +138,26 @@ func newHarness(t *testing.T, o options) *harness {
 			return h.e.Disowned(by.StartID, by.Put, blob), nil
 		}})
 	return h
+}
+
+// newWorker is New for a node that has room, keeps its cursors in memory and follows its own clock.
+func newWorker(cfg Config, deps Deps) *Worker {
+	deps.Liveness = func(n ident.Node) (alive, known bool) { return deps.Alive(n), true }
+	deps.SpaceShort = func() bool { return false }
+	deps.FillPercent = func() int { return 0 }
+	deps.FenceDeletes = func(ident.Drive, uint64) error { return errMoveChanged }
+	deps.Cursors = memoryCursors()
+	deps.DriveHealth = cmp.Or(deps.DriveHealth, new(blob.HealthTable))
+	deps.Clock = ownClock(cfg.Self)
+	return New(cfg, deps)
+}
+
+func memoryCursors() CursorStore { return NewFileCursors(func() []string { return nil }) }
+
+func ownClock(self ident.Node) *medianclock.Clock {
+	clock := medianclock.New(self, medianclock.System)
+	clock.SetSize(1)
+	return clock
 }
 
 func (h *harness) leads() []ident.Group {

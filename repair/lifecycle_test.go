@@ -39,7 +39,7 @@ func withLifecycleRig(t *testing.T, f func(t *testing.T, r *lifecycleRig)) {
 		r := &lifecycleRig{t: t, source: objecttest.NewSource(profile22, profile22.N()), stop: func() {}}
 		r.router = objecttest.NewRouter(r.source)
 		r.pages = &shortPages{API: r.router}
-		r.w = New(Config{LifecycleInterval: time.Hour, LifecycleDay: lifecycle.Day},
+		r.w = newWorker(Config{LifecycleInterval: time.Hour, LifecycleDay: lifecycle.Day},
 			Deps{Router: r.pages, Source: r.source, Event: r.events.add, Pool: new(shard.Pool),
 				Leads: func() []ident.Group {
 					if r.elsewhere.Load() {

@@ -122,7 +122,7 @@ func (r *moveRig) restart(node ident.Node) {
 	if r.change != nil {
 		r.change(&deps)
 	}
-	deps.Leads, deps.Cursors = func() []ident.Group { return nil }, nil
+	deps.Leads, deps.Cursors = func() []ident.Group { return nil }, memoryCursors()
 	if node == 1 {
 		deps.Leads, deps.Cursors = func() []ident.Group { return r.groups }, r.cursors
 	}

@@ -138,7 +138,7 @@ func (b *moveBatch) setResult(ctx context.Context, s *targetShard) {
 func (b *moveBatch) admit(s *targetShard) error {
 	v := b.w.deps.Source.View()
 	_, d := findMove(v, s.move())
-	if !runnable(v, s.move()) || d.Node != b.w.cfg.Self || b.w.deps.FenceDeletes == nil {
+	if !runnable(v, s.move()) || d.Node != b.w.cfg.Self {
 		return errMoveChanged
 	}
 	if err := b.w.deps.FenceDeletes(d.ID, s.epoch); err != nil {

@@ -99,7 +99,7 @@ func TestTheOrphansOfADeletedBucketGoWhileANodeIsDown(t *testing.T) {
 func (h *harness) expectAfterOrphanPass(shards int) {
 	h.t.Helper()
 	self := h.w.cfg.Self
-	h.w.deps.Cursors = NewFileCursors(func() []string { return nil }) // start from the first shard
+	h.w.deps.Cursors = memoryCursors() // start from the first shard
 	h.w.newOrphanPass(ident.Drive(self), 0).round(h.t.Context())
 	if n := h.nodes.Node(self).Shards(); n != shards {
 		h.t.Fatalf("the pass left %d shards, expected %d", n, shards)

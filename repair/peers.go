@@ -31,7 +31,7 @@ const (
 
 // ServeStatus is the handler of wire.MethodRepairStatus.
 func (w *Worker) ServeStatus(context.Context, wire.Peer, []byte) ([]byte, error) {
-	short := w.deps.SpaceShort != nil && w.deps.SpaceShort()
+	short := w.deps.SpaceShort()
 	var status byte
 	if w.scrubbing.Load() > 0 {
 		status |= statusScrubbing
@@ -39,11 +39,8 @@ func (w *Worker) ServeStatus(context.Context, wire.Peer, []byte) ([]byte, error)
 	if w.mover.rebuilding() {
 		status |= statusRebuilding
 	}
-	var fill []byte
-	if w.deps.FillPercent != nil {
-		fill = []byte{byte(w.deps.FillPercent())}
-	}
-	if fill != nil && w.deps.LocalDrives != nil {
+	fill := []byte{byte(w.deps.FillPercent())}
+	if w.deps.LocalDrives != nil {
 		fill = binary.LittleEndian.AppendUint64(fill, uint64(scrubBytes(w.deps.LocalDrives())))
 	}
 	w.mu.Lock()

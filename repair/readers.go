@@ -90,9 +90,6 @@ func (w *Worker) askNode(ctx context.Context, node ident.Node, blobs []readlease
 }
 
 func (w *Worker) seenAlive(node ident.Node) bool {
-	if w.deps.Liveness == nil {
-		return w.deps.Alive(node)
-	}
 	alive, known := w.deps.Liveness(node)
 	return alive && known
 }

@@ -57,7 +57,7 @@ func profileOf(b *metadata.Blob) erasure.Profile { return erasure.Profile{K: b.K
 func (m *mover) interruption(ctx context.Context, from erasure.Profile) error {
 	v := m.w.deps.Source.View()
 	switch {
-	case v.Retirement(from) == nil || m.w.deps.Reencode == nil:
+	case v.Retirement(from) == nil:
 		return fmt.Errorf("profile %s is not being retired", from)
 	case v.Recovering():
 		return errRecovering

@@ -95,13 +95,13 @@ type Deps struct {
 	// protects reads.
 	Peers wire.Caller
 	// Liveness is what gossip last heard of a node. Gossip never learns of a node that died before this process started,
-	// and Alive is true for such a node. If Liveness is nil, Alive is used.
+	// and Alive is true for such a node.
 	Liveness func(ident.Node) (alive, known bool)
-	// SpaceShort reports whether this node knows of a drive that is full or nearly full. It may be nil.
+	// SpaceShort reports whether this node knows of a drive that is full or nearly full.
 	SpaceShort func() bool
-	// Cursors lets passes resume after a restart. If it is nil, cursors are kept in memory.
+	// Cursors lets passes resume after a restart.
 	Cursors CursorStore
-	// FenceDeletes makes a local drive refuse deletes from older maps. If it is nil, this node accepts no moves.
+	// FenceDeletes makes a local drive refuse deletes from older maps.
 	FenceDeletes func(drive ident.Drive, epoch uint64) error
 	// ClientLoad is the mean number of client operations that this node has recently had in flight.
 	// If it is nil, background work does not yield.
@@ -109,13 +109,13 @@ type Deps struct {
 	// LocalDrives describes this node's drives. If it is set and VerifyRate is 0, the scrub derives its
 	// rate from the stored bytes.
 	LocalDrives func() []store.Status
-	// Reencode is object.Engine.Reencode. If it is nil, this node re-encodes nothing.
+	// Reencode is object.Engine.Reencode.
 	Reencode func(ctx context.Context, old *metadata.BlobRef, pace func(n int64) error) error
-	// DriveHealth is from object.Engine.DriveHealth. If it is nil, the worker has a table of its own.
+	// DriveHealth is from object.Engine.DriveHealth.
 	DriveHealth *blob.HealthTable
-	// FillPercent is the function of that name for this node's drives. It may be nil.
+	// FillPercent is the function of that name for this node's drives.
 	FillPercent func() int
-	// Clock has the time with which metadata leaders stamp rows. If it is nil, this node's clock is used.
+	// Clock has the time with which metadata leaders stamp rows.
 	Clock *medianclock.Clock
 }
 
@@ -186,16 +186,6 @@ type backoff struct {
 // New returns a worker.
 func New(cfg Config, deps Deps) *Worker {
 	cfg.Concurrency = max(cfg.Concurrency, 1)
-	if deps.DriveHealth == nil {
-		deps.DriveHealth = new(blob.HealthTable)
-	}
-	if deps.Clock == nil {
-		deps.Clock = medianclock.New(cfg.Self, medianclock.System)
-		deps.Clock.SetSize(1)
-	}
-	if deps.Cursors == nil {
-		deps.Cursors = NewFileCursors(func() []string { return nil })
-	}
 	w := &Worker{cfg: cfg, deps: deps, outcomes: make(chan outcome, batchRows)}
 	w.room = semaphore.NewWeighted(w.roomBytes())
 	w.buffers = read.NewRebuildPool(deps.Pool)

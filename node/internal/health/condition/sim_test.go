@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
+	"objstore/blob"
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/erasure"
@@ -93,8 +94,12 @@ func newSim(t *testing.T, l layout) *sim {
 
 // node returns a control plane that has cached nothing.
 func (s *sim) node(self ident.Node) *control.Service {
+	clock := medianclock.New(self, medianclock.System)
+	clock.SetSize(1)
+	worker := repair.New(repair.Config{}, repair.Deps{Source: s, Dialer: s, Alive: s.Alive, Pool: new(shard.Pool),
+		DriveHealth: new(blob.HealthTable), Clock: clock, Cursors: repair.NewFileCursors(func() []string { return nil })})
 	return control.New(control.Deps{Backlogs: s.backlogs, Self: self, Scheme: "http://", TokenTTL: time.Hour, RebuildAfter: time.Hour, Source: s, Caller: s,
-		Router: s, Members: s, Dialer: s, Repair: repair.New(repair.Config{}, repair.Deps{Source: s, Dialer: s, Alive: s.Alive, Pool: new(shard.Pool)}),
+		Router: s, Members: s, Dialer: s, Repair: worker,
 		Clock: medianclock.New(self, medianclock.System), Keyring: func() pki.Keyring { return pki.Keyring{} }, Slow: func() []outlier.Slow { return nil },
 		Metrics: prometheus.NewRegistry(), Log: slog.New(slog.DiscardHandler),
 		Progress: func(context.Context) (repair.MoveProgress, error) { return repair.MoveProgress{}, nil }})
