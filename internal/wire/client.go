@@ -249,13 +249,6 @@ func (c *Client) dial(node ident.Node) (net.Conn, string, error) {
 	return conn, "", nil
 }
 
-// CloseIdle closes connections on which no call is waiting.
-func (c *Client) CloseIdle() {
-	for _, l := range c.links() {
-		l.closeIdle()
-	}
-}
-
 // Reset forgets that node could not be reached, so that the next call dials at once: gossip saw it come back.
 func (c *Client) Reset(node ident.Node) {
 	c.mu.RLock()

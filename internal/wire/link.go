@@ -265,15 +265,6 @@ func (l *link) close() {
 	}
 }
 
-func (l *link) closeIdle() {
-	l.mu.Lock()
-	s := l.mu.up
-	l.mu.Unlock()
-	if s != nil {
-		s.failIdle()
-	}
-}
-
 // register enters a call; seen is how many frames had been read.
 func (s *session) register(p *pending) (id, seen uint64, err error) {
 	s.mu.Lock()

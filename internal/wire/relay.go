@@ -206,10 +206,3 @@ func (r *relayCount) remove(caller ident.Node) {
 	r.total--
 	r.byCaller[caller]--
 }
-
-// Relaying returns the number of connections that this node relays for others.
-func (ps *Paths) Relaying() int {
-	ps.relaying.mu.Lock()
-	defer ps.relaying.mu.Unlock()
-	return ps.relaying.total
-}

@@ -219,7 +219,7 @@ func TestAServerThatCameBackIsUsedWithoutAnErrorForReads(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.restart(t, m)
-		n.rpc.CloseIdle()
+		testwait.Until(t, "the RPC connection has ended", func() bool { return n.rpc.Metrics().Conns == 0 })
 		if _, err := read(within(t, patience), n.ep, s); err != nil {
 			t.Errorf("plain=%v: read over a connection that a restart had cut: %v", plain, err)
 		}
