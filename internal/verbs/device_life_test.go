@@ -140,7 +140,7 @@ func TestDeviceWaitSeesWhatCompletedJustBeforeTheArming(t *testing.T) {
 	arm := watched.arm
 	watched.arm = func() error {
 		// The sender's completion comes with the acknowledgement, which the receiver sends after its own completion.
-		check(t, a.PostSend(1, must(mr.SGE(64, 64))(t)))
+		must(a.Post(SendWR{ID: 1, Op: OpSend, Local: []SGE{must(mr.SGE(64, 64))(t)}}))(t)
 		r.awaitGood(t, 1)
 		return arm()
 	}

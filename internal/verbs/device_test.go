@@ -340,8 +340,8 @@ func TestDeviceReportsAPartialPost(t *testing.T) {
 		wrs[i] = SendWR{ID: uint64(i), Op: OpRead, Local: []SGE{must(local.SGE(0, 8))(t)}, Remote: Remote{Addr: 4096, Key: 1}}
 	}
 	posted, err := a.Post(wrs...)
-	if !errors.Is(err, ErrQueueFull) || posted < a.Config().SendWR || posted >= len(wrs) {
-		t.Fatalf("posted %d of %d with room for %d: %v", posted, len(wrs), a.Config().SendWR, err)
+	if !errors.Is(err, ErrQueueFull) || posted < a.cfg.SendWR || posted >= len(wrs) {
+		t.Fatalf("posted %d of %d with room for %d: %v", posted, len(wrs), a.cfg.SendWR, err)
 	}
 	check(t, a.Fail())
 	if posted > r.cq.Depth() {
@@ -425,8 +425,9 @@ func TestDeviceReportsAPeerThatDoesNotAnswer(t *testing.T) {
 	if !errors.Is(got.Err(), StatusRetryExceeded) {
 		t.Errorf("completed with %v, expected retries exceeded", got.Err())
 	}
-	if took := time.Since(start); took < AckTimeout(briefAck) {
-		t.Errorf("gave up after %v, before one timeout of %v", took, AckTimeout(briefAck))
+	const timeout = 4096 * time.Nanosecond << briefAck
+	if took := time.Since(start); took < timeout {
+		t.Errorf("gave up after %v, before one timeout of %v", took, timeout)
 	}
 	if r.dev.Info().Driver == "rdma_rxe" {
 		const name = "retry_exceeded_err"

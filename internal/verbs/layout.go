@@ -161,9 +161,7 @@ const (
 	maskSQPSN       = 1 << 16
 	maskMaxDestRd   = 1 << 17
 	maskDestQPN     = 1 << 20
-	flagFence       = 1 << 0
 	flagSignaled    = 1 << 1
-	flagSolicited   = 1 << 2
 	accessLocal     = 1 << 0
 	accessRemoteW   = 1 << 1
 	accessRemoteR   = 1 << 2

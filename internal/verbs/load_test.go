@@ -199,14 +199,14 @@ func TestWorkRequestsAreChainedInTheBlock(t *testing.T) {
 	}
 	b := w.mu.wrs
 	for i := range w.batch {
-		w.putSend(i, w.batch, &SendWR{ID: uint64(i), Op: OpWriteImm, Imm: 0x01020304, Remote: Remote{Addr: 5, Key: 6}, Fence: true,
+		w.putSend(i, w.batch, &SendWR{ID: uint64(i), Op: OpWriteImm, Imm: 0x01020304, Remote: Remote{Addr: 5, Key: 6},
 			Local: []SGE{{Addr: uint64(i), Length: 2, Key: 3}, {Addr: uint64(i) + 100, Length: 4, Key: 5}}})
 	}
 	at := b.addr
 	for i := range w.batch {
 		off := int(at - b.addr)
 		sge := int(uintptr(b.u64(off+wrSGList)) - b.addr)
-		if b.u64(off+wrID) != uint64(i) || b.u32(off+wrFlags) != flagSignaled|flagFence || b.bytes()[off+wrImm] != 1 || b.u32(off+wrNumSGE) != 2 ||
+		if b.u64(off+wrID) != uint64(i) || b.u32(off+wrFlags) != flagSignaled || b.bytes()[off+wrImm] != 1 || b.u32(off+wrNumSGE) != 2 ||
 			b.u64(sge) != uint64(i) || b.u64(sge+sizeSGE) != uint64(i)+100 || b.u32(sge+sizeSGE+sgeLKey) != 5 || b.u64(off+wrRemoteAddr) != 5 || b.u32(off+wrRKey) != 6 {
 			t.Fatalf("work request %d is wrong: % x", i, b.bytes()[off:off+sizeSendWR])
 		}

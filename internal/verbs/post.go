@@ -43,8 +43,6 @@ type SendWR struct {
 	// Unsignaled asks for no completion on success; errors always complete. Its slot in the queue is free only when a
 	// later signalled work request has completed.
 	Unsignaled bool
-	Solicited  bool // SEND, WRITE_WITH_IMM: mark the peer's completion solicited
-	Fence      bool // start after the READs before it have completed
 }
 
 // RecvWR is a work request for the receive queue.
@@ -145,12 +143,6 @@ func (w *queue) putSend(i, n int, wr *SendWR) {
 	if !wr.Unsignaled {
 		flags |= flagSignaled
 	}
-	if wr.Solicited {
-		flags |= flagSolicited
-	}
-	if wr.Fence {
-		flags |= flagFence
-	}
 	b.put32(off+wrOpcode, uint32(wr.Op))
 	b.put32(off+wrFlags, flags)
 	b.putBE32(off+wrImm, wr.Imm)
@@ -180,21 +172,6 @@ func (w *queue) submit(op string, fn, qp uintptr, n, size int) (posted int, err 
 
 // PostRead reads the peer's memory into local.
 func (q *QP) PostRead(id uint64, local SGE, remote Remote) error {
-	return q.post1(SendWR{ID: id, Op: OpRead, Remote: remote}, local)
-}
-
-// PostWrite writes local into the peer's memory.
-func (q *QP) PostWrite(id uint64, local SGE, remote Remote) error {
-	return q.post1(SendWR{ID: id, Op: OpWrite, Remote: remote}, local)
-}
-
-// PostSend sends local into one of the peer's receives.
-func (q *QP) PostSend(id uint64, local SGE) error {
-	return q.post1(SendWR{ID: id, Op: OpSend}, local)
-}
-
-func (q *QP) post1(wr SendWR, local SGE) error {
-	wr.Local = []SGE{local}
-	_, err := q.Post(wr)
+	_, err := q.Post(SendWR{ID: id, Op: OpRead, Local: []SGE{local}, Remote: remote})
 	return err
 }

@@ -153,9 +153,6 @@ func (q *QP) create(op string, lib *Library) error {
 // Num is the queue pair's number, 24 bits, unique on its device while it lives.
 func (q *QP) Num() uint32 { return q.num }
 
-// Config is what the queue pair was made with.
-func (q *QP) Config() QPConfig { return q.cfg }
-
 // Close destroys the queue pair at once. Work that is outstanding completes nowhere, and the adapter may have executed
 // it or not: to learn which, go to ERR (Fail) and poll the flushed completions first. It waits for an RTR in progress.
 // Once Close has returned nil, nothing touches the memory of its work requests any more.

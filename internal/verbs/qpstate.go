@@ -2,7 +2,6 @@ package verbs
 
 import (
 	"fmt"
-	"time"
 
 	"objstore/internal/oerr"
 )
@@ -66,9 +65,6 @@ type RTSAttr struct {
 	RNRRetry    uint8  // 0–6; 7 is refused: it means for ever
 	MaxRdAtomic uint8  // READs outstanding at once, at most the peer's MaxDestRdAtomic and Limits.MaxQPInitRdAtom
 }
-
-// AckTimeout is the time that a Timeout code stands for.
-func AckTimeout(code uint8) time.Duration { return 4096 * time.Nanosecond << min(code, 31) }
 
 const (
 	max24       = 1<<24 - 1

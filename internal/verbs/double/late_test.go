@@ -86,7 +86,7 @@ func TestAReceiveCompletionOrdersLateWrites(t *testing.T) {
 	a, b := rocePair(t, "mlx5_0", "mlx5_1")
 	fill(a.mem.Bytes()[:lateBytes], 1)
 	inject(t, "late write 0 -1")
-	check(t, a.qp.PostWrite(0, must(a.mr.SGE(0, lateBytes))(t), must(b.mr.Remote(0, lateBytes))(t)))
+	check(t, a.postWrite(0, must(a.mr.SGE(0, lateBytes))(t), must(b.mr.Remote(0, lateBytes))(t)))
 	a.expectStatus(t, verbs.StatusSuccess)
 	expectVisible(t, a.side, b.side, false)
 

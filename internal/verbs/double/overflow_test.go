@@ -46,7 +46,7 @@ func TestARefusedDCPostChangesNothing(t *testing.T) {
 
 func TestARefusedRCPostChangesNothing(t *testing.T) {
 	a, b := rocePair(t, "mlx5_0", "mlx5_1")
-	overflow(t, a.side, b.side, a.qp.PostWrite)
+	overflow(t, a.side, b.side, a.postWrite)
 }
 
 func TestADCSendQueueGetsAllItsRoomBack(t *testing.T) {

@@ -78,7 +78,7 @@ func rocePair(t *testing.T, from, to string) (a, b *rcEnd) {
 
 func (e *rcEnd) expectWrite(t *testing.T, to *rcEnd, want verbs.Status) {
 	t.Helper()
-	check(t, e.qp.PostWrite(0, must(e.mr.SGE(0, 64))(t), must(to.mr.Remote(0, 64))(t)))
+	check(t, e.postWrite(0, must(e.mr.SGE(0, 64))(t), must(to.mr.Remote(0, 64))(t)))
 	e.expectStatus(t, want)
 }
 
@@ -105,13 +105,13 @@ func TestSendsGatherAndScatterWhileTheRingsWrap(t *testing.T) {
 
 func TestASendNeedsAReceiveThatFits(t *testing.T) {
 	a, _ := rocePair(t, "mlx5_0", "mlx5_1")
-	check(t, a.qp.PostSend(0, must(a.mr.SGE(0, 9))(t)))
+	must(a.qp.Post(verbs.SendWR{Op: verbs.OpSend, Local: []verbs.SGE{must(a.mr.SGE(0, 9))(t)}}))(t)
 	a.expectStatus(t, verbs.StatusRNRRetryExceeded)
 
 	a, b := rocePair(t, "mlx5_0", "mlx5_1")
 	short := verbs.RecvWR{Local: []verbs.SGE{must(b.mr.SGE(0, 8))(t)}}
 	must(b.qp.PostRecv(short, short))(t)
-	check(t, a.qp.PostSend(0, must(a.mr.SGE(0, 9))(t)))
+	must(a.qp.Post(verbs.SendWR{Op: verbs.OpSend, Local: []verbs.SGE{must(a.mr.SGE(0, 9))(t)}}))(t)
 	a.expectStatus(t, verbs.StatusRemoteInvalid)
 	b.expectStatus(t, verbs.StatusLocalLength)
 	b.expectStatus(t, verbs.StatusFlushed)
@@ -145,4 +145,9 @@ func TestLoopbackHasItsOwnFaultsAndReport(t *testing.T) {
 	if got := must(Connects(dir))(t)[connects:]; len(got) != 2 || !got[0].Loopback || got[0].PeerQP != got[1].Local.QP {
 		t.Errorf("connects: %+v", got)
 	}
+}
+
+func (e *rcEnd) postWrite(id uint64, local verbs.SGE, remote verbs.Remote) error {
+	_, err := e.qp.Post(verbs.SendWR{ID: id, Op: verbs.OpWrite, Local: []verbs.SGE{local}, Remote: remote})
+	return err
 }
