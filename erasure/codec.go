@@ -40,9 +40,6 @@ func NewCodec(p Profile) (*Codec, error) {
 	return c, nil
 }
 
-// Profile returns the profile the codec was made for.
-func (c *Codec) Profile() Profile { return c.p }
-
 // Encode computes the parity cells, cells[k:], in place from the data cells, cells[:k]. All have one length > 0.
 func (c *Codec) Encode(cells [][]byte) error {
 	if err := c.check(cells); err != nil {

@@ -20,11 +20,11 @@ type transferSpy struct {
 
 type spiedTransfer struct {
 	rdma.Transfer
-	host string // whose share of the buffers it would use
+	share string // whose share of the buffers it would use
 }
 
 func (s transferSpy) Accept(ctx context.Context, t *rdma.Transfer) (rdma.Mover, error) {
-	s.asked <- spiedTransfer{*t, fair.Host(ctx)}
+	s.asked <- spiedTransfer{*t, fair.Of(ctx)}
 	return nil, &rdma.Refusal{Reason: rdma.ReasonNoDevice}
 }
 
@@ -39,8 +39,8 @@ func TestAForwardedAddressNeverBecomesTheRequesterOfRDMA(t *testing.T) {
 		ts.rdmaDo(t, "PUT", "/bucket/key", append(headers, "X-Amz-Rdma-Token", rdmaToken)...)
 		select {
 		case got := <-spy.asked:
-			if !strings.HasPrefix(got.Remote, "127.0.0.1:") || !got.Proxied || got.host != host {
-				t.Errorf("%q: the requester is %s, proxied %t, with the share of %s", headers, got.Remote, got.Proxied, got.host)
+			if !strings.HasPrefix(got.Remote, "127.0.0.1:") || !got.Proxied || got.share != fair.Name(fair.User(got.share), host) {
+				t.Errorf("%q: the requester is %s, proxied %t, with the share %q", headers, got.Remote, got.Proxied, got.share)
 			}
 		default:
 			t.Fatal("the RDMA server was not asked")

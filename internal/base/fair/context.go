@@ -61,14 +61,6 @@ func User(caller string) string {
 	return caller
 }
 
-// Host returns the host of the nearest Context, or "".
-func Host(ctx context.Context) string {
-	if c, ok := ctx.Value(callerKey{}).(*Context); ok {
-		return c.Host
-	}
-	return ""
-}
-
 // OnClaim returns the context of a connection, which exists before its caller is known.
 // ClaimConnection calls claim, possibly from several goroutines.
 func OnClaim(ctx context.Context, claim func(caller string) bool) context.Context {
