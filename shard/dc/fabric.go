@@ -44,11 +44,11 @@ type EventKind uint8
 const (
 	EventRail    EventKind = iota + 1 // a port went up or down, or failed its self-test
 	EventMend                         // an initiator could not be made serviceable again; it is tried on
-	EventStuck                        // an initiator could not even be destroyed: its memory is not used until it is destroyed with its device
+	EventStuck                        // an initiator or RC queue pair could not be destroyed: its memory is not used until it is
 	EventBuffers                      // Config.Buffers could not be registered, so the port stages every transfer
 )
 
-// Event is something an operator should hear of.
+// Event is something an operator should hear of. Package rc reports the same events, except EventMend.
 type Event struct {
 	Kind EventKind
 	Rail string // device:port

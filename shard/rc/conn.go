@@ -308,5 +308,5 @@ func (c *Conn) discard() {
 
 func (c *Conn) reportStuck(err error) {
 	c.f.count.stuck.Add(1)
-	c.f.event(Event{Kind: EventStuck, Rail: c.o.port.Name.String(), Err: err})
+	c.f.event(dc.Event{Kind: dc.EventStuck, Rail: c.o.port.Name.String(), Err: err})
 }

@@ -3,6 +3,7 @@ package rc
 import (
 	"objstore/internal/verbs"
 	"objstore/shard"
+	"objstore/shard/dc"
 	"objstore/shard/internal/clientport"
 	"objstore/shard/internal/staged"
 )
@@ -17,7 +18,7 @@ func (o *opened) registerBuffers() {
 	}
 	mr, err := o.Register(mem, 0, mem.Len(), clientport.LocalAccess)
 	if err != nil {
-		o.f.event(Event{Kind: EventBuffers, Rail: o.port.Name.String(), Err: err})
+		o.f.event(dc.Event{Kind: dc.EventBuffers, Rail: o.port.Name.String(), Err: err})
 		return
 	}
 	o.buffers = staged.Buffers{Memory: mem, Region: mr}

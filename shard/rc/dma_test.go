@@ -115,7 +115,7 @@ func TestAPortThatCannotRegisterTheBuffersStages(t *testing.T) {
 		t.Errorf("%v, or the buffer counts as registered", tr.Close())
 	}
 	w.end()
-	if !slices.ContainsFunc(w.events, func(e Event) bool { return e.Kind == EventBuffers }) {
+	if !slices.ContainsFunc(w.events, func(e dc.Event) bool { return e.Kind == dc.EventBuffers }) {
 		t.Errorf("events %+v, expected one about the buffers", w.events)
 	}
 }

@@ -14,30 +14,12 @@ import (
 	"objstore/shard/internal/clientport"
 )
 
-// EventKind says what an Event is about.
-type EventKind uint8
-
-// The kinds.
-const (
-	EventRail    EventKind = iota + 1 // a port went up or down, or failed its self-test
-	EventStuck                        // a queue pair could not be destroyed; its memory is not used until it could
-	EventBuffers                      // Config.Buffers could not be registered, so the port stages every transfer
-)
-
-// Event is something an operator should hear of.
-type Event struct {
-	Kind EventKind
-	Rail string // device:port
-	Up   bool   // EventRail
-	Err  error
-}
-
 // Fabric is this node's way to the memory of clients that connect.
 type Fabric struct {
 	cfg      Config
 	staging  *dc.Staging
 	ports    *clientport.Set[*opened]
-	event    func(Event)
+	event    func(dc.Event)
 	count    counts
 	build    *fair.Pool // connections being made, by client address
 	spread   spread
@@ -52,7 +34,7 @@ type counts struct {
 // verbs.ErrLibraryAbsent and its like, or verbs.ErrNoDevice where no port is fit: every port that was named in cfg has to be. One
 // that is down is.
 // Open waits for the first self-test of each active port. A port that fails it does not fail Open; it is tested again later.
-func Open(ctx context.Context, cfg Config, staging *dc.Staging, onEvent func(Event)) (*Fabric, error) {
+func Open(ctx context.Context, cfg Config, staging *dc.Staging, onEvent func(dc.Event)) (*Fabric, error) {
 	lib, err := verbs.Load()
 	if err != nil {
 		return nil, oerr.Wrap("rc.Open", err)
@@ -60,22 +42,24 @@ func Open(ctx context.Context, cfg Config, staging *dc.Staging, onEvent func(Eve
 	return open(ctx, adapter.Library{Library: lib}, loopbackTest(lib), cfg, staging, onEvent)
 }
 
-func open(ctx context.Context, lib opener, test selfTestFunc, cfg Config, staging *dc.Staging, onEvent func(Event)) (*Fabric, error) {
+func open(ctx context.Context, lib opener, test selfTestFunc, cfg Config, staging *dc.Staging, onEvent func(dc.Event)) (*Fabric, error) {
 	const op = "rc.Open"
 	if err := cfg.Validate(); err != nil {
 		return nil, oerr.E(op, oerr.InvalidArgument, err)
 	}
 	cfg.fill()
 	if onEvent == nil {
-		onEvent = func(Event) {}
+		onEvent = func(dc.Event) {}
 	}
 	f := &Fabric{cfg: cfg, selfTest: test, staging: staging, event: onEvent, build: fair.New(builders)}
 	f.spread.mu.clients = map[clientport.Client]*clientLoad{}
 	f.ports = clientport.NewSet(ctx, clientport.Config[*opened]{
 		Library: lib, PKey: cfg.PKey, Classes: cfg.Classes, Health: cfg.Paths,
 		Pause: cfg.RetryPause, Grace: closeWait, NewDevice: f.newDevice,
-		OnChange: func(port string, err error) { onEvent(Event{Kind: EventRail, Rail: port, Up: err == nil, Err: err}) },
-		OnStuck:  func(port string, err error) { onEvent(Event{Kind: EventStuck, Rail: port, Err: err}) },
+		OnChange: func(port string, err error) {
+			onEvent(dc.Event{Kind: dc.EventRail, Rail: port, Up: err == nil, Err: err})
+		},
+		OnStuck: func(port string, err error) { onEvent(dc.Event{Kind: dc.EventStuck, Rail: port, Err: err}) },
 	})
 	if err := f.openPorts(lib); err != nil {
 		return nil, oerr.Wrap(op, errors.Join(err, f.Close()))

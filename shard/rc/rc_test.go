@@ -26,7 +26,7 @@ type world struct {
 	t *testing.T
 
 	mu     sync.Mutex
-	events []Event
+	events []dc.Event
 }
 
 func newWorld(t *testing.T) *world {
@@ -37,7 +37,7 @@ func newWorld(t *testing.T) *world {
 func newWorldOf(t *testing.T, a *fakeAdapter, cfg Config) *world {
 	t.Helper()
 	w := &world{a: a, t: t}
-	f, err := open(context.Background(), w.a, func(context.Context, *opened) error { return nil }, cfg, w.a.staging, func(e Event) {
+	f, err := open(context.Background(), w.a, func(context.Context, *opened) error { return nil }, cfg, w.a.staging, func(e dc.Event) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.events = append(w.events, e)

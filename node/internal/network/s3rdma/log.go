@@ -9,7 +9,6 @@ import (
 	"objstore/internal/verbs"
 	"objstore/s3/rdma/mover"
 	"objstore/shard/dc"
-	"objstore/shard/rc"
 )
 
 type loggedFailure struct {
@@ -45,13 +44,13 @@ func (s *Service) logPortChange(message, transport, port string, reason error) {
 	s.deps.Log.Warn(message, "port", port, "up", false, "reason", reason)
 }
 
-func (s *Service) connectionEvent(e rc.Event) {
+func (s *Service) connectionEvent(e dc.Event) {
 	switch e.Kind {
-	case rc.EventRail:
+	case dc.EventRail:
 		s.logPortChange("RDMA port changed (RC transport)", "rc", e.Rail, e.Err)
-	case rc.EventBuffers:
+	case dc.EventBuffers:
 		s.deps.Log.Warn("shard buffers could not be registered; RC transfers copy through staging memory", "port", e.Rail, "err", e.Err)
-	case rc.EventStuck:
+	case dc.EventStuck:
 		s.deps.Log.Error("queue pair could not be destroyed; its memory is quarantined until that succeeds", "port", e.Rail, "err", e.Err)
 	}
 }
