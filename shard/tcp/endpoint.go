@@ -93,18 +93,23 @@ func (l *link) receiveCells(dst []byte) ([]uint32, error) {
 	return crcs, nil
 }
 
+// exchange sends the request that l holds, and parses a reply that has no data.
+func exchange[T any](ctx context.Context, p *peer, l *link, request, reply byte, parse func(*dec) T) (none T, err error) {
+	if err := l.send(request, remaining(ctx, p.c.cfg.OpTimeout), nil); err != nil {
+		return none, err
+	}
+	if _, err := answer(l, reply); err != nil {
+		return none, err
+	}
+	return parseMeta(l.meta, parse)
+}
+
 // Stat implements shard.Endpoint.
 func (p *peer) Stat(ctx context.Context, ref shard.Ref, verify bool) (info shard.Info, err error) {
 	err = p.do(ctx, "shard.tcp.stat", func(l *link) error {
 		l.open()
 		l.out = appendBool(appendRef(l.out, ref), verify)
-		if err := l.send(kindStat, remaining(ctx, p.c.cfg.OpTimeout), nil); err != nil {
-			return err
-		}
-		if _, err := answer(l, kindInfo); err != nil {
-			return err
-		}
-		info, err = parseMeta(l.meta, (*dec).info)
+		info, err = exchange(ctx, p, l, kindStat, kindInfo, (*dec).info)
 		return err
 	})
 	if err != nil {
@@ -125,20 +130,13 @@ func (p *peer) Delete(ctx context.Context, refs []shard.Ref) []error {
 }
 
 func (p *peer) delete(ctx context.Context, refs []shard.Ref) (errs []error) {
-	err := p.do(ctx, "shard.tcp.delete", func(l *link) error {
+	err := p.do(ctx, "shard.tcp.delete", func(l *link) (err error) {
 		l.open()
 		l.out = le.AppendUint16(l.out, uint16(len(refs)))
 		for _, r := range refs {
 			l.out = appendRef(l.out, r)
 		}
-		if err := l.send(kindDelete, remaining(ctx, p.c.cfg.OpTimeout), nil); err != nil {
-			return err
-		}
-		if _, err := answer(l, kindDeleted); err != nil {
-			return err
-		}
-		var err error
-		errs, err = parseMeta(l.meta, func(d *dec) []error { return d.errors(len(refs)) })
+		errs, err = exchange(ctx, p, l, kindDelete, kindDeleted, func(d *dec) []error { return d.errors(len(refs)) })
 		return err
 	})
 	if err != nil {
@@ -178,13 +176,7 @@ func (p *peer) list(ctx context.Context, op string, drive ident.Drive, after ide
 		l.out = le.AppendUint32(l.out, uint32(drive))
 		l.out = append(append(l.out, after[:]...), afterIndex)
 		l.out = le.AppendUint16(l.out, uint16(want))
-		if err := l.send(kindList, remaining(ctx, p.c.cfg.OpTimeout), nil); err != nil {
-			return err
-		}
-		if _, err := answer(l, kindListed); err != nil {
-			return err
-		}
-		rows, err = parseMeta(l.meta, func(d *dec) []shard.Info { return d.rows(want) })
+		rows, err = exchange(ctx, p, l, kindList, kindListed, func(d *dec) []shard.Info { return d.rows(want) })
 		return err
 	})
 	return rows, err
