@@ -206,9 +206,8 @@ func New(cfg Config, deps Deps) (*Engine, error) {
 	e.defaults = newExpiring[ident.ID, metadata.DefaultEncryption](e, defaultTTL)
 	e.bad.queue = make(chan badShard, maxReports)
 	e.ctx, e.cancel = context.WithCancel(context.Background())
-	e.wg.Add(2)
-	go e.landLoop()
-	go e.reportLoop()
+	e.wg.Go(e.landLoop)
+	e.wg.Go(e.reportLoop)
 	return e, nil
 }
 
@@ -229,11 +228,7 @@ func (e *Engine) background(f func()) bool {
 	if e.mu.closed {
 		return false
 	}
-	e.wg.Add(1)
-	go func() {
-		defer e.wg.Done()
-		f()
-	}()
+	e.wg.Go(f)
 	return true
 }
 

@@ -9,9 +9,9 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 
 	"objstore/client"
+	"objstore/internal/base/parallel"
 	"objstore/internal/config"
 	"objstore/internal/edge/portprobe"
 	"objstore/internal/oerr"
@@ -50,11 +50,7 @@ func (c *check) findLinks(ctx context.Context, s *scope) (links []link) {
 		return nil
 	}
 	results := make([][]probed, len(ports))
-	var all sync.WaitGroup
-	for i, p := range ports {
-		all.Go(func() { results[i] = c.probePort(ctx, p) })
-	}
-	all.Wait()
+	parallel.For(len(ports), len(ports), func(i int) { results[i] = c.probePort(ctx, ports[i]) })
 	var working []string
 	for i, p := range ports {
 		works := slices.ContainsFunc(results[i], func(r probed) bool { return r.err == nil })

@@ -209,12 +209,10 @@ func (l *link) dialLocked() *dialling {
 	d := &dialling{done: make(chan struct{}), early: newOutbox(l.c.cfg.MaxQueued)}
 	d.early.yields.Store(l.pooled)
 	l.mu.dialling = d
-	l.c.wg.Add(1)
-	go func() {
-		defer l.c.wg.Done()
+	l.c.wg.Go(func() {
 		conn, reason, err := l.c.dial(l.node)
 		l.dialled(d, conn, reason, err)
-	}()
+	})
 	return d
 }
 

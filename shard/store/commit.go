@@ -86,7 +86,6 @@ func (c *committer) stop() {
 }
 
 func (c *committer) run() {
-	defer c.d.wg.Done()
 	var spare []logOp
 	for {
 		c.mu.Lock()

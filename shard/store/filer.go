@@ -53,7 +53,6 @@ func (f *filer) stop() {
 }
 
 func (f *filer) run() {
-	defer f.d.wg.Done()
 	for {
 		f.mu.Lock()
 		seals, unlinks, stop := f.mu.seals, f.mu.unlinks, f.mu.stop

@@ -74,7 +74,6 @@ func (r *reclaimer) askCheckpoint() {
 }
 
 func (r *reclaimer) run() {
-	defer r.d.wg.Done()
 	look := time.NewTicker(lookEvery)
 	defer look.Stop()
 	for {

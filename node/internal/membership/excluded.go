@@ -7,10 +7,9 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/base/parallel"
 	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -42,19 +41,13 @@ func (m *Member) handleExcluded(_ context.Context, _ wire.Peer, req []byte) ([]b
 func (m *Member) WatchExclusion(ctx context.Context, drives Drives) error {
 	for peers := m.Peers(); ; {
 		found := make(chan int64, len(peers))
-		var calls errgroup.Group
-		calls.SetLimit(exclusionCalls)
 		round, cancel := context.WithCancel(ctx)
-		for _, peer := range peers {
-			calls.Go(func() error {
-				if began, ok := m.askExcluded(round, peer); ok {
-					found <- began
-					cancel()
-				}
-				return nil
-			})
-		}
-		_ = calls.Wait() // the calls return no error
+		parallel.For(len(peers), exclusionCalls, func(i int) {
+			if began, ok := m.askExcluded(round, peers[i]); ok {
+				found <- began
+				cancel()
+			}
+		})
 		cancel()
 		if len(found) > 0 {
 			r := folder.Recovery{Began: <-found, Exclusion: cluster.Exclusion{LastNode: max(m.id.Node.ID, m.id.Recovery.LastNode)}}

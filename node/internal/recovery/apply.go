@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
 	"objstore/cluster"
+	"objstore/internal/base/parallel"
 	"objstore/metadata/host"
 	"objstore/node/internal/storage/folder"
 )
@@ -48,15 +48,12 @@ func (p *Plan) Apply(ctx context.Context, region string, progress func(string)) 
 // round runs a step on all survivors at once.
 func (p *Plan) round(ctx context.Context, s step) error {
 	errs := make([]error, len(p.survivors))
-	var nodes sync.WaitGroup
-	for i, to := range p.survivors {
-		nodes.Go(func() {
-			if _, err := to.do(ctx, p.request(s, to)); err != nil {
-				errs[i] = fmt.Errorf("node %s: %w", to.Name, err)
-			}
-		})
-	}
-	nodes.Wait()
+	parallel.For(len(p.survivors), len(p.survivors), func(i int) {
+		to := p.survivors[i]
+		if _, err := to.do(ctx, p.request(s, to)); err != nil {
+			errs[i] = fmt.Errorf("node %s: %w", to.Name, err)
+		}
+	})
 	return errors.Join(errs...)
 }
 
