@@ -87,7 +87,7 @@ func (row *route) matches(q auth.Query, h http.Header) bool {
 // checkParams refuses the parameters that request an unsupported feature. Unknown and irrelevant ones are ignored.
 func (r *router) checkParams(row *route, q auth.Query) error {
 	for i, p := range q {
-		if !contains(row.known, p.Name) {
+		if !slices.Contains(row.known, p.Name) {
 			name, _, _ := strings.Cut(p.Name, "=") // a client may have escaped the = too
 			if feature := requestedFeature(r.unsupported, &row.operation, withoutSeparators(name), p.Value); feature != "" {
 				return apierr.Errorf(apierr.NotImplemented, "The query parameter %q is not implemented: this request does not support %s.", printable(p.Name), feature)
@@ -114,15 +114,6 @@ func withoutSeparators(name string) string {
 }
 
 func isAmzName(name string) bool { return len(name) > 6 && strings.EqualFold(name[:6], "x-amz-") }
-
-func contains(list []string, s string) bool {
-	for _, l := range list {
-		if l == s {
-			return true
-		}
-	}
-	return false
-}
 
 // printable shortens what a client sent before it is quoted back.
 func printable(s string) string {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -167,7 +168,7 @@ func parseAssumeRole(params auth.Query) (*iam.SessionRequest, error) {
 			if name == "" {
 				return nil, stsInvalid("Each of PolicyArns must have the form arn:aws:iam::%s:policy/NAME.", stsAccount)
 			}
-		case p.Value == "" && contains([]string{"PolicyArns", "Tags", "TransitiveTagKeys", "ProvidedContexts"}, p.Name): // an empty list
+		case p.Value == "" && slices.Contains([]string{"PolicyArns", "Tags", "TransitiveTagKeys", "ProvidedContexts"}, p.Name): // an empty list
 		default:
 			return nil, unsupportedSTSParam(p.Name)
 		}

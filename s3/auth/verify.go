@@ -305,10 +305,5 @@ func IsAuthParam(name string) bool {
 	case "X-Amz-Security-Token", "X-Amz-Content-Sha256":
 		return true
 	}
-	for _, p := range presignedParams {
-		if name == p {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(presignedParams[:], name)
 }

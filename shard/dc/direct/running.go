@@ -2,6 +2,7 @@ package direct
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"time"
 
@@ -84,10 +85,8 @@ func (r *running) cancel(key transferKey) {
 
 // sweepLocked forgets old cancels and reports whether there is room.
 func (r *running) sweepLocked(now time.Time) bool {
-	for key, t := range r.mu.by {
-		if t.cancelled && len(t.cancels) == 0 && now.After(t.until) {
-			delete(r.mu.by, key)
-		}
-	}
+	maps.DeleteFunc(r.mu.by, func(_ transferKey, t *transferOrders) bool {
+		return t.cancelled && len(t.cancels) == 0 && now.After(t.until)
+	})
 	return len(r.mu.by) < maxCancelled
 }

@@ -57,12 +57,8 @@ func (s *Service) openClientRDMA(ctx context.Context, c *clientRDMA, cfg dc.Conf
 
 // lacksDC reports an error that says no more than that DC is not to be had here.
 func lacksDC(err error) bool {
-	for _, e := range []error{dc.ErrNoDC, verbs.ErrBuiltWithout, verbs.ErrLibraryAbsent, verbs.ErrLibraryTooOld} {
-		if errors.Is(err, e) {
-			return true
-		}
-	}
-	return false
+	return errors.Is(err, dc.ErrNoDC) || errors.Is(err, verbs.ErrBuiltWithout) ||
+		errors.Is(err, verbs.ErrLibraryAbsent) || errors.Is(err, verbs.ErrLibraryTooOld)
 }
 
 // stagingFor is the DC fabric's staging memory, or memory of its own near the given adapters.
