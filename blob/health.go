@@ -1,8 +1,6 @@
 package blob
 
 import (
-	"cmp"
-	"slices"
 	"sync"
 	"time"
 
@@ -266,29 +264,6 @@ func (l *percentile) add(d time.Duration) {
 		first, second = max(first, v), max(second, min(first, v))
 	}
 	l.p99 = second
-}
-
-// Latency is the recent 99th percentile of each class of request to a drive; 0 if unknown.
-type Latency struct {
-	Drive             ident.Drive
-	Shard, Tail, Read time.Duration
-	Late              int // shards that are still being written after their blob's commit
-	Suspect           bool
-}
-
-// Latencies returns what is known of each drive, in order of their numbers.
-func (t *HealthTable) Latencies() []Latency {
-	all := []Latency{}
-	for id, value := range t.records.Range {
-		h := value.(*Health)
-		h.mu.Lock()
-		l := &h.mu.latency
-		all = append(all, Latency{Drive: id.(ident.Drive), Shard: l[ClassShard].p99, Tail: l[ClassTail].p99,
-			Read: l[ClassRead].p99, Late: h.mu.late, Suspect: time.Now().Before(h.mu.suspect)})
-		h.mu.Unlock()
-	}
-	slices.SortFunc(all, func(a, b Latency) int { return cmp.Compare(a.Drive, b.Drive) })
-	return all
 }
 
 // AnyFull reports whether any drive was Full at the given time.

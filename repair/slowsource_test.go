@@ -2,6 +2,7 @@ package repair
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -194,13 +195,23 @@ func TestRebuildsDoNotChangeHowClientsSeeADrive(t *testing.T) {
 	inBubble(t, options{}, func(h *harness) {
 		h.put("key", small)
 		b := h.blob("key")
-		before := h.e.DriveHealth().Latencies()
+		hints := func() (all []string) { // what client requests are told of each drive
+			for _, d := range slices.Sorted(maps.Keys(h.source.View().Drives)) {
+				health := h.e.DriveHealth().Health(d)
+				all = append(all, fmt.Sprint(health.Suspect(time.Now())))
+				for _, class := range []blob.Class{blob.ClassShard, blob.ClassTail, blob.ClassRead} {
+					all = append(all, health.Timeout(class, 0, time.Hour, time.Minute).String())
+				}
+			}
+			return all
+		}
+		before := hints()
 		h.nodes.SetFault(shardtest.Delay(time.Second, shardtest.OpRead))
 		h.mem(b, 1).SetDown(true)
 		for range 16 {
 			h.mem(b, 0).Drop(h.ref(b, 0))
 			_, _, err := h.rebuildOnce(b)
-			if after := h.e.DriveHealth().Latencies(); err != nil || !slices.Equal(before, after) {
+			if after := hints(); err != nil || !slices.Equal(before, after) {
 				t.Fatalf("%v became %v: %v", before, after, err)
 			}
 		}

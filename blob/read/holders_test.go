@@ -170,9 +170,9 @@ func TestAFailingSourceDoesNotMakeItsTargetSuspect(t *testing.T) {
 		m.carry(0)
 		m.Nodes.Node(ident.Node(m.from[0])).SetDown(true)
 		m.Expect("key", m.body)
-		for _, l := range m.Engine.DriveHealth().Latencies() {
-			if l.Suspect != (l.Drive == m.from[0]) {
-				t.Errorf("drive %d: suspect is %t, but drive %d failed", l.Drive, l.Suspect, m.from[0])
+		for d := range m.Source.View().Drives {
+			if suspect := m.Engine.DriveHealth().Health(d).Suspect(time.Now()); suspect != (d == m.from[0]) {
+				t.Errorf("drive %d: suspect is %t, but drive %d failed", d, suspect, m.from[0])
 			}
 		}
 	})

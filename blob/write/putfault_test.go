@@ -130,8 +130,14 @@ func TestLateStreamsBeyondTheBudgetAreCancelledAtOnce(t *testing.T) {
 			h.Put(fmt.Sprint(i), blobtest.RandomBody(1, blobtest.OneSlab))
 		}
 		h.Eventually("only one stream is left open", func() bool { return h.Nodes.Writers() == 1 })
-		if l := h.Engine.DriveHealth().Latencies(); l[1].Late != 1 {
-			t.Errorf("drive 2 shows %d late streams", l[1].Late)
+		health, later := h.Engine.DriveHealth().Health(2), time.Now().Add(time.Hour) // only late streams count that long
+		if !health.Suspect(later) {
+			t.Error("drive 2 shows no late stream")
+		}
+		health.AddLateWrites(-1)
+		defer health.AddLateWrites(1)
+		if health.Suspect(later) {
+			t.Error("drive 2 shows more than one late stream")
 		}
 	})
 }
