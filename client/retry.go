@@ -23,8 +23,7 @@ const (
 // slowDownIn returns the 503 SlowDown that err wraps, or nil. The server has stored nothing for such a request.
 // Any 503 for a HEAD counts, because it cannot name its code.
 func slowDownIn(err error) *Error {
-	var e *Error
-	if errors.As(err, &e) && e.Status == http.StatusServiceUnavailable && (e.Code == "SlowDown" || e.bodiless) {
+	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusServiceUnavailable && (e.Code == "SlowDown" || e.bodiless) {
 		return e
 	}
 	return nil

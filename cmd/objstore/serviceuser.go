@@ -45,8 +45,8 @@ func checkService(ctx context.Context, e env, file *envfile.File, owner *syscall
 
 // isRefusal reports whether a command from asService refused its input.
 func isRefusal(err error) bool {
-	var exit *exec.ExitError
-	return errors.As(err, &exit) && (exit.ExitCode() == exitUsage || exit.ExitCode() == exitStayDown)
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	return ok && (exit.ExitCode() == exitUsage || exit.ExitCode() == exitStayDown)
 }
 
 // serviceEnviron returns the file's variables. Of the caller's settings it keeps only the root keys, which matter only at the

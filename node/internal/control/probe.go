@@ -107,8 +107,7 @@ func (p *Probes) Ready(ctx context.Context) error {
 
 // because says why in words that anybody may read; err has the particulars. A reason that is there already stays.
 func because(reason string, err error) error {
-	var u *s3.Unwell
-	if err == nil || errors.As(err, &u) {
+	if _, ok := errors.AsType[*s3.Unwell](err); ok || err == nil {
 		return err
 	}
 	return &s3.Unwell{Reason: reason, Err: err}

@@ -33,9 +33,6 @@ func list(noun string, names []string, limit int) string {
 	if len(names) > limit {
 		names = append(slices.Clone(names[:limit-1]), fmt.Sprintf("%d more", len(names)-limit+1))
 	}
-	if len(names) == 1 {
-		return noun + " " + names[0]
-	}
 	return english.PluralWord(len(names), noun, "") + " " + english.WordSeries(names, "and")
 }
 

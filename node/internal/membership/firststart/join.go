@@ -46,8 +46,7 @@ func Join(ctx context.Context, cfg Config) (*Result, error) {
 		}
 		resumeOnly := !earlier.hasToken(cfg.TokenFile)
 		result, err := earlier.join(ctx, cfg, resumeOnly)
-		var refusal *refusedError
-		if !errors.As(err, &refusal) || (!refusal.byMember && !resumeOnly) {
+		if refusal, ok := errors.AsType[*refusedError](err); !ok || (!refusal.byMember && !resumeOnly) {
 			return result, err
 		}
 		cfg.Log.Info("the interrupted join was refused; making a new request", "error", err)
