@@ -24,7 +24,7 @@ const (
 	datedBackup = "objstore-20060102T150405Z.backup" // a time layout; such names sort by age
 
 	// stalledAfter is when an unfinished backup of this cluster counts as that of a killed command. A backup fails after two minutes
-	// without data, and older releases take no lock on their file.
+	// without data, and some file systems have no locks.
 	stalledAfter = 3 * time.Minute
 	// abandonedAfter is the same for any other unfinished file.
 	abandonedAfter = 24 * time.Hour

@@ -87,8 +87,8 @@ func (d *Draft) Discard() {
 	_ = os.Remove(d.file.Name())
 }
 
-// MayBeAbandoned reports whether a regular file is a draft on which no command holds a lock. That is no proof, because older
-// releases take no locks and some file systems have none. So the caller must also check when the file was last written.
+// MayBeAbandoned reports whether a regular file is a draft on which no command holds a lock. That is no proof, because some
+// file systems have no locks. So the caller must also check when the file was last written.
 func MayBeAbandoned(path string) bool {
 	if draft, _ := filepath.Match(unfinished, filepath.Base(path)); !draft {
 		return false
