@@ -84,7 +84,7 @@ func (f *Fabric) countsFor(p Peer) *counts {
 	return &f.count
 }
 
-// Open opens the ports. onEvent may be nil; it must not block. Errors wrap verbs.ErrLibraryAbsent and its like, or
+// Open opens the ports. onEvent must not block. Errors wrap verbs.ErrLibraryAbsent and its like, or
 // verbs.ErrNoDevice where no port is fit: every port that was named in cfg has to be, unless its adapter has no DC. One that is down is.
 // Open waits for the first self-test of each active port. A port that fails it does not fail Open; it is tested again later.
 func Open(ctx context.Context, cfg Config, onEvent func(Event)) (*Fabric, error) {
@@ -93,9 +93,6 @@ func Open(ctx context.Context, cfg Config, onEvent func(Event)) (*Fabric, error)
 		return nil, oerr.E(op, oerr.InvalidArgument, err)
 	}
 	cfg.fill()
-	if onEvent == nil {
-		onEvent = func(Event) {}
-	}
 	f := &Fabric{cfg: cfg, event: onEvent, probed: newProbed(), witnesses: make(chan *clientport.Loopback, maxWitnesses)}
 	for range maxWitnesses {
 		f.witnesses <- new(clientport.Loopback)

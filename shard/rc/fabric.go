@@ -30,7 +30,7 @@ type counts struct {
 	made, failed, ended, open, transfers, busy, requests, read, written, unstaged, stuck atomic.Int64
 }
 
-// Open opens the ports and registers the staging memory with each. onEvent may be nil; it must not block. Errors wrap
+// Open opens the ports and registers the staging memory with each. onEvent must not block. Errors wrap
 // verbs.ErrLibraryAbsent and its like, or verbs.ErrNoDevice where no port is fit: every port that was named in cfg has to be. One
 // that is down is.
 // Open waits for the first self-test of each active port. A port that fails it does not fail Open; it is tested again later.
@@ -48,9 +48,6 @@ func open(ctx context.Context, lib opener, test selfTestFunc, cfg Config, stagin
 		return nil, oerr.E(op, oerr.InvalidArgument, err)
 	}
 	cfg.fill()
-	if onEvent == nil {
-		onEvent = func(dc.Event) {}
-	}
 	f := &Fabric{cfg: cfg, selfTest: test, staging: staging, event: onEvent, build: fair.New(builders)}
 	f.spread.mu.clients = map[clientport.Client]*clientLoad{}
 	f.ports = clientport.NewSet(ctx, clientport.Config[*opened]{

@@ -151,10 +151,12 @@ func newFastCluster(t *testing.T) *fastCluster {
 	c.token.RKey = uint32(mr.RKey())
 
 	buffers := mapMemory(t, 320<<20) // the engine's default on two cores
-	c.fabric, err = dc.Open(context.Background(), dc.Config{Ports: []dc.Port{{Device: "mlx5_0"}}, Buffers: buffers, StagingBytes: 192 << 20}, nil)
+	c.fabric, err = dc.Open(context.Background(), dc.Config{Ports: []dc.Port{{Device: "mlx5_0"}}, Buffers: buffers, StagingBytes: 192 << 20},
+		func(dc.Event) {})
 	check(t, err)
 	t.Cleanup(func() { check(t, c.fabric.Close()) })
-	c.conns, err = shardrc.Open(context.Background(), shardrc.Config{Ports: []dc.Port{{Device: "mlx5_0"}}, Buffers: buffers}, c.fabric.Staging(), nil)
+	c.conns, err = shardrc.Open(context.Background(), shardrc.Config{Ports: []dc.Port{{Device: "mlx5_0"}}, Buffers: buffers}, c.fabric.Staging(),
+		func(dc.Event) {})
 	check(t, err)
 	t.Cleanup(func() { check(t, c.conns.Close()) })
 	server, err := direct.NewServer(direct.ServerConfig{Start: ident.New(), Fabric: c.fabric, Shards: allDrives{cluster: c.drives},

@@ -46,7 +46,8 @@ type rig struct {
 var newRig = sync.OnceValues(func() (*rig, error) {
 	r := &rig{dir: os.Getenv(double.EnvDir)}
 	var err error
-	if r.fabric, err = dc.Open(context.Background(), dc.Config{Ports: []dc.Port{{Device: "mlx5_0"}}, Initiators: 4, StagingBytes: 8 << 20, Timeout: 8, Retry: 1}, nil); err != nil {
+	if r.fabric, err = dc.Open(context.Background(), dc.Config{Ports: []dc.Port{{Device: "mlx5_0"}}, Initiators: 4, StagingBytes: 8 << 20, Timeout: 8, Retry: 1},
+		func(dc.Event) {}); err != nil {
 		return nil, err
 	}
 	lib, err := verbs.Load()

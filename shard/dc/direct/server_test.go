@@ -74,7 +74,8 @@ func newRig(t *testing.T, start ident.ID) *rig {
 			t.Fatal(err)
 		}
 	}
-	f, err := dc.Open(context.Background(), dc.Config{Ports: []dc.Port{{Device: "mlx5_0"}}, Initiators: 4, StagingBytes: 8 << 20, Timeout: 8, Retry: 1}, nil)
+	f, err := dc.Open(context.Background(), dc.Config{Ports: []dc.Port{{Device: "mlx5_0"}}, Initiators: 4, StagingBytes: 8 << 20, Timeout: 8, Retry: 1},
+		func(dc.Event) {})
 	must(err)
 	lib, err := verbs.Load()
 	must(err)
