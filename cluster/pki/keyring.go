@@ -185,12 +185,8 @@ func (c *Credentials) Keyring() Keyring {
 	return k
 }
 
-// SetKeyring replaces the node's keys in memory. New connections use them, and Write saves them.
-func (c *Credentials) SetKeyring(k Keyring) error {
-	return c.UpdateKeyring(func(Keyring) (Keyring, error) { return k, nil })
-}
-
-// UpdateKeyring is SetKeyring with the result of change. No other change comes in between.
+// UpdateKeyring replaces the node's keys in memory with the result of change. No other change comes
+// in between. New connections use the keys, and Write saves them.
 func (c *Credentials) UpdateKeyring(change func(Keyring) (Keyring, error)) error {
 	c.updating.Lock()
 	defer c.updating.Unlock()

@@ -88,7 +88,7 @@ func (c *testCluster) renewCertificates() {
 			g.Cert, err = x509.CreateCertificate(rand.Reader, leaf, ca, leaf.PublicKey, caKey)
 			must.Succeed(c.t, err)
 		}
-		must.Succeed(c.t, creds.SetKeyring(keys))
+		must.Succeed(c.t, creds.UpdateKeyring(func(pki.Keyring) (pki.Keyring, error) { return keys, nil }))
 		must.Succeed(c.t, creds.Write(n.Dirs[0]))
 	}
 }

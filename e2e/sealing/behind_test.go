@@ -23,7 +23,8 @@ func TestANodeThatMissedTheSwitchMovesAfterARecovery(t *testing.T) {
 	d.lose(metadataFiles()...)
 	behind := d.Nodes[1]
 	creds := d.credentials(behind.Dirs[0])
-	must.Succeed(t, creds.SetKeyring(pki.Keyring{Current: d.copied.Keyring().Current, Next: new(creds.Keyring().Current)}))
+	keys := pki.Keyring{Current: d.copied.Keyring().Current, Next: new(creds.Keyring().Current)}
+	must.Succeed(t, creds.UpdateKeyring(func(pki.Keyring) (pki.Keyring, error) { return keys, nil }))
 	must.Succeed(t, creds.Write(behind.Dirs[0]))
 	d.runRecover(nil, nil)
 

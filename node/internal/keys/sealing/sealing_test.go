@@ -185,7 +185,7 @@ func TestAStartNeedsTheNodeKeyOfTheNewestCredentials(t *testing.T) {
 	for generation, want := range []error{nil, pki.ErrNodeKey} {
 		k := creds.Keyring()
 		k.Current.Number = uint32(generation)
-		must(t, creds.SetKeyring(k))
+		must(t, creds.UpdateKeyring(func(pki.Keyring) (pki.Keyring, error) { return k, nil }))
 		must(t, errors.Join(creds.Write(n.dirs[1]), folder.WriteState(n.dirs[1], folder.KeysFile, folder.KeysOf(creds))))
 		if _, err := n.start(short); !errors.Is(err, want) {
 			t.Errorf("generation %d: got %v, want %v", generation, err, want)
