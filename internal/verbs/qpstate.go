@@ -161,15 +161,17 @@ func (q *QP) RTS(a RTSAttr) error {
 	case a.RetryCount > 6 || a.RNRRetry > 6:
 		return oerr.Errorf(op, oerr.InvalidArgument, "%d retries and %d RNR retries, expected at most 6: 7 may retry for ever", a.RetryCount, a.RNRRetry)
 	}
-	return q.modify(op, func(b block) uint32 {
-		b.put32(attrState, uint32(StateRTS))
-		b.put32(attrSQPSN, a.SendPSN)
-		b.put8(attrTimeout, a.Timeout)
-		b.put8(attrRetry, a.RetryCount)
-		b.put8(attrRNRRetry, a.RNRRetry)
-		b.put8(attrMaxRdAtomic, a.MaxRdAtomic)
-		return maskState | maskSQPSN | maskTimeout | maskRetry | maskRNRRetry | maskMaxRdAtomic
-	})
+	return q.modify(op, a.encode)
+}
+
+func (a RTSAttr) encode(b block) (mask uint32) {
+	b.put32(attrState, uint32(StateRTS))
+	b.put32(attrSQPSN, a.SendPSN)
+	b.put8(attrTimeout, a.Timeout)
+	b.put8(attrRetry, a.RetryCount)
+	b.put8(attrRNRRetry, a.RNRRetry)
+	b.put8(attrMaxRdAtomic, a.MaxRdAtomic)
+	return maskState | maskSQPSN | maskTimeout | maskRetry | maskRNRRetry | maskMaxRdAtomic
 }
 
 // Fail brings the QP to ERR from any state: the adapter stops, and everything outstanding completes with an error,
