@@ -1,6 +1,7 @@
 package hwcheck
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/xml"
@@ -103,9 +104,7 @@ func (n *node) send(ctx context.Context, method, path, body string, headers map[
 	var document struct{ Code, Message, Reason string }
 	_ = xml.Unmarshal(a.body, &document) // the status remains
 	a.refusal = &client.Error{Status: response.StatusCode, Code: document.Code, Message: document.Message, Reason: document.Reason}
-	if a.refusal.Reason == "" {
-		a.refusal.Reason = response.Header.Get("X-Amz-Rdma-Reason")
-	}
+	a.refusal.Reason = cmp.Or(a.refusal.Reason, response.Header.Get("X-Amz-Rdma-Reason"))
 	if response.StatusCode == http.StatusServiceUnavailable || passes(a.refusal.Reason) {
 		return a, fmt.Errorf("%w: %w", errBusy, withoutDetails(a.refusal))
 	}

@@ -1,6 +1,7 @@
 package iamimport
 
 import (
+	"cmp"
 	"slices"
 
 	"objstore/admin"
@@ -37,10 +38,7 @@ func (v visit) Values(key string) ([]string, error) {
 	case policy.KeyPrincipalARN:
 		value = v.who.ARN()
 	case policy.KeyUserID:
-		value = v.who.ID
-		if value == "" {
-			value = policy.AnonymousID
-		}
+		value = cmp.Or(v.who.ID, policy.AnonymousID)
 	default:
 		return nil, policy.ErrUnrecorded
 	}

@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -133,10 +134,7 @@ func (b *bucketSync) loadRecord(tags map[string]string) (unproven bool, err erro
 
 // newID is not random, so that a source gets its copies back if someone replaces the bucket's tags.
 func (b *bucketSync) newID(records map[string]record) string {
-	id := b.created
-	if id == "" {
-		id = b.src.URL.Host
-	}
+	id := cmp.Or(b.created, b.src.URL.Host)
 	for {
 		id = copier.Digest(id, b.path())[:copier.IDLength]
 		if records[guestTag+id] == nil && records[recordTag][idField] != id {

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -135,12 +137,7 @@ func (s sysfs) netdevs(name string) []string {
 	if nd, err := s.read(s.device(name), "parent"); err == nil && nd != "" {
 		seen[nd] = true
 	}
-	var out []string
-	for nd := range seen {
-		out = append(out, nd)
-	}
-	sort.Strings(out)
-	return out
+	return slices.Sorted(maps.Keys(seen))
 }
 
 // gids reads the table of a port. Unused entries are left out; an entry that vanishes while it is read too.

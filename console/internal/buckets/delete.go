@@ -1,6 +1,7 @@
 package buckets
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -109,9 +110,7 @@ func deleteEach(targets []entry, message func(error) string, remove func(*entry)
 				report.count(&target, header)
 				continue
 			}
-			if report.status == 0 {
-				report.status = ui.StatusOf(err)
-			}
+			report.status = cmp.Or(report.status, ui.StatusOf(err))
 			reason, stopped = message(err), ui.StatusOf(err) >= http.StatusInternalServerError
 			if stopped {
 				reason = "The delete may still take effect. " + reason

@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,9 +38,7 @@ type Dev struct {
 // Start starts the cluster, new or from its folder, and waits until all nodes are ready. After an
 // error, nothing runs.
 func (d *Dev) Start(ctx context.Context) (err error) {
-	if d.Port == 0 {
-		d.Port = BasePort
-	}
+	d.Port = cmp.Or(d.Port, BasePort)
 	args := []string{"dev", "--dir", d.Dir, "--host", d.Host, "--base-port", strconv.Itoa(d.Port)}
 	cmd := exec.Command(d.Binary, append(args, d.Args...)...)
 	cmd.Env = append(Environ(), d.Env...)
