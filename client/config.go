@@ -123,8 +123,12 @@ type Client struct {
 // New makes a client. That RDMA cannot be used is no error: NoRDMA tells.
 func New(cfg Config) (*Client, error) {
 	const op = "client.New"
-	cfg.Region = cmp.Or(cfg.Region, defaultRegion)
-	cfg.DCKey = cmp.Or(cfg.DCKey, defaultKey)
+	if cfg.Region == "" {
+		cfg.Region = defaultRegion
+	}
+	if cfg.DCKey == 0 {
+		cfg.DCKey = defaultKey
+	}
 	cfg.Timeout, cfg.Retries = cmp.Or(cfg.Timeout, DefaultTimeout), cmp.Or(cfg.Retries, defaultRetries)
 	if cfg.Timeout < rdma.MinTimeout || cfg.Timeout > rdma.MaxTimeout {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "timeout %s, expected 10s to 24h", cfg.Timeout)

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -150,7 +149,9 @@ func NewController(cfg ControllerConfig) (*Controller, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	cfg.Interval = cmp.Or(cfg.Interval, controllerInterval)
+	if cfg.Interval == 0 {
+		cfg.Interval = controllerInterval
+	}
 	if cfg.Alive == nil {
 		cfg.Alive = func(ident.Node) bool { return true }
 	}

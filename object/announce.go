@@ -39,6 +39,7 @@ func (e *Engine) announce(bucket ident.ID, pg ident.PG, l metadata.Landing) {
 // landLoop proposes landings, those of one bucket together. Those of drives that were replaced or have lost
 // the slot in this node's map are dropped, and apply refuses what is vouched for by a map that is too old.
 func (e *Engine) landLoop() {
+	defer e.wg.Done()
 	batches(e.ctx.Done(), e.land, func(batch []landing) {
 		v := e.d.Cluster.View()
 		batch = slices.DeleteFunc(batch, func(l landing) bool { return !v.Placed(l.pg, l.Index, l.Drive, l.Incarnation) })
@@ -103,6 +104,7 @@ func (e *Engine) reportBad(src *read.Source, t *blob.Target, err error) {
 
 // reportLoop proposes reports, those of one bucket together.
 func (e *Engine) reportLoop() {
+	defer e.wg.Done()
 	batches(e.ctx.Done(), e.bad.queue, func(batch []badShard) {
 		batch = e.confirmMissing(e.dropMoved(batch))
 		for len(batch) > 0 {

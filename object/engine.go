@@ -206,8 +206,9 @@ func New(cfg Config, deps Deps) (*Engine, error) {
 	e.defaults = newExpiring[ident.ID, metadata.DefaultEncryption](e, defaultTTL)
 	e.bad.queue = make(chan badShard, maxReports)
 	e.ctx, e.cancel = context.WithCancel(context.Background())
-	e.wg.Go(e.landLoop)
-	e.wg.Go(e.reportLoop)
+	e.wg.Add(2)
+	go e.landLoop()
+	go e.reportLoop()
 	return e, nil
 }
 
@@ -228,7 +229,11 @@ func (e *Engine) background(f func()) bool {
 	if e.mu.closed {
 		return false
 	}
-	e.wg.Go(f)
+	e.wg.Add(1)
+	go func() {
+		defer e.wg.Done()
+		f()
+	}()
 	return true
 }
 

@@ -2,7 +2,6 @@ package repair
 
 import (
 	"context"
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -212,5 +211,9 @@ func (w *Worker) settle(rows []rowID, failed bool) {
 func (w *Worker) prune() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	maps.DeleteFunc(w.mu.retry, func(_ rowID, r backoff) bool { return time.Since(r.at) > 2*backoffMax })
+	for id, r := range w.mu.retry {
+		if time.Since(r.at) > 2*backoffMax {
+			delete(w.mu.retry, id)
+		}
+	}
 }

@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,11 +78,21 @@ func (c *Config) Validate() error {
 }
 
 func (c *Config) fill() {
-	c.Region = cmp.Or(c.Region, DefaultRegion)
-	c.HostID = cmp.Or(c.HostID, "objstore")
-	c.MaxRequests = cmp.Or(c.MaxRequests, DefaultMaxRequests)
-	c.MemoryBytes = cmp.Or(c.MemoryBytes, defaultMemoryBytes)
-	c.IdleTimeout = cmp.Or(c.IdleTimeout, DefaultIdleTimeout)
+	if c.Region == "" {
+		c.Region = DefaultRegion
+	}
+	if c.HostID == "" {
+		c.HostID = "objstore"
+	}
+	if c.MaxRequests == 0 {
+		c.MaxRequests = DefaultMaxRequests
+	}
+	if c.MemoryBytes == 0 {
+		c.MemoryBytes = defaultMemoryBytes
+	}
+	if c.IdleTimeout == 0 {
+		c.IdleTimeout = DefaultIdleTimeout
+	}
 }
 
 // Buckets is the part of the engine that knows buckets.

@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -137,7 +135,12 @@ func (s sysfs) netdevs(name string) []string {
 	if nd, err := s.read(s.device(name), "parent"); err == nil && nd != "" {
 		seen[nd] = true
 	}
-	return slices.Sorted(maps.Keys(seen))
+	var out []string
+	for nd := range seen {
+		out = append(out, nd)
+	}
+	sort.Strings(out)
+	return out
 }
 
 // gids reads the table of a port. Unused entries are left out; an entry that vanishes while it is read too.

@@ -209,10 +209,12 @@ func (l *link) dialLocked() *dialling {
 	d := &dialling{done: make(chan struct{}), early: newOutbox(l.c.cfg.MaxQueued)}
 	d.early.yields.Store(l.pooled)
 	l.mu.dialling = d
-	l.c.wg.Go(func() {
+	l.c.wg.Add(1)
+	go func() {
+		defer l.c.wg.Done()
 		conn, reason, err := l.c.dial(l.node)
 		l.dialled(d, conn, reason, err)
-	})
+	}()
 	return d
 }
 

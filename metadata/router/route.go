@@ -41,7 +41,9 @@ type Router struct {
 
 // New returns a router.
 func New(deps Deps) *Router {
-	deps.Window = cmp.Or(deps.Window, retryWindow)
+	if deps.Window == 0 {
+		deps.Window = retryWindow
+	}
 	r := &Router{deps: deps}
 	r.leaders = leaders{replicas: deps.Replicas, members: r.members, probe: r.probe, onFollow: deps.OnFollow}
 	return r

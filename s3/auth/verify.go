@@ -305,5 +305,10 @@ func IsAuthParam(name string) bool {
 	case "X-Amz-Security-Token", "X-Amz-Content-Sha256":
 		return true
 	}
-	return slices.Contains(presignedParams[:], name)
+	for _, p := range presignedParams {
+		if name == p {
+			return true
+		}
+	}
+	return false
 }

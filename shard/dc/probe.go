@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -141,7 +140,11 @@ func (p *probed) remember(peer Peer, seen proof) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.mu.seen) >= maxProbed {
-		maps.DeleteFunc(p.mu.seen, func(_ target, old proof) bool { return time.Since(old.at) >= probeEvery })
+		for t, old := range p.mu.seen {
+			if time.Since(old.at) >= probeEvery {
+				delete(p.mu.seen, t)
+			}
+		}
 		if len(p.mu.seen) >= maxProbed {
 			return // not remembered: probed again
 		}

@@ -1,7 +1,6 @@
 package shardtest
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -115,12 +114,18 @@ func runCase(t *testing.T, f Factory, run func(*suite)) {
 	s := &suite{T: t, Subject: f(t), pool: shard.NewPool(256 << 20), rng: rand.New(rand.NewPCG(seed, 1))}
 	lasting = s.Lasting
 	t.Cleanup(s.pool.Close)
-	s.Limit = cmp.Or(s.Limit, DefaultLimit)
+	if s.Limit == 0 {
+		s.Limit = DefaultLimit
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), 3*s.Limit)
 	defer cancel()
 	s.ctx = ctx
-	s.Incarnation = cmp.Or(s.Incarnation, 1)
-	s.Epoch = cmp.Or(s.Epoch, 1)
+	if s.Incarnation == 0 {
+		s.Incarnation = 1
+	}
+	if s.Epoch == 0 {
+		s.Epoch = 1
+	}
 	run(s)
 	for i, p := range append(slices.Clone(s.Pools), s.pool) {
 		s.eventually(fmt.Sprintf("pool %d has all buffers back (%d bytes are out)", i, p.InUse()), func() bool { return p.InUse() == 0 })

@@ -3,7 +3,6 @@ package speed
 import (
 	"context"
 	"encoding/binary"
-	"maps"
 	"math"
 	"math/rand/v2"
 	"sync"
@@ -95,7 +94,11 @@ func (e *Endpoint) Grant(size uint64, life time.Duration) (ident.ID, error) {
 	g.digest = shard.Digest(g.crcs)
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	maps.DeleteFunc(e.mu.grants, func(_ ident.ID, x *grant) bool { return !e.now().Before(x.expires) })
+	for old, x := range e.mu.grants {
+		if !e.now().Before(x.expires) {
+			delete(e.mu.grants, old)
+		}
+	}
 	if len(e.mu.grants) >= maxGrants {
 		return ident.ID{}, oerr.Errorf(op, oerr.Busy, "%d measurements are under way at this node", maxGrants)
 	}

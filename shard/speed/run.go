@@ -1,7 +1,6 @@
 package speed
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -86,7 +85,9 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	if err := cfg.Validate(); err != nil {
 		return Result{}, err
 	}
-	cfg.Streams = cmp.Or(cfg.Streams, Streams)
+	if cfg.Streams == 0 {
+		cfg.Streams = Streams
+	}
 	ctx, cancel := context.WithTimeout(ctx, cfg.Duration+tail)
 	defer cancel()
 	piece := min(cfg.Size, pieceBytes)

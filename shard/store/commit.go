@@ -6,7 +6,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
 )
 
@@ -74,7 +73,10 @@ func (c *committer) push(op logOp) error {
 		c.d.met.rejected.Add(1)
 		return oerr.Errorf("store.commit", oerr.Busy, "drive %d: %d commits are queued", c.d.cfg.ID, n)
 	}
-	retry.Signal(c.wake)
+	select {
+	case c.wake <- struct{}{}:
+	default:
+	}
 	return nil
 }
 
@@ -82,10 +84,14 @@ func (c *committer) stop() {
 	c.mu.Lock()
 	c.mu.stop = true
 	c.mu.Unlock()
-	retry.Signal(c.wake)
+	select {
+	case c.wake <- struct{}{}:
+	default:
+	}
 }
 
 func (c *committer) run() {
+	defer c.d.wg.Done()
 	var spare []logOp
 	for {
 		c.mu.Lock()

@@ -8,7 +8,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
 	"objstore/shard"
 )
@@ -125,7 +124,10 @@ func (w *fileWriter) rest() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.running = !w.idleLocked(); !w.running {
-		retry.Signal(w.room)
+		select {
+		case w.room <- struct{}{}:
+		default:
+		}
 	}
 	return !w.running
 }
@@ -189,7 +191,10 @@ func (w *fileWriter) run() {
 			return
 		}
 		w.mu.Unlock()
-		retry.Signal(w.room)
+		select {
+		case w.room <- struct{}{}:
+		default:
+		}
 		err := w.write(pieces, state == writerQueued)
 		release(pieces)
 		if err != nil {
@@ -378,7 +383,10 @@ func (w *fileWriter) cancel(err error) {
 	}
 	w.err = err
 	w.endLocked()
-	retry.Signal(w.room)
+	select {
+	case w.room <- struct{}{}:
+	default:
+	}
 	w.kickLocked()
 }
 
@@ -431,7 +439,10 @@ func (w *fileWriter) finish(err error) {
 	}
 	w.d.claims.release(w.key)
 	close(w.done)
-	retry.Signal(w.room)
+	select {
+	case w.room <- struct{}{}:
+	default:
+	}
 }
 
 func (w *fileWriter) unreserve() {

@@ -4,7 +4,6 @@ import (
 	"path/filepath"
 	"sync"
 
-	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
 )
 
@@ -25,7 +24,10 @@ type filer struct {
 func newFiler(d *drive) *filer { return &filer{d: d, wake: make(chan struct{}, 1)} }
 
 func (f *filer) signal() {
-	retry.Signal(f.wake)
+	select {
+	case f.wake <- struct{}{}:
+	default:
+	}
 }
 
 // seal takes over a file whose data is durable.
@@ -53,6 +55,7 @@ func (f *filer) stop() {
 }
 
 func (f *filer) run() {
+	defer f.d.wg.Done()
 	for {
 		f.mu.Lock()
 		seals, unlinks, stop := f.mu.seals, f.mu.unlinks, f.mu.stop

@@ -72,9 +72,10 @@ func (d *drive) start() {
 		d.fenceQuietly(told{errors.New("the cluster has this drive as fenced")})
 	}
 	d.started = true
-	d.wg.Go(d.commit.run)
-	d.wg.Go(d.filer.run)
-	d.wg.Go(d.rec.run)
+	d.wg.Add(3)
+	go d.commit.run()
+	go d.filer.run()
+	go d.rec.run()
 	d.rec.signal()
 }
 

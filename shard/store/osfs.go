@@ -21,7 +21,7 @@ func pathErr(op, path string, err error) error {
 	return fmt.Errorf("%s %s: %w", op, path, err)
 }
 
-func ignoringEINTR(f func() error) error {
+func retry(f func() error) error {
 	for {
 		if err := f(); err != unix.EINTR {
 			return err
@@ -31,7 +31,7 @@ func ignoringEINTR(f func() error) error {
 
 func (osFS) Open(path string, flags int) (File, error) {
 	var fd int
-	err := ignoringEINTR(func() (err error) {
+	err := retry(func() (err error) {
 		fd, err = unix.Open(path, flags|unix.O_CLOEXEC, 0o600)
 		return err
 	})
@@ -65,7 +65,7 @@ func (osFS) ReadDir(path string) ([]string, error) {
 }
 
 func openDir(path string) (fd int, err error) {
-	err = ignoringEINTR(func() (err error) {
+	err = retry(func() (err error) {
 		fd, err = unix.Open(path, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 		return err
 	})
@@ -80,7 +80,7 @@ func (osFS) SyncDir(path string) error {
 	if err != nil {
 		return err
 	}
-	err = ignoringEINTR(func() error { return unix.Fsync(fd) })
+	err = retry(func() error { return unix.Fsync(fd) })
 	if cerr := unix.Close(fd); err == nil {
 		err = cerr
 	}
@@ -99,7 +99,7 @@ const minFreeInodes = 64
 
 func (osFS) Statfs(path string) (Usage, error) {
 	var st unix.Statfs_t
-	if err := ignoringEINTR(func() error { return unix.Statfs(path, &st) }); err != nil {
+	if err := retry(func() error { return unix.Statfs(path, &st) }); err != nil {
 		return Usage{}, pathErr("statfs", path, err)
 	}
 	if st.Files > 0 && st.Ffree < minFreeInodes { // a file system without an inode limit reports none
@@ -111,7 +111,7 @@ func (osFS) Statfs(path string) (Usage, error) {
 
 func (osFS) Identify(path string) (FileID, error) {
 	var st unix.Stat_t
-	if err := ignoringEINTR(func() error { return unix.Stat(path, &st) }); err != nil {
+	if err := retry(func() error { return unix.Stat(path, &st) }); err != nil {
 		return FileID{}, pathErr("stat", path, err)
 	}
 	return FileID{Dev: uint64(st.Dev), Ino: st.Ino}, nil
@@ -163,11 +163,11 @@ func (f *osFile) PreadCached(b []byte, off int64) int {
 }
 
 func (f *osFile) Fdatasync() error {
-	return pathErr("fdatasync", f.path, ignoringEINTR(func() error { return unix.Fdatasync(f.fd) }))
+	return pathErr("fdatasync", f.path, retry(func() error { return unix.Fdatasync(f.fd) }))
 }
 
 func (f *osFile) Fallocate(mode uint32, off, n int64) error {
-	return pathErr("fallocate", f.path, ignoringEINTR(func() error { return unix.Fallocate(f.fd, mode, off, n) }))
+	return pathErr("fallocate", f.path, retry(func() error { return unix.Fallocate(f.fd, mode, off, n) }))
 }
 
 func (f *osFile) Fadvise(off, n int64, advice int) { unix.Fadvise(f.fd, off, n, advice) } // advice: nothing to do about an error

@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/base/cadence"
-	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
 )
 
@@ -40,7 +39,10 @@ func newReclaimer(d *drive) *reclaimer {
 }
 
 func (r *reclaimer) signal() {
-	retry.Signal(r.wake)
+	select {
+	case r.wake <- struct{}{}:
+	default:
+	}
 }
 
 // punch queues holes. They are in the index too, so that what does not fit here is found there later.
@@ -74,6 +76,7 @@ func (r *reclaimer) askCheckpoint() {
 }
 
 func (r *reclaimer) run() {
+	defer r.d.wg.Done()
 	look := time.NewTicker(lookEvery)
 	defer look.Stop()
 	for {

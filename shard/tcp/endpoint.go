@@ -3,7 +3,6 @@ package tcp
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -122,8 +121,10 @@ func (p *peer) Stat(ctx context.Context, ref shard.Ref, verify bool) (info shard
 // Delete implements shard.Endpoint, 1,024 refs in a frame.
 func (p *peer) Delete(ctx context.Context, refs []shard.Ref) []error {
 	errs := make([]error, 0, len(refs))
-	for frame := range slices.Chunk(refs, maxRefs) {
-		errs = append(errs, p.delete(ctx, frame)...)
+	for len(refs) > 0 {
+		n := min(len(refs), maxRefs)
+		errs = append(errs, p.delete(ctx, refs[:n])...)
+		refs = refs[n:]
 	}
 	return errs
 }
@@ -139,7 +140,10 @@ func (p *peer) delete(ctx context.Context, refs []shard.Ref) (errs []error) {
 		return err
 	})
 	if err != nil {
-		return slices.Repeat([]error{err}, len(refs))
+		errs = make([]error, len(refs))
+		for i := range errs {
+			errs[i] = err
+		}
 	}
 	return errs
 }

@@ -1,7 +1,6 @@
 package devcluster
 
 import (
-	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -66,9 +65,15 @@ func Remember(dir string, c *Config) error {
 	if c.Nodes == 0 || c.Nodes == l.Nodes+l.AddedNodes-len(l.Removed) {
 		c.Nodes = l.Nodes
 	}
-	c.Drives = cmp.Or(c.Drives, l.Drives)
-	c.Host = cmp.Or(c.Host, l.Host)
-	c.BasePort = cmp.Or(c.BasePort, l.BasePort)
+	if c.Drives == 0 {
+		c.Drives = l.Drives
+	}
+	if c.Host == "" {
+		c.Host = l.Host
+	}
+	if c.BasePort == 0 {
+		c.BasePort = l.BasePort
+	}
 	if c.Nodes != l.Nodes || c.Drives != l.Drives {
 		return fmt.Errorf("%s holds a cluster of %d nodes with %d drives each, not %d nodes and %d drives: omit these flags or use another --dir", dir, l.Nodes, l.Drives, c.Nodes, c.Drives)
 	}

@@ -173,7 +173,12 @@ func requesterOf(remote string) (netip.Addr, error) {
 }
 
 func (r *Rule) listed(a netip.Addr) bool {
-	return slices.ContainsFunc(r.Networks, func(p netip.Prefix) bool { return p.Contains(a) })
+	for _, p := range r.Networks {
+		if p.Contains(a) {
+			return true
+		}
+	}
+	return false
 }
 
 func broadcast() netip.Addr { return netip.AddrFrom4([4]byte{255, 255, 255, 255}) }

@@ -2,7 +2,6 @@ package direct
 
 import (
 	"context"
-	"maps"
 	"sync"
 	"time"
 
@@ -85,8 +84,10 @@ func (r *running) cancel(key transferKey) {
 
 // sweepLocked forgets old cancels and reports whether there is room.
 func (r *running) sweepLocked(now time.Time) bool {
-	maps.DeleteFunc(r.mu.by, func(_ transferKey, t *transferOrders) bool {
-		return t.cancelled && len(t.cancels) == 0 && now.After(t.until)
-	})
+	for key, t := range r.mu.by {
+		if t.cancelled && len(t.cancels) == 0 && now.After(t.until) {
+			delete(r.mu.by, key)
+		}
+	}
 	return len(r.mu.by) < maxCancelled
 }
