@@ -59,27 +59,10 @@ type Config struct {
 	Fallback func(ident.Node, shard.Reason) // told once of each shard that was not moved as a whole and is still wanted; must not block
 }
 
-// Metrics is a snapshot of a client's or server's counters.
-type Metrics struct {
-	Reads      uint64 // begun
-	BytesRead  uint64 // cells
-	Conns      int64  // open
-	Dials      uint64 // client
-	Broken     uint64 // connections given up in the middle of an operation
-	Garbage    uint64 // connections closed because of what was read
-	BadTickets uint64 // server
-	Paused     int64  // server: writers that have paused and not ended
-}
-
 type counters struct {
 	reads, bytesRead, dials     atomic.Uint64
 	conns                       atomic.Int64
 	broken, garbage, badTickets atomic.Uint64
-}
-
-func (c *counters) snapshot() Metrics {
-	return Metrics{Reads: c.reads.Load(), BytesRead: c.bytesRead.Load(), Conns: c.conns.Load(), Dials: c.dials.Load(),
-		Broken: c.broken.Load(), Garbage: c.garbage.Load(), BadTickets: c.badTickets.Load()}
 }
 
 // Client reaches the shards of other nodes.
@@ -131,9 +114,6 @@ func (c *Client) peer(node ident.Node) *peer {
 	}
 	return p
 }
-
-// Metrics returns a snapshot.
-func (c *Client) Metrics() Metrics { return c.n.snapshot() }
 
 // Reset forgets that node could not be reached, so that the next operation dials at once.
 func (c *Client) Reset(node ident.Node) {

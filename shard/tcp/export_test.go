@@ -68,3 +68,30 @@ func (c *Client) CopyPaused(node ident.Node, w shard.Writer, at uint64) shard.Wr
 func (c *Client) AbortPaused(node ident.Node, w shard.Writer) {
 	c.peer(node).sendLeases(renewal{ids: []ident.ID{w.(*writer).id}})
 }
+
+// Metrics is a snapshot of a client's or server's counters.
+type Metrics struct {
+	Reads      uint64 // begun
+	BytesRead  uint64 // cells
+	Conns      int64  // open
+	Dials      uint64 // client
+	Broken     uint64 // connections given up in the middle of an operation
+	Garbage    uint64 // connections closed because of what was read
+	BadTickets uint64 // server
+	Paused     int64  // server: writers that have paused and not ended
+}
+
+func (c *counters) snapshot() Metrics {
+	return Metrics{Reads: c.reads.Load(), BytesRead: c.bytesRead.Load(), Conns: c.conns.Load(), Dials: c.dials.Load(),
+		Broken: c.broken.Load(), Garbage: c.garbage.Load(), BadTickets: c.badTickets.Load()}
+}
+
+// Metrics returns a snapshot.
+func (c *Client) Metrics() Metrics { return c.n.snapshot() }
+
+// Metrics returns a snapshot.
+func (s *Server) Metrics() Metrics {
+	m := s.n.snapshot()
+	m.Paused = s.paused.room.Used()
+	return m
+}

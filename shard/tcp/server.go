@@ -68,13 +68,6 @@ func NewServer(ep shard.Local, pool *shard.Pool, cfg ServerConfig) (*Server, err
 	return s, nil
 }
 
-// Metrics returns a snapshot.
-func (s *Server) Metrics() Metrics {
-	m := s.n.snapshot()
-	m.Paused = s.paused.room.Used()
-	return m
-}
-
 // ServeConn serves a TLS connection of a member (wire.Server.HandleConn, wire.ALPNShard) until it ends or ctx does.
 func (s *Server) ServeConn(ctx context.Context, c net.Conn, p wire.Peer) {
 	s.serve(ctx, newLink(c), p.Node, nil)
