@@ -77,7 +77,7 @@ func openServer(t *testing.T, transport string, cfg dc.Config, devices ...string
 	s := &server{t: t}
 	var err error
 	if transport == "dc" {
-		s.dc, err = dc.Open(t.Context(), cfg, nil)
+		s.dc, err = dc.Open(t.Context(), cfg, func(dc.Event) {})
 		check(t, err)
 		s.staging = s.dc.Staging()
 		t.Cleanup(func() { check(t, s.dc.Close()) })
@@ -86,7 +86,7 @@ func openServer(t *testing.T, transport string, cfg dc.Config, devices ...string
 	s.staging, err = dc.NewStaging(cfg.StagingBytes)
 	check(t, err)
 	s.rc, err = rc.Open(t.Context(), rc.Config{Ports: cfg.Ports, Classes: cfg.Classes, PKey: cfg.PKey, EthernetOnly: cfg.EthernetOnly,
-		RetryPause: cfg.RetryPause, Timeout: cfg.Timeout, Paths: cfg.Paths}, s.staging, nil)
+		RetryPause: cfg.RetryPause, Timeout: cfg.Timeout, Paths: cfg.Paths}, s.staging, func(dc.Event) {})
 	check(t, err)
 	t.Cleanup(func() {
 		check(t, s.rc.Close())
