@@ -157,10 +157,11 @@ func (c *testCluster) rollingUpgrade(m manifest) {
 
 // checkMixedCommands runs the admin commands of each version against a node of the other.
 func (c *testCluster) checkMixedCommands() {
+	keyFolder := c.nodes[0].Dirs[0] // Only the first node saves the root key.
 	for i, via := range c.nodes[:2] {
 		other := c.nodes[1-i]
 		for _, command := range [][]string{{"info"}, {"upgrade", "status"}, {"user", "list"}, {"rebalance", "status"}, {"traffic"}} {
-			_, err := other.Run(c.t.Context(), slices.Concat([]string{"admin"}, command, []string{"--dir", via.Dirs[0], "--endpoint", via.Admin()})...)
+			_, err := other.Run(c.t.Context(), slices.Concat([]string{"admin"}, command, []string{"--dir", keyFolder, "--endpoint", via.Admin()})...)
 			must.Succeed(c.t, err)
 		}
 	}
