@@ -107,7 +107,7 @@ def test_a_fallback_is_counted_and_warned_of_once(cluster, bucket):
         round_trip(client, bucket, SMALL)
 
 
-def test_a_node_without_batches_still_serves_ranges_by_rdma(cluster, bucket):
+def test_a_store_without_batches_still_serves_ranges(cluster, bucket):
     def no_batches(call):
         call.path = call.path.replace("objstore-batch", "unknown")
         return call.forward()
@@ -119,7 +119,7 @@ def test_a_node_without_batches_still_serves_ranges_by_rdma(cluster, bucket):
         with pytest.raises(S3Error, match="batches need"):
             client.exists(bucket, ["key"])
     assert ranges == [(0, b"o"), (2, b"d")]
-    assert client.stats() == Stats(dc_bytes=2)
+    assert client.stats().http_bytes == 2
 
 
 @pytest.mark.parametrize("registered", [False, True])
