@@ -29,7 +29,7 @@ func (s *suite) paused(ctx context.Context, length uint64) pausedShard {
 		err = s.appendAll(s.ctx, p.Writer, p.data[:shard.BlockSize], p.crcs, shard.BlockSize)
 	}
 	if err == nil {
-		err = p.Writer.Pause(s.ctx)
+		err = p.Pause(s.ctx)
 	}
 	if err != nil {
 		s.Fatalf("pausing a shard of %d bytes: %v", length, err)
@@ -115,7 +115,7 @@ func testPausedWriterEnds(s *suite) {
 			case "wrong checksum":
 				err := s.appendAll(s.ctx, p.Writer, p.data[:shard.BlockSize], p.crcs, shard.BlockSize) // the first block again
 				if err == nil {
-					err = p.Writer.Pause(s.ctx)
+					err = p.Pause(s.ctx)
 				}
 				s.wantKind(how, err, oerr.Corrupt)
 			}
@@ -147,7 +147,7 @@ func testPauseFaults(s *suite) {
 				go cancel()
 			}
 			if err == nil {
-				err = p.Writer.Pause(ctx)
+				err = p.Pause(ctx)
 			}
 			cancel()
 			undo()

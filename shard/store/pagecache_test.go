@@ -47,7 +47,7 @@ func (r *rig) readInPieces(t *testing.T, spec *shard.Spec, piece uint64) int64 {
 	before, got := r.Metrics()[0].DeviceReads, make([]byte, spec.Length)
 	for off := uint64(0); off < spec.Length; off += piece {
 		req := shard.ReadRequest{Ref: spec.Ref, Offset: off, Length: piece}
-		must(t, r.Store.ReadChecked(testCtx(t), req, nil, got[off:][:piece]))
+		must(t, r.ReadChecked(testCtx(t), req, nil, got[off:][:piece]))
 	}
 	if !bytes.Equal(got, content(spec)) {
 		t.Fatal("the bytes differ")

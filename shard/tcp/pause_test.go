@@ -64,7 +64,7 @@ func (w *slowWrite) step() error {
 	if err := w.append(ctx, shard.BlockSize); err != nil {
 		return err
 	}
-	return w.Writer.Pause(ctx)
+	return w.Pause(ctx)
 }
 
 func (w *slowWrite) mustStep() *slowWrite {

@@ -131,12 +131,12 @@ func explain(err error) error {
 		if errors.Is(err, jsontext.ErrDuplicateName) {
 			return inEntry(syntax.JSONPointer, fmt.Errorf("%.40q is given twice", syntax.JSONPointer.LastToken()))
 		}
-		return inEntry(syntax.JSONPointer, fmt.Errorf("invalid JSON at byte %d: %.200v", syntax.ByteOffset, syntax.Err))
+		return inEntry(syntax.JSONPointer, fmt.Errorf("invalid JSON at byte %d: %.200s", syntax.ByteOffset, syntax.Err.Error()))
 	}
 	if mismatch, ok := errors.AsType[*json.SemanticError](err); ok && mismatch.GoType != nil {
 		return inEntry(mismatch.JSONPointer, explainMismatch(mismatch))
 	}
-	return fmt.Errorf("invalid JSON: %.200v", err)
+	return fmt.Errorf("invalid JSON: %.200s", err.Error())
 }
 
 func explainMismatch(e *json.SemanticError) error {
