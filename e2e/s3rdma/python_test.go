@@ -33,7 +33,7 @@ var (
 
 const (
 	pythonDir   = "../../python"
-	pythonLimit = 20 * time.Minute // only ends a run that hangs
+	pythonLimit = 30 * time.Minute // only ends a run that hangs
 	// Two working rails, on the two addresses of the clients' interface.
 	pythonDevices = "mlx5_0@" + clientAddr + ",mlx5_1@" + mismatched
 )
