@@ -12,6 +12,7 @@ import (
 
 	"objstore/blob/blobtest"
 	"objstore/erasure"
+	"objstore/internal/base/hash/crcmath"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
 	"objstore/internal/test/ssetest"
@@ -32,7 +33,7 @@ func TestShardsHoldExactlyTheSpecifiedCiphertext(t *testing.T) {
 				continue
 			}
 			for _, byDMA := range []bool{false, true} {
-				body, sum := bytes.Repeat([]byte(marker), size/len(marker)+1)[:size], &blobtest.CRC{}
+				body, sum := bytes.Repeat([]byte(marker), size/len(marker)+1)[:size], crcmath.NewCRC32()
 				copy(body[size/2:], blobtest.RandomBody(1, size/4))
 				req, dma := h.Request("key", body), &blobtest.FakeDMA{T: t, Buffer: *bytes.NewBuffer(body)}
 				req.Encryption, req.Body.Digests = blobtest.WithOwnKey, append(req.Body.Digests, sum, crc32.NewIEEE())
@@ -44,7 +45,7 @@ func TestShardsHoldExactlyTheSpecifiedCiphertext(t *testing.T) {
 				res, err := h.Engine.Put(t.Context(), req)
 				h.Must(err)
 				name, part := fmt.Sprintf("%s, %d bytes, DMA %t", p, size, byDMA), res.Version.Parts[0]
-				if sealed, _ := req.Body.Seal(); sealed.ETag != blobtest.ETagOf(body) || uint32(sum.Crc) != crc32.ChecksumIEEE(body) {
+				if sealed, _ := req.Body.Seal(); sealed.ETag != blobtest.ETagOf(body) || uint32(sum.Sum64()) != crc32.ChecksumIEEE(body) {
 					t.Errorf("%s: the digests are not those of the plaintext", name)
 				}
 				if byDMA && dma.Total != size {

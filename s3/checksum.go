@@ -31,9 +31,9 @@ type algorithm struct {
 }
 
 var algorithms = [...]algorithm{
-	1: {1, "CRC32", "X-Amz-Checksum-Crc32", 4, crc32.IEEE, newCRC32},
-	2: {2, "CRC32C", "X-Amz-Checksum-Crc32c", 4, crc32.Castagnoli, newCRC32C},
-	3: {3, "CRC64NVME", "X-Amz-Checksum-Crc64nvme", 8, polyNVME, newCRC64NVME},
+	1: {1, "CRC32", "X-Amz-Checksum-Crc32", 4, crc32.IEEE, func() hash.Hash { return crcmath.NewCRC32() }},
+	2: {2, "CRC32C", "X-Amz-Checksum-Crc32c", 4, crc32.Castagnoli, func() hash.Hash { return crcmath.NewCRC32C() }},
+	3: {3, "CRC64NVME", "X-Amz-Checksum-Crc64nvme", 8, crcmath.NVME, func() hash.Hash { return crcmath.NewCRC64NVME() }},
 	4: {4, "SHA1", "X-Amz-Checksum-Sha1", sha1.Size, 0, sha1.New},
 	5: {5, "SHA256", "X-Amz-Checksum-Sha256", sha256.Size, 0, sha256.New},
 

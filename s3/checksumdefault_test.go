@@ -10,6 +10,7 @@ import (
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
+	"objstore/internal/base/hash/crcmath"
 	"objstore/s3/auth/authtest"
 	"objstore/s3/rdma"
 )
@@ -27,7 +28,7 @@ func TestOnlyCheapUploadsGetADefaultChecksum(t *testing.T) {
 	} {
 		body, want := strings.Repeat("1234567", c.size)[:c.size], ""
 		if c.sum {
-			reference := crc64.New(crc64.MakeTable(polyNVME))
+			reference := crc64.New(crc64.MakeTable(crcmath.NVME))
 			reference.Write([]byte(body))
 			want = base64.StdEncoding.EncodeToString(reference.Sum(nil))
 		}
@@ -81,7 +82,7 @@ func TestAnRDMAReadOmitsOnlyAChecksumThatMayBeTheDefault(t *testing.T) {
 		{minBatchedMD5, crc64Header, true, true},
 		{maxDefaultTableCRC, crc32Header, true, true},
 	} {
-		body, sum := make([]byte, c.size), crc64.New(crc64.MakeTable(polyNVME))
+		body, sum := make([]byte, c.size), crc64.New(crc64.MakeTable(crcmath.NVME))
 		sum.Write(body)
 		want := map[string]string{crc64Header: base64.StdEncoding.EncodeToString(sum.Sum(nil)), crc32Header: crcB64(body)}[c.header]
 		var promise []string

@@ -35,7 +35,7 @@
 //	rdma.go, connect.go              bodies that travel over RDMA, judged by s3/rdma; connections for that
 //	portprobe.go                     tests of a client's RDMA ports
 //	rdmarefusal.go                   responses to RDMA requests that are denied, declined, meet overload or fail
-//	body.go checksum.go crchash.go   bodies: modes, digests, verdicts; x-amz-checksum-*; combining CRCs
+//	body.go checksum.go              bodies: modes, digests, verdicts; x-amz-checksum-*
 //	writeid.go                       writes that are safe to repeat; x-objstore-features
 //	origin.go                        what the change log records of a request
 //	etag.go                          ETags: MD5, or opaque

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"hash"
-	"hash/crc32"
 	"io"
 	"slices"
 
@@ -102,28 +101,6 @@ func (h *Harness) Verify(key string, off int, want []byte) {
 	if err := h.Open(key).WriteRange(h.T.Context(), To(v), int64(off), int64(len(want))); err != nil || len(v.Want) > 0 {
 		h.T.Errorf("read of %d bytes at %d of %s: %d are missing, %v", len(want), off, key, len(v.Want), err)
 	}
-}
-
-// CRC is CRC-32 as a CRC. It combines ranges by extending the first with zeros, as CRCs are affine.
-type CRC struct {
-	hash.Hash // unused methods
-	Crc       uint64
-	Combined  int
-}
-
-func (*CRC) Update(crc uint64, p []byte) uint64 {
-	return uint64(crc32.Update(uint32(crc), crc32.IEEETable, p))
-}
-
-func (c *CRC) Write(p []byte) (int, error) {
-	c.Crc = c.Update(c.Crc, p)
-	return len(p), nil
-}
-
-func (c *CRC) Combine(crc uint64, n int64) {
-	zeros := make([]byte, n)
-	c.Crc = c.Update(c.Crc, zeros) ^ c.Update(0, zeros) ^ crc
-	c.Combined++
 }
 
 // CreateUpload opens a multipart upload.

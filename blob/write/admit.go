@@ -11,6 +11,7 @@ import (
 	"objstore/blob"
 	"objstore/erasure"
 	"objstore/internal/base/fair"
+	"objstore/internal/base/hash/crcmath"
 	"objstore/internal/oerr"
 	"objstore/shard"
 )
@@ -48,7 +49,7 @@ type upload struct {
 	*Writer
 	req     *Request
 	in      *intake
-	sum     CRC // or nil
+	sum     *crcmath.Hash // or nil
 	digests []hash.Hash
 
 	layout

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"objstore/internal/base/hash/crcmath"
 	"objstore/internal/base/hash/md5batch"
 )
 
@@ -72,7 +73,7 @@ func (d *digester) finish() {
 }
 
 // storedDigests returns the hashes that are to see the slabs' bytes as they are stored.
-func (u *upload) storedDigests() (CRC, []hash.Hash) {
+func (u *upload) storedDigests() (*crcmath.Hash, []hash.Hash) {
 	if u.req.Transform != nil {
 		return nil, nil
 	}

@@ -7,26 +7,17 @@ import (
 	"slices"
 
 	"objstore/erasure"
+	"objstore/internal/base/hash/crcmath"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/shard"
 )
 
-// CRC is a digest whose ranges can be computed separately and then combined. The first of
-// Request.Digests that implements it is computed while encoding, which saves a pass over memory.
-type CRC interface {
-	hash.Hash
-	// Update returns crc extended by p, and leaves the hash unchanged. The CRC of no bytes is 0.
-	// Several goroutines may call it at once.
-	Update(crc uint64, p []byte) uint64
-	// Combine has the effect of writing n bytes whose CRC is crc.
-	Combine(crc uint64, n int64)
-}
-
 // splitDigests returns the first CRC among digests, or nil, and the other digests.
-func splitDigests(digests []hash.Hash) (CRC, []hash.Hash) {
+// That CRC is computed while encoding, which saves a pass over memory.
+func splitDigests(digests []hash.Hash) (*crcmath.Hash, []hash.Hash) {
 	for i, h := range digests {
-		if sum, ok := h.(CRC); ok {
+		if sum, ok := h.(*crcmath.Hash); ok {
 			return sum, slices.Concat(digests[:i], digests[i+1:])
 		}
 	}
@@ -37,7 +28,7 @@ func splitDigests(digests []hash.Hash) (CRC, []hash.Hash) {
 //
 // A slab is larger than a core's cache, and reading it from memory costs more than any of these
 // computations. So all of them work on one block of each shard before moving to the next block.
-func (s *slab) encode(c *erasure.Codec, id ident.ID, sum CRC) error {
+func (s *slab) encode(c *erasure.Codec, id ident.ID, sum *crcmath.Hash) error {
 	n, count := s.g.N(), shard.Blocks(uint64(s.per))
 	all := make([]uint32, n*count) // writers may keep the tables, so they are not reused
 	s.crcs = make([][]uint32, n)

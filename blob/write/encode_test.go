@@ -9,6 +9,7 @@ import (
 
 	"objstore/blob/blobtest"
 	"objstore/erasure"
+	"objstore/internal/base/hash/crcmath"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"
@@ -21,18 +22,25 @@ func TestEncodingComputesTheBodysCRCWithoutItsPadding(t *testing.T) {
 	// The last stripes have empty cells, cells of one block, and cells of several.
 	for _, size := range []int{9000, 600_001, 8<<20 + 1, 9<<20 - 40_001} {
 		body := data[:size]
-		first := &blobtest.CRC{}
-		second := &blobtest.CRC{}
+		first := crcmath.NewCRC32()
+		second := crcmath.NewCRC32()
+		ranges := 0
+		first.Update = func(crc uint64, p []byte) uint64 {
+			if crc == 0 {
+				ranges++
+			}
+			return second.Update(crc, p)
+		}
 		req := &object.PutRequest{Bucket: blobtest.Bucket, Key: "key",
 			Body: object.Body{Reader: bytes.NewReader(body), Length: int64(size), Digests: []hash.Hash{first, second}}}
 		if _, err := h.Engine.Put(t.Context(), req); err != nil {
 			t.Fatal(err)
 		}
-		if want := uint64(crc32.ChecksumIEEE(body)); first.Crc != want || second.Crc != want {
-			t.Errorf("%d bytes: CRCs %x and %x, expected %x", size, first.Crc, second.Crc, want)
+		if want := uint64(crc32.ChecksumIEEE(body)); first.Sum64() != want || second.Sum64() != want {
+			t.Errorf("%d bytes: CRCs %x and %x, expected %x", size, first.Sum64(), second.Sum64(), want)
 		}
-		if (first.Combined > 0) != (size >= 8<<20) {
-			t.Errorf("%d bytes: %d ranges were combined, expected some only for large cells", size, first.Combined)
+		if (ranges > 1) != (size >= 8<<20) {
+			t.Errorf("%d bytes: the CRC was computed in %d ranges, expected several only for large cells", size, ranges)
 		}
 	}
 	for i := range 4 {

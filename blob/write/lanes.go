@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"slices"
 
+	"objstore/internal/base/hash/crcmath"
 	"objstore/internal/base/parallel"
 )
 
@@ -24,7 +25,7 @@ func (u *upload) hasLanes() bool {
 }
 
 // runLanes calls work for n lanes, and then adds the body bytes that they have seen to sum.
-func runLanes(n int, sum CRC, work func(lane int, runs *crcRuns)) {
+func runLanes(n int, sum *crcmath.Hash, work func(lane int, runs *crcRuns)) {
 	lanes := make([]crcRuns, n)
 	parallel.For(n, runtime.GOMAXPROCS(0), func(i int) {
 		lanes[i].sum = sum
@@ -39,8 +40,8 @@ func runLanes(n int, sum CRC, work func(lane int, runs *crcRuns)) {
 
 // crcRuns computes a body's CRC from bytes that are not seen in order.
 type crcRuns struct {
-	sum     CRC  // nil: there is nothing to do
-	inOrder bool // the bytes do come in order, and go straight to sum
+	sum     *crcmath.Hash // nil: there is nothing to do
+	inOrder bool          // the bytes do come in order, and go straight to sum
 	runs    []crcRun
 }
 
@@ -55,7 +56,7 @@ func (c *crcRuns) add(off int64, p []byte) {
 	switch {
 	case c.sum == nil || len(p) == 0:
 	case c.inOrder:
-		c.sum.Write(p)
+		_, _ = c.sum.Write(p) // A hash never fails.
 	default:
 		i := slices.IndexFunc(c.runs, func(r crcRun) bool { return r.off+r.n == off })
 		if i < 0 {

@@ -9,23 +9,11 @@ import (
 	"testing/synctest"
 
 	"objstore/blob/blobtest"
+	"objstore/internal/base/hash/crcmath"
 	"objstore/internal/oerr"
 	"objstore/object"
 	"objstore/shard"
 )
-
-// gatedCRC holds up whatever encodes or encrypts a body, until open is closed.
-type gatedCRC struct {
-	blobtest.CRC
-	open  chan struct{}
-	calls atomic.Int64
-}
-
-func (c *gatedCRC) Update(crc uint64, p []byte) uint64 {
-	c.calls.Add(1)
-	<-c.open
-	return c.CRC.Update(crc, p)
-}
 
 // watchedDMA lets a test see how much has been read while a PUT runs.
 type watchedDMA struct {
@@ -45,7 +33,14 @@ func TestAnRDMAPUTReadsTheNextSlabWhileSeveralCoresWork(t *testing.T) {
 	for name, encryption := range map[string]object.Encryption{"plain": {}, "encrypted": blobtest.WithS3} {
 		blobtest.InBubble(t, name, func(t *testing.T) {
 			h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
-			body, sum := blobtest.RandomBody(1, 2*slab+70_001), &gatedCRC{open: make(chan struct{})}
+			body, sum := blobtest.RandomBody(1, 2*slab+70_001), crcmath.NewCRC32()
+			var calls atomic.Int64
+			update, open := sum.Update, make(chan struct{})
+			sum.Update = func(crc uint64, p []byte) uint64 { // This holds up whatever encodes or encrypts the body.
+				calls.Add(1)
+				<-open
+				return update(crc, p)
+			}
 			req, dma := h.Request("key", body), &watchedDMA{FakeDMA: blobtest.FakeDMA{T: t, Buffer: *bytes.NewBuffer(body)}}
 			req.Body.Reader, req.Body.DMA = dma, dma
 			req.Body.Pulled = true
@@ -56,13 +51,13 @@ func TestAnRDMAPUTReadsTheNextSlabWhileSeveralCoresWork(t *testing.T) {
 				done <- err
 			}()
 			synctest.Wait()
-			if read := dma.read.Load(); read <= slab || read > 2*slab || sum.calls.Load() != cores {
-				t.Errorf("%d bytes are read and %d lanes work, expected two slabs and %d", read, sum.calls.Load(), cores)
+			if read := dma.read.Load(); read <= slab || read > 2*slab || calls.Load() != cores {
+				t.Errorf("%d bytes are read and %d lanes work, expected two slabs and %d", read, calls.Load(), cores)
 			}
-			close(sum.open)
+			close(open)
 			h.Must(<-done)
 			h.Expect("key", body)
-			if uint32(sum.Crc) != crc32.ChecksumIEEE(body) {
+			if uint32(sum.Sum64()) != crc32.ChecksumIEEE(body) {
 				t.Error("the CRC is not that of the body")
 			}
 

@@ -19,6 +19,7 @@ import (
 
 	"objstore/blob/blobtest"
 	"objstore/erasure"
+	"objstore/internal/base/hash/crcmath"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
@@ -222,7 +223,7 @@ func TestBodiesReadBackWhateverTheirPaceAndTheMemory(t *testing.T) {
 				k := int(p.K)
 				unit := blobtest.Pick(r, headBytes, k<<16, max(1, 8/p.N())*k<<16, 4*k*sse.PlainSegment, min(k, 8)<<20, 4<<20)
 				body := data[n:][:unit*(1+r.IntN(2))+blobtest.Pick(r, -1, 0, 1, r.IntN(unit/2))]
-				req, sum := h.Request(fmt.Sprint(n), body), &blobtest.CRC{}
+				req, sum := h.Request(fmt.Sprint(n), body), crcmath.NewCRC32()
 				req.Body.Digests = append(req.Body.Digests, sum)
 				req.Encryption = blobtest.Pick(r, object.Encryption{}, blobtest.WithOwnKey)
 				put := h.Engine.Put
@@ -262,14 +263,14 @@ func putByCopy(h *blobtest.Harness, body []byte) putFunc {
 	}
 }
 
-func putAndCompare(h *blobtest.Harness, put putFunc, req *object.PutRequest, body []byte, sum *blobtest.CRC) error {
+func putAndCompare(h *blobtest.Harness, put putFunc, req *object.PutRequest, body []byte, sum *crcmath.Hash) error {
 	ctx := h.T.Context()
 	res, err := put(ctx, req)
 	if err != nil {
 		return err
 	}
 	sealed, _ := req.Body.Seal()
-	if sealed.ETag != blobtest.ETagOf(body) || uint32(sum.Crc) != crc32.ChecksumIEEE(body) ||
+	if sealed.ETag != blobtest.ETagOf(body) || uint32(sum.Sum64()) != crc32.ChecksumIEEE(body) ||
 		(req.Encryption.CustomerKey == nil && res.Version.ETag != sealed.ETag) {
 		return fmt.Errorf("%d bytes: wrong digests", len(body))
 	}

@@ -12,6 +12,7 @@ import (
 
 	"objstore/blob"
 	"objstore/internal/base/fair"
+	"objstore/internal/base/hash/crcmath"
 	"objstore/internal/base/retry"
 	"objstore/internal/oerr"
 	"objstore/shard"
@@ -90,7 +91,7 @@ func (a *attempt) writeStream(ctx context.Context) error {
 
 // writeSlab reads one slab and passes it to encodeSlab. A socket goes on receiving meanwhile, but an
 // adapter would be idle, so a slab that came by RDMA is encoded in the background.
-func (p *pipeline) writeSlab(ctx context.Context, num int64, d *digester, sum CRC) error {
+func (p *pipeline) writeSlab(ctx context.Context, num int64, d *digester, sum *crcmath.Hash) error {
 	freed, err := p.awaitRoom(ctx, num)
 	if err != nil {
 		return err
@@ -134,7 +135,7 @@ func (p *pipeline) writeSlab(ctx context.Context, num int64, d *digester, sum CR
 
 // encodeSlab makes a slab's stored bytes, gives it to the streams that have no bit in failed, and
 // releases it.
-func (p *pipeline) encodeSlab(s *slab, sum CRC, failed uint32) error {
+func (p *pipeline) encodeSlab(s *slab, sum *crcmath.Hash, failed uint32) error {
 	defer s.release()
 	p.transform(s)
 	if err := s.encode(p.codec, p.blob.ID, sum); err != nil {

@@ -8,11 +8,11 @@ const NVME = 0x9a6c9329ac4bc9b5
 // given width (32 or 64) whose register starts and ends inverted, as all of S3's are. poly is in reflected form.
 // Method: zlib's crc32_combine (M. Adler): crc(a‖b) = crc(a)·x^(8·len b) mod poly ⊕ crc(b).
 func Combine(a, b uint64, lenB int64, width uint, poly uint64) uint64 {
-	return MulMod(PowMod(uint64(lenB)*8, width, poly), a, width, poly) ^ b
+	return mulMod(powMod(uint64(lenB)*8, width, poly), a, width, poly) ^ b
 }
 
-// MulMod multiplies two polynomials modulo poly; the highest bit is the coefficient of x^0.
-func MulMod(a, b uint64, width uint, poly uint64) uint64 {
+// mulMod multiplies two polynomials modulo poly; the highest bit is the coefficient of x^0.
+func mulMod(a, b uint64, width uint, poly uint64) uint64 {
 	var p uint64
 	for m := uint64(1) << (width - 1); m != 0; m >>= 1 {
 		if a&m != 0 {
@@ -27,15 +27,15 @@ func MulMod(a, b uint64, width uint, poly uint64) uint64 {
 	return p
 }
 
-// PowMod is x^n modulo poly.
-func PowMod(n uint64, width uint, poly uint64) uint64 {
+// powMod is x^n modulo poly.
+func powMod(n uint64, width uint, poly uint64) uint64 {
 	p := uint64(1) << (width - 1)  // x^0
 	sq := uint64(1) << (width - 2) // x^1
 	for ; n != 0; n >>= 1 {
 		if n&1 != 0 {
-			p = MulMod(sq, p, width, poly)
+			p = mulMod(sq, p, width, poly)
 		}
-		sq = MulMod(sq, sq, width, poly)
+		sq = mulMod(sq, sq, width, poly)
 	}
 	return p
 }
