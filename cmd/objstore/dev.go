@@ -125,7 +125,7 @@ func runDev(ctx context.Context, e env, o *devOptions) error {
 	}
 	nodes, drives := c.Size()
 	fmt.Fprintf(e.out, "starting a %d-node, %d-drive cluster in %s …\n", nodes, drives, c.Dir)
-	if err := devcluster.Run(ctx, c, func(s *devcluster.State) { greet(e, o.dir, s) }); err != nil {
+	if err := devcluster.Run(ctx, c, func(s *devcluster.State, needsFinalize bool) { greet(e, o.dir, s, needsFinalize) }); err != nil {
 		return err
 	}
 	fmt.Fprintln(e.out, "stopped")
@@ -133,10 +133,13 @@ func runDev(ctx context.Context, e env, o *devOptions) error {
 }
 
 // greet prints what to paste next.
-func greet(e env, dir string, s *devcluster.State) {
-	if len(s.Nodes) == 1 {
+func greet(e env, dir string, s *devcluster.State, needsFinalize bool) {
+	switch {
+	case needsFinalize:
+		fmt.Fprintf(e.out, "This data is from an older release. The nodes serve after you run: objstore admin upgrade finalize --dir %s\n", shellword.Quote(dir))
+	case len(s.Nodes) == 1:
 		fmt.Fprintln(e.out, "1 node is ready:")
-	} else {
+	default:
 		fmt.Fprintf(e.out, "%d nodes are ready:\n", len(s.Nodes))
 	}
 	for _, n := range s.Nodes {

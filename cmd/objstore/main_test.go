@@ -337,7 +337,7 @@ func TestTheGreetingCanBePasted(t *testing.T) {
 			s.Nodes = append(s.Nodes, devcluster.NodeState{Name: fmt.Sprintf("n%d", i+1), S3: fmt.Sprintf("http://127.0.0.1:%d", 9000+10*i)})
 		}
 		var out bytes.Buffer
-		greet(env{out: &out}, "dev-data", s)
+		greet(env{out: &out}, "dev-data", s, false)
 		for _, line := range []string{"export AWS_ACCESS_KEY_ID=AK", "export AWS_SECRET_ACCESS_KEY=SK", "export AWS_ENDPOINT_URL=http://127.0.0.1:9000",
 			"dev kill " + kill + " --dir dev-data", "dev start " + kill + " --dir dev-data"} {
 			if !strings.Contains(out.String(), line) {

@@ -85,7 +85,7 @@ func TestTheGreetingHidesASuppliedSecret(t *testing.T) {
 	} {
 		var out strings.Builder
 		greet(env{environ: environ, out: &out}, "dev-data",
-			&devcluster.State{SecretKey: secret, Nodes: []devcluster.NodeState{{Name: "n1"}}})
+			&devcluster.State{SecretKey: secret, Nodes: []devcluster.NodeState{{Name: "n1"}}}, false)
 		if strings.Contains(out.String(), secret) || !strings.Contains(out.String(), "credentials.json") {
 			t.Error(out.String())
 		}
@@ -130,6 +130,17 @@ func TestAnImportedSecretIsNotPrinted(t *testing.T) {
 		forProgram := strings.HasSuffix(command, "--json") // programs rely on the field
 		if code != exitOK || !strings.Contains(out, "IMPORTED") || strings.Contains(out+errs, "imported-secret") != forProgram {
 			t.Errorf("%s: status %d: %s%s", command, code, out, errs)
+		}
+	}
+}
+
+func TestDevDoesNotCallNodesReadyThatWaitForFinalizing(t *testing.T) {
+	for _, needsFinalize := range []bool{false, true} {
+		var out strings.Builder
+		greet(env{out: &out}, "my data", &devcluster.State{Nodes: []devcluster.NodeState{{Name: "n1"}}}, needsFinalize)
+		first, _, _ := strings.Cut(out.String(), "\n")
+		if strings.Contains(first, "ready") == needsFinalize || strings.HasSuffix(first, "finalize --dir 'my data'") != needsFinalize {
+			t.Errorf("with needsFinalize %t: %s", needsFinalize, first)
 		}
 	}
 }

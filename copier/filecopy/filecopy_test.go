@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/http"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -105,6 +106,15 @@ func TestAURLWithOneSlashIsNoLocalPath(t *testing.T) {
 		_, upload := ParsePaths(local, "s3://bucket/key")
 		if (download != nil) != refused || (upload != nil) != refused {
 			t.Errorf("%q: a download gives %v, and an upload %v", local, download, upload)
+		}
+	}
+}
+
+func TestAnUnavailableStoreIsNotBlamedOnTheCredentials(t *testing.T) {
+	for status, advised := range map[int]bool{http.StatusServiceUnavailable: false, http.StatusForbidden: true} {
+		text := explainContact(&client.Error{Status: status, Code: "Code", Message: "the cause"}, Paths{}).Error()
+		if !strings.Contains(text, "the cause") || strings.Contains(text, "credentials") != advised {
+			t.Errorf("status %d: %s", status, text)
 		}
 	}
 }

@@ -80,6 +80,8 @@ func explainContact(err error, p Paths) error {
 		return fmt.Errorf("there is no bucket %q; create it with aws s3 mb, or in the console", p.bucket)
 	case code(err) == "NoSuchBucket":
 		return fmt.Errorf("%w: there is no bucket %q", ErrNoSource, p.bucket)
+	case status(err) == http.StatusServiceUnavailable: // The store has said what it lacks.
+		return errors.New(describe(err))
 	case untrusted:
 		return fmt.Errorf("%s; pass its CA with --ca-bundle", describe(err))
 	}

@@ -76,7 +76,7 @@ func up(t *testing.T, cfg Config) *running {
 	r.cfg.Out = r.out
 	ctx, cancel := context.WithCancel(context.Background())
 	ready := make(chan struct{})
-	go func() { r.done <- Run(ctx, r.cfg, func(*State) { close(ready) }) }()
+	go func() { r.done <- Run(ctx, r.cfg, func(*State, bool) { close(ready) }) }()
 	r.stop = sync.OnceValue(func() error { cancel(); return result(r.done) })
 	t.Cleanup(func() {
 		if err := r.stop(); err != nil {
@@ -224,7 +224,7 @@ func TestANodeThatEndsBeforeItIsWatchedIsToldOf(t *testing.T) {
 	defer cancel()
 	done := make(chan error, 1)
 	go func() {
-		done <- Run(ctx, cfg, func(*State) {
+		done <- Run(ctx, cfg, func(*State, bool) {
 			if _, err := Kill(ctx, dir, "n2"); err != nil {
 				t.Error(err)
 			}
@@ -290,7 +290,7 @@ func TestAnUnreadyNodeIsNotWrittenAsReady(t *testing.T) {
 	cfg.Out = &buffer{}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	go func() { done <- Run(ctx, cfg, func(*State) { t.Error("ready was called") }) }()
+	go func() { done <- Run(ctx, cfg, func(*State, bool) { t.Error("ready was called") }) }()
 	deadline := time.Now().Add(patience)
 	for _, err := os.Stat(filepath.Join(dir, "n3", "d1", identityFile)); err != nil && len(done) == 0 && time.Now().Before(deadline); _, err = os.Stat(filepath.Join(dir, "n3", "d1", identityFile)) {
 		retry.Pause(ctx, 10*time.Millisecond)

@@ -72,6 +72,9 @@ func fakeServer(args []string) error {
 		if os.Getenv("FAKE_UNREADY") == *name {
 			w.WriteHeader(503)
 		}
+		if _, err := os.Stat(os.Getenv("FAKE_NOT_FINALIZED")); err == nil {
+			http.Error(w, "run objstore admin upgrade finalize", http.StatusServiceUnavailable)
+		}
 		io.WriteString(w, *name)
 	}))
 	<-term

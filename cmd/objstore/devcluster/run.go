@@ -36,7 +36,7 @@ type Cluster struct {
 
 // Run brings the cluster up, writes dev.json, calls ready, serves dev kill, start and add, and stops every node when ctx
 // ends. It returns nil after an orderly stop.
-func Run(ctx context.Context, cfg Config, ready func(*State)) error {
+func Run(ctx context.Context, cfg Config, ready func(state *State, needsFinalize bool)) error {
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func Run(ctx context.Context, cfg Config, ready func(*State)) error {
 	return c.serve(ctx, ready)
 }
 
-func (c *Cluster) serve(ctx context.Context, ready func(*State)) error {
+func (c *Cluster) serve(ctx context.Context, ready func(state *State, needsFinalize bool)) error {
 	watching, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -110,10 +110,7 @@ func (c *Cluster) serve(ctx context.Context, ready func(*State)) error {
 		return err
 	}
 	if ready != nil {
-		ready(c.state())
-	}
-	if c.needsFinalize.Load() {
-		fmt.Fprintf(c.cfg.Out, "This data is from an older release. The cluster serves after you run: objstore admin upgrade finalize --dir %s\n", c.cfg.Dir)
+		ready(c.state(), c.needsFinalize.Load())
 	}
 	c.watch(ctx)
 	return nil
