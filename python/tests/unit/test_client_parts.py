@@ -10,10 +10,12 @@ from contextlib import suppress
 import pytest
 
 from objstore_rdma import BatchEntry, Client, ProtocolError, UnavailableError
+from objstore_rdma._boto3.buffers import Body
 from objstore_rdma._config import parse_endpoints
 from objstore_rdma._net.http import parse_number, parse_xml, xml_field
 from objstore_rdma._net.nodes import resolve
 from objstore_rdma._net.routes import History, Router
+from objstore_rdma._net.timed_socket import _Reader
 from objstore_rdma._threads.job import Job
 from objstore_rdma._transfer.batch import parse_manifest
 
@@ -128,3 +130,10 @@ def test_a_failed_node_is_avoided_and_then_tried_by_one_request(monkeypatch):
         assert [pick() for _ in range(10)].count(failed) == picks
     router.succeeded(failed)
     assert [pick() for _ in range(10)].count(failed) == 5
+
+
+@pytest.mark.parametrize("kind", [Body, _Reader])
+def test_a_finalizer_can_close_a_stream_whose_constructor_was_interrupted(kind):
+    stream = kind.__new__(kind)
+    stream.close()
+    assert stream.closed

@@ -100,5 +100,6 @@ class Body(io.RawIOBase):
 
     def close(self) -> None:
         self._data = b""
-        self._resources.close()
+        if hasattr(self, "_resources"):  # a signal may have interrupted `__init__`
+            self._resources.close()
         super().close()

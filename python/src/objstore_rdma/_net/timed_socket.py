@@ -59,5 +59,6 @@ class _Reader(io.RawIOBase):
         return self._raw.readinto(buffer)
 
     def close(self) -> None:
-        self._raw.close()
+        if hasattr(self, "_raw"):  # a signal may have interrupted `__init__`
+            self._raw.close()
         super().close()
