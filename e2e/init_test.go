@@ -17,6 +17,7 @@ import (
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
+	"objstore/internal/test/testwait"
 )
 
 // service is a node with an environment file, as objstore.service has.
@@ -151,7 +152,11 @@ func TestInitSurvivesKillsAndNodesSayWhenTheyMayStop(t *testing.T) {
 
 	t.Log("a join through a member that does not answer creates nothing, and can be repeated through another")
 	token := newToken()
-	n4.expectInit("did not finish within", false, token, "--join", network.Host(9), "--token-file", "-", "--timeout", "1s")
+	testwait.Await(t, "a join that times out after it has saved its request", func() error {
+		n4.expectInit("did not finish within", false, token, "--join", network.Host(9), "--token-file", "-", "--timeout", "1s")
+		_, err := os.Stat(filepath.Join(n4.Dirs[0], "join.json"))
+		return err
+	})
 	n4.expectInit("interrupted join", false, "", create...)
 	n4.expectInit("This is now node n4", true, token, join...)
 	start(n4)
