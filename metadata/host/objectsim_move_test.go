@@ -55,7 +55,7 @@ func TestTheSimulatedMovesNeedEveryGuard(t *testing.T) {
 	for _, g := range []guard{guardMinEpoch, guardVerify, guardLanding, guardDeleteFence, guardSweep} {
 		t.Run(string(g), func(t *testing.T) {
 			// The first seed that is known to need it; each seed takes most of a second.
-			first := max(1, map[guard]uint64{guardMinEpoch: 5, guardVerify: 3, guardLanding: 45, guardSweep: 35}[g])
+			first := map[guard]uint64{guardMinEpoch: 5, guardVerify: 3, guardLanding: 46, guardDeleteFence: 5, guardSweep: 70}[g]
 			for seed := first; seed < first+200; seed++ {
 				if err := runMoves(seed, &moveSim{did: map[moveEvent]int{}, without: g}); err != nil {
 					t.Logf("seed %d: %v", seed, err)

@@ -61,7 +61,7 @@ func TestObjectsSurviveSimulatedReencoding(t *testing.T) {
 func TestTheSimulatedReencodingNeedsEveryGuard(t *testing.T) {
 	testenv.RequireE2E(t)
 	// Each search starts at the first seed that is known to need the guard.
-	for g, first := range map[guard]uint64{guardClosed: 33, guardRetireEpoch: 12} {
+	for g, first := range map[guard]uint64{guardClosed: 33, guardRetireEpoch: 245} {
 		t.Run(string(g), func(t *testing.T) {
 			for seed := first; seed < first+300; seed++ {
 				if err := runMoves(seed, &moveSim{did: map[moveEvent]int{}, without: g, reencode: true}); err != nil {

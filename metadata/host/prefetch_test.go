@@ -137,10 +137,14 @@ func (h *scriptedHost) applyRandom(t *testing.T, seed, batch uint64) string {
 
 func TestRandomBatchesReadAndWriteTheSameWithPrefetch(t *testing.T) {
 	seed := testrand.Seed(t)
+	batches := uint64(120)
+	if testing.Short() {
+		batches = 30
+	}
 	for i, keys := range []int{2, 8, 30, 400} {
 		plain, ahead := newScriptedHost(t, keys), newScriptedHost(t, keys)
 		ahead.prefetch = fixedPrefetcher(ahead.machines[0].rehearse, 1+i)
-		for batch := range uint64(120) {
+		for batch := range batches {
 			if got, want := ahead.applyRandom(t, seed, batch), plain.applyRandom(t, seed, batch); got != want {
 				t.Fatalf("%d keys, batch %d:\nwith    %s\nwithout %s", keys, batch, got, want)
 			}

@@ -107,7 +107,11 @@ func TestCollidingCommandsHashTheSameWithPrefetch(t *testing.T) {
 	ahead.AlwaysPrefetch(4)
 	seqs := map[ident.ID]uint64{} // of the versions that were stored
 	nowMS, index := int64(loadNowMS), plain.Next()
-	for batch := range 150 {
+	batches := 150
+	if testing.Short() {
+		batches = 30
+	}
+	for batch := range batches {
 		var commands [][]byte
 		for range 1 + rng.IntN(32) {
 			nowMS += rng.Int64N(10_000)
