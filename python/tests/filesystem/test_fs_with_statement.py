@@ -7,7 +7,6 @@ import itertools
 import subprocess
 import sys
 from contextlib import suppress
-from pathlib import Path
 
 import fsspec
 import pytest
@@ -27,7 +26,7 @@ def interrupt_at(point, statement):
         # Python runs no handler between the return of these and the caller's next instruction.
         is_last = event == "return" and frame.f_code.co_name in ("open", "guarded", "__enter__")
         if event in ("call", "return", "c_return") and not is_last:  # noqa: SIM102
-            if Path(frame.f_code.co_filename).name in LAYERS and next(passed) == point:
+            if frame.f_code.co_filename.rpartition("/")[2] in LAYERS and next(passed) == point:
                 raise KeyboardInterrupt
 
     with suppress(KeyboardInterrupt):
@@ -40,7 +39,7 @@ def interrupt_at(point, statement):
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
-@pytest.mark.parametrize("compression", DECOMPRESS)
+@pytest.mark.parametrize("compression", [None, "gzip", pytest.param("bz2", marks=pytest.mark.soak)])
 @pytest.mark.parametrize("mode", ["w", "wb"])
 @pytest.mark.parametrize("by_url", [False, True])
 def test_an_interrupt_at_any_point_leaves_a_whole_object(fs, path, by_url, mode, compression):

@@ -35,6 +35,7 @@ MIB = 1 << 20
 DATA = random.Random(1).randbytes(6 * MIB)  # two parts
 OTHER = DATA[::-1]
 PACKAGE = str(Path(objstore_rdma.__file__).parent)
+STANDARD_LIBRARY = (sysconfig.get_path("stdlib"), "<frozen")
 WEIGHTS = {"w": torch.frombuffer(bytearray(DATA), dtype=torch.uint8)}
 ONE_THREAD = TransferConfig(use_threads=False)
 
@@ -173,10 +174,11 @@ def is_ours(frame):
 
     Other libraries have locks of their own, which no handler may need.
     """
-    for caller, _ in traceback.walk_stack(frame):
-        name = caller.f_code.co_filename
-        if "-packages/" in name or not name.startswith((sysconfig.get_path("stdlib"), "<frozen")):
+    while frame:
+        name = frame.f_code.co_filename
+        if "-packages/" in name or not name.startswith(STANDARD_LIBRARY):
             return name.startswith(PACKAGE)
+        frame = frame.f_back
     return False
 
 

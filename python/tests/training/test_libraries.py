@@ -178,9 +178,10 @@ def test_ctrl_c_during_a_transfer_leaves_a_whole_object(cluster, start, run, url
     run(SCRIPT, name, "load", url, 1, 2)
 
 
-def test_lightning_saves_on_each_signal_while_it_reads(run, carried_by, url):
+@pytest.mark.parametrize("signals", [60, pytest.param(300, marks=pytest.mark.soak)])
+def test_lightning_saves_on_each_signal_while_it_reads(run, carried_by, url, signals):
     with carried_by("rdma"):
-        run(Path(__file__).with_name("requeued.py"), url, 300, **AUTO)
+        run(Path(__file__).with_name("requeued.py"), url, signals, **AUTO)
 
 
 @each_workload("pandas_csv")
