@@ -42,7 +42,7 @@ func newFleet(t *testing.T, hosts int) *fleet {
 	requireContainers(t)
 	requirePrograms(t, "ansible-playbook", "openssl")
 	f := &fleet{T: t, dir: t.TempDir(), settings: object{}}
-	mustShell(t, repository, `make dist ARCHES=$2 DIST_DIR="$1" VERSION=v1.0.0; chmod 755 "$1"`, f.dir, runtime.GOARCH)
+	copyDist(t, f.dir)
 	for _, setting := range testcluster.Settings() {
 		name, value, _ := strings.Cut(setting, "=")
 		f.settings[name] = value

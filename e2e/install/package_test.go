@@ -25,13 +25,13 @@ func managers() []manager {
 	}
 }
 
-// buildReleases runs make dist for two versions, into the folders old and new. Their environment files differ.
+// buildReleases puts the packages of two versions into the folders old and new. Their environment files differ.
 // Compression takes most of the time, so the old packages have little.
 func buildReleases(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	mustShell(t, repository, `make dist ARCHES=$2 DIST_DIR="$1/new" VERSION=v1.0.0
-		{ cat deploy/systemd/objstore.env; echo '# An older comment.'; } >"$1/old.env"
+	copyDist(t, filepath.Join(dir, "new"))
+	mustShell(t, repository, `{ cat deploy/systemd/objstore.env; echo '# An older comment.'; } >"$1/old.env"
 		sed 's/^rpm:$/deb: {compression: none}\n&\n  compression: gzip:1/' deploy/package/nfpm.yaml >"$1/old.yaml"
 		unshare --mount sh -ec 'mount --bind "$1/old.env" deploy/systemd/objstore.env
 			mount --bind "$1/old.yaml" deploy/package/nfpm.yaml
