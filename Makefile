@@ -120,7 +120,7 @@ race:
 	@scripts/test race
 
 e2e:
-	@scripts/test alone cluster
+	@scripts/test alone quiet cluster
 
 demo-rdma: binary
 	scripts/demo-rdma $(DEMO_ARGS)

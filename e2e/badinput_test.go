@@ -369,7 +369,7 @@ func strp(s string) *string { return &s }
 
 // TestTooFewNodesAnswer503Soon kills three of four nodes. What cannot be known is neither absent nor waited for.
 //
-//test:alone
+//test:quiet
 //test:deadline
 func TestTooFewNodesAnswer503Soon(t *testing.T) {
 	const retry = 4 * time.Second  // OBJ_RETRY_DEADLINE

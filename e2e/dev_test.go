@@ -114,7 +114,7 @@ func TestDevKillsAndStartsOneNode(t *testing.T) {
 
 // TestDevContinuesWithItsData stops a cluster, one node of which is frozen, and finds everything again.
 //
-//test:alone
+//test:quiet
 //test:deadline
 func TestDevContinuesWithItsData(t *testing.T) {
 	c := startCluster(t, options{})

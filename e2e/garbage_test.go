@@ -124,7 +124,7 @@ func TestAGetThatProgressesSurvivesAnOverwriteAndADelete(t *testing.T) {
 
 // The grace period keeps its default of 15 minutes.
 //
-//test:alone
+//test:quiet
 //test:deadline
 func TestAFullClusterTakesWritesWithinAMinuteOfDeletes(t *testing.T) {
 	if !testcluster.Isolate(t) {

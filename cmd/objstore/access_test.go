@@ -147,7 +147,7 @@ func TestAFailedRequestIsReportedWithoutItsQuery(t *testing.T) {
 	}
 }
 
-//test:race-full
+//test:race-full-soak
 func TestAHungFirstDriveIsPassedOver(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for folderTimeout")

@@ -46,11 +46,12 @@ var (
 )
 
 func TestATrainingJobResumesAtTheSecondSite(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	python := testcluster.InstallPythonWheel(t, "../..", "s3fs")
 	seed := testrand.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
-	for round := range testcluster.SoakSize(1, 20) {
+	for round := range 20 {
 		pace := savePaces[round%len(savePaces)]
 		lifetime := time.Duration(random.Int64N(int64(pace.window)))
 		t.Run(fmt.Sprintf("%02d-%s", round+1, pace.name), func(t *testing.T) {

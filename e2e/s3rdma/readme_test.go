@@ -51,6 +51,7 @@ cp -rL pyproject.toml setup.py README.md LICENSE src "$2/python"`
 }
 
 func TestTheREADMEsHardwareCheckPassesAsPrinted(t *testing.T) {
+	testcluster.Soak(t)
 	c := &cluster{t: t, fabric: needDevice(t), bin: testcluster.MustBinary(t)}
 	needPlacementMemory(t) // in place of the README's ulimit
 	first, second := readmeCommands(t, c.address(0))

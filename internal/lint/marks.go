@@ -12,7 +12,7 @@ const markPrefix = "//test:"
 // The marks by which the scripts select tests (docs/testing.md), for each kind of test.
 var (
 	packageMarks = []string{"sim", "norace", "race-soak", "race-full", "race-full-soak", "generate"}
-	processMarks = []string{"smoke", "alone", "race-nodes", "race-nodes-soak", "power", "deadline"}
+	processMarks = []string{"smoke", "alone", "quiet", "race-nodes", "race-nodes-soak", "power", "deadline"}
 )
 
 // CheckMarks finds marks that would silently run a test in the wrong tier, or in none. The scripts

@@ -114,6 +114,8 @@ func heapBytes() int64 {
 }
 
 // Every request has a new key, user, bucket and client, and is slower than all before it.
+//
+//test:norace
 func TestAMillionDistinctNamesDoNotGrowTheMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const (

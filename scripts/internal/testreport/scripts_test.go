@@ -28,6 +28,7 @@ program scripts/test-apps-tools true
 marked() { name=$1; shift; printf '//test:%s\n' "$@"; echo "func $name() {}"; }
 {
 	marked TestPowerLoss 'alone for a reason' power deadline
+	marked TestTimeLimit quiet
 	marked TestPythonPackage smoke race-nodes
 	marked TestSimulated 'sim HOST' 'sim OBJECT' 'sim VERSION' 'sim REENCODE' 'sim WRITE' norace
 	marked TestMoves 'sim MOVE' race-soak
@@ -68,12 +69,12 @@ func TestScriptsReportEveryFailure(t *testing.T) {
 		status  int
 		want    string // a regular expression in which " … " matches anything
 	}{
-		{"scripts/test all", 0, `objstore/s3\n … -skip \^\(TestPower … -race … demo-rdma … chrt --idle … lint … -run \^\(TestSimulated … -run \^\(TestPower … PASS`},
-		{"FAIL=' lint E2E|-race -short' scripts/test all", 1, `objstore-race … fabric-short … lint .* FAIL, in the background … FAIL: lint race\.`},
+		{"scripts/test all", 0, `-run \^\(TestPower … demo-rdma … objstore/s3\n … -skip \^\(TestPowerLoss\|TestTimeLimit … -race … chrt --idle … lint … -run \^\(TestSimulated … -run \^\(TestTimeLimit … PASS`},
+		{"FAIL=' lint E2E|-race -short' scripts/test all", 1, `fabric-short … objstore-race … lint .* FAIL, in the background … FAIL: lint race\.`},
 		{"FAIL=' lint E2E' scripts/test slow", 0, `sim .* ok, in the background … PASS`},
 		{"FAIL=' tools E2E' scripts/test all", 1, `FAIL: tools\.`},
 		{"FAIL=fabric-short scripts/test all", 1, `demo-rdma … FAIL: fabric\.`},
-		{"FAIL='-p 1 ' scripts/test all", 1, `fabric-short … FAIL: alone\.`},
+		{"FAIL='-p 1 ' scripts/test all", 1, `fabric-short … FAIL: alone quiet\.`},
 		{"FAIL='-run ..TestSimulated' scripts/test all", 1, `-skip \^\(TestSimulated … FAIL: sim\.`},
 		{"FAIL=' binary E2E' scripts/test quick", 1, `FAIL: build\.`},
 		{"FAIL=ENV OBJ_TYPO=1 AWS_PROFILE=x scripts/test quick", 0, `-timeout 9m .* -short … -timeout 9m .*TestPythonPackage … PASS`},
