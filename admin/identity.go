@@ -32,6 +32,9 @@ type UserRequest struct {
 	Key KeyRequest `json:"key,omitzero"`
 	// NoKey creates a user that only roles act as. NewUser.Key is then zero.
 	NoKey bool `json:"no_key,omitempty"`
+	// AcceptBuckets has patterns of the buckets whose policies may already give rights to the name.
+	// Each is sent as the query parameter accept-bucket.
+	AcceptBuckets []string `json:"-"`
 }
 
 // NewUser is a user that was just created, with its first access key.

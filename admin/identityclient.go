@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"strings"
 
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
@@ -11,14 +12,14 @@ import (
 
 func nameQuery(name string) string { return "name=" + sigv4.EscapeQuery(name) }
 
-// changeWith sends a change whose body is request as JSON.
-func changeWith[T any](ctx context.Context, c *Client, method, path, name string, request any) (T, error) {
+// changeWith sends a change whose body is request as JSON. Each of parameters is an escaped name=value.
+func changeWith[T any](ctx context.Context, c *Client, method, path, name string, request any, parameters ...string) (T, error) {
 	var v T
 	body, err := json.Marshal(request)
 	if err != nil {
 		return v, oerr.E("admin.client", oerr.InvalidArgument, err)
 	}
-	err = c.change(ctx, method, path, nameQuery(name), body, &v)
+	err = c.change(ctx, method, path, strings.Join(append(parameters, nameQuery(name)), "&"), body, &v)
 	return v, err
 }
 
@@ -30,7 +31,11 @@ func (c *Client) Identities(ctx context.Context) (Identities, error) {
 
 // CreateUser creates a user and its first access key.
 func (c *Client) CreateUser(ctx context.Context, name string, req UserRequest) (NewUser, error) {
-	return changeWith[NewUser](ctx, c, "POST", "/v1/user", name, req)
+	var parameters []string
+	for _, pattern := range req.AcceptBuckets {
+		parameters = append(parameters, "accept-bucket="+sigv4.EscapeQuery(pattern))
+	}
+	return changeWith[NewUser](ctx, c, "POST", "/v1/user", name, req, parameters...)
 }
 
 // UpdateUser changes a user.

@@ -203,7 +203,7 @@ func (k *Connection) request(ctx context.Context, q call, l *lease) (out outcome
 // keeps reports whether a decline leaves the connection as it was.
 func keeps(reason string) bool {
 	switch reason {
-	case "window", "requests", "queue", "staging", "penalty", "operation", "body":
+	case "window", "requests", "queue", "staging", "penalty", "operation", "body", rdma.ReasonTLSRequired:
 		return true
 	}
 	return false

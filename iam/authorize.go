@@ -33,6 +33,10 @@ type Request struct {
 	// Implied marks an action that needs no Allow, because the caller was allowed another that gives
 	// the same. A Deny still refuses it.
 	Implied bool
+	// OverRDMA asks whether the body of an allowed request may travel in plaintext. The request is
+	// decided as if it used plain HTTP, unless the bucket's policy allows objstore:UseRDMA by name.
+	// That Allow stands in for the bucket's decision, but every other policy's Deny still holds.
+	OverRDMA bool
 	// Budget is shared by all decisions of one client request. With nil, this one has its own.
 	Budget *policy.Budget
 
@@ -97,7 +101,10 @@ func allowedWhenStale(who *Identity, action string) bool {
 // decideAndPin ties an allowed request to the bucket that the decision was about. Root has the same rights in a new
 // bucket of that name, so its requests may go on there.
 func (a *Authority) decideAndPin(ctx context.Context, v *cluster.View, who *Identity, req *Request) error {
-	err := a.decide(v, who, req)
+	askedSender, err := a.decideLeg(v, who, req, leg{})
+	if err == nil && askedSender {
+		err = a.decideClaim(ctx, v, who, req)
+	}
 	if err == nil && !req.Creating && !req.Optional && (who == nil || !who.Root || who.Temporary) {
 		if b := v.Buckets[req.Bucket]; b != nil {
 			bucketpin.Pin(ctx, b.Name, b.ID)
@@ -106,26 +113,42 @@ func (a *Authority) decideAndPin(ctx context.Context, v *cluster.View, who *Iden
 	return err
 }
 
-// decide is Authorize for one view.
+// decide is Authorize for one view, and for a request that has no connection.
 func (a *Authority) decide(v *cluster.View, who *Identity, req *Request) error {
+	_, err := a.decideLeg(v, who, req, leg{})
+	return err
+}
+
+// decideLeg makes one decision. It also reports whether that depended on the address or transport.
+func (a *Authority) decideLeg(v *cluster.View, who *Identity, req *Request, l leg) (askedSender bool, err error) {
 	var user *cluster.User
 	if who != nil {
 		var valid bool
 		if user, valid = a.resolve(v, who.key); !valid {
-			return oerr.E("iam.authorize", oerr.PermissionDenied, ErrUnknownKey)
+			return false, oerr.E("iam.authorize", oerr.PermissionDenied, ErrUnknownKey)
 		}
 	}
 	e := a.evaluations.get(a, v, who, req)
 	defer a.evaluations.put(e)
+	e.leg = l
+	e.applyAll(user)
+	if e.err == nil && e.byGrantAlone {
+		e.requireUnversioned(user)
+	}
+	return e.askedSender, e.err
+}
 
+// applyAll applies everything that has a say in the action. user is nil for root and anonymous callers.
+func (e *evaluation) applyAll(user *cluster.User) {
+	who, action := e.who, e.request.Action
 	e.applyBucketPolicy()
 	switch {
 	case who == nil:
-		e.allowed = e.allowed && req.Action != policy.ActionUseRDMA
+		e.allowed = e.allowed && action != policy.ActionUseRDMA
 	case user == nil:
 		e.allowed = true // root
 	default:
-		e.allowed = e.allowed || req.Action == policy.ActionAssumeRole || req.Action == policy.ActionUseRDMA
+		e.allowed = e.allowed || action == policy.ActionAssumeRole || action == policy.ActionUseRDMA
 		e.applyUser(user)
 	}
 	e.requireAllow("policy or grant")
@@ -134,7 +157,24 @@ func (a *Authority) decide(v *cluster.View, who *Identity, req *Request) error {
 	if who != nil && who.session != nil {
 		e.applySession(who.session)
 	}
-	return e.err
+}
+
+// requireUnversioned keeps a grant from leading around a Deny.
+//
+// Whoever denies s3:GetObject means to hide the object, but every object can also be read by its
+// version, which is another action. The author of a policy chooses whether to allow that one. A
+// grant, read-only and read-write include it unasked.
+//
+// Invariant: these three allow an action on versions only where its plain form is not denied.
+func (e *evaluation) requireUnversioned(user *cluster.User) {
+	action := unversionedAction(e.request.Action)
+	e.request.Action = action
+	e.implied, e.unversioned = true, true
+	e.applyAll(user)
+	if e.err != nil {
+		e.err = advise(e.err, "A bucket grant, read-only and read-write do not allow this where "+action+
+			" is denied. Remove that Deny, or allow the action in a policy of your own.")
+	}
 }
 
 // evaluation is one decision in progress. It is also the policy.Context of that decision (context.go).
@@ -150,8 +190,15 @@ type evaluation struct {
 	outer     policy.Context // the request's own keys; may be nil
 	values    [contextKeys]string
 
-	allowed bool  // something has allowed the action
-	err     error // the first denial or failure, which is final
+	leg         leg  // what replaces the keys of the connection
+	overRDMA    bool // as in Request
+	unversioned bool // the action is now the plain form of the request's own
+
+	allowed      bool  // something has allowed the action
+	granted      bool  // a grant, read-only or read-write would allow this action on versions
+	byGrantAlone bool  // nothing else has allowed it, for the user or for the session
+	askedSender  bool  // a policy has asked for the address or the transport
+	err          error // the first denial or failure, which is final
 }
 
 func (e *evaluation) fail(err error) {
@@ -165,8 +212,22 @@ func (e *evaluation) deny(format string, args ...any) {
 }
 
 func (e *evaluation) requireAllow(what string) {
-	if !e.allowed && !e.implied && e.err == nil {
+	switch {
+	case e.allowed || e.implied || e.err != nil:
+	case e.granted:
+		e.byGrantAlone = true
+	default:
 		e.err = oerr.E("iam.authorize", oerr.PermissionDenied, noAllow{what, e.request.Action})
+	}
+	e.granted = false
+}
+
+// grant allows the action in the name of a grant, read-only or read-write.
+func (e *evaluation) grant() {
+	if unversionedAction(e.request.Action) == "" {
+		e.allowed = true
+	} else {
+		e.granted = true
 	}
 }
 
@@ -184,6 +245,8 @@ func (e *evaluation) apply(p compiled, kind, name string) {
 		e.fail(err)
 	case decision == policy.Deny:
 		e.deny("%s %s denies %s", kind, name, e.request.Action)
+	case decision == policy.Allow && p.isGrant:
+		e.grant()
 	case decision == policy.Allow:
 		e.allowed = true
 	}
@@ -206,7 +269,12 @@ func (e *evaluation) applyBucketPolicy() {
 		e.deny("bucket %s has RestrictPublicBuckets set", e.bucket.Name)
 		return
 	}
-	e.apply(compile(&e.authority.bucketPolicies, e.bucket.ID, string(access.Policy), policy.Bucket, e.bucket.Name), "the policy of bucket", e.bucket.Name)
+	p := compile(&e.authority.bucketPolicies, e.bucket.ID, string(access.Policy), policy.Bucket, e.bucket.Name)
+	if e.overRDMA && e.bucketAllowsRDMA(p) {
+		e.allowed = true
+		return
+	}
+	e.apply(p, "the policy of bucket", e.bucket.Name)
 	if e.request.Survey && errors.Is(e.err, policy.ErrTooMuchWork) {
 		e.err = nil
 		e.deny("the policy of bucket %s takes too much work", e.bucket.Name)
@@ -230,15 +298,24 @@ func (e *evaluation) applyUser(user *cluster.User) {
 
 func (e *evaluation) applyRights(r cluster.Rights) {
 	for _, name := range r.Policies {
-		e.apply(compile(&e.authority.policies, name, policyDocument(e.view, name), policy.Identity, ""), "policy", name)
+		e.applyNamed("policy", name, policyDocument(e.view, name))
 	}
 	if e.allowed || len(r.Grants) == 0 {
 		return
 	}
 	if needsWrite, ok := e.authority.grantActions[e.request.Action]; ok {
 		g, granted := r.GrantFor(e.request.Bucket)
-		e.allowed = (granted && (g.Write || !needsWrite)) || e.request.Action == "s3:ListAllMyBuckets"
+		if (granted && (g.Write || !needsWrite)) || e.request.Action == "s3:ListAllMyBuckets" {
+			e.grant()
+		}
 	}
+}
+
+// applyNamed applies a stored or built-in policy.
+func (e *evaluation) applyNamed(kind, name, document string) {
+	p := compile(&e.authority.policies, name, document, policy.Identity, "")
+	p.isGrant = (name == "read-only" || name == "read-write") && e.view.Policies[name] == nil
+	e.apply(p, kind, name)
 }
 
 // applySession requires an Allow from the session policies too, if there are any.
@@ -256,7 +333,7 @@ func (e *evaluation) applySession(s *session) {
 			e.deny("session policy %s has been deleted", name)
 			return
 		}
-		e.apply(compile(&e.authority.policies, name, document, policy.Identity, ""), "session policy", name)
+		e.applyNamed("session policy", name, document)
 	}
 	e.requireAllow("session policy")
 }
@@ -266,6 +343,7 @@ type compiled struct {
 	document string
 	policy   *policy.Policy
 	err      error
+	isGrant  bool // it is the built-in read-only or read-write
 }
 
 // compile parses a stored document, unless the cache has the same text under that key.

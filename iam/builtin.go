@@ -77,6 +77,23 @@ func policyDocument(v *cluster.View, name string) string {
 	return builtIn(name)
 }
 
+// unversionedAction returns the plain form of one of the readActions on versions, or "".
+func unversionedAction(action string) string {
+	switch action {
+	case "s3:GetObjectVersion":
+		return "s3:GetObject"
+	case "s3:GetObjectVersionAttributes":
+		return "s3:GetObjectAttributes"
+	case "s3:GetObjectVersionTagging":
+		return "s3:GetObjectTagging"
+	case "s3:GetObjectVersionAcl":
+		return "s3:GetObjectAcl"
+	case "s3:ListBucketVersions":
+		return "s3:ListBucket"
+	}
+	return ""
+}
+
 // grantActions returns the actions that grants allow. The value is true for those that need a write grant.
 func grantActions() map[string]bool {
 	actions := map[string]bool{}

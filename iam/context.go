@@ -26,6 +26,7 @@ func (p *evaluationPool) get(a *Authority, v *cluster.View, who *Identity, req *
 	e.request = policy.Request{Action: req.Action, Bucket: req.Bucket, Key: req.Key, Context: e,
 		Survey: req.Survey, Budget: cmp.Or(req.Budget, &e.budget)}
 	e.creating, e.implied = req.Creating, req.Implied
+	e.overRDMA = req.OverRDMA
 	if req.deleted {
 		e.bucket = nil
 		e.creating = true
@@ -50,6 +51,8 @@ const (
 	keyCurrentTime
 	keyEpochTime
 	keyPrincipalARN
+	keySourceIP
+	keySecureTransport
 	contextKeys
 )
 
@@ -80,7 +83,17 @@ func (e *evaluation) Values(key string) ([]string, error) {
 		return e.value(keyCurrentTime, e.authority.cfg.Now().UTC().Format(time.RFC3339)), nil
 	case policy.KeyEpochTime:
 		return e.value(keyEpochTime, strconv.FormatInt(e.authority.cfg.Now().Unix(), 10)), nil
+	case policy.KeySourceIP, policy.KeySecureTransport, policy.KeyTLSVersion:
+		return e.senderValues(key)
+	case policy.KeyVersionID:
+		if e.unversioned {
+			return nil, nil
+		}
 	}
+	return e.outerValues(key)
+}
+
+func (e *evaluation) outerValues(key string) ([]string, error) {
 	if e.outer == nil {
 		return nil, nil
 	}

@@ -28,9 +28,11 @@
 //	role.go       OpenID Connect providers and roles; webidentity.go admits their tokens
 //	              and provideroutage.go reports those whose keys cannot be fetched
 //	authorize.go  Authorize; context.go has its condition keys, and builtin.go the built-in policies
+//	sender.go     further decisions for what an unlisted proxy states, and for a body that moves by RDMA
 //	rule.go       the rights of a rule's author; rulekeys.go has its condition keys, and target.go its target
 //	fresh.go      how recent this node's copy of group 0 is
 //	manage.go     changes to users, groups, keys and policies; directory.go lists them
+//	newname.go    keeps a new user from inheriting the rights of its name
 //	api.go        their requests and results, which package iamapi defines
 //	review.go     refuses new policies that cannot work, and finds stored ones
 //	bucket.go     bucket policies, public access blocks and CORS rules

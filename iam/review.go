@@ -19,7 +19,7 @@ func usersOf(v *cluster.View) func(policy.Principal) bool {
 	}
 }
 
-// admitPolicy parses a document that is about to be stored. It refuses a Deny that cannot match.
+// admitPolicy parses a document that is about to be stored. It refuses a Deny or an exception that cannot match.
 func (a *Authority) admitPolicy(ctx context.Context, document string, kind policy.Kind, bucket string) (*policy.Policy, error) {
 	p, err := policy.Parse([]byte(document), kind, bucket)
 	if err != nil {
@@ -30,7 +30,7 @@ func (a *Authority) admitPolicy(ctx context.Context, document string, kind polic
 	})
 }
 
-// ParseSessionPolicy parses a new session's policy, and refuses a Deny that cannot match. Any user
+// ParseSessionPolicy parses a new session's policy, and refuses what admitPolicy does. Any user
 // can send one, so the result does not depend on which users exist.
 func ParseSessionPolicy(document string) (*policy.Policy, error) {
 	p, err := policy.Parse([]byte(document), policy.Identity, "")
@@ -75,7 +75,7 @@ type VoidPolicy struct {
 
 // Review is the state of all stored policies.
 type Review struct {
-	Void      []VoidPolicy // those with a void Deny first
+	Void      []VoidPolicy // those that would be refused first
 	Unchecked int          // policies that are left for a later call
 	// KeyRemoval is empty unless the cluster has a master key.
 	KeyRemoval LostKeyRemoval

@@ -13,7 +13,7 @@ import (
 	"objstore/metadata"
 )
 
-// Unstated is the value of a field of a metadata.RuleOrigin that a trusted proxy did not state.
+// Unstated is the value of a field of a metadata.RuleOrigin that a proxy hides, or states without being trusted.
 const Unstated = "unknown"
 
 // senderKeys are the condition keys that describe how a request was sent, with their usual spelling.
@@ -87,7 +87,7 @@ func (k *RuleKeys) Values(key string) ([]string, error) {
 	case "":
 		return nil, nil
 	case Unstated: // a guess could gain an Allow or escape a Deny
-		return nil, oerr.Errorf(ruleOp, oerr.PermissionDenied, "a policy has a condition on a value that the proxy did not state")
+		return nil, oerr.Errorf(ruleOp, oerr.PermissionDenied, "a policy has a condition on a value that no proxy in OBJ_TRUSTED_PROXIES has stated")
 	}
 	return []string{value}, nil
 }

@@ -34,6 +34,7 @@ const (
 // SessionRequest asks for temporary credentials.
 type SessionRequest struct {
 	Name     string
+	Role     string        // the name of the role that the caller asked for, if any
 	Duration time.Duration // 0 is DefaultSession, or the role's longest session if that is shorter
 	// Policy and the stored policies in PolicyNames are the session policies. If there are any, the session may do
 	// only what both they and its user allow.
@@ -56,6 +57,10 @@ func (a *Authority) NewSession(ctx context.Context, who *Identity, req *SessionR
 		return Session{}, oerr.Errorf(op, oerr.PermissionDenied, "only a permanent access key can create a session")
 	}
 	v := a.cfg.Source.View()
+	if r := v.Roles[foldName(req.Role)]; r != nil && who.key.role == "" { // the caller expects that role's rights
+		return Session{}, oerr.Errorf(op, oerr.PermissionDenied, "only a web identity token can assume the role %s, and this session "+
+			"would have all of your own rights: to get those, name a role that does not exist, and narrow them with a session policy", r.Name)
+	}
 	claims, err := a.sessionClaims(ctx, req)
 	if err != nil {
 		return Session{}, err

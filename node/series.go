@@ -47,7 +47,7 @@ func rdmaReasons() map[string][]string {
 			rdma.ReasonWindow, rdma.ReasonUnsigned, rdma.ReasonSigV2, rdma.ReasonRequests, rdma.ReasonBuffers, rdma.ReasonQueue,
 			mover.ReasonConnection, mover.ReasonOtherNode, mover.ReasonLID, mover.ReasonProxy, mover.ReasonPenalty,
 			mover.ReasonBusy, mover.ReasonStaging, mover.ReasonUnreachable, mover.ReasonPortDown, mover.ReasonLate,
-			mover.ReasonSelfTest,
+			mover.ReasonSelfTest, rdma.ReasonTLSRequired,
 		},
 	}
 }

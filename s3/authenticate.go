@@ -62,10 +62,14 @@ func (q *request) keepBody(body []byte) error {
 }
 
 // checkV2Operation refuses a Signature V2 request whose operation was selected by a parameter outside the signature.
-// Whoever holds the URL could have added that parameter.
+// Whoever holds the URL could have added that parameter. A listing's prefix is outside the signature too.
 func (q *request) checkV2Operation() error {
 	if !q.grant.SigV2 {
 		return nil
+	}
+	if q.grant.Presigned && slices.Contains(q.op.known, "prefix") {
+		return apierr.Errorf(apierr.AccessDenied, "A Signature Version 2 URL cannot be used for %s, because its holder could change the prefix. "+
+			`Sign it with Version 4: in boto3, pass Config(signature_version="s3v4").`, q.op.name)
 	}
 	if q.r.Header["X-Amz-Object-Attributes"] != nil && q.op.name != "GetObjectAttributes" { // the holder may have removed ?attributes
 		return apierr.Errorf(apierr.AccessDenied, "This Signature Version 2 request was signed for GetObjectAttributes, not for %s.", q.op.name)

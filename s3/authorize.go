@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"objstore/iam"
@@ -30,6 +31,9 @@ type accessState struct {
 
 	upload *metadata.Encryption // see uploadEncryption
 	rule   *iam.RuleKeys        // nil unless a LocalReader asks
+
+	askedTransport atomic.Bool // a policy has a condition on the use of TLS
+	requiresTLS    bool        // the body must not move by RDMA
 
 	statedTime int64 // that the write states and may state, in Unix milliseconds, or zero
 }
@@ -113,10 +117,25 @@ func (q *request) authorizeActions() error {
 	if copyRequests.includes(&q.op.operation) {
 		return q.authorizeSource()
 	}
-	if q.hasRDMAToken() { // other protocols are always declined
-		return q.requireAll(own, policy.ActionUseRDMA)
+	return q.authorizeRDMA(own)
+}
+
+// authorizeRDMA authorizes the request's token, if it has one, for the body of an action that is
+// allowed. If the policies would refuse that action over plain HTTP, the request is to be declined.
+func (q *request) authorizeRDMA(p permission) error {
+	if !q.hasRDMAToken() { // other protocols are always declined
+		return nil
 	}
-	return nil
+	if err := q.requireAll(p, policy.ActionUseRDMA); err != nil || !q.access.askedTransport.Load() {
+		return err
+	}
+	p.overRDMA, p.optional = true, true
+	err := q.decideFully(p)
+	if oerr.Is(err, oerr.PermissionDenied) {
+		q.access.requiresTLS = true
+		return nil
+	}
+	return err
 }
 
 // ownPermission is an action on the request's own bucket or object, and on the version that the operation reads from the query.
@@ -213,6 +232,9 @@ func (q *request) authorizeOpened(_ string, v *metadata.Version) error {
 		if err := q.authorizeSubject(); err != nil {
 			return err
 		}
+		if err := q.authorizeRDMA(q.access.subject); err != nil {
+			return err
+		}
 		if q.access.bypass {
 			var err error
 			if q.access.bypass, err = q.mayBypass(q.access.subject); err != nil {
@@ -296,6 +318,7 @@ type permission struct {
 	prefix    string          // s3:prefix, when asking whether a key could be listed
 	optional  bool            // as in iam.Request
 	implied   bool            // as in iam.Request
+	overRDMA  bool            // as in iam.Request
 
 	upload *metadata.Encryption // stands in for that of the upload; see reconsiderUpload
 }
@@ -330,7 +353,7 @@ func (q *request) decide(p *permission) error {
 	}()
 	c.q, c.permission = q, *p
 	c.request = iam.Request{Action: p.action, Bucket: p.bucket, Key: p.key, Context: c, Creating: q.op.name == "CreateBucket",
-		Arrived: q.access.arrived, Optional: p.optional, Implied: p.implied,
+		Arrived: q.access.arrived, Optional: p.optional, Implied: p.implied, OverRDMA: p.overRDMA,
 		Survey: q.op.name == "ListBuckets", Budget: &q.access.budget}
 	if q.batch != nil {
 		return q.batch.decideEntry(&c.request)
@@ -350,8 +373,8 @@ func (q *request) may(p permission) (bool, error) {
 	return err == nil, err
 }
 
-// require fails unless the caller has a permission. As in AWS, a missing bucket is 404 for everyone.
-func (q *request) require(p permission) error {
+// decideFully is decide, with the second chances that reads and parts of uploads get.
+func (q *request) decideFully(p permission) error {
 	err := q.decide(&p)
 	if p.tags != nil && errors.Is(err, iam.ErrNoAllow) {
 		err = q.reconsiderRead(p, err)
@@ -359,6 +382,12 @@ func (q *request) require(p permission) error {
 	if p.own && q.access.upload != nil {
 		err = q.reconsiderUpload(p, err)
 	}
+	return err
+}
+
+// require fails unless the caller has a permission. As in AWS, a missing bucket is 404 for everyone.
+func (q *request) require(p permission) error {
+	err := q.decideFully(p)
 	if !oerr.Is(err, oerr.PermissionDenied) {
 		return err
 	}
@@ -370,14 +399,20 @@ func (q *request) require(p permission) error {
 	if errors.Is(err, policy.ErrTooMuchWork) {
 		return tooMuchWork()
 	}
-	if q.anonymous() {
-		return apierr.New(apierr.AccessDenied)
+	advice := ""
+	if advised, ok := errors.AsType[*iam.AdvisedError](err); ok {
+		advice = " " + advised.Advice
 	}
-	if q.access.rule != nil {
+	switch {
+	case q.anonymous() && advice == "":
+		return apierr.New(apierr.AccessDenied)
+	case q.anonymous():
+		return apierr.Errorf(apierr.AccessDenied, "Access Denied.%s", advice)
+	case q.access.rule != nil:
 		read := &iam.Request{Action: p.action, Bucket: p.bucket, Key: p.key}
 		return explainRule(q.access.rule.Explain(q.grant.Identity, read, err))
 	}
-	return apierr.Errorf(apierr.AccessDenied, "Access Denied: user %s is not allowed to perform %s on %s.", q.grant.Identity.Name, p.action, p.arn())
+	return apierr.Errorf(apierr.AccessDenied, "Access Denied: user %s is not allowed to perform %s on %s.%s", q.grant.Identity.Name, p.action, p.arn(), advice)
 }
 
 func tooMuchWork() error {

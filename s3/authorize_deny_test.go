@@ -50,13 +50,17 @@ func TestTheCheckKnowsEachOperationsResource(t *testing.T) {
 	}
 }
 
-func TestADenyOfBothFormsHoldsAgainstAGrant(t *testing.T) {
+func TestADenyHoldsAgainstAGrantInABucketWithoutVersioning(t *testing.T) {
 	s := startTeam(t)
 	reader := s.cluster.AddUser("reader", iam.Change{Grant: []iam.Grant{{Bucket: "bucket"}}})
-	s.setBucketPolicy(denying("s3:GetObject s3:GetObjectVersion", "bucket/*", toEveryone),
-		denying("s3:ListBucket s3:ListBucketVersions", "bucket", toEveryone))
+	s.setBucketPolicy(denying("s3:GetObject", "bucket/*", toEveryone), denying("s3:ListBucket", "bucket", toEveryone))
 	s.expectRead(reader, 403, "key", "null")
-	s.expect(reader, "AccessDenied", "GET /bucket?versions", "")
+	if a := s.expect(reader, "AccessDenied", "GET /bucket?versions", ""); !strings.Contains(a.element("Message"), "where s3:ListBucket is denied") {
+		t.Errorf("got %s", a.body)
+	}
+	s.expectRead(s.root, 200, "key", "null")
+	s.setBucketPolicy(denying("s3:GetObject s3:GetObjectVersion", "bucket/*", toEveryone))
+	s.expectRead(s.root, 403, "key", "null")
 }
 
 func TestAnotherCaseOfATagNeverGainsAccess(t *testing.T) {

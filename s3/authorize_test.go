@@ -296,21 +296,25 @@ func TestRDMAStartsOnlyAfterAuthorization(t *testing.T) {
 	}
 }
 
-// Signature V2 does not sign prefix, so the holder of a URL can change it. The policy sees the changed value.
-func TestTheHolderOfAV2URLStaysWithinTheSignersRights(t *testing.T) {
+// Signature V2 does not sign prefix, so the holder of a URL could change it.
+func TestAV2URLListsNothing(t *testing.T) {
 	s := startTeam(t)
-	list := allowing("s3:ListBucket", "bucket", onCondition("StringLike", policy.KeyPrefix, "home/*"))
-	presign := func(who *iam.Identity, code, prefix string) {
-		r := miniosigner.PreSignV2(*s.build(nil, "GET /bucket?prefix=home/a", ""), who.AccessKey, string(who.Secret), 60, false)
-		r.URL.RawQuery = strings.NewReplacer("home%2Fa", prefix, "home/a", prefix).Replace(r.URL.RawQuery)
-		s.expectOf(code, r)
+	presign := func(who *iam.Identity, code, target string) answer {
+		return s.expectOf(code, miniosigner.PreSignV2(*s.build(nil, "GET "+target, ""), who.AccessKey, string(who.Secret), 60, false))
 	}
-	who := s.user(list)
-	presign(who, "(200)", "home/b")
-	presign(who, accessDenied, "k")
-	presign(s.root, accessDenied, "k&list-type=2&metadata=true")
-	presign(s.user(list, denying("s3:*", "*", onCondition("StringEquals", policy.KeySignatureVersion, "AWS"))), accessDenied, "home/a")
-	presign(s.user(list, denying("s3:*", "*", onCondition("NumericGreaterThan", policy.KeySignatureAge, "600000"))), accessDenied, "home/a")
+	for _, target := range []string{"/", "/bucket", "/bucket?prefix=k", "/bucket?list-type=2", "/bucket?versions", "/bucket?uploads"} {
+		if a := presign(s.root, accessDenied, target); !strings.Contains(string(a.body), "s3v4") {
+			t.Errorf("%s: %s", target, a.body)
+		}
+		v4 := s.build(nil, "GET "+target, "")
+		signerOf(s.root).Presign(v4, time.Minute)
+		s.expectOf("(200)", v4)
+		s.expectOf("(200)", miniosigner.SignV2(*s.build(nil, "GET "+target, ""), s.root.AccessKey, string(s.root.Secret), false))
+	}
+	read := allowing("s3:GetObject", "bucket/*")
+	presign(s.user(read), "(200)", "/bucket/key")
+	presign(s.user(read, denying("s3:*", "*", onCondition("StringEquals", policy.KeySignatureVersion, "AWS"))), accessDenied, "/bucket/key")
+	presign(s.user(read, denying("s3:*", "*", onCondition("NumericGreaterThan", policy.KeySignatureAge, "600000"))), accessDenied, "/bucket/key")
 }
 
 func TestAnUnknownDecisionIsNeitherAllowedNorDenied(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"objstore/iam"
-	"objstore/iam/policy"
 	"objstore/metadata"
 	"objstore/s3/apierr"
 )
@@ -81,10 +80,11 @@ func (b *batch) authorizeByTags(indexes []int) error {
 func (b *batch) authorizeEntry(i int) error {
 	q, e := b.q, &b.Entries[i]
 	p := permission{target: target{q.bucket, e.Key}, version: e.VersionID, own: true, tags: &b.items[i].tags}
-	if q.hasRDMAToken() {
-		return q.requireAll(p, q.op.action, policy.ActionUseRDMA)
+	p = p.with(q.op.action)
+	if err := q.require(p); err != nil {
+		return err
 	}
-	return q.requireAll(p, q.op.action)
+	return q.authorizeRDMA(p)
 }
 
 // authorizeOpened decides again if the decision depended on other tags than those of v.

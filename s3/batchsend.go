@@ -23,6 +23,9 @@ func (b *batch) respond() (err error) {
 	if err != nil {
 		return err
 	}
+	if err := q.fitsRDMA(b.total); err != nil {
+		return err
+	}
 	switch {
 	case b.Head:
 	case !q.hasRDMAToken() || q.rdma.declined:

@@ -50,8 +50,10 @@ func (c *conditionKeys) Values(key string) ([]string, error) {
 	r := c.q.r
 	switch key {
 	case policy.KeySecureTransport:
+		c.q.access.askedTransport.Store(true)
 		return c.known(forwarded.Of(r).SecureTransport())
 	case policy.KeyTLSVersion:
+		c.q.access.askedTransport.Store(true)
 		return c.known(forwarded.Of(r).TLSVersion())
 	case policy.KeySourceIP:
 		return c.known(forwarded.Of(r).SourceIP())

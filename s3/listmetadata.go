@@ -10,7 +10,6 @@ import (
 
 	"objstore/metadata"
 	"objstore/object"
-	"objstore/s3/apierr"
 )
 
 // With metadata=true, MinIO lists each object's headers and tags, and `mc find` filters by them. mc
@@ -38,11 +37,6 @@ type listedVersion struct {
 func describedPage[P any](q *request, l *listing, list func() (P, error), entries func(P) []listedVersion) (P, error) {
 	if !strings.EqualFold(q.query.Get("metadata"), "true") {
 		return list()
-	}
-	if q.grant.SigV2 && q.grant.Presigned { // whoever holds the URL could have added the parameter
-		var none P
-		return none, apierr.Errorf(apierr.AccessDenied,
-			"Signature Version 2 does not cover metadata=true; use Version 4.")
 	}
 	for l.Max = min(l.Max, maxDescribedKeys); ; l.Max = max(1, l.Max/4) {
 		page, err := list()

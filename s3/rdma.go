@@ -28,7 +28,7 @@ type overRDMA struct {
 func (q *request) askRDMA() error {
 	r := rdma.Request{Op: q.opName(), Header: q.r.Header, EmptyBody: q.r.ContentLength == 0 && !q.grant.Mode.Streaming(),
 		Remote: q.r.RemoteAddr, AccessKey: q.rdmaHolder(), Began: q.start, InfoSigned: q.grant.Signed(rdma.HeaderInfo), SigV2: q.grant.SigV2,
-		Networks: q.rdmaNetworks()}
+		Networks: q.rdmaNetworks(), RequiresTLS: q.access.requiresTLS}
 	r.DescriptorSigned = q.grant.Signed(rdma.HeaderDescriptor) && q.grant.Signed(rdma.HeaderDescriptorSize) &&
 		q.grant.Signed(rdma.HeaderDescriptorAddress)
 	switch r.Op {
@@ -171,12 +171,16 @@ func (q *request) writeRDMA(write func(m rdma.Mover) error, n int64, status int)
 	return nil
 }
 
-// fitsRDMA declines a GET of more bytes than the client's window has.
+// fitsRDMA declines a GET of more bytes than the client's window has, or of an object that has
+// turned out to require TLS.
 func (q *request) fitsRDMA(n int64) error {
-	if !q.servesRDMA() || n <= q.rdma.verdict.Size {
+	if !q.servesRDMA() || (n <= q.rdma.verdict.Size && !q.access.requiresTLS) {
 		return nil
 	}
 	_ = q.closeRDMA() // nothing was posted; a body over HTTP may take long, and others wait for what this one holds
+	if q.access.requiresTLS {
+		return q.declineRDMA(rdma.ReasonTLSRequired, rdma.TLSRequired(), rdma.Get)
+	}
 	return q.declineRDMA(rdma.ReasonWindow, nil, rdma.Get)
 }
 

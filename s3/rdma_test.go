@@ -290,6 +290,7 @@ type memory struct {
 	refuse error
 	fail   bool  // the transfer breaks when it is closed
 	late   error // of the first read or write
+	packs  bool  // it takes a batch, whose destinations must follow each other
 	closed int
 	seen   rdma.Transfer
 }
@@ -348,7 +349,10 @@ func (*memoryMover) Placer() shard.Placer    { return nil }
 func (*memoryMover) SetLength(int64)         {}
 func (*memoryMover) BytesPlaced() int64      { return 0 }
 
-func (*memoryMover) Scatter([]shard.Destination) error {
+func (v *memoryMover) Scatter([]shard.Destination) error {
+	if v.m.packs {
+		return nil
+	}
 	return &rdma.Refusal{Reason: rdma.ReasonOperation}
 }
 

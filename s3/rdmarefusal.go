@@ -45,10 +45,11 @@ func rdmaDeclined(summary, reason string, cause error) *apierr.Error {
 }
 
 // declineRDMA marks the request as declined. It returns nil when a GET continues over HTTP. Overload and foreign protocols
-// never get the "ok" form: their clients would report data that never moved.
+// never get the "ok" form: their clients would report data that never moved. Nor does a policy's demand for TLS, which
+// an operator who chose that form did not expect.
 func (q *request) declineRDMA(reason string, cause error, d rdma.Direction) error {
 	q.rdma.declined, q.rdma.reason = true, reason
-	if q.h.rdma.DeclineOK() && !refusalIn(cause).Overload && !rdma.ForeignRequest(q.r.Header) {
+	if q.h.rdma.DeclineOK() && reason != rdma.ReasonTLSRequired && !refusalIn(cause).Overload && !rdma.ForeignRequest(q.r.Header) {
 		if d == rdma.Get {
 			q.replyRDMA(q.w.Header(), http.StatusOK)
 			return nil

@@ -102,6 +102,16 @@ func TestRulesKeepTheAddressOfTheirRequest(t *testing.T) {
 	expectLocal(t, reader, 403, "GET", "/bucket/key")
 }
 
+// A rule keeps one address, and that of an unlisted proxy would give it the proxy's rights.
+func TestARuleKeepsNoAddressOfAnUnlistedProxy(t *testing.T) {
+	s := startRules(t)
+	relayed := sentFrom("203.0.113.7, 10.1.2.3", "https")
+	s.expect(s.root, "(200)", putReplication, replicationDocument(""), relayed...)
+	s.setBucketPolicy(denying("s3:GetObject*", "bucket/*", toEveryone, onCondition("NotIpAddress", policy.KeySourceIP, "10.0.0.0/8")))
+	s.refuses(s.root, "AccessDenied", "OBJ_TRUSTED_PROXIES", replicationDocument(""), relayed...)
+	s.replicate(s.root)
+}
+
 // Rules that were stored below format level 5 have no origin.
 func TestRulesWithoutAnOriginWaitOnlyIfTheyCouldNotDeliver(t *testing.T) {
 	s := startRules(t)

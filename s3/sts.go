@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -133,9 +134,9 @@ func parseSTSParams(query auth.Query, body string) (action string, params auth.Q
 
 var sessionName = regexp.MustCompile(`^[\w+=,.@-]{2,64}$`)
 
-// inertParam matches the parameters that restrict nothing here. An access key cannot assume
-// a role, and no policy can refer to a session's tags or source.
-var inertParam = regexp.MustCompile(`^(RoleArn|ExternalId|SourceIdentity|Tags\.member\.\d+\.(Key|Value)|TransitiveTagKeys\.member\.\d+)$`)
+// inertParam matches the parameters that restrict nothing here. No policy can refer to a
+// session's tags or source.
+var inertParam = regexp.MustCompile(`^(ExternalId|SourceIdentity|Tags\.member\.\d+\.(Key|Value)|TransitiveTagKeys\.member\.\d+)$`)
 
 // parseAssumeRole refuses every parameter that asks for more than it does, such as an MFA code.
 func parseAssumeRole(params auth.Query) (*iam.SessionRequest, error) {
@@ -143,6 +144,8 @@ func parseAssumeRole(params auth.Query) (*iam.SessionRequest, error) {
 	for _, p := range params {
 		switch {
 		case inertParam.MatchString(p.Name):
+		case p.Name == "RoleArn":
+			req.Role = path.Base(p.Value) // as in AWS, a path before the name does not tell roles apart
 		case p.Name == "RoleSessionName":
 			req.Name = p.Value
 			if !sessionName.MatchString(p.Value) {

@@ -17,6 +17,7 @@ import (
 
 	"objstore/iam"
 	"objstore/iam/iamtest"
+	"objstore/iam/oidc/oidctest"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
 	"objstore/s3/auth/authtest"
@@ -129,6 +130,17 @@ func TestAPolicyCanDenyAssumeRole(t *testing.T) {
 	}
 	if a := s.callSTS(t, user, "", "Action=GetCallerIdentity"); a.code() != "(200)" {
 		t.Errorf("GetCallerIdentity: %s", a.body)
+	}
+}
+
+func TestAssumeRoleRefusesTheARNOfAnExistingRole(t *testing.T) {
+	s := startBrowserServer(t, Config{})
+	s.iam.AddRole("reader", oidctest.New(t), iam.Change{})
+	for arn, code := range map[string]string{"arn:aws:iam::000000000000:role/reader": "AccessDenied", "reader": "AccessDenied",
+		"arn:aws:iam:::role/team/Reader": "AccessDenied", "arn:aws:iam:::role/reader/any": "(200)", "arn:xxx:xxx:xxx:xxxx": "(200)"} {
+		if a := s.callSTS(t, s.rootKey(), "", "Action=AssumeRole&RoleArn="+url.QueryEscape(arn)); a.code() != code {
+			t.Errorf("%s: %s", arn, a.body)
+		}
 	}
 }
 

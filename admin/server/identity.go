@@ -19,6 +19,8 @@ import (
 type IdentityManager interface {
 	Directory(ctx context.Context) (admin.Identities, error)
 
+	// CheckNewUser refuses a name that has rights in a bucket, unless a pattern in accept matches that.
+	CheckNewUser(ctx context.Context, name string, accept []string) error
 	CreateUser(ctx context.Context, name string, change admin.AccessChange, key admin.KeyRequest) (admin.User, admin.Key, error)
 	UpdateUser(ctx context.Context, name string, change admin.AccessChange) (admin.User, error)
 	DeleteUser(ctx context.Context, name string) error
@@ -54,6 +56,13 @@ func (a *api) createUser(ctx context.Context, c *call) (any, error) {
 		return nil, err
 	}
 	c.detail = describeChange(req.AccessChange)
+	accept := c.URL.Query()["accept-bucket"]
+	if len(accept) > 0 {
+		c.detail = strings.TrimSpace(fmt.Sprintf("%s accept_bucket=%.200q", c.detail, strings.Join(accept, ",")))
+	}
+	if err := a.node.CheckNewUser(ctx, name, accept); err != nil {
+		return nil, err
+	}
 	if req.NoKey {
 		return a.createUserWithoutKey(ctx, name, req)
 	}

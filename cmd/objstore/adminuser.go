@@ -68,12 +68,15 @@ func userAddCommand() accessCommand {
 	var req admin.UserRequest
 	return accessCommand{use: "add NAME", short: "create a user and print its access key", long: `
 Create a user with a first access key, and print the key as shell commands. The secret is shown only this once.
-Without --bucket, --policy or --group, the user has no rights yet.`,
+Without --bucket, --policy or --group, the user has no rights yet. A name to which a bucket policy gives rights is
+refused, because those may have been meant for a removed user.`,
 		example: "user add alice --bucket photos --access read-write", absent: "no such group or policy",
 		flags: func(c *cobra.Command) {
 			registerUserFlags(c, &rights)
 			key.register(c)
 			parse.BoolVar(c.Flags(), &req.NoKey, "no-key", false, "create no access key, for a user that only roles act as")
+			parse.RepeatedVar(c.Flags(), &req.AcceptBuckets, "accept-bucket", parse.Name,
+				"give the user the rights that this `bucket`'s policy already gives to the name; may be repeated, and takes * and ?")
 		},
 		run: func(ctx context.Context, s *session, args []string) (err error) {
 			if req.AccessChange, err = rights.resolve(); err != nil {

@@ -95,6 +95,8 @@ func explainDecline(reason string) string {
 	case "not_delivered":
 		return "data that a node wrote by RDMA did not arrive (not_delivered); " +
 			"check both adapters, and run objstore pfc-check"
+	case "tls_required":
+		return "a policy requires TLS, and RDMA is not encrypted (tls_required); to accept that, allow objstore:UseRDMA in the bucket policy"
 	case "client_port":
 		return "this host's RDMA port is down, or cannot connect to a node (client_port); check rdma link and the routes"
 	}

@@ -24,6 +24,7 @@ type applier struct {
 	source source
 	have   *inventory
 	dryRun bool
+	accept []string // patterns of the buckets whose policies may already name a new user
 
 	repeat    bool            // an earlier import has run
 	suspended map[string]bool // users that this run has disabled
@@ -266,7 +267,7 @@ func (a *applier) putUser(ctx context.Context, name string) {
 // createUser creates a user with the first of its keys, if it has any.
 func (a *applier) createUser(ctx context.Context, name string, keys []admin.KeyRequest) bool {
 	about := subject("user", name)
-	req := admin.UserRequest{AccessChange: a.userChange(name), NoKey: len(keys) == 0}
+	req := admin.UserRequest{AccessChange: a.userChange(name), NoKey: len(keys) == 0, AcceptBuckets: a.accept}
 	if len(keys) > 0 {
 		req.Key = keys[0]
 	}

@@ -37,6 +37,7 @@ type backupImport struct {
 func ImportBackup(ctx context.Context, c *admin.Client, b *Backup, opts BackupOptions) (Report, error) {
 	a := &backupImport{backup: b, opts: opts}
 	a.applier = applier{plan: newPlan(), Report: new(Report), client: c, source: a, dryRun: opts.DryRun}
+	a.accept = []string{"*"} // holdUsers compares every bucket's policy with the backup's
 	if err := a.survey(ctx); err != nil {
 		return Report{}, err
 	}

@@ -80,7 +80,7 @@ func Import(ctx context.Context, c *admin.Client, e *Export, opts Options) (Repo
 	s3 := &http.Client{Transport: new(http.Transport), Timeout: 30 * time.Second}
 	defer s3.CloseIdleConnections()
 	a := &archiveImport{s3: s3, export: e, opts: opts}
-	a.applier = applier{plan: p.plan, Report: report, client: c, source: a, have: have, dryRun: opts.DryRun}
+	a.applier = applier{plan: p.plan, Report: report, client: c, source: a, have: have, dryRun: opts.DryRun, accept: opts.AcceptBuckets}
 	if err = a.checkArchive(ctx); err == nil {
 		err = a.advanceTime(ctx)
 	}

@@ -27,14 +27,17 @@ func TestRollingUpgradeAndRollbackUnderLoad(t *testing.T) {
 	}
 	r := startReceivers(t, previous)
 	features := c.writeLevel5(m, n1, r)
+	storeRefusedPolicies(t, n1)
 	c.awaitHealthy()
 
 	c.roll(m, current, n2, n4)
+	verifyRefusedPolicies(t, n2)
 	features.verify(t, n2)
 	features.addBacklog(m.writer(t, n2, sourceBucket), "mixed/")
 	c.exerciseMixed(m)
 
 	c.roll(m, current, n1, n3)
+	verifyRefusedPolicies(t, n1)
 	c.allowRules(m, features, r)
 	features.continueImport(t, n3, r)
 	r.setRules(m, asAuthor(n3))
@@ -48,6 +51,7 @@ func TestRollingUpgradeAndRollbackUnderLoad(t *testing.T) {
 	c.allowRules(m, features, r)
 	c.verifyShards(m)
 	features.verify(t, n4)
+	verifyRefusedPolicies(t, n4)
 	m.verify(t, n1)
 }
 

@@ -105,6 +105,7 @@ func TestGoClientEncrypts(t *testing.T) {
 		}
 		c.checkKeyRefusals(cl)
 	}
+	c.checkTLSOnly(stock, body[:300_001])
 	c.checkKMSOutage(body)
 }
 

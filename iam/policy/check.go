@@ -12,7 +12,8 @@ import (
 
 // A policy can be well formed and still do nothing: a Deny of s3:GetObject on arn:aws:s3:::b names
 // no object. Parse must accept that, because stored policies have to keep loading. Check finds such
-// entries, so that a new Deny can be refused and the rest reported. It never changes a decision.
+// entries, so that those which leave something open can be refused, and the rest reported. It never
+// changes a decision.
 
 // Severity says how sure it is that a Finding is a mistake.
 type Severity uint8
@@ -31,6 +32,7 @@ type Finding struct {
 	Effect    Decision
 	Severity  Severity
 	Text      string // what is wrong and what was probably meant, with the author's text quoted
+	Exception bool   // the entry is meant to narrow its statement, as one of NotResource is
 }
 
 func (f Finding) String() string {
@@ -41,8 +43,9 @@ func (f Finding) String() string {
 	return fmt.Sprintf("statement %d (%s): %s", f.Statement, effect, f.Text)
 }
 
-// Refused reports whether a new policy must not have the finding.
-func (f Finding) Refused() bool { return f.Effect == Deny && f.Severity >= Slip }
+// Refused reports whether a new policy must not have the finding. A mistake in a Deny protects less
+// than was meant, and so does one in an exception to an Allow.
+func (f Finding) Refused() bool { return (f.Effect == Deny || f.Exception) && f.Severity >= Slip }
 
 // Compare orders findings by importance: refused ones first, and then by falling severity.
 func (f Finding) Compare(other Finding) int {
@@ -147,7 +150,7 @@ func problemf(severity Severity, format string, args ...any) problem {
 }
 
 func (c *checker) add(severity Severity, format string, args ...any) {
-	c.findings = append(c.findings, Finding{c.number, c.s.effect, severity, fmt.Sprintf(format, args...)})
+	c.findings = append(c.findings, Finding{Statement: c.number, Effect: c.s.effect, Severity: severity, Text: fmt.Sprintf(format, args...)})
 }
 
 // report adds the problem of a value, if it has one. An exception is a value of NotResource,
@@ -160,6 +163,7 @@ func (c *checker) report(element, value string, exception bool, p problem) bool 
 		p.text += " (it is an exception, so the statement covers more than it seems to)"
 	}
 	c.add(p.severity, "%s %.200q %s", element, value, p.text)
+	c.findings[len(c.findings)-1].Exception = exception
 	return true
 }
 
@@ -202,7 +206,8 @@ func (c *checker) addEntry(name string, matches func(action string) bool) {
 	}
 }
 
-// checkVersionActions points out a Deny that a request for versions gets around, as it does in AWS.
+// checkVersionActions points out a Deny that a request for versions gets around, as it does in AWS,
+// if it comes from root or a policy allows it.
 func (c *checker) checkVersionActions() {
 	denies := func(action string) int {
 		return slices.IndexFunc(c.policy.statements, func(s statement) bool { return s.effect == Deny && s.covers(lower(action)) })
@@ -214,7 +219,7 @@ func (c *checker) checkVersionActions() {
 	} {
 		if i := denies(pair[0]); i >= 0 && denies(pair[1]) < 0 {
 			c.number, c.s = i+1, &c.policy.statements[i]
-			c.add(Hint, "%s does not include %s, which works even without versioning; deny both", pair[0], pair[1])
+			c.add(Hint, "%s does not include %s, which root and users with s3:* may use even without versioning; to stop them, deny both", pair[0], pair[1])
 		}
 	}
 }

@@ -103,7 +103,7 @@ func TestASlipRefusesADenyAndWarnsOfAnAllow(t *testing.T) {
 	check := func(doc, want string) {
 		t.Helper()
 		found := parse(t, doc).Check(onlyCarol)
-		if len(found) == 0 || !strings.Contains(found[0].String(), want) || (policy.Refusal(found) != nil) != strings.Contains(doc, "Deny") {
+		if len(found) == 0 || !strings.Contains(found[0].String(), want) || (policy.Refusal(found) != nil) != (strings.Contains(doc, "Deny") || strings.Contains(found[0].Text, "exception")) {
 			t.Errorf("%.300s: got %q, want %q", doc, found, want)
 		}
 	}
@@ -118,12 +118,38 @@ func TestASlipRefusesADenyAndWarnsOfAnAllow(t *testing.T) {
 	check(document(many, `"Effect":"Deny",`+acting("s3:*", "data/* ")), "statement 2 (Deny)")
 }
 
+func TestAPolicyThatHidesLessThanItSeemsToIsRefused(t *testing.T) {
+	const allow, get = `"Effect":"Allow",`, "s3:GetObject"
+	allBut := func(actions string, paths ...string) string {
+		return allow + negate("Resource", acting(actions, paths...))
+	}
+	for wrong, right := range map[string]string{
+		allBut(get, "data/private/"):                                      allBut(get, "data/private/*"),
+		allBut("s3:PutObject", "data/private/"):                           allBut("s3:PutObject", "data/private/", "data/private/*"),
+		allBut(get, "data/private/* "):                                    allow + acting(get, "data/private/* "),
+		allBut("s3:*", "data", "logs/*"):                                  allBut("s3:*", "data", "data/*", "logs/*"),
+		allBut("s3:*", "data"):                                            allBut("s3:ListBucket", "data"),
+		`"Effect":"Deny",` + acting("s3:*", "data/private/"):              allow + acting("s3:*", "data/private/"),
+		allow + provided(get, "StringNotEquals", "aws:username", "ext-*"): allow + provided(get, "StringNotLike", "aws:username", "ext-*"),
+		allow + provided("s3:ListBucket "+get, "StringNotLike", "s3:prefix", "private/*"): allow +
+			provided("s3:ListBucket s3:GetBucketLocation", "StringNotLike", "s3:prefix", "private/*"),
+	} {
+		if policy.Refusal(parse(t, document(wrong)).Check(onlyCarol)) == nil {
+			t.Errorf("%s was accepted", wrong)
+		}
+		if err := policy.Refusal(parse(t, document(right)).Check(onlyCarol)); err != nil {
+			t.Errorf("%s: %v", right, err)
+		}
+	}
+}
+
 func TestADoubtfulDenyIsOnlyWarnedOf(t *testing.T) {
 	for _, s := range []slip{
 		{acting("s3:GetObject", "data/*"), "s3:GetObjectVersion"},
 		{acting("s3:ListBucket", "data", "data/*"), "s3:ListBucketVersions"},
 		{acting("s3:*", "data"), "does not include the bucket's objects"},
-		{acting("s3:*", "data/folder/"), "data/folder/*"},
+		{acting("s3:Delete*", "data/folder/"), "data/folder/*"},
+		{negate("Resource", acting("s3:*", "data/folder/")), "data/folder/*"},
 		{acting("s3:*", "data//folder/*"), "data/folder/*"},
 		{acting("s3:*", "data/a%20b/*"), "URL-decoded"},
 		{negate("Principal", naming("AWS", "arn:aws:iam:::user/later")), "does not exist"},

@@ -145,17 +145,24 @@ func (c *checker) checkCarried(cond *condition) {
 		return
 	}
 	some := slices.ContainsFunc(c.entries, func(e actionEntry) bool { return e.carries&carriers != 0 })
+	onObjects := slices.IndexFunc(c.entries, func(e actionEntry) bool { return e.carries&carriers == 0 && e.scope&onObject != 0 })
+	selectsData := cond.key == KeyPrefix || carriers == taggedObject
 	severity, outcome := Void, "never"
+	exception := false
 	switch holds, _ := cond.holdsFor(&evaluation{}, c.s.effect, nil); { // without values, it cannot fail
 	case holds && some && (cond.ifExists || c.s.effect == Deny):
 		return
+	case holds && selectsData && cond.negated && c.s.effect == Allow && onObjects >= 0:
+		severity, outcome = Slip, "always" // the objects that it seems to leave out are allowed
+		exception, without = true, onObjects
 	case holds:
 		severity, outcome = Doubt, "always"
-	case some && cond.key != KeyPrefix && carriers != taggedObject:
-		severity = Hint // the key does not select data, so the action is merely superfluous
+	case some && !selectsData:
+		severity = Hint // the action is merely superfluous
 	}
 	c.add(severity, "the condition on %.80q %s holds for %s, whose requests do not have that key; %s",
 		cond.keyName, outcome, c.entries[without].name, advice)
+	c.findings[len(c.findings)-1].Exception = exception
 }
 
 // valueProblem checks an operand of a String or Arn operator.

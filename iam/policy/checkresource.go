@@ -58,6 +58,9 @@ func (p pattern) scope() scope {
 	return onBucket
 }
 
+// hides reports whether the statement's list of resources takes rights away.
+func (s *statement) hides() bool { return (s.effect == Deny) != s.notResource }
+
 func bucketOf(path string) string {
 	bucket, _, _ := strings.Cut(path, "/")
 	return bucket
@@ -129,7 +132,11 @@ func (c *checker) keyProblem(path string, p pattern) problem {
 	case key == "" && !p.has(anyText):
 		return problemf(Void, "is neither a bucket nor an object; did you mean %.200q?", resourcePrefix+path+"*")
 	case strings.HasSuffix(path, "/"):
-		return problemf(Doubt, "matches nothing inside the folder; did you mean %.200q?", resourcePrefix+path+"*")
+		severity := Doubt // the author may be protecting the empty object that stands for the folder
+		if c.s.hides() && (c.s.notResource || c.s.covers("s3:getobject")) {
+			severity = Slip
+		}
+		return problemf(severity, "matches nothing inside the folder; did you mean %.200q?", resourcePrefix+path+"*")
 	case key[0] == '/' || key[0] == ' ':
 		meant := bucket + "/" + strings.TrimLeft(key, "/ ")
 		if !slices.Contains(c.s.paths, meant) {
@@ -162,6 +169,7 @@ func (c *checker) whollyListed() (all scope) {
 // checkScopes requires a resource for each action, and an action for each bucket. Listing both b and
 // b/* is usual, even where only one of them is needed.
 func (c *checker) checkScopes(needed scope) {
+	const withoutObjects = "does not include the bucket's objects; for those, add %.200q"
 	s, offered := c.s, c.listed
 	byBucket := map[string]scope{}
 	for i, p := range s.resources {
@@ -172,8 +180,10 @@ func (c *checker) checkScopes(needed scope) {
 		switch bucket := bucketOf(path); {
 		case (byBucket[bucket]|byBucket["*"])&needed == 0:
 			p = scopeProblem("fits none of the actions, which are", needed, bucket)
-		case offered == onBucket && needed&onObject != 0 && (s.effect == Deny) != s.notResource:
-			p = problemf(Hint, "does not include the bucket's objects; for those, add %.200q", resourcePrefix+bucket+"/*")
+		case s.hides() && s.notResource && needed&onObject != 0 && (byBucket[bucket]|byBucket["*"])&onObject == 0:
+			p = problemf(Slip, withoutObjects, resourcePrefix+bucket+"/*")
+		case s.hides() && offered == onBucket && needed&onObject != 0:
+			p = problemf(Hint, withoutObjects, resourcePrefix+bucket+"/*")
 		}
 		c.report("resource", resourcePrefix+path, s.notResource, p)
 	}

@@ -3,6 +3,7 @@ package policy
 import (
 	"cmp"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -18,6 +19,28 @@ var (
 	userID        = regexp.MustCompile(`^[0-9a-f]{64}$`)
 	userIDParts   = regexp.MustCompile(`^[0-9a-f]{0,64}$`)
 )
+
+// Favors reports whether the policy gives more to the user with this name than to other users. It
+// does if an Allow names the user, or if a Deny makes an exception for it. Wildcards do not count.
+func (p *Policy) Favors(name string) bool {
+	who := Principal{Name: name}
+	return slices.ContainsFunc(p.statements, func(s statement) bool {
+		allows := s.effect == Allow
+		if allows != s.notPrincipal && slices.ContainsFunc(s.principals.users, who.hasName) {
+			return true
+		}
+		return slices.ContainsFunc(s.conditions, func(c condition) bool { return allows != c.negated && c.names(who) })
+	})
+}
+
+// names reports whether the condition compares the caller with exactly this user.
+func (c *condition) names(who Principal) bool {
+	wanted := map[string]string{KeyUsername: who.Name, KeyPrincipalARN: who.ARN()}[c.key]
+	return wanted != "" && slices.ContainsFunc(c.operands, func(o operand) bool {
+		p := joinARN(o.patterns)
+		return p.fixed() && strings.EqualFold(p.literals(), wanted)
+	})
+}
 
 func (c *checker) checkPrincipals() {
 	p, exception := &c.s.principals, c.s.notPrincipal

@@ -84,7 +84,7 @@ func TestTheDocumentedExamplesDoWhatTheySay(t *testing.T) {
 		{network, "s3:GetObject", "b/k", allow, none},
 		{docs[3], "s3:GetObjectVersion", "b/private/k", deny, deny},
 		{tls, "s3:GetObject", "b/k", none, deny},
-		{tls, policy.ActionUseRDMA, "b/k", deny, deny},
+		{tls, policy.ActionUseRDMA, "b/k", none, none},
 	} {
 		expect(t, tt.doc, request(alice, tt.action, tt.resource, ctx), tt.want)
 		expect(t, tt.doc, request(bob, tt.action, tt.resource, other), tt.wantOther)

@@ -87,6 +87,8 @@ type Request struct {
 	Budget *Budget
 	// Survey marks a question about a bucket that the caller did not choose, as in ListBuckets.
 	Survey bool
+	// ByName leaves out each Allow that covers the action only by a wildcard or by NotAction.
+	ByName bool
 }
 
 // Decision is a policy's answer.
@@ -133,6 +135,9 @@ func (e *evaluation) decide(lists [][]candidate, req *Request, action []byte) (D
 			s := c.statement
 			e.steps -= 1 + len(s.principals.users) + len(s.principals.ids)
 			if e.steps < 0 || s.effect <= decision || !s.hasPrincipal(req.Principal) || !s.hasAction(&e.steps, action) {
+				continue
+			}
+			if req.ByName && s.effect == Allow && !s.namesAction(req.Action) {
 				continue
 			}
 			ok, err := s.assume(c.hasResource(e, req, isS3(action)))

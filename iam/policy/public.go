@@ -9,7 +9,8 @@ import (
 // for "*" is public unless a condition limits it to fixed callers or networks. Deny statements are not considered.
 func (p *Policy) Public() bool {
 	return p.kind == Bucket && slices.ContainsFunc(p.statements, func(s statement) bool {
-		return s.effect == Allow && s.principals.everyone && !slices.ContainsFunc(s.conditions, limitsCallers)
+		onlyRDMA := len(s.actionNames) == 1 && s.namesAction(ActionUseRDMA) // it gives access to nothing
+		return s.effect == Allow && s.principals.everyone && !onlyRDMA && !slices.ContainsFunc(s.conditions, limitsCallers)
 	})
 }
 

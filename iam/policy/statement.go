@@ -61,6 +61,11 @@ func (s *statement) hasAction(steps *int, action []byte) bool {
 	return s.notAction
 }
 
+// namesAction reports whether the list of actions has this one in full.
+func (s *statement) namesAction(action string) bool {
+	return !s.notAction && slices.ContainsFunc(s.actionNames, func(name string) bool { return strings.EqualFold(name, action) })
+}
+
 // restricts reports whether the statement's list of actions takes rights away.
 func (s *statement) restricts() bool { return (s.effect == Deny) != s.notAction }
 

@@ -40,7 +40,15 @@ const (
 	ReasonBuffers        = "buffers"  // overload: the object engine has no capacity
 	ReasonQueue          = "queue"    // overload: the limit of RDMA transfers is reached
 	ReasonTimeout        = "timeout"  // HeaderTimeout is malformed
+
+	ReasonTLSRequired = "tls_required" // a policy denies the request over plain HTTP
 )
+
+// TLSRequired is the refusal of a body that a policy allows only over TLS.
+func TLSRequired() *Refusal {
+	return &Refusal{Reason: ReasonTLSRequired,
+		Advice: "a policy requires TLS, and RDMA is not encrypted; to accept that, allow objstore:UseRDMA in the bucket policy"}
+}
 
 // Config is what an operator sets.
 type Config struct {
@@ -82,6 +90,7 @@ type Request struct {
 	InfoSigned       bool // the signature covers HeaderInfo
 	DescriptorSigned bool // it covers HeaderDescriptor, HeaderDescriptorSize and HeaderDescriptorAddress
 	SigV2            bool // the request has a Version 2 signature, which is declined
+	RequiresTLS      bool // a policy forbids its body in plaintext
 
 	Networks  *Networks // as in Transfer
 	Scattered bool      // as in Transfer; the HTTP body lists the destinations
@@ -152,6 +161,8 @@ func (g *Gate) judge(ctx context.Context, r *Request) Verdict {
 		return refused(&Refusal{Reason: ReasonBody, Advice: "the HTTP body must be empty and not aws-chunked; in NIXL, set req_checksum=required"})
 	case g.server == nil:
 		return decline(ReasonNoDevice, nil)
+	case r.RequiresTLS:
+		return refused(TLSRequired())
 	}
 	return g.accept(ctx, r, t)
 }

@@ -13,7 +13,7 @@ ENDPOINT = f"http://127.0.0.1:{PORT}"
 OBJECT = {"Bucket": "bucket", "Key": "dir/a b+(ü)&?.txt"}
 
 
-def fetch(method: str, url: str, body: bytes = b"", content_type: str = "") -> http.client.HTTPResponse:
+def fetch(method: str, url: str, body: bytes = b"", content_type: str = "", refused: bool = False) -> http.client.HTTPResponse:
     """Sends a V2 URL to the test server, whatever host it names."""
     assert "AWSAccessKeyId=" in url, url
     parts = urlsplit(url)
@@ -23,7 +23,7 @@ def fetch(method: str, url: str, body: bytes = b"", content_type: str = "") -> h
     connection = http.client.HTTPConnection("127.0.0.1", PORT)
     connection.request(method, f"{parts.path}?{parts.query}", body, headers)
     response = connection.getresponse()
-    assert response.status < 300, (url, response.read())
+    assert response.status == 403 if refused else response.status < 300, (url, response.read())
     return response
 
 
@@ -40,7 +40,7 @@ def presigned() -> None:
         got = fetch("GET", url("get_object", {**OBJECT, "ResponseContentDisposition": disposition, "ResponseContentType": "a/b"}))
         assert got.headers["Content-Disposition"] == disposition
         for listing in ("list_objects", "list_objects_v2", "list_object_versions"):
-            assert b"<Key>dir/" in fetch("GET", url(listing, {"Bucket": "bucket", "Prefix": "dir/"})).read()
+            assert b"s3v4" in fetch("GET", url(listing, {"Bucket": "bucket", "Prefix": "dir/"}), refused=True).read()
         assert b"<ObjectSize>4<" in fetch("GET", url("get_object_attributes", {**OBJECT, "ObjectAttributes": ["ObjectSize"]})).read()
         created = fetch("POST", url("create_multipart_upload", OBJECT)).read().decode()
         upload = {**OBJECT, "UploadId": created.split("<UploadId>")[1].split("<")[0]}

@@ -9,6 +9,7 @@ import (
 	"objstore/console/internal/ui"
 	"objstore/iam"
 	"objstore/iam/iamapi"
+	"objstore/internal/base/parse"
 )
 
 type userRow struct {
@@ -65,6 +66,9 @@ func createUser(c *ui.Call) error {
 		return refuse(c, err, showNewUser)
 	}
 	if req.Key.Expires, err = readExpiry(c.Field("expires"), time.Now()); err != nil {
+		return refuse(c, err, showNewUser)
+	}
+	if req.AcceptBuckets, err = parse.List(parse.Name)(c.Field("accept-bucket")); err != nil {
 		return refuse(c, err, showNewUser)
 	}
 	created, err := c.Admin().CreateUser(c.R.Context(), c.Field("name"), req)

@@ -11,11 +11,11 @@
 //
 // If a trusted proxy states no valid value, a request whose policy needs that value is refused. The
 // proxy's own address is usually internal and would gain an Allow, and an absent key would escape a
-// Deny. Headers from an unlisted proxy cause only a warning, because clients' own proxies add them
-// too, and those requests are judged correctly.
+// Deny. What an unlisted proxy states can only take rights away.
 //
 // Everything is safe for concurrent use. client.go has the decision's result, proxies.go makes it,
-// and warnings.go remembers the proxies that keep policy conditions from working.
+// claim.go has what an unlisted proxy states, and warnings.go remembers the proxies that keep policy
+// conditions from working.
 package forwarded
 
 import (
@@ -23,6 +23,7 @@ import (
 	"crypto/tls"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"objstore/internal/oerr"
@@ -42,6 +43,7 @@ type Client struct {
 
 	noAddress, noScheme bool       // a trusted proxy did not state it
 	relayed             bool       // the headers say that Addr is a proxy, but it is not trusted
+	claim               *Claim     // of that proxy; may be nil
 	peer                netip.Addr // the other end of the connection
 	tlsVersion          uint16     // of the connection
 	warnings            *warningTable
@@ -99,7 +101,14 @@ func (c Client) Scheme() string {
 }
 
 // Known reports whether Addr and Scheme are the client's. It records no warning.
-func (c Client) Known() (address, scheme bool) { return !c.noAddress && c.Addr.IsValid(), !c.noScheme }
+func (c Client) Known() (address, scheme bool) {
+	address = !c.noAddress && c.Addr.IsValid()
+	if c.claim == nil {
+		return address, !c.noScheme
+	}
+	other := slices.ContainsFunc(c.claim.Addresses, func(addr netip.Addr) bool { return addr != c.Addr })
+	return address && !other, !c.noScheme && (!c.claim.Plain || !c.Secure)
+}
 
 // SourceIP returns the value of aws:SourceIp. Like the other methods for condition keys, it must be
 // called only when a policy asks, because it records warnings. If a proxy hides the value, the error

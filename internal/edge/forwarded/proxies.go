@@ -45,7 +45,9 @@ func (p *Proxies) decide(r *http.Request) Client {
 	c := direct(r)
 	c.warnings = &p.warnings
 	if !p.trusts(c.peer) {
-		c.relayed = namesProxy(r.Header)
+		if c.relayed = namesProxy(r.Header); c.relayed {
+			c.claim = readClaim(r.Header, 0)
+		}
 		return c
 	}
 	c.Proxied, c.noAddress = true, true
@@ -53,6 +55,7 @@ func (p *Proxies) decide(r *http.Request) Client {
 	for entry := range backward(r.Header[headerFor]) {
 		if !p.trusts(c.Addr) {
 			c.relayed = true
+			c.claim = readClaim(r.Header, hops)
 			break
 		}
 		hops++

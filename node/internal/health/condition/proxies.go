@@ -21,8 +21,8 @@ func (a *advisor) proxyNotices() (notices []finding) {
 		cause        forwarded.Cause
 		text, advice string // text takes the peers
 	}{
-		{forwarded.Untrusted, "a policy's address or TLS condition ignored forwarding headers from %s, which OBJ_TRUSTED_PROXIES does not list",
-			"If that is your own proxy, the condition judges it instead of its clients: check that it sets X-Forwarded-For and X-Forwarded-Proto, " +
+		{forwarded.Untrusted, "a policy's address or TLS condition met forwarding headers from %s, which OBJ_TRUSTED_PROXIES does not list",
+			"If that is your own proxy, the condition must allow it as well as its clients: check that it sets X-Forwarded-For and X-Forwarded-Proto, " +
 				"add it to OBJ_TRUSTED_PROXIES on every node, and restart them one by one. " +
 				"Any client can send such headers, so never list an address that you do not run."},
 		{forwarded.NoAddress, "a policy's address condition refused requests from the trusted proxy %s, which sent no valid X-Forwarded-For",

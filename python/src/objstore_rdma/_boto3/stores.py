@@ -11,6 +11,7 @@ from functools import lru_cache
 
 from .. import _environment
 from .._config import Endpoint, parse_endpoints, possible_store
+from .._net.attempt import TLSRequiredError
 from .._net.features import Features
 from .._net.transport import Transport
 from .._net.write_id import NoWriteIDError
@@ -65,6 +66,8 @@ class Store:
                 yield transport
         except (S3Error, NoWriteIDError) as error:
             raise DeclinedError("refused") from error
+        except TLSRequiredError as error:
+            raise DeclinedError(error.reason, str(error)) from error
         except Error as error:
             self._failure = ("failed", str(error))
             if isinstance(error, (RDMAUnavailableError, MemlockError)):

@@ -50,6 +50,7 @@ _FIXES = {
     "no_answer": "check the route and the traffic class, and that --dc-key is OBJ_S3_RDMA_DC_KEY",
     "other_host": "connect the port to the nodes' fabric, where another host has its LID",
     "remote_access": "check this host's IOMMU settings and adapter driver",
+    "tls_required": "to accept plaintext, allow objstore:UseRDMA in the bucket policy",
     "unsupported": "connect to the nodes directly, or let the proxy pass the x-amz-rdma- headers",
 }
 

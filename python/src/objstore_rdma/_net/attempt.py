@@ -58,6 +58,10 @@ class DeniedError(DeclinedError):
     """The node does not accept that the memory is ours."""
 
 
+class TLSRequiredError(DeclinedError):
+    """A policy forbids this request's body in plaintext. The route and the connection are sound."""
+
+
 class NoClosingReadError(DeclinedError):
     """The node cannot safely write to memory with relaxed ordering. Repeat with strict memory."""
 
@@ -284,6 +288,8 @@ def _classify(response: Response, refusal: Refusal) -> Exception:
         return DeniedError(str(refusal), reason)
     if reason == "late" or (reply == "500" and reason != "internal"):
         return RDMAUnavailableError(str(refusal), reason or "failed")
+    if reply == "501" and reason == "tls_required":
+        return TLSRequiredError(str(refusal), reason)
     if reply == "501" and (refusal.code != "SlowDown" or reason == "limit"):
         return DeclinedError(str(refusal), reason or "declined")
     return RefusedError(refusal)

@@ -44,6 +44,7 @@ from .attempt import (
     Attempt,
     NoClosingReadError,
     RefusedError,
+    TLSRequiredError,
     knows_tokens,
     rc_may_work,
 )
@@ -329,6 +330,9 @@ class Transport:
         if isinstance(error, UnprovenError):
             self.fall_back(error, "avoiding an adapter for GPU memory")
             return
+        if isinstance(error, TLSRequiredError):  # every route would say so, but only of this object
+            self._router.node_answered(route)
+            raise error
         failure = self._prober.diagnose(route, error)
         if memory and memory.on_gpu and error.reason in ("remote_access", "other"):
             self.gpu_paths.doubt(error)
@@ -383,7 +387,7 @@ class Transport:
                 response = attempt.over_rc(rail, lease, memory)
             except BaseException as error:
                 # Hang up before revoking, or the node would count a bad token against us.
-                if not (isinstance(error, RefusedError) and lease.answered):
+                if not (isinstance(error, RefusedError | TLSRequiredError) and lease.answered):
                     attempt.channel.close()
                 if not dc or self.config.transport == "dc":
                     raise
