@@ -109,9 +109,13 @@ func (c *Call) Navigation() []Link {
 
 // Render sends a page. file is the name of its template.
 func (c *Call) Render(file, title string, data any) error {
-	page := c.Site.pages[file]
-	if page == nil {
+	parse := c.Site.pages[file]
+	if parse == nil {
 		return fmt.Errorf("the console has no page %s", file)
+	}
+	page, err := parse()
+	if err != nil {
+		return err
 	}
 	view := &View{Title: title, Data: data, Form: c.R.PostForm, Node: c.Backend.Node, Version: c.Backend.Version, Navigation: c.Navigation(), viewer: c.Viewer}
 	if _, ok := c.Site.static[c.Section+".css"]; ok {

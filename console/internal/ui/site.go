@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"path"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -44,7 +45,7 @@ type Route struct {
 // Site holds the templates and static files of all sections.
 type Site struct {
 	sections []Section
-	pages    map[string]*template.Template
+	pages    map[string]func() (*template.Template, error) // each parses its page on the first call
 	static   map[string]staticFile
 }
 
@@ -53,7 +54,7 @@ type staticFile struct {
 	contentType, etag string
 }
 
-// NewSite parses the files of the sections.
+// NewSite reads the files of the sections. It parses no page yet, because most nodes never show one.
 func NewSite(sections ...Section) (*Site, error) {
 	files := map[string][]byte{}
 	for _, section := range append([]Section{{Files: sharedFiles}}, sections...) {
@@ -61,31 +62,41 @@ func NewSite(sections ...Section) (*Site, error) {
 			return nil, err
 		}
 	}
-	base := template.New("base").Funcs(templateFuncs())
-	for name, content := range files {
-		if name == "layout.html" || strings.HasSuffix(name, ".part.html") {
-			delete(files, name)
+	isShared := func(name string) bool { return name == "layout.html" || strings.HasSuffix(name, ".part.html") }
+	shared := sync.OnceValues(func() (*template.Template, error) {
+		base := template.New("base").Funcs(templateFuncs())
+		for name, content := range files {
+			if !isShared(name) {
+				continue
+			}
 			if _, err := base.New(name).Parse(string(content)); err != nil {
 				return nil, err
 			}
 		}
-	}
-	s := &Site{sections: sections, pages: map[string]*template.Template{}, static: map[string]staticFile{}}
+		return base, nil
+	})
+	s := &Site{sections: sections, pages: map[string]func() (*template.Template, error){}, static: map[string]staticFile{}}
 	types := map[string]string{".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
 	for name, content := range files {
 		if contentType, ok := types[path.Ext(name)]; ok {
 			s.static[name] = staticFile{content, contentType, fmt.Sprintf(`"%.12x"`, sha256.Sum256(content))}
-			continue
-		}
-		page, err := base.Clone()
-		if err != nil {
-			return nil, err
-		}
-		if s.pages[name], err = page.New(name).Parse(string(content)); err != nil {
-			return nil, err
+		} else if !isShared(name) {
+			s.pages[name] = sync.OnceValues(func() (*template.Template, error) { return parsePage(shared, name, content) })
 		}
 	}
 	return s, nil
+}
+
+func parsePage(shared func() (*template.Template, error), name string, content []byte) (*template.Template, error) {
+	base, err := shared()
+	if err != nil {
+		return nil, err
+	}
+	page, err := base.Clone()
+	if err != nil {
+		return nil, err
+	}
+	return page.New(name).Parse(string(content))
 }
 
 func readFiles(files map[string][]byte, from fs.FS) error {
