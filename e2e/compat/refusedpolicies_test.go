@@ -36,15 +36,12 @@ const (
 		`"Action":"s3:GetObject","Resource":"arn:aws:s3:::naming/*"}}`
 )
 
-func storeRefusedPolicies(t *testing.T, via *node) {
+func (m manifest) storeRefusedPolicies(t *testing.T, via *node) {
 	ctx, policies := t.Context(), refusedPolicies()
 	policies["naming"] = namingPolicy
 	for bucket, document := range policies {
-		_, err := via.s3.CreateBucket(ctx, &s3.CreateBucketInput{Bucket: &bucket})
-		must.Succeed(t, err)
-		_, err = via.s3.PutObject(ctx, &s3.PutObjectInput{Bucket: &bucket, Key: new("private/key"), Body: strings.NewReader("data")})
-		must.Succeed(t, err)
-		_, err = via.s3.PutBucketPolicy(ctx, &s3.PutBucketPolicyInput{Bucket: &bucket, Policy: &document})
+		m.writer(t, via, bucket).put("private/key", 10)
+		_, err := via.s3.PutBucketPolicy(ctx, &s3.PutBucketPolicyInput{Bucket: &bucket, Policy: &document})
 		must.Succeed(t, err)
 	}
 	must.Succeed(t, via.admin.PutPolicy(ctx, "all-but-private", []byte(refusedIdentityPolicy)))

@@ -26,8 +26,8 @@ func TestRollingUpgradeAndRollbackUnderLoad(t *testing.T) {
 		m.writer(t, n1, bucketName(i))
 	}
 	r := startReceivers(t, previous)
+	m.storeRefusedPolicies(t, n1)
 	features := c.writeLevel5(m, n1, r)
-	storeRefusedPolicies(t, n1)
 	c.awaitHealthy()
 
 	c.roll(m, current, n2, n4)

@@ -41,6 +41,7 @@ def round_trip(client, bucket):
     client.get_into(bucket, "key", whole)
     client.get_batch(bucket, [BatchEntry("key")], batched)
     assert whole == batched == DATA
+    whole.clear()  # this fails if a discarded exception still holds the buffer
 
 
 @pytest.mark.parametrize("transport", ["dc", "rc"])

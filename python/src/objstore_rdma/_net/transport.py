@@ -233,6 +233,9 @@ class Transport:
                 try:
                     attempt = partial(self._attempt, route, exchange)
                     result = _negotiate(partial(self._keys.use, attempt, job.deadline))
+                except TLSRequiredError:  # every route would say so, but only of this object
+                    self._router.node_answered(route)
+                    raise
                 except (NoAnswerError, RefusedError, RDMAUnavailableError) as error:
                     if isinstance(error, NoAnswerError) and not job.deadline.remaining():
                         self._router.missed_deadline(route, job.deadline.at - began)
@@ -330,9 +333,6 @@ class Transport:
         if isinstance(error, UnprovenError):
             self.fall_back(error, "avoiding an adapter for GPU memory")
             return
-        if isinstance(error, TLSRequiredError):  # every route would say so, but only of this object
-            self._router.node_answered(route)
-            raise error
         failure = self._prober.diagnose(route, error)
         if memory and memory.on_gpu and error.reason in ("remote_access", "other"):
             self.gpu_paths.doubt(error)
