@@ -131,6 +131,9 @@ func FuzzAClientForgesNothing(f *testing.F) {
 			if shown(c.SourceIP()) != "203.0.113.7" || c.Scheme() != scheme {
 				t.Errorf("%q and %q give %+v", addresses, stated, c)
 			}
+			if c.claim == nil || len(c.claim.Addresses) == 0 || len(c.claim.Addresses) > maxClaimedAddresses+1 {
+				t.Errorf("%q gives the claim %+v", addresses, c.claim)
+			}
 		}
 		c, _ := send(newProxies(), proxy, false, xff+schemes) // as a broken proxy's text
 		if address, err := c.SourceIP(); err == nil && address != c.Addr.String() {
