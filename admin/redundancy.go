@@ -18,6 +18,7 @@ type Redundancy struct {
 	UnreadablePGs     int `json:"unreadable_pgs"` // of those, the ones with more such drives than parity shards
 	UnwritablePGs     int `json:"unwritable_pgs"` // placement groups of the default profile without a write quorum
 	// UnderprotectedBytes is the data, as last counted, whose profile survives fewer failures than the default.
+	// From three nodes on, all data without parity counts.
 	UnderprotectedBytes uint64 `json:"underprotected_bytes,omitempty"`
 }
 

@@ -90,10 +90,16 @@ func growFromOneDrive(t *testing.T, drivesOfN4 int) (c *lan, l *ledger, old []le
 	n2, n3 := c.newMachine("n2"), c.newMachine("n3")
 	c.options.drives = drivesOfN4
 	c.grow(n2, n3, c.newMachine("n4"))
-	c.followNextAction("objstore admin profile set 2+2")
+	c.awaitStatus(c.all[0], "parity for new objects", func(i *admin.Info) bool { return i.Profile == "1+2" })
+	c.operate("objstore admin profile set 2+2")
 	c.awaitSurvives("Metadata, small objects included: any 1 node")
 	c.awaitMoves("the end of the moves", isIdle)
-	c.awaitHealthy()
+	for _, m := range c.running() {
+		c.awaitStatus(m, "no fault but the single copies", func(i *admin.Info) bool {
+			return i.Health.Status == admin.HealthDegraded &&
+				!slices.ContainsFunc(i.Health.All(), func(f admin.Finding) bool { return !f.Notice() && f.Kind != admin.KindUnderprotected })
+		})
+	}
 	c.addVersions(l, 8)
 	return c, l, old
 }
@@ -134,6 +140,28 @@ func TestStatusLeadsAGrownClusterToProtectItsOldData(t *testing.T) {
 	c.awaitStatus(n1, "full protection", needsNoAction)
 	n1.crash()
 	l.verify(c.running()...)
+}
+
+func TestASingleNodeMovesToNewHardwareWithoutGainingParity(t *testing.T) {
+	testcluster.Soak(t)
+	t.Parallel()
+	if !testcluster.Isolate(t) {
+		return
+	}
+	c := startLAN(t, oldProfileOptions(1))
+	l := c.newLedger(2)
+	c.addVersions(l, 16)
+	n1, n2 := c.all[0], c.newMachine("n2")
+	c.grow(n2)
+	c.awaitHealthy()
+	c.operate("objstore admin node drain n1")
+	c.shutdown(n1)
+	c.operate("objstore admin node remove n1 --endpoint " + n2.Admin)
+	c.awaitStatus(n2, "one healthy node without parity", func(i *admin.Info) bool {
+		return i.Health.Status == admin.HealthHealthy && i.Profile == "1+0"
+	})
+	c.addVersions(l, 8)
+	l.verify(n2)
 }
 
 // awaitListed returns the versions that admin lost lists, once it has a complete list that is not empty.

@@ -26,7 +26,7 @@ func (e emitter) health(h *HealthStats) {
 	e.gauge("cluster_drives_nearly_full", "Drives with less than 15 % of their capacity free. This threshold only causes a warning.", float64(h.NearlyFullDrives))
 	e.gauge("cluster_pgs_degraded", "Placement groups with an unavailable drive or an unfinished rebuild.", float64(h.DegradedPGs))
 	e.gauge("cluster_pgs_unreadable", "Placement groups with more unavailable drives than parity shards.", float64(h.UnreadablePGs))
-	e.gauge("cluster_underprotected_bytes", "Object data whose erasure profile survives fewer failures than the default profile.", float64(h.UnderprotectedBytes))
+	e.gauge("cluster_underprotected_bytes", "Object data whose erasure profile survives fewer failures than the default profile, or that has no parity on three or more nodes.", float64(h.UnderprotectedBytes))
 	e.gauge("cluster_drives_out", "Drives that the cluster has stopped waiting for, until they work again or are removed.", float64(h.OutDrives))
 	e.gauge("cluster_moves_paused", "1 while drains and balancing are paused.", flag(h.Moves.Paused))
 	for _, reason := range display.MoveReasons() {

@@ -58,7 +58,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanize1024 }}B of older data survives fewer failures than new objects: objstore admin info gives the command that re-encodes it"
+          summary: "{{ $value | humanize1024 }}B of data has no parity, or less than new objects: objstore admin info gives the command that protects it"
       - alert: ObjstoreRebuildHeld
         expr: max by (job, reason) (objstore_cluster_rebuild_held{reason!="maintenance"}) == 1
         for: 15m

@@ -66,10 +66,6 @@ func gainParity(t *testing.T, old version) {
 	c.setenv("OBJ_MOVE_RATE_BYTES=0", "OBJ_GARBAGE_GRACE=0s", "OBJ_IDLE_TIMEOUT=1h")
 	c.open(old, n1)
 	listed := m.versionListings(t, n1)
-	for _, n := range c.nodes[1:] {
-		c.join(n, current, "")
-	}
-	c.awaitReady()
 	c.retireBesideStalledRequests(w)
 	c.awaitHealthy()
 
@@ -99,7 +95,7 @@ func gainParity(t *testing.T, old version) {
 	m.verify(t, n4)
 }
 
-// retireBesideStalledRequests goes from 1+0 to 2+2 while a GET and a PUT of 1+0 are unfinished.
+// retireBesideStalledRequests grows the cluster, and goes from 1+0 to 2+2, while a GET and a PUT of 1+0 are unfinished.
 func (c *testCluster) retireBesideStalledRequests(w writer) {
 	t, n1 := c.t, c.nodes[0]
 	get, err := w.s3.GetObject(t.Context(), &s3.GetObjectInput{Bucket: w.bucket, Key: new(manyParts)})
@@ -117,6 +113,10 @@ func (c *testCluster) retireBesideStalledRequests(w writer) {
 		t.Fatalf("the PUT ended early: %v", <-put)
 	}
 
+	for _, n := range c.nodes[1:] {
+		c.join(n, current, "")
+	}
+	c.awaitReady()
 	c.poll("the new profile", func() error { return n1.succeeds(t, "profile", "set", "2+2") })
 	n1.expectOutput(t, "", "profile", "retire", "1+0")
 	c.awaitRebalance("all data to be re-encoded", func(r *admin.Rebalance) bool {

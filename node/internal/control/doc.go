@@ -16,6 +16,7 @@
 //	drive.go, driveadd.go the tasks of one drive; replace.go has join tokens and replacements
 //	layout.go             layout changes: drain.go, remove.go, pause.go, profile.go, selection.go
 //	retire.go             retires profiles; olddata.go finds how much data the older ones hold
+//	parity.go             gives parity to a cluster that gains its third node
 //	rebalancer.go         starts moves; movestatus.go and moveplan.go report them
 //	lost.go               lists lost objects, with those that unreadable.go finds
 //	object.go, buckets.go the shards of an object; the usage and quotas of buckets

@@ -114,6 +114,9 @@ func (r *Rebalancer) Pass(ctx context.Context) error {
 	if err := r.recordHealth(ctx, v, survey, observed.Resized(), now); err != nil {
 		return err
 	}
+	if err := r.node.addParity(ctx, r.node.deps.Source.View(), survey); err != nil { // it must not delay a rebuild
+		r.node.deps.Log.Warn("cannot give new objects parity; retrying", "error", err)
+	}
 	v = r.node.deps.Source.View()
 	began := time.Now()
 	a := condition.Assess(v, survey, r.node.deps.RebuildAfter, now)

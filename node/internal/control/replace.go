@@ -66,6 +66,9 @@ func (s *Service) token(ctx context.Context, ttl time.Duration, replaces string,
 	if err != nil {
 		return admin.Token{}, err
 	}
+	if err := s.recordGrowth(ctx); err != nil {
+		return admin.Token{}, err
+	}
 	return admin.Token{Token: t.Text(), Expires: now.Add(ttl)}, nil
 }
 

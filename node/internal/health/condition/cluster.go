@@ -286,8 +286,6 @@ func (c *Cluster) redundancy() admin.Redundancy {
 	}
 	writable, of := c.Writable()
 	r.UnwritablePGs = of - writable
-	for _, p := range c.underprotected() {
-		r.UnderprotectedBytes += c.in.Usage.Bytes[p]
-	}
+	r.UnderprotectedBytes = c.underprotectedBytes()
 	return r
 }

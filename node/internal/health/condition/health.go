@@ -78,7 +78,7 @@ func (a *advisor) health() admin.Health {
 	faults := a.faults()
 	unneeded := a.unneeded()
 	notices := a.notices()
-	headline := slices.Concat(faults, a.profileNotices(), a.in.Backlogs.notices(), unneeded)
+	headline := slices.Concat(faults, a.profileFindings(), a.in.Backlogs.notices(), unneeded)
 	if len(faults) == 0 { // what racks survive is counted from a healthy state
 		headline = append(headline, a.rackNotices()...)
 	}
