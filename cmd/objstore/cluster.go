@@ -16,7 +16,7 @@ func newCluster(e env) *cobra.Command {
 	c := newParent("cluster", "create join tokens, and replace the cluster's own keys", `
 Admit new nodes, and manage the keys with which the nodes know each other and protect stored secrets.
 objstore cluster and objstore admin cluster are the same.`)
-	c.AddCommand(newClusterToken(e), newRotateKeys(e))
+	c.AddCommand(newClusterToken(e), newRotateKeys(e), newCopyCredential(e))
 	return c
 }
 

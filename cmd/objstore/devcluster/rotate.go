@@ -38,6 +38,19 @@ func ReplaceKey(dir, accessKey, secretKey string) error {
 	return replaceJSON(filepath.Join(dir, stateFile), state)
 }
 
+// CreateCredentials durably writes dir's credentials.json, which must not exist, and gives it to the owner of dir.
+func CreateCredentials(dir string, c *Credentials) error {
+	folder, err := os.Stat(dir)
+	if err != nil {
+		return err
+	}
+	file, err := sealLikeFolder(dir, c)
+	if err != nil {
+		return err
+	}
+	return newfile.Write(filepath.Join(dir, credentialFile), false, jsonOwnedLike(folder, file))
+}
+
 // sealLikeFolder returns the content of credentials.json. It is sealed if the old file or the node's credentials in dir are.
 func sealLikeFolder(dir string, c *Credentials) (json.RawMessage, error) {
 	key, err := nodekey.Of(filepath.Join(dir, pki.CredentialsFile))
@@ -69,9 +82,14 @@ func replaceJSON(path string, v any) error {
 	if err != nil {
 		return err
 	}
-	return newfile.Write(path, true, func(w io.Writer) error {
+	return newfile.Write(path, true, jsonOwnedLike(old, v))
+}
+
+// jsonOwnedLike returns a function that writes v to a new file, and gives that the owner of model.
+func jsonOwnedLike(model fs.FileInfo, v any) func(io.Writer) error {
+	return func(w io.Writer) error {
 		file, isFile := w.(*os.File)
-		if owner, ok := old.Sys().(*syscall.Stat_t); ok && isFile && int(owner.Uid) != os.Geteuid() {
+		if owner, ok := model.Sys().(*syscall.Stat_t); ok && isFile && int(owner.Uid) != os.Geteuid() {
 			if err := file.Chown(int(owner.Uid), int(owner.Gid)); err != nil {
 				return err
 			}
@@ -79,7 +97,7 @@ func replaceJSON(path string, v any) error {
 		encoder := json.NewEncoder(w)
 		encoder.SetIndent("", "  ")
 		return encoder.Encode(v)
-	})
+	}
 }
 
 // rootKey returns the current root key, which may have been rotated since the cluster started.
