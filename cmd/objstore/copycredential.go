@@ -19,8 +19,8 @@ Copy credentials.json from the folder FROM to the folder TO, which must not have
 copy is sealed before it is written, so the drive never holds root's secret in plaintext. In any other folder, the copy is
 readable. It belongs to the owner of TO. Run this on a node, as a user who may read the node key.`,
 			"0  the file was copied", "1  it could not be read or written", "2  invalid arguments"),
-		Example: `  objstore cluster copy-credential /root/secrets /mnt/drive1
-  objstore cluster copy-credential /mnt/drive1 /root/secrets`,
+		Example: `  objstore cluster copy-credential secrets /mnt/drive1
+  objstore cluster copy-credential /mnt/drive1 secrets`,
 		Args: func(c *cobra.Command, args []string) error {
 			if len(args) != 2 || args[0] == "" || args[1] == "" {
 				return usage(fmt.Errorf("%s takes two folders: FROM and TO (%s --help)", shortPath(c), c.CommandPath()))

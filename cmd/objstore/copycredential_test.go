@@ -13,7 +13,8 @@ import (
 
 func TestACopiedCredentialIsSealedOnlyInASealedFolder(t *testing.T) {
 	const secret = "the-secret-of-root"
-	saved, drive, exported := t.TempDir(), t.TempDir(), t.TempDir()
+	saved, exported := t.TempDir(), t.TempDir()
+	drive := t.TempDir()
 	write := func(dir, name, text string) {
 		must.Succeed(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}

@@ -10,6 +10,7 @@ import (
 	"objstore/erasure"
 	"objstore/internal/format"
 	"objstore/internal/test/must"
+	"objstore/node/internal/health/condition"
 )
 
 // withoutParity returns a cluster of profile 1+0, as an earlier release may have left it.
@@ -106,6 +107,9 @@ func TestTheOperatorsProfileIsKept(t *testing.T) {
 	c.grow()
 	c.accepts(onProfile(admin.LayoutSetProfile, "2+1"))
 	c.expectProfile("2+1")
+	if older := condition.OlderProfiles(c.View()); len(older) != 1 {
+		t.Errorf("the older profiles are %v, want only 1+0", older)
+	}
 
 	// This time the operator's command lands between the leader's two.
 	c = withoutParity(t, 2)
