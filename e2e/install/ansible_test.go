@@ -51,7 +51,7 @@ func TestOnePlaybookInstallsAndExtendsACluster(t *testing.T) {
 	n1.run("mkdir -p /var/backups/objstore; mount -t tmpfs -o mode=755 remote /var/backups/objstore")
 	log := f.play("install.yml", "-vvv", "--diff")
 	client := f.rootClient()
-	for _, secret := range []string{client.SecretKey, masterKey, "PRIVATE KEY", "AGE-SECRET-KEY"} {
+	for _, secret := range []string{client.SecretKey, masterKey, strings.TrimSpace(string(f.secret("node.key"))), "PRIVATE KEY", "AGE-SECRET-KEY"} {
 		if strings.Contains(log, secret) {
 			t.Errorf("the log has the secret %q", secret)
 		}
@@ -65,6 +65,7 @@ func TestOnePlaybookInstallsAndExtendsACluster(t *testing.T) {
 	body := []byte(strings.Repeat(rand.Text(), 50_000))
 	must.Succeed(t, send(t.Context(), client, http.MethodPut, s3URL(1)+"/data", nil, nil))
 	must.Succeed(t, send(t.Context(), client, http.MethodPut, s3URL(2)+"/data/object", body, nil))
+	f.expectNewClusterDefaults()
 	f.expectNoChange("install.yml")
 	f.expectNoChange("update.yml")
 
@@ -79,6 +80,7 @@ func TestOnePlaybookInstallsAndExtendsACluster(t *testing.T) {
 		t.Errorf("the processes changed from %s to %s", before, after)
 	}
 	n1.await(`objstore admin info | grep '^HEALTHY: 5 nodes'`)
+	n1.run(`objstore admin info --json | grep '"profile": *"2+2"'`)
 	must.Succeed(t, send(t.Context(), client, http.MethodGet, s3URL(4)+"/data/object", nil, body))
 
 	t.Log("a certificate without its key reaches no node")
@@ -91,6 +93,7 @@ func TestOnePlaybookInstallsAndExtendsACluster(t *testing.T) {
 	f.hosts[4].run("dpkg --purge objstore; rm -r /etc/objstore; chown -R 4711 /mnt/drive1")
 	f.play("install.yml")
 	n1.await(`objstore admin info | grep '^HEALTHY: 5 nodes'`)
+	f.expectNewClusterDefaults()
 
 	t.Log("a host with a drive of another cluster stops the run")
 	n1.run(`mkdir /mnt/other; sed 's/\("cluster_id": *"\)/\10/' /mnt/drive1/objstore.json >/mnt/other/objstore.json`)

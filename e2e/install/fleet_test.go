@@ -36,12 +36,13 @@ type fleet struct {
 	vars     object
 	hostVars []object
 	settings object // objstore_settings
+	ansible  string // the folder of the playbooks
 }
 
 func newFleet(t *testing.T, hosts int) *fleet {
 	requireContainers(t)
 	requirePrograms(t, "ansible-playbook", "openssl")
-	f := &fleet{T: t, dir: t.TempDir(), settings: object{}}
+	f := &fleet{T: t, dir: t.TempDir(), settings: object{}, ansible: repository + "/deploy/ansible"}
 	copyDist(t, f.dir)
 	for _, setting := range testcluster.Settings() {
 		name, value, _ := strings.Cut(setting, "=")
@@ -90,7 +91,7 @@ func (f *fleet) try(playbook string, flags ...string) (string, error) {
 	must.Succeed(f.T, err)
 	file := filepath.Join(f.dir, "inventory.yml")
 	must.Succeed(f.T, os.WriteFile(file, inventory, 0o600))
-	cmd := exec.CommandContext(f.Context(), "ansible-playbook", append(flags, "-i", file, repository+"/deploy/ansible/"+playbook)...)
+	cmd := exec.CommandContext(f.Context(), "ansible-playbook", append(flags, "-i", file, filepath.Join(f.ansible, playbook))...)
 	cmd.Env = append(testenv.Environ(), "LC_ALL=C.UTF-8", "HOME="+f.dir, "ANSIBLE_COLLECTIONS_SCAN_SYS_PATH=false", "ANSIBLE_COLLECTIONS_PATH="+f.dir)
 	return output(cmd)
 }

@@ -37,12 +37,33 @@ func TestThePlaybookKeepsForeignFilesAndNeedsTheBackupKey(t *testing.T) {
 	f.play("install.yml")
 	n1.expect("find /mnt/drive1/lost+found /mnt/drive2 /mnt/nas -path /mnt/nas/backups -prune -o ! -user alice -print", "")
 	f.expectUsableBackup("/mnt/nas/backups/objstore")
+	f.expectNewClusterDefaults()
 
 	t.Log("without the key of the backups, the playbook changes nothing")
 	mustShell(t, f.dir, "mv secrets lost")
 	f.vars["objstore_create_ca"] = true
 	f.expectRefusal("Nobody could open the backups", "install.yml")
 	n1.run("cmp /etc/objstore/tls.pem /srv/lost/nodes/$1.pem; test ! -e /srv/secrets", hostName(0))
+
+	t.Log("nor does it without the node key")
+	mustShell(t, f.dir, "mv lost secrets; rm secrets/node.key")
+	f.expectRefusal("The cluster is sealed with the node key", "install.yml")
+	n1.run("test ! -e /srv/secrets/node.key")
+}
+
+// expectNewClusterDefaults checks that only the control host can read root's secret, and that the nodes expect frequent backups.
+func (f *fleet) expectNewClusterDefaults() {
+	f.Helper()
+	secret := f.rootClient().SecretKey
+	if secret == "" || string(f.secret(".gitignore")) != "*\n" {
+		f.Fatal("the saved credential is not readable, or git does not ignore it")
+	}
+	for _, c := range f.hosts {
+		if found := c.run(`grep -rlFe "$1" /mnt /etc/objstore /run/objstore* 2>/dev/null || true`, secret); found != "" {
+			f.Fatalf("root's secret is in %s", found)
+		}
+		c.run(`grep -z ^OBJ_BACKUP_MAX_AGE=6h /proc/$1/environ`, process(c))
+	}
 }
 
 // expectUsableBackup opens the first host's newest backup with nothing but the control host's secrets.
@@ -94,11 +115,11 @@ func TestThePlaybookRestartsASingleNodeOnlyIfForced(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 1)
 	f.play("install.yml")
-	f.settings["OBJ_ACCESS_LOG"] = true
+	f.settings["OBJ_ACCESS_LOG"], f.settings["OBJ_BACKUP_MAX_AGE"] = true, "12h"
 	f.expectTexts(f.expectRefusal("set objstore_force_restart", "update.yml"), `"rc": 4`)
 	f.hosts[0].run("objstore admin node maintenance --all on") // which causes a warning
 	f.expectTexts(f.play("update.yml", "-e", "objstore_force_restart=true"), "warnings that objstore admin info prints")
-	f.hosts[0].run(`grep -z ^OBJ_ACCESS_LOG=on /proc/$1/environ`, process(f.hosts[0]))
+	f.hosts[0].run(`grep -z ^OBJ_ACCESS_LOG=on /proc/$1/environ; grep -z ^OBJ_BACKUP_MAX_AGE=12h /proc/$1/environ`, process(f.hosts[0]))
 }
 
 func TestThePlaybookAdmitsOnlyReachableHostsAndReplacesTheFirst(t *testing.T) {
@@ -133,6 +154,7 @@ func TestThePlaybookAdmitsOnlyReachableHostsAndReplacesTheFirst(t *testing.T) {
 	n1.await(`objstore admin info | grep '^HEALTHY: 4 nodes'`)
 	n1.expect("find "+backups+" ! -user objstore", "")
 	f.expectUsableBackup(backups)
+	f.expectNewClusterDefaults()
 	f.hosts[1].run("! systemctl is-enabled objstore-backup.timer && test ! -e " + backups)
 }
 
@@ -195,12 +217,17 @@ func TestThePlaybookGuardsTheSecretsAndTheBackupFolder(t *testing.T) {
 
 	t.Log("an outdated root credential does not replace the saved one")
 	saved := string(f.secret("credentials.json"))
-	n1.run(`sed -i 's/"access_key": *"/&X/' /mnt/drive1/credentials.json`)
+	n1.run(`sed 's/"access_key": *"/&X/' /srv/secrets/credentials.json >/mnt/drive1/credentials.json`)
 	f.expectRefusal("Delete credentials.json in this host's data folders", "install.yml")
 	if string(f.secret("credentials.json")) != saved {
 		t.Fatal("the control host's credential has changed")
 	}
 	n1.run("rm /mnt/drive1/credentials.json")
+
+	t.Log("another node key is refused")
+	mustShell(t, f.dir, "mv secrets/node.key right.key; openssl rand -hex 32 >secrets/node.key")
+	f.expectRefusal("The cluster is sealed with the node key", "update.yml")
+	mustShell(t, f.dir, "mv right.key secrets/node.key")
 
 	t.Log("the secret key alone is lost, cut short, or another one")
 	mustShell(t, f.dir, "mv secrets/backup.key offline.key")
@@ -225,6 +252,12 @@ func TestThePlaybookGuardsTheSecretsAndTheBackupFolder(t *testing.T) {
 	n1.run("rm /etc/objstore/backup.key.pub")
 	f.play("install.yml")
 	f.expectUsableBackup("/var/backups/objstore")
+	f.expectNewClusterDefaults()
+
+	t.Log("the only node returns with a reinstalled system disk")
+	n1.run("dpkg --purge objstore; rm -r /etc/objstore")
+	f.play("install.yml")
+	f.expectNewClusterDefaults()
 }
 
 func TestThePlaybookAppliesTheInventoryOrSaysWhyNot(t *testing.T) {

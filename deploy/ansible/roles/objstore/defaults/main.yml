@@ -17,13 +17,14 @@ objstore_replaces: ""
 
 # OBJ_ settings. Give them to the group, with a variable for each value that differs between hosts. The value null omits one.
 # With OBJ_RDMA_INTERNODE on, a host must pass pfc-check before it gets them.
+# A cluster that install.yml creates also has OBJ_BACKUP_MAX_AGE=6h and a node key, unless you give those settings your own values.
 objstore_settings: {}
 
 # More flags of objstore server, and of objstore pfc-check host.
 objstore_flags: ""
 objstore_pfc_check_flags: ""
 
-# Key files on the control host that the settings name, such as node.key. They are copied to /etc/objstore, but not replaced on a member.
+# Key files on the control host that the settings name, such as master.key. They are copied to /etc/objstore, but not replaced on a member.
 objstore_key_files: []
 
 # Whether the S3 and admin ports serve HTTPS.
@@ -39,7 +40,7 @@ objstore_certificate_names: []
 # Lets the playbooks create their CA for a cluster that already exists. Its clients must then trust the new CA.
 objstore_create_ca: false
 
-# Where the control host keeps the CA, the root credential and the key of the backups.
+# Where the control host keeps the CA, the root credential, the node key and the key of the backups.
 objstore_secrets_dir: secrets
 
 # Whether you keep backup.key elsewhere, so that the playbooks find only backup.key.pub in that folder.
@@ -49,6 +50,10 @@ objstore_backup_key_offline: false
 # Only install.yml applies a change.
 objstore_backup_dir: /var/backups/objstore
 objstore_backup_keep: 48
+
+# When install.yml grows a cluster without parity to three or more hosts, it re-encodes the existing objects if the result fits.
+# With false, they keep their single copies.
+objstore_retire_profiles: true
 
 # Seconds to wait until a node may stop, and until it is ready again.
 objstore_timeout: 1800

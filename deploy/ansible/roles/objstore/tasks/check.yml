@@ -44,7 +44,7 @@
   vars:
     assignment: '(?m)^[ \t]*(OBJ_\w+)[ \t]*=[ \t]*["'']?(.*?)["'']?[ \t\r]*$'
     wanted: "{{ objstore_environment | regex_findall(assignment) }}"
-    manual: "{{ objstore_file.stdout | regex_replace('(?s)' ~ objstore_begin ~ '.*?' ~ objstore_end, '') | regex_findall(assignment) }}"
+    manual: "{{ objstore_manual_lines | regex_findall(assignment) }}"
     twice: "{{ manual | reject('in', wanted) | map('first') | select('in', wanted | map('first') | list) | unique }}"
   ansible.builtin.assert:
     that: twice | length == 0
@@ -109,5 +109,18 @@
       To start a new key, move {{ file }}* and this host's /etc/objstore/backup.key.pub away, and run install.yml.
     quiet: true
   when: objstore_node_backup_keys | length > 0 or file is exists or (file ~ '.pub') is exists
+
+# The members' folders name their key by the start of its digits' SHA-256. A new key would open none of them.
+- name: Require the node key of a sealed cluster
+  vars:
+    text: "{{ lookup('ansible.builtin.file', objstore_node_key) if objstore_node_key is exists else '' }}"
+    hashes: "{{ text | lower | regex_replace('#.*', '') | regex_findall('[0-9a-f]{64}') | map('hash', 'sha256') }}"
+  ansible.builtin.assert:
+    that: hashes | select('match', objstore_cluster_key_ids | join('|')) | length > 0
+    fail_msg: >-
+      The cluster is sealed with the node key {{ objstore_cluster_key_ids | join(' or ') }}, but {{ objstore_node_key }} is missing or
+      lacks it. Restore that file, or copy it from a member, where OBJ_NODE_KEY_FILE names it.
+    quiet: true
+  when: objstore_uses_saved_node_key and objstore_members | length > 0
 
 - ansible.builtin.import_tasks: ports.yml

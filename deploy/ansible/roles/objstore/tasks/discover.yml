@@ -65,6 +65,18 @@
   changed_when: false
   no_log: true
 
+# A new setting would restart every node of an existing cluster. So a cluster gets the defaults only if it is new, or if all its
+# system disks are. Later runs learn from the members that it has them.
+# A host that has run a node tells for itself whether it is sealed, because the sealing of a cluster can be under way.
+- name: Find the cluster's defaults
+  vars:
+    is_first_run: "{{ objstore_members | length == 0 }}"
+    member_files: "{{ objstore_found | selectattr('objstore_is_member') | map(attribute='objstore_file.stdout', default='') }}"
+    is_reinstalled: "{{ objstore_found | length == groups.objstore | length and not member_files | select('search', '(?m)^OBJSTORE_DIRS=.*/') }}"
+  ansible.builtin.set_fact:
+    objstore_has_defaults: "{{ is_first_run or is_reinstalled or objstore_defaults_mark in member_files | join }}"
+    objstore_is_sealed: "{{ is_first_run or (objstore_node_key_ids if objstore_has_run else objstore_cluster_key_ids) | length > 0 }}"
+
 # A block that was edited by hand keeps its revision, so its text is compared too.
 - name: Compare the host with the inventory
   ansible.builtin.set_fact:

@@ -5,6 +5,7 @@
       [ -e "$dir/objstore.json" ] || [ "$(stat -c %U "$dir/plan.json" 2>/dev/null)" = objstore ] || continue
       echo "folder $dir"
       sed -En 's/.*"(cluster_id|node)": *"?([0-9a-f]*).*/\1 \2/p' "$dir/objstore.json" 2>/dev/null
+      cat "$dir/node.json" "$dir/plan.json" 2>/dev/null | sed -En 's/.*"(node_key_id)": *"([0-9a-f]*).*/\1 \2/p'
       [ ! -e "$dir/meta" ] || echo has-run
       [ ! -e "$dir/credentials.json" ] || echo "credentials $dir/credentials.json"
     done
@@ -26,5 +27,6 @@
     objstore_own_dirs: "{{ text | regex_findall('(?m)^folder (.*)') }}"
     objstore_clusters: "{{ text | regex_findall('(?m)^cluster_id (.*)') | unique }}"
     objstore_nodes: "{{ text | regex_findall('(?m)^node (.*)') | unique }}"
+    objstore_node_key_ids: "{{ text | regex_findall('(?m)^node_key_id (.*)') | unique }}"
     objstore_credentials: "{{ text | regex_findall('(?m)^credentials (.*)') | first | default('') }}"
     objstore_node_backup_keys: "{{ text | regex_findall('(?m)^backup-key (.*)[.]') }}"

@@ -106,10 +106,31 @@
   changed_when: false
   when: inventory_hostname == objstore_admin
 
+# The control host's copy must be readable without the node key.
 - name: Save the root credential on the control host
-  ansible.builtin.fetch: {src: "{{ objstore_credentials }}", dest: "{{ objstore_secrets }}/", flat: true}
   when: inventory_hostname == objstore_admin
-  no_log: true
+  block:
+    - name: Unseal it in memory
+      ansible.builtin.shell: |
+        {{ objstore_require_copy_command }}
+        rm -rf {{ objstore_credential_dir }}; mkdir -m 700 {{ objstore_credential_dir }} &&
+          objstore cluster copy-credential {{ objstore_credentials | dirname | quote }} {{ objstore_credential_dir }}
+      when: objstore_node_key_ids | length > 0
+      changed_when: false
+    - name: Fetch it
+      ansible.builtin.fetch:
+        src: "{{ objstore_credential_dir ~ '/credentials.json' if objstore_node_key_ids else objstore_credentials }}"
+        dest: "{{ objstore_secrets }}/"
+        flat: true
+      no_log: true
+  always:
+    - name: Delete it from memory
+      ansible.builtin.file: {path: "{{ objstore_credential_dir }}", state: absent}
+      when: objstore_node_key_ids | length > 0
+      changed_when: false
+
+- ansible.builtin.import_tasks: growth.yml
+  when: inventory_hostname == objstore_admin and groups.objstore | length >= 3 and objstore_members | length < objstore_found | length
 
 - ansible.builtin.import_tasks: join.yml
   when: objstore_is_new and not objstore_is_member
@@ -130,6 +151,9 @@
 
 - ansible.builtin.import_tasks: credential.yml
   when: inventory_hostname == groups.objstore[0] and objstore_credentials == ''
+
+- ansible.builtin.import_tasks: profile.yml
+  when: inventory_hostname == objstore_admin and objstore_growth_file is exists
 
 - ansible.builtin.import_tasks: backup.yml
   when: inventory_hostname == groups.objstore[0]

@@ -4,6 +4,23 @@
   become: false
   run_once: true
 
+# Without a node key, every drive would hold root's secret in plaintext. A key from an interrupted run is kept.
+- name: Prepare the secrets of a new cluster
+  when: objstore_members | length == 0
+  delegate_to: localhost
+  become: false
+  block:
+    - name: Keep them out of git
+      ansible.builtin.copy: {content: "*\n", dest: "{{ objstore_secrets }}/.gitignore", mode: "0644", force: false}
+      run_once: true
+    - name: Create the node key
+      ansible.builtin.shell:
+        cmd: set -e; umask 077; openssl rand -hex 32 >node.key.new; sync node.key.new; mv node.key.new node.key
+        chdir: "{{ objstore_secrets }}"
+        creates: node.key
+      when: objstore_uses_saved_node_key
+      throttle: 1
+
 - name: Issue the certificates
   when: objstore_https | bool and objstore_certificate | length == 0
   delegate_to: localhost
@@ -46,14 +63,14 @@
     mode: "0600"
     force: "{{ not objstore_is_member and not objstore_was_member }}"
   diff: false
-  loop: "{{ objstore_key_files }}"
+  loop: "{{ objstore_all_key_files }}"
 
 - name: Compare the key files
   ansible.builtin.copy: {src: "{{ [inventory_dir, item | expanduser] | path_join }}", dest: "/etc/objstore/{{ item | basename }}"}
   check_mode: true
   diff: false
   register: objstore_compared
-  loop: "{{ objstore_key_files }}"
+  loop: "{{ objstore_all_key_files }}"
 
 - name: Refuse key files that differ from the member's
   vars:

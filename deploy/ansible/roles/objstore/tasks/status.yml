@@ -11,5 +11,7 @@
 
 - name: Show the cluster's status
   ansible.builtin.debug:
-    msg: "{{ objstore_report.stdout_lines + objstore_report.stderr_lines + objstore_backup.stderr_lines | default([]) }}"
+    msg: >-
+      {{ objstore_report.stdout_lines + objstore_report.stderr_lines + objstore_profile.stdout_lines | default([])
+         + objstore_backup.stderr_lines | default([]) }}
   failed_when: objstore_report.rc not in objstore_accepted_statuses

@@ -6,6 +6,30 @@ objstore_listen_flags: --internode {{ objstore_host }}:9002 --gossip {{ objstore
 
 objstore_environment: "{{ lookup('ansible.builtin.template', 'settings.env.j2') }}"
 
+# What the playbooks add to the inventory's settings. A value from the operator wins, also one outside the playbooks' block.
+objstore_defaults: >-
+  {{ dict(([['OBJ_BACKUP_MAX_AGE', '6h']] if objstore_has_defaults else [])
+          + ([['OBJ_NODE_KEY_FILE', '/etc/objstore/node.key']] if objstore_is_sealed else []))
+     | dict2items | rejectattr('key', 'in', objstore_given_settings) | items2dict }}
+objstore_given_settings: >-
+  {{ objstore_settings | dict2items | rejectattr('value', 'none') | map(attribute='key') | list
+     + objstore_manual_lines | regex_findall('(?m)^[ \t]*(OBJ_\w+)[ \t]*=[ \t]*["\x27]?[^"\x27\s]') }}
+objstore_manual_lines: "{{ objstore_file.stdout | regex_replace('(?s)' ~ objstore_begin ~ '.*?' ~ objstore_end, '') }}"
+objstore_defaults_mark: "# install.yml created this cluster, so it has the defaults for new clusters."
+
+objstore_node_key: "{{ objstore_secrets }}/node.key"
+objstore_uses_saved_node_key: "{{ 'OBJ_NODE_KEY_FILE' in objstore_defaults }}"
+objstore_cluster_key_ids: "{{ objstore_found | map(attribute='objstore_node_key_ids') | flatten | unique }}"
+objstore_all_key_files: "{{ objstore_key_files + ([objstore_node_key] if objstore_uses_saved_node_key else []) }}"
+
+# The readable root credential passes through this folder, which is in memory. The shell command refuses nodes of release 0.6.
+objstore_credential_dir: /run/objstore-credential
+objstore_require_copy_command: >-
+  objstore cluster --help | grep -q copy-credential ||
+  { echo "This release cannot copy the root credential of a sealed cluster. Run update.yml with a newer package first." >&2; exit 1; }
+
+objstore_growth_file: "{{ objstore_secrets }}/profile-due"
+
 # The revision is written to the environment file last. A process that has it thus runs the right package with the right
 # settings, wherever an earlier run was interrupted.
 objstore_revision: "{{ (objstore_package_stat.stat.checksum ~ objstore_environment) | hash('sha256') }}"
