@@ -84,7 +84,7 @@ func TestThePlaybooksKeepTheSettingsOfAnExistingCluster(t *testing.T) {
 	f.expectTexts(f.play("install.yml"), "New objects use profile 1+2.", "Profile 1+0 is kept", "DEGRADED")
 	n1.expect("cat /etc/objstore/objstore.env", before)
 	for _, c := range f.hosts {
-		c.expect("grep -E '^OBJ_(BACKUP_MAX_AGE|NODE_KEY_FILE)' /etc/objstore/objstore.env; ls /srv/secrets | grep node.key || true", "")
+		c.run("test ! -e /srv/secrets/node.key; ! grep -E '^OBJ_(BACKUP_MAX_AGE|NODE_KEY_FILE)' /etc/objstore/objstore.env")
 	}
 
 	t.Log("that status does not stop an update")
