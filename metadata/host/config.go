@@ -76,8 +76,8 @@ type Config struct {
 	// host in a process: two replicas of a group that tick at the same moment would often split the vote.
 	AlignTicks bool
 
-	// LeaderLease lets this host's leaders answer LeasedIndex, and its voters make the promises that this needs. Leave it
-	// off on a machine whose CLOCK_BOOTTIME stops while it is paused.
+	// LeaderLease lets this host's leaders answer LeasedIndex, and the leaders of its voters too. Leave it
+	// off on a machine whose CLOCK_BOOTTIME may stop while it is paused. Promises are kept either way.
 	LeaderLease bool
 
 	// HashTicks is how many ticks a leader lets pass between two comparisons of its replicas' hashes (6000 = 10 min);

@@ -81,7 +81,11 @@ func (r *replica) holdsLease(clock func() time.Duration) bool {
 
 // usesLease excludes group 0. Its followers serve their own state, so a change takes effect
 // before the leader has applied it.
-func (c *core) usesLease(r *replica) bool { return c.cfg.LeaderLease && r.group != 0 }
+func (c *core) usesLease(r *replica) bool { return r.group != 0 }
+
+// offersLease reports whether the replica takes leases, and tells leaders of its promises. Without
+// that it still keeps promises, because its previous process may have made some.
+func (c *core) offersLease(r *replica) bool { return c.cfg.LeaderLease && c.usesLease(r) }
 
 func (c *core) promiseMS() uint64 { return uint64(c.cfg.TickInterval.Milliseconds()) }
 
@@ -130,9 +134,13 @@ func (c *core) sendLease(r *replica, m *pb.Message) bool {
 	}
 	switch m.GetType() {
 	case pb.MsgHeartbeatResp:
-		m.RejectHint = new(c.promiseMS())
+		if c.offersLease(r) {
+			m.RejectHint = new(c.promiseMS())
+		}
 	case pb.MsgTimeoutNow:
-		r.beginTransfer(m)
+		if c.offersLease(r) {
+			r.beginTransfer(m)
+		}
 	case pb.MsgPreVote, pb.MsgVote:
 		// An order without an index comes from a leader that takes no leases.
 		if order := r.lease.takeOver; order.index != 0 && order.term+1 == m.GetTerm() && m.GetIndex() > order.index {
@@ -162,7 +170,7 @@ func (r *replica) beginTransfer(order *pb.Message) {
 
 // beginLeaseRound must be called before the round's heartbeats are sent.
 func (c *core) beginLeaseRound(r *replica) {
-	if c.usesLease(r) {
+	if c.offersLease(r) {
 		r.lease.roundEnd = c.cfg.leaseClock() + c.cfg.TickInterval/2
 	}
 }

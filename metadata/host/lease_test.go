@@ -170,17 +170,21 @@ func TestAPromiseOutlastsALeaseOnASlowerClock(t *testing.T) {
 	w.expectLeader(t, other)
 }
 
+// An upgrade restarts a virtual machine's voter with the lease off.
 func TestARestartedVoterKeepsItsPromise(t *testing.T) {
-	w, leader, promiser, other := splitLease(t)
-	w.must("crash", promiser.crash())
-	// The start check ends at once if a replica's old list of members has no other voter.
-	promiser.replica(simGroup).check = startCheck{}
-	w.cutOff(leader)
-	w.campaignNow(other)
-	w.expectLeader(t, leader)
-	w.pass(120)
-	w.campaignNow(other)
-	w.expectLeader(t, other)
+	for _, leaseOff := range []bool{false, true} {
+		w, leader, promiser, other := splitLease(t)
+		promiser.leaseOff = leaseOff
+		w.must("crash", promiser.crash())
+		// The start check ends at once if a replica's old list of members has no other voter.
+		promiser.replica(simGroup).check = startCheck{}
+		w.cutOff(leader)
+		w.campaignNow(other)
+		w.expectLeader(t, leader)
+		w.pass(120)
+		w.campaignNow(other)
+		w.expectLeader(t, other)
+	}
 }
 
 // A copy of a node may have run for long when the peers accept it in the place of the original.

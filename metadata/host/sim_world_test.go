@@ -23,6 +23,8 @@ import (
 // for is a SimLoad: registers here (sim_test.go), the real state machines in package host_test (objectsim_test.go).
 
 type simNode struct {
+	leaseOff bool // This takes effect at the next start.
+
 	w       *world
 	id      ident.Node
 	fs      *vfs.MemFS
@@ -220,7 +222,7 @@ func (x *simNode) open() error {
 		StateMachines: func(g ident.Group) StateMachine { return &watched{x.w.load.Machine(x.id, g), x.w} },
 		Limits:        x.w.limits,
 		TickInterval:  x.w.promiseInterval(),
-		LeaderLease:   true,
+		LeaderLease:   !x.leaseOff,
 		leaseClock:    x.leaseClock,
 	}
 	cfg.setDefaults()
