@@ -23,8 +23,8 @@ import (
 const (
 	datedBackup = "objstore-20060102T150405Z.backup" // a time layout; such names sort by age
 
-	// stalledAfter is when an unfinished backup of this cluster counts as that of a killed command. A backup fails after two minutes
-	// without data, and some file systems have no locks.
+	// stalledAfter is when an unfinished backup of this cluster counts as that of a killed command, on a file system
+	// without locks. A backup fails after two minutes without data.
 	stalledAfter = 3 * time.Minute
 	// abandonedAfter is the same for any other unfinished file.
 	abandonedAfter = 24 * time.Hour
@@ -53,6 +53,8 @@ type backupFolder struct {
 	dir     string
 	minFree int64 // or autoSize
 	began   time.Time
+	// probeLock is newfile.ProbeLock, except in tests.
+	probeLock func(path string) error
 
 	// quota is the room that the last attempt had, if the file system refused more although it
 	// showed free space. Deleted files add to it. Otherwise it is unlimited.
@@ -63,7 +65,7 @@ type backupFolder struct {
 }
 
 func newBackupFolder(e env, dir string, minFree int64) *backupFolder {
-	return &backupFolder{env: e, dir: dir, minFree: minFree, began: time.Now(), quota: unlimited}
+	return &backupFolder{env: e, dir: dir, minFree: minFree, began: time.Now(), probeLock: newfile.ProbeLock, quota: unlimited}
 }
 
 func (f *backupFolder) path(file fs.FileInfo) string { return filepath.Join(f.dir, file.Name()) }
@@ -87,12 +89,20 @@ func (f *backupFolder) list(cluster ident.ID) (backups, leftovers []fs.FileInfo,
 			backups = append(backups, file)
 		}
 		idle := f.began.Sub(file.ModTime())
-		untouched := idle > stalledAfter || time.Until(file.ModTime()) > abandonedAfter // The latter was dated by a wrong clock.
-		if untouched && newfile.MayBeAbandoned(f.path(file)) && (idle > abandonedAfter || own(file)) {
+		if newfile.IsDraft(file.Name()) && (idle > abandonedAfter || own(file)) && f.isDead(file) {
 			leftovers = append(leftovers, file)
 		}
 	}
 	return backups, leftovers, nil
+}
+
+// isDead reports whether no command is writing a draft.
+func (f *backupFolder) isDead(draft fs.FileInfo) bool {
+	if err := f.probeLock(f.path(draft)); err == nil || errors.Is(err, syscall.EWOULDBLOCK) {
+		return err == nil
+	}
+	wrongClock := time.Until(draft.ModTime()) > abandonedAfter
+	return f.began.Sub(draft.ModTime()) > stalledAfter || wrongClock
 }
 
 // remove deletes a backup or a leftover. Another run may have been faster.
@@ -255,6 +265,10 @@ func (f *backupFolder) noRoomError(size, possible int64, newestPast, newestFutur
 	}
 	if newestPast != "" && newestFuture != "" {
 		text += "; " + newestFuture + " is kept too, because it is dated in the future, so delete it if its date is wrong"
+	}
+	entries, _ := os.ReadDir(f.dir) // The error only loses a hint.
+	if i := slices.IndexFunc(entries, func(e fs.DirEntry) bool { return newfile.IsDraft(e.Name()) }); i >= 0 {
+		text += "; the unfinished file " + entries[i].Name() + " takes room too, so delete it if no command is writing it"
 	}
 	if f.quota < f.space().room {
 		return errors.New(text + "; the file system refuses more, so check its quota and its inodes")

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -259,7 +260,7 @@ func TestABackupMayChangeItsSizeAtAnyTime(t *testing.T) {
 
 func TestLeftoversOfKilledRunsGoBeforeBackups(t *testing.T) {
 	t.Parallel()
-	for _, age := range []time.Duration{time.Hour, -365 * 24 * time.Hour} {
+	for _, age := range []time.Duration{0, time.Hour, -365 * 24 * time.Hour} {
 		f := newSmallFolder(t, 5)
 		f.seed(2001, 2002)
 		running, err := newfile.Create(f.dir)
@@ -416,14 +417,37 @@ func TestKeepDoesNotCountBackupsThatWereCutShort(t *testing.T) {
 	}
 }
 
-// Release 0.5 takes no lock on the file that it is writing.
-func TestARecentlyWrittenDraftIsLeftAlone(t *testing.T) {
+func TestWithoutLocksADraftIsDeadAfterThreeMinutes(t *testing.T) {
 	t.Parallel()
 	f := newSmallFolder(t, 4)
 	draft := filepath.Join(f.dir, ".objstore-1.partial")
 	f.write(draft, f.own[:len(f.own)/2])
-	must.Succeed(t, os.Chtimes(draft, time.Time{}, time.Now().Add(-time.Second)))
-	f.take("", nil)
+	cluster, err := clusterOfBackup(draft)
+	must.Succeed(t, err)
+	for age, want := range map[time.Duration]int{2 * time.Minute: 0, 4 * time.Minute: 1} {
+		folder := newBackupFolder(env{}, f.dir, 0)
+		folder.probeLock = func(string) error { return unix.ENOLCK }
+		must.Succeed(t, os.Chtimes(draft, time.Time{}, folder.began.Add(-age)))
+		if _, leftovers, err := folder.list(cluster); err != nil || len(leftovers) != want {
+			t.Errorf("after %s: %d leftovers, want %d: %v", age, len(leftovers), want, err)
+		}
+	}
+}
+
+// Another run must not delete a draft that is complete but has no name yet.
+func TestADraftStaysUntilItsCommandEnds(t *testing.T) {
+	t.Parallel()
+	f := newSmallFolder(t, 2)
+	f.seed(2001)
+	running, err := newfile.Create(f.dir)
+	must.Succeed(t, err)
+	t.Cleanup(running.Discard)
+	_, err = io.WriteString(running, f.own)
+	must.Succeed(t, errors.Join(err, running.Finish()))
+	f.take(".partial takes room too", nil)
+	must.Succeed(t, running.Publish(f.dated(2002), false))
+	running.Discard()
+	f.take("", f.years(2001))
 }
 
 func TestABackupIsNotFinishedInsideTheReserve(t *testing.T) {

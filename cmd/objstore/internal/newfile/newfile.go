@@ -45,8 +45,11 @@ func Check(path string, replace bool) error {
 }
 
 // Draft is a file that has no name yet, for callers that need the steps of Write separately. It is
-// locked until Finish, which tells it from the leftover of a killed command.
-type Draft struct{ file *os.File }
+// locked until Discard, which tells it from the leftover of a killed command.
+type Draft struct {
+	file *os.File
+	lock *os.File // This duplicate of file keeps the lock between Finish and Publish.
+}
 
 // Create begins a file in dir. The caller calls Discard, also after Publish.
 func Create(dir string) (*Draft, error) {
@@ -55,7 +58,14 @@ func Create(dir string) (*Draft, error) {
 		return nil, err
 	}
 	_ = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) // Not every file system has locks.
-	return &Draft{f}, nil
+	d := &Draft{file: f}
+	lock, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		d.Discard()
+		return nil, &fs.PathError{Op: "dup", Path: f.Name(), Err: err}
+	}
+	d.lock = os.NewFile(uintptr(lock), f.Name())
+	return d, nil
 }
 
 func (d *Draft) Write(p []byte) (int, error) { return d.file.Write(p) }
@@ -84,21 +94,26 @@ func (d *Draft) Publish(path string, replace bool) error {
 // Discard deletes the file, unless it is published. It is idempotent.
 func (d *Draft) Discard() {
 	_ = d.file.Close()
+	_ = d.lock.Close()
 	_ = os.Remove(d.file.Name())
 }
 
-// MayBeAbandoned reports whether a regular file is a draft on which no command holds a lock. That is no proof, because some
-// file systems have no locks. So the caller must also check when the file was last written.
-func MayBeAbandoned(path string) bool {
-	if draft, _ := filepath.Match(unfinished, filepath.Base(path)); !draft {
-		return false
-	}
+// IsDraft reports whether a file has the name of a draft.
+func IsDraft(path string) bool {
+	draft, _ := filepath.Match(unfinished, filepath.Base(path))
+	return draft
+}
+
+// ProbeLock returns nil if it can take a draft's lock, and unix.EWOULDBLOCK if a command holds that.
+// Any other error proves nothing, as on a file system without locks. Do not probe an empty file
+// that is new, because its command may be about to lock it.
+func ProbeLock(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
-		return true
+		return err
 	}
 	defer f.Close() //nolint:errcheck // only locked
-	return !errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB), unix.EWOULDBLOCK)
+	return unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB)
 }
 
 func publish(temp, path string, replace bool) error {
