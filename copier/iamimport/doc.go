@@ -20,6 +20,6 @@
 //	intersect.go  the rights of a service account that has its own policy
 //	render.go     rules as objstore's policy documents
 //	archive.go    whether the archive is from the same MinIO as the last, and which keys have changed
-//	namesakes.go  the users whose policies would cover an unrelated bucket here
+//	unrelated.go  the users whose policies would cover an unrelated bucket here
 //	plan.go       the policies and groups that the cluster should have; planusers.go, the users and keys
 package iamimport

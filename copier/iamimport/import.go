@@ -21,9 +21,9 @@ type Options struct {
 	SourceKey string
 	// AcceptSource allows an archive that has no key in common with the earlier import.
 	AcceptSource bool
-	// Namesakes are buckets here that have the name of one in MinIO, and other objects. A user whose
+	// Unrelated lists the buckets here that did not come from this source. A user whose
 	// rights would cover one stays disabled, unless a pattern in AcceptBuckets matches it.
-	Namesakes, AcceptBuckets []string
+	Unrelated, AcceptBuckets []string
 	// Endpoint and Region are those of objstore's S3 port.
 	Endpoint, Region string
 }

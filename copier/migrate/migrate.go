@@ -112,9 +112,9 @@ func Run(ctx context.Context, o Options) (_ *Report, err error) {
 	if err == nil {
 		err = m.checkAdmin(ctx)
 	}
-	var namesakes []string
+	var unrelated []string
 	if err == nil && o.Identities != nil {
-		namesakes, err = m.namesakes(ctx)
+		unrelated, err = m.unrelatedBuckets(ctx)
 	}
 	if err == nil {
 		err = m.probeTimes(ctx)
@@ -134,7 +134,7 @@ func Run(ctx context.Context, o Options) (_ *Report, err error) {
 	if o.Identities != nil { // first, because bucket policies name users
 		r, err := iamimport.Import(ctx, o.Admin, o.Identities, iamimport.Options{DryRun: o.DryRun,
 			Source: m.source.URL.Host, SourceKey: o.Source.AccessKey, AcceptSource: o.AcceptSource,
-			Namesakes: namesakes, AcceptBuckets: o.AcceptBuckets,
+			Unrelated: unrelated, AcceptBuckets: o.AcceptBuckets,
 			Endpoint: o.Destination.URL, Region: o.Destination.Region})
 		m.log.imported(r.Notes)
 		report.Identities = &Identities{r.Users, r.Groups, r.Keys, r.Policies, r.Changes}
@@ -246,7 +246,7 @@ func (m *migration) chooseBuckets(ctx context.Context) (chosen []*bucketSync, er
 	if len(names) < len(all) {
 		m.partial.Store(true)
 	}
-	return chosen, iamimport.CheckAccepted(m.AcceptBuckets, slices.AppendSeq(slices.Collect(maps.Keys(all)), maps.Keys(m.createdHere)))
+	return chosen, nil
 }
 
 func work(versions []copier.Version) (bytes int64) {

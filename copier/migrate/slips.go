@@ -7,10 +7,10 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"objstore/admin"
 	"objstore/copier"
+	"objstore/copier/iamimport"
 )
 
 // The checks in this file run before the first write. Each catches a command that is valid, but
@@ -47,37 +47,58 @@ func (m *migration) merges(name string) bool {
 	return m.whole() && m.Overwrite && slices.Contains(m.Buckets, name)
 }
 
-// namesakes returns the buckets here that have the name of a bucket at the source, and other
-// objects. An imported policy that was written for the source's bucket would apply to them.
-func (m *migration) namesakes(ctx context.Context) (names []string, err error) {
-	for _, name := range slices.Sorted(maps.Keys(m.createdThere)) {
-		if _, exists := m.createdHere[name]; !exists || m.merges(name) {
-			continue
-		}
-		here := copier.Bucket{Store: m.destination, Bucket: name}
-		tags, err := here.Tags(ctx, here.Self())
-		if err == nil && m.hasFilled(tags, m.createdThere[name]) {
-			continue
-		}
-		if err == nil {
-			_, _, err = here.Load(ctx)
-		}
-		first := here.First(ctx)
-		if err = errors.Join(err, first.Err); err != nil && !copier.Denied(err) {
-			return nil, fmt.Errorf("examine bucket %s: %w", name, err)
-		}
-		if err != nil || first.Key != "" {
-			names = append(names, name)
+// unrelatedBuckets returns the buckets here that did not come from this source. An imported policy
+// would apply to them by a wildcard, or because the source has a bucket of the same name. It asks
+// the admin port, because the S3 port lists only the buckets that our key may use.
+func (m *migration) unrelatedBuckets(ctx context.Context) (names []string, err error) {
+	list, err := m.Admin.Buckets(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("list the buckets that imported users could reach: %w", err)
+	}
+	known := slices.Collect(maps.Keys(m.createdThere))
+	for _, b := range list.Buckets {
+		known = append(known, b.Name)
+		if related, err := m.isRelated(ctx, b.Name); err != nil && !copier.Denied(err) {
+			return nil, fmt.Errorf("examine bucket %s: %w", b.Name, err)
+		} else if !related {
+			names = append(names, b.Name)
 		}
 	}
-	return names, nil
+	return names, iamimport.CheckAccepted(m.AcceptBuckets, known)
+}
+
+// isRelated reports whether a bucket here was filled from this source, or is waiting for that.
+func (m *migration) isRelated(ctx context.Context, name string) (bool, error) {
+	if m.merges(name) {
+		return true, nil
+	}
+	here := copier.Bucket{Store: m.destination, Bucket: name}
+	tags, err := here.Tags(ctx, here.Self())
+	if err != nil {
+		return false, err
+	}
+	_, atSource := m.createdThere[name]
+	atSource = atSource || slices.Contains(m.Buckets, name)
+	if m.hasFilled(tags, atSource) {
+		return true, nil
+	}
+	if !atSource || m.excludesBucket(name) { // Even if it is empty, its owner may fill it later.
+		return false, nil
+	}
+	_, _, err = here.Load(ctx)
+	first := here.First(ctx)
+	err = errors.Join(err, first.Err)
+	return err == nil && first.Key == "", err
 }
 
 // hasFilled reports whether a bucket's tags show that its first objects came from this source.
-func (m *migration) hasFilled(tags map[string]string, created time.Time) bool {
+// --accept-source vouches only for a bucket that the source has, because the others may be another source's.
+func (m *migration) hasFilled(tags map[string]string, atSource bool) bool {
 	for name, r := range recordsIn(tags) {
-		same := m.AcceptSource || r[addressField] == copier.Digest(m.source.URL.Host) ||
-			(r[createdField] != "" && r[createdField] == creationDigest(created))
+		same := (m.AcceptSource && atSource) || r[addressField] == copier.Digest(m.source.URL.Host)
+		for _, created := range m.createdThere { // --to may have given the copy another name.
+			same = same || (r[createdField] != "" && r[createdField] == creationDigest(created))
+		}
 		if same && (name == recordTag || r[firstField] != "") {
 			return true
 		}

@@ -62,12 +62,24 @@ func namesake(r *rig) {
 	})
 
 	bob, ann := r.addMinIOUser("bob", allOf("scratch")), r.addMinIOUser("ann", allOf("photos"))
+	// MinIO never had the two buckets that eve's wildcard covers here, and one of them is still empty.
+	r.Put(r.new, "team-pay", "")
+	r.Put(r.new, "team-pay/may", "ours")
+	r.Put(r.new, "team-new", "")
+	eve := r.addMinIOUser("eve", allOf("team-*"))
 	r.mc("admin", "cluster", "iam", "export", "old", "--output", "users.zip")
-	r.Mentions(r.migrate(3, "--iam=users.zip", "--exclude=scratch"), `user "bob"`, "--accept-bucket scratch")
+	r.Mentions(r.migrate(3, "--iam=users.zip", "--exclude=scratch"), `user "bob"`, "--accept-bucket scratch",
+		`user "eve"`, "--accept-bucket team-pay", "--accept-bucket team-new")
+	r.answers(eve, "team-pay/may", http.StatusForbidden)
 	r.answers(bob, "scratch/plan", http.StatusForbidden)
 	r.answers(ann, "photos/cat", http.StatusOK)
 	r.Mentions(r.refused("--iam=users.zip", "--accept-bucket=scrach"), "scrach")
-	r.migrate(0, "--iam=users.zip", "--exclude=scratch", "--accept-bucket=scratch")
+	// A user who arrives after the data needs no flag for the migrated buckets.
+	joe := r.addMinIOUser("joe", allOf("pho*"))
+	r.mc("admin", "cluster", "iam", "export", "old", "--output", "users.zip")
+	r.migrate(0, "--iam=users.zip", "--exclude=scratch", "--accept-bucket=scratch", "--accept-bucket=team-*")
+	r.answers(joe, "photos/cat", http.StatusOK)
+	r.answers(eve, "team-pay/may", http.StatusOK)
 	r.answers(bob, "scratch/plan", http.StatusOK)
 	r.migrate(0, "--iam=users.zip", "--exclude=scratch")
 	r.migrate(0, "--bucket=scratch", "--overwrite")

@@ -7,12 +7,12 @@ import (
 	"objstore/iam/policy"
 )
 
-// holdUsers disables the users whose rights would newly cover one of the Namesakes. No Deny can be
+// holdUsers disables the users whose rights would newly cover one of the Unrelated. No Deny can be
 // missing, because MinIO's bucket policies apply only to anonymous callers.
 func (a *archiveImport) holdUsers() {
 	parsed := map[string]*policy.Reach{}
 	held := map[string]bool{}
-	for _, bucket := range a.opts.Namesakes {
+	for _, bucket := range a.opts.Unrelated {
 		if slices.ContainsFunc(a.opts.AcceptBuckets, matching(bucket)) {
 			continue
 		}
@@ -20,7 +20,7 @@ func (a *archiveImport) holdUsers() {
 			return a.enables(name) && !a.settled(name) && a.plannedCaller(name, parsed).clauses(policy.Allow, site{name: bucket}) != nil
 		})
 		if len(names) > 0 {
-			a.skip(subject("bucket", bucket), "the bucket of this name here was not migrated from MinIO; "+
+			a.skip(subject("bucket", bucket), "it was not migrated from this source; "+
 				"to let %s use it, pass --accept-bucket %s", someOf(names), bucket)
 		}
 		for _, name := range names {
