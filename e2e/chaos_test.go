@@ -200,7 +200,7 @@ func TestMixedFaultsLoseNothingAndStatusTellsTheTruth(t *testing.T) {
 	}
 	rnd := rand.New(rand.NewPCG(chosen, 0))
 	c := startLAN(t, lanOptions{nodes: 5, ext4: true, driveBytes: testcluster.SoakSize[int64](384<<20, 1<<30),
-		env: []string{testcluster.MasterKey(t), fmt.Sprint("OBJ_DRIVE_STUCK_TIMEOUT=", chaosSettle/2)}})
+		env: []string{testcluster.MasterKey(t), fmt.Sprint("OBJ_DRIVE_STUCK_TIMEOUT=", chaosSettle/2), "OBJ_META_LEADER_LEASE=on"}})
 	l := c.newLedger(4)
 	l.encrypt(c.all[0], l.buckets[0], "AES256")
 	l.encrypt(c.all[0], l.buckets[1], "aws:kms")

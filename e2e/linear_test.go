@@ -264,7 +264,7 @@ func (c *linearClient) list(ctx context.Context, endpoint string) {
 func TestHistoriesAreLinearizableWhileNodesDieAndStall(t *testing.T) {
 	t.Parallel()
 	seed := testrand.Seed(t)
-	c := startCluster(t, options{defaults: true, env: []string{"OBJ_META_GROUPS=1"}}) // one leader, which faults can aim at
+	c := startCluster(t, options{defaults: true, env: []string{"OBJ_META_GROUPS=1", "OBJ_META_LEADER_LEASE=on"}}) // one leader, which faults can aim at
 	rc := newRawClient(c, linearTimeout)
 	defer rc.close()
 	endpoints := make([]string, 0, len(c.Nodes))

@@ -84,11 +84,16 @@ func (c *cluster) newNode(offset time.Duration) *testcluster.Node {
 
 func (c *cluster) stepFile(n *testcluster.Node) string { return filepath.Join(c.dir, n.Name+".clock") }
 
-// setClock makes a node's clock wrong by offset at once. The node has mapped the file, so it is written in place.
+// setClock makes a node's clock wrong by offset at once.
 func (c *cluster) setClock(n *testcluster.Node, offset time.Duration) {
+	c.writeStep(n, 0, int64(offset/time.Second))
+}
+
+// writeStep sets one of the numbers in a node's file. The node has mapped it, so it is written in place.
+func (c *cluster) writeStep(n *testcluster.Node, index, value int64) {
 	file, err := os.OpenFile(c.stepFile(n), os.O_WRONLY|os.O_CREATE, 0o600)
 	must.Succeed(c.t, err)
-	_, err = file.WriteAt(binary.LittleEndian.AppendUint64(nil, uint64(offset/time.Second)), 0)
+	_, err = file.WriteAt(binary.LittleEndian.AppendUint64(nil, uint64(value)), 8*index)
 	must.Succeed(c.t, errors.Join(err, file.Close()))
 }
 

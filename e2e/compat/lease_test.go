@@ -53,6 +53,7 @@ func (c *testCluster) awaitLeading(n *node) {
 func TestLeaderLeasesWorkInAMixedClusterUntilTheyAreTurnedOff(t *testing.T) {
 	c, m := newCluster(t), manifest{}
 	first := c.nodes[0]
+	c.setenv("OBJ_META_LEADER_LEASE=on")
 	c.bootstrap(current, previous, previous, previous)
 	for i := range groupCount {
 		m.writer(t, first, bucketName(i))

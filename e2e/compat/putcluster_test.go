@@ -12,6 +12,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/format"
+	"objstore/internal/test/benchprobe"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
@@ -51,6 +52,7 @@ func startPutClusterOf(b testing.TB, founder, running version, nodes int) *putCl
 	must.Succeed(c.b, testcluster.StopNodes(syscall.SIGTERM, c.Nodes...))
 	for _, n := range c.Nodes {
 		n.Binary = running.binary()
+		n.Env = append(n.Env, benchprobe.LeaderLeaseFor(n.Binary)...)
 		must.Succeed(c.b, n.Start("--existing"))
 	}
 	var err error

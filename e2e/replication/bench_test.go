@@ -77,7 +77,8 @@ func TestCompareWithMigrateAndMinIO(t *testing.T) {
 type pair struct{ from, to *site }
 
 func (r *rig) objstorePair(env ...string) pair {
-	p := pair{r.startSite(1, append(env, benchprobe.NoScrub)...), r.startDestination(benchprobe.NoScrub)}
+	p := pair{r.startSite(1, append(env, benchprobe.NoScrub, benchprobe.LeaderLease)...),
+		r.startDestination(benchprobe.NoScrub, benchprobe.LeaderLease)}
 	r.VersionedBucket(p.from.Server, "bench")
 	r.VersionedBucket(p.to.Server, "replica")
 	r.admin(p.from, "target", "add", "dr", "--s3", p.to.URL, "--key-file", p.to.keyFile)

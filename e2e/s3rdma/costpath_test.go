@@ -96,6 +96,7 @@ func (b *costTestbed) start(settings, baseline string) *cluster {
 		// The long grace period keeps garbage collection out of later slices.
 		env := []string{envBinary + "=" + binary, "OBJ_SHARD_TLS=off", "OBJ_GARBAGE_GRACE=1h", "OBJ_RDMA_TRAFFIC_CLASS=104",
 			"OBJ_S3_ETAG=" + []string{"md5", "fast"}[i%2], benchprobe.NoScrub, benchprobe.NoGatewayCache}
+		env = append(env, benchprobe.LeaderLeaseFor(binary)...)
 		if i >= costGatewayNodes { // otherwise, each node sizes itself for the whole machine
 			env = append(env, "OBJ_PUT_BUFFER_BYTES=16MiB", "OBJ_GET_BUFFER_BYTES=16MiB", "OBJ_SHARD_BUFFER_BYTES=48MiB")
 		}

@@ -29,7 +29,8 @@ const (
 // modelSettings are what a node with 64 cores, 512 GiB and one port of 400 Gb/s derives
 // (docs/operations/plan.md). Only the staging memory is smaller, because all of it gets touched.
 var modelSettings = []string{"OBJ_RDMA_INTERNODE=on", "OBJ_RDMA_TRAFFIC_CLASS=104", "OBJ_RDMA_POOL_BYTES=16434MiB", "OBJ_REPAIR_CONCURRENCY=3",
-	"OBJ_S3_RDMA_BUFFER_BYTES=512MiB", "OBJ_MAX_REQUESTS=16384", "OBJ_GET_CACHE_BYTES=auto", "GOMAXPROCS=8", benchprobe.NoScrub}
+	"OBJ_S3_RDMA_BUFFER_BYTES=512MiB", "OBJ_MAX_REQUESTS=16384", "OBJ_GET_CACHE_BYTES=auto", "GOMAXPROCS=8", benchprobe.NoScrub,
+	benchprobe.LeaderLease}
 
 func modelClientPort(i int) (device string, addr netip.Addr) {
 	return fmt.Sprint("mlx5_", 100+i), netip.AddrFrom4([4]byte{10, 77, 0, byte(100 + i)})

@@ -86,12 +86,12 @@ func TestWhatPythonClientsCost(t *testing.T) {
 			case "kv_blocks": // without the gateways' caches, repeated reads show what the page cache holds
 				runBesideRelease(t, python, script, append(eightPlusFour("128MiB"), "OBJ_GET_CACHE_BYTES=0", benchprobe.NoScrub))
 			case "release_cpu":
-				c := start(t, 4, grace)
+				c := start(t, 4, grace, benchprobe.LeaderLease)
 				c.runPython(python, script, c.releasedEnv())
 			case "checkpoint_memory":
 				start(t, 12, append(eightPlusFour("128MiB"), grace)...).runPython(python, script)
 			default:
-				start(t, 4, grace).runPython(python, script)
+				start(t, 4, grace, benchprobe.LeaderLease).runPython(python, script)
 			}
 		})
 	}

@@ -104,6 +104,9 @@ func (s *Settings) Derive(m Machine) *Settings {
 		streams := min(streamsPerCore*m.Cores, streamsPerDrive*m.Drives)
 		out.RepairConcurrency = min(max(streams, minRepairStreams), maxRepairStreams)
 	}
+	if s.auto.lease {
+		out.MetaLeaderLease = m.BareMetal
+	}
 	if s.auto.logEntries {
 		out.MetaLogEntries = int(max(p.targetScale().times(baseLogEntries), minLogEntries))
 	}

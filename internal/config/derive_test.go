@@ -248,7 +248,7 @@ func TestTheExampleMachinesInTheDocsAreCurrent(t *testing.T) {
 		return fmt.Sprintf("%s, %d, %d", FormatSize(s.machine.MemoryBytes), s.machine.Cores, s.machine.Drives)
 	})
 	for _, row := range examples[0].Rows() {
-		if !row.Derived {
+		if !row.Derived || row.Kind == "switch" {
 			continue
 		}
 		line("`"+row.Name+"`", func(s *Settings) string {
@@ -272,5 +272,30 @@ func TestOnlyADerivedMemoryLimitGrowsWithAddedDrives(t *testing.T) {
 	}
 	if got := derive(t, m, "OBJ_MEMORY_LIMIT_BYTES=2GiB").MemoryLimitFor(5); got != 2*gib {
 		t.Errorf("an explicit limit of 2 GiB became %d", got)
+	}
+}
+
+func TestTheLeaderLeaseIsOnByDefaultOnlyOnBareMetal(t *testing.T) {
+	const name = "OBJ_META_LEADER_LEASE"
+	for _, c := range []struct {
+		value                    string
+		bareMetal, want, derived bool
+	}{
+		{"", true, true, true}, {"", false, false, true}, {"auto", true, true, true},
+		{"on", false, true, false}, {"true", false, true, false}, {"off", true, false, false}, {"0", true, false, false},
+	} {
+		m := server(64*gib, 16, 2)
+		m.BareMetal = c.bareMetal
+		var environ []string
+		if c.value != "" {
+			environ = []string{name + "=" + c.value}
+		}
+		s := derive(t, m, environ...)
+		if row := rowOf(s, name); s.MetaLeaderLease != c.want || (row.Value == "on") != c.want || row.Derived != c.derived {
+			t.Errorf("%+v: the lease is %t, and shown as %+v", c, s.MetaLeaderLease, row)
+		}
+		if _, shared := s.Shared()[name]; shared {
+			t.Errorf("%+v: status would ask a virtual machine to follow the other nodes", c)
+		}
 	}
 }

@@ -22,6 +22,7 @@ type Machine struct {
 	Cores          int
 	Drives         int
 	Links          []Link
+	BareMetal      bool // It is false on a virtual machine, and if the node cannot tell.
 }
 
 // Link is one port of an RDMA adapter.

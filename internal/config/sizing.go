@@ -9,7 +9,7 @@ import (
 // sizing records which settings are derived, and from what.
 type sizing struct {
 	auto struct { // true unless the operator gave a value
-		put, get, getCache, shard, staging, pool, inflight, metaCache, requests, memoryLimit, streams, logEntries bool
+		put, get, getCache, shard, staging, pool, inflight, metaCache, requests, memoryLimit, streams, logEntries, lease bool
 	}
 	repairBytes  int64    // 0 before Derive
 	goMemLimit   int64    // GOMEMLIMIT in bytes; 0 if it is not set

@@ -115,6 +115,7 @@ func (s *session) start(ctx context.Context, o *options, dir string, basePort in
 	// Measure a server's segments, not dev's small ones.
 	segment := cmp.Or(os.Getenv("OBJ_DRIVE_SEGMENT_BYTES"), "auto")
 	env = append(env, "OBJ_DRIVE_SEGMENT_BYTES="+segment, "OBJ_SHARD_TLS="+s.tls, benchprobe.NoScrub)
+	env = append(env, benchprobe.LeaderLeaseFor(binary)...)
 	if o.preset == presetRebuild {
 		env = append(env, "OBJ_MOVE_RATE_BYTES=0", "OBJ_REBUILD_AFTER=5s")
 	}

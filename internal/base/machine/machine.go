@@ -1,6 +1,6 @@
 // Package machine reads the resources that this process may use, from which package config derives default sizes.
-// It opens no device and keeps no state. cgroup.go reads the cgroup limits, links.go the RDMA ports, and
-// mounts.go finds file systems that are not mounted.
+// It opens no device and keeps no state. cgroup.go reads the cgroup limits, links.go the RDMA ports,
+// baremetal.go looks for a hypervisor, and mounts.go finds file systems that are not mounted.
 package machine
 
 import (
@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"strings"
 
+	"github.com/klauspost/cpuid/v2"
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/config"
@@ -31,6 +32,7 @@ func Read(drives int) (config.Machine, error) {
 		Cores:          int(min(int64(runtime.GOMAXPROCS(0)), int64(runtime.NumCPU()), cgroupCores(root))),
 		Drives:         drives,
 		Links:          links(os.DirFS(verbs.SysfsRoot())),
+		BareMetal:      isBareMetal(&cpuid.CPU, root),
 	}
 	return m, nil
 }

@@ -1,11 +1,13 @@
 package benchprobe
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -49,6 +51,18 @@ const NoGatewayCache = "OBJ_GET_CACHE_BYTES=0"
 // NoScrub turns the scrub off. Its first pass may find a benchmark's objects, and Warm would take
 // its reads for cache misses.
 const NoScrub = "OBJ_VERIFY_INTERVAL=0s"
+
+// LeaderLease turns the leader lease on, so that a virtual machine measures the default of bare metal.
+const LeaderLease = "OBJ_META_LEADER_LEASE=on"
+
+// LeaderLeaseFor returns LeaderLease, or nothing for a binary of a release that would refuse the setting.
+func LeaderLeaseFor(binary string) []string {
+	name, _, _ := strings.Cut(LeaderLease, "=")
+	if program, err := os.ReadFile(binary); err == nil && !bytes.Contains(program, []byte(name)) {
+		return nil
+	}
+	return []string{LeaderLease}
+}
 
 // maxWarmPasses bounds Warm where the data does not fit in memory.
 const maxWarmPasses = 12
