@@ -39,6 +39,7 @@ const (
 type Backlog struct {
 	Kind          BacklogKind  `json:"kind"`
 	Bucket        string       `json:"bucket"`
+	BucketID      string       `json:"bucket_id,omitempty"`
 	BucketDeleted bool         `json:"bucket_deleted,omitempty"` // its last events are still delivered
 	Target        string       `json:"target"`
 	TargetMissing bool         `json:"target_missing,omitempty"` // it was removed, or a recovery lost it
@@ -62,7 +63,8 @@ type Backlog struct {
 	Failed   uint64           `json:"failed"` // the entries of Client.ReplicationFailures
 
 	// The group's leader holds these in memory, so an election clears them. LastError can quote the
-	// target's response and an object's name. FailingSeconds is 0 once an attempt has succeeded.
+	// target's response and an object's name, so a caller who may not list the bucket gets a note
+	// instead. FailingSeconds is 0 once an attempt has succeeded.
 	LastError      string    `json:"last_error,omitempty"`
 	LastErrorAt    time.Time `json:"last_error_at,omitzero"`
 	FailingSeconds float64   `json:"failing_seconds,omitempty"`
@@ -78,7 +80,7 @@ type Backlog struct {
 // ReplicationWalk is an unfinished comparison of a whole bucket with its copy, in key order.
 type ReplicationWalk struct {
 	Keys    uint64 `json:"keys"`               // that it has compared
-	LastKey string `json:"last_key,omitempty"` // empty before the first
+	LastKey string `json:"last_key,omitempty"` // It is empty before the first, and if the caller may not list it.
 }
 
 // BacklogSummary adds up the backlogs of a cluster.
@@ -147,6 +149,7 @@ type ReplicationFailure struct {
 // ReplicationFailures is a page of failures: first the keys, then the skipped versions.
 type ReplicationFailures struct {
 	Bucket   string               `json:"bucket"`
+	BucketID string               `json:"bucket_id,omitempty"`
 	Failures []ReplicationFailure `json:"failures"`
 	Next     string               `json:"next,omitempty"` // empty on the last page
 }

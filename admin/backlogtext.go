@@ -56,8 +56,10 @@ func (b *Backlog) Details() (lines []string) {
 	case PausedByRule:
 		add("Every rule of the bucket is disabled.")
 	}
-	if b.Walk != nil && b.Walk.LastKey == "" {
+	if b.Walk != nil && b.Walk.LastKey == "" && b.Walk.Keys == 0 {
 		add("A walk of the whole bucket is at its start.")
+	} else if b.Walk != nil && b.Walk.LastKey == "" {
+		add("A walk of the whole bucket has compared %s.", plural.Count(int(b.Walk.Keys), "key"))
 	} else if b.Walk != nil {
 		add("A walk of the whole bucket has compared %s, up to %q.", plural.Count(int(b.Walk.Keys), "key"), b.Walk.LastKey)
 	}

@@ -17,6 +17,7 @@ type BucketList struct {
 // Bucket describes a bucket.
 type Bucket struct {
 	Name    string        `json:"name"`
+	ID      string        `json:"id,omitempty"` // It labels the bucket in metrics. Release 0.6 leaves it out.
 	Created time.Time     `json:"created"`
 	Owner   string        `json:"owner,omitempty"` // the user who created it; empty if that user was removed
 	OwnerID string        `json:"owner_id"`

@@ -16,6 +16,9 @@ type Finding struct {
 	Causes  []string     `json:"causes,omitempty"`  // the errors behind it, each complete in itself
 	Command string       `json:"command,omitempty"` // the first command in Steps
 	Steps   []Step       `json:"steps,omitempty"`   // what to do; read the condition in each Text
+
+	// BucketID is set if Causes can name objects of the bucket in Subject.
+	BucketID string `json:"bucket_id,omitempty"`
 }
 
 // Step is one piece of advice. The node has checked that it would accept the command now.

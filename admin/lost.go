@@ -24,7 +24,8 @@ type LostReport struct {
 // LostObject is an object or an open multipart upload with shards that cannot be rebuilt.
 type LostObject struct {
 	Bucket       string    `json:"bucket"`
-	Key          string    `json:"key"`
+	BucketID     string    `json:"bucket_id,omitempty"`
+	Key          string    `json:"key"` // It is empty if the caller may not list it.
 	Version      string    `json:"version,omitempty"`
 	UploadID     string    `json:"upload_id,omitempty"` // set for an open upload, in place of Version
 	Size         *int64    `json:"size"`                // of the whole object; nil for an open upload, or if the lookup failed

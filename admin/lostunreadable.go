@@ -17,6 +17,7 @@ type UnreadableObjects struct {
 // that work. It is lost if the drives that are down never return. Its first fields are as in LostObject.
 type UnreadableObject struct {
 	Bucket   string `json:"bucket"`
+	BucketID string `json:"bucket_id,omitempty"`
 	Key      string `json:"key"`
 	Version  string `json:"version,omitempty"`
 	UploadID string `json:"upload_id,omitempty"`

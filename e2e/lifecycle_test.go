@@ -37,7 +37,8 @@ func (c *cluster) dataFolderBytes() (total int64) {
 func TestLifecycleRulesFreeSpace(t *testing.T) {
 	t.Parallel()
 	const size = 6 << 20 // each shard gets a file of its own
-	c := startCluster(t, options{env: append(patientEnv(), "OBJ_META_GROUPS=2", "OBJ_LIFECYCLE_DAY=1s", "OBJ_LIFECYCLE_INTERVAL=1s", "OBJ_GARBAGE_GRACE=1s")})
+	c := startCluster(t, options{env: append(patientEnv(), "OBJ_META_GROUPS=2", "OBJ_LIFECYCLE_DAY=1s", "OBJ_LIFECYCLE_INTERVAL=1s", "OBJ_GARBAGE_GRACE=1s",
+		"OBJ_METRICS_BUCKET_LABEL=name")})
 	cl := c.sdk(c.Nodes[0], 5)
 	ctx := testwait.Context(t, 4*patience.Limit)
 	bucket := new("expiry")

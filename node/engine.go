@@ -103,7 +103,7 @@ func newRepair(cfg Config, ports *ports, s *storage, engine *object.Engine, curs
 				ports.metrics.Event(kind)
 				cfg.Log.Warn(kind, "detail", detail)
 			}})
-	ports.registry.MustRegister(newLifecycleCollector(w.LifecycleStats))
+	ports.registry.MustRegister(newLifecycleCollector(w.LifecycleStats, bucketLabel(cfg.Settings)))
 	return w
 }
 

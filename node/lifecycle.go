@@ -6,26 +6,36 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"objstore/internal/config"
 	"objstore/repair"
 )
 
 // maxBucketSeries is how many buckets one node exports metrics for.
 const maxBucketSeries = 1000
 
+// bucketLabel returns what labels a bucket in metrics. A scrape needs no credentials, so by default that is its ID.
+func bucketLabel(s *config.Settings) func(id, name string) string {
+	if s.MetricsBucketLabel == "name" {
+		return func(_, name string) string { return name }
+	}
+	return func(id, _ string) string { return id }
+}
+
 // lifecycleCollector exports the usage of buckets and the progress of lifecycle rules. Only the leader of a bucket's
 // metadata group exports the bucket.
 type lifecycleCollector struct {
 	stats func() repair.LifecycleStats
+	label func(id, name string) string // See bucketLabel.
 
 	objects, versions, markers, bytes, uploadBytes, quota, omitted *prometheus.Desc
 	expirations, errors, unreadable, passAge, unindexed            *prometheus.Desc
 }
 
-func newLifecycleCollector(stats func() repair.LifecycleStats) *lifecycleCollector {
+func newLifecycleCollector(stats func() repair.LifecycleStats, label func(id, name string) string) *lifecycleCollector {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, labels, nil)
 	}
-	return &lifecycleCollector{stats: stats,
+	return &lifecycleCollector{stats: stats, label: label,
 		objects:     desc("objstore_bucket_objects", "Keys that have a current version.", "bucket"),
 		versions:    desc("objstore_bucket_versions", "Current and noncurrent versions, without delete markers.", "bucket"),
 		markers:     desc("objstore_bucket_delete_markers", "Delete markers.", "bucket"),
@@ -61,13 +71,14 @@ func (c *lifecycleCollector) Collect(out chan<- prometheus.Metric) {
 	slices.SortFunc(st.Buckets, byInterest)
 	shown := st.Buckets[:min(len(st.Buckets), maxBucketSeries)]
 	for _, b := range shown {
-		gauge(c.objects, b.Objects, b.Name)
-		gauge(c.versions, b.Versions, b.Name)
-		gauge(c.markers, b.DeleteMarkers, b.Name)
-		gauge(c.bytes, b.Bytes, b.Name)
-		gauge(c.uploadBytes, b.UploadBytes, b.Name)
+		label := c.label(b.ID.String(), b.Name)
+		gauge(c.objects, b.Objects, label)
+		gauge(c.versions, b.Versions, label)
+		gauge(c.markers, b.DeleteMarkers, label)
+		gauge(c.bytes, b.Bytes, label)
+		gauge(c.uploadBytes, b.UploadBytes, label)
 		if b.QuotaBytes > 0 {
-			gauge(c.quota, b.QuotaBytes, b.Name)
+			gauge(c.quota, b.QuotaBytes, label)
 		}
 	}
 	gauge(c.omitted, int64(st.Uncounted), "counting")

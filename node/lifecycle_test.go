@@ -7,6 +7,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"objstore/internal/config"
+	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/repair"
 )
@@ -18,7 +20,7 @@ func TestBucketMetricsAreBounded(t *testing.T) {
 		st.Buckets = append(st.Buckets, repair.BucketUsage{Name: fmt.Sprint("b", i), Usage: metadata.Usage{Bytes: int64(100 + i)}})
 	}
 	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(newLifecycleCollector(func() repair.LifecycleStats { return st }))
+	registry.MustRegister(newLifecycleCollector(func() repair.LifecycleStats { return st }, bucketLabel(&config.Settings{MetricsBucketLabel: "name"})))
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -39,5 +41,16 @@ func TestBucketMetricsAreBounded(t *testing.T) {
 		if got[series] != want {
 			t.Errorf("%s is %g, expected %g", series, got[series], want)
 		}
+	}
+}
+
+func TestBucketMetricsHaveNoNamesByDefault(t *testing.T) {
+	bucket := repair.BucketUsage{ID: ident.New(), Name: "payroll", QuotaBytes: 10}
+	stats := func() repair.LifecycleStats { return repair.LifecycleStats{Buckets: []repair.BucketUsage{bucket}} }
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(newLifecycleCollector(stats, bucketLabel(config.Default())))
+	families, err := registry.Gather()
+	if text := fmt.Sprint(families); err != nil || strings.Contains(text, bucket.Name) || !strings.Contains(text, bucket.ID.String()) {
+		t.Errorf("%v: %s", err, text)
 	}
 }

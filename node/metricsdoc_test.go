@@ -19,6 +19,7 @@ import (
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/internal/base/medianclock"
+	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/ident"
 	"objstore/internal/test/testdoc"
@@ -100,7 +101,7 @@ func everyMetric(t *testing.T) string {
 	m.Event("a")
 	must(t, everySource().Register(registry))
 	registry.MustRegister(cacheCollectors(filled[func() object.CacheStats]())...)
-	must(t, registry.Register(newLifecycleCollector(filled[func() repair.LifecycleStats]())))
+	must(t, registry.Register(newLifecycleCollector(filled[func() repair.LifecycleStats](), bucketLabel(config.Default()))))
 	must(t, registry.Register(transport.LinkCollector(func() []transport.Link { return nil })))
 	must(t, registry.Register(outlier.Collector(filled[func() []outlier.Slow]())))
 	must(t, registry.Register(backlog.Collector(filled[func() backlog.Stats]())))
@@ -178,6 +179,7 @@ func filledValue(typ reflect.Type) reflect.Value {
 		}
 	case reflect.Pointer:
 		v.Set(filledValue(typ.Elem()).Addr())
+	case reflect.Array: // An ID stays zero.
 	case reflect.Slice:
 		v.Set(reflect.Append(v, filledValue(typ.Elem())))
 	case reflect.Map:

@@ -73,7 +73,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	v.authority = iam.New(iam.Config{Source: s.group0, Keys: s.id.Credentials.Keyring, MaxAge: cfg.Settings.AuthMaxAge})
 	v.replication = newReplication(cfg, ports, s, v)
 	v.backlogs = backlog.New(backlog.Deps{Source: s.group0, Router: s.router, Caller: caller, Leads: s.hosts.Leads, Facts: v.replication.Facts,
-		Verify: v.replication.ConfirmDestination})
+		Verify: v.replication.ConfirmDestination, BucketLabel: bucketLabel(cfg.Settings)})
 	v.outliers = s.newOutliers(cfg.Log, func(ctx context.Context, id ident.Drive) error { return v.control.ProbeDrive(ctx, id) })
 	if v.engine, err = newEngine(cfg, ports, s, keyring, v.authority.ConfirmedWithin, v.outliers.Avoids); err != nil {
 		return nil, err

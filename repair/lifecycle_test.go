@@ -149,7 +149,7 @@ func TestUsageIsCountedOnceAndAnIdleGroupGetsNoCommands(t *testing.T) {
 		r.fill(testBucket, "", 1100) // more rows than two commands count
 		r.run()
 		pass(5 * time.Second)
-		want := BucketUsage{Name: testBucket, Usage: metadata.Usage{Objects: 1100, Versions: 1100, Bytes: 3300, Complete: true}}
+		want := BucketUsage{ID: r.w.deps.Source.View().Buckets[testBucket].ID, Name: testBucket, Usage: metadata.Usage{Objects: 1100, Versions: 1100, Bytes: 3300, Complete: true}}
 		if st := r.w.LifecycleStats(); !slices.Equal(st.Buckets, []BucketUsage{want}) || st.Uncounted != 0 {
 			t.Fatalf("%+v", st)
 		}

@@ -10,6 +10,7 @@ import (
 
 // BucketUsage is what a bucket stores and may store.
 type BucketUsage struct {
+	ID   ident.ID
 	Name string
 	metadata.Usage
 	QuotaBytes int64 // 0 is none
@@ -47,7 +48,7 @@ func (s *bucketScanner) publish() {
 	r := &groupReport{buckets: make(map[ident.ID]BucketUsage, len(s.buckets))}
 	for id, b := range s.buckets {
 		if b.status.Usage.Complete {
-			r.buckets[id] = BucketUsage{Name: b.name, Usage: b.status.Usage, QuotaBytes: b.status.Settings.QuotaBytes}
+			r.buckets[id] = BucketUsage{ID: id, Name: b.name, Usage: b.status.Usage, QuotaBytes: b.status.Settings.QuotaBytes}
 		} else {
 			r.uncounted++
 		}

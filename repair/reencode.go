@@ -190,5 +190,6 @@ func (m *mover) diagnose(ctx context.Context, b *metadata.BlobRef, cause error) 
 	if unknown > 0 {
 		why = "too few of its drives answer"
 	}
-	return shardResult{State: shardFailed, Why: fmt.Sprintf("cannot read object %q in bucket %s: %s", b.Key, w.bucketName(b.Bucket), why)}
+	// The status shows this text to users who may not list the bucket, so it has no key.
+	return shardResult{State: shardFailed, Why: fmt.Sprintf("cannot read blob %s in bucket %s: %s", b.Blob.ID, w.bucketName(b.Bucket), why)}
 }

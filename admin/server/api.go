@@ -109,6 +109,9 @@ func (a *api) replyTo(f func(context.Context, *call) (any, error)) handler {
 		ctx, cancel := context.WithTimeout(c.Context(), requestTimeout)
 		defer cancel()
 		v, err := f(ctx, c)
+		if err == nil {
+			v, err = a.hideObjectNames(c, v)
+		}
 		if err != nil {
 			c.fail(w, err)
 			return
@@ -123,10 +126,9 @@ func (a *api) replyFrom[T any](method func(Deps, context.Context) (T, error)) ha
 	return a.replyTo(func(ctx context.Context, _ *call) (any, error) { return method(a.node, ctx) })
 }
 
-func (a *api) info(ctx context.Context, r *http.Request) (any, error) {
+func (a *api) info(ctx context.Context, _ *http.Request) (any, error) {
 	info, err := a.node.Info(ctx)
 	info.NewestFormat = format.Newest
-	a.hideBacklogErrors(r, &info)
 	return info, err
 }
 

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"net/http"
 	"slices"
 
 	"objstore/admin"
@@ -16,19 +15,6 @@ type BacklogManager interface {
 	ReplicationProgress(ctx context.Context, bucket, mark string) (admin.ReplicationProgress, error)
 	ChangeReplication(ctx context.Context, bucket string, op admin.ReplicationOp) (admin.Backlog, error)
 	AcknowledgeMissed(ctx context.Context, bucket, target string) (admin.Acknowledgement, error)
-}
-
-// hideBacklogErrors removes the errors of deliveries, which name objects, unless the caller may list them.
-func (a *api) hideBacklogErrors(r *http.Request, info *admin.Info) {
-	for i, f := range info.Health.All() {
-		if !f.AboutBacklog() || len(f.Causes) == 0 {
-			continue
-		}
-		if _, err := a.cfg.Authorize(r, "admin:ListBacklogs"); err != nil {
-			info.Warnings = slices.DeleteFunc(info.Warnings, func(w string) bool { return slices.Contains(f.Causes, w) })
-			(*info.Health.Findings)[i].Causes = nil
-		}
-	}
 }
 
 func (a *api) listBacklogs(ctx context.Context, c *call) (any, error) {

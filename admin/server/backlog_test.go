@@ -33,7 +33,7 @@ func askStuckNode(t *testing.T, denied, method, target string) (body string, eve
 			if action == denied {
 				return Caller{}, oerr.Errorf("test", oerr.PermissionDenied, "no")
 			}
-			return Caller{}, nil
+			return Caller{Root: true}, nil
 		}}, depsOf(stuckNode{}))
 	if err != nil {
 		t.Fatal(err)

@@ -17,16 +17,16 @@ import (
 // BucketList prints the list for people.
 func BucketList(w io.Writer, l *admin.BucketList) error {
 	var out strings.Builder
-	out.WriteString("BUCKET\tOWNER\tVERSIONING\tLOCK\tOBJECTS\tVERSIONS\tSIZE\tQUOTA\n")
+	out.WriteString("BUCKET\tOWNER\tVERSIONING\tLOCK\tOBJECTS\tVERSIONS\tSIZE\tQUOTA\tID\n")
 	note := ""
 	for _, b := range l.Buckets {
 		s := b.Status
 		if s == nil {
-			fmt.Fprintf(&out, "%s\t%s\t?\t?\t?\t?\t?\t?\n", b.Name, ownerText(&b))
+			fmt.Fprintf(&out, "%s\t%s\t?\t?\t?\t?\t?\t?\t%s\n", b.Name, ownerText(&b), cmp.Or(b.ID, "?"))
 			continue
 		}
-		fmt.Fprintf(&out, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", b.Name, ownerText(&b), s.Versioning, parse.FormatSwitch(s.ObjectLock),
-			bucketCount(s, s.Objects), bucketCount(s, s.Versions), bucketSize(s, s.Bytes+s.UploadBytes), quotaText(s.QuotaBytes))
+		fmt.Fprintf(&out, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", b.Name, ownerText(&b), s.Versioning, parse.FormatSwitch(s.ObjectLock),
+			bucketCount(s, s.Objects), bucketCount(s, s.Versions), bucketSize(s, s.Bytes+s.UploadBytes), quotaText(s.QuotaBytes), cmp.Or(b.ID, "?"))
 		note = cmp.Or(note, bucketNote(s))
 	}
 	out.WriteString(note)

@@ -33,7 +33,7 @@ func LostReport(w io.Writer, r *admin.LostReport) error {
 		if !o.MissingSince.IsZero() {
 			since = o.MissingSince.UTC().Format(time.RFC3339)
 		}
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%d\t%s", o.Bucket, terminal.Quote(o.Key), size, partRanges(o.Parts), o.Shards, since)
+		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%d\t%s", o.Bucket, keyCell(o.Key), size, partRanges(o.Parts), o.Shards, since)
 		if versions && o.UploadID != "" {
 			fmt.Fprint(tw, "\t-")
 		} else if versions {
@@ -55,6 +55,13 @@ func LostReport(w io.Writer, r *admin.LostReport) error {
 		fmt.Fprintf(tw, "The list continues. Run the command again with --after %s\n", r.Next)
 	}
 	return tw.Flush()
+}
+
+func keyCell(key string) string {
+	if key == "" {
+		return "(hidden: needs s3:ListBucket)"
+	}
+	return terminal.Quote(key)
 }
 
 func sizeCell(uploadID string, size *int64) string {
@@ -102,7 +109,7 @@ func writeUnreadable(w io.Writer, r *admin.LostReport) {
 		if o.Needed < len(o.Drives) {
 			drives = fmt.Sprintf("any %d of %s", o.Needed, drives)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", o.Bucket, terminal.Quote(o.Key), sizeCell(o.UploadID, o.Size),
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", o.Bucket, keyCell(o.Key), sizeCell(o.UploadID, o.Size),
 			partRanges(o.Parts), drives, cmp.Or(describeVersion(o.VersionInfo), "-"))
 	}
 }

@@ -210,7 +210,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "bucket {{ $labels.bucket }} uses {{ $value | humanizePercentage }} of its quota: delete data or raise the quota before writes fail"
+          summary: "bucket {{ $labels.bucket }} uses {{ $value | humanizePercentage }} of its quota: find it in objstore admin bucket list, and delete data or raise the quota before writes fail"
       - alert: ObjstoreLifecycleRulesUnreadable
         expr: objstore_lifecycle_unreadable_buckets > 0
         for: 15m
@@ -248,13 +248,13 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} keys were not copied: run objstore admin replication failed {{ $labels.bucket }}"
+          summary: "{{ $value }} keys of bucket {{ $labels.bucket }} were not copied: run objstore admin replication status"
       - alert: ObjstoreReplicationPaused
         expr: max by (job, bucket) (last_over_time(objstore_backlog_paused[2m])) == 1
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "replication is paused, so new versions have no copy: run objstore admin replication status {{ $labels.bucket }}"
+          summary: "replication of bucket {{ $labels.bucket }} is paused, so new versions have no copy: run objstore admin replication status"
       - alert: ObjstoreBacklogsUnknown
         expr: objstore_backlog_unknown_groups > 0
         for: 5m

@@ -109,11 +109,15 @@ func (c *testCluster) expectNullVersions(w writer) {
 func (c *testCluster) awaitUsage(want map[string]int) {
 	c.t.Helper()
 	c.poll(fmt.Sprint("the usage ", want), func() error {
+		bucket, err := c.nodes[0].admin.Bucket(c.t.Context(), versionedBucket)
+		if err != nil {
+			return err
+		}
 		var seen []byte
 		for _, n := range c.running() {
-			lines, matches := bucketMetrics(c.t, n), 0
+			lines, matches := bucketMetrics(c.t, n, bucket.ID), 0
 			for name, value := range want {
-				if bytes.Contains(lines, fmt.Appendf(nil, "objstore_bucket_%s{bucket=%q} %g\n", name, versionedBucket, float64(value))) {
+				if bytes.Contains(lines, fmt.Appendf(nil, "objstore_bucket_%s{bucket=%q} %g\n", name, bucket.ID, float64(value))) {
 					matches++
 				}
 			}
@@ -126,14 +130,14 @@ func (c *testCluster) awaitUsage(want map[string]int) {
 	})
 }
 
-func bucketMetrics(t *testing.T, n *node) (lines []byte) {
+func bucketMetrics(t *testing.T, n *node, id string) (lines []byte) {
 	resp, err := http.Get("http://" + n.Host + ":9001/metrics")
 	must.Succeed(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
 	must.Succeed(t, err)
 	for line := range bytes.Lines(text) {
-		if bytes.Contains(line, []byte(strconv.Quote(versionedBucket))) {
+		if bytes.Contains(line, []byte(strconv.Quote(id))) {
 			lines = append(lines, line...)
 		}
 	}

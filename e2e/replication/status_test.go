@@ -25,6 +25,27 @@ func (r *rig) fetch(url string) string {
 	return text
 }
 
+// expectErrorsOnlyForListers needs a bucket whose replication is failing.
+func (r *rig) expectErrorsOnlyForListers(s *site, bucket string) {
+	for name, rights := range map[string][]string{"watcher": nil, "lister": {"--policy", "read-only"}} {
+		key := adminJSON[admin.Key](r, s, append([]string{"user", "add", name, "--policy", "monitor"}, rights...)...)
+		client, err := admin.NewClient([]string{s.Nodes[0].Admin()}, key.AccessKey, key.Secret, "us-east-1")
+		r.Check(err)
+		r.await(s, "what the "+name+" may see", func() bool {
+			info, errInfo := client.Info(r.Context())
+			list, errList := client.Backlogs(r.Context(), admin.BacklogQuery{Bucket: bucket})
+			_, errFailures := client.ReplicationFailures(r.Context(), bucket, "")
+			findings := info.Health.All()
+			i := slices.IndexFunc(findings, admin.Finding.AboutBacklog)
+			if errInfo != nil || errList != nil || i < 0 || len(list.Backlogs) != 1 {
+				return false
+			}
+			sees := []bool{len(findings[i].Causes) > 0, !strings.Contains(list.Backlogs[0].LastError, "s3:ListBucket"), errFailures == nil}
+			return !slices.Contains(sees, rights == nil)
+		})
+	}
+}
+
 func TestEveryNodeReportsADeadTargetAndAWaitOutlastsItsNode(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -37,7 +58,8 @@ func TestEveryNodeReportsADeadTargetAndAWaitOutlastsItsNode(t *testing.T) {
 		health := adminJSON[admin.Info](r, source, "info").Health
 		return health.Status == admin.HealthHealthy && slices.ContainsFunc(health.All(), admin.Finding.AboutBacklog)
 	})
-	series := fmt.Sprintf(`objstore_backlog_failing{bucket=%q,kind="replication",target=%[1]q} 1`, l.bucket)
+	id := adminJSON[admin.BucketList](r, source, "bucket", "list").Buckets[0].ID
+	series := fmt.Sprintf(`objstore_backlog_failing{bucket=%q,kind="replication",target=%q} 1`, id, l.bucket)
 	r.await(source, "ready nodes that all report the error, and its metric on one", func() bool {
 		reporting, exporting := 0, 0
 		for _, n := range source.Nodes {
@@ -53,6 +75,7 @@ func TestEveryNodeReportsADeadTargetAndAWaitOutlastsItsNode(t *testing.T) {
 		}
 		return reporting == len(source.Nodes) && exporting == 1
 	})
+	r.expectErrorsOnlyForListers(source, l.bucket)
 
 	leader := r.leader(source)
 	other := source.Nodes[slices.IndexFunc(source.Nodes, func(n *testcluster.Node) bool { return n != leader })]

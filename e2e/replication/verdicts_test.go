@@ -142,7 +142,7 @@ func TestAnIdleBucketNoticesThatItsDestinationWasInstalledAnew(t *testing.T) {
 	testcluster.Soak(t) // the first check comes after a minute
 	t.Parallel()
 	r := newRig(t)
-	main, dr := r.startSite(1), r.startDestination()
+	main, dr := r.startSite(1, "OBJ_METRICS_BUCKET_LABEL=name"), r.startDestination()
 	r.admin(main, "target", "add", "dr", "--s3", dr.URL, "--key-file", dr.keyFile, "--ca-file", r.cert.File)
 	r.VersionedBucket(main.Server, "photos")
 	r.VersionedBucket(dr.Server, "photos")

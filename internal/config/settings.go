@@ -60,6 +60,8 @@ type Settings struct {
 
 	NodeKeyFile string // seals the secrets on the data drives
 
+	MetricsBucketLabel string // It is id or name.
+
 	BackupMaxAge time.Duration // beyond which status warns; 0 is off
 
 	// Master keys.

@@ -50,6 +50,8 @@ func loggingTable(s *Settings) []entry {
 			"File for the audit log, as JSON lines. If empty, audit events go to the node's log."),
 		switchEntry("OBJ_ADMIN_RUNTIME", &s.AdminRuntime, "on",
 			"Add Go runtime and process metrics to the admin port, and serve profiles there to callers who may use admin:Profile."),
+		choiceEntry("OBJ_METRICS_BUCKET_LABEL", &s.MetricsBucketLabel, "id",
+			"How metrics name a bucket. With `name`, whoever reaches the admin port can read the names.", "id", "name").shared(),
 		intEntry("OBJ_MUTEX_PROFILE_FRACTION", &s.MutexProfile, 0, 0, 1_000_000,
 			"Sample one in this many lock contentions for `/debug/pprof/mutex`. 0 samples none."),
 		durationOrOffEntry("OBJ_BACKUP_MAX_AGE", &s.BackupMaxAge, 25*time.Hour, time.Second, 365*24*time.Hour,

@@ -25,7 +25,7 @@ import (
 const groupTimeout = 8 * time.Second
 
 // bucketBytes is the memory of one bucket in a list, or in a page of a metadata group.
-const bucketBytes = 320
+const bucketBytes = 368
 
 // Buckets returns every bucket, with one query for each metadata group and page.
 func (s *Service) Buckets(ctx context.Context) (admin.BucketList, error) {
@@ -44,7 +44,7 @@ func (s *Service) Buckets(ctx context.Context) (admin.BucketList, error) {
 		if b.State == cluster.BucketCreating {
 			continue
 		}
-		bucket := s.describeBucket(object.BucketInfo{Name: b.Name, Created: b.Created, Owner: b.Owner})
+		bucket := s.describeBucket(b.ID, object.BucketInfo{Name: b.Name, Created: b.Created, Owner: b.Owner})
 		bucket.Status = statuses[b.ID]
 		list.Buckets = append(list.Buckets, bucket)
 	}
@@ -118,7 +118,7 @@ func (s *Service) Bucket(ctx context.Context, name string) (admin.Bucket, error)
 	if err != nil {
 		return admin.Bucket{}, err
 	}
-	bucket := s.describeBucket(info)
+	bucket := s.describeBucket(status.Bucket, info)
 	bucket.PolicyWarnings = strings.Join(iam.BucketWarnings(view, name), "\n")
 	bucket.Status = describeStatus(&status)
 	bucket.Status.LifecycleWarning = lifecycleWarning(status.Settings.Lifecycle)
@@ -149,8 +149,9 @@ func (s *Service) SetQuota(ctx context.Context, name string, bytes int64) error 
 	return s.deps.Engine.ConfigureBucket(ctx, name, metadata.SetQuota, metadata.BucketSettings{QuotaBytes: bytes})
 }
 
-func (s *Service) describeBucket(b object.BucketInfo) admin.Bucket {
-	return admin.Bucket{Name: b.Name, Created: time.UnixMilli(b.Created).UTC(), Owner: s.deps.UserName(b.Owner), OwnerID: b.Owner}
+func (s *Service) describeBucket(id ident.ID, b object.BucketInfo) admin.Bucket {
+	return admin.Bucket{Name: b.Name, ID: id.String(), Created: time.UnixMilli(b.Created).UTC(),
+		Owner: s.deps.UserName(b.Owner), OwnerID: b.Owner}
 }
 
 func describeStatus(s *metadata.BucketStatus) *admin.BucketStatus {

@@ -142,7 +142,7 @@ func (s *Service) readUnreadable(ctx context.Context, find *search, at cursor, p
 		blobs[i] = all[i].BlobRef
 	}
 	for i, o := range s.lostObjects(ctx, blobs) {
-		page.Unreadable = append(page.Unreadable, admin.UnreadableObject{Bucket: o.Bucket, Key: o.Key, Version: o.Version,
+		page.Unreadable = append(page.Unreadable, admin.UnreadableObject{Bucket: o.Bucket, BucketID: o.BucketID, Key: o.Key, Version: o.Version,
 			UploadID: o.UploadID, Size: o.Size, Parts: o.Parts, VersionInfo: o.VersionInfo, Drives: all[i].drives, Needed: all[i].needed})
 	}
 	return at
@@ -157,7 +157,7 @@ func (s *Service) lostObjects(ctx context.Context, blobs []metadata.BlobRef) (ob
 	versions := s.describeVersions(ctx, blobs)
 	buckets := s.deps.Source.View().ByID // after the lookups, which refresh an old view
 	for _, row := range blobs {
-		o := admin.LostObject{Bucket: row.Bucket.String(), Key: row.Key}
+		o := admin.LostObject{Bucket: row.Bucket.String(), BucketID: row.Bucket.String(), Key: row.Key}
 		if b := buckets[row.Bucket]; b != nil {
 			o.Bucket = b.Name
 		}

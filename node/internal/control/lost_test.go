@@ -150,6 +150,9 @@ func TestLostObjectsAreListedAcrossPages(t *testing.T) {
 				VersionInfo: null},
 			{Bucket: objecttest.Bucket, Key: "e", UploadID: open.UploadID.String(), Parts: []int{2}, Shards: 2, MissingSince: now},
 		}}
+		for i := range want.Objects {
+			want.Objects[i].BucketID = r.source.View().Buckets[objecttest.Bucket].ID.String()
+		}
 		if got, pages := r.list(); pages != 2 || !reflect.DeepEqual(got, want) {
 			t.Errorf("%d pages:\ngot  %+v\nwant %+v", pages, got, want)
 		}

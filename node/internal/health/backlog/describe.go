@@ -72,6 +72,7 @@ func (s *Service) describeAll(ctx context.Context, v *cluster.View, g ident.Grou
 func describe(v *cluster.View, log *bucketLog, sub *metadata.Subscriber, state *metadata.ReplicationState, facts lastErrors) admin.Backlog {
 	b := admin.Backlog{Kind: admin.BacklogKind(sub.Kind.String()), Bucket: bucketName(v, &log.LogState), BucketDeleted: log.Deleted != 0,
 		Target: sub.Target, Group: uint32(log.group), Pending: log.End - sub.Cursor, AgeSeconds: secondsSince(sub.OldestTime), LogBytes: uint64(log.Bytes)}
+	b.BucketID = log.Span.Bucket.String()
 	if sub.Kind == metadata.SubscriberReplication {
 		addReplication(&b, v, state)
 	} else {

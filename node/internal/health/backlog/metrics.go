@@ -30,6 +30,7 @@ type Stats struct {
 // Measured is a backlog with the counters of this node's deliveries.
 type Measured struct {
 	admin.Backlog
+	BucketLabel              string // It stands for the bucket in metrics.
 	Delivered, Bytes, Errors uint64
 }
 
@@ -90,7 +91,7 @@ func (s *Service) Stats() (st Stats) {
 		}
 	}
 	for _, b := range last.backlogs {
-		key := labels{string(b.Kind), b.Bucket, b.Target}
+		key := labels{string(b.Kind), s.deps.BucketLabel(b.BucketID, b.Bucket), b.Target}
 		switch i, seen := index[key]; {
 		case !slices.Contains(leads, ident.Group(b.Group)):
 		case seen: // a deleted bucket of the same name; a repeated series would be an error
@@ -100,13 +101,13 @@ func (s *Service) Stats() (st Stats) {
 			m.LogBytes += b.LogBytes
 			m.AgeSeconds = max(m.AgeSeconds, b.AgeSeconds)
 		default:
-			index[key], st.Backlogs = len(st.Backlogs), append(st.Backlogs, Measured{Backlog: b})
+			index[key], st.Backlogs = len(st.Backlogs), append(st.Backlogs, Measured{Backlog: b, BucketLabel: key.bucket})
 		}
 	}
 	v := s.deps.Source.View()
 	for _, f := range s.deps.Facts() {
 		if bucket := v.ByID[f.Bucket]; bucket != nil {
-			if i, ok := index[labels{f.Kind.String(), bucket.Name, f.Target}]; ok {
+			if i, ok := index[labels{f.Kind.String(), s.deps.BucketLabel(bucket.ID.String(), bucket.Name), f.Target}]; ok {
 				st.Backlogs[i].Delivered = f.Delivered
 				st.Backlogs[i].Bytes = f.Bytes
 				st.Backlogs[i].Errors = f.Errors
@@ -187,7 +188,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	out <- prometheus.MustNewConstMetric(c.unknown, prometheus.GaugeValue, float64(st.UnknownGroups))
 	for _, m := range st.Backlogs {
 		for _, s := range c.series {
-			out <- prometheus.MustNewConstMetric(s.desc, s.kind, float64(s.value(&m)), string(m.Kind), m.Bucket, m.Target)
+			out <- prometheus.MustNewConstMetric(s.desc, s.kind, float64(s.value(&m)), string(m.Kind), m.BucketLabel, m.Target)
 		}
 	}
 }

@@ -38,6 +38,13 @@ func TestOnlyALeaderThatCanReadAGroupExportsIt(t *testing.T) {
 		r.put("a")
 		r.create("b", 2, "hook")
 		r.leader.refresh(r.t.Context())
+		r.expectMetric("changes", 3, 3)
+		for _, m := range r.leader.Stats().Backlogs {
+			if _, err := ident.Parse(m.BucketLabel); err != nil {
+				t.Errorf("bucket %s has the label %q, which is no ID", m.Bucket, m.BucketLabel)
+			}
+		}
+		r.labelsByName = true // The deleted bucket now shares its successor's series.
 		r.expectMetric("changes", 2, 3)
 		r.leads = []ident.Group{2}
 		r.expectMetric("changes", 1, 0)

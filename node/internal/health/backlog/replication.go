@@ -210,6 +210,7 @@ func (s *Service) ReplicationFailures(ctx context.Context, bucket, cursor string
 	if err != nil {
 		return list, err
 	}
+	list.BucketID = log.Span.Bucket.String()
 	const pageRows = 200
 	for part < partEnd && len(list.Failures) < pageRows {
 		q := log.Query(metadata.QueryRetries)

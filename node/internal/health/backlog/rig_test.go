@@ -24,6 +24,7 @@ import (
 // rig has two groups of the real state machine, in simulated time. Node 1 hangs, node 2 is the one
 // that is asked, and node 3 leads both groups. The test plays the part of the delivery.
 type rig struct {
+	labelsByName bool
 	*Service
 	t      *testing.T
 	leader *Service
@@ -49,8 +50,8 @@ func withRig(t *testing.T, test func(*rig)) {
 				Buckets: map[string]*cluster.Bucket{}, ByID: map[ident.ID]*cluster.Bucket{},
 				Targets: map[string]*cluster.Target{"dr": {Incarnation: ident.New()}, "hook": {}, "bus": {}}}}
 		r.answer(nil)
-		r.Service = New(Deps{r, r, r, func() []ident.Group { return nil }, func() []replication.Fact { return nil }, r.verify})
-		r.leader = New(Deps{r, r, r, func() []ident.Group { return r.leads }, func() []replication.Fact { return r.facts }, r.verify})
+		r.Service = New(Deps{r, r, r, func() []ident.Group { return nil }, func() []replication.Fact { return nil }, r.verify, r.bucketLabel})
+		r.leader = New(Deps{r, r, r, func() []ident.Group { return r.leads }, func() []replication.Fact { return r.facts }, r.verify, r.bucketLabel})
 		test(r)
 	})
 }
@@ -176,4 +177,11 @@ func (r *rig) expect(q admin.BacklogQuery, want string) {
 	if got := strings.Join(rows, "; "); got != want {
 		r.t.Errorf("got %q, want %q", got, want)
 	}
+}
+
+func (r *rig) bucketLabel(id, name string) string {
+	if r.labelsByName {
+		return name
+	}
+	return id
 }

@@ -49,6 +49,8 @@ type Deps struct {
 	Facts  func() []replication.Fact // of those groups
 	// Verify is replication.Service.ConfirmDestination.
 	Verify func(context.Context, *metadata.ReplicationState) (*metadata.ReplicationCommand, error)
+	// BucketLabel chooses what stands for a bucket in metrics.
+	BucketLabel func(id, name string) string
 }
 
 // Service implements server.BacklogManager.

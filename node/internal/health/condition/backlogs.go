@@ -73,6 +73,7 @@ func backlogProblems(b *admin.Backlog) map[backlogProblem]finding {
 		}
 		f := notice(kind, "bucket "+b.Bucket, subject+" "+predicate, steps...)
 		for _, cause := range causes {
+			f.BucketID = b.BucketID
 			f.Causes = append(f.Causes, subject+": "+terminal.Line(cause))
 		}
 		problems[p] = f
