@@ -31,6 +31,7 @@ func (r *rig) expectErrorsOnlyForListers(s *site, bucket string) {
 		key := adminJSON[admin.Key](r, s, append([]string{"user", "add", name, "--policy", "monitor"}, rights...)...)
 		client, err := admin.NewClient([]string{s.Nodes[0].Admin()}, key.AccessKey, key.Secret, "us-east-1")
 		r.Check(err)
+		client = client.WithTLS(r.cert.Transport().TLSClientConfig)
 		r.await(s, "what the "+name+" may see", func() bool {
 			info, errInfo := client.Info(r.Context())
 			list, errList := client.Backlogs(r.Context(), admin.BacklogQuery{Bucket: bucket})
