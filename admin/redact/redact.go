@@ -24,7 +24,8 @@ func Causes(info *admin.Info, hide func(admin.Finding) bool) {
 }
 
 // Faults cuts the details from errors of drives and replicas, which can quote the key of a row, and so an object's name.
-func Faults(info *admin.Info) {
+// It does so only if hide is true, and calls that only if there are details.
+func Faults(info *admin.Info, hide func() bool) {
 	var faults []string
 	texts := []*string{&info.Health.Summary, &info.Health.NextAction}
 	for _, f := range info.Health.All() { // Only their causes quote errors.
@@ -49,12 +50,15 @@ func Faults(info *admin.Info) {
 			faults = append(faults, fault)
 		}
 	}
+	faults = slices.DeleteFunc(faults, func(fault string) bool { return withoutDetails(fault) == fault })
+	if len(faults) == 0 || !hide() {
+		return
+	}
 	slices.SortFunc(faults, func(a, b string) int { return len(b) - len(a) }) // one may be the start of another
 	for _, fault := range faults {
-		if short := withoutDetails(fault); short != fault {
-			for _, text := range texts {
-				*text = strings.ReplaceAll(*text, fault, short)
-			}
+		short := withoutDetails(fault)
+		for _, text := range texts {
+			*text = strings.ReplaceAll(*text, fault, short)
 		}
 	}
 }

@@ -60,9 +60,7 @@ func (a *api) hideObjectNames(c *call, answer any) (any, error) {
 			return x.AboutBacklog() && (!f.mayList(strings.TrimPrefix(x.Subject, "bucket "), x.BucketID, "") || lacks("admin:ListBacklogs"))
 		})
 		// A drive's error belongs to no bucket. This action shows the keys of all buckets anyway.
-		if !c.caller.Root && lacks("admin:ReportRecovery") {
-			redact.Faults(&v)
-		}
+		redact.Faults(&v, func() bool { return !c.caller.Root && lacks("admin:ReportRecovery") })
 		return v, nil
 	case admin.BacklogList:
 		for i := range v.Backlogs {

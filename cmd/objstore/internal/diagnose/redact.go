@@ -57,6 +57,6 @@ func ownMetrics(text string) string {
 func redactInfo(info admin.Info) *admin.Info {
 	info.Health = info.Assess()
 	redact.Causes(&info, func(f admin.Finding) bool { return f.Kind == admin.KindRevealedKeys || f.AboutBacklog() })
-	redact.Faults(&info)
+	redact.Faults(&info, func() bool { return true })
 	return &info
 }
