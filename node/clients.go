@@ -25,7 +25,7 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 	return ports.http.Start(httpserver.Deps{Settings: p.cfg.Settings, NodeName: self.Name, MaxFiles: ports.openFiles, Engine: v.engine,
 		Authority: v.authority, Audit: ports.audit.Record, SignOn: consoleSignOn(p.cfg.Settings, ports, v.authority),
 		Health: control.NewProbes(ctx, v.control), RDMA: overRDMA, Prober: v.replication.Prober(),
-		Admin: adminDeps(s, v), Top: v.traffic.Recorder(),
+		Admin: adminDeps(s, v), Top: v.traffic.Recorder(), ClusterID: s.id.Credentials.Cluster.String(),
 		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
 }
 

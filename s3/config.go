@@ -43,6 +43,7 @@ type Config struct {
 	Region      string      // "" is us-east-1
 	Domain      string      // with it, HOST = bucket.Domain is virtual-host style; "" is path style only
 	HostID      string      // shown as x-amz-id-2: which node answered
+	ClusterID   string      // Health checks state it, so that clients can tell two clusters apart.
 	MaxRequests int         // requests that work at once, 3/4 of them for one user; more queue. 0 is DefaultMaxRequests
 	RDMA        rdma.Config // requests that ask for RDMA
 	FastETag    bool        // ETags of large bodies are no MD5 unless the client sent one (OBJ_S3_ETAG)

@@ -13,6 +13,9 @@ import (
 // tellEvery is the least time between two log lines on failed checks.
 const tellEvery = time.Second
 
+// clusterHeader has the cluster's ID. Only health checks send it, so it costs S3 requests nothing.
+const clusterHeader = "X-Objstore-Cluster"
+
 // stopCheck asks whether this node may stop. The answer no is 412, as with MinIO's probe.
 const stopCheck = "/-/stop"
 
@@ -90,6 +93,7 @@ func (h *Handler) serveHealth(w http.ResponseWriter, r *http.Request, path strin
 		}
 	}
 	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set(clusterHeader, h.cfg.ClusterID)
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(status)
 	_, _ = w.Write([]byte(body))

@@ -49,6 +49,7 @@ type Config struct {
 type Deps struct {
 	Settings  *config.Settings
 	NodeName  string
+	ClusterID string
 	MaxFiles  int // the process's limit of open files
 	Audit     audit.Recorder
 	Authority *iam.Authority
@@ -122,7 +123,7 @@ func (s *Server) Start(d Deps) error {
 		access = s.cfg.Log
 	}
 	h, err := s3.New(s3.Config{Region: set.Region(), Domain: set.S3Domain, HostID: d.NodeName, MaxRequests: set.MaxRequests, IdleTimeout: set.IdleTimeout, FastETag: set.S3ETag == "fast",
-		AnyRegion: set.S3Region == "", SigV2: set.S3SigV2, RelaxedV4: true, LifecycleDay: set.LifecycleDay, LifecycleCacheBytes: set.MemoryLimitBytes / 8,
+		ClusterID: d.ClusterID, AnyRegion: set.S3Region == "", SigV2: set.S3SigV2, RelaxedV4: true, LifecycleDay: set.LifecycleDay, LifecycleCacheBytes: set.MemoryLimitBytes / 8,
 		RDMA:        rdma.Config{Off: set.S3RDMA == "off", DeclineOK: set.S3RDMADecline == "ok", ClientTimeout: set.S3RDMAClientTimeout},
 		MemoryBytes: set.RequestBudgetBytes()},
 		s3.Deps{Engine: d.Engine, Authority: d.Authority, Audit: d.Audit, Health: d.Health,
