@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"net/url"
 	"slices"
 	"time"
 
@@ -38,6 +39,10 @@ type Config struct {
 	Region    string // "" is us-east-1
 	AccessKey string
 	SecretKey string
+
+	// ClusterURL is another URL that must lead to the cluster of Endpoint, such as a load balancer's. It gets
+	// no S3 requests. If it or any node states another cluster, calls fail with ErrClusterMismatch.
+	ClusterURL string
 
 	HTTPOnly    bool       // never ask for RDMA
 	SignPayload bool       // sign bodies that go over HTTP with their SHA-256, as SDKs do without TLS
@@ -140,6 +145,12 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, oerr.E(op, oerr.InvalidArgument, err)
 	}
+	var reference *url.URL
+	if cfg.ClusterURL != "" {
+		if reference, err = parseEndpoint(cfg.ClusterURL); err != nil {
+			return nil, oerr.E(op, oerr.InvalidArgument, err)
+		}
+	}
 	if cfg.Transport > TransportRC {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "transport %d, expected any, DC or RC", cfg.Transport)
 	}
@@ -169,6 +180,7 @@ func New(cfg Config) (*Client, error) {
 		lookup = net.DefaultResolver.LookupNetIP
 	}
 	c.nodes = newNodeSet(endpoints, lookup, rails, cfg.tlsConfig())
+	c.nodes.compareClusters(reference)
 	return c, nil
 }
 

@@ -106,7 +106,7 @@ func probingClient(t *testing.T, cfg Config, nodes ...*probingNode) *Client {
 	}
 	cfg.Transport = TransportDC
 	c := newTestClient(t, cfg)
-	c.nodes.mu.next, c.nodes.timing = 0, healthTiming{time.Hour, time.Hour, time.Hour, time.Hour}
+	c.nodes.mu.next, c.nodes.timing = 0, healthTiming{time.Hour, time.Hour, time.Hour, time.Hour, time.Hour}
 	return c
 }
 

@@ -18,6 +18,7 @@
 //	encryption.go  server-side encryption
 //	endpoints.go   from endpoints and DNS to nodes
 //	nodes.go       spreading requests over nodes
+//	cluster.go     refusing endpoints of different clusters
 //	route.go       the order of nodes for one operation
 //	health.go      avoiding dead and hung nodes
 //	failover.go    which requests are repeated on another node

@@ -45,21 +45,22 @@ func (t target) dialAddress(address string) string {
 
 // parseEndpoints reads Config.Endpoint. It returns at least one URL, or an error.
 func parseEndpoints(list string) ([]*url.URL, error) {
-	one := func(text string) (*url.URL, error) {
-		if endpoint, err := parse.Endpoint("9000")(text); err == nil { // otherwise it must be a URL as it stands
-			text = endpoint
-		}
-		u, err := url.Parse(text)
-		if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") || strings.Trim(u.Path, "/") != "" {
-			return nil, fmt.Errorf("endpoint %q, expected http://HOST:PORT, or several separated by commas", text)
-		}
-		return u, nil
-	}
 	if strings.ContainsAny(list, ",\n") {
-		return parse.List(one)(list)
+		return parse.List(parseEndpoint)(list)
 	}
-	u, err := one(list)
+	u, err := parseEndpoint(list)
 	return []*url.URL{u}, err
+}
+
+func parseEndpoint(text string) (*url.URL, error) {
+	if endpoint, err := parse.Endpoint("9000")(text); err == nil { // otherwise it must be a URL as it stands
+		text = endpoint
+	}
+	u, err := url.Parse(text)
+	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") || strings.Trim(u.Path, "/") != "" {
+		return nil, fmt.Errorf("endpoint %q, expected http://HOST:PORT, or several separated by commas", text)
+	}
+	return u, nil
 }
 
 // resolve brings the nodes up to date with DNS. Calls do not overlap.

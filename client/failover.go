@@ -30,6 +30,9 @@ func (e unsentError) Unwrap() error { return e.error }
 //
 // Once the outcome of an attempt is unknown, no later refusal makes the operation's outcome known.
 func (c *Client) withFailover(ctx context.Context, q call, try attempt) error {
+	if err := c.nodes.awaitSurvey(ctx); err != nil {
+		return err
+	}
 	var (
 		suspects []*node // answered with a server error
 		unknown  error   // the first attempt that may still take effect
@@ -98,6 +101,9 @@ func (c *Client) withFailover(ctx context.Context, q call, try attempt) error {
 // tryNode runs one attempt on the node that was picked for it.
 func (c *Client) tryNode(ctx context.Context, q call, try attempt) (err error) {
 	defer func() { c.nodes.release(q.node, err == nil) }()
+	if err := c.admit(ctx, q); err != nil {
+		return err
+	}
 	return c.tryRails(ctx, q, try)
 }
 

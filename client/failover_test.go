@@ -27,7 +27,7 @@ func must(t *testing.T, err error) {
 
 // clientOf returns a client that tries one server for each handler, in order. A nil handler is a
 // node that is down. Health checks start only if the test shortens their timing, and the nodes
-// are not asked for their features.
+// are not asked for their features or their cluster.
 func clientOf(t *testing.T, cfg Config, handlers ...http.HandlerFunc) *Client {
 	t.Helper()
 	if !cfg.HTTPOnly {
@@ -55,7 +55,8 @@ func clientOf(t *testing.T, cfg Config, handlers ...http.HandlerFunc) *Client {
 	c, err := New(cfg)
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
-	c.nodes.mu.next, c.nodes.timing = 0, healthTiming{time.Hour, time.Hour, time.Hour, time.Hour}
+	c.nodes.mu.next, c.nodes.timing = 0, healthTiming{time.Hour, time.Hour, time.Hour, time.Hour, time.Hour}
+	c.nodes.compares = false
 	for _, n := range c.nodes.all() {
 		n.features.Store(&features{})
 	}

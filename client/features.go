@@ -72,6 +72,7 @@ func (c *Client) askFeatures(ctx context.Context, q call) error {
 	defer cancel()
 	r, err := c.send(ctx, call{method: http.MethodHead, path: livePath, node: q.node, link: q.link, identity: q.identity})
 	if err == nil {
+		c.nodes.recordCluster(q.node, r)
 		_ = r.Body.Close() // it is empty
 	} else if _, unsent := errors.AsType[unsentError](err); unsent || ctx.Err() != nil {
 		return oerr.E("client.request", oerr.Unavailable, unsentError{err})

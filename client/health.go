@@ -19,10 +19,13 @@ type healthTiming struct {
 	checkTimeout time.Duration
 	firstBackoff time.Duration // doubles until a request succeeds on the node
 	maxBackoff   time.Duration
+
+	surveyTimeout time.Duration // A silent node delays the first request this long; see clusterCheck.
 }
 
 func defaultHealthTiming() healthTiming {
-	return healthTiming{checkEvery: 2 * time.Second, checkTimeout: 8 * time.Second, firstBackoff: time.Second, maxBackoff: 30 * time.Second}
+	return healthTiming{checkEvery: 2 * time.Second, checkTimeout: 8 * time.Second, firstBackoff: time.Second, maxBackoff: 30 * time.Second,
+		surveyTimeout: time.Second}
 }
 
 // recordFailure counts a failed attempt, and avoids a node that did not answer. A server error
@@ -83,7 +86,15 @@ func (s *nodeSet) recheck(n *node) {
 }
 
 func (s *nodeSet) check(n *node, k *link, path string) (status int, err error) {
-	ctx, cancel := context.WithTimeout(s.ctx, s.timing.checkTimeout)
+	if status, err = s.head(n, k, path, s.timing.checkTimeout); err != nil {
+		s.linkSilent(k)
+	}
+	return status, err
+}
+
+// head sends a health check, and records the cluster that answers it.
+func (s *nodeSet) head(n *node, k *link, path string, timeout time.Duration) (status int, err error) {
+	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodHead, n.base.Scheme+"://"+n.base.Host+path, nil)
 	if err != nil {
@@ -91,9 +102,9 @@ func (s *nodeSet) check(n *node, k *link, path string) (status int, err error) {
 	}
 	r, err := k.http.Do(request)
 	if err != nil {
-		s.linkSilent(k)
 		return 0, err
 	}
+	s.recordCluster(n, r)
 	return r.StatusCode, r.Body.Close()
 }
 

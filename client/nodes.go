@@ -21,6 +21,7 @@ type node struct {
 	limits serverLimits
 
 	features atomic.Pointer[features] // nil until it has answered
+	cluster  atomic.Pointer[string]   // It is the stated ID or "", and nil until a health check is answered.
 
 	// The rest is guarded by nodeSet.mu.
 	status    NodeStatus
@@ -60,6 +61,7 @@ type nodeSet struct {
 	source    netip.Addr // of the first rail, if that is RoCE
 	tls       *tls.Config
 	timing    healthTiming
+	compares  bool // There are several URLs, so clusterCheck applies.
 
 	// initialRails counts the assumed rails that were up at the start, and is at least 1. It sizes
 	// the parts of an Upload, whose ETag must not depend on when probes end.
@@ -80,6 +82,8 @@ type nodeSet struct {
 		probed     chan struct{}   // closed and replaced when a probe ends
 		discovered <-chan struct{} // nil before Client.discover
 		searchedAt time.Time       // last, by Client.discover
+
+		clusters clusterCheck
 	}
 }
 
@@ -161,19 +165,22 @@ func (s *nodeSet) release(n *node, succeeded bool) {
 	removed := n.removed
 	s.mu.Unlock()
 	if removed {
-		n.plain.http.CloseIdleConnections()
-		for _, k := range n.links {
-			k.http.CloseIdleConnections()
-		}
+		n.closeIdleConnections()
+	}
+}
+
+func (n *node) closeIdleConnections() {
+	n.plain.http.CloseIdleConnections()
+	for _, k := range n.links {
+		k.http.CloseIdleConnections()
 	}
 }
 
 // close closes idle connections. Requests in progress finish.
 func (n *node) close() error {
-	n.plain.http.CloseIdleConnections()
+	n.closeIdleConnections()
 	var errs []error
 	for _, k := range n.links {
-		k.http.CloseIdleConnections()
 		errs = append(errs, k.conns.close())
 	}
 	return errors.Join(errs...)

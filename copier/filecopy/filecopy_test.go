@@ -3,11 +3,15 @@ package filecopy
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -85,6 +89,44 @@ func TestAnOutageEndsTheRunButOneBadObjectDoesNot(t *testing.T) {
 				t.Errorf("%v: tried %d files, expected %d", cause, tried, want)
 			}
 		})
+	}
+}
+
+func TestACopyNeedsTheURLAndTheNodesToBeOneCluster(t *testing.T) {
+	var stored atomic.Int32
+	nodeOf := func(cluster string) string {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Server", "objstore")
+			w.Header().Set("X-Objstore-Cluster", cluster)
+			switch {
+			case r.Method == http.MethodPut:
+				stored.Add(1)
+				w.Header().Set("ETag", "e")
+			case r.URL.Query().Has("list-type"):
+				fmt.Fprint(w, "<ListBucketResult/>")
+			case r.URL.Path != "/-/live" && r.URL.Path != "/bucket":
+				w.Header().Set("X-Amz-Request-Id", "1")
+				w.WriteHeader(http.StatusNotFound)
+			}
+		}))
+		t.Cleanup(server.Close)
+		return server.URL
+	}
+	folder, nodes := t.TempDir(), nodeOf("main")+","+nodeOf("main")
+	if err := os.WriteFile(filepath.Join(folder, "file"), []byte("data"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, source := range []string{folder, filepath.Join(folder, "file")} {
+		for cluster, refused := range map[string]bool{"main": false, "": false, "dr": true} {
+			url := nodeOf(cluster)
+			paths, _ := ParsePaths(source, "s3://bucket/")
+			_, err := Run(t.Context(), paths, Options{Nodes: nodes, Recursive: source == folder, Concurrency: 1, Errors: io.Discard,
+				Client: client.Config{Endpoint: url, AccessKey: "a", SecretKey: "b", HTTPOnly: true}})
+			named := err != nil && strings.Contains(err.Error(), url+` is in "dr"`)
+			if n := stored.Swap(0); (err != nil) != refused || named != refused || (n == 0) != refused {
+				t.Errorf("%s through a URL of the cluster %q: stored %d files, and returned %v", source, cluster, n, err)
+			}
+		}
 	}
 }
 

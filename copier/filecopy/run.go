@@ -35,7 +35,7 @@ var errChanged = errors.New("it changed while it was copied; copy it again when 
 // Options configure Run.
 type Options struct {
 	Client       client.Config
-	Nodes        string // if set, replaces Client.Endpoint once that has answered as objstore
+	Nodes        string // if set, replaces Client.Endpoint once that has answered as objstore; both must be one cluster's
 	Recursive    bool
 	SkipSymlinks bool
 	Exclude      Patterns
@@ -195,7 +195,7 @@ func endsRun(err error) bool {
 		return true
 	}
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EROFS) ||
-		status(err) == http.StatusInsufficientStorage
+		status(err) == http.StatusInsufficientStorage || errors.Is(err, client.ErrClusterMismatch)
 }
 
 // each calls f for 0 to n-1, width at a time, until one call fails.

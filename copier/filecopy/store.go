@@ -46,7 +46,7 @@ func connect(ctx context.Context, p Paths, o Options) (_ *store, err error) {
 		s.objstore = header.Get("X-Objstore-Features") != "" || header.Get("Server") == "objstore"
 		cfg.HTTPOnly, cfg.OnlyObjstore = o.Client.HTTPOnly || !s.objstore, true
 		if s.objstore && o.Nodes != "" {
-			cfg.Endpoint = o.Nodes
+			cfg.Endpoint, cfg.ClusterURL = o.Nodes, cfg.Endpoint
 		}
 		s.data, err = client.New(cfg)
 	}
@@ -81,6 +81,8 @@ func explainContact(err error, p Paths) error {
 	case code(err) == "NoSuchBucket":
 		return fmt.Errorf("%w: there is no bucket %q", ErrNoSource, p.bucket)
 	case status(err) == http.StatusServiceUnavailable: // The store has said what it lacks.
+		return errors.New(describe(err))
+	case errors.Is(err, client.ErrClusterMismatch):
 		return errors.New(describe(err))
 	case untrusted:
 		return fmt.Errorf("%s; pass its CA with --ca-bundle", describe(err))

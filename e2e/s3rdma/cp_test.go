@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -119,6 +120,19 @@ func (r *cpRig) throughDeath(victim int, requests float64, cmd *exec.Cmd, transp
 	r.Check(c.servers.AwaitReady(r.Context()))
 }
 
+// refusesTheURLOfAnotherCluster acts as after a failover that has left OBJSTORE_ENDPOINTS as it was.
+func (r *cpRig) refusesTheURLOfAnotherCluster() {
+	second := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Server", "objstore")
+		w.Header().Set("X-Objstore-Cluster", "dr")
+	}))
+	defer second.Close()
+	cmd := r.cp("in", "s3://bucket/misplaced")
+	cmd.Env = append(cmd.Env, "AWS_ENDPOINT_URL="+second.URL)
+	_, problems := r.Exec(1, cmd)
+	r.Mentions(problems, second.URL+` is in "dr"`, "OBJSTORE_ENDPOINTS")
+}
+
 func TestCpCopiesATreeBothWaysThroughANodesDeath(t *testing.T) {
 	r := startCpRig(t, 4)
 	r.randomFile("in/large", testcluster.SoakSize[int64](128<<20, 6<<30)+12345)
@@ -129,6 +143,7 @@ func TestCpCopiesATreeBothWaysThroughANodesDeath(t *testing.T) {
 	r.throughDeath(0, requests, r.cp("in", "s3://bucket", concurrency), "RDMA")
 	r.throughDeath(1, requests, r.cp("s3://bucket", "out", concurrency), "RDMA")
 	r.succeeds(r.cp("s3://bucket", "out"), "Copied 0 files")
+	r.refusesTheURLOfAnotherCluster()
 	r.streams(r.cp("s3://bucket/large", "-", "--recursive=false"), "out/large")
 	r.compareAndRemove("in")
 	r.throughDeath(2, requests, r.cp("s3://bucket", "out", concurrency, "--no-rdma"), "HTTP")
