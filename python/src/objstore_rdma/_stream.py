@@ -5,7 +5,7 @@ from __future__ import annotations
 import weakref
 
 from ._threads import handover
-from ._transfer.spool import Sink, Spool
+from ._transfer.spool import Sink, Spool, fail_clean_exit
 from ._types import ObjectInfo
 
 
@@ -18,6 +18,7 @@ class UploadStream:
     """
 
     def __init__(self, writer: Sink[ObjectInfo], key: str = "") -> None:
+        self._key = key
         self._aborted = False  # by the caller
         self._spool = Spool(writer, key, handover.level())
         # Not at exit, when another handler may still commit. The stubs lack this property.
@@ -52,8 +53,12 @@ class UploadStream:
     def __enter__(self) -> UploadStream:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None = None, *_: object
+    ) -> None:
         if kind is not None:
+            if not self._aborted and self._spool.state in ("is open", "has failed"):
+                fail_clean_exit(error, self._key)
             self.abort()
         elif not (self._aborted or self._spool.state == "belongs to the parent process"):
             self.commit()

@@ -1,6 +1,7 @@
 """Programs that stop leave the same objects and exit statuses as with s3fs.
 
-The one difference: a file is discarded if an exception leaves its own `with` block.
+The one difference: a file is discarded if an exception leaves its own `with` block. If that
+exception is an exit with status 0, the status becomes 1.
 """
 
 import gzip
@@ -39,7 +40,8 @@ def compare(plain, folder, programs):
     expected = outcomes(plain, "s3fs", f"{folder}/s3fs", programs)
     for program, (status, _, saved) in expected.items():
         if is_discarded(*program):
-            expected[program] = status, b"old", saved
+            is_caught = program[2].endswith("caught")
+            expected[program] = status or int(not is_caught), b"old", saved
     found = outcomes(plain, "objstore", f"{folder}/ours", programs)
     assert [(p, found[p], expected[p]) for p in programs if found[p] != expected[p]] == []
 

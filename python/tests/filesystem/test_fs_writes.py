@@ -234,6 +234,29 @@ def test_a_transaction_stores_only_complete_files_at_its_end(fs, path):
     assert (fs.cat(path), fs.cat(f"{path}.next")) == (b"good", b"complete")
 
 
+@pytest.mark.parametrize("code", [None, 0, 3])
+@pytest.mark.parametrize("block", ["file", "transaction", "append", "closed", "discarded"])
+def test_an_exit_that_discards_a_file_does_not_report_success(fs, path, block, code):
+    def write():
+        if block == "transaction":
+            with fs.transaction:
+                fs.write_text(path, "new")
+                raise SystemExit(code)
+        with fs.open(path, "ab" if block == "append" else "wb") as file:
+            file.write(b"new")
+            {"closed": file.close, "discarded": file.discard}.get(block, bool)()
+            raise SystemExit(code)
+
+    fs.pipe(path, b"old")
+    with pytest.raises(SystemExit) as raised:
+        write()
+    assert fs.cat(path) == {"append": b"oldnew", "closed": b"new"}.get(block, b"old")
+    if block in ("file", "transaction") and not code:
+        assert path in raised.value.code
+    else:
+        assert raised.value.code == code
+
+
 def test_exclusive_writes_replace_nothing(fs, path):
     with fs.open(path, "xb") as file:
         file.write(b"good")

@@ -22,9 +22,10 @@ from typing import BinaryIO, cast
 
 from fsspec.core import OpenFile, OpenFiles
 from fsspec.spec import AbstractBufferedFile
+from fsspec.transaction import Transaction
 from s3fs import S3File, S3FileSystem
 
-from .._transfer.spool import ClosedError, Spool
+from .._transfer.spool import ClosedError, Spool, fail_clean_exit
 from ..errors import UnavailableError
 
 _log = logging.getLogger("objstore_rdma")
@@ -110,6 +111,7 @@ class Writer(S3File):  # type: ignore[misc]
         self._is_left = True
         if self._spool.state == "has failed":
             self._report_loss(f"{type(error).__name__} cut its writing short")
+            fail_clean_exit(error, self.path)
 
     def close(self) -> None:
         if self.closed:
@@ -206,6 +208,10 @@ def _leave(owner: object, error: BaseException | None) -> None:
     elif isinstance(owner, (OpenFile, OpenFiles)):
         for inner in getattr(owner, "fobjects", owner):
             _leave(inner, error)
+    elif type(owner) is Transaction:  # After an exception, it discards all of its files.
+        for file in owner.files:
+            if isinstance(file, Writer) and file._spool.state == "is open":
+                fail_clean_exit(error, file.path)
 
 
 def _guard(step: Callable[..., object]) -> Callable[..., object]:
@@ -223,7 +229,7 @@ def _guard(step: Callable[..., object]) -> Callable[..., object]:
     return guarded
 
 
-for _class in Writer, CompressedWriter, TextWriter, OpenFile:
+for _class in Writer, CompressedWriter, TextWriter, OpenFile, Transaction:
     _class.__exit__ = _guard(_class.__exit__)  # type: ignore[method-assign]
 for _class in OpenFile, OpenFiles:  # these can fail after they have opened a file
     _class.__enter__ = _guard(_class.__enter__)

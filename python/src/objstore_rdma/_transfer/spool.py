@@ -36,6 +36,19 @@ class ClosedError(ValueError):
     """The upload is no longer open."""
 
 
+def fail_clean_exit(error: BaseException | None, name: str) -> None:
+    """Give status 1 to a `sys.exit(0)` for which an upload is discarded.
+
+    Storing the upload is no option: a SIGTERM handler that exits with 0 would put half a file over
+    the good one. Python prints a `code` that is text, and exits with 1.
+    """
+    if isinstance(error, SystemExit) and error.code in (0, None):
+        error.code = (
+            f"objstore discards what was written to {name!r}: sys.exit cut its writing short; "
+            "to keep it, exit after its `with` block"
+        )
+
+
 def _disown_all() -> None:
     for spool in _spools:
         spool.state = "belongs to the parent process"
@@ -140,7 +153,12 @@ class Spool(Generic[T_co]):
         if self._is_blocked():
             run = handover.run_aside if cancels else handover.start
         self._level = handover.level() if self._level is None else self._level
-        handover.at_level(self._level, partial(run, partial(self._turn, work)))
+        try:
+            handover.at_level(self._level, partial(run, partial(self._turn, work)))
+        except SystemExit as error:  # A signal handler has interrupted the turn.
+            if self.state == "has failed":
+                fail_clean_exit(error, self._name)
+            raise
 
     def _turn(self, work: Callable[[], None]) -> None:
         holder = threading.get_ident(), handover.current_task()
