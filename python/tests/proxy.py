@@ -3,7 +3,7 @@
 import http.client
 import os
 import threading
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import urlsplit
@@ -101,3 +101,35 @@ def proxy(node, handle, tls=None, probe=Call.forward, port_probe=Call.forward):
             yield f"{'https' if tls else 'http'}://127.0.0.1:{server.server_port}"
         finally:
             server.shutdown()
+
+
+class Site:
+    """Stands in for a node of `cluster`, which a test may change. It accepts every request.
+
+    With "" it states no ID, as in release 0.6. With None it is down, and hangs up on probes.
+    """
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.probes = self.requests = 0
+        self.may_answer = threading.Event()  # It is silent while this is cleared.
+        self.may_answer.set()
+        self._stack = ExitStack()
+
+    def __enter__(self):
+        self.url = self._stack.enter_context(proxy("", self._serve, probe=self._probe))
+        return self
+
+    def __exit__(self, *_):
+        self.may_answer.set()
+        self._stack.close()
+
+    def _probe(self, _):
+        self.probes += 1
+        self.may_answer.wait()
+        stated = {"x-objstore-cluster": self.cluster} if self.cluster else {}
+        return None if self.cluster is None else Answer(200, {"server": "objstore", **stated}, b"")
+
+    def _serve(self, _):
+        self.requests += 1
+        return Answer(200, {"server": "objstore", "etag": '"e"'}, b"")

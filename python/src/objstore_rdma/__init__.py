@@ -26,6 +26,7 @@ from ._stream import UploadStream
 from ._types import BatchEntry, BatchResult, ObjectInfo, Progress, Stats, TemporaryCredentials
 from .client import Client
 from .errors import (
+    ClusterMismatchError,
     CredentialsError,
     DeadlineError,
     Error,
@@ -45,6 +46,7 @@ __all__ = [
     "BatchEntry",
     "BatchResult",
     "Client",
+    "ClusterMismatchError",
     "CredentialsError",
     "DeadlineError",
     "Encryption",

@@ -68,6 +68,7 @@ class Config:
     verify_store: bool = False
     memlock_fallback: bool = False  # use HTTP instead of raising MemlockError
     gpu: GpuMode = "auto"
+    cluster_url: Endpoint | None = None  # It gets no S3 requests, but must be the same cluster's.
 
 
 def parse_endpoints(value: str | Iterable[str]) -> tuple[Endpoint, ...]:

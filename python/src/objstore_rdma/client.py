@@ -58,6 +58,7 @@ class Client:
     Args:
         endpoints: Node URLs, as a list or separated by commas. Every address of a name is used.
             The default is OBJSTORE_ENDPOINTS, or else the S3 endpoint that botocore would use.
+            If they, or these two, lead to different clusters, calls raise ClusterMismatchError.
         require_rdma: Raise RDMAUnavailableError instead of falling back to HTTP.
             OBJSTORE_RDMA=require makes this the default.
         transport: "auto" prefers DC to RC. "http" opens no adapter and gives no warning.
@@ -148,6 +149,7 @@ class Client:
                 verify_store=verify_store,
                 memlock_fallback=_environment.rdma_mode() != "off" and not require_rdma,
                 gpu=_environment.gpu_mode(),
+                cluster_url=_endpoints.unlisted_url(profile, nodes) if endpoints is None else None,
             )
         )
 

@@ -44,6 +44,10 @@ class CredentialsError(Error):
     """There are no valid credentials, so the request was not sent."""
 
 
+class ClusterMismatchError(Error):
+    """The endpoints lead to different clusters, so the request was not sent."""
+
+
 class ProtocolError(Error):
     """A response is malformed or contradicts its request."""
 

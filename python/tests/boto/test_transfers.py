@@ -21,7 +21,7 @@ from calls import MIB, get_range, round_trip
 
 from harness import wait_until
 from objstore_rdma._boto3 import buffers, managed, operations, stores
-from proxy import RAIL, Answer, as_other_store, proxy
+from proxy import RAIL, Answer, Site, as_other_store, proxy
 
 ONCE = Config(retries={"max_attempts": 0})
 SERIAL = TransferConfig(use_threads=False)
@@ -148,6 +148,15 @@ def test_the_list_of_nodes_applies_only_to_an_endpoint_in_it(
         monkeypatch.setenv("OBJSTORE_ENDPOINTS", f"{other},{cluster.endpoints[0 if listed else 2]}")
         round_trip(connect(), bucket, data)
     assert bool(calls) == listed
+
+
+def test_a_list_of_two_clusters_is_left_unused(cluster, connect, bucket, data, monkeypatch, caplog):
+    monkeypatch.setattr("objstore_rdma._net.clusters.SURVEY_SECONDS", 60)
+    with Site("dr") as site:
+        monkeypatch.setenv("OBJSTORE_ENDPOINTS", f"{site.url},{cluster.endpoints[0]}")
+        round_trip(connect(), bucket, data)
+    assert site.requests == 0
+    assert f"{site.url} is in 'dr'" in caplog.text
 
 
 def test_an_object_that_grows_after_its_lookup_is_not_cut_short(cluster, connect, bucket, data):

@@ -13,9 +13,11 @@ from aiobotocore.credentials import AioRefreshableCredentials
 from botocore.exceptions import EndpointConnectionError
 from fsspec.asyn import sync
 
-from objstore_rdma import FallbackWarning, RDMAUnavailableError
+from harness import PATIENCE_SECONDS
+from objstore_rdma import Client, ClusterMismatchError, FallbackWarning, RDMAUnavailableError
 from objstore_rdma._fsspec.nodes import Nodes
-from proxy import Answer, Call, as_other_store, proxy
+from objstore_rdma._net import clusters
+from proxy import Answer, Call, Site, as_other_store, proxy
 
 ONCE = {"retries": {"total_max_attempts": 1}}
 UNAVAILABLE = Answer(503, {}, b"")
@@ -109,6 +111,44 @@ def test_only_the_default_endpoint_is_replaced(connect, cluster, dead, path, mon
         connect(endpoint_url=dead, config_kwargs=ONCE).pipe(path, b"data")
     with pytest.warns(FallbackWarning, match="does not answer"):
         assert not connect().exists(path)
+
+
+@pytest.mark.parametrize("late", [False, True])
+def test_a_url_of_another_cluster_stops_all_calls_until_it_is_corrected(
+    connect, cluster, plain, path, monkeypatch, late
+):
+    monkeypatch.setattr(clusters, "SURVEY_SECONDS", PATIENCE_SECONDS)
+    monkeypatch.setattr(clusters, "URL_INTERVAL_SECONDS", 0)
+    plain.pipe(path, b"old")
+    with Site(None if late else "dr") as site:
+        monkeypatch.setenv("AWS_ENDPOINT_URL", site.url)
+        monkeypatch.setenv("OBJSTORE_ENDPOINTS", ",".join(cluster.endpoints))
+        fs = connect()
+        if late:
+            with pytest.warns(FallbackWarning, match="does not answer"):
+                assert fs.cat(path) == b"old"
+            site.cluster = "dr"
+        for call in fs.rm, fs.cat, fs.exists, fs.isdir, fs.ls, fs.touch, lambda p: fs.pipe(p, b""):
+            with pytest.raises(ClusterMismatchError, match=f"{site.url} is in 'dr'"):
+                call(path)
+        with pytest.raises(ClusterMismatchError), Client() as client:
+            client.put_bytes(*path.split("/", 1), b"new")
+        live = Call(cluster.endpoints[0], "HEAD", "/-/live", {}, b"").forward()
+        for site.cluster in live.headers["x-objstore-cluster"], "":  # A load balancer, and 0.6.
+            assert fs.cat(path) == b"old"
+        assert site.requests == 0
+
+
+def test_a_listed_node_that_answers_late_is_compared_then(connect, cluster, path, monkeypatch):
+    with Site(None) as site:
+        monkeypatch.setenv("OBJSTORE_ENDPOINTS", f"{site.url},{cluster.endpoints[0]}")
+        fs = connect()
+        sync(fs.loop, fs._find_nodes)._current = 0
+        assert not fs.exists(path)
+        site.cluster, fs._nodes._current = "dr", 0
+        with pytest.raises(ClusterMismatchError, match=site.url):
+            fs.rm_file(path)
+        assert site.requests == 0
 
 
 def test_unknown_is_neither_absent_nor_another_store(connect, cluster, plain, path):

@@ -110,7 +110,8 @@ def open_transport(config: Config, rails: Sequence[Rail], nodes: Sequence[Node])
     if rails:
         devices = tuple(rail.address or rail.name for rail in rails)
         config = replace(config, transport="auto", require_rdma=True, devices=devices)
-    config = replace(config, endpoints=tuple(dict.fromkeys(node.endpoint for node in nodes)))
+    endpoints = tuple(dict.fromkeys(node.endpoint for node in nodes))
+    config = replace(config, endpoints=endpoints, cluster_url=None)
     fresh = [Node(n.endpoint, n.address, n.source, features=n.features) for n in nodes]
     return Transport(config, CredentialCache(), fresh)
 

@@ -8,14 +8,14 @@ from contextlib import contextmanager
 
 from s3fs.errors import ERROR_CODE_TO_EXCEPTION
 
-from ..errors import Error, RDMAUnavailableError, RevocationError, S3Error
+from ..errors import ClusterMismatchError, Error, RDMAUnavailableError, RevocationError, S3Error
 
 
 @contextmanager
 def as_os_errors() -> Iterator[None]:
     try:
         yield
-    except (RDMAUnavailableError, RevocationError):
+    except (ClusterMismatchError, RDMAUnavailableError, RevocationError):
         raise  # callers retry or ignore an OSError
     except Error as error:
         code = (error.code or str(error.status)) if isinstance(error, S3Error) else ""

@@ -71,6 +71,7 @@ class FailoverFileSystem(S3FileSystem):  # type: ignore[misc]
             async with self._identifying:
                 if self._nodes.is_objstore is None:
                     await self._nodes.survey(s3)
+            await self._nodes.require_one_cluster(s3)
         return self._nodes
 
     async def _identify(self, bucket: str) -> Nodes:

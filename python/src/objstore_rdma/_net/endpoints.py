@@ -6,13 +6,14 @@ botocore reads these settings only since 1.31, and only when it builds a client 
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from typing import NamedTuple
 
 import botocore.session
 from botocore.exceptions import BotoCoreError
 
 from .. import _environment
-from .._config import Endpoint, parse_endpoints
+from .._config import Endpoint, parse_endpoints, possible_store
 
 
 class Setting(NamedTuple):
@@ -36,6 +37,15 @@ def find(profile: str | None) -> Setting:
         'no endpoint: pass a URL such as "http://n1:9000", or set AWS_ENDPOINT_URL, '
         "OBJSTORE_ENDPOINTS or the profile's endpoint_url"
     )
+
+
+def unlisted_url(profile: str | None, nodes: tuple[Endpoint, ...]) -> Endpoint | None:
+    """Return the endpoint of other libraries, unless it is among the nodes or cannot be ours."""
+    with suppress(ValueError):  # A Client that has OBJSTORE_ENDPOINTS needs no AWS settings.
+        setting = configured(profile)
+        url = possible_store(setting.urls) if setting else None
+        return None if url in nodes else url
+    return None
 
 
 def configured(profile: str | None) -> Setting | None:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from email.utils import mktime_tz, parsedate_tz
 
 _HEADER = "x-objstore-features"
+_MAX_CLUSTER_CHARACTERS = 64
 _PROXY_STATUSES = (408, 429, 502, 503, 504)
 
 
@@ -25,6 +26,7 @@ class Features:
     names: frozenset[str]
     date: str
     received_at: float  # monotonic
+    cluster: str  # Only the answer to a health check has this ID, and not in release 0.6.
 
     @classmethod
     def of(cls, status: int, headers: Mapping[str, str]) -> Features | None:
@@ -33,7 +35,8 @@ class Features:
         if not is_objstore and status in _PROXY_STATUSES:
             return None
         names = frozenset(headers.get(_HEADER, "").replace(",", " ").split())
-        return cls(is_objstore, names, headers.get("date", ""), time.monotonic())
+        cluster = headers.get("x-objstore-cluster", "")[:_MAX_CLUSTER_CHARACTERS]
+        return cls(is_objstore, names, headers.get("date", ""), time.monotonic(), cluster)
 
     @property
     def has_write_ids(self) -> bool:

@@ -30,6 +30,7 @@ class Node:
     routes: dict[Rail | None, Route] = field(default_factory=dict)
     reports_writes: bool = True  # its responses say whether all writes have ended
     features: Features | None = None  # from a recent response
+    cluster: str | None = None  # It is the stated ID or "", and None until the node has answered.
     hides_probes_until: float = 0  # it lists them, but a proxy or a policy keeps them away
 
     @property

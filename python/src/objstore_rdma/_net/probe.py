@@ -31,6 +31,11 @@ def identify(channel: Channel) -> Features:
     return features
 
 
+def identify_cluster(channel: Channel) -> str:
+    """Return the ID of the cluster at the other end, or "" if it states none."""
+    return ask(channel, _ANONYMOUS, PROBES[0]).cluster
+
+
 def ask(channel: Channel, signer: Signer, request: Request) -> Features:
     """Send a request only to learn who answers it."""
     try:

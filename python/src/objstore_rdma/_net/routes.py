@@ -124,6 +124,11 @@ class Router:
             usable = {route.rail for route in self._await_routes(history, None, insist=insist)}
         return [rail for rail in self._opened if rail in usable]
 
+    def current_nodes(self) -> list[Node]:
+        """Return the nodes, and start to look their names up again if that is due."""
+        self._refresh(wait=False)
+        return self.nodes
+
     def working_rails(self) -> list[Rail]:
         """Return the ports that have ever answered a probe or carried a transfer."""
         with self._lock:

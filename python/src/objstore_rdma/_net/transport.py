@@ -48,6 +48,7 @@ from .attempt import (
     knows_tokens,
     rc_may_work,
 )
+from .clusters import ClusterCheck
 from .credentials import CredentialCache, Renewer, SigningKeys
 from .http import ConnectError, NoAnswerError, Request, Response, Signer
 from .nodes import Node, Route, resolve
@@ -113,18 +114,21 @@ class Transport:
         session = StoreSession(config)
         self._keys = SigningKeys(find_credentials(config, session, cache))
         self._region: str = config.region or session.get_config_variable("region") or "us-east-1"
-        self._pool = ChannelPool(tls_context(config, session), config.timeout)
+        tls = tls_context(config, session)
+        self._pool = ChannelPool(tls, config.timeout)
         nodes = nodes or resolve(config.endpoints)
         self._rails = Rails(config, [node.source for node in nodes])
         self.rails = self._rails.opened
         self._prober = Prober(config, self._pool, self._keys, self._region)
         self._router = Router(self._names, nodes, self.rails, self._prober.probe)
+        self._clusters = ClusterCheck(config, tls, self._router.current_nodes)
         self.gpu_paths = GpuPaths(
             self.rails, self._ordering, config.gpu, prefer_near=not config.devices
         )
 
     def usable_rails(self, job: Job) -> list[Rail]:
         """Wait for ports that may carry object data. Raise RDMAUnavailableError or ProbeError."""
+        self._clusters.await_survey(job)
         history = History(deadline=job.deadline, check=job.pause)
         return self._router.usable_rails(history, insist=self.config.require_rdma)
 
@@ -216,6 +220,7 @@ class Transport:
         job.deadline.check()
         if rdma:
             self._rails.require()
+        self._clusters.await_survey(job)
         again = False
         while True:
             with ExitStack() as stack:
@@ -231,6 +236,7 @@ class Transport:
                 self.counters.add("retries", again)
                 began, again = time.monotonic(), True
                 try:
+                    self._clusters.admit(job, route, self._pool)
                     attempt = partial(self._attempt, route, exchange)
                     result = _negotiate(partial(self._keys.use, attempt, job.deadline))
                 except TLSRequiredError:  # every route would say so, but only of this object
@@ -448,6 +454,7 @@ def find_credentials(
         return found
     anonymous = Credentials("", "")
     sts = replace(config, endpoints=sts_endpoints(config), transport="http", credentials=anonymous)
+    sts = replace(sts, cluster_url=None)
 
     def send(request: Request) -> ET.Element:
         # A renewal has its own connections, because it may outlive the client.
@@ -458,7 +465,7 @@ def find_credentials(
 
 
 def tls_context(config: Config, session: StoreSession) -> ssl.SSLContext | None:
-    if not any(endpoint.tls for endpoint in config.endpoints):
+    if not any(endpoint and endpoint.tls for endpoint in (*config.endpoints, config.cluster_url)):
         return None
     ca_bundle = config.ca_bundle or session.get_config_variable("ca_bundle")
     try:
