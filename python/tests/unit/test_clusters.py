@@ -39,7 +39,7 @@ def use(client, times=4):
 def test_two_clusters_get_no_request_until_they_are_one(connect, stated):
     client, *sites = connect(*stated)
     wrong = sites[stated.index("dr")]
-    for each in client, client, pickle.loads(pickle.dumps(client)):  # noqa: S301
+    for each in client, client, pickle.loads(pickle.dumps(client)):
         with pytest.raises(ClusterMismatchError, match="OBJSTORE_ENDPOINTS") as raised:
             each.delete("bucket", "key")
         assert f"{wrong.url} is in 'dr'" in str(raised.value)

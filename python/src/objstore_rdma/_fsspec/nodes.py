@@ -46,8 +46,8 @@ class Nodes:
 
     s3fs knows one URL, so `ls` would fail with that node although the data is still readable. This
     class therefore readdresses each of botocore's attempts before it is signed. Once the store is
-    identified, `endpoints` is final, and both listings and data use exactly that list. `_net.clusters`
-    has the rules that keep those requests in one cluster.
+    identified, `endpoints` is final, and both listings and data use exactly that list.
+    `_net.clusters` has the rules that keep those requests in one cluster.
     """
 
     def __init__(self, url: str, *, explicit: bool, virtual: bool) -> None:
