@@ -59,13 +59,13 @@ func (s *nodeSet) awaitSurvey(ctx context.Context) error {
 		s.background.Go(s.survey)
 	}
 	s.startIfDueLocked(&check.referenceAt, s.askReference)
-	surveyed, surveying, mismatch := check.surveyed, check.surveying, check.mismatch
+	state := *check
 	s.mu.Unlock()
-	if !surveying {
-		return mismatch
+	if !state.surveying {
+		return state.mismatch
 	}
 	select {
-	case <-surveyed:
+	case <-state.surveyed:
 		return s.clusterMismatch()
 	case <-ctx.Done():
 		return unsentError{oerr.Wrap("client.request", context.Cause(ctx))}
