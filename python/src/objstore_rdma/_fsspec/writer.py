@@ -209,7 +209,7 @@ def _leave(owner: object, error: BaseException | None) -> None:
         for inner in getattr(owner, "fobjects", owner):
             _leave(inner, error)
     elif type(owner) is Transaction:  # After an exception, it discards all of its files.
-        for file in owner.files:
+        for file in cast("Transaction", owner).files:
             if isinstance(file, Writer) and file._spool.state == "is open":
                 fail_clean_exit(error, file.path)
 

@@ -138,7 +138,10 @@ class ClusterCheck:
 
     def _ask(self, node: Node, seconds: float) -> str | None:
         limit = Deadline(time.monotonic() + seconds, seconds)
-        with suppress(NoAnswerError), self._pool.lend(node.route(None), limit) as channel:
+        # A copy leaves the node's features unknown. Port probes would otherwise prefer the nodes
+        # that have answered, and so not find a hung one before a transfer does.
+        route = Node(node.endpoint, node.address, node.source).route(None)
+        with suppress(NoAnswerError), self._pool.lend(route, limit) as channel:
             return identify_cluster(channel)
         return None
 
