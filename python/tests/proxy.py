@@ -2,6 +2,8 @@
 
 import http.client
 import os
+import ssl
+import subprocess
 import threading
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -103,21 +105,36 @@ def proxy(node, handle, tls=None, probe=Call.forward, port_probe=Call.forward):
             server.shutdown()
 
 
+def self_signed(folder):
+    """Returns the certificate's file, and a server's context for 127.0.0.1."""
+    cert, key = folder / "cert.pem", folder / "key.pem"
+    command = (
+        "openssl req -x509 -newkey ed25519 -nodes -subj /CN=t -addext subjectAltName=IP:127.0.0.1"
+    )
+    subprocess.run(
+        [*command.split(), "-out", cert, "-keyout", key], check=True, capture_output=True
+    )
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(cert, key)
+    return cert, tls
+
+
 class Site:
     """Stands in for a node of `cluster`, which a test may change. It accepts every request.
 
     With "" it states no ID, as in release 0.6. With None it is down, and hangs up on probes.
     """
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, tls=None):
         self.cluster = cluster
+        self._tls = tls
         self.probes = self.requests = 0
         self.may_answer = threading.Event()  # It is silent while this is cleared.
         self.may_answer.set()
         self._stack = ExitStack()
 
     def __enter__(self):
-        self.url = self._stack.enter_context(proxy("", self._serve, probe=self._probe))
+        self.url = self._stack.enter_context(proxy("", self._serve, self._tls, probe=self._probe))
         return self
 
     def __exit__(self, *_):

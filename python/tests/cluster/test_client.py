@@ -7,8 +7,6 @@ import os
 import pickle
 import random
 import socket
-import ssl
-import subprocess
 from collections import Counter
 from datetime import datetime, timedelta, timezone
 from urllib.parse import urlsplit
@@ -20,7 +18,7 @@ from botocore.credentials import RefreshableCredentials
 from harness import PATIENCE_SECONDS, open_files, prove_ports, wait_for_probes
 from objstore_rdma import Client, NotFoundError, PreconditionError, S3Error, Stats, UnavailableError
 from objstore_rdma._net.http import Channel
-from proxy import Call, proxy
+from proxy import Call, proxy, self_signed
 
 MIB = 1 << 20
 DATA = random.Random(1).randbytes(20 * MIB + 3)
@@ -219,15 +217,7 @@ def test_rc_follows_refreshed_credentials(cluster, bucket):
 
 
 def test_tls_checks_the_certificate(cluster, bucket, tmp_path):
-    cert, key = tmp_path / "cert.pem", tmp_path / "key.pem"
-    command = (
-        "openssl req -x509 -newkey ed25519 -nodes -subj /CN=t -addext subjectAltName=IP:127.0.0.1"
-    )
-    subprocess.run(
-        [*command.split(), "-out", cert, "-keyout", key], check=True, capture_output=True
-    )
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    tls.load_cert_chain(cert, key)
+    cert, tls = self_signed(tmp_path)
     with proxy(cluster.endpoints[0], Call.forward, tls) as url:
         with Client(url, ca_bundle=cert) as client:
             client.put_bytes(bucket, "key", DATA[:MIB])

@@ -9,7 +9,7 @@ import pytest
 from harness import PATIENCE_SECONDS, wait_until
 from objstore_rdma import Client, ClusterMismatchError, deadline
 from objstore_rdma._net import clusters
-from proxy import Site
+from proxy import Site, self_signed
 
 
 @pytest.fixture
@@ -67,6 +67,17 @@ def test_a_profiles_url_is_compared_but_not_with_an_argument(connect, monkeypatc
         use(client)
     with Client(node.url, **options) as client:
         use(client)
+
+
+def test_a_url_with_another_ca_is_compared(connect, monkeypatch, tmp_path):
+    connect("main", "main")
+    with Site("dr", self_signed(tmp_path)[1]) as url:
+        monkeypatch.setenv("AWS_ENDPOINT_URL", url.url)
+        with Client(transport="http", credentials=("a", "b")) as client:
+            with pytest.raises(ClusterMismatchError):
+                use(client)
+            url.cluster = "main"
+            use(client)
 
 
 def test_a_lone_url_may_change_clusters(connect):

@@ -49,6 +49,14 @@ def require_one_cluster(stated: Iterable[tuple[Endpoint | Node | None, str | Non
             )
 
 
+def _without_verification() -> ssl.SSLContext:
+    """Another site usually has another CA. A survey sends no secret, and can only cause an error."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    return context
+
+
 class ClusterCheck:
     """Compares the nodes of a Transport with each other, and with `Config.cluster_url`."""
 
@@ -58,7 +66,7 @@ class ClusterCheck:
         self._url = config.cluster_url
         self._applies = len({*config.endpoints, self._url} - {None}) > 1
         self._nodes = nodes
-        self._pool = ChannelPool(tls, config.timeout)
+        self._pool = ChannelPool(_without_verification() if tls else None, config.timeout)
         self._pool.close()  # It now keeps no connection after its use.
         self._changed = threading.Condition()  # It guards the fields below.
         self._url_cluster: str | None = None
