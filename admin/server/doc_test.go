@@ -44,7 +44,7 @@ var routeSummaries = map[string]string{
 	"POST /v1/recovery/report":     "Stream its report as JSON lines",
 	"POST /v1/recovery/finish":     "Finish the recovery if `confirm` equals the field `confirm` of the report's summary. Streams the report again.",
 	"GET /v1/identities":           "Users, groups, keys, policies, providers and roles",
-	"POST /v1/user":                "`name`; body `UserRequest`",
+	"POST /v1/user":                "`name`, and `accept-bucket` as for `user add`; body `UserRequest`",
 	"PATCH /v1/user":               "`name`; body `AccessChange`. Disabling also returns the `rules` that stop.",
 	"DELETE /v1/user":              "`name`. Returns the `rules` that stop.",
 	"GET /v1/user/rules":           "The [rules](operations/access.md#rules-and-their-authors) whose author is `name`. Unless `complete` is true, there may be more.",

@@ -48,7 +48,7 @@ func TestAPageEscapesALongFieldOnlyWithTheMemoryForIt(t *testing.T) {
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, Root, http.NoBody)
 		r.PostForm = url.Values{"document": {c.field}}
 		call := &Call{W: httptest.NewRecorder(), R: r, Backend: &Backend{}, Memory: NewBudget(1<<20).Reserve(t.Context(), "alice"),
-			Site: &Site{pages: map[string]*template.Template{"page.html": page}}}
+			Site: &Site{pages: map[string]func() (*template.Template, error){"page.html": func() (*template.Template, error) { return page, nil }}}}
 		if err := call.Render("page.html", "", nil); (err == nil) != c.fits || escaped != c.fits {
 			t.Errorf("%s: %v, and escaped is %t", name, err, escaped)
 		}

@@ -50,7 +50,7 @@ def require_one_cluster(stated: Iterable[tuple[Endpoint | Node | None, str | Non
 
 
 def _without_verification() -> ssl.SSLContext:
-    """Another site usually has another CA. A survey sends no secret, and can only cause an error."""
+    """Another site usually has another CA. A survey sends no secret, and can only refuse."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
