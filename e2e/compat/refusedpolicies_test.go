@@ -19,6 +19,8 @@ func refusedPolicies() map[string]string {
 		"not-a-folder":  allow + `"Action":"s3:GetObject","NotResource":"ARN/private/"`,
 		"not-a-bucket":  allow + `"Action":"s3:Get*","NotResource":"ARN"`,
 		"stray-space":   allow + `"Action":"s3:GetObject","NotResource":"ARN/private/* "`,
+		"double-slash":  allow + `"Action":"s3:GetObject","NotResource":"ARN//private/*"`,
+		"url-encoded":   allow + `"Action":"s3:GetObject","NotResource":"ARN/private%2F*"`,
 		"no-wildcard":   allow + objects + `,"Condition":{"StringNotEquals":{"aws:UserAgent":"aws*"}}`,
 		"absent-prefix": allow + objects + `,"Condition":{"StringNotLike":{"s3:prefix":"private/*"}}`,
 		"denied-folder": allow + objects + `},{"Effect":"Deny","Principal":"*","Action":"s3:*","Resource":"ARN/private/"`,

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"cmp"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -132,20 +133,25 @@ func (c *checker) keyProblem(path string, p pattern) problem {
 	case key == "" && !p.has(anyText):
 		return problemf(Void, "is neither a bucket nor an object; did you mean %.200q?", resourcePrefix+path+"*")
 	case strings.HasSuffix(path, "/"):
-		severity := Doubt // the author may be protecting the empty object that stands for the folder
-		if c.s.hides() && (c.s.notResource || c.s.covers("s3:getobject")) {
-			severity = Slip
-		}
-		return problemf(severity, "matches nothing inside the folder; did you mean %.200q?", resourcePrefix+path+"*")
+		return c.oddKey("matches nothing inside the folder", path+"*")
 	case key[0] == '/' || key[0] == ' ':
-		meant := bucket + "/" + strings.TrimLeft(key, "/ ")
-		if !slices.Contains(c.s.paths, meant) {
-			return problemf(Doubt, "matches only keys that start with %q; did you mean %.200q?", key[:1], resourcePrefix+meant)
-		}
+		return c.oddKey(fmt.Sprintf("matches only keys that start with %q", key[:1]), bucket+"/"+strings.TrimLeft(key, "/ "))
 	case strings.Contains(key, "%20") || strings.Contains(lower(key), "%2f"):
-		return problemf(Doubt, "is not URL-decoded; write the key's characters as they are")
+		return c.oddKey("is not URL-decoded", strings.NewReplacer("%20", " ", "%2f", "/", "%2F", "/").Replace(path))
 	}
 	return problem{}
+}
+
+// oddKey is the problem of a resource that matches only unusual keys. Its author may mean those. But
+// if it is there to hide objects, a mistake would publish them, so the usual form must be listed too.
+func (c *checker) oddKey(text, meant string) problem {
+	switch {
+	case slices.Contains(c.s.paths, meant):
+		return problem{}
+	case c.s.hides() && (c.s.notResource || c.s.covers("s3:getobject")):
+		return problemf(Slip, "%s; did you mean %.200q? If not, list both", text, resourcePrefix+meant)
+	}
+	return problemf(Doubt, "%s; did you mean %.200q?", text, resourcePrefix+meant)
 }
 
 // whollyListed returns the scopes in which the statement lists every resource of the policy.
