@@ -197,6 +197,7 @@ func (b *bucketSync) chooseRecordName(records map[string]record) error {
 			"migration of a source that has moved; --overwrite with --bucket merges the two, and discards what differs here")
 	case b.whole() && (b.empty || (!b.shared && (b.merges(b.name) || b.record[firstField] != ""))):
 		b.recordName = recordTag
+		b.merged = !b.empty && b.record[firstField] == ""
 		delete(b.record, firstField)
 	default:
 		b.recordName = guestTag + b.record[idField]

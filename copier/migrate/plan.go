@@ -41,6 +41,7 @@ type planRules struct {
 	currentOnly  bool // the source's histories are cut down to their current versions
 	replacesNull bool // versioning is suspended in both stores, so neither keeps an overwritten null version
 	shared       bool // the bucket has other sources too
+	merged       bool // This run takes over a bucket that has other objects.
 }
 
 // plan is the difference between the two histories of a key.

@@ -17,6 +17,7 @@ const (
 	recordTag   = "objstore-migrate"       // the record of the source whose settings the bucket follows
 	guestTag    = recordTag + "-"          // and an ID: the record of a source that only adds objects
 	finishedTag = recordTag + ".finished-" // and a digest of an ID and a prefix; its value is the prefix's length
+	mergedTag   = recordTag + ".merged"    // set if the bucket had other objects when a source took it over
 )
 
 // The fields of a record, besides the digests of settings. A tag's value has at most 256 characters.
@@ -69,7 +70,7 @@ func recordsIn(tags map[string]string) map[string]record {
 func userTags(tags map[string]string) map[string]string {
 	tags = maps.Clone(tags)
 	maps.DeleteFunc(tags, func(name, _ string) bool {
-		return name == recordTag || strings.HasPrefix(name, guestTag) || strings.HasPrefix(name, finishedTag)
+		return name == recordTag || name == mergedTag || strings.HasPrefix(name, guestTag) || strings.HasPrefix(name, finishedTag)
 	})
 	return tags
 }
@@ -98,6 +99,9 @@ func (b *bucketSync) updateTags(ctx context.Context, change func(tags map[string
 	change(tags)
 	delete(tags, guestTag+b.record[idField]) // it may have moved to recordTag
 	tags[b.recordName] = b.record.String()
+	if b.merged {
+		tags[mergedTag] = "1"
+	}
 	if len(tags) > metadata.MaxBucketTags {
 		return fmt.Errorf("bucket %s has no room for another tag; remove one, or use another bucket", b.dst.Bucket)
 	}

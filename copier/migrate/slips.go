@@ -69,9 +69,6 @@ func (m *migration) unrelatedBuckets(ctx context.Context) (names []string, err e
 
 // isRelated reports whether a bucket here was filled from this source, or is waiting for that.
 func (m *migration) isRelated(ctx context.Context, name string) (bool, error) {
-	if m.merges(name) {
-		return true, nil
-	}
 	here := copier.Bucket{Store: m.destination, Bucket: name}
 	tags, err := here.Tags(ctx, here.Self())
 	if err != nil {
@@ -99,7 +96,7 @@ func (m *migration) hasFilled(tags map[string]string, atSource bool) bool {
 		for _, created := range m.createdThere { // --to may have given the copy another name.
 			same = same || (r[createdField] != "" && r[createdField] == creationDigest(created))
 		}
-		if same && (name == recordTag || r[firstField] != "") {
+		if same && ((name == recordTag && tags[mergedTag] == "") || r[firstField] != "") {
 			return true
 		}
 	}

@@ -82,7 +82,15 @@ func namesake(r *rig) {
 	r.answers(eve, "team-pay/may", http.StatusOK)
 	r.answers(bob, "scratch/plan", http.StatusOK)
 	r.migrate(0, "--iam=users.zip", "--exclude=scratch")
-	r.migrate(0, "--bucket=scratch", "--overwrite")
+	// A merge leaves our objects in the bucket, so it opens them to nobody.
+	kim := r.addMinIOUser("kim", allOf("scratch"))
+	r.mc("admin", "cluster", "iam", "export", "old", "--output", "users.zip")
+	for range 2 {
+		r.Mentions(r.migrate(3, "--iam=users.zip", "--bucket=scratch", "--overwrite"), `user "kim"`, "--accept-bucket scratch")
+	}
+	r.answers(kim, "scratch/plan", http.StatusForbidden)
+	r.migrate(0, "--iam=users.zip", "--bucket=scratch", "--accept-bucket=scratch")
+	r.answers(kim, "scratch/plan", http.StatusOK)
 	r.same("scratch")
 }
 
