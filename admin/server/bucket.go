@@ -109,13 +109,15 @@ func (a *api) bucket(ctx context.Context, c *call) (any, error) {
 		return nil, err
 	}
 	policyOf, err := a.requestedPolicies(ctx, c)
-	if policyOf == nil {
+	if err != nil || (policyOf == nil && (b.PolicyWarnings == "" || c.caller.Root)) {
 		return b, err
 	}
 	switch err := c.caller.Permit.AuthorizeCreation("s3:GetBucketPolicy", b.Name); {
-	case err == nil:
+	case err == nil && policyOf != nil:
 		b.Policy = new(policyOf(b.Name))
-	case !oerr.Is(err, oerr.PermissionDenied):
+	case oerr.Is(err, oerr.PermissionDenied) && b.PolicyWarnings != "": // They quote the policy, which names folders and users.
+		b.PolicyWarnings = "the policy has warnings; to see them, you need s3:GetBucketPolicy"
+	case err != nil && !oerr.Is(err, oerr.PermissionDenied):
 		return nil, err
 	}
 	return b, nil

@@ -39,6 +39,7 @@ var explanations = map[eventKind]map[string]explanation{
 		"operation":       {"Only GetObject, PutObject, UploadPart and batched GETs can use RDMA.", "Send other requests without a token."},
 		"body":            {"The request had both a token and an HTTP body.", "Send an empty body with a token."},
 		"window":          {"The object or range is larger than the client's buffer.", "Use a larger buffer, or read in ranges."},
+		"tls_required":    {"A policy requires TLS, and RDMA is not encrypted.", "To accept that, allow `objstore:UseRDMA` in the bucket policy."},
 		"connection":      {"The client's RDMA connection had closed, after a failure, an idle timeout or a restart.", "Let the client connect again."},
 		"other_node":      {"The client's RDMA connection belongs to another node.", "Send each client's requests to one node, not through a load balancer."},
 		"unsigned":        {"The signature does not cover `x-rdma-info` or the three `x-cuobj-` headers.", "Add them to the client's signed headers."},

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 import pytest
 
 from harness import PATIENCE_SECONDS, wait_until
-from objstore_rdma import Client, ClusterMismatchError, deadline
+from objstore_rdma import Client, ClusterMismatchError, FallbackWarning, deadline
 from objstore_rdma._net import clusters
 from proxy import Site, self_signed
 
@@ -110,7 +110,9 @@ def test_a_url_that_answers_late_is_compared_then(connect, monkeypatch):
 
     monkeypatch.setattr(clusters, "URL_INTERVAL_SECONDS", 0)
     client, url, _ = connect(None, "main")
-    use(client)
+    with pytest.warns(FallbackWarning, match=f"{url.url} does not answer") as warned:
+        use(client)
+    assert len(warned) == 1
     url.cluster = "dr"
     wait_until(is_refused)
 

@@ -166,3 +166,31 @@ func TestAStatusNamesOnlyObjectsThatTheCallerMayList(t *testing.T) {
 	expect(lister)
 	expect(p.Root(), "public/a", "secret/b", "other/c")
 }
+
+// warnedBucket has a policy with a warning that quotes a folder.
+type warnedBucket struct{ servertest.Node }
+
+func (warnedBucket) Bucket(context.Context, string) (admin.Bucket, error) {
+	return admin.Bucket{Name: "data", PolicyWarnings: `resource "data/mergers/" matches nothing inside the folder`}, nil
+}
+
+func TestOnlyWhoMayReadAPolicySeesItsWarnings(t *testing.T) {
+	p := newAdminPort(t)
+	p.AddBucket("data", iam.RootID)
+	verifier, err := auth.New(auth.Config{Region: "us-east-1", RelaxedV4: true, Identify: p.Authority.Identify})
+	if err != nil {
+		t.Fatal(err)
+	}
+	handler := servertest.Handler(t, server.Config{Authorize: adminGuard{verifier, p.Authority}.authorize}, warnedBucket{})
+	for who, want := range map[*iam.Identity]string{
+		p.Root(): "mergers",
+		p.AddUser("owner", iam.Change{Attach: []string{"monitor", "s3-admin"}}):    "mergers",
+		p.AddUser("watcher", iam.Change{Attach: []string{"monitor", "read-only"}}): "you need s3:GetBucketPolicy",
+	} {
+		w := httptest.NewRecorder()
+		handler.ServeHTTP(w, p.sign(keyOf(who), "GET /v1/bucket?name=data", "", hashOf("")))
+		if body := w.Body.String(); !strings.Contains(body, want) || strings.Contains(body, "mergers") != (want == "mergers") {
+			t.Errorf("%s got %s", who.Name, body)
+		}
+	}
+}

@@ -17,6 +17,7 @@ import math
 import ssl
 import threading
 import time
+import warnings
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -25,7 +26,7 @@ from .._config import Config, Endpoint
 from .._deadline import Deadline
 from .._threads import handover
 from .._threads.job import Job
-from ..errors import ClusterMismatchError, UnavailableError
+from ..errors import ClusterMismatchError, FallbackWarning, UnavailableError
 from .http import NoAnswerError
 from .nodes import Node, Route, resolve
 from .pool import ChannelPool
@@ -73,6 +74,7 @@ class ClusterCheck:
         self._url_due_at = math.inf
         self._has_surveyed = False
         self._awaited: dict[Node | None, float] = {}  # Each probe's limit; None is the URL's.
+        self._is_url_silent = False  # It has missed the survey, and no call has warned of that.
         self._mismatch = ""  # This is the error's message while two IDs differ.
 
     def await_survey(self, job: Job) -> None:
@@ -91,6 +93,10 @@ class ClusterCheck:
                     break
                 self._changed.wait(min(seconds, handover.POLL_SECONDS, job.deadline.remaining()))
         self._check()
+        if self._is_url_silent:
+            self._is_url_silent = False
+            message = f"{self._url} does not answer, so objstore uses OBJSTORE_ENDPOINTS unchecked"
+            warnings.warn(message, FallbackWarning, stacklevel=1)
 
     def admit(self, job: Job, route: Route, pool: ChannelPool) -> None:
         """Ask a node that has missed the survey. Raise ConnectError if it does not answer."""
@@ -124,6 +130,7 @@ class ClusterCheck:
         try:
             if node is None:
                 self._ask_url()
+                self._is_url_silent = self._url is not None and self._url_cluster is None
             elif (cluster := self._ask(node, SURVEY_SECONDS)) is not None:
                 node.cluster = cluster
                 self._compare()
