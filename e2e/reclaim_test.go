@@ -96,9 +96,10 @@ func fillAndFree(t *testing.T, o lanOptions) {
 	}
 	c.fillWithVersions(l, via, 8000)
 	deleted := c.thinOut(l, via, 20)
+	const remainder = 7 << 20 // Each log and each table keeps what is not worth a compaction, however little was stored.
 	for _, m := range c.all {
 		c.await("the space of the deleted versions", func() error {
-			if kept := tableBytes(m.Data[0]); kept > deleted/5 {
+			if kept := tableBytes(m.Data[0]); kept > max(deleted/5, remainder) {
 				return fmt.Errorf("%d MiB were deleted, and %s has %d MiB of tables and %d MiB free", deleted>>20, m.Name, kept>>20, c.freeBytes(m.Data[0])>>20)
 			}
 			return nil
