@@ -194,7 +194,9 @@ func installDespiteNetworkSlips(f *fleet) {
 // checkJoinByHand tries objstore init on the fourth host, which is behind a firewall.
 func checkJoinByHand(f *fleet, c *container) {
 	token := f.hosts[0].run("objstore cluster token")
-	c.run("dpkg -i /srv/*.deb; chown objstore: /mnt/drive1")
+	c.run(`dpkg -i /srv/*.deb; chown objstore: /mnt/drive1
+		printf %s "$1" | install -m 600 -o objstore /dev/stdin /etc/objstore/copied.key
+		echo OBJ_NODE_KEY_FILE=/etc/objstore/copied.key >>/etc/objstore/objstore.env`, string(f.secret("node.key")))
 	for address, cause := range map[string]string{hostName(3): "127.0.1.1", storageAddress(3): "10.8.0.4:9002"} {
 		out, err := c.try(`sed -i -e 's|^OBJSTORE_DIRS=.*|OBJSTORE_DIRS=/mnt/drive1|' \
 				-e "s|^OBJSTORE_FLAGS=.*|OBJSTORE_FLAGS='--internode $1:9002'|" /etc/objstore/objstore.env
@@ -203,6 +205,7 @@ func checkJoinByHand(f *fleet, c *container) {
 			f.Fatalf("joining as %s gave %v:\n%s", address, err, out)
 		}
 	}
+	c.run("sed -i /copied.key/d /etc/objstore/objstore.env; rm /etc/objstore/copied.key")
 	f.hosts[0].expect("objstore admin node list | grep -cw n4 || true", "0")
 }
 
