@@ -156,3 +156,25 @@ def test_released_nodes_get_no_port_that_failed_at_a_newer_one(monkeypatch):
     host = Host(monkeypatch, useless=8, released=23)
     assert {route.node for route in host.work(1) + host.work(900)} == set(host.nodes)
     assert ({route.node for route in host.probes}, host.failures) == ({host.nodes[23]}, 0)
+
+
+@pytest.mark.parametrize("released", [0, 5])
+def test_the_shortcut_picks_the_route_that_costs_least(monkeypatch, released):
+    host, rng, shortcuts = Host(monkeypatch, 2, released), random.Random(6), 0
+    router, distances = host.router, {rail: i % 3 for i, rail in enumerate(host.rails[1:])}
+    host.work(0)
+    for _ in range(30):
+        host.silent ^= {rng.choice(host.nodes + host.rails[5:])}
+        host.work(rng.choice([0, 5]), 10)
+        router.node_failed(rng.choice(router.nodes[:5]).route(None), History(), host.now)
+        for rail in host.rails:
+            router.nodes[rng.randrange(5)].route(rail).backoff.until = host.now + 0.5
+        with ExitStack() as running, suppress(RDMAUnavailableError):
+            for near in rng.choices([None, distances], k=10):
+                history = History(began=host.now)
+                shortcuts += router._plain_route(history, near) is not None
+                routes = router._await_routes(history, near, insist=False)
+                costs = [router._cost(route, history, host.now, near) for route in routes]
+                pick = router.pick(history, rdma=True, insist=False, distances=near)
+                assert running.enter_context(pick) is routes[costs.index(min(costs))]
+    assert 30 < shortcuts < 300

@@ -1,7 +1,7 @@
 """Signed HTTP requests over one connection.
 
-This uses http.client and not botocore's client, which cannot choose a source address, copies every
-body, and would repeat a request without revoking its token.
+This does not use botocore's client, which cannot choose a source address, copies every body, and
+would repeat a request without revoking its token.
 """
 
 from __future__ import annotations
@@ -14,11 +14,12 @@ import select
 import socket
 import ssl
 import time
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from dataclasses import dataclass, field
+from functools import lru_cache
 from http import HTTPStatus
-from typing import NamedTuple
+from typing import NamedTuple, cast
 from urllib.parse import quote
 from xml.etree import ElementTree as ET
 
@@ -34,6 +35,7 @@ from .._types import printable
 from .._verbs import Connection
 from ..errors import ProtocolError
 from .features import Features
+from .head import RawResponse, encode_head
 from .timed_socket import TimedSocket
 from .write_id import WriteID
 
@@ -45,7 +47,10 @@ _KEEPALIVE_SECONDS = 5
 _KEEPALIVE_PROBES = 2
 _TICK_SECONDS = 0.001  # a timeout of 0 would make a socket non-blocking
 _SLICE_BYTES = 8 << 20
+_JOINED_BYTES = 8 << 10  # A body this short is sent together with the headers.
 _CREDENTIAL_CODES = ("ExpiredToken", "InvalidToken", "InvalidAccessKeyId", "SignatureDoesNotMatch")
+_UNSIGNED_HEADERS = {*SIGNED_HEADERS_BLACKLIST, "authorization"}
+_EMPTY_SHA256 = hashlib.sha256().hexdigest()
 _TRANSIENT_STATUSES = (408, 429, 500, 502, 503, 504)
 _TRANSIENT_CODES = ("RequestTimeout", "Throttling", "IDPCommunicationError")
 # S3 repeats keys in its documents, even with characters that XML 1.0 forbids.
@@ -60,12 +65,20 @@ class ConnectError(NoAnswerError):
     """No usable connection could be made, so the request was not sent."""
 
 
-@contextmanager
-def _network(kind: type[NoAnswerError] = NoAnswerError) -> Iterator[None]:
-    try:
-        yield
-    except (OSError, http.client.HTTPException) as error:
-        raise kind(printable(str(error) or type(error).__name__)) from error
+class _Failures(NamedTuple):
+    """A context manager that reports a failure of the connection as `kind`."""
+
+    kind: type[NoAnswerError]
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        if isinstance(error, (OSError, http.client.HTTPException)):
+            raise self.kind(printable(str(error) or type(error).__name__)) from error
+
+
+_connecting, _exchanging = _Failures(ConnectError), _Failures(NoAnswerError)
 
 
 @dataclass(frozen=True, repr=False)
@@ -110,17 +123,25 @@ class Signer(NamedTuple):
         if self.keys.token:
             headers["x-amz-security-token"] = self.keys.token
         path, _, query = target.partition("?")
-        query = "&".join(sorted(query.split("&"), key=lambda pair: pair.split("=")))
-        names = sorted(headers.keys() - SIGNED_HEADERS_BLACKLIST - {"authorization"})
-        lines = "".join(f"{name}:{' '.join(headers[name].split())}\n" for name in names)
+        if "&" in query:
+            query = "&".join(sorted(query.split("&"), key=lambda pair: pair.split("=")))
+        names = sorted(headers.keys() - _UNSIGNED_HEADERS)
+        lines = "".join([f"{name}:{' '.join(headers[name].split())}\n" for name in names])
         canonical = "\n".join((method, path, query, lines, ";".join(names), sha256))
         scope = f"{now[:8]}/{self.region}/s3/aws4_request"
         text = f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(canonical.encode()).hexdigest()}"
-        key = f"AWS4{self.keys.secret_key}".encode()
-        for message in (*scope.split("/"), text):
-            key = hmac.digest(key, message.encode(), "sha256")
+        mac = _signing_key(self.keys.secret_key, scope).copy()
+        mac.update(text.encode())
         fields = f"Credential={self.keys.access_key}/{scope}, SignedHeaders={';'.join(names)}"
-        headers["authorization"] = f"AWS4-HMAC-SHA256 {fields}, Signature={key.hex()}"
+        headers["authorization"] = f"AWS4-HMAC-SHA256 {fields}, Signature={mac.hexdigest()}"
+
+
+@lru_cache(maxsize=16)
+def _signing_key(secret: str | None, scope: str) -> hmac.HMAC:
+    key = f"AWS4{secret}".encode()
+    for message in scope.split("/"):
+        key = hmac.digest(key, message.encode(), "sha256")
+    return hmac.new(key, digestmod="sha256")
 
 
 @dataclass(frozen=True)
@@ -155,19 +176,19 @@ class Refusal:
 class Response:
     """A response whose body has not been read yet."""
 
-    def __init__(self, raw: http.client.HTTPResponse, secret: str | None = None) -> None:
+    def __init__(self, raw: RawResponse, secret: str | None = None) -> None:
         self._secret = secret  # of the request, which an error may quote
         self._raw = raw
         self.status = raw.status
         self.ok = HTTPStatus.OK <= raw.status < HTTPStatus.MULTIPLE_CHOICES
-        self.headers = {name.lower(): value for name, value in raw.getheaders()}
+        self.headers = raw.fields
         self.rdma_bytes: int | None = None  # set if RDMA moved the object data
         self.repeated = False  # an earlier attempt may still take effect
         self.http_bytes = 0  # object data that read_into has taken
 
     def header_lines(self) -> list[tuple[str, str]]:
         """Return the headers as they arrived, with their case and repetitions."""
-        return self._raw.getheaders()
+        return self._raw.lines
 
     def number(self, header: str) -> int:
         return parse_number(header, self.headers.get(header, ""))
@@ -190,7 +211,7 @@ class Response:
         return bytes(data)
 
     def _fill(self, view: memoryview) -> None:
-        with _network():
+        with _exchanging:
             while view:
                 count = self._raw.readinto(view)
                 if count == 0:
@@ -199,7 +220,7 @@ class Response:
 
     def read_document(self) -> bytes:
         """Return the rest of the body."""
-        with _network():
+        with _exchanging:
             data = self._raw.read(MAX_DOCUMENT_BYTES + 1)
         if len(data) > MAX_DOCUMENT_BYTES:
             raise ProtocolError(f"the response is longer than {MAX_DOCUMENT_BYTES} bytes")
@@ -262,7 +283,7 @@ def dial(
     deadline: Deadline = NEVER,
     watch: Watch = nullcontext,
 ) -> socket.socket:
-    with _network(ConnectError), ExitStack() as on_error:
+    with _connecting, ExitStack() as on_error:
         sock = on_error.enter_context(
             socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
         )
@@ -286,7 +307,7 @@ class Channel:
     def __init__(
         self, sock: socket.socket, endpoint: Endpoint, tls: ssl.SSLContext | None, timeout: int
     ) -> None:
-        with _network(ConnectError):
+        with _connecting:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             _set_tcp_option(sock, "TCP_KEEPIDLE", _KEEPALIVE_SECONDS)
@@ -302,9 +323,8 @@ class Channel:
         self.rail_address: str | None = None  # when the connection was made
         self.rc: Connection | None = None
         self.rc_access_key: str | None = None
-        self._http = http.client.HTTPConnection(endpoint.host, endpoint.port)
-        self._http.sock, self._http.auto_open = self.timed, 0
-        self._response: http.client.HTTPResponse | None = None
+        self._response: RawResponse | None = None
+        self._silence_ms = 0
         self._last_used = time.monotonic()
 
     def send(
@@ -318,33 +338,52 @@ class Channel:
         target = quote(request.path)
         if request.query:
             target += "?" + "&".join(f"{k}={quote(v, safe='')}" for k, v in request.query.items())
-        sha256 = hashlib.sha256(request.body).hexdigest() if data is None else "UNSIGNED-PAYLOAD"
+        sha256 = _EMPTY_SHA256 if data is None else "UNSIGNED-PAYLOAD"
+        if request.body and data is None:
+            sha256 = hashlib.sha256(request.body).hexdigest()
         headers = {"host": self.endpoint.authority, **request.headers, **headers}
         signer.sign(request.method, target, headers, sha256)
         headers["user-agent"] = "objstore-rdma"
+        headers.setdefault("accept-encoding", "identity")
         body = memoryview(request.body) if data is None else data
         if request.method in ("PUT", "POST"):
             headers["content-length"] = str(len(body))
         # Keepalive does not run while a request is unacknowledged, so a user timeout covers that
         # case. It would also end an upload that a busy node has not begun to read.
         silence_ms = _KEEPALIVE_SECONDS * (_KEEPALIVE_PROBES + 1) * 1000 if data is None else 0
+        head = encode_head(request.method, target, headers)
         self._response = None
-        with _network():
+        with _exchanging:
             self.timed.settimeout(request.timeout or self._timeout)
-            _set_tcp_option(self.socket, "TCP_USER_TIMEOUT", silence_ms)
-            self._http.request(request.method, target, headers=headers)
-            with suppress(ConnectionError, ssl.SSLEOFError):  # a refusal may have come first
-                for start in range(0, len(body), _SLICE_BYTES):  # the timeout is for each slice
-                    self.timed.sendall(body[start : start + _SLICE_BYTES])
-            self._response = self._http.getresponse()
-        self._last_used = time.monotonic()
-        response = Response(self._response, request.headers.get(CUSTOMER_KEY_HEADER))
+            if silence_ms != self._silence_ms:
+                _set_tcp_option(self.socket, "TCP_USER_TIMEOUT", silence_ms)
+                self._silence_ms = silence_ms
+            if len(body) <= _JOINED_BYTES:
+                self.timed.sendall(head + body)
+            else:
+                self.timed.sendall(head)
+                with suppress(ConnectionError, ssl.SSLEOFError):  # a refusal may have come first
+                    for start in range(0, len(body), _SLICE_BYTES):  # the timeout is for each slice
+                        self.timed.sendall(body[start : start + _SLICE_BYTES])
+            raw = RawResponse(cast("socket.socket", self.timed))
+            try:
+                raw.read_head(request.method)
+            except BaseException:
+                raw.close()
+                raise
+        self._response, self._last_used = raw, time.monotonic()
+        response = Response(raw, request.headers.get(CUSTOMER_KEY_HEADER))
         self.features = Features.of(response.status, response.headers)
         return response
 
+    def is_idle(self) -> bool:
+        """Report whether the last response was read whole, and allows another request."""
+        raw = self._response
+        return raw is not None and raw.isclosed() and not raw.will_close
+
     def is_reusable(self) -> bool:
-        """Report whether the last response was read whole, and the node has not hung up since."""
-        if self._http.sock is None or self._response is None or not self._response.isclosed():
+        """Report whether the channel is idle, and the node has not hung up since."""
+        if not self.is_idle():
             return False
         poll = select.poll()
         poll.register(self.socket, select.POLLIN)
@@ -359,7 +398,8 @@ class Channel:
         shut_down(self.socket)
         if self._response is not None:
             self._response.close()
-        self._http.close()
+            self._response = None
+        self.socket.close()
         self.close_rc()
 
 

@@ -55,10 +55,11 @@ class ChannelPool:
             yield channel
         finally:
             route.node.features = channel.features or route.node.features
-            if channel.is_reusable():
+            if channel.is_idle():
                 with self._lock:
                     self._idle.append((route, channel))
-                self._trim()
+                if len(self._idle) > self._max_idle:
+                    self._trim()
             else:
                 channel.close()
 

@@ -85,18 +85,22 @@ class Ports:
     def __init__(self) -> None:
         self._ports: defaultdict[Rail | None, _Port] = defaultdict(_Port)
 
-    def usable(
-        self, rail: Rail, nodes: Sequence[Node], probing: set[Node], now: float
-    ) -> Iterator[Route]:
-        """Yield the routes that may carry object data. `probing` are the nodes with probes."""
+    def may_be_usable(self, rail: Rail, probing: set[Node], now: float) -> bool:
+        """Report whether the port is proven, or presumed to work."""
         port = self._ports[rail]
-        assumed = port.proven or not (
+        return port.proven or not (
             (port.failed_probe and probing)
             or port.is_untested
             or (port.backoff.until > now and port.has_failed())
         )
-        if not assumed:
+
+    def usable(
+        self, rail: Rail, nodes: Sequence[Node], probing: set[Node], now: float
+    ) -> Iterator[Route]:
+        """Yield the routes that may carry object data. `probing` are the nodes with probes."""
+        if not self.may_be_usable(rail, probing, now):
             return
+        port = self._ports[rail]
         for node in nodes:
             route = node.route(rail)
             if node in probing:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import math
 import threading
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
+from operator import is_
 
 from .._config import Endpoint
 from .._deadline import NEVER, Deadline, SharedStep
@@ -76,7 +77,7 @@ class Router:
         self._probe = probe
         self._lock = threading.Condition()  # notified when a probe ends
         self._waiting = 0  # requests
-        self._load: Counter[Node | Rail | None] = Counter()
+        self._load: defaultdict[Node | Rail | None, int] = defaultdict(int)
         self._ports = Ports()
         self._lateness = Lateness()
         self._resolved_at = time.monotonic()
@@ -99,21 +100,54 @@ class Router:
         """
         self._refresh(wait=not history.deadline.is_set)
         with self._lock:
-            if rdma:
-                routes = self._await_routes(history, distances, insist=insist)
-            else:
-                routes = [node.route(None) for node in self._live_nodes(history, insist=insist)]
+            route = self._plain_route(history, distances) if rdma else None
+            if route is None:
+                if rdma:
+                    routes = self._await_routes(history, distances, insist=insist)
+                else:
+                    routes = [node.route(None) for node in self._live_nodes(history, insist=insist)]
+                now = time.monotonic()
+                route = min(routes, key=lambda route: self._cost(route, history, now, distances))
             now = time.monotonic()
-            route = min(routes, key=lambda route: self._cost(route, history, now, distances))
             approve(route)
             self._take_turn(route, now)
             self._lateness.take_turn(route.node, route.rail, history.deadline.at - now, now)
-            self._load.update((route.node, route.rail))
+            self._load[route.node] += 1
+            self._load[route.rail] += 1
         try:
             yield route
         finally:
             with self._lock:
-                self._load.subtract((route.node, route.rail))
+                self._load[route.node] -= 1
+                self._load[route.rail] -= 1
+
+    def _plain_route(self, history: History, distances: Mapping[Rail, int] | None) -> Route | None:
+        """Return the route of the best node and the best rail, if nothing speaks against it.
+
+        No other route then costs less. Comparing them all, such as 24 nodes on 8 rails, would take
+        longer than the rest of a request.
+        """
+        now, probing = time.monotonic(), nodes_with_probes(self.nodes)
+        self._prepare_rails(probing, now)
+        rails = [rail for rail in self._rails if distances is None or rail in distances]
+        rails = [rail for rail in rails if self._ports.may_be_usable(rail, probing, now)]
+        nodes = [node for node in self.nodes if node.backoff.until <= now]
+        if history.failures or history.answered or not (rails and nodes):
+            return None
+        node = min(nodes, key=self._load.__getitem__)
+        rail = min(rails, key=lambda rail: self._rail_cost(rail, distances))
+        route = next(self._ports.usable(rail, [node], probing, now), None)
+        if route is None or any(self._health_cost(route, history, now)):
+            return None
+        return route
+
+    def _prepare_rails(self, probing: set[Node], now: float) -> None:
+        """Adopt the rails that have been opened since, and start the probes that are due."""
+        self._rails += self._opened[len(self._rails) :]
+        nodes = [node for node in self.nodes if node in probing]
+        for rail in self._rails:
+            if route := self._ports.due(rail, nodes, now):
+                self._start_probe(route)
 
     def usable_rails(self, history: History, *, insist: bool) -> list[Rail]:
         """Wait for a port as `pick` does, and briefly for others that answer about as fast."""
@@ -146,8 +180,7 @@ class Router:
         began = time.monotonic()
         while True:
             now, probing = time.monotonic(), nodes_with_probes(self.nodes)
-            self._rails += self._opened[len(self._rails) :]
-            self._start_due_probes([node for node in self.nodes if node in probing], now)
+            self._prepare_rails(probing, now)
             nodes = self._live_nodes(history, insist=insist)
             rails = [
                 rail
@@ -170,11 +203,6 @@ class Router:
                 self._await_probe(history, rails, nodes, began, insist=insist)
             finally:
                 self._waiting -= 1
-
-    def _start_due_probes(self, nodes: list[Node], now: float) -> None:
-        for rail in self._rails:
-            if route := self._ports.due(rail, nodes, now):
-                self._start_probe(route)
 
     def _await_probe(
         self, history: History, rails: list[Rail], nodes: list[Node], began: float, *, insist: bool
@@ -226,6 +254,13 @@ class Router:
     def _cost(
         self, route: Route, history: History, now: float, distances: Mapping[Rail, int] | None
     ) -> tuple[float, ...]:
+        distance, load = self._rail_cost(route.rail, distances) if route.rail else (0, 0)
+        return (*self._health_cost(route, history, now), distance, self._load[route.node], load)
+
+    def _rail_cost(self, rail: Rail, distances: Mapping[Rail, int] | None) -> tuple[int, float]:
+        return distances[rail] if distances else 0, (self._load[rail] + 1) / max(rail.gbps, 1)
+
+    def _health_cost(self, route: Route, history: History, now: float) -> tuple[float, ...]:
         node, rail = route.node, route.rail
         return (
             history.unavailable[node],
@@ -235,14 +270,11 @@ class Router:
             history.answered[node],
             history.failures[node] + history.failures[rail],
             route.backoff.failures + self._ports.doubts(rail) if history.failures else 0,
-            distances[rail] if distances and rail else 0,
-            self._load[node],
-            (self._load[rail] + 1) / max(rail.gbps, 1) if rail else 0,
         )
 
     def _take_turn(self, route: Route, now: float) -> None:
-        self.nodes = sorted(self.nodes, key=lambda node: node is route.node)
-        self._rails.sort(key=lambda rail: rail is route.rail)
+        self.nodes = sorted(self.nodes, key=partial(is_, route.node))
+        self._rails.sort(key=partial(is_, route.rail))
         route.node.backoff.take_turn(now)
         route.backoff.take_turn(now)
         self._ports.transfer_started(route, now)

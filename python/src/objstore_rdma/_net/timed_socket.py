@@ -26,7 +26,9 @@ class TimedSocket:
         self._shorten()
 
     def _shorten(self) -> None:
-        self._socket.settimeout(self.deadline.socket_timeout(self._timeout))
+        seconds = self.deadline.socket_timeout(self._timeout)
+        if seconds != self._socket.gettimeout():  # Setting it is a system call.
+            self._socket.settimeout(seconds)
 
     def sendall(self, data: bytes | memoryview) -> None:
         if not self.deadline.is_set:
@@ -41,9 +43,6 @@ class TimedSocket:
         if not self.deadline.is_set:
             return self._socket.makefile("rb")
         return io.BufferedReader(_Reader(self._socket.makefile("rb", 0), self._shorten))
-
-    def close(self) -> None:
-        self._socket.close()
 
 
 class _Reader(io.RawIOBase):
