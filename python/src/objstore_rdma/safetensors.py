@@ -35,7 +35,7 @@ __all__ = [
 ]
 
 # Neighbouring tensors share an allocation up to this size, so that one range fills them all.
-_SHARED_BYTES = 32 << 20
+_SHARED_BYTES = 64 << 20
 # Kernels may rely on the alignment that PyTorch's allocators provide.
 _ALIGNMENT = 256
 
@@ -92,7 +92,7 @@ def load_file(
 ) -> dict[str, torch.Tensor]:
     """Returns all tensors, or only those in `names`. An unknown name raises KeyError.
 
-    In host memory, neighbouring tensors may share an allocation of up to 32 MiB, which is freed
+    In host memory, neighbouring tensors may share an allocation of up to 64 MiB, which is freed
     with the last. Their storages cannot be resized; clone() a tensor first if that is needed.
     """
     device = torch.device(device)
@@ -196,7 +196,8 @@ def iter_weights(
             stored = find_model(reads, folder).whole_tensors()
             selected = _select(stored, names, os.fspath(url))
             sources = [(stored[n].file, stored_tensor(n, stored[n].entry)) for n in selected]
-            tensors = Loader(reads, limit).stream(sources, limit, target)
+            loader = Loader(reads, min(limit, sum(source.nbytes for _, source in sources)))
+            tensors = loader.stream(sources, limit, target)
             with locate.files_must_exist():
                 for name in selected:
                     yield name, next(tensors)

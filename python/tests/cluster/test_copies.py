@@ -9,7 +9,7 @@ from harness import wait_until
 from objstore_rdma import Client, NotFoundError
 from objstore_rdma._threads import job as _job
 from objstore_rdma._transfer import put
-from objstore_rdma._verbs import region
+from objstore_rdma._verbs import library, region
 from proxy import RAIL, as_other_store, proxy
 
 MIB = 1 << 20
@@ -77,15 +77,15 @@ def test_a_stream_sends_no_small_part_before_a_large_write(cluster, bucket):
 
 @pytest.mark.parametrize("call", ["put_from", "put_many"])
 def test_threads_wait_for_room_to_copy(cluster, bucket, monkeypatch, call):
-    monkeypatch.setattr(_job, "STAGING_BYTES", put.block_bytes(PART))
+    monkeypatch.setattr(put, "STAGING_BYTES", put.block_bytes(PART))
     copying, jobs, first = _job.Job.copying, [], threading.Lock()
 
     def hold_first(request):
         if request.has_token and first.acquire(blocking=False):
-            wait_until(lambda: len(jobs[0]._changed._waiters) + len(seen.tokens()) == 3)
+            wait_until(lambda: jobs[0]._room._waiters or len(seen.tokens()) > 1)
         return request.forward()
 
-    monkeypatch.setattr(_job.Job, "copying", lambda job, n: jobs.append(job) or copying(job, n))
+    monkeypatch.setattr(_job.Job, "copying", lambda job, *n: jobs.append(job) or copying(job, *n))
     seen = Recorder(hold_first)
     with (
         proxy(cluster.endpoints[0], seen) as url,
@@ -137,3 +137,18 @@ def test_ranges_of_a_mib_share_a_request_unless_registered(cluster, bucket, regi
             client.get_ranges(bucket, "key", ranges, version=version)
     assert buffer == b"".join(pieces(MIB)[:14:2])
     assert len(seen.tokens()) == requests
+
+
+@pytest.mark.parametrize(("limit_mib", "windows"), [(None, 4), (64, 8)])
+def test_the_windows_of_a_small_load_take_half_of_its_size(
+    cluster, bucket, monkeypatch, limit_mib, windows
+):
+    monkeypatch.setattr(library, "memlock_limit", lambda: limit_mib and limit_mib * MIB)
+    seen, buffer = Recorder(), memoryview(bytearray(64 * MIB))
+    ranges = [(0, buffer[at : at + 4 * MIB]) for at in range(0, len(buffer), 4 * MIB)]
+    with proxy(cluster.endpoints[0], seen) as url, Client(url, devices=RAIL) as client:
+        version = client.put_bytes(bucket, "key", DATA[: 4 * MIB])
+        client.get_ranges(bucket, "key", ranges, version=version)
+        assert client._local.transports()[0].staging._bytes <= 32 * MIB
+    assert buffer == DATA[: 4 * MIB] * 16
+    assert len(seen.tokens()) == windows

@@ -7,6 +7,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -379,3 +380,44 @@ def test_only_extra_keys_give_way_to_other_buffers(rig, limit_memlock, waiting):
     with pytest.raises(MemlockError), rig.client.register(bytearray(len(DATA) + 1)):
         pass
     assert is_valid(in_slice)
+
+
+def test_a_request_that_fits_the_memlock_limit_alone_waits_for_the_others(
+    rig, limit_memlock, waiting
+):
+    limit_memlock(len(rig.buffer) + len(DATA))
+    buffers, released = [bytearray(len(DATA)) for _ in range(3)], threading.Event()
+    read = partial(rig.client.get_into, rig.bucket, "key", version=rig.version)
+    rig.client.put_bytes(rig.bucket, "longer", DATA + b"+")
+    rig.handle = lambda call: released.wait(PATIENCE_SECONDS) and unplaced(call)
+    reads = [rig.pool.submit(read, buffer) for buffer in buffers]
+    try:
+        wait_until(lambda: len(waiting) == 2 and rig.calls, "two waiting requests")
+        longer = rig.client.head(rig.bucket, "longer")
+        with pytest.raises(MemlockError):
+            rig.client.get_into(rig.bucket, "longer", bytearray(longer.size), version=longer)
+        assert len(waiting) == 2
+    finally:
+        released.set()
+    assert [one.result() for one in reads] == [rig.version] * 3
+    assert buffers == [DATA] * 3
+
+
+def test_a_request_waits_for_no_memory_that_another_library_has_pinned(rig, limit_memlock, waiting):
+    limit_memlock(len(rig.buffer))
+    library.memlock_limit = lambda: GIB  # The fixture restores it.
+    with pytest.raises(MemlockError):
+        rig.client.get_into(rig.bucket, "key", bytearray(len(DATA)), version=rig.version)
+    assert not waiting
+
+
+def test_windows_leave_room_for_registered_buffers_and_other_libraries(
+    rig, limit_memlock, monkeypatch
+):
+    limit_memlock(GIB)
+    rig.client.get_into(rig.bucket, "key", bytearray(len(DATA)))  # Its saved key gives way.
+    before = registry.lockable_bytes()
+    monkeypatch.setattr(library, "pinned_bytes", lambda: region.registered_host_bytes() + MIB)
+    rig.register(12 * MIB)
+    assert registry.lockable_bytes() == before - 8 * MIB - MIB
+    assert before == GIB - 4 * MIB

@@ -153,7 +153,7 @@ def test_batches_leave_a_node_without_its_kms_although_it_is_least_busy(cluster,
     cluster.s3.put_object(Bucket=BUCKET, Key=key, Body=data)
     with Client(cluster.endpoints[-2:]) as client, client._open() as transport:
         router = transport._router
-        router._load.update(n for n in router.nodes if n.address in cluster.endpoints[-2])
+        router._load.update({n: 1 for n in router.nodes if n.address in cluster.endpoints[-2]})
         buffer = bytearray(len(data))
         client.get_batch(BUCKET, [key], buffer)[0].check()
         assert buffer == data

@@ -21,16 +21,22 @@ from support import (
 
 from harness import PATIENCE_SECONDS, wait_until
 from objstore_rdma import Client
+from objstore_rdma._config import SHORT_BYTES
 from objstore_rdma._threads import handover
 from objstore_rdma._torch import loader, reader, reads, safetensors_header
-from objstore_rdma._transfer.read_plan import WIDE
+from objstore_rdma._transfer import read_plan
 from objstore_rdma.checkpoint import StorageReader
 from objstore_rdma.safetensors import iter_weights, load_into, save_file
 from proxy import RAIL, as_other_store, proxy
 
-LARGE = WIDE.small_bytes // 4  # A tensor with this many floats gets a request of its own.
+LARGE = SHORT_BYTES // 4  # A tensor with this many floats gets a request of its own.
 
 pytestmark = pytest.mark.filterwarnings(SINGLE_PROCESS, "ignore:.*use of fork")
+
+
+@pytest.fixture(autouse=True)
+def _small_windows(monkeypatch):
+    monkeypatch.setattr(read_plan, "_SMALL_LOAD_WINDOW_BYTES", 8 << 20)
 
 
 @pytest.fixture
@@ -147,7 +153,7 @@ def test_large_tensors_bypass_the_read_ahead_for_a_planner(client, bucket, monke
 
 
 def test_files_and_conversions_use_all_threads_and_no_more(cluster, client, bucket, monkeypatch):
-    monkeypatch.setattr(loader, "_WINDOW_BYTES", 4 * LARGE + loader._RANGE_BYTES)
+    monkeypatch.setattr(loader, "_MAX_SCRATCH_BYTES", 4 * LARGE + loader._RANGE_BYTES)
     tensors, wide = put_shards(client, bucket, 6, LARGE), torch.rand(4 * LARGE)
     save_file(client, bucket, "wide", {"w": wide})
     pair, connections = threading.Barrier(2, timeout=PATIENCE_SECONDS), set()

@@ -140,7 +140,7 @@ class OneObject:
     def __init__(self, data):
         self.data, self.calls, self.pending, self.most_pending = data, [], [], 0
 
-    def start(self, ranges):
+    def start(self, ranges, _limits):
         self.calls.append(ranges["file"])
         self.pending.append(ranges["file"])
         self.most_pending = max(self.most_pending, len(self.pending))
@@ -159,7 +159,7 @@ class OneObject:
 
 
 def test_the_last_of_overlapping_targets_wins(monkeypatch):
-    monkeypatch.setattr(loader, "_WINDOW_BYTES", 1500)
+    monkeypatch.setattr(loader, "_MAX_SCRATCH_BYTES", 1500)
     rng, stored = random.Random(5), torch.arange(1000, dtype=torch.int32)
     for case in range(50):
         actual, expected = torch.zeros(2, 60, dtype=torch.int32)
@@ -169,9 +169,8 @@ def test_the_last_of_overlapping_targets_wins(monkeypatch):
             target, places = actual[start : start + count], set(range(start, start + count))
             expected[start : start + count] = stored[source : source + count]
             pairs.append((StoredTensor.contiguous(4 * source, torch.int32, [count]), target))
-            assert spans.overlaps(target) == bool(places & filled)
             assert spans.covers(target) == (places <= filled)
-            spans.add(target)
+            assert spans.add(target) == bool(places & filled)
             filled |= places
         OneObject(stored.numpy().tobytes()).load(*pairs)
         assert_same(actual, expected, f"case {case}")
@@ -179,7 +178,7 @@ def test_the_last_of_overlapping_targets_wins(monkeypatch):
 
 @pytest.mark.parametrize("scratch_bytes", [2000, 1 << 20])
 def test_random_slices_of_random_layouts(monkeypatch, scratch_bytes):
-    monkeypatch.setattr(loader, "_WINDOW_BYTES", scratch_bytes)
+    monkeypatch.setattr(loader, "_MAX_SCRATCH_BYTES", scratch_bytes)
     rng = random.Random(3)
 
     def strided(shape, dtype):
@@ -216,7 +215,7 @@ def test_columns_are_read_exactly_and_in_place():
 
 
 def test_conversion_reuses_bounded_scratch_memory(monkeypatch):
-    monkeypatch.setattr(loader, "_WINDOW_BYTES", 1 << 17)
+    monkeypatch.setattr(loader, "_MAX_SCRATCH_BYTES", 1 << 17)
     tensor, target = torch.rand(1 << 20), torch.empty(1 << 20, dtype=torch.bfloat16)
     client = OneObject(tensor.numpy().tobytes())
     client.load((StoredTensor.contiguous(0, tensor.dtype, tensor.shape), target))
@@ -224,6 +223,27 @@ def test_conversion_reuses_bounded_scratch_memory(monkeypatch):
     used = [memory for ranges in client.calls for _, memory in ranges]
     assert sum({m.address: m.size for m in used}.values()) <= 2 << 17
     assert client.most_pending > 1
+
+
+@pytest.mark.parametrize("full", [False, True])
+def test_a_gpu_converts_in_its_own_memory_unless_it_is_full(monkeypatch, full):
+    host_empty, devices = torch.empty, []
+
+    def empty(size, dtype, device):
+        devices.append(str(device))
+        if full and device != "cpu":
+            raise torch.OutOfMemoryError
+        return host_empty(size, dtype=dtype)
+
+    tensor, target = torch.rand(100), torch.empty(100, dtype=torch.bfloat16)
+    with monkeypatch.context() as patch:
+        patch.setattr(torch, "empty", empty)
+        patch.setattr(torch.Tensor, "is_cuda", property(lambda _: True))
+        patch.setattr(torch.Tensor, "device", property(lambda _: "cuda:1"))
+        source = StoredTensor.contiguous(0, tensor.dtype, tensor.shape)
+        OneObject(tensor.numpy().tobytes()).load((source, target))
+    assert devices == ["cuda:1", "cpu"][: 1 + full]
+    assert_same(target, tensor.bfloat16())
 
 
 def test_a_damaged_value_loads_as_plain_data_or_fails():

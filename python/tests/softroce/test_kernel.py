@@ -109,6 +109,10 @@ def test_a_low_memlock_limit_names_the_fix(client, limit):
             client.put_from(BUCKET, "refused", BODY)
         resource.setrlimit(resource.RLIMIT_MEMLOCK, (4 * MIB, 4 * MIB))
         assert read_by_rc(client, "body", bytearray(len(BODY))) == BODY
+        if limit:  # The windows shrink, although the ranges together exceed the limit.
+            ranges = [(0, bytearray(MIB // 2)) for _ in range(10)]
+            client.get_ranges(BUCKET, "body", ranges)
+            assert all(buffer == BODY[: MIB // 2] for _, buffer in ranges)
 
     run_forked(child)
     assert not list(client.list_objects(BUCKET, "refused"))

@@ -6,9 +6,10 @@ from itertools import pairwise
 
 import pytest
 
-from objstore_rdma._buffers.memory import Memory, copy_all
+from objstore_rdma._buffers.memory import Memory
+from objstore_rdma._transfer.batch import MAX_ENTRIES
 from objstore_rdma._transfer.part_plan import plan_parts
-from objstore_rdma._transfer.read_plan import WIDE, Grouping, Layout, plan_reads
+from objstore_rdma._transfer.read_plan import Limits, plan_reads
 
 KIB, MIB, GIB = 1 << 10, 1 << 20, 1 << 30
 PART_SIZE = 64 * MIB
@@ -91,35 +92,91 @@ def test_a_huge_object_has_at_most_10000_parts(space, source_bytes):
     assert 5000 < len(plan_parts(sources, 5 * MIB)) <= 10_000
 
 
+def plan(ranges, load_bytes=GIB):
+    return plan_reads({"key": ranges}, PART_SIZE, Limits.of(load_bytes, None), read_gaps=True)
+
+
 @pytest.mark.parametrize("size", [64 * KIB, MIB, 3 * MIB, 4 * MIB])
 def test_small_tensors_and_their_headers_are_read_in_few_long_runs(space, size):
     targets = cut(space, [size] * (256 * MIB // size))
-    ranges = [(i * (size + 949), target) for i, target in enumerate(targets)]
-    plan = plan_reads(ranges, PART_SIZE, WIDE)
-    assert len(plan) <= 17
-    assert all(len(Layout(read_gaps=True).add(group)) == 1 for group in plan)
+    windows = plan([(i * (size + 949), target) for i, target in enumerate(targets)])
+    assert [len(window.runs["key"]) for window in windows] in ([1] * 4, [1] * 5)
+
+
+@pytest.mark.parametrize(
+    ("size", "gap", "joined"),
+    [
+        (MIB, 4 * KIB, True),
+        (MIB, 4 * KIB + 1, False),
+        (5 * MIB - 1, 1, True),
+        (5 * MIB, 1, False),
+        (5 * MIB, 0, True),
+        (160, 10, True),
+        (160, 11, False),
+    ],
+)
+def test_only_short_gaps_between_small_ranges_are_read(space, size, gap, joined):
+    (window,) = plan(list(zip([0, size + gap], cut(space, [size] * 2), strict=True)))
+    assert (len(window.runs["key"]), window.size) == (2 - joined, 2 * size + gap * joined)
+
+
+def test_only_long_ranges_and_their_long_parts_are_read_in_place(space):
+    sizes = [40 * MIB - 1, 40 * MIB, 104 * MIB, 65 * MIB]
+    windows = plan([(i * GIB, target) for i, target in enumerate(cut(space, sizes))])
+    places = [[memory.size for memory, _ in window.places] for window in windows]
+    assert places == [[40 * MIB], [64 * MIB], [40 * MIB], [64 * MIB], [40 * MIB - 1, MIB]]
+
+
+def test_a_request_has_no_more_runs_than_a_batch_allows(space):
+    targets = cut(space, [8] * (MAX_ENTRIES + 1))
+    for step, runs in (8, [1]), (100, [MAX_ENTRIES, 1]):
+        windows = plan([(i * step, target) for i, target in enumerate(targets)])
+        assert [len(window.runs["key"]) for window in windows] == runs
+
+
+@pytest.mark.parametrize(
+    ("load", "lockable", "window", "held"),
+    [
+        (0, None, 16, 32),
+        (64, None, 16, 32),
+        (300, None, 32, 150),
+        (1024, None, 64, 512),
+        (10240, None, 64, 512),
+        (10240, 1024, 64, 512),
+        (10240, 100, 8, 50),
+        (10240, 0, 1, 0),
+    ],
+)
+def test_windows_shrink_for_a_small_load_or_memlock_limit(load, lockable, window, held):
+    limits = Limits.of(load * MIB, lockable and lockable * MIB)
+    assert (limits.window_bytes, limits.held_bytes) == (window * MIB, held * MIB)
 
 
 @pytest.mark.parametrize("read_gaps", [False, True])
 def test_any_ranges_get_their_bytes_and_few_others_are_read(read_gaps):
     rng = random.Random(8)
-    data = rng.randbytes(20_000)
+    objects = {key: rng.randbytes(80_000) for key in "ab"}
     skipped = 0
     for _ in range(200):
-        ranges, at = [], 50
-        for _ in range(rng.randint(1, 20)):
-            at = max(0, at + rng.choice([-40, 0, 0, 1, 3, 9, 100]))
-            ranges.append((at, Memory.allocate(rng.choice([1, 31, 64, 300]))))
-            at += ranges[-1][1].size
-        for group in plan_reads(ranges, PART_SIZE, Grouping(1000, 2000)):
-            layout = Layout(read_gaps=read_gaps)
-            runs = layout.add(group)
-            scratch = Memory.allocate(layout.size)
-            for offset, length, at in runs:
-                scratch.view[at : at + length] = data[offset : offset + length]
-            copy_all(layout.copies(scratch))
-            wanted = sum(memory.size for _, memory in group)
-            assert wanted <= layout.size <= min(wanted, 2000) + wanted // 32
-            skipped += layout.size - wanted
-        assert all(memory.view == data[at : at + memory.size] for at, memory in ranges)
+        ranges = {key: [] for key in objects}
+        for own in ranges.values():
+            at = 50
+            for _ in range(rng.randint(0, 20)):
+                at = max(0, at + rng.choice([-40, 0, 0, 1, 3, 9, 100]))
+                own.append((at, Memory.allocate(rng.choice([0, 1, 31, 64, 300, 999, 3100]))))
+                at += own[-1][1].size
+            rng.shuffle(own)
+        for window in plan_reads(ranges, 3000, Limits(1000, 2000, 0), read_gaps=read_gaps):
+            scratch = bytearray(window.size)
+            for key, runs in window.runs.items():
+                for offset, length, at in runs:
+                    scratch[at : at + length] = objects[key][offset : offset + length]
+            for memory, at in window.places:
+                memory.view[:] = scratch[at : at + memory.size]
+            wanted = sum(memory.size for memory, _ in window.places)
+            assert 0 < wanted <= window.size <= wanted + wanted // 32
+            assert window.size <= (2000 if len(window.places) > 1 else 3000)
+            skipped += window.size - wanted
+        for key, own in ranges.items():
+            assert all(memory.view == objects[key][at : at + memory.size] for at, memory in own)
     assert bool(skipped) == read_gaps

@@ -11,7 +11,7 @@ import pytest
 from harness import wait_until
 from objstore_rdma import Client
 from objstore_rdma._buffers.memory import Memory
-from objstore_rdma._config import STAGING_BYTES
+from objstore_rdma._config import LOAD_BYTES
 from objstore_rdma._threads.job import Job
 
 MIB = 1 << 20
@@ -73,9 +73,9 @@ def test_memory_of_a_failed_request_is_never_lent_again(rig):
 
 
 def test_idle_memory_is_bounded_and_the_rest_is_freed_with_its_keys(rig):
-    pages = rig.use(*[32 * MIB] * 12)
-    assert sum(page() is not None for page in pages) == STAGING_BYTES // (32 * MIB)
-    assert rig.open_keys() == STAGING_BYTES // (32 * MIB)
+    pages = rig.use(*[32 * MIB] * 20)
+    assert sum(page() is not None for page in pages) == LOAD_BYTES // (32 * MIB)
+    assert rig.open_keys() == LOAD_BYTES // (32 * MIB)
 
 
 def test_a_larger_buffer_replaces_a_smaller_one(rig):
@@ -93,19 +93,19 @@ def test_a_fork_copies_no_staging_memory(rig):
 
 
 @pytest.mark.parametrize("fails", [False, True])
-@pytest.mark.parametrize(("size", "most"), [(STAGING_BYTES // 4, 4), (2 * STAGING_BYTES, 1)])
+@pytest.mark.parametrize(("size", "most"), [(LOAD_BYTES // 4, 4), (2 * LOAD_BYTES, 1)])
 def test_a_jobs_copies_are_bounded_whatever_its_threads(size, most, fails):
     count, job, entered, first = 12, Job(threads=12), [], threading.Lock()
     release = threading.Event()
 
     def task():
-        with job.copying(size):
+        with job.copying(size, LOAD_BYTES):
             entered.append(None)
             if not first.acquire(blocking=False):
                 release.wait()
                 return
             try:
-                wait_until(lambda: len(entered) + len(job._changed._waiters) == count)
+                wait_until(lambda: len(entered) >= most and job._room._waiters)
                 assert len(entered) == most
                 if fails:
                     job._fail(ValueError())

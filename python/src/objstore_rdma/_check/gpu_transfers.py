@@ -86,7 +86,7 @@ class Transfers:
     def _read(self, job: Job) -> None:
         sample = self._sample
         download = Download(self._transport, sample.bucket, sample.info.key, sample.info, job)
-        download.read_group([(0, self._memory)])
+        download.read_range(0, self._memory)
 
     def _time(self, move: Callable[[Job], None], count: int) -> float:
         counts = self._transport.counters.counts

@@ -144,7 +144,7 @@ def _try(
 def _download(sample: Sample, job: Job, transport: Transport) -> None:
     buffer = bytearray(sample.data.translate(INVERT))  # every byte must change
     download = Download(transport, sample.bucket, sample.info.key, sample.info, job)
-    download.read_group([(0, Memory.of(buffer, writable=True))])
+    download.read_range(0, Memory.of(buffer, writable=True))
     if buffer != sample.data:
         raise ProtocolError(
             "the read succeeded with wrong bytes. Do not use this path; compare the MTUs, and "

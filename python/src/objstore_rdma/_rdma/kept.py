@@ -130,6 +130,10 @@ class KeptBuffer:
         self._retire(keys)
         return keys
 
+    def registered_slice_bytes(self) -> int:
+        """Return the size of the slices' keys, on all rails together."""
+        return sum(key.size for key in self._keys.copy() if not key.extra)
+
     def close(self) -> None:
         """Close the idle keys now, and the others when their requests end."""
         if self._pid == os.getpid():  # a forked child may have inherited the lock in a locked state

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import math
 import os
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -13,7 +14,8 @@ from typing import TypeVar
 from .._buffers.memory import Memory
 from .._threads.handover import lane
 from .._threads.job import Job
-from .._verbs import BarFullError, Rail, Region
+from .._verbs import BarFullError, Rail, Region, library
+from .._verbs.region import registered_host_bytes
 from ..errors import MemlockError, RDMAUnavailableError, RevocationError
 from .kept import KeptBuffer, Key
 from .ordering import Ordering
@@ -53,6 +55,7 @@ class Registry:
         self._wait_seconds = _EXCHANGES_PER_ATTEMPT * timeout
         self._buffers: list[KeptBuffer] = []
         self._blocks: dict[int, KeptBuffer] = {}  # by address
+        self._users: set[object] = set()  # the leases that hold a region, or are registering one
 
     @contextmanager
     def keep(self, memory: Memory, rails: Sequence[Rail]) -> Iterator[None]:
@@ -75,6 +78,10 @@ class Registry:
         """Return the slice size of the kept buffer around the memory, and the memory's offset."""
         kept = self._find(memory)
         return (kept.slice_bytes, memory.address - kept.memory.address) if kept else None
+
+    def keeps_any(self, memories: Iterable[Memory]) -> bool:
+        """Report whether any of the memories lies in a kept buffer."""
+        return bool(self._buffers) and any(map(self._find, memories))
 
     def _find(self, memory: Memory) -> KeptBuffer | None:
         for kept in self._buffers.copy():
@@ -108,37 +115,57 @@ class Registry:
     ) -> Iterator[Lease]:
         """Lend a region. A wait for locked memory calls `pause`, which may raise to end it."""
         kept = self._find(memory) or (self._find_block(memory.block) if memory.block else None)
+        user = object()
 
         def acquire() -> tuple[Key | None, Region]:
-            relaxed = self._ordering.relaxed
+            if not memory.on_gpu:
+                self._users.add(user)
             try:
-                if kept:
-                    key = kept.acquire(rail, memory, relaxed=relaxed)
-                    return key, key.region
-            except RDMAUnavailableError as error:
-                if error.reason != "fork":  # an older kernel allows no lasting registration
-                    raise
-            return None, rail.register(memory, writable=writable, relaxed=relaxed)
+                return self._acquire(rail, memory, kept, writable=writable)
+            except BaseException:
+                self._users.discard(user)
+                raise
 
-        key, region = self._making_room(acquire, kept, pause)
+        key, region = self._making_room(acquire, kept, pause, memory.size)
         lease = Lease(region)
         try:
             yield lease
         finally:
-            if kept is None or key is None:
-                region.close()
-            else:
-                kept.release(key, revoke=lease.writes_open or not lease.answered)
-                if writable and memory.gpu:  # closing a region does this too
-                    memory.gpu.flush_rdma_writes()
+            try:
+                if kept is None or key is None:
+                    region.close()
+                else:
+                    kept.release(key, revoke=lease.writes_open or not lease.answered)
+                    if writable and memory.gpu:  # closing a region does this too
+                        memory.gpu.flush_rdma_writes()
+            finally:
+                self._users.discard(user)
+
+    def _acquire(
+        self, rail: Rail, memory: Memory, kept: KeptBuffer | None, *, writable: bool
+    ) -> tuple[Key | None, Region]:
+        relaxed = self._ordering.relaxed
+        try:
+            if kept:
+                key = kept.acquire(rail, memory, relaxed=relaxed)
+                return key, key.region
+        except RDMAUnavailableError as error:
+            if error.reason != "fork":  # an older kernel allows no lasting registration
+                raise
+        return None, rail.register(memory, writable=writable, relaxed=relaxed)
 
     def _making_room(
-        self, register: Callable[[], T], own: KeptBuffer | None, pause: Callable[[float], None]
+        self,
+        register: Callable[[], T],
+        own: KeptBuffer | None,
+        pause: Callable[[float], None],
+        request_bytes: float = math.inf,
     ) -> T:
         """Call `register`. If memory is scarce, close saved keys and call it again.
 
         Extra keys give way to anyone, and slices only to requests within their `own` buffer. So a
-        limit that allows the kept buffers themselves fails no request within them.
+        limit that allows the kept buffers themselves fails no request within them. A request that
+        fits beside the slices also waits for this client's other requests.
         """
         try:
             return register()
@@ -147,22 +174,42 @@ class Registry:
             return register()  # or else the caller stages, which is faster than waiting
         except MemlockError:
             leaving = _shrink_all(on_gpu=False)
+        fits_alone = request_bytes <= (library.memlock_limit() or 0) - _slice_bytes()
         deadline = time.monotonic() + self._wait_seconds
         while time.monotonic() < deadline:
-            leaving = [key for key in leaving if not key.closed]
+            leaving, crowded = [key for key in leaving if not key.closed], bool(self._users)
             with suppress(MemlockError):
                 return register()
-            awaited = leaving + (own.give_way() if own else [])
-            if not awaited:
-                break
-            while not any(key.closed for key in awaited) and time.monotonic() < deadline:
+            if awaited := leaving + (own.give_way() if own else []):
+                while not any(key.closed for key in awaited) and time.monotonic() < deadline:
+                    pause(_POLL_SECONDS)
+            elif fits_alone and (crowded or self._users):
                 pause(_POLL_SECONDS)
+                leaving = _shrink_all(on_gpu=False)
+            else:
+                break
         return register()
 
     def close(self) -> None:
         with ExitStack() as despite_errors:
             for kept in (*self._buffers, *self._blocks.values()):
                 despite_errors.callback(_discard, kept)
+
+
+def lockable_bytes() -> int | None:
+    """Return what the memlock limit leaves to requests, or None without a limit.
+
+    Other libraries, such as NCCL, and the slices of kept buffers do not give way. This takes no
+    lock, so any thread may call it.
+    """
+    if (limit := library.memlock_limit()) is None:
+        return None
+    foreign = max(0, library.pinned_bytes() - registered_host_bytes())
+    return max(0, limit - foreign - _slice_bytes())
+
+
+def _slice_bytes() -> int:
+    return sum(k.registered_slice_bytes() for k in _all_kept.copy() if not k.memory.on_gpu)
 
 
 def _shrink_all(*, on_gpu: bool) -> list[Key]:

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from .._buffers.memory import Memory, copy_all
-from .._config import STAGING_BYTES
+from .._config import LOAD_BYTES
 from .._stats import Counters
 from .registry import Registry
 
@@ -28,7 +28,7 @@ def block_bytes(size: int) -> int:
 
 
 class StagingPool:
-    """One transport's blocks. It has idle ones only while all together fit in STAGING_BYTES.
+    """One transport's blocks. It has idle ones only while all together fit in LOAD_BYTES.
 
     Nobody waits here, so a save cannot starve a load. Each call bounds what it borrows.
     A forked child has a new transport, and therefore a new pool.
@@ -74,11 +74,11 @@ class StagingPool:
             fitting = (idle for idle in reversed(self._idle) if idle.size >= wanted)
             block = min(fitting, key=lambda idle: idle.size, default=None)
             if block is None:
-                limit = min(STAGING_BYTES, self._bytes + wanted - 1)  # it replaces a smaller one
+                limit = min(LOAD_BYTES, self._bytes + wanted - 1)  # it replaces a smaller one
                 block = Memory.allocate_scratch(wanted)
                 self._bytes += wanted
             else:
-                limit = STAGING_BYTES
+                limit = LOAD_BYTES
                 self._idle.remove(block)
         self._trim(limit)
         host = block.slice(0, size)
@@ -95,7 +95,7 @@ class StagingPool:
                 self._bytes -= block.size
         if not reuse:
             self._registry.forget_block(block)
-        self._trim(STAGING_BYTES)
+        self._trim(LOAD_BYTES)
 
     def close(self) -> None:
         self._trim(0)

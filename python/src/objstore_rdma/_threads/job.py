@@ -12,7 +12,6 @@ from functools import partial
 from typing import TypeVar
 
 from .. import _deadline
-from .._config import STAGING_BYTES
 from .._types import Progress
 from ..errors import RevocationError
 from . import handover
@@ -52,7 +51,11 @@ class Job:
         self._progress_lock = threading.Lock()
         self._done = 0
         self._cancelled = threading.Event()
-        self._changed = threading.Condition()  # guards the fields below
+        self._next_to_copy = threading.Lock()  # Nobody overtakes the task that waits for room.
+        lock = threading.RLock()  # guards the fields below
+        # A needless wake-up costs about a tenth of a request, so each event wakes only its waiters.
+        self._changed, self._room = threading.Condition(lock), threading.Condition(lock)
+        self._awaits_any_task = False  # The owner waits for something other than a whole ticket.
         self._sockets: dict[socket.socket, bool] = {}  # whether each awaits a commit
         self._queue: deque[tuple[Ticket, Callable[[], object]]] = deque()
         self._consumers = 0  # threads that will look at the queue again
@@ -96,13 +99,15 @@ class Job:
             while ticket := self._run_next():
                 with self._changed:
                     ticket.unfinished -= 1
-                    self._changed.notify_all()
+                    if self._awaits_any_task or not ticket.unfinished:
+                        self._changed.notify_all()
         except BaseException as error:  # noqa: BLE001 - the job's owner raises it
             self._fail(error)
         finally:
             with self._changed:
                 self._workers -= 1
-                self._changed.notify_all()
+                if not self._workers:
+                    self._changed.notify_all()
 
     def _run_next(self) -> Ticket | None:
         """Returning drops the task, whose buffers the caller may want to free."""
@@ -116,10 +121,15 @@ class Job:
 
     def finish(self, ticket: Ticket) -> None:
         """Wait until a ticket's tasks have succeeded, or raise the job's first error."""
-        self.wait(lambda: ticket.unfinished == 0)
+        self._wait(lambda: ticket.unfinished == 0)
 
     def wait(self, condition: Callable[[], object]) -> None:
         """Wait for a condition that a task fulfils. After any exception, call `close`."""
+        with self._changed:
+            self._awaits_any_task = True
+        self._wait(condition)
+
+    def _wait(self, condition: Callable[[], object]) -> None:
         handover.watch(self.interrupt)
         with self._changed:
             self._changed.wait_for(lambda: self._cancelled.is_set() or condition())
@@ -155,6 +165,7 @@ class Job:
             self._cancelled.set()
             self._queue.clear()
             self._changed.notify_all()
+            self._room.notify_all()
             self._changed.wait_for(lambda: not any(self._sockets.values()), commit_seconds)
             for sock in self._sockets:
                 shut_down(sock)
@@ -179,17 +190,18 @@ class Job:
         finally:
             with self._changed:
                 del self._sockets[sock]
-                self._changed.notify_all()
+                if self._cancelled.is_set():
+                    self._changed.notify_all()
 
     @contextmanager
-    def copying(self, size: int) -> Iterator[None]:
-        """Wait until the tasks' copies fit in STAGING_BYTES, however many threads there are.
+    def copying(self, size: int, limit: int) -> Iterator[None]:
+        """Wait until the tasks' copies fit in `limit` bytes, however many threads there are.
 
         A larger copy runs alone. A cancellation or deadline ends the others, and so this wait.
         """
-        room = max(0, STAGING_BYTES - size)
-        with self._changed:
-            self._changed.wait_for(lambda: self._copied_bytes <= room or self._cancelled.is_set())
+        room = max(0, limit - size)
+        with self._next_to_copy, self._changed:
+            self._room.wait_for(lambda: self._copied_bytes <= room or self._cancelled.is_set())
             self.pause()
             self._copied_bytes += size
         try:
@@ -197,7 +209,7 @@ class Job:
         finally:
             with self._changed:
                 self._copied_bytes -= size
-                self._changed.notify_all()
+                self._room.notify()
 
     def advance(self, size: int) -> None:
         """Report that size more bytes are done."""

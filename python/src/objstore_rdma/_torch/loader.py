@@ -5,8 +5,8 @@ whole rows, and one per row if it consists of columns. Only the runs are read. T
 the destination if it has their dtype and order. Otherwise they pass through scratch memory, in
 pieces, so that a load never holds a second copy of a large tensor.
 
-Reads are grouped into *windows*, each with its own scratch memory. Several windows are in flight,
-while the caller's thread converts the oldest. Windows finish in order, and only the caller's thread
+Reads are started in *batches*, each with its own scratch memory. Several batches are in flight,
+while the caller's thread converts the oldest. Batches finish in order, and only the caller's thread
 calls PyTorch, whose streams and modes belong to a thread.
 """
 
@@ -15,14 +15,16 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 import torch
 
 from .. import ObjectInfo
 from .._buffers.memory import Memory
+from .._rdma.registry import lockable_bytes
 from .._threads.job import Ticket
-from .._transfer.read_plan import WIDE, Range
+from .._transfer.read_plan import Limits, Range
 from .reads import Reads
 from .tensors import Spans, StoredTensor, is_transferable, row_major_strides
 
@@ -30,32 +32,43 @@ from .tensors import Spans, StoredTensor, is_transferable, row_major_strides
 _MAX_GAP_BYTES = 128
 # The Python objects that describe one range, here and in the client.
 _RANGE_BYTES = 512
-_WINDOWS = 8
-_WINDOW_BYTES = WIDE.scratch_bytes  # so its short ranges are one request
+_BATCHES = 6
+_WINDOWS_PER_BATCH = 8  # Its last window is not full, and so costs a further request.
+_MIN_SCRATCH_BYTES = 8 << 20
+_MAX_SCRATCH_BYTES = 16 << 20
 _SCRATCH_ALIGNMENT = 64
 
 
 @dataclass
-class _Window:
+class _Batch:
     ranges: dict[ObjectInfo, list[Range]] = field(default_factory=dict)
     copies: list[tuple[torch.Tensor, torch.Tensor]] = field(default_factory=list)
     scratch: torch.Tensor | None = None
-    used: int = 0
+    used: int = 0  # The bytes of scratch memory, and of the ranges' descriptions.
+    read_bytes: int = 0
 
     @property
     def held_bytes(self) -> int:
-        return self.used if self.scratch is None else _WINDOW_BYTES
+        return self.used if self.scratch is None else self.scratch.nbytes
+
+    def add(self, file: ObjectInfo, ranges: list[Range], cost: int) -> None:
+        """Adds ranges of equal size."""
+        self.ranges.setdefault(file, []).extend(ranges)
+        self.used += cost + -cost % _SCRATCH_ALIGNMENT
+        self.read_bytes += len(ranges) * ranges[0][1].size
 
 
 class Loader:
     """Fills tensors from objects. They are complete after `flush`."""
 
     def __init__(self, reads: Reads, load_bytes: int) -> None:
-        """`load_bytes` is the size of the whole load, of which scratch memory takes up to 1/32."""
+        """`load_bytes` is the size of the whole load, of which scratch memory takes up to 1/8."""
         self._reads = reads
-        self._max_held_bytes = max(load_bytes // 32, 2 * _WINDOW_BYTES)
-        self._open = _Window()
-        self._started: deque[tuple[_Window, Ticket]] = deque()
+        self._limits = Limits.of(load_bytes, lockable_bytes())
+        self._scratch_bytes = min(max(load_bytes // 16, _MIN_SCRATCH_BYTES), _MAX_SCRATCH_BYTES)
+        self._max_held_bytes = max(load_bytes // 8, 2 * self._scratch_bytes)
+        self._open = _Batch()
+        self._started: deque[tuple[_Batch, Ticket]] = deque()
         self._finished = 0
         self._spare: list[torch.Tensor] = []
         self._targets = Spans()
@@ -64,8 +77,7 @@ class Loader:
         """Queues a read into a detached tensor of the same shape. The last tied target wins."""
         if target.numel():
             # Transfers land in any order, but copies from scratch memory follow all earlier writes.
-            self._add(file, source, target, direct=not self._targets.overlaps(target))
-            self._targets.add(target)
+            self._add(file, source, target, direct=not self._targets.add(target))
 
     def flush(self) -> None:
         self._finish(self._start())
@@ -75,7 +87,7 @@ class Loader:
         self, sources: Iterable[tuple[ObjectInfo, StoredTensor]], limit: int, device: torch.device
     ) -> Iterator[torch.Tensor]:
         """Yields a new tensor for each source, and reads `limit` bytes or one tensor ahead."""
-        group_bytes = max(limit // (_WINDOWS - 1), min(limit // 4, _WINDOW_BYTES))
+        group_bytes = max(limit // (_BATCHES - 1), min(limit // 4, self._limits.window_bytes))
         groups = deque(_group(sources, group_bytes))
         ahead: deque[tuple[torch.Tensor, int]] = deque()
         ahead_bytes = 0
@@ -88,15 +100,15 @@ class Loader:
                 for (file, source), tensor in zip(group, tensors, strict=True):
                     if tensor.numel():
                         self._add(file, source, tensor, direct=True)
-                windows = self._start()
-                ahead.extend((tensor, windows) for tensor in tensors)
+                batches = self._start()
+                ahead.extend((tensor, batches) for tensor in tensors)
                 ahead_bytes += size
 
         def take() -> torch.Tensor:
             nonlocal ahead_bytes
             self._reads.check_process()
-            tensor, windows = ahead.popleft()
-            self._finish(windows)
+            tensor, batches = ahead.popleft()
+            self._finish(batches)
             ahead_bytes -= tensor.nbytes
             read_ahead()
             return tensor
@@ -106,32 +118,42 @@ class Loader:
             yield take()  # No variable here may keep a tensor that the caller drops.
 
     def _start(self) -> int:
-        """Starts the open window, and returns how many have been started."""
+        """Starts the open batch, and returns how many have been started."""
         if self._open.ranges:
-            self._started.append((self._open, self._reads.start(self._open.ranges)))
-            self._open = _Window()
+            self._started.append((self._open, self._reads.start(self._open.ranges, self._limits)))
+            self._open = _Batch()
         count = self._finished + len(self._started)
         while not self._has_room():
             self._finish(self._finished + 1)
         return count
 
     def _has_room(self) -> bool:
-        """Reports whether another window may be filled."""
-        held = sum(window.held_bytes for window, _ in self._started)
-        return len(self._started) < _WINDOWS and held + _WINDOW_BYTES <= self._max_held_bytes
+        """Reports whether another batch may be filled."""
+        held = sum(batch.held_bytes for batch, _ in self._started)
+        return len(self._started) < _BATCHES and held + self._scratch_bytes <= self._max_held_bytes
 
     def _finish(self, count: int) -> None:
-        """Completes the first `count` windows."""
+        """Completes the first `count` batches."""
         while self._finished < count:
-            window, ticket = self._started.popleft()
+            batch, ticket = self._started.popleft()
             self._reads.finish(ticket)
-            for target, values in window.copies:
+            for target, values in batch.copies:
                 target.copy_(values)
-            if window.scratch is not None:
-                self._spare.append(window.scratch)
+            if batch.scratch is not None:
+                self._spare.append(batch.scratch)
             self._finished += 1
 
     def _add(
+        self, file: ObjectInfo, source: StoredTensor, target: torch.Tensor, *, direct: bool
+    ) -> None:
+        in_place = direct and target.dtype == source.dtype and is_transferable(target)
+        if in_place and source.strides == target.stride():  # The usual case is one run.
+            batch = self._batch_for(_RANGE_BYTES)
+            batch.add(file, [(source.offset, _writable(target))], _RANGE_BYTES)
+        else:
+            self._add_grid(file, source, target, direct=direct)
+
+    def _add_grid(
         self, file: ObjectInfo, source: StoredTensor, target: torch.Tensor, *, direct: bool
     ) -> None:
         order = sorted(range(target.dim()), key=lambda dim: -source.strides[dim])
@@ -144,42 +166,52 @@ class Loader:
         grid, run_length, dense = _find_runs(source)
         runs, run_bytes = math.prod(grid), run_length * source.dtype.itemsize
         in_place = direct and dense and target.dtype == source.dtype and is_transferable(target)
-        copies = (not in_place) + (run_bytes < WIDE.small_bytes)
-        cost = runs * (_RANGE_BYTES + copies * run_bytes)
-        if cost > _WINDOW_BYTES:
+        cost = runs * (_RANGE_BYTES + (0 if in_place else run_bytes))
+        if cost > self._scratch_bytes:
             for half in _halves(source, target):
-                self._add(file, *half, direct=direct)
+                self._add_grid(file, *half, direct=direct)
             return
-        if self._open.used + cost > _WINDOW_BYTES:
-            self._start()
 
-        window = self._open
+        batch = self._batch_for(cost)
         if in_place:
-            memory = Memory.of(target, writable=True)
-            # Autograd must notice this write as it notices copy_.
-            torch.autograd.graph.increment_version(target)
+            memory = _writable(target)
         else:
-            if window.scratch is None:
-                window.scratch = self._take_scratch()
-            scratch = window.scratch[window.used : window.used + runs * run_bytes]
+            if batch.scratch is None:
+                batch.scratch = self._take_scratch(target)
+            scratch = batch.scratch[batch.used : batch.used + runs * run_bytes]
             memory = Memory.of(scratch, writable=True)
             strides = row_major_strides((*grid, run_length))[:-1] + source.strides[len(grid) :]
             values = scratch.view(source.dtype).as_strided(source.shape, strides)
-            window.copies.append((target, values))
-        window.used += cost + -cost % _SCRATCH_ALIGNMENT
+            batch.copies.append((target, values))
 
         offsets = [source.offset]
         for dim, size in enumerate(grid):
             step = source.strides[dim] * source.dtype.itemsize
             offsets = [offset + i * step for offset in offsets for i in range(size)]
-        window.ranges.setdefault(file, []).extend(
-            (offset, memory.slice(i * run_bytes, run_bytes)) for i, offset in enumerate(offsets)
-        )
+        ranges = [(at, memory.slice(i * run_bytes, run_bytes)) for i, at in enumerate(offsets)]
+        batch.add(file, ranges, cost)
 
-    def _take_scratch(self) -> torch.Tensor:
+    def _batch_for(self, cost: int) -> _Batch:
+        """Returns the open batch, having made room in it for `cost` bytes."""
+        full = self._open.read_bytes >= _WINDOWS_PER_BATCH * self._limits.window_bytes
+        if full or self._open.used + cost > self._scratch_bytes:
+            self._start()
+        return self._open
+
+    def _take_scratch(self, target: torch.Tensor) -> torch.Tensor:
+        """Prefers the target's GPU. PyTorch would convert host memory on the CPU, and slowly."""
         if self._spare:
             return self._spare.pop()
-        return torch.empty(_WINDOW_BYTES, dtype=torch.uint8, device="cpu")
+        if target.is_cuda and torch.version.hip is None:
+            with suppress(torch.OutOfMemoryError):
+                return torch.empty(self._scratch_bytes, dtype=torch.uint8, device=target.device)
+        return torch.empty(self._scratch_bytes, dtype=torch.uint8, device="cpu")
+
+
+def _writable(target: torch.Tensor) -> Memory:
+    """Returns a tensor's memory. Autograd must notice the write as it notices copy_."""
+    torch.autograd.graph.increment_version(target)
+    return Memory.of(target, writable=True)
 
 
 def _group(

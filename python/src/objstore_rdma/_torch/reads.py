@@ -18,13 +18,14 @@ from functools import partial
 
 from .. import BatchEntry, BatchResult, Client, ObjectInfo
 from .._buffers.memory import Memory, synchronize_all
+from .._config import SHORT_BYTES
 from .._net.transport import Transport
-from .._rdma.staging import block_bytes
+from .._rdma.registry import lockable_bytes
 from .._threads import handover
 from .._threads.job import Job, Ticket
 from .._transfer.batch import MAX_ENTRIES, BatchesUnsupportedError, send_batch
-from .._transfer.download import NO_BATCHES_SECONDS, Download, has_batches
-from .._transfer.read_plan import NARROW, WIDE, Layout, Range, plan_reads
+from .._transfer.download import NO_BATCHES_SECONDS, Download, fill, has_batches, keep_in_place
+from .._transfer.read_plan import NARROW, Limits, Range, Run, Window, plan_reads
 from ..errors import S3Error
 
 Ranges = Mapping[ObjectInfo, list[Range]]
@@ -57,14 +58,22 @@ class Reads(Job):
         else:
             handover.entry(self.close)()
 
-    def start(self, ranges: Ranges) -> Ticket:
+    def start(self, ranges: Ranges, limits: Limits) -> Ticket:
         """Starts to fill the ranges, which must lie within their objects."""
-        synchronize_all(memory for group in ranges.values() for _, memory in group)
-        return self.client._call(partial(self._submit, ranges))
+        memories = [memory for group in ranges.values() for _, memory in group]
+        synchronize_all(memories)
 
-    def _submit(self, ranges: Ranges, transport: Transport) -> Ticket:
-        plan = _plan(ranges, transport.config.part_size, batches=has_batches(transport))
-        return self._enqueue([partial(self._read, request) for request in plan])
+        def submit(transport: Transport) -> Ticket:
+            plan = partial(plan_reads, part_size=transport.config.part_size, read_gaps=True)
+            if not has_batches(transport):
+                windows = [w for file in ranges for w in plan({file: ranges[file]}, limits=NARROW)]
+            elif transport.registry.keeps_any(memories):
+                windows = plan(ranges, limits=limits._replace(short_bytes=SHORT_BYTES))
+            else:
+                windows = plan(ranges, limits=keep_in_place(transport, limits, memories))
+            return self._enqueue([partial(self._read, window) for window in windows])
+
+        return self.client._call(submit)
 
     def finish(self, ticket: Ticket) -> None:
         """Waits for a ticket's requests, or raises the load's first error."""
@@ -86,7 +95,7 @@ class Reads(Job):
                 bodies.append(bytearray(length))
                 group.setdefault(version, []).append((offset, Memory.of(bodies[-1], writable=True)))
                 size += length
-            self.finish(self.start(group))
+            self.finish(self.start(group, Limits.of(size, lockable_bytes())))
             yield from bodies
 
     @handover.entry
@@ -113,31 +122,21 @@ class Reads(Job):
         with self.client._open() as transport:
             task(transport)
 
-    def _read(self, request: Ranges, transport: Transport) -> None:
-        if len(request) == 1 or not self._read_as_batch(request, transport):
-            # Download explains errors, and finds a replaced version if the bucket keeps it.
-            for version, group in request.items():
-                download = Download(transport, self.bucket, version.key, version, self)
-                download.read_group(group, read_gaps=True)
+    def _read(self, window: Window[ObjectInfo], transport: Transport) -> None:
+        fill(transport, self, window, partial(self._read_runs, window.runs, transport))
 
-    def _read_as_batch(self, request: Ranges, transport: Transport) -> bool:
-        """Reports whether one batched GET has filled all ranges."""
-        layout = Layout(read_gaps=True)
-        entries = [
-            BatchEntry(file.key, *run, if_match=file.etag)
-            for file, group in request.items()
-            for run in layout.add(group)
-        ]
-        expected = [(entry.if_match, entry.length) for entry in entries]
-        with (
-            self.copying(block_bytes(layout.size)),
-            transport.staging.lend(layout.first_target, layout.size) as scratch,
-        ):
-            results = self._try_batch(transport, entries, scratch)
-            if [(result.etag, result.length) for result in results if result.ok] != expected:
-                return False
-            transport.staging.copy(layout.copies(scratch))
-        return True
+    def _read_runs(
+        self, runs: Mapping[ObjectInfo, list[Run]], transport: Transport, memory: Memory
+    ) -> None:
+        if len(runs) > 1:
+            entries = [BatchEntry(f.key, *run, if_match=f.etag) for f in runs for run in runs[f]]
+            results = self._try_batch(transport, entries, memory)
+            expected = [(entry.if_match, entry.length) for entry in entries]
+            if [(result.etag, result.length) for result in results if result.ok] == expected:
+                return
+        # Download explains errors, and finds a replaced version if the bucket keeps it.
+        for file, own in runs.items():
+            Download(transport, self.bucket, file.key, file, self).read_runs(own, memory)
 
     def _try_batch(
         self, transport: Transport, entries: list[BatchEntry], memory: Memory | None
@@ -151,29 +150,3 @@ class Reads(Job):
             except (S3Error, ValueError):
                 pass  # The batch was refused as a whole, perhaps for the size of its metadata.
         return []
-
-
-def _plan(ranges: Ranges, part_size: int, *, batches: bool) -> list[Ranges]:
-    """Returns the ranges of each request, joining the short ones of different objects."""
-    if not batches:
-        return [
-            {version: group}
-            for version, all_ranges in ranges.items()
-            for group in plan_reads(all_ranges, part_size, NARROW)
-        ]
-    requests: list[Ranges] = []
-    shared: dict[ObjectInfo, list[Range]] = {}
-    free_bytes = free_entries = 0
-    for version, all_ranges in ranges.items():
-        for group in plan_reads(all_ranges, part_size, WIDE):
-            if group[0][1].size >= WIDE.small_bytes:
-                requests.append({version: group})
-                continue
-            size = sum(memory.size for _, memory in group)
-            if size > free_bytes or len(group) > free_entries:
-                requests.append(shared := {})
-                free_bytes, free_entries = min(WIDE.scratch_bytes, part_size), MAX_ENTRIES
-            shared.setdefault(version, []).extend(group)
-            free_bytes -= size
-            free_entries -= len(group)
-    return requests

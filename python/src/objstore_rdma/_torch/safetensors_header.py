@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import math
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import NamedTuple, TypeGuard
@@ -187,11 +188,10 @@ def parse(text: bytes, file_size: int) -> Header:
 
 
 def _unique_keys(pairs: list[tuple[str, object]]) -> dict[str, object]:
-    fields: dict[str, object] = {}
-    for name, value in pairs:
-        if name in fields:
-            raise ValueError(f"the header has {name!r} twice")
-        fields[name] = value
+    fields = dict(pairs)
+    if len(fields) < len(pairs):
+        ((name, _),) = Counter(name for name, _ in pairs).most_common(1)
+        raise ValueError(f"the header has {name!r} twice")
     return fields
 
 
@@ -201,7 +201,7 @@ def _parse_entry(name: str, fields: object, base: int) -> Entry:
     code, shape, offsets = fields.get("dtype"), fields.get("shape"), fields.get("data_offsets")
     if not isinstance(code, str) or code not in _TYPES:
         raise ValueError(f"tensor {name!r} has the unknown type {code!r}")
-    if not is_size_list(shape) or math.prod(size or 1 for size in shape) >= 1 << 63:
+    if not is_size_list(shape) or math.prod(filter(None, shape)) >= 1 << 63:
         raise ValueError(f"tensor {name!r} has an invalid shape")
     if not is_size_list(offsets) or len(offsets) != 2:
         raise ValueError(f"tensor {name!r} has invalid offsets")
@@ -212,11 +212,12 @@ def _parse_entry(name: str, fields: object, base: int) -> Entry:
 
 
 def is_size_list(value: object) -> TypeGuard[list[int]]:
-    return (
-        isinstance(value, list)
-        and len(value) <= _MAX_DIMENSIONS
-        and all(type(size) is int and 0 <= size < 1 << 63 for size in value)
-    )
+    if not isinstance(value, list) or len(value) > _MAX_DIMENSIONS:
+        return False
+    for size in value:  # noqa: SIM110 - `all` takes three times as long
+        if type(size) is not int or not 0 <= size < 1 << 63:
+            return False
+    return True
 
 
 def is_string_map(value: object) -> TypeGuard[Mapping[str, str]]:

@@ -30,6 +30,8 @@ class StoredTensor(NamedTuple):
         return math.prod(self.shape) * self.dtype.itemsize
 
     def narrow(self, starts: Sequence[int], lengths: Sequence[int]) -> StoredTensor:
+        if self.shape == tuple(lengths) and not any(starts) and len(starts) == len(lengths):
+            return self
         offset = self.offset
         for start, length, size, stride in zip(
             starts, lengths, self.shape, self.strides, strict=True
@@ -48,27 +50,29 @@ class Spans:
     def __init__(self) -> None:
         self._bounds: list[int] = []  # start, end, start, end, ... in ascending order
 
-    def add(self, tensor: torch.Tensor) -> None:
+    def add(self, tensor: torch.Tensor) -> bool:
+        """Adds a tensor's span, and reports whether it overlaps an earlier one."""
         start, end = _address_range(tensor)
+        i, j = self._positions(start, end)
+        overlaps = i != j or i % 2 == 1
         i, j = bisect.bisect_left(self._bounds, start), bisect.bisect_right(self._bounds, end)
         self._bounds[i:j] = [bound for bound, at in ((start, i), (end, j)) if at % 2 == 0]
-
-    def overlaps(self, tensor: torch.Tensor) -> bool:
-        i, j = self._positions(tensor)
-        return i != j or i % 2 == 1
+        return overlaps
 
     def covers(self, tensor: torch.Tensor) -> bool:
-        i, j = self._positions(tensor)
+        i, j = self._positions(*_address_range(tensor))
         return i == j and i % 2 == 1
 
-    def _positions(self, tensor: torch.Tensor) -> tuple[int, int]:
-        start, end = _address_range(tensor)
+    def _positions(self, start: int, end: int) -> tuple[int, int]:
         return bisect.bisect_right(self._bounds, start), bisect.bisect_left(self._bounds, end)
 
 
 def _address_range(tensor: torch.Tensor) -> tuple[int, int]:
+    start = tensor.data_ptr()
+    if tensor.is_contiguous():
+        return start, start + tensor.nbytes
     last = sum((n - 1) * stride for n, stride in zip(tensor.shape, tensor.stride(), strict=True))
-    return tensor.data_ptr(), tensor.data_ptr() + (last + 1) * tensor.itemsize
+    return start, start + (last + 1) * tensor.itemsize
 
 
 def tied_names(tensors: Mapping[str, torch.Tensor], filled: Set[str]) -> set[str]:
@@ -96,7 +100,11 @@ def tied_names(tensors: Mapping[str, torch.Tensor], filled: Set[str]) -> set[str
 
 
 def row_major_strides(shape: Sequence[int]) -> tuple[int, ...]:
-    return tuple(math.prod(shape[dim + 1 :]) for dim in range(len(shape)))
+    strides, step = [], 1
+    for size in reversed(shape):
+        strides.append(step)
+        step *= size
+    return tuple(strides[::-1])
 
 
 def check_dense(name: str, tensor: torch.Tensor) -> None:

@@ -4,22 +4,23 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
 from typing import TypeVar
 
 from .._buffers.memory import Memory
+from .._config import SHORT_BYTES
 from .._net.http import Request, Response, object_path
 from .._net.transport import NeedsStagingError, Transport
+from .._rdma.registry import lockable_bytes
 from .._rdma.staging import block_bytes
 from .._threads.job import Job
 from .._types import BatchEntry, ObjectInfo, Progress
 from ..errors import NotFoundError, PreconditionError, ProtocolError, S3Error
 from .batch import BatchesUnsupportedError, send_batch
-from .read_plan import NARROW, WIDE, Layout, Range, Run, plan_reads
+from .read_plan import NARROW, Limits, Range, Run, Source, Window, plan_reads
 
 T = TypeVar("T")
 
@@ -30,6 +31,30 @@ NO_BATCHES_SECONDS = 60
 def has_batches(transport: Transport) -> bool:
     """Report whether a batched GET is worth trying."""
     return transport.store_lacks_batches_until <= time.monotonic()
+
+
+def keep_in_place(transport: Transport, limits: Limits, memories: Iterable[Memory]) -> Limits:
+    """Return limits that respect OBJSTORE_GPU=direct, which copies only the shortest ranges."""
+    if transport.config.gpu == "direct" and any(memory.on_gpu for memory in memories):
+        return limits._replace(short_bytes=SHORT_BYTES)
+    return limits
+
+
+def fill(
+    transport: Transport, job: Job, window: Window[Source], read: Callable[[Memory], None]
+) -> None:
+    """Fill a window's destinations. `read` puts its runs into the memory that it is given."""
+    first = window.places[0][0]
+    if len(window.places) == 1:
+        with suppress(NeedsStagingError):
+            read(first)
+            return
+    with (
+        job.copying(block_bytes(window.size), window.limits.held_bytes),
+        transport.staging.lend(first, window.size) as host,
+    ):
+        read(host)
+        transport.staging.copy([(to, host.slice(at, to.size)) for to, at in window.places])
 
 
 class Download:
@@ -97,16 +122,19 @@ class Download:
         self, ranges: Sequence[Range], progress: Progress | None, *, whole: bool
     ) -> ObjectInfo:
         """Fill every range. With whole, they must end where the object does."""
-        config = self._transport.config
-        self._job = Job(config.threads, sum(memory.size for _, memory in ranges), progress)
-        registered = any(self._transport.registry.slices(memory) for _, memory in ranges)
+        transport, memories = self._transport, [memory for _, memory in ranges]
+        size = sum(memory.size for memory in memories)
+        self._job = Job(transport.config.threads, size, progress)
+        registered = transport.registry.keeps_any(memories)
         if len(ranges) == 1 and not registered and self._read_without_head(*ranges[0], whole=whole):
             return self.head()
-        grouping = WIDE if has_batches(self._transport) and not registered else NARROW
-        plan = plan_reads(ranges, config.part_size, grouping)
+        limits = NARROW
+        if len(ranges) > 1 and has_batches(transport) and not registered:
+            limits = keep_in_place(transport, Limits.of(size, lockable_bytes()), memories)
+        plan = plan_reads({self._key: ranges}, transport.config.part_size, limits, read_gaps=False)
         end = max((offset + memory.size for offset, memory in ranges), default=0)
         self._check_size(end, whole=whole)
-        self._job.run([partial(self.read_group, group) for group in plan])
+        self._job.run([partial(self._read_window, window) for window in plan])
         return self.head()
 
     def _read_without_head(self, offset: int, memory: Memory, *, whole: bool) -> bool:
@@ -140,9 +168,17 @@ class Download:
                 "pass a smaller buffer or offset"
             )
 
-    def read_group(self, group: list[Range], *, read_gaps: bool = False) -> None:
-        """Fill the ranges of one request of `plan_reads`. Layout explains `read_gaps`."""
-        self._pinned(partial(self._read, group, read_gaps=read_gaps))
+    def read_range(self, offset: int, memory: Memory) -> None:
+        """Fill memory with one request."""
+        self._read_window(Window.of(self._key, offset, memory))
+
+    def _read_window(self, window: Window[str]) -> None:
+        fill(self._transport, self._job, window, partial(self.read_runs, window.runs[self._key]))
+        self._job.advance(window.size)
+
+    def read_runs(self, runs: list[Run], memory: Memory) -> None:
+        """Put each run at its position in memory."""
+        self._pinned(partial(self._get_runs, runs, memory))
 
     def _pinned(self, read: Callable[[str | None], T]) -> T:
         try:
@@ -159,26 +195,12 @@ class Download:
                 error.code,
             ) from None
 
-    def _read(self, group: list[Range], version_id: str | None, *, read_gaps: bool) -> None:
-        if len(group) == 1:
-            self._get(*group[0], version_id)
-        else:
-            layout = Layout(read_gaps=read_gaps)
-            runs = layout.add(group)
-            with (
-                self._job.copying(block_bytes(layout.size)),
-                self._transport.staging.lend(layout.first_target, layout.size) as scratch,
-            ):
-                self._get_runs(runs, scratch, version_id)
-                self._transport.staging.copy(layout.copies(scratch))
-        self._job.advance(sum(memory.size for _, memory in group))
-
-    def _get_runs(self, runs: list[Run], scratch: Memory, version_id: str | None) -> None:
+    def _get_runs(self, runs: list[Run], memory: Memory, version_id: str | None) -> None:
         transport = self._transport
         if len(runs) > 1 and has_batches(transport):
             entries = [BatchEntry(self._key, *run, version_id, self.head().etag) for run in runs]
             try:
-                results = send_batch(transport, self._job, self._bucket, entries, scratch)
+                results = send_batch(transport, self._job, self._bucket, entries, memory)
             except BatchesUnsupportedError:
                 transport.store_lacks_batches_until = time.monotonic() + NO_BATCHES_SECONDS
             else:
@@ -187,34 +209,28 @@ class Download:
                     self._check_version(result.etag, result.size)
                 return
         for offset, length, at in runs:
-            self._get(offset, scratch.slice(at, length), version_id)
+            self._get(offset, memory.slice(at, length), version_id)
 
     def _get(self, offset: int, memory: Memory, version_id: str | None) -> ObjectInfo:
-        try:
-            return self._get_in_place(offset, memory, version_id)
-        except NeedsStagingError:
-            with self._transport.staging.lend(memory, memory.size) as host:
-                info = self._get_in_place(offset, host, version_id)
-                self._transport.staging.copy([(memory, host)])
-            return info
-
-    def _get_in_place(self, offset: int, memory: Memory, version_id: str | None) -> ObjectInfo:
         def receive(response: Response) -> ObjectInfo:
             info, count = self._check_range(response, offset, memory.size)
             if response.rdma_bytes is None:
                 response.read_into(memory.slice(0, count))
             return info
 
-        request = replace(self._request(offset, memory.size, version_id), memory=memory)
+        request = self._request(offset, memory.size, version_id, memory)
         return self._transport.transfer(self._job, request, receive)
 
-    def _request(self, offset: int, length: int | None, version_id: str | None) -> Request:
+    def _request(
+        self, offset: int, length: int | None, version_id: str | None, memory: Memory | None = None
+    ) -> Request:
         headers = dict(self._headers)
         if offset or length is not None:
             headers["range"] = f"bytes={offset}-{'' if length is None else offset + length - 1}"
         if self._version is not None:
             headers["if-match"] = f'"{self._version.etag}"'
-        return Request("GET", self._path, {"versionId": version_id} if version_id else {}, headers)
+        query = {"versionId": version_id} if version_id else {}
+        return Request("GET", self._path, query, headers, memory=memory)
 
     def _describe(self, response: Response) -> tuple[ObjectInfo, int, int]:
         """Return the object, and the offset and length of the bytes that the response brings."""

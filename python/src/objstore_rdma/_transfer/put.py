@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from itertools import accumulate
 
 from .._buffers.memory import Memory
+from .._config import STAGING_BYTES
 from .._net.http import Request, Response
 from .._net.transport import NeedsStagingError, Transport
 from .._rdma.staging import block_bytes
@@ -61,7 +62,7 @@ def put(
             repeated = error.outcome_unknown
     *starts, size = accumulate((piece.size for piece in pieces), initial=0)
     like = max(pieces, key=lambda piece: piece.on_gpu)
-    with job.copying(block_bytes(size)), transport.staging.lend(like, size) as host:
+    with job.copying(block_bytes(size), STAGING_BYTES), transport.staging.lend(like, size) as host:
         places = zip(pieces, starts, strict=True)
         transport.staging.copy([(host.slice(at, piece.size), piece) for piece, at in places])
         return send(host)

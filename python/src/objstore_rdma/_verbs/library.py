@@ -11,6 +11,7 @@ import functools
 import mmap
 import os
 import re
+import resource
 from collections.abc import Callable
 from pathlib import Path
 
@@ -92,9 +93,17 @@ def exceeded_memlock(error: OSError) -> int | None:
 
 def memlock_limit() -> int | None:
     """Return RLIMIT_MEMLOCK in bytes, or None if no limit applies to this process."""
-    limit = re.search(r"Max locked memory +(\d+)", read_attribute(Path("/proc/self/limits")))
+    limit, _ = resource.getrlimit(resource.RLIMIT_MEMLOCK)
+    if limit == resource.RLIM_INFINITY:
+        return None
     effective = re.search(r"CapEff:\s+(\w+)", read_attribute(Path("/proc/self/status")))
     # The capability counts only in the initial user namespace, so not in a rootless container.
     initial = read_attribute(Path("/proc/self/uid_map")).split() in ([], ["0", "0", "4294967295"])
     exempt = initial and effective and int(effective[1], 16) >> _CAP_IPC_LOCK & 1
-    return int(limit[1]) if limit and not exempt else None
+    return None if exempt else limit
+
+
+def pinned_bytes() -> int:
+    """Return how much memory the kernel counts against RLIMIT_MEMLOCK when an adapter pins more."""
+    pinned = re.search(r"VmPin:\s+(\d+) kB", read_attribute(Path("/proc/self/status")))
+    return int(pinned[1]) << 10 if pinned else 0

@@ -94,6 +94,7 @@ class Region:
         self.relaxed = relaxed
         self.dmabuf = False
         self._address, self._size = memory.address, memory.size
+        self.host_bytes = 0 if memory.on_gpu else memory.size
         self._device = device
         self._memory = Memory.of(memory, writable=writable)
         self._writable = writable
@@ -245,6 +246,11 @@ class Region:
                 f"({error.strerror}); do not use that buffer again"
             )
             raise RevocationError(self._revocation_failure) from None
+
+
+def registered_host_bytes() -> int:
+    """Return how much host memory the open regions count against the memlock limit."""
+    return sum(region.host_bytes for region in _registered.copy())
 
 
 def _lacks_room(error: Error | OSError, *, by_dmabuf: bool) -> bool:

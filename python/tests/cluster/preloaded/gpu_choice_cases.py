@@ -112,6 +112,20 @@ def test_staging_beyond_the_pinned_pool_also_reuses_its_key(cluster, bucket, mon
     assert variable("host_regions").value == 2  # a batch's block is larger
 
 
+@pytest.mark.parametrize(("mode", "taken"), [("", "staged"), ("direct", "mlx5_0")])
+def test_tensors_of_a_load_share_a_window_unless_the_mode_is_direct(
+    cluster, bucket, monkeypatch, mode, taken
+):
+    def load(client):
+        ctypes.memset(CONTENTS, 0, 2 * LONG)
+        client.get_ranges(bucket, "key", [(at, gpu_array(LONG, at)) for at in (0, LONG)])
+        assert ctypes.string_at(CONTENTS, 2 * LONG) == DATA
+
+    monkeypatch.setenv("OBJSTORE_GPU", mode)
+    with connect(cluster.endpoints, devices="mlx5_0") as client:
+        assert path(cluster, client, load) == taken
+
+
 def test_a_short_read_of_the_wrong_size_leaves_the_gpu_untouched(cluster, bucket):
     ctypes.memset(CONTENTS, 7, KIB16)
     with connect(cluster.endpoints) as client, pytest.raises(ValueError, match="the buffer has"):
