@@ -182,7 +182,7 @@ bench-s3rdma:
 bench-python:
 	scripts/test-tools demo
 	[ -n "$$E2E_PYTHON" ] || scripts/test-apps-tools python
-	CI=true $(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/s3rdma -run TestWhatPythonClientsCost -args -python-bench client_cpu,small_uploads,checkpoint_load,many_files,fsspec_load,fsspec_small,boto3_transfers,one_process,checkpoint_memory,checkpoint_cost,kv_blocks,release_cpu $(BENCH_ARGS)
+	CI=true $(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/s3rdma -run TestWhatPythonClientsCost -args -python-bench client_cpu,small_uploads,checkpoint_load,many_files,fsspec_load,fsspec_small,boto3_transfers,one_process,load_cost,checkpoint_memory,checkpoint_cost,kv_blocks,release_cpu $(BENCH_ARGS)
 
 # Needs root, 12 GB of memory and 20 GB of disk.
 bench-model:

@@ -44,12 +44,12 @@ func runBesideRelease(t *testing.T, python, script string, settings []string) {
 	released := c.startAnother(12, 40, func(int) []string {
 		return slices.Concat(settings, []string{envBinary + "=" + binary})
 	})
-	c.runPython(python, script, released.releasedEnv())
+	c.runPython(python, script, released.releasedEnv(release.V05))
 }
 
-// releasedEnv returns the variable E2E_RELEASED_ENV, which leads the package of release 0.5 to c.
-func (c *cluster) releasedEnv() string {
-	path := releasedPythonPath(c.t, release.V05) + string(os.PathListSeparator) + "tests"
+// releasedEnv returns the variable E2E_RELEASED_ENV, which leads the package of a release to c.
+func (c *cluster) releasedEnv(commit string) string {
+	path := releasedPythonPath(c.t, commit) + string(os.PathListSeparator) + "tests"
 	env, err := json.Marshal(append(c.pythonEnv(), path, "E2E_CLUSTER="+c.serveControl()))
 	c.check(err)
 	return "E2E_RELEASED_ENV=" + string(env)

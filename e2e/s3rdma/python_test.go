@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"objstore/e2e/internal/release"
 	"objstore/internal/test/benchprobe"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
@@ -87,7 +88,10 @@ func TestWhatPythonClientsCost(t *testing.T) {
 				runBesideRelease(t, python, script, append(eightPlusFour("128MiB"), "OBJ_GET_CACHE_BYTES=0", benchprobe.NoScrub))
 			case "release_cpu":
 				c := start(t, 4, grace, benchprobe.LeaderLease)
-				c.runPython(python, script, c.releasedEnv())
+				c.runPython(python, script, c.releasedEnv(release.V05))
+			case "load_cost":
+				c := start(t, 1, grace, benchprobe.NoScrub)
+				c.runPython(python, script, c.releasedEnv(release.Last))
 			case "checkpoint_memory":
 				start(t, 12, append(eightPlusFour("128MiB"), grace)...).runPython(python, script)
 			default:

@@ -10,8 +10,6 @@ import subprocess
 import sys
 from contextlib import ExitStack, contextmanager
 
-RELEASE = "Release 0.5"
-
 
 def serve_rounds(side):
     for _ in sys.stdin:
@@ -43,7 +41,7 @@ def compare(script, count, **variables):
         for i in range(count + 1):
             for side in reversed(sides) if i % 2 else sides:
                 rounds[side].append(side())
-    print(f"\n| | {RELEASE} | Now | Ratio |\n|---|---|---|---|")
+    print("\n| | Release | Now | Ratio |\n|---|---|---|---|")
     for name in rounds[sides[0]][0]:
         columns = [[one[name] for one in rounds[side][1:]] for side in sides]  # one warms up
         cells = [f"{statistics.median(c):.2f} ({min(c):.2f} to {max(c):.2f})" for c in columns]
