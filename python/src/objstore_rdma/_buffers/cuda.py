@@ -2,6 +2,11 @@
 
 Transfers run on worker threads, which have no current CUDA context. So each operation pushes the
 context of its allocation and pops it again, and the caller's own context is never changed.
+
+While any thread captures a graph in the global mode, which is PyTorch's default, an allocation or a
+wait on another thread fails and invalidates the capture. The exception is a thread in the relaxed
+mode. So each operation also sets that mode, and then restores the thread's own. No mode allows a
+wait for a stream that is being captured, or for its whole context.
 """
 
 from __future__ import annotations
@@ -21,6 +26,7 @@ from ..errors import Error
 CUDA_ERROR_OUT_OF_MEMORY = 2
 CUDA_ERROR_NO_DEVICE = 100
 CUDA_ERROR_NOT_SUPPORTED = 801
+CUDA_ERROR_STREAM_CAPTURE_IMPLICIT = 906
 CU_POINTER_ATTRIBUTE_CONTEXT = 1
 CU_POINTER_ATTRIBUTE_SYNC_MEMOPS = 6
 CU_POINTER_ATTRIBUTE_BUFFER_ID = 7
@@ -30,6 +36,8 @@ CU_POINTER_ATTRIBUTE_IS_GPU_DIRECT_RDMA_CAPABLE = 15
 CU_MEM_RANGE_HANDLE_TYPE_DMA_BUF_FD = 1
 CU_MEMHOSTALLOC_PORTABLE = 1
 CU_STREAM_NON_BLOCKING = 1
+CU_STREAM_CAPTURE_MODE_RELAXED = 2
+CU_STREAM_CAPTURE_STATUS_NONE = 0
 CU_FLUSH_GPU_DIRECT_RDMA_WRITES_TARGET_CURRENT_CTX = 0
 CU_FLUSH_GPU_DIRECT_RDMA_WRITES_TO_OWNER = 100
 
@@ -47,6 +55,8 @@ FUNCTIONS = {
     "cuCtxPushCurrent_v2": (c_void_p,),
     "cuCtxPopCurrent_v2": (POINTER(c_void_p),),
     "cuCtxSynchronize": (),
+    "cuThreadExchangeStreamCaptureMode": (POINTER(c_int),),
+    "cuStreamIsCapturing": (c_void_p, POINTER(c_int)),
     "cuStreamCreate": (POINTER(c_void_p), c_uint),
     "cuStreamSynchronize": (c_void_p,),
     "cuStreamDestroy_v2": (c_void_p,),
@@ -57,10 +67,12 @@ FUNCTIONS = {
     "cuMemGetHandleForAddressRange": (c_void_p, c_ulonglong, c_size_t, c_int, c_ulonglong),
 }
 
+DEFAULT_STREAM = 1  # the legacy one, which also waits for all blocking streams
 MAX_PINNED_BYTES = 1 << 30
 _MIN_BLOCK_BYTES = 1 << 20
 _MAX_BLOCK_BYTES = 128 << 20
 _MAX_IDLE_STREAMS = 16  # for each GPU
+_SIGN_BIT = 1 << 31  # of a C int
 
 
 class OutOfMemoryError(Error):
@@ -83,15 +95,18 @@ class _Driver:
 
     def __init__(self) -> None:
         try:
-            self._library = ctypes.CDLL("libcuda.so.1")
+            library = ctypes.CDLL("libcuda.so.1")
         except OSError as error:
             raise _NoDriverError(
                 f"cannot load the CUDA driver ({error}); install it, or pass host memory"
             ) from None
-        for name, parameters in FUNCTIONS.items():
-            if hasattr(self._library, name):
-                getattr(self._library, name).argtypes = parameters
-        self.pid = os.getpid()
+        self._functions: dict[str, Callable[..., int]] = {
+            name: getattr(library, name) for name in FUNCTIONS if hasattr(library, name)
+        }
+        for name in self._functions:
+            getattr(library, name).argtypes = FUNCTIONS[name]
+        self.inherited = False
+        os.register_at_fork(after_in_child=lambda: setattr(self, "inherited", True))
         self._primary_contexts: dict[int, int] = {}
         self._gpus: dict[int, Gpu] = {}  # by context
         self.pool_lock = threading.Lock()
@@ -100,11 +115,12 @@ class _Driver:
 
     def attempt(self, name: str, *arguments: object) -> int:
         """Return a function's CUresult. One that an older driver lacks is not supported."""
-        function = getattr(self._library, name, None)
-        return int(function(*arguments)) if function else CUDA_ERROR_NOT_SUPPORTED
+        function = self._functions.get(name)
+        return function(*arguments) if function else CUDA_ERROR_NOT_SUPPORTED
 
     def call(self, name: str, *arguments: object) -> None:
-        if result := self.attempt(name, *arguments):
+        function = self._functions.get(name)
+        if result := function(*arguments) if function else CUDA_ERROR_NOT_SUPPORTED:
             text = c_char_p()
             self.attempt("cuGetErrorName", result, byref(text))
             kind = OutOfMemoryError if result == CUDA_ERROR_OUT_OF_MEMORY else Error
@@ -140,7 +156,7 @@ _loaded: list[_Driver] = []  # if threads race to load the driver, the first one
 def _driver() -> _Driver:
     if not _loaded:
         _loaded.append(_Driver())
-    if _loaded[0].pid != os.getpid():
+    if _loaded[0].inherited:
         raise Error("CUDA does not work after fork; use host memory or the 'spawn' start method")
     return _loaded[0]
 
@@ -159,6 +175,35 @@ def gpus() -> list[Gpu]:
     return [driver.gpu(ordinal) for ordinal in range(count.value)]
 
 
+class RelaxedCapture:
+    """A block in which this thread may allocate and wait, whatever another thread captures."""
+
+    __slots__ = ("_driver", "_mode")
+
+    def __enter__(self) -> _Driver:
+        self._driver, self._mode = _driver(), c_int(CU_STREAM_CAPTURE_MODE_RELAXED)
+        self._driver.attempt("cuThreadExchangeStreamCaptureMode", self._mode)
+        return self._driver
+
+    def __exit__(self, *_: object) -> None:
+        self._driver.attempt("cuThreadExchangeStreamCaptureMode", self._mode)
+
+
+class _CurrentContext(RelaxedCapture):
+    __slots__ = ("_context",)
+
+    def __init__(self, context: int) -> None:
+        self._context = context
+
+    def __enter__(self) -> _Driver:
+        _driver().call("cuCtxPushCurrent_v2", self._context)
+        return super().__enter__()
+
+    def __exit__(self, *_: object) -> None:
+        super().__exit__()
+        self._driver.attempt("cuCtxPopCurrent_v2", c_void_p())
+
+
 class Gpu:
     """A GPU in one context, which must not be destroyed while the process uses the GPU."""
 
@@ -173,15 +218,9 @@ class Gpu:
     def __str__(self) -> str:
         return f"GPU {self.ordinal} ({self.bus_id})"
 
-    @contextlib.contextmanager
-    def current(self) -> Iterator[_Driver]:
-        """Make the context current on this thread during the block."""
-        driver = _driver()
-        driver.call("cuCtxPushCurrent_v2", self._context)
-        try:
-            yield driver
-        finally:
-            driver.attempt("cuCtxPopCurrent_v2", byref(c_void_p()))
+    def current(self) -> _CurrentContext:
+        """Make the context current on this thread during a block, in the relaxed capture mode."""
+        return _CurrentContext(self._context)
 
     def allocate(self, size: int) -> int:
         """Return new device memory. It is never freed, because freeing waits for the whole GPU."""
@@ -196,75 +235,101 @@ class Gpu:
             if stream is None:
                 driver.call("cuCtxSynchronize")
             else:
+                self._refuse_capture(driver, stream)
                 driver.call("cuStreamSynchronize", stream)
+
+    def _refuse_capture(self, driver: _Driver, stream: int) -> None:
+        """Raise if a wait for the stream would invalidate a capture. Asking does not."""
+        status = c_int(CU_STREAM_CAPTURE_STATUS_NONE)
+        result = driver.attempt("cuStreamIsCapturing", stream, status)
+        if result == CUDA_ERROR_STREAM_CAPTURE_IMPLICIT or status.value:
+            raise Error(
+                f"a transfer cannot wait for work on {self} that is being captured into a graph; "
+                "transfer after the capture, or on another stream"
+            )
 
     def copy(self, copies: Iterable[tuple[int, int, int]]) -> None:
         """Copy each (destination, source, size), without waiting for the user's kernels."""
-        with self.current() as driver, self._stream(driver) as stream:
+        with self.current() as driver:
             try:
-                for copy in copies:
-                    driver.call("cuMemcpyAsync", *copy, stream)
+                stream = self._idle_streams.pop()
+            except IndexError:
+                stream = c_void_p()
+                driver.call("cuStreamCreate", byref(stream), CU_STREAM_NON_BLOCKING)
+            try:
+                for destination, source, size in copies:
+                    driver.call("cuMemcpyAsync", destination, source, size, stream)
             finally:  # even after an error, no copy may outlive the call
-                driver.call("cuStreamSynchronize", stream)
+                try:
+                    driver.call("cuStreamSynchronize", stream)
+                finally:
+                    if len(self._idle_streams) < _MAX_IDLE_STREAMS:
+                        self._idle_streams.append(stream)
+                    else:
+                        driver.attempt("cuStreamDestroy_v2", stream)
 
-    @contextlib.contextmanager
-    def _stream(self, driver: _Driver) -> Iterator[c_void_p]:
-        try:
-            stream = self._idle_streams.pop()
-        except IndexError:
-            stream = c_void_p()
-            driver.call("cuStreamCreate", byref(stream), CU_STREAM_NON_BLOCKING)
-        try:
-            yield stream
-        finally:
-            if len(self._idle_streams) < _MAX_IDLE_STREAMS:
-                self._idle_streams.append(stream)
-            else:
-                driver.attempt("cuStreamDestroy_v2", stream)
+
+class _PointerQuery:
+    """The arguments of cuPointerGetAttributes. Building them takes longer than the call."""
+
+    def __init__(self, defaults: dict[int, int]) -> None:
+        count = len(defaults)
+        self._values = (c_ulonglong * count)()  # shorter values fill the low, first bytes
+        self._defaults: list[int | c_ulonglong] = list(defaults.values())
+        start, step = ctypes.addressof(self._values), ctypes.sizeof(c_ulonglong)
+        places = (c_void_p * count)(*range(start, start + count * step, step))
+        self._arguments = count, (c_int * count)(*defaults), places
+
+    def run(self, driver: _Driver, address: int) -> list[int]:
+        """Return the attributes' values, without their signs."""
+        self._values[:] = self._defaults
+        driver.call("cuPointerGetAttributes", *self._arguments, address)
+        return self._values[:]
+
+
+_idle_queries: list[_PointerQuery] = []  # at most one for each concurrent caller
 
 
 class Allocation:
     """The CUDA memory behind one tensor or array.
 
-    `stream` returns the stream that may have work queued on it, or None if that is unknown.
+    `stream` returns the stream to wait for before a transfer, or None if that is unknown.
     """
+
+    __slots__ = ("_address", "_owner", "buffer_id", "device", "managed", "stream")
 
     def __init__(self, address: int, owner: object, stream: Callable[[], int | None]) -> None:
         self._address = address
         self._owner = owner
         self.stream = stream
-        context, managed, ordinal, buffer_id = c_void_p(), c_uint(), c_int(-1), c_ulonglong()
-        self._query(
-            {
-                CU_POINTER_ATTRIBUTE_CONTEXT: ctypes.addressof(context),
-                CU_POINTER_ATTRIBUTE_IS_MANAGED: ctypes.addressof(managed),
-                CU_POINTER_ATTRIBUTE_DEVICE_ORDINAL: ctypes.addressof(ordinal),
-                CU_POINTER_ATTRIBUTE_BUFFER_ID: ctypes.addressof(buffer_id),
-            }
-        )
-        if ordinal.value < 0:
+        driver = _driver()
+        try:
+            query = _idle_queries.pop()
+        except IndexError:
+            query = _PointerQuery(
+                {
+                    CU_POINTER_ATTRIBUTE_CONTEXT: 0,
+                    CU_POINTER_ATTRIBUTE_IS_MANAGED: 0,
+                    CU_POINTER_ATTRIBUTE_DEVICE_ORDINAL: _SIGN_BIT,
+                    CU_POINTER_ATTRIBUTE_BUFFER_ID: 0,
+                }
+            )
+        context, managed, ordinal, buffer_id = query.run(driver, address)
+        _idle_queries.append(query)
+        if ordinal & _SIGN_BIT:
             raise ValueError(f"CUDA has no memory at {address:#x}; pass an array that is allocated")
         self.managed = bool(managed)
-        self.buffer_id = buffer_id.value  # equal for arrays in one allocation of the driver
+        self.buffer_id = buffer_id  # equal for arrays in one allocation of the driver
         # Memory pools and PyTorch's expandable segments belong to no context.
-        self.device = _driver().gpu(ordinal.value, context.value)
-
-    def _query(self, outputs: dict[int, int]) -> None:
-        """Store each attribute's value at the given address."""
-        count = len(outputs)
-        names, values = (c_int * count)(*outputs), (c_void_p * count)(*outputs.values())
-        _driver().call("cuPointerGetAttributes", count, names, values, self._address)
+        self.device = driver.gpu(ordinal, context)
 
     def forbids_rdma(self) -> bool:
         """Report whether the driver says that no adapter can use this memory."""
-        capable = c_uint()
+        query = _PointerQuery({CU_POINTER_ATTRIBUTE_IS_GPU_DIRECT_RDMA_CAPABLE: 0})
         try:
-            self._query(
-                {CU_POINTER_ATTRIBUTE_IS_GPU_DIRECT_RDMA_CAPABLE: ctypes.addressof(capable)}
-            )
+            return not query.run(_driver(), self._address)[0]
         except Error:  # an older driver cannot tell
             return False
-        return not capable.value
 
     def prepare_for_rdma(self) -> None:
         """Make CUDA's synchronous copies to this memory complete before they return.
@@ -314,16 +379,18 @@ class Allocation:
         if lane() > 1:  # a finalizer may have interrupted the holder of the pool's lock
             return None
         size = max(_MIN_BLOCK_BYTES, 1 << (size - 1).bit_length())
-        with self.device.current() as driver, driver.pool_lock:
+        driver = _driver()
+        with driver.pool_lock:
             if block := min((b for b in driver.idle_blocks if b.size >= size), default=None):
                 driver.idle_blocks.remove(block)
                 return block
             if size > min(_MAX_BLOCK_BYTES, MAX_PINNED_BYTES - driver.pinned_bytes):
                 return None
             address = c_void_p()
-            failed = driver.attempt(
-                "cuMemHostAlloc", byref(address), size, CU_MEMHOSTALLOC_PORTABLE
-            )
+            with self.device.current():
+                failed = driver.attempt(
+                    "cuMemHostAlloc", byref(address), size, CU_MEMHOSTALLOC_PORTABLE
+                )
             if failed or not address.value:
                 return None
             driver.pinned_bytes += size

@@ -8,7 +8,9 @@ import math
 import mmap
 import re
 import sys
-from collections.abc import Iterable, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache, partial
 from typing import TYPE_CHECKING, TypedDict, cast
 
 from . import cuda
@@ -21,6 +23,7 @@ if TYPE_CHECKING:
 _HUGE_PAGE = 2 << 20
 _PARALLEL_COPY_BYTES = 512 << 10  # a shorter copy is not worth handing over the GIL
 _MADV_WIPEONFORK = 18  # the mmap module lacks it
+_FIRST_VERSION_WITH_STREAMS = 3  # of the CUDA array interface
 
 # Memory that an adapter may still reach. It is never freed or reused.
 _quarantined: list[Memory] = []
@@ -37,9 +40,13 @@ class Memory:
         self.address = address
         self.size = size
         self.readonly = readonly
-        self._view = backing if isinstance(backing, memoryview) else None
-        self.gpu = None if isinstance(backing, memoryview) else backing
-        self.near = self.gpu.device if self.gpu else None  # the GPU that has or will get the bytes
+        self._view: memoryview | None
+        self.gpu: cuda.Allocation | None
+        self.near: cuda.Gpu | None  # the GPU that has or will get the bytes
+        if isinstance(backing, memoryview):
+            self._view, self.gpu, self.near = backing, None, None
+        else:
+            self._view, self.gpu, self.near = None, backing, backing.device
         self.block: Memory | None = None  # the reused staging block that this is a part of
 
     @classmethod
@@ -94,7 +101,7 @@ class Memory:
             raise ValueError(f"{size} bytes at {start} are outside a buffer of {self.size} bytes")
         if size == 0:
             return Memory.allocate(0)
-        backing = self.gpu or self.view[start : start + size]
+        backing = self.gpu or cast("memoryview", self._view)[start : start + size]
         part = Memory(self.address + start, size, backing, readonly=self.readonly)
         part.near, part.block = self.near, self.block
         return part
@@ -140,8 +147,8 @@ class Memory:
 
 def synchronize_all(memories: Iterable[Memory]) -> None:
     """Do as Memory.synchronize, but wait only once for each stream."""
-    allocations = {memory.gpu for memory in memories if memory.gpu}
-    for gpu, stream in {(allocation.device, allocation.stream()) for allocation in allocations}:
+    queries = {(memory.gpu.device, memory.gpu.stream) for memory in memories if memory.gpu}
+    for gpu, stream in {(gpu, stream()) for gpu, stream in queries}:
         gpu.synchronize(stream)
 
 
@@ -151,8 +158,8 @@ def copy_all(pairs: Sequence[tuple[Memory, Memory]]) -> None:
     A GPU copy that continues the previous one on both sides is merged with it. CUDA allows that
     only within one allocation.
     """
-    queues: dict[cuda.Gpu, list[tuple[int, int, int]]] = {}
-    previous_end = None
+    queues: defaultdict[cuda.Gpu, list[tuple[int, int, int]]] = defaultdict(list)
+    previous: tuple[Memory, Memory] | None = None
     for destination, source in pairs:
         to, start, size = destination.address, source.address, source.size
         if size != destination.size:
@@ -160,11 +167,18 @@ def copy_all(pairs: Sequence[tuple[Memory, Memory]]) -> None:
         if destination.readonly:
             raise ValueError("cannot copy to a read-only buffer")
         if gpu := destination.gpu or source.gpu:
-            queue = queues.setdefault(gpu.device, [])
-            owners = (gpu.device, _allocation_id(destination), _allocation_id(source))
-            before = queue.pop()[2] if (owners, to, start) == previous_end else 0
-            queue.append((to - before, start - before, before + size))
-            previous_end = (owners, to + size, start + size)
+            queue = queues[gpu.device]
+            if (
+                previous
+                and to == previous[0].address + previous[0].size
+                and start == previous[1].address + previous[1].size
+                and _same_allocation(destination, previous[0])
+                and _same_allocation(source, previous[1])
+            ):
+                before = queue.pop()[2]
+                to, start, size = to - before, start - before, before + size
+            queue.append((to, start, size))
+            previous = destination, source
         elif size < _PARALLEL_COPY_BYTES:
             destination.view[:] = source.view
         else:
@@ -181,8 +195,11 @@ def _map(size: int) -> mmap.mmap:
     return pages
 
 
-def _allocation_id(memory: Memory) -> int:
-    return (memory.gpu.buffer_id or id(memory.gpu)) if memory.gpu else id(memory.view.obj)
+def _same_allocation(one: Memory, other: Memory) -> bool:
+    if one.gpu and other.gpu:
+        same_id = one.gpu.buffer_id == other.gpu.buffer_id != 0
+        return one.gpu is other.gpu or (same_id and one.gpu.device is other.gpu.device)
+    return not (one.gpu or other.gpu) and one.view.obj is other.view.obj
 
 
 def _use_copy(expression: str, writable: bool) -> str:
@@ -281,16 +298,18 @@ def _from_array(array: NDArray[np.generic], writable: bool) -> Memory:
 def _check_tensor(tensor: torch.Tensor, writable: bool) -> None:
     """Refuse a tensor whose values are not simply the bytes at its data pointer."""
     library = sys.modules["torch"]
-    kind = type(tensor).__name__
+    kind = type(tensor)
     if tensor.is_nested:
         raise TypeError("a nested tensor has no single buffer; pass each of tensor.unbind()")
-    if hasattr(tensor, "to_local"):
+    if kind is not library.Tensor and hasattr(tensor, "to_local"):
         raise TypeError(
-            f"a {kind} is spread over ranks; pass tensor.to_local(), "
+            f"a {kind.__name__} is spread over ranks; pass tensor.to_local(), "
             "or use objstore_rdma.checkpoint"
         )
-    if type(tensor).__torch_dispatch__ is not library.Tensor.__torch_dispatch__:
-        raise TypeError(f"a {kind} wraps other tensors; pass the plain tensor that holds its data")
+    if kind.__torch_dispatch__ is not library.Tensor.__torch_dispatch__:
+        raise TypeError(
+            f"a {kind.__name__} wraps other tensors; pass the plain tensor that holds its data"
+        )
     if tensor.layout != library.strided:
         fix = _use_copy("tensor.to_dense()", writable)
         raise TypeError(f"a {tensor.layout} tensor has no single buffer; {fix}")
@@ -315,24 +334,25 @@ def _check_tensor(tensor: torch.Tensor, writable: bool) -> None:
 
 def _from_tensor(tensor: torch.Tensor, writable: bool) -> Memory:
     _check_tensor(tensor, writable)
-    size = tensor.numel() * tensor.element_size()
+    size = tensor.nbytes
     if size == 0:
         return Memory.allocate(0)
     storage = tensor.untyped_storage()  # unlike the tensor, it survives `tensor.data = other`
     address = tensor.data_ptr()
-    if not address or tensor.storage_offset() * tensor.element_size() + size > storage.nbytes():
+    if not address or tensor.storage_offset() * tensor.itemsize + size > storage.nbytes():
         raise ValueError(
             "the tensor's storage has been freed or shrunk, as FSDP does between steps; "
             "pass a tensor from the module's state_dict()"
         )
     if tensor.is_cpu:
         return _from_address(address, size, storage)
-    device = tensor.device
+    allocation = cuda.Allocation(address, storage, _current_stream(tensor.device))
+    return Memory(address, size, allocation, readonly=False)
 
-    def current_stream() -> int:
-        return int(sys.modules["torch"].cuda.current_stream(device).cuda_stream)
 
-    return Memory(address, size, cuda.Allocation(address, storage, current_stream), readonly=False)
+@cache  # so that synchronize_all asks once for each device
+def _current_stream(device: torch.device) -> Callable[[], int]:
+    return lambda: int(sys.modules["torch"].cuda.current_stream(device).cuda_stream)
 
 
 class _CudaArrayInterface(TypedDict, total=False):
@@ -342,6 +362,7 @@ class _CudaArrayInterface(TypedDict, total=False):
     data: tuple[int, bool]
     mask: object
     stream: int | None
+    version: int
 
 
 def _from_cuda_array(owner: object, interface: _CudaArrayInterface, writable: bool) -> Memory:
@@ -362,5 +383,16 @@ def _from_cuda_array(owner: object, interface: _CudaArrayInterface, writable: bo
                 raise ValueError(f"the CUDA array is not C-contiguous; {fix}")
             step *= count
     address, readonly = interface["data"]
-    allocation = cuda.Allocation(address, owner, lambda: interface.get("stream"))
+    allocation = cuda.Allocation(address, owner, partial(_array_stream, owner, interface))
     return Memory(address, size, allocation, readonly=readonly)
+
+
+def _array_stream(array: object, interface: _CudaArrayInterface) -> int | None:
+    """Avoid None where that is safe, because a wait for a whole context breaks a graph capture."""
+    if (stream := interface.get("stream")) is not None:
+        return stream
+    if wait := getattr(array, "block_until_ready", None):  # JAX does not name its streams
+        wait()
+    elif interface.get("version", 0) < _FIRST_VERSION_WITH_STREAMS:
+        return None
+    return cuda.DEFAULT_STREAM

@@ -4,6 +4,7 @@ import contextlib
 import ctypes
 import errno
 import os
+from concurrent.futures import ThreadPoolExecutor
 from unittest.mock import Mock
 
 import pytest
@@ -20,6 +21,7 @@ from gpu_driver import (
     clear,
     enable,
     gpu_array,
+    graph_capture,
     variable,
 )
 
@@ -133,6 +135,42 @@ def test_an_upload_waits_for_queued_work(cluster, bucket, used, named):
     with Client(cluster.endpoints) as client:
         client.put_from(bucket, "key", array)
         assert client.get_bytes(bucket, "key") == result.raw
+
+
+@pytest.mark.parametrize("path", ["direct", "staged"])
+def test_transfers_leave_a_graph_capture_valid(cluster, bucket, monkeypatch, path):
+    enable("has_dmabuf")
+    monkeypatch.setenv("OBJSTORE_GPU", path)
+    monkeypatch.setattr(cuda._driver(), "idle_blocks", [])
+    at, data = 3 * GPU_BYTES, os.urandom(SMALL)  # this GPU has no stream or scratch memory yet
+
+    def transfer(**fields):
+        ctypes.memmove(CONTENTS + at, data, SMALL)
+        client.put_from(bucket, "key", gpu_array(SMALL, at, **fields))
+        ctypes.memset(CONTENTS + at, 0, SMALL)
+        client.get_into(bucket, "key", gpu_array(SMALL, at, **fields))
+        assert ctypes.string_at(CONTENTS + at, SMALL) == data
+
+    with Client(devices=RAIL, checksum=False) as client, graph_capture():
+        with ThreadPoolExecutor() as other:
+            other.submit(transfer, stream=1).result()
+        transfer(version=3, stream=None)
+        assert bool(client.stats().gpu_direct_bytes) == (path == "direct")
+
+
+def test_a_jax_array_is_awaited_without_harm_to_a_capture():
+    array = gpu_array(16, version=2)
+    array.block_until_ready = Mock()
+    with graph_capture():
+        Memory.of(array, writable=False).synchronize()
+    array.block_until_ready.assert_called_once()
+
+
+@pytest.mark.parametrize(("stream", "settings"), [(USER_STREAM, []), (1, ["capture_blocks"])])
+def test_a_transfer_refuses_to_wait_for_a_captured_stream(cluster, bucket, stream, settings):
+    enable(*settings)
+    with Client() as client, graph_capture(), pytest.raises(Error, match="captured into a graph"):
+        client.put_from(bucket, "key", gpu_array(16, stream=stream))
 
 
 def test_a_failed_copy_stores_nothing(cluster, bucket):

@@ -15,7 +15,7 @@ DRIVER.launch.argtypes = [ctypes.c_size_t] * 4  # to, from, bytes and stream
 DRIVER.drain.argtypes = [ctypes.c_size_t]
 MAX_REGIONS = 1 << 12
 OFFSET = 4000  # not at a page boundary
-SETTINGS = ("has_dmabuf", "has_peermem", "is_managed", "is_pooled")
+SETTINGS = ("has_dmabuf", "has_peermem", "is_managed", "is_pooled", "capture_blocks")
 FAILURES = ("copies_fail", "forbids_rdma", "is_full", "bar_bytes")
 COUNTERS = ("dmabuf_regions", "peermem_regions", "copies", "flushes", "sync_memops")
 FAULTS = (
@@ -58,6 +58,19 @@ def set_fault(fault, gpus=range(GPUS), adapters=range(ADAPTERS)):
     for gpu in gpus:
         for adapter in adapters:
             table[gpu][adapter] = FAULTS.index(fault)
+
+
+@contextmanager
+def graph_capture():
+    """Captures USER_STREAM in the global mode, as torch.cuda.graph does. It must stay valid."""
+    stream, mode = ctypes.c_void_p(USER_STREAM), ctypes.c_int(0)
+    DRIVER.cuStreamBeginCapture_v2(stream, mode)
+    try:
+        yield
+    finally:
+        assert DRIVER.cuStreamEndCapture(stream, ctypes.byref(ctypes.c_void_p())) == 0
+    DRIVER.cuThreadExchangeStreamCaptureMode(ctypes.byref(mode))
+    assert mode.value == 0, "this thread's mode was not restored"
 
 
 @contextmanager

@@ -7,7 +7,10 @@
  *
  * Each GPU has 256 MiB. Tests use the first half, which starts with two allocations of 8 MiB, and
  * cuMemAlloc has the second. EMULATED_GPU turns on dma-buf, and names a fault of every path, or
- * "healthy". EMULATED_GPUS makes fewer GPUs visible. */
+ * "healthy". EMULATED_GPUS makes fewer GPUs visible.
+ *
+ * One graph capture can run at a time. Its rules are those of cuThreadExchangeStreamCaptureMode in
+ * the driver's reference, and of "Prohibited and Unhandled Operations" in the programming guide. */
 #define _GNU_SOURCE
 #include <assert.h>
 #include <cuda.h>
@@ -42,6 +45,12 @@ struct CUstream_st {
 	size_t bytes;
 	struct CUstream_st *next;
 } default_stream, user_stream;
+long capture_blocks; /* the captured stream was created without CU_STREAM_NON_BLOCKING */
+
+static _Atomic(CUstream) captured;
+static _Atomic int capture_mode, capture_invalidated;
+static __thread int is_capturing;
+static __thread CUstreamCaptureMode thread_mode = CU_STREAM_CAPTURE_MODE_GLOBAL;
 
 static struct CUctx_st { _Atomic size_t allocated; } primary[GPUS];
 static __thread CUcontext current;
@@ -100,6 +109,66 @@ static CUdeviceptr translate(CUdeviceptr address)
 	return on_gpu(address) ? address - gpu_address + gpu_contents : address;
 }
 
+CUresult cuThreadExchangeStreamCaptureMode(CUstreamCaptureMode *mode)
+{
+	CUstreamCaptureMode previous = thread_mode;
+	assert(*mode <= CU_STREAM_CAPTURE_MODE_RELAXED);
+	thread_mode = *mode;
+	*mode = previous;
+	return CUDA_SUCCESS;
+}
+
+CUresult cuStreamBeginCapture(CUstream stream, CUstreamCaptureMode mode)
+{
+	assert(!captured && (uintptr_t)stream > 1);
+	capture_mode = mode;
+	capture_invalidated = 0;
+	is_capturing = 1;
+	captured = stream;
+	return CUDA_SUCCESS;
+}
+
+CUresult cuStreamEndCapture(CUstream stream, CUgraph *graph)
+{
+	assert(is_capturing && captured == stream);
+	captured = NULL;
+	is_capturing = 0;
+	*graph = NULL;
+	return capture_invalidated ? CUDA_ERROR_STREAM_CAPTURE_INVALIDATED : CUDA_SUCCESS;
+}
+
+static CUresult invalidate_capture(void)
+{
+	capture_invalidated = 1;
+	return CUDA_ERROR_STREAM_CAPTURE_UNSUPPORTED;
+}
+
+/* Whether this thread may not make "potentially unsafe" calls. CUDA does not list those, so here
+ * they are all calls that allocate, wait, copy or change memory's properties. */
+static int is_prohibited(void)
+{
+	if (!captured || thread_mode == CU_STREAM_CAPTURE_MODE_RELAXED)
+		return 0;
+	if (is_capturing)
+		return capture_mode != CU_STREAM_CAPTURE_MODE_RELAXED;
+	return capture_mode == CU_STREAM_CAPTURE_MODE_GLOBAL && thread_mode == CU_STREAM_CAPTURE_MODE_GLOBAL;
+}
+
+/* Whether a stream is being captured, or is the legacy stream and includes one that is. */
+static int touches_capture(CUstream stream)
+{
+	return captured && (stream == captured || ((uintptr_t)stream <= 1 && capture_blocks));
+}
+
+CUresult cuStreamIsCapturing(CUstream stream, CUstreamCaptureStatus *status)
+{
+	assert(depth);
+	if ((uintptr_t)stream <= 1 && touches_capture(stream))
+		return CUDA_ERROR_STREAM_CAPTURE_IMPLICIT;
+	*status = touches_capture(stream) ? CU_STREAM_CAPTURE_STATUS_ACTIVE : CU_STREAM_CAPTURE_STATUS_NONE;
+	return CUDA_SUCCESS;
+}
+
 CUresult cuGetErrorName(CUresult error, const char **name)
 {
 	*name = error == CUDA_ERROR_NOT_SUPPORTED ? "CUDA_ERROR_NOT_SUPPORTED" : "CUDA_ERROR_UNKNOWN";
@@ -129,6 +198,8 @@ CUresult cuPointerGetAttributes(unsigned count, CUpointer_attribute *names, void
 CUresult cuPointerSetAttribute(const void *value, CUpointer_attribute name, CUdeviceptr address)
 {
 	assert(depth && name == CU_POINTER_ATTRIBUTE_SYNC_MEMOPS && on_gpu(address));
+	if (is_prohibited())
+		return invalidate_capture();
 	sync_memops = *(const unsigned *)value;
 	return is_pooled ? CUDA_ERROR_NOT_SUPPORTED : CUDA_SUCCESS;
 }
@@ -175,6 +246,8 @@ CUresult cuDevicePrimaryCtxRetain(CUcontext *context, CUdevice device)
 CUresult cuMemAlloc(CUdeviceptr *address, size_t bytes)
 {
 	assert(depth);
+	if (is_prohibited())
+		return invalidate_capture();
 	if (is_full || current->allocated + bytes > GPU_BYTES / 2)
 		return CUDA_ERROR_OUT_OF_MEMORY;
 	*address = gpu_address + (current - primary + 1) * GPU_BYTES - (current->allocated += bytes);
@@ -202,6 +275,8 @@ CUresult cuCtxPopCurrent(CUcontext *context)
 CUresult cuStreamCreate(CUstream *stream, unsigned flags)
 {
 	assert(depth && flags == CU_STREAM_NON_BLOCKING);
+	if (is_prohibited())
+		return invalidate_capture();
 	*stream = calloc(1, sizeof **stream);
 	created_streams++;
 	return CUDA_SUCCESS;
@@ -243,6 +318,8 @@ void drain(CUstream stream)
 CUresult cuMemcpyAsync(CUdeviceptr to, CUdeviceptr from, size_t bytes, CUstream stream)
 {
 	assert(depth && current == &primary[ordinal_of(on_gpu(to) ? to : from)]);
+	if (is_prohibited() || touches_capture(stream))
+		return invalidate_capture();
 	if (buffer_id(to) != buffer_id(to + bytes - 1) || buffer_id(from) != buffer_id(from + bytes - 1))
 		return CUDA_ERROR_INVALID_VALUE;
 	launch(to, from, bytes, stream);
@@ -254,6 +331,8 @@ CUresult cuMemcpyAsync(CUdeviceptr to, CUdeviceptr from, size_t bytes, CUstream 
 CUresult cuStreamSynchronize(CUstream stream)
 {
 	assert(depth);
+	if (is_prohibited() || touches_capture(stream))
+		return invalidate_capture();
 	synchronizations++;
 	drain(stream);
 	return CUDA_SUCCESS;
@@ -261,6 +340,8 @@ CUresult cuStreamSynchronize(CUstream stream)
 
 CUresult cuCtxSynchronize(void)
 {
+	if (captured) /* in any mode */
+		return invalidate_capture();
 	drain(&user_stream);
 	return cuStreamSynchronize(&default_stream);
 }
@@ -268,6 +349,8 @@ CUresult cuCtxSynchronize(void)
 CUresult cuMemHostAlloc(void **address, size_t bytes, unsigned flags)
 {
 	assert(depth && flags == CU_MEMHOSTALLOC_PORTABLE);
+	if (is_prohibited())
+		return invalidate_capture();
 	*address = aligned_alloc(getpagesize(), bytes);
 	return CUDA_SUCCESS;
 }
@@ -277,6 +360,8 @@ CUresult cuFlushGPUDirectRDMAWrites(CUflushGPUDirectRDMAWritesTarget target,
 {
 	assert(depth && target == CU_FLUSH_GPU_DIRECT_RDMA_WRITES_TARGET_CURRENT_CTX);
 	assert(scope == CU_FLUSH_GPU_DIRECT_RDMA_WRITES_TO_OWNER);
+	if (is_prohibited())
+		return invalidate_capture();
 	flushes++;
 	return CUDA_SUCCESS;
 }
@@ -291,6 +376,8 @@ CUresult cuMemGetHandleForAddressRange(void *handle, CUdeviceptr address, size_t
 {
 	assert(depth && type == CU_MEM_RANGE_HANDLE_TYPE_DMA_BUF_FD && !flags);
 	assert((address | bytes) % getpagesize() == 0 && on_gpu(address) && on_gpu(address + bytes - 1));
+	if (is_prohibited())
+		return invalidate_capture();
 	if (!has_dmabuf || forbids_rdma)
 		return CUDA_ERROR_NOT_SUPPORTED;
 	struct range range = {address, bytes};
