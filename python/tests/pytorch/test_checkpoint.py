@@ -46,16 +46,23 @@ def load(state, path, client, planner=None, **options):
     return state
 
 
-def test_we_and_pytorch_load_our_checkpoint(cluster, bucket, tensors, tmp_path, monkeypatch):
+@pytest.mark.parametrize(("save", "files"), [(dcp.save, 2), (dcp.async_save, 3)])
+def test_we_and_pytorch_load_our_checkpoint(
+    cluster, bucket, tensors, tmp_path, monkeypatch, save, files
+):
     monkeypatch.setattr(writer, "_FILE_BYTES", 1 << 20)
     path = f"s3://{bucket}/run"
-    dcp.save(tensors | VALUES, storage_writer=StorageWriter(), checkpoint_id=path)
+    tensors["tied"] = tensors["view"].detach()
+    with torch.inference_mode():
+        saved = save(tensors | VALUES, storage_writer=StorageWriter(), checkpoint_id=path)
+    if save is dcp.async_save:
+        saved.result()
     state = blank(tensors) | blank_values()
     dcp.load(state, storage_reader=StorageReader(), checkpoint_id=path)
     assert_same(state, tensors | VALUES)
 
     download(cluster, bucket, "run/", tmp_path)
-    assert len(list(tmp_path.glob("*.distcp"))) == 2
+    assert len(list(tmp_path.glob("*.distcp"))) == files
     dcp_to_torch_save(tmp_path, tmp_path / "all.pt")
     assert_same(torch.load(tmp_path / "all.pt"), tensors | VALUES)
 

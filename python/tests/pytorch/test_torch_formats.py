@@ -104,7 +104,7 @@ def saved(value):
 
 def test_pytorch_loads_a_framed_tensor_above_4_gib(tmp_path):
     size = (4 << 30) + 5
-    head, tail = archive.frame(torch.uint8, [size])
+    head, tail = archive.frame(torch.uint8, (size,))
     with open(tmp_path / "sparse", "wb") as file:
         file.write(head + b"\1")
         file.seek(len(head) + size - 1)

@@ -35,6 +35,7 @@ CU_POINTER_ATTRIBUTE_DEVICE_ORDINAL = 9
 CU_POINTER_ATTRIBUTE_IS_GPU_DIRECT_RDMA_CAPABLE = 15
 CU_MEM_RANGE_HANDLE_TYPE_DMA_BUF_FD = 1
 CU_MEMHOSTALLOC_PORTABLE = 1
+CU_MEMHOSTREGISTER_PORTABLE = 1
 CU_STREAM_NON_BLOCKING = 1
 CU_STREAM_CAPTURE_MODE_RELAXED = 2
 CU_STREAM_CAPTURE_STATUS_NONE = 0
@@ -63,6 +64,8 @@ FUNCTIONS = {
     "cuMemcpyAsync": (c_ulonglong, c_ulonglong, c_size_t, c_void_p),
     "cuMemAlloc_v2": (POINTER(c_ulonglong), c_size_t),
     "cuMemHostAlloc": (POINTER(c_void_p), c_size_t, c_uint),
+    "cuMemHostRegister_v2": (c_void_p, c_size_t, c_uint),
+    "cuMemHostUnregister": (c_void_p,),
     "cuFlushGPUDirectRDMAWrites": (c_int, c_int),
     "cuMemGetHandleForAddressRange": (c_void_p, c_ulonglong, c_size_t, c_int, c_ulonglong),
 }
@@ -112,6 +115,7 @@ class _Driver:
         self.pool_lock = threading.Lock()
         self.idle_blocks: list[PinnedBlock] = []
         self.pinned_bytes = 0
+        self.pinned_owners: dict[int, object] = {}  # of the memory outside the pool, by address
 
     def attempt(self, name: str, *arguments: object) -> int:
         """Return a function's CUresult. One that an older driver lacks is not supported."""
@@ -229,6 +233,25 @@ class Gpu:
             driver.call("cuMemAlloc_v2", byref(address), size)
         return address.value
 
+    def pin(self, address: int, size: int, owner: object) -> bool:
+        """Try to pin host memory for all GPUs.
+
+        The owner is kept until `unpin`. Otherwise new pages could be mapped at the address, while
+        GPUs go on writing to the old ones.
+        """
+        with self.current() as driver:
+            driver.pinned_owners[address] = owner
+            if driver.attempt("cuMemHostRegister_v2", address, size, CU_MEMHOSTREGISTER_PORTABLE):
+                del driver.pinned_owners[address]
+            return address in driver.pinned_owners
+
+    def unpin(self, address: int) -> None:
+        """Undo `pin`, if that has succeeded. This may wait for the whole GPU."""
+        with self.current() as driver:
+            pinned = address in driver.pinned_owners
+            if pinned and not driver.attempt("cuMemHostUnregister", address):
+                del driver.pinned_owners[address]
+
     def synchronize(self, stream: int | None) -> None:
         """Wait for the work on one stream, or on all."""
         with self.current() as driver:
@@ -247,6 +270,13 @@ class Gpu:
                 f"a transfer cannot wait for work on {self} that is being captured into a graph; "
                 "transfer after the capture, or on another stream"
             )
+
+    def start_copies(self, copies: Iterable[tuple[int, int, int]], stream: int) -> None:
+        """Queue each (destination, source, size) behind a stream's work."""
+        with self.current() as driver:
+            self._refuse_capture(driver, stream)
+            for destination, source, size in copies:
+                driver.call("cuMemcpyAsync", destination, source, size, stream)
 
     def copy(self, copies: Iterable[tuple[int, int, int]]) -> None:
         """Copy each (destination, source, size), without waiting for the user's kernels."""

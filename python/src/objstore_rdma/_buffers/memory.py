@@ -106,6 +106,10 @@ class Memory:
         part.near, part.block = self.near, self.block
         return part
 
+    def holding(self, other: object) -> Memory:
+        """Return the same writable host bytes. All views of the result keep `other` alive."""
+        return _from_address(self.address, self.size, (self, other))
+
     def copy_from(self, source: Memory) -> None:
         """Copy memory of the same size. The copy is complete on return."""
         copy_all([(self, source)])
@@ -150,6 +154,22 @@ def synchronize_all(memories: Iterable[Memory]) -> None:
     queries = {(memory.gpu.device, memory.gpu.stream) for memory in memories if memory.gpu}
     for gpu, stream in {(gpu, stream()) for gpu, stream in queries}:
         gpu.synchronize(stream)
+
+
+def start_copies(pairs: Iterable[tuple[Memory, Memory]]) -> None:
+    """Queue a copy to each destination from its GPU tensor, on the tensor's current stream.
+
+    Queued work thus needs no wait of its own. Synchronize the sources next, even after an error.
+    """
+    queues: defaultdict[tuple[cuda.Gpu, Callable[[], int | None]], list[tuple[int, int, int]]]
+    queues = defaultdict(list)
+    for destination, source in pairs:
+        if source.gpu is None or source.size != destination.size:
+            raise ValueError("each source must be GPU memory of its destination's size")
+        copy = destination.address, source.address, source.size
+        queues[source.gpu.device, source.gpu.stream].append(copy)
+    for (gpu, stream), copies in queues.items():
+        gpu.start_copies(copies, stream() or cuda.DEFAULT_STREAM)
 
 
 def copy_all(pairs: Sequence[tuple[Memory, Memory]]) -> None:

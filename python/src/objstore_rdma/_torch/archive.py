@@ -15,7 +15,7 @@ import struct
 import sys
 import zlib
 from collections import OrderedDict
-from collections.abc import Sequence
+from functools import lru_cache
 
 import torch
 
@@ -33,7 +33,8 @@ _SEE_ZIP64 = 0xFFFFFFFF
 _DOS_EPOCH = 0x21
 
 
-def frame(dtype: torch.dtype, shape: Sequence[int]) -> tuple[bytes, bytes]:
+@lru_cache(maxsize=1024)  # A model repeats a few shapes.
+def frame(dtype: torch.dtype, shape: tuple[int, ...]) -> tuple[bytes, bytes]:
     """Returns what goes before and after a tensor's row-major bytes.
 
     The archive is always ZIP64, so that tensors above 4 GiB are no special case. The elements have

@@ -6,10 +6,12 @@ import bisect
 import math
 from collections import defaultdict
 from collections.abc import Mapping, Sequence, Set
+from contextlib import AbstractContextManager, nullcontext
 from typing import NamedTuple
 
 import torch
 
+from .._buffers.cuda import RelaxedCapture
 from .._buffers.memory import Memory
 
 
@@ -122,11 +124,21 @@ def is_plain(tensor: torch.Tensor) -> bool:
     )
 
 
+def is_on_gpu(tensor: torch.Tensor) -> bool:
+    """Reports whether a tensor is in an NVIDIA GPU. PyTorch calls AMD's "cuda" too."""
+    return tensor.is_cuda and torch.version.hip is None
+
+
+def beside_captures(tensor: torch.Tensor) -> AbstractContextManager[object]:
+    """Lets PyTorch copy to or from the tensor while another thread captures a CUDA graph."""
+    return RelaxedCapture() if is_on_gpu(tensor) else nullcontext()
+
+
 def is_transferable(tensor: torch.Tensor) -> bool:
     """Reports whether a client can use a detached tensor's memory as its row-major values."""
     return (
         is_plain(tensor)
-        and (tensor.is_cpu or (tensor.is_cuda and torch.version.hip is None))
+        and (tensor.is_cpu or is_on_gpu(tensor))
         and tensor.is_contiguous()
         and not (tensor.is_conj() or tensor.is_neg())
     )
@@ -135,5 +147,6 @@ def is_transferable(tensor: torch.Tensor) -> bool:
 def row_major_bytes(tensor: torch.Tensor, *, copy: bool = False) -> Memory:
     """Returns a plain tensor's own memory, or a copy in host memory if needed or requested."""
     if copy or not is_transferable(tensor):
-        tensor = torch.empty(tensor.shape, dtype=tensor.dtype, device="cpu").copy_(tensor)
+        with beside_captures(tensor):
+            tensor = torch.empty(tensor.shape, dtype=tensor.dtype, device="cpu").copy_(tensor)
     return Memory.of(tensor, writable=False)

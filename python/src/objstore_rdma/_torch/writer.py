@@ -21,14 +21,17 @@ import threading
 import uuid
 import warnings
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from functools import lru_cache
+from itertools import zip_longest
 from traceback import walk_stack
+from types import FrameType
 
 import torch
 from torch.distributed.checkpoint import state_dict_saver, storage
 from torch.distributed.checkpoint.default_planner import DefaultSavePlanner
-from torch.distributed.checkpoint.metadata import Metadata, StorageMeta
+from torch.distributed.checkpoint.metadata import Metadata, StorageMeta, TensorStorageMetadata
 from torch.distributed.checkpoint.planner import SavePlan, SavePlanner, WriteItem
 from torch.distributed.checkpoint.staging import AsyncStager
 from torch.distributed.checkpoint.storage import WriteResult
@@ -40,7 +43,14 @@ from ..errors import PreconditionError
 from . import archive, commit, locate, staging, values
 from .folder import Folder
 from .index import storage_info
-from .tensors import StoredTensor, check_dense, is_plain, is_transferable, row_major_bytes
+from .tensors import (
+    StoredTensor,
+    beside_captures,
+    check_dense,
+    is_plain,
+    is_transferable,
+    row_major_bytes,
+)
 
 # A file ends with the value that reaches one of these sizes. The first bounds the number of its
 # parts, and the second the memory for values that are not sent from the caller's own tensors.
@@ -69,14 +79,25 @@ class _Save(threading.local):
         self._states: defaultdict[int, _State] = defaultdict(_State)
 
     def current(self) -> _State:
-        depth = sum(
-            frame.f_code.co_name == "save" and frame.f_globals is vars(state_dict_saver)
-            for frame, _ in walk_stack(sys._getframe())
-        )
-        return self._states[max(1, depth)]
+        return self._states[max(1, _count_calls("save"))]
 
     def __reduce__(self) -> tuple[object, ...]:
         return _Save, ()
+
+
+class _File:
+    """The contents of one `.distcp` file."""
+
+    def __init__(self, rank: int) -> None:
+        self.name = commit.new_data_file(rank)
+        self.pieces: list[Memory] = []
+        self.results: list[WriteResult] = []
+        self.size = 0
+
+    def locate(self, item: WriteItem, length: int, tensor: StoredTensor | None) -> None:
+        """Notes that an item starts at the file's present end."""
+        info = storage_info(self.name, self.size, length, tensor)
+        self.results.append(WriteResult(item.index, length, info))
 
 
 class StorageWriter(storage.StorageWriter, AsyncStager):
@@ -128,7 +149,7 @@ class StorageWriter(storage.StorageWriter, AsyncStager):
 
     def stage(self, state_dict: dict[str, object]) -> dict[str, object]:
         self._state.requested = None  # This save continues on another thread.
-        return staging.snapshot(state_dict)
+        return staging.snapshot(state_dict, private=_count_calls("async_save") > 0)
 
     def set_up_storage_writer(self, is_coordinator: bool, *args: object, **kwargs: object) -> None:
         folder, self._state.requested = self._state.requested or self._folder, None
@@ -158,10 +179,18 @@ class StorageWriter(storage.StorageWriter, AsyncStager):
         return plans
 
     def write_data(self, plan: SavePlan, planner: SavePlanner) -> Future[list[WriteResult]]:
+        folder, rank = self._state.folder, self._state.rank
+        # A subclass or a wrapper may still want to read the state.
+        is_last_reader = type(self) is StorageWriter and _is_in_saver(sys._getframe(1))
         results: list[WriteResult] = []
-        items = iter(plan.items)
-        while len(results) < len(plan.items):
-            results += self._write_file(items, planner)
+        try:
+            for file in _files(rank, plan.items, planner):
+                self.client.put_from(folder.bucket, folder.prefix + file.name, file.pieces)
+                results += file.results
+                file.pieces.clear()
+        finally:
+            if is_last_reader and type(planner) is DefaultSavePlanner:
+                staging.discard(planner.state_dict)
         future: Future[list[WriteResult]] = Future()
         future.set_result(results)
         return future
@@ -171,46 +200,94 @@ class StorageWriter(storage.StorageWriter, AsyncStager):
         entries = {result.index: result.storage_data for rank in results for result in rank}
         saved = copy.copy(metadata)  # With plan caching, overlapping saves share `metadata`.
         saved.storage_data = entries
+        saved.state_dict_metadata = {
+            name: _unpinned(entry) if isinstance(entry, TensorStorageMetadata) else entry
+            for name, entry in metadata.state_dict_metadata.items()
+        }
         saved.storage_meta = StorageMeta(checkpoint_id=str(folder), save_id=str(uuid.uuid4()))
         saved.version = _FORMAT_VERSION
         files = {entry.relative_path for entry in entries.values()}
         commit.commit(self.client, folder, self._state.replaces, pickle.dumps(saved), files)
         vars(metadata).update(vars(saved))  # dcp.save returns it.
 
-    def _write_file(self, items: Iterator[WriteItem], planner: SavePlanner) -> list[WriteResult]:
-        name = commit.new_data_file(self._state.rank)
-        contents: list[Memory] = []
-        results = []
-        size = copied = 0
-        for item in items:
-            pieces, tensor, is_copy = _serialize(planner, item, size)
-            length = sum(piece.size for piece in pieces)
-            info = storage_info(name, size, length, tensor)
-            results.append(WriteResult(item.index, length, info))
-            contents += pieces
-            size += length
-            copied += length if is_copy else 0
-            if size >= _FILE_BYTES or copied >= _COPIED_BYTES:
-                break
-        self.client.put_from(self._state.folder.bucket, self._state.folder.prefix + name, contents)
-        return results
+
+def _is_in_saver(frame: FrameType) -> bool:
+    return frame.f_globals is vars(state_dict_saver)
+
+
+def _count_calls(name: str) -> int:
+    """Returns how many calls of one of PyTorch's save functions are on this thread's stack."""
+    frames = walk_stack(sys._getframe())
+    return sum(frame.f_code.co_name == name and _is_in_saver(frame) for frame, _ in frames)
+
+
+def _unpinned(entry: TensorStorageMetadata) -> TensorStorageMetadata:
+    """Some loaders allocate by the saved properties, and cannot pin a GPU tensor."""
+    if entry.properties.pin_memory:
+        return replace(entry, properties=replace(entry.properties, pin_memory=False))
+    return entry
+
+
+def _files(rank: int, items: Iterable[WriteItem], planner: SavePlanner) -> Iterator[_File]:
+    """Yields the files for all items. Each must be stored before the next is requested."""
+    copies = _may_reuse_buffers(planner)
+    staged: defaultdict[staging.Slot, list[WriteItem]] = defaultdict(list)
+    file, copied = _File(rank), 0
+    for item in items:
+        value = planner.resolve_data(item)
+        if not copies and (slot := staging.find_slot(value)):
+            staged[slot].append(item)
+            continue
+        pieces, tensor, is_copy = _serialize(item.index.fqn, value, file.size, copy=copies)
+        length = sum(piece.size for piece in pieces)
+        file.locate(item, length, tensor)
+        file.pieces += pieces
+        file.size += length
+        copied += length if is_copy else 0
+        del pieces, value  # A copy must not outlast its file.
+        if file.size >= _FILE_BYTES or copied >= _COPIED_BYTES:
+            yield file
+            file, copied = _File(rank), 0
+    if file.results:
+        yield file
+    yield from _staged_files(rank, staged)
+
+
+def _staged_files(rank: int, staged: dict[staging.Slot, list[WriteItem]]) -> Iterator[_File]:
+    """Joins adjacent slots into one piece, so that no part has to be gathered."""
+    file = _File(rank)
+    slots = sorted(staged, key=lambda slot: slot.image.address + slot.start)
+    start = None
+    for slot, following in zip_longest(slots, slots[1:]):
+        start = slot.start if start is None else start
+        offset = file.size + slot.elements - slot.start
+        for item in staged[slot]:  # Tied weights are stored once.
+            file.locate(item, slot.length, StoredTensor.contiguous(offset, slot.dtype, slot.shape))
+        file.size += slot.end - slot.start
+        ends = following is None or file.size >= _FILE_BYTES
+        if ends or following.image is not slot.image or following.start != slot.end:
+            file.pieces.append(slot.image.slice(start, slot.end - start))
+            start = None
+        if ends:
+            yield file
+            file = _File(rank)
 
 
 def _serialize(
-    planner: SavePlanner, item: WriteItem, offset: int
+    name: str, value: torch.Tensor | io.BytesIO, offset: int, *, copy: bool
 ) -> tuple[list[Memory], StoredTensor | None, bool]:
     """Returns the bytes for `offset`, where a plain tensor's elements are, and if it was copied."""
-    name, value = item.index.fqn, planner.resolve_data(item)
     if isinstance(value, torch.Tensor):
         check_dense(name, value)
         tensor = value.detach()
         if is_plain(tensor):
             head, tail = _frame(tensor.dtype, tensor.shape)
             stored = StoredTensor.contiguous(offset + head.size, tensor.dtype, tensor.shape)
-            is_copy = _may_reuse_buffers(planner) or not is_transferable(tensor)
+            is_copy = copy or not is_transferable(tensor)
             return [head, row_major_bytes(tensor, copy=is_copy), tail], stored, is_copy
         value = io.BytesIO()
-        torch.save(tensor.cpu(), value)
+        with beside_captures(tensor):
+            torch.save(tensor.cpu(), value)
     data = value.getvalue()
     _warn_if_refused(name, data)
     return [Memory.of(data, writable=False)], None, True

@@ -16,7 +16,7 @@ DRIVER.drain.argtypes = [ctypes.c_size_t]
 MAX_REGIONS = 1 << 12
 OFFSET = 4000  # not at a page boundary
 SETTINGS = ("has_dmabuf", "has_peermem", "is_managed", "is_pooled", "capture_blocks")
-FAILURES = ("copies_fail", "forbids_rdma", "is_full", "bar_bytes")
+FAILURES = ("copies_fail", "forbids_rdma", "is_full", "bar_bytes", "cannot_pin")
 COUNTERS = ("dmabuf_regions", "peermem_regions", "copies", "flushes", "sync_memops")
 FAULTS = (
     "none",

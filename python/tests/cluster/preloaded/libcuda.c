@@ -27,7 +27,7 @@
 #include <unistd.h>
 
 enum { GPUS = 8, GPU_BYTES = 256 << 20, ALLOCATION_BYTES = 8 << 20, FIRST_DEVICE = 7 };
-enum { ADAPTERS = 8, MAX_FILES = 1 << 16, MAX_REGIONS = 1 << 12 };
+enum { ADAPTERS = 8, MAX_FILES = 1 << 16, MAX_REGIONS = 1 << 12, MAX_PINNED = 1 << 11 };
 
 /* What can be wrong between an adapter and a GPU. The last two misdirect only long regions. */
 enum { HEALTHY, MISDIRECTED, MISDIRECTED_WRITES, MISDIRECTED_PEERMEM, REFUSED, REFUSED_WRITES, LONG_WRITES, LONG_READS };
@@ -45,6 +45,8 @@ struct CUstream_st {
 	size_t bytes;
 	struct CUstream_st *next;
 } default_stream, user_stream;
+long cannot_pin;
+_Atomic long pins, pinned_bytes, pageable_copies, waits[GPUS];
 long capture_blocks; /* the captured stream was created without CU_STREAM_NON_BLOCKING */
 
 static _Atomic(CUstream) captured;
@@ -63,6 +65,12 @@ static struct region {
 	size_t bytes; /* 0 if the entry is free */
 } open_regions[MAX_REGIONS];
 static size_t registrations;
+
+static pthread_mutex_t pin_lock = PTHREAD_MUTEX_INITIALIZER; /* guards the next one */
+static struct pinned {
+	CUdeviceptr start;
+	size_t bytes; /* 0 if the entry is free */
+} pinned[MAX_PINNED];
 
 static long map(int protection)
 {
@@ -315,6 +323,62 @@ void drain(CUstream stream)
 	}
 }
 
+/* Returns the entry that overlaps a range, or NULL. The caller holds pin_lock. */
+static struct pinned *find_pinned(CUdeviceptr start, size_t bytes)
+{
+	for (long i = 0; i < MAX_PINNED; i++)
+		if (pinned[i].bytes && start < pinned[i].start + pinned[i].bytes && pinned[i].start < start + bytes)
+			return &pinned[i];
+	return NULL;
+}
+
+static int is_pageable(CUdeviceptr start, size_t bytes)
+{
+	pthread_mutex_lock(&pin_lock);
+	struct pinned *entry = find_pinned(start, bytes);
+	int inside = entry && entry->start <= start && start + bytes <= entry->start + entry->bytes;
+	pthread_mutex_unlock(&pin_lock);
+	return !inside && !on_gpu(start);
+}
+
+static void pin(void *address, size_t bytes)
+{
+	pthread_mutex_lock(&pin_lock);
+	assert(!find_pinned((uintptr_t)address, bytes)); /* such as memory that was freed while pinned */
+	struct pinned *entry = pinned;
+	for (; entry->bytes; entry++)
+		assert(entry + 1 < pinned + MAX_PINNED);
+	*entry = (struct pinned){(uintptr_t)address, bytes};
+	pins++;
+	pinned_bytes += bytes;
+	pthread_mutex_unlock(&pin_lock);
+}
+
+CUresult cuMemHostRegister(void *address, size_t bytes, unsigned flags)
+{
+	assert(depth && flags == CU_MEMHOSTREGISTER_PORTABLE);
+	if (is_prohibited())
+		return invalidate_capture();
+	if (cannot_pin)
+		return CUDA_ERROR_OUT_OF_MEMORY;
+	pin(address, bytes);
+	return CUDA_SUCCESS;
+}
+
+CUresult cuMemHostUnregister(void *address)
+{
+	assert(depth);
+	if (is_prohibited())
+		return invalidate_capture();
+	pthread_mutex_lock(&pin_lock);
+	struct pinned *entry = find_pinned((uintptr_t)address, 1);
+	assert(entry && entry->start == (uintptr_t)address);
+	pinned_bytes -= entry->bytes;
+	entry->bytes = 0;
+	pthread_mutex_unlock(&pin_lock);
+	return CUDA_SUCCESS;
+}
+
 CUresult cuMemcpyAsync(CUdeviceptr to, CUdeviceptr from, size_t bytes, CUstream stream)
 {
 	assert(depth && current == &primary[ordinal_of(on_gpu(to) ? to : from)]);
@@ -323,6 +387,7 @@ CUresult cuMemcpyAsync(CUdeviceptr to, CUdeviceptr from, size_t bytes, CUstream 
 	if (buffer_id(to) != buffer_id(to + bytes - 1) || buffer_id(from) != buffer_id(from + bytes - 1))
 		return CUDA_ERROR_INVALID_VALUE;
 	launch(to, from, bytes, stream);
+	pageable_copies += is_pageable(to, bytes) || is_pageable(from, bytes);
 	copies++;
 	copied_bytes += bytes;
 	return copies_fail ? CUDA_ERROR_UNKNOWN : CUDA_SUCCESS;
@@ -334,6 +399,7 @@ CUresult cuStreamSynchronize(CUstream stream)
 	if (is_prohibited() || touches_capture(stream))
 		return invalidate_capture();
 	synchronizations++;
+	waits[current - primary]++;
 	drain(stream);
 	return CUDA_SUCCESS;
 }
@@ -352,6 +418,7 @@ CUresult cuMemHostAlloc(void **address, size_t bytes, unsigned flags)
 	if (is_prohibited())
 		return invalidate_capture();
 	*address = aligned_alloc(getpagesize(), bytes);
+	pin(*address, bytes);
 	return CUDA_SUCCESS;
 }
 

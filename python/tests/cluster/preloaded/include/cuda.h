@@ -24,6 +24,7 @@ enum {
 	CU_POINTER_ATTRIBUTE_IS_GPU_DIRECT_RDMA_CAPABLE = 15,
 	CU_MEM_RANGE_HANDLE_TYPE_DMA_BUF_FD = 1,
 	CU_MEMHOSTALLOC_PORTABLE = 1,
+	CU_MEMHOSTREGISTER_PORTABLE = 1,
 	CU_STREAM_NON_BLOCKING = 1,
 	CU_STREAM_CAPTURE_MODE_RELAXED = 2,
 	CU_STREAM_CAPTURE_STATUS_NONE = 0,
@@ -44,5 +45,6 @@ enum {
 #define cuCtxPushCurrent cuCtxPushCurrent_v2
 #define cuCtxPopCurrent cuCtxPopCurrent_v2
 #define cuMemAlloc cuMemAlloc_v2
+#define cuMemHostRegister cuMemHostRegister_v2
 #define cuStreamBeginCapture cuStreamBeginCapture_v2
 #define cuStreamDestroy cuStreamDestroy_v2
