@@ -63,11 +63,15 @@ class Extent(NamedTuple):
     tensor: StoredTensor | None
 
 
-def storage_info(file: str, offset: int, length: int, tensor: StoredTensor | None) -> _StorageInfo:
+# Where a tensor's elements start within its archive, its dtype and its shape.
+Layout = tuple[int, torch.dtype, tuple[int, ...]]
+
+
+def storage_info(file: str, offset: int, length: int, layout: Layout | None) -> _StorageInfo:
     """Returns a value's entry for `.metadata`, which must use no class of this package."""
     info = _StorageInfo(file, offset, length)
-    if tensor is not None:
-        setattr(info, _LAYOUT, (tensor.offset - offset, tensor.dtype, tensor.shape))
+    if layout is not None:
+        setattr(info, _LAYOUT, layout)
     return info
 
 

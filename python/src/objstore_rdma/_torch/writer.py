@@ -27,12 +27,13 @@ from functools import lru_cache
 from itertools import zip_longest
 from traceback import walk_stack
 from types import FrameType
+from typing import NamedTuple
 
 import torch
 from torch.distributed.checkpoint import state_dict_saver, storage
 from torch.distributed.checkpoint.default_planner import DefaultSavePlanner
 from torch.distributed.checkpoint.metadata import Metadata, StorageMeta, TensorStorageMetadata
-from torch.distributed.checkpoint.planner import SavePlan, SavePlanner, WriteItem
+from torch.distributed.checkpoint.planner import SavePlan, SavePlanner, WriteItem, WriteItemType
 from torch.distributed.checkpoint.staging import AsyncStager
 from torch.distributed.checkpoint.storage import WriteResult
 from torch.futures import Future
@@ -42,15 +43,8 @@ from .._buffers.memory import Memory
 from ..errors import PreconditionError
 from . import archive, commit, locate, staging, values
 from .folder import Folder
-from .index import storage_info
-from .tensors import (
-    StoredTensor,
-    beside_captures,
-    check_dense,
-    is_plain,
-    is_transferable,
-    row_major_bytes,
-)
+from .index import Layout, storage_info
+from .tensors import beside_captures, check_dense, is_plain, is_transferable, row_major_bytes
 
 # A file ends with the value that reaches one of these sizes. The first bounds the number of its
 # parts, and the second the memory for values that are not sent from the caller's own tensors.
@@ -85,6 +79,27 @@ class _Save(threading.local):
         return _Save, ()
 
 
+class _Frame(NamedTuple):
+    """What all archives of one dtype and shape share."""
+
+    head: Memory
+    tail: Memory
+    length: int  # of the whole archive
+    layout: Layout
+
+
+@lru_cache(maxsize=1024)  # A model repeats a few shapes.
+def _frame(dtype: torch.dtype, shape: torch.Size) -> _Frame:
+    head, tail = (Memory.of(part, writable=False) for part in archive.frame(dtype, shape))
+    length = head.size + shape.numel() * dtype.itemsize + tail.size
+    return _Frame(head, tail, length, (head.size, dtype, tuple(shape)))
+
+
+@lru_cache(maxsize=1024)
+def _joined(tail: Memory, head: Memory) -> Memory:
+    return Memory.of(bytes(tail.view) + head.view, writable=False)
+
+
 class _File:
     """The contents of one `.distcp` file."""
 
@@ -93,11 +108,45 @@ class _File:
         self.pieces: list[Memory] = []
         self.results: list[WriteResult] = []
         self.size = 0
+        self.copied = 0  # bytes that are not in the caller's own tensors
+        self._tail: Memory | None = None  # of the last tensor
 
-    def locate(self, item: WriteItem, length: int, tensor: StoredTensor | None) -> None:
+    def locate(self, item: WriteItem, length: int, layout: Layout | None) -> None:
         """Notes that an item starts at the file's present end."""
-        info = storage_info(self.name, self.size, length, tensor)
+        info = storage_info(self.name, self.size, length, layout)
         self.results.append(WriteResult(item.index, length, info))
+
+    def add(self, item: WriteItem, value: torch.Tensor | io.BytesIO, *, copy: bool) -> None:
+        if isinstance(value, torch.Tensor):
+            tensor = value if type(value) is torch.Tensor else value.detach()
+            if not copy and is_transferable(tensor):
+                self._add_elements(item, tensor, Memory.of(tensor, writable=False))
+                return
+            check_dense(item.index.fqn, value)
+            tensor = value.detach()
+            if is_plain(tensor):
+                self.copied += self._add_elements(item, tensor, row_major_bytes(tensor, copy=True))
+                return
+            value = io.BytesIO()
+            with beside_captures(tensor):
+                torch.save(tensor.cpu(), value)
+        data = value.getvalue()
+        _warn_if_refused(item.index.fqn, data)
+        self.locate(item, len(data), None)
+        self.pieces.append(Memory.of(data, writable=False))
+        self.size += len(data)
+        self.copied += len(data)
+
+    def _add_elements(self, item: WriteItem, tensor: torch.Tensor, elements: Memory) -> int:
+        """Adds a tensor's archive, and returns its length."""
+        head, tail, length, layout = _frame(tensor.dtype, tensor.shape)
+        self.locate(item, length, layout)
+        if self.pieces and self.pieces[-1] is self._tail:  # Each piece costs a copy of its own.
+            head = _joined(self.pieces.pop(), head)
+        self.pieces += head, elements, tail
+        self._tail = tail
+        self.size += length
+        return length
 
 
 class StorageWriter(storage.StorageWriter, AsyncStager):
@@ -232,22 +281,16 @@ def _files(rank: int, items: Iterable[WriteItem], planner: SavePlanner) -> Itera
     """Yields the files for all items. Each must be stored before the next is requested."""
     copies = _may_reuse_buffers(planner)
     staged: defaultdict[staging.Slot, list[WriteItem]] = defaultdict(list)
-    file, copied = _File(rank), 0
+    file = _File(rank)
     for item in items:
-        value = planner.resolve_data(item)
+        value = planner.resolve_data(item) if copies else _resolve(planner, item)
         if not copies and (slot := staging.find_slot(value)):
             staged[slot].append(item)
-            continue
-        pieces, tensor, is_copy = _serialize(item.index.fqn, value, file.size, copy=copies)
-        length = sum(piece.size for piece in pieces)
-        file.locate(item, length, tensor)
-        file.pieces += pieces
-        file.size += length
-        copied += length if is_copy else 0
-        del pieces, value  # A copy must not outlast its file.
-        if file.size >= _FILE_BYTES or copied >= _COPIED_BYTES:
+        else:
+            file.add(item, value, copy=copies)
+        if file.size >= _FILE_BYTES or file.copied >= _COPIED_BYTES:
             yield file
-            file, copied = _File(rank), 0
+            file = _File(rank)
     if file.results:
         yield file
     yield from _staged_files(rank, staged)
@@ -260,9 +303,8 @@ def _staged_files(rank: int, staged: dict[staging.Slot, list[WriteItem]]) -> Ite
     start = None
     for slot, following in zip_longest(slots, slots[1:]):
         start = slot.start if start is None else start
-        offset = file.size + slot.elements - slot.start
         for item in staged[slot]:  # Tied weights are stored once.
-            file.locate(item, slot.length, StoredTensor.contiguous(offset, slot.dtype, slot.shape))
+            file.locate(item, slot.length, _frame(slot.dtype, slot.shape).layout)
         file.size += slot.end - slot.start
         ends = following is None or file.size >= _FILE_BYTES
         if ends or following.image is not slot.image or following.start != slot.end:
@@ -273,36 +315,20 @@ def _staged_files(rank: int, staged: dict[staging.Slot, list[WriteItem]]) -> Ite
             file = _File(rank)
 
 
-def _serialize(
-    name: str, value: torch.Tensor | io.BytesIO, offset: int, *, copy: bool
-) -> tuple[list[Memory], StoredTensor | None, bool]:
-    """Returns the bytes for `offset`, where a plain tensor's elements are, and if it was copied."""
-    if isinstance(value, torch.Tensor):
-        check_dense(name, value)
-        tensor = value.detach()
-        if is_plain(tensor):
-            head, tail = _frame(tensor.dtype, tensor.shape)
-            stored = StoredTensor.contiguous(offset + head.size, tensor.dtype, tensor.shape)
-            is_copy = copy or not is_transferable(tensor)
-            return [head, row_major_bytes(tensor, copy=is_copy), tail], stored, is_copy
-        value = io.BytesIO()
-        with beside_captures(tensor):
-            torch.save(tensor.cpu(), value)
-    data = value.getvalue()
-    _warn_if_refused(name, data)
-    return [Memory.of(data, writable=False)], None, True
-
-
-@lru_cache(maxsize=1024)  # A model repeats a few shapes.
-def _frame(dtype: torch.dtype, shape: torch.Size) -> tuple[Memory, Memory]:
-    head, tail = archive.frame(dtype, shape)
-    return Memory.of(head, writable=False), Memory.of(tail, writable=False)
+def _resolve(planner: SavePlanner, item: WriteItem) -> torch.Tensor | io.BytesIO:
+    """Does as the default planner, but spares plain tensors its slow test for sharded types."""
+    if item.type is WriteItemType.TENSOR and isinstance(planner, DefaultSavePlanner):
+        value = planner.state_dict.get(item.index.fqn)
+        if type(value) is torch.Tensor and not vars(value) and not any(item.index.offset or ()):
+            return planner.transform_object(item, value)
+    return planner.resolve_data(item)
 
 
 def _may_reuse_buffers(planner: SavePlanner) -> bool:
     """Reports whether resolving an item might overwrite the tensor of the previous one."""
     return any(
         getattr(type(planner), method, None) is not getattr(DefaultSavePlanner, method)
+        or method in vars(planner)
         for method in ("resolve_data", "lookup_object", "transform_object")
     )
 

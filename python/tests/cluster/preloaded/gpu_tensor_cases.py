@@ -6,6 +6,7 @@ a save stores old values, and a kernel that precedes a load overwrites what was 
 """
 
 import ctypes
+import gc
 import math
 import os
 import threading
@@ -179,7 +180,9 @@ def saves(cluster, bucket, device, monkeypatch):
     monkeypatch.setattr(torch.Tensor, "is_pinned", lambda _: True)
     with Client(cluster.endpoints, require_rdma=True, part_size=5 << 20) as client:
         saves = Saves(client, bucket)
+        gc.disable()  # no reuse may depend on a collection
         yield saves
+        gc.enable()
         saves.uploads.set()
         release_pinned_memory()
         assert saves.pinned_bytes() == 0
