@@ -287,6 +287,7 @@ def _from_view(view: memoryview) -> Memory:
 class _Window(ctypes.Array[ctypes.c_ubyte]):
     """Memory from some address on. One type serves all sizes, since creating types is slow."""
 
+    __slots__ = ("owner",)
     _type_ = ctypes.c_ubyte
     _length_ = sys.maxsize >> 4
     owner: object

@@ -27,7 +27,7 @@ from functools import lru_cache
 from itertools import zip_longest
 from traceback import walk_stack
 from types import FrameType
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 import torch
 from torch.distributed.checkpoint import state_dict_saver, storage
@@ -320,7 +320,7 @@ def _resolve(planner: SavePlanner, item: WriteItem) -> torch.Tensor | io.BytesIO
     if item.type is WriteItemType.TENSOR and isinstance(planner, DefaultSavePlanner):
         value = planner.state_dict.get(item.index.fqn)
         if type(value) is torch.Tensor and not vars(value) and not any(item.index.offset or ()):
-            return planner.transform_object(item, value)
+            return cast("torch.Tensor", planner.transform_object(item, value))
     return planner.resolve_data(item)
 
 
