@@ -53,6 +53,7 @@ def cuda_array(**fields):
         ((ctypes.py_object * 2)(), "serialize"),
         ("text", "encode"),
         (None, "not NoneType"),
+        (SimpleNamespace(block_until_ready=None), "JAX lends no bfloat16"),
         (cuda_array(strides=(4, 8)), "ascontiguousarray"),
         (cuda_array(typestr="|O8"), "numeric"),
         (cuda_array(mask=cuda_array()), "mask"),

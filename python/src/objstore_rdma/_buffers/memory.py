@@ -241,6 +241,11 @@ def _from_object(obj: object, writable: bool) -> Memory:
         interface = getattr(obj, "__cuda_array_interface__", None)
         if interface is None:
             fix = "; encode the text first" if isinstance(obj, str) else ""
+            if hasattr(obj, "block_until_ready"):
+                fix = (
+                    "; JAX lends no bfloat16 or float8 array, "
+                    'so pass array.view("uint16") or array.view("uint8")'
+                )
             raise TypeError(
                 "expected a buffer (such as bytes, bytearray or mmap), an array or a tensor, "
                 f"not {type(obj).__name__}{fix}"
