@@ -11,6 +11,7 @@ import statistics
 import tarfile
 import time
 from contextlib import ExitStack, suppress
+from functools import partial
 from tempfile import TemporaryDirectory
 
 import s3fs
@@ -23,6 +24,9 @@ BUCKET = "fsspec-small"
 KIB, MIB = 1 << 10, 1 << 20
 ROUNDS = int(os.environ.get("BENCH_ROUNDS", "5"))
 DATA = random.Random(1).randbytes(48 * MIB)
+# Each pair is the number of files, and their size in KiB.
+TARS = (3000, 1), (1500, 16), (160, 150), (64, 1024), (24, 4096)
+FOLDERS = (100, 1), (100, 10), (100, 300), (50, 1024)
 
 
 def read_at(fs, places, size):
@@ -41,9 +45,9 @@ def strides(fs):
     read_at(fs, range(0, len(DATA), 200 * KIB), 512)
 
 
-def tar_names(fs):
-    with fs.open(f"{BUCKET}/tar") as file, tarfile.open(fileobj=file) as archive:
-        assert len(archive.getnames()) == 160
+def tar_names(count, size, fs):
+    with fs.open(f"{BUCKET}/tar/{size}") as file, tarfile.open(fileobj=file) as archive:
+        assert len(archive.getnames()) == count
 
 
 def small_writes(fs):
@@ -77,46 +81,47 @@ def missing_cats(fs):
 
 
 def open_listed(fs):
-    for name in fs.ls(f"{BUCKET}/files"):
+    for name in fs.ls(f"{BUCKET}/files/10"):
         with fs.open(name) as file:
             assert file.read() == DATA[: 10 * KIB]
 
 
-def get_listed(fs):
+def get_listed(count, size, fs):
     with TemporaryDirectory() as folder:
-        fs.get(f"{BUCKET}/files/*", f"{folder}/")
-        assert len(os.listdir(folder)) == 100
+        fs.get(f"{BUCKET}/files/{size}/*", f"{folder}/")
+        assert len(os.listdir(folder)) == count
 
 
 CASES = {
     "1,500 random rows of 4 KiB within 40 MiB": random_rows,
     "512 bytes every 200 KiB, over 48 MiB": strides,
-    "The names of 160 tar members of 150 KiB": tar_names,
+    **{f"The names of {n} tar members of {k} KiB": partial(tar_names, n, k) for n, k in TARS},
     "200,000 writes of 50 bytes": small_writes,
     "5 appends of 100 bytes to 20 MiB": appends,
     "100 open writers of 200 KiB": open_writers,
     "20 times `cat` of 300 KiB": cats,
     "20 times `cat` of a missing key": missing_cats,
     "Opening 100 listed files of 10 KiB": open_listed,
-    "Getting 100 listed files of 10 KiB": get_listed,
+    **{f"Getting {n} listed files of {k} KiB": partial(get_listed, n, k) for n, k in FOLDERS},
 }
 
 
-def make_tar():
+def make_tar(count, size):
     stream = io.BytesIO()
     with tarfile.open(fileobj=stream, mode="w") as archive:
-        for i in range(160):
+        for i in range(count):
             member = tarfile.TarInfo(str(i))
-            member.size = 150 * KIB
+            member.size = size * KIB
             archive.addfile(member, io.BytesIO(DATA))
     return stream.getvalue()
 
 
 def make_objects():
-    files = {f"files/{i}": DATA[: 10 * KIB] for i in range(100)}
-    return files | {
+    files = {f"files/{k}/{i}": DATA[: k * KIB] for n, k in FOLDERS for i in range(n)}
+    return {
+        **files,
+        **{f"tar/{k}": make_tar(n, k) for n, k in TARS},
         "array": DATA,
-        "tar": make_tar(),
         "log": DATA[: 20 * MIB],
         "chunk": DATA[: 300 * KIB],
     }

@@ -5,13 +5,25 @@ import tracemalloc
 from contextlib import ExitStack
 
 import pytest
+from fsspec.callbacks import Callback
 
 from objstore_rdma._fsspec.sinks import ClientSink
 from objstore_rdma._rdma.staging import StagingPool
 from objstore_rdma._stats import Counters
 from objstore_rdma._transfer import part_writer
+from objstore_rdma._verbs import library
 
 KIB, MIB = 1 << 10, 1 << 20
+
+
+class Progress(Callback):
+    def __init__(self):
+        super().__init__()
+        self.files = []
+
+    def branched(self, *_, **__):
+        self.files.append(Callback())
+        return self.files[-1]
 
 
 @pytest.fixture
@@ -45,16 +57,38 @@ def test_a_missing_key_costs_one_request(recorded, path):
     assert len(calls) == 1
 
 
-def test_a_listed_small_file_costs_one_request(recorded, plain, path, tmp_path):
+def test_a_listed_small_file_costs_one_request(recorded, plain, path):
     (fs, calls), files = recorded, {f"{path}/{i}": os.urandom(100 << i) for i in range(10)}
     plain.pipe(files)
     names = fs.ls(path)
     calls.clear()
     assert {name: fs.open(name).read() for name in names} == files
     assert len(calls) == len(files)
-    calls.clear()
-    fs.get(f"{path}/*", f"{tmp_path}/")
-    assert len(calls) == 1 + len(files)
+
+
+@pytest.mark.parametrize(
+    ("sizes", "memlock", "requests"),
+    [
+        ([0, 0], None, 2),
+        ([0, *(100 << i for i in range(12))], None, 2),
+        ([MIB] * 5, None, 3),
+        ([1, 2 * MIB, 1], None, 4),
+        ([200 * KIB] * 3 + [MIB], 4 * MIB, 5),
+    ],
+    ids=["empty", "small", "two batches", "beside a large one", "a low memlock limit"],
+)
+def test_the_small_files_of_a_get_share_requests(
+    recorded, plain, path, tmp_path, moved, monkeypatch, sizes, memlock, requests
+):
+    monkeypatch.setattr(library, "memlock_limit", lambda: memlock)
+    (fs, calls), files = recorded, {str(i): os.urandom(size) for i, size in enumerate(sizes)}
+    plain.pipe({f"{path}/{name}": data for name, data in files.items()})
+    moved.clear()
+    fs.get([f"{path}/{name}" for name in files], f"{tmp_path}/", callback=(progress := Progress()))
+    assert {file.name: file.read_bytes() for file in tmp_path.iterdir()} == files
+    assert (len(calls), sum(moved)) == (requests, sum(sizes))
+    assert progress.value == progress.size == len(files)
+    assert sorted((c.value, c.size) for c in progress.files) == sorted((n, n) for n in sizes)
 
 
 def test_the_store_copies_what_precedes_an_append(fs, path, moved, monkeypatch):

@@ -16,6 +16,8 @@ import tarfile
 import zipfile
 from contextlib import closing, suppress
 from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import numpy as np
 import pytest
@@ -168,6 +170,15 @@ def get(fs, _, path, local):
     return local.read_bytes()
 
 
+def get_many(fs, rng, path, local):
+    root = root_of(path)
+    with TemporaryDirectory(dir=local.parent) as folder:
+        sources = rng.choice([root, f"{root}/*", f"{root}/**", [f"{root}/{NAMES[0]}", path]])
+        fs.get(sources, f"{folder}/copy", recursive=rng.random() < 0.7)
+        files = [file for file in Path(folder).rglob("*") if file.is_file()]
+        return {file.relative_to(folder): file.read_bytes() for file in files}
+
+
 def change(fs, rng, path, _):
     pipe = partial(fs.pipe, value=content(rng))
     rng.choice([pipe, pipe, fs.rm, fs.touch, partial(fs.mv, path2=path + "x")])(path)
@@ -180,7 +191,7 @@ def look(fs, rng, path, _):
 
 
 CALLS = [write, write, unclosed, unclosed, survive, cut_short, transaction, put, change]
-CALLS += [read, read, jump, cat, cat_ranges, get, look, search]
+CALLS += [read, read, jump, cat, cat_ranges, get, get_many, look, search]
 
 
 @pytest.mark.usefixtures("ctrl_c_raises")

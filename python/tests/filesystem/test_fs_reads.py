@@ -14,10 +14,11 @@ import pytest
 import torch
 from s3fs.utils import FileExpired
 
+from objstore_rdma import Client
 from objstore_rdma._fsspec.readahead import ReadAhead
 from objstore_rdma._net.transport import Transport
 
-MIB = 1 << 20
+KIB, MIB = 1 << 10, 1 << 20
 
 
 @pytest.fixture
@@ -115,6 +116,22 @@ def test_small_reads_that_jump_share_requests_and_fetch_nothing_twice(size, read
     assert sum(lengths) <= size
 
 
+@pytest.mark.parametrize(
+    ("member", "requests"), [(KIB, 5), (16 * KIB, 5), (150 * KIB, 5), (MIB, 7)]
+)
+def test_the_headers_of_a_tar_file_share_requests(member, requests):
+    size, reads = 24 * MIB, [(0, 512)]
+    for at in range(512 + member, size - 512, 512 + member):
+        reads += [(at - 1, 1), (at, 512)]
+    lengths = fetches(size, reads)
+    assert len(lengths) <= requests
+    assert sum(lengths) <= size
+
+
+def test_a_skip_earns_no_more_than_a_request_is_worth():
+    assert max(fetches(40 * MIB, [(0, 512), (2 * MIB - 512, 512)])) < 2.1 * MIB
+
+
 def test_isolated_and_distant_reads_fetch_little():
     assert fetches(40 * MIB, random_rows(40 * MIB, 3)) == [MIB // 8] * 3
     assert max(fetches(100 << 30, random_rows(100 << 30, 200))) == MIB // 8
@@ -145,6 +162,24 @@ def test_a_cached_listing_does_not_cut_a_read_short(fs, plain, path):
     assert fs.cat_file(path, start=-6, end=-2) == b"long"
 
 
+def test_a_get_of_several_files_survives_changes_after_their_lookup(
+    fs, plain, path, tmp_path, monkeypatch
+):
+    def head_batch(*args, original=Client.head_batch):
+        found = original(*args)
+        plain.pipe({f"{path}/{name}": data for name, data in later.items()})
+        return found
+
+    later = {"grows": b"much longer", "shrinks": b"a", "appears": b"new"}
+    plain.pipe({f"{path}/grows": b"old", f"{path}/shrinks": b"old"})
+    monkeypatch.setattr(Client, "head_batch", head_batch)
+    fs.get([f"{path}/{name}" for name in later], f"{tmp_path}/")
+    assert {file.name: file.read_bytes() for file in tmp_path.iterdir()} == later
+    with pytest.raises(FileNotFoundError):
+        fs.get([f"{path}/grows", f"{path}/missing"], f"{tmp_path}/")
+    assert not (tmp_path / "missing").exists()
+
+
 def test_an_open_file_never_mixes_versions(fs, path):
     fs.pipe(path, b"a" * MIB)
     with fs.open(path) as file:
@@ -173,13 +208,14 @@ def test_every_read_honours_the_version(connect, bucket, tmp_path):
     opened, old = fs.open(path), f"{path}?versionId={file.version_id}"
     fs.pipe(path, b"the second")
     fs.get_file(old, tmp_path / "copy")
+    fs.get([old] * 12, [str(tmp_path / str(i)) for i in range(12)])
     assert {
         opened.read(),
         fs.open(old).read(),
         fs.open(path, version_id=file.version_id).read(),
         fs.cat_file(path, file.version_id),
         *fs.cat_ranges([old], 0, 99),
-        (tmp_path / "copy").read_bytes(),
+        *(copy.read_bytes() for copy in tmp_path.iterdir()),
     } == {b"first"}
 
 

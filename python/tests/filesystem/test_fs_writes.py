@@ -22,8 +22,8 @@ import pytest
 from fsspec.asyn import sync
 from fsspec.callbacks import Callback
 
-from harness import wait_until
-from objstore_rdma._fsspec import threads
+from harness import PATIENCE_SECONDS, wait_until
+from objstore_rdma._fsspec import downloads, threads
 from objstore_rdma._fsspec.sinks import ClientSink
 from objstore_rdma._threads import handover
 from objstore_rdma._transfer.part_writer import PartWriter
@@ -379,6 +379,37 @@ def test_an_asynchronous_upload_leaves_the_loop_free_and_can_be_cancelled(connec
             assert [await file.read(1), await file.read()] == [b"g", b"ood"]
         await fs.s3.close()
 
+    asyncio.run(main())
+
+
+def test_a_failed_get_ends_only_after_its_other_threads(connect, path, tmp_path, monkeypatch):
+    async def main():
+        fs, loop = connect(asynchronous=True), asyncio.get_running_loop()
+        both_write, ended_early = threading.Barrier(2, timeout=PATIENCE_SECONDS), []
+
+        async def watch():
+            await asyncio.to_thread(wait_until, lambda: len(os.listdir(tmp_path)) == 1)
+            for _ in range(100):
+                await asyncio.sleep(0)
+            ended_early.append(task.done())
+
+        def interrupt():
+            if both_write.wait():
+                raise ZeroDivisionError
+            asyncio.run_coroutine_threadsafe(watch(), loop).result()
+
+        files = {f"{path}/a": b"data", f"{path}/b": b"data"}
+        await fs._pipe(files)
+        callback = Callback()
+        callback.branched = lambda *_, **__: AfterData(interrupt)
+        task = asyncio.create_task(fs._get(list(files), f"{tmp_path}/", callback=callback))
+        with pytest.raises(ZeroDivisionError):
+            await task
+        assert ended_early == [False]
+        assert [file.read_bytes() for file in tmp_path.iterdir()] == [b"data"]
+        await fs.s3.close()
+
+    monkeypatch.setattr(downloads, "_BATCH_BYTES", 4)
     asyncio.run(main())
 
 

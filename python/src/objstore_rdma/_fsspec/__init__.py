@@ -9,5 +9,6 @@ clients     The Clients of a file system, with the settings that options has tra
 reader      Files open for reading, with readahead.
 writer      Files open for writing, which upload through sinks.
 transfers   The other data calls. threads keeps them off the event loop.
+downloads   Lets the small files of one get share requests.
 errors      s3fs's exception types.
 """

@@ -29,6 +29,7 @@ from ..client import Client
 from ..errors import FallbackWarning, RDMAUnavailableError
 from . import transfers
 from .clients import client_factory
+from .downloads import download, sharing_requests
 from .listings import FreshListingFileSystem
 from .options import ATTRIBUTES, UnsupportedError, translate
 from .readahead import DIRECT_BYTES
@@ -346,6 +347,10 @@ class S3FileSystem(FreshListingFileSystem):
         finally:
             self.invalidate_cache(rpath)
 
+    async def _get(self, *args: object, **kwargs: object) -> object:
+        with sharing_requests():
+            return await super()._get(*args, **kwargs)
+
     async def _get_file(
         self,
         rpath: str,
@@ -361,8 +366,7 @@ class S3FileSystem(FreshListingFileSystem):
         if location is None:
             await super()._get_file(rpath, lpath, callback, version_id, *tuning, **kwargs)
             return
-        async with self._limits.downloads:
-            await in_thread(partial(transfers.get, location, lpath, partial(_report, callback)))
+        await download(location, lpath, partial(_report, callback), self._limits.downloads)
 
 
 ObjstoreFileSystem = S3FileSystem  # for modules that also use s3fs's class

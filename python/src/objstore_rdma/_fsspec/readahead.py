@@ -46,10 +46,12 @@ class ReadAhead:
     adds _GROWTH bytes of credit, a miss just behind a cached block spends it, and a large read
     cancels it.
 
-    Small reads that jump, as through a tar file's headers or an array's rows, earn little credit,
-    although s3fs would serve them all from one block. So while each miss lies within the cache's
-    size of the previous one, the least block doubles, up to DIRECT_BYTES. A large read or a longer
-    jump resets it.
+    A short skip forwards, as to a tar file's next header, counts as if its bytes were read. It
+    earns at most DIRECT_BYTES, which is worth the one request that read-ahead saves there.
+
+    Small reads that jump about, as through an array's rows, earn little credit, although s3fs would
+    serve them all from one block. So while each miss lies within the cache's size of the previous
+    one, the least block doubles, up to DIRECT_BYTES. A large read or a longer jump resets it.
 
     Whatever the pattern, a miss fetches at most the credit or that least block, besides the
     requested bytes. Several blocks stay cached, because a zip reader alternates between an
@@ -62,6 +64,7 @@ class ReadAhead:
         self._max_block = min(block_size, _MAX_BLOCK_BYTES)
         self._capacity = max(block_size, _MIN_CACHE_BYTES)
         self._credit = 0
+        self._last_end = size  # of the last read; the first one skips nothing
         self._misses = 0  # in a row, each near the previous one
         self._last_miss = 0
         self._was_small = False  # the last read_into
@@ -72,9 +75,8 @@ class ReadAhead:
         size = len(view)
         first, end, data = self._blocks[0]
         after_small, self._was_small = self._was_small, size < DIRECT_BYTES
-        if size < DIRECT_BYTES:
-            self._credit += _GROWTH * size
-        else:
+        self._earn(start, size)
+        if size >= DIRECT_BYTES:
             self._credit = 0
             self._misses = 0
         if first <= start and start + size <= end:
@@ -103,7 +105,7 @@ class ReadAhead:
     def read(self, start: int, size: int) -> bytes:
         first, end, data = self._blocks[0]
         if first <= start and start + size <= end:
-            self._credit += _GROWTH * size
+            self._earn(start, size)
             return data[start - first : start - first + size]
         return new_bytes(self.read_into, start, size)
 
@@ -118,6 +120,12 @@ class ReadAhead:
             pieces.append(self.read(start, end - start))
             start = end
         return b"".join(pieces)
+
+    def _earn(self, start: int, size: int) -> None:
+        skipped, self._last_end = start - self._last_end, start + size
+        self._credit += _GROWTH * size
+        if 0 < skipped < DIRECT_BYTES:
+            self._credit += min(_GROWTH * skipped, DIRECT_BYTES)
 
     def _find(self, position: int) -> Block | None:
         for index, block in enumerate(self._blocks):

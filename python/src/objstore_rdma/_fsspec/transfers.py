@@ -8,7 +8,7 @@ import secrets
 import shutil
 import stat
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -93,12 +93,12 @@ class Location:
         takes one request, which no writer can disturb.
         """
         if self.version is None and offset >= 0 and 0 < length < DIRECT_BYTES:
-            for result, data in _read_batch(self, [BatchEntry(self.key, offset, length)]):
+            for result, data in read_batch(self, [BatchEntry(self.key, offset, length)]):
                 if result.status != HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE:
                     with as_os_errors():
                         result.check()
                     info = ObjectInfo(self.key, result.size, result.etag, result.version_id)
-                    fetched = Block(offset, offset + len(data), data)
+                    fetched = Block(offset, offset + len(data), bytes(data))
                     return Source(self.client, self.bucket, info, fetched)
         with as_os_errors():
             info = self.version or self.client.head(self.bucket, self.key)
@@ -135,12 +135,13 @@ def cat(location: Location, start: int | None, end: int | None) -> bytes:
 
 def cat_batch(location: Location, entries: Sequence[BatchEntry]) -> list[bytes | None]:
     """Read ranges from the location's bucket. None means: read that one alone, for its error."""
-    return [data or None for _, data in _read_batch(location, entries)] or [None] * len(entries)
+    found = [bytes(data) or None for _, data in read_batch(location, entries)]
+    return found or [None] * len(entries)
 
 
-def _read_batch(
+def read_batch(
     location: Location, entries: Sequence[BatchEntry]
-) -> list[tuple[BatchResult, bytes]]:
+) -> list[tuple[BatchResult, memoryview]]:
     """Return each entry's result and data, or nothing if the store refuses the whole batch."""
     view = Memory.allocate(sum(entry.length or 0 for entry in entries)).view
     with as_os_errors():
@@ -148,7 +149,7 @@ def _read_batch(
             results = location.client.get_batch(location.bucket, entries, view)
         except S3Error:
             return []
-    return [(r, bytes(view[r.at : r.at + r.length]) if r.ok else b"") for r in results]
+    return [(r, view[r.at : r.at + r.length]) for r in results]
 
 
 def pipe(location: Location, data: object, *, exclusive: bool) -> ObjectInfo:
@@ -189,11 +190,16 @@ def put(location: Location, path: str, report: Report, *, exclusive: bool) -> No
 
 def get(location: Location, path: str, report: Report) -> None:
     source = location.pin(0, _SMALL_OBJECT_BYTES)
-    report(0, source.info.size)
+    store(path, source.info.size, chunks(source), report)
+
+
+def store(path: str, size: int, content: Iterable[memoryview], report: Report) -> None:
+    """Write a local file of that size."""
+    report(0, size)
     with _create(path) as file:
-        for chunk in chunks(source):
+        for chunk in content:
             file.write(chunk)
-            report(len(chunk), source.info.size)
+            report(len(chunk), size)
             handover.check()
 
 
