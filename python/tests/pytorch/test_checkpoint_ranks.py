@@ -185,6 +185,7 @@ def test_ranks_must_agree_on_the_checkpoint(client, bucket):
 )
 def test_async_save_stores_the_state_at_the_call(client, bucket, kind, ranks):
     path, weight = f"s3://{bucket}", torch.rand(100, 100)
+    replicated = {name: torch.rand(7) for name in "abcde"}  # each rank writes some
 
     def save(rank):
         if kind == "process":
@@ -196,7 +197,7 @@ def test_async_save_stores_the_state_at_the_call(client, bucket, kind, ranks):
         sharded, writer = shard(weight.clone(), 1), StorageWriter(path, client)
         for step in range(2):
             future = dcp.async_save(
-                {"w": sharded, "step": step},
+                {"w": sharded, "step": step} | replicated,
                 storage_writer=writer,
                 async_checkpointer_type=AsyncCheckpointerType(kind),
             )
@@ -204,6 +205,6 @@ def test_async_save_stores_the_state_at_the_call(client, bucket, kind, ranks):
             future.result()
 
     run_ranks(ranks, save)
-    state = {"w": torch.zeros(100, 100), "step": None}
+    state = {"w": torch.zeros(100, 100), "step": None} | blank(replicated)
     dcp.load(state, storage_reader=StorageReader(path, client))
-    assert_same(state, {"w": weight + 1, "step": 1})
+    assert_same(state, {"w": weight + 1, "step": 1} | replicated)
