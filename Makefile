@@ -12,6 +12,8 @@
 # make test-all        lint and every test; needs root. make test-slow leaves out lint.
 # make test-rest       what make test has left of test-all. CI runs the two, within 45 minutes on two cores.
 # make test-nvidia     the tests with NVIDIA's client library, after you have accepted its licence
+# make test-gpu        the Python package on this host's GPU, and its rates; PYTHON needs PyTorch, GPU_ARGS=--help lists options
+# make test-gpu-archive   those tests as bin/objstore-gpu-tests.tar.xz, for a GPU host without Go
 # make soak            long and random tests; SOAK selects some of sim, fuzz, race, power, deadlines, softroce and cluster
 # make lint            golangci-lint, which has the checks of go vet; the released Python API, ruff and mypy
 # make check           every build variant, go vet and gofmt
@@ -49,10 +51,11 @@ DEV_DIR ?= dev-data
 DEV_ARGS ?=
 BENCH_ARGS ?=
 DEMO_ARGS ?=
+GPU_ARGS ?=
 # Per package. It only ends a run that hangs.
 export TEST_TIMEOUT ?= 40m
 
-.PHONY: build binary install uninstall dist dev presubmit generate test test-all test-slow test-rest test-nvidia soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma test-python double check bench bench-peer bench-cp bench-migrate bench-replication bench-scale bench-s3rdma bench-model bench-python bench-softroce clean
+.PHONY: build binary install uninstall dist dev presubmit generate test test-all test-slow test-rest test-nvidia test-gpu test-gpu-archive soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma test-python double check bench bench-peer bench-cp bench-migrate bench-replication bench-scale bench-s3rdma bench-model bench-python bench-softroce clean
 
 build: binary
 	$(BUILD) -o bin/pfc-check ./scripts/pfc-check
@@ -96,6 +99,12 @@ test-rest:
 
 test-nvidia:
 	@scripts/test-nvidia
+
+test-gpu: binary
+	@scripts/test-gpu $(GPU_ARGS)
+
+test-gpu-archive: binary
+	scripts/test-gpu archive bin/objstore-gpu-tests.tar.xz
 
 soak:
 	@scripts/soak $(SOAK)

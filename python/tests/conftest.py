@@ -20,9 +20,10 @@ def pytest_collection_modifyitems(config, items):
 
 
 def pytest_sessionfinish(session):
-    """CI has every tool, so a skip there is a test that runs nowhere."""
+    """CI has every tool but a GPU, so any other skip there is a test that runs nowhere."""
     reporter = session.config.pluginmanager.get_plugin("terminalreporter")
-    if os.environ.get("CI") == "true" and reporter.stats.get("skipped"):
+    skips = reporter.stats.get("skipped", [])
+    if os.environ.get("CI") == "true" and any("real_gpu" not in skip.keywords for skip in skips):
         reporter.write_line("\nFAILED: CI=true allows no skipped test")
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
 

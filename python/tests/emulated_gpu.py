@@ -10,8 +10,8 @@ from toolchain import compile_c
 FOLDER = Path(__file__).parent / "cluster/preloaded"
 
 
-def run_cases(name, **environment):
-    command = [sys.executable, "-m", "pytest", FOLDER / name]
+def run_cases(*names, **environment):
+    command = [sys.executable, "-m", "pytest", *(FOLDER / name for name in names)]
     assert subprocess.run(command, env=os.environ | environment, check=False).returncode == 0
 
 

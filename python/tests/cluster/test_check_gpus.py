@@ -2,10 +2,9 @@
 
 import os
 import random
-import re
 
 import pytest
-from check_command import check_in_new_process, contents
+from check_command import check_in_new_process
 
 from emulated_gpu import preload_driver
 from objstore_rdma._check.gpus import choose_mode
@@ -51,16 +50,6 @@ def folder(cluster, bucket):
 def statuses(result):
     rows = [f for f in result.findings if f["check"] == "gpu_path"]
     return {(f["direction"], f["path"]): f["status"] for f in rows}
-
-
-def test_a_whole_part_takes_both_paths_and_an_empty_bucket_stays_empty(cluster, bucket, check):
-    result = check(bucket)
-    assert (result.failed, statuses(result)) == (set(), dict.fromkeys(ROWS, "ok"))
-    messages = [f["message"] for f in result.findings if f["check"] == "gpu_path"]
-    assert all(re.search(r"64 MiB verified at [\d.]+ GB/s", text) for text in messages)
-    assert re.search(r"registration takes [\d.]+ ms", messages[0])
-    assert "OBJSTORE_GPU=" in str(result.findings[-1])
-    assert contents(cluster, bucket) == []
 
 
 def test_each_gpu_is_tried_whichever_path_its_place_selects(folder, check, tmp_path):

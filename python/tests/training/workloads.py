@@ -38,7 +38,7 @@ def weights(seed):
 
 def comparable(state):
     return {
-        name: (tensor.dtype, tensor.shape, tensor.float().numpy().tobytes())
+        name: (tensor.dtype, tensor.shape, tensor.float().cpu().numpy().tobytes())
         for name, tensor in state.items()
     }
 
@@ -46,10 +46,14 @@ def comparable(state):
 class Lightning:
     """Training that resumes after one step must equal training that never stopped."""
 
+    def __init__(self, accelerator="cpu"):
+        self._accelerator = accelerator
+
     def fit(self, seed, steps, save_to=None, resume_from=None):
         import lightning
         import torch
         from lightning.pytorch.callbacks import ModelCheckpoint
+        from lightning.pytorch.plugins.environments import LightningEnvironment
 
         class Model(lightning.LightningModule):
             def __init__(self):
@@ -66,7 +70,9 @@ class Lightning:
         model = Model()
         checkpoint = ModelCheckpoint(save_to, "model", enable_version_counter=False)
         lightning.Trainer(
-            accelerator="cpu",
+            accelerator=self._accelerator,
+            devices=1,
+            plugins=[LightningEnvironment()],  # whatever Slurm or MPI the host has
             max_epochs=steps,
             callbacks=[checkpoint] if save_to else [],
             enable_checkpointing=bool(save_to),

@@ -1,31 +1,19 @@
-"""Checkpoints and safetensors with imitated CUDA tensors.
-
-PyTorch has no CUDA here, so a tensor counts as one if its bytes are on an emulated GPU. The CPU
-cannot touch those, and a "kernel" runs only when someone waits for its stream. So without that wait
-a save stores old values, and a kernel that precedes a load overwrites what was loaded.
-"""
+"""What async_save copies and pins, by the emulated driver's counts. See also tests/gpu."""
 
 import ctypes
 import gc
-import math
 import os
 import threading
 import zlib
 from concurrent.futures import ThreadPoolExecutor
-from types import SimpleNamespace
 
 import pytest
 import torch
 import torch.distributed as dist
 import torch.distributed.checkpoint as dcp
 from gpu_driver import (
-    ADDRESS,
-    CONTENTS,
     DRIVER,
-    GPU_BYTES,
-    OFFSET,
     USER_STREAM,
-    clean_driver,
     clear,
     enable,
     graph_capture,
@@ -35,17 +23,11 @@ from torch.distributed._shard import sharded_tensor
 from torch.distributed.device_mesh import init_device_mesh
 from torch.distributed.tensor import DTensor, Shard
 
-from objstore_rdma import Client, safetensors
+from gpu.gpus import EmulatedGpu
+from objstore_rdma import Client
 from objstore_rdma._rdma.staging import StagingPool
 from objstore_rdma.checkpoint import StorageReader, StorageWriter, release_pinned_memory
 from objstore_rdma.errors import Error
-
-START = ADDRESS - OFFSET + (16 << 20)
-SHAPES = {
-    "long": (torch.float32, (1536, 1024)),
-    "short": (torch.bfloat16, (100, 33)),
-    "scalar": (torch.int64, ()),
-}
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore:torch.distributed is disabled"),
@@ -54,91 +36,10 @@ pytestmark = [
 ]
 
 
-class Device:
-    def __init__(self, stream, ordinal=0):
-        self.stream = stream
-        self._next = START + ordinal * GPU_BYTES
-        self._inputs = []
-
-    def empty(self, shape, dtype):
-        size = math.prod(shape) * dtype.itemsize
-        memory = (ctypes.c_char * size).from_address(self._next)
-        self._next += size + -size % 512
-        return torch.frombuffer(memory, dtype=dtype).view(shape)
-
-    def fill(self, tensor):
-        """Queues a kernel that writes random bytes, and returns their checksum."""
-        self._inputs.append(torch.randint(256, (tensor.nbytes,), dtype=torch.uint8))
-        DRIVER.launch(tensor.data_ptr(), self._inputs[-1].data_ptr(), tensor.nbytes, self.stream)
-        return zlib.crc32(self._inputs[-1].numpy())
-
-    def new_state(self):
-        """Returns tensors, and the checksums that they will have once the stream has run."""
-        state = {name: self.empty(shape, dtype) for name, (dtype, shape) in SHAPES.items()}
-        return state, {name: self.fill(tensor) for name, tensor in state.items()}
-
-    def verify(self, state, expected):
-        """Lets the GPU catch up first. No assertion names a tensor: printing one would crash."""
-        DRIVER.drain(self.stream)
-        found = {
-            name: zlib.crc32(ctypes.string_at(t.data_ptr() - ADDRESS + CONTENTS, t.nbytes))
-            for name, t in state.items()
-        }
-        assert found == expected
-
-
 @pytest.fixture(params=[0, USER_STREAM], ids=["default stream", "side stream"])
 def device(request, monkeypatch):
-    device, host_empty = Device(request.param), torch.empty
-
-    def on_gpu(tensor):
-        return 0 <= tensor.data_ptr() - START < 2 * GPU_BYTES
-
-    def empty(*shape, **options):
-        if torch.device(options.get("device", "cpu")).type != "cuda":
-            return host_empty(*shape, **options)
-        tensor = device.empty(*shape, options["dtype"])
-        device.fill(tensor)  # PyTorch reuses a freed block that a queued kernel still writes
-        return tensor
-
-    stream = SimpleNamespace(cuda_stream=device.stream)
-    monkeypatch.setattr(torch.Tensor, "is_cuda", property(on_gpu))
-    monkeypatch.setattr(torch.Tensor, "is_cpu", property(lambda tensor: not on_gpu(tensor)))
-    monkeypatch.setattr(torch.cuda, "current_stream", lambda _: stream)
-    monkeypatch.setattr(torch, "empty", empty)
-    with clean_driver():
-        enable("has_dmabuf")
+    with EmulatedGpu(on_side_stream=bool(request.param)).open(monkeypatch) as device:
         yield device
-        DRIVER.drain(device.stream)
-
-
-@pytest.fixture(params=["direct", "staged"])
-def client(request, cluster, monkeypatch):
-    monkeypatch.setenv("OBJSTORE_GPU", request.param)
-    with Client(cluster.endpoints, require_rdma=True, checksum=False, part_size=5 << 20) as client:
-        yield client
-        assert client.stats().gpu_staged_bytes
-        assert bool(client.stats().gpu_direct_bytes) == (request.param == "direct")
-
-
-def test_a_checkpoint_round_trips(bucket, client, device):
-    saved, expected = device.new_state()
-    dcp.save(saved, storage_writer=StorageWriter(f"s3://{bucket}/step", client))
-    loaded, _ = device.new_state()
-    dcp.load(loaded, storage_reader=StorageReader(f"s3://{bucket}/step", client))
-    device.verify(loaded, expected)
-
-
-def test_safetensors_round_trip(bucket, client, device):
-    key = "model.safetensors"
-    saved, expected = device.new_state()
-    safetensors.save_file(client, bucket, key, saved)
-    device.verify(safetensors.load_file(client, bucket, key, device="cuda"), expected)
-    weights = safetensors.iter_weights(f"s3://{bucket}/{key}", client, device="cuda")
-    device.verify(dict(weights), expected)
-    loaded, _ = device.new_state()
-    safetensors.load_into(client, bucket, key, loaded)
-    device.verify(loaded, expected)
 
 
 def checksums(state):
@@ -193,7 +94,7 @@ one_stream = pytest.mark.parametrize("device", [0], indirect=True)
 
 def test_a_second_async_save_pins_nothing_and_copies_once(saves, device, monkeypatch):
     tensors, _ = device.new_state()
-    other = Device(device.stream, ordinal=1)
+    other = EmulatedGpu(bool(device.stream), ordinal=1)
     for i in range(8):
         tensors[f"other {i}"] = other.empty((700_001,), torch.uint8)
     size = sum(tensor.nbytes for tensor in tensors.values())
@@ -298,7 +199,7 @@ def test_async_save_takes_every_kind_of_tensor_beside_a_capture(saves, device, m
 
     host_copy = torch.Tensor.copy_
     local, shard = (device.empty((100_000,), torch.uint8) for _ in range(2))
-    matrix, host = Device(0, ordinal=1).empty((5, 2), torch.uint8), torch.rand(3, 2).T
+    matrix, host = EmulatedGpu(False, ordinal=1).empty((5, 2), torch.uint8), torch.rand(3, 2).T
     expected = {"distributed": device.fill(local), "sharded": device.fill(shard)}
     values = torch.arange(10, dtype=torch.uint8)
     DRIVER.launch(matrix.data_ptr(), values.data_ptr(), 10, device.stream)
