@@ -22,7 +22,8 @@ MIN_PART_BYTES = 5 << 20  # S3's minimum for every part but the last
 MAX_PART_BYTES = 1 << 30
 SHORT_BYTES = 5 << 20  # a copy of less is cheaper than a request or a registration of its own
 STAGING_BYTES = 256 << 20  # the copies that one upload has in flight
-LOAD_BYTES = 512 << 20  # the copies that one load has in flight, and that a client reuses
+LOAD_BYTES = 512 << 20  # the copies that one load has in flight
+MAX_BLOCK_EXCESS = 8  # A reused block is at most this many times larger than a new one would be.
 MAX_TOKEN_BYTES = (4 << 30) - (64 << 10)
 _AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws")
 

@@ -21,7 +21,7 @@ from ._torch.loader import Loader
 from ._torch.model import find_model, find_model_at_key
 from ._torch.reads import Reads
 from ._torch.safetensors_header import Entry, Header, stored_tensor
-from ._torch.tensors import is_plain, row_major_bytes, tied_names
+from ._torch.tensors import allocate, is_plain, row_major_bytes, tied_names
 
 __all__ = [
     "Entry",
@@ -102,9 +102,7 @@ def load_file(
     if device.type == "cuda" and torch.version.hip is None:
         # CUDA's caching allocator ignores record_stream for a slice of a storage, and could reuse
         # memory that another stream still reads. So each tensor is an allocation.
-        tensors = {
-            n: torch.empty(s.shape, dtype=s.dtype, device=device) for n, s in sources.items()
-        }
+        tensors = dict(zip(sources, allocate(sources.values(), device), strict=True))
         ranges = [(sources[name].offset, tensor) for name, tensor in tensors.items()]
         client.get_ranges(bucket, key, ranges, version=version, progress=progress)
         return tensors

@@ -126,11 +126,16 @@ def test_a_long_kernel_on_another_stream_delays_nothing(gpu, bucket, client, ear
 def test_transfers_on_another_thread_leave_a_graph_capture_valid(gpu, bucket, client, earlier):
     (saved, expected), (loaded, _) = gpu.new_state(), gpu.new_state()
     target = gpu.empty(saved["long"].shape, saved["long"].dtype)
+    wider, url = gpu.empty(target.shape, torch.float64), f"s3://{bucket}/model"
 
     def transfer():
         copy_through_store(client, bucket, saved["long"], target)
         safetensors.save_file(client, bucket, "model", saved)
         safetensors.load_into(client, bucket, "model", loaded)
+        if not EMULATED:  # Its driver does not see PyTorch's allocations and kernels.
+            new = safetensors.load_file(client, bucket, "model", device="cuda")
+            assert new.keys() == dict(safetensors.iter_weights(url, client, device="cuda")).keys()
+            safetensors.load_into(client, bucket, "model", {"long": wider})
 
     for _ in range(earlier):
         transfer()

@@ -5,7 +5,9 @@ import json
 import pickle
 import random
 import zipfile
+from contextlib import contextmanager
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -227,22 +229,42 @@ def test_conversion_reuses_bounded_scratch_memory(monkeypatch):
 
 @pytest.mark.parametrize("full", [False, True])
 def test_a_gpu_converts_in_its_own_memory_unless_it_is_full(monkeypatch, full):
-    host_empty, devices = torch.empty, []
+    """No GPU is needed: these tensors only claim to be on one."""
+    host_empty, host_copy, events = torch.empty, torch.Tensor.copy_, []
+    tensor, target = torch.rand(100), torch.empty(100, dtype=torch.bfloat16)
+    on_gpu, relaxed = {target.data_ptr()}, []
+
+    @contextmanager
+    def relax():
+        relaxed.append(True)
+        try:
+            yield
+        finally:
+            relaxed.pop()
+
+    def record(event):
+        events.append(event if relaxed else f"{event}, breaking a capture")
 
     def empty(size, dtype, device):
-        devices.append(str(device))
-        if full and device != "cpu":
-            raise torch.OutOfMemoryError
-        return host_empty(size, dtype=dtype)
+        scratch = host_empty(size, dtype=dtype)
+        if device != "cpu":
+            record(f"allocate on {device}")
+            if full:
+                raise torch.OutOfMemoryError
+            on_gpu.add(scratch.data_ptr())
+        return scratch
 
-    tensor, target = torch.rand(100), torch.empty(100, dtype=torch.bfloat16)
     with monkeypatch.context() as patch:
+        patch.setattr("objstore_rdma._torch.tensors.RelaxedCapture", relax)
         patch.setattr(torch, "empty", empty)
-        patch.setattr(torch.Tensor, "is_cuda", property(lambda _: True))
+        patch.setattr(torch.Tensor, "copy_", lambda *pair: record("copy") or host_copy(*pair))
+        patch.setattr(torch.Tensor, "is_cuda", property(lambda one: one.data_ptr() in on_gpu))
         patch.setattr(torch.Tensor, "device", property(lambda _: "cuda:1"))
+        stream = SimpleNamespace(synchronize=lambda: record("wait"))
+        patch.setattr(torch.cuda, "current_stream", lambda _: stream)
         source = StoredTensor.contiguous(0, tensor.dtype, tensor.shape)
         OneObject(tensor.numpy().tobytes()).load((source, target))
-    assert devices == ["cuda:1", "cpu"][: 1 + full]
+    assert events == ["allocate on cuda:1", "copy", "wait"][: 3 - full]
     assert_same(target, tensor.bfloat16())
 
 

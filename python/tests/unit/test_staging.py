@@ -12,6 +12,7 @@ from harness import wait_until
 from objstore_rdma import Client
 from objstore_rdma._buffers.memory import Memory
 from objstore_rdma._config import LOAD_BYTES
+from objstore_rdma._rdma.staging import POOL_BYTES
 from objstore_rdma._threads.job import Job
 
 MIB = 1 << 20
@@ -54,7 +55,7 @@ def rig():
 
 
 def test_later_requests_get_the_same_memory_and_key(rig):
-    pages = [rig.use(size)[0]() for size in (30 * MIB, 32 * MIB, 17 * MIB, 1)]
+    pages = [rig.use(size)[0]() for size in (30 * MIB, 32 * MIB, 17 * MIB, 3 * MIB)]
     assert len(set(map(id, pages))) == len(rig.regions) == 1
 
 
@@ -74,13 +75,19 @@ def test_memory_of_a_failed_request_is_never_lent_again(rig):
 
 def test_idle_memory_is_bounded_and_the_rest_is_freed_with_its_keys(rig):
     pages = rig.use(*[32 * MIB] * 20)
-    assert sum(page() is not None for page in pages) == LOAD_BYTES // (32 * MIB)
-    assert rig.open_keys() == LOAD_BYTES // (32 * MIB)
+    assert sum(page() is not None for page in pages) == POOL_BYTES // (32 * MIB)
+    assert rig.open_keys() == POOL_BYTES // (32 * MIB)
 
 
 def test_a_larger_buffer_replaces_a_smaller_one(rig):
     pages = [rig.use(MIB << i)[0] for i in range(5)]
     assert [page() is not None for page in pages] == [False] * 4 + [True]
+
+
+def test_a_small_request_neither_takes_nor_displaces_a_large_buffer(rig):
+    (large,) = rig.use(16 * MIB)
+    assert rig.use(2 * MIB)[0]() is large()
+    assert rig.use(MIB)[0]() is not large() is not None
 
 
 @pytest.mark.filterwarnings("ignore:.*use of fork")

@@ -20,6 +20,7 @@ from collections.abc import Callable, Iterable, Iterator
 from ctypes import POINTER, byref, c_char_p, c_int, c_size_t, c_uint, c_ulonglong, c_void_p
 from typing import NamedTuple
 
+from .._config import MAX_BLOCK_EXCESS
 from .._threads.handover import lane
 from ..errors import Error
 
@@ -411,7 +412,8 @@ class Allocation:
         size = max(_MIN_BLOCK_BYTES, 1 << (size - 1).bit_length())
         driver = _driver()
         with driver.pool_lock:
-            if block := min((b for b in driver.idle_blocks if b.size >= size), default=None):
+            fitting = (b for b in driver.idle_blocks if size <= b.size <= MAX_BLOCK_EXCESS * size)
+            if block := min(fitting, default=None):
                 driver.idle_blocks.remove(block)
                 return block
             if size > min(_MAX_BLOCK_BYTES, MAX_PINNED_BYTES - driver.pinned_bytes):

@@ -15,11 +15,12 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from .._buffers.memory import Memory, copy_all
-from .._config import LOAD_BYTES
+from .._config import LOAD_BYTES, MAX_BLOCK_EXCESS
 from .._stats import Counters
 from .registry import Registry
 
 _MIN_BLOCK_BYTES = 1 << 20
+POOL_BYTES = LOAD_BYTES + (32 << 20)  # Small blocks must not displace the windows of a load.
 
 
 def block_bytes(size: int) -> int:
@@ -28,7 +29,7 @@ def block_bytes(size: int) -> int:
 
 
 class StagingPool:
-    """One transport's blocks. It has idle ones only while all together fit in LOAD_BYTES.
+    """One transport's blocks. It has idle ones only while all together fit in POOL_BYTES.
 
     Nobody waits here, so a save cannot starve a load. Each call bounds what it borrows.
     A forked child has a new transport, and therefore a new pool.
@@ -71,16 +72,21 @@ class StagingPool:
         """Return memory with undefined contents. It must be passed to `release` once."""
         wanted = block_bytes(size)
         with self._lock:
-            fitting = (idle for idle in reversed(self._idle) if idle.size >= wanted)
+            largest = MAX_BLOCK_EXCESS * wanted
+            fitting = (idle for idle in reversed(self._idle) if wanted <= idle.size <= largest)
             block = min(fitting, key=lambda idle: idle.size, default=None)
             if block is None:
-                limit = min(LOAD_BYTES, self._bytes + wanted - 1)  # it replaces a smaller one
+                replaced = next((idle for idle in self._idle if idle.size < wanted), None)
                 block = Memory.allocate_scratch(wanted)
                 self._bytes += wanted
             else:
-                limit = LOAD_BYTES
+                replaced = None
                 self._idle.remove(block)
-        self._trim(limit)
+            if replaced:
+                self._idle.remove(replaced)
+        if replaced:
+            self.release(replaced, reuse=False)
+        self._trim(POOL_BYTES)
         host = block.slice(0, size)
         host.block = block
         return host
@@ -95,7 +101,7 @@ class StagingPool:
                 self._bytes -= block.size
         if not reuse:
             self._registry.forget_block(block)
-        self._trim(LOAD_BYTES)
+        self._trim(POOL_BYTES)
 
     def close(self) -> None:
         self._trim(0)

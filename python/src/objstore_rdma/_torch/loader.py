@@ -26,7 +26,16 @@ from .._rdma.registry import lockable_bytes
 from .._threads.job import Ticket
 from .._transfer.read_plan import Limits, Range
 from .reads import Reads
-from .tensors import Spans, StoredTensor, is_transferable, row_major_strides
+from .tensors import (
+    Spans,
+    StoredTensor,
+    allocate,
+    beside_captures,
+    copy_into,
+    is_on_gpu,
+    is_transferable,
+    row_major_strides,
+)
 
 # Asking for one more range puts more bytes on the wire than reading across a gap of this size.
 _MAX_GAP_BYTES = 128
@@ -50,6 +59,17 @@ class _Batch:
     @property
     def held_bytes(self) -> int:
         return self.used if self.scratch is None else self.scratch.nbytes
+
+    def convert(self) -> None:
+        """Copies from scratch memory. The targets are then complete for every stream."""
+        queued = {}
+        for target, values in self.copies:
+            copy_into(target, values)
+            if values.is_cuda and target.is_cuda:
+                queued[target.device] = target
+        for device, target in queued.items():
+            with beside_captures(target):
+                torch.cuda.current_stream(device).synchronize()
 
     def add(self, file: ObjectInfo, ranges: list[Range], cost: int) -> None:
         """Adds ranges of equal size."""
@@ -96,7 +116,7 @@ class Loader:
             nonlocal ahead_bytes
             while groups and (not ahead or ahead_bytes + groups[0][0] <= limit):
                 size, group = groups.popleft()
-                tensors = [torch.empty(s.shape, dtype=s.dtype, device=device) for _, s in group]
+                tensors = allocate((source for _, source in group), device)
                 for (file, source), tensor in zip(group, tensors, strict=True):
                     if tensor.numel():
                         self._add(file, source, tensor, direct=True)
@@ -137,8 +157,7 @@ class Loader:
         while self._finished < count:
             batch, ticket = self._started.popleft()
             self._reads.finish(ticket)
-            for target, values in batch.copies:
-                target.copy_(values)
+            batch.convert()
             if batch.scratch is not None:
                 self._spare.append(batch.scratch)
             self._finished += 1
@@ -202,8 +221,8 @@ class Loader:
         """Prefers the target's GPU. PyTorch would convert host memory on the CPU, and slowly."""
         if self._spare:
             return self._spare.pop()
-        if target.is_cuda and torch.version.hip is None:
-            with suppress(torch.OutOfMemoryError):
+        if is_on_gpu(target):
+            with suppress(torch.OutOfMemoryError), beside_captures(target):
                 return torch.empty(self._scratch_bytes, dtype=torch.uint8, device=target.device)
         return torch.empty(self._scratch_bytes, dtype=torch.uint8, device="cpu")
 

@@ -24,7 +24,7 @@ from .folder import Folder
 from .index import TRUST_HINT, Extent, Index, read_index
 from .loader import Loader
 from .reads import Reads
-from .tensors import StoredTensor, check_dense, is_plain
+from .tensors import StoredTensor, check_dense, copy_into, is_plain
 
 # For a planner that takes one tensor at a time, those up to the first size are read ahead.
 _MAX_COPIED_BYTES = 8 << 20
@@ -166,7 +166,7 @@ class StorageReader(storage.StorageReader):
             if length != tensor.shape[dim]:
                 tensor = tensor.narrow(dim, item.storage_offsets[dim], length)
         (target,) = targets.resolve([(item, tensor.dtype)])
-        targets.planner.commit_tensor(item, target.copy_(tensor))
+        targets.planner.commit_tensor(item, copy_into(target, tensor))
 
     def _load(self, item: ReadItem, body: io.BytesIO, device: str | None) -> object:
         try:
@@ -245,12 +245,12 @@ def _load_in_turn(loader: Loader, targets: _Targets, plan: list[_TensorRead]) ->
     for item, file, source in plan:
         (target,) = targets.resolve([(item, source.dtype)])
         if source.nbytes <= _MAX_COPIED_BYTES:
-            target.copy_(next(ahead))
+            copy_into(target, next(ahead))
         elif is_plain(target):
             loader.add(file, source, target)
             loader.flush()
         else:
-            target.copy_(next(loader.stream([(file, source)], 0, cpu)))
+            copy_into(target, next(loader.stream([(file, source)], 0, cpu)))
         targets.planner.commit_tensor(item, target)
 
 

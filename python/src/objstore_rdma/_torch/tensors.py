@@ -5,7 +5,7 @@ from __future__ import annotations
 import bisect
 import math
 from collections import defaultdict
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Iterable, Mapping, Sequence, Set
 from contextlib import AbstractContextManager, nullcontext
 from typing import NamedTuple
 
@@ -132,6 +132,19 @@ def is_on_gpu(tensor: torch.Tensor) -> bool:
 def beside_captures(tensor: torch.Tensor) -> AbstractContextManager[object]:
     """Lets PyTorch copy to or from the tensor while another thread captures a CUDA graph."""
     return RelaxedCapture() if is_on_gpu(tensor) else nullcontext()
+
+
+def allocate(sources: Iterable[StoredTensor], device: torch.device) -> list[torch.Tensor]:
+    """Returns a new tensor for each source, also while another thread captures a CUDA graph."""
+    on_gpu = device.type == "cuda" and torch.version.hip is None
+    with RelaxedCapture() if on_gpu else nullcontext():
+        return [torch.empty(s.shape, dtype=s.dtype, device=device) for s in sources]
+
+
+def copy_into(target: torch.Tensor, values: torch.Tensor) -> torch.Tensor:
+    """Does as `copy_`, also while another thread captures a CUDA graph."""
+    with beside_captures(target):
+        return target.copy_(values)
 
 
 def is_transferable(tensor: torch.Tensor) -> bool:

@@ -11,7 +11,7 @@ from http import HTTPStatus
 from typing import TypeVar
 
 from .._buffers.memory import Memory
-from .._config import SHORT_BYTES
+from .._config import MAX_BLOCK_EXCESS, SHORT_BYTES
 from .._net.http import Request, Response, object_path
 from .._net.transport import NeedsStagingError, Transport
 from .._rdma.registry import lockable_bytes
@@ -49,11 +49,11 @@ def fill(
         with suppress(NeedsStagingError):
             read(first)
             return
-    with (
-        job.copying(block_bytes(window.size), window.limits.held_bytes),
-        transport.staging.lend(first, window.size) as host,
-    ):
-        read(host)
+    # A pool may serve a window with a full one's block, so it must count as a full one.
+    size, full = block_bytes(window.size), block_bytes(window.limits.window_bytes)
+    size = full if size * MAX_BLOCK_EXCESS >= full else size
+    with job.copying(size, window.limits.held_bytes), transport.staging.lend(first, size) as block:
+        read(host := block.slice(0, window.size))
         transport.staging.copy([(to, host.slice(at, to.size)) for to, at in window.places])
 
 
@@ -212,6 +212,17 @@ class Download:
             self._get(offset, memory.slice(at, length), version_id)
 
     def _get(self, offset: int, memory: Memory, version_id: str | None) -> ObjectInfo:
+        try:
+            return self._get_in_place(offset, memory, version_id)
+        except NeedsStagingError:
+            if memory.block is None:
+                raise  # `fill` stages the caller's own memory.
+        with self._transport.staging.lend(memory, memory.size) as other:
+            info = self._get_in_place(offset, other, version_id)
+            self._transport.staging.copy([(memory, other)])
+        return info
+
+    def _get_in_place(self, offset: int, memory: Memory, version_id: str | None) -> ObjectInfo:
         def receive(response: Response) -> ObjectInfo:
             info, count = self._check_range(response, offset, memory.size)
             if response.rdma_bytes is None:
