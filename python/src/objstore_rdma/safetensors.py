@@ -78,7 +78,7 @@ def save_file(
 
 def read_header(client: Client, bucket: str, key: str) -> Header:
     """Returns a file's metadata and its tensors' names, types and shapes."""
-    return safetensors_header.read(client, bucket, client.head(bucket, key))
+    return safetensors_header.read(client, bucket, *safetensors_header.read_start(client, bucket, key))
 
 
 def load_file(
@@ -96,8 +96,8 @@ def load_file(
     with the last. Their storages cannot be resized; clone() a tensor first if that is needed.
     """
     device = torch.device(device)
-    version = client.head(bucket, key)
-    header = safetensors_header.read(client, bucket, version)
+    version, first = safetensors_header.read_start(client, bucket, key)
+    header = safetensors_header.read(client, bucket, version, first)
     sources = {n: stored_tensor(n, header.tensors[n]) for n in _select(header.tensors, names, key)}
     if device.type == "cuda" and torch.version.hip is None:
         # CUDA's caching allocator ignores record_stream for a slice of a storage, and could reuse

@@ -26,7 +26,7 @@ from objstore_rdma._threads import handover
 from objstore_rdma._torch import loader, reader, reads, safetensors_header
 from objstore_rdma._transfer import read_plan
 from objstore_rdma.checkpoint import StorageReader
-from objstore_rdma.safetensors import iter_weights, load_into, save_file
+from objstore_rdma.safetensors import iter_weights, load_into, read_header, save_file
 from proxy import RAIL, as_other_store, proxy
 
 LARGE = SHORT_BYTES // 4  # A tensor with this many floats gets a request of its own.
@@ -123,7 +123,7 @@ def test_only_a_header_beyond_the_guess_takes_another_request(
     for name, tensor in tensors.items():
         save_file(client, bucket, name, {name: tensor})
         files.append(client.head(bucket, name))
-    expected = [(file, safetensors_header.read(client, bucket, file)) for file in files]
+    expected = [(file, read_header(client, bucket, file.key)) for file in files]
     end = expected[0][1].tensors["a longer name"].start
     monkeypatch.setattr(safetensors_header, "_guess_end", lambda _: end - missing)
     with (

@@ -120,8 +120,8 @@ def test_a_failed_node_is_avoided_and_then_tried_by_one_request(monkeypatch):
     router = Router(endpoints, resolve(endpoints), [], None)
 
     def pick():
-        with router.pick(History(), rdma=False, insist=False) as route:
-            return route
+        router.release(route := router.pick(History(), rdma=False, insist=False))
+        return route
 
     failed = pick()
     for _ in range(16):

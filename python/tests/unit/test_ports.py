@@ -63,14 +63,15 @@ class Host:
         history = History(began=self.now)
         with suppress(RDMAUnavailableError):
             while True:
-                with self.router.pick(history, rdma=True, insist=insist) as route:
-                    began = self.now = self.now + 0.001
-                    self.advance(0.001)
-                    if not (self.silent | self.only_probes_pass) & {route.node, route.rail}:
-                        self.router.succeeded(route)
-                        return route
-                    self.failures += 1
-                    self.router.rdma_failed(route, history, began, SILENT)
+                route = self.router.pick(history, rdma=True, insist=insist)
+                self.router.release(route)
+                began = self.now = self.now + 0.001
+                self.advance(0.001)
+                if not (self.silent | self.only_probes_pass) & {route.node, route.rail}:
+                    self.router.succeeded(route)
+                    return route
+                self.failures += 1
+                self.router.rdma_failed(route, history, began, SILENT)
         return None
 
     def work(self, seconds, transfers=100):
@@ -125,12 +126,12 @@ def test_a_port_that_dies_fails_one_transfer(monkeypatch):
 def test_concurrent_failures_of_the_only_port_cause_no_fallback(monkeypatch):
     host = Host(monkeypatch, useless=9)
     host.work(1)
-    with ExitStack() as stack:
-        picks = [host.router.pick(History(), rdma=True, insist=False) for _ in range(64)]
-        routes, began = [*map(stack.enter_context, picks)], host.now
-        host.advance(3.2)
-        for route in routes:
-            host.router.rdma_failed(route, History(), began, SILENT)
+    routes = [host.router.pick(History(), rdma=True, insist=False) for _ in range(64)]
+    began = host.now
+    host.advance(3.2)
+    for route in routes:
+        host.router.rdma_failed(route, History(), began, SILENT)
+        host.router.release(route)
     assert {route.node for route in host.work(1)} == set(host.nodes)
 
 
@@ -175,6 +176,7 @@ def test_the_shortcut_picks_the_route_that_costs_least(monkeypatch, released):
                 shortcuts += router._plain_route(history, near) is not None
                 routes = router._await_routes(history, near, insist=False)
                 costs = [router._cost(route, history, host.now, near) for route in routes]
-                pick = router.pick(history, rdma=True, insist=False, distances=near)
-                assert running.enter_context(pick) is routes[costs.index(min(costs))]
+                route = router.pick(history, rdma=True, insist=False, distances=near)
+                running.callback(router.release, route)
+                assert route is routes[costs.index(min(costs))]
     assert 30 < shortcuts < 300

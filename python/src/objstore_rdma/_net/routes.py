@@ -6,8 +6,8 @@ import math
 import threading
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from operator import is_
@@ -82,7 +82,6 @@ class Router:
         self._lateness = Lateness()
         self._resolved_at = time.monotonic()
 
-    @contextmanager
     def pick(
         self,
         history: History,
@@ -91,8 +90,8 @@ class Router:
         insist: bool,
         distances: Mapping[Rail, int] | None = None,
         approve: Callable[[Route], None] = lambda _: None,
-    ) -> Iterator[Route]:
-        """Lend the best route, or raise RDMAUnavailableError if no route for RDMA is left.
+    ) -> Route:
+        """Lend the best route until `release`. Raise RDMAUnavailableError if none for RDMA is left.
 
         With insist, a route is ruled out only after it has failed for this very request. With
         distances, only those rails are used, and the nearest healthy one wins. If `approve` raises
@@ -114,12 +113,12 @@ class Router:
             self._lateness.take_turn(route.node, route.rail, history.deadline.at - now, now)
             self._load[route.node] += 1
             self._load[route.rail] += 1
-        try:
-            yield route
-        finally:
-            with self._lock:
-                self._load[route.node] -= 1
-                self._load[route.rail] -= 1
+        return route
+
+    def release(self, route: Route) -> None:
+        with self._lock:
+            self._load[route.node] -= 1
+            self._load[route.rail] -= 1
 
     def _plain_route(self, history: History, distances: Mapping[Rail, int] | None) -> Route | None:
         """Return the route of the best node and the best rail, if nothing speaks against it.

@@ -6,8 +6,8 @@ import ssl
 import time
 import warnings
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager, suppress
+from collections.abc import Callable, Sequence
+from contextlib import closing, suppress
 from copy import copy
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -223,39 +223,39 @@ class Transport:
         self._clusters.await_survey(job)
         again = False
         while True:
-            with ExitStack() as stack:
-                began = time.monotonic()
-                try:
-                    route = stack.enter_context(self._pick(request, exchange.history, rdma=rdma))
-                except ProbeError as probe:
-                    if not isinstance(probe.error, NoAnswerError | RefusedError):
-                        raise copy(probe.error) from probe.error  # other requests share it
-                    pause = self._after_failure(probe.route, exchange, began, probe.error)
-                    job.pause(pause)
-                    continue
-                self.counters.add("retries", again)
+            began = time.monotonic()
+            try:
+                route = self._pick(request, exchange.history, rdma=rdma)
+            except ProbeError as probe:
+                if not isinstance(probe.error, NoAnswerError | RefusedError):
+                    raise copy(probe.error) from probe.error  # other requests share it
+                job.pause(self._after_failure(probe.route, exchange, began, probe.error))
+                continue
+            try:
+                if again:
+                    self.counters.add("retries", 1)
                 began, again = time.monotonic(), True
-                try:
-                    self._clusters.admit(job, route, self._pool)
-                    attempt = partial(self._attempt, route, exchange)
-                    result = _negotiate(partial(self._keys.use, attempt, job.deadline))
-                except TLSRequiredError:  # every route would say so, but only of this object
-                    self._router.node_answered(route)
-                    raise
-                except (NoAnswerError, RefusedError, RDMAUnavailableError) as error:
-                    if isinstance(error, NoAnswerError) and not job.deadline.remaining():
-                        self._router.missed_deadline(route, job.deadline.at - began)
-                    job.pause()  # a cancellation or a deadline is not the node's fault
-                    pause = self._after_failure(route, exchange, began, error)
-                else:
-                    self._router.succeeded(route)
-                    exchange.history.answered[route.node] += 1
-                    return result
+                self._clusters.admit(job, route, self._pool)
+                attempt = partial(self._attempt, route, exchange)
+                result = _negotiate(partial(self._keys.use, attempt, job.deadline))
+            except TLSRequiredError:  # every route would say so, but only of this object
+                self._router.node_answered(route)
+                raise
+            except (NoAnswerError, RefusedError, RDMAUnavailableError) as error:
+                if isinstance(error, NoAnswerError) and not job.deadline.remaining():
+                    self._router.missed_deadline(route, job.deadline.at - began)
+                job.pause()  # a cancellation or a deadline is not the node's fault
+                pause = self._after_failure(route, exchange, began, error)
+            else:
+                self._router.succeeded(route)
+                exchange.history.answered[route.node] += 1
+                return result
+            finally:
+                self._router.release(route)
             job.pause(pause)
 
-    @contextmanager
-    def _pick(self, request: Request, history: History, *, rdma: bool) -> Iterator[Route]:
-        """Lend a route. Ask for staging if the best rail cannot or should not access the GPU."""
+    def _pick(self, request: Request, history: History, *, rdma: bool) -> Route:
+        """Borrow a route. Ask for staging if the best rail cannot or should not access the GPU."""
         memory = request.memory if rdma else None
         distances, problem = self.gpu_paths.candidates(memory, writes=request.method != "PUT")
         # Staging is RDMA too, and faster than probing the useless ports again for each request.
@@ -268,18 +268,14 @@ class Transport:
                     raise RDMAUnavailableError(problem, "gpu")
                 raise NeedsStagingError(f"{route.rail.name} is far from {gpu.device}")
 
-        with ExitStack() as stack:
-            try:
-                route = stack.enter_context(
-                    self._router.pick(
-                        history, rdma=rdma, insist=insist, distances=distances, approve=approve
-                    )
-                )
-            except RDMAUnavailableError:
-                if not problem:
-                    raise
-                raise self._needs_staging(RDMAUnavailableError(problem, "gpu")) from None
-            yield route
+        try:
+            return self._router.pick(
+                history, rdma=rdma, insist=insist, distances=distances, approve=approve
+            )
+        except RDMAUnavailableError:
+            if not problem:
+                raise
+            raise self._needs_staging(RDMAUnavailableError(problem, "gpu")) from None
 
     def _needs_staging(self, cause: RDMAUnavailableError) -> NeedsStagingError:
         self.fall_back(cause, "copying data through a buffer in host memory")
@@ -364,8 +360,7 @@ class Transport:
                 carrier, response = "http", attempt.over_http()
             else:
                 carrier, response = self._over_rdma(job, attempt, route, route.rail, memory)
-            if knows_tokens(response):
-                self._store_knows_tokens = True
+            self._store_knows_tokens = self._store_knows_tokens or knows_tokens(response)
             _check_write_id(request, response)
             response.repeated = exchange.outcome_unknown
             result = exchange.receive(response)

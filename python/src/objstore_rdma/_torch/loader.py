@@ -42,7 +42,7 @@ _MAX_GAP_BYTES = 128
 # The Python objects that describe one range, here and in the client.
 _RANGE_BYTES = 512
 _BATCHES = 6
-_WINDOWS_PER_BATCH = 8  # Its last window is not full, and so costs a further request.
+_WINDOWS_PER_BATCH = 7.95  # The rest is for gaps, which would otherwise take a further request.
 _MIN_SCRATCH_BYTES = 8 << 20
 _MAX_SCRATCH_BYTES = 16 << 20
 _SCRATCH_ALIGNMENT = 64
@@ -167,7 +167,7 @@ class Loader:
     ) -> None:
         in_place = direct and target.dtype == source.dtype and is_transferable(target)
         if in_place and source.strides == target.stride():  # The usual case is one run.
-            batch = self._batch_for(_RANGE_BYTES)
+            batch = self._batch_for(target.nbytes, _RANGE_BYTES)
             batch.add(file, [(source.offset, _writable(target))], _RANGE_BYTES)
         else:
             self._add_grid(file, source, target, direct=direct)
@@ -191,7 +191,7 @@ class Loader:
                 self._add_grid(file, *half, direct=direct)
             return
 
-        batch = self._batch_for(cost)
+        batch = self._batch_for(runs * run_bytes, cost)
         if in_place:
             memory = _writable(target)
         else:
@@ -210,9 +210,9 @@ class Loader:
         ranges = [(at, memory.slice(i * run_bytes, run_bytes)) for i, at in enumerate(offsets)]
         batch.add(file, ranges, cost)
 
-    def _batch_for(self, cost: int) -> _Batch:
-        """Returns the open batch, having made room in it for `cost` bytes."""
-        full = self._open.read_bytes >= _WINDOWS_PER_BATCH * self._limits.window_bytes
+    def _batch_for(self, size: int, cost: int) -> _Batch:
+        """Returns the open batch, having made room to read `size` bytes and to hold `cost`."""
+        full = self._open.read_bytes + size > _WINDOWS_PER_BATCH * self._limits.window_bytes
         if full or self._open.used + cost > self._scratch_bytes:
             self._start()
         return self._open

@@ -132,13 +132,13 @@ def _read_object(reads: Reads, key: str, *, guess: bool) -> Model | None:
     if not key or key.endswith("/"):
         return None
     try:
-        file = reads.client.head(reads.bucket, key)
+        file, first = safetensors_header.read_start(reads.client, reads.bucket, key)
     except S3Error as error:
         hidden = guess and error.status == HTTPStatus.FORBIDDEN and not _is_listed(reads, key)
         if hidden or error.code == "NoSuchKey":
             return None
         raise
-    return None if guess and file.size == 0 else _read_version(reads, file)
+    return None if guess and file.size == 0 else _read_version(reads, file, first)
 
 
 def _is_listed(reads: Reads, key: str) -> bool:
@@ -148,12 +148,12 @@ def _is_listed(reads: Reads, key: str) -> bool:
     return False
 
 
-def _read_version(reads: Reads, file: ObjectInfo) -> Model:
+def _read_version(reads: Reads, file: ObjectInfo, first: bytes) -> Model:
     with locate.files_must_exist():
         if _INDEX_OR_VARIANT.search(file.key):
             weight_map = _read_weight_map(reads, file.key)
             return _read_files(reads, sorted(set(weight_map.values())), weight_map)
-        return Model({file: safetensors_header.read(reads.client, reads.bucket, file)}, {})
+        return Model({file: safetensors_header.read(reads.client, reads.bucket, file, first)}, {})
 
 
 def _names_in_other_shards(reads: Reads, key: str) -> set[str]:

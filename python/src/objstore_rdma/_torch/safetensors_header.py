@@ -16,6 +16,7 @@ from typing import NamedTuple, TypeGuard
 import torch
 
 from .. import Client, ObjectInfo
+from .._transfer.download import Download
 from .reads import Reads
 from .tensors import StoredTensor
 
@@ -106,9 +107,18 @@ def encode(tensors: Mapping[str, torch.Tensor], metadata: Mapping[str, str] | No
     return len(text).to_bytes(_LENGTH_BYTES, "little") + text
 
 
-def read(client: Client, bucket: str, version: ObjectInfo) -> Header:
-    """Reads and validates the header of one version of an object."""
-    first = client.get_bytes(bucket, version.key, 0, _LENGTH_BYTES, version=version)
+def read_start(client: Client, bucket: str, key: str) -> tuple[ObjectInfo, bytes]:
+    """Returns an object's version, and the bytes that would be its header's length."""
+
+    def start(download: Download) -> tuple[ObjectInfo, bytes]:
+        first = download.read_bytes(0, _LENGTH_BYTES)
+        return download.head(), first
+
+    return client._download(bucket, key, None, start)
+
+
+def read(client: Client, bucket: str, version: ObjectInfo, first: bytes) -> Header:
+    """Reads and validates the header that follows the result of `read_start`."""
     length = _parse_length(bucket, version, first)
     text = client.get_bytes(bucket, version.key, _LENGTH_BYTES, length, version=version)
     with _naming(bucket, version):

@@ -96,15 +96,16 @@ class Download:
         return self._version
 
     def read_bytes(self, offset: int, length: int | None) -> bytes:
-        """Return at most length bytes by HTTP."""
+        """Return at most length bytes by HTTP. `head` then needs no request, unless there are none."""
         if length == 0:
             self.head()
             return b""
 
         def receive(response: Response) -> bytes:
-            _, count = self._check_range(response, offset, length)
+            info, count = self._check_range(response, offset, length)
             data = bytearray(count)
             response.read_into(Memory.of(data, writable=True))
+            self._version = self._version or info
             return bytes(data)
 
         try:
