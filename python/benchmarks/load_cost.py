@@ -5,23 +5,29 @@ they are skipped here, and the node's process pays for the emulated WRITEs. The 
 remains limits one process, whatever the network. A port of 400 Gb/s delivers a GiB in 22 ms.
 
 BENCH_SHAPES and BENCH_CALLS choose rows, separated by commas. BENCH_MIB is the size of the model.
-BENCH_COPIES=1 makes the copies, and checks the loaded bytes.
+BENCH_COPIES=1 makes the copies, and checks the loaded bytes. BENCH_GPU=1 instead puts the tensors
+of up to 1000 MiB on an emulated GPU, whose driver skips long copies too.
 """
 
 import ctypes
 import itertools
 import os
+import re
 import sys
+import tempfile
 import time
 import uuid
 import warnings
 from functools import partial
+from pathlib import Path
+from types import SimpleNamespace
 
 import torch
 import torch.distributed.checkpoint as dcp
 from beside_release import compare, serve_rounds
 from client_cpu import adapter_seconds
 
+from emulated_gpu import FOLDER, preload_driver
 from harness import Cluster
 from objstore_rdma import Client, safetensors
 from objstore_rdma.checkpoint import StorageReader, StorageWriter
@@ -30,7 +36,7 @@ KIB, MIB, GIB = 1 << 10, 1 << 20, 1 << 30
 BUCKET = "load-cost"
 MODEL_BYTES = int(os.environ.get("BENCH_MIB", "672")) * MIB
 ROUNDS = int(os.environ.get("BENCH_ROUNDS", "7"))
-COPIES = os.environ.get("BENCH_COPIES") == "1"
+COPIES, GPU = (os.environ.get(name) == "1" for name in ("BENCH_COPIES", "BENCH_GPU"))
 # The tensors of one layer, in bytes.
 DENSE = [8 * KIB, *(n * MIB for n in (32, 8, 8, 32)), 8 * KIB, *[112 * MIB] * 3]  # Llama 3 8B
 LAYERS = {f"{n} MiB": [n * MIB] for n in (1, 3, 5, 8, 24, 48, 112, 1024)} | {
@@ -54,7 +60,33 @@ def make_model(shape, memory):
 
 
 def pattern():
-    return torch.arange(MODEL_BYTES // 4, dtype=torch.int32).view(torch.uint8)
+    return torch.arange(MODEL_BYTES // 8, dtype=torch.int64).view(torch.uint8)
+
+
+def large_gpu(folder):
+    """Returns the variables that give a process the emulated driver."""
+    source = (FOLDER / "libcuda.c").read_text()
+    for old, new in [
+        ("GPU_BYTES = 256 << 20", "GPU_BYTES = 1 << 30"),
+        ("memcpy((void *)translate", "if (work->bytes < 512 << 10) memcpy((void *)translate"),
+    ]:
+        assert old in source
+        source = source.replace(old, new)
+    return {"LD_PRELOAD": preload_driver(folder, source=source), "SYSFS_PATH": f"{folder}/sys"}
+
+
+def gpu_memory():
+    driver = ctypes.CDLL("libcuda.so.1")
+    ctypes.c_long.in_dll(driver, "has_dmabuf").value = 1
+    start = ctypes.c_long.in_dll(driver, "gpu_address").value + 16 * MIB  # It is one allocation.
+    torch.Tensor.is_cuda = property(lambda tensor: 0 <= tensor.data_ptr() - start < MODEL_BYTES)
+    torch.Tensor.is_cpu = property(lambda tensor: not tensor.is_cuda)
+    torch.cuda.current_stream = lambda _: SimpleNamespace(cuda_stream=0)
+    return torch.frombuffer((ctypes.c_char * MODEL_BYTES).from_address(start), dtype=torch.uint8)
+
+
+def memory_mib(field):
+    return int(re.search(rf"{field}:\s+(\d+)", Path("/proc/self/status").read_text())[1]) / 1024
 
 
 def cpu_seconds(call):
@@ -77,7 +109,8 @@ class Side:
     def __init__(self):
         self.cluster = Cluster.from_environment()
         self.client = Client(self.cluster.endpoints, require_rdma=True, checksum=COPIES)
-        self.memory = torch.zeros(MODEL_BYTES, dtype=torch.uint8)
+        self.memory = gpu_memory() if GPU else torch.zeros(MODEL_BYTES, dtype=torch.uint8)
+        self.resident_mib = memory_mib("VmRSS")
         if not COPIES:
             ctypes.memmove = lambda *_: None
 
@@ -128,6 +161,8 @@ class Side:
             costs[f"{call}, {shape}: ms/GiB"] = seconds * 1e3 * GIB / size
             costs[f"{call}, {shape}: requests/GiB"] = (requests() - before) * GIB / size
             assert not check or torch.equal(self.memory[:size], pattern()[:size])
+        if not (COPIES or GPU):
+            costs["Peak MiB beyond the tensors"] = memory_mib("VmHWM") - self.resident_mib
         return costs
 
 
@@ -150,4 +185,8 @@ if __name__ == "__main__":
         serve_rounds(Side())
     else:
         prepare()
-        compare(__file__, ROUNDS)
+        with tempfile.TemporaryDirectory() as name, Client() as cleaner:
+            settings = {key: text for key, text in os.environ.items() if key.startswith("BENCH_")}
+            compare(__file__, ROUNDS, **settings, **(large_gpu(Path(name)) if GPU else {}))
+            for stored in cleaner.list_objects(BUCKET):
+                cleaner.delete(BUCKET, stored.key)

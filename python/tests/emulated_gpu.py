@@ -15,11 +15,11 @@ def run_cases(*names, **environment):
     assert subprocess.run(command, env=os.environ | environment, check=False).returncode == 0
 
 
-def preload_driver(folder, include=FOLDER / "include"):
+def preload_driver(folder, include=FOLDER / "include", source=None):
     """Compiles the driver, and returns the value of LD_PRELOAD."""
     library = folder / "libcuda.so.1"
     flags = ["-shared", "-fPIC", f"-Wl,-soname,{library.name}", "-I", include]
-    compile_c((FOLDER / "libcuda.c").read_text(), *flags, "-o", library, "-ldl")
+    compile_c(source or (FOLDER / "libcuda.c").read_text(), *flags, "-o", library, "-ldl")
     return f"{library} {os.environ['LD_PRELOAD']}"
 
 
