@@ -10,6 +10,7 @@ of up to 1000 MiB on an emulated GPU, whose driver skips long copies too.
 """
 
 import ctypes
+import gc
 import itertools
 import os
 import re
@@ -91,6 +92,7 @@ def memory_mib(field):
 
 def cpu_seconds(call):
     """Returns the time of all threads except the emulated adapter's."""
+    gc.collect(1)  # Otherwise some rows would always pay for the benchmark's own objects.
     adapter, start = adapter_seconds(), time.process_time()
     call()
     return time.process_time() - start - (adapter_seconds() - adapter)

@@ -5,10 +5,10 @@ import threading
 
 import pytest
 
-from harness import wait_until
+from harness import PATIENCE_SECONDS, wait_until
 from objstore_rdma import Client, NotFoundError
 from objstore_rdma._threads import job as _job
-from objstore_rdma._transfer import put
+from objstore_rdma._transfer import put, read_plan
 from objstore_rdma._verbs import library, region
 from proxy import RAIL, as_other_store, proxy
 
@@ -152,3 +152,22 @@ def test_the_windows_of_a_small_load_take_half_of_its_size(
         assert client._local.transports()[0].staging._bytes <= 32 * MIB
     assert buffer == DATA[: 4 * MIB] * 16
     assert len(seen.tokens()) == windows
+
+
+def test_a_large_load_has_eight_windows_in_flight_and_no_more(cluster, bucket, monkeypatch):
+    monkeypatch.setattr(library, "memlock_limit", lambda: None)
+    monkeypatch.setattr(read_plan, "_SMALL_LOAD_WINDOW_BYTES", MIB)
+    monkeypatch.setattr(read_plan, "LOAD_BYTES", 8 * MIB)
+    eight, buffer = threading.Barrier(8, timeout=PATIENCE_SECONDS), memoryview(bytearray(16 * MIB))
+
+    def in_eights(call):
+        if call.has_token:
+            eight.wait()
+        return call.forward()
+
+    ranges = [(0, buffer[at : at + MIB // 2]) for at in range(0, len(buffer), MIB // 2)]
+    with proxy(cluster.endpoints[0], in_eights) as url, Client(url, devices=RAIL) as client:
+        client.put_bytes(bucket, "key", DATA[:MIB])
+        client.get_ranges(bucket, "key", ranges)
+        assert client._local.transports()[0].staging._bytes == 8 * MIB
+    assert buffer == DATA[: MIB // 2] * 32
