@@ -36,6 +36,9 @@ __all__ = [
 
 # Neighbouring tensors share an allocation up to this size, so that one range fills them all.
 _SHARED_BYTES = 64 << 20
+# A program may keep only small tensors, such as biases. Those must not keep the large ones alive.
+_SHARED_PER_BYTE = 64
+_MIN_SHARED_BYTES = 64 << 10
 # Kernels may rely on the alignment that PyTorch's allocators provide.
 _ALIGNMENT = 256
 
@@ -78,7 +81,9 @@ def save_file(
 
 def read_header(client: Client, bucket: str, key: str) -> Header:
     """Returns a file's metadata and its tensors' names, types and shapes."""
-    return safetensors_header.read(client, bucket, *safetensors_header.read_start(client, bucket, key))
+    return safetensors_header.read(
+        client, bucket, *safetensors_header.read_start(client, bucket, key)
+    )
 
 
 def load_file(
@@ -92,8 +97,9 @@ def load_file(
 ) -> dict[str, torch.Tensor]:
     """Returns all tensors, or only those in `names`. An unknown name raises KeyError.
 
-    In host memory, neighbouring tensors may share an allocation of up to 64 MiB, which is freed
-    with the last. Their storages cannot be resized; clone() a tensor first if that is needed.
+    In host memory, neighbouring tensors may share an allocation that is freed with the last. It
+    has at most 64 MiB, and at most 64 KiB or 64 times the size of the smallest. Their storages
+    cannot be resized; clone() a tensor first if that is needed.
     """
     device = torch.device(device)
     version, first = safetensors_header.read_start(client, bucket, key)
@@ -135,7 +141,7 @@ def load_into(
     `key` is a file, or the folder or index of a Hugging Face model. Names, shapes and types are
     checked before any tensor changes. Types are converted as by `copy_`, except that of a
     quantized tensor whose scale stays unread. Tied tensors need only one stored name, and keep the
-    value of their last. After a failed transfer the tensors' contents are undefined.
+    value of their last in `tensors`. After a failed transfer the tensors' contents are undefined.
     """
     targets = _detach(tensors)
     with Reads(client, check_bucket(bucket)) as reads:
@@ -247,12 +253,15 @@ def _select(stored: Collection[str], names: Iterable[str] | None, path: str) -> 
 def _neighbours(header: Header, names: Iterable[str]) -> list[list[str]]:
     """Groups adjacent tensors that stay aligned in a common allocation."""
     groups: list[list[str]] = []
-    start = end = -1
+    start = end = limit = -1
     for name in names:
         entry = header.tensors[name]
-        if entry.start != end or (end - start) % _ALIGNMENT or entry.end - start > _SHARED_BYTES:
+        size = entry.end - entry.start
+        own_limit = min(max(_SHARED_PER_BYTE * size, _MIN_SHARED_BYTES), _SHARED_BYTES)
+        limit = min(limit, own_limit)
+        if entry.start != end or (end - start) % _ALIGNMENT or entry.end - start > limit:
             groups.append([])
-            start = entry.start
+            start, limit = entry.start, own_limit
         groups[-1].append(name)
         end = entry.end
     return groups

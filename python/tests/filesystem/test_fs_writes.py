@@ -382,6 +382,13 @@ def test_an_asynchronous_upload_leaves_the_loop_free_and_can_be_cancelled(connec
     asyncio.run(main())
 
 
+def test_a_full_destination_does_not_stop_the_other_files_of_a_get(fs, path, tmp_path):
+    fs.pipe(files := {f"{path}/{name}": name.encode() for name in "abc"})
+    with pytest.raises(OSError, match="No space"):
+        fs.get(list(files), ["/dev/full", f"{tmp_path}/b", f"{tmp_path}/c"])
+    assert {file.name: file.read_text() for file in tmp_path.iterdir()} == {"b": "b", "c": "c"}
+
+
 def test_a_failed_get_ends_only_after_its_other_threads(connect, path, tmp_path, monkeypatch):
     async def main():
         fs, loop = connect(asynchronous=True), asyncio.get_running_loop()

@@ -58,8 +58,8 @@ def load(sources):
 
 
 def stream(sources):
-    reads = Planning()
-    assert sum(1 for _ in Loader(reads, GIB).stream(sources, GIB, "cpu")) == len(sources)
+    reads, cpu = Planning(), torch.device("cpu")
+    assert sum(1 for _ in Loader(reads, GIB).stream(sources, GIB, cpu)) == len(sources)
     return reads.sizes
 
 

@@ -1,5 +1,6 @@
 import io
 import json
+from contextlib import nullcontext
 
 import pytest
 import safetensors.torch as library
@@ -96,7 +97,22 @@ def test_tensors_that_share_an_allocation_can_be_saved_again(client, bucket):
     assert_same(torch.load(io.BytesIO(file.getvalue())), tensors)
 
 
-def test_each_cuda_tensor_is_an_allocation(client, bucket):
+def test_a_small_tensor_does_not_keep_large_ones_alive(client, bucket, monkeypatch):
+    sizes = [1 << 18, 1 << 18, 64, 64, 1 << 18, 1 << 13]
+    tensors, read = {str(i): torch.rand(size) for i, size in enumerate(sizes)}, []
+    save_file(client, bucket, "m", tensors)
+
+    def get_ranges(bucket, key, ranges, **options):
+        read.extend(block.nbytes // 4 for _, block in ranges)
+        type(client).get_ranges(client, bucket, key, ranges, **options)
+
+    monkeypatch.setattr(client, "get_ranges", get_ranges)
+    assert_same(load_file(client, bucket, "m"), tensors)
+    assert read == [sum(sizes[at : at + 2]) for at in (0, 2, 4)]
+
+
+def test_each_cuda_tensor_is_an_allocation(client, bucket, monkeypatch):
+    monkeypatch.setattr("objstore_rdma._torch.tensors.RelaxedCapture", nullcontext)
     allocated = []
 
     class HostAsCuda(torch.overrides.TorchFunctionMode):

@@ -39,6 +39,7 @@ class _File:
     path: str
     report: Report
     is_stored: bool = False
+    error: OSError | None = None  # It concerns only this file's destination.
 
 
 _Batch = list[tuple[_File, BatchEntry]]
@@ -92,6 +93,8 @@ async def download(location: Location, path: str, report: Report, slots: asyncio
             group = groups[kind] = _Group(slots)
         group.files.append(file)
         await group.task
+    if file.error:
+        raise file.error
     if not file.is_stored:
         async with slots:
             await in_thread(partial(transfers.get, location, path, report))
@@ -120,5 +123,8 @@ def _store(batch: _Batch) -> None:
     found = transfers.read_batch(batch[0][0].location, [entry for _, entry in batch])
     for (file, _), (result, data) in zip(batch, found, strict=False):
         if result.ok and len(data) == result.size:
-            transfers.store(file.path, result.size, [data], file.report)
-            file.is_stored = True
+            try:
+                transfers.store(file.path, result.size, [data], file.report)
+                file.is_stored = True
+            except OSError as error:
+                file.error = error

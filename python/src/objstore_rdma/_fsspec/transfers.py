@@ -21,6 +21,8 @@ from s3fs.utils import FileExpired
 from .._buffers.memory import Memory
 from .._net.transport import Transport
 from .._threads import handover
+from .._transfer.download import Download
+from .._transfer.read_plan import Range
 from .._types import BatchEntry, BatchResult, ObjectInfo
 from ..client import Client
 from ..errors import PreconditionError, S3Error
@@ -63,15 +65,19 @@ class Source:
             is_short = max(map(len, views)) <= _MIN_PIECES * _PIECE_BYTES
             rails = [] if is_short else self.client._call(Transport.working_rails)
             most = max(_MIN_PIECES, _PIECES_PER_RAIL * len(rails))
-            ranges: list[tuple[int, memoryview]] = []
+            ranges: list[Range] = []
             for view in views:
                 count = max(1, min(most, round(len(view) / _PIECE_BYTES)))
                 cuts = [len(view) * i // count for i in range(count + 1)]
-                ranges += [(start + first, view[first:end]) for first, end in pairwise(cuts)]
+                memory = Memory.of(view, writable=True)
+                ranges += [(start + at, memory.slice(at, end - at)) for at, end in pairwise(cuts)]
                 start += len(view)
             key = self.info.key
+            read = partial(
+                Download.read_ranges, ranges=ranges, progress=None, whole=False, cut=True
+            )
             try:
-                self.client.get_ranges(self.bucket, key, ranges, version=self.info)
+                self.client._download(self.bucket, key, self.info, read)
             except PreconditionError as error:
                 raise FileExpired(f"{self.bucket}/{key}", self.info.etag) from error
 

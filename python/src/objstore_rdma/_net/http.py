@@ -255,7 +255,9 @@ class Response:
 
 def parse_number(name: str, text: str) -> int:
     if not (text.isascii() and text.isdigit() and len(text) < len(str(1 << 64))):
-        raise ProtocolError(f"the response's {name} is {text!r}; expected a number")
+        raise ProtocolError(
+            f"the response's {name} is {text!r}; expected a number. Check any proxy"
+        )
     return int(text)
 
 

@@ -96,7 +96,7 @@ class Download:
         return self._version
 
     def read_bytes(self, offset: int, length: int | None) -> bytes:
-        """Return at most length bytes by HTTP. `head` then needs no request, unless there are none."""
+        """Return at most length bytes by HTTP. If there are any, `head` needs no request."""
         if length == 0:
             self.head()
             return b""
@@ -120,9 +120,12 @@ class Download:
         return b""
 
     def read_ranges(
-        self, ranges: Sequence[Range], progress: Progress | None, *, whole: bool
+        self, ranges: Sequence[Range], progress: Progress | None, *, whole: bool, cut: bool = False
     ) -> ObjectInfo:
-        """Fill every range. With whole, they must end where the object does."""
+        """Fill every range. With whole, they must end where the object does.
+
+        `cut` says that the caller has cut them to use several rails, so only short ones are joined.
+        """
         transport, memories = self._transport, [memory for _, memory in ranges]
         size = sum(memory.size for memory in memories)
         self._job = Job(transport.config.threads, size, progress)
@@ -132,6 +135,7 @@ class Download:
         limits = NARROW
         if len(ranges) > 1 and has_batches(transport) and not registered:
             limits = keep_in_place(transport, Limits.of(size, lockable_bytes()), memories)
+            limits = limits._replace(short_bytes=SHORT_BYTES) if cut else limits
         plan = plan_reads({self._key: ranges}, transport.config.part_size, limits, read_gaps=False)
         end = max((offset + memory.size for offset, memory in ranges), default=0)
         self._check_size(end, whole=whole)
