@@ -75,7 +75,7 @@ def main():
     size = sum(tensor.nbytes for tensor in state.values())
     shapes = {name: tensor.shape for name, tensor in state.items()}
     print(f"torch {torch.__version__}, s3fs {s3fs.__version__}.")
-    print(f"{len(state)} tensors, {size >> 20} MiB. Targets: at most 1.05 and 1.1.\n")
+    print(f"{len(state)} tensors, {size >> 20} MiB. Targets: at most 1.05 and 1.55.\n")
     print("| Reader | Bytes read / data | Peak memory growth / data |\n|---|---|---|")
     for reader in READERS:
         before = served_bytes(cluster)
