@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Generic, SupportsFloat, TypeVar
 
-from ._threads import handover
+from ._threads import caller, handover
 from .errors import DeadlineError
 
 T = TypeVar("T")
@@ -105,7 +105,8 @@ class SharedStep(Generic[T]):
                 future.set_exception(error)
 
         if starts:
-            handover.detach(work)
+            # A caller with a deadline must not run a step that may hang.
+            handover.detach(caller.bind(work, None if limit.is_set else caller.current.get()))
         while not wait([future], min(limit.remaining(), handover.POLL_SECONDS)).done:
             limit.check()
             handover.check()

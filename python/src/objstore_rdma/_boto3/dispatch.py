@@ -82,7 +82,7 @@ def _find_store(call: Call, transfer: Transfer | None) -> Store:
     mode, url = _environment.rdma_mode(), call.s3.meta.endpoint_url
     if mode == "off":
         raise DeclinedError("off")
-    if handover.level() or (transfer is not None and transfer.level):
+    if handover.level() or (transfer is not None and transfer.stays_plain):
         raise DeclinedError("call")  # a finalizer may have interrupted the holder of our locks
     store = store_at(url)
     if store is None or store.is_objstore is False:

@@ -19,7 +19,7 @@ from s3transfer.futures import TransferFuture
 from s3transfer.manager import TransferConfig
 from s3transfer.upload import UploadSubmissionTask
 
-from .._threads import handover
+from .._threads import handover, log_handlers
 from . import direct_write
 from .settings import BotoClient
 
@@ -28,7 +28,7 @@ _METHODS = {
     *("create_multipart_upload", "complete_multipart_upload", "abort_multipart_upload"),
 }
 
-_LEVEL = "_objstore_level"
+_STAYS_PLAIN = "_objstore_stays_plain"
 _DEFAULT_PART_BYTES = 8 << 20
 _MAX_PART_FACTOR = 4
 _MIN_PARTS = 4  # one node does not fill a port
@@ -45,7 +45,7 @@ class Transfer:
         """`direct` says that this is a download whose target suits direct_write."""
         self.config = copy.copy(config)  # for s3transfer; the program's stays as it is
         self.bodies: weakref.WeakSet[io.RawIOBase] = weakref.WeakSet()  # closed when it ends
-        self.level = 0  # of the thread that started it
+        self.stays_plain = False  # Our code must not run on its threads.
         self._s3 = s3
         self._direct = direct
         self._meta = future.meta
@@ -97,17 +97,20 @@ def take_current() -> Transfer | None:
 
 def install() -> None:
     for task in (DownloadSubmissionTask, UploadSubmissionTask):
-        task.__init__ = _noting_level(task.__init__)
+        task.__init__ = _noting_caller(task.__init__)
         task._submit = _marking(task._submit)
 
 
-def _noting_level(construct: Callable[..., None]) -> Callable[..., None]:
-    """A task is created by the caller, but runs on a thread of s3transfer."""
+def _noting_caller(construct: Callable[..., None]) -> Callable[..., None]:
+    """A task is created by the caller, but runs on a thread of s3transfer.
+
+    That thread could wait for the caller's lock if it is a finalizer or a logging handler.
+    """
 
     @wraps(construct)
     def construct_noted(task: object, *args: object, **kwargs: object) -> None:
         construct(task, *args, **kwargs)
-        vars(task)[_LEVEL] = handover.level()
+        vars(task)[_STAYS_PLAIN] = bool(handover.level() or log_handlers.held())
 
     return construct_noted
 
@@ -121,7 +124,7 @@ def _marking(submit: Callable[..., None]) -> Callable[..., None]:
                 future.meta.call_args.fileobj, kwargs["osutil"]
             )
             transfer = Transfer(kwargs["client"], future, kwargs["config"], direct=direct)
-            transfer.level = vars(task).get(_LEVEL, 0)
+            transfer.stays_plain = vars(task).get(_STAYS_PLAIN, False)
             kwargs.update(client=transfer, config=transfer.config)
         submit(task, *args, **kwargs)
 

@@ -14,6 +14,7 @@ from s3fs.core import S3FileSystem
 
 from .. import _environment
 from .._config import Endpoint
+from .._threads import handover
 from .._types import TemporaryCredentials
 from ..client import Client
 from .options import check_connection
@@ -66,5 +67,8 @@ def _borrow_credentials(
         expires = datetime.now(timezone.utc) + _CREDENTIAL_LIFETIME
         return TemporaryCredentials(keys.access_key, keys.secret_key, keys.token, expires)
 
-    future = asyncio.run_coroutine_threadsafe(fetch(), fs.loop or loop)
-    return future.result(_CREDENTIAL_WAIT_SECONDS)
+    def wait() -> TemporaryCredentials:
+        future = asyncio.run_coroutine_threadsafe(fetch(), fs.loop or loop)
+        return future.result(_CREDENTIAL_WAIT_SECONDS)
+
+    return handover.run(wait, cancels=False)  # That wait takes locks which the loop needs.

@@ -13,7 +13,7 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from contextvars import ContextVar, copy_context
-from functools import partial, wraps
+from functools import wraps
 from typing import ParamSpec, TypeVar, cast
 
 from fsspec.asyn import AsyncFileSystem
@@ -69,10 +69,15 @@ def interruptible(fs: AsyncFileSystem, method: Callable[P, T]) -> Callable[P, T]
             return method(*args, **kwargs)  # which refuses to wait there
         if sys.is_finalizing():  # s3fs would hang
             raise RuntimeError("fsspec has stopped with the interpreter; use atexit or a Client")
-        call, context = _Call(), copy_context()
-        context.run(_call.set, call)
+        call = _Call()
+
+        def work() -> T:
+            context = copy_context()
+            context.run(_call.set, call)
+            return context.run(method, *args, **kwargs)
+
         try:
-            return handover.run(partial(context.run, method, *args, **kwargs), cancels=False)
+            return handover.run(work, cancels=False)
         except BaseException:
             call.stopped = True
             handover.stop(call.tasks.copy())

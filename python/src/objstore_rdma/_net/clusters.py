@@ -17,16 +17,15 @@ import math
 import ssl
 import threading
 import time
-import warnings
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 
 from .._config import Config, Endpoint
 from .._deadline import Deadline
-from .._threads import handover
+from .._threads import caller, handover
 from .._threads.job import Job
-from ..errors import ClusterMismatchError, FallbackWarning, UnavailableError
+from ..errors import ClusterMismatchError, UnavailableError
 from .http import NoAnswerError
 from .nodes import Node, Route, resolve
 from .pool import ChannelPool
@@ -50,7 +49,7 @@ def require_one_cluster(stated: Iterable[tuple[Endpoint | Node | None, str | Non
             )
 
 
-def _without_verification() -> ssl.SSLContext:
+def without_verification() -> ssl.SSLContext:
     """Another site usually has another CA. A survey sends no secret, and can only refuse."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
@@ -67,7 +66,7 @@ class ClusterCheck:
         self._url = config.cluster_url
         self._applies = len({*config.endpoints, self._url} - {None}) > 1
         self._nodes = nodes
-        self._pool = ChannelPool(_without_verification() if tls else None, config.timeout)
+        self._pool = ChannelPool(without_verification() if tls else None, config.timeout)
         self._pool.close()  # It now keeps no connection after its use.
         self._changed = threading.Condition()  # It guards the fields below.
         self._url_cluster: str | None = None
@@ -96,7 +95,7 @@ class ClusterCheck:
         if self._is_url_silent:
             self._is_url_silent = False
             message = f"{self._url} does not answer, so objstore uses OBJSTORE_ENDPOINTS unchecked"
-            warnings.warn(message, FallbackWarning, stacklevel=1)
+            caller.warn_of_fallback(message)
 
     def admit(self, job: Job, route: Route, pool: ChannelPool) -> None:
         """Ask a node that has missed the survey. Raise ConnectError if it does not answer."""

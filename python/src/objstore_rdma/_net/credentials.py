@@ -14,7 +14,7 @@ from typing import TypeVar
 from botocore.credentials import Credentials, ReadOnlyCredentials, RefreshableCredentials
 
 from .._deadline import Deadline, SharedStep
-from .._threads import handover
+from .._threads import caller, handover
 from .._types import TemporaryCredentials
 from ..errors import CredentialsError
 from .attempt import RefusedError
@@ -115,7 +115,7 @@ class SigningKeys:
 
     def use(self, send: Callable[[ReadOnlyCredentials], T], deadline: Deadline) -> T:
         """Send a request, and once more if its keys are refused and a Renewer has others."""
-        keys, source = self._get(deadline), self._source
+        keys, source = self.get(deadline), self._source
         try:
             return send(keys)
         except RefusedError as error:
@@ -123,17 +123,16 @@ class SigningKeys:
                 raise
             if not self._replacing.run(partial(source.replace, keys), deadline):
                 raise
-        return send(self._get(deadline))
+        return send(self.get(deadline))
 
-    def _get(self, deadline: Deadline) -> ReadOnlyCredentials:
-        if self._would_fetch():
-            return self._fetching.run(self._source.get_frozen_credentials, deadline)
-        return self._source.get_frozen_credentials()
-
-    def _would_fetch(self) -> bool:
-        if isinstance(self._source, Renewer):
-            return self._source.has_expired()
-        return isinstance(self._source, RefreshableCredentials) and self._source.refresh_needed()
+    def get(self, deadline: Deadline) -> ReadOnlyCredentials:
+        source, get = self._source, self._source.get_frozen_credentials
+        if isinstance(source, Renewer):
+            return self._fetching.run(get, deadline) if source.has_expired() else get()
+        if isinstance(source, RefreshableCredentials):
+            fetch = partial(caller.ask, get)
+            return self._fetching.run(fetch, deadline) if source.refresh_needed() else get()
+        return get() if type(source) is Credentials or deadline.is_set else caller.ask(get)
 
 
 def _state_of(new: object) -> _State:

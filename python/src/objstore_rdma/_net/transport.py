@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ssl
 import time
-import warnings
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
@@ -24,6 +23,7 @@ from .._rdma.rails import Rails
 from .._rdma.registry import Registry
 from .._rdma.staging import StagingPool
 from .._stats import Counters
+from .._threads import caller
 from .._threads.backoff import jittered
 from .._threads.job import Job
 from .._types import error_for
@@ -32,7 +32,6 @@ from ..errors import (
     CredentialsError,
     DeadlineError,
     Error,
-    FallbackWarning,
     MemlockError,
     ProtocolError,
     RDMAUnavailableError,
@@ -111,10 +110,7 @@ class Transport:
         self._store_knows_tokens = False
         self.store_lacks_batches_until = 0.0
 
-        session = StoreSession(config)
-        self._keys = SigningKeys(find_credentials(config, session, cache))
-        self._region: str = config.region or session.get_config_variable("region") or "us-east-1"
-        tls = tls_context(config, session)
+        self._keys, self._region, tls = caller.ask(partial(_ask_botocore, config, cache))
         self._pool = ChannelPool(tls, config.timeout)
         nodes = nodes or resolve(config.endpoints)
         self._rails = Rails(config, [node.source for node in nodes])
@@ -220,6 +216,8 @@ class Transport:
         job.deadline.check()
         if rdma:
             self._rails.require()
+            if not self._pool.ever_connected:  # Or else a probe's thread would fetch the keys.
+                self._keys.get(job.deadline)
         self._clusters.await_survey(job)
         again = False
         while True:
@@ -407,7 +405,7 @@ class Transport:
         if isinstance(cause, MemlockError) and not self.config.memlock_fallback:
             raise cause
         if self.counters.add("fallbacks", 1, cause.reason) == 1:
-            warnings.warn(f"objstore is {action}: {cause}", FallbackWarning, stacklevel=1)
+            caller.warn_of_fallback(f"objstore is {action}: {cause}")
 
     def close(self) -> None:
         self._prober.close()
@@ -432,13 +430,23 @@ def _negotiate(attempt: Callable[[], T]) -> T:
     return attempt()
 
 
+def _ask_botocore(
+    config: Config, cache: CredentialCache
+) -> tuple[SigningKeys, str, ssl.SSLContext | None]:
+    """Return the keys, the region and the TLS settings. botocore logs, which runs handlers."""
+    session = StoreSession(config)
+    keys = SigningKeys(find_credentials(config, session, cache))
+    region = config.region or session.get_config_variable("region") or "us-east-1"
+    return keys, region, tls_context(config, session)
+
+
 def find_credentials(
     config: Config, session: StoreSession, cache: CredentialCache
 ) -> Credentials | Renewer:
     if isinstance(config.credentials, Credentials):
         return config.credentials
     if config.credentials is not None:
-        return Renewer(config.credentials, cache)
+        return Renewer(partial(caller.ask, config.credentials), cache)
     found = session.get_credentials()  # it sends no token before the first use
     if found is None:
         raise CredentialsError(

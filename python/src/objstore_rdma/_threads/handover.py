@@ -34,12 +34,13 @@ from queue import Empty, SimpleQueue
 from typing import Generic, ParamSpec, TypeVar
 
 from ..errors import RevocationError, UnavailableError
+from . import caller, log_handlers
+from .caller import POLL_SECONDS as POLL_SECONDS
 
 P = ParamSpec("P")
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
-POLL_SECONDS = 0.05  # a signal that arrives just before a wait does not end it
 _IDLE_SECONDS = 1  # then a helper ends
 _ASIDE_SECONDS = 5
 
@@ -78,14 +79,25 @@ def run(work: Callable[[], T], *, cancels: bool = True) -> T:
 
     Unless it `cancels`, a handler's exception leaves at once, and the work goes on.
     """
-    if threading.get_ident() != threading.main_thread().ident:
-        return work()
-    task = Task(work)
+    if caller.is_main_thread():
+        work = partial(_hand_over, work, cancels)
+    elif level():  # A finalizer's call is no part of the one that this thread works for.
+        work = caller.bind(work, None)
+    for handler in log_handlers.held():
+        work = partial(log_handlers.spare, handler, work, level)
+    return work()
+
+
+def _hand_over(work: Callable[[], T], cancels: bool) -> T:
+    main = caller.Caller()
+    task = Task(caller.bind(work, main))
+    main.news = task.news
     try:
         task.start()
-        task.wait()
+        task.wait(meanwhile=caller.run_errands)
+        main.is_waiting = False
     except BaseException:
-        task.cancelled = cancels
+        main.is_waiting, task.cancelled = False, cancels
         try:
             task.start()  # the exception may have come first
         finally:  # another signal may be pending already
@@ -231,14 +243,14 @@ class Task(Generic[T_co]):
         self.interrupts: set[Callable[[], None]] = set()
         self.errors: list[BaseException] = []
         context = copy_context()
+        context.run(caller.current.set, None)
         self._work = [lambda: context.run(work)]
         self._on_end = on_end
         self._results: list[T_co] = []
         self._claim: dict[str, object] = {}
         self._pid = os.getpid()
         self._ended = False
-        self._running = threading.Lock()
-        self._running.acquire()
+        self.news: SimpleQueue[None] = SimpleQueue()  # An item wakes the thread that waits.
 
     def start(self) -> None:
         """Pass the task to a helper. If there can be none, do it here. It runs only once."""
@@ -261,7 +273,7 @@ class Task(Generic[T_co]):
         self.interrupts = set()
         before_end()
         self._ended = True
-        self._running.release()
+        self.news.put(None)
         if self._on_end:
             self._on_end()
 
@@ -271,13 +283,17 @@ class Task(Generic[T_co]):
         for interrupt in self.interrupts.copy():
             Task(interrupt).start()  # it takes a job's lock, and may wait
 
-    def wait(self, seconds: float = math.inf) -> bool:
+    def wait(self, seconds: float = math.inf, meanwhile: Callable[[], object] = bool) -> bool:
         """Report whether the task has ended."""
         while not self._ended and seconds > 0:
             seconds -= POLL_SECONDS
-            if not self._running.acquire(timeout=POLL_SECONDS) and self._pid != os.getpid():
-                self.errors.append(RuntimeError("a signal handler forked during this call"))
-                self._ended = True
+            try:
+                self.news.get(timeout=POLL_SECONDS)
+            except Empty:
+                if self._pid != os.getpid():
+                    self.errors.append(RuntimeError("a signal handler forked during this call"))
+                    self._ended = True
+            meanwhile()
         return self._ended
 
     def result(self) -> T_co:

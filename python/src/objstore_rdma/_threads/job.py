@@ -14,7 +14,7 @@ from typing import TypeVar
 from .. import _deadline
 from .._types import Progress
 from ..errors import RevocationError
-from . import handover
+from . import caller, handover
 from .handover import CancelledError
 
 T = TypeVar("T")
@@ -87,8 +87,9 @@ class Job:
             ticket.unfinished += len(tasks)
             count = min(len(tasks), self._threads - self._consumers)
             self._consumers += count
+        work = caller.bind(self._work, caller.current.get())
         for left in range(count, 0, -1):
-            if left == own or not handover.start(self._work, daemon=self._daemon):
+            if left == own or not handover.start(work, daemon=self._daemon):
                 self._work()
         return ticket
 
@@ -217,7 +218,8 @@ class Job:
             with self._progress_lock:
                 self._done += size
                 report = partial(self._progress, self._done, self._total)
-                handover.at_level(max(0, self._level - 1), report)  # no shared lock is held
+                ask = partial(caller.ask, report, otherwise=bool)
+                handover.at_level(max(0, self._level - 1), ask)  # no shared lock is held
 
 
 def shut_down(sock: socket.socket) -> None:

@@ -8,14 +8,14 @@ import errno
 import os
 import re
 import sys
-import warnings
 from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 from ipaddress import IPv6Address, ip_address
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from ..errors import FallbackWarning, MemlockError, RDMAUnavailableError
+from .._threads.caller import warn_of_fallback
+from ..errors import MemlockError, RDMAUnavailableError
 from . import abi, fork, library
 from .device import Device
 from .marking import Marking
@@ -87,8 +87,7 @@ def open_rails(
         if not search.rails:
             raise RDMAUnavailableError(f"no RDMA port is usable: {problems}", "no_device")
         if problems and besides is None:
-            message = f"objstore is using only some of `devices`: {problems}"
-            warnings.warn(message, FallbackWarning, stacklevel=1)
+            warn_of_fallback(f"objstore is using only some of `devices`: {problems}")
         on_failure.pop_all()
     return sorted(search.rails.values(), key=search.rank)
 
