@@ -15,3 +15,11 @@ staging             the copy that `async_save` writes
 commit              atomic replacement of a checkpoint
 reader, writer      the classes of `objstore_rdma.checkpoint`
 """
+
+import torch
+
+if tuple(map(int, torch.__version__.split(".")[:2])) < (2, 6):
+    raise ImportError(
+        f"objstore-rdma needs PyTorch 2.6 or later, and this is {torch.__version__}, in which a "
+        "checkpoint can run code despite weights_only (CVE-2025-32434)"
+    )

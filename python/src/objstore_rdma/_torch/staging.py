@@ -1,6 +1,6 @@
 """The copy of a state dict that `async_save` writes while training continues.
 
-PyTorch's own stagers do not copy CPU tensors in 2.5, and its default fails on a ShardedTensor.
+PyTorch's default stager fails on a ShardedTensor.
 
 Training stops during the copy, and the upload should not need a second one. So all plain tensors
 are copied into one *image*, which already has the layout of a checkpoint file: each has a *slot*
