@@ -8,17 +8,20 @@ from pathlib import Path
 from setuptools import setup
 from setuptools.command.build_py import build_py
 
-# Python runs this line at every start. Unless the variable is set, it must import nothing new.
-STARTUP_LINE = 'import os; os.environ.get("OBJSTORE_RDMA") and __import__("_objstore_hooks")\n'
+# Python runs these lines at every start. Unless a variable is set, they must import nothing new.
+STARTUP_LINES = """\
+import os; os.environ.get("OBJSTORE_RDMA") and __import__("_objstore_hooks")
+import os; os.environ.get("OBJSTORE_STATS") and __import__("_objstore_stats")
+"""
 
 
-class BuildWithStartupLine(build_py):
+class BuildWithStartupLines(build_py):
     """pyproject.toml cannot put a data file at the top of site-packages."""
 
     def run(self) -> None:
         super().run()
         self.mkpath(self.build_lib)
-        Path(self.build_lib, "objstore_rdma.pth").write_text(STARTUP_LINE)
+        Path(self.build_lib, "objstore_rdma.pth").write_text(STARTUP_LINES)
 
 
 def server_version() -> str:
@@ -45,5 +48,5 @@ def to_pep440(version: str) -> str:
 setup(
     version=to_pep440(server_version()),
     license="Apache-2.0",
-    cmdclass={"build_py": BuildWithStartupLine},
+    cmdclass={"build_py": BuildWithStartupLines},
 )

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import functools
-import os
 import re
 from collections.abc import Callable, Iterable
 from typing import Literal, ParamSpec, get_args
+
+from _objstore_stats import YES, read_variable
 
 P = ParamSpec("P")
 Mode = Literal["off", "auto", "require"]
@@ -14,15 +15,14 @@ GpuMode = Literal["auto", "direct", "staged"]
 GPU_MODES: tuple[GpuMode, ...] = get_args(GpuMode)
 
 _NO = ("", "0", "off", "false", "no", "n", "none", "disable", "disabled")
-_YES = ("1", "on", "true", "yes", "y", "enable", "enabled")
 
 
 def rdma_mode() -> Mode:
     """Return OBJSTORE_RDMA. A typo raises ValueError, because it might have meant `require`."""
-    text = _read("OBJSTORE_RDMA")
+    text = read_variable("OBJSTORE_RDMA")
     if text.lower() in _NO:
         return "off"
-    if text.lower() in ("auto", *_YES):
+    if text.lower() in ("auto", *YES):
         return "auto"
     if text.lower() in ("require", "required"):
         return "require"
@@ -34,7 +34,7 @@ def rdma_mode() -> Mode:
 
 def gpu_mode() -> GpuMode:
     """Return OBJSTORE_GPU."""
-    text = _read("OBJSTORE_GPU")
+    text = read_variable("OBJSTORE_GPU")
     for mode in GPU_MODES:
         if mode == (text.lower() or "auto"):
             return mode
@@ -46,12 +46,12 @@ def gpu_mode() -> GpuMode:
 
 def endpoints() -> tuple[str, ...]:
     """Return the URLs in OBJSTORE_ENDPOINTS."""
-    return split_list(_read("OBJSTORE_ENDPOINTS"))
+    return split_list(read_variable("OBJSTORE_ENDPOINTS"))
 
 
 def devices() -> tuple[str, ...]:
     """Return the ports in OBJSTORE_DEVICES."""
-    return split_list(_read("OBJSTORE_DEVICES"))
+    return split_list(read_variable("OBJSTORE_DEVICES"))
 
 
 def traffic_class() -> int | None:
@@ -65,7 +65,7 @@ def service_level() -> int | None:
 
 
 def _number(name: str, highest: int) -> int | None:
-    text = _read(name).lower()
+    text = read_variable(name).lower()
     if text in ("", "auto"):
         return None
     if re.fullmatch("[0-9]{1,8}|0x[0-9a-f]{1,8}", text):
@@ -73,21 +73,21 @@ def _number(name: str, highest: int) -> int | None:
         if number <= highest:
             return number
     raise ValueError(
-        f"{name} is {_read(name)!r}; set it to a number from 0 to {highest}, or to auto"
+        f"{name} is {read_variable(name)!r}; set it to a number from 0 to {highest}, or to auto"
     )
 
 
 def prints_stats() -> bool:
     """Return OBJSTORE_STATS."""
-    text = _read("OBJSTORE_STATS")
-    if text.lower() not in (*_YES, *_NO):
+    text = read_variable("OBJSTORE_STATS")
+    if text.lower() not in (*YES, *_NO):
         raise ValueError(f"OBJSTORE_STATS is {text!r}; set it to 1 or 0")
-    return text.lower() in _YES
+    return text.lower() in YES
 
 
 def forbids_rdma() -> bool:
     """Report whether OBJSTORE_RDMA is set to off. If it is merely unset, a Client uses RDMA."""
-    return bool(_read("OBJSTORE_RDMA")) and rdma_mode() == "off"
+    return bool(read_variable("OBJSTORE_RDMA")) and rdma_mode() == "off"
 
 
 def supplies_defaults(init: Callable[P, None]) -> Callable[P, None]:
@@ -111,7 +111,3 @@ def split_list(value: str | Iterable[str]) -> tuple[str, ...]:
     """Return the distinct items of a list, or of a string with commas or spaces."""
     text = value if isinstance(value, str) else ",".join(value)
     return tuple(dict.fromkeys(text.replace(",", " ").split()))
-
-
-def _read(name: str) -> str:
-    return os.environ.get(name, "").strip(" \t\r\n\"'")  # Docker's --env-file keeps quotes

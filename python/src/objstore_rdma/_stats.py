@@ -14,6 +14,8 @@ from contextlib import suppress
 from functools import partial
 from typing import BinaryIO, cast
 
+from _objstore_stats import is_main_process, write
+
 from ._environment import prints_stats
 from ._threads import handover
 from ._types import Stats
@@ -121,23 +123,26 @@ class _ExitReport:
     def _arm(self) -> None:
         if not self._armed:
             self._armed = True
-            # Unlike atexit, this also runs in workers. A negative priority waits for children.
-            multiprocessing.util.Finalize(None, self._print_all, exitpriority=-1)
+            if not is_main_process():  # For that one, _objstore_stats calls `print_report`.
+                # Unlike atexit, this also runs in workers. A negative priority waits for children.
+                multiprocessing.util.Finalize(None, self.print_all, exitpriority=-1)
 
-    def _print_all(self) -> None:
+    def print_all(self) -> bool:
+        """Report whether this process had a line."""
         with self._lock:
             self._print_dead_children()
             line = self._line
             self._set_line(b"")
             self._page = None
-            _print(line)
+            write(line)
+        return bool(line)
 
     def _print_dead_children(self) -> None:
         for page in self._children.copy():
             if _has_ended(_PAGE.unpack(page)[0]):
                 with suppress(ValueError):  # another thread has printed it
                     self._children.remove(page)
-                    _print(_PAGE.unpack(page)[1].rstrip(b"\0"))
+                    write(_PAGE.unpack(page)[1].rstrip(b"\0"))
 
 
 def _has_ended(pid: int) -> bool:
@@ -148,10 +153,6 @@ def _has_ended(pid: int) -> bool:
     return False
 
 
-def _print(line: bytes) -> None:
-    with suppress(OSError):  # stderr is closed
-        os.write(2, line)  # in one piece, so that the lines of several processes do not mix
-
-
 _report = _ExitReport()
+print_report = _report.print_all
 os.register_at_fork(before=_report.before_fork, after_in_child=_report.start_process)

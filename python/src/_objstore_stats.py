@@ -1,0 +1,53 @@
+"""Prints the main process's line for OBJSTORE_STATS. objstore_rdma.pth imports this module.
+
+A program with an S3 client of its own, such as Polars, never imports the package. Its line of zeros
+is the only sign that RDMA carried nothing. So this module lies outside the package, and imports
+nothing that costs time.
+"""
+
+from __future__ import annotations
+
+import atexit
+import os
+import sys
+
+YES = ("1", "on", "true", "yes", "y", "enable", "enabled")
+
+_PID = os.getpid()
+_ZEROS = (
+    'objstore-stats: {"pid": %d, "dc_bytes": 0, "rc_bytes": 0, "http_bytes": 0, "retries": 0, '
+    '"fallbacks": {}, "gpu_direct_bytes": 0, "gpu_staged_bytes": 0, "http_reasons": {}}\n'
+)
+
+
+def read_variable(name: str) -> str:
+    return os.environ.get(name, "").strip(" \t\r\n\"'")  # Docker's --env-file keeps quotes
+
+
+def is_main_process() -> bool:
+    """Report that this is neither a forked child nor a process of `multiprocessing`."""
+    processes = sys.modules.get("multiprocessing.process")
+    if os.getpid() != _PID or (processes and processes.parent_process()):
+        return False
+    command = sys.orig_argv[-1] if sys.orig_argv else ""
+    return not any(
+        f"from multiprocessing.{helper} import main" in command
+        for helper in ("resource_tracker", "forkserver")
+    )
+
+
+def write(line: bytes) -> None:
+    try:  # noqa: SIM105 - contextlib is slow to import
+        os.write(2, line)  # One piece keeps the lines of several processes apart.
+    except OSError:  # Standard error is closed.
+        pass
+
+
+@atexit.register
+def _print() -> None:
+    """This was registered early, so it runs after the exit handlers that may still upload."""
+    if is_main_process():
+        stats = sys.modules.get("objstore_rdma._stats")
+        has_printed = stats is not None and stats.print_report()
+        if not has_printed and read_variable("OBJSTORE_STATS").lower() in YES:
+            write((_ZEROS % _PID).encode())
