@@ -11,8 +11,9 @@ def _is_enabled() -> bool:
     if os.environ.get("OBJSTORE_RDMA", "").strip().lower() in ("", "off"):
         return False
     from objstore_rdma._environment import rdma_mode
+    from objstore_rdma._fsspec.unsupported import can_extend
 
-    return rdma_mode() != "off"
+    return rdma_mode() != "off" and can_extend()
 
 
 def __getattr__(name: str) -> object:

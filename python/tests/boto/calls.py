@@ -1,8 +1,14 @@
 """The boto3 calls that the tests repeat."""
 
 import io
+from pathlib import Path
 
 MIB = 1 << 20
+# A new process begins with this. The first import stands in for the wheel's .pth file.
+START = f"""\
+import _objstore_hooks, sys
+sys.path.append({str(Path(__file__).parent)!r})
+import far_version"""
 
 
 def round_trip(s3, bucket, data, **options):

@@ -6,6 +6,7 @@ from contextlib import contextmanager
 
 import boto3
 import boto3.s3.inject
+import far_version  # noqa: F401
 import pytest
 from calls import MIB
 

@@ -1,20 +1,25 @@
 """Makes random boto3 calls, and prints one line with all that each lets a program observe.
 
-Usage: random_program.py BUCKET SEED STEPS. Equal seeds give equal calls. This never imports
-objstore_rdma, and writes to the working directory.
+Equal seeds give equal calls. This never imports objstore_rdma, and writes to the working directory.
 """
 
 import base64
+import gzip
+import hashlib
 import io
+import mmap
 import os
 import random
 import re
-import sys
+import tempfile
+import time
 import zlib
 from functools import partial
 from pathlib import Path
+from unittest import mock
 
 import boto3
+import botocore.endpoint
 from boto3.s3.transfer import TransferConfig
 from botocore.config import Config
 
@@ -44,6 +49,8 @@ BAD_OPTIONS = [
     {"ChecksumCRC32": "AAAAAA=="},
     {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "missing"},
 ]
+BODIES = ["bytes", "bytearray", "memory", "file", "unbuffered", "trickle", "str", "spooled"] * 2
+BODIES += ["temporary", "gzip", "mapped", "text", "view", "pipe"]
 # These differ between two runs of plain boto3.
 VARYING = {"date", "last-modified", "x-amz-request-id", "x-amz-id-2", "x-amz-version-id"}
 VARYING |= {"LastModified", "RequestId", "HostId", "VersionId", "Body", "RetryAttempts"}
@@ -68,6 +75,39 @@ class Pipe:
     def _check(self):
         if self.limit is not None and self.file.tell() >= self.limit:
             raise ValueError("the pipe broke")
+
+
+class Trickle(io.BytesIO):
+    """A file of the program's own, whose reads are short."""
+
+    def read(self, size=-1):
+        return super().read(size if size is None or size < 0 else min(size, 70_001))
+
+
+def open_body(kind, data):
+    """Returns the data as one of BODIES. They have also been written to the file "source"."""
+    if kind in ("spooled", "temporary"):
+        spooled = partial(tempfile.SpooledTemporaryFile, 2 * MIB)
+        file = (spooled if kind == "spooled" else tempfile.NamedTemporaryFile)()
+        file.write(data)
+        return file
+    if kind == "gzip":
+        return gzip.GzipFile(fileobj=io.BytesIO(gzip.compress(data, 0)))
+    if kind == "mapped" and data:
+        with open("source", "rb") as file:
+            return mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)
+    if kind in ("file", "unbuffered", "mapped"):
+        return open("source", "rb", buffering=0 if kind == "unbuffered" else -1)
+    if kind in ("str", "text"):
+        text = data.hex()[: len(data)]
+        return text if kind == "str" else io.StringIO(text)
+    makers = {"bytes": bytes, "bytearray": bytearray, "view": memoryview, "pipe": Pipe}
+    return {**makers, "memory": io.BytesIO, "trickle": Trickle}[kind](data)
+
+
+def position(body):
+    body = body.file if isinstance(body, Pipe) else body
+    return body.tell() if hasattr(body, "tell") else None
 
 
 class Progress(list):
@@ -111,6 +151,7 @@ def outcome(call):
         return call()
     except Exception as error:  # noqa: BLE001
         text = re.sub(r"\.[0-9a-fA-F]{8}'", ".TEMPORARY'", str(error))
+        text = re.sub(r" at 0x[0-9a-f]+", "", text)
         details = getattr(error, "response", None) or {}
         return type(error), text, type(error.__context__), details.get("Error", {}).get("Code")
 
@@ -183,6 +224,55 @@ class Program:
         if result[2] is None:
             self.keys[key] = CUSTOMER_KEY if "SSECustomerKey" in options else {}
         return result, kind, len(data), options, state, outcome(partial(self.stored, key))
+
+    def send_body(self, method, **arguments):
+        """Calls put_object or upload_part. Returns the response, and all that can be observed."""
+        start, kind = self.random.randrange(1000), self.random.choice(BODIES)
+        data = self.data[start : start + self.random.choice(SIZES[2:])]
+        Path("source").write_bytes(data)
+        body, skipped = open_body(kind, data), 0
+        if hasattr(body, "seek"):  # botocore takes a map's length, wherever it stands
+            body.seek(skipped := 0 if kind == "mapped" else self.random.choice([0, 0, 0, 77]))
+        rest = b"wrong" if self.one_in(3) else data[skipped:]
+        extras = [{"ContentMD5": base64.b64encode(hashlib.md5(rest).digest()).decode()}]
+        extras += [{"ChecksumCRC32": base64.b64encode(zlib.crc32(rest).to_bytes(4)).decode()}]
+        extras += [] if skipped else [{"ContentLength": len(data)}]
+        if self.one_in(3) and "ChecksumAlgorithm" not in arguments:
+            arguments.update(self.random.choice(extras))
+        send = getattr(self.resource().meta.client, method)
+        bucket = "absent" if self.one_in(25) else self.bucket
+        result = outcome(lambda: send(Bucket=bucket, Body=body, **arguments))
+        if isinstance(result, dict):
+            return result, (method, kind, len(data), describe(result), position(body))
+        # A node that refuses early leaves the position to chance.
+        is_final = result[3] in (None, "BadDigest")
+        return None, (method, kind, len(data), result, is_final and position(body))
+
+    def put_object(self):
+        key, options = self.random.choice(KEYS), dict(self.random.choice([{}, *OBJECT_OPTIONS]))
+        if ENDPOINT.startswith("https") and self.one_in(2):
+            options.update(self.random.choice(ENCRYPTIONS))
+        if self.one_in(8):
+            options.update(self.random.choice([*BAD_OPTIONS, {"IfNoneMatch": "*"}]))
+        response, seen = self.send_body("put_object", Key=key, **options)
+        if response:
+            self.keys[key] = CUSTOMER_KEY if "SSECustomerKey" in options else {}
+        return seen, options, outcome(partial(self.stored, key))
+
+    def upload_part(self):
+        key = self.random.choice(KEYS)
+        options = self.random.choice([{}, {"ChecksumAlgorithm": "SHA256"}])
+        upload = self.s3.create_multipart_upload(Bucket=self.bucket, Key=key, **options)
+        names = {"Key": key, "UploadId": upload["UploadId"]}
+        response, seen = self.send_body("upload_part", **names, PartNumber=1, **options)
+        if response:
+            part = {name: response[name] for name in ("ETag", "ChecksumSHA256") if name in response}
+            parts = {"Parts": [{"PartNumber": 1, **part}]}
+            self.s3.complete_multipart_upload(Bucket=self.bucket, **names, MultipartUpload=parts)
+            self.keys[key] = {}
+        else:
+            self.s3.abort_multipart_upload(Bucket=self.bucket, **names)
+        return seen, options, outcome(partial(self.stored, key))
 
     def stored(self, key):
         names = {"Bucket": self.bucket, "Key": key}
@@ -274,11 +364,9 @@ READERS += [read_into] if IS_RECENT else []
 
 
 def main(bucket, seed, steps):
+    botocore.endpoint.time = mock.Mock(wraps=time, sleep=bool)  # It retries a wrong checksum.
     program = Program(bucket, int(seed))
+    actions = [program.upload, program.put_object, program.download]
+    actions += [program.upload_part, program.get_range]
     for step in range(int(steps)):
-        action = [program.upload, program.download, program.get_range][step % 3]
-        print(step, repr(action()).replace(bucket, "BUCKET"))
-
-
-if __name__ == "__main__":
-    main(*sys.argv[1:])
+        print(step, repr(actions[step % len(actions)]()).replace(bucket, "BUCKET"))

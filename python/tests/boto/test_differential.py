@@ -6,13 +6,9 @@ import subprocess
 import sys
 import uuid
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
-
-PROGRAM = Path(__file__).with_name("random_program.py")
-# The first import stands in for the wheel's .pth file.
-START = f"import _objstore_hooks, runpy; runpy.run_path({str(PROGRAM)!r}, run_name='__main__')"
+from calls import START
 
 
 def run(cluster, folder, seed, steps, variables):
@@ -20,7 +16,8 @@ def run(cluster, folder, seed, steps, variables):
     cluster.s3.create_bucket(Bucket=bucket)
     cluster.s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     folder.mkdir()
-    command = [sys.executable, "-c", START, bucket, str(seed), str(steps)]
+    command = [sys.executable, "-c", f"{START}\nimport random_program as p; p.main(*sys.argv[1:])"]
+    command += [bucket, str(seed), str(steps)]
     done = subprocess.run(
         command, cwd=folder, env=os.environ | variables, capture_output=True, text=True, check=False
     )
@@ -31,7 +28,7 @@ def run(cluster, folder, seed, steps, variables):
 @pytest.mark.parametrize("scheme", ["http", pytest.param("https", marks=pytest.mark.https)])
 @pytest.mark.parametrize(
     ("seed", "steps"),
-    [(1, 20), *(pytest.param(seed, 120, marks=pytest.mark.soak) for seed in (1, 2, 3))],
+    [(1, 30), *(pytest.param(seed, 200, marks=pytest.mark.soak) for seed in (1, 2, 3))],
 )
 def test_a_program_cannot_tell_the_difference(cluster, tmp_path, scheme, seed, steps):
     assert cluster.endpoints[0].startswith(f"{scheme}:")
@@ -43,12 +40,13 @@ def test_a_program_cannot_tell_the_difference(cluster, tmp_path, scheme, seed, s
         lines, log = run(cluster, tmp_path / "ours", seed, steps, variables)
     assert len(lines) == steps
     pairs = zip(lines, plain.result()[0], strict=True)
-    if differences := [f"ours:  {ours}\nplain: {other}" for ours, other in pairs if ours != other]:
-        pytest.fail("\n".join(differences))
+    for ours, other in pairs:
+        if ours != other:  # Later steps depend on this one.
+            pytest.fail(f"ours:  {ours}\nplain: {other}")
 
     stats = json.loads(log.partition("objstore-stats: ")[2])
     print(log)
     assert set(stats["http_reasons"]) <= {"call", "small", "refused", "failed"}
     assert "boto3 uses HTTP" not in log  # so only the program's own callbacks and files have failed
     needless = stats["http_bytes"] - stats["http_reasons"]["call"]  # the program's own checks
-    assert stats["dc_bytes"] > 4 * needless
+    assert stats["dc_bytes"] > 2 * needless

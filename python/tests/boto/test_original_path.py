@@ -8,7 +8,6 @@ from unittest import mock
 import boto3
 import botocore
 import pytest
-import s3transfer
 from boto3.s3.transfer import TransferConfig
 from botocore.config import Config
 from botocore.exceptions import ClientError, SSLError
@@ -17,7 +16,7 @@ from botocore.httpsession import URLLib3Session
 from calls import MIB, get_range, round_trip
 
 from harness import wait_for_probes
-from objstore_rdma._boto3 import hooks, stores
+from objstore_rdma._boto3 import stores
 from proxy import Call, as_other_store, proxy
 
 
@@ -36,7 +35,8 @@ def test_only_large_requests_of_the_covered_calls_use_rdma(connect, bucket, data
     assert not stores._clients.by_use
     with moving(rdma=2 * MIB):
         round_trip(s3, bucket, data[:MIB])
-    with moving(call=4 * MIB):
+    with moving(rdma=2 * MIB, small=MIB - 1, call=2 * MIB):
+        s3.put_object(Bucket=bucket, Key="key", Body=data[: MIB - 1])
         s3.put_object(Bucket=bucket, Key="key", Body=data[: 2 * MIB])
         s3.get_object(Bucket=bucket, Key="key", Range="bytes=0-")["Body"].read()
     with moving(rdma=MIB, small=MIB - 1):
@@ -259,13 +259,6 @@ def test_an_endpoint_with_a_path_is_botocores(cluster, connect, bucket, moving):
     cluster.s3.put_object(Bucket=bucket, Key="folder/key", Body=b"a")
     with moving(unsupported=1):
         get_range(connect(f"{cluster.endpoints[0]}/{bucket}"), "folder")
-
-
-@pytest.mark.parametrize("library", [boto3, botocore, s3transfer], ids=lambda m: m.__name__)
-def test_an_unknown_version_stays_untouched(monkeypatch, library):
-    monkeypatch.setattr(library, "__version__", "2.0")
-    with pytest.raises(ImportError, match=rf"knows {library.__name__} .* and this is 2\.0"):
-        hooks.install(None)
 
 
 @pytest.mark.https

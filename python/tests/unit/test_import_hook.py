@@ -1,4 +1,4 @@
-"""The import hook and the version check, with made-up libraries."""
+"""The import hook, with made-up libraries."""
 
 import importlib
 import importlib.util
@@ -9,8 +9,6 @@ from types import ModuleType, SimpleNamespace
 from unittest import mock
 
 import pytest
-
-from objstore_rdma import _versions
 
 
 def start_hook(monkeypatch, value):
@@ -67,18 +65,3 @@ def test_a_finder_without_find_spec_is_skipped(install):
 def test_a_loader_without_exec_module_is_not_wrapped(install, loader):
     sys.meta_path.insert(1, SimpleNamespace(find_spec=lambda name, *_: ModuleSpec(name, loader)))
     assert importlib.util.find_spec("library").loader is loader
-
-
-@pytest.mark.parametrize(
-    ("version", "is_known"),
-    [
-        *(("1.8.99", False), ("1.9.0", True), ("1.43.99rc1", True), ("1.44.0", False)),
-        *(("2.10", False), ("main", False), (None, False)),
-    ],
-)
-def test_a_range_of_versions_includes_its_ends(monkeypatch, version, is_known):
-    monkeypatch.setitem(_versions._KNOWN, "library", ((1, 9), (1, 43)))
-    library = ModuleType("library")
-    if version is not None:
-        library.__version__ = version
-    assert (_versions.describe_unknown(library) is None) == is_known

@@ -9,7 +9,7 @@ from functools import partial
 from http import HTTPStatus
 from urllib.parse import urlsplit
 
-from botocore.exceptions import ConnectionClosedError
+from botocore.exceptions import ConnectionClosedError, UnseekableStreamError
 
 from .. import _environment
 from .._handlers import CALL_EVENTS
@@ -22,7 +22,7 @@ from .managed import Transfer
 from .messages import Call, Result, to_request
 from .settings import DeclinedError, Settings, check_handlers
 from .stores import Store, store_at
-from .upload_body import UploadBody
+from .upload_body import ManagedBody, ProgramBody
 
 _UPLOADS = ("PutObject", "UploadPart")
 _DATA_OPERATIONS = ("GetObject", *_UPLOADS)
@@ -48,6 +48,8 @@ def _send(call: Call, transfer: Transfer | None) -> Result:
             request = to_request(call.request, store.endpoint)
             with handover.holding(store.connect(_settings(call, store, name))) as transport:
                 return operation(transport, request)
+        except UnseekableStreamError:
+            raise  # botocore would send only the rest of the body.
         except DeclinedError as error:
             reason = error.reason
             _log_once(reason, str(error))
@@ -126,10 +128,8 @@ def _choose(
             operation = partial(operations.get_range, call, size)
         else:
             operation = partial(operations.get_part, call, size, transfer)
-    elif transfer is None:
-        raise DeclinedError("call")
     elif name in _UPLOADS:
-        body = UploadBody(call.request["body"])
+        body = ManagedBody(call.request["body"]) if transfer else ProgramBody(call.request)
         size = body.size
         operation = partial(operations.put, call, body)
     else:

@@ -5,13 +5,10 @@ from __future__ import annotations
 from functools import partial, wraps
 from types import ModuleType
 
-import boto3
-import botocore
-import s3transfer
 from botocore.client import BaseClient
 from botocore.model import OperationModel
 
-from .._versions import describe_unknown
+from .. import _libraries
 from . import direct_write, dispatch, managed
 from .messages import Call, RequestDict, Result
 from .settings import BotoClient
@@ -19,7 +16,7 @@ from .settings import BotoClient
 
 def install(inject: ModuleType) -> None:
     """`inject` is the module with which boto3 adds upload_file to each new class of S3 clients."""
-    if problem := describe_unknown(boto3, botocore, s3transfer):
+    if problem := _libraries.find_problem(_libraries.BOTO3):
         raise ImportError(problem)
     add_methods = inject.inject_s3_transfer_methods
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 import re
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import replace
 from typing import TypeVar
 
@@ -74,21 +74,23 @@ def send_document(call: Call, transport: Transport, request: Request) -> Result:
 
 
 def put(call: Call, body: UploadBody, transport: Transport, request: Request) -> Result:
-    """Send a PutObject or UploadPart of a managed upload."""
+    """Send a PutObject or UploadPart."""
     if call.operation.name == "PutObject":
         request = replace(request, commits=True, write_id=transport.new_write_id())
     with ExitStack() as resources:
-        memory = _borrow(transport, body.size, resources)
         try:
-            body.read_into(memory.view)
+            if (data := body.take_in_place()) is not None:
+                memory = Memory.of(data, writable=False)
+            else:
+                memory = _borrow(transport, body.size, resources)
+                body.read_into(memory.view)
             headers = body.headers(request.headers, memory.view)
             whole = replace(request, headers=headers, memory=memory)
             response = _carry(transport, whole, lambda r: r, body.size)
             return to_result(call, response, Body(b""))
         except Exception:
             call.may_have_committed = bool(request.write_id and request.write_id.outcome_unknown)
-            with suppress(Exception):  # botocore then fails to read it too
-                body.rewind()
+            body.rewind()
             raise
 
 

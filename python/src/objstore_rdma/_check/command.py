@@ -69,6 +69,8 @@ def main(arguments: Sequence[str]) -> int:
 def _run(report: Report, options: argparse.Namespace, cleanup: ExitStack) -> None:
     with report.catching("fsspec"):
         host.check_plugin(report)
+    with report.catching("boto3", "install matching versions of boto3, botocore and s3transfer"):
+        host.check_boto3(report)
     config: Config | None = None
     nodes: list[Node] = []
     with report.catching("endpoints"):

@@ -1,13 +1,14 @@
-"""The checks that need no node: variables, the fsspec plug-in, ports and memlock."""
+"""The checks that need no node: variables, s3fs, boto3, ports and memlock."""
 
 from __future__ import annotations
 
 import importlib
 import importlib.util
+import sys
 from collections.abc import Sequence
 from dataclasses import replace
 
-from .. import _environment
+from .. import _environment, _libraries
 from .._net import endpoints
 from .._verbs import Rail, library, open_rails
 from .._verbs.discovery import port_names
@@ -40,6 +41,9 @@ def check_plugin(report: Report) -> None:
     if _environment.rdma_mode() == "off":
         return
     with report.catching("fsspec", "install matching versions of s3fs, fsspec and botocore"):
+        if problem := _libraries.find_problem(_libraries.S3FS):
+            report.add(_library_finding("fsspec", "s3:// paths cannot use RDMA", problem))
+            return
         chosen = importlib.import_module("fsspec").get_filesystem_class("s3")
         if chosen.__module__.startswith("objstore_rdma."):
             report.add(Finding("ok", "fsspec", "s3:// paths use this package"))
@@ -53,6 +57,23 @@ def check_plugin(report: Report) -> None:
     if _environment.endpoints() and endpoints.configured(None) is None:
         message = "s3fs has no endpoint, so s3:// paths lead to AWS despite OBJSTORE_ENDPOINTS"
         report.add(Finding("warning", "fsspec", message, "set AWS_ENDPOINT_URL to one node's URL"))
+
+
+def check_boto3(report: Report) -> None:
+    if importlib.util.find_spec("boto3") is None or _environment.rdma_mode() == "off":
+        return
+    if problem := _libraries.find_problem(_libraries.BOTO3):
+        report.add(_library_finding("boto3", "boto3 cannot use RDMA", problem))
+    elif "_objstore_hooks" in sys.modules:
+        report.add(Finding("ok", "boto3", "its large transfers use this package"))
+    else:
+        message = "Python has not run objstore_rdma.pth, so boto3 uses HTTP"
+        report.add(Finding("warning", "boto3", message, "install objstore-rdma with pip"))
+
+
+def _library_finding(check: str, effect: str, problem: str) -> Finding:
+    cause, _, fix = problem.partition("; ")
+    return Finding("failed", check, f"{effect}, because {cause}", fix)
 
 
 def open_ports(report: Report, near: Sequence[str], dc_key: int) -> list[Rail]:

@@ -27,8 +27,8 @@ class Finding:
 
     `message` and `fix` are for people, and may change. Scripts rely on the other fields:
 
-    check      variable, fsspec, endpoints, node, port, memlock, credentials, probe, sample, path,
-               gpu, gpu_path, gpu_setting, store or cleanup
+    check      variable, fsspec, boto3, endpoints, node, port, memlock, credentials, probe, sample,
+               path, gpu, gpu_path, gpu_setting, store or cleanup
     direction  download or upload
     path       dc, rc or http; for a GPU, direct or staged
     reason     why the node declined RDMA, or why the transfer failed

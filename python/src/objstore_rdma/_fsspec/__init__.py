@@ -2,6 +2,7 @@
 
 filesystem  The class, which gives object data to a Client.
 s3fs_class  Makes s3fs.S3FileSystem() return it.
+unsupported Leaves an s3fs alone that is too old, or whose private parts have changed.
 metadata    A base class, for the calls that stay with s3fs: list, copy and delete.
 listings    Another, which limits what s3fs's cached listings may answer.
 nodes       Identification of the store, and failover for those calls.

@@ -11,14 +11,14 @@ from functools import wraps
 from types import ModuleType
 from typing import Any, TypeAlias
 
-from .._versions import describe_unknown
+from .unsupported import can_extend
 
 _Class: TypeAlias = Any  # a subclass of fsspec.AbstractFileSystem, which has no type annotations
 
 
 def install(s3fs: ModuleType) -> None:
-    if problem := describe_unknown(s3fs):
-        raise ImportError(problem)
+    if not can_extend():
+        return
     plain = s3fs.S3FileSystem
     _serialize_as(plain)
     methods = _methods_of(plain)
