@@ -40,6 +40,8 @@ func TestTheWheelIsCompleteAndReproducible(t *testing.T) {
 		t.Errorf("the wheel has no %s with %q", name, want)
 	}
 	expect("objstore_rdma.pth", "_objstore_hooks")
+	expect("objstore_rdma.pth", "_objstore_stats")
+	expect("_objstore_stats.py", "atexit")
 	expect("_objstore_hooks.py", "meta_path")
 	expect("LICENSE", "Apache License")
 	expect("METADATA", ": Apache-2.0\n")

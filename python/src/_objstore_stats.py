@@ -29,11 +29,10 @@ def is_main_process() -> bool:
     processes = sys.modules.get("multiprocessing.process")
     if os.getpid() != _PID or (processes and processes.parent_process()):
         return False
-    command = sys.orig_argv[-1] if sys.orig_argv else ""
-    return not any(
-        f"from multiprocessing.{helper} import main" in command
-        for helper in ("resource_tracker", "forkserver")
-    )
+    # A spawned worker learns of its parent only after its imports, and the other two never do.
+    command = " ".join(sys.orig_argv)
+    helpers = ("spawn", "forkserver", "resource_tracker")
+    return not any(f"from multiprocessing.{helper} import " in command for helper in helpers)
 
 
 def write(line: bytes) -> None:

@@ -50,7 +50,7 @@ BAD_OPTIONS = [
     {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "missing"},
 ]
 BODIES = ["bytes", "bytearray", "memory", "file", "unbuffered", "trickle", "str", "spooled"] * 2
-BODIES += ["temporary", "gzip", "mapped", "text", "view", "pipe"]
+BODIES += ["temporary", "gzip", "mapped", "view", "pipe"]
 # These differ between two runs of plain boto3.
 VARYING = {"date", "last-modified", "x-amz-request-id", "x-amz-id-2", "x-amz-version-id"}
 VARYING |= {"LastModified", "RequestId", "HostId", "VersionId", "Body", "RetryAttempts"}
@@ -98,9 +98,8 @@ def open_body(kind, data):
             return mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)
     if kind in ("file", "unbuffered", "mapped"):
         return open("source", "rb", buffering=0 if kind == "unbuffered" else -1)
-    if kind in ("str", "text"):
-        text = data.hex()[: len(data)]
-        return text if kind == "str" else io.StringIO(text)
+    if kind == "str":
+        return data.hex()[: len(data)]
     makers = {"bytes": bytes, "bytearray": bytearray, "view": memoryview, "pipe": Pipe}
     return {**makers, "memory": io.BytesIO, "trickle": Trickle}[kind](data)
 

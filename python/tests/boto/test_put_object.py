@@ -133,6 +133,12 @@ def test_a_file_that_changes_its_length_is_not_sent(tmp_path, size, buffering):
             body.read_into(memoryview(bytearray(body.size)))
 
 
+def test_a_text_file_is_not_sent():
+    body = upload_body.ProgramBody({"body": io.StringIO("text"), "headers": {}})
+    with pytest.raises(upload_body.DeclinedError):
+        body.read_into(memoryview(bytearray(body.size)))
+
+
 def test_a_body_has_a_bound(connect, bucket, data, moving, monkeypatch, caplog):
     monkeypatch.setattr(upload_body, "MAX_PART_BYTES", 2 * MIB)
     s3 = connect()

@@ -78,7 +78,11 @@ def ask(work: Callable[[], T], otherwise: Callable[[], T] | None = None) -> T:
 
 def warn_of_fallback(message: str) -> None:
     """The program may show warnings with code of its own."""
-    ask(lambda: warnings.warn(message, FallbackWarning, stacklevel=1))
+
+    def warn() -> None:
+        warnings.warn(message, FallbackWarning, stacklevel=1)
+
+    ask(warn)
 
 
 def run_errands() -> None:
