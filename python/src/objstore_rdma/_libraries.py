@@ -103,6 +103,7 @@ S3FS = {
         *(f"S3FileSystem.{name}" for name in ("_cache", "_intrans", "_latest", "_loop", "_pid")),
         *(f"S3FileSystem.{name}" for name in ("_s3", "config_kwargs", "req_kw")),
         "S3File._fetch_range(start, end)",
+        "S3File._unclosable",
         "key_acls",
     ),
     "s3fs.errors": ("ERROR_CODE_TO_EXCEPTION",),
@@ -161,5 +162,5 @@ def _is_required(parameter: inspect.Parameter) -> bool:
 def _mentions(cls: type, name: str) -> bool:
     """An instance's attribute appears in the code of its class. Making an instance is too slow."""
     members = (member for base in cls.__mro__ for member in vars(base).values())
-    functions = (inspect.unwrap(member) for member in members if inspect.isfunction(member))
-    return any(name in function.__code__.co_names for function in functions)
+    codes = (inspect.unwrap(member).__code__ for member in members if inspect.isfunction(member))
+    return any(name in code.co_names + code.co_consts for code in codes)
