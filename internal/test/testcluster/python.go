@@ -23,7 +23,7 @@ assert sys.version_info >= (3, 10) and all(map(importlib.util.find_spec, sys.arg
 	if chosen := os.Getenv(EnvPython); chosen != "" {
 		candidates = []string{chosen}
 	} else if cache, err := os.UserCacheDir(); err == nil {
-		for _, environment := range []string{"python", "training"} {
+		for _, environment := range []string{"python", "training", "stacks"} {
 			candidates = append(candidates, filepath.Join(cache, "objstore-e2e/apps", environment, "bin/python"))
 		}
 	}
