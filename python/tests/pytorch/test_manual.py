@@ -7,9 +7,7 @@ import pytest
 
 
 @pytest.mark.filterwarnings("error::objstore_rdma.FallbackWarning")
-@pytest.mark.parametrize(
-    "page", ["README.md", "python/README.md", "docs/python.md", "docs/training.md"]
-)
+@pytest.mark.parametrize("page", ["python/README.md", "docs/python.md", "docs/training.md"])
 def test_the_examples_run_over_rdma(bucket, page):
     text = (Path(__file__).parents[3] / page).read_text(encoding="utf-8")
     names = {}

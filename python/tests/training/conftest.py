@@ -14,6 +14,8 @@ from launcher import launcher
 
 from harness import wait_until
 
+collect_ignore = ["test_stacks.py"]  # it needs another environment, so it runs only by name
+
 
 @pytest.fixture(scope="session")
 def session_launcher():
