@@ -8,6 +8,7 @@ import os
 import statistics
 import tempfile
 import time
+from functools import partial
 from pathlib import Path
 
 import boto3
@@ -51,7 +52,19 @@ def main(folder):
         response = s3.get_object(Bucket=BUCKET, Key=KEY, Range=f"bytes=0-{SIZE - 1}")
         received.append(response["Body"].read())
 
+    def put_file(s3):
+        with source.open("rb") as file:
+            s3.put_object(Bucket=BUCKET, Key=KEY, Body=file)
+
+    def put_pieces(size, s3):
+        for start in range(0, min(SIZE, 200 * size), size):
+            s3.put_object(Bucket=BUCKET, Key="piece", Body=data[start : start + size])
+
     calls = {
+        "put_object of bytes": lambda s3: s3.put_object(Bucket=BUCKET, Key=KEY, Body=data),
+        "put_object of a file": put_file,
+        "put_object, 1 MiB at a time": partial(put_pieces, 1 << 20),
+        "put_object, only 200 of 4 KiB": partial(put_pieces, 4 << 10),
         "upload_file": lambda s3: s3.upload_file(str(source), BUCKET, KEY),
         "upload_fileobj": upload_fileobj,
         "download_file": lambda s3: s3.download_file(BUCKET, KEY, str(target)),
@@ -68,7 +81,7 @@ def main(folder):
                 if target.exists():
                     received.append(target.read_bytes())
                     target.unlink()
-                assert name.startswith("upload") or received.pop() == data
+                assert name.startswith(("upload", "put")) or received.pop() == data
         before, after = (statistics.median(costs[1:]) for costs in samples.values())
         print(f"| {name} | {before:.0f} | {after:.0f} | {after / before:.2f} |")
 

@@ -122,7 +122,7 @@ def test_s3fs_has_one_instance_by_every_name(run):
         memory.clear_instance_cache()
         assert s3fs.S3FileSystem() is fs
     """
-    assert run("-c", script, **AUTO) == ""
+    assert run("-c", script, **AUTO | {"OBJSTORE_STATS": ""}) == ""
 
 
 def test_s3fs_keeps_its_mocks_handlers_and_serialized_forms(run, bucket):
@@ -153,14 +153,27 @@ def test_s3fs_keeps_its_mocks_handlers_and_serialized_forms(run, bucket):
     assert (report["dc_bytes"], report["http_reasons"]) == (20_000, {"option": 30_000})
 
 
-def test_unknown_versions_stay_untouched(run):
+def test_old_versions_stay_untouched(run):
     script = """if True:
-        import os, boto3, objstore_rdma._versions as versions
-        versions._KNOWN.update(s3fs=((1, 0), (1, 0)), s3transfer=((9, 0), (9, 0)))
-        import s3fs
+        import os, boto3, objstore_rdma._libraries as libraries
+        libraries._OLDEST.update(s3fs=(9999, 0), s3transfer=(9, 0))
+        import fsspec, s3fs
         s3 = boto3.client("s3", endpoint_url=os.environ["AWS_ENDPOINT_URL"])
         assert s3._make_request.__module__ == "botocore.client"
-        assert type(s3fs.S3FileSystem()) is s3fs.S3FileSystem
+        assert type(s3fs.S3FileSystem()) is type(fsspec.filesystem("s3")) is s3fs.S3FileSystem
     """
     output = run("-c", script, **AUTO)
-    assert re.findall(r"(\w+) uses HTTP: .* knows", output) == ["s3fs", "boto3"]
+    assert re.findall(r"(\w+) uses HTTP: .* too old", output) == ["s3fs", "boto3"]
+
+
+def test_a_program_with_its_own_client_prints_zeros(run, carried_by, bucket):
+    script = """if True:
+        import os, sys, pyarrow.fs
+        fs = pyarrow.fs.S3FileSystem(endpoint_override=os.environ["AWS_ENDPOINT_URL"])
+        with fs.open_output_stream(sys.argv[1] + "/key") as file:
+            file.write(bytes(1 << 20))
+        assert "objstore_rdma" not in sys.modules
+    """
+    with carried_by("http"):
+        (report,) = reports(run("-c", script, bucket, **AUTO))
+    assert report["dc_bytes"] == report["http_bytes"] == 0
