@@ -123,7 +123,7 @@ def find_problem(used: Mapping[str, tuple[str, ...]]) -> str | None:
         name, version = library.__name__, str(getattr(library, "__version__", "0"))
         oldest = _OLDEST.get(name)
         if oldest and tuple(map(int, re.findall("[0-9]+", version)[:2])) < oldest:
-            return f"{name} {version} is too old; install {oldest[0]}.{oldest[1]} or later"
+            return f"{name} {version} is too old; install {name} {oldest[0]}.{oldest[1]} or later"
         for entry in entries:
             if not _exists(module_name, entry):
                 return (

@@ -68,7 +68,9 @@ def test_only_an_older_version_is_refused(library, monkeypatch, version, is_good
     monkeypatch.setitem(_libraries._OLDEST, "library", (1, 9))
     library.__version__ = version
     problem = _libraries.find_problem({"library": ("Thing",)})
-    assert problem == (None if is_good else f"library {version} is too old; install 1.9 or later")
+    assert problem == (
+        None if is_good else f"library {version} is too old; install library 1.9 or later"
+    )
 
 
 @pytest.mark.parametrize(
