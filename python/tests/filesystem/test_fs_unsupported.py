@@ -3,12 +3,16 @@
 import os
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
 from proxy import as_other_store, proxy
 
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+OLD_PYTHON = CACHE / "objstore-e2e/apps/old-s3fs/bin/python"  # from `test-apps-tools stacks`
 FAULTS = {
+    "real": ("", "s3fs 2023.6.0 is too old"),
     "old": ("s3fs.__version__ = '2024.9.0'", "s3fs 2024.9.0 is too old"),
     "changed": (
         "s3fs.S3FileSystem._ls = lambda self, path, newer=0: None",
@@ -30,15 +34,17 @@ START = """if True:
 """
 
 
-def run(fault, program, mode, *arguments):
-    command = [sys.executable, "-c", START.format(fault=fault) + program, *arguments]
+def run(fault, program, mode, *arguments, python=sys.executable):
+    command = [python, "-c", START.format(fault=fault) + program, *arguments]
     variables = os.environ | {"OBJSTORE_RDMA": mode}
+    if python == OLD_PYTHON:  # Its botocore does not read AWS_ENDPOINT_URL.
+        variables["FSSPEC_S3_ENDPOINT_URL"] = os.environ["AWS_ENDPOINT_URL"]
     done = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout, done.stderr
 
 
-@pytest.mark.parametrize("name", FAULTS)
+@pytest.mark.parametrize("name", ["old", "changed", pytest.param("real", marks=pytest.mark.soak)])
 def test_auto_leaves_it_as_it_is_and_says_why(bucket, name):
     program = """
     assert chosen is s3fs.S3FileSystem and state() == before
@@ -49,7 +55,8 @@ def test_auto_leaves_it_as_it_is_and_says_why(bucket, name):
     host.check_plugin(report.Report(as_json=False))
     """
     fault, cause = FAULTS[name]
-    output, log = run(fault, program, "auto", f"s3://{bucket}/key")
+    python = OLD_PYTHON if name == "real" else sys.executable
+    output, log = run(fault, program, "auto", f"s3://{bucket}/key", python=python)
     assert output.startswith("FAILED  fsspec")
     assert log.startswith("s3fs uses HTTP")
     assert (cause in output, cause in log, log.count("\n")) == (True, True, 1)
