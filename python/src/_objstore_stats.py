@@ -5,8 +5,6 @@ is the only sign that RDMA carried nothing. So this module lies outside the pack
 nothing that costs time.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import sys
@@ -36,10 +34,12 @@ def is_main_process() -> bool:
 
 
 def write(line: bytes) -> None:
-    try:  # noqa: SIM105 - contextlib is slow to import
+    if sys.__stderr__ is None:  # It was closed at the start, so a file may have its descriptor.
+        return
+    try:
         os.write(2, line)  # One piece keeps the lines of several processes apart.
-    except OSError:  # Standard error is closed.
-        pass
+    except OSError:  # It has been closed since.
+        return
 
 
 @atexit.register

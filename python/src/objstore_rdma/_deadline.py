@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Generic, SupportsFloat, TypeVar
 
-from ._threads import caller, handover
+from ._threads import caller, handover, log_handlers
 from .errors import DeadlineError
 
 T = TypeVar("T")
@@ -90,6 +90,9 @@ class SharedStep(Generic[T]):
     def run(self, step: Callable[[], T], limit: Deadline) -> T:
         if not (limit.is_set or handover.current_task()):
             return step()
+        return (SharedStep[T]() if log_handlers.is_serving() else self)._share(step, limit)
+
+    def _share(self, step: Callable[[], T], limit: Deadline) -> T:
         with self._lock:
             starts = self._running is None
             future = self._running = self._running or Future()
@@ -106,7 +109,8 @@ class SharedStep(Generic[T]):
 
         if starts:
             # A caller with a deadline must not run a step that may hang.
-            handover.detach(caller.bind(work, None if limit.is_set else caller.current.get()))
+            bound = caller.bind(work, None if limit.is_set else caller.current.get())
+            handover.detach(log_handlers.bind(bound))
         while not wait([future], min(limit.remaining(), handover.POLL_SECONDS)).done:
             limit.check()
             handover.check()

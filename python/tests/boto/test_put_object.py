@@ -133,6 +133,25 @@ def test_a_file_that_changes_its_length_is_not_sent(tmp_path, size, buffering):
             body.read_into(memoryview(bytearray(body.size)))
 
 
+def test_a_replaced_read_is_called(connect, bucket, file, read, moving):
+    original = file.read
+    file.read = lambda size=-1: bytes(len(original(size)))
+    with moving(rdma=2 * MIB):
+        connect().put_object(Bucket=bucket, Key="key", Body=file)
+    assert read() == bytes(2 * MIB)
+
+
+def test_an_interrupt_leaves_a_bytearray_free(connect, bucket):
+    body = bytearray(MIB)
+    with (
+        mock.patch.object(operations, "_carry", side_effect=KeyboardInterrupt),
+        pytest.raises(KeyboardInterrupt) as raised,
+    ):
+        connect().put_object(Bucket=bucket, Key="key", Body=body)
+    body.clear()
+    assert raised.tb
+
+
 def test_a_text_file_is_not_sent():
     body = upload_body.ProgramBody({"body": io.StringIO("text"), "headers": {}})
     with pytest.raises(upload_body.DeclinedError):

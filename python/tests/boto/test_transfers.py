@@ -180,7 +180,7 @@ def test_a_callback_that_fails_once_cancels_the_upload(cluster, connect, bucket,
             raise errors.pop()
 
     with pytest.raises(HTTPClientError, match="stop"):
-        connect().upload_fileobj(io.BytesIO(data[:MIB]), bucket, "key", Callback=stop)
+        connect(config=ONCE).upload_fileobj(io.BytesIO(data[:MIB]), bucket, "key", Callback=stop)
     assert "Contents" not in cluster.s3.list_objects_v2(Bucket=bucket)
 
 

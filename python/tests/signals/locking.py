@@ -11,6 +11,7 @@ import faulthandler
 import gc
 import io
 import logging
+import logging.handlers
 import os
 import sys
 import threading
@@ -22,7 +23,7 @@ import boto3
 import s3fs
 from botocore.credentials import RefreshableCredentials
 
-from harness import PATIENCE_SECONDS
+from harness import PATIENCE_SECONDS, wait_until
 from objstore_rdma import Client, FallbackWarning, TemporaryCredentials
 
 MIB = 1 << 20
@@ -84,6 +85,33 @@ def handler(way, level, thread="main"):
     else:
         (other := threading.Thread(target=log)).start()
         other.join()
+    wait_for_records()
+
+
+def wait_for_records():
+    wait_until(lambda: all(thread.name != "objstore-log" for thread in threading.enumerate()))
+
+
+def memory_handler(way):
+    """It flushes again if it gets a record during its flush, and then forgets the others."""
+    os.environ["OBJSTORE_DEVICES"] = "mlx5_7"
+    target = Uploading(uploader(way))
+    logging.basicConfig(level="INFO", handlers=[logging.handlers.MemoryHandler(3, 99, target)])
+    logging.captureWarnings(True)
+    for number in range(3):
+        logging.getLogger("program").error(f"memory-{way}-{number}")
+
+
+def handler_during_first_call():
+    """Another thread is opening the client, and waits for the handler's lock to log that."""
+    upload, has_logged = uploader("client"), threading.Event()
+    logging.basicConfig(level="INFO", handlers=[inner := Uploading(upload)])
+    inner.filter = lambda record: (logging.Handler.filter(inner, record), has_logged.set())[0]
+    with inner.lock:
+        (other := threading.Thread(target=upload, args=("first", b"first"))).start()
+        has_logged.wait()
+        logging.getLogger("program").error("during")
+    other.join()
 
 
 def handler_without_adapter(way):

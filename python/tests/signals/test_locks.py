@@ -44,6 +44,17 @@ def test_a_logging_handler_outlasts_warnings_and_finalizers(cluster, bucket):
     assert len(stored(cluster, bucket)) == 2 * (len(cases) + len(ways))
 
 
+def test_a_memory_handler_loses_no_record(cluster, bucket):
+    ways = ["client", "pipe", "put_object"]
+    run(bucket, *(f"memory_handler:{way}" for way in ways))
+    assert stored(cluster, bucket) == {f"memory-{way}-{n}" for way in ways for n in range(3)}
+
+
+def test_a_handler_overtakes_the_first_call_of_another_thread(cluster, bucket):
+    run(bucket, "handler_during_first_call")
+    assert stored(cluster, bucket) == {"first", "during"}
+
+
 def test_callbacks_may_take_the_callers_lock(bucket):
     cases = ["progress", "credentials_function", "refreshable_credentials"]
     run(bucket, *cases, "warning_hook:client", "warning_hook:file", "handler_with_another_lock")

@@ -1,6 +1,5 @@
 """The program's code runs on the thread that called, also when signals interrupt it."""
 
-import logging
 import signal
 import threading
 from contextlib import ExitStack
@@ -11,7 +10,7 @@ import pytest
 from harness import PATIENCE_SECONDS, wait_until
 from objstore_rdma import deadline
 from objstore_rdma._deadline import SharedStep, current
-from objstore_rdma._threads import caller, handover, log_handlers
+from objstore_rdma._threads import caller, handover
 from objstore_rdma._threads.job import Job
 
 MAIN = threading.main_thread().ident
@@ -98,53 +97,3 @@ def test_a_handler_runs_the_errand_that_its_own_call_needs():
     with ExitStack() as stack:
         stack.callback(signal.signal, signal.SIGUSR2, signal.signal(signal.SIGUSR2, handle))
         assert (inside(work), got_lock) == (MAIN, [True])
-
-
-class Recording(logging.Handler):
-    def __init__(self):
-        super().__init__()
-        self.seen = []
-
-    def emit(self, record):
-        self.seen.append((record.msg, threading.get_ident()))
-
-    def log(self, text):
-        self.handle(logging.makeLogRecord({"msg": text}))
-
-
-def test_only_the_packages_records_are_set_aside():
-    handler = Recording()
-    handler.addFilter(wanted := lambda record: record.msg != "unwanted")
-    other = threading.Thread(target=handler.log, args=("the program's",))
-
-    def work():
-        handler.log("unwanted")
-        handler.log("ours")
-        other.start()
-        wait_until(lambda: passed, "the other thread's record")
-
-    passed = []
-    handler.acquire()
-    try:
-        handler.filter = lambda record: bool(
-            logging.Handler.filter(handler, record) and not passed.append(record)
-        )
-        inside(work)
-    finally:
-        handler.release()
-    other.join()
-    assert handler.seen == [("ours", MAIN), ("the program's", other.ident)]
-    assert handler.filters == [wanted]
-
-
-def test_a_handler_that_is_not_held_gets_records_at_once():
-    handler = Recording()
-    assert inside(lambda: handler.log("ours") or len(handler.seen)) == 1
-
-
-def test_the_records_that_wait_have_a_bound(monkeypatch):
-    monkeypatch.setattr(log_handlers, "_MAX_RECORDS", 2)
-    handler = Recording()
-    with handler.lock:
-        inside(lambda: [handler.log(number) for number in range(5)])
-    assert handler.seen == [(3, MAIN), (4, MAIN)]

@@ -41,6 +41,14 @@ def test_off_prints_nothing(run):
     assert run("", "0") == ("", [])
 
 
+def test_a_file_with_the_descriptor_of_stderr_gets_no_line(tmp_path):
+    program = "import _objstore_stats, os; assert os.open('file', os.O_CREAT | os.O_WRONLY) == 2"
+    variables = os.environ | {"OBJSTORE_STATS": "1", "PYTHONPATH": os.pathsep.join(sys.path)}
+    command = ["sh", "-c", '"$0" -c "$1" 2>&-', sys.executable, program]
+    subprocess.run(command, cwd=tmp_path, env=variables, check=True)
+    assert (tmp_path / "file").read_text() == ""
+
+
 def test_idle_workers_print_nothing(run):
     program = """if __name__ == "__main__":
         import multiprocessing, os, sys

@@ -16,7 +16,7 @@ from .._handlers import CALL_EVENTS
 from .._net.http import Request
 from .._net.transport import Transport
 from .._stats import body_size, count_library_bytes
-from .._threads import handover
+from .._threads import handover, log_handlers
 from . import managed, operations
 from .managed import Transfer
 from .messages import Call, Result, to_request
@@ -149,4 +149,4 @@ def _log_once(reason: str, message: str) -> None:
     """Log, and do not warn: a program may have turned warnings into errors."""
     if message and reason not in _logged:
         _logged.add(reason)
-        logging.getLogger("objstore_rdma").warning("boto3 uses HTTP: %s", message)
+        log_handlers.log(logging.WARNING, "boto3 uses HTTP: %s", message)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from functools import partial, wraps
 from types import ModuleType
 
@@ -9,6 +10,7 @@ from botocore.client import BaseClient
 from botocore.model import OperationModel
 
 from .. import _libraries
+from .._threads import log_handlers
 from . import direct_write, dispatch, managed
 from .messages import Call, RequestDict, Result
 from .settings import BotoClient
@@ -17,7 +19,8 @@ from .settings import BotoClient
 def install(inject: ModuleType) -> None:
     """`inject` is the module with which boto3 adds upload_file to each new class of S3 clients."""
     if problem := _libraries.find_problem(_libraries.BOTO3):
-        raise ImportError(problem)
+        log_handlers.log(logging.WARNING, "boto3 uses HTTP: %s", problem)
+        return
     add_methods = inject.inject_s3_transfer_methods
 
     @wraps(add_methods)

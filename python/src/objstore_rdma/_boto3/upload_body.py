@@ -143,21 +143,26 @@ class ProgramBody(UploadBody):
             raise DeclinedError("buffers", "a body is larger than 1 GiB; use upload_fileobj")
 
     def take_in_place(self) -> memoryview | None:
-        if self._array is not None:
-            return memoryview(self._array)
-        if type(self._file) is not io.BytesIO:
+        if not self._is_plain(io.BytesIO):
             return None
-        data = memoryview(self._file.getvalue())  # `getbuffer` would copy the program's bytes.
+        data = cast("io.BytesIO", self._file).getvalue()  # `getbuffer` would copy the bytes.
         self._file.seek(0, io.SEEK_END)
-        return data[self._start :]
+        return memoryview(data)[self._start :]
 
     def read_into(self, view: memoryview) -> None:
-        if type(self._file) not in _PLAIN_FILES:
+        if self._array is not None:
+            view[:] = self._array  # After Ctrl-C, a traceback's view would keep it from resizing.
+            return
+        if not self._is_plain(*_PLAIN_FILES):
             super().read_into(view)
         elif cast("io.FileIO", self._file).readinto(view) != self.size:
             raise DeclinedError("failed")  # The file has shrunk.
         if self._read(1):
             raise DeclinedError("failed")  # The file has grown.
+
+    def _is_plain(self, *types: type) -> bool:
+        """botocore calls `read`, which a program may have replaced to change or count the data."""
+        return type(self._file) in types and "read" not in vars(self._file)
 
     def _read(self, size: int) -> bytes:
         try:

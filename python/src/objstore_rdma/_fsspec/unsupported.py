@@ -16,6 +16,7 @@ from .._net.http import NoAnswerError
 from .._net.nodes import resolve
 from .._net.pool import ChannelPool
 from .._net.probe import identify
+from .._threads import log_handlers
 from ..errors import Error, RDMAUnavailableError
 
 _ANSWER_SECONDS = 10
@@ -26,7 +27,7 @@ def can_extend() -> bool:
     """If not, log the cause once. Under `require`, then refuse the file systems of objstore."""
     problem = _libraries.find_problem(_libraries.S3FS)
     if problem:
-        logging.getLogger("objstore_rdma").warning("s3fs uses HTTP: %s", problem)
+        log_handlers.log(logging.WARNING, "s3fs uses HTTP: %s", problem)
         if _environment.rdma_mode() == "require":
             _refuse_objstore(problem)
     return not problem

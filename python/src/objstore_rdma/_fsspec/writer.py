@@ -25,10 +25,9 @@ from fsspec.spec import AbstractBufferedFile
 from fsspec.transaction import Transaction
 from s3fs import S3File, S3FileSystem
 
+from .._threads import log_handlers
 from .._transfer.spool import ClosedError, Spool, fail_clean_exit
 from ..errors import UnavailableError
-
-_log = logging.getLogger("objstore_rdma")
 
 
 def outlive(inner: object, outer: object) -> None:
@@ -143,7 +142,8 @@ class Writer(S3File):  # type: ignore[misc]
             self.commit()
 
     def _report_loss(self, cause: str) -> None:
-        _log.error("objstore discards what was written to %r: %s", self.path, cause)
+        message = "objstore discards what was written to %r: %s"
+        log_handlers.log(logging.ERROR, message, self.path, cause)
         if self.fs._intrans and self in self.fs.transaction.files:  # the others can be committed
             self.fs.transaction.files.remove(self)
 

@@ -14,7 +14,7 @@ from typing import TypeVar
 from botocore.credentials import Credentials, ReadOnlyCredentials, RefreshableCredentials
 
 from .._deadline import Deadline, SharedStep
-from .._threads import caller, handover
+from .._threads import caller, handover, log_handlers
 from .._types import TemporaryCredentials
 from ..errors import CredentialsError
 from .attempt import RefusedError
@@ -85,12 +85,13 @@ class Renewer:
 
     @contextmanager
     def _locked(self) -> Iterator[None]:
-        if not self._lock.acquire(timeout=_WAIT_SECONDS):
+        lock = threading.Lock() if log_handlers.is_serving() else self._lock
+        if not lock.acquire(timeout=_WAIT_SECONDS):
             raise CredentialsError(f"fetching credentials takes more than {_WAIT_SECONDS} s")
         try:
             yield
         finally:
-            self._lock.release()
+            lock.release()
 
     def _renew_early(self) -> None:
         with suppress(CredentialsError), self._locked():

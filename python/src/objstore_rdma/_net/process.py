@@ -6,12 +6,12 @@ import os
 import threading
 import weakref
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from functools import partial
 
 from .. import _deadline
 from .._config import Config
-from .._threads import handover
+from .._threads import handover, log_handlers
 from .credentials import CredentialCache
 from .transport import Transport
 
@@ -61,9 +61,13 @@ class ProcessLocal:
                 self._leave(lane, 1)
 
     def _open(self, lane: _Lane, config: Config) -> None:
-        with lane.building:
+        with nullcontext() if log_handlers.is_serving() else lane.building:
             self._check_open()
-            lane.transport = lane.transport or Transport(config, self._credentials)
+            built = lane.transport or Transport(config, self._credentials)
+            with lane.lock:
+                lane.transport = lane.transport or built
+            if built is not lane.transport:
+                built.close()
         self._leave(lane, 0)  # `close` does not wait for a name server
 
     def _check_open(self) -> None:

@@ -83,9 +83,7 @@ def run(work: Callable[[], T], *, cancels: bool = True) -> T:
         work = partial(_hand_over, work, cancels)
     elif level():  # A finalizer's call is no part of the one that this thread works for.
         work = caller.bind(work, None)
-    for handler in log_handlers.held():
-        work = partial(log_handlers.spare, handler, work, level)
-    return work()
+    return log_handlers.spare(work, level)
 
 
 def _hand_over(work: Callable[[], T], cancels: bool) -> T:

@@ -1,25 +1,54 @@
-"""Lets a logging handler upload, although the threads that serve its call may log too.
+"""Lets a logging handler upload, although its call may log too.
 
 A handler holds its lock while it emits a record. If it uploads that record, a thread of ours may
-meanwhile run botocore, s3fs or a finalizer, log something, and wait for that lock forever. So while
-a handler's call runs, a filter takes such records aside before they reach the lock. The handler
-gets them on its own thread when the call has ended, as if that thread had done all the work.
+meanwhile run botocore, s3fs or a finalizer, log something, and wait for that lock forever. On the
+handler's own thread it is no better: a MemoryHandler that gets a record during its flush flushes
+again, and loses or repeats the program's records.
+
+So no record of ours reaches a handler during that handler's call. A filter sets them aside, and a
+new thread delivers them once the lock is free. What the S3 libraries log below WARNING is dropped,
+because each upload of such a record would cause more.
 """
 
 from __future__ import annotations
 
 import logging
+import threading
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from contextvars import ContextVar
+from functools import partial
 from typing import TypeVar
 
 T = TypeVar("T")
 
-_MAX_RECORDS = 1000  # The oldest are dropped. A request logs about 60 at the level DEBUG.
+_MAX_RECORDS = 1000  # For each call. The oldest are dropped.
+_LIBRARIES = ("aiobotocore", "asyncio", "boto3", "botocore", "fsspec", "s3fs", "urllib3")
 
 # The tasks of helpers and of fsspec's event loop inherit this.
-_in_handlers_call = ContextVar("objstore_in_handlers_call", default=False)
+_is_serving = ContextVar("objstore_serves_a_handler", default=False)
+_is_delivering = ContextVar("objstore_delivers_records", default=False)
+
+
+def is_serving() -> bool:
+    """Report whether this is a handler's call.
+
+    Such a call must not wait for another thread's setup or sign-in. That thread may have logged
+    before the call began, and so be waiting for the handler.
+    """
+    return _is_serving.get()
+
+
+def bind(work: Callable[[], T]) -> Callable[[], T]:
+    """Return work for a new thread, which belongs to this call."""
+    value = is_serving()
+
+    def bound() -> T:
+        _is_serving.set(value)
+        return work()
+
+    return bound
 
 
 def held() -> list[logging.Handler]:
@@ -34,22 +63,47 @@ def held() -> list[logging.Handler]:
     return handlers
 
 
-def spare(handler: logging.Handler, work: Callable[[], T], is_ours: Callable[[], object]) -> T:
-    """Do work for a held handler. `is_ours` reports whether a thread is inside the package."""
+def spare(work: Callable[[], T], is_ours: Callable[[], object] = bool) -> T:
+    """Do work, perhaps for a handler. `is_ours` reports whether a thread is inside the package."""
+    for handler in held():
+        work = partial(_spare, handler, work, is_ours)
+    return work()
+
+
+def log(level: int, message: str, *arguments: object) -> None:
+    """Log as the package, which a handler may have called."""
+    spare(partial(logging.getLogger("objstore_rdma").log, level, message, *arguments))
+
+
+def _spare(handler: logging.Handler, work: Callable[[], T], is_ours: Callable[[], object]) -> T:
     records: deque[logging.LogRecord] = deque(maxlen=_MAX_RECORDS)
 
-    def take_aside(record: logging.LogRecord) -> bool:
-        if not (_in_handlers_call.get() or is_ours()):
+    def set_aside(record: logging.LogRecord) -> bool:
+        if not (is_serving() or is_ours()):
             return True
-        records.append(record)
+        if record.levelno >= logging.WARNING or record.name.partition(".")[0] not in _LIBRARIES:
+            records.append(record)
         return False
 
-    token = _in_handlers_call.set(True)
+    token = _is_serving.set(True)
     try:
-        handler.addFilter(take_aside)  # It comes last, so the program's filters have been applied.
+        handler.addFilter(set_aside)  # It comes last, so the program's filters have been applied.
         return work()
     finally:
-        handler.removeFilter(take_aside)
-        _in_handlers_call.reset(token)
-        while records:
-            handler.emit(records.popleft())
+        handler.removeFilter(set_aside)
+        _is_serving.reset(token)
+        # Every upload may cause the same warning, and the exit would stop a thread with the lock.
+        if records and not _is_delivering.get() and threading.main_thread().is_alive():
+            deliver = partial(_deliver, handler, records)
+            with suppress(RuntimeError):  # The process has too many threads.
+                threading.Thread(None, deliver, "objstore-log", daemon=False).start()
+
+
+def _deliver(handler: logging.Handler, records: Sequence[logging.LogRecord]) -> None:
+    _is_delivering.set(True)
+    handler.acquire()
+    try:
+        for record in list(records):
+            handler.emit(record)
+    finally:
+        handler.release()
