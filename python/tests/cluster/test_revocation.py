@@ -118,7 +118,11 @@ def rig(cluster, bucket):
 @pytest.fixture
 def limit_memlock(rig, monkeypatch):
     """The emulated device pins nothing, so this counts as the kernel does."""
-    create = library.create
+    create, construct, lock = library.create, region.Region.__init__, threading.RLock()
+
+    def construct_alone(*arguments, **options):
+        with lock:  # A region counts only once it is complete.
+            construct(*arguments, **options)
 
     def limit(size):
         def limited(name, *arguments):
@@ -126,6 +130,7 @@ def limit_memlock(rig, monkeypatch):
                 raise library.failure(name, errno.ENOMEM)
             return create(name, *arguments)
 
+        monkeypatch.setattr(region.Region, "__init__", construct_alone)
         monkeypatch.setattr(library, "create", limited)
         monkeypatch.setattr(library, "memlock_limit", lambda: size)
 
