@@ -21,7 +21,7 @@ from datetime import datetime, timedelta, timezone
 
 import boto3
 import s3fs
-from botocore.credentials import RefreshableCredentials
+from botocore.credentials import Credentials, RefreshableCredentials
 
 from harness import PATIENCE_SECONDS, wait_until
 from objstore_rdma import Client, FallbackWarning, TemporaryCredentials
@@ -163,6 +163,16 @@ def refreshable_credentials():
     source = RefreshableCredentials.create_from_metadata(fetch(0), lambda: locked(fetch(1)), "test")
     with lock:
         Client(credentials=source).put_from(bucket, "key", PADDING)
+    assert calls
+
+
+def credentials_class():
+    class Own(Credentials):
+        def get_frozen_credentials(self):
+            return locked(super().get_frozen_credentials())
+
+    with lock:
+        Client(credentials=Own(*KEYS)).put_bytes(bucket, "key", b"data")
     assert calls
 
 

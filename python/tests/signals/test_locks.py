@@ -56,5 +56,5 @@ def test_a_handler_overtakes_the_first_call_of_another_thread(cluster, bucket):
 
 
 def test_callbacks_may_take_the_callers_lock(bucket):
-    cases = ["progress", "credentials_function", "refreshable_credentials"]
+    cases = ["progress", "credentials_function", "refreshable_credentials", "credentials_class"]
     run(bucket, *cases, "warning_hook:client", "warning_hook:file", "handler_with_another_lock")
