@@ -3,14 +3,14 @@
 // can read everything until the upgrade is finalized.
 //
 // Levels 1 to 5 are released, and therefore frozen: a binary that reports one of them must understand everything that
-// is written at it. The next change to a stored format, a Raft command or its result opens level 6: raise Newest, and
-// give the feature a constant of that level. See docs/compatibility.md.
+// is written at it. A change to a stored format, a Raft command or its result goes into level 6, and gets a constant
+// of that level. See docs/compatibility.md.
 package format
 
 // The range of levels that this binary supports.
 const (
 	Oldest = 1 // release 0.1
-	Newest = 5 // new clusters start here
+	Newest = 6 // new clusters start here
 )
 
 // Serving is the lowest level at which a node serves. Below it, a node only opens its data and waits for the operator
@@ -63,4 +63,10 @@ const (
 	SevenReplicas = 5 // metadata has seven replicas with three parity shards
 	SafeGrowth    = 5 // racks keep counting when a label is missing, and their limits follow their sizes
 	DrivePaths    = 5 // a drive's path follows its mount point
+)
+
+// The features of level 6.
+const (
+	MiBRecords = 6 // a shard of exactly 1 MiB is a record in a segment
+	ErrorCodes = 6 // retry rows hold a refusal's code without its text
 )
