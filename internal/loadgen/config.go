@@ -44,7 +44,7 @@ type Config struct {
 	Verify      bool // compare every body that is read with the one that was written
 	NoPrepare   bool // the objects are there already, from a run with Keep
 	Warm        bool // read every object once before a get is measured
-	Once        bool // get: read each object once, in order, and end early after the last one
+	Once        bool // get, put: use each of the Objects once, in order, and end early after the last one
 	Keep        bool // leave the objects in place
 
 	// Encryption is the X-Amz-Server-Side-Encryption of PUTs. If it is set, the response to each
@@ -125,8 +125,8 @@ func (c *Config) Validate() error {
 	if !known {
 		bad("op: invalid value %q; use one of %s", c.Op, strings.Join(Ops(), ", "))
 	}
-	if c.Once && c.Op != "get" {
-		bad("once: applies only to get, not to %q", c.Op)
+	if c.Once && c.Op != "get" && (c.Op != "put" || c.Objects == 0) {
+		bad("once: applies only to get, and to put with a number of objects")
 	}
 	if c.Bucket == "" || strings.ContainsAny(c.Bucket, "/?# ") {
 		bad("bucket: invalid value %q; use a bucket name", c.Bucket)

@@ -28,6 +28,22 @@ func TestOnceReadsEachObjectOnce(t *testing.T) {
 	}
 }
 
+func TestOnceWritesEachObjectOnce(t *testing.T) {
+	f, cfg := start(t)
+	cfg.Op, cfg.Duration = "put", 20*time.Second
+	cfg.Once, cfg.Keep = true, true
+	res, err := Run(t.Context(), cfg)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err != nil || res.Ops != int64(cfg.Objects) || len(f.objects) != cfg.Objects {
+		t.Errorf("got %+v, %v and %d objects; want %d writes", res, err, len(f.objects), cfg.Objects)
+	}
+	cfg.Objects = 0
+	if cfg.Validate() == nil {
+		t.Error("accepted without a number of objects")
+	}
+}
+
 func TestOnceIsRefusedForOtherOperations(t *testing.T) {
 	_, cfg := start(t)
 	cfg.Once, cfg.Op = true, "mixed"

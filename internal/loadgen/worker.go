@@ -125,6 +125,9 @@ func (w *worker) putKey(ctx context.Context, key string) (int64, error) {
 
 func (w *worker) put(ctx context.Context) (int64, error) {
 	i := w.next.Add(1) - 1
+	if w.cfg.Once && i >= int64(w.objects) {
+		return 0, errDone
+	}
 	if w.objects > 0 {
 		i %= int64(w.objects)
 	}
