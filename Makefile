@@ -26,6 +26,7 @@
 # make bench-migrate   objstore migrate compared with mc mirror: time and peak memory
 # make bench-replication   a backlog's drain against objstore migrate, its memory, and the lag against MinIO's
 # make bench-scale     CPU per request at 200,000 and at 2 million objects
+# make bench-cores     one node on 1, 2, 4 and more cores: rates, CPU time and contended locks
 # make bench-s3rdma    CPU cost of S3 over emulated RDMA and over HTTP, into bench-s3rdma.md
 # make bench-model     share of 400 Gb/s ports that the design fills, in a model, into bin/model/results.md
 # make bench-python    the Python client's CPU time and memory, and what its checkpoints cost twelve nodes
@@ -55,7 +56,7 @@ GPU_ARGS ?=
 # Per package. It only ends a run that hangs.
 export TEST_TIMEOUT ?= 40m
 
-.PHONY: build binary install uninstall dist dev presubmit generate test test-all test-slow test-rest test-nvidia test-gpu test-gpu-archive soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma test-python double check bench bench-peer bench-cp bench-migrate bench-replication bench-scale bench-s3rdma bench-model bench-python bench-softroce clean
+.PHONY: build binary install uninstall dist dev presubmit generate test test-all test-slow test-rest test-nvidia test-gpu test-gpu-archive soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma test-python double check bench bench-peer bench-cp bench-migrate bench-replication bench-scale bench-cores bench-s3rdma bench-model bench-python bench-softroce clean
 
 build: binary
 	$(BUILD) -o bin/pfc-check ./scripts/pfc-check
@@ -182,6 +183,10 @@ bench-replication:
 bench-scale: binary
 	$(GO) run ./scripts/bench -binary bin/objstore -preset scale $(BENCH_ARGS)
 	$(GO) test -run '^$$' -bench IndexScale -benchtime 5x ./shard/store
+
+bench-cores: binary
+	$(GO) test -c -o bin/bench.test ./scripts/bench
+	bin/bench.test -test.run '^$$' -test.bench Cores -test.benchtime 1x -- $(BENCH_ARGS)
 
 # Needs root for network namespaces of its own, and a machine with nothing else to do (docs/performance.md).
 bench-s3rdma:

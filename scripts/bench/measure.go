@@ -234,7 +234,7 @@ func (s *session) sendLoad(ctx context.Context, o *options, c *cluster, cell *ce
 			if cell.SSE != "" {
 				name += "-" + cell.requests()
 			}
-			waitProfiles = c.startProfiles(ctx, filepath.Join(o.profile, name), o.duration)
+			waitProfiles = c.startProfiles(ctx, "profile", filepath.Join(o.profile, name), o.duration)
 		}
 		before, err = readUsage(c.State)
 		hookErr = errors.Join(hookErr, err)

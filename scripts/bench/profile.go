@@ -17,20 +17,16 @@ import (
 	"objstore/internal/edge/sigv4"
 )
 
-// startProfiles records a CPU profile of each node for d, into PREFIX-NODE.pprof. wait returns when all are saved.
-func (c *cluster) startProfiles(ctx context.Context, prefix string, d time.Duration) (wait func() error) {
-	const path = "/debug/pprof/profile"
+// startProfiles records a profile of each node for d, into PREFIX-NODE.pprof. kind is its name
+// below /debug/pprof, which is "profile" for the CPU. wait returns when all are saved.
+func (c *cluster) startProfiles(ctx context.Context, kind, prefix string, d time.Duration) (wait func() error) {
 	query := fmt.Sprintf("seconds=%.0f", math.Ceil(d.Seconds()))
 	var g errgroup.Group
 	for _, n := range c.Nodes {
 		g.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, d+time.Minute)
 			defer cancel()
-			_, host, _ := strings.Cut(n.Admin, "://")
-			date, auth := sigv4.New(c.AccessKey, c.SecretKey, c.Region, "s3").Sign(time.Now(),
-				sigv4.Request{Method: http.MethodGet, Host: host, Path: path, Query: query, Hash: sigv4.UnsignedPayload})
-			header := http.Header{"X-Amz-Date": {date}, "X-Amz-Content-Sha256": {sigv4.UnsignedPayload}, "Authorization": {auth}}
-			body, err := c.httpGet(ctx, n.Admin+path+"?"+query, header)
+			body, err := c.adminGet(ctx, n.Admin, "/debug/pprof/"+kind, query)
 			if err != nil {
 				return fmt.Errorf("profile %s: %w", n.Name, err)
 			}
@@ -41,6 +37,15 @@ func (c *cluster) startProfiles(ctx context.Context, prefix string, d time.Durat
 		})
 	}
 	return g.Wait
+}
+
+// adminGet is httpGet with root's signature.
+func (c *cluster) adminGet(ctx context.Context, endpoint, path, query string) ([]byte, error) {
+	_, host, _ := strings.Cut(endpoint, "://")
+	date, auth := sigv4.New(c.AccessKey, c.SecretKey, c.Region, "s3").Sign(time.Now(),
+		sigv4.Request{Method: http.MethodGet, Host: host, Path: path, Query: query, Hash: sigv4.UnsignedPayload})
+	header := http.Header{"X-Amz-Date": {date}, "X-Amz-Content-Sha256": {sigv4.UnsignedPayload}, "Authorization": {auth}}
+	return c.httpGet(ctx, endpoint+path+"?"+query, header)
 }
 
 // httpGet returns the body of a 200 response. Any other status is an error.
