@@ -16,9 +16,8 @@ type Placer interface {
 	Place(ctx context.Context, node ident.Node, p *Placement) error
 	// At makes off the place of the next byte written, counted from the response's first.
 	At(off int64) error
-	// PlacementLimits returns the most placements of one batch, and how many must be under way to
-	// keep the client's port busy.
-	PlacementLimits() (batch, inFlight int)
+	// PlacementLimits returns the limits for calls of PlaceBatch.
+	PlacementLimits() PlacementLimits
 	// PlaceBatch is Place for several placements. After an error, none of them counts as placed.
 	PlaceBatch(ctx context.Context, node ident.Node, ps []Placement) error
 	// Selective reports whether the gateway should send what it serves better: small ranges, hot
@@ -35,6 +34,13 @@ type Placer interface {
 	Locate(at, n int64) (offset, adjacent int64)
 	// WriteSpansAt is GatherWriter's WriteSpans, with each span's position in the response.
 	WriteSpansAt(spans []Span, at []int64) error
+}
+
+// PlacementLimits says how large a read's batches may be, and how many bytes it should have under way.
+type PlacementLimits struct {
+	Batch         int   // Batch is the most placements of one batch.
+	BatchBytes    int64 // BatchBytes is the most that one batch reads. It is at least MaxPlacement.
+	InFlightBytes int64 // InFlightBytes must be under way to keep the client's port busy.
 }
 
 // Detour says why bytes for an RDMA client pass the gateway, instead of being placed.

@@ -126,7 +126,9 @@ func (m *MemPlacer) Place(ctx context.Context, node ident.Node, p *shard.Placeme
 }
 
 // PlacementLimits allows no batches.
-func (m *MemPlacer) PlacementLimits() (batch, inFlight int) { return 1, 0 }
+func (m *MemPlacer) PlacementLimits() shard.PlacementLimits {
+	return shard.PlacementLimits{Batch: 1, BatchBytes: shard.MaxPlacement}
+}
 
 func (m *MemPlacer) PlaceBatch(context.Context, ident.Node, []shard.Placement) error {
 	return errors.ErrUnsupported

@@ -23,7 +23,9 @@ type batchPlacer struct {
 	batches atomic.Int64
 }
 
-func (*batchPlacer) PlacementLimits() (batch, inFlight int) { return 4, 48 }
+func (*batchPlacer) PlacementLimits() shard.PlacementLimits {
+	return shard.PlacementLimits{Batch: 32, BatchBytes: 16 << 20, InFlightBytes: 48 << 20}
+}
 
 func (b *batchPlacer) PlaceBatch(ctx context.Context, node ident.Node, ps []shard.Placement) (err error) {
 	b.batches.Add(1)

@@ -59,20 +59,19 @@ type Placing struct {
 	running sync.WaitGroup
 
 	// These belong to the planner until it closes left.added.
-	batchSize int
-	nodes     map[ident.Node]*placingNode
-	held      []*recentRun
-	err       error
+	limits shard.PlacementLimits
+	nodes  map[ident.Node]*placingNode
+	held   []*recentRun
+	err    error
 }
 
 // Place starts to deliver each extent to its position. The caller may write other bytes to the
 // client, which must have a Placer, until it calls Finish. It must call Close.
 func (r *Reader) Place(ctx context.Context, to Client, extents Extents) *Placing {
 	p := to.Placer
-	batchSize, inFlight := p.PlacementLimits()
-	x := &Placing{r: r, to: to, p: p, selective: p.Selective(), left: newUnplaced(), batchSize: batchSize, nodes: map[ident.Node]*placingNode{}}
+	x := &Placing{r: r, to: to, p: p, selective: p.Selective(), left: newUnplaced(), limits: p.PlacementLimits(), nodes: map[ident.Node]*placingNode{}}
 	x.ctx, x.cancel = context.WithCancel(ctx)
-	x.room = semaphore.NewWeighted(int64(max(placesPerRead, inFlight, x.batchSize)) * shard.MaxPlacement)
+	x.room = semaphore.NewWeighted(max(placesPerRead*shard.MaxPlacement, x.limits.InFlightBytes, x.limits.BatchBytes))
 	x.probing = semaphore.NewWeighted(1)
 	go func() {
 		defer close(x.left.added)
@@ -118,9 +117,7 @@ func (x *Placing) plan(extents Extents) error {
 		}
 	}
 	for _, node := range x.nodes {
-		if len(node.batch) > 0 {
-			x.start(node.batch)
-		}
+		x.flush(node)
 	}
 	return nil
 }

@@ -56,7 +56,9 @@ func (c *rdmaClient) StopPlacing(ident.Node) { c.stops.Add(1) }
 
 func (c *rdmaClient) CountDetour(why shard.Detour, n int64) { c.detours[why].Add(n) }
 
-func (c *rdmaClient) PlacementLimits() (int, int) { return 4, 48 }
+func (c *rdmaClient) PlacementLimits() shard.PlacementLimits {
+	return shard.PlacementLimits{Batch: 32, BatchBytes: 16 << 20, InFlightBytes: 48 << 20}
+}
 
 func (c *rdmaClient) InFlightBytes() int64 { return 48 << 20 }
 

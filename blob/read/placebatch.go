@@ -11,6 +11,10 @@ import (
 	"objstore/shard"
 )
 
+// maxDriveBytes is the most that one batch reads from one drive. Few large batches fit in flight to
+// a client, so without this limit a read would use few drives at a time.
+const maxDriveBytes = 4 << 20
+
 // placingNode is one node's part in a read.
 //
 // A message and its wake-ups cost as much CPU as reading and verifying a placement's bytes. A read
@@ -56,6 +60,9 @@ func (job placeJob) detour() shard.Detour {
 	return shard.NoDetour
 }
 
+// weight returns the bytes that the job counts for in its batch, and in the read's room.
+func (job placeJob) weight() int64 { return max(int64(job.p.Read.Length), minPlacementWeight) }
+
 // extent returns the body bytes of one of the job's pieces.
 func (job placeJob) extent(piece shard.Piece) Extent {
 	x := job.run
@@ -81,8 +88,30 @@ func (x *Placing) add(job placeJob) {
 		return
 	}
 	node := job.node
+	if !x.fits(node.batch, job) {
+		x.flush(node)
+	}
 	node.batch = append(node.batch, job)
-	if len(node.batch) >= x.batchSize {
+	if !x.fits(node.batch, job) { // the next job is probably like this one
+		x.flush(node)
+	}
+}
+
+// fits reports whether a batch has room for job.
+func (x *Placing) fits(batch []placeJob, job placeJob) bool {
+	total, onDrive := job.weight(), job.weight()
+	for i := range batch {
+		total += batch[i].weight()
+		if batch[i].holder.Ref.Drive == job.holder.Ref.Drive {
+			onDrive += batch[i].weight()
+		}
+	}
+	return len(batch) < x.limits.Batch && total <= x.limits.BatchBytes && onDrive <= maxDriveBytes
+}
+
+// flush starts a node's batch, if it has one.
+func (x *Placing) flush(node *placingNode) {
+	if len(node.batch) > 0 {
 		x.start(node.batch)
 		node.batch = nil
 	}
@@ -92,7 +121,7 @@ func (x *Placing) add(job placeJob) {
 func (x *Placing) start(jobs []placeJob) {
 	var weight int64
 	for _, job := range jobs {
-		weight += max(int64(job.p.Read.Length), minPlacementWeight)
+		weight += job.weight()
 	}
 	if x.room.Acquire(jobs[0].node.ctx, weight) != nil {
 		x.fallBack(jobs...)

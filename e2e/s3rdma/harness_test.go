@@ -199,11 +199,20 @@ func (c *cluster) addNode(i int, env []string) {
 		env = append([]string{testcluster.NoCache}, env...)
 	}
 	// LD_PRELOAD has to reach objstore through nsenter, which is not set-user-id.
-	nd.Node = &testcluster.Node{Name: name, Binary: lookup(env, envBinary, c.bin), Host: nd.addr, Dirs: []string{nd.dir}, Prefix: c.inside(), TLS: c.tls,
+	drives, err := strconv.Atoi(lookup(env, envDrives, "1"))
+	c.check(err)
+	dirs := []string{nd.dir}
+	for len(dirs) < drives {
+		dirs = append(dirs, fmt.Sprint(nd.dir, "-", len(dirs)))
+	}
+	nd.Node = &testcluster.Node{Name: name, Binary: lookup(env, envBinary, c.bin), Host: nd.addr, Dirs: dirs, Prefix: c.inside(), TLS: c.tls,
 		Env: slices.Concat(device, []string{double.EnvFaults + "=" + nd.faults(), "OBJ_DRIVE_BALLAST_BYTES=4MiB", "OBJ_META_GROUPS=2",
 			"OBJ_DRIVE_RESERVE_BYTES=16MiB"}, env)}
 	c.nodes, c.servers.Nodes = append(c.nodes, nd), append(c.servers.Nodes, nd.Node)
 }
+
+// envDrives gives a node that many drives, instead of one.
+const envDrives = "E2E_NODE_DRIVES"
 
 // envBinary names another objstore binary for a node.
 const envBinary = "E2E_NODE_BINARY"

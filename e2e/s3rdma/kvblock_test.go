@@ -65,6 +65,9 @@ func (c *cluster) expectFirstBatchPlaced() {
 	r.expectServed(entries...)
 	c.expectEveryDetourCounted(0)
 
+	if orders := c.metric(0, "objstore_s3_rdma_direct_orders_total"); orders > count*k/16 {
+		c.t.Errorf("%.0f orders for %d shards, expected at least 16 in each on average", orders, count*k)
+	}
 	moved := c.metric(0, `objstore_shard_bytes_total{op="get",transport="tcp"}`)
 	hedges := c.metric(0, `objstore_cluster_events_total{event="hedged"}`)
 	hedged := c.metric(0, notPlacedBytes+`{reason="hedged"}`)

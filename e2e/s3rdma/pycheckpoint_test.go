@@ -36,15 +36,15 @@ func TestPythonLoadsTheCheckpointsOfReleases(t *testing.T) {
 	}
 }
 
-// runBesideRelease runs a script on twelve nodes, with twelve more of release 0.5 for that release's package.
+// runBesideRelease runs a script on twelve nodes, with twelve more of the last release for that release's package.
 func runBesideRelease(t *testing.T, python, script string, settings []string) {
 	needPlacementMemory(t)
-	binary := release.MustBinary(t, release.V05)
+	binary := release.MustBinary(t, release.Last)
 	c := start(t, 12, settings...)
 	released := c.startAnother(12, 40, func(int) []string {
 		return slices.Concat(settings, []string{envBinary + "=" + binary})
 	})
-	c.runPython(python, script, released.releasedEnv(release.V05))
+	c.runPython(python, script, released.releasedEnv(release.Last))
 }
 
 // releasedEnv returns the variable E2E_RELEASED_ENV, which leads the package of a release to c.

@@ -85,7 +85,8 @@ func TestWhatPythonClientsCost(t *testing.T) {
 				// This pool gives an upload slabs as wide as the default on two cores does. The 24 nodes then take about 15 GB.
 				runBesideRelease(t, python, script, eightPlusFour("384MiB"))
 			case "kv_blocks": // without the gateways' caches, repeated reads show what the page cache holds
-				runBesideRelease(t, python, script, append(eightPlusFour("128MiB"), "OBJ_GET_CACHE_BYTES=0", benchprobe.NoScrub))
+				runBesideRelease(t, python, script, append(eightPlusFour("128MiB"), "OBJ_GET_CACHE_BYTES=0", benchprobe.NoScrub,
+					envDrives+"="+cmp.Or(os.Getenv("BENCH_DRIVES"), "4")))
 			case "release_cpu":
 				c := start(t, 4, grace, benchprobe.LeaderLease)
 				c.runPython(python, script, c.releasedEnv(release.V05))

@@ -67,6 +67,7 @@ const (
 
 // The features of level 6.
 const (
-	MiBRecords = 6 // a shard of exactly 1 MiB is a record in a segment
-	ErrorCodes = 6 // retry rows hold a refusal's code without its text
+	MiBRecords  = 6 // a shard of exactly 1 MiB is a record in a segment
+	ErrorCodes  = 6 // retry rows hold a refusal's code without its text
+	LargeOrders = 6 // an order for direct placement has more than four placements
 )

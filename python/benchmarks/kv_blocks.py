@@ -48,7 +48,8 @@ class Side:
     def __init__(self):
         cluster = Cluster.from_environment()
         self.pids = [cluster.pid(node) for node in range(len(cluster.endpoints))]
-        self.folders = cluster.folders
+        firsts = [Path(folder) for folder in cluster.folders]
+        self.drives = firsts + [more for one in firsts for more in one.parent.glob(f"{one.name}-*")]
         self.client = prove_ports(Client(cluster.endpoints, require_rdma=True))
         self.client.create_bucket(BUCKET)
         source = memoryview(os.urandom(SIZE))
@@ -117,9 +118,9 @@ class Side:
     def cached_shard_bytes(self):
         return sum(
             cached_bytes(path)
-            for folder in self.folders
+            for drive in self.drives
             for pattern in ("segments/*", "shards/*/*")
-            for path in Path(folder).rglob(pattern)
+            for path in drive.rglob(pattern)
         )
 
     def drive_bytes(self):

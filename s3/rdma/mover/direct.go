@@ -107,7 +107,7 @@ func (d *directGet) PlaceBatch(ctx context.Context, node ident.Node, ps []shard.
 }
 
 // PlacementLimits implements shard.Placer.
-func (d *directGet) PlacementLimits() (batch, inFlight int) { return d.orders.PlacementLimits() }
+func (d *directGet) PlacementLimits() shard.PlacementLimits { return d.orders.PlacementLimits() }
 
 // At implements shard.Placer.
 func (d *directGet) At(off int64) error { return d.failed(d.dc.At(uint64(off))) }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
@@ -46,7 +47,7 @@ func (r *rig) get(t *testing.T, s *Server) *directGet {
 }
 
 func directServer(r *rig) *Server {
-	return New(Rule{}, Deps{Fabric: r.fabric, Direct: direct.NewGateway(refusing{}, func() int64 { return direct.InFlight }), Node: func(a netip.Addr) bool { return a == netip.MustParseAddr("10.77.0.1") }})
+	return New(Rule{}, Deps{Fabric: r.fabric, Direct: direct.NewGateway(refusing{}, func() int64 { return direct.InFlight }, newestLevel), Node: func(a netip.Addr) bool { return a == netip.MustParseAddr("10.77.0.1") }})
 }
 
 func TestAGetThatNodesMayPlaceTakesNothingOfItsOwnBeforeItWrites(t *testing.T) {
@@ -117,3 +118,5 @@ func TestOrdersOfOtherNodesAreJudgedByThisNodesOwnRule(t *testing.T) {
 		t.Error("memory named by LID")
 	}
 }
+
+func newestLevel() uint32 { return format.Newest }

@@ -50,7 +50,7 @@ func TestAMultipartGetKeeps16MiBInFlight(t *testing.T) {
 		token rdma.Token
 	}{
 		"through the gateway":   {Deps{}, c.token},
-		"with direct placement": {Deps{Direct: direct.NewGateway(c, c.fabric.InFlightBytes)}, c.token},
+		"with direct placement": {Deps{Direct: direct.NewGateway(c, c.fabric.InFlightBytes, newestLevel)}, c.token},
 		"over RC":               {Deps{Connections: connections}, rcToken},
 	} {
 		t.Run(name, func(t *testing.T) {

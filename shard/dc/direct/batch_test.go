@@ -9,6 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/shard"
 	"objstore/shard/dc"
@@ -38,31 +39,52 @@ func TestBatchBytesAreAsDocumentedAndMalformedOnesAreRefused(t *testing.T) {
 	}
 }
 
+func TestTheLevelAndTheLinkBoundAnOrder(t *testing.T) {
+	for _, c := range []struct {
+		level uint32
+		want  shard.PlacementLimits
+	}{
+		{format.Frozen, shard.PlacementLimits{Batch: 4, BatchBytes: 16 << 20, InFlightBytes: 48 << 20}},
+		{format.LargeOrders, shard.PlacementLimits{Batch: 32, BatchBytes: 16 << 20, InFlightBytes: 48 << 20}},
+		{format.LargeOrders, shard.PlacementLimits{Batch: 32, BatchBytes: 16 << 20, InFlightBytes: 96 << 20}},
+		{format.LargeOrders, shard.PlacementLimits{Batch: 32, BatchBytes: 4 << 20, InFlightBytes: 12 << 20}},
+	} {
+		g := NewGateway(nil, func() int64 { return c.want.InFlightBytes }, func() uint32 { return c.level })
+		tr := g.Begin(t.Context(), target())
+		if got := tr.PlacementLimits(); got != c.want {
+			t.Errorf("level %d: %+v, expected %+v", c.level, got, c.want)
+		}
+		tr.Close()
+	}
+}
+
 func TestTheLinkBoundsTheBytesOrderedForAClient(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		release := make(chan struct{})
-		s := &scripted{reply: func(context.Context, *order) (*answer, error) {
-			<-release
-			return done()
-		}}
-		tr := NewGateway(s, func() int64 { return 48 << 20 }).Begin(t.Context(), target())
-		defer tr.Close()
-		size, _ := tr.PlacementLimits()
-		var wg sync.WaitGroup
-		for range 20 {
-			wg.Go(func() {
-				if err := tr.PlaceBatch(t.Context(), 2, slices.Repeat([]shard.Placement{*placementOf(1 << 20)}, size)); err != nil {
-					t.Error(err)
-				}
-			})
-		}
-		synctest.Wait()
-		if size != 4 || len(s.orders) != 12 {
-			t.Errorf("%d orders of %d MiB, expected 12 of 4", len(s.orders), size)
-		}
-		close(release)
-		wg.Wait()
-	})
+	// The second limit is that of an earlier request, which has stated a slower port.
+	for limit, want := range map[int64]int{48 << 20: 3, InFlight: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			release := make(chan struct{})
+			s := &scripted{reply: func(context.Context, *order) (*answer, error) {
+				<-release
+				return done()
+			}}
+			tr := NewGateway(s, func() int64 { return limit }, nil).Begin(t.Context(), target())
+			defer tr.Close()
+			var wg sync.WaitGroup
+			for range 20 {
+				wg.Go(func() {
+					if err := tr.PlaceBatch(t.Context(), 2, slices.Repeat([]shard.Placement{*placementOf(1 << 20)}, 16)); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			synctest.Wait()
+			if len(s.orders) != want {
+				t.Errorf("%d orders of 16 MiB within %d bytes, expected %d", len(s.orders), limit, want)
+			}
+			close(release)
+			wg.Wait()
+		})
+	}
 }
 
 func TestABatchIsPlacedWhateverMemoryIsFree(t *testing.T) {

@@ -15,8 +15,9 @@ import (
 // Sizes of the wire format in bytes (docs/formats/internode.md).
 const (
 	version      = 1
-	batchVersion = 2 // of an order with more than one placement
-	maxBatch     = 4 // placements of one order
+	batchVersion = 2  // of an order with more than one placement
+	maxBatch     = 32 // placements of one order
+	level5Batch  = 4  // the same below format.LargeOrders
 	orderFixed   = 160
 	readSize     = 56 // the last fields of orderFixed
 	pieceSize    = 12

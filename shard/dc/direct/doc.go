@@ -1,6 +1,6 @@
 // Package direct has the nodes that hold an object's data shards write them into a client's memory themselves: the body
 // crosses the network once, and no adapter of the node that was asked (the gateway) is the ceiling. The gateway orders
-// runs of at most shard.MaxPlacement bytes of one shard each, up to four in a call between members (internal/wire); the node reads and
+// runs of at most shard.MaxPlacement bytes of one shard each, several in a call between members (internal/wire); the node reads and
 // checks its own blocks, writes the pieces that were asked for with its own DC initiators (shard/dc), and answers what
 // became of them.
 //

@@ -27,7 +27,8 @@ const (
 	nodeOrders  = 96                     // that one node has of this gateway at one time: calls of other kinds need room too
 	maxSends    = 4                      // of one order that a node refuses for its clock, or after queueing it
 
-	leastOrders = 3 // that fit in flight to a client, so that reads and writes overlap
+	leastOrders   = 3        // that fit in flight to a client, so that reads and writes overlap
+	maxOrderBytes = 16 << 20 // the largest buffer of a node's pool
 )
 
 // Gateway orders placements for the GETs that this node is asked.
@@ -36,6 +37,7 @@ type Gateway struct {
 	epoch    time.Time
 	pace     *pace
 	inFlight func() int64
+	level    func() uint32
 	mu       struct {
 		sync.Mutex
 		nodes map[ident.Node]*remote
@@ -55,8 +57,9 @@ type remote struct {
 
 // NewGateway returns a gateway that orders through caller, itself included. inFlight, such as
 // dc.Fabric.InFlightBytes, limits the bytes in flight to one client. Less than InFlight counts as InFlight.
-func NewGateway(caller wire.Caller, inFlight func() int64) *Gateway {
-	g := &Gateway{caller: caller, epoch: time.Now(), pace: newPace(), inFlight: inFlight}
+// level returns the cluster's format level.
+func NewGateway(caller wire.Caller, inFlight func() int64, level func() uint32) *Gateway {
+	g := &Gateway{caller: caller, epoch: time.Now(), pace: newPace(), inFlight: inFlight, level: level}
 	g.mu.nodes = map[ident.Node]*remote{}
 	return g
 }

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
@@ -282,5 +283,5 @@ func TestACancelReachesOrdersBeforeAndAfterIt(t *testing.T) {
 }
 
 func newGateway(caller wire.Caller) *Gateway {
-	return NewGateway(caller, func() int64 { return InFlight })
+	return NewGateway(caller, func() int64 { return InFlight }, func() uint32 { return format.Newest })
 }

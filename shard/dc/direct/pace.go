@@ -27,6 +27,7 @@ type paceKey struct {
 
 type paced struct {
 	bytes *semaphore.Weighted
+	limit int64
 	users int
 }
 
@@ -36,17 +37,18 @@ func newPace() *pace {
 	return p
 }
 
-// take waits for n bytes, at most InFlight. Call the function once when nothing of them is in flight any more.
-// The limit applies from when the client has nothing in flight.
+// take waits for n bytes. Call the function once when nothing of them is in flight any more.
+// The limit applies from when the client has nothing in flight. An order above it goes alone.
 func (p *pace) take(ctx context.Context, key paceKey, n, limit int64) (give func(), err error) {
 	p.mu.Lock()
 	x := p.mu.by[key]
 	if x == nil {
-		x = &paced{bytes: semaphore.NewWeighted(limit)}
+		x = &paced{bytes: semaphore.NewWeighted(limit), limit: limit}
 		p.mu.by[key] = x // until its last user leaves
 	}
 	x.users++
 	p.mu.Unlock()
+	n = min(n, x.limit)
 	if err := x.bytes.Acquire(ctx, n); err != nil {
 		p.leave(key, x)
 		return nil, err

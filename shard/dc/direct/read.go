@@ -12,20 +12,18 @@ import (
 )
 
 // placeAll reads and sends an order's placements within a share of that many slots. They go together
-// if one buffer can hold them, and otherwise one by one, so that an order never holds one buffer
+// if one buffer can hold them, and otherwise half by half, so that an order never holds one buffer
 // while it waits for a second.
 func (s *Server) placeAll(ctx context.Context, slots int, ps []shard.Placement, send dc.SendFunc) error {
 	if readBytes(ps) <= slots*dc.SlotSize {
-		if err := s.placeTogether(ctx, ps, send); !errors.Is(err, dc.ErrFragmented) {
+		if err := s.placeTogether(ctx, ps, send); len(ps) == 1 || !errors.Is(err, dc.ErrFragmented) {
 			return err
 		}
 	}
-	for i := range ps {
-		if err := s.placeTogether(ctx, ps[i:i+1], send); err != nil {
-			return err
-		}
+	if err := s.placeAll(ctx, slots, ps[:len(ps)/2], send); err != nil {
+		return err
 	}
-	return nil
+	return s.placeAll(ctx, slots, ps[len(ps)/2:], send)
 }
 
 // placeTogether reads the placements into one buffer, concurrently, and sends them if every block

@@ -19,6 +19,9 @@ import (
 // shareWait is how long an order waits for its client's share, at most.
 const shareWait = 500 * time.Millisecond
 
+// maxAwaitedSlots is enough to place a large order in a few steps.
+const maxAwaitedSlots = 4
+
 // shareFactor lets a lone client use 7/8 of the placement pool. The rest is for the next client,
 // because orders for an unreachable client hold their slots for the whole Budget.
 const shareFactor = 7
@@ -155,7 +158,7 @@ func (s *Server) carryOut(ctx context.Context, from ident.Node, o *order, began 
 	}
 	ctx, leave := s.running.enter(ctx, transferKey{from, o.transfer})
 	defer leave()
-	slots, err := s.takeSlots(ctx, o.peer.Address(), s.pool.SlotsFor(readBytes(o.placements)), min(shareWait, budget))
+	slots, err := s.takeSlots(ctx, o.peer.Address(), s.pool.SlotsFor(min(readBytes(o.placements), maxOrderBytes)), min(shareWait, budget))
 	if err != nil {
 		if ctx.Err() != nil {
 			return dc.NonePosted, ReasonStopped, ctx.Err()
@@ -172,9 +175,13 @@ func (s *Server) carryOut(ctx context.Context, from ident.Node, o *order, began 
 	return ending, reasonFor(err), err
 }
 
-// takeSlots waits for want slots of a client's share. A batch that exceeds the share, or that has
-// waited for half of the time, takes one slot instead.
+// takeSlots takes want slots of a client's share, but waits for at most maxAwaitedSlots. A batch
+// that exceeds the share, or that has waited for half of the time, takes one slot instead.
 func (s *Server) takeSlots(ctx context.Context, client string, want int, wait time.Duration) (fair.Lease, error) {
+	if lease, ok := s.shares.TryAcquire(client, int64(want)); ok {
+		return lease, nil
+	}
+	want = min(want, maxAwaitedSlots)
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	if want > 1 {

@@ -23,7 +23,7 @@ func TestALoneClientGetsNearlyAllSlotsAndLeavesRoom(t *testing.T) {
 	for _, c := range []struct {
 		slots, lone int64
 		want        int
-	}{{32, 28, 1}, {32, 28, maxBatch}, {8, 7, 1}, {8, 7, maxBatch}} { // the default and the least
+	}{{32, 28, 1}, {32, 28, 4}, {32, 28, 16}, {8, 7, 1}, {8, 7, 4}} { // the default and the least
 		synctest.Test(t, func(t *testing.T) {
 			s := withSlots(c.slots)
 			if n := s.take(t, 1, c.want).Size(); n != int64(c.want) {
@@ -37,6 +37,20 @@ func TestALoneClientGetsNearlyAllSlotsAndLeavesRoom(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestALargeOrderTakesAFewSlotsAtOnceIfNotAllAreFree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, began := withSlots(32), time.Now()
+		first, second := s.take(t, 1, 16), s.take(t, 1, 16)
+		if first.Size() != 16 || second.Size() != 4 || time.Since(began) > 0 {
+			t.Errorf("%d and %d slots after %v, expected 16 and 4 at once", first.Size(), second.Size(), time.Since(began))
+		}
+		first.Release()
+		if n := s.take(t, 1, 16).Size(); n != 16 {
+			t.Errorf("%d slots after the first order has ended, expected 16", n)
+		}
+	})
 }
 
 func TestAClientThatOrdersMuchLeavesOthersTheirShare(t *testing.T) {
@@ -111,11 +125,11 @@ func TestSinglePlacementsDoNotOvertakeAWaitingBatch(t *testing.T) {
 
 func TestABatchThatFindsNoRoomTakesOneSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, began := withSlots(5), time.Now()
-		if n := s.take(t, 1, 5).Size(); n != 1 || time.Since(began) > 0 {
+		s, began := withSlots(4), time.Now()
+		if n := s.take(t, 1, 4).Size(); n != 1 || time.Since(began) > 0 {
 			t.Errorf("more than a share: %d slots after %s", n, time.Since(began))
 		}
-		if n := s.take(t, 1, 4).Size(); n != 1 || time.Since(began) != shareWait/2 {
+		if n := s.take(t, 1, 3).Size(); n != 1 || time.Since(began) != shareWait/2 {
 			t.Errorf("a share that is in use: %d slots after %s", n, time.Since(began))
 		}
 	})

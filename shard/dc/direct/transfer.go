@@ -10,6 +10,7 @@ import (
 
 	"objstore/internal/base/fair"
 	"objstore/internal/edge/clientwait"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -77,13 +78,16 @@ func (tr *Transfer) Place(ctx context.Context, node ident.Node, p *shard.Placeme
 	return tr.PlaceBatch(ctx, node, []shard.Placement{*p})
 }
 
-// PlacementLimits returns how many placements a batch should have, and how many fit in flight.
-func (tr *Transfer) PlacementLimits() (batch, inFlight int) {
-	inFlight = int(tr.limit / shard.MaxPlacement)
-	return min(inFlight/leastOrders, maxBatch), inFlight
+// PlacementLimits returns the limits for calls of PlaceBatch.
+func (tr *Transfer) PlacementLimits() shard.PlacementLimits {
+	limits := shard.PlacementLimits{Batch: maxBatch, BatchBytes: min(tr.limit/leastOrders, maxOrderBytes), InFlightBytes: tr.limit}
+	if tr.g.level() < format.LargeOrders {
+		limits.Batch = level5Batch
+	}
+	return limits
 }
 
-// PlaceBatch is Place for up to four placements in one order. Do not change their pieces afterwards.
+// PlaceBatch is Place for several placements in one order. Do not change their pieces afterwards.
 func (tr *Transfer) PlaceBatch(ctx context.Context, node ident.Node, ps []shard.Placement) error {
 	err := tr.place(ctx, node, ps)
 	if err == nil {

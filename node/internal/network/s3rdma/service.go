@@ -148,7 +148,7 @@ func (s *Service) Start(ctx context.Context) (rdma.Server, error) {
 	deps := mover.Deps{Fabric: c.fabric, Connections: connections, Node: c.isNode, Event: s.moverEvent}
 	placing := set.S3RDMADirect != "off" && c.fabric != nil
 	if placing {
-		deps.Direct = direct.NewGateway(s.deps.Caller, c.fabric.InFlightBytes)
+		deps.Direct = direct.NewGateway(s.deps.Caller, c.fabric.InFlightBytes, func() uint32 { return s.deps.View().Format })
 		deps.RevocableOnly = set.S3RDMADirect != "on"
 	} else if set.S3RDMADirect == "on" {
 		s.deps.Log.Warn("OBJ_S3_RDMA_DIRECT has no effect: no adapter of this node has DC")
