@@ -148,7 +148,7 @@ func (c *cluster) startNodes(n int, env func(i int) []string) {
 	}
 	testcluster.Manage(c.t, &c.servers)
 	c.t.Cleanup(c.stop)
-	c.check(c.servers.Form(c.t.Context()))
+	c.check(c.servers.Form(c.t.Context(), "--allow-shared-device"))
 	c.credentials()
 }
 
