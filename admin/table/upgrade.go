@@ -26,19 +26,21 @@ func Upgrade(w io.Writer, u *admin.Upgrade) error {
 }
 
 func upgradeHeadline(u *admin.Upgrade) string {
-	var raised, silent, old []string
+	var raised, silent, old, tooOld []string
 	for _, n := range u.Nodes {
 		switch {
 		case n.Error != "":
 			silent = append(silent, n.Name)
-		case n.TooOld || n.NewestFormat < u.Target:
+		case n.TooOld && u.Format >= format.Serving:
+			tooOld = append(tooOld, n.Name)
+		case n.NewestFormat < u.Target:
 			old = append(old, n.Name)
 		case n.FolderFormat > u.Format:
 			raised = append(raised, n.Name)
 		}
 	}
-	if u.Format >= u.Target && len(old) > 0 {
-		return "MIXED: this version cannot serve together with release 0.5, so some requests fail.\nNext: Upgrade " + enumerate("node", old) + " now."
+	if len(tooOld) > 0 {
+		return "MIXED: this version cannot serve together with release 0.5, so some requests fail.\nNext: Upgrade " + enumerate("node", tooOld) + " now."
 	} else if u.Format >= u.Target {
 		return fmt.Sprintf("FINALIZED: the cluster is at format level %d.\nNext: No action needed.", u.Format)
 	}
@@ -58,6 +60,8 @@ func upgradeHeadline(u *admin.Upgrade) string {
 	}
 	if len(silent) > 0 && stopped {
 		next = append(next, "If a node is lost for good, stop the others and run objstore recover --lost NODE.")
+	} else if len(silent) > 0 {
+		next = append(next, "If a node is lost for good, replace it before you finalize.")
 	}
 	if len(old) > 0 && stopped {
 		next = append(next, "Stop all nodes, upgrade "+enumerate("node", old)+", and start them again.")

@@ -10,10 +10,11 @@ import (
 )
 
 func TestUpgradeStatusSaysWhatAClusterThatDoesNotServeNeeds(t *testing.T) {
-	const target = format.Serving + 1
+	const target = format.Newest
 	ready := admin.NodeVersion{Name: "n2", NewestFormat: target}
 	silent := admin.NodeVersion{Name: "n2", Error: "no answer"}
-	old := admin.NodeVersion{Name: "n2", NewestFormat: target - 1}
+	old := admin.NodeVersion{Name: "n2", NewestFormat: format.Serving}
+	tooOld := admin.NodeVersion{Name: "n2", NewestFormat: format.Serving, TooOld: true}
 	for _, c := range []struct {
 		level uint32
 		node  admin.NodeVersion
@@ -23,7 +24,10 @@ func TestUpgradeStatusSaysWhatAClusterThatDoesNotServeNeeds(t *testing.T) {
 		{format.Serving - 1, silent, "Start node n2, or check the network. If a node is lost for good, stop the others and run objstore recover --lost NODE."},
 		{format.Serving - 1, old, "Stop all nodes, upgrade node n2, and start them again."},
 		{format.Serving, ready, "objstore admin upgrade finalize"},
-		{format.Serving, silent, "Start node n2, or check the network."},
+		{format.Serving, silent, "Start node n2, or check the network. If a node is lost for good, replace it before you finalize."},
+		{format.Serving, tooOld, "Upgrade node n2 now."},
+		{format.Serving - 1, tooOld, "Stop all nodes, upgrade node n2, and start them again."},
+		{target, silent, "No action needed."},
 		{format.Serving, old, "Upgrade node n2, one node at a time."},
 	} {
 		var out strings.Builder

@@ -194,11 +194,11 @@ func TestAnInterruptedFinalizeKeepsTheLevelAndCanBeRepeated(t *testing.T) {
 
 func TestTheStatusNamesANodeOfRelease05(t *testing.T) {
 	c := newUpgradeRig(t)
-	c.expectFinalized()
+	c.apply(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Serving})
 	c.members[3].release05 = true
 	c.expectStatus("MIXED", "Upgrade node n3")
 	c.members[3].release05 = false
-	c.expectStatus("FINALIZED", "No action needed")
+	c.expectStatus("NOT FINALIZED", "objstore admin upgrade finalize")
 }
 
 func TestARemovedNodeIsNotWaitedFor(t *testing.T) {
