@@ -87,21 +87,23 @@ func (n name) candidates() []netip.Addr {
 // dialAny returns the first connection that succeeds, or the first address's error. It starts the
 // next attempt when one fails, or after attemptDelay.
 func dialAny(ctx context.Context, dialer *net.Dialer, addrs []netip.Addr, port string) (net.Conn, error) {
-	ctx, cancel := context.WithCancel(ctx)
+	attempts, cancel := context.WithCancel(ctx)
 	defer cancel()
 	conns := make([]net.Conn, len(addrs))
 	errs := make([]error, len(addrs))
 	ended := make(chan int, len(addrs))
 	var winner net.Conn
-	for started, running := 0, 0; running > 0 || started == 0 || (started < len(addrs) && ctx.Err() == nil); {
+	for started, running := 0, 0; ; {
 		var next <-chan time.Time
-		if i := started; i == 0 || (i < len(addrs) && ctx.Err() == nil) {
+		if i := started; i == 0 || (i < len(addrs) && winner == nil && ctx.Err() == nil) {
 			started, running = started+1, running+1
 			next = time.After(attemptDelay)
 			go func() {
-				conns[i], errs[i] = dialer.DialContext(ctx, "tcp", net.JoinHostPort(addrs[i].String(), port))
+				conns[i], errs[i] = dialer.DialContext(attempts, "tcp", net.JoinHostPort(addrs[i].String(), port))
 				ended <- i
 			}()
+		} else if running == 0 { // ctx is read once per round, so the wait below always has an attempt to end it
+			break
 		}
 		select {
 		case <-next:
