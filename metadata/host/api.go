@@ -31,6 +31,9 @@ type Iterator interface {
 }
 
 // ReadWriter is what apply sees: reads include the writes of this batch.
+//
+// A write fails while a scan is open. A scan of Pebble would not see it and a scan of prefetched rows
+// would, so replicas could differ. Collect the keys, close the scan, and then write.
 type ReadWriter interface {
 	Reader
 	Set(key, value []byte) error

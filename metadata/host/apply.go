@@ -291,6 +291,9 @@ func (b *applyBatch) entry(p *applyPart, w *writer, e *pb.Entry) error {
 		if err != nil {
 			return err
 		}
+		if w.scans > 0 { // or the next command would fail, but only where it is in the same batch
+			return errOpenScan
+		}
 		b.results = append(b.results, applyResult{r, pe.nonce, Applied{Index: e.GetIndex(), Data: res}})
 	case entryRangeCheck:
 		return b.b.Set(hashCursorKey(r.group), pe.data, nil)

@@ -271,6 +271,9 @@ func (b *lazyBatch) NewIter(opts *pebble.IterOptions) (*pebble.Iterator, error) 
 	return b.Batch.NewIter(opts)
 }
 
+// errOpenScan stops a replica whose state machine breaks the rule of ReadWriter.
+var errOpenScan = errors.New("a command must close its scans before it writes or returns")
+
 // writer implements ReadWriter on a batch.
 type writer struct {
 	reader
@@ -280,6 +283,18 @@ type writer struct {
 	values []byte           // copies of what Get has returned since the last write
 	held   *heldRows        // shared by all writers of the batch
 	counts readCounts
+	scans  int // returned by Iter, and still open
+}
+
+// countedScan is an iterator that counts in writer.scans.
+type countedScan struct {
+	Iterator
+	w *writer
+}
+
+func (s *countedScan) Close() error {
+	s.w.scans--
+	return s.Iterator.Close()
 }
 
 func newWriter(b *lazyBatch, g ident.Group, held *heldRows) *writer {
@@ -337,13 +352,15 @@ func (w *writer) lend(value []byte) []byte {
 func (w *writer) Iter(lower, upper []byte) (Iterator, error) {
 	lower, upper = w.bounds(lower, upper)
 	if it := w.heldScan(lower, upper); it != nil {
-		return it, nil
+		w.scans++
+		return &countedScan{it, w}, nil
 	}
 	it, err := w.scan(lower, upper)
 	if err != nil {
 		return nil, err
 	}
-	return it, nil
+	w.scans++
+	return &countedScan{it, w}, nil
 }
 
 // scan reads a range of store keys. It finds the first row at once, so that no write comes before it notes the gap.
@@ -381,6 +398,9 @@ func (w *writer) write(key []byte) []byte {
 
 // Set implements ReadWriter.
 func (w *writer) Set(key, value []byte) error {
+	if w.scans > 0 {
+		return errOpenScan
+	}
 	key = w.write(key)
 	w.gaps = w.gaps.written(key)
 	w.held.set(key, value)
@@ -389,6 +409,9 @@ func (w *writer) Set(key, value []byte) error {
 
 // Delete implements ReadWriter.
 func (w *writer) Delete(key []byte) error {
+	if w.scans > 0 {
+		return errOpenScan
+	}
 	key = w.write(key)
 	w.gaps = w.gaps.foundAbsent(key, 0)
 	w.held.delete(key)
@@ -397,6 +420,9 @@ func (w *writer) Delete(key []byte) error {
 
 // DeleteRange implements ReadWriter.
 func (w *writer) DeleteRange(lower, upper []byte) error {
+	if w.scans > 0 {
+		return errOpenScan
+	}
 	end := groupEnd(w.group)
 	if upper != nil {
 		end = slices.Concat(w.key[:prefixLen], upper)
