@@ -58,6 +58,9 @@ type GroupStats struct {
 	Applied uint64
 	Commit  uint64
 	Stopped bool
+
+	HashChecks       uint64
+	MissedHashChecks int
 }
 
 // HostStats are one Raft host's counters (one for each metadata drive).
@@ -237,6 +240,9 @@ func (e emitter) group(g GroupStats) {
 	e.gauge("meta_applied_index", "Last log index applied here.", float64(g.Applied), l...)
 	e.gauge("meta_commit_index", "Last log index known to be committed.", float64(g.Commit), l...)
 	e.gauge("meta_stopped", "1 when a fault has stopped the replica.", flag(g.Stopped), l...)
+	e.counter("meta_hash_checks_total", "Hash checks in which the replica's rows equalled those of a majority.", float64(g.HashChecks), l...)
+	e.gauge("meta_hash_checks_missed", "Periods of OBJ_META_HASH_INTERVAL for which a hash check has been due. An idle group needs none.",
+		float64(g.MissedHashChecks), l...)
 }
 
 func (e emitter) host(h HostStats) {

@@ -123,6 +123,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} stopped its replica of metadata group {{ $labels.group }}: objstore admin info shows the cause and the next action"
+      # The count alone would also stop in an idle group. With a short interval, one slow check misses several.
+      - alert: ObjstoreHashChecksStopped
+        expr: >-
+          max by (job, group) (objstore_meta_hash_checks_missed) >= 3
+          unless sum by (job, group) (increase(objstore_meta_hash_checks_total[15m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "the replicas of metadata group {{ $labels.group }} no longer compare their rows, so damage would go unnoticed: see objstore admin info"
       - alert: ObjstoreS3RDMASelfTestFailed
         expr: objstore_s3_rdma_self_test_failed == 1
         for: 5m

@@ -54,6 +54,7 @@ var alertCases = []alertCase{
 	{"ObjstoreRepairDoesNotEnd", history{"objstore_repair_pending{}": "1"}, 7 * 60},
 	{"ObjstoreGroupWithoutLeader", history{`objstore_meta_has_leader{group="1"}`: "0"}, 0},
 	{"ObjstoreReplicaStopped", history{"objstore_meta_stopped{}": "1"}, 0},
+	{"ObjstoreHashChecksStopped", history{`objstore_meta_hash_checks_missed{group="1"}`: "3"}, 0},
 	{"ObjstoreS3RDMASelfTestFailed", history{"objstore_s3_rdma_self_test_failed{}": "1"}, 0},
 	{"ObjstoreS3RDMAPortSilent", history{"objstore_s3_rdma_port_silent{}": "1"}, 0},
 	{"ObjstoreS3RDMAClientPathBroken", history{"objstore_s3_rdma_port_broken_paths{}": "1"}, 0},
@@ -163,4 +164,19 @@ func TestWarningsOutlastElectionsButIgnorePlannedChanges(t *testing.T) {
 	expectAlerts(t, warnings(strings.Repeat("1 1 1 stale ", 33)+"1", slow...), "1m", "130m", "ObjstoreBackupOverdue", "ObjstoreSettingsDiffer")
 	expectAlerts(t, warnings("1+0x70 0+0x80", slow...), "5m", "150m")
 	expectAlerts(t, warnings("1+0x5 0+0x40", admin.KindNodeKeysDiffer), "1m", "40m")
+}
+
+// Group 2 is always healthy. Group 1 has the given history for 80 minutes.
+func TestOnlyHashChecksThatAreDueAndHaveStoppedRaiseAnAlert(t *testing.T) {
+	expect := func(checks, missed string, alerts ...string) {
+		t.Helper()
+		expectAlerts(t, history{
+			`objstore_meta_hash_checks_total{group="1"}`: checks, `objstore_meta_hash_checks_missed{group="1"}`: missed,
+			`objstore_meta_hash_checks_total{group="2"}`: "0+1x80", `objstore_meta_hash_checks_missed{group="2"}`: "0x80",
+		}, "4m", "80m", alerts...)
+	}
+	expect("0+1x20 20x60", "0x20 0+0.1x60", "ObjstoreHashChecksStopped")
+	expect("7x80", "0x80")               // It is idle, or the checks are turned off.
+	expect("_x60 0x10 1x9", "_x60 0x20") // The node has just started.
+	expect("0+1x80", "30x80")            // Each check takes many short intervals.
 }

@@ -107,6 +107,9 @@ type GroupStatus struct {
 
 	// Disputed is set on a leader that has seen EventHashDisagreement, until a majority agrees on those rows.
 	Disputed bool `json:",omitempty"`
+
+	HashChecks       uint64 `json:"-"` // in which this replica's rows equalled a majority's, since it started
+	MissedHashChecks int    `json:"-"` // intervals for which a check has been due without a result
 }
 
 // API is what the rest of objstore uses of a host; *Host implements it. Errors: oerr.NotLeader and oerr.DriveFull (nothing was

@@ -140,6 +140,7 @@ func (c *core) start(g ident.Group, id uint64, log *groupLog, meta appliedMeta) 
 	r.rn = rn
 	r.resetElection(c)
 	r.hashTicks = c.cfg.HashTicks
+	r.hashProgress.settled = meta.index
 	c.add(r)
 	r.publish()
 	c.mark(r)
@@ -314,6 +315,7 @@ func (c *core) tick(nowMS int64) {
 			continue
 		}
 		c.tickLeader(r)
+		c.tickHashProgress(r)
 		r.log.evict(min(r.applied.index, max(r.minMatch, 1)), -1)
 		r.publish()
 	}

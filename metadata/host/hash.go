@@ -15,6 +15,30 @@ import (
 // The next range begins when a majority has reported. Each replica stores where the last check began, so a restart or a
 // new leader repeats at most one range.
 
+// hashProgress tells checks that pass from checks that never run.
+//
+// A count alone cannot, because an idle group rests after a full pass. So each replica also measures
+// for how long a check has been due. That time outlasts elections, which restart the leader's interval.
+type hashProgress struct {
+	passed   uint64 // checks in which the own hash equalled the verified one
+	settled  uint64 // The log needs no check while it ends here: at the start, or at the last verification.
+	dueTicks int    // with a leader and a check due, since settled last rose
+	missed   int    // the whole intervals in dueTicks
+}
+
+// hashDue reports whether the log has grown since the last verified check, or the leader's pass is unfinished.
+func (r *replica) hashDue() bool {
+	return r.applied.index > r.hashProgress.settled || (r.leader && len(r.hashFrom) > 0)
+}
+
+// tickHashProgress follows each tick of any replica.
+func (c *core) tickHashProgress(r *replica) {
+	if c.cfg.HashTicks > 0 && r.lead != 0 && r.hashDue() {
+		r.hashProgress.dueTicks++
+		r.hashProgress.missed = r.hashProgress.dueTicks / c.cfg.HashTicks
+	}
+}
+
 // tickHash proposes the next hash check when it is due. The interval starts when this replica has finished the last one.
 func (c *core) tickHash(r *replica) {
 	if c.cfg.HashTicks < 0 || !r.isReady() || !c.cfg.HashChecks() || (r.hashAfter != 0 && r.shared.hashed.Load() <= r.hashAfter) {
@@ -24,7 +48,7 @@ func (c *core) tickHash(r *replica) {
 		return
 	}
 	r.hashTicks = c.cfg.HashTicks
-	if r.applied.index <= r.hashApplied && len(r.hashFrom) == 0 {
+	if r.applied.index <= r.hashApplied && !r.hashDue() { // it is still due if the reports were lost
 		return
 	}
 	c.checkHashes(r)
@@ -126,6 +150,9 @@ func (c *core) hashReported(r *replica, rep hashReport) {
 
 // hashVerify compares what a majority had with our own; our own may still be under way.
 func (c *core) hashVerify(r *replica, v hashAt) {
+	if after := v.index + 1; after > r.hashProgress.settled { // in an idle group, the verification is the next entry
+		r.hashProgress = hashProgress{passed: r.hashProgress.passed, settled: after}
+	}
 	own := slices.IndexFunc(r.hashes, func(h hashResult) bool { return h.index == v.index })
 	r.verify = slices.DeleteFunc(r.verify, func(h hashAt) bool { return h.index == v.index })
 	if own < 0 {
@@ -133,6 +160,7 @@ func (c *core) hashVerify(r *replica, v hashAt) {
 		return
 	}
 	if r.hashes[own].hash == v.hash {
+		r.hashProgress.passed++
 		r.rangeCompared(v.index)
 		c.rangeVerified(r, r.hashes[own])
 		if r.disputed != nil && r.hashes[own].repeats(r.disputed) {

@@ -45,6 +45,8 @@ type replica struct {
 	keeping     int    // writes of keepCommit under way
 	settled     bool   // leader: it has written that all changes of the members are applied
 
+	hashProgress hashProgress
+
 	lease  leaderLease
 	check  startCheck
 	copied *copyMark // nil unless the rows are an unverified copy
@@ -248,6 +250,7 @@ func (r *replica) publish() {
 	s := &GroupStatus{
 		Group: r.group, Replica: r.id, Leader: r.lead, LeaderOn: r.nodes[r.lead], Term: r.term,
 		Applied: r.applied.index, Commit: r.hs.commit, Last: r.log.last.index, Members: r.members,
+		HashChecks: r.hashProgress.passed, MissedHashChecks: r.hashProgress.missed,
 	}
 	if p := r.shared.stopped.Load(); p != nil {
 		s.Stopped, s.Cause = *p, r.cause

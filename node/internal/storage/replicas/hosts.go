@@ -304,6 +304,10 @@ func groupStats(replicas []host.GroupStatus) []metrics.GroupStats {
 		g.Leader, g.Known = g.Leader || s.Leader == s.Replica, g.Known || s.Leader != 0
 		g.Applied, g.Commit = max(g.Applied, s.Applied), max(g.Commit, s.Commit)
 		g.Stopped = g.Stopped || (s.Stopped != "" && s.Cause != host.StopRemoved)
+		g.HashChecks += s.HashChecks
+		if s.Stopped == "" {
+			g.MissedHashChecks = max(g.MissedHashChecks, s.MissedHashChecks)
+		}
 	}
 	return out
 }
