@@ -130,7 +130,6 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	handle(wire.MethodClientLoad, wire.RoleNode, s.load.Handle)
 	handle(wire.MethodOutliers, wire.RoleNode, v.outliers.Handle)
 	handle(wire.MethodBacklogErrors, wire.RoleNode, v.backlogs.Handle)
-	handle(wire.MethodClock, wire.RoleNode, s.clocks.Handle)
 	v.repair.ServeMoves(s.handleWhileServing)
 	s.member.Serve(handle)
 	s.guard.Attach(s.guardDeps(), handle)

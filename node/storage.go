@@ -101,7 +101,8 @@ func (p *process) openStorage(ctx context.Context, ports *ports, o *owner) (*sto
 	p.onClose(s.shards.Close)
 	s.transport, err = transport.New(transport.Config{Self: self, Credentials: o.Credentials, Settings: cfg.Settings, MaxFiles: ports.openFiles,
 		Resolve: s.member.Resolve, Peers: s.member.Peers, Allow: s.member.Allow, View: view, Store: s.shards.Store, RDMA: ports.rdma,
-		Names: ports.names, ObjectPool: ports.buffers.Pool, Metrics: ports.metrics, Log: cfg.Log})
+		Names: ports.names, ObjectPool: ports.buffers.Pool, Metrics: ports.metrics, Log: cfg.Log,
+		OnClock: func(id ident.Node, nowMS int64) { s.hosts.Clock().Record(id, nowMS) }})
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +146,7 @@ func newClockWatcher(cfg Config, s *storage) (*clockwatch.Watcher, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the cluster's CA: %w", err)
 	}
-	return clockwatch.New(clockwatch.Config{Self: s.id.Node.ID, Clock: s.hosts.Clock(), Caller: s.transport.Client(), Peers: s.member.Peers,
+	return clockwatch.New(clockwatch.Config{Self: s.id.Node.ID, Clock: s.hosts.Clock(), Peers: s.member.Peers,
 		View: s.group0.View, Created: ca.NotBefore, Log: cfg.Log}), nil
 }
 

@@ -51,6 +51,13 @@ type cluster struct {
 
 // startCluster forms a cluster with a node for each offset, which that node's clock has from the start.
 func startCluster(t *testing.T, offsets []time.Duration, settings ...string) *cluster {
+	c := newCluster(t, offsets, settings...)
+	must.Succeed(t, c.Form(t.Context()))
+	return c
+}
+
+// newCluster is startCluster, but starts no node.
+func newCluster(t *testing.T, offsets []time.Duration, settings ...string) *cluster {
 	testenv.RequireE2E(t)
 	if runtime.GOARCH != "amd64" {
 		t.Skip("the stepped clock is written for amd64")
@@ -66,7 +73,6 @@ func startCluster(t *testing.T, offsets []time.Duration, settings ...string) *cl
 		c.newNode(offset)
 	}
 	testcluster.Manage(t, c)
-	must.Succeed(t, c.Form(t.Context()))
 	return c
 }
 

@@ -8,6 +8,7 @@
 //	cluster_test.go    the binary, the nodes and their clocks
 //	join_test.go       a member with a wrong clock admits nodes
 //	load_test.go       clocks that differ or step fail no request
+//	mixed_test.go      this version and the last release read each other's clocks
 //	pause_test.go      a leader whose clock stops during a pause returns nothing stale
 //	retention_test.go  a minority of wrong clocks ends no retention
 package clocks

@@ -58,6 +58,8 @@ type PathsConfig struct {
 	Interval time.Duration
 	// OnChange, if set, is called after State or Via has changed.
 	OnChange func(node ident.Node, from, to Path)
+	// OnClock, if set, gets a peer's wall clock in Unix milliseconds from each probe that it answers promptly.
+	OnClock func(node ident.Node, nowMS int64)
 }
 
 // Paths routes a node's connections around broken links.
@@ -126,6 +128,9 @@ func NewPaths(cfg PathsConfig) (*Paths, error) {
 // Serve makes s answer the probes of other members, and relay their connections.
 func (ps *Paths) Serve(s *Server) {
 	s.Handle(MethodPing, RoleNode, ps.handlePing)
+	s.Handle(MethodClock, RoleNode, func(context.Context, Peer, []byte) ([]byte, error) {
+		return appendClock(nil, time.Now().UnixMilli()), nil
+	})
 	s.HandleConn(ALPNRelay, ps.serveRelay)
 }
 

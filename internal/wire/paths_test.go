@@ -118,6 +118,7 @@ type meshNode struct {
 	tls    *tls.Config
 
 	relaysAsked atomic.Int32
+	clocks      sync.Map // the latest reading, by node
 }
 
 // pathTLS is PathsConfig.TLS, which is called once for each connection to a relay.
@@ -157,7 +158,7 @@ func newMesh(t *testing.T, n ident.Node, old ...ident.Node) map[ident.Node]*mesh
 		}
 		var err error
 		if m.paths, err = wire.NewPaths(wire.PathsConfig{Self: id, Peers: func() []ident.Node { return peers }, Resolve: resolve,
-			TLS: m.pathTLS, Interval: probeInterval}); err != nil {
+			TLS: m.pathTLS, Interval: probeInterval, OnClock: func(node ident.Node, nowMS int64) { m.clocks.Store(node, nowMS) }}); err != nil {
 			t.Fatal(err)
 		}
 		if m.client, err = wire.NewClient(wire.ClientConfig{Self: id, Resolve: resolve, Paths: m.paths, PeerOf: wiretest.PeerOf,

@@ -18,6 +18,8 @@ const (
 	reportVersion = 1
 	maxProbeBytes = 9000   // a jumbo frame
 	probeDeadline = 60_000 // milliseconds, in the frame; the handler does not wait for anything
+	// maxClockTrip bounds the error of a clock's reading, well below medianclock.Tolerance.
+	maxClockTrip = 2 * time.Second
 )
 
 // probe is a connection that carries only pings, so that no other call can delay them.
@@ -38,7 +40,7 @@ func (pr *probe) close() {
 // A link with a wrong MTU passes small packets only, and would otherwise look healthy.
 func (ps *Paths) ping(ctx context.Context, p *path, pr *probe) error {
 	began := time.Now()
-	var frame []byte
+	var lead []byte
 	if pr.conn == nil {
 		addr, ok := ps.cfg.Resolve(p.node)
 		if !ok {
@@ -55,24 +57,44 @@ func (ps *Paths) ping(ctx context.Context, p *path, pr *probe) error {
 		if err != nil {
 			return err
 		}
-		frame = []byte(preamble)
+		lead = []byte(preamble)
 	}
-	pr.sent++
-	size, lead := segmentSize(pr.conn), len(frame)
-	frame = append(frame, make([]byte, headerSize+size)...)
-	header{length: uint32(size), kind: kindRequest, method: MethodPing, id: pr.sent, deadline: probeDeadline}.put(frame[lead:])
-	var reply []byte
-	err := closeOnError(ctx, pr.conn.NetConn(), func() (err error) {
-		reply, err = exchange(pr.conn, pr.sent, frame)
-		return err
-	})
+	size := segmentSize(pr.conn)
+	asked := time.Now()
+	reply, err := pr.call(ctx, lead, MethodPing, size)
 	if err != nil {
 		pr.close()
 		return fmt.Errorf("ping of %d bytes: %w", size, err)
 	}
+	reaches, nowMS := parseReport(reply)
+	ps.recordReport(p, reaches)
+	if nowMS == 0 && ps.cfg.OnClock != nil { // The peer runs release 0.6.
+		asked = time.Now()
+		reply, _ = pr.call(ctx, nil, MethodClock, 0) // The next ping finds out if the connection has failed.
+		nowMS = parseClock(reply)
+	}
+	ps.recordClock(p.node, nowMS, time.Since(asked))
 	p.answerTime.Store(int64(time.Since(began)))
-	ps.recordReport(p, parseReport(reply))
 	return nil
+}
+
+// recordClock passes on the clock of an answer that took this long, unless it has none or is late.
+func (ps *Paths) recordClock(node ident.Node, nowMS int64, took time.Duration) {
+	if nowMS != 0 && took <= maxClockTrip && ps.cfg.OnClock != nil {
+		ps.cfg.OnClock(node, nowMS+took.Milliseconds()/2)
+	}
+}
+
+// call sends lead and a request of size zeros, and returns the reply.
+func (pr *probe) call(ctx context.Context, lead []byte, m Method, size int) (reply []byte, err error) {
+	pr.sent++
+	frame := append(lead, make([]byte, headerSize+size)...)
+	header{length: uint32(size), kind: kindRequest, method: m, id: pr.sent, deadline: probeDeadline}.put(frame[len(lead):])
+	err = closeOnError(ctx, pr.conn.NetConn(), func() (err error) {
+		reply, err = exchange(pr.conn, pr.sent, frame)
+		return err
+	})
+	return reply, err
 }
 
 // segmentSize returns the largest TCP payload of c, up to maxProbeBytes.
@@ -89,7 +111,7 @@ func segmentSize(c *tls.Conn) int {
 }
 
 // handlePing answers an empty request with an empty reply. Any other gets a report of the nodes that this
-// node reaches directly, padded to the request's length.
+// node reaches directly and of its wall clock, padded to the request's length.
 func (ps *Paths) handlePing(_ context.Context, from Peer, req []byte) ([]byte, error) {
 	if len(req) == 0 {
 		return nil, nil
@@ -105,32 +127,45 @@ func (ps *Paths) handlePing(_ context.Context, from Peer, req []byte) ([]byte, e
 			direct = append(direct, p.node)
 		}
 	}
-	return encodeReport(direct, min(len(req), maxProbeBytes)), nil
+	return encodeReport(direct, time.Now().UnixMilli(), min(len(req), maxProbeBytes)), nil
 }
 
-func encodeReport(direct []ident.Node, size int) []byte {
+func encodeReport(direct []ident.Node, nowMS int64, size int) []byte {
 	b := binary.LittleEndian.AppendUint16(append(make([]byte, 0, size), reportVersion), uint16(len(direct)))
 	for _, node := range direct {
 		b = binary.LittleEndian.AppendUint32(b, uint32(node))
 	}
+	b = appendClock(b, nowMS)
 	return b[:max(len(b), size)]
 }
 
-// parseReport returns the nodes in a report, sorted. Anything else names no node.
-func parseReport(b []byte) []ident.Node {
+func appendClock(b []byte, nowMS int64) []byte {
+	return binary.LittleEndian.AppendUint64(b, uint64(nowMS))
+}
+
+// parseClock returns 0 if b holds no clock.
+func parseClock(b []byte) int64 {
+	if len(b) < 8 {
+		return 0
+	}
+	return int64(binary.LittleEndian.Uint64(b))
+}
+
+// parseReport returns the nodes in a report, sorted, and its clock. Anything else has neither.
+func parseReport(b []byte) (nodes []ident.Node, nowMS int64) {
 	if len(b) < 3 || b[0] != reportVersion {
-		return nil
+		return nil, 0
 	}
 	n, b := int(binary.LittleEndian.Uint16(b[1:])), b[3:]
 	if len(b) < 4*n {
-		return nil
+		return nil, 0
 	}
-	nodes := make([]ident.Node, n)
+	nodes = make([]ident.Node, n)
 	for i := range nodes {
 		nodes[i] = ident.Node(binary.LittleEndian.Uint32(b[4*i:]))
 	}
 	slices.Sort(nodes)
-	return nodes
+	return nodes, parseClock(b[4*n:])
 }
 
 // recordReport stores what p reaches, and rechecks the unreachable peers to which it now offers a path.

@@ -22,12 +22,23 @@ func TestRelayBytesAreAsDocumented(t *testing.T) {
 		{[]byte(ALPNRelay), []byte("objstore-relay/1")},
 		{appendRelayRequest(nil, 0x0102), []byte{1, 0, 0, 0, 2, 1, 0, 0}},
 		{appendRelayReply(nil, nil), []byte{0, 0}},
-		{encodeReport([]ident.Node{3, 0x0102}, 13), []byte{1, 2, 0, 3, 0, 0, 0, 2, 1, 0, 0, 0, 0}},
-		{encodeReport([]ident.Node{3}, 1), []byte{1, 1, 0, 3, 0, 0, 0}},
+		{encodeReport([]ident.Node{3, 0x0102}, 0x0405, 21), []byte{1, 2, 0, 3, 0, 0, 0, 2, 1, 0, 0, 5, 4, 0, 0, 0, 0, 0, 0, 0, 0}},
+		{encodeReport([]ident.Node{3}, 7, 1), []byte{1, 1, 0, 3, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0}},
 	} {
 		if !bytes.Equal(c.got, c.want) {
 			t.Errorf("got % x, expected % x", c.got, c.want)
 		}
+	}
+}
+
+func TestOnlyAPromptAnswerWithAClockGivesAReading(t *testing.T) {
+	var readings []int64
+	ps := &Paths{cfg: PathsConfig{OnClock: func(_ ident.Node, nowMS int64) { readings = append(readings, nowMS) }}}
+	ps.recordClock(2, 5000, maxClockTrip)
+	ps.recordClock(2, 5000, maxClockTrip+1)
+	ps.recordClock(2, 0, 0)
+	if !slices.Equal(readings, []int64{6000}) {
+		t.Errorf("the readings are %v", readings)
 	}
 }
 
@@ -55,7 +66,7 @@ func FuzzRelayMessages(f *testing.F) {
 	f.Add(appendRelayRequest(nil, 7))
 	f.Add(appendRelayReply(nil, nil))
 	f.Add(appendRelayReply(nil, oerr.Errorf("wire.relay", oerr.Busy, "full")))
-	f.Add(encodeReport([]ident.Node{9, 2}, 20))
+	f.Add(encodeReport([]ident.Node{9, 2}, 7, 20))
 	f.Add([]byte{reportVersion, 0xff, 0xff, 1})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if node, err := readRelayRequest(bytes.NewReader(b)); err == nil && !bytes.HasPrefix(b, appendRelayRequest(nil, node)) {
@@ -64,8 +75,8 @@ func FuzzRelayMessages(f *testing.F) {
 		if err := readRelayReply(bytes.NewReader(b)); (err == nil) != bytes.HasPrefix(b, []byte{0, 0}) {
 			t.Errorf("% x was read as the reply %v", b, err)
 		}
-		nodes := parseReport(b)
-		if again := parseReport(encodeReport(nodes, len(b))); !slices.IsSorted(nodes) || !slices.Equal(nodes, again) {
+		nodes, nowMS := parseReport(b)
+		if again, clock := parseReport(encodeReport(nodes, nowMS, len(b))); !slices.IsSorted(nodes) || !slices.Equal(nodes, again) || clock != nowMS {
 			t.Errorf("% x was read as the report %v, and then as %v", b, nodes, again)
 		}
 	})

@@ -109,7 +109,7 @@ const (
 
 	MethodRDMAWitness Method = 86 // the called node opens DC targets, for the caller to test its ports (s3rdma)
 
-	MethodClock Method = 88 // the called node's wall clock (clockwatch)
+	MethodClock Method = 88 // the called node's wall clock; only to and from release 0.6, whose probes lack it (probe.go)
 )
 
 // Role says what a peer's certificate allows.

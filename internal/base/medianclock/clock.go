@@ -38,8 +38,10 @@ const (
 	// A node that is down keeps its vote for voteLifetime, so that a restart or a partition does not
 	// turn a minority into a majority. The steady clock drifts by less than Tolerance in that time.
 	voteLifetime = time.Hour
-	// recentAge is the age up to which a reading shows what its clock says now.
-	recentAge = 10 * time.Second
+	// recentAge is the age up to which a reading shows what its clock says now. A large cluster gets
+	// recentAgePerNode instead, which is three rounds of its slower probes.
+	recentAge        = 10 * time.Second
+	recentAgePerNode = 300 * time.Millisecond
 	// minorityWait is how long a node that has started waits for most votes before it uses fewer.
 	minorityWait = 5 * time.Second
 	// countInterval is how long a count of the votes is reused.
@@ -158,7 +160,7 @@ func (c *Clock) note(peer ident.Node, peerMS int64, asked bool) {
 	next := reading{base: peerMS - steadyMS, at: steadyMS, askedUntil: last.askedUntil}
 	switch {
 	case asked:
-		next.askedUntil = steadyMS + recentAge.Milliseconds()
+		next.askedUntil = steadyMS + c.recentAgeLocked().Milliseconds()
 	case known && steadyMS < last.askedUntil && next.base < last.base:
 		return
 	}
@@ -168,6 +170,10 @@ func (c *Clock) note(peer ident.Node, peerMS int64, asked bool) {
 		c.mu.heardAt = steadyMS
 	}
 	c.mu.counted = c.mu.counted && known
+}
+
+func (c *Clock) recentAgeLocked() time.Duration {
+	return max(recentAge, time.Duration(c.mu.size)*recentAgePerNode)
 }
 
 // Read returns the cluster's time. It allows for a step of the node's clock at once.

@@ -158,6 +158,22 @@ func TestADelayedMessageDoesNotReplaceARecentAnswer(t *testing.T) {
 	}
 }
 
+// Each of 512 nodes is probed every 51 s.
+func TestReadingsOfALargeClusterStayRecentBetweenProbes(t *testing.T) {
+	for _, c := range []struct {
+		size  int
+		after time.Duration
+		want  int
+	}{{24, 9 * time.Second, 24}, {24, 11 * time.Second, 1}, {512, 2 * time.Minute, 512}, {512, 3 * time.Minute, 1}} {
+		r := newRig(c.size)
+		r.poll(make([]time.Duration, c.size)...)
+		r.elapsed += c.after
+		if got := len(r.Compare().Offsets); got != c.want {
+			t.Errorf("%+v: %d clocks are compared", c, got)
+		}
+	}
+}
+
 // Right clocks are spread over a minute. A minority steps at will, and any peer may fall silent.
 func TestAMinorityNeverMovesTheTime(t *testing.T) {
 	for seed := range uint64(500) {

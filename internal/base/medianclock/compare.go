@@ -25,7 +25,7 @@ func (c *Clock) Compare() Comparison {
 	t := c.readLocked(wallMS, steadyMS)
 	bases := map[ident.Node]int64{c.self: wallMS - steadyMS}
 	for peer, r := range c.mu.peers {
-		if steadyMS-r.at <= recentAge.Milliseconds() {
+		if steadyMS-r.at <= c.recentAgeLocked().Milliseconds() {
 			bases[peer] = r.base
 		}
 	}
@@ -35,7 +35,7 @@ func (c *Clock) Compare() Comparison {
 	}
 	waiting := steadyMS-c.mu.heardAt < minorityWait.Milliseconds()
 	result := Comparison{Offsets: map[ident.Node]time.Duration{}, Disputed: !t.Agreed && t.Peers > 0 && !waiting, Skewed: map[ident.Node]bool{}}
-	votes := c.votesLocked(wallMS, steadyMS, recentAge)
+	votes := c.votesLocked(wallMS, steadyMS, c.recentAgeLocked())
 	decided := hasMajority(votes)
 	for node, base := range bases {
 		result.Offsets[node] = duration(base - reference)

@@ -1,12 +1,12 @@
-// Package clockwatch asks every other node for its clock, and so keeps the node's medianclock.Clock current.
+// Package clockwatch tells the node's medianclock.Clock how many nodes vote, and reports its offset.
 //
-// Raft messages carry clocks too, but only between the few nodes that share a metadata group. Three
-// wrong clocks of 24 could be most of those.
+// The readings come from the path probes (wire.PathsConfig.OnClock), which reach every node. Raft
+// messages carry clocks too, but only between the few nodes that share a metadata group. Three wrong
+// clocks of 24 could be most of those.
 package clockwatch
 
 import (
 	"context"
-	"encoding/binary"
 	"log/slog"
 	"sync"
 	"time"
@@ -16,33 +16,23 @@ import (
 	"objstore/cluster"
 	"objstore/internal/base/cadence"
 	"objstore/internal/base/medianclock"
-	"objstore/internal/base/parallel"
 	"objstore/internal/base/retry"
 	"objstore/internal/ident"
-	"objstore/internal/wire"
 )
 
-const (
-	pollInterval = 3 * time.Second
-	// startInterval replaces pollInterval while the node has no time, and so cannot lead writes.
-	startInterval = 500 * time.Millisecond
-	// maxRoundTrip bounds the error of a reading, well below medianclock.Tolerance.
-	maxRoundTrip = 2 * time.Second
-	replyBytes   = 8
-)
+const watchInterval = 2 * time.Second
 
 // Config is what a Watcher needs. Every field is required.
 type Config struct {
 	Self    ident.Node
 	Clock   *medianclock.Clock
-	Caller  wire.Caller
 	Peers   func() []ident.Node
 	View    func() *cluster.View
 	Created time.Time // The cluster's CA is valid from then.
 	Log     *slog.Logger
 }
 
-// Watcher polls the clocks. It is safe for concurrent use.
+// Watcher follows the members and the offset. It is safe for concurrent use.
 type Watcher struct {
 	cfg Config
 	mu  sync.Mutex // serializes ViewChanged, so that an old count cannot replace a newer one
@@ -60,16 +50,11 @@ func New(cfg Config) *Watcher {
 	return w
 }
 
-// Handle serves wire.MethodClock.
-func (w *Watcher) Handle(context.Context, wire.Peer, []byte) ([]byte, error) {
-	return binary.LittleEndian.AppendUint64(nil, uint64(time.Now().UnixMilli())), nil
-}
-
-// Run polls until ctx ends, and logs when this node's clock becomes wrong or right.
+// Run logs when this node's clock becomes wrong or right, until ctx ends.
 func (w *Watcher) Run(ctx context.Context) {
 	wasWrong := false
 	for {
-		w.poll(ctx)
+		w.ViewChanged() // Peers can change without the view.
 		now := w.cfg.Clock.Read()
 		wrong := now.Offset.Abs() > medianclock.Tolerance
 		if wrong && !wasWrong {
@@ -78,30 +63,10 @@ func (w *Watcher) Run(ctx context.Context) {
 			w.cfg.Log.Info("this node's clock agrees with the cluster's time again")
 		}
 		wasWrong = wrong
-		pause := pollInterval
-		if !now.Agreed {
-			pause = startInterval
-		}
-		if !retry.Pause(ctx, cadence.Next(pause)) {
+		if !retry.Pause(ctx, cadence.Next(watchInterval)) {
 			return
 		}
 	}
-}
-
-// poll asks all peers at once, so that silent ones do not let the readings of the others grow old.
-func (w *Watcher) poll(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, maxRoundTrip)
-	defer cancel()
-	peers := w.cfg.Peers()
-	parallel.For(len(peers), cluster.MaxNodes, func(i int) {
-		began := time.Now()
-		reply, err := w.cfg.Caller.Call(ctx, peers[i], wire.MethodClock, nil)
-		took := time.Since(began) // It exceeds the deadline if this process was stopped meanwhile.
-		if err == nil && len(reply) >= replyBytes && took <= maxRoundTrip {
-			w.cfg.Clock.Record(peers[i], int64(binary.LittleEndian.Uint64(reply))+took.Milliseconds()/2)
-		}
-	})
-	w.ViewChanged()
 }
 
 // ViewChanged tells the clock how many votes to expect. It does not block.

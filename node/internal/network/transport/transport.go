@@ -34,6 +34,7 @@ type Config struct {
 	Peers       func() []ident.Node                        // lists the other members
 	Allow       func(ident.Node) bool                      // reports whether a node may connect
 	View        func() *cluster.View
+	OnClock     func(node ident.Node, nowMS int64) // see wire.PathsConfig
 	Store       *store.Store
 	RDMA        *rdmasetup.RDMA // nil if RDMA between nodes is off
 	ObjectPool  *shard.Pool     // the put and get buffers; if nil, New creates them
@@ -149,7 +150,7 @@ func (t *Transport) openRPC() (err error) {
 		return err
 	}
 	t.paths, err = wire.NewPaths(wire.PathsConfig{Self: t.cfg.Self, Peers: t.cfg.Peers, Resolve: t.cfg.Resolve, TLS: creds.ClientConfig,
-		Names: t.cfg.Names, DialTimeout: t.cfg.Settings.DialTimeout, OnChange: t.pathChanged})
+		Names: t.cfg.Names, DialTimeout: t.cfg.Settings.DialTimeout, OnChange: t.pathChanged, OnClock: t.cfg.OnClock})
 	if err != nil {
 		return err
 	}
