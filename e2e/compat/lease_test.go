@@ -52,14 +52,14 @@ func (c *testCluster) awaitLeading(n *node) {
 
 func TestLeaderLeasesWorkInAMixedClusterUntilTheyAreTurnedOff(t *testing.T) {
 	c, m := newCluster(t), manifest{}
-	first := c.nodes[0]
+	last := c.nodes[3]
 	c.setenv("OBJ_META_LEADER_LEASE=on")
-	c.bootstrap(current, previous, previous, previous)
+	c.bootstrap(previous, previous, previous, current)
 	for i := range groupCount {
-		m.writer(t, first, bucketName(i))
+		m.writer(t, last, bucketName(i))
 	}
-	c.awaitLeading(first)
-	for _, leaders := range [][]*node{c.nodes[:1], c.nodes[1:]} {
+	c.awaitLeading(last)
+	for _, leaders := range [][]*node{c.nodes[3:], c.nodes[:3]} {
 		c.poll("leased reads", func() error {
 			if c.leasedReads(leaders...) == 0 {
 				return errors.New("there are none")

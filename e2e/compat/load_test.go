@@ -3,10 +3,12 @@ package compat
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -47,7 +49,8 @@ func (c *testCluster) balancedClient() *s3.Client {
 }
 
 // underLoad runs f while the clients work. Any error that a client sees fails the test. Every object is read back after
-// it is written and again before it is overwritten; the last versions go into the manifest.
+// it is written and again before it is overwritten; the last versions go into the manifest. Each write is followed by one that
+// must be refused, which leaves a refusal in the replicas' retry rows.
 func (c *testCluster) underLoad(m manifest, f func(*load)) {
 	l, done := &load{c: c}, make(chan struct{})
 	var clients sync.WaitGroup
@@ -97,7 +100,7 @@ func (l *load) run(client int, bucket *string, digests map[string]string, done <
 		}
 		return err
 	}
-	sizes := []int{inlineSize, segmentSize, 1, inlineSize + 1, fileSize, inlineSize, segmentSize}
+	sizes := []int{inlineSize, mibShards, 1, inlineSize + 1, fileSize, mibShards, segmentSize}
 	for n := 0; ; n++ {
 		select {
 		case <-done:
@@ -115,6 +118,10 @@ func (l *load) run(client int, bucket *string, digests map[string]string, done <
 			return err
 		}
 		digests[key] = digest(data)
+		_, err := api.PutObject(ctx, &s3.PutObjectInput{Bucket: bucket, Key: &key, IfNoneMatch: new("*"), Body: strings.NewReader("refused")})
+		if errorCode(err) != "PreconditionFailed" {
+			return errors.Join(fmt.Errorf("a conditional write of %s/%s was not refused", *bucket, key), err)
+		}
 		if err := read(key); err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package compat
 
 import (
 	"context"
+	"fmt"
 	"os/exec"
 	"slices"
 	"strings"
@@ -13,8 +14,8 @@ import (
 	"objstore/internal/test/testcluster"
 )
 
-// Nodes go to this version one by one, and then all go back. Each version uses the rules and the
-// imported identities that the other has stored.
+// Nodes go to this version one by one, all go back, and all go forward again. Each version uses the
+// rules and the imported identities that the other has stored. Then the upgrade is finalized.
 func TestRollingUpgradeAndRollbackUnderLoad(t *testing.T) {
 	c, m := newCluster(t), manifest{}
 	n1 := c.nodes[0]
@@ -35,6 +36,7 @@ func TestRollingUpgradeAndRollbackUnderLoad(t *testing.T) {
 	features.verify(t, n2)
 	features.addBacklog(m.writer(t, n2, sourceBucket), "mixed/")
 	c.exerciseMixed(m)
+	n2.expectFailure(t, fmt.Sprint("node n1 supports only level ", previous.level()), "upgrade", "finalize")
 
 	c.roll(m, current, n1, n3)
 	verifyRefusedPolicies(t, n1)
@@ -43,9 +45,8 @@ func TestRollingUpgradeAndRollbackUnderLoad(t *testing.T) {
 	r.setRules(m, asAuthor(n3))
 	c.denyRules(m, features, n3, "new/")
 	m.writer(t, n3, bucketName(1)).putStamped("new/stamped")
-	if current.level() == previous.level() { // Finalizing has nothing to do, and must not lock the release out.
-		n3.expectOutput(t, "format level 5", "upgrade", "finalize")
-	}
+	m.writer(t, n3, bucketName(1)).put("new/mib", mibShards)
+	n3.expectOutput(t, "Every node can be rolled back", "upgrade", "status")
 
 	c.roll(m, previous, c.nodes...)
 	c.allowRules(m, features, r)
@@ -53,6 +54,37 @@ func TestRollingUpgradeAndRollbackUnderLoad(t *testing.T) {
 	features.verify(t, n4)
 	verifyRefusedPolicies(t, n4)
 	m.verify(t, n1)
+
+	c.roll(m, current, c.nodes...)
+	c.underLoad(m, func(l *load) {
+		l.awaitProgress()
+		n3.expectOutput(t, fmt.Sprint("FINALIZED: the cluster is at format level ", current.level()), "upgrade", "finalize")
+		for _, n := range c.nodes {
+			n.expectRefusalByGroup0(t)
+			m.writer(t, n, bucketName(1)).put("finalized/"+n.Name, mibShards)
+			l.awaitProgress()
+		}
+	})
+	c.compareReplicas()
+	c.stop(syscall.SIGTERM, c.nodes...)
+	c.expectLockedOut(c.nodes...)
+	c.restart(current, c.nodes...)
+	c.verifyShards(m)
+	features.verify(t, n2)
+	m.verify(t, n4)
+}
+
+// expectLockedOut checks that the last release refuses the folders of stopped nodes.
+func (c *testCluster) expectLockedOut(nodes ...*node) {
+	for _, n := range nodes {
+		c.start(n, previous, "--existing")
+		c.expectExit(n, fmt.Sprint("format level ", current.level()))
+	}
+}
+
+// expectRefusalByGroup0 sends a command that only apply refuses.
+func (n *node) expectRefusalByGroup0(t *testing.T) {
+	n.expectFailure(t, "nobody", "user", "disable", "nobody")
 }
 
 // The frozen cluster runs the release again, and its nine nodes go to this version and back.
@@ -165,6 +197,7 @@ func (c *testCluster) roll(m manifest, to version, nodes ...*node) {
 			l.awaitProgress()
 			c.restart(to, n)
 			c.awaitHealthy()
+			n.expectRefusalByGroup0(c.t)
 		}
 	})
 	c.compareReplicas()

@@ -22,6 +22,7 @@ import (
 const (
 	inlineSize  = 8 << 10
 	segmentSize = 300_001
+	mibShards   = 2 << 20 // a file below level 6, and a record from then on
 	fileSize    = 3<<20 + 17
 	partSize    = 5 << 20 // the minimum for all parts but the last
 )
