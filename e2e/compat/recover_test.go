@@ -66,6 +66,45 @@ func (c *testCluster) awaitVoters(want int) {
 	})
 }
 
+// A recovery finalizes the upgrade, so a survivor that waits with the last release must not take part.
+func TestARecoveryOfTheLastReleaseNeedsThisVersionOnEverySurvivor(t *testing.T) {
+	c, m := newCluster(t), manifest{}
+	c.bootstrap(previous, previous, previous, previous)
+	c.awaitHealthy()
+	m.writer(t, c.nodes[0], bucketName(0)).put("object", mibShards)
+	c.stop(syscall.SIGTERM, c.nodes...)
+	c.nodes = c.nodes[2:]
+	n3, n4 := c.nodes[0], c.nodes[1]
+
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	waiting := exec.CommandContext(ctx, previous.binary(), "recover", "--wait", "--internode", n4.Internode(), n4.Dirs[0])
+	waiting.Env = n4.Env
+	must.Succeed(t, waiting.Start())
+	c.poll("the refusal", func() error {
+		cmd := exec.CommandContext(ctx, current.binary(), "recover", "--yes", "--lost", "n1,n2", n3.Dirs[0])
+		cmd.Env = n3.Env
+		out, err := cmd.CombinedOutput()
+		if strings.Contains(string(out), "does not answer") { // It is not waiting yet.
+			return err
+		}
+		if err == nil || !strings.Contains(string(out), "runs another release") {
+			t.Fatalf("%v: %s", err, out)
+		}
+		return nil
+	})
+	stop()
+	_ = waiting.Wait() // It was killed.
+	c.awaitIdentity(n3, previous.level())
+
+	if plan := c.recover(c.nodes, nil, "--lost", "n1,n2"); !strings.Contains(plan, fmt.Sprintf("rises from %d to %d", previous.level(), current.level())) {
+		t.Errorf("the plan does not mention the format level:\n%s", plan)
+	}
+	c.expectLockedOut(c.nodes...)
+	c.restart(current, c.nodes...)
+	m.verify(t, n4)
+}
+
 // The cluster loses two nodes while the release runs, and they return without knowing of the
 // recovery. Later it loses all metadata, and is restored from a backup that is older than the
 // replacements of those nodes.

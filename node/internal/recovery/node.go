@@ -10,6 +10,7 @@ import (
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/internal/base/dnscache"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -42,6 +43,7 @@ type report struct {
 	Session   ident.ID // names this report in later requests
 	Node      ident.Node
 	Name      string
+	Level     uint32 // the newest format level of the node's binary; 0 up to release 0.6
 	Recovery  folder.Recovery
 	Keys      keysReport
 	Addresses folder.Seeds
@@ -132,7 +134,8 @@ func (n *Node) inspectLocked() (*report, error) {
 	if n.mu.report != nil && !n.mu.dirty {
 		return n.mu.report, nil
 	}
-	r := &report{Session: ident.New(), Node: n.creds.Node, Name: n.Name(), Recovery: n.set.Recovery, Keys: reportKeys(n.creds.Keyring()), Addresses: folder.Seeds{}}
+	r := &report{Session: ident.New(), Node: n.creds.Node, Name: n.Name(), Level: format.Newest, Recovery: n.set.Recovery,
+		Keys: reportKeys(n.creds.Keyring()), Addresses: folder.Seeds{}}
 	var newest configCopy
 	for _, f := range n.folders {
 		d := driveReport{ID: f.Drive, UUID: f.DriveUUID, Incarnation: f.Incarnation, Path: f.Dir, Capacity: folder.Capacity(f.Dir)}

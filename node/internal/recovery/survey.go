@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/cluster/pki"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
 	"objstore/node/internal/storage/folder"
@@ -125,6 +126,8 @@ func (n *Node) callAll(ctx context.Context, addrs []string) ([]*survivor, error)
 				problems[id] = fmt.Errorf("node %s answers at %s, but does not take part: %w", names.Of(id), addr, err)
 			case r.Report == nil || r.Report.Node != id:
 				problems[id] = fmt.Errorf("node %s at %s sent no valid report", names.Of(id), addr)
+			case r.Report.Level != format.Newest: // It could not read the rows, and would leave its folders open to its release.
+				problems[id] = fmt.Errorf("node %s at %s runs another release: run objstore recover --wait there with this version", names.Of(id), addr)
 			default:
 				found = append(found, &survivor{participant: p, report: r.Report, addr: addr})
 			}
