@@ -1,6 +1,7 @@
 # Gives each member the inventory's package and settings, and restarts those that change, one at a time.
 # It ends at the first node that may not stop or does not come back. Repeat it to continue.
 # It changes nothing if the cluster's format level is below 5, or a member is older than release 0.6.
+# It never finalizes an upgrade, because that cannot be undone.
 #
 #   ansible-playbook -i inventory.yml update.yml
 - ansible.builtin.import_playbook: discover.yml

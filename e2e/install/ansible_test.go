@@ -171,8 +171,9 @@ func TestThePlaybookUpgradesAndReconfiguresUnderLoad(t *testing.T) {
 	expectVersions("0.6.0", "1.0.0", "0.6.0", "0.6.0")
 	f.play("update.yml", "-e", "objstore_package=old/objstore_0.6.0-1_"+runtime.GOARCH+".deb")
 	expectVersions("0.6.0", "0.6.0", "0.6.0", "0.6.0")
-	f.play("update.yml")
+	f.expectTexts(f.play("update.yml"), "The upgrade is not finalized")
 	expectVersions("1.0.0", "1.0.0", "1.0.0", "1.0.0")
+	n1.run("objstore admin upgrade finalize --dir /mnt/drive1 --endpoint https://127.0.0.1:9001")
 	f.settings["OBJ_SHARD_TLS"] = false
 	f.play("update.yml")
 	for _, c := range f.hosts {
@@ -198,7 +199,7 @@ func TestThePlaybookUpgradesAndReconfiguresUnderLoad(t *testing.T) {
 func checkOlderClustersAreRefused(f *fleet, stopped *container) {
 	mustShell(f.T, f.dir, `cp "$1" objstore-0.5`, release.MustBinary(f.T, release.V05))
 	stopped.run("mv /usr/bin/objstore /usr/bin/objstore-last; cp /srv/objstore-0.5 /usr/bin/objstore")
-	f.expectRefusal(noFinalize, "update.yml", "--limit", hostName(1))
+	f.expectRefusal(olderRelease, "update.yml", "--limit", hostName(1))
 	stopped.run(`sed -i 's/"format": 5/"format": 4/' /mnt/drive1/objstore.json`)
 	f.expectRefusal(finalizeAdvice, "update.yml")
 	for _, c := range f.hosts {

@@ -17,7 +17,7 @@ const (
 
 	stopAll        = "Stop all nodes, install the new package on each, and start them all."
 	finalizeAdvice = stopAll + " Then run: objstore admin upgrade finalize"
-	noFinalize     = stopAll + " There is nothing to finalize."
+	olderRelease   = "A rolling update needs release 0.6 or later, but an older one is on "
 )
 
 // expectVerdict gives update.yml's check the reports of the hosts n1, n2 and so on. It must refuse
@@ -49,8 +49,9 @@ func TestAnUpdateNeedsLevel5AndTheReleaseOfEveryMember(t *testing.T) {
 	expectVerdict(t, "", "", first, second, "")                    // the third host is no member
 	expectVerdict(t, "", "", report(1, 5, "true", "null"), second) // the cluster is down
 	expectVerdict(t, "", accept, first, "")
+	expectVerdict(t, "", "", report(1, 6, "true", `{"format": 6, `+members+`}`), report(2, 6, "true", "null"))
 
-	expectVerdict(t, "an older one is on n2. "+noFinalize, accept, first, report(2, 5, "false", "null"))
+	expectVerdict(t, olderRelease+"n2. "+finalizeAdvice, accept, first, report(2, 5, "false", "null"))
 	expectVerdict(t, finalizeAdvice, accept, report(1, 4, "false", "null"))
 	expectVerdict(t, "Start every node, and run: objstore admin upgrade finalize", accept, report(1, 4, "true", "null"))
 	expectVerdict(t, "format level 4", accept, report(1, 5, "true", `{"format": 4, `+members+`}`), second) // finalizing was interrupted
@@ -121,7 +122,7 @@ func TestAnUpdateAcceptsThisVersionAndRelease06(t *testing.T) {
 
 func TestAnUpdateRefusesOlderReleases(t *testing.T) {
 	testcluster.Soak(t)
-	for commit, want := range map[string]string{release.V01: finalizeAdvice, release.V04: finalizeAdvice, release.V05: noFinalize} {
+	for commit, want := range map[string]string{release.V01: finalizeAdvice, release.V04: finalizeAdvice, release.V05: olderRelease} {
 		t.Run(commit, func(t *testing.T) { checkVerdictOnNode(t, release.MustBinary(t, commit), want) })
 	}
 }
