@@ -131,6 +131,7 @@ func (d *drive) newSegment(size int64) error {
 		return d.syncFailed("store.roll", err)
 	}
 	old, oldNumber := l.active, l.number
+	unused := hole{l.number, uint64(l.pos), uint64(l.size - l.pos)}
 	l.active, l.at, l.number, l.generation, l.size, l.pos = f, at, h.Number, h.Generation, h.Size, headerSize
 	l.publish()
 	if old != nil {
@@ -139,6 +140,8 @@ func (d *drive) newSegment(size int64) error {
 		}
 		if d.index.live(oldNumber) == 0 {
 			d.rec.dead(oldNumber)
+		} else if unused.length > 0 { // up to a whole record, which is a quarter of a small segment
+			d.rec.punch([]hole{unused})
 		}
 	}
 	return nil
