@@ -20,7 +20,8 @@ const BlockSize = 64 << 10
 // Align is the unit of drive I/O, in bytes: cells, and so shard lengths, are multiples of it.
 const Align = 4 << 10
 
-// SegmentLimit is the shard length, in bytes, below which a shard is a record in a segment; others are files.
+// SegmentLimit is the shard length, in bytes, below which a shard is a record in a segment. Longer ones are
+// files, and one of exactly this length may be either.
 const SegmentLimit = 1 << 20
 
 // Ref names one shard on one drive as the caller's map has it.

@@ -42,17 +42,17 @@ func (c *blockCheck) extend(data []byte, crcs []uint32) error {
 }
 
 // readCached copies as much of dst as the page cache has. If check is not nil, it verifies each step
-// of a shard file but the last. A bad block does not pass, so the final check reports it.
-func readCached(e *fdEntry, dst []byte, off int64, check *blockCheck) (done int) {
-	for check != nil && e.crcs != nil && len(dst)-done > checkStep {
-		n := e.f.PreadCached(dst[done:][:checkStep], off+int64(done))
+// but the last against the shard's table. A bad block does not pass, so the final check reports it.
+func readCached(f File, table []uint32, dst []byte, off int64, check *blockCheck) (done int) {
+	for check != nil && len(dst)-done > checkStep {
+		n := f.PreadCached(dst[done:][:checkStep], off+int64(done))
 		done += n
 		if n < checkStep {
 			return done
 		}
-		if check.extend(dst[:done], e.crcs[check.req.Offset/shard.BlockSize:]) != nil {
+		if check.extend(dst[:done], table[check.req.Offset/shard.BlockSize:]) != nil {
 			break
 		}
 	}
-	return done + e.f.PreadCached(dst[done:], off+int64(done))
+	return done + f.PreadCached(dst[done:], off+int64(done))
 }

@@ -10,17 +10,22 @@ import (
 )
 
 func TestACheckedReadFindsDamageInEveryBlock(t *testing.T) {
-	r, spec := directRig(t, nil, Limits{}), specOf(1, 3<<20+shard.Align)
+	t.Run("file", func(t *testing.T) { damageEveryBlock(t, 3<<20+shard.Align) })
+	t.Run("record", func(t *testing.T) { damageEveryBlock(t, 1<<20-shard.Align) })
+}
+
+func damageEveryBlock(t *testing.T, length uint64) {
+	r, spec := directRig(t, nil, Limits{}), specOf(1, length)
 	r.mustPut(spec)
-	path := shardPath(r.all()[0].cfg.Path, keyOf(spec.Blob, spec.Index))
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	info := r.state(&spec, false)
+	f, err := os.OpenFile(info.Path, os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
 	want := content(&spec)
 	write := func(at uint64, p ...byte) {
-		if _, err := f.WriteAt(p, headerSize+int64(at)); err != nil {
+		if _, err := f.WriteAt(p, headerSize+int64(info.Offset+at)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -3,7 +3,7 @@
 // A drive folder holds
 //
 //	shardstore            superblock: whose drive this is and how it was formatted
-//	segments/<16 hex>.seg append-only segments; shards below shard.SegmentLimit are records in them
+//	segments/<16 hex>.seg append-only segments; shards up to shard.SegmentLimit are records in them
 //	shards/<2 hex>/       one file for each larger shard, <blob>.<index>
 //	index/                a Pebble: (blob, index) -> where, length, digest, checksums. It can always be rebuilt
 //	ballast               room kept for the metadata stores on a drive that is full otherwise
@@ -41,5 +41,5 @@
 //	splice.go  reads without a copy    table.go   Add and Remove                       close.go revoke.go closing a drive
 //	newer.go   formats of later versions                 spool.go   the cells of a paused record
 //	indexopen.go opening the index, and its failures     indexsegment.go its rows for segments and holes
-//	checkpoint.go how often the index is flushed
+//	checkpoint.go how often the index is flushed         mibrecord.go shards that may be a file or a record
 package store

@@ -45,6 +45,7 @@ type drive struct {
 
 	minEpoch  atomic.Uint64
 	minDelete atomic.Uint64 // map epoch below which deletes are refused
+	level     atomic.Uint32 // of the cluster's formats
 	fenced    atomic.Pointer[error]
 	failed    atomic.Pointer[error] // could not be opened: nothing here can be read or said to be absent
 	onFence   func(cause error)

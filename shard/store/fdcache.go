@@ -24,6 +24,14 @@ type fdEntry struct {
 	direct File // the same file with O_DIRECT, nil until it is needed; guarded by the cache's lock
 }
 
+// table returns the checksums of the shard in e that has the row r.
+func (e *fdEntry) table(r *row) []uint32 {
+	if r.Kind == rowRecord {
+		return r.table()
+	}
+	return e.crcs
+}
+
 // fdCache keeps descriptors (and the checksum tables of files) of what was read last.
 type fdCache struct {
 	maxOpen, maxCRCs int

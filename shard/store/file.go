@@ -34,6 +34,8 @@ type fileWriter struct {
 	paused   bool // at some time: the last piece is not kept
 	reserved bool // size is still in space.pending
 
+	record *recordWriter // mu; what it has become, or nil: see mibrecord.go
+
 	// The runner's alone:
 	f     File
 	made  bool // the file exists, or may
@@ -354,6 +356,12 @@ func (w *fileWriter) seal() {
 func (w *fileWriter) Commit(ctx context.Context) (shard.Ack, error) {
 	w.mu.Lock()
 	end, err := w.committableLocked()
+	if err == nil && w.fitsRecordLocked() {
+		r := w.becomeRecordLocked()
+		w.mu.Unlock()
+		w.unreserve()
+		return r.Commit(ctx)
+	}
 	if err == nil {
 		w.row = row{Kind: rowFile, Length: w.spec.Length, Digest: shard.Digest(w.crcs)}
 		w.state = writerQueued
@@ -378,6 +386,9 @@ func (w *fileWriter) Abort(cause error) { w.cancel(aborted(cause)) }
 func (w *fileWriter) cancel(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.record != nil {
+		w.record.cancel(err)
+	}
 	if w.state >= writerTaken {
 		return
 	}

@@ -27,7 +27,7 @@ const (
 
 	flagRepair = 1
 
-	maxRecordCRCs = 16 // a record is shorter than shard.SegmentLimit
+	maxRecordCRCs = 16 // a record is no longer than shard.SegmentLimit
 	crcTableAt    = 224
 	keyAt         = crcTableAt + 4*maxRecordCRCs
 )

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/testwait"
@@ -64,6 +65,7 @@ func TestAcknowledgedShardsSurvivePowerLoss(t *testing.T) {
 			for round := range rounds {
 				before := len(h.put) + len(h.deleted)
 				h.cut.Store(false)
+				r.setLevel(format.MiBRecords)
 				r.workUntilPowerLoss(h, rand.New(rand.NewPCG(seed, uint64(round))), dir)
 				t.Logf("close: %v", r.Store.Close()) // whatever it says: the drive is gone
 				testwait.Until(t, "the unmount", func() bool { return unix.Unmount(dir, 0) == nil })
@@ -108,7 +110,7 @@ func (r *rig) step(ctx context.Context, h *history, rng *rand.Rand) bool {
 	switch n := rng.IntN(10); {
 	case n < 7:
 		spec := specOf(1, []uint64{4 << 10, 64 << 10, 300 << 10, 1 << 20, 2<<20 + 4096}[rng.IntN(5)])
-		if _, err := r.put(ctx, spec, 512<<10); err != nil {
+		if _, err := r.put(ctx, spec, 1<<20); err != nil {
 			return !oerr.Is(err, oerr.DriveFenced) && oerr.Is(err, oerr.DriveFull)
 		}
 		if h.cut.Load() {

@@ -135,11 +135,9 @@ func (s *readSource) path(d *drive) string {
 // device on another goroutine. That takes a bounce buffer, unless dst lies in a buf that can be pinned. It returns a
 // file's checksum table.
 func (d *drive) readAt(ctx context.Context, key rowKey, r *row, off int64, buf *shard.Buf, dst []byte, check *blockCheck) (table []uint32, err error) {
-	src := readSource{file: fdKey{shard: key}, key: key, row: *r}
-	if r.Kind == rowRecord {
-		src.file = segmentFD(r.Segment)
-		off += int64(r.Offset)
-	}
+	file, start := r.file(key)
+	src := readSource{file: file, key: key, row: *r}
+	off += start
 	e := d.fds.get(src.file)
 	if e == nil && len(dst) >= minDirectRead { // a hand-off just to open the file costs less than a copy
 		if e, err = d.openOnDevice(ctx, src); err != nil {
@@ -149,7 +147,7 @@ func (d *drive) readAt(ctx context.Context, key rowKey, r *row, off int64, buf *
 	done := 0
 	if e != nil {
 		if src.mode = d.readModeOf(e.f, r, off, len(dst)); src.mode == readBuffered {
-			done = readCached(e, dst, off, check)
+			done = readCached(e.f, e.table(r), dst, off, check)
 		}
 		table = e.crcs
 		d.fds.release(e)

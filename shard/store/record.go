@@ -8,7 +8,7 @@ import (
 	"objstore/shard"
 )
 
-// recordWriter writes a shard below shard.SegmentLimit. It keeps the appended buffers and hands them to the committer,
+// recordWriter writes a shard of at most shard.SegmentLimit. It keeps the appended buffers and hands them to the committer,
 // which places its row.
 type recordWriter struct {
 	writer

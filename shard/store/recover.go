@@ -415,9 +415,14 @@ func parseShardName(name string) (rowKey, bool) {
 // adopt decides about a file without a row. With the index at hand that means a crash before the row was flushed, and the
 // file is believed only if all of it is right; otherwise it was never acknowledged and goes. When the index was lost, files
 // with a good footer are believed (the scrub will look at their cells), others kept as corrupt. A file that cannot
-// be read stays and is corrupt: it may have been acknowledged.
+// be read stays and is corrupt: it may have been acknowledged. A file whose shard is also a record goes.
 func (d *drive) adopt(key rowKey, fresh bool) error {
 	path := shardPath(d.cfg.Path, key)
+	if _, isRecord, err := d.index.get(key); err != nil {
+		return err
+	} else if isRecord {
+		return d.removeUnfinished(path)
+	}
 	f, err := d.fs.Open(path, syscall.O_RDWR)
 	if err != nil {
 		return err

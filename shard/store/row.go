@@ -41,6 +41,14 @@ type row struct {
 
 func (r *row) table() []uint32 { return r.crcs[:r.ncrc] }
 
+// file returns the file that holds the shard, and the offset of its header.
+func (r *row) file(key rowKey) (fdKey, int64) {
+	if r.Kind == rowRecord {
+		return segmentFD(r.Segment), int64(r.Offset)
+	}
+	return fdKey{shard: key}, 0
+}
+
 func (r *row) size() int64 {
 	if r.Kind == rowRecord {
 		return headerSize + int64(r.Length)

@@ -31,8 +31,12 @@ func (c splicedCells) Close() {
 	c.store.pipes.Add(-1)
 }
 
-// Splice implements shard.Local for shards that have a file of their own. Such a file is never modified, whereas space in a
-// segment can be freed while a socket still references its pages.
+// Splice implements shard.Local for shards of at least shard.SegmentLimit.
+//
+// A record can be deleted while a socket still references its pages. Its hole then takes whole
+// pages out of the cache, which leaves their bytes alone. The kernel zeroes only the part of a large
+// folio that straddles the hole, and segments are read without such folios. If another program has
+// left one, the receiver finds a wrong checksum, and decodes the block from other shards.
 func (s *Store) Splice(ctx context.Context, req shard.ReadRequest) (shard.Spliced, []uint32, error) {
 	d, err := s.lookup(ctx, "store.read", &req.Ref)
 	if err != nil {
@@ -54,7 +58,7 @@ func (s *Store) Splice(ctx context.Context, req shard.ReadRequest) (shard.Splice
 	return splicedCells{pipe, s}, crcs, nil
 }
 
-// splice reads a range of a shard file into a pipe. It always needs one of the drive's read slots, because splice(2) cannot
+// splice reads a range of a shard into a pipe. It always needs one of the drive's read slots, because splice(2) cannot
 // be told to use only the page cache. When no slot is free it declines, so that cached data does not wait for the drive.
 func (d *drive) splice(ctx context.Context, req *shard.ReadRequest) (*splice.Pipe, []uint32, error) {
 	if len(d.reads.slots) == 0 {
@@ -67,7 +71,7 @@ func (d *drive) splice(ctx context.Context, req *shard.ReadRequest) (*splice.Pip
 	if err != nil {
 		return nil, nil, err
 	}
-	if r.Kind != rowFile {
+	if r.Length < shard.SegmentLimit {
 		return nil, nil, splice.ErrUnavailable
 	}
 	off, n := headerSize+int64(req.Offset), int(req.Length)
@@ -80,7 +84,7 @@ func (d *drive) splice(ctx context.Context, req *shard.ReadRequest) (*splice.Pip
 	return got.pipe, d.finishRead(req, got.table, start), nil
 }
 
-// pipedRead is a range of a shard file, and the checksums of the whole shard.
+// pipedRead is a range of a shard, and the checksums of the whole shard.
 type pipedRead struct {
 	pipe  *splice.Pipe
 	table []uint32
@@ -88,13 +92,13 @@ type pipedRead struct {
 
 // spliceFrom opens the shard's file if necessary and reads n bytes at off. It may wait for the drive.
 func (d *drive) spliceFrom(key rowKey, r *row, off int64, n int) (pipedRead, error) {
-	fk := fdKey{shard: key}
+	fk, start := r.file(key)
 	e, err := d.fileForRead(fk, key, r)
 	if err != nil {
 		return pipedRead{}, err
 	}
 	defer d.fds.release(e)
-	pipe, err := e.f.Splice(off, n)
+	pipe, err := e.f.Splice(start+off, n)
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		d.fds.forget(fk)
@@ -102,5 +106,5 @@ func (d *drive) spliceFrom(key rowKey, r *row, off int64, n int) (pipedRead, err
 	case err != nil && !errors.Is(err, splice.ErrUnavailable):
 		err = d.readFailed(err)
 	}
-	return pipedRead{pipe, e.crcs}, err
+	return pipedRead{pipe, e.table(r)}, err
 }

@@ -43,7 +43,7 @@ func (r *rig) mustDecline(req shard.ReadRequest) {
 	}
 }
 
-func TestSpliceDeclinesRecordsAndFileSystemsWithoutIt(t *testing.T) {
+func TestSpliceDeclinesSmallRecordsAndFileSystemsWithoutIt(t *testing.T) {
 	r, fs, req := spliceRig(t, Limits{})
 	record := specOf(1, shard.SegmentLimit/2)
 	r.mustPut(record)

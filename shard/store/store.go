@@ -177,6 +177,12 @@ func (d *drive) create(ctx context.Context, op string, spec shard.Spec) (shard.W
 	}
 	old, err := d.replaces(ctx, op, &spec)
 	w.initLocked(old)
+	if old != nil && old.Kind == rowRecord {
+		r := w.becomeRecordLocked()
+		r.mu.Lock()
+		w.mu.Unlock()
+		return opened(ctx, r, &r.writer, nil)
+	}
 	if err == nil {
 		err = d.space.noteRefusal(w.size, d.space.take(w.size))
 		w.reserved = err == nil
@@ -216,7 +222,7 @@ func (d *drive) replaces(ctx context.Context, op string, spec *shard.Spec) (*row
 	if spec.Length < shard.SegmentLimit {
 		kind = rowRecord
 	}
-	if r.Kind != kind {
+	if r.Kind != kind && r.Length != spec.Length {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "shard %s.%d of %d bytes, expected the %d bytes that the drive has of it", spec.Blob, spec.Index, spec.Length, r.Length)
 	}
 	if spec.Repair {
