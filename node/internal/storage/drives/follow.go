@@ -91,8 +91,8 @@ func fencedIn(v *cluster.View, f folder.Folder) bool {
 	return mapped != nil && mapped.State == cluster.DriveFenced && mapped.Incarnation == f.Incarnation
 }
 
-// applyMap gives the shard store the drive's minimum epoch and fence. The fence follows the map in both directions: after a
-// crash, group 0 replays its log, and the node sees fences that were lifted since.
+// applyMap gives the shard store the drive's minimum epoch, format level and fence. The fence follows the map in both
+// directions: after a crash, group 0 replays its log, and the node sees fences that were lifted since.
 func (d *drive) applyMap(v *cluster.View) error {
 	if !d.shardsOpen {
 		return nil
@@ -105,6 +105,10 @@ func (d *drive) applyMap(v *cluster.View) error {
 		}
 	}
 	if err := shards.SetMinEpoch(d.Drive, epoch); err != nil {
+		return err
+	}
+	// Only a folder that has been raised to a level keeps older binaries out.
+	if err := shards.SetFormat(d.Drive, min(v.Format, d.format.Load())); err != nil {
 		return err
 	}
 	mapped := v.Drives[d.Drive]

@@ -110,24 +110,45 @@ func TestAVanishedFolderStopsItsReplicas(t *testing.T) {
 	}
 }
 
+// putShard writes a shard with one append.
+func (r *rig) putShard(length uint64) (shard.Ref, error) {
+	ctx, data := r.t.Context(), make([]byte, length)
+	ref := shard.Ref{Drive: 1, Incarnation: 1, Epoch: r.View().Epoch, Blob: ident.New()}
+	w, err := r.cfg.Shards.Create(ctx, shard.Spec{Ref: ref, K: 1, CellSize: 1 << 20, Length: length, BodyLen: length, Attempt: 1})
+	r.must(err)
+	if err = w.Append(ctx, nil, data, shard.AppendCRCs(nil, ref.Blob, 0, 0, data)); err == nil {
+		_, err = w.Commit(ctx)
+	}
+	return ref, err
+}
+
+func TestRecordsOfOneMiBNeedBothTheClustersLevelAndTheFolders(t *testing.T) {
+	for _, tc := range []struct{ folder, cluster uint32 }{{5, 5}, {6, 5}, {5, 6}, {6, 6}} {
+		r := newRig(t)
+		stop := r.start()
+		r.publish(func(v *cluster.View) { v.Format = tc.folder })
+		if tc.folder < tc.cluster { // so that the folder cannot be raised
+			r.must(os.WriteFile(r.path(cluster.IdentityFile), nil, 0o600))
+		}
+		r.publish(func(v *cluster.View) { v.Format = tc.cluster })
+		ref, err := r.putShard(shard.SegmentLimit)
+		r.must(err)
+		info, err := r.cfg.Shards.Stat(t.Context(), ref, false)
+		r.must(err)
+		if isRecord := info.Offset > 0; isRecord != (min(tc.folder, tc.cluster) >= format.MiBRecords) {
+			t.Errorf("with the levels %+v, the shard is in %s", tc, info.Path)
+		}
+		stop()
+	}
+}
+
 func TestAFailedDriveIsClosedWhenItIsUnmounted(t *testing.T) {
 	r := newRig(t)
 	r.start()
 	r.publish()
 	r.must(os.RemoveAll(r.path("shards")))
 	r.must(os.WriteFile(r.path("shards"), nil, 0o600)) // no shard file can be created now
-	blob := ident.New()
-	w, err := r.cfg.Shards.Create(t.Context(), shard.Spec{Ref: shard.Ref{Drive: 1, Incarnation: 1, Blob: blob}, K: 1, CellSize: shard.SegmentLimit,
-		Length: shard.SegmentLimit, BodyLen: shard.SegmentLimit, Attempt: 1, Bucket: blob, Version: blob, Key: "key"})
-	r.must(err)
-	pool := shard.NewPool(4 * shard.SegmentLimit)
-	defer pool.Close()
-	buf, err := pool.Get(t.Context(), shard.SegmentLimit)
-	r.must(err)
-	defer buf.Release()
-	if err = w.Append(t.Context(), buf, buf.B, shard.AppendCRCs(nil, blob, 0, 0, buf.B)); err == nil {
-		_, err = w.Commit(t.Context())
-	}
+	_, err := r.putShard(2 * shard.SegmentLimit)
 	r.step()
 	if err == nil || r.info().State != "fenced" || r.info().Unreadable {
 		t.Fatalf("after the write, which ended with %v, the drive is %+v", err, r.info())
