@@ -117,8 +117,8 @@ func victims(fileSize, largeSize int) (list []victim) {
 		size int
 		what []string
 	}{
-		{100 << 10, []string{"cell", "header"}}, // records in a segment
-		{1 << 20, []string{"cell", "header"}},
+		{100 << 10, []string{"cell", "header"}},                                  // records in a segment
+		{2 << 20, []string{"cell", "header"}},                                    // the largest records
 		{fileSize, []string{"cell", "header", "footer", "truncated", "deleted"}}, // files
 		{largeSize, []string{"cell", "footer", "truncated"}},
 	} {

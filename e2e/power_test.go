@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
 	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
@@ -57,12 +58,13 @@ func powerLoss(t *testing.T, fs string, cuts int, seed uint64) {
 		writers = append(writers, &powerWriter{id: id, rnd: rand.New(rand.NewPCG(seed, uint64(id))), rc: rc, keys: map[string]*powerKey{}})
 	}
 	rnd := rand.New(rand.NewPCG(seed, powerWriters))
-	reads := 0
+	reads, records := 0, 0
 	for cut := range cuts {
 		t.Logf("cut %d of %d", cut+1, cuts)
 		cutPower(t, c, rig, writers, powerMinAcks+rnd.IntN(2*powerMinAcks))
 		c.start()
 		reads += checkAfterPower(t, c, rc, writers)
+		records += countMiBRecords(t, c, writers)
 	}
 	acks := map[string]int{}
 	for _, w := range writers {
@@ -70,12 +72,35 @@ func powerLoss(t *testing.T, fs string, cuts int, seed uint64) {
 			acks[kind] += n
 		}
 	}
-	t.Logf("%d cuts, %d keys read back; acknowledged: %v", cuts, reads, acks)
+	t.Logf("%d cuts, %d keys read back; acknowledged: %v; records of 1 MiB seen: %d", cuts, reads, acks, records)
+	if records == 0 && cuts >= 10 { // a few cuts may by chance find none
+		t.Error("no shard of 1 MiB was a record")
+	}
 	if acks["encrypted"] == 0 {
 		t.Error("no encrypted object was acknowledged")
 	}
 	c.stop()
 	c.expectNoSecretOnDrives(t)
+}
+
+// countMiBRecords returns how many shards of one object are records of exactly 1 MiB.
+func countMiBRecords(t *testing.T, c *cluster, writers []*powerWriter) (n int) {
+	for _, w := range writers {
+		for key, k := range w.keys {
+			if k.now.kind != "shards of 1 MiB" || k.now.encryption() != nil {
+				continue
+			}
+			shards, err := c.shards(powerBucket, key)
+			must.Succeed(t, err)
+			for _, s := range shards {
+				if s.Offset > 0 && s.Length == headerBytes+1<<20 {
+					n++
+				}
+			}
+			return n
+		}
+	}
+	return 0
 }
 
 // cutPower lets the writers write, and cuts the power right after the given number of acknowledgements. That is when a

@@ -116,8 +116,10 @@ func (w *powerWriter) next(key string) *powerVersion {
 		v.kind, v.deleted = "delete", true
 	case p < 48:
 		v.kind, v.sizes = "inline", []int{100 + w.rnd.IntN(4<<10)}
-	case p < 83:
+	case p < 73:
 		v.kind, v.sizes = "segment", []int{10<<10 + w.rnd.IntN(500<<10)}
+	case p < 85: // at 2+2; it is a file if it is encrypted, or if its upload is slow
+		v.kind, v.sizes = "shards of 1 MiB", []int{2 << 20}
 	case p < 95:
 		v.kind, v.sizes = "file", []int{2<<20 + w.rnd.IntN(2<<20)}
 	case p < 97:

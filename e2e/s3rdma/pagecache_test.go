@@ -67,7 +67,7 @@ func TestFirstReadsBypassThePageCacheAtEightPlusFour(t *testing.T) {
 	for _, cl := range clients {
 		b := c.buffer(cl, total)
 		for _, tc := range []struct {
-			object, length int // objects of 1 MiB lie in segments, and those of 8 MiB in files
+			object, length int // bytes
 			batch          bool
 		}{{1 << 20, 1 << 20, false}, {1 << 20, 1 << 20, true}, {total, 128 << 10, false}, {total, 128 << 10, true}} {
 			name := fmt.Sprintf("%v-%d-%t", cl.Transport(), tc.object, tc.batch)
