@@ -125,7 +125,8 @@ func TestAReplacementKeepsItsFormAtEveryLevel(t *testing.T) {
 			for _, level := range levelFor {
 				for _, piece := range []int{mib, mib / 4} {
 					for _, damaged := range []bool{false, true} {
-						if info := r.state(&spec, false); damaged {
+						if damaged {
+							info := r.state(&spec, false)
 							flip(t, info.Path, int64(info.Offset)+mib)
 							if state := r.state(&spec, true).State; state != shard.StateCorrupt {
 								t.Fatalf("the damaged shard is %v", state)
@@ -169,7 +170,8 @@ func TestAFileSupersedesARecordThatIsLostOrDeleted(t *testing.T) {
 			r, spec := newRig(t, 1, nil), specOf(1, mib)
 			r.setLevel(format.MiBRecords)
 			r.putWhole(spec)
-			if info := r.state(&spec, false); damaged {
+			if damaged {
+				info := r.state(&spec, false)
 				flip(t, info.Path, int64(info.Offset)+mib)
 			} else {
 				must(t, r.Delete(testCtx(t), []shard.Ref{spec.Ref})[0])
