@@ -12,7 +12,7 @@ import (
 
 // State is the model of group 0: the newest view and what only apply needs (tokens, counters, the dedup window). It is
 // a pure state machine: what Apply does depends on the state and the command alone. Calls of View may run
-// concurrently with each other. Every other method needs exclusive access.
+// concurrently with each other. Every other method needs exclusive access. A new field must be copied in explain.
 type State struct {
 	view   View          // maps marked in shared belong to published views and are cloned before the next change
 	shared atomic.Uint32 // a set of parts
@@ -113,6 +113,9 @@ func (s *State) applyAt(index uint64, cmd *Command) CommandResult {
 		return refuse(oerr.InvalidArgument, "%s: no request id", cmd.Op)
 	}
 	if first, ok := s.dedup.get(cmd.RequestID); ok {
+		if first.Code != 0 && first.Detail == "" {
+			first.Detail = s.explain(cmd, first.Code)
+		}
 		return first
 	}
 	if cmd.FirstIndex != 0 && cmd.FirstIndex < s.dedup.oldest() {

@@ -1,7 +1,12 @@
 package cluster
 
 import (
+	"encoding/json"
+	"maps"
+
+	"objstore/internal/format"
 	"objstore/internal/ident"
+	"objstore/internal/oerr"
 )
 
 // dedupRow is one remembered request. Seq numbers the rows without a gap, so that trimming is by number.
@@ -57,12 +62,43 @@ func (w *dedupWindow) trim() (seq uint64, ok bool) {
 
 // remember adds a result to the dedup window and its rows.
 func (s *State) remember(id ident.ID, res CommandResult) {
+	if s.head.Format >= format.ErrorCodes {
+		res.Detail = ""
+	}
 	seq, r := s.dedup.next, dedupRow{Request: id, Result: res}
 	s.dedup.add(seq, r)
 	s.put(seqKey(rowDedup, seq), r)
 	if old, ok := s.dedup.trim(); ok {
 		s.del(seqKey(rowDedup, old))
 	}
+}
+
+// explain returns a text for the retry of a command whose refusal is remembered only by its code.
+//
+// The code alone does not tell a user which of many limits was hit. But the cause has rarely gone
+// since the first attempt, so the command is tried on a copy of the state, which is then dropped.
+// The remembered code stays the outcome, whatever happens on the copy.
+func (s *State) explain(cmd *Command, code uint8) string {
+	trial := &State{view: s.view, head: s.head, secret: s.secret, tokens: s.tokens,
+		uuids: maps.Clone(s.uuids), load: maps.Clone(s.load), retired: s.retired,
+		directoryBytes: s.directoryBytes, accessBytes: s.accessBytes}
+	trial.retired.rows, trial.retired.byID = maps.Clone(s.retired.rows), maps.Clone(s.retired.byID)
+	trial.shared.Store(partAll) // so it clones the other maps before it changes them
+	if res := trial.dispatch(cmd); res.Code == code {
+		return res.Detail
+	}
+	return oerr.Kind(code - 1).Earlier()
+}
+
+// WithoutText implements host.StateMachine. It returns a retry row as format.ErrorCodes writes it.
+func (m *Machine) WithoutText(key, value []byte) []byte {
+	var row dedupRow
+	if len(key) == 0 || key[0] != rowDedup || decodeStrict(value, len(value), &row) != nil || row.Result.Detail == "" {
+		return value
+	}
+	row.Result.Detail = ""
+	value, _ = json.Marshal(row) // It was just decoded.
+	return value
 }
 
 // retiredWindow remembers the ids of the last RetiredBuckets removed buckets: a bucket id is never used twice, and a

@@ -20,6 +20,9 @@ const secondVersion = 2
 // part list, and records a refusal without its text.
 const indexedVersion = 3
 
+// codeOnlyFlag in the version byte is Command.CodeOnly. It goes with every op and version.
+const codeOnlyFlag = 0x80
+
 // newestVersion declares the command versions of each op: this binary applies 1 up to the result. An op that is not
 // listed has none, so a replica stops at it. Some ops also have statedVersion, writeIDVersion and originVersion.
 func newestVersion(op Op) byte {
@@ -71,7 +74,11 @@ const (
 // Append encodes c: version, op, Now (8 bytes big-endian, at a fixed place for Stamp), body, then what all commands
 // have, then what Op names.
 func (c *Command) Append(b []byte) []byte {
-	b = append(b, c.version(), byte(c.Op))
+	version := c.version()
+	if c.CodeOnly {
+		version |= codeOnlyFlag
+	}
+	b = append(b, version, byte(c.Op))
 	b = binary.BigEndian.AppendUint64(b, uint64(c.Now))
 	body := c.Body
 	if c.Op != OpPut {
@@ -194,8 +201,10 @@ func DecodeCommand(b []byte) (*Command, error) {
 	if len(b) < minHeader {
 		return nil, oerr.Errorf(commandOp, oerr.InvalidArgument, "read a command of %d bytes, expected at least %d", len(b), minHeader)
 	}
-	c := &Command{Op: Op(b[1]), first: b[0] == commandVersion && hasSecond(Op(b[1])), Now: int64(binary.BigEndian.Uint64(b[nowOffset:]))}
-	c.IndexParts = c.Op == OpCompleteUpload && b[0] >= indexedVersion
+	version := b[0] &^ codeOnlyFlag
+	c := &Command{Op: Op(b[1]), first: version == commandVersion && hasSecond(Op(b[1])), Now: int64(binary.BigEndian.Uint64(b[nowOffset:]))}
+	c.IndexParts = c.Op == OpCompleteUpload && version >= indexedVersion
+	c.CodeOnly = b[0]&codeOnlyFlag != 0
 	// The body comes before all strings, so that their one copy does not hold it a second time.
 	head := dec{op: commandOp, kind: oerr.InvalidArgument, b: b, pos: minHeader}
 	n := head.num(uint64(head.left()))
@@ -216,7 +225,7 @@ func DecodeCommand(b []byte) (*Command, error) {
 	c.Epoch = d.uv()
 	c.Key = d.str()
 	c.readOp(d)
-	c.readTrailer(d, b[0])
+	c.readTrailer(d, version)
 	if err := d.end(); err != nil {
 		return nil, err
 	}

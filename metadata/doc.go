@@ -36,7 +36,7 @@
 //	b r g a    land, report, abandon and collect   apply_blob.go, apply_repair.go
 //	i          index blobs; replace a blob         pgindex.go, pgquery.go, replaceblob.go
 //	c k        configure a bucket and its keys     settings.go, bucketkeys.go
-//	q w y      recognize repeated requests         machine.go, writeid.go, writewindow.go
+//	q w y      recognize repeated requests         machine.go, retrytext.go, writeid.go, writewindow.go
 //	j          subscribe, advance and trim         changelog.go, subscriber.go
 //	h t z      replication's rules and progress    replication.go, replication_apply.go
 //

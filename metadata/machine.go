@@ -160,10 +160,10 @@ func (t *txn) apply() ([]byte, error) {
 	return out, t.flushSpan()
 }
 
-// storedResult returns the result as the dedup window keeps it. Replicas compare these rows, so a stored text can never be
-// reworded. Commands and refusals of format level 2 store only the code, which is then all that a retry gets.
+// storedResult returns the result as the dedup window keeps it. Only the commands and refusals of format level 1 store a text,
+// and only without CodeOnly.
 func (t *txn) storedResult(encoded []byte) []byte {
-	released := t.c.version() < indexedVersion && t.c.Op < OpDeleteVersion && t.res.Code <= 1+uint8(oerr.Closed)
+	released := !t.c.CodeOnly && t.c.version() < indexedVersion && t.c.Op < OpDeleteVersion && t.res.Code <= 1+uint8(oerr.Closed)
 	if t.res.Detail == "" || released {
 		return encoded
 	}
@@ -180,6 +180,9 @@ func (t *txn) earlier(epoch uint64) ([]byte, error) {
 		v, ok, err := t.r.Get(t.kb)
 		if err != nil {
 			return nil, err
+		}
+		if ok && t.c.CodeOnly {
+			return t.explained(v)
 		}
 		if ok {
 			return decodeDedup(v)

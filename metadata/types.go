@@ -170,6 +170,8 @@ type Command struct {
 	// Origin and PutKind describe a write in the change log; see SetOrigin. They imply IndexParts.
 	Origin  Origin
 	PutKind ChangeKind // ChangePost or ChangeCopy; 0 is ChangePut
+	// CodeOnly keeps a refusal's text out of the dedup window. The router sets it from format.ErrorCodes on.
+	CodeOnly bool
 
 	Target           VersionID
 	Expect           ident.ID // unless zero, Target must resolve to the version with this Version.ID

@@ -20,13 +20,17 @@ func (d *dec) unknownf(format string, args ...any) {
 
 // checkHeader checks the version and op of an encoded command, as far as they are present.
 func checkHeader(data []byte) error {
-	switch {
-	case len(data) == 1 && data[0] != commandVersion:
+	if len(data) == 1 && data[0] != commandVersion {
 		return unknownFormat(fmt.Sprintf("unknown command version %d", data[0]))
-	case len(data) > 1 && data[0] == statedVersion && canStateTime(Op(data[1])):
-	case len(data) > 1 && data[0] == writeIDVersion && takesWriteID(Op(data[1])):
-	case len(data) > 1 && data[0] == originVersion && takesOrigin(Op(data[1])):
-	case len(data) > 1 && (data[0] == 0 || data[0] > newestVersion(Op(data[1]))):
+	}
+	if len(data) < 2 {
+		return nil
+	}
+	switch version, op := data[0]&^codeOnlyFlag, Op(data[1]); {
+	case version == statedVersion && canStateTime(op):
+	case version == writeIDVersion && takesWriteID(op):
+	case version == originVersion && takesOrigin(op):
+	case version == 0 || version > newestVersion(op):
 		return unknownFormat(fmt.Sprintf("unknown command: op %d, version %d", data[1], data[0]))
 	}
 	return nil

@@ -27,3 +27,8 @@ func Message(err error) string {
 	}
 	return text
 }
+
+// Earlier is the message for a retried request whose refusal is known only by its kind.
+func (k Kind) Earlier() string {
+	return "an earlier attempt of this request was refused: " + Message(E("", k, nil))
+}

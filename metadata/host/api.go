@@ -53,6 +53,9 @@ type StateMachine interface {
 	// Applied is called after a batch of entries is applied and visible, with the index of the last; never concurrently
 	// for one group. It must not block.
 	Applied(group ident.Group, index uint64)
+	// WithoutText returns a row's value without the error text that it may hold, for hash checks (hash.go). It
+	// must not change value, and runs concurrently with the other methods.
+	WithoutText(key, value []byte) []byte
 }
 
 // Member is one replica of a group.

@@ -82,7 +82,7 @@ func (a *applier) run(tasks []*applyTask) error {
 		lo := 0
 		for i, e := range t.entries {
 			size += len(e.Data) + entryOverhead
-			check := len(e.Data) > 0 && e.GetType() == pb.EntryNormal && (e.Data[0] == entryHashCheck || e.Data[0] == entryRangeCheck)
+			check := len(e.Data) > 0 && e.GetType() == pb.EntryNormal && (e.Data[0] == entryHashCheck || e.Data[0] == entryRangeCheck || e.Data[0] == entryCodeCheck)
 			if size < maxApplyBatchBytes && !check {
 				continue
 			}
@@ -120,7 +120,8 @@ func (a *applier) hashCheck(r *replica, e *pb.Entry) error {
 	}
 	pe, err := parseEntry(e.Data)
 	if err == nil {
-		a.hash(&hashJob{r: r, index: e.GetIndex(), from: slices.Clone(pe.data), limit: pe.limit, rows: a.state.scan(r.group, pe.data)})
+		a.hash(&hashJob{r: r, index: e.GetIndex(), from: slices.Clone(pe.data), limit: pe.limit, codeOnly: pe.kind == entryCodeCheck,
+			rows: a.state.scan(r.group, pe.data)})
 	}
 	return err
 }
@@ -295,7 +296,7 @@ func (b *applyBatch) entry(p *applyPart, w *writer, e *pb.Entry) error {
 			return errOpenScan
 		}
 		b.results = append(b.results, applyResult{r, pe.nonce, Applied{Index: e.GetIndex(), Data: res}})
-	case entryRangeCheck:
+	case entryRangeCheck, entryCodeCheck:
 		return b.b.Set(hashCursorKey(r.group), pe.data, nil)
 	case entryHashVerify:
 		p.verifies = append(p.verifies, hashAt{pe.index, pe.hash})

@@ -89,7 +89,8 @@ func TestTheFormatsStayAsTheyAre(t *testing.T) {
 		{"applied", meta.encode(), "0107000000000000000300000000000000020100000001000000010000000001000000020000000200000001"},
 		{"command", appendEntryData(nil, entryCommand, 5, []byte("abc")), "010500000000000000616263"},
 		{"hash verify", hashVerifyData(5, 6, 7), "03050000000000000006000000000000000700000000000000"},
-		{"range check", rangeCheckData(5, 6, []byte("abc")), "0405000000000000000600000000000000616263"},
+		{"range check", rangeCheckData(entryRangeCheck, 5, 6, []byte("abc")), "0405000000000000000600000000000000616263"},
+		{"code check", rangeCheckData(entryCodeCheck, 5, 6, []byte("abc")), "0505000000000000000600000000000000616263"},
 		{"hash cursor key", hashCursorKey(3), "000000030001"},
 		{"conf context", confContext{5, 6}.encode(), "01050000000000000006000000"},
 		{"batch", appendMessage(appendBatchHeader(nil, 5, 1000), 3, sampleMessages()[0], 8), "0105000000e8030000000000000308" + "0a" + "02010300000900" + "08" + "083132333435363738"},
@@ -192,7 +193,8 @@ func FuzzRows(f *testing.F) {
 	putEntryValue(v, e)
 	cc, _ := proto.Marshal(&pb.ConfChange{Type: pb.ConfChangeAddNode.Enum(), NodeId: new(uint64(3)), Context: confContext{1, 2}.encode()})
 	for _, b := range [][]byte{meta.encode(), v, cc, identity{replica: 3}.encode(), hardState{1, 2, 3}.encode(nil), entryID{1, 2}.encode(nil),
-		hashVerifyData(1, 2, 3), rangeCheckData(1, 2, []byte("k")), appendEntryData(nil, entryCommand, 9, []byte("x"))} {
+		hashVerifyData(1, 2, 3), rangeCheckData(entryRangeCheck, 1, 2, []byte("k")), rangeCheckData(entryCodeCheck, 1, 2, nil),
+		appendEntryData(nil, entryCommand, 9, []byte("x"))} {
 		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {

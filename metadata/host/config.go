@@ -86,6 +86,12 @@ type Config struct {
 	// HashChecks reports whether a leader may propose comparisons. It must be false while the log may still be read by
 	// a binary that does not know their entry. It must not block; nil: always.
 	HashChecks func() bool
+	// CodeChecks reports whether the cluster has reached format.ErrorCodes. Leaders then propose comparisons that leave
+	// error texts out, and replicas ignore the others. It must not block; nil: never.
+	CodeChecks func() bool
+	// IgnoreTextChecks ignores those others from the start. Set it if the data folder has that level, because the logs
+	// are replayed before CodeChecks can know it.
+	IgnoreTextChecks bool
 	// CopyMarks reports whether the state store may record that its rows are an unverified copy (format.CopyMarks).
 	// Otherwise a restart forgets that. It must not block; nil: never.
 	CopyMarks func() bool
@@ -160,6 +166,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.CopyMarks == nil {
 		c.CopyMarks = func() bool { return false }
+	}
+	if c.CodeChecks == nil {
+		c.CodeChecks = func() bool { return false }
 	}
 	if c.HashChecks == nil {
 		c.HashChecks = func() bool { return true }

@@ -17,7 +17,8 @@ const (
 	entryHashCheck  = 2 // nonce (8): each replica hashes all its rows as of this entry; only old logs have it
 	entryHashVerify = 3 // nonce (8), index (8), hash (8): a majority had this hash at this index
 	entryRangeCheck = 4 // nonce (8), byte limit (8), first key: a hash check of one range
-	lastEntryKind   = entryRangeCheck
+	entryCodeCheck  = 5 // like entryRangeCheck, but without error texts (format.ErrorCodes)
+	lastEntryKind   = entryCodeCheck
 
 	entryHeader     = 9
 	hashVerifyLen   = entryHeader + 16
@@ -39,8 +40,8 @@ func hashVerifyData(nonce, index, hash uint64) []byte {
 	return binary.LittleEndian.AppendUint64(b, hash)
 }
 
-func rangeCheckData(nonce, limit uint64, from []byte) []byte {
-	return append(binary.LittleEndian.AppendUint64(appendEntryData(nil, entryRangeCheck, nonce, nil), limit), from...)
+func rangeCheckData(kind byte, nonce, limit uint64, from []byte) []byte {
+	return append(binary.LittleEndian.AppendUint64(appendEntryData(nil, kind, nonce, nil), limit), from...)
 }
 
 // parsedEntry is a normal entry's data taken apart; data aliases the entry.
@@ -48,7 +49,7 @@ type parsedEntry struct {
 	kind        byte // 0: no-op
 	nonce       uint64
 	data        []byte // the command, or the first key of a range check
-	limit       uint64 // entryRangeCheck
+	limit       uint64 // entryRangeCheck and entryCodeCheck
 	index, hash uint64 // entryHashVerify
 }
 
@@ -66,7 +67,7 @@ func parseEntry(b []byte) (parsedEntry, error) {
 	switch {
 	case p.kind == entryCommand:
 	case p.kind == entryHashCheck && len(b) == entryHeader:
-	case p.kind == entryRangeCheck && len(b) >= rangeCheckLen:
+	case (p.kind == entryRangeCheck || p.kind == entryCodeCheck) && len(b) >= rangeCheckLen:
 		p.limit, p.data = binary.LittleEndian.Uint64(b[entryHeader:]), b[rangeCheckLen:]
 	case p.kind == entryHashVerify && len(b) == hashVerifyLen:
 		p.index, p.hash = binary.LittleEndian.Uint64(b[9:]), binary.LittleEndian.Uint64(b[17:])

@@ -14,6 +14,11 @@ import (
 // A check covers one range of keys, and a pass over all rows takes as many checks as it needs.
 // The next range begins when a majority has reported. Each replica stores where the last check began, so a restart or a
 // new leader repeats at most one range.
+//
+// Error texts are the one exception. Below format level 6, a retry row holds the text of a refusal, so a binary that
+// words it differently makes another row when it replays the log. A check of level 6 therefore leaves the texts out.
+// The check's entry names its rule, and hashes are compared only for one entry, so two rules never meet. Logs also
+// keep their older checks, which would stop such a replica. It ignores those once its node has begun to finalize.
 
 // hashProgress tells checks that pass from checks that never run.
 //
@@ -55,7 +60,11 @@ func (c *core) tickHash(r *replica) {
 }
 
 func (c *core) checkHashes(r *replica) {
-	if !c.proposeOwn(r, rangeCheckData(c.nextNonce(), c.cfg.Limits.HashRangeBytes, r.hashFrom)) {
+	kind := byte(entryRangeCheck)
+	if c.cfg.CodeChecks() {
+		kind = entryCodeCheck
+	}
+	if !c.proposeOwn(r, rangeCheckData(kind, c.nextNonce(), c.cfg.Limits.HashRangeBytes, r.hashFrom)) {
 		return
 	}
 	if len(r.hashFrom) == 0 {
@@ -75,7 +84,7 @@ func (r *replica) rangeCompared(index uint64) {
 
 // hashComputed takes this replica's own hash.
 func (c *core) hashComputed(r *replica, res hashResult) {
-	if r.stopped {
+	if r.stopped || (!res.codeOnly && (c.cfg.IgnoreTextChecks || c.cfg.CodeChecks())) {
 		return
 	}
 	h := res.hashAt

@@ -25,6 +25,8 @@ type hashJob struct {
 	from  []byte
 	limit uint64 // the range ends with the row that reaches this many bytes; 0: no limit
 	rows  *rowScan
+
+	codeOnly bool // the entry is an entryCodeCheck
 }
 
 // hashResult is the outcome of a hashJob.
@@ -32,18 +34,24 @@ type hashResult struct {
 	hashAt
 	from []byte
 	next []byte // where the following range begins; nil if this one reached the end
+
+	codeOnly bool // as in the job
 }
 
 // run hashes the range and closes the scan. pace, if not nil, is told of the bytes read and may pause or end the job.
 func (j *hashJob) run(pace func(bytes uint64) error) (res hashResult, err error) {
 	defer func() { err = errors.Join(err, j.rows.close()) }()
-	res = hashResult{hashAt: hashAt{index: j.index}, from: j.from}
+	res = hashResult{hashAt: hashAt{index: j.index}, from: j.from, codeOnly: j.codeOnly}
 	h := xxhash.New()
 	var n [8]byte
 	var total, paced uint64
 	for res.next == nil && j.rows.next() {
-		hashRow(h, &n, j.rows.key, j.rows.value)
-		total += uint64(len(j.rows.key)+len(j.rows.value)) + hashRowCost
+		value := j.rows.value
+		if j.codeOnly { // The text's length must not decide where the range ends, either.
+			value = j.r.sm.WithoutText(j.rows.key, value)
+		}
+		hashRow(h, &n, j.rows.key, value)
+		total += uint64(len(j.rows.key)+len(value)) + hashRowCost
 		if j.limit > 0 && total >= j.limit {
 			// Not the next row's key: a stray row between the two on another replica would be in neither range.
 			res.next = append(slices.Clone(j.rows.key), 0)

@@ -64,3 +64,5 @@ func (m *register) Apply(rw ReadWriter, g ident.Group, index uint64, data []byte
 func (m *register) Stamp(data []byte, _ int64) []byte { return data }
 
 func (m *register) Applied(ident.Group, uint64) {}
+
+func (m *register) WithoutText(_, value []byte) []byte { return value }

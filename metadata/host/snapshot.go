@@ -22,7 +22,7 @@ import (
 // A snapshot travels as chunks. Each has a header: version (1), stream id (16), group (4), receiving replica (8),
 // sending replica (8), its node (4), its term (8), sequence number (4), flags (1). The first chunk goes on with the
 // length of the applied row (2) and the row; then follow rows: key length, value length (uvarints), key, value. The
-// last chunk ends with the hash (8) over all rows, as a hash check computes it.
+// last chunk ends with the hash (8) over all rows, with their error texts.
 const (
 	chunkVersion = 1
 	chunkHeader  = 54

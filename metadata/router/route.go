@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -140,6 +141,7 @@ func (r *Router) command(ctx context.Context, g ident.Group, cmd *metadata.Comma
 	}
 	first := r.applied(g)
 	cmd.FirstIndex = 0
+	cmd.CodeOnly = r.deps.Source.View().Format >= format.ErrorCodes
 	data := cmd.Append(nil)
 	var reply []byte
 	var index uint64
@@ -197,7 +199,7 @@ func (r *Router) command(ctx context.Context, g ident.Group, cmd *metadata.Comma
 	r.leaders.heard(g, index)
 	if res.Code != 0 {
 		kind := oerr.Kind(res.Code - 1)
-		return *res, oerr.E("router.command", kind, errors.New(cmp.Or(res.Detail, kind.String()))) // a retry may get no text
+		return *res, oerr.E("router.command", kind, errors.New(cmp.Or(res.Detail, kind.Earlier()))) // a retry may get no text
 	}
 	return *res, nil
 }

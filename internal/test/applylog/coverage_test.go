@@ -48,19 +48,22 @@ func inspect(t *testing.T, patterns []string, visit func(ast.Node) bool) {
 var (
 	unreleasedOps        []metadata.Op
 	unreleasedVersions   map[metadata.Op][]byte // of released ops
+	unreleasedFlags      = byte(0x80)           // of the version byte: Command.CodeOnly
 	unreleasedQueries    []metadata.QueryOp
 	unreleasedClusterOps []cluster.Op
 	unreleasedFields     []string // JSON paths in a cluster.Command
-
-	unreleasedFiles []string // these refuse commands only at the new level
 )
+
+// unfrozenFiles refuse commands only at format.ErrorCodes or above. No row holds their texts, which may therefore be
+// reworded at any time and need no frozen log. Freezing a release keeps this list.
+var unfrozenFiles []string
 
 // lastReleasedQuery is the highest query that a leader at format.Frozen must answer.
 const lastReleasedQuery metadata.QueryOp = 31
 
 func TestAdditionsNeedANewLevel(t *testing.T) {
-	additions := len(unreleasedOps) + len(unreleasedVersions) + len(unreleasedQueries) + len(unreleasedClusterOps) + len(unreleasedFields) + len(unreleasedFiles)
-	if additions > 0 && format.Newest == format.Frozen {
+	additions := len(unreleasedOps) + len(unreleasedVersions) + len(unreleasedQueries) + len(unreleasedClusterOps) + len(unreleasedFields)
+	if (additions > 0 || unreleasedFlags != 0) && format.Newest == format.Frozen {
 		t.Errorf("something is listed as unreleased, but format.Newest is frozen; %s", frozenAdvice)
 	}
 	for _, op := range unreleasedClusterOps {
@@ -167,7 +170,7 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 	}
 	for header := range 1 << 16 {
 		command := [2]byte{byte(header >> 8), byte(header)}
-		if known := metadata.CheckSupported(command[:]) == nil; known != versions[command] {
+		if known := metadata.CheckSupported(command[:]) == nil; known != versions[[2]byte{command[0] &^ unreleasedFlags, command[1]}] {
 			t.Errorf("op %d, version %d: known is %t, which the frozen logs contradict; %s",
 				command[1], command[0], known, frozenAdvice)
 		}
@@ -189,7 +192,7 @@ func applyFiles(t *testing.T) []string {
 		for _, path := range paths {
 			source, err := os.ReadFile(path)
 			check(t, err)
-			if bytes.Contains(source, []byte("refuse(")) && !slices.Contains(unreleasedFiles, dir+"/"+filepath.Base(path)) {
+			if bytes.Contains(source, []byte("refuse(")) && !slices.Contains(unfrozenFiles, dir+"/"+filepath.Base(path)) {
 				files = append(files, dir+"/"+filepath.Base(path))
 			}
 		}
@@ -260,7 +263,8 @@ func TestLogsHoldEveryRefusal(t *testing.T) {
 	for _, text := range texts {
 		frozen := slices.ContainsFunc(refusals, regexp.MustCompile(verbs.Replace(regexp.QuoteMeta(text))).MatchString)
 		if !frozen && unreachable[text] == "" {
-			t.Errorf("no frozen log has the refusal %q; %s", text, frozenAdvice)
+			t.Errorf("no frozen log has the refusal %q: texts are frozen below level %d, and those above it belong into unfrozenFiles",
+				text, format.ErrorCodes)
 		}
 	}
 	for text := range unreachable {

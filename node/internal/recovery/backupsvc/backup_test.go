@@ -40,6 +40,7 @@ func (n *node) View() *cluster.View                                             
 func (n *node) Sync(context.Context) (*cluster.View, error)                          { return n.view, nil }
 func (*node) Send(ident.Node, wire.Method, []byte) bool                              { return false }
 func (*node) SendRaft(ident.Node, []byte) bool                                       { return false }
+func (*node) WithoutText(_, value []byte) []byte                                     { return value }
 func (*node) Stamp(data []byte, _ int64) []byte                                      { return data }
 func (*node) Applied(ident.Group, uint64)                                            {}
 func (*node) SendSnapshot(context.Context, ident.Node, func() ([]byte, error)) error { return nil }

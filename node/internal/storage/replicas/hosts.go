@@ -65,6 +65,7 @@ type Hosts struct {
 	rooms   sync.Map      // *metadataRoom by ident.Drive
 
 	hashChecks atomic.Bool // the cluster has reached format.Serving
+	codeChecks atomic.Bool // the cluster has reached format.ErrorCodes
 	copyMarks  atomic.Bool // the cluster has reached format.CopyMarks
 	aligned    atomic.Bool // a host was opened with AlignTicks
 }
@@ -156,6 +157,9 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 		if v.Format >= format.Serving {
 			h.hashChecks.Store(true)
 		}
+		if v.Format >= format.ErrorCodes {
+			h.codeChecks.Store(true)
+		}
 		if v.Format >= format.CopyMarks {
 			h.copyMarks.Store(true)
 		}
@@ -182,6 +186,8 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 		Sender: sender{h}, Full: h.room(f.Drive).full, Admit: admit, Fatal: failed, Limits: limits,
 		Cache: shared.blocks, FileCache: shared.tables, Rehearse: machine.Rehearse, Clock: h.clock,
 		OnEvent: func(e host.Event) { h.logEvent(f.Drive, e) },
+
+		CodeChecks: h.codeChecks.Load, IgnoreTextChecks: f.Format >= format.ErrorCodes,
 	})
 	if err != nil {
 		return nil, err
