@@ -13,7 +13,8 @@ import (
 )
 
 // transferContext marks the vote requests of a candidate whose leader has told it to take over.
-// Raft does not export the value, which is part of its protocol.
+// Raft does not export the value, which is part of its protocol. raftfields_test.go pins it, and
+// each field of Raft's messages that the lease and the start check borrow.
 const transferContext = "CampaignTransfer"
 
 // leaderLease lets a leader answer reads without asking the voters each time.
