@@ -144,3 +144,27 @@ func (w *world) prefetcher(n ident.Node) prefetcher {
 		return []func(ReadWriter){func(rw ReadWriter) { _, _ = (&register{}).Apply(rw, g, index, data) }}
 	}, 1)
 }
+
+// CheckPass applies range checks from a key to the last row, and returns each one's end and hash.
+// The checks take no index of the log.
+func (x *ApplyRig) CheckPass(codeOnly bool, rangeBytes uint64, from []byte) (ranges []string) {
+	kind := byte(entryRangeCheck)
+	if codeOnly {
+		kind = entryCodeCheck
+	}
+	x.applier.hash = func(j *hashJob) {
+		res, err := j.run(nil)
+		must.Succeed(x.tb, err)
+		from, ranges = res.next, append(ranges, fmt.Sprintf("%x %x", res.next, res.hash))
+	}
+	for from != nil {
+		before := len(ranges)
+		task := &applyTask{r: x.replica, entries: []*pb.Entry{{Index: new(x.Next()), Data: rangeCheckData(kind, 0, rangeBytes, from)}}}
+		must.Succeed(x.tb, errors.Join(x.applier.run([]*applyTask{task}), task.err))
+		if len(ranges) == before {
+			x.tb.Fatal("the check started no job")
+		}
+		x.replica.ap.meta.index--
+	}
+	return ranges
+}

@@ -138,3 +138,15 @@ func (w *world) Join(g ident.Group, m Member) error {
 	w.quiet()
 	return errors.Join(w.err, wt.outcomeOr(errors.New("no outcome")).err)
 }
+
+// CheckHashes has the leader of each group propose a hash check.
+func (w *world) CheckHashes() {
+	for _, g := range w.groups {
+		if l := w.leader(g); l != nil && l.replica(g).isReady() {
+			l.core.checkHashes(l.replica(g))
+		}
+	}
+}
+
+// Restart crashes a node and starts it again.
+func (w *world) Restart(n ident.Node) { w.must("restart", w.nodes[n-1].crash()) }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"objstore/cluster"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -76,6 +77,7 @@ type call struct {
 // command sends a metadata command. done gets the result, or an error when there is none: OutcomeUnknown or Unavailable.
 func (l *objects) command(gw *gateway, op *operation, cmd *metadata.Command, done func(res *metadata.Result, err error)) {
 	cmd.RequestID = l.id()
+	cmd.CodeOnly = gw.view != nil && gw.view.Format >= format.ErrorCodes
 	l.stateTime(cmd)
 	c := &call{l: l, gw: gw, g: metaGroup, request: cmd.RequestID, op: op, once: op != nil && l.chance(10)}
 	c.encode = func(first uint64) []byte {

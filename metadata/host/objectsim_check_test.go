@@ -93,6 +93,12 @@ func (l *objects) Applied(g ident.Group, index uint64, data, result []byte) {
 	}
 	if res.Index != l.writes.machineIndex(index) {
 		l.did[didDedup]++
+		if res.Code != 0 && cmd.CodeOnly {
+			l.count(retryExplained)
+			if res.Detail == "" {
+				l.w.Failf("entry %d: the retry of a refused request got no text", index)
+			}
+		}
 		return
 	}
 	if l.writes != nil {

@@ -10,7 +10,6 @@ import (
 	"objstore/blob/placement"
 	"objstore/cluster"
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/testenv"
@@ -104,6 +103,7 @@ const (
 var moveEvents = []moveEvent{
 	"rebuild", "drain", "balance", "revert", movedAgain, movesFinished, movesCancelled, planOutdated, shardCopied, shardDecoded,
 	shardBadCopy, oldCopyDeleted, deleteFenced, shardSwept, putFollowed, landingDropped, readFromSource, readOnOldMap,
+	textStored, textReworded, retryExplained,
 }
 
 // moveSim is the state of a world in which slots move.
@@ -139,11 +139,12 @@ func runMoves(seed uint64, m *moveSim) error {
 	if err := l.form(len(l.gateways)); err != nil {
 		return fmt.Errorf("forming: %w", err)
 	}
-	if err := l.execAll(&cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Newest}); err != nil {
+	if err := l.startLevels(seed); err != nil {
 		return err
 	}
 	for l.round = range perWorld {
 		l.heal = healing{passes: l.rng.IntN(6) == 0 || l.round == perWorld-1, held: l.rng.IntN(3) == 0}
+		l.beforeSchedule()
 		if err := l.w.Schedule(); err != nil {
 			return fmt.Errorf("schedule %d: %w", l.round, err)
 		}

@@ -29,7 +29,7 @@ import (
 // objectsim_bucket_test.go are what clients and gateways do; objectsim_drive_test.go is the drives, objectsim_repair_test.go
 // what works on them in the background; objectsim_check_test.go has the invariants; objectsim_move_test.go adds moves,
 // objectsim_version_test.go versions, objectsim_reencode_test.go the retirement of profiles, and objectsim_writeid_test.go
-// write IDs.
+// write IDs. Worlds with moves also rise from format level 5 to 6 (objectsim_level_test.go).
 
 const (
 	metaGroup = ident.Group(1)
@@ -154,6 +154,7 @@ type objects struct {
 	newest   *cluster.View
 	profile  erasure.Profile // the default if zero
 	moves    *moveSim        // nil at format level 1
+	levels   *levelSim       // nil if the level stays
 	writes   *writeSim       // nil without write IDs
 
 	calls   []*call
@@ -296,10 +297,10 @@ func (l *objects) startServing() error {
 // Machine makes a node's state machine of a group.
 func (l *objects) Machine(n ident.Node, g ident.Group) host.StateMachine {
 	if g != 0 && l.writes != nil {
-		return &writeMachine{metadata.NewMachine(), l}
+		return l.worded(n, &writeMachine{metadata.NewMachine(), l})
 	}
 	if g != 0 {
-		return metadata.NewMachine()
+		return l.worded(n, metadata.NewMachine())
 	}
 	gw := l.gateways[n-1]
 	gw.view, gw.applied, gw.lagging = nil, nil, false
@@ -307,10 +308,11 @@ func (l *objects) Machine(n ident.Node, g ident.Group) host.StateMachine {
 		OnView: func(v *cluster.View) { l.sawView(gw, v) },
 		Read:   func(f func(host.Reader) error) error { return l.w.View(n, 0, f) },
 	})
-	return gw.machine
+	return l.worded(n, gw.machine)
 }
 
 func (l *objects) sawView(gw *gateway, v *cluster.View) {
+	l.sawLevel(gw, v)
 	if gw.applied = v; !gw.lagging || gw.view == nil {
 		gw.see(v)
 	}

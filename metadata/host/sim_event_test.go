@@ -439,7 +439,7 @@ func (w *world) check() error {
 		members := w.leader(g).replica(g).members
 		for i, m := range members {
 			x := w.nodes[nodeOf(m.Replica)-1]
-			res, err := (&hashJob{rows: x.stores.state.scan(g, nil)}).run(nil)
+			res, err := (&hashJob{r: x.replica(g), codeOnly: w.Reworded, rows: x.stores.state.scan(g, nil)}).run(nil)
 			if err != nil {
 				return err
 			}

@@ -103,6 +103,11 @@ type world struct {
 	twins        *twins // nil unless a node has two processes
 	without      guard  // left out in this run
 
+	// These are for the raise to format.ErrorCodes.
+	CodeChecks    func(ident.Node) bool // a node's Config.CodeChecks; may be nil
+	FoldersRaised bool                  // Config.IgnoreTextChecks, from each node's next start on
+	Reworded      bool                  // the error texts in the replicas' rows may differ
+
 	ticks   int64
 	elapsed time.Duration             // true time, for the lease clocks
 	visible map[ident.Group]uint64    // newest index that a leader has applied
@@ -224,6 +229,9 @@ func (x *simNode) open() error {
 		TickInterval:  x.w.promiseInterval(),
 		LeaderLease:   !x.leaseOff,
 		leaseClock:    x.leaseClock,
+
+		CodeChecks:       func() bool { return x.w.CodeChecks != nil && x.w.CodeChecks(x.id) },
+		IgnoreTextChecks: x.w.FoldersRaised,
 	}
 	cfg.setDefaults()
 	cfg.OnEvent = func(e Event) {
@@ -238,6 +246,10 @@ func (x *simNode) open() error {
 			x.w.checkLeases(x, e.Group)
 		case EventStopped:
 			x.stopped(e.Group, e.Text)
+		case EventHashDisagreement:
+			if x.w.CodeChecks != nil { // no such world has wrong rows
+				x.w.failf("invariant 9: group %d: %s", e.Group, e.Text)
+			}
 		}
 		if x.w.trace != nil {
 			x.w.trace("node %d: %s group %d term %d index %d %s", x.id, e.Kind, e.Group, e.Term, e.Index, e.Text)
