@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -292,5 +293,22 @@ func TestAnUnknownCommandIsRefusedBeforeItReachesAReplica(t *testing.T) {
 	request := (&metadata.Command{Op: 99}).Append(binary.LittleEndian.AppendUint32(nil, 7))
 	if _, err := r.handlePropose(t.Context(), wire.Peer{}, request); !oerr.Is(err, oerr.NotImplemented) {
 		t.Errorf("got %v, want NotImplemented", err)
+	}
+}
+
+func TestCommandsAskForCodeOnlyRowsFromLevel6On(t *testing.T) {
+	for level, want := range map[uint32]bool{format.ErrorCodes - 1: false, format.ErrorCodes: true} {
+		view := viewWith(ident.New(), 1)
+		view.Format = level
+		c := &caller{f: func(context.Context, ident.Node, wire.Method, int) ([]byte, error) {
+			return done(5, metadata.Result{Code: 1 + uint8(oerr.NoSuchKey)}), nil // as a repeated write ID is refused
+		}}
+		_, err := newRouter(&source{view: view}, c).Command(t.Context(), "b", &metadata.Command{Op: metadata.OpDelete, Key: "k", CodeOnly: !want})
+		if !oerr.Is(err, oerr.NoSuchKey) || oerr.Message(err) != "an earlier attempt of this request was refused: no such key" {
+			t.Errorf("level %d: %v", level, err)
+		}
+		if c.cmds[0].CodeOnly != want {
+			t.Errorf("level %d: CodeOnly is %t", level, !want)
+		}
 	}
 }

@@ -56,7 +56,8 @@ func newReplica(group ident.Group) *replica {
 	return &replica{group, metadata.NewMachine(), hosttest.NewRows()}
 }
 
-func (r *replica) apply(t *testing.T, e entry) (result []byte, state string) {
+// run is apply without the hash.
+func (r *replica) run(t *testing.T, e entry) (result []byte) {
 	t.Helper()
 	for i := range e.Count {
 		command := bytes.ReplaceAll(e.Command, []byte(counter), fmt.Appendf(nil, "%06d", i))
@@ -64,6 +65,12 @@ func (r *replica) apply(t *testing.T, e entry) (result []byte, state string) {
 		result, err = r.machine.Apply(r.rows, r.group, e.Index+uint64(i), command)
 		check(t, err)
 	}
+	return result
+}
+
+func (r *replica) apply(t *testing.T, e entry) (result []byte, state string) {
+	t.Helper()
+	result = r.run(t, e)
 	rows, err := r.rows.Iter(nil, nil)
 	check(t, err)
 	hash := sha256.New()
