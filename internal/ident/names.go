@@ -25,7 +25,7 @@ func (n NodeNames) Of(id Node) string {
 var nodeMention = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|(?:NUMA |/|\b)node \d(?:[\w.-]*[\w-])?(?: \()?`)
 
 // Annotate turns each "node 2" in a diagnostic into "node 2 (n3)". It is for errors from the layers
-// that know only numbers, and from Raft commands, whose texts are frozen. It only inserts names. It
+// that know only numbers, and from Raft commands until format.Serving reaches format.ErrorCodes. It
 // leaves quoted text alone, because that is the user's, and also a number that is some node's name.
 func (n NodeNames) Annotate(text string) string {
 	return nodeMention.ReplaceAllStringFunc(text, func(mention string) string {

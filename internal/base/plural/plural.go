@@ -1,5 +1,5 @@
-// Package plural counts things in messages. The output of Count is frozen, because errors of Raft
-// apply contain it. For thousands separators or irregular nouns, use go-humanize's english.Plural.
+// Package plural counts things in messages. For thousands separators or irregular nouns, use
+// go-humanize's english.Plural.
 package plural
 
 import (

@@ -6,6 +6,12 @@
 // character would stop a replica during an upgrade.
 //
 // These functions always behave as in Unicode 15, which format levels 1 to 5 were released with.
+//
+// Sprintf is needed only while a node serves at level 5, where rows hold the texts of refusals and
+// the last release hashes them. Once format.Serving reaches format.ErrorCodes, replace it with
+// fmt.Sprintf and make host.Config.IgnoreTextChecks unconditional. Every refusal may then be reworded.
+//
+// ToLower stays, because its result is no message. It decides which user or policy a command names.
 package frozentext
 
 import (
