@@ -43,6 +43,8 @@ type drive struct {
 	rec     *reclaimer
 	met     meters
 
+	damage string // It says why opening may have dropped acknowledged shards, and is constant afterwards.
+
 	minEpoch  atomic.Uint64
 	minDelete atomic.Uint64 // map epoch below which deletes are refused
 	level     atomic.Uint32 // of the cluster's formats

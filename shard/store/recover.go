@@ -56,7 +56,7 @@ func (d *drive) recover(fresh bool) error {
 		if tail == nil || clean {
 			continue
 		}
-		if end, err = d.scanSegment(tail, from); err != nil {
+		if end, err = d.scanSegment(tail, from, fresh); err != nil {
 			return err
 		}
 	}
@@ -181,6 +181,7 @@ func (d *drive) openTail(number uint64) (*segmentHeader, error) {
 			return nil, d.fs.Remove(path)
 		}
 	}
+	d.damage = fmt.Sprintf("%s.bad has a damaged header; delete it when the cluster is healthy", path)
 	return nil, d.fs.Rename(path, path+".bad") // what it has can be told from nothing: repair makes it again
 }
 
@@ -194,7 +195,8 @@ func isZero(b []byte) bool {
 }
 
 // scanSegment replays the log of one segment from the given offset and returns where it ends.
-func (d *drive) scanSegment(h *segmentHeader, from int64) (end int64, err error) {
+// If fresh, the index is being rebuilt, so an invalid record is more likely damaged than torn.
+func (d *drive) scanSegment(h *segmentHeader, from int64, fresh bool) (end int64, err error) {
 	f, err := d.fs.Open(d.segmentPath(h.Number), syscall.O_RDWR)
 	if err != nil {
 		return 0, err
@@ -206,7 +208,7 @@ func (d *drive) scanSegment(h *segmentHeader, from int64) (end int64, err error)
 	}
 	end = from
 	b := make([]byte, headerSize+shard.SegmentLimit)
-	unreadable := 0
+	unreadable, invalid := 0, false
 	// over says whether the scan may go on behind what it cannot read: that shard is missing then, and repair makes it again.
 	over := func(err error) bool {
 		unreadable++
@@ -240,9 +242,11 @@ func (d *drive) scanSegment(h *segmentHeader, from int64) (end int64, err error)
 			continue
 		}
 		size, err := d.replay(f, h, b, pos)
-		if err != nil && (size == 0 || !over(err)) {
+		torn := errors.Is(err, errTorn)
+		if err != nil && !torn && (size == 0 || !over(err)) {
 			return 0, err
 		}
+		invalid = invalid || torn || size == 0
 		if size == 0 { // nothing that belongs here: a torn write, or the inside of one
 			pos += headerSize
 			continue
@@ -250,8 +254,14 @@ func (d *drive) scanSegment(h *segmentHeader, from int64) (end int64, err error)
 		pos += size
 		end = pos
 	}
+	if d.damage == "" && (unreadable > 0 || (fresh && invalid)) {
+		d.damage = d.segmentPath(h.Number) + " has unreadable or invalid records"
+	}
 	return end, nil
 }
+
+// errTorn is the result of replaying a record whose cells do not match its header.
+var errTorn = errors.New("the record is torn")
 
 // replay applies the block at pos, whose header is in b, and returns its size; 0 when there is none. With an error the size
 // is that of a record whose cells could not be read.
@@ -293,7 +303,7 @@ func (d *drive) replay(f File, h *segmentHeader, b []byte, pos int64) (int64, er
 	}
 	s := &rec.Spec
 	if n < len(cells) || shard.CheckBlocks(s.Blob, s.Index, 0, cells, rec.CRCs) != nil {
-		return size, nil // torn: never acknowledged. Its place is not used again
+		return size, errTorn // torn: never acknowledged. Its place is not used again
 	}
 	key := keyOf(s.Blob, s.Index)
 	r := row{Kind: rowRecord, Length: s.Length, Digest: rec.Digest, Segment: h.Number, Offset: uint64(pos), ncrc: uint8(len(rec.CRCs))}

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -59,6 +60,39 @@ func TestRecoveryRemovesASegmentWithoutAHeaderOnlyIfItIsEmpty(t *testing.T) {
 	for number, setAside := range map[uint64]bool{1: false, 2: true, 3: true} {
 		wantFile(t, d.segmentPath(number), false)
 		wantFile(t, d.segmentPath(number)+".bad", setAside)
+	}
+}
+
+func TestOpeningReportsDamageThatDropsShards(t *testing.T) {
+	for name, c := range map[string]struct {
+		at                  int64 // of a wrong byte, unless 0
+		loseIndex, reported bool
+	}{
+		"an intact segment":        {0, true, false},
+		"the segment's header":     {2000, true, true},
+		"a record's header":        {headerSize + 70, true, true},
+		"a record's cells":         {2*headerSize + 5, true, true},
+		"a write that may be torn": {2*headerSize + 5, false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, spec := newRig(t, 1, nil), specOf(1, shard.BlockSize)
+			r.mustPut(spec)
+			path := r.byID(1).segmentPath(1)
+			r.crash()
+			if c.at > 0 {
+				data, err := os.ReadFile(path)
+				must(t, err)
+				data[c.at] ^= 1
+				must(t, os.WriteFile(path, data, 0o600))
+			}
+			if c.loseIndex {
+				must(t, os.RemoveAll(r.cfg.Drives[0].Path+"/index"))
+			}
+			r.open()
+			if got := r.Damage(1); strings.Contains(got, path) != c.reported {
+				t.Errorf("the damage is %q, expected a report: %t", got, c.reported)
+			}
+		})
 	}
 }
 

@@ -36,6 +36,15 @@ func (s *Store) Status() []Status {
 	return out
 }
 
+// Damage returns why opening a drive may have dropped acknowledged shards, or "". Such shards read as
+// missing, so the caller should have the drive checked.
+func (s *Store) Damage(drive ident.Drive) string {
+	if d := s.byID(drive); d != nil {
+		return d.damage
+	}
+	return ""
+}
+
 func (d *drive) status() Status {
 	st := Status{Drive: d.cfg.ID, Incarnation: d.cfg.Incarnation, Path: d.cfg.Path, State: "ok", DirectIO: d.direct,
 		Ballast: d.super.Ballast, MinEpoch: d.minEpoch.Load()}

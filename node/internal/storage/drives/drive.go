@@ -234,6 +234,9 @@ func (d *drive) openShards() {
 	err := folder.ReadState(d.dir, folder.RefillFile, &note)
 	d.refilling, d.precaution = !errors.Is(err, fs.ErrNotExist), err == nil && note.Precaution
 	d.verifying = note.Verify
+	if damage := d.m.cfg.Shards.Damage(d.Drive); damage != "" {
+		d.doubt.Store(&damage)
+	}
 	d.writeShared()
 }
 

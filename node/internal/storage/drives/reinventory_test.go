@@ -73,6 +73,18 @@ func TestAPrecautionaryInventoryLeavesTheDriveComplete(t *testing.T) {
 	r.wantInventory("with a known loss, after a restart", false, true)
 }
 
+func TestADriveThatSetsASegmentAsideGetsAnInventory(t *testing.T) {
+	r := newRig(t)
+	r.startCurrent()()
+	r.must(os.WriteFile(r.path("segments", "0000000000000001.seg"), []byte("a damaged header"), 0o600))
+	stop := r.startCurrent()
+	r.wantInventory("after the damage", true, false)
+	stop()
+	r.must(os.Remove(r.path(folder.RefillFile)))
+	r.startCurrent()
+	r.wantInventory("at the next start", false, false)
+}
+
 func TestADriveKeepsARequestThatItCannotRecordYet(t *testing.T) {
 	r := newRig(t)
 	r.startCurrent()
