@@ -66,7 +66,7 @@ func (c *testCluster) awaitVoters(want int) {
 	})
 }
 
-// A recovery finalizes the upgrade, so a survivor that waits with the last release must not take part.
+// A recovery finalizes the upgrade, so the last release must neither wait nor coordinate.
 func TestARecoveryOfTheLastReleaseNeedsThisVersionOnEverySurvivor(t *testing.T) {
 	c, m := newCluster(t), manifest{}
 	c.bootstrap(previous, previous, previous, previous)
@@ -76,26 +76,32 @@ func TestARecoveryOfTheLastReleaseNeedsThisVersionOnEverySurvivor(t *testing.T) 
 	c.nodes = c.nodes[2:]
 	n3, n4 := c.nodes[0], c.nodes[1]
 
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	waiting := exec.CommandContext(ctx, previous.binary(), "recover", "--wait", "--internode", n4.Internode(), n4.Dirs[0])
-	waiting.Env = n4.Env
-	must.Succeed(t, waiting.Start())
-	c.poll("the refusal", func() error {
-		cmd := exec.CommandContext(ctx, current.binary(), "recover", "--yes", "--lost", "n1,n2", n3.Dirs[0])
-		cmd.Env = n3.Env
-		out, err := cmd.CombinedOutput()
-		if strings.Contains(string(out), "does not answer") { // It is not waiting yet.
-			return err
-		}
-		if err == nil || !strings.Contains(string(out), "runs another release") {
-			t.Fatalf("%v: %s", err, out)
-		}
-		return nil
-	})
-	stop()
-	_ = waiting.Wait() // It was killed.
-	c.awaitIdentity(n3, previous.level())
+	for _, mix := range []struct{ waiter, coordinator, refusal string }{
+		{previous.binary(), current.binary(), "runs another release: run objstore recover --wait there with this version"},
+		{current.binary(), previous.binary(), "waits with another release: run objstore recover with the newer release on every survivor"},
+	} {
+		ctx, stop := context.WithCancel(t.Context())
+		waiting := exec.CommandContext(ctx, mix.waiter, "recover", "--wait", "--internode", n4.Internode(), n4.Dirs[0])
+		waiting.Env = n4.Env
+		must.Succeed(t, waiting.Start())
+		c.poll("the refusal", func() error {
+			cmd := exec.CommandContext(ctx, mix.coordinator, "recover", "--yes", "--lost", "n1,n2", n3.Dirs[0])
+			cmd.Env = n3.Env
+			out, err := cmd.CombinedOutput()
+			if strings.Contains(string(out), "does not answer") { // It is not waiting yet.
+				return err
+			}
+			if err == nil || !strings.Contains(string(out), mix.refusal) {
+				t.Fatalf("%v: %s", err, out)
+			}
+			t.Logf("%s", out)
+			return nil
+		})
+		stop()
+		_ = waiting.Wait() // It was killed.
+		c.awaitIdentity(n3, previous.level())
+		c.awaitIdentity(n4, previous.level())
+	}
 
 	if plan := c.recover(c.nodes, nil, "--lost", "n1,n2"); !strings.Contains(plan, fmt.Sprintf("rises from %d to %d", previous.level(), current.level())) {
 		t.Errorf("the plan does not mention the format level:\n%s", plan)

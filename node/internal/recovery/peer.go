@@ -11,6 +11,7 @@ import (
 
 	"objstore/cluster/pki"
 	"objstore/internal/base/dnscache"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -105,6 +106,11 @@ func (w *waiter) handleRequest(ctx context.Context, _ wire.Peer, part []byte) (_
 	var req request
 	if err := json.Unmarshal(w.mu.request, &req); err != nil {
 		return nil, oerr.E("recovery.request", oerr.InvalidArgument, err)
+	}
+	// This node would raise its folders to another level than the cluster gets. Every later step needs the report's session.
+	if req.Step == stepReport && req.Level != format.Newest {
+		return nil, oerr.Errorf("recovery.request", oerr.PreconditionFailed,
+			"it waits with another release: run objstore recover with the newer release on every survivor")
 	}
 	r, err := w.node.do(ctx, &req)
 	if err != nil {

@@ -36,6 +36,7 @@ const (
 type request struct {
 	Step    step
 	Session ident.ID
+	Level   uint32 // report: the newest format level of the coordinator's binary; 0 up to release 0.6
 
 	Restarts []host.Restart      `json:",omitempty"` // config and groups
 	Salvage  []salvage           `json:",omitempty"` // groups

@@ -116,7 +116,7 @@ func (n *Node) callAll(ctx context.Context, addrs []string) ([]*survivor, error)
 				}
 				return nil
 			}}
-			r, err := p.do(ctx, &request{Step: stepReport})
+			r, err := p.do(ctx, &request{Step: stepReport, Level: format.Newest})
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
