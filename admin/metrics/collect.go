@@ -241,7 +241,7 @@ func (e emitter) group(g GroupStats) {
 	e.gauge("meta_commit_index", "Last log index known to be committed.", float64(g.Commit), l...)
 	e.gauge("meta_stopped", "1 when a fault has stopped the replica.", flag(g.Stopped), l...)
 	e.counter("meta_hash_checks_total", "Hash checks in which the replica's rows equalled those of a majority.", float64(g.HashChecks), l...)
-	e.gauge("meta_hash_checks_missed", "Periods of OBJ_META_HASH_INTERVAL for which a hash check has been due. An idle group needs none.",
+	e.gauge("meta_hash_checks_missed", "Periods of OBJ_META_HASH_INTERVAL for which a hash check has been due under a leader. An idle group needs none.",
 		float64(g.MissedHashChecks), l...)
 }
 
