@@ -131,10 +131,8 @@ func (c *Client) call(ctx context.Context, method, path, query string, out any) 
 func (c *Client) change(ctx context.Context, method, path, query string, body []byte, out any) error {
 	var unknown error
 	err := c.each(ctx, func(endpoint string) error {
-		var sent atomic.Bool
-		trace := &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }}
-		err := c.one(httptrace.WithClientTrace(ctx, trace), endpoint, method, path, query, body, out)
-		if err == nil || !sent.Load() || statusOf(oerr.KindOf(err)) != http.StatusServiceUnavailable {
+		sent, err := c.oneTraced(ctx, endpoint, method, path, query, body, out)
+		if err == nil || !sent || statusOf(oerr.KindOf(err)) != http.StatusServiceUnavailable {
 			return err
 		}
 		if kind := oerr.KindOf(err); !errors.As(err, new(transportError)) && (kind == oerr.Unavailable || kind == oerr.Busy) {
@@ -144,6 +142,14 @@ func (c *Client) change(ctx context.Context, method, path, query string, body []
 		return nil
 	})
 	return cmp.Or(unknown, err)
+}
+
+// oneTraced is one, and also reports whether the request may have reached the node.
+func (c *Client) oneTraced(ctx context.Context, endpoint, method, path, query string, body []byte, out any) (bool, error) {
+	var sent atomic.Bool
+	trace := &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }}
+	err := c.one(httptrace.WithClientTrace(ctx, trace), endpoint, method, path, query, body, out)
+	return sent.Load(), err
 }
 
 // transportError is a failure to get a node's complete answer.

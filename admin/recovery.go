@@ -160,6 +160,8 @@ func (c *Client) comparison(ctx context.Context, path, query string, o RecoveryO
 			err = oerr.Errorf("admin.client", oerr.Unavailable, "the node stopped before the comparison was complete: %w", err)
 		case e.Summary != nil:
 			return *e.Summary, nil
+		case e.Error != nil && e.Error.Kind == oerr.PreconditionFailed.String(): // a refusal, such as that no recovery is open
+			err = oerr.Errorf("admin.client", oerr.PreconditionFailed, "%s", e.Error.Message)
 		case e.Error != nil:
 			err = e.Error.asError("the comparison failed")
 		case e.Finding != nil:

@@ -1,8 +1,14 @@
 package admin
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"strings"
+
+	"objstore/internal/base/plural"
+	"objstore/internal/format"
 )
 
 // Upgrade is the state of a rolling upgrade. It is finalized when Format equals Target.
@@ -38,6 +44,53 @@ func (u *Upgrade) Blockers() []string {
 	return blockers
 }
 
+// Assess describes the state of the upgrade and the next action.
+func (u *Upgrade) Assess() (state, advice string) {
+	var raised, silent, old, tooOld []string
+	for _, n := range u.Nodes {
+		switch {
+		case n.Error != "":
+			silent = append(silent, n.Name)
+		case n.TooOld && u.Format >= format.Serving:
+			tooOld = append(tooOld, n.Name)
+		case n.NewestFormat < u.Target:
+			old = append(old, n.Name)
+		case n.FolderFormat > u.Format:
+			raised = append(raised, n.Name)
+		}
+	}
+	if len(tooOld) > 0 {
+		return "MIXED: this version cannot serve together with release 0.5, so some requests fail.", "Upgrade " + plural.Enumerate("node", tooOld) + " now."
+	} else if u.Format >= u.Target {
+		return fmt.Sprintf("FINALIZED: the cluster is at format level %d.", u.Format), "No action needed."
+	}
+	state = fmt.Sprintf("NOT FINALIZED: the cluster is at format level %d of %d.", u.Format, u.Target)
+	stopped := u.Format < format.Serving
+	if stopped {
+		state += fmt.Sprintf(" Below level %d, this version serves nothing until the upgrade is finalized.", format.Serving)
+	}
+	if len(raised) > 0 {
+		state += " Finalizing has begun, so " + plural.Enumerate("node", raised) + " cannot be rolled back."
+	} else if len(silent) == 0 {
+		state += " Every node can be rolled back."
+	}
+	var next []string
+	if len(silent) > 0 {
+		next = append(next, "Start "+plural.Enumerate("node", silent)+", or check the network.")
+	}
+	if len(silent) > 0 && stopped {
+		next = append(next, "If a node is lost for good, stop the others and run objstore recover --lost NODE.")
+	} else if len(silent) > 0 {
+		next = append(next, "If a node is lost for good, replace it before you finalize.")
+	}
+	if len(old) > 0 && stopped {
+		next = append(next, "Stop all nodes, upgrade "+plural.Enumerate("node", old)+", and start them again.")
+	} else if len(old) > 0 {
+		next = append(next, "Upgrade "+plural.Enumerate("node", old)+", one node at a time.")
+	}
+	return state, cmp.Or(strings.Join(next, " "), "objstore admin upgrade finalize")
+}
+
 // UpgradeStatus returns the cluster's format level and the version of every node.
 func (c *Client) UpgradeStatus(ctx context.Context) (Upgrade, error) {
 	var v Upgrade
@@ -47,5 +100,15 @@ func (c *Client) UpgradeStatus(ctx context.Context) (Upgrade, error) {
 // FinalizeUpgrade raises the cluster's format level. Afterwards no node can be rolled back.
 func (c *Client) FinalizeUpgrade(ctx context.Context) (Upgrade, error) {
 	var v Upgrade
-	return v, c.call(ctx, "POST", "/v1/upgrade/finalize", "", &v)
+	var unanswered bool
+	err := c.each(ctx, func(endpoint string) error { // Unlike other changes, it can be repeated at the next node.
+		sent, err := c.oneTraced(ctx, endpoint, "POST", "/v1/upgrade/finalize", "", nil, &v)
+		unanswered = unanswered || (sent && errors.As(err, new(transportError)))
+		return err
+	})
+	if err != nil && unanswered {
+		err = fmt.Errorf("%w\nA node got the request but did not answer, so finalizing may have begun. "+
+			"Run objstore admin upgrade status, or run this command again", err)
+	}
+	return v, err
 }

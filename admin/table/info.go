@@ -270,18 +270,6 @@ func nodeName(i *admin.Info, id uint32) string {
 	return fmt.Sprint(id)
 }
 
-// enumerate returns, for example, "node a", "nodes a and b" or "nodes a, b, c and 5 more". names must not be empty.
-func enumerate(noun string, names []string) string {
-	const shown = 3
-	switch last := len(names) - 1; {
-	case last == 0:
-		return noun + " " + names[0]
-	case last <= shown:
-		return noun + "s " + strings.Join(names[:last], ", ") + " and " + names[last]
-	}
-	return noun + "s " + plural.First(names, shown)
-}
-
 // modeDrain is the DriveInfo.Mode of a drive that gives up its data.
 const modeDrain = "drain"
 
@@ -373,7 +361,7 @@ func nodeKeyText(i *admin.Info) string {
 		return parts[0]
 	}
 	for n, id := range parts {
-		parts[n] = id + " on " + enumerate("node", nodes[id])
+		parts[n] = id + " on " + plural.Enumerate("node", nodes[id])
 	}
 	return strings.Join(parts, "; ")
 }

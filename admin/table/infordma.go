@@ -43,7 +43,7 @@ func writeRDMAProblems(w io.Writer, i *admin.Info) {
 		for _, id := range notes.nodes[text] {
 			names = append(names, nodeName(i, id))
 		}
-		fmt.Fprintf(w, "RDMA on %s: %s\n", tableCell(enumerate("node", names)), text)
+		fmt.Fprintf(w, "RDMA on %s: %s\n", tableCell(plural.Enumerate("node", names)), text)
 	}
 	if more := len(notes.texts) - maxProblemRows; more > 0 {
 		fmt.Fprintf(w, "and %d more: objstore admin info --verbose\n", more)

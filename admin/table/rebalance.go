@@ -34,14 +34,14 @@ func Rebalance(w io.Writer, r *admin.Rebalance) error {
 		fmt.Fprintf(tw, "held\t%s\n", h)
 	}
 	if len(r.Maintenance) > 0 {
-		fmt.Fprintf(tw, "maintenance\t%s\n", enumerate("node", r.Maintenance))
+		fmt.Fprintf(tw, "maintenance\t%s\n", plural.Enumerate("node", r.Maintenance))
 	}
 	if len(r.Standby) > 0 {
 		names := make([]string, len(r.Standby))
 		for i, d := range r.Standby {
 			names[i] = fmt.Sprintf("%d (%s)", d.Drive, d.Node)
 		}
-		fmt.Fprintf(tw, "standby\t%s: no data until objstore admin node activate\n", enumerate("drive", names))
+		fmt.Fprintf(tw, "standby\t%s: no data until objstore admin node activate\n", plural.Enumerate("drive", names))
 	}
 	for _, p := range r.Profiles {
 		fmt.Fprintf(tw, "profile %s\t%s, %s\n", p.Profile, profileData(&p), profileRole(&p))

@@ -21,6 +21,12 @@ func (n NodeNames) Of(id Node) string {
 	return strconv.FormatUint(uint64(id), 10)
 }
 
+// callPrefixes matches what each layer of an internode call puts before the cause of its failure.
+var callPrefixes = regexp.MustCompile(`^(node \d+(, not tried again yet)?: )+`)
+
+// CallCause returns why an internode call failed, for a message that names the node itself.
+func CallCause(failure string) string { return callPrefixes.ReplaceAllString(failure, "") }
+
 // nodeMention matches a quoted string, or "node" and a word that starts with a digit.
 var nodeMention = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|(?:NUMA |/|\b)node \d(?:[\w.-]*[\w-])?(?: \()?`)
 

@@ -22,3 +22,15 @@ func First(names []string, limit int) string {
 	}
 	return strings.Join(names[:limit], ", ") + " and " + strconv.Itoa(len(names)-limit) + " more"
 }
+
+// Enumerate returns, for example, "node a", "nodes a and b" or "nodes a, b, c and 5 more". names must not be empty.
+func Enumerate(noun string, names []string) string {
+	const shown = 3
+	switch last := len(names) - 1; {
+	case last == 0:
+		return noun + " " + names[0]
+	case last <= shown:
+		return noun + "s " + strings.Join(names[:last], ", ") + " and " + names[last]
+	}
+	return noun + "s " + First(names, shown)
+}

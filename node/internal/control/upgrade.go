@@ -62,10 +62,7 @@ func (s *Service) FinalizeUpgrade(ctx context.Context) (admin.Upgrade, error) {
 		return u, nil
 	}
 	if blockers := u.Blockers(); len(blockers) > 0 {
-		advice := "Every node must be running the newer objstore"
-		if v.NeedsFinalize() && slices.ContainsFunc(u.Nodes, func(n admin.NodeVersion) bool { return n.Error != "" }) {
-			advice += ". " + lostNodeAdvice
-		}
+		_, advice := u.Assess()
 		return admin.Upgrade{}, oerr.Errorf(op, oerr.PreconditionFailed,
 			"cannot finalize format level %d: %s. %s", u.Target, strings.Join(blockers, "; "), advice)
 	}
@@ -121,7 +118,7 @@ func callAll(ctx context.Context, v *cluster.View, timeout time.Duration, call f
 		n := &nodes[i]
 		r, err := call(ctx, ident.Node(n.ID))
 		if err != nil {
-			n.Error = oerr.Message(err)
+			n.Error = ident.CallCause(oerr.Message(err))
 		}
 		n.Version = r.Version
 		n.TooOld = r.tooOld

@@ -22,6 +22,7 @@ type member struct {
 	Drives
 	released, hung bool
 	release05      bool
+	down           bool
 	drivesFailed   bool
 	diskErr        error
 	checkErr       error
@@ -101,6 +102,8 @@ func (c *upgradeRig) Call(ctx context.Context, id ident.Node, method wire.Method
 		c.afterCheck = nil
 	}
 	switch {
+	case m.down:
+		return nil, fmt.Errorf("node %d, not tried again yet: node %[1]d: connection refused", id)
 	case m.hung:
 		<-ctx.Done()
 		return nil, ctx.Err()
@@ -168,6 +171,26 @@ func TestFinalizeNamesEveryNodeInTheWayAndChangesNothing(t *testing.T) {
 		c.members[3].hung = true
 		c.expectFinalized() // repeating it needs nobody
 	})
+}
+
+func TestFinalizeGivesTheAdviceOfTheStatus(t *testing.T) {
+	c := newUpgradeRig(t)
+	c.apply(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Serving})
+	const start = "Start node n3, or check the network. If a node is lost for good, replace it before you finalize."
+	for _, tc := range []struct {
+		down, released bool
+		cause, advice  string
+	}{
+		{true, false, "node n3: connection refused", start},
+		{false, true, "node n3 supports only level 1", "Upgrade node n3 now."},
+	} {
+		c.members[3].down, c.members[3].released = tc.down, tc.released
+		c.expectStatus("Next: " + tc.advice + "\n")
+		_, err := c.members[1].service.FinalizeUpgrade(t.Context())
+		if want := fmt.Sprintf("cannot finalize format level %d: %s. %s", format.Newest, tc.cause, tc.advice); oerr.Message(err) != want {
+			t.Errorf("got %q, want %q", oerr.Message(err), want)
+		}
+	}
 }
 
 func TestAnInterruptedFinalizeKeepsTheLevelAndCanBeRepeated(t *testing.T) {

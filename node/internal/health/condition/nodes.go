@@ -2,7 +2,6 @@ package condition
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -187,12 +186,9 @@ func (a *advisor) replaceNodeStep(nodes []ident.Node, text string) []step {
 	return nil
 }
 
-// callPrefixes matches what each layer of an internode call puts before the cause of its failure.
-var callPrefixes = regexp.MustCompile(`^(node \d+(, not tried again yet)?: )+`)
-
 func (c *Cluster) silences(nodes []ident.Node) (causes []string) {
 	for _, id := range nodes {
-		causes = append(causes, fmt.Sprintf("node %s did not answer: %s", c.v.NodeName(id), callPrefixes.ReplaceAllString(c.in.Silent[id].Cause, "")))
+		causes = append(causes, fmt.Sprintf("node %s did not answer: %s", c.v.NodeName(id), ident.CallCause(c.in.Silent[id].Cause)))
 	}
 	return causes
 }
