@@ -86,7 +86,7 @@ func TestWhatPythonClientsCost(t *testing.T) {
 				runBesideRelease(t, python, script, eightPlusFour("384MiB"))
 			case "kv_blocks": // without the gateways' caches, repeated reads show what the page cache holds
 				runBesideRelease(t, python, script, append(eightPlusFour("128MiB"), "OBJ_GET_CACHE_BYTES=0", benchprobe.NoScrub,
-					envDrives+"="+cmp.Or(os.Getenv("BENCH_DRIVES"), "4")))
+					envDrives+"="+cmp.Or(os.Getenv("BENCH_DRIVES"), "1")))
 			case "release_cpu":
 				c := start(t, 4, grace, benchprobe.LeaderLease)
 				c.runPython(python, script, c.releasedEnv(release.V05))
