@@ -13,6 +13,7 @@ import (
 
 	"objstore/admin/watch"
 	"objstore/client"
+	"objstore/copier/exclude"
 	"objstore/copier/filecopy"
 	"objstore/internal/base/parse"
 )
@@ -38,8 +39,8 @@ One object can also go to a device or a named pipe, or with - as DEST to standar
 A download keeps the owner, group, mode and ACL of a file that it replaces. It never writes through a
 symbolic link, unless DEST itself leads through a link to a folder.
 
-A pattern of --exclude must match a file's whole path below SOURCE, as in the AWS CLI. It may have ?,
-[a-z], [!a-z] and *, which also matches slashes. A folder's path leaves out everything in it.
+A pattern of --exclude matches the whole path of a file or folder below SOURCE, or its full path. It
+may have ?, [a-z], [!a-z] and *, which also matches slashes. For a name at any depth, write '**/.env'.
 
 Data moves by RDMA where that works, and by HTTP otherwise. Checksums are verified, and a copy gets
 its name only when it is complete and durable. To resume, run the command again: it skips what a
@@ -74,7 +75,7 @@ address of the endpoint's name, or to the nodes in OBJSTORE_ENDPOINTS.`,
 	parse.Var(f, &o.region, "region", "", parse.Name, "`name` of the region (default: AWS_REGION, or the profile's)")
 	parse.Var(f, &o.caBundle, "ca-bundle", "", parse.Path, "trust the CAs in this PEM `file` (default: AWS_CA_BUNDLE, or the profile's)")
 	parse.Var(f, &o.run.Concurrency, "concurrency", "64", parse.IntIn(1, 256), "`number` of files or parts to copy at a time")
-	parse.AppendVar(f, (*[]*filecopy.Pattern)(&o.run.Exclude), "exclude", filecopy.ParsePattern, "leave out the paths that match this `pattern`; may be repeated")
+	parse.AppendVar(f, &o.run.Exclude, "exclude", exclude.Parse, "leave out the paths that match this `pattern`; may be repeated")
 	parse.BoolVar(f, &o.dryRun, "dry-run", false, "list what would be copied or replaced, and change nothing")
 	parse.BoolVar(f, &o.dryRun, "dryrun", false, "--dry-run, as the AWS CLI names it")
 	parse.BoolVar(f, &o.run.SkipSymlinks, "no-follow-symlinks", false, "leave out the symbolic links below a local folder")
@@ -124,7 +125,7 @@ func runCp(ctx context.Context, e env, o *cpOptions, source, dest string) error 
 		return &exitError{exitInterrupted, errors.New("interrupted; run the command again to copy the rest")}
 	case errors.Is(err, filecopy.ErrNoSource):
 		return &exitError{exitAbsent, err}
-	case errors.Is(err, filecopy.ErrFolder) || errors.Is(err, filecopy.ErrStream) || client.IsInvalidArgument(err):
+	case errors.Is(err, filecopy.ErrFolder) || errors.Is(err, filecopy.ErrStream) || errors.Is(err, exclude.ErrUnclear) || client.IsInvalidArgument(err):
 		return usage(err)
 	}
 	return err

@@ -12,6 +12,7 @@ import (
 
 	"objstore/admin/watch"
 	"objstore/copier"
+	"objstore/copier/exclude"
 	"objstore/copier/iamimport"
 	"objstore/copier/migrate"
 	"objstore/internal/base/cli/terminal"
@@ -63,7 +64,7 @@ the first node of --endpoint or --dir.`,
 	f.Lookup("all-addresses").Hidden = true // one node takes all writes
 	parse.RepeatedVar(f, &o.buckets, "bucket", parse.List(parse.Bucket), "copy only these `buckets` (default: all)")
 	parse.Var(f, &o.run.Prefix, "prefix", "", parse.Verbatim, "copy only the keys of one bucket that start with this `text`")
-	parse.AppendVar(f, &o.run.Exclude, "exclude", migrate.ParseExclusion,
+	parse.AppendVar(f, &o.run.Exclude, "exclude", exclude.Parse,
 		"leave alone the keys that match this `pattern`, such as BUCKET/KEY, 'logs/' or '*.tmp'; may be repeated")
 	parse.BoolVar(f, &o.run.Current, "current", false, "copy only the current version of each key")
 	parse.Var(f, &o.to, "to", "", parse.Verbatim, "copy one bucket's objects into this `bucket`, or into BUCKET/FOLDER")
@@ -116,6 +117,7 @@ func (o *migrateOptions) selectKeys(path string) (err error) {
 	if bucket != "" && !slices.Contains(run.Buckets, bucket) {
 		run.Buckets = append(run.Buckets, bucket)
 	}
+	run.FromBucket = bucket != ""
 	if folder != "" {
 		run.Folder = strings.TrimSuffix(folder, "/*") + "/"
 		run.Prefix = run.Folder + run.Prefix
@@ -151,6 +153,7 @@ func (o *migrateOptions) complete(e env, source string) (err error) {
 	if o.run.Source, path, err = resolveSource(e, source, o.anonymous); err != nil {
 		return err
 	}
+	o.run.Address = strings.TrimRight(strings.TrimSuffix(strings.TrimRight(parse.Trim(source), "/"), path), "/")
 	if err := o.selectKeys(path); err != nil {
 		return err
 	}
@@ -199,6 +202,9 @@ func runMigrate(ctx context.Context, e env, o *migrateOptions, source string) er
 	meter.Close()
 	if errors.Is(err, migrate.ErrSameStore) {
 		return usage(fmt.Errorf("%w; name the destination with --endpoint or --dir", err))
+	}
+	if errors.Is(err, exclude.ErrUnclear) {
+		return usage(err)
 	}
 	if report == nil {
 		return err

@@ -16,7 +16,7 @@
 //	transfer.go   requests with data, and when they use HTTP
 //	buffers.go    the memory budget
 //	checksum.go   comparing bytes with an object
-//	exclude.go    the patterns of --exclude
+//	exclude.go    the source as the patterns of --exclude see it
 //	walk.go       the files to upload
 //	upload.go     one file; multipart.go for a large one
 //	list.go       the objects to download

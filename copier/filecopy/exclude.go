@@ -1,94 +1,75 @@
 package filecopy
 
 import (
-	"fmt"
-	"regexp"
-	"strings"
-	"sync/atomic"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+
+	"objstore/copier/exclude"
 )
 
-// wildcard matches one element of a pattern. A bracket that is never closed is an ordinary character.
-var wildcard = regexp.MustCompile(`(?s)\[(?:!.|[^!])[^\]]*\]|.`)
+// errFound ends a listing early.
+var errFound = errors.New("found")
 
-// Pattern selects paths as the AWS CLI's --exclude does. It must match the whole path below the
-// source, and * also matches slashes. It is safe for concurrent use.
-//
-// The AWS CLI ignores --exclude private if that is a folder, and copies what the user wanted left
-// out. Here the folder's plain path selects its contents, unless an object has that very key. A
-// listing gives the object first.
-type Pattern struct {
-	text    string
-	regexp  *regexp.Regexp
-	folder  string // text as the path of a folder, with a slash at its end
-	matched atomic.Bool
-	isFile  atomic.Bool // text is the path of a file
+// useExclusions sets r.excluded for the paths below a local folder and a prefix of keys, and checks
+// the patterns against the source's paths, which list visits.
+func (r *run) useExclusions(ctx context.Context, folder, prefix string, list func(context.Context, string, func(string) bool) error) error {
+	names := localNames(folder)
+	if r.upload {
+		names = append(names, r.url(prefix))
+	} else {
+		names = append([]string{r.url(prefix), r.bucket + "/" + prefix, prefix}, names...)
+	}
+	r.excluded = exclude.New(r.Exclude, exclude.Source{Names: names, List: list})
+	if err := exclude.Check(ctx, r.Exclude, r.excluded); err != nil {
+		return err
+	}
+	return r.excluded.CheckDepth(ctx)
 }
 
-// ParsePattern reads a pattern with the wildcards *, ?, [a-z] and [!a-z].
-func ParsePattern(text string) (*Pattern, error) {
-	expression := wildcard.ReplaceAllStringFunc(strings.ToValidUTF8(text, "?"), func(element string) string {
-		switch {
-		case element == "*":
-			return ".*"
-		case element == "?":
-			return "."
-		case element == "[" || element[0] != '[':
-			return regexp.QuoteMeta(element)
+// localNames returns the ways to write a folder, the absolute one first.
+func localNames(folder string) []string {
+	absolute, _ := filepath.Abs(folder) // A name that cannot be found out is one that the user did not type.
+	resolved, _ := filepath.EvalSymlinks(absolute)
+	current, _ := os.Getwd()
+	relative, _ := filepath.Rel(current, absolute)
+	return []string{asFolder(absolute), asFolder(resolved), asFolder(relative), asFolder(folder)}
+}
+
+// listFiles returns the listing of the files that an upload has below root.
+func (r *run) listFiles(root string) func(context.Context, string, func(string) bool) error {
+	return func(outer context.Context, prefix string, visit func(string) bool) error {
+		ctx, stop := context.WithCancel(outer)
+		defer stop()
+		see := func(path string, _ error) { // The upload reports the errors.
+			if len(path) > len(root) && ctx.Err() == nil && !visit(path[len(root):]) {
+				stop()
+			}
 		}
-		if set, negated := strings.CutPrefix(element[1:len(element)-1], "!"); negated {
-			return "[^" + regexp.QuoteMeta(set) + "]"
+		found := func(s source) { see(s.path, nil) }
+		walker{run: r, root: root, only: prefix, found: found, failed: see, leftOut: &leftOut{}}.visit(ctx, r.local, r.key, nil)
+		return outer.Err()
+	}
+}
+
+// listKeys returns the listing of the keys in a folder.
+func (r *run) listKeys(folder string) func(context.Context, string, func(string) bool) error {
+	return func(ctx context.Context, prefix string, visit func(string) bool) error {
+		if len(folder+prefix) > maxKeyBytes {
+			return nil
 		}
-		return "[" + regexp.QuoteMeta(element[1:len(element)-1]) + "]"
-	})
-	compiled, err := regexp.Compile(`(?s)\A` + expression + `\z`)
-	if err != nil {
-		return nil, fmt.Errorf("%q has an invalid set of characters; write [a-z], or [[] for a bracket", text)
-	}
-	return &Pattern{text: text, regexp: compiled, folder: strings.TrimSuffix(strings.TrimPrefix(text, "./"), "/") + "/"}, nil
-}
-
-// Patterns are all that a run excludes.
-type Patterns []*Pattern
-
-// match reports whether a file, or the marker of an empty folder, is excluded.
-func (all Patterns) match(relative string) (excluded bool) {
-	for _, p := range all {
-		excluded = p.match(relative) || excluded
-	}
-	return excluded
-}
-
-// matchAllIn reports whether everything in a folder is excluded. Its path ends with a slash.
-func (all Patterns) matchAllIn(folder string) (excluded bool) {
-	for _, p := range all {
-		excluded = ((strings.HasSuffix(p.text, "*") || p.namesFolderOf(folder)) && p.match(folder)) || excluded
-	}
-	return excluded
-}
-
-func (p *Pattern) match(relative string) bool {
-	if !p.regexp.MatchString(relative) && !p.namesFolderOf(relative) {
-		return false
-	}
-	if relative == p.text && relative != p.folder {
-		p.isFile.Store(true)
-	}
-	p.matched.Store(true)
-	return true
-}
-
-func (p *Pattern) namesFolderOf(relative string) bool {
-	return p.text != "" && strings.HasPrefix(relative, p.folder) && !p.isFile.Load()
-}
-
-// unused returns a line for each pattern that has matched nothing. What it was meant
-// for may thus have been copied.
-func (all Patterns) unused() (lines string) {
-	for _, p := range all {
-		if !p.matched.Load() {
-			lines += fmt.Sprintf("Warning: --exclude %q matched nothing. "+
-				"A pattern must match a whole path below SOURCE, as '.git' or '*.tmp' do.\n", p.text)
+		err := r.store.eachPage(ctx, folder+prefix, "", func(page []object, _ string) error {
+			for _, o := range page {
+				if !visit(o.key[len(folder):]) {
+					return errFound
+				}
+			}
+			return nil
+		})
+		if errors.Is(err, errFound) {
+			return nil
 		}
+		return err
 	}
-	return lines
 }

@@ -75,7 +75,7 @@ func (r *run) inspectLinks(ctx context.Context, prefix string, expected int64) e
 	in := &inspector{run: r, onlyLinks: true}
 	err := r.store.eachPage(ctx, prefix, "", func(page []object, _ string) error {
 		for _, o := range page {
-			if relative := o.key[len(prefix):]; !r.Exclude.match(relative) && checkKey(o, relative) == nil {
+			if relative := o.key[len(prefix):]; !r.excluded.Match(relative) && checkKey(o, relative) == nil {
 				_ = in.add(ctx, o, relative) // the first pass has reported it, or the count falls short
 			}
 		}

@@ -69,7 +69,21 @@ func (r *run) downloadAll(ctx context.Context) error {
 }
 
 func (r *run) downloadSingle(ctx context.Context, o object) error {
-	if r.Exclude.match(path.Base(o.key)) {
+	prefix, base := path.Split(o.key)
+	dir, name := filepath.Split(r.local)
+	info, err := os.Stat(r.local)
+	intoFolder := name == "" || (err == nil && info.IsDir())
+	if intoFolder {
+		dir, name = asFolder(r.local), base
+	}
+	list := func(_ context.Context, _ string, visit func(string) bool) error {
+		visit(base)
+		return nil
+	}
+	if err := r.useExclusions(ctx, dir, prefix, list); err != nil {
+		return err
+	}
+	if r.excluded.Match(base) {
 		r.report.excluded.Add(1)
 		return nil
 	}
@@ -83,12 +97,8 @@ func (r *run) downloadSingle(ctx context.Context, o object) error {
 		r.report.count(copied, o.size)
 		return nil
 	}
-	dir, name := filepath.Split(r.local)
-	if info, err := os.Stat(r.local); name == "" || (err == nil && info.IsDir()) {
-		dir, name = asFolder(r.local), path.Base(o.key)
-		if err := checkPath(name); err != nil {
-			return err
-		}
+	if err := checkPath(name); err != nil && intoFolder {
+		return err
 	}
 	p, err := inspect(dir, name)
 	if err != nil {
@@ -123,6 +133,9 @@ func (r *run) downloadFolder(ctx context.Context, prefix string) (found bool, er
 	err = r.store.eachPage(ctx, prefix, "", func(page []object, next string) (err error) {
 		if !found && (len(page) > 0 || prefix == "") {
 			found = true
+			if err := r.useExclusions(ctx, r.local, prefix, r.listKeys(prefix)); err != nil {
+				return err
+			}
 			r.countObjects(ctx, prefix, page, next)
 			err = l.open()
 		}
@@ -143,7 +156,7 @@ func (r *run) countObjects(ctx context.Context, prefix string, first []object, n
 	var total tally
 	add := func(page []object, _ string) error {
 		for _, o := range page {
-			if !isFolder(o.key) && !r.Exclude.match(o.key[len(prefix):]) {
+			if !isFolder(o.key) && !r.excluded.Match(o.key[len(prefix):]) {
 				total.add(o.size)
 			}
 		}
@@ -169,7 +182,7 @@ func (l *lister) open() (err error) {
 }
 
 func (l *lister) visit(ctx context.Context, o object, relative string) {
-	if l.Exclude.match(relative) {
+	if l.excluded.Match(relative) {
 		l.report.excluded.Add(1)
 		return
 	}

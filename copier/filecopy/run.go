@@ -17,6 +17,7 @@ import (
 
 	"objstore/admin/watch"
 	"objstore/client"
+	"objstore/copier/exclude"
 	"objstore/internal/base/plural"
 )
 
@@ -38,10 +39,10 @@ type Options struct {
 	Nodes        string // if set, replaces Client.Endpoint once that has answered as objstore; both must be one cluster's
 	Recursive    bool
 	SkipSymlinks bool
-	Exclude      Patterns
+	Exclude      []*exclude.Pattern
 	DryRun       io.Writer    // if set, nothing is changed, and it gets a line for each file that would be
 	Concurrency  int          // at least 1
-	Errors       io.Writer    // gets a line for each file that is not copied
+	Errors       io.Writer    // gets a line for each file that is not copied, and warnings
 	Meter        *watch.Meter // may be nil
 }
 
@@ -53,6 +54,8 @@ type run struct {
 	buffers *buffers
 	report  *report
 	stream  *stream // nil unless the data goes to one
+
+	excluded *exclude.Matcher // set as soon as the source is known to be a file or a folder
 
 	stop     context.CancelCauseFunc
 	slots    *semaphore.Weighted // Concurrency of them
@@ -96,9 +99,10 @@ func Run(ctx context.Context, paths Paths, o Options) (summary string, err error
 	err = cmp.Or(context.Cause(ctx), err)
 	r.stop(nil)
 	r.counting.Wait()
-	unused := ""
-	if err == nil { // so every path has met the patterns
-		unused = o.Exclude.unused()
+	for _, p := range o.Exclude {
+		if err == nil && !p.Used() { // Every path has met the patterns.
+			fmt.Fprintf(o.Errors, "Warning: --exclude %q matched nothing.\n", p)
+		}
 	}
 	if failed := r.report.failed.Load(); err == nil && failed > 0 {
 		err = fmt.Errorf("could not copy %s", plural.Count(int(failed), "file"))
@@ -107,9 +111,9 @@ func Run(ctx context.Context, paths Paths, o Options) (summary string, err error
 		return "", err
 	}
 	if o.DryRun != nil {
-		return r.report.planSummary() + unused, err
+		return r.report.planSummary(), err
 	}
-	return r.report.summary(s.data.Nodes(), s.whyHTTP(), s.data.TransportWarning()) + unused, err
+	return r.report.summary(s.data.Nodes(), s.whyHTTP(), s.data.TransportWarning()), err
 }
 
 // width is how many pieces of a file move at once.

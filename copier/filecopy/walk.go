@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"unicode/utf8"
 )
@@ -19,8 +20,9 @@ var errNotRegular = errors.New("it is not a regular file")
 
 // walker finds the files to upload. It reads folders in pages, so their size does not matter.
 type walker struct {
-	Options
+	*run
 	root    string // the part of each path that no pattern has to match
+	only    string // if set, the walk needs only the paths that start with it below root
 	found   func(source)
 	failed  func(path string, err error)
 	leftOut *leftOut
@@ -46,8 +48,12 @@ func (r *run) uploadAll(ctx context.Context) error {
 		key += filepath.Base(r.local)
 	}
 	root, _ := filepath.Split(r.local)
+	prefix, _ := filepath.Split(key)
 	if info.IsDir() {
-		root = asFolder(r.local)
+		root, prefix = asFolder(r.local), asFolder(key)
+	}
+	if err := r.useExclusions(ctx, root, prefix, r.listFiles(root)); err != nil {
+		return err
 	}
 	r.countAhead(ctx, func(ctx context.Context) (*tally, error) {
 		total := &tally{}
@@ -56,13 +62,13 @@ func (r *run) uploadAll(ctx context.Context) error {
 				total.add(s.size)
 			}
 		}
-		walker{r.Options, root, count, func(string, error) {}, &leftOut{}}.visit(ctx, r.local, key, nil)
+		walker{r, root, "", count, func(string, error) {}, &leftOut{}}.visit(ctx, r.local, key, nil)
 		return total, ctx.Err()
 	})
 	u := &uploader{run: r}
 	add := func(s source) { u.add(ctx, s) }
 	fail := func(path string, err error) { r.fail(ctx, path, err) }
-	walker{r.Options, root, add, fail, &r.report.leftOut}.visit(ctx, r.local, key, nil)
+	walker{r, root, "", add, fail, &r.report.leftOut}.visit(ctx, r.local, key, nil)
 	u.startPending(ctx)
 	return nil
 }
@@ -73,8 +79,8 @@ func (w walker) visit(ctx context.Context, path, key string, parents []fs.FileIn
 	isDir := err == nil && info.IsDir()
 	loops := isDir && slices.ContainsFunc(parents, func(p fs.FileInfo) bool { return os.SameFile(p, info) })
 	switch {
-	case isDir && w.Exclude.matchAllIn(asFolder(path)[len(w.root):]),
-		(!isDir || loops) && w.Exclude.match(path[len(w.root):]):
+	case isDir && w.excluded.MatchFolder(asFolder(path)[len(w.root):]),
+		(!isDir || loops) && w.excluded.Match(path[len(w.root):]):
 		w.leftOut.excluded.Add(1)
 		return
 	case err != nil:
@@ -112,14 +118,16 @@ func (w walker) visitFolder(ctx context.Context, path, prefix string, parents []
 				w.leftOut.links.Add(1)
 			} else if !isLeftover(e) {
 				empty = false
-				w.visit(ctx, path+e.Name(), prefix+e.Name(), parents)
+				if below := path[len(w.root):] + e.Name(); strings.HasPrefix(below, w.only) || strings.HasPrefix(w.only, below+"/") {
+					w.visit(ctx, path+e.Name(), prefix+e.Name(), parents)
+				}
 			}
 		}
 	}
 	if !errors.Is(err, io.EOF) {
 		return err
 	}
-	if empty && prefix != "" && !w.Exclude.match(path[len(w.root):]) {
+	if empty && prefix != "" && !w.excluded.Match(path[len(w.root):]) {
 		w.found(source{path: path, key: prefix})
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 
 	"objstore/bucket/lifecycle"
 	"objstore/copier"
+	"objstore/copier/exclude"
 )
 
 // bucketSync migrates one bucket.
@@ -22,6 +23,7 @@ type bucketSync struct {
 	created  string // digest of the creation time at the source; empty if unknown
 	src, dst copier.Bucket
 	search   *hiddenSearch // nil if there is none
+	excluded *exclude.Matcher
 
 	record          record
 	recordName      string         // of its tag

@@ -16,6 +16,7 @@ import (
 
 	"objstore/admin"
 	"objstore/copier"
+	"objstore/copier/exclude"
 	"objstore/copier/iamimport"
 	"objstore/internal/base/retry"
 )
@@ -36,10 +37,13 @@ type Options struct {
 	Buckets             []string // empty for all
 	Concurrency         int      // keys at a time, and parts at a time
 
-	Prefix  string       // copy only the keys that start with it
-	Folder  string       // the start of Prefix that the source's path names; empty, or ends with a slash
-	Exclude []*Exclusion // leave these keys alone in both stores
-	Current bool         // copy no history
+	Prefix  string             // copy only the keys that start with it
+	Folder  string             // the start of Prefix that the source's path names; empty, or ends with a slash
+	Exclude []*exclude.Pattern // leave these keys alone in both stores
+	Current bool               // copy no history
+
+	Address    string // the source's alias or URL as the user wrote it, which a pattern may start with
+	FromBucket bool   // the source's path names the bucket
 
 	ToBucket string // if set, the one bucket is copied into this one, without its settings
 	ToFolder string // if set, ends with a slash and replaces Folder in each key
@@ -110,6 +114,9 @@ func Run(ctx context.Context, o Options) (_ *Report, err error) {
 		err = m.preflight(ctx, buckets)
 	}
 	if err == nil {
+		err = m.checkExclusions(ctx, buckets)
+	}
+	if err == nil {
 		err = m.checkAdmin(ctx)
 	}
 	var unrelated []string
@@ -178,6 +185,7 @@ func (m *migration) newBucketSync(name string, created time.Time) *bucketSync {
 	if m.ToFolder != "" {
 		b.dst.SourceFolder, b.dst.Folder = m.Folder, m.ToFolder
 	}
+	b.excluded = b.newMatcher()
 	b.probes.results = map[copier.Encryption]error{}
 	return b
 }

@@ -3,64 +3,76 @@ package migrate
 import (
 	"context"
 	"fmt"
-	"regexp"
+	"slices"
 	"strings"
-	"sync/atomic"
+	"time"
 
 	"objstore/copier"
+	"objstore/copier/exclude"
+	"objstore/metadata"
 )
 
 // A run can be limited to a prefix, to the keys that no pattern excludes, and to current versions.
 // Whatever is outside this selection is neither read nor changed in either store: both listings
 // start at the prefix, and every key passes selects before a worker gets it.
 
-// Exclusion is a pattern of keys to leave out.
-type Exclusion struct {
-	text    string
-	pattern *regexp.Regexp
-	used    atomic.Bool
+// newMatcher applies the patterns to the keys below the selected folder.
+func (b *bucketSync) newMatcher() *exclude.Matcher {
+	path := b.name + "/" + b.Folder
+	source := exclude.Source{Names: []string{"s3://" + path, b.Address + "/" + path, path, b.Folder}, List: b.listKeys}
+	if !b.FromBucket {
+		source.Bucket = b.name
+		source.IsBucket = func(name string) bool {
+			_, listed := b.createdThere[name]
+			return listed || slices.Contains(b.Buckets, name)
+		}
+	}
+	return exclude.New(b.Exclude, source)
 }
 
-// ParseExclusion reads a pattern in which * is any text, slashes included, and ? is one character.
-// A final slash stands for a whole folder.
-func ParseExclusion(text string) (*Exclusion, error) {
-	if text == "" {
-		return nil, fmt.Errorf("the pattern is empty; give a key, or a pattern such as %q", "*.tmp")
+// listKeys visits the selected keys of the source that start with prefix below the folder.
+func (b *bucketSync) listKeys(ctx context.Context, prefix string, visit func(string) bool) error {
+	listed := b.newBucketSync(b.name, time.Time{})
+	if prefix = b.Folder + prefix; strings.HasPrefix(prefix, b.Prefix) && len(prefix) <= metadata.MaxKeyLen {
+		listed.src.Prefix = prefix
+	} else if !strings.HasPrefix(b.Prefix, prefix) {
+		return nil
 	}
-	expr := strings.NewReplacer(`\*`, ".*", `\?`, ".", `\\`, `\\`).Replace(regexp.QuoteMeta(text))
-	if strings.HasSuffix(text, "/") {
-		expr += ".*"
+	_, _ = listed.loadSource(ctx) // Without it, only current keys are listed. The copy reports the error.
+	for h, err := range listed.src.Histories(ctx) {
+		if err != nil {
+			return fmt.Errorf("list %s to check --exclude: %w", b.name, err)
+		}
+		if !visit(strings.TrimPrefix(h.Key, b.Folder)) {
+			break
+		}
 	}
-	pattern, err := regexp.Compile("(?s)^" + expr + "$")
-	if err != nil {
-		return nil, fmt.Errorf("the pattern %.200q is too long, or not UTF-8", text)
+	return nil
+}
+
+// checkExclusions refuses a run with a pattern whose meaning is not clear.
+func (m *migration) checkExclusions(ctx context.Context, buckets []*bucketSync) error {
+	var matchers []*exclude.Matcher
+	for _, b := range buckets {
+		if p := b.excluded.Whole; p != nil && m.FromBucket {
+			return fmt.Errorf("%w: --exclude %q names all of the source; start the path of a folder within it with %q",
+				exclude.ErrUnclear, p, "s3://"+b.name+"/"+b.Folder)
+		}
+		matchers = append(matchers, b.excluded)
 	}
-	return &Exclusion{text: text, pattern: pattern}, nil
+	return exclude.Check(ctx, m.Exclude, matchers...)
 }
 
 // excludesBucket reports whether a pattern names a whole bucket.
 func (m *migration) excludesBucket(name string) (excluded bool) {
-	for _, e := range m.Exclude {
-		if e.text == name || e.text == name+"/" || e.text == name+"/*" {
-			e.used.Store(true)
-			excluded = true
-		}
+	for _, p := range m.Exclude {
+		excluded = p.MatchBucket(name) || excluded
 	}
 	return excluded
 }
 
-// excludes tries a key in each form that people write: as the report prints it, as it is stored, and
-// relative to the selected folder. The first form needs a slash in the pattern, or test* would
-// exclude every key of a bucket named testdata.
-func (b *bucketSync) excludes(key string) (excluded bool) {
-	for _, e := range b.Exclude {
-		if e.pattern.MatchString(key) || e.pattern.MatchString(strings.TrimPrefix(key, b.Folder)) ||
-			(strings.Contains(e.text, "/") && e.pattern.MatchString(b.name+"/"+key)) {
-			e.used.Store(true)
-			excluded = true
-		}
-	}
-	return excluded
+func (b *bucketSync) excludes(key string) bool {
+	return b.excluded.Match(strings.TrimPrefix(key, b.Folder))
 }
 
 // leaveOut reports something that is outside the selection.
@@ -70,9 +82,9 @@ func (m *migration) leaveOut(subject, text string) {
 }
 
 func (m *migration) noteUnusedExclusions() {
-	for _, e := range m.Exclude {
-		if !e.used.Load() {
-			m.log.note(Changed, e.text, "this pattern of --exclude matches no key")
+	for _, p := range m.Exclude {
+		if !p.Used() {
+			m.log.note(Changed, p.String(), "this pattern of --exclude matches no key")
 		}
 	}
 }

@@ -3,34 +3,38 @@ package migrate
 import (
 	"strings"
 	"testing"
-	"unicode/utf8"
+	"time"
 
 	"objstore/copier"
+	"objstore/copier/exclude"
 )
 
 func TestExclusionsMatchKeysAsPeopleWriteThem(t *testing.T) {
 	const key = "sets/v1/a [1]\\b\n.tmp"
-	for pattern, want := range map[string]bool{
-		"photos/" + key: true, key: true, "*.tmp": true, "sets/": true, "photos/sets/*": true, "v1/": true, "v?/*": true,
-		"sets": false, "photo*": false, "*.tm": false, "other/sets/*": false, "v1/a 1*": false, "v?1/*": false, `*\?`: false,
+	for pattern, want := range map[string][2]bool{ // for the sources old and old/photos/sets
+		"photos/" + key: {true, true}, key: {true, true}, "*.tmp": {true, true}, "photos/sets/v1": {true, true},
+		"old/photos/sets/v1/": {true, true}, "s3://photos/sets/v?": {true, true}, "**/v1": {true, true},
+		"sets/": {true, false}, "sets": {true, false}, "*/sets/": {true, false}, "v1/": {false, true}, "v[0-9]": {false, true},
+		"photo*": {}, "*.tm": {}, "other/sets/*": {}, "v?1/*": {}, `*\?`: {},
 	} {
-		e, err := ParseExclusion(pattern)
-		b := &bucketSync{name: "photos", migration: &migration{Options: Options{Folder: "sets/", Exclude: []*Exclusion{e}}}}
-		if err != nil || b.excludes(key) != want {
-			t.Errorf("%q: want %t, %v", pattern, want, err)
+		for i, o := range []Options{{}, {FromBucket: true, Folder: "sets/"}} {
+			p, err := exclude.Parse(pattern)
+			o.Address, o.Exclude = "old", []*exclude.Pattern{p}
+			if b := (&migration{Options: o}).newBucketSync("photos", time.Time{}); err != nil || b.excludes(key) != want[i] {
+				t.Errorf("%q below %q: want %t, %v", pattern, o.Folder, want[i], err)
+			}
 		}
 	}
 }
 
-func FuzzExclusion(f *testing.F) {
-	f.Add(`a\*[?/`)
-	f.Add(`a\\?`)
-	f.Fuzz(func(t *testing.T, text string) {
-		e, err := ParseExclusion(text)
-		if (err == nil && !e.pattern.MatchString(text)) || (err != nil && text != "" && len(text) < 1024 && utf8.ValidString(text)) {
-			t.Errorf("%q does not match itself: %v", text, err)
+func TestABucketsNameExcludesNoFolderOfAnotherBucket(t *testing.T) {
+	for pattern, want := range map[string]bool{"logs": false, "logs/": true} {
+		p, err := exclude.Parse(pattern)
+		m := &migration{Options: Options{Exclude: []*exclude.Pattern{p}}, createdThere: map[string]time.Time{"logs": {}}}
+		if err != nil || !m.excludesBucket("logs") || m.newBucketSync("photos", time.Time{}).excludes("logs/a") != want {
+			t.Errorf("%q: want %t, %v", pattern, want, err)
 		}
-	})
+	}
 }
 
 func TestARecordFitsIntoOneTag(t *testing.T) {
