@@ -35,8 +35,10 @@ type Attributes struct {
 }
 
 // Digest is equal for equal tags and locks.
-func (a Attributes) Digest() string {
-	return Digest(fmt.Sprintf("%q %t", a.Tags, a.Hold), a.Mode, a.Until)
+func (a Attributes) Digest() string { return a.digest(Written) }
+
+func (a Attributes) digest(f Form) string {
+	return f.Digest(fmt.Sprintf("%s %t", f.Quote(a.Tags), a.Hold), a.Mode, a.Until)
 }
 
 // Placeholder reports whether a copy still waits for its original's retention.

@@ -9,6 +9,7 @@
 //	store.go       requests to either store; transport.go bounds them; element.go is their XML
 //	listing.go     listings, grouped by key
 //	stamp.go       how a copy names its original; inspect.go reads that
+//	digest.go      the digests in stamps, which every release must make alike
 //	copy.go        one version's bytes; multipart.go for those in parts
 //	upload.go      one upload, and how a later attempt adopts it; openuploads.go aborts the others
 //	rounds.go      parallel parts and their retries; window.go limits those in flight

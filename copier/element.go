@@ -45,11 +45,14 @@ func (e Element) Bytes() []byte {
 }
 
 // Fingerprint is equal for elements that differ only in layout, order and empty elements.
-func (e Element) Fingerprint() string {
+func (e Element) Fingerprint() string { return Written.Fingerprint(e) }
+
+// Fingerprint is Element.Fingerprint in this form.
+func (f Form) Fingerprint(e Element) string {
 	var parts []string
 	for _, c := range e.Children {
-		if f := c.Fingerprint(); f != "" {
-			parts = append(parts, f)
+		if part := f.Fingerprint(c); part != "" {
+			parts = append(parts, part)
 		}
 	}
 	if date, err := time.Parse(time.RFC3339, e.Text); err == nil && e.XMLName.Local == "Date" {
@@ -62,7 +65,7 @@ func (e Element) Fingerprint() string {
 		return ""
 	}
 	slices.Sort(parts)
-	return Digest(append(parts, e.XMLName.Local)...)
+	return f.Digest(append(parts, e.XMLName.Local)...)
 }
 
 // Remove deletes the children with these names, and returns the names of those that had an effect.

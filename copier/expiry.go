@@ -49,7 +49,7 @@ func (k *keySync) kept(ctx context.Context, s *entry) (bool, error) {
 	if k.retainedAsReplica(s.Version, s.Stamp, have) {
 		have = have.withRetention(Attributes{})
 	}
-	if have.Digest() == s.Stamp.attributes || have.withRetention(s.statedRetention()).Digest() == s.Stamp.attributes {
+	if s.Stamp.madeWith(have) || s.Stamp.madeWith(have.withRetention(s.statedRetention())) {
 		return false, nil
 	}
 	original := s.peer

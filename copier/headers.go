@@ -3,7 +3,6 @@ package copier
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"mime"
 	"net/http"
@@ -53,7 +52,9 @@ func storedHeaders(h http.Header) http.Header {
 }
 
 // HeadersDigest summarizes the stored headers, apart from what stores write in different ways.
-func HeadersDigest(h http.Header) string {
+func HeadersDigest(h http.Header) string { return headersDigest(Written, h) }
+
+func headersDigest(f Form, h http.Header) string {
 	plain := map[string]string{}
 	for name, values := range storedHeaders(h) {
 		value := values[0]
@@ -67,7 +68,7 @@ func HeadersDigest(h http.Header) string {
 			plain[name] = value
 		}
 	}
-	return Digest(fmt.Sprintf("%q", plain))
+	return f.Digest(f.Quote(plain))
 }
 
 // plainText decodes the RFC 2047 words in a value, if a header can hold the result.

@@ -26,7 +26,7 @@ func (l *Inspected) Stamped() bool { return l.Stamp != Stamp{} }
 func (l *Inspected) Rewritten() bool { return !strings.HasPrefix(l.Headers, l.Stamp.headers) }
 
 // Retagged reports whether a copy's tags or lock have changed since it was made, by a user or by a run.
-func (l *Inspected) Retagged() bool { return l.Attrs.Digest() != l.Stamp.attributes }
+func (l *Inspected) Retagged() bool { return !l.Stamp.madeWith(l.Attrs) }
 
 // ReadStamp fills in l from the headers of its version, which must not be a marker.
 func (b *Bucket) ReadStamp(ctx context.Context, key string, l *Inspected) error {
@@ -46,6 +46,9 @@ func (b *Bucket) ReadStamp(ctx context.Context, key string, l *Inspected) error 
 		if l.Stamped() {
 			break
 		}
+	}
+	if l.Rewritten() && Matches(l.Stamp.headers, func(f Form) string { return headersDigest(f, h)[:IDLength] }) {
+		l.Stamp.headers = l.Headers[:IDLength] // An older release has made the copy.
 	}
 	for _, name := range []string{TagCountHeader, modeHeader, untilHeader, holdHeader} {
 		if value := h.Get(name); value != "" {

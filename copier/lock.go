@@ -109,5 +109,5 @@ func (k *keySync) keepLocks(want Attributes, d *entry, logged Locks) Attributes 
 // retainedAsReplica reports whether a version of the source has its retention only because it arrived
 // as a replica in a bucket with a default. That protects this site, and must not obstruct a failback.
 func (k *keySync) retainedAsReplica(v Version, s Stamp, a Attributes) bool {
-	return strings.HasPrefix(s.Source, replicaPrefix) && a.Digest() != s.attributes && k.src.retention.explains(v, a)
+	return strings.HasPrefix(s.Source, replicaPrefix) && !s.madeWith(a) && k.src.retention.explains(v, a)
 }

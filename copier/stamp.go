@@ -3,9 +3,6 @@ package copier
 import (
 	"cmp"
 	"crypto/rand"
-	"crypto/sha256"
-	"encoding/hex"
-	"fmt"
 	"net/url"
 	"strings"
 )
@@ -41,12 +38,6 @@ type Stamp struct {
 	headers string // start of the HeadersDigest when the copy was made
 }
 
-// Digest returns 16 hexadecimal digits that identify a list of strings.
-func Digest(parts ...string) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q", parts))
-	return hex.EncodeToString(sum[:8])
-}
-
 // Origin identifies a version of a key at the source. The null version can be replaced, so its
 // time counts too.
 func (v Version) Origin() string {
@@ -76,6 +67,9 @@ func NewStamp(original Version, a Attributes) Stamp {
 		Origin: original.Origin(), attributes: a.Digest(), Attempt: rand.Text()[:8]}
 }
 
+// madeWith reports whether the copy was made with these tags and this lock.
+func (s Stamp) madeWith(a Attributes) bool { return Matches(s.attributes, a.digest) }
+
 func (s Stamp) format(bucket, key, content string) string {
 	writer := s.Attempt + "." + s.Source + "." + s.headers
 	return strings.Join([]string{s.modified, url.QueryEscape(s.ID), s.Origin, s.attributes, writer,
@@ -84,7 +78,7 @@ func (s Stamp) format(bucket, key, content string) string {
 
 // parseStamp returns zero unless text was written for this object.
 func parseStamp(text, bucket, key, content string) Stamp {
-	if !strings.HasSuffix(text, " "+Digest(bucket, key, content)) {
+	if !Matches(text[strings.LastIndex(text, " ")+1:], func(f Form) string { return f.Digest(bucket, key, content) }) {
 		return Stamp{}
 	}
 	return stampOf(text)

@@ -106,11 +106,16 @@ func (s *Store) open(ctx context.Context, e Endpoint, readOnly bool) (err error)
 		e.Credentials = sigv4.Credentials{AccessKey: "anonymous", SecretKey: "anonymous"}
 	}
 	s.identity = sigv4.NewSource(cmp.Or(e.Region, defaultRegion), e.Credentials, e.Fetch)
-	s.Client, err = minio.NewCore(s.URL.Host, &minio.Options{Secure: secure, Region: e.Region, MaxRetries: attempts,
-		Transport: s.transport, Creds: credentials.New(provider{ctx, s.identity})})
-	if err == nil && e.Anonymous {
-		s.unsigned, err = minio.NewCore(s.URL.Host, &minio.Options{Secure: secure, Region: e.Region, MaxRetries: attempts,
-			Transport: s.transport, Creds: credentials.NewStaticV4("", "", "")})
+	newClient := func(creds *credentials.Credentials) (*minio.Core, error) {
+		c, err := minio.NewCore(s.URL.Host, &minio.Options{Secure: secure, Region: e.Region, MaxRetries: attempts,
+			Transport: s.transport, Creds: creds})
+		if err == nil {
+			c.SetS3EnableDualstack(strings.Contains(s.URL.Host, ".dualstack.")) // It would rename any host of Amazon so.
+		}
+		return c, err
+	}
+	if s.Client, err = newClient(credentials.New(provider{ctx, s.identity})); err == nil && e.Anonymous {
+		s.unsigned, err = newClient(credentials.NewStaticV4("", "", ""))
 	}
 	return s.Wrap(err)
 }

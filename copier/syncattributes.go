@@ -72,7 +72,7 @@ func (k *keySync) syncAttributes(ctx context.Context, d *entry) (err error) {
 			s.Attrs = s.Attrs.withRetention(d.Attrs)
 		}
 		want = k.keepLocks(k.wantedAttributes(s, d), d, k.Unlocks[s.ID])
-	} else if d.Stamp.Source != k.rules.SourceID || d.Attrs.Hold || want.Digest() != d.Stamp.attributes {
+	} else if d.Stamp.Source != k.rules.SourceID || d.Attrs.Hold || !d.Stamp.madeWith(want) {
 		return nil // the original is gone, and only its stamp could show that it had no lock
 	} else {
 		want = k.keepLocks(want, d, 0)
@@ -112,7 +112,7 @@ func (q *Request) wantedAttributes(s, d *entry) Attributes {
 		return d.Attrs.Extend(s.Attrs).withTags(d.Attrs.Tags)
 	case s.relation != received || !q.Full || !s.Retagged():
 		return d.Attrs
-	case d.Attrs.Digest() == s.Stamp.attributes:
+	case s.Stamp.madeWith(d.Attrs):
 		return s.Attrs
 	}
 	return d.Attrs.Extend(s.Attrs).withTags(s.Attrs.Tags) // both have changed: keep the stronger lock

@@ -89,7 +89,7 @@ func (u *upload) describe(h http.Header) []byte {
 	h.Del(untilHeader)
 	s := u.original.stamp
 	s.Attempt = strings.TrimRightFunc(s.Attempt, func(c rune) bool { return unicode.IsUpper(c) || unicode.IsDigit(c) })
-	return []byte(Digest(fmt.Sprintf("%q", h), s.format("", "", ""), strconv.FormatBool(u.original.stamped),
+	return []byte(Digest(Written.Quote(h), s.format("", "", ""), strconv.FormatBool(u.original.stamped),
 		fmt.Sprint(u.parts), u.want.etag, u.want.checksum.value, u.current, u.below.UTC().Format(TimeLayout)))
 }
 

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"objstore/internal/format/frozentext"
 )
 
 const (
@@ -56,7 +58,8 @@ func (e *Element) Rules() (Rules, error) {
 			if slices.ContainsFunc(rules, func(o Rule) bool { return o.ARN == r.ARN && o.filter == r.filter }) {
 				continue
 			}
-			sum := sha256.Sum256(fmt.Appendf(nil, "%d %q %q %q %q", i, r.ARN, r.Events, r.Prefix, r.Suffix))
+			quote := frozentext.Unicode17.Quote // The same rule must get the same ID in every release.
+			sum := sha256.Sum256(fmt.Appendf(nil, "%d %q %q %s %s", i, r.ARN, r.Events, quote(r.Prefix), quote(r.Suffix)))
 			r.ID = hex.EncodeToString(sum[:12])
 		}
 		if slices.ContainsFunc(rules, func(o Rule) bool { return o.ID == r.ID }) {

@@ -11,38 +11,40 @@ import (
 )
 
 // fingerprint identifies the meaning of a setting in XML or JSON. It is empty for none.
-func fingerprint(doc []byte) string {
+func fingerprint(doc []byte) string { return fingerprintIn(copier.Written, doc) }
+
+func fingerprintIn(f copier.Form, doc []byte) string {
 	var e copier.Element
 	var v any
 	switch {
 	case len(doc) == 0:
 		return ""
 	case json.Unmarshal(doc, &v) == nil:
-		return jsonFingerprint(v)
+		return jsonFingerprint(f, v)
 	case xml.Unmarshal(doc, &e) == nil:
 		e.Remove("ObjectLockEnabled") // only a default retention counts as a setting
-		return e.Fingerprint()
+		return f.Fingerprint(e)
 	}
-	return copier.Digest(string(doc))
+	return f.Digest(string(doc))
 }
 
 // jsonFingerprint ignores order: the lists of a policy are sets, which MinIO shuffles.
-func jsonFingerprint(v any) string {
+func jsonFingerprint(f copier.Form, v any) string {
 	var parts []string
 	switch v := v.(type) {
 	case map[string]any:
 		for name, member := range v {
-			parts = append(parts, name+":"+jsonFingerprint(member))
+			parts = append(parts, name+":"+jsonFingerprint(f, member))
 		}
 	case []any:
 		for _, item := range v {
-			parts = append(parts, jsonFingerprint(item))
+			parts = append(parts, jsonFingerprint(f, item))
 		}
 	default:
 		parts = []string{fmt.Sprint(v)}
 	}
 	slices.Sort(parts)
-	return copier.Digest(parts...)
+	return f.Digest(parts...)
 }
 
 // translateLifecycle leaves out the actions and rules that objstore refuses, and says which. The

@@ -85,7 +85,7 @@ func creationDigest(created time.Time) string {
 
 // path is the value of pathField. Copying a/x/ to b/x/ is a part of copying a/ to b/, so both get
 // the same value, and share their copies and the mark of --finish.
-func (b *bucketSync) path() string {
+func (b *bucketSync) path(f copier.Form) string {
 	from, to := strings.SplitAfter(b.dst.SourceFolder, "/"), strings.SplitAfter(b.dst.Folder, "/")
 	for len(from) > 0 && len(to) > 0 && from[len(from)-1] == to[len(to)-1] {
 		from, to = from[:len(from)-1], to[:len(to)-1]
@@ -93,7 +93,7 @@ func (b *bucketSync) path() string {
 	if b.dst.Bucket == b.name && len(from)+len(to) == 0 {
 		return ""
 	}
-	return copier.Digest(b.name, strings.Join(from, ""), strings.Join(to, ""))
+	return f.Digest(b.name, strings.Join(from, ""), strings.Join(to, ""))
 }
 
 // loadRecord finds the source's record among the tags, or starts one and leaves b.recordName empty.
@@ -101,7 +101,7 @@ func (b *bucketSync) path() string {
 func (b *bucketSync) loadRecord(tags map[string]string) (unproven bool, err error) {
 	records, address := recordsIn(tags), copier.Digest(b.src.URL.Host)
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(records)),
-		func(name string) bool { return records[name][pathField] != b.path() })
+		func(name string) bool { return !copier.Matches(records[name][pathField], b.path) })
 	find := func(field, value string) int {
 		return slices.IndexFunc(names, func(name string) bool { return value != "" && records[name][field] == value })
 	}
@@ -116,7 +116,7 @@ func (b *bucketSync) loadRecord(tags map[string]string) (unproven bool, err erro
 	if i >= 0 {
 		b.recordName, b.record = names[i], records[names[i]]
 	} else {
-		b.recordName, b.record = "", record{idField: b.newID(records), pathField: b.path()}
+		b.recordName, b.record = "", record{idField: b.newID(records), pathField: b.path(copier.Written)}
 	}
 	if unproven && b.created != "" && b.record[createdField] != "" {
 		return false, errOtherSource
@@ -136,7 +136,7 @@ func (b *bucketSync) loadRecord(tags map[string]string) (unproven bool, err erro
 func (b *bucketSync) newID(records map[string]record) string {
 	id := cmp.Or(b.created, b.src.URL.Host)
 	for {
-		id = copier.Digest(id, b.path())[:copier.IDLength]
+		id = copier.Digest(id, b.path(copier.Written))[:copier.IDLength]
 		if records[guestTag+id] == nil && records[recordTag][idField] != id {
 			return id
 		}

@@ -75,11 +75,18 @@ func userTags(tags map[string]string) map[string]string {
 	return tags
 }
 
-func tagsDigest(tags map[string]string) string {
+// renew replaces a field's digest if it is that of the same setting in an older form.
+func (r record) renew(name string, digest func(copier.Form) string) {
+	if copier.Matches(r[name], digest) {
+		r[name] = digest(copier.Written)
+	}
+}
+
+func tagsDigest(f copier.Form, tags map[string]string) string {
 	if len(tags) == 0 {
 		return ""
 	}
-	return copier.Digest(fmt.Sprintf("%q", tags))
+	return f.Digest(f.Quote(tags))
 }
 
 func (b *bucketSync) tagsHere(ctx context.Context) (map[string]string, error) {
@@ -119,7 +126,8 @@ func (b *bucketSync) saveRecord(ctx context.Context) error {
 func (b *bucketSync) syncTags(ctx context.Context, want map[string]string) error {
 	return b.updateTags(ctx, func(tags map[string]string) {
 		have := userTags(tags)
-		if !b.follows("tagging", tagsDigest(have), tagsDigest(want)) {
+		b.record.renew("tagging", func(f copier.Form) string { return tagsDigest(f, have) })
+		if !b.follows("tagging", tagsDigest(copier.Written, have), tagsDigest(copier.Written, want)) {
 			return
 		}
 		if !maps.Equal(have, want) {
@@ -129,7 +137,7 @@ func (b *bucketSync) syncTags(ctx context.Context, want map[string]string) error
 			delete(tags, name)
 		}
 		maps.Copy(tags, want)
-		b.record["tagging"] = tagsDigest(want)
+		b.record["tagging"] = tagsDigest(copier.Written, want)
 	})
 }
 
@@ -146,14 +154,14 @@ func (b *bucketSync) sourceTags(ctx context.Context) (map[string]string, error) 
 	return tags, err
 }
 
-func (b *bucketSync) finishedName(prefix string) string {
-	return finishedTag + copier.Digest(b.record[idField], prefix)
+func (b *bucketSync) finishedName(f copier.Form, prefix string) string {
+	return finishedTag + f.Digest(b.record[idField], prefix)
 }
 
 // finish marks the run's prefix as finished. A tag could not hold every prefix, so it holds the length.
 func (b *bucketSync) finish(ctx context.Context) error {
 	return b.updateTags(ctx, func(tags map[string]string) {
-		tags[b.finishedName(b.Prefix)] = strconv.Itoa(len(b.Prefix))
+		tags[b.finishedName(copier.Written, b.Prefix)] = strconv.Itoa(len(b.Prefix))
 	})
 }
 
@@ -170,7 +178,7 @@ func (b *bucketSync) readFinished(tags map[string]string) {
 // finished reports whether a key or prefix is within a prefix that was finished for this source.
 func (b *bucketSync) finished(key string) bool {
 	for name, n := range b.finishedLengths {
-		if !b.IgnoreFinish && n <= len(key) && name == b.finishedName(key[:n]) {
+		if !b.IgnoreFinish && n <= len(key) && copier.Matches(name, func(f copier.Form) string { return b.finishedName(f, key[:n]) }) {
 			return true
 		}
 	}

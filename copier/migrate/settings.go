@@ -78,6 +78,7 @@ func (b *bucketSync) readSettings(ctx context.Context) (settings []*setting, err
 			return nil, err
 		}
 		s.early = fingerprint(s.have) != ""
+		b.record.renew(s.name, func(f copier.Form) string { return fingerprintIn(f, s.have) })
 	}
 	if b.minio && policy.want != nil {
 		var notes []iamimport.Note

@@ -5,7 +5,8 @@
 // escapes the emoji U+1FAE9 in Go 1.26, and prints it in Go 1.27. One refused request with that
 // character would stop a replica during an upgrade.
 //
-// These functions always behave as in Unicode 15, which format levels 1 to 5 were released with.
+// Sprintf and ToLower always behave as in Unicode 15, which format levels 1 to 5 were released with.
+// The digests in the stamps of copies have the same problem, and use Unicode.Quote.
 //
 // Sprintf is needed only while a node serves at level 5, where rows hold the texts of refusals and
 // the last release hashes them. Once format.Serving reaches format.ErrorCodes, replace it with
@@ -23,15 +24,26 @@ import (
 	"golang.org/x/text/unicode/rangetable"
 )
 
-// known reports whether Unicode 15 has the character.
-func known(r rune) bool {
-	return r <= unicode.MaxLatin1 || unicode.Is(rangetable.Assigned("15.0.0"), r)
+// Unicode is a version of Unicode that is no newer than that of Go.
+type Unicode string
+
+const (
+	Unicode15 Unicode = "15.0.0" // Go 1.26 built the releases up to 0.5 with it.
+	Unicode17 Unicode = "17.0.0" // Go 1.27 built release 0.6 with it.
+)
+
+// has reports whether the version has the character.
+func (u Unicode) has(r rune) bool {
+	return r <= unicode.MaxLatin1 || unicode.Is(rangetable.Assigned(string(u)), r)
 }
+
+// Quote formats a string, or a slice or map of strings, as %q does in this version.
+func (u Unicode) Quote(value any) string { return u.escapeUnknown(fmt.Sprintf("%q", value)) }
 
 // ToLower is strings.ToLower, but leaves newer characters as they are.
 func ToLower(s string) string {
 	return strings.Map(func(r rune) rune {
-		if lower := unicode.ToLower(r); known(r) && known(lower) {
+		if lower := unicode.ToLower(r); Unicode15.has(r) && Unicode15.has(lower) {
 			return lower
 		}
 		return r
@@ -60,16 +72,16 @@ type text string
 func (t text) Format(out fmt.State, verb rune) {
 	formatted := fmt.Sprintf(fmt.FormatString(out, verb), string(t))
 	if verb == 'q' {
-		formatted = escapeUnknown(formatted)
+		formatted = Unicode15.escapeUnknown(formatted)
 	}
 	fmt.Fprint(out, formatted)
 }
 
 // escapeUnknown escapes the newer characters that quoting has left in a string.
-func escapeUnknown(quoted string) string {
+func (u Unicode) escapeUnknown(quoted string) string {
 	var escaped strings.Builder
 	for _, r := range quoted {
-		if known(r) {
+		if u.has(r) {
 			escaped.WriteRune(r)
 		} else {
 			escaped.WriteString(strings.Trim(strconv.QuoteRuneToASCII(r), "'"))
