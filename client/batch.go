@@ -42,6 +42,10 @@ type BatchResult struct {
 	// Checksum is that of the whole object, such as "CRC32:y/Q5Jg==", or "" if the node did not give one.
 	// Ask for it with WithHeader("x-amz-checksum-mode", "ENABLED").
 	Checksum string
+
+	// RewriteGain is what a PUT of the same bytes would gain: "nothing", "life" or "encryption". It is ""
+	// if the node did not say. Ask HeadBatch for it with WithHeader("x-amz-objstore-rewrite-gain", "true").
+	RewriteGain string
 }
 
 // GetBatch reads up to MaxBatch objects or ranges into b with one request. It returns a result for

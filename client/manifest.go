@@ -36,7 +36,7 @@ func readBatch(request *batchget.Request, head Result, body io.Reader, memory []
 	for i, r := range manifest.Results {
 		if r.OK() {
 			results[i] = BatchResult{ETag: r.ETag, VersionID: r.VersionID, Size: r.Size, At: int(r.At), Length: int(r.Length)}
-			results[i].Checksum = r.Checksum
+			results[i].Checksum, results[i].RewriteGain = r.Checksum, r.RewriteGain
 		} else {
 			results[i].Err = &Error{Status: r.Status, Code: r.Code, Message: r.Message}
 		}

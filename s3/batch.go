@@ -32,6 +32,9 @@ type batch struct {
 	ranges []object.BatchRange // the bodies to send
 	total  int64               // their bytes
 
+	newEncryption *metadata.EncryptionMode // of a plain PUT; nil until rewriteGain needs it
+	noGains       bool                     // The bucket's settings could not be read.
+
 	undecided error // see decideEntry
 	fault     error // the first entry's error that is the server's, for the log
 }
@@ -186,6 +189,9 @@ func (b *batch) resolve(i, position int) error {
 		if a := algorithmByID(v.Checksums[0].Algorithm); a != nil {
 			b.results[i].Checksum = a.name + ":" + checksumText(&v.Checksums[0], v.PartCount())
 		}
+	}
+	if b.Head && b.q.r.Header[batchget.GainHeader] != nil {
+		b.results[i].RewriteGain = b.rewriteGain(e.Key, v)
 	}
 	if !b.Head && length > 0 {
 		b.results[i].Length = length

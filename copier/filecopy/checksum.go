@@ -148,7 +148,7 @@ func (r *run) compare(ctx context.Context, o object, data io.ReaderAt, p purpose
 			return byETag, err
 		}
 	}
-	if !o.fromHead {
+	if o.header == nil {
 		var err error
 		if o, err = r.store.head(ctx, o.key, o.etag, 0); err != nil {
 			return unknown, err

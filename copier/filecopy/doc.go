@@ -19,6 +19,7 @@
 //	exclude.go    the source as the patterns of --exclude see it
 //	walk.go       the files to upload
 //	upload.go     one file; multipart.go for a large one
+//	renew.go      equal files that need a new copy all the same
 //	list.go       the objects to download
 //	download.go   one object, or a batch of small ones
 //	folder.go     the destination's folders, and the leftovers of a killed run

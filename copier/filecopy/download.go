@@ -64,7 +64,7 @@ func (r *run) hasEqualFile(ctx context.Context, o object, open opener, name stri
 func (r *run) download(ctx context.Context, t target) {
 	key := t.key
 	r.copyFile(ctx, r.url(key), t.size, func(attempt int) (result outcome, err error) {
-		if attempt > 0 || !t.fromHead {
+		if attempt > 0 || t.header == nil {
 			if t.object, err = r.store.head(ctx, key, "", 0); err != nil {
 				return 0, err
 			}

@@ -48,6 +48,7 @@ type report struct {
 	leftOut
 
 	copied, unverified, skipped, failed              atomic.Int64 // files
+	extended                                         atomic.Int64 // skipped files whose retention was extended
 	unserved                                         atomic.Int64 // see maxUnserved
 	plannedBytes, skippedBytes, rdmaBytes, httpBytes atomic.Int64
 	whyHTTP                                          atomic.Pointer[string] // the first reason
@@ -196,6 +197,9 @@ func (r *report) traffic() string {
 func (r *report) notCopied() (lines string) {
 	if n := r.skipped.Load(); n > 0 {
 		lines += fmt.Sprintf("Skipped %s with equal contents.\n", files(n))
+	}
+	if n := r.extended.Load(); n > 0 {
+		lines += fmt.Sprintf("Extended the retention of %s to the bucket's default.\n", files(n))
 	}
 	if n := r.excluded.Load(); n > 0 {
 		lines += fmt.Sprintf("Left out %s because of --exclude.\n", plural.Count(int(n), "path"))

@@ -63,6 +63,7 @@ type run struct {
 	counting sync.WaitGroup // see countAhead
 
 	rdmaForbidden atomic.Bool
+	retention     defaultRetention
 }
 
 // Run copies, and returns lines that say what it did. It goes on after a failure that concerns only

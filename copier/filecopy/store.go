@@ -14,6 +14,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/base/retry"
+	"objstore/internal/edge/batchget"
 )
 
 const (
@@ -155,7 +156,7 @@ type object struct {
 	modified  time.Time
 	checksum  checksum
 
-	fromHead   bool // so a missing checksum does not exist, and randomETag is known
+	header     http.Header // of a HEAD, or nil; with it, a missing checksum does not exist, and randomETag is known
 	randomETag bool
 }
 
@@ -176,7 +177,7 @@ func (s *store) head(ctx context.Context, key, etag string, part int) (object, e
 	if err != nil {
 		return object{}, err
 	}
-	o := object{key: key, etag: strings.Trim(h.Get("ETag"), `"`), fromHead: true}
+	o := object{key: key, etag: strings.Trim(h.Get("ETag"), `"`), header: h}
 	if o.size, err = strconv.ParseInt(h.Get("Content-Length"), 10, 64); err != nil || o.size < 0 || o.etag == "" {
 		return object{}, errors.New("the response to HEAD lacks the size or the ETag")
 	}
@@ -193,12 +194,21 @@ func (s *store) headBatch(ctx context.Context, keys []string) []client.BatchResu
 	if !s.objstore {
 		return nil
 	}
-	results, _ := s.data.WithHeader(checksumMode, "ENABLED").HeadBatch(ctx, s.bucket, keys)
+	results, _ := s.data.WithHeader(checksumMode, "ENABLED").WithHeader(batchget.GainHeader, "true").HeadBatch(ctx, s.bucket, keys)
 	return results
 }
 
 func objectOf(key string, r client.BatchResult) object {
 	return object{key: key, etag: r.ETag, size: r.Size, checksum: parseChecksum(r.Checksum)}
+}
+
+// call sends a request without object data, and returns the answer's body.
+func (s *store) call(ctx context.Context, c *client.Client, method, key string, query url.Values, body []byte) (document []byte, err error) {
+	err = retrying(ctx, func() (err error) {
+		_, document, err = c.Do(ctx, method, s.bucket, key, query, body)
+		return err
+	})
+	return document, err
 }
 
 // list returns a page of objects, and the token of the next page or "".
@@ -207,11 +217,7 @@ func (s *store) list(ctx context.Context, prefix, token string) (page []object, 
 	if token != "" {
 		query.Set("continuation-token", token)
 	}
-	var document []byte
-	err = retrying(ctx, func() (err error) {
-		_, document, err = s.data.Do(ctx, http.MethodGet, s.bucket, "", query, nil)
-		return err
-	})
+	document, err := s.call(ctx, s.data, http.MethodGet, "", query, nil)
 	if err != nil {
 		return nil, "", err
 	}

@@ -96,7 +96,7 @@ func (r *run) uploadFile(ctx context.Context, s source) (outcome, error) {
 	}
 	defer f.Close() //nolint:errcheck // only read
 	o, exists := r.existing(ctx, s)
-	if exists && r.provenEqual(ctx, o, f) {
+	if exists && r.provenEqual(ctx, o, f) && r.keeps(ctx, s, o) {
 		return skipped, nil
 	}
 	size := f.info.Size()
@@ -117,7 +117,7 @@ func (r *run) uploadFile(ctx context.Context, s source) (outcome, error) {
 
 // uploadMarker stores an empty folder as an empty object whose key ends with a slash.
 func (r *run) uploadMarker(ctx context.Context, s source) {
-	if _, ok := r.existing(ctx, s); ok || r.DryRun != nil {
+	if o, ok := r.existing(ctx, s); r.DryRun != nil || (ok && (o.size > 0 || r.keeps(ctx, s, o))) {
 		return
 	}
 	if err := r.withBuffer(ctx, 0, func(b *buffer) error { return r.put(ctx, s, b, 0) }); err != nil {

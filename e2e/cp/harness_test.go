@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 
 func TestCp(t *testing.T) {
 	shared := stores.New(t)
-	_, store := shared.StartCluster()
+	cluster, store := shared.StartCluster()
 	for bucket, test := range map[string]func(*rig){
 		"paths-follow-the-aws-cli":               testPaths,
 		"a-tree-comes-back-in-batches":           testTree,
@@ -47,6 +47,11 @@ func TestCp(t *testing.T) {
 		"a-stream-never-mixes-versions":          testChangedStream,
 		"a-slow-reader-holds-the-stream-back":    testSlowReader,
 		"patterns-leave-paths-out":               testExclude,
+		"a-pattern-is-read-as-it-was-meant":      testPatternSlips,
+		"no-excluded-file-is-touched":            testRandomPatterns,
+		"an-object-near-its-expiry-is-renewed":   testExpiry,
+		"a-short-retention-is-renewed":           testRetention,
+		"a-plain-object-gets-the-new-encryption": testNewEncryption,
 		"a-dry-run-changes-nothing":              testDryRun,
 		"a-profile-is-enough":                    testProfile,
 		"every-kind-of-checksum-is-verified":     testChecksums,
@@ -60,7 +65,7 @@ func TestCp(t *testing.T) {
 		"a-full-disk-stops-the-run":              testFullDisk,
 	} {
 		t.Run(bucket, func(t *testing.T) {
-			r := &rig{Rig: stores.New(t), store: store, bucket: bucket, endpoint: store.URL}
+			r := &rig{Rig: stores.New(t), store: store, dir: cluster.Dir, bucket: bucket, endpoint: store.URL}
 			r.Call(store, http.MethodPut, bucket, "", "")
 			test(r)
 		})
@@ -71,6 +76,7 @@ func TestCp(t *testing.T) {
 type rig struct {
 	stores.Rig
 	store            stores.Server
+	dir              string // of the cluster
 	bucket, endpoint string
 }
 
@@ -106,9 +112,8 @@ func (r *rig) put(key, content string, header ...string) {
 	r.Put(r.store, r.bucket+"/"+key, content, header...)
 }
 
-// has requires exactly these regular files below a folder.
-func (r *rig) has(dir string, want files) {
-	r.Helper()
+// read returns the regular files below a folder.
+func (r *rig) read(dir string) files {
 	got, root := files{}, os.DirFS(r.path(dir))
 	r.Check(fs.WalkDir(root, ".", func(name string, e fs.DirEntry, err error) error {
 		if err != nil || !e.Type().IsRegular() {
@@ -118,7 +123,13 @@ func (r *rig) has(dir string, want files) {
 		got[name] = string(content)
 		return err
 	}))
-	if !maps.Equal(got, want) {
+	return got
+}
+
+// has requires exactly these regular files below a folder.
+func (r *rig) has(dir string, want files) {
+	r.Helper()
+	if got := r.read(dir); !maps.Equal(got, want) {
 		r.Fatalf("%s has %.40q, expected %.40q", dir, got, want)
 	}
 }

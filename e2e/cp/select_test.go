@@ -32,7 +32,7 @@ func testExclude(r *rig) {
 	r.has("some", files{"d/.git/config": "2", "d/c,d": "5"})
 	r.cp(0, "-r in @/some --exclude .git --exclude d/"+special, "Copied 1 file")
 	r.cp(0, "-r @/some some --exclude d", "Copied 1 file", "Left out 2 paths")
-	r.cp(0, "-r in @/all --exclude config"+special, `--exclude "config" matched nothing`)
+	r.cp(2, "-r in @/all --exclude config"+special, `write "**/config"`)
 
 	r.put("all/d", "") // some programs mark a folder like this
 	r.cp(1, "-r @/all clash", "--exclude")
@@ -42,7 +42,7 @@ func testExclude(r *rig) {
 	r.cp(0, "@/all/d/b.pt out --exclude b.*", "Left out 1 path ")
 	r.has("out", files{"a.pt": "3", "d/b.pt": "4"})
 	r.cp(0, "in/d/b.pt @ --exclude b.*", "Left out 1 path ")
-	r.cp(2, "-r in @ --exclude [z-a]", "invalid set")
+	r.cp(2, "-r in @ --exclude [z-a]", "matches nothing")
 }
 
 func testDryRun(r *rig) {

@@ -37,6 +37,7 @@ func TestRepeatedRunsDestroyNothingWithoutProof(t *testing.T) {
 		"edits in place outlast an overwrite there": editsInPlace,
 		"a restore outlasts its original":           restoredHere,
 		"release 0.3's copies are recognized":       copiesOfRelease03,
+		"copies with new characters are recognized": copiesWithNewCharacters,
 	} {
 		t.Run(name, func(t *testing.T) { test(r.with(t)) })
 	}

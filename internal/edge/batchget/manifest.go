@@ -19,7 +19,17 @@ const (
 	// StatusOK is the status of every successful entry, including a range.
 	StatusOK = 200
 
+	// GainHeader asks for Result.RewriteGain in a request with Head.
+	GainHeader = "X-Amz-Objstore-Rewrite-Gain"
+
 	prefixLen = 8
+)
+
+// The values of Result.RewriteGain.
+const (
+	GainsNothing    = "nothing"
+	GainsLife       = "life"       // The new object would expire more than a day later.
+	GainsEncryption = "encryption" // The bucket's default mode is stronger than the object's.
 )
 
 // Manifest has one result for each entry, in request order.
@@ -40,6 +50,9 @@ type Result struct {
 
 	// Checksum is that of the whole object, as ALGORITHM:VALUE, if x-amz-checksum-mode asked for it.
 	Checksum string `json:"checksum,omitempty"`
+
+	// RewriteGain is what a PUT of the same bytes would gain, if GainHeader asked and the node knows it.
+	RewriteGain string `json:"rewriteGain,omitempty"`
 }
 
 // OK reports whether the entry succeeded.
