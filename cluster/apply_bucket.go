@@ -12,7 +12,7 @@ func (s *State) applyCreateBucket(cmd *Command) CommandResult {
 	if !s.head.Formed {
 		return refuse(oerr.Unavailable, "create bucket %s: the cluster is not formed: %d nodes are expected", quoteShort(cmd.Bucket), s.head.Expect)
 	}
-	if err := ValidateBucketName(cmd.Bucket); err != nil {
+	if err := frozenBucketNameError(cmd.Bucket); err != nil {
 		return refuse(oerr.InvalidArgument, "%v", err)
 	}
 	if cmd.BucketID.IsZero() || cmd.Owner == "" || len(cmd.Owner) > maxOwner || !printable(cmd.Owner) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"strings"
+	"unicode/utf8"
 
 	"objstore/internal/format/frozentext"
 	"objstore/internal/oerr"
@@ -13,6 +14,15 @@ import (
 // bucket naming rules"): 3–63 of a–z, 0–9, '.', '-'; letter or digit at both ends; no "..", not an IPv4 address; reserved
 // prefixes and suffixes are refused. ".-" and "-." are refused too: such a name is no host name.
 func ValidateBucketName(name string) error {
+	if i := strings.IndexFunc(name, func(r rune) bool { return r >= utf8.RuneSelf }); i >= 0 {
+		return oerr.Errorf("cluster.bucket_name", oerr.InvalidArgument,
+			"bucket name %.80q: read character %.1q, expected lower-case ASCII letters, digits, dots and hyphens", name, name[i:])
+	}
+	return frozenBucketNameError(name)
+}
+
+// frozenBucketNameError is ValidateBucketName for apply. Its text takes each byte for a character, but replicas compare it below level 6.
+func frozenBucketNameError(name string) error {
 	if why := bucketNameFault(name); why != "" {
 		return oerr.Errorf("cluster.bucket_name", oerr.InvalidArgument, "bucket name %s: %s", quoteShort(name), why)
 	}

@@ -143,7 +143,7 @@ func (s *State) editRights(r Rights, c *IAMChange) (Rights, CommandResult) {
 		grants[g.Bucket] = g
 	}
 	for _, g := range c.Grant {
-		if ValidateBucketName(g.Bucket) != nil {
+		if frozenBucketNameError(g.Bucket) != nil {
 			return r, refuse(oerr.InvalidArgument, "invalid bucket name %s in a grant", quoteShort(g.Bucket))
 		}
 		grants[g.Bucket] = g

@@ -43,7 +43,7 @@ func Parse(s string) (ID, error) {
 		return ID{}, fmt.Errorf("identifier %q: read %d characters, expected 32 hexadecimal digits", s, len(s))
 	}
 	if _, err := hex.Decode(id[:], []byte(s)); err != nil {
-		return ID{}, fmt.Errorf("identifier %q: %w", s, err)
+		return ID{}, fmt.Errorf("identifier %q: expected only hexadecimal digits", s)
 	}
 	return id, nil
 }
