@@ -98,7 +98,7 @@ func parseDC(s string) (Token, error) {
 // narrow takes the window that older clients append, as an override that must lie inside the descriptor's own.
 func (t Token) narrow(suffix string) (Token, error) {
 	if suffix[0] != ':' {
-		return Token{}, fmt.Errorf("read %q behind the GID, expected a colon", suffix[:1])
+		return Token{}, fmt.Errorf("read %.1q behind the GID, expected a colon", suffix)
 	}
 	f := fields{s: suffix[1:]}
 	addr, size := f.hex("appended address", 16), f.hex("appended size", 16)
