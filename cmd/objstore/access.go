@@ -81,6 +81,7 @@ func (a *access) flags(c *cobra.Command, port string) {
 		"(default: "+variable+"); credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or an AWS profile")
 	parse.Var(c.Flags(), &a.dir, "dir", "", parse.Path, "a node's data `folder`, or that of a running dev cluster; supplies the endpoint "+
 		"and root's key (default: "+devDir+" if a dev cluster runs there, or else this machine's OBJSTORE_DIRS)")
+	parse.AllowEmpty(c.Flags(), "endpoint", "dir") // see checkNamesCluster
 	if port != adminPort {
 		parse.BoolVar(c.Flags(), &a.allAddresses, "all-addresses", false, "use every address of an endpoint's name as a node")
 		parse.Var(c.Flags(), &a.credentialCommand, "credential-process", "", parse.Verbatim,
@@ -98,7 +99,7 @@ func (a *access) flags(c *cobra.Command, port string) {
 // On a node, root's default profile is often an S3 user's. So an admin command that is told nothing prefers the node's key.
 func (a *access) resolve(e env) (r reached, err error) {
 	defer func() { err = usage(err) }()
-	if err := a.checkNamesCluster(); err != nil {
+	if err := a.checkNamesCluster(e); err != nil {
 		return r, err
 	}
 	if a.dir == "" && a.devRuns(e) {
@@ -145,14 +146,17 @@ func (a *access) resolve(e env) (r reached, err error) {
 }
 
 // checkNamesCluster keeps an unset variable in a script from sending a command to the default cluster.
-func (a *access) checkNamesCluster() error {
-	if a.given == nil || a.endpoint != "" || a.dir != "" {
+func (a *access) checkNamesCluster(e env) error {
+	if a.endpoint != "" || a.dir != "" {
 		return nil
 	}
 	for _, flag := range []string{"endpoint", "endpoint-url", "dir"} {
-		if a.given(flag) {
-			return fmt.Errorf("--%s: the value is empty; give one, or leave out the flag", flag)
+		if a.given != nil && a.given(flag) {
+			return fmt.Errorf("--%s: %w", flag, parse.ErrEmpty)
 		}
+	}
+	if a.port == adminPort && e.get("OBJSTORE_DIRS") == "" { // the service's own file may have an empty line to fill in
+		return e.refuseEmpty(adminEndpointSetting)
 	}
 	return nil
 }

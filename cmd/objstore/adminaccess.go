@@ -159,14 +159,12 @@ func (f *rightsFlags) register(c *cobra.Command) {
 	}, "`level` of access to each --bucket: read or read-write (default read)")
 	parse.RepeatedVar(c.Flags(), &f.change.Attach, "policy", parse.Name, "attach the policy with this `name`; may be repeated")
 	parse.RepeatedVar(c.Flags(), &f.change.GrantKMSKeys, "kms-key", parse.Name, "allow requests to ask for the master key with this `name`; may be repeated")
-	parse.RefuseEmpty(c.Flags(), "access") // an empty list of rights is valid, and gives none
 }
 
 func (f *rightsFlags) registerRemovals(c *cobra.Command) {
 	parse.RepeatedVar(c.Flags(), &f.change.Revoke, "remove-bucket", parse.Bucket, "undo --bucket for this `bucket`; may be repeated")
 	parse.RepeatedVar(c.Flags(), &f.change.Detach, "remove-policy", parse.Name, "detach the policy with this `name`; may be repeated")
 	parse.RepeatedVar(c.Flags(), &f.change.RevokeKMSKeys, "remove-kms-key", parse.Name, "undo --kms-key for this `name`; may be repeated")
-	parse.RefuseEmpty(c.Flags(), "remove-bucket", "remove-policy", "remove-kms-key")
 }
 
 // resolve returns the change that the flags describe.

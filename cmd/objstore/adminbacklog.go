@@ -161,6 +161,7 @@ A long list ends with the value to pass to --after. The exit status is 0 whether
 		flags: func(c *cobra.Command) {
 			parse.IntVar(c.Flags(), &limit, "limit", 10000, "stop after the page that brings the list to `N` entries")
 			parse.Var(c.Flags(), &after, "after", "", parse.Verbatim, "continue a list from this `cursor`")
+			parse.AllowEmpty(c.Flags(), "after") // the first page
 		},
 		run: withBucket(func(ctx context.Context, s *session, bucket string, _ []string) error {
 			if limit < 1 {

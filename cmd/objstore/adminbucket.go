@@ -46,7 +46,6 @@ only while the bucket is empty.`,
 			parse.BoolVar(f, &req.Versioning, "versioning", false, "keep the old versions of objects; it can later be suspended, but not removed")
 			parse.BoolVar(f, &req.ObjectLock, "object-lock", false, "allow retention and legal holds, for good; includes --versioning")
 			parse.Var(f, &req.QuotaBytes, "quota", "", readNewQuota, "limit the bucket to this `size` (default: the owner's --bucket-quota)")
-			parse.RefuseEmpty(f, "owner", "quota")
 		},
 		run: withBucket(func(ctx context.Context, s *session, name string, _ []string) error {
 			return runBucketAdd(ctx, s, name, req)

@@ -146,7 +146,6 @@ type keyFlags struct {
 func (f *keyFlags) register(c *cobra.Command) {
 	parse.Var(c.Flags(), &f.expires, "expires", "", func(text string) (time.Time, error) { return parse.Expiry(text, time.Now()) },
 		"`when` the key stops working: a duration such as 30d, a date (00:00 UTC) or an RFC 3339 time (default: never, or as in --key-file)")
-	parse.RefuseEmpty(c.Flags(), "expires")
 	f.flag = c.Flags().Lookup("expires")
 	f.registerFile(c)
 }
@@ -154,7 +153,6 @@ func (f *keyFlags) register(c *cobra.Command) {
 func (f *keyFlags) registerFile(c *cobra.Command) {
 	parse.Var(c.Flags(), &f.file, "key-file", "", parse.Path,
 		"import the key from this `file` (- is standard input): JSON with access_key and secret_key, or AWS_ACCESS_KEY_ID= and AWS_SECRET_ACCESS_KEY= lines")
-	parse.RefuseEmpty(c.Flags(), "key-file")
 }
 
 func (f *keyFlags) resolve(s *session) (admin.KeyRequest, error) {

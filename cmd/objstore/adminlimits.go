@@ -21,7 +21,6 @@ func registerLimitFlags(c *cobra.Command, l *admin.LimitsChange) {
 		bytes, err := readQuota(parse.Trim(text))
 		return &bytes, err
 	}, "the quota `size` of each bucket that it creates from now on, or \"none\"")
-	parse.RefuseEmpty(c.Flags(), "max-buckets", "max-policy-bytes", "bucket-quota")
 }
 
 // noteTinyQuota points out a quota that probably lacks its unit. bytes may be nil.

@@ -97,6 +97,7 @@ func policyLinkCommand(verb, short string, changeOf func(...string) admin.Access
 			parse.Var(c.Flags(), &user, "user", "", parse.Name, "`name` of the user")
 			parse.Var(c.Flags(), &group, "group", "", parse.Name, "`name` of the group")
 			parse.RefuseSecond(c.Flags(), "user", "group")
+			parse.AllowEmpty(c.Flags(), "user", "group") // one of them is required
 		},
 		run: func(ctx context.Context, s *session, args []string) error {
 			switch {

@@ -56,7 +56,6 @@ For Kubernetes, these commands print the issuer and the keys:
 			parse.Var(f, &keysFile, "keys-file", "", parse.Path, "store the JSON Web Key Set in this `file` (- is standard input)")
 			parse.Var(f, &req.KeysURL, "keys-url", "", parse.Name, "fetch the key set from this `URL`, without discovery")
 			parse.Var(f, &caFile, "issuer-ca", "", parse.Path, "when fetching keys, trust only the certificates in this PEM `file`")
-			parse.RefuseEmpty(f, "audience", "keys-file", "keys-url", "issuer-ca")
 			registerKeepSessions(c, &req.KeepSessions)
 		},
 		run: func(ctx context.Context, s *session, args []string) (err error) {

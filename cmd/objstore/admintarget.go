@@ -91,8 +91,6 @@ func (t *targetFlags) registerWithRemovals(c *cobra.Command) {
 	parse.RepeatedVar(c.Flags(), &t.req.RemoveUsers, "remove-user", parse.Name, "undo --user for this `name`, which stops that user's rules; may be repeated")
 	parse.BoolVar(c.Flags(), &t.noKey, "no-key", false, "undo --key-file")
 	parse.BoolVar(c.Flags(), &t.noCA, "no-ca", false, "undo --ca-file")
-	// An unset variable would otherwise leave the old value, although the other changes succeed.
-	parse.RefuseEmpty(c.Flags(), "s3", "webhook", "webhook-file", "nats", "subject", "key-file", "ca-file", "rate", "remove-user")
 }
 
 // readRate reads bytes per second. It refuses Mb and Gb, which for a network usually mean bits.

@@ -52,7 +52,6 @@ func registerUserFlags(c *cobra.Command, f *rightsFlags) {
 	parse.RepeatedVar(c.Flags(), &f.change.Join, "group", parse.Name, "join the group with this `name`; may be repeated")
 	parse.Var(c.Flags(), &f.change.RDMANetworks, "rdma-networks", "", readRDMANetworks,
 		"the only `networks` that the user's RDMA tokens may name, such as 10.1.0.0/16,10.2.0.7; \"any\" leaves only the node's own rules")
-	parse.RefuseEmpty(c.Flags(), "rdma-networks")
 	parse.RefuseSecond(c.Flags(), "rdma-networks")
 }
 
@@ -110,7 +109,6 @@ func userSetCommand() accessCommand {
 			registerUserFlags(c, &rights)
 			rights.registerRemovals(c)
 			parse.RepeatedVar(c.Flags(), &rights.change.Leave, "remove-group", parse.Name, "leave the group with this `name`; may be repeated")
-			parse.RefuseEmpty(c.Flags(), "remove-group")
 		},
 		run: func(ctx context.Context, s *session, args []string) error {
 			change, err := rights.resolveEdit()

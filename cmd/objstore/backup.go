@@ -175,7 +175,6 @@ and check its rows. With --dir, also check that this CA is the cluster's, as obj
 	parse.Var(c.Flags(), &o.key, "key-file", "", parse.Path, "secret key `file`")
 	parse.Var(c.Flags(), &o.dir, "dir", "", parse.Path, "a data `folder` of the cluster, or the folder of a running dev cluster")
 	parse.BoolVar(c.Flags(), &o.json, "json", false, "print JSON")
-	parse.RefuseEmpty(c.Flags(), "key-file", "dir")
 	return c
 }
 

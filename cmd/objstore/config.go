@@ -78,6 +78,9 @@ func runConfig(_ context.Context, e env, o *configOptions) error {
 
 // runServiceConfig repeats the command as the service. Root itself could read a key file that the service cannot.
 func runServiceConfig(ctx context.Context, e env, o *configOptions, drivesGiven bool) error {
+	if err := e.refuseEmpty("OBJSTORE_ENV_FILE"); err != nil {
+		return usage(err)
+	}
 	path := first(e.get("OBJSTORE_ENV_FILE"), e.envFile)
 	file, err := readServiceFile(path)
 	if err != nil {

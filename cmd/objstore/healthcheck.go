@@ -58,7 +58,6 @@ A degraded cluster can pass every check. Use objstore admin info to see whether 
 	}, "`URL` of the S3 port (default: --s3 in the service's environment file, or "+defaultS3+")")
 	parse.Var(c.Flags(), &o.check, "check", "ready", parse.Choice("live", "ready", "cluster", "stop"), "check to run: live, ready, cluster or stop")
 	parse.DurationVar(c.Flags(), &o.timeout, "timeout", 10*time.Second, "`time` to wait for the answer")
-	parse.RefuseEmpty(c.Flags(), "endpoint")
 	return c
 }
 

@@ -80,6 +80,9 @@ func runInit(ctx context.Context, e env, o *initOptions) error {
 	if err := o.validate(); err != nil {
 		return usage(err)
 	}
+	if err := e.refuseEmpty("OBJSTORE_ENV_FILE"); err != nil && o.envFile == "" {
+		return usage(err)
+	}
 	path := first(o.envFile, e.get("OBJSTORE_ENV_FILE"), e.envFile)
 	file, err := readServiceFile(path)
 	if err != nil {

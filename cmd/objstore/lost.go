@@ -43,6 +43,7 @@ A long list ends with the value to pass to --after. An object with several lost 
 	o.register(c)
 	parse.IntVar(c.Flags(), &o.limit, "limit", 10000, "stop after the page that brings the list to `N` objects")
 	parse.Var(c.Flags(), &o.after, "after", "", parse.Verbatim, "continue a list from this `cursor`")
+	parse.AllowEmpty(c.Flags(), "after") // the first page
 	return c
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -38,6 +39,14 @@ func (e env) get(name string) string {
 		}
 	}
 	return ""
+}
+
+// refuseEmpty is for a variable whose default would make the command act on something else.
+func (e env) refuseEmpty(name string) error {
+	if e.get(name) == "" && slices.Contains(e.environ, name+"=") {
+		return fmt.Errorf("%s is empty; give it a value, or unset it", name)
+	}
+	return nil
 }
 
 // exitError is an error with a status of its own.
@@ -118,6 +127,7 @@ make install in /usr/local/share/doc/objstore.`,
 	addGroup(root, "Operate", newAdmin(e), newCluster(e), newHealthcheck(e), newRecover(e), newMigrate(e))
 	addGroup(root, "Measure", newBench(e), newRDMABench(e), newPFCCheck(e))
 	root.SetHelpCommandGroupID(addGroup(root, "Other", newVersion(e), newCompletion(e)))
+	subcommand.RefuseEmptyArguments(root, usage)
 	subcommand.AddAliases(root)
 	subcommand.WrapHelp(root)
 	return root

@@ -10,9 +10,13 @@ import (
 )
 
 // Value is a flag value that one of this package's parsers reads. It implements pflag.Value and flag.Value.
+//
+// An empty argument is usually a shell variable that is not set. If it counted as no flag, --expires "$UNSET" would create a key
+// that never expires. So every flag refuses it, unless AllowEmpty has named that flag.
 type Value struct {
 	kind, text string
 	set        func(text string) error
+	allowEmpty bool
 }
 
 // String returns the text that the flag was last set to.
@@ -24,17 +28,21 @@ func (v *Value) Type() string { return v.kind }
 // Set parses text and stores the result.
 func (v *Value) Set(text string) error {
 	v.text = text
-	return v.set(text)
+	err := v.set(text)
+	if err == nil && text == "" && !v.allowEmpty {
+		return ErrEmpty
+	}
+	return err
 }
 
 // Var defines a flag that read parses into p. The default is written as a user would type it. If it is empty, the flag
-// is optional: an empty argument stands for the zero value.
+// is optional, and its default is the zero value.
 func Var[T any](f *pflag.FlagSet, p *T, name, def string, read Func[T], usage string) {
 	define(f, p, "value", name, def, read, usage)
 }
 
 func define[T any](f *pflag.FlagSet, p *T, kind, name, def string, read Func[T], usage string) {
-	v := &Value{kind: kind, set: func(text string) (err error) {
+	v := &Value{kind: kind, text: def, set: func(text string) (err error) {
 		var value T
 		if text != "" || def != "" {
 			value, err = read(text)
@@ -42,7 +50,7 @@ func define[T any](f *pflag.FlagSet, p *T, kind, name, def string, read Func[T],
 		*p = value
 		return err
 	}}
-	if err := v.Set(def); err != nil {
+	if err := v.set(def); err != nil {
 		panic(fmt.Sprintf("parse: default of --%s: %v", name, err))
 	}
 	f.Var(v, name, usage)
@@ -77,7 +85,7 @@ func RepeatedVar[T any](f *pflag.FlagSet, p *[]T, name string, read Func[T], usa
 	}}, name, usage)
 }
 
-// AppendVar is RepeatedVar for one item at each use. read gets the whole text, even an empty one.
+// AppendVar is RepeatedVar for one item at each use. read gets the whole text.
 func AppendVar[T any](f *pflag.FlagSet, p *[]T, name string, read Func[T], usage string) {
 	f.Var(&Value{kind: "value", set: func(text string) error {
 		item, err := read(text)

@@ -6,16 +6,13 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// RefuseEmpty makes an empty argument an error for these flags. Otherwise it counts as no flag, so
-// --expires "$UNSET" would create a key that never expires.
-func RefuseEmpty(f *pflag.FlagSet, names ...string) {
+// ErrEmpty refuses an empty argument of a flag.
+var ErrEmpty = errors.New("the value is empty; give one, or leave out the flag")
+
+// AllowEmpty lets an empty argument stand for the zero value of these flags. That must do no harm if it is a slip.
+func AllowEmpty(f *pflag.FlagSet, names ...string) {
 	for _, name := range names {
-		guard(f, name, func(text string) error {
-			if text == "" {
-				return errors.New("the value is empty; give one, or leave out the flag")
-			}
-			return nil
-		})
+		lookup(f, name).allowEmpty = true
 	}
 }
 
@@ -24,27 +21,23 @@ func RefuseEmpty(f *pflag.FlagSet, names ...string) {
 func RefuseSecond(f *pflag.FlagSet, names ...string) {
 	for _, name := range names {
 		var earlier string
-		guard(f, name, func(text string) error {
+		value := lookup(f, name)
+		set := value.set
+		value.set = func(text string) error {
 			if earlier != "" && text != earlier {
 				return errors.New("give this flag only once; a second value would replace the first")
 			}
 			earlier = text
-			return nil
-		})
+			return set(text)
+		}
 	}
 }
 
-// guard runs check on each argument of a flag that this package has defined.
-func guard(f *pflag.FlagSet, name string, check func(text string) error) {
+// lookup returns a flag that this package has defined.
+func lookup(f *pflag.FlagSet, name string) *Value {
 	value, ok := f.Lookup(name).Value.(*Value)
 	if !ok {
 		panic("parse: --" + name + " was defined by another package")
 	}
-	set := value.set
-	value.set = func(text string) error {
-		if err := check(text); err != nil {
-			return err
-		}
-		return set(text)
-	}
+	return value
 }

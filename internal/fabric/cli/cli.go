@@ -101,6 +101,7 @@ evidence: a value that cannot be read is UNKNOWN, and a load test that caused no
 	}
 	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error { return usage(subcommand.FlagError(c, err)) })
 	c.AddCommand(newHost(e), newCluster(e), newSaved(e), newAgent(e), newWatch(e), newExplain(e))
+	subcommand.RefuseEmptyArguments(c, usage)
 	subcommand.WrapHelp(c)
 	subcommand.Complete(c)
 	return c

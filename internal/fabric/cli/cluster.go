@@ -65,7 +65,6 @@ shard transport (L7). It copies from memory to memory and stores nothing.`),
 	parse.DurationVar(f, &o.duration, "duration", 10*time.Second, "`time` for each phase of the load test")
 	parse.Var(f, &o.chunk, "chunk", parse.FormatSize(fabric.DefaultChunk), parse.OrGoLiteral(parse.SizeIn(fabric.MinChunk, fabric.MaxChunk, fabric.MinChunk)),
 		"`size` of one transfer, a power of two")
-	parse.RefuseEmpty(f, "endpoint", "dir")
 	return c
 }
 

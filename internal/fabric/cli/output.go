@@ -41,6 +41,7 @@ func (j *judging) flags(c *cobra.Command) {
 	parse.IntVar(f, &j.dscp, "dscp", -1, "required RoCE `DSCP`, 0 to 63; -1 accepts any that maps to the lossless priority")
 	parse.RepeatedVar(f, &j.devices, "devices", parse.Name, "`devices` to check, as in OBJ_RDMA_DEVICES (default: that setting, or every active port)")
 	parse.RepeatedVar(f, &j.accept, "accept", parse.Name, "`names` to exclude from the verdict: CHECK covers all but FAIL; CHECK@HOST[/SUBJECT] covers one finding, even a FAIL")
+	parse.AllowEmpty(f, "accept") // the verdict then covers every finding
 }
 
 // hostFlags are those of the commands that judge whole hosts.

@@ -34,7 +34,6 @@ AWS_SESSION_TOKEN, or from --dir. On a node, objstore pfc-check needs no flag.`)
 	parse.Var(f, &o.endpoint, "endpoint", "", parse.Joined(parse.Endpoint("9001")), "`URL` of a running node's admin port, or a comma-separated list")
 	parse.Var(f, &o.dir, "dir", "", parse.Path, "`folder` of a running server or dev cluster; supplies the endpoint and the credential")
 	parse.BoolVar(f, &o.json, "json", false, "print JSON")
-	parse.RefuseEmpty(f, "endpoint", "dir")
 	return c
 }
 

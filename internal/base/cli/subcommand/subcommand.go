@@ -4,6 +4,7 @@ package subcommand
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -46,4 +47,24 @@ func FlagError(c *cobra.Command, err error) error {
 		}
 	}
 	return parse.FlagError(err)
+}
+
+// RefuseEmptyArguments makes c and every command below it refuse an empty argument, which is usually a shell variable that is not
+// set. A command's own check comes first, and usage gives the error its exit status.
+func RefuseEmptyArguments(c *cobra.Command, usage func(error) error) {
+	check := c.Args
+	c.Args = func(c *cobra.Command, args []string) error {
+		if check != nil {
+			if err := check(c, args); err != nil {
+				return err
+			}
+		}
+		if i := slices.Index(args, ""); i >= 0 {
+			return usage(fmt.Errorf("argument %d is empty; give a value, or leave it out (%s --help)", i+1, c.CommandPath()))
+		}
+		return nil
+	}
+	for _, sub := range c.Commands() {
+		RefuseEmptyArguments(sub, usage)
+	}
 }
