@@ -52,12 +52,7 @@ the first node of --endpoint or --dir.`,
   objstore migrate https://s3.example.com --endpoint http://10.0.0.1:9000 --bucket photos
   objstore migrate https://data.example.org/open/speech --anonymous --to datasets/speech`,
 		Args: oneArgument("the source's mc alias or URL"),
-		RunE: func(c *cobra.Command, args []string) error {
-			if err := o.checkEmptySelection(c); err != nil {
-				return usage(err)
-			}
-			return runMigrate(c.Context(), e, o, args[0])
-		},
+		RunE: func(c *cobra.Command, args []string) error { return runMigrate(c.Context(), e, o, args[0]) },
 	}
 	o.flags(c, "S3")
 	f := c.Flags()
@@ -93,20 +88,6 @@ the first node of --endpoint or --dir.`,
 	parse.BoolVar(f, &o.verbose, "verbose", false, "print every finding as it is made, not only failures")
 	parse.BoolVar(f, &o.json, "json", false, "print JSON")
 	return c
-}
-
-// checkEmptySelection keeps a shell variable that is not set from widening a run that removes
-// versions or marks buckets as finished.
-func (o *migrateOptions) checkEmptySelection(c *cobra.Command) error {
-	for _, flag := range []struct {
-		name  string
-		empty bool
-	}{{"bucket", len(slices.Concat(o.buckets...)) == 0}, {"prefix", o.run.Prefix == ""}, {"to", o.to == ""}} {
-		if flag.empty && c.Flags().Changed(flag.name) && (o.run.Delete || o.run.Overwrite || o.run.Finish) {
-			return fmt.Errorf("--%s is empty, which --delete, --overwrite and --finish do not accept; give it a value, or leave it out", flag.name)
-		}
-	}
-	return nil
 }
 
 // selectKeys fills in what o.run copies, and where to. path is the BUCKET/FOLDER of the source.

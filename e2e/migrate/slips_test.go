@@ -134,9 +134,10 @@ func olderArchive(r *rig) {
 
 func emptySelection(r *rig) {
 	r.fillSource("archive", "kept purged")
-	r.migrate(0, "--bucket=archive", "--prefix=")
+	r.migrate(0, "--bucket=archive")
 	r.Remove(r.old, "archive/purged", "")
 	r.unchanged("archive", func() {
+		r.migrate(2, "--bucket=")
 		r.migrate(2, "--bucket=", "--delete")
 		r.migrate(2, "--bucket=archive", "--prefix=", "--delete")
 		r.migrate(2, "--bucket=archive", "--to=", "--overwrite")
