@@ -30,7 +30,7 @@
       when: objstore_outdated
     # If an earlier run left a node unable to serve, the same change must not reach the next one.
     - ansible.builtin.import_role: {name: objstore, tasks_from: ready}
-      when: not objstore_outdated and not objstore_force_restart | bool
+      when: not objstore_outdated and not objstore_is_on.force_restart
 
 - name: Restart one node at a time
   hosts: objstore

@@ -87,13 +87,11 @@ func TestThePlaybooksNameAMisspeltVariableAndAMissingPackage(t *testing.T) {
 	requirePrograms(t, "ansible-playbook")
 	t.Parallel()
 	const missing = "objstore_VERSION_amd64.deb does not exist"
-	texts := []string{missing, "Rename objstore_", "the playbooks do not read objstore_"}
+	texts := []string{missing, "Rename objstore_"}
 	for variables, want := range map[string][]string{
 		"objstore_replaces: n0": {missing},
 		"objstore_replace: n0, objstore_flgas: a": {
 			"Rename objstore_replace to objstore_replaces.", "Rename objstore_flgas to objstore_flags."},
-		"objstore_version: 1": {missing, "the playbooks do not read objstore_version."},
-		"objstore_dir: /mnt":  {missing, "the playbooks do not read objstore_dir."}, // objstore_dirs is set
 	} {
 		out, err := shell(t.Context(), repository+"/deploy/ansible", `cp inventory.example.yml "$1/inventory.yml"
 			mkdir "$1/host_vars"; echo "{objstore_address: 127.0.0.1, $2}" >"$1/host_vars/n1.example.net.yml"
@@ -216,7 +214,17 @@ func TestThePlaybookGuardsTheSecretsAndTheBackupFolder(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 1)
 	n1 := f.hosts[0]
-	f.expectTexts(f.play("install.yml"), "on its system disk")
+	f.settings["OBJ_ROOT_ACCESS_KEY"], f.settings["OBJ_ROOT_SECRET_KEY"] = "root-key", "${ROOT_PASSWORD}"
+	f.expectRefusal("Nothing expands the variable", "install.yml")
+	n1.run(notInstalled)
+	f.settings["OBJ_ROOT_SECRET_KEY"], f.vars["objstore_https"] = "pa$$word#1", "y"
+	f.expectTexts(f.play("install.yml"), "on its system disk", "S3 endpoint: https://")
+	if secret := f.rootClient().SecretKey; secret != "pa$$word#1" {
+		t.Fatalf("root's secret is %s", secret)
+	}
+	delete(f.settings, "OBJ_ROOT_ACCESS_KEY")
+	delete(f.settings, "OBJ_ROOT_SECRET_KEY")
+	f.play("update.yml", "-e", "objstore_force_restart=y")
 
 	t.Log("an outdated root credential does not replace the saved one")
 	saved := string(f.secret("credentials.json"))

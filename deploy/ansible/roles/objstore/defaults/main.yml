@@ -1,4 +1,5 @@
 # Set these in the inventory, for the group or for a host. Paths on the control host may be relative to the inventory's folder.
+# Each must have the type of its default. Quote text that YAML would read as something else, such as "1.10", "010" or "no".
 
 # Required: the deb or rpm from make dist, on the control host.
 objstore_package: ""
@@ -63,3 +64,6 @@ objstore_force_restart: false
 
 # Lets update.yml continue although it cannot read the release of a member, such as a dead machine. That must be 0.6 or later.
 objstore_accept_unknown_release: false
+
+# Your own variables whose names start with objstore_. The playbooks refuse any other, unless a template in the inventory uses it.
+objstore_own_variables: []

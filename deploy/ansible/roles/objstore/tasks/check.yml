@@ -73,12 +73,12 @@
 
 - name: Refuse to change the CA of an existing cluster
   ansible.builtin.assert:
-    that: objstore_members | length == 0 or (objstore_secrets ~ '/ca.key') is exists or objstore_create_ca | bool
+    that: objstore_members | length == 0 or (objstore_secrets ~ '/ca.key') is exists or objstore_is_on.create_ca
     fail_msg: >-
       A cluster exists on {{ objstore_members | join(', ') }}, but {{ objstore_secrets }} has no CA, and clients would not trust a new
       one. Restore that folder, or set objstore_certificate, objstore_https or objstore_create_ca.
     quiet: true
-  when: objstore_https | bool and objstore_certificate | length == 0
+  when: objstore_is_on.https and objstore_certificate | length == 0
   run_once: true
 
 - name: Check that a given certificate is valid and has its key
@@ -86,7 +86,7 @@
     file={{ [inventory_dir, objstore_certificate | expanduser] | path_join | quote }}
     openssl x509 -in "$file" -noout -checkend 0 &&
       test "$(openssl x509 -in "$file" -noout -pubkey)" = "$(openssl pkey -in "$file" -passin pass: -pubout)"
-  when: objstore_https | bool and objstore_certificate | length > 0
+  when: objstore_is_on.https and objstore_certificate | length > 0
   delegate_to: localhost
   become: false
   changed_when: false
@@ -102,7 +102,7 @@
     that:
       - objstore_public_key | length > 0
       - objstore_node_backup_keys in [[], [objstore_public_key]]
-      - objstore_backup_key_offline | bool or (complete and (objstore_key_id in secret or objstore_public_key in secret))
+      - objstore_is_on.backup_key_offline or (complete and (objstore_key_id in secret or objstore_public_key in secret))
     fail_msg: >-
       Nobody could open the backups: {{ file }} or its .pub file is missing or damaged, or is not the key that this host uses.
       Restore both. If you keep the secret key elsewhere, set objstore_backup_key_offline. If it is lost, so are the existing backups.

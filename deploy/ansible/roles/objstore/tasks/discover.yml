@@ -5,37 +5,14 @@
   ansible.builtin.set_fact: {ansible_become: false}
   when: ansible_facts.effective_user_id == 0
 
-# A misspelt variable can do lasting harm, because some settings are fixed when the cluster forms. But an inventory may have variables
-# of its own, such as objstore_version. So a name is refused only if it is one slip away from that of a variable which is not set.
-# hostvars omits the role's own variables. It does have the results of tasks, so a second playbook of the same run skips this.
-- name: Check the names of the variables
-  when: objstore_package_stat is not defined
-  vars:
-    given: "{{ hostvars[inventory_hostname] | list | select('match', 'objstore_') | list }}"
-    known: "{{ lookup('ansible.builtin.file', role_path ~ '/defaults/main.yml') | regex_findall('(?m)^objstore_[a-z0-9_]+') }}"
-    unknown: "{{ given | reject('in', known) | list }}"
-    # Two names are one slip apart if they are equal after each has lost at most one character.
-    corrections: >-
-      {% for name in unknown %}{% for right in known | reject('in', given) %}
-      {% for i in range(name | length + 1) %}{% for j in range(right | length + 1) %}
-      {% if name[:i] ~ name[i + 1:] == right[:j] ~ right[j + 1:] %}Rename {{ name }} to {{ right }}.{% endif %}
-      {% endfor %}{% endfor %}{% endfor %}{% endfor %}
-  block:
-    - name: Refuse misspelt variables
-      ansible.builtin.fail: {msg: "{{ corrections | regex_findall('Rename [^.]+[.]') | unique | join(' ') }}"}
-      when: corrections is search('Rename')
-
-    - name: Warn of other unknown variables
-      ansible.builtin.debug:
-        msg: "WARNING: the playbooks do not read {{ unknown | join(', ') }}. Check the spelling in {{ role_path }}/defaults/main.yml."
-      when: unknown | length > 0
+- ansible.builtin.import_tasks: variables.yml
 
 - name: Check the inventory
   ansible.builtin.assert:
     that:
       - not ansible_check_mode
       - objstore_package is search('[.](deb|rpm)$')
-      - objstore_dirs is not string and objstore_dirs | length > 0
+      - objstore_dirs | length > 0
       - objstore_dirs | reject('match', '/') | length == 0
       - objstore_address | length > 0
     fail_msg: >-

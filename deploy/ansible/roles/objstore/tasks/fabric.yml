@@ -12,4 +12,4 @@
       *) exit 1 ;;
     esac
   changed_when: false
-  when: objstore_settings.OBJ_RDMA_INTERNODE | default(false, true) | string | lower | trim not in ['false', 'off', 'no', '0', '']
+  when: objstore_settings.OBJ_RDMA_INTERNODE | default(false) | lower | trim in objstore_true + ['unchecked']

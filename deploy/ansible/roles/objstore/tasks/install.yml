@@ -17,6 +17,14 @@
   when: objstore_members | length == 0
   run_once: true
 
+# The first start makes the secret permanent. An existing cluster ignores the setting.
+- name: Refuse a shell's variable as root's secret
+  ansible.builtin.assert:
+    that: objstore_settings.OBJ_ROOT_SECRET_KEY | default('') | string is not search('[$]([{]\w+[}:]|[(]\w+[)])|^[$][A-Z_][A-Z0-9_]*$')
+    fail_msg: Nothing expands the variable in OBJ_ROOT_SECRET_KEY. Give the secret itself, or use Ansible's env lookup.
+    quiet: true
+  when: objstore_members | length == 0
+
 # A member whose system disk was reinstalled counts as new too. What an interrupted objstore init has left belongs to objstore.
 - name: Refuse data folders that are not mounted, or that hold other files
   ansible.builtin.shell: |

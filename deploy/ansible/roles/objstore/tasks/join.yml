@@ -1,7 +1,7 @@
 # no_log hides a task's error along with the token, so the last task prints it.
 - name: Create a token
   ansible.builtin.command:
-    argv: "{{ ['objstore', 'cluster', 'token'] + (['--replace', objstore_replaces | string] if objstore_replaces else []) }}"
+    argv: "{{ ['objstore', 'cluster', 'token'] + (['--replace', objstore_replaces | string] if objstore_replaces != '' else []) }}"
   delegate_to: "{{ objstore_admin }}"
   register: objstore_token
   until: objstore_token.rc == 0 or objstore_token.attempts | default(0) >= 10

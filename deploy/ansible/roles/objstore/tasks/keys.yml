@@ -22,7 +22,7 @@
       throttle: 1
 
 - name: Issue the certificates
-  when: objstore_https | bool and objstore_certificate | length == 0
+  when: objstore_is_on.https and objstore_certificate | length == 0
   delegate_to: localhost
   become: false
   block:
@@ -52,7 +52,7 @@
     group: objstore
     mode: "0640"
   diff: false
-  when: objstore_https | bool
+  when: objstore_is_on.https
 
 # A node cannot start without the keys that it has used, so a member's files stay as they are.
 - name: Install the key files

@@ -3,7 +3,7 @@
   ansible.builtin.command:
     argv: >-
       {{ [ansible_facts.python.executable, '-', 'apply', objstore_credentials | dirname, objstore_timeout | int | string,
-          objstore_retire_profiles | bool | lower] + ansible_play_hosts | map('extract', hostvars, 'objstore_nodes') | flatten }}
+          objstore_is_on.retire_profiles | lower] + ansible_play_hosts | map('extract', hostvars, 'objstore_nodes') | flatten }}
     stdin: "{{ lookup('ansible.builtin.file', role_path ~ '/files/protect-data') }}"
   register: objstore_profile
   changed_when: true

@@ -4,7 +4,7 @@
 # The package is installed only when the node may stop, because a crash would start the new version at any time.
 # With one or two nodes, every stop causes an outage, and waiting cannot change that answer.
 - name: Wait until the node may stop
-  when: objstore_running and not objstore_force_restart | bool
+  when: objstore_running and not objstore_is_on.force_restart
   ansible.builtin.shell: |
     systemctl is-active --quiet objstore || exit 0
     answer=$(objstore healthcheck --check stop 2>&1) && exit

@@ -2,7 +2,7 @@
 - name: Wait until the members reach every host
   ansible.builtin.command:
     argv: >-
-      {{ [ansible_facts.python.executable, '-', objstore_credentials | dirname, 'https' if objstore_https | bool else 'http',
+      {{ [ansible_facts.python.executable, '-', objstore_credentials | dirname, 'https' if objstore_is_on.https else 'http',
           [objstore_timeout | int, 120] | min | string] + ansible_play_hosts | map('extract', hostvars, 'objstore_nodes') | flatten }}
     stdin: "{{ lookup('ansible.builtin.file', role_path ~ '/files/report-status') }}"
   register: objstore_report

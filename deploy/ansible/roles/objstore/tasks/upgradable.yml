@@ -5,7 +5,7 @@
   ansible.builtin.command:
     argv: >-
       {{ [ansible_playbook_python, role_path ~ '/files/check-upgrade', 'judge']
-         + (['--accept-unknown'] if objstore_accept_unknown_release | bool else []) }}
+         + (['--accept-unknown'] if objstore_is_on.accept_unknown_release else []) }}
     stdin: "{{ dict(reports | map(attribute='item') | zip(reports | map(attribute='stdout', default=''))) | to_json }}"
   delegate_to: localhost
   become: false

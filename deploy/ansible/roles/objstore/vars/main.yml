@@ -4,6 +4,16 @@ objstore_retries: "{{ [objstore_timeout | int // 2, 1] | max }}"
 objstore_host: "{{ '[%s]' % objstore_address if ':' in objstore_address else objstore_address }}"
 objstore_listen_flags: --internode {{ objstore_host }}:9002 --gossip {{ objstore_host }}:7946
 
+# Ansible's filter bool reads y and enabled as false. discover.yml refuses what is neither true nor false.
+objstore_true: ["true", "t", "yes", "y", "on", "1", "enable", "enabled"]
+objstore_is_on:
+  https: "{{ objstore_https | lower | trim in objstore_true }}"
+  create_ca: "{{ objstore_create_ca | lower | trim in objstore_true }}"
+  backup_key_offline: "{{ objstore_backup_key_offline | lower | trim in objstore_true }}"
+  retire_profiles: "{{ objstore_retire_profiles | lower | trim in objstore_true }}"
+  force_restart: "{{ objstore_force_restart | lower | trim in objstore_true }}"
+  accept_unknown_release: "{{ objstore_accept_unknown_release | lower | trim in objstore_true }}"
+
 objstore_environment: "{{ lookup('ansible.builtin.template', 'settings.env.j2') }}"
 
 # What the playbooks add to the inventory's settings. A value from the operator wins, also one outside the playbooks' block.
