@@ -99,7 +99,7 @@ func TestKeyFilesInEachUsualForm(t *testing.T) {
 		"hidden=": false,
 	} {
 		key, err := readKeyFile(text)
-		if (valid && key != (admin.KeyRequest{AccessKey: "AK", Secret: "hidden="})) || (!valid && (err == nil || strings.Contains(err.Error(), "hidden"))) {
+		if (valid && (key.accessKey != "AK" || key.secret != "hidden=")) || (!valid && (err == nil || strings.Contains(err.Error(), "hidden"))) {
 			t.Errorf("%q: got %+v, %v", text, key, err)
 		}
 	}
@@ -122,12 +122,12 @@ func FuzzAccessInput(f *testing.F) {
 		if bytes, _ := readQuota(text); bytes < 0 {
 			t.Errorf("%q is a negative quota", text)
 		}
-		if key, err := readKeyFile(text); err == nil && (key.AccessKey == "" || key.Secret == "") {
+		if key, err := readKeyFile(text); err == nil && (key.accessKey == "" || key.secret == "") {
 			t.Errorf("%q is half a key", text)
 		}
 		if text != "" && !strings.Contains(text, "\n") {
-			if key, err := readKeyFile(fmt.Sprintf("AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=%s\n", shellword.Quote(text))); key.Secret != text {
-				t.Errorf("the printed secret %q is read as %q: %v", text, key.Secret, err)
+			if key, err := readKeyFile(fmt.Sprintf("AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=%s\n", shellword.Quote(text))); key.secret != text {
+				t.Errorf("the printed secret %q is read as %q: %v", text, key.secret, err)
 			}
 		}
 	})

@@ -2,11 +2,9 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -115,7 +113,12 @@ func (s *session) printKey(key admin.Key, req admin.KeyRequest) error {
 
 func (s *session) writeKey(key admin.Key, req admin.KeyRequest) error {
 	if s.options.json {
-		return writeJSON(s.out, key)
+		var out strings.Builder
+		if err := writeJSON(&out, key); err != nil {
+			return err
+		}
+		_, err := io.WriteString(s.out, strings.ReplaceAll(out.String(), "$", jsonDollar))
+		return err
 	}
 	advice := "Save it now: the secret is not shown again."
 	if req.Secret != "" {
@@ -160,89 +163,28 @@ func (f *keyFlags) resolve(s *session) (admin.KeyRequest, error) {
 	if !f.expires.IsZero() && !f.expires.After(time.Now()) {
 		return req, usage(fmt.Errorf("--expires: %s is in the past", f.expires.Format(time.RFC3339)))
 	}
-	if f.file != "" {
-		text, err := s.readFile(f.file)
-		if err != nil {
-			return req, err
-		}
-		if req, err = readKeyFile(string(text)); err != nil {
-			return req, usage(fmt.Errorf("--key-file: %w", err))
-		}
-		if f.flag != nil && !f.flag.Changed {
-			return withPrintedExpiry(req, string(text))
-		}
-	}
 	req.Expires = f.expires
-	return req, nil
-}
-
-// withPrintedExpiry keeps an import from making a temporary key permanent.
-func withPrintedExpiry(req admin.KeyRequest, text string) (_ admin.KeyRequest, err error) {
-	req.Expires, err = printedExpiry(text)
-	if err == nil && !req.Expires.IsZero() && !req.Expires.After(time.Now()) {
-		err = fmt.Errorf("the key expired at %s", req.Expires.Format(time.RFC3339))
+	if f.file == "" {
+		return req, nil
 	}
+	text, err := s.readFile(f.file)
 	if err != nil {
+		return req, err
+	}
+	file, err := readKeyFile(string(text))
+	if err != nil {
+		return req, usage(fmt.Errorf("--key-file: %w", err))
+	}
+	req.AccessKey, req.Secret = file.accessKey, file.secret
+	if f.flag != nil && f.flag.Changed {
+		return req, nil
+	}
+	req.Expires, err = file.expiry()
+	switch {
+	case f.flag == nil && (err != nil || !req.Expires.IsZero()):
+		return req, usage(errors.New("--key-file: this key expires, but the root key in use must not; import a permanent key"))
+	case err != nil:
 		return req, usage(fmt.Errorf("--key-file: %w; to import it anyway, pass --expires", err))
 	}
 	return req, nil
-}
-
-// readKeyFile reads one access key from JSON, shell exports or an AWS credentials file. Its errors never quote the text.
-func readKeyFile(text string) (admin.KeyRequest, error) {
-	var key admin.KeyRequest
-	if text = parse.Trim(text); strings.HasPrefix(text, "{") {
-		var saved map[string]any
-		if json.Unmarshal([]byte(text), &saved) != nil {
-			return key, errors.New("the file is not valid JSON")
-		}
-		key, text = keyInJSON(saved), ""
-	}
-	fields := map[string]*string{"aws_access_key_id": &key.AccessKey, "aws_secret_access_key": &key.Secret}
-	for line := range strings.Lines(text) {
-		name, value, _ := strings.Cut(strings.TrimPrefix(parse.Trim(line), "export "), "=")
-		field := fields[strings.ToLower(parse.Trim(name))]
-		if field == nil {
-			continue
-		}
-		if *field != "" {
-			return admin.KeyRequest{}, errors.New("the file has more than one key")
-		}
-		*field = unquote(parse.Trim(value))
-	}
-	if key.AccessKey == "" || key.Secret == "" {
-		return admin.KeyRequest{}, errors.New("the file needs JSON with access_key and secret_key, or the lines AWS_ACCESS_KEY_ID=... and AWS_SECRET_ACCESS_KEY=... with values")
-	}
-	return key, nil
-}
-
-// keyInJSON finds the key in the output of objstore, mc or the AWS CLI, which spell the fields differently.
-func keyInJSON(object map[string]any) (key admin.KeyRequest) {
-	for _, name := range slices.Sorted(maps.Keys(object)) {
-		text, _ := object[name].(string)
-		switch strings.ToLower(strings.ReplaceAll(name, "_", "")) {
-		case "accesskey", "accesskeyid":
-			key.AccessKey = parse.Trim(text)
-		case "secretkey", "secretaccesskey":
-			key.Secret = text
-		}
-	}
-	for _, name := range []string{"key", "AccessKey"} { // admin user create, and aws iam create-access-key
-		if inner, ok := object[name].(map[string]any); ok && key.Secret == "" {
-			return keyInJSON(inner)
-		}
-	}
-	return key
-}
-
-// unquote undoes shellword.Quote, or removes double quotes.
-func unquote(word string) string {
-	last := len(word) - 1
-	switch {
-	case last > 0 && word[0] == '\'' && word[last] == '\'':
-		return strings.ReplaceAll(word[1:last], `'\''`, "'")
-	case last > 0 && word[0] == '"' && word[last] == '"':
-		return word[1:last]
-	}
-	return word
 }

@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"syscall"
-	"time"
 
 	"objstore/admin"
 	"objstore/internal/base/cli/shellword"
@@ -60,21 +58,4 @@ func (s *session) deliverKey(key admin.Key, req admin.KeyRequest) error {
 		s.say("Note: the output is discarded, so nobody has the new secret. To replace the key: %s", advice)
 	}
 	return nil
-}
-
-const expiryComment = "# It expires at "
-
-var expiryInOutput = regexp.MustCompile(`(?:` + expiryComment + `|"expires"\s*:\s*")([^\s"]*[^\s".])`)
-
-// printedExpiry returns the expiry in either output of printKey, or the zero time if it has none.
-func printedExpiry(text string) (time.Time, error) {
-	match := expiryInOutput.FindStringSubmatch(text)
-	if match == nil {
-		return time.Time{}, nil
-	}
-	expires, err := time.Parse(time.RFC3339, match[1])
-	if err != nil {
-		return time.Time{}, errors.New("the key's expiry is not an RFC 3339 time")
-	}
-	return expires, nil
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 )
 
 // Each of these used to succeed with another meaning: a key that never expires, a right that
@@ -91,18 +90,4 @@ func TestAnEmptyEndpointDoesNotMeanTheDefaultStore(t *testing.T) {
 			t.Errorf("%s: exit status %d after %d requests, %q", line, code, requests.Load(), errs)
 		}
 	}
-}
-
-func FuzzPrintedExpiry(f *testing.F) {
-	f.Add("# It expires at 2030-01-02T03:04:05Z.\n", uint32(0))
-	f.Add(`{"key": {"expires": "2030-01-02T03:04:05.678Z"}}`, uint32(1<<31))
-	f.Fuzz(func(t *testing.T, text string, seconds uint32) {
-		want := time.Unix(int64(seconds), 0).UTC()
-		if got, err := printedExpiry(expiryComment + want.Format(time.RFC3339) + ".\n" + text); err != nil || !got.Equal(want) {
-			t.Errorf("got %s, %v; want %s", got, err, want)
-		}
-		if got, _ := printedExpiry(text); !got.IsZero() && !strings.Contains(text, "expires") {
-			t.Errorf("%q expires at %s", text, got)
-		}
-	})
 }

@@ -3,11 +3,11 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"reflect"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -143,6 +143,10 @@ func (t *targetFlags) resolve(s *session) (admin.TargetRequest, error) {
 	if err := cmp.Or(urlErr, keyErr, caErr); err != nil {
 		return req, err
 	}
+	secretURL, err := readBareSecret(parse.Trim(secretURL))
+	if err != nil {
+		return req, usage(fmt.Errorf("--webhook-file: %w", err))
+	}
 	for _, flag := range []struct {
 		kind arn.Kind
 		url  string
@@ -159,35 +163,48 @@ func (t *targetFlags) resolve(s *session) (admin.TargetRequest, error) {
 		req.CA = &ca
 	}
 	if key != "" || t.noKey {
-		k, err := readTargetKey(key)
+		k, expires, err := readTargetKey(key)
 		if err != nil {
 			return req, usage(fmt.Errorf("--key-file: %w", err))
+		}
+		if !expires.IsZero() { // the target itself enforces it
+			s.say("Note: the target's key expires at %s. Replace it before then.", expires.Format(time.RFC3339))
 		}
 		req.Key = &k
 	}
 	return req, nil
 }
 
-// readTargetKey reads the credentials of any kind of target. Its errors never quote the text.
-func readTargetKey(text string) (key admin.TargetKey, err error) {
-	text = parse.Trim(text)
-	var fields struct{ User, Username, Password, Token, SessionToken string }
-	switch {
+// readTargetKey reads the credentials of any kind of target, and their expiry. Its errors never quote the text.
+func readTargetKey(text string) (key admin.TargetKey, expires time.Time, err error) {
+	switch text = parse.Trim(text); {
 	case strings.Contains(text, "NKEY SEED"):
-		return admin.TargetKey{Creds: text + "\n"}, nil
-	case json.Unmarshal([]byte(text), &fields) == nil && fields.Password+fields.Token != "":
-		return admin.TargetKey{User: cmp.Or(fields.User, fields.Username), Password: fields.Password, Token: fields.Token}, nil
-	case !strings.ContainsAny(text, "{\n"):
-		return admin.TargetKey{Token: strings.TrimPrefix(text, "Bearer ")}, nil
+		return admin.TargetKey{Creds: text + "\n"}, expires, nil
+	case !strings.HasPrefix(text, "{") && !strings.Contains(text, "\n"):
+		key.Token, err = readBareSecret(strings.TrimPrefix(text, "Bearer "))
+		if err == nil && key.Token == "" && text != "" {
+			err = errors.New("the token is empty")
+		}
+		return key, expires, err
 	}
-	access, err := readKeyFile(text)
-	if err != nil {
-		return key, fmt.Errorf("%w; for a webhook or NATS, use a token on one line, JSON with user and password, or a .creds file", err)
+	file, err := readCredentials(text)
+	switch {
+	case err != nil:
+		return key, expires, err
+	case file.temporary:
+		return key, expires, errors.New("these credentials are temporary, and replication would stop when they expire: use an access key")
+	case file.password+file.token != "":
+		key = admin.TargetKey{User: file.user, Password: file.password, Token: file.token}
+	case file.accessKey != "" && file.secret != "":
+		key = admin.TargetKey{AccessKey: file.accessKey, SecretKey: file.secret}
+	default:
+		return key, expires, errors.New("for S3, the file needs JSON with access_key and secret_key, or the lines AWS_ACCESS_KEY_ID=... and " +
+			"AWS_SECRET_ACCESS_KEY=...; for a webhook or NATS, use a token on one line, JSON with user and password, or a .creds file")
 	}
-	if fields.SessionToken != "" || strings.Contains(strings.ToLower(text), "aws_session_token") {
-		return key, errors.New("these credentials are temporary, and replication would stop when they expire: use an access key")
+	if expires, err = file.expiry(); err != nil {
+		return admin.TargetKey{}, expires, err
 	}
-	return admin.TargetKey{AccessKey: access.AccessKey, SecretKey: access.Secret}, nil
+	return key, expires, nil
 }
 
 // printTarget prints only the ARN on standard output, for scripts.

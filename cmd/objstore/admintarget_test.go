@@ -23,9 +23,21 @@ func TestTargetKeyFiles(t *testing.T) {
 
 		`{"AccessKeyId":"a","SecretAccessKey":"hunter2","SessionToken":"t"}`: {},
 		`{"token":hunter2}`: {},
-		"u\nhunter2":        {},
+
+		"'${hunter2} # a'":                     {Token: "${hunter2} # a"},
+		"hunter2#a&b==":                        {Token: "hunter2#a&b=="},
+		`{"user":"u","password":"$hunter2 #"}`: {User: "u", Password: "$hunter2 #"},
+		`{"accessKey":"a","secretKey":"hunter2","expiration":"2140-01-01T00:00:00Z"}`: access,
+		`{"accessKey":"a","secretKey":"hunter2","expiration":"2020-01-01T00:00:00Z"}`: {},
+		`{"access_key":"a","secret_key":"hunter2","session_token":"t"}`:               {},
+		`{"user":"u","password":"${hunter2}"}`:                                        {},
+		"AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=$hunter2":                         {},
+
+		"${hunter2}": {}, "Bearer $hunter2": {}, "hunter2 # staging": {}, "TOKEN=hunter2": {}, "export TOKEN=hunter2": {}, "''": {},
+
+		"u\nhunter2": {},
 	} {
-		got, err := readTargetKey(text)
+		got, _, err := readTargetKey(text)
 		if got != want || (err != nil) != (want == admin.TargetKey{}) || (err != nil && strings.Contains(err.Error(), "hunter2")) {
 			t.Errorf("%q: %+v, %v", text, got, err)
 		}
@@ -35,7 +47,7 @@ func TestTargetKeyFiles(t *testing.T) {
 func FuzzReadTargetKey(f *testing.F) {
 	f.Add(`{"key":{"access_key":"a","secret_key":"`, `"}}`)
 	f.Fuzz(func(t *testing.T, before, after string) {
-		if _, err := readTargetKey(before + "hunter2" + after); err != nil && strings.Contains(err.Error(), "hunter2") {
+		if _, _, err := readTargetKey(before + "hunter2" + after); err != nil && strings.Contains(err.Error(), "hunter2") {
 			t.Error(err)
 		}
 	})

@@ -102,6 +102,11 @@ func (o *devOptions) config(e env) (devcluster.Config, error) {
 	if err != nil {
 		return devcluster.Config{}, err
 	}
+	if _, err := devcluster.ReadCredentials(o.dir); errors.Is(err, os.ErrNotExist) { // a new cluster
+		if err := checkRootSecret(e); err != nil {
+			return devcluster.Config{}, err
+		}
+	}
 	exe, err := os.Executable()
 	if err != nil {
 		return devcluster.Config{}, err

@@ -94,6 +94,14 @@ func runInit(ctx context.Context, e env, o *initOptions) error {
 		return usage(err)
 	}
 	member := found.Name != ""
+	if !member && o.join == "" {
+		if err := file.CheckLiteral(rootSecretSetting); err != nil {
+			return usage(fmt.Errorf("%s, %w", path, err))
+		}
+		if err := checkRootSecret(e); err != nil && file.Get(rootSecretSetting) == "" {
+			return usage(err)
+		}
+	}
 	if !member && o.expect > 0 && !found.Interrupted {
 		if err := checkNeverMember(record); err != nil {
 			return usage(err)

@@ -27,7 +27,8 @@ var validName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 // File is the variables of an environment file.
 type File struct {
 	values   map[string]string
-	lines    map[string]int // where each value is assigned
+	lines    map[string]int    // where each value is assigned
+	raw      map[string]string // each value as it is written
 	mistakes []string
 }
 
@@ -81,7 +82,7 @@ func Flag(arguments []string, name string) (value string) {
 
 // parse skips what is no assignment to a valid name. The last assignment wins.
 func parse(text string) *File {
-	f := &File{values: map[string]string{}, lines: map[string]int{}}
+	f := &File{values: map[string]string{}, lines: map[string]int{}, raw: map[string]string{}}
 	line := 1
 	for {
 		statement := strings.TrimLeft(text, blanks+newlines)
@@ -117,6 +118,7 @@ func (f *File) parseStatement(line int, text string) (rest string) {
 	f.checkAssignment(line, name, value, text[end:len(text)-len(rest)])
 	f.values[name] = value
 	f.lines[name] = line
+	f.raw[name] = strings.Trim(text[end+1:len(text)-len(rest)], blanks)
 	return rest
 }
 

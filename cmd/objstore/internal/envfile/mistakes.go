@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"objstore/internal/base/cli/shellword"
 )
 
 const byteOrderMark = "\ufeff"
@@ -15,7 +17,9 @@ var (
 	serviceNames = []string{"OBJSTORE_DIRS", "OBJSTORE_FLAGS", "OBJSTORE_BACKUP_FLAGS", "OBJSTORE_ADMIN_ENDPOINT",
 		"OBJSTORE_ENV_FILE", "OBJSTORE_REVISION"}
 	swallowedAssignment = regexp.MustCompile(`\n[ \t#]*OBJ\w*=`)
-	continuedComment    = regexp.MustCompile(`^[^\r\n]*\\\r?\n[ \t]*[^#;\s]`)
+	// literalValue is a value in single quotes, in double quotes with escapes as the playbooks write it, or without special characters.
+	literalValue     = regexp.MustCompile(`^('[^']*'|"([^"$\x60\\]|\\["$\x60\\])*"|[^'"$\x60\\ \t]*)$`)
+	continuedComment = regexp.MustCompile(`^[^\r\n]*\\\r?\n[ \t]*[^#;\s]`)
 )
 
 // Mistakes describes each line that would not have the effect that its writer expects.
@@ -23,6 +27,17 @@ var (
 // systemd skips a line that it does not understand, such as "export OBJ_NODE_KEY_FILE=…", and the node then
 // runs without that setting. The descriptions quote no value, because it may be a secret.
 func (f *File) Mistakes() []string { return f.mistakes }
+
+// CheckLiteral refuses a value that a shell would expand, or otherwise read differently than systemd. It is no mistake in
+// general, because a node may have run with that value for years.
+func (f *File) CheckLiteral(name string) error {
+	raw := f.raw[name]
+	if !literalValue.MatchString(raw) || (shellword.HasReference(f.values[name]) && !strings.HasPrefix(raw, "'")) {
+		return fmt.Errorf("line %d: %s has shell syntax, such as $ or a comment, and systemd does not expand it; "+
+			"write the value itself, and put it in single quotes if it has such characters", f.lines[name], name)
+	}
+	return nil
+}
 
 func (f *File) report(line int, format string, args ...any) {
 	f.mistakes = append(f.mistakes, fmt.Sprintf("line %d: ", line)+fmt.Sprintf(format, args...))
