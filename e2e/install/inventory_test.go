@@ -21,7 +21,8 @@ func checkVariables(t *testing.T, files map[string]string, flags string) (string
   vars: {objstore_has_defaults: false, objstore_is_sealed: false, objstore_file: {stdout: ""}}
   tasks:
     - import_role: {name: objstore, tasks_from: variables}
-    - debug: {msg: "{{ objstore_environment | replace('\"', '') }} {{ objstore_is_on | dictsort | map('join', '=') | join(' ') }}"}`)
+    - debug: {msg: "{{ objstore_environment | replace('\"', '') }} {{ objstore_is_on | dictsort | map('join', '=') | join(' ') }}"}
+- {hosts: objstore, gather_facts: false, tasks: [debug: {msg: the next play}]}`)
 	for name, text := range files {
 		must.Succeed(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, "inventory", name)), 0o700))
 		must.WriteFile(t, filepath.Join(dir, "inventory", name), text)
@@ -108,7 +109,7 @@ func TestAnInventoryThatMayBeMisreadIsRefused(t *testing.T) {
 		"OBJSTORE_FLAGS: --allow-shared-device": "OBJSTORE_FLAGS: Set objstore_flags",
 	}
 	text := ""
-	wanted := []string{"objstore_rack: YAML reads it as a fraction", "objstore_settings: Give a map", "'absent' is undefined"}
+	wanted := []string{"objstore_rack: YAML reads it as a fraction", "objstore_settings: Give a map"}
 	for line, want := range variables {
 		text, wanted = text+line+"\n", append(wanted, want)
 	}
@@ -123,7 +124,7 @@ func TestAnInventoryThatMayBeMisreadIsRefused(t *testing.T) {
 		switches, wanted = switches+"  "+row[1]+": no\n", append(wanted, row[1]+": YAML reads words")
 	}
 	out, err := checkVariables(t, map[string]string{
-		"hosts":              "[objstore]\nn1\nn2 objstore_rack=1.10 objstore_settings=a\nn3\nn4 objstore_rack={{absent}}",
+		"hosts":              "[objstore]\nn1\nn2 objstore_rack=1.10 objstore_settings=a\nn3",
 		"group_vars/all.yml": "racks: {n1: 01}",
 		"host_vars/n1.yml":   text,
 		"host_vars/n3/vars":  switches,
@@ -138,5 +139,15 @@ func TestAnInventoryThatMayBeMisreadIsRefused(t *testing.T) {
 	}
 	if t.Failed() {
 		t.Log(out)
+	}
+}
+
+func TestOneHostsMistakeStopsEveryHost(t *testing.T) {
+	t.Parallel()
+	for value, want := range map[string]string{"{{absent}}": "'absent' is undefined", "1.10": "YAML reads it as a fraction"} {
+		out, err := checkVariables(t, map[string]string{"hosts": "[objstore]\nn1\nn2 objstore_rack=" + value}, "")
+		if err == nil || !strings.Contains(out, want) || strings.Contains(out, "OBJSTORE_DIRS=") || strings.Contains(out, "the next play") {
+			t.Errorf("with %s, got %v:\n%s", value, err, out)
+		}
 	}
 }

@@ -2,6 +2,7 @@
 # hostvars omits the role's own variables. It does have the results of tasks, so a second playbook of the same run skips this.
 - name: Check the variables
   when: objstore_package_stat is not defined
+  any_errors_fatal: true # otherwise the other hosts would be changed
   vars:
     objstore_defaults_file: "{{ role_path }}/defaults/main.yml"
     objstore_known: "{{ lookup('ansible.builtin.file', objstore_defaults_file) | regex_findall('(?m)^objstore_[a-z0-9_]+') }}"
