@@ -248,3 +248,33 @@ func probeStatus(ctx context.Context, url string) int {
 	defer resp.Body.Close()
 	return resp.StatusCode
 }
+
+func TestOnlyANewClusterNeedsQuotesAroundRootsSecret(t *testing.T) {
+	t.Parallel()
+	s := newService(t, "n1", testcluster.MustReserve(t).Host(1))
+	testcluster.Manage(t, &testcluster.Cluster{Nodes: []*testcluster.Node{s.Node}})
+	const secret, keys = "${A}#b$c", "OBJ_ROOT_ACCESS_KEY=root\nOBJ_ROOT_SECRET_KEY="
+	file := filepath.Join(s.root, "env")
+	settings := string(must.ReadFile(t, file))
+	must.WriteFile(t, file, settings+keys+secret)
+	before := s.files()
+	s.expectInit("single quotes", false, "", "--bootstrap-expect", "1")
+	if after := s.files(); after != before {
+		t.Errorf("the refusal left:\n%s", after)
+	}
+	must.WriteFile(t, file, settings+keys+"'"+secret+"'")
+	s.expectInit("This is now node", true, "", "--bootstrap-expect", "1")
+	if saved := must.ReadFile(t, filepath.Join(s.Dirs[0], "credentials.json")); !strings.Contains(string(saved), `"`+secret+`"`) {
+		t.Errorf("root's credential is %s", saved)
+	}
+
+	t.Log("a member starts with the file and flags that an earlier release accepted")
+	must.WriteFile(t, file, settings+keys+secret)
+	s.expectInit("Nothing to do", true, "", "--bootstrap-expect", "1")
+	s.Env = append(s.Env, append(strings.Fields(keys+secret), "OBJ_NODE_KEY_FILE=")...)
+	must.Succeed(t, s.Start("--allow-shared-device", "--join=", "--token-file="))
+	testwait.Await(t, "the node", func() error {
+		_, err := s.Run(t.Context(), "admin", "user", "list", "--dir", s.Dirs[0])
+		return err
+	})
+}

@@ -13,8 +13,12 @@ import (
 // damageAround flips the same byte in two shards of a version, if a third is on the given node.
 func (c *lan) damageAround(v ledgerVersion, node string) (damaged bool) {
 	var o struct{ Shards []shardInfo }
+	args := []string{"admin", "object", v.bucket + "/" + v.key, "--dir", c.dir}
+	if v.id != "" {
+		args = append(args, "--version-id", v.id)
+	}
 	c.await("the shards of "+v.key, func() error {
-		err := c.tryJSON(&o, "admin", "object", v.bucket+"/"+v.key, "--version-id="+v.id, "--dir", c.dir)
+		err := c.tryJSON(&o, args...)
 		if err == nil && slices.ContainsFunc(o.Shards, func(s shardInfo) bool { return s.State != "ok" }) {
 			err = fmt.Errorf("not all are in place: %+v", o.Shards)
 		}
