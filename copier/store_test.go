@@ -1,6 +1,7 @@
 package copier
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -8,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -44,4 +46,31 @@ func TestAConnectionFailsOnlyWhenNothingMoves(t *testing.T) {
 			t.Errorf("%v after %s", err, time.Since(began))
 		}
 	})
+}
+
+// roundTripper answers requests without a network.
+type roundTripper func(*http.Request) (*http.Response, error)
+
+func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+func TestReadsFromAmazonUseTheRegisteredName(t *testing.T) {
+	for _, host := range []string{"s3.eu-west-1.amazonaws.com", "s3.dualstack.eu-west-1.amazonaws.com"} {
+		for _, anonymous := range []bool{false, true} {
+			var got []string
+			record := func(r *http.Request) (*http.Response, error) {
+				got = append(got, strings.TrimPrefix(r.URL.Host, "bucket."))
+				return httptest.NewRecorder().Result(), nil
+			}
+			s, err := OpenStore(t.Context(), ErrSource, Endpoint{URL: "https://" + host, Region: "eu-west-1", Anonymous: anonymous, Transport: roundTripper(record)}, true)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, _, _ = s.Send(t.Context(), Call{Method: http.MethodHead, To: Address{Bucket: "bucket"}})
+			_, _ = s.Client.BucketExists(t.Context(), "bucket")
+			_, _ = cmp.Or(s.unsigned, s.Client).BucketExists(t.Context(), "bucket")
+			if s.Close(); !slices.Equal(got, []string{host, host, host}) {
+				t.Errorf("the requests for %s went to %q", host, got)
+			}
+		}
+	}
 }

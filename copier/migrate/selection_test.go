@@ -1,12 +1,16 @@
 package migrate
 
 import (
+	"errors"
+	"net/url"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"objstore/copier"
 	"objstore/copier/exclude"
+	"objstore/internal/format/frozentext"
 )
 
 func TestExclusionsMatchKeysAsPeopleWriteThem(t *testing.T) {
@@ -45,5 +49,23 @@ func TestARecordFitsIntoOneTag(t *testing.T) {
 	}
 	if n := len(r.String()); n > 256 {
 		t.Errorf("%d characters", n)
+	}
+}
+
+func TestARecordOfRelease05IsRecognized(t *testing.T) {
+	const folder = "\U0001FAE9/"
+	old := copier.Form(frozentext.Unicode15)
+	m := &migration{Options: Options{Folder: folder, Prefix: folder, ToBucket: "to", ToFolder: "v1/"}, source: &copier.Store{URL: &url.URL{Host: "old"}}}
+	b := m.newBucketSync("from", time.Time{})
+	b.record = record{idField: "earlier", addressField: copier.Digest("old"), pathField: b.path(old), "tagging": tagsDigest(old, map[string]string{"t": folder})}
+	tags := map[string]string{guestTag + "earlier": b.record.String(), b.finishedName(old, folder): strconv.Itoa(len(folder))}
+	if _, err := b.loadRecord(tags); b.record[idField] != "earlier" || !errors.Is(err, errFinished) {
+		t.Errorf("the record is %v, and the error %v", b.record, err)
+	}
+	for _, value := range []string{"changed here", folder} {
+		digest := func(f copier.Form) string { return tagsDigest(f, map[string]string{"t": value}) }
+		if b.record.renew("tagging", digest); (b.record["tagging"] == digest(copier.Written)) != (value == folder) {
+			t.Errorf("the tag %q is misjudged", value)
+		}
 	}
 }

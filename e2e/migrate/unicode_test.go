@@ -16,7 +16,7 @@ import (
 const newLetter = "\U000105C0"
 
 // Release 0.5 made its digests only if Go 1.26 built it. E2E_MIGRATE_BINARY names such a binary.
-// Without one, the tests of the packages copier and migrate have the digests that it made.
+// Without one, the tests of the package copier have the stamps that it made.
 func copiesWithNewCharacters(r *rig) {
 	binary := cmp.Or(os.Getenv("E2E_MIGRATE_BINARY"), release.MustBinary(r, release.Last))
 	_, r.old = r.StartCluster() // MinIO refuses the letter in tags.
@@ -38,13 +38,17 @@ func copiesWithNewCharacters(r *rig) {
 	for _, args := range [][]string{{"old/unicode"}, {folder, "--to=renamed/v1"}, {folder, "--to=finished", "--finish"}} {
 		r.Exec(0, r.command(binary, append([]string{"migrate", "--dir", r.cluster.Dir}, args...)...))
 	}
-	r.settled(0, "--delete")
+	r.settled(0, "--delete", "--dry-run") // A real run would store new digests of the settings.
 
 	fill("2")
 	if c := r.counted(0); c != (counts{Versions: 2, Updated: 1, Settings: 3}) {
 		r.Errorf("%+v, want two replaced copies, one change of tags and three settings", c)
 	}
-	r.same("unicode")
+	r.holds(key, "", "2")
+	r.holds("unicode/headers", "", "2")
+	if _, tags := r.Call(r.new, http.MethodGet, "unicode/tagged", "tagging", ""); strings.Contains(string(tags), newLetter+"1") {
+		r.Errorf("the copy has kept its old tag: %s", tags)
+	}
 	r.migrateFrom(0, folder, "--to=renamed/v1")
 	r.holds("renamed/v1/k", "", "2")
 	if _, refusal := r.Exec(1, r.command(r.cluster.Binary, "migrate", folder, "--to=finished", "--dir", r.cluster.Dir)); !strings.Contains(refusal, "was finished") {
