@@ -76,12 +76,13 @@ func TestAFirstStartRefusesEmptyValues(t *testing.T) {
 	for _, c := range []struct{ environ, flags, want string }{
 		{"", "--join= --token-file=", "--join: the value is empty"},
 		{"", "--token-file=", "--token-file: the value is empty"},
+		{"", "--tls-cert= --tls-key= --bootstrap-expect 3", "--tls-cert: the value is empty"},
 		{"", "--name= --bootstrap-expect 3", "--name: the value is empty"},
 		{"OBJ_NODE_KEY_FILE=", "", "OBJ_NODE_KEY_FILE is empty"},
 		{"", "", "<nil>"},
 		{"", "--join= --token-file= --bootstrap-expect 3", "<nil>"},
 		{"OBJ_NODE_KEY_FILE=", "--init-only", "<nil>"},
-		{"OBJ_NODE_KEY_FILE=", "--existing --name= --join= --token-file= --forsake=", "<nil>"},
+		{"OBJ_NODE_KEY_FILE=", "--existing --name= --join= --token-file= --forsake= --tls-cert= --tls-key=", "<nil>"},
 	} {
 		if err := firstStartError(t, strings.Fields(c.environ), append(strings.Fields(c.flags), dir)...); !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s %s: got %v, want %s", c.environ, c.flags, err, c.want)

@@ -22,8 +22,8 @@ func (o *serverOptions) checkFirstStart(c *cobra.Command, e env) error {
 	if found, err := node.ReadFolders(o.dirs); err != nil || found.Name != "" {
 		return nil // the start itself reports the error
 	}
-	for _, flag := range []string{"name", "join", "token-file"} {
-		decided := flag != "name" && o.expect > 0
+	for _, flag := range []string{"name", "join", "token-file", "tls-cert", "tls-key"} {
+		decided := (flag == "join" || flag == "token-file") && o.expect > 0
 		if c.Flags().Changed(flag) && c.Flag(flag).Value.String() == "" && !decided {
 			return fmt.Errorf("--%s: %w", flag, parse.ErrEmpty)
 		}

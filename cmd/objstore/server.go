@@ -126,7 +126,7 @@ If its output goes to a full disk or a closed pipe, the node keeps running and d
 	parse.BoolVar(f, &o.existing, "existing", false, "never format empty data folders: their drives may not be mounted")
 	parse.BoolVar(f, &o.moved, "moved", false, "no other copy of this node runs: take its new address without waiting for nodes that are down")
 	parse.RepeatedVar(f, &o.forsake, "forsake", parse.Int[int], "continue without permanently lost drive `N`; only for metadata with two replicas")
-	parse.AllowEmpty(f, "name", "join", "token-file", "forsake") // a member needs none of them; see checkFirstStart
+	parse.AllowEmpty(f, "name", "join", "token-file", "forsake", "tls-cert", "tls-key") // A member keeps starting; see checkFirstStart.
 	parse.BoolVar(f, &o.devNode, "dev-node", false, "set by objstore dev: accept settings that are unsafe for real data")
 	f.Lookup("dev-node").Hidden = true
 	parse.BoolVar(f, &o.initOnly, "init-only", false, "set by objstore init: exit once the data folders belong to a cluster")
