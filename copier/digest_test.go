@@ -20,7 +20,8 @@ func TestTheStampsOfEveryReleaseAreRecognized(t *testing.T) {
 	} {
 		attributes := Attributes{Tags: map[string]string{c.text: c.text}}
 		s := NewStamp(Version{ETag: "e", Modified: time.Unix(0, 0)}, attributes)
-		s.Attempt, s.Source, s.headers = "ATTEMPT", "source", HeadersDigest(http.Header{"X-Amz-Meta-A": {c.text}})[:IDLength]
+		s.Attempt, s.Source = "ATTEMPT", "source"
+		s.headers = HeadersDigest(http.Header{"X-Amz-Meta-A": {c.text}})[:IDLength]
 		if got := s.format("b", c.text, "e"); (got == c.stamp) != c.written {
 			t.Errorf("%s: the new stamp is %s", c.release, got)
 		}

@@ -68,7 +68,8 @@ func TestReadsFromAmazonUseTheRegisteredName(t *testing.T) {
 			_, _, _ = s.Send(t.Context(), Call{Method: http.MethodHead, To: Address{Bucket: "bucket"}})
 			_, _ = s.Client.BucketExists(t.Context(), "bucket")
 			_, _ = cmp.Or(s.unsigned, s.Client).BucketExists(t.Context(), "bucket")
-			if s.Close(); !slices.Equal(got, []string{host, host, host}) {
+			s.Close()
+			if !slices.Equal(got, []string{host, host, host}) {
 				t.Errorf("the requests for %s went to %q", host, got)
 			}
 		}

@@ -17,7 +17,7 @@ import (
 func TestOnlyTheListedFlagsTakeAnEmptyValue(t *testing.T) {
 	// The command of each refuses the value later, or it does no harm.
 	allowed := map[string][]string{
-		"server":              {"name", "join", "token-file", "forsake"},
+		"server":              {"name", "join", "token-file", "forsake", "tls-cert", "tls-key"},
 		"admin policy attach": {"user", "group"},
 		"admin policy detach": {"user", "group"},
 	}

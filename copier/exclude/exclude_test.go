@@ -17,7 +17,8 @@ func apply(t testing.TB, pattern string, paths []string) (excluded string, liste
 	list := func(_ context.Context, prefix string, visit func(string) bool) error {
 		for _, path := range slices.Sorted(slices.Values(paths)) {
 			if strings.HasPrefix(path, prefix) {
-				if listed++; !visit(path) {
+				listed++
+				if !visit(path) {
 					break
 				}
 			}
@@ -25,7 +26,7 @@ func apply(t testing.TB, pattern string, paths []string) (excluded string, liste
 		return nil
 	}
 	patterns := []*Pattern{p}
-	m := New(patterns, Source{Names: []string{"/home/ann/run/", "run/", "../ann/run/", "s3://b/7/"}, List: list})
+	m := New(patterns, Source{Names: []string{"/srv/jobs/run/", "run/", "../jobs/run/", "s3://b/7/"}, List: list})
 	if err = Check(t.Context(), patterns, m); err == nil {
 		err = m.CheckDepth(t.Context())
 	}
@@ -53,8 +54,8 @@ func TestPatternsMatchWholePaths(t *testing.T) {
 }
 
 func TestEveryWayToWriteAPathNamesIt(t *testing.T) {
-	for pattern := range strings.FieldsSeq(`.env ./.env .//.env /.env run/.env ./run/.env run//.env ../ann/run/.env /home/ann/run/.env
-		/home/*/run/.env /home/ann/run/./.env d/../.env s3://b/7/.env run/.e* ./.[a-z]nv`) {
+	for pattern := range strings.FieldsSeq(`.env ./.env .//.env /.env run/.env ./run/.env run//.env ../jobs/run/.env /srv/jobs/run/.env
+		/srv/*/run/.env /srv/jobs/run/./.env d/../.env s3://b/7/.env run/.e* ./.[a-z]nv`) {
 		if got, _, err := apply(t, pattern, []string{".env", "d/.env", "env"}); got != ".env" || err != nil {
 			t.Errorf("%q matches %q; %v", pattern, got, err)
 		}
@@ -63,17 +64,17 @@ func TestEveryWayToWriteAPathNamesIt(t *testing.T) {
 
 func TestAPatternInAnotherLanguageMustMatchSomething(t *testing.T) {
 	for _, pattern := range []string{"*.key,*.pem", "*.{key,pem}", "*.key *.pem", ".env .git", "a|b", "a;b", `\.env`, "^.env", ".env$", ".env\r",
-		" .env", ".env ", "'.env'", `".env"`, "!keep", "~/run/.env", "$HOME/run/.env", "${RUN}/.env", "/home/bob/.env", "../.env", "x[z-a]", "x[^a]",
-		"x[[:digit:]]", "step-{1..9}", "s3://other/.env", `C:\run`, "/home/ann/run/a,b"} {
+		" .env", ".env ", "'.env'", `".env"`, "!keep", "~/run/.env", "$HOME/run/.env", "${RUN}/.env", "/srv/other/.env", "../.env", "x[z-a]", "x[^a]",
+		"x[[:digit:]]", "step-{1..9}", "s3://other/.env", `C:\run`, "/srv/jobs/run/a,b"} {
 		if _, _, err := apply(t, pattern, []string{".env", "a.key", "x1", "xa"}); !errors.Is(err, ErrUnclear) {
 			t.Errorf("%q: %v", pattern, err)
 		}
-		name := strings.TrimPrefix(pattern, "/home/ann/run/")
+		name := strings.TrimPrefix(pattern, "/srv/jobs/run/")
 		if got, _, err := apply(t, pattern, []string{"other", name}); got != name || err != nil {
 			t.Errorf("%q matches %q beside a path of that name; %v", pattern, got, err)
 		}
 	}
-	for _, pattern := range []string{"", ".", "./", "/", "/home", "/home/ann/run", "../ann/run/", strings.Repeat("a", 9000)} {
+	for _, pattern := range []string{"", ".", "./", "/", "/srv", "/srv/jobs/run", "../jobs/run/", strings.Repeat("a", 9000)} {
 		if got, _, err := apply(t, pattern, []string{".env"}); err == nil {
 			t.Errorf("%.20q was accepted, and matches %q", pattern, got)
 		}
@@ -82,7 +83,7 @@ func TestAPatternInAnotherLanguageMustMatchSomething(t *testing.T) {
 
 func TestAPatternWithTwoMeaningsIsRefused(t *testing.T) {
 	for _, c := range []struct{ pattern, one, other, clearer string }{
-		{"run/tests", "tests/a", "run/tests/a", "/home/ann/run/tests"},
+		{"run/tests", "tests/a", "run/tests/a", "/srv/jobs/run/tests"},
 		{"photo[1].jpg", "photo[1].jpg", "photo1.jpg", "photo[[]1].jpg"},
 		{"a//b", "a//b", "a/b", "a/[/]b"},
 		{"./a", "./a", "a", "[.]/a"},
@@ -123,7 +124,7 @@ func TestAnObjectsKeyLeavesItsFolderIn(t *testing.T) {
 
 func TestOrdinaryPatternsListLittle(t *testing.T) {
 	paths := strings.Fields(".git/a .git/b a b c d e f step-1/a step-1/b")
-	for _, pattern := range []string{"*.tmp", "*[0-9].pt", ".git", "./.git", "./absent", "**/.env", "run/.git", "/home/ann/run/absent", "step-[0-9]*"} {
+	for _, pattern := range []string{"*.tmp", "*[0-9].pt", ".git", "./.git", "./absent", "**/.env", "run/.git", "/srv/jobs/run/absent", "step-[0-9]*"} {
 		if _, listed, err := apply(t, pattern, paths); listed > 1 || err != nil {
 			t.Errorf("%q listed %d paths; %v", pattern, listed, err)
 		}

@@ -2,7 +2,7 @@
 //
 // A pattern that misses its target copies what the user wanted left out, and a warning comes too
 // late for that. So a pattern is read in every way that people write a path: below the source run,
-// .env, ./.env, run/.env and /home/ann/run/.env all name one file. Before anything is copied, Check
+// .env, ./.env, run/.env and /srv/jobs/run/.env all name one file. Before anything is copied, Check
 // looks at the source, and refuses a pattern that has two meanings there or seems to be in another language.
 //
 //	pattern.go  the wildcards

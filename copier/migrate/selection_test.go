@@ -64,7 +64,8 @@ func TestARecordOfRelease05IsRecognized(t *testing.T) {
 	}
 	for _, value := range []string{"changed here", folder} {
 		digest := func(f copier.Form) string { return tagsDigest(f, map[string]string{"t": value}) }
-		if b.record.renew("tagging", digest); (b.record["tagging"] == digest(copier.Written)) != (value == folder) {
+		b.record.renew("tagging", digest)
+		if (b.record["tagging"] == digest(copier.Written)) != (value == folder) {
 			t.Errorf("the tag %q is misjudged", value)
 		}
 	}

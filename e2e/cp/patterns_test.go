@@ -163,7 +163,8 @@ func testRandomPatterns(r *rig) {
 				r.Fatalf("round %d: %s with %q gave %q and opened %q, expected %q", round, what, patterns, got, opened, want)
 			}
 		}
-		in, out, url := fmt.Sprint("in", round), fmt.Sprint("out", round), fmt.Sprintf("s3://%s/%d/", r.bucket, round)
+		in, out := fmt.Sprint("in", round), fmt.Sprint("out", round)
+		url := fmt.Sprintf("s3://%s/%d/", r.bucket, round)
 		r.write(in, tree)
 		opens := r.watchOpens(in)
 		copied := run([]string{"cp", "-r", in, url}, []string{in + "/", r.path(in) + "/", url})

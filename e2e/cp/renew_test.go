@@ -46,14 +46,16 @@ func (r *rig) uploads(keys string, otherStore bool, env ...string) (string, int)
 	cmd := r.command("-r in @")
 	cmd.Env = append(cmd.Env, env...)
 	out, _ := r.Exec(0, cmd)
-	count, got, want := len(requests), files{}, files{}
+	count := len(requests)
+	got, want := files{}, files{}
 	for range count {
 		got[<-requests] = ""
 	}
 	for key := range strings.FieldsSeq(keys) {
 		want[key+" "] = ""
 	}
-	if delete(got, ""); fmt.Sprint(got) != fmt.Sprint(want) {
+	delete(got, "")
+	if fmt.Sprint(got) != fmt.Sprint(want) {
 		r.Fatalf("bodies were sent for %v, expected %q:\n%s", got, keys, out)
 	}
 	return out, count
