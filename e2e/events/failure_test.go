@@ -23,6 +23,7 @@ func TestEventsSurviveFailuresOfLeadersAndBrokers(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 3)
 	r.subtest("broker restart", func(r *rig) { r.restartBroker(testcluster.SoakSize(60, 2000)) })
+	r.subtest("full stream", (*rig).overfillOldStream)
 	r.subtest("deleted bucket", func(r *rig) { r.deleteBucket(testcluster.SoakSize(30, 2000)) })
 	r.subtest("killed leaders", func(r *rig) { r.killLeaders(testcluster.SoakSize(200, 2000), testcluster.SoakSize(1, 4)) })
 	r.subtest("mc mirror", (*rig).mirrorWithWatch)

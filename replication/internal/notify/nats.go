@@ -21,7 +21,17 @@ import (
 const (
 	codeMessageTooLarge jetstream.ErrorCode = 10054
 	codeOtherStream     jetstream.ErrorCode = 10060
+	codeIDInProcess     jetstream.ErrorCode = 10158
 )
+
+// A replicated stream notes a message's ID before it stores the message. nats-server 2.10.14 to
+// 2.10.29 keep the note if they then refuse it, and acknowledge each repeat as a duplicate with the
+// sequence number 0. Another ID would get through sooner, but 0 also stands for a message that is
+// still being stored, and consumers recognize repeats by the ID.
+//
+// Invariant: an event is delivered only if the stream has named its sequence number.
+var errNotStored = errors.New("the stream knows the event's ID, but has not stored it; " +
+	"if the stream was full, it takes the event once it has room and its duplicate window has passed")
 
 // broker publishes events to a JetStream subject. The client's own reconnection is off, because it
 // would buffer messages and send them after their attempt has failed. The next attempt connects
@@ -76,8 +86,10 @@ func (b *broker) request(ctx context.Context, message []byte, header jetstream.P
 		return err
 	}
 	subject := b.endpoint.Subject
-	_, err = c.js.Publish(ctx, subject, message, header, jetstream.WithRetryAttempts(0))
+	ack, err := c.js.Publish(ctx, subject, message, header, jetstream.WithRetryAttempts(0))
 	switch {
+	case err == nil && ack.Sequence == 0, hasCode(err, codeIDInProcess):
+		err = errNotStored
 	case err == nil:
 		return nil
 	case errors.Is(err, nats.ErrMaxPayload), hasCode(err, codeMessageTooLarge):

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/nats-io/nkeys"
 
@@ -82,6 +83,34 @@ func TestOnlyAStreamAcknowledgesAndNothingIsBuffered(t *testing.T) {
 	wantError(t, CheckNATS(ctx, e), "")
 	e.URL, e.TLS = n.URL, testcluster.NewCertificate(t, n.Host).Transport().TLSClientConfig
 	wantError(t, CheckNATS(ctx, e), "secure connection")
+}
+
+func TestOnlyASequenceNumberAcknowledges(t *testing.T) {
+	n := testcluster.NewNATS(t)
+	n.Start(t)
+	b := newBroker(target.Endpoint{URL: n.URL, Subject: "objects"})
+	defer b.close()
+	c, err := b.connection(t.Context())
+	wantError(t, err, "")
+	_, err = c.Subscribe("objects", func(m *nats.Msg) { _ = m.Respond(m.Data) })
+	wantError(t, err, "")
+	for ack, want := range map[string]string{
+		`{"stream":"S","seq":7}`:                   "",
+		`{"stream":"S","seq":7,"duplicate": true}`: "",
+		`{"stream":"S","seq":0,"duplicate": true}`: "duplicate window", // 2.10.14 to 2.10.29
+		`{"error":{"code":409,"err_code":10158,"description":"duplicate message id is in process"},"stream":"S","seq":0}`: "duplicate window",
+		`{"error":{"code":503,"err_code":10077,"description":"maximum messages exceeded"},"stream":"S","seq":0}`:          "maximum messages",
+		`{"stream":"S"}`: "has not stored",
+		`{"seq":7}`:      "invalid",
+		"OK":             "invalid", // a plain subscriber
+		"":               "invalid",
+	} {
+		err := b.publish(t.Context(), "id", []byte(ack))
+		wantError(t, err, want)
+		if errors.Is(err, delivery.ErrInvalid) {
+			t.Errorf("%s lets the event be given up", ack)
+		}
+	}
 }
 
 func TestNATSWithTLSAndPermissions(t *testing.T) {
