@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"objstore/cluster"
 	"objstore/iam/iamtest"
@@ -148,7 +149,7 @@ func TestOnlyWhatEveryNodeWouldRefuseIsRefused(t *testing.T) {
 	wantError(t, unwrap(wrong, "default", Abandon(wrapped)), oerr.KMSRefused, "lacks version")
 	check(t, unwrap(right, "default", Abandon(Abandon(wrapped))))
 
-	denied, inVault := NewKeyring(fakeVault(t, http.StatusForbidden, `{"errors":["permission denied"]}`), c.Source), []byte("vault:v1:AA==")
+	denied, inVault := NewKeyring(fakeVault(t, http.StatusForbidden, deniedByPolicy), c.Source), []byte("vault:v1:AA==")
 	wantError(t, unwrap(denied, "default", inVault), oerr.KMSRefused, "may not use")
 	denied.SetOwnFaults([]string{"default"})
 	wantError(t, unwrap(denied, "default", inVault), oerr.KMSUnavailable, "may not use")
@@ -238,8 +239,12 @@ func TestASilentVaultTimesOut(t *testing.T) {
 		b.(*vault).client.Transport.(*http.Transport).DialContext = func(context.Context, string, string) (net.Conn, error) {
 			return near, nil
 		}
+		began := time.Now()
 		_, _, err := b.generate(t.Context(), "a", "")
 		wantError(t, err, oerr.KMSUnavailable, "cannot reach Vault")
+		if time.Since(began) != vaultTimeout {
+			t.Errorf("it took %s, want one timeout", time.Since(began))
+		}
 	})
 }
 

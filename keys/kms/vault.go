@@ -12,11 +12,13 @@ import (
 	"io/fs"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"time"
 
 	"objstore/internal/base/dnscache"
 	"objstore/internal/base/parse"
+	"objstore/internal/base/retry"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
 )
@@ -29,7 +31,7 @@ const (
 )
 
 // vault calls a transit engine. It never calls encrypt, which creates a key if the name is
-// mistyped. It does not retry: S3 clients do.
+// mistyped. Each of its calls can be repeated safely.
 type vault struct {
 	url    string // of the engine's mount
 	token  secretFile
@@ -140,6 +142,11 @@ func (v *vault) call(ctx context.Context, action, name string, wrapped []byte, c
 	if wrapped != nil && !request.hasWrapped() {
 		return vaultData{}, lacks(Version(wrapped), "this node uses Vault, but needs version %s")
 	}
+	unavailable := func(err error) bool { return oerr.Is(err, oerr.KMSUnavailable) }
+	return retry.OnceMore(ctx, unavailable, func() (vaultData, error) { return v.attempt(ctx, action, name, request, complete) })
+}
+
+func (v *vault) attempt(ctx context.Context, action, name string, request vaultData, complete func(vaultData) bool) (vaultData, error) {
 	token, err := readToken(v.token)
 	if err != nil {
 		return vaultData{}, fail(oerr.KMSUnavailable, err, "this node cannot read its Vault token")
@@ -162,19 +169,32 @@ func (v *vault) call(ctx context.Context, action, name string, wrapped []byte, c
 	return vaultData{}, vaultError(action, name, status, strings.ReplaceAll(strings.Join(reply.Errors, "; "), token, "[token]"))
 }
 
-// vaultError tells a revoked key from a fault of the node. Vault answers 403 both to a dead token
-// and to a key that its policy denies, and only its text differs.
+// A refusal is final: clients do not retry it, and it lets an operator abandon a bucket's key. But no
+// status proves one. A proxy or a missing mount gives 404, a request that was cut off gives 400, and a
+// dead token gives the same 403 as a policy. Only the texts differ. Vault and OpenBao report a policy's
+// denial as a list of errors. For a dead token, Vault adds "invalid token" to that list, and OpenBao
+// says only "permission denied".
+//
+// Invariant: an answer that is not known to refuse the key is an outage.
+var (
+	policyDenial = regexp.MustCompile(`(?s)^\d+ errors? occurred:.*\* permission denied`)
+	keyRefusal   = regexp.MustCompile(`encryption key not found|no such key version|soft-deleted key|\(too old\)|` +
+		`invalid ciphertext|message authentication failed|not supported for key type|missing 'context'`)
+)
+
+// vaultError tells a revoked key from an outage. said is empty unless the answer has Vault's form.
 func vaultError(action, name string, status int, said string) error {
 	cause := fmt.Errorf("%s answered %d %.200q", action, status, strings.Join(strings.Fields(said), " "))
-	switch status {
-	case http.StatusForbidden:
-		if strings.Contains(said, "invalid token") {
-			return fail(oerr.KMSUnavailable, cause, "this node's Vault token has expired or is invalid")
-		}
+	switch forbidden := status == http.StatusForbidden; {
+	case forbidden && (said == "permission denied" || strings.Contains(said, "invalid token")):
+		return fail(oerr.KMSUnavailable, cause, "this node's Vault token has expired or is invalid")
+	case forbidden && policyDenial.MatchString(said):
 		return fail(oerr.KMSRefused, cause, "this node's Vault token may not use master key %q", name)
-	case http.StatusBadRequest, http.StatusNotFound:
+	case status == http.StatusBadRequest && keyRefusal.MatchString(said):
 		return fail(oerr.KMSRefused, cause, "master key %q is missing, wrong or revoked in Vault", name)
-	case http.StatusTemporaryRedirect:
+	case status == http.StatusNotFound:
+		return fail(oerr.KMSUnavailable, cause, "no transit engine answers at this node's OBJ_KMS_VAULT_URL")
+	case status == http.StatusTemporaryRedirect:
 		return fail(oerr.KMSUnavailable, cause, "Vault answered with a redirect, as a standby does, and nodes follow none: "+
 			"set OBJ_KMS_VAULT_URL to the active server or to a local Vault Proxy")
 	}

@@ -9,7 +9,12 @@ import (
 	"objstore/internal/oerr"
 )
 
-const maxDoublings = 10
+const (
+	maxDoublings = 10
+
+	onceMorePause  = 200 * time.Millisecond // before jitter
+	onceMoreWithin = 2 * time.Second
+)
 
 // Pause waits for d. It returns false, possibly sooner, if ctx has ended.
 func Pause(ctx context.Context, d time.Duration) bool { return Wait(ctx, nil, d) }
@@ -55,6 +60,18 @@ func Backoff(failures int, first, limit time.Duration) time.Duration {
 		d = Next(d, first, limit)
 	}
 	return Jitter(d)
+}
+
+// OnceMore is for a call to another system that a client's request waits for. It repeats a call that
+// has failed quickly, because current SDKs may spend all their attempts within 150 ms. It does not
+// repeat a slow one, so a system that hangs costs one timeout.
+func OnceMore[T any](ctx context.Context, mayPass func(error) bool, call func() (T, error)) (T, error) {
+	began := time.Now()
+	value, err := call()
+	if err != nil && mayPass(err) && time.Since(began) < onceMoreWithin && Pause(ctx, Jitter(onceMorePause)) {
+		return call()
+	}
+	return value, err
 }
 
 // Transient reports whether a call that failed with err may succeed later.

@@ -72,3 +72,32 @@ func TestOnlyErrorsThatMayPassAreTransient(t *testing.T) {
 		t.Error("expected only Busy to be transient")
 	}
 }
+
+func TestOnceMoreRepeatsOnlyAQuickFailureThatMayPass(t *testing.T) {
+	passing, final := errors.New("passing"), errors.New("final")
+	for _, c := range []struct {
+		err             error
+		takes, deadline time.Duration
+		want            int
+	}{
+		{nil, 0, time.Hour, 1},
+		{final, 0, time.Hour, 1},
+		{passing, onceMoreWithin - 1, time.Hour, 2},
+		{passing, onceMoreWithin, time.Hour, 1},
+		{passing, 0, time.Millisecond, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), c.deadline)
+			defer cancel()
+			calls := 0
+			last, err := OnceMore(ctx, func(err error) bool { return !errors.Is(err, final) }, func() (int, error) {
+				<-time.After(c.takes)
+				calls++
+				return calls, c.err
+			})
+			if calls != c.want || last != calls || !errors.Is(err, c.err) {
+				t.Errorf("%+v: %d calls, and the result %d, %v", c, calls, last, err)
+			}
+		})
+	}
+}
