@@ -15,10 +15,12 @@ import (
 	"time"
 
 	"objstore/internal/base/dnscache"
+	"objstore/internal/base/retry"
 )
 
 const (
-	fetchInterval  = 30 * time.Second // at least, between two fetches of a document
+	fetchInterval  = 30 * time.Second // at least, from a successful fetch of a document to the next
+	firstRetry     = time.Second      // after a failed one; it doubles up to fetchInterval
 	fetchTimeout   = 5 * time.Second  // of one request, without the first lookup of its host name
 	refreshTimeout = 25 * time.Second
 	maxDocument    = 256 << 10 // bytes
@@ -26,9 +28,10 @@ const (
 )
 
 // cache keeps a document of the provider. Anyone can send a request that needs the document, so a
-// fetch for each request would let strangers flood the provider.
+// fetch for each request would let strangers flood the provider. But a node that has no value yet
+// refuses all tokens until its next fetch, so the first pauses after a failure are short.
 //
-// Invariant: fetches are fetchInterval apart, and one that fails leaves the value as it was.
+// Invariant: a pause follows each refresh, and one that fails leaves the value as it was.
 type cache[T any] struct {
 	now      func() time.Time
 	fetch    func(context.Context) (T, error)
@@ -39,6 +42,7 @@ type cache[T any] struct {
 // fetched is the state after a fetch. It is immutable.
 type fetched[T any] struct {
 	at      time.Time
+	pause   time.Duration // until the next refresh
 	err     error
 	value   T // of the last fetch that succeeded
 	valueAt time.Time
@@ -50,7 +54,7 @@ func newCache[T any](now func() time.Time, fetch func(context.Context) (T, error
 	return c
 }
 
-// refresh fetches the document, unless that was tried within fetchInterval.
+// refresh fetches the document, unless the last pause has yet to end.
 func (c *cache[T]) refresh(ctx context.Context) *fetched[T] {
 	select {
 	case c.fetching <- struct{}{}:
@@ -59,7 +63,7 @@ func (c *cache[T]) refresh(ctx context.Context) *fetched[T] {
 		return &fetched[T]{err: ctx.Err()}
 	}
 	last := c.last.Load()
-	if c.now().Sub(last.at) < fetchInterval {
+	if c.now().Sub(last.at) < last.pause {
 		return last
 	}
 	// A caller that hangs up must not spoil the interval's one fetch.
@@ -67,9 +71,13 @@ func (c *cache[T]) refresh(ctx context.Context) *fetched[T] {
 	defer cancel()
 	value, err := c.fetch(ctx)
 	now := c.now()
-	next := &fetched[T]{at: now, err: err, value: value, valueAt: now}
+	next := &fetched[T]{at: now, pause: fetchInterval, err: err, value: value, valueAt: now}
 	if err != nil && !errors.Is(err, errNoKeys) { // that is an answer: every key was withdrawn
 		next.value, next.valueAt = last.value, last.valueAt
+		next.pause = firstRetry
+		if last.err != nil {
+			next.pause = retry.Next(last.pause, firstRetry, fetchInterval)
+		}
 	}
 	c.last.Store(next)
 	return next
@@ -150,6 +158,10 @@ func (f *fetcher) discover(ctx context.Context) (*discovery, error) {
 }
 
 func (f *fetcher) get(ctx context.Context, location string) ([]byte, error) {
+	return retry.OnceMore(ctx, func(error) bool { return true }, func() ([]byte, error) { return f.getOnce(ctx, location) })
+}
+
+func (f *fetcher) getOnce(ctx context.Context, location string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, location, nil)
 	if err != nil {
 		return nil, err

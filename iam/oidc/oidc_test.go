@@ -109,6 +109,7 @@ type provider struct {
 	now     time.Time
 	keys    atomic.Value // a string; "" answers 503
 	fetches atomic.Int32
+	fail    atomic.Int32 // so many of the next requests answer 503
 }
 
 func startProvider(t *testing.T) *provider {
@@ -131,7 +132,13 @@ func startProvider(t *testing.T) *provider {
 		}
 		fmt.Fprint(w, p.keys.Load())
 	})
-	server := httptest.NewTLSServer(mux)
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if p.fail.Add(-1) >= 0 {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		mux.ServeHTTP(w, r)
+	}))
 	t.Cleanup(server.Close)
 	p.Issuer, p.CA = server.URL, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
 	return p
@@ -150,15 +157,18 @@ func TestKeysAreFetchedRarelyAndOutlastAnOutage(t *testing.T) {
 		want    error
 		fetches int32
 	}{
-		{"down from the start", 0, "", old, ErrUnreachable, 1},
-		{"up", fetchInterval, old.Keys(), old, nil, 1},
+		{"down from the start", 0, "", old, ErrUnreachable, 2},
+		{"too soon", firstRetry - 1, old.Keys(), old, ErrUnreachable, 0},
+		{"still down", 1, "", old, ErrUnreachable, 2},
+		{"too soon again", 2*firstRetry - 1, old.Keys(), old, ErrUnreachable, 0},
+		{"up", 1, old.Keys(), old, nil, 1},
 		{"cached", fetchInterval, old.Keys(), old, nil, 0},
 		{"unknown key", 0, old.Keys(), next, ErrInvalid, 1},
 		{"rotated, too soon", fetchInterval - 1, next.Keys(), next, ErrInvalid, 0},
 		{"rotated", 1, next.Keys(), next, nil, 1},
-		{"down", keysMaxAge, "", next, nil, 1},
+		{"down", keysMaxAge, "", next, nil, 2},
 		{"unknown key while down", 0, "", old, ErrUnreachable, 0},
-		{"garbled", fetchInterval, "{}", next, nil, 1},
+		{"garbled", firstRetry, "{}", next, nil, 1},
 		{"back", fetchInterval, next.Keys(), next, nil, 1},
 		{"withdrawn", keysMaxAge, old.Keys(), next, ErrInvalid, 1},
 		{"all withdrawn", keysMaxAge, `{"keys": []}`, old, ErrUnreachable, 1},
@@ -178,6 +188,15 @@ func TestKeysAreFetchedRarelyAndOutlastAnOutage(t *testing.T) {
 		if n := p.fetches.Swap(0); n != step.fetches {
 			t.Errorf("%s: %d fetches, want %d", step.name, n, step.fetches)
 		}
+	}
+}
+
+func TestOneFailedFetchFailsNoToken(t *testing.T) {
+	p, issuer := startProvider(t), oidctest.New(t)
+	p.keys.Store(issuer.Keys())
+	p.fail.Store(1)
+	if _, err := must(New(p.Config, time.Now)).Verify(t.Context(), issuer.Token("pod", claims{"iss": p.Issuer}), audiences); err != nil {
+		t.Error(err)
 	}
 }
 
