@@ -356,6 +356,28 @@ func TestANodeWithItsOwnKeyProblemLeavesTheLoadBalancer(t *testing.T) {
 	awaitReady(t, true, n1, n2, n3)
 }
 
+// With one node, no other can show that the key still works.
+func TestOnlyVaultsRefusalOfTheKeyIsFinal(t *testing.T) {
+	t.Parallel()
+	v := startVault(t)
+	c := startCluster(t, options{nodes: 1, env: v.settings()})
+	n1, shared := c.Nodes[0], newUnderKey(c, "shared", "default")
+
+	// Vault answers a token for another address as OpenBao answers an expired one.
+	v.write("auth/token/roles/elsewhere", vaultArgs{"token_bound_cidrs": "192.0.2.0/24"})
+	must.WriteFile(t, v.dir+"/token", v.write("auth/token/create/elsewhere", vaultArgs{"policies": []string{"nodes"}}).Auth.Token)
+	shared.awaitUnreadable(n1, 503, "token has expired or is invalid")
+	v.issueToken()
+
+	v.setPolicy(`path "objstore/decrypt/default" { capabilities = ["deny"] }`)
+	shared.awaitUnreadable(n1, 400, "may not use master key")
+	v.setPolicy("")
+	shared.awaitReadable(n1)
+
+	v.write("sys/remount", vaultArgs{"from": "objstore", "to": "moved"})
+	shared.awaitUnreadable(n1, 503, "no transit engine")
+}
+
 func TestADepartedTenantHoldsUpNoRotation(t *testing.T) {
 	t.Parallel()
 	v := startVault(t)
