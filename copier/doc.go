@@ -7,6 +7,7 @@
 // stamps, and sync.go has copy.go send each one that the destination lacks.
 //
 //	store.go       requests to either store; transport.go bounds them; element.go is their XML
+//	answers.go     tells a store's answers from a proxy's
 //	listing.go     listings, grouped by key
 //	stamp.go       how a copy names its original; inspect.go reads that
 //	digest.go      the digests in stamps, which every release must make alike

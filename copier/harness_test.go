@@ -227,6 +227,7 @@ func TestAgainstRealStores(t *testing.T) {
 				"relayed locks":     relaysStrongerLocks,
 				"concurrent writes": hidesNoConcurrentWrite,
 				"bounds":            boundsResponses,
+				"proxy":             waitsOutAProxyWithoutARoute,
 			}
 			own := stores.New(t)
 			if vendor == "MinIO" {

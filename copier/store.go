@@ -218,7 +218,9 @@ func (s *Store) Document(ctx context.Context, a Address, subresource string) (do
 		if err != nil {
 			return err
 		}
-		doc, err = readDocument(body)
+		if doc, err = readDocument(body); err == nil {
+			err = s.transport.checkDocument(doc)
+		}
 		return s.Wrap(err)
 	})
 	switch Response(err).Code {
@@ -305,6 +307,9 @@ func (s *Store) Send(ctx context.Context, q Call) ([]byte, http.Header, error) {
 		return nil, nil, err
 	}
 	doc, err := readDocument(body)
+	if err == nil {
+		err = errorIn(doc)
+	}
 	return doc, header, s.Wrap(err)
 }
 
@@ -358,8 +363,11 @@ func (s *Store) SetDocument(ctx context.Context, a Address, subresource string, 
 		q.header.Set(bypassHeader, "true")
 	}
 	return s.retry(ctx, func() error {
-		_, _, err := s.Send(ctx, q.withDocument(doc))
-		return err
+		answer, _, err := s.Send(ctx, q.withDocument(doc))
+		if err != nil {
+			return err
+		}
+		return s.Wrap(s.transport.checkDocument(answer))
 	})
 }
 

@@ -34,7 +34,8 @@ type transport struct {
 	readOnly  bool
 	anonymous bool
 	bounded   bool // it leads to a destination of replication
-	sawMinIO  atomic.Bool
+
+	sawMinIO, sawRequestID atomic.Bool
 }
 
 // NewTransport returns a connection pool that Replicators can share as their Endpoint.Transport.
@@ -79,6 +80,9 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err == nil && t.bounded {
 		err = boundResponse(r, resp)
 	}
+	if err == nil {
+		err = t.checkAbsence(resp)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -87,8 +91,11 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	hideFromClient(resp.Header)
 	// minio-go repeats a listing request only if it fails here, not while the page is decoded.
-	if !t.bounded && r.URL.Query().Has("encoding-type") {
+	if r.URL.Query().Has("encoding-type") {
 		page, err := readDocument(resp.Body)
+		if err == nil && resp.StatusCode == http.StatusOK {
+			err = t.checkDocument(page)
+		}
 		if err != nil {
 			return nil, err
 		}
