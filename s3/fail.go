@@ -8,9 +8,6 @@ import (
 	"objstore/s3/apierr"
 )
 
-// retryAfter is what a 503 tells its client to wait, in seconds.
-const retryAfter = "1"
-
 // refusalWait is how long a refused request may take to deliver a body nobody wants.
 const refusalWait = 5 * time.Second
 
@@ -30,7 +27,7 @@ func (q *request) fail(err error) {
 	clearEntityHeaders(h, e.Code)
 	status := q.replyRDMA(h, e.Code.Status())
 	if status == http.StatusServiceUnavailable {
-		h["Retry-After"] = []string{retryAfter}
+		apierr.SetRetryAfter(h, q.r.Header)
 	}
 	switch {
 	case e.Code == apierr.NotModified:

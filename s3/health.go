@@ -87,7 +87,7 @@ func (h *Handler) serveHealth(w http.ResponseWriter, r *http.Request, path strin
 		status, body = http.StatusPreconditionFailed, unwell(err)
 	} else if err != nil {
 		status, body = http.StatusServiceUnavailable, unwell(err)
-		w.Header().Set("Retry-After", retryAfter)
+		apierr.SetRetryAfter(w.Header(), nil)
 		if h.deps.Logger != nil && h.mayTell() {
 			h.deps.Logger.Warn("health check failed", slog.String("check", path), slog.String("err", err.Error()))
 		}

@@ -344,6 +344,19 @@ func TestUnauthorisedRequestsLookTheSameWhateverExists(t *testing.T) {
 	}
 }
 
+func TestAnSDKWaitsLongerBeforeItsLastAttempt(t *testing.T) {
+	ts := start(t, Config{})
+	ts.engine.set(func() { ts.engine.failWith = oerr.E("x", oerr.Unavailable, nil) })
+	for attempt, want := range map[string]string{"attempt=1; max=3": "1", "attempt=2; max=3": "4"} {
+		r := ts.request(t, "GET", "/bucket/k", nil)
+		r.Header.Set("Amz-Sdk-Request", attempt)
+		signer().Sign(r, authtest.Hash(nil))
+		if a := ts.send(t, r); a.Header.Get("Retry-After") != want {
+			t.Errorf("%s: %d %v", attempt, a.StatusCode, a.Header)
+		}
+	}
+}
+
 func TestEngineErrorsBecomeHonestAnswers(t *testing.T) {
 	ts := start(t, Config{})
 	ts.do(t, "PUT", "/bucket/k", []byte("hello"))
@@ -364,6 +377,9 @@ func TestEngineErrorsBecomeHonestAnswers(t *testing.T) {
 			}
 			if tc.status == 503 && a.Header.Get("Retry-After") == "" {
 				t.Errorf("%s with %v: no Retry-After", m, tc.err)
+			}
+			if (tc.status == 503) != (a.Header.Get("X-Amz-Retry-After") != "") {
+				t.Errorf("%s with %v: x-amz-retry-after is %q", m, tc.err, a.Header.Get("X-Amz-Retry-After"))
 			}
 			if m == "HEAD" && len(a.body) != 0 {
 				t.Errorf("HEAD has a body: %s", a.body)

@@ -10,6 +10,9 @@ import (
 // stsCode is an STS error code. It is the cause of an apierr.Error, whose own code gives the HTTP status.
 type stsCode string
 
+// idpUnreachable has status 400, yet the SDKs retry it.
+const idpUnreachable stsCode = "IDPCommunicationError"
+
 func (c stsCode) Error() string { return string(c) }
 
 func stsErrorf(code stsCode, like apierr.Code, format string, args ...any) error {
@@ -55,8 +58,8 @@ func (q *request) failSTS(err error) {
 	if status >= http.StatusInternalServerError {
 		fault = "Receiver"
 	}
-	if status == http.StatusServiceUnavailable {
-		q.w.set("Retry-After", retryAfter)
+	if status == http.StatusServiceUnavailable || code == string(idpUnreachable) {
+		apierr.SetRetryAfter(q.w.Header(), q.r.Header)
 	}
 	x := newXML()
 	defer x.release()

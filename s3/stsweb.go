@@ -84,7 +84,7 @@ func (q *request) identifyWeb(role, raw string) (*iam.Identity, *oidc.Token, err
 	q.access.denials.first = &denial{"sts:" + opWebIdentity, iamapi.RoleARNPrefix + role, errors.New(reason)}
 	switch {
 	case errors.Is(err, oidc.ErrUnreachable): // the reason describes the operator's network
-		err = stsErrorf("IDPCommunicationError", apierr.InvalidRequest,
+		err = stsErrorf(idpUnreachable, apierr.InvalidRequest,
 			"The node cannot fetch the provider's keys. Its audit log has the cause.")
 	case errors.Is(err, oidc.ErrExpired):
 		err = stsErrorf("ExpiredTokenException", apierr.ExpiredToken, "%s", reason)

@@ -97,6 +97,9 @@ func TestWebIdentityRefusalsHaveTheCodesOfAWS(t *testing.T) {
 			!strings.Contains(text, c.text) || strings.Contains(text, "eyJ") {
 			t.Errorf("got %d %s, expected %s with %q", a.StatusCode, a.body, c.code, c.text)
 		}
+		if pause := a.Header.Get("X-Amz-Retry-After"); (pause != "") != (c.code == "IDPCommunicationError") {
+			t.Errorf("%s with x-amz-retry-after %q", c.code, pause)
+		}
 	}
 }
 
