@@ -19,5 +19,5 @@
 //	objectkey.go  the key of a version or upload; unlock.go: versions that were opened without it
 //	bucketkeys.go keys from the KMS; defaultencryption.go: which mode a write gets; expiring.go: their caches
 //	announce.go   landings of late shards and reports of bad ones; batch.go: their batches
-//	multipart.go, copy.go, list.go
+//	multipart.go, uploadid.go, copy.go, list.go
 package object

@@ -21,7 +21,11 @@ func (e *Engine) CreateUpload(ctx context.Context, req *CreateUploadRequest) (id
 	if err != nil {
 		return ident.ID{}, err
 	}
-	u := &metadata.Upload{ID: e.d.NewID(), Key: req.Key, Created: e.nowMS(), Headers: req.Headers, Algorithm: req.Algorithm, Composite: req.Composite,
+	id, err := e.newUploadID(ctx, req.Bucket, req.Key)
+	if err != nil {
+		return ident.ID{}, oerr.Wrap("object.create_upload", err)
+	}
+	u := &metadata.Upload{ID: id, Key: req.Key, Created: e.nowMS(), Headers: req.Headers, Algorithm: req.Algorithm, Composite: req.Composite,
 		Tags: req.Tags, Lock: req.Lock, Encryption: enc}
 	_, err = e.command(ctx, req.Bucket, &metadata.Command{Op: metadata.OpCreateUpload, Key: req.Key, Upload: u})
 	if err != nil {

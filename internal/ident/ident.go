@@ -13,7 +13,7 @@ import (
 )
 
 // ID is a 128-bit random identifier: of a cluster, a bucket, a blob, a version, an upload or a request.
-// Version and request IDs start with a time instead (see WithTime). The zero ID never names anything.
+// Version, upload and request IDs start with a time instead (see WithTime). The zero ID never names anything.
 type ID [16]byte
 
 // New returns a fresh random ID.
