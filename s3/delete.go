@@ -105,7 +105,7 @@ func deleteObjects(q *request) error {
 			x.elem("VersionId", *o.VersionID)
 		}
 		x.elem("Code", e.Code.String())
-		x.elem("Message", e.Text())
+		x.message(e.Text())
 		x.raw("</Error>")
 	}
 	x.raw("</DeleteResult>")

@@ -40,7 +40,7 @@ func (q *request) fail(err error) {
 	x := newXML()
 	x.raw("<Error>")
 	x.elem("Code", e.Code.String())
-	x.elem("Message", e.Text())
+	x.message(e.Text())
 	if q.bucket != "" {
 		x.elem("BucketName", q.bucket)
 	}

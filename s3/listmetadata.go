@@ -5,8 +5,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"objstore/metadata"
 	"objstore/object"
@@ -129,15 +127,13 @@ func (q *request) describeEntry(e listedVersion, v *metadata.Version) (string, e
 // userMetadata writes each header as an element, in MinIO's letter case. It omits a header that XML
 // cannot hold, which would make the whole page unreadable.
 func (x *xmlBuf) userMetadata(headers []metadata.Pair) {
-	notText := func(r rune) bool { return (unicode.IsControl(r) && r != '\t') || r == 0xfffe || r == 0xffff }
 	x.open("UserMetadata")
 	if !slices.ContainsFunc(headers, func(h metadata.Pair) bool { return h.Name == "Content-Type" }) {
 		x.elem("content-type", defaultContentType)
 	}
 	for _, h := range headers {
 		name := strings.ToLower(h.Name)
-		if strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-_.") != "" ||
-			!utf8.ValidString(h.Value) || strings.ContainsFunc(h.Value, notText) {
+		if strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-_.") != "" {
 			continue
 		}
 		if isAmzName(name) {

@@ -66,7 +66,7 @@ func (q *request) failSTS(err error) {
 	x.raw("<ErrorResponse" + stsNS + "><Error>")
 	x.elem("Type", fault)
 	x.elem("Code", code)
-	x.elem("Message", e.Text())
+	x.message(e.Text())
 	x.raw("</Error>")
 	x.elem("RequestId", q.id)
 	x.raw("</ErrorResponse>")

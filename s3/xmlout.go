@@ -2,8 +2,10 @@ package s3
 
 import (
 	"strconv"
+	"strings"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"objstore/s3/auth"
 )
@@ -58,11 +60,30 @@ func (q *request) sendSoFar(x *xmlBuf) {
 // raw appends markup.
 func (x *xmlBuf) raw(s string) { x.b = append(x.b, s...) }
 
-// elem appends an element with text.
+// elem appends an element with text, unless XML 1.0 cannot hold that text. A strict parser would refuse the
+// whole answer, so a client would lose an error's code or an upload's ID for a key that it knows anyway.
 func (x *xmlBuf) elem(name, text string) {
+	start := len(x.b)
 	x.open(name)
-	x.text(text)
+	if !x.text(text) || !utf8.ValidString(text) {
+		x.b = x.b[:start]
+		return
+	}
 	x.close(name)
+}
+
+// message appends an error's message, which may quote the request. What XML cannot hold becomes U+FFFD.
+func (x *xmlBuf) message(text string) {
+	x.elem("Message", strings.Map(func(r rune) rune {
+		if forbiddenInXML(r) {
+			return utf8.RuneError
+		}
+		return r // Map itself replaces invalid UTF-8
+	}, text))
+}
+
+func forbiddenInXML(r rune) bool {
+	return (r < ' ' && r != '\t' && r != '\n' && r != '\r') || r == 0xfffe || r == 0xffff
 }
 
 // opt appends an element if there is text.
@@ -73,6 +94,7 @@ func (x *xmlBuf) opt(name, text string) {
 }
 
 // name appends an element whose text is a key, prefix or delimiter: percent-encoded if the client asked for it.
+// A listing may neither omit nor change a key. rclone needs its parser to fail before it asks for that encoding.
 func (x *xmlBuf) name(name, text string) {
 	x.open(name)
 	x.key(text)
@@ -121,8 +143,9 @@ func (x *xmlBuf) etag(etag string) {
 const hexDigits = "0123456789abcdef"
 
 // text appends escaped text. Characters that XML 1.0 cannot hold are written as references, as AWS does: a parser may
-// refuse them, which is why encoding-type=url exists.
-func (x *xmlBuf) text(s string) {
+// refuse them, which is why encoding-type=url exists. It reports whether s has none of them.
+func (x *xmlBuf) text(s string) (legal bool) {
+	legal = true
 	start := 0
 	for i := 0; i < len(s); i++ {
 		c := s[i]
@@ -140,11 +163,12 @@ func (x *xmlBuf) text(s string) {
 		case c == '"':
 			esc = "&quot;"
 		case c < ' ' || c == 0x7f:
-			esc = ""
+			legal = legal && !forbiddenInXML(rune(c))
 		case c == 0xef && i+2 < len(s) && s[i+1] == 0xbf && s[i+2] >= 0xbe: // U+FFFE, U+FFFF
 			x.b = append(x.b, s[start:i]...)
 			x.b = append(x.b, "&#xfff"...)
 			x.b = append(x.b, hexDigits[s[i+2]-0xb0], ';')
+			legal = false
 			i += 2
 			start = i + 1
 			continue
@@ -162,6 +186,7 @@ func (x *xmlBuf) text(s string) {
 		start = i + 1
 	}
 	x.b = append(x.b, s[start:]...)
+	return legal
 }
 
 const dayMillis = 24 * 60 * 60 * 1000

@@ -15,6 +15,7 @@ func TestApplicationsWorkWithDefaultSettings(t *testing.T) {
 		{"pyarrow", testPyArrow},
 		{"fsspec", testFsspec},
 		{"boto3-regions", testBoto3Regions},
+		{"control-characters", testControlCharacters},
 		{"boto3-presigned", testBoto3Presigned},
 		{"boto3-forms", testBoto3Forms},
 		{"web-identity", testWebIdentity},

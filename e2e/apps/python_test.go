@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+
 	"objstore/internal/test/testenv"
 	"objstore/internal/test/testrand"
 )
@@ -41,4 +43,15 @@ func testBoto3Regions(f *fixture) {
 	f.requireTree(f.readTree("downloaded"), files)
 	f.requireTree(f.readObjects(""), files)
 	f.requireMultipart("eu-west-1")
+}
+
+func testControlCharacters(f *fixture) {
+	f.createBucket()
+	f.python("boto3_control_characters.py")
+
+	// rclone asks for encoding-type=url only after a listing without it has failed to parse.
+	_, err := f.verifier.PutObject(f.Context(), &s3.PutObjectInput{Bucket: &f.bucket, Key: new("part\x01")})
+	f.check(err)
+	listed := f.run(testenv.Program(f, "rclone"), "lsf", "--s3-provider=Other", "--s3-env-auth", "--s3-endpoint", f.endpoint, ":s3:"+f.bucket)
+	f.requireBytes("rclone's listing", listed, []byte("part\u2401\n")) // its symbol for the character
 }
