@@ -148,6 +148,19 @@ def test_a_profiles_token_goes_to_the_store_too(store, tmp_path):
     assert store.tokens == ["other-jwt"] * 2
 
 
+def test_a_chained_profile_outlasts_botocores_three_attempts(store, tmp_path, monkeypatch):
+    role = f"role_arn = {os.environ['AWS_ROLE_ARN']}"
+    (tmp_path / "config").write_text(
+        f"[profile web]\n{role}\nweb_identity_token_file = {store.token_file}\n"
+        f"[profile chain]\n{role}\nsource_profile = web\n"
+    )
+    monkeypatch.setenv("AWS_RETRY_MODE", "standard")  # the default from botocore 1.44 on
+    monkeypatch.setattr("botocore.endpoint.time", SimpleNamespace(sleep=lambda _: None))
+    store.refusals = ["AccessDenied", *["Throttling"] * 4]  # from the end
+    with pytest.raises(ClientError, match="AccessDenied"):
+        session_of(Client(store.url, transport="http", profile="chain"))
+
+
 @pytest.mark.parametrize("content", [b"\n", b"\xff", b"x" * 70_000], ids=len)
 def test_a_file_without_a_token_is_not_sent(store, content):
     store.token_file.write_bytes(content)

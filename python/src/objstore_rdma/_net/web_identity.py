@@ -9,6 +9,7 @@ from typing import Any
 from urllib.parse import urlencode
 from xml.etree import ElementTree as ET
 
+import botocore.config
 import botocore.session
 from botocore.utils import parse_timestamp
 
@@ -38,6 +39,9 @@ class StoreSession(botocore.session.Session):
         if service_name == "sts":
             kwargs["endpoint_url"] = str(sts_endpoints(self._store)[0])
             kwargs["verify"] = self._store.ca_bundle
+            # These calls know one node. From botocore 1.44 on, the default gives it only 150 ms.
+            patient = botocore.config.Config(retries={"mode": "legacy"})
+            kwargs["config"] = given.merge(patient) if (given := kwargs.get("config")) else patient
         return super().create_client(service_name, *args, **kwargs)
 
 
