@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+
 	"objstore/admin"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testcluster"
@@ -46,6 +48,40 @@ func TestMixedClusterInPlaintext(t *testing.T) {
 	c.checkMixedTraffic()
 	c.checkMixedCommands()
 	c.checkMixedDiagnosis()
+	c.checkMixedUploadOrder()
+}
+
+// checkMixedUploadOrder starts an upload with the release's random ID and then some with this version's.
+// Each version must list them in that order, and accept the other's IDs. Versions must alternate by node.
+func (c *testCluster) checkMixedUploadOrder() {
+	ctx, key := c.t.Context(), new("ordered")
+	for group := range groupCount {
+		bucket, vias := new(bucketName(group)), []int{0, 1, 3, 1}
+		var ids []string
+		for _, via := range vias {
+			out, err := c.nodes[via].s3.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{Bucket: bucket, Key: key})
+			must.Succeed(c.t, err)
+			ids = append(ids, *out.UploadId)
+		}
+		for _, n := range c.nodes[:2] {
+			var listed []string
+			pages := s3.NewListMultipartUploadsPaginator(n.s3, &s3.ListMultipartUploadsInput{Bucket: bucket, Prefix: key, MaxUploads: new(int32(1))})
+			for pages.HasMorePages() {
+				page, err := pages.NextPage(ctx)
+				must.Succeed(c.t, err)
+				for _, u := range page.Uploads {
+					listed = append(listed, *u.UploadId)
+				}
+			}
+			if !slices.Equal(listed, ids) {
+				c.t.Errorf("%s lists %q, want %q", n.Name, listed, ids)
+			}
+		}
+		for i, via := range vias {
+			_, err := c.nodes[1-via%2].s3.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{Bucket: bucket, Key: key, UploadId: &ids[i]})
+			must.Succeed(c.t, err)
+		}
+	}
 }
 
 // bootstrapMixed forms a healthy cluster in which the versions alternate. It can encrypt.
