@@ -52,6 +52,7 @@ func testControlCharacters(f *fixture) {
 	// rclone asks for encoding-type=url only after a listing without it has failed to parse.
 	_, err := f.verifier.PutObject(f.Context(), &s3.PutObjectInput{Bucket: &f.bucket, Key: new("part\x01")})
 	f.check(err)
-	listed := f.run(testenv.Program(f, "rclone"), "lsf", "--s3-provider=Other", "--s3-env-auth", "--s3-endpoint", f.endpoint, ":s3:"+f.bucket)
+	listed := f.run(testenv.Program(f, "rclone"), "lsf", "--low-level-retries=1",
+		"--s3-provider=Other", "--s3-env-auth", "--s3-endpoint", f.endpoint, ":s3:"+f.bucket)
 	f.requireBytes("rclone's listing", listed, []byte("part\u2401\n")) // its symbol for the character
 }
