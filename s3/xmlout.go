@@ -164,7 +164,7 @@ func (x *xmlBuf) text(s string) (legal bool) {
 			esc = "&quot;"
 		case c < ' ' || c == 0x7f:
 			legal = legal && !forbiddenInXML(rune(c))
-		case c == 0xef && i+2 < len(s) && s[i+1] == 0xbf && s[i+2] >= 0xbe: // U+FFFE, U+FFFF
+		case c == 0xef && i+2 < len(s) && s[i+1] == 0xbf && (s[i+2] == 0xbe || s[i+2] == 0xbf): // U+FFFE, U+FFFF
 			x.b = append(x.b, s[start:i]...)
 			x.b = append(x.b, "&#xfff"...)
 			x.b = append(x.b, hexDigits[s[i+2]-0xb0], ';')

@@ -8,7 +8,7 @@ import (
 )
 
 // unfit has texts that XML 1.0 cannot hold.
-var unfit = []string{"a\x00", "a\x01\t", "\x1f", "\ufffe", "\uffff", "a\xff", "\xef\xbf", "\xed\xa0\x80"}
+var unfit = []string{"a\x00", "a\x01\t", "\x1f", "\ufffe", "\uffff", "a\xff", "\xef\xbf", "\xef\xbf\xe7", "\xed\xa0\x80"}
 
 func FuzzAnElementIsExactOrAbsent(f *testing.F) {
 	for _, text := range append([]string{"plain", "\t\n\r\x7f\u0085\ufffd", "&#x1;"}, unfit...) {
