@@ -5,9 +5,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
-	"time"
 
-	"objstore/internal/base/retry"
 	"objstore/internal/ident"
 	"objstore/internal/keys/sse"
 	"objstore/internal/oerr"
@@ -16,10 +14,6 @@ import (
 )
 
 const bucketKeyOp = "object.bucket_key"
-
-// kmsPause is the longest pause before the one repetition of a load that the KMS failed. All requests
-// for the bucket share that load, and an AWS SDK's quota lets it retry only 35 of them at once.
-const kmsPause = 500 * time.Millisecond
 
 type bucketKeyRef struct {
 	bucket ident.ID
@@ -40,11 +34,7 @@ func (e *Engine) bucketKey(ctx context.Context, bucket, name string, create bool
 		return nil, err
 	}
 	key, err := e.keys.get(ctx, bucketKeyRef{b.ID, name}, func(ctx context.Context) (*unwrappedKey, error) {
-		key, err := e.loadBucketKey(ctx, bucket, name, create)
-		if oerr.Is(err, oerr.KMSUnavailable) && retry.Pause(ctx, retry.Jitter(kmsPause)) {
-			return e.loadBucketKey(ctx, bucket, name, create)
-		}
-		return key, err
+		return e.loadBucketKey(ctx, bucket, name, create)
 	})
 	if err != nil || !create || !key.abandoned {
 		return key, err

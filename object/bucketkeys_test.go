@@ -75,42 +75,19 @@ func TestAKMSOutageStopsReadsAndWritesAfterTheCacheTime(t *testing.T) {
 		batch.Unlock(t.Context(), nil)
 		h.ExpectError(oerr.KMSUnavailable, batch.Results[0].Err)
 		h.Must(batch.Results[2].Err)
-		if kms.Calls.Load() != calls+2 { // one load, which is repeated once
-			t.Error("the batch waited for two loads")
+		if kms.Calls.Load() != calls+1 {
+			t.Error("the batch waited for the KMS twice")
 		}
 		h.ExpectError(oerr.KMSUnavailable, h.Open("key").WriteRange(t.Context(), blobtest.To(&blobtest.Verifier{}), 0, 1))
 		h.ExpectError(oerr.KMSUnavailable, h.PutWith(blobtest.WithKMS, "key", body))
 		h.ExpectError(oerr.KMSUnavailable, h.Engine.SetDefaultEncryption(t.Context(), blobtest.Bucket, blobtest.DefaultToS3))
-		if h.Nodes.Shards() != shards || kms.Calls.Load() != calls+4 {
+		if h.Nodes.Shards() != shards || kms.Calls.Load() != calls+2 {
 			t.Errorf("%d new shards and %d calls for two keys", h.Nodes.Shards()-shards, kms.Calls.Load()-calls)
 		}
 		kms.Fail(nil)
 		<-time.After(object.ErrorTTL)
 		h.Expect("key", body)
 	})
-}
-
-func TestOnlyAKMSThatWasUnavailableIsAskedAgain(t *testing.T) {
-	for _, kind := range []oerr.Kind{oerr.KMSUnavailable, oerr.KMSRefused} {
-		synctest.Test(t, func(t *testing.T) {
-			h := blobtest.New(t, blobtest.TwoPlusTwo, 0)
-			h.KMS.Fail(oerr.E("test", kind, nil))
-			result := make(chan error)
-			go func() { result <- h.PutWith(blobtest.WithS3, "key", []byte("hello")) }()
-			synctest.Wait()
-			if calls := h.KMS.Calls.Load(); calls != 1 {
-				t.Errorf("%s: %d calls without a pause", kind, calls)
-			}
-			h.KMS.Fail(nil)
-			err := <-result
-			if kind == oerr.KMSRefused {
-				h.ExpectError(kind, err)
-			} else {
-				h.Must(err)
-				h.Expect("key", []byte("hello"))
-			}
-		})
-	}
 }
 
 type forgetfulKMS struct{ sse.KMS }
