@@ -74,7 +74,7 @@ func (r *run) readDefaultRetention(ctx context.Context) error {
 	switch {
 	case err == nil:
 		return xml.Unmarshal(document, &r.retention.rule)
-	case transient(err):
+	case transient(err) || code(err) == "": // A proxy may have answered.
 		return err
 	}
 	return nil
