@@ -92,3 +92,15 @@ func TestAFirstStartRefusesEmptyValues(t *testing.T) {
 		t.Errorf("the folder has %v: %v", files, err)
 	}
 }
+
+// An unset variable without quotes leaves --exclude $UNSET --dry-run.
+func TestNoFlagTakesAnotherFlagAsItsValue(t *testing.T) {
+	for line, refused := range map[string]bool{"migrate --exclude --dry-run": true, "migrate --prefix --dry-run=true": true, "cp --exclude -r": true,
+		"cp --ca-bundle --dryrun": true, "migrate --prefix --drafts": false, "cp --exclude -x": false, "cp --exclude ./--dry-run": false} {
+		c, flags, err := newRoot(env{}).Find(strings.Fields(line))
+		must.Succeed(t, err)
+		if err := c.ParseFlags(flags); (err != nil) != refused {
+			t.Errorf("%s: %v", line, err)
+		}
+	}
+}

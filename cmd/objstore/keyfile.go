@@ -28,6 +28,7 @@ type keyFile struct {
 	user, password, token string   // only in JSON, for a webhook or NATS
 	expiries              []string // as they are written
 	temporary             bool     // it has a session token
+	restricted            bool     // its JSON says that it is disabled, or has a policy
 }
 
 // readKeyFile reads one access key from JSON, shell exports or an AWS credentials file.
@@ -50,6 +51,10 @@ func readCredentials(text string) (f keyFile, err error) {
 		return f, errors.New("the file is not valid JSON")
 	}
 	f.readJSON(object)
+	if f.restricted {
+		return f, errors.New("the key is disabled or has a policy of its own, which an import would drop; " +
+			"remove that field, and give the key to a user who has only the rights that it should have")
+	}
 	for _, value := range []string{f.accessKey, f.secret, f.user, f.password, f.token} {
 		if shellword.HasReference(value) && !strings.Contains(text, jsonDollar) {
 			return f, errors.New("a value has a variable such as ${NAME}, and nothing expands it; write the value itself, or each $ as " + jsonDollar)
@@ -94,6 +99,7 @@ func (f *keyFile) readJSON(object map[string]any) {
 			*field = text
 		} else if value != nil && value != false {
 			f.noteLifetime(strings.ToLower(name), fmt.Sprint(value))
+			f.restricted = f.restricted || disabled.MatchString(name+"="+text) || (name == "policy" && value != "" && object["impliedPolicy"] != true)
 		}
 	}
 	f.accessKey = parse.Trim(f.accessKey)
@@ -106,6 +112,7 @@ func (f *keyFile) readJSON(object map[string]any) {
 
 var (
 	expiryName  = regexp.MustCompile(`expir|valid[_-]?(until|to)|not[_-]?after|(^|_)(exp|ttl)$`)
+	disabled    = regexp.MustCompile(`(?i)status=(off|disabled|inactive)$`)
 	sessionName = regexp.MustCompile(`(session|security)[_-]?token`)
 )
 

@@ -172,3 +172,12 @@ func TestANewClusterRefusesShellSyntaxAsRootsSecret(t *testing.T) {
 		t.Errorf("a secret from the environment: %s", errs)
 	}
 }
+
+func TestAnImportDropsNoRestriction(t *testing.T) {
+	for field, refused := range map[string]bool{`"accountStatus":"off"`: true, `"Status":"Inactive"`: true, `"policy":{"Statement":[]}`: true,
+		`"accountStatus":"on"`: false, `"status":"success"`: false, `"policy":null`: false, `"policy":{},"impliedPolicy":true`: false} {
+		if body, _, errs := sentWithFile(t, "key create a --key-file", `{"accessKey":"a","secretKey":"b",`+field+"}"); (body == "") != refused {
+			t.Errorf("%s: sent %q: %s", field, body, errs)
+		}
+	}
+}

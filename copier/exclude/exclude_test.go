@@ -45,7 +45,7 @@ func TestPatternsMatchWholePaths(t *testing.T) {
 		"./b.pt": "", "d??.pt": "d/b.pt", "?": "d/.git/c d/b.pt ü", "x[0-9]": "x1", "x[!1]": `x] x^ x\ x[`, "y[[]1]": "y[1]", "y[1]": "y[1]",
 		"x[1]": "x1", "x[]^]": "x] x^", `x\`: `x\`, "x[": "x[", "x[!]": "", "*/*": ".git/c d/.git/c d/b.pt step-1/optim/a step-1/optimal",
 		"step-*/optim/": "step-1/optim/a", "step-*/optim": "step-1/optim/a", "**/.git": ".git/c d/.git/c", "*/.git": "d/.git/c",
-		"d/**/b.pt": "d/b.pt", "d/**": "d/.git/c d/b.pt", "run/": "", "run/*": "", "My Documents": "", "~$*": "", "*[,]*": "",
+		"d/**/b.pt": "d/b.pt", "d/**/**/b.pt": "d/b.pt", "d/**": "d/.git/c d/b.pt", "run/": "", "run/*": "", "My Documents": "", "~$*": "", "*[,]*": "",
 	} {
 		if got, _, err := apply(t, pattern, paths); got != want || err != nil {
 			t.Errorf("%q matches %q, expected %q; %v", pattern, got, want, err)
@@ -63,7 +63,7 @@ func TestEveryWayToWriteAPathNamesIt(t *testing.T) {
 }
 
 func TestAPatternInAnotherLanguageMustMatchSomething(t *testing.T) {
-	for _, pattern := range []string{"*.key,*.pem", "*.{key,pem}", "*.key *.pem", ".env .git", "a|b", "a;b", `\.env`, "^.env", ".env$", ".env\r",
+	for _, pattern := range []string{"*.key,*.pem", "*.{key,pem}", "*.key *.pem", ".env .git", "a|b", "a;b", "“*.key”", "*.key:*.pem", `\.env`, "^.env", ".env$", ".env\r",
 		" .env", ".env ", "'.env'", `".env"`, "!keep", "~/run/.env", "$HOME/run/.env", "${RUN}/.env", "/srv/other/.env", "../.env", "x[z-a]", "x[^a]",
 		"x[[:digit:]]", "step-{1..9}", "s3://other/.env", `C:\run`, "/srv/jobs/run/a,b"} {
 		if _, _, err := apply(t, pattern, []string{".env", "a.key", "x1", "xa"}); !errors.Is(err, ErrUnclear) {
@@ -85,6 +85,7 @@ func TestAPatternWithTwoMeaningsIsRefused(t *testing.T) {
 	for _, c := range []struct{ pattern, one, other, clearer string }{
 		{"run/tests", "tests/a", "run/tests/a", "/srv/jobs/run/tests"},
 		{"photo[1].jpg", "photo[1].jpg", "photo1.jpg", "photo[[]1].jpg"},
+		{"*[2020]*", "film [2020]", "part 2", "*[[]2020]*"},
 		{"a//b", "a//b", "a/b", "a/[/]b"},
 		{"./a", "./a", "a", "[.]/a"},
 	} {
@@ -98,6 +99,20 @@ func TestAPatternWithTwoMeaningsIsRefused(t *testing.T) {
 		}
 		if got, _, err := apply(t, c.clearer, []string{c.one, c.other}); got != c.one || err != nil {
 			t.Errorf("%q matches %q; %v", c.clearer, got, err)
+		}
+	}
+}
+
+func TestAFolderWithTheSourcesNameMakesItsPatternsUnclear(t *testing.T) {
+	for _, nested := range []string{"run/local.json", "run/app.py"} {
+		paths := []string{"a.json", nested}
+		if got, _, err := apply(t, "run/*.json", paths); !errors.Is(err, ErrUnclear) {
+			t.Errorf("with %s, it matches %q; %v", nested, got, err)
+		}
+		for _, pattern := range []string{"run/run/", "/srv/jobs/run/run/*.*", "run/"} {
+			if got, _, err := apply(t, pattern, paths); got != nested || err != nil {
+				t.Errorf("%q matches %q; %v", pattern, got, err)
+			}
 		}
 	}
 }

@@ -21,8 +21,8 @@ type Source struct {
 	// IsBucket is set together with Bucket. A pattern that is a bucket's name means no folder.
 	IsBucket func(name string) bool
 
-	// List visits the paths that start with prefix, until visit returns false. It may pass over
-	// those that the Matcher has excluded. Only Check uses it.
+	// List visits the paths that start with prefix, until visit returns false. For a folder that the
+	// Matcher excludes, it may visit only the folder's path, with a final slash. Only the checks use it.
 	List func(ctx context.Context, prefix string, visit func(path string) bool) error
 }
 
@@ -43,6 +43,7 @@ type reading struct {
 	above   string // The name of the source that text starts with, or "".
 	regexp  *regexp.Regexp
 	prefix  string // All the paths that match start with it.
+	sets    bool   // Brackets are sets, and no ordinary characters.
 	plain   bool   // Nothing suggests that the pattern is in another language.
 
 	first     atomic.Pointer[string] // The first path that has matched.
@@ -102,8 +103,8 @@ func (m *Matcher) add(p *Pattern, text, above string) {
 		} else if !below {
 			prefix = ""
 		}
-		r := &reading{pattern: p, text: text, above: above, regexp: expression, prefix: prefix}
-		r.plain = expression == withSets && above != "/" && !foreign(strings.TrimPrefix(text, above))
+		r := &reading{pattern: p, text: text, above: above, regexp: expression, prefix: prefix, sets: expression == withSets}
+		r.plain = r.sets && above != "/" && !foreign(strings.TrimPrefix(text, above))
 		r.notFolder.Store(m.source.Bucket != "" && m.source.IsBucket(p.text))
 		if above != "" && m.source.Bucket == "" && r.coversFolder("") {
 			m.Whole = p

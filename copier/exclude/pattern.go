@@ -21,7 +21,7 @@ const maxPatternBytes = 8192 // a path has at most half of that
 
 var (
 	// element matches one element of a pattern. A bracket that is never closed is an ordinary character.
-	element = regexp.MustCompile(`(?s)(?:\A|/)\*\*/|\[(?:!.|[^!])[^\]]*\]|.`)
+	element = regexp.MustCompile(`(?s)(?:\A|/)(?:\*\*/)+|\[(?:!.|[^!])[^\]]*\]|.`)
 	// plainSet matches a set that is unlikely to be part of a name, as [1] and [id] may be.
 	plainSet = regexp.MustCompile(`(?s)\[(?:(?:\w-\w)+|\W|![^\]]+)\]`)
 )
@@ -65,7 +65,7 @@ func compile(text string, sets bool) *regexp.Regexp {
 		case e == "?":
 			return "."
 		case strings.HasSuffix(e, "**/"):
-			return strings.TrimSuffix(e, "**/") + "(?:.*/)?"
+			return e[:strings.Index(e, "*")] + "(?:.*/)?"
 		case e == "[" || e[0] != '[' || !sets:
 			return regexp.QuoteMeta(e)
 		}

@@ -42,13 +42,14 @@ func (r *run) listFiles(root string) func(context.Context, string, func(string) 
 	return func(outer context.Context, prefix string, visit func(string) bool) error {
 		ctx, stop := context.WithCancel(outer)
 		defer stop()
-		see := func(path string, _ error) { // The upload reports the errors.
+		see := func(path string) {
 			if len(path) > len(root) && ctx.Err() == nil && !visit(path[len(root):]) {
 				stop()
 			}
 		}
-		found := func(s source) { see(s.path, nil) }
-		walker{run: r, root: root, only: prefix, found: found, failed: see, leftOut: &leftOut{}}.visit(ctx, r.local, r.key, nil)
+		found := func(s source) { see(s.path) }
+		failed := func(path string, _ error) { see(path) } // The upload reports the error.
+		walker{run: r, root: root, only: prefix, found: found, failed: failed, passed: see, leftOut: &leftOut{}}.visit(ctx, r.local, r.key, nil)
 		return outer.Err()
 	}
 }

@@ -22,10 +22,13 @@ var errNotRegular = errors.New("it is not a regular file")
 type walker struct {
 	*run
 	root    string // the part of each path that no pattern has to match
-	only    string // if set, the walk needs only the paths that start with it below root
 	found   func(source)
 	failed  func(path string, err error)
 	leftOut *leftOut
+
+	// The check of the patterns sets these two.
+	only   string            // The walk needs only the paths that start with it below root.
+	passed func(path string) // It gets each excluded path.
 }
 
 // uploader turns a walk into jobs.
@@ -62,13 +65,13 @@ func (r *run) uploadAll(ctx context.Context) error {
 				total.add(s.size)
 			}
 		}
-		walker{r, root, "", count, func(string, error) {}, &leftOut{}}.visit(ctx, r.local, key, nil)
+		walker{run: r, root: root, found: count, failed: func(string, error) {}, leftOut: &leftOut{}}.visit(ctx, r.local, key, nil)
 		return total, ctx.Err()
 	})
 	u := &uploader{run: r}
 	add := func(s source) { u.add(ctx, s) }
 	fail := func(path string, err error) { r.fail(ctx, path, err) }
-	walker{r, root, "", add, fail, &r.report.leftOut}.visit(ctx, r.local, key, nil)
+	walker{run: r, root: root, found: add, failed: fail, leftOut: &r.report.leftOut}.visit(ctx, r.local, key, nil)
 	u.startPending(ctx)
 	return nil
 }
@@ -82,6 +85,11 @@ func (w walker) visit(ctx context.Context, path, key string, parents []fs.FileIn
 	case isDir && w.excluded.MatchFolder(asFolder(path)[len(w.root):]),
 		(!isDir || loops) && w.excluded.Match(path[len(w.root):]):
 		w.leftOut.excluded.Add(1)
+		if w.passed != nil && isDir {
+			w.passed(asFolder(path))
+		} else if w.passed != nil {
+			w.passed(path)
+		}
 		return
 	case err != nil:
 		if _, notLink := os.Readlink(path); notLink == nil {

@@ -19,7 +19,8 @@ import (
 // newMatcher applies the patterns to the keys below the selected folder.
 func (b *bucketSync) newMatcher() *exclude.Matcher {
 	path := b.name + "/" + b.Folder
-	source := exclude.Source{Names: []string{"s3://" + path, b.Address + "/" + path, path, b.Folder}, List: b.listKeys}
+	here := "s3://" + b.dst.Bucket + "/" + b.dst.Stored(b.Folder)
+	source := exclude.Source{Names: []string{"s3://" + path, b.Address + "/" + path, path, b.Folder, here}, List: b.listKeys}
 	if !b.FromBucket {
 		source.Bucket = b.name
 		source.IsBucket = func(name string) bool {

@@ -33,6 +33,9 @@ func testPatternSlips(r *rig) {
 		r.cp(2, "-q -r run @/refused --exclude"+pattern, "--exclude")
 		r.cp(2, "-q -r @/0 refused --exclude"+strings.Replace(pattern, " optim", " ste?-1/*,x", 1), "--exclude")
 	}
+	r.write("shop", files{"a.json": "1", "shop/b.json": "2"})
+	r.cp(2, "-r shop @/refused --exclude shop/*.json", "two meanings")
+	r.cp(2, "-r run @/refused --exclude --dry-run", "is a flag")
 	r.cp(2, "run/.env @/refused/ --exclude .env,x")
 	if _, err := os.Stat(r.path("refused")); err == nil || len(r.objects("refused")) > 0 {
 		r.Error("a refused command has copied something")

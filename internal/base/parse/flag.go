@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -12,8 +13,10 @@ import (
 // Value is a flag value that one of this package's parsers reads. It implements pflag.Value and flag.Value.
 //
 // An empty argument is usually a shell variable that is not set. If it counted as no flag, --expires "$UNSET" would create a key
-// that never expires. So every flag refuses it, unless AllowEmpty has named that flag.
+// that never expires. So every flag refuses it, unless AllowEmpty has named that flag. Without its quotes, the variable
+// vanishes, and --exclude $UNSET --dry-run would start a real run. So no flag takes another flag of its command as its value.
 type Value struct {
+	flags      *pflag.FlagSet
 	kind, text string
 	set        func(text string) error
 	allowEmpty bool
@@ -27,6 +30,11 @@ func (v *Value) Type() string { return v.kind }
 
 // Set parses text and stores the result.
 func (v *Value) Set(text string) error {
+	name, _, _ := strings.Cut(text, "=")
+	long, isLong := strings.CutPrefix(name, "--")
+	if (isLong && v.flags.Lookup(long) != nil) || (len(name) == 2 && name[0] == '-' && v.flags.ShorthandLookup(name[1:]) != nil) {
+		return errors.New("that is a flag, so the value is missing; give one, or leave out the flag")
+	}
 	v.text = text
 	err := v.set(text)
 	if err == nil && text == "" && !v.allowEmpty {
@@ -42,7 +50,7 @@ func Var[T any](f *pflag.FlagSet, p *T, name, def string, read Func[T], usage st
 }
 
 func define[T any](f *pflag.FlagSet, p *T, kind, name, def string, read Func[T], usage string) {
-	v := &Value{kind: kind, text: def, set: func(text string) (err error) {
+	v := &Value{flags: f, kind: kind, text: def, set: func(text string) (err error) {
 		var value T
 		if text != "" || def != "" {
 			value, err = read(text)
@@ -78,7 +86,7 @@ func DurationVar(f *pflag.FlagSet, p *time.Duration, name string, def time.Durat
 
 // RepeatedVar defines a flag that takes a list and may be repeated. Each use appends to p.
 func RepeatedVar[T any](f *pflag.FlagSet, p *[]T, name string, read Func[T], usage string) {
-	f.Var(&Value{kind: "list", set: func(text string) error {
+	f.Var(&Value{flags: f, kind: "list", set: func(text string) error {
 		items, err := List(read)(text)
 		*p = append(*p, items...)
 		return err
@@ -87,7 +95,7 @@ func RepeatedVar[T any](f *pflag.FlagSet, p *[]T, name string, read Func[T], usa
 
 // AppendVar is RepeatedVar for one item at each use. read gets the whole text.
 func AppendVar[T any](f *pflag.FlagSet, p *[]T, name string, read Func[T], usage string) {
-	f.Var(&Value{kind: "value", set: func(text string) error {
+	f.Var(&Value{flags: f, kind: "value", set: func(text string) error {
 		item, err := read(text)
 		*p = append(*p, item)
 		return err

@@ -21,6 +21,7 @@ var (
 	errSyntax = errors.New("the value has shell syntax, such as $ or a comment, and nothing expands it; " +
 		"write the value itself, and put it in single quotes if it has such characters")
 	singleQuoted = regexp.MustCompile(`^'[^']*'(\\''[^']*')*$`)
+	placeholder  = regexp.MustCompile(`^"?(\{\{.*\}\}|%[A-Z_]+%)"?$`) // of a template, or of Windows
 	reference    = regexp.MustCompile(`\$\{\w+(:?[-?][^}]*)?\}|\$\(\w+( [^)]*)?\)|^\$[A-Z_][A-Z0-9_]*$`)
 )
 
@@ -31,6 +32,8 @@ func Literal(word string) (string, error) {
 	switch {
 	case singleQuoted.MatchString(word):
 		return strings.ReplaceAll(word[1:last], `'\''`, "'"), nil
+	case placeholder.MatchString(word):
+		return "", errSyntax
 	case last > 0 && word[0] == '"' && word[last] == '"' && !strings.ContainsAny(word[1:last], "$`\\\""):
 		return word[1:last], nil
 	case strings.ContainsAny(word, "$`\\\"' \t\n;&|<>()‘’“”"), strings.HasPrefix(word, "#"), strings.HasPrefix(word, "~"):
@@ -39,6 +42,8 @@ func Literal(word string) (string, error) {
 	return word, nil
 }
 
-// HasReference reports whether text has ${NAME} or $(command), or is $NAME. It is for places without a shell's quotes, such as
+// HasReference reports whether text has ${NAME} or $(command), or is $NAME or {{name}}. It is for places without a shell's quotes, such as
 // JSON, where any other dollar sign is an ordinary character.
-func HasReference(text string) bool { return reference.MatchString(text) }
+func HasReference(text string) bool {
+	return reference.MatchString(text) || placeholder.MatchString(text)
+}

@@ -24,7 +24,7 @@ func TestLiteralTakesOnlyWhatAShellLeavesAsItIs(t *testing.T) {
 		}
 	}
 	for _, word := range []string{"${A}", "$A", "a$$b", `"$A"`, "$(a)", "`a`", "\"`a`\"", "a # b", "a\t#b", `'a' # b`, `'a' # 'b'`, `"a" # "b"`,
-		`'a'$B'c'`, `$'a'`, `a\`, `"a\"b"`, `'a`, `"`, "a;", "a&b", "<secret>", "#a", "~/a", "‘a’"} {
+		`'a'$B'c'`, `$'a'`, `a\`, `"a\"b"`, `'a`, `"`, "a;", "a&b", "<secret>", "#a", "~/a", "‘a’", "{{secret}}", `"{{ a }}"`, "%SECRET%"} {
 		if got, err := Literal(word); err == nil {
 			t.Errorf("%s is read as %q", word, got)
 		}
@@ -32,7 +32,7 @@ func TestLiteralTakesOnlyWhatAShellLeavesAsItIs(t *testing.T) {
 }
 
 func TestHasReference(t *testing.T) {
-	for text, want := range map[string]bool{"${a}": true, "x-${A:-b}": true, "$(cat file)": true, "$ROOT_PASSWORD": true,
+	for text, want := range map[string]bool{"${a}": true, "x-${A:-b}": true, "$(cat file)": true, "$ROOT_PASSWORD": true, "{{ secret }}": true, "a%B%": false,
 		"pa$$word": false, "$ecret#1": false, "A$B": false, "a${b": false} {
 		if HasReference(text) != want {
 			t.Errorf("%s: want %t", text, want)
