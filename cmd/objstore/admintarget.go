@@ -199,7 +199,7 @@ func readTargetKey(text string) (key admin.TargetKey, expires time.Time, err err
 		key = admin.TargetKey{AccessKey: file.accessKey, SecretKey: file.secret}
 	default:
 		return key, expires, errors.New("for a webhook or NATS, the file needs only a token on one line, JSON with user and password, or a .creds file; " +
-			"for S3, it needs JSON with access_key and secret_key, or the lines AWS_ACCESS_KEY_ID=... and AWS_SECRET_ACCESS_KEY=...")
+			"for S3, it needs JSON with access_key and secret_key, or lines that set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	}
 	if expires, err = file.expiry(); err != nil {
 		return admin.TargetKey{}, expires, err

@@ -202,7 +202,7 @@ func applyFiles(t *testing.T) []string {
 
 // outsideApply lists the functions in those files that apply does not call, besides the methods of Query.
 var outsideApply = []string{"Encode", "String", "lookup", "SealSecret", "CheckEntry", "Require",
-	"OpenSecretWith", "resealCommand", "Target"}
+	"OpenSecretWith", "resealCommand", "Target", "ValidateBucketName"}
 
 // applyTexts returns the messages in the code that apply runs: every string literal with a space.
 func applyTexts(t *testing.T) []string {
