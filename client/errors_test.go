@@ -16,7 +16,7 @@ func TestErrorsSayWhetherAWriteMayHaveHappened(t *testing.T) {
 			fmt.Fprintf(w, "<Error><Code>%s</Code></Error>", code)
 		}
 	}
-	succeed := func(http.ResponseWriter, *http.Request) {}
+	succeed := func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("ETag", `"stored"`) }
 	for _, test := range []struct {
 		name             string
 		server           http.HandlerFunc
@@ -29,6 +29,7 @@ func TestErrorsSayWhetherAWriteMayHaveHappened(t *testing.T) {
 		{name: "not implemented", server: s3Error(http.StatusNotImplemented, "NotImplemented")},
 		{name: "server error", server: s3Error(http.StatusServiceUnavailable, "ServiceUnavailable"), unknown: true},
 		{name: "timeout in a proxy", server: s3Error(http.StatusRequestTimeout, ""), unknown: true},
+		{name: "success from a proxy", server: func(http.ResponseWriter, *http.Request) {}, unknown: true},
 		{name: "no response", server: func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, unknown: true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -49,5 +50,23 @@ func TestErrorsSayWhetherAWriteMayHaveHappened(t *testing.T) {
 				t.Errorf("%v: outcome unknown %t, invalid argument %t; want %t, %t", err, unknown, invalid, test.unknown, test.invalid)
 			}
 		})
+	}
+}
+
+func TestAProxysPageAcknowledgesNothing(t *testing.T) {
+	for body, stored := range map[string]bool{"<html><body>Please sign in</body></html>": false, "<Result><UploadId>1</UploadId></Result>": true} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, body) }))
+		t.Cleanup(server.Close)
+		c, err := client.New(client.Config{Endpoint: server.URL, AccessKey: "key", SecretKey: "secret", HTTPOnly: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Close() })
+		_, started := c.StartUpload(t.Context(), "bucket", "key")
+		for _, err := range []error{started, c.Delete(t.Context(), "bucket", "key"), c.CreateBucket(t.Context(), "bucket")} {
+			if (err == nil) != stored || client.IsOutcomeUnknown(err) == stored {
+				t.Errorf("%s: %v", body, err)
+			}
+		}
 	}
 }

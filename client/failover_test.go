@@ -38,7 +38,12 @@ func clientOf(t *testing.T, cfg Config, handlers ...http.HandlerFunc) *Client {
 	}
 	var down []*httptest.Server
 	for _, handler := range handlers {
-		server := httptest.NewServer(handler)
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodPut {
+				w.Header().Set("ETag", `"stored"`)
+			}
+			handler(w, r)
+		}))
 		t.Cleanup(server.Close)
 		cfg.Endpoint += server.URL + ", "
 		if handler == nil {

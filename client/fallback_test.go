@@ -34,6 +34,7 @@ func (s *scriptedServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if len(s.reasons) == 0 {
 		w.Header().Set(replyHeader, "200")
 		w.Header().Set(bytesHeader, "1")
+		w.Header().Set("ETag", `"stored"`)
 		return
 	}
 	status, code := http.StatusNotImplemented, "NotImplemented"

@@ -82,6 +82,9 @@ func (c *Client) putAt(ctx context.Context, op string, q call, b *Buffer, n int)
 	}
 	defer r.Body.Close()
 	res := resultOf(r)
+	if res.ETag == "" {
+		return Result{}, oerr.Errorf(op, oerr.OutcomeUnknown, "the answer has no ETag, so it is not the store's; check the endpoint and any proxy")
+	}
 	res.Bytes, res.Declined = int64(n), out.reason
 	return res, nil
 }

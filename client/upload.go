@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/oerr"
@@ -26,6 +27,9 @@ func (c *Client) StartUpload(ctx context.Context, bucket, key string) (string, e
 	var x struct{ UploadId string }
 	q := call{method: http.MethodPost, bucket: bucket, key: key, query: "uploads="}
 	err := c.plain(ctx, "client.StartUpload", c.cfg.Encryption.creating(q), &x)
+	if err == nil && x.UploadId == "" {
+		err = oerr.Errorf("client.StartUpload", oerr.OutcomeUnknown, "the answer has no upload ID")
+	}
 	return x.UploadId, err
 }
 
@@ -98,6 +102,9 @@ func (c *Client) plainAt(ctx context.Context, op string, q call, x any) error {
 	defer r.Body.Close()
 	if r.StatusCode/100 != 2 {
 		return fmt.Errorf("%s: %w", op, failure(r))
+	}
+	if x == nil && r.Header.Get("X-Amz-Request-Id") == "" && strings.HasPrefix(r.Header.Get("Content-Type"), "text/html") && r.ContentLength != 0 {
+		return oerr.Errorf(op, oerr.OutcomeUnknown, "the answer is a web page; check the endpoint and any proxy")
 	}
 	if x == nil {
 		return nil

@@ -11,27 +11,33 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// A proxy answers in place of a store that is down: with 404 if it has lost its route, or with a web
-// page and status 200. minio-go turns the first into NoSuchBucket or NoSuchKey, and the second decodes
+// A proxy answers in place of a store that is down: with 404 if it has lost its route, or with status 200
+// and a web page or nothing. minio-go turns the first into NoSuchBucket or NoSuchKey, and the second decodes
 // as an empty listing or setting. A copy could then be removed because its original seems to be gone.
 //
-// Invariant: a web page is no document, and once a store has sent a request ID, a 404 counts only
-// with such an ID or with an S3 error.
+// Invariant: a web page is no document. Once a store has sent a request ID, a 404 without one counts only
+// with an S3 error. Once it has sent one with a success, a success without one needs an ETag or a document.
 
-// checkAbsence fails for a 404 that is not the store's, and then closes its body.
-func (t *transport) checkAbsence(resp *http.Response) error {
-	if resp.Header.Get("X-Amz-Request-Id") != "" {
+// checkOrigin fails for an answer that is not the store's, and then closes its body.
+func (t *transport) checkOrigin(resp *http.Response) error {
+	success := resp.StatusCode/100 == 2
+	switch {
+	case resp.Header.Get("X-Amz-Request-Id") != "":
 		t.sawRequestID.Store(true)
-		return nil
+		t.successHasID.CompareAndSwap(false, success)
+	case resp.StatusCode == http.StatusNotFound && t.sawRequestID.Load():
+		doc, err := readDocument(resp.Body)
+		if err != nil || errorIn(doc) == nil {
+			return t.foreign("a 404 without a request ID")
+		}
+		resp.Body = io.NopCloser(bytes.NewReader(doc))
+	case success && t.successHasID.Load() && resp.Header.Get("ETag") == "":
+		doc, err := readDocument(resp.Body)
+		if err != nil || !bytes.ContainsAny(doc, "<{") || strings.HasPrefix(http.DetectContentType(doc), "text/html") {
+			return t.foreign("a web page or an empty success without a request ID")
+		}
+		resp.Body = io.NopCloser(bytes.NewReader(doc))
 	}
-	if resp.StatusCode != http.StatusNotFound || !t.sawRequestID.Load() {
-		return nil
-	}
-	doc, err := readDocument(resp.Body)
-	if err != nil || errorIn(doc) == nil {
-		return t.foreign("a 404 without a request ID")
-	}
-	resp.Body = io.NopCloser(bytes.NewReader(doc))
 	return nil
 }
 

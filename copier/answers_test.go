@@ -90,6 +90,30 @@ func TestStatus200DoesNotMakeAPageOrAnErrorADocument(t *testing.T) {
 	}
 }
 
+func TestAnEmptySuccessCountsOnlyFromTheStore(t *testing.T) {
+	for _, c := range []struct {
+		earlierID string
+		answer    fixedAnswer
+		want      string
+	}{
+		{"1", fixedAnswer{200, "2", ""}, ""},
+		{"", fixedAnswer{200, "", ""}, ""},
+		{"1", fixedAnswer{200, "", ""}, "empty success"},
+		{"1", fixedAnswer{204, "", ""}, "empty success"},
+		{"1", fixedAnswer{200, "", "OK\n"}, "empty success"},
+	} {
+		b := bucketAfter(t, c.earlierID, c.answer)
+		_, _, setting := b.Load(t.Context())
+		_, _, deletion := b.Send(t.Context(), Call{Method: http.MethodDelete, To: b.At("key", Version{})})
+		for _, err := range []error{setting, deletion, b.SetTags(t.Context(), b.At("key", Version{}), nil)} {
+			wantError(t, err, c.want)
+			if Transient(err) != (c.want != "") {
+				t.Errorf("%+v: %v is final", c, err)
+			}
+		}
+	}
+}
+
 func TestAnErrorAfterStatus200KeepsItsCode(t *testing.T) {
 	b := bucketAfter(t, "1", fixedAnswer{http.StatusOK, "2", lateError})
 	_, _, err := b.Send(t.Context(), Call{Method: http.MethodPost, To: b.At("key", Version{})})

@@ -35,7 +35,7 @@ type transport struct {
 	anonymous bool
 	bounded   bool // it leads to a destination of replication
 
-	sawMinIO, sawRequestID atomic.Bool
+	sawMinIO, sawRequestID, successHasID atomic.Bool
 }
 
 // NewTransport returns a connection pool that Replicators can share as their Endpoint.Transport.
@@ -81,7 +81,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		err = boundResponse(r, resp)
 	}
 	if err == nil {
-		err = t.checkAbsence(resp)
+		err = t.checkOrigin(resp)
 	}
 	if err != nil {
 		return nil, err

@@ -32,6 +32,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.mu.Unlock()
 	switch r.Method {
 	case http.MethodPut:
+		w.Header().Set("ETag", `"stored"`)
 		s.objects[r.URL.Path] = body
 		select {
 		case s.puts <- struct{}{}:

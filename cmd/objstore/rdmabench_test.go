@@ -22,6 +22,7 @@ func keep(t *testing.T, lose func(key string) bool) []string {
 		defer mu.Unlock()
 		switch r.Method {
 		case "PUT":
+			w.Header().Set("ETag", `"stored"`)
 			if _, there := objects[r.URL.Path]; there && lose(r.URL.Path) {
 				return // the object of before stays
 			}
