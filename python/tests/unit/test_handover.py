@@ -116,23 +116,27 @@ def test_an_interrupt_lets_a_commit_be_answered(monkeypatch, commits):
 
 
 def test_a_finalizer_on_a_starting_thread_is_inside_the_package():
-    levels, main, ended = set(), threading.get_ident(), threading.Event()
-    others = set(sys._current_frames())
+    levels, started, ended = {}, [], threading.Event()
 
     def note(*_):
-        if threading.get_ident() not in others | {main}:
-            levels.add(handover.level())
+        levels.setdefault(threading.get_native_id(), set()).add(handover.level())
+
+    def collect():
+        started.append(threading.get_native_id())
+        while started[0] not in levels:  # It does nothing while another thread collects.
+            gc.collect()
+        ended.set()
 
     thresholds = gc.get_threshold()
     gc.callbacks.append(note)
     gc.set_threshold(1)
     try:
-        handover.at_level(1, lambda: handover.start(lambda: (gc.collect(), ended.set())))
+        handover.at_level(1, lambda: handover.start(collect))
         ended.wait()
     finally:
         gc.set_threshold(*thresholds)
         gc.callbacks.remove(note)
-    assert levels == {1}
+    assert levels[started[0]] == {1}
 
 
 def test_progress_callbacks_use_the_programs_lane():
