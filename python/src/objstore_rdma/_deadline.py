@@ -69,11 +69,12 @@ def deadline(seconds: SupportsFloat | timedelta | None) -> Iterator[None]:
     length = math.inf if seconds is None else float(seconds)
     if math.isnan(length) or _MAX_SECONDS < length < math.inf:
         raise ValueError(f"the deadline is {length}; expected seconds from now, such as 0.5")
-    token = current.set(min(current.get(), Deadline(time.monotonic() + length, length)))
+    outer = current.get()
+    current.set(min(outer, Deadline(time.monotonic() + length, length)))
     try:
         yield
     finally:
-        current.reset(token)
+        current.set(outer)
 
 
 class SharedStep(Generic[T]):

@@ -73,11 +73,12 @@ class Transfer:
         return partial(self._call, attribute) if name in _METHODS else attribute
 
     def _call(self, method: Callable[..., dict[str, object]], /, **parameters: object) -> object:
-        token = _current.set(self)
+        outer = _current.get()
+        _current.set(self)
         try:
             response = method(**parameters)
         finally:
-            _current.reset(token)
+            _current.set(outer)
         if self._direct:
             direct_write.lend_views(response.get("Body"))
         return response

@@ -70,22 +70,25 @@ class _Group:
 
 
 # A finalizer inherits this context, but has its own slots, and must not queue behind other calls.
-_groups: ContextVar[dict[tuple[Client, str, asyncio.Semaphore], _Group]] = ContextVar("groups")
+_groups: ContextVar[dict[tuple[Client, str, asyncio.Semaphore], _Group] | None] = ContextVar(
+    "groups", default=None
+)
 
 
 @contextmanager
 def sharing_requests() -> Iterator[None]:
     """Group the downloads that this block starts."""
-    token = _groups.set({})
+    outer = _groups.get()
+    _groups.set({})
     try:
         yield
     finally:
-        _groups.reset(token)
+        _groups.set(outer)
 
 
 async def download(location: Location, path: str, report: Report, slots: asyncio.Semaphore) -> None:
     """Store an object in a local file. Each thread that works for this takes one of the slots."""
-    file, groups = _File(location, path, report), _groups.get(None)
+    file, groups = _File(location, path, report), _groups.get()
     if groups is not None and location.version is None:
         kind = location.client, location.bucket, slots
         group = groups.get(kind)

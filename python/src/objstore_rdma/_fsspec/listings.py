@@ -56,11 +56,12 @@ class FreshListingFileSystem(FailoverFileSystem):
         if await self._may_be_objstore(root):  # s3fs would omit the folders that it has cached
             for folder in [name for name in self.dircache if f"{name}/".startswith(f"{root}/")]:
                 self.dircache.pop(folder, None)
-        token = _own_listings.set({})
+        outer = _own_listings.get()
+        _own_listings.set({})
         try:
             return await super()._find(path, *args, **kwargs)
         finally:
-            _own_listings.reset(token)
+            _own_listings.set(outer)
 
     find = sync_wrapper(_find)
 

@@ -48,11 +48,12 @@ def bind(work: Callable[[], T], caller: Caller | None) -> Callable[[], T]:
     """Return work for another thread, whose errands go to this caller."""
 
     def bound() -> T:
-        token = current.set(None if is_main_thread() else caller)  # it then does the work itself
+        outer = current.get()
+        current.set(None if is_main_thread() else caller)  # it then does the work itself
         try:
             return work()
         finally:
-            current.reset(token)
+            current.set(outer)
 
     return bound
 

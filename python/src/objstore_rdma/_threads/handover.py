@@ -67,11 +67,12 @@ def lane() -> int:
 
 
 def at_level(number: int, work: Callable[[], T]) -> T:
-    token = _level.set(number)
+    outer = _level.get()
+    _level.set(number)
     try:
         return work()
     finally:
-        _level.reset(token)
+        _level.set(outer)
 
 
 def run(work: Callable[[], T], *, cancels: bool = True) -> T:

@@ -85,13 +85,14 @@ def _spare(handler: logging.Handler, work: Callable[[], T], is_ours: Callable[[]
             records.append(record)
         return False
 
-    token = _is_serving.set(True)
+    outer = _is_serving.get()
+    _is_serving.set(True)
     try:
         handler.addFilter(set_aside)  # It comes last, so the program's filters have been applied.
         return work()
     finally:
         handler.removeFilter(set_aside)
-        _is_serving.reset(token)
+        _is_serving.set(outer)
         # Every upload may cause the same warning, and the exit would stop a thread with the lock.
         if records and not _is_delivering.get() and threading.main_thread().is_alive():
             deliver = partial(_deliver, handler, records)
