@@ -110,6 +110,7 @@ func TestTheFormOfAShardOfOneMiB(t *testing.T) {
 			testwait.Until(t, "the buffers are free", func() bool { return r.pool.InUse() == 0 })
 			_, err = r.Create(testCtx(t), spec)
 			wantKind(t, err, oerr.Exists)
+			testwait.Until(t, "the refused writer has ended", func() bool { return r.state(&spec, false).State != shard.StateWriting })
 			r.wantOnlyAfterCrashes(&spec, tc.want)
 		})
 	}
