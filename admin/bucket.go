@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"objstore/internal/base/plural"
 	"objstore/internal/oerr"
 )
 
@@ -28,13 +29,23 @@ type Bucket struct {
 	Policy *string `json:"policy,omitempty"`
 }
 
-// BucketStatus is a bucket's settings and usage. Sizes are before erasure coding.
+// BucketStatus is a bucket's settings and usage.
 type BucketStatus struct {
 	Versioning       string `json:"versioning"` // off, enabled or suspended
 	ObjectLock       bool   `json:"object_lock"`
 	DefaultRetention string `json:"default_retention,omitempty"` // such as "governance, 30 days"
 	Lifecycle        bool   `json:"lifecycle"`                   // the bucket has lifecycle rules
-	QuotaBytes       int64  `json:"quota_bytes"`                 // limit of Bytes + UploadBytes; 0 is none
+
+	BucketUsage
+
+	// A BucketList leaves these out.
+	PolicyBytes      int64  `json:"policy_bytes,omitempty"`      // of the policy and the CORS rules
+	LifecycleWarning string `json:"lifecycle_warning,omitempty"` // about rules that probably expire nothing
+}
+
+// BucketUsage is a bucket's usage and quota, and the answer of GET /v1/bucket/usage. Sizes are before erasure coding.
+type BucketUsage struct {
+	QuotaBytes int64 `json:"quota_bytes"` // limit of Bytes + UploadBytes; 0 is none
 
 	Usage         string `json:"usage"`    // UsageExact, UsageCounting or UsageUnavailable
 	Objects       int64  `json:"objects"`  // keys with a current version
@@ -43,12 +54,27 @@ type BucketStatus struct {
 	Bytes         int64  `json:"bytes"`        // of all versions
 	UploadBytes   int64  `json:"upload_bytes"` // of unfinished multipart uploads
 
-	// A BucketList leaves these out.
-	PolicyBytes      int64  `json:"policy_bytes,omitempty"`      // of the policy and the CORS rules
-	LifecycleWarning string `json:"lifecycle_warning,omitempty"` // about rules that probably expire nothing
+	Uploads UploadCount `json:"uploads,omitzero"` // A BucketList leaves it out.
 }
 
-// The values of BucketStatus.Usage.
+// UploadCount is a number of unfinished multipart uploads. The zero value means that it is unknown.
+type UploadCount struct {
+	Count int  `json:"count"`
+	Exact bool `json:"exact"` // Otherwise Count is a lower bound.
+}
+
+// Describe adds the count to the uploads' size, as in "128 MiB in 3 uploads".
+func (c UploadCount) Describe(size string) string {
+	switch {
+	case c.Count == 0:
+		return size
+	case !c.Exact:
+		return size + " in at least " + plural.Count(c.Count, "upload")
+	}
+	return size + " in " + plural.Count(c.Count, "upload")
+}
+
+// The values of BucketUsage.Usage.
 const (
 	UsageExact       = "exact"
 	UsageCounting    = "counting"    // the numbers are lower bounds
@@ -65,6 +91,12 @@ func (c *Client) Buckets(ctx context.Context) (BucketList, error) {
 func (c *Client) Bucket(ctx context.Context, name string) (Bucket, error) {
 	var v Bucket
 	return v, c.call(ctx, "GET", "/v1/bucket", nameQuery(name), &v)
+}
+
+// BucketUsage returns one bucket's usage and quota. Unlike Bucket, it needs only the right to list that whole bucket.
+func (c *Client) BucketUsage(ctx context.Context, name string) (BucketUsage, error) {
+	var v BucketUsage
+	return v, c.call(ctx, "GET", "/v1/bucket/usage", nameQuery(name), &v)
 }
 
 // SetQuota limits a bucket's size in bytes. Zero removes the limit.

@@ -166,4 +166,7 @@ type Stored struct {
 	Bytes   int64 `json:"bytes"`   // of all versions, before erasure coding and without open uploads
 	// Complete is false if a metadata group did not answer or is still counting. The numbers are then too low.
 	Complete bool `json:"complete"`
+
+	UploadBytes int64       `json:"upload_bytes,omitempty"` // Unfinished multipart uploads hold these bytes.
+	Uploads     UploadCount `json:"uploads,omitzero"`       // It leaves out the buckets whose uploads hold nothing.
 }

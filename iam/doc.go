@@ -28,6 +28,7 @@
 //	role.go       OpenID Connect providers and roles; webidentity.go admits their tokens
 //	              and provideroutage.go reports those whose keys cannot be fetched
 //	authorize.go  Authorize; context.go has its condition keys, and builtin.go the built-in policies
+//	usage.go      who may see a bucket's usage and quota
 //	sender.go     further decisions for what an unlisted proxy states, and for a body that moves by RDMA
 //	rule.go       the rights of a rule's author; rulekeys.go has its condition keys, and target.go its target
 //	fresh.go      how recent this node's copy of group 0 is

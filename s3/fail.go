@@ -20,7 +20,7 @@ func (q *request) fail(err error) {
 		panic(http.ErrAbortHandler)
 	}
 	closeErr := q.closeRDMA() // no answer while work is posted
-	e := q.failRDMA(apierr.From(err), closeErr)
+	e := q.failRDMA(q.explainQuota(apierr.From(err)), closeErr)
 	q.hurryBody(e.Code)
 	q.drainBody()
 	h := q.w.Header()

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"objstore/admin"
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
 
@@ -121,4 +122,17 @@ func (a *api) bucket(ctx context.Context, c *call) (any, error) {
 		return nil, err
 	}
 	return b, nil
+}
+
+// bucketUsage reveals nothing else of the bucket. The name may have passed to another bucket since
+// the call was authorized, so it asks again about the one that it has read.
+func (a *api) bucketUsage(ctx context.Context, c *call) (any, error) {
+	b, err := a.node.Bucket(ctx, c.target("bucket"))
+	if err != nil {
+		return nil, err
+	}
+	if id, _ := ident.Parse(b.ID); b.Status == nil || !c.caller.Permit.MayList(b.Name, id, "", nil) { // No bucket has the zero ID.
+		return nil, oerr.Errorf("admin.bucket", oerr.Unavailable, "the bucket or your rights have just changed; try again")
+	}
+	return b.Status.BucketUsage, nil
 }

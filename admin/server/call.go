@@ -42,7 +42,7 @@ type Permit interface {
 	Revoked() error
 	// AuthorizeCreation decides one more action of the call, as the S3 port would for CreateBucket. An admin action has no bucket.
 	AuthorizeCreation(action, bucket string) error
-	// MayList reports whether the caller could list the key. All questions of a request share one budget.
+	// MayList reports whether the caller could list the key, or with "" the whole bucket. All questions of a request share one budget.
 	MayList(bucket string, id ident.ID, key string, budget *policy.Budget) bool
 }
 

@@ -69,6 +69,7 @@ var routeSummaries = map[string]string{
 	"POST /v1/kms/abandon":         "Give up what `bucket` has encrypted with the master key `name`; `force`",
 	"GET /v1/buckets":              "Usage of all buckets. `policy=true` marks those without a policy.",
 	"GET /v1/bucket":               "Usage of `name`. `policy=true` adds its policy, if the caller has `s3:GetBucketPolicy`.",
+	"GET /v1/bucket/usage":         "Only the usage and quota of `name`, if the caller may list that whole bucket.",
 	"POST /v1/bucket":              "Create `name`; body `BucketRequest`. It also needs the S3 actions for that.",
 	"PUT /v1/bucket/quota":         "`name`, `bytes`",
 	"GET /debug/pprof/":            "Go's profiles, unless `OBJ_ADMIN_RUNTIME=off`",

@@ -16,6 +16,9 @@ type Route struct {
 	Action  string
 }
 
+// ActionUsage is the one action of a route that has a resource: the bucket in the parameter "name".
+const ActionUsage = "s3:ListBucket"
+
 // Routes returns every route except the anonymous ones, /metrics and /-/live. Those below /debug need Config.Pprof.
 func Routes() []Route {
 	var list []Route
@@ -98,7 +101,8 @@ func (a *api) routes() []route {
 		{"POST /v1/kms/abandon", "admin:DeleteMasterKeys", audit.Changed, a.replyTo(a.abandonBucketKey)},
 
 		{"GET /v1/buckets", "admin:ListBuckets", unlogged, a.replyTo(a.buckets)},
-		{"GET /v1/bucket", "admin:GetBucket", unlogged, a.replyTo(a.bucket)},
+		{"GET /v1/bucket", "admin:GetBucket", unlogged, reserving(pageBytes, a.replyTo(a.bucket))},
+		{"GET /v1/bucket/usage", ActionUsage, unlogged, reserving(pageBytes, a.replyTo(a.bucketUsage))},
 		{"POST /v1/bucket", "admin:SetBucketQuota", audit.Changed, a.replyTo(a.createBucket)},
 		{"PUT /v1/bucket/quota", "admin:SetBucketQuota", audit.Changed, a.replyTo(a.setQuota)},
 
@@ -131,7 +135,7 @@ func profileRoutes() []route {
 func (a *api) register(mux *http.ServeMux, routes []route) error {
 	actions := policy.AdminActions()
 	for _, r := range routes {
-		if !slices.Contains(actions, r.action) {
+		if !slices.Contains(actions, r.action) && r.action != ActionUsage {
 			return fmt.Errorf("admin: route %s has the unknown action %q", r.pattern, r.action)
 		}
 		mux.Handle(r.pattern, a.guard(r))

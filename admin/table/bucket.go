@@ -17,16 +17,17 @@ import (
 // BucketList prints the list for people.
 func BucketList(w io.Writer, l *admin.BucketList) error {
 	var out strings.Builder
-	out.WriteString("BUCKET\tOWNER\tVERSIONING\tLOCK\tOBJECTS\tVERSIONS\tSIZE\tQUOTA\tID\n")
+	out.WriteString("BUCKET\tOWNER\tVERSIONING\tLOCK\tOBJECTS\tVERSIONS\tSIZE\tQUOTA\tUNFINISHED\tID\n")
 	note := ""
 	for _, b := range l.Buckets {
-		s := b.Status
-		if s == nil {
-			fmt.Fprintf(&out, "%s\t%s\t?\t?\t?\t?\t?\t?\t%s\n", b.Name, ownerText(&b), cmp.Or(b.ID, "?"))
+		if b.Status == nil {
+			fmt.Fprintf(&out, "%s\t%s\t?\t?\t?\t?\t?\t?\t?\t%s\n", b.Name, ownerText(&b), cmp.Or(b.ID, "?"))
 			continue
 		}
-		fmt.Fprintf(&out, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", b.Name, ownerText(&b), s.Versioning, parse.FormatSwitch(s.ObjectLock),
-			bucketCount(s, s.Objects), bucketCount(s, s.Versions), bucketSize(s, s.Bytes+s.UploadBytes), quotaText(s.QuotaBytes), cmp.Or(b.ID, "?"))
+		s := &b.Status.BucketUsage
+		fmt.Fprintf(&out, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", b.Name, ownerText(&b), b.Status.Versioning, parse.FormatSwitch(b.Status.ObjectLock),
+			bucketCount(s, s.Objects), bucketCount(s, s.Versions), bucketSize(s, s.Bytes+s.UploadBytes), quotaText(s.QuotaBytes),
+			bucketSize(s, s.UploadBytes), cmp.Or(b.ID, "?"))
 		note = cmp.Or(note, bucketNote(s))
 	}
 	out.WriteString(note)
@@ -49,8 +50,7 @@ func Bucket(w io.Writer, b *admin.Bucket) error {
 		if s.PolicyBytes > 0 {
 			fmt.Fprintf(&out, "policy and CORS\t%s\n", display.Human(uint64(s.PolicyBytes)))
 		}
-		fmt.Fprintf(&out, "objects\t%s\nversions\t%s\ndelete markers\t%s\n", bucketCount(s, s.Objects), bucketCount(s, s.Versions), bucketCount(s, s.DeleteMarkers))
-		fmt.Fprintf(&out, "size\t%s\nunfinished uploads\t%s\nquota\t%s\n%s", bucketSize(s, s.Bytes), bucketSize(s, s.UploadBytes), quotaText(s.QuotaBytes), bucketNote(s))
+		out.WriteString(usageRows(&s.BucketUsage))
 		if s.LifecycleWarning != "" {
 			fmt.Fprintf(&out, "Warning: %s\n", s.LifecycleWarning)
 		}
@@ -59,6 +59,15 @@ func Bucket(w io.Writer, b *admin.Bucket) error {
 		fmt.Fprintf(&out, "Warning: policy %s\n", strings.TrimSpace(line))
 	}
 	return writeColumns(w, out.String())
+}
+
+// BucketUsage prints a bucket's usage and quota for people.
+func BucketUsage(w io.Writer, s *admin.BucketUsage) error { return writeColumns(w, usageRows(s)) }
+
+func usageRows(s *admin.BucketUsage) string {
+	return fmt.Sprintf("objects\t%s\nversions\t%s\ndelete markers\t%s\nsize\t%s\nunfinished uploads\t%s\nquota\t%s\n%s",
+		bucketCount(s, s.Objects), bucketCount(s, s.Versions), bucketCount(s, s.DeleteMarkers),
+		bucketSize(s, s.Bytes), s.Uploads.Describe(bucketSize(s, s.UploadBytes)), quotaText(s.QuotaBytes), bucketNote(s))
 }
 
 // writeColumns aligns tab-separated text.
@@ -72,12 +81,12 @@ func writeColumns(w io.Writer, text string) error {
 
 func ownerText(b *admin.Bucket) string { return cmp.Or(b.Owner, "(removed)") }
 
-func bucketCount(s *admin.BucketStatus, n int64) string { return qualify(s, strconv.FormatInt(n, 10)) }
+func bucketCount(s *admin.BucketUsage, n int64) string { return qualify(s, strconv.FormatInt(n, 10)) }
 
-func bucketSize(s *admin.BucketStatus, n int64) string { return qualify(s, measured(n)) }
+func bucketSize(s *admin.BucketUsage, n int64) string { return qualify(s, measured(n)) }
 
 // qualify marks a figure that is not exact.
-func qualify(s *admin.BucketStatus, figure string) string {
+func qualify(s *admin.BucketUsage, figure string) string {
 	switch s.Usage {
 	case admin.UsageExact:
 		return figure
@@ -94,7 +103,7 @@ func quotaText(bytes int64) string {
 	return display.Human(uint64(bytes))
 }
 
-func bucketNote(s *admin.BucketStatus) string {
+func bucketNote(s *admin.BucketUsage) string {
 	if s.Usage == admin.UsageCounting {
 		return "Usage is still being counted: a figure with + is a lower bound.\n"
 	}

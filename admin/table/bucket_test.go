@@ -13,10 +13,10 @@ func TestBucketListMarksWhatIsNotKnown(t *testing.T) {
 		{Name: "large", Status: &admin.BucketStatus{Versioning: "enabled", ObjectLock: true, Usage: admin.UsageCounting, Objects: 5, Versions: 7, Bytes: 1024, UploadBytes: 1024, QuotaBytes: 1 << 30}},
 		{Name: "silent", ID: "2c3d", Owner: "alice"},
 	}}
-	const want = `BUCKET  OWNER      VERSIONING  LOCK  OBJECTS  VERSIONS  SIZE      QUOTA    ID
-empty   root       off         off   0        0         0 B       none     0a1b
-large   (removed)  enabled     on    5+       7+        2.0 KiB+  1.0 GiB  ?
-silent  alice      ?           ?     ?        ?         ?         ?        2c3d
+	const want = `BUCKET  OWNER      VERSIONING  LOCK  OBJECTS  VERSIONS  SIZE      QUOTA    UNFINISHED  ID
+empty   root       off         off   0        0         0 B       none     0 B         0a1b
+large   (removed)  enabled     on    5+       7+        2.0 KiB+  1.0 GiB  1.0 KiB+    ?
+silent  alice      ?           ?     ?        ?         ?         ?        ?           2c3d
 Usage is still being counted: a figure with + is a lower bound.
 Metadata group 3 did not answer, so its buckets show ?: no leader
 `

@@ -128,6 +128,9 @@ func writeSummary(w io.Writer, i *admin.Info, healthy bool) {
 	}
 	row("buckets", strconv.Itoa(i.Buckets))
 	row("stored", storedText(i.Stored))
+	if s := i.Stored; s != nil && s.UploadBytes > 0 {
+		row("unfinished", s.Uploads.Describe(display.Size(uint64(s.UploadBytes)))+"; objstore admin bucket list shows where")
+	}
 	row("usable", i.Usable.String())
 	writeBacklogRows(i.Backlogs, row)
 	row("master keys", masterKeysText(i.MasterKeys))

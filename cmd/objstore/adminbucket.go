@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -11,6 +12,7 @@ import (
 	"objstore/admin"
 	"objstore/admin/table"
 	"objstore/internal/base/parse"
+	"objstore/internal/oerr"
 )
 
 func newAdminBucket(e env) *cobra.Command {
@@ -23,7 +25,9 @@ List every bucket. SIZE is what counts against the quota: all versions and unfin
 A figure with + is still being counted, and ? is unknown.`,
 			example: "bucket list", absent: "the list was printed, but a metadata group did not answer", run: runBucketList},
 		accessCommand{use: "show BUCKET", short: "show a bucket's settings, usage and quota",
-			long:    "Show a bucket's owner, versioning, object lock, usage and quota. Sizes are before erasure coding.",
+			long: `
+Show a bucket's owner, versioning, object lock, usage and quota. Sizes are before erasure coding.
+Without admin:GetBucket, a user who may list the whole bucket sees its usage and quota.`,
 			example: "bucket show photos", absent: noSuchBucket, run: withBucket(runBucketShow)},
 		accessCommand{use: "quota BUCKET SIZE", short: "limit a bucket's size", long: `
 Limit the size of all versions and unfinished uploads in a bucket. SIZE is a size such as 500GiB, or "none".
@@ -87,8 +91,23 @@ func runBucketList(ctx context.Context, s *session, _ []string) error {
 	return &exitError{exitAbsent, errors.New("the usage of some buckets is unknown; check objstore admin info")}
 }
 
+// usageOnly is the part of an admin.Bucket that a user sees who may list the bucket.
+type usageOnly struct {
+	Name   string            `json:"name"`
+	Status admin.BucketUsage `json:"status"`
+}
+
 func runBucketShow(ctx context.Context, s *session, name string, _ []string) error {
 	bucket, err := s.Bucket(ctx, name)
+	if oerr.Is(err, oerr.PermissionDenied) {
+		figures, usageErr := s.BucketUsage(ctx, name)
+		switch {
+		case usageErr == nil:
+			return s.show(func(w io.Writer, _ *usageOnly) error { return table.BucketUsage(w, &figures) }, &usageOnly{name, figures})
+		case !oerr.Is(usageErr, oerr.NotImplemented):
+			return usageErr
+		}
+	}
 	if err != nil {
 		return err
 	}

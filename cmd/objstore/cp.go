@@ -65,15 +65,10 @@ address of the endpoint's name, or to the nodes in OBJSTORE_ENDPOINTS.`,
 		},
 		RunE: func(c *cobra.Command, args []string) error { return runCp(c.Context(), e, o, args[0], args[1]) },
 	}
-	o.flags(c, "S3")
+	o.clientFlags(c)
 	f := c.Flags()
-	o.allAddresses, f.Lookup("all-addresses").DefValue = true, "true"
-	f.Var(f.Lookup("endpoint").Value, "endpoint-url", "the `URL` of --endpoint, as AWS clients name it")
 	shortSwitch(f, &o.run.Recursive, "recursive", "copy a folder with all that is below it")
 	shortSwitch(f, &o.quiet, "quiet", "print only errors")
-	parse.Var(f, &o.profile, "profile", "", parse.Name, "`name` of the AWS profile (default: AWS_PROFILE)")
-	parse.Var(f, &o.region, "region", "", parse.Name, "`name` of the region (default: AWS_REGION, or the profile's)")
-	parse.Var(f, &o.caBundle, "ca-bundle", "", parse.Path, "trust the CAs in this PEM `file` (default: AWS_CA_BUNDLE, or the profile's)")
 	parse.Var(f, &o.run.Concurrency, "concurrency", "64", parse.IntIn(1, 256), "`number` of files or parts to copy at a time")
 	parse.AppendVar(f, &o.run.Exclude, "exclude", exclude.Parse, "leave out the paths that match this `pattern`; may be repeated")
 	parse.BoolVar(f, &o.dryRun, "dry-run", false, "list what would be copied or replaced, and change nothing")

@@ -7,10 +7,23 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"objstore/client"
 	"objstore/cmd/objstore/devcluster"
 	"objstore/internal/base/parse"
 )
+
+// clientFlags defines the flags that configure reads.
+func (o *cpOptions) clientFlags(c *cobra.Command) {
+	o.flags(c, "S3")
+	f := c.Flags()
+	o.allAddresses, f.Lookup("all-addresses").DefValue = true, "true"
+	f.Var(f.Lookup("endpoint").Value, "endpoint-url", "the `URL` of --endpoint, as AWS clients name it")
+	parse.Var(f, &o.profile, "profile", "", parse.Name, "`name` of the AWS profile (default: AWS_PROFILE)")
+	parse.Var(f, &o.region, "region", "", parse.Name, "`name` of the region (default: AWS_REGION, or the profile's)")
+	parse.Var(f, &o.caBundle, "ca-bundle", "", parse.Path, "trust the CAs in this PEM `file` (default: AWS_CA_BUNDLE, or the profile's)")
+}
 
 // configure sets up the client. As in the AWS CLI, the profile's endpoint applies also to a key from the variables.
 func (o *cpOptions) configure(e env) error {

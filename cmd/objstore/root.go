@@ -123,7 +123,7 @@ make install in /usr/local/share/doc/objstore.`,
 	parse.BoolVar(root.Flags(), &showVersion, "version", false, "show the version of this binary")
 	root.CompletionOptions.DisableDefaultCmd = true
 	addGroup(root, "Run", newDev(e), newInit(e), newServer(e), newConfig(e))
-	addGroup(root, "Use", newCp(e))
+	addGroup(root, "Use", newCp(e), newUploads(e))
 	addGroup(root, "Operate", newAdmin(e), newCluster(e), newHealthcheck(e), newRecover(e), newMigrate(e))
 	addGroup(root, "Measure", newBench(e), newRDMABench(e), newPFCCheck(e))
 	root.SetHelpCommandGroupID(addGroup(root, "Other", newVersion(e), newCompletion(e)))

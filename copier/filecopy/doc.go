@@ -1,4 +1,5 @@
-// Package filecopy copies files to and from S3 with the Go client, for objstore cp.
+// Package filecopy copies files to and from S3 with the Go client, for objstore cp. It also serves
+// objstore uploads.
 //
 // One goroutine walks the source, and starts a job for each file or batch when there is room. Nothing
 // is remembered of a finished file, so memory does not grow with the number of files. No state is
@@ -26,5 +27,6 @@
 //	casefold.go   keys that differ only in case
 //	partial.go    a file that is not complete yet; owner.go for what it keeps of the old one
 //	inspect.go    the pass that changes nothing: dry runs, and keys behind symbolic links
+//	leftovers.go  the unfinished uploads of any writer
 //	stream.go     standard output, pipes and devices; verifier.go for their checksums
 package filecopy

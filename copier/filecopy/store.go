@@ -29,6 +29,7 @@ var errUnavailable = errors.New("the store stayed unavailable for a minute")
 type store struct {
 	bucket   string
 	objstore bool
+	date     string         // It is the Date header of the first answer.
 	plain    *client.Client // has no adapter
 	data     *client.Client
 }
@@ -44,6 +45,7 @@ func connect(ctx context.Context, p Paths, o Options) (_ *store, err error) {
 	}
 	header, err := s.contact(ctx)
 	if err = explainContact(err, p); err == nil {
+		s.date = header.Get("Date")
 		s.objstore = header.Get("X-Objstore-Features") != "" || header.Get("Server") == "objstore"
 		cfg.HTTPOnly, cfg.OnlyObjstore = o.Client.HTTPOnly || !s.objstore, true
 		if s.objstore && o.Nodes != "" {

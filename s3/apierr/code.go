@@ -176,7 +176,7 @@ var table = [numCodes]info{
 	NoSuchPublicAccessBlockConfiguration: {"NoSuchPublicAccessBlockConfiguration", http.StatusNotFound, "The public access block configuration was not found."},
 	NoSuchTagSet:                         {"NoSuchTagSet", http.StatusNotFound, "The TagSet does not exist."},
 	ObjectLockConfigurationNotFound:      {"ObjectLockConfigurationNotFoundError", http.StatusNotFound, "Object Lock configuration does not exist for this bucket."},
-	QuotaExceeded:                        {"QuotaExceeded", http.StatusForbidden, "The upload would exceed the bucket's quota. Delete objects or old versions, or ask an administrator to raise it."},
+	QuotaExceeded:                        {"QuotaExceeded", http.StatusForbidden, "The upload would exceed the bucket's quota."},
 	TooManyBuckets:                       {"TooManyBuckets", http.StatusBadRequest, "You have attempted to create more buckets than allowed."},
 
 	EncryptionConfigurationNotFound:  {"ServerSideEncryptionConfigurationNotFoundError", http.StatusNotFound, "The server side encryption configuration was not found."},

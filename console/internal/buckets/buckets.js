@@ -1,4 +1,4 @@
-// The listing of objects. The selection's listener is on the document, because a refresh replaces the table.
+// The listings of objects and uploads. The selection's listener is on the document, because a refresh replaces the table.
 "use strict";
 {
   const boxes = () => [...document.querySelectorAll("input[form=selection]")];

@@ -8,6 +8,7 @@
 //	rule.go       the editor of one rule; ruleform.go has its fields
 //	edit.go       what the two editors share
 //	usage.go      usage figures, which may be incomplete or unknown
+//	uploads.go    unfinished uploads, and aborting them
 //	objects.go    a folder's listing
 //	object.go     one object's details and versions
 //	encryption.go how objects and buckets are encrypted

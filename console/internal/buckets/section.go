@@ -20,6 +20,8 @@ func Section() ui.Section {
 		{Pattern: "POST /console/bucket/quota", Handle: inBucket(setQuota)},
 		{Pattern: "POST /console/bucket/versioning", Handle: inBucket(setVersioning)},
 		{Pattern: "POST /console/bucket/delete", Handle: inBucket(deleteBucket)},
+		{Pattern: "GET /console/bucket/uploads", Handle: inBucket(showUploads)},
+		{Pattern: "POST /console/bucket/uploads/abort", Handle: inBucket(abortUploads)},
 		{Pattern: "GET /console/bucket/policy", Handle: inBucket(showPolicy)},
 		{Pattern: "POST /console/bucket/policy", Handle: inBucket(savePolicy)},
 		{Pattern: "POST /console/bucket/policy/delete", Handle: inBucket(deletePolicy)},
@@ -40,13 +42,13 @@ func Section() ui.Section {
 
 // tabs is the data of the template "bucket-tabs".
 type tabs struct {
-	Bucket, Current   string
-	Policy, Lifecycle bool // the viewer may open them
+	Bucket, Current            string
+	Uploads, Policy, Lifecycle bool // the viewer may open them
 }
 
 func newTabs(c *ui.Call, bucket, current string) tabs {
-	return tabs{bucket, current, c.Viewer.Can("s3:GetBucketPolicy", bucket, ""),
-		c.Viewer.Can("s3:GetLifecycleConfiguration", bucket, "")}
+	return tabs{bucket, current, c.Viewer.Can("s3:ListBucketMultipartUploads", bucket, ""),
+		c.Viewer.Can("s3:GetBucketPolicy", bucket, ""), c.Viewer.Can("s3:GetLifecycleConfiguration", bucket, "")}
 }
 
 // inBucket passes the URL's parameter "bucket" to a handler, if it is a valid name.

@@ -56,18 +56,26 @@ func showSettings(c *ui.Call, bucket string) error {
 
 // loadUsage asks the admin API. It returns no status if that is unknown, and an error only if the bucket does not exist.
 func (v *settingsView) loadUsage(c *ui.Call) (*admin.BucketStatus, error) {
-	if !c.Viewer.Can("admin:GetBucket", "", "") {
+	isAdmin := c.Viewer.Can("admin:GetBucket", "", "")
+	if !isAdmin && !c.Viewer.Can("s3:ListBucket", v.Bucket, "") {
 		return nil, nil
 	}
 	b, err := admin.Bucket{}, c.Outage
-	if err == nil {
+	var figures admin.BucketUsage
+	if err == nil && isAdmin {
 		b, err = c.Admin().Bucket(c.R.Context(), v.Bucket)
-		c.NoteOutage(err)
+	} else if err == nil {
+		figures, err = c.Admin().BucketUsage(c.R.Context(), v.Bucket)
 	}
+	c.NoteOutage(err)
 	v.Usage = newUsage(b.Status)
 	switch {
-	case err == nil:
+	case err == nil && isAdmin:
 		v.Owner, v.Created = ownerOf(&b), b.Created
+	case err == nil:
+		v.Usage = newUsage(&admin.BucketStatus{BucketUsage: figures})
+	case ui.StatusOf(err) == http.StatusForbidden:
+		v.Usage = nil
 	case ui.StatusOf(err) == http.StatusNotFound:
 		return nil, err
 	default:

@@ -19,7 +19,7 @@ const nearlyFull = 90
 // usage holds a bucket's figures as text.
 type usage struct {
 	Size                       string // what counts against the quota
-	Uploads                    string // the part of Size that is in unfinished uploads
+	Uploads                    string // the part of Size that is in unfinished uploads, and their number
 	Objects, Versions, Markers string
 	Quota                      string
 	Meter                      *meter // nil without a quota or a size
@@ -54,7 +54,7 @@ func newUsage(s *admin.BucketStatus) *usage {
 		return u
 	}
 	size := float64(s.Bytes + s.UploadBytes)
-	u.Size, u.Uploads = bound+ui.Bytes(size), bound+ui.Bytes(float64(s.UploadBytes))
+	u.Size, u.Uploads = bound+ui.Bytes(size), s.Uploads.Describe(bound+ui.Bytes(float64(s.UploadBytes)))
 	u.Objects = bound + humanize.Comma(s.Objects)
 	u.Versions = bound + humanize.Comma(s.Versions)
 	u.Markers = bound + humanize.Comma(s.DeleteMarkers)

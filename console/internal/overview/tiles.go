@@ -159,5 +159,8 @@ func storedTile(s *admin.Stored) tile {
 		t.Tone = ""
 		t.Detail = "At least " + ui.Plural(s.Objects, "object") + ". Some buckets are not counted."
 	}
+	if s != nil && s.UploadBytes > 0 {
+		t.Detail += " Unfinished uploads add " + s.Uploads.Describe(ui.Bytes(float64(s.UploadBytes))) + "."
+	}
 	return t
 }

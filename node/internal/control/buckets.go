@@ -24,8 +24,11 @@ import (
 // groupTimeout bounds the wait for the metadata groups, so that one that is down does not fail the whole list.
 const groupTimeout = 8 * time.Second
 
+// maxCountedBuckets is the number of buckets whose unfinished uploads one status counts.
+const maxCountedBuckets = 16
+
 // bucketBytes is the memory of one bucket in a list, or in a page of a metadata group.
-const bucketBytes = 368
+const bucketBytes = 384
 
 // Buckets returns every bucket, with one query for each metadata group and page.
 func (s *Service) Buckets(ctx context.Context) (admin.BucketList, error) {
@@ -121,11 +124,26 @@ func (s *Service) Bucket(ctx context.Context, name string) (admin.Bucket, error)
 	bucket := s.describeBucket(status.Bucket, info)
 	bucket.PolicyWarnings = strings.Join(iam.BucketWarnings(view, name), "\n")
 	bucket.Status = describeStatus(&status)
+	bucket.Status.Uploads = s.countUploads(ctx, name)
 	bucket.Status.LifecycleWarning = lifecycleWarning(status.Settings.Lifecycle)
 	if access := view.Access[status.Bucket]; access != nil {
 		bucket.Status.PolicyBytes = int64(len(access.Policy) + len(access.CORS))
 	}
 	return bucket, nil
+}
+
+// countUploads counts the unfinished uploads of buckets. No row holds that number, so it reads one
+// page of each bucket's uploads, for a limited time.
+func (s *Service) countUploads(ctx context.Context, buckets ...string) admin.UploadCount {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	total := admin.UploadCount{Exact: len(buckets) <= maxCountedBuckets}
+	for _, name := range buckets[:min(len(buckets), maxCountedBuckets)] {
+		page, err := s.deps.Engine.ListUploads(ctx, &object.ListUploadsRequest{Bucket: name, Max: metadata.MaxListKeys})
+		total.Count += len(page.Uploads)
+		total.Exact = total.Exact && err == nil && !page.Truncated
+	}
+	return total
 }
 
 // lifecycleWarning returns the first warning about stored rules, and counts the others.

@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -110,13 +111,20 @@ func (s *Service) countStored(ctx context.Context, v *cluster.View) *admin.Store
 	if !v.Formed {
 		return nil
 	}
-	type sum struct{ objects, bytes, complete int64 }
+	type sum struct {
+		objects, bytes, uploadBytes, complete int64
+		uploading                             []string // These buckets have bytes in unfinished uploads.
+	}
 	sums := askGroups(ctx, v, func(ctx context.Context, g ident.Group) (n sum, err error) {
 		err = s.eachBucket(ctx, g, func(status *metadata.BucketStatus) {
-			if b := v.ByID[status.Bucket]; b == nil || b.State == cluster.BucketCreating {
+			b := v.ByID[status.Bucket]
+			if b == nil || b.State == cluster.BucketCreating {
 				return
 			}
 			n.objects, n.bytes = n.objects+status.Usage.Objects, n.bytes+status.Usage.Bytes
+			if status.Usage.UploadBytes > 0 {
+				n.uploadBytes, n.uploading = n.uploadBytes+status.Usage.UploadBytes, append(n.uploading, b.Name)
+			}
 			if status.Usage.Complete {
 				n.complete++
 			}
@@ -129,11 +137,19 @@ func (s *Service) countStored(ctx context.Context, v *cluster.View) *admin.Store
 			incomplete++
 		}
 	}
+	var uploading []string
 	for _, n := range sums {
+		uploading = append(uploading, n.uploading...)
+		total.UploadBytes += n.uploadBytes
 		total.Objects += n.objects
 		total.Bytes += n.bytes
 		incomplete -= n.complete
 	}
 	total.Complete = incomplete == 0
+	if len(uploading) > 0 {
+		slices.Sort(uploading)
+		total.Uploads = s.countUploads(ctx, uploading...)
+		total.Uploads.Exact = total.Uploads.Exact && total.Complete
+	}
 	return total
 }

@@ -47,6 +47,9 @@ func (g adminGuard) authorize(r *http.Request, action string) (server.Caller, er
 		return caller, oerr.Errorf(op, oerr.PermissionDenied, "a presigned URL may not administer")
 	}
 	caller.Permit = adminPermit{g.authority, who, r, action}
+	if action == server.ActionUsage {
+		return caller, g.authority.AuthorizeUsage(r.Context(), who, r.URL.Query().Get("name"), listingContext{requestContext{r}, ""})
+	}
 	return caller, g.authority.Authorize(r.Context(), who, &iam.Request{Action: action, Context: requestContext{r}})
 }
 
@@ -84,6 +87,9 @@ type listingContext struct {
 func (c listingContext) Values(key string) ([]string, error) {
 	switch key {
 	case policy.KeyPrefix:
+		if c.prefix == "" {
+			return nil, nil
+		}
 		return []string{c.prefix}, nil
 	case policy.KeyTLSVersion:
 		version, err := forwarded.Of(c.r).TLSVersion()

@@ -1,0 +1,49 @@
+package s3
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"objstore/metadata"
+	"objstore/s3/apierr"
+)
+
+// usageWait is how long the refusal of a write may wait for the bucket's usage.
+const usageWait = 2 * time.Second
+
+// explainQuota adds to a QuotaExceeded error what fills the quota, and how to free it. The parts of a
+// killed job may fill it while the bucket lists no object. Only a caller who may see the bucket's
+// usage gets the figures.
+func (q *request) explainQuota(e *apierr.Error) *apierr.Error {
+	if e.Code != apierr.QuotaExceeded {
+		return e
+	}
+	abort := fmt.Sprintf("To list and abort them, run objstore uploads s3://%s or open the bucket's tab Unfinished uploads in the console. ", q.bucket)
+	advice := "Unfinished uploads and old versions count too. " + abort + "Or delete objects, or ask"
+	if status, ok := q.visibleUsage(); ok {
+		size := func(bytes int64) string { return humanize.IBytes(uint64(bytes)) }
+		advice = fmt.Sprintf("The quota is %s. ", size(status.Settings.QuotaBytes))
+		if status.Usage.UploadBytes > 0 {
+			advice += fmt.Sprintf("Unfinished uploads hold %s. %s", size(status.Usage.UploadBytes), abort)
+		}
+		if status.Usage.Bytes > 0 {
+			advice += fmt.Sprintf("Objects and their old versions hold %s, which deleting them frees. ", size(status.Usage.Bytes))
+		}
+		advice += "For more room, ask"
+	}
+	return &apierr.Error{Code: e.Code, Err: e.Err, Detail: e.Text() + " " + advice + " an administrator to raise the quota."}
+}
+
+// visibleUsage returns the status of a bucket with a quota, if its usage is known and the caller may see it.
+func (q *request) visibleUsage() (_ metadata.BucketStatus, ok bool) {
+	ctx, cancel := context.WithTimeout(q.ctx(), usageWait)
+	defer cancel()
+	if q.h.deps.Authority.AuthorizeUsage(ctx, q.grant.Identity, q.bucket, &conditionKeys{q: q}) != nil {
+		return metadata.BucketStatus{}, false
+	}
+	status, err := q.readStatus(ctx, q.bucket)
+	return status, err == nil && status.Usage.Complete && status.Settings.QuotaBytes > 0
+}
