@@ -146,6 +146,8 @@ func manageUsersAndKeys(o operator) {
 	o.put(200, alice, "photos")
 	o.put(403, alice, "logs")
 	o.as(alice).admin(1, "info", "admin:GetInfo")
+	remote := o.as(admin.Key{AccessKey: o.AccessKey, Secret: o.SecretKey})
+	remote.admin(0, "key remove "+remote.newKey("key create alice", "AWS_ENDPOINT_URL="+o.Nodes[0].S3+"\n").AccessKey)
 	o.admin(1, "user add alice", "exists")
 	o.admin(0, "user set alice --bucket photos,lgos --rdma-networks 10.1.2.3/16", `photos \(read\)`, "10.1.0.0/16", "lgos does not exist")
 	o.put(403, alice, "photos")

@@ -37,7 +37,7 @@ Add an access key to a user, or to root, and print it as shell commands. The sec
 				if err != nil {
 					return err
 				}
-				return s.deliverKey(key, req)
+				return s.deliverKey(ctx, key, req)
 			}},
 		accessCommand{use: "list [USER]", short: "list access keys", long: "List the access keys of one user or of everyone, without secrets.",
 			example: "key list alice", absent: noSuchUser, run: withIdentities(runKeyList)},
@@ -104,14 +104,14 @@ func keysOf(all admin.Identities, user string) []admin.Key {
 
 // printKey prints a new key in a form that a shell can evaluate and that --key-file can read.
 // The text leaves out a secret that the request supplied, because the output may be a job's log.
-func (s *session) printKey(key admin.Key, req admin.KeyRequest) error {
-	if err := s.writeKey(key, req); err != nil {
+func (s *session) printKey(ctx context.Context, key admin.Key, req admin.KeyRequest) error {
+	if err := s.writeKey(ctx, key, req); err != nil {
 		return err
 	}
 	return syncOutput(s.out)
 }
 
-func (s *session) writeKey(key admin.Key, req admin.KeyRequest) error {
+func (s *session) writeKey(ctx context.Context, key admin.Key, req admin.KeyRequest) error {
 	if s.options.json {
 		var out strings.Builder
 		if err := writeJSON(&out, key); err != nil {
@@ -132,9 +132,11 @@ func (s *session) writeKey(key admin.Key, req admin.KeyRequest) error {
 	if key.Secret != "" {
 		text += "export AWS_SECRET_ACCESS_KEY=" + shellword.Quote(key.Secret) + "\n"
 	}
-	if s.options.endpoint == "" && len(s.reached.s3) > 0 { // only a folder says where the S3 port is
-		text += "export AWS_ENDPOINT_URL=" + shellword.Quote(s.reached.s3ForClients()) + "\nexport AWS_REGION=" + shellword.Quote(s.reached.region) + "\n"
+	endpoint, known := s.findS3(ctx)
+	if !known {
+		text += "# The endpoint is a guess, because objstore admin info failed. That command lists the S3 addresses.\n"
 	}
+	text += "export AWS_ENDPOINT_URL=" + shellword.Quote(endpoint) + "\nexport AWS_REGION=" + shellword.Quote(s.reached.region) + "\n"
 	_, err := io.WriteString(s.out, text)
 	return err
 }

@@ -84,7 +84,7 @@ func (r *rotation) run(ctx context.Context, s *session, _ []string) error {
 func (s *session) adoptKey(ctx context.Context, key admin.Key, req admin.KeyRequest, renewed *reached,
 	folders []string) (*admin.Client, admin.Identities, error) {
 	var all admin.Identities
-	if err := s.printKey(key, req); err != nil {
+	if err := s.printKey(ctx, key, req); err != nil {
 		return nil, all, fmt.Errorf("cannot print the new key: %w", err)
 	}
 	client, err := renewed.client()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -45,8 +46,8 @@ func syncOutput(w io.Writer) error {
 
 // deliverKey prints a user's new key. If the secret gets lost, it says how to replace the key,
 // because repeating the command would fail or leave the key behind.
-func (s *session) deliverKey(key admin.Key, req admin.KeyRequest) error {
-	err := s.printKey(key, req)
+func (s *session) deliverKey(ctx context.Context, key admin.Key, req admin.KeyRequest) error {
+	err := s.printKey(ctx, key, req)
 	user := shellword.Quote(key.User)
 	advice := fmt.Sprintf("objstore admin key remove %s && objstore admin key create %s", key.AccessKey, user)
 	switch {

@@ -96,7 +96,7 @@ refused, because those may have been meant for a removed user.`,
 			if req.NoKey {
 				return s.show(table.UserDetail, &admin.UserDetail{User: created.User})
 			}
-			return s.deliverKey(created.Key, req.Key)
+			return s.deliverKey(ctx, created.Key, req.Key)
 		}}
 }
 

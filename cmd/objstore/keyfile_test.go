@@ -122,8 +122,8 @@ func FuzzAPrintedKeyIsReadBack(f *testing.F) {
 		}
 		for _, asJSON := range []bool{false, true} {
 			var out strings.Builder
-			s := &session{env: env{out: &out}, options: &adminOptions{json: asJSON}}
-			must.Succeed(t, s.writeKey(key, admin.KeyRequest{}))
+			s := &session{env: env{out: &out}, options: &adminOptions{json: asJSON}, reached: reached{s3: []string{defaultS3}}}
+			must.Succeed(t, s.writeKey(t.Context(), key, admin.KeyRequest{}))
 			file, err := readKeyFile(out.String())
 			must.Succeed(t, err)
 			if expires, err := file.expiry(); err != nil || file.secret != secret || !expires.Equal(key.Expires) {
