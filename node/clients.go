@@ -55,7 +55,7 @@ func adminDeps(s *storage, v *services) server.Deps {
 	}
 }
 
-func newTraffic(ports *ports, s *storage, v *services) *traffic.Service {
+func newTraffic(cfg Config, ports *ports, s *storage, v *services) *traffic.Service {
 	return traffic.New(traffic.Config{Self: s.id.Node.ID, View: s.group0.View, Alive: s.liveness().Alive, Caller: s.transport.Client(),
-		Meter: ports.metrics.Meter(), ClientRDMA: v.s3rdma.ClientBytes, MovedBytes: v.repair.Metrics.MovedBytes.Load})
+		Meter: ports.metrics.Meter(), ClientRDMA: v.s3rdma.ClientBytes, MovedBytes: v.repair.Metrics.MovedBytes.Load, BucketLabel: bucketLabel(cfg.Settings)})
 }

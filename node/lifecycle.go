@@ -7,11 +7,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/internal/config"
+	"objstore/internal/edge/top"
 	"objstore/repair"
 )
-
-// maxBucketSeries is how many buckets one node exports metrics for.
-const maxBucketSeries = 1000
 
 // bucketLabel returns what labels a bucket in metrics. A scrape needs no credentials, so by default that is its ID.
 func bucketLabel(s *config.Settings) func(id, name string) string {
@@ -69,7 +67,7 @@ func (c *lifecycleCollector) Collect(out chan<- prometheus.Metric) {
 	}
 	st := c.stats()
 	slices.SortFunc(st.Buckets, byInterest)
-	shown := st.Buckets[:min(len(st.Buckets), maxBucketSeries)]
+	shown := st.Buckets[:min(len(st.Buckets), top.MaxLabels)]
 	for _, b := range shown {
 		label := c.label(b.ID.String(), b.Name)
 		gauge(c.objects, b.Objects, label)

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/internal/config"
+	"objstore/internal/edge/top"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/repair"
@@ -16,7 +17,7 @@ import (
 func TestBucketMetricsAreBounded(t *testing.T) {
 	st := repair.LifecycleStats{Uncounted: 2, Markers: 7, Buckets: []repair.BucketUsage{
 		{Name: "small-but-full", Usage: metadata.Usage{Bytes: 4, UploadBytes: 5}, QuotaBytes: 10}}}
-	for i := range maxBucketSeries + 4 {
+	for i := range top.MaxLabels + 4 {
 		st.Buckets = append(st.Buckets, repair.BucketUsage{Name: fmt.Sprint("b", i), Usage: metadata.Usage{Bytes: int64(100 + i)}})
 	}
 	registry := prometheus.NewPedanticRegistry()
@@ -27,7 +28,7 @@ func TestBucketMetricsAreBounded(t *testing.T) {
 	}
 	got := map[string]float64{}
 	for _, f := range families {
-		if len(f.GetMetric()) > maxBucketSeries {
+		if len(f.GetMetric()) > top.MaxLabels {
 			t.Errorf("%s has too many series (%d)", f.GetName(), len(f.GetMetric()))
 		}
 		for _, m := range f.GetMetric() {

@@ -109,7 +109,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Clock: s.hosts.Clock(), Metrics: ports.registry, Log: cfg.Log})
 	v.reports = nodereport.New(nodereport.Deps{Self: self.ID, Version: cfg.Version, Settings: cfg.Settings, View: s.group0.View, Caller: caller,
 		Metrics: ports.registry, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, RDMALog: &ports.rdmaLog})
-	v.traffic = newTraffic(ports, s, v)
+	v.traffic = newTraffic(cfg, ports, s, v)
 	v.backup = backupsvc.New(backupsvc.Config{Source: s.group0, Caller: caller, Credentials: s.id.Credentials, Export: s.hosts.Export,
 		MasterKeys: v.masterKeys.InUse})
 	v.renewer = certrenew.New(certrenew.Config{Credentials: s.id.Credentials, View: s.group0.View, Save: s.saveCredentials, Log: cfg.Log})
@@ -144,7 +144,8 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 
 	return v, metrics.Sources{Node: self.Name, Version: cfg.Version, Drives: s.drives.Stats, Groups: s.hosts.GroupStats, Hosts: s.hosts.HostStats,
 		Cluster: v.control.ClusterStats, Repair: v.control.RepairStats, Memory: s.transport.PoolStats, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Stats,
-		Fabric: v.fabric.Stats, Health: v.control.HealthStats, Certificates: v.preflight.Expiries}.Register(ports.registry)
+		Fabric: v.fabric.Stats, Health: v.control.HealthStats, Certificates: v.preflight.Expiries,
+		BucketTraffic: v.traffic.Recorder().BucketTotals}.Register(ports.registry)
 }
 
 // saveCredentials writes the node's keys, as they are at that moment, to its data folders.

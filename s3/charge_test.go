@@ -43,7 +43,7 @@ func startMetered(t *testing.T) *meteredTeam {
 }
 
 func (s *meteredTeam) reset() {
-	s.recorder = top.NewRecorder()
+	s.recorder = top.NewRecorder(strings.Clone)
 	deps := s.deps()
 	deps.Top = s.recorder
 	var ahead time.Duration
@@ -145,7 +145,7 @@ func TestAWatchIsNeverSlow(t *testing.T) {
 
 func TestRDMABytesAreCharged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		recorder := top.NewRecorder()
+		recorder := top.NewRecorder(strings.Clone)
 		ts, lines := startLogging(t, func(d *Deps) { d.RDMA, d.Top = &memory{b: make([]byte, 1000)}, recorder })
 		before := usageIn(recorder, top.Users)[iam.RootName]
 		ts.do(t, "GET", "/bucket/k", nil, "Range", "bytes=0-999", withToken[0], withToken[1])
@@ -158,7 +158,7 @@ func TestRDMABytesAreCharged(t *testing.T) {
 }
 
 func TestARunningTransferIsChargedAlready(t *testing.T) {
-	recorder := top.NewRecorder()
+	recorder := top.NewRecorder(strings.Clone)
 	s := startTeam(t)
 	s.expect(s.root, "(200)", "PUT /bucket/big", string(make([]byte, 40<<20)))
 	s.serve(Config{}, func(d *Deps) { d.Top = recorder })
@@ -174,7 +174,7 @@ func TestARunningTransferIsChargedAlready(t *testing.T) {
 
 func TestASlowRequestSaysWhereItsTimeWent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		recorder, lines := top.NewRecorder(), make(logLines, 16)
+		recorder, lines := top.NewRecorder(strings.Clone), make(logLines, 16)
 		ts := startOn(t, Config{}, newPipes())
 		ts.expectOK(t, "PUT", "/bucket/k", "data")
 		deps := ts.deps()

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
+	"objstore/internal/edge/top"
 )
 
 // Sources are read at each scrape. All are required. They must answer from memory: a scrape waits for no drive and no
@@ -26,6 +27,8 @@ type Sources struct {
 	Health  func() *HealthStats // nil answers nothing
 
 	Certificates func() map[string]time.Time // when those that the operator has supplied expire, by use
+
+	BucketTraffic func() map[string]top.Usage // Its keys are the buckets' labels.
 }
 
 // DriveStats are one local drive's counters since the process started.
@@ -144,12 +147,12 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	v := c.s.Cluster()
 	e.gauge("cluster_formed", "1 when the cluster is formed.", flag(v.Formed))
-	e.gauge("cluster_map_epoch", "Epoch of the placement-group map that this node follows.", float64(v.MapEpoch))
+	e.gauge("cluster_map_epoch", "Epoch of this node's placement-group map.", float64(v.MapEpoch))
 	e.gauge("cluster_nodes", "Nodes of the cluster.", float64(v.Nodes))
 	e.gauge("cluster_nodes_alive", "Nodes that gossip considers alive.", float64(v.NodesAlive))
 	e.gauge("cluster_buckets", "Buckets.", float64(v.Buckets))
 	e.gauge("cluster_bucket_policy_bytes", "Size of all bucket policies and CORS rules.", float64(v.PolicyBytes))
-	e.gauge("cluster_last_backup_timestamp_seconds", "Unix time at which the last saved backup began; 0 if none is recorded.", unixSeconds(v.LastBackup))
+	e.gauge("cluster_last_backup_timestamp_seconds", "Unix time when the last saved backup began; 0 if none is recorded.", unixSeconds(v.LastBackup))
 	for use, ends := range c.s.Certificates() {
 		e.gauge("cluster_tls_expiry_timestamp_seconds", "Unix time at which this node's HTTPS chain (`https`) or Vault CA (`vault_ca`) expires.",
 			unixSeconds(ends), "use", use)
@@ -165,10 +168,13 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	if v := c.s.S3RDMA(); v != nil {
 		e.s3RDMA(v)
 	}
+	for label, u := range c.s.BucketTraffic() {
+		e.bucketTraffic(label, u)
+	}
 	e.fabric(c.s.Fabric())
 	for _, p := range c.s.Memory() {
 		e.gauge("shard_buffer_budget_bytes", "Limit of a buffer pool.", float64(p.BudgetBytes), "pool", p.Pool)
-		e.gauge("shard_buffer_in_use_bytes", "Bytes of a buffer pool that are handed out.", float64(p.InUseBytes), "pool", p.Pool)
+		e.gauge("shard_buffer_in_use_bytes", "Bytes in use in a buffer pool.", float64(p.InUseBytes), "pool", p.Pool)
 	}
 }
 
@@ -202,14 +208,14 @@ func (e emitter) repair(v RepairStats) {
 	}
 	e.counter("repair_garbage_blobs_total", "Deleted blobs whose shards were removed.", float64(v.GarbageBlobs))
 	e.gauge("repair_garbage_waiting_blobs", "Deleted blobs whose shards are not all removed yet, in the groups that this node leads.", float64(v.GarbageWaiting))
-	e.gauge("repair_garbage_waiting_bytes", "Size of the deleted blobs that are waiting, without parity.", float64(v.GarbageWaitingBytes))
+	e.gauge("repair_garbage_waiting_bytes", "Size of the waiting blobs, without parity.", float64(v.GarbageWaitingBytes))
 	e.counter("repair_orphan_blobs_total", "Blobs without a reference that were abandoned.", float64(v.Orphans))
 	e.counter("repair_moved_shards_total", "Shards that rebuilds, drains and rebalancing wrote to this node's drives.", float64(v.MovedShards))
 	e.counter("repair_moved_bytes_total", "Size of the shards that moves wrote to this node's drives.", float64(v.MovedBytes))
 	e.counter("repair_reencoded_bytes_total", "Object data that this node re-encoded to retire a profile.", float64(v.ReencodedBytes))
 	e.counter("repair_verified_shards_total", "Shards that the background check read.", float64(v.Verified))
 	e.counter("repair_bad_shards_total", "Shards that the background check found missing or corrupt.", float64(v.Bad))
-	e.counter("repair_unknown_shards_total", "Shards that the background check could not verify because their drive did not answer.", float64(v.Unknown))
+	e.counter("repair_unknown_shards_total", "Shards that the background check skipped because their drive did not answer.", float64(v.Unknown))
 	e.gauge("repair_verify_pass_seconds", "Duration of the last full check of the slowest group that this node leads; 0 before the first.", v.PassSeconds)
 	e.gauge("repair_verify_oldest_seconds", "Upper bound on the time since any shard was last checked, in the groups that this node leads.", v.OldestSeconds)
 }
@@ -218,10 +224,10 @@ func (e emitter) drive(d DriveStats) {
 	l := []string{"drive", id(d.Drive), "path", d.Path}
 	e.gauge("drive_capacity_bytes", "Size of the drive's file system.", float64(d.CapacityBytes), l...)
 	e.gauge("drive_free_bytes", "Free space of the drive's file system.", float64(d.FreeBytes), l...)
-	e.gauge("drive_shards", "Completely written shards on the drive.", float64(d.Shards), l...)
-	e.gauge("drive_shard_bytes", "Bytes of completely written shards on the drive.", float64(d.ShardBytes), l...)
+	e.gauge("drive_shards", "Completely written shards.", float64(d.Shards), l...)
+	e.gauge("drive_shard_bytes", "Bytes of completely written shards.", float64(d.ShardBytes), l...)
 	e.gauge("drive_fenced", "1 when the drive is fenced and accepts no new shards.", flag(d.Fenced), l...)
-	e.gauge("drive_stuck_operations", "Operations that are past their deadline.", float64(d.Stuck), l...)
+	e.gauge("drive_stuck_operations", "Operations past their deadline.", float64(d.Stuck), l...)
 	e.counter("drive_reads_total", "Reads.", float64(d.Reads), l...)
 	e.counter("drive_read_bytes_total", "Bytes read.", float64(d.ReadBytes), l...)
 	e.counter("drive_direct_read_bytes_total", "Bytes read with O_DIRECT, bypassing the page cache.", float64(d.DirectReadBytes), l...)
@@ -253,7 +259,7 @@ func (e emitter) host(h HostStats) {
 	e.counter("meta_syncs_total", "Syncs of the metadata log.", float64(h.Syncs), l...)
 	e.counter("meta_sync_seconds_total", "Time spent in syncs of the metadata log.", h.SyncSeconds, l...)
 	e.counter("meta_elections_total", "Elections that a replica here began.", float64(h.Elections), l...)
-	e.counter("meta_read_rounds_total", "Rounds in which a leader here asked the voters before it answered reads.", float64(h.ReadRounds), l...)
+	e.counter("meta_read_rounds_total", "Rounds in which a leader here asked the voters before answering reads.", float64(h.ReadRounds), l...)
 	e.counter("meta_leased_reads_total", "Reads that a leader here answered under its leader lease, without a round.", float64(h.LeasedReads), l...)
 	e.counter("meta_snapshots_sent_total", "Snapshots sent.", float64(h.SnapshotsSent), l...)
 	e.counter("meta_snapshots_received_total", "Snapshots installed.", float64(h.SnapshotsReceived), l...)

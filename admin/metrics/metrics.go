@@ -79,19 +79,19 @@ func New(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 	}
 	m := &Metrics{
 		s3Requests:  counter("s3_requests_total", "S3 requests answered, by operation and HTTP status.", "op", "code"),
-		s3Seconds:   prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "objstore", Name: "s3_request_seconds", Help: "Time from receiving the request headers to the end of the response.", Buckets: latencyBuckets()}, []string{"op"}),
+		s3Seconds:   prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "objstore", Name: "s3_request_seconds", Help: "Time from the request's headers to the response's end.", Buckets: latencyBuckets()}, []string{"op"}),
 		s3In:        counter("s3_received_bytes_total", "Body bytes received from S3 clients.", "op"),
 		s3Out:       counter("s3_sent_bytes_total", "Body bytes sent to S3 clients.", "op"),
 		inFlight:    prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "objstore", Name: "s3_requests_in_flight", Help: "S3 requests being served."}),
 		s3Entries:   counter("s3_batch_entries_total", "Entries of answered batched GETs, by status.", "code"),
-		s3Repeated:  counter("s3_repeated_writes_total", "Writes that changed nothing and got the outcome of an earlier attempt with the same write ID.", "op"),
+		s3Repeated:  counter("s3_repeated_writes_total", "Writes that only got the outcome of an earlier attempt with their write ID.", "op"),
 		s3RDMAFail:  counter("s3_rdma_failures_total", "Failed RDMA transfers, by likely cause (docs/operations/rdma-troubleshooting.md#failed-transfers).", "cause"),
 		portProbes:  counter("s3_rdma_port_probes_total", "Tests of clients' RDMA ports, by outcome and reason. Those of ports on other fabrics fail.", "outcome", "reason"),
 		s3RDMA:      counter("s3_rdma_requests_total", "S3 requests that asked for RDMA, by outcome and reason.", "op", "outcome", "reason"),
-		shardBytes:  counter("shard_bytes_total", "Shard bytes moved, each counted once, at the gateway.", "transport", "op"),
+		shardBytes:  counter("shard_bytes_total", "Shard bytes moved, counted at the gateway.", "transport", "op"),
 		shardOps:    counter("shard_ops_total", "Shard transfers, counted at the gateway.", "transport", "op"),
 		shardTime:   counter("shard_seconds_total", "Total duration of shard transfers.", "transport", "op"),
-		fallbacks:   counter("shard_fallback_total", "Shards that fell back from RDMA to TCP, wholly or in part; each counted once, at the gateway.", "reason"),
+		fallbacks:   counter("shard_fallback_total", "Shards that wholly or partly fell back from RDMA to TCP, counted at the gateway.", "reason"),
 		wireRefused: counter("cluster_connections_refused_total", "Internode connections refused, by reason.", "reason"),
 		events:      counter("cluster_events_total", "Internal events of this node, by name, such as drive_fenced or ballast_released.", "event"),
 	}

@@ -21,6 +21,7 @@ func complete(s Sources) Sources {
 	orEmpty(&s.S3RDMA)
 	orEmpty(&s.Fabric)
 	orEmpty(&s.Health)
+	orEmpty(&s.BucketTraffic)
 	orEmpty(&s.Certificates)
 	if s.RDMA == nil {
 		s.RDMA = func() (admin.RDMAInfo, bool) { return admin.RDMAInfo{}, false }

@@ -48,7 +48,7 @@ func (e emitter) rdma(n admin.RDMAInfo) {
 		e.gauge("rdma_inflight_limit_bytes", "Limit on bytes in flight into this device.", float64(r.InflightLimit), l...)
 		e.gauge("rdma_offered_bytes", "Bytes that other nodes may read now.", float64(r.OfferedBytes), l...)
 		e.gauge("rdma_quarantined_bytes", "Offered bytes that cannot be reused until their connection is closed.", float64(r.QuarantinedBytes), l...)
-		e.gauge("rdma_devices_unclosed", "Old handles of the rail's device that could not be closed yet after a failure; with five the rail stays down until they close or the node restarts.", float64(r.Unclosed), l...)
+		e.gauge("rdma_devices_unclosed", "Device handles left open by failures. Five keep the rail down until they close or the node restarts.", float64(r.Unclosed), l...)
 		for _, name := range slices.Sorted(maps.Keys(r.Counters)) {
 			e.counter("rdma_"+name+"_total", cmp.Or(rdmaCounterHelp[name], "Events of the RDMA transport."), float64(r.Counters[name]), l...)
 		}

@@ -8,7 +8,7 @@ import (
 )
 
 func (e emitter) s3RDMADirect(d *admin.S3RDMADirect) {
-	const gets = "Successful GETs over RDMA with this node as gateway, by how much of the body the storage nodes placed directly."
+	const gets = "This gateway's successful GETs over RDMA, by how much the storage nodes placed directly."
 	e.counter("s3_rdma_direct_gets_total", gets, float64(d.All), "placed", "all")
 	e.counter("s3_rdma_direct_gets_total", gets, float64(d.Partly), "placed", "some")
 	e.counter("s3_rdma_direct_gets_total", gets, float64(d.None), "placed", "none")

@@ -24,8 +24,8 @@ func (e emitter) s3RDMA(s *S3RDMAStats) {
 		e.gauge("s3_rdma_initiators", "DC initiators of the port.", float64(p.Initiators), l...)
 		e.gauge("s3_rdma_initiators_free", "DC initiators of the port that are idle and usable.", float64(p.Free), l...)
 		e.counter("s3_rdma_device_failures_total", "Times that the port's device failed and was closed; DC and RC count separately.", float64(p.DeviceFailures), l...)
-		e.counter("s3_rdma_device_reopened_total", "Times that the port's device was opened again after it failed.", float64(p.Reopened), l...)
-		e.gauge("s3_rdma_devices_unclosed", "Old handles of the port's device that could not be closed yet after a failure; with five the port stays down until they close or the node restarts.", float64(p.Unclosed), l...)
+		e.counter("s3_rdma_device_reopened_total", "Times that the port's failed device was reopened.", float64(p.Reopened), l...)
+		e.gauge("s3_rdma_devices_unclosed", "Device handles left open by failures. Five keep the port down until they close or the node restarts.", float64(p.Unclosed), l...)
 		if p.Link != nil {
 			e.s3RDMASelfTests(p.Name, p.Link.SelfTests)
 		}
@@ -38,7 +38,7 @@ func (e emitter) s3RDMA(s *S3RDMAStats) {
 	e.counter("s3_rdma_bytes_total", "Body bytes moved over RDMA, completed.", float64(s.ReadBytes), "direction", "put")
 	e.counter("s3_rdma_bytes_total", "Body bytes moved over RDMA, completed.", float64(s.WrittenBytes), "direction", "get")
 	e.counter("s3_rdma_unstaged_bytes_total", "Body bytes moved over RDMA without a copy through staging memory.", float64(s.UnstagedBytes))
-	e.counter("s3_rdma_transfers_total", "Transfers that got an initiator or a connection, and staging memory.", float64(s.Transfers))
+	e.counter("s3_rdma_transfers_total", "Transfers that got staging memory, and an initiator or connection.", float64(s.Transfers))
 	e.counter("s3_rdma_busy_total", "Transfers refused because no initiator or staging memory was free, or the connection was in use.", float64(s.Busy))
 	e.counter("s3_rdma_work_requests_total", "Work requests posted.", float64(s.Requests))
 	e.counter("s3_rdma_initiators_mended_total", "Initiators recovered after an error.", float64(s.Mended))

@@ -7,7 +7,7 @@ import (
 )
 
 func (e emitter) warnings(counts map[admin.FindingKind]int) {
-	const help = "Warnings in admin info that announce a later failure. Only the leader of group 0 exports it."
+	const help = "Warnings in admin info that announce a later failure. Only group 0's leader exports it."
 	for _, kind := range []admin.FindingKind{admin.KindCertificate, admin.KindBackup, admin.KindBackupFailed, admin.KindBackupRoom,
 		admin.KindSettingsDiffer, admin.KindStartFile, admin.KindNodeKeysDiffer} {
 		e.gauge("cluster_warnings", help, float64(counts[kind]), "kind", string(kind))

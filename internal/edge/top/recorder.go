@@ -45,12 +45,13 @@ type Report struct {
 //
 // The busiest user is by definition in most requests, so a lock for each name would be as contended
 // as a single one. Instead, each request goes to a random shard, which has lists of its own.
-// Advance and Report move what the shards hold into the current step.
+// The methods that read, and Advance, move what the shards hold into the current step.
 type Recorder struct {
 	shards []shard
 	mu     struct {
 		sync.Mutex
-		steps []*period // oldest first; the last one is open
+		steps  []*period // oldest first; the last one is open
+		totals totals
 	}
 }
 
@@ -58,6 +59,7 @@ type shard struct {
 	mu struct {
 		sync.Mutex
 		lists
+		all Usage // This is the sum of all charges, with or without a bucket.
 	}
 	_ [64]byte // keeps the next shard's lock out of these cache lines
 }
@@ -74,9 +76,11 @@ type period struct {
 }
 
 // NewRecorder returns an empty recorder. Its owner must call Advance every few seconds.
-func NewRecorder() *Recorder {
+// label returns a bucket's key in BucketTotals, or "" if there is no such bucket. It must not block.
+func NewRecorder(label func(bucket string) string) *Recorder {
 	r := &Recorder{shards: make([]shard, min(runtime.GOMAXPROCS(0), maxShards))}
 	r.mu.steps = []*period{{start: time.Now()}}
+	r.mu.totals = totals{label: label, active: map[string]*total{}, leaving: map[string]Usage{}}
 	return r
 }
 
@@ -85,6 +89,7 @@ func (r *Recorder) Charge(names *Names, u Usage) {
 	s := &r.shards[rand.IntN(len(r.shards))]
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.mu.all.Add(u)
 	for list, name := range names {
 		if name != "" {
 			s.mu.busiest[list].add(name, u)
@@ -126,18 +131,29 @@ func (r *Recorder) advanceLocked(now time.Time) {
 	}
 }
 
-// collectLocked empties the shards into the open step. Requests wait only for the swap.
+// collectLocked empties the shards into the open step and the totals. Requests wait only for the swap.
 func (r *Recorder) collectLocked(now time.Time) {
 	open := r.mu.steps[len(r.mu.steps)-1]
 	open.end = now
 	for i := range r.shards {
 		s := &r.shards[i]
 		s.mu.Lock()
-		taken := s.mu.lists
-		s.mu.lists = lists{}
+		taken, all := s.mu.lists, s.mu.all
+		s.mu.lists, s.mu.all = lists{}, Usage{}
 		s.mu.Unlock()
 		open.merge(&taken)
+		r.mu.totals.add(&taken.busiest[Buckets], all, now)
 	}
+	r.mu.totals.advance(now)
+}
+
+// BucketTotals returns counters for Prometheus, by label: those of at most MaxLabels buckets, and OtherLabel.
+func (r *Recorder) BucketTotals() map[string]Usage {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := time.Now()
+	r.collectLocked(now)
+	return r.mu.totals.read(now)
 }
 
 func (l *lists) merge(other *lists) {

@@ -11,6 +11,9 @@ const (
 	// keptNames is how many names survive a purge for their requests, and how many for their bytes.
 	// A purge thus frees at least half of the list, which pays for its sorting.
 	keptNames = MaxNames / 4
+
+	// requestBytes is what a request weighs in a Cost: about as many bytes take the same CPU time.
+	requestBytes = 128 << 10
 )
 
 // Usage is the load that was charged to a name.
@@ -29,6 +32,17 @@ func (u *Usage) Add(v Usage) {
 	u.RDMA += v.RDMA
 	u.Copied += v.Copied
 }
+
+func (u *Usage) subtract(v Usage) {
+	u.Requests -= v.Requests
+	u.Received -= v.Received
+	u.Sent -= v.Sent
+	u.RDMA -= v.RDMA
+	u.Copied -= v.Copied
+}
+
+// Cost returns the requests and the bytes as one figure, in bytes.
+func (u Usage) Cost() uint64 { return u.Bytes() + u.Requests*requestBytes }
 
 // Bytes returns all bytes that were moved.
 func (u Usage) Bytes() uint64 { return u.Received + u.Sent + u.Copied }

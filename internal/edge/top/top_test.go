@@ -32,7 +32,7 @@ func run(r *Recorder, d time.Duration) {
 
 func TestCountsAreExactUpToTheLimitWhateverTheConcurrency(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := NewRecorder()
+		r := NewRecorder(strings.Clone)
 		var senders sync.WaitGroup
 		for range 8 {
 			senders.Go(func() {
@@ -67,7 +67,7 @@ func TestHeavyNamesSurviveAFloodAndNobodyIsOvercharged(t *testing.T) {
 		seed := rand.Uint64()
 		t.Log("seed", seed)
 		random := rand.New(rand.NewPCG(seed, 0))
-		r, truth := NewRecorder(), map[string]Usage{}
+		r, truth := NewRecorder(strings.Clone), map[string]Usage{}
 		var total Usage
 		charge := func(name string, u Usage) {
 			r.Charge(&Names{Clients: name}, u)
@@ -124,7 +124,7 @@ func TestAMillionDistinctNamesDoNotGrowTheMemory(t *testing.T) {
 		)
 		padding := strings.Repeat("x", 1000)
 		before := heapBytes()
-		r := NewRecorder()
+		r := NewRecorder(strings.Clone)
 		r.shards = make([]shard, maxShards)
 		for i := 1; i <= requests; i++ {
 			key := strconv.Itoa(i) + padding
@@ -154,7 +154,7 @@ func TestAMillionDistinctNamesDoNotGrowTheMemory(t *testing.T) {
 
 func TestLoadAndSlowRequestsLeaveWithTheirWindows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := NewRecorder()
+		r := NewRecorder(strings.Clone)
 		run(r, 5*time.Minute+2*time.Second)
 		r.Charge(&Names{Users: "alice"}, Usage{Requests: 1})
 		r.AddSlow(&Slow{Timing: Timing{Took: time.Second}})
@@ -212,5 +212,18 @@ func TestNeitherStalledClientsNorOneUserFillTheSlowList(t *testing.T) {
 	}
 	if all := s.All(); count("modest") != slowPerCause/2 || all[slowPerCause/2-1].Took != 105*time.Second {
 		t.Errorf("two users do not share the places: %+v", all)
+	}
+}
+
+// BenchmarkCharge measures what the lists and the bucket totals add to a request.
+func BenchmarkCharge(b *testing.B) {
+	r := NewRecorder(strings.Clone)
+	var names [100]Names
+	for i := range names {
+		names[i] = Names{Users: "alice", Buckets: strconv.Itoa(i), Clients: "192.0.2.1"}
+	}
+	b.ReportAllocs()
+	for i := 0; b.Loop(); i++ {
+		r.Charge(&names[i%len(names)], Usage{Requests: 1, Sent: 4096})
 	}
 }

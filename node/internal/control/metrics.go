@@ -39,7 +39,7 @@ func (s *Service) healthStats(ctx context.Context) *metrics.HealthStats {
 	}
 	info := s.assess(ctx, s.deps.Source.View())
 	stats := &metrics.HealthStats{Status: info.Health.Status, Redundancy: *info.Redundancy, Moves: info.Moves, Holds: info.Holds,
-		Findings: map[admin.FindingKind]int{}}
+		Findings: map[admin.FindingKind]int{}, Usable: info.Usable}
 	for _, f := range info.Health.All() {
 		stats.Findings[f.Kind]++
 	}

@@ -22,6 +22,9 @@ type Config struct {
 	Meter      *meter.Meter
 	ClientRDMA func() (received, sent uint64) // totals, in bytes
 	MovedBytes func() int64                   // total
+
+	// BucketLabel chooses what stands for a bucket in metrics.
+	BucketLabel func(id, name string) string
 }
 
 // Service implements server.TrafficReporter.
@@ -36,12 +39,20 @@ type Service struct {
 
 // New returns a service. Run takes its samples.
 func New(cfg Config) *Service {
-	return &Service{cfg: cfg, recorder: top.NewRecorder(), history: newHistory(time.Now(), func() meter.Reading {
+	return &Service{cfg: cfg, recorder: top.NewRecorder(cfg.labelOf), history: newHistory(time.Now(), func() meter.Reading {
 		r := cfg.Meter.Read()
 		r.Counts[meter.RDMAReceived], r.Counts[meter.RDMASent] = cfg.ClientRDMA()
 		r.Counts[meter.MovedBytes] = uint64(cfg.MovedBytes())
 		return r
 	})}
+}
+
+// labelOf returns the label of the bucket with this name, or "" if there is none.
+func (c *Config) labelOf(name string) string {
+	if b := c.View().Buckets[name]; b != nil {
+		return c.BucketLabel(b.ID.String(), b.Name)
+	}
+	return ""
 }
 
 // Recorder returns what the S3 handler must tell of its requests.

@@ -12,12 +12,8 @@ import (
 	"objstore/internal/wire"
 )
 
-const (
-	// shownNames is how many names a list shows for their requests, and how many for their bytes.
-	shownNames = 10
-	// requestBytes is what a request weighs in a list's order: about as many bytes take the same CPU time.
-	requestBytes = 128 << 10
-)
+// shownNames is how many names a list shows for their requests, and how many for their bytes.
+const shownNames = 10
 
 // topResult is the cluster's lists before they are adapted to a caller.
 type topResult struct {
@@ -106,7 +102,7 @@ func busiest(reports []*top.Report, list top.List) admin.Busiest {
 			shown = append(shown, c)
 		}
 	}
-	sortBy(shown, func(u top.Usage) uint64 { return u.Bytes() + u.Requests*requestBytes })
+	sortBy(shown, top.Usage.Cost)
 
 	b := admin.Busiest{Entries: []admin.Load{}, MaxErrorRequests: maxError.Requests, MaxErrorBytes: maxError.Bytes}
 	for _, c := range shown {
