@@ -66,9 +66,14 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 		if _, err := cl.Get(t.Context(), "bucket", "key", buffer, 0, 0); err != nil {
 			return err
 		}
-		if err := checkValues(panels, map[string]float64{
+		info, err := api.Info(t.Context())
+		if err != nil || info.Usable == nil {
+			return errors.Join(errors.New("the usable space is unknown"), err)
+		}
+		const labeledAlike = "count(max by (bucket) (objstore_bucket_requests_total) and on (bucket) objstore_bucket_bytes)"
+		if err := checkValues(append(panels, panel{"traffic", []panelQuery{{Expr: labeledAlike}}}), map[string]float64{
 			"Nodes down": 0, "Nodes not scraped": 0, "Buckets": 1, "Objects": 1, "Object data": size, "Quota used": 0.25,
-			"RDMA share of bytes": 1,
+			"RDMA share of bytes": 1, "Usable space": float64(info.Usable.Bytes), "traffic": 1,
 		}); err != nil {
 			return err
 		}
@@ -107,7 +112,7 @@ func readDashboard(t *testing.T) []panel {
 			List []struct{ Name, Type, Query string }
 		}
 	}
-	variables := strings.NewReplacer("$job", "objstore", "$instance", ".+", "$__rate_interval", "5m")
+	variables := strings.NewReplacer("$job", "objstore", "$instance", ".+", "$__rate_interval", "5m", "$__range", "1h")
 	must.Succeed(t, json.Unmarshal([]byte(variables.Replace(string(must.ReadFile(t, "../../deploy/grafana/objstore.json")))), &dashboard))
 	for _, v := range dashboard.Templating.List {
 		if v.Type == "query" {
