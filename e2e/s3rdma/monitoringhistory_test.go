@@ -66,12 +66,12 @@ func (h history) record(t *testing.T, node string, load func(minute int, charge 
 func TestDashboardAndTotalsShowWhoLoadedTheCluster(t *testing.T) {
 	const gib = 1 << 30
 	h := history{}
-	for _, node := range []string{"n1", "n2"} {
+	for node, quiet := range map[string]int{"n1": 10 * top.MaxLabels, "n2": 0} {
 		h.record(t, node, func(minute int, charge func(string, top.Usage)) {
 			charge("steady", top.Usage{Requests: 600, Sent: 60 << 20})
 			switch minute {
 			case 1: // before the hour that the dashboard shows
-				for i := range 10 * top.MaxLabels {
+				for i := range quiet {
 					charge(fmt.Sprint("quiet", i), top.Usage{Requests: 1})
 				}
 			case 20, 40:
