@@ -165,8 +165,64 @@ func TestVersionsAreShownRestoredAndDeleted(t *testing.T) {
 	requireShown(t, b, "#notice", "Only versions that were written while versioning was on remain")
 	c.put(t, bucket, key, []byte("fourth"))
 	b.Follow("#versions tr:nth-child(1) .restore")
-	requireShown(t, b, "#problem", "has replaced this version")
+	requireShown(t, b, "#problem", "nothing was changed")
 	c.requireContent(t, bucket, key, "fourth")
+}
+
+func TestADeletedObjectIsRestoredFromTheListing(t *testing.T) {
+	c, bucket := sharedCluster(t), "restore-listed"
+	c.addBucket(t, bucket)
+	c.put(t, bucket, "d/report", []byte("text"))
+	b := c.signIn(t, c.root())
+	requireButtons := func(want ...string) {
+		t.Helper()
+		if got := b.Texts("#objects button"); !slices.Equal(got, want) {
+			t.Fatalf("the buttons are %q, want %q", got, want)
+		}
+	}
+	page := c.page("objects?prefix=d/&bucket=" + bucket)
+	b.Open(page)
+	requireButtons("Delete permanently", "Delete selected permanently")
+	b.Screenshot("objects-unversioned")
+	c.setVersioning(t, bucket, types.BucketVersioningStatusEnabled)
+	b.Open(page)
+	requireButtons("Delete", "Delete selected")
+	b.Follow(".delete")
+	b.Follow("#versions")
+	requireButtons("Restore", "Restore", "Delete permanently", "Delete selected permanently")
+	b.Follow(".restore")
+	requireShown(t, b, "#objects", "Current")
+	c.requireContent(t, bucket, "d/report", "text")
+
+	// This user may not remove the marker, but may copy the version before it.
+	key := c.addUser(t, "restorer", "read-write")
+	b.SignIn(c.Nodes[0].Admin, key.AccessKey, key.Secret)
+	b.Open(page)
+	b.Follow(".delete")
+	b.Follow("#versions")
+	requireButtons("Restore")
+	b.Follow(".restore")
+	c.requireContent(t, bucket, "d/report", "text")
+}
+
+func TestASearchAcceptsPastedText(t *testing.T) {
+	c, bucket := sharedCluster(t), "search"
+	c.addBucket(t, bucket)
+	for _, key := range []string{"runs/log.txt", "runs/model.pt", "runs/ draft", "runs/runs/model.bin", "other/file", "top"} {
+		c.put(t, bucket, key, nil)
+	}
+	b := c.signIn(t, c.root())
+	for text, want := range map[string]string{
+		"log": "log.txt", "log.txt ": "log.txt", " log": "log.txt", " dr": "␣draft",
+		"runs/log.txt": "log.txt", "search/runs/log.txt ": "log.txt", " s3://search/runs/log.txt ": "log.txt", "other/file": "file",
+		"runs/model": "model.bin", "runs/absent": "", "top": "",
+	} {
+		b.Open(c.page("objects?prefix=runs/&bucket=" + bucket))
+		submitField(b, "#go", text)
+		if got := b.Text(".object .key"); got != want || (want == "" && b.Count(".crumbs a") != 2) {
+			t.Errorf("%q finds %q in %q, want %q", text, got, b.Texts(".crumbs a"), want)
+		}
+	}
 }
 
 func TestVersionsAndFoldersArePaged(t *testing.T) {
@@ -197,6 +253,13 @@ func TestVersionsAndFoldersArePaged(t *testing.T) {
 			t.Errorf("%s has pages of %v rows, want %v and no repeats", test.page, sizes, test.sizes)
 		}
 	}
+
+	// A later page does not show the newest version, which a restore must know.
+	b.Open(c.page("objects?versions=1&bucket=" + bucket))
+	b.Follow("[rel=next]")
+	b.Follow(".restore")
+	requireShown(t, b, "#notice", "Restored")
+	requireShown(t, b, ".pager", "Page 2")
 }
 
 func TestDeletingASelectionReportsLockedVersions(t *testing.T) {

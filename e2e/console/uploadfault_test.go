@@ -171,7 +171,7 @@ func TestDroppedFilesAreUploadedAndTheSelectionStaysWithItsObjects(t *testing.T)
 	c.put(t, bucket, "z", nil)
 	b := c.signIn(t, c.root())
 	b.Open(c.page("objects?bucket=" + bucket))
-	b.Click(`[form=selection][value=":m"]`)
+	b.Click(`[form=selection][value^=":m:"]`)
 
 	nested, single := map[string][]byte{"a.txt": []byte("a"), "2026/b.txt": []byte("b")}, map[string][]byte{"c.txt": []byte("c")}
 	folder, _ := writeFiles(t, nested)
@@ -187,7 +187,7 @@ func TestDroppedFilesAreUploadedAndTheSelectionStaysWithItsObjects(t *testing.T)
 
 	// A browser restores check boxes by their position, where another object is now.
 	b.Open(c.page("objects?bucket=" + bucket + "&prefix="))
-	b.Click(`[form=selection][value=":m"]`)
+	b.Click(`[form=selection][value^=":m:"]`)
 	b.Follow("#settings")
 	c.put(t, bucket, "a", nil)
 	b.Back()

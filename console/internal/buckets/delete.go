@@ -36,7 +36,7 @@ func deleteObjects(c *ui.Call, bucket string) error {
 	}
 	// Each key gets its own request, because the XML body of DeleteObjects cannot carry every key.
 	report := deleteEach(targets, c.Message, func(e *entry) (http.Header, error) { return deleteEntry(c, bucket, e) })
-	report.Back = afterDelete(c, bucket)
+	report.Back = returnURL(c, bucket)
 	if len(report.Failures) == 0 {
 		return c.Redirect(report.Back, report.Summary())
 	}
@@ -74,24 +74,33 @@ func checkStillVersioned(c *ui.Call, bucket string) error {
 	return err
 }
 
-var errReplaced = &ui.Error{Status: http.StatusConflict, Message: "A new object has replaced this version, so nothing was changed. Reload the page."}
+var errReplaced = conflict("Someone has written or deleted this object since the page was loaded, so nothing was changed. Reload the page.")
 
-// deleteEntry sends one DELETE. Unless versioning is on, a write takes over the ID of the null version or marker. The DELETE
-// must not remove such a write, nor one that has replaced a listed object.
+// deleteEntry sends one DELETE. A write takes over the name of an object and, unless versioning is on, the ID of the null
+// version or marker. The DELETE must not remove such a write, so it compares the ETag that was listed.
 func deleteEntry(c *ui.Call, bucket string, e *entry) (http.Header, error) {
 	request := e.request(http.MethodDelete, bucket)
 	switch {
-	case e.ETag != "" && c.Viewer.Can("s3:GetObject", bucket, e.Key): // If-Match needs that action
-		request.Header = http.Header{"If-Match": {e.ETag}}
-	case e.Version == nullVersion: // unlike If-Match, this check is not atomic
-		page, err := listVersions(c, bucket, e.Key, "", pageSize)
+	case e.ETag == "" && e.Version != nullVersion: // no write can take over its ID
+	case c.Viewer.Can("s3:GetObject", bucket, e.Key): // If-Match needs that action
+		request.Header = http.Header{"If-Match": {cmp.Or(e.ETag, `""`)}} // a marker's ETag is empty
+	default: // unlike If-Match, this check is not atomic
+		page, err := list(c, &listRequest{bucket: bucket, prefix: e.Key, versions: e.Version != "", limit: pageSize})
 		if err != nil {
 			return nil, err
 		}
-		if slices.ContainsFunc(page.entries, func(now entry) bool { return now.Version == nullVersion && !now.Marker && now.ETag != e.ETag }) {
+		replaced := func(now entry) bool {
+			return now.Key == e.Key && now.Version == e.Version && !now.Marker && now.ETag != e.ETag
+		}
+		if slices.ContainsFunc(page.entries, replaced) {
 			return nil, errReplaced
 		}
 	}
+	return sendConditional(c, request)
+}
+
+// sendConditional returns errReplaced if the request's condition does not hold.
+func sendConditional(c *ui.Call, request *ui.S3Request) (http.Header, error) {
 	header, err := c.S3(request, nil)
 	if err != nil && ui.StatusOf(err) == http.StatusPreconditionFailed {
 		err = errReplaced
@@ -152,14 +161,14 @@ func (r *deleteCounts) Summary() string {
 	return strings.Join(sentences, " ")
 }
 
-// afterDelete returns the page that the form was on, or the folder of an object that is gone.
-func afterDelete(c *ui.Call, bucket string) string {
+// returnURL returns the page that the form was on, or the folder of an object that is gone.
+func returnURL(c *ui.Call, bucket string) string {
 	key := c.Query("key")
 	if key == "" {
 		return samePage(listingURL("objects", bucket, c.Query("prefix"), showsVersions(c)), c.R.URL.Query())
 	}
 	if c.Viewer.Can("s3:ListBucketVersions", bucket, "") {
-		if page, err := listVersions(c, bucket, key, "", 1); err == nil && len(page.entries) > 0 {
+		if newest, err := newestTarget(c, bucket, key); err == nil && newest != "" {
 			return objectURL("object", bucket, key)
 		}
 	}
@@ -175,17 +184,31 @@ func restoreObject(c *ui.Call, bucket string) error {
 	if target.Version == "" {
 		return ui.Invalid("The form does not name a version to restore.")
 	}
-	notice := "Restored the version as a new current version."
+	restore, notice := copyToCurrent, "Restored the version as a new current version."
 	if target.Marker {
-		notice = "Removed the delete marker."
-		_, err = deleteEntry(c, bucket, &target)
-	} else {
-		err = copyToCurrent(c, bucket, &target)
+		restore, notice = removeMarker, "Removed the delete marker."
 	}
-	if err != nil {
+	if err := restore(c, bucket, &target); err != nil {
 		return err
 	}
-	return c.Redirect(objectURL("object", bucket, target.Key), notice)
+	return c.Redirect(returnURL(c, bucket), notice)
+}
+
+// checkNewest refuses a restore if the key's newest version is no longer the one that the page showed.
+func checkNewest(c *ui.Call, bucket, key string) error {
+	newest, err := newestTarget(c, bucket, key)
+	if err == nil && newest != c.Field("newest") {
+		return errReplaced
+	}
+	return err
+}
+
+func removeMarker(c *ui.Call, bucket string, marker *entry) error {
+	if err := checkNewest(c, bucket, marker.Key); err != nil {
+		return err
+	}
+	_, err := deleteEntry(c, bucket, marker)
+	return err
 }
 
 func copyToCurrent(c *ui.Call, bucket string, version *entry) error {
@@ -196,8 +219,18 @@ func copyToCurrent(c *ui.Call, bucket string, version *entry) error {
 	if err != nil {
 		return err
 	}
+	// A copy can take long. Its condition is read before checkNewest, so that one of the two sees any write. An object that
+	// the viewer cannot read has only the check.
+	if current, err := c.S3(&ui.S3Request{Method: http.MethodHead, Bucket: bucket, Key: version.Key}, nil); err == nil {
+		header.Set("If-Match", current.Get("ETag"))
+	} else if ui.StatusOf(err) == http.StatusNotFound {
+		header.Set("If-None-Match", "*")
+	}
+	if err := checkNewest(c, bucket, version.Key); err != nil {
+		return err
+	}
 	source := "/" + bucket + "/" + sigv4.Escape(version.Key) + "?versionId=" + sigv4.EscapeQuery(version.Version)
 	header.Set("X-Amz-Copy-Source", source)
-	_, err = c.S3(&ui.S3Request{Method: http.MethodPut, Bucket: bucket, Key: version.Key, Header: header}, nil)
+	_, err = sendConditional(c, &ui.S3Request{Method: http.MethodPut, Bucket: bucket, Key: version.Key, Header: header})
 	return err
 }

@@ -21,7 +21,8 @@
 //
 // A browser changes line breaks in form fields, so a key travels either in a URL or URL-encoded in a field.
 //
-// A page has 100 rows and costs one list request, whatever the bucket's size. A selection covers at most
-// one page. No delete bypasses governance retention. Restore copies an old version of up to 5 GiB.
+// A page has 100 rows and costs at most two list requests, whatever the bucket's size. A selection covers at most
+// one page. A form names what its page showed, and changes nothing if a write has replaced that.
+// No delete bypasses governance retention. Restore copies an old version of up to 5 GiB.
 // Names show control characters as escapes, and spaces at their ends as a visible symbol.
 package buckets

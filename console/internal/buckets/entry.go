@@ -99,7 +99,7 @@ func (e *entry) Target() string {
 	if e.Marker {
 		target += markerSuffix
 	}
-	if e.ETag != "" && e.Version != "" {
+	if e.ETag != "" {
 		target += etagSeparator + e.ETag
 	}
 	return target
@@ -131,28 +131,55 @@ type row struct {
 	entry
 	Bucket string
 	Name   string // the key without its folder; empty for the object that marks the folder itself
+	Newest string // the Target of the key's newest version, which a restore expects; "" if unknown
 
-	CanRead, CanDelete, CanRestore  bool
-	DeleteQuestion, RestoreQuestion string
+	CanRead, CanDelete, CanRestore               bool
+	DeleteLabel, DeleteQuestion, RestoreQuestion string
+}
+
+// newRows returns the rows of a listing's page.
+func newRows(c *ui.Call, bucket string, entries []entry, state versioning) []row {
+	var newest string
+	if len(entries) > 0 && !entries[0].Latest { // the page starts among the versions of a key
+		newest, _ = newestTarget(c, bucket, entries[0].Key) // without it, they offer no restore
+	}
+	rows := make([]row, len(entries))
+	for i, e := range entries {
+		if e.Latest {
+			newest = e.Target()
+		}
+		rows[i] = newRow(c.Viewer, bucket, e, state)
+		rows[i].Newest = newest
+	}
+	return rows
+}
+
+// newestTarget returns the Target of a key's newest version, or "" if it has none.
+func newestTarget(c *ui.Call, bucket, key string) (string, error) {
+	page, err := listVersions(c, bucket, key, "", 1)
+	if err != nil || len(page.entries) == 0 {
+		return "", err
+	}
+	return page.entries[0].Target(), nil
 }
 
 func newRow(viewer *ui.Viewer, bucket string, e entry, state versioning) row {
 	can := func(action string) bool { return viewer.Can(action, bucket, e.Key) }
-	r := row{entry: e, Bucket: bucket, Name: markSpaces(e.Key[len(folderOf(e.Key)):])}
+	r := row{entry: e, Bucket: bucket, Name: markSpaces(e.Key[len(folderOf(e.Key)):]), DeleteLabel: "Delete permanently"}
 	key := `"` + ui.Visible(e.Key) + `"`
 	if e.Version == "" {
 		r.CanRead, r.CanDelete = can("s3:GetObject"), can("s3:DeleteObject")
 		r.DeleteQuestion = "Delete " + key + "? " + state.DeleteEffect()
+		if state == versioningEnabled { // only then can it certainly be undone
+			r.DeleteLabel = "Delete"
+		}
 		return r
 	}
 	r.CanDelete = can("s3:DeleteObjectVersion")
 	if e.Marker {
 		r.CanRestore = e.Latest && r.CanDelete
-		r.DeleteQuestion = "Remove this delete marker of " + key + "?"
-		if e.Latest {
-			r.DeleteQuestion += " The version before it, if there is one, becomes current."
-		}
-		r.RestoreQuestion = r.DeleteQuestion
+		r.DeleteLabel, r.DeleteQuestion = "Remove marker", "Remove this delete marker of "+key+"?"
+		r.RestoreQuestion = r.DeleteQuestion + " The version before it, if there is one, becomes current."
 		return r
 	}
 	r.CanRead = can("s3:GetObjectVersion")

@@ -67,7 +67,7 @@ func showObject(c *ui.Call, bucket string) error {
 			header = withChecksums
 		}
 		v.Facts = append(objectFacts(header), lockFacts(header, func(action string) bool { return c.Viewer.Can(action, bucket, key) }, time.Now())...)
-		v.Metadata = userMetadata(header)
+		v.Metadata, v.Object.ETag = userMetadata(header), header.Get("ETag")
 	}
 	return c.Render("object.html", bucket+"/"+key, v)
 }
@@ -80,9 +80,7 @@ func (v *objectView) loadVersions(c *ui.Call) {
 	if err != nil {
 		v.VersionsProblem = c.Message(err)
 	}
-	for _, e := range page.entries {
-		v.Versions = append(v.Versions, newRow(c.Viewer, bucket, e, v.Versioning))
-	}
+	v.Versions = newRows(c, bucket, page.entries, v.Versioning)
 	v.Pager = newPager(v.Object.Link("object"), query, page.next)
 }
 

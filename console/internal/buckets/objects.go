@@ -35,11 +35,12 @@ type objectsView struct {
 	Versioning versioning
 	SwitchURL  string // shows or hides the versions; empty if that is not offered
 
-	Denied    bool
-	Folders   []folderRow
-	Rows      []row
-	Pager     ui.Pager
-	DeleteURL string
+	Denied  bool
+	Folders []folderRow
+	Rows    []row
+	Pager   ui.Pager
+
+	DeleteURL, RestoreURL string
 
 	FolderSizeURL, DeleteFolderURL string // empty if that is not offered
 
@@ -80,8 +81,9 @@ func showObjects(c *ui.Call, bucket string) error {
 		c.Problem = err
 	}
 	v := &objectsView{Bucket: bucket, Prefix: folderOf(prefix), Versions: versions, Versioning: knownVersioning(c, bucket), Denied: denied,
-		Pager:     newPager(listingURL("objects", bucket, prefix, versions), query, page.next),
-		DeleteURL: samePage(listingURL("objects/delete", bucket, prefix, versions), query)}
+		Pager:      newPager(listingURL("objects", bucket, prefix, versions), query, page.next),
+		DeleteURL:  samePage(listingURL("objects/delete", bucket, prefix, versions), query),
+		RestoreURL: samePage(listingURL("object/restore", bucket, prefix, versions), query)}
 	v.Filter, v.Crumbs = prefix[len(v.Prefix):], breadcrumbs(bucket, v.Prefix, versions)
 	v.CanUpload = c.Viewer.Can("s3:PutObject", bucket, v.Prefix+"file")
 	if versions || (v.Versioning != versioningOff && c.Viewer.Can("s3:ListBucketVersions", bucket, "")) {
@@ -91,9 +93,7 @@ func showObjects(c *ui.Call, bucket string) error {
 		v.Folders = append(v.Folders, folderRow{folder{markSpaces(strings.TrimSuffix(strings.TrimPrefix(name, v.Prefix), "/")) + "/",
 			listingURL("objects", bucket, name, versions)}, folderSizeURL(bucket, name, versions), deleteFolderURL(c, bucket, name, versions)})
 	}
-	for _, e := range page.entries {
-		v.Rows = append(v.Rows, newRow(c.Viewer, bucket, e, v.Versioning))
-	}
+	v.Rows = newRows(c, bucket, page.entries, v.Versioning)
 	v.CanDelete = slices.ContainsFunc(v.Rows, func(r row) bool { return r.CanDelete })
 	if v.Filter == "" && len(v.Folders)+len(v.Rows) > 0 { // beside a filtered list, it would seem to delete only that
 		v.FolderSizeURL = folderSizeURL(bucket, v.Prefix, versions)
@@ -128,16 +128,32 @@ func openPrefix(c *ui.Call, bucket string) error {
 	if err != nil {
 		return ui.Invalid("The address does not name a folder. Open the folder from its bucket.")
 	}
-	prefix := parent + c.Query("prefix")
-	if pasted, ok := strings.CutPrefix(c.Query("prefix"), "s3://"+bucket+"/"); ok {
-		prefix = pasted
+	if !c.R.URL.Query().Has("folder") {
+		return c.Redirect(listingURL("objects", bucket, findPrefix(c, bucket, parent), showsVersions(c)), "")
 	}
-	if c.R.URL.Query().Has("folder") {
-		name := strings.Trim(parse.Trim(c.Query("folder")), "/")
-		if name == "" {
-			return ui.Invalid("The folder needs a name.")
+	name := strings.Trim(parse.Trim(c.Query("folder")), "/")
+	if name == "" {
+		return ui.Invalid("The folder needs a name.")
+	}
+	return c.Redirect(listingURL("objects", bucket, parent+name+"/", showsVersions(c)), "")
+}
+
+// findPrefix returns the prefix that a search in the folder parent means. Pasted text often has spaces around it, or is a
+// full key. A name can have such spaces too, or repeat its folder's name, so the literal reading is tried first.
+func findPrefix(c *ui.Call, bucket, parent string) string {
+	text := parse.Trim(c.Query("prefix"))
+	if key, ok := strings.CutPrefix(text, "s3://"+bucket+"/"); ok {
+		return key
+	}
+	readings := []string{parent + c.Query("prefix"), parent + text}
+	if strings.Contains(text, "/") {
+		readings = append(readings, text, strings.TrimPrefix(text, bucket+"/"))
+	}
+	for _, prefix := range slices.Compact(readings) {
+		page, err := list(c, &listRequest{bucket: bucket, prefix: prefix, delimiter: "/", versions: showsVersions(c), limit: 1})
+		if err == nil && len(page.folders)+len(page.entries) > 0 {
+			return prefix
 		}
-		prefix = parent + name + "/"
 	}
-	return c.Redirect(listingURL("objects", bucket, prefix, showsVersions(c)), "")
+	return parent + strings.TrimPrefix(text, parent) // its page says that nothing matches, or shows the error
 }
