@@ -47,6 +47,15 @@ func (c *cluster) requireStored(t *testing.T, bucket, prefix string, files map[s
 	}
 }
 
+func (c *cluster) requireUploads(t *testing.T, bucket string, want int) {
+	t.Helper()
+	list, err := c.s3(c.root()).ListMultipartUploads(t.Context(), &s3.ListMultipartUploadsInput{Bucket: &bucket})
+	must.Succeed(t, err)
+	if len(list.Uploads) != want {
+		t.Fatalf("the bucket has %d unfinished uploads, want %d", len(list.Uploads), want)
+	}
+}
+
 func TestUploadAndDownload(t *testing.T) {
 	c := sharedCluster(t)
 	bucket := "transfer"
@@ -126,23 +135,44 @@ func TestInterruptedUploads(t *testing.T) {
 	b.Await("#upload-status", "1 file uploaded")
 	c.requireStored(t, bucket, "", files)
 
+	upload("discarded", twoParts, `if (url.searchParams.get("part") === "2") return "/console/absent";`)
+	b.Await("#upload-list", "take up space")
+	c.requireUploads(t, bucket, 1)
+	b.Screenshot("upload-interrupted")
+	b.Click("#upload-list .discard")
+	b.Await("#upload-list", "Discarded.")
+	c.requireUploads(t, bucket, 0)
+
 	upload("canceled", twoParts, `if (url.searchParams.get("part") === "2") queueMicrotask(() => document.getElementById("upload-cancel").click());`)
 	b.Await("#upload:has(#upload-cancel[hidden]) #upload-status", "0 files uploaded")
 	b.Until("the canceled upload is aborted", func() bool {
 		list, err := c.s3(c.root()).ListMultipartUploads(t.Context(), &s3.ListMultipartUploadsInput{Bucket: &bucket})
 		return err == nil && len(list.Uploads) == 0
 	})
+}
 
-	// The check at the start is skipped, as if someone else wrote the key just after it.
-	for name, size := range map[string]int{"raced-small": 10, "raced-large": twoParts} {
-		c.put(t, bucket, name, []byte("theirs"))
-		files := upload(name, size, `if (url.pathname.endsWith("/begin")) url.searchParams.set("replace", "true");`)
-		b.Await("#upload-list", "exists")
-		c.requireStored(t, bucket, "", map[string][]byte{name: []byte("theirs")})
-		b.Click("#upload-list button")
-		b.Await("#upload-status", "1 file uploaded")
-		c.requireStored(t, bucket, "", files)
-	}
+func TestAnUploadOverTheQuotaLeavesRoomForOthers(t *testing.T) {
+	c, bucket := sharedCluster(t), "upload-quota"
+	c.addBucket(t, bucket)
+	must.Succeed(t, c.admin(t).SetQuota(t.Context(), bucket, 18<<20))
+	b := c.signIn(t, c.addUser(t, "quota-writer", "read-write"))
+	b.Open(c.page("objects?bucket=" + bucket))
+	_, paths := writeFiles(t, map[string][]byte{"too-large": make([]byte, 19<<20)}) // its first part fits
+	b.ChooseFiles("#upload-files", paths...)
+	b.Await("#upload-list", "quota")
+	b.Screenshot("upload-quota")
+	c.requireUploads(t, bucket, 0)
+	requireShown(t, b, "#upload-list", "parts of this file have been removed")
+
+	files := map[string][]byte{"fits": testrand.Bytes(3<<20, "fits")}
+	_, paths = writeFiles(t, files)
+	b.ChooseFiles("#upload-files", paths...)
+	b.Await("#upload-status", "1 file uploaded, 1 not uploaded")
+	c.requireStored(t, bucket, "", files)
+
+	must.Succeed(t, c.admin(t).SetQuota(t.Context(), bucket, 0))
+	b.Click("#upload-list button")
+	b.Await("#upload-status", "2 files uploaded")
 }
 
 func TestObjectContentsNeverRender(t *testing.T) {

@@ -138,6 +138,60 @@ func TestUploadsReportTheirTrueOutcome(t *testing.T) {
 	}
 }
 
+func TestAnUploadReplacesOnlyTheObjectThatTheUserWasAskedAbout(t *testing.T) {
+	c, bucket := sharedCluster(t), "upload-races"
+	b := startFaultyUploads(t, c, bucket)
+	for step, size := range map[string]int{"object": 10, "complete": twoParts} {
+		name := "raced-" + step
+		files := map[string][]byte{name: testrand.Bytes(size, name)}
+		_, paths := writeFiles(t, files)
+		writeFirst := func(content string) fault {
+			return func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+				_, err := c.s3(c.root()).PutObject(r.Context(), &s3.PutObjectInput{Bucket: &bucket, Key: &name, Body: strings.NewReader(content)})
+				if err != nil {
+					t.Error(err)
+				}
+				node.ServeHTTP(w, r)
+			}
+		}
+		replace := func() {
+			browser.Eval[bool](b.Browser, `() => { document.querySelector("#upload-list button").click(); return true; }`)
+			b.Await("#upload:has(#upload-cancel[hidden]) #upload-status", "uploaded")
+		}
+		b.upload(step, writeFirst("during the upload"), paths...)
+		b.Await("#upload-list", "exists")
+		c.requireContent(t, bucket, name, "during the upload")
+
+		c.put(t, bucket, name, []byte("before the click"))
+		replace()
+		c.requireContent(t, bucket, name, "before the click")
+		requireShown(t, b.Browser, "#upload-list", "newer object", "nothing was changed")
+
+		b.faults.Store(&map[string]fault{step: writeFirst("after the click")})
+		replace()
+		c.requireContent(t, bucket, name, "after the click")
+
+		if step == "object" { // nothing is left to replace
+			c.remove(t, bucket, name)
+		}
+		replace()
+		c.requireStored(t, bucket, "", files)
+	}
+
+	// A user who may not read objects is not told their ETags, and can replace them all the same.
+	must.Succeed(t, c.admin(t).PutPolicy(t.Context(), "drop-box",
+		[]byte(`{"Statement": {"Effect": "Allow", "Action": ["s3:ListBucket", "s3:PutObject"], "Resource": "*"}}`)))
+	key := c.addUser(t, "drop-box-user", "drop-box")
+	b.SignIn(c.Nodes[0].Admin, key.AccessKey, key.Secret)
+	b.Open(c.page("objects?bucket=" + bucket))
+	_, paths := writeFiles(t, map[string][]byte{"raced-object": []byte("unread")})
+	b.ChooseFiles("#upload-files", paths...)
+	b.Await("#upload-list", "exists")
+	b.Click("#upload-list button")
+	b.Await("#upload-status", "1 file uploaded")
+	c.requireContent(t, bucket, "raced-object", "unread")
+}
+
 func TestUploadsContinueInANewSession(t *testing.T) {
 	c, bucket := sharedCluster(t), "new-session"
 	b := startFaultyUploads(t, c, bucket)

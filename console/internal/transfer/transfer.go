@@ -2,8 +2,8 @@
 // is the upload area of a folder, and takes a value with the fields Bucket and Prefix.
 //
 // A file over 16 MiB is sent in parts. Failed requests are retried, and stored parts are not sent
-// again. If the browser crashes, the parts remain until the upload is aborted. Chromium stops an upload
-// whose file changes; other browsers are untested.
+// again. A refusal, such as for the quota, frees them. If the browser crashes, they remain until the
+// upload is aborted. Chromium stops an upload whose file changes; other browsers are untested.
 package transfer
 
 import (

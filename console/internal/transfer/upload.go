@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"encoding/xml"
 	"io"
@@ -16,8 +17,6 @@ const (
 	maxParts    = 10_000
 	maxPartList = 1 << 20 // bytes
 )
-
-var errExists = &ui.Error{Status: http.StatusPreconditionFailed, Message: "An object with this name exists."}
 
 // uploadRequest returns a request for the key that the parameters "prefix" and "name" form.
 func uploadRequest(c *ui.Call, method string) (*ui.S3Request, error) {
@@ -40,7 +39,24 @@ func multipartRequest(c *ui.Call, method string) (*ui.S3Request, error) {
 	return req, nil
 }
 
-func replacing(c *ui.Call) bool { return c.Query("replace") == "true" }
+// findObject returns the ETag of the object that has an upload's name, or "*" if reading it needs a customer key.
+func findObject(c *ui.Call, req *ui.S3Request) (etag string, err error) {
+	header, err := c.S3(&ui.S3Request{Method: http.MethodHead, Bucket: req.Bucket, Key: req.Key}, nil)
+	if ui.NeedsCustomerKey(header) {
+		return "*", nil
+	}
+	return header.Get("ETag"), err
+}
+
+// refuseTaken tells the page which object has the name. If the user chooses to replace that object,
+// the page sends its ETag in the parameter "replace". An upload replaces no other.
+func refuseTaken(c *ui.Call, etag string) error {
+	c.W.Header().Set("X-Console-Replace", etag)
+	if c.Query("replace") != "" {
+		return &ui.Error{Status: http.StatusPreconditionFailed, Message: "Someone has written a newer object with this name, so nothing was changed."}
+	}
+	return &ui.Error{Status: http.StatusPreconditionFailed, Message: "An object with this name exists."}
+}
 
 func setContentType(c *ui.Call, req *ui.S3Request) {
 	if contentType := c.Query("type"); contentType != "" {
@@ -57,21 +73,18 @@ func reply(c *ui.Call, text string, err error) error {
 
 // beginUpload refuses a taken name before any data is sent. If "multipart" is set, it starts an upload and returns its ID.
 func beginUpload(c *ui.Call) error {
-	req, err := uploadRequest(c, http.MethodHead)
+	req, err := uploadRequest(c, http.MethodPost)
 	if err != nil {
 		return err
 	}
-	if !replacing(c) {
-		// After any other error, the condition in commit decides.
-		if header, err := c.S3(req, nil); err == nil || ui.NeedsCustomerKey(header) {
-			return errExists
-		}
+	// After an error, the condition in commit decides.
+	if etag, err := findObject(c, req); err == nil && etag != c.Query("replace") {
+		return refuseTaken(c, etag)
 	}
 	var created struct {
 		UploadID string `xml:"UploadId"`
 	}
 	if c.Query("multipart") == "true" {
-		req.Method = http.MethodPost
 		req.Query.Set("uploads", "")
 		setContentType(c, req)
 		_, err = c.S3(req, &created)
@@ -79,14 +92,19 @@ func beginUpload(c *ui.Call) error {
 	return reply(c, created.UploadID, err)
 }
 
-// commit sends the request that creates the object. It replaces an object only if the user has asked for that.
+// commit sends the request that creates the object. It replaces only the object that the user has chosen to replace.
 func commit(c *ui.Call, req *ui.S3Request) error {
-	if !replacing(c) {
-		req.Header.Set("If-None-Match", "*")
+	req.Header.Set("If-None-Match", "*")
+	if chosen := c.Query("replace"); chosen != "" {
+		if _, err := findObject(c, req); err == nil || ui.StatusOf(err) != http.StatusNotFound { // it may have been deleted since
+			req.Header.Del("If-None-Match")
+			req.Header.Set("If-Match", chosen)
+		}
 	}
 	_, err := c.S3(req, nil)
 	if err != nil && ui.StatusOf(err) == http.StatusPreconditionFailed {
-		return errExists
+		etag, _ := findObject(c, req) // a viewer who may not read it can only replace whatever has the name
+		return cmp.Or(c.Outage, refuseTaken(c, cmp.Or(etag, "*")))
 	}
 	return reply(c, "", err)
 }

@@ -5,6 +5,7 @@
   const maxParts = 10_000;
   const parallelFiles = 3; // a browser opens six connections to a host
   const attempts = 6;
+  const abortTimeout = 45_000;
 
   const element = (id) => document.getElementById(id);
   const area = element("upload");
@@ -16,9 +17,10 @@
   let uploaded = 0;
 
   class Refusal extends Error {
-    constructor(status, message) {
+    constructor(status, message, taken) {
       super(message);
       this.status = status; // 0 if there was no response
+      this.taken = taken; // the ETag of the object that has the name
     }
   }
 
@@ -44,14 +46,14 @@
       const plain = request.getResponseHeader("Content-Type")?.startsWith("text/plain"); // a proxy's sign-in page is not
       if (request.status === 200 && plain) return resolve(request.responseText);
       const other = request.status ? `A proxy answered with status ${request.status}.` : "The connection failed.";
-      reject(new Refusal(request.status, plain ? request.responseText : other));
+      reject(new Refusal(request.status, plain ? request.responseText : other, request.getResponseHeader("X-Console-Replace")));
     };
     request.send(body);
   });
 
   // A browser refuses to read a file that has changed since it was chosen.
-  const checkReadable = (job) => job.file.slice(0, 1).arrayBuffer().catch(() => {
-    abort(job);
+  const checkReadable = (job) => job.file.slice(0, 1).arrayBuffer().catch(async () => {
+    await abort(job);
     throw new Refusal(0, "The file has changed or cannot be read. Choose it again.");
   });
 
@@ -71,11 +73,13 @@
     }
   };
 
-  // abort frees the parts of an unfinished upload, also while the page closes.
-  const abort = (job) => {
+  // abort frees the parts of an unfinished upload, also while the page closes. If it fails, the job keeps the upload.
+  const abort = async (job) => {
     if (!job.upload) return;
-    fetch(address(job, "abort"), { method: "POST", headers: { "X-CSRF-Token": csrfToken }, keepalive: true }).catch(() => {});
-    job.upload = undefined;
+    const options = { method: "POST", headers: { "X-CSRF-Token": csrfToken }, keepalive: true, signal: AbortSignal.timeout(abortTimeout) };
+    const response = await fetch(address(job, "abort"), options).catch(() => {});
+    const plain = response?.headers.get("Content-Type")?.startsWith("text/plain");
+    if (plain && [200, 404].includes(response.status)) job.upload = undefined;
   };
 
   // upload continues a multipart upload after the parts that an earlier attempt has stored.
@@ -95,15 +99,27 @@
 
   const showFailure = (job, error) => {
     failed.add(job);
-    job.exists = error.status === 412;
-    if (error.status === 404) job.upload = undefined; // the upload or the bucket is gone
-    const [message, button] = [job.row.querySelector(".upload-error"), job.row.querySelector("button")];
+    job.taken = error.status === 412 ? error.taken : null;
+    if (error.status === 404) job.replace = ""; // the object to replace may be gone
+    const message = job.row.querySelector(".upload-error");
+    const [button, discard] = job.row.querySelectorAll("button");
     job.row.querySelector("progress").hidden = true;
     message.textContent = error.message + (job.maybeStored ? " This file may have been stored: an attempt ended without a clear answer." : "");
-    button.textContent = job.exists ? "Replace" : "Retry";
+    if (job.upload) message.textContent += " The parts that were sent take up space until you continue or discard this upload.";
+    button.textContent = job.taken ? "Replace" : "Retry";
     // The second click of a double click would hit the next row's button.
-    button.onclick = (event) => { if (event.detail < 2) retry([job], job.exists); };
+    button.onclick = (event) => { if (event.detail < 2) retry([job]); };
+    discard.onclick = (event) => { if (event.detail < 2) discardParts(job); };
     message.hidden = button.hidden = false;
+    discard.hidden = !job.upload;
+  };
+
+  const discardParts = async (job) => {
+    if (!failed.delete(job)) return; // it is being retried
+    await renewToken();
+    await abort(job);
+    showFailure(job, new Refusal(0, job.upload ? "Discarding failed. Try again." : "Discarded."));
+    advance();
   };
 
   // The user may have signed in again in another tab. If this fails, the upload says why.
@@ -111,12 +127,12 @@
     .then(async (response) => { csrfToken = tokenOf(new DOMParser().parseFromString(await response.text(), "text/html")) || csrfToken; })
     .catch(() => {});
 
-  const retry = async (jobs, replace) => {
-    if (!replace) await renewToken();
+  const retry = async (jobs) => {
+    if (!jobs[0]?.taken) await renewToken();
     for (const job of jobs) {
       if (!failed.delete(job)) continue; // after a double click
       job.row.remove();
-      job.replace ||= replace;
+      job.replace = job.taken ?? job.replace;
       job.canceled = false;
       waiting.push(job);
     }
@@ -133,8 +149,12 @@
       uploaded++;
       job.row.remove();
     } catch (error) {
-      if (job.canceled) abort(job);
-      if (job.canceled && !job.maybeStored) job.row.remove();
+      // A retry would meet the same refusal, such as a full quota, and the parts would keep other files out meanwhile.
+      if (job.upload && (job.canceled || [403, 404, 507].includes(error.status))) {
+        await abort(job);
+        if (!job.upload && !job.maybeStored) error.message += " The parts of this file have been removed.";
+      }
+      if (job.canceled && !job.maybeStored && !job.upload) job.row.remove();
       else showFailure(job, error);
     }
     running.delete(job);
@@ -153,12 +173,12 @@
     ].filter(Boolean).join(", ");
     element("upload-summary").hidden = false;
     element("upload-cancel").hidden = left === 0;
-    element("upload-replace-all").hidden = left > 0 || [...failed].filter((job) => job.exists).length < 2;
-    element("upload-retry-all").hidden = left > 0 || [...failed].filter((job) => !job.exists).length < 2;
+    element("upload-replace-all").hidden = left > 0 || [...failed].filter((job) => job.taken).length < 2;
+    element("upload-retry-all").hidden = left > 0 || [...failed].filter((job) => !job.taken).length < 2;
     element("upload-list").hidden = running.size + failed.size === 0;
   };
 
-  const add = (file, name) => waiting.push({ file, name, replace: false });
+  const add = (file, name) => waiting.push({ file, name, replace: "" });
 
   const addDropped = async (entry) => {
     if (entry.isFile) return add(await new Promise((resolve, reject) => entry.file(resolve, reject)), entry.fullPath.slice(1));
@@ -199,8 +219,8 @@
     advance();
   });
 
-  element("upload-replace-all").onclick = () => retry([...failed].filter((job) => job.exists), true);
-  element("upload-retry-all").onclick = () => retry([...failed].filter((job) => !job.exists), false);
+  element("upload-replace-all").onclick = () => retry([...failed].filter((job) => job.taken));
+  element("upload-retry-all").onclick = () => retry([...failed].filter((job) => !job.taken));
   element("upload-cancel").onclick = () => {
     waiting.splice(0).forEach(abort);
     for (const job of running) {
