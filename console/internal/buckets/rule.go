@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"objstore/bucket/lifecycle"
 	"objstore/console/internal/ui"
@@ -99,7 +100,7 @@ func (v *ruleView) save(c *ui.Call) error {
 	}
 	config.Rules[at] = rule
 	if _, err := config.Encode(); err != nil { // the server's own check, before the user is asked to confirm
-		return notSaved(ui.Invalid("%v", err))
+		return notSaved(ui.Invalid("%s", formWords.Replace(strings.TrimPrefix(err.Error(), fmt.Sprintf("Lifecycle rule %d: ", at+1)))))
 	}
 	if text := describeRule(&rule, knownVersioning(c, v.Bucket)); text.Deletes && c.Field("reviewed") != text.Digest() {
 		v.Review = text

@@ -78,6 +78,20 @@ func bindRule(r *lifecycle.Rule) (fields []ruleField, rows []lifecycle.Tag) {
 	return fields, rows
 }
 
+// formWords puts the server's refusal of a rule into the words of the form.
+var formWords = strings.NewReplacer(
+	"Expiration takes only one of Days, Date and ExpiredObjectDeleteMarker.",
+	`Use only one of "Delete objects after", "Or from this date on" and "Remove delete markers". The first two also remove the markers.`,
+	"ExpiredObjectDeleteMarker", `"Remove delete markers"`,
+	"AbortIncompleteMultipartUpload", `"Abort unfinished uploads after"`,
+	"cannot be specified with Tags or Object Size.", "cannot be limited to a size or tags. Put it into a rule of its own.",
+	"'NewerNoncurrentVersions'", `"Old versions to keep"`,
+	"'ObjectSizeGreaterThan'", `"Larger than"`,
+	"'ObjectSizeLessThan'", `"Smaller than"`,
+	"ID length should not exceed allowed limit of", "The length of the name must be at most",
+	"Duplicate Tag Keys are not allowed.", "Each tag may appear only once.",
+)
+
 // ruleFields returns the form that shows a rule.
 func ruleFields(r *lifecycle.Rule) url.Values {
 	form := url.Values{}

@@ -53,6 +53,30 @@ func TestARuleSaysWhatItDeletes(t *testing.T) {
 	}
 }
 
+func TestARefusedRuleIsExplainedInTheFormsWords(t *testing.T) {
+	for fields, want := range map[string]string{
+		"days=1&markers=on":         `only one of "Delete objects after"`,
+		"days=1&date=2030-1-1":      `"Or from this date on"`,
+		"markers=on&larger=1":       `"Remove delete markers" cannot be limited`,
+		"abort-days=1&tag-key-0=k":  `"Abort unfinished uploads after" cannot be limited`,
+		"keep=0":                    `"Old versions to keep" must be`,
+		"days=1&larger=2&smaller=1": `"Smaller than" must be positive, and greater than "Larger than"`,
+
+		"days=1&tag-key-0=k&tag-key-1=k":          "only once",
+		"days=1&rule=" + strings.Repeat("n", 256): "name must be at most 255",
+	} {
+		form, _ := url.ParseQuery(fields + "&rule=r")
+		rule, err := editRule(newRule(), form)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = (&lifecycle.Config{Rules: []lifecycle.Rule{rule}}).Encode()
+		if err == nil || !strings.Contains(formWords.Replace(err.Error()), want) {
+			t.Errorf("%s: the refusal %v does not become %q", fields, err, want)
+		}
+	}
+}
+
 func FuzzTheServerReadsTheRuleThatWasReviewed(f *testing.F) {
 	f.Add("rule=r&enabled=on&prefix=%3Ca%3E+&days=7d&tag-key-2=k&smaller=1MB")
 	f.Add("rule=r&date=2030-1-1&old-days=1&keep=3&abort-days=2")
