@@ -8,14 +8,24 @@ package pfccheck
 import (
 	"context"
 	"fmt"
+	"regexp"
 
 	"objstore/admin"
 	"objstore/internal/fabric"
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
 
 // maxAtOnce bounds the requests that one check has under way: an admin port serves 32, and others want to ask it too.
 const maxAtOnce = 24
+
+// endpointPrefix matches what admin.Client puts before a node's own message.
+var endpointPrefix = regexp.MustCompile(`^https?://\S+: `)
+
+// cause returns why a node did not answer, for a result that names the node itself.
+func cause(err error) string {
+	return ident.CallCause(endpointPrefix.ReplaceAllString(oerr.Message(err), ""))
+}
 
 // Nodes names the nodes of a cluster and reaches them by name. A name that several nodes have is followed by the number.
 func Nodes(ctx context.Context, c *admin.Client) ([]string, fabric.Dialer, error) {
@@ -47,7 +57,11 @@ func Nodes(ctx context.Context, c *admin.Client) ([]string, fabric.Dialer, error
 			select {
 			case slots <- struct{}{}:
 				defer func() { <-slots }()
-				return c.Check(ctx, id, q)
+				answer, err := c.Check(ctx, id, q)
+				if oerr.Is(err, oerr.Unavailable) || oerr.Is(err, oerr.DeadlineExceeded) {
+					err = oerr.Errorf("pfccheck.ask", oerr.KindOf(err), "%s", cause(err))
+				}
+				return answer, err
 			case <-ctx.Done():
 				return fabric.Answer{}, oerr.E("pfccheck.ask", oerr.KindOf(ctx.Err()), context.Cause(ctx))
 			}

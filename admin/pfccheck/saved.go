@@ -48,7 +48,7 @@ func Saved(ctx context.Context, c *admin.Client) (*fabric.SavedResults, error) {
 			case oerr.Is(err, oerr.PermissionDenied):
 				return err
 			case err != nil:
-				saved.Nodes[i].Error = oerr.Message(err)
+				saved.Nodes[i].Error = cause(err)
 				return nil
 			}
 			saved.Nodes[i] = describeSaved(node.Name, report)

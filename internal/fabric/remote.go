@@ -2,7 +2,6 @@ package fabric
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -132,9 +131,7 @@ func CollectWithin(ctx context.Context, hosts []string, dial Dialer, lldp, timeo
 			h, err := askHost(ctx, r, lldp)
 			if err != nil {
 				members[i].Err = err
-				if cerr := r.Close(); cerr != nil {
-					members[i].Err = fmt.Errorf("%w; %w", err, cerr)
-				}
+				_ = r.Close() // Its error would repeat the cause.
 				return
 			}
 			h.Name = name // as the operator calls it

@@ -22,10 +22,12 @@ func (n NodeNames) Of(id Node) string {
 }
 
 // callPrefixes matches what each layer of an internode call puts before the cause of its failure.
-var callPrefixes = regexp.MustCompile(`^(node \d+(, not tried again yet)?: )+`)
+var callPrefixes = regexp.MustCompile(`^((dialling |connection to )?node \d+( \([^ ]+\))?(, not tried again yet| broke)?: )+`)
 
 // CallCause returns why an internode call failed, for a message that names the node itself.
-func CallCause(failure string) string { return callPrefixes.ReplaceAllString(failure, "") }
+func CallCause(failure string) string {
+	return strings.ReplaceAll(callPrefixes.ReplaceAllString(failure, ""), "context deadline exceeded", "timed out")
+}
 
 // nodeMention matches a quoted string, or "node" and a word that starts with a digit.
 var nodeMention = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|(?:NUMA |/|\b)node \d(?:[\w.-]*[\w-])?(?: \()?`)

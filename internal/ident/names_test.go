@@ -40,3 +40,18 @@ func FuzzAnnotateOnlyInsertsNamesOnce(f *testing.F) {
 		}
 	})
 }
+
+func TestCallCauseDropsTheCalledNodeAndKeepsOthers(t *testing.T) {
+	for failure, want := range map[string]string{
+		"node 2, not tried again yet: node 2: connection refused": "connection refused",
+		"node 2 (n3): node 2 (n3): connection refused":            "connection refused",
+		"dialling node 2: context deadline exceeded":              "timed out",
+		"connection to node 2 broke: EOF":                         "EOF",
+		"node 2: through node 4: EOF":                             "through node 4: EOF",
+		"node 4 answers at 10.0.0.2:9002, expected node 2":        "node 4 answers at 10.0.0.2:9002, expected node 2",
+	} {
+		if got := CallCause(failure); got != want {
+			t.Errorf("the cause of %q is %q, want %q", failure, got, want)
+		}
+	}
+}

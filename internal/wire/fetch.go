@@ -54,7 +54,7 @@ func (c *Client) fetch(ctx context.Context, node ident.Node, m Method, req []byt
 			case <-k.p.done:
 			case <-ctx.Done():
 				go k.awaitAbandoned(deadline, f)
-				return true, peer.fetches.gaveUp(ctx, m)
+				return true, peer.fetches.gaveUp(ctx)
 			}
 			reply := k.p.pooled
 			err = k.p.err
@@ -94,10 +94,10 @@ func (k started) awaitAbandoned(deadline time.Time, f Fetch) {
 }
 
 // gaveUp returns the error of a call whose context ended before its answer.
-func (l *link) gaveUp(ctx context.Context, m Method) error {
+func (l *link) gaveUp(ctx context.Context) error {
 	l.c.cfg.Paths.Recheck(l.node)
 	err := ctx.Err()
-	return oerr.E("wire.call", oerr.KindOf(err), fmt.Errorf("node %d, method %d: %w", l.node, m, err))
+	return oerr.E("wire.call", oerr.KindOf(err), fmt.Errorf("node %d: %w", l.node, err))
 }
 
 // ReplyBuffer returns n bytes with undefined contents for the reply of the Handler that was given ctx.

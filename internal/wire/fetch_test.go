@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/testwait"
 	"objstore/internal/wire"
@@ -46,8 +47,9 @@ func TestAnAbandonedFetchEndsWhenItsPeerStaysSilent(t *testing.T) {
 	})
 	testwait.Until(t, "a fetch was sent, and its connection closed", func() bool {
 		f := &fetched{done: make(chan struct{})}
-		if err := p.client.Fetch(within(t, 50*time.Millisecond), 2, wire.MethodShardRead, nil, f); !oerr.Is(err, oerr.DeadlineExceeded) {
-			t.Fatalf("got %v, want DeadlineExceeded", err)
+		err := p.client.Fetch(within(t, 50*time.Millisecond), 2, wire.MethodShardRead, nil, f)
+		if !oerr.Is(err, oerr.DeadlineExceeded) || ident.CallCause(oerr.Message(err)) != "timed out" {
+			t.Fatalf("got %v, want DeadlineExceeded with a plain cause", err)
 		}
 		<-f.done
 		return p.client.Metrics().Ended[wire.ReasonStalled] == 1

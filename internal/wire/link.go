@@ -110,7 +110,7 @@ func (l *link) call(ctx context.Context, deadline time.Time, m Method, req []byt
 	case <-ctx.Done():
 		if k.s.forget(k.id, p) {
 			k.s.judge(k.seen, k.at)
-			return nil, l.gaveUp(ctx, m)
+			return nil, l.gaveUp(ctx)
 		}
 	}
 	body, err := p.body, p.err

@@ -10,6 +10,7 @@ import (
 	"objstore/admin"
 	"objstore/console/internal/ui"
 	"objstore/internal/fabric"
+	"objstore/internal/ident"
 )
 
 const pageRows = 20
@@ -62,10 +63,10 @@ type usage struct {
 
 func newHardware(info *admin.Info, query url.Values) *hardware {
 	h := &hardware{Cluster: info.ClusterID}
-	names, byNode := nodeNames(info), map[uint32][]driveRow{}
+	names, byNode := info.NodeNames(), map[uint32][]driveRow{}
 	var drives []driveRow
 	for _, d := range presentDrives(info) {
-		row := newDriveRow(info, d, names[d.Node])
+		row := newDriveRow(info, d, names.Of(ident.Node(d.Node)))
 		drives, byNode[d.Node] = append(drives, row), append(byNode[d.Node], row)
 	}
 	var nodes []nodeRow

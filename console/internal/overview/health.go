@@ -9,6 +9,7 @@ import (
 
 	"objstore/admin"
 	"objstore/console/internal/ui"
+	"objstore/internal/ident"
 )
 
 const (
@@ -100,11 +101,11 @@ func otherNotices(info *admin.Info) (all []admin.Finding) {
 			Text:  fmt.Sprintf("an upgrade is open: the cluster is at format level %d of %d", info.Format, info.NewestFormat),
 			Steps: []admin.Step{{Text: "To see the next step", Command: "objstore admin upgrade status"}}})
 	}
-	names := nodeNames(info)
+	names := info.NodeNames()
 	for _, r := range info.RDMA {
 		for _, doubt := range r.Fabric {
 			all = append(all, admin.Finding{Kind: admin.KindRDMA, Status: admin.HealthHealthy,
-				Text: fmt.Sprintf("RDMA on node %s: %s", names[r.Node], doubt)})
+				Text: fmt.Sprintf("RDMA on node %s: %s", names.Of(ident.Node(r.Node)), doubt)})
 		}
 	}
 	return all
@@ -132,14 +133,6 @@ func (l *findings) add(f admin.Finding, tone string) {
 	default:
 		l.Omitted++
 	}
-}
-
-func nodeNames(info *admin.Info) map[uint32]string {
-	names := make(map[uint32]string, len(info.Nodes))
-	for _, n := range info.Nodes {
-		names[n.ID] = n.Name
-	}
-	return names
 }
 
 func capitalize(text string) string {

@@ -9,6 +9,7 @@ import (
 
 	"objstore/admin"
 	"objstore/console/internal/ui"
+	"objstore/internal/ident"
 )
 
 // startSamples is how many incomplete samples at the start are dropped, because nodes never start at the same moment.
@@ -49,7 +50,7 @@ func newTraffic(t *admin.Traffic, problem string) traffic {
 	}
 	if len(silent) > 0 {
 		view.Partial = fmt.Sprintf("Only %d of %d nodes", answered, len(t.Nodes))
-		view.Notes = append(view.Notes, sentence(fmt.Sprintf("node %s is not included: %s", silent[0].Name, silent[0].Error)))
+		view.Notes = append(view.Notes, sentence(fmt.Sprintf("node %s is not included: %s", silent[0].Name, ident.CallCause(silent[0].Error))))
 	}
 	if shaded := axis.bands(answered); len(shaded) > 0 {
 		view.Notes = append(view.Notes, "The shaded part lacks the traffic of nodes that started later.")

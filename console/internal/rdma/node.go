@@ -6,6 +6,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/fabric"
+	"objstore/internal/ident"
 )
 
 // node is what the admin API says about one node.
@@ -30,11 +31,13 @@ func joinNodes(info admin.Info, traffic admin.Traffic) []*node {
 		nodes = append(nodes, byID[n.ID])
 	}
 	slices.SortStableFunc(nodes, func(a, b *node) int { return fabric.CompareNames(a.Name, b.Name) })
+	names := info.NodeNames()
 	for _, r := range info.RDMA {
 		if n := byID[r.Node]; n != nil {
 			n.internode = &r
 			n.downRails = slices.DeleteFunc(slices.Clone(r.Rails), func(rail admin.RDMARail) bool { return rail.Up })
 			for _, p := range r.Peers {
+				p.Why = names.Annotate(ident.CallCause(p.Why))
 				n.paths[p.Node] = append(n.paths[p.Node], p)
 			}
 		}
@@ -48,7 +51,7 @@ func joinNodes(info admin.Info, traffic admin.Traffic) []*node {
 		switch n := byID[t.Node]; {
 		case n == nil: // it joined between the two calls
 		case t.Error != "":
-			n.trafficError = t.Error
+			n.trafficError = ident.CallCause(t.Error)
 		default:
 			n.traffic = &t
 			for _, p := range t.Peers {

@@ -11,6 +11,7 @@ import (
 
 	"objstore/admin"
 	"objstore/console/internal/ui"
+	"objstore/internal/ident"
 )
 
 //go:embed *.html *.css
@@ -71,6 +72,9 @@ func newPage(t *admin.TopRequests) *page {
 		newList("clients", "Clients", "Address", &t.Clients, seconds),
 		newList("anonymous", "Clients without valid credentials", "Address", &t.AnonymousClients, seconds),
 	}}
+	for i, node := range p.Missing {
+		p.Missing[i].Error = ident.CallCause(node.Error)
+	}
 	for _, r := range t.Slowest {
 		p.Hidden = p.Hidden || r.KeyHidden
 		longest := max(r.SlotSeconds, r.ClientSeconds, r.ClusterSeconds)

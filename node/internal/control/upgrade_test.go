@@ -164,7 +164,7 @@ func TestFinalizeNamesEveryNodeInTheWayAndChangesNothing(t *testing.T) {
 		c := newUpgradeRig(t)
 		c.members[2].released, c.members[3].hung = true, true
 		c.expectStatus("NOT FINALIZED", "Start node n3", "recover --lost", "Stop all nodes, upgrade node n2")
-		c.expectRefusal("node n2 supports only level 1", "node n3: context deadline exceeded", "recover --lost")
+		c.expectRefusal("node n2 supports only level 1", "node n3: timed out", "recover --lost")
 		c.members[2].released, c.members[3].hung = false, false
 		c.expectStatus("Every node can be rolled back", "Next: objstore admin upgrade finalize")
 		c.expectFinalized()
