@@ -22,6 +22,7 @@ type Config struct {
 	Moved                        bool          // the node's earlier process has ended, wherever it ran
 	Forsake                      []ident.Drive // lost for good: groups of two voters go on without them
 	TLSCert, TLSKey              string        // PEM files for the S3 and the admin port; "" is plain HTTP
+	DevDir                       string        // This is the folder of objstore dev, if that has started the node.
 	Version                      string
 	Out                          io.Writer // the banner
 	Log                          *slog.Logger

@@ -97,7 +97,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	v.sealer = sealing.New(sealing.Config{Key: ports.nodeKey, Region: cfg.Settings.S3Region, Credentials: s.id.Credentials, Source: s.group0,
 		Drives: s.drives, Log: cfg.Log})
 	v.preflight = preflight.New(preflight.Config{Settings: cfg.Settings, Credentials: s.id.Credentials, HTTPS: ports.http, Sealer: v.sealer, Log: cfg.Log})
-	v.control = control.New(control.Deps{Self: self.ID, StartID: self.StartID, Version: cfg.Version, Scheme: ports.http.Scheme(),
+	v.control = control.New(control.Deps{Self: self.ID, StartID: self.StartID, Version: cfg.Version, Scheme: ports.http.Scheme(), DevDir: cfg.DevDir,
 		TokenTTL: cfg.Settings.TokenTTL, RebuildAfter: cfg.Settings.RebuildAfter, Source: s.group0, Caller: caller, Router: s.router,
 		Members: s.member, Replicas: s.hosts, Drives: s.drives, Tasks: v.tasks, Store: s.shards.Store, Dialer: s.transport.Dialer(),
 		Pool: s.transport.RepairPool(), Engine: v.engine, Repair: v.repair, Progress: v.repair.MoveProgress,

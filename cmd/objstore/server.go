@@ -276,7 +276,7 @@ func runServer(ctx context.Context, e env, o *serverOptions) error {
 		Settings: settings, Name: o.name, Dirs: o.dirs,
 		S3: o.s3.HostPort(), Admin: o.admin.HostPort(), Internode: o.internode.HostPort(), Gossip: o.gossip.HostPort(),
 		BootstrapExpect: o.expect, Join: o.join, TokenFile: o.tokenFile, AllowSharedDevice: o.sharedDevice, Existing: o.existing, TLSCert: o.tlsCert, TLSKey: o.tlsKey,
-		Forsake: forsake, Moved: o.moved, Version: version, Out: e.out, Log: log,
+		Forsake: forsake, Moved: o.moved, Version: version, DevDir: e.get("OBJSTORE_DEV_DIR"), Out: e.out, Log: log,
 	})
 	if node.IsDuplicate(err) || node.IsExpelled(err) {
 		return &exitError{exitStayDown, err}

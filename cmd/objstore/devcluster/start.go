@@ -188,7 +188,7 @@ func (c *Cluster) launch(ch *child, flags []string) error {
 			}
 		}
 	}
-	env := make([]string, 0, len(c.cfg.Env)+2)
+	env := []string{"OBJSTORE_DEV_DIR=" + c.cfg.Dir} // A node's advice then names objstore dev start.
 	for _, kv := range c.cfg.Env {
 		// With NOTIFY_SOCKET, a node would report its own start and stop as those of the service that runs objstore dev.
 		if name, _, _ := strings.Cut(kv, "="); name != "OBJ_ROOT_ACCESS_KEY" && name != "OBJ_ROOT_SECRET_KEY" && name != "NOTIFY_SOCKET" {

@@ -76,6 +76,7 @@ type Deps struct {
 	StartID      ident.ID
 	Version      string        // of this binary
 	Scheme       string        // of the admin ports, such as "http://"
+	DevDir       string        // See condition.Input.
 	TokenTTL     time.Duration // the default
 	RebuildAfter time.Duration // OBJ_REBUILD_AFTER
 	BackupMaxAge time.Duration // OBJ_BACKUP_MAX_AGE

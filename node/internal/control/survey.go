@@ -17,7 +17,7 @@ const surveyAge = 5 * time.Second
 
 // gather asks all members for their reports, in parallel. The caller must not change the maps.
 func (s *Service) gather(ctx context.Context, v *cluster.View) condition.Input {
-	in := condition.Input{View: v, Self: s.deps.Self, Scheme: s.deps.Scheme, RebuildAfter: s.deps.RebuildAfter,
+	in := condition.Input{View: v, Self: s.deps.Self, Scheme: s.deps.Scheme, DevDir: s.deps.DevDir, RebuildAfter: s.deps.RebuildAfter,
 		Reports: map[ident.Node]condition.Report{}, Silent: map[ident.Node]condition.Silence{}}
 	var mu sync.Mutex
 	var wg sync.WaitGroup

@@ -199,7 +199,7 @@ func (s *sim) run(ctx context.Context, command string) (name string, err error) 
 		_, err = lossreport.New(s, s, s, s).RecoveryReport(ctx, admin.RecoveryObserver{})
 	case "admin recovery finish":
 		err = s.finishRecovery(ctx)
-	case "recover --help", "pfc-check host": // they ask no node
+	case "recover --help", "pfc-check host", "systemctl start objstore": // they ask no node
 	default:
 		err = fmt.Errorf("the test cannot run %q", command)
 	}
@@ -307,7 +307,7 @@ func (s *sim) failsRequests() bool {
 
 // advised has every kind of command that status advises.
 var advised = []string{
-	"cluster token", "cluster token --replace",
+	"cluster token", "cluster token --replace", "systemctl start objstore",
 	"admin node activate", "admin node drain", "admin node maintenance", "admin node remove",
 	"admin drive drain", "admin drive fence", "admin drive lift",
 	"admin drive remove", "admin drive replace", "admin drive status",

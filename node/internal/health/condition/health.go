@@ -138,7 +138,7 @@ func (a *advisor) wellClauses(someDown bool) []string {
 func (a *advisor) forming() finding {
 	if a.v.Expect == 0 {
 		return finding{Kind: admin.KindUnknown, Status: admin.HealthUnknown, Subject: "cluster",
-			Text: "this node has not loaded the cluster configuration", Steps: []step{say("Check this node's log, or ask another node with --endpoint.")}}
+			Text: "this node has not loaded the cluster configuration", Steps: []step{say("Check this node's log, or ask another node.")}}
 	}
 	f := finding{Kind: admin.KindForming, Status: admin.HealthForming, Subject: "cluster",
 		Text: fmt.Sprintf("%d of %s joined; S3 requests are not served yet", len(a.v.Members()), count(a.v.Expect, "node"))}

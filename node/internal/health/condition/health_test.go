@@ -53,15 +53,15 @@ var statusCases = []struct {
 		s.drives[1] = func(d *admin.DriveInfo) { d.MetadataFault = "EIO" }
 	},
 		"FORMING: 2 of 4 nodes joined; S3 requests are not served yet", []string{"group 0 has no quorum", "!cluster token"}},
-	{func(s *sim) { s.state = cluster.NewState() }, "UNKNOWN: this node has not loaded the cluster configuration", []string{"--endpoint"}},
+	{func(s *sim) { s.state = cluster.NewState() }, "UNKNOWN: this node has not loaded the cluster configuration", []string{"ask another node"}},
 	{func(s *sim) { s.mute = 2 }, "UNKNOWN: a metadata group did not report its repair count", []string{"again"}},
 	{func(s *sim) { s.drives[4] = func(d *admin.DriveInfo) { d.State = "novel" } }, "UNKNOWN: the state of drive 4 is novel", nil},
 	{func(s *sim) { s.drives[2] = func(d *admin.DriveInfo) { d.Unverified = true } }, "UNKNOWN: node n2 has not yet verified that drive 2 is up to date", nil},
 
 	{func(s *sim) { s.kill(3) }, "DEGRADED: node n3 is down",
-		[]string{"Next: Start node n3, or check the network.", "cannot be fully rebuilt", "objstore cluster token --replace n3\n", "warning: node n3 did not answer: connection refused", "!drain", "!tolerance"}},
+		[]string{"Next: Start node n3, or check the network. To start node n3, run on its machine: systemctl start objstore\n", "cannot be fully rebuilt", "objstore cluster token --replace n3\n", "warning: node n3 did not answer: connection refused", "!drain", "!tolerance"}},
 	{func(s *sim) { s.silent[3] = admin.StateUnknown }, "DEGRADED: node n3 is not responding", []string{"Start node n3"}},
-	{func(s *sim) { s.silent[3] = admin.StateAlive }, "DEGRADED: node n3 is not responding", []string{"internode port", "!Start node", "!--replace"}},
+	{func(s *sim) { s.silent[3] = admin.StateAlive }, "DEGRADED: node n3 is not responding", []string{"internode port", "!Start node", "!systemctl", "!--replace"}},
 	{func(s *sim) {
 		s.kill(3)
 		s.reports[2] = func(r *condition.Report) { r.Reaches = []ident.Node{3} }

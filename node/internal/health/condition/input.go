@@ -22,6 +22,7 @@ type Input struct {
 	View    *cluster.View
 	Self    ident.Node
 	Scheme  string    // of the admin ports, such as "http://"
+	DevDir  string    // This is the folder of objstore dev, if that runs the nodes.
 	Now     time.Time // the cluster's time
 	Clocks  medianclock.Comparison
 	Reports map[ident.Node]Report  // of the members that answered

@@ -10,6 +10,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/internal/base/cli/shellword"
 	"objstore/internal/ident"
 )
 
@@ -122,7 +123,7 @@ func (a *advisor) nodeFaults() []finding {
 	if len(cutOff) > 0 {
 		nodes, self := enumerate("node", a.names(cutOff)), a.v.NodeName(a.in.Self)
 		f := degraded(admin.KindLink, nodes, fmt.Sprintf("node %s gets no answer from %s, which other nodes reach", self, nodes),
-			say("Check the network between node %s and the internode port of %s. For more of the picture, ask another node with --endpoint.", self, nodes))
+			say("Check the network between node %s and the internode port of %s. For more of the picture, ask another node.", self, nodes))
 		f.Causes = a.silences(cutOff)
 		if slices.Contains(a.exhaustedNodes(), a.in.Self) {
 			f.Steps = nil
@@ -155,10 +156,13 @@ func (a *advisor) downFault(down []ident.Node) finding {
 	case len(stopped) < len(down):
 		f.Steps = []step{say("Check that %s, and that the other nodes can reach the internode port there.", describe("node", names, "running"))}
 	case 2*len(a.in.Reports) <= len(a.v.Members()): // the others may be well, and have a majority
-		f.Steps = []step{say("If %s, start %s. Otherwise node %s is cut off: check the network, and ask another node with --endpoint.",
+		f.Steps = []step{say("If %s, start %s. Otherwise node %s is cut off: check the network, and ask another node.",
 			describe("node", names, "stopped"), english.PluralWord(len(names), "it", "them"), a.v.NodeName(a.in.Self))}
 	default:
 		f.Steps = []step{say("Start %s, or check the network.", nodes)}
+	}
+	if len(stopped) > 0 {
+		f.Steps = append(f.Steps, a.startStep(stopped[0]))
 	}
 	if !a.v.Formed {
 		return f
@@ -173,6 +177,15 @@ func (a *advisor) downFault(down []ident.Node) finding {
 			names[0], a.v.NodeName(survivor), strings.Join(numbers(drives), ",")))
 	}
 	return f
+}
+
+// startStep gives the command that starts a stopped node.
+func (a *advisor) startStep(id ident.Node) step {
+	text := "To start node " + a.v.NodeName(id)
+	if a.in.DevDir != "" {
+		return step{Text: text, Command: "objstore dev start " + a.word(id) + " --dir " + shellword.Quote(a.in.DevDir)}
+	}
+	return step{Text: text + ", run on its machine", Command: "systemctl start objstore"}
 }
 
 // replaceNodeStep offers to replace the first of the nodes that can be replaced. text takes its name.
