@@ -88,7 +88,7 @@ func consoleCases() map[string]consoleCase {
 		"GET traffic":         {},
 		"GET rdma":            {},
 		"GET rdma/check":      {},
-		"POST rdma/check":     {},
+		"POST rdma/check":     {status: moved},
 
 		"GET buckets":                  {},
 		"POST buckets":                 {status: invalid, body: "name="},

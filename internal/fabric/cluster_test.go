@@ -55,7 +55,7 @@ func TestHostsThatDifferAreNamedWithWhatMostHave(t *testing.T) {
 func TestAHostThatDoesNotAnswerIsUNKNOWN(t *testing.T) {
 	h := edited(t, "mlx5", "", "").host(t.Context())
 	r := JudgeCluster([]Member{{Name: "host1", Host: h}, {Name: "gone", Err: errors.New("connection refused")}}, time.Now(), DefaultOptions())
-	if r.Verdict != Unknown || !has(r, "cluster.reached", Unknown, "gone", "connection refused") || len(r.Hosts) != 2 {
+	if r.Verdict != Unknown || !has(r, "cluster.reached", Unknown, "gone", "connection refused") || r.Coverage("host") != "1 of 2 hosts" {
 		t.Errorf("\n%s", table(t, r, false))
 	}
 }

@@ -21,11 +21,25 @@ type group struct {
 	names []string // of the first FAILs, for --accept
 }
 
+// Coverage counts the hosts that were checked: "5 hosts", or "2 of 5 hosts" if three did not answer.
+func (r *Report) Coverage(noun string) string {
+	checked, all := len(r.Hosts), plural.Count(len(r.Hosts), noun)
+	for _, result := range r.Results {
+		if result.Check == "cluster.reached" && result.Verdict != Pass {
+			checked--
+		}
+	}
+	if checked == len(r.Hosts) {
+		return all
+	}
+	return fmt.Sprint(checked, " of ", all)
+}
+
 // WriteTable writes a report for people: the verdict, then what is wrong, worst first and equal findings of many hosts as
 // one, with what it means and the fix; then, with all, what passed; then what was skipped.
 func (r *Report) WriteTable(w io.Writer, all bool) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s  %s, %s, %s\n", r.Verdict, r.Mode, plural.Count(len(r.Hosts), "host"), r.Taken.UTC().Format("2006-01-02 15:04:05 UTC"))
+	fmt.Fprintf(&b, "%s  %s, %s, %s\n", r.Verdict, r.Mode, r.Coverage("host"), r.Taken.UTC().Format("2006-01-02 15:04:05 UTC"))
 	counts := map[Verdict]int{}
 	accepted := 0
 	for _, x := range r.Results {

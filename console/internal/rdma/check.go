@@ -3,8 +3,10 @@ package rdma
 import (
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"objstore/admin/pfccheck"
@@ -27,11 +29,12 @@ type checkPage struct {
 }
 
 type freshCheck struct {
-	Verdict       badge
-	Taken         time.Time
-	Nodes, Passed int
-	Others        []badge // the number of findings of each verdict, worst first
-	NeedsRoot     string  // what the nodes could not read
+	Verdict   badge
+	Taken     time.Time
+	Nodes     string // It says how many answered, such as "2 of 5 nodes".
+	Passed    int
+	Others    []badge // the number of findings of each verdict, worst first
+	NeedsRoot string  // what the nodes could not read
 }
 
 type badge struct {
@@ -77,8 +80,26 @@ func showSavedCheck(c *ui.Call) error {
 	return c.Render("rdma-check.html", "Network check", page)
 }
 
-// runCheck shows its result directly, because nothing stores it.
-func runCheck(c *ui.Call) error {
+// checker keeps the result of the latest check, so that it has an address to which Back and Reload can
+// return. One result for each node bounds the memory. Only the session that ran the check sees it.
+type checker struct{ latest atomic.Pointer[ownedResult] }
+
+type ownedResult struct {
+	session string // The CSRF token identifies it.
+	page    checkPage
+}
+
+func (k *checker) show(c *ui.Call) error {
+	if c.Query("result") != "" {
+		if latest := k.latest.Load(); latest != nil && latest.session == c.Viewer.CSRFToken {
+			return c.Render("rdma-check.html", "Network check", latest.page)
+		}
+		c.Problem = &ui.Error{Status: http.StatusGone, Message: "That result is no longer available. Run the check again."}
+	}
+	return showSavedCheck(c)
+}
+
+func (k *checker) run(c *ui.Call) error {
 	var lldp time.Duration
 	if c.Field("lldp") != "" {
 		lldp = lldpWait
@@ -88,11 +109,12 @@ func runCheck(c *ui.Call) error {
 		c.Problem = err
 		return showSavedCheck(c)
 	}
-	return c.Render("rdma-check.html", "Network check", freshPage(report))
+	k.latest.Store(&ownedResult{c.Viewer.CSRFToken, freshPage(report)})
+	return c.Redirect(ui.URL("rdma/check", "result", "latest"), "")
 }
 
 func freshPage(r *fabric.Report) checkPage {
-	fresh := &freshCheck{Verdict: verdictBadge(r.Verdict), Taken: r.Taken, Nodes: len(r.Hosts)}
+	fresh := &freshCheck{Verdict: verdictBadge(r.Verdict), Taken: r.Taken, Nodes: r.Coverage("node")}
 	for _, result := range r.Results {
 		if result.Verdict == fabric.Pass {
 			fresh.Passed++

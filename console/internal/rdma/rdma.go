@@ -10,7 +10,7 @@
 //	check.go     the page of pfc-check
 //
 // Above 16 nodes, the matrix shows blocks of nodes. Emulated devices are marked. The check page shows
-// up to 100 findings, and does not save a check that it runs.
+// up to 100 findings, and keeps only the latest check that it ran, in memory.
 package rdma
 
 import (
@@ -26,10 +26,11 @@ var files embed.FS
 
 // Section returns the section's pages.
 func Section() ui.Section {
+	checks := &checker{}
 	return ui.Section{Name: "rdma", Title: "RDMA", Path: ui.URL("rdma"), Action: "admin:GetInfo", Files: files, Routes: []ui.Route{
 		{Pattern: "GET /console/rdma", Handle: showTransport},
-		{Pattern: "GET /console/rdma/check", Handle: showSavedCheck},
-		{Pattern: "POST /console/rdma/check", Handle: runCheck},
+		{Pattern: "GET /console/rdma/check", Handle: checks.show},
+		{Pattern: "POST /console/rdma/check", Handle: checks.run},
 	}}
 }
 
