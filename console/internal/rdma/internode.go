@@ -37,7 +37,8 @@ func internodeVerdict(nodes []*node, paths []pathGroup, events []event) verdict 
 }
 
 func internodeOff(nodes []*node) judgement {
-	j := judge(normal, "TCP carries the data", "RDMA between nodes is off: `OBJ_RDMA_INTERNODE` is `off`.", turnOnFix)
+	j := judge(normal, "TCP carries the data", "RDMA between nodes is off: `OBJ_RDMA_INTERNODE` is `off`.",
+		"Run the network check, then set `OBJ_RDMA_INTERNODE=on` on every node and restart them one at a time.")
 	if without := filter(nodes, (*node).lacksAdapter); len(without) > 0 {
 		j.Meaning += prosef(" There is also no usable RDMA adapter on %s.", nodeNames(without))
 		j.Fix = "Nothing, if TCP is fast enough. For RDMA, every node needs an adapter that passes the network check, and `OBJ_RDMA_INTERNODE=on`."

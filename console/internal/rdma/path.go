@@ -34,17 +34,15 @@ type path struct {
 	Detail string // in the node's own words
 }
 
-const (
-	turnOnFix prose = "Run the network check, then set `OBJ_RDMA_INTERNODE=on` on every node and restart them one at a time."
-	railFix   prose = "Check the cable, the switch port and the address. The node uses the port again as soon as it works."
-)
+const railFix prose = "Check the cable, the switch port and the address. The node uses the port again as soon as it works."
 
 func pathBetween(from, to *node) path {
 	switch {
 	case from.silent() || to.silent():
 		return path{State: pathUnknown, explanation: explanation{"A node does not respond.", "Start the node, or check its network."}}
 	case from.internode == nil && to.internode == nil:
-		return path{State: pathOff, explanation: explanation{"RDMA between nodes is off.", turnOnFix}}
+		// The verdict has the next step, which depends on the adapters of all nodes.
+		return path{State: pathOff, explanation: explanation{Meaning: "RDMA between nodes is off."}}
 	}
 	p := rdmaPath(from, to)
 	if p.State == pathTCP && from.requiresRDMA() {
