@@ -30,8 +30,12 @@ var (
 )
 
 func (c *console) signInPage(call *ui.Call) error {
-	if call.Problem == nil && call.Query("unsent") != "" {
+	switch {
+	case call.Problem != nil:
+	case call.Query("unsent") != "":
 		call.Problem = &ui.Error{Status: http.StatusUnauthorized, Message: "Your session has ended, so nothing was changed. Sign in and try again."}
+	case call.Query("ended") != "":
+		call.Problem = errSignedOut
 	}
 	return c.renderSignIn(call, call.Query("next"))
 }
@@ -174,13 +178,21 @@ func setSessionCookie(call *ui.Call, value string, maxAge int, secure bool) {
 
 // signInURL returns the sign-in page for a request without a session.
 func signInURL(r *http.Request) string {
+	next, ended := r.URL.RequestURI(), ""
 	switch {
-	case r.Method != http.MethodGet && r.URL.Path != ui.URL("sign-out"):
-		return ui.URL("sign-in", "unsent", "1")
-	case r.Method != http.MethodGet || r.URL.Path == ui.Root:
+	case r.URL.Path == ui.URL("sign-out"):
 		return ui.URL("sign-in")
+	case r.Method != http.MethodGet:
+		return ui.URL("sign-in", "unsent", "1")
+	case r.URL.Path == ui.Root:
+		next = ""
+	case r.URL.Path == ui.URL("download"): // A file alone would leave the sign-in form on the screen.
+		next = ui.URL("download", "page", "1") + "&" + r.URL.RawQuery
 	}
-	return ui.URL("sign-in", "next", r.URL.RequestURI())
+	if len(r.CookiesNamed(cookieName(r))) > 0 {
+		ended = "1"
+	}
+	return ui.URL("sign-in", "next", next, "ended", ended)
 }
 
 // afterSignIn returns next if it is a page of the console, and otherwise the first page.

@@ -10,11 +10,18 @@ import (
 	"objstore/internal/edge/sigv4"
 )
 
-// download streams an object as an attachment. The browser can resume it.
+// download streams an object as an attachment. The browser can resume it. With the parameter
+// "page", it sends a page that starts the download.
 func download(c *ui.Call) error {
 	req, err := readRequest(c, c.R.Method)
 	if err != nil {
 		return err
+	}
+	if c.Query("page") != "" {
+		file := ui.URL("download", "bucket", req.Bucket, "key", req.Key, "version", c.Query("version"))
+		c.W.Header().Set("Refresh", "0; url="+file)
+		return c.Render("download.html", "Download", map[string]string{
+			"Bucket": req.Bucket, "Key": req.Key, "Folder": req.Key[:strings.LastIndex(req.Key, "/")+1], "File": file})
 	}
 	req.Header = http.Header{}
 	copyHeaders(req.Header, c.R.Header, "Range", "If-Range", "If-Match")
