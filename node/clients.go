@@ -26,7 +26,7 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 		Authority: v.authority, Audit: ports.audit.Record, SignOn: consoleSignOn(p.cfg.Settings, ports, v.authority),
 		Health: control.NewProbes(ctx, v.control), RDMA: overRDMA, Prober: v.replication.Prober(),
 		Admin: adminDeps(s, v), Top: v.traffic.Recorder(), ClusterID: s.id.Credentials.Cluster.String(),
-		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
+		Metrics: ports.metrics, Registry: ports.registry, View: s.group0.View, Fatal: p.fatal})
 }
 
 // adminDeps says which service answers each part of the admin API.

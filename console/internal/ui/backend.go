@@ -39,6 +39,9 @@ type Backend struct {
 	Node, Version string
 	// S3URL returns the S3 endpoint as the sender of r would reach it, such as https://n1.example.net:9000.
 	S3URL func(r *http.Request) string
+	// Peers returns the admin URLs of a few other nodes, by name. A page needs them in advance, because
+	// it offers them when this node has stopped answering.
+	Peers func() map[string]string
 }
 
 // IsLoopback reports whether a host name or address always means the machine that uses it.

@@ -84,6 +84,9 @@ type View struct {
 	Navigation      []Link
 	Stylesheet      string // of the section, or ""
 
+	Posted bool              // The page answers a form.
+	Peers  map[string]string // This is Backend.Peers, for those who may list the nodes.
+
 	viewer *Viewer
 }
 
@@ -118,12 +121,16 @@ func (c *Call) Render(file, title string, data any) error {
 		return err
 	}
 	view := &View{Title: title, Data: data, Form: c.R.PostForm, Node: c.Backend.Node, Version: c.Backend.Version, Navigation: c.Navigation(), viewer: c.Viewer}
+	view.Posted = c.R.Method == http.MethodPost
 	if _, ok := c.Site.static[c.Section+".css"]; ok {
 		view.Stylesheet = c.Section + ".css"
 	}
 	if c.Viewer != nil {
 		view.User, view.CSRFToken = c.Viewer.User, c.Viewer.CSRFToken
 		view.Role, view.Person = c.Viewer.Role, c.Viewer.Person
+		if c.Backend.Peers != nil && view.Can("admin:GetInfo") {
+			view.Peers = c.Backend.Peers()
+		}
 		if !c.IsRefresh() {
 			view.Notice = c.Viewer.SwapNotice("")
 		}

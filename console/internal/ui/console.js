@@ -4,6 +4,8 @@
 //   data-poll="SECONDS"    on any element: the page refreshes at this interval
 //   data-confirm="TEXT"    on a form: asks before it is submitted
 //   data-copy="ID"         on a button: copies the text of the element with this id
+//   data-posted            on the body: the page answers a form
+//   class="stacked"        on a table: a narrow screen shows each cell under its column's heading
 //
 // The event "console:refresh" on the document starts one refresh.
 "use strict";
@@ -17,10 +19,17 @@
   let selectedAt = 0;
   let newest = 0; // numbers the refreshes, so that a slow one cannot overwrite a later one
 
-  const markStale = (reason) => {
-    stale.textContent = `${reason} This page shows the state at ${updated.toISOString().slice(11, 19)} UTC.`;
+  const markStale = (reason, nodeFailed = true) => {
+    document.getElementById("peers").hidden = !nodeFailed;
+    stale.firstElementChild.textContent = `${reason} This page shows the state at ${updated.toISOString().slice(11, 19)} UTC.`;
     stale.hidden = false;
     document.body.classList.add("stale");
+  };
+
+  const labelCells = (page) => {
+    for (const cell of page.querySelectorAll(".stacked tbody td")) {
+      cell.dataset.label = cell.closest("table").rows[0].cells[cell.cellIndex].textContent;
+    }
   };
 
   const replace = (old, fresh) => {
@@ -32,7 +41,7 @@
     const selection = getSelection();
     const copying = !selection.isCollapsed && old.contains(selection.anchorNode) && Date.now() - selectedAt < copyTime;
     if (copying || old.isEqualNode(fresh)) return;
-    const controls = (root) => [...root.querySelectorAll("a, button, summary")];
+    const controls = (root) => [...root.querySelectorAll("a, button, input, summary, .scroll")]; // a box that scrolls takes the focus too
     const focused = controls(old).indexOf(document.activeElement);
     const scrolled = [...old.querySelectorAll(".scroll")].map((box) => [box.scrollLeft, box.scrollTop]);
     old.replaceWith(fresh);
@@ -49,8 +58,9 @@
       if (number !== newest) return;
       if (response.status === 401 && polling) return location.reload(); // leads to the sign-in page
       // A reload would discard the page's own state, such as the list of failed uploads.
-      if (response.status === 401) return markStale("Your session has ended. Sign in again in another tab, and then continue here.");
-      if (!response.ok) return markStale(`The update failed: ${page.getElementById("problem")?.textContent.replace(/\.$/, "") ?? response.status}.`);
+      if (response.status === 401) return markStale("Your session has ended. Sign in again in another tab, and then continue here.", false);
+      if (!response.ok) return markStale(`The update failed: ${page.getElementById("problem")?.textContent.replace(/\.$/, "") ?? response.status}.`, response.status >= 500);
+      labelCells(page);
       for (const old of document.querySelectorAll("[data-live]")) {
         const fresh = page.getElementById(old.id);
         if (fresh) replace(old, fresh);
@@ -59,7 +69,7 @@
       stale.hidden = true;
       document.body.classList.remove("stale");
     } catch {
-      markStale("This node does not respond. Try another node's console.");
+      markStale("This node does not respond.");
     } finally {
       clearTimeout(slow);
     }
@@ -72,6 +82,9 @@
     }
   };
 
+  // Back and Reload then lead to the form's page. The browser would show an error, or send the form again.
+  if ("posted" in document.body.dataset && document.referrer.startsWith(`${location.origin}/`)) history.replaceState(null, "", document.referrer);
+  labelCells(document);
   if (polling) poll(Number(polling.dataset.poll));
   document.addEventListener("console:refresh", refresh);
   document.addEventListener("selectionchange", () => { selectedAt = Date.now(); });

@@ -21,8 +21,19 @@ func (s *Server) withConsole(d *Deps, adminAPI, s3API http.Handler) (http.Handle
 	if d.Settings.Console == "off" {
 		return adminAPI, nil
 	}
+	peers := func() map[string]string {
+		const maxPeers = 8
+		urls := map[string]string{}
+		view := d.View()
+		for _, id := range view.Members() {
+			if n := view.Nodes[id]; n.Name != d.NodeName && len(urls) < maxPeers {
+				urls[n.Name] = s.Scheme() + n.Admin
+			}
+		}
+		return urls
+	}
 	pages, err := console.New(console.Config{
-		Backend:     console.Backend{Admin: adminAPI, S3: s3API, Region: d.Settings.Region(), Node: d.NodeName, Version: s.cfg.Version, S3URL: s.s3URL},
+		Backend:     console.Backend{Admin: adminAPI, S3: s3API, Region: d.Settings.Region(), Node: d.NodeName, Version: s.cfg.Version, S3URL: s.s3URL, Peers: peers},
 		AllowHTTP:   d.Settings.Console == "insecure",
 		MemoryBytes: d.Settings.ConsoleBudgetBytes(),
 		Identify:    d.Authority.Identify,

@@ -14,6 +14,7 @@ import (
 
 	"objstore/admin/metrics"
 	"objstore/admin/server"
+	"objstore/cluster"
 	"objstore/console"
 	"objstore/iam"
 	"objstore/iam/audit"
@@ -51,6 +52,7 @@ type Deps struct {
 	NodeName  string
 	ClusterID string
 	MaxFiles  int // the process's limit of open files
+	View      func() *cluster.View
 	Audit     audit.Recorder
 	Authority *iam.Authority
 	Engine    *object.Engine
