@@ -35,7 +35,7 @@ func TestOverviewFollowsTheCluster(t *testing.T) {
 	c := startCluster(t, 4, "OBJ_META_GROUPS=16", "OBJ_MOVE_RATE_BYTES=256KiB") // so that the rebuild lasts
 	o := overviewTest{c, t, c.signIn(t, c.root())}
 	o.open()
-	for _, step := range []func(){o.idle, o.underLoad, o.nodeDown, o.nodeBack, o.rebuilding, o.noQuorum, o.ownNodeDown} {
+	for _, step := range []func(){o.idle, o.underLoad, o.nodeDown, o.nodeBack, o.ownNodeRestarts, o.rebuilding, o.noQuorum} {
 		step()
 		if !browser.Eval[bool](o.b, `() => window.sameDocument === true`) {
 			t.Fatal("the page was reloaded")
@@ -89,9 +89,17 @@ func (o overviewTest) underLoad() {
 	o.b.Await("#chart-throughput .legend .series-2", "iB/s")
 	o.b.Await("#chart-writes .legend .series-4", "s")
 	o.b.Screenshot("overview-load")
-	for i := range 150 { // each takes a second to rebuild
-		o.put(o.t, "load", fmt.Sprint("stored/", i), make([]byte, 256<<10))
-	}
+	o.b.AtWidth(700, func() { // The table of drives scrolls, so the keyboard can reach it.
+		o.b.TabTo("#drives .scroll")
+		browser.Eval[bool](o.b, `() => document.activeElement.classList.toggle("earlier")`)
+		for i := range 150 { // each takes a second to rebuild
+			o.put(o.t, "load", fmt.Sprint("stored/", i), make([]byte, 256<<10))
+		}
+		o.b.Await("#drives .scroll:not(.earlier)", "")
+		if o.b.Count("#drives .scroll:focus") != 1 {
+			o.t.Error("a refresh took the focus from the table")
+		}
+	})
 	o.b.Await("#tile-stored", "MiB")
 }
 
@@ -125,6 +133,8 @@ func (o overviewTest) nodeDown() {
 		o.t.Errorf("the problem is not stated exactly once: %s", text)
 	}
 	o.b.Screenshot("overview-degraded")
+	checkFitsAPhone(o.t, o.b)
+	checkPlainMessages(o.t, o.b)
 
 	// Headless Chromium may deny the clipboard, so the test records what the page writes to it.
 	copied := browser.Eval[string](o.b, `() => new Promise((resolve) => {
@@ -140,24 +150,69 @@ func (o overviewTest) nodeDown() {
 	}
 
 	const object = "bucket=load&key=stored/0"
-	for _, page := range []string{"rdma", "rdma/check", "buckets", "bucket?bucket=load", "objects?bucket=load", "object?" + object, "share?" + object,
+	for _, page := range []string{"traffic", "rdma", "rdma/check", "buckets", "bucket?bucket=load", "objects?bucket=load", "object?" + object, "share?" + object,
 		"users", "user?name=trainer", "new-user", "groups", "new-group", "keys", "new-key", "policies", "policy?name=read-only", "new-policy"} {
 		if status := o.b.Open(o.page(page)); status != http.StatusOK {
 			o.t.Errorf("with a node down, %s has status %d: %s", page, status, o.b.Text("main"))
 		}
 		name, _, _ := strings.Cut(page, "?")
 		o.b.Screenshot(strings.ReplaceAll(name, "/", "-") + "-degraded")
+		checkPlainMessages(o.t, o.b)
+		if !strings.Contains(page, "bucket") {
+			checkFitsAPhone(o.t, o.b)
+		}
 	}
+	o.checkNetwork("Checked 3 of 4 nodes")
 	o.open()
 	o.b.Await("#nodes tbody tr:first-child .since", " UTC")
 }
 
+func (o overviewTest) checkNetwork(want string) {
+	o.t.Helper()
+	o.b.Open(o.page("rdma/check"))
+	o.b.Click("[name=lldp]") // No switch would answer.
+	o.b.Follow("#run-check")
+	if got := o.b.Text("#result h2"); !strings.HasPrefix(got, want) {
+		o.t.Errorf("the network check says %q, want %q", got, want)
+	}
+	checkPlainMessages(o.t, o.b)
+	o.b.Screenshot("rdma-check-partial")
+}
+
+// nodeBack runs the first command that the page advises.
 func (o overviewTest) nodeBack() {
-	_, err := devcluster.Start(o.t.Context(), o.Dir, "n3")
+	var command []string
+	o.b.Until("the page says how to start the node", func() bool {
+		command = strings.Fields(o.b.Text("#problems-0-1"))
+		return len(command) > 2 && command[2] == "start"
+	})
+	_, err := o.Run(o.t.Context(), command[1:]...)
 	must.Succeed(o.t, err)
 	o.b.Await("#health h2", "Healthy")
 	o.b.Await("#tile-up", "4 of 4")
 	o.b.Await("#tile-protection", "Full")
+}
+
+func (o overviewTest) ownNodeRestarts() {
+	o.kill("n1")
+	o.b.Await("#stale:not([hidden])", "This node does not respond")
+	o.b.Screenshot("overview-stale")
+	var want []string
+	for _, node := range o.Nodes[1:] {
+		want = append(want, node.Admin+"/console/")
+	}
+	links := browser.Eval[[]string](o.b, `() => [...document.querySelectorAll("#stale a")].filter((a) => a.checkVisibility()).map((a) => a.href)`)
+	if !slices.Equal(links, want) {
+		o.t.Errorf("the page links to %q, want %q", links, want)
+	}
+
+	_, err := devcluster.Start(o.t.Context(), o.Dir, "n1")
+	must.Succeed(o.t, err)
+	o.b.Await("main:has(.sign-in) #problem", "Your session has ended")
+	o.b.Screenshot("sign-in-ended")
+	o.b.SignIn(o.Nodes[0].Admin, o.AccessKey, o.SecretKey)
+	o.open()
+	o.b.Await("#health h2", "Healthy")
 }
 
 // rebuilding gives a node a second drive and fences its first.
@@ -193,6 +248,7 @@ func (o overviewTest) noQuorum() {
 	o.b.Await("#health h2", "Critical")
 	o.b.Await("#problems .bad h4", "No quorum")
 	o.b.Await("#tile-up", "1 of 4")
+	checkPlainMessages(o.t, o.b) // The call to the suspended node has timed out.
 	if status := o.b.Open(o.page("users")); status != http.StatusServiceUnavailable {
 		o.t.Errorf("without a quorum, the list of users has status %d: %s", status, o.b.Text("main"))
 	}
@@ -202,11 +258,7 @@ func (o overviewTest) noQuorum() {
 	o.open()
 	clock.Elapsed().Within(o.t, 15*time.Second, "the overview without a quorum")
 	o.b.Await("#health h2", "Critical")
+	o.b.Await("#problems", "Otherwise node n1 is cut off")
 	o.b.Screenshot("overview-critical")
-}
-
-func (o overviewTest) ownNodeDown() {
-	o.kill("n1")
-	o.b.Await("#stale:not([hidden])", "This node does not respond")
-	o.b.Screenshot("overview-stale")
+	checkPlainMessages(o.t, o.b)
 }

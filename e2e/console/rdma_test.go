@@ -31,6 +31,9 @@ func TestRDMAPageSaysWhyTCPCarriesTheData(t *testing.T) {
 	b.Await("#clients", "HTTP carries the data")
 	b.Await("#clients", "no usable RDMA adapter on n1, n2, n3 and n4")
 	b.Screenshot("rdma-no-adapter")
+	if page := b.Text("main"); !strings.Contains(page, "Nothing, if TCP is fast enough") || strings.Count(page, "OBJ_RDMA_INTERNODE=on") != 1 {
+		t.Errorf("the page does not give exactly one next step for the paths between nodes:\n%s", page)
+	}
 
 	// The page is not loaded again, so only its refresh can show what follows.
 	c.addBucket(t, "rdma-page")
@@ -53,6 +56,7 @@ func TestRDMAPageSaysWhyTCPCarriesTheData(t *testing.T) {
 	}
 	b.Await("#clients.warning", "declined with no_device")
 	b.Screenshot("rdma-declined")
+	checkFitsAPhone(t, b)
 }
 
 func TestNetworkCheckShowsFindingsWithFixes(t *testing.T) {
@@ -80,6 +84,17 @@ func TestNetworkCheckShowsFindingsWithFixes(t *testing.T) {
 		if !strings.Contains(string(out), fix) || !strings.Contains(places[i], "on n1, n2, n3 and n4") {
 			t.Errorf("%q has the fix %q; want it once for all nodes, as the command printed:\n%s", places[i], fix, out)
 		}
+	}
+
+	result, address := b.Text("#result"), browser.Eval[string](b, `() => location.href`)
+	b.Follow("nav a[href='/console/buckets']")
+	b.Back()
+	if got := b.Text("#result"); got != result {
+		t.Errorf("after going back, the result is %q, want %q", got, result)
+	}
+	b.SignIn(c.Nodes[0].Admin, c.AccessKey, c.SecretKey)
+	if status := b.Open(address); status != http.StatusGone || b.Count("#result") != 0 {
+		t.Errorf("another session gets status %d: %s", status, b.Text("main"))
 	}
 }
 

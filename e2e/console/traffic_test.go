@@ -4,13 +4,18 @@ import (
 	"bytes"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
 	"objstore/admin"
 	"objstore/cmd/objstore/devcluster"
+	"objstore/e2e/internal/browser"
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testclient"
@@ -86,6 +91,8 @@ func TestTrafficPageFindsTheHeaviestUserAndASlowRequest(t *testing.T) {
 		t.Errorf("the wait for the client is %v, %v", waited, err)
 	}
 	b.Screenshot("traffic")
+	checkFitsAPhone(t, b)
+	checkBacklogsOnAPhone(t, c, b)
 
 	b.SignIn(c.Nodes[0].Admin, watcher.AccessKey, watcher.Secret)
 	b.Open(c.page("traffic"))
@@ -97,4 +104,28 @@ func TestTrafficPageFindsTheHeaviestUserAndASlowRequest(t *testing.T) {
 	_, err = devcluster.Kill(t.Context(), c.Dir, "n3")
 	must.Succeed(t, err)
 	b.Await("#missing", "The requests of n3 are missing")
+	checkPlainMessages(t, b)
+}
+
+// checkBacklogsOnAPhone makes a backlog whose details have an error.
+func checkBacklogsOnAPhone(t *testing.T, c *cluster, b *browser.Browser) {
+	t.Helper()
+	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) }))
+	defer receiver.Close()
+	target, err := c.admin(t).AddTarget(t.Context(), "indexer", admin.TargetRequest{Kind: "webhook", URL: receiver.URL, NoCheck: true})
+	must.Succeed(t, err)
+	rule := types.QueueConfiguration{QueueArn: &target.ARN, Events: []types.Event{"s3:ObjectCreated:*"}}
+	_, err = c.s3(c.root()).PutBucketNotificationConfiguration(t.Context(), &s3.PutBucketNotificationConfigurationInput{
+		Bucket: new("datasets"), SkipDestinationValidation: new(true),
+		NotificationConfiguration: &types.NotificationConfiguration{QueueConfigurations: []types.QueueConfiguration{rule}}})
+	must.Succeed(t, err)
+	c.put(t, "datasets", "new", nil)
+
+	b.Open(c.page("backlogs"))
+	b.Await("#backlogs .cause", "502")
+	b.Screenshot("backlogs")
+	checkFitsAPhone(t, b)
+	b.Open(c.page("overview"))
+	b.Await("#backlogs tbody", "indexer")
+	checkFitsAPhone(t, b)
 }

@@ -33,6 +33,9 @@ import (
 
 const width, height = 1280, 800
 
+// PhoneWidth is the width of a common phone's screen, in CSS pixels.
+const PhoneWidth = 390
+
 // Browser is one Chromium with one tab and an empty profile.
 type Browser struct {
 	t         *testing.T
@@ -178,6 +181,23 @@ func (b *Browser) Click(selector string) {
 	b.do("click "+selector, chromedp.Click(chromedp.CSS(selector)))
 }
 
+// TabTo presses the Tab key until a matching element has the focus.
+func (b *Browser) TabTo(selector string) {
+	b.t.Helper()
+	b.Until("the focus is on "+selector, func() bool {
+		b.do("press Tab", chromedp.KeyEvent("\t"))
+		return b.Count(selector+":focus") > 0
+	})
+}
+
+// AtWidth calls check while the window has another width, in CSS pixels.
+func (b *Browser) AtWidth(pixels int64, check func()) {
+	b.t.Helper()
+	b.do("set the size", chromedp.EmulateViewport(pixels, height))
+	check()
+	b.do("set the size", chromedp.EmulateViewport(width, height))
+}
+
 // Fill sets the value of an input, a text area or a select element.
 func (b *Browser) Fill(selector, value string) {
 	b.t.Helper()
@@ -308,7 +328,7 @@ func (b *Browser) Screenshot(name string) {
 	for _, variant := range []struct {
 		suffix, scheme string
 		width          int64
-	}{{"-dark", "dark", width}, {"-phone", "light", 400}, {"", "light", width}} {
+	}{{"-dark", "dark", width}, {"-phone", "light", PhoneWidth}, {"", "light", width}} {
 		_, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia,
 			emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: variant.scheme}}})
 		b.check("set the color scheme", err)
