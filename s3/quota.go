@@ -22,7 +22,7 @@ func (q *request) explainQuota(e *apierr.Error) *apierr.Error {
 		return e
 	}
 	abort := fmt.Sprintf("To list and abort them, run objstore uploads s3://%s or open the bucket's tab Unfinished uploads in the console. ", q.bucket)
-	advice := "Unfinished uploads and old versions count too. " + abort + "Or delete objects, or ask"
+	advice := "Unfinished uploads count too. " + abort + "Or delete objects and old versions, or ask"
 	if status, ok := q.visibleUsage(); ok {
 		size := func(bytes int64) string { return humanize.IBytes(uint64(bytes)) }
 		advice = fmt.Sprintf("The quota is %s. ", size(status.Settings.QuotaBytes))

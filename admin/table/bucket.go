@@ -18,7 +18,7 @@ import (
 func BucketList(w io.Writer, l *admin.BucketList) error {
 	var out strings.Builder
 	out.WriteString("BUCKET\tOWNER\tVERSIONING\tLOCK\tOBJECTS\tVERSIONS\tSIZE\tQUOTA\tUNFINISHED\tID\n")
-	note := ""
+	note, uploads := "", ""
 	for _, b := range l.Buckets {
 		if b.Status == nil {
 			fmt.Fprintf(&out, "%s\t%s\t?\t?\t?\t?\t?\t?\t?\t%s\n", b.Name, ownerText(&b), cmp.Or(b.ID, "?"))
@@ -29,8 +29,11 @@ func BucketList(w io.Writer, l *admin.BucketList) error {
 			bucketCount(s, s.Objects), bucketCount(s, s.Versions), bucketSize(s, s.Bytes+s.UploadBytes), quotaText(s.QuotaBytes),
 			bucketSize(s, s.UploadBytes), cmp.Or(b.ID, "?"))
 		note = cmp.Or(note, bucketNote(s))
+		if s.UploadBytes > 0 {
+			uploads = "SIZE includes UNFINISHED. To list or abort those uploads, use objstore uploads.\n"
+		}
 	}
-	out.WriteString(note)
+	out.WriteString(uploads + note)
 	for _, g := range l.Unanswered {
 		fmt.Fprintf(&out, "Metadata group %d did not answer, so its buckets show ?: %s\n", g.Group, g.Error)
 	}

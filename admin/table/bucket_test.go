@@ -17,6 +17,7 @@ func TestBucketListMarksWhatIsNotKnown(t *testing.T) {
 empty   root       off         off   0        0         0 B       none     0 B         0a1b
 large   (removed)  enabled     on    5+       7+        2.0 KiB+  1.0 GiB  1.0 KiB+    ?
 silent  alice      ?           ?     ?        ?         ?         ?        ?           2c3d
+SIZE includes UNFINISHED. To list or abort those uploads, use objstore uploads.
 Usage is still being counted: a figure with + is a lower bound.
 Metadata group 3 did not answer, so its buckets show ?: no leader
 `

@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -91,6 +92,8 @@ func (d accessCommand) execute(ctx context.Context, s *session, args []string) (
 		return &exitError{exitAbsent, err}
 	case oerr.Is(err, oerr.InvalidArgument):
 		return usage(err)
+	case errors.Is(err, syscall.ECONNREFUSED) && !s.options.hasEndpoint(s.env) && len(s.reached.s3) == 0:
+		return fmt.Errorf("%w\nname a node's admin port with --endpoint or %s; AWS_ENDPOINT_URL names only the S3 port", err, adminEndpointSetting)
 	}
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -35,7 +36,8 @@ List the unfinished multipart uploads of a bucket, a folder or a key. A job that
 writes leaves them behind, and they count against the bucket's quota until they are aborted.
 
 With --abort, delete the uploads that are idle. A writer that is still running then fails, so by default an
-upload must have stored no part for an hour. No object is changed.
+upload must have stored no part for an hour. A part that is still being sent does not count, so keep
+--idle well above the time that one part takes. No object is changed.
 
 The endpoint and the credentials come from the AWS variables and profiles, as for cp.`,
 			"0    the uploads were listed, or the idle ones were aborted",
@@ -94,7 +96,7 @@ func runUploads(ctx context.Context, e env, o *uploadsOptions, url string) error
 		fmt.Fprintf(e.out, row, state, u.Active.UTC().Format(time.RFC3339), humanize.IBytes(uint64(u.Bytes)), terminal.Quote(u.Key))
 	})
 	if idle.count+recent.count > 0 || (err == nil && failed == 0) {
-		fmt.Fprint(e.out, summarizeUploads(o.choose, idle, recent))
+		fmt.Fprint(e.out, summarizeUploads(url, o.choose, idle, recent))
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -109,10 +111,12 @@ func runUploads(ctx context.Context, e env, o *uploadsOptions, url string) error
 	return err
 }
 
-func summarizeUploads(choose filecopy.Selection, idle, recent uploadTotal) (text string) {
+func summarizeUploads(url string, choose filecopy.Selection, idle, recent uploadTotal) (text string) {
 	switch {
+	case idle.count+recent.count == 0 && strings.Count(strings.TrimSuffix(url, "/"), "/") > strings.Count("s3://", "/"):
+		return fmt.Sprintf("The key or folder %q has no unfinished uploads. Only whole names match, and * is no wildcard.\n", url)
 	case idle.count+recent.count == 0:
-		return "There are no unfinished uploads.\n"
+		return "The bucket has no unfinished uploads.\n"
 	case choose.Abort:
 		text = fmt.Sprintf("Aborted %s.\n", idle)
 	case idle.count > 0:

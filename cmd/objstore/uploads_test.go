@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net/http"
@@ -8,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -71,6 +73,7 @@ func TestUploadsAbortsOnlyIdleUploadsOfTheFolder(t *testing.T) {
 		{"s3://runs/7/ --abort --idle 0", "[7/dead 7/slow]", "Aborted 2 uploads", exitOK},
 		{"s3://runs/7/ --abort --idle 2d", "[]", "Aborted 0 uploads", exitOK},
 		{"s3://runs/done --abort", "[]", "no unfinished uploads", exitOK},
+		{"s3://runs/7* --abort", "[]", "* is no wildcard", exitOK},
 		{"s3://runs/denied --abort --idle 0", "[denied/b]", "AccessDenied", exitFailed},
 		{"runs --abort", "[]", "s3://BUCKET", exitUsage},
 		{"s3://runs --abort --idle=-1h", "[]", "--idle", exitUsage},
@@ -80,6 +83,16 @@ func TestUploadsAbortsOnlyIdleUploadsOfTheFolder(t *testing.T) {
 		status, out, errs := run(t, anyKey, append([]string{"uploads", "--endpoint", endpoint}, strings.Fields(c.args)...)...)
 		if status != c.status || fmt.Sprint(aborted()) != c.aborted || !strings.Contains(out+errs, c.output) {
 			t.Errorf("%s: status %d, aborted %q:\n%s%s", c.args, status, aborted(), out, errs)
+		}
+	}
+}
+
+func TestATeamsVariablesAloneGetAdviceOnTheAdminPort(t *testing.T) {
+	refused := accessCommand{run: func(context.Context, *session, []string) error { return syscall.ECONNREFUSED }}
+	for variable, want := range map[string]bool{"AWS_ENDPOINT_URL": true, adminEndpointSetting: false} {
+		s := &session{env: env{environ: append([]string{variable + "=http://n1.example.net"}, anyKey...)}, options: &adminOptions{port: adminPort}}
+		if err := refused.execute(t.Context(), s, nil); strings.Contains(fmt.Sprint(err), "--endpoint") != want {
+			t.Errorf("with %s: %v", variable, err)
 		}
 	}
 }

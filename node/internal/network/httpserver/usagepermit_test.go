@@ -74,6 +74,7 @@ func TestOnlyWhoMayListAWholeBucketSeesItsUsage(t *testing.T) {
 		"top-level":  allow + `,"Condition":{"StringEquals":{"s3:prefix":["","home/"],"s3:delimiter":"/"}}}`,
 		"elsewhere":  allow + `,"Condition":{"IpAddress":{"aws:SourceIp":"10.0.0.0/8"}}}`,
 		"denied":     allow + `},{"Effect":"Deny","Action":"s3:ListBucket","Resource":"*"}`,
+		"hidden":     allow + `},{"Effect":"Deny","Action":"s3:ListBucket","Resource":"*","Condition":{"StringNotLike":{"s3:prefix":"public/*"}}}`,
 		"no-admin":   allow + `},{"Effect":"Deny","Action":"admin:*"}`,
 	} {
 		expectRefusal(user(name, statements), "name=photos")
