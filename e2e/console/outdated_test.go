@@ -3,6 +3,7 @@ package console
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -48,6 +49,11 @@ func (o *outdatedPages) checkDelete(page, button string) {
 	o.open(page)
 	o.requireSpared("d/a", button)
 	o.open(page)
+	if strings.HasPrefix(page, "objects?") { // An object's own page knows its time only to the second.
+		o.writes-- // The next write has the same bytes, and so the same ETag.
+		o.requireSpared("d/a", button)
+		o.open(page)
+	}
 	o.b.Follow(button)
 	o.requireKeys(o.t, o.bucket)
 }

@@ -35,7 +35,7 @@ func deleteObjects(c *ui.Call, bucket string) error {
 		return err
 	}
 	// Each key gets its own request, because the XML body of DeleteObjects cannot carry every key.
-	report := deleteEach(targets, c.Message, func(e *entry) (http.Header, error) { return deleteEntry(c, bucket, e) })
+	report := deleteEach(targets, c.Message, func(e *entry) (http.Header, error) { return deleteShown(c, bucket, e) })
 	report.Back = returnURL(c, bucket)
 	if len(report.Failures) == 0 {
 		return c.Redirect(report.Back, report.Summary())
@@ -84,19 +84,39 @@ func deleteEntry(c *ui.Call, bucket string, e *entry) (http.Header, error) {
 	case e.ETag == "" && e.Version != nullVersion: // no write can take over its ID
 	case c.Viewer.Can("s3:GetObject", bucket, e.Key): // If-Match needs that action
 		request.Header = http.Header{"If-Match": {cmp.Or(e.ETag, `""`)}} // a marker's ETag is empty
-	default: // unlike If-Match, this check is not atomic
-		page, err := list(c, &listRequest{bucket: bucket, prefix: e.Key, versions: e.Version != "", limit: pageSize})
-		if err != nil {
+	default:
+		if err := checkListed(c, bucket, e); err != nil {
 			return nil, err
-		}
-		replaced := func(now entry) bool {
-			return now.Key == e.Key && now.Version == e.Version && !now.Marker && now.ETag != e.ETag
-		}
-		if slices.ContainsFunc(page.entries, replaced) {
-			return nil, errReplaced
 		}
 	}
 	return sendConditional(c, request)
+}
+
+// deleteShown is deleteEntry for an entry of a page, which may be old. A job that writes a file such
+// as _SUCCESS again leaves the same ETag, so this also compares the times, if the viewer may list them.
+func deleteShown(c *ui.Call, bucket string, e *entry) (http.Header, error) {
+	if e.ETag != "" && c.Viewer.Can("s3:GetObject", bucket, e.Key) {
+		if err := checkListed(c, bucket, e); err != nil && ui.StatusOf(err) != http.StatusForbidden {
+			return nil, err
+		}
+	}
+	return deleteEntry(c, bucket, e)
+}
+
+// checkListed returns errReplaced if a listing shows a later write in the entry's place. Unlike
+// If-Match, this check is not atomic.
+func checkListed(c *ui.Call, bucket string, e *entry) error {
+	request := &listRequest{bucket: bucket, prefix: e.Key, limit: 1}
+	if e.Version != "" {
+		request.versions, request.limit = true, pageSize
+	}
+	page, err := list(c, request)
+	if slices.ContainsFunc(page.entries, func(now entry) bool {
+		return now.Key == e.Key && now.Version == e.Version && !now.Marker && (now.ETag != e.ETag || now.Modified.After(e.Modified))
+	}) {
+		return errReplaced
+	}
+	return err
 }
 
 // sendConditional returns errReplaced if the request's condition does not hold.

@@ -42,7 +42,8 @@ func TestAFormDeletesOnlyWhatItsPageShowed(t *testing.T) {
 		before    = `&state={"Cutoff":"2019-01-01T00:00:00Z"}`
 		after     = `&state={"Cutoff":"2021-01-01T00:00:00Z"}`
 		undoable  = "&versioning=enabled"
-		current   = "&newest=null:dir%252Fkey:etag=now"
+		written   = ":time=1590969600000:etag=now"
+		current   = "&newest=null:dir%252Fkey" + written
 		unread    = "&denied=s3:GetObject"
 		confirmed = "prefix=dir/&confirm=delete"
 	)
@@ -53,7 +54,9 @@ func TestAFormDeletesOnlyWhatItsPageShowed(t *testing.T) {
 		"an object":                {deleteObjects, "target=:dir/key:etag=old", "DELETE old"},
 		"a delete shown as safe":   {deleteObjects, "target=:dir/key" + undoable, ""},
 		"no key":                   {deleteObjects, "target=:", ""},
-		"a null version":           {deleteObjects, "target=null:dir/key:etag=now", "DELETE now"},
+		"a null version":           {deleteObjects, "target=null:dir/key" + written, "DELETE now"},
+		"the same bytes again":     {deleteObjects, "target=null:dir/key:time=1590969599999:etag=now", ""},
+		"an unlisted object":       {deleteObjects, "target=:denied" + written, "DELETE now"},
 		"a null marker":            {deleteObjects, "target=null:other:marker", `DELETE ""`},
 		"a replaced null marker":   {deleteObjects, "target=null:dir/key:marker" + unread, ""},
 		"an unchecked null marker": {deleteObjects, "target=null:denied:marker" + unread, ""},

@@ -3,6 +3,7 @@ package buckets
 import (
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 
@@ -90,6 +91,7 @@ type entry struct {
 // The optional last parts of a Target. An encoded key has no colon.
 const (
 	markerSuffix  = ":marker"
+	timeSeparator = ":time="
 	etagSeparator = ":etag="
 )
 
@@ -100,7 +102,7 @@ func (e *entry) Target() string {
 		target += markerSuffix
 	}
 	if e.ETag != "" {
-		target += etagSeparator + e.ETag
+		target += timeSeparator + strconv.FormatInt(e.Modified.UnixMilli(), 10) + etagSeparator + e.ETag
 	}
 	return target
 }
@@ -109,12 +111,17 @@ func (e *entry) Target() string {
 func parseTarget(value string) (entry, error) {
 	version, encoded, _ := strings.Cut(value, ":")
 	encoded, etag, _ := strings.Cut(encoded, etagSeparator)
+	encoded, written, _ := strings.Cut(encoded, timeSeparator)
+	var modified time.Time
+	if milliseconds, err := strconv.ParseInt(written, 10, 64); err == nil {
+		modified = time.UnixMilli(milliseconds).UTC()
+	}
 	encoded, marker := strings.CutSuffix(encoded, markerSuffix)
 	key, err := url.QueryUnescape(encoded)
 	if err != nil || key == "" {
 		return entry{}, ui.Invalid("The form does not name an object, so nothing was changed. Reload the page and try again.")
 	}
-	return entry{Key: key, Version: version, Marker: marker, ETag: etag}, nil
+	return entry{Key: key, Version: version, Marker: marker, ETag: etag, Modified: modified}, nil
 }
 
 // request returns a request for the entry.

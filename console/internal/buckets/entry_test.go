@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"objstore/console/internal/ui"
 )
@@ -16,7 +17,7 @@ func FuzzTarget(f *testing.F) {
 		if e, err := parseTarget(text); err == nil && e.Key == "" {
 			t.Fatalf("%q addresses the bucket", text)
 		}
-		for _, want := range []entry{{Key: text}, {Key: text, ETag: `"9f"`}, {Key: text, Version: "null", ETag: `"9f-2"`}, {Key: text, Version: "1", Marker: true}} {
+		for _, want := range []entry{{Key: text}, {Key: text, ETag: `"9f"`, Modified: time.UnixMilli(5).UTC()}, {Key: text, Version: "null", ETag: `"9f-2"`}, {Key: text, Version: "1", Marker: true}} {
 			got, err := parseTarget(want.Target())
 			if (err != nil) != (text == "") || (err == nil && got != want) || strings.ContainsAny(want.Target(), "\r\n\x00 ") {
 				t.Fatalf("%+v became %q, then %+v, %v", want, want.Target(), got, err)

@@ -68,6 +68,8 @@ func showObject(c *ui.Call, bucket string) error {
 		}
 		v.Facts = append(objectFacts(header), lockFacts(header, func(action string) bool { return c.Viewer.Can(action, bucket, key) }, time.Now())...)
 		v.Metadata, v.Object.ETag = userMetadata(header), header.Get("ETag")
+		modified, _ := http.ParseTime(header.Get("Last-Modified")) // The node always sends it, in whole seconds.
+		v.Object.Modified = modified.Add(time.Second - time.Millisecond)
 	}
 	return c.Render("object.html", bucket+"/"+key, v)
 }
