@@ -2,6 +2,7 @@ package console
 
 import (
 	"bytes"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -71,7 +72,7 @@ func (m *team) preempt(t *testing.T) string {
 		t.Fatalf("the save ended early: %s", job.Output())
 	}
 	refusal, err := testcluster.CombinedOutput(m.save(t))
-	if err == nil || !strings.Contains(refusal, "Unfinished uploads hold 2") || strings.Contains(refusal, "Objects") {
+	if err == nil || !strings.Contains(refusal, "Other unfinished uploads hold 20 MiB") || strings.Contains(refusal, "Objects") {
 		t.Fatalf("the next save ended with %v: %s", err, refusal)
 	}
 	return refusal
@@ -108,6 +109,16 @@ func TestATeamFreesItsQuotaByCommandLine(t *testing.T) {
 	flags := strings.Fields(requireMatch(t, listed, `with (--abort .*)\.`)[1])
 	requireMatch(t, testcluster.MustRun(t, m.command(t, append(list, flags...)...)), "Aborted 1 upload with 20 MiB")
 	testcluster.MustRun(t, m.save(t))
+
+	// A writer's own parts are no leftover.
+	own, err := m.s3(m.key).CreateMultipartUpload(t.Context(), &s3.CreateMultipartUploadInput{Bucket: &m.bucket, Key: new("own")})
+	must.Succeed(t, err)
+	for number := range int32(2) {
+		_, err = m.s3(m.key).UploadPart(t.Context(), &s3.UploadPartInput{Bucket: &m.bucket, Key: own.Key, UploadId: own.UploadId,
+			PartNumber: new(number + 1), Body: bytes.NewReader(make([]byte, 3<<20))})
+	}
+	requireMatch(t, fmt.Sprint(err), `This upload has stored 3.0 MiB so far\. Objects`)
+	testcluster.MustRun(t, m.command(t, append(list, flags...)...))
 
 	// Only who may list the bucket learns its figures from the error.
 	overfill := func(key admin.Key) string {
