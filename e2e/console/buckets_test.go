@@ -88,6 +88,7 @@ func TestCreateConfigureAndDeleteABucket(t *testing.T) {
 	b.Screenshot("bucket-settings")
 	b.Open(c.page("buckets"))
 	b.Screenshot("buckets")
+	checkFitsAPhone(t, b)
 	submitField(b, "#filter", "NING-DA")
 	requireShown(t, b, "#buckets tbody", bucket, "1.4 MiB", "1.5 MiB", "On", "root")
 	if b.Count("#buckets tbody tr") != 1 {

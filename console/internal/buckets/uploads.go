@@ -127,6 +127,9 @@ func abortUploads(c *ui.Call, bucket string) error {
 		}
 	}
 	notice := fmt.Sprintf("Aborted %s, which held %s.", ui.Plural(aborted, "upload"), ui.Bytes(float64(freed)))
+	if gone := int64(len(selected)) - aborted - active; gone > 0 {
+		notice += fmt.Sprintf(" %s had already been completed or aborted.", ui.Plural(gone, "upload"))
+	}
 	if active > 0 {
 		notice += fmt.Sprintf(" Kept %s whose writer has stored another part meanwhile.", ui.Plural(active, "upload"))
 	}
