@@ -1,5 +1,6 @@
 """Fixtures and rules for all test folders. docs/testing.md says how to run each folder."""
 
+import gc
 import os
 import signal
 import threading
@@ -53,7 +54,15 @@ def bucket(cluster):
 
 
 @pytest.fixture
-def interrupt():
+def no_collections():
+    """Python drops an exception that a signal handler raises inside a finalizer."""
+    gc.disable()
+    yield
+    gc.enable()
+
+
+@pytest.fixture
+def interrupt(no_collections):
     """A function that presses Ctrl-C, and blocks until the test has ended."""
     ended, handled = threading.Event(), threading.Event()
 

@@ -111,7 +111,7 @@ def test_calls_give_up_on_one_slow_fetch_of_credentials_which_goes_on(serve):
 
 
 @pytest.fixture
-def ctrl_c_soon():
+def ctrl_c_soon(no_collections):
     """Returns a context that must end by a KeyboardInterrupt, which it sends."""
 
     @contextmanager

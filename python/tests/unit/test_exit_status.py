@@ -31,7 +31,7 @@ def test_only_a_clean_exit_that_discards_is_changed(before, code):
         assert raised.value.code == code
 
 
-def test_a_handler_that_exits_during_the_commit_does_not_report_success():
+def test_a_handler_that_exits_during_the_commit_does_not_report_success(no_collections):
     def commit(_):
         signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
         Job().pause(PATIENCE_SECONDS)

@@ -18,7 +18,7 @@ from objstore_rdma._verbs import fork
 
 
 @pytest.fixture
-def press():
+def press(no_collections):
     """Presses Ctrl-C from another thread, and waits for its handler."""
     handled = []
 
