@@ -127,8 +127,12 @@ func checkEveryAdminRoute(o operator) {
 		allow("only", "Action", route.Action)
 		allow("others", "NotAction", route.Action)
 		method, path, _ := strings.Cut(route.Pattern, " ")
+		query := "seconds=-1"
+		if route.Action == adminserver.ActionUsage {
+			query = "name=photos"
+		}
 		for caller, key := range keys {
-			r, err := http.NewRequestWithContext(ctx, method, o.Nodes[0].Admin+path+"?seconds=-1", nil)
+			r, err := http.NewRequestWithContext(ctx, method, o.Nodes[0].Admin+path+"?"+query, nil)
 			must.Succeed(t, err)
 			testclient.Client{AccessKey: key.AccessKey, SecretKey: key.Secret, Region: o.Region}.Sign(r, sigv4.EmptyPayload)
 			resp, err := http.DefaultClient.Do(r)

@@ -40,6 +40,16 @@ func inFullFolder(t *testing.T, n *node) string {
 	})
 }
 
+func inBucketOfUploads(t *testing.T, n *node) string {
+	return n.once("console uploads", func() string {
+		bucket := n.emptyBucket(t, "unfinished")
+		n.fill(t, 101, func(i int) request {
+			return request{method: http.MethodPost, path: bucket + "/" + longKey(i), query: "uploads="}
+		})
+		return "bucket=unfinished"
+	})
+}
+
 func inOpenUpload(t *testing.T, n *node) string {
 	query := inEmptyBucket(t, n)
 	return query + "&part=1&upload=" + n.once("console upload", func() string {
@@ -97,6 +107,8 @@ func consoleCases() map[string]consoleCase {
 		"POST bucket/quota":            {status: invalid, query: inConfiguredBucket, body: "quota="},
 		"POST bucket/versioning":       {status: moved, query: inConfiguredBucket, body: "status=Enabled&"},
 		"POST bucket/delete":           {status: missing, query: noBucket, body: "quota="},
+		"GET bucket/uploads":           {query: inBucketOfUploads},
+		"POST bucket/uploads/abort":    {status: moved, query: inEmptyBucket, body: repeat(100, "target=key%%3D%01024d%%26id%%3D1%%26active%%3D2001-01-01T00:00:00Z&")},
 		"GET bucket/policy":            {query: inConfiguredBucket},
 		"POST bucket/policy":           {status: invalid, inCI: true, query: inEmptyBucket, body: "document="},
 		"POST bucket/policy/delete":    {status: conflict, query: inConfiguredBucket},
