@@ -57,7 +57,7 @@ func (q *request) visibleUsage() (status metadata.BucketStatus, own int64, ok bo
 	status, err := q.readStatus(ctx, q.bucket)
 	id, notAPart := q.uploadID()
 	for page := (object.ListPartsResult{Truncated: notAPart == nil}); page.Truncated && err == nil; {
-		page, err = q.h.deps.Engine.ListParts(ctx, q.bucket, q.key, id, int(page.Next), partsPerRead)
+		page, err = q.h.deps.Engine.ListParts(ctx, q.bucket, q.key, id, page.Next, partsPerRead)
 		for i := range page.Parts {
 			own += page.Parts[i].Size
 		}
