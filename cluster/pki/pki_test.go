@@ -15,6 +15,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -469,4 +470,19 @@ func FuzzDecodeCredentials(f *testing.F) {
 			t.Fatalf("damaged credentials are reported as %v", err)
 		}
 	})
+}
+
+func TestNodesAgreeOnAPostQuantumKeyAndOfferNoCostlyOne(t *testing.T) {
+	ca := newCA(t, ident.New())
+	server := credentials(t, ca, 1, time.Now()).ServerConfig(nil)
+	server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if slices.Contains(hello.SupportedCurves, tls.CurveP384) {
+			t.Errorf("the node offers %v", hello.SupportedCurves)
+		}
+		return nil, nil
+	}
+	state, serverErr, clientErr := shake(t, server, credentials(t, ca, 2, time.Now()).ClientConfig(1, ProtoRPC))
+	if serverErr != nil || clientErr != nil || state.CurveID != tls.X25519MLKEM768 {
+		t.Errorf("key exchange %v; the server says %v, and the client %v", state.CurveID, serverErr, clientErr)
+	}
 }

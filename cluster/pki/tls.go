@@ -110,6 +110,10 @@ func (c *Credentials) ClientConfig(node ident.Node, proto string) *tls.Config {
 	})
 }
 
+// keyExchanges are those that a node offers to another. With Go's default list, every handshake would also generate a
+// P-384 key, which no node chooses.
+var keyExchanges = []tls.CurveID{tls.X25519MLKEM768, tls.X25519}
+
 // MemberConfig is for a connection to an address whose node is not known in advance. The far end must have a node
 // certificate of this cluster. accept receives its number during the handshake and may refuse it.
 // The configuration holds the current certificate, so make a new one for each connection.
@@ -117,6 +121,7 @@ func (c *Credentials) MemberConfig(proto string, accept func(ident.Node) error) 
 	cert, silent := c.certificateFor(proto)
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
+		CurvePreferences:       keyExchanges,
 		Certificates:           []tls.Certificate{*cert},
 		NextProtos:             []string{proto},
 		SessionTicketsDisabled: true,
