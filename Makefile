@@ -148,7 +148,6 @@ test-s3rdma:
 test-python:
 	scripts/test-tools quick
 	scripts/test-apps-tools python
-	scripts/test-apps-tools training
 	$(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/s3rdma -run Python
 
 double:
@@ -213,10 +212,6 @@ clean:
 
 # pfc-check against a running kernel and between two emulated machines with RDMA: about ten minutes. It says so and
 # succeeds where no emulated machine can run.
-.PHONY: test-fabric fabric-short
+.PHONY: test-fabric
 test-fabric:
 	scripts/pfc-check/kernel-test || [ $$? -eq 77 ]
-
-# The part of it that reads dcbnl, ethtool and LLDP of a running kernel, on one machine: about a minute.
-fabric-short:
-	scripts/pfc-check/kernel-test read || [ $$? -eq 77 ]

@@ -14,6 +14,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testwait"
 )
 
@@ -74,6 +75,7 @@ func TestAnAddedDriveGetsDataThoughItsNodeIsKilledDuringTheAddition(t *testing.T
 }
 
 func TestADevClusterKeepsAdditionsAndRemovalsAcrossARestart(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	c := startCluster(t, options{nodes: 3, env: healingSettings()})
 	s := newStored(t, c, "grown")

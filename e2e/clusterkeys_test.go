@@ -214,6 +214,7 @@ func inPhase(phase string) func(admin.ClusterKeys) bool {
 }
 
 func TestAKeyRotationSurvivesAKillInEachPhase(t *testing.T) {
+	testcluster.Soak(t)
 	r := newKeyRig(t, options{args: []string{"--drives", "2"}})
 	n1 := r.Nodes[0]
 	n2 := r.Nodes[1]

@@ -33,6 +33,7 @@ func (c *lan) awaitProbe(via *machine, check, reason string) {
 }
 
 func TestStatusAndProbesAgreeOnACutLinkFullDrivesAndALostMajority(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return

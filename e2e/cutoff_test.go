@@ -62,6 +62,7 @@ func (l *ledger) busyClients(via []*machine, pause time.Duration, sizes ...int) 
 // Each group has replicas on three of the five nodes, so some gateways have none. How soon the
 // requests follow is tested in metadata/router, and measured by the benchmark below.
 func TestWaitingRequestsFollowTheNewLeaderWhenANodeIsCutOff(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testrand"
 )
 
@@ -53,6 +54,7 @@ func TestDevDiskUseIsSmallAcrossRestarts(t *testing.T) {
 }
 
 func TestDevDiskUseShrinksInAnExistingFolder(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	c := startCluster(t, options{env: []string{"OBJ_DRIVE_BALLAST_BYTES=128MiB", "OBJ_DRIVE_SEGMENT_BYTES=128MiB"}})
 	cl := c.sdk(c.Nodes[0], 10)

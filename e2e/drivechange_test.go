@@ -40,6 +40,7 @@ func TestANodeStartsWithAnotherNodesDriveInOneBay(t *testing.T) {
 }
 
 func TestAnEnlargedDriveGetsItsShare(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return

@@ -139,6 +139,7 @@ func (c *cluster) awaitMetric(t *testing.T, series string, ok func(float64) bool
 func positive(v float64) bool { return v > 0 }
 
 func TestANodeStartsWithFourBadDrivesAndGetsThemBack(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	needRoot(t)
 	testenv.Program(t, "mkfs.ext4")

@@ -17,6 +17,7 @@ import (
 // TestSmallObjectsFillADriveAndNothingBreaks fills a node with bodies that live in the metadata, until it refuses more. It
 // has to go on serving what it has, and take deletes.
 func TestSmallObjectsFillADriveAndNothingBreaks(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return

@@ -140,6 +140,7 @@ func (c *lan) proveCaughtUp(l *ledger, m *machine) {
 }
 
 func TestOneFullDriveCostsNoMoreThanADeadOne(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return
@@ -278,6 +279,7 @@ func TestADriveWithoutInodesLeavesItsNodeWorking(t *testing.T) {
 }
 
 func TestADrainFinishesAfterADriveWasFull(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return

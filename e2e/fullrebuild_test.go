@@ -77,6 +77,7 @@ type fullRebuild struct {
 }
 
 func TestARebuildWithoutRoomWaitsForANewNode(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	fullRebuild{founders: 3, driveBytes: 64 << 20, groups: 2}.run(t)
 }

@@ -16,6 +16,7 @@ import (
 // The test follows docs/go-client.md in a new module: it saves the Go blocks, runs the shell blocks, and compares their
 // output with the text blocks.
 func TestGoClientPageWorksInAnotherModule(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	page := must.ReadFile(t, "../docs/go-client.md")
 	checkout, err := filepath.Abs("..")

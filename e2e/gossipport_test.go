@@ -13,6 +13,7 @@ import (
 
 // With its port closed on every node, gossip calls all nodes dead, although they reach each other.
 func TestAllWorkGoesOnWhileGossipCallsEveryNodeDead(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return

@@ -74,6 +74,7 @@ func startLinkLAN(t *testing.T, o lanOptions) (*lan, *ledger) {
 }
 
 func TestEveryNodeServesWhileALinkIsBroken(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return

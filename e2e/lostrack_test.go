@@ -60,6 +60,7 @@ func (c *lan) awaitSurvives(sentence string) {
 }
 
 func TestALostRackIsGivenUp(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	loseRack(t, 3, 4, false)
 }

@@ -40,6 +40,7 @@ func formInOrder(t *testing.T, names ...string) *testcluster.Cluster {
 }
 
 func TestCommandsNameNodesWhoseNumbersDisagree(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	c := formInOrder(t, "n1", "n3", "n4", "n2") // drive 2 is on node 2, which is n3
 	first := c.Nodes[0]

@@ -116,6 +116,7 @@ func needsNoAction(i *admin.Info) bool {
 }
 
 func TestStatusLeadsAGrownClusterToProtectItsOldData(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return
@@ -243,6 +244,7 @@ func TestADeadNodeOrDriveIsGivenUpWithExactlyTheListedLoss(t *testing.T) {
 }
 
 func TestAProfileWithoutDataBlocksNothing(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return

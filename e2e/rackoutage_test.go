@@ -17,6 +17,7 @@ import (
 const inlineLimit = 8 << 10
 
 func TestANarrowerProfileResumesWritesWhileOneOfThreeRacksIsDown(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if testcluster.Isolate(t) {
 		writeThroughRackOutage(t, 6, "4+2", "2+2")

@@ -16,6 +16,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testwait"
 )
 
@@ -171,6 +172,7 @@ func (s *reportScenario) checkLoad(findings []string) []string {
 }
 
 func TestTheRecoveryReportListsWhatChangedSinceTheBackup(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	c := startCluster(t, options{env: append(disasterEnv(), "OBJ_PUT_GRACE=10s")})
 	s := &reportScenario{stored: newStored(t, c, "data"), key: c.backupKey(), file: filepath.Join(t.TempDir(), "backup")}

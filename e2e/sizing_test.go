@@ -14,6 +14,7 @@ import (
 
 	"objstore/internal/test/benchprobe"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
@@ -85,6 +86,7 @@ func putStream(t *testing.T, cl *s3.Client, key string, body io.Reader, length i
 
 //test:alone
 func TestADevNodeStaysUnder512MiB(t *testing.T) {
+	testcluster.Soak(t)
 	c := startCluster(t, options{defaults: true})
 	cl, body := c.sdk(c.Nodes[0], 10), testrand.Bytes(8<<20, 1, 2)
 	createBucket(t, cl, "sizing")

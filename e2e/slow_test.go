@@ -44,6 +44,7 @@ func saysOfNode(info *admin.Info, m *machine, phrase string) bool {
 // Nothing is written until the leaders have moved. A large Raft entry would block the leader's
 // heartbeats, and so cause an ordinary election.
 func TestANodeWithAWrongMTUGivesUpItsLeadersAndIsNamed(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return

@@ -3,11 +3,14 @@ package e2e
 import (
 	"encoding/json"
 	"testing"
+
+	"objstore/internal/test/testcluster"
 )
 
 // TestSpeedtestNetMeasuresEveryPairAndStoresNothing runs `admin speedtest net` on a cluster: every ordered pair, both
 // directions, by tcp, and no shard is on any drive afterwards.
 func TestSpeedtestNetMeasuresEveryPairAndStoresNothing(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	c := startCluster(t, options{})
 	var report struct {

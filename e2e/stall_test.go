@@ -67,6 +67,7 @@ func TestAStallOfAllDrivesPassesWithoutAnOperator(t *testing.T) {
 
 // n2 starts without its frozen drive. n3 has no other, so it waits.
 func TestNodesThatStartDuringAStallGetTheirDrivesBack(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return
@@ -90,6 +91,7 @@ func TestNodesThatStartDuringAStallGetTheirDrivesBack(t *testing.T) {
 }
 
 func TestADriveThatKeepsHangingIsRebuiltElsewhere(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return

@@ -10,6 +10,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testrand"
 	"objstore/internal/test/testwait"
 )
@@ -75,6 +76,7 @@ const (
 )
 
 func TestTrafficAgreesWithTheClientsAndTheMetrics(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	c := startCluster(t, options{env: []string{"OBJ_MOVE_RATE_BYTES=0"}})
 	writer, reader := c.sdk(c.Nodes[0], 5), c.sdk(c.Nodes[1], 5)

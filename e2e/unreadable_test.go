@@ -55,6 +55,7 @@ func (c *lan) awaitUnreadable(want []ledgerVersion) (report admin.LostReport) {
 
 // Nothing reads the damaged objects: the rebuild of the stopped node must find them.
 func TestObjectsThatNeedAStoppedNodeAreCountedAndListedUntilItReturns(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return

@@ -65,6 +65,7 @@ func (l *vaultLimiter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestFailedCallsToVaultFailNoRequestOfBoto3(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	v := startVault(t)
 	python := testenv.AppTool(t, "python/bin/python")

@@ -72,6 +72,7 @@ func (c *cluster) writeAndRead(n *testcluster.Node) func(int64) error {
 }
 
 func TestClocksThatDifferOrStepFailNoRequest(t *testing.T) {
+	testcluster.Soak(t)
 	const second = time.Second
 	c := startCluster(t, []time.Duration{0, 0, 30 * second, 30 * second})
 	var tasks []func(int64) error

@@ -13,6 +13,7 @@ import (
 
 // Addresses change during an upgrade, and the last release must still follow group 0 afterwards.
 func TestAddressesChangeDuringAnUpgradeOverRDMA(t *testing.T) {
+	testcluster.Soak(t)
 	lib, fabric := t.TempDir(), t.TempDir()
 	must.Succeed(t, double.Build(lib))
 	c := newCluster(t)

@@ -10,6 +10,7 @@ import (
 
 	"objstore/internal/format"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 )
 
 // openWithout destroys a node of an unpacked cluster, and makes the others serve. Finalizing needs
@@ -43,6 +44,7 @@ func (c *testCluster) openWithout(from version, lost *node) {
 
 // The last writes of these clusters missed n4. Without n1, they have just enough shards.
 func TestStoppedFoldersOfRelease01OpenWithoutANode(t *testing.T) {
+	testcluster.Soak(t)
 	openRelease01WithoutANode(t, "stopped")
 }
 func TestKilledFoldersOfRelease01OpenWithoutANode(t *testing.T) {
@@ -60,6 +62,7 @@ func openRelease01WithoutANode(t *testing.T, name string) {
 
 // The lost node is the one whose drive the release had fenced.
 func TestFoldersOfRelease01KilledSoonAfterFormationOpenWithoutANode(t *testing.T) {
+	testcluster.Soak(t)
 	c, m := unpack(t, release01, "killed-early")
 	c.openWithout(release01, c.nodes[3])
 	m.writer(t, c.nodes[0], bucketName(0)).writeBasic("new/")
@@ -67,6 +70,7 @@ func TestFoldersOfRelease01KilledSoonAfterFormationOpenWithoutANode(t *testing.T
 }
 
 func TestFoldersOfRelease02OpenWithoutANode(t *testing.T) {
+	testcluster.Soak(t)
 	c, m, features := unpackMoving(t)
 	c.setenv("OBJ_LIFECYCLE_INTERVAL=off")
 	c.openWithout(release02, c.nodes[0])
@@ -78,6 +82,7 @@ func TestFoldersOfRelease02OpenWithoutANode(t *testing.T) {
 // The archive has only the two data shards of largeKey, and the lost node has one of them. So that
 // object must fail to be read, and no other.
 func TestFoldersOfRelease03OpenWithoutANode(t *testing.T) {
+	testcluster.Soak(t)
 	c, m, features := unpackEncrypted(t)
 	c.openWithout(release03, c.nodes[1])
 	large := m[encryptedBucket].Objects[largeKey]
@@ -105,6 +110,7 @@ func TestFoldersOfRelease04OpenWithoutANode(t *testing.T) {
 }
 
 func TestFoldersOfRelease05OpenWithoutANode(t *testing.T) {
+	testcluster.Soak(t)
 	c, m, features := unpackRacks(t, release05)
 	r := startReceivers(t, current)
 	c.openWithout(release05, c.nodes[0])

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 )
 
 const (
@@ -26,6 +27,7 @@ const (
 // The setting changes in both directions, one node at a time. After each restart every node serves, and the packets show
 // plaintext exactly between nodes that both allow it.
 func TestShardTLSChangesOneNodeAtATime(t *testing.T) {
+	testcluster.Soak(t)
 	c := newCluster(t)
 	c.setenv(tlsOn, "OBJ_PUT_GRACE=10s") // so that only a refused shard is left to repair
 	c.bootstrap(previous, current, current, previous)

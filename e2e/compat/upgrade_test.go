@@ -107,6 +107,7 @@ func TestSevenVotersRollForwardAndBackUnderLoad(t *testing.T) {
 // Half the nodes of a sealed cluster go to this version, and one goes back. The versions rotate the cluster's keys
 // and retire a profile together. Both recognize the write IDs from before, and add to a backlog that is delivered at the end.
 func TestASealedClusterRollsForwardAndBackUnderLoad(t *testing.T) {
+	testcluster.Soak(t)
 	c, m := newCluster(t), manifest{}
 	n1 := c.nodes[0]
 	n2 := c.nodes[1]

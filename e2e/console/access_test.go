@@ -15,6 +15,7 @@ import (
 	"objstore/e2e/internal/browser"
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testwait"
 )
 
@@ -188,6 +189,7 @@ func TestAccessKeys(t *testing.T) {
 }
 
 func TestAccessGroupsAndPolicies(t *testing.T) {
+	testcluster.Soak(t)
 	const markup = `</textarea><script>alert(1)</script><img src=x onerror=alert(2)> &amp;`
 	const document = "\n" + `{"Version": "2012-10-17", "Statement": [
   {"Effect": "Allow", "Action": "s3:GetObject",

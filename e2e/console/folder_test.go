@@ -14,6 +14,7 @@ import (
 
 	"objstore/e2e/internal/browser"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 )
 
 // confirmFolder confirms the open page's deletion, and waits until it has ended.
@@ -72,6 +73,7 @@ func TestDeletingAFolderTouchesNothingElse(t *testing.T) {
 }
 
 func TestAUserWhoMayOnlyListSeesAFoldersSize(t *testing.T) {
+	testcluster.Soak(t)
 	const bucket = "folder-size"
 	c := sharedCluster(t)
 	c.addBucket(t, bucket)
@@ -101,6 +103,7 @@ func TestAUserWhoMayOnlyListSeesAFoldersSize(t *testing.T) {
 }
 
 func TestABigFolderIsDeletedInStepsAndRefusalsAreNamed(t *testing.T) {
+	testcluster.Soak(t)
 	const bucket = "folder-big"
 	c := sharedCluster(t)
 	c.addBucket(t, bucket)

@@ -15,6 +15,7 @@ import (
 	"objstore/admin"
 	"objstore/e2e/internal/browser"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 )
 
 // storedKeys returns the keys of a bucket's current objects, sorted.
@@ -206,6 +207,7 @@ func TestADeletedObjectIsRestoredFromTheListing(t *testing.T) {
 }
 
 func TestASearchAcceptsPastedText(t *testing.T) {
+	testcluster.Soak(t)
 	c, bucket := sharedCluster(t), "search"
 	c.addBucket(t, bucket)
 	for _, key := range []string{"runs/log.txt", "runs/model.pt", "runs/ draft", "runs/runs/model.bin", "other/file", "top"} {
@@ -226,6 +228,7 @@ func TestASearchAcceptsPastedText(t *testing.T) {
 }
 
 func TestVersionsAndFoldersArePaged(t *testing.T) {
+	testcluster.Soak(t)
 	const bucket = "many-versions"
 	c := sharedCluster(t)
 	c.addBucket(t, bucket)

@@ -21,6 +21,7 @@ import (
 	"objstore/e2e/internal/browser"
 	"objstore/internal/test/must"
 	"objstore/internal/test/patience"
+	"objstore/internal/test/testcluster"
 )
 
 // overviewTest is one cluster, and one overview that is never reloaded.
@@ -32,6 +33,7 @@ type overviewTest struct {
 
 //test:deadline
 func TestOverviewFollowsTheCluster(t *testing.T) {
+	testcluster.Soak(t)
 	c := startCluster(t, 4, "OBJ_META_GROUPS=16", "OBJ_MOVE_RATE_BYTES=256KiB") // so that the rebuild lasts
 	o := overviewTest{c, t, c.signIn(t, c.root())}
 	o.open()

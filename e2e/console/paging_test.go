@@ -58,6 +58,7 @@ func walkPages(b *browser.Browser, selector, parameter string) [][]string {
 }
 
 func TestALargeBucketIsPaged(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	const bucket, pageSize = "frames", 100
 	total := testcluster.SoakSize(5000, 100_000)

@@ -12,6 +12,7 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"objstore/e2e/internal/browser"
+	"objstore/internal/test/testcluster"
 )
 
 func skipWithAdapters(t *testing.T) {
@@ -60,6 +61,7 @@ func TestRDMAPageSaysWhyTCPCarriesTheData(t *testing.T) {
 }
 
 func TestNetworkCheckShowsFindingsWithFixes(t *testing.T) {
+	testcluster.Soak(t)
 	skipWithAdapters(t)
 	c := sharedCluster(t)
 	b := c.signIn(t, c.root())

@@ -8,6 +8,7 @@ import (
 	"objstore/admin"
 	"objstore/e2e/internal/browser"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 )
 
 func TestSignInAndOut(t *testing.T) {
@@ -75,6 +76,7 @@ func (c *cluster) endSessions(t *testing.T, user string) {
 }
 
 func TestADownloadAfterTheSessionsEndLeadsToAPageAndTheFile(t *testing.T) {
+	testcluster.Soak(t)
 	c := sharedCluster(t)
 	const file = "a; <b>&page=1 'é'.txt"
 	c.addBucket(t, "late-download")
@@ -102,6 +104,7 @@ func TestADownloadAfterTheSessionsEndLeadsToAPageAndTheFile(t *testing.T) {
 }
 
 func TestBackToTheAnswerOfAFormShowsTheForm(t *testing.T) {
+	testcluster.Soak(t)
 	c := sharedCluster(t)
 	b := c.signIn(t, c.root())
 	for _, name := range []string{"not a name", "goes-back"} { // The answers are a refusal and a secret key.

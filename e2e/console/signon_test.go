@@ -159,6 +159,7 @@ func TestSingleSignOnGivesOnlyTheRolesRights(t *testing.T) {
 }
 
 func TestSingleSignOnWithAClientSecretAndSeveralRoles(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	const secret = "s3cret+/=&%"
 	secretFile := filepath.Join(t.TempDir(), "secret")
@@ -199,6 +200,7 @@ func TestSingleSignOnWithAClientSecretAndSeveralRoles(t *testing.T) {
 }
 
 func TestTheOverviewWarnsAboutAProviderThatIsDown(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	c, provider := startCluster(t, 1), oidctest.Serve(t)
 	client := c.admin(t)

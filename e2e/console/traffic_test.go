@@ -19,6 +19,7 @@ import (
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/must"
 	"objstore/internal/test/testclient"
+	"objstore/internal/test/testcluster"
 )
 
 // pause is an empty body that takes its time.
@@ -30,6 +31,7 @@ func (p pause) Read([]byte) (int, error) {
 }
 
 func TestTrafficPageFindsTheHeaviestUserAndASlowRequest(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	c := startCluster(t, 4) // other tests' users would be heavier
 	c.addBucket(t, "datasets")

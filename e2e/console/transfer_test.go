@@ -16,6 +16,7 @@ import (
 
 	"objstore/e2e/internal/browser"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testrand"
 )
 
@@ -152,6 +153,7 @@ func TestInterruptedUploads(t *testing.T) {
 }
 
 func TestAnUploadOverTheQuotaLeavesRoomForOthers(t *testing.T) {
+	testcluster.Soak(t)
 	c, bucket := sharedCluster(t), "upload-quota"
 	c.addBucket(t, bucket)
 	must.Succeed(t, c.admin(t).SetQuota(t.Context(), bucket, 18<<20))

@@ -16,6 +16,7 @@ import (
 
 	"objstore/e2e/internal/browser"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testrand"
 )
 
@@ -193,6 +194,7 @@ func TestAnUploadReplacesOnlyTheObjectThatTheUserWasAskedAbout(t *testing.T) {
 }
 
 func TestUploadsContinueInANewSession(t *testing.T) {
+	testcluster.Soak(t)
 	c, bucket := sharedCluster(t), "new-session"
 	b := startFaultyUploads(t, c, bucket)
 	// post stands for the user's actions in another tab.

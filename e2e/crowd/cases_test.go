@@ -16,15 +16,11 @@ import (
 	"objstore/internal/test/testwait"
 )
 
-// CI runs the encrypted layout here, because it runs the plain one in TestOneNodeServesACrowd.
-//
 //test:alone
 func TestBurstsAndStallsFailNoOtherRequest(t *testing.T) {
+	testcluster.Soak(t)
 	for _, l := range []layout{{4, "2+2", true}, {4, "2+2", false}} {
 		t.Run(l.String(), func(t *testing.T) {
-			if !l.encrypted {
-				testcluster.Soak(t)
-			}
 			c := startCluster(t, l)
 			t.Run("small-gets", c.testBurstOfGets)
 			t.Run("small-puts", c.testBurstOfPuts)
@@ -78,7 +74,7 @@ func (c *cluster) testStalledUsers(t *testing.T) {
 	uploadLeads := []int{kib, 100 * kib, 100 * kib, 100 * kib, 600 * kib, 600 * kib, 3 * mib}
 	const downloadsPerTurn = 3
 	turn := len(uploadLeads) + downloadsPerTurn
-	stall := pace{slowFor: testcluster.SoakSize(3*time.Second, 15*time.Second), quits: true}
+	stall := pace{slowFor: 15 * time.Second, quits: true}
 	var refused atomic.Int64
 	c.runLoad(t, len(users)*turn*4, stall, func(cl *client) (err error) {
 		u, kind := users[cl.number%len(users)], cl.number/len(users)%turn

@@ -51,6 +51,7 @@ func TestNodesJoinWhileTheFirstNameServerIsSilent(t *testing.T) {
 }
 
 func TestFailingLookupsAreReportedAsSuchUntilTheyEnd(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return

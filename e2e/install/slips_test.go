@@ -84,6 +84,7 @@ func TestThePlaybooksRefuseAnInventoryWithoutHosts(t *testing.T) {
 
 // The hosts are this machine. Every run ends at checks that only read the inventory.
 func TestThePlaybooksNameAMisspeltVariableAndAMissingPackage(t *testing.T) {
+	testcluster.Soak(t)
 	requirePrograms(t, "ansible-playbook")
 	t.Parallel()
 	const missing = "objstore_VERSION_amd64.deb does not exist"

@@ -64,6 +64,7 @@ func TestAnUpdateNeedsLevel5AndTheReleaseOfEveryMember(t *testing.T) {
 
 // The hosts n1 and n2 are this machine, with stand-ins for systemctl and the binary. No login to n3 succeeds.
 func TestTheUpdateCheckReadsTheHostsOutsideALimit(t *testing.T) {
+	testcluster.Soak(t)
 	requirePrograms(t, "ansible-playbook", "python3")
 	t.Parallel()
 	dir := t.TempDir()

@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"objstore/internal/test/stores"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testenv"
 	"objstore/internal/test/testwait"
 )
 
 func TestProgramsThatCompareTimesDecideAsBefore(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	r := newRig(t)
 	t.Run("aws s3 sync", func(t *testing.T) { syncDecides(r.with(t)) })

@@ -227,6 +227,7 @@ func findingOf(h admin.Health, kind admin.FindingKind) admin.Finding {
 
 //test:alone
 func TestStatusBlamesNodesForTheirOwnFailuresOnly(t *testing.T) {
+	testcluster.Soak(t)
 	r := startBlameRig(t, "/firmware", "", "", "")
 
 	// No client answers on any node, so nothing but other nodes shows that the ports work.
@@ -271,6 +272,7 @@ func TestStatusBlamesNodesForTheirOwnFailuresOnly(t *testing.T) {
 }
 
 func TestStatusAndErrorsNameAnOddRDMAMTU(t *testing.T) {
+	testcluster.Soak(t)
 	r := startBlameRig(t, "", "", "/1024", "")
 	var info admin.Info
 	r.poll("all nodes to report", func() (err error) {

@@ -11,6 +11,7 @@ import (
 
 	"objstore/e2e/internal/browser"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
 
@@ -27,6 +28,7 @@ func awaitMatrix(c *cluster, b *browser.Browser, want string) {
 
 // The page is loaded once, so only its refresh can show the changes.
 func TestTheConsoleShowsRDMAAndThenItsFallback(t *testing.T) {
+	testcluster.Soak(t)
 	c := startRails(t, "mlx5_0@10.77.0.N,mlx5_1@10.82.0.N", 2, "OBJ_CONSOLE=insecure", "OBJ_S3_RDMA=auto", "OBJ_S3_RDMA_DEVICES=mlx5_0",
 		"OBJ_S3_RDMA_TRAFFIC_CLASS=104", "OBJ_S3_RDMA_BUFFER_BYTES=16MiB", "OBJ_RDMA_INTERNODE=unchecked", envBinary+"="+withSavedCheck(t))
 	b := browser.Start(t, c.nodes[0].addr)

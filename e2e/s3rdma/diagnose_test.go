@@ -42,6 +42,7 @@ exec "$0" "$@"' %q "$@"
 }
 
 func TestDiagnoseShowsEmulatedAdaptersAndWhyRDMAFails(t *testing.T) {
+	testcluster.Soak(t)
 	must.Succeed(t, double.SetFaultsOf(needDevice(t), "faults-10.77.0.2", "error loopback 12 -1"))
 	saved := withSavedCheck(t)
 	c := startEach(t, 2, func(int) []string {

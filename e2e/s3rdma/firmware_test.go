@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"objstore/admin"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 	"objstore/s3/rdma"
 	"objstore/shard/dc"
@@ -151,6 +152,7 @@ func (r *firmwareRig) revokeDuringRetries() {
 }
 
 func TestWithFirmwareTimeoutsNoFaultOfAClientIsBlamedOnANode(t *testing.T) {
+	testcluster.Soak(t)
 	r := startFirmwareRig(t)
 	r.poll("placement", r.getPlaced)
 	r.revokeDuringRetries()
@@ -165,6 +167,7 @@ func TestWithFirmwareTimeoutsNoFaultOfAClientIsBlamedOnANode(t *testing.T) {
 }
 
 func TestWithFirmwareTimeoutsASilentPortIsReportedUntilItHeals(t *testing.T) {
+	testcluster.Soak(t)
 	r := startFirmwareRig(t)
 	small := r.body[:20_000]
 	r.put("small", small)

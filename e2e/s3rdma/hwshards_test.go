@@ -9,6 +9,7 @@ import (
 	"objstore/admin"
 	"objstore/client"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
 
@@ -73,6 +74,7 @@ func (c *cluster) otherTraffic(t *testing.T, node int) {
 }
 
 func TestTheRDMACheckShowsHowShardsTravel(t *testing.T) {
+	testcluster.Soak(t)
 	c := startEach(t, 4, railsApart)
 	api, err := admin.NewClient([]string{c.nodes[0].admin()}, c.accessKey, c.secretKey, "us-east-1")
 	c.check(err)

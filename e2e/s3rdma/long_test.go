@@ -15,6 +15,7 @@ import (
 	"objstore/client"
 	"objstore/internal/edge/sigv4"
 	"objstore/internal/test/partition"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testrand"
 )
 
@@ -40,6 +41,7 @@ type slowRequest struct {
 }
 
 func TestOnlyEvidenceThatTheClientWaitsExtendsATransfer(t *testing.T) {
+	testcluster.Soak(t)
 	c := slowCluster{body: random(testrand.Stream(t), slowBody), cluster: startEach(t, 4, func(i int) []string {
 		return []string{"OBJ_S3_RDMA_PEER=network", "OBJ_S3_RDMA_NETWORKS=" + clientAddr + "/32",
 			[]string{"OBJ_S3_RDMA_PROXIES=possible", "OBJ_S3_RDMA_PROXIES=none", "OBJ_S3_RDMA_CLIENT_TIMEOUT=5m", "OBJ_S3_RDMA_PROXIES=always"}[i]}

@@ -171,6 +171,7 @@ func TestNewClientsWithAnotherDCKeyUseRC(t *testing.T) {
 }
 
 func TestNewClientsAvoidEitherSilentPortOfANode(t *testing.T) {
+	testcluster.Soak(t)
 	r := startHostRig(t)
 	for _, port := range []string{"mlx5_0", "mlx5_1"} {
 		r.nodeFaults(0, "blackhole any 0 -1 "+port)
@@ -184,6 +185,7 @@ func TestNewClientsAvoidEitherSilentPortOfANode(t *testing.T) {
 }
 
 func TestEightUselessPortsBlameNoPortOfANode(t *testing.T) {
+	testcluster.Soak(t)
 	r := startHostRig(t)
 	awaitProbes := func(h newHosts, want float64) {
 		const unanswered = `objstore_s3_rdma_port_probes_total{outcome="declined",reason="no_answer"}`

@@ -13,6 +13,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/test/benchprobe"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/test/testrand"
 )
 
@@ -58,6 +59,7 @@ func (c *cluster) readEntries(cl *client.Client, entries []client.BatchEntry, b 
 //
 //test:alone because a node that starves loses its placements, whose shards are then read twice
 func TestFirstReadsBypassThePageCacheAtEightPlusFour(t *testing.T) {
+	testcluster.Soak(t)
 	needPlacementMemory(t)
 	const total = 8 << 20
 	c := start(t, 12, append(eightPlusFour("128MiB"), "OBJ_GET_CACHE_BYTES=0", "OBJ_HEDGE_AFTER=1s", benchprobe.NoScrub)...)

@@ -8,25 +8,33 @@ import (
 )
 
 // TestPythonBoto3 runs python/tests/boto with the oldest boto3 that we support, and with the pinned
-// one under the version number of a distant release.
+// one under the version number of a distant release. CI has each version and each scheme once.
 func TestPythonBoto3(t *testing.T) {
-	marks := testcluster.SoakSize("not https and not soak", "not https")
-	start(t, 4).runWithEachBoto3(marks)
+	c := start(t, 4)
+	c.runBoto3(pinnedBoto3(t), "not https", distantBoto3)
+	if testcluster.SoakSize(false, true) {
+		c.runBoto3(oldestBoto3(t), "not https")
+	}
 }
 
 func TestPythonBoto3OverHTTPS(t *testing.T) {
 	c, _ := startForEncryption(t)
-	marks := testcluster.SoakSize("https and not soak", "https")
-	c.runWithEachBoto3(marks, "E2E_TLS_KEY="+c.tls.KeyFile)
+	key := "E2E_TLS_KEY=" + c.tls.KeyFile
+	c.runBoto3(oldestBoto3(t), "https", key)
+	if testcluster.SoakSize(false, true) {
+		c.runBoto3(pinnedBoto3(t), "https", key, distantBoto3)
+	}
 }
 
-func (c *cluster) runWithEachBoto3(marks string, env ...string) {
+const distantBoto3 = "E2E_BOTO3_VERSION=99.0.0"
+
+func oldestBoto3(t *testing.T) string { return testcluster.Python(t, "pytest", "boto3") }
+
+func pinnedBoto3(t *testing.T) string {
+	return testcluster.Python(t, "pytest", "boto3", "awscrt", "s3fs")
+}
+
+func (c *cluster) runBoto3(python, marks string, env ...string) {
 	c.t.Helper()
-	args := cmp.Or(*pytestArgs, "tests/boto -m '"+marks+"'")
-	system := testcluster.Python(c.t, "pytest", "boto3")
-	pinned := testcluster.Python(c.t, "pytest", "boto3", "awscrt", "s3fs")
-	c.runPython(pinned, "-m pytest "+args, append(env, "E2E_BOTO3_VERSION=99.0.0")...)
-	if system != pinned { // E2E_PYTHON selects one for both
-		c.runPython(system, "-m pytest "+args, env...)
-	}
+	c.runPython(python, "-m pytest "+cmp.Or(*pytestArgs, "tests/boto -m '"+marks+"'"), env...)
 }

@@ -21,6 +21,7 @@ func eightPlusFour(pool string) []string {
 
 //test:alone because a node that starves makes the others fall back to TCP
 func TestPythonCheckpointsTakeTheFastPathAtEightPlusFour(t *testing.T) {
+	testcluster.Soak(t)
 	needPlacementMemory(t)
 	python := testcluster.Python(t, "pytest", "botocore", "torch")
 	start(t, 12, eightPlusFour("128MiB")...).runPython(python, "-m pytest -rP --show-capture=stdout "+cmp.Or(*pytestArgs, "tests/wide"))

@@ -9,12 +9,12 @@ import (
 )
 
 func TestPythonTraining(t *testing.T) {
+	testcluster.Soak(t)
 	python := installForTraining(t)
-	// As a soak test it also runs the cases that are marked soak.
-	start(t, 4).runTraining(python, testcluster.SoakSize("tests/training -m 'not soak'", "tests/training"))
+	start(t, 4).runTraining(python, "tests/training")
 }
 
-// TestPythonStacks runs Ray, MLflow and the other programs of docs/training.md that CI does not install.
+// TestPythonStacks runs Ray, MLflow and the other programs of docs/training.md, which need another environment.
 func TestPythonStacks(t *testing.T) {
 	testcluster.Soak(t)
 	python := testcluster.InstallPythonWheel(t, "../..", "pytest", "s3fs", "ray", "mlflow", "polars", "deltalake")

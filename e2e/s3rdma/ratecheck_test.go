@@ -10,11 +10,13 @@ import (
 
 	"objstore/client/bench"
 	"objstore/internal/test/must"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
 
 //test:alone because a node that starves for a second loses its placements
 func TestTheDocumentedRateCheckUsesAllNodesAndAdapters(t *testing.T) {
+	testcluster.Soak(t)
 	needPlacementMemory(t)
 	c := start(t, 4, "OBJ_GET_CACHE_BYTES=auto", noHedge, "OBJ_PUT_GRACE=10s")
 	c.bucket(c.client(0, nil), "bucket")

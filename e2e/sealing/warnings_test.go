@@ -107,6 +107,7 @@ func (k nodeKey) id() string { return pki.NewNodeKey("", [][]byte{k.bytes}).ID()
 
 // The causes come together and go together, because each round waits for the nodes' periodic checks.
 func TestEachWarningComesAndGoesWithItsCause(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	r := newRig(t, testcluster.MustBinary(t))
 	n1 := r.Nodes[0]

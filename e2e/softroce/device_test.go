@@ -30,12 +30,14 @@ func suites() []suite {
 // TestPackagesPassTheirDeviceTests: what packages test on a device where there is one, on one machine. A test that
 // skips there is a failure: the device is there.
 func TestPackagesPassTheirDeviceTests(t *testing.T) {
-	testcluster.Soak(t)
 	t.Parallel()
 	dir := root(t)
 	needMachines(t)
 	for _, s := range suites() {
 		t.Run(filepath.Base(s.pkg), func(t *testing.T) {
+			if s.pkg != "./shard/rdma" {
+				testcluster.Soak(t)
+			}
 			t.Parallel()
 			folder := t.TempDir()
 			buildTests(t, dir, folder, s.pkg)

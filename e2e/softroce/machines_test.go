@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -137,27 +136,11 @@ func limits(t *testing.T) (all, driver time.Duration) {
 	return all, (all - afterDriver) / clusterDilation
 }
 
-// TestShardsFallBackToTCPAndReturnToRDMA is the part of package guest that CI runs. Each node sends
-// shards by RDMA. Then, under load, the RDMA link goes down and TCP takes over until it is back.
-func TestShardsFallBackToTCPAndReturnToRDMA(t *testing.T) {
-	cases := []string{"link_down_and_up", "nothing_is_left_when_all_have_stopped"}
-	found := twoMachines(t, "^TestTwoMachines$/^("+strings.Join(cases, "|")+")$")
-	for _, name := range cases {
-		passed := func(r result) bool { return r.name == "TestTwoMachines/"+name && r.verdict == "PASS" }
-		if !slices.ContainsFunc(found, passed) {
-			t.Errorf("case %s of package guest did not run and pass", name)
-		}
-	}
-}
-
-// TestTwoMachinesCarryShardsByRDMA runs all tests of package guest, or those that SOFTROCE_RUN selects.
+// TestTwoMachinesCarryShardsByRDMA runs all tests of package guest, or those that SOFTROCE_RUN selects: four nodes on
+// two machines.
 func TestTwoMachinesCarryShardsByRDMA(t *testing.T) {
 	testcluster.Soak(t)
-	twoMachines(t, os.Getenv("SOFTROCE_RUN"))
-}
-
-// twoMachines runs the tests of package guest that match run: four nodes on two machines.
-func twoMachines(t *testing.T, run string) []result {
+	run := os.Getenv("SOFTROCE_RUN")
 	dir := root(t)
 	needMachines(t)
 	folder := t.TempDir()
@@ -183,7 +166,6 @@ func twoMachines(t *testing.T, run string) []result {
 		t.Fatalf("the machines ended with %v after %d tests:\n%s", err, shown, out)
 	}
 	t.Logf("%s", out)
-	return results(out)
 }
 
 // transport is what the cluster uses: rdma, or tcp for a rehearsal.

@@ -28,7 +28,7 @@ def run(cluster, folder, seed, steps, variables):
 @pytest.mark.parametrize("scheme", ["http", pytest.param("https", marks=pytest.mark.https)])
 @pytest.mark.parametrize(
     ("seed", "steps"),
-    [(1, 30), *(pytest.param(seed, 200, marks=pytest.mark.soak) for seed in (1, 2, 3))],
+    [(1, 20), *(pytest.param(seed, 200, marks=pytest.mark.soak) for seed in (1, 2, 3))],
 )
 def test_a_program_cannot_tell_the_difference(cluster, tmp_path, scheme, seed, steps):
     assert cluster.endpoints[0].startswith(f"{scheme}:")

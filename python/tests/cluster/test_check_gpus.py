@@ -65,6 +65,7 @@ def test_each_gpu_is_tried_whichever_path_its_place_selects(folder, check, tmp_p
     assert result.says("ok", "gpu_path", "GPU 1", "direct, 5 MiB verified at")
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize("fault", ["misdirected", "refused"])
 def test_a_broken_direct_path_fails_until_the_user_stages(folder, check, fault):
     result = check(folder, EMULATED_GPU=fault)
@@ -79,6 +80,7 @@ def test_a_broken_direct_path_fails_until_the_user_stages(folder, check, fault):
     assert result.says("ok", "gpu_setting", "keep OBJSTORE_GPU=staged")
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize(
     ("fault", "row", "cause"),
     [
@@ -95,6 +97,7 @@ def test_a_fault_that_only_a_large_part_meets_fails_its_row(folder, check, fault
     assert result.says("warning", "gpu_setting", "export OBJSTORE_GPU=staged")
 
 
+@pytest.mark.soak
 def test_the_upload_is_long_even_beside_a_short_sample(cluster, bucket, check):
     cluster.s3.put_object(Bucket=bucket, Key="short", Body=DATA[: 1 << 20])
     result = check(bucket, EMULATED_GPU="long reads")
@@ -124,6 +127,7 @@ def test_a_broken_staged_path_fails_its_row(cluster, bucket, folder, check):
     assert result.says("warning", "gpu_setting", "export OBJSTORE_GPU=auto")
 
 
+@pytest.mark.soak
 def test_a_short_object_is_verified_but_gives_no_rate(folder, check):
     result = check(f"{folder}/a-short")
     assert (result.failed, statuses(result)) == (set(), {ROWS[0]: "ok", ROWS[2]: "ok"})

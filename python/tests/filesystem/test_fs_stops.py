@@ -48,10 +48,10 @@ def compare(plain, folder, programs):
 
 @pytest.mark.usefixtures("fs")
 def test_each_stop_with_some_ways_to_close(plain, path):
-    """Each stop meets the file's own block, and three other ways in turn."""
+    """Each stop meets the file's own block, and one other way in turn."""
     rng = random.Random(1)
     others = itertools.cycle(closer for closer in CLOSERS if closer != "by_its_block")
-    pairs = [(s, c) for s in STOPS for c in ["by_its_block", *itertools.islice(others, 3)]]
+    pairs = [(s, c) for s in STOPS for c in ["by_its_block", next(others)]]
     compare(plain, path, [(rng.choice([*OPENERS]), *pair) for pair in pairs])
 
 

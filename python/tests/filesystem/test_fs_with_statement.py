@@ -40,7 +40,7 @@ def interrupt_at(point, statement):
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("compression", [None, "gzip", pytest.param("bz2", marks=pytest.mark.soak)])
-@pytest.mark.parametrize("mode", ["w", "wb"])
+@pytest.mark.parametrize("mode", ["w", pytest.param("wb", marks=pytest.mark.soak)])
 @pytest.mark.parametrize("by_url", [False, True])
 def test_an_interrupt_at_any_point_leaves_a_whole_object(fs, path, by_url, mode, compression):
     def write():

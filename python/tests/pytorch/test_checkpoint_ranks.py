@@ -79,6 +79,7 @@ class Training:
         )
 
 
+@pytest.mark.soak
 def test_two_ranks_save_a_node_dies_and_three_ranks_load(cluster, client, bucket, tmp_path):
     path = f"s3://{bucket}/step-2"
 

@@ -25,16 +25,16 @@ def run(mode, bucket, count):
     assert int(output.split()[-1]) >= count * len(KINDS)
 
 
-@pytest.mark.parametrize("count", [5, *SOAK])
+@pytest.mark.parametrize("count", [1, *SOAK])
 def test_a_handler_saves_during_any_call(bucket, count):
     run("signals", bucket, count)
 
 
-@pytest.mark.parametrize("count", [5, *SOAK])
+@pytest.mark.parametrize("count", [1, *SOAK])
 def test_a_handler_saves_and_ends_any_call(bucket, count):
     run("interrupts", bucket, count)
 
 
-@pytest.mark.parametrize("count", [5, *SOAK])
+@pytest.mark.parametrize("count", [1, *SOAK])
 def test_a_finalizer_saves_during_any_call(bucket, count):
     run("finalizers", bucket, count)

@@ -36,6 +36,7 @@ def test_a_logging_handler_stores_its_records(cluster, bucket, levels):
     assert cluster.metric(RDMA_BYTES) - before >= 2 * len(cases) << 20
 
 
+@pytest.mark.soak
 def test_a_logging_handler_outlasts_warnings_and_finalizers(cluster, bucket):
     ways = ["client", "pipe", "put_object", "upload_fileobj"]
     # At the level DEBUG, plain boto3's upload_fileobj waits for the handler's lock too.

@@ -304,7 +304,7 @@ def arrow_row(*cases):
     return Row(list(cases), {"`fsspec+s3://`": [with_arrows_scheme(case) for case in cases]})
 
 
-# The keys are the first column, without the versions. CI runs these rows.
+# The keys are the first column, without the versions. TestPythonTraining runs these rows.
 TRAINING_ROWS = {
     "Lightning": Row(workloads=["lightning"]),
     "`torch.distributed.checkpoint`": Row(workloads=["dcp", "dcp_async"]),
@@ -331,7 +331,7 @@ TRAINING_ROWS = {
     ),
 }
 
-# The soak runs these. s3fs and boto3 are here because they need the variable before Python starts.
+# TestPythonStacks runs these. s3fs and boto3 need the variable before Python starts.
 STACKS_ROWS = {
     "s3fs, but not its subclasses": Row([with_s3fs]),
     "boto3's [uploads and file downloads](#boto3)": Row([boto3_transfers, boto3_put]),

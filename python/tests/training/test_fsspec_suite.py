@@ -1,4 +1,4 @@
-"""fsspec's own conformance suite. The soak also runs it on plain s3fs, for comparison."""
+"""fsspec's own conformance suite. It also runs on plain s3fs, for comparison."""
 
 import fsspec
 import pytest
@@ -11,7 +11,7 @@ pytestmark = pytest.mark.filterwarnings(
 
 
 class Fixtures(abstract.AbstractFixtures):
-    @pytest.fixture(params=["plugin", pytest.param("s3fs", marks=pytest.mark.soak)])
+    @pytest.fixture(params=["plugin", "s3fs"])
     def fs(self, request, monkeypatch):
         if request.param == "s3fs":
             return s3fs.S3FileSystem()
@@ -29,19 +29,16 @@ class Fixtures(abstract.AbstractFixtures):
         return False
 
 
-# The glob cases are two thirds of the suite, and mostly test fsspec's expansion of paths.
 class TestCopy(abstract.AbstractCopyTests, Fixtures):
-    test_copy_glob_edge_cases = pytest.mark.soak(
-        abstract.AbstractCopyTests.test_copy_glob_edge_cases
-    )
+    pass
 
 
 class TestGet(abstract.AbstractGetTests, Fixtures):
-    test_get_glob_edge_cases = pytest.mark.soak(abstract.AbstractGetTests.test_get_glob_edge_cases)
+    pass
 
 
 class TestPut(abstract.AbstractPutTests, Fixtures):
-    test_put_glob_edge_cases = pytest.mark.soak(abstract.AbstractPutTests.test_put_glob_edge_cases)
+    pass
 
 
 class TestPipe(abstract.AbstractPipeTests, Fixtures):

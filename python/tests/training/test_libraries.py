@@ -17,14 +17,8 @@ AUTO = {"OBJSTORE_RDMA": "auto"}
 ALL = list(workloads.WORKLOADS)
 
 
-def each_workload(*in_ci, without=()):
-    """Runs a test for the named workloads in CI, and for the others in the soak."""
-    cases = [
-        pytest.param(name, marks=() if name in in_ci else pytest.mark.soak)
-        for name in ALL
-        if name not in without
-    ]
-    return pytest.mark.parametrize("name", cases)
+def each_workload(without=()):
+    return pytest.mark.parametrize("name", [name for name in ALL if name not in without])
 
 
 @pytest.fixture
@@ -32,14 +26,14 @@ def url(bucket):
     return f"s3://{bucket}/job"
 
 
-@each_workload(*ALL)
+@each_workload()
 def test_values_are_saved_and_loaded_by_rdma(run, carried_by, url, name):
     with carried_by("rdma"):
         output = run(SCRIPT, name, "round", url, 1, **AUTO)
     assert not re.search("FallbackWarning|never closed|discards|Traceback|Unclosed", output)
 
 
-@each_workload("torch")
+@each_workload()
 def test_values_are_the_same_as_with_s3fs(run, carried_by, url, name):
     variables = {"http": {}, "rdma": AUTO}
     for seed, writer, reader in [(1, "http", "rdma"), (2, "rdma", "http")]:
@@ -49,7 +43,6 @@ def test_values_are_the_same_as_with_s3fs(run, carried_by, url, name):
             run(SCRIPT, name, "load", url, seed, **variables[reader])
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("name", ["lightning", "dcp", "datasets_disk", "pandas_parquet"])
 def test_a_new_interpreter_moves_files_of_several_parts(run, carried_by, url, name):
     with carried_by("rdma"):
@@ -68,12 +61,7 @@ def test_without_the_variable_fsspec_returns_plain_s3fs(run, tmp_path):
 
 @pytest.mark.parametrize(
     ("name", "node", "transfer"),
-    [
-        ("lightning", 0, "read"),
-        *(pytest.param(n, 0, "read", marks=pytest.mark.soak) for n in ALL if n != "lightning"),
-        pytest.param("datasets_stream", 0, "write", marks=pytest.mark.soak),
-        pytest.param("dcp", 2, "write", marks=pytest.mark.soak),
-    ],
+    [*((name, 0, "read") for name in ALL), ("datasets_stream", 0, "write"), ("dcp", 2, "write")],
 )
 def test_a_script_survives_a_killed_node(
     cluster, start, run, carried_by, url, name, node, transfer
@@ -115,7 +103,7 @@ WITHOUT_A_BLOCK = ["datasets_disk", "pandas_csv", "pandas_parquet", "arrow"]
 
 
 # Lightning writes once, and async_save on a thread that gets no signals.
-@each_workload("torch", "datasets_parquet", without=["lightning", "dcp_async", *WITHOUT_A_BLOCK])
+@each_workload(without=["lightning", "dcp_async", *WITHOUT_A_BLOCK])
 def test_ctrl_c_between_writes_changes_no_object(cluster, bucket, start, run, url, name):
     run(SCRIPT, name, "save", url, 1, **AUTO)
     good = etags(cluster, bucket)
@@ -124,7 +112,6 @@ def test_ctrl_c_between_writes_changes_no_object(cluster, bucket, start, run, ur
     assert etags(cluster, bucket) == good
 
 
-@pytest.mark.soak
 def test_ctrl_c_removes_the_parts_that_were_uploaded(cluster, bucket, start, run, carried_by, url):
     run(SCRIPT, "torch", "save", url, 1, **AUTO)
     good = etags(cluster, bucket)
@@ -134,7 +121,7 @@ def test_ctrl_c_removes_the_parts_that_were_uploaded(cluster, bucket, start, run
     assert not cluster.s3.list_multipart_uploads(Bucket=bucket).get("Uploads")
 
 
-@each_workload("pandas_csv", without=set(ALL) - set(WITHOUT_A_BLOCK))
+@each_workload(without=set(ALL) - set(WITHOUT_A_BLOCK))
 def test_without_a_block_ctrl_c_stores_what_s3fs_would(cluster, bucket, start, run, url, name):
     def stored(variables):
         run(SCRIPT, name, "save", url, 1, **variables)
@@ -146,7 +133,6 @@ def test_without_a_block_ctrl_c_stores_what_s3fs_would(cluster, bucket, start, r
     assert [key for key in ours | theirs if ours.get(key) != theirs.get(key)] == []
 
 
-@pytest.mark.soak
 def test_dcp_itself_deletes_the_file_that_it_fails_to_overwrite(cluster, bucket, start, run, url):
     """The manual warns of this. No file system can tell this delete from any other."""
     run(SCRIPT, "dcp", "save", url, 1, **AUTO)
@@ -155,7 +141,7 @@ def test_dcp_itself_deletes_the_file_that_it_fails_to_overwrite(cluster, bucket,
 
 
 # The others write several data files, or delete the old one first.
-@each_workload("lightning", without=["dcp", "dcp_async", "datasets_stream"])
+@each_workload(without=["dcp", "dcp_async", "datasets_stream"])
 def test_ctrl_c_during_a_transfer_leaves_a_whole_object(cluster, start, run, url, name):
     arrived, interrupted = threading.Event(), threading.Event()
 
@@ -178,20 +164,19 @@ def test_ctrl_c_during_a_transfer_leaves_a_whole_object(cluster, start, run, url
     run(SCRIPT, name, "load", url, 1, 2)
 
 
-@pytest.mark.parametrize("signals", [60, pytest.param(300, marks=pytest.mark.soak)])
-def test_lightning_saves_on_each_signal_while_it_reads(run, carried_by, url, signals):
+def test_lightning_saves_on_each_signal_while_it_reads(run, carried_by, url):
     with carried_by("rdma"):
-        run(Path(__file__).with_name("requeued.py"), url, signals, **AUTO)
+        run(Path(__file__).with_name("requeued.py"), url, 300, **AUTO)
 
 
-@each_workload("pandas_csv")
+@each_workload()
 def test_a_host_without_an_adapter_uses_http(run, carried_by, url, tmp_path, name):
     variables = AUTO | {"LD_PRELOAD": "", "SYSFS_PATH": str(tmp_path)}
     with carried_by("http"):
         run(SCRIPT, name, "round", url, 1, fresh=True, **variables)
 
 
-@each_workload("lightning", "pandas_csv")
+@each_workload()
 def test_minio_gets_the_bytes_and_never_a_token(run, minio, name):
     headers = set()
 

@@ -26,15 +26,8 @@ def test_a_parent_and_its_child_use_rdma(run, carried_by, bucket, library):
     assert [r["dc_bytes"] + r["http_bytes"] for r in found] == [2 * SIZE, 4 * SIZE]
 
 
-@pytest.mark.parametrize(
-    ("library", "transfer"),
-    [
-        ("boto3", "read"),
-        pytest.param("boto3", "write", marks=pytest.mark.soak),
-        pytest.param("s3fs", "read", marks=pytest.mark.soak),
-        pytest.param("s3fs", "write", marks=pytest.mark.soak),
-    ],
-)
+@pytest.mark.parametrize("library", ["boto3", "s3fs"])
+@pytest.mark.parametrize("transfer", ["read", "write"])
 def test_a_script_survives_a_killed_node(
     cluster, start, run, carried_by, bucket, library, transfer
 ):

@@ -1,4 +1,4 @@
-"""Runs the rows of "Does my stack get RDMA?" whose programs only the soak installs.
+"""Runs the rows of "Does my stack get RDMA?" whose programs have their own environment.
 
 TestPythonStacks names this file, and sets OBJSTORE_RDMA before Python starts.
 """

@@ -1,4 +1,4 @@
-"""Holds the table "Does my stack get RDMA?" to the cases in programs.py, and runs CI's rows."""
+"""Holds the table "Does my stack get RDMA?" to the cases in programs.py, and runs TRAINING_ROWS."""
 
 import pytest
 import table

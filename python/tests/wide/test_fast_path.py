@@ -89,7 +89,7 @@ def on_the_fast_path(cluster):
     "sizes",
     [
         pytest.param([64 * KIB], id="64KiB"),
-        *(pytest.param([s], id=f"{s // MIB}MiB", marks=pytest.mark.soak) for s in SIZES[1:]),
+        *(pytest.param([s], id=f"{s // MIB}MiB") for s in SIZES[1:]),
         pytest.param(mixture(), id="mixture"),
     ],
 )
@@ -100,7 +100,6 @@ def test_a_save_sends_few_parts_whose_shards_use_rdma(cluster, client, bucket, s
     assert_loads(state, lambda loaded: dcp.load(loaded, storage_reader=StorageReader(url, client)))
 
 
-@pytest.mark.soak
 def test_so_does_a_safetensors_file(cluster, client, bucket):
     state = make_state([6 * MIB])
     with on_the_fast_path(cluster):

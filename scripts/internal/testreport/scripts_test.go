@@ -70,11 +70,11 @@ func TestScriptsReportEveryFailure(t *testing.T) {
 		want    string // a regular expression in which " … " matches anything
 	}{
 		{"scripts/test all", 0, `-run \^\(TestPower … demo-rdma … objstore/s3\n … -skip \^\(TestPowerLoss\|TestTimeLimit … -race … chrt --idle … lint … -run \^\(TestSimulated … -run \^\(TestTimeLimit … PASS`},
-		{"FAIL=' lint E2E|-race -short' scripts/test all", 1, `fabric-short … objstore-race … lint .* FAIL, in the background … FAIL: lint race\.`},
+		{"FAIL=' lint E2E|-race -short' scripts/test all", 1, `demo-rdma … objstore-race … lint .* FAIL, in the background … FAIL: lint race\.`},
 		{"FAIL=' lint E2E' scripts/test slow", 0, `sim .* ok, in the background … PASS`},
 		{"FAIL=' tools E2E' scripts/test all", 1, `FAIL: tools\.`},
-		{"FAIL=fabric-short scripts/test all", 1, `demo-rdma … FAIL: fabric\.`},
-		{"FAIL='-p 1 ' scripts/test all", 1, `fabric-short … FAIL: alone quiet\.`},
+		{"FAIL=demo-rdma scripts/test all", 1, `objstore-race … FAIL: demo\.`},
+		{"FAIL='-p 1 ' scripts/test all", 1, `demo-rdma … FAIL: alone quiet\.`},
 		{"FAIL='-run ..TestSimulated' scripts/test all", 1, `-skip \^\(TestSimulated … FAIL: sim\.`},
 		{"FAIL=' binary E2E' scripts/test quick", 1, `FAIL: build\.`},
 		{"FAIL=ENV OBJ_TYPO=1 AWS_PROFILE=x scripts/test quick", 0, `-timeout 9m .* -short … -timeout 9m .*TestPythonPackage … PASS`},

@@ -133,6 +133,7 @@ def test_a_short_read_of_the_wrong_size_leaves_the_gpu_untouched(cluster, bucket
     assert ctypes.string_at(CONTENTS, KIB16) == b"\7" * KIB16
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize("move", [get, put, batch])
 @pytest.mark.parametrize("mode", ["", "direct", "staged"])
 def test_a_transfer_is_direct_if_it_is_long_or_registered(cluster, bucket, monkeypatch, mode, move):
@@ -147,6 +148,7 @@ def test_a_transfer_is_direct_if_it_is_long_or_registered(cluster, bucket, monke
     assert bool(variable("dmabuf_regions")) == (mode != "staged")
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize("registered", [False, True])
 @pytest.mark.parametrize(
     ("mode", "far"), [("auto", "staged"), (" Direct", "mlx5_0")], ids=["auto", "direct"]
@@ -242,6 +244,7 @@ def ranges(client, bucket):
     client.get_ranges(bucket, "key", [(0, gpu_array(LONG)), *rows])
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize(
     "options",
     [{}, {"checksum": True}, {"transport": "rc"}, {"transport": "http", "require_rdma": False}],
