@@ -178,9 +178,10 @@ class Program:
     def resource(self):
         return self.stranger if self.one_in(25) else self.random.choice(self.resources)
 
-    def transfer(self, method, key, **arguments):
+    def transfer(self, method, key, *, add_faults=True, **arguments):
         """Calls a managed method on a client, a bucket or an object."""
-        resource, bucket = self.resource(), "absent" if self.one_in(25) else self.bucket
+        resource = self.resource() if add_faults else self.random.choice(self.resources)
+        bucket = "absent" if add_faults and self.one_in(25) else self.bucket
         call = self.random.choice(
             [
                 partial(getattr(resource.meta.client, method), Bucket=bucket, Key=key),
@@ -193,7 +194,7 @@ class Program:
             multipart_chunksize=self.random.choice([MIB + 1, 5 * MIB + 1, 8 * MIB]),
             use_threads=not self.one_in(4),
         )
-        progress = Progress(fails=self.one_in(12))
+        progress = Progress(fails=add_faults and self.one_in(12))
         arguments.update(Callback=progress, Config=None if self.one_in(3) else config)
         result = outcome(partial(call, **arguments))
         return method, key, result, result or sum(progress)
@@ -204,7 +205,7 @@ class Program:
         options = dict(self.random.choice([{}, *OBJECT_OPTIONS]))
         if ENDPOINT.startswith("https") and self.one_in(2):
             options.update(self.random.choice(ENCRYPTIONS))
-        if self.one_in(8):
+        if has_bad_option := self.one_in(8):
             options.update(self.random.choice(BAD_OPTIONS))
         elif IS_RECENT and "ChecksumAlgorithm" not in options and self.one_in(6):
             options["ChecksumCRC32"] = base64.b64encode(zlib.crc32(data).to_bytes(4)).decode()
@@ -214,7 +215,10 @@ class Program:
         if kind == "path":
             result = send("upload_file", Filename="absent" if self.one_in(12) else "source")
         elif kind == "pipe":
-            result = send("upload_fileobj", Fileobj=Pipe(data, MIB if self.one_in(4) else None))
+            # s3transfer reads a pipe beside its requests, and raises the error that comes first.
+            breaks = self.one_in(4) and not has_bad_option
+            pipe = Pipe(data, MIB if breaks else None)
+            result = send("upload_fileobj", Fileobj=pipe, add_faults=not breaks)
         else:
             with open("source", "rb") if kind == "file" else io.BytesIO(data) as file:
                 file.seek(min(len(data), self.random.choice([0, 77])))
