@@ -173,7 +173,7 @@ func TestThePlaybookUpgradesAndReconfiguresUnderLoad(t *testing.T) {
 	expectVersions("0.6.0", "0.6.0", "0.6.0", "0.6.0")
 	f.expectTexts(f.play("update.yml"), "The upgrade is not finalized")
 	expectVersions("1.0.0", "1.0.0", "1.0.0", "1.0.0")
-	n1.run("objstore admin upgrade finalize --dir /mnt/drive1 --endpoint https://127.0.0.1:9001")
+	n1.run(`objstore admin upgrade finalize --dir /mnt/drive1 --endpoint "https://$1:9001"`, hostAddress(0))
 	f.settings["OBJ_SHARD_TLS"] = false
 	f.play("update.yml")
 	for _, c := range f.hosts {
