@@ -25,7 +25,13 @@ type consoleCase struct {
 type consoleQuery func(*testing.T, *node) string
 
 func inEmptyBucket(t *testing.T, n *node) string {
-	return "name=upload&replace=true&bucket=" + n.emptyBucket(t, "console")[1:]
+	return "name=upload&bucket=" + n.emptyBucket(t, "console")[1:]
+}
+
+// overTakenName replaces whatever object has the name, so the upload can be repeated.
+func overTakenName(t *testing.T, n *node) string {
+	n.must(t, n.root, request{method: http.MethodPut, path: n.emptyBucket(t, "taken") + "/upload"})
+	return "name=upload&replace=*&bucket=taken"
 }
 
 func inConfiguredBucket(t *testing.T, n *node) string {
@@ -53,8 +59,10 @@ func inBucketOfUploads(t *testing.T, n *node) string {
 func inOpenUpload(t *testing.T, n *node) string {
 	query := inEmptyBucket(t, n)
 	return query + "&part=1&upload=" + n.once("console upload", func() string {
-		_, id, err := n.do(n.consoleRequest(n.signIn(t, n.root), http.MethodPost, "/console/upload/begin?multipart=true&"+query))
-		must.Succeed(t, err)
+		status, id, err := n.do(n.consoleRequest(n.signIn(t, n.root), http.MethodPost, "/console/upload/begin?multipart=true&"+query))
+		if err != nil || status != http.StatusOK {
+			t.Fatalf("the upload began with status %d, %v: %s", status, err, id)
+		}
 		return string(id)
 	})
 }
@@ -129,7 +137,7 @@ func consoleCases() map[string]consoleCase {
 		"GET share":            {query: inConfiguredBucket},
 		"POST share":           {status: invalid, query: inConfiguredBucket, body: "lifetime="},
 		"POST upload/begin":    {query: inEmptyBucket},
-		"POST upload/object":   {query: inEmptyBucket, body: data},
+		"POST upload/object":   {query: overTakenName, body: data},
 		"POST upload/part":     {query: inOpenUpload, body: data},
 		"POST upload/complete": {status: invalid, query: inOpenUpload, body: "[" + repeat(maxParts-1, `"%0100d",`) + `"a"]`},
 		"POST upload/abort":    {status: missing, query: noUpload},
