@@ -133,12 +133,16 @@ func (g *gateway) Exec(ctx context.Context, cmd *Command) (res CommandResult, er
 	return res, err
 }
 
-func (g *gateway) SpanCommand(ctx context.Context, id ident.Group, cmd *metadata.Command) (res metadata.Result, err error) {
-	err = g.w.do(ctx, true, func() error {
+func (g *gateway) SpanCommand(ctx context.Context, id ident.Group, cmd *metadata.Command) (metadata.Result, error) {
+	var res metadata.Result
+	err := g.w.do(ctx, true, func() error {
 		res = g.w.applySpan(id, cmd)
 		return nil
 	})
-	return res, err
+	if err != nil {
+		return metadata.Result{}, err // a late effect may still write res
+	}
+	return res, nil
 }
 
 func (g *gateway) Spans(ctx context.Context, id ident.Group) (out []metadata.Span, err error) {
